@@ -290,8 +290,6 @@ struct expr_value value_of_time(__int128 ns, struct expr_input *in);
 struct expr_value value_to_time(struct expr_value v, struct expr_input *in);
 struct expr_value value_to_date(struct expr_value v, struct expr_input *in);
 must_check bool time_take_offset(struct slice *text, int *offset_s); /* Z, +01, +0100 or +01:00 */
-/* Returns the form of a function whose format is left out for a zone. */
-const struct expr_function *time_function_without_format(const struct expr_function *f);
 /* Returns what was expected in the place of a text for a parameter f, u or z; NULL if it is valid. */
 const char *time_argument_problem(char kind, struct slice text);
 

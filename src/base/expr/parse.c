@@ -37,8 +37,12 @@ static const char *types_name(unsigned types)
 
 static void node_require(struct expr_parser *p, const struct expr_node *n, unsigned types)
 {
-	if (n->types && types && !(n->types & types))
-		lexer_fail(&p->lexer, n->offset, "expected %s, found %s", types_name(types), types_name(n->types));
+	if (!n->types || !types || (n->types & types)) return;
+	__int128 ns;
+	const bool is_time = types == TYPES_NUMBER && n->op == OP_LITERAL && n->value.type == TYPE_STRING &&
+			     expr_time_parse(n->value.text, &(struct time_zone) { 0 }, &ns);
+	lexer_fail(&p->lexer, n->offset, "expected %s, found %s%s", types_name(types), types_name(n->types),
+		is_time ? "; for a time, put it into parse_time()" : "");
 }
 
 /* Appends an operand that must be able to have one of these types. Returns the parent. */
@@ -290,23 +294,29 @@ static void parse_argument(struct expr_parser *p, struct expr_node *call, char k
 	node_add(p, call, n, kind == 'v' || kind == 's' ? TYPES_ALL : kind == 'n' ? TYPES_NUMBER : TYPES_STRING);
 	if (kind == 'p' && !is_constant)
 		lexer_fail(&p->lexer, n->offset, "expected a regular expression in single quotes");
-	if (kind == 'z' && !is_constant) p->lexer.x->needs |= EXPR_NEEDS_PLATFORM;
+	const bool may_be_zone = kind == 'z' || (kind == 'f' && !lexer_is(&p->lexer, ","));
+	if (may_be_zone && !is_constant) p->lexer.x->needs |= EXPR_NEEDS_PLATFORM;
 	if (!is_constant || p->lexer.has_failed) return;
-	if (kind == 'z' && zone_kind_of(n->value.text) == ZONE_NAMED)
+	if (may_be_zone && zone_kind_of(n->value.text) == ZONE_NAMED)
 		p->lexer.x->needs |= EXPR_NEEDS_PLATFORM | EXPR_NEEDS_LEVEL_7;
 	if (kind == 'p') node_compile_pattern(p, n);
 	const char *expected = time_argument_problem(kind, n->value.text);
 	if (expected) lexer_fail(&p->lexer, n->offset, "expected %s", expected);
 }
 
-/* As a format, 'Europe/Berlin' would be printed as it is, and match no text. */
-static void call_take_format_as_zone(struct expr_parser *p, struct expr_node *call)
+/* Returns what other dialects of SQL mean by a function that does not exist here, or NULL. */
+static const char *function_replacement(struct slice name)
 {
-	const struct expr_node *format = call->first->next;
-	if (!format || format->next || format->op != OP_LITERAL || format->value.type != TYPE_STRING) return;
-	if (slice_find(format->value.text, '/') < 0 || zone_kind_of(format->value.text) != ZONE_NAMED) return;
-	call->function = time_function_without_format(call->function);
-	p->lexer.x->needs |= call->function->needs;
+	static const char *const replacements[][2] = { { "concat", "a || b" },
+		{ "date_part", "format_time(time, '%H')" }, { "date_trunc", "truncate_time(time, 'day')" },
+		{ "extract", "format_time(time, '%H')" }, { "ifnull", "coalesce(a, b)" }, { "log", "ln(n) / ln(10)" },
+		{ "log10", "ln(n) / ln(10)" }, { "mod", "a % b" }, { "now", "stored_time" },
+		{ "pow", "power(n, exponent)" }, { "stddev_samp", "stddev(a)" },
+		{ "strftime", "format_time(time, '%Y-%m-%d')" }, { "substring", "substr(text, start, length)" },
+		{ "to_char", "format_time(time, '%Y-%m-%d')" }, { "to_timestamp", "parse_time(a)" } };
+	for (size_t i = 0; i < COUNT_OF(replacements); i++)
+		if (slice_eq_nocase(name, slice_of_str(replacements[i][0]))) return replacements[i][1];
+	return NULL;
 }
 
 static struct expr_node *parse_function(struct expr_parser *p, struct slice name, uint32_t offset)
@@ -315,7 +325,9 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 	const struct expr_function *f = expr_function_find(name);
 	struct expr_node *n = node_make(p, OP_CALL, f ? f->types : 0, offset);
 	if (!f) {
-		lexer_fail(l, offset, "unknown function");
+		const char *replacement = function_replacement(name);
+		lexer_fail(l, offset, "unknown function%s%s", replacement ? "; write " : "",
+			replacement ? replacement : "");
 		return n;
 	}
 	n->function = f;
@@ -325,7 +337,6 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 		if (kind > f->parameters && !lexer_take(l, ",")) lexer_fail_expected(l, "a comma and another argument");
 		parse_argument(p, n, (char)(*kind | 0x20));
 	}
-	if (f->parameters[1] == 'F') call_take_format_as_zone(p, n);
 	return n;
 }
 

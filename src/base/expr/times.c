@@ -342,9 +342,25 @@ const char *time_argument_problem(char kind, struct slice text)
 static bool time_format_accept(struct slice format, struct expr_input *in)
 {
 	if (!input_spend(in, FORMAT_BYTE_WORK * (uint64_t)format.n)) return false;
-	if (time_format_is_valid(format)) return true;
-	(void)input_fail(in, "a format of times has an unknown %");
+	const bool has_directive = slice_find(format, '%') >= 0;
+	if (has_directive && time_format_is_valid(format)) return true;
+	(void)input_fail(in, has_directive ? "a format of times has an unknown %"
+					   : "a format of times is neither like '%Y-%m-%d' nor a time zone");
 	return false;
+}
+
+struct time_notation {
+	const struct slice *format;   /* borrowed from the arguments; NULL for RFC 3339 */
+	const struct time_zone *zone; /* as from input_zone: NULL after a failure */
+};
+
+/* Reads the second and third argument. A zone may take the place of the format, because no zone has a %. */
+static struct time_notation time_notation_of(const struct expr_value *a, struct expr_input *in)
+{
+	if (a[1].type == TYPE_NULL) return (struct time_notation) { NULL, &utc_zone };
+	const bool is_zone =
+		a[2].type == TYPE_NULL && slice_find(a[1].text, '%') < 0 && zone_kind_of(a[1].text) != ZONE_UNKNOWN;
+	return (struct time_notation) { is_zone ? NULL : &a[1].text, input_zone(in, a[is_zone ? 1 : 2]) };
 }
 
 /* `format` is NULL for RFC 3339. */
@@ -389,11 +405,10 @@ struct expr_value value_to_date(struct expr_value v, struct expr_input *in)
 static struct expr_value call_parse_time(const struct expr_value *a, struct expr_input *in)
 {
 	__int128 ns;
-	const struct time_zone *z = input_zone(in, a[2]);
-	if (!z) return VALUE_NULL;
-	const bool is_time = a[1].type == TYPE_NULL ? time_from_scalar(a[0], z, in, &ns)
-						    : time_format_accept(a[1].text, in) &&
-							      time_from_text(a[0].text, &a[1].text, z, &ns);
+	const struct time_notation n = time_notation_of(a, in);
+	if (!n.zone || (n.format && !time_format_accept(*n.format, in))) return VALUE_NULL;
+	const bool is_time =
+		n.format ? time_from_text(a[0].text, n.format, n.zone, &ns) : time_from_scalar(a[0], n.zone, in, &ns);
 	return is_time ? value_of_time(ns, in) : VALUE_NULL;
 }
 
@@ -401,8 +416,8 @@ static struct expr_value call_format_time(const struct expr_value *a, struct exp
 {
 	__int128 ns;
 	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return VALUE_NULL;
-	const struct time_zone *z = input_zone(in, a[2]);
-	return z ? time_format(ns, a[1].type == TYPE_NULL ? NULL : &a[1].text, z, in) : VALUE_NULL;
+	const struct time_notation n = time_notation_of(a, in);
+	return n.zone ? time_format(ns, n.format, n.zone, in) : VALUE_NULL;
 }
 
 static __int128 time_truncate(__int128 ns, struct time_unit unit, const struct time_zone *z)
@@ -438,24 +453,3 @@ const struct expr_function expr_time_functions[] = {
 	{ "truncate_time", "vuZ", TYPES_NUMBER, call_truncate_time, EXPR_NEEDS_LEVEL_6 },
 	{ 0 },
 };
-
-static struct expr_value call_parse_time_in_zone(const struct expr_value *a, struct expr_input *in)
-{
-	return call_parse_time((const struct expr_value[]) { a[0], VALUE_NULL, a[1] }, in);
-}
-
-static struct expr_value call_format_time_in_zone(const struct expr_value *a, struct expr_input *in)
-{
-	return call_format_time((const struct expr_value[]) { a[0], VALUE_NULL, a[1] }, in);
-}
-
-const struct expr_function *time_function_without_format(const struct expr_function *f)
-{
-	static const struct expr_function forms[] = {
-		{ "format_time", "vz", TYPES_SCALAR, call_format_time_in_zone,
-			EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
-		{ "parse_time", "sz", TYPES_NUMBER, call_parse_time_in_zone, EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
-	};
-	ASSERT(f->call == call_format_time || f->call == call_parse_time);
-	return &forms[f->call == call_parse_time];
-}

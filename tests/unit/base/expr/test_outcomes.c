@@ -86,6 +86,8 @@ static void no_operator_hides_a_failure(void **state)
 		{ "FALSE AND ln(0) > 1", "false" },
 		{ "CASE WHEN FALSE THEN ln(0) ELSE 2 END", "2" },
 		{ "format_time(0, '%' || 'q') IS NULL", "FAILS format" },
+		{ "format_time(0, 'YYYY-MM-DD')", "FAILS format" },
+		{ "parse_time('2026-01-01', payload.word) IS NULL", "FAILS nor a time zone" },
 		{ "truncate_time(0, payload.word) IS NULL", "FAILS unit" },
 		{ "truncate_time(0, 'day', payload.word) IS NULL", "FAILS zone is unknown" },
 	};
@@ -160,6 +162,9 @@ static void zones_follow_their_changes(void **state)
 		{ "format_time('1950-07-01', 'America/New_York')", "1950-06-30T20:00:00-04:00" },
 		{ "format_time('1800-01-01', 'Europe/Berlin')", "1800-01-01T00:00:00Z" },
 		{ "format_time('2026-01-01', '%H:%M', payload.zone)", "05:45" },
+		{ "format_time('2026-01-01', payload.zone)", "2026-01-01T05:45:00+05:45" },
+		{ "format_time(parse_time('2026-01-01 05:45', payload.zone), 'UTC')", "2026-01-01T00:00:00Z" },
+		{ "format_time(parse_time('2026-07-01 12:00', 'CET'), '-01:00')", "2026-07-01T09:00:00-01:00" },
 		{ "format_time(parse_time('2026-03-29 02:30', 'Europe/Berlin'))", "2026-03-29T01:30:00Z" },
 		{ "format_time(parse_time('2026-10-25 02:30', 'Europe/Berlin'))", "2026-10-25T01:30:00Z" },
 		{ "format_time(parse_time('2026-10-25 02:30+02', 'Europe/Berlin'))", "2026-10-25T00:30:00Z" },
@@ -186,9 +191,10 @@ static void needs_name_the_level_and_the_platform(void **state)
 		bool needs_platform;
 	} cases[] = { { "abs(1) * 2", 1, false }, { "truncate_time(0, 'day', '+01:00')", 6, false },
 		{ "truncate_time(0, 'day', subject)", 6, true }, { "truncate_time(0, 'day', 'CET')", 7, true },
-		{ "parse_time(0, 'Europe/Rome')", 7, true }, { "sqrt(1)", 7, false }, { "ln(1)", 7, true },
-		{ "exp(1)", 7, true }, { "power(1, 1)", 7, true }, { "nullif(1, 2)", 7, false },
-		{ "least(1)", 7, false }, { "CAST(1 AS INT)", 7, false } };
+		{ "parse_time(0, 'Europe/Rome')", 7, true }, { "parse_time(0, 'CET')", 7, true },
+		{ "parse_time(0, subject)", 6, true }, { "parse_time(0, subject, 'UTC')", 6, false },
+		{ "sqrt(1)", 7, false }, { "ln(1)", 7, true }, { "exp(1)", 7, true }, { "power(1, 1)", 7, true },
+		{ "nullif(1, 2)", 7, false }, { "least(1)", 7, false }, { "CAST(1 AS INT)", 7, false } };
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct expr *x = expr_compile(slice_of_str(cases[i].text), EXPR_VALUE, &(struct expr_error) { 0 });

@@ -88,8 +88,8 @@ struct flow_place flow_place_of(struct slice text)
 
 struct slice flow_place_identity(const struct flow_place *p)
 {
-	ptrdiff_t options = slice_find(p->resource, '?');
-	return options < 0 ? p->text : slice_first(p->text, p->connector.n + 1 + (size_t)options);
+	const ptrdiff_t options = p->connector.n ? slice_find(p->text, '?') : -1; /* `resource` may be a sample */
+	return options < 0 ? p->text : slice_first(p->text, (size_t)options);
 }
 
 /* ---- the resource of a connector ---- */

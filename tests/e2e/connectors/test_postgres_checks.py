@@ -74,7 +74,7 @@ COMPARISONS = [
     (T, f"{T}; ALTER TABLE t ADD code int NOT NULL", [TO_COPY], "no value for the column code"),
     (f"{T}; ALTER TABLE t ADD twice int GENERATED ALWAYS AS (2 * n) STORED", f"{T}; ALTER TABLE t ADD twice int", [TO_COPY], "the origin generates it"),
     (T, "CREATE TABLE t (id int, n int PRIMARY KEY, body text)", [TO_COPY], "the column n of the key of table copy.t is not in the replica identity"),
-    (T, T, ["c:{payload.schema}.{payload.table}?format=changes"], "is its own origin"),
+    (T, T, ["c:{payload.schema}.{payload.table}?format=changes"], "c:{payload.schema}.{payload.table}: table origin.t is its own origin"),
     (T, T, ["c:copy.t?key=id"], "set format=changes"),
 ]
 

@@ -61,6 +61,14 @@ def ids(db, table="t"):
     return [int(n) for n in db.sql(f"SELECT id FROM {table} ORDER BY id").split()]
 
 
+def test_settings_of_the_role_do_not_change_arrays_or_refuse_xml(db, pipeline):
+    db.sql("CREATE TABLE t (a text[], x xml); ALTER ROLE shop SET array_nulls = off; ALTER ROLE shop SET xmloption = document")
+    produce(pipeline, {"a": '{NULL,"NULL"}', "x": "text<b/>"})
+    pipeline.write_to("t")
+    pipeline.await_written()
+    assert db.sql("SELECT a, x FROM t") == '{NULL,"NULL"}|text<b/>'
+
+
 def test_any_error_of_a_type_an_extension_or_a_trigger_makes_a_dead_letter(db, pipeline):
     db.sql("""CREATE EXTENSION hstore; CREATE SCHEMA origin; CREATE TABLE origin.hidden ();
         CREATE TABLE t (id int, code text, run text, c regclass, p regproc, r regrole, h hstore, q tsquery, j jsonb, v varchar(2));

@@ -31,14 +31,15 @@ bool sink_execute(struct sink_write *w, const char *sql)
 	return true;
 }
 
-/* The time-outs end the sessions of workers that were killed or cut off, which would hold their locks or pile up. */
+/* The time-outs end the sessions of workers that were killed or cut off, which would hold their locks or pile up.
+ * Without array_nulls, NULL in an array would become the text "NULL". */
 bool sink_begin(struct sink_write *w)
 {
 	static const char sql[] =
 		"BEGIN; SELECT pg_catalog.txid_current(); "
 		"SELECT pg_catalog.set_config(name, wanted, true) FROM (VALUES ('synchronous_commit', 'off', 'on'), "
 		"('jit', 'on', 'off'), ('lock_timeout', '0', '20s'), ('idle_in_transaction_session_timeout', '0', "
-		"'60s')) "
+		"'60s'), ('array_nulls', 'off', 'on'), ('xmloption', 'document', 'content')) "
 		"s(name, unwanted, wanted) WHERE pg_catalog.current_setting(name) = unwanted";
 	if (w->is_in_transaction) return true;
 	w->is_in_transaction = true;

@@ -37,6 +37,9 @@ bool stream_config_has_schema_history(const struct stream_config *c);
  * attachment applies from `now_ns` on. */
 must_check bool stations_attach_schema(const struct stations *t, struct slice account, struct stream_config *c,
 	const struct stream_schema *wanted, int64_t now_ns, struct js_error *e);
+/* Copies `c`, a configuration of `s`, for a backup or another region. The caller deinitializes `out`. Versions from before
+ * the record are estimated by the times at which they were added, which no other catalogue has, so `out` records them. */
+void station_config_export(struct stream_config *out, const struct station *s, const struct stream_config *c);
 
 /* The texts from which a worker compiles a schema. */
 struct schema_versions;

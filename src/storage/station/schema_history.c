@@ -134,6 +134,18 @@ bool stations_attach_schema(const struct stations *t, struct slice account, stru
 	return stream_config_set_schema(c, wanted, e);
 }
 
+void station_config_export(struct stream_config *out, const struct station *s, const struct stream_config *c)
+{
+	stream_config_copy(out, c);
+	if (!c->stages.schema.name[0] || stream_config_has_schema_history(c) ||
+		log_format_level_refusal(s->stations->groups->log, SCHEMA_HISTORY_FORMAT_LEVEL))
+		return;
+
+	json_t *periods = periods_new(s->stations, s->account->name, c, s);
+	if (json_array_size(periods) > 1) config_set_periods(out, periods);
+	json_decref(periods);
+}
+
 /* ---- the texts for a worker ---- */
 
 /* A version, and then the earlier ones whose messages it accepts too. */

@@ -150,8 +150,8 @@ def test_versions_from_before_an_upgrade_are_told_by_the_time_at_which_they_were
     def run(*words, **how):
         return thebes(*words, "--server", server.url(), **how)
 
-    def read():
-        return [row["s"] for row in lines(run("query", "inputs", "--select", "s = payload.state", "--json"))]
+    def read(at=None):
+        return [row["s"] for row in lines(thebes("query", "inputs", "--server", (at or server).url(), "--select", "s = payload.state", "--json"))]
 
     unpack(Path(__file__).parents[1] / "stores" / "4e850cb1.tar.xz", tmp_path)
     server = make_server(jetstream=True, config=CONFIG)
@@ -165,6 +165,11 @@ def test_versions_from_before_an_upgrade_are_told_by_the_time_at_which_they_were
 
     good(run("cluster", "finish-upgrade"))
     assert read() == HISTORY[:2]
+    good(run("backup", str(tmp_path / "backup")))
+    restored = make_server(jetstream=True, config=CONFIG)
+    good(thebes("restore", str(tmp_path / "backup"), "--station", "inputs", "--server", restored.url()))
+    assert read(restored) == HISTORY[:2]
+
     good(run("schema", "activate", "state", 1))
     good(run("produce", "inputs", SYMBOL_1.decode()))
     assert read() == HISTORY[:3]

@@ -17,6 +17,7 @@
 #include <jansson.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/station_schema.h"
 
 enum { CHUNK_BYTES = 128 * 1024, CHUNK_BYTES_MIN = 1024, CHUNK_BYTES_MAX = 1024 * 1024 };
 enum { WINDOW_BYTES = 8 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
@@ -322,8 +323,13 @@ static void snapshot_begin(struct api_request *r, struct station *s, const struc
 	struct buf state = { 0 }, fields = { 0 };
 	api_state_print(&state, station_stream(s), !o->no_consumers);
 	snapshot_append_begin(w, s, buf_slice(&state), !o->no_consumers);
+
+	struct stream_config config;
+	station_config_export(&config, s, stream_config(station_stream(s)));
 	json_key(&fields, "config");
-	stream_config_print(&fields, stream_config(station_stream(s)));
+	stream_config_print(&fields, &config);
+	stream_config_deinit(&config);
+
 	json_put_raw(&fields, "state", buf_slice(&state));
 	if (w->is_deferred) json_put_text(&fields, BACKUP_CONTROL_KEY, buf_slice(&w->ack_prefix));
 	if (w->is_deferred && r->api->conf && r->api->conf->jetstream.key.text)

@@ -101,7 +101,7 @@ static const struct database_check sink_checks[] = {
 	{ FINDING_FAILURE, "SELECT format('table %s has no primary key, so a repeat would double its rows: add one, or prepare the table "
 		POSTGRES_PROGRESS_TABLE "', name) FROM targets, progress WHERE key = '{}' AND NOT is_kept" },
 	{ FINDING_WARNING, "SELECT format('table %s has no key, so each update and delete scans it%s: add a primary key "
-"that is not deferrable', name, "
+		"that is not deferrable', name, "
 		"CASE WHEN oid NOT IN (SELECT oid FROM copies) THEN ', and its origin needs REPLICA IDENTITY FULL' END) "
 		"FROM targets WHERE is_copy AND key = '{}'" },
 	{ FINDING_WARNING, "SELECT format('the %s of table %s apply to the copied changes, which can stop the flow or change rows twice: "

@@ -5,7 +5,6 @@
 #include "thebes/api_secrets.h"
 #include "thebes/conf.h"
 #include "thebes/flow.h"
-#include "thebes/station_schema.h"
 
 /* Loads the state of this side, with the stations that the request names. */
 static void view_load(struct region_state *view, const struct region_request *q)
@@ -29,10 +28,7 @@ static void streams_describe(struct buf *b, const struct region_request *q, cons
 	for (size_t i = 0; i < count; i++, buf_clear(&settings)) {
 		if (!station_is_in_region(q->regions, all[i], view)) continue;
 		if (station_is_plain_inbox(all[i]) && !request_takes_objects(q)) continue;
-		struct stream_config config;
-		station_config_export(&config, all[i], station_settings_now(all[i]));
-		settings_print(&settings, &config);
-		stream_config_deinit(&config);
+		station_settings_print(&settings, all[i]);
 		json_put_text(b, station_settings_now(all[i])->name, buf_slice(&settings));
 	}
 	json_end_object(b);

@@ -42,7 +42,7 @@ static void keeper_set_frozen(struct keeper *k, const struct station *s, bool is
 	struct buf settings = { 0 };
 	ASSERT(is_frozen != station_is_frozen(s));
 	ASSERT(is_frozen == region_role_is_frozen(k->state.role) || now->frozen_saves);
-	settings_print(&settings, now);
+	station_settings_print(&settings, s);
 	if (keeper_make_config(k, &next, now->name, buf_slice(&settings), now, is_frozen))
 		keeper_update_stream(k, &next, is_frozen ? "is read-only" : "is writable");
 	buf_deinit(&settings);

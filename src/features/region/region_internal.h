@@ -111,7 +111,7 @@ bool station_is_in_region(const struct regions *all, const struct station *s, co
 bool settings_are_in_region(
 	struct slice name, struct slice settings, struct slice globs); /* of a stream of the origin */
 /* Appends the settings with which the stream is writable. */
-void settings_print(struct buf *b, const struct stream_config *c);
+void station_settings_print(struct buf *b, const struct station *s);
 /* Parses the settings with which a frozen stream is writable. Returns false for any other stream. */
 must_check bool settings_parse_frozen(struct stream_config *out, const struct stream *s);
 /* Makes the configuration of a stream with these settings, or with `is_frozen` that of its read-only form. Replicas,

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "thebes/station_inbox.h"
+#include "thebes/station_schema.h"
 
 enum { SETTINGS_BYTES_MAX = 256 * 1024 }; /* the frozen configuration has them twice, once with escapes */
 
@@ -58,7 +59,7 @@ bool station_is_in_region(const struct regions *all, const struct station *s, co
 	return !station_is_saved(s) && globs_match_stream(globs, station_stream_name(s));
 }
 
-void settings_print(struct buf *b, const struct stream_config *c)
+static void settings_print(struct buf *b, const struct stream_config *c)
 {
 	struct stream_config borrowed = *c;
 	const struct slice aggregate = inbox_aggregate(slice_of_str(c->description));
@@ -76,6 +77,14 @@ void settings_print(struct buf *b, const struct stream_config *c)
 	else
 		stream_config_encode(b, &borrowed);
 	buf_deinit(&unclaimed);
+}
+
+void station_settings_print(struct buf *b, const struct station *s)
+{
+	struct stream_config config;
+	station_config_export(&config, s, station_settings_now(s));
+	settings_print(b, &config);
+	stream_config_deinit(&config);
 }
 
 bool settings_parse_frozen(struct stream_config *out, const struct stream *s)

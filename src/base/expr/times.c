@@ -388,18 +388,26 @@ static bool time_from_scalar(struct expr_value v, const struct time_zone *z, str
 	return v.type != TYPE_NULL && time_from_value(value_of_text(TYPE_UNTYPED, v.text), true, z, in, ns);
 }
 
+/* Eight digits are a date, such as 20260301. As seconds they would lie between 1970 and 1973. */
+static bool time_from_cast(struct expr_value v, struct expr_input *in, __int128 *ns)
+{
+	const struct slice format = SLICE("%Y%m%d");
+	bool is_date = (v.type == TYPE_NUMBER || value_is_text(v)) && v.text.n == 8;
+	for (size_t at = 0; is_date && at < v.text.n; at++) is_date = v.text.p[at] >= '0' && v.text.p[at] <= '9';
+	return is_date ? time_from_text(v.text, &format, &utc_zone, ns) : time_from_scalar(v, &utc_zone, in, ns);
+}
+
 struct expr_value value_to_time(struct expr_value v, struct expr_input *in)
 {
 	__int128 ns;
-	return time_from_scalar(v, &utc_zone, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
+	return time_from_cast(v, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
 }
 
 struct expr_value value_to_date(struct expr_value v, struct expr_input *in)
 {
 	const struct slice format = SLICE("%Y-%m-%d");
 	__int128 ns;
-	return time_from_scalar(v, &utc_zone, in, &ns) ? value_to_string(time_format(ns, &format, &utc_zone, in))
-						       : VALUE_NULL;
+	return time_from_cast(v, in, &ns) ? value_to_string(time_format(ns, &format, &utc_zone, in)) : VALUE_NULL;
 }
 
 static struct expr_value call_parse_time(const struct expr_value *a, struct expr_input *in)

@@ -129,9 +129,10 @@ static struct slice admin_message_key(const void *item)
 	return map_key_u64(&((const struct mqtt_message *)item)->id);
 }
 
-/* Prints how many messages the store has only because clients are connected, which a restore may discard: the deliveries
- * within their windows, and the retained messages that their wills would replace, such as "online". */
-static void admin_print_transient(struct buf *b, struct mqtt_leader *l)
+/* Returns true if the store has messages only because clients are connected, so that a restore may discard them: deliveries
+ * within their windows, and retained messages that their wills would replace, such as "online". A connection that no edge
+ * has named may have ended with its node. */
+static bool admin_has_only_transient(struct mqtt_leader *l)
 {
 	uint64_t in_flight_count = 0;
 	struct map statuses; /* several wills may have one topic */
@@ -139,6 +140,8 @@ static void admin_print_transient(struct buf *b, struct mqtt_leader *l)
 	map_init(&statuses, l->server->seed, admin_message_key);
 	for (size_t at = 0; (s = map_next(&l->by_connection, &at)) != NULL;) {
 		struct mqtt_item will;
+		if (!s->is_resumed) continue;
+
 		const bool has_will = mqtt_will_view(s->will, &will);
 		struct mqtt_message *status =
 			has_will && will.flags & ITEM_RETAINED ? mqtt_retained_get(l, will.subject) : NULL;
@@ -147,25 +150,30 @@ static void admin_print_transient(struct buf *b, struct mqtt_leader *l)
 	}
 
 	ASSERT(in_flight_count <= l->totals.queued && statuses.count <= l->totals.retained);
-	json_put_u64(b, "transient_queued", in_flight_count);
-	json_put_u64(b, "transient_retained", statuses.count);
+	const bool has_only_transient = in_flight_count == l->totals.queued && statuses.count == l->totals.retained;
 	map_deinit(&statuses);
+	return has_only_transient;
 }
 
 void api_mqtt_list(struct api_request *r)
 {
 	struct slice prefix = SLICE_NULL, state = SLICE_NULL;
 	struct mqtt_page page = { 0 };
-	bool counts_transient = false;
+	bool prepares_removal = false;
 	const struct js_param params[] = { { "prefix", JS_TEXT, &prefix }, { "state", JS_TEXT, &state },
-		{ "count_transient", JS_BOOL, &counts_transient }, MQTT_PAGE_PARAMS(page) };
+		{ "prepare_removal", JS_BOOL, &prepares_removal }, MQTT_PAGE_PARAMS(page) };
 	struct mqtt_leader *l;
 	struct buf fields = { 0 };
 	json_t *root;
 	if (!mqtt_admin_begin(r, params, COUNT_OF(params), &root, &l)) return;
 
 	admin_print_list(&fields, l, prefix, state, &page);
-	if (l && counts_transient) admin_print_transient(&fields, l);
+	if (prepares_removal) {
+		/* Without the hold, a message could be acknowledged between this check and the removal of the store. */
+		const bool is_expendable = !l || admin_has_only_transient(l);
+		if (l && is_expendable) mqtt_leader_hold(l);
+		json_put_bool(&fields, "expendable", is_expendable);
+	}
 	json_decref(root);
 	api_answer(r, &fields);
 }

@@ -4,6 +4,8 @@
 
 #define FAILURE_PAUSE_NS SECONDS(1)
 #define UPDATE_PAUSE_NS SECONDS(10)
+#define HOLD_NS SECONDS(7)
+_Static_assert(HOLD_NS < MQTT_GRACE_NS, "a hold ends no connection");
 enum { DEADLINES_PER_TICK = 10000, SWEPT_PER_TICK = 256 };
 
 struct station *mqtt_leader_station(const struct mqtt_leader *l)
@@ -116,13 +118,21 @@ static void leader_receive(struct mqtt_leader *l, const struct mqtt_chunk *chunk
 	mqtt_leader_wake(l);
 }
 
+void mqtt_leader_hold(struct mqtt_leader *l)
+{
+	ASSERT(l->phase == LEADER_SERVING);
+	l->hold_until_ns = io_now_ns(l->server->io) + HOLD_NS;
+	LIST_EACH (at, &l->nodes) leader_unlink(CONTAINER_OF(at, struct mqtt_node, link));
+}
+
 void mqtt_leader_on_chunk(struct mqtt_account *a, const struct mqtt_chunk *chunk)
 {
 	struct mqtt_leader *l = a->leader;
-	if (l && l->phase == LEADER_SERVING && mqtt_leader_station(l))
+	const bool must_wait = l && (l->phase == LEADER_LOADING || io_now_ns(a->server->io) < l->hold_until_ns);
+	if (!must_wait && l && l->phase == LEADER_SERVING && mqtt_leader_station(l))
 		leader_receive(l, chunk);
 	else
-		mqtt_link_refuse(a, chunk, l && l->phase == LEADER_LOADING ? CHUNK_LOADING : CHUNK_REFUSED);
+		mqtt_link_refuse(a, chunk, must_wait ? CHUNK_LOADING : CHUNK_REFUSED);
 }
 
 static void leader_watch_node(struct mqtt_leader *l, struct mqtt_node *n)

@@ -242,6 +242,7 @@ struct mqtt_leader {
 		unread;      /* of mqtt_session.link_by_wait: can send, or wait for a batch or a read */
 	struct list probing; /* of mqtt_doubt.link, by due_tick */
 	uint64_t tick_count;
+	uint64_t hold_until_ns;                 /* until then it accepts no link */
 	uint64_t will_excess_bytes;             /* stored for wills since a limit of storage was reached */
 	uint64_t will_intent_count, will_batch; /* wills that wait for a station; the last batch that has a will */
 	struct {
@@ -284,6 +285,8 @@ struct station *mqtt_leader_station(const struct mqtt_leader *l); /* NULL: it do
 void mqtt_leader_wake(struct mqtt_leader *l);                     /* lets it work after the current event */
 /* Ends the leader at the next tick. `why` is logged, unless it is a change of leader. */
 void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why);
+/* Closes all links for a few seconds, so that nothing is acknowledged. Clients wait, and their edges repeat the requests. */
+void mqtt_leader_hold(struct mqtt_leader *l);
 struct mqtt_node *mqtt_node_get(struct mqtt_leader *l, uint64_t id);
 bool mqtt_leader_has_memory(const struct mqtt_leader *l);
 bool mqtt_leader_has_storage(struct mqtt_leader *l, size_t bytes); /* if not, a compaction is requested */

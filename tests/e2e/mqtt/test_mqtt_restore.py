@@ -9,7 +9,7 @@ import pytest
 from cli_run import good, lines, thebes
 from harness import until
 from mqtt_wire import Client, Closed, port_config
-from replicas import Nodes
+from replicas import Nodes, request
 
 pytestmark = pytest.mark.thebes
 
@@ -110,6 +110,36 @@ def test_restore_discards_only_the_statuses_and_deliveries_of_connected_devices(
 
     assert "restored stream mqtt~store" in good(thebes("restore", backup, "--server", server.url()))
     check_restored(join, server)
+
+
+async def test_nothing_is_acknowledged_between_the_check_of_a_store_and_its_removal(serve, join, connect):
+    server = serve()
+    device, admin = join(server, "door", keep=True), await connect(server)
+    hold_end = time.monotonic() + 7
+    assert (await request(admin, "THEBES.MQTT.LIST.mqtt~store", {"prepare_removal": True}))["expendable"]
+
+    def publish():
+        with contextlib.suppress(Closed, ConnectionError):
+            device.publish("door/settings", "new", retain=True)
+            acknowledged.set()
+
+    acknowledged, thread = threading.Event(), threading.Thread(target=publish)
+    thread.start()
+    kept = good(thebes("mqtt", "retained", "--server", server.url()))
+    assert (await request(admin, "STREAM.DELETE.mqtt~store"))["success"]
+    is_late = time.monotonic() > hold_end
+    thread.join()
+    assert is_late or ("no retained messages" in kept and not acknowledged.is_set())
+
+
+def test_the_queue_of_a_client_that_was_connected_before_a_crash_is_not_discarded(serve, join, backup):
+    server = serve()
+    join(server, "door", keep=True).subscribe("door/orders")
+    join(server).publish("door/orders", "open")
+    server.kill()
+    server.start()
+    until(lambda: thebes("mqtt", "ls", "--server", server.url())[0] == 0, "the leader")
+    assert "queued messages: 1" in refusal(backup, "--server", server.url())
 
 
 def test_a_damaged_backup_replaces_nothing(serve, join, backup):

@@ -22,20 +22,21 @@ bool mqtt_store_is_copy_of(json_t *info, json_t *saved)
 	return reply_is(info, "config.description", reply_text(saved, "config.description"));
 }
 
-/* Returns false with t->failure set if the store has anything that its devices do not make again. */
+/* Returns false with t->failure set if the store has anything that its devices do not make again. Otherwise its leader
+ * acknowledges nothing for a few seconds, in which the caller removes the store. */
 static bool mqtt_store_is_expendable(struct transfer *t, json_t *info)
 {
-	json_t *all = transfer_request(
-		t, json_pack("{s:i,s:b}", "limit", 1, "count_transient", true), "THEBES.MQTT.LIST." MQTT_STORE_NAME);
-	json_t *away = all ? transfer_request(t,
-				     json_pack("{s:I,s:b}", "offline_for", (json_int_t)RECONNECT_NS, "dry_run", true),
-				     "THEBES.MQTT.PRUNE." MQTT_STORE_NAME)
-			   : NULL;
+	json_t *away =
+		transfer_request(t, json_pack("{s:I,s:b}", "offline_for", (json_int_t)RECONNECT_NS, "dry_run", true),
+			"THEBES.MQTT.PRUNE." MQTT_STORE_NAME);
+	if (!away) return false;
+
 	const bool is_restored = slice_has_prefix(reply_slice(info, "config.description"), SLICE(RESTORED_WORDS));
-	const bool has_lasting_messages = reply_number(all, "queued") > reply_number(all, "transient_queued") ||
-					  reply_number(all, "retained") > reply_number(all, "transient_retained");
-	const bool is_expendable = away && !is_restored && !has_lasting_messages && reply_number(away, "sessions") == 0;
-	if (away && !is_expendable)
+	const bool may_remove = !is_restored && reply_number(away, "sessions") == 0;
+	json_t *all = transfer_request(t, json_pack("{s:i,s:b}", "limit", 1, "prepare_removal", may_remove),
+		"THEBES.MQTT.LIST." MQTT_STORE_NAME);
+	const bool is_expendable = reply_flag(all, "expendable");
+	if (all && !is_expendable)
 		(void)transfer_fail(t,
 			"the server has another one, with sessions: %lld, queued messages: %lld, retained messages: "
 			"%lld. "

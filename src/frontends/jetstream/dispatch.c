@@ -183,8 +183,13 @@ static bool request_spares_mqtt(const struct api_row *row, const struct api_arri
 	if (row->names == 0 || !stream_name_is_of_mqtt(first_token(q->names))) return true;
 	const struct sink_origin sender = sink_origin(q->msg->from);
 	if (sender.kind == SENDER_SERVER || slice_eq(request, SLICE("STREAM.INFO"))) return true;
-	for (size_t i = 0; i < COUNT_OF(upkeep) && sender_is_management(sender); i++)
-		if (slice_has_prefix(request, slice_of_str(upkeep[i]))) return true;
+	for (size_t i = 0; i < COUNT_OF(upkeep); i++) {
+		if (!slice_has_prefix(request, slice_of_str(upkeep[i]))) continue;
+		return sender_is_management(sender) ||
+		       js_error_set(e, JS_STATION_DENIED,
+			       "only a management user may administer the sessions and messages of MQTT in %s",
+			       MQTT_STORE_NAME);
+	}
 	return js_error_set(e, JS_STATION_DENIED, "%s is reserved for the sessions of MQTT", MQTT_STORE_NAME);
 }
 

@@ -166,6 +166,13 @@ def test_stored_user_has_rights_on_stations_until_it_is_removed(serve, join):
     assert device.last_words() == 0x87
 
 
+def test_stored_user_is_told_that_administration_needs_a_management_user(serve, join):
+    server = serve(users())
+    good(thebes("user", "add", "app", "--new-password-file", "-", "--server", server.url("admin", "admin"), input="a long password"))
+    code, _, err = thebes("mqtt", "retained", "--server", server.url(), "--user", "app", "--password", "a long password")
+    assert code == 1 and "only a management user" in err
+
+
 def test_wildcard_of_earlier_rights_gets_no_inboxes_of_others(serve, join):
     server = serve(users(device=""))
     admin, device = join(server, user="admin"), join(server, user="device")

@@ -53,6 +53,7 @@ struct aggregate {
 	int64_t window_ns, every_ns;
 	struct time_zone zone;
 	bool is_plain, has_zone, has_distinct;
+	bool compares_with_call;                         /* as in 1 < count(*), which format level 6 cannot compile */
 	enum expr_use value_use, filter_use;             /* of the expressions that read messages */
 	struct slice key_texts[AGGREGATE_KEY_PARTS_MAX]; /* borrowed from the spec, while it is compiled */
 	uint64_t result_work;

@@ -175,7 +175,8 @@ bool aggregate_has_distinct(const struct aggregate *a) { return a->has_distinct;
 unsigned aggregate_needs(const struct aggregate *a)
 {
 	if (!a) return 0;
-	unsigned needs = expr_needs(a->time) | expr_needs(a->having) | (a->has_zone ? EXPR_NEEDS_LEVEL_7 : 0);
+	unsigned needs = expr_needs(a->time) | expr_needs(a->having);
+	if (a->has_zone || a->compares_with_call) needs |= EXPR_NEEDS_LEVEL_7;
 	for (size_t i = 0; i < a->key_part_count; i++) needs |= expr_needs(a->key_parts[i]);
 	for (size_t i = 0; i < a->select_count; i++) needs |= expr_needs(a->selects[i].value);
 	for (const struct aggregate_call *call = a->calls; call < a->calls + a->call_count; call++) {

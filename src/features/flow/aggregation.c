@@ -211,7 +211,7 @@ bool flow_aggregation_allows(
 {
 	const char *refusal = log_format_level_refusal(stations->groups->log, FLOW_AGGREGATION_FORMAT_LEVEL);
 	if (refusal && flow_aggregates(fields)) return js_error_set(e, JS_FORMAT_LEVEL, "select: %s", refusal);
-	if (flow_aggregates(fields) && !flow_expressions_fit_level(fields, stations, e)) return false;
+	if (!flow_expressions_fit_level(fields, stations, e)) return false; /* a restore checks them only here */
 	if (!old) return true;
 	json_t *before = flow_object_fields(old);
 	const bool starts_again = !slice_eq(reply_slice(before, "since"), reply_slice(fields, "since"));

@@ -57,6 +57,11 @@ bool flow_naming_complete(json_t *fields, const struct object *old, const struct
 		(void)json_object_del(fields, FLOW_NAMING_KEY);
 		return true;
 	}
+
+	refusal = log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL);
+	if (refusal && !old && json_object_get(naming, FLOW_DISTINCT_KEYS_KEY)) /* it comes from a backup */
+		return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+
 	if (!naming) {
 		naming = old ? naming_of_stored_new(old) : NULL;
 		const bool has_sink = flow_place_of(reply_slice(fields, "to")).connector.n > 0;

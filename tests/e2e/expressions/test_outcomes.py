@@ -97,7 +97,8 @@ def test_doubles_begin_when_the_upgrade_is_finished(make_server, previous):
     assert await_flow(run, "retried")["dead_letters"] == 1
     assert "finished upgrade" in lines(run("dls", "ls", "weather", "--json"))[0]["reason"]
     for options in (("--where", "sqrt(payload.wind) > 1"), ("--window", "1d", "--select", "count(*)", "--time-zone", "CET"),
-                    ("--window", "none", "--select", "stddev(payload.wind)"), ("--window", "none", "--select", "CAST(count(*) AS INT)")):
+                    ("--window", "none", "--select", "stddev(payload.wind)"), ("--window", "none", "--select", "CAST(count(*) AS INT)"),
+                    ("--window", "none", "--select", "varies = max(payload.wind) <> min(payload.wind)")):
         bad(run("flow", "add", "newer", "--from", "weather", "--to", "calm", *options), 1, "finish-upgrade")
     bad(run("group", "add", "weather", "newer", "--where", "least(payload.wind, 2) > 1"), 1, "finish-upgrade")
 
@@ -110,3 +111,33 @@ def test_doubles_begin_when_the_upgrade_is_finished(make_server, previous):
         assert await_flow(run, name)["dead_letters"] == 0
         assert winds_in(run, target) == [11, WINDS[3]]
     assert winds_in(run, "calm") == [WINDS[0]] * 2
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+def test_a_restore_adds_no_flow_that_the_previous_version_would_misread(make_server, server, run, previous, tmp_path):
+    """A new aggregate has other keys than that version would give to its results."""
+    flows = {"plain": ("--where", "payload.wind > 1"), "root": ("--where", "sqrt(payload.wind) > 1"), "counts": ("--window", "1h", "--select", "count(*)")}
+    for name in ("weather", "calm"):
+        good(run("station", "add", name))
+    for name, options in flows.items():
+        good(run("flow", "add", name, "--from", "weather", "--to", "calm", *options))
+    good(run("backup", tmp_path / "backup"))
+
+    upgraded = make_server(binary=previous, jetstream=True)
+    assert upgraded.stop() == 0
+    upgraded.binary = binary_under_test()
+    upgraded.start()
+
+    def run_there(*words):
+        return thebes(*words, "--server", upgraded.url(), "--timeout", "30s")
+
+    def restored_flows():
+        return {name for name in flows if run_there("flow", "info", name)[0] == 0}
+
+    code, out, err = run_there("restore", tmp_path / "backup")
+    assert code == 1 and "finish-upgrade" in out + err, (out, err)
+    assert restored_flows() == {"plain"}
+    good(run_there("cluster", "finish-upgrade"))
+    good(run_there("restore", tmp_path / "backup"))
+    assert restored_flows() == set(flows)

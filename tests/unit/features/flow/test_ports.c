@@ -120,6 +120,7 @@ static void ports_connect(void)
 		source_synced, NULL, NULL };
 	flows_set_step(bed_flows(), &step, NULL);
 	flows_set_connectors(bed_flows(), &source, &sink, NULL);
+	flows_set_inspector(bed_flows(), NULL);
 }
 
 static void ports_begin(void)

@@ -117,6 +117,7 @@ static void source_connect(void)
 	outside.reading = NULL;
 	outside.open_count = 0;
 	flows_set_connectors(bed_flows(), &source, NULL, NULL);
+	flows_set_inspector(bed_flows(), NULL);
 }
 
 static void source_begin(const char *flow)

@@ -137,7 +137,9 @@ class Trial:
         if table.listed and (reasons or wanted != got):
             return "listed", table.listed
         if reasons:
-            unexpected = [reason for reason in reasons if not self.explains(table, reason)]
+            # A refused change leaves its row in the copy, so a later row with that key is refused too.
+            causes = [reasons[0], *(reason for reason in reasons[1:] if "duplicate key value" not in reason)]
+            unexpected = [reason for reason in causes if not self.explains(table, reason)]
             return ("unexpectedly refused", unexpected[0]) if unexpected else ("refused", table.limit)
         if wanted != got:
             return "wrong", f"the copy lacks {list(wanted - got)[:2]}, and has {list(got - wanted)[:2]}"

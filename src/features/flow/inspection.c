@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A setting of another system can stop a flow, or make its result wrong, long after the flow was added. So each of its
  * connectors is inspected when it is saved, and the answer has the findings as warnings. The flow is stored in any case: it
- * waits for what is missing, and loses nothing that way.
+ * waits for a missing table or right, and loses no message.
  *
  * The sources come first. Their samples pass the flow's condition and edits, so that the sink is compared with the messages
  * that it will get. */

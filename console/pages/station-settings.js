@@ -12,11 +12,11 @@ import { badge, card, facts } from "../ui/layout.js";
 import { loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { changeStation, purgeStation, removeStation } from "./station/actions.js";
-import { figure, retentionText } from "./station/describe.js";
+import { acksText, figure, retentionText } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** The page has its own words for these settings, and lists the others. */
-const DESCRIBED = ["partitions", "storage", "retention", "max_age", "max_msgs", "max_bytes", "subjects", "dedup", "dedup_content", "dead_letters",
+const DESCRIBED = ["partitions", "storage", "acks", "retention", "max_age", "max_msgs", "max_bytes", "subjects", "dedup", "dedup_content", "dead_letters",
 	"dls_max_age", "dls_max_count", "dls_max_bytes", "tier", "local_max_age", "local_max_bytes", "lineage", "counters"];
 
 /** @param {Api.Station} station */
@@ -28,6 +28,7 @@ function settingsCard(station) {
 			["Retention", retentionText(settings)],
 			...settingFacts(STATION_SETTINGS, settings, DESCRIBED),
 			["Kept in", settings.storage === "memory" ? "Memory" : "Files"],
+			["Acknowledgements", acksText(station)],
 			settings.tier && ["Older messages in", `Tier ${settings.tier}`],
 			[station.is_station ? "Additional subjects" : "Subjects", settings.subjects?.length ? h("code", settings.subjects.join(", ")) : "None"],
 			settings.counters && ["Counters", "One for each subject"],

@@ -105,6 +105,8 @@ void jetstream_set_limits(struct jetstream *js, struct auth *auth, const struct 
 		.msgs_max = conf->jetstream.batch.msgs_max,
 		.timeout_ns = (int64_t)conf->jetstream.batch.timeout_ns };
 	stations_limit(&js->stations, NULL, &server);
+	js->stations.forbids_early_acks = !conf->jetstream.allows_early_acks;
+	js->stations.acks_async_early = conf->jetstream.acks_async_early;
 	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;)
 		jetstream_limit_account(js, a, conf, map_get(&by_name, a->name));
 	map_deinit(&by_name);

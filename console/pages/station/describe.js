@@ -20,9 +20,18 @@ export function troubleBadge(state) {
 	return state !== "ok" && badge(state === "damaged" ? "Damaged" : "No leader", "bad");
 }
 
-/** @param {{ station: string, is_station: boolean, status: string }} row */
+/** @param {{ acks?: string }} station */
+export const acksBadge = ({ acks }) => acks === "early" && badge("Early acks", "warn");
+
+/** Describes the mode in effect, which the server's settings can make another than the requested one. @param {Api.Station} station */
+export function acksText({ acks, settings }) {
+	if (acks === "early") return "Early: a crash can lose the last acknowledged messages";
+	return settings.acks === "early" ? "After the sync: the server does not allow early ones" : "After the sync";
+}
+
+/** @param {{ station: string, is_station: boolean, status: string, acks?: string }} row */
 export function stationLink(row) {
-	return h("span.row", h("a.name.truncate", { href: href`/stations/${row.station}` }, row.station), !row.is_station && badge("Stream"), troubleBadge(row.status));
+	return h("span.row", h("a.name.truncate", { href: href`/stations/${row.station}` }, row.station), !row.is_station && badge("Stream"), acksBadge(row), troubleBadge(row.status));
 }
 
 /** A number in a table: pale if it is zero. @param {number} number @param {string} [tone] */

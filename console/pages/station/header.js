@@ -9,7 +9,7 @@ import { button, menu } from "../../ui/controls.js";
 import { badge, notice, pageHeader, tabs } from "../../ui/layout.js";
 import { tagBadges } from "../tag-badges.js";
 import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
-import { retentionText, troubleBadge } from "./describe.js";
+import { acksBadge, retentionText, troubleBadge } from "./describe.js";
 import { produce } from "./produce.js";
 import { showCode } from "./snippets.js";
 
@@ -61,7 +61,7 @@ export function stationHeader(page, current) {
 		pageHeader({
 			title: name,
 			crumbs: [["Stations", "#/stations"]],
-			badges: station && [troubleBadge(station.status), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
+			badges: station && [troubleBadge(station.status), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
 			description: station && summary(station),
 			actions: station && actions(station),
 		}),

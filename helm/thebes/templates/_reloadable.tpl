@@ -112,6 +112,8 @@ jetstream:
   max_mem: true
   max_file_store: true
   max_file: true
+  early_acks: true
+  early_acks_for_async: true
   unique_tag: true
   request_queue_limit: true
   limits: true

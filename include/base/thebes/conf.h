@@ -373,6 +373,7 @@ struct conf {
 		} key, prev_key;
 		const char *cipher;
 		bool is_strict;
+		bool allows_early_acks, acks_async_early;
 		int64_t max_ack_pending, max_request_batch; /* -1: no limit */
 		uint64_t duplicate_window_ns;               /* maximum for a stream; 0: no limit */
 		struct {

@@ -127,6 +127,7 @@ struct stations {
 	/* The catalogue is in doubt: the configuration that a stream has stored may be newer than its row, and is
 	 * kept. */
 	bool config_may_be_old;
+	bool forbids_early_acks, acks_async_early; /* settings of the server (thebes/station_acks.h) */
 	uint64_t open_count, closing_count;
 	bool closing;
 	uint64_t finishing;           /* stations that still log their last deliveries */

@@ -6,6 +6,7 @@
 #include "thebes/group_state.h"
 #include "thebes/js_settings.h"
 #include "thebes/json_writer.h"
+#include "thebes/station_acks.h"
 
 enum { OVERVIEW_ROWS = 5, MAP_STATIONS_MAX = 500, MAP_GROUPS_MAX = 2000, MAP_EDGES_MAX = 2000 };
 
@@ -99,9 +100,8 @@ static struct row_list rows_sorted(
 
 typedef void row_print_fn(struct buf *b, const struct inventory *v, const struct inventory_row *row);
 
-/* Returns the configuration of the first partition, as stream_config_shown does; NULL if this node does not know it. */
-static const struct stream_config *row_config(
-	const struct inventory *v, const struct inventory_row *row, struct stream_config *thawed)
+/* Returns NULL if this node does not know the stream. */
+static const struct station *row_first_partition(const struct inventory *v, const struct inventory_row *row)
 {
 	struct buf stream = { 0 };
 	if (row->first_partition)
@@ -111,6 +111,14 @@ static const struct stream_config *row_config(
 	const struct station *s =
 		stations_find(v->request->api->stations, v->request->account->name, buf_slice(&stream));
 	buf_deinit(&stream);
+	return s;
+}
+
+/* Returns the configuration of the first partition, as stream_config_shown does; NULL if this node does not know it. */
+static const struct stream_config *row_config(
+	const struct inventory *v, const struct inventory_row *row, struct stream_config *thawed)
+{
+	const struct station *s = row_first_partition(v, row);
 	return s ? stream_config_shown(station_listed_config(s), thawed) : NULL;
 }
 
@@ -151,6 +159,7 @@ static void station_row_print(struct buf *b, const struct inventory *v, const st
 	if (row->figures[FIGURE_LAST_MESSAGE_NS])
 		json_put_time(b, "last_message", (int64_t)row->figures[FIGURE_LAST_MESSAGE_NS]);
 	if (config) put_settings(b, config);
+	if (config) json_put_str(b, "acks", station_acks_early(row_first_partition(v, row)) ? "early" : "synced");
 	stream_config_deinit(&thawed);
 }
 

@@ -69,11 +69,12 @@ void changes_remove_unset(json_t *changes, const char *key)
 
 /* ---- settings in a configuration ---- */
 
-/* A setting that is off has no key. */
+/* A setting that is off, or has its default word, has no key. */
 static void setting_write_metadata(const struct setting *row, json_t *value, json_t *config)
 {
 	struct buf text = { 0 };
 	json_int_t number = json_integer_value(value);
+	if (row->type == SETTING_WORD && slice_eq_str(json_slice(value), row->fallback)) return;
 	if (json_is_string(value))
 		buf_append_str(&text, json_string_value(value));
 	else if (json_is_true(value))
@@ -104,6 +105,7 @@ static json_t *setting_read_metadata(const struct setting *row, json_t *config)
 	const char *text = config_metadata(config, row->metadata);
 	uint64_t number = 0;
 	if (row->type == SETTING_FLAG) return json_boolean(slice_eq_str(SLICE("on"), text));
+	if (row->type == SETTING_WORD && !text && !row->has_writer) return json_string(row->fallback);
 	if (!setting_is_numeric(row)) return json_string(text);
 	bool is_set = text && setting_parse_number(row, slice_of_str(text), &number) && number;
 	return json_integer((json_int_t)(is_set ? number : setting_default(row)));

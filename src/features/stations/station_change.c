@@ -18,11 +18,20 @@ static void config_set_subjects(json_t *config, json_t *others)
 	json_decref(own);
 }
 
+/* Without the key, `persist_mode: async` may still give early acknowledgements. */
+static void config_keep_synced(json_t *config, json_t *changes)
+{
+	const json_t *acks = json_object_get(json_object_get(changes, "metadata"), ACKS_KEY);
+	if (json_is_null(acks) && reply_is(config, "persist_mode", "async"))
+		config_set_metadata(config, ACKS_KEY, "synced");
+}
+
 static json_t *partition_changed_config(const struct station_job *job, unsigned part)
 {
 	json_t *config = json_deep_copy(json_object_get(job->parts[part].info, "config"));
 	json_t *subjects = json_object_get(job->request, "subjects");
 	config_patch(config, json_object_get(job->request, "changes"));
+	config_keep_synced(config, json_object_get(job->request, "changes"));
 	if (reply_flag(job->request, "promote")) config_promote(config, job->is_station);
 	long long age_ns = reply_number(config, "max_age");
 	if (age_ns > 0 && reply_number(config, "duplicate_window") > age_ns) /* ids are kept no longer than messages */

@@ -175,6 +175,7 @@ static void config_mark_given(json_t *config, const struct settings *s)
 {
 	struct buf keys = { 0 };
 	if (settings_have(s, "dead_letters")) buf_append_str(&keys, DEAD_LETTERS_KEY " " EXPIRED_KEY " ");
+	if (settings_have(s, "acks")) buf_append_str(&keys, ACKS_KEY " ");
 	if (settings_have(s, "dedup_content")) buf_append_str(&keys, setting_find("dedup_content")->metadata);
 	if (keys.n) config_set_metadata(config, JS_SETTINGS_MARKER, buf_str(&keys));
 	buf_deinit(&keys);

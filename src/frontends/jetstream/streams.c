@@ -14,6 +14,7 @@
 #include "thebes/requests/mirror.h"
 #include "thebes/requests/registry.h"
 #include "thebes/requests/stations.h"
+#include "thebes/station_acks.h"
 #include "thebes/station_keys.h"
 #include "thebes/station_partitions.h"
 #include "thebes/station_schema.h"
@@ -130,6 +131,7 @@ static void print_info(
 	json_key(b, "state");
 	print_state(b, station_stream(s), request);
 	print_local_count(b, s);
+	if (station_acks_early(s)) json_put_str(b, "thebes_acks", "early");
 	print_doubt(b, station_stream(s));
 	station_schema_print(b, s);
 	stream_tier_print(b, station_stream(s));
@@ -306,6 +308,23 @@ static bool check_retention_by_key(struct api_request *r, const struct station *
 	return false;
 }
 
+/* Earlier versions refuse every update of a stream with this key. A region's copy may have it at any level. */
+static bool check_acks_level(struct api_request *r, const struct station *s)
+{
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, EARLY_ACKS_FORMAT_LEVEL);
+	if (!refusal || !r->config.stages.has_acks || (s && station_listed_config(s)->stages.has_acks)) return true;
+	api_refuse(r, JS_FORMAT_LEVEL, refusal);
+	return false;
+}
+
+/* A restore does not pass here: it keeps the metadata of its backup. */
+static bool check_acks_allowed(struct api_request *r)
+{
+	if (stations_check_early_acks(r->api->stations, r->account->name, &r->config, &r->error)) return true;
+	api_fail(r);
+	return false;
+}
+
 /* Parses and checks the configuration for create and update. Returns false if the request is answered. */
 static bool parse_stream_config(struct api_request *r)
 {
@@ -336,7 +355,7 @@ static bool parse_stream_config(struct api_request *r)
 		api_refuse(r, JS_FORMAT_LEVEL, refusal);
 		return false;
 	}
-	if (!check_publishing_level(r) || !check_retention_by_key(r, s)) return false;
+	if (!check_publishing_level(r) || !check_retention_by_key(r, s) || !check_acks_level(r, s)) return false;
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;
@@ -416,7 +435,7 @@ bool api_check_new_stream(struct api_request *r)
 
 void api_stream_create(struct api_request *r)
 {
-	if (!parse_stream_config(r)) return;
+	if (!parse_stream_config(r) || !check_acks_allowed(r)) return;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (s) { /* an earlier version may have created the stream from the same request, without these two */
 		r->config.allow_atomic = station_listed_config(s)->allow_atomic;
@@ -503,7 +522,7 @@ static bool check_accepts_partial(struct api_request *r, const struct station *s
 
 void api_stream_update(struct api_request *r)
 {
-	if (!check_expected_config(r) || !parse_stream_config(r)) return;
+	if (!check_expected_config(r) || !parse_stream_config(r) || !check_acks_allowed(r)) return;
 	struct station *s = api_station_or_kept(r);
 	if (!s || !api_may_change(r, s) || !check_accepts_partial(r, s)) return;
 	r->config.mirror_direct &= r->config.is_mirror; /* a promotion may leave it set */

@@ -67,6 +67,10 @@ struct station_dead_letters {
 	struct dead_letter_copier *copier; /* owned; NULL until it is needed */
 };
 
+/* early_acks.c: the part of station_acks_early that depends only on the stream's configuration */
+enum early_acks_reason { EARLY_ACKS_NONE, EARLY_ACKS_METADATA, EARLY_ACKS_ASYNC, EARLY_ACKS_MEMORY };
+enum early_acks_reason early_acks_reason_of(const struct stations *t, const struct stream_config *c);
+
 struct station {
 	struct list link_by_age, link_by_dirty;
 	struct stations *stations;   /* borrowed */
@@ -98,6 +102,7 @@ struct station {
 	struct rate_sample {
 		uint64_t at_ns, last_seq, rate;
 	} sample; /* of station_sample_rate */
+	enum early_acks_reason early_acks; /* by the catalogue's configuration */
 	bool is_deleted, is_closing, is_subscribed;
 	bool has_new_config;     /* applied in this turn */
 	bool has_lineage;        /* by the catalogue's configuration */

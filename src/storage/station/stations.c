@@ -205,6 +205,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	station_make_key(&s->key, row->account, row->name);
 	s->account_n = row->account.n;
 	s->has_lineage = config.stages.has_lineage;
+	s->early_acks = early_acks_reason_of(t, &config);
 	struct stream_options o = { .io = t->io,
 		.diag = t->diag,
 		.groups = t->groups,
@@ -253,6 +254,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 		consumers_propose_acks(s->consumers);
 	stream_set_catalogue_config(s->stream, &config);
 	s->has_lineage = config.stages.has_lineage;
+	s->early_acks = early_acks_reason_of(t, &config);
 	stream_config_deinit(&config);
 	if (t->relay) subscribe(s);
 	station_list(s);

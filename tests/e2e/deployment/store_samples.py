@@ -560,6 +560,22 @@ class Backups:
             assert stored(admin, "copies", 3) == ["1", "2", "3"]
 
 
+class EarlyAcks:
+    """Level 7: the metadata of a station with early acknowledgements."""
+
+    async def write(self, site):
+        admin = site.start()
+        admin("station", "add", "clicks", "--acks", "early", "--max-age", "30d")
+        admin.produce("clicks", [1])
+        site.start()  # a clean stop loses nothing
+
+    async def check(self, site):
+        admin = site.start()
+        admin.produce("clicks", [2])
+        assert admin.json("station", "info", "clicks")["acks"] == "early"
+        assert stored(admin, "clicks", 2) == ["1", "2"]
+
+
 class FlowCounts:
     """Level 7: the counts of a flow, in the memo of its group."""
 
@@ -626,7 +642,7 @@ class FlowNumbers:
         assert (day["window_start"][10:], day["kinds"], day["spread"], day["tiny"]) == ("T00:00:00+09:00", 2, 1.73205080756888, 9e-50)
 
 
-SAMPLES = {"flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(), "meanings": Meanings(),
+SAMPLES = {"early-acks": EarlyAcks(), "flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(), "meanings": Meanings(),
            "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
            "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 

@@ -49,6 +49,9 @@ struct stream_tier {                               /* thebes/stream/tier.h */
 	int64_t local_max_age_ns, local_max_bytes; /* 0: no such limit; both 0: an hour */
 };
 
+#define ACKS_KEY "thebes.acks" /* in the metadata (thebes/station_acks.h) */
+enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
+
 /* The keys `thebes.*` of the metadata, or their defaults (thebes/station_settings.def). Plain values, which are copied with the struct. */
 struct stream_stages {
 	struct stream_schema schema;
@@ -57,6 +60,8 @@ struct stream_stages {
 	struct stream_tier tier;
 	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
 	int has_lineage;          /* boolean: each message is stored with its producer */
+	enum stream_acks acks;    /* as requested; station_acks_early has the mode in effect */
+	bool has_acks;            /* the metadata has that key */
 };
 
 enum { PUBLISHING_FORMAT_LEVEL = 5 }; /* of batches, counters, schedules and persist_mode */
@@ -82,7 +87,7 @@ struct stream_config {
 	bool allow_msg_ttl;               /* the header Nats-TTL of a message says when it expires */
 	bool allow_atomic, allow_batched; /* atomic batches; fast batches */
 	bool allow_msg_counter, allow_msg_schedules;
-	bool is_persist_async;           /* kept and shown: messages are synced all the same */
+	bool is_persist_async;           /* has an effect only with jetstream.early_acks_for_async */
 	struct stream_mapping transform; /* subject_transform: of messages before they are stored */
 	struct stream_mapping republish; /* of messages after they are stored */
 	bool republish_headers_only;

@@ -10,6 +10,13 @@
 
 /* ---- ls ---- */
 
+static bool info_has_early_acks(json_t *info) { return reply_is(info, "thebes_acks", "early"); }
+
+static bool info_asks_for_early_acks(json_t *info)
+{
+	return slice_eq_str(SLICE("early"), config_metadata(json_object_get(info, "config"), ACKS_KEY));
+}
+
 /* Prints the stream's reply, with the station's name first. */
 static void print_stream_json(json_t *info)
 {
@@ -20,8 +27,9 @@ static void print_stream_json(json_t *info)
 		slice_of_str(json_string_value(json_object_get(json_object_get(info, "config"), "name"))), &partition);
 	(void)json_object_set_new(all, "station", json_string(buf_str(&name)));
 	(void)json_object_set_new(all, "partition", json_integer(partition));
+	(void)json_object_set_new(all, "acks", json_string(info_has_early_acks(info) ? "early" : "synced"));
 	(void)json_object_update(all, info);
-	static const char *const of_the_answer[] = { "type", "total", "offset", "limit" };
+	static const char *const of_the_answer[] = { "type", "total", "offset", "limit", "thebes_acks" };
 	for (size_t i = 0; i < COUNT_OF(of_the_answer); i++) (void)json_object_del(all, of_the_answer[i]);
 	(void)output_json(all);
 	json_decref(all);
@@ -61,6 +69,9 @@ static void print_row(json_t *info, bool is_wide)
 		reply_number(info, "state.messages"), reply_number(info, "state.bytes"),
 		reply_number(info, "state.consumer_count"));
 	if (is_wide) row_print_wide(&row, info);
+	/* A stream in memory has them unasked, and scripts rely on its five columns. */
+	bool is_unasked = reply_is(info, "config.storage", "memory") && !info_asks_for_early_acks(info);
+	if (info_has_early_acks(info) && (is_wide || !is_unasked)) buf_append_str(&row, "  early acks");
 	output_line("%s%s", buf_str(&row), json_object_get(info, "doubt") ? "  damaged, read-only" : "");
 	buf_deinit(&name);
 	buf_deinit(&row);
@@ -137,6 +148,14 @@ static void show_limits(json_t *config)
 		(void)printf("  kept for     %s\n", buf_str(&text));
 	}
 	buf_deinit(&text);
+}
+
+static void show_acks(json_t *info)
+{
+	if (info_has_early_acks(info))
+		output_line("  acks         early: a crash can lose the last acknowledged messages");
+	else if (info_asks_for_early_acks(info))
+		output_line("  acks         synced: the server does not allow the requested mode");
 }
 
 static void show_tier(json_t *config)
@@ -232,6 +251,7 @@ static void show_info(const struct options *o, json_t *info)
 		printf("%s%s", i ? ", " : "", json_string_value(subject));
 	(void)printf("\n  storage      %s\n  replicas     %lld\n",
 		json_string_value(json_object_get(config, "storage")), reply_number(config, "num_replicas"));
+	show_acks(info);
 	if (retention && strcmp(retention, "limits") != 0)
 		(void)printf("  kept until   %s\n",
 			strcmp(retention, "interest") == 0 ? "every group has acknowledged it" : "it is acknowledged");

@@ -90,6 +90,7 @@ static void report_add_partition(json_t *report, json_t *info)
 	if (reply_time_ns(info, "state.last_ts") > reply_time_ns(report, "last_message"))
 		(void)json_object_set(report, "last_message", reply_field(info, "state.last_ts"));
 	if (reply_field(info, "doubt")) reply_set(report, "status", json_string("damaged"));
+	if (reply_is(info, "thebes_acks", "early")) reply_set(report, "acks", json_string("early"));
 	report_add_schema(report, json_object_get(info, "attached_schema"));
 	(void)json_array_append_new(json_object_get(report, "partitions"), row);
 }
@@ -102,6 +103,7 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 	json_t *producers = reply_field(found, "clients.clients"), *report = json_object(), *groups = json_object();
 	reply_set(settings, "partitions", json_integer((json_int_t)json_array_size(infos)));
 	members_copy(report, found, names);
+	reply_set(report, "acks", json_string("synced"));
 	(void)json_object_update_new(report,
 		json_pack("{s:s,s:s,s:o,s:n,s:o,s:[],s:o,s:[]}", "status", "ok", "created",
 			reply_text(first, "created"), "settings", settings, "schema", "rights", report_rights(c, first),

@@ -106,6 +106,7 @@ bool config_stages_parse(struct stream_config *c, struct js_error *e)
 	const char *key;
 	bool are_valid = true;
 	stages_set_defaults(&c->stages);
+	c->stages.has_acks = json_object_get(metadata, ACKS_KEY) != NULL;
 	json_object_foreach(metadata, key, value)
 	{
 		if (!slice_has_prefix(slice_of_str(key), SLICE("thebes."))) continue;

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_acks — decides which streams may send a PubAck before the message is synced. Part of the station module. Loop
+ * thread only. */
+#ifndef THEBES_STATION_ACKS_H
+#define THEBES_STATION_ACKS_H
+
+#include "thebes/station.h"
+
+enum { EARLY_ACKS_FORMAT_LEVEL = 7 };
+
+/* Returns true if publishes to the stream may be acknowledged early now. That needs jetstream.early_acks, and one of:
+ *   - the metadata `thebes.acks: early`, and the format level;
+ *   - `persist_mode: async` without that metadata, jetstream.early_acks_for_async, and the format level;
+ *   - storage in memory on a single node, which a start empties.
+ * It is false for internal streams. An update or a reload can change the result between two publishes. */
+bool station_acks_early(const struct station *s);
+/* Returns false with *e set if a stream that is created or updated newly asks for early acknowledgements, and the
+ * operator forbids them. */
+must_check bool stations_check_early_acks(
+	const struct stations *t, struct slice account, const struct stream_config *c, struct js_error *e);
+
+#endif

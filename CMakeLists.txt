@@ -37,10 +37,10 @@ pkg_check_modules(CRYPT REQUIRED IMPORTED_TARGET libcrypt)
 find_library(CMOCKA_LIBRARY cmocka REQUIRED)
 
 # A module may depend only on those before it (docs/internals/ARCHITECTURE.md).
-thebes_layer(base base jwt schema io cipher diag wire share expr conf worker aggregate net http s3 tracing)
+thebes_layer(base base jwt schema io cipher diag wire share expr conf worker net http s3 tracing)
 thebes_layer(messaging router auth event local routes leaf gateway callout oidc client websocket)
 thebes_layer(storage log raft peer relay stream consumer backup catalogue station membership)
-thebes_layer(features api proxy stations audit registry tier task flow mirror region accounts function connector alert tag apply query journey history admin)
+thebes_layer(features api proxy stations audit registry tier task aggregate flow mirror region mqtt_store accounts function connector alert tag apply query journey history admin)
 thebes_layer(frontends stan mqtt jetstream monitor web memphis cli)
 list(APPEND THEBES_INCLUDES ${CMAKE_SOURCE_DIR}/include/node)
 add_subdirectory(src/node)

@@ -23,8 +23,8 @@ parts_table() {
 	local folder path apart store
 	store=$(modules io log raft stream consumer station catalogue)
 	say "unit; unit; src/ include/ tests/unit/ tests/sim/ tests/wire/ tests/fuzz/ tests/check.h"
-	say "seeds; sims gate; tests/sim/ scripts/run-sims src/storage/ $(modules io task flow mirror tier region mqtt alert)"
-	say "bugs; sims bugs; tests/sim/ scripts/run-sims include/base/thebes/fault.def src/storage/ $(modules task flow mirror tier region mqtt alert)"
+	say "seeds; sims gate; tests/sim/ scripts/run-sims src/storage/ $(modules io task flow mirror tier region mqtt mqtt_store alert)"
+	say "bugs; sims bugs; tests/sim/ scripts/run-sims include/base/thebes/fault.def src/storage/ $(modules task flow mirror tier region mqtt mqtt_store alert)"
 	for folder in $(git ls-files -co --exclude-standard -- 'tests/e2e/*/test_*.py' | cut -d / -f 3 | sort -u); do
 		apart=$(for path in "${E2E_APART[@]}"; do [[ $path != $folder/* ]] || printf ' -e2e:%s' "$path"; done)
 		say "e2e-$folder; e2e $folder; e2e:$folder$apart $(e2e_further_inputs "$folder")"
@@ -53,7 +53,7 @@ e2e_further_inputs() {
 	core) say tests/e2e/{go,node}/ "$(modules base)" ;;
 	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ ;;
 	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
-	model) modules stream consumer station flow mirror region tier mqtt backup membership ;;
+	model) modules stream consumer station flow mirror region tier mqtt mqtt_store backup membership ;;
 	monitoring) say monitoring/ "$(modules journey)" ;;
 	mqtt) say tests/e2e/mqtt/{rumqttc,scenarios}/ tests/e2e/hostile/shifted_clock.c ;;
 	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes ;;

@@ -99,7 +99,7 @@ void files_make_ports(struct node *n, struct node_file *file)
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "websocket", n->websocket.http.tls ? "wss" : "ws", &n->websocket.http.addr);
 	}
-	if (mqtt_address(n->jetstream.api.mqtt, &addr)) {
+	if (mqtt_address(n->mqtt, &addr)) {
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "mqtt", n->conf.mqtt.tls.is_on ? "mqtts" : "mqtt", &addr);
 	}

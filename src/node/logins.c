@@ -16,14 +16,14 @@ static void node_on_account(struct auth_watch *w, struct account *account)
 	monitor_serve_account(&n->monitor, account);
 	cluster_watch_account(&n->cluster, account);
 	if (n->memphis) memphis_open_accounts(n->memphis);
-	stan_open_accounts(n->jetstream.api.stan);
+	stan_open_accounts(n->stan);
 }
 
 static void node_on_sessions(struct auth_watch *w)
 {
 	struct node *n = CONTAINER_OF(w, struct node, auth_watch);
 	clients_check_stored_users(&n->clients);
-	mqtt_check_users(n->jetstream.api.mqtt);
+	mqtt_check_users(n->mqtt);
 	local_clients_check_users(&n->locals);
 	if (n->jetstream.state == JETSTREAM_OPEN) api_check_owners(&n->jetstream.api);
 }

@@ -310,8 +310,8 @@ void node_deinit(struct node *n)
 		leafs_free(n->leafs);
 		n->monitor.leafs = NULL;
 		memphis_free(n->memphis);
-		stan_free(n->jetstream.api.stan);
-		mqtt_free(n->jetstream.api.mqtt);
+		stan_free(n->stan);
+		mqtt_free(n->mqtt);
 		web_free(n->web);
 		n->monitor.web = NULL;
 		node_stapling_close(n);

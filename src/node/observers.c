@@ -67,14 +67,15 @@ enum err node_observers_open(struct node *n)
 {
 	struct jetstream *js = &n->jetstream;
 	if (!n->conf.jetstream.enabled) return OK;
-	js->api.record_change = audit_record_request;
-	n->audit = js->api.audit = audit_new(&(struct audit_parts) { .io = n->io,
+	n->audit = audit_new(&(struct audit_parts) { .io = n->io,
 		.diag = &n->diag,
 		.auth = &n->auth,
 		.log = js->log,
 		.catalogue = js->catalogue,
 		.relay = js->stations.relay,
 		.server_name = n->conf.server_name ? n->server_name : NULL });
+	audit_attach(n->audit, &js->api);
+	js->api.record_change = audit_record_request;
 	return n->conf.tracing.endpoint ? node_open_tracer(n) : OK;
 }
 

@@ -499,32 +499,34 @@ static enum err node_open_stan(struct node *n)
 {
 	struct jetstream *js = &n->jetstream;
 	if (!n->conf.streaming.cluster_id) return OK;
-	js->api.stan = stan_new(&(struct stan_parts) { &n->conf, &js->stations, js->catalogue, js->membership });
+	n->stan = stan_new(&(struct stan_parts) { &n->conf, &js->stations, js->catalogue, js->membership });
+	stan_attach(n->stan, &js->api);
 	return OK;
 }
 
 static void stan_on_reload(struct node *n, const struct node_reloaded *r)
 {
 	(void)r;
-	stan_open_accounts(n->jetstream.api.stan);
+	stan_open_accounts(n->stan);
 }
 static void stan_on_close(struct node *n)
 {
-	stan_free(n->jetstream.api.stan);
-	n->jetstream.api.stan = NULL;
+	stan_free(n->stan);
+	n->stan = NULL;
+	stan_attach(NULL, &n->jetstream.api);
 }
 
 /* ---- MQTT ---- */
 
 static enum err node_open_mqtt_port(struct node *n, const char *host, uint16_t port)
 {
-	return mqtt_listen(n->jetstream.api.mqtt, host, port);
+	return mqtt_listen(n->mqtt, host, port);
 }
 
 static void node_on_websocket_mqtt(
 	struct websocket_port *p, struct conn *conn, const struct io_addr *peer, const struct client_cookies *cookies)
 {
-	mqtt_accept_websocket(CONTAINER_OF(p, struct node, websocket)->jetstream.api.mqtt, conn, peer, cookies);
+	mqtt_accept_websocket(CONTAINER_OF(p, struct node, websocket)->mqtt, conn, peer, cookies);
 }
 
 /* A node without the port may still lead the store of an account. A port that cannot be opened does not stop the server,
@@ -538,7 +540,8 @@ static enum err node_open_mqtt(struct node *n)
 	if (!n->conf.jetstream.enabled) return OK;
 	struct mqtt_server *m = mqtt_new(
 		&(struct mqtt_parts) { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue });
-	n->jetstream.api.mqtt = m;
+	n->mqtt = m;
+	mqtt_attach(m, &n->jetstream.api);
 	if (!c->listen.is_on) return OK;
 	enum err e = settings_tls(n->io, &c->tls, "mqtt.tls", &t, &why);
 	if (e == OK) e = node_listen(n, &c->listen, node_open_mqtt_port);
@@ -555,11 +558,8 @@ static enum err node_open_mqtt(struct node *n)
 	return OK;
 }
 
-static void mqtt_on_reload(struct node *n, const struct node_reloaded *r)
-{
-	mqtt_reload(n->jetstream.api.mqtt, r->mqtt_tls);
-}
-static void mqtt_on_close(struct node *n) { mqtt_close(n->jetstream.api.mqtt); }
+static void mqtt_on_reload(struct node *n, const struct node_reloaded *r) { mqtt_reload(n->mqtt, r->mqtt_tls); }
+static void mqtt_on_close(struct node *n) { mqtt_close(n->mqtt); }
 
 /* ---- reloading and closing ---- */
 

@@ -14,7 +14,7 @@ static void node_close_listeners(struct node *n)
 {
 	n->monitor.is_accepting_clients = false;
 	listener_close(&n->listener);
-	mqtt_stop_listening(n->jetstream.api.mqtt);
+	mqtt_stop_listening(n->mqtt);
 	if (n->websocket.clients) http_close(&n->websocket.http);
 }
 
@@ -52,9 +52,9 @@ static void node_begin_stop(struct node *n)
 		return;
 	}
 
-	mqtt_drain(n->jetstream.api.mqtt);
+	mqtt_drain(n->mqtt);
 	n->is_draining_mqtt = true;
-	if (mqtt_is_drained(n->jetstream.api.mqtt)) node_hand_over(n);
+	if (mqtt_is_drained(n->mqtt)) node_hand_over(n);
 }
 
 void node_stop(struct node *n, bool at_once)
@@ -87,7 +87,7 @@ static void node_stop_flushing(struct node *n)
 void node_stop_step(struct node *n)
 {
 	if (n->state == NODE_LAME && n->clients.count == 0) node_begin_stop(n);
-	if (n->is_draining_mqtt && mqtt_is_drained(n->jetstream.api.mqtt)) node_hand_over(n);
+	if (n->is_draining_mqtt && mqtt_is_drained(n->mqtt)) node_hand_over(n);
 	if (n->is_handing_over && jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
 	if (n->state != NODE_STOPPING || n->is_draining_mqtt || n->is_handing_over) return;
 	if (n->clients.count == 0 && node_audit_is_closed(n)) { /* no more requests can come */

@@ -25,24 +25,30 @@ void node_tasks_open(struct node *n)
 #define TASK(name) tasks_add_kind(n->tasks, &(name));
 #include "tasks.def"
 #undef TASK
-	js->api.regions = n->regions = regions_new(&js->api, n->server_name, js->membership, n->tasks);
-	js->api.copy_is_stale = copy_is_stale;
+	n->regions = regions_new(&js->api, n->server_name, js->membership, n->tasks);
 	n->tags = tags_new(&js->stations, js->catalogue);
-	js->api.flows = flows_new(&js->stations, js->catalogue, js->membership, n->tasks);
+	n->flows = flows_new(&js->stations, js->catalogue, js->membership, n->tasks);
 	const struct alerts_parts parts = { &n->conf, n->server_name, &n->net, &js->stations, js->catalogue,
 		js->membership, n->tasks };
-	js->api.alerts = n->alerts = alerts_new(&parts);
-	js->api.functions = n->functions =
+	n->alerts = alerts_new(&parts);
+	n->functions =
 		functions_new(&(struct functions_parts) { &n->conf, n->server_name, js->catalogue, &n->workers });
-	flows_set_step(js->api.flows, &function_step, n->functions);
+	flows_set_step(n->flows, &function_step, n->functions);
 	n->role = s3_role_new(&(struct s3_role_parts) { &n->net, &n->conf, n->host->env, n->host->arg });
-	js->api.connectors = n->connectors = connectors_new(&(struct connectors_parts) {
+	n->connectors = connectors_new(&(struct connectors_parts) {
 		&n->conf, &n->net, &n->memory, js->catalogue, &n->workers, js->stations.groups->log, n->role });
-	js->api.tiers = n->tiers =
-		tiers_new(&(struct tiers_parts) { &n->conf, &n->net, &js->stations, js->catalogue, n->role });
-	flows_set_connectors(js->api.flows, &connector_source_ops, &connector_sink_ops, n->connectors);
-	flows_set_inspector(js->api.flows, &connector_inspector_ops);
-	flows_set_caller(js->api.flows, &connector_call_ops, &n->conf);
+	n->tiers = tiers_new(&(struct tiers_parts) { &n->conf, &n->net, &js->stations, js->catalogue, n->role });
+	flows_set_connectors(n->flows, &connector_source_ops, &connector_sink_ops, n->connectors);
+	flows_set_inspector(n->flows, &connector_inspector_ops);
+	flows_set_caller(n->flows, &connector_call_ops, &n->conf);
+	flows_set_stale_check(n->flows, copy_is_stale);
+
+	regions_attach(n->regions, &js->api);
+	flows_attach(n->flows, &js->api);
+	alerts_attach(n->alerts, &js->api);
+	functions_attach(n->functions, &js->api);
+	connectors_attach(n->connectors, &js->api);
+	tiers_attach(n->tiers, &js->api);
 }
 
 void node_tasks_reload(struct node *n)
@@ -58,8 +64,9 @@ void node_tasks_close(struct node *n)
 	regions_close(n->regions);
 	tags_free(n->tags);
 	n->tags = NULL;
-	flows_free(n->jetstream.api.flows);
-	n->jetstream.api.flows = NULL;
+	flows_free(n->flows);
+	n->flows = NULL;
+	flows_attach(NULL, &n->jetstream.api);
 	alerts_close(n->alerts);
 	functions_close(n->functions);
 	connectors_close(n->connectors);

@@ -65,7 +65,7 @@ void node_users_turn_end(struct node *n)
 	if (n->users_revision == catalogue_users_revision(js->catalogue)) return;
 	n->users_revision = catalogue_users_revision(js->catalogue);
 	clients_check_stored_users(&n->clients);
-	mqtt_check_users(n->jetstream.api.mqtt);
+	mqtt_check_users(n->mqtt);
 	leafs_check_users(n->leafs);
 	local_clients_check_users(&n->locals);
 	api_check_owners(&n->jetstream.api);

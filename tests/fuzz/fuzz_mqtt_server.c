@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The packets of an MQTT client in each version, topics, headers, and the records and frames of the server. What is
  * translated must come back as it was, and what reaches NATS or a subscriber must be valid there. */
-#include "item.h"
 #include "packet.h"
+#include "thebes/mqtt_item.h"
 
 static void topic_check(struct slice text)
 {

@@ -22,6 +22,7 @@ unsigned alert_format_level(const char *json); /* that an alert with these field
 struct json_t *alert_fields_patch(struct json_t *status, struct json_t *changes);
 
 struct alerts;
+struct api;
 struct alert_delivery;
 
 /* All borrowed. */
@@ -35,6 +36,9 @@ struct alerts_parts {
 	struct tasks *tasks;
 };
 struct alerts *alerts_new(const struct alerts_parts *parts);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void alerts_attach(struct alerts *alerts, struct api *api);
+struct alerts *alerts_of_api(const struct api *api);
 /* Call it after tasks_free, and before the catalogue closes. Idempotent. These three accept NULL. */
 void alerts_close(struct alerts *all);
 bool alerts_are_closed(const struct alerts *all);

@@ -11,6 +11,7 @@
 #include "thebes/auth.h"
 #include "thebes/objects.h"
 
+struct api;
 struct audit;
 struct relay;
 
@@ -77,6 +78,9 @@ struct audit_parts { /* borrowed */
 	const char *server_name;
 };
 struct audit *audit_new(const struct audit_parts *parts);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void audit_attach(struct audit *audit, struct api *api);
+struct audit *audit_of_api(const struct api *api);
 /* Stores the entries that wait, for at most a second. The catalogue may close when audit_is_closed returns true. */
 void audit_close(struct audit *a);
 bool audit_is_closed(const struct audit *a);

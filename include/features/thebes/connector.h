@@ -32,6 +32,7 @@ must_check bool connector_fields_accept(
 
 /* ---- the connectors of a node ---- */
 
+struct api;
 struct connectors;
 struct s3_role;
 /* All borrowed. */
@@ -45,6 +46,9 @@ struct connectors_parts {
 	struct s3_role *role;
 };
 struct connectors *connectors_new(const struct connectors_parts *parts);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void connectors_attach(struct connectors *connectors, struct api *api);
+struct connectors *connectors_of_api(const struct api *api);
 /* For flows_set_connectors, with the result of connectors_new as the context. */
 extern const struct flow_source_ops connector_source_ops;
 extern const struct flow_sink_ops connector_sink_ops;

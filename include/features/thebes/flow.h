@@ -27,11 +27,18 @@ enum {
 };
 
 struct consumer;
+struct api;
 struct flows;
 
 /* Adds the kind of task. Everything is borrowed; `membership` is NULL on a single node. */
 struct flows *flows_new(
 	struct stations *stations, struct catalogue *catalogue, struct membership *membership, struct tasks *tasks);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void flows_attach(struct flows *flows, struct api *api);
+struct flows *flows_of_api(const struct api *api);
+/* Lets group_judge detect a stale copy of another region's stream. The module region comes after this one. */
+typedef bool flow_stale_fn(const struct stations *stations, const struct station *s);
+void flows_set_stale_check(struct flows *flows, flow_stale_fn *copy_is_stale);
 /* Ends the queries with an error. Call it after tasks_free, before stations and catalogue close. NULL allowed. */
 void flows_free(struct flows *flows);
 

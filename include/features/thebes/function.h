@@ -27,6 +27,7 @@ enum {
 
 /* ---- the functions of a node ---- */
 
+struct api;
 struct functions;
 /* All borrowed. */
 struct functions_parts {
@@ -36,6 +37,9 @@ struct functions_parts {
 	struct workers *workers; /* also gives io and diag */
 };
 struct functions *functions_new(const struct functions_parts *parts);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void functions_attach(struct functions *functions, struct api *api);
+struct functions *functions_of_api(const struct api *api);
 /* These five accept NULL. */
 void functions_reload(struct functions *all);
 void functions_close(struct functions *all); /* cancels all jobs; before the catalogue closes. Idempotent */

@@ -28,6 +28,9 @@ struct regions;
 /* Everything is borrowed; `membership` is NULL on a single node. */
 struct regions *regions_new(
 	const struct api *api, const char *server_name, struct membership *membership, struct tasks *tasks);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void regions_attach(struct regions *regions, struct api *api);
+struct regions *regions_of_api(const struct api *api);
 void regions_connect(struct regions *all, struct leafs *leafs); /* these close before regions_free */
 void regions_close(struct regions *all);                        /* after tasks_free. NULL allowed, as in the next two */
 bool regions_are_closed(const struct regions *all);

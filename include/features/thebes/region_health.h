@@ -18,6 +18,6 @@ struct copy_health {
 	bool has_trouble;  /* several attempts in a row have failed, or the origin is too fast */
 };
 struct copy_health copy_health_get(const struct stations *t, const struct station *s); /* on the stream's leader */
-bool copy_is_stale(const struct stations *t, const struct station *s);                 /* for api.copy_is_stale */
+bool copy_is_stale(const struct stations *t, const struct station *s);                 /* for flows_set_stale_check */
 
 #endif

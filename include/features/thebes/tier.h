@@ -13,6 +13,7 @@
 #define TIER_KIND "tier"
 #define TIER_KEY "thebes.tier" /* in the metadata of a stream; the keys of its limits begin with it */
 
+struct api;
 struct tiers;
 struct s3_request;
 struct s3_role;
@@ -25,6 +26,9 @@ struct tiers_parts { /* all borrowed */
 	struct s3_role *role;
 };
 struct tiers *tiers_new(const struct tiers_parts *parts);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void tiers_attach(struct tiers *tiers, struct api *api);
+struct tiers *tiers_of_api(const struct api *api);
 /* The next three allow NULL. Close before the stations do; reads from tiers fail afterwards. */
 void tiers_close(struct tiers *t);
 bool tiers_are_closed(const struct tiers *t);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* mqtt — serves the clients of MQTT 3.1, 3.1.1 and 5 (docs/internals/MQTT.md). The node of a connection parses packets, and checks
- * logins and permissions. The leader of one stream of the account has all sessions, queues and retained messages.
+ * logins and permissions. The leader of one stream of the account has all sessions, queues and retained messages
+ * (thebes/mqtt_store.h).
  *
  *   client ──> its node ──link──> leader ──> station ──> store, synced ──link──> nodes ──> PUBACK, deliveries
  *                                    └──<──> router: NATS clients
@@ -13,6 +14,7 @@
 #include "thebes/conf.h"
 #include "thebes/station.h"
 
+struct api;
 struct mqtt_server;
 
 enum { MQTT_FORMAT_LEVEL = 6 };
@@ -25,6 +27,9 @@ struct mqtt_parts {
 	const struct catalogue *catalogue;
 };
 struct mqtt_server *mqtt_new(const struct mqtt_parts *parts);
+/* For metrics and the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void mqtt_attach(struct mqtt_server *m, struct api *api);
+struct mqtt_server *mqtt_of_api(const struct api *api);
 /* Begins a planned stop: ends all connections, so that their wills are published now. */
 void mqtt_drain(struct mqtt_server *m);
 /* Returns true when the stores have committed these ends and wills, or the time for that is over. */

@@ -16,6 +16,7 @@
 
 struct json_t; /* jansson's */
 struct membership;
+struct api;
 struct stan;
 struct stan_listing;
 
@@ -36,6 +37,9 @@ struct stan_parts {
 	const struct membership *membership; /* NULL on a single node */
 };
 struct stan *stan_new(const struct stan_parts *parts);
+/* For the handlers of requests (api_attach). The second returns NULL while nothing is attached. */
+void stan_attach(struct stan *stan, struct api *api);
+struct stan *stan_of_api(const struct api *api);
 /* Serves the accounts that have appeared since. Accepts NULL. */
 void stan_open_accounts(struct stan *s);
 /* Ends the work in progress without replies; clients and subscriptions stay stored. Accepts NULL. */

@@ -104,6 +104,7 @@ struct node {
 	struct gateways *gateways; /* owned; NULL without a gateway map */
 	struct jetstream jetstream;
 	struct tasks *tasks;                     /* owned; NULL unless JetStream is open */
+	struct flows *flows;                     /* the same */
 	struct regions *regions;                 /* owned; NULL without JetStream */
 	struct alerts *alerts;                   /* the same */
 	struct functions *functions;             /* the same */
@@ -115,6 +116,8 @@ struct node {
 	struct tracer *tracer;                   /* owned; NULL unless it is configured */
 	struct web *web;                         /* owned; NULL without web.listen and memphis.http */
 	struct memphis *memphis;                 /* owned; NULL unless it is configured */
+	struct stan *stan;                       /* owned; NULL unless NATS Streaming is on */
+	struct mqtt_server *mqtt;                /* owned; NULL until the node serves, and without JetStream */
 	struct resolver *resolver;               /* owned; NULL without an operator, a callout or oidc */
 	struct callout *callout;                 /* the same */
 	struct oidc *oidc;                       /* owned */

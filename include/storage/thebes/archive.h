@@ -5,6 +5,7 @@
 #define THEBES_API_ARCHIVE_H
 
 #include "thebes/base.h"
+#include "thebes/base/varint.h"
 #include "thebes/dead_letters.h"
 
 /* Bounds of the memory that one item needs. */
@@ -85,11 +86,7 @@ must_check bool archive_dead_letter_take(struct slice *in, struct archive_dead_l
 #define ARCHIVE_KEPT_NAME "thebes/kept"
 void archive_kept_append(struct buf *b, uint64_t first, uint64_t last);
 
-void uvarint_append(struct buf *b, uint64_t v);
 /* For the files of archive.c. */
 must_check enum err archive_tar_next(struct archive *a, struct slice *in, struct archive_item *out);
-/* Read Go's variable-length integers. ERR_AGAIN, ERR_CORRUPT. */
-must_check enum err uvarint_take(struct slice *in, uint64_t *out);
-must_check enum err varint_take(struct slice *in, int64_t *out);
 
 #endif

@@ -60,9 +60,9 @@ static bool asker_may_see_flow(struct asker *asker, const char *name, const stru
 	if (auth_session_is_management(&asker->client.session)) return true;
 	const struct object *o = object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, slice_of_str(name));
 	struct js_error ignored;
-	return o && r->api->flows && (!inbox || flow_inbox_is_of(inbox, o)) &&
+	return o && flows_of_api(r->api) && (!inbox || flow_inbox_is_of(inbox, o)) &&
 	       asker_may_request(asker, "THEBES.FLOW.INFO", name, NULL) &&
-	       flow_object_allows(r->api->flows, &asker->client, o, FLOW_SEE, &ignored);
+	       flow_object_allows(flows_of_api(r->api), &asker->client, o, FLOW_SEE, &ignored);
 }
 
 /* The nodes have left out other accounts. A user who only writes to a stream may request its information, too. */

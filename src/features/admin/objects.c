@@ -330,7 +330,7 @@ static void object_call_write(struct object_call *c)
 	if (is_put && strcmp(r->stream, ALERT_KIND) == 0) is_good = alert_fits_format_level(r, c->fields);
 	if (!is_put && strcmp(r->stream, CONNECTOR_KIND) == 0) is_good = api_connector_may_go(r);
 	if (!is_put && strcmp(r->stream, TIER_KIND) == 0)
-		is_good = tier_may_go(r->api->tiers, change.account, change.name, &r->error);
+		is_good = tier_may_go(tiers_of_api(r->api), change.account, change.name, &r->error);
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);
 	if (is_put && strcmp(r->stream, FLOW_KIND) == 0) is_good = flow_fields_complete(r, old, &c->fields);
 	if (is_put && strcmp(r->stream, TIER_KIND) == 0) is_good = tier_fields_complete(c, old);

@@ -2,6 +2,7 @@
 /* The alerts of a node: their life, their status, and test messages. */
 #include "alert_internal.h"
 
+#include "thebes/api.h"
 #include "thebes/api_run_as.h"
 #include "thebes/dial.h"
 #include "thebes/js_json.h"
@@ -253,3 +254,7 @@ void alert_test_cancel(struct alert_test *t)
 	t->delivery = NULL;
 	t->alerts->test_count--;
 }
+
+static const struct api_key alerts_api_key = { "alerts" };
+void alerts_attach(struct alerts *alerts, struct api *api) { api_attach(api, &alerts_api_key, alerts); }
+struct alerts *alerts_of_api(const struct api *api) { return api_attached(api, &alerts_api_key); }

@@ -14,7 +14,7 @@ static bool request_is_about_alerts(struct api_request *r)
 	bool is_about_alerts = strcmp(r->stream, ALERT_KIND) == 0;
 	if (!is_about_alerts)
 		api_refuse(r, JS_OBJECT_INVALID, "only alerts have a status and a test");
-	else if (!r->api->alerts)
+	else if (!alerts_of_api(r->api))
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 	else
 		return true;
@@ -36,7 +36,7 @@ void api_object_status(struct api_request *r)
 	for (size_t i = 0; i < count; i++) {
 		if ((name.n && !slice_eq(name, alerts[i]->name)) || total++ < offset || b.n >= STATUS_PAGE_BYTES)
 			continue;
-		json_t *status = alert_status(r->api->alerts, alerts[i]);
+		json_t *status = alert_status(alerts_of_api(r->api), alerts[i]);
 		char *text = json_dumps(status, JSON_COMPACT);
 		buf_printf(&b, "%s%s", total > offset + 1 ? "," : "", text ? text : "null");
 		free(text);
@@ -89,7 +89,7 @@ void api_object_test(struct api_request *r)
 	struct test_call *c = NEW(struct test_call);
 	*c = (struct test_call) { .extension.free = test_call_free, .request = r, .test.done = test_call_done };
 	r->extension = &c->extension;
-	if (!alert_test_start(r->api->alerts, alert, &c->test, &r->error)) api_fail(r);
+	if (!alert_test_start(alerts_of_api(r->api), alert, &c->test, &r->error)) api_fail(r);
 }
 
 /* An alert belongs to the user who has chosen its receiver. Stating the receiver again, or saving the alert as it is,

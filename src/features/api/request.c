@@ -82,7 +82,7 @@ void api_wait(struct api_request *r)
 
 void api_change_record(struct api_request *r, struct slice answer, bool is_outcome_unknown)
 {
-	if (r->api->audit) r->api->record_change(r, answer, is_outcome_unknown);
+	if (r->api->record_change) r->api->record_change(r, answer, is_outcome_unknown);
 }
 
 /* ---- lookups for handlers ---- */

@@ -2,6 +2,7 @@
 /* The queue of a node. Its oldest entries become a batch, which is sent again until the leader confirms it. */
 #include "audit_internal.h"
 
+#include "thebes/api.h"
 #include "thebes/json_writer.h"
 
 #define BATCH_PAUSE_NS MILLIS(10) /* so that a series of changes shares its syncs */
@@ -215,3 +216,7 @@ void audit_free(struct audit *a)
 	buf_deinit(&a->entries);
 	mem_free(a);
 }
+
+static const struct api_key audit_api_key = { "audit" };
+void audit_attach(struct audit *audit, struct api *api) { api_attach(api, &audit_api_key, audit); }
+struct audit *audit_of_api(const struct api *api) { return api_attached(api, &audit_api_key); }

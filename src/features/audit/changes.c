@@ -88,7 +88,7 @@ static void change_compare(struct api_request *r, struct slice before_text, stru
 void api_change_compare_stream(struct api_request *r, const struct stream_config *current)
 {
 	struct buf before = { 0 }, after = { 0 };
-	if (!r->api->audit) return;
+	if (!audit_of_api(r->api)) return;
 	stream_config_print(&before, current);
 	stream_config_print(&after, &r->config);
 	change_compare(r, buf_slice(&before), buf_slice(&after));
@@ -101,7 +101,7 @@ void api_change_before_consumer(struct api_request *r, const struct station *s)
 {
 	const struct consumer *c = consumers_find(station_consumers(s), slice_of_str(r->consumer));
 	r->change.is_settled = !r->consumer || (c && !consumer_is_durable(c));
-	if (c && r->api->audit) consumer_settings_print(&r->change.settings, c);
+	if (c && audit_of_api(r->api)) consumer_settings_print(&r->change.settings, c);
 }
 
 void api_change_after_consumer(struct api_request *r, const struct consumer *c)
@@ -202,7 +202,7 @@ static enum audit_section change_section(
 
 void audit_record_request(struct api_request *r, struct slice answer_text, bool is_outcome_unknown)
 {
-	const struct change_row *row = r->api->audit && !r->change.is_settled ? r->row->audit : NULL;
+	const struct change_row *row = audit_of_api(r->api) && !r->change.is_settled ? r->row->audit : NULL;
 	if (!row) return;
 	r->change.is_settled = true;
 	json_t *request = change_load(buf_slice(&r->body), *row->of_request || row->target == CHANGE_OF_NODE);
@@ -217,7 +217,7 @@ void audit_record_request(struct api_request *r, struct slice answer_text, bool 
 		.actor = buf_slice(&r->change.actor),
 		.is_outcome_unknown = is_outcome_unknown };
 	event_name_target(&event, row->target, r, request, answer, &name, &group);
-	audit_record(r->api->audit, &event);
+	audit_record(audit_of_api(r->api), &event);
 	buf_deinit(&name);
 	buf_deinit(&group);
 	json_decref(request);

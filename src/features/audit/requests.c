@@ -26,7 +26,7 @@ bool api_rights_audit(const struct api_arrival *q, struct api_rights *rights, st
 	(void)rights;
 	if (!sender_is_management(sink_origin(q->msg->from))) return js_error_set(e, JS_AUDIT_DENIED, NULL);
 	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-	if (a->audit) (void)audit_flush(a->audit);
+	if (audit_of_api(a)) (void)audit_flush(audit_of_api(a));
 	return true;
 }
 
@@ -58,7 +58,7 @@ static void listing_poll(struct io_timer *t)
 	struct api *a = r->api;
 	if (a->closing)
 		api_drop(r);
-	else if (!a->audit || audit_flush(a->audit) || io_now_ns(a->io) >= r->wait_until_ns)
+	else if (!audit_of_api(a) || audit_flush(audit_of_api(a)) || io_now_ns(a->io) >= r->wait_until_ns)
 		listing_answer(r);
 	else
 		io_timer_start(a->io, t, FLUSH_POLL_NS);

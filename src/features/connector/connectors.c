@@ -3,6 +3,7 @@
 #include <ctype.h>
 
 #include "connector_internal.h"
+#include "thebes/api.h"
 #include "thebes/auth_viewer.h"
 #include "thebes/flow_call.h"
 #include "thebes/http.h"
@@ -308,3 +309,10 @@ uint64_t connectors_link_count(const struct connectors *all)
 		LIST_EACH (at, &all->links) count += CONTAINER_OF(at, struct link, link_by_all)->is_open;
 	return count;
 }
+
+static const struct api_key connectors_api_key = { "connectors" };
+void connectors_attach(struct connectors *connectors, struct api *api)
+{
+	api_attach(api, &connectors_api_key, connectors);
+}
+struct connectors *connectors_of_api(const struct api *api) { return api_attached(api, &connectors_api_key); }

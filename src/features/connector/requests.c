@@ -143,7 +143,7 @@ void api_connector_test(struct api_request *r)
 		.request = r,
 		.test = { .done = connector_call_done, .warnings = json_array() } };
 	r->extension = &c->extension;
-	bool is_started = connector_test_start(r->api->connectors, connector, resource, &c->test, &r->error);
+	bool is_started = connector_test_start(connectors_of_api(r->api), connector, resource, &c->test, &r->error);
 	json_decref(root);
 	if (!is_started) api_fail(r);
 }

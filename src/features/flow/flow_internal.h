@@ -21,7 +21,8 @@ struct flows {
 	const struct flow_sink_ops *sink;
 	const struct flow_call_ops *caller;
 	const struct flow_inspector_ops *inspector;
-	const struct conf *conf; /* borrowed */
+	flow_stale_fn *copy_is_stale; /* may be NULL */
+	const struct conf *conf;      /* borrowed */
 	void *step_context, *connector_context;
 	struct flow_sweep *sweep;                  /* owned */
 	uint64_t state_bytes, charged_state_bytes; /* of all aggregators; the part in the memory budget */

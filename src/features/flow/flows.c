@@ -3,6 +3,8 @@
 #include "flow_internal.h"
 #include "window/window.h"
 
+#include "thebes/api.h"
+
 static void flow_streams(const struct stations *stations, const struct object *o, struct buf *names)
 {
 	json_t *fields = flow_object_fields(o);
@@ -31,6 +33,8 @@ struct flows *flows_new(
 	flows->sweep = flow_sweep_new(flows);
 	return flows;
 }
+
+void flows_set_stale_check(struct flows *flows, flow_stale_fn *copy_is_stale) { flows->copy_is_stale = copy_is_stale; }
 
 void flows_free(struct flows *flows)
 {
@@ -66,3 +70,7 @@ void flow_query_deinit(struct flow_query *q)
 	json_decref(q->result);
 	*q = (struct flow_query) { 0 };
 }
+
+static const struct api_key flows_api_key = { "flows" };
+void flows_attach(struct flows *flows, struct api *api) { api_attach(api, &flows_api_key, flows); }
+struct flows *flows_of_api(const struct api *api) { return api_attached(api, &flows_api_key); }

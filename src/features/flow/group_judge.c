@@ -103,11 +103,12 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	if (!stream_is_leader(stream)) return (struct group_verdict) { .state = GROUP_UNKNOWN };
 	if (stream_config(stream)->frozen_settings && !consumer_is_local(c))
 		return (struct group_verdict) { .state = GROUP_STANDBY };
-	const bool is_stale =
-		stream_config(stream)->frozen_settings && api->copy_is_stale && api->copy_is_stale(api->stations, s);
+	struct flows *flows = flows_of_api(api);
+	const bool is_stale = stream_config(stream)->frozen_settings && flows && flows->copy_is_stale &&
+			      flows->copy_is_stale(api->stations, s);
 	if (group_flow_name(c).n) j.ack_patience_ns = j.patience_ns;
 	consumer_each_unacknowledged(c, 0, judgement_examine, &j);
-	if (group_flow_name(c).n) return judgement_of_flow(&j, api->flows, group_flow_name(c), s);
+	if (group_flow_name(c).n) return judgement_of_flow(&j, flows, group_flow_name(c), s);
 	if (status->is_paused) return (struct group_verdict) { .state = GROUP_PAUSED };
 	if (j.verdict.is_stalled || judgement_find_no_members(&j)) return j.verdict;
 	const bool is_blocked =
@@ -129,7 +130,7 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 		{ "connector ", "a connector cannot write to the other system" },
 	};
 	const struct task *t =
-		tasks_find(api->flows->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
+		tasks_find(flows_of_api(api)->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
 	if (!t) return "it has not started";
 	const struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
 	const bool is_in_round = r && r->trouble.n;

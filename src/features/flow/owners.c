@@ -11,9 +11,9 @@
 static bool owner_may_save_flow(const struct api_request *r, const struct object *old, const json_t *fields)
 {
 	struct local_client owner = { 0 };
-	bool may = r->api->flows &&
+	bool may = flows_of_api(r->api) &&
 		   local_open_as_owner(&owner, r->api->stations->locals, r->account, old->changed_by) &&
-		   flow_allows(r->api->flows, &owner, old->name, fields, FLOW_SAVE, &(struct js_error) { 0 });
+		   flow_allows(flows_of_api(r->api), &owner, old->name, fields, FLOW_SAVE, &(struct js_error) { 0 });
 	local_close(&owner);
 	return may;
 }

@@ -118,7 +118,7 @@ static struct flow_call *flow_call_new(struct api_request *r)
 	}
 	struct flow_call *c = flow_call_of(r);
 	struct local_clients *locals = r->api->stations->locals;
-	if (!r->api->flows) {
+	if (!flows_of_api(r->api)) {
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 		return NULL;
 	}
@@ -158,7 +158,7 @@ static const struct object *flow_find(struct api_request *r, const char *name)
 static void flow_query_begin(struct api_request *r, enum flow_query_kind kind, const json_t *body)
 {
 	struct flow_query *q = &flow_call_of(r)->query;
-	if (!flow_query_start(q, r->api->flows, kind, slice_of_str(r->stream), body)) flow_call_answer(q);
+	if (!flow_query_start(q, flows_of_api(r->api), kind, slice_of_str(r->stream), body)) flow_call_answer(q);
 }
 
 void api_flow_list(struct api_request *r)
@@ -202,20 +202,22 @@ void api_flow_status(struct api_request *r)
 	struct flow_call *c = flow_call_new(r);
 	if (!c) return;
 	if (is_trial) {
-		flow_admission_answer(&fields, r->api->flows, &c->query.client, s, slice_of_str(r->consumer), start);
+		flow_admission_answer(
+			&fields, flows_of_api(r->api), &c->query.client, s, slice_of_str(r->consumer), start);
 		api_answer_message(r, &fields);
 		return;
 	}
 	const struct object *o = flow_find(r, r->consumer);
-	bool may_control = o && flow_object_allows(r->api->flows, &c->query.client, o, FLOW_RUN, &r->error);
+	bool may_control = o && flow_object_allows(flows_of_api(r->api), &c->query.client, o, FLOW_RUN, &r->error);
 	if (!may_control &&
-		(!o || with_log || !flow_object_allows(r->api->flows, &c->query.client, o, FLOW_SEE, &r->error))) {
+		(!o || with_log ||
+			!flow_object_allows(flows_of_api(r->api), &c->query.client, o, FLOW_SEE, &r->error))) {
 		api_fail(r);
 		return;
 	}
 	r->error = (struct js_error) { 0 };
-	if (begins && may_control) flow_begin_sources(r->api->flows, o, s);
-	flow_status_print(&fields, r->api->flows, o, s,
+	if (begins && may_control) flow_begin_sources(flows_of_api(r->api), o, s);
+	flow_status_print(&fields, flows_of_api(r->api), o, s,
 		with_log      ? FLOW_DETAIL_LOG
 		: may_control ? FLOW_DETAIL_ERRORS
 			      : FLOW_DETAIL_COUNTS);
@@ -227,7 +229,7 @@ void api_flow_status(struct api_request *r)
 /* Returns false with r->error set. */
 static bool flow_give_up_begin(struct api_request *r, struct slice name, struct slice reason)
 {
-	struct flows *flows = r->api->flows;
+	struct flows *flows = flows_of_api(r->api);
 	const struct object *o = object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, name);
 	if (!o) return js_error_set(&r->error, JS_FLOW_NOT_FOUND, "%.*s", SLICE_FMT(name));
 	if (!flow_object_allows(flows, &flow_call_of(r)->query.client, o, FLOW_RUN, &r->error)) return false;
@@ -272,14 +274,14 @@ static void flow_inspect(struct flow_call *c)
 	const struct object *o =
 		object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, slice_of_str(r->stream));
 	c->inspected.fire = flow_on_inspected;
-	if (o && c->admission) c->inspection = flow_inspection_new(r->api->flows, o, &c->inspected);
+	if (o && c->admission) c->inspection = flow_inspection_new(flows_of_api(r->api), o, &c->inspected);
 }
 
 static void flow_on_spread(struct api_request *r)
 {
 	struct buf fields = { 0 };
 	list_remove_if_linked(&r->link_by_change); /* later changes need not wait for the start */
-	if (flow_call_of(r)->req.revision && r->api->flows) {
+	if (flow_call_of(r)->req.revision && flows_of_api(r->api)) {
 		flow_inspect(flow_call_of(r));
 		flow_query_begin(r, FLOW_QUERY_STARTED, NULL);
 		return;
@@ -348,9 +350,9 @@ static bool flow_may_change(struct api_request *r, const struct object *old, jso
 	return flow_check(slice_of_str(r->stream), fields, &r->error) &&
 	       flow_call_fits_level(fields, r->api->stations, &r->error) && flow_fits_format_level(r, fields) &&
 	       flow_expressions_fit_level(fields, r->api->stations, &r->error) &&
-	       (!old || flow_object_allows(r->api->flows, client, old, FLOW_RUN, &r->error)) &&
-	       (only_pauses ||
-		       flow_allows(r->api->flows, client, slice_of_str(r->stream), fields, FLOW_SAVE, &r->error));
+	       (!old || flow_object_allows(flows_of_api(r->api), client, old, FLOW_RUN, &r->error)) &&
+	       (only_pauses || flow_allows(flows_of_api(r->api), client, slice_of_str(r->stream), fields, FLOW_SAVE,
+				       &r->error));
 }
 
 /* Removes the member expected_revision. */
@@ -391,7 +393,8 @@ static bool flow_settle_owner(struct api_request *r, const struct object *old, c
 	if (!local_open_as_user(&user, r->api->stations->locals, r->account, *owner))
 		return js_error_set(&r->error, JS_FLOW_INVALID,
 			"its user %.*s does not exist: name another with --run-as", SLICE_FMT(*owner));
-	const bool may = flow_allows(r->api->flows, &user, slice_of_str(r->stream), fields, FLOW_SAVE, &r->error);
+	const bool may =
+		flow_allows(flows_of_api(r->api), &user, slice_of_str(r->stream), fields, FLOW_SAVE, &r->error);
 	local_close(&user);
 	if (may) return true;
 	const struct js_error cause = r->error;
@@ -404,7 +407,7 @@ static bool flow_could_run(struct api_request *r, const json_t *fields)
 {
 	r->error = flow_call_of(r)->refusal;
 	return r->error.id == JS_OK &&
-	       flow_inbox_fits(r->api->flows, r->account, slice_of_str(r->stream), fields, &r->error);
+	       flow_inbox_fits(flows_of_api(r->api), r->account, slice_of_str(r->stream), fields, &r->error);
 }
 
 static void flow_put(struct api_request *r, const struct object *old)
@@ -425,14 +428,14 @@ static void flow_put(struct api_request *r, const struct object *old)
 	if (!is_good) {
 		api_fail(r);
 	} else if (!c->admission && !change_only_pauses(old, change)) { /* the handler runs again */
-		c->admission = flow_admission_new(
-			r->api->flows, &c->query.client, slice_of_str(r->stream), fields, &c->refusal, &c->timer);
+		c->admission = flow_admission_new(flows_of_api(r->api), &c->query.client, slice_of_str(r->stream),
+			fields, &c->refusal, &c->timer);
 	} else if (accepts_loss || !flow_count_results(c, old, fields)) {
 		struct object_change put = flow_change_of(r, old);
 		char *text = json_dumps(fields, JSON_COMPACT);
 		put.json = slice_of_str(text);
 		put.changed_by = owner;
-		if (old) c->left_claims = flow_claims_new(r->api->flows, old, fields);
+		if (old) c->left_claims = flow_claims_new(flows_of_api(r->api), old, fields);
 		object_put(r->api->catalogue, &put, &c->req);
 		free(text);
 	}
@@ -517,13 +520,14 @@ void api_flow_delete(struct api_request *r)
 	const struct object *old = flow_find(r, r->stream);
 	bool is_owner = old && r->sender.n && api_sender_remote(r) == AUTH_LOCAL &&
 			principal_is_owner(buf_slice(&r->sender), old->changed_by); /* whatever it has lost */
-	if (!is_owner && (!old || !flow_object_allows(r->api->flows, &c->query.client, old, FLOW_RUN, &r->error))) {
+	if (!is_owner &&
+		(!old || !flow_object_allows(flows_of_api(r->api), &c->query.client, old, FLOW_RUN, &r->error))) {
 		api_fail(r);
 		return;
 	}
 	if (!accepts_loss && !c->is_inbox_empty && flow_count_inbox(c, old)) return;
 	const struct object_change change = flow_change_of(r, old);
-	c->left_claims = flow_claims_new(r->api->flows, old, NULL);
+	c->left_claims = flow_claims_new(flows_of_api(r->api), old, NULL);
 	object_delete(r->api->catalogue, &change, &c->req);
 }
 
@@ -573,7 +577,7 @@ static bool flow_allows_session(
 	struct local_client client = { 0 };
 	struct js_error why;
 	local_open(&client, a->stations->locals, session);
-	bool is_allowed = flow_object_allows(a->flows, &client, o, FLOW_RUN, &why);
+	bool is_allowed = flow_object_allows(flows_of_api(a), &client, o, FLOW_RUN, &why);
 	local_close(&client);
 	return is_allowed || js_error_set(e, JS_STATION_DENIED, "%s", why.text); /* lists leave such a stream out */
 }
@@ -589,7 +593,7 @@ bool api_inbox_allows(const struct api_row *row, const struct api_arrival *q, st
 	const struct station *s = stations_find(a->stations, q->home->account->name, stream);
 	const enum inbox_right right = inbox_right_of(row);
 	bool is_confined = session && auth_is_confined(session, q->msg->subject);
-	bool shows_counts = right == INBOX_COUNTS && !(s && flow_inbox_is_hidden(a->flows, session, s));
+	bool shows_counts = right == INBOX_COUNTS && !(s && flow_inbox_is_hidden(flows_of_api(a), session, s));
 	if (right == INBOX_OPEN || (!is_confined && (shows_counts || (s && !station_is_inbox(s))))) return true;
 	if (right == INBOX_NOBODY || (right == INBOX_SERVER && sender.kind != SENDER_SERVER))
 		return js_error_set(e, JS_STATION_DENIED,
@@ -598,7 +602,7 @@ bool api_inbox_allows(const struct api_row *row, const struct api_arrival *q, st
 	if (sender_is_management(sender)) return true;
 	const struct object *o = object_find(
 		a->catalogue, SLICE(FLOW_KIND), q->home->account->name, slice_from(stream, strlen(INBOX_NAME_PREFIX)));
-	if (right != INBOX_MANAGEMENT && session && o && a->flows && s && flow_inbox_is_of(s, o))
+	if (right != INBOX_MANAGEMENT && session && o && flows_of_api(a) && s && flow_inbox_is_of(s, o))
 		return flow_allows_session(a, session, o, e);
 	return js_error_set(e, JS_STATION_DENIED,
 		"%.*s is reserved for the inbox of a flow: this takes a management user", SLICE_FMT(stream));

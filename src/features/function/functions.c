@@ -4,6 +4,8 @@
 
 #include "function_internal.h"
 
+#include "thebes/api.h"
+
 #define SEARCH_INTERVAL_NS SECONDS(5)
 enum { REPORT_LINES_BYTES_MAX = 100 * 1024 };
 
@@ -236,3 +238,7 @@ void functions_free(struct functions *all)
 	map_deinit(&all->records);
 	mem_free(all);
 }
+
+static const struct api_key functions_api_key = { "functions" };
+void functions_attach(struct functions *functions, struct api *api) { api_attach(api, &functions_api_key, functions); }
+struct functions *functions_of_api(const struct api *api) { return api_attached(api, &functions_api_key); }

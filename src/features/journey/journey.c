@@ -142,11 +142,11 @@ static json_t *journey_flow_new(struct journey *j, const char *group)
 {
 	const struct api *a = j->request->api;
 	struct js_error ignored;
-	if (!a->flows || !slice_has_prefix(slice_of_str(group), SLICE(FLOW_PREFIX))) return NULL;
+	if (!flows_of_api(a) || !slice_has_prefix(slice_of_str(group), SLICE(FLOW_PREFIX))) return NULL;
 	const struct object *o = object_find(
 		a->catalogue, SLICE(FLOW_KIND), j->request->account->name, slice_of_str(group + strlen(FLOW_PREFIX)));
-	return o && flow_object_allows(a->flows, &j->client, o, FLOW_SEE, &ignored) ? js_json_load_reply(o->json)
-										    : NULL;
+	return o && flow_object_allows(flows_of_api(a), &j->client, o, FLOW_SEE, &ignored) ? js_json_load_reply(o->json)
+											   : NULL;
 }
 
 /* Names the targets of the flows that read the message, and the connectors that fill an inbox. */

@@ -138,7 +138,7 @@ void trace_targets_print(
 	struct buf *b, const struct api *a, const struct station *s, uint64_t seq, const struct stream_msg *m)
 {
 	struct target_list t = {
-		.out = b, .stations = a->stations, .flows = a->flows, .source = s, .seq = seq, .msg = m
+		.out = b, .stations = a->stations, .flows = flows_of_api(a), .source = s, .seq = seq, .msg = m
 	};
 	json_begin_array(b, "targets");
 	for (t.via = LINEAGE_CLIENT + 1; t.via < LINEAGE_KIND_COUNT; t.via++) targets_of[t.via](&t);

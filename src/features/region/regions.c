@@ -109,3 +109,7 @@ void regions_free(struct regions *all)
 	json_decref(all->peers);
 	mem_free(all);
 }
+
+static const struct api_key regions_api_key = { "regions" };
+void regions_attach(struct regions *regions, struct api *api) { api_attach(api, &regions_api_key, regions); }
+struct regions *regions_of_api(const struct api *api) { return api_attached(api, &regions_api_key); }

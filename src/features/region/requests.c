@@ -95,15 +95,15 @@ static struct region_change *region_change_open(struct api_request *r)
 	struct region_change *c = NEW(struct region_change);
 	*c = (struct region_change) { .extension.free = region_change_free,
 		.request = r,
-		.parsed = { r->api->regions, r->account->name, buf_slice(&r->sender), NULL } };
+		.parsed = { regions_of_api(r->api), r->account->name, buf_slice(&r->sender), NULL } };
 	r->extension = &c->extension;
 	if (text.n <= REGION_BODY_BYTES_MAX)
 		c->parsed.body = json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL);
 	if (r->body.n) explicit_bzero(r->body.p, r->body.n);
 	buf_clear(&r->body);
-	if (json_is_object(c->parsed.body) && r->api->regions) return c;
-	api_refuse(r, r->api->regions ? JS_REGION_REFUSED : JS_UNAVAILABLE,
-		r->api->regions ? "the request must be a JSON object of at most 64 KiB" : NULL);
+	if (json_is_object(c->parsed.body) && regions_of_api(r->api)) return c;
+	api_refuse(r, regions_of_api(r->api) ? JS_REGION_REFUSED : JS_UNAVAILABLE,
+		regions_of_api(r->api) ? "the request must be a JSON object of at most 64 KiB" : NULL);
 	return NULL;
 }
 
@@ -186,11 +186,11 @@ static void region_change_run(struct api_request *r, region_command_fn *command,
 void api_region_status(struct api_request *r)
 {
 	struct buf b = { 0 };
-	if (!r->api->regions) {
+	if (!regions_of_api(r->api)) {
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 		return;
 	}
-	region_status_print(&b, r->api->regions, r->account->name);
+	region_status_print(&b, regions_of_api(r->api), r->account->name);
 	api_owner_expiry_put(&b, r->account->auth, region_object_find(r));
 	api_answer(r, &b);
 }
@@ -214,11 +214,11 @@ static bool region_is_settled(const struct api_request *r)
 static void region_answer_description(struct api_request *r)
 {
 	struct buf b = { 0 };
-	if (!r->api->regions) {
+	if (!regions_of_api(r->api)) {
 		api_drop(r);
 		return;
 	}
-	peers_note_call(r->api->regions, &region_change_of(r)->parsed);
+	peers_note_call(regions_of_api(r->api), &region_change_of(r)->parsed);
 	region_description_print(&b, &region_change_of(r)->parsed, region_is_settled(r));
 	api_change_record(r, SLICE_NULL, false);
 	api_answer_message(r, &b);
@@ -244,7 +244,7 @@ static void region_answer_object(struct api_request *r)
 {
 	struct buf b = { 0 };
 	uint64_t side;
-	if (!r->api->regions) {
+	if (!regions_of_api(r->api)) {
 		api_drop(r);
 		return;
 	}
@@ -253,7 +253,7 @@ static void region_answer_object(struct api_request *r)
 		api_fail(r);
 		return;
 	}
-	region_object_print(&b, r->api->regions, o, side);
+	region_object_print(&b, regions_of_api(r->api), o, side);
 	api_answer_message(r, &b);
 }
 
@@ -308,9 +308,9 @@ void api_region_read(struct api_request *r)
 	read->extension.free = region_read_free;
 	r->extension = &read->extension;
 	(void)js_error_set(&r->error, JS_UNAVAILABLE, NULL);
-	if (r->api->regions)
-		read->reading =
-			region_reading_start(r->api->regions, s, buf_slice(&r->body), region_read_done, r, &r->error);
+	if (regions_of_api(r->api))
+		read->reading = region_reading_start(
+			regions_of_api(r->api), s, buf_slice(&r->body), region_read_done, r, &r->error);
 	if (!read->reading) api_fail(r);
 }
 
@@ -320,13 +320,13 @@ static void region_stream_synced(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
 	struct buf b = { 0 };
-	if (q->result != OK || !r->api->regions) {
+	if (q->result != OK || !regions_of_api(r->api)) {
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 		return;
 	}
 	struct station *s = api_station(r);
 	if (!s) return;
-	region_stream_status_print(&b, r->api->regions, s, r->has_changed, buf_slice(&r->body));
+	region_stream_status_print(&b, regions_of_api(r->api), s, r->has_changed, buf_slice(&r->body));
 	api_answer_message(r, &b);
 }
 

@@ -9,6 +9,7 @@
 
 #include "thebes/api_cluster.h"
 #include "thebes/api_handlers.h"
+#include "thebes/base/varint.h"
 #include "thebes/schema_read.h"
 
 enum { MESSAGE_NAME_BYTES_MAX = 1024 };
@@ -66,13 +67,9 @@ static struct schema_addition *addition_of(const struct api_request *r)
 
 static uint64_t descriptor_varint(struct slice *in)
 {
-	uint64_t value = 0;
-	for (unsigned shift = 0; in->n && shift < 64; shift += 7) {
-		uint8_t byte = in->p[0];
-		*in = slice_from(*in, 1);
-		value |= (uint64_t)(byte & 0x7f) << shift;
-		if (byte < 0x80) break;
-	}
+	uint64_t value;
+	const bool is_complete = uvarint_take_truncating(in, VARINT_BYTES_MAX, &value);
+	if (!is_complete) *in = SLICE_NULL;
 	return value;
 }
 

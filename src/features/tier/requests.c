@@ -88,7 +88,7 @@ static void tier_info_answer(struct api_request *r, struct slice names, const st
 	(void)json_object_set_new(info, "streams", streams);
 	(void)json_object_set_new(info, "stream_count", json_integer((json_int_t)r->list_total));
 	struct tier_leftovers leftovers = { tier, json_array() };
-	tier_leftovers_each(r->api->tiers, tier_leftovers_add, &leftovers);
+	tier_leftovers_each(tiers_of_api(r->api), tier_leftovers_add, &leftovers);
 	(void)json_object_set_new(info, "removed_streams", leftovers.rows);
 	buf_deinit(&text);
 	api_answer_report(r, info);
@@ -172,5 +172,5 @@ void api_tier_test(struct api_request *r)
 	struct tier_call *c = NEW(struct tier_call);
 	*c = (struct tier_call) { .extension.free = tier_call_free, .request = r, .test.done = tier_call_done };
 	r->extension = &c->extension;
-	if (!tier_test_start(r->api->tiers, tier, &c->test)) api_refuse(r, JS_UNAVAILABLE, NULL);
+	if (!tier_test_start(tiers_of_api(r->api), tier, &c->test)) api_refuse(r, JS_UNAVAILABLE, NULL);
 }

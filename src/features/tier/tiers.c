@@ -2,6 +2,8 @@
 /* Opens and closes the module, runs its timer, and checks the settings of streams. */
 #include "tier_internal.h"
 
+#include "thebes/api.h"
+
 #define STEP_NS MILLIS(100)
 
 /* ---- jobs ---- */
@@ -192,3 +194,7 @@ bool tier_config_check(const struct tiers *t, struct slice account, const struct
 	       object_find(t->parts.catalogue, SLICE(TIER_KIND), account, slice_of_str(name)) ||
 	       js_error_set(e, JS_TIER_NOT_FOUND, "%s", name);
 }
+
+static const struct api_key tiers_api_key = { "tiers" };
+void tiers_attach(struct tiers *tiers, struct api *api) { api_attach(api, &tiers_api_key, tiers); }
+struct tiers *tiers_of_api(const struct api *api) { return api_attached(api, &tiers_api_key); }

@@ -423,6 +423,9 @@ static void api_timer_fire(struct io_timer *t) { (void)t; /* only starts a turn:
 
 static struct slice api_account_key(const void *item) { return ((const struct api_account *)item)->account->name; }
 
+static const struct api_key jetstream_api_key = { "jetstream" };
+struct jetstream_work *jetstream_work_of_api(const struct api *a) { return api_attached(a, &jetstream_api_key); }
+
 void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *stations, struct catalogue *catalogue)
 {
 	*a = (struct api) { .io = io,
@@ -435,13 +438,16 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	map_init(&a->by_account, 0, api_account_key);
 	list_init(&a->waiting);
 	list_init(&a->requests);
-	list_init(&a->snapshots);
-	list_init(&a->holds);
-	list_init(&a->scan_views);
-	list_init(&a->restores);
 	list_init(&a->changes);
 	list_init(&a->postponed);
 	list_init(&a->gatherings);
+
+	struct jetstream_work *work = NEW(struct jetstream_work);
+	list_init(&work->snapshots);
+	list_init(&work->holds);
+	list_init(&work->scan_views);
+	list_init(&work->restores);
+	api_attach(a, &jetstream_api_key, work);
 }
 
 /* The system account has no streams, only the requests about the cluster. */
@@ -589,6 +595,8 @@ void api_deinit(struct api *a)
 	api_restores_free(a);
 	while (!list_is_empty(&a->requests)) api_drop(CONTAINER_OF(a->requests.next, struct api_request, link));
 	map_deinit(&a->by_account);
+	mem_free(jetstream_work_of_api(a));
+	api_attach(a, &jetstream_api_key, NULL);
 }
 
 /* ---- waiting for a created or changed stream ---- */

@@ -7,6 +7,15 @@
 #include "thebes/jetstream_api.h"
 #include "thebes/frontend_handlers.h"
 
+/* The work that outlasts its request. It exists from api_init to api_deinit. */
+struct jetstream_work {
+	struct list snapshots;  /* struct snapshot: backups in progress */
+	struct list holds;      /* struct hold: streams whose tasks wait for a backup */
+	struct list scan_views; /* struct scan_view: of queries in progress */
+	struct list restores;   /* struct restore: backups that are being restored */
+};
+struct jetstream_work *jetstream_work_of_api(const struct api *a);
+
 /* Appends `,"lost":…` and the other fields about accepted loss. next_seq: sequence of the next message; 0: left out. */
 void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t next_seq);
 /* Starts the empty `header` with that of the message, and adds its stream, subject, sequence and time. */

@@ -40,7 +40,7 @@ static bool listing_hides(const struct api_request *r, const struct station *s)
 	struct auth_session sender = { 0 };
 	if ((!r->sender.n && api_sender_remote(r) == AUTH_LOCAL) || !station_is_internal(s)) return false;
 	if (!api_sender_session(r, &sender)) return true;
-	const bool is_hidden = station_is_inbox(s) ? flow_inbox_is_hidden(r->api->flows, &sender, s)
+	const bool is_hidden = station_is_inbox(s) ? flow_inbox_is_hidden(flows_of_api(r->api), &sender, s)
 						   : !auth_session_is_management(&sender);
 	auth_session_release(&sender);
 	return is_hidden;

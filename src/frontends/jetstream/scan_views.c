@@ -8,7 +8,7 @@
 enum { STREAM_VIEWS_MAX = 64 };
 
 struct scan_view {
-	struct list link; /* in api.scan_views */
+	struct list link; /* in jetstream_work.scan_views */
 	struct api *api;  /* borrowed, like the next */
 	const struct account *account;
 	struct stream_view *view; /* owned */
@@ -37,7 +37,7 @@ uint64_t scan_view_open(struct api_request *r, struct stream *s)
 {
 	struct api *api = r->api;
 	size_t count = 0;
-	LIST_EACH (at, &api->scan_views)
+	LIST_EACH (at, &jetstream_work_of_api(api)->scan_views)
 		count += stream_view_stream(CONTAINER_OF(at, struct scan_view, link)->view) == s;
 	struct stream_view *view = count < STREAM_VIEWS_MAX ? stream_view_open(s) : NULL;
 	if (!view) return 0;
@@ -52,14 +52,14 @@ uint64_t scan_view_open(struct api_request *r, struct stream *s)
 		.end = state.last_seq + 1,
 		.opened_ns = io_now_ns(api->io),
 		.timer.fire = scan_view_on_idle };
-	list_push_back(&api->scan_views, &v->link);
+	list_push_back(&jetstream_work_of_api(api)->scan_views, &v->link);
 	io_timer_start(api->io, &v->timer, VIEW_IDLE_NS);
 	return v->id;
 }
 
 static struct scan_view *scan_view_find(struct api *api, const struct stream *s, uint64_t id)
 {
-	LIST_EACH (at, &api->scan_views) {
+	LIST_EACH (at, &jetstream_work_of_api(api)->scan_views) {
 		struct scan_view *v = CONTAINER_OF(at, struct scan_view, link);
 		if (v->id == id && stream_view_stream(v->view) == s) return v;
 	}
@@ -83,7 +83,7 @@ void scan_view_close(struct api *api, const struct stream *s, uint64_t id)
 
 void api_scan_views_end(struct api *api, const struct account *account)
 {
-	LIST_EACH_SAFE (at, &api->scan_views) {
+	LIST_EACH_SAFE (at, &jetstream_work_of_api(api)->scan_views) {
 		struct scan_view *v = CONTAINER_OF(at, struct scan_view, link);
 		if (v->account == account) scan_view_free(v);
 	}

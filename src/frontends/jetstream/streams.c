@@ -344,8 +344,8 @@ static bool parse_stream_config(struct api_request *r)
 		!stream_config_keep_settings(
 			&r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), &r->error) ||
 		!api_resolve_schema(r->api, r->account, &r->config, &r->error) || !api_check_sources(r, s) ||
-		!tier_config_check(
-			r->api->tiers, r->account->name, &r->config, s ? station_listed_config(s) : NULL, &r->error)) {
+		!tier_config_check(tiers_of_api(r->api), r->account->name, &r->config,
+			s ? station_listed_config(s) : NULL, &r->error)) {
 		api_fail(r);
 		return false;
 	}

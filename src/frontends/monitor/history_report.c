@@ -49,7 +49,8 @@ static unsigned history_query_figures(const struct history_query *q, const struc
 {
 	if (q->kind == HISTORY_NODE || q->kind == HISTORY_FLOW) return FIGURES_ALL; /* see history_query_admit */
 	const struct station *s = stations_find(m->store.stations, q->viewer.account->name, stream);
-	if (!auth_may_see_stream(&q->viewer, stream) || (s && flow_inbox_is_hidden(m->store.api->flows, &q->viewer, s)))
+	if (!auth_may_see_stream(&q->viewer, stream) ||
+		(s && flow_inbox_is_hidden(flows_of_api(m->store.api), &q->viewer, s)))
 		return 0;
 	if (s && q->stream.n == 0 && station_is_internal(s)) return 0; /* the total of the account */
 	if (auth_may_list_groups(&q->viewer, stream)) return FIGURES_ALL;
@@ -101,9 +102,9 @@ static bool history_query_admit_flow(struct history_query *q, const struct monit
 	struct js_error ignored;
 	q->name = reply_slice(q->question, "flow");
 	const struct object *flow = object_find(m->store.catalogue, SLICE(FLOW_KIND), q->viewer.account->name, q->name);
-	if (!flow || !m->store.api->flows) return report_refuse(out, 404, "%.*s", SLICE_FMT(q->name));
+	if (!flow || !flows_of_api(m->store.api)) return report_refuse(out, 404, "%.*s", SLICE_FMT(q->name));
 	local_open(&client, m->store.stations->locals, &q->viewer);
-	bool may_see = flow_object_allows(m->store.api->flows, &client, flow, FLOW_SEE, &ignored);
+	bool may_see = flow_object_allows(flows_of_api(m->store.api), &client, flow, FLOW_SEE, &ignored);
 	local_close(&client);
 	return may_see || report_refuse(out, 403, "the user may not see this flow");
 }

@@ -279,7 +279,7 @@ static bool sampler_begin_pass(struct history_sampler *s)
 static void sampler_end_pass(struct history_sampler *s)
 {
 	buf_deinit(&s->streams);
-	flows_each(s->monitor->store.api->flows, sampler_on_flow, s);
+	flows_each(flows_of_api(s->monitor->store.api), sampler_on_flow, s);
 	sampler_record_node(s);
 	history_end_pass(s->history, s->tick, history_key_is_gone, s->monitor);
 	if (++s->pass_count % SAVE_PASSES == 0) sampler_save(s);

@@ -74,7 +74,7 @@ static bool stocktaking_on_station(struct station_walk *w, const struct walk_ite
 	uint64_t *figures = t->figures;
 	stocktaking_end_stream(t);
 	if (!(s->is_leader || t->is_lister) || !auth_may_see_stream(&t->viewer, name)) return false;
-	if (flow_inbox_is_hidden(w->monitor->store.api->flows, &t->viewer, item->station)) return false;
+	if (flow_inbox_is_hidden(flows_of_api(w->monitor->store.api), &t->viewer, item->station)) return false;
 	buf_append_slice(&t->stream, name);
 	figures[FIGURE_FLAGS] = (t->is_lister ? INVENTORY_LISTED : 0) | (s->doubt ? INVENTORY_DAMAGED : 0);
 	if (!s->is_leader) return false;

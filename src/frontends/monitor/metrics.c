@@ -252,8 +252,7 @@ static void metric_emit_flow(void *arg, const struct flow_figures *f)
 	}
 }
 
-#define FLOWS(figure)                                                                                                  \
-	flows_each(m->store.api ? m->store.api->flows : NULL, metric_emit_flow, &(struct flow_reading) { r, (figure) })
+#define FLOWS(figure) flows_each(flows_of_api(m->store.api), metric_emit_flow, &(struct flow_reading) { r, (figure) })
 #define VALUE(expression) metric_emit(r, (expression), NULL)
 #define DISTRIBUTION(histogram) metric_emit(r, 0, (histogram))
 #define EACH(function) function(m, r)

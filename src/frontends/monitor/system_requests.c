@@ -123,11 +123,11 @@ static json_t *request_kick(const struct monitor *m, const json_t *params, struc
 	if (m->store.api && f.account) {
 		struct buf details = { 0 };
 		buf_printf(&details, "id %llu, by the system account", (unsigned long long)f.id);
-		audit_record(m->store.api->audit, &(struct audit_event) { .account = f.account->name,
-							  .section = AUDIT_USE,
-							  .action = "kick",
-							  .kind = "client",
-							  .details = buf_slice(&details) });
+		audit_record(audit_of_api(m->store.api), &(struct audit_event) { .account = f.account->name,
+								 .section = AUDIT_USE,
+								 .action = "kick",
+								 .kind = "client",
+								 .details = buf_slice(&details) });
 		buf_deinit(&details);
 	}
 	clients_kick(m->clients, f.id, SLICE("the system account"));

@@ -5,10 +5,11 @@
 
 json_t *report_tier_claim(const struct monitor *m, const json_t *params, struct report *out)
 {
-	if (!m->store.api || !m->store.api->tiers) {
+	if (!tiers_of_api(m->store.api)) {
 		(void)report_refuse(out, 503, "the store is not open");
 		return NULL;
 	}
-	unsigned count = tier_claim(m->store.api->tiers, reply_slice(params, "account"), reply_slice(params, "name"));
+	unsigned count =
+		tier_claim(tiers_of_api(m->store.api), reply_slice(params, "account"), reply_slice(params, "name"));
 	return json_pack("{s:I}", "folders", (json_int_t)count);
 }

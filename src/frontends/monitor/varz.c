@@ -252,7 +252,7 @@ static json_t *varz_mqtt(const struct monitor *m)
 {
 	json_t *o = json_object();
 	struct io_addr bound;
-	if (!m->store.api || !mqtt_address(m->store.api->mqtt, &bound)) return o;
+	if (!mqtt_address(mqtt_of_api(m->store.api), &bound)) return o;
 	put_str(o, "host", m->conf->mqtt.listen.host);
 	put_u64(o, "port", bound.port);
 	return o;

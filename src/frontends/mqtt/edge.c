@@ -11,7 +11,7 @@
 enum { REQUESTS_MAX = 2048, REQUEST_BYTES_MAX = 1024 * 1024 }; /* of a connection, beyond which it is not read */
 enum { EDGE_REQUEST_BYTES_MAX = 64 * 1024 * 1024 };
 
-static struct io *edge_io(const struct mqtt_edge *e) { return e->account->server->io; }
+static struct io *edge_io(const struct mqtt_edge *e) { return e->account->stores->io; }
 
 /* ---- requests ---- */
 
@@ -237,7 +237,7 @@ static void edge_store_created(struct local_call *call, enum err result, const s
 
 static uint64_t edge_find_leader(const struct mqtt_edge *e, const struct station *store)
 {
-	const struct stations *stations = e->account->server->stations;
+	const struct stations *stations = e->account->stores->stations;
 	if (!store) return 0;
 	return stations->relay ? relay_leader(stations->relay, station_group(store)) : stations->self;
 }
@@ -252,7 +252,7 @@ static bool edge_has_stale_link(const struct mqtt_edge *e)
 
 static void edge_connect(struct mqtt_edge *e)
 {
-	const struct stations *stations = e->account->server->stations;
+	const struct stations *stations = e->account->stores->stations;
 	const char *refusal = log_format_level_refusal(stations->groups->log, MQTT_FORMAT_LEVEL);
 	const struct station *store = mqtt_account_store(e->account);
 	const uint64_t leader = edge_find_leader(e, store);
@@ -307,15 +307,15 @@ static struct mqtt_edge *edge_new(struct mqtt_account *a)
 		.account = a, .link = { .account = a, .sends = CHUNK_TO_LEADER }, .creation.done = edge_store_created
 	};
 	list_init(&e->members);
-	map_init(&e->by_id, a->server->seed, edge_member_key);
-	local_open_as_server(&e->client, a->server->stations->locals, a->account);
+	map_init(&e->by_id, a->stores->seed, edge_member_key);
+	local_open_as_server(&e->client, a->stores->stations->locals, a->account);
 	return e;
 }
 
 void mqtt_edge_join(struct mqtt_connection *c)
 {
 	struct mqtt_server *m = c->server;
-	struct mqtt_account *a = mqtt_account_get(m, c->session.account);
+	struct mqtt_account *a = mqtt_account_get(&m->stores, c->session.account);
 	if (!a->edge) a->edge = edge_new(a);
 	if (!m->last_connection) m->last_connection = io_random_u64(m->io) >> 1;
 	c->id = ++m->last_connection;
@@ -323,14 +323,13 @@ void mqtt_edge_join(struct mqtt_connection *c)
 
 	/* The next leader would refuse a CONNECT that was sent over such a link, because it may have had its effect. */
 	if (edge_has_stale_link(c->edge)) edge_unlink(c->edge);
-	if (!c->edge->link.id && list_is_empty(&c->edge->members)) io_timer_start(m->io, &m->tick, 0);
+	if (!c->edge->link.id && list_is_empty(&c->edge->members)) io_timer_start(m->io, &m->stores.tick, 0);
 	list_push_back(&c->edge->members, &c->link_by_edge);
 	map_put(&c->edge->by_id, c);
 }
 
 void mqtt_edge_free(struct mqtt_edge *e)
 {
-	if (!e) return;
 	edge_drop_all(e, MQTT_SHUTTING_DOWN);
 	ASSERT(e->request_bytes == 0 && e->by_id.count == 0);
 	mqtt_link_close(&e->link);

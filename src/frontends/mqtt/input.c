@@ -61,7 +61,7 @@ static const char *input_find_denial(struct mqtt_connection *c, struct slice sub
 		return "the topic is reserved for the server";
 	if (!auth_can_publish(&c->session, subject, io_now_ns(c->server->io)))
 		return "the user may not publish to this topic";
-	if (!mqtt_may_cross(c->server, c->session.account, CLUSTER_EXPORT, subject))
+	if (!mqtt_may_cross(&c->server->stores, c->session.account, CLUSTER_EXPORT, subject))
 		return "cluster.permissions denies the export of this topic";
 	return NULL;
 }

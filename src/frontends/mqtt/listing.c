@@ -60,7 +60,7 @@ void mqtt_listing_note_publish(struct mqtt_connection *c, struct slice subject)
 {
 	const struct stations *stations = c->server->stations;
 	const struct slice account = c->session.account->name;
-	const uint64_t hash = hash_bytes(subject.p, subject.n, c->server->seed);
+	const uint64_t hash = hash_bytes(subject.p, subject.n, c->server->stores.seed);
 	if (hash == c->stats.noted_subject && c->heard_ns - c->stats.noted_ns < NOTE_PAUSE_NS) return;
 	c->stats.noted_subject = hash;
 	c->stats.noted_ns = c->heard_ns;

@@ -8,8 +8,6 @@
 	(BIT(SESSION_EXPIRY) | BIT(AUTH_METHOD) | BIT(AUTH_DATA) | BIT(REQUEST_PROBLEMS) | BIT(REQUEST_RESPONSE) |     \
 		BIT(RECEIVE_MAXIMUM) | BIT(ALIAS_MAXIMUM) | BIT(MAXIMUM_PACKET_SIZE) | BIT(USER))
 
-bool mqtt_text_is_valid(struct slice text) { return utf8_is_valid(text) && slice_find(text, 0) < 0; }
-
 static struct slice packet_take_utf8(struct mqtt_reader *r)
 {
 	const struct slice text = mqtt_take_text(r);

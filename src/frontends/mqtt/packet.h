@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* packet — checks the packets of clients, and translates topics and properties for NATS. Pure functions. Sections and
- * statements are those of MQTT 5. */
+/* packet — parses and checks the packets of clients. Pure functions. Sections and statements are those of MQTT 5. */
 #ifndef THEBES_MQTT_PACKET_H
 #define THEBES_MQTT_PACKET_H
 
-#include "thebes/mqtt_wire.h"
-#include "thebes/wire.h"
+#include "thebes/mqtt_topic.h"
 
-enum {
-	MQTT_SUBJECT_BYTES_MAX = 2048, /* a protocol line of NATS must hold it */
-	MQTT_LEVELS_MAX = 128,
-	MQTT_CLIENT_ID_BYTES_MAX = 1024,
-};
-
-/* ---- packet.c ---- */
+enum { MQTT_CLIENT_ID_BYTES_MAX = 1024 };
 
 struct mqtt_properties {
 	struct slice all;
@@ -49,45 +41,10 @@ must_check enum mqtt_reason mqtt_input_parse(const struct mqtt_packet *p, bool i
 /* Returns a packet of version 3.1 with the flags that 3.1.1 demands. */
 struct mqtt_packet mqtt_packet_of_v31(const struct mqtt_packet *p);
 
-/* Section 3.8.3.1. */
-enum {
-	MQTT_OPTION_QOS = 0x03,
-	MQTT_OPTION_NO_LOCAL = 0x04,
-	MQTT_OPTION_KEEP_RETAIN = 0x08,
-	MQTT_OPTION_RETAINED_IF_NEW = 0x10,
-	MQTT_OPTION_NO_RETAINED = 0x20,
-};
 /* Returns false at the end. `options` is NULL for UNSUBSCRIBE. */
 bool mqtt_take_filter(struct mqtt_reader *r, struct slice *filter, uint8_t *options);
 
 /* Appends the properties that subscribers receive unchanged, in their order. */
 void mqtt_properties_forward(struct buf *to, struct slice checked);
-bool mqtt_text_is_valid(struct slice text);
-
-/* ---- topic.c ---- */
-
-bool mqtt_topic_is_valid(struct slice topic);
-/* Appends the subject of a valid topic or filter. Returns false if it exceeds a limit. */
-must_check bool mqtt_subject_print(struct buf *to, struct slice topic);
-/* The inverse, for any literal subject. The result is a valid topic, but may be too long. */
-void mqtt_topic_print(struct buf *to, struct slice subject);
-
-struct mqtt_pattern {
-	struct slice share;   /* the name of a shared subscription; else empty */
-	struct slice subject; /* with the wildcards of NATS */
-	struct slice parent;  /* `a` for `a/#`, which matches that level too; else empty */
-};
-/* Returns false if the filter is invalid or too long. *out borrows from `filter` and from `room`, which is cleared. */
-must_check bool mqtt_pattern_parse(struct slice filter, struct buf *room, struct mqtt_pattern *out);
-static inline bool mqtt_filter_is_shared(struct slice filter) { return slice_has_prefix(filter, SLICE("$share/")); }
-
-/* ---- headers.c ---- */
-
-#define MQTT_QOS_HEADER SLICE("Nmqtt-Pub")
-
-/* Writes the header block for NATS into the empty `to`; nothing if there are no headers. expiry_s: -1 for none. */
-void mqtt_header_print(struct buf *to, struct slice forwarded, unsigned qos, int64_t expiry_s);
-/* Appends the properties for a message of a NATS client. Returns its expiry in seconds, or -1. */
-int64_t mqtt_properties_of_header(struct buf *to, struct slice header, struct slice reply);
 
 #endif

@@ -31,7 +31,7 @@ void api_stan_list(struct api_request *r)
 	if (!api_body(r, params, COUNT_OF(params), &root)) return;
 	struct stan_call *c = NEW(struct stan_call);
 	q.limit = u64_min(q.limit, STAN_LISTED_MAX);
-	*c = (struct stan_call) { { stan_call_free }, stan_list(r->api->stan, r->api->stations, &q) };
+	*c = (struct stan_call) { { stan_call_free }, stan_list(stan_of_api(r->api), r->api->stations, &q) };
 	r->extension = &c->extension;
 	json_decref(root);
 }

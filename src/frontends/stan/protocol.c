@@ -3,6 +3,7 @@
 #include "protocol.h"
 
 #include "thebes/base/utf8.h"
+#include "thebes/base/varint.h"
 #include "thebes/stan.h"
 #include "thebes/wire.h"
 
@@ -55,14 +56,7 @@ static const struct message {
 
 static bool take_varint(struct slice *bytes, uint64_t *out)
 {
-	*out = 0;
-	for (size_t i = 0; i < bytes->n && i < 10; i++) {
-		*out |= (uint64_t)(bytes->p[i] & 0x7f) << (7 * i);
-		if (bytes->p[i] & 0x80) continue;
-		*bytes = slice_from(*bytes, i + 1);
-		return true;
-	}
-	return false;
+	return uvarint_take_truncating(bytes, VARINT_BYTES_MAX, out);
 }
 
 static bool take_bytes(struct slice *bytes, uint64_t n, struct slice *out)
@@ -183,11 +177,8 @@ const char *stan_malformed_text(enum stan_verb verb) { return messages[verb].mal
 static void put_tag_and_varint(struct buf *b, unsigned field, enum wire_type wire_type, uint64_t number)
 {
 	ASSERT(field > 0 && field < 16);
-	uint8_t *begin = buf_reserve(b, 11), *at = begin;
-	*at++ = (uint8_t)(field << 3 | wire_type);
-	for (; number >= 0x80; number >>= 7) *at++ = (uint8_t)(number | 0x80);
-	*at++ = (uint8_t)number;
-	b->n += (size_t)(at - begin);
+	buf_append_byte(b, (uint8_t)(field << 3 | wire_type));
+	uvarint_append(b, number);
 }
 
 void stan_put_number(struct buf *b, unsigned field, uint64_t number)

@@ -3,6 +3,7 @@
  * forwards them to the leader. */
 #include "stan_internal.h"
 
+#include "thebes/api.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
@@ -343,3 +344,7 @@ void stan_free(struct stan *s)
 }
 
 struct stan_counts stan_count(const struct stan *s) { return s ? s->counts : (struct stan_counts) { 0 }; }
+
+static const struct api_key stan_api_key = { "stan" };
+void stan_attach(struct stan *stan, struct api *api) { api_attach(api, &stan_api_key, stan); }
+struct stan *stan_of_api(const struct api *api) { return api_attached(api, &stan_api_key); }

@@ -5,35 +5,6 @@
 enum { NAME_MAX_BYTES = UINT16_MAX }; /* the name of a message is its subject */
 static const char magic[] = "NATSARC1";
 
-void uvarint_append(struct buf *b, uint64_t v)
-{
-	for (; v >= 0x80; v >>= 7) buf_append_byte(b, (uint8_t)(v | 0x80));
-	buf_append_byte(b, (uint8_t)v);
-}
-
-enum err uvarint_take(struct slice *in, uint64_t *out)
-{
-	*out = 0;
-	for (unsigned i = 0; i < 10; i++) {
-		if (i == in->n) return ERR_AGAIN;
-		uint8_t byte = in->p[i];
-		if (i == 9 && byte > 1) return ERR_CORRUPT;
-		*out |= (uint64_t)(byte & 0x7f) << (7 * i);
-		if (byte >= 0x80) continue;
-		*in = slice_from(*in, i + 1);
-		return OK;
-	}
-	return ERR_CORRUPT;
-}
-
-enum err varint_take(struct slice *in, int64_t *out)
-{
-	uint64_t v;
-	enum err e = uvarint_take(in, &v);
-	*out = (int64_t)(v >> 1 ^ -(v & 1));
-	return e;
-}
-
 void archive_kept_append(struct buf *b, uint64_t first, uint64_t last)
 {
 	const struct slice name = SLICE(ARCHIVE_KEPT_NAME);

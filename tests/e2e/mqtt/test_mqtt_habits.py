@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The habits of real devices, on a real server. tests/unit/frontends/mqtt has the variants of each, in virtual time."""
+"""The habits of real devices, on a real server. tests/unit/features/mqtt_store has the variants of each, in virtual time."""
 import json
 
 import nats.errors

@@ -440,7 +440,8 @@ static void visitor_step(struct device_world *dw)
 static void store_hasten_compaction(struct world *w, const struct machine *m)
 {
 	const struct node *n = machine_node(m);
-	struct list *first = n && n->jetstream.api.mqtt ? list_first(&n->jetstream.api.mqtt->account_list) : NULL;
+	const struct mqtt_stores *stores = n ? mqtt_stores_of_api(&n->jetstream.api) : NULL;
+	struct list *first = stores ? list_first(&stores->account_list) : NULL;
 	struct mqtt_leader *l = first ? CONTAINER_OF(first, struct mqtt_account, link)->leader : NULL;
 	if (!l || l->phase != LEADER_SERVING) return;
 	l->compaction.is_urgent = true;

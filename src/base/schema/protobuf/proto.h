@@ -9,6 +9,8 @@
 
 #include "schema_impl.h"
 
+#include "thebes/base/varint.h"
+
 enum {
 	PROTO_NESTING_MAX = 31, /* of message declarations, as in protoc */
 	PROTO_DECLS_MAX = 32768,
@@ -68,18 +70,6 @@ extern const struct proto_type_info proto_types[PROTO_TYPE_COUNT];
 static inline bool proto_type_is_packable(enum proto_type type)
 {
 	return proto_types[type].wire != PROTO_WIRE_LENGTH && proto_types[type].wire != PROTO_WIRE_GROUP;
-}
-
-static inline bool proto_take_varint(struct slice *rest, size_t bytes_max, uint64_t *value)
-{
-	*value = 0;
-	for (size_t i = 0; i < rest->n && i < bytes_max; i++) {
-		*value |= (uint64_t)(rest->p[i] & 0x7f) << 7 * i;
-		if (rest->p[i] & 0x80) continue;
-		*rest = slice_of(rest->p + i + 1, rest->n - i - 1);
-		return true;
-	}
-	return false;
 }
 
 enum proto_kind {

@@ -75,7 +75,7 @@ static uint64_t number_take(enum proto_type type, struct slice *content)
 	const struct proto_type_info *info = &proto_types[type];
 	uint64_t bits = 0;
 	if (info->wire == PROTO_WIRE_VARINT) {
-		(void)proto_take_varint(content, 10, &bits);
+		(void)uvarint_take_truncating(content, 10, &bits);
 	} else if (content->n) {
 		bits = info->wire == PROTO_WIRE_FIXED64 ? le64_get(content->p) : le32_get(content->p);
 		*content = slice_from(*content, info->wire == PROTO_WIRE_FIXED64 ? 8 : 4);

@@ -16,19 +16,7 @@ typedef void proto_write_fn(struct proto_writer *writer, const struct proto_decl
 
 /* ---- the wire format ---- */
 
-static size_t proto_varint_encode(uint8_t bytes[10], uint64_t value)
-{
-	size_t n = 0;
-	for (; value >= 0x80; value >>= 7) bytes[n++] = (uint8_t)(value | 0x80);
-	bytes[n++] = (uint8_t)value;
-	return n;
-}
-
-static void proto_put_varint(struct proto_writer *writer, uint64_t value)
-{
-	uint8_t bytes[10];
-	buf_append(writer->out, bytes, proto_varint_encode(bytes, value));
-}
+static void proto_put_varint(struct proto_writer *writer, uint64_t value) { uvarint_append(writer->out, value); }
 
 static void proto_put_number(struct proto_writer *writer, int64_t number, int64_t value)
 {
@@ -48,7 +36,7 @@ static void proto_put_end(struct proto_writer *writer, size_t start)
 {
 	struct buf *out = writer->out;
 	uint8_t prefix[10];
-	size_t length = out->n - start, prefix_length = proto_varint_encode(prefix, length);
+	size_t length = out->n - start, prefix_length = uvarint_put(prefix, length);
 	buf_append(out, prefix, prefix_length);
 	memmove(out->p + start + prefix_length, out->p + start, length);
 	memcpy(out->p + start, prefix, prefix_length);

@@ -44,14 +44,15 @@ static bool proto_take_item(struct proto_validator *validator, struct slice *res
 	uint64_t tag, length = 0, ignored;
 	*item = (struct proto_item) { 0 };
 	if (!schema_budget_spend(validator->budget, PROTO_COST_FIELD)) return false;
-	if (!proto_take_varint(rest, 5, &tag) || tag > UINT32_MAX || tag >> 3 == 0 || (tag & 7) > PROTO_WIRE_FIXED32)
+	if (!uvarint_take_truncating(rest, 5, &tag) || tag > UINT32_MAX || tag >> 3 == 0 ||
+		(tag & 7) > PROTO_WIRE_FIXED32)
 		return schema_error_set(validator->error, "not protobuf: a field has an invalid tag");
 	item->number = (uint32_t)(tag >> 3);
 	item->wire = (enum proto_wire)(tag & 7);
 	bool is_complete = true;
 	switch (item->wire) {
-	case PROTO_WIRE_VARINT: is_complete = proto_take_varint(rest, 10, &ignored); break;
-	case PROTO_WIRE_LENGTH: is_complete = proto_take_varint(rest, 5, &length); break;
+	case PROTO_WIRE_VARINT: is_complete = uvarint_take_truncating(rest, 10, &ignored); break;
+	case PROTO_WIRE_LENGTH: is_complete = uvarint_take_truncating(rest, 5, &length); break;
 	case PROTO_WIRE_FIXED64: length = 8; break;
 	case PROTO_WIRE_FIXED32: length = 4; break;
 	default: break;
@@ -76,7 +77,7 @@ static bool proto_validate_packed(struct proto_validator *validator, enum proto_
 	if (wire == PROTO_WIRE_VARINT) {
 		uint64_t ignored;
 		if (!schema_budget_spend(validator->budget, 2 * content.n)) return false;
-		while (is_whole && content.n > 0) is_whole = proto_take_varint(&content, 10, &ignored);
+		while (is_whole && content.n > 0) is_whole = uvarint_take_truncating(&content, 10, &ignored);
 	} else {
 		is_whole = content.n % (wire == PROTO_WIRE_FIXED64 ? 8 : 4) == 0;
 	}
@@ -157,7 +158,7 @@ bool proto_take_field(struct slice *rest, struct schema_budget *budget, uint32_t
 	if (!proto_take_whole_item(&validator, rest, &item)) return false;
 	*number = item.number;
 	*content = item.content;
-	if (item.wire == PROTO_WIRE_VARINT && proto_take_varint(&whole, 5, &tag))
+	if (item.wire == PROTO_WIRE_VARINT && uvarint_take_truncating(&whole, 5, &tag))
 		*content = slice_first(whole, whole.n - rest->n);
 	return true;
 }

@@ -261,7 +261,7 @@ static void add_gathered(struct report_gathering *g, json_t *nodes, json_t *miss
 	if (!runs_here && runs_elsewhere) {
 		add_warn(warnings, r->api->server_name, "which leads, the source could not be checked");
 		add_store(c);
-	} else if (!function_job_start(r->api->functions, &c->job, &r->error)) {
+	} else if (!function_job_start(functions_of_api(r->api), &c->job, &r->error)) {
 		api_fail(r);
 	}
 }
@@ -277,7 +277,7 @@ void api_function_add(struct api_request *r)
 	if (root && js_json_params(root, params, COUNT_OF(params), &r->error))
 		c->code = function_code_new(r->account->name, change_name(c), language, source, &r->error);
 	json_decref(root);
-	if (!c->code || !functions_are_usable(r->api->functions, &r->error)) {
+	if (!c->code || !functions_are_usable(functions_of_api(r->api), &r->error)) {
 		api_fail(r);
 		return;
 	}

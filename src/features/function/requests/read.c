@@ -69,7 +69,7 @@ void api_function_list(struct api_request *r)
 	for (size_t i = offset; i < count && i - offset < FUNCTIONS_PAGE_MAX; i++)
 		(void)json_array_append_new(page, function_summary(functions[i]));
 	mem_free(functions);
-	bool is_usable = functions_are_usable(r->api->functions, &obstacle);
+	bool is_usable = functions_are_usable(functions_of_api(r->api), &obstacle);
 	api_answer_report(r,
 		json_pack("{s:I,s:I,s:i,s:o,s:s*}", "total", (json_int_t)count, "offset", (json_int_t)offset, "limit",
 			FUNCTIONS_PAGE_MAX, "functions", page, "problem", is_usable ? NULL : obstacle.text));

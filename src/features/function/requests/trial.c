@@ -186,7 +186,7 @@ void api_function_test(struct api_request *r)
 	bool is_valid = root && trial_take_body(t, root, &r->error);
 	json_decref(root);
 	buf_deinit(&r->body);
-	if (!is_valid || !function_job_start(r->api->functions, &t->job, &r->error)) {
+	if (!is_valid || !function_job_start(functions_of_api(r->api), &t->job, &r->error)) {
 		api_fail(r);
 		return;
 	}

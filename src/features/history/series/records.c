@@ -6,7 +6,7 @@
  *
  * A record with all tracks replaces the recording; one with a single track adds samples. */
 #include "series.h"
-#include "thebes/archive.h"
+#include "thebes/base/varint.h"
 #include "thebes/history_file.h"
 
 void history_key_append(struct buf *to, const struct history_key *key)

@@ -5,7 +5,7 @@
  *   with POINT_IRREGULAR: the number of skipped steps, and both halves of the ticks
  *   for each changed figure: the difference of its code, with the sign in the lowest bit */
 #include "series.h"
-#include "thebes/archive.h"
+#include "thebes/base/varint.h"
 
 enum {
 	CODES_PER_DECADE = 900,

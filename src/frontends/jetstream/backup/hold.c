@@ -41,7 +41,7 @@ static void hold_free(struct hold *h)
 
 void api_holds_end(struct api *a, const struct account *account)
 {
-	LIST_EACH_SAFE (node, &a->holds) {
+	LIST_EACH_SAFE (node, &jetstream_work_of_api(a)->holds) {
 		struct hold *h = CONTAINER_OF(node, struct hold, link);
 		if (h->account == account) hold_free(h);
 	}
@@ -122,7 +122,7 @@ void api_hold_begin(struct api_request *r, struct station *s)
 		.step_timer.fire = hold_step,
 		.silence_timer.fire = hold_on_silence };
 	buf_append_str(&h->stream, r->stream);
-	list_push_back(&r->api->holds, &h->link);
+	list_push_back(&jetstream_work_of_api(r->api)->holds, &h->link);
 	stream_hold_begin(station_stream(s), &h->tasks);
 	api_backup_subscribe(r, &h->control, &h->prefix);
 	io_timer_start(r->api->io, &h->silence_timer, SILENCE_MAX_NS);

@@ -78,13 +78,14 @@ static void restore_free(struct restore *w)
 
 void api_restores_free(struct api *a)
 {
-	while (!list_is_empty(&a->restores)) restore_free(CONTAINER_OF(a->restores.next, struct restore, link));
+	struct list *restores = &jetstream_work_of_api(a)->restores;
+	while (!list_is_empty(restores)) restore_free(CONTAINER_OF(restores->next, struct restore, link));
 }
 
 /* The next start deletes the stream if this process ends before. */
 void api_restores_end(struct api *a, const struct account *account)
 {
-	LIST_EACH_SAFE (node, &a->restores) {
+	LIST_EACH_SAFE (node, &jetstream_work_of_api(a)->restores) {
 		struct restore *w = CONTAINER_OF(node, struct restore, link);
 		if (w->account != account) continue;
 		w->has_lost_account = true;
@@ -804,7 +805,7 @@ void api_stream_restore(struct api_request *r)
 	restore_owners_init(&w->owners, r);
 	list_init(&w->acks);
 	list_init(&w->consumers);
-	list_push_back(&r->api->restores, &w->link);
+	list_push_back(&jetstream_work_of_api(r->api)->restores, &w->link);
 	stream_config_copy(&w->config, &r->config);
 	struct stream_config config;
 	stream_config_for_restore(&config, &r->config);

@@ -45,7 +45,7 @@ static bool note_unfinished(void *arg, const struct catalogue_stream *row)
 {
 	struct unfinished_search *search = arg;
 	if (!row_is_restoring(row)) return true;
-	LIST_EACH (node, &search->api->restores) {
+	LIST_EACH (node, &jetstream_work_of_api(search->api)->restores) {
 		const struct restore *w = CONTAINER_OF(node, struct restore, link);
 		if (slice_eq_str(row->name, w->stream) && slice_eq(row->account, w->account->name)) return true;
 	}

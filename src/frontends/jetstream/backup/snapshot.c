@@ -45,7 +45,7 @@ static void snapshot_free(struct snapshot *w)
 
 void api_snapshots_end(struct api *a, const struct account *account)
 {
-	LIST_EACH_SAFE (node, &a->snapshots) {
+	LIST_EACH_SAFE (node, &jetstream_work_of_api(a)->snapshots) {
 		struct snapshot *w = CONTAINER_OF(node, struct snapshot, link);
 		if (w->account == account) snapshot_free(w);
 	}
@@ -80,7 +80,7 @@ static void snapshot_end(struct snapshot *w, const char *status)
 
 void api_snapshots_check_owners(struct api *a)
 {
-	LIST_EACH_SAFE (node, &a->snapshots) {
+	LIST_EACH_SAFE (node, &jetstream_work_of_api(a)->snapshots) {
 		struct snapshot *w = CONTAINER_OF(node, struct snapshot, link);
 		if (*w->owner && !auth_user_may_back_up(w->account, slice_of_str(w->owner), slice_of_str(w->stream)))
 			snapshot_end(w, "409 Permission Revoked");
@@ -94,7 +94,7 @@ static bool account_pins_too_much(const struct snapshot *w)
 	int64_t limit = stations_limits(w->api->stations, w->account)->max_store;
 	uint64_t bytes = 0;
 	if (limit < 0) return false;
-	LIST_EACH (node, &w->api->snapshots) {
+	LIST_EACH (node, &jetstream_work_of_api(w->api)->snapshots) {
 		const struct snapshot *other = CONTAINER_OF(node, struct snapshot, link);
 		if (other->account == w->account) bytes += other->removed_bytes;
 	}
@@ -300,7 +300,7 @@ static struct snapshot *snapshot_new(struct api_request *r, struct stream_view *
 		.is_deferred = o->is_deferred };
 	uint64_t window = clamp_u64(o->window_bytes ? o->window_bytes : WINDOW_BYTES, w->chunk_bytes, WINDOW_BYTES_MAX);
 	w->in_flight_max = window / w->chunk_bytes;
-	list_push_back(&w->api->snapshots, &w->link);
+	list_push_back(&jetstream_work_of_api(w->api)->snapshots, &w->link);
 	io_timer_start(w->api->io, &w->space_timer, SECONDS(1));
 	api_backup_subscribe(r, &w->acks, &w->ack_prefix);
 	diag_line(w->api->diag, DIAG_INFO, "backup of stream %s begins: %llu messages", w->stream,

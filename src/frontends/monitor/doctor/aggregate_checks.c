@@ -52,7 +52,7 @@ void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, st
 {
 	const struct api *api = k->walk.monitor->store.api;
 	struct flow_window_figures w;
-	if (!api || !api->flows || !flow_windows_of(api->flows, flow, item->station, &w)) return;
+	if (!flows_of_api(api) || !flow_windows_of(flows_of_api(api), flow, item->station, &w)) return;
 	check_open_window(k, item, flow, &w);
 	check_open_keys(k, item, flow, &w);
 }

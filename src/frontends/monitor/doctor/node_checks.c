@@ -563,7 +563,7 @@ void checkup_check_node(struct checkup *k)
 	checkup_check_regions(k);
 	check_delays(k, m);
 	check_encryption(k, m);
-	tier_leftovers_each(m->store.api->tiers, check_leftover, k);
+	tier_leftovers_each(tiers_of_api(m->store.api), check_leftover, k);
 	check_disk(k, m);
 	check_journal_device(k, m);
 	check_storage_limits(k, m->store.stations);

@@ -516,7 +516,8 @@ struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_i
 {
 	const struct api *api = k->walk.monitor->store.api;
 	const struct slice flow = item_flow(item);
-	return flow.n && api && api->flows ? flow_backlog_of(api->flows, flow, item->station) : FLOW_BACKLOG_UNKNOWN;
+	return flow.n && flows_of_api(api) ? flow_backlog_of(flows_of_api(api), flow, item->station)
+					   : FLOW_BACKLOG_UNKNOWN;
 }
 
 void backlog_put_figures(struct buf *b, const struct flow_backlog *backlog)

@@ -30,7 +30,7 @@ int flow_bed_close(void **state)
 	return 0;
 }
 
-struct flows *bed_flows(void) { return server_node(&bed.w)->jetstream.api.flows; }
+struct flows *bed_flows(void) { return server_node(&bed.w)->flows; }
 
 static void on_turn(struct io_timer *t) { (void)t; }
 

@@ -381,7 +381,7 @@ void mqtt_received_remove(struct mqtt_leader *l, struct mqtt_session *s, uint16_
 void mqtt_received_forget_all(struct mqtt_leader *l, struct mqtt_session *s);
 void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *s);
 
-/* ---- doubt.c ---- */
+/* ---- suspect_ids.c ---- */
 
 /* Makes all packet ids doubtful, without a record. Deliveries up to the position need no probe, unless they did before. */
 void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max);

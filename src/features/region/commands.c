@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The requests that change the role of an account. They only change its state; the keeper does the rest. */
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/nkey.h"
 

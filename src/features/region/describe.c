@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An account's part of the origin's catalogue: the answers to DESCRIBE, FENCE, SCHEMA and OBJECT. */
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/api_secrets.h"
 #include "thebes/conf.h"

@@ -6,7 +6,7 @@
  *
  * A group may be added to the first partition while another one is created. So an object without a group's name, the
  * *reminder*, follows the new partition, and stays until the first one has listed its groups once more. */
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/consumer_local.h"
 

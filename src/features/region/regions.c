@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The module's state on a node, and its two kinds of tasks. */
 #include "copier.h"
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/api.h"
 

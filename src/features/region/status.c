@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The state of a copy, as its leader reports it to the keeper, and that of an account, for users, metrics and alerts. */
 #include "copier.h"
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/region_health.h"
 #include "thebes/stream/clock.h"

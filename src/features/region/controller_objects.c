@@ -6,7 +6,7 @@
  *
  * A definition that cannot be stored here is not marked, and keeps running in the other region after a switch. It does not
  * hold a switch up; the status names it. */
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/api_secrets.h"
 #include "thebes/auth_principal.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes the stored users and the schemas of an account those of its origin. */
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/auth_accounts.h"
 

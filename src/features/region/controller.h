@@ -42,7 +42,7 @@ struct keeper {
 	struct region_call call, schema_call;
 	struct {
 		struct region_call call;
-		json_t *progress;   /* owned: keeper_objects.c */
+		json_t *progress;   /* owned: controller_objects.c */
 		struct buf putting; /* the key of the last put */
 		uint64_t equal_index,
 			equal_digest; /* of the catalogue and the description, when nothing was left to do */
@@ -62,7 +62,7 @@ struct keeper {
 	uint64_t equal_ns; /* the last time at which that was so, with the other side in contact */
 };
 
-/* keeper.c */
+/* controller.c */
 void keeper_start(struct task *t, const struct object *object);
 void keeper_stop(struct task *t);
 /* Returns the request for a change, and logs the text when it is made. The pass has then found a difference. */
@@ -81,10 +81,10 @@ json_t *keeper_report(const struct keeper *k, const struct station *s); /* borro
 /* Returns true while the stream's leader may still store an update, which must not be cut short. */
 bool keeper_awaits_copier(const struct keeper *k, const struct station *s);
 
-/* keeper_streams.c */
+/* controller_streams.c */
 void keeper_adjust_streams(struct keeper *k);
 
-/* keeper_definitions.c */
+/* controller_definitions.c */
 void keeper_adjust_users(struct keeper *k);
 void keeper_adjust_schemas(struct keeper *k);
 void keeper_on_schema(struct region_call *q, struct slice answer);
@@ -92,7 +92,7 @@ void keeper_on_schema(struct region_call *q, struct slice answer);
 must_check bool region_check_empty(const struct regions *all, struct slice account, const struct region_state *s,
 	struct slice user, struct js_error *e);
 
-/* keeper_objects.c */
+/* controller_objects.c */
 bool keeper_copies_objects(const struct keeper *k); /* both regions have the format level */
 void keeper_adjust_objects(struct keeper *k);
 void keeper_on_object(struct region_call *q, struct slice text);

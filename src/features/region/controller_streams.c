@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Freezes, thaws, creates and removes the streams of an account. A stream that cannot continue as a copy is removed, and
  * created again by a later pass. Its messages that the origin lacks are first copied into a stream of their own. */
-#include "keeper.h"
+#include "controller.h"
 
 #include "thebes/membership.h"
 #include "thebes/mqtt_store_name.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The keeper's calls, and the changes of the role that follow from their answers. */
-#include "keeper.h"
+#include "controller.h"
 
 #include <stdlib.h>
 

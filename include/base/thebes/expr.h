@@ -112,7 +112,7 @@ must_check const char *expr_text(const struct expr *x, struct expr_input *in, st
 
 /* Evaluates an expression or an edit for the sake of its lookups. Returns false if it stopped at an unread key; the
  * budget is then not used up. */
-must_check bool expr_rehearse(const struct expr *x, struct expr_input *in, enum expr_truth *truth);
+must_check bool expr_dry_run(const struct expr *x, struct expr_input *in, enum expr_truth *truth);
 
 /* A list of edits. All values are computed from the unedited message; the edits are then applied in their order.
  *   EXPR_SET     "payload.total = payload.price * payload.count", "header['Region'] = upper(payload.region)"
@@ -123,7 +123,7 @@ struct expr_edits *expr_edits_new(void);
 void expr_edits_free(struct expr_edits *edits); /* accepts NULL */
 must_check bool expr_edits_add(
 	struct expr_edits *edits, enum expr_edit_kind kind, struct slice text, struct expr_error *error);
-/* Returns an edit for expr_needs, expr_bucket and expr_rehearse; NULL after the last one. Accepts NULL. */
+/* Returns an edit for expr_needs, expr_bucket and expr_dry_run; NULL after the last one. Accepts NULL. */
 const struct expr *expr_edits_at(const struct expr_edits *edits, size_t index);
 
 struct expr_edited {

@@ -286,7 +286,6 @@ struct websocket_options {
 /* Treats further input and output as frames: inside on_data, from the input that it leaves unconsumed on; else no input may
  * be saved. A close frame or an invalid one ends the conn with CONN_END_EOF; conn_close_flushed sends a close frame. */
 void conn_start_websocket(struct conn *c, struct websocket_options o);
-bool conn_is_compressed(const struct conn *c);
 /* Appends the Sec-WebSocket-Accept for a Sec-WebSocket-Key. */
 void websocket_accept_print(struct buf *out, struct slice key);
 

@@ -16,8 +16,8 @@ bool bucket_key_is_valid(struct slice key); /* other keys have no value */
 
 /* The caller's memory, zeroed except for the first field. It can be used again. */
 struct bucket_lookup {
-	/* `value` is NULL if the key has none. `trouble` is NULL unless the bucket cannot be read. */
-	void (*done)(struct bucket_lookup *l, const struct slice *value, const char *trouble);
+	/* `value` is NULL if the key has none. `problem` is NULL unless the bucket cannot be read. */
+	void (*done)(struct bucket_lookup *l, const struct slice *value, const char *problem);
 	/* private */
 	struct local_client *client; /* borrowed until `done`, like `bucket` */
 	struct slice bucket;

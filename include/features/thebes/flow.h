@@ -144,27 +144,27 @@ enum flow_count {
 };
 const char *flow_count_name(enum flow_count count);
 
-/* The lag of a flow's sources outside, added up (struct source_lag). -1: none of them has this figure at present. */
+/* The lag of a flow's sources outside, added up (struct source_lag). -1: none of them has this statistic at present. */
 struct flow_backlog {
 	int64_t msgs, bytes, held_bytes;
 	int64_t large_since_ns; /* since when one has been far behind; 0: none is */
 };
 #define FLOW_BACKLOG_UNKNOWN ((struct flow_backlog) { -1, -1, -1, 0 })
-/* Has no figures unless `s` is the flow's inbox, and this node leads it. */
+/* Has no statistics unless `s` is the flow's inbox, and this node leads it. */
 struct flow_backlog flow_backlog_of(const struct flows *flows, struct slice name, const struct station *s);
 
 /* The state of an aggregate. The last three are zeroed unless a window is open. */
-struct flow_window_figures {
+struct flow_window_stats {
 	uint64_t keys, keys_max, bytes;
 	int64_t next_close_ns, progress_ns;
 	struct slice slowest; /* borrowed for the turn: the stream with that progress */
 };
 /* Returns false unless `s` is the inbox of a flow that aggregates, and this node has loaded its state. */
 must_check bool flow_windows_of(
-	const struct flows *flows, struct slice name, const struct station *s, struct flow_window_figures *f);
+	const struct flows *flows, struct slice name, const struct station *s, struct flow_window_stats *f);
 
 /* A flow on a partition that this node leads. Borrowed for the call. */
-struct flow_figures {
+struct flow_stats {
 	struct slice account, name, stream;
 	const uint64_t *counts; /* by enum flow_count, since the start of this node */
 	uint64_t lag, missed;
@@ -173,7 +173,7 @@ struct flow_figures {
 	struct flow_backlog backlog;
 	bool is_waiting, is_paused;
 };
-void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_figures *f), void *arg);
+void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_stats *f), void *arg);
 enum flow_state { FLOW_STATE_RUNNING, FLOW_STATE_PAUSED, FLOW_STATE_STARTING, FLOW_STATE_WAITING };
 /* Returns the state on a partition that this node leads. *since_ns is the time of the flow's last error, or 0. */
 enum flow_state flow_state_of(struct flows *flows, struct slice name, struct station *s, int64_t *since_ns);

@@ -94,7 +94,7 @@ struct flow_port_ops {
 	/* Returns false with *e set if the name does not exist, or if the user may not use it or the bucket. It is called
 	 * without `open` when a flow is saved, and before each batch, so it must be quick. */
 	bool (*check)(const struct flow_port *port, struct js_error *e);
-	void (*open)(struct flow_port *port);  /* reports trouble at the first batch */
+	void (*open)(struct flow_port *port);  /* reports a problem at the first batch */
 	void (*close)(struct flow_port *port); /* also cancels the call in progress */
 };
 
@@ -138,7 +138,7 @@ struct flow_sink_ops {
 
 /* ---- a source: `--from CONNECTOR:RESOURCE` ---- */
 
-/* What the other system has for a source. -1: unknown, or this kind of source has no such figure. */
+/* What the other system has for a source. -1: unknown, or this kind of source has no such statistic. */
 struct source_lag {
 	int64_t msgs, bytes; /* behind the position: not yet read */
 	int64_t held_bytes; /* kept on that system's disk because of the source, such as the log of a replication slot */

@@ -10,24 +10,24 @@
 enum mqtt_kind {
 	/* Records. `flags` of a subscription are its options. */
 	/* session name user node connection expiry_s delay_s time_ms position sent flags payload; subject (its role);
-	 * message and id (the position before the doubtful packet ids, and their number); window, and request (the
+	 * message and id (the position before the suspect packet ids, and their number); window, and request (the
 	 * positions up to `sent` whose messages may still expire) */
 	RECORD_MQTT_SESSION = 1,
-	RECORD_MQTT_END,         /* session */
-	RECORD_MQTT_SUBSCRIBE,   /* session name flags id */
-	RECORD_MQTT_UNSUBSCRIBE, /* session name */
-	RECORD_MQTT_MESSAGE,     /* message qos flags time_ms subject properties payload; session (of a will) */
-	RECORD_MQTT_ENQUEUE,     /* session position message qos flags group ids. Without a message it is released */
-	RECORD_MQTT_RELEASE,     /* session position */
-	RECORD_MQTT_DEQUEUE,     /* session position */
-	RECORD_MQTT_RECEIVED,    /* session id message (the fingerprint) */
-	RECORD_MQTT_COMPLETED,   /* session id */
-	RECORD_MQTT_RETAIN,      /* message subject */
-	RECORD_MQTT_UNRETAIN,    /* message */
-	RECORD_MQTT_INTENT,      /* message name session id */
-	RECORD_MQTT_FINISHED,    /* message */
-	RECORD_MQTT_STAMP,       /* group (the stream) request (the epoch) position (missing parts) */
-	RECORD_MQTT_DOUBT,       /* session position id (the number of doubtful packet ids after it) */
+	RECORD_MQTT_END,          /* session */
+	RECORD_MQTT_SUBSCRIBE,    /* session name flags id */
+	RECORD_MQTT_UNSUBSCRIBE,  /* session name */
+	RECORD_MQTT_MESSAGE,      /* message qos flags time_ms subject properties payload; session (of a will) */
+	RECORD_MQTT_ENQUEUE,      /* session position message qos flags group ids. Without a message it is released */
+	RECORD_MQTT_RELEASE,      /* session position */
+	RECORD_MQTT_DEQUEUE,      /* session position */
+	RECORD_MQTT_RECEIVED,     /* session id message (the fingerprint) */
+	RECORD_MQTT_COMPLETED,    /* session id */
+	RECORD_MQTT_RETAIN,       /* message subject */
+	RECORD_MQTT_UNRETAIN,     /* message */
+	RECORD_MQTT_OUTBOX_ENTRY, /* message name session id */
+	RECORD_MQTT_FINISHED,     /* message */
+	RECORD_MQTT_IDENTITY,     /* group (the stream) request (the epoch) position (missing parts) */
+	RECORD_MQTT_SUSPECT_IDS,  /* session position id (the number of suspect packet ids after it) */
 
 	/* Frames to the leader. All but SYNCED have `connection`; those with `request` get an ANSWER. */
 	FRAME_MQTT_RESUME = 32, /* position window flags */

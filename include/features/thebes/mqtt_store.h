@@ -79,7 +79,7 @@ struct mqtt_account {
 	struct mqtt_leader *leader; /* owned; NULL unless this node leads the store */
 	uint64_t leader_pause_ns;   /* after a failure, no new leader starts until then */
 	uint64_t creation_pause_ns; /* after a removal, no new store is created until then */
-	uint64_t trouble_logged_ns;
+	uint64_t warned_ns;
 };
 
 /* ---- accounts ---- */

@@ -2,8 +2,8 @@
 /* region — keeps an account as a read-only copy of one in another cluster, and switches between the two
  * (docs/internals/REGIONS.md). The side that follows makes all requests, over a private leaf connection:
  *
- *   keeper, on the catalogue's leader ──DESCRIBE, FENCE, …──────> the other catalogue's leader
- *   copier, on each stream's leader   ──READ──────────────────────> the other stream's leader
+ *   controller, on the catalogue's leader ──DESCRIBE, FENCE, …──────> the other catalogue's leader
+ *   copier, on each stream's leader       ──READ────────────────────> the other stream's leader
  *
  * The account's role is an object. Loop thread only. */
 #ifndef THEBES_REGION_H
@@ -96,7 +96,7 @@ must_check bool region_schema_print(
 void region_status_print(
 	struct buf *b, const struct regions *all, struct slice account); /* on the catalogue's leader */
 /* On the stream's leader, after stream_sync. `was_frozen`: before it. Also removes the consumers that a switch has left
- * without their mirror. `request` is the keeper's body, and may be empty. */
+ * without their mirror. `request` is the controller's body, and may be empty. */
 void region_stream_status_print(
 	struct buf *b, const struct regions *all, struct station *s, bool was_frozen, struct slice request);
 

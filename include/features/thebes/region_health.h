@@ -15,7 +15,7 @@ struct copy_health {
 	uint64_t stale_ns; /* since it was last known to be complete */
 	bool is_copied;    /* its account follows another region */
 	bool is_linked;    /* this node has a connection to that region */
-	bool has_trouble;  /* several attempts in a row have failed, or the origin is too fast */
+	bool has_problem;  /* several attempts in a row have failed, or the origin is too fast */
 };
 struct copy_health copy_health_get(const struct stations *t, const struct station *s); /* on the stream's leader */
 bool copy_is_stale(const struct stations *t, const struct station *s);                 /* for flows_set_stale_check */

@@ -46,8 +46,8 @@ struct task {
 	struct local_client client;         /* open while it runs */
 	void *state;                        /* owned: zeroed before each start */
 	enum task_phase phase;
-	struct buf trouble;        /* the reason of the last pause; empty after task_note_progress */
-	uint64_t trouble_since_ns; /* when `trouble` was last empty */
+	struct buf problem;        /* the reason of the last pause; empty after task_note_progress */
+	uint64_t problem_since_ns; /* when `problem` was last empty */
 	/* private */
 	struct tasks *tasks; /* borrowed */
 	struct buf key;
@@ -59,7 +59,7 @@ struct task {
  * must not use the client or the state afterwards. Does nothing unless the task runs. */
 void task_pause(struct task *t, const char *format, ...) printf_like(2, 3);
 void task_pause_denied(struct task *t, struct slice subject); /* because its user may not publish there */
-void task_note_progress(struct task *t);                      /* ends the trouble, and logs that */
+void task_note_progress(struct task *t);                      /* ends the problem, and logs that */
 /* Marks the time from an effect to its acknowledgement. Another region would repeat that effect, so a task that is put on
  * standby meanwhile runs on: for up to TASK_FINISH_NS, and while its stream is writable. A pump clears the mark. */
 void task_set_in_batch(struct task *t, bool is_in_batch);

@@ -36,7 +36,7 @@ enum oidc_verdict {
 
 /* Embedded in its owner, which sets auth.oidc. */
 /* A key that this node lacks is in doubt until the next fetch. */
-enum oidc_key_state { OIDC_KEY_PUBLISHED, OIDC_KEY_IN_DOUBT, OIDC_KEY_WITHDRAWN };
+enum oidc_key_state { OIDC_KEY_PUBLISHED, OIDC_KEY_UNCONFIRMED, OIDC_KEY_WITHDRAWN };
 
 struct auth_oidc {
 	/* *who has what is known so far. It and *why are borrowed until the next call. */
@@ -53,8 +53,6 @@ bool auth_is_oidc_token(const struct auth *a, struct slice secret);
 /* Makes a session like auth_session_copy, without any proof. Returns NULL, or the static reason for a refusal. */
 must_check const char *auth_session_of_identity(
 	struct auth *a, const struct oidc_identity *who, struct auth_session *copy);
-/* Returns false for other sessions. *who is borrowed from the session. */
-bool auth_session_identity(const struct auth_session *s, struct oidc_identity *who);
 bool auth_session_is_oidc(const struct auth_session *s);
 /* Returns the state of the key that signed the session's token; OIDC_KEY_PUBLISHED for a session without one. */
 enum oidc_key_state auth_session_key_state(const struct auth_session *s);

@@ -362,8 +362,8 @@ const char *expr_test(const struct expr *x, struct expr_input *in, enum expr_tru
 	return failure;
 }
 
-/* The evaluation that follows a rehearsal meets its failure again. */
-bool expr_rehearse(const struct expr *x, struct expr_input *in, enum expr_truth *truth)
+/* The evaluation that follows a dry run meets its failure again. */
+bool expr_dry_run(const struct expr *x, struct expr_input *in, enum expr_truth *truth)
 {
 	struct expr_value v;
 	in->lookups.left_at_unread = -1;

@@ -47,8 +47,6 @@ void conn_start_websocket(struct conn *c, struct websocket_options o)
 	c->out_end = c->out_at; /* the handshake is no frame */
 }
 
-bool conn_is_compressed(const struct conn *c) { return c->websocket && c->websocket->options.is_compressed; }
-
 /* ---- output ---- */
 
 static size_t out_mask_bytes(const struct websocket *w)

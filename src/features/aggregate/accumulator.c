@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and merges accumulators. Each merge is associative and commutative. */
+/* The rows of an aggregate come from several partitions in any order, and the result must not depend on that order.
+ * So each merge of two accumulators is associative and commutative. This file also encodes them
+ * (aggregate_internal.h). */
 #include "aggregate_internal.h"
 
 #include "thebes/base/varint.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prints results as JSON. */
+/* A select may compute with several aggregates, as in `sum(a) / count(*)`, so it is evaluated only for a finished
+ * entry. This file prints the values of the calls, evaluates the selects over them, and prints the result as JSON. */
 #include "aggregate_internal.h"
 
 #include "thebes/json_writer.h"

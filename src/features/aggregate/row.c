@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the row of a message, and checks encoded rows. */
+/* A message is read on the leader of its partition, and may be aggregated on another node. So it is reduced to a row
+ * there: its time, its key, and an accumulator for each call. An encoded row comes from the network or the disk, and
+ * is checked before it is used. */
 #include "aggregate_internal.h"
 
 static bool row_is_json(struct aggregate *a, struct slice text)

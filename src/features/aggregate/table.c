@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The open keys. An entry is one allocation with its encoded accumulators, and is replaced when they no longer fit. All
- * entries are in one list, in which those of a window follow each other. */
+/* An aggregate may have millions of open keys, and takes them out window by window. So an entry is one allocation
+ * with its encoded accumulators, and is replaced when they no longer fit. All entries are in one list, in which
+ * those of a window follow each other. */
 #include "aggregate_internal.h"
 
 enum { START_BYTES = sizeof(int64_t), SPARE_BYTES = 8, ALLOCATION_BYTES = 16, LENGTHS_BYTES = 2 };

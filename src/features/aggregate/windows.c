@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the windows of a time. In row times all windows have the same length, so only the conversion knows the zone. */
+/* A day in a time zone may have 23 or 25 hours, but windows are simple only if they have one length. So a time is
+ * converted to a row time, in which every day has 24 hours. Only that conversion depends on the zone. */
 #include "aggregate_internal.h"
 
 #define SECOND_NS ((int64_t)NS_PER_S)

@@ -175,7 +175,7 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	json_t *status = js_json_load_reply(buf_slice(&text));
 	buf_deinit(&text);
 	bool is_paused = t && t->phase == TASK_PAUSED;
-	if (is_paused) status_set_trouble(status, buf_slice(&t->trouble));
+	if (is_paused) status_set_trouble(status, buf_slice(&t->problem));
 	if (object_is_on_standby(all->parts.tasks, alert)) {
 		is_paused = true;
 		reply_set(status, "standby", json_true());

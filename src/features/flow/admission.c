@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out, before a flow is stored, whether it could get its inbox and its groups. Only the leader of a partition has its
- * groups, so each is asked. One that does not answer is no obstacle: the flow then waits, and shows why. */
+/* A flow that cannot get its inbox or its groups would be stored, and then wait. So that is checked first. Only the
+ * leader of a partition has its groups, so each is asked. If one does not answer, the flow is stored all the same. */
 #include "flow_internal.h"
 
 #include "thebes/js_json.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides what becomes of each message, and builds the headers of outputs. */
+/* A running flow, `thebes flow test` and `thebes trace` must agree on the fate of a message. So all three use this
+ * file, which applies the condition and the edits, chooses the target, and builds the headers of the outputs. */
 #include "batch.h"
 
 #include "call.h"

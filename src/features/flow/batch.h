@@ -70,7 +70,7 @@ struct slice flow_item_reason(
 void flow_result_mark_problem(struct buf *header, const struct aggregate *a);
 /* Chooses the ways and makes the edits, for about half a millisecond. Returns true when all items have theirs. The way,
  * the target and the key depend only on the message, the context and flow_definition_route. After false, the context
- * may be waiting, or have trouble. */
+ * may be waiting, or have a problem. */
 must_check bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d);
 /* Adds an output with the headers that the target gets. `is_borrowed`: its payload outlives the batch. */
 void flow_batch_output(struct flow_batch *b, struct flow_item *item, struct flow_msg output, bool is_borrowed);

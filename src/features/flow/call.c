@@ -43,7 +43,7 @@ struct call_step {
 	uint64_t until_ns;
 	uint64_t source;   /* in the keys */
 	bool is_postponed; /* in this round */
-	bool is_probing;   /* after trouble, one request is in flight until the service answers */
+	bool is_probing;   /* after a problem, one request is in flight until the service answers */
 	struct buf header, key;
 	struct expr_input *input; /* owned */
 };

@@ -20,7 +20,7 @@ struct nats_caller {
 	struct list sent; /* of nats_request.link (owned), the oldest first */
 	uint64_t last_number;
 	uint64_t checked_until_ns;
-	struct buf trouble; /* why the first request of this round was postponed */
+	struct buf problem; /* why the first request of this round was postponed */
 	struct io_timer timer;
 };
 
@@ -44,7 +44,7 @@ static printf_like(3, 4) void caller_postpone(struct nats_caller *c, struct flow
 {
 	va_list ap;
 	va_start(ap, format);
-	if (c->trouble.n == 0) buf_vprintf(&c->trouble, format, ap);
+	if (c->problem.n == 0) buf_vprintf(&c->problem, format, ap);
 	va_end(ap);
 	flow_request_postpone(q);
 }
@@ -97,8 +97,8 @@ static void caller_continue(struct nats_caller *c)
 	if (!list_is_empty(&c->sent)) {
 		const uint64_t deadline_ns = nats_request_of(c->sent.next)->deadline_ns;
 		io_timer_start(c->io, &c->timer, deadline_ns - u64_min(deadline_ns, io_now_ns(c->io)));
-	} else if (c->trouble.n) {
-		flow_port_wait(c->port, "%s", buf_str(&c->trouble));
+	} else if (c->problem.n) {
+		flow_port_wait(c->port, "%s", buf_str(&c->problem));
 	} else {
 		flow_port_done(c->port);
 	}
@@ -173,7 +173,7 @@ static void caller_ask(struct flow_port *port)
 {
 	struct nats_caller *c = port->state;
 	struct buf pattern = { 0 };
-	buf_clear(&c->trouble);
+	buf_clear(&c->problem);
 	buf_printf(&pattern, "%s*", buf_str(&c->inbox));
 	if (local_sub_is_active(&c->answers) ||
 		local_subscribe(port->client, &c->answers, buf_slice(&pattern), SLICE_NULL) == OK)
@@ -232,7 +232,7 @@ static void caller_close(struct flow_port *port)
 	io_timer_stop(c->io, &c->timer);
 	for (struct list *at; (at = list_pop_front(&c->sent)) != NULL;) mem_free(nats_request_of(at));
 	buf_deinit(&c->inbox);
-	buf_deinit(&c->trouble);
+	buf_deinit(&c->problem);
 	mem_free(c);
 }
 

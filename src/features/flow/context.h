@@ -42,7 +42,7 @@ struct flow_context {
 	bool is_exact;       /* EXPR_DIALECT_EXACT: below format level 7, or set by the owner */
 	bool has_schema;     /* an item was routed with one */
 	bool is_waiting;     /* for the timer */
-	struct buf trouble;  /* why the routing cannot go on; the batch has to be reset */
+	struct buf problem;  /* why the routing cannot go on; the batch has to be reset */
 	/* private */
 	unsigned needs, schema_wait_count;
 	struct slice bound; /* the stream of `source`, during one flow_batch_route */
@@ -55,7 +55,7 @@ void flow_context_bind(
 void flow_context_reset(struct flow_context *c); /* also frees its memory */
 /* Call it in each turn before flow_context_prepare. */
 void flow_context_enter(struct flow_batch *b, const struct flow_definition *d);
-/* Sets b->input to the item b->routed_count, and adds to *work. Returns false, with `is_waiting` or `trouble` set, until
+/* Sets b->input to the item b->routed_count, and adds to *work. Returns false, with `is_waiting` or `problem` set, until
  * its schema and all its keys are there. */
 must_check bool flow_context_prepare(struct flow_batch *b, const struct flow_definition *d, uint64_t *work);
 

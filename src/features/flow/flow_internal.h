@@ -210,7 +210,7 @@ struct flow_run {
 	struct flow_intake *intakes[FLOW_SOURCES_MAX];
 	struct flow_feeder *feeder;         /* owned: on a source of an aggregate; else NULL */
 	struct flow_aggregator *aggregator; /* likewise, on its inbox */
-	struct buf trouble;                 /* why it waits */
+	struct buf problem;                 /* why it waits */
 	uint64_t given_up_seq; /* becomes a dead letter when the batch is settled, unless it is stored; 0: none */
 	struct buf given_up_reason;
 	uint64_t retry_ns;
@@ -223,8 +223,8 @@ void run_stop(struct task *t);
 const char *run_give_up(struct flow_run *r, uint64_t seq, struct slice reason);
 void run_resume(struct flow_run *r, uint64_t delay_ns);
 void run_log(const struct flow_run *r, enum diag_level level, const char *event, struct slice text); /* of the server */
-/* Sets *trouble, and logs it unless it is the same. Empty: it has ended. */
-void run_report(struct flow_run *r, struct buf *trouble, struct slice now);
+/* Sets *problem, and logs it unless it is the same. Empty: it has ended. */
+void run_report(struct flow_run *r, struct buf *problem, struct slice now);
 
 enum placing { PLACING_DONE, PLACING_WAITS, PLACING_NEEDS_PLAN };
 void destinations_init(struct flow_run *r);
@@ -246,13 +246,13 @@ void choices_replay(struct flow_run *r); /* before the routing of a round that s
 
 struct flow_intake *intake_new(struct source_watch *watch); /* borrows it */
 void intake_free(struct flow_intake *in);                   /* NULL allowed */
-struct slice intake_trouble(const struct flow_intake *in);  /* NULL allowed */
+struct slice intake_problem(const struct flow_intake *in);  /* NULL allowed */
 /* Of a source that gets only what happens after its first position. A paused flow makes one attempt to store that. */
 enum intake_beginning { INTAKE_BEGUN, INTAKE_BEGINS, INTAKE_NOT_BEGUN };
 enum intake_beginning intake_beginning_of(const struct flow_intake *in); /* NULL allowed */
 
 /* window/aggregator.c: returns false unless the run, which may be NULL, has loaded the state of an aggregate. */
-must_check bool flow_window_figures_of(const struct flow_run *r, struct flow_window_figures *f);
+must_check bool flow_window_stats_of(const struct flow_run *r, struct flow_window_stats *f);
 
 /* claims.c */
 struct flow_source_facts source_facts_of(

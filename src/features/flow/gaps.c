@@ -6,21 +6,21 @@
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
 
-static uint64_t gaps_figure(json_t *object, const char *key, uint64_t most)
+static uint64_t gaps_number(json_t *object, const char *key, uint64_t most)
 {
-	const long long figure = reply_number(object, key);
-	return figure > 0 ? u64_min((uint64_t)figure, most) : 0;
+	const long long value = reply_number(object, key);
+	return value > 0 ? u64_min((uint64_t)value, most) : 0;
 }
 
 void source_gaps_init(struct source_gaps *g, struct slice text)
 {
 	json_t *root = text.n ? js_json_load_reply(text) : NULL, *list = json_object_get(root, "gaps");
-	*g = (struct source_gaps) { .missed_count = gaps_figure(root, "missed", SOURCE_FIGURE_MAX),
+	*g = (struct source_gaps) { .missed_count = gaps_number(root, "missed", SOURCE_STAT_MAX),
 		.list = json_array() };
 	for (size_t i = 0; i < size_min(json_array_size(list), SOURCE_GAPS_MAX); i++)
 		(void)json_array_append(g->list, json_array_get(list, i));
-	g->open_missed_count = gaps_figure(root, "open_missed", g->missed_count);
-	g->open_count = gaps_figure(root, "open", json_array_size(g->list));
+	g->open_missed_count = gaps_number(root, "open_missed", g->missed_count);
+	g->open_count = gaps_number(root, "open", json_array_size(g->list));
 	json_decref(root);
 }
 
@@ -86,8 +86,8 @@ static json_t *gaps_take_replaced(struct source_gaps *g, uint64_t count, struct 
 bool source_gaps_add(struct source_gaps *g, uint64_t count, struct slice reason, bool is_first, int64_t now_ns)
 {
 	if (is_first) gaps_withdraw_open(g);
-	count = u64_min(count, SOURCE_FIGURE_MAX);
-	const uint64_t added = u64_min(u64_max(count, 1), SOURCE_FIGURE_MAX - g->missed_count);
+	count = u64_min(count, SOURCE_STAT_MAX);
+	const uint64_t added = u64_min(u64_max(count, 1), SOURCE_STAT_MAX - g->missed_count);
 	json_t *gap = gaps_take_replaced(g, count, reason);
 	const bool is_new = !gap;
 	if (is_new)

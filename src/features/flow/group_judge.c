@@ -133,10 +133,10 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 		tasks_find(flows_of_api(api)->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
 	if (!t) return "it has not started";
 	const struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
-	const bool is_in_round = r && r->trouble.n;
-	const struct slice trouble = buf_slice(is_in_round ? &r->trouble : &t->trouble);
-	if (!trouble.n) return "a connector cannot take in the messages of the other system";
+	const bool is_in_round = r && r->problem.n;
+	const struct slice problem = buf_slice(is_in_round ? &r->problem : &t->problem);
+	if (!problem.n) return "a connector cannot take in the messages of the other system";
 	for (size_t i = 0; i < COUNT_OF(causes); i++)
-		if (slice_has_prefix(trouble, slice_of_str(causes[i][0]))) return causes[i][1];
+		if (slice_has_prefix(problem, slice_of_str(causes[i][0]))) return causes[i][1];
 	return is_in_round ? "one of its steps cannot run" : "it cannot read its source, or store its progress";
 }

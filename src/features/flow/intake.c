@@ -55,7 +55,7 @@ struct flow_intake {
 		struct intake_entry entries[WINDOW];
 		size_t bytes;
 		uint64_t retry_ns; /* not 0: a write has failed, and entries are sent one at a time */
-		struct buf trouble;
+		struct buf problem;
 		struct io_timer timer;
 	} queue;
 	struct source_gaps gaps;
@@ -64,7 +64,7 @@ struct flow_intake {
 	bool has_new_gaps;
 	struct local_call call;
 	struct js_error error; /* the session must end */
-	struct buf trouble;
+	struct buf problem;
 	uint64_t retry_ns;
 	uint64_t claim_revision; /* of the connector, when the claim of the source was last checked */
 	struct io_timer timer;
@@ -85,7 +85,7 @@ static void intake_resume(struct flow_intake *in, uint64_t delay_ns)
 
 static void intake_resume_later(struct flow_intake *in, struct slice why)
 {
-	run_report(in->run, &in->trouble, why);
+	run_report(in->run, &in->problem, why);
 	in->retry_ns = backoff_next(in->retry_ns, INTAKE_RETRY_MIN_NS, INTAKE_RETRY_MAX_NS);
 	intake_resume(in, in->retry_ns);
 }
@@ -111,12 +111,12 @@ static void intake_end_session(struct flow_intake *in)
 	struct intake_queue *q = &in->queue;
 	local_call_cancel(&in->call);
 	for (size_t i = 0; i < WINDOW; i++) {
-		if (q->entries[i].outputs && !q->entries[i].is_batch) source_watch_doubt_gaps(in->watch);
+		if (q->entries[i].outputs && !q->entries[i].is_batch) source_watch_reload_gaps(in->watch);
 		entry_release(&q->entries[i]);
 	}
 	io_timer_stop(in->source.io, &q->timer);
 	q->retry_ns = 0;
-	buf_deinit(&q->trouble);
+	buf_deinit(&q->problem);
 	source_gaps_deinit(&in->gaps);
 	buf_deinit(&in->queued_gaps);
 	in->has_new_gaps = false;
@@ -239,7 +239,7 @@ static void intake_repeat_later(struct flow_intake *in, const struct js_error *w
 		intake_resume(in, 0);
 		return;
 	}
-	if (why) run_report(in->run, &q->trouble, slice_of_str(why->text));
+	if (why) run_report(in->run, &q->problem, slice_of_str(why->text));
 	q->retry_ns = backoff_next(q->retry_ns, INTAKE_RETRY_MIN_NS, INTAKE_RETRY_MAX_NS);
 	io_timer_start(in->source.io, &q->timer, q->retry_ns);
 }
@@ -277,7 +277,7 @@ static void intake_note_stored(struct flow_intake *in, uint64_t number)
 	}
 	q->sent = u64_max(q->sent, q->stored);
 	q->retry_ns = 0;
-	if (q->stored == q->queued) run_report(in->run, &q->trouble, SLICE_NULL);
+	if (q->stored == q->queued) run_report(in->run, &q->problem, SLICE_NULL);
 }
 
 /* The refusal of a predecessor has the stored position, which includes the writes that have had no answer. */
@@ -430,7 +430,7 @@ static bool intake_check_claim(struct flow_intake *in, struct js_error *e)
 	const struct flow_port *port = &in->source.port;
 	const struct object *connector =
 		object_find(r->flows->catalogue, SLICE("connector"), port->account, port->name);
-	if (!connector || (connector->revision == in->claim_revision && in->trouble.n == 0)) return true;
+	if (!connector || (connector->revision == in->claim_revision && in->problem.n == 0)) return true;
 	in->claim_revision = connector->revision;
 	return source_claim_check(r->flows, port->account, port->flow, r->definition.fields, in->watch->place, true, e);
 }
@@ -483,7 +483,7 @@ static void intake_on_read_end(struct flow_port_owner *o)
 		return;
 	}
 	if (in->error.id == JS_OK && in->queue.synced > 1) in->retry_ns = 0;
-	if (in->error.id == JS_OK) run_report(in->run, &in->trouble, SLICE_NULL);
+	if (in->error.id == JS_OK) run_report(in->run, &in->problem, SLICE_NULL);
 	intake_resume(in, 0);
 }
 
@@ -496,7 +496,7 @@ static void intake_on_timer(struct io_timer *timer)
 		intake_read(in);
 	} else if (!pump_consumer(in->run->pump)) {
 		intake_resume(in, OPENING_NS);
-	} else if (in->run->task->trouble.n && !intake_is_paused(in)) {
+	} else if (in->run->task->problem.n && !intake_is_paused(in)) {
 		/* Until the task makes progress it may start again each second, and each start would be a connection. */
 		intake_resume(in, FULL_NS);
 	} else {
@@ -544,14 +544,14 @@ void intake_free(struct flow_intake *in)
 	intake_end_session(in);
 	io_timer_stop(in->source.io, &in->timer);
 	buf_deinit(&in->subject);
-	buf_deinit(&in->trouble);
+	buf_deinit(&in->problem);
 	mem_free(in);
 }
 
-struct slice intake_trouble(const struct flow_intake *in)
+struct slice intake_problem(const struct flow_intake *in)
 {
 	if (!in || intake_is_paused(in)) return SLICE_NULL;
-	return buf_slice(in->queue.trouble.n ? &in->queue.trouble : &in->trouble);
+	return buf_slice(in->queue.problem.n ? &in->queue.problem : &in->problem);
 }
 
 enum intake_beginning intake_beginning_of(const struct flow_intake *in) { return in ? in->beginning : INTAKE_BEGUN; }

@@ -41,7 +41,7 @@ static void walk_message(struct target_walk *w, const struct flow_definition *d,
 	flow_item_note_source(item, w->source);
 	item->stream = station_stream_name(w->source);
 	item->time_ns = m->time_ns;
-	while (!flow_batch_route(&b, d) && !b.context.trouble.n) continue;
+	while (!flow_batch_route(&b, d) && !b.context.problem.n) continue;
 	station_name_external(&external, station_stream_name(w->source), &number);
 	const struct flow_layout layout = flow_layout_of(w->stations, station_account(w->source)->name, item->target);
 	if (item->way != WAY_NONE && item->target.n && layout.partitions)

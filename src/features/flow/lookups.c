@@ -35,17 +35,17 @@ static struct slice lookups_copy(struct flow_lookups *l, struct slice text)
 	return text.n ? slice_of(memcpy(arena_alloc(&l->arena, text.n), text.p, text.n), text.n) : SLICE("");
 }
 
-static void key_reader_done(struct bucket_lookup *lookup, const struct slice *value, const char *trouble)
+static void key_reader_done(struct bucket_lookup *lookup, const struct slice *value, const char *problem)
 {
 	struct key_reader *reader = CONTAINER_OF(lookup, struct key_reader, lookup);
 	struct flow_lookups *l = reader->owner;
 	struct flow_context *c = l->context;
-	if (trouble && c->trouble.n == 0) buf_append_str(&c->trouble, trouble);
-	if (!trouble) reader->entry->state = value ? EXPR_KEY_FOUND : EXPR_KEY_ABSENT;
+	if (problem && c->problem.n == 0) buf_append_str(&c->problem, problem);
+	if (!problem) reader->entry->state = value ? EXPR_KEY_FOUND : EXPR_KEY_ABSENT;
 	if (value) reader->entry->value = lookups_copy(l, *value);
 	reader->entry = NULL;
 	l->busy_count--;
-	if (!c->is_waiting || (l->busy_count > 0 && !trouble)) return;
+	if (!c->is_waiting || (l->busy_count > 0 && !problem)) return;
 	c->is_waiting = false;
 	io_timer_start(c->stations->io, c->timer, 0);
 }

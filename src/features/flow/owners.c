@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides as which user a flow runs after a change. */
+/* A flow runs with the rights of its owner, so a change by another user must not gain those rights. This file
+ * decides as which user a flow runs after a change. */
 #include "definition.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The plan of a flow on a partition, as JSON in the memo of its pump. */
+/* A position in a target shows which messages are stored only if a retry chooses the same targets. So a flow keeps a
+ * plan for each partition, with all that this choice depends on. The plan is stored as JSON in the memo of its pump
+ * (docs/internals/FLOWS.md#the-plan). */
 #include "flow_internal.h"
 
 #include <stdlib.h>

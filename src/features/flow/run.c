@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A flow on one partition of a source. A round takes the pump's batch, or a part of it, through these phases:
+/* A flow must write each message once, although an attempt may end at any point, and the definition may change
+ * before the next one. So the run of a flow on one partition stores its plan before it writes. A round takes the
+ * pump's batch, or a part of it, through these phases:
  *
  *   IDLE ─> CHECKING ─> ROUTING ─commit the plan─> LOCATING ─> STEPPING ─commit failures─> WRITING ─> SINKING ─> IDLE
  *              ^──────────┴── the round starts again after a wait, or with another plan ──────┴──────────┘
  *
- * LOCATING reads the positions, and so finds the messages that an earlier attempt has stored. Before the plan changes, a
- * round that only settles routes the whole batch by the old plan, seals those positions, and acknowledges what is stored.
- * On a source of an aggregate, FEEDING replaces all phases after ROUTING, and nothing is ever settled. */
+ * LOCATING reads the positions, and so finds the messages that an earlier attempt has stored. Before the plan
+ * changes, a round that only settles routes the whole batch by the old plan, seals those positions, and acknowledges
+ * what is stored. On a source of an aggregate, FEEDING replaces all phases after ROUTING, and nothing is ever
+ * settled. */
 #include "flow_internal.h"
 
 #include "call.h"
@@ -42,22 +45,22 @@ void run_log(const struct flow_run *r, enum diag_level level, const char *event,
 	buf_deinit(&clean);
 }
 
-void run_report(struct flow_run *r, struct buf *trouble, struct slice now)
+void run_report(struct flow_run *r, struct buf *problem, struct slice now)
 {
-	if (slice_eq(buf_slice(trouble), now)) return;
+	if (slice_eq(buf_slice(problem), now)) return;
 	run_log(r, now.n ? DIAG_WARN : DIAG_INFO, now.n ? "waits: " : "runs again", now);
 	if (now.n)
 		flow_activity_error(r->activity, "waits: %.*s", SLICE_FMT(now));
 	else
 		flow_activity_log(r->activity, SLICE("runs again"));
-	buf_clear(trouble);
-	buf_append_slice(trouble, now);
+	buf_clear(problem);
+	buf_append_slice(problem, now);
 }
 
 /* Starts the round again later. No writer is at work. */
 static void run_wait(struct flow_run *r, struct slice why)
 {
-	run_report(r, &r->trouble, why);
+	run_report(r, &r->problem, why);
 	r->retry_ns = backoff_next(r->retry_ns, RETRY_MIN_NS, RETRY_MAX_NS);
 	run_enter(r, RUN_CHECKING);
 	run_resume(r, r->retry_ns);
@@ -319,8 +322,8 @@ static void run_route(struct flow_run *r)
 {
 	struct buf why = { 0 };
 	if (!flow_batch_route(&r->batch, r->is_settling ? &r->settled_route : &r->definition)) {
-		if (r->batch.context.trouble.n)
-			run_wait(r, buf_slice(&r->batch.context.trouble));
+		if (r->batch.context.problem.n)
+			run_wait(r, buf_slice(&r->batch.context.problem));
 		else if (!r->batch.context.is_waiting)
 			run_resume(r, 0);
 		return;
@@ -364,7 +367,7 @@ static bool run_writers_rest(struct flow_run *r)
 		struct buf why = { 0 };
 		buf_printf(&why, "it cannot write to %.*s: %s", SLICE_FMT(buf_slice(&waiting->stream)),
 			waiting->error.text);
-		run_report(r, &r->trouble, buf_slice(&why));
+		run_report(r, &r->problem, buf_slice(&why));
 		buf_deinit(&why);
 	}
 	return rest;
@@ -373,7 +376,7 @@ static bool run_writers_rest(struct flow_run *r)
 /* The pump makes the acks durable before the new plan. The other messages are then certainly not stored. */
 static void run_end_settling(struct flow_run *r)
 {
-	if (r->given_up_seq) run_report(r, &r->trouble, SLICE_NULL); /* no other message may be left to end the wait */
+	if (r->given_up_seq) run_report(r, &r->problem, SLICE_NULL); /* no other message may be left to end the wait */
 	for (size_t i = 0; i < r->batch.count; i++)
 		if (r->batch.items[i].is_stored) run_end_item(r, &r->batch.items[i]);
 	if (r->given_up_seq) run_end_given_up(r);
@@ -532,7 +535,7 @@ static void run_after_sink(struct flow_run *r)
 		if (!item_has_ended(r, item)) run_end_item(r, item);
 		if (!item->is_resent) r->handled_seq = u64_max(r->handled_seq, item->seq);
 	}
-	run_report(r, &r->trouble, SLICE_NULL);
+	run_report(r, &r->problem, SLICE_NULL);
 	r->retry_ns = 0;
 	run_finish(r);
 }
@@ -697,7 +700,7 @@ void run_start(struct task *t, const struct object *o)
 void run_stop(struct task *t)
 {
 	struct flow_run *r = run_of(t);
-	if (t->phase == TASK_PAUSED) flow_activity_error(r->activity, "waits: %.*s", SLICE_FMT(buf_slice(&t->trouble)));
+	if (t->phase == TASK_PAUSED) flow_activity_error(r->activity, "waits: %.*s", SLICE_FMT(buf_slice(&t->problem)));
 	io_timer_stop(t->stations->io, &r->timer);
 	for (size_t i = 0; i < FLOW_SOURCES_MAX; i++) {
 		intake_free(r->intakes[i]);
@@ -714,7 +717,7 @@ void run_stop(struct task *t)
 	flow_definition_deinit(&r->definition);
 	flow_definition_deinit(&r->settled_route);
 	buf_deinit(&r->group);
-	buf_deinit(&r->trouble);
+	buf_deinit(&r->problem);
 	buf_deinit(&r->given_up_reason);
 	mem_free(r->used);
 }

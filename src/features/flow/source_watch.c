@@ -76,7 +76,7 @@ void source_watch_set_gaps(struct source_watch *w, struct slice stored)
 	run_add_up_gaps(w->run);
 }
 
-void source_watch_doubt_gaps(struct source_watch *w) { w->needs_gaps = true; }
+void source_watch_reload_gaps(struct source_watch *w) { w->needs_gaps = true; }
 
 /* The intake may have set newer gaps meanwhile. */
 static void watch_on_gaps(struct local_call *call, enum err result, const struct local_msg *m)
@@ -98,9 +98,9 @@ static uint64_t watch_probe_interval_ns(const struct source_watch *w)
 	return u64_min(u64_max(silence_ns / SILENCE_PER_PROBE, PROBE_MIN_NS), PROBE_MAX_NS);
 }
 
-static int64_t figure_bounded(int64_t figure)
+static int64_t stat_bounded(int64_t value)
 {
-	return figure < 0 ? -1 : figure < SOURCE_FIGURE_MAX ? figure : SOURCE_FIGURE_MAX;
+	return value < 0 ? -1 : value < SOURCE_STAT_MAX ? value : SOURCE_STAT_MAX;
 }
 
 void flow_source_set_lag(struct flow_port *port, struct source_lag lag)
@@ -112,8 +112,7 @@ void flow_source_set_lag(struct flow_port *port, struct source_lag lag)
 		w->reported_ns = now_ns;
 		w->next_probe_ns = now_ns + PROBE_MIN_NS;
 	}
-	w->lag = (struct source_lag) { figure_bounded(lag.msgs), figure_bounded(lag.bytes),
-		figure_bounded(lag.held_bytes) };
+	w->lag = (struct source_lag) { stat_bounded(lag.msgs), stat_bounded(lag.bytes), stat_bounded(lag.held_bytes) };
 	w->measured_ns = io_wall_ns(watch_io(w));
 	w->lag_ends_ns = now_ns + 2 * watch_probe_interval_ns(w) + LAG_GRACE_NS; /* one probe may fail */
 	if (!is_large || !w->behind_since_ns) w->behind_since_ns = is_large ? w->measured_ns : 0;

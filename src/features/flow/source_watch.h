@@ -7,7 +7,7 @@
 
 struct flow_run;
 
-#define SOURCE_FIGURE_MAX ((int64_t)1 << 53) /* exact in JSON, and sums over all sources cannot overflow */
+#define SOURCE_STAT_MAX ((int64_t)1 << 53) /* exact in JSON, and sums over all sources cannot overflow */
 
 /* ---- gaps.c ---- */
 
@@ -56,7 +56,7 @@ struct source_watch {
 struct source_watch *source_watch_new(struct flow_run *r, const struct flow_place *source);
 void source_watch_free(struct source_watch *w); /* NULL allowed */
 void source_watch_set_gaps(struct source_watch *w, struct slice stored);
-void source_watch_doubt_gaps(struct source_watch *w); /* a write of them has had no answer */
+void source_watch_reload_gaps(struct source_watch *w); /* a write of them has had no answer */
 struct source_lag source_watch_lag(const struct source_watch *w);
 void source_watch_print(struct buf *b, const struct source_watch *w, enum flow_detail detail); /* an item of an array */
 

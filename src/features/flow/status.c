@@ -8,7 +8,7 @@
 
 struct flow_status {
 	enum flow_state state;
-	struct slice trouble;
+	struct slice problem;
 	struct consumer_status group;
 	struct flow_plan plan;      /* with the messages that are missed by now */
 	const struct flow_run *run; /* NULL: the task does not run */
@@ -16,16 +16,16 @@ struct flow_status {
 	int64_t missed_ns;
 };
 
-static struct slice run_trouble(const struct flow_run *r)
+static struct slice run_problem(const struct flow_run *r)
 {
-	struct slice trouble = buf_slice(&r->trouble);
-	for (size_t i = 0; i < FLOW_SOURCES_MAX && !trouble.n; i++) trouble = intake_trouble(r->intakes[i]);
-	return trouble;
+	struct slice problem = buf_slice(&r->problem);
+	for (size_t i = 0; i < FLOW_SOURCES_MAX && !problem.n; i++) problem = intake_problem(r->intakes[i]);
+	return problem;
 }
 
 static bool run_is_beginning(const struct flow_run *r)
 {
-	if (r->aggregator) return !flow_window_figures_of(r, &(struct flow_window_figures) { 0 });
+	if (r->aggregator) return !flow_window_stats_of(r, &(struct flow_window_stats) { 0 });
 	for (size_t i = 0; i < FLOW_SOURCES_MAX; i++)
 		if (intake_beginning_of(r->intakes[i]) == INTAKE_BEGINS || (r->watches[i] && !r->watches[i]->has_gaps))
 			return true;
@@ -61,8 +61,8 @@ static void run_print_sources(struct buf *b, const struct flow_run *r, enum flow
 
 static void run_print_aggregate(struct buf *b, const struct flow_run *r)
 {
-	struct flow_window_figures f;
-	if (!flow_window_figures_of(r, &f)) return;
+	struct flow_window_stats f;
+	if (!flow_window_stats_of(r, &f)) return;
 	json_begin_object(b, "aggregate");
 	json_put_u64(b, "open_keys", f.keys);
 	json_put_u64(b, "state_bytes", f.bytes);
@@ -72,9 +72,9 @@ static void run_print_aggregate(struct buf *b, const struct flow_run *r)
 	json_end_object(b);
 }
 
-static void figure_add(int64_t *sum, int64_t figure)
+static void stat_add(int64_t *sum, int64_t value)
 {
-	if (figure >= 0) *sum = figure + (*sum > 0 ? *sum : 0);
+	if (value >= 0) *sum = value + (*sum > 0 ? *sum : 0);
 }
 
 /* `r` may be NULL. */
@@ -85,9 +85,9 @@ static struct flow_backlog run_backlog(const struct flow_run *r)
 		const struct source_watch *w = r->watches[i];
 		if (!w) continue;
 		const struct source_lag lag = source_watch_lag(w);
-		figure_add(&sum.msgs, lag.msgs);
-		figure_add(&sum.bytes, lag.bytes);
-		figure_add(&sum.held_bytes, lag.held_bytes);
+		stat_add(&sum.msgs, lag.msgs);
+		stat_add(&sum.bytes, lag.bytes);
+		stat_add(&sum.held_bytes, lag.held_bytes);
 		if ((lag.msgs >= 0 || lag.bytes >= 0) && w->behind_since_ns &&
 			(!sum.large_since_ns || w->behind_since_ns < sum.large_since_ns))
 			sum.large_since_ns = w->behind_since_ns;
@@ -102,12 +102,11 @@ struct flow_backlog flow_backlog_of(const struct flows *flows, struct slice name
 	return run_backlog(t && t->phase == TASK_RUNNING ? t->state : NULL);
 }
 
-bool flow_windows_of(
-	const struct flows *flows, struct slice name, const struct station *s, struct flow_window_figures *f)
+bool flow_windows_of(const struct flows *flows, struct slice name, const struct station *s, struct flow_window_stats *f)
 {
 	const struct task *t =
 		tasks_find(flows->tasks, FLOW_KIND, station_account(s)->name, name, station_stream_name(s));
-	return flow_window_figures_of(t && t->phase == TASK_RUNNING ? t->state : NULL, f);
+	return flow_window_stats_of(t && t->phase == TASK_RUNNING ? t->state : NULL, f);
 }
 
 /* Messages that the run holds in memory are not missed, even if the stream has removed them. A flow that waits or is paused
@@ -126,10 +125,10 @@ static void status_add_missed(
 	status->plan.missed_ns = activity->missed_ns;
 }
 
-/* Decides the state for all views. A paused flow keeps its trouble, but does not count as waiting. */
+/* Decides the state for all views. A paused flow keeps its problem, but does not count as waiting. */
 static enum flow_state status_judge(const struct flow_status *status, const struct object *flow, bool is_open)
 {
-	if (status->trouble.n) {
+	if (status->problem.n) {
 		json_t *fields = flow_object_fields(flow);
 		const bool is_paused = json_is_true(json_object_get(fields, "paused"));
 		json_decref(fields);
@@ -149,9 +148,9 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	struct buf group = { 0 };
 	buf_printf(&group, FLOW_PREFIX "%.*s", SLICE_FMT(name));
 	struct consumer *c = consumers_find(station_consumers(s), buf_slice(&group));
-	*status = (struct flow_status) { .run = r, .trouble = r ? run_trouble(r) : SLICE_NULL };
+	*status = (struct flow_status) { .run = r, .problem = r ? run_problem(r) : SLICE_NULL };
 	bool is_open = r && r->pump && pump_consumer(r->pump);
-	if (t && !status->trouble.n && !(is_open && r->definition.is_paused)) status->trouble = buf_slice(&t->trouble);
+	if (t && !status->problem.n && !(is_open && r->definition.is_paused)) status->problem = buf_slice(&t->problem);
 	status->state = t && t->is_on_standby ? FLOW_STATE_PAUSED : status_judge(status, flow, is_open);
 	plan_init(&status->plan, c ? pump_memo_of(c) : SLICE_NULL);
 	flow_activity_resume(activity, status->plan.totals);
@@ -177,10 +176,10 @@ void flow_status_print(
 	status_take(&status, flows, object, activity, s);
 	json_put_str(b, "state", names[status.state]);
 	json_put_u64(b, "revision", t ? t->revision : 0);
-	if (status.trouble.n)
+	if (status.problem.n)
 		json_put_text(b, "trouble",
 			detail >= FLOW_DETAIL_ERRORS
-				? status.trouble
+				? status.problem
 				: SLICE("the reason is shown only to users who may change the flow"));
 	const struct flow_run *r = status.run;
 	if (r && r->is_inbox) run_print_unready(b, r);
@@ -216,7 +215,7 @@ enum flow_state flow_state_of(struct flows *flows, struct slice name, struct sta
 	return status.state;
 }
 
-void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_figures *f), void *arg)
+void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_stats *f), void *arg)
 {
 	struct flow_activity *activity;
 	for (size_t at = 0; flows && (activity = map_next(&flows->activities, &at)) != NULL;) {
@@ -227,10 +226,10 @@ void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_f
 		if (!o || o->first_revision != activity->first_revision || !s || !stream_is_leader(station_stream(s)))
 			continue;
 		status_take(&status, flows, o, activity, s);
-		struct flow_window_figures window = { 0 };
-		const bool has_state = flow_window_figures_of(status.run, &window);
+		struct flow_window_stats window = { 0 };
+		const bool has_state = flow_window_stats_of(status.run, &window);
 		const int64_t overdue_ns = window.next_close_ns ? io_wall_ns(activity->io) - window.next_close_ns : 0;
-		const struct flow_figures figures = { .account = activity->account,
+		const struct flow_stats stats = { .account = activity->account,
 			.name = activity->name,
 			.stream = activity->stream,
 			.counts = activity->counts,
@@ -243,7 +242,7 @@ void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_f
 			.backlog = run_backlog(status.run),
 			.is_waiting = status.state == FLOW_STATE_WAITING,
 			.is_paused = status.state == FLOW_STATE_PAUSED };
-		each(arg, &figures);
+		each(arg, &stats);
 		plan_deinit(&status.plan);
 	}
 }

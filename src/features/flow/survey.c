@@ -133,18 +133,17 @@ static void flow_add_rate(json_t *flow, const char *key)
 	reply_set(flow, key, json_real(sum));
 }
 
-/* Moves the sources outside from the inbox to the flow, which gets the sum of each figure that any of them has. */
+/* Moves the sources outside from the inbox to the flow, which gets the sum of each statistic that any of them has. */
 static void flow_take_sources(json_t *flow, json_t *partition)
 {
-	static const char *const figures[] = { "source_lag", "source_lag_bytes", "held_bytes" };
+	static const char *const stats[] = { "source_lag", "source_lag_bytes", "held_bytes" };
 	json_t *sources = json_object_get(partition, "sources");
 	for (size_t i = 0; i < json_array_size(sources); i++) {
 		json_t *source = json_array_get(sources, i);
-		for (size_t k = 0; k < COUNT_OF(figures); k++)
-			if (reply_field(source, figures[k]))
-				reply_set(flow, figures[k],
-					json_integer(
-						reply_number(flow, figures[k]) + reply_number(source, figures[k])));
+		for (size_t k = 0; k < COUNT_OF(stats); k++)
+			if (reply_field(source, stats[k]))
+				reply_set(flow, stats[k],
+					json_integer(reply_number(flow, stats[k]) + reply_number(source, stats[k])));
 	}
 	if (json_array_size(sources)) reply_set(flow, "sources", json_incref(sources));
 	(void)json_object_del(partition, "sources");

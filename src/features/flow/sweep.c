@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the streams follow the flows. The leader of the catalogue creates and deletes inboxes; the leader of a target
- * forgets the origins of flows that are gone. The timer slows down and ends on a node without flows. */
+/* A flow is one object, but has state in streams: its inbox, and its origins in the targets. A periodic sweep makes
+ * these follow the objects. The leader of the catalogue creates and deletes inboxes; the leader of a target forgets
+ * the origins of flows that are gone. The timer slows down and ends on a node without flows. */
 #include "flow_internal.h"
 
 #include "thebes/auth_accounts.h"
@@ -22,7 +23,7 @@ struct flow_sweep {
 	uint64_t delay_ns;
 	uint64_t checked_index; /* of the catalogue, when all inboxes were as they should be */
 	uint64_t origins_at_ns;
-	struct buf doomed; /* a u64 hash for each origin that the last sweep found without its flow */
+	struct buf orphaned; /* a u64 hash for each origin that the last sweep found without its flow */
 	struct local_client client;
 	struct local_call call;
 	struct buf subject, refusal; /* of the last request */
@@ -219,7 +220,7 @@ static void origin_forget(struct flows *flows, struct station *s, struct origin 
 	local_close(&client);
 }
 
-static void sweep_origins_of(struct flow_sweep *w, struct station *s, struct buf *doomed)
+static void sweep_origins_of(struct flow_sweep *w, struct station *s, struct buf *orphaned)
 {
 	struct origin origin;
 	unsigned checks = 0; /* of sources, which cost a search each; the oldest come first */
@@ -229,8 +230,8 @@ static void sweep_origins_of(struct flow_sweep *w, struct station *s, struct buf
 			stream_origin(station_stream(s), origin).generation };
 		uint8_t hash[sizeof(uint64_t)];
 		le64_put(hash, hash_bytes(origin.name.p, origin.name.n, hash_bytes(words, sizeof words, 0)));
-		buf_append(doomed, hash, sizeof hash);
-		if (w->doomed.n && memmem(w->doomed.p, w->doomed.n, hash, sizeof hash))
+		buf_append(orphaned, hash, sizeof hash);
+		if (w->orphaned.n && memmem(w->orphaned.p, w->orphaned.n, hash, sizeof hash))
 			origin_forget(w->flows, s, origin);
 	}
 }
@@ -238,15 +239,15 @@ static void sweep_origins_of(struct flow_sweep *w, struct station *s, struct buf
 static void sweep_origins(struct flow_sweep *w)
 {
 	struct flows *flows = w->flows;
-	struct buf doomed = { 0 };
+	struct buf orphaned = { 0 };
 	struct station *s;
 	if (io_now_ns(sweep_io(w)) < w->origins_at_ns) return;
 	w->origins_at_ns = io_now_ns(sweep_io(w)) + ORIGINS_NS;
 	bool is_current = !flows->membership || membership_is_current(flows->membership);
 	for (size_t at = 0; is_current && (s = map_next(&flows->stations->by_name, &at)) != NULL;)
-		if (stream_is_leader(station_stream(s))) sweep_origins_of(w, s, &doomed);
-	buf_deinit(&w->doomed);
-	w->doomed = doomed;
+		if (stream_is_leader(station_stream(s))) sweep_origins_of(w, s, &orphaned);
+	buf_deinit(&w->orphaned);
+	w->orphaned = orphaned;
 }
 
 /* ---- the timer ---- */
@@ -305,7 +306,7 @@ void flow_sweep_free(struct flow_sweep *w)
 	object_unwatch(&w->watch);
 	io_timer_stop(sweep_io(w), &w->timer);
 	local_close(&w->client);
-	buf_deinit(&w->doomed);
+	buf_deinit(&w->orphaned);
 	buf_deinit(&w->subject);
 	buf_deinit(&w->refusal);
 	mem_free(w);

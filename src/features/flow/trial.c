@@ -288,8 +288,8 @@ static bool trial_read(struct flow_trial *t)
 
 static void trial_route_later(struct flow_trial *t, struct flow_batch *b)
 {
-	if (b->context.trouble.n)
-		trial_fail(t, JS_FLOW_UNAVAILABLE, buf_str(&b->context.trouble));
+	if (b->context.problem.n)
+		trial_fail(t, JS_FLOW_UNAVAILABLE, buf_str(&b->context.problem));
 	else if (!b->context.is_waiting)
 		io_timer_start(t->io, &t->timer, 0);
 }

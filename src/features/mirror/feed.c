@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The phases of a feed: reads its position, asks the origin for a consumer, and does so again after trouble. */
+/* The phases of a feed: reads its position, asks the origin for a consumer, and does so again after a problem. */
 #include "feed.h"
 
 #include <stdio.h>
@@ -49,7 +49,7 @@ void feed_restart(struct feed *f)
 	f->failures++;
 }
 
-/* ---- trouble ---- */
+/* ---- problems ---- */
 
 void feed_log(const struct feed *f, enum diag_level level, const char *format, ...)
 {
@@ -85,7 +85,7 @@ void feed_fail(struct feed *f, enum js_error_id id, const char *format, ...)
 
 void feed_recover(struct feed *f)
 {
-	if (f->loss_count >= FEED_TROUBLE_COUNT) return;
+	if (f->loss_count >= FEED_PROBLEM_COUNT) return;
 	f->failures = 0;
 	if (f->error.id == JS_OK || f->queue.is_refused || f->is_unanswered) return;
 	feed_log(f, DIAG_INFO, "messages are copied again");

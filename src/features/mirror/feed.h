@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* feed — copies the messages of one source. The stored position is its only cursor: after any doubt it asks the origin for
+/* feed — copies the messages of one source. The stored position is its only cursor: when a delivery may be lost it asks the origin for
  * a new consumer there.
  *
  *   READING ──> RECALLING ──> WAITING ──the queue is stored──> ASKING ──answer──> RECEIVING
@@ -13,7 +13,7 @@
 #include "thebes/origins.h"
 #include "thebes/task.h"
 
-enum { FEED_TROUBLE_COUNT = 3 }; /* repeats of a disturbance that make it an error */
+enum { FEED_PROBLEM_COUNT = 3 }; /* repeats of a disturbance that make it an error */
 
 enum feed_phase {
 	FEED_READING,   /* its position */
@@ -108,7 +108,7 @@ struct feed {
 	unsigned failures;                                    /* in a row */
 	uint64_t heard_at_ns, failed_at_ns, gap_logged_at_ns; /* 0: never */
 	uint64_t known_at_ns; /* the lag includes all that the origin had at this time; 0: not known */
-	/* Trouble that a new consumer does not end, although it delivers: receive.c clears these two. */
+	/* A problem that a new consumer does not end, although it delivers: receive.c clears these two. */
 	bool is_unanswered;    /* the answers to flow control do not reach the origin */
 	unsigned loss_count;   /* lost deliveries since the last new message */
 	bool is_recalled;      /* the running search includes it */

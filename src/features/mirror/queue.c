@@ -226,7 +226,7 @@ static void queue_on_stored(struct feed *f, struct feed_write *w)
 	list_remove(&w->link);
 	q->write_count--;
 	mem_free(w);
-	/* A full stream takes a message now and then, which would end and begin the trouble in the log each time. */
+	/* A full stream takes a message now and then, which would end and begin the problem in the log each time. */
 	if (q->is_refused && (q->outputs_max == ORIGIN_OUTPUTS_MAX || feed_queue_bytes(f) == 0)) {
 		q->is_refused = false;
 		feed_recover(f);

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides what a delivery is: the next message, a repeat, the end of a gap, or a message of another history. */
+/* A link may lose or repeat deliveries, and the origin may have removed messages or gone back to an earlier state.
+ * So a feed classifies each delivery before it stores it: the next message, a repeat, the end of a gap, or a message
+ * of another history. */
 #include "feed.h"
 
 #include "thebes/wire.h"
@@ -128,7 +130,7 @@ bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
 /* A link that drops the same message each time, for its size or its subject, stops the copy for good. */
 static void feed_on_loss(struct feed *f)
 {
-	if (++f->loss_count >= FEED_TROUBLE_COUNT)
+	if (++f->loss_count >= FEED_PROBLEM_COUNT)
 		feed_fail(f, JS_OK,
 			"the next message is lost on the way each time: check max_payload and the permissions of the "
 			"link");
@@ -138,7 +140,7 @@ static void feed_on_loss(struct feed *f)
 /* The origin still waits for an answer that was sent. A new consumer has a new window, and shows the true lag. */
 static void feed_on_unanswered(struct feed *f)
 {
-	if (++f->session.blocked_count < FEED_TROUBLE_COUNT) return;
+	if (++f->session.blocked_count < FEED_PROBLEM_COUNT) return;
 	f->is_unanswered = true;
 	feed_fail(f, JS_OK, "the origin does not get the answers to its flow control: import or allow $JS.FC.>");
 	feed_reconnect(f);
@@ -146,7 +148,7 @@ static void feed_on_unanswered(struct feed *f)
 
 static void feed_on_withheld(struct feed *f)
 {
-	if (++f->session.blocked_count >= FEED_TROUBLE_COUNT && !f->queue.is_refused)
+	if (++f->session.blocked_count >= FEED_PROBLEM_COUNT && !f->queue.is_refused)
 		feed_fail(
 			f, JS_OK, "the origin does not send its messages: its consumer is paused, or cannot read them");
 }

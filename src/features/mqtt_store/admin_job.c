@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The way of an administrator's request to the leader, and its life as a job. */
+/* A request of an administrator may have to read payloads from disk, or remove many sessions, and must not hold up
+ * the clients. So it becomes a job, which the leader continues in steps after each read or commit. */
 #include "admin.h"
 
 enum { MQTT_JOBS_MAX = 32, REMOVALS_PER_BATCH = 2048 };

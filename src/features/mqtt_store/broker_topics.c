@@ -1,38 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tools for MQTT watch a broker through the topics under $SYS/broker, by the names of Mosquitto. A server's figures would
- * reveal other accounts, so these are the figures of one account, over all nodes. They behave like retained messages with
+/* Tools for MQTT watch a broker through the topics under $SYS/broker, by the names of Mosquitto. A server's statistics would
+ * reveal other accounts, so these are the statistics of one account, over all nodes. They behave like retained messages with
  * QoS 0, but are made when they are needed, and never stored. */
 #include "leader.h"
 
 #define BROKER_PREFIX "$SYS.broker."
 #define BROKER_INTERVAL_NS SECONDS(10)
 
-enum broker_figure {
-	FIGURE_VERSION = TRAFFIC_KINDS, /* the values before it are those of enum mqtt_traffic */
-	FIGURE_UPTIME_S,
-	FIGURE_CLIENTS,
-	FIGURE_CONNECTED,
-	FIGURE_OFFLINE,
-	FIGURE_SUBSCRIPTIONS,
-	FIGURE_RETAINED,
-	FIGURE_STORED,
+enum broker_statistic {
+	STATISTIC_VERSION = TRAFFIC_KINDS, /* the values before it are those of enum mqtt_traffic */
+	STATISTIC_UPTIME_S,
+	STATISTIC_CLIENTS,
+	STATISTIC_CONNECTED,
+	STATISTIC_OFFLINE,
+	STATISTIC_SUBSCRIPTIONS,
+	STATISTIC_RETAINED,
+	STATISTIC_STORED,
 };
 
 static const struct broker_topic {
 	const char *subject;
-	unsigned figure; /* enum mqtt_traffic or enum broker_figure */
+	unsigned statistic; /* enum mqtt_traffic or enum broker_statistic */
 } broker_topics[] = {
-	{ BROKER_PREFIX "version", FIGURE_VERSION },
-	{ BROKER_PREFIX "uptime", FIGURE_UPTIME_S },
-	{ BROKER_PREFIX "clients.total", FIGURE_CLIENTS },
-	{ BROKER_PREFIX "clients.connected", FIGURE_CONNECTED },
-	{ BROKER_PREFIX "clients.active", FIGURE_CONNECTED },
-	{ BROKER_PREFIX "clients.disconnected", FIGURE_OFFLINE },
-	{ BROKER_PREFIX "clients.inactive", FIGURE_OFFLINE },
-	{ BROKER_PREFIX "subscriptions.count", FIGURE_SUBSCRIPTIONS },
-	{ BROKER_PREFIX "retained%20messages.count", FIGURE_RETAINED },
-	{ BROKER_PREFIX "messages.stored", FIGURE_STORED },
-	{ BROKER_PREFIX "store.messages.count", FIGURE_STORED },
+	{ BROKER_PREFIX "version", STATISTIC_VERSION },
+	{ BROKER_PREFIX "uptime", STATISTIC_UPTIME_S },
+	{ BROKER_PREFIX "clients.total", STATISTIC_CLIENTS },
+	{ BROKER_PREFIX "clients.connected", STATISTIC_CONNECTED },
+	{ BROKER_PREFIX "clients.active", STATISTIC_CONNECTED },
+	{ BROKER_PREFIX "clients.disconnected", STATISTIC_OFFLINE },
+	{ BROKER_PREFIX "clients.inactive", STATISTIC_OFFLINE },
+	{ BROKER_PREFIX "subscriptions.count", STATISTIC_SUBSCRIPTIONS },
+	{ BROKER_PREFIX "retained%20messages.count", STATISTIC_RETAINED },
+	{ BROKER_PREFIX "messages.stored", STATISTIC_STORED },
+	{ BROKER_PREFIX "store.messages.count", STATISTIC_STORED },
 	{ BROKER_PREFIX "messages.received", TRAFFIC_PACKETS_IN },
 	{ BROKER_PREFIX "messages.sent", TRAFFIC_PACKETS_OUT },
 	{ BROKER_PREFIX "bytes.received", TRAFFIC_BYTES_IN },
@@ -52,7 +52,7 @@ bool mqtt_subject_is_of_broker(struct slice subject)
 	return false;
 }
 
-/* ---- figures ---- */
+/* ---- statistics ---- */
 
 void mqtt_node_on_traffic(struct mqtt_node *n, const struct mqtt_item *frame)
 {
@@ -68,40 +68,40 @@ static uint64_t broker_sum_traffic(const struct mqtt_leader *l, unsigned kind)
 	return sum;
 }
 
-static uint64_t broker_figure_value(const struct mqtt_leader *l, unsigned figure)
+static uint64_t broker_statistic_value(const struct mqtt_leader *l, unsigned statistic)
 {
 	const uint64_t client_count = l->by_number.count - l->totals.groups;
-	switch (figure) {
-	case FIGURE_VERSION: return 0;
-	case FIGURE_UPTIME_S: return (io_now_ns(l->stores->io) - l->stores->started_ns) / NS_PER_S;
-	case FIGURE_CLIENTS: return client_count;
-	case FIGURE_CONNECTED: return l->by_connection.count;
-	case FIGURE_OFFLINE: return client_count - l->by_connection.count;
-	case FIGURE_SUBSCRIPTIONS: return l->subscriptions.count;
-	case FIGURE_RETAINED: return l->totals.retained;
-	case FIGURE_STORED: return l->totals.retained + l->totals.queued;
-	default: return broker_sum_traffic(l, figure);
+	switch (statistic) {
+	case STATISTIC_VERSION: return 0;
+	case STATISTIC_UPTIME_S: return (io_now_ns(l->stores->io) - l->stores->started_ns) / NS_PER_S;
+	case STATISTIC_CLIENTS: return client_count;
+	case STATISTIC_CONNECTED: return l->by_connection.count;
+	case STATISTIC_OFFLINE: return client_count - l->by_connection.count;
+	case STATISTIC_SUBSCRIPTIONS: return l->subscriptions.count;
+	case STATISTIC_RETAINED: return l->totals.retained;
+	case STATISTIC_STORED: return l->totals.retained + l->totals.queued;
+	default: return broker_sum_traffic(l, statistic);
 	}
 }
 
 /* ---- messages ---- */
 
-/* All figures are taken before the first message, which would change some of them. */
+/* All statistics are taken before the first message, which would change some of them. */
 static void broker_take_values(const struct mqtt_leader *l, uint64_t values[MQTT_BROKER_TOPICS_MAX])
 {
 	for (size_t i = 0; i < COUNT_OF(broker_topics); i++)
-		values[i] = broker_figure_value(l, broker_topics[i].figure);
+		values[i] = broker_statistic_value(l, broker_topics[i].statistic);
 }
 
 static void broker_topic_publish(
 	struct mqtt_leader *l, const struct broker_topic *t, uint64_t value, const struct mqtt_subscription *only)
 {
 	struct buf payload = { 0 };
-	if (t->figure == FIGURE_VERSION)
+	if (t->statistic == STATISTIC_VERSION)
 		buf_append_str(&payload, "thebes version " THEBES_VERSION);
 	else
-		buf_printf(
-			&payload, "%llu%s", (unsigned long long)value, t->figure == FIGURE_UPTIME_S ? " seconds" : "");
+		buf_printf(&payload, "%llu%s", (unsigned long long)value,
+			t->statistic == STATISTIC_UPTIME_S ? " seconds" : "");
 	mqtt_publish_of_broker(l, slice_of_str(t->subject), buf_slice(&payload), only);
 	buf_deinit(&payload);
 }
@@ -135,7 +135,7 @@ void mqtt_broker_topics_tick(struct mqtt_leader *l)
 	uint64_t values[MQTT_BROKER_TOPICS_MAX];
 	if (b->due_ns == 0) {
 		for (size_t i = 0; i < COUNT_OF(broker_topics); i++)
-			if (broker_topics[i].figure != FIGURE_VERSION) b->known_values[i] = UINT64_MAX;
+			if (broker_topics[i].statistic != STATISTIC_VERSION) b->known_values[i] = UINT64_MAX;
 		b->due_ns = now_ns + BROKER_INTERVAL_NS;
 	}
 	if (now_ns < b->due_ns) return;

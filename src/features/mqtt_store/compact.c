@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Frees the disk: writes the live state once more, in steps, and then purges the stream below the first of
- * these records. It begins when less than half of the stream is needed, so each byte is copied about once. */
+/* The store is a log of changes, so it grows although sessions end and messages are acknowledged. A compaction
+ * writes the live state once more, in steps, and then purges the stream below the first of these records. It begins
+ * when less than half of the stream is needed, so each byte is copied about once. */
 #include "leader.h"
 
 enum { GARBAGE_BYTES_MIN = 8 * 1024 * 1024, URGENT_GARBAGE_BYTES_MIN = 16 * 1024, STEP_PARTS = 32 };
@@ -31,7 +32,7 @@ void mqtt_compaction_consider(struct mqtt_leader *l)
 	if (state.bytes <= needed + allowed) return;
 	mqtt_store_flush(l);
 	c->start_seq = l->store.next_seq;
-	mqtt_stamp_record(l, 0);
+	mqtt_identity_record(l, 0);
 	c->is_copied = false;
 	list_splice_back(&c->sessions, &l->sessions);
 }
@@ -55,7 +56,7 @@ static bool compaction_copy_message(struct mqtt_leader *l, struct mqtt_message *
 	if (m->level)
 		(void)mqtt_store_put(
 			l, &(struct mqtt_item) { RECORD_MQTT_RETAIN, .message = m->id, .subject = record.subject });
-	if (m->intent) mqtt_intent_record(l, m);
+	if (m->outbox_entry) mqtt_outbox_entry_record(l, m);
 	return true;
 }
 

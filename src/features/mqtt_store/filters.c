@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Subscriptions and their filters. A filter subscribes twice: in the leader's own router, which finds all filters of a message
- * at once, and in that of the account, through which the messages of NATS clients arrive from every node. There all
- * filters are one queue group, so a message arrives once, and no consumer takes a filter for its receiver.
+/* A subscription must get the messages of MQTT clients and those of NATS clients on every node, each once. So a
+ * filter subscribes twice: in the leader's own router, which finds all filters of a message at once, and in that of
+ * the account, through which the messages of NATS clients arrive. There all filters are one queue group, so a
+ * message arrives once, and no consumer takes a filter for its receiver.
  *
- * That group only observes requests. Otherwise a session that cannot answer would turn "no responders" into a time-out. A
- * filter with a client that can answer joins a second group, which counts as a responder and delivers nothing. */
+ * That group only observes requests. Otherwise a session that cannot answer would turn "no responders" into a
+ * time-out. A filter with a client that can answer joins a second group, which counts as a responder and delivers
+ * nothing. */
 #include "leader.h"
 
 enum {

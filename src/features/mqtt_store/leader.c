@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a leader, its links to the edges, and the order of its work. */
+/* The leadership of the store's stream can move at any time, and the state in memory is valid for only one term. So
+ * a leader is made for each term, and freed when the term ends or a write fails. This file also has its links to the
+ * edges, its limits, and the order of its work. */
 #include "leader.h"
 
 #define FAILURE_PAUSE_NS SECONDS(1)
@@ -88,7 +90,7 @@ static void leader_unlink(struct mqtt_node *n)
 		struct mqtt_session *s = CONTAINER_OF(at, struct mqtt_session, link_by_node);
 		s->is_resumed = false;
 		mqtt_queue_on_unlink(s);
-		mqtt_doubt_cancel_probe(s);
+		mqtt_suspect_ids_cancel_probe(s);
 	}
 	ASSERT(n->probed_id_count == 0);
 	mqtt_link_close(&n->connection);
@@ -211,7 +213,7 @@ void mqtt_leader_tick(struct mqtt_leader *l)
 	if (!s || l->phase != LEADER_SERVING) return;
 	LIST_EACH (at, &l->nodes) leader_watch_node(l, CONTAINER_OF(at, struct mqtt_node, link));
 	leader_sweep(l);
-	mqtt_doubts_tick(l);
+	mqtt_suspect_ids_tick(l);
 	mqtt_rollback_tick(l);
 	mqtt_broker_topics_tick(l);
 	leader_add_replicas(l, s);
@@ -221,7 +223,7 @@ void mqtt_leader_tick(struct mqtt_leader *l)
 
 bool mqtt_leader_has_pending_wills(const struct mqtt_leader *l)
 {
-	return l->phase == LEADER_SERVING && (l->will_intent_count || l->will_batch > l->store.committed);
+	return l->phase == LEADER_SERVING && (l->will_outbox_count || l->will_batch > l->store.committed);
 }
 
 void mqtt_leader_count(const struct mqtt_leader *l, struct mqtt_store_counts *sum)

@@ -18,18 +18,18 @@ struct mqtt_level;
 struct mqtt_responder;
 struct mqtt_writer;
 
-/* The receiver of an answer. */
-struct mqtt_asker {
+/* The sender of a request, to which the answer goes. */
+struct mqtt_requester {
 	uint64_t node, link, connection, request; /* request 0: nobody waits */
 };
 
-/* A message that a station has to store before subscribers get it. */
-struct mqtt_intent {
+/* A committed message that a station has to store before subscribers get it (station_writer.c). */
+struct mqtt_outbox_entry {
 	struct mqtt_writer *writer; /* borrowed */
 	uint64_t batch, session;    /* session 0: it is a will */
 	uint32_t qos0_bytes;        /* its part of those of the writer */
 	uint16_t id;                /* with QoS 2 */
-	struct mqtt_asker asker;
+	struct mqtt_requester requester;
 };
 
 struct mqtt_message {
@@ -40,13 +40,13 @@ struct mqtt_message {
 	uint64_t topic;         /* the hash of its subject */
 	uint32_t refs;
 	uint8_t qos;
-	bool is_retained;           /* as published */
-	bool is_stationed;          /* a station has stored it */
-	uint8_t *pinned;            /* owned: a copy of the record; NULL: only the store has it */
-	struct mqtt_level *level;   /* borrowed: it is the retained message there */
-	struct mqtt_intent *intent; /* owned */
-	struct list link_by_seq;    /* in leader.stored */
-	struct list link;           /* in writer.intents or batch.messages, which have a reference */
+	bool is_retained;                       /* as published */
+	bool is_stationed;                      /* a station has stored it */
+	uint8_t *pinned;                        /* owned: a copy of the record; NULL: only the store has it */
+	struct mqtt_level *level;               /* borrowed: it is the retained message there */
+	struct mqtt_outbox_entry *outbox_entry; /* owned */
+	struct list link_by_seq;                /* in leader.stored */
+	struct list link;                       /* in writer.outbox or batch.messages, which have a reference */
 };
 
 /* A delivery that a session is owed. */
@@ -104,10 +104,10 @@ struct mqtt_queue {
 };
 
 /* The client may hold the packet ids of the `count` positions after `after`, from before a rollback. */
-struct mqtt_doubt {
+struct mqtt_suspect_ids {
 	uint64_t after;
 	uint64_t probe_last; /* the ids up to this position have had their PUBREL; 0: no probe is running */
-	uint64_t witness;    /* the position of the delivery whose PUBREC ends the probe, or 0 */
+	uint64_t canary;     /* the position of a delivery that goes ahead, and whose PUBREC ends the probe; or 0 */
 	uint64_t due_tick;
 	struct list link; /* in leader.probing, until due_tick */
 	uint16_t count;
@@ -137,7 +137,7 @@ struct mqtt_session {
 	struct list subscriptions;
 	uint32_t subscription_count, shared_count;
 	struct mqtt_queue queue;
-	struct mqtt_doubt doubt;
+	struct mqtt_suspect_ids suspect_ids;
 	struct buf received; /* of struct mqtt_received */
 	struct list link, link_by_node, link_by_wait;
 	struct heap_node link_by_deadline;
@@ -205,16 +205,16 @@ struct mqtt_compaction {
 };
 
 /* The identity of the stream to which a leader writes. */
-struct mqtt_stamp {
+struct mqtt_identity {
 	uint64_t stream; /* differs after a restore, a promotion and a fork (thebes/raft_fork.h) */
 	uint64_t epoch;  /* of the region */
 };
 
 struct mqtt_rollback {
-	struct mqtt_stamp stamp;      /* the last one in the store */
-	uint64_t last_seq;            /* of the last part that was loaded */
-	uint64_t missing_count;       /* of sequences between the loaded parts */
-	uint64_t known_missing_count; /* those of them that an earlier leader has found */
+	struct mqtt_identity identity; /* the last one in the store */
+	uint64_t last_seq;             /* of the last part that was loaded */
+	uint64_t missing_count;        /* of sequences between the loaded parts */
+	uint64_t known_missing_count;  /* those of them that an earlier leader has found */
 };
 
 /* The topics under $SYS/broker. */
@@ -240,17 +240,17 @@ struct mqtt_leader {
 	struct list nodes, sessions, stored, retained, writers;
 	struct list ready, uncommitted,
 		unread;      /* of mqtt_session.link_by_wait: can send, or wait for a batch or a read */
-	struct list probing; /* of mqtt_doubt.link, by due_tick */
+	struct list probing; /* of mqtt_suspect_ids.link, by due_tick */
 	uint64_t tick_count;
 	uint64_t hold_until_ns;                 /* until then it accepts no link */
 	uint64_t will_excess_bytes;             /* stored for wills since a limit of storage was reached */
-	uint64_t will_intent_count, will_batch; /* wills that wait for a station; the last batch that has a will */
+	uint64_t will_outbox_count, will_batch; /* wills that wait for a station; the last batch that has a will */
 	struct {
 		uint64_t expiry_ns;
 		int64_t queued_count;
 	} limits; /* the settings by which the sessions are scheduled */
 	struct map by_name, by_number, by_connection, filters, subscriptions, levels;
-	struct map pending_topics; /* those with intents (station_writer.c) */
+	struct map pending_topics; /* those with outbox entries (station_writer.c) */
 	struct heap deadlines;
 	struct mqtt_level *root;           /* owned */
 	struct router router;              /* has the filters */
@@ -314,8 +314,8 @@ void mqtt_store_deinit(struct mqtt_leader *l);
 struct mqtt_batch *mqtt_store_batch(struct mqtt_leader *l); /* opens one if necessary */
 /* Appends the record, unless the leader loads or is broken. Returns the number of its batch, or 0. */
 uint64_t mqtt_store_put(struct mqtt_leader *l, const struct mqtt_item *record);
-void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_asker to, struct mqtt_item answer); /* after the commit */
-void mqtt_store_flush(struct mqtt_leader *l);                                                 /* proposes the batch */
+void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_requester to, struct mqtt_item answer); /* after the commit */
+void mqtt_store_flush(struct mqtt_leader *l); /* proposes the batch */
 /* These take a reference of a pinned message, and give it to NATS subscribers after a commit: of the open batch, or of
  * the last one with a message of its topic. The second returns false if there is no such batch, or it is full. */
 void mqtt_store_route_after_commit(struct mqtt_leader *l, struct mqtt_message *m);
@@ -345,10 +345,10 @@ void mqtt_compaction_stop(struct mqtt_leader *l);
 /* ---- rollback.c ---- */
 
 void mqtt_rollback_on_part(struct mqtt_leader *l, uint64_t seq); /* for each part that is loaded */
-void mqtt_rollback_on_stamp(struct mqtt_leader *l, const struct mqtt_item *record);
+void mqtt_rollback_on_identity(struct mqtt_leader *l, const struct mqtt_item *record);
 void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream); /* when the leader begins to serve */
 void mqtt_rollback_tick(struct mqtt_leader *l);
-void mqtt_stamp_record(struct mqtt_leader *l, uint64_t missing_count);
+void mqtt_identity_record(struct mqtt_leader *l, uint64_t missing_count);
 
 /* ---- sessions.c ---- */
 
@@ -383,18 +383,21 @@ void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *
 
 /* ---- suspect_ids.c ---- */
 
-/* Makes all packet ids doubtful, without a record. Deliveries up to the position need no probe, unless they did before. */
-void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max);
-void mqtt_doubt_on_disconnect(struct mqtt_leader *l, struct mqtt_session *s); /* before the session's record */
-enum mqtt_doubt_verdict { DOUBT_SEND, DOUBT_WAIT_FOR_CLIENT, DOUBT_WAIT_FOR_NODE };
+/* Makes all packet ids suspect, without a record. Deliveries up to the position need no probe, unless they did before. */
+void mqtt_suspect_ids_begin(struct mqtt_session *s, uint64_t sent_max);
+void mqtt_suspect_ids_on_disconnect(struct mqtt_leader *l, struct mqtt_session *s); /* before the session's record */
+enum mqtt_suspect_ids_verdict { SUSPECT_IDS_SEND, SUSPECT_IDS_WAIT_FOR_CLIENT, SUSPECT_IDS_WAIT_FOR_NODE };
 /* Begins a probe if the next entry needs one, and the session's node has room for it. */
-enum mqtt_doubt_verdict mqtt_doubt_check(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e);
-void mqtt_doubt_on_sent(struct mqtt_session *s, const struct mqtt_entry *e);
-void mqtt_doubt_on_answer(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e, bool is_pubrec);
-void mqtt_doubt_on_pubcomp(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id); /* that ends no delivery */
-void mqtt_doubt_cancel_probe(struct mqtt_session *s); /* before the session leaves its node */
+enum mqtt_suspect_ids_verdict mqtt_suspect_ids_check(
+	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e);
+void mqtt_suspect_ids_on_sent(struct mqtt_session *s, const struct mqtt_entry *e);
+void mqtt_suspect_ids_on_answer(
+	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e, bool is_pubrec);
+void mqtt_suspect_ids_on_pubcomp(
+	struct mqtt_leader *l, struct mqtt_session *s, uint16_t id); /* that ends no delivery */
+void mqtt_suspect_ids_cancel_probe(struct mqtt_session *s);          /* before the session leaves its node */
 bool mqtt_node_can_probe(const struct mqtt_node *n);
-void mqtt_doubts_tick(struct mqtt_leader *l);
+void mqtt_suspect_ids_tick(struct mqtt_leader *l);
 
 /* ---- roles.c ---- */
 
@@ -453,8 +456,8 @@ struct mqtt_subscription *mqtt_group_next_member(struct mqtt_filter *f, bool nee
 /* ---- publish.c ---- */
 
 /* Takes the message of a PUBLISH frame. `from` is NULL for a will. */
-void mqtt_publish_accept(
-	struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame, struct mqtt_asker asker);
+void mqtt_publish_accept(struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame,
+	struct mqtt_requester requester);
 /* Gives a pinned message to the subscribers, and retains it. Returns false if nobody has subscribed. */
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher);
 /* Sends a message of the server with QoS 0 and the retain flag: for a new subscription, or with NULL for all. */
@@ -487,12 +490,12 @@ struct slice mqtt_pending_station(const struct mqtt_leader *l, struct slice subj
 bool mqtt_writer_has_room_for_qos0(struct mqtt_leader *l, struct slice station);
 /* Returns false if the station has not answered for long. */
 bool mqtt_writer_is_working(struct mqtt_leader *l, struct slice station);
-void mqtt_intent_add(
+void mqtt_outbox_entry_add(
 	struct mqtt_leader *l, struct mqtt_message *m, struct slice station, uint64_t session, uint16_t id);
-void mqtt_intent_record(struct mqtt_leader *l, const struct mqtt_message *m);
-void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m);
-/* Returns the message whose intent has this packet id, or NULL. */
-struct mqtt_message *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id);
+void mqtt_outbox_entry_record(struct mqtt_leader *l, const struct mqtt_message *m);
+void mqtt_outbox_entry_remove(struct mqtt_leader *l, struct mqtt_message *m);
+/* Returns the message whose outbox entry has this packet id, or NULL. */
+struct mqtt_message *mqtt_outbox_entry_find(const struct mqtt_leader *l, uint64_t session, uint16_t id);
 void mqtt_writers_run(struct mqtt_leader *l);
 void mqtt_writers_free(struct mqtt_leader *l);
 

@@ -54,8 +54,8 @@ static bool loader_apply_session(struct mqtt_leader *l, const struct mqtt_item *
 	s->queue.sent_position = r->sent;
 	s->queue.begun_position = r->sent - u64_min(r->request, r->sent);
 	s->window = (uint16_t)(r->window ? u64_min(r->window, MQTT_WINDOW_MAX) : MQTT_WINDOW_MAX);
-	s->doubt.after = r->message;
-	s->doubt.count = (uint16_t)r->id;
+	s->suspect_ids.after = r->message;
+	s->suspect_ids.count = (uint16_t)r->id;
 	return true;
 }
 
@@ -73,8 +73,8 @@ static bool loader_apply_to_session(struct mqtt_leader *l, struct mqtt_session *
 	}
 	if (r->kind == RECORD_MQTT_RECEIVED) mqtt_received_add(l, s, (uint16_t)r->id, r->message);
 	if (r->kind == RECORD_MQTT_COMPLETED) mqtt_received_remove(l, s, (uint16_t)r->id);
-	if (r->kind == RECORD_MQTT_DOUBT)
-		s->doubt = (struct mqtt_doubt) { .after = r->position, .count = (uint16_t)r->id };
+	if (r->kind == RECORD_MQTT_SUSPECT_IDS)
+		s->suspect_ids = (struct mqtt_suspect_ids) { .after = r->position, .count = (uint16_t)r->id };
 	if (e && r->kind == RECORD_MQTT_RELEASE) mqtt_queue_release(l, s, e);
 	if (e && r->kind == RECORD_MQTT_DEQUEUE) mqtt_queue_remove(l, s, e);
 	if (u) mqtt_subscription_remove(l, u);
@@ -89,20 +89,20 @@ static bool loader_apply_to_message(struct mqtt_leader *l, const struct mqtt_ite
 	if (r->kind == RECORD_MQTT_RETAIN && !subject_is_literal(r->subject)) return false;
 	if (r->kind == RECORD_MQTT_RETAIN) mqtt_retained_set(l, r->subject, m);
 	if (r->kind == RECORD_MQTT_UNRETAIN && m && m->level) mqtt_retained_remove(l, m);
-	if (r->kind == RECORD_MQTT_INTENT && m && m->intent) m->intent->id = (uint16_t)r->id;
-	if (r->kind == RECORD_MQTT_INTENT && m && !m->intent)
-		mqtt_intent_add(l, m, r->name, r->session, (uint16_t)r->id);
-	if (r->kind == RECORD_MQTT_FINISHED && m && m->intent) mqtt_intent_remove(l, m);
+	if (r->kind == RECORD_MQTT_OUTBOX_ENTRY && m && m->outbox_entry) m->outbox_entry->id = (uint16_t)r->id;
+	if (r->kind == RECORD_MQTT_OUTBOX_ENTRY && m && !m->outbox_entry)
+		mqtt_outbox_entry_add(l, m, r->name, r->session, (uint16_t)r->id);
+	if (r->kind == RECORD_MQTT_FINISHED && m && m->outbox_entry) mqtt_outbox_entry_remove(l, m);
 	return true;
 }
 
 static bool loader_apply(struct mqtt_leader *l, const struct mqtt_item *r, uint64_t seq, size_t offset, size_t bytes)
 {
-	if (r->kind == RECORD_MQTT_STAMP) {
-		mqtt_rollback_on_stamp(l, r);
+	if (r->kind == RECORD_MQTT_IDENTITY) {
+		mqtt_rollback_on_identity(l, r);
 		return true;
 	}
-	if (r->kind < RECORD_MQTT_SESSION || r->kind > RECORD_MQTT_DOUBT || r->position > INT64_MAX) return false;
+	if (r->kind < RECORD_MQTT_SESSION || r->kind > RECORD_MQTT_SUSPECT_IDS || r->position > INT64_MAX) return false;
 	if (r->kind == RECORD_MQTT_SESSION) return loader_apply_session(l, r);
 	if (r->kind >= RECORD_MQTT_RETAIN && r->kind <= RECORD_MQTT_FINISHED) return loader_apply_to_message(l, r);
 	if (r->kind != RECORD_MQTT_MESSAGE) {
@@ -114,7 +114,7 @@ static bool loader_apply(struct mqtt_leader *l, const struct mqtt_item *r, uint6
 	m->qos = (uint8_t)r->qos;
 	m->is_retained = r->flags & ITEM_RETAINED;
 	m->expires_ms = r->time_ms;
-	if (!m->intent) m->topic = mqtt_topic_hash(l, r->subject);
+	if (!m->outbox_entry) m->topic = mqtt_topic_hash(l, r->subject);
 	mqtt_message_place(l, m, seq, offset, bytes);
 	return true;
 }
@@ -168,7 +168,7 @@ static uint64_t loader_settle_session(struct mqtt_leader *l, struct mqtt_session
 	}
 	s->queue.unknown_position = s->connection ? s->queue.last_position : 0;
 	s->queue.sweep_ms = mqtt_now_ms(l); /* an entry may have been loaded before its message */
-	if (diag_fault(l->stores->diag, FAULT_bug_mqtt_probes_sent_ids)) mqtt_doubt_begin(s, 0);
+	if (diag_fault(l->stores->diag, FAULT_bug_mqtt_probes_sent_ids)) mqtt_suspect_ids_begin(s, 0);
 	mqtt_session_schedule(l, s);
 	return lost;
 }

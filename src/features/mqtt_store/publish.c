@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The way of a message through the leader: to its station, into the queues of its subscribers, and to NATS clients. */
+/* A message may be meant for a station, for MQTT sessions and for NATS subscribers, and the messages of a topic must
+ * keep their order for all of them. So each message of a client, each will and each message from NATS passes the
+ * leader here. One that waits for its station continues in station_writer.c. */
 #include "leader.h"
 
 #include "thebes/auth_principal.h"
@@ -106,7 +108,7 @@ static void publish_retain(
 
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher)
 {
-	ASSERT(!m->intent);
+	ASSERT(!m->outbox_entry);
 	const struct mqtt_item record = publish_record_of(l, m);
 	const uint64_t batch = mqtt_store_batch(l)->number;
 	if (!publisher) l->will_batch = batch;
@@ -156,7 +158,7 @@ bool mqtt_publish_is_for_sessions(const struct mqtt_leader *l, const struct msg 
 	if (in->from == &l->sink || l->phase != LEADER_SERVING || in->to.n || in->audience == MSG_FOR_NOBODY)
 		return false;
 	if (slice_has_prefix(in->subject, SLICE("_GR_.")) || slice_eq(in->subject, AUTH_CALLOUT_SUBJECT)) return false;
-	if (mqtt_subject_is_of_broker(in->subject)) return false; /* only the leader knows these figures */
+	if (mqtt_subject_is_of_broker(in->subject)) return false; /* only the leader knows these statistics */
 	if (!subject_is_literal(in->subject) || in->subject.n > MQTT_SUBJECT_BYTES_MAX) return false;
 	return in->flags & MSG_FROM_PEER || mqtt_may_cross(l->stores, l->account->account, CLUSTER_EXPORT, in->subject);
 }
@@ -222,7 +224,7 @@ static void publish_with_qos0(struct mqtt_leader *l, const struct mqtt_item *fra
 	struct mqtt_message *m = publish_new_message(l, frame);
 	if (station.n) {
 		mqtt_message_store(l, m, NULL);
-		mqtt_intent_add(l, m, station, publisher, 0);
+		mqtt_outbox_entry_add(l, m, station, publisher, 0);
 	} else {
 		(void)mqtt_publish_finish(l, m, publisher); /* a will follows the commit of its removal */
 	}
@@ -244,27 +246,29 @@ static struct slice publish_find_station(const struct mqtt_leader *l, struct sli
 
 /* Returns true if a repeated packet with QoS 2 gets the answer that the first one still awaits. On the same connection and
  * link it needs none of its own for that, because the edge answers in order. */
-static bool publish_takes_over_intent(
-	struct mqtt_leader *l, const struct mqtt_session *from, uint16_t id, struct mqtt_asker asker)
+static bool publish_takes_over_outbox_entry(
+	struct mqtt_leader *l, const struct mqtt_session *from, uint16_t id, struct mqtt_requester requester)
 {
-	const struct mqtt_message *m = mqtt_intent_find(l, from->number, id);
-	struct mqtt_intent *intent = m ? m->intent : NULL;
-	if (!intent || (intent->asker.link == asker.link && intent->asker.connection == asker.connection)) return false;
-	intent->asker = asker;
+	const struct mqtt_message *m = mqtt_outbox_entry_find(l, from->number, id);
+	struct mqtt_outbox_entry *outbox_entry = m ? m->outbox_entry : NULL;
+	if (!outbox_entry || (outbox_entry->requester.link == requester.link &&
+				     outbox_entry->requester.connection == requester.connection))
+		return false;
+	outbox_entry->requester = requester;
 	return true;
 }
 
-void mqtt_publish_accept(
-	struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame, struct mqtt_asker asker)
+void mqtt_publish_accept(struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame,
+	struct mqtt_requester requester)
 {
 	const uint64_t publisher = from ? from->number : 0;
 	const uint16_t id = from && frame->qos == 2 ? (uint16_t)frame->id : 0;
 	const bool is_repeat = id && mqtt_received_is_repeat(from, frame);
 	if (!subject_is_literal(frame->subject)) return;
-	if (from && asker.node != l->stores->stations->self && !is_repeat &&
+	if (from && requester.node != l->stores->stations->self && !is_repeat &&
 		!mqtt_may_cross(l->stores, l->account->account, CLUSTER_IMPORT, frame->subject)) {
 		diag_count(l->stores->diag, COUNTER_mqtt_refused);
-		mqtt_store_answer(l, asker,
+		mqtt_store_answer(l, requester,
 			(struct mqtt_item) { .reason = MQTT_NOT_AUTHORIZED,
 				.name = SLICE("cluster.permissions denies the import of this topic") });
 		return;
@@ -274,8 +278,8 @@ void mqtt_publish_accept(
 		return;
 	}
 	if (is_repeat) {
-		if (!publish_takes_over_intent(l, from, id, asker))
-			mqtt_store_answer(l, asker, (struct mqtt_item) { 0 });
+		if (!publish_takes_over_outbox_entry(l, from, id, requester))
+			mqtt_store_answer(l, requester, (struct mqtt_item) { 0 });
 		return;
 	}
 	const struct slice station = publish_find_station(l, frame->subject);
@@ -284,7 +288,7 @@ void mqtt_publish_accept(
 	const bool has_room = frees_room || mqtt_leader_has_room(l, frame->payload.n + frame->properties.n);
 	if (!has_room || (from && station.n && !mqtt_writer_is_working(l, station))) {
 		diag_count(l->stores->diag, COUNTER_mqtt_refused);
-		mqtt_store_answer(l, asker,
+		mqtt_store_answer(l, requester,
 			(struct mqtt_item) { .reason = has_room ? MQTT_FAILED : MQTT_QUOTA_EXCEEDED,
 				.name = has_room ? SLICE("the station of this topic has no leader")
 						 : SLICE("a limit of memory or storage is reached") });
@@ -292,19 +296,19 @@ void mqtt_publish_accept(
 	}
 	struct mqtt_message *m = publish_new_message(l, frame);
 	if (from && diag_fault(l->stores->diag, FAULT_bug_mqtt_ack_before_commit))
-		mqtt_link_put(
-			&from->node->connection, &(struct mqtt_item) { FRAME_MQTT_ANSWER,
-							 .connection = asker.connection, .request = asker.request });
+		mqtt_link_put(&from->node->connection,
+			&(struct mqtt_item) {
+				FRAME_MQTT_ANSWER, .connection = requester.connection, .request = requester.request });
 	if (id) mqtt_received_add(l, from, id, frame->message);
 	if (station.n) {
 		mqtt_message_store(l, m, NULL);
-		mqtt_intent_add(l, m, station, publisher, id);
-		m->intent->asker = asker;
+		mqtt_outbox_entry_add(l, m, station, publisher, id);
+		m->outbox_entry->requester = requester;
 	} else {
 		const bool is_wanted = mqtt_publish_finish(l, m, publisher) || frame->qos == 2 ||
 				       router_has_interest(&l->account->account->router, frame->subject, SLICE_NULL);
 		mqtt_store_answer(
-			l, asker, (struct mqtt_item) { .reason = is_wanted ? MQTT_SUCCESS : MQTT_NO_SUBSCRIBERS });
+			l, requester, (struct mqtt_item) { .reason = is_wanted ? MQTT_SUCCESS : MQTT_NO_SUBSCRIBERS });
 	}
 	mqtt_message_unref(l, m);
 }
@@ -378,7 +382,7 @@ void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
 		diag_count(l->stores->diag, COUNTER_mqtt_wills);
 		will_apply_limits(l, &frame);
 		frame.session = mqtt_has_level_7(l) ? s->number : 0; /* No Local holds for a will too (MQTT-3.8.3-3) */
-		mqtt_publish_accept(l, NULL, &frame, (struct mqtt_asker) { 0 });
+		mqtt_publish_accept(l, NULL, &frame, (struct mqtt_requester) { 0 });
 	} else {
 		diag_count(l->stores->diag, COUNTER_mqtt_refused);
 		mqtt_account_warn(l->account,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The queue of a session, and its deliveries. The queue of a shared subscription passes each message on to a member
- * that has room for it. */
+/* A client may be offline or slow, and must still get its messages in order. So each session has a queue, from which
+ * the leader sends as far as the client's window and the link allow. Waiting messages can expire. The queue of a
+ * shared subscription passes each message on to a member that has room for it. */
 #include "leader.h"
 
 enum {
@@ -126,7 +127,7 @@ void mqtt_queue_remove(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 {
 	struct mqtt_queue *q = &s->queue;
 	if (e->qos) {
-		mqtt_doubt_on_answer(l, s, e, false);
+		mqtt_suspect_ids_on_answer(l, s, e, false);
 		q->ack_position =
 			q->ack_batch > l->store.committed ? u64_min(q->ack_position, e->position) : e->position;
 		q->ack_batch = mqtt_store_put(
@@ -206,7 +207,7 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 	LIST_EACH (at, &q->sent) CONTAINER_OF(at, struct mqtt_entry, link)->is_sent = false;
 	q->sent_count = 0;
 	q->sent_bytes = q->passed_bytes = q->written_bytes = q->link_bytes = 0;
-	mqtt_doubt_cancel_probe(s);
+	mqtt_suspect_ids_cancel_probe(s);
 	list_splice_back(&q->sent, &q->waiting);
 	list_splice_back(&q->waiting, &q->sent);
 	for (struct list *at = q->waiting.next; q->volatile_count;) {
@@ -339,7 +340,7 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 	const uint64_t passed_bytes = s->queue.passed_bytes + (e->qos && s->is_paced ? entry_weight(e) : 0);
 	const bool needs_report = passed_bytes / REPORT_EVERY_BYTES > s->queue.passed_bytes / REPORT_EVERY_BYTES;
 	ASSERT(s->is_resumed && !e->is_sent && e->batch <= l->store.committed);
-	mqtt_doubt_on_sent(s, e);
+	mqtt_suspect_ids_on_sent(s, e);
 	queue_note_confirmation(s);
 	mqtt_link_put(&s->node->connection,
 		&(struct mqtt_item) { FRAME_MQTT_DELIVER, .connection = s->connection, .position = e->position,
@@ -378,8 +379,9 @@ static struct list *queue_send_all(struct mqtt_leader *l, struct mqtt_session *s
 			(q->ack_batch > l->store.committed && e->position >= q->ack_position + SPAN_MAX))
 			return &l->uncommitted;
 		if (mqtt_link_is_congested(&s->node->connection)) return &s->node->blocked;
-		const enum mqtt_doubt_verdict verdict = mqtt_doubt_check(l, s, e);
-		if (verdict != DOUBT_SEND) return verdict == DOUBT_WAIT_FOR_NODE ? &s->node->unprobed : NULL;
+		const enum mqtt_suspect_ids_verdict verdict = mqtt_suspect_ids_check(l, s, e);
+		if (verdict != SUSPECT_IDS_SEND)
+			return verdict == SUSPECT_IDS_WAIT_FOR_NODE ? &s->node->unprobed : NULL;
 		if (e->message && !queue_send_body(l, &s->node->connection, e->message)) return &l->unread;
 		queue_send(l, s, e);
 	}

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The packet ids of a client's publishes with QoS 2, from the PUBLISH to the PUBREL. After a rollback the store may hold an
- * id that the client has released and used again, so the id alone does not prove a repeat. */
+/* A client may repeat a publish with QoS 2 until it sends the PUBREL, so the session keeps the packet id until then.
+ * After a rollback the store may hold an id that the client has released and used again. So only the id together
+ * with the fingerprint of its message proves a repeat. */
 #include "leader.h"
 
 static size_t received_count(const struct mqtt_session *s) { return s->received.n / sizeof(struct mqtt_received); }
@@ -30,12 +31,12 @@ bool mqtt_received_is_repeat(const struct mqtt_session *s, const struct mqtt_ite
 }
 
 /* The earlier message with this id may still wait for its station. Its end must not affect the next one. */
-static void received_disown_intent(struct mqtt_leader *l, const struct mqtt_session *s, uint16_t id)
+static void received_disown_outbox_entry(struct mqtt_leader *l, const struct mqtt_session *s, uint16_t id)
 {
-	struct mqtt_message *m = l->phase == LEADER_SERVING ? mqtt_intent_find(l, s->number, id) : NULL;
+	struct mqtt_message *m = l->phase == LEADER_SERVING ? mqtt_outbox_entry_find(l, s->number, id) : NULL;
 	if (!m) return;
-	m->intent->id = 0;
-	mqtt_intent_record(l, m);
+	m->outbox_entry->id = 0;
+	mqtt_outbox_entry_record(l, m);
 }
 
 void mqtt_received_add(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, uint64_t fingerprint)
@@ -43,7 +44,7 @@ void mqtt_received_add(struct mqtt_leader *l, struct mqtt_session *s, uint16_t i
 	const struct mqtt_received added = { fingerprint, id };
 	struct mqtt_received *held = received_find(s, id);
 	if (held) {
-		received_disown_intent(l, s, id);
+		received_disown_outbox_entry(l, s, id);
 		*held = added;
 	} else {
 		buf_append(&s->received, &added, sizeof added);
@@ -67,7 +68,7 @@ void mqtt_received_forget_all(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	while (s->received.n) {
 		const uint16_t id = received_all(s)->id;
-		received_disown_intent(l, s, id);
+		received_disown_outbox_entry(l, s, id);
 		mqtt_received_remove(l, s, id);
 	}
 }

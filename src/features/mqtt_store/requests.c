@@ -77,7 +77,7 @@ static bool request_may_be_outdated(const struct mqtt_item *frame, bool has_sess
 }
 
 static void request_connect(struct mqtt_leader *l, struct mqtt_node *node, struct mqtt_session *s,
-	const struct mqtt_item *frame, struct mqtt_asker asker)
+	const struct mqtt_item *frame, struct mqtt_requester requester)
 {
 	struct buf name = { 0 };
 	const bool is_new =
@@ -91,7 +91,7 @@ static void request_connect(struct mqtt_leader *l, struct mqtt_node *node, struc
 		return;
 	}
 	request_resume(l, s, frame);
-	mqtt_store_answer(l, asker,
+	mqtt_store_answer(l, requester,
 		(struct mqtt_item) { .flags = s->was_present ? ITEM_PRESENT : 0, .window = s->subscription_count });
 }
 
@@ -127,7 +127,7 @@ static enum mqtt_reason request_pubrec(struct mqtt_leader *l, struct mqtt_sessio
 {
 	struct mqtt_entry *e = mqtt_queue_find_id(s, id);
 	if (!e || e->qos != 2) return MQTT_ID_NOT_FOUND;
-	mqtt_doubt_on_answer(l, s, e, true);
+	mqtt_suspect_ids_on_answer(l, s, e, true);
 	mqtt_queue_release(l, s, e);
 	return MQTT_SUCCESS;
 }
@@ -138,7 +138,7 @@ static void request_pubcomp(struct mqtt_leader *l, struct mqtt_session *s, uint1
 	if (e && !e->message)
 		mqtt_queue_remove(l, s, e);
 	else
-		mqtt_doubt_on_pubcomp(l, s, id);
+		mqtt_suspect_ids_on_pubcomp(l, s, id);
 }
 
 /* ---- subscriptions ---- */
@@ -182,7 +182,7 @@ static void request_filters(
 /* ---- all frames ---- */
 
 static void request_run_in_session(
-	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame, struct mqtt_asker asker)
+	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame, struct mqtt_requester requester)
 {
 	struct buf reasons = { 0 };
 	struct mqtt_item answer = { 0 };
@@ -202,24 +202,24 @@ static void request_run_in_session(
 		break;
 	default: break;
 	}
-	mqtt_store_answer(l, asker, answer);
+	mqtt_store_answer(l, requester, answer);
 	buf_deinit(&reasons);
 }
 
 void mqtt_request_run(struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame)
 {
-	const struct mqtt_asker asker = { node->id, node->connection.id, frame->connection, frame->request };
+	const struct mqtt_requester requester = { node->id, node->connection.id, frame->connection, frame->request };
 	struct mqtt_session *s = map_get(&l->by_connection, map_key_u64(&frame->connection));
 	if (frame->kind == FRAME_MQTT_SYNCED)
 		mqtt_node_detach_unresumed(l, node);
 	else if (frame->kind == FRAME_MQTT_TRAFFIC)
 		mqtt_node_on_traffic(node, frame);
 	else if (frame->kind == FRAME_MQTT_CONNECT && (!s || s->node == node))
-		request_connect(l, node, s, frame, asker);
+		request_connect(l, node, s, frame, requester);
 	else if (!s || s->node != node)
 		request_close(node, frame, frame->kind == FRAME_MQTT_RESUME ? MQTT_UNAVAILABLE : MQTT_TAKEN_OVER);
 	else if (frame->kind == FRAME_MQTT_PUBLISH)
-		mqtt_publish_accept(l, s, frame, asker);
+		mqtt_publish_accept(l, s, frame, requester);
 	else
-		request_run_in_session(l, s, frame, asker);
+		request_run_in_session(l, s, frame, requester);
 }

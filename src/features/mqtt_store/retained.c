@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Retained messages, in a tree of the levels of their subjects, so that a filter visits only the levels that it matches. */
+/* A new subscription gets all retained messages that its filter matches, and an account may have very many. So they
+ * are kept in a tree of the levels of their subjects, in which a filter visits only the levels that it matches. */
 #include "leader.h"
 
 enum { LEVEL_COST_BYTES = 160, RETAINED_SWEPT_PER_TICK = 1024 };

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the session of a login. Tokens and JWTs with one name can have different rights, so a session also has a role: the tag
- * of its principal (thebes/auth_principal.h). The first session of a user and client id has the plain name, as in earlier
- * versions. Those of further roles have the principal in the place of the user. */
+/* Tokens and JWTs with one name can have different rights, and one login must not get the queue of another. So a
+ * session also has a role: the tag of its principal (thebes/auth_principal.h). The first session of a user and
+ * client id has the plain name, as in earlier versions. Those of further roles have the principal in the place of
+ * the user. */
 #include "leader.h"
 
 #include "thebes/auth_jwt.h"

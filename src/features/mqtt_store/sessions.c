@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sessions: their connections, their wills and their ends. A clean session is stored like any other, and ends with its
- * connection. */
+/* A session can outlast its connection: its client may return through any node, and its will and its expiry may be
+ * due later. This file binds sessions to connections, and schedules their wills and ends. A clean session is stored
+ * like any other, and ends with its connection. */
 #include "leader.h"
 
 enum { SESSION_COST_BYTES = sizeof(struct mqtt_session) + 96 };
@@ -67,7 +68,7 @@ void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, un
 			   .time_ms = s->offline_ms, .position = s->queue.last_position, .sent = s->queue.sent_position,
 			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
 			   .subject = buf_slice(&s->role), .payload = will->frame, .delay_s = will->delay_s,
-			   .message = s->doubt.count ? s->doubt.after : 0, .id = s->doubt.count,
+			   .message = s->suspect_ids.count ? s->suspect_ids.after : 0, .id = s->suspect_ids.count,
 			   .window = has_level_7 ? s->window : 0,
 			   .request = has_level_7 ? s->queue.sent_position - s->queue.begun_position : 0 });
 }
@@ -77,11 +78,11 @@ void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t n
 	if (s->connection) (void)map_del(&l->by_connection, session_connection_key(s));
 	list_remove_if_linked(&s->link_by_node);
 	list_remove_if_linked(&s->link_by_wait);
-	mqtt_doubt_cancel_probe(s);
+	mqtt_suspect_ids_cancel_probe(s);
 	mqtt_session_set_responder(s, false);
 	s->connection = connection;
 	s->node = connection ? mqtt_node_get(l, node) : NULL;
-	s->is_resumed = s->doubt.is_ignored = false;
+	s->is_resumed = s->suspect_ids.is_ignored = false;
 	if (!connection) return;
 	ASSERT(!map_get(&l->by_connection, session_connection_key(s)));
 	map_put(&l->by_connection, s);
@@ -169,7 +170,7 @@ static void session_disconnect(struct mqtt_leader *l, struct mqtt_session *s, en
 	if (why)
 		mqtt_link_put(&s->node->connection,
 			&(struct mqtt_item) { FRAME_MQTT_CLOSE, .connection = s->connection, .reason = why });
-	mqtt_doubt_on_disconnect(l, s);
+	mqtt_suspect_ids_on_disconnect(l, s);
 	s->offline_ms = mqtt_now_ms(l);
 	mqtt_session_bind(l, s, 0, 0);
 	mqtt_queue_rewind(l, s, 0);

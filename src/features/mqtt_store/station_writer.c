@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A message with QoS 1 or 2 must reach its station exactly once, although the station and the store are two streams. So it
- * is first committed to the store as an intent, and then written with its id as the position of an origin
- * (thebes/origins.h). When the station has that position, the subscribers get the message, and the publisher its answer.
+/* A message with QoS 1 or 2 must reach its station exactly once, although the station and the store are two streams.
+ * So the store is a transactional outbox: the message is first committed there as an outbox entry, and then written
+ * with its id as the position of an origin (thebes/origins.h). When the station has that position, the subscribers
+ * get the message, and the publisher its answer.
  *
- *   intent, committed ──write──┬─ stored ──> subscribers, answer
- *                              └─ refused ──> its end, committed ──> a dead letter, if the station keeps them ──> answer
+ *   entry, committed ──write──┬─ stored ──> subscribers, answer
+ *                             └─ refused ──> its end, committed ──> a dead letter, if the station keeps them ──> answer
  *
- * Later messages of its topic become intents too, also with QoS 0, so that all take effect in the order of their arrival.
- * A will, the removal of a retained message and a message with QoS 0 reach the subscribers even if the station refuses. */
+ * Later messages of its topic pass the outbox too, also with QoS 0, so that all take effect in the order of their
+ * arrival. A will, the removal of a retained message and a message with QoS 0 reach the subscribers even if the
+ * station refuses. */
 #include "leader.h"
 
 #include <jansson.h>
@@ -18,13 +20,13 @@
 
 #define ANSWER_WAIT_NS SECONDS(2)
 #define RETRY_NS MILLIS(100)
-enum { WRITE_BYTES = 256 * 1024, QOS0_BYTES_MAX = 16 * 1024 * 1024, INTENT_COST_BYTES = 256 };
+enum { WRITE_BYTES = 256 * 1024, QOS0_BYTES_MAX = 16 * 1024 * 1024, OUTBOX_ENTRY_COST_BYTES = 256 };
 
-/* A topic that has intents. */
+/* A topic that has outbox entries. */
 struct pending_topic {
 	uint64_t hash;
 	struct mqtt_writer *writer; /* borrowed */
-	uint64_t intent_count;
+	uint64_t outbox_count;
 	uint64_t held_ns; /* the time of the last pass that has left one of them waiting (writer_skip_station) */
 };
 
@@ -32,13 +34,13 @@ struct mqtt_writer {
 	struct list link;
 	struct mqtt_leader *leader; /* borrowed */
 	struct buf station;
-	struct list intents;                   /* of mqtt_message.link, by id */
-	uint64_t position;                     /* as the station has last reported it */
-	uint64_t last_id;                      /* of the last write */
-	uint64_t offered_id;                   /* no later intent can be in the station */
-	uint64_t dropped_id;                   /* the station has accepted the intents up to it without storing them */
+	struct list outbox;  /* of mqtt_message.link, by id */
+	uint64_t position;   /* as the station has last reported it */
+	uint64_t last_id;    /* of the last write */
+	uint64_t offered_id; /* no later outbox entry can be in the station */
+	uint64_t dropped_id; /* the station has accepted the outbox entries up to it without storing them */
 	size_t output_count, output_count_max; /* of the last write, and of the next one */
-	uint64_t acknowledged_count;           /* intents with QoS 1 or 2 */
+	uint64_t acknowledged_count;           /* outbox entries with QoS 1 or 2 */
 	uint64_t qos0_bytes;                   /* of the others */
 	bool has_found_station;
 	uint64_t pause_until_ns, silent_since_ns;
@@ -46,14 +48,14 @@ struct mqtt_writer {
 	struct {                              /* nothing behind this message is written until its end is committed */
 		struct mqtt_message *message; /* shared (ref); NULL: none */
 		uint64_t batch;
-		struct mqtt_asker asker;
+		struct mqtt_requester requester;
 		struct js_error error;
 	} refused;
 };
 
 static struct mqtt_message *writer_first(const struct mqtt_writer *w)
 {
-	return list_is_empty(&w->intents) ? NULL : CONTAINER_OF(w->intents.next, struct mqtt_message, link);
+	return list_is_empty(&w->outbox) ? NULL : CONTAINER_OF(w->outbox.next, struct mqtt_message, link);
 }
 
 static struct station *writer_station(const struct mqtt_writer *w)
@@ -72,7 +74,7 @@ static struct mqtt_writer *writer_get(struct mqtt_leader *l, struct slice statio
 		.leader = l, .output_count_max = ORIGIN_OUTPUTS_MAX, .call.timeout_ns = ANSWER_WAIT_NS
 	};
 	buf_append_slice(&w->station, station);
-	list_init(&w->intents);
+	list_init(&w->outbox);
 	list_push_back(&l->writers, &w->link);
 	return w;
 }
@@ -112,7 +114,7 @@ struct slice mqtt_pending_station(const struct mqtt_leader *l, struct slice subj
 	return t ? buf_slice(&t->writer->station) : SLICE_NULL;
 }
 
-static void pending_topic_add_intent(struct mqtt_writer *w, uint64_t hash)
+static void pending_topic_add_outbox_entry(struct mqtt_writer *w, uint64_t hash)
 {
 	struct pending_topic *t = pending_topic_find(w->leader, hash);
 	if (!t) {
@@ -121,84 +123,85 @@ static void pending_topic_add_intent(struct mqtt_writer *w, uint64_t hash)
 		map_put(&w->leader->pending_topics, t);
 	}
 	t->writer = w;
-	t->intent_count++;
+	t->outbox_count++;
 }
 
-static void pending_topic_remove_intent(struct mqtt_leader *l, uint64_t hash)
+static void pending_topic_remove_outbox_entry(struct mqtt_leader *l, uint64_t hash)
 {
 	struct pending_topic *t = pending_topic_find(l, hash);
-	ASSERT(t && t->intent_count > 0);
-	t->intent_count--;
-	if (t->intent_count == 0) mem_free(map_del(&l->pending_topics, pending_topic_key(t)));
+	ASSERT(t && t->outbox_count > 0);
+	t->outbox_count--;
+	if (t->outbox_count == 0) mem_free(map_del(&l->pending_topics, pending_topic_key(t)));
 }
 
-/* ---- intents ---- */
+/* ---- outbox entries ---- */
 
-void mqtt_intent_record(struct mqtt_leader *l, const struct mqtt_message *m)
+void mqtt_outbox_entry_record(struct mqtt_leader *l, const struct mqtt_message *m)
 {
-	const struct mqtt_intent *i = m->intent;
-	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_INTENT, .message = m->id,
+	const struct mqtt_outbox_entry *i = m->outbox_entry;
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_OUTBOX_ENTRY, .message = m->id,
 					.name = buf_slice(&i->writer->station), .session = i->session, .id = i->id });
 }
 
-/* A compaction may have copied an older intent behind a newer one. */
-void mqtt_intent_add(struct mqtt_leader *l, struct mqtt_message *m, struct slice station, uint64_t session, uint16_t id)
+/* A compaction may have copied an older outbox entry behind a newer one. */
+void mqtt_outbox_entry_add(
+	struct mqtt_leader *l, struct mqtt_message *m, struct slice station, uint64_t session, uint16_t id)
 {
 	struct mqtt_writer *w = writer_get(l, station);
-	struct list *next = &w->intents;
-	ASSERT(m->seq && !m->intent);
-	m->intent = NEW(struct mqtt_intent);
-	*m->intent = (struct mqtt_intent) {
-		.writer = w, .session = session, .id = id, .qos0_bytes = m->qos ? 0 : INTENT_COST_BYTES + m->bytes
+	struct list *next = &w->outbox;
+	ASSERT(m->seq && !m->outbox_entry);
+	m->outbox_entry = NEW(struct mqtt_outbox_entry);
+	*m->outbox_entry = (struct mqtt_outbox_entry) {
+		.writer = w, .session = session, .id = id, .qos0_bytes = m->qos ? 0 : OUTBOX_ENTRY_COST_BYTES + m->bytes
 	};
 	m->refs++;
-	pending_topic_add_intent(w, m->topic);
+	pending_topic_add_outbox_entry(w, m->topic);
 	w->acknowledged_count += m->qos > 0;
-	w->qos0_bytes += m->intent->qos0_bytes;
-	l->will_intent_count += session == 0;
+	w->qos0_bytes += m->outbox_entry->qos0_bytes;
+	l->will_outbox_count += session == 0;
 	if (l->phase == LEADER_LOADING) w->offered_id = u64_max(w->offered_id, m->id);
 
-	while (next->prev != &w->intents && CONTAINER_OF(next->prev, struct mqtt_message, link)->id > m->id)
+	while (next->prev != &w->outbox && CONTAINER_OF(next->prev, struct mqtt_message, link)->id > m->id)
 		next = next->prev;
 	list_insert_before(next, &m->link);
-	mqtt_intent_record(l, m);
-	m->intent->batch = l->store.last_batch;
+	mqtt_outbox_entry_record(l, m);
+	m->outbox_entry->batch = l->store.last_batch;
 }
 
-void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m)
+void mqtt_outbox_entry_remove(struct mqtt_leader *l, struct mqtt_message *m)
 {
-	struct mqtt_writer *w = m->intent->writer;
+	struct mqtt_writer *w = m->outbox_entry->writer;
 	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_FINISHED, .message = m->id });
-	pending_topic_remove_intent(l, m->topic);
-	w->acknowledged_count -= m->intent->qos0_bytes == 0;
-	w->qos0_bytes -= m->intent->qos0_bytes;
-	l->will_intent_count -= m->intent->session == 0;
+	pending_topic_remove_outbox_entry(l, m->topic);
+	w->acknowledged_count -= m->outbox_entry->qos0_bytes == 0;
+	w->qos0_bytes -= m->outbox_entry->qos0_bytes;
+	l->will_outbox_count -= m->outbox_entry->session == 0;
 
 	list_remove(&m->link);
-	mem_free(m->intent);
-	m->intent = NULL;
+	mem_free(m->outbox_entry);
+	m->outbox_entry = NULL;
 	mqtt_message_unref(l, m);
 }
 
-struct mqtt_message *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id)
+struct mqtt_message *mqtt_outbox_entry_find(const struct mqtt_leader *l, uint64_t session, uint16_t id)
 {
 	LIST_EACH (each, &l->writers)
-		LIST_EACH (at, &CONTAINER_OF(each, struct mqtt_writer, link)->intents) {
+		LIST_EACH (at, &CONTAINER_OF(each, struct mqtt_writer, link)->outbox) {
 			struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
-			if (m->intent->session == session && m->intent->id == id) return m;
+			if (m->outbox_entry->session == session && m->outbox_entry->id == id) return m;
 		}
 	return NULL;
 }
 
 /* The message is pinned. */
-static void intent_finish(struct mqtt_leader *l, struct mqtt_message *m, bool is_stationed)
+static void outbox_entry_finish(struct mqtt_leader *l, struct mqtt_message *m, bool is_stationed)
 {
-	const struct mqtt_intent intent = *m->intent;
+	const struct mqtt_outbox_entry outbox_entry = *m->outbox_entry;
 	m->refs++;
 	m->is_stationed = is_stationed;
-	mqtt_intent_remove(l, m);
-	(void)mqtt_publish_finish(l, m, intent.session);
-	mqtt_store_answer(l, intent.asker, (struct mqtt_item) { 0 });
+	mqtt_outbox_entry_remove(l, m);
+	(void)mqtt_publish_finish(l, m, outbox_entry.session);
+	mqtt_store_answer(l, outbox_entry.requester, (struct mqtt_item) { 0 });
 	mqtt_message_unref(l, m);
 }
 
@@ -206,12 +209,12 @@ static void intent_finish(struct mqtt_leader *l, struct mqtt_message *m, bool is
 
 /* Returns true if only a refusal can end the pinned message. Nobody repeats a will or a message with QoS 0, and no schema
  * accepts the empty payload that removes a retained message. */
-static bool intent_needs_station(struct mqtt_leader *l, const struct mqtt_message *m)
+static bool outbox_entry_needs_station(struct mqtt_leader *l, const struct mqtt_message *m)
 {
 	struct mqtt_item record;
 	const bool is_viewed = m->pinned && mqtt_message_view(l, m, &record);
 	ASSERT(is_viewed);
-	return m->qos && m->intent->session && !(m->is_retained && record.payload.n == 0);
+	return m->qos && m->outbox_entry->session && !(m->is_retained && record.payload.n == 0);
 }
 
 static bool writer_makes_dead_letter(const struct mqtt_writer *w, const struct js_error *e)
@@ -224,28 +227,28 @@ static bool writer_makes_dead_letter(const struct mqtt_writer *w, const struct j
 /* A station that keeps dead letters gets the message once more, from the router. */
 static void writer_pass_by(struct mqtt_writer *w, struct mqtt_message *m, const struct js_error *e)
 {
-	if (m->intent->session == 0)
+	if (m->outbox_entry->session == 0)
 		mqtt_account_warn(w->leader->account,
 			"a will is sent to subscribers, but is not stored in the stream %.*s: %s",
 			SLICE_FMT(buf_slice(&w->station)), e->text);
-	intent_finish(w->leader, m, !writer_makes_dead_letter(w, e));
+	outbox_entry_finish(w->leader, m, !writer_makes_dead_letter(w, e));
 }
 
 static void writer_refuse(struct mqtt_writer *w, struct mqtt_message *m, const struct js_error *e)
 {
 	struct mqtt_leader *l = w->leader;
-	struct mqtt_session *s = mqtt_session_find(l, m->intent->session);
-	if (!intent_needs_station(l, m)) {
+	struct mqtt_session *s = mqtt_session_find(l, m->outbox_entry->session);
+	if (!outbox_entry_needs_station(l, m)) {
 		writer_pass_by(w, m, e);
 		return;
 	}
-	if (s && m->intent->id) mqtt_received_remove(l, s, m->intent->id);
+	if (s && m->outbox_entry->id) mqtt_received_remove(l, s, m->outbox_entry->id);
 	diag_count(l->stores->diag, COUNTER_mqtt_refused);
 	m->refs++;
 	w->refused.message = m;
-	w->refused.asker = m->intent->asker;
+	w->refused.requester = m->outbox_entry->requester;
 	w->refused.error = *e;
-	mqtt_intent_remove(l, m);
+	mqtt_outbox_entry_remove(l, m);
 	w->refused.batch = l->store.last_batch;
 }
 
@@ -255,7 +258,7 @@ static void writer_answer_refusal(struct mqtt_writer *w, bool is_dead_letter)
 	const bool is_limit = e->id == JS_STORE_FAILED || e->id == JS_STORAGE_RESOURCES ||
 			      e->id == JS_MEMORY_RESOURCES || e->id == JS_ACCOUNT_RESOURCES ||
 			      e->id == JS_MESSAGE_TOO_LARGE;
-	mqtt_store_answer(w->leader, w->refused.asker,
+	mqtt_store_answer(w->leader, w->refused.requester,
 		(struct mqtt_item) { .reason = e->id == JS_SCHEMA_VIOLATION ? MQTT_PAYLOAD_INVALID
 					       : is_limit                   ? MQTT_QUOTA_EXCEEDED
 									    : MQTT_IMPLEMENTATION_ERROR,
@@ -298,18 +301,18 @@ static void writer_report_refusal(struct mqtt_writer *w)
 
 /* ---- writes ---- */
 
-/* Finishes the intents that need no station, except those behind one of their topic that does. */
+/* Finishes the outbox entries that need no station, except those behind one of their topic that does. */
 static void writer_skip_station(struct mqtt_writer *w)
 {
 	struct mqtt_leader *l = w->leader;
 	const uint64_t now_ns = io_now_ns(l->stores->io);
-	LIST_EACH_SAFE (at, &w->intents) {
+	LIST_EACH_SAFE (at, &w->outbox) {
 		struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
 		struct pending_topic *t = pending_topic_find(l, m->topic);
 		if (t->held_ns == now_ns) continue;
 		const bool is_pinned = mqtt_message_pin(l, m);
 		if (!is_pinned) return;
-		if (intent_needs_station(l, m))
+		if (outbox_entry_needs_station(l, m))
 			t->held_ns = now_ns;
 		else
 			writer_pass_by(w, m, &(struct js_error) { JS_UNAVAILABLE, "it has no leader" });
@@ -325,11 +328,11 @@ static void writer_pause(struct mqtt_writer *w)
 	if (writer_is_silent(w)) writer_skip_station(w);
 }
 
-/* The messages of the write are the first intents. A station that refuses their sum names none of them, so the next write is
+/* The messages of the write are the first outbox entries. A station that refuses their sum names none of them, so the next write is
  * shorter. So it is if the refused message goes on to the subscribers, which get the earlier ones first. */
 static void writer_on_refusal(struct mqtt_writer *w, const struct origin_answer *a)
 {
-	struct list *at = w->intents.next;
+	struct list *at = w->outbox.next;
 	if (a->refused_output < 0 && w->output_count > 1) {
 		w->output_count_max = w->output_count / 2;
 		return;
@@ -339,7 +342,7 @@ static void writer_on_refusal(struct mqtt_writer *w, const struct origin_answer 
 	for (; (int)index < a->refused_output && index + 1 < w->output_count; index++) at = at->next;
 	struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
 	if (!m->pinned) return;
-	if (index > 0 && !intent_needs_station(w->leader, m))
+	if (index > 0 && !outbox_entry_needs_station(w->leader, m))
 		w->output_count_max = index;
 	else
 		writer_refuse(w, m, &a->error);
@@ -383,12 +386,12 @@ static size_t writer_collect(
 	struct mqtt_leader *l = w->leader;
 	const size_t bytes_max = size_min(WRITE_BYTES, l->stores->stations->groups->options.entry_bytes_max / 4);
 	size_t count = 0, bytes = 0;
-	LIST_EACH (at, &w->intents) {
+	LIST_EACH (at, &w->outbox) {
 		struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
 		struct mqtt_item record;
 		bytes += m->bytes;
 		if (count == w->output_count_max || (count && bytes > bytes_max) ||
-			m->intent->batch > l->store.committed)
+			m->outbox_entry->batch > l->store.committed)
 			break;
 		if (!mqtt_message_pin(l, m) || !mqtt_message_view(l, m, &record)) break;
 		mqtt_publish_header(l, &headers[count], &record);
@@ -437,13 +440,14 @@ static bool writer_step(struct mqtt_writer *w)
 		writer_report_refusal(w);
 		return true;
 	}
-	if (!m || m->intent->batch > l->store.committed || !mqtt_message_pin(l, m)) return false;
+	if (!m || m->outbox_entry->batch > l->store.committed || !mqtt_message_pin(l, m)) return false;
 	if (m->id <= u64_max(w->position, w->dropped_id)) {
-		intent_finish(l, m, true);
+		outbox_entry_finish(l, m, true);
 		return true;
 	}
 	if (w->acknowledged_count == 0 && m->id > w->offered_id) {
-		intent_finish(l, m, false); /* only QoS 0 is left, which returns to its usual way through the router */
+		outbox_entry_finish(
+			l, m, false); /* only QoS 0 is left, which returns to its usual way through the router */
 		return true;
 	}
 
@@ -476,11 +480,11 @@ void mqtt_writers_free(struct mqtt_leader *l)
 	for (struct list *at; (at = list_pop_front(&l->writers)) != NULL;) {
 		struct mqtt_writer *w = CONTAINER_OF(at, struct mqtt_writer, link);
 		local_call_cancel(&w->call);
-		while (writer_first(w)) mqtt_intent_remove(l, writer_first(w));
+		while (writer_first(w)) mqtt_outbox_entry_remove(l, writer_first(w));
 		mqtt_message_unref(l, w->refused.message);
 		buf_deinit(&w->station);
 		mem_free(w);
 	}
-	ASSERT(l->pending_topics.count == 0 && l->will_intent_count == 0);
+	ASSERT(l->pending_topics.count == 0 && l->will_outbox_count == 0);
 	map_deinit(&l->pending_topics);
 }

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes batches of records to the stream, and reads the records of messages back. A batch is one or more parts, and a part
- * is one message of the stream: its version, MQTT_PART_FIRST and MQTT_PART_LAST, the last id that was assigned, records.
- * The leader is the only writer, so it knows the sequence of a part before it proposes it. */
+/* The changes of one event must take effect together, but may exceed one message of the stream. So they are a batch
+ * of one or more parts, which counts only with its last. A part is one message: its version, MQTT_PART_FIRST and
+ * MQTT_PART_LAST, the last id that was assigned, records.
+ *
+ * The leader is the only writer, so it knows the sequence of a part before it proposes it. Payloads do not stay in
+ * memory, and are read back from their parts. */
 #include "leader.h"
 
 enum { PART_BYTES = 32 * 1024, CACHE_BYTES_MAX = 4 * 1024 * 1024, PART_COST_BYTES = 256, ANSWER_HEAD_BYTES = 20 };
@@ -91,7 +94,7 @@ uint64_t mqtt_store_put(struct mqtt_leader *l, const struct mqtt_item *record)
 }
 
 /* A batch without records is written too: its commit shows that this node still leads. */
-void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_asker to, struct mqtt_item answer)
+void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_requester to, struct mqtt_item answer)
 {
 	if (to.request == 0) return;
 	struct buf *answers = &mqtt_store_batch(l)->answers;
@@ -251,7 +254,7 @@ void mqtt_message_unref(struct mqtt_leader *l, struct mqtt_message *m)
 {
 	ASSERT(!m || m->refs);
 	if (!m || --m->refs) return;
-	ASSERT(!m->level && !m->intent && !list_is_linked(&m->link));
+	ASSERT(!m->level && !m->outbox_entry && !list_is_linked(&m->link));
 	message_drop_pin(l, m);
 	if (m->seq) l->totals.stored_bytes -= m->bytes;
 	list_remove_if_linked(&m->link_by_seq);

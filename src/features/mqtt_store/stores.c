@@ -7,7 +7,7 @@
 #include "thebes/json_writer.h"
 #include "thebes/station_requests.h"
 
-#define TROUBLE_LOG_NS SECONDS(10)
+#define WARNING_PAUSE_NS SECONDS(10)
 /* Devices reconnect at once when their store is removed. A restore needs this time to take its name. */
 #define CREATION_PAUSE_NS SECONDS(5)
 _Static_assert(CREATION_PAUSE_NS < MQTT_GRACE_NS, "clients only wait");
@@ -45,8 +45,8 @@ void mqtt_account_warn(struct mqtt_account *a, const char *format, ...)
 	const uint64_t now_ns = io_now_ns(a->stores->io);
 	struct buf text = { 0 };
 	va_list ap;
-	if (a->trouble_logged_ns && now_ns - a->trouble_logged_ns < TROUBLE_LOG_NS) return;
-	a->trouble_logged_ns = now_ns;
+	if (a->warned_ns && now_ns - a->warned_ns < WARNING_PAUSE_NS) return;
+	a->warned_ns = now_ns;
 	va_start(ap, format);
 	buf_vprintf(&text, format, ap);
 	va_end(ap);

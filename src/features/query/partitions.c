@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The calls of a query: finds the partitions and their ranges, and scans them one after the other. */
+/* The messages of a query are on the leaders of its partitions, and one answer holds only a part of them. So a query
+ * finds the partitions and their ranges, and scans them one after the other, in calls of limited size. */
 #include "query_internal.h"
 
 #include <inttypes.h>

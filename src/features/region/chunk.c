@@ -129,7 +129,7 @@ static bool text_take(struct slice *in, struct slice *out)
 
 static bool time_is_valid(int64_t ns) { return ns >= 0 && ns <= ORIGIN_TIME_MAX_NS; }
 
-static bool stamp_take(struct slice *in, uint64_t *seq, int64_t *time_ns)
+static bool seq_and_time_take(struct slice *in, uint64_t *seq, int64_t *time_ns)
 {
 	return words_take(in, seq, 8) && words_take(in, time_ns, 8) && *seq > 0 && time_is_valid(*time_ns);
 }
@@ -206,13 +206,13 @@ static bool item_take_body(struct slice in, struct item *out)
 	case ITEM_LIVE:
 	case ITEM_DELAYED:
 	case ITEM_HELD:
-		if (!stamp_take(&in, &m->seq, &m->time_ns) || !subject_take(&in, &m->subject) ||
+		if (!seq_and_time_take(&in, &m->seq, &m->time_ns) || !subject_take(&in, &m->subject) ||
 			!text_take(&in, &m->header))
 			return false;
 		m->payload = in;
 		return true;
 	case ITEM_ID:
-		return stamp_take(&in, &out->id.seq, &out->id.time_ns) &&
+		return seq_and_time_take(&in, &out->id.seq, &out->id.time_ns) &&
 		       words_take(&in, &out->id.fingerprint, sizeof out->id.fingerprint) && in.n == 0;
 	case ITEM_LETTER: return item_take_letter(in, out);
 	case ITEM_CONSUMER:

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests that change the role of an account. They only change its state; the keeper does the rest. */
+/* The requests that change the role of an account. They only change its state; the controller does the rest. */
 #include "controller.h"
 
 #include "thebes/nkey.h"
@@ -109,7 +109,7 @@ void region_drop_address(struct region_state *s)
 bool region_promote(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
 	static const char *const keys[] = { "force", "planned", "wait_ms" };
-	const struct keeper *k = region_task_state(q->regions->stations, q->account, SLICE_NULL);
+	const struct controller *ctl = region_task_state(q->regions->stations, q->account, SLICE_NULL);
 	bool is_forced = reply_flag(q->body, "force"), is_planned = reply_flag(q->body, "planned");
 	uint64_t wait_ms = u64_min(reply_count(q->body, "wait_ms"), PATIENCE_MAX_MS);
 	if (!body_check(q->body, keys, "bbi", e)) return false;
@@ -123,11 +123,11 @@ bool region_promote(const struct region_request *q, struct region_state *s, stru
 		if (s->is_joining) region_drop_address(s);
 		s->is_joining = false;
 	} else if (is_forced) {
-		region_take_over(s, true, k ? k->contact_wall_ns : 0);
+		region_take_over(s, true, ctl ? ctl->contact_wall_ns : 0);
 	} else {
 		s->role = REGION_PROMOTING;
 		s->patience_ms = is_planned ? 0 : wait_ms ? wait_ms : PATIENCE_MS;
-		if (k && k->contact_wall_ns) s->contact_ns = (uint64_t)k->contact_wall_ns;
+		if (ctl && ctl->contact_wall_ns) s->contact_ns = (uint64_t)ctl->contact_wall_ns;
 	}
 	return true;
 }

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* keeper — the task on the leader of the catalogue. It changes the role when the other side has answered, and makes
+/* controller — the task on the leader of the catalogue. It changes the role when the other side has answered, and makes
  * streams, schemas and users match the role and the origin's description. Each pass compares everything again, so a
  * new leader continues without a record of progress.
  *
  *   timer ──> a call to the other side, and one to each stream's leader ──> a pass ──> changes of the catalogue ──> a pass */
-#ifndef THEBES_REGION_KEEPER_H
-#define THEBES_REGION_KEEPER_H
+#ifndef THEBES_REGION_CONTROLLER_H
+#define THEBES_REGION_CONTROLLER_H
 
 #include "region_internal.h"
 #include "thebes/catalogue_schemas.h"
@@ -15,7 +15,7 @@ enum { CHANGES_MAX = 32 }; /* in flight, and missing streams in one request */
 
 /* The last answer of a stream's leader. */
 struct stream_report {
-	struct keeper *keeper; /* borrowed */
+	struct controller *controller; /* borrowed */
 	struct buf name;
 	json_t *status; /* owned; NULL: no answer yet */
 	uint64_t answered_ns;
@@ -25,16 +25,16 @@ struct stream_report {
 };
 
 /* A request to the catalogue, which may outlive its task. */
-struct keeper_change {
+struct controller_change {
 	struct list link;
-	struct keeper *keeper; /* borrowed; NULL: the task has stopped */
+	struct controller *controller; /* borrowed; NULL: the task has stopped */
 	struct catalogue_req req;
 	struct object_req object;
-	struct buf event;                                            /* for the log; may be empty */
-	void (*refused)(struct keeper *k, const struct js_error *e); /* of an object; may be NULL */
+	struct buf event;                                                  /* for the log; may be empty */
+	void (*refused)(struct controller *ctl, const struct js_error *e); /* of an object; may be NULL */
 };
 
-struct keeper {
+struct controller {
 	struct task *task; /* borrowed */
 	struct regions *regions;
 	struct region_state state;
@@ -48,7 +48,7 @@ struct keeper {
 			equal_digest; /* of the catalogue and the description, when nothing was left to do */
 	} objects;
 	struct io_timer timer, pass_timer;
-	struct list changes; /* of struct keeper_change (owned) */
+	struct list changes; /* of struct controller_change (owned) */
 	size_t change_count;
 	bool awaits_flows; /* fenced for a planned switch: the streams stay writable while flows finish their batches */
 	bool is_ending;    /* the role is being changed, which restarts the task */
@@ -57,57 +57,58 @@ struct keeper {
 	json_t *missing;    /* owned: the origin's ids of the copies that this description lacks */
 	uint64_t started_ns, contact_ns, stale_since_ns; /* contact_ns 0: none yet */
 	int64_t contact_wall_ns;
-	struct buf link_trouble, trouble, logged; /* `trouble`: the first of the last pass */
+	struct buf link_problem, problem, logged; /* `problem`: the first of the last pass */
 	bool is_equal;                            /* the last pass has found nothing to do */
 	uint64_t equal_ns; /* the last time at which that was so, with the other side in contact */
 };
 
 /* controller.c */
-void keeper_start(struct task *t, const struct object *object);
-void keeper_stop(struct task *t);
+void controller_start(struct task *t, const struct object *object);
+void controller_stop(struct task *t);
 /* Returns the request for a change, and logs the text when it is made. The pass has then found a difference. */
-struct catalogue_req *keeper_change(struct keeper *k, const char *format, ...) printf_like(2, 3);
-static inline struct object_req *keeper_object_change(struct catalogue_req *req) /* for that result */
+struct catalogue_req *controller_change(struct controller *ctl, const char *format, ...) printf_like(2, 3);
+static inline struct object_req *controller_object_change(struct catalogue_req *req) /* for that result */
 {
-	return &CONTAINER_OF(req, struct keeper_change, req)->object;
+	return &CONTAINER_OF(req, struct controller_change, req)->object;
 }
-void keeper_delete_object(struct keeper *k, const struct object *o, struct catalogue_req *req);
-void keeper_pass_soon(struct keeper *k);
-void keeper_set_request(struct keeper *k, const struct station *s, const char *request); /* stream_report.request */
-bool keeper_may_change(struct keeper *k); /* false while many changes are in flight */
-void keeper_note_trouble(struct keeper *k, const char *format, ...) printf_like(2, 3);
-bool keeper_copies_positions(const struct keeper *k);                   /* of mirrors and sources */
-json_t *keeper_report(const struct keeper *k, const struct station *s); /* borrowed; NULL: there is none */
+void controller_delete_object(struct controller *ctl, const struct object *o, struct catalogue_req *req);
+void controller_pass_soon(struct controller *ctl);
+void controller_set_request(
+	struct controller *ctl, const struct station *s, const char *request); /* stream_report.request */
+bool controller_may_change(struct controller *ctl); /* false while many changes are in flight */
+void controller_note_problem(struct controller *ctl, const char *format, ...) printf_like(2, 3);
+bool controller_copies_positions(const struct controller *ctl);                   /* of mirrors and sources */
+json_t *controller_report(const struct controller *ctl, const struct station *s); /* borrowed; NULL: there is none */
 /* Returns true while the stream's leader may still store an update, which must not be cut short. */
-bool keeper_awaits_copier(const struct keeper *k, const struct station *s);
+bool controller_awaits_copier(const struct controller *ctl, const struct station *s);
 
 /* controller_streams.c */
-void keeper_adjust_streams(struct keeper *k);
+void controller_adjust_streams(struct controller *ctl);
 
 /* controller_definitions.c */
-void keeper_adjust_users(struct keeper *k);
-void keeper_adjust_schemas(struct keeper *k);
-void keeper_on_schema(struct region_call *q, struct slice answer);
+void controller_adjust_users(struct controller *ctl);
+void controller_adjust_schemas(struct controller *ctl);
+void controller_on_schema(struct region_call *q, struct slice answer);
 /* Returns false with *e set if a first copy would replace something that the account has. */
 must_check bool region_check_empty(const struct regions *all, struct slice account, const struct region_state *s,
 	struct slice user, struct js_error *e);
 
 /* controller_objects.c */
-bool keeper_copies_objects(const struct keeper *k); /* both regions have the format level */
-void keeper_adjust_objects(struct keeper *k);
-void keeper_on_object(struct region_call *q, struct slice text);
-void keeper_objects_print(struct buf *b, const struct keeper *k);
+bool controller_copies_objects(const struct controller *ctl); /* both regions have the format level */
+void controller_adjust_objects(struct controller *ctl);
+void controller_on_object(struct region_call *q, struct slice text);
+void controller_objects_print(struct buf *b, const struct controller *ctl);
 
 /* local_groups.c */
 /* Returns true once the catalogue has the local groups of a stream that is to be copied again, at most at `common`. */
-bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common);
+bool controller_has_kept_groups(struct controller *ctl, const struct station *s, json_t *report, uint64_t common);
 /* Returns true once it has those of the first partition for a new one. */
-bool keeper_has_groups_for_partition(struct keeper *k, const char *stream);
-void keeper_remind_of_partition(struct keeper *k, const char *stream); /* after its creation is proposed */
-void keeper_adjust_kept_groups(struct keeper *k);
+bool controller_has_groups_for_partition(struct controller *ctl, const char *stream);
+void controller_remind_of_partition(struct controller *ctl, const char *stream); /* after its creation is proposed */
+void controller_adjust_kept_groups(struct controller *ctl);
 
 /* status.c */
-void keeper_report_self(const struct keeper *k, json_t *body); /* adds this copy's name and lag */
+void controller_report_self(const struct controller *ctl, json_t *body); /* adds this copy's name and lag */
 
 /* commands.c */
 must_check bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e);

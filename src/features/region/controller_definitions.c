@@ -31,10 +31,10 @@ static bool globs_are_valid(struct slice globs)
 }
 
 /* A member that is missing gives the fewest rights. */
-static bool user_parse(struct stored_user *out, const struct keeper *k, const char *name, json_t *fields)
+static bool user_parse(struct stored_user *out, const struct controller *ctl, const char *name, json_t *fields)
 {
 	*out = (struct stored_user) { .name = slice_of_str(name),
-		.account = k->task->account,
+		.account = ctl->task->account,
 		.hash = reply_slice(fields, "hash"),
 		.is_restricted = !reply_flag(fields, "unrestricted"),
 		.is_application = !reply_flag(fields, "management") };
@@ -49,12 +49,13 @@ static bool user_parse(struct stored_user *out, const struct keeper *k, const ch
 }
 
 /* Below the format level of viewers the user stays as user_parse has read it, and cannot log in. */
-static bool user_parse_viewer(struct stored_user *user, struct keeper *k, json_t *viewer)
+static bool user_parse_viewer(struct stored_user *user, struct controller *ctl, json_t *viewer)
 {
-	const char *refusal = log_format_level_refusal(k->task->stations->groups->log, CATALOGUE_VIEWERS_FORMAT_LEVEL);
+	const char *refusal =
+		log_format_level_refusal(ctl->task->stations->groups->log, CATALOGUE_VIEWERS_FORMAT_LEVEL);
 	if (!viewer) return true;
 	if (refusal) {
-		keeper_note_trouble(k, "viewer %.*s cannot log in here: %s", SLICE_FMT(user->name), refusal);
+		controller_note_problem(ctl, "viewer %.*s cannot log in here: %s", SLICE_FMT(user->name), refusal);
 		return true;
 	}
 	*user = (struct stored_user) { .name = user->name,
@@ -75,56 +76,57 @@ static bool user_rights_are_equal(const struct stored_user *a, const struct stor
 	return are_equal && a->view == b->view && slice_eq(a->view_stations, b->view_stations);
 }
 
-static void keeper_change_user(struct keeper *k, enum catalogue_user_change change, const struct stored_user *user)
+static void controller_change_user(
+	struct controller *ctl, enum catalogue_user_change change, const struct stored_user *user)
 {
 	static const char *const verbs[] = { "is added", "has a new password", "is removed", "has new rights" };
-	if (!keeper_may_change(k)) return;
-	catalogue_user_change(k->regions->catalogue, change, user,
-		keeper_change(k, "user \"%.*s\" %s", SLICE_FMT(user->name), verbs[change - CATALOGUE_USER_ADD]));
+	if (!controller_may_change(ctl)) return;
+	catalogue_user_change(ctl->regions->catalogue, change, user,
+		controller_change(ctl, "user \"%.*s\" %s", SLICE_FMT(user->name), verbs[change - CATALOGUE_USER_ADD]));
 }
 
-static void keeper_follow_user(struct keeper *k, const char *name, json_t *fields)
+static void controller_follow_user(struct controller *ctl, const char *name, json_t *fields)
 {
-	const struct auth *auth = k->task->stations->auth;
-	const struct stored_user *own = catalogue_user_find(k->regions->catalogue, slice_of_str(name));
+	const struct auth *auth = ctl->task->stations->auth;
+	const struct stored_user *own = catalogue_user_find(ctl->regions->catalogue, slice_of_str(name));
 	const struct account *in_file = auth_file_user_account(auth, slice_of_str(name));
 	struct stored_user user;
-	if (!user_parse(&user, k, name, fields) || !user_parse_viewer(&user, k, json_object_get(fields, "viewer")))
-		keeper_note_trouble(k, "user %.80s of the other region is invalid", name);
-	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != k->task->client.account))
-		keeper_note_trouble(k, "user %s is not copied, because another account has that name here", name);
+	if (!user_parse(&user, ctl, name, fields) || !user_parse_viewer(&user, ctl, json_object_get(fields, "viewer")))
+		controller_note_problem(ctl, "user %.80s of the other region is invalid", name);
+	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != ctl->task->client.account))
+		controller_note_problem(ctl, "user %s is not copied, because another account has that name here", name);
 	else if (!own && !auth_account_has_tenant(
-				 auth, k->task->client.account, stored_user_tenant(user.name), &(struct slice) { 0 }))
-		keeper_note_trouble(
-			k, "user %s is not copied, because the account has no user of that tenant in the file", name);
+				 auth, ctl->task->client.account, stored_user_tenant(user.name), &(struct slice) { 0 }))
+		controller_note_problem(
+			ctl, "user %s is not copied, because the account has no user of that tenant in the file", name);
 	else if (!own)
-		keeper_change_user(k, CATALOGUE_USER_ADD, &user);
+		controller_change_user(ctl, CATALOGUE_USER_ADD, &user);
 	else if (!user_rights_are_equal(own, &user))
-		keeper_change_user(k, CATALOGUE_USER_RIGHTS, &user);
+		controller_change_user(ctl, CATALOGUE_USER_RIGHTS, &user);
 	else if (!slice_eq(own->hash, user.hash))
-		keeper_change_user(k, CATALOGUE_USER_PASSWORD, &user);
+		controller_change_user(ctl, CATALOGUE_USER_PASSWORD, &user);
 }
 
 /* The tasks run as one of the users, who stays. */
-void keeper_adjust_users(struct keeper *k)
+void controller_adjust_users(struct controller *ctl)
 {
-	json_t *theirs = json_object_get(k->origin, "users"), *fields;
+	json_t *theirs = json_object_get(ctl->origin, "users"), *fields;
 	const char *name;
 	size_t count;
-	const struct stored_user **own = catalogue_users(k->regions->catalogue, k->task->account, &count);
+	const struct stored_user **own = catalogue_users(ctl->regions->catalogue, ctl->task->account, &count);
 	ASSERT(json_is_object(theirs));
 	for (size_t i = 0; i < count; i++)
 		if (!json_object_getn(theirs, (const char *)own[i]->name.p, own[i]->name.n) &&
-			!slice_eq(own[i]->name, stored_user_name(auth_session_name(&k->task->client.session))))
-			keeper_change_user(k, CATALOGUE_USER_DELETE, own[i]);
+			!slice_eq(own[i]->name, stored_user_name(auth_session_name(&ctl->task->client.session))))
+			controller_change_user(ctl, CATALOGUE_USER_DELETE, own[i]);
 	mem_free(own);
-	if (json_object_size(theirs) && auth_has_operator(k->task->stations->auth))
-		keeper_note_trouble(
-			k, "the other region has stored users, which the account of an operator cannot have");
+	if (json_object_size(theirs) && auth_has_operator(ctl->task->stations->auth))
+		controller_note_problem(
+			ctl, "the other region has stored users, which the account of an operator cannot have");
 	else if (json_object_size(theirs) > STORED_USERS_MAX)
-		keeper_note_trouble(k, "the other region has too many users");
+		controller_note_problem(ctl, "the other region has too many users");
 	else
-		json_object_foreach(theirs, name, fields) keeper_follow_user(k, name, fields);
+		json_object_foreach(theirs, name, fields) controller_follow_user(ctl, name, fields);
 }
 
 /* ---- schemas ---- */
@@ -140,31 +142,31 @@ static bool schema_is_start_of(const struct catalogue_schema *own, json_t *their
 }
 
 /* A frozen stream checks no messages, so it may name a schema that is missing for a moment. */
-static void keeper_delete_schema(struct keeper *k, const struct catalogue_schema *schema)
+static void controller_delete_schema(struct controller *ctl, const struct catalogue_schema *schema)
 {
 	size_t count;
 	const char *user = NULL;
-	struct station **all = region_stations(k->task->stations, k->task->account, &count);
+	struct station **all = region_stations(ctl->task->stations, ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++)
 		if (!station_is_frozen(all[i]) &&
 			slice_eq_str(schema->name, station_settings_now(all[i])->stages.schema.name))
 			user = station_settings_now(all[i])->name;
 	mem_free(all);
 	if (user)
-		keeper_note_trouble(k, "schema %.*s differs from the other region's: detach it from stream %s",
+		controller_note_problem(ctl, "schema %.*s differs from the other region's: detach it from stream %s",
 			SLICE_FMT(schema->name), user);
-	else if (keeper_may_change(k))
-		catalogue_schema_delete(k->regions->catalogue, k->task->account, schema->name,
-			keeper_change(k, "schema %.*s is removed", SLICE_FMT(schema->name)));
+	else if (controller_may_change(ctl))
+		catalogue_schema_delete(ctl->regions->catalogue, ctl->task->account, schema->name,
+			controller_change(ctl, "schema %.*s is removed", SLICE_FMT(schema->name)));
 }
 
-void keeper_on_schema(struct region_call *q, struct slice answer)
+void controller_on_schema(struct region_call *q, struct slice answer)
 {
 	static const char *const keys[] = { "text", "message", "descriptor" };
-	struct keeper *k = CONTAINER_OF(q, struct keeper, schema_call);
+	struct controller *ctl = CONTAINER_OF(q, struct controller, schema_call);
 	json_t *reply = region_json_load(answer);
 	const char *name = reply_text(reply, "name");
-	json_t *listed = json_object_get(json_object_get(k->origin, "schemas"), name);
+	json_t *listed = json_object_get(json_object_get(ctl->origin, "schemas"), name);
 	struct buf parts[COUNT_OF(keys)] = { 0 };
 	enum schema_type type;
 	bool is_valid = schema_type_parse(slice_of_str(reply_text(listed, "type")), &type);
@@ -176,54 +178,54 @@ void keeper_on_schema(struct region_call *q, struct slice answer)
 		.descriptor = buf_slice(&parts[2]) };
 	json_int_t digest =
 		json_integer_value(json_array_get(json_object_get(listed, "versions"), (size_t)v.number - 1));
-	if (is_valid && !k->is_ending && (uint64_t)digest == schema_version_digest(&v))
-		catalogue_schema_add(k->regions->catalogue, k->task->account, slice_of_str(name), type, &v,
-			keeper_change(k, "schema %s has version %u", name, v.number));
+	if (is_valid && !ctl->is_ending && (uint64_t)digest == schema_version_digest(&v))
+		catalogue_schema_add(ctl->regions->catalogue, ctl->task->account, slice_of_str(name), type, &v,
+			controller_change(ctl, "schema %s has version %u", name, v.number));
 	for (size_t i = 0; i < COUNT_OF(keys); i++) buf_deinit(&parts[i]);
 	json_decref(reply);
 }
 
-static void keeper_fetch_schema(struct keeper *k, const char *name, uint32_t number)
+static void controller_fetch_schema(struct controller *ctl, const char *name, uint32_t number)
 {
 	struct buf body = { 0 };
-	if (!keeper_may_change(k) || k->schema_call.link) return;
+	if (!controller_may_change(ctl) || ctl->schema_call.link) return;
 	json_begin(&body);
 	json_put_str(&body, "name", name);
 	json_put_u64(&body, "version", number);
 	json_end_object(&body);
-	(void)!region_call(k->link, &k->schema_call, SLICE("SCHEMA"), buf_slice(&body));
+	(void)!region_call(ctl->link, &ctl->schema_call, SLICE("SCHEMA"), buf_slice(&body));
 	buf_deinit(&body);
 }
 
-static void keeper_follow_schema(struct keeper *k, const char *name, json_t *theirs)
+static void controller_follow_schema(struct controller *ctl, const char *name, json_t *theirs)
 {
 	const struct catalogue_schema *own =
-		catalogue_schema_find(k->regions->catalogue, k->task->account, slice_of_str(name));
+		catalogue_schema_find(ctl->regions->catalogue, ctl->task->account, slice_of_str(name));
 	uint64_t active = reply_count(theirs, "active"), count = json_array_size(json_object_get(theirs, "versions"));
 	if (!*name || strlen(name) > STREAM_SCHEMA_NAME_MAX || active == 0 || active > count) {
-		keeper_note_trouble(k, "schema %.128s of the other region is invalid", name);
+		controller_note_problem(ctl, "schema %.128s of the other region is invalid", name);
 	} else if (own && !schema_is_start_of(own, theirs)) {
-		keeper_delete_schema(k, own);
+		controller_delete_schema(ctl, own);
 	} else if (!own || own->version_count < count) {
-		keeper_fetch_schema(k, name, catalogue_schema_next_number(own));
-	} else if (own->active != active && keeper_may_change(k)) {
-		const struct catalogue_schema_change change = { k->task->account, own->name, (uint32_t)active, NULL,
+		controller_fetch_schema(ctl, name, catalogue_schema_next_number(own));
+	} else if (own->active != active && controller_may_change(ctl)) {
+		const struct catalogue_schema_change change = { ctl->task->account, own->name, (uint32_t)active, NULL,
 			0 };
-		catalogue_schema_change(k->regions->catalogue, &change,
-			keeper_change(k, "schema %s has the active version %u", name, change.activate));
+		catalogue_schema_change(ctl->regions->catalogue, &change,
+			controller_change(ctl, "schema %s has the active version %u", name, change.activate));
 	}
 }
 
-void keeper_adjust_schemas(struct keeper *k)
+void controller_adjust_schemas(struct controller *ctl)
 {
-	json_t *theirs = json_object_get(k->origin, "schemas"), *fields;
+	json_t *theirs = json_object_get(ctl->origin, "schemas"), *fields;
 	const char *name;
 	size_t count;
-	const struct catalogue_schema **own = catalogue_schemas(k->regions->catalogue, k->task->account, &count);
+	const struct catalogue_schema **own = catalogue_schemas(ctl->regions->catalogue, ctl->task->account, &count);
 	ASSERT(json_is_object(theirs));
 	for (size_t i = 0; i < count; i++)
 		if (!json_object_getn(theirs, (const char *)own[i]->name.p, own[i]->name.n))
-			keeper_delete_schema(k, own[i]);
+			controller_delete_schema(ctl, own[i]);
 	mem_free(own);
-	json_object_foreach(theirs, name, fields) keeper_follow_schema(k, name, fields);
+	json_object_foreach(theirs, name, fields) controller_follow_schema(ctl, name, fields);
 }

@@ -11,17 +11,17 @@
 #include "thebes/api_secrets.h"
 #include "thebes/auth_principal.h"
 
-/* keeper.objects.progress has an entry for each "KIND.NAME", with these members:
+/* controller.objects.progress has an entry for each "KIND.NAME", with these members:
  *   version   of the origin's object
  *   answer    to OBJECT, until the entry is done
  *   secrets   their names at the origin
  *   replaces  the revision of this region's object before the put; 0: there was none
  *   done, refusal */
-static json_t *progress_find(const struct keeper *k, const struct object *id, struct buf *key)
+static json_t *progress_find(const struct controller *ctl, const struct object *id, struct buf *key)
 {
 	buf_clear(key);
 	buf_printf(key, "%.*s.%.*s", SLICE_FMT(id->kind), SLICE_FMT(id->name));
-	return json_object_get(k->objects.progress, buf_str(key));
+	return json_object_get(ctl->objects.progress, buf_str(key));
 }
 
 static void progress_end(json_t *entry, const char *refusal /* may be NULL */)
@@ -31,42 +31,42 @@ static void progress_end(json_t *entry, const char *refusal /* may be NULL */)
 	if (refusal) reply_set(entry, "refusal", json_string_nocheck(refusal));
 }
 
-static json_t *keeper_listed(const struct keeper *k, struct slice kind, struct slice name)
+static json_t *controller_listed(const struct controller *ctl, struct slice kind, struct slice name)
 {
-	json_t *of_kind = json_object_getn(json_object_get(k->origin, "objects"), (const char *)kind.p, kind.n);
+	json_t *of_kind = json_object_getn(json_object_get(ctl->origin, "objects"), (const char *)kind.p, kind.n);
 	return name.n ? json_object_getn(of_kind, (const char *)name.p, name.n) : NULL;
 }
 
 /* ---- fetching ---- */
 
-void keeper_on_object(struct region_call *q, struct slice text)
+void controller_on_object(struct region_call *q, struct slice text)
 {
-	struct keeper *k = CONTAINER_OF(q, struct keeper, objects.call);
+	struct controller *ctl = CONTAINER_OF(q, struct controller, objects.call);
 	json_t *answer = region_json_load(text);
 	const struct object id = { .kind = reply_slice(answer, "kind"), .name = reply_slice(answer, "name") };
 	const uint64_t version = reply_count(answer, "version");
 	struct buf key = { 0 };
-	if (version && id.kind.n && version == reply_count(keeper_listed(k, id.kind, id.name), "version") &&
+	if (version && id.kind.n && version == reply_count(controller_listed(ctl, id.kind, id.name), "version") &&
 		json_is_object(json_object_get(answer, "fields"))) {
-		(void)progress_find(k, &id, &key);
-		reply_set(k->objects.progress, buf_str(&key),
+		(void)progress_find(ctl, &id, &key);
+		reply_set(ctl->objects.progress, buf_str(&key),
 			json_pack("{s:I,s:O,s:O*}", "version", (json_int_t)version, "answer", answer, "secrets",
 				json_object_get(answer, "secrets")));
-		keeper_pass_soon(k);
+		controller_pass_soon(ctl);
 	}
 	buf_deinit(&key);
 	json_decref(answer);
 }
 
-static void keeper_fetch_object(struct keeper *k, const struct object *id, bool shares)
+static void controller_fetch_object(struct controller *ctl, const struct object *id, bool shares)
 {
 	struct buf text = { 0 };
-	if (k->objects.call.link) return;
-	json_t *body = json_pack("{s:I,s:s%,s:s%,s:b,s:o}", "id", (json_int_t)k->state.id, "kind",
+	if (ctl->objects.call.link) return;
+	json_t *body = json_pack("{s:I,s:s%,s:s%,s:b,s:o}", "id", (json_int_t)ctl->state.id, "kind",
 		(const char *)id->kind.p, id->kind.n, "name", (const char *)id->name.p, id->name.n, "share", shares,
-		"stations", globs_to_json(buf_slice(&k->state.stations)));
+		"stations", globs_to_json(buf_slice(&ctl->state.stations)));
 	(void)json_dump_append(&text, body, JSON_COMPACT);
-	(void)!region_call(k->link, &k->objects.call, SLICE("OBJECT"), buf_slice(&text));
+	(void)!region_call(ctl->link, &ctl->objects.call, SLICE("OBJECT"), buf_slice(&text));
 	json_decref(body);
 	buf_deinit(&text);
 }
@@ -81,10 +81,10 @@ struct fetched {
 	bool lacks_secrets;
 };
 
-static struct fetched fetched_open(const struct keeper *k, const struct object *id, json_t *answer)
+static struct fetched fetched_open(const struct controller *ctl, const struct object *id, json_t *answer)
 {
 	struct fetched f = { json_object_get(answer, "fields"), NULL, reply_slice(answer, "owner"), false };
-	f.secrets = api_secrets_unseal(k->regions->api, id, f.fields, reply_text(answer, "sealed_secrets"));
+	f.secrets = api_secrets_unseal(ctl->regions->api, id, f.fields, reply_text(answer, "sealed_secrets"));
 	f.lacks_secrets = !f.secrets && json_array_size(json_object_get(answer, "secrets")) > 0;
 	return f;
 }
@@ -110,65 +110,68 @@ static bool fetched_equals(const struct fetched *f, const struct object *own)
 	return is_equal;
 }
 
-static bool fetched_check(const struct keeper *k, const struct fetched *f, const struct object *id, struct js_error *e)
+static bool fetched_check(
+	const struct controller *ctl, const struct fetched *f, const struct object *id, struct js_error *e)
 {
 	json_t *fields = fetched_fields_new(f, NULL);
-	const bool is_valid = object_kind_find(k->regions->catalogue, id->kind)->check(id->name, fields, e);
+	const bool is_valid = object_kind_find(ctl->regions->catalogue, id->kind)->check(id->name, fields, e);
 	json_decref(fields);
 	return is_valid;
 }
 
-static void keeper_on_put_refused(struct keeper *k, const struct js_error *e)
+static void controller_on_put_refused(struct controller *ctl, const struct js_error *e)
 {
-	json_t *entry = json_object_get(k->objects.progress, buf_str(&k->objects.putting));
+	json_t *entry = json_object_get(ctl->objects.progress, buf_str(&ctl->objects.putting));
 	if (entry && e->id != JS_OBJECT_REVISION) progress_end(entry, e->text);
 }
 
-static void keeper_put_object(
-	struct keeper *k, const struct fetched *f, const struct object *id, const struct object *own)
+static void controller_put_object(
+	struct controller *ctl, const struct fetched *f, const struct object *id, const struct object *own)
 {
 	json_t *fields = fetched_fields_new(f, own);
 	struct buf text = { 0 };
 	(void)json_dump_append(&text, fields, JSON_COMPACT);
 	const struct object_change change = { id->kind, id->account, id->name, buf_slice(&text), f->owner,
 		own ? own->revision : 0 };
-	struct catalogue_req *req = keeper_change(k, "%.*s %.*s is copied", SLICE_FMT(id->kind), SLICE_FMT(id->name));
-	CONTAINER_OF(req, struct keeper_change, req)->refused = keeper_on_put_refused;
-	reply_set(progress_find(k, id, &k->objects.putting), "replaces",
+	struct catalogue_req *req =
+		controller_change(ctl, "%.*s %.*s is copied", SLICE_FMT(id->kind), SLICE_FMT(id->name));
+	CONTAINER_OF(req, struct controller_change, req)->refused = controller_on_put_refused;
+	reply_set(progress_find(ctl, id, &ctl->objects.putting), "replaces",
 		json_integer((json_int_t)change.expected_revision));
-	object_put(k->regions->catalogue, &change, keeper_object_change(req));
+	object_put(ctl->regions->catalogue, &change, controller_object_change(req));
 	explicit_bzero(text.p, text.n);
 	buf_deinit(&text);
 	json_decref(fields);
 }
 
-static void keeper_put_mark(struct keeper *k, const struct object *o, struct mark mark)
+static void controller_put_mark(struct controller *ctl, const struct object *o, struct mark mark)
 {
-	mark_put(k->regions->catalogue, k->state.side, o, mark, keeper_object_change(keeper_change(k, "%s", "")));
+	mark_put(ctl->regions->catalogue, ctl->state.side, o, mark,
+		controller_object_change(controller_change(ctl, "%s", "")));
 }
 
 /* Takes the next step with a fetched definition. */
-static void keeper_store_object(struct keeper *k, json_t *entry, const struct object *id, struct mark mark)
+static void controller_store_object(struct controller *ctl, json_t *entry, const struct object *id, struct mark mark)
 {
-	const struct object *own = object_find(k->regions->catalogue, id->kind, id->account, id->name);
+	const struct object *own = object_find(ctl->regions->catalogue, id->kind, id->account, id->name);
 	json_t *answer = json_object_get(entry, "answer");
-	struct fetched f = fetched_open(k, id, answer);
+	struct fetched f = fetched_open(ctl, id, answer);
 	const struct mark last = { SHARING_SHARED, reply_count(entry, "version"), f.lacks_secrets };
 	const bool is_put = own && reply_field(entry, "replaces") && own->revision != reply_count(entry, "replaces");
 	struct js_error e;
 	if (f.owner.n > PRINCIPAL_BYTES_MAX) {
 		progress_end(entry, "the name of its owner is too long");
-	} else if (!own && mark.sharing != SHARING_SHARED && !fetched_check(k, &f, id, &e)) {
+	} else if (!own && mark.sharing != SHARING_SHARED && !fetched_check(ctl, &f, id, &e)) {
 		progress_end(entry,
 			f.lacks_secrets ? "it needs its secrets: give both regions the same backup_key" : e.text);
 	} else if (!reply_flag(answer, "shared")) {
-		keeper_fetch_object(k, id, true);
+		controller_fetch_object(ctl, id, true);
 	} else if (mark.sharing != SHARING_SHARED) {
-		keeper_put_mark(k, id, (struct mark) { .sharing = SHARING_SHARED });
+		controller_put_mark(ctl, id, (struct mark) { .sharing = SHARING_SHARED });
 	} else if (!is_put && (!own || !fetched_equals(&f, own))) {
-		keeper_put_object(k, &f, id, own);
+		controller_put_object(ctl, &f, id, own);
 	} else if (mark.version != last.version || mark.lacks_secrets != last.lacks_secrets) {
-		keeper_put_mark(k, id, last);
+		controller_put_mark(ctl, id, last);
 	} else {
 		progress_end(entry, NULL);
 	}
@@ -176,55 +179,55 @@ static void keeper_store_object(struct keeper *k, json_t *entry, const struct ob
 }
 
 /* The versions of a function, NAME-NUMBER, belong to the same region as the function. */
-static bool keeper_has_own(const struct keeper *k, struct object id)
+static bool controller_has_own(const struct controller *ctl, struct object id)
 {
-	const struct catalogue *catalogue = k->regions->catalogue;
+	const struct catalogue *catalogue = ctl->regions->catalogue;
 	if (object_find(catalogue, id.kind, id.account, id.name) &&
-		mark_get(catalogue, k->state.side, &id).sharing != SHARING_SHARED)
+		mark_get(catalogue, ctl->state.side, &id).sharing != SHARING_SHARED)
 		return true;
 	if (!slice_eq(id.kind, SLICE("function_source"))) return false;
 	while (id.name.n && id.name.p[--id.name.n] != '-') continue;
 	id.kind = SLICE("function");
 	return object_find(catalogue, id.kind, id.account, id.name) &&
-	       mark_get(catalogue, k->state.side, &id).sharing != SHARING_SHARED;
+	       mark_get(catalogue, ctl->state.side, &id).sharing != SHARING_SHARED;
 }
 
 /* Returns false while it is being worked on. */
-static bool keeper_follow_object(struct keeper *k, const struct object *id, json_t *listed, struct buf *key)
+static bool controller_follow_object(struct controller *ctl, const struct object *id, json_t *listed, struct buf *key)
 {
 	const uint64_t version = reply_count(listed, "version");
-	json_t *entry = progress_find(k, id, key);
+	json_t *entry = progress_find(ctl, id, key);
 	if (entry && reply_count(entry, "version") != version) entry = NULL;
 	if (!reply_flag(entry, "done")) {
-		if (keeper_has_own(k, *id)) return true;
-		const struct mark mark = mark_get(k->regions->catalogue, k->state.side, id);
+		if (controller_has_own(ctl, *id)) return true;
+		const struct mark mark = mark_get(ctl->regions->catalogue, ctl->state.side, id);
 		if (entry) {
-			keeper_store_object(k, entry, id, mark);
+			controller_store_object(ctl, entry, id, mark);
 		} else if (mark.version == version && !mark.lacks_secrets && reply_flag(listed, "shared")) {
 			entry = json_pack("{s:I,s:b}", "version", (json_int_t)version, "done", true);
-			reply_set(k->objects.progress, buf_str(key), entry);
+			reply_set(ctl->objects.progress, buf_str(key), entry);
 		} else {
-			keeper_fetch_object(k, id, false);
+			controller_fetch_object(ctl, id, false);
 		}
 	}
 	/* The description that lists it as shared also has the inbox of a flow. */
-	if (!reply_flag(listed, "shared") && !reply_field(entry, "refusal")) k->is_equal = false;
+	if (!reply_flag(listed, "shared") && !reply_field(entry, "refusal")) ctl->is_equal = false;
 	return reply_flag(entry, "done");
 }
 
-static bool keeper_follow_kind(struct keeper *k, const char *kind)
+static bool controller_follow_kind(struct controller *ctl, const char *kind)
 {
 	struct buf key = { 0 };
 	const char *name;
 	json_t *listed;
 	bool is_done = true;
-	json_object_foreach(json_object_get(json_object_get(k->origin, "objects"), kind), name, listed)
+	json_object_foreach(json_object_get(json_object_get(ctl->origin, "objects"), kind), name, listed)
 	{
 		const struct object id = {
-			.kind = slice_of_str(kind), .account = k->task->account, .name = slice_of_str(name)
+			.kind = slice_of_str(kind), .account = ctl->task->account, .name = slice_of_str(name)
 		};
 		if (id.name.n && id.name.n <= OBJECT_NAME_BYTES_MAX)
-			is_done = keeper_follow_object(k, &id, listed, &key);
+			is_done = controller_follow_object(ctl, &id, listed, &key);
 		if (!is_done) break;
 	}
 	buf_deinit(&key);
@@ -233,74 +236,76 @@ static bool keeper_follow_kind(struct keeper *k, const char *kind)
 
 /* ---- definitions that the origin does not list ---- */
 
-static void keeper_review_kind(struct keeper *k, const char *kind)
+static void controller_review_kind(struct controller *ctl, const char *kind)
 {
 	size_t count;
-	const struct object **all = objects_list(k->regions->catalogue, slice_of_str(kind), k->task->account, &count);
+	const struct object **all =
+		objects_list(ctl->regions->catalogue, slice_of_str(kind), ctl->task->account, &count);
 	for (const struct object **o = all; o < all + count; o++) {
-		const enum mark_sharing sharing = mark_get(k->regions->catalogue, k->state.side, *o).sharing;
-		const bool is_listed = keeper_listed(k, (*o)->kind, (*o)->name) != NULL;
-		if (sharing == SHARING_NONE && keeper_may_change(k))
-			keeper_put_mark(k, *o, (struct mark) { .sharing = SHARING_OWN });
+		const enum mark_sharing sharing = mark_get(ctl->regions->catalogue, ctl->state.side, *o).sharing;
+		const bool is_listed = controller_listed(ctl, (*o)->kind, (*o)->name) != NULL;
+		if (sharing == SHARING_NONE && controller_may_change(ctl))
+			controller_put_mark(ctl, *o, (struct mark) { .sharing = SHARING_OWN });
 		else if (sharing == SHARING_SHARED && !is_listed &&
-			 definition_is_copied(*o, buf_slice(&k->state.stations)) && keeper_may_change(k))
-			keeper_delete_object(
-				k, *o, keeper_change(k, "%s %.*s is removed", kind, SLICE_FMT((*o)->name)));
+			 definition_is_copied(*o, buf_slice(&ctl->state.stations)) && controller_may_change(ctl))
+			controller_delete_object(
+				ctl, *o, controller_change(ctl, "%s %.*s is removed", kind, SLICE_FMT((*o)->name)));
 	}
 	mem_free(all);
 }
 
-static void keeper_remove_stale_marks(struct keeper *k)
+static void controller_remove_stale_marks(struct controller *ctl)
 {
 	size_t count;
-	const struct object **marks = objects_list(k->regions->catalogue, SLICE(MARK_KIND), k->task->account, &count);
+	const struct object **marks =
+		objects_list(ctl->regions->catalogue, SLICE(MARK_KIND), ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
 		json_t *fields = region_json_load(marks[i]->json);
 		const struct slice kind = reply_slice(fields, "kind"), name = reply_slice(fields, "name");
-		if (!object_find(k->regions->catalogue, kind, k->task->account, name) &&
-			!keeper_listed(k, kind, name) && keeper_may_change(k))
-			keeper_delete_object(k, marks[i], keeper_change(k, "%s", ""));
+		if (!object_find(ctl->regions->catalogue, kind, ctl->task->account, name) &&
+			!controller_listed(ctl, kind, name) && controller_may_change(ctl))
+			controller_delete_object(ctl, marks[i], controller_change(ctl, "%s", ""));
 		json_decref(fields);
 	}
 	mem_free(marks);
 }
 
-static void keeper_forget_unlisted(struct keeper *k)
+static void controller_forget_unlisted(struct controller *ctl)
 {
 	const char *key;
 	json_t *entry;
 	void *next;
-	json_object_foreach_safe(k->objects.progress, next, key, entry)
+	json_object_foreach_safe(ctl->objects.progress, next, key, entry)
 	{
 		const struct slice text = slice_of_str(key);
 		const size_t dot = (size_t)slice_find(text, '.');
-		if (!keeper_listed(k, slice_first(text, dot), slice_from(text, dot + 1)))
-			(void)json_object_del(k->objects.progress, key);
+		if (!controller_listed(ctl, slice_first(text, dot), slice_from(text, dot + 1)))
+			(void)json_object_del(ctl->objects.progress, key);
 	}
 }
 
-bool keeper_copies_objects(const struct keeper *k)
+bool controller_copies_objects(const struct controller *ctl)
 {
-	return json_is_object(json_object_get(k->origin, "objects")) && !regions_level_refusal(k->regions);
+	return json_is_object(json_object_get(ctl->origin, "objects")) && !regions_level_refusal(ctl->regions);
 }
 
-void keeper_adjust_objects(struct keeper *k)
+void controller_adjust_objects(struct controller *ctl)
 {
-	const uint64_t index = catalogue_index(k->regions->catalogue), digest = reply_count(k->origin, "digest");
-	const bool was_equal = k->is_equal, copies = keeper_copies_objects(k);
-	if (k->objects.equal_index == index && k->objects.equal_digest == digest) return;
-	k->is_equal = true;
-	if (copies) keeper_forget_unlisted(k);
+	const uint64_t index = catalogue_index(ctl->regions->catalogue), digest = reply_count(ctl->origin, "digest");
+	const bool was_equal = ctl->is_equal, copies = controller_copies_objects(ctl);
+	if (ctl->objects.equal_index == index && ctl->objects.equal_digest == digest) return;
+	ctl->is_equal = true;
+	if (copies) controller_forget_unlisted(ctl);
 	for (const char *const *kind = copied_kinds; copies && *kind; kind++) {
-		if (keeper_follow_kind(k, *kind)) continue;
-		k->is_equal = false;
+		if (controller_follow_kind(ctl, *kind)) continue;
+		ctl->is_equal = false;
 		return;
 	}
-	for (const char *const *kind = copied_kinds; copies && *kind; kind++) keeper_review_kind(k, *kind);
-	if (copies || k->state.role == REGION_PRIMARY) keeper_remove_stale_marks(k);
-	k->objects.equal_index = k->is_equal ? index : 0;
-	k->objects.equal_digest = digest;
-	k->is_equal &= was_equal;
+	for (const char *const *kind = copied_kinds; copies && *kind; kind++) controller_review_kind(ctl, *kind);
+	if (copies || ctl->state.role == REGION_PRIMARY) controller_remove_stale_marks(ctl);
+	ctl->objects.equal_index = ctl->is_equal ? index : 0;
+	ctl->objects.equal_digest = digest;
+	ctl->is_equal &= was_equal;
 }
 
 /* ---- the status ---- */
@@ -328,12 +333,12 @@ static bool object_lacks_secrets(const struct object *o, const json_t *names)
 	return lacks;
 }
 
-static void definition_print(struct buf *b, const struct keeper *k, const struct object *o, struct buf *key)
+static void definition_print(struct buf *b, const struct controller *ctl, const struct object *o, struct buf *key)
 {
-	json_t *entry = progress_find(k, o, key);
-	if (!definition_is_on_standby(k->regions->catalogue, o))
+	json_t *entry = progress_find(ctl, o, key);
+	if (!definition_is_on_standby(ctl->regions->catalogue, o))
 		definition_row_print(b, o->kind, o->name, "own",
-			keeper_listed(k, o->kind, o->name)
+			controller_listed(ctl, o->kind, o->name)
 				? "the other region has another one of this name, which is not copied"
 				: "");
 	else if (reply_field(entry, "refusal"))
@@ -345,26 +350,27 @@ static void definition_print(struct buf *b, const struct keeper *k, const struct
 		definition_row_print(b, o->kind, o->name, "copied", "");
 }
 
-void keeper_objects_print(struct buf *b, const struct keeper *k)
+void controller_objects_print(struct buf *b, const struct controller *ctl)
 {
 	struct buf key = { 0 };
 	const char *name;
 	json_t *entry;
 	size_t count, listed = 0;
 	json_begin_array(b, "definitions");
-	json_object_foreach(k->objects.progress, name, entry)
+	json_object_foreach(ctl->objects.progress, name, entry)
 	{
 		const struct slice text = slice_of_str(name), kind = slice_first(text, (size_t)slice_find(text, '.'));
 		const struct slice own = slice_from(text, kind.n + 1);
-		if (reply_field(entry, "refusal") && !object_find(k->regions->catalogue, kind, k->task->account, own) &&
+		if (reply_field(entry, "refusal") &&
+			!object_find(ctl->regions->catalogue, kind, ctl->task->account, own) &&
 			listed++ < REGION_LISTED_MAX)
 			definition_row_print(b, kind, own, "missing", reply_text(entry, "refusal"));
 	}
 	for (const char *const *kind = copied_kinds + 1; *kind; kind++) { /* a function stands for its sources */
 		const struct object **all =
-			objects_list(k->regions->catalogue, slice_of_str(*kind), k->task->account, &count);
+			objects_list(ctl->regions->catalogue, slice_of_str(*kind), ctl->task->account, &count);
 		for (size_t i = 0; i < count && listed < REGION_LISTED_MAX; i++, listed++)
-			definition_print(b, k, all[i], &key);
+			definition_print(b, ctl, all[i], &key);
 		mem_free(all);
 	}
 	json_end_array(b);

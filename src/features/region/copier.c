@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rounds of a copier: its requests, and the origin's state in their answers. */
+/* A frozen stream has to follow its origin in another region, over a link that may fail at any time. So each round
+ * of its copier requests a chunk from the copy's position on, and checks that it continues the copy's history.
+ * copier.h has the phases. */
 #include "copier.h"
 
 #include "thebes/stream/sources.h"
@@ -51,13 +53,13 @@ static void copier_discard_update(struct copier *c)
 	c->seen_index = 0;
 }
 
-/* c->trouble has the reason. The next leader of the origin may be of a version that refuses a cursor. */
+/* c->problem has the reason. The next leader of the origin may be of a version that refuses a cursor. */
 static void copier_retry(struct copier *c)
 {
 	const struct task *t = c->task;
 	if (c->failures == FAILURES_UNLOGGED)
 		diag_line(t->stations->diag, DIAG_WARN, "region of account %.*s: stream %.*s is not copied: %s",
-			SLICE_FMT(t->account), SLICE_FMT(t->stream), buf_str(&c->trouble));
+			SLICE_FMT(t->account), SLICE_FMT(t->stream), buf_str(&c->problem));
 	c->is_current = c->is_drained = c->has_checked_time = false;
 	c->seen_index = 0;
 	c->cursor = (struct removals_cursor) { 0 };
@@ -69,8 +71,8 @@ static void copier_retry(struct copier *c)
 
 static void copier_fail_storing(struct copier *c, enum err e)
 {
-	buf_clear(&c->trouble);
-	buf_printf(&c->trouble, "it cannot be stored here: %s",
+	buf_clear(&c->problem);
+	buf_printf(&c->problem, "it cannot be stored here: %s",
 		e == ERR_TOO_LARGE  ? "a message or a group is larger than max_payload allows"
 		: e == ERR_NO_SPACE ? "the disk or the account's storage is full"
 				    : err_text(e));
@@ -78,7 +80,7 @@ static void copier_fail_storing(struct copier *c, enum err e)
 	copier_retry(c);
 }
 
-/* Returns NULL while the stream is not frozen on this leader. The keeper thaws it, and the task stops soon after. */
+/* Returns NULL while the stream is not frozen on this leader. The controller thaws it, and the task stops soon after. */
 static struct station *copier_station(const struct copier *c)
 {
 	struct station *s = task_station(c->task);
@@ -189,8 +191,8 @@ static bool copier_check_history(
 	} else if (match.shared_seq == last) {
 		return true;
 	} else if (copier_awaits_mirror(s, h, match)) {
-		buf_clear(&c->trouble);
-		buf_append_str(&c->trouble, "the mirror in the other region has gone back, and has not caught up yet");
+		buf_clear(&c->problem);
+		buf_append_str(&c->problem, "the mirror in the other region has gone back, and has not caught up yet");
 		copier_retry(c);
 	} else {
 		if (match.is_same_stream)
@@ -236,7 +238,7 @@ static void copier_on_answer(struct copier *c, struct slice answer)
 	if (!s) {
 		copier_rest(c, RETRY_NS);
 	} else if (!chunk_open(&items, &head) || head.after != c->update->head.through) {
-		region_failure_print(&c->trouble, c->link, answer);
+		region_failure_print(&c->problem, c->link, answer);
 		copier_retry(c);
 	} else {
 		copier_take_chunk(c, s, &head, items);
@@ -319,7 +321,7 @@ static void copier_ask(struct copier *c, struct station *station)
 	const struct local_msg m = { .subject = buf_slice(&subject), .payload = buf_slice(&body) };
 	if (saved ? local_request(&c->task->client, &c->local_call, &m) != OK
 		  : !region_call(c->link, &c->call, m.subject, m.payload)) {
-		region_failure_print(&c->trouble, c->link, SLICE_NULL);
+		region_failure_print(&c->problem, c->link, SLICE_NULL);
 		copier_retry(c);
 	}
 	buf_deinit(&subject);
@@ -442,5 +444,5 @@ void copier_stop(struct task *t)
 	region_state_deinit(&c->state);
 	buf_deinit(&c->known);
 	buf_deinit(&c->order.mirrored);
-	buf_deinit(&c->trouble);
+	buf_deinit(&c->problem);
 }

@@ -3,7 +3,7 @@
  *
  *   IDLE ──> SYNCING ──> ASKING ──the update is complete──> ORDERING ──> STORING ──> IDLE
  *                          ├──it needs more chunks──> IDLE
- *                          └──the stream has messages of another history──> DIVERGED, until the keeper replaces it
+ *                          └──the stream has messages of another history──> DIVERGED, until the controller replaces it
  *
  * Any failure leads to IDLE. The update survives those of the link. */
 #ifndef THEBES_REGION_COPIER_H
@@ -57,7 +57,7 @@ struct copier {
 	bool is_current; /* the copy has the state of the last answer */
 	bool is_drained; /* and the origin is fenced */
 	bool is_outrun;  /* the origin has replaced its messages faster than they came */
-	struct buf trouble;
+	struct buf problem;
 };
 
 /* copier.c */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Carries local groups over the replacement of their stream, and to new partitions. Each waits in an object of the catalogue meanwhile.
  *
- *   the old stream's leader reports them ─> the keeper stores them ─> removes and creates the stream ─> its leader proposes
- *   them, before it copies a message ─> the keeper removes the objects
+ *   the old stream's leader reports them ─> the controller stores them ─> removes and creates the stream ─> its leader proposes
+ *   them, before it copies a message ─> the controller removes the objects
  *
  * A group may be added to the first partition while another one is created. So an object without a group's name, the
  * *reminder*, follows the new partition, and stays until the first one has listed its groups once more. */
@@ -44,7 +44,7 @@ bool local_groups_restore(const struct regions *all, struct station *s)
 			reply_count(group, "stream_id") != station_group(s) &&
 			!consumers_find(station_consumers(s), reply_slice(group, "name"))) {
 			has_all = false;
-			(void)!consumers_restore_local(station_consumers(s), group); /* the keeper asks again */
+			(void)!consumers_restore_local(station_consumers(s), group); /* the controller asks again */
 			station_mark_dirty(s);
 		}
 		json_decref(group);
@@ -88,70 +88,71 @@ void local_groups_report(
 	json_end_array(b);
 }
 
-/* ---- the keeper ---- */
+/* ---- the controller ---- */
 
 /* Returns the fields of the object for a group of this stream, or NULL. Without `group` it is the reminder. */
-static json_t *keeper_kept_new(const struct keeper *k, const char *stream, json_t *group)
+static json_t *controller_kept_new(const struct controller *ctl, const char *stream, json_t *group)
 {
 	struct buf name = { 0 };
 	region_record_name_print(&name, slice_of_str(stream), slice_of_str(reply_text(group, "name")));
 	const struct object *o =
-		object_find(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, buf_slice(&name));
+		object_find(ctl->regions->catalogue, SLICE(KEPT_KIND), ctl->task->account, buf_slice(&name));
 	buf_deinit(&name);
 	return o ? region_json_load(o->json) : NULL;
 }
 
-static void keeper_put_kept(struct keeper *k, const char *stream, json_t *fields /* taken */, struct catalogue_req *req)
+static void controller_put_kept(
+	struct controller *ctl, const char *stream, json_t *fields /* taken */, struct catalogue_req *req)
 {
 	struct buf name = { 0 }, text = { 0 };
-	reply_set(fields, "side", json_integer((json_int_t)k->state.side));
+	reply_set(fields, "side", json_integer((json_int_t)ctl->state.side));
 	reply_set(fields, "stream", json_string(stream));
 	(void)json_dump_append(&text, fields, JSON_COMPACT);
 	region_record_name_print(&name, slice_of_str(stream), slice_of_str(reply_text(fields, "name")));
 	const struct object_change change = { .kind = SLICE(KEPT_KIND),
-		.account = k->task->account,
+		.account = ctl->task->account,
 		.name = buf_slice(&name),
 		.json = buf_slice(&text),
 		.expected_revision = OBJECT_ANY_REVISION };
-	object_put(k->regions->catalogue, &change, keeper_object_change(req));
+	object_put(ctl->regions->catalogue, &change, controller_object_change(req));
 	json_decref(fields);
 	buf_deinit(&name);
 	buf_deinit(&text);
 }
 
 /* Stores a group that `from` has listed, for the next stream with the name `stream`. */
-static void keeper_keep_group(
-	struct keeper *k, const struct station *from, const char *stream, json_t *group, uint64_t common)
+static void controller_keep_group(
+	struct controller *ctl, const struct station *from, const char *stream, json_t *group, uint64_t common)
 {
 	const uint64_t position = u64_min(reply_count(group, "position"), common);
-	if (!keeper_may_change(k)) return;
+	if (!controller_may_change(ctl)) return;
 	json_t *fields = json_copy(group);
 	reply_set(fields, "position", json_integer((json_int_t)position));
 	reply_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
-	keeper_put_kept(k, stream, fields,
-		keeper_change(k, "local group %s of stream %s is set to sequence %llu%s", reply_text(group, "name"),
-			stream, (unsigned long long)position + 1,
+	controller_put_kept(ctl, stream, fields,
+		controller_change(ctl, "local group %s of stream %s is set to sequence %llu%s",
+			reply_text(group, "name"), stream, (unsigned long long)position + 1,
 			reply_count(group, "dead_letters") ? ". Its dead letters are removed, and count as missed"
 							   : ""));
 }
 
 /* Asks also if the last report has no local group, because the request closes the stream to new ones. */
-bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common)
+bool controller_has_kept_groups(struct controller *ctl, const struct station *s, json_t *report, uint64_t common)
 {
 	const char *stream = station_settings_now(s)->name;
 	json_t *groups = json_object_get(report, "groups");
 	bool has_all = groups != NULL;
-	if (regions_level_refusal(k->regions) ||
-		diag_fault(k->task->stations->diag, FAULT_bug_region_local_group_dropped))
+	if (regions_level_refusal(ctl->regions) ||
+		diag_fault(ctl->task->stations->diag, FAULT_bug_region_local_group_dropped))
 		return true;
-	keeper_set_request(k, s, ASK_TO_CLOSE);
+	controller_set_request(ctl, s, ASK_TO_CLOSE);
 	if (!reply_flag(report, "closed")) return false;
 	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *group = json_array_get(groups, i), *kept = keeper_kept_new(k, stream, group);
+		json_t *group = json_array_get(groups, i), *kept = controller_kept_new(ctl, stream, group);
 		const bool is_kept = reply_count(kept, "stream_id") == station_group(s) &&
-				     reply_count(kept, "side") == k->state.side &&
+				     reply_count(kept, "side") == ctl->state.side &&
 				     reply_count(kept, "position") <= common;
-		if (!is_kept) keeper_keep_group(k, s, stream, group, common);
+		if (!is_kept) controller_keep_group(ctl, s, stream, group, common);
 		has_all &= is_kept;
 		json_decref(kept);
 	}
@@ -168,33 +169,33 @@ static bool group_spans_station(json_t *group)
 	return spans;
 }
 
-static const struct station *keeper_first_partition(const struct keeper *k, const char *stream)
+static const struct station *controller_first_partition(const struct controller *ctl, const char *stream)
 {
 	struct buf station = { 0 }, name = { 0 };
 	unsigned partition;
 	station_name_external(&station, slice_of_str(stream), &partition);
 	station_name_internal(&name, buf_slice(&station), 1);
 	const struct station *first =
-		partition > 1 ? stations_find(k->task->stations, k->task->account, buf_slice(&name)) : NULL;
+		partition > 1 ? stations_find(ctl->task->stations, ctl->task->account, buf_slice(&name)) : NULL;
 	buf_deinit(&station);
 	buf_deinit(&name);
 	return first;
 }
 
-bool keeper_has_groups_for_partition(struct keeper *k, const char *stream)
+bool controller_has_groups_for_partition(struct controller *ctl, const char *stream)
 {
 	static const char *const progress[] = { "deliveries", "missed", "dead_letters" };
-	const struct station *first = keeper_first_partition(k, stream);
-	json_t *report = first ? keeper_report(k, first) : NULL, *groups = json_object_get(report, "groups");
+	const struct station *first = controller_first_partition(ctl, stream);
+	json_t *report = first ? controller_report(ctl, first) : NULL, *groups = json_object_get(report, "groups");
 	bool has_all = groups != NULL;
 	if (first && !report) return false; /* its leader has not answered yet, and it may have local groups */
 	if (reply_count(report, "local_groups") == 0) return true;
-	keeper_set_request(k, first, ASK_TO_LIST);
+	controller_set_request(ctl, first, ASK_TO_LIST);
 	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *group = json_copy(json_array_get(groups, i)), *kept = keeper_kept_new(k, stream, group);
+		json_t *group = json_copy(json_array_get(groups, i)), *kept = controller_kept_new(ctl, stream, group);
 		const bool is_due = !kept && group_spans_station(group);
 		for (size_t n = 0; n < COUNT_OF(progress); n++) (void)json_object_del(group, progress[n]);
-		if (is_due) keeper_keep_group(k, first, stream, group, 0);
+		if (is_due) controller_keep_group(ctl, first, stream, group, 0);
 		has_all &= !is_due;
 		json_decref(group);
 		json_decref(kept);
@@ -202,73 +203,77 @@ bool keeper_has_groups_for_partition(struct keeper *k, const char *stream)
 	return has_all;
 }
 
-void keeper_remind_of_partition(struct keeper *k, const char *stream)
+void controller_remind_of_partition(struct controller *ctl, const char *stream)
 {
-	if (keeper_first_partition(k, stream) && !regions_level_refusal(k->regions))
-		keeper_put_kept(k, stream, json_object(), keeper_change(k, "%s", ""));
+	if (controller_first_partition(ctl, stream) && !regions_level_refusal(ctl->regions))
+		controller_put_kept(ctl, stream, json_object(), controller_change(ctl, "%s", ""));
 }
 
 /* Returns true if the stream's leader had the object in its catalogue when it made the report. After a recovery
  * of the catalogue, a revision may be above its index. */
-static bool report_follows(const struct keeper *k, json_t *report, const struct object *o)
+static bool report_follows(const struct controller *ctl, json_t *report, const struct object *o)
 {
-	return reply_count(report, "catalogue_index") >= u64_min(o->revision, catalogue_index(k->regions->catalogue));
+	return reply_count(report, "catalogue_index") >= u64_min(o->revision, catalogue_index(ctl->regions->catalogue));
 }
 
 /* Returns true once the catalogue has each group that the first partition had when the new one was created. A later
  * group finds the partition by itself (src/features/stations/groups.c). */
-static bool keeper_review_reminder(struct keeper *k, const struct object *o, json_t *reminder)
+static bool controller_review_reminder(struct controller *ctl, const struct object *o, json_t *reminder)
 {
 	const char *stream = reply_text(reminder, "stream");
-	const struct station *first = keeper_first_partition(k, stream);
-	if (!first || reply_count(reminder, "side") != k->state.side ||
-		!stations_find_any(k->task->stations, k->task->account, slice_of_str(stream)))
+	const struct station *first = controller_first_partition(ctl, stream);
+	if (!first || reply_count(reminder, "side") != ctl->state.side ||
+		!stations_find_any(ctl->task->stations, ctl->task->account, slice_of_str(stream)))
 		return true;
-	k->is_equal = false;
-	keeper_set_request(k, first, ASK_TO_LIST);
-	return report_follows(k, keeper_report(k, first), o) && keeper_has_groups_for_partition(k, stream);
+	ctl->is_equal = false;
+	controller_set_request(ctl, first, ASK_TO_LIST);
+	return report_follows(ctl, controller_report(ctl, first), o) &&
+	       controller_has_groups_for_partition(ctl, stream);
 }
 
-static bool keeper_has_reminder(const struct keeper *k, const char *stream)
+static bool controller_has_reminder(const struct controller *ctl, const char *stream)
 {
-	json_t *reminder = keeper_kept_new(k, stream, NULL);
+	json_t *reminder = controller_kept_new(ctl, stream, NULL);
 	const bool has = reminder != NULL;
 	json_decref(reminder);
 	return has;
 }
 
 /* Returns why the object is not needed any more; NULL while it is. */
-static const char *keeper_review_kept(struct keeper *k, const struct object *o, json_t *group)
+static const char *controller_review_kept(struct controller *ctl, const struct object *o, json_t *group)
 {
 	const char *stream = reply_text(group, "stream");
-	const struct station *s = stations_find(k->task->stations, k->task->account, slice_of_str(stream));
-	const bool is_writable = !region_role_is_frozen(k->state.role);
-	if (reply_count(group, "side") != k->state.side) return "is dropped, because its region was forgotten";
-	if (!s && (is_writable || (k->origin && !json_object_get(json_object_get(k->origin, "streams"), stream))))
+	const struct station *s = stations_find(ctl->task->stations, ctl->task->account, slice_of_str(stream));
+	const bool is_writable = !region_role_is_frozen(ctl->state.role);
+	if (reply_count(group, "side") != ctl->state.side) return "is dropped, because its region was forgotten";
+	if (!s && (is_writable || (ctl->origin && !json_object_get(json_object_get(ctl->origin, "streams"), stream))))
 		return "is dropped, because the stream is gone";
 	if (!s) return NULL;
 	if (station_group(s) == reply_count(group, "stream_id")) return is_writable ? "stays as it was" : NULL;
 	if (station_will_be_queue(s)) return "is dropped, because the stream is a work queue now";
-	k->is_equal = false;
-	json_t *report = keeper_report(k, s);
-	if (reply_flag(report, "has_kept_groups") && report_follows(k, report, o) && !keeper_has_reminder(k, stream))
+	ctl->is_equal = false;
+	json_t *report = controller_report(ctl, s);
+	if (reply_flag(report, "has_kept_groups") && report_follows(ctl, report, o) &&
+		!controller_has_reminder(ctl, stream))
 		return "continues in the new copy";
-	keeper_set_request(k, s, ASK_TO_RESTORE);
+	controller_set_request(ctl, s, ASK_TO_RESTORE);
 	return NULL;
 }
 
-void keeper_adjust_kept_groups(struct keeper *k)
+void controller_adjust_kept_groups(struct controller *ctl)
 {
 	size_t count;
-	const struct object **kept = objects_list(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, &count);
+	const struct object **kept =
+		objects_list(ctl->regions->catalogue, SLICE(KEPT_KIND), ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
 		json_t *group = region_json_load(kept[i]->json);
-		const char *outcome = kept_is_reminder(group) ? NULL : keeper_review_kept(k, kept[i], group);
-		if (kept_is_reminder(group) && keeper_review_reminder(k, kept[i], group) && keeper_may_change(k))
-			keeper_delete_object(k, kept[i], keeper_change(k, "%s", ""));
-		if (outcome && keeper_may_change(k))
-			keeper_delete_object(k, kept[i],
-				keeper_change(k, "local group %s of stream %s %s", reply_text(group, "name"),
+		const char *outcome = kept_is_reminder(group) ? NULL : controller_review_kept(ctl, kept[i], group);
+		if (kept_is_reminder(group) && controller_review_reminder(ctl, kept[i], group) &&
+			controller_may_change(ctl))
+			controller_delete_object(ctl, kept[i], controller_change(ctl, "%s", ""));
+		if (outcome && controller_may_change(ctl))
+			controller_delete_object(ctl, kept[i],
+				controller_change(ctl, "local group %s of stream %s %s", reply_text(group, "name"),
 					reply_text(group, "stream"), outcome));
 		json_decref(group);
 	}

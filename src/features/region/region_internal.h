@@ -24,7 +24,7 @@ struct regions {
 	const struct api *api;   /* borrowed */
 	const char *server_name; /* borrowed */
 	json_t *peers;           /* owned: peers.c */
-	struct task_kind keeper_kind, copier_kind;
+	struct task_kind controller_kind, copier_kind;
 	struct stations *stations;     /* borrowed */
 	struct catalogue *catalogue;   /* borrowed */
 	struct membership *membership; /* borrowed; NULL on a single node */
@@ -89,7 +89,7 @@ struct slice region_own_name(const struct regions *all);
 /* On the leader of a stream that was copied again: proposes the local groups of its predecessor. Returns true if it has
  * them all already. */
 bool local_groups_restore(const struct regions *all, struct station *s);
-/* The stream's part of a report. `request` is that of the keeper. */
+/* The stream's part of a report. `request` is that of the controller. */
 void local_groups_report(
 	struct buf *b, const struct regions *all, struct station *s, struct slice request, uint64_t common);
 
@@ -191,11 +191,11 @@ bool region_remove_strays(const struct regions *all, struct station *s);
 
 static inline struct regions *regions_of(const struct task *t)
 {
-	size_t offset = t->stream.n ? offsetof(struct regions, copier_kind) : offsetof(struct regions, keeper_kind);
+	size_t offset = t->stream.n ? offsetof(struct regions, copier_kind) : offsetof(struct regions, controller_kind);
 	return (struct regions *)((uintptr_t)t->kind - offset);
 }
 const char *regions_level_refusal(const struct regions *all); /* for SHARING_FORMAT_LEVEL */
-/* Returns the state of the running keeper (no stream) or copier; NULL if there is none on this node. */
+/* Returns the state of the running controller (no stream) or copier; NULL if there is none on this node. */
 void *region_task_state(const struct stations *t, struct slice account, struct slice stream);
 /* Returns the stations of the account in order of name. The caller frees the array. */
 struct station **region_stations(const struct stations *t, struct slice account, size_t *count);

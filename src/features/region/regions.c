@@ -60,10 +60,10 @@ struct regions *regions_new(
 	const struct api *api, const char *server_name, struct membership *membership, struct tasks *tasks)
 {
 	struct regions *all = NEW(struct regions);
-	*all = (struct regions) { .keeper_kind = { .object_kind = REGION_KIND,
-					  .state_bytes = sizeof(struct keeper),
-					  .start = keeper_start,
-					  .stop = keeper_stop },
+	*all = (struct regions) { .controller_kind = { .object_kind = REGION_KIND,
+					  .state_bytes = sizeof(struct controller),
+					  .start = controller_start,
+					  .stop = controller_stop },
 		.copier_kind = { .object_kind = REGION_KIND,
 			.streams = regions_list_copied,
 			.state_bytes = sizeof(struct copier),
@@ -79,7 +79,7 @@ struct regions *regions_new(
 	list_init(&all->links);
 	list_init(&all->updates);
 	list_init(&all->spools);
-	tasks_add_kind(tasks, &all->keeper_kind);
+	tasks_add_kind(tasks, &all->controller_kind);
 	tasks_add_kind(tasks, &all->copier_kind);
 	tasks_set_standby(tasks, definition_is_on_standby);
 	return all;

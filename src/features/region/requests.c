@@ -314,7 +314,7 @@ void api_region_read(struct api_request *r)
 	if (!read->reading) api_fail(r);
 }
 
-/* ---- from the keeper ---- */
+/* ---- from the controller ---- */
 
 static void region_stream_synced(struct stream_req *q)
 {

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers READ on the leader of the origin. Between two requests only the stream's record of removals remains.
+/* A copy needs the messages of its origin, and the consumers, dead letters and removals that fit them. So the
+ * origin's leader answers READ with messages first, and takes the rest of the state at one moment. Between two
+ * requests only the stream's record of removals remains.
  *
  *   WAITING ──the stream changes, or a second passes──> SYNCING ──> READING ──> the rest of the state, at one moment
  *                                                          └─> SEARCHING ─┘ on request, for a time */

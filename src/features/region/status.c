@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of a copy, as its leader reports it to the keeper, and that of an account, for users, metrics and alerts. */
+/* Only the leader of a copied stream has its lag, but users, metrics and alerts need that of the whole account. So
+ * each leader reports to the controller, which sums the reports up. */
 #include "copier.h"
 #include "controller.h"
 
@@ -60,7 +61,7 @@ void region_stream_status_print(
 	local_groups_report(b, all, station, request, common);
 	json_put_u64(b, "revision", c ? c->state.revision : 0);
 	if (c && c->failures > FAILURES_UNREPORTED)
-		json_put_text(b, "trouble", buf_slice(&c->trouble));
+		json_put_text(b, "trouble", buf_slice(&c->problem));
 	else if (c && c->is_outrun)
 		json_put_str(b, "trouble", "the origin replaces its messages faster than the link carries them");
 }
@@ -69,62 +70,62 @@ void region_stream_status_print(
 
 /* Returns the time since the copy had everything; 0 only if it is known to be up to date. One that never had counts from
  * its creation. */
-static uint64_t copy_lag_ns(const struct keeper *k, const struct station *s, json_t *report)
+static uint64_t copy_lag_ns(const struct controller *ctl, const struct station *s, json_t *report)
 {
-	struct io *io = k->task->stations->io;
+	struct io *io = ctl->task->stations->io;
 	int64_t current_ns = reply_number(report, "current_ns"), now_ns = io_wall_ns(io);
-	if (!report) return io_now_ns(io) - k->started_ns + 1;
+	if (!report) return io_now_ns(io) - ctl->started_ns + 1;
 	int64_t since_ns = current_ns ? current_ns : stream_created_ns(station_stream(s));
 	uint64_t ns = now_ns > since_ns ? (uint64_t)(now_ns - since_ns) : 1;
 	bool has_all = current_ns && reply_count(report, "lag") == 0 && !reply_flag(report, "behind") &&
 		       reply_count(report, "copied") >= reply_count(report, "origin_last");
-	if (!has_all && time_is_ahead(since_ns, now_ns)) return io_now_ns(io) - k->started_ns + 1; /* it is unknown */
+	if (!has_all && time_is_ahead(since_ns, now_ns)) return io_now_ns(io) - ctl->started_ns + 1; /* it is unknown */
 	return has_all && ns < CURRENT_NS ? 0 : ns;
 }
 
 static bool station_is_copy(const struct station *s) { return station_is_frozen(s) && !station_is_saved(s); }
 
-/* Trouble with the definitions is a lag too: the keeper is not current without a description that it may follow. */
-static void keeper_lag(const struct keeper *k, struct region_lag *out)
+/* A problem with the definitions is a lag too: the controller is not current without a description that it may follow. */
+static void controller_lag(const struct controller *ctl, struct region_lag *out)
 {
-	uint64_t silent_ns = io_now_ns(k->task->stations->io) - (k->contact_ns ? k->contact_ns : k->started_ns);
+	uint64_t silent_ns = io_now_ns(ctl->task->stations->io) - (ctl->contact_ns ? ctl->contact_ns : ctl->started_ns);
 	size_t count;
-	*out = (struct region_lag) { .role = region_role_name(k->state.role),
-		.epoch = k->state.epoch,
-		.is_copy = region_role_copies(k->state.role) };
-	out->is_connected =
-		k->contact_ns && k->link_trouble.n == 0 && silent_ns < CONNECTED_NS + k->reports.count * NS_PER_MS;
-	if (!region_role_copies(k->state.role)) return;
-	struct station **all = region_stations(k->task->stations, k->task->account, &count);
+	*out = (struct region_lag) { .role = region_role_name(ctl->state.role),
+		.epoch = ctl->state.epoch,
+		.is_copy = region_role_copies(ctl->state.role) };
+	out->is_connected = ctl->contact_ns && ctl->link_problem.n == 0 &&
+			    silent_ns < CONNECTED_NS + ctl->reports.count * NS_PER_MS;
+	if (!region_role_copies(ctl->state.role)) return;
+	struct station **all = region_stations(ctl->task->stations, ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
 		if (!station_is_copy(all[i])) continue;
-		json_t *report = keeper_report(k, all[i]);
+		json_t *report = controller_report(ctl, all[i]);
 		out->msgs += reply_count(report, "lag");
-		out->ns = u64_max(out->ns, copy_lag_ns(k, all[i], report));
+		out->ns = u64_max(out->ns, copy_lag_ns(ctl, all[i], report));
 	}
-	uint64_t unequal_ns = io_now_ns(k->task->stations->io) - u64_max(k->equal_ns, k->started_ns);
-	if (!out->is_connected || !k->is_equal || !k->origin ||
-		unequal_ns >= CONNECTED_NS + k->reports.count * NS_PER_MS)
+	uint64_t unequal_ns = io_now_ns(ctl->task->stations->io) - u64_max(ctl->equal_ns, ctl->started_ns);
+	if (!out->is_connected || !ctl->is_equal || !ctl->origin ||
+		unequal_ns >= CONNECTED_NS + ctl->reports.count * NS_PER_MS)
 		out->ns = u64_max(out->ns, unequal_ns + 1);
 	mem_free(all);
 }
 
 bool region_lag_get(const struct stations *t, struct slice account, struct region_lag *out)
 {
-	const struct keeper *k = region_task_state(t, account, SLICE_NULL);
-	if (k) keeper_lag(k, out);
-	return k && k->state.role != REGION_NONE;
+	const struct controller *ctl = region_task_state(t, account, SLICE_NULL);
+	if (ctl) controller_lag(ctl, out);
+	return ctl && ctl->state.role != REGION_NONE;
 }
 
-void keeper_report_self(const struct keeper *k, json_t *body)
+void controller_report_self(const struct controller *ctl, json_t *body)
 {
-	const struct slice name = region_own_name(k->regions);
+	const struct slice name = region_own_name(ctl->regions);
 	const struct stream_report *r;
 	struct region_lag lag;
 	uint64_t local_groups = 0;
-	if (!region_role_copies(k->state.role)) return;
-	keeper_lag(k, &lag);
-	for (size_t at = 0; (r = map_next(&k->reports, &at)) != NULL;)
+	if (!region_role_copies(ctl->state.role)) return;
+	controller_lag(ctl, &lag);
+	for (size_t at = 0; (r = map_next(&ctl->reports, &at)) != NULL;)
 		local_groups += reply_count(r->status, "local_groups");
 	if (name.n) (void)json_object_set_new(body, "name", json_stringn((const char *)name.p, name.n));
 	reply_set(body, "lag_messages", json_integer((json_int_t)u64_min(lag.msgs, INT64_MAX)));
@@ -138,19 +139,19 @@ uint64_t region_cut_off_ns(const struct stations *t, const struct catalogue *cat
 {
 	const struct task *task =
 		t->tasks ? tasks_find(t->tasks, REGION_KIND, account, SLICE(REGION_NAME), SLICE_NULL) : NULL;
-	const struct keeper *k = region_task_state(t, account, SLICE_NULL);
+	const struct controller *ctl = region_task_state(t, account, SLICE_NULL);
 	struct region_lag lag;
-	if (k) {
-		keeper_lag(k, &lag);
-		const uint64_t since_ns = u64_max(k->started_ns, k->origin ? k->contact_ns : k->equal_ns);
-		return lag.is_copy && (!lag.is_connected || !k->origin) ? io_now_ns(t->io) - since_ns : 0;
+	if (ctl) {
+		controller_lag(ctl, &lag);
+		const uint64_t since_ns = u64_max(ctl->started_ns, ctl->origin ? ctl->contact_ns : ctl->equal_ns);
+		return lag.is_copy && (!lag.is_connected || !ctl->origin) ? io_now_ns(t->io) - since_ns : 0;
 	}
 	if (!task || task->phase != TASK_PAUSED) return 0;
 	struct region_state state;
 	region_state_load(&state, catalogue, account);
 	const bool is_copy = region_role_copies(state.role);
 	region_state_deinit(&state);
-	return is_copy ? io_now_ns(t->io) - task->trouble_since_ns : 0;
+	return is_copy ? io_now_ns(t->io) - task->problem_since_ns : 0;
 }
 
 struct copy_health copy_health_get(const struct stations *t, const struct station *s)
@@ -165,7 +166,7 @@ struct copy_health copy_health_get(const struct stations *t, const struct statio
 	return (struct copy_health) { .stale_ns = now_ns > since_ns ? (uint64_t)(now_ns - since_ns) : 0,
 		.is_copied = t->tasks && tasks_find(t->tasks, REGION_KIND, account, SLICE(REGION_NAME), name),
 		.is_linked = c && region_link_is_open(c->link),
-		.has_trouble = c && (c->failures > FAILURES_UNREPORTED || c->is_outrun) };
+		.has_problem = c && (c->failures > FAILURES_UNREPORTED || c->is_outrun) };
 }
 
 bool copy_is_stale(const struct stations *t, const struct station *s)
@@ -186,18 +187,18 @@ static void stream_names_print(struct buf *b, const struct station *s)
 	buf_deinit(&station);
 }
 
-static void copy_status_print(struct buf *b, const struct keeper *k, const struct station *s)
+static void copy_status_print(struct buf *b, const struct controller *ctl, const struct station *s)
 {
-	json_t *report = keeper_report(k, s);
+	json_t *report = controller_report(ctl, s);
 	const char *error = !report ? "its leader has not answered yet" : reply_text(report, "trouble");
 	if (reply_flag(report, "diverged")) error = "the other region has other messages: it is saved and copied again";
 	json_begin_object(b, NULL);
 	stream_names_print(b, s);
 	json_put_u64(b, "copied_seq", reply_count(report, "copied"));
 	json_put_u64(b, "origin_seq", reply_count(report, "origin_last"));
-	if (region_role_copies(k->state.role)) {
+	if (region_role_copies(ctl->state.role)) {
 		json_put_u64(b, "lag_messages", reply_count(report, "lag"));
-		json_put_double(b, "lag_seconds", lag_seconds(copy_lag_ns(k, s, report)));
+		json_put_double(b, "lag_seconds", lag_seconds(copy_lag_ns(ctl, s, report)));
 	}
 	if (reply_count(report, "local_groups")) {
 		json_put_u64(b, "local_groups", reply_count(report, "local_groups"));
@@ -208,25 +209,25 @@ static void copy_status_print(struct buf *b, const struct keeper *k, const struc
 	json_end_object(b);
 }
 
-static bool copy_has_trouble(const struct keeper *k, const struct station *s)
+static bool copy_has_problem(const struct controller *ctl, const struct station *s)
 {
-	json_t *report = keeper_report(k, s);
+	json_t *report = controller_report(ctl, s);
 	return !report || json_object_get(report, "trouble") || reply_count(report, "lag") ||
 	       reply_flag(report, "diverged") || reply_flag(report, "mixed");
 }
 
-/* After an unplanned promotion it lists the streams that were copied. If there are too many, those with trouble come first. */
-static void copies_print(struct buf *b, const struct keeper *k, struct station **all, size_t count)
+/* After an unplanned promotion it lists the streams that were copied. If there are too many, those with a problem come first. */
+static void copies_print(struct buf *b, const struct controller *ctl, struct station **all, size_t count)
 {
-	bool copies = region_role_copies(k->state.role);
+	bool copies = region_role_copies(ctl->state.role);
 	size_t total = 0;
 	json_begin_array(b, "streams");
-	for (int is_fine = 0; is_fine <= 1 && (copies || k->state.is_unplanned); is_fine++)
+	for (int is_fine = 0; is_fine <= 1 && (copies || ctl->state.is_unplanned); is_fine++)
 		for (size_t i = 0; i < count; i++) {
-			bool is_listed =
-				copies ? station_is_copy(all[i]) : reply_flag(keeper_report(k, all[i]), "was_copied");
-			if (is_listed && copy_has_trouble(k, all[i]) != is_fine && total++ < REGION_LISTED_MAX)
-				copy_status_print(b, k, all[i]);
+			bool is_listed = copies ? station_is_copy(all[i])
+						: reply_flag(controller_report(ctl, all[i]), "was_copied");
+			if (is_listed && copy_has_problem(ctl, all[i]) != is_fine && total++ < REGION_LISTED_MAX)
+				copy_status_print(b, ctl, all[i]);
 		}
 	json_end_array(b);
 	json_put_u64(b, "stream_count", total);
@@ -248,35 +249,35 @@ static void saved_print(struct buf *b, struct station **all, size_t count)
 }
 
 /* Returns true when the leaders of all streams act as the role demands. */
-static bool keeper_is_settled(const struct keeper *k, struct station **all, size_t count)
+static bool controller_is_settled(const struct controller *ctl, struct station **all, size_t count)
 {
-	bool is_frozen = region_role_is_frozen(k->state.role);
-	if (k->state.is_joining || k->state.role == REGION_PROMOTING ||
-		(region_role_copies(k->state.role) && !k->origin))
+	bool is_frozen = region_role_is_frozen(ctl->state.role);
+	if (ctl->state.is_joining || ctl->state.role == REGION_PROMOTING ||
+		(region_role_copies(ctl->state.role) && !ctl->origin))
 		return false;
 	for (size_t i = 0; i < count; i++) {
-		json_t *report = keeper_report(k, all[i]);
-		if (station_is_in_region(k->regions, all[i], &k->state) &&
+		json_t *report = controller_report(ctl, all[i]);
+		if (station_is_in_region(ctl->regions, all[i], &ctl->state) &&
 			(!report || reply_flag(report, "frozen") != is_frozen ||
 				station_is_frozen(all[i]) != is_frozen))
 			return false;
-		if (region_role_copies(k->state.role) && station_is_copy(all[i]) && !reply_flag(report, "was_copied"))
+		if (region_role_copies(ctl->state.role) && station_is_copy(all[i]) && !reply_flag(report, "was_copied"))
 			return false; /* its lag is not known yet */
 	}
-	return k->is_equal || k->state.role == REGION_NONE;
+	return ctl->is_equal || ctl->state.role == REGION_NONE;
 }
 
 /* Version 0.2 sends neither the positions of mirrors and sources nor their consumers. */
-bool keeper_copies_positions(const struct keeper *k)
+bool controller_copies_positions(const struct controller *ctl)
 {
-	return reply_flag(k->origin, "sends_sources") &&
-	       !log_format_level_refusal(k->task->stations->groups->log, COPIED_POSITIONS_FORMAT_LEVEL);
+	return reply_flag(ctl->origin, "sends_sources") &&
+	       !log_format_level_refusal(ctl->task->stations->groups->log, COPIED_POSITIONS_FORMAT_LEVEL);
 }
 
-static bool keeper_lacks_sources(const struct keeper *k, struct station **all, size_t count)
+static bool controller_lacks_sources(const struct controller *ctl, struct station **all, size_t count)
 {
 	bool has_sources = false;
-	for (size_t i = 0; k->origin && !keeper_copies_positions(k) && i < count && !has_sources; i++) {
+	for (size_t i = 0; ctl->origin && !controller_copies_positions(ctl) && i < count && !has_sources; i++) {
 		json_t *settings = region_json_load(slice_of_str(station_settings_now(all[i])->frozen_settings));
 		has_sources = json_object_get(settings, "mirror") || json_object_get(settings, "sources");
 		json_decref(settings);
@@ -284,39 +285,39 @@ static bool keeper_lacks_sources(const struct keeper *k, struct station **all, s
 	return has_sources;
 }
 
-static void keeper_status_print(struct buf *b, const struct keeper *k, struct station **all, size_t count)
+static void controller_status_print(struct buf *b, const struct controller *ctl, struct station **all, size_t count)
 {
 	struct region_lag lag;
-	struct slice error = buf_slice(k->link_trouble.n ? &k->link_trouble : &k->trouble);
-	keeper_lag(k, &lag);
-	json_put_bool(b, "settled", keeper_is_settled(k, all, count));
-	if (k->state.url.n) json_put_bool(b, "connected", lag.is_connected);
+	struct slice error = buf_slice(ctl->link_problem.n ? &ctl->link_problem : &ctl->problem);
+	controller_lag(ctl, &lag);
+	json_put_bool(b, "settled", controller_is_settled(ctl, all, count));
+	if (ctl->state.url.n) json_put_bool(b, "connected", lag.is_connected);
 	if (error.n) json_put_text(b, "trouble", error);
-	if (region_role_copies(k->state.role)) {
+	if (region_role_copies(ctl->state.role)) {
 		json_put_u64(b, "lag_messages", lag.msgs);
 		json_put_double(b, "lag_seconds", lag_seconds(lag.ns));
 		json_put_bool(b, "up_to_date", lag.ns == 0);
-		if (keeper_lacks_sources(k, all, count)) json_put_bool(b, "sources_missing", true);
-		json_put_bool(b, "origin_fenced", reply_is(k->origin, "role", "fenced"));
-		if (reply_field(k->origin, "name"))
-			json_put_text(b, "origin_name", slice_first(reply_slice(k->origin, "name"), 128));
-		if (k->origin && !keeper_copies_objects(k)) json_put_bool(b, "definitions_missing", true);
-		keeper_objects_print(b, k);
+		if (controller_lacks_sources(ctl, all, count)) json_put_bool(b, "sources_missing", true);
+		json_put_bool(b, "origin_fenced", reply_is(ctl->origin, "role", "fenced"));
+		if (reply_field(ctl->origin, "name"))
+			json_put_text(b, "origin_name", slice_first(reply_slice(ctl->origin, "name"), 128));
+		if (ctl->origin && !controller_copies_objects(ctl)) json_put_bool(b, "definitions_missing", true);
+		controller_objects_print(b, ctl);
 	}
-	copies_print(b, k, all, count);
+	copies_print(b, ctl, all, count);
 }
 
 void region_status_print(struct buf *b, const struct regions *all, struct slice account)
 {
 	const struct tasks *tasks = all->stations->tasks;
 	const struct task *t = tasks ? tasks_find(tasks, REGION_KIND, account, SLICE(REGION_NAME), SLICE_NULL) : NULL;
-	const struct keeper *k = region_task_state(all->stations, account, SLICE_NULL);
+	const struct controller *ctl = region_task_state(all->stations, account, SLICE_NULL);
 	struct region_state s;
 	size_t count;
 	struct station **stations = region_stations(all->stations, account, &count);
 	region_state_load(&s, all->catalogue, account);
-	int64_t contact_ns =
-		k && k->contact_wall_ns && region_role_copies(s.role) ? k->contact_wall_ns : (int64_t)s.contact_ns;
+	int64_t contact_ns = ctl && ctl->contact_wall_ns && region_role_copies(s.role) ? ctl->contact_wall_ns
+										       : (int64_t)s.contact_ns;
 	json_put_text(b, "name", region_own_name(all));
 	json_put_str(b, "role", region_role_name(s.role));
 	json_put_u64(b, "epoch", s.epoch);
@@ -330,11 +331,11 @@ void region_status_print(struct buf *b, const struct regions *all, struct slice 
 	for (struct slice left = buf_slice(&s.stations), glob; stored_user_next_glob(&left, &glob);)
 		json_put_text(b, NULL, glob);
 	json_end_array(b);
-	if (k && k->state.revision == s.revision) {
-		keeper_status_print(b, k, stations, count);
+	if (ctl && ctl->state.revision == s.revision) {
+		controller_status_print(b, ctl, stations, count);
 	} else {
 		json_put_bool(b, "settled", s.revision == 0);
-		if (t && t->phase == TASK_PAUSED) json_put_text(b, "trouble", buf_slice(&t->trouble));
+		if (t && t->phase == TASK_PAUSED) json_put_text(b, "trouble", buf_slice(&t->problem));
 	}
 	saved_print(b, stations, count);
 	peers_status_print(b, all, account);

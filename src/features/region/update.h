@@ -4,7 +4,7 @@
  *
  *   collecting ──the chunks add up to a state of the origin──> storing ──> freed
  *
- * Storing needs no link, and goes on when the copier stops. The keeper thaws the stream only afterwards. */
+ * Storing needs no link, and goes on when the copier stops. The controller thaws the stream only afterwards. */
 #ifndef THEBES_REGION_UPDATE_H
 #define THEBES_REGION_UPDATE_H
 

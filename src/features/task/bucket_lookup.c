@@ -57,10 +57,10 @@ void bucket_lookup_cancel(struct bucket_lookup *l)
 
 static void lookup_fail(struct bucket_lookup *l, const char *why)
 {
-	struct buf trouble = { 0 };
-	buf_printf(&trouble, "the bucket %.*s cannot be read: %s", SLICE_FMT(l->bucket), why);
-	l->done(l, NULL, buf_str(&trouble));
-	buf_deinit(&trouble);
+	struct buf problem = { 0 };
+	buf_printf(&problem, "the bucket %.*s cannot be read: %s", SLICE_FMT(l->bucket), why);
+	l->done(l, NULL, buf_str(&problem));
+	buf_deinit(&problem);
 }
 
 static void lookup_found(struct bucket_lookup *l, struct slice header, struct slice value)

@@ -81,10 +81,10 @@ static void task_log(const struct task *t, enum diag_level level, const char *ev
 /* Takes over `why`. */
 static void task_enter_pause(struct task *t, struct buf *why)
 {
-	if (!slice_eq(buf_slice(why), buf_slice(&t->trouble))) task_log(t, DIAG_WARN, "is paused: ", buf_slice(why));
-	if (t->trouble.n == 0) t->trouble_since_ns = io_now_ns(t->stations->io);
-	buf_deinit(&t->trouble);
-	t->trouble = *why;
+	if (!slice_eq(buf_slice(why), buf_slice(&t->problem))) task_log(t, DIAG_WARN, "is paused: ", buf_slice(why));
+	if (t->problem.n == 0) t->problem_since_ns = io_now_ns(t->stations->io);
+	buf_deinit(&t->problem);
+	t->problem = *why;
 	task_enter(t, TASK_PAUSED);
 }
 
@@ -110,8 +110,8 @@ void task_pause_denied(struct task *t, struct slice subject)
 
 void task_note_progress(struct task *t)
 {
-	if (t->trouble.n) task_log(t, DIAG_INFO, "runs again", SLICE_NULL);
-	buf_clear(&t->trouble);
+	if (t->problem.n) task_log(t, DIAG_INFO, "runs again", SLICE_NULL);
+	buf_clear(&t->problem);
 }
 
 void task_set_in_batch(struct task *t, bool is_in_batch)
@@ -223,7 +223,7 @@ static void task_check(struct task *t)
 	if (t->phase != TASK_IDLE) return;
 	t->term = task_leader_term(t);
 	t->group = task_group(t);
-	if (!t->term) buf_clear(&t->trouble);
+	if (!t->term) buf_clear(&t->problem);
 	if (t->term && (!membership || membership_is_current(membership))) task_start(t);
 }
 
@@ -231,7 +231,7 @@ static void task_free(struct task *t)
 {
 	if (t->phase != TASK_IDLE) task_enter(t, TASK_IDLE);
 	buf_deinit(&t->key);
-	buf_deinit(&t->trouble);
+	buf_deinit(&t->problem);
 	mem_free(t->state);
 	mem_free(t);
 }

@@ -192,7 +192,7 @@ static bool sampler_pop_stream(struct history_sampler *s, bool is_recorded)
 	return true;
 }
 
-static void sampler_on_flow(void *sampler, const struct flow_figures *f)
+static void sampler_on_flow(void *sampler, const struct flow_stats *f)
 {
 	struct history_sampler *s = sampler;
 	struct station *station = stations_find(s->monitor->store.stations, f->account, f->stream);

@@ -230,7 +230,7 @@ struct flow_reading {
 	unsigned figure;
 };
 
-static void metric_emit_flow(void *arg, const struct flow_figures *f)
+static void metric_emit_flow(void *arg, const struct flow_stats *f)
 {
 	const struct flow_reading *w = arg;
 	const struct slice names[] = { f->account, f->name, f->stream };

@@ -192,7 +192,7 @@ bool web_token_issue(struct web *w, const struct auth_session *session, enum web
 static enum auth_verdict login_key_verdict(const struct auth_session *session)
 {
 	const enum oidc_key_state key = auth_session_key_state(session);
-	return key == OIDC_KEY_PUBLISHED ? AUTH_PASS : key == OIDC_KEY_IN_DOUBT ? AUTH_UNAVAILABLE : AUTH_DENIED;
+	return key == OIDC_KEY_PUBLISHED ? AUTH_PASS : key == OIDC_KEY_UNCONFIRMED ? AUTH_UNAVAILABLE : AUTH_DENIED;
 }
 
 static enum auth_verdict login_verify_token(

@@ -41,7 +41,7 @@ bool patterns_overlap(const struct patterns *p, struct slice subject);
 
 /* Appends the pattern that matches under to_prefix what `pattern` matches under from_prefix. Returns false if that is
  * nothing. Prefixes end with a dot. */
-bool domain_respell(struct slice from_prefix, struct slice to_prefix, struct slice pattern, struct buf *out);
+bool domain_translate(struct slice from_prefix, struct slice to_prefix, struct slice pattern, struct buf *out);
 /* Removes the prefix, which may be empty, before `$KV.`. */
 struct slice domain_strip_bucket(struct slice domain_prefix, struct slice subject);
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* bodies — checks what the body of a request names against the permissions of its sender, before it crosses a link. The
- * streams behind the link are not known here, so a setting counts as new also if an update only keeps it, and a get must
+/* The body of a request can name streams and subjects, and the server behind a link checks them only against the
+ * rights of the link. So the body is checked against the permissions of its sender before it crosses. The streams
+ * behind the link are not known here, so a setting counts as new also if an update only keeps it, and a get must
  * name what it finds. A body that cannot be read is refused. */
 #include "auth_internal.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* delegation — applies the column `links` of operations.def to a request that leaves its account or server
- * (auth_delegation.h). This file has the rules about subjects, and bodies.c those about bodies. They are documented in
- * docs/operate/permissions.md. */
+/* Behind a link a request has the rights of the link, which may exceed those of its sender. So a request that leaves
+ * its account or server must pass the rule in the column `links` of operations.def (auth_delegation.h). This file
+ * has the rules about subjects, and bodies.c those about bodies. They are documented in docs/operate/permissions.md. */
 #include "auth_internal.h"
 
 #include "thebes/auth_sender.h"

@@ -23,7 +23,7 @@ static struct slice pattern_after(struct slice pattern, struct slice prefix)
 	return at < pattern.n ? slice_from(pattern, at) : SLICE_NULL;
 }
 
-bool domain_respell(struct slice from_prefix, struct slice to_prefix, struct slice pattern, struct buf *out)
+bool domain_translate(struct slice from_prefix, struct slice to_prefix, struct slice pattern, struct buf *out)
 {
 	struct slice rest = pattern_after(pattern, from_prefix);
 	if (rest.n == 0) return false;

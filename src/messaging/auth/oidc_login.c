@@ -45,7 +45,8 @@ uint64_t identity_selection(struct slice text)
 	return slice_to_u64(grant_next_word(&text), &hash) == OK ? hash : 0;
 }
 
-bool auth_session_identity(const struct auth_session *s, struct oidc_identity *who)
+/* Returns false for other sessions. *who is borrowed from the session. */
+static bool auth_session_identity(const struct auth_session *s, struct oidc_identity *who)
 {
 	return s->how == AUTH_BY_JWT && identity_of_grant(s->policy->grant->text, who);
 }

@@ -47,11 +47,11 @@ static bool pattern_parse(
 }
 
 /* Adds the other spelling of an entry, if it has one. */
-static void patterns_respell(
+static void patterns_translate(
 	struct auth_policy *p, struct patterns *list, struct pattern entry, struct slice from, struct slice to)
 {
 	struct buf other = { 0 };
-	if (domain_respell(from, to, entry.subject, &other))
+	if (domain_translate(from, to, entry.subject, &other))
 		list->at[list->count++] = (struct pattern) { policy_copy(p, buf_slice(&other)), entry.queue };
 	buf_deinit(&other);
 }
@@ -65,8 +65,8 @@ static bool patterns_parse(struct auth_policy *p, const struct slice *texts, siz
 	for (size_t i = 0; i < count; i++)
 		if (!pattern_parse(p, texts[i], with_queue, &out->at[i], why)) return false;
 	for (size_t i = 0; i < count && p->domain_prefix.n; i++) {
-		patterns_respell(p, out, out->at[i], API_PREFIX, p->domain_prefix);
-		patterns_respell(p, out, out->at[i], p->domain_prefix, API_PREFIX);
+		patterns_translate(p, out, out->at[i], API_PREFIX, p->domain_prefix);
+		patterns_translate(p, out, out->at[i], p->domain_prefix, API_PREFIX);
 	}
 	patterns_sort(out);
 	return true;

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* requests — permissions for the meaning of JetStream requests, and for the work that they leave running. */
+/* Permissions name subjects, but JetStream has several subjects for one action, and the work of a request may
+ * outlast it. So these checks apply a user's permissions to the meaning of a request, and to the work that it leaves
+ * running. */
 #include "auth_internal.h"
 
 #include "thebes/auth_receive.h"

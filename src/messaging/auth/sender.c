@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* sender — the kind and the mark of a message's sender (auth_sender.h). */
+/* The server behind a link has only the session of the link, not that of the user who has sent a request. So the
+ * request carries a mark with the user's name and class of rights (auth_sender.h). This file writes and reads these
+ * marks. */
 #include "auth_internal.h"
 
 #include "thebes/auth_sender.h"

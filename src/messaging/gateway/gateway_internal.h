@@ -22,7 +22,7 @@ enum {
 };
 #define GATEWAY_RECENT_NS SECONDS(2) /* until new interest has surely reached all nodes of the other clusters */
 #define GATEWAY_ACK_PREFIX SLICE("$JS.ACK.")
-/* Queue names of Thebes' own, which are no groups: marks of a message, and interest that only names a stream's subject. */
+/* Queue names of Thebes' own, which are no groups: restrictions of a message, and interest that only names a stream's subject. */
 #define GATEWAY_QUEUE_PREFIX SENDER_MARK_PREFIX
 #define GATEWAY_STREAM_QUEUE SLICE("_sys_.stream")
 
@@ -71,7 +71,7 @@ bool gateways_print_url(const struct gateways *s, const struct io_addr *local, s
 
 /* ---- rules.c ---- */
 
-/* The rights of a message's sender in its own cluster. The values are the letters of the marks. */
+/* The rights of a message's sender in its own cluster. The values are the letters of the restrictions. */
 enum gateway_rights {
 	RIGHTS_ALL = 0,            /* a management user, or the server */
 	RIGHTS_ALL_SUBJECTS = 'e', /* may publish to every subject */
@@ -79,13 +79,14 @@ enum gateway_rights {
 	RIGHTS_SUBJECT = 'r',      /* may publish to the subject of this message; nothing else is known */
 };
 /* The restrictions of a message between clusters of Thebes, in a word among its queues. Zeroed: no restriction. */
-struct gateway_marks {
+struct gateway_restrictions {
 	enum gateway_rights rights;
 	enum msg_audience audience, reply_audience;
 };
-struct gateway_marks gateway_marks_of(const struct msg *m);
-void gateway_marks_print(struct buf *to, struct gateway_marks marks); /* letters; none if it is zeroed */
-struct gateway_marks gateway_marks_parse(struct slice letters);
+struct gateway_restrictions gateway_restrictions_of(const struct msg *m);
+void gateway_restrictions_print(
+	struct buf *to, struct gateway_restrictions restrictions); /* letters; none if it is zeroed */
+struct gateway_restrictions gateway_restrictions_parse(struct slice letters);
 /* Returns true for the subjects and patterns that cross no gateway. */
 bool gateway_subject_is_local(const struct gateways *s, struct slice subject);
 /* Returns true if this cluster sends no message with the subject to another. */
@@ -275,7 +276,7 @@ struct gateway_arrival {
 	struct gateway_account *account;
 	struct gateway *gateway; /* NULL: another node has received it */
 	struct slice subject, reply, queues, header, payload, tail;
-	struct gateway_marks marks;
+	struct gateway_restrictions restrictions;
 	struct slice sender_mark; /* thebes/auth_sender.h; empty: it has none */
 	bool is_answer;           /* it came by a return path, so no other cluster and no queue group has it yet */
 };

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* receive — messages from other clusters. The sender's cluster has checked the subject against the sender's permissions.
- * Receivers that check more, such as the API, get a session with only those rights that the marks name. */
+/* A message from another cluster comes without the session of its sender. That cluster has checked the subject
+ * against the sender's permissions, but receivers such as the API check more. They get a session with only those
+ * rights that the message's restrictions name. */
 #include "gateway_internal.h"
 
 #include "thebes/auth_requests.h"
@@ -24,14 +25,15 @@ static void sender_open_restricted(struct sender *x)
 	struct slice allowed[2];
 	struct auth_permissions_conf rights = { .publish = { .allow = allowed, .allow_is_set = true } };
 	if (subject_is_literal(x->subject)) allowed[rights.publish.allow_count++] = x->subject;
-	if (in->marks.rights == RIGHTS_WHOLE_API) allowed[rights.publish.allow_count++] = SLICE("$JS.API.>");
+	if (in->restrictions.rights == RIGHTS_WHOLE_API) allowed[rights.publish.allow_count++] = SLICE("$JS.API.>");
 	/* The body of an ack can be a pull request. */
-	if (in->marks.rights == RIGHTS_SUBJECT && leaf_subject_is_ack(x->subject)) {
+	if (in->restrictions.rights == RIGHTS_SUBJECT && leaf_subject_is_ack(x->subject)) {
 		rights.publish.deny = &pulls;
 		rights.publish.deny_count = 1;
 	}
 	/* The sender may have rights on stations, and a stream checks the subjects of a schedule only for those. */
-	rights.has_station_rights = in->marks.rights == RIGHTS_SUBJECT && !gateway_subject_is_request(x->subject);
+	rights.has_station_rights =
+		in->restrictions.rights == RIGHTS_SUBJECT && !gateway_subject_is_request(x->subject);
 	/* A mirror here could otherwise copy a stream that the sender's own cluster denies it. */
 	rights.stays_in_domain = true;
 	auth_session_of_importer(&x->session, in->account->account, in->account->account->name, &rights);
@@ -41,7 +43,7 @@ static void sender_open_restricted(struct sender *x)
 static const struct auth_session *sender_session(struct sender *x)
 {
 	const struct gateway *g = x->in->gateway;
-	const enum gateway_rights rights = x->in->marks.rights;
+	const enum gateway_rights rights = x->in->restrictions.rights;
 	if (x->session.account) return &x->session;
 	if (rights == RIGHTS_ALL || rights == RIGHTS_ALL_SUBJECTS)
 		auth_session_of_account(&x->session, x->in->account->account);
@@ -50,8 +52,9 @@ static const struct auth_session *sender_session(struct sender *x)
 	if (g) auth_session_describe(&x->session, buf_slice(&g->other.cluster), &g->peer);
 	if (g && x->in->sender_mark.n)
 		auth_session_take_mark(&x->session, x->in->sender_mark, buf_slice(&g->other.cluster));
-	const enum auth_remote by_marks = rights == RIGHTS_ALL ? AUTH_REMOTE_MANAGEMENT : AUTH_REMOTE_ALL_SUBJECTS;
-	if (x->session.remote < by_marks) x->session.remote = (uint8_t)by_marks;
+	const enum auth_remote by_restrictions =
+		rights == RIGHTS_ALL ? AUTH_REMOTE_MANAGEMENT : AUTH_REMOTE_ALL_SUBJECTS;
+	if (x->session.remote < by_restrictions) x->session.remote = (uint8_t)by_restrictions;
 	if (x->session.permissions) x->session.remote = AUTH_REMOTE_UNKNOWN;
 	return &x->session;
 }
@@ -64,8 +67,8 @@ static struct sink_origin sender_origin(struct sink *sink)
 static enum msg_audience sender_audience(struct sink *sink, struct slice reply)
 {
 	struct sender *x = CONTAINER_OF(sink, struct sender, sink);
-	if (x->reply.n && slice_eq(reply, x->reply)) return x->in->marks.reply_audience;
-	return x->in->marks.rights == RIGHTS_ALL ? MSG_FOR_ALL : auth_audience(sender_session(x), reply, 0);
+	if (x->reply.n && slice_eq(reply, x->reply)) return x->in->restrictions.reply_audience;
+	return x->in->restrictions.rights == RIGHTS_ALL ? MSG_FOR_ALL : auth_audience(sender_session(x), reply, 0);
 }
 
 static void sender_slow(struct sink *sink)
@@ -92,7 +95,7 @@ bool gateway_is_sender(const struct sink *from) { return from && from->ops == &s
 
 /* Turns the subjects that name this cluster into those of its own API. Returns false for any other ack: that is meant
  * for a consumer behind a leaf connection, or has only met a subscriber with wildcards. */
-static bool msg_respell(const struct gateways *s, struct msg *m, struct buf *text)
+static bool msg_translate(const struct gateways *s, struct msg *m, struct buf *text)
 {
 	if (m->to.n || m->subject.p[0] != '$') return true;
 	struct slice ack = gateway_own_ack(s, m->subject);
@@ -134,7 +137,7 @@ void gateway_publish(const struct gateway_arrival *in)
 		.from = &x.sink,
 		.account = account,
 		.flags = arrival_flags(in),
-		.audience = in->marks.audience };
+		.audience = in->restrictions.audience };
 	if (m.reply.n && !leaf_reply_accept(&m)) {
 		if (in->gateway) gateway_note_drop(in->gateway, "The reply subject is reserved", in->subject);
 		return;
@@ -146,7 +149,7 @@ void gateway_publish(const struct gateway_arrival *in)
 	struct buf subject = { 0 };
 	for (struct slice name; queues.n && (name = leaf_word_next(&queues)).n;) names[m.queue_count++] = name;
 	m.queues = names;
-	bool is_for_server = msg_respell(s, &m, &subject) && account_is_served(account);
+	bool is_for_server = msg_translate(s, &m, &subject) && account_is_served(account);
 	if (!is_for_server || (m.audience != MSG_FOR_ALL && gateway_subject_is_request(in->subject)))
 		m.flags |= MSG_NOT_PRIVATE;
 	x.subject = m.subject;
@@ -170,12 +173,14 @@ static struct gateway_account *arrival_account(struct gateway *g, struct slice n
 }
 
 /* The permissions of nats-server's users are not known. */
-static void arrival_take_marks(struct gateway_arrival *in)
+static void arrival_take_restrictions(struct gateway_arrival *in)
 {
 	if (!in->gateway->other.is_thebes)
-		in->marks = (struct gateway_marks) { .rights = RIGHTS_SUBJECT, .reply_audience = MSG_FOR_CLIENTS };
+		in->restrictions =
+			(struct gateway_restrictions) { .rights = RIGHTS_SUBJECT, .reply_audience = MSG_FOR_CLIENTS };
 	else if (slice_has_prefix(in->queues, GATEWAY_QUEUE_PREFIX))
-		in->marks = gateway_marks_parse(slice_from(leaf_word_next(&in->queues), GATEWAY_QUEUE_PREFIX.n));
+		in->restrictions =
+			gateway_restrictions_parse(slice_from(leaf_word_next(&in->queues), GATEWAY_QUEUE_PREFIX.n));
 	struct slice rest = in->queues;
 	const struct slice word = in->gateway->other.is_thebes && rest.n ? leaf_word_next(&rest) : SLICE_NULL;
 	if (!sender_is_mark(word)) return;
@@ -249,7 +254,7 @@ static void gateway_receive(struct gateway *g, const struct leaf_op *op)
 		buf_deinit(&subject);
 		return;
 	}
-	arrival_take_marks(&in);
+	arrival_take_restrictions(&in);
 	if (!g->other.is_thebes && in.reply.n) arrival_lengthen_ack(&in, &ack);
 	if (leaf_subject_has_return_path(in.reply)) replies_expect(&in);
 	if (is_answer)

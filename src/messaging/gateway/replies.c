@@ -10,7 +10,7 @@
 #include "gateway_internal.h"
 
 #define EXPECT_SUBJECT SLICE("gateway.expect") /* the body is "cluster account server reply" */
-#define ANSWER_PREFIX SLICE("gateway.answer.") /* and SERVER.-MARKS.ACCOUNT, the last in hex */
+#define ANSWER_PREFIX SLICE("gateway.answer.") /* and SERVER.-RESTRICTIONS.ACCOUNT, the last in hex */
 enum { PATH_CLUSTER_AT = sizeof "_GR_." - 1, PATH_SERVER_AT = PATH_CLUSTER_AT + GATEWAY_HASH_BYTES + 1 };
 
 static struct slice path_hash(struct slice path, size_t at) { return slice_of(path.p + at, GATEWAY_HASH_BYTES); }
@@ -58,7 +58,7 @@ static bool replies_hand_over(const struct gateway_arrival *in, struct slice ser
 	struct account *nodes = in->account->gateways->host.nodes;
 	struct buf to = { 0 };
 	buf_printf(&to, "%.*s%.*s.-", SLICE_FMT(ANSWER_PREFIX), SLICE_FMT(server));
-	gateway_marks_print(&to, in->marks);
+	gateway_restrictions_print(&to, in->restrictions);
 	buf_append_byte(&to, '.');
 	hex_encode(&to, in->account->account->name);
 	const struct msg m = { .subject = in->subject,
@@ -90,10 +90,11 @@ void replies_return(struct gateway_arrival in)
 
 static void replies_on_answer(struct gateways *s, const struct msg *m)
 {
-	struct slice marks, hex;
+	struct slice restrictions, hex;
 	struct buf name = { 0 };
 	size_t at = ANSWER_PREFIX.n + GATEWAY_HASH_BYTES + 1;
-	bool is_valid = subject_next(m->to, &at, &marks) && subject_next(m->to, &at, &hex) && hex_decode(&name, hex);
+	bool is_valid =
+		subject_next(m->to, &at, &restrictions) && subject_next(m->to, &at, &hex) && hex_decode(&name, hex);
 	struct gateway_account *a = is_valid ? gateway_account_get(s, buf_slice(&name)) : NULL;
 	buf_deinit(&name);
 	if (!a || !a->is_shared) return;
@@ -102,7 +103,7 @@ static void replies_on_answer(struct gateways *s, const struct msg *m)
 		.reply = m->reply,
 		.header = m->header,
 		.payload = m->payload,
-		.marks = gateway_marks_parse(marks),
+		.restrictions = gateway_restrictions_parse(restrictions),
 		.is_answer = true });
 }
 

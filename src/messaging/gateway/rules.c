@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* rules — the subjects that cross, and the marks with which a message takes the limits of its sender along. */
+/* rules — the subjects that cross, and the restrictions with which a message takes the limits of its sender along. */
 #include "gateway_internal.h"
 
 #include <openssl/sha.h>
@@ -50,7 +50,7 @@ void gateway_hash_print(struct buf *to, struct slice name)
 		buf_append_byte(to, (uint8_t)digits[digest[i] % (sizeof digits - 1)]);
 }
 
-/* ---- marks ---- */
+/* ---- restrictions ---- */
 
 static enum gateway_rights sender_rights(const struct msg *m)
 {
@@ -72,34 +72,34 @@ static enum gateway_rights sender_rights(const struct msg *m)
 }
 
 /* No stream stores a consumer's delivery. Nor one whose sender could not get the PubAck, and would send it again. */
-struct gateway_marks gateway_marks_of(const struct msg *m)
+struct gateway_restrictions gateway_restrictions_of(const struct msg *m)
 {
-	struct gateway_marks marks = { .audience = m->audience };
-	if (m->to.n || slice_has_prefix(m->reply, SLICE("_GR_."))) marks.audience = MSG_FOR_CLIENTS;
-	if (m->to.n || (m->reply.n == 0 && m->header.n == 0 && m->subject.p[0] != '$')) return marks;
-	marks.rights = sender_rights(m);
-	if (m->reply.n) marks.reply_audience = sink_audience(m->from, m->reply);
-	return marks;
+	struct gateway_restrictions restrictions = { .audience = m->audience };
+	if (m->to.n || slice_has_prefix(m->reply, SLICE("_GR_."))) restrictions.audience = MSG_FOR_CLIENTS;
+	if (m->to.n || (m->reply.n == 0 && m->header.n == 0 && m->subject.p[0] != '$')) return restrictions;
+	restrictions.rights = sender_rights(m);
+	if (m->reply.n) restrictions.reply_audience = sink_audience(m->from, m->reply);
+	return restrictions;
 }
 
-void gateway_marks_print(struct buf *to, struct gateway_marks marks)
+void gateway_restrictions_print(struct buf *to, struct gateway_restrictions restrictions)
 {
-	if (marks.rights != RIGHTS_ALL) buf_append_byte(to, (uint8_t)marks.rights);
-	if (marks.audience != MSG_FOR_ALL) buf_append_byte(to, 'c');
-	if (marks.reply_audience != MSG_FOR_ALL)
-		buf_append_byte(to, marks.reply_audience == MSG_FOR_CLIENTS ? 'C' : 'N');
+	if (restrictions.rights != RIGHTS_ALL) buf_append_byte(to, (uint8_t)restrictions.rights);
+	if (restrictions.audience != MSG_FOR_ALL) buf_append_byte(to, 'c');
+	if (restrictions.reply_audience != MSG_FOR_ALL)
+		buf_append_byte(to, restrictions.reply_audience == MSG_FOR_CLIENTS ? 'C' : 'N');
 }
 
 /* Unknown letters are left to later versions. */
-struct gateway_marks gateway_marks_parse(struct slice letters)
+struct gateway_restrictions gateway_restrictions_parse(struct slice letters)
 {
-	struct gateway_marks marks = { 0 };
+	struct gateway_restrictions restrictions = { 0 };
 	for (size_t i = 0; i < letters.n; i++) {
 		uint8_t c = letters.p[i];
 		if (c == RIGHTS_ALL_SUBJECTS || c == RIGHTS_WHOLE_API || c == RIGHTS_SUBJECT)
-			marks.rights = (enum gateway_rights)c;
-		if (c == 'c') marks.audience = MSG_FOR_CLIENTS;
-		if (c == 'C' || c == 'N') marks.reply_audience = c == 'C' ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
+			restrictions.rights = (enum gateway_rights)c;
+		if (c == 'c') restrictions.audience = MSG_FOR_CLIENTS;
+		if (c == 'C' || c == 'N') restrictions.reply_audience = c == 'C' ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
 	}
-	return marks;
+	return restrictions;
 }

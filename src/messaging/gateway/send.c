@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* send — messages to other clusters. The router offers a message to each remote sub that matches. These are collected,
- * and when all receivers are chosen, each cluster gets the message once, with the names of its queue groups. A receiver
- * may publish while it is served, so the collection is a stack. */
+/* A cluster must get a message once, but the router offers it to each remote sub that matches. So these subs are
+ * collected, and when all receivers are chosen, each cluster gets the message with the names of its queue groups. A
+ * receiver may publish while it is served, so the collection is a stack. */
 #include "gateway_internal.h"
 
 #include "thebes/msg_trace.h"
@@ -136,15 +136,16 @@ static struct slice send_reply(struct gateway_account *a, const struct msg *m)
 	return buf_slice(&s->reply);
 }
 
-/* Returns the marks, and the queues of all picks of the connection from `first` on, which then count as sent. */
-static struct slice send_queues(struct gateway *g, struct gateway_pick *first, struct gateway_marks marks)
+/* Returns the restrictions, and the queues of all picks of the connection from `first` on, which then count as sent. */
+static struct slice send_queues(struct gateway *g, struct gateway_pick *first, struct gateway_restrictions restrictions)
 {
 	struct gateways *s = g->gateways;
 	const bool names_sender = g->other.is_thebes && msg_needs_sender_mark(first->msg);
 	buf_clear(&s->queues);
-	if (names_sender || (g->other.is_thebes && (marks.rights || marks.audience || marks.reply_audience))) {
+	if (names_sender ||
+		(g->other.is_thebes && (restrictions.rights || restrictions.audience || restrictions.reply_audience))) {
 		buf_append_slice(&s->queues, GATEWAY_QUEUE_PREFIX);
-		gateway_marks_print(&s->queues, marks);
+		gateway_restrictions_print(&s->queues, restrictions);
 		buf_append_byte(&s->queues, ' ');
 	}
 	if (names_sender) {
@@ -205,13 +206,13 @@ static struct slice gateway_send_further_queues(
 }
 
 static void gateway_send(
-	struct gateway_pick *first, const struct msg *m, struct slice reply, struct gateway_marks marks)
+	struct gateway_pick *first, const struct msg *m, struct slice reply, struct gateway_restrictions restrictions)
 {
 	const struct gateway_sub *sub = first->sub;
 	struct gateway *g = gateway_of_sink(sub->sub.sink);
 	struct leaf_msg out = { .subject = send_subject(g, sub, m),
 		.reply = reply,
-		.queues = send_queues(g, first, marks),
+		.queues = send_queues(g, first, restrictions),
 		.header = m->header,
 		.payload = m->payload };
 	struct buf traced_header = { 0 };
@@ -236,10 +237,10 @@ static void gateway_chosen(struct sink *sink, const struct msg *m)
 	size_t first = s->pick_count;
 	while (first > 0 && s->picks[first - 1].msg == m) first--;
 	ASSERT(first < s->pick_count);
-	const struct gateway_marks marks = gateway_marks_of(m);
+	const struct gateway_restrictions restrictions = gateway_restrictions_of(m);
 	const struct slice reply = send_reply(s->picks[first].sub->account, m);
 	for (struct gateway_pick *p = &s->picks[first]; p < s->picks + s->pick_count; p++)
-		if (p->sub) gateway_send(p, m, reply, marks);
+		if (p->sub) gateway_send(p, m, reply, restrictions);
 	s->pick_count = first;
 	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net);
 }

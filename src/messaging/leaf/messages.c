@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* messages — messages to and from the other side. The router offers a message to each remote sub that matches. These are
- * collected, and when all receivers are chosen, each connection gets the message once, with the names of its queue
- * groups. A receiver may publish while it is served, so the collection is a stack. */
+/* The other side must get a message once, but the router offers it to each remote sub that matches. So these subs
+ * are collected, and when all receivers are chosen, each connection gets the message with the names of its queue
+ * groups. A receiver may publish while it is served, so the collection is a stack. This file also receives the
+ * messages of the other side. */
 #include "leaf_internal.h"
 
 #include "thebes/auth_delegation.h"

@@ -53,7 +53,7 @@ enum leaf_queues_verdict leaf_queues_receive(struct leaf_queues *q, struct leaf_
 		return LEAF_QUEUES_KEPT;
 	}
 	if (q->count == 0) return LEAF_QUEUES_MESSAGE;
-	struct buf all = { 0 }; /* a gateway's marks stay the first word */
+	struct buf all = { 0 }; /* a gateway's restrictions stay the first word */
 	if (op->queues.n) buf_append_slice(&all, op->queues);
 	buf_append_slice(&all, buf_slice(&q->names));
 	buf_deinit(&q->names);

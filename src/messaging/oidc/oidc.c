@@ -118,7 +118,7 @@ static void providers_free(struct list *providers)
 		provider_free_conditions(p);
 		jws_keys_deinit(&p->keys);
 		buf_deinit(&p->withdrawn);
-		buf_deinit(&p->doubted);
+		buf_deinit(&p->unconfirmed);
 		json_decref(p->public.discovery);
 		tls_context_unref(p->public.tls);
 		buf_deinit(&p->public.problem);

@@ -13,7 +13,7 @@ struct provider {
 	struct list link;         /* in oidc.providers */
 	struct expr **conditions; /* owned: one for each role */
 	struct jws_keys keys;
-	struct buf withdrawn, doubted; /* tags of keys that it lacks: after a fetch, and since the last one */
+	struct buf withdrawn, unconfirmed; /* tags of keys that it lacks: after a fetch, and since the last one */
 	struct io_timer timer;
 	uint64_t retry_ns;        /* the last delay after a failure */
 	uint64_t demands_paid_ns; /* the fetches that tokens have caused are within their rate from then on */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fetches the endpoints and keys of a provider. A failure keeps those of the last success.
+/* A provider replaces its keys from time to time, and may be out of reach. So its endpoints and keys are fetched
+ * again by a timer, and for an unknown key. A failure keeps those of the last success.
  *
  *   timer, or an unknown key ──> files, on a worker ──> discovery ──> keys ──> the logins that wait */
 #include "oidc_internal.h"

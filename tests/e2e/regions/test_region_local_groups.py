@@ -138,7 +138,7 @@ async def test_a_group_that_is_added_beside_a_new_partition_gets_it(east, west):
     for station in stations:
         await east.add(f"{station}$1")
     await west.follow(east)
-    await asyncio.sleep(3)  # the keeper then asks the streams only twice a second
+    await asyncio.sleep(3)  # the controller then asks the streams only twice a second
     for station in stations:
         await east.add(f"{station}$2")
         names = []

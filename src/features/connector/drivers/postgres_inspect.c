@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses the checks for a test or a flow, and runs them. A check that cannot run, as under the lock of a migration, is a
- * warning. */
+/* A wrong setting of PostgreSQL may show only when a flow has run for a while. An inspection finds it at once: this
+ * file chooses the checks for a test or a flow, and runs them. A check that cannot run, as under the lock of a
+ * migration, is a warning. */
 #include "postgres_inspect.h"
 
 #include "thebes/json_writer.h"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which tables are partitions, have a row filter, or lack a part of their key. The protocol does not have that, and a connection that replicates takes no queries,
- * so these come before replication starts, or use a short connection of their own. */
+/* The source has to know which tables are partitions, have a row filter, or lack a part of their key. The
+ * replication protocol does not report that, and a connection that replicates takes no queries. So these queries
+ * come before replication starts, or use a short connection of their own. */
 #include "postgres_source.h"
 
 enum { ROOTS_OID, ROOTS_ROOT, ROOTS_HAS_FILTER, ROOTS_KEY_COUNT, ROOTS_COLUMNS };

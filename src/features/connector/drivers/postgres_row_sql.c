@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The statements of the actions, as templates. In them `t` is the table, `r` has the new values and `o` the old ones. */
+/* The statement for a row depends on its action, and on the columns and keys of its table. So each action has
+ * templates, with the conditions under which they apply. In them `t` is the table, `r` has the new values and `o`
+ * the old ones. */
 #include "postgres_row.h"
 
 /* ---- templates ---- */

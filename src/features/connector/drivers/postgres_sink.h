@@ -93,7 +93,7 @@ void sink_progress_deinit(struct sink_progress *progress);
 
 /* Begins a transaction, unless one is open. */
 must_check bool sink_begin(struct sink_write *w);
-/* Runs statements without parameters. Any error is trouble. */
+/* Runs statements without parameters. Any error is a problem. */
 must_check bool sink_execute(struct sink_write *w, const char *sql);
 
 /* These run in a savepoint of the transaction. After an error of PostgreSQL they return to the savepoint, and set *error,
@@ -107,11 +107,11 @@ must_check bool sink_send_trial(struct sink_write *w, struct sink_row *row, PGre
 must_check bool sink_send_values(struct sink_write *w, const struct sink_row *row, PGresult **error);
 
 enum sink_cause {
-	CAUSE_ROW,      /* its values */
-	CAUSE_DOUBT,    /* the row, unless its statement also fails for no rows */
-	CAUSE_ACCESS,   /* a missing object or right, unless only this row needs it */
-	CAUSE_TIME,     /* the statement was cancelled; fewer rows may be quick enough */
-	CAUSE_DATABASE, /* any row could get it */
+	CAUSE_ROW,       /* its values */
+	CAUSE_UNCERTAIN, /* the row, unless its statement also fails for no rows */
+	CAUSE_ACCESS,    /* a missing object or right, unless only this row needs it */
+	CAUSE_TIME,      /* the statement was cancelled; fewer rows may be quick enough */
+	CAUSE_DATABASE,  /* any row could get it */
 };
 /* The fields of an error; NULL if it has none. */
 struct sink_error {
@@ -121,7 +121,7 @@ struct sink_error {
 };
 enum sink_cause sink_error_cause(const struct sink_error *error);
 enum sink_cause sink_result_cause(const struct sink_write *w, const PGresult *error);
-static inline bool sink_cause_is_row(enum sink_cause cause) { return cause == CAUSE_ROW || cause == CAUSE_DOUBT; }
+static inline bool sink_cause_is_row(enum sink_cause cause) { return cause == CAUSE_ROW || cause == CAUSE_UNCERTAIN; }
 
 /* Returns true if a foreign key has raised the error. */
 bool sink_error_is_reference(const struct sink_write *w, const PGresult *error);

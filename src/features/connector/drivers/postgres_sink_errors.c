@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Types and triggers can raise any error code, so the table lists the trouble, and what it lacks may be about the row. The
+/* Types and triggers can raise any error code, so the table lists the problems of the database, and any other code may be about the row. The
  * codes are in the manual's appendix "PostgreSQL Error Codes". */
 #include "postgres_sink.h"
 
@@ -10,17 +10,17 @@ static const struct {
 	enum sink_cause cause;
 } error_rules[] = {
 	/* RAISE in PL/pgSQL, whose author has chosen the code. An error that it only passes on keeps its function. */
-	{ NULL, "exec_stmt_raise", NULL, CAUSE_DOUBT },
-	{ NULL, "PLy_output", NULL, CAUSE_DOUBT }, /* the same in PL/Python and PL/Tcl */
-	{ NULL, "throw_tcl_error", NULL, CAUSE_DOUBT },
+	{ NULL, "exec_stmt_raise", NULL, CAUSE_UNCERTAIN },
+	{ NULL, "PLy_output", NULL, CAUSE_UNCERTAIN }, /* the same in PL/Python and PL/Tcl */
+	{ NULL, "throw_tcl_error", NULL, CAUSE_UNCERTAIN },
 
 	{ "2200H", NULL, NULL, CAUSE_DATABASE }, /* a sequence is used up */
 	{ "22", NULL, NULL, CAUSE_ROW }, { "23", NULL, NULL, CAUSE_ROW },
 	{ "0A000", "rewriteTargetView", NULL, CAUSE_ROW }, /* a field for a computed column of a view */
 
-	{ "42501", "ExecWithCheckOptions", NULL, CAUSE_DOUBT }, /* a policy refuses the row */
+	{ "42501", "ExecWithCheckOptions", NULL, CAUSE_UNCERTAIN }, /* a policy refuses the row */
 	{ "42501", NULL, NULL, CAUSE_ACCESS },
-	{ "42", NULL, "EXECUTE", CAUSE_DOUBT }, /* a trigger has computed a statement */
+	{ "42", NULL, "EXECUTE", CAUSE_UNCERTAIN }, /* a trigger has computed a statement */
 	/* The code of a trigger names a table, column, function or operator that does not exist. */
 	{ "42P01", "parserOpenTable", NULL, CAUSE_ACCESS }, { "42703", NULL, NULL, CAUSE_ACCESS },
 	{ "42883", "ParseFuncOrColumn", NULL, CAUSE_ACCESS }, { "42883", "op_error", NULL, CAUSE_ACCESS },
@@ -58,5 +58,5 @@ enum sink_cause sink_error_cause(const struct sink_error *error)
 			(!context || (error->context && strstr(error->context, context))))
 			return error_rules[i].cause;
 	}
-	return CAUSE_DOUBT;
+	return CAUSE_UNCERTAIN;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the definitions of a part's tables with one query, and plans its rows. Nothing is kept for the next write, so a
- * changed table takes effect at once. */
+/* The statements of a sink depend on the columns and keys of its tables, which may change at any time. So each write
+ * reads the definitions of a part's tables with one query, and plans its rows from them. Nothing is kept for the
+ * next write. */
 #include "postgres_sink.h"
 
 enum {

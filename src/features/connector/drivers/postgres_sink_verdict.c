@@ -3,7 +3,7 @@
  * the values alone, and the same one for other rows. */
 #include "postgres_sink.h"
 
-enum { WITNESSES_MAX = 8, VERDICT_BYTES_MAX = 4096 };
+enum { OTHER_ROWS_MAX = 8, VERDICT_BYTES_MAX = 4096 };
 
 enum sink_cause sink_result_cause(const struct sink_write *w, const PGresult *error)
 {
@@ -68,7 +68,7 @@ static bool verdict_ask_values(struct sink_write *w, size_t at, bool *is_refused
 }
 
 /* Finds out whether a trigger that fails for this row works for others, first for later ones. An earlier row has passed, so it
- * counts unless the same trouble has begun meanwhile; it may now collide with itself. */
+ * counts unless the same problem has begun meanwhile; it may now collide with itself. */
 static bool verdict_ask_others(struct sink_write *w, size_t at, bool *is_refused)
 {
 	const size_t later_count = w->part_end - at - 1;
@@ -78,7 +78,7 @@ static bool verdict_ask_others(struct sink_write *w, size_t at, bool *is_refused
 		struct sink_row *other = &w->rows[is_earlier ? at - 1 - (i - later_count) : at + 1 + i];
 		PGresult *error;
 		if (other->plan.statement != w->rows[at].plan.statement || other->refusal) continue;
-		if (asked[is_earlier]++ >= WITNESSES_MAX) continue;
+		if (asked[is_earlier]++ >= OTHER_ROWS_MAX) continue;
 		if (!sink_send_trial(w, other, &error)) return false;
 		*is_refused = !error || (is_earlier && sink_result_cause(w, error) == CAUSE_ROW);
 		w->postgres->lib.PQclear(error);
@@ -90,7 +90,7 @@ bool sink_row_judge(struct sink_write *w, size_t at, PGresult *error)
 {
 	const struct libpq *lib = &w->postgres->lib;
 	enum sink_cause cause = sink_result_cause(w, error);
-	if (cause != CAUSE_DOUBT && cause != CAUSE_ACCESS) return verdict_give(w, at, error, cause == CAUSE_ROW);
+	if (cause != CAUSE_UNCERTAIN && cause != CAUSE_ACCESS) return verdict_give(w, at, error, cause == CAUSE_ROW);
 	const bool is_copied = postgres_row_origin(&w->planner, &w->msgs[at]) == ORIGIN_SOURCE;
 
 	/* An unusable table is the message's fault only if the message has chosen it. */
@@ -100,10 +100,10 @@ bool sink_row_judge(struct sink_write *w, size_t at, PGresult *error)
 		cause = sink_result_cause(w, error);
 		return verdict_give(w, at, error,
 			w->driver->definition->is_computed && !is_copied &&
-				(cause == CAUSE_DOUBT || cause == CAUSE_ACCESS));
+				(cause == CAUSE_UNCERTAIN || cause == CAUSE_ACCESS));
 	}
 
-	/* The trouble may have ended just before that statement. */
+	/* The problem may have ended just before that statement. */
 	if (!sink_send_rows(w, at, at + 1, &error)) return false;
 	if (!error) return true;
 	cause = sink_result_cause(w, error);

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The only writer of the state, on the leader of the inbox. Each turn makes one entry: results if any are due, else a
- * piece of a copy, else inputs of one request. A request is answered when everything up to its last input is applied.
- * Progress is only in memory, because the sources keep reporting it. */
+/* The partitions of an aggregate's sources have different leaders, but a window needs the rows of all. So they send
+ * their rows to the aggregator, on the leader of the inbox, which is the only writer of the state.
+ *
+ * Each turn makes one entry: results if any are due, else a piece of a copy, else inputs of one request. A request
+ * is answered when everything up to its last input is applied. Progress is only in memory, because the sources keep
+ * reporting it. */
 #include "store.h"
 #include "window.h"
 
@@ -469,13 +472,13 @@ static void aggregator_on_timer(struct io_timer *timer)
 	g->run->activity->missed_ns = g->state.missed_ns;
 }
 
-bool flow_window_figures_of(const struct flow_run *r, struct flow_window_figures *f)
+bool flow_window_stats_of(const struct flow_run *r, struct flow_window_stats *f)
 {
 	const struct flow_aggregator *g = r ? r->aggregator : NULL;
 	if (!g || g->store.phase < STORE_LOGGING) return false;
 	const struct window_state *s = &g->state;
 	const struct aggregate_usage usage = aggregate_table_usage(s->table);
-	*f = (struct flow_window_figures) { .keys = usage.entries, .bytes = usage.memory_bytes };
+	*f = (struct flow_window_stats) { .keys = usage.entries, .bytes = usage.memory_bytes };
 	f->keys_max = g->definition.aggregation.max_keys;
 	const bool is_closing = g->store.applied_count < g->closing_count;
 	if (!s->every_ns || (usage.entries == 0 && !is_closing)) return true;

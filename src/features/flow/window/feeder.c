@@ -12,7 +12,7 @@
 #define FEEDER_CALL_NS (2 * AGGREGATOR_ANSWER_NS)
 #define FEEDER_RETRY_MIN_NS MILLIS(10)
 #define FEEDER_RETRY_MAX_NS MILLIS(500)
-#define TROUBLE_NS SECONDS(5) /* an election is no trouble */
+#define PROBLEM_NS SECONDS(5) /* an election is no problem */
 #define REPORT_NS MILLIS(200)
 #define TOTALS_REPORT_NS SECONDS(2)  /* they need no progress, but a report also shows what the state lacks */
 enum { REQUEST_BYTES = 512 * 1024 }; /* and one row */
@@ -88,13 +88,13 @@ static bool feeder_take_answer(struct flow_feeder *f, struct slice *answer)
 
 /* ---- rows ---- */
 
-static void feeder_retry(struct flow_feeder *f, const char *trouble)
+static void feeder_retry(struct flow_feeder *f, const char *problem)
 {
 	struct flow_run *r = f->run;
-	if (!trouble || !f->failing_since_ns) f->failing_since_ns = trouble ? io_now_ns(f->io) : 0;
-	if (!trouble || io_now_ns(f->io) - f->failing_since_ns >= TROUBLE_NS)
-		run_report(r, &r->trouble, slice_of_str(trouble));
-	f->retry_ns = backoff_next(trouble ? f->retry_ns : 0, FEEDER_RETRY_MIN_NS, FEEDER_RETRY_MAX_NS);
+	if (!problem || !f->failing_since_ns) f->failing_since_ns = problem ? io_now_ns(f->io) : 0;
+	if (!problem || io_now_ns(f->io) - f->failing_since_ns >= PROBLEM_NS)
+		run_report(r, &r->problem, slice_of_str(problem));
+	f->retry_ns = backoff_next(problem ? f->retry_ns : 0, FEEDER_RETRY_MIN_NS, FEEDER_RETRY_MAX_NS);
 	run_resume(r, f->retry_ns);
 }
 

@@ -9,7 +9,7 @@
 enum { KEYS_WARNING_PERCENT = 80 };
 
 static void check_open_window(
-	struct checkup *k, const struct walk_item *item, struct slice flow, const struct flow_window_figures *w)
+	struct checkup *k, const struct walk_item *item, struct slice flow, const struct flow_window_stats *w)
 {
 	const uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_PATIENCE_NS;
 	const uint64_t overdue_ns = w->next_close_ns ? checkup_age_ns(k, w->next_close_ns) : 0;
@@ -31,7 +31,7 @@ static void check_open_window(
 }
 
 static void check_open_keys(
-	struct checkup *k, const struct walk_item *item, struct slice flow, const struct flow_window_figures *w)
+	struct checkup *k, const struct walk_item *item, struct slice flow, const struct flow_window_stats *w)
 {
 	struct finding f;
 	if (100 * w->keys < KEYS_WARNING_PERCENT * w->keys_max || !finding_init(&f, k, CHECK_flow_keys_full, item))
@@ -51,7 +51,7 @@ static void check_open_keys(
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow)
 {
 	const struct api *api = k->walk.monitor->store.api;
-	struct flow_window_figures w;
+	struct flow_window_stats w;
 	if (!flows_of_api(api) || !flow_windows_of(flows_of_api(api), flow, item->station, &w)) return;
 	check_open_window(k, item, flow, &w);
 	check_open_keys(k, item, flow, &w);

@@ -39,7 +39,7 @@ void checkup_check_regions(struct checkup *k)
 void checkup_check_copy(struct checkup *k, const struct walk_item *item)
 {
 	const struct copy_health health = copy_health_get(k->walk.monitor->store.stations, item->station);
-	const bool is_stopped = health.is_linked ? health.has_trouble : health.is_copied && k->station.n;
+	const bool is_stopped = health.is_linked ? health.has_problem : health.is_copied && k->station.n;
 	struct finding f;
 	if (!is_stopped || health.stale_ns < COPY_PATIENCE_NS || !finding_init(&f, k, CHECK_copy_stopped, item)) return;
 	finding_print_place(&f.summary, &f);

@@ -121,14 +121,14 @@ static void configure(const char *user, const char *denied)
 	local_clients_check_users(&node()->locals);
 }
 
-static void expect_trouble(const char *text)
+static void expect_problem(const char *text)
 {
 	const struct task *t = tasks_find(node()->tasks, "copy", SLICE("$G"), SLICE("x"), SLICE("S"));
 	assert_non_null(t);
-	struct buf trouble = { 0 };
-	buf_append_slice(&trouble, buf_slice(&t->trouble));
-	if (*text ? !strstr(buf_str(&trouble), text) : trouble.n > 0) fail_msg("the trouble is: %s", buf_str(&trouble));
-	buf_deinit(&trouble);
+	struct buf problem = { 0 };
+	buf_append_slice(&problem, buf_slice(&t->problem));
+	if (*text ? !strstr(buf_str(&problem), text) : problem.n > 0) fail_msg("the trouble is: %s", buf_str(&problem));
+	buf_deinit(&problem);
 }
 
 static void send_input(const char *payload) { bed_ask_for(&bed, "s.a", payload, "\"stream\":\"S\""); }
@@ -208,7 +208,7 @@ static void only_the_pump_uses_its_consumer_which_ends_with_the_object(void **st
 static void lost_rights_pause_a_task_and_nothing_is_acknowledged(void **state)
 {
 	static const struct {
-		const char *user, *denied, *trouble;
+		const char *user, *denied, *problem;
 	} losses[] = { { "ann", "t", "cannot write to stream T" },
 		{ "ann", "$JS.ACK.>", "user ann is not allowed to publish to $JS.ACK.S.x." },
 		{ "ann", "$JS.API.CONSUMER.>", "user ann is not allowed to publish to $JS.API.CONSUMER.CREATE.S.x" },
@@ -220,12 +220,12 @@ static void lost_rights_pause_a_task_and_nothing_is_acknowledged(void **state)
 		configure(losses[i].user, losses[i].denied);
 		send_input("m");
 		run();
-		expect_trouble(losses[i].trouble);
+		expect_problem(losses[i].problem);
 		assert_int_equal(outputs(), i);
 		assert_int_equal(unacknowledged(), 1);
 		configure("ann", "other");
 		run();
-		expect_trouble("");
+		expect_problem("");
 		assert_int_equal(outputs(), i + 1);
 		assert_int_equal(unacknowledged(), 0);
 	}

@@ -121,7 +121,7 @@ static void a_tombstone_finds_a_key_with_null(void **state)
 		"WHERE t.id = o.id AND t.j IS NOT DISTINCT FROM NULL");
 }
 
-static void only_known_trouble_makes_a_flow_wait(void **state)
+static void only_known_problems_make_a_flow_wait(void **state)
 {
 	static const struct {
 		struct sink_error error;
@@ -129,14 +129,14 @@ static void only_known_trouble_makes_a_flow_wait(void **state)
 	} cases[] = {
 		{ { NULL, NULL, NULL, NULL }, CAUSE_DATABASE },
 		{ { "FATAL", "XX000", NULL, NULL }, CAUSE_DATABASE },
-		{ { "ERROR", "XX000", "get_val", NULL }, CAUSE_DOUBT },
+		{ { "ERROR", "XX000", "get_val", NULL }, CAUSE_UNCERTAIN },
 		{ { "ERROR", "XX001", "ReadBuffer_common", NULL }, CAUSE_DATABASE },
 		{ { "ERROR", "53100", "mdextend", NULL }, CAUSE_DATABASE },
-		{ { "ERROR", "53100", "exec_stmt_raise", "PL/pgSQL function f() line 1 at RAISE" }, CAUSE_DOUBT },
+		{ { "ERROR", "53100", "exec_stmt_raise", "PL/pgSQL function f() line 1 at RAISE" }, CAUSE_UNCERTAIN },
 		{ { "ERROR", "22P02", NULL, NULL }, CAUSE_ROW },
 		{ { "ERROR", "2200H", "nextval_internal", NULL }, CAUSE_DATABASE },
 		{ { "ERROR", "42P01", "parserOpenTable", "PL/pgSQL function f() line 1 at PERFORM" }, CAUSE_ACCESS },
-		{ { "ERROR", "42P01", "parserOpenTable", "PL/pgSQL function f() line 1 at EXECUTE" }, CAUSE_DOUBT },
+		{ { "ERROR", "42P01", "parserOpenTable", "PL/pgSQL function f() line 1 at EXECUTE" }, CAUSE_UNCERTAIN },
 		{ { "ERROR", "57014", "ProcessInterrupts", NULL }, CAUSE_TIME },
 	};
 	(void)state;
@@ -182,7 +182,7 @@ int main(void)
 		cmocka_unit_test(a_statement_has_only_the_tables_own_names),
 		cmocka_unit_test(a_message_has_an_action_and_parameters),
 		cmocka_unit_test(a_tombstone_finds_a_key_with_null),
-		cmocka_unit_test(only_known_trouble_makes_a_flow_wait),
+		cmocka_unit_test(only_known_problems_make_a_flow_wait),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -78,8 +78,10 @@ static void node_stop_flushing(struct node *n)
 	io_timer_start(n->io, &n->timer, STOP_WAIT_NS_MAX);
 	const char *why = node_close_obstacle(n);
 	if (!why) return;
-	diag_line(&n->diag, DIAG_WARN,
-		"Server exits without closing its store: %s. Nothing that was acknowledged is lost", why);
+	diag_line(&n->diag, DIAG_WARN, "Server exits without closing its store: %s. %s", why,
+		n->diag.counter[COUNTER_publishes_acked_early]
+			? "The last messages with early acknowledgements may be lost"
+			: "Nothing that was acknowledged is lost");
 	log_sink_turn_end(n->log);
 	n->host->die(n->host->arg, why);
 }

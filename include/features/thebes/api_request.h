@@ -55,6 +55,7 @@ struct api_change {
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
+	uint64_t arrival_ns;        /* io_now_precise_ns */
 	uint64_t arrival;           /* number of the request */
 	const struct api_row *row;
 	struct api *api;

@@ -39,6 +39,7 @@ struct local_client {
 	 * postpones that to a later turn. May be NULL. */
 	bool (*has_room)(struct local_client *c, size_t bytes);
 	size_t large_bytes;
+	bool may_ack_early; /* it passes PubAcks on to a REST client (MSG_MAY_ACK_EARLY) */
 	/* read only */
 	struct account *account;     /* borrowed */
 	struct auth_session session; /* zeroed for the server's authority */

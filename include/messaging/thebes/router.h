@@ -41,6 +41,8 @@ enum msg_flags {
 	MSG_NEEDS_NO_ACK = 2048, /* a consumer's delivery whose reply subject only describes it */
 	MSG_STORED_BY_MQTT = 4096, /* the station of this account and cluster has stored it already */
 	MSG_FROM_MQTT = 8192,      /* the MQTT sessions of this account and cluster have it already */
+	MSG_MAY_ACK_EARLY =
+		16384, /* a NATS or REST client of this cluster waits for the PubAck, and no part of the server */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the

@@ -49,6 +49,8 @@ struct raft_links {
 struct raft_index_of {
 	uint64_t group, index;
 };
+/* Of a group's entries that are acknowledged early and not committed: a crash loses no more. */
+enum { RAFT_EARLY_BYTES_MAX = 4 * 1024 * 1024, RAFT_EARLY_AGE_MS_MAX = 1000 };
 struct raft_options {
 	uint64_t self;         /* own raft id (log_identity), > 0 */
 	unsigned heartbeat_ms; /* default 300 */
@@ -60,12 +62,14 @@ struct raft_options {
 	bool no_pre_vote; /* for tests */
 	bool alone;       /* there are no other nodes: a group that lost its configuration (S7) has no other voter */
 	bool mute;        /* do not vote or campaign until raft_unmute (S22) */
-	size_t recent_bytes_max; /* entries in memory per group, for followers close behind. Default 512 KiB */
-	size_t group_bytes_max;  /* in flight per group, then ERR_FULL. Default 8 MiB */
-	size_t node_bytes_max;   /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
-	size_t entry_bytes_max;  /* one proposal. Default 16 MiB, at most what the log accepts */
-	size_t chunk_bytes_max;  /* one frame of entries that is built here. Default 256 KiB */
-	unsigned chunk_window;   /* chunks in flight to one lagging follower. Default 4 */
+	size_t recent_bytes_max;   /* entries in memory per group, for followers close behind. Default 512 KiB */
+	size_t group_bytes_max;    /* in flight per group, then ERR_FULL. Default 8 MiB */
+	size_t node_bytes_max;     /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
+	size_t entry_bytes_max;    /* one proposal. Default 16 MiB, at most what the log accepts */
+	size_t chunk_bytes_max;    /* one frame of entries that is built here. Default 256 KiB */
+	unsigned chunk_window;     /* chunks in flight to one lagging follower. Default 4 */
+	size_t early_bytes_max;    /* Default RAFT_EARLY_BYTES_MAX */
+	unsigned early_age_ms_max; /* Default RAFT_EARLY_AGE_MS_MAX */
 	/* S11: entries that ended the process while they were applied, as recorded by the node (raft_applying). A
 	 * group stops on this node before such an entry. Copied. */
 	const struct raft_index_of *poison;
@@ -85,6 +89,7 @@ struct raft_groups {
 	struct list awake, dirty;     /* of groups: those that get ticks; those with something to deliver */
 	struct list unconfirmed;      /* of groups that the next round of confirmations includes */
 	uint64_t confirm_round;       /* the number of that round */
+	struct list acked_early;      /* of groups with early acknowledgements whose entries are not applied */
 	struct list peers_down;       /* of peers whose link was lost */
 	struct list budgets;          /* capacity of the peers' journals, and the bytes sent to them */
 	struct frame_out *out;        /* owned: the frame being built */
@@ -240,12 +245,17 @@ struct log_group *group_log(const struct group *g);
 
 struct proposal {
 	void (*done)(struct proposal *p);
+	/* For an early acknowledgement: a majority has the entry in memory, so only a crash can lose it. Called at most
+	 * once, before `done`, and not while too much would be lost. May be NULL. */
+	void (*received)(struct proposal *p);
 	enum err
 		/* OK: applied here, durable on a majority. ERR_UNKNOWN_OUTCOME: leadership was lost, it may still be
 		 * applied */
 		result;
 	uint64_t index, term; /* set by group_propose: the entry's position, if it is committed */
-	struct list link;     /* private */
+	struct list link;     /* private, like the rest */
+	struct list link_by_early;
+	bool is_acked_early;
 	size_t bytes;
 	uint64_t proposed_ns;
 };
@@ -254,6 +264,11 @@ struct proposal {
  * (log or budget: retry later), ERR_NO_SPACE (S16), ERR_TOO_LARGE (for this node or another voter), ERR_DOUBT.
  * `what` is LOG_ADMIT_GROWS or LOG_ADMIT_FREES. Proposals complete in order of index. */
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);
+
+/* Returns the index of the last proposal whose `received` was called; 0 if it is applied, or there is none. */
+uint64_t group_early_ack_index(const struct group *g);
+/* Returns true if any group has such a proposal that was made up to this time (io_now_precise_ns). */
+bool raft_has_early_acks(const struct raft_groups *r, uint64_t up_to_ns);
 
 /* A barrier for linearizable reads: on OK, everything that was committed anywhere before the call is applied here.
  * Calls during a barrier share the next one. Result: OK, ERR_NOT_LEADER, ERR_UNKNOWN_OUTCOME (leadership was lost:
@@ -270,9 +285,10 @@ void group_barrier(struct group *g, struct group_barrier *b);
  * of a group complete in order. Result: OK, ERR_NOT_LEADER, ERR_FULL. */
 struct group_confirmation {
 	void (*done)(struct group_confirmation *c);
+	bool includes_early_acks; /* it also waits until the entries are applied that were acknowledged early before */
 	enum err result;
 	struct list link; /* private, like the rest; zero before the first use */
-	uint64_t round, index, term, since_ms;
+	uint64_t round, index, early_index, term, since_ms;
 };
 void group_confirm(struct group *g, struct group_confirmation *c);
 static inline bool group_confirmation_is_waiting(const struct group_confirmation *c)

@@ -178,6 +178,13 @@ static bool sender_may_request(struct remote_sender *s)
 				     AUTH_PUBLISH_ALLOWED;
 }
 
+/* The frame has no room for MSG_MAY_ACK_EARLY. The server's own publishers differ from clients in their reply subject. */
+static bool frame_is_of_client(const struct proxy_frame *f)
+{
+	return f->flags & PROXY_HAS_SESSION && !(f->flags & (PROXY_FROM_LEAF | PROXY_BY_SERVICE)) &&
+	       !slice_has_prefix(f->reply, SLICE("_GR_."));
+}
+
 /* A receiver may unsubscribe any sub, so the offer is looked up again for each. */
 static bool sender_deliver(struct proxy *p, struct remote_sender *s)
 {
@@ -189,7 +196,8 @@ static bool sender_deliver(struct proxy *p, struct remote_sender *s)
 		.from = f->flags & PROXY_HAS_SENDER ? &s->sink : NULL,
 		.account = s->account,
 		.flags = (f->flags & PROXY_FROM_LEAF ? MSG_FROM_LEAF : 0) |
-			 (f->flags & PROXY_BY_SERVICE ? MSG_BY_SERVICE : 0) };
+			 (f->flags & PROXY_BY_SERVICE ? MSG_BY_SERVICE : 0) |
+			 (frame_is_of_client(f) ? MSG_MAY_ACK_EARLY : 0) };
 	if (f->pattern.n == 0) return m.from && account_publish(s->account, &m) > 0;
 	const struct map *offers = &proxy_account_get(p, s->account)->patterns;
 	const struct offer *o;

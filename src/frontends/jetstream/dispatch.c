@@ -47,11 +47,26 @@ static bool must_wait_for_turn(const struct api_request *r)
 	return true;
 }
 
+/* The lists of a single node are exact, so they wait for the messages that were acknowledged early. They read many
+ * streams or consumers, and do not synchronise with each. */
+static bool must_wait_for_early_acks(const struct api_request *r)
+{
+	api_handler *const handler = r->row->handler;
+	bool is_list = handler == api_stream_list || handler == api_consumer_list || handler == api_account_info;
+	return is_list && !r->api->membership && raft_has_early_acks(r->api->stations->groups, r->arrival_ns);
+}
+
+static bool must_be_postponed(const struct api_request *r)
+{
+	return must_wait(r) || must_wait_for_turn(r) || must_wait_for_early_acks(r);
+}
+
 static void dispatch(struct api_request *r)
 {
 	struct api *a = r->api;
 	r->arrival = a->arrivals++;
-	bool is_postponed = must_wait(r) || must_wait_for_turn(r);
+	r->arrival_ns = io_now_precise_ns(a->io);
+	bool is_postponed = must_be_postponed(r);
 	if (is_postponed) r->session = NULL;
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (api_row_changes_catalogue(r->row)) list_push_back(&a->changes, &r->link_by_change);
@@ -62,7 +77,7 @@ static void dispatch_postponed(struct api *a)
 {
 	LIST_EACH_SAFE (node, &a->postponed) {
 		struct api_request *r = CONTAINER_OF(node, struct api_request, link_by_wait);
-		if (must_wait(r) || must_wait_for_turn(r)) continue;
+		if (must_be_postponed(r)) continue;
 		list_remove(&r->link_by_wait);
 		if (!api_region_refuses(r)) r->row->handler(r);
 	}

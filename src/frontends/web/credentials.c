@@ -80,6 +80,7 @@ static void call_accept(struct call *k, const struct auth_session *session, unsi
 		return;
 	}
 	c->client.on_end = call_on_user_gone;
+	c->client.may_ack_early = true;
 	local_open(&c->client, c->parts->locals, session);
 	k->on_login(c);
 }

@@ -305,7 +305,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	m.account = c->session.account;
 	m.queues = NULL;
 	m.queue_count = 0;
-	m.flags = 0;
+	m.flags = MSG_MAY_ACK_EARLY;
 	m.audience = MSG_FOR_ALL;
 	m.preview = c->clients->preview;
 	m.lineage = NULL;

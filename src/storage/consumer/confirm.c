@@ -5,7 +5,10 @@
  *   a pull request arrives                                    it gets no message and no "404 No Messages" before
  *   a message becomes due again                               by its ack wait, or a nak
  *   the consumer could not deliver, and now it can            a subscriber, an ack, flow control, the end of a pause
- *   a message is stored                                       no wait: its commit is such a round */
+ *   a message is stored                                       no wait: its commit is such a round
+ *
+ * A request with no_wait must not miss a message that was acknowledged early. So it waits for that message too, also on a
+ * single node. */
 #include "consumer_internal.h"
 
 bool consumer_needs_confirmation(const struct consumer *c)
@@ -39,9 +42,15 @@ static void request_confirmed(struct group_confirmation *g)
 		request_end(q, "409 Leadership Change", false);
 }
 
+bool consumer_lacks_early_acks(struct consumer *c, int64_t batch)
+{
+	return group_early_ack_index(stream_group(c->set->stream)) && consumer_num_pending(c) < (uint64_t)batch;
+}
+
 void request_confirm(struct request *q)
 {
-	if (consumer_needs_confirmation(q->consumer))
+	q->confirmation.group.includes_early_acks = q->no_wait && consumer_lacks_early_acks(q->consumer, q->left);
+	if (q->confirmation.group.includes_early_acks || consumer_needs_confirmation(q->consumer))
 		confirmation_begin(q->consumer, &q->confirmation, request_confirmed);
 }
 

@@ -290,7 +290,8 @@ static const char *check_waiting(struct consumer *c, const struct pull *p)
 {
 	if (p->no_wait) {
 		uint64_t there = consumer_num_pending(c) + consumer_has_due(c), requested = 0;
-		if (there == 0 && p->expires_ns == 0 && !consumer_needs_confirmation(c)) return "404 No Messages";
+		bool is_known = !consumer_needs_confirmation(c) && !consumer_lacks_early_acks(c, p->batch);
+		if (there == 0 && p->expires_ns == 0 && is_known) return "404 No Messages";
 		if (there > 0) consumer_drop_dead_requests(c);
 		LIST_EACH (node, &c->waiting)
 			requested += (uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left;

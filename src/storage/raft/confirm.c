@@ -37,6 +37,7 @@ void group_confirm(struct group *g, struct group_confirmation *c)
 	ASSERT(!group_confirmation_is_waiting(c));
 	c->round = r->confirm_round;
 	c->index = g->last + 1;
+	c->early_index = c->includes_early_acks ? group_early_ack_index(g) : 0;
 	c->term = group_leads(g) ? g->role.term : 0;
 	c->since_ms = set_now_ms(r);
 	list_push_back(&g->confirmations.waiting, &c->link);
@@ -81,7 +82,7 @@ static void confirm_barrier_done(struct group_barrier *b)
 static enum err confirmation_result(const struct group *g, const struct group_confirmation *c)
 {
 	if (!group_leads(g) || c->term != g->role.term) return ERR_NOT_LEADER;
-	if (g->applied >= c->index || has_majority(g, c->round)) return OK;
+	if (g->applied >= c->index || has_majority(g, c->round)) return g->applied >= c->early_index ? OK : ERR_AGAIN;
 	return g->confirmations.barrier_result == ERR_FULL && !has_majority(g, 0) ? ERR_FULL : ERR_AGAIN;
 }
 
@@ -100,6 +101,7 @@ void confirm_step(struct group *g)
 	bool was_refused = all->barrier_result != OK; /* the next tick tries again */
 	all->barrier_result = OK;
 	if (!c || all->has_barrier || was_refused) return;
+	if (has_majority(g, c->round)) return; /* it waits only for entries that are in flight */
 	/* A frame is lost only with its link, and that wakes the group: so it gets ticks when a round is overdue. */
 	if (has_majority(g, 0) && set_now_ms(g->set) - c->since_ms < g->set->options.heartbeat_ms) return;
 	all->has_barrier = true;

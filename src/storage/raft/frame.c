@@ -92,11 +92,12 @@ static const char *append_decode(struct reader *r, struct frame *f)
 	a->prev_term = decode_u64(r);
 	a->commit = decode_u64(r);
 	a->count = decode_u32(r);
-	uint32_t zero = decode_u32(r);
+	uint32_t flags = decode_u32(r);
+	a->needs_received = flags & 1;
 	if (r->cut || a->count > r->rest.n / FRAME_ENTRY_BYTES) return cut;
 	a->heads = decode_bytes(r, (size_t)a->count * FRAME_ENTRY_BYTES);
 	a->bodies = decode_bytes(r, r->rest.n);
-	if (zero != 0) return "reserved bytes are not zero";
+	if (flags > 1) return "unknown flags";
 	if (!is_position(a->prev_index, a->prev_term)) return "the entry before has an index or a term, but not both";
 	if (a->prev_term > a->term) return "the entry before is of a later term than the message";
 	if (!is_number(a->commit)) return "the commit index is absurd";
@@ -117,6 +118,13 @@ static const char *append_result_decode(struct reader *r, struct frame *f)
 	if (a->capacity_bytes == 0 || !is_number(a->capacity_bytes)) return "its slots take nothing, or too much";
 	if (!is_number(a->rejected) || !is_number(a->last_index)) return "an index is absurd";
 	return NULL;
+}
+
+static const char *received_decode(struct reader *r, struct frame *f)
+{
+	f->term = f->received.term = decode_u64(r);
+	f->received.last_index = decode_u64(r);
+	return is_number(f->received.last_index) ? NULL : "an index is absurd";
 }
 
 static const char *vote_decode(struct reader *r, struct frame *f)
@@ -266,6 +274,7 @@ static const struct {
 	[FRAME_CONFIRM_RESULT] = { .decode = confirm_decode, .has_no_term = true },
 	[FRAME_FETCH] = { .decode = fetch_decode, .has_no_term = true },
 	[FRAME_FETCH_RESULT] = { .decode = fetch_result_decode, .has_no_term = true },
+	[FRAME_RECEIVED] = { .decode = received_decode },
 };
 
 static enum err frame_error(const char **why, const char *text, enum err e)
@@ -357,7 +366,7 @@ void frame_part(struct frame_out *o, struct slice part)
 	if (part.n) o->parts[o->count++] = part;
 }
 
-enum { APPEND_COUNT_AT = FRAME_HEAD_BYTES + 32 };
+enum { APPEND_COUNT_AT = FRAME_HEAD_BYTES + 32, APPEND_FLAGS_AT = APPEND_COUNT_AT + 4 };
 
 void frame_append_begin(struct frame_out *o, uint64_t term, uint64_t prev_index, uint64_t prev_term, uint64_t commit)
 {
@@ -369,6 +378,8 @@ void frame_append_begin(struct frame_out *o, uint64_t term, uint64_t prev_index,
 	frame_u32(o, 0);
 	frame_u32(o, 0);
 }
+
+void frame_append_mark(struct frame_out *o) { le32_put(o->head.p + APPEND_FLAGS_AT, 1); }
 
 void frame_append_entry(struct frame_out *o, uint64_t term, enum entry_kind kind, struct slice body)
 {

@@ -22,15 +22,17 @@ enum frame_kind {
 	FRAME_INSTALL_CHUNK,
 	FRAME_INSTALL_COMMIT,
 	FRAME_INSTALL_ANSWER,
-	/* The rest needs a binary of FRAME_FORMAT_LEVEL, and has no term of the sender. */
+	/* The next four need a binary of FRAME_FORMAT_LEVEL, and have no term of the sender. */
 	FRAME_CONFIRM, /* about many groups: its own group is 0 */
 	FRAME_CONFIRM_RESULT,
 	FRAME_FETCH, /* entries for a damaged replica (S26) */
 	FRAME_FETCH_RESULT,
+	FRAME_RECEIVED, /* answers a marked append before its entries are durable */
 	FRAME_KIND_END,
 };
 
 enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16, FRAME_FORMAT_LEVEL = 5 };
+enum { FRAME_EARLY_FORMAT_LEVEL = 7 }; /* of FRAME_RECEIVED, and of the mark that asks for it */
 #define FRAME_BYTES_MAX (64 * MIB)
 /* No index or term comes near this; above it, arithmetic on them could wrap. */
 #define FRAME_NUMBER_MAX ((uint64_t)1 << 62)
@@ -38,6 +40,7 @@ enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16, FRAME_F
 struct frame_append {
 	uint64_t term, prev_index, prev_term, commit;
 	uint32_t count;
+	bool needs_received; /* the mark: early acknowledgements wait for FRAME_RECEIVED */
 	struct slice heads;  /* count × { u64 term, u32 body bytes, u32 kind } */
 	struct slice bodies; /* concatenated */
 };
@@ -46,6 +49,9 @@ struct frame_append_result {
 	bool needs_snapshot; /* the replica has damage that entries cannot repair: send a snapshot */
 	bool is_in_doubt;
 	uint64_t capacity_bytes; /* unapplied entries that its journal can take, alone or together; > 0 */
+};
+struct frame_received {
+	uint64_t term, last_index;
 };
 struct frame_vote {
 	uint64_t term, last_index, last_term;
@@ -116,6 +122,7 @@ struct frame {
 	union {
 		struct frame_append append;
 		struct frame_append_result append_result;
+		struct frame_received received;
 		struct frame_vote vote;
 		struct frame_vote_result vote_result;
 		struct frame_timeout_now timeout_now;
@@ -160,6 +167,7 @@ static inline void frame_u64(struct frame_out *o, uint64_t v) { buf_append_le64(
 static inline void frame_u32(struct frame_out *o, uint32_t v) { buf_append_le32(&o->head, v); }
 /* Appends the fields of an append, then each entry; bodies are borrowed until the frame is sent. */
 void frame_append_begin(struct frame_out *o, uint64_t term, uint64_t prev_index, uint64_t prev_term, uint64_t commit);
+void frame_append_mark(struct frame_out *o); /* sets needs_received */
 void frame_append_entry(struct frame_out *o, uint64_t term, enum entry_kind kind, struct slice body);
 /* Appends bytes at the end, borrowed until the frame is sent. */
 void frame_part(struct frame_out *o, struct slice part);

@@ -181,6 +181,7 @@ static struct group *group_new(struct raft_groups *r, uint64_t id, const struct 
 	list_init(&g->changes);
 	list_init(&g->role.followers);
 	list_init(&g->proposals.finished);
+	early_init(g);
 	list_init(&g->barriers.waiting);
 	list_init(&g->barriers.reading);
 	list_init(&g->barriers.finished);
@@ -211,6 +212,7 @@ void group_release(struct group *g)
 	buf_deinit(&g->conf);
 	list_remove_if_linked(&g->link_awake);
 	list_remove_if_linked(&g->link_dirty);
+	list_remove_if_linked(&g->early.link_by_set);
 	list_remove(&g->link_all);
 	g->set->group_count--;
 	mem_free(g);
@@ -594,6 +596,7 @@ void group_process(struct group *g)
 	if (lib_is_running(g)) progress_step(g);
 	if (lib_is_running(g)) barriers_start(g);
 	propose_finish(g);
+	early_step(g);
 	confirm_step(g);
 	member_finish(g);
 	reopen_step(g);

@@ -13,7 +13,7 @@
  *   restored.c     the store is an older copy (S22)        vacate.c            replicas that leave their group (S21a)
  *   confirm.c      confirms the leader's term for reads    fetch.c             reads entries for a damaged replica
  *   salvage.c      collects messages from all replicas     repair.c            repairs damaged segments (S26)
- *   inspect.c      names what a recovery would lose
+ *   inspect.c      names what a recovery would lose        early.c             acknowledgements before the sync
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -75,6 +75,7 @@ struct follower {
 	struct list link;
 	uint64_t id;
 	uint64_t match;       /* highest index that it acknowledged in this term */
+	uint64_t received;    /* highest index that it has in memory, as far as it has reported that in this term */
 	uint64_t hint;        /* last index that it named in a rejection */
 	bool acked;           /* match is valid: it has answered in this term */
 	bool is_ack_deferred; /* G2: libraft has not seen its last acknowledgement yet */
@@ -151,6 +152,14 @@ struct group_proposals {
 	struct budget *budgets[GROUP_MEMBERS_MAX]; /* of the other voters, for which bytes_in_flight is counted */
 	unsigned budget_count;
 	bool uses_reserve;
+};
+
+/* Proposals with a `received` callback, in order of index. */
+struct group_early {
+	struct list waiting, acked; /* of struct proposal: before and after that callback */
+	size_t acked_bytes;
+	struct list link_by_set; /* in raft_groups.acked_early, while `acked` is not empty */
+	bool is_at_limit;        /* a proposal has a majority, and waits for earlier ones to be applied */
 };
 
 struct group_barriers {
@@ -238,6 +247,7 @@ struct group {
 	struct group_lib lib;
 	struct group_leadership role;
 	struct group_proposals proposals;
+	struct group_early early;
 	struct group_barriers barriers;
 	struct group_confirmations confirmations;
 	struct group_member_change change;
@@ -394,6 +404,7 @@ void deferred_acks_release(struct group *g);
 void inbound_tick(struct group *g);
 /* Returns the highest index that needs only this replica to be on a majority of the voters. */
 uint64_t group_quorum_index(const struct group *g);
+uint64_t group_received_index(const struct group *g); /* the same, counting entries that are only in memory too */
 struct follower *follower_get(struct group *g, uint64_t id); /* NULL: not a member */
 struct follower *follower_find(const struct group *g, uint64_t id);
 void followers_reset(struct group *g);
@@ -427,6 +438,15 @@ void confirm_round_begin(struct raft_groups *r); /* if a group waits for one */
 void confirm_on_frame(struct raft_groups *r, const struct frame *f);
 void confirm_step(struct group *g); /* completes confirmations */
 void confirm_release(struct group *g);
+
+/* ---- early.c ---- */
+
+void early_init(struct group *g);
+void early_add(struct group *g, struct proposal *p);     /* before libraft sends its entry */
+void early_remove(struct group *g, struct proposal *p);  /* before it completes */
+bool early_awaits(const struct group *g, uint64_t peer); /* true: mark the appends to this peer */
+void early_step(struct group *g);                        /* calls `received` */
+void early_report(struct group *g, uint64_t leader, const struct frame_append *a); /* after libraft got the append */
 
 /* ---- repair.c, inspect.c ---- */
 

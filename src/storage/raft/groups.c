@@ -45,6 +45,8 @@ static void options_with_defaults(struct raft_groups *r, const struct raft_optio
 	set_default(&o->entry_bytes_max, sizeof o->entry_bytes_max, 16 * MIB);
 	set_default(&o->chunk_bytes_max, sizeof o->chunk_bytes_max, 256 * KIB);
 	set_default(&o->chunk_window, sizeof o->chunk_window, 4);
+	set_default(&o->early_bytes_max, sizeof o->early_bytes_max, RAFT_EARLY_BYTES_MAX);
+	set_default(&o->early_age_ms_max, sizeof o->early_age_ms_max, RAFT_EARLY_AGE_MS_MAX);
 	ASSERT(o->heartbeat_ms < o->election_ms && o->tick_ms <= o->heartbeat_ms);
 	o->entry_bytes_max = size_min(o->entry_bytes_max, log_entry_bytes_max(r->log));
 	o->node_bytes_max = size_min(o->node_bytes_max, log_entry_bytes_max(r->log));
@@ -65,6 +67,7 @@ void raft_groups_init(struct raft_groups *r, struct io *io, struct log *log, str
 	list_init(&r->awake);
 	list_init(&r->dirty);
 	list_init(&r->unconfirmed);
+	list_init(&r->acked_early);
 	r->confirm_round = 1 + (io_random_u64(io) >> 8); /* an answer to an earlier process confirms nothing */
 	list_init(&r->peers_down);
 	list_init(&r->budgets);
@@ -315,6 +318,8 @@ void raft_peer_down(struct raft_groups *r, uint64_t peer)
 	}
 	LIST_EACH (l, &r->all) {
 		struct group *g = CONTAINER_OF(l, struct group, link_all);
+		struct follower *f = follower_find(g, peer);
+		if (f) f->received = 0; /* it may have crashed */
 		if (!group_server(g, peer)) continue;
 		group_wake(g);
 		if (!g->role.lib_is_leader && group_leader(g) == peer && group_may_vote(g))

@@ -65,7 +65,7 @@ void followers_prune(struct group *g)
 	}
 }
 
-uint64_t group_quorum_index(const struct group *g)
+static uint64_t quorum_index(const struct group *g, bool counts_received)
 {
 	uint64_t acked[GROUP_MEMBERS_MAX];
 	unsigned voters = 0, others = 0, self = 0;
@@ -79,7 +79,7 @@ uint64_t group_quorum_index(const struct group *g)
 		}
 		const struct follower *f = follower_find(g, c->servers[i].id);
 		unsigned at = others++;
-		uint64_t match = f ? f->match : 0;
+		uint64_t match = f ? u64_max(f->match, counts_received ? f->received : 0) : 0;
 		for (; at > 0 && acked[at - 1] < match; at--) acked[at] = acked[at - 1]; /* the highest comes first */
 		acked[at] = match;
 	}
@@ -87,6 +87,9 @@ uint64_t group_quorum_index(const struct group *g)
 	if (need == 0) return UINT64_MAX;
 	return need <= others ? acked[need - 1] : 0;
 }
+
+uint64_t group_quorum_index(const struct group *g) { return quorum_index(g, false); }
+uint64_t group_received_index(const struct group *g) { return quorum_index(g, true); }
 
 /* ---- to libraft ---- */
 
@@ -265,6 +268,7 @@ static void on_append(struct group *g, struct frame *f)
 	 * compared. */
 	if (!group_has_bug(g, FAULT_bug_g10_commit_unclamped)) a->commit = u64_min(a->commit, a->prev_index + a->count);
 	append_deliver(g, f);
+	if (a->needs_received) early_report(g, f->from, a);
 }
 
 /* ---- AppendEntries results ---- */
@@ -345,6 +349,19 @@ static void on_append_result(struct group *g, struct frame *f)
 	struct raft_message m = message_of(f, RAFT_IO_APPEND_ENTRIES_RESULT, address);
 	m.append_entries_result = (struct raft_append_entries_result) { a->term, a->rejected, a->last_index };
 	inbound_message(g, &m);
+}
+
+static void on_received(struct group *g, struct frame *f)
+{
+	struct follower *p = g->role.lib_is_leader && f->term == g->raft.current_term ? follower_get(g, f->from) : NULL;
+	if (!p) return;
+	if (f->received.last_index > g->last) {
+		alarm(g, f, "a report of entries that do not exist");
+		return;
+	}
+
+	p->received = u64_max(p->received, f->received.last_index);
+	group_dirty(g);
 }
 
 void deferred_acks_release(struct group *g)
@@ -539,6 +556,7 @@ static const struct {
 	[FRAME_INSTALL_COMMIT] = { on_install, true, true },
 	[FRAME_INSTALL_ANSWER] = { on_install_answer, false, true },
 	[FRAME_FETCH_RESULT] = { salvage_on_frame, true, false },
+	[FRAME_RECEIVED] = { on_received, false, false },
 };
 
 /* Returns true for a late answer to the last heartbeat before the group quiesced: it has no news. */

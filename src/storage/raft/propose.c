@@ -55,7 +55,9 @@ enum err group_propose(struct group *g, struct proposal *p, struct buf *body, en
 	p->proposed_ns = io_now_precise_ns(g->set->io);
 	p->term = g->raft.current_term;
 	p->link = (struct list) { 0 };
+	early_add(g, p);
 	if (raft_apply(&g->raft, &c->apply, &buffer, 1, call_done) != 0) {
+		early_remove(g, p);
 		mem_free(c);
 		return ERR_NOT_LEADER;
 	}
@@ -88,7 +90,7 @@ static void barrier_done(struct raft_barrier *barrier, int status)
 void barriers_start(struct group *g)
 {
 	if (g->barriers.is_reading || list_is_empty(&g->barriers.waiting)) return;
-	/* A sole voter applies every entry before it is acknowledged, so its state is the latest. */
+	/* A sole voter applies every entry when it is committed, so its state is the latest. */
 	if (g->role.leader_announced && g->role.lib_is_leader && group_voters(g) == 1) {
 		barriers_end(&g->barriers.waiting, g, OK);
 		return;
@@ -144,6 +146,7 @@ static void complete_applied(struct group *g, struct list *done)
 		if (p->result == OK)
 			diag_measure(
 				g->set->diag, HISTOGRAM_raft_commit, io_now_precise_ns(g->set->io) - p->proposed_ns);
+		early_remove(g, p);
 		list_push_back(done, list_pop_front(&g->proposals.finished));
 	}
 }

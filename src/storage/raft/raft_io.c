@@ -441,6 +441,7 @@ static bool append_send(struct group *g, uint64_t to, const struct raft_append_e
 		struct frame_out *f = group_frame(g, FRAME_APPEND, to);
 		size_t bytes = 0;
 		frame_append_begin(f, a->term, prev, prev_term, a->leader_commit);
+		if (a->n_entries && early_awaits(g, to)) frame_append_mark(f);
 		for (; i < a->n_entries &&
 			(bytes == 0 || bytes + a->entries[i].buf.len <= g->set->options.chunk_bytes_max);
 			i++) {

@@ -2,6 +2,7 @@
 /* Requests about origins: the checks on the writer's node, and the admission on the leader. All outputs of a write pass
  * the stages before the first one is proposed. */
 #include "origin_request.h"
+#include "thebes/station_acks.h"
 #include "publishing_internal.h"
 #include "schema_internal.h"
 #include "thebes/auth_principal.h"
@@ -44,6 +45,17 @@ static void origin_call_done(struct stream_req *r)
 	}
 	buf_deinit(&b);
 	mem_free(c);
+}
+
+/* Planted bug: the writer takes an early acknowledgement as a reason to acknowledge its input. */
+static void origin_call_received(struct stream_req *r)
+{
+	struct origin_call *c = CONTAINER_OF(r, struct origin_call, req);
+	struct buf b = { 0 };
+	origin_answer_print(&b, &c->answer);
+	station_reply(c->station, c->to, buf_slice(&b));
+	buf_deinit(&b);
+	c->to.subject.n = 0;
 }
 
 static struct origin_call *origin_call_new(struct station *s, struct origin origin, struct reply_to to)
@@ -286,6 +298,8 @@ static enum err origin_propose(
 	}
 	c->is_proposed = true;
 	if (request->op == ORIGIN_WRITE) c->answer.stored = request->to;
+	if (diag_fault(s->stations->diag, FAULT_bug_early_ack_of_flows) && station_acks_early(s))
+		c->req.received = origin_call_received;
 	stream_origin_end(s->stream, request, &c->req);
 	return OK;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Receives messages from the router and sends their PubAcks. A message is answered when it is durable and applied.
+/* Receives messages from the router and sends their PubAcks. A message is answered when it is durable and applied, or
+ * for an early acknowledgement when a majority has received it (src/storage/raft/early.c).
  * If the outcome is unknown there is no answer, and the publisher retries with the same message id
  * (docs/internals/ARCHITECTURE.md, invariant 10). If the stream is read-only from then on, the answer is an error,
  * because a retry would fail too. */
@@ -7,6 +8,7 @@
 #include "publishing_internal.h"
 
 #include "thebes/js_json.h"
+#include "thebes/station_acks.h"
 
 enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the stream */
 
@@ -182,8 +184,20 @@ static void publish_done(struct stream_req *r)
 	if (r->result == OK && p->republish) republish_send(p->station, p->republish, r->seq, r->time_ns);
 	if (r->result == OK && p->rollup_pattern.n)
 		publish_roll_up(p);
+	else if (p->reply_n == 0 && !p->fast)
+		publish_free(p->station->stations, p);
 	else
 		publish_answer(p);
+}
+
+/* The publish stays in flight without a reply subject, so whatever becomes of it, there is no second answer. */
+static void publish_received(struct stream_req *r)
+{
+	struct publish *p = CONTAINER_OF(r, struct publish, req);
+	ASSERT(r->seq > 0 && !p->duplicate && !p->rejection && !p->fast && !p->rollup_pattern.n);
+	diag_count(p->station->stations->diag, COUNTER_publishes_acked_early);
+	station_send_ack(p->station, publish_reply_to(p), r->seq, false, buf_slice(&p->ack_members));
+	p->reply_n = 0;
 }
 
 static struct publish *publish_make(struct station *s, struct reply_to to)
@@ -287,6 +301,7 @@ static enum err propose_publish(
 	struct publish *p =
 		to.subject.n || republish || rolls_up_pattern || receipt->fast ? publish_make_for(s, receipt) : NULL;
 	if (p) p->republish = republish;
+	if (receipt->is_early && to.subject.n && !rolls_up_pattern) p->req.received = publish_received;
 	if (rolls_up_pattern) {
 		buf_append_slice(&p->rollup_pattern, publish->subject);
 		s->pattern_rollup_count++;
@@ -351,11 +366,12 @@ enum admit_verdict station_admit_prepared(
 	}
 }
 
-static enum err propose_increment(struct station *s, struct reply_to to, const struct stream_publish *m)
+static enum err propose_increment(struct station *s, struct receipt receipt, const struct stream_publish *m)
 {
 	struct buf members = { 0 };
 	counter_ack_print(&members, m->payload);
-	enum err e = station_propose(s, &(struct receipt) { .to = to, .ack_members = buf_slice(&members) }, m);
+	receipt.ack_members = buf_slice(&members);
+	enum err e = station_propose(s, &receipt, m);
 	buf_deinit(&members);
 	return e;
 }
@@ -372,10 +388,16 @@ void station_refuse(struct station *s, struct reply_to to, const struct js_error
 	send_error(s, to, e);
 }
 
+static bool station_may_ack_early(const struct station *s, const struct msg *m)
+{
+	return m->flags & MSG_MAY_ACK_EARLY &&
+	       (station_acks_early(s) || diag_fault(s->stations->diag, FAULT_bug_early_ack_unasked));
+}
+
 /* Like station_try_accept, for a message that is in no batch. */
 static bool single_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
-	const struct receipt receipt = { .to = to };
+	const struct receipt receipt = { .to = to, .is_early = station_may_ack_early(s, m) };
 	struct admission a;
 	struct js_error e = { 0 };
 	struct prepared_msg p;
@@ -392,7 +414,8 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 	if (a.schema_check) station_schema_count(s, &a);
 	enum err result = OK;
 	if (v == ADMIT_PASS) {
-		result = p.payload.n ? propose_increment(s, to, &a.publish) : station_propose(s, &receipt, &a.publish);
+		result = p.payload.n ? propose_increment(s, receipt, &a.publish)
+				     : station_propose(s, &receipt, &a.publish);
 	} else if (v == ADMIT_DUPLICATE) {
 		diag_count(s->stations->diag, COUNTER_publishes_duplicate);
 		result = station_propose_duplicate(s, &receipt, a.duplicate_of);

@@ -33,6 +33,7 @@ struct receipt {
 	struct fast_batch *fast;  /* its fast_batch_on_stored is called instead of a PubAck; or NULL */
 	uint64_t fast_seq;
 	bool is_not_republished;
+	bool is_early; /* the PubAck need not wait for the sync */
 };
 must_check enum err station_propose(struct station *s, const struct receipt *receipt, const struct stream_publish *m);
 /* The same for a duplicate: completes when the message `seq` is durable. */

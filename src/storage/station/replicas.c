@@ -12,11 +12,13 @@
 
 /* relay_msg.what. A request about an origin has only a payload, and is sent from format level 5 on. */
 enum { RELAYED_MESSAGE, RELAYED_ORIGIN };
+enum { RELAYED_MAY_ACK_EARLY = 1 }; /* relay_msg.flags; earlier versions ignore it */
 
 static void station_relay_as(struct station *s, uint8_t what, const struct msg *m, struct reply_to to)
 {
 	const struct relay_msg out = { .kind = RELAY_PUBLISH,
 		.what = what,
+		.flags = m->flags & MSG_MAY_ACK_EARLY ? RELAYED_MAY_ACK_EARLY : 0,
 		.audience = to.audience,
 		.group = s->group,
 		.account = s->account->name,
@@ -119,6 +121,7 @@ static void stations_on_relayed(void *arg, const struct relay_msg *m)
 		.header = m->header,
 		.payload = m->payload,
 		.account = s->account,
+		.flags = m->flags & RELAYED_MAY_ACK_EARLY ? MSG_MAY_ACK_EARLY : 0,
 		.lineage = &m->lineage };
 	station_accept(s, &in, (struct reply_to) { m->reply, m->audience });
 }

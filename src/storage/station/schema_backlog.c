@@ -31,6 +31,7 @@ static struct waiting_msg *waiting_msg_new(struct station *s, const struct msg *
 	struct waiting_msg *w = mem_alloc(bytes);
 	uint8_t *at = w->text;
 	*w = (struct waiting_msg) { .msg.account = m->account,
+		.msg.flags = m->flags & MSG_MAY_ACK_EARLY,
 		.to.audience = to.audience,
 		.term = stream_leader_term(s->stream),
 		.arrival_ns = io_now_ns(s->stations->io),

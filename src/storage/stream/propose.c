@@ -97,9 +97,18 @@ static void batch_done(struct proposal *p)
 	batch_free(b);
 }
 
+static void batch_received(struct proposal *p)
+{
+	const struct stream_batch *b = CONTAINER_OF(p, struct stream_batch, proposal);
+	LIST_EACH (node, &b->reqs) {
+		struct stream_req *r = CONTAINER_OF(node, struct stream_req, link);
+		if (r->received) r->received(r);
+	}
+}
+
 static enum err batch_propose(struct stream *s, struct stream_batch *b)
 {
-	b->proposal = (struct proposal) { .done = batch_done };
+	b->proposal = (struct proposal) { .done = batch_done, .received = b->has_early_reqs ? batch_received : NULL };
 	return group_propose(s->group, &b->proposal, &b->body, b->grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES);
 }
 
@@ -315,7 +324,9 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 	if (s->machine.config.allow_msg_schedules || s->machine.delayed.count) schedules_note_record(b, r);
 	b->records++;
 	b->grows |= grows;
-	if (req) list_push_back(&b->reqs, &req->link);
+	if (!req) return OK;
+	list_push_back(&b->reqs, &req->link);
+	b->has_early_reqs |= req->received != NULL;
 	return OK;
 }
 

@@ -7,8 +7,10 @@
  * cannot tell then. */
 void stream_sync_inflight(struct stream *s, struct stream_req *req)
 {
-	if ((s->open || !list_is_empty(&s->inflight.batches)) && stream_propose_consumer(s, SLICE_NULL, req) == OK)
-		return;
+	bool must_wait = s->open || !list_is_empty(&s->inflight.batches);
+	if (must_wait && diag_fault(s->options.diag, FAULT_bug_early_acks_unread) && group_early_ack_index(s->group))
+		must_wait = false;
+	if (must_wait && stream_propose_consumer(s, SLICE_NULL, req) == OK) return;
 	sweep_complete_later(s, req, s->leading ? OK : ERR_NOT_LEADER);
 }
 

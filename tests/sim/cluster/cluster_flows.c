@@ -46,7 +46,9 @@ struct flow_world *flow_world_new(struct world *w)
 	fw->world = w;
 	for (size_t i = 0; i < COUNT_OF(targets); i++) {
 		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.CREATE.%s", targets[i]);
-		(void)snprintf(config, sizeof config, "{\"name\":\"%s\",\"num_replicas\":3}", targets[i]);
+		/* With one replica, a target can lose an output while the others store the ack of its input. */
+		(void)snprintf(config, sizeof config, "{\"name\":\"%s\",%s}", targets[i],
+			w->early ? "\"num_replicas\":1," EARLY_METADATA : "\"num_replicas\":3");
 		world_request(w, subject, config, "config");
 	}
 	world_request(

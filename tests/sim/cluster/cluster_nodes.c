@@ -367,33 +367,38 @@ static const struct {
 	const char *name;
 	bool (*inject)(struct world *w, struct machine *m); /* false: not possible now */
 	unsigned weight;
+	bool loses_nothing; /* not even what is only in memory */
 } faults[] = {
-	{ "fault: crash", fault_kill, 6 },
-	{ "fault: power loss on all", fault_blackout, 1 },
-	{ "fault: orderly stop", fault_stop, 3 },
-	{ "fault: pause", fault_pause, 2 },
-	{ "fault: clock jump", fault_clock, 1 },
-	{ "fault: one direction cut", fault_cut, 2 },
-	{ "fault: node isolated", fault_isolate, 3 },
-	{ "fault: connections reset", fault_reset, 2 },
-	{ "fault: disk full", fault_disk_full, 1 },
-	{ "network and disk space repaired", fault_heal, 10 },
-	{ "fault: disk replaced", fault_wipe, 5 },
-	{ "fault: disk restored", fault_restore, 12 },
-	{ "fault: file damaged", fault_damage, 6 },
+	{ "fault: crash", fault_kill, 6, false },
+	{ "fault: power loss on all", fault_blackout, 1, false },
+	{ "fault: orderly stop", fault_stop, 3, true },
+	{ "fault: pause", fault_pause, 2, true },
+	{ "fault: clock jump", fault_clock, 1, true },
+	{ "fault: one direction cut", fault_cut, 2, true },
+	{ "fault: node isolated", fault_isolate, 3, true },
+	{ "fault: connections reset", fault_reset, 2, true },
+	{ "fault: disk full", fault_disk_full, 1, false },
+	{ "network and disk space repaired", fault_heal, 10, true },
+	{ "fault: disk replaced", fault_wipe, 5, false },
+	{ "fault: disk restored", fault_restore, 12, false },
+	{ "fault: file damaged", fault_damage, 6, false },
 };
 
-void fault_inject(struct world *w)
+static void fault_draw(struct world *w, bool may_lose)
 {
 	unsigned total = 0, i = 0;
 	if (sim_now_ns(w->sim) < w->calm_until_ns) return;
 	for (size_t k = 0; k < COUNT_OF(faults); k++) total += faults[k].weight;
 	struct machine *m = &w->machines[sim_below(w->sim, w->machine_count)];
 	for (uint64_t ticket = sim_below(w->sim, total); ticket >= faults[i].weight; i++) ticket -= faults[i].weight;
+	if (!may_lose && !faults[i].loses_nothing) return;
 	if (!faults[i].inject(w, m)) return;
 	world_trace(w, "%s, n%u", faults[i].name, sim_node_index(m->sim));
 	sim_count(w->sim, faults[i].name);
 }
+
+void fault_inject(struct world *w) { fault_draw(w, true); }
+void fault_inject_without_loss(struct world *w) { fault_draw(w, false); }
 
 void faults_heal(struct world *w)
 {

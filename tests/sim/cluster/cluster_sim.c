@@ -29,6 +29,7 @@
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *              and are put back to earlier disks; that alone with --restores 2 (cluster_region_restores.c)
  *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
+ *   early      with --early 1: early acknowledgements lose nothing without a crash, and a bounded tail in one (cluster_early.c)
  *   mqtt       with --mqtt 1: sessions and a station get each acknowledged message in order, with QoS 2 once (cluster_devices.c)
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
@@ -102,6 +103,7 @@ void world_step(struct world *w, bool with_load)
 	if (w->flows) flow_world_step(w->flows);
 	if (w->alerts) alert_world_step(w->alerts);
 	if (w->devices) device_world_step(w->devices);
+	if (w->early) early_world_step(w->early);
 }
 
 void world_run(struct world *w, uint64_t ns, bool with_faults)
@@ -450,7 +452,9 @@ static bool violation_counts(const struct world *w)
 		{ "bug_tier_retired_forgotten", "TIER LEAKED: " }, { "bug_tier_unknown_deleted", "TIER SHARED: " },
 		{ "bug_tier_inherited_deleted", "TIER SHARED: " }, { "bug_s27_finding_forgotten", "FORGOTTEN: " },
 		{ "bug_tier_foreign_deleted", "TIER FOREIGN: " }, { "bug_mqtt_ack_before_commit", "MQTT RETAINED: " },
-		{ "bug_mqtt_probes_sent_ids", "MQTT DOUBLED: " },
+		{ "bug_mqtt_probes_sent_ids", "MQTT DOUBLED: " }, { "bug_early_ack_without_majority", "EARLY LOST: " },
+		{ "bug_early_acks_unbounded", "EARLY UNBOUNDED: " }, { "bug_early_ack_unasked", "LOST: " },
+		{ "bug_early_ack_of_flows", "FLOW LOST: " }, { "bug_early_acks_unread", "EARLY UNREAD: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -491,7 +495,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		restores_run(w);
 		return seed_end(b, seed, w);
 	}
-	if ((seed % 4 == 2 && !has_tier) || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
+	if ((seed % 4 == 2 && !has_tier && b->variant != SCENARIO_EARLY) || b->variant == SCENARIO_DEAD_LETTERS)
+		w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
 	if (b->variant == SCENARIO_SCHEMAS)
 		schemas_run(w);
@@ -501,6 +506,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		w->tier = tier_world_new(w);
 	else if (w->has_tasks)
 		w->pump = pump_world_new(w);
+	else if (b->variant == SCENARIO_EARLY)
+		early_world_run(w);
 	else if (w->has_mqtt)
 		w->devices = device_world_new(w);
 	else
@@ -611,6 +618,11 @@ static const struct batch_bug bugs[] = {
 	{ "bug_alert_state_unsaved", 10, SCENARIO_PUMP },
 	{ "bug_mqtt_ack_before_commit", 5, SCENARIO_MQTT },
 	{ "bug_mqtt_probes_sent_ids", 5, SCENARIO_MQTT },
+	{ "bug_early_ack_without_majority", 3, SCENARIO_EARLY },
+	{ "bug_early_acks_unbounded", 20, SCENARIO_EARLY },
+	{ "bug_early_ack_unasked", 10, SCENARIO_EARLY },
+	{ "bug_early_ack_of_flows", 10, SCENARIO_EARLY },
+	{ "bug_early_acks_unread", 2, SCENARIO_EARLY },
 };
 
 static bool option_variant(struct batch *b, const char *name, uint64_t value)
@@ -678,6 +690,17 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_MQTT;
 		b->floors = mqtt_floors;
 		b->floor_count = COUNT_OF(mqtt_floors);
+		return true;
+	}
+	if (strcmp(name, "--early") == 0 && value == 1) {
+		static const struct batch_floor early_floors[] = { { "early: PubAck", 2000 },
+			{ "early: node that replied early", 5 }, { "early: node at the limit", 0.5 },
+			{ "early: own write read", 50 }, { "early: leader or replica moved", 3 },
+			{ "early: message lost in a crash", 5 }, { "fault: orderly stop", 0.5 },
+			{ "output of a flow", 200 } };
+		b->variant = SCENARIO_EARLY;
+		b->floors = early_floors;
+		b->floor_count = COUNT_OF(early_floors);
 		return true;
 	}
 	if (strcmp(name, "--schemas") != 0 || value != 1) return false;

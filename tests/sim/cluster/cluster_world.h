@@ -91,6 +91,7 @@ struct world {
 	struct backup_world *backups;     /* owned; NULL in the same seeds */
 	struct tier_world *tier;          /* owned; NULL in seeds without a tier */
 	struct device_world *devices;     /* owned; NULL in seeds without MQTT */
+	struct early_world *early;        /* owned; NULL in seeds without early acknowledgements */
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
 	struct sim_client *page_readers[MACHINES_MAX]; /* owned; NULL between two requests */
@@ -141,6 +142,7 @@ enum scenario {
 	SCENARIO_MQTT,            /* only random faults, with cluster_devices.c */
 	SCENARIO_RESTORES,        /* only the last part of SCENARIO_PUMP */
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
+	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
@@ -204,6 +206,7 @@ void machine_stop(struct machine *m);
 void machine_forget_peers(struct machine *m); /* switches it off, and prepares it for a restore of all disks */
 void machines_boot_due(struct world *w);
 void fault_inject(struct world *w);
+void fault_inject_without_loss(struct world *w); /* no crash, and nothing about a disk */
 void faults_heal(struct world *w);
 
 /* ---- cluster_clients.c ---- */
@@ -232,6 +235,12 @@ uint64_t pump_world_outputs(const struct world *w, bool only_mirrored); /* that 
 struct flow_world *flow_world_new(struct world *w);
 void flow_world_step(struct flow_world *fw);
 void flow_world_audit(struct flow_world *fw);
+
+/* ---- cluster_early.c ---- */
+
+#define EARLY_METADATA "\"metadata\":{\"thebes.acks\":\"early\"}"
+void early_world_run(struct world *w); /* also starts the flows */
+void early_world_step(struct early_world *ew);
 
 /* ---- cluster_windows.c ---- */
 

@@ -10,6 +10,7 @@
 struct stream_req {
 	struct list link;
 	void (*done)(struct stream_req *r);
+	void (*received)(struct stream_req *r); /* of a record, as in struct proposal; seq is set. May be NULL */
 	enum err result;
 	uint64_t seq;    /* of the message; after a purge or delete the number of removed messages */
 	int64_t time_ns; /* of the message */
@@ -119,7 +120,7 @@ struct slice stream_inflight_last_msg_id(const struct stream *s); /* borrowed fo
 bool stream_is_behind(const struct stream *s);
 
 /* Completes r when everything proposed before is applied, so that the state read next includes every acknowledged
- * message. */
+ * message, also those that were acknowledged early. */
 void stream_sync(struct stream *s, struct stream_req *r);
 /* Does the same when a majority has confirmed that this replica still leads: the state read next also includes everything
  * that any other leader has acknowledged. ERR_FULL: too many requests wait for that. */

@@ -21,7 +21,7 @@ struct msg msg_crossed(
 	out.account = to;
 	out.queues = NULL;
 	out.queue_count = 0;
-	out.flags &= MSG_RECEIPT | MSG_TRACE_ONLY | MSG_NEEDS_NO_ACK;
+	out.flags &= MSG_RECEIPT | MSG_TRACE_ONLY | MSG_NEEDS_NO_ACK | MSG_MAY_ACK_EARLY;
 	out.preview = NULL;
 	out.lineage = NULL; /* it names streams and users of the other account */
 	return out;

@@ -267,7 +267,7 @@ static const struct {
 	{ FRAME_APPEND, BODY + 24, FAR_TOO_LARGE, "the commit index is absurd" },
 	{ FRAME_APPEND, BODY + 32, UINT32_MAX, "the body is cut" },
 	{ FRAME_APPEND, BODY + 32, 2, "the lengths of the entries do not add up" },
-	{ FRAME_APPEND, BODY + 32, (uint64_t)1 << 32 | 3, "reserved bytes are not zero" },
+	{ FRAME_APPEND, BODY + 32, (uint64_t)2 << 32 | 3, "unknown flags" },
 	{ FRAME_APPEND, BODY + 40, 0, "terms of entries fall" },
 	{ FRAME_APPEND, BODY + 40, FAR_TOO_LARGE, "an entry is of a later term than the message" },
 	{ FRAME_APPEND, BODY + 48, UINT32_MAX, "the lengths of the entries do not add up" },

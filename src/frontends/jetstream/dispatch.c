@@ -51,9 +51,8 @@ static bool must_wait_for_turn(const struct api_request *r)
  * streams or consumers, and do not synchronise with each. */
 static bool must_wait_for_early_acks(const struct api_request *r)
 {
-	api_handler *const handler = r->row->handler;
-	bool is_list = handler == api_stream_list || handler == api_consumer_list || handler == api_account_info;
-	return is_list && !r->api->membership && raft_has_early_acks(r->api->stations->groups, r->arrival_ns);
+	return r->row->order == API_ORDER_LISTS && !r->api->membership &&
+	       raft_has_early_acks(r->api->stations->groups, r->arrival_ns);
 }
 
 static bool must_be_postponed(const struct api_request *r)

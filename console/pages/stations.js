@@ -11,7 +11,7 @@ import { card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { createStation } from "./station/actions.js";
-import { figure, retentionText, stationLink } from "./station/describe.js";
+import { figure, retentionCell, stationLink } from "./station/describe.js";
 
 /** @type {import("../ui/table.js").Column<Api.StationRow>[]} */
 const COLUMNS = [
@@ -23,7 +23,7 @@ const COLUMNS = [
 	{ title: "Lag", sort: "lag", numeric: true, cell: (row) => figure(row.lag) },
 	{ title: "Dead letters", sort: "dead_letters", numeric: true, wide: true, cell: (row) => figure(row.dead_letters, "bad") },
 	{ title: "Partitions", numeric: true, wide: true, cell: (row) => count(row.partitions) },
-	{ title: "Retention", wide: true, cell: (row) => h("span.muted", retentionText(row)) },
+	{ title: "Retention", wide: true, cell: retentionCell },
 	{ title: "Last message", sort: "last_message", numeric: true, wide: true, cell: (row) => h("span.muted", timeAgo(row.last_message)) },
 ];
 

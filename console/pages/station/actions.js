@@ -30,11 +30,29 @@ function nameProblem(name) {
 /** @param {string} text */
 const listOf = (text) => text.split(/[\s,]+/).filter(Boolean);
 
+/** The limit of each retention that has one. The form also offers the later limits beside it. */
+const LIMITS = [["age", "max_age"], ["messages", "max_msgs"], ["bytes", "max_bytes"]];
+/** @param {string} name */
+const isLimit = (name) => LIMITS.some(([, limit]) => limit === name);
+
+/** @param {number} index of LIMITS @returns {Partial<Field>} */
+function limitLayout(index) {
+	return {
+		when: ({ retention }) => LIMITS.slice(0, index + 1).some(([word]) => word === retention),
+		required: false,
+		placeholder: "No limit",
+		hint: "For each partition.",
+		check: (text, { retention }) => !text && retention === LIMITS[index][0] && "This is required.",
+	};
+}
+
 /** Where a field differs from the usual one, which is below "More settings". @type {Record<string, Partial<Field>>} */
 const LAYOUT = {
 	partitions: { advanced: false },
 	replicas: { advanced: false, when: () => session.cluster },
 	retention: { half: true },
+	max_msgs: limitLayout(1),
+	max_bytes: limitLayout(2),
 	subjects: { mono: true },
 	dead_letters: { half: true },
 };
@@ -55,16 +73,17 @@ const LISTS = ["groups", ...STATION_SETTINGS.filter(({ type }) => type === "text
 /** Returns the settings whose value differs from the one that the form began with. @param {Field[]} fields @param {Values} values */
 function changesOf(fields, values) {
 	const isNewRetention = values.retention !== fields.find(({ name }) => name === "retention")?.value;
-	const changed = fields.filter(({ name, value = "" }) => values[name] !== value || (isNewRetention && name.startsWith("max_")));
-	const given = changed.filter(({ name }) => values[name] !== undefined && (values[name] !== "" || LISTS.includes(name)));
-	// With a tier, the server's default is no limit, and the form shows another one.
-	const age = fields === SETTINGS && values.tier && fields.find(({ name }) => name === "max_age");
-	if (age && values.max_age && !given.includes(age)) given.push(age);
+	const changed = fields.filter(({ name, value = "" }) => values[name] !== value || (isNewRetention && isLimit(name)));
+	const mayBeEmpty = (/** @type {string} */ name) => LISTS.includes(name) || (isLimit(name) && !isNewRetention);
+	const given = changed.filter(({ name }) => values[name] !== undefined && (values[name] !== "" || mayBeEmpty(name)));
+	// With a tier or another limit, the server does not assume the age that the form shows.
+	const age = fields === SETTINGS && (values.tier || values.max_msgs || values.max_bytes) && fields.find(({ name }) => name === "max_age");
+	if (age && values.max_age && !given.includes(age)) given.unshift(age);
 	// The server may have another default than the number that the form shows.
 	const replicas = fields === SETTINGS && session.cluster && fields.find(({ name }) => name === "replicas");
 	if (replicas && values.replicas && !given.includes(replicas)) given.push(replicas);
 	return given.map(({ name, type }) => {
-		const text = values[name];
+		const text = isLimit(name) ? values[name] || "0" : values[name];
 		const value = LISTS.includes(name) ? listOf(text) : type === "number" ? Number(text) : text;
 		return /** @type {[string, SettingValue]} */ ([name, value]);
 	});
@@ -98,7 +117,7 @@ export function createStation() {
 /** Retention by key is chosen when the station is created. @param {Field} field @param {string} [value] @returns {Field} */
 function retentionField(field, value = "") {
 	const possible = (field.options ?? []).filter(([choice]) => (choice === "key") === (value === "key"));
-	return { ...field, value, options: value ? possible : [["", "Without a limit"], ...possible] };
+	return { ...field, value, options: possible };
 }
 
 /** @param {Api.Station} station */

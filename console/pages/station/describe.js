@@ -10,9 +10,16 @@ import { badge } from "../../ui/layout.js";
 export function retentionText({ retention, max_age, max_msgs, max_bytes }) {
 	if (retention === "ack") return "Until acknowledged";
 	if (retention === "key") return "Last of each key";
-	if (retention === "messages") return `Last ${plural(max_msgs ?? 0, "message")}`;
-	if (retention === "bytes") return `Last ${bytes(max_bytes)}`;
-	return retention === "age" && max_age ? duration(max_age) : "Unlimited";
+	const amounts = [max_msgs && plural(max_msgs, "message"), max_bytes && bytes(max_bytes)].filter(Boolean).join(" or ");
+	if (max_age) return amounts ? `${duration(max_age)}, at most ${amounts}` : duration(max_age);
+	return amounts ? `Last ${amounts}` : "For ever";
+}
+
+/** Has a line for each of several limits, so that the column stays narrow. @param {Api.StationRow} row */
+export function retentionCell(row) {
+	const limits = [row.max_age && duration(row.max_age), row.max_msgs && plural(row.max_msgs, "message"), row.max_bytes && bytes(row.max_bytes)].filter(Boolean);
+	const hasSeveral = limits.length > 1 && row.retention !== "ack" && row.retention !== "key";
+	return hasSeveral ? h("div.muted.small", limits.map((limit) => h("div", limit))) : h("span.muted", retentionText(row));
 }
 
 /** @param {string} state */

@@ -48,6 +48,30 @@ static void fields_prefer_domain(json_t *fields)
 	(void)json_object_del(fields, "origin_api");
 }
 
+static bool fields_take_limits(json_t *fields)
+{
+	return !reply_is(fields, "retention", "ack") && !reply_is(fields, "retention", "key");
+}
+
+/* Drops the limits that are none, and names the retention after the first of the others. Version 0.3 exported no limit as
+ * the largest number of messages. */
+static void fields_settle_retention(json_t *fields)
+{
+	const char *retention = NULL;
+	bool had_limit = false;
+	for (size_t i = 0; i < COUNT_OF(limits); i++) {
+		if (!reply_field(fields, limits[i].key)) continue;
+		const long long value = reply_number(fields, limits[i].key);
+		had_limit = true;
+		if (value == 0 || (value == INT64_MAX && strcmp(limits[i].key, "max_msgs") == 0))
+			(void)json_object_del(fields, limits[i].key);
+		else if (!retention)
+			retention = limits[i].retention;
+	}
+	if (had_limit && fields_take_limits(fields))
+		reply_set(fields, "retention", json_string(retention ? retention : "forever"));
+}
+
 /* ---- the server's side ---- */
 
 static void fields_add_origin(json_t *fields, json_t *source, bool is_mirror)
@@ -70,19 +94,24 @@ static void fields_add_origin(json_t *fields, json_t *source, bool is_mirror)
 	buf_deinit(&name);
 }
 
-static json_t *no_limit_new(void)
+/* Returns true if a file decides about every limit of the station. A file with one limit may be of version 0.3, which
+ * could not name the others, and must not remove them. */
+static bool fields_name_all_limits(json_t *fields)
 {
-	return json_pack("{s:s,s:I}", "retention", "messages", "max_msgs", (json_int_t)INT64_MAX);
+	unsigned count = 0;
+	for (size_t i = 0; i < COUNT_OF(limits); i++) count += reply_field(fields, limits[i].key) != NULL;
+	return count > (fields_take_limits(fields) ? 1u : 0u) || reply_is(fields, "retention", "forever");
 }
 
-/* A NATS client may have given a partition no limit, or several. */
-static json_t *partition_fields(json_t *config, bool *has_more_limits)
+/* A NATS client may have added limits to the retention ack or key, which no file can name. */
+static json_t *partition_fields(json_t *config, bool shows_all_limits, bool *has_more_limits)
 {
 	json_t *fields = station_settings_of(config, true);
-	if (!reply_field(fields, "retention")) (void)json_object_update_new(fields, no_limit_new());
-	for (size_t i = 0; i < COUNT_OF(limits); i++)
+	const bool hides_limits = !shows_all_limits || !fields_take_limits(fields);
+	for (size_t i = 0; i < COUNT_OF(limits) && hides_limits; i++)
 		if (!reply_is(fields, "retention", limits[i].retention))
 			*has_more_limits |= json_object_del(fields, limits[i].key) == 0;
+	fields_settle_retention(fields);
 	return fields;
 }
 
@@ -105,10 +134,11 @@ static void station_take(struct apply_job *job, json_t *info)
 	if (!e->server) e->server = json_pack("{s:{},s:{}}", "partitions", "origins");
 	json_t *partitions = reply_field(e->server, "partitions"), *origins = reply_field(e->server, "origins");
 	buf_append_u64(&number, partition);
-	reply_set(partitions, buf_str(&number), partition_fields(config, &has_more_limits));
+	const bool shows_all_limits = job->is_export || fields_name_all_limits(e->wanted);
+	reply_set(partitions, buf_str(&number), partition_fields(config, shows_all_limits, &has_more_limits));
 	if (has_more_limits) reply_set(e->server, "has_more_limits", json_true());
 	if (has_more_limits && partition == 1 && (job->is_export || e->wanted))
-		apply_warn(job, e, "it has further limits besides that of its retention, which a file does not show");
+		apply_warn(job, e, "it has further limits besides that of its retention, which the file does not name");
 	if (reply_field(config, "mirror")) fields_add_origin(origins, reply_field(config, "mirror"), true);
 	for (size_t i = 0; i < json_array_size(sources); i++)
 		fields_add_origin(origins, json_array_get(sources, i), false);
@@ -232,7 +262,7 @@ static void station_settle(struct apply_job *job, struct apply_entry *e)
 		(void)apply_refuse(job, e, "sources", "it has more than %d sources", SOURCES_MAX);
 	if (*reply_text(e->wanted, "tier") && !reply_field(e->wanted, "retention") &&
 		!reply_field(e->wanted, "max_age"))
-		(void)json_object_update_new(e->wanted, no_limit_new()); /* as in `thebes station add` */
+		reply_set(e->wanted, "retention", json_string("forever")); /* as in `thebes station add` */
 	json_decref(station_creation(job, e));
 	if (reply_field(e->wanted, "schema_mode") && !*reply_text(e->wanted, "schema"))
 		(void)apply_refuse(job, e, "schema_mode", "schema_mode needs a schema");
@@ -245,6 +275,7 @@ static void station_settle(struct apply_job *job, struct apply_entry *e)
 	reply_set(e->wanted, "schema", json_string(buf_str(&schema)));
 	buf_deinit(&schema);
 	station_settle_origins(job, e->wanted);
+	fields_settle_retention(e->wanted);
 	station_settle_times(e->wanted);
 	station_settle_replicas(job, e);
 	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
@@ -430,8 +461,8 @@ static void station_verify(struct apply_job *job, struct apply_entry *e)
 	if (e->action == APPLY_CREATE) return;
 	if (reply_flag(e->server, "has_more_limits") && station_changes_retention(e))
 		(void)apply_refuse(job, e, NULL,
-			"a new retention would erase the further limits that a NATS client has set: change it with "
-			"`thebes station set %s` first",
+			"a new retention would erase the further limits of the station: name them in the file (0 is "
+			"none), or change it with `thebes station set %s` first",
 			e->name);
 	if (station_lowers_dead_letter_limit(e)) apply_note(e, "dead letters beyond the lower limit are removed");
 	if (after < before)

@@ -18,7 +18,8 @@ enum { REPLICAS_SENT_MAX = 100 };                  /* the server refuses far few
 
 /* ---- retention ---- */
 
-/* The retentions that have a limit, in the order of station_options.retention. Setting and configuration share the key. */
+/* The retentions that have a limit, in the order of station_options.retention. Setting and configuration share the key.
+ * A station may have several limits; the first of them names its retention. */
 static const struct limit {
 	const char *retention, *key;
 } limits[] = { [STATION_AGE] = { "age", "max_age" },
@@ -32,7 +33,7 @@ static unsigned retention_of(const struct settings *s)
 	return settings_have(s, "retention") ? STATION_ACK_BASED : STATION_AGE;
 }
 
-/* Like ack, the retention key has no limit, and retention_of returns STATION_ACK_BASED for it. */
+/* Like ack, the retentions key and forever have no limit, and retention_of returns STATION_ACK_BASED for them. */
 static bool is_by_key(const struct settings *s) { return reply_is(s->given, "retention", "key"); }
 
 /* Refuses the settings of the retention key for other stations. */
@@ -65,28 +66,62 @@ static uint64_t limit_value(const struct settings *s, unsigned retention)
 	return retention == STATION_AGE ? value / NS_PER_S * NS_PER_S : value;
 }
 
-/* Refuses a limit that is zero or too large. */
-static bool limit_check(struct settings *s, unsigned retention)
+/* Returns 0 if the settings have no such limit. Only the limit of the retention has a default. */
+static uint64_t limit_wanted(const struct settings *s, unsigned limit)
 {
-	const char *name = settings_name(s, limits[retention].key);
-	uint64_t value = limit_value(s, retention);
-	if (value > INT64_MAX) return settings_refuse(s, "%s is too large", name);
-	return value > 0 ||
-	       settings_refuse(s, "%s %s wants %s%s", settings_name(s, "retention"), limits[retention].retention, name,
-		       retention == STATION_AGE ? " of a second or more" : "");
+	return limit == retention_of(s) || settings_have(s, limits[limit].key) ? limit_value(s, limit) : 0;
 }
 
-/* Refuses a limit that the retention does not use, and the lack of the one that it uses. */
+static void config_set_limit(json_t *config, unsigned limit, uint64_t value /* 0: none */)
+{
+	const json_int_t none = limit == STATION_AGE ? 0 : -1;
+	ASSERT(value <= INT64_MAX);
+	reply_set(config, limits[limit].key, json_integer(value ? (json_int_t)value : none));
+}
+
+/* Replaces all limits. */
+static void config_set_retention(json_t *config, const struct settings *s)
+{
+	reply_set(config, "retention", json_string(reply_is(s->given, "retention", "ack") ? "interest" : "limits"));
+	for (unsigned i = 0; i < COUNT_OF(limits); i++) config_set_limit(config, i, limit_wanted(s, i));
+}
+
+/* Refuses a limit that is too large, or that would be rounded to none. 0 is valid if `may_be_none`. */
+static bool limit_check(struct settings *s, unsigned limit, bool may_be_none)
+{
+	const char *name = settings_name(s, limits[limit].key), *retention = settings_name(s, "retention");
+	const uint64_t value = limit_value(s, limit);
+	const bool is_none = settings_have(s, limits[limit].key) && settings_number(s, limits[limit].key) == 0;
+	if (value > INT64_MAX) return settings_refuse(s, "%s is too large", name);
+	if (value > 0 || (is_none && may_be_none)) return true;
+
+	(void)settings_refuse(s, "%s %s wants %s%s", retention, limits[limit].retention, name,
+		limit == STATION_AGE ? " of a second or more" : "");
+	if (is_none) buf_printf(&s->problem, "; %s forever has no limit", retention);
+	return false;
+}
+
+/* A limit alone could be meant with the default age or without it, so that age must be given too. */
+static bool further_limit_check(struct settings *s, unsigned limit)
+{
+	const unsigned retention = retention_of(s);
+	const char *name = settings_name(s, limits[limit].key), *option = settings_name(s, "retention");
+	if (retention == STATION_ACK_BASED && settings_number(s, limits[limit].key) == 0) return true;
+	if (retention == STATION_ACK_BASED)
+		return settings_refuse(s, "%s goes with %s %s, and not with %s", name, option, limits[limit].retention,
+			reply_text(s->given, "retention"));
+	if (!settings_have(s, limits[retention].key))
+		return settings_refuse(s, "%s goes with %s %s, or together with %s", name, option,
+			limits[limit].retention, settings_name(s, limits[retention].key));
+	return limit_check(s, limit, true);
+}
+
 static bool retention_check(struct settings *s)
 {
-	unsigned retention = retention_of(s);
+	const unsigned retention = retention_of(s);
 	for (unsigned i = 0; i < COUNT_OF(limits); i++)
-		if (i != retention && settings_have(s, limits[i].key))
-			return settings_refuse(s, "%s goes with %s %s, and not with %s",
-				settings_name(s, limits[i].key), settings_name(s, "retention"), limits[i].retention,
-				settings_have(s, "retention") ? reply_text(s->given, "retention")
-							      : limits[retention].retention);
-	return retention == STATION_ACK_BASED || limit_check(s, retention);
+		if (i != retention && settings_have(s, limits[i].key) && !further_limit_check(s, i)) return false;
+	return retention == STATION_ACK_BASED || limit_check(s, retention, false);
 }
 
 /* ---- other checks ---- */
@@ -185,13 +220,12 @@ static void config_mark_given(json_t *config, const struct settings *s)
 static json_t *station_new_config(struct settings *s, const char *station)
 {
 	json_t *given = json_object_get(s->given, "subjects");
-	unsigned retention = retention_of(s);
-	uint64_t value = retention == STATION_ACK_BASED ? 0 : limit_value(s, retention);
+	const uint64_t age_ns = limit_wanted(s, STATION_AGE);
 	struct slice *subjects = mem_alloc((json_array_size(given) + 1) * sizeof *subjects);
 	const struct station_options o = { .name = slice_of_str(station),
 		.partition = 1,
-		.retention = retention,
-		.retention_value = (int64_t)(retention == STATION_AGE ? value / NS_PER_S : value),
+		.retention = age_ns ? STATION_AGE : STATION_ACK_BASED, /* only to bound the duplicate window */
+		.retention_value = (int64_t)(age_ns / NS_PER_S),
 		.idempotency_window_ms = (int64_t)(settings_number(s, "dedup") / NS_PER_MS),
 		.storage = reply_is(s->given, "storage", "memory") ? STREAM_MEMORY : STREAM_FILE,
 		.replicas = (int)u64_min(settings_number(s, "replicas"), REPLICAS_SENT_MAX),
@@ -213,6 +247,7 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	buf_deinit(&text);
 	stream_config_deinit(&c);
 	if (!settings_have(s, "replicas")) (void)json_object_del(config, "num_replicas"); /* the server chooses */
+	config_set_retention(config, s);
 	config_set_stages(config, s, false);
 	if (*reply_text(s->given, "tier") && !settings_have(s, "retention") && !settings_have(s, "max_age"))
 		reply_set(config, "max_age", json_integer(0)); /* the default would remove messages before they move */
@@ -250,32 +285,37 @@ bool station_settings_check_change(struct settings *s)
 	return bounds_check(s) && subjects_check(s) && (!settings_have(s, "retention") || retention_check(s));
 }
 
-/* Changes limits without the retention. A station has one limit, so only that one can be changed; a stream that a NATS
- * client created may have several. */
+/* Returns true if the configuration has a limit after the given ones are changed. */
+static bool config_keeps_a_limit(json_t *config, const struct settings *s)
+{
+	for (unsigned i = 0; i < COUNT_OF(limits); i++)
+		if (settings_have(s, limits[i].key) ? limit_value(s, i) > 0 : reply_number(config, limits[i].key) > 0)
+			return true;
+	return false;
+}
+
+/* A station with retention ack or key has a limit only if a NATS client has set it. */
+static bool partition_check_limit(struct settings *s, unsigned limit, json_t *config, const char *label)
+{
+	const bool takes_limits = reply_is(config, "retention", "limits") && !config_is_by_key(config);
+	if (!limit_check(s, limit, config_keeps_a_limit(config, s))) return false;
+	if (takes_limits || reply_number(config, limits[limit].key) > 0) return true;
+	return settings_refuse(s, "%s goes with %s %s, which %s does not have: give both to change it",
+		settings_name(s, limits[limit].key), settings_name(s, "retention"), limits[limit].retention, label);
+}
+
+/* Adds, changes or removes the given limits, and keeps the others. A plain stream has no `infos`, and takes any limit. */
 static bool changes_set_limits(json_t *changes, struct settings *s, json_t *infos, const char *label)
 {
 	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
 		if (!settings_have(s, limits[i].key)) continue;
-		if (!limit_check(s, i)) return false;
+		if (!limit_check(s, i, true)) return false;
 		for (size_t part = 0; part < json_array_size(infos); part++)
-			if (reply_number(reply_field(json_array_get(infos, part), "config"), limits[i].key) <= 0)
-				return settings_refuse(s,
-					"%s goes with %s %s, which %s does not have: give both to change it",
-					settings_name(s, limits[i].key), settings_name(s, "retention"),
-					limits[i].retention, label);
-		reply_set(changes, limits[i].key, json_integer((json_int_t)limit_value(s, i)));
+			if (!partition_check_limit(s, i, reply_field(json_array_get(infos, part), "config"), label))
+				return false;
+		config_set_limit(changes, i, limit_value(s, i));
 	}
 	return true;
-}
-
-static void changes_set_retention(json_t *changes, const struct settings *s)
-{
-	unsigned retention = retention_of(s);
-	reply_set(changes, "retention", json_string(retention == STATION_ACK_BASED ? "interest" : "limits"));
-	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
-		json_int_t none = i == STATION_AGE ? 0 : -1;
-		reply_set(changes, limits[i].key, json_integer(i == retention ? (json_int_t)limit_value(s, i) : none));
-	}
 }
 
 bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body)
@@ -288,7 +328,7 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 			s, "%s key can be set only for a new station, and not changed", settings_name(s, "retention"));
 	if (!key_settings_check(s, has_keys)) return false;
 	if (settings_have(s, "retention"))
-		changes_set_retention(changes, s);
+		config_set_retention(changes, s);
 	else if (!changes_set_limits(changes, s, infos, label))
 		return false;
 	if (settings_have(s, "dedup"))
@@ -332,7 +372,7 @@ json_t *station_settings_of(json_t *config, bool is_station)
 		if (value > 0) reply_set(settings, limits[i].key, json_integer(value));
 		if (value > 0 && !retention) retention = limits[i].retention;
 	}
-	if (retention) reply_set(settings, "retention", json_string(retention));
+	reply_set(settings, "retention", json_string(retention ? retention : "forever"));
 	for (size_t i = 0; i < json_array_size(subjects); i++)
 		if (i > 0 || !is_station || !json_equal(own, json_array_get(subjects, i)))
 			(void)json_array_append(json_object_get(settings, "subjects"), json_array_get(subjects, i));

@@ -271,7 +271,8 @@ int64_t reply_now_ns(json_t *info);
 json_t *station_body(const struct options *o); /* returns a body that names the station of the first argument */
 /* Returns the settings of a station or group that the options give. The caller calls settings_deinit. */
 struct settings settings_of_options(const struct options *o);
-void origins_show(json_t *info); /* the mirror and the sources of a stream */
+bool config_keeps_for_ever(json_t *config); /* of a stream: no limit removes its messages */
+void origins_show(json_t *info);            /* the mirror and the sources of a stream */
 /* Returns the result, owned by the caller, also after a failure. Sets *failure in both cases, and prints nothing. */
 json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);

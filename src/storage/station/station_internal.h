@@ -101,7 +101,7 @@ struct station {
 	struct station_scheduler *scheduler; /* owned; NULL until it has led with a schedule or a delayed message */
 	struct rate_sample {
 		uint64_t at_ns, last_seq, rate;
-	} sample; /* of station_sample_rate */
+	} sample;                          /* of station_sample_rate */
 	enum early_acks_reason early_acks; /* by the catalogue's configuration */
 	bool is_deleted, is_closing, is_subscribed;
 	bool has_new_config;     /* applied in this turn */

@@ -73,7 +73,7 @@ def test_sentences_that_say_what_to_do(run):
     good(run("station", "add", "there"))
     bad(run("station", "add", "bad name"), 2, "Only alphanumeric")
     bad(run("station", "add", "r", "--replicas", "3"), 1, "10074")
-    bad(run("station", "add", "r", "--retention", "x"), 2, "age, messages, bytes, ack or key")
+    bad(run("station", "add", "r", "--retention", "x"), 2, "age, messages, bytes, ack, key or forever")
     bad(run("station", "add", "r", "--retention", "messages"), 2, "--max-msgs")
     bad(run("station", "add", "r", "--storage", "tape"), 2, "file or memory")
     bad(run("station", "add", "r", "--subjects", "fine, not fine"), 2, "--subjects", '"not fine"')
@@ -131,7 +131,7 @@ def test_the_nearest_word():
 WRONG = [
     ("pub a b --group g", "thebes pub has no option --group"), ("station ls -y", "no option --yes"), ("station ls extra", "extra"), ("check", "usage: thebes check DIR"),
     ("station ls --json=false", "takes no value"), ("station add x --partitions many", "is not a number"),
-    ("station add x --retention forever", "is not age, messages, bytes, ack or key"), ("station add x --storage disk", "is not file or memory"),
+    ("station add x --retention never", "is not age, messages, bytes, ack, key or forever"), ("station add x --storage disk", "is not file or memory"),
     ("station add x --max-bytes 1XB", "64KiB"), ("station add x --max-msgs 5", "--max-msgs goes with --retention messages"),
     ("station add x --retention ack --max-age 1h", "--max-age goes with --retention age"), ("station add x --partitions 0", "--partitions is 1 to"),
     ("sub a..b", "not a subject"), ("request a.> x", "* and >"), ("pub a b --reply c.*", "--reply"), ("bench core --msgs 0", "--msgs"), ("a " * 1025, "too many")]

@@ -39,7 +39,7 @@ def test_set_changes_what_is_given_on_every_partition(run):
     good(run("station", "set", "s", "--subjects", "a.>, b"))
     assert [config["subjects"] for config in configs(run, "s")] == [["s$1.>", "a.>", "b"], ["s$2.>"]]
     bad(run("station", "set", "s"), 2, "needs a setting")
-    bad(run("station", "set", "s", "--max-msgs", "1"), 2, "--retention messages")
+    bad(run("station", "set", "s", "--max-msgs", "1"), 2, "remove stored messages of station s", "-y")
     bad(run("station", "set", "s", "--retention", "ack", "-y"), 1, "no group", "thebes group add s NAME")
     bad(run("station", "set", "s", "--retention", "messages", "--max-msgs", "1"), 2, "remove stored messages of station s", "-y")
     assert lines(run("station", "set", "s", "--retention", "messages", "--max-msgs", "1", "-y", "-j")) == [{"station": "s", "partitions": 2, "retention": "messages", "max_msgs": 1}]

@@ -140,6 +140,39 @@ def test_overview_shows_rates_lag_findings_and_nodes(demo, visit):
     check_accessibility(page)
 
 
+@pytest.mark.bulk
+def test_a_station_has_several_limits_or_none_and_shows_early_acks(demo, visit):
+    page = visit(demo, "/stations")
+    click(page, "Create station")
+    dialog, header = page.get_by_role("dialog").last, page.locator(".page-header")
+    dialog.get_by_label("Name").fill("taps")
+    dialog.get_by_label("Maximum size", exact=True).fill("1GiB")
+    dialog.get_by_text("More settings").click()
+    dialog.get_by_label("Acknowledge messages").select_option("early")
+    expect(dialog.locator(".command")).to_have_text("thebes station add taps --max-age 1h --max-bytes 1GiB --acks early")
+    click(dialog, "Create")
+    expect(header).to_contain_text("retention: 1h, at most 1 GiB")
+    expect(header).to_contain_text("Early acks")
+
+    page.get_by_role("link", name="Settings").click()
+    expect(page.get_by_text("a crash can lose the last acknowledged messages")).to_be_visible()
+    click(page, "Change")
+    dialog.get_by_label("Maximum size", exact=True).fill("")
+    dialog.get_by_label("Maximum number").fill("500")
+    expect(dialog.locator(".command")).to_have_text("thebes station set taps --max-msgs 500 --max-bytes 0")
+    click(dialog, "Save")
+    expect(header).to_contain_text("retention: 1h, at most 500 messages")
+
+    click(page, "Change")
+    dialog.get_by_label("Keep messages").select_option("forever")
+    expect(dialog.locator(".command")).to_have_text("thebes station set taps --retention forever")
+    click(dialog, "Save")
+    expect(header).to_contain_text("retention: for ever")
+    row = visit(demo, "/stations?search=taps").get_by_role("row").filter(has_text="taps")
+    expect(row).to_contain_text(re.compile("Early acks.*For ever"))
+    demo.cli("station", "rm", "taps", "-y")
+
+
 def test_station_is_created_changed_purged_and_removed(demo, visit):
     page = visit(demo, "/stations")
     check_accessibility(page)

@@ -36,6 +36,14 @@ def test_contradictory_settings_are_refused(tmp_path):
         assert code != 0 and expected in out + err
 
 
+async def test_an_sdk_uses_a_station_with_several_limits_and_keeps_them(broker, login):
+    wire = await login(broker)
+    good(thebes("station", "add", "bounded", "--max-age", "2h", "--max-bytes", "1M", "--server", broker.url("root", "memphis")))
+    assert await wire.station("bounded", retention_type="messages", retention_value=5) == ""
+    config = (await wire.api("STREAM.INFO.bounded$1"))["config"]
+    assert (config["max_age"], config["max_msgs"], config["max_bytes"]) == (7200 * 10**9, -1, 10**6)
+
+
 async def test_both_spellings_of_a_user_and_a_token_log_in(broker, make_server, login, connect):
     for user in ("root", "root$1", "reader", "reader$1", "root$2"):
         await login(broker, user)

@@ -4,6 +4,14 @@
 
 /* ---- retention ---- */
 
+bool config_keeps_for_ever(json_t *config)
+{
+	json_t *settings = station_settings_of(config, true);
+	const bool has_no_limit = reply_is(settings, "retention", "forever");
+	json_decref(settings);
+	return has_no_limit && reply_number(config, "max_msgs_per_subject") <= 0;
+}
+
 /* Appends how long a stream keeps messages, such as "messages for 1h". */
 static void retention_print(struct buf *to, json_t *config, uint64_t partition_count)
 {
@@ -23,7 +31,7 @@ static void retention_print(struct buf *to, json_t *config, uint64_t partition_c
 	else if (reply_is(config, "retention", "workqueue"))
 		buf_append_str(to, " until they are acknowledged");
 	else if (age_ns <= 0)
-		buf_append_str(to, " without an age limit");
+		buf_append_str(to, config_keeps_for_ever(config) ? " for ever" : " without an age limit");
 	if (age_ns <= 0) return;
 	buf_append_str(to, reply_is(config, "retention", "limits") ? " for " : ", at most for ");
 	value_print_duration(to, (uint64_t)age_ns);
@@ -38,7 +46,9 @@ static json_t *station_result(const char *name, uint64_t partition_count, json_t
 	for (size_t i = 0; i < COUNT_OF(limits); i++)
 		if (reply_field(settings, limits[i]))
 			(void)json_object_set(result, limits[i], reply_field(settings, limits[i]));
-	reply_set(result, "retention", retention ? json_incref(retention) : json_null());
+	/* Scripts of version 0.3 expect null for no limit. */
+	reply_set(
+		result, "retention", reply_is(settings, "retention", "forever") ? json_null() : json_incref(retention));
 	json_decref(settings);
 	return result;
 }

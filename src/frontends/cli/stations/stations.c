@@ -147,6 +147,7 @@ static void show_limits(json_t *config)
 		duration_print(&text, reply_number(config, "max_age"));
 		(void)printf("  kept for     %s\n", buf_str(&text));
 	}
+	if (config_keeps_for_ever(config)) (void)printf("  kept         for ever\n");
 	buf_deinit(&text);
 }
 

@@ -30,7 +30,7 @@ static void append_check(const struct frame *f, struct slice in)
 	ASSERT((a.prev_index == 0) == (a.prev_term == 0));
 	frame_begin(&out, FRAME_APPEND, f->group, f->from, f->to);
 	frame_append_begin(&out, a.term, a.prev_index, a.prev_term, a.commit);
-	if (a.needs_received) frame_append_mark(&out);
+	if (a.needs_received) frame_append_mark(&out, a.is_patient);
 	while (frame_entry_next(&a, &at, &e)) {
 		ASSERT(e.term >= term && e.term <= a.term);
 		term = e.term;

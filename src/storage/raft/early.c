@@ -27,6 +27,7 @@ void early_init(struct group *g)
 
 void early_add(struct group *g, struct proposal *p)
 {
+	ASSERT(p->received || !p->is_patient);
 	p->link_by_early = (struct list) { 0 };
 	p->is_acked_early = false;
 	if (p->received) list_push_back(&g->early.waiting, &p->link_by_early);

@@ -94,10 +94,11 @@ static const char *append_decode(struct reader *r, struct frame *f)
 	a->count = decode_u32(r);
 	uint32_t flags = decode_u32(r);
 	a->needs_received = flags & 1;
+	a->is_patient = flags & 2;
 	if (r->cut || a->count > r->rest.n / FRAME_ENTRY_BYTES) return cut;
 	a->heads = decode_bytes(r, (size_t)a->count * FRAME_ENTRY_BYTES);
 	a->bodies = decode_bytes(r, r->rest.n);
-	if (flags > 1) return "unknown flags";
+	if (flags > 3 || flags == 2) return "unknown flags";
 	if (!is_position(a->prev_index, a->prev_term)) return "the entry before has an index or a term, but not both";
 	if (a->prev_term > a->term) return "the entry before is of a later term than the message";
 	if (!is_number(a->commit)) return "the commit index is absurd";
@@ -379,7 +380,10 @@ void frame_append_begin(struct frame_out *o, uint64_t term, uint64_t prev_index,
 	frame_u32(o, 0);
 }
 
-void frame_append_mark(struct frame_out *o) { le32_put(o->head.p + APPEND_FLAGS_AT, 1); }
+void frame_append_mark(struct frame_out *o, bool is_patient)
+{
+	le32_put(o->head.p + APPEND_FLAGS_AT, is_patient ? 3 : 1);
+}
 
 void frame_append_entry(struct frame_out *o, uint64_t term, enum entry_kind kind, struct slice body)
 {

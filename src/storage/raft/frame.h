@@ -41,6 +41,7 @@ struct frame_append {
 	uint64_t term, prev_index, prev_term, commit;
 	uint32_t count;
 	bool needs_received; /* the mark: early acknowledgements wait for FRAME_RECEIVED */
+	bool is_patient;     /* only with the mark: no reply waits for the sync of these entries */
 	struct slice heads;  /* count × { u64 term, u32 body bytes, u32 kind } */
 	struct slice bodies; /* concatenated */
 };
@@ -167,7 +168,7 @@ static inline void frame_u64(struct frame_out *o, uint64_t v) { buf_append_le64(
 static inline void frame_u32(struct frame_out *o, uint32_t v) { buf_append_le32(&o->head, v); }
 /* Appends the fields of an append, then each entry; bodies are borrowed until the frame is sent. */
 void frame_append_begin(struct frame_out *o, uint64_t term, uint64_t prev_index, uint64_t prev_term, uint64_t commit);
-void frame_append_mark(struct frame_out *o); /* sets needs_received */
+void frame_append_mark(struct frame_out *o, bool is_patient); /* sets needs_received */
 void frame_append_entry(struct frame_out *o, uint64_t term, enum entry_kind kind, struct slice body);
 /* Appends bytes at the end, borrowed until the frame is sent. */
 void frame_part(struct frame_out *o, struct slice part);

@@ -158,8 +158,10 @@ struct group_proposals {
 struct group_early {
 	struct list waiting, acked; /* of struct proposal: before and after that callback */
 	size_t acked_bytes;
-	struct list link_by_set; /* in raft_groups.acked_early, while `acked` is not empty */
-	bool is_at_limit;        /* a proposal has a majority, and waits for earlier ones to be applied */
+	struct list link_by_set;   /* in raft_groups.acked_early, while `acked` is not empty */
+	uint64_t urgent_index;     /* the last entry that was not appended as patient */
+	bool is_appending_patient; /* during the call of libraft that appends such entries */
+	bool is_at_limit;          /* a proposal has a majority, and waits for earlier ones to be applied */
 };
 
 struct group_barriers {

@@ -267,7 +267,9 @@ static void on_append(struct group *g, struct frame *f)
 	/* G10: libraft takes min(commit, its own last index) as committed. Correct is the last entry that was
 	 * compared. */
 	if (!group_has_bug(g, FAULT_bug_g10_commit_unclamped)) a->commit = u64_min(a->commit, a->prev_index + a->count);
+	g->early.is_appending_patient = a->is_patient;
 	append_deliver(g, f);
+	g->early.is_appending_patient = false;
 	if (a->needs_received) early_report(g, f->from, a);
 }
 

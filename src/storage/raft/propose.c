@@ -56,7 +56,10 @@ enum err group_propose(struct group *g, struct proposal *p, struct buf *body, en
 	p->term = g->raft.current_term;
 	p->link = (struct list) { 0 };
 	early_add(g, p);
-	if (raft_apply(&g->raft, &c->apply, &buffer, 1, call_done) != 0) {
+	g->early.is_appending_patient = p->is_patient;
+	const int status = raft_apply(&g->raft, &c->apply, &buffer, 1, call_done);
+	g->early.is_appending_patient = false;
+	if (status != 0) {
 		early_remove(g, p);
 		mem_free(c);
 		return ERR_NOT_LEADER;

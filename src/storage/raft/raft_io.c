@@ -188,6 +188,8 @@ static int libraft_io_append(struct raft_io *io, struct raft_io_append *req, con
 	req->cb = cb;
 	g->last += n;
 	g->appending++;
+	w->req.is_patient = g->early.is_appending_patient;
+	if (!w->req.is_patient) g->early.urgent_index = g->last;
 	log_append(g->log, &w->req, r->entries, n);
 	libraft_has_grown(g, bytes);
 	receiving_verified(g);
@@ -441,7 +443,7 @@ static bool append_send(struct group *g, uint64_t to, const struct raft_append_e
 		struct frame_out *f = group_frame(g, FRAME_APPEND, to);
 		size_t bytes = 0;
 		frame_append_begin(f, a->term, prev, prev_term, a->leader_commit);
-		if (a->n_entries && early_awaits(g, to)) frame_append_mark(f);
+		if (a->n_entries && early_awaits(g, to)) frame_append_mark(f, prev >= g->early.urgent_index);
 		for (; i < a->n_entries &&
 			(bytes == 0 || bytes + a->entries[i].buf.len <= g->set->options.chunk_bytes_max);
 			i++) {

@@ -108,7 +108,9 @@ static void batch_received(struct proposal *p)
 
 static enum err batch_propose(struct stream *s, struct stream_batch *b)
 {
-	b->proposal = (struct proposal) { .done = batch_done, .received = b->has_early_reqs ? batch_received : NULL };
+	b->proposal = (struct proposal) { .done = batch_done,
+		.received = b->has_early_reqs ? batch_received : NULL,
+		.is_patient = b->has_early_reqs && !b->has_synced_reqs };
 	return group_propose(s->group, &b->proposal, &b->body, b->grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES);
 }
 
@@ -327,6 +329,7 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 	if (!req) return OK;
 	list_push_back(&b->reqs, &req->link);
 	b->has_early_reqs |= req->received != NULL;
+	b->has_synced_reqs |= req->received == NULL;
 	return OK;
 }
 
@@ -414,6 +417,7 @@ enum err stream_propose_barrier(struct stream *s, struct stream_req *req)
 	struct stream_batch *b = s->open;
 	if (!s->leading || !b || b->barriers >= b->records) return stream_propose_consumer(s, SLICE_NULL, req);
 	b->barriers++;
+	b->has_synced_reqs = true;
 	mem_quota_charge_unchecked(&s->memory, RECORD_COST);
 	b->charged += RECORD_COST;
 	list_push_back(&b->reqs, &req->link);

@@ -28,7 +28,7 @@ struct stream_batch {
 	uint64_t ends_below;        /* and all schedules below this sequence */
 	size_t charged;             /* to stream.memory */
 	bool grows, has_epochs;
-	bool has_early_reqs; /* with a `received` callback */
+	bool has_early_reqs, has_synced_reqs; /* with and without a `received` callback */
 };
 
 /* One of the oldest messages of the stream, as limits.c needs it. */

@@ -53,6 +53,7 @@ struct block {
 	uint64_t *touched_ids;      /* owned */
 	uint32_t touched_count, touched_cap;
 	bool touches_store, is_durable;
+	bool has_patient_req, has_urgent_req;
 	uint8_t *mark;    /* owned, or NULL: made durable before the block */
 	struct list reqs; /* of log_req.link */
 };
@@ -109,8 +110,10 @@ struct journal {
 	struct block *in_flight;  /* or NULL (S1) */
 	struct block *unsynced;   /* planted bug S1: written, waits for the sync of the next */
 	struct journal_job job;
-	bool is_stalled;       /* the disk has no space for the block in flight … */
-	struct io_timer retry; /* … which is written again when this fires */
+	bool is_stalled;          /* the disk has no space for the block in flight … */
+	struct io_timer retry;    /* … which is written again when this fires */
+	uint64_t submitted_ns;    /* of the last block */
+	struct io_timer patience; /* submits an open block whose requests are all patient */
 	struct zero_job zero;
 	/* in the first pass through the slots: zeros are written ahead of the blocks up to here */
 	uint64_t zeroed_pos;

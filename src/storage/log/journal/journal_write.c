@@ -3,7 +3,9 @@
  *
  * Only one block is in flight at a time (S1), so a readable block proves that all earlier blocks were durable.
  *
- * No timer delays a commit. One timer writes the closing block when the journal has been idle for a while. */
+ * No timer delays a commit for which a reply waits. But entries that are acknowledged early would keep the disk syncing
+ * without a pause, and its thread would compete with the loop. So their blocks begin LOG_PATIENCE_MS apart, and after the
+ * turn that sends the replies. Another timer writes the closing block when the journal has been idle for a while. */
 #include "log_internal.h"
 
 enum { CLOSING_MS = 50, AGAIN_MS = 500 };
@@ -42,10 +44,13 @@ void journal_wait(struct log *l, struct log_req *req)
 {
 	if (!req || !req->done) return;
 	struct block *b = journal_last(&l->journal);
-	if (b)
-		list_push_back(&b->reqs, &req->link);
-	else
+	if (!b) {
 		req_ready(l, req);
+		return;
+	}
+	list_push_back(&b->reqs, &req->link);
+	b->has_patient_req |= req->is_patient;
+	b->has_urgent_req |= !req->is_patient;
 }
 
 uint64_t journal_last_number(const struct log *l) { return l->journal.next_number - 1; }
@@ -193,7 +198,9 @@ static void block_submit(struct log *l, struct block *b)
 	j->in_flight = b;
 	j->block_bytes_mean = (3 * j->block_bytes_mean + b->bytes) / 4;
 	slot_note_written(l, b);
+	j->submitted_ns = io_now_ns(l->io);
 	io_timer_stop(l->io, &j->idle);
+	io_timer_stop(l->io, &j->patience);
 	block_write(l, b);
 }
 
@@ -230,7 +237,7 @@ enum err journal_write_now(struct log *l)
 	return e;
 }
 
-void journal_submit(struct log *l)
+static void journal_submit_now(struct log *l)
 {
 	struct journal *j = &l->journal;
 	if (j->in_flight || l->is_dead) return;
@@ -239,6 +246,26 @@ void journal_submit(struct log *l)
 	if (!node) return;
 	struct block *b = CONTAINER_OF(node, struct block, link_by_order);
 	if (!journal_is_zeroing(l, b)) block_submit(l, b);
+}
+
+static void journal_patience_ended(struct io_timer *t)
+{
+	journal_submit_now(CONTAINER_OF(t, struct log, journal.patience));
+}
+
+void journal_submit(struct log *l)
+{
+	struct journal *j = &l->journal;
+	const struct block *b = j->open_block;
+	if (j->in_flight || l->is_dead) return;
+	if (!b || !b->has_patient_req || b->has_urgent_req || !list_is_empty(&j->waiting)) {
+		journal_submit_now(l);
+		return;
+	}
+
+	const uint64_t due_ns = j->submitted_ns + MILLIS(LOG_PATIENCE_MS), now_ns = io_now_ns(l->io);
+	if (!io_timer_is_armed(&j->patience))
+		io_timer_start(l->io, &j->patience, due_ns > now_ns ? due_ns - now_ns : 0);
 }
 
 /* Advances durable_index over the entries that lie before the end of the durable journal. Entries that were moved were
@@ -370,10 +397,12 @@ void journal_write_init(struct journal *j)
 	j->ready_task.run = journal_ready;
 	j->idle.fire = journal_idle;
 	j->retry.fire = journal_write_again;
+	j->patience.fire = journal_patience_ended;
 }
 
 void journal_write_deinit(struct log *l)
 {
 	io_timer_stop(l->io, &l->journal.idle);
 	io_timer_stop(l->io, &l->journal.retry);
+	io_timer_stop(l->io, &l->journal.patience);
 }

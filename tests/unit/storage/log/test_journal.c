@@ -405,11 +405,48 @@ static void a_table_must_fit(void **state)
 	fixture_end(&f);
 }
 
+static void nothing_done(struct log_req *req) { (void)req; }
+
+static void append_waiting(struct owner *o, struct log_req *req, uint64_t seq)
+{
+	struct buf b = { 0 };
+	body_of(&b, 1, seq, 100);
+	log_append(o->g, req, &(struct log_entry) { ENTRY_COMMAND, 1, buf_slice(&b) }, 1);
+	log_turn_end(o->f->log);
+	buf_deinit(&b);
+}
+
+static void a_patient_block_waits_for_its_timer_or_an_urgent_request(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct owner o;
+	struct waiter alone, urgent;
+	struct log_req joined = { .done = nothing_done, .is_patient = true };
+	fixture_begin(&f, &o, 1);
+	assert_null(f.log->journal.in_flight);
+
+	wait_on(&alone, &f)->is_patient = true;
+	append_waiting(&o, &alone.req, 1);
+	assert_null(f.log->journal.in_flight);
+	run(&f);
+
+	append_waiting(&o, &joined, 2);
+	assert_null(f.log->journal.in_flight);
+	append_waiting(&o, wait_on(&urgent, &f), 3);
+	assert_non_null(f.log->journal.in_flight);
+	assert_null(f.log->journal.open_block);
+	assert_false(io_timer_is_armed(&f.log->journal.patience));
+	run(&f);
+	fixture_end(&f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(completions_come_in_order_and_never_from_inside),
 		cmocka_unit_test(durable_follows_the_blocks),
+		cmocka_unit_test(a_patient_block_waits_for_its_timer_or_an_urgent_request),
 		cmocka_unit_test(a_full_disk_is_no_full_ring),
 		cmocka_unit_test(full_disk_delays_the_journal),
 		cmocka_unit_test(a_free_slot_may_be_lost_while_the_log_runs),

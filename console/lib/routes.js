@@ -59,6 +59,7 @@ export const ROUTES = [
 	{ path: "/mqtt/retained", module: "mqtt-retained", title: "Retained messages", under: "/clients", rights: ["change"] },
 	{ path: "/users", module: "users", title: "Users", section: "Operations", icon: "user", rights: ["management"] },
 	{ path: "/accounts", module: "accounts", title: "Accounts", section: "Operations", icon: "key", rights: ["system"] },
+	{ path: "/quotas", module: "quotas", title: "Quotas", section: "Operations", icon: "filter", rights: ["management", "system"] },
 	{ path: "/alerts", module: "alerts", title: "Alerts", section: "Operations", icon: "alert", rights: ["management", "system"] },
 	{ path: "/apply", module: "apply", title: "Apply", section: "Operations", icon: "upload", rights: ["change"] },
 	{ path: "/audit", module: "audit", title: "Audit log", section: "Operations", icon: "audit", rights: ["management", "system"] },

@@ -65,7 +65,9 @@ function roles({ roles: all }) {
 
 /** @param {Api.Client} client */
 const state = (client) =>
-	client.connected
+	client.slowed_by
+		? twoLines(status("Slowed", "warn"), `by the quota of its ${client.slowed_by}`)
+		: client.connected
 		? twoLines(status("Connected", "good"), ["active ", timeAgo(client.last_active)])
 		: twoLines(status(h("span", "Left ", timeAgo(client.left))), client.reason);
 

@@ -8,6 +8,7 @@
 #include "thebes/sharing.h"
 #include "thebes/stan.h"
 #include "thebes/stored_accounts.h"
+#include "thebes/stored_quotas.h"
 
 static void node_on_account(struct auth_watch *w, struct account *account)
 {
@@ -63,6 +64,7 @@ enum err node_logins_open(struct node *n)
 	n->sharing = sharing_new(&(struct sharing_parts) { &n->conf, &n->auth, &n->diag, n->server_name });
 	if (n->jetstream.catalogue)
 		n->stored_accounts = stored_accounts_new(&n->auth, n->jetstream.catalogue, &n->diag);
+	if (n->jetstream.catalogue) n->stored_quotas = stored_quotas_new(&n->auth, n->jetstream.catalogue);
 	n->oidc = oidc_new(&n->auth, &n->net, &n->conf);
 	if (auth_has_oidc(&n->auth)) node_open_resolver(n);
 	if (!auth_has_operator(&n->auth) && !auth_has_callout(&n->auth)) return OK;
@@ -87,6 +89,8 @@ void node_logins_reload(struct node *n, const struct node_reloaded *r)
 {
 	sharing_reload(n->sharing);
 	if (n->stored_accounts) stored_accounts_reload(n->stored_accounts);
+	settings_quotas(&n->quotas, &n->conf);
+	if (n->stored_quotas) stored_quotas_reload(n->stored_quotas);
 	if (auth_has_oidc(&n->auth)) node_open_resolver(n);
 	if (n->resolver) resolver_set_tls(n->resolver, r->resolver_tls);
 	if (n->resolver) resolver_reload(n->resolver);
@@ -97,6 +101,8 @@ void node_logins_close(struct node *n)
 	auth_watch_remove(&n->auth_watch);
 	stored_accounts_free(n->stored_accounts);
 	n->stored_accounts = NULL;
+	stored_quotas_free(n->stored_quotas);
+	n->stored_quotas = NULL;
 	resolver_close(n->resolver);
 	oidc_close(n->oidc);
 }

@@ -164,6 +164,8 @@ static void node_open_modules(struct node *n)
 	mem_quota_init(&n->memory, NULL, settings_memory_budget(&n->conf, memory));
 	n->auth.memory = &n->memory;
 	local_clients_init(&n->locals, &n->auth);
+	quotas_init(&n->quotas, &n->auth);
+	settings_quotas(&n->quotas, &n->conf);
 	workers_init(&n->workers, n->io, &n->diag, &n->conf.max_workers);
 	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes,
 		.node_bytes = memory,
@@ -327,6 +329,7 @@ void node_deinit(struct node *n)
 		local_clients_deinit(&n->locals);
 		if (n->websocket.clients) http_deinit(&n->websocket.http);
 		clients_deinit(&n->clients);
+		quotas_deinit(&n->quotas);
 		net_deinit(&n->net);
 		mem_quota_deinit(&n->memory);
 	}

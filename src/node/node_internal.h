@@ -15,6 +15,7 @@ struct log_sink_options settings_log(const struct conf *c);
 struct client_options settings_client(const struct conf *c);
 /* Configures users and permissions. *why gets the error. ERR_INVALID. */
 must_check enum err settings_auth(struct auth *a, const struct conf *c, struct buf *why);
+void settings_quotas(struct quotas *all, const struct conf *c); /* replaces those of the file */
 /* As nats-server: a listed user without a password counts as plain; a token is not a password. */
 bool settings_has_plain_passwords(const struct conf *c);
 /* Reads the certificates of the block `title`, blocking: before the loop runs, or on a worker. *out is NULL without

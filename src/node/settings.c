@@ -395,6 +395,27 @@ static void auth_add_account(struct arena *a, const struct conf_account *from, s
 	}
 }
 
+static void settings_put_quota(struct quotas *all, const char *account, const char *user, struct conf_quota from)
+{
+	struct quota_rates rates = { 0 };
+	if (from.msgs_per_s > 0) rates.per_s[QUOTA_MSGS] = (uint64_t)from.msgs_per_s;
+	if (from.bytes_per_s > 0) rates.per_s[QUOTA_BYTES] = (uint64_t)from.bytes_per_s;
+	quotas_put(all, QUOTA_BY_FILE, slice_of_str(account), slice_of_str(user), rates);
+}
+
+void settings_quotas(struct quotas *all, const struct conf *c)
+{
+	quotas_clear(all, QUOTA_BY_FILE);
+	for (size_t i = 0; i < c->account_count; i++) {
+		const struct conf_account *a = &c->accounts[i];
+		if (a->is_system) continue;
+		settings_put_quota(all, a->name, "", i == 0 ? c->global_quota : a->quota);
+		for (size_t k = 0; k < a->user_count; k++)
+			if (*a->users[k].name) settings_put_quota(all, a->name, a->users[k].name, a->users[k].quota);
+	}
+	quotas_commit(all);
+}
+
 enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 {
 	struct arena a;

@@ -39,7 +39,15 @@ static void node_hand_over(struct node *n)
 	if (jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
 }
 
-/* MQTT comes first, because the leader of its store is needed for the wills, and may be this node. */
+/* MQTT comes before the hand-over, because the leader of its store is needed for the wills, and may be this node. */
+static void node_drain_mqtt(struct node *n)
+{
+	n->is_draining_quotas = false;
+	mqtt_drain(n->mqtt);
+	n->is_draining_mqtt = true;
+	if (mqtt_is_drained(n->mqtt)) node_hand_over(n);
+}
+
 static void node_begin_stop(struct node *n)
 {
 	bool was_serving = n->state != NODE_STARTING;
@@ -52,9 +60,9 @@ static void node_begin_stop(struct node *n)
 		return;
 	}
 
-	mqtt_drain(n->mqtt);
-	n->is_draining_mqtt = true;
-	if (mqtt_is_drained(n->mqtt)) node_hand_over(n);
+	quotas_lift(&n->quotas);
+	n->is_draining_quotas = true;
+	if (quotas_are_drained(&n->quotas)) node_drain_mqtt(n);
 }
 
 void node_stop(struct node *n, bool at_once)
@@ -89,9 +97,10 @@ static void node_stop_flushing(struct node *n)
 void node_stop_step(struct node *n)
 {
 	if (n->state == NODE_LAME && n->clients.count == 0) node_begin_stop(n);
+	if (n->is_draining_quotas && quotas_are_drained(&n->quotas)) node_drain_mqtt(n);
 	if (n->is_draining_mqtt && mqtt_is_drained(n->mqtt)) node_hand_over(n);
 	if (n->is_handing_over && jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
-	if (n->state != NODE_STOPPING || n->is_draining_mqtt || n->is_handing_over) return;
+	if (n->state != NODE_STOPPING || n->is_draining_quotas || n->is_draining_mqtt || n->is_handing_over) return;
 	if (n->clients.count == 0 && node_audit_is_closed(n)) { /* no more requests can come */
 		n->monitor.store = (struct monitor_store) { 0 };
 		jetstream_close(&n->jetstream);
@@ -118,6 +127,7 @@ void node_lame_duck(struct node *n)
 	diag_line(&n->diag, DIAG_INFO, "Entering lame duck mode, stop accepting new clients");
 	n->state = NODE_LAME;
 	monitor_lame_duck(&n->monitor);
+	quotas_lift(&n->quotas);
 	node_close_listeners(n);
 	leafs_lame_duck(n->leafs);
 	gateways_lame_duck(n->gateways);
@@ -132,6 +142,11 @@ void node_lame_duck(struct node *n)
 /* Closes one client, and sets the timer so that the last one closes at the end of the duration. */
 static void node_lame_step(struct node *n)
 {
+	if (!quotas_are_drained(&n->quotas)) {
+		io_timer_start(n->io, &n->timer, LAME_STEP_NS_MAX / 10);
+		return;
+	}
+
 	struct list *first = list_first(&n->clients.open);
 	if (first) node_end_pulls(n, &CONTAINER_OF(first, struct client, link)->sink);
 	clients_close_one(&n->clients, CLOSE_SERVER_SHUTDOWN);

@@ -59,6 +59,7 @@ void node_users_turn_end(struct node *n)
 	const struct jetstream *js = &n->jetstream;
 	if (js->state != JETSTREAM_OPEN || !n->auth.stored.find) return;
 	if (n->stored_accounts) stored_accounts_turn_end(n->stored_accounts); /* before the logins that wait */
+	quotas_commit(&n->quotas);
 	enum stored_users_state state = node_users_state(js);
 	auth_stored_users_update(&n->auth, state, catalogue_user_count(js->catalogue));
 	if (n->resolver) resolver_turn_end(n->resolver, state != STORED_USERS_UNKNOWN);

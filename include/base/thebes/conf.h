@@ -71,12 +71,18 @@ struct conf_place {
 	uint32_t column;  /* from 1, in bytes */
 };
 
+/* For each node; 0 or -1: no limit. */
+struct conf_quota {
+	int64_t msgs_per_s, bytes_per_s;
+};
+
 struct conf_user {
 	const char *name;                           /* never NULL */
 	const char *password;                       /* plain or bcrypt; NULL: none */
 	const struct conf_permissions *permissions; /* owned; NULL: the account's default, then the server's */
 	unsigned connection_types;                  /* 0: all */
 	bool is_nkey;                               /* the name is a public key */
+	struct conf_quota quota;
 	struct conf_place place;
 };
 
@@ -95,6 +101,7 @@ struct conf_account {
 	const struct conf_permissions *default_permissions;      /* owned; NULL: none */
 	int64_t max_connections, max_subscriptions, max_payload; /* -1: no limit */
 	int64_t max_leaf_nodes;
+	struct conf_quota quota; /* that of $G is conf.global_quota */
 	struct conf_account_jetstream jetstream;
 	struct share_rules sharing;
 	struct conf_place *import_places; /* owned: one for each import */
@@ -315,6 +322,7 @@ struct conf {
 	const char *auth_user, *auth_password, *auth_token; /* the single user, or the token; plain or bcrypt */
 	uint64_t auth_timeout_ns;
 	const struct conf_permissions *default_permissions; /* owned; NULL: none */
+	struct conf_quota global_quota;
 	/* Owned. [0] is $G, with authorization.users. One has is_system, unless there is no system account. */
 	struct conf_account *accounts;
 	size_t account_count;

@@ -105,6 +105,9 @@ void io_stream_close_write(struct io_stream *s);
 /* Makes TCP acknowledge the received bytes now. Linux waits 40 ms for a reply that could carry the acknowledgement, and a
  * peer with Nagle's algorithm holds back the rest of its message for that long. */
 void io_stream_acknowledge(struct io_stream *s);
+/* From now on a failed write does not end the stream: on_end comes only after the input that the kernel has received. A
+ * pending write that fails ends with on_drain. */
+void io_stream_read_to_end(struct io_stream *s);
 /* Closes the stream and drops a pending write. Only on_close follows. Idempotent. */
 void io_stream_close(struct io_stream *s);
 

@@ -89,6 +89,7 @@ struct io_stream {
 	struct io *io;
 	const struct io_stream_ops *ops; /* NULL without an owner */
 	void *owner;
+	bool reads_to_end; /* io_stream_read_to_end */
 };
 struct io_listener {
 	struct io *io;

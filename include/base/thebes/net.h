@@ -57,10 +57,11 @@ struct net {
 	unsigned free_large_low; /* fewest spare large chunks since the last trim: that many were not needed */
 	struct io_timer trim;    /* armed while there are more spare chunks than an idle server keeps */
 	uint64_t conn_count;
-	uint64_t work;           /* cost of this turn's input so far, in units of about 100 ns; added by the owners */
-	unsigned yielding_count; /* conns that wait for the next turn (conn_yield) */
-	unsigned busy_turns;     /* turns in a row that ended with yielding conns */
-	struct list lingering;   /* streams of closed conns whose peers have not closed, oldest first (linger.c) */
+	uint64_t work;            /* cost of this turn's input so far, in units of about 100 ns; added by the owners */
+	unsigned yielding_count;  /* conns that wait for the next turn (conn_yield) */
+	unsigned busy_turns;      /* turns in a row that ended with yielding conns */
+	unsigned throttled_count; /* open conns that have ever been throttled */
+	struct list lingering;    /* streams of closed conns whose peers have not closed, oldest first (linger.c) */
 	struct io_timer linger_timer; /* for the first deadline in lingering */
 	unsigned lingering_count;     /* with those that are being closed */
 	/* Returns how many descriptors can still be opened; NULL: no limit. Set by the owner, with files_kept: the
@@ -134,7 +135,7 @@ struct conn_ops {
 };
 enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED };
 /* Reasons for a conn not to read; it reads while no bit is set. */
-enum conn_pause { CONN_PAUSE_HELD = 1, CONN_PAUSE_STALL = 2, CONN_PAUSE_MEMORY = 4 };
+enum conn_pause { CONN_PAUSE_HELD = 1, CONN_PAUSE_STALL = 2, CONN_PAUSE_MEMORY = 4, CONN_PAUSE_THROTTLE = 8 };
 
 struct conn {
 	const struct conn_ops *ops;  /* borrowed, static */
@@ -151,6 +152,8 @@ struct conn {
 	bool input_ended;      /* io reported the end of the input */
 	bool yields;           /* counted in net.yielding_count */
 	bool is_offloaded;     /* an I/O thread reads and writes the stream (io_threads.h) */
+	bool was_throttled;    /* counted in net.throttled_count */
+	uint8_t postponed_end; /* with input_ended while it is open: the enum conn_end that follows the saved input */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
 	size_t in_expected; /* size of the unfinished operation if the owner gave it (conn_expect), else 0 */
@@ -210,6 +213,10 @@ void conn_resume(struct conn *c);
 /* Stops reading for `ns`, to slow down a producer that is faster than its consumers. Saved input is delivered again
  * afterwards. */
 void conn_stall(struct conn *c, uint64_t ns);
+/* Like conn_hold and conn_resume, for long and repeated pauses. From the first one on, the conn reads in smaller pieces, and
+ * delivers all input that has reached this machine before it ends, even if the peer has reset the connection. */
+void conn_throttle(struct conn *c);
+void conn_unthrottle(struct conn *c);
 /* Limits for the work on input, in units of net.work. A PING may wait for the rest of one turn and for the next. */
 enum {
 	NET_TURN_WORK_MAX = 100 * 1024, /* about 10 ms for all conns, then the loop looks for new input */

@@ -241,6 +241,7 @@ struct auth {
 	struct auth_resolver *resolver; /* borrowed, may be NULL (auth_jwt.h) */
 	struct auth_callout *callout;   /* the same */
 	struct auth_oidc *oidc;         /* the same (auth_oidc.h) */
+	struct quotas *quotas;          /* the same (quota.h) */
 	struct slice streaming_id;      /* borrowed: the cluster id of NATS Streaming; empty: it is off */
 	bool has_late_accounts;         /* a stream may be opened before its account is known */
 	struct list watches;            /* of struct auth_watch.link */

@@ -172,6 +172,7 @@ struct client {
 	struct client_cookies *cookies; /* owned, with its texts behind it; NULL: none */
 	struct auth_session session;
 	struct auth_login login;
+	struct quota_gate *gate;      /* owned; NULL until a quota applies (thebes/quota_gate.h) */
 	char nonce[AUTH_NONCE_BYTES]; /* of its first INFO; empty: none */
 	struct map subs; /* sid -> struct client_sub (owned); during client_drop_subs only those from subs_at on */
 	size_t subs_at;
@@ -227,6 +228,7 @@ struct client_facts {
 	struct slice mqtt_client;
 	const struct account *account; /* NULL without a login */
 	const struct client_roles *roles;
+	const struct quota *slowed_by; /* NULL: no quota holds it back */
 };
 /* Returns nats-server's name for the kind of connection. */
 static inline const char *client_facts_type(const struct client_facts *f)

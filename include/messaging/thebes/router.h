@@ -157,6 +157,7 @@ struct sink_ops {
 	/* Returns false if a remote sub is known to stand for no stream. NULL: it is not known. */
 	bool (*may_be_stream)(struct sink *sink, const struct sub *s);
 	bool imports_stream; /* its SUB_PASSIVE subs pass messages to another account */
+	bool is_service; /* it handles requests or acks for the server, and neither stores them nor passes them on */
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {
@@ -319,6 +320,8 @@ bool router_is_congested(struct router *r, struct slice subject);
 bool router_is_backed_up(struct router *r, struct slice subject); /* the same with sink_ops.is_backed_up */
 /* Returns true if a stream behind a leaf connection or a gateway may store a client's message, and answer it. */
 bool router_may_store_outside(struct router *r, struct slice subject);
+/* Returns true if a client, stream, import or mapping of this cluster matches the subject. `except` may be NULL. */
+bool router_has_listener(struct router *r, struct slice subject, const struct sink *except);
 /* Returns true if there is a subscription to exactly this subject. */
 bool router_has_topic(const struct router *r, struct slice subject);
 /* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */

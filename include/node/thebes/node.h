@@ -23,6 +23,7 @@
 #include "thebes/leaf.h"
 #include "thebes/memphis.h"
 #include "thebes/monitor.h"
+#include "thebes/quota.h"
 #include "thebes/websocket_port.h"
 #include "thebes/nkey.h"
 #include "thebes/net.h"
@@ -97,6 +98,7 @@ struct node {
 	struct clients clients;
 	struct websocket_port websocket;
 	struct local_clients locals;
+	struct quotas quotas;
 	struct workers workers;
 	struct monitor monitor;
 	struct cluster cluster;    /* zeroed if the node is not part of one */
@@ -123,6 +125,7 @@ struct node {
 	struct oidc *oidc;                       /* owned */
 	struct sharing *sharing;                 /* owned */
 	struct stored_accounts *stored_accounts; /* owned; NULL without JetStream */
+	struct stored_quotas *stored_quotas;     /* the same */
 	struct stapler *stapler;                 /* owned; NULL without OCSP stapling */
 	struct proxy *proxy;                     /* owned; NULL on a single node */
 	struct auth_watch auth_watch;
@@ -132,6 +135,7 @@ struct node {
 	struct node_malloc_trim malloc_trim;
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */
+	bool is_draining_quotas;    /* stopping: slowed connections still have input */
 	bool is_draining_mqtt;      /* stopping: the ends of MQTT connections are not stored yet */
 	bool is_handing_over;       /* stopping: connections stay open until other nodes lead */
 	uint64_t lame_until_ns, close_until_ns;

@@ -41,11 +41,16 @@ static bool permissions_eq(const struct conf_permissions *a, const struct conf_p
 	       stations_eq(&a->write_stations, &b->write_stations);
 }
 
+static bool quota_eq(struct conf_quota a, struct conf_quota b)
+{
+	return a.msgs_per_s == b.msgs_per_s && a.bytes_per_s == b.bytes_per_s;
+}
+
 static bool user_eq(const struct conf_user *a, const struct conf_user *b)
 {
 	return text_eq(a->name, b->name) && text_eq(a->password, b->password) &&
 	       permissions_eq(a->permissions, b->permissions) && a->connection_types == b->connection_types &&
-	       a->is_nkey == b->is_nkey;
+	       a->is_nkey == b->is_nkey && quota_eq(a->quota, b->quota);
 }
 
 static bool users_eq(const struct conf_account *a, const struct conf_account *b)
@@ -70,7 +75,8 @@ static bool account_eq(const struct conf_account *a, const struct conf_account *
 	       permissions_eq(a->default_permissions, b->default_permissions) &&
 	       a->max_connections == b->max_connections && a->max_subscriptions == b->max_subscriptions &&
 	       a->max_payload == b->max_payload && a->max_leaf_nodes == b->max_leaf_nodes &&
-	       share_rules_equal(&a->sharing, &b->sharing) && account_jetstream_eq(&a->jetstream, &b->jetstream);
+	       quota_eq(a->quota, b->quota) && share_rules_equal(&a->sharing, &b->sharing) &&
+	       account_jetstream_eq(&a->jetstream, &b->jetstream);
 }
 
 static bool differ_accounts(const struct conf *a, const struct conf *b)

@@ -172,12 +172,11 @@ void uv_net_write_done(struct uv_net_stream *s, enum err e)
 	uv_io_enter(stream_io(s));
 	if (e != OK) {
 		s->is_broken = true;
-		if (!s->is_ended) {
+		if (!s->is_ended && !s->base.reads_to_end) {
 			uv_net_end(s, e);
 			return;
 		}
-		/* on_end was already called, because the peer had finished sending; the memory must still be
-		 * returned. */
+		/* on_end was called already, or follows the input; the memory must still be returned. */
 	}
 	if (s->base.ops->on_drain) s->base.ops->on_drain(s->base.owner);
 }
@@ -191,6 +190,13 @@ static void stream_drained(uv_write_t *req, int status)
 	uv_net_write_done(s, uv_err(status));
 }
 
+static enum io_write stream_write_failed(struct uv_net_stream *s, int status)
+{
+	s->is_broken = true;
+	if (!s->base.reads_to_end) uv_net_end(s, uv_err(status));
+	return IO_BROKEN;
+}
+
 /* Passes the rest, which the kernel did not accept, to libuv. */
 static enum io_write stream_write_rest(struct uv_net_stream *s, uv_buf_t *bufs, unsigned count)
 {
@@ -202,9 +208,7 @@ static enum io_write stream_write_rest(struct uv_net_stream *s, uv_buf_t *bufs, 
 		return IO_PENDING;
 	}
 	mem_free(w);
-	s->is_broken = true;
-	uv_net_end(s, uv_err(r));
-	return IO_BROKEN;
+	return stream_write_failed(s, r);
 }
 
 enum io_write uv_net_write(struct io_stream *stream, const struct slice *v, unsigned count)
@@ -226,11 +230,7 @@ enum io_write uv_net_write(struct io_stream *stream, const struct slice *v, unsi
 	if (total == 0) return IO_WRITTEN;
 	int n = uv_try_write(stream_uv(s), bufs, used);
 	if (n == UV_EAGAIN) n = 0;
-	if (n < 0) {
-		s->is_broken = true;
-		uv_net_end(s, uv_err(n));
-		return IO_BROKEN;
-	}
+	if (n < 0) return stream_write_failed(s, n);
 	size_t written = (size_t)n;
 	if (written == total) return IO_WRITTEN;
 	unsigned first = 0;

@@ -245,7 +245,7 @@ static struct news offload_take_mail(struct uv_offload *o)
 static void offload_write_done(struct uv_offload *o, enum err e)
 {
 	/* After a failure the owner still takes the write as pending, and may wait for it. */
-	o->is_writing = e != OK;
+	o->is_writing = e != OK && !o->stream->base.reads_to_end;
 	uv_net_write_done(o->stream, e);
 }
 

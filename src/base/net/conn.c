@@ -109,6 +109,7 @@ static void conn_release(struct conn *c)
 	list_remove_if_linked(&c->resume.link);
 	io_timer_stop(c->net->io, &c->stall);
 	conn_end_yield(c);
+	c->net->throttled_count -= c->was_throttled;
 }
 
 void conn_close(struct conn *c)
@@ -198,11 +199,16 @@ void conn_end(struct conn *c, enum conn_end why)
 static void conn_on_end(void *owner, enum err why)
 {
 	struct conn *c = owner;
+	const enum conn_end end = why == ERR_PARSE ? CONN_END_TLS
+				  : why == ERR_EOF ? CONN_END_EOF
+				  : c->broken      ? CONN_END_WRITE
+						   : CONN_END_READ;
+	const bool has_waiting_input = c->state == CONN_OPEN && (c->paused || list_is_linked(&c->resume.link));
 	c->input_ended = true;
-	if (why == ERR_PARSE)
-		conn_end(c, CONN_END_TLS);
+	if (c->was_throttled && has_waiting_input)
+		c->postponed_end = (uint8_t)end;
 	else
-		conn_end(c, why == ERR_EOF ? CONN_END_EOF : c->broken ? CONN_END_WRITE : CONN_END_READ);
+		conn_end(c, end);
 }
 
 /* ---- pauses ---- */
@@ -229,10 +235,27 @@ static void conn_unpause(struct conn *c, enum conn_pause why)
 {
 	if (!(c->paused & why)) return;
 	conn_clear_pause(c, why);
-	if (c->state == CONN_OPEN && (c->in_count || c->tls || c->websocket)) io_defer(c->net->io, &c->resume);
+	if (c->state == CONN_OPEN && (c->in_count || c->tls || c->websocket || c->was_throttled))
+		io_defer(c->net->io, &c->resume);
 }
 
 void conn_resume(struct conn *c) { conn_unpause(c, CONN_PAUSE_HELD); }
+
+void conn_throttle(struct conn *c)
+{
+	if (c->state != CONN_OPEN) return;
+	c->net->throttled_count += !c->was_throttled;
+	c->was_throttled = true;
+	io_stream_read_to_end(c->stream);
+	conn_pause(c, CONN_PAUSE_THROTTLE);
+}
+
+/* Reading starts only when the saved input is used up, so that it does not grow with each pause. */
+void conn_unthrottle(struct conn *c)
+{
+	c->paused &= (uint8_t)~CONN_PAUSE_THROTTLE;
+	if (c->state == CONN_OPEN) io_defer(c->net->io, &c->resume);
+}
 
 void conn_stall(struct conn *c, uint64_t ns)
 {
@@ -354,6 +377,11 @@ static void conn_deliver_saved_input(struct io_task *t)
 	if (c->state == CONN_OPEN && c->paused == 0 && c->in_count) conn_deliver_input(c, c->in, c->in_count);
 	if (c->websocket) conn_continue_frames(c);
 	if (c->state == CONN_OPEN && c->paused == 0 && c->tls) tls_process(c);
+	if (c->state != CONN_OPEN || c->paused || !c->was_throttled) return;
+	if (c->input_ended)
+		conn_end(c, (enum conn_end)c->postponed_end);
+	else
+		io_stream_read_start(c->stream);
 }
 
 /* Returns the buffer for new input, which must follow the saved input. With little saved input that is the scratch
@@ -366,6 +394,8 @@ uint8_t *conn_read_buffer(struct conn *c, size_t *n)
 		unsigned yielding = c->net->yielding_count;
 		*n = yielding ? size_max(NET_SCRATCH_BYTES / 2 / (1 + yielding), NET_READ_BYTES_MIN)
 			      : NET_SCRATCH_BYTES;
+		if (c->was_throttled)
+			*n = size_max(NET_THROTTLED_READ_BYTES / c->net->throttled_count, NET_READ_BYTES_MIN);
 		return c->net->scratch + NET_SCRATCH_HEAD;
 	}
 	size_t step =

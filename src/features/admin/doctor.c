@@ -9,6 +9,7 @@
 #include "thebes/json_writer.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
+#include "thebes/stored_user.h"
 
 enum { DOCTOR_RUNS_MAX = 16 }; /* of one account on one node */
 enum { FINDINGS_MAX = 1000, STATION_BYTES_MAX = 256 };
@@ -33,6 +34,9 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 	const char *stream = doctor_member(entry, "stream");
 	const json_t *details = json_object_get(entry, "details");
 	if (slice_eq_str(SLICE("region_cut_off"), doctor_member(entry, "check"))) return true; /* it names no object */
+	if (slice_eq_str(SLICE("quota_reached"), doctor_member(entry, "check")))
+		return asker_may_request(&run->asker, "THEBES.QUOTA", "LIST", NULL) &&
+		       auth_session_is_management(&run->asker.client.session);
 	if (json_object_get(details, "member") && !asker_may_see_members(&run->asker, stream)) return false;
 	const char *account = doctor_member(json_object_get(entry, "account") ? entry : details, "account");
 	return asker_may_see(

@@ -178,12 +178,12 @@ static void section_write(struct writer *w, enum apply_kind_id kind)
 	writer_end(w);
 }
 
-/* Without tags their section is left out, so that version 0.2 can apply the file. */
+/* Without tags or quotas their section is left out, so that earlier versions can apply the file. */
 static bool section_is_exported(const struct apply_job *job, enum apply_kind_id kind)
 {
-	if (kind != APPLY_TAG) return kind != APPLY_GROUP && !job->sections[kind].is_unknown;
+	if (kind != APPLY_TAG && kind != APPLY_QUOTA) return kind != APPLY_GROUP && !job->sections[kind].is_unknown;
 	for (size_t i = 0; i < job->entry_count; i++)
-		if (job->entries[i]->kind == APPLY_TAG) return true;
+		if (job->entries[i]->kind == kind) return true;
 	return false;
 }
 

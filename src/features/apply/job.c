@@ -13,7 +13,8 @@ const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT] = { [APPLY_SCHEMA] 
 	[APPLY_FLOW] = &apply_flows,
 	[APPLY_ALERT] = &apply_alerts,
 	[APPLY_TAG] = &apply_tags,
-	[APPLY_USER] = &apply_users };
+	[APPLY_USER] = &apply_users,
+	[APPLY_QUOTA] = &apply_quotas };
 
 /* ---- entries ---- */
 

@@ -64,7 +64,8 @@ enum apply_kind_id {
 	APPLY_FLOW,
 	APPLY_ALERT,
 	APPLY_TAG,
-	APPLY_USER, /* last, because a change of the caller may end its connection */
+	APPLY_USER, /* late, because a change of the caller may end its connection */
+	APPLY_QUOTA,
 	APPLY_KIND_COUNT
 };
 enum apply_action { APPLY_KEEP, APPLY_CREATE, APPLY_UPDATE, APPLY_REMOVE };
@@ -112,7 +113,7 @@ struct apply_kind {
 	apply_entry_fn *write, *remove;
 };
 extern const struct apply_kind apply_schemas, apply_tiers, apply_stations, apply_groups, apply_functions,
-	apply_connectors, apply_flows, apply_alerts, apply_tags, apply_users;
+	apply_connectors, apply_flows, apply_alerts, apply_tags, apply_users, apply_quotas;
 extern const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT];
 void apply_stations_check_subjects(struct apply_job *job);
 apply_entry_fn apply_owner_need;                                                           /* the user in `run_as` */

@@ -147,7 +147,8 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 		[CHANGE_OF_NODE] = "node",
 		[CHANGE_OF_CLUSTER] = "cluster",
 		[CHANGE_OF_REGION] = "region",
-		[CHANGE_OF_CLIENT] = "client" };
+		[CHANGE_OF_CLIENT] = "client",
+		[CHANGE_OF_QUOTA] = "quota" };
 	switch (target) {
 	case CHANGE_OF_GROUP:
 		consumer_group_print_name(group, slice_of_str(r->consumer));
@@ -167,6 +168,9 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 	case CHANGE_OF_TIER:
 	case CHANGE_OF_FUNCTION: event->name = slice_of_str(r->stream); break;
 	case CHANGE_OF_USER: event->name = slice_of_str(reply_text(answer, "name")); break;
+	case CHANGE_OF_QUOTA:
+		event->name = reply_slice(answer, reply_field(answer, "user") ? "user" : "account");
+		break;
 	case CHANGE_OF_OBJECT:
 		event->kind = r->stream;
 		event->name = slice_of_str(r->consumer);

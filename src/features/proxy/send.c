@@ -109,9 +109,18 @@ static struct slice proxy_sub_pattern(const void *item)
 	return slice_from(slice_of(s->key, s->key_bytes), s->pattern_at);
 }
 
+static bool pattern_is_of_service(struct slice pattern)
+{
+	return slice_eq(pattern, SLICE("$JS.API.>")) || slice_eq(pattern, SLICE("$JS.ACK.>")) ||
+	       slice_eq(pattern, SLICE("$JS.FC.>"));
+}
+
 struct proxy_sub *proxy_sub_get(struct proxy_account *a, struct slice pattern)
 {
 	static const struct sink_ops ops = { .deliver = proxy_sub_deliver, .has_interest = proxy_sub_has_interest };
+	static const struct sink_ops service_ops = {
+		.deliver = proxy_sub_deliver, .has_interest = proxy_sub_has_interest, .is_service = true
+	};
 	const struct slice name = a->account->name;
 	struct proxy_sub *s = map_get(&a->patterns, pattern);
 	if (s) {
@@ -119,7 +128,7 @@ struct proxy_sub *proxy_sub_get(struct proxy_account *a, struct slice pattern)
 		return s;
 	}
 	s = mem_zalloc(sizeof *s + name.n + 1 + pattern.n);
-	s->sink.ops = &ops;
+	s->sink.ops = pattern_is_of_service(pattern) ? &service_ops : &ops;
 	s->sub = (struct sub) { .sink = &s->sink, .is_private = true };
 	s->home = a;
 	s->refs = 1;

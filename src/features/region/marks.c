@@ -11,7 +11,8 @@
 #include "thebes/station_inbox.h"
 #include "thebes/stored_user.h"
 
-const char *const copied_kinds[] = { "function_source", "function", "connector", FLOW_KIND, "alert", "tag", NULL };
+const char *const copied_kinds[] = { "function_source", "function", "connector", FLOW_KIND, "alert", "tag", QUOTA_KIND,
+	NULL };
 
 struct mark mark_get(const struct catalogue *catalogue, uint64_t side, const struct object *o)
 {

@@ -58,7 +58,7 @@ bool api_region_refuses(struct api_request *r)
 		"DLS.COPY", "DLS.REJECT", NULL };
 	static const char *const of_group[] = { "DLS.RESEND", "DLS.DROP", "DLS.REFUSE", NULL };
 	static const char *const of_account[] = { "SCHEMA.ADD", "SCHEMA.ACTIVATE", "SCHEMA.DELETE", "USER.ADD",
-		"USER.UPDATE", "USER.PASSWORD", "USER.DELETE", NULL };
+		"USER.UPDATE", "USER.PASSWORD", "USER.DELETE", "THEBES.QUOTA.SET", "THEBES.QUOTA.DELETE", NULL };
 	const struct catalogue *catalogue = r->api->catalogue;
 	const struct slice account = r->account->name, stream = slice_of_str(r->stream);
 	bool is_refused = false;

@@ -10,6 +10,7 @@
 #include "thebes/leaf_link.h"
 #include "thebes/origins.h"
 #include "thebes/region.h"
+#include "thebes/stored_quotas.h"
 
 #define REGION_API "$JS.API.THEBES.REGION."
 #define SAVED_DESCRIPTION "messages that only this region had, of stream " /* and its name */

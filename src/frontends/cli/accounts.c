@@ -110,8 +110,7 @@ int cli_account_set(struct nats_conn *conn, const struct options *o)
 
 /* ---- ls ---- */
 
-/* Appends the size in the largest unit that divides it, as the options take it. */
-static void limit_print_size(struct buf *to, uint64_t bytes)
+void limit_print_size(struct buf *to, uint64_t bytes)
 {
 	static const char *const units[] = { "", "KiB", "MiB", "GiB", "TiB" };
 	size_t unit = 0;

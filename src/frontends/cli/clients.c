@@ -19,6 +19,8 @@ static void row_print_state(struct buf *to, json_t *row)
 	row_print_age(to, row, is_connected ? "last_active" : "left");
 	buf_append_str(to, " ago");
 	if (!is_connected) buf_printf(to, " (%s)", reply_text(row, "reason"));
+	if (reply_field(row, "slowed_by"))
+		buf_printf(to, ", slowed by the quota of its %s", reply_text(row, "slowed_by"));
 }
 
 static void missing_print(struct buf *to, json_t *answer)

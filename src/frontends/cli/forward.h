@@ -90,6 +90,14 @@ show_fn mqtt_show_queued_row, mqtt_show_removal, mqtt_show_retained, mqtt_show_r
 show_fn oidc_show_test, system_show_account, system_show_settings, system_warn_of_missing;
 verdict_fn balance_verdict, oidc_test_verdict, scrub_verdict, tier_claim_verdict, tier_test_verdict;
 
+/* ---- accounts.c, quotas.c ---- */
+
+/* Appends the size in the largest unit that divides it, as the options take it. */
+void limit_print_size(struct buf *to, uint64_t bytes);
+extern const struct noun quota_noun;
+prepare_fn quota_prepare_set;
+show_fn quota_show_change, quota_show_row;
+
 /* ---- logs.c ---- */
 
 /* Prints the log of the first argument, with --count and --follow. The member `origin` of a line names its writer. `warn` gets

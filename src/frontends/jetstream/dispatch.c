@@ -425,11 +425,11 @@ static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const s
 	return is_published(m) && api_handle_flow_control(CONTAINER_OF(sink, struct api_account, flow_control_sink), m);
 }
 
-static const struct sink_ops api_sink_ops = { .deliver = api_deliver };
+static const struct sink_ops api_sink_ops = { .deliver = api_deliver, .is_service = true };
 static const struct sink_ops object_sink_ops = { .deliver = api_deliver_object };
 static const struct sink_ops user_sink_ops = { .deliver = api_deliver_user_request };
-static const struct sink_ops ack_sink_ops = { .deliver = api_deliver_ack };
-static const struct sink_ops flow_control_sink_ops = { .deliver = api_deliver_flow_control };
+static const struct sink_ops ack_sink_ops = { .deliver = api_deliver_ack, .is_service = true };
+static const struct sink_ops flow_control_sink_ops = { .deliver = api_deliver_flow_control, .is_service = true };
 
 /* ---- accounts ---- */
 
@@ -466,8 +466,8 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 
 /* The system account has no streams, only the requests about the cluster. */
 static const char *const system_subjects[] = { "$JS.API.THEBES.CLUSTER.*", "$JS.API.THEBES.AUDIT.LIST",
-	"$JS.API.THEBES.DOCTOR", "$JS.API.THEBES.HISTORY.*", "$JS.API.SERVER.REMOVE", "$JS.API.SERVER.EVACUATE",
-	"$JS.API.META.LEADER.STEPDOWN", "$JS.API.META.RESCUE", "$JS.API.ACCOUNT.PURGE.*" };
+	"$JS.API.THEBES.DOCTOR", "$JS.API.THEBES.HISTORY.*", "$JS.API.THEBES.QUOTA.*", "$JS.API.SERVER.REMOVE",
+	"$JS.API.SERVER.EVACUATE", "$JS.API.META.LEADER.STEPDOWN", "$JS.API.META.RESCUE", "$JS.API.ACCOUNT.PURGE.*" };
 
 struct served_api_account {
 	struct api_account account;

@@ -6,6 +6,7 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/js_reply.h"
+#include "thebes/quota.h"
 #include "thebes/station_requests.h"
 
 #define LEFT_WITHIN_NS SECONDS(24 * 3600)
@@ -51,6 +52,7 @@ static json_t *client_row(const struct monitor *m, const struct client_facts *f)
 	put_time(o, "last_active", census_wall_ns(m, f->last_in_ns));
 	if (f->stop_wall_ns) put_time(o, "left", f->stop_wall_ns);
 	put_text_if_any(o, "reason", slice_of_str(close_reason_text(f->reason)));
+	if (f->slowed_by) put_str(o, "slowed_by", f->slowed_by->user.n ? "user" : "account");
 	buf_deinit(&text);
 	return o;
 }

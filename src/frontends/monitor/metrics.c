@@ -16,6 +16,7 @@
 #include "thebes/log_space.h"
 #include "thebes/monitor.h"
 #include "thebes/oidc.h"
+#include "thebes/quota.h"
 #include "thebes/raft_repair.h"
 #include "thebes/station_status.h"
 
@@ -127,6 +128,35 @@ static void metric_backup_ages(const struct monitor *m, struct metric_reading *r
 	}
 	buf_deinit(&account);
 	mem_free(records);
+}
+
+enum quota_figure { QUOTA_SLOWED, QUOTA_PAUSES, QUOTA_REFUSALS };
+
+static void metric_quotas(const struct monitor *m, struct metric_reading *r, enum quota_figure figure)
+{
+	if (!m->auth->quotas) return;
+	if (figure == QUOTA_SLOWED) quotas_count_slowed(m->auth->quotas);
+	LIST_EACH (at, &m->auth->quotas->all) {
+		const struct quota *q = CONTAINER_OF(at, struct quota, link);
+		const uint64_t values[] = { q->slowed_count, q->pause_count, q->refusal_count };
+		if (!quota_rates_are_set(quota_effective_rates(q))) continue;
+		r->sample.labels[0] = (const char *)q->account.p;
+		r->sample.labels[1] = (const char *)q->user.p;
+		metric_emit(r, values[figure], NULL);
+	}
+}
+
+static void metric_quota_slowed(const struct monitor *m, struct metric_reading *r)
+{
+	metric_quotas(m, r, QUOTA_SLOWED);
+}
+static void metric_quota_pauses(const struct monitor *m, struct metric_reading *r)
+{
+	metric_quotas(m, r, QUOTA_PAUSES);
+}
+static void metric_quota_refusals(const struct monitor *m, struct metric_reading *r)
+{
+	metric_quotas(m, r, QUOTA_REFUSALS);
 }
 
 enum region_figure { REGION_EPOCH, REGION_CONNECTED, REGION_LAG_MESSAGES, REGION_LAG_SECONDS };

@@ -10,6 +10,8 @@
 #define JOIN_WAIT_NS SECONDS(30) /* for the login and the leader */
 #define BUSY_PAUSE_NS MILLIS(5)
 #define UNLINKED_PAUSE_NS MILLIS(100)
+#define PREDECESSOR_WAIT_NS SECONDS(20) /* for a slowed connection with the same client id */
+#define PREDECESSOR_CHECK_NS MILLIS(100)
 enum { HELLO_BYTES_MAX = 256 * 1024, PACKET_WORK = 20, LOGIN_WORK = 200 };
 
 void mqtt_connection_log(const struct mqtt_connection *c, enum diag_level level, const char *format, ...)
@@ -60,6 +62,8 @@ static void connection_detach(struct mqtt_connection *c, enum close_reason why, 
 	client_entry_remove(&c->entry, why);
 	c->phase = PHASE_ENDED;
 	io_timer_stop(c->server->io, &c->timer);
+	io_timer_stop(c->server->io, &c->reassure);
+	quota_gate_free(&c->gate);
 	auth_login_cancel(&c->login);
 	auth_session_close(&c->session);
 	list_remove(&c->link);
@@ -256,6 +260,37 @@ static void connection_take_over_text(struct buf *to, struct slice text)
 	buf_append_slice(to, text);
 }
 
+static bool connection_is_predecessor(struct conn *conn, void *arg)
+{
+	const struct mqtt_connection *c = arg;
+	if (conn->ops != c->conn.ops) return false;
+	const struct mqtt_connection *other = CONTAINER_OF(conn, struct mqtt_connection, conn);
+	return slice_eq(buf_slice(&other->client_id), buf_slice(&c->client_id)) &&
+	       slice_eq(buf_slice(&other->user), buf_slice(&c->user));
+}
+
+/* Taking a session over closes its connection, and would drop the publishes that a quota holds back there. So the login
+ * waits for them. */
+static void connection_log_in(struct io_timer *t)
+{
+	struct mqtt_connection *c = CONTAINER_OF(t, struct mqtt_connection, timer);
+	struct mqtt_server *m = c->server;
+	struct auth *auth = m->clients->auth;
+	const bool may_wait = quotas_are_active(auth) && io_now_ns(m->io) - c->heard_ns < PREDECESSOR_WAIT_NS;
+	if (may_wait && quotas_have_slowed(auth->quotas, connection_is_predecessor, c)) {
+		t->fire = connection_log_in;
+		io_timer_start(m->io, t, PREDECESSOR_CHECK_NS);
+		return;
+	}
+
+	t->fire = connection_on_timer;
+	io_timer_start(m->io, t, JOIN_WAIT_NS);
+	c->conn.net->work += LOGIN_WORK;
+	const struct auth_credentials who = connection_credentials(c);
+	const enum auth_verdict v = auth_login(auth, &c->login, &who, &c->session);
+	if (v != AUTH_LATER) connection_on_login(&c->login, v);
+}
+
 static void connection_greet(struct mqtt_connection *c, const struct mqtt_packet *packet)
 {
 	struct mqtt_server *m = c->server;
@@ -281,11 +316,7 @@ static void connection_greet(struct mqtt_connection *c, const struct mqtt_packet
 	connection_take_over_text(&c->password, hello.password);
 	buf_append_slice(&c->hello, packet->body);
 	conn_hold(&c->conn);
-	io_timer_start(m->io, &c->timer, JOIN_WAIT_NS);
-	c->conn.net->work += LOGIN_WORK;
-	const struct auth_credentials who = connection_credentials(c);
-	const enum auth_verdict v = auth_login(m->clients->auth, &c->login, &who, &c->session);
-	if (v != AUTH_LATER) connection_on_login(&c->login, v);
+	connection_log_in(&c->timer);
 }
 
 void mqtt_check_users(struct mqtt_server *m)
@@ -310,11 +341,40 @@ size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c)
 	return of_user >= 0 ? size_min(of_server, (size_t)of_user) : of_server;
 }
 
-/* Returns false if the input has no whole packet, or the connection has ended. */
+/* A client's PINGREQ waits behind the publishes that a quota holds back, and the client would take the server for dead. */
+static void connection_reassure(struct io_timer *t)
+{
+	struct mqtt_connection *c = CONTAINER_OF(t, struct mqtt_connection, reassure);
+	if (!quota_gate_slowed_by(c->gate)) return;
+	io_timer_start(c->server->io, t, MILLIS(500) * c->terms.keepalive_s);
+	mqtt_output_answer(c, MQTT_PINGRESP, 0, &(struct mqtt_item) { 0 });
+}
+
+/* Returns false if the packet is a PUBLISH that has to wait for a quota. */
+static bool connection_pay(struct mqtt_connection *c, const struct mqtt_packet *packet, bool is_whole)
+{
+	if (packet->type != MQTT_PUBLISH || c->phase != PHASE_OPEN ||
+		packet->bytes > mqtt_connection_packet_bytes_max(c))
+		return true;
+	if (!quota_gate_bind(&c->gate, &c->conn, &c->session)) return true;
+
+	if (!is_whole) quota_gate_announce(c->gate, packet->bytes);
+	const bool is_paid = !is_whole || quota_gate_pass(c->gate, packet->bytes);
+	if (c->conn.paused & CONN_PAUSE_THROTTLE && c->terms.keepalive_s && !io_timer_is_armed(&c->reassure))
+		io_timer_start(c->server->io, &c->reassure, MILLIS(500) * c->terms.keepalive_s);
+	return is_paid;
+}
+
+/* Returns false if the input has no whole packet that may run now, or the connection has ended. */
 static bool connection_run_packet(struct mqtt_connection *c, struct slice *left)
 {
 	struct mqtt_packet packet;
-	const enum err e = mqtt_packet_take(left, &packet);
+	struct slice rest = *left;
+	const enum err e = mqtt_packet_take(&rest, &packet);
+	const bool is_paid = e == ERR_PARSE || connection_pay(c, &packet, e == OK);
+	if (!is_paid) return false;
+
+	*left = rest;
 	if (e == ERR_PARSE || (c->phase == PHASE_GREETING && packet.type != MQTT_CONNECT))
 		mqtt_connection_end(c, MQTT_MALFORMED, NULL);
 	else if (packet.bytes > mqtt_connection_packet_bytes_max(c))
@@ -371,6 +431,7 @@ static struct mqtt_connection *connection_new(struct mqtt_server *m)
 	c->server = m;
 	c->login.done = connection_on_login;
 	c->timer.fire = connection_on_timer;
+	c->reassure.fire = connection_reassure;
 	c->terms.packet_bytes_max = UINT32_MAX;
 	list_init(&c->requests);
 	list_push_back(&m->connections, &c->link);

@@ -9,6 +9,7 @@
 #define THEBES_MQTT_EDGE_H
 
 #include "server.h"
+#include "thebes/quota_gate.h"
 
 enum { MQTT_RECEIVE_MAXIMUM = 1024, MQTT_ALIASES_MAX = 64 };
 
@@ -65,6 +66,8 @@ struct mqtt_connection {
 	struct io_addr peer;
 	struct auth_login login;
 	struct auth_session session;
+	struct quota_gate *gate;  /* owned; NULL until a quota applies */
+	struct io_timer reassure; /* armed while that quota may hold back a PINGREQ */
 	struct mqtt_terms_of_client terms;
 	struct buf client_id, user, password, token, jwt;
 	struct buf hello; /* the body of CONNECT, during the login */

@@ -248,7 +248,7 @@ static struct slice stan_account_key(const void *item) { return ((const struct s
 
 static void stan_account_open(struct stan *s, struct account *account)
 {
-	static const struct sink_ops ops = { .deliver = request_deliver };
+	static const struct sink_ops ops = { .deliver = request_deliver, .is_service = true };
 	struct stan_account *a = NEW(struct stan_account);
 	struct buf subject = { 0 };
 	*a = (struct stan_account) { .stan = s, .account = account, .sink = { &ops } };

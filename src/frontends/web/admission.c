@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Refuses a call before it holds much of the port: an event stream beyond the account's connections, and a large body that
- * is too large, that the caller has no right to send, or that exceeds the account's part of the memory. */
+ * is too large, that the caller has no right to send, or that exceeds the account's part of the memory. Also refuses messages
+ * above a quota. */
 #include "web_internal.h"
 
 #include "messages/acks.h"
 #include "messages/message.h"
 #include "messages/produce.h"
+#include "thebes/quota.h"
 #include "thebes/stored_user.h"
 
 enum { BODIES_BUDGET_PARTS = 4 }; /* the bodies of one account get one of them */
@@ -21,6 +23,19 @@ bool call_admit_stream(struct call *k)
 	}
 	fair_take(&k->web->streams, &k->stream_claim, a->name, 1);
 	return true;
+}
+
+bool web_admit_messages(struct web_call *c, uint64_t count, uint64_t bytes)
+{
+	struct quota *q;
+	const uint64_t wait_ns = quota_admit_request(&c->client.session, count, bytes, &q);
+	if (wait_ns == 0) return true;
+
+	quota_count_refusal(q);
+	call_of(c)->retry_after_s = (wait_ns + NS_PER_S - 1) / NS_PER_S;
+	web_fail(c, 429, "nothing was published: the %s has reached its quota; try again in %llu s",
+		q->user.n ? "user" : "account", (unsigned long long)call_of(c)->retry_after_s);
+	return false;
 }
 
 /* ---- rights ---- */

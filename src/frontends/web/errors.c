@@ -73,9 +73,9 @@ static void error_print(struct web_call *c, struct buf *body, unsigned *status, 
 static void error_add_headers(struct web_call *c, unsigned status)
 {
 	char seconds[U64_TEXT_MAX];
+	const uint64_t limited_s = call_of(c)->retry_after_s ? call_of(c)->retry_after_s : WEB_RETRY_AFTER_S;
 	if (status == 429 || status == 503)
-		web_reply_header(
-			c, "Retry-After", slice_of(seconds, u64_text(seconds, status == 429 ? WEB_RETRY_AFTER_S : 1)));
+		web_reply_header(c, "Retry-After", slice_of(seconds, u64_text(seconds, status == 429 ? limited_s : 1)));
 	if (status != 401) return;
 	bool is_browser = web_header(c, CONSOLE_HEADER).p || web_header(c, "Sec-Fetch-Mode").p ||
 			  slice_has_prefix(web_header(c, "User-Agent"), SLICE("Mozilla/"));

@@ -48,6 +48,8 @@ void *web_state(struct web_call *c, size_t bytes, void (*deinit)(void *state));
  * share; a single call always passes. */
 must_check bool web_hold_memory(struct web_call *c, size_t bytes);
 uint64_t web_memory_share(const struct web_call *c);
+/* Charges messages to the quotas of the caller. Returns false after ending the call with 429, if it has to publish less. */
+must_check bool web_admit_messages(struct web_call *c, uint64_t count, uint64_t bytes);
 /* Calls `then` after a time; 0: in the next turn. A call has one timer, so this replaces an earlier web_after. */
 void web_after(struct web_call *c, uint64_t delay_ns, web_handler_fn *then);
 

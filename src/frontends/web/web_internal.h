@@ -135,8 +135,9 @@ struct call {
 	void (*state_deinit)(void *state);
 	struct call_timer after, room, watch;
 	web_handler_fn *on_room;
-	struct list requests; /* of api.c (owned) */
-	bool has_written;     /* since the last keep-alive */
+	struct list requests;   /* of api.c (owned) */
+	bool has_written;       /* since the last keep-alive */
+	uint64_t retry_after_s; /* of a 429; 0: WEB_RETRY_AFTER_S */
 	/* the login */
 	enum call_login login;
 	int64_t expiry_ns; /* since 1970; 0: never */

@@ -123,6 +123,7 @@ static void client_detach(struct client *c, enum close_reason why)
 	auth_login_cancel(&c->login);
 	c->timer.fire = client_drop_subs_timer;
 	client_drop_subs_timer(&c->timer);
+	quota_gate_free(&c->gate);
 	auth_session_close(&c->session);
 	list_remove(&c->link);
 	c->clients->open_count--;
@@ -198,9 +199,8 @@ static bool is_headers_violation(enum wire_error e, struct slice in)
 	return slice_eq_nocase(slice_first(in, 4), SLICE("HPUB")) && (in.p[4] == ' ' || in.p[4] == '\t');
 }
 
-/* Replies to input that could not be parsed, and logs the error with the start of the line. CONNECT is not logged
- * because it contains secrets. */
-static void client_refuse(struct client *c, enum wire_error e, struct slice in)
+/* Logs the error with the start of the line. CONNECT is not logged because it contains secrets. */
+void client_refuse(struct client *c, enum wire_error e, struct slice in)
 {
 	enum { SHOWN_BYTES_MAX = 64 };
 	const uint8_t *lf = memchr(in.p, '\n', in.n);
@@ -286,7 +286,8 @@ static size_t client_on_data(struct conn *conn, const uint8_t *p, size_t n)
 		return 0;
 	}
 	uint64_t work_max = u64_max(NET_TURN_WORK_MAX, net->work + NET_INPUT_WORK_MIN);
-	size_t used = client_run(c, p, n, work_max);
+	size_t used =
+		client_is_metered(c) ? client_run_metered(c, slice_of(p, n), work_max) : client_run(c, p, n, work_max);
 	/* Replies count as pending output too: a client that sends requests and never reads is a slow consumer. */
 	if (c->state != CLIENT_CLOSED && conn_pending_bytes_max(conn) > c->clients->options.max_pending_bytes)
 		(void)client_check_pending(c, conn_pending_bytes(conn));

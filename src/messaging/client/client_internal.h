@@ -6,6 +6,7 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/client.h"
 #include "thebes/msg_trace.h"
+#include "thebes/quota_gate.h"
 #include "thebes/stored_user.h"
 
 enum { PERMISSION_WORK = 5 }; /* cost of a permission check in units of net.work */
@@ -30,8 +31,23 @@ void client_line(struct client *c, enum diag_level level, const char *fmt, ...) 
 
 static inline bool client_can_run(const struct client *c, uint64_t work_max)
 {
-	return c->conn.net->work < work_max && !(c->conn.paused & (CONN_PAUSE_HELD | CONN_PAUSE_STALL));
+	return c->conn.net->work < work_max &&
+	       !(c->conn.paused & (CONN_PAUSE_HELD | CONN_PAUSE_STALL | CONN_PAUSE_THROTTLE));
 }
+
+/* Replies to input that could not be parsed, and closes the session. */
+void client_refuse(struct client *c, enum wire_error e, struct slice in);
+
+/* ---- metering.c ---- */
+
+/* Returns true if a quota applies to the session, or may after its login. */
+static inline bool client_is_metered(struct client *c)
+{
+	return quotas_are_active(c->clients->auth) &&
+	       (c->state != CLIENT_OPEN || quota_gate_bind(&c->gate, &c->conn, &c->session));
+}
+/* Runs the received operations as far as the quotas and `work_max` allow, and returns the bytes consumed. */
+size_t client_run_metered(struct client *c, struct slice in, uint64_t work_max);
 
 /* ---- preview.c ---- */
 
@@ -43,6 +59,7 @@ void client_request_previews(struct sink *sink); /* implements sink_ops.request_
 /* ---- ops.c ---- */
 
 void client_op_run(struct client *c, const struct wire_op *op);
+void client_login(struct client *c); /* with the credentials of the last CONNECT, or none */
 /* The maximum number of subscriptions of an open session: the lower limit of server and account. */
 int64_t client_subs_max(const struct client *c);
 /* The credentials of the last CONNECT; borrowed. */

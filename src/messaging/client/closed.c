@@ -24,7 +24,8 @@ void client_facts_of(const struct client *c, struct client_facts *f)
 		.user = auth_session_name(&c->session),
 		.account = c->session.account,
 		.is_websocket = c->conn.websocket != NULL,
-		.roles = &c->roles };
+		.roles = &c->roles,
+		.slowed_by = quota_gate_slowed_by(c->gate) };
 	conn_tls_names(&c->conn, &f->tls_version, &f->tls_cipher);
 }
 
@@ -67,6 +68,7 @@ static void closed_clients_add(struct clients *s, struct client_facts f, struct 
 	if (roles) client_roles_retire(&ended->roles, roles);
 	ended->facts = f;
 	ended->facts.roles = &ended->roles;
+	ended->facts.slowed_by = NULL;
 	list_push_front(&s->closed, &ended->link);
 	map_put(&s->closed_by_id, ended);
 	s->closed_count++;

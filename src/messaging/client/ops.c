@@ -27,7 +27,9 @@ static void client_logout(struct client *c)
 	c->state = CLIENT_HELLO;
 	client_roles_clear(&c->roles);
 	object_routes_deinit(&c->object_routes);
+	quota_gate_free(&c->gate);
 	auth_session_close(&c->session);
+	if (quotas_are_active(c->clients->auth)) conn_stall(&c->conn, 0); /* the rest of the input may be metered */
 }
 
 /* Removes a part of the subscriptions in each turn: a million take seconds. */
@@ -133,7 +135,7 @@ struct auth_credentials client_credentials(const struct client *c)
 	};
 }
 
-static void client_login(struct client *c)
+void client_login(struct client *c)
 {
 	struct auth_credentials who = client_credentials(c);
 	c->login.done = client_login_done;

@@ -77,7 +77,12 @@ void client_timer_fired(struct io_timer *t)
 		return;
 	}
 	uint64_t now = io_now_ns(c->clients->io);
-	if (client_ping_is_due(c, now)) client_ping(c, now);
+	/* The PONG would wait behind the input that a quota holds back. And if the client has closed its socket, a PING
+	 * would make its kernel discard what it has not sent yet. */
+	if (quota_gate_slowed_by(c->gate))
+		c->pings_out = 0;
+	else if (client_ping_is_due(c, now))
+		client_ping(c, now);
 	if (c->state != CLIENT_CLOSED) client_timer_start(c, client_ping_interval_ns(c));
 }
 

@@ -1,3 +1,3 @@
 thebes_module(leaf
 	SOURCES leafs.c connection.c greeting.c accept.c solicit.c remote.c redial.c reread.c announce.c ack_routes.c subs.c link.c messages.c notices.c queues.c rules.c protocol.c
-	DEPS base jwt io diag conf wire net auth router event PRIVATE_DEPS PkgConfig::JANSSON)
+	DEPS base jwt io diag conf wire net auth quota router event PRIVATE_DEPS PkgConfig::JANSSON)

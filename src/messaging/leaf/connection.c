@@ -101,6 +101,7 @@ static void leaf_on_drop_timer(struct io_timer *t)
 
 static void leaf_end_session(struct leaf *l)
 {
+	quota_gate_free(&l->gate);
 	if (l->is_bound)
 		auth_session_release(&l->session);
 	else
@@ -220,7 +221,8 @@ static void leaf_ping(struct leaf *l)
 {
 	const struct conf *conf = l->leafs->host.conf;
 	uint64_t now = io_now_ns(l->leafs->io);
-	if (l->ping.input_ns > l->ping.sent_ns) l->ping.unanswered = 0; /* a PONG may wait behind much other input */
+	/* A PONG may wait behind much other input. */
+	if (l->ping.input_ns > l->ping.sent_ns || quota_gate_slowed_by(l->gate)) l->ping.unanswered = 0;
 	if (++l->ping.unanswered > conf->ping_max) {
 		l->leafs->stats.stale_count++;
 		leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
@@ -302,6 +304,24 @@ static void leaf_refuse_input(struct leaf *l, enum wire_error e)
 	leaf_refuse(l, "Parse Error", "%s", wire_error_text(e));
 }
 
+/* The private connection of a region carries the server's own work. */
+static bool leaf_is_metered(struct leaf *l)
+{
+	return l->state == LEAF_OPEN && !l->is_private && quota_gate_bind(&l->gate, &l->conn, &l->session);
+}
+
+/* Returns false if the operation is a message that has to wait for a quota. */
+static bool leaf_pay(struct leaf *l, const struct leaf_op *op)
+{
+	if (op->verb != LEAF_MSG || !leaf_is_metered(l)) return true;
+	return quota_gate_pass_msg(l->gate, &(struct quota_msg) { .subject = op->subject,
+						    .reply = op->reply,
+						    .header = op->header,
+						    .payload = op->payload,
+						    .from = &l->sink,
+						    .delivered_count = l->traffic.out_msgs });
+}
+
 /* Runs the received operations until net.work reaches the limit, and returns the bytes consumed. */
 static size_t leaf_run_all(struct leaf *l, struct slice in, uint64_t work_max)
 {
@@ -313,6 +333,8 @@ static size_t leaf_run_all(struct leaf *l, struct slice in, uint64_t work_max)
 		if (result == WIRE_BODY) conn_expect(&l->conn, op.bytes);
 		if (result == WIRE_BAD) leaf_refuse_input(l, op.error);
 		if (result != WIRE_OP) break;
+		const bool is_paid = leaf_pay(l, &op);
+		if (!is_paid) break;
 		used += op.bytes;
 		net->work++;
 		bool was_open = l->state == LEAF_OPEN;

@@ -14,6 +14,7 @@
 #include "thebes/leaf_rules.h"
 #include "thebes/notices.h"
 #include "thebes/object_routes.h"
+#include "thebes/quota_gate.h"
 #include "thebes/redial.h"
 
 #define LOOP_PREFIX "$LDS."
@@ -158,6 +159,7 @@ struct leaf {
 	struct auth_session session;
 	bool is_bound; /* the session has an account, and no user: auth_session_of_account */
 	uint64_t payload_bytes_max, permissions_hash;
+	struct quota_gate *gate;     /* owned; NULL until a quota applies */
 	struct leaf_account *home;   /* shared (ref) from OPEN until the leaf is freed */
 	struct list link_by_account; /* in home.open */
 	struct leaf_rules sends, receives;

@@ -386,6 +386,18 @@ bool router_may_store_outside(struct router *r, struct slice subject)
 	return may_store;
 }
 
+bool router_has_listener(struct router *r, struct slice subject, const struct sink *except)
+{
+	struct match *match = match_pin(r, subject);
+	bool found = false;
+	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
+		const struct sub *s = r->slots[match->slots[i]];
+		found = s->leaf == SUB_NO_LEAF && s->sink != except && !s->sink->ops->is_service;
+	}
+	match_unpin(r, match);
+	return found;
+}
+
 bool router_has_topic(const struct router *r, struct slice subject) { return map_get(&r->topics, subject) != NULL; }
 
 struct sub *router_find(struct router *r, const struct sink *sink, struct slice subject)

@@ -225,7 +225,9 @@ bool link_try(struct link *l, const struct options *o, int timeout_ms)
 	link_putf(l, "CONNECT "
 		     "{\"verbose\":false,\"pedantic\":false,\"lang\":\"c\",\"version\":\"1\",\"name\":\"loadgen\","
 		     "\"protocol\":1,"
-		     "\"headers\":true,\"echo\":true}\r\n");
+		     "\"headers\":true,\"echo\":true");
+	if (o->user) link_putf(l, ",\"user\":\"%s\"", o->user);
+	link_putf(l, "}\r\n");
 	link_sync(l);
 	return true;
 }

@@ -23,6 +23,7 @@
 
 struct options {
 	const char *host;
+	const char *user; /* without a password; NULL: no login */
 	int port;
 	int receiver_port; /* of another server, behind a leaf connection; 0: `port` */
 	bool websocket;    /* `port` is one for WebSocket */

@@ -38,7 +38,8 @@ static void usage(FILE *to)
 	fputs("usage: loadgen MODE [--host 127.0.0.1] [--port 4222] [--seconds 1] [--warmup 0.3] [--count N] [--size "
 	      "128] [--clients 4]\n"
 	      "               [--window 1000] [--rate N] [--batch 500] [--pid PID] [--stream load0] [--keep] [--last]\n"
-	      "               [--websocket] [--keys N] [--repeats PERCENT] [--burst 1] [--file PATH] [-- COMMAND "
+	      "               [--websocket] [--keys N] [--repeats PERCENT] [--burst 1] [--file PATH] [--user NAME] [-- "
+	      "COMMAND "
 	      "...]\n\n",
 		to);
 	for (unsigned i = 0; i < MODES; i++) fprintf(to, "  %-8s %s\n", modes[i].name, modes[i].help);
@@ -63,6 +64,7 @@ enum {
 	OPT_PID,
 	OPT_STREAM,
 	OPT_FILE,
+	OPT_USER,
 	OPT_KEEP,
 	OPT_LAST
 };
@@ -76,7 +78,7 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "stream", required_argument, NULL, OPT_STREAM }, { "keep", no_argument, NULL, OPT_KEEP },
 	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS },
 	{ "burst", required_argument, NULL, OPT_BURST }, { "file", required_argument, NULL, OPT_FILE },
-	{ "repeats", required_argument, NULL, OPT_REPEATS },
+	{ "repeats", required_argument, NULL, OPT_REPEATS }, { "user", required_argument, NULL, OPT_USER },
 	{ "receiver-port", required_argument, NULL, OPT_RECEIVER_PORT },
 	{ "websocket", no_argument, NULL, OPT_WEBSOCKET }, { 0 } };
 
@@ -110,6 +112,7 @@ static void option_set(struct options *o, int option)
 	case OPT_PID: o->pid = (int)number(optarg, 1 << 22); break;
 	case OPT_STREAM: o->stream = optarg; break;
 	case OPT_FILE: o->file = optarg; break;
+	case OPT_USER: o->user = optarg; break;
 	case OPT_KEEP: o->keep = true; break;
 	case OPT_LAST: o->last = true; break;
 	default: usage(stderr); exit(2);

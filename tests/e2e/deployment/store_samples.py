@@ -642,9 +642,23 @@ class FlowNumbers:
         assert (day["window_start"][10:], day["kinds"], day["spread"], day["tiny"]) == ("T00:00:00+09:00", 2, 1.73205080756888, 9e-50)
 
 
+class Quotas:
+    """Level 7: the quotas of the operator and of an account."""
+
+    async def write(self, site):
+        site.start()("quota", "set", "root", "--bytes-per-sec", "1MiB")  # in a checkpoint
+        Admin(site.start().server, "admin", "p")("quota", "set", "--account", "$G", "--msgs-per-sec", 5000)  # in the journal
+
+    async def check(self, site):
+        admin = site.start()
+        assert admin.json("quota", "set", "root", "--msgs-per-sec", 900)["effective"] == {"msgs_per_sec": 900, "bytes_per_sec": 2**20}
+        assert [row.split()[1:5] for row in admin("quota", "ls").splitlines()[1:]] == [["(all)", "5000", "-", "operator"], ["root", "900", "1MiB", "account"]]
+
+
 SAMPLES = {"early-acks": EarlyAcks(), "flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(), "meanings": Meanings(),
            "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
+           "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(),
+           "quotas": Quotas()}
 
 
 async def write_sample(name, folder):

@@ -201,3 +201,14 @@ async def test_version_0_2_switches_in_both_directions(make_region, west):
     await east.promote()
     assert (await east.do("DLS.LIST.in"))["total"] == 0 and (await west.do("DLS.LIST.in"))["total"] == 3
     assert [row["name"] for row in (await east.do("THEBES.FLOW.LIST"))["flows"]] == ["f"]
+
+
+async def test_the_quotas_of_users_are_copied_and_change_in_the_writable_region_alone(make_region):
+    east, west = [await make_region(name) for name in ("east", "west")]
+    good(east.run("quota", "set", "admin", "--msgs-per-sec", 100_000))
+    await west.follow(east)
+    await eventually(lambda: west.do("THEBES.QUOTA.LIST"), lambda found: [q["msgs_per_sec"] for q in found["quotas"]] == [100_000], "the quota")
+    assert await west.refusal("THEBES.QUOTA.DELETE", {"user": "admin"}) == READ_ONLY
+
+    good(east.run("quota", "rm", "admin"))
+    await eventually(lambda: west.do("THEBES.QUOTA.LIST"), lambda found: found["quotas"] == [], "its removal")

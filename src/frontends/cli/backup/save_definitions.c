@@ -8,7 +8,7 @@
 
 /* In the order of a restore: each comes after those that it names. */
 static const char *const object_kinds[] = { "account", "tier", "connector", "function_source", "function", "alert",
-	"flow", "tag" };
+	"flow", "tag", "quota" };
 
 struct reading {
 	struct transfer *transfer; /* borrowed, like the others */

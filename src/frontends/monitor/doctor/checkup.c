@@ -242,6 +242,7 @@ static bool checkup_step(struct report_rest *rest, const struct monitor *m, stru
 	rest->is_waiting = progress == WALK_WAITS;
 	if (progress != WALK_DONE) return true;
 	if (k->station.n == 0) checkup_check_node(k);
+	if (k->station.n == 0) checkup_check_quotas(k);
 	checkup_print(&out->body, k, m);
 	return false;
 }

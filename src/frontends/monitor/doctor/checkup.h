@@ -88,6 +88,9 @@ void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, st
 void checkup_check_regions(struct checkup *k);
 void checkup_check_copy(struct checkup *k, const struct walk_item *item);
 
+/* quota_checks.c */
+void checkup_check_quotas(struct checkup *k);
+
 /* node_checks.c */
 void checkup_note_stream(struct checkup *k, const struct station_status *stream); /* of any account */
 void checkup_check_node(struct checkup *k);                                       /* after the last stream */

@@ -314,6 +314,13 @@ void produce_check_right(struct web_call *c)
 	partitions_deinit(&station);
 }
 
+static uint64_t produce_bytes(const struct produce *p)
+{
+	uint64_t bytes = 0;
+	for (size_t i = 0; i < p->batch.count; i++) bytes += p->outcomes[i].subject.n + item_bytes(&p->batch.items[i]);
+	return bytes;
+}
+
 void produce_start(struct produce *p, web_handler_fn *then)
 {
 	struct web_call *c = p->call;
@@ -339,7 +346,7 @@ void produce_start(struct produce *p, web_handler_fn *then)
 	p->then = then;
 	bool is_routed = produce_route(p, choice, subjects);
 	mem_free(subjects);
-	if (is_routed) produce_check_interest(p, 0);
+	if (is_routed && web_admit_messages(c, p->batch.count, produce_bytes(p))) produce_check_interest(p, 0);
 }
 
 /* ---- routes ---- */

@@ -200,7 +200,7 @@ static void create_read_done(struct web_call *c, const struct store_msg *m)
 void rest_key_put(struct web_call *c)
 {
 	struct key_call *k = key_open(c, true);
-	if (!k) return;
+	if (!k || !web_admit_messages(c, 1, k->store.subject.n + c->body.n)) return;
 	k->store.skips_denied = true;
 	if (change_expected_seq(c) == 0)
 		store_read(&k->store, STORE_LAST, 0, create_read_done);
@@ -211,7 +211,7 @@ void rest_key_put(struct web_call *c)
 void rest_key_remove(struct web_call *c)
 {
 	struct key_call *k = key_open(c, false);
-	if (!k) return;
+	if (!k || !web_admit_messages(c, 1, k->store.subject.n)) return;
 	bool purges = web_flag(c, "purge");
 	struct buf header = { 0 };
 	header_start(&header, 0, NULL);

@@ -3,6 +3,8 @@
  * description is stored, readers get the old object. */
 #include "object.h"
 
+#include "thebes/quota.h"
+
 enum { CHUNKS_IN_FLIGHT_MAX = 8, CHUNK_BYTES = 128 * 1024, OBJECT_ID_BYTES = 11 };
 
 struct chunk_write {
@@ -17,6 +19,7 @@ struct upload {
 	size_t chunk_bytes, in_flight;
 	uint64_t bytes, chunks;
 	bool has_all_input;
+	bool waits_for_quota;
 	struct chunk_write writes[CHUNKS_IN_FLIGHT_MAX];
 	/* The chunks are removed if the call ends while this is set. */
 	bool has_loose_chunks;
@@ -137,12 +140,33 @@ static bool chunk_send(struct upload *u, struct slice chunk)
 	return true;
 }
 
+static void upload_resume(struct web_call *c)
+{
+	struct upload *u = c->state;
+	u->waits_for_quota = false;
+	upload_continue(u);
+}
+
+/* An upload that has begun is slowed down, because a refusal would discard its chunks. */
+static void upload_pay(struct upload *u, size_t bytes)
+{
+	struct web_call *c = u->object.store.call;
+	struct quota *q;
+	const uint64_t wait_ns = quota_admit_request(&c->client.session, 1, u->object.store.subject.n + bytes, &q);
+	if (wait_ns == 0) return;
+	u->waits_for_quota = true;
+	web_body_pause(c, true);
+	web_after(c, u64_min(wait_ns, SECONDS(1)), upload_resume); /* the quota may be raised meanwhile */
+}
+
 static void upload_continue(struct upload *u)
 {
 	struct web_call *c = u->object.store.call;
+	if (u->waits_for_quota) return;
 	while (u->in_flight < CHUNKS_IN_FLIGHT_MAX && u->input.n >= (u->has_all_input ? 1 : u->chunk_bytes)) {
 		struct slice chunk = slice_first(buf_slice(&u->input), u->chunk_bytes);
-		if (!chunk_send(u, chunk)) return;
+		upload_pay(u, chunk.n);
+		if (u->waits_for_quota || !chunk_send(u, chunk)) return;
 		buf_consume(&u->input, chunk.n);
 	}
 	if (!u->has_all_input)
@@ -176,7 +200,7 @@ static void upload_store_found(struct web_call *c, json_t *info, size_t tag)
 void rest_object_upload(struct web_call *c)
 {
 	struct upload *u = object_open(c, sizeof *u, upload_deinit);
-	if (!u) return;
+	if (!u || !web_admit_messages(c, 1, 0)) return; /* its description */
 	struct store *s = &u->object.store;
 	uint8_t random[OBJECT_ID_BYTES];
 	struct buf id = { 0 };

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+// The quotas of the account and its users; for users of the system account, those of all accounts.
+import { send } from "../lib/api.js";
+import { command } from "../lib/command.js";
+import { h } from "../lib/dom.js";
+import { bytes, count, parseSize, sizeOption } from "../lib/format.js";
+import { href } from "../lib/router.js";
+import { can } from "../lib/session.js";
+import { commandLine } from "../ui/code.js";
+import { button, menu } from "../ui/controls.js";
+import { confirm, formDialog } from "../ui/dialog.js";
+import { card, notice, pageHeader, status } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { listQuery, pager, table } from "../ui/table.js";
+
+const QUOTAS_A_PAGE = 256;
+const SOURCES = { file: "Configuration file", operator: "Operator", account: "Account" };
+
+/** @typedef {import("../ui/form.js").Field} Field */
+/** @typedef {{account?: string, user?: string}} Owner */
+
+/** Only the system account names accounts. @type {(owner: Owner) => Owner} */
+const ownerOf = ({ account, user }) => ({ account: (can("system") && account) || undefined, user: user || undefined });
+
+/** @type {(quota: Api.Quota) => string} */
+const titleOf = ({ account, user }) => (user ? `user ${user}` : `account ${account}`);
+
+/** @param {Api.Quota} [quota] a new one without it */
+function setQuota(quota) {
+	/** @type {Field[]} */
+	const names = can("system") ? [{ name: "account", label: "Account", required: true }] : [];
+	names.push({ name: "user", label: "User", placeholder: "The whole account" });
+	return formDialog({
+		title: quota ? `Quota of ${titleOf(quota)}` : "New quota",
+		description: "It applies on each node, also to open connections. A publisher above it is slowed down, and loses nothing.",
+		submit: quota ? "Save" : "Create",
+		fields: [
+			...(quota ? [] : names),
+			{ name: "msgs", label: "Messages a second", type: "number", value: String(quota?.msgs_per_sec ?? ""), placeholder: "No limit", half: true },
+			{ name: "bytes", label: "Bytes a second", type: "size", value: quota?.bytes_per_sec ? sizeOption(quota.bytes_per_sec) : "", placeholder: "No limit", half: true },
+		],
+		command: (values) => {
+			const { account, user } = ownerOf(quota ?? values);
+			return command("quota set", [user], { account, "msgs-per-sec": values.msgs || "0", "bytes-per-sec": values.bytes || "0" });
+		},
+		run: (values) =>
+			send("PATCH", "quotas", {
+				body: { ...ownerOf(quota ?? values), msgs_per_sec: Number(values.msgs), bytes_per_sec: values.bytes ? parseSize(values.bytes) : 0 },
+			}),
+		done: "Set the quota",
+	});
+}
+
+/** @param {Api.Quota} quota */
+const removeQuota = (quota) =>
+	confirm({
+		title: `Remove the quota of ${titleOf(quota)}?`,
+		text: "Its publishers are no longer slowed, unless another quota applies to them.",
+		submit: "Remove",
+		danger: true,
+		command: command("quota rm", [quota.user], { account: ownerOf(quota).account }),
+		run: () => send("DELETE", "quotas", { query: ownerOf(quota) }),
+		done: "Removed the quota",
+	});
+
+/** @param {Api.Quota} quota */
+const actions = (quota) =>
+	quota.source === (can("system") ? "operator" : "account") &&
+	menu(`Actions for the quota of ${titleOf(quota)}`, [
+		{ label: "Change", icon: "edit", onclick: () => setQuota(quota) },
+		{ label: "Remove", icon: "trash", danger: true, onclick: () => removeQuota(quota) },
+	]);
+
+/** @param {Api.Quota} quota */
+function slowedCell({ slowed }) {
+	if (!slowed) return h("span.muted", "None");
+	const text = `${count(slowed)} slowed`;
+	return status(can("system") ? text : h("a", { href: href`/clients` }, text), "warn");
+}
+
+/** @param {import("../lib/page.js").Page} page */
+export default function quotasPage(page) {
+	const noLimit = () => h("span.muted", "No limit");
+
+	/** @param {Api.QuotaList} data */
+	const list = ({ quotas, total, missing }) => [
+		missing.length > 0 && notice("warn", "Some connections are not counted", `No answer from ${missing.join(", ")}.`),
+		table({
+			label: "Quotas",
+			rows: quotas,
+			key: ({ account, user, source }) => JSON.stringify([account, user, source]),
+			columns: [
+				can("system") && { title: "Account", cell: (quota) => h("span.strong", quota.account) },
+				{ title: "User", cell: (quota) => (quota.user ? h("span.strong", quota.user) : "The whole account") },
+				{ title: "Messages/s", cell: (quota) => (quota.msgs_per_sec ? count(quota.msgs_per_sec) : noLimit()), numeric: true },
+				{ title: "Bytes/s", cell: (quota) => (quota.bytes_per_sec ? bytes(quota.bytes_per_sec) : noLimit()), numeric: true, wide: true },
+				{ title: "Set by", cell: (quota) => SOURCES[quota.source], wide: true },
+				{ title: "Connections", cell: slowedCell },
+				{ title: "", cell: actions, numeric: true },
+			],
+			empty: empty({
+				icon: "filter",
+				title: "No quotas yet",
+				text: "A quota keeps one publisher from taking a node for itself.",
+				command: command("quota set", [can("system") ? null : "importer"], { account: can("system") && "acme", "msgs-per-sec": "1000" }),
+			}),
+		}),
+		pager(page, total),
+	];
+
+	return () => {
+		const quotas = page.get("quotas", { offset: listQuery(page, { limit: QUOTAS_A_PAGE }).offset });
+		return [
+			pageHeader({
+				title: "Quotas",
+				description: "What an account or a user may publish to each node. Where several quotas apply, the lowest counts.",
+				actions: quotas.data && button("New quota", { icon: "plus", kind: "primary", onclick: () => setQuota() }),
+			}),
+			card({ flush: true }, loaded(quotas, list)),
+			commandLine(command("quota ls", [])),
+		];
+	};
+}

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The output of `thebes quota set`, `ls` and `rm`. */
+#include "forward.h"
+
+const struct noun quota_noun = {
+	.words = "a quota",
+	.refusals = { { JS_OBJECT_NOT_FOUND, "there is no such quota: `thebes quota ls` lists them" } },
+};
+
+int quota_prepare_set(const struct options *o, json_t *body)
+{
+	if (reply_field(body, "msgs_per_sec") || reply_field(body, "bytes_per_sec")) return EXIT_DONE;
+	return cli_usage_error(o, "give --msgs-per-sec, --bytes-per-sec or both");
+}
+
+/* Appends "500 messages and 1MiB a second", and returns false if there is no rate. */
+static bool quota_print_rates(struct buf *to, json_t *rates)
+{
+	const long long msgs = reply_number(rates, "msgs_per_sec"), bytes = reply_number(rates, "bytes_per_sec");
+	if (msgs) buf_printf(to, "%lld message%s%s", msgs, msgs == 1 ? "" : "s", bytes ? " and " : "");
+	if (bytes) limit_print_size(to, (uint64_t)bytes);
+	if (bytes % 1024) buf_append_str(to, " bytes");
+	if (msgs || bytes) buf_append_str(to, " a second");
+	return msgs || bytes;
+}
+
+void quota_show_change(const struct options *o, json_t *answer)
+{
+	struct buf who = { 0 }, own = { 0 }, effective = { 0 };
+	if (reply_field(answer, "user")) buf_printf(&who, "user %s of ", reply_text(answer, "user"));
+	buf_printf(&who, "account %s", reply_text(answer, "account"));
+	const bool is_set = quota_print_rates(&own, answer);
+	const bool is_limited = quota_print_rates(&effective, reply_field(answer, "effective"));
+
+	if (is_set)
+		output_line("%s may publish %s to each node", buf_str(&who), buf_str(&own));
+	else
+		output_line("removed the quota of %s", buf_str(&who));
+	if (is_limited && !slice_eq(buf_slice(&own), buf_slice(&effective)))
+		cli_warn(o, "another quota limits it to %s: see `thebes quota ls`", buf_str(&effective));
+	buf_deinit(&who);
+	buf_deinit(&own);
+	buf_deinit(&effective);
+}
+
+/* Prints the titles if `row` is NULL. */
+void quota_show_row(const struct options *o, json_t *row)
+{
+	struct buf msgs = { 0 }, bytes = { 0 };
+	(void)o;
+	if (!row) {
+		output_line(
+			"%-20s %-20s %10s %10s  %-8s %6s", "ACCOUNT", "USER", "MSGS/S", "BYTES/S", "SET BY", "SLOWED");
+		return;
+	}
+
+	if (reply_field(row, "msgs_per_sec")) buf_append_u64(&msgs, (uint64_t)reply_number(row, "msgs_per_sec"));
+	if (reply_field(row, "bytes_per_sec")) limit_print_size(&bytes, (uint64_t)reply_number(row, "bytes_per_sec"));
+	output_line("%-20s %-20s %10s %10s  %-8s %6lld", reply_text(row, "account"),
+		reply_field(row, "user") ? reply_text(row, "user") : "(all)", msgs.n ? buf_str(&msgs) : "-",
+		bytes.n ? buf_str(&bytes) : "-", reply_text(row, "source"), reply_number(row, "slowed"));
+	buf_deinit(&msgs);
+	buf_deinit(&bytes);
+}

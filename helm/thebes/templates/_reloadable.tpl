@@ -58,6 +58,8 @@ authorization:
   default_permissions: true
   default_permission: true
   permissions: true
+  max_msgs_per_sec: true
+  max_bytes_per_sec: true
   auth_callout:
     $optional: true
   auth_hook:

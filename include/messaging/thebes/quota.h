@@ -41,7 +41,7 @@ struct quota_rates quota_effective_rates(const struct quota *q);
 
 struct quotas {
 	struct list all; /* of struct quota (owned) */
-	bool is_active;  /* gates have work: there are quotas, or the node stops */
+	size_t gate_count;
 	/* private */
 	struct auth *auth;   /* borrowed */
 	struct map accounts; /* name -> struct quota */

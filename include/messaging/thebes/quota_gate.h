@@ -10,7 +10,11 @@
 struct quota_gate;
 
 bool quota_gate_bind_slow(struct quota_gate **gate, struct conn *conn, const struct auth_session *s);
-static inline bool quotas_are_active(const struct auth *a) { return a->quotas && a->quotas->is_active; }
+/* A gate outlives its quota, and has to notice that. */
+static inline bool quotas_are_active(const struct auth *a)
+{
+	return a->quotas && (!list_is_empty(&a->quotas->all) || a->quotas->gate_count > 0);
+}
 /* Returns true if a quota applies to the open session. *gate, which is NULL at first, is then valid for the functions that pay,
  * until on_data returns. `conn` is borrowed until quota_gate_free. */
 static inline bool quota_gate_bind(struct quota_gate **gate, struct conn *conn, const struct auth_session *s)

@@ -26,6 +26,7 @@ static struct quota_gate *gate_new(struct conn *conn, struct account *account)
 	*g = (struct quota_gate) { .all = account->auth->quotas, .conn = conn, .account = account };
 	for (unsigned i = 0; i < GATE_STEPS; i++)
 		g->shares[i] = (struct token_share) { .on_paid = gate_on_paid, .owner = g };
+	g->all->gate_count++;
 	return g;
 }
 
@@ -53,6 +54,7 @@ void quota_gate_free(struct quota_gate **gate)
 	if (!g) return;
 	for (unsigned i = 0; i < GATE_STEPS; i++) token_share_leave(&g->shares[i]);
 	list_remove_if_linked(&g->link);
+	g->all->gate_count--;
 	mem_free(g);
 	*gate = NULL;
 }

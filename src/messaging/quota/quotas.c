@@ -106,7 +106,6 @@ void quotas_commit(struct quotas *all)
 		if (!quota_rates_are_set(quota_effective_rates(q)) && q->users.count == 0) quota_free(all, q);
 	}
 
-	all->is_active = !list_is_empty(&all->all) || all->is_lifted;
 	all->is_changed = false;
 	all->revision++;
 }
@@ -204,7 +203,7 @@ void quotas_init(struct quotas *all, struct auth *auth)
 void quotas_deinit(struct quotas *all)
 {
 	if (!all->auth) return;
-	ASSERT(list_is_empty(&all->slowed));
+	ASSERT(all->gate_count == 0);
 	for (enum quota_source by = 0; by < QUOTA_SOURCES; by++) quotas_clear(all, by);
 	quotas_commit(all);
 	io_timer_stop(all->auth->io, &all->drain.timer);

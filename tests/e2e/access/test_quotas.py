@@ -350,7 +350,7 @@ def test_each_node_applies_the_quota_of_a_stored_account_and_routes_are_not_slow
     until(lambda: stored(boss) == 3600, "all messages", pause=0.1)
 
     root("quota", "set", "--account", "shop", "--msgs-per-sec", 400)
-    until(lambda: all(metric(node, 'quota_pauses_total{account="shop",user=""}') == 0 for node in nodes.nodes), "the quota")
+    until(lambda: all(metric(node, 'quota_pauses_total{account="shop"}') == 0 for node in nodes.nodes), "the quota")
     for till in tills:  # within the burst of each node, and beyond it for the leader of the station
         till.publish(300).flush()
     assert all(row["slowed"] == 0 for row in lines(root.run("quota", "ls", "--json")) if "user" not in row)

@@ -62,6 +62,15 @@ async def test_a_store_of_level_4_refuses_the_features_of_level_5_until_the_upgr
     good(run(BATCHES[0]))
 
 
+def test_a_store_of_level_6_has_no_quota_until_the_upgrade_is_finished(make_server, tmp_path):
+    unpack(Path(__file__).parents[1] / "stores" / "7f84a643.tar.xz", tmp_path)
+    run = runner(make_server(jetstream=True, config=CONFIG))
+    bad(run("quota set --msgs-per-sec 1000"), 1, REASON)
+    assert REASON in good(run('request $JS.API.THEBES.OBJECT.PUT.quota.any {"fields":{"msgs_per_sec":1000}} --raw'))
+    good(run("cluster finish-upgrade"))
+    good(run("quota set --msgs-per-sec 1000"))
+
+
 @pytest.mark.skipif(not LEVEL_4, reason="needs a binary of format level 4 in THEBES_LEVEL_4_BIN")
 async def test_a_leader_of_level_4_gets_no_delayed_message(make_server, connect, tmp_path):
     nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_4), **options), journal="slot_size: 4MB, slot_count: 4").start()

@@ -28,7 +28,7 @@ enum { META_COUNT = 2, PAGE_HEAD_BYTES = 16, NODE_HEAD_BYTES = 8, DEPTH_MAX = 32
 enum { PAGE_BRANCH = 1, PAGE_LEAF = 2, PAGE_OVERFLOW = 4, PAGE_META = 8 };
 enum { UNWRITTEN_BYTES_MAX = 64 * 1024 * 1024 };
 enum { NODE_BIG = 1 };
-enum { PREFETCH_BYTES = 1024 * 1024, PREFETCH_USED_PART = 8 };
+enum { WINDOW_BYTES = 1024 * 1024, WINDOW_USED_PART = 8 };
 enum {
 	TREE_INTEGER_KEYS = 0x8,
 	TREE_FLAGS_OF_ENV = 0x4000 /* MDB_NOSUBDIR lands here */,
@@ -49,8 +49,16 @@ struct meta {
 	uint64_t last_page, txn;
 	uint32_t page_bytes;
 };
+/* The file in ranges of WINDOW_BYTES, each of which is read as a whole at its first use. */
+struct window {
+	uint8_t *p;     /* owned: the range that was read last; NULL: each page is read by itself */
+	uint64_t at, n; /* its offset and length */
+	uint64_t end;   /* of the last page */
+	bool *was_read; /* owned: for each range */
+};
 struct walk {
 	int fd;
+	struct window window;
 	struct meta meta;
 	uint8_t *seen;           /* owned: a bit per page */
 	const struct tree *tree; /* the one being walked */
@@ -82,6 +90,53 @@ static bool pread_all(int fd, void *p, size_t n, uint64_t at)
 		at += (size_t)got;
 		n -= (size_t)got;
 	}
+	return true;
+}
+
+/* ---- reading ---- */
+
+/* A read for each page would cost a system call, and a request to the device unless the pages are in the order of their
+ * keys: message ids, for instance, are written from the newest to the oldest. If most pages are free, it is still cheaper. */
+static void window_init(struct window *v, const struct meta *m)
+{
+	const struct tree *t = &m->main;
+	uint64_t pages = m->last_page + 1, used = t->branches + t->leaves + t->overflows;
+	*v = (struct window) { .end = pages * m->page_bytes };
+	if (used < pages / WINDOW_USED_PART) return;
+
+	/* On AMD Zen 3 the kernel copies a file five times slower to an address 16 bytes after a page, which malloc returns. */
+	v->p = mem_zalloc_aligned(u64_min(WINDOW_BYTES, v->end), TREE_PAGE_BYTES_MIN);
+	v->was_read = mem_zalloc(v->end / WINDOW_BYTES + 1);
+}
+
+static void window_deinit(struct window *v)
+{
+	mem_free(v->p);
+	mem_free(v->was_read);
+}
+
+/* Moves the window to the range of `at`, unless it has been there: that range is in the kernel's cache. While the walk
+ * checks a range, the kernel reads the next one. */
+static void window_move(struct window *v, int fd, uint64_t at)
+{
+	ASSERT(at < v->end);
+	if (!v->p || v->was_read[at / WINDOW_BYTES]) return;
+	v->was_read[at / WINDOW_BYTES] = true;
+	v->at = at - at % WINDOW_BYTES;
+
+	/* The bytes that this read lacks are read again when they are needed, so an error in a free page has no effect. */
+	ssize_t got = pread(fd, v->p, u64_min(WINDOW_BYTES, v->end - v->at), (off_t)v->at);
+	v->n = got > 0 ? (uint64_t)got : 0;
+}
+
+/* Reads bytes that begin in a page up to the last one. */
+static bool walk_read(struct walk *w, void *p, size_t n, uint64_t at)
+{
+	struct window *v = &w->window;
+	window_move(v, w->fd, at);
+	bool is_in_window = v->n && at >= v->at && at + n <= v->at + v->n;
+	if (!is_in_window) return pread_all(w->fd, p, n, at);
+	memcpy(p, v->p + (at - v->at), n);
 	return true;
 }
 
@@ -256,14 +311,14 @@ static bool big_check(struct walk *w, struct slice key, uint64_t first, uint32_t
 	uint64_t size = w->meta.page_bytes, pages_min = (PAGE_HEAD_BYTES + (uint64_t)bytes + size - 1) / size;
 	if (first < META_COUNT || first > w->meta.last_page) return walk_fail(w, "a page number is out of range");
 	w->at = first * size;
-	if (!pread_all(w->fd, head, sizeof head, first * size)) return walk_fail(w, "a page cannot be read");
+	if (!walk_read(w, head, sizeof head, first * size)) return walk_fail(w, "a page cannot be read");
 	uint64_t pages = le32_get(head + 12);
 	if (le64_get(head) != first || le16_get(head + 10) != PAGE_OVERFLOW || pages < pages_min)
 		return walk_fail(w, "the head of an overflow page is damaged");
 	if (!pages_take(w, first, pages)) return false;
 	w->counted.overflows += pages;
 	struct buf b = { 0 };
-	bool is_good = pread_all(w->fd, buf_reserve(&b, bytes), bytes, first * size + PAGE_HEAD_BYTES);
+	bool is_good = walk_read(w, buf_reserve(&b, bytes), bytes, first * size + PAGE_HEAD_BYTES);
 	struct slice data = slice_of(b.p, bytes);
 	if (!is_good)
 		walk_fail(w, "a page cannot be read");
@@ -324,7 +379,7 @@ static bool page_walk(struct walk *w, uint64_t number, unsigned depth, struct sl
 	uint8_t *page = mem_alloc(w->meta.page_bytes);
 	unsigned count = 0;
 	bool is_leaf = depth == w->tree->depth;
-	bool is_good = pread_all(w->fd, page, w->meta.page_bytes, number * w->meta.page_bytes);
+	bool is_good = walk_read(w, page, w->meta.page_bytes, number * w->meta.page_bytes);
 	if (!is_good) walk_fail(w, "a page cannot be read");
 	if (is_good && (le64_get(page) != number || le16_get(page + 10) != (is_leaf ? PAGE_LEAF : PAGE_BRANCH)))
 		is_good = walk_fail(w, "the head of a page is damaged");
@@ -339,23 +394,6 @@ static bool page_walk(struct walk *w, uint64_t number, unsigned depth, struct sl
 }
 
 /* ---- the whole ---- */
-
-/* Reads the file forward in large ranges, so that the walk finds its pages in the cache. Keys and pages have different
- * orders: message ids, for instance, are written from the newest to the oldest. Without this, each page would be a read
- * of its own from the device. Does nothing if most pages are free, or the memory is too small to keep them. */
-static void pages_prefetch(int fd, const struct meta *m)
-{
-	const struct tree *t = &m->main;
-	uint64_t pages = m->last_page + 1, used = t->branches + t->leaves + t->overflows;
-	uint64_t memory = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-	if (used < pages / PREFETCH_USED_PART || pages * m->page_bytes > memory / 2) return;
-	/* On AMD Zen 3 the kernel copies a file five times slower to an address 16 bytes after a page, which malloc returns. */
-	size_t range_bytes = u64_min(PREFETCH_BYTES, pages * m->page_bytes);
-	uint8_t *range = mem_zalloc_aligned(range_bytes, TREE_PAGE_BYTES_MIN);
-	for (uint64_t at = 0; at < pages * m->page_bytes; at += range_bytes)
-		if (pread(fd, range, range_bytes, (off_t)at) <= 0) break; /* the walk reports the error */
-	mem_free(range);
-}
 
 static bool tree_walk(struct walk *w, const struct tree *t, bool is_main)
 {
@@ -380,7 +418,7 @@ static bool meta_walk(int fd, const struct meta *m, struct state_walk *out, stru
 	struct walk w = { .fd = fd, .meta = *m, .metas = metas, .bad = bad };
 	size_t metas_before = metas ? metas->n : 0;
 	w.seen = mem_zalloc(m->last_page / 8 + 1);
-	pages_prefetch(fd, m);
+	window_init(&w.window, m);
 	bool is_good = tree_walk(&w, &m->free, false) && tree_walk(&w, &m->main, true);
 	if (is_good && !w.has_head) is_good = walk_fail(&w, "the head is missing");
 	if (is_good && w.sum != w.head.sum) is_good = walk_fail(&w, "the sum of all checksums is wrong");
@@ -393,6 +431,7 @@ static bool meta_walk(int fd, const struct meta *m, struct state_walk *out, stru
 		if (metas) metas->n = metas_before;
 	}
 	mem_free(w.seen);
+	window_deinit(&w.window);
 	buf_deinit(&w.key_last);
 	return is_good;
 }

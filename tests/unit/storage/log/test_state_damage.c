@@ -190,6 +190,55 @@ static void a_file_may_end_before_its_last_page(void **state)
 	buf_deinit(&bytes);
 }
 
+/* Commits values of small and large sizes. The later commits have the lower keys, so that the walk jumps in the file. */
+static void large_file_make(struct fixture *f, unsigned commit_count, unsigned values_per_commit)
+{
+	static uint8_t value[20000];
+	struct state *s;
+	assert_int_equal(state_lmdb.open(f->io, f->path, &s), OK);
+	for (unsigned commit = 1; commit <= commit_count; commit++) {
+		struct state_batch batch = { 0 };
+		for (unsigned i = 0; i < values_per_commit; i++) {
+			const uint8_t key[] = { (uint8_t)(commit_count - commit), (uint8_t)(i >> 8), (uint8_t)i };
+			memset(value, (int)i, sizeof value);
+			state_batch_put(
+				&batch, slice_of(key, sizeof key), slice_of(value, i % 16 ? 300 : sizeof value));
+		}
+		struct state_change change = { .group = 1, .meta = SLICE("meta"), .batch = buf_slice(&batch.ops) };
+		assert_int_equal(s->ops->commit(s, &change, 1, &(struct state_head) { .checkpoint = commit }), OK);
+		state_batch_deinit(&batch);
+	}
+	state_lmdb.close(s);
+}
+
+/* The walk reads ranges of 1 MiB, and a large value may lie in two of them. */
+static void damage_is_found_on_both_sides_of_each_range_boundary(void **state)
+{
+	enum { COMMITS = 4, VALUES = 1000, PAGE_BYTES = 4096 };
+	struct fixture *f = *state;
+	struct state_walk whole, walked;
+	if (sysconf(_SC_PAGESIZE) != PAGE_BYTES) skip();
+	large_file_make(f, COMMITS, VALUES);
+	int fd = open(f->path, O_RDWR);
+	state_walk_file(fd, &whole);
+	assert_int_equal(whole.result, OK);
+	assert_int_equal(whole.head.checkpoint, COMMITS);
+	assert_int_equal(whole.values, COMMITS * VALUES + 2); /* the head and the meta */
+	assert_true(whole.pages * PAGE_BYTES > 5 * MIB);
+
+	for (uint64_t boundary = MIB; boundary < whole.pages * PAGE_BYTES; boundary += MIB) {
+		for (uint64_t at = boundary - PAGE_BYTES; at <= boundary; at += PAGE_BYTES) {
+			uint8_t byte;
+			assert_int_equal(pread(fd, &byte, 1, (off_t)at), 1);
+			assert_int_equal(pwrite(fd, &(uint8_t) { byte ^ 1 }, 1, (off_t)at), 1);
+			state_walk_file(fd, &walked);
+			assert_true(walked.result != OK || walked.head.checkpoint == COMMITS - 1);
+			assert_int_equal(pwrite(fd, &byte, 1, (off_t)at), 1);
+		}
+	}
+	assert_int_equal(close(fd), 0);
+}
+
 /* ---- single values ---- */
 
 struct lost {
@@ -293,6 +342,7 @@ int main(void)
 		TEST(every_flip_is_found_or_harmless),
 		TEST(ruined_meta_page_is_one_checkpoint_back),
 		TEST(a_file_may_end_before_its_last_page),
+		TEST(damage_is_found_on_both_sides_of_each_range_boundary),
 		TEST(a_damaged_value_costs_its_group_alone),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -8,9 +8,8 @@ enum { HEADER_VERSION = 1, HEADER_BYTES = 80 };
 
 static uint64_t state_key_number(struct slice key)
 {
-	uint64_t n = 0;
-	for (size_t i = 1; i < key.n; i++) n = n << 8 | key.p[i];
-	return n;
+	ASSERT(key.n == 9);
+	return __builtin_bswap64(le64_get(key.p + 1));
 }
 
 /* header: version u32 | zero u32 | first, last, live, bytes, time, first time, last time, hash (8 x u64) | subject

@@ -459,9 +459,14 @@ enum err seq_index_decode_block(struct seq_index *ix, uint64_t number, struct sl
 	k->live = (uint16_t)live;
 	k->assigned = (uint16_t)assigned;
 	k->bytes = le64_get(p + 8);
-	for (uint32_t i = 0; i < subjects; i++)
-		block_append_subject(k, (struct seq_block_subject) {
-						le32_get(p + 24 + (size_t)i * 8), le32_get(p + 28 + (size_t)i * 8) });
+	k->subject_count = (uint16_t)subjects;
+	if (subjects > 1) {
+		k->subject_cap = k->subject_count;
+		k->subjects.many = mem_alloc(subjects * sizeof *k->subjects.many);
+	}
+	struct seq_block_subject *all = block_subjects(k);
+	for (size_t i = 0; i < subjects; i++)
+		all[i] = (struct seq_block_subject) { le32_get(p + 24 + i * 8), le32_get(p + 28 + i * 8) };
 	if (has_bitmap) {
 		k->deleted = mem_alloc(SEQ_BLOCK_WORDS * sizeof *k->deleted);
 		for (size_t i = 0; i < SEQ_BLOCK_WORDS; i++)

@@ -21,7 +21,8 @@ static uint32_t highest_bit(uint32_t n) { return 1u << (31 - __builtin_clz(n)); 
 static uint32_t *subject_bucket(const struct subject_table *t, uint32_t hash)
 {
 	uint32_t half = highest_bit(t->id_next), at = hash & (half | (half - 1));
-	return &t->buckets[at < t->id_next ? at : at - half];
+	/* No branch: the processor could not predict it. */
+	return &t->buckets[at - half * (at >= t->id_next)];
 }
 
 static void subject_bucket_add(struct subject_table *t, uint32_t id)
@@ -168,29 +169,34 @@ struct subject_entry *subject_table_add(struct subject_table *t, struct slice na
 	return e;
 }
 
-/* Indexes the ids from `first` to before `end`, at most SUBJECT_PREFETCH_MAX. Returns false if a name occurs twice. */
-static bool subject_table_index_some(struct subject_table *t, uint32_t first, uint32_t end)
-{
-	uint32_t links[SUBJECT_PREFETCH_MAX];
-	for (uint32_t id = first; id < end; id++) __builtin_prefetch(subject_bucket(t, t->entries[id].hash));
-	for (uint32_t id = first; id < end; id++) links[id - first] = *subject_bucket(t, t->entries[id].hash);
-	subject_chains_prefetch(t, links, end - first);
-	for (uint32_t id = first; id < end; id++) {
-		const struct subject_entry *e = subject_table_at(t, id);
-		if (!e) continue;
-		if (subject_bucket_find(t, e->hash, subject_table_name(t, e))) return false;
-		subject_bucket_add(t, id);
-	}
-	return true;
-}
+/* Returns the two bits of a hash in its word of a Bloom filter. The low bits of the hash select the word. */
+static uint64_t subject_filter_bits(uint32_t hash) { return 1ULL << (hash >> 26) | 1ULL << (hash >> 20 & 63); }
 
+/* A search for each name would wait for the other entries of its bucket, which are far apart in memory. So only a name
+ * that passes a Bloom filter of the earlier ones is searched: about one in a hundred. */
 bool subject_table_index(struct subject_table *t)
 {
-	for (uint32_t first = 0, end; first < t->id_next; first = end) {
-		end = (uint32_t)u64_min((uint64_t)first + SUBJECT_PREFETCH_MAX, t->id_next);
-		if (!subject_table_index_some(t, first, end)) return false;
+	enum { IDS_PER_WORD_MIN = 4, PREFETCHED_IDS = 32 };
+	const uint32_t word_count = highest_bit(t->id_next / IDS_PER_WORD_MIN | 1);
+	uint64_t *filter = mem_zalloc(word_count * sizeof *filter);
+
+	bool is_unique = true;
+	for (uint32_t id = 0; is_unique && id < t->id_next; id++) {
+		if (t->id_next - id > PREFETCHED_IDS) {
+			const uint32_t later = t->entries[id + PREFETCHED_IDS].hash;
+			__builtin_prefetch(subject_bucket(t, later));
+			__builtin_prefetch(&filter[later & (word_count - 1)]);
+		}
+		const struct subject_entry *e = subject_table_at(t, id);
+		if (!e) continue;
+
+		uint64_t *word = &filter[e->hash & (word_count - 1)], bits = subject_filter_bits(e->hash);
+		if ((*word & bits) == bits) is_unique = !subject_bucket_find(t, e->hash, subject_table_name(t, e));
+		*word |= bits;
+		subject_bucket_add(t, id);
 	}
-	return true;
+	mem_free(filter);
+	return is_unique;
 }
 
 void subject_table_remove(struct subject_table *t, struct subject_entry *e)

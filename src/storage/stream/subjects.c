@@ -180,7 +180,7 @@ enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value)
 enum err subjects_restored(struct subjects *t)
 {
 	ASSERT(t->free_count == 0);
-	for (uint32_t i = 0; i < t->table.id_next; i++)
+	for (uint32_t i = 0; t->table.count + t->free_count < t->table.id_next; i++)
 		if (!subjects_by_id(t, i)) free_push(t, i);
 	return subject_table_index(&t->table) ? OK : ERR_CORRUPT;
 }

@@ -178,6 +178,38 @@ static void restore_refuses_a_name_under_two_ids(void **state)
 	subjects_deinit(&t);
 }
 
+/* Restores the keys from 0 to before `count`, and then the key `last` under the next id. */
+static enum err restore_keys(struct subjects *t, uint64_t seed, uint32_t count, uint32_t last)
+{
+	uint8_t value[32 + sizeof last] = { [28] = sizeof last }; /* the head of a subject without messages, its name */
+	subjects_init(t, seed);
+	for (uint32_t id = 0; id <= count; id++) {
+		le32_put(value + 32, id < count ? id : last);
+		assert_int_equal(subjects_restore(t, id, slice_of(value, sizeof value)), OK);
+	}
+	return subjects_restored(t);
+}
+
+/* Some of so many names pass the Bloom filter although they are new. */
+static void restore_tells_a_duplicate_from_many_other_names(void **state)
+{
+	enum { KEYS = 5000 };
+	struct subjects t;
+	uint8_t name[sizeof(uint32_t)];
+	(void)state;
+	assert_int_equal(restore_keys(&t, 1, KEYS, KEYS), OK);
+	for (uint32_t id = 0; id <= KEYS; id++) {
+		le32_put(name, id);
+		assert_ptr_equal(subjects_find(&t, slice_of(name, sizeof name)), subjects_by_id(&t, id));
+	}
+	subjects_deinit(&t);
+
+	for (uint32_t repeated = 0; repeated < KEYS; repeated += 499) {
+		assert_int_equal(restore_keys(&t, repeated, KEYS, repeated), ERR_CORRUPT);
+		subjects_deinit(&t);
+	}
+}
+
 static void prefetch_changes_no_lookup(void **state)
 {
 	struct subjects t;
@@ -242,6 +274,7 @@ int main(void)
 		cmocka_unit_test(counts_and_ends),
 		cmocka_unit_test(agrees_with_a_model),
 		cmocka_unit_test(restore_refuses_a_name_under_two_ids),
+		cmocka_unit_test(restore_tells_a_duplicate_from_many_other_names),
 		cmocka_unit_test(prefetch_changes_no_lookup),
 		cmocka_unit_test(unkept_newest_stays_a_bound),
 	};

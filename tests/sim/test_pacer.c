@@ -196,6 +196,35 @@ static void a_checkpoint_that_falls_behind_is_hurried(void **state)
 	bed_deinit(&b);
 }
 
+/* Returns the size of a piece while a large block is in flight that follows so many slow ones. */
+static uint64_t piece_beside_large_block(unsigned slow_count)
+{
+	struct bed b;
+	bed_init(&b, 1, 3 * KIB);
+	bed_run_checkpoints(&b, 1);
+
+	if (slow_count) {
+		b.sync_ns = MILLIS(100);
+		sim_run_for(b.sim, MILLIS(100) * slow_count - MILLIS(50));
+	}
+	b.message_bytes = SLOT_BYTES / 8;
+	while (!b.log->journal.in_flight || b.log->journal.in_flight->bytes < b.message_bytes)
+		sim_run_for(b.sim, 50 * NS_PER_US);
+
+	assert_int_equal(b.diag.counter[COUNTER_log_blocks_slow], slow_count);
+	uint64_t bytes = pacer_piece_bytes(b.log);
+	bed_deinit(&b);
+	return bytes;
+}
+
+static void the_backlog_of_a_single_stall_does_not_count_as_load(void **state)
+{
+	(void)state;
+	assert_true(piece_beside_large_block(0) > PIECE_BYTES);
+	assert_int_equal(piece_beside_large_block(1), PIECE_BYTES);
+	assert_true(piece_beside_large_block(2) > PIECE_BYTES);
+}
+
 static void a_paused_job_continues_when_the_publisher_stops(void **state)
 {
 	struct bed b;
@@ -260,6 +289,7 @@ int main(void)
 		cmocka_unit_test(a_block_meets_one_small_piece_also_with_many_groups),
 		cmocka_unit_test(the_journal_does_not_fill_whatever_the_size_of_its_blocks),
 		cmocka_unit_test(a_checkpoint_that_falls_behind_is_hurried),
+		cmocka_unit_test(the_backlog_of_a_single_stall_does_not_count_as_load),
 		cmocka_unit_test(a_paused_job_continues_when_the_publisher_stops),
 		cmocka_unit_test(a_slow_block_is_logged_with_the_job_beside_it),
 		cmocka_unit_test(stalls_of_the_device_are_counted_by_the_minute_and_forgotten),

@@ -91,7 +91,7 @@ struct journal {
 	struct slot *slots; /* owned, slot_count */
 	uint32_t slot_count;
 	uint64_t slot_bytes;
-	uint64_t block_bytes_mean; /* of the last blocks that were written */
+	uint64_t block_bytes_mean; /* of the last blocks that were written, except the one after a stall */
 	uint64_t block_bytes_target, list_groups_max, align;
 
 	uint64_t use;        /* use for the next block, if the block fits into it */

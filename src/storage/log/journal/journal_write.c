@@ -196,7 +196,7 @@ static void block_submit(struct log *l, struct block *b)
 	ASSERT(b->number == j->durable_number + (j->unsynced ? 2 : 1));
 	list_remove(&b->link_by_order);
 	j->in_flight = b;
-	j->block_bytes_mean = (3 * j->block_bytes_mean + b->bytes) / 4;
+	if (!pacer_follows_stall(l)) j->block_bytes_mean = (3 * j->block_bytes_mean + b->bytes) / 4;
 	slot_note_written(l, b);
 	j->submitted_ns = io_now_ns(l->io);
 	io_timer_stop(l->io, &j->idle);

@@ -174,14 +174,19 @@ void pacer_block_done(struct log *l, uint64_t bytes, struct block_times times)
 	enum log_work longest = LOG_WORK_NONE;
 	for (enum log_work work = 0; work < LOG_WORK_END; work++)
 		if (pacer->overlap_ns[work] > pacer->overlap_ns[longest]) longest = work;
-	if (ns > u64_max(SLOW_NS, SLOW_TIMES_USUAL * pacer->usual_ns) + bytes * SLOW_NS_PER_BYTE)
-		delays_add(l, times, pacer->overlap_ns[longest] >= ns / 4 ? longest : LOG_WORK_NONE);
+
+	bool is_slow = ns > u64_max(SLOW_NS, SLOW_TIMES_USUAL * pacer->usual_ns) + bytes * SLOW_NS_PER_BYTE;
+	pacer->slow_in_row = is_slow ? pacer->slow_in_row + 1 : 0;
+	if (is_slow) delays_add(l, times, pacer->overlap_ns[longest] >= ns / 4 ? longest : LOG_WORK_NONE);
+
 	/* A single stall hardly moves the mean, and a disk that stays slower doubles it within 25 blocks. */
 	if (longest == LOG_WORK_NONE && bytes <= PIECE_BYTES_MIN)
 		pacer->usual_ns = (31 * pacer->usual_ns + u64_min(ns, 2 * pacer->usual_ns + MILLIS(1))) / 32;
 	memset(pacer->overlap_ns, 0, sizeof pacer->overlap_ns);
 	pacer->block_done_ns = io_now_ns(l->io);
 }
+
+bool pacer_follows_stall(const struct log *l) { return l->pacer.slow_in_row == 1; }
 
 void pacer_init(struct log *l)
 {

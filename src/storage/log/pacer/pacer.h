@@ -53,6 +53,7 @@ struct pacer {
 	struct io_timer timer;       /* resumes a job if no block does */
 	uint64_t block_done_ns;      /* 0: no block yet */
 	uint64_t usual_ns;           /* the mean time of a block beside which no job ran */
+	uint64_t slow_in_row;        /* blocks, up to the last one */
 	/* How long each kind of work has run beside the block in flight. */
 	uint64_t overlap_ns[LOG_WORK_END];
 };
@@ -69,6 +70,9 @@ struct block_times {
 };
 /* Accounts for the block that was in flight. Call it before the next block is submitted. */
 void pacer_block_done(struct log *l, uint64_t bytes, struct block_times times);
+/* Returns true if the last block was slow, and the one before it was not. The next block then has all that arrived during
+ * the stall. Its size must not count as load: jobs would be hurried, and stall the journal once more. */
+bool pacer_follows_stall(const struct log *l);
 /* Resumes the job that has paused longest. Call it after the next block is submitted, so that the block comes first. */
 void pacer_resume_next(struct log *l);
 

@@ -16,9 +16,8 @@
 
 #include <jansson.h>
 
-enum { TIER_PATIENCE_S = 60, TIER_BACKLOG_BYTES_MAX = 64 * 1024 * 1024 };
 enum { IDLE_MAX_S = 5, LEADER_MAX_S = 5, STEP_MS = 2 };
-enum { RESTORE_STEP_BYTES = 1024 * 1024, STEP_ITEMS = 4096, INPUT_BYTES_MAX = 64 * 1024 * 1024 };
+enum { STEP_ITEMS = 4096 };
 
 /* ---- answers ---- */
 
@@ -190,155 +189,7 @@ static struct station *restore_station(const struct restore *w)
 	return s && stream_is_leader(station_stream(s)) ? s : NULL;
 }
 
-/* ---- items of the archive ---- */
-
-static struct consumer_backup *consumer_of(struct restore *w, struct slice name)
-{
-	struct consumer_backup *b =
-		list_is_empty(&w->consumers) ? NULL : CONTAINER_OF(w->consumers.prev, struct consumer_backup, link);
-	if (b && slice_eq_str(name, w->consumer_name)) return b; /* its files follow each other */
-	if (name.n == 0 || name.n >= sizeof w->consumer_name) return NULL;
-	b = NEW(struct consumer_backup);
-	b->created_ns = io_wall_ns(w->api->io);
-	list_push_back(&w->consumers, &b->link);
-	memcpy(w->consumer_name, name.p, name.n);
-	w->consumer_name[name.n] = '\0';
-	return b;
-}
-
-static void restore_give_to_flow(struct restore *w, struct consumer_backup *b, const struct archive_item *item)
-{
-	struct buf memo = { 0 };
-	flow_restored_memo_print(
-		&memo, w->api->catalogue, w->account->name, slice_of_str(w->stream), item->name, item->text);
-	if (memo.n) consumer_backup_set_memo(b, buf_str(&memo));
-	w->has_sink |= flow_restored_has_sink(w->api->catalogue, w->account->name, item->name);
-	buf_deinit(&memo);
-}
-
-static enum err take_consumer(struct restore *w, const struct archive_item *item)
-{
-	struct js_error why = { 0 };
-	struct consumer_backup *b = consumer_of(w, item->name);
-	bool good = b != NULL;
-	if (good && item->kind == ARCHIVE_CONSUMER_STATE) {
-		good = archive_consumer_state(item->text, b);
-		consumer_backup_finish(b);
-	} else if (good && item->kind == ARCHIVE_CONSUMER_CONFIG) {
-		good = consumer_backup_set_config(b, item->name, item->text, &w->config, &why);
-	} else if (good) {
-		good = consumer_backup_parse(b, item->name, item->text, &w->config, &why);
-		if (good && w->resumes_flows) restore_give_to_flow(w, b, item);
-	}
-	w->consumer_bytes += b ? restore_consumer_bytes(b) + item->text.n : 0;
-	if (good && w->consumer_bytes <= INPUT_BYTES_MAX) return OK;
-	struct buf text = { 0 };
-	buf_printf(&text, "consumer %.*s: %s", SLICE_FMT(slice_first(item->name, 100)),
-		good          ? "the backup has too many pending messages"
-		: why.text[0] ? why.text
-			      : "its state is damaged");
-	restore_fail(w, JS_STREAM_RESTORE, buf_str(&text));
-	buf_deinit(&text);
-	return ERR_CLOSED;
-}
-
-/* Reads the last sequence of a StreamState, which removed messages may have. The state of the sources is used later. */
-static enum err take_state(struct restore *w, struct slice text)
-{
-	struct js_error e;
-	uint64_t last = 0;
-	const struct js_param params[] = { { "last_seq", JS_U64, &last } };
-	json_t *root = js_json_load(text, &e);
-	bool good = root && js_json_params(root, params, COUNT_OF(params), &e);
-	json_decref(w->state);
-	w->state = root;
-	w->end_seq = u64_max(w->end_seq, last);
-	return good ? OK : ERR_CORRUPT;
-}
-
-/* A stream with a tier may be larger than the disk, so the restore waits for the uploads, unless they stand still. */
-static bool restore_waits_for_tier(struct restore *w, const struct stream *stream)
-{
-	struct tier_state tier;
-	uint64_t now_ns = io_now_ns(w->api->io);
-	if (!stream_config_is_tiered(&w->config)) return false;
-	stream_tier_state(stream, &tier);
-	if (w->tier_moved_ns == 0 || w->tier_progress != tier.uploaded_to + tier.released_to) w->tier_moved_ns = now_ns;
-	w->tier_progress = tier.uploaded_to + tier.released_to;
-	return now_ns - w->tier_moved_ns < SECONDS(TIER_PATIENCE_S);
-}
-
-static bool restore_is_ahead_of_tier(const struct restore *w, const struct stream *stream)
-{
-	struct tier_state tier;
-	uint64_t bytes;
-	stream_tier_state(stream, &tier);
-	if (!stream_config_is_tiered(&w->config) || tier.trouble) return false;
-	(void)stream_live_in(stream, tier.uploaded_to + 1, w->last_seq, &bytes);
-	return bytes > TIER_BACKLOG_BYTES_MAX;
-}
-
-static enum err take_msg(struct restore *w, struct station *s, const struct archive_item *item)
-{
-	struct stream_msg checked = item->msg, *m = &checked;
-	struct stream *stream = station_stream(s);
-	enum js_error_id full;
-	enum err e = restore_check_msg(w, m);
-	if (e != OK) return e;
-	/* the older servers keep records of messages that they have replaced */
-	if (w->archive.format == ARCHIVE_IS_TAR && m->seq <= w->last_seq) return OK;
-	uint64_t bytes = stream_msg_bytes(&w->config, m->subject.n, m->header.n, m->payload.n);
-	if (!station_can_store(s, bytes, &full)) {
-		if (restore_waits_for_tier(w, stream)) return ERR_FULL;
-		restore_fail(w, full, NULL);
-		return ERR_CLOSED;
-	}
-	e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
-	if (e != OK) return e;
-	w->step_bytes += bytes;
-	struct stream_req *req = w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
-	e = w->is_next_delayed                        ? stream_restore_delayed(stream, &w->last_seq, m, req)
-	    : w->dead.seq && !w->dead.is_message_live ? dead_letters_restore_message(stream, &w->last_seq, m, req)
-						      : stream_restore_msg(stream, &w->last_seq, m, req);
-	if (e == OK) w->dead.seq = w->is_next_delayed = 0;
-	w->in_progress = e == OK && req;
-	return e;
-}
-
-static enum err take_delayed(struct restore *w)
-{
-	const char *refusal = log_format_level_refusal(w->api->stations->groups->log, PUBLISHING_FORMAT_LEVEL);
-	if (refusal) restore_fail(w, JS_FORMAT_LEVEL, refusal);
-	w->is_next_delayed = true;
-	return refusal ? ERR_CLOSED : OK;
-}
-
-static enum err take_item(struct restore *w, struct station *s, const struct archive_item *item)
-{
-	switch (item->kind) {
-	case ARCHIVE_NOTHING: return OK;
-	case ARCHIVE_STATE: return take_state(w, item->text);
-	case ARCHIVE_CONSUMER:
-	case ARCHIVE_CONSUMER_CONFIG:
-	case ARCHIVE_CONSUMER_STATE: return take_consumer(w, item);
-	case ARCHIVE_MSG: return take_msg(w, s, item);
-	case ARCHIVE_DELAYED: return take_delayed(w);
-	case ARCHIVE_KEPT: return ERR_CORRUPT; /* its messages are missing */
-	case ARCHIVE_DEAD_COUNTERS: return restore_take_dead_counters(w, station_stream(s), item->text);
-	case ARCHIVE_DEAD_LETTER: return restore_take_dead_letter(w, item->text);
-	case ARCHIVE_REMOVED: w->end_seq = u64_max(w->end_seq, item->last); /* fall through */
-	case ARCHIVE_REMOVED_BEFORE: return removals_add(&w->removals, item->first, u64_min(item->last, w->last_seq));
-	case ARCHIVE_REMOVED_AHEAD:
-		w->end_seq = u64_max(w->end_seq, item->last);
-		return removals_add(&w->removals, item->first, item->last);
-	case ARCHIVE_REMOVED_BITS: return removals_add_bits(&w->removals, item->first, item->text, w->last_seq);
-	case ARCHIVE_ERROR:
-		restore_fail(w, JS_STREAM_RESTORE, "the backup is incomplete: its server could not read the stream");
-		return ERR_CLOSED;
-	case ARCHIVE_END: w->has_end = !w->dead.seq; return w->has_end ? OK : ERR_CORRUPT;
-	}
-	UNREACHABLE();
-}
+/* ---- the archive ---- */
 
 /* Decodes the next frame. ERR_AGAIN: it has not arrived completely. */
 static enum err decode_more(struct restore *w)
@@ -360,8 +211,7 @@ static void restore_input_used(struct restore *w);
 /* Proposes records for the next part of the input. */
 static void restore_take_input(struct restore *w, struct station *s)
 {
-	const struct stream *stream = station_stream(s);
-	enum err e = restore_is_ahead_of_tier(w, stream) && restore_waits_for_tier(w, stream) ? ERR_FULL : OK;
+	enum err e = restore_check_tier_backlog(w, station_stream(s));
 	w->step_bytes = 0;
 	for (int i = 0; e == OK && i < STEP_ITEMS && !w->in_progress && !w->has_end; i++) {
 		struct archive_item item;
@@ -374,7 +224,7 @@ static void restore_take_input(struct restore *w, struct station *s)
 			if (w->step_bytes >= RESTORE_STEP_BYTES) break;
 			continue;
 		}
-		if (e == OK) e = take_item(w, s, &item);
+		if (e == OK) e = restore_take_item(w, s, &item);
 		if (e == OK) w->raw_at = w->raw.n - raw.n;
 	}
 	station_mark_dirty(s);
@@ -599,7 +449,7 @@ static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *
 	buf_consume(&w->in, w->in_at);
 	w->in_at = 0;
 	buf_append_slice(&w->in, m->payload);
-	if (w->in.n > INPUT_BYTES_MAX) {
+	if (w->in.n > RESTORE_INPUT_BYTES_MAX) {
 		restore_fail(
 			w, JS_STREAM_RESTORE, "too many chunks were sent without waiting for their acknowledgement");
 	} else if (!w->in_progress && !io_timer_is_armed(&w->step_timer)) {

@@ -7,6 +7,8 @@
 #include "thebes/archive.h"
 #include "thebes/stream/schedules.h"
 
+enum { RESTORE_STEP_BYTES = 1024 * 1024, RESTORE_INPUT_BYTES_MAX = 64 * 1024 * 1024 };
+
 /* Removed messages that the archive contains. removals_add and removals_add_bits return ERR_TOO_LARGE if there are too
  * many ranges. */
 struct removals {
@@ -88,6 +90,11 @@ struct restore {
 };
 /* Deletes the stream and answers with the error. */
 void restore_fail(struct restore *w, enum js_error_id id, const char *text);
+
+/* restore_items.c; ERR_FULL: call it again later. ERR_CLOSED also if it has called restore_fail. */
+must_check enum err restore_take_item(struct restore *w, struct station *s, const struct archive_item *item);
+/* Returns ERR_FULL if the uploads to the stream's tier must catch up first. */
+must_check enum err restore_check_tier_backlog(struct restore *w, const struct stream *stream);
 
 /* restore_checks.c; ERR_CORRUPT, or ERR_CLOSED if they have called restore_fail */
 must_check enum err restore_check_msg(struct restore *w, struct stream_msg *m); /* may replace m->header */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The keys of a bucket, and the history of the selected key.
 import { path, url } from "../lib/api.js";
+import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count } from "../lib/format.js";
 import { href } from "../lib/router.js";
@@ -112,7 +113,7 @@ export default function bucketPage(page) {
 					empty:
 						search || pattern
 							? noMatch(page, "key", ["search", "pattern"])
-							: empty({ icon: "key", title: "No keys yet", command: natsCommand("kv put", [bucket, "KEY", "VALUE"]) }),
+							: empty({ icon: "key", title: "No keys yet", command: command("kv put", [bucket, "KEY", "VALUE"]) }),
 				}),
 				pager(data.next),
 			]),

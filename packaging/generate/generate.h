@@ -26,12 +26,6 @@ void reference_print_text(struct buf *out, const char *text);
 
 void chart_print_reloadable(struct buf *out); /* helm/thebes/templates/_reloadable.tpl */
 
-/* ---- shell completion ---- */
-
-void complete_print_bash(struct buf *out);
-void complete_print_zsh(struct buf *out);
-void complete_print_fish(struct buf *out);
-
 /* ---- roff.c: text in man pages ---- */
 
 /* Appends the text so that man prints it unchanged. Starts no line. */

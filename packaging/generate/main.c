@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes one generated file to standard output. */
+#include "cli_internal.h"
 #include "generate.h"
 
 #include <stdio.h>

@@ -82,6 +82,8 @@ void man_print_commands(struct buf *out)
 			    "other commands "
 			    "except \\fBcheck\\fR are NATS clients.\n"
 			    "\\fBthebes help\\fR \\fICOMMAND\\fR shows one command.\n"
+			    "The verbs \\fBlist\\fR, \\fBcreate\\fR, \\fBdelete\\fR and \\fBshow\\fR are aliases of "
+			    "\\fBls\\fR, \\fBadd\\fR, \\fBrm\\fR and \\fBinfo\\fR.\n"
 			    ".SH COMMANDS\n");
 	for (size_t i = 0; i < cli_command_count; i++) print_command(out, &cli_commands[i]);
 	buf_append_str(out, ".SH OPTIONS OF EVERY COMMAND\n");

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { get, path, send } from "../../lib/api.js";
-import { quote } from "../../lib/command.js";
+import { command, quote } from "../../lib/command.js";
 import { formDialog } from "../../ui/dialog.js";
-import { natsCommand } from "./stores.js";
 
 /** @param {string} bucket @param {string} key */
 export const keyPath = (bucket, key) => path("buckets/{bucket}/keys/{key}", bucket, key);
@@ -52,7 +51,7 @@ function valueDialog(page, bucket, current, draft) {
 		],
 		command: (values) => {
 			const target = [bucket, keyOf(values) || "KEY"];
-			const put = natsCommand("kv put", target);
+			const put = command("kv put", target);
 			return values.source === "file"
 				? `${put} <${quote(values.file?.name ?? "FILE")}`
 				: `printf %s ${quote(values.text ?? "")} | ${put}`;
@@ -87,7 +86,7 @@ export const deleteKey = (bucket, key) =>
 		submit: "Delete",
 		danger: true,
 		fields: [{ name: "purge", label: "Also remove its history", type: "checkbox" }],
-		command: (values) => natsCommand(values.purge ? "kv purge" : "kv del", [bucket, key], { force: true }),
+		command: (values) => command("kv rm", [bucket, key], { purge: Boolean(values.purge) }),
 		run: (values) => send("DELETE", keyPath(bucket, key), { query: { purge: values.purge } }),
 		done: `Deleted ${key}`,
 	});

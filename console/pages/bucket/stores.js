@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What key-value buckets and object stores have in common. Their commands are those of NATS' own command line.
+// What key-value buckets and object stores have in common. `thebes` has no commands for object stores, so these show those of `nats`.
 import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
@@ -17,7 +17,6 @@ import { noMatch, optional } from "../common.js";
  * @property {string} noun
  * @property {string} title
  * @property {string} icon
- * @property {string} tool the subcommand of `nats`
  * @property {string} route in the console
  * @property {"buckets" | "object-stores"} collection in the API
  * @property {"buckets/{bucket}" | "object-stores/{store}"} pattern of one store in the API
@@ -29,7 +28,6 @@ export const BUCKETS = {
 	noun: "bucket",
 	title: "Buckets",
 	icon: "bucket",
-	tool: "kv",
 	route: "buckets",
 	collection: "buckets",
 	pattern: "buckets/{bucket}",
@@ -41,7 +39,6 @@ export const OBJECT_STORES = {
 	noun: "object store",
 	title: "Object stores",
 	icon: "object",
-	tool: "object",
 	route: "objects",
 	collection: "object-stores",
 	pattern: "object-stores/{store}",
@@ -89,8 +86,11 @@ function addStore(kind) {
 		],
 		command: (values) => {
 			const { ttl, max_bytes, max_value_size, ...others } = settings(values);
-			const limits = { ttl: ttl ? durationOption(ttl) : undefined, "max-bucket-size": max_bytes, "max-value-size": max_value_size };
-			return natsCommand(`${kind.tool} add`, [values.name || "NAME"], { ...others, ...limits });
+			const name = values.name || "NAME";
+			const options = { ...others, ttl: ttl ? durationOption(ttl) : undefined };
+			return isBucket()
+				? command("kv add", [name], { ...options, "max-bytes": max_bytes, "max-value-size": max_value_size })
+				: natsCommand("object add", [name], { ...options, "max-bucket-size": max_bytes });
 		},
 		run: async (values) => {
 			await send("POST", kind.collection, { body: { name: values.name, ...settings(values) } });
@@ -111,7 +111,7 @@ export const removeStore = (kind, name) =>
 		submit: "Remove",
 		danger: true,
 		typed: name,
-		command: natsCommand(`${kind.tool} del`, [name], { force: true }),
+		command: kind === BUCKETS ? command("kv rm", [name], { yes: true }) : natsCommand("object del", [name], { force: true }),
 		run: async () => {
 			await send("DELETE", path(kind.pattern, name));
 			go(href`/${kind.route}`);
@@ -159,7 +159,7 @@ export function storeList(page, kind, columns) {
 								icon: kind.icon,
 								title: `No ${kind.noun}s yet`,
 								text: kind.purpose,
-								command: natsCommand(`${kind.tool} add`, ["NAME"]),
+								command: kind === BUCKETS ? command("kv add", ["NAME"]) : natsCommand("object add", ["NAME"]),
 							}),
 				}),
 				pager(page, data.total),

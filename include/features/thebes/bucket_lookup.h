@@ -4,15 +4,13 @@
 #ifndef THEBES_BUCKET_LOOKUP_H
 #define THEBES_BUCKET_LOOKUP_H
 
+#include "thebes/bucket_format.h"
 #include "thebes/js_error.h"
 #include "thebes/local.h"
-
-enum { BUCKET_KEY_BYTES_MAX = 1024 };
 
 /* Returns false with *e set if the client may not read the bucket, or with the error `invalid` for an impossible name. */
 must_check bool bucket_check(
 	struct local_client *client, struct slice bucket, enum js_error_id invalid, struct js_error *e);
-bool bucket_key_is_valid(struct slice key); /* other keys have no value */
 
 /* The caller's memory, zeroed except for the first field. It can be used again. */
 struct bucket_lookup {

@@ -4,6 +4,8 @@
  * its key, so bounds and messages are the same as in the file. */
 #include "conf_table.h"
 
+#include "thebes/conf_flags.h"
+
 static const struct conf_flag flags[] = {
 	{ "Server", "a addr net", "host", FLAG_TEXT, FLAG_SETS, SECTION_TOP, { "host" },
 		"address for clients (0.0.0.0)" },
@@ -123,18 +125,30 @@ const struct conf_flag *conf_flags(size_t *count)
 	return flags;
 }
 
-const char *const *conf_signal_names(size_t *count)
-{
-	*count = COUNT_OF(signal_names);
-	return signal_names;
-}
-
 /* ---- usage ---- */
 
 bool conf_flag_is_offered(const struct conf_flag *f)
 {
 	const struct conf_row *row = f->keys[0] ? conf_row_find(f->section, f->keys[0]) : NULL;
 	return !row || row->type != CONF_LATER;
+}
+
+bool conf_flag_describe(size_t index, struct conf_flag_usage *usage)
+{
+	const struct conf_flag *found = NULL;
+	for (size_t i = 0, offered = 0; i < COUNT_OF(flags) && !found; i++) {
+		if (!conf_flag_is_offered(&flags[i])) continue;
+		if (offered == index) found = &flags[i];
+		offered++;
+	}
+	if (!found) return false;
+
+	usage->argument = found->argument;
+	usage->text = found->text;
+	conf_flag_print_names(&usage->names, found, " ");
+	for (size_t i = 0; found->act == FLAG_SIGNAL && i < COUNT_OF(signal_names); i++)
+		buf_printf(&usage->choices, "%s%s", i ? " " : "", signal_names[i]);
+	return true;
 }
 
 void conf_flag_print_names(struct buf *out, const struct conf_flag *f, const char *separator)

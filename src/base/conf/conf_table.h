@@ -170,8 +170,6 @@ const struct conf_flag *conf_flags(size_t *count);
 bool conf_flag_is_offered(const struct conf_flag *f);
 /* Appends the flag's names with their dashes: "-a, --addr". */
 void conf_flag_print_names(struct buf *out, const struct conf_flag *f, const char *separator);
-/* Returns the names that --signal accepts. */
-const char *const *conf_signal_names(size_t *count);
 
 /* ---- documentation (conf_print.c) ---- */
 

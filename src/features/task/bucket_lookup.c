@@ -9,23 +9,6 @@
 #include "thebes/wire.h"
 
 #define LOOKUP_TIMEOUT_NS SECONDS(2)
-enum { BUCKET_BYTES_MAX = 200 };
-
-static bool text_has_only(struct slice text, const char *besides_letters_and_digits)
-{
-	for (size_t i = 0; i < text.n; i++) {
-		uint8_t c = text.p[i], lower = c | 0x20;
-		bool is_plain = (lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9');
-		if (!is_plain && (c == 0 || !strchr(besides_letters_and_digits, c))) return false;
-	}
-	return text.n > 0;
-}
-
-bool bucket_key_is_valid(struct slice key)
-{
-	return key.n <= BUCKET_KEY_BYTES_MAX && text_has_only(key, "-/_=.") && key.p[0] != '.' &&
-	       key.p[key.n - 1] != '.' && !memmem(key.p, key.n, "..", 2);
-}
 
 static void request_subject_print(struct buf *to, struct slice bucket, struct slice key, bool is_direct)
 {
@@ -38,7 +21,7 @@ bool bucket_check(struct local_client *client, struct slice bucket, enum js_erro
 {
 	struct buf subject = { 0 };
 	bool may_read = false;
-	if (bucket.n > BUCKET_BYTES_MAX || !text_has_only(bucket, "-_"))
+	if (!store_name_is_valid(bucket))
 		return js_error_set(e, invalid, "the name of a bucket has letters, digits, '_' and '-'");
 	for (int is_direct = 0; is_direct <= 1 && !may_read; is_direct++) {
 		request_subject_print(&subject, bucket, SLICE("key"), is_direct);
@@ -65,10 +48,7 @@ static void lookup_fail(struct bucket_lookup *l, const char *why)
 
 static void lookup_found(struct bucket_lookup *l, struct slice header, struct slice value)
 {
-	struct slice operation = header_get(header, SLICE("KV-Operation"));
-	bool is_removed = slice_eq(operation, SLICE("DEL")) || slice_eq(operation, SLICE("PURGE")) ||
-			  header_get(header, SLICE("Nats-Marker-Reason")).n > 0;
-	l->done(l, is_removed ? NULL : &value, NULL);
+	l->done(l, bucket_entry_removal(header) ? NULL : &value, NULL);
 }
 
 static void lookup_take_json(struct bucket_lookup *l, struct slice answer)

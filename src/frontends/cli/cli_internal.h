@@ -221,16 +221,39 @@ bool cli_option_is_common(size_t option);
 bool cli_option_is_for(size_t option, unsigned command);
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
+/* Returns the command that the words begin with, also by an alias of its verb; NULL if there is none. */
+const struct command *cli_command_find(const char *const *words, unsigned count);
+struct slice cli_command_noun(const struct command *c); /* its first word */
+const char *cli_command_verb(const struct command *c);  /* its second word, or NULL */
+const char *cli_command_alias(const struct command *c); /* the second name of that word, or NULL */
+unsigned cli_command_word_count(const struct command *c);
+bool cli_command_is_first_of_noun(const struct command *c);
+const char *cli_verb_of_alias(const char *word);              /* "ls" for "list"; NULL if the word is no alias */
+bool cli_word_is_listed(const char *list, struct slice word); /* the list is separated by | */
+struct topic {
+	const char *name, *summary, *sections;
+};
+extern const struct topic cli_topics[];
+extern const size_t cli_topic_count;
+bool cli_topic_has(const struct topic *topic, const struct command *c);
 /* Descriptions of the kinds of values, for messages. */
 extern const char *const cli_value_descriptions[];
 
 /* ---- help.c ---- */
 
-/* Prints the overview, the commands of a noun, or one command, as selected by the words. Returns the exit code. */
+/* Prints the overview, or the page that the words select: all, options, a topic, a noun or a command. Returns the exit
+ * code. */
 int help_print(const struct options *o, FILE *to, const char *const *words, unsigned count);
 /* Appends "" or ", did you mean X?" with the most similar word that is valid there. */
 void help_suggest_word(struct buf *out, const char *noun /* NULL: suggest a first word */, const char *given);
-void help_suggest_option(struct buf *out, const char *given);
+void help_suggest_option(struct buf *out, const char *given, const struct command *c /* NULL: a common option */);
+
+/* ---- completion.c ---- */
+
+#define COMPLETION_SHELLS "bash zsh fish"
+void complete_print_bash(struct buf *out);
+void complete_print_zsh(struct buf *out);
+void complete_print_fish(struct buf *out);
 
 /* ---- api.c: JetStream requests ---- */
 
@@ -241,6 +264,8 @@ enum {
 	API_UNAVAILABLE = 10008,
 	API_CONSUMER_NAME_IN_USE = 10013,
 	API_CONSUMER_NOT_FOUND = 10014,
+	API_NO_MESSAGE = 10037,
+	API_STREAM_NAME_IN_USE = 10058,
 	API_STREAM_NOT_FOUND = 10059,
 	API_CONSUMER_EXISTS = 10148,
 };
@@ -263,6 +288,10 @@ json_t *api_request(struct nats_conn *conn, const struct options *o, const char 
 	unsigned expected, bool *was_expected /* may be NULL */);
 /* Appends "DESCRIPTION (CODE): what to do about it" for the error in a reply. */
 void api_reason(struct buf *to, json_t *error);
+/* Returns true if a scan has failed because the server has no scans. */
+bool api_failure_is_lack_of_scans(const struct api_failure *failure);
+/* Appends the header and the payload of a message in the reply to a get or a scan. */
+void api_message_decode(json_t *message, struct buf *header, struct buf *payload /* may be NULL */);
 /* Returns the server's time in stream or consumer information; without one, that of this machine. */
 int64_t reply_now_ns(json_t *info);
 
@@ -363,6 +392,9 @@ must_check bool input_header(const struct options *o, struct buf *to, uint64_t i
 /* Reads the message of a command that sends one: TEXT, --file, or with `standard_input` all of it, up to the
  * server's limit. Returns EXIT_DONE, or the exit code after an error message. */
 must_check int input_whole(const struct nats_conn *conn, const struct options *o, bool standard_input, struct buf *to);
+/* The same for a command whose TEXT is not its second argument. `text` may be NULL. */
+must_check int input_whole_of(
+	const struct nats_conn *conn, const struct options *o, const char *text, bool standard_input, struct buf *to);
 /* Returns false after an error message. */
 must_check bool input_fits(const struct nats_conn *conn, const struct options *o, const char *what, uint64_t bytes);
 

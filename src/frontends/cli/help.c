@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Help texts from the tables: the overview, the commands of a noun, and one command with its options and examples.
- * Also suggests the most similar word for an unknown one. */
+/* A list of all commands fills several screens, which hides the few that a new user needs. So help has levels, all made
+ * from the tables: the overview, a topic, a noun, one command, and everything. An unknown word gets a suggestion. */
 #include "cli_internal.h"
 
 static const struct {
@@ -10,6 +10,16 @@ static const struct {
 #include "synonyms.def"
 #undef SYNONYM
 };
+
+static const struct {
+	const char *line, *summary;
+} first_commands[] = {
+#define FIRST_COMMAND(line, summary) { line, summary },
+#define TOPIC(name, summary, sections)
+#include "topics.def"
+};
+
+enum { SCREEN_COLUMNS = 80 };
 
 /* ---- printing ---- */
 
@@ -37,9 +47,10 @@ static void print_option(FILE *to, const struct option *d)
 	(void)fputc('\n', to);
 }
 
-static void print_examples(FILE *to, const char *examples)
+static void print_examples(FILE *to, const char *examples, unsigned lines_max)
 {
-	for (struct slice left = slice_of_str(examples); left.n;) {
+	struct slice left = slice_of_str(examples);
+	for (unsigned count = 0; left.n && count < lines_max; count++) {
 		struct slice line = slice_first(left, (size_t)slice_find(left, '\n'));
 		(void)fprintf(to, "  %.*s\n", SLICE_FMT(line));
 		left = slice_from(left, line.n + 1);
@@ -47,96 +58,176 @@ static void print_examples(FILE *to, const char *examples)
 }
 
 /* Prints the options of some commands only, or those common to all. */
-static void print_options(FILE *to, unsigned command, bool common)
+static void print_options(FILE *to, const char *heading, unsigned command, bool common)
 {
-	bool any = false;
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option d = cli_option_of_command(i, command);
 		if (cli_option_is_common(i) != common || !cli_option_is_for(i, command)) continue;
-		if (!any) (void)fprintf(to, common ? "\nOptions of every command\n" : "\nOptions\n");
-		any = true;
+		(void)fputs(heading, to);
+		heading = "";
 		print_option(to, &d);
 	}
 }
 
-static int print_everything(FILE *to)
+static void help_print_title(FILE *to)
 {
 	(void)fprintf(to,
-		"Thebes %s, a durable message broker that speaks NATS\n\nusage: thebes COMMAND [ARGUMENTS] [OPTIONS]\n",
+		"Thebes %s, a durable message broker that speaks NATS\nusage: thebes COMMAND [ARGUMENTS] [OPTIONS]\n",
 		THEBES_VERSION);
-	for (size_t i = 0; i < cli_command_count; i++) {
-		if (*cli_commands[i].section) (void)fprintf(to, "\n%s\n", cli_commands[i].section);
-		print_command(to, &cli_commands[i]);
+}
+
+/* Prints the topic with the first words of its commands, as many as the line holds. */
+static void help_print_topic_line(FILE *to, const struct topic *topic)
+{
+	struct buf line = { 0 };
+	const char *separator = *topic->summary ? ": " : "";
+	buf_printf(&line, "  %-12s %s", topic->name, topic->summary);
+	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++) {
+		if (!cli_topic_has(topic, c) || !cli_command_is_first_of_noun(c)) continue;
+		buf_printf(&line, "%s%.*s", separator, SLICE_FMT(cli_command_noun(c)));
+		separator = ", ";
 	}
-	print_options(to, COMMAND_ANY, true);
-	(void)fputs("\nthebes help COMMAND shows a command's own options and examples.\n"
-		    "Exit codes: 0 success, 1 failure, 2 invalid command line; standard error has the reason.\n",
+
+	const bool is_cut = line.n > SCREEN_COLUMNS;
+	if (is_cut) line.n = SCREEN_COLUMNS - strlen("...");
+	while (is_cut && line.p[line.n - 1] != ' ') line.n--;
+	(void)fprintf(to, "%s%s\n", buf_str(&line), is_cut ? "..." : "");
+	buf_deinit(&line);
+}
+
+static void help_print_overview(FILE *to)
+{
+	help_print_title(to);
+	(void)fputc('\n', to);
+	for (size_t i = 0; i < COUNT_OF(first_commands); i++)
+		(void)fprintf(to, "  %-39s %s\n", first_commands[i].line, first_commands[i].summary);
+
+	(void)fputs("\nMore with thebes help all, thebes help COMMAND, or thebes help TOPIC:\n", to);
+	for (size_t i = 0; i < cli_topic_count; i++) help_print_topic_line(to, &cli_topics[i]);
+}
+
+static void help_print_sections(FILE *to, const struct topic *topic /* NULL: all */)
+{
+	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++) {
+		if (topic && !cli_topic_has(topic, c)) continue;
+		if (*c->section) (void)fprintf(to, "\n%s\n", c->section);
+		print_command(to, c);
+	}
+}
+
+static void help_print_common_options(FILE *to)
+{
+	print_options(to, "Options of every command\n", COMMAND_ANY, true);
+	(void)fputs("\nExit codes: 0 success, 1 failure, 2 invalid command line; standard error has the reason.\n", to);
+}
+
+static void help_print_all(FILE *to)
+{
+	help_print_title(to);
+	help_print_sections(to, NULL);
+	(void)fputs("\nlist, create, delete and show also work for ls, add, rm and info.\n"
+		    "thebes help COMMAND shows a command's own options and examples.\n\n",
 		to);
-	return EXIT_DONE;
+	help_print_common_options(to);
 }
 
-static bool begins_with(const struct command *c, const char *noun)
+static void help_print_topic(FILE *to, const struct topic *topic)
 {
-	size_t n = strlen(noun);
-	return strncmp(c->words, noun, n) == 0 && (c->words[n] == ' ' || c->words[n] == '\0');
+	(void)fputs("usage: thebes COMMAND [ARGUMENTS] [OPTIONS]\n", to);
+	help_print_sections(to, topic);
+	(void)fputs("\nthebes help COMMAND shows a command's own options and examples.\n", to);
 }
 
-static int print_one(FILE *to, const struct command *c)
+static void help_print_command(FILE *to, const struct command *c)
 {
-	(void)fprintf(to, "usage: thebes %s%s%s%s\n\n%s\n", c->words, *c->arguments ? " " : "", c->arguments,
-		c->run ? " [OPTIONS]" : "", c->help);
-	print_options(to, c->id, false);
-	if (*c->examples) {
-		(void)fputs("\nExamples\n", to);
-		print_examples(to, c->examples);
-	}
-	if (c->run && c->connects) print_options(to, c->id, true);
-	if (c->run && !c->connects) {
-		(void)fputs("\nOptions of every command\n", to);
-		print_option(to, &cli_options[OPTION_json]);
-		print_option(to, &cli_options[OPTION_help]);
-	}
-	return EXIT_DONE;
+	const char *alias = cli_command_alias(c);
+	(void)fprintf(to, "usage: thebes %s%s%s%s\n", c->words, *c->arguments ? " " : "", c->arguments,
+		c->run ? " [OPTIONS]" : "");
+	if (alias) (void)fprintf(to, "alias: thebes %.*s %s\n", SLICE_FMT(cli_command_noun(c)), alias);
+	(void)fprintf(to, "\n%s\n", c->help);
+
+	print_options(to, "\nOptions\n", c->id, false);
+	(void)fputs("\nExamples\n", to);
+	print_examples(to, c->examples, UINT32_MAX);
+	if (c->run) (void)fputs("\nthebes help options shows the options that all commands share.\n", to);
 }
 
-static int print_noun(FILE *to, const char *noun)
+static bool begins_with(const struct command *c, const char *noun) { return slice_eq_str(cli_command_noun(c), noun); }
+
+static void help_print_noun(FILE *to, const char *noun)
 {
 	(void)fprintf(to, "usage: thebes %s VERB [ARGUMENTS] [OPTIONS]\n\n", noun);
-	for (size_t i = 0; i < cli_command_count; i++) {
-		if (!begins_with(&cli_commands[i], noun)) continue;
-		print_command(to, &cli_commands[i]);
-	}
+	for (size_t i = 0; i < cli_command_count; i++)
+		if (begins_with(&cli_commands[i], noun)) print_command(to, &cli_commands[i]);
+
 	(void)fputs("\nExamples\n", to);
 	for (size_t i = 0; i < cli_command_count; i++)
-		if (begins_with(&cli_commands[i], noun)) print_examples(to, cli_commands[i].examples);
-	print_options(to, COMMAND_ANY, true);
-	(void)fprintf(to, "\nthebes help %s VERB shows a verb's own options.\n", noun);
-	return EXIT_DONE;
+		if (begins_with(&cli_commands[i], noun)) print_examples(to, cli_commands[i].examples, 1);
+	(void)fprintf(to, "\nthebes help %s VERB shows a verb's options and more examples.\n", noun);
 }
 
-int help_print(const struct options *o, FILE *to, const char *const *words, unsigned count)
+static bool word_is_noun(const char *word)
 {
-	const struct command *noun = NULL;
-	if (count == 0) return print_everything(to);
-	for (size_t i = 0; i < cli_command_count; i++) {
-		const struct command *c = &cli_commands[i];
-		const char *space = strchr(c->words, ' ');
-		if (!begins_with(c, words[0])) continue;
-		if (!space || (count > 1 && strcmp(words[1], space + 1) == 0)) return print_one(to, c);
-		noun = c;
-	}
-	if (noun && count == 1) return print_noun(to, words[0]);
+	for (size_t i = 0; i < cli_command_count; i++)
+		if (begins_with(&cli_commands[i], word)) return true;
+	return false;
+}
+
+static const struct topic *topic_find(const char *name)
+{
+	for (size_t i = 0; i < cli_topic_count; i++)
+		if (strcmp(cli_topics[i].name, name) == 0) return &cli_topics[i];
+	return NULL;
+}
+
+static int help_fail_unknown(const struct options *o, const char *noun /* may be NULL */, const char *word)
+{
 	struct buf hint = { 0 };
-	help_suggest_word(&hint, noun ? words[0] : NULL, words[noun ? 1 : 0]);
-	(void)cli_usage_error(o, "there is no command \"%s%s%s\"%s (thebes help lists them)", words[0], noun ? " " : "",
-		noun ? words[1] : "", buf_str(&hint));
+	help_suggest_word(&hint, noun, word);
+	(void)cli_usage_error(o, "there is no command \"%s%s%s\"%s (thebes help all lists them)", noun ? noun : "",
+		noun ? " " : "", word, buf_str(&hint));
 	buf_deinit(&hint);
 	return EXIT_USAGE;
 }
 
-/* ---- the most similar word ---- */
+int help_print(const struct options *o, FILE *to, const char *const *words, unsigned count)
+{
+	const struct command *c = count ? cli_command_find(words, count) : NULL;
+	if (count == 0)
+		help_print_overview(to);
+	else if (c)
+		help_print_command(to, c);
+	else if (word_is_noun(words[0]) && count > 1)
+		return help_fail_unknown(o, words[0], words[1]);
+	else if (word_is_noun(words[0]))
+		help_print_noun(to, words[0]);
+	else if (topic_find(words[0]))
+		help_print_topic(to, topic_find(words[0]));
+	else if (strcmp(words[0], "options") == 0)
+		help_print_common_options(to);
+	else if (strcmp(words[0], "all") == 0)
+		help_print_all(to);
+	else
+		return help_fail_unknown(o, NULL, words[0]);
+	return EXIT_DONE;
+}
 
-enum { WORD_MAX = 31 };
+int cli_completion(struct nats_conn *conn, const struct options *o)
+{
+	struct buf script = { 0 };
+	(void)conn;
+	if (strcmp(o->args[0], "bash") == 0) complete_print_bash(&script);
+	if (strcmp(o->args[0], "zsh") == 0) complete_print_zsh(&script);
+	if (strcmp(o->args[0], "fish") == 0) complete_print_fish(&script);
+	if (!script.n)
+		return cli_usage_error(o, "there is no completion for \"%s\": give bash, zsh or fish", o->args[0]);
+
+	(void)fputs(buf_str(&script), stdout);
+	buf_deinit(&script);
+	return EXIT_DONE;
+}
+
+/* ---- the most similar word ---- */
 
 struct nearest {
 	struct slice given, word;
@@ -159,19 +250,13 @@ static void nearest_check(struct nearest *n, struct slice word)
 	n->word = word;
 }
 
-static struct slice first_word(const char *words)
-{
-	const char *space = strchr(words, ' ');
-	return slice_of(words, space ? (size_t)(space - words) : strlen(words));
-}
-
 /* Returns true if the word is valid there. */
 static bool is_choice(const char *noun, struct slice word)
 {
 	for (size_t i = 0; i < cli_command_count; i++) {
-		const char *words = cli_commands[i].words, *space = strchr(words, ' ');
-		if (!noun && slice_eq(first_word(words), word)) return true;
-		if (noun && space && begins_with(&cli_commands[i], noun) && slice_eq_str(word, space + 1)) return true;
+		const struct command *c = &cli_commands[i];
+		if (!noun && slice_eq(cli_command_noun(c), word)) return true;
+		if (noun && begins_with(c, noun) && slice_eq_str(word, cli_command_verb(c))) return true;
 	}
 	return false;
 }
@@ -184,19 +269,23 @@ void help_suggest_word(struct buf *out, const char *noun, const char *given)
 		if (strcmp(given, synonyms[i].given) == 0 && is_choice(noun, slice_of_str(synonyms[i].meant)))
 			n = (struct nearest) { .word = slice_of_str(synonyms[i].meant) };
 	for (size_t i = 0; i < cli_command_count; i++) {
-		const char *words = cli_commands[i].words, *space = strchr(words, ' ');
-		if (!noun) nearest_check(&n, first_word(words));
-		if (noun && space && begins_with(&cli_commands[i], noun)) nearest_check(&n, slice_of_str(space + 1));
+		const struct command *c = &cli_commands[i];
+		if (!noun) nearest_check(&n, cli_command_noun(c));
+		if (!noun || !begins_with(c, noun)) continue;
+		nearest_check(&n, slice_of_str(cli_command_verb(c)));
+		nearest_check(&n, slice_of_str(cli_command_alias(c)));
 	}
 	if (n.word.n) buf_printf(out, ", did you mean %.*s?", SLICE_FMT(n.word));
 }
 
-void help_suggest_option(struct buf *out, const char *given)
+void help_suggest_option(struct buf *out, const char *given, const struct command *c)
 {
 	while (*given == '-') given++;
 	const char *equals = strchr(given, '=');
 	struct nearest n = nearest_to(given);
 	if (equals) n.given.n = (size_t)(equals - given);
-	for (size_t i = 0; i < OPTION_COUNT; i++) nearest_check(&n, slice_of_str(cli_options[i].name));
+	for (size_t i = 0; i < OPTION_COUNT; i++)
+		if (c ? cli_option_is_for(i, c->id) : cli_option_is_common(i))
+			nearest_check(&n, slice_of_str(cli_options[i].name));
 	if (n.word.n) buf_printf(out, ", did you mean --%.*s?", SLICE_FMT(n.word));
 }

@@ -94,7 +94,7 @@ static void output_add_delivery(json_t *message, const struct delivery *d)
 	reply_set(message, "partition", json_integer(stream_partition_number(buf_str(&stream))));
 	reply_set(message, "seq", json_integer((json_int_t)d->seq));
 	reply_set(message, "time", reply_time_new(d->time_ns));
-	reply_set(message, "delivery", json_integer((json_int_t)d->count));
+	if (d->count) reply_set(message, "delivery", json_integer((json_int_t)d->count));
 	buf_deinit(&stream);
 }
 

@@ -94,32 +94,10 @@ def test_sentences_that_say_what_to_do(run):
     assert "station add" in good(run("station", "add", "--help", url=False)) and "usage" in good(run("help", url=False))
 
 
-NOUNS = "server station group produce consume pub sub request bench check help version".split()
-
-
-def test_help_in_three_sizes(run):
-    """Help for all commands, for the commands of a noun, and for one command with options and examples, in every spelling."""
-    everything = good(run("--help", url=False))
-    assert all(f"\n  {noun} " in everything for noun in NOUNS) and "--tlscacert FILE" in everything and "Exit codes" in everything
-    for words in (("help",), ("-h",), ("help", "--json"), ("--server", "nowhere", "--help")):
-        assert good(run(*words, url=False)) == everything
-    code, out, err = run(url=False)
-    assert (code, out, err) == (2, "", everything)
-    for words in (("station", "--help"), ("help", "station"), ("-h", "station")):
-        noun = good(run(*words, url=False))
-        assert all(f"  station {verb}" in noun for verb in ("add", "ls", "info", "purge", "rm")) and "\n  thebes station add orders" in noun
-    for command in ("station add", "station ls", "station rm", "produce", "consume", "pub", "sub", "request", "bench core", "bench station", "check"):
-        one = good(run("help", *command.split(), url=False))
-        assert one.startswith(f"usage: thebes {command} ") and "\nExamples\n  thebes " in one and one == good(run(*command.split(), "--help", url=False))
-    assert "--id-prefix" in good(run("help", "produce", url=False)) and "--group" not in good(run("help", "produce", url=False))
-    assert "thebes server --help" in good(run("help", "server", url=False))
-    assert "--server" not in good(run("help", "check", url=False))
-
-
 NEAREST = [
     ("stations", "mean station?"), ("prodcue s x", "mean produce?"), ("publish a b", "mean pub?"), ("subscribe a", "mean sub?"), ("serve", "mean server?"),
-    ("stream ls", "mean station?"), ("cons s", "mean consume?"), ("station list", "mean ls?"), ("station delete x", "mean rm?"), ("station ifno x", "mean info?"),
-    ("bench stations", "mean station?"), ("help prodcue", "mean produce?"), ("help station create", "mean add?"), ("xyzzy", "thebes help"),
+    ("stream ls", "mean station?"), ("cons s", "mean consume?"), ("station lisst", "mean list?"), ("station remove x", "mean rm?"), ("station ifno x", "mean info?"),
+    ("bench stations", "mean station?"), ("help prodcue", "mean produce?"), ("help station new", "mean add?"), ("xyzzy", "thebes help"),
     ("station add x --max-mesgs 1", "mean --max-msgs?"), ("station ls --sever x", "mean --server?"), ("consume x -help", "mean --help?"), ("pub a b -z", "unknown option -z"), ("station ls --timeout", "wants a duration")]
 
 

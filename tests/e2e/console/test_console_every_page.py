@@ -69,7 +69,7 @@ def test_user_with_one_station_sees_nothing_of_the_others(demo, visit):
 def test_pages_of_an_empty_server_say_how_to_begin(make_site, visit):
     page = visit(make_site(users=False), "/groups")
     for route, text in {"/groups": "thebes consume", "/dead-letters": "No dead letters", "/map": "No stations yet", "/schemas": "thebes schema add",
-                        "/buckets": "nats kv add", "/objects": "nats object add", "/clients": "nats://", "/users": "configuration file",
+                        "/buckets": "thebes kv add", "/objects": "nats object add", "/clients": "nats://", "/users": "configuration file",
                         "/alerts": "thebes alert add", "/audit": "Nothing is recorded", "/cluster": "runs alone"}.items():
         show(page, route, text)
     page.allowed.append("404")

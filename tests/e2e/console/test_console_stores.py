@@ -12,7 +12,7 @@ def test_key_is_put_restored_from_its_history_and_deleted(demo, visit):
     page = visit(demo, "/buckets")
     page.allowed.append("409")
     press(page, "New bucket")
-    submit(page, "Create", {"Name": "flags", "Values kept for each key": "5"}, "nats kv add flags --history 5")
+    submit(page, "Create", {"Name": "flags", "Values kept for each key": "5"}, "thebes kv add flags --history 5")
     press(page, "New key")
     submit(page, "Save", {"Key": "shop/eu.banner", "Value": MARKUP})
     detail = page.locator(".detail-pane")
@@ -33,7 +33,7 @@ def test_key_is_put_restored_from_its_history_and_deleted(demo, visit):
     assert demo.api("GET", "buckets/flags/keys/shop/eu.banner")["payload"] == MARKUP
 
     press(detail, "Delete")
-    submit(page, "Delete", command="nats kv del flags shop/eu.banner --force")
+    submit(page, "Delete", command="thebes kv rm flags shop/eu.banner")
     expect(detail).to_contain_text("deleted in revision 4")
     assert demo.api("GET", "buckets/flags/keys")["keys"] == []
 

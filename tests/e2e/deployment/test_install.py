@@ -12,6 +12,7 @@ import subprocess
 import pytest
 
 import harness
+from shells import check_each_shell
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.costly, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
 
@@ -159,23 +160,13 @@ def test_installed_documents_name_existing_files(installed):
     assert (documents / "operate/upgrade.md", "../CHANGELOG.md") in links
 
 
-COMPLETED = [
-    ("thebes ", "produce"), ("thebes station ", "recover"), ("thebes station add orders --ret", "--retention"), ("thebes station add orders --retention ", "messages"),
-    ("thebes server --sig", "--signal"), ("thebes server --signal ", "reload"), ("thebes check /usr/sh", "/usr/share")]
-BASH = """source "$0"; compopt() { :; }; read -ra COMP_WORDS <<<"$1"; if [[ $1 == *" " ]]; then COMP_WORDS+=(""); fi
-COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); _thebes; printf '%s\\n' "${COMPREPLY[@]}" """
-ZSH = """zmodload zsh/zpty; zpty z zsh -f -i
-zpty -w z "PS1=; fpath=($1 \\$fpath); autoload -Uz compinit; compinit -u -D; LISTMAX=1000; print READY-\\$((6 * 7))"; zpty -r z line '*READY-42*'
-zpty -w -n z "$2"$'\\t'; zpty -r z line "*$3*"; print -r -- $line"""
-
-
 def test_completion_in_each_shell(installed):
     share = installed.root / "usr/share"
-    for line, word in COMPLETED:
-        assert word in run("bash", "-c", BASH, share / "bash-completion/completions/thebes", line).split(), line
-        fish = run("fish", "--no-config", "-c", f"source {share}/fish/vendor_completions.d/thebes.fish; complete -C '{line}'")
-        assert word in [row.split("\t")[0].rstrip("/") for row in fish.splitlines()], line
-        run("timeout", "60", "zsh", "-f", "-c", ZSH, "zsh", share / "zsh/vendor-completions", line, word, env={**os.environ, "TERM": "dumb"})
+    scripts = {"bash": share / "bash-completion/completions/thebes", "zsh": share / "zsh/vendor-completions/_thebes",
+               "fish": share / "fish/vendor_completions.d/thebes.fish"}
+    for shell, script in scripts.items():
+        assert installed.run("thebes", "completion", shell) == script.read_text()
+    check_each_shell(**scripts)
 
 
 def test_upgrade_and_removal_keep_data_and_changed_configuration(machine, package, tmp_path):

@@ -21,7 +21,8 @@ def option_statements(text):
 
 
 def commands():
-    overview, _, common = good(thebes("help")).partition(COMMON)
+    code, everything, _ = thebes("help", "all")
+    overview, _, common = (good(thebes("help")) if code else everything).partition(COMMON)  # before 0.4, `help` had the whole list
     yield from (("every command", statement) for statement in option_statements(common))
     for name in set(re.findall(r"^  ([a-z]+(?: [a-z][a-z-]+)?) ", overview, re.M)) - {"server"}:
         text = good(thebes("help", *name.split())).partition(COMMON)[0]

@@ -59,6 +59,7 @@ def test_old_messages_move_to_the_bucket_and_are_read_and_erased_there(start, bu
     admin.server.kill()
     admin.server.again()
     assert [get(admin, seq) for seq in (1, 1500, 3000)] == [lines[0], lines[1499], lines[2999]]
+    assert admin("tail", "events", "-n", 2990).split() == lines[10:]
 
     secret = lines[99][60:100]
     assert bucket.has(secret)
@@ -97,6 +98,7 @@ def test_a_missing_object_is_named_to_its_readers_until_it_is_purged(start, buck
     events(admin, bucket, "--group", "workers")
     del bucket.objects[min(bucket.objects)]
     bad(admin.run("consume", "events", "--group", "workers", "--timeout", "2s"), 1, "its tier may not answer: see `thebes station info events`")
+    bad(admin.run("tail", "events", "-n", 3000, "--timeout", "1s"), 1, "station events")
     until(lambda: "fails at reading: sequences 1 to" in admin("group", "info", "events", "workers"), "the finding")
     assert admin.api("STREAM.PURGE.events$1", {"seq": 1024})["purged"] == 1023
     until(lambda: "trouble" not in admin.info()["tier"], "the end of the trouble", 30, 0.1)

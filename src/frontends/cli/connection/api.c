@@ -25,7 +25,18 @@ int64_t reply_now_ns(json_t *info)
 	return (int64_t)t.tv_sec * (int64_t)NS_PER_S + t.tv_nsec;
 }
 
+void api_message_decode(json_t *message, struct buf *header, struct buf *payload)
+{
+	(void)base64_decode(header, reply_slice(message, "hdrs"));
+	if (payload) (void)base64_decode(payload, reply_slice(message, "data"));
+}
+
 /* ---- requests ---- */
+
+bool api_failure_is_lack_of_scans(const struct api_failure *failure)
+{
+	return failure->code == js_error_code(JS_BAD_REQUEST) || failure->code == js_error_code(JS_INVALID_JSON);
+}
 
 void api_reason(struct buf *to, json_t *error)
 {

@@ -242,6 +242,14 @@ static enum join_result join_partitions(struct join *j)
 	return JOINED;
 }
 
+/* A user who names no group may expect that `consume` only looks. */
+static void consume_warn_of_default_group(const struct consume_run *t)
+{
+	if (t->is_temporary || option_is_given(t->o, OPTION_group)) return;
+	cli_warn(t->o, "without --group, this %s as the group %s; `thebes tail %s` shows messages and changes nothing",
+		t->o->no_ack ? "receives messages" : "acknowledges messages", t->o->group, t->group.station.word);
+}
+
 bool consume_join(struct consume_run *t)
 {
 	const struct consumer_group *g = &t->group;
@@ -255,6 +263,7 @@ bool consume_join(struct consume_run *t)
 			where ? "another" : "no", WORDS_AND(g->words, "--where CONDITION"));
 		return false;
 	}
+	consume_warn_of_default_group(t);
 	if (!t->is_temporary && !j.has_created && position_is_given(t->o)) {
 		struct buf position = { 0 };
 		position_print(&position, &t->position);

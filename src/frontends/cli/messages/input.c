@@ -111,10 +111,16 @@ static int input_read_file(const struct nats_conn *conn, const struct options *o
 
 int input_whole(const struct nats_conn *conn, const struct options *o, bool standard_input, struct buf *to)
 {
-	bool has_file = *o->file != '\0', has_text = o->arg_count > 1;
+	return input_whole_of(conn, o, o->arg_count > 1 ? o->args[1] : NULL, standard_input, to);
+}
+
+int input_whole_of(
+	const struct nats_conn *conn, const struct options *o, const char *text, bool standard_input, struct buf *to)
+{
+	bool has_file = *o->file != '\0', has_text = text != NULL;
 	if (has_text && has_file) return cli_usage_error(o, "TEXT and --file both give a message: use one of them");
 	if (has_file && strcmp(o->file, "-") != 0) return input_read_file(conn, o, to);
-	if (has_text) buf_append_str(to, o->args[1]);
+	if (has_text) buf_append_str(to, text);
 	if (has_text) return input_fits(conn, o, "TEXT", to->n) ? EXIT_DONE : EXIT_FAILED;
 	if (!has_file && !standard_input) return EXIT_DONE;
 	return read_whole(conn, o, STDIN_FILENO, "standard input", to) ? EXIT_DONE : EXIT_FAILED;

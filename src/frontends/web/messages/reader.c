@@ -13,16 +13,6 @@ enum {
 	FOLLOW_RETRY_MS = 250,
 };
 
-struct reader_part {
-	unsigned index;
-	uint64_t start, next;        /* positions: of the first scan, and after the last one */
-	uint64_t remaining;          /* after the last scan */
-	int64_t reached_ns, head_ns; /* times of the last examined message, and of the next one to take */
-	json_t *messages;            /* owned: of the last scan; NULL if all are taken */
-	size_t taken_count;
-	bool has_started, has_reached, is_pending, is_missing;
-};
-
 static struct reader *reader_of(struct web_call *c) { return c->state; }
 
 void reader_deinit(struct reader *r)
@@ -37,15 +27,6 @@ void reader_deinit(struct reader *r)
 
 /* ---- positions ---- */
 
-static json_t *part_head(const struct reader_part *p) { return json_array_get(p->messages, p->taken_count); }
-
-static bool part_is_at_end(const struct reader_part *p) { return p->has_started && !p->messages && p->remaining == 0; }
-
-static uint64_t part_position(const struct reader *r, const struct reader_part *p)
-{
-	return p->messages ? (uint64_t)reply_number(part_head(p), "seq") + r->is_backward : p->next;
-}
-
 static uint64_t positions_distance(uint64_t a, uint64_t b) { return a > b ? a - b : b - a; }
 
 static void cursor_print(const struct reader *r, bool of_start, struct buf *to)
@@ -53,7 +34,8 @@ static void cursor_print(const struct reader *r, bool of_start, struct buf *to)
 	if (r->is_single) buf_printf(to, "p%u-", r->parts[0].index + 1);
 	for (unsigned i = 0; i < r->part_count; i++) {
 		if (i) buf_append_byte(to, '-');
-		buf_append_u64(to, of_start ? r->parts[i].start : part_position(r, &r->parts[i]));
+		buf_append_u64(
+			to, of_start ? r->parts[i].start : partition_scan_position(&r->parts[i], r->is_backward));
 	}
 }
 
@@ -87,16 +69,16 @@ static bool cursor_parse(struct reader *r, struct slice cursor)
 uint64_t reader_remaining(const struct reader *r)
 {
 	uint64_t count = 0;
-	for (const struct reader_part *p = r->parts; p < r->parts + r->part_count; p++)
-		count += p->remaining + positions_distance(part_position(r, p), p->next);
+	for (const struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++)
+		count += p->remaining + positions_distance(partition_scan_position(p, r->is_backward), p->next);
 	return count;
 }
 
 void reader_progress_print(const struct reader *r, struct buf *to)
 {
 	uint64_t examined = 0;
-	for (const struct reader_part *p = r->parts; p < r->parts + r->part_count; p++)
-		examined += positions_distance(p->start, part_position(r, p));
+	for (const struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++)
+		examined += positions_distance(p->start, partition_scan_position(p, r->is_backward));
 	for (int of_start = 0; of_start < 2; of_start++) {
 		json_key(to, of_start ? "previous" : "next");
 		buf_append_byte(to, '"');
@@ -112,30 +94,6 @@ void reader_progress_print(const struct reader *r, struct buf *to)
 
 static void reader_advance(struct reader *r);
 
-static void part_note_head(struct reader_part *p)
-{
-	if (part_head(p)) {
-		p->head_ns = reply_time_ns(part_head(p), "time");
-		return;
-	}
-	json_decref(p->messages);
-	p->messages = NULL;
-}
-
-static void part_take_scan(struct reader_part *p, json_t *answer)
-{
-	if (!p->has_started) p->start = (uint64_t)reply_number(answer, "start");
-	p->has_started = true;
-	p->next = (uint64_t)reply_number(answer, "next");
-	p->remaining = (uint64_t)reply_number(answer, "remaining");
-	p->messages = json_incref(json_object_get(answer, "messages"));
-	p->taken_count = 0;
-	part_note_head(p);
-	if (!reply_field(answer, "reached")) return;
-	p->has_reached = true;
-	p->reached_ns = reply_time_ns(answer, "reached");
-}
-
 static void reader_rested(struct web_call *c)
 {
 	reader_of(c)->is_resting = false;
@@ -143,7 +101,7 @@ static void reader_rested(struct web_call *c)
 }
 
 /* A scan that has waited for a message may have outlasted the user's right. */
-static bool part_is_still_readable(struct reader *r, const struct reader_part *p)
+static bool part_is_still_readable(struct reader *r, const struct partition_scan *p)
 {
 	struct buf subject = { 0 };
 	buf_printf(&subject, "$JS.API.STREAM.MSG.GET.%s", partitions_stream(&r->station, p->index));
@@ -156,7 +114,7 @@ static bool part_is_still_readable(struct reader *r, const struct reader_part *p
 static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct reader *r = reader_of(c);
-	struct reader_part *p = &r->parts[tag];
+	struct partition_scan *p = &r->parts[tag];
 	long long status = reply_number(answer, "error.code");
 	p->is_pending = false;
 	r->pending_count--;
@@ -167,16 +125,15 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 		web_fail(c, 503, "the leader of %s runs an earlier version, which cannot browse: finish the upgrade",
 			partitions_stream(&r->station, p->index));
 	} else if (!web_fail_answer(c, answer) && part_is_still_readable(r, p)) {
-		part_take_scan(p, answer);
+		partition_scan_add_answer(p, answer);
 		reader_advance(r);
 	}
 }
 
-static void part_scan(struct reader *r, struct reader_part *p)
+static void part_scan(struct reader *r, struct partition_scan *p)
 {
 	json_t *scan = r->filter ? json_copy(r->filter) : json_object();
-	uint64_t wanted = r->msgs_max - r->page.count;
-	uint64_t share = p->has_started ? wanted : u64_min(wanted, 2 * wanted / r->part_count + 8);
+	uint64_t share = partition_scan_limit(p, r->part_count, r->msgs_max - r->page.count);
 	uint64_t whole_bytes = r->decoder.work ? WHOLE_PAYLOADS_BYTES / r->part_count : 0;
 	if (!p->has_started && r->start.has_time) {
 		struct buf time = { 0 };
@@ -190,7 +147,7 @@ static void part_scan(struct reader *r, struct reader_part *p)
 	reply_set(scan, "max_bytes", json_integer(2 * PAGE_BYTES / r->part_count));
 	reply_set(scan, "payload_bytes",
 		json_integer((json_int_t)u64_max(r->payload_bytes_max + UTF8_BYTES_MAX, whole_bytes)));
-	if (part_is_at_end(p)) reply_set(scan, "wait", json_integer((json_int_t)SECONDS(FOLLOW_WAIT_S)));
+	if (partition_scan_is_at_end(p)) reply_set(scan, "wait", json_integer((json_int_t)SECONDS(FOLLOW_WAIT_S)));
 	p->is_pending = true;
 	r->pending_count++;
 	r->scan_count++;
@@ -202,26 +159,6 @@ static void part_scan(struct reader *r, struct reader_part *p)
 
 /* ---- merging ---- */
 
-static bool time_is_before(const struct reader *r, int64_t a, int64_t b) { return r->is_backward ? a > b : a < b; }
-
-/* Returns the partition with the first message that is at hand, or NULL. Equal times keep one order in both directions. */
-static struct reader_part *reader_first(const struct reader *r)
-{
-	struct reader_part *first = NULL;
-	for (struct reader_part *p = r->parts; p < r->parts + r->part_count; p++)
-		if (p->messages &&
-			(!first || (r->is_backward ? p->head_ns >= first->head_ns : p->head_ns < first->head_ns)))
-			first = p;
-	return first;
-}
-
-/* Returns true if the next scan of `p` may have a message before that of `first`, which may be NULL. */
-static bool part_holds_up(const struct reader *r, const struct reader_part *p, const struct reader_part *first)
-{
-	if (p->messages || part_is_at_end(p)) return false;
-	return !first || !p->has_reached || !time_is_before(r, first->head_ns, p->reached_ns);
-}
-
 static bool reader_page_is_full(const struct reader *r)
 {
 	return r->page.count >= r->msgs_max || r->page_bytes >= PAGE_BYTES;
@@ -230,15 +167,14 @@ static bool reader_page_is_full(const struct reader *r)
 /* Adds the next message to the page. Returns false if it is not known yet, or if there is none. */
 static bool reader_take(struct reader *r)
 {
-	struct reader_part *first = reader_first(r);
+	struct partition_scan *first = partition_scans_first(r->parts, r->part_count, r->is_backward);
 	for (unsigned i = 0; first && i < r->part_count; i++)
-		if (part_holds_up(r, &r->parts[i], first)) return false;
+		if (partition_scan_may_precede(&r->parts[i], first, r->is_backward)) return false;
 	if (!first) return false;
 	struct web_message *m = web_messages_add(&r->page);
 	m->partition = partitions_number(&r->station, first->index);
-	web_message_read(m, part_head(first));
-	first->taken_count++;
-	part_note_head(first);
+	web_message_read(m, partition_scan_head(first));
+	partition_scan_drop_head(first);
 	if (r->marks_places) reader_cursor_print(r, &m->place);
 	r->page_bytes += m->subject.n + m->header.n + m->payload.n + m->place.n;
 	return true;
@@ -247,7 +183,7 @@ static bool reader_take(struct reader *r)
 static void reader_add_part(struct reader *r, unsigned index, uint64_t position)
 {
 	r->parts = mem_realloc(r->parts, (r->part_count + 1) * sizeof *r->parts);
-	r->parts[r->part_count++] = (struct reader_part) { .index = index, .next = position, .start = position };
+	r->parts[r->part_count++] = (struct partition_scan) { .index = index, .next = position, .start = position };
 }
 
 static void reader_notice_growth(struct reader *r)
@@ -262,11 +198,11 @@ static void reader_notice_growth(struct reader *r)
 static void reader_scan_more(struct reader *r)
 {
 	if (r->follows) reader_notice_growth(r);
-	const struct reader_part *first = reader_first(r);
-	for (struct reader_part *p = r->parts; p < r->parts + r->part_count; p++) {
-		bool waits = r->follows && r->has_started && part_is_at_end(p) && !p->is_missing;
+	const struct partition_scan *first = partition_scans_first(r->parts, r->part_count, r->is_backward);
+	for (struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++) {
+		bool waits = r->follows && r->has_started && partition_scan_is_at_end(p) && !p->is_missing;
 		if (!p->is_pending && (r->has_started || !r->follows || !p->has_started) &&
-			(waits || part_holds_up(r, p, first)))
+			(waits || partition_scan_may_precede(p, first, r->is_backward)))
 			part_scan(r, p);
 	}
 }
@@ -379,9 +315,9 @@ bool reader_open(
 		web_fail(c, 400, "the cursor is not one of this station and partition");
 		return false;
 	}
-	for (struct reader_part *p = r->parts; p < r->parts + count && count > 1; p++)
+	for (struct partition_scan *p = r->parts; p < r->parts + count && count > 1; p++)
 		if (!partitions_station(&r->station, c, p->index))
-			*p = (struct reader_part) {
+			*p = (struct partition_scan) {
 				.index = p->index, .start = 1, .next = 1, .has_started = true, .is_missing = true
 			};
 	return true;

@@ -8,6 +8,7 @@
 
 #include "messages/decode.h"
 #include "messages/partitions.h"
+#include "thebes/partition_scan.h"
 
 struct reader_start { /* at most one member is set */
 	struct slice cursor;
@@ -33,7 +34,7 @@ struct reader {
 	/* private */
 	struct web_call *call; /* borrowed */
 	struct partitions station;
-	struct reader_part *parts; /* owned */
+	struct partition_scan *parts; /* owned */
 	unsigned part_count, scan_count, pending_count;
 	bool has_started; /* the first page is complete */
 	bool is_single, is_collecting, is_resting;

@@ -4,13 +4,13 @@
 
 #include "messages/message.h"
 
-enum { BUCKET_KEY_BYTES_MAX = 1024, HISTORY_MAX = 64, LISTED_PAYLOAD_BYTES = 256, HISTORY_PAYLOAD_BYTES = 4096 };
+enum { LISTED_PAYLOAD_BYTES = 256, HISTORY_PAYLOAD_BYTES = 4096 };
 
 struct key_call {
 	struct store store;
 	struct slice key; /* borrowed from the call */
 	bool is_download;
-	struct buf history[HISTORY_MAX]; /* oldest first */
+	struct buf history[BUCKET_HISTORY_MAX]; /* oldest first */
 	size_t history_count;
 };
 
@@ -21,16 +21,6 @@ static void key_deinit(void *state)
 	store_deinit(&k->store);
 }
 
-/* The NATS clients refuse other keys. */
-static bool key_is_portable(struct slice key)
-{
-	for (size_t i = 0; i < key.n; i++) {
-		uint8_t c = key.p[i], lower = c | 0x20;
-		if (!(lower >= 'a' && lower <= 'z') && !(c >= '0' && c <= '9') && !strchr("-/_=.", c)) return false;
-	}
-	return key.n <= BUCKET_KEY_BYTES_MAX;
-}
-
 /* Returns NULL if it has ended the call. */
 static struct key_call *key_open(struct web_call *c, bool is_new_value)
 {
@@ -39,25 +29,17 @@ static struct key_call *key_open(struct web_call *c, bool is_new_value)
 	k->key = slice_of_str(web_text(c, "key"));
 	store_subject_begin(&k->store, ".");
 	buf_append_slice(&k->store.subject, k->key);
-	if (subject_is_literal(buf_slice(&k->store.subject)) && (!is_new_value || key_is_portable(k->key))) return k;
+	if (subject_is_literal(buf_slice(&k->store.subject)) && (!is_new_value || bucket_key_is_valid(k->key)))
+		return k;
 	web_fail(c, 400, "a key is at most %d letters, digits and - / _ =, with single dots between them",
 		BUCKET_KEY_BYTES_MAX);
 	return NULL;
 }
 
-/* Returns NULL for a value. */
-static const char *entry_removal(const struct store_msg *m)
-{
-	struct slice operation = header_get(m->header, SLICE("KV-Operation"));
-	struct slice marker = header_get(m->header, SLICE("Nats-Marker-Reason"));
-	if (slice_eq(operation, SLICE("DEL")) || slice_eq(marker, SLICE("Remove"))) return "delete";
-	return slice_eq(operation, SLICE("PURGE")) || marker.n ? "purge" : NULL;
-}
-
 /* Appends the members. */
 static void entry_print(struct buf *to, struct slice key, const struct store_msg *m, size_t payload_bytes_max)
 {
-	const char *removal = entry_removal(m);
+	const char *removal = bucket_entry_removal(m->header);
 	json_put_text(to, "key", key);
 	json_put_u64(to, "revision", m->seq);
 	json_put_time(to, "time", m->time_ns);
@@ -82,7 +64,7 @@ static bool listed_key_name(struct buf *to, struct slice rest)
 
 static bool listed_key_print(struct web_call *c, struct buf *to, struct slice key, const struct store_msg *m)
 {
-	if (entry_removal(m) && !web_flag(c, "deleted")) return false;
+	if (bucket_entry_removal(m->header) && !web_flag(c, "deleted")) return false;
 	json_begin_object(to, NULL);
 	entry_print(to, key, m, LISTED_PAYLOAD_BYTES);
 	json_end_object(to);
@@ -99,7 +81,7 @@ void rest_keys_list(struct web_call *c)
 static void get_done(struct web_call *c, const struct store_msg *m)
 {
 	struct key_call *k = c->state;
-	if (!m || entry_removal(m) || (web_has(c, "revision") && m->seq != web_number(c, "revision"))) {
+	if (!m || bucket_entry_removal(m->header) || (web_has(c, "revision") && m->seq != web_number(c, "revision"))) {
 		key_fail_missing(c);
 	} else if (k->is_download) {
 		web_reply_download(c, k->key, m->payload);
@@ -147,7 +129,7 @@ static void history_read_done(struct web_call *c, const struct store_msg *m)
 		entry_print(entry, k->key, m, HISTORY_PAYLOAD_BYTES);
 		json_end_object(entry);
 	}
-	if (m && k->history_count < HISTORY_MAX)
+	if (m && k->history_count < BUCKET_HISTORY_MAX)
 		store_read(&k->store, STORE_FROM_SEQ, m->seq + 1, history_read_done);
 	else if (k->history_count)
 		history_reply(c);
@@ -191,7 +173,7 @@ static void put_write(struct web_call *c, uint64_t expected_seq)
 /* A deleted key has no value, but a last message. */
 static void create_read_done(struct web_call *c, const struct store_msg *m)
 {
-	if (m && !entry_removal(m))
+	if (m && !bucket_entry_removal(m->header))
 		change_done(c, 0);
 	else
 		put_write(c, m ? m->seq : 0);
@@ -212,11 +194,8 @@ void rest_key_remove(struct web_call *c)
 {
 	struct key_call *k = key_open(c, false);
 	if (!k || !web_admit_messages(c, 1, k->store.subject.n)) return;
-	bool purges = web_flag(c, "purge");
 	struct buf header = { 0 };
-	header_start(&header, 0, NULL);
-	(void)header_append(&header, SLICE("KV-Operation"), purges ? SLICE("PURGE") : SLICE("DEL"));
-	if (purges) (void)header_append(&header, SLICE("Nats-Rollup"), SLICE("sub"));
+	bucket_removal_header(&header, web_flag(c, "purge"));
 	store_write(&k->store, &header, SLICE_NULL, change_expected_seq(c), change_done);
 	buf_deinit(&header);
 }

@@ -4,26 +4,14 @@
 
 #include "thebes/station_requests.h"
 
-enum { STORE_NAME_BYTES_MAX = 200 };
-#define BUCKET_DUPLICATE_WINDOW_NS SECONDS(120)
-
 static const struct {
-	const char *noun, *parameter, *member, *stream_prefix, *subject_prefix;
+	const char *noun, *parameter, *member;
 } kinds[] = {
-	[STORE_BUCKET] = { "bucket", "bucket", "buckets", "KV_", "$KV." },
-	[STORE_OBJECTS] = { "object store", "store", "object_stores", "OBJ_", "$O." },
+	[STORE_BUCKET] = { "bucket", "bucket", "buckets" },
+	[STORE_OBJECTS] = { "object store", "store", "object_stores" },
 };
 
 const char *store_noun(enum store_kind kind) { return kinds[kind].noun; }
-
-static bool store_name_is_valid(struct slice name)
-{
-	for (size_t i = 0; i < name.n; i++) {
-		uint8_t c = name.p[i], lower = c | 0x20;
-		if (!(lower >= 'a' && lower <= 'z') && !(c >= '0' && c <= '9') && c != '_' && c != '-') return false;
-	}
-	return name.n > 0 && name.n <= STORE_NAME_BYTES_MAX;
-}
 
 bool store_set_name(struct store *s, struct slice name)
 {
@@ -31,7 +19,7 @@ bool store_set_name(struct store *s, struct slice name)
 	buf_clear(&s->name);
 	buf_append_slice(&s->name, name);
 	buf_clear(&s->stream);
-	buf_printf(&s->stream, "%s%.*s", kinds[s->kind].stream_prefix, SLICE_FMT(name));
+	buf_printf(&s->stream, "%s%.*s", store_stream_prefix(s->kind), SLICE_FMT(name));
 	s->lacks_direct_get = false;
 	return true;
 }
@@ -39,7 +27,7 @@ bool store_set_name(struct store *s, struct slice name)
 void store_subject_begin(struct store *s, const char *infix)
 {
 	buf_clear(&s->subject);
-	buf_printf(&s->subject, "%s%s%s", kinds[s->kind].subject_prefix, buf_str(&s->name), infix);
+	buf_printf(&s->subject, "%s%s%s", store_subject_prefix(s->kind), buf_str(&s->name), infix);
 }
 
 void store_deinit(void *state)
@@ -77,24 +65,6 @@ bool store_fail_answer(struct store *s, json_t *answer)
 
 /* ---- one store ---- */
 
-static json_t *store_describe(enum store_kind kind, json_t *info)
-{
-	json_t *store = json_pack("{s:s,s:s,s:I,s:I,s:I,s:I,s:s}", "name",
-		reply_text(info, "config.name") + strlen(kinds[kind].stream_prefix), "description",
-		reply_text(info, "config.description"), "bytes", reply_number(info, "state.bytes"), "ttl",
-		reply_number(info, "config.max_age"), "max_bytes", reply_number(info, "config.max_bytes"), "replicas",
-		reply_number(info, "config.num_replicas"), "created", reply_text(info, "created"));
-	if (kind == STORE_OBJECTS) {
-		reply_set(store, "sealed", json_boolean(reply_flag(info, "config.sealed")));
-		return store;
-	}
-	reply_set(store, "keys", json_integer(reply_number(info, "state.num_subjects")));
-	reply_set(store, "values", json_integer(reply_number(info, "state.messages")));
-	reply_set(store, "history", json_integer(reply_number(info, "config.max_msgs_per_subject")));
-	reply_set(store, "max_value_size", json_integer(reply_number(info, "config.max_msg_size")));
-	return store;
-}
-
 static void store_answered(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct store *s = c->state;
@@ -115,18 +85,6 @@ void rest_bucket_remove(struct web_call *c) { store_ask(c, STORE_BUCKET, "DELETE
 void rest_object_store_info(struct web_call *c) { store_ask(c, STORE_OBJECTS, "INFO"); }
 void rest_object_store_remove(struct web_call *c) { store_ask(c, STORE_OBJECTS, "DELETE"); }
 
-static void config_take(json_t *config, const char *key, json_t *body, const char *member)
-{
-	json_t *value = json_object_get(body, member);
-	if (value) reply_set(config, key, json_incref(value));
-}
-
-static void config_add_subject(json_t *config, struct store *s, const char *infix)
-{
-	store_subject_begin(s, infix);
-	(void)json_array_append_new(json_object_get(config, "subjects"), json_string(buf_str(&s->subject)));
-}
-
 /* One that exists keeps its replicas, so that a request can be repeated after the default has changed. */
 static unsigned store_default_replicas(const struct web_call *c, const struct store *s)
 {
@@ -141,26 +99,7 @@ static void store_add(struct web_call *c, enum store_kind kind)
 {
 	struct store *s = store_open_named(c, kind, reply_text(c->json, "name"), sizeof *s, store_deinit);
 	if (!s) return;
-	json_t *config = json_pack("{s:s,s:[],s:s,s:b,s:b}", "name", buf_str(&s->stream), "subjects", "discard", "new",
-		"allow_rollup_hdrs", true, "allow_direct", true);
-	if (kind == STORE_BUCKET) {
-		uint64_t ttl_ns = (uint64_t)reply_number(c->json, "ttl");
-		uint64_t window_ns = ttl_ns ? u64_min(ttl_ns, BUCKET_DUPLICATE_WINDOW_NS) : BUCKET_DUPLICATE_WINDOW_NS;
-		config_add_subject(config, s, ".>");
-		reply_set(config, "deny_delete", json_true());
-		reply_set(config, "duplicate_window", json_integer((json_int_t)window_ns));
-		reply_set(config, "max_msgs_per_subject", json_integer(1));
-		config_take(config, "max_msgs_per_subject", c->json, "history");
-		config_take(config, "max_msg_size", c->json, "max_value_size");
-	} else {
-		config_add_subject(config, s, ".C.>");
-		config_add_subject(config, s, ".M.>");
-	}
-	config_take(config, "description", c->json, "description");
-	config_take(config, "max_age", c->json, "ttl");
-	config_take(config, "max_bytes", c->json, "max_bytes");
-	reply_set(config, "num_replicas", json_integer(store_default_replicas(c, s)));
-	config_take(config, "num_replicas", c->json, "replicas");
+	json_t *config = store_config_new(kind, buf_str(&s->name), c->json, store_default_replicas(c, s));
 	web_api_try(c, store_answered, 0, config, "STREAM.CREATE.%s", buf_str(&s->stream));
 }
 
@@ -209,10 +148,8 @@ static void list_info_answered(struct web_call *c, json_t *info, size_t index)
 static void list_consider(struct web_call *c, const char *stream)
 {
 	struct store_list *l = c->state;
-	struct slice prefix = slice_of_str(kinds[l->kind].stream_prefix);
-	if (!slice_has_prefix(slice_of_str(stream), prefix)) return;
-	const char *name = stream + prefix.n;
-	if (!store_name_is_valid(slice_of_str(name)) || !strcasestr(name, web_text(c, "search"))) return;
+	const char *name = store_name_of_stream(l->kind, stream);
+	if (!name || !strcasestr(name, web_text(c, "search"))) return;
 	struct buf subject = { 0 };
 	buf_printf(&subject, "$JS.API.STREAM.INFO.%s", stream);
 	bool is_visible = local_may_publish(&c->client, buf_slice(&subject));

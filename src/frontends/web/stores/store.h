@@ -5,10 +5,9 @@
 #define THEBES_WEB_STORE_H
 
 #include "thebes/base/text.h"
+#include "thebes/bucket_format.h"
 #include "thebes/wire.h"
 #include "web_call.h"
-
-enum store_kind { STORE_BUCKET, STORE_OBJECTS };
 
 /* Borrowed for the call. */
 struct store_msg {

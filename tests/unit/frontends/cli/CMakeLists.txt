@@ -1,3 +1,3 @@
-foreach(part values input delivery)
+foreach(part values input delivery command_line)
 	thebes_test(unit_cli_${part} SOURCES test_${part}.c MODULES cli PRIVATE_OF cli LIBS PkgConfig::JANSSON)
 endforeach()

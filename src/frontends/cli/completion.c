@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* complete — completion of commands, options, files and words of a fixed set in bash, zsh and fish. */
+/* A shell completes only the words that its script lists, so a script written by hand would soon lack some. These scripts
+ * are made from the tables: for `thebes completion`, and by packaging/generate for the packages. */
 #include "cli_internal.h"
-#include "conf_table.h"
-#include "generate.h"
+
+#include "thebes/conf_flags.h"
 
 /* ---- options of a command, and flags of the server ---- */
 
@@ -16,7 +17,7 @@ struct item {
 };
 typedef void item_fn(struct buf *out, const struct command *c, const struct item *item);
 
-static enum value value_of(const char *name)
+static enum value item_value_of(const char *name)
 {
 	if (!name || !*name) return VALUE_NONE;
 	if (slice_eq_nocase(slice_of_str(name), SLICE("file"))) return VALUE_FILE;
@@ -34,9 +35,9 @@ static void item_print(struct buf *out, const struct command *c, struct item ite
 	buf_deinit(words);
 }
 
-static void option_print(struct buf *out, const struct command *c, const struct option *d, item_fn *print)
+static void item_print_option(struct buf *out, const struct command *c, const struct option *d, item_fn *print)
 {
-	struct item item = { .value = value_of(d->value), .value_name = d->value, .help = d->help };
+	struct item item = { .value = item_value_of(d->value), .value_name = d->value, .help = d->help };
 	struct buf names = { 0 }, words = { 0 };
 	item.is_repeated = d->kind == LIST || d->kind == ITEMS;
 	if (d->letter) buf_printf(&names, "-%c ", d->letter);
@@ -48,69 +49,79 @@ static void option_print(struct buf *out, const struct command *c, const struct 
 	item_print(out, c, item, &names, &words, print);
 }
 
-static void flag_print(struct buf *out, const struct command *c, const struct conf_flag *f, item_fn *print)
+/* Returns false if the server has no flag with this index. */
+static bool item_print_flag(struct buf *out, const struct command *c, size_t index, item_fn *print)
 {
-	struct item item = { .value = value_of(f->argument), .value_name = f->argument, .help = f->text };
-	struct buf names = { 0 }, words = { 0 };
-	size_t count;
-	const char *const *signals = conf_signal_names(&count);
-	conf_flag_print_names(&names, f, " ");
-	if (f->act == FLAG_SIGNAL) {
-		item.value = VALUE_WORDS;
-		for (size_t i = 0; i < count; i++) buf_printf(&words, "%s%s", i ? " " : "", signals[i]);
-	}
-	item_print(out, c, item, &names, &words, print);
+	struct conf_flag_usage f = { 0 };
+	if (!conf_flag_describe(index, &f)) return false;
+	struct item item = {
+		.value = f.choices.n ? VALUE_WORDS : item_value_of(f.argument), .value_name = f.argument, .help = f.text
+	};
+	item_print(out, c, item, &f.names, &f.choices, print);
+	return true;
 }
 
-static bool is_server(const struct command *c) { return strcmp(c->words, "server") == 0; }
+static bool command_is(const struct command *c, const char *words) { return strcmp(c->words, words) == 0; }
 
 /* Prints the options of the command: its own, then those of every command. */
 static void items_print(struct buf *out, const struct command *c, item_fn *print)
 {
-	size_t count;
-	const struct conf_flag *flags = conf_flags(&count);
-	for (size_t i = 0; i < count && is_server(c); i++)
-		if (conf_flag_is_offered(&flags[i])) flag_print(out, c, &flags[i], print);
+	bool has_flags = command_is(c, "server");
+	for (size_t i = 0; has_flags; i++) has_flags = item_print_flag(out, c, i, print);
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option d = cli_option_of_command(i, c->id);
-		if (!cli_option_is_common(i) && cli_option_is_for(i, c->id)) option_print(out, c, &d, print);
+		if (!cli_option_is_common(i) && cli_option_is_for(i, c->id)) item_print_option(out, c, &d, print);
 	}
 	for (size_t i = 0; i < OPTION_COUNT && c->run; i++)
 		if (cli_option_is_common(i) && cli_option_is_for(i, c->id) &&
 			(c->connects || i == OPTION_json || i == OPTION_help))
-			option_print(out, c, &cli_options[i], print);
+			item_print_option(out, c, &cli_options[i], print);
 }
 
 /* ---- the words of commands ---- */
 
-static struct slice first_word(const struct command *c) { return slice_of(c->words, strcspn(c->words, " ")); }
-static const char *second_word(const struct command *c)
+/* Returns true for the first command of a noun that has verbs. */
+static bool command_begins_verbs(const struct command *c)
 {
-	const char *space = strchr(c->words, ' ');
-	return space ? space + 1 : NULL;
+	return cli_command_verb(c) && cli_command_is_first_of_noun(c);
 }
 
-/* Returns true for the first command that begins with its first word. */
-static bool is_new_word(size_t at)
+/* Prints the words of a command, and then those with its alias, each between `before` and `after`. */
+static void spellings_print(
+	struct buf *out, const struct command *c, const char *before, const char *after, const char *separator)
 {
-	return at == 0 || !slice_eq(first_word(&cli_commands[at]), first_word(&cli_commands[at - 1]));
+	const char *alias = cli_command_alias(c);
+	buf_printf(out, "%s%s%s", before, c->words, after);
+	if (alias) buf_printf(out, "%s%s%.*s %s%s", separator, before, SLICE_FMT(cli_command_noun(c)), alias, after);
 }
 
 /* Prints each word that can follow the first word of `noun`; for NULL each first word. */
 typedef void word_fn(struct buf *out, const struct command *noun, struct slice word, const char *help);
-static void words_print(struct buf *out, const struct command *noun, word_fn *print)
+static void next_words_print(struct buf *out, const struct command *noun, word_fn *print)
 {
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
-		const char *second = second_word(c);
-		if (!noun && is_new_word(i)) print(out, noun, first_word(c), second ? "several commands" : c->help);
-		if (noun && second && slice_eq(first_word(c), first_word(noun)))
+		const char *second = cli_command_verb(c);
+		if (!noun && cli_command_is_first_of_noun(c))
+			print(out, noun, cli_command_noun(c), second ? "several commands" : c->help);
+		if (noun && second && slice_eq(cli_command_noun(c), cli_command_noun(noun)))
 			print(out, noun, slice_of_str(second), c->help);
 	}
 }
 
+/* Prints each word that can follow `help`. */
+static void help_words_print(struct buf *out, word_fn *print)
+{
+	const struct command *help = cli_command_find((const char *const[]) { "help" }, 1);
+	print(out, help, SLICE("all"), "all commands");
+	print(out, help, SLICE("options"), "the options of every command");
+	for (size_t i = 0; i < cli_topic_count; i++) print(out, help, slice_of_str(cli_topics[i].name), "a topic");
+	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++)
+		if (cli_command_is_first_of_noun(c)) print(out, help, cli_command_noun(c), "a command");
+}
+
 /* Appends the text for a string in single quotes; `special` characters get a backslash. */
-static void quoted(struct buf *out, const char *text, const char *special)
+static void quoted_append(struct buf *out, const char *text, const char *special)
 {
 	for (; *text; text++) {
 		if (strchr(special, *text)) buf_append_byte(out, '\\');
@@ -156,16 +167,18 @@ static void bash_value(struct buf *out, const struct command *c /* NULL: any but
 static void bash_words(struct buf *out)
 {
 	buf_append_str(out, "# Sets `value` to the words that can follow these words of the command line.\n"
-			    "_thebes_words()\n{\n\tcase $1 in\n\t'' | help) value='");
-	words_print(out, NULL, bash_word);
-	buf_append_str(out, "' ;;\n");
+			    "_thebes_words()\n{\n\tcase $1 in\n\t'') value='");
+	next_words_print(out, NULL, bash_word);
+	buf_append_str(out, "' ;;\n\thelp) value='");
+	help_words_print(out, bash_word);
+	buf_append_str(out, "' ;;\n\tcompletion) value='" COMPLETION_SHELLS "' ;;\n");
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
-		struct slice word = first_word(c);
+		struct slice word = cli_command_noun(c);
 		if (strcmp(c->arguments, "DIR") == 0) buf_printf(out, "\t%.*s) value=DIRECTORY ;;\n", SLICE_FMT(word));
-		if (!second_word(c) || !is_new_word(i)) continue;
+		if (!command_begins_verbs(c)) continue;
 		buf_printf(out, "\t%.*s | 'help %.*s') value='", SLICE_FMT(word), SLICE_FMT(word));
-		words_print(out, c, bash_word);
+		next_words_print(out, c, bash_word);
 		buf_append_str(out, "' ;;\n");
 	}
 	buf_append_str(out, "\t*) value=TEXT ;;\n\tesac\n}\n\n");
@@ -178,16 +191,18 @@ void complete_print_bash(struct buf *out)
 			    "# Sets `value` to the kind or the words of the value of an option; empty if it has none.\n"
 			    "_thebes_value() # COMMAND:OPTION\n{\n\tcase $1 in\n");
 	for (size_t i = 0; i < cli_command_count; i++)
-		if (is_server(&cli_commands[i])) items_print(out, &cli_commands[i], bash_value);
+		if (command_is(&cli_commands[i], "server")) items_print(out, &cli_commands[i], bash_value);
 	buf_append_str(out, "\tserver:*) value='' ;;\n");
 	for (size_t i = 0; i < OPTION_COUNT; i++)
 		if (i != OPTION_window_span && i != OPTION_token_file) /* another row has the same name */
-			option_print(out, NULL, &cli_options[i], bash_value);
+			item_print_option(out, NULL, &cli_options[i], bash_value);
 	buf_append_str(out, "\t*) value='' ;;\n\tesac\n}\n\n"
 			    "# Sets `value` to the options of the command that the words begin with.\n"
 			    "_thebes_options()\n{\n\tcase \"$1 \" in\n");
 	for (size_t i = 0; i < cli_command_count; i++) {
-		buf_printf(out, "\t'%s '*) value='", cli_commands[i].words);
+		buf_append_byte(out, '\t');
+		spellings_print(out, &cli_commands[i], "'", " '*", " | ");
+		buf_append_str(out, ") value='");
 		items_print(out, &cli_commands[i], bash_option);
 		buf_append_str(out, "' ;;\n");
 	}
@@ -232,7 +247,7 @@ static void zsh_word(struct buf *out, const struct command *noun, struct slice w
 {
 	(void)noun;
 	buf_printf(out, " '%.*s:", SLICE_FMT(word));
-	quoted(out, help, "\\:");
+	quoted_append(out, help, "\\:");
 	buf_append_byte(out, '\'');
 }
 
@@ -256,11 +271,11 @@ static void zsh_option(struct buf *out, const struct command *c, const struct it
 		if (*p) buf_append_byte(out, ',');
 	}
 	buf_append_str(out, several ? "}'[" : "[");
-	quoted(out, item->help, "\\[]:");
+	quoted_append(out, item->help, "\\[]:");
 	buf_append_byte(out, ']');
 	if (item->value != VALUE_NONE) {
 		buf_append_byte(out, ':');
-		quoted(out, item->value_name, "\\:");
+		quoted_append(out, item->value_name, "\\:");
 		buf_append_byte(out, ':');
 	}
 	if (item->value == VALUE_TEXT) buf_append_byte(out, ' ');
@@ -272,15 +287,19 @@ static void zsh_option(struct buf *out, const struct command *c, const struct it
 
 static void zsh_command(struct buf *out, const struct command *c)
 {
-	buf_printf(out, "\t('%s')\n\t\t_arguments -S", c->words);
+	buf_append_str(out, "\t(");
+	spellings_print(out, c, "'", "'", "|");
+	buf_append_str(out, ")\n\t\t_arguments -S");
 	items_print(out, c, zsh_option);
 	if (strcmp(c->arguments, "DIR") == 0)
 		buf_append_str(out, " \\\n\t\t\t':directory:_files -/'");
-	else if (strcmp(c->words, "help") == 0)
-		buf_append_str(out, " \\\n\t\t\t':command:_thebes_first'");
+	else if (command_is(c, "help"))
+		buf_append_str(out, " \\\n\t\t\t':topic or command:_thebes_help'");
+	else if (command_is(c, "completion"))
+		buf_append_str(out, " \\\n\t\t\t':shell:(" COMPLETION_SHELLS ")'");
 	else if (*c->arguments) {
 		buf_append_str(out, " \\\n\t\t\t'*:");
-		quoted(out, c->arguments, "\\:");
+		quoted_append(out, c->arguments, "\\:");
 		buf_append_str(out, ": '");
 	}
 	buf_append_str(out, "\n\t\t;;\n");
@@ -291,8 +310,10 @@ void complete_print_zsh(struct buf *out)
 	buf_append_str(out, "#compdef thebes\n"
 			    "# zsh completion for thebes, generated from its tables of commands and options\n\n"
 			    "_thebes_first()\n{\n\tlocal -a commands=(");
-	words_print(out, NULL, zsh_word);
-	buf_append_str(out, " )\n\t_describe command commands\n}\n\n"
+	next_words_print(out, NULL, zsh_word);
+	buf_append_str(out, " )\n\t_describe command commands\n}\n\n_thebes_help()\n{\n\tlocal -a pages=(");
+	help_words_print(out, zsh_word);
+	buf_append_str(out, " )\n\t_describe help pages\n}\n\n"
 			    "_thebes()\n{\n"
 			    "\tlocal command=$words[2]\n"
 			    "\tlocal -a verbs\n"
@@ -300,9 +321,9 @@ void complete_print_zsh(struct buf *out)
 			    "\tcase $command in\n");
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
-		if (!second_word(c) || !is_new_word(i)) continue;
-		buf_printf(out, "\t(%.*s) verbs=(", SLICE_FMT(first_word(c)));
-		words_print(out, c, zsh_word);
+		if (!command_begins_verbs(c)) continue;
+		buf_printf(out, "\t(%.*s) verbs=(", SLICE_FMT(cli_command_noun(c)));
+		next_words_print(out, c, zsh_word);
 		buf_append_str(out, " ) ;;\n");
 	}
 	buf_append_str(out, "\tesac\n"
@@ -316,7 +337,10 @@ void complete_print_zsh(struct buf *out)
 			    "\t(( CURRENT -= 1 ))\n"
 			    "\tcase $command in\n");
 	for (size_t i = 0; i < cli_command_count; i++) zsh_command(out, &cli_commands[i]);
-	buf_append_str(out, "\tesac\n}\n\n_thebes \"$@\"\n");
+	buf_append_str(out,
+		"\tesac\n}\n\n"
+		"# In fpath this file is the body of _thebes. A sourced file has to register the function.\n"
+		"if [[ $funcstack[1] == _thebes ]]; then _thebes \"$@\"; else compdef _thebes thebes; fi\n");
 }
 
 /* ---- fish ---- */
@@ -333,7 +357,9 @@ static void fish_help(struct buf *out, const char *help)
 
 static void fish_option(struct buf *out, const struct command *c, const struct item *item)
 {
-	buf_printf(out, "complete -c thebes -n '__thebes_words_begin %s'", c->words);
+	buf_append_str(out, "complete -c thebes -n '");
+	spellings_print(out, c, "__thebes_words_begin ", "", "; or ");
+	buf_append_byte(out, '\'');
 	for (const char *p = item->names; *p;) {
 		size_t n = strcspn(p, " "), dashes = strspn(p, "-");
 		const char *kind = dashes == 2 ? "-l" : n == 2 ? "-s" : "-o";
@@ -349,7 +375,7 @@ static void fish_option(struct buf *out, const struct command *c, const struct i
 
 static void fish_word(struct buf *out, const struct command *noun, struct slice word, const char *help)
 {
-	struct slice before = noun ? first_word(noun) : SLICE_NULL;
+	struct slice before = noun ? cli_command_noun(noun) : SLICE_NULL;
 	buf_printf(out, "complete -c thebes -n '__thebes_words_are %.*s' -a %.*s", SLICE_FMT(before), SLICE_FMT(word));
 	fish_help(out, help);
 }
@@ -369,11 +395,13 @@ void complete_print_fish(struct buf *out)
 			    "    set -l words (__thebes_words)\n"
 			    "    test \"$words[1..$(count $argv)]\" = \"$argv\"\n"
 			    "end\n\n"
-			    "complete -c thebes -f\n");
-	words_print(out, NULL, fish_word);
+			    "complete -c thebes -f\n"
+			    "complete -c thebes -n '__thebes_words_are completion' -a '" COMPLETION_SHELLS "'\n");
+	next_words_print(out, NULL, fish_word);
+	help_words_print(out, fish_word);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
-		if (second_word(c) && is_new_word(i)) words_print(out, c, fish_word);
+		if (command_begins_verbs(c)) next_words_print(out, c, fish_word);
 		items_print(out, c, fish_option);
 		if (strcmp(c->arguments, "DIR") == 0)
 			buf_printf(out,

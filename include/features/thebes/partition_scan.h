@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* partition_scan — each partition has its own sequences, but a reader of a station expects one order. So the scans of the
+ * partitions (docs/reference/api.md) are merged by time: a message is next when no other partition can still have an
+ * earlier one. The caller sends the scans. Part of the module stations. */
+#ifndef THEBES_PARTITION_SCAN_H
+#define THEBES_PARTITION_SCAN_H
+
+#include "thebes/json.h"
+
+/* The progress of a reader in one partition. A position is the place before the message with that sequence. */
+struct partition_scan {
+	unsigned index;              /* of the partition; for the caller, like is_pending and is_missing */
+	uint64_t start, next;        /* positions: of the first scan, and after the last one */
+	uint64_t remaining;          /* after the last scan */
+	int64_t reached_ns, head_ns; /* times of the last examined message, and of the next one to take */
+	json_t *messages;            /* owned: of the last scan; NULL if all are taken */
+	size_t taken_count;
+	bool has_started, has_reached, is_pending, is_missing;
+};
+
+/* Records the answer (borrowed) to a scan from p->next. All messages of the previous one must be taken. */
+void partition_scan_add_answer(struct partition_scan *p, json_t *answer);
+json_t *partition_scan_head(const struct partition_scan *p); /* the next message, borrowed; NULL if all are taken */
+void partition_scan_drop_head(struct partition_scan *p);
+bool partition_scan_is_at_end(const struct partition_scan *p);
+/* Returns the position between the messages that are taken and the others. */
+uint64_t partition_scan_position(const struct partition_scan *p, bool is_backward);
+
+/* Returns the partition whose head is first, or NULL. Equal times keep one order in both directions. */
+struct partition_scan *partition_scans_first(struct partition_scan *all, unsigned count, bool is_backward);
+/* Returns true if the next scan of `p` may have a message before the head of `first`, which may be NULL. */
+bool partition_scan_may_precede(const struct partition_scan *p, const struct partition_scan *first, bool is_backward);
+/* Returns the limit for the next scan of one of `count` partitions, for a reader that needs `wanted` more messages. */
+uint64_t partition_scan_limit(const struct partition_scan *p, unsigned count, uint64_t wanted);
+
+#endif

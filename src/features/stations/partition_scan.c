@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Merges the scans of partitions by time; partition_scan.h states why. */
+#include "thebes/partition_scan.h"
+
+json_t *partition_scan_head(const struct partition_scan *p) { return json_array_get(p->messages, p->taken_count); }
+
+static void partition_scan_update_head(struct partition_scan *p)
+{
+	if (partition_scan_head(p)) {
+		p->head_ns = reply_time_ns(partition_scan_head(p), "time");
+		return;
+	}
+	json_decref(p->messages);
+	p->messages = NULL;
+}
+
+void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
+{
+	ASSERT(!p->messages);
+	if (!p->has_started) p->start = reply_count(answer, "start");
+	p->has_started = true;
+	p->next = reply_count(answer, "next");
+	p->remaining = reply_count(answer, "remaining");
+
+	p->messages = json_incref(json_object_get(answer, "messages"));
+	p->taken_count = 0;
+	partition_scan_update_head(p);
+
+	if (!reply_field(answer, "reached")) return;
+	p->has_reached = true;
+	p->reached_ns = reply_time_ns(answer, "reached");
+}
+
+void partition_scan_drop_head(struct partition_scan *p)
+{
+	ASSERT(p->messages);
+	p->taken_count++;
+	partition_scan_update_head(p);
+}
+
+bool partition_scan_is_at_end(const struct partition_scan *p)
+{
+	return p->has_started && !p->messages && p->remaining == 0;
+}
+
+uint64_t partition_scan_position(const struct partition_scan *p, bool is_backward)
+{
+	return p->messages ? reply_count(partition_scan_head(p), "seq") + is_backward : p->next;
+}
+
+struct partition_scan *partition_scans_first(struct partition_scan *all, unsigned count, bool is_backward)
+{
+	struct partition_scan *first = NULL;
+	for (struct partition_scan *p = all; p < all + count; p++)
+		if (p->messages &&
+			(!first || (is_backward ? p->head_ns >= first->head_ns : p->head_ns < first->head_ns)))
+			first = p;
+	return first;
+}
+
+bool partition_scan_may_precede(const struct partition_scan *p, const struct partition_scan *first, bool is_backward)
+{
+	if (p->messages || partition_scan_is_at_end(p)) return false;
+	if (!first || !p->has_reached) return true;
+	return is_backward ? first->head_ns <= p->reached_ns : first->head_ns >= p->reached_ns;
+}
+
+/* Messages are usually spread evenly, so twice a partition's share is enough for its first scan. */
+uint64_t partition_scan_limit(const struct partition_scan *p, unsigned count, uint64_t wanted)
+{
+	return p->has_started ? wanted : u64_min(wanted, 2 * wanted / count + 8);
+}

@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Flows look values up in buckets, and users should need no second tool to make one. These commands create, list and remove
+ * buckets with the requests of the NATS clients, so they also work with nats-server. */
+#include "buckets/buckets.h"
+
+#include "thebes/base/command_words.h"
+
+bool kv_init(struct kv *kv, struct nats_conn *conn, const struct options *o)
+{
+	*kv = (struct kv) { .conn = conn, .o = o, .name = o->args[0] };
+	if (!store_name_is_valid(slice_of_str(kv->name))) {
+		(void)cli_usage_error(
+			o, "the name of a bucket has at most %d letters, digits, '_' and '-'", STORE_NAME_BYTES_MAX);
+		return false;
+	}
+	(void)snprintf(kv->stream, sizeof kv->stream, "%s%s", store_stream_prefix(STORE_BUCKET), kv->name);
+	return true;
+}
+
+int kv_fail(const struct kv *kv)
+{
+	if (kv->failure.code != API_STREAM_NOT_FOUND)
+		return cli_fail(kv->o, "bucket %s: %s", kv->name, kv->failure.text);
+	return cli_fail(kv->o, "there is no bucket %s: `thebes kv ls` lists them, `thebes kv add %s%s` creates it",
+		kv->name, options_end_str(kv->name), kv->name);
+}
+
+/* Both return the bucket as the REST API describes it, or NULL with kv->failure. */
+static json_t *kv_description_of(json_t *info /* taken */)
+{
+	const bool is_bucket = store_name_of_stream(STORE_BUCKET, reply_text(info, "config.name")) != NULL;
+	json_t *bucket = is_bucket ? store_describe(STORE_BUCKET, info) : NULL;
+	json_decref(info);
+	return bucket;
+}
+
+static json_t *kv_describe(struct kv *kv)
+{
+	return kv_description_of(api_try(kv->conn, kv->o, NULL, &kv->failure, "STREAM.INFO.%s", kv->stream));
+}
+
+/* ---- creating ---- */
+
+/* The list of stations has the server's default. A page beyond its end costs nothing. */
+static unsigned kv_default_replicas(const struct kv *kv)
+{
+	struct api_failure ignored;
+	if (!kv->conn->info.thebes.n || !kv->conn->info.cluster.n) return 1;
+	json_t *list = station_request(
+		kv->conn, kv->o, REQUEST_STATION_LIST, json_pack("{s:i}", "offset", INT32_MAX), &ignored);
+	const unsigned replicas = (unsigned)reply_count(list, "default_replicas");
+	json_decref(list);
+	return replicas ? replicas : 1;
+}
+
+/* Returns like kv_describe. */
+static json_t *kv_create(struct kv *kv, json_t *settings /* borrowed; may be NULL */)
+{
+	const unsigned replicas = reply_field(settings, "replicas") ? 0 : kv_default_replicas(kv);
+	json_t *config = store_config_new(STORE_BUCKET, kv->name, settings, replicas);
+	return kv_description_of(api_try(kv->conn, kv->o, config, &kv->failure, "STREAM.CREATE.%s", kv->stream));
+}
+
+bool kv_ensure_bucket(struct kv *kv)
+{
+	json_decref(kv_describe(kv));
+	if (kv->failure.code == API_DENIED) return true;
+	if (kv->failure.code == API_STREAM_NOT_FOUND) {
+		json_t *bucket = kv_create(kv, NULL);
+		if (bucket) cli_warn(kv->o, "created the bucket %s, which did not exist", kv->name);
+		json_decref(bucket);
+	}
+
+	/* Another client may have created it meanwhile. */
+	if (!kv->failure.code || kv->failure.code == API_STREAM_NAME_IN_USE) return true;
+	(void)kv_fail(kv);
+	return false;
+}
+
+static const struct kv_setting {
+	unsigned option;
+	const char *member; /* of the REST API's NewBucket and Bucket */
+	uint64_t least, most;
+} kv_settings[] = {
+	{ OPTION_history, "history", 1, BUCKET_HISTORY_MAX },
+	{ OPTION_replicas, "replicas", 1, 5 },
+	{ OPTION_ttl_ns, "ttl", 0, INT64_MAX },
+	{ OPTION_max_bytes, "max_bytes", 1, INT64_MAX },
+	{ OPTION_max_value_size, "max_value_size", 1, INT32_MAX },
+	{ OPTION_description, "description", 0, 0 },
+};
+
+/* Returns false after a usage error. */
+static bool kv_setting_read(json_t *settings, const struct options *o, const struct kv_setting *row)
+{
+	const struct option *d = &cli_options[row->option];
+	const void *field = (const char *)o + d->offset;
+	if (d->kind == TEXT) {
+		json_t *text = json_string(*(const char *const *)field);
+		if (!text) return cli_usage_error(o, "--%s is not UTF-8", d->name) == EXIT_DONE;
+		reply_set(settings, row->member, text);
+		return true;
+	}
+
+	const uint64_t value = *(const uint64_t *)field;
+	if (value < row->least || value > row->most)
+		return cli_usage_error(o, "--%s is %llu to %llu", d->name, (unsigned long long)row->least,
+			       (unsigned long long)row->most) == EXIT_DONE;
+	reply_set(settings, row->member, json_integer((json_int_t)value));
+	return true;
+}
+
+static int kv_add_report(const struct kv *kv, json_t *bucket, json_t *settings)
+{
+	for (const struct kv_setting *row = kv_settings; row < kv_settings + COUNT_OF(kv_settings); row++) {
+		json_t *given = json_object_get(settings, row->member);
+		if (given && !json_equal(given, json_object_get(bucket, row->member)))
+			return cli_fail(kv->o,
+				"bucket %s exists with another --%s: `thebes kv ls --json` shows its settings",
+				kv->name, cli_options[row->option].name);
+	}
+
+	if (kv->o->json) return output_json(bucket);
+	output_line("bucket %s is ready: thebes kv put %s%s KEY TEXT", kv->name, options_end_str(kv->name), kv->name);
+	return EXIT_DONE;
+}
+
+int cli_kv_add(struct nats_conn *conn, const struct options *o)
+{
+	struct kv kv;
+	bool is_valid = kv_init(&kv, conn, o);
+	json_t *settings = json_object();
+	for (size_t i = 0; i < COUNT_OF(kv_settings) && is_valid; i++)
+		if (option_is_given(o, kv_settings[i].option)) is_valid = kv_setting_read(settings, o, &kv_settings[i]);
+	if (!is_valid) {
+		json_decref(settings);
+		return EXIT_USAGE;
+	}
+
+	json_t *bucket = kv_describe(&kv);
+	if (kv.failure.code == API_STREAM_NOT_FOUND || kv.failure.code == API_DENIED) bucket = kv_create(&kv, settings);
+	const int code = bucket ? kv_add_report(&kv, bucket, settings) : kv_fail(&kv);
+	json_decref(bucket);
+	json_decref(settings);
+	return code;
+}
+
+/* ---- removing ---- */
+
+int kv_remove_bucket(struct kv *kv)
+{
+	const struct options *o = kv->o;
+	if (o->purge) return cli_usage_error(o, "--purge needs a KEY");
+	if (!cli_can_confirm(o))
+		return cli_usage_error(o,
+			"to remove the bucket %s with all its keys for good, give -y: standard input is not a terminal",
+			kv->name);
+	if (!cli_confirm(o, "remove the bucket %s with all its keys for good?", kv->name)) return EXIT_FAILED;
+
+	json_decref(api_try(kv->conn, o, NULL, &kv->failure, "STREAM.DELETE.%s", kv->stream));
+	if (kv->failure.code) return kv_fail(kv);
+
+	json_t *result = json_pack("{s:s,s:b}", "name", kv->name, "removed", true);
+	if (o->json)
+		(void)output_json(result);
+	else
+		output_line("removed bucket %s", kv->name);
+	json_decref(result);
+	return EXIT_DONE;
+}
+
+/* ---- listing ---- */
+
+static void kv_show_bucket(json_t *bucket, bool is_first)
+{
+	struct buf ttl = { 0 };
+	if (reply_count(bucket, "ttl")) value_print_duration(&ttl, reply_count(bucket, "ttl"));
+	if (is_first)
+		output_line("%-24s %10s %12s %7s %8s %8s", "BUCKET", "ENTRIES", "BYTES", "HISTORY", "TTL", "REPLICAS");
+	output_line("%-24s %10lld %12lld %7lld %8s %8lld", reply_text(bucket, "name"), reply_number(bucket, "values"),
+		reply_number(bucket, "bytes"), reply_number(bucket, "history"), ttl.n ? buf_str(&ttl) : "-",
+		reply_number(bucket, "replicas"));
+	buf_deinit(&ttl);
+}
+
+/* Returns the names of all streams, or NULL after an error message. */
+static json_t *kv_stream_names(struct nats_conn *conn, const struct options *o)
+{
+	json_t *names = json_array();
+	for (bool has_more = true; has_more;) {
+		json_t *body = json_pack("{s:I}", "offset", (json_int_t)json_array_size(names));
+		json_t *page = api_request(conn, o, "STREAM.NAMES", body, 0, NULL);
+		if (!page) {
+			json_decref(names);
+			return NULL;
+		}
+
+		json_t *streams = json_object_get(page, "streams");
+		(void)json_array_extend(names, streams);
+		has_more = json_array_size(streams) > 0 && json_array_size(names) < reply_count(page, "total");
+		json_decref(page);
+	}
+	return names;
+}
+
+/* A bucket without a leader must not hide the others. One that the user may not see is left out. */
+int kv_list_buckets(struct nats_conn *conn, const struct options *o)
+{
+	json_t *streams = kv_stream_names(conn, o);
+	size_t shown_count = 0;
+	int code = streams ? EXIT_DONE : EXIT_FAILED;
+	for (size_t i = 0; i < json_array_size(streams); i++) {
+		struct api_failure f;
+		const char *stream = json_string_value(json_array_get(streams, i));
+		const char *name = store_name_of_stream(STORE_BUCKET, stream);
+		if (!name) continue;
+
+		json_t *bucket = kv_description_of(api_try(conn, o, NULL, &f, "STREAM.INFO.%s", stream));
+		if (bucket && o->json)
+			(void)output_json(bucket);
+		else if (bucket)
+			kv_show_bucket(bucket, shown_count == 0);
+		else if (f.code != API_DENIED && f.code != API_STREAM_NOT_FOUND)
+			code = cli_fail(o, "bucket %s: %s", name, f.text);
+		shown_count += bucket != NULL;
+		json_decref(bucket);
+	}
+
+	if (code == EXIT_DONE && !shown_count && !o->json) output_line("no buckets yet: thebes kv put BUCKET KEY TEXT");
+	json_decref(streams);
+	return code;
+}

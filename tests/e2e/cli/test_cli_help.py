@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The levels of the help, the aliases of verbs, suggestions, and completion."""
+import re
+import subprocess
+
+import pytest
+
+from cli_run import bad, good, lines, thebes
+from cli_run import run as run  # fixture
+from shells import COMPLETED, complete_in_bash
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+ALIASES = {"ls": "list", "add": "create", "rm": "delete", "info": "show"}
+
+
+def commands_in(text):
+    return re.findall(r"^  ([a-z]+(?: [a-z][a-z-]+)?) ", text, re.M)
+
+
+def test_the_overview_fits_on_a_screen_and_leads_to_every_command():
+    overview = good(thebes("--help"))
+    assert len(overview.splitlines()) <= 24 and max(map(len, overview.splitlines())) <= 80
+    for words in (("help",), ("-h",), ("help", "--json"), ("--server", "nowhere", "--help")):
+        assert good(thebes(*words)) == overview
+    assert thebes() == (2, "", overview)
+
+    everything = good(thebes("help", "all"))
+    assert good(thebes("help", "options")) in everything and "--tlscacert FILE" in everything and "Exit codes" in everything
+    topics = re.findall(r"^  (\w+)  ", overview, re.M)
+    by_topic = [command for topic in topics for command in commands_in(good(thebes("help", topic)))]
+    assert {"server", "station add", "tail", "kv put", "version"} <= set(by_topic)
+    assert sorted(by_topic) == sorted(commands_in(everything))
+
+
+def test_the_help_of_a_command_has_only_its_own_options():
+    for words in (("station", "--help"), ("help", "station"), ("-h", "station")):
+        noun = good(thebes(*words))
+        assert all(f"  station {verb}" in noun for verb in ("add", "ls", "info", "purge", "rm")) and "\n  thebes station add orders" in noun
+        assert "--tlscacert" not in noun
+    for command in ("station add", "station ls", "produce", "consume", "tail", "kv put", "bench core", "check", "completion"):
+        one = good(thebes("help", *command.split()))
+        assert one.startswith(f"usage: thebes {command} ") and "\nExamples\n  " in one and one == good(thebes(*command.split(), "--help"))
+        assert "--server" not in one and "thebes help options" in one
+    assert "--id-prefix" in good(thebes("help", "produce")) and "--group" not in good(thebes("help", "produce"))
+    assert "thebes server --help" in good(thebes("help", "server"))
+
+
+def test_each_short_verb_has_its_alias():
+    commands = commands_in(good(thebes("help", "all")))
+    for noun, verb in (command.split() for command in commands if command.partition(" ")[2] in ALIASES):
+        meant = ALIASES[verb] if f"{noun} {ALIASES[verb]}" in commands else verb
+        assert good(thebes(noun, ALIASES[verb], "--help")).startswith(f"usage: thebes {noun} {meant} ")
+
+
+def test_an_argument_may_be_an_alias(run):
+    good(run("station", "create", "list"))
+    good(run("produce", "list", "delete"))
+    assert good(run("tail", "list")) == "delete\n"
+    assert [station["station"] for station in lines(run("station", "list", "-j"))] == ["list"]
+    assert good(run("dls", "show", "list")) == good(run("dls", "info", "list"))
+    bad(run("dls", "show", "list", "1"), 1, "dead letter 1 not found")
+    assert "removed station list" in good(run("station", "delete", "list", "-y"))
+
+
+@pytest.mark.parametrize("line, suggested", [
+    ("consume s --folow", "--follow"), ("station ls --folow", None), ("--folow tail s", "--follow"), ("--sever x station ls", "--server"),
+    ("station --retension age create s", "--retention"), ("produce s --retension age", None), ("nonsense --folow", None),
+    ("kv add b --max-msgs 1", None), ("kv put b k --files x", "--file"), ("consume s --full", "--null")])
+def test_a_suggestion_is_an_option_of_the_command(line, suggested):
+    code, _, error = thebes(*line.split())
+    assert code == 2 and re.findall(r"did you mean (\S+)\?", error) == ([suggested] if suggested else [])
+
+
+def test_completion_in_bash(tmp_path):
+    """deployment/test_install.py has zsh and fish."""
+    script = tmp_path / "thebes.bash"
+    script.write_text(good(thebes("completion", "bash")))
+    subprocess.run(["bash", "-n", script], check=True)
+    for line, word in COMPLETED:
+        assert word in complete_in_bash(script, line), line
+    assert complete_in_bash(script, "thebes clu") == ["cluster"] and "--retention" not in complete_in_bash(script, "thebes tail s --")
+    bad(thebes("completion", "csh"), 2, "bash, zsh or fish")

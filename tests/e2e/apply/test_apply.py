@@ -340,7 +340,7 @@ def test_example_pipeline_runs_as_its_readme_says(make_server, tmp_path):
     (folder / "thebes.yaml").write_text((folder / "thebes.yaml").read_text().replace("8099", port))
     server = make_server(config=JOURNAL + enabled(), jetstream=True)
     (folder / "thebes").symlink_to(binary_under_test())
-    env = environment({"NATS_URL": server.url(), "PATH": f"{folder}:{ROOT / 'build/tools/bin'}:{os.environ['PATH']}"})
+    env = environment({"NATS_URL": server.url(), "PATH": f"{folder}:{os.environ['PATH']}"})
     _, setup, repair = re.findall(r"```sh\n(.*?)```", (folder / "README.md").read_text(), re.S)
     with subprocess.Popen([sys.executable, "receiver.py", port], cwd=folder, stdout=subprocess.PIPE, text=True) as receiver:
         try:

@@ -242,7 +242,7 @@ def test_what_was_not_shown_comes_again(run):
     """`thebes consume pipe | head -3`: messages after the reader has ended are delivered to the next consumer."""
     good(run("station", "add", "pipe"))
     good(run("produce", "pipe", input="0\n1\n2\n"))
-    consumer = run.spawn("consume", "pipe", "--follow", stderr=subprocess.PIPE)
+    consumer = run.spawn("consume", "pipe", "--group", "cli", "--follow", stderr=subprocess.PIPE)
     assert [consumer.stdout.readline() for _ in range(3)] == ["0\n", "1\n", "2\n"]
     consumer.stdout.close()
     good(run("produce", "pipe", input="3\n4\n"))
@@ -256,7 +256,7 @@ def test_a_full_output_acknowledges_nothing(run):
     good(run("station", "add", "full"))
     good(run("produce", "full", input="a\nb\n"))
     with open("/dev/full", "w") as full:
-        consumer = run.spawn("consume", "full", stdout=full, stderr=subprocess.PIPE)
+        consumer = run.spawn("consume", "full", "--group", "cli", stdout=full, stderr=subprocess.PIPE)
         err = consumer.communicate(timeout=60)[1]
     assert consumer.returncode == 1 and "standard output" in err and err.count("\n") == 1
     assert good(run("consume", "full")) == "a\nb\n"

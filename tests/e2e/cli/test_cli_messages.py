@@ -275,7 +275,7 @@ def test_follow_goes_on(run):
 
 def test_a_station_that_goes_ends_its_consumers(run):
     good(run("station", "add", "gone"))
-    consumer = run.spawn("consume", "gone", "--follow", stderr=subprocess.PIPE)
+    consumer = run.spawn("consume", "gone", "--group", "cli", "--follow", stderr=subprocess.PIPE)
     good(run("produce", "gone", "x"))
     assert consumer.stdout.readline() == "x\n"
     good(run("station", "rm", "gone", "-y"))
@@ -286,7 +286,7 @@ def test_a_station_that_goes_ends_its_consumers(run):
 def test_a_reader_that_has_seen_enough(run):
     """`thebes sub … | head -1` ends with head, without waiting for another message."""
     good(run("station", "add", "seen"))
-    for words, publish in ((("sub", "seen.it"), ("pub", "seen.it", "x")), (("consume", "seen", "--follow"), ("produce", "seen", "x"))):
+    for words, publish in ((("sub", "seen.it"), ("pub", "seen.it", "x")), (("consume", "seen", "--group", "cli", "--follow"), ("produce", "seen", "x"))):
         process = run.spawn(*words, stderr=subprocess.PIPE)
         until(lambda: good(run(*publish)) and select.select([process.stdout], [], [], 0.1)[0], "a message shown")
         process.stdout.close()
@@ -304,7 +304,7 @@ def test_a_reader_that_is_gone(run):
         process = run.spawn(*words, stdout=write_end, stderr=subprocess.PIPE)
         assert process.communicate(timeout=60)[1] == "" and process.returncode == -signal.SIGPIPE, words
     good(run("produce", "s0", input="1\n2\n"))
-    for words in (("consume", "s0"), ("consume", "s0", "--json"), ("request", "$JS.API.INFO")):  # and messages that were not printed are returned
+    for words in (("consume", "s0", "-g", "cli"), ("consume", "s0", "-g", "cli", "--json"), ("tail", "s0"), ("request", "$JS.API.INFO")):  # and messages that were not printed are returned
         process = run.spawn(*words, stdout=write_end, stderr=subprocess.PIPE)
         assert process.communicate(timeout=60)[1] == "" and process.returncode == -signal.SIGPIPE, words
     assert good(run("consume", "s0")) == "1\n2\n"

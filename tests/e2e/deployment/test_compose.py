@@ -110,7 +110,7 @@ def test_one_node_serves_the_console_and_keeps_its_messages(up):
     node.stop()
     node.start()
     until(node.is_healthy, "the second start", pause=0.2)
-    assert node.execute("thebes", "consume", "orders", "--group", "billing") == "first order\nsecond order\n"
+    assert node.execute("thebes", "consume", "orders", "--group", "cli", "--group", "billing") == "first order\nsecond order\n"
 
 
 def test_three_nodes_replicate_and_serve_the_console(up):
@@ -124,6 +124,6 @@ def test_three_nodes_replicate_and_serve_the_console(up):
     first.start()
     until(first.is_healthy, "the return of the first node", seconds=120, pause=0.2)
     third.stop()
-    assert first.execute("thebes", "consume", "orders", "-n", "2", "--timeout", "60s") == "first order\nsecond order\n"
+    assert first.execute("thebes", "consume", "orders", "--group", "cli", "-n", "2", "--timeout", "60s") == "first order\nsecond order\n"
     second.kill()
     until(lambda: not first.is_healthy(), "a node without a majority is not healthy", seconds=120, pause=0.2)

@@ -89,7 +89,7 @@ def test_next_container_has_the_messages_of_the_volume(container):
     assert (container.volumes["/data"] / "jetstream").exists()
     container.start()
     container.await_health()
-    assert container.execute("thebes", "consume", "orders", "--group", "billing") == "first order\n"
+    assert container.execute("thebes", "consume", "orders", "--group", "cli", "--group", "billing") == "first order\n"
     assert container.stop() == 0, container.log.read_text()
 
 
@@ -110,4 +110,4 @@ def test_target_tarball_writes_only_a_tarball_that_serves(buildah, tmp_path, mak
     at = ("--server", make_server(binary=program, jetstream=True, config="journal { slot_size: 8MiB }").url(), "--timeout", "60s")
     run(program, "station", "add", "orders", *at)
     run(program, "produce", "orders", "first order", *at)
-    assert run(program, "consume", "orders", *at) == "first order\n"
+    assert run(program, "consume", "orders", "--group", "cli", *at) == "first order\n"

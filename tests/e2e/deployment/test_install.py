@@ -141,7 +141,7 @@ def test_installed_service_and_commands_work(installed, tmp_path):
     machine.start(tmp_path / "log")
     machine.run("thebes", "station", "add", "orders")
     machine.run("thebes", "produce", "orders", "first order")
-    assert machine.run("thebes", "consume", "orders") == "first order\n"
+    assert machine.run("thebes", "consume", "orders", "--group", "cli") == "first order\n"
     assert re.match(r"\[\d+\] \[INF\] ", (tmp_path / "log").read_text()), "the journal adds the time"
     machine.stop()
 
@@ -182,7 +182,7 @@ def test_upgrade_and_removal_keep_data_and_changed_configuration(machine, packag
     assert f"\nport: {machine.port}\n" in machine.run("cat", f"/{CONF}")
     machine.stop()
     machine.start(tmp_path / "log")
-    assert machine.run("thebes", "consume", "orders") == "before the upgrade\n"
+    assert machine.run("thebes", "consume", "orders", "--group", "cli") == "before the upgrade\n"
     machine.stop()
 
     machine.dpkg("--remove", "thebes")

@@ -133,7 +133,7 @@ def test_package_installs_and_serves(release, tmp_path):
         machine.start(tmp_path / "log")
         machine.run("thebes", "station", "add", "orders")
         machine.run("thebes", "produce", "orders", "first order")
-        assert machine.run("thebes", "consume", "orders") == "first order\n"
+        assert machine.run("thebes", "consume", "orders", "--group", "cli") == "first order\n"
         machine.stop()
 
 
@@ -144,7 +144,7 @@ def test_tarball_serves(release, tmp_path, make_server):
     at = ("--server", make_server(binary=program, jetstream=True, config="journal { slot_size: 8MiB }").url(), "--timeout", "60s")
     run(program, "station", "add", "orders", *at)
     run(program, "produce", "orders", "first order", *at)
-    assert run(program, "consume", "orders", *at) == "first order\n"
+    assert run(program, "consume", "orders", "--group", "cli", *at) == "first order\n"
 
 
 def test_components_are_valid_and_match_the_files(release, image, tmp_path):
@@ -207,7 +207,7 @@ def test_entry_point_keeps_messages_in_the_volume_and_loads_the_libraries_of_con
         server.send_signal(signal.Signals[image.config["StopSignal"]])
         assert server.wait(60) == 0 and (data / "jetstream").exists()
         container.start(tmp_path / "log")
-        assert container.execute("thebes", "consume", "orders", "--group", "billing") == "first order\n"
+        assert container.execute("thebes", "consume", "orders", "--group", "cli", "--group", "billing") == "first order\n"
         for kind, url in {"kafka": "kafka://127.0.0.1:9092", "postgres": "postgres://shop@127.0.0.1:5432/shop", "amqp": "amqp://shop@127.0.0.1:5672"}.items():
             container.execute("thebes", "connector", "add", kind, url)  # nothing listens in the container's network
             assert re.search("Connection refused|a socket error", container.execute("thebes", "connector", "test", kind, expect=1))
@@ -231,7 +231,7 @@ def test_chart_names_the_image_and_its_pod_runs_there(release, image, tmp_path):
             pod.start("reloader")
             container.execute("thebes", "station", "add", "orders")
             container.execute("thebes", "produce", "orders", "first order")
-            assert container.execute("thebes", "consume", "orders") == "first order\n"
+            assert container.execute("thebes", "consume", "orders", "--group", "cli") == "first order\n"
             until(lambda: "Reloaded" in pod.log("nats"), "the signal of the reloader", pause=0.1)
             assert pod.terminate("nats") == 0 and pod.log("reloader") == ""
         finally:

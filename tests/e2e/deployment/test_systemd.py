@@ -143,7 +143,7 @@ def test_stop_is_clean_and_keeps_messages(system):
     system.run("systemctl", "start", "thebes")
     system.run("thebes", "produce", "orders", "second order")
     system.run("systemctl", "restart", "thebes")
-    assert system.run("thebes", "consume", "orders") == "first order\nsecond order\n"
+    assert system.run("thebes", "consume", "orders", "--group", "cli") == "first order\nsecond order\n"
 
 
 # Leaves a second after the notice of lame duck mode, and fails unless the server still answers then.
@@ -165,7 +165,7 @@ def test_killed_server_is_started_again_with_its_messages(system):
     system.run("thebes", "produce", "orders", "first order")
     system.run("systemctl", "kill", "--signal=KILL", "thebes")
     until(lambda: system.unit("NRestarts", "ActiveState") == ["1", "active"], "the restart", pause=0.2)
-    assert system.run("thebes", "consume", "orders") == "first order\n"
+    assert system.run("thebes", "consume", "orders", "--group", "cli") == "first order\n"
 
 
 def test_functions_run_in_the_sandbox_of_the_unit(system):

@@ -6,6 +6,7 @@ import subprocess
 COMPLETED = [
     ("thebes ", "produce"), ("thebes station ", "recover"), ("thebes station add orders --ret", "--retention"), ("thebes station add orders --retention ", "messages"),
     ("thebes server --sig", "--signal"), ("thebes server --signal ", "reload"), ("thebes check /usr/sh", "/usr/share"),
+    ("thebes cluster leave /usr/sh", "/usr/share"),
     ("thebes station create orders --ret", "--retention"), ("thebes kv ", "put"), ("thebes completion fi", "fish"), ("thebes help monit", "monitoring")]
 BASH = """source "$0"; compopt() { :; }; read -ra COMP_WORDS <<<"$1"; if [[ $1 == *" " ]]; then COMP_WORDS+=(""); fi
 COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); _thebes; printf '%s\\n' "${COMPREPLY[@]}" """

@@ -175,7 +175,7 @@ static void bash_words(struct buf *out)
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		struct slice word = cli_command_noun(c);
-		if (strcmp(c->arguments, "DIR") == 0) buf_printf(out, "\t%.*s) value=DIRECTORY ;;\n", SLICE_FMT(word));
+		if (strcmp(c->arguments, "DIR") == 0) buf_printf(out, "\t'%s') value=DIRECTORY ;;\n", c->words);
 		if (!command_begins_verbs(c)) continue;
 		buf_printf(out, "\t%.*s | 'help %.*s') value='", SLICE_FMT(word), SLICE_FMT(word));
 		next_words_print(out, c, bash_word);

@@ -123,6 +123,8 @@ def test_the_right_to_read_is_enough(make_server):
     good(run("writer", "produce", "s", "x"))
     assert run("reader", "tail", "s") == (0, "x\n", "") and "Violation" not in server.log_text()
     bad(run("writer", "tail", "s", "-f"), 1, "lacks the right to read station s")
+    good(thebes("user", "add", "viewer", "--view", "s", "--payloads", "-s", server.url("admin", "x"), input="a-long-password\n"))
+    assert thebes("tail", "s", "-s", server.url("viewer", "a-long-password")) == (0, "x\n", "")
 
 
 def test_following_outlasts_a_leader_and_its_own_node(make_server, started):

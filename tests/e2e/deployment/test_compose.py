@@ -110,7 +110,7 @@ def test_one_node_serves_the_console_and_keeps_its_messages(up):
     node.stop()
     node.start()
     until(node.is_healthy, "the second start", pause=0.2)
-    assert node.execute("thebes", "consume", "orders", "--group", "cli", "--group", "billing") == "first order\nsecond order\n"
+    assert node.execute("thebes", "consume", "orders", "--group", "billing") == "first order\nsecond order\n"
 
 
 def test_three_nodes_replicate_and_serve_the_console(up):

@@ -89,7 +89,7 @@ def test_next_container_has_the_messages_of_the_volume(container):
     assert (container.volumes["/data"] / "jetstream").exists()
     container.start()
     container.await_health()
-    assert container.execute("thebes", "consume", "orders", "--group", "cli", "--group", "billing") == "first order\n"
+    assert container.execute("thebes", "consume", "orders", "--group", "billing") == "first order\n"
     assert container.stop() == 0, container.log.read_text()
 
 

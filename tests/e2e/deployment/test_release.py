@@ -207,7 +207,7 @@ def test_entry_point_keeps_messages_in_the_volume_and_loads_the_libraries_of_con
         server.send_signal(signal.Signals[image.config["StopSignal"]])
         assert server.wait(60) == 0 and (data / "jetstream").exists()
         container.start(tmp_path / "log")
-        assert container.execute("thebes", "consume", "orders", "--group", "cli", "--group", "billing") == "first order\n"
+        assert container.execute("thebes", "consume", "orders", "--group", "billing") == "first order\n"
         for kind, url in {"kafka": "kafka://127.0.0.1:9092", "postgres": "postgres://shop@127.0.0.1:5432/shop", "amqp": "amqp://shop@127.0.0.1:5672"}.items():
             container.execute("thebes", "connector", "add", kind, url)  # nothing listens in the container's network
             assert re.search("Connection refused|a socket error", container.execute("thebes", "connector", "test", kind, expect=1))

@@ -20,8 +20,8 @@ static void words_split(struct words *w, const char *line)
 	char *to = w->text, quote = 0;
 	bool is_in_word = false;
 	while (p && strchr("&|", p[strlen("thebes ")]))
-		p = strstr(p + 1, "thebes "); /* an argument of another program */
-	assert_true(p && p < strchrnul(line, '\n'));
+		p = strstr(p + 1, "thebes ");   /* an argument of another program */
+	ASSERT(p && p < strchrnul(line, '\n')); /* each line of the examples runs thebes */
 	w->count = 0;
 
 	for (; *p && *p != '\n' && (quote || !strchr("|<>;&)", *p)) && (is_in_word || *p != '#'); p++) {
@@ -42,7 +42,7 @@ static void words_split(struct words *w, const char *line)
 	}
 	*to = '\0';
 	assert_int_equal(quote, 0);
-	assert_true(w->count > 1);
+	ASSERT(w->count > 1);
 }
 
 static bool server_flags_parse(struct words *w)

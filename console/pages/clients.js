@@ -68,8 +68,8 @@ const state = (client) =>
 	client.slowed_by
 		? twoLines(status("Slowed", "warn"), `by the quota of its ${client.slowed_by}`)
 		: client.connected
-		? twoLines(status("Connected", "good"), ["active ", timeAgo(client.last_active)])
-		: twoLines(status(h("span", "Left ", timeAgo(client.left))), client.reason);
+			? twoLines(status("Connected", "good"), ["active ", timeAgo(client.last_active)])
+			: twoLines(status(h("span", "Left ", timeAgo(client.left))), client.reason);
 
 /** @param {import("../lib/page.js").Page} page */
 export default function clientsPage(page) {

@@ -40,12 +40,12 @@ function setQuota(quota) {
 			{ name: "bytes", label: "Bytes a second", type: "size", value: quota?.bytes_per_sec ? sizeOption(quota.bytes_per_sec) : "", placeholder: "No limit", half: true },
 		],
 		command: (values) => {
-			const { account, user } = ownerOf(quota ?? values);
+			const { account, user } = ownerOf(quota ?? { account: values.account, user: values.user });
 			return command("quota set", [user], { account, "msgs-per-sec": values.msgs || "0", "bytes-per-sec": values.bytes || "0" });
 		},
 		run: (values) =>
 			send("PATCH", "quotas", {
-				body: { ...ownerOf(quota ?? values), msgs_per_sec: Number(values.msgs), bytes_per_sec: values.bytes ? parseSize(values.bytes) : 0 },
+				body: { ...ownerOf(quota ?? { account: values.account, user: values.user }), msgs_per_sec: Number(values.msgs), bytes_per_sec: values.bytes ? parseSize(values.bytes) : 0 },
 			}),
 		done: "Set the quota",
 	});
@@ -95,7 +95,7 @@ export default function quotasPage(page) {
 				{ title: "Messages/s", cell: (quota) => (quota.msgs_per_sec ? count(quota.msgs_per_sec) : noLimit()), numeric: true },
 				{ title: "Bytes/s", cell: (quota) => (quota.bytes_per_sec ? bytes(quota.bytes_per_sec) : noLimit()), numeric: true, wide: true },
 				{ title: "Set by", cell: (quota) => SOURCES[quota.source], wide: true },
-				{ title: "Connections", cell: slowedCell },
+				{ title: "Slowed connections", cell: slowedCell },
 				{ title: "", cell: actions, numeric: true },
 			],
 			empty: empty({
@@ -113,7 +113,7 @@ export default function quotasPage(page) {
 		return [
 			pageHeader({
 				title: "Quotas",
-				description: "What an account or a user may publish to each node. Where several quotas apply, the lowest counts.",
+				description: "The rate at which an account or a user may publish to each node. Where several quotas apply, the lowest counts.",
 				actions: quotas.data && button("New quota", { icon: "plus", kind: "primary", onclick: () => setQuota() }),
 			}),
 			card({ flush: true }, loaded(quotas, list)),

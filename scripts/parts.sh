@@ -41,6 +41,7 @@ parts_table() {
 		Dockerfile .dockerignore cmake/ packaging/ src/main $(modules node worker)"
 	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile \
 		CMakeLists.txt CHANGELOG.md conf/ console/ helm/ tests/e2e/features.toml"
+	say "counts; counts; tests/bench/count src/ include/ cmake/ tests/e2e/harness.py tests/e2e/plain_client.py"
 	say "bench; bench; tests/bench/ $(modules io net wire router client log raft stream consumer station)"
 }
 
@@ -56,7 +57,7 @@ e2e_further_inputs() {
 	model) modules stream consumer station flow mirror region tier mqtt mqtt_store backup membership ;;
 	monitoring) say monitoring/ "$(modules journey)" ;;
 	mqtt) say tests/e2e/mqtt/{rumqttc,scenarios}/ tests/e2e/hostile/shifted_clock.c ;;
-	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes ;;
+	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes tests/bench/count ;;
 	storage) say tests/e2e/powercut/ ;;
 	streams) modules api jetstream ;;
 	flows) modules local ;;
@@ -215,6 +216,12 @@ part_files() {
 	step "build of the package" preset_build package all thebes-next-level && tools_step || return
 	pytest_step "features" at_default_size run_pytest package feature
 	pytest_step "files of a release" run_pytest package '' deployment/test_{release,tarball}.py
+}
+
+# Fails if the instructions or system calls for a message have grown by 5 %.
+part_counts() {
+	step "build of the package" preset_build package thebes && step "valgrind" tool_valgrind || return
+	with_closing_lines '^counts:|FAILED|no record' 20 "instructions and system calls" tests/bench/counts
 }
 
 # Shows that the benchmarks run. A missed target is printed, and does not fail.

@@ -215,6 +215,7 @@ tool_function_libraries() { venv_make tests/e2e/functions/requirements.txt "$BUI
 tool_schemathesis() { venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv"; } # it needs a newer pytest
 tool_duckdb() { PIP_NO_DEPS=1 venv_make tests/e2e/expressions/requirements.txt "$BUILD/duckdb-venv"; } # only the files of the data sets are read
 tool_package_checks() { packages_install lintian:lintian fish:fish zsh:zsh; }
+tool_valgrind() { packages_install valgrind:valgrind; }
 tool_nsc() { unoptimised go_tool github.com/nats-io/nsc/v2 "$NSC_VERSION" nsc; }
 
 tool_collectors() {
@@ -265,6 +266,7 @@ function_libraries bulk    functions
 schemathesis       costly  web
 duckdb             costly  expressions
 package_checks     costly  deployment
+valgrind           costly  scripts
 nsc                bulk    access
 rumqttc            bulk    mqtt
 collectors         bulk    monitoring

@@ -7,11 +7,11 @@ from typing import Any
 
 
 class Client:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, options: dict[str, Any] | None = None) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=600)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.lines = self.socket.makefile("rb")
-        self.socket.sendall(b'CONNECT {"verbose":false}\r\nSUB r 1\r\n')
+        self.socket.sendall(b"CONNECT %s\r\nSUB r 1\r\n" % json.dumps({"verbose": False, **(options or {})}).encode())
 
     def wait_for(self, verb: bytes) -> None:
         while not (line := self.lines.readline()).startswith(verb):

@@ -88,10 +88,11 @@ __attribute__((target("pclmul"))) static uint64_t crc_rounds(uint64_t crc, const
 {
 	for (; rounds; rounds--, p += ROUND_BYTES) {
 		uint64_t second = 0, third = 0;
-		for (const uint8_t *at = p; at < p + STRIPE_BYTES; at += 8) {
-			crc = crc_word(crc, at);
-			second = crc_word(second, at + STRIPE_BYTES);
-			third = crc_word(third, at + ROUND_BYTES - STRIPE_BYTES);
+#pragma GCC unroll 16
+		for (size_t at = 0; at < STRIPE_BYTES; at += 8) {
+			crc = crc_word(crc, p + at);
+			second = crc_word(second, p + at + STRIPE_BYTES);
+			third = crc_word(third, p + at + ROUND_BYTES - STRIPE_BYTES);
 		}
 		uint64_t moved = crc_multiply(crc, crc_past_two_stripes) ^ crc_multiply(second, crc_past_one_stripe);
 		crc = third ^ _mm_crc32_u64(0, moved);
@@ -108,6 +109,7 @@ uint32_t crc32c(uint32_t crc, const void *p, size_t n)
 		b += n - n % ROUND_BYTES;
 		n %= ROUND_BYTES;
 	}
+	for (; n >= 32; n -= 32, b += 32) c = crc_word(crc_word(crc_word(crc_word(c, b), b + 8), b + 16), b + 24);
 	for (; n >= 8; n -= 8, b += 8) c = crc_word(c, b);
 	uint32_t rest = (uint32_t)c;
 	if (n >= 4) {

@@ -18,7 +18,16 @@ enum { MAP_SLOTS_MIN = 8 };
  * replacement begins. */
 enum { MAP_AT_ONCE = 4096, MAP_STEP = 16 };
 
-uint64_t hash_bytes(const void *p, size_t n, uint64_t seed) { return XXH3_64bits_withSeed(p, n, seed); }
+static __attribute__((noinline)) uint64_t hash_long(const void *p, size_t n, uint64_t seed)
+{
+	return XXH3_64bits_withSeed(p, n, seed);
+}
+
+/* Most keys are short. A function for all lengths would spend a third of its work on saving registers for the others. */
+__attribute__((flatten)) uint64_t hash_bytes(const void *p, size_t n, uint64_t seed)
+{
+	return n <= 32 ? XXH3_64bits_withSeed(p, n, seed) : hash_long(p, n, seed);
+}
 
 uint64_t map_hash(const struct map *m, struct slice key)
 {
@@ -50,7 +59,7 @@ static bool map_is_before(uint64_t hash, size_t distance, uint64_t other, size_t
 
 /* Returns the slot of the key, or the slot where it would be inserted; *found tells which. The table must have a
  * free slot. */
-static size_t map_find(const struct map *m, struct slice key, uint64_t hash, bool *found)
+static inline size_t map_find(const struct map *m, struct slice key, uint64_t hash, bool *found)
 {
 	size_t at = hash & m->mask;
 	for (size_t distance = 0;; distance++, at = (at + 1) & m->mask) {

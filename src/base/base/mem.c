@@ -54,7 +54,11 @@ void *mem_dup(const void *p, size_t n)
 
 char *mem_strdup(const char *s) { return mem_dup(s, strlen(s) + 1); }
 
-void mem_free(void *p) { free(p); }
+/* A message passes many optional parts, and the check costs less than the call. */
+void mem_free(void *p)
+{
+	if (p) free(p);
+}
 
 /* ---- mem_quota ---- */
 

@@ -70,16 +70,20 @@ void buf_deinit(struct buf *b)
 	*b = (struct buf) { 0 };
 }
 
+/* Not inline, so that buf_reserve saves no registers when the bytes fit. */
+static __attribute__((noinline)) uint8_t *buf_grow(struct buf *b, size_t n)
+{
+	ASSERT(n <= SIZE_MAX / 2 - b->n);
+	size_t cap = b->cap * 2 < BUF_CAP_MIN ? BUF_CAP_MIN : b->cap * 2;
+	b->cap = cap < b->n + n ? b->n + n : cap;
+	b->p = mem_realloc(b->p, b->cap);
+	return b->p + b->n;
+}
+
 uint8_t *buf_reserve(struct buf *b, size_t n)
 {
 	ASSERT(b->n <= b->cap);
-	ASSERT(n <= SIZE_MAX / 2 - b->n);
-	if (!b->p || b->cap - b->n < n) {
-		size_t cap = b->cap * 2 < BUF_CAP_MIN ? BUF_CAP_MIN : b->cap * 2;
-		b->cap = cap < b->n + n ? b->n + n : cap;
-		b->p = mem_realloc(b->p, b->cap);
-	}
-	return b->p + b->n;
+	return b->p && b->cap - b->n >= n ? b->p + b->n : buf_grow(b, n);
 }
 
 void buf_append(struct buf *b, const void *p, size_t n)
@@ -93,8 +97,17 @@ void buf_append_str(struct buf *b, const char *s) { buf_append(b, s, strlen(s));
 
 void buf_append_u64(struct buf *b, uint64_t v)
 {
-	char text[U64_TEXT_MAX];
-	buf_append(b, text, u64_text(text, v));
+	char *to = (char *)buf_reserve(b, U64_TEXT_MAX);
+	b->n += u64_text(to, v);
+}
+
+static size_t u64_digit_count(uint64_t v)
+{
+	static const uint64_t powers[U64_TEXT_MAX] = { 0, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000,
+		1000000000, 10000000000, 100000000000, 1000000000000, 10000000000000, 100000000000000, 1000000000000000,
+		10000000000000000, 100000000000000000, 1000000000000000000, 10000000000000000000U };
+	const size_t at_least = (size_t)(64 - __builtin_clzll(v | 1)) * 1233 / 4096; /* about log10(2) */
+	return at_least + (v >= powers[at_least]);
 }
 
 size_t u64_text(char *to, uint64_t v)
@@ -102,20 +115,17 @@ size_t u64_text(char *to, uint64_t v)
 	static const char pairs[] = "00010203040506070809101112131415161718192021222324252627282930313233343536373839"
 				    "40414243444546474849505152535455565758596061626364656667686970717273747576777879"
 				    "8081828384858687888990919293949596979899";
-	char text[U64_TEXT_MAX];
-	size_t at = sizeof text;
+	const size_t n = u64_digit_count(v);
+	char *at = to + n;
 	for (; v >= 100; v /= 100) {
 		at -= 2;
-		memcpy(text + at, pairs + v % 100 * 2, 2);
+		memcpy(at, pairs + v % 100 * 2, 2);
 	}
-	if (v >= 10) {
-		at -= 2;
-		memcpy(text + at, pairs + v * 2, 2);
-	} else {
-		text[--at] = (char)('0' + v);
-	}
-	memcpy(to, text + at, sizeof text - at);
-	return sizeof text - at;
+	if (v >= 10)
+		memcpy(to, pairs + v * 2, 2);
+	else
+		*to = (char)('0' + v);
+	return n;
 }
 
 void buf_printf(struct buf *b, const char *fmt, ...)

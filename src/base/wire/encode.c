@@ -3,30 +3,9 @@
  * buffer, without printf; the others are appended to a struct buf. */
 #include "thebes/wire.h"
 
-static const char digit_pairs[] =
-	"0001020304050607080910111213141516171819202122232425262728293031323334353637383940414243444546474849"
-	"5051525354555657585960616263646566676869707172737475767778798081828384858687888990919293949596979899";
-
 static const uint8_t msg_word[4] = { 'M', 'S', 'G', ' ' }, pub_word[4] = { 'P', 'U', 'B', ' ' };
 
-static unsigned digits_count(uint64_t v)
-{
-	unsigned n = 1;
-	for (; v >= 10000; v /= 10000) n += 4;
-	return n + (v >= 10) + (v >= 100) + (v >= 1000);
-}
-
-size_t wire_u64_print(uint8_t *to, uint64_t v)
-{
-	unsigned n = digits_count(v);
-	uint8_t *p = to + n;
-	for (; v >= 100; v /= 100) memcpy(p -= 2, digit_pairs + v % 100 * 2, 2);
-	if (v >= 10)
-		memcpy(p - 2, digit_pairs + v * 2, 2);
-	else
-		p[-1] = (uint8_t)('0' + v);
-	return n;
-}
+size_t wire_u64_print(uint8_t *to, uint64_t v) { return u64_text((char *)to, v); }
 
 /* Most words of a line have fewer than 32 bytes, for which two overlapping copies cost half as much as a call. */
 static inline __attribute__((always_inline)) uint8_t *encode_put(uint8_t *to, struct slice s)

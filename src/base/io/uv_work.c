@@ -136,8 +136,9 @@ void uv_work_submit(struct io *io, enum io_lane lane_id, struct io_job *j)
 	list_push_back(&lane->queue, &j->link);
 	/* A thread that was signalled for an earlier job counts as idle until it has taken that job. */
 	const bool needs_thread = ++lane->queue_count > lane->idle_count;
-	pthread_cond_signal(&lane->has_work);
 	pthread_mutex_unlock(&lane->mutex);
+	pthread_cond_signal(
+		&lane->has_work); /* after the unlock, or the thread would wake only to wait for the mutex */
 	if (!needs_thread || lane->thread_count == lane->thread_max) return;
 	if (!lane_grow(lane) && lane->thread_count == 0) io_timer_start(io, &u->thread_retry, MILLIS(100));
 }

@@ -265,6 +265,7 @@ struct router {
 	size_t cache_evicted;       /* since the cache grew */
 	size_t cache_slots;         /* in all cached matches */
 	uint64_t gen_all, *gens;    /* gens owned: count changes to wildcard patterns, by literal prefix (cache.c) */
+	uint32_t *literal_counts;   /* owned: the literal topics by their stem; NULL until the first family (cache.c) */
 	struct match *matches_free; /* owned */
 	size_t matches_free_count;
 	uint32_t depth;

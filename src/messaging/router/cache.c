@@ -10,7 +10,8 @@
  *
  * The subjects of acks and replies occur once, and would only evict others. So an entry may also stand for a family: all
  * subjects with one prefix and one number of further tokens, except those with a literal subscription. A family is found
- * by its first two tokens, and has the same counters as its subjects. */
+ * by its first two tokens, and has the same counters as its subjects. Literal subscriptions are counted by these tokens
+ * too, so most families need no search for one. */
 #include "router_internal.h"
 
 #include <stdlib.h>
@@ -208,6 +209,23 @@ static uint64_t gen_sum(const struct router *r, const struct router_cache_entry 
 	return r->gens ? r->gen_all + r->gens[e->gen_token] + r->gens[e->gen_stem] : r->gen_all;
 }
 
+void cache_count_literal(struct router *r, struct slice pattern, int change)
+{
+	if (!r->literal_counts) return;
+	uint32_t *count = &r->literal_counts[gen_index(r, subject_stem(pattern))];
+	ASSERT(change > 0 || *count > 0);
+	*count += (uint32_t)change;
+}
+
+/* Most accounts never have a family, and need no counts. */
+static void cache_count_literals(struct router *r)
+{
+	const struct topic *t;
+	r->literal_counts = mem_zalloc(GENS * sizeof *r->literal_counts);
+	for (size_t at = 0; (t = map_next(&r->topics, &at)) != NULL;)
+		if (!t->is_wildcard) cache_count_literal(r, t->pattern, 1);
+}
+
 /* ---- entries ---- */
 
 static bool entry_is(const struct router_cache_entry *e, uint64_t hash, struct slice subject)
@@ -219,7 +237,8 @@ static bool entry_is(const struct router_cache_entry *e, uint64_t hash, struct s
 static bool family_has(const struct router *r, const struct router_cache_entry *e, struct slice subject)
 {
 	return subject.n > e->name_bytes && memcmp(e->name, subject.p, e->name_bytes) == 0 &&
-	       token_count(slice_from(subject, e->name_bytes)) == e->rest_count && !map_get(&r->topics, subject);
+	       token_count(slice_from(subject, e->name_bytes)) == e->rest_count &&
+	       (r->literal_counts[e->gen_stem] == 0 || !map_get(&r->topics, subject));
 }
 
 /* Returns the last hit if the subject is the same, or of that family: messages often come in runs, and this saves the
@@ -363,6 +382,7 @@ static __attribute__((noinline)) struct match *match_pin_other(struct router *r,
 	if (subject.n == 0 || subject.n > NAME_BYTES_MAX || m->slot_count > SLOTS_ONE_MAX) return m;
 	(void)entry_add(r, hash, subject, m);
 	if (stem.n < prefix_bytes && prefix_bytes < subject.n) {
+		if (!r->literal_counts) cache_count_literals(r);
 		e = entry_add(r, stem_hash, slice_first(subject, prefix_bytes), m);
 		e->rest_count = (uint16_t)token_count(slice_from(subject, prefix_bytes));
 		ASSERT(e->rest_count > 0);
@@ -400,6 +420,7 @@ void cache_free(struct router *r)
 	ASSERT(r->cache_slots == 0);
 	mem_free(r->cache);
 	mem_free(r->gens);
+	mem_free(r->literal_counts);
 	while (r->matches_free) {
 		struct match *m = r->matches_free;
 		r->matches_free = m->next_free;

@@ -76,6 +76,8 @@ struct match *match_pin(struct router *r, struct slice subject);
 void match_unpin(struct router *r, struct match *m);
 /* Invalidates the cached matches of subjects that this pattern covers, after its members changed. */
 void cache_invalidate(struct router *r, struct slice pattern, bool is_wildcard);
+/* Counts a literal topic that is added (1) or removed (-1). */
+void cache_count_literal(struct router *r, struct slice pattern, int change);
 void cache_free(struct router *r);
 
 /* ---- watch.c ---- */

@@ -17,7 +17,10 @@ struct topic *topic_get(struct router *r, struct slice pattern)
 	t->is_wildcard = subject_check(pattern) == SUBJECT_WILDCARD;
 	map_init(&t->groups, r->seed, queue_group_key);
 	map_put(&r->topics, t);
-	if (t->is_wildcard) trie_insert(r, t);
+	if (t->is_wildcard)
+		trie_insert(r, t);
+	else
+		cache_count_literal(r, t->pattern, 1);
 	return t;
 }
 
@@ -26,7 +29,10 @@ bool topic_is_empty(const struct topic *t) { return t->plain.count == 0 && t->gr
 void topic_free(struct router *r, struct topic *t)
 {
 	ASSERT(topic_is_empty(t));
-	if (t->is_wildcard) trie_remove(r, t);
+	if (t->is_wildcard)
+		trie_remove(r, t);
+	else
+		cache_count_literal(r, t->pattern, -1);
 	map_del(&r->topics, t->pattern);
 	map_deinit(&t->groups);
 	mem_free(t->plain.slots);

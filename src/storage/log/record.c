@@ -129,6 +129,7 @@ void batch_add(struct buf *b, const struct record *r)
 	ASSERT(count <= BATCH_RECORDS_ATOMIC_MAX);
 
 	uint8_t *p = buf_reserve(b, bytes);
+	le64_put(p + bytes - 8, 0); /* the padding */
 	le32_put(p + RECORD_AT_LENGTH, (uint32_t)bytes);
 	p[RECORD_AT_KIND] = r->kind;
 	p[RECORD_AT_FLAGS] = r->flags;
@@ -140,8 +141,7 @@ void batch_add(struct buf *b, const struct record *r)
 	le32_put(p + RECORD_AT_TRAILER_BYTES, (uint32_t)r->trailer.n);
 	le64_put(p + RECORD_AT_LINEAGE_BYTES, r->lineage.n);
 	uint8_t *end = bytes_put(bytes_put(bytes_put(p + RECORD_HEAD_BYTES, r->subject), r->headers), r->payload);
-	end = bytes_put(bytes_put(end, r->trailer), r->lineage);
-	memset(end, 0, (size_t)(p + bytes - end));
+	(void)bytes_put(bytes_put(end, r->trailer), r->lineage);
 	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
 
 	b->n += bytes;
@@ -213,8 +213,8 @@ static inline enum err record_decode(struct slice *in, struct record *out, bool 
 	out->payload = slice_of(out->headers.p + out->headers.n, le32_get(p + RECORD_AT_PAYLOAD_BYTES));
 	out->trailer = slice_of(out->payload.p + out->payload.n, trailer_n);
 	out->lineage = slice_of(out->trailer.p + trailer_n, p[RECORD_AT_LINEAGE_BYTES]);
-	const uint8_t *end = out->lineage.p + out->lineage.n;
-	if (!slice_is_zero(slice_of(end, (size_t)(p + bytes - end)))) return ERR_CORRUPT;
+	const size_t padding = (size_t)(p + bytes - (out->lineage.p + out->lineage.n)); /* below 8 */
+	if (padding && le64_get(p + bytes - 8) >> (64 - 8 * padding)) return ERR_CORRUPT;
 	*in = slice_from(*in, bytes);
 	return OK;
 }

@@ -4,6 +4,7 @@
 #include "check.h"
 
 #include "thebes/record.h"
+#include "thebes/record_verified.h"
 
 #define BYTES(literal)                                                                                                 \
 	{                                                                                                              \
@@ -166,6 +167,29 @@ static void record_damage_is_seen(void **state)
 }
 
 /* Lengths are checked even if the crc is correct, because a peer may have sent them. */
+static void padding_of_each_length_is_zeroed_and_checked(void **state)
+{
+	static const uint8_t ones[8] = { 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff };
+	(void)state;
+	for (size_t n = 1; n <= sizeof ones; n++) {
+		struct buf b = { 0 };
+		struct record r;
+		memset(buf_reserve(&b, 256), 0xff, 256);
+		batch_begin(&b);
+		batch_add(&b, &(struct record) { .kind = 1, .payload = slice_of(ones, n) });
+		struct slice in = slice_from(buf_slice(&b), BATCH_HEAD_BYTES);
+		assert_int_equal(record_next(&in, &r), OK);
+
+		for (size_t at = BATCH_HEAD_BYTES + RECORD_HEAD_BYTES + n; at < b.n; at++) {
+			b.p[at] = 1;
+			in = slice_from(buf_slice(&b), BATCH_HEAD_BYTES);
+			assert_int_equal(record_next_verified(&in, &r), ERR_CORRUPT);
+			b.p[at] = 0;
+		}
+		buf_deinit(&b);
+	}
+}
+
 static void record_lengths_are_checked(void **state)
 {
 	(void)state;
@@ -439,6 +463,7 @@ int main(void)
 		cmocka_unit_test(empty_batch_is_a_batch),
 		cmocka_unit_test(full_batch_is_a_batch),
 		cmocka_unit_test(record_damage_is_seen),
+		cmocka_unit_test(padding_of_each_length_is_zeroed_and_checked),
 		cmocka_unit_test(record_lengths_are_checked),
 		cmocka_unit_test(batch_shape_is_checked),
 		cmocka_unit_test(entries_come_back),

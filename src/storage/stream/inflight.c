@@ -20,13 +20,30 @@ static void inflight_map_clear(struct map *m, void (*item_free)(void *item))
 static void inflight_subject_free(void *item)
 {
 	struct inflight_subject *a = item;
-	mem_free(a->msgs);
+	if (a->msgs != &a->only) mem_free(a->msgs);
 	mem_free(a->last);
 	mem_free(a);
 }
 
+/* Messages often come in runs with one subject, which then need no hash. */
+static struct inflight_subject *inflight_subject_find(const struct stream *s, struct slice subject)
+{
+	struct inflight_subject *recent = s->inflight.recent;
+	if (recent && slice_eq(slice_of(recent->name, recent->n), subject)) return recent;
+	return map_get(&s->inflight.subjects, subject);
+}
+
+static void inflight_subject_remove(struct stream *s, struct inflight_subject *a)
+{
+	const struct inflight_subject *removed = map_del(&s->inflight.subjects, slice_of(a->name, a->n));
+	ASSERT(removed == a);
+	if (s->inflight.recent == a) s->inflight.recent = NULL;
+	inflight_subject_free(a);
+}
+
 void inflight_clear(struct stream *s)
 {
+	s->inflight.recent = NULL;
 	inflight_map_clear(&s->inflight.subjects, inflight_subject_free);
 	dedup_inflight_take_back(&s->machine.ids, 0);
 	dedup_inflight_take_back(&s->machine.payloads, 0);
@@ -37,10 +54,10 @@ void inflight_clear(struct stream *s)
 /* Removes the newest message of a subject. */
 static void inflight_subject_pop(struct stream *s, const struct record *r)
 {
-	struct inflight_subject *a = r->kind == RECORD_MSG ? map_get(&s->inflight.subjects, r->subject) : NULL;
+	struct inflight_subject *a = r->kind == RECORD_MSG ? inflight_subject_find(s, r->subject) : NULL;
 	if (a) {
 		a->evicted -= u64_min(a->evicted, a->msgs[a->at + a->count - 1].evicts);
-		if (--a->count == 0) inflight_subject_free(map_del(&s->inflight.subjects, r->subject));
+		if (--a->count == 0) inflight_subject_remove(s, a);
 	}
 }
 
@@ -85,13 +102,14 @@ void inflight_add_drops(struct stream *s, uint64_t msgs, uint64_t bytes)
 
 static struct inflight_subject *inflight_subject_get(struct stream *s, struct slice subject)
 {
-	struct inflight_subject *a = map_get(&s->inflight.subjects, subject);
+	struct inflight_subject *a = inflight_subject_find(s, subject);
 	if (!a) {
-		a = mem_zalloc(sizeof *a + subject.n);
+		a = mem_alloc(sizeof *a + subject.n);
+		*a = (struct inflight_subject) { .msgs = &a->only, .cap = 1, .n = (uint32_t)subject.n };
 		memcpy(a->name, subject.p, subject.n);
-		a->n = (uint32_t)subject.n;
 		(void)map_put(&s->inflight.subjects, a);
 	}
+	s->inflight.recent = a;
 	return a;
 }
 
@@ -102,7 +120,8 @@ static void inflight_push(struct inflight_subject *a, uint64_t seq, uint64_t byt
 			memmove(a->msgs, a->msgs + a->at, a->count * sizeof *a->msgs);
 			a->at = 0;
 		} else {
-			a->cap = a->cap ? a->cap * 2 : 2;
+			if (a->msgs == &a->only) a->msgs = mem_dup(&a->only, sizeof a->only);
+			a->cap *= 4;
 			a->msgs = mem_realloc(a->msgs, a->cap * sizeof *a->msgs);
 		}
 	}
@@ -165,10 +184,10 @@ void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint
 
 void stream_inflight_record_applied(struct stream *s, const struct record *r)
 {
-	struct inflight_subject *a = r->kind == RECORD_MSG ? map_get(&s->inflight.subjects, r->subject) : NULL;
+	struct inflight_subject *a = r->kind == RECORD_MSG ? inflight_subject_find(s, r->subject) : NULL;
 	if (a) {
 		a->evicted -= u64_min(a->evicted, a->msgs[a->at++].evicts);
-		if (--a->count == 0) inflight_subject_free(map_del(&s->inflight.subjects, r->subject));
+		if (--a->count == 0) inflight_subject_remove(s, a);
 	}
 }
 
@@ -228,7 +247,7 @@ uint64_t stream_inflight_subject(const struct stream *s, struct slice subject, u
 	if (count) *count = 0;
 	if (!subject_is_literal(subject)) return inflight_last_of_pattern(s, subject);
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, subject);
-	const struct inflight_subject *a = map_get(&s->inflight.subjects, subject);
+	const struct inflight_subject *a = inflight_subject_find(s, subject);
 	uint64_t there = (e ? subject_msg_count(e) : 0) + (a ? a->count : 0);
 	if (count) *count = there - u64_min(there, a ? a->evicted : 0);
 	return a ? inflight_subject_last(a) : e ? subject_last_seq(e) : 0;
@@ -237,7 +256,7 @@ uint64_t stream_inflight_subject(const struct stream *s, struct slice subject, u
 enum err stream_inflight_last_msg(
 	const struct stream *s, struct slice subject, struct slice *header, struct slice *payload)
 {
-	const struct inflight_subject *a = map_get(&s->inflight.subjects, subject);
+	const struct inflight_subject *a = inflight_subject_find(s, subject);
 	if (!a) return ERR_NOT_FOUND;
 	if (!a->last || a->last->seq != inflight_subject_last(a)) return ERR_AGAIN; /* the log has refused the copy */
 	*header = slice_of(a->last->bytes, a->last->header_n);
@@ -247,7 +266,7 @@ enum err stream_inflight_last_msg(
 
 uint64_t stream_inflight_evicted(const struct stream *s, struct slice subject, uint64_t *bytes)
 {
-	return inflight_evicts(subjects_find(&s->machine.subjects, subject), map_get(&s->inflight.subjects, subject),
+	return inflight_evicts(subjects_find(&s->machine.subjects, subject), inflight_subject_find(s, subject),
 		s->machine.config.max_msgs_per_subject, bytes);
 }
 

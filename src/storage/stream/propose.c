@@ -21,6 +21,7 @@ struct stream_batch *stream_batch_open(struct stream *s)
 		struct stream_batch *b = NEW(struct stream_batch);
 		b->stream = s;
 		list_init(&b->reqs);
+		(void)buf_reserve(&b->body, s->inflight.batch_bytes); /* growing would copy the records */
 		batch_begin(&b->body);
 		s->open = b;
 		if (s->applied) /* a timer or a read may have proposed it: the owner has to end the turn */
@@ -195,6 +196,7 @@ void stream_flush(struct stream *s)
 	ASSERT(!s->is_batch_held);
 	s->is_journal_pressed = log_pressure_permille(s->options.groups->log) >= PRESSURE_SLOW_PERMILLE;
 	s->open = NULL;
+	s->inflight.batch_bytes = b->body.n;
 	batch_end(&b->body, s->inflight.last_seq);
 	if (b->seq_last && s->inflight.last_id.n) buf_append_slice(&b->last_id, buf_slice(&s->inflight.last_id));
 	list_push_back(&s->inflight.batches, &b->link_by_inflight);
@@ -309,11 +311,10 @@ static bool record_needs_epoch(const struct stream *s, const struct record *r)
 	       !c->is_restoring;
 }
 
-enum err stream_add_record(struct stream *s, struct record *r, struct stream_req *req, bool grows)
+/* Adds a record for which batch_reserve has made space. */
+static enum err batch_add_reserved(struct stream *s, struct record *r, struct stream_req *req, bool grows)
 {
-	if (!s->leading) return ERR_NOT_LEADER;
-	batch_reserve(s, r, grows);
-	if (!s->leading) return ERR_NOT_LEADER;
+	ASSERT(s->leading);
 	size_t cost = RECORD_COST + record_bytes(r) + 2 * r->subject.n;
 	if (!grows || s->is_batch_held)
 		mem_quota_charge_unchecked(&s->memory, cost); /* it frees more than it takes, or was admitted before */
@@ -331,6 +332,13 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 	b->has_early_reqs |= req->received != NULL;
 	b->has_synced_reqs |= req->received == NULL;
 	return OK;
+}
+
+enum err stream_add_record(struct stream *s, struct record *r, struct stream_req *req, bool grows)
+{
+	if (!s->leading) return ERR_NOT_LEADER;
+	batch_reserve(s, r, grows);
+	return s->leading ? batch_add_reserved(s, r, req, grows) : ERR_NOT_LEADER;
 }
 
 bool stream_is_behind(const struct stream *s)
@@ -384,7 +392,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	if (r.time_ns > s->inflight.time_ns) s->inflight.time_ns = r.time_ns;
 	/* A roll-up of the whole stream takes effect even if its message is not stored. */
 	bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL && !m->seq;
-	enum err e = stream_add_record(s, &r, clears ? NULL : req, true);
+	enum err e = batch_add_reserved(s, &r, clears ? NULL : req, true);
 	if (e != OK) return e;
 	*seq = s->inflight.last_seq = s->open->seq_last = r.seq;
 	if (req) {

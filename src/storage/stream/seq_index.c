@@ -139,16 +139,24 @@ static void block_add_subject(struct seq_block *k, uint32_t subject)
 	block_append_subject(k, (struct seq_block_subject) { subject, 1 });
 }
 
-static void uncount_subject(struct seq_block *k, uint32_t subject)
+/* A block of a bucket has hundreds of subjects. Each was appended at the slot of its message or before it, and has only
+ * moved to the front since. So the search goes backward from that slot. */
+static struct seq_block_subject *block_find_subject(struct seq_block *k, uint32_t subject, uint32_t slot)
 {
 	struct seq_block_subject *all = block_subjects(k);
-	for (uint32_t i = 0; i < k->subject_count; i++) {
-		if (all[i].id != subject) continue;
-		ASSERT(all[i].count > 0);
-		if (--all[i].count == 0) all[i] = all[--k->subject_count];
-		return;
-	}
+	const uint32_t start = (uint32_t)u64_min(slot + 1, k->subject_count);
+	for (uint32_t i = start; i-- > 0;)
+		if (all[i].id == subject) return &all[i];
+	for (uint32_t i = start; i < k->subject_count; i++) /* a stored block may have any order */
+		if (all[i].id == subject) return &all[i];
 	UNREACHABLE();
+}
+
+static void uncount_subject(struct seq_block *k, uint32_t subject, uint32_t slot)
+{
+	struct seq_block_subject *found = block_find_subject(k, subject, slot);
+	ASSERT(found->count > 0);
+	if (--found->count == 0) *found = block_subjects(k)[--k->subject_count];
 }
 
 static void set_deleted(struct seq_block *k, uint32_t slot)
@@ -287,7 +295,7 @@ void seq_index_remove(struct seq_index *ix, uint64_t seq, uint32_t subject, uint
 	k->bytes -= bytes;
 	ix->live--;
 	ix->bytes -= bytes;
-	uncount_subject(k, subject);
+	uncount_subject(k, subject, seq_block_slot(seq));
 	free_if_empty(ix, k);
 	if (seq == ix->first_seq) raise_first(ix);
 }

@@ -88,7 +88,8 @@ struct inflight_copy {
 };
 struct inflight_subject {
 	uint64_t evicted;           /* messages of the subject, stored or in flight, that those in flight remove */
-	struct inflight_msg *msgs;  /* owned: in flight, oldest first: msgs[at .. at + count) */
+	struct inflight_msg *msgs;  /* owned, or `only`: in flight, oldest first: msgs[at .. at + count) */
+	struct inflight_msg only;   /* the keys of a bucket rarely have more in flight */
 	struct inflight_copy *last; /* owned: in a stream with counters the newest message; else NULL */
 	uint32_t at, count, cap;
 	uint32_t n;
@@ -103,11 +104,13 @@ struct stream_inflight {
 	struct io_timer deferred_timer;
 	uint64_t last_seq;
 	uint64_t msgs, msg_bytes;
-	uint64_t drops, drop_bytes; /* messages that the batches remove */
-	uint64_t dead_letters;      /* that these removals add */
-	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
-	int64_t time_ns;            /* of the last record */
-	struct map subjects;        /* of owned struct inflight_subject */
+	uint64_t drops, drop_bytes;      /* messages that the batches remove */
+	uint64_t dead_letters;           /* that these removals add */
+	uint64_t unweighed;              /* messages that evict older ones whose size the index does not have */
+	int64_t time_ns;                 /* of the last record */
+	struct map subjects;             /* of owned struct inflight_subject */
+	struct inflight_subject *recent; /* borrowed of `subjects`, or NULL: that of the last proposed message */
+	size_t batch_bytes;              /* of the last batch, which the next one probably needs too */
 	struct buf last_id;
 	uint64_t epoch_id;  /* the newest; 0: none. EPOCH_ID_UNKNOWN after the log has refused one */
 	bool has_own_epoch; /* this leader has begun it */

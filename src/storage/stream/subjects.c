@@ -193,6 +193,13 @@ static void subject_touch(struct subjects *t, uint32_t id)
 	if (dirty_set_mark(&t->dirty, id)) subjects_write(t, id, &t->dirty.early);
 }
 
+/* Applying a message looks its subject up several times, and the next message often has the same one. */
+struct subject_entry *subjects_find(const struct subjects *t, struct slice name)
+{
+	struct subject_entry *recent = subjects_by_id(t, t->recent_id);
+	return recent && slice_eq(subjects_name(t, recent), name) ? recent : subject_table_find(&t->table, name);
+}
+
 struct subject_entry *subjects_get(struct subjects *t, struct slice name)
 {
 	struct subject_entry *e = subjects_find(t, name);
@@ -204,7 +211,8 @@ struct subject_entry *subjects_get(struct subjects *t, struct slice name)
 
 void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t bytes, bool keep)
 {
-	subject_touch(t, subjects_id(t, e));
+	t->recent_id = subjects_id(t, e);
+	subject_touch(t, t->recent_id);
 	bool is_new = !e->has_history && e->msgs.seq == 0;
 	if (is_new && subject_set_only(e, (struct subject_kept) { seq, keep ? bytes : 0 }, keep)) return;
 	struct subject_history *h = history_open(e, keep ? 2 : 0);

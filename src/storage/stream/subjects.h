@@ -28,6 +28,7 @@ struct subjects {
 	 * so every replica, also after a restart, must assign the same ones. */
 	uint32_t *free;
 	uint32_t free_count, free_cap;
+	uint32_t recent_id; /* of the last message that was added; it may be free by now */
 	uint64_t incarnation_next;
 	struct dirty_set dirty; /* by id */
 	struct subjects_to_free *to_free;
@@ -37,10 +38,7 @@ struct subjects {
 };
 
 /* Entries and names are borrowed until the next subject is added. NULL: there is none. */
-static inline struct subject_entry *subjects_find(const struct subjects *t, struct slice name)
-{
-	return subject_table_find(&t->table, name);
-}
+struct subject_entry *subjects_find(const struct subjects *t, struct slice name);
 static inline struct subject_entry *subjects_by_id(const struct subjects *t, uint32_t id)
 {
 	return subject_table_at(&t->table, id);

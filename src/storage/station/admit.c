@@ -293,6 +293,7 @@ static enum admit_verdict check_capacity(
 static inline enum admit_verdict checks_run(stage_fn *const *checks, size_t count, struct station *s,
 	const struct msg *m, struct admission *a, struct js_error *e)
 {
+#pragma GCC unroll 8 /* the calls become direct, and inline */
 	for (size_t i = 0; i < count; i++)
 		if (checks[i](s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	return ADMIT_PASS;

@@ -22,22 +22,26 @@ enum admit_verdict stage_run(struct station *s, const struct msg *m, struct admi
 	return stages[a->stage].run(s, m, a, e);
 }
 
-static enum admit_verdict stage_run_timed(
+static __attribute__((cold)) enum admit_verdict stages_run_timed(
 	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	struct stations *t = s->stations;
-	uint64_t begin_ns = io_now_precise_ns(t->io);
-	enum admit_verdict verdict = stages[a->stage].run(s, m, a, e);
-	histogram_add(&t->stage_times[a->stage], io_now_precise_ns(t->io) - begin_ns);
-	return verdict;
+	for (; a->stage < STAGE_COUNT; a->stage++) {
+		uint64_t begin_ns = io_now_precise_ns(t->io);
+		enum admit_verdict verdict = stages[a->stage].run(s, m, a, e);
+		histogram_add(&t->stage_times[a->stage], io_now_precise_ns(t->io) - begin_ns);
+		if (verdict != ADMIT_PASS) return verdict;
+	}
+	return ADMIT_PASS;
 }
 
 enum admit_verdict station_admit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	bool is_timed = s->stations->stage_counts.entered % TIMED_EVERY == 0;
 	admission_init(a, m);
-	for (; a->stage < STAGE_COUNT; a->stage++) {
-		enum admit_verdict verdict = is_timed ? stage_run_timed(s, m, a, e) : stages[a->stage].run(s, m, a, e);
+	if (s->stations->stage_counts.entered % TIMED_EVERY == 0) return stages_run_timed(s, m, a, e);
+#pragma GCC unroll 8 /* the calls become direct, and inline */
+	for (unsigned i = 0; i < STAGE_COUNT; i++, a->stage++) {
+		enum admit_verdict verdict = stages[i].run(s, m, a, e);
 		if (verdict != ADMIT_PASS) return verdict;
 	}
 	return ADMIT_PASS;

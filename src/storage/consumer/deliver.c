@@ -90,16 +90,23 @@ void consumer_unschedule(struct pending *p)
 	p->is_last_delivery = false;
 }
 
-void consumer_schedule(struct pending *p, uint64_t delay_ns)
+/* Sets the time of the redelivery, but not the timer. Returns false if there is no redelivery. */
+static bool pending_set_due(struct pending *p, uint64_t delay_ns)
 {
 	struct consumer *c = p->consumer;
-	if (p->acking || order_is_held(p)) return;
+	if (p->acking || order_is_held(p)) return false;
 	consumer_unschedule(p);
-	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) return;
+	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) return false;
 	p->is_last_delivery = has_reached_max_deliver(p);
 	heap_insert(heap_of(p), &p->link_by_due,
 		io_now_ns(c->set->io) + (delay_ns ? delay_ns : consumer_ack_wait_ns(c, p->count)));
-	arm_due(c);
+	return true;
+}
+
+void consumer_schedule(struct pending *p, uint64_t delay_ns)
+{
+	const bool is_due = pending_set_due(p, delay_ns);
+	if (is_due) arm_due(p->consumer);
 }
 
 static void advise_max_deliveries(struct consumer *c, const struct pending *p)
@@ -279,7 +286,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	} else if (c->config.memo) {
 		consumer_unschedule(p); /* a pump asks for redeliveries itself */
 	} else {
-		consumer_schedule(p, 0);
+		(void)pending_set_due(p, 0); /* the timer is set once, after all messages of a read */
 	}
 }
 
@@ -423,6 +430,7 @@ static void delivery_read_done(struct stream_read *r)
 	struct pending *again = again_seq ? pending_find(c, again_seq) : NULL;
 	if (c->set->leading && (!again_seq || (again && !again->acking)) && where_bind(c)) {
 		if (r->result == OK || (again && r->result == ERR_NOT_FOUND)) deliver_read(c, r, again);
+		arm_due(c);
 	}
 	enum err e = r->result;
 	uint64_t next = r->next;

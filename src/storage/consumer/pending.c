@@ -35,7 +35,7 @@ static void pending_insert(struct consumer *c, struct pending *p)
 
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns)
 {
-	struct pending *p = NEW(struct pending);
+	struct pending *p = mem_alloc(sizeof *p);
 	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
 	p->first_time_ns = count ? time_ns : 0;
 	p->is_resent = consumer_is_resent(c, sseq);

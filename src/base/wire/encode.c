@@ -32,7 +32,7 @@ static inline __attribute__((always_inline)) uint8_t *put_word(uint8_t *to, stru
 	return to;
 }
 
-static uint8_t *put_sizes(uint8_t *to, const struct wire_msg *m)
+static inline uint8_t *put_sizes(uint8_t *to, const struct wire_msg *m)
 {
 	if (m->header.n) {
 		to += wire_u64_print(to, m->header.n);
@@ -52,7 +52,7 @@ static inline __attribute__((always_inline)) uint8_t *put_head(uint8_t *to, cons
 	return m->reply.n ? put_word(to, m->reply) : to;
 }
 
-static size_t put_body(uint8_t *to, const struct wire_msg *m)
+static inline size_t put_body(uint8_t *to, const struct wire_msg *m)
 {
 	uint8_t *p = encode_put(encode_put(to, m->header), m->payload);
 	*p++ = '\r';
@@ -65,7 +65,7 @@ size_t wire_msg_line(uint8_t *to, const struct wire_msg *m) { return (size_t)(pu
 size_t wire_msg_encode(uint8_t *to, const struct wire_msg *m)
 {
 	if (m->tail.n) return (size_t)(encode_put(put_head(to, m), m->tail) - to);
-	size_t n = wire_msg_line(to, m);
+	size_t n = (size_t)(put_sizes(put_head(to, m), m) - to);
 	return n + put_body(to + n, m);
 }
 

@@ -234,7 +234,7 @@ static bool entry_is(const struct router_cache_entry *e, uint64_t hash, struct s
 	       memcmp(e->name, subject.p, subject.n) == 0;
 }
 
-static bool family_has(const struct router *r, const struct router_cache_entry *e, struct slice subject)
+static inline bool family_has(const struct router *r, const struct router_cache_entry *e, struct slice subject)
 {
 	return subject.n > e->name_bytes && memcmp(e->name, subject.p, e->name_bytes) == 0 &&
 	       token_count(slice_from(subject, e->name_bytes)) == e->rest_count &&

@@ -7,7 +7,10 @@ struct slice pending_key(const void *item) { return map_key_u64(&((const struct 
 
 struct pending *pending_find(const struct consumer *c, uint64_t sseq)
 {
-	return map_get(&c->pending, map_key_u64(&sseq));
+	/* Acks mostly come in order. */
+	struct list *head = list_first(&c->pending_by_seq);
+	struct pending *first = head ? CONTAINER_OF(head, struct pending, link_by_seq) : NULL;
+	return first && first->sseq == sseq ? first : map_get(&c->pending, map_key_u64(&sseq));
 }
 
 size_t consumer_pending_count(const struct consumer *c) { return c->pending.count; }

@@ -158,7 +158,7 @@ void batch_end(struct buf *b, uint64_t seq_last)
 
 /* Returns the length of the record at the start of `in`, or 0 if the record is cut off or its parts do not add up
  * to its length. */
-static uint64_t record_whole_bytes(struct slice in)
+static inline uint64_t record_whole_bytes(struct slice in)
 {
 	if (in.n < RECORD_HEAD_BYTES) return 0;
 	uint64_t bytes = le32_get(in.p + RECORD_AT_LENGTH);

@@ -290,21 +290,15 @@ static enum admit_verdict check_capacity(
 
 /* ---- stages ---- */
 
-static inline enum admit_verdict checks_run(stage_fn *const *checks, size_t count, struct station *s,
-	const struct msg *m, struct admission *a, struct js_error *e)
-{
-#pragma GCC unroll 8 /* the calls become direct, and inline */
-	for (size_t i = 0; i < count; i++)
-		if (checks[i](s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
-	return ADMIT_PASS;
-}
-
 enum admit_verdict stage_request(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	static stage_fn *const checks[] = { check_sealed, check_subject_size, check_features, check_consumer_awaited,
-		check_expected_stream, check_ttl_allowed };
 	if (stream_config(s->stream)->stages.keys.is_on && !station_check_key(s, m, e)) return ADMIT_REJECT;
-	return checks_run(checks, COUNT_OF(checks), s, m, a, e);
+	if (check_sealed(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_subject_size(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_features(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_consumer_awaited(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_expected_stream(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	return check_ttl_allowed(s, m, a, e);
 }
 
 enum admit_verdict stage_duplicate_id(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
@@ -328,15 +322,19 @@ enum admit_verdict stage_duplicate_content(
 
 enum admit_verdict stage_expectations(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	static stage_fn *const checks[] = { check_last_subject_seq, check_last_seq, check_last_msg_id, check_rollup };
 	if (m->header.n == 0) return ADMIT_PASS;
-	if (checks_run(checks, COUNT_OF(checks), s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_last_subject_seq(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_last_seq(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_last_msg_id(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_rollup(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	bool concerns_schedule = a->has_schedule_header || (a->has_last_subject_seq && s->scheduler);
 	return concerns_schedule ? station_check_schedule(s, m, a, e) : ADMIT_PASS;
 }
 
 enum admit_verdict stage_limits(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	static stage_fn *const checks[] = { check_msg_size, check_capacity, check_ttl_valid, check_discard_new };
-	return checks_run(checks, COUNT_OF(checks), s, m, a, e);
+	if (check_msg_size(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_capacity(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (check_ttl_valid(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	return check_discard_new(s, m, a, e);
 }

@@ -39,12 +39,15 @@ enum admit_verdict station_admit(struct station *s, const struct msg *m, struct 
 {
 	admission_init(a, m);
 	if (s->stations->stage_counts.entered % TIMED_EVERY == 0) return stages_run_timed(s, m, a, e);
-#pragma GCC unroll 8 /* the calls become direct, and inline */
-	for (unsigned i = 0; i < STAGE_COUNT; i++, a->stage++) {
-		enum admit_verdict verdict = stages[i].run(s, m, a, e);
-		if (verdict != ADMIT_PASS) return verdict;
-	}
-	return ADMIT_PASS;
+
+	/* Calls through the table would cost more than most stages. */
+	enum admit_verdict verdict = ADMIT_PASS;
+#define STAGE(name)                                                                                                    \
+	if (verdict == ADMIT_PASS) verdict = stage_##name(s, m, a, e);                                                 \
+	if (verdict == ADMIT_PASS) a->stage++;
+#include "thebes/stages.def"
+#undef STAGE
+	return verdict;
 }
 
 enum admit_verdict station_readmit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)

@@ -90,7 +90,7 @@ static void publish_free(struct stations *t, struct publish *p)
 	mem_free(p->reply_long);
 	mem_free(p->rejection);
 	if (p->rollup_pattern.n) p->station->pattern_rollup_count--;
-	buf_deinit(&p->rollup_pattern);
+	if (p->rollup_pattern.p) buf_deinit(&p->rollup_pattern);
 	if (p->ack_members.p) buf_deinit(&p->ack_members);
 	republish_free(p->station, p->republish);
 	pool_put(&t->publishes, p);
@@ -296,7 +296,8 @@ static enum err propose_publish(
 	const struct reply_to to = receipt->to;
 	uint64_t seq;
 	if (rolls_up_pattern && s->pattern_rollup_count == PATTERN_ROLLUPS_MAX) return ERR_FULL;
-	struct republish *republish = receipt->is_not_republished ? NULL : republish_new(s, publish);
+	const bool republishes = stream_config(s->stream)->republish.compiled && !receipt->is_not_republished;
+	struct republish *republish = republishes ? republish_new(s, publish) : NULL;
 	/* a message without reply subject needs no answer */
 	struct publish *p =
 		to.subject.n || republish || rolls_up_pattern || receipt->fast ? publish_make_for(s, receipt) : NULL;
@@ -323,10 +324,12 @@ enum err station_propose(struct station *s, const struct receipt *receipt, const
 
 void prepared_msg_init(struct prepared_msg *p, struct station *s, const struct msg *m)
 {
-	*p = (struct prepared_msg) { .msg = *m };
-	p->msg.subject = station_transform(s, m->subject, &p->subject);
-	p->msg.header = station_header(s, m->header, &p->header);
-	if (stream_config(s->stream)->stages.keys.is_on) station_apply_key(s, &p->msg, &p->subject, &p->header);
+	const struct stream_config *c = stream_config(s->stream);
+	p->msg = *m;
+	p->subject = p->header = p->payload = (struct buf) { 0 };
+	if (c->transform.compiled) p->msg.subject = station_transform(s, m->subject, &p->subject);
+	if (m->header.n) p->msg.header = station_header(s, m->header, &p->header);
+	if (c->stages.keys.is_on) station_apply_key(s, &p->msg, &p->subject, &p->header);
 }
 
 void prepared_msg_set_header(struct prepared_msg *p, struct buf *header)
@@ -338,8 +341,8 @@ void prepared_msg_set_header(struct prepared_msg *p, struct buf *header)
 
 void prepared_msg_deinit(struct prepared_msg *p)
 {
-	buf_deinit(&p->subject);
-	buf_deinit(&p->header);
+	if (p->subject.p) buf_deinit(&p->subject);
+	if (p->header.p) buf_deinit(&p->header);
 	if (p->payload.p) buf_deinit(&p->payload);
 }
 
@@ -428,7 +431,7 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 		station_reject(s, to, &e);
 	}
 	if (spans) publish_spans_end(spans, &a, v, result, &e);
-	if (station_error_of_log(s, result, &e)) {
+	if (result != OK && station_error_of_log(s, result, &e)) {
 		diag_count(s->stations->diag, COUNTER_publishes_refused);
 		send_error(s, to, &e);
 	}

@@ -228,11 +228,13 @@ static enum admit_verdict refuse_unusable(const struct station_checks *checks, s
 	return ADMIT_REJECT;
 }
 
-enum admit_verdict stage_schema(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+/* Not inline, so that a station without a schema does not pay for its stack frame. */
+static __attribute__((noinline)) enum admit_verdict stage_schema_attached(
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	const struct stream_config *config = station_next_config(s);
 	const struct stream_schema *attached = &config->stages.schema;
-	if (!attached->name[0] || config->allow_msg_counter || is_delete_marker(s, m)) return ADMIT_PASS;
+	if (config->allow_msg_counter || is_delete_marker(s, m)) return ADMIT_PASS;
 	struct station_checks *checks = station_checks_get(s);
 	if (!checks_resolve(checks, config)) return ADMIT_WAIT;
 	const struct compiled_schema *compiled = checks->compiled;
@@ -255,6 +257,11 @@ enum admit_verdict stage_schema(struct station *s, const struct msg *m, struct a
 	if (attached->mode == STREAM_SCHEMA_OBSERVE) return ADMIT_PASS;
 	*e = checks->last_violation;
 	return attached->mode == STREAM_SCHEMA_DEAD_LETTER ? ADMIT_DEAD_LETTER : ADMIT_REJECT;
+}
+
+enum admit_verdict stage_schema(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	return station_next_config(s)->stages.schema.name[0] ? stage_schema_attached(s, m, a, e) : ADMIT_PASS;
 }
 
 /* ---- counts ---- */

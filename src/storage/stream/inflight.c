@@ -26,7 +26,7 @@ static void inflight_subject_free(void *item)
 }
 
 /* Messages often come in runs with one subject, which then need no hash. */
-static struct inflight_subject *inflight_subject_find(const struct stream *s, struct slice subject)
+static inline struct inflight_subject *inflight_subject_find(const struct stream *s, struct slice subject)
 {
 	struct inflight_subject *recent = s->inflight.recent;
 	if (recent && slice_eq(slice_of(recent->name, recent->n), subject)) return recent;
@@ -172,7 +172,7 @@ void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint
 		s->open->unweighed++;
 		s->inflight.unweighed++;
 	}
-	uint64_t out_bytes = 0, out = inflight_evicts(e, a, limit, &out_bytes);
+	uint64_t out_bytes = 0, out = limit > 0 ? inflight_evicts(e, a, limit, &out_bytes) : 0;
 	inflight_push(a, seq, bytes, (uint32_t)out);
 	if (s->machine.config.allow_msg_counter) inflight_keep_copy(a, m, seq);
 	if (m->rollup == STREAM_ROLLUP_ALL) { /* removes everything before it */

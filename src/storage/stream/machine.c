@@ -111,9 +111,9 @@ static void apply_clear(struct machine *m, uint64_t to, uint64_t *removed)
 	m->first_time_ns = 0;
 }
 
-static void remember_id(struct machine *m, const struct record *r)
+static inline void remember_id(struct machine *m, const struct record *r)
 {
-	struct slice id = stream_msg_id(r->headers);
+	struct slice id = r->headers.n ? stream_msg_id(r->headers) : SLICE_NULL;
 	buf_clear(&m->last_msg_id); /* the id of the last message, if it has one */
 	if (id.n == 0) return;
 	dedup_add(&m->ids, fingerprint_of_id(id), r->seq, r->time_ns);
@@ -177,7 +177,7 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	seq_index_store_after(&m->seqs, r->seq, id, bytes, subject_is_kept(e) ? subject_last_seq(e) : r->seq);
 	subjects_added(&m->subjects, e, r->seq, bytes, machine_keeps(m));
 	bool has_older = subject_msg_count(e) > 1;
-	machine_note_expiry(m, &m->expiries, r, id);
+	if (r->headers.n) machine_note_expiry(m, &m->expiries, r, id);
 	m->last_time_ns = r->time_ns;
 	if (was_empty) m->first_time_ns = r->time_ns;
 	remember_id(m, r);

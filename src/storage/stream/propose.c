@@ -267,15 +267,15 @@ int64_t stream_next_time(struct stream *s)
 	return s->inflight.time_ns;
 }
 
-/* Reserves space for a record in the open batch. While the log refuses growth, records that grow the stream and
+/* Reserves space for a record of this size in the open batch. While the log refuses growth, records that grow the stream and
  * records that free space get separate batches. A larger message may get a batch of its own. With small journal
  * slots the log takes less than a full batch at once. */
-static void batch_reserve(struct stream *s, const struct record *r, bool grows)
+static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 {
 	if (s->is_batch_held) return;
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
-	uint64_t bytes = record_bytes(r) + (s->inflight.has_own_epoch ? 0 : EPOCHS_RECORD_BYTES_MAX);
+	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
 	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most)) stream_flush(s);
 	if (s->is_out_of_space && s->open && s->open->grows != grows) stream_flush(s);
 }
@@ -284,22 +284,16 @@ bool stream_reserve_for_drop(struct stream *s, size_t bytes)
 {
 	uint64_t refusals = s->refusals;
 	struct record r = { .kind = RECORD_DROP, .payload = { NULL, bytes } };
-	batch_reserve(s, &r, false);
+	batch_reserve(s, record_bytes(&r), false);
 	return s->refusals == refusals;
 }
 
 bool stream_reserve_for_publish(struct stream *s, const struct stream_publish *m)
 {
 	uint64_t refusals = s->refusals;
-	struct record r = { .kind = RECORD_CONSUMER };
-	if (m)
-		r = (struct record) { .kind = RECORD_MSG,
-			.subject = m->subject,
-			.headers = m->header,
-			.payload = m->payload,
-			.lineage = m->lineage };
-	if (m && fingerprint_is_set(m->payload_fingerprint)) r.trailer.n = RECORD_TRAILER_MAX;
-	batch_reserve(s, &r, m != NULL);
+	size_t content_bytes = m ? m->subject.n + m->header.n + m->payload.n + m->lineage.n : 0;
+	if (m && fingerprint_is_set(m->payload_fingerprint)) content_bytes += RECORD_TRAILER_MAX;
+	batch_reserve(s, record_bytes(&(struct record) { .payload.n = content_bytes }), m != NULL);
 	return s->refusals == refusals;
 }
 
@@ -337,7 +331,7 @@ static enum err batch_add_reserved(struct stream *s, struct record *r, struct st
 enum err stream_add_record(struct stream *s, struct record *r, struct stream_req *req, bool grows)
 {
 	if (!s->leading) return ERR_NOT_LEADER;
-	batch_reserve(s, r, grows);
+	batch_reserve(s, record_bytes(r), grows);
 	return s->leading ? batch_add_reserved(s, r, req, grows) : ERR_NOT_LEADER;
 }
 
@@ -372,20 +366,20 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	const struct machine *k = &s->machine;
 	bool stores = m->is_delayed || stream_would_store(s, m->subject);
 	/* A message without interest is skipped; its message id is still remembered, and it may cancel a schedule. */
-	struct record r = { .kind = RECORD_SKIP,
-		.headers = m->msg_id.n || k->config.allow_msg_schedules ? m->header : SLICE_NULL };
-	if (stores)
-		r = (struct record) { .kind = m->is_delayed ? RECORD_DELAYED : RECORD_MSG,
-			.subject = m->subject,
-			.headers = m->header,
-			.payload = m->payload,
-			.lineage = m->lineage };
+	struct record r = { .kind = RECORD_SKIP };
+	if (stores || m->msg_id.n || k->config.allow_msg_schedules) r.headers = m->header;
+	if (stores) {
+		r.kind = m->is_delayed ? RECORD_DELAYED : RECORD_MSG;
+		r.subject = m->subject;
+		r.payload = m->payload;
+		r.lineage = m->lineage;
+	}
 	if (stores && m->rollup == STREAM_ROLLUP_SUBJECT) r.flags |= MACHINE_ROLLUP_SUBJECT;
 	if (stores && m->rollup == STREAM_ROLLUP_ALL) r.flags |= MACHINE_ROLLUP_ALL;
 	uint8_t trailer[RECORD_TRAILER_MAX];
 	if (stores) r.trailer = duplicates_trailer(s, m, trailer);
 	stream_compress(s, &r);
-	batch_reserve(s, &r, true);
+	batch_reserve(s, record_bytes(&r), true);
 	if (!s->leading) return ERR_NOT_LEADER;
 	r.seq = s->inflight.last_seq + 1; /* not earlier: a refused flush takes sequences back */
 	r.time_ns = m->time_ns ? m->time_ns : stream_next_time(s);
@@ -421,7 +415,7 @@ enum err stream_propose_consumer(struct stream *s, struct slice body, struct str
 /* A batch has no more barriers than records, so the limits of batches also bound the requests that wait. */
 enum err stream_propose_barrier(struct stream *s, struct stream_req *req)
 {
-	if (s->leading) batch_reserve(s, &(struct record) { .kind = RECORD_CONSUMER }, false);
+	if (s->leading) batch_reserve(s, record_bytes(&(struct record) { .kind = RECORD_CONSUMER }), false);
 	struct stream_batch *b = s->open;
 	if (!s->leading || !b || b->barriers >= b->records) return stream_propose_consumer(s, SLICE_NULL, req);
 	b->barriers++;

@@ -45,7 +45,7 @@ enum api_runs_on {
 /* The earlier requests of its account that a request waits for. All but the first three change the catalogue. */
 enum api_order {
 	API_ORDER_FOLLOWS,         /* changes of the stream that it names, if it names one */
-	API_ORDER_LISTS,           /* the same, and on a single node all publishes that were acknowledged early */
+	API_ORDER_LISTS,           /* on a single node, all publishes that were acknowledged early */
 	API_ORDER_READS_USERS,     /* changes of users and objects */
 	API_ORDER_CHANGES_USERS,   /* the same */
 	API_ORDER_CHANGES_SCHEMAS, /* all changes of streams and schemas (schemas.h) */

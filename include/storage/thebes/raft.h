@@ -268,7 +268,8 @@ must_check enum err group_propose(struct group *g, struct proposal *p, struct bu
 
 /* Returns the index of the last proposal whose `received` was called; 0 if it is applied, or there is none. */
 uint64_t group_early_ack_index(const struct group *g);
-/* Returns true if any group has such a proposal that was made up to this time (io_now_precise_ns). */
+/* Return true if this group, or any, has such a proposal that was made up to this time (io_now_precise_ns). */
+bool group_has_early_acks(const struct group *g, uint64_t up_to_ns);
 bool raft_has_early_acks(const struct raft_groups *r, uint64_t up_to_ns);
 
 /* A barrier for linearizable reads: on OK, everything that was committed anywhere before the call is applied here.

@@ -47,12 +47,22 @@ static bool must_wait_for_turn(const struct api_request *r)
 	return true;
 }
 
-/* The lists of a single node are exact, so they wait for the messages that were acknowledged early. They read many
- * streams or consumers, and do not synchronise with each. */
+/* Returns the stream whose leader runs the request, if that must wait for early acknowledgements; else NULL. */
+static struct stream *request_find_early_stream(const struct api_request *r)
+{
+	if (r->row->runs_on != API_ON_STREAM || !r->stream) return NULL;
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	return s && stream_has_early_acks(station_stream(s), r->arrival_ns) ? station_stream(s) : NULL;
+}
+
+/* A client that has a PubAck expects every request to see its message. So a request waits for the early acknowledgements of
+ * its stream, and a list of a single node for all of them. While the disk does not answer, only stream_sync waits. */
 static bool must_wait_for_early_acks(const struct api_request *r)
 {
-	return r->row->order == API_ORDER_LISTS && !r->api->membership &&
-	       raft_has_early_acks(r->api->stations->groups, r->arrival_ns);
+	const struct raft_groups *groups = r->api->stations->groups;
+	if (!raft_has_early_acks(groups, r->arrival_ns) || log_disk_hang(groups->log) || log_is_stalled(groups->log))
+		return false;
+	return r->row->order == API_ORDER_LISTS ? !r->api->membership : request_find_early_stream(r) != NULL;
 }
 
 static bool must_be_postponed(const struct api_request *r)
@@ -66,6 +76,8 @@ static void dispatch(struct api_request *r)
 	r->arrival = a->arrivals++;
 	r->arrival_ns = io_now_precise_ns(a->io);
 	bool is_postponed = must_be_postponed(r);
+	struct stream *early = is_postponed ? request_find_early_stream(r) : NULL;
+	if (early) stream_hurry_early_acks(early);
 	if (is_postponed) r->session = NULL;
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (api_row_changes_catalogue(r->row)) list_push_back(&a->changes, &r->link_by_change);

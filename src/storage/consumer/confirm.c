@@ -7,8 +7,8 @@
  *   the consumer could not deliver, and now it can            a subscriber, an ack, flow control, the end of a pause
  *   a message is stored                                       no wait: its commit is such a round
  *
- * A request with no_wait must not miss a message that was acknowledged early. So it waits for that message too, also on a
- * single node. */
+ * A request with no_wait must not miss a message that was acknowledged early. So it gets the available messages, and
+ * waits for that one before it ends, also on a single node. */
 #include "consumer_internal.h"
 
 bool consumer_needs_confirmation(const struct consumer *c)
@@ -42,16 +42,21 @@ static void request_confirmed(struct group_confirmation *g)
 		request_end(q, "409 Leadership Change", false);
 }
 
-bool consumer_lacks_early_acks(struct consumer *c, int64_t batch)
-{
-	return group_early_ack_index(stream_group(c->set->stream)) && consumer_num_pending(c) < (uint64_t)batch;
-}
-
 void request_confirm(struct request *q)
 {
-	q->confirmation.group.includes_early_acks = q->no_wait && consumer_lacks_early_acks(q->consumer, q->left);
-	if (q->confirmation.group.includes_early_acks || consumer_needs_confirmation(q->consumer))
+	if (consumer_needs_confirmation(q->consumer))
 		confirmation_begin(q->consumer, &q->confirmation, request_confirmed);
+}
+
+bool request_await_early_acks(struct request *q)
+{
+	struct stream *stream = q->consumer->set->stream;
+	if (q->confirmation.group.includes_early_acks || !stream_has_early_acks(stream, UINT64_MAX)) return false;
+
+	q->confirmation.group.includes_early_acks = true;
+	confirmation_begin(q->consumer, &q->confirmation, request_confirmed);
+	stream_hurry_early_acks(stream);
+	return true;
 }
 
 /* Leadership is lost, or the disk is full and a barrier cannot replace the round. */

@@ -433,9 +433,9 @@ static inline bool consumer_is_frozen(const struct consumer *c)
 }
 
 /* confirm.c */
-/* Returns true if messages that were acknowledged early are not applied yet, and the others cannot fill the batch. */
-bool consumer_lacks_early_acks(struct consumer *c, int64_t batch);
 void request_confirm(struct request *q);
+/* Returns true if the request begins to wait for messages that were acknowledged early; it does so once. */
+bool request_await_early_acks(struct request *q);
 static inline bool is_confirming(const struct confirmation *c) { return group_confirmation_is_waiting(&c->group); }
 bool consumer_needs_confirmation(const struct consumer *c);
 /* These return false, and wake the consumer later, if the delivery has to wait for a confirmation. */

@@ -499,8 +499,9 @@ static void end_no_wait_requests(struct consumer *c)
 	LIST_EACH_SAFE (node, &c->waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		if (is_confirming(&q->confirmation)) continue;
-		if (q->no_wait && (q->delivered_any || !io_timer_is_armed(&q->expiry)))
-			request_end(q, "404 No Messages", q->delivered_any);
+		if (!q->no_wait || (!q->delivered_any && io_timer_is_armed(&q->expiry))) continue;
+		const bool waits = request_await_early_acks(q);
+		if (!waits) request_end(q, "404 No Messages", q->delivered_any);
 	}
 }
 

@@ -290,12 +290,13 @@ static const char *check_waiting(struct consumer *c, const struct pull *p)
 {
 	if (p->no_wait) {
 		uint64_t there = consumer_num_pending(c) + consumer_has_due(c), requested = 0;
-		bool is_known = !consumer_needs_confirmation(c) && !consumer_lacks_early_acks(c, p->batch);
+		bool is_known = !consumer_needs_confirmation(c) && !stream_has_early_acks(c->set->stream, UINT64_MAX);
 		if (there == 0 && p->expires_ns == 0 && is_known) return "404 No Messages";
 		if (there > 0) consumer_drop_dead_requests(c);
 		LIST_EACH (node, &c->waiting)
 			requested += (uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left;
-		if (there > 0 && there < requested) return "408 Requests Pending";
+		if (there > 0 && there < requested && !stream_has_early_acks(c->set->stream, UINT64_MAX))
+			return "408 Requests Pending";
 	}
 	if ((int64_t)c->waiting_count < c->config.max_waiting) return NULL;
 	consumer_drop_dead_requests(c);

@@ -112,12 +112,15 @@ uint64_t group_early_ack_index(const struct group *g)
 	return last->index > g->applied ? last->index : 0;
 }
 
+bool group_has_early_acks(const struct group *g, uint64_t up_to_ns)
+{
+	return group_early_ack_index(g) && early_first(&g->early.acked)->proposed_ns <= up_to_ns;
+}
+
 bool raft_has_early_acks(const struct raft_groups *r, uint64_t up_to_ns)
 {
-	LIST_EACH (l, &r->acked_early) {
-		const struct group *g = CONTAINER_OF(l, struct group, early.link_by_set);
-		if (early_first(&g->early.acked)->proposed_ns <= up_to_ns) return true;
-	}
+	LIST_EACH (l, &r->acked_early)
+		if (group_has_early_acks(CONTAINER_OF(l, struct group, early.link_by_set), up_to_ns)) return true;
 	return false;
 }
 

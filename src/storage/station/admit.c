@@ -4,6 +4,7 @@
 #include "fast_batch_reply.h"
 #include "station_internal.h"
 #include "thebes/mqtt_store_name.h"
+#include "thebes/stream/schedules.h"
 
 enum { HEADER_BYTES_MAX = UINT16_MAX };
 
@@ -320,8 +321,20 @@ enum admit_verdict stage_duplicate_content(
 	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
 }
 
+/* The state in flight lacks the removals of roll-ups and limits, and the schedules. A publisher that has its PubAck must
+ * meet their effects, so a message that is checked against them waits until they are applied. */
+static bool must_wait_for_early_acks(const struct station *s, const struct msg *m, const struct admission *a)
+{
+	if (s->early_acks == EARLY_ACKS_NONE || station_is_firing(s)) return false;
+	if (a->has_schedule_header && header_get(m->header, SCHEDULE_NEXT_KEY).n)
+		return stream_has_early_acks(s->stream, UINT64_MAX);
+	bool counts_subjects = a->has_last_subject_seq || stream_config(s->stream)->discard == STREAM_DISCARD_NEW;
+	return counts_subjects && stream_has_early_removals(s->stream);
+}
+
 enum admit_verdict stage_expectations(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
+	if (must_wait_for_early_acks(s, m, a)) return ADMIT_WAIT;
 	if (m->header.n == 0) return ADMIT_PASS;
 	if (check_last_subject_seq(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_last_seq(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;

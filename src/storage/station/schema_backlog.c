@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The backlog of a station: messages that wait for the schema, for a worker or for the value of a counter, and all that
- * arrive behind them. They enter the stages again in order of arrival, so nothing is reordered, and each sees the
+/* The backlog of a station: messages that wait for the schema, for a worker, for the value of a counter or for earlier
+ * messages that were acknowledged early, and all that arrive behind them. They enter the stages again in order of arrival, so nothing is reordered, and each sees the
  * version that is attached then. */
 #include "origin_request.h"
 #include "schema_internal.h"
@@ -101,7 +101,10 @@ static void backlog_add(
 	w->is_origin = is_origin;
 	list_push_back(&checks->waiting, &w->link);
 	checks->waiting_bytes += bytes;
-	if (!backlog_is_for_counters(s)) diag_count(s->stations->diag, COUNTER_schema_waits);
+	if (stream_has_early_acks(s->stream, UINT64_MAX))
+		stream_hurry_early_acks(s->stream);
+	else if (!backlog_is_for_counters(s))
+		diag_count(s->stations->diag, COUNTER_schema_waits);
 	if (!checks->job && !io_timer_is_armed(&checks->timer)) io_timer_start(s->stations->io, &checks->timer, 0);
 }
 
@@ -257,6 +260,10 @@ static bool backlog_release_one(struct station_checks *checks, const struct wait
 				       : station_try_accept(s, &w->msg, w->to);
 	checks->released = NULL;
 	if (is_decided) return true;
+	if (stream_has_early_acks(s->stream, UINT64_MAX)) {
+		io_timer_start(io, &checks->timer, POLL_NS);
+		return false;
+	}
 	return backlog_is_for_counters(s) ? backlog_wait_for_counter(checks, w) : backlog_wait_or_refuse(checks, w);
 }
 

@@ -162,6 +162,7 @@ must_check bool station_sender_may_schedule(const struct station *s, const struc
 /* Adds the roll-up by which a schedule replaces the former one. Replaces the content of `out` if it does. */
 struct slice schedule_header(struct slice header, struct buf *out);
 stage_fn station_check_schedule;
+bool station_is_firing(const struct station *s); /* the message in the stages is the server's own */
 void station_schedules_turn_end(struct station *s);
 void station_schedules_deinit(struct station *s);
 void stations_zones_free(struct stations *t);

@@ -58,7 +58,7 @@ void stream_inflight_reset(struct stream *s)
 											   : s->machine.time_ns;
 	s->inflight.epoch_id = stream_epoch_id(s);
 	s->inflight.has_own_epoch = false;
-	s->inflight.dead_letters = 0;
+	s->inflight.dead_letters = s->inflight.rollup_seq = 0;
 	s->inflight.msgs = s->inflight.msg_bytes = s->inflight.unweighed = s->inflight.drops = s->inflight.drop_bytes =
 		0;
 	LIST_EACH (node, &s->inflight.batches) {
@@ -394,6 +394,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 		req->time_ns = r.time_ns;
 	}
 	duplicates_add_proposed(s, m, &r);
+	if (m->rollup != STREAM_ROLLUP_NONE) s->inflight.rollup_seq = r.seq;
 	if (clears) return stream_propose_clear(s, req);
 	if (!stores || m->is_delayed) return OK;
 	uint64_t bytes = stream_msg_bytes(&k->config, m->subject.n, m->header.n, m->payload.n);

@@ -112,8 +112,9 @@ struct stream_inflight {
 	struct inflight_subject *recent; /* borrowed of `subjects`, or NULL: that of the last proposed message */
 	size_t batch_bytes;              /* of the last batch, which the next one probably needs too */
 	struct buf last_id;
-	uint64_t epoch_id;  /* the newest; 0: none. EPOCH_ID_UNKNOWN after the log has refused one */
-	bool has_own_epoch; /* this leader has begun it */
+	uint64_t rollup_seq; /* of the last roll-up, in flight or not */
+	uint64_t epoch_id;   /* the newest; 0: none. EPOCH_ID_UNKNOWN after the log has refused one */
+	bool has_own_epoch;  /* this leader has begun it */
 };
 enum { EPOCH_ID_UNKNOWN = 2 }; /* ids are odd */
 

@@ -54,6 +54,29 @@ void stream_sync(struct stream *s, struct stream_req *req)
 	if (is_over && s->applied) s->applied(s->applied_arg);
 }
 
+/* ---- early acknowledgements ---- */
+
+bool stream_has_early_acks(const struct stream *s, uint64_t up_to_ns)
+{
+	return s->leading && group_has_early_acks(s->group, up_to_ns);
+}
+
+bool stream_has_early_removals(const struct stream *s)
+{
+	const struct stream_config *c = &s->machine.config;
+	bool makes_room =
+		s->inflight.drops && c->discard == STREAM_DISCARD_OLD && (c->max_msgs > 0 || c->max_bytes > 0);
+	return (makes_room || s->inflight.rollup_seq > s->machine.seqs.last_seq) &&
+	       stream_has_early_acks(s, UINT64_MAX);
+}
+
+void stream_hurry_early_acks(struct stream *s)
+{
+	if (!s->leading) return;
+	if (!s->open && stream_propose_consumer(s, SLICE_NULL, NULL) != OK) return;
+	s->open->has_synced_reqs = true;
+}
+
 /* ---- linearizable reads ---- */
 
 enum { UNCONFIRMED_MAX = 64 * 1024 }; /* of a leader that is cut off, and has not noticed yet */

@@ -112,6 +112,46 @@ async def test_a_client_reads_its_own_writes(make_server, connect, disk):
     assert [c["num_pending"] for c in (await answer_of(answers["CONSUMER.LIST.S"]))["consumers"] if c["name"] == "idle"] == [1]
 
 
+async def test_the_next_operation_meets_every_effect_of_an_acknowledged_publish(make_server, connect):
+    """Memory streams of a single node are early without asking, so they must answer as synced ones do."""
+    nc = await connect(make_server(jetstream=True))
+    expect, rollup = "Nats-Expected-Last-Subject-Sequence", "Nats-Rollup"
+
+    async def outcomes(name, config, steps):
+        assert "error" not in await request(nc, f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.*"], "allow_rollup_hdrs": True, **config})
+        answers = []
+        for subject, headers in steps:
+            ack = json.loads((await nc.request(f"{name}.{subject}", b"x", headers=headers or None, timeout=30)).data)
+            answers.append(ack.get("error", {}).get("description") or ack["seq"])
+            if len(answers) <= len(steps) - 2:
+                await stream_info(nc, name)
+        return answers
+
+    for number, (config, steps) in enumerate([
+            ({}, [("a", {}), ("b", {rollup: "all"}), ("a", {expect: "0"})]),
+            ({}, [("a", {}), ("b", {rollup: "all"}), ("a", {expect: "1"})]),
+            ({"max_msgs": 2}, [("a", {}), ("b", {}), ("b", {}), ("a", {expect: "0"})]),
+            ({"max_msgs_per_subject": 2, "discard": "new", "discard_new_per_subject": True}, [("a", {}), ("a", {rollup: "sub"}), ("a", {})]),
+            ({"max_msgs": 3, "discard": "new"}, [("a", {}), ("a", {}), ("a", {rollup: "sub"}), ("b", {})]),
+            ({"allow_msg_schedules": True}, [("a", {}), ("b", {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "{}.a"})])]):
+        results = []
+        for name, more in ((f"S{number}", {}), (f"E{number}", {"metadata": EARLY}), (f"M{number}", {"storage": "memory"})):
+            named = [(subject, {key: value.format(name) for key, value in headers.items()}) for subject, headers in steps]
+            results.append(await outcomes(name, config | more, named))
+        assert results[0] == results[1] == results[2], steps
+
+    js = nc.jetstream(timeout=30)
+    await js.add_stream(name="W", subjects=["w"], metadata=EARLY)
+    await js.add_consumer("W", durable_name="odd", metadata={"thebes.where": "payload = 'odd'"})
+    for _ in range(10):
+        await js.publish("w", b"even")
+        await stream_info(nc, "W")
+        await js.publish("w", b"odd")
+        assert (await (await ask_later(nc, "$JS.API.CONSUMER.MSG.NEXT.W.odd", b'{"batch":1,"no_wait":true}')).next_msg(30)).data == b"odd"
+        delayed = await js.publish("w", b"later", headers={"Thebes-Delay": "1h"})
+        assert "error" not in await request(nc, "THEBES.SCHEDULE.CANCEL.W", {"seq": delayed.seq})
+
+
 def mqtt_publish(server, topic):
     """Publishes with QoS 1, and waits for the PUBACK."""
     with socket.create_connection(("127.0.0.1", int(server.mqtt.rsplit(":", 1)[1])), timeout=60) as device, device.makefile("rb") as packets:
@@ -208,6 +248,12 @@ async def test_three_replicas_reply_early_at_every_node_and_survive_the_leaders_
                 acked[(await js.publish("s", text.encode())).seq] = text
             return counter(nodes[0])
         await eventually(publish_more, lambda count, before=before: count > before, "an early acknowledgement")
+
+    await nc.jetstream(timeout=60).add_consumer("S", durable_name="g")
+    for _ in range(10):
+        seq = (await nc.jetstream(timeout=30).publish("s", b"listed")).seq
+        acked[seq] = "listed"
+        assert (await request(nc, "CONSUMER.LIST.S"))["consumers"][0]["num_pending"] == seq
 
     nodes[0].kill()
     assert await leader_of(nc) != "n0"

@@ -128,6 +128,13 @@ void stream_sync_confirmed(struct stream *s, struct stream_req *r);
 /* Returns true on a leader for which stream_sync has nothing to wait for. */
 bool stream_is_synced(const struct stream *s);
 
+/* Returns true if a message that was proposed up to this time (io_now_precise_ns) is acknowledged early, and not applied. */
+bool stream_has_early_acks(const struct stream *s, uint64_t up_to_ns);
+/* Returns true if such a message may remove others, which stream_inflight_subject does not see. */
+bool stream_has_early_removals(const struct stream *s);
+/* Somebody waits for these messages now: their journal block is written without further delay. */
+void stream_hurry_early_acks(struct stream *s);
+
 /* Ends the turn: enforces limits and proposes the open batch. Call it before log_turn_end. */
 void stream_turn_end(struct stream *s);
 

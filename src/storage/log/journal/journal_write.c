@@ -297,7 +297,7 @@ static void block_durable(struct log *l, struct block *b, struct list *reqs)
 /* Returns true if the disk was full, and starts the timer that writes the block again.
  *
  * Slots are allocated in advance, but a copy-on-write file system (btrfs, ZFS) also needs space to replace old blocks.
- * Nothing in the block was acknowledged, and all of its bytes are in memory. The same bytes are written again until
+ * Nothing in the block was acknowledged as synced, and all of its bytes are in memory. The same bytes are written again until
  * there is space. Publishes are refused meanwhile. */
 static bool journal_stalls(struct log *l, const struct journal_job *w)
 {

@@ -22,6 +22,5 @@ must_check enum err schedule_timing_read(
 	struct stations *t, struct slice header, struct schedule_timing *out, struct js_error *e);
 
 /* firing.c */
-bool station_is_firing(const struct station *s); /* the message in the stages is the server's own */
 
 #endif

@@ -48,7 +48,7 @@ export default function historyPage(page) {
 		const timeline = eventsOf(range, {});
 		return [
 			pageHeader({ title: "History", description: "What happened, when and why. Drag across a chart to zoom in.", actions: range.picker() }),
-			shortcomings(report, timeline),
+			shortcomings(report, timeline, !can("system")),
 			!can("system") && storedCharts(range, {}, PANELS.account, timeline.events),
 			maySeeNodes() && storedCharts(range, ALL_NODES, PANELS.nodes, timeline.events),
 			timelineCard(range),

@@ -18,6 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	for (size_t i = 1; i < json_array_size(merged); i++)
 		ASSERT(reply_number(json_array_get(merged, i), "ns") <=
 			reply_number(json_array_get(merged, i - 1), "ns"));
+	json_decref(timeline_fold(merged));
 	json_decref(merged);
 	json_decref(page);
 	json_decref(query);

@@ -2,7 +2,7 @@
 // The stored history of one object as charts, with the events of the same time.
 
 import { h } from "../../lib/dom.js";
-import { plural, sentence } from "../../lib/format.js";
+import { dateTime, plural, sentence } from "../../lib/format.js";
 import { withQuery } from "../../lib/router.js";
 import { can, session } from "../../lib/session.js";
 import { timeChart } from "../../ui/chart.js";
@@ -73,10 +73,18 @@ export function storedCharts(range, scope, panels, events) {
 	});
 }
 
-/** Names what the charts and the events lack. @param {Report | undefined} report @param {ReturnType<typeof eventsOf>} timeline */
-export function shortcomings(report, { missing, isCut, error }) {
-	const nodes = [...new Set([...(report?.missing ?? []), ...missing])].sort();
+/** @param {string} node @param {string} until @param {boolean} hasStations the page has figures of stations */
+function copyNotice(node, until, hasStations) {
+	const text = `Its own figures and events until ${dateTime(until)} come from a copy on another node.`;
+	return notice(hasStations ? "warn" : "info", `Node ${node} is down`, text, hasStations && "The figures of the partitions that it led are missing until it is back.");
+}
+
+/** Names what the charts and the events lack. @param {Report | undefined} report @param {ReturnType<typeof eventsOf>} timeline @param {boolean} hasStations */
+export function shortcomings(report, { missing, copied, isCut, error }, hasStations) {
+	const copies = new Map([...copied, ...(report?.copied ?? [])].map(({ node, until }) => [node, until]));
+	const nodes = [...new Set([...(report?.missing ?? []), ...missing])].filter((node) => !copies.has(node)).sort();
 	return [
+		[...copies].map(([node, until]) => copyNotice(node, until, hasStations)),
 		nodes.length > 0 && notice("warn", `The history of ${nodes.join(", ")} is missing`, "Each node keeps what it has measured. Figures may be too low, and events absent, until all nodes answer."),
 		error && notice("warn", "The events could not be loaded", sentence(error.message)),
 		Boolean(report?.omitted) && h("p.muted.small", `The limit on memory leaves ${plural(report?.omitted ?? 0, "quiet partition")} without a history.`),
@@ -101,7 +109,7 @@ export function historySection(page, scope, panels, measured) {
 		"section.stack",
 		{ "aria-label": "History" },
 		h("div.section-header", h("div.row", h("h2", "History"), h("a.small", { href: all }, "Timeline")), range.picker()),
-		shortcomings(resource?.data, timeline),
+		shortcomings(resource?.data, timeline, !scope.node),
 		resource && storedCharts(range, scope, panels, timeline.events),
 		listed.length > 0 && card({ title: listed.length < timeline.events.length ? "Most important events" : "Events", flush: true }, eventList(listed)),
 	);

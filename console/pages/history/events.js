@@ -46,6 +46,7 @@ export function eventsOf({ page, query, refresh }, { station, group, flow, node 
 	return {
 		events: [...new Map(all.map((event) => [`${event.time} ${event.account} ${event.text}`, event])).values()].sort((a, b) => b.time_ms - a.time_ms),
 		missing: resources.flatMap(({ data }) => data?.missing ?? []),
+		copied: resources.flatMap(({ data }) => data?.copied ?? []),
 		isCut: resources.some(({ data }) => data?.next),
 		error: resources.find(({ error }) => error)?.error,
 	};

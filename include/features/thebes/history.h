@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* history — the figures that one node has sampled, at three resolutions, in memory and in a file
- * (docs/internals/HISTORY.md). A tick is the wall time divided by the interval of the samples. Loop thread only.
+/* history — operators need last night's figures without a monitoring system. Each node keeps its samples at three
+ * resolutions, in memory and in a file (docs/internals/HISTORY.md).
+ * A tick is the wall time divided by the interval of the samples. Loop thread only.
  *
  *   sampler ──history_record──> a series for each key ──history_sum_add──> report ──> THEBES.HISTORY.SERIES */
 #ifndef THEBES_HISTORY_H
@@ -107,5 +108,20 @@ void history_sum_deinit(struct history_sum *sum);
 /* Adds the figures that have a bit in `figures`. Returns false if the limit of memory leaves the series out. */
 bool history_sum_add(struct history_sum *sum, const struct history *h, struct slice key, unsigned figures);
 void history_sum_put(struct buf *report, const struct history_sum *sum); /* appends members for another node */
+
+/* ---- the series of a node, in the memory of another one ---- */
+
+/* Appends the node's own samples after *tick, or all steps if the reader cannot continue from there, as with 0. Sets *tick
+ * to the last sample. Appends nothing without a sample. */
+void history_node_encode(const struct history *h, uint64_t *tick, struct buf *to);
+struct recording;
+/* Adds such bytes to *copy, which may be NULL, or replaces it. Returns false if they are invalid. */
+must_check bool recording_decode(struct recording **copy, struct slice bytes);
+void recording_encode(const struct recording *r, struct buf *to); /* all steps */
+void recording_free(struct recording *r);                         /* NULL allowed */
+
+/* `reports` is the result of report_gather. Returns the newest of their members "copies.NODE", or NULL. Adds the node and the
+ * time of that copy to the array `copied` of an answer. */
+const struct json_t *history_copy_choose(const struct json_t *reports, const char *node, struct json_t *copied);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* timeline — the events that one node has recorded, within fixed limits (docs/internals/TIMELINE.md). No I/O.
+/* timeline — after an incident, operators need to know what happened and when. Each node keeps its events within fixed
+ * limits (docs/internals/TIMELINE.md). No I/O.
  *
  *   timeline ─> account ─> topic ─> events, oldest first
  *
@@ -16,6 +17,7 @@ enum {
 	TIMELINE_PAGE_BYTES = 128 * 1024,
 };
 #define TIMELINE_AGE_MAX_NS SECONDS((uint64_t)30 * 86400)
+#define TIMELINE_FOLD_NS SECONDS(10)
 
 enum timeline_topic {
 	TOPIC_RUNS,
@@ -47,6 +49,10 @@ void timeline_expire(struct timeline *t, int64_t wall_ns);
 /* Calls `each` with the last event of every key. The event may be referenced. */
 void timeline_each_last(const struct timeline *t, void (*each)(void *arg, json_t *event), void *arg);
 
+/* Appends to an array about a page of the events that were added after the one with the number *serial (0: none), in that
+ * order, and advances *serial. Returns true if more follow. */
+bool timeline_read_after(const struct timeline *t, uint64_t *serial, json_t *events);
+
 void timeline_encode(const struct timeline *t, struct buf *file);
 void timeline_decode(struct timeline *t, struct slice file); /* up to the first damaged block */
 
@@ -57,5 +63,9 @@ bool timeline_query_has_names_of(const json_t *query, const json_t *event);
 json_t *timeline_page(const struct timeline *t, const json_t *query);
 /* Returns the events of several nodes newest first, without the repeated beginnings and ends of a condition. */
 json_t *timeline_merge(const json_t *events);
+/* Joins events that have the same "change" and different "partition", and follow each other within TIMELINE_FOLD_NS. Both
+ * arrays are newest first. A joined event is that of its lowest partition, with "ns" of the newest, "first_ns" of the
+ * oldest, and all of them in "parts", by partition. */
+json_t *timeline_fold(const json_t *events);
 
 #endif

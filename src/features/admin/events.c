@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* THEBES.HISTORY.EVENTS (docs/operate/history.md): merges the timelines of all nodes with the audit log, and leaves out what the
- * user may not see. Each source returns a bounded page, so the answer ends at the latest time at which one of them was cut.
+/* Events are spread over the nodes and the audit log. THEBES.HISTORY.EVENTS (docs/operate/history.md) merges them, and leaves
+ * out those that the user may not see.
+ * Each source returns a bounded page, so the answer ends at the latest time at which one of them was cut.
  *
  *   cursor = NANOSECONDS-AUDIT_ID: the next page has what lies before both */
+#include "event_changes.h"
 #include "finding_rights.h"
 
 #include "thebes/api_handlers.h"
 #include "thebes/api_reports.h"
 #include "thebes/audit.h"
 #include "thebes/auth_requests.h"
+#include "thebes/history.h"
 #include "thebes/json_writer.h"
 #include "thebes/report_gather.h"
 #include "thebes/stored_user.h"
@@ -27,37 +30,6 @@ struct event_search {
 };
 
 /* ---- the audit log ---- */
-
-static void change_set_text(json_t *event, const json_t *entry)
-{
-	struct buf text = { 0 };
-	const bool is_part = reply_field(entry, "group") || reply_is(entry, "kind", "message") ||
-			     reply_is(entry, "kind", "dead-letter");
-	buf_printf(&text, "%s %s", reply_text(entry, "action"), reply_text(entry, "kind"));
-	if (reply_field(entry, "group")) buf_printf(&text, " %s", reply_text(entry, "group"));
-	if (reply_field(entry, "name")) buf_printf(&text, "%s %s", is_part ? " of" : "", reply_text(entry, "name"));
-	if (reply_number(entry, "partition") > 1)
-		buf_printf(&text, " (partition %lld)", reply_number(entry, "partition"));
-	if (reply_field(entry, "user")) buf_printf(&text, ", by %s", reply_text(entry, "user"));
-	if (reply_field(entry, "details")) buf_printf(&text, ": %s", reply_text(entry, "details"));
-	if (reply_field(entry, "outcome")) buf_append_str(&text, " (outcome unknown)");
-	reply_set(event, "text", json_text_new(buf_slice(&text)));
-	if (is_part || reply_is(entry, "kind", "station") || reply_is(entry, "kind", "stream"))
-		(void)json_object_set(event, "station", reply_field(entry, "name"));
-	buf_deinit(&text);
-}
-
-static json_t *event_of_change(const json_t *entry, struct slice account)
-{
-	static const char *const members[] = { "group", "partition", "user", "count" };
-	json_t *event = json_pack("{s:s,s:s,s:I,s:o*}", "kind", "change", "severity", "info", "ns",
-		(json_int_t)reply_time_ns(entry, "time"), "account", json_text_new(account));
-	for (size_t i = 0; i < COUNT_OF(members); i++)
-		(void)json_object_set(event, members[i], reply_field(entry, members[i]));
-	if (reply_is(entry, "kind", "flow")) (void)json_object_set(event, "flow", reply_field(entry, "name"));
-	change_set_text(event, entry);
-	return event;
-}
 
 /* Returns the page of the audit log from which it has appended events, or NULL. */
 static json_t *search_add_changes(struct event_search *s, json_t *events)
@@ -78,7 +50,7 @@ static json_t *search_add_changes(struct event_search *s, json_t *events)
 	json_t *page = json_loadb((const char *)text.p, text.n, 0, NULL), *entries = json_object_get(page, "entries");
 	int64_t time_ns = 0;
 	for (size_t i = 0; i < json_array_size(entries); i++) {
-		const json_t *entry = json_array_get(entries, i);
+		json_t *entry = json_array_get(entries, i);
 		time_ns = reply_time_ns(entry, "time");
 		if (!reply_is(entry, "kind", "login"))
 			(void)json_array_append_new(events, event_of_change(entry, q.account));
@@ -135,7 +107,7 @@ static bool search_matches(struct event_search *s, const json_t *event)
 static json_t *search_show_event(struct event_search *s, const json_t *event)
 {
 	static const char *const members[] = { "kind", "severity", "text", "reason", "since", "check", "node",
-		"account", "station", "stream", "partition", "group", "flow", "alert", "user", "count" };
+		"account", "station", "stream", "partition", "partitions", "group", "flow", "alert", "user", "count" };
 	const json_int_t time_ns = reply_number(event, "ns");
 	json_t *shown =
 		json_pack("{s:o,s:I}", "time", reply_time_new(time_ns), "time_ms", time_ns / (json_int_t)NS_PER_MS);
@@ -147,22 +119,56 @@ static json_t *search_show_event(struct event_search *s, const json_t *event)
 	return shown;
 }
 
-/* Moves the horizon to the end of a full page. Events of the same nanosecond stay on one page. */
-static json_t *search_fill_page(struct event_search *s, const json_t *merged)
+/* Returns the events that the user has asked for and may see, with one for each change of a station. */
+static json_t *search_select(struct event_search *s, const json_t *merged)
 {
-	json_t *page = json_array();
-	int64_t last_ns = 0;
-	for (size_t i = 0; i < json_array_size(merged); i++) {
-		const json_t *event = json_array_get(merged, i);
-		if (!search_matches(s, event)) continue;
-		if (json_array_size(page) >= s->limit && reply_number(event, "ns") < last_ns) {
-			s->horizon_ns = last_ns;
-			break;
+	json_t *matching = json_array();
+	for (size_t i = 0; i < json_array_size(merged); i++)
+		if (search_matches(s, json_array_get(merged, i)))
+			(void)json_array_append(matching, json_array_get(merged, i));
+	json_t *selected = events_join_partitions(matching);
+	json_decref(matching);
+	return selected;
+}
+
+/* Returns the number of events on the page, and moves the horizon to its end. A page ends neither within a nanosecond nor
+ * between the partitions of a change. If a source was cut, its last change may lack partitions, and waits for the next page. */
+static size_t search_end_page(struct event_search *s, const json_t *events, bool is_source_cut)
+{
+	const size_t total = json_array_size(events);
+	int64_t oldest_ns = INT64_MAX, end_ns = 0;
+	size_t end = 0;
+	for (size_t i = 0; i < total && end < s->limit; i++) {
+		const json_t *event = json_array_get(events, i);
+		const int64_t first_ns = reply_number(event, reply_field(event, "first_ns") ? "first_ns" : "ns");
+		if (reply_number(event, "ns") < oldest_ns) {
+			end = i;
+			end_ns = oldest_ns;
 		}
-		last_ns = reply_number(event, "ns");
-		(void)json_array_append_new(page, search_show_event(s, event));
+		if (first_ns < oldest_ns) oldest_ns = first_ns;
 	}
+
+	const bool is_last_partial = is_source_cut && reply_field(json_array_get(events, total - 1), "partition");
+	if (end == 0 || (end < s->limit && !is_last_partial)) return total;
+	s->horizon_ns = end_ns;
+	return end;
+}
+
+static json_t *search_fill_page(struct event_search *s, const json_t *merged, bool is_source_cut)
+{
+	json_t *page = json_array(), *selected = search_select(s, merged);
+	const size_t count = search_end_page(s, selected, is_source_cut);
+	for (size_t i = 0; i < count; i++)
+		(void)json_array_append_new(page, search_show_event(s, json_array_get(selected, i)));
+	json_decref(selected);
 	return page;
+}
+
+/* Returns false if a node has sent no page. */
+static bool search_add_page(struct event_search *s, json_t *events, const json_t *page)
+{
+	if (reply_number(page, "horizon") > s->horizon_ns) s->horizon_ns = reply_number(page, "horizon");
+	return json_array_extend(events, reply_field(page, "events")) == 0;
 }
 
 static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
@@ -173,18 +179,23 @@ static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *m
 		return;
 	}
 	const int64_t since_ns = s->horizon_ns;
-	json_t *events = json_array(), *silent = json_copy(missing);
+	json_t *events = json_array(), *silent = json_copy(missing), *copied = json_array();
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
-		if (json_array_extend(events, reply_field(node, "data.events")) != 0)
-			(void)json_array_append(silent, reply_field(node, "node"));
-		if (reply_number(node, "data.horizon") > s->horizon_ns)
-			s->horizon_ns = reply_number(node, "data.horizon");
+		const bool has_page = search_add_page(s, events, reply_field(node, "data"));
+		if (!has_page) (void)json_array_append(silent, reply_field(node, "node"));
 	}
+	for (size_t i = 0; i < json_array_size(missing); i++)
+		(void)search_add_page(
+			s, events, history_copy_choose(nodes, json_string_value(json_array_get(missing, i)), copied));
+
 	json_t *audit_page = search_add_changes(s, events), *merged = timeline_merge(events);
 	json_t *answer = json_pack("{s:b,s:o,s:o}", "enabled", s->asker.request->api->conf->history.enabled, "events",
-		search_fill_page(s, merged), "missing", silent);
+		search_fill_page(s, merged, s->horizon_ns > since_ns), "missing", silent);
+	if (json_array_size(copied)) (void)json_object_set(answer, "copied", copied);
 	if (s->horizon_ns > since_ns) reply_set(answer, "next", search_cursor_new(s, audit_page));
+
+	json_decref(copied);
 	json_decref(audit_page);
 	json_decref(merged);
 	json_decref(events);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps events as JSON text, with an index for queries and limits. */
+/* Events must stay within limits and be found by time and name, so they are kept as JSON text with an index. */
 #include "thebes/timeline.h"
 
 #include <stdlib.h>
@@ -26,6 +26,7 @@ struct timeline_event {
 	struct timeline_key *key;
 	enum timeline_topic topic;
 	int64_t time_ns;
+	uint64_t serial; /* from 1, in the order of recording */
 	uint64_t name_hashes[COUNT_OF(name_members)];
 	size_t json_bytes;
 	char json[];
@@ -35,6 +36,7 @@ struct timeline {
 	struct map accounts, keys; /* own their items */
 	struct list events;        /* in the order of recording */
 	size_t bytes, count;
+	uint64_t last_serial;
 };
 
 /* ---- kinds ---- */
@@ -176,6 +178,7 @@ unsigned timeline_add(struct timeline *t, const json_t *event, struct buf *file)
 		.key = timeline_key_get(t, reply_slice(event, "key")),
 		.topic = kind->topic,
 		.time_ns = reply_number(event, "ns"),
+		.serial = ++t->last_serial,
 		.json_bytes = bytes };
 	memcpy(e->json, json, bytes);
 	for (size_t i = 0; i < COUNT_OF(name_members); i++)
@@ -255,6 +258,21 @@ json_t *timeline_page(const struct timeline *t, const json_t *query)
 	}
 	mem_free(found);
 	return page;
+}
+
+bool timeline_read_after(const struct timeline *t, uint64_t *serial, json_t *events)
+{
+	struct list *at = t->events.prev;
+	while (at != &t->events && CONTAINER_OF(at, struct timeline_event, link)->serial > *serial) at = at->prev;
+	at = at->next;
+
+	for (size_t bytes = 0; at != &t->events && bytes < TIMELINE_PAGE_BYTES; at = at->next) {
+		const struct timeline_event *e = CONTAINER_OF(at, struct timeline_event, link);
+		(void)json_array_append_new(events, json_loadb(e->json, e->json_bytes, 0, NULL));
+		bytes += e->json_bytes;
+		*serial = e->serial;
+	}
+	return at != &t->events;
 }
 
 /* ---- the file, and life ---- */

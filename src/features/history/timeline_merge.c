@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Joins the events of several nodes. Of those that record the same change of a condition, the earliest stays. */
+/* One incident leaves several events: one on each node that sees it, and one for each partition that it changes. The
+ * first kind is reduced to the earliest event, and the second is joined into one. */
 #include <stdlib.h>
 
 #include "thebes/timeline.h"
@@ -50,4 +51,58 @@ json_t *timeline_merge(const json_t *events)
 	json_decref(last_by_key);
 	mem_free(sorted);
 	return merged;
+}
+
+/* ---- the partitions of a station ---- */
+
+/* Returns the index in "parts" for a further event, or -1 if that belongs to another change. */
+static ptrdiff_t fold_find_place(const json_t *fold, const json_t *event)
+{
+	const json_t *parts = reply_field(fold, "parts");
+	const uint64_t partition = reply_count(event, "partition");
+	if (!fold || reply_count(fold, "first_ns") - reply_count(event, "ns") > TIMELINE_FOLD_NS) return -1;
+
+	size_t low = 0;
+	for (size_t high = json_array_size(parts); low < high;) {
+		const size_t middle = (low + high) / 2;
+		if (reply_count(json_array_get(parts, middle), "partition") < partition)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return reply_count(json_array_get(parts, low), "partition") == partition ? -1 : (ptrdiff_t)low;
+}
+
+static json_t *fold_to_event(json_t *fold)
+{
+	json_t *parts = reply_field(fold, "parts"), *lowest = json_array_get(parts, 0);
+	if (json_array_size(parts) == 1) return json_incref(lowest);
+	json_t *event = json_copy(lowest);
+	(void)json_object_update(event, fold);
+	return event;
+}
+
+json_t *timeline_fold(const json_t *events)
+{
+	json_t *folds = json_array(), *open_by_change = json_object(), *folded = json_array();
+	for (size_t i = 0; i < json_array_size(events); i++) {
+		json_t *event = json_array_get(events, i);
+		const char *change = reply_count(event, "partition") ? reply_text(event, "change") : "";
+		json_t *fold = json_object_get(open_by_change, change);
+		const ptrdiff_t place = fold_find_place(fold, event);
+		if (place >= 0) {
+			(void)json_array_insert(reply_field(fold, "parts"), (size_t)place, event);
+		} else {
+			fold = json_pack("{s:I,s:[O]}", "ns", reply_number(event, "ns"), "parts", event);
+			(void)json_array_append_new(folds, fold);
+			if (*change) reply_set(open_by_change, change, json_incref(fold));
+		}
+		reply_set(fold, "first_ns", json_integer(reply_number(event, "ns")));
+	}
+
+	for (size_t i = 0; i < json_array_size(folds); i++)
+		(void)json_array_append_new(folded, fold_to_event(json_array_get(folds, i)));
+	json_decref(open_by_change);
+	json_decref(folds);
+	return folded;
 }

@@ -344,6 +344,11 @@ void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
 
+/* ---- events.c ---- */
+
+/* Returns the time until which an answer about the history has the copy of a node that is down, or NULL. */
+const char *history_copied_until(const json_t *answer, const char *node);
+
 /* ---- clients.c ---- */
 
 /* Prints `label` with the number of connected clients, and a line for each. `list` is the member "clients" of the answer about a

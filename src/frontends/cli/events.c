@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes history events`: fetches the newest matching events of the timeline, and prints the oldest first. */
+/* The server returns the timeline in pages, newest first, but a terminal is read downwards. `thebes history events` fetches
+ * the newest matching events, and prints the oldest first. */
 #include "cli_internal.h"
 
 enum { EVENTS_COUNT_DEFAULT = 100, EVENTS_PAGE = 500 };
@@ -28,13 +29,27 @@ static int events_prepare(const struct options *o, json_t *body)
 	return EXIT_DONE;
 }
 
-static void events_warn_of_nodes(const struct options *o, const json_t *missing, json_t *warned)
+const char *history_copied_until(const json_t *answer, const char *node)
 {
+	const json_t *copied = json_object_get(answer, "copied");
+	for (size_t i = 0; i < json_array_size(copied); i++)
+		if (reply_is(json_array_get(copied, i), "node", node))
+			return reply_text(json_array_get(copied, i), "until");
+	return NULL;
+}
+
+static void events_warn_of_nodes(const struct options *o, const json_t *page, json_t *warned)
+{
+	const json_t *missing = json_object_get(page, "missing");
 	for (size_t i = 0; i < json_array_size(missing); i++) {
 		const char *node = json_string_value(json_array_get(missing, i));
 		if (!node || json_object_get(warned, node)) continue;
 		reply_set(warned, node, json_true());
-		cli_warn(o, "the events of node %s are missing: it is down, or records no history", node);
+		const char *until = history_copied_until(page, node);
+		if (until)
+			cli_warn(o, "the events of node %s are missing after %.19sZ: it is down", node, until);
+		else
+			cli_warn(o, "the events of node %s are missing: it is down, or records no history", node);
 	}
 }
 
@@ -57,11 +72,12 @@ static int events_fetch(struct nats_conn *conn, const struct options *o, json_t 
 		else if (f.code)
 			code = cli_fail(o, "%s", f.text);
 		(void)json_array_extend(events, json_object_get(page, "events"));
-		events_warn_of_nodes(o, json_object_get(page, "missing"), warned);
+		events_warn_of_nodes(o, page, warned);
 		has_more = *reply_text(page, "next") != '\0';
 		reply_set(body, "before", json_string(reply_text(page, "next")));
 		json_decref(page);
 	}
+	while (json_array_size(events) > wanted) (void)json_array_remove(events, json_array_size(events) - 1);
 	json_decref(warned);
 	return code;
 }

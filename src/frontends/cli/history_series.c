@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes history`: prints the recorded figures of an object as a table, the oldest step first. */
+/* A terminal has no charts, so `thebes history` prints the recorded figures of an object as a table, the oldest step first. */
 #include <ctype.h>
 
 #include "backup/backup.h"
@@ -109,9 +109,14 @@ static int history_print_answer(const struct options *o, const json_t *answer)
 		if (i) output_line("%s", "");
 		history_print_series(answer, json_array_get(series, i));
 	}
-	for (size_t i = 0; i < json_array_size(missing); i++)
-		output_line("incomplete: node %.*s is down, or has no history",
-			SLICE_FMT(json_slice(json_array_get(missing, i))));
+	for (size_t i = 0; i < json_array_size(missing); i++) {
+		const char *node = json_string_value(json_array_get(missing, i));
+		const char *until = node ? history_copied_until(answer, node) : NULL;
+		if (until)
+			output_line("incomplete: node %s is down; another node has copied its figures until %.19sZ", node, until);
+		else if (node)
+			output_line("incomplete: node %s is down, or has no history", node);
+	}
 	if (reply_number(answer, "omitted"))
 		output_line("incomplete: history.max_memory leaves out %lld of the partitions",
 			reply_number(answer, "omitted"));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The report "history": the sum of the series on this node that a question of THEBES.HISTORY.SERIES names, and that its
- * user may see now. */
+/* A node must show only the figures that a user may see now. The report "history" checks the rights, and adds up the
+ * series on this node that a question of THEBES.HISTORY.SERIES names. */
+#include "history_copies.h"
 #include "report.h"
 #include "thebes/api_reports.h"
 #include "thebes/auth_requests.h"
@@ -81,6 +82,12 @@ static bool history_query_step(struct report_rest *rest, const struct monitor *m
 	(void)json_dump_append(&out->body, q->question, JSON_COMPACT);
 	json_put_u64(&out->body, "omitted", q->omitted_count);
 	history_sum_put(&out->body, &q->sum);
+	if (q->kind == HISTORY_NODE) {
+		json_t *copies = history_copies_figures(m, reply_text(q->question, "node"));
+		json_key(&out->body, "copies");
+		(void)json_dump_append(&out->body, copies, JSON_COMPACT);
+		json_decref(copies);
+	}
 	json_end_object(&out->body);
 	return false;
 }

@@ -83,6 +83,25 @@ def test_user_finds_an_outage_and_a_stalled_group_after_all_nodes_have_restarted
     assert datetime.fromisoformat(peak.match(chart(page, "Backlog").get_attribute("aria-description"))[1]).timestamp() <= restarted
 
 
+def test_user_sees_the_past_of_a_node_that_is_down_and_one_line_for_a_change(make_server, visit):
+    nodes = Nodes(make_server, config=f'web {{ listen: "127.0.0.1:-1" }}\n{USERS}\nhistory {{ interval: "200ms" }}').start()
+    site = Site(nodes[0])
+    site.api("POST", "stations", {"name": "orders", "partitions": 4, "replicas": 3})
+    until(lambda: sum(map(bool, site.api("GET", "history?since=1m&node=n2")["series"][0]["figures"]["memory_bytes"])) > 10, "figures of n2", pause=0.2)
+    nodes["n2"].kill()
+
+    page = visit(site, "/nodes/n2?range=5m")
+    page.allowed.append("503|504")
+    expect(page.get_by_role("main")).to_contain_text("come from a copy on another node")
+    expect(chart(page, "Memory")).to_have_attribute("aria-description", re.compile("Used: at most [1-9]"))
+    expect(events(page, "Node n2 has started")).to_be_visible()
+    check_accessibility(page)
+
+    page.goto(f"{site.base}#/history?range=5m")
+    expect(chart(page, "Memory")).to_have_attribute("aria-description", re.compile("n2: at most [1-9]"))
+    expect(events(page, "Create station orders")).to_have_text([re.compile(r"\(partitions 1-4\), by root")])
+
+
 @pytest.mark.bulk
 def test_chart_shows_gaps_events_and_missing_nodes_and_keeps_its_range_in_the_url(demo, visit):
     start = 1_700_000_000_000

@@ -89,6 +89,63 @@ async def test_an_outage_and_a_stall_are_found_after_all_nodes_restarted(make_se
     assert "node n2 is down" in out and "stuck at message 1" in out and "create station orders" in out and "confidential" not in out
 
 
+def test_a_change_of_a_station_is_one_event_on_every_page(make_server):
+    server = make_server(config=CONFIG, jetstream=True)
+    good(cli(server, "station", "add", "orders", "--partitions", "4", "--group", "billing"))
+    good(cli(server, "produce", "orders", "x", "-n", "10"))
+    for words in (["station", "set", "orders", "--max-age", "2h"], ["station", "set", "orders", "--max-age", "3h"], ["group", "pause", "orders", "billing"],
+                  ["station", "purge", "orders", "-y"], ["station", "add", "single"]):
+        good(cli(server, *words))
+    recorded(server, "change", station="single")
+
+    found = events(server, "change")
+    assert [event["text"].split(":")[0] for event in found] == [
+        f"{change} orders (partitions 1-4)" for change in ("create station", "create group billing of", "change station", "change station",
+                                                           "pause group billing of", "purge station")] + ["create station single"]
+    assert found[5]["text"].endswith("purged 10") and (found[5]["partition"], found[5]["partitions"]) == (1, [1, 2, 3, 4])
+    assert "partitions" not in found[6] and events(server, "change", limit=1) == found
+    assert [json.loads(line) for line in good(cli(server, "history", "events", "--kind", "change", "--json", "-n", "3")).splitlines()] == found[-3:]
+
+
+@pytest.mark.bulk
+def test_a_page_of_the_audit_log_does_not_divide_a_change(make_server):
+    server = make_server(config=CONFIG, jetstream=True)
+    good(cli(server, "station", "add", "wide", "--partitions", "70"))
+    for hours in range(2, 10):
+        good(cli(server, "station", "set", "wide", "--max-age", f"{hours}h"))
+    good(cli(server, "station", "rm", "wide", "-y"))
+    good(cli(server, "station", "add", "last"))
+    recorded(server, "change", station="last")
+    assert [event["partitions"] for event in events(server, "change", station="wide")] == [list(range(1, 71))] * 10
+
+
+def test_other_nodes_show_the_figures_and_events_of_a_node_that_is_down(make_server):
+    nodes = Nodes(make_server, config=HISTORY).start()
+
+    def memory(answer):
+        steps = enumerate(answer["series"][0]["figures"]["memory_bytes"] if answer["series"] else [])
+        return {answer["start_ms"] + index * answer["step_ms"]: value for index, value in steps if value}
+
+    def figures():
+        return Web(nodes[0]).get("/api/v1/history", params={"node": "n2", "since": "30s"}).json
+
+    # The copy begins again after a restart, and has no event twice.
+    assert nodes[2].stop() == 0
+    nodes[2].start()
+    nodes.ready()
+    own = until(lambda: len(points := memory(figures())) > 10 and points, "figures of n2", pause=0.1)
+    until(lambda: len(memory(figures()).keys() - own.keys()) > 10, "further rounds", pause=0.1)
+    nodes[2].kill()
+
+    # The asked node has lost its copy, and uses that of the third.
+    assert nodes[0].stop() == 0
+    nodes[0].start()
+    copied = until(lambda: (answer := figures()).get("copied") and answer["missing"] == ["n2"] and answer, "the copy", pause=0.1)
+    assert [copy["node"] for copy in copied["copied"]] == ["n2"] and memory(copied)[max(own)] == own[max(own)]
+    assert [event["kind"] for event in events(nodes[0], "node_started,node_stopped", node="n2")] == ["node_started", "node_stopped", "node_started"]
+    assert "another node has copied its figures" in good(cli(nodes[0], "history", "node", "n2"))
+
+
 async def test_users_see_the_events_of_what_they_may_read_now(make_server, connect):
     server = make_server(config=CONFIG + ACCOUNTS, jetstream=True)
     for user, station in (("admin", "orders"), ("admin", "payroll"), ("stranger", "theirs")):

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* THEBES.HISTORY.SERIES: chooses the steps, gets the report "history" from all nodes, and adds their sums. Each node checks
- * the rights of the user, and repeats the question in its report. */
+/* No node has all figures of an object, so THEBES.HISTORY.SERIES chooses the steps, gets the report "history" from all
+ * nodes, and adds their sums. Each node checks the rights of the user, and repeats the question in its report. */
 #include "series.h"
 #include "thebes/api_handlers.h"
 #include "thebes/api_reports.h"
@@ -22,20 +22,57 @@ static const char *series_subject_kind(const json_t *question)
 	return "account";
 }
 
+static void series_put_sum(struct buf *to, const json_t *question, const char *name, const struct history_sum *sum)
+{
+	json_begin_object(to, NULL);
+	json_put_str(to, "kind", series_subject_kind(question));
+	json_put_str(to, "name", name);
+	history_sum_put_figures(to, sum, (enum history_kind)(reply_count(question, "kind") % HISTORY_KINDS));
+	json_end_object(to);
+}
+
 /* Appends the sum of the reports from `first` to before `end`. */
 static void series_put(struct buf *to, const json_t *question, const json_t *nodes, size_t first, size_t end)
 {
-	enum history_kind kind = (enum history_kind)(reply_count(question, "kind") % HISTORY_KINDS);
-	const char *word = series_subject_kind(question);
+	const json_t *named = json_object_get(question, "node") ? json_array_get(nodes, first) : question;
 	struct history_sum sum;
 	if (!history_sum_init(&sum, question)) return;
 	for (size_t i = first; i < end; i++) history_sum_merge(&sum, reply_field(json_array_get(nodes, i), "data"));
-	json_begin_object(to, NULL);
-	json_put_str(to, "kind", word);
-	json_put_str(to, "name", reply_text(kind == HISTORY_NODE ? json_array_get(nodes, first) : question, word));
-	history_sum_put_figures(to, &sum, kind);
-	json_end_object(to);
+	series_put_sum(to, question, reply_text(named, series_subject_kind(question)), &sum);
 	history_sum_deinit(&sum);
+}
+
+const json_t *history_copy_choose(const json_t *reports, const char *node, json_t *copied)
+{
+	const json_t *newest = NULL;
+	for (size_t i = 0; i < json_array_size(reports); i++) {
+		const json_t *copy = json_object_get(reply_field(json_array_get(reports, i), "data.copies"), node);
+		if (reply_number(copy, "ns") > reply_number(newest, "ns")) newest = copy;
+	}
+	if (newest)
+		(void)json_array_append_new(copied,
+			json_pack("{s:s,s:o}", "node", node, "until", reply_time_new(reply_number(newest, "ns"))));
+	return newest;
+}
+
+/* Appends the series of a node that is down, if another node has a copy. */
+static void series_put_copy(
+	struct buf *to, const json_t *question, const json_t *nodes, const char *node, json_t *copied)
+{
+	const json_t *copy = history_copy_choose(nodes, node, copied);
+	struct recording *recording = NULL;
+	struct buf bytes = { 0 };
+	struct history_sum sum;
+	if (!copy || !history_sum_init(&sum, question)) return;
+
+	const bool is_valid =
+		base64_decode(&bytes, reply_slice(copy, "figures")) && recording_decode(&recording, buf_slice(&bytes));
+	if (is_valid) history_sum_add_recording(&sum, recording, (1U << HISTORY_FIGURES) - 1);
+	series_put_sum(to, question, node, &sum);
+
+	history_sum_deinit(&sum);
+	recording_free(recording);
+	buf_deinit(&bytes);
 }
 
 static bool series_concerns_node(const json_t *question, const char *node)
@@ -80,8 +117,16 @@ static void series_answer(struct api_request *r, const json_t *question, const j
 		if (is_of_nodes) series_put(&fields, question, nodes, i, i + 1);
 	}
 	if (nodes && !is_of_nodes) series_put(&fields, question, nodes, 0, json_array_size(nodes));
+	json_t *copied = json_array();
+	for (size_t i = 0; is_of_nodes && i < json_array_size(silent); i++)
+		series_put_copy(&fields, question, nodes, json_string_value(json_array_get(silent, i)), copied);
 	json_end_array(&fields);
 	json_put_u64(&fields, "omitted", omitted);
+	if (json_array_size(copied)) {
+		json_key(&fields, "copied");
+		(void)json_dump_append(&fields, copied, JSON_COMPACT);
+	}
+	json_decref(copied);
 	if (nodes && node_count == 0) {
 		buf_deinit(&fields);
 		api_refuse(r, JS_BAD_REQUEST, "there is no such node");

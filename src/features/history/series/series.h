@@ -40,8 +40,7 @@ struct recording {
 void recording_add(struct recording *r, const struct track_point *sample);
 void recording_reopen(struct recording *r); /* computes `open` from level 0 */
 bool recording_open_point(const struct recording *r, unsigned level, struct track_point *out);
-size_t recording_bytes(const struct recording *r); /* NULL allowed, as in the next */
-void recording_free(struct recording *r);
+size_t recording_bytes(const struct recording *r); /* NULL allowed */
 unsigned history_ticks_count(struct history_ticks ticks);
 
 /* ---- table.c ---- */
@@ -76,6 +75,7 @@ bool series_key_is(const struct history_series *s, history_key_fn *test, const v
 /* Appends a block with the whole recording, or with its unsaved samples, which then count as saved. */
 void series_record_append(struct buf *to, struct history_series *s, bool is_whole);
 must_check bool series_record_load(struct history_table *t, struct slice body); /* false: it is invalid */
+void recording_encode_after(const struct recording *r, uint64_t tick, struct buf *to); /* see history_node_encode */
 
 /* ---- sum.c ---- */
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of series and its file. A save appends the new samples; a file that has grown, or whose end is not known, is
+/* The series must survive a restart without slowing messages, so workers write their file.
+ * A save appends the new samples; a file that has grown, or whose end is not known, is
  * written anew and renamed. One job runs at a time, with one piece of the file. */
 #include "series.h"
 #include "thebes/history_file.h"
@@ -217,4 +218,13 @@ bool history_sum_add(struct history_sum *sum, const struct history *h, struct sl
 	const struct history_series *s = map_get(&h->table.by_key, key);
 	if (s && s->recording) history_sum_add_recording(sum, s->recording, figures);
 	return !s || s->recording;
+}
+
+void history_node_encode(const struct history *h, uint64_t *tick, struct buf *to)
+{
+	const uint8_t key = HISTORY_NODE;
+	const struct history_series *s = h->is_loaded ? map_get(&h->table.by_key, slice_of(&key, 1)) : NULL;
+	if (!s || !s->recording || s->recording->tracks[0].count == 0) return;
+	recording_encode_after(s->recording, *tick, to);
+	*tick = s->recording->tracks[0].last.step;
 }

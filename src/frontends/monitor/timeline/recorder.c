@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rounds of the recorder, its file, and the report "timeline". */
+/* Events must be noticed without help from lower layers, and survive a restart. This file has the rounds that look for
+ * them, their file, and the report "timeline". */
 #include "recorder.h"
 
+#include "history_copies.h"
 #include "thebes/history_file.h"
 
 #define RUN_KEY "run"
@@ -152,7 +154,11 @@ json_t *report_timeline(const struct monitor *m, const json_t *params, struct re
 	const json_t *keys = json_object_get(params, "conditions");
 	(void)out;
 	if (!m->recorder) return json_object();
-	return keys ? conditions_state_of(m->recorder, keys) : timeline_page(m->recorder->timeline, params);
+	if (keys) return conditions_state_of(m->recorder, keys);
+
+	json_t *page = timeline_page(m->recorder->timeline, params);
+	reply_set(page, "copies", history_copies_events(m, params));
+	return page;
 }
 
 /* ---- life ---- */
@@ -195,6 +201,7 @@ void recorder_open(struct monitor *m, struct api *api, struct diag *diag)
 	recorder_add_run(r, "node_started", "has started",
 		r->was_running ? "no shutdown was recorded: it may have crashed, been killed or lost power" : NULL);
 	io_timer_start(m->io, &r->timer, 0);
+	history_copies_open(m, api, r->timeline);
 }
 
 static void recorder_stop(struct recorder *r)
@@ -203,6 +210,7 @@ static void recorder_stop(struct recorder *r)
 	io_timer_stop(r->monitor->io, &r->timer);
 	recorder_end_checkup(r);
 	report_gather_cancel(&r->gathering);
+	history_copies_free(r->monitor);
 }
 
 void recorder_close(struct monitor *m)

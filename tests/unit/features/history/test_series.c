@@ -119,12 +119,48 @@ static void the_busiest_series_stay_within_the_limit_and_expire_after_a_week(voi
 	history_table_deinit(&t);
 }
 
+/* Brings the copy up to date, and returns the size of the transfer. */
+static size_t copy_update(struct recording **copy, const struct recording *r)
+{
+	struct buf news = { 0 }, expected = { 0 }, found = { 0 };
+	recording_encode_after(r, *copy ? (*copy)->tracks[0].last.step : 0, &news);
+	assert_true(recording_decode(copy, buf_slice(&news)));
+	recording_encode(r, &expected);
+	recording_encode(*copy, &found);
+	assert_true(slice_eq(buf_slice(&found), buf_slice(&expected)));
+
+	const size_t bytes = news.n;
+	buf_deinit(&news);
+	buf_deinit(&expected);
+	buf_deinit(&found);
+	return bytes;
+}
+
+static void copy_gets_only_new_samples_unless_it_has_missed_some_or_the_clock_was_set_back(void **state)
+{
+	(void)state;
+	static const struct {
+		uint64_t first, count;
+		bool is_whole;
+	} runs[] = { { 0, 200, true }, { 200, 1, false }, { 201, 0, false }, { 250, 3, false }, { 253, 400, true },
+		{ 600, 2, true }, { 602, 2, false } };
+	struct recording *r = NEW(struct recording), *copy = NULL;
+	for (size_t i = 0; i < COUNT_OF(runs); i++) {
+		for (uint64_t tick = runs[i].first; tick < runs[i].first + runs[i].count; tick++)
+			recording_add(r, &(struct track_point) { START + tick, { { 1, 0 } }, { (uint16_t)tick } });
+		assert_int_equal(copy_update(&copy, r) > 50, runs[i].is_whole);
+	}
+	recording_free(copy);
+	recording_free(r);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(figures_keep_three_digits),
 		cmocka_unit_test(leaders_within_a_step_give_a_mean_and_partitions_a_sum),
 		cmocka_unit_test(records_restore_more_than_a_week_with_a_clock_that_was_set_back),
+		cmocka_unit_test(copy_gets_only_new_samples_unless_it_has_missed_some_or_the_clock_was_set_back),
 		cmocka_unit_test(the_busiest_series_stay_within_the_limit_and_expire_after_a_week),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -96,11 +96,55 @@ static void outage_seen_by_two_nodes_is_one_and_the_next_is_another(void **state
 	json_decref(events);
 }
 
+static void reader_gets_each_event_once_in_pages(void **state)
+{
+	(void)state;
+	struct timeline *t = timeline_new(1);
+	json_t *events = json_array();
+	uint64_t serial = 0;
+	for (int i = 1; i <= 600; i++) (void)add(t, 1000 - i, "repair", "", i);
+	assert_true(timeline_read_after(t, &serial, events));
+	assert_false(timeline_read_after(t, &serial, events));
+	(void)add(t, 1, "repair", "", 601);
+	assert_false(timeline_read_after(t, &serial, events));
+	assert_false(timeline_read_after(t, &serial, events));
+	assert_int_equal(json_array_size(events), 601);
+	json_decref(events);
+	timeline_free(t);
+}
+
+static void partitions_are_joined_until_one_repeats_or_time_passes(void **state)
+{
+	(void)state;
+	static const struct {
+		int second, partition;
+		const char *change;
+	} seen[] = { { 50, 2, "a" }, { 49, 1, "b" }, { 48, 3, "a" }, { 47, 1, "a" }, { 46, 2, "a" }, { 30, 1, "a" },
+		{ 29, 0, "a" } };
+	static const size_t part_counts[] = { 3, 0, 0, 0, 0 };
+	json_t *events = json_array();
+	for (size_t i = 0; i < COUNT_OF(seen); i++)
+		(void)json_array_append_new(events, json_pack("{s:I,s:i,s:s}", "ns", (json_int_t)SECONDS(seen[i].second),
+							    "partition", seen[i].partition, "change", seen[i].change));
+
+	json_t *folded = timeline_fold(events), *first = json_array_get(folded, 0);
+	assert_int_equal(json_array_size(folded), COUNT_OF(part_counts));
+	for (size_t i = 0; i < COUNT_OF(part_counts); i++)
+		assert_int_equal(json_array_size(reply_field(json_array_get(folded, i), "parts")), part_counts[i]);
+	assert_int_equal(reply_number(first, "partition"), 1);
+	assert_int_equal(reply_number(first, "ns"), SECONDS(50));
+	assert_int_equal(reply_number(first, "first_ns"), SECONDS(47));
+	json_decref(folded);
+	json_decref(events);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(storm_displaces_neither_other_topics_nor_other_accounts),
 		cmocka_unit_test(flapping_keeps_its_first_and_last_events_until_they_expire),
 		cmocka_unit_test(damaged_file_yields_the_events_before_the_damage),
+		cmocka_unit_test(reader_gets_each_event_once_in_pages),
+		cmocka_unit_test(partitions_are_joined_until_one_repeats_or_time_passes),
 		cmocka_unit_test(outage_seen_by_two_nodes_is_one_and_the_next_is_another) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

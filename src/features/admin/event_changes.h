@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* event_changes — each partition of a station records a change by itself, but users make one change and expect one event. */
+#ifndef THEBES_ADMIN_EVENT_CHANGES_H
+#define THEBES_ADMIN_EVENT_CHANGES_H
+
+#include "thebes/json.h"
+
+json_t *event_of_change(json_t *entry, struct slice account); /* of the audit log; its text is set by the next function */
+/* Returns the events with one for all partitions that got the same change or the same leader. Such an event has "partitions",
+ * and "first_ns" as in timeline_fold. Both arrays are newest first. Changes the given events. */
+json_t *events_join_partitions(const json_t *events);
+
+#endif

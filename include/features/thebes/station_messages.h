@@ -17,6 +17,16 @@ const char *partition_produce_problem(bool is_mirror, size_t subject_count);
  * Returns false if that is NULL or has a wildcard. */
 must_check bool partition_subject_print(struct buf *to, const char *stream, const char *first_subject);
 
+struct json_t;
+/* A stored message, as it is published once more. Zeroed before use. */
+struct republication {
+	struct buf subject, header, payload;
+};
+/* `config` is that of the stream, `stored` the member "message" of a get, and `id` the new message's, or empty. Returns NULL,
+ * or the reason against it, as the words after the stream's name. */
+const char *republication_prepare(struct republication *r, struct json_t *config, struct json_t *stored, struct slice id);
+void republication_deinit(struct republication *r);
+
 struct delivery {
 	struct slice stream; /* borrowed from the reply subject */
 	uint64_t count, seq; /* count: 1 for the first delivery */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Pages of stored messages, one message, and a schema's verdict on them. None of these changes anything. */
+/* Users must look at stored messages without consuming them. These routes return a page, one message, or a schema's
+ * verdict, and change nothing. */
 #include "messages/reader.h"
 
 enum { TRIAL_MSGS = 100, TRIAL_PAYLOAD_BYTES = 1024 };
@@ -62,23 +63,30 @@ static void single_deinit(void *state)
 	web_decoder_close(&s->decoder);
 }
 
-static void single_get(struct web_call *c, web_answer_fn *then)
+unsigned message_request(struct web_call *c, struct partitions *station, web_answer_fn *then)
 {
-	struct single *s = web_state(c, sizeof *s, single_deinit);
-	uint64_t partition = web_number(c, "partition");
-	if (!partitions_find(&s->station, c, web_text(c, "station"), PARTITION_USE_READ) ||
-		!partitions_check_number(&s->station, c, partition))
-		return;
-	if (!partition && s->station.count > 1) {
+	const uint64_t partition = web_number(c, "partition");
+	if (!partitions_find(station, c, web_text(c, "station"), PARTITION_USE_READ) ||
+		!partitions_check_number(station, c, partition))
+		return 0;
+	if (!partition && station->count > 1) {
 		web_fail(c, 400, "each partition has its own sequences, so the request needs the parameter partition");
-		return;
+		return 0;
 	}
-	s->index = partition ? (unsigned)partition - 1 : 0;
-	s->message.partition = partitions_number(&s->station, s->index);
+
+	const unsigned index = partition ? (unsigned)partition - 1 : 0;
 	c->timeout_ns = WEB_TIMEOUT_NS / 2;
 	c->repeat_for_ns = WEB_TIMEOUT_NS;
 	web_api(c, then, json_pack("{s:I}", "seq", (json_int_t)web_number(c, "seq")), "STREAM.MSG.GET.%s",
-		partitions_stream(&s->station, s->index));
+		partitions_stream(station, index));
+	return index;
+}
+
+static void single_get(struct web_call *c, web_answer_fn *then)
+{
+	struct single *s = web_state(c, sizeof *s, single_deinit);
+	s->index = message_request(c, &s->station, then);
+	s->message.partition = partitions_number(&s->station, s->index);
 }
 
 static void single_answer(struct web_call *c)

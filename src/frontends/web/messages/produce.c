@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Produces one message or a batch. Each message is a request of the local client, whose answer is the PubAck. */
+/* A client of HTTP has no PubAck, so each of its messages becomes a request of the local client, and the answer its outcome. */
 #include "messages/produce.h"
 
 #include "messages/message.h"
@@ -365,7 +365,7 @@ static void outcome_print(struct buf *to, const struct produce_outcome *o)
 	if (o->value) json_put_str(to, "val", o->value);
 }
 
-static void produce_single_answer(struct web_call *c)
+void produce_single_answer(struct web_call *c)
 {
 	const struct produce *p = c->state;
 	struct buf answer = { 0 };

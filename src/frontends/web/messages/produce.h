@@ -44,6 +44,7 @@ must_check bool produce_parse(struct produce *p, enum batch_format format);
  * stores nothing, if the station or one of the messages is not acceptable. */
 void produce_start(struct produce *p, web_handler_fn *then);
 const struct produce_outcome *produce_first_failure(const struct produce *p); /* NULL: all are stored */
+web_handler_fn produce_single_answer; /* replies with the outcome of the only message */
 /* Ends the call if no body could make it store a message. */
 void produce_check_right(struct web_call *c);
 /* The print_error of the gateway's routes that produce. */

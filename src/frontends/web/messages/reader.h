@@ -55,4 +55,8 @@ void reader_cursor_print(const struct reader *r, struct buf *to); /* after the p
 void reader_progress_print(const struct reader *r, struct buf *to);
 uint64_t reader_remaining(const struct reader *r); /* at most so many messages follow the page */
 
+/* Finds the station of the path, and gets the message that the parameters seq and partition name. Returns its partition's
+ * index, unless it has ended the call. */
+unsigned message_request(struct web_call *c, struct partitions *station, web_answer_fn *then);
+
 #endif

@@ -10,7 +10,7 @@ import { h, mount, redraw, whenDrawn } from "./lib/dom.js";
 import { Page } from "./lib/page.js";
 import { currentLocation, match } from "./lib/router.js";
 import { isOffered, ROUTES } from "./lib/routes.js";
-import { can, session } from "./lib/session.js";
+import { can, isCopy, isWholeCopy, session } from "./lib/session.js";
 import { button } from "./ui/controls.js";
 import { closeDialogs, dialogsView } from "./ui/dialog.js";
 import { pageHeader } from "./ui/layout.js";
@@ -79,6 +79,10 @@ async function navigate() {
 
 /** Keeps the navigation usable if the view of a page has a fault. @param {Shown} current */
 function pageView(current) {
+	const { route } = current;
+	if (route?.writes && (route.writes === "stations" ? isWholeCopy() : isCopy())) {
+		return plainPage(route.title, empty({ icon: "lock", title: "This region is read-only", text: "Use this page in the console of the writable region." }));
+	}
 	try {
 		return current.view();
 	} catch (error) {

@@ -51,7 +51,7 @@ function enter(state) {
 function begin(answer) {
 	// Nothing that was loaded for one user may stay for the next.
 	if (session.node && (session.user !== answer.user || session.account !== answer.account)) return location.reload();
-	Object.assign(session, answer);
+	Object.assign(session, { read_only: undefined }, answer);
 	connection.loginProblem = "";
 	return enter("ready");
 }

@@ -18,6 +18,12 @@ import { applyTheme, currentTheme, THEMES } from "./theme.js";
 
 const JUMP_KEYS = /Mac|iPhone|iPad/.test(navigator.userAgent) ? "⌘K" : "Ctrl K";
 
+const READ_ONLY_TEXTS = {
+	following: { title: "Read-only copy.", text: "Produce and make changes in the writable region. Its newest messages may not be here yet." },
+	promoting: { title: "Read-only copy.", text: "This region is taking over, and is writable when the switch has ended." },
+	fenced: { title: "Read-only: this region is fenced.", text: "Another region has taken over, and its changes do not arrive here." },
+};
+
 const brand = () => h("a.brand", { href: "#/" }, logo(), "Thebes");
 
 /** @param {Route | undefined} current */
@@ -73,6 +79,14 @@ function banner(tone, name, title, text, hasLink) {
 	return h("div.banner", { class: tone }, icon(name), h("p", h("strong", title), " ", text, " ", link));
 }
 
+function readOnlyBanner() {
+	if (!session.read_only) return null;
+	const { role, partial } = session.read_only;
+	const { title, text } = READ_ONLY_TEXTS[role];
+	const link = can("management") && h("a", { href: "#/region" }, "Show the region");
+	return h("div.banner.info", icon("lock"), h("p", h("strong", title), " ", text, partial && " Stations that are not copied stay writable.", " ", link));
+}
+
 /** @param {number | undefined} staleSince */
 function banners(staleSince) {
 	const { health, isLost } = connection;
@@ -103,7 +117,7 @@ export function frameView(route, content, staleSince) {
 			brand(),
 			button("Jump to an object or page", { icon: "search", iconOnly: true, kind: "quiet", onclick: openJump }),
 		),
-		h("main", { id: "content", tabindex: -1 }, h("div.banners", { role: "status" }, banners(staleSince)), content),
+		h("main", { id: "content", tabindex: -1 }, h("div.banners", { role: "status" }, readOnlyBanner(), banners(staleSince)), content),
 	);
 }
 

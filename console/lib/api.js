@@ -125,6 +125,13 @@ export function get(route, query, signal) {
 	return request("GET", route, { query, signal });
 }
 
+/** Returns the bytes of a download. @param {string} route @param {Query} query @param {AbortSignal} signal */
+export async function getBytes(route, query, signal) {
+	const response = await fetch(url(route, query), { signal, headers: { "X-Thebes-Console": "1" }, cache: "no-store" });
+	if (!response.ok) throw new ApiError(response.status, `The server answered with status ${response.status}.`);
+	return new Uint8Array(await response.arrayBuffer());
+}
+
 /**
  * Sends a request that changes something. The page then loads its data again.
  * @template {Method} M

@@ -10,6 +10,7 @@
  * @property {string} [icon]
  * @property {string} [under]
  * @property {import("./session.js").Right[]} [rights] one of them is needed
+ * @property {"account" | "stations"} [writes] the page only makes changes, which a read-only copy of these refuses
  * @property {boolean} [core] works on a server without JetStream
  */
 
@@ -18,7 +19,7 @@ export const ROUTES = [
 	{ path: "/", module: "overview", title: "Overview", section: "", icon: "overview" },
 	{ path: "/system", module: "system", title: "System", under: "/", icon: "key", rights: ["system"] },
 	{ path: "/history", module: "history", title: "History", section: "", icon: "clock" },
-	{ path: "/start", module: "start", title: "Get started", under: "/", icon: "bolt", rights: ["management"] },
+	{ path: "/start", module: "start", title: "Get started", under: "/", icon: "bolt", rights: ["management"], writes: "stations" },
 
 	{ path: "/stations", module: "stations", title: "Stations", section: "Messaging", icon: "station" },
 	{ path: "/stations/:station", module: "station", title: "Station", under: "/stations" },
@@ -39,9 +40,9 @@ export const ROUTES = [
 
 	{ path: "/query", module: "query", title: "Query", section: "Data", icon: "search", rights: ["payloads"] },
 	{ path: "/schemas", module: "schemas", title: "Schemas", section: "Data", icon: "schema", rights: ["management"] },
-	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas", rights: ["change"] },
+	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas", rights: ["change"], writes: "account" },
 	{ path: "/schemas/:schema", module: "schema", title: "Schema", under: "/schemas", rights: ["change"] },
-	{ path: "/schemas/:schema/edit", module: "schema-editor", title: "New version", under: "/schemas", rights: ["change"] },
+	{ path: "/schemas/:schema/edit", module: "schema-editor", title: "New version", under: "/schemas", rights: ["change"], writes: "account" },
 	{ path: "/functions", module: "functions", title: "Functions", section: "Data", icon: "function", rights: ["management"] },
 	{ path: "/new-function", module: "function-editor", title: "New function", under: "/functions", rights: ["change"] },
 	{ path: "/functions/:function", module: "function", title: "Function", under: "/functions", rights: ["change"] },

@@ -11,3 +11,9 @@ export function can(right) {
 	if (right === "payloads") return session.viewer?.payloads ?? true;
 	return right === "jetstream" ? session.jetstream : !session.viewer && Boolean(session.rights[right]);
 }
+
+/** Returns true if another region is the writable one. Schemas and stored users are then changed there. */
+export const isCopy = () => Boolean(session.read_only);
+
+/** Returns true if that also holds for all stations and buckets, so that none can be created here. */
+export const isWholeCopy = () => session.read_only?.partial === false;

@@ -16,3 +16,10 @@ export function fromBase64(base64) {
 	for (let i = 0; i < binary.length; i++) bytes[i] = binary.charCodeAt(i);
 	return bytes;
 }
+
+/** @param {Uint8Array} bytes */
+export function toBase64(bytes) {
+	let binary = "";
+	for (let at = 0; at < bytes.length; at += 8192) binary += String.fromCharCode(...bytes.subarray(at, at + 8192));
+	return btoa(binary);
+}

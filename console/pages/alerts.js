@@ -12,6 +12,7 @@ import { act } from "../ui/toast.js";
 import { editAlert, TARGETS, TRIGGERS } from "./alerts/form.js";
 import { capitalised } from "./common.js";
 import { ownerNotice } from "./owners.js";
+import { isChangeable } from "./read-only.js";
 
 const ALERTS_A_PAGE = 100;
 
@@ -69,13 +70,13 @@ export default function alertsPage(page) {
 			);
 		return card(
 			{
-				title: [name, " ", badge(...(STATES[alert.state] ?? [capitalised(alert.state), "warn"]))],
+				title: [name, " ", alert.standby ? badge("Standby", "info") : badge(...(STATES[alert.state] ?? [capitalised(alert.state), "warn"]))],
 				class: "alert-card",
 				actions: [
 					button("Send a test", { icon: "send", small: true, "aria-busy": testing.has(name), onclick: () => test(name) }),
 					menu(`Actions for ${name}`, [
-						{ label: "Change", icon: "edit", onclick: () => editAlert(alert) },
-						{ label: "Remove", icon: "trash", danger: true, onclick: () => removeAlert(name) },
+						(!alert.standby || isChangeable(page, "alert", name, { secrets: true })) && { label: "Change", icon: "edit", onclick: () => editAlert(alert) },
+						!alert.standby && { label: "Remove", icon: "trash", danger: true, onclick: () => removeAlert(name) },
 					]),
 				],
 			},

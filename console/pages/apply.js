@@ -4,11 +4,13 @@ import { ApiError, get, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
+import { isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { comparison } from "../ui/comparison.js";
 import { button } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
 import { editor } from "../ui/editor.js";
+import { saveFile } from "../ui/export.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, facts, notice, pageHeader } from "../ui/layout.js";
 import { errorText } from "../ui/toast.js";
@@ -37,12 +39,6 @@ async function textOf(file) {
 
 /** A refused file has an error status, and a result all the same. @param {unknown} answer @returns {answer is Api.ApplyResult} */
 const isResult = (answer) => answer instanceof Object && "problems" in answer;
-
-function download() {
-	const link = Object.assign(document.createElement("a"), { download: FILE_NAME, href: URL.createObjectURL(new Blob([draft])) });
-	link.click();
-	URL.revokeObjectURL(link.href);
-}
 
 /** @param {{field: string, before?: string, after?: string}} row @param {boolean} isNew */
 function fieldView({ before, after }, isNew) {
@@ -170,11 +166,11 @@ export default function applyPage() {
 	];
 
 	return () => {
-		const canApply = previewed !== "" && changes().length > 0 && previewed === JSON.stringify(request());
+		const canApply = !isWholeCopy() && previewed !== "" && changes().length > 0 && previewed === JSON.stringify(request());
 		const actions = [
 			button("Export", { icon: "refresh", small: true, onclick: load }),
 			h("label.button.compact.file-button", "Open a file", h("input.hidden-label", { type: "file", onchange: onFile((text) => (draft = text)) })),
-			draft && button("Download", { icon: "download", small: true, onclick: download }),
+			draft && button("Download", { icon: "download", small: true, onclick: () => saveFile(FILE_NAME, [draft]) }),
 		];
 		const buttons = h(
 			"div.row",

@@ -14,6 +14,7 @@ import { table } from "../ui/table.js";
 import { addKey, deleteKey, editKey } from "./bucket/dialogs.js";
 import { BUCKETS, keptFor, natsCommand, removeStore, sizeLimit } from "./bucket/stores.js";
 import { createCursorPager, detailPane, noMatch } from "./common.js";
+import { readOnlyBadge } from "./read-only.js";
 
 /** @type {(entry: Api.KeyEntry) => import("../lib/dom.js").View} */
 const preview = (entry) => (entry.operation === "put" ? payloadPreview(entry) : badge(entry.operation === "purge" ? "Purged" : "Deleted"));
@@ -24,6 +25,7 @@ const preview = (entry) => (entry.operation === "put" ? payloadPreview(entry) : 
  * @param {string} key
  */
 function keyDetail(page, bucket, key) {
+	const isReadOnly = page.get(path("buckets/{bucket}", bucket)).data?.read_only;
 	const close = button("Close", {
 		icon: "close",
 		iconOnly: true,
@@ -43,7 +45,7 @@ function keyDetail(page, bucket, key) {
 			shown.operation === "put"
 				? payloadViewer(`${key}/${shown.revision}`, shown, { download })
 				: notice("info", `The key was ${shown.operation === "purge" ? "purged" : "deleted"} in revision ${shown.revision}`),
-			h(
+			!isReadOnly && h(
 				"div.row",
 				button(shown === current ? "Edit" : "Restore this value", {
 					icon: "edit",
@@ -127,7 +129,8 @@ export default function bucketPage(page) {
 				title: bucket,
 				crumbs: [["Buckets", href`/buckets`]],
 				description: info.data?.description,
-				actions: info.data && [
+				badges: readOnlyBadge(info.data),
+				actions: info.data && !info.data.read_only && [
 					button("New key", { icon: "plus", kind: "primary", onclick: () => addKey(page, bucket) }),
 					menu("More actions", [
 						{ label: "Remove bucket", icon: "trash", danger: true, onclick: () => removeStore(BUCKETS, bucket) },

@@ -10,6 +10,7 @@ import { listQuery, pager, table } from "../ui/table.js";
 import { act } from "../ui/toast.js";
 import { editConnector } from "./connectors/form.js";
 import { showWarnings } from "./connectors/warnings.js";
+import { isChangeable } from "./read-only.js";
 
 const CONNECTORS_A_PAGE = 100;
 
@@ -42,12 +43,12 @@ const usage = (row) => [
 	row.sink && h("div.mono.small", `--to ${row.name}:${row.sink.toUpperCase()}`),
 ];
 
-/** @type {(row: Api.Connector, kinds: Api.ConnectorKind[]) => import("../lib/dom.js").View} */
-const actions = (row, kinds) =>
+/** @type {(page: import("../lib/page.js").Page, row: Api.Connector, kinds: Api.ConnectorKind[]) => import("../lib/dom.js").View} */
+const actions = (page, row, kinds) =>
 	menu(`Actions for ${row.name}`, [
 		{ label: "Test", icon: "play", onclick: () => testConnector(row.name) },
-		{ label: "Change", icon: "edit", onclick: () => editConnector(kinds, row) },
-		{ label: "Remove", icon: "trash", danger: true, onclick: () => removeConnector(row.name) },
+		isChangeable(page, "connector", row.name, { secrets: true }) && { label: "Change", icon: "edit", onclick: () => editConnector(kinds, row) },
+		isChangeable(page, "connector", row.name) && { label: "Remove", icon: "trash", danger: true, onclick: () => removeConnector(row.name) },
 	]);
 
 /** @param {import("../lib/page.js").Page} page */
@@ -66,7 +67,7 @@ export default function connectorsPage(page) {
 					{ title: "URL", cell: (row) => h("span.mono.small", row.fields?.url), wide: true },
 					{ title: "In a flow", cell: usage, wide: true },
 					{ title: "Changed", cell: (row) => timeAgo(row.changed), numeric: true, wide: true },
-					{ title: "Actions", cell: (row) => actions(row, kinds), numeric: true },
+					{ title: "Actions", cell: (row) => actions(page, row, kinds), numeric: true },
 				],
 				empty: empty({
 					icon: "send",

@@ -13,6 +13,7 @@ import { table } from "../ui/table.js";
 import { createCursorPager, noMatch, none } from "./common.js";
 import { cancelJob, copy, drop, resend } from "./dead-letters/actions.js";
 import { causeBadge, CAUSES, letterDetail } from "./dead-letters/detail.js";
+import { letterRights } from "./dead-letters/rights.js";
 import { filterOf, FILTERS, isSearch, searchForm } from "./dead-letters/search.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
@@ -91,22 +92,23 @@ export default function deadLettersPage(page) {
 						hasNoGroup: cause === "schema",
 					};
 		const scope = selection.size ? `${count(selection.size)} selected` : isSearch(page.query) ? "all matching" : group || cause ? `${count(total)} matching` : "all";
+		const { mayChange, isReadOnly } = letterRights(page, group);
 		const disabled = !selection.size && (!total || isBusy);
 		return h(
 			"div.toolbar",
 			querySelect(page, "cause", "Cause", [["", "Any cause"], ...Object.entries(CAUSES).map(([value, { label }]) => [value, label])]),
 			querySelect(page, "group", "Group", [["", "Any group"], ...groups.map((each) => [each.group, each.group])]),
-			can("change") && h(
+			mayChange && h(
 				"span.row.push",
 				button(`Resend ${scope}`, {
 					icon: "send",
 					kind: selection.size ? "primary" : undefined,
 					disabled,
-					onclick: () => resend(choice()),
+					onclick: () => resend({ ...choice(), isReadOnly }),
 				}),
 				!disabled &&
 					menu("More actions on dead letters", [
-						{ label: `Copy ${scope}`, icon: "copy", onclick: () => copy(choice()) },
+						!isReadOnly && { label: `Copy ${scope}`, icon: "copy", onclick: () => copy(choice()) },
 						selection.size > 0 && { label: "Clear the selection", icon: "close", onclick: () => selection.clear() },
 						{ label: `Drop ${scope}`, icon: "trash", danger: true, onclick: () => drop(choice()) },
 					]),
@@ -148,7 +150,7 @@ export default function deadLettersPage(page) {
 					key: (letter) => letter.ref,
 					href: link,
 					current: (letter) => letter.ref === page.query.id,
-					selection: can("change") ? selection : undefined,
+					selection: letterRights(page, page.query.group).mayChange ? selection : undefined,
 					columns: page.query.id ? columns.slice(0, 3) : columns,
 					empty: data.next
 						? h("p.all-clear", "None among these; there may be more on the next page.")

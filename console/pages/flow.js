@@ -215,7 +215,7 @@ export default function flowPage(page) {
 				crumbs: [["Flows", href`/flows`]],
 				badges: flow && status(...flowState(flow)),
 				description: flow?.definition.description,
-				actions: flow && can("change") && [
+				actions: flow && can("change") && !flow.standby && [
 					button(verb === "pause" ? "Pause" : "Resume", { onclick: () => switchTo(name, verb) }),
 					button("Edit", { href: href`/flows/${name}/edit` }),
 					menu("More actions", [{ label: "Remove", danger: true, onclick: () => remove(flow) }]),

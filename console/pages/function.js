@@ -16,6 +16,7 @@ import { table } from "../ui/table.js";
 import { withCode } from "./common.js";
 import { LANGUAGES } from "./function/languages.js";
 import { createTrial } from "./function/trial.js";
+import { isChangeable } from "./read-only.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
 
@@ -103,7 +104,7 @@ export default function functionPage(page) {
 		const actions = [
 			version === active
 				? badge("Active", "good")
-				: [
+				: isChangeable(page, "function", name) && [
 						button("Activate", { small: true, onclick: () => activate(name, version) }),
 						button("Remove", { small: true, kind: "quiet", onclick: () => remove(name, version) }),
 					],
@@ -158,7 +159,7 @@ export default function functionPage(page) {
 				title: name,
 				crumbs: [["Functions", href`/functions`]],
 				badges: info.data && badge(LANGUAGES[info.data.language].label),
-				actions: info.data && [
+				actions: info.data && isChangeable(page, "function", name) && [
 					button("New version", { icon: "plus", kind: "primary", href: next }),
 					menu("More actions", [{ label: "Remove function", icon: "trash", danger: true, onclick: () => remove(name) }]),
 				],

@@ -20,6 +20,7 @@ import { giveUpButton } from "./group/give-up.js";
 import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
+import { readOnlyBadge } from "./read-only.js";
 
 /** @param {Api.Group} group */
 function partitions(group) {
@@ -85,7 +86,7 @@ function members(group) {
 				? empty({
 						icon: "client",
 						title: "No members",
-						command: command("consume", [group.station], { group: group.group, follow: true }),
+						command: !group.read_only && command("consume", [group.station], { group: group.group, follow: true }),
 					})
 				: empty({
 						icon: "lock",
@@ -184,7 +185,7 @@ export default function groupPage(page) {
 								can("payloads") && button("Journey", { kind: "quiet", small: true, icon: "journey", href: journeyHref(place(message)) }),
 							wide: true,
 						},
-						{ title: "", cell: (message) => giveUpButton(place(message), name), wide: true },
+						{ title: "", cell: (message) => !group.read_only && giveUpButton(place(message), name), wide: true },
 					],
 					empty: h("p.all-clear", "Every delivered message is acknowledged."),
 				}),
@@ -250,8 +251,8 @@ export default function groupPage(page) {
 					["Stations", href`/stations`],
 					[station, stationHref(station)],
 				],
-				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary"), group.local && badge("Local", "info")],
-				actions: group && can("change") && [
+				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary"), group.local && badge("Local", "info"), readOnlyBadge(group)],
+				actions: group && can("change") && !group.read_only && [
 					group.paused
 						? button("Resume", { icon: "play", kind: "primary", onclick: () => resumeGroup(station, name) })
 						: button("Pause", { icon: "pause", onclick: () => pauseGroup(station, name) }),

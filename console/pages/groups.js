@@ -3,7 +3,7 @@
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
-import { can } from "../lib/session.js";
+import { can, isWholeCopy } from "../lib/session.js";
 import { button, searchBox } from "../ui/controls.js";
 import { card, meter, notice, pageHeader, status } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -70,7 +70,7 @@ export default function groupsPage(page) {
 		pageHeader({
 			title: "Groups",
 			description: "Each group receives every message of its station until it acknowledges it.",
-			actions: [can("change") && button("New group", { icon: "plus", kind: "primary", onclick: () => addGroup() })],
+			actions: [can("change") && button(isWholeCopy() ? "New local group" : "New group", { icon: "plus", kind: "primary", onclick: () => addGroup() })],
 		}),
 		card(
 			{ flush: true },

@@ -15,6 +15,7 @@ import { payloadPreview, searchPreview } from "../ui/payload.js";
 import { age, empty, loaded, noRight, skeleton } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { messageDetail } from "./messages/detail.js";
+import { exportMessages } from "./messages/export.js";
 import { Reader } from "./messages/reader.js";
 import { defaultPartition, messageLink, placeOf } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
@@ -38,11 +39,18 @@ function startOf(text, station, partition) {
 	return { time: new Date(time).toISOString() };
 }
 
-/** @param {Page} page @param {Api.Station} station */
-function readerFor({ query }, station) {
+/** Returns the search of the URL, from its first page on. @param {Page} page @param {Api.Station} station @returns {import("./messages/export.js").Search} */
+function searchOf({ query }, station) {
 	const { partition = query.in ?? defaultPartition(station), ...start } = query.from ? startOf(query.from, station, query.in) : {};
 	const filters = { partition, ...Object.fromEntries(FILTERS.map((name) => [name, query[name]])) };
-	const isForward = (query.order === "oldest") !== Boolean(query.back);
+	return { filters, start, direction: query.order === "oldest" ? "forward" : "backward" };
+}
+
+/** @param {Page} page @param {Api.Station} station */
+function readerFor(page, station) {
+	const { query } = page;
+	const { filters, start, direction } = searchOf(page, station);
+	const isForward = (direction === "forward") !== Boolean(query.back);
 	return new Reader(station.station, filters, isForward ? "forward" : "backward", query.cursor ? { cursor: query.cursor } : start);
 }
 
@@ -101,6 +109,7 @@ function viewBar(page, station, reader, restart) {
 			"div.row.push",
 			reader?.live !== "open" && age(reader?.time),
 			isLive ? h("span.live", { role: "status" }, state) : button("Refresh", { icon: "refresh", iconOnly: true, kind: "quiet", onclick: restart }),
+			reader && button("Export", { icon: "download", onclick: () => exportMessages(station.station, searchOf(page, station)) }),
 			button(isLive ? "Pause" : "Follow live", { key: "live", icon: isLive ? "pause" : "play", onclick: toggleLive }),
 		),
 	);

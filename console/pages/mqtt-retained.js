@@ -5,6 +5,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { dateTime, plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
+import { isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, searchBox } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
@@ -38,7 +39,7 @@ const clear = (page, filter, total) =>
 /** @param {Page} page @param {string} topic */
 function detail(page, topic) {
 	const actions = [
-		button("Delete", { icon: "trash", small: true, onclick: () => clear(page, topic, 1) }),
+		!isWholeCopy() && button("Delete", { icon: "trash", small: true, onclick: () => clear(page, topic, 1) }),
 		button("Close the message", { icon: "close", iconOnly: true, small: true, kind: "quiet", href: page.link({ topic: null }) }),
 	];
 	/** @param {Api.MqttRetained} message */
@@ -86,7 +87,7 @@ export default function mqttRetainedPage(page) {
 			"div.toolbar",
 			searchBox(page, "Topic filter, such as plant/#", "filter"),
 			list?.data && h("span.muted.push", plural(total, "message")),
-			filter && total > 0 && button("Delete these", { icon: "trash", onclick: () => clear(page, filter, total) }),
+			filter && total > 0 && !isWholeCopy() && button("Delete these", { icon: "trash", onclick: () => clear(page, filter, total) }),
 		);
 		return [
 			pageHeader({

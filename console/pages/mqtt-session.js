@@ -4,6 +4,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { count, dateTime } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
+import { isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { card, facts, pageHeader, status, tabs, timeAgo } from "../ui/layout.js";
@@ -96,7 +97,7 @@ export default function mqttSessionPage(page) {
 					["MQTT sessions", href`/mqtt`],
 				],
 				badges: session && sessionState(session),
-				actions: session && !isShared && button("End session", { onclick: () => end(session) }),
+				actions: session && !isShared && !isWholeCopy() && button("End session", { onclick: () => end(session) }),
 			}),
 			info.error?.status === 404 ? empty({ icon: "search", title: "No such session", text: "It has ended or expired." }) : loaded(info, content),
 		];

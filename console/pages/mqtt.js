@@ -5,6 +5,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { count, plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
+import { isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
@@ -65,7 +66,7 @@ export default function mqttPage(page) {
 				{ title: "Subscriptions", numeric: true, cell: (row) => count(row.subscriptions), wide: true },
 				{ title: "Queued", numeric: true, cell: (row) => count(row.queued) },
 				{ title: "Unacknowledged", numeric: true, cell: (row) => count(row.unacknowledged), wide: true },
-				{ title: "", wide: true, cell: (row) => row.state !== "shared" && button("End session", { small: true, onclick: () => endSession(row) }) },
+				{ title: "", wide: true, cell: (row) => row.state !== "shared" && !isWholeCopy() && button("End session", { small: true, onclick: () => endSession(row) }) },
 			],
 			empty:
 				page.query.prefix || page.query.state
@@ -83,7 +84,7 @@ export default function mqttPage(page) {
 				title: "MQTT sessions",
 				crumbs: [["Clients", href`/clients`]],
 				description: "A session keeps the subscriptions and messages of a client, also while it is offline.",
-				actions: button("End many sessions", { onclick: () => endMany(page.query.prefix) }),
+				actions: !isWholeCopy() && button("End many sessions", { onclick: () => endMany(page.query.prefix) }),
 			}),
 			mqttTabs("sessions"),
 			card(

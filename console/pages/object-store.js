@@ -13,6 +13,7 @@ import { table } from "../ui/table.js";
 import { keptFor, natsCommand, OBJECT_STORES, removeStore, sizeLimit } from "./bucket/stores.js";
 import { uploadObject, uploadProgress } from "./bucket/uploads.js";
 import { createCursorPager, detailPane, noMatch } from "./common.js";
+import { readOnlyBadge } from "./read-only.js";
 
 /** @param {import("../lib/page.js").Page} page */
 export default function objectStorePage(page) {
@@ -39,8 +40,8 @@ export default function objectStorePage(page) {
 	const linkTarget = ({ bucket, name }) =>
 		h("a", { href: withQuery(href`/objects/${bucket}`, { object: name }) }, name ? `${name} in ${bucket}` : bucket);
 
-	/** @type {(name: string, isSealed?: boolean) => import("../lib/dom.js").View} */
-	function detail(name, isSealed) {
+	/** @type {(name: string, isReadOnly?: boolean) => import("../lib/dom.js").View} */
+	function detail(name, isReadOnly) {
 		const close = button("Close", { icon: "close", iconOnly: true, kind: "quiet", small: true, href: page.link({ object: null }) });
 		const content = (/** @type {Api.StoredObject} */ object) =>
 			h(
@@ -56,7 +57,7 @@ export default function objectStorePage(page) {
 				h(
 					"div.row",
 					!object.link && button("Download", { icon: "download", href: url(objectPath(name)), download: true }),
-					!isSealed && button("Delete", { icon: "trash", onclick: () => remove(name) }),
+					!isReadOnly && button("Delete", { icon: "trash", onclick: () => remove(name) }),
 				),
 				commandLine(natsCommand("object get", [store, name])),
 			);
@@ -120,9 +121,9 @@ export default function objectStorePage(page) {
 			pageHeader({
 				title: store,
 				crumbs: [["Object stores", href`/objects`]],
-				badges: info.data?.sealed && [badge("Sealed", "info")],
+				badges: [info.data?.sealed && badge("Sealed", "info"), readOnlyBadge(info.data)],
 				description: info.data?.description,
-				actions: info.data && [
+				actions: info.data && !info.data.read_only && [
 					!info.data.sealed && button("Upload", { icon: "upload", kind: "primary", onclick: () => uploadObject(store) }),
 					menu("More actions", [
 						{ label: "Remove object store", icon: "trash", danger: true, onclick: () => removeStore(OBJECT_STORES, store) },
@@ -140,7 +141,7 @@ export default function objectStorePage(page) {
 					"div",
 					{ class: page.query.object ? "split" : undefined },
 					list(),
-					page.query.object && detail(page.query.object, data.sealed),
+					page.query.object && detail(page.query.object, data.sealed || data.read_only),
 				),
 			]),
 		];

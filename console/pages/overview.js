@@ -5,7 +5,7 @@ import { h, whenDrawn } from "../lib/dom.js";
 import { bytes, compact, count, plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
 import { currentValue, record, recordRate } from "../lib/series.js";
-import { can, session } from "../lib/session.js";
+import { can, isWholeCopy, session } from "../lib/session.js";
 import { timeChart } from "../ui/chart.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
@@ -42,7 +42,7 @@ function figures(page, { totals, is_complete }, resource) {
 				label: "Dead letters",
 				value: count(totals.dead_letters),
 				tone: totals.dead_letters > 0 && "bad",
-				hint: totals.dead_letters ? (can("change") ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
+				hint: totals.dead_letters ? (can("change") && !isWholeCopy() ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
 				href: "#/dead-letters",
 			}),
 			tile({ label: "Stations", value: count(totals.stations), hint: `${compact(totals.messages)} messages, ${bytes(totals.bytes)}`, href: "#/stations" }),
@@ -176,7 +176,7 @@ export default function overviewPage(page) {
 	return () => {
 		const resource = page.get("overview");
 		const { data } = resource;
-		if (data?.is_complete && !data.totals.stations && can("management")) {
+		if (data?.is_complete && !data.totals.stations && can("management") && !isWholeCopy()) {
 			whenDrawn(() => page.signal.aborted || go("#/start", { replace: true }));
 			return null;
 		}
@@ -189,7 +189,7 @@ export default function overviewPage(page) {
 				title: "Overview",
 				badges: data && (trouble ? badge(trouble[0], trouble[1]) : badge("In service", "good")),
 				description: `${where} · ${session.client_urls[0] ?? ""}`,
-				actions: can("management") && button("Get started", { icon: "bolt", href: "#/start" }),
+				actions: can("management") && !isWholeCopy() && button("Get started", { icon: "bolt", href: "#/start" }),
 			}),
 			loaded(resource, (overview) => [
 				figures(page, overview, resource),

@@ -4,9 +4,9 @@ import { get, runQuery } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h, redraw } from "../lib/dom.js";
 import { count, parseDuration, plural } from "../lib/format.js";
-import { spreadsheetLines } from "../lib/spreadsheet.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
+import { exportSheet } from "../ui/export.js";
 import { expressionHelp } from "../ui/expression-help.js";
 import { createForm } from "../ui/form.js";
 import { card, meter, notice, pageHeader } from "../ui/layout.js";
@@ -92,22 +92,10 @@ function cellView(json) {
 	return text.length > CELL_CHARACTERS_MAX ? `${text.slice(0, CELL_CHARACTERS_MAX)}…` : text;
 }
 
-/** @param {string} name @param {string[]} lines */
-function save(name, lines) {
-	const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(new Blob(lines)) });
-	link.click();
-	URL.revokeObjectURL(link.href);
-}
-
-/** Saves what `thebes query --spreadsheet` prints. @param {Api.QueryResult} result */
-function exportSpreadsheet({ columns, rows }) {
-	save("query.csv", spreadsheetLines(columns, rows.map((row) => columns.map((name) => String(row[name])))));
-}
-
-/** Saves what `thebes query --json` prints. @param {Api.QueryResult} result */
-function download({ columns, rows }) {
-	const lines = rows.map((row) => `{${columns.map((name) => `${JSON.stringify(name)}:${String(row[name])}`).join(",")}}\n`);
-	save("query.jsonl", lines);
+/** @param {Api.QueryResult} result @param {string} format */
+function exportRows({ columns, rows, has_more }, format) {
+	const omission = has_more && "The query has more rows: raise Most rows, or use the command line.";
+	exportSheet({ columns, rows: rows.map((row) => columns.map((name) => String(row[name]))) }, { name: "query", format, noun: "row", omission });
 }
 
 /** @param {import("../lib/page.js").Page} page @param {Api.QueryResult} result */
@@ -121,11 +109,11 @@ function resultView(page, result) {
 	}));
 	const description = `${count(result.matched)} of ${plural(result.examined, "message")} matched`;
 	const actions = [
-		button("Export CSV", { icon: "download", small: true, onclick: () => exportSpreadsheet(result) }),
-		button("Download", { icon: "download", small: true, onclick: () => download(result) }),
+		button("Export CSV", { icon: "download", small: true, onclick: () => exportRows(result, "csv") }),
+		button("Export JSON", { icon: "download", small: true, onclick: () => exportRows(result, "json") }),
 	];
 	return [
-		result.has_more && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, "The command line prints all of them."),
+		result.has_more && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, "An export has only these too. Raise Most rows; the command line prints all of them."),
 		result.incomplete > 0 &&
 			notice("warn", `In ${plural(result.incomplete, "message")} a value could not be computed and counts as NULL`, `First in ${result.first_incomplete}.`),
 		card(

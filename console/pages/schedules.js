@@ -10,6 +10,7 @@ import { card, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { createCursorPager, none } from "./common.js";
+import { mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** @param {string} station @param {Api.Schedule} entry */
@@ -40,7 +41,8 @@ export default function schedulesPage(page) {
 		const example = command("produce", [station, "hello"], { delay: "10m" });
 		const text = "A delayed message waits here until it is due. Groups do not see it before.";
 		if (!data.total) return card({}, empty({ icon: "send", title: "Nothing is scheduled", text, command: example }));
-		const mayCancel = stationOf(page).data?.rights.write;
+		const report = stationOf(page).data;
+		const mayCancel = report && mayWrite(report);
 		/** @type {import("../ui/table.js").Column<Api.Schedule>[]} */
 		const columns = [
 			{ title: "Id", cell: (entry) => entry.ref },

@@ -5,6 +5,7 @@ import { command } from "../lib/command.js";
 import { h, widget } from "../lib/dom.js";
 import { bytes, dateTime } from "../lib/format.js";
 import { href, withQuery } from "../lib/router.js";
+import { isCopy, isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { comparison } from "../ui/comparison.js";
 import { button, copyButton, menu } from "../ui/controls.js";
@@ -24,6 +25,7 @@ function stations(schema) {
 	const byStation = new Map(schema.streams.map((stream) => [stream.station, stream]));
 	/** @param {Api.SchemaUse} row */
 	const actions = (row) =>
+		!isWholeCopy() &&
 		menu(`Actions for ${row.station}`, [
 			{ label: "Change the mode", icon: "edit", onclick: () => attach(schema.name, row) },
 			{ label: "Detach", icon: "close", danger: true, onclick: () => detach(schema.name, row.station) },
@@ -33,7 +35,7 @@ function stations(schema) {
 			title: "Stations",
 			count: byStation.size,
 			flush: true,
-			actions: button("Attach", { icon: "plus", small: true, onclick: () => attach(schema.name) }),
+			actions: !isWholeCopy() && button("Attach", { icon: "plus", small: true, onclick: () => attach(schema.name) }),
 		},
 		table({
 			label: "Stations",
@@ -83,7 +85,7 @@ export default function schemaPage(page) {
 		const actions = stored && [
 			version === schema.active_version
 				? badge("Active", "good")
-				: button("Activate", { small: true, onclick: () => activate(name, version) }),
+				: !isCopy() && button("Activate", { small: true, onclick: () => activate(name, version) }),
 			text.data && copyButton(text.data.content, "Copy the text"),
 		];
 		const description =
@@ -162,7 +164,7 @@ export default function schemaPage(page) {
 				title: name,
 				crumbs: [["Schemas", href`/schemas`]],
 				badges: info.data && [badge(typeLabel(info.data.schema_type)), tagBadges(page, "schemas", name)],
-				actions: info.data && [
+				actions: info.data && !isCopy() && [
 					button("New version", { icon: "plus", kind: "primary", href: next }),
 					menu("More actions", [{ label: "Remove schema", icon: "trash", danger: true, onclick: () => removeSchema(name) }]),
 				],

@@ -3,6 +3,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
+import { isCopy } from "../lib/session.js";
 import { button, searchBox } from "../ui/controls.js";
 import { badge, card, pageHeader, status, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -44,7 +45,7 @@ export default function schemasPage(page) {
 						icon: "schema",
 						title: "No schemas yet",
 						text: "JSON Schema, protobuf, Avro or GraphQL.",
-						command: command("schema add", ["order", "order.json"]),
+						command: !isCopy() && command("schema add", ["order", "order.json"]),
 					}),
 		}),
 		pager(page, total),
@@ -57,7 +58,7 @@ export default function schemasPage(page) {
 			pageHeader({
 				title: "Schemas",
 				description: "The server checks every message of a station against its schema, whichever client sends it.",
-				actions: schemas.data && button("New schema", { icon: "plus", kind: "primary", href: href`/new-schema` }),
+				actions: schemas.data && !isCopy() && button("New schema", { icon: "plus", kind: "primary", href: href`/new-schema` }),
 			}),
 			card({ flush: true }, h("div.toolbar", searchBox(page, "Search schemas")), loaded(schemas, list)),
 		];

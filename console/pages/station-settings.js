@@ -12,7 +12,7 @@ import { badge, card, facts } from "../ui/layout.js";
 import { loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { changeStation, purgeStation, removeStation } from "./station/actions.js";
-import { acksText, figure, retentionText } from "./station/describe.js";
+import { acksText, figure, mayManage, retentionText } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** The page has its own words for these settings, and lists the others. */
@@ -21,9 +21,9 @@ const DESCRIBED = ["partitions", "storage", "acks", "retention", "max_age", "max
 
 /** @param {Api.Station} station */
 function settingsCard(station) {
-	const { settings, rights } = station;
+	const { settings } = station;
 	return card(
-		{ title: "Storage", actions: rights.manage && button("Change", { icon: "edit", small: true, onclick: () => changeStation(station) }) },
+		{ title: "Storage", actions: mayManage(station) && button("Change", { icon: "edit", small: true, onclick: () => changeStation(station) }) },
 		facts([
 			["Retention", retentionText(settings)],
 			...settingFacts(STATION_SETTINGS, settings, DESCRIBED),
@@ -115,7 +115,7 @@ export default function stationSettingsPage(page) {
 		loaded(stationOf(page), (station) => [
 			h("div.columns", settingsCard(station), checksCard(station)),
 			partitionsCard(page, station.partitions),
-			station.rights.manage && removalCard(station),
+			mayManage(station) && removalCard(station),
 		]),
 	];
 }

@@ -16,7 +16,7 @@ import { empty, loaded, noRight, payloadsHidden } from "../ui/states.js";
 import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
-import { defaultPartition, messageLink, placeOf } from "./station/describe.js";
+import { defaultPartition, mayWrite, messageLink, placeOf } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 import { produce } from "./station/produce.js";
 
@@ -42,7 +42,7 @@ function figures(station, resource) {
 			label: "Dead letters",
 			value: count(station.dead_letters),
 			tone: station.dead_letters > 0 && "bad",
-			hint: station.dead_letters ? (can("change") ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
+			hint: station.dead_letters ? (can("change") && !station.read_only ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
 			href: station.rights.read ? href`/stations/${name}/dead-letters` : undefined,
 		}),
 	]);
@@ -109,7 +109,7 @@ function groups(station) {
 		"targets",
 		"Groups",
 		all.length,
-		station.rights.read && can("change") && button("Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
+		station.rights.read && can("change") && button(station.read_only ? "Local group" : "Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
 		shown.map(view),
 		all.length > ENDS_SHOWN && h("a.small", { href: href`/groups?search=${name}` }, `${count(all.length - ENDS_SHOWN)} more`),
 		!all.length && h("p.flow-none", "No group yet. Each group receives every message until it acknowledges it."),
@@ -133,8 +133,8 @@ function newestMessages(page, station) {
 		icon: "message",
 		title: "No messages",
 		text: "Messages appear here as soon as they are stored.",
-		actions: station.rights.write && button("Produce a test message", { onclick: () => produce(station) }),
-		command: station.rights.write && station.is_station && command("produce", [name, "hello"]),
+		actions: mayWrite(station) && button("Produce a test message", { onclick: () => produce(station) }),
+		command: mayWrite(station) && station.is_station && command("produce", [name, "hello"]),
 	});
 	return card(
 		{ title: "Newest messages", flush: true, actions: button("Browse and search", { small: true, kind: "quiet", icon: "search", href: href`/stations/${name}/messages` }) },

@@ -4,7 +4,7 @@
 import { h } from "../lib/dom.js";
 import { bytes, count } from "../lib/format.js";
 import { href } from "../lib/router.js";
-import { can } from "../lib/session.js";
+import { can, isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { card, pageHeader, timeAgo } from "../ui/layout.js";
@@ -34,6 +34,7 @@ function nothingFound(page) {
 	if (page.query.search || page.query.kind || page.query.offset) {
 		return empty({ title: "No station matches", actions: button("Show all stations", { href: "#/stations" }) });
 	}
+	if (isWholeCopy()) return empty({ icon: "station", title: "No stations", text: "The stations of the writable region appear here when they are copied." });
 	if (!can("management")) return empty({ icon: "station", title: "No stations", text: "There is no station that you may use." });
 	return empty({
 		icon: "station",
@@ -53,7 +54,7 @@ export default function stationsPage(page) {
 				title: "Stations",
 				badges: list.data && h("span.counter", count(list.data.total)),
 				description: "Durable queues, and the streams of NATS clients.",
-				actions: can("management") && button("Create station", { icon: "plus", kind: "primary", onclick: createStation }),
+				actions: can("management") && !isWholeCopy() && button("Create station", { icon: "plus", kind: "primary", onclick: createStation }),
 			}),
 			card(
 				{ flush: true },

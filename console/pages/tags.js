@@ -9,6 +9,7 @@ import { card, pageHeader } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { commaList, optional } from "./common.js";
+import { isChangeable } from "./read-only.js";
 import { tagBadge } from "./tag-badges.js";
 
 /** @typedef {import("../ui/form.js").Values} Values */
@@ -77,8 +78,8 @@ const actions = (tag) =>
 		{ label: "Remove", icon: "trash", danger: true, onclick: () => remove(tag.name) },
 	]);
 
-/** @param {Api.TagList} data */
-const list = ({ tags, total }) => [
+/** @param {import("../lib/page.js").Page} page @param {Api.TagList} data */
+const list = (page, { tags, total }) => [
 	table({
 		label: "Tags",
 		rows: tags,
@@ -88,7 +89,7 @@ const list = ({ tags, total }) => [
 			{ title: "Stations", cell: (tag) => links(tag.stations, (name) => href`/stations/${name}`) },
 			{ title: "Schemas", cell: (tag) => links(tag.schemas, (name) => href`/schemas/${name}`), wide: true },
 			{ title: "Users", cell: (tag) => tag.users.join(", "), wide: true },
-			{ title: "", cell: actions, numeric: true },
+			{ title: "", cell: (tag) => isChangeable(page, "tag", tag.name) && actions(tag), numeric: true },
 		],
 		empty: empty({ icon: "tag", title: "No tags yet", command: command("tag add", ["billing", "station", "orders"]) }),
 	}),
@@ -103,6 +104,6 @@ export default function tagsPage(page) {
 			description: "A tag is a label on stations, schemas and users.",
 			actions: button("New tag", { icon: "plus", kind: "primary", onclick: () => attach() }),
 		}),
-		card({ flush: true }, loaded(page.get("tags"), list)),
+		card({ flush: true }, loaded(page.get("tags"), (data) => list(page, data))),
 	];
 }

@@ -3,7 +3,7 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
-import { can, session } from "../lib/session.js";
+import { can, isCopy, session } from "../lib/session.js";
 import { codeBlock } from "../ui/code.js";
 import { button, menu } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
@@ -183,6 +183,7 @@ function typeBadge({ user_type, view_payloads }) {
 
 /** @param {Api.User} user */
 const actions = (user) =>
+	!isCopy() &&
 	menu(`Actions for ${user.name}`, [
 		!user.is_overridden && { label: "Change the rights", icon: "edit", onclick: () => changeRights(user) },
 		!user.is_overridden && { label: "Change the password", icon: "key", onclick: () => changePassword(user.name) },
@@ -219,7 +220,7 @@ export default function usersPage(page) {
 				icon: "user",
 				title: "No stored users yet",
 				text: "Give each application a user of its own, with only the stations that it needs.",
-				command: command("user add", ["billing"], { read: "orders" }),
+				command: !isCopy() && command("user add", ["billing"], { read: "orders" }),
 			}),
 		}),
 		pager(page, total),
@@ -241,7 +242,7 @@ export default function usersPage(page) {
 			pageHeader({
 				title: "Users",
 				description: "The users that are stored in the server. Those of the configuration file are changed there.",
-				actions: users.data && [tokenTestButton(), revokeButton(), button("New user", { icon: "plus", kind: "primary", onclick: addUser })],
+				actions: users.data && [tokenTestButton(), revokeButton(), !isCopy() && button("New user", { icon: "plus", kind: "primary", onclick: addUser })],
 			}),
 			card({ flush: true }, loaded(users, list)),
 		];

@@ -53,10 +53,10 @@ export function openDialog({ title, wide, bare }, content) {
  * @template Result
  * @param {{ title: string, description?: View, fields?: Given, submit?: string, danger?: boolean, wide?: boolean,
  *   extra?: (values: ValuesOf<Given>) => View, command?: string | ((values: ValuesOf<Given>) => string | undefined), run: (values: ValuesOf<Given>) => Result,
- *   done?: string | ((values: ValuesOf<Given>, result: Awaited<Result>) => string) }} options
+ *   done?: string | ((values: ValuesOf<Given>, result: Awaited<Result>) => string), onClose?: () => void }} options
  * @returns {Promise<boolean>} whether the action was done
  */
-export async function formDialog({ title, description, fields, submit = "Save", danger, wide, extra, command, run, done }) {
+export async function formDialog({ title, description, fields, submit = "Save", danger, wide, extra, command, run, done, onClose }) {
 	const form = createForm(/** @type {Given} */ (fields ?? []));
 	let isRunning = false;
 	let isDone = false;
@@ -107,6 +107,7 @@ export async function formDialog({ title, description, fields, submit = "Save", 
 			),
 		);
 	});
+	onClose?.();
 	// An action that opens another page closes its dialog before it has returned.
 	await running;
 	return isDone;

@@ -5,6 +5,7 @@ import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { bytes, duration, durationOption, parseDuration, parseSize } from "../../lib/format.js";
 import { go, href } from "../../lib/router.js";
+import { isWholeCopy } from "../../lib/session.js";
 import { button, searchBox } from "../../ui/controls.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { card, pageHeader, status } from "../../ui/layout.js";
@@ -130,7 +131,7 @@ export function storeList(page, kind, columns) {
 	/** @type {(store: Api.Bucket) => string} */
 	const link = (store) => href`/${kind.route}/${store.name}`;
 	return [
-		pageHeader({ title: kind.title, description: kind.purpose, actions: [add()] }),
+		pageHeader({ title: kind.title, description: kind.purpose, actions: !isWholeCopy() && add() }),
 		card(
 			{ flush: true },
 			h("div.toolbar", searchBox(page, `Search ${kind.title.toLowerCase()}`)),
@@ -159,7 +160,7 @@ export function storeList(page, kind, columns) {
 								icon: kind.icon,
 								title: `No ${kind.noun}s yet`,
 								text: kind.purpose,
-								command: kind === BUCKETS ? command("kv add", ["NAME"]) : natsCommand("object add", ["NAME"]),
+								command: !isWholeCopy() && (kind === BUCKETS ? command("kv add", ["NAME"]) : natsCommand("object add", ["NAME"])),
 							}),
 				}),
 				pager(page, data.total),

@@ -4,7 +4,6 @@ import { path, url } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime } from "../../lib/format.js";
-import { can } from "../../lib/session.js";
 import { commandLine } from "../../ui/code.js";
 import { button } from "../../ui/controls.js";
 import { badge, card, facts, notice } from "../../ui/layout.js";
@@ -12,6 +11,7 @@ import { headerList, payloadViewer } from "../../ui/payload.js";
 import { loaded } from "../../ui/states.js";
 import { detailPane, groupHref, journeyHref } from "../common.js";
 import { copy, drop, resend } from "./actions.js";
+import { letterRights } from "./rights.js";
 
 /** @type {Record<string, {label: string, tone: import("../../ui/layout.js").Tone, hint: string, sentence: string}>} */
 export const CAUSES = {
@@ -40,16 +40,17 @@ export function letterDetail(page, id) {
 
 	/** @param {Api.DeadLetter} letter */
 	function content(letter) {
-		const choice = { station, ids: [letter.ref], count: 1, hasNoGroup: !letter.group };
+		const { mayChange, isReadOnly } = letterRights(page, letter.group);
+		const choice = { station, ids: [letter.ref], count: 1, hasNoGroup: !letter.group, isReadOnly };
 		const place = { station, partition: letter.partition, seq: letter.seq };
 		return h(
 			"div.stack",
 			notice("bad", CAUSES[letter.cause]?.sentence ?? letter.cause, letter.reason && h("span.break", letter.reason)),
 			h(
 				"div.row",
-				can("change") && button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),
-				can("change") && button("Copy", { icon: "copy", small: true, onclick: () => copy(choice) }),
-				can("change") && button("Drop", { icon: "trash", small: true, onclick: () => drop({ ...choice, onDone: close }) }),
+				mayChange && button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),
+				mayChange && !isReadOnly && button("Copy", { icon: "copy", small: true, onclick: () => copy(choice) }),
+				mayChange && button("Drop", { icon: "trash", small: true, onclick: () => drop({ ...choice, onDone: close }) }),
 				button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
 			),
 			facts([

@@ -13,13 +13,14 @@ export const flowHref = (name) => href`/flows/${name}`;
 const STATES = {
 	running: ["Running", "good"],
 	paused: ["Paused", "info"],
+	standby: ["Standby", "info"],
 	starting: ["Starting", "info"],
 	waiting: ["Waiting", "bad"],
 	unknown: ["Not known", "warn"],
 };
 
-/** @param {{state: string}} flow or one of its partitions */
-export const flowState = ({ state }) => STATES[state] ?? STATES.unknown;
+/** @param {{state: string, standby?: boolean}} flow or one of its partitions */
+export const flowState = ({ state, standby }) => STATES[standby ? "standby" : state] ?? STATES.unknown;
 
 /** @type {(place: string) => boolean} False for a connector, and for a name with expressions. */
 export const isStation = (place) => !/[:{]/.test(place);

@@ -36,12 +36,14 @@ export function findingList(page, findings, group) {
 	/** @param {Api.GroupFinding} finding */
 	function actions({ check, partition, seq = 0 }) {
 		const place = { station, partition, seq };
+		const mayChange = can("change") && !group?.read_only;
 		return [
-			check === "paused" && can("change") && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
+			check === "paused" && mayChange && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
 			seq > 0 && can("payloads") && button("Open the message", { icon: "message", small: true, href: messageHref(place) }),
 			seq > 0 && can("payloads") && button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
-			seq > 0 && group && check !== "flow_waits" && can("change") && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
-			seq > 0 && giveUpButton(place, name),
+			seq > 0 && group && check !== "flow_waits" && mayChange && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
+			seq > 0 && mayChange && giveUpButton(place, name),
+			check === "copy_stale" && can("management") && button("Region", { icon: "map", small: true, href: "#/region" }),
 			check === "no_leader" && button("Cluster", { icon: "cluster", small: true, href: "#/cluster" }),
 		];
 	}

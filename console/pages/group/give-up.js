@@ -58,6 +58,6 @@ export function holdingGroups(page, station, place) {
 		const first = page.get(route, { cursor: `${partition}:${seq}`, limit: 1 }, { every: 5000 }).data?.messages[0];
 		if (first?.seq !== seq || first.partition !== partition) return null;
 		const link = h("a.name", { href: groupHref(place.station, group) }, group);
-		return h("div.spread", { key: group }, h("span", "Not acknowledged by ", link), giveUpButton(place, group));
+		return h("div.spread", { key: group }, h("span", "Not acknowledged by ", link), station.group_states?.[group] !== "standby" && giveUpButton(place, group));
 	});
 }

@@ -11,7 +11,8 @@ import { headerList, payloadViewer, SHOWN_BYTES } from "../../ui/payload.js";
 import { loaded } from "../../ui/states.js";
 import { messagePane } from "../common.js";
 import { holdingGroups } from "../group/give-up.js";
-import { placeOf } from "../station/describe.js";
+import { mayWrite, placeOf } from "../station/describe.js";
+import { republish } from "./republish.js";
 
 /** @param {import("../../lib/page.js").Page} page @param {Api.Station} station */
 export function messageDetail(page, station) {
@@ -33,6 +34,7 @@ export function messageDetail(page, station) {
 			message.id && ["Id", h("code", message.id)],
 			message.schema && ["Schema", `${message.schema.name}, version ${message.schema.version}`],
 		]),
+		mayWrite(station) && h("div.row", button("Publish again", { icon: "send", small: true, onclick: () => republish(station, message) })),
 		holdingGroups(page, station, { station: name, partition: message.partition, seq: message.seq }),
 		payloadViewer(place, message, {
 			download: url(`${route}/payload`, { partition }),

@@ -46,6 +46,12 @@ export function figure(number, tone) {
 	return h("span", { class: number ? tone && `toned ${tone}` : "muted" }, count(number));
 }
 
+/** @param {Api.Station} station */
+export const mayWrite = ({ rights, read_only }) => rights.write && !read_only;
+
+/** @param {Api.Station} station */
+export const mayManage = ({ rights, read_only }) => rights.manage && !read_only;
+
 /** Names a message as the commands do. @param {{ partition: number, seq: number }} message @param {Api.Station} station */
 export const placeOf = ({ partition, seq }, station) => (station.partitions.length > 1 ? `${partition}:${seq}` : String(seq));
 

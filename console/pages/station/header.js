@@ -7,9 +7,10 @@ import { href } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { button, menu } from "../../ui/controls.js";
 import { badge, notice, pageHeader, tabs } from "../../ui/layout.js";
+import { readOnlyBadge } from "../read-only.js";
 import { tagBadges } from "../tag-badges.js";
 import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
-import { acksBadge, retentionText, troubleBadge } from "./describe.js";
+import { acksBadge, mayManage, mayWrite, retentionText, troubleBadge } from "./describe.js";
 import { produce } from "./produce.js";
 import { showCode } from "./snippets.js";
 
@@ -20,11 +21,10 @@ export const stationOf = (page) => page.get(path("stations/{station}", page.para
 
 /** @param {Api.Station} station */
 function actions(station) {
-	const { write, manage } = station.rights;
 	return [
 		can("change") && button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
-		write && button("Produce", { icon: "send", kind: "primary", onclick: () => produce(station) }),
-		menu("More actions", manage ? [
+		mayWrite(station) && button("Produce", { icon: "send", kind: "primary", onclick: () => produce(station) }),
+		menu("More actions", mayManage(station) ? [
 			{ label: "Change settings", icon: "edit", onclick: () => changeStation(station) },
 			{ label: "Purge messages", icon: "close", onclick: () => purgeStation(station) },
 			{ label: "Remove station", icon: "trash", danger: true, onclick: () => removeStation(station) },
@@ -61,7 +61,7 @@ export function stationHeader(page, current) {
 		pageHeader({
 			title: name,
 			crumbs: [["Stations", "#/stations"]],
-			badges: station && [troubleBadge(station.status), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
+			badges: station && [troubleBadge(station.status), readOnlyBadge(station), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
 			description: station && summary(station),
 			actions: station && actions(station),
 		}),

@@ -75,6 +75,9 @@ bool region_allows(const struct auth_session *user);
 bool region_is_read_only(
 	const struct stations *t, const struct catalogue *catalogue, struct slice account, struct slice stream);
 
+/* Returns the name of the role if the account is read-only here, else NULL. *is_partial: some stations stay writable. */
+const char *region_read_only_role(const struct catalogue *catalogue, struct slice account, bool *is_partial);
+
 /* ---- requests that change the role (commands.c): they change `s`, or return false with *e set ---- */
 
 struct region_request {

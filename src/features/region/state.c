@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The object with the role of an account, and the names of its stations. */
+/* Every node must know whether an account is writable here. An object of the catalogue has its role, and the names of its
+ * copied stations. */
 #include "region_internal.h"
 
 #include "thebes/station_inbox.h"
@@ -132,6 +133,19 @@ bool region_is_read_only(
 		region_role_is_frozen(s.role) && (stream.n == 0 || globs_match_stream(buf_slice(&s.stations), stream));
 	region_state_deinit(&s);
 	return is;
+}
+
+const char *region_read_only_role(const struct catalogue *catalogue, struct slice account, bool *is_partial)
+{
+	struct region_state s;
+	region_state_load(&s, catalogue, account);
+	const char *role = region_role_is_frozen(s.role) ? region_role_name(s.role) : NULL;
+
+	*is_partial = true;
+	for (struct slice left = buf_slice(&s.stations), glob; stored_user_next_glob(&left, &glob);)
+		*is_partial &= !slice_eq(glob, SLICE("*"));
+	region_state_deinit(&s);
+	return role;
 }
 
 /* ---- names of stations ---- */

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes for logins, and what a client needs to know about the node that serves it. */
+/* A client must log in, and learn its rights and the state of the node before it offers an action. These routes do both. */
 #include "web_internal.h"
 
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_resume.h"
 #include "thebes/auth_viewer.h"
+#include "thebes/region.h"
 #include "thebes/stored_user.h"
 
 /* ---- the session ---- */
@@ -59,6 +60,25 @@ static void session_print_health(struct buf *b, const struct monitor *m)
 	json_end_object(b);
 }
 
+/* Every user gets it, so it names neither the other region nor a station. */
+static void session_print_read_only(struct buf *b, const struct monitor *m, struct slice account)
+{
+	bool is_partial;
+	const char *role = m->store.catalogue ? region_read_only_role(m->store.catalogue, account, &is_partial) : NULL;
+	if (!role) return;
+	json_begin_object(b, "read_only");
+	json_put_str(b, "role", role);
+	json_put_bool(b, "partial", is_partial);
+	json_end_object(b);
+}
+
+void web_mark_read_only(const struct web_call *c, json_t *answer, const char *stream)
+{
+	const struct monitor_store *store = &c->parts->monitor->store;
+	if (region_is_read_only(store->stations, store->catalogue, c->client.account->name, slice_of_str(stream)))
+		reply_set(answer, "read_only", json_true());
+}
+
 static void session_reply(struct web_call *c, struct slice token)
 {
 	static const char *const logins[] = { [CALL_BY_NOTHING] = "anonymous",
@@ -90,6 +110,7 @@ static void session_reply(struct web_call *c, struct slice token)
 	session_print_urls(&b, c);
 	json_put_u64(&b, "max_payload", web_payload_bytes_max(c));
 	session_print_health(&b, m);
+	session_print_read_only(&b, m, s->account->name);
 	json_end_object(&b);
 	web_reply_text(c, 200, buf_slice(&b));
 	buf_deinit(&b);

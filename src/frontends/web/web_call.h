@@ -41,6 +41,8 @@ static inline bool web_has_ended(const struct web_call *c) { return c->exchange 
 
 enum { WEB_SUBJECT_BYTES_MAX = 2048 };
 uint64_t web_payload_bytes_max(const struct web_call *c); /* of a message with its headers, in the caller's account */
+/* Sets the member "read_only" if the stream is the copy of one in another region, or is fenced. Needs JetStream. */
+void web_mark_read_only(const struct web_call *c, json_t *answer, const char *stream);
 
 /* Allocates c->state, zeroed, once for a call. `deinit` may be NULL; it does not free the state itself. */
 void *web_state(struct web_call *c, size_t bytes, void (*deinit)(void *state));

@@ -26,7 +26,7 @@ def test_a_query_shows_exact_rows_or_why_it_has_none(make_site, visit):
     check_accessibility(page)
     assert str(2**63 + 1) in run_shown(site, main)
     with page.expect_download() as saved:
-        press(page, "Download")
+        press(page, "Export JSON")
     assert json.loads(saved.value.path().read_text().splitlines()[0]) == {"key": MARKUP, "n": 2, "total": 2**63 + 1}
 
     page.reload()
@@ -45,11 +45,21 @@ def test_a_query_shows_exact_rows_or_why_it_has_none(make_site, visit):
 def test_the_export_has_the_bytes_of_the_command_for_spreadsheets(make_site, visit):
     site = make_site()
     site.cli("station", "add", "cells")
-    produce(site, "cells", [json.dumps({"a": value}) for value in ("=1+1", -5, "-5", " @a", "\t1", "\uff1d1", 'a;"b"', "", None, True, {"b": [1, 2]}, 2**70)])
+    produce(site, "cells", [json.dumps({"a": value}) for value in ("=1+1", -5, "-5", " @a", "\t1", "\uff1d1", 'a;"b"', "", None, True, {"b": [1, 2]}, 2**70, "007", "1" * 16, "12")])
     page = visit(site, "/query?from=cells")
     fill(page, {"Select": "a = payload.a"})
     press(page, "Run")
     with page.expect_download() as saved:
         press(page, "Export CSV")
     exported = saved.value.path().read_text()
-    assert exported.startswith("a\n'=1+1\n-5\n'-5\n") and exported == site.cli("query", "cells", "--select", "a = payload.a", "--spreadsheet")
+    assert exported.startswith("\ufeffa\n'=1+1\n-5\n'-5\n") and exported.endswith(f"\n{2**70}\n'007\n'{'1' * 16}\n12\n")
+    assert exported == site.cli("query", "cells", "--select", "a = payload.a", "--spreadsheet")
+    expect(page.locator(".toasts")).to_contain_text("numbers of more than 15 digits")
+
+    page.goto(f"{site.base}#/stations")
+    page.goto(f"{site.base}#/query?from=cells&select=a%20%3D%20payload.a&limit=2")
+    press(page, "Run")
+    with page.expect_download() as saved:
+        press(page, "Export CSV")
+    assert (saved.value.suggested_filename, saved.value.path().read_text()) == ("query-partial.csv", "a\n'=1+1\n-5\n")
+    expect(page.locator(".toasts")).to_contain_text("Only a part: exported 2 rows")

@@ -180,7 +180,7 @@ def test_a_text_stays_a_text_in_a_spreadsheet(shop):
     words = ("query", "cells", "--select", '"=a" = payload.a')
     code, out, err = run(shop, *words, "--spreadsheet")
     assert (code, err) == (0, "") and '"a;=1"' in out
-    assert [cell for cell, in csv.reader(io.StringIO(out))] == ["'=a", *(f"'{text}" for text in formulas), *others, "-5", "-0.5"]
+    assert [cell for cell, in csv.reader(io.StringIO(out))] == ["\ufeff'=a", *(f"'{text}" for text in formulas), *others, "-5", "-0.5"]
     code, out, err = run(shop, *words, "--csv")
     assert [cell for cell, in csv.reader(io.StringIO(out))] == ["=a", *formulas, *others, "-5", "-0.5"]
     assert code == 0 and "9 of these texts for a formula: use --spreadsheet" in err and "\na;=1\n" in out

@@ -109,6 +109,14 @@ static bool text_is_like_formula(struct slice text)
 	return false;
 }
 
+/* Returns true for digits that a spreadsheet would change: it drops leading zeros, and rounds to 15 digits. */
+static bool text_is_fragile_number(struct slice text)
+{
+	for (size_t i = 0; i < text.n; i++)
+		if (text.p[i] < '0' || text.p[i] > '9') return false;
+	return text.n > 15 || (text.n > 1 && text.p[0] == '0');
+}
+
 /* RFC 4180. An empty text has quotes, which NULL has not. Some spreadsheets divide cells at semicolons. */
 static void sheet_add_csv_cell(struct query_sheet *s, struct slice text, bool is_text)
 {
@@ -117,7 +125,7 @@ static void sheet_add_csv_cell(struct query_sheet *s, struct slice text, bool is
 	bool is_quoted = text.n == 0 || (s->is_for_spreadsheet && slice_find(text, ';') >= 0);
 	for (size_t i = 0; i < text.n; i++) is_quoted |= text.p[i] < ' ' || text.p[i] == ',' || text.p[i] == '"';
 	if (is_quoted) buf_append_byte(to, '"');
-	if (is_like_formula && s->is_for_spreadsheet) buf_append_byte(to, '\'');
+	if (s->is_for_spreadsheet && (is_like_formula || (is_text && text_is_fragile_number(text)))) buf_append_byte(to, '\'');
 	s->formula_count += is_like_formula && !s->is_for_spreadsheet;
 	for (size_t i = 0; i < text.n; i++) {
 		if (text.p[i] == '"') buf_append_byte(to, '"');
@@ -155,6 +163,18 @@ static void sheet_add_line(struct query_sheet *s, struct slice row)
 	buf_append_byte(&s->out, '\n');
 }
 
+/* Excel reads a file as UTF-8 only after a byte order mark. */
+static void sheet_add_encoding_mark(struct query_sheet *s, const struct query *q)
+{
+	bool is_ascii = true;
+	for (size_t i = 0; is_ascii && i <= query_progress(q).row_count; i++) {
+		sheet_add_line(s, i ? query_row(q, i - 1) : SLICE_NULL);
+		for (size_t at = 0; at < s->out.n; at++) is_ascii &= s->out.p[at] < 0x80;
+		buf_clear(&s->out);
+	}
+	if (!is_ascii) buf_append_str(&s->out, "\xef\xbb\xbf");
+}
+
 static int query_print(const struct query *q, const struct options *o)
 {
 	size_t count = query_progress(q).row_count;
@@ -165,6 +185,7 @@ static int query_print(const struct query *q, const struct options *o)
 	s.widths = mem_zalloc(json_array_size(s.columns) * sizeof *s.widths);
 	for (size_t i = 0; i < count && !o->json && !s.is_csv; i++, buf_clear(&s.out))
 		sheet_add_line(&s, query_row(q, i));
+	if (s.is_for_spreadsheet) sheet_add_encoding_mark(&s, q);
 	if (!o->json) sheet_add_line(&s, SLICE_NULL);
 	stop_catch_signals();
 	for (size_t i = 0; i < count && status == EXIT_DONE; i++) {

@@ -4,16 +4,18 @@
 
 /* ---- answers ---- */
 
-static json_t *group_report_of(json_t *answer)
+static json_t *group_report_of(const struct web_call *c, json_t *answer)
 {
 	json_t *report = json_incref(json_object_get(answer, "group")), *findings = group_findings_of(answer);
 	if (reply_field(answer, "clients"))
 		(void)json_object_set(report, "connections", reply_field(answer, "clients"));
 	if (findings) reply_set(report, "findings", findings);
+	if (!reply_flag(report, "local"))
+		web_mark_read_only(c, report, reply_text(json_array_get(reply_field(report, "partitions"), 0), "stream"));
 	return report;
 }
 
-void group_show(struct web_call *c, json_t *answer) { web_reply(c, group_report_of(answer)); }
+void group_show(struct web_call *c, json_t *answer) { web_reply(c, group_report_of(c, answer)); }
 void group_show_page(struct web_call *c, json_t *answer)
 {
 	call_reply_page(c, "groups", json_object_get(answer, "groups"));
@@ -27,7 +29,7 @@ void group_show_removed(struct web_call *c, json_t *answer)
 
 static void group_show_added(struct web_call *c, json_t *answer)
 {
-	web_reply_status(c, reply_flag(answer, "created") ? 201 : 200, group_report_of(answer));
+	web_reply_status(c, reply_flag(answer, "created") ? 201 : 200, group_report_of(c, answer));
 }
 
 /* ---- bodies. A function that returns false has ended the call ---- */

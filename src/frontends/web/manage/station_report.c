@@ -114,5 +114,6 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 		report_add_group_states(report, json_object_get(json_array_get(infos, i), "group_states"));
 	}
 	json_decref(groups);
+	web_mark_read_only(c, report, reply_text(first, "config.name"));
 	return report;
 }

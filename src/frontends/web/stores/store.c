@@ -65,13 +65,20 @@ bool store_fail_answer(struct store *s, json_t *answer)
 
 /* ---- one store ---- */
 
+static json_t *store_report_new(const struct web_call *c, enum store_kind kind, json_t *info)
+{
+	json_t *store = store_describe(kind, info);
+	web_mark_read_only(c, store, reply_text(info, "config.name"));
+	return store;
+}
+
 static void store_answered(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct store *s = c->state;
 	(void)tag;
 	if (store_fail_answer(s, answer)) return;
 	bool has_info = reply_field(answer, "config") != NULL;
-	web_reply(c, has_info ? store_describe(s->kind, answer) : json_pack("{s:b}", "success", true));
+	web_reply(c, has_info ? store_report_new(c, s->kind, answer) : json_pack("{s:b}", "success", true));
 }
 
 static void store_ask(struct web_call *c, enum store_kind kind, const char *request)
@@ -141,7 +148,7 @@ static void list_info_answered(struct web_call *c, json_t *info, size_t index)
 	else if (reply_field(info, "error"))
 		reply_set(row, "error", json_string(reply_text(info, "error.description")));
 	else
-		(void)json_array_set_new(l->page, index, store_describe(l->kind, info));
+		(void)json_array_set_new(l->page, index, store_report_new(c, l->kind, info));
 	list_end_request(c);
 }
 

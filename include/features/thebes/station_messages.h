@@ -24,7 +24,8 @@ struct republication {
 };
 /* `config` is that of the stream, `stored` the member "message" of a get, and `id` the new message's, or empty. Returns NULL,
  * or the reason against it, as the words after the stream's name. */
-const char *republication_prepare(struct republication *r, struct json_t *config, struct json_t *stored, struct slice id);
+const char *republication_prepare(
+	struct republication *r, struct json_t *config, struct json_t *stored, struct slice id);
 void republication_deinit(struct republication *r);
 
 struct delivery {

@@ -62,11 +62,11 @@ struct monitor {
 	const struct http *web; /* the port of the console; NULL: there is none */
 	uint64_t web_event_stream_count;
 	/* private */
-	struct history_sampler *sampler; /* owned; NULL: no history is recorded */
-	struct recorder *recorder;       /* owned: of the timeline; may be NULL */
+	struct history_sampler *sampler;       /* owned; NULL: no history is recorded */
+	struct recorder *recorder;             /* owned: of the timeline; may be NULL */
 	struct history_copies *history_copies; /* owned: of the other nodes; may be NULL */
-	struct system *system;           /* owned */
-	struct list runs;                /* of report_run.link */
+	struct system *system;                 /* owned */
+	struct list runs;                      /* of report_run.link */
 	struct io_timer run_timer;
 	unsigned long_page_count;
 };

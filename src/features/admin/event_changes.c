@@ -18,7 +18,8 @@ static struct slice entry_request_details(const json_t *entry)
 	size_t last = details.n;
 	while (last >= 2 && !slice_has_prefix(slice_from(details, last - 2), SLICE(", "))) last--;
 	if (last < 2) last = 0;
-	const bool is_result = slice_has_prefix(slice_from(details, last), is_purge ? SLICE("purged ") : SLICE("reset_seq "));
+	const bool is_result =
+		slice_has_prefix(slice_from(details, last), is_purge ? SLICE("purged ") : SLICE("reset_seq "));
 	return is_result ? slice_first(details, last ? last - 2 : 0) : details;
 }
 
@@ -31,7 +32,8 @@ static uint64_t entry_purged_count(const json_t *entry)
 
 static json_t *entry_change_name(const json_t *entry)
 {
-	static const char *const members[] = { "action", "kind", "name", "group", "user", "client", "address", "outcome" };
+	static const char *const members[] = { "action", "kind", "name", "group", "user", "client", "address",
+		"outcome" };
 	struct buf text = { 0 };
 	for (size_t i = 0; i < COUNT_OF(members); i++) buf_printf(&text, "%s\n", reply_text(entry, members[i]));
 	buf_append_slice(&text, entry_request_details(entry));
@@ -126,8 +128,8 @@ static void event_describe(json_t *event)
 	if (reply_field(event, "entry")) {
 		change_print(&text, event);
 	} else if (parts) {
-		buf_printf(&text, "node %s now leads station %s", reply_text(event, "node"),
-			reply_text(event, "station"));
+		buf_printf(
+			&text, "node %s now leads station %s", reply_text(event, "node"), reply_text(event, "station"));
 		event_print_partitions(&text, event);
 	}
 	if (text.n) reply_set(event, "text", json_text_new(buf_slice(&text)));

@@ -113,7 +113,8 @@ static int history_print_answer(const struct options *o, const json_t *answer)
 		const char *node = json_string_value(json_array_get(missing, i));
 		const char *until = node ? history_copied_until(answer, node) : NULL;
 		if (until)
-			output_line("incomplete: node %s is down; another node has copied its figures until %.19sZ", node, until);
+			output_line("incomplete: node %s is down; another node has copied its figures until %.19sZ",
+				node, until);
 		else if (node)
 			output_line("incomplete: node %s is down, or has no history", node);
 	}

@@ -74,7 +74,7 @@ bool series_key_is(const struct history_series *s, history_key_fn *test, const v
 
 /* Appends a block with the whole recording, or with its unsaved samples, which then count as saved. */
 void series_record_append(struct buf *to, struct history_series *s, bool is_whole);
-must_check bool series_record_load(struct history_table *t, struct slice body); /* false: it is invalid */
+must_check bool series_record_load(struct history_table *t, struct slice body);        /* false: it is invalid */
 void recording_encode_after(const struct recording *r, uint64_t tick, struct buf *to); /* see history_node_encode */
 
 /* ---- sum.c ---- */

@@ -125,7 +125,8 @@ static void sheet_add_csv_cell(struct query_sheet *s, struct slice text, bool is
 	bool is_quoted = text.n == 0 || (s->is_for_spreadsheet && slice_find(text, ';') >= 0);
 	for (size_t i = 0; i < text.n; i++) is_quoted |= text.p[i] < ' ' || text.p[i] == ',' || text.p[i] == '"';
 	if (is_quoted) buf_append_byte(to, '"');
-	if (s->is_for_spreadsheet && (is_like_formula || (is_text && text_is_fragile_number(text)))) buf_append_byte(to, '\'');
+	if (s->is_for_spreadsheet && (is_like_formula || (is_text && text_is_fragile_number(text))))
+		buf_append_byte(to, '\'');
 	s->formula_count += is_like_formula && !s->is_for_spreadsheet;
 	for (size_t i = 0; i < text.n; i++) {
 		if (text.p[i] == '"') buf_append_byte(to, '"');

@@ -9,8 +9,8 @@ static int republish_print(const struct options *o, const struct station_found *
 	const bool is_duplicate = reply_flag(ack, "duplicate");
 	const char *outcome = is_duplicate ? "not stored: it is a duplicate of" : "stored as";
 	if (o->json) {
-		json_t *result = json_pack("{s:i,s:I,s:b}", "partition", (int)partition, "seq", reply_number(ack, "seq"),
-			"duplicate", is_duplicate);
+		json_t *result = json_pack("{s:i,s:I,s:b}", "partition", (int)partition, "seq",
+			reply_number(ack, "seq"), "duplicate", is_duplicate);
 		(void)output_json(result);
 		json_decref(result);
 	} else if (f->count > 1) {
@@ -58,8 +58,8 @@ static int republish_run(struct nats_conn *conn, const struct options *o, const 
 	if (stream_keeps_nothing(info))
 		return cli_fail(o, "nothing was stored: %s keeps messages only for its groups, and has none", f->label);
 
-	json_t *answer = api_try(
-		conn, o, json_pack("{s:I}", "seq", (json_int_t)ref.id), &failure, "STREAM.MSG.GET.%s", stream);
+	json_t *answer =
+		api_try(conn, o, json_pack("{s:I}", "seq", (json_int_t)ref.id), &failure, "STREAM.MSG.GET.%s", stream);
 	if (!answer) return cli_fail(o, "%s", failure.text);
 
 	struct republication r = { 0 };

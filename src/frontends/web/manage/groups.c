@@ -11,7 +11,8 @@ static json_t *group_report_of(const struct web_call *c, json_t *answer)
 		(void)json_object_set(report, "connections", reply_field(answer, "clients"));
 	if (findings) reply_set(report, "findings", findings);
 	if (!reply_flag(report, "local"))
-		web_mark_read_only(c, report, reply_text(json_array_get(reply_field(report, "partitions"), 0), "stream"));
+		web_mark_read_only(
+			c, report, reply_text(json_array_get(reply_field(report, "partitions"), 0), "stream"));
 	return report;
 }
 

@@ -124,8 +124,9 @@ static void partitions_are_joined_until_one_repeats_or_time_passes(void **state)
 	static const size_t part_counts[] = { 3, 0, 0, 0, 0 };
 	json_t *events = json_array();
 	for (size_t i = 0; i < COUNT_OF(seen); i++)
-		(void)json_array_append_new(events, json_pack("{s:I,s:i,s:s}", "ns", (json_int_t)SECONDS(seen[i].second),
-							    "partition", seen[i].partition, "change", seen[i].change));
+		(void)json_array_append_new(
+			events, json_pack("{s:I,s:i,s:s}", "ns", (json_int_t)SECONDS(seen[i].second), "partition",
+					seen[i].partition, "change", seen[i].change));
 
 	json_t *folded = timeline_fold(events), *first = json_array_get(folded, 0);
 	assert_int_equal(json_array_size(folded), COUNT_OF(part_counts));

@@ -5,7 +5,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, parseSize, sizeOption } from "../lib/format.js";
 import { href } from "../lib/router.js";
-import { can } from "../lib/session.js";
+import { can, isCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, menu } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
@@ -66,6 +66,7 @@ const removeQuota = (quota) =>
 /** @param {Api.Quota} quota */
 const actions = (quota) =>
 	quota.source === (can("system") ? "operator" : "account") &&
+	!isCopy() &&
 	menu(`Actions for the quota of ${titleOf(quota)}`, [
 		{ label: "Change", icon: "edit", onclick: () => setQuota(quota) },
 		{ label: "Remove", icon: "trash", danger: true, onclick: () => removeQuota(quota) },
@@ -114,7 +115,7 @@ export default function quotasPage(page) {
 			pageHeader({
 				title: "Quotas",
 				description: "The rate at which an account or a user may publish to each node. Where several quotas apply, the lowest counts.",
-				actions: quotas.data && button("New quota", { icon: "plus", kind: "primary", onclick: () => setQuota() }),
+				actions: quotas.data && !isCopy() && button("New quota", { icon: "plus", kind: "primary", onclick: () => setQuota() }),
 			}),
 			card({ flush: true }, loaded(quotas, list)),
 			commandLine(command("quota ls", [])),

@@ -11,7 +11,7 @@ from steps import answer, choose, produce, submit, take
 from test_console_every_page import show
 
 REFUSED = re.compile(r"^(Create|Produce|Publish again|Pause|Resume|Reset|Settings|Change|Edit|Remove|Purge|Resend|Copy$|Drop|Delete|Give up|Upload|Attach|"
-                     r"Activate|Get started|More actions|Actions for|New (user|schema|version|bucket|object store|key))")
+                     r"Activate|Get started|More actions|Actions for|New (quota|user|schema|version|bucket|object store|key))")
 
 
 @pytest.fixture
@@ -56,7 +56,7 @@ def test_copy_is_marked_for_every_user_and_offers_no_refused_change(regions, vis
                         "/stations/orders/messages?seq=2": "Not acknowledged by", "/stations/orders/dead-letters?id=1:1": "A member refused",
                         "/stations/orders/groups/billing": "Standby", "/flows/sorter": "Standby", "/users": "clerk", "/schemas": "order",
                         "/schemas/order": "Active", "/new-schema": "This region is read-only", "/start": "This region is read-only", "/tags": "money",
-                        "/buckets": "prices", "/buckets/prices?key=tea": "3.20", "/objects/files": "Read-only"}.items():
+                        "/buckets": "prices", "/buckets/prices?key=tea": "3.20", "/objects/files": "Read-only", "/quotas": "No quotas yet"}.items():
         expect_read_only(page, route, text)
     check_accessibility(page)
     clerk = visit(west, "/", user="clerk", narrow=True)

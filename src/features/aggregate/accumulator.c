@@ -11,11 +11,11 @@
 /* Refuses a number with more bytes than it needs, so that a row has one encoding. */
 static uint64_t row_read_u64(struct row_reader *r, uint64_t max)
 {
-	const struct slice start = r->rest;
+	const size_t before_bytes = r->rest.n;
 	uint64_t value;
 	const enum err e = uvarint_take(&r->rest, &value);
-	const size_t bytes = start.n - r->rest.n;
-	if (e == OK && value <= max && (bytes == 1 || start.p[bytes - 1] != 0)) return value;
+	const size_t bytes = before_bytes - r->rest.n;
+	if (e == OK && value <= max && bytes == uvarint_put((uint8_t[VARINT_BYTES_MAX]) { 0 }, value)) return value;
 
 	*r = (struct row_reader) { .has_failed = true };
 	return 0;

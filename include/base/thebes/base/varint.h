@@ -44,7 +44,8 @@ must_check static inline enum err uvarint_take(struct slice *in, uint64_t *out)
 	struct slice rest = *in;
 	if (!uvarint_take_truncating(&rest, VARINT_BYTES_MAX, out))
 		return in->n < VARINT_BYTES_MAX ? ERR_AGAIN : ERR_CORRUPT;
-	if (in->n - rest.n == VARINT_BYTES_MAX && in->p[VARINT_BYTES_MAX - 1] > 1) return ERR_CORRUPT;
+	const bool is_longest = in->n >= VARINT_BYTES_MAX && in->n - rest.n == VARINT_BYTES_MAX;
+	if (is_longest && in->p[VARINT_BYTES_MAX - 1] > 1) return ERR_CORRUPT;
 	*in = rest;
 	return OK;
 }

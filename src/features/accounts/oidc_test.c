@@ -21,13 +21,13 @@ static void token_test_free(struct api_extension *x)
 
 /* Lists the roles up to the one that matches. The conditions for other accounts may name their people. */
 static void token_test_print_roles(
-	struct buf *b, const struct account *asker, const struct conf_oidc_provider *c, struct slice matching)
+	struct buf *b, const struct account *requester, const struct conf_oidc_provider *c, struct slice matching)
 {
 	bool matches = false;
 	json_begin_array(b, "roles");
 	for (size_t i = 0; i < c->role_count && !matches; i++) {
 		matches = slice_eq_str(matching, c->roles[i].name);
-		if (!asker->is_system && !slice_eq_str(asker->name, c->roles[i].account)) continue;
+		if (!requester->is_system && !slice_eq_str(requester->name, c->roles[i].account)) continue;
 		json_begin_object(b, NULL);
 		json_put_str(b, "name", c->roles[i].name);
 		json_put_str(b, "when", c->roles[i].when);
@@ -67,17 +67,17 @@ static void token_test_done(void *arg, const struct oidc_result *result)
 	static const char *const steps[OIDC_STEPS + 1] = { "form", "issuer", "algorithm", "signature", "audience",
 		"time", "name", "role", "account" };
 	struct token_test *t = arg;
-	const struct account *asker = t->request->account;
-	const struct oidc_provider *p = oidc_provider_find(oidc_of(asker->auth), result->who.provider);
+	const struct account *requester = t->request->account;
+	const struct oidc_provider *p = oidc_provider_find(oidc_of(requester->auth), result->who.provider);
 	struct buf b = { 0 };
 	t->check = NULL;
-	const char *why =
-		result->verdict == OIDC_ACCEPTED ? token_test_print_login(&b, asker->auth, &result->who) : result->why;
+	const char *why = result->verdict == OIDC_ACCEPTED ? token_test_print_login(&b, requester->auth, &result->who)
+							   : result->why;
 	json_put_bool(&b, "accepted", !why);
 	if (why) json_put_str(&b, "failed_check", steps[result->step]);
 	if (why) json_put_str(&b, "reason", why);
 	if (p) token_test_print_provider(&b, p);
-	if (p && result->step >= OIDC_STEP_ROLE) token_test_print_roles(&b, asker, p->conf, result->who.role);
+	if (p && result->step >= OIDC_STEP_ROLE) token_test_print_roles(&b, requester, p->conf, result->who.role);
 	if (result->claims) json_key(&b, "claims");
 	(void)json_dump_append(&b, result->claims, JSON_COMPACT);
 	api_answer(t->request, &b);

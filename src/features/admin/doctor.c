@@ -16,7 +16,7 @@ enum { FINDINGS_MAX = 1000, STATION_BYTES_MAX = 256 };
 
 struct doctor_run {
 	struct api_extension extension;
-	struct asker asker; /* its request owns this */
+	struct requester requester; /* its request owns this */
 	struct report_gathering gathering;
 	uint64_t asked_ns;
 	bool has_station, has_values, has_findings;
@@ -35,12 +35,12 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 	const json_t *details = json_object_get(entry, "details");
 	if (slice_eq_str(SLICE("region_cut_off"), doctor_member(entry, "check"))) return true; /* it names no object */
 	if (slice_eq_str(SLICE("quota_reached"), doctor_member(entry, "check")))
-		return asker_may_request(&run->asker, "THEBES.QUOTA", "LIST", NULL) &&
-		       auth_session_is_management(&run->asker.client.session);
-	if (json_object_get(details, "member") && !asker_may_see_members(&run->asker, stream)) return false;
+		return requester_may_request(&run->requester, "THEBES.QUOTA", "LIST", NULL) &&
+		       auth_session_is_management(&run->requester.client.session);
+	if (json_object_get(details, "member") && !requester_may_see_members(&run->requester, stream)) return false;
 	const char *account = doctor_member(json_object_get(entry, "account") ? entry : details, "account");
-	return asker_may_see(
-		&run->asker, account, stream, doctor_member(entry, "group"), doctor_member(details, "flow"));
+	return requester_may_see(
+		&run->requester, account, stream, doctor_member(entry, "group"), doctor_member(details, "flow"));
 }
 
 /* ---- the answer ---- */
@@ -129,7 +129,8 @@ static void put_nodes(struct buf *b, const struct doctor_run *run, const json_t 
 	json_begin_array(b, "nodes");
 	for (size_t node = 0; node < json_array_size(nodes); node++) {
 		json_t *name = json_object_get(json_array_get(nodes, node), "node");
-		const json_t *values = asker_is_operator(&run->asker) ? report_member(nodes, node, "values") : NULL;
+		const json_t *values =
+			requester_is_operator(&run->requester) ? report_member(nodes, node, "values") : NULL;
 		are_values_cut |= json_is_true(report_member(nodes, node, "values_cut"));
 		if (!report_member(nodes, node, "findings")) {
 			(void)json_array_append(silent, name);
@@ -149,7 +150,7 @@ static void put_nodes(struct buf *b, const struct doctor_run *run, const json_t 
 		json_begin_object(b, NULL);
 		json_put_str(b, "name", name);
 		json_put_bool(b, "answered", false);
-		json_put_bool(b, "is_up", node_is_up(run->asker.request->api, slice_of_str(name)));
+		json_put_bool(b, "is_up", node_is_up(run->requester.request->api, slice_of_str(name)));
 		json_end_object(b);
 	}
 	json_end_array(b);
@@ -164,7 +165,7 @@ static bool run_has_found_station(struct doctor_run *run, const json_t *nodes)
 {
 	for (size_t node = 0; node < json_array_size(nodes); node++) {
 		const char *stream = json_string_value(report_member(nodes, node, "stream"));
-		if (stream && *stream && asker_may_read(&run->asker, stream, NULL)) return true;
+		if (stream && *stream && requester_may_read(&run->requester, stream, NULL)) return true;
 	}
 	return false;
 }
@@ -172,9 +173,9 @@ static bool run_has_found_station(struct doctor_run *run, const json_t *nodes)
 static void run_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
 {
 	struct doctor_run *run = CONTAINER_OF(g, struct doctor_run, gathering);
-	struct api_request *r = run->asker.request;
+	struct api_request *r = run->requester.request;
 	struct buf fields = { 0 };
-	if (asker_is_gone(&run->asker)) {
+	if (requester_is_gone(&run->requester)) {
 		api_drop(r); /* the user or the account was removed meanwhile */
 		return;
 	}
@@ -187,7 +188,7 @@ static void run_gathered(struct report_gathering *g, json_t *nodes, json_t *miss
 		doctor_compare_clocks(
 			nodes, r->api->server_name, now_ns, io_now_precise_ns(r->api->io) - run->asked_ns);
 	json_put_time(&fields, "now", now_ns);
-	json_put_bool(&fields, "is_operator", asker_is_operator(&run->asker));
+	json_put_bool(&fields, "is_operator", requester_is_operator(&run->requester));
 	put_nodes(&fields, run, nodes, missing);
 	put_findings(&fields, run, nodes);
 	if (run->has_values) {
@@ -203,7 +204,7 @@ static void doctor_run_free(struct api_extension *x)
 {
 	struct doctor_run *run = CONTAINER_OF(x, struct doctor_run, extension);
 	report_gather_cancel(&run->gathering);
-	local_close(&run->asker.client);
+	local_close(&run->requester.client);
 	mem_free(run);
 }
 
@@ -246,7 +247,7 @@ void api_doctor(struct api_request *r)
 			json_stringn_nocheck((const char *)r->account->name.p, r->account->name.n));
 	struct doctor_run *run = NEW(struct doctor_run);
 	*run = (struct doctor_run) { .extension.free = doctor_run_free,
-		.asker.request = r,
+		.requester.request = r,
 		.gathering.done = run_gathered,
 		.has_station = station.n > 0,
 		.has_values = has_values,
@@ -254,6 +255,6 @@ void api_doctor(struct api_request *r)
 		.asked_ns = io_now_precise_ns(r->api->io) };
 	json_decref(body);
 	r->extension = &run->extension;
-	local_open(&run->asker.client, r->api->stations->locals, r->session);
+	local_open(&run->requester.client, r->api->stations->locals, r->session);
 	report_gather(r->api, &run->gathering, "doctor", question);
 }

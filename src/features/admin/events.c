@@ -22,7 +22,7 @@ enum { EVENT_SEARCHES_MAX = 16 }; /* of one account on one node */
 
 struct event_search {
 	struct api_extension extension; /* of the request, which owns it */
-	struct asker asker;
+	struct requester requester;
 	struct report_gathering gathering;
 	json_t *query, *kinds; /* owned; kinds: their names as keys, none for all */
 	uint64_t limit, audit_before;
@@ -34,14 +34,14 @@ struct event_search {
 /* Returns the page of the audit log from which it has appended events, or NULL. */
 static json_t *search_add_changes(struct event_search *s, json_t *events)
 {
-	const struct api_request *r = s->asker.request;
+	const struct api_request *r = s->requester.request;
 	struct audit_query q = {
 		.account = reply_slice(s->query, "account"), .before = s->audit_before, .limit = CHANGES_MAX
 	};
 	struct buf text = { 0 };
 	if (!(reply_count(s->query, "topics") >> TOPIC_CHANGES & 1) ||
-		!auth_session_is_management(&s->asker.client.session) ||
-		!asker_may_request(&s->asker, "THEBES.AUDIT", "LIST", NULL))
+		!auth_session_is_management(&s->requester.client.session) ||
+		!requester_may_request(&s->requester, "THEBES.AUDIT", "LIST", NULL))
 		return NULL;
 	if (!q.account.n) q.account = r->account->name;
 	json_begin(&text);
@@ -79,21 +79,21 @@ static const char *event_name(const json_t *event, const char *key)
 }
 
 /* The nodes have left out other accounts. */
-static bool asker_may_see_event(struct asker *asker, const json_t *event)
+static bool requester_may_see_event(struct requester *requester, const json_t *event)
 {
 	const struct timeline_kind *kind = timeline_kind_find(reply_slice(event, "kind"));
 	const char *stream = event_name(event, "stream");
-	if (!kind) return asker_is_operator(asker) && !auth_has_station_rights(&asker->client.session);
+	if (!kind) return requester_is_operator(requester) && !auth_has_station_rights(&requester->client.session);
 	if (kind->topic == TOPIC_CHANGES) return true; /* search_add_changes has checked */
 	if (reply_is(event, "check", "timeline_full") || reply_is(event, "check", "region_cut_off"))
 		return true; /* it names no object */
 	if (kind->topic == TOPIC_ALERTS)
-		return auth_session_is_management(&asker->client.session) &&
-		       asker_may_request(asker, "THEBES.OBJECT.STATUS", "alert", NULL);
+		return auth_session_is_management(&requester->client.session) &&
+		       requester_may_request(requester, "THEBES.OBJECT.STATUS", "alert", NULL);
 	if (kind->topic == TOPIC_RUNS || kind->topic == TOPIC_NODES || (kind->topic == TOPIC_LEADERS && !stream))
 		return true; /* the doctor shows every user which nodes are up */
-	return asker_may_see(
-		asker, event_name(event, "account"), stream, event_name(event, "consumer"), event_name(event, "flow"));
+	return requester_may_see(requester, event_name(event, "account"), stream, event_name(event, "consumer"),
+		event_name(event, "flow"));
 }
 
 static bool search_matches(struct event_search *s, const json_t *event)
@@ -101,7 +101,7 @@ static bool search_matches(struct event_search *s, const json_t *event)
 	const int64_t time_ns = reply_number(event, "ns");
 	return time_ns >= s->horizon_ns && time_ns < reply_number(s->query, "until") &&
 	       (!json_object_size(s->kinds) || json_object_get(s->kinds, reply_text(event, "kind"))) &&
-	       timeline_query_has_names_of(s->query, event) && asker_may_see_event(&s->asker, event);
+	       timeline_query_has_names_of(s->query, event) && requester_may_see_event(&s->requester, event);
 }
 
 static json_t *search_show_event(struct event_search *s, const json_t *event)
@@ -114,7 +114,7 @@ static json_t *search_show_event(struct event_search *s, const json_t *event)
 	json_t *anonymous = reply_field(event, "reason_without_member");
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		(void)json_object_set(shown, members[i], reply_field(event, members[i]));
-	if (anonymous && !asker_may_see_members(&s->asker, reply_text(event, "stream")))
+	if (anonymous && !requester_may_see_members(&s->requester, reply_text(event, "stream")))
 		reply_set(shown, "reason", json_incref(anonymous));
 	return shown;
 }
@@ -174,8 +174,8 @@ static bool search_add_page(struct event_search *s, json_t *events, const json_t
 static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
 {
 	struct event_search *s = CONTAINER_OF(g, struct event_search, gathering);
-	if (asker_is_gone(&s->asker)) {
-		api_drop(s->asker.request);
+	if (requester_is_gone(&s->requester)) {
+		api_drop(s->requester.request);
 		return;
 	}
 	const int64_t since_ns = s->horizon_ns;
@@ -190,8 +190,8 @@ static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *m
 			s, events, history_copy_choose(nodes, json_string_value(json_array_get(missing, i)), copied));
 
 	json_t *audit_page = search_add_changes(s, events), *merged = timeline_merge(events);
-	json_t *answer = json_pack("{s:b,s:o,s:o}", "enabled", s->asker.request->api->conf->history.enabled, "events",
-		search_fill_page(s, merged, s->horizon_ns > since_ns), "missing", silent);
+	json_t *answer = json_pack("{s:b,s:o,s:o}", "enabled", s->requester.request->api->conf->history.enabled,
+		"events", search_fill_page(s, merged, s->horizon_ns > since_ns), "missing", silent);
 	if (json_array_size(copied)) (void)json_object_set(answer, "copied", copied);
 	if (s->horizon_ns > since_ns) reply_set(answer, "next", search_cursor_new(s, audit_page));
 
@@ -199,7 +199,7 @@ static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *m
 	json_decref(audit_page);
 	json_decref(merged);
 	json_decref(events);
-	api_answer_report(s->asker.request, answer);
+	api_answer_report(s->requester.request, answer);
 }
 
 /* ---- the request ---- */
@@ -237,7 +237,7 @@ static void event_search_free(struct api_extension *x)
 {
 	struct event_search *s = CONTAINER_OF(x, struct event_search, extension);
 	report_gather_cancel(&s->gathering);
-	local_close(&s->asker.client);
+	local_close(&s->requester.client);
 	json_decref(s->query);
 	json_decref(s->kinds);
 	mem_free(s);
@@ -298,11 +298,11 @@ void api_history_events(struct api_request *r)
 	}
 	struct event_search *s = NEW(struct event_search);
 	*s = (struct event_search) { .extension.free = event_search_free,
-		.asker.request = r,
+		.requester.request = r,
 		.gathering.done = search_gathered,
 		.query = json_object(),
 		.kinds = json_object() };
 	r->extension = &s->extension;
-	local_open(&s->asker.client, r->api->stations->locals, r->session);
+	local_open(&s->requester.client, r->api->stations->locals, r->session);
 	if (search_parse(s, r)) report_gather(r->api, &s->gathering, "timeline", json_incref(s->query));
 }

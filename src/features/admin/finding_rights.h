@@ -6,17 +6,18 @@
 #include "thebes/api_request.h"
 #include "thebes/local.h"
 
-struct asker {
+struct requester {
 	struct api_request *request; /* borrowed */
 	struct local_client client;  /* has the current rights of the user */
 };
-bool asker_is_operator(const struct asker *asker);
-bool asker_is_gone(const struct asker *asker); /* the user or the account was removed */
+bool requester_is_operator(const struct requester *requester);
+bool requester_is_gone(const struct requester *requester); /* the user or the account was removed */
 /* `group` may be NULL in these three. Without a stream, the last two are about a node. */
-bool asker_may_request(struct asker *asker, const char *request, const char *stream, const char *group);
-bool asker_may_read(struct asker *asker, const char *stream, const char *group);
+bool requester_may_request(struct requester *requester, const char *request, const char *stream, const char *group);
+bool requester_may_read(struct requester *requester, const char *stream, const char *group);
 /* `account` is that of the finding. It and `flow` may be NULL. */
-bool asker_may_see(struct asker *asker, const char *account, const char *stream, const char *group, const char *flow);
-bool asker_may_see_members(struct asker *asker, const char *stream);
+bool requester_may_see(
+	struct requester *requester, const char *account, const char *stream, const char *group, const char *flow);
+bool requester_may_see_members(struct requester *requester, const char *stream);
 
 #endif

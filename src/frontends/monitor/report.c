@@ -5,7 +5,7 @@
 #include "report_run.h"
 
 static const struct report_row reports[] = {
-#define REPORT(name, function, layout, askers) { #name, function, REPORT_##layout, REPORT_##askers },
+#define REPORT(name, function, layout, requesters) { #name, function, REPORT_##layout, REPORT_##requesters },
 #include "reports.def"
 #undef REPORT
 };

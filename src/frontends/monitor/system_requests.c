@@ -237,7 +237,7 @@ static void resolve_server(struct question *q, const struct served_account *a, c
 	bool is_ping = slice_eq(subject_token_at(m->subject, 3), SLICE("PING"));
 	(void)a;
 	q->row = report_row_find(verb.n ? verb : SLICE("statsz"));
-	if (q->row && q->row->askers != REPORT_PUBLIC) q->row = NULL;
+	if (q->row && q->row->requesters != REPORT_PUBLIC) q->row = NULL;
 	for (size_t i = 0; i < COUNT_OF(others); i++)
 		if (slice_eq_str(verb, others[i].verb) && !(is_ping && others[i].needs_id)) q->row = others[i].row;
 	if (q->row && q->row->make == report_statsz) q->envelope = ENVELOPE_STATSZ;

@@ -97,11 +97,11 @@ static bool names_contain(struct slice names, struct slice name)
 
 /* `asked` has the names of the nodes in the survey. The node that asks may know no members, and this one may still count
  * a node as up that has just failed: so a member is missing unless it is among them. */
-static void survey_answer_make(const struct membership *m, uint64_t asker, struct slice asked, struct buf *answer)
+static void survey_answer_make(const struct membership *m, uint64_t requester, struct slice asked, struct buf *answer)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	struct reporting to = { m, answer,
-		asker == m->self || peers_have_level(m->peers, asker, INSPECTION_FORMAT_LEVEL) };
+		requester == m->self || peers_have_level(m->peers, requester, INSPECTION_FORMAT_LEVEL) };
 	struct slice offline = SLICE_NULL;
 	struct buf removed = { 0 };
 	for (unsigned i = 0; i < members->count; i++) {

@@ -114,7 +114,7 @@ static bool atomic_batch_takes(const struct atomic_batch *b, const struct batch_
 
 static bool schema_is_unchanged(const struct atomic_batch *b, struct js_error *e)
 {
-	return b->schema_stamp == station_schema_stamp(b->open.station) ||
+	return b->schema_generation == station_schema_generation(b->open.station) ||
 	       js_error_set(e, JS_SCHEMA_UNAVAILABLE, "the schema has changed during the batch: send it again");
 }
 
@@ -129,7 +129,7 @@ static bool atomic_batch_check_schema(struct atomic_batch *b, const struct msg *
 	enum admit_verdict verdict = stage_schema(s, m, &a, &e);
 	if (verdict == ADMIT_WAIT) return false;
 	station_schema_count(s, &a);
-	if (b->count == 0) b->schema_stamp = station_schema_stamp(s);
+	if (b->count == 0) b->schema_generation = station_schema_generation(s);
 	if (verdict != ADMIT_PASS) station_count_verdict(s, &a, ADMIT_REJECT);
 	if (verdict != ADMIT_PASS || !schema_is_unchanged(b, &e)) b->refusal = mem_dup(&e, sizeof e);
 	return true;

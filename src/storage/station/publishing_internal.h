@@ -80,11 +80,11 @@ struct atomic_batch {
 	struct open_batch open;
 	struct staged_msg **msgs; /* owned array of owned messages */
 	size_t count, cap;
-	uint64_t bytes;           /* of the messages, for the entry */
-	size_t charged;           /* to the account */
-	uint64_t schema_stamp;    /* with which the messages were checked */
-	struct js_error *refusal; /* owned: the answer to the commit; NULL: the messages are valid so far */
-	bool awaits_commit;       /* it is complete, and its last message waits in the backlog */
+	uint64_t bytes;             /* of the messages, for the entry */
+	size_t charged;             /* to the account */
+	uint64_t schema_generation; /* with which the messages were checked */
+	struct js_error *refusal;   /* owned: the answer to the commit; NULL: the messages are valid so far */
+	bool awaits_commit;         /* it is complete, and its last message waits in the backlog */
 };
 /* Both are like station_try_accept. */
 must_check bool atomic_batch_accept(struct station *s, const struct msg *m, struct reply_to to);

@@ -85,7 +85,7 @@ struct compiled_schema *station_ready_schema(struct station *s)
 	return is_resolved && checks->compiled && checks->compiled->state == COMPILED_READY ? checks->compiled : NULL;
 }
 
-uint64_t station_schema_stamp(struct station *s)
+uint64_t station_schema_generation(struct station *s)
 {
 	const struct stream_config *config = station_next_config(s);
 	if (!config->stages.schema.name[0] || config->allow_msg_counter) return 0;

@@ -247,7 +247,7 @@ void station_schema_turn_end(struct station *s);
 void station_schema_close(struct station *s, bool answers); /* `answers`: the messages of the backlog get errors */
 void station_schema_count(struct station *s, const struct admission *a); /* once a message */
 /* Returns a number that changes whenever the schema stage may decide differently. */
-uint64_t station_schema_stamp(struct station *s);
+uint64_t station_schema_generation(struct station *s);
 /* schema_backlog.c */
 bool station_is_releasing(const struct station *s); /* the current message comes from the backlog */
 void station_backlog_resume(struct station *s);     /* tries its first message again soon */

@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Completes command lines in real shells."""
 import os
+import re
 import subprocess
 
 COMPLETED = [
     ("thebes ", "produce"), ("thebes station ", "recover"), ("thebes station add orders --ret", "--retention"), ("thebes station add orders --retention ", "messages"),
     ("thebes server --sig", "--signal"), ("thebes server --signal ", "reload"), ("thebes check /usr/sh", "/usr/share"),
     ("thebes cluster leave /usr/sh", "/usr/share"),
-    ("thebes station create orders --ret", "--retention"), ("thebes kv ", "put"), ("thebes completion fi", "fish"), ("thebes help monit", "monitoring")]
-BASH = """source "$0"; compopt() { :; }; read -ra COMP_WORDS <<<"$1"; if [[ $1 == *" " ]]; then COMP_WORDS+=(""); fi
+    ("thebes station create orders --ret", "--retention"), ("thebes station cr", "create"), ("thebes kv ", "put"),
+    ("thebes completion fi", "fish"), ("thebes help monit", "monitoring")]
+BASH = """source "$0"; compopt() { :; }; COMP_LINE=$1; COMP_WORDS=("${@:2}")
 COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); _thebes; printf '%s\\n' "${COMPREPLY[@]}" """
 ZSH = """zmodload zsh/zpty; zpty z zsh -f -i
 zpty -w z "PS1=; autoload -Uz compinit; $1; LISTMAX=1000; print READY-\\$((6 * 7))"; zpty -r z line '*READY-42*'
@@ -20,7 +22,8 @@ def output_of(*argv, **how):
 
 
 def complete_in_bash(script, line):
-    return output_of("bash", "-c", BASH, script, line).split()
+    words = re.findall(r"[:=]+|[^ :=]+|(?<= )$", line)  # as bash divides a line
+    return output_of("bash", "-c", BASH, script, line, *words).split()
 
 
 def check_each_shell(bash, zsh, fish):

@@ -331,6 +331,7 @@ struct station_found {
 };
 enum station_find_to {
 	STATION_FIND_TO_READ,
+	STATION_FIND_TO_WRITE,
 	STATION_FIND_TO_CHANGE, /* refuses a name that is both a station and a stream */
 };
 /* Finds the station or stream of the first argument. Returns false after an error message. Call station_found_deinit

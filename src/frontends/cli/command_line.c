@@ -154,7 +154,11 @@ static const struct command *command_guess(const struct options *o, int rest_cou
 static void option_report_unknown(const struct options *o, const char *arg, const struct command *c /* may be NULL */)
 {
 	struct buf hint = { 0 };
-	help_suggest_option(&hint, arg, c);
+	const bool is_number = arg[1] >= '0' && arg[1] <= '9';
+	if (!is_number) help_suggest_option(&hint, arg, c);
+	if (is_number || (!hint.n && c && strstr(c->arguments, "TEXT")))
+		buf_append_str(&hint, "; if it is an argument, write it after the options and after --");
+
 	(void)cli_usage_error(o, "unknown option %s%s (thebes help %s lists its options)", arg, buf_str(&hint),
 		c ? c->words : "COMMAND");
 	buf_deinit(&hint);

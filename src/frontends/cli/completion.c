@@ -104,8 +104,11 @@ static void next_words_print(struct buf *out, const struct command *noun, word_f
 		const char *second = cli_command_verb(c);
 		if (!noun && cli_command_is_first_of_noun(c))
 			print(out, noun, cli_command_noun(c), second ? "several commands" : c->help);
-		if (noun && second && slice_eq(cli_command_noun(c), cli_command_noun(noun)))
-			print(out, noun, slice_of_str(second), c->help);
+		if (!noun || !second || !slice_eq(cli_command_noun(c), cli_command_noun(noun))) continue;
+
+		const char *alias = cli_command_alias(c);
+		print(out, noun, slice_of_str(second), c->help);
+		if (alias) print(out, noun, slice_of_str(alias), c->help);
 	}
 }
 
@@ -184,6 +187,57 @@ static void bash_words(struct buf *out)
 	buf_append_str(out, "\t*) value=TEXT ;;\n\tesac\n}\n\n");
 }
 
+static void bash_main(struct buf *out)
+{
+	buf_append_str(out,
+		"# Sets `typed` to the words up to the cursor. Joins the parts that bash has divided at : = and @.\n"
+		"_thebes_typed()\n"
+		"{\n"
+		"\tlocal rest=${COMP_LINE-} word i\n"
+		"\ttyped=(\"${COMP_WORDS[0]}\")\n"
+		"\tfor ((i = 1; i <= COMP_CWORD; i++)); do\n"
+		"\t\trest=${rest#*\"${COMP_WORDS[i - 1]}\"} word=${COMP_WORDS[i]}\n"
+		"\t\tif [[ -n $word && $rest == \"$word\"* ]]; then typed[-1]+=$word; else typed+=(\"$word\"); fi\n"
+		"\tdone\n"
+		"}\n"
+		"\n"
+		"_thebes()\n"
+		"{\n"
+		"\tlocal current=${COMP_WORDS[COMP_CWORD]} value='' word typed words=()\n"
+		"\t_thebes_typed\n"
+		"\tfor word in \"${typed[@]:1:${#typed[@]}-2}\"; do\n"
+		"\t\tif [[ -n $value ]]; then\n"
+		"\t\t\tvalue=''\n"
+		"\t\telif [[ $word != -* ]]; then\n"
+		"\t\t\twords+=(\"$word\")\n"
+		"\t\telif [[ $word != *=* ]]; then\n"
+		"\t\t\tword=${word#-}\n"
+		"\t\t\t_thebes_value \"${words[0]}:${word#-}\"\n"
+		"\t\tfi\n"
+		"\tdone\n"
+		"\tif [[ -z $value && ${typed[-1]} == -*=* ]]; then\n"
+		"\t\tword=${typed[-1]%%=*}\n"
+		"\t\tword=${word#-}\n"
+		"\t\t_thebes_value \"${words[0]}:${word#-}\"\n"
+		"\tfi\n"
+		"\tif [[ -n $value ]]; then\n"
+		"\t\tcurrent=${current#=}\n"
+		"\telif [[ $current == -* ]]; then\n"
+		"\t\t_thebes_options \"${words[*]}\"\n"
+		"\telse\n"
+		"\t\t_thebes_words \"${words[*]}\"\n"
+		"\tfi\n"
+		"\tCOMPREPLY=()\n"
+		"\tcase $value in\n"
+		"\tTEXT) ;;\n"
+		"\tFILE) compopt -o filenames; mapfile -t COMPREPLY < <(compgen -f -- \"$current\") ;;\n"
+		"\tDIRECTORY) compopt -o filenames; mapfile -t COMPREPLY < <(compgen -d -- \"$current\") ;;\n"
+		"\t*) mapfile -t COMPREPLY < <(compgen -W \"$value\" -- \"$current\") ;;\n"
+		"\tesac\n"
+		"}\n"
+		"complete -F _thebes thebes\n");
+}
+
 void complete_print_bash(struct buf *out)
 {
 	buf_append_str(out, "# bash completion for thebes, generated from its tables of commands and options\n"
@@ -208,37 +262,7 @@ void complete_print_bash(struct buf *out)
 	}
 	buf_append_str(out, "\t*) value='--help' ;;\n\tesac\n}\n\n");
 	bash_words(out);
-	buf_append_str(out,
-		"_thebes()\n"
-		"{\n"
-		"\tlocal current=${COMP_WORDS[COMP_CWORD]} value='' word i words=()\n"
-		"\tfor ((i = 1; i < COMP_CWORD; i++)); do\n"
-		"\t\tword=${COMP_WORDS[i]}\n"
-		"\t\tif [[ -n $value ]]; then\n"
-		"\t\t\t[[ $word == = ]] || value='' # bash divides --option=value into three words\n"
-		"\t\telif [[ $word == -* ]]; then\n"
-		"\t\t\tword=${word#-}\n"
-		"\t\t\t_thebes_value \"${words[0]}:${word#-}\"\n"
-		"\t\telse\n"
-		"\t\t\twords+=(\"$word\")\n"
-		"\t\tfi\n"
-		"\tdone\n"
-		"\tif [[ -n $value ]]; then\n"
-		"\t\tcurrent=${current#=}\n"
-		"\telif [[ $current == -* ]]; then\n"
-		"\t\t_thebes_options \"${words[*]}\"\n"
-		"\telse\n"
-		"\t\t_thebes_words \"${words[*]}\"\n"
-		"\tfi\n"
-		"\tCOMPREPLY=()\n"
-		"\tcase $value in\n"
-		"\tTEXT) ;;\n"
-		"\tFILE) compopt -o filenames; mapfile -t COMPREPLY < <(compgen -f -- \"$current\") ;;\n"
-		"\tDIRECTORY) compopt -o filenames; mapfile -t COMPREPLY < <(compgen -d -- \"$current\") ;;\n"
-		"\t*) mapfile -t COMPREPLY < <(compgen -W \"$value\" -- \"$current\") ;;\n"
-		"\tesac\n"
-		"}\n"
-		"complete -F _thebes thebes\n");
+	bash_main(out);
 }
 
 /* ---- zsh ---- */

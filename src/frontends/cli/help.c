@@ -3,12 +3,24 @@
  * from the tables: the overview, a topic, a noun, one command, and everything. An unknown word gets a suggestion. */
 #include "cli_internal.h"
 
-static const struct {
+struct synonym {
 	const char *given, *meant;
-} synonyms[] = {
+};
+
+static const struct synonym synonyms[] = {
 #define SYNONYM(given, meant) { given, meant },
+#define ALTERNATIVE(given, meant)
 #include "synonyms.def"
 #undef SYNONYM
+#undef ALTERNATIVE
+};
+
+static const struct synonym alternatives[] = {
+#define SYNONYM(given, meant)
+#define ALTERNATIVE(given, meant) { given, meant },
+#include "synonyms.def"
+#undef SYNONYM
+#undef ALTERNATIVE
 };
 
 static const struct {
@@ -265,6 +277,11 @@ void help_suggest_word(struct buf *out, const char *noun, const char *given)
 {
 	struct nearest n = nearest_to(given);
 	if (!*given) return;
+
+	/* A verb without its noun most likely means a station. */
+	const struct command *of_station =
+		noun ? NULL : cli_command_find((const char *const[]) { "station", given }, 2);
+	if (of_station) n = (struct nearest) { .word = slice_of_str(of_station->words) };
 	for (size_t i = 0; i < COUNT_OF(synonyms); i++)
 		if (strcmp(given, synonyms[i].given) == 0 && is_choice(noun, slice_of_str(synonyms[i].meant)))
 			n = (struct nearest) { .word = slice_of_str(synonyms[i].meant) };
@@ -275,7 +292,18 @@ void help_suggest_word(struct buf *out, const char *noun, const char *given)
 		nearest_check(&n, slice_of_str(cli_command_verb(c)));
 		nearest_check(&n, slice_of_str(cli_command_alias(c)));
 	}
+
 	if (n.word.n) buf_printf(out, ", did you mean %.*s?", SLICE_FMT(n.word));
+	for (size_t i = 0; i < COUNT_OF(alternatives) && !noun; i++)
+		if (strcmp(given, alternatives[i].given) == 0) buf_printf(out, " Or %s?", alternatives[i].meant);
+}
+
+/* Returns the name of the option that a synonym stands for, or the empty slice. Names have no dashes. */
+static struct slice option_of_synonym(struct slice name)
+{
+	for (const struct synonym *s = synonyms; s < synonyms + COUNT_OF(synonyms); s++)
+		if (s->given[0] == '-' && slice_eq_str(name, s->given + 2)) return slice_of_str(s->meant + 2);
+	return SLICE_NULL;
 }
 
 void help_suggest_option(struct buf *out, const char *given, const struct command *c)
@@ -284,8 +312,16 @@ void help_suggest_option(struct buf *out, const char *given, const struct comman
 	const char *equals = strchr(given, '=');
 	struct nearest n = nearest_to(given);
 	if (equals) n.given.n = (size_t)(equals - given);
-	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if (c ? cli_option_is_for(i, c->id) : cli_option_is_common(i))
-			nearest_check(&n, slice_of_str(cli_options[i].name));
+
+	/* A synonym is no typing error, so only an exact match counts. */
+	const struct slice meant = option_of_synonym(n.given);
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		const struct slice name = slice_of_str(cli_options[i].name);
+		if (!(c ? cli_option_is_for(i, c->id) : cli_option_is_common(i))) continue;
+		if (!meant.n)
+			nearest_check(&n, name);
+		else if (slice_eq(name, meant))
+			n.word = name;
+	}
 	if (n.word.n) buf_printf(out, ", did you mean --%.*s?", SLICE_FMT(n.word));
 }

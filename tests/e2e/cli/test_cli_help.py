@@ -65,10 +65,18 @@ def test_an_argument_may_be_an_alias(run):
 @pytest.mark.parametrize("line, suggested", [
     ("consume s --folow", "--follow"), ("station ls --folow", None), ("--folow tail s", "--follow"), ("--sever x station ls", "--server"),
     ("station --retension age create s", "--retention"), ("produce s --retension age", None), ("nonsense --folow", None),
-    ("kv add b --max-msgs 1", None), ("kv put b k --files x", "--file"), ("consume s --full", "--null")])
+    ("kv add b --max-msgs 1", None), ("kv put b k --files x", "--file"), ("consume s --full", "--null"),
+    ("station add x --ttl 1h", "--max-age"), ("kv add b --max-age 1h", "--ttl"), ("produce s x --ttl 1h", None)])
 def test_a_suggestion_is_an_option_of_the_command(line, suggested):
     code, _, error = thebes(*line.split())
     assert code == 2 and re.findall(r"did you mean (\S+)\?", error) == ([suggested] if suggested else [])
+
+
+@pytest.mark.parametrize("line, hint", [
+    ("ls", "did you mean station ls?"), ("create x", "did you mean station add?"), ("publish orders x", "did you mean pub? Or produce, which stores"),
+    ("subscribe orders", "Or consume"), ("kv put b k -5", "after --"), ("produce s -x", "after --")])
+def test_a_mistake_gets_a_hint(line, hint):
+    bad(thebes(*line.split()), 2, hint)
 
 
 def test_completion_in_bash(tmp_path):
@@ -79,4 +87,9 @@ def test_completion_in_bash(tmp_path):
     for line, word in COMPLETED:
         assert word in complete_in_bash(script, line), line
     assert complete_in_bash(script, "thebes clu") == ["cluster"] and "--retention" not in complete_in_bash(script, "thebes tail s --")
+    for options in ("-s 127.0.0.1:4222", "--server=nats://a:b@[::1]:4222", "--token YQ==", "--json"):
+        assert complete_in_bash(script, f"thebes {options} stat") == ["station"], options
+    assert complete_in_bash(script, "thebes -s 127.0.0.1:") == []
+    assert complete_in_bash(script, "thebes station add s --storage=") == ["file", "memory"]
+    assert complete_in_bash(script, "thebes station add s --storage=m") == ["memory"]
     bad(thebes("completion", "csh"), 2, "bash, zsh or fish")

@@ -60,7 +60,7 @@ async def test_clients_and_the_command_see_each_others_keys(make_server, connect
 
 
 def test_settings_and_mistakes(server, run):
-    assert "no buckets yet" in good(run("kv", "ls"))
+    assert "no buckets" in good(run("kv", "ls"))
     settings = ("--history", 3, "--ttl", "1m", "--max-bytes", "1MiB", "--max-value-size", 100, "--description", "é")
     (bucket,) = lines(run("kv", "add", "b", *settings, "-j"))
     assert [bucket[key] for key in ("history", "ttl", "max_bytes", "max_value_size", "description")] == [3, 60 * 10**9, 2**20, 100, "é"]
@@ -103,6 +103,7 @@ def test_users_with_few_rights(make_server):
         return thebes("kv", *words, "-s", server.url(user, "x"))
 
     good(kv("admin", "put", "secret", "k", "v"))
+    assert "or none that this user may see" in good(kv("lookup", "ls"))
     good(kv("admin", "add", "b"))
     for key in ("eu.a", "eu.gone", "us.b"):
         good(kv("writer", "put", "b", key, key))

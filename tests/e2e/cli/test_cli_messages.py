@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from cli_run import bad, good, in_pipe, is_asleep, is_full, lines
+from cli_run import bad, good, in_pipe, is_asleep, is_full, lines, thebes
 from harness import until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -312,3 +312,9 @@ def test_a_reader_that_is_gone(run):
     with open("/dev/full", "w") as full:
         process = run.spawn("station", "ls", stdout=full, stderr=subprocess.PIPE)
         assert "standard output (No space left" in process.communicate(timeout=60)[1] and process.returncode == 1
+
+
+def test_a_message_that_the_journal_refuses_names_the_limits(make_server):
+    server = make_server(jetstream=True, config="journal { slot_size: 1MB, slot_count: 4 }")
+    good(thebes("station", "add", "s", "-s", server.url()))
+    bad(thebes("produce", "s", "-s", server.url(), input="x" * 400_000), 1, "max_msg_size", "a quarter of journal.slot_size")

@@ -123,6 +123,8 @@ def test_the_right_to_read_is_enough(make_server):
     good(run("writer", "produce", "s", "x"))
     assert run("reader", "tail", "s") == (0, "x\n", "") and "Violation" not in server.log_text()
     bad(run("writer", "tail", "s", "-f"), 1, "lacks the right to read station s")
+    for command, right in (("tail", "read"), ("consume", "read"), ("produce", "write")):
+        bad(run("reader", command, "secret"), 1, f"lacks the right to {right} station secret")
     good(thebes("user", "add", "viewer", "--view", "s", "--payloads", "-s", server.url("admin", "x"), input="a-long-password\n"))
     assert thebes("tail", "s", "-s", server.url("viewer", "a-long-password")) == (0, "x\n", "")
 
@@ -157,3 +159,14 @@ def test_consume_without_a_group_names_the_one_that_it_uses(run):
     assert "group cli" in json.loads(run("consume", "s", "--json")[2])["warning"]
     good(run("produce", "s", "c"))
     assert run("consume", "s", "--group", "cli") == (0, "c\n", "") and run("consume", "s", "--from", "3") == (0, "c\n", "")
+
+
+def test_consume_without_a_group_names_its_effect_on_the_retention(run):
+    good(run("station", "add", "s", "--retention", "ack", "--group", "workers"))
+    code, _, err = run("consume", "s")
+    assert code == 0 and "holds every later message" in err and "`thebes group rm s cli`" in err
+    good(run("group", "rm", "s", "cli", "-y"))
+
+    api(run, "STREAM.CREATE.JOBS", name="JOBS", subjects=["job"], retention="workqueue")
+    code, _, err = run("consume", "JOBS")
+    assert code == 0 and "acknowledged messages are removed from stream JOBS" in err

@@ -226,7 +226,8 @@ int kv_list_buckets(struct nats_conn *conn, const struct options *o)
 		json_decref(bucket);
 	}
 
-	if (code == EXIT_DONE && !shown_count && !o->json) output_line("no buckets yet: thebes kv put BUCKET KEY TEXT");
+	if (code == EXIT_DONE && !shown_count && !o->json)
+		output_line("no buckets, or none that this user may see: see thebes help kv put");
 	json_decref(streams);
 	return code;
 }

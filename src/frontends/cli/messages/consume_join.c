@@ -242,12 +242,25 @@ static enum join_result join_partitions(struct join *j)
 	return JOINED;
 }
 
-/* A user who names no group may expect that `consume` only looks. */
+/* A user who names no group may expect that `consume` only looks. With some retentions the group also decides which
+ * messages remain. */
 static void consume_warn_of_default_group(const struct consume_run *t)
 {
 	if (t->is_temporary || option_is_given(t->o, OPTION_group)) return;
-	cli_warn(t->o, "without --group, this %s as the group %s; `thebes tail %s` shows messages and changes nothing",
-		t->o->no_ack ? "receives messages" : "acknowledges messages", t->o->group, t->group.station.word);
+
+	const struct consumer_group *g = &t->group;
+	struct buf effect = { 0 };
+	if (reply_is(g->parts[0].stream_info, "config.retention", "interest"))
+		buf_printf(&effect, ", which holds every later message in %s until you run `thebes group rm %s`",
+			g->station.label, g->words);
+	else if (reply_is(g->parts[0].stream_info, "config.retention", "workqueue"))
+		buf_printf(&effect, ", and acknowledged messages are removed from %s, a work queue", g->station.label);
+
+	cli_warn(t->o,
+		"without --group, this %s as the group %s%s; `thebes tail %s` shows messages and changes nothing",
+		t->o->no_ack ? "receives messages" : "acknowledges messages", t->o->group, buf_str(&effect),
+		g->station.word);
+	buf_deinit(&effect);
 }
 
 bool consume_join(struct consume_run *t)

@@ -102,7 +102,7 @@ static bool stream_can_delay(const struct producer *p, json_t *info)
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
-	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_READ);
+	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE);
 	if (good && f.missing) {
 		good = false;
 		(void)cli_fail(p->o,

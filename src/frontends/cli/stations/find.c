@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The streams that a NAME on the command line means, and the words for them in messages. */
+/* A NAME on the command line may mean a station with several partitions, or a plain stream. This file finds the streams,
+ * and the words for them in messages. */
 #include "cli_internal.h"
 
 #include "thebes/base/command_words.h"
@@ -66,6 +67,19 @@ bool station_found_init(
 	return good;
 }
 
+/* Either right allows finding a station, so the server's refusal names both. Keeps only the one that the command needs. */
+static void station_find_narrow_right(struct api_failure *failure, const char *right)
+{
+	static const char both[] = "read or write station ";
+	const char *at = strstr(failure->text, both);
+	if (!at) return;
+
+	struct buf text = { 0 };
+	buf_printf(&text, "%.*s%s station %s", (int)(at - failure->text), failure->text, right, at + strlen(both));
+	(void)snprintf(failure->text, sizeof failure->text, "%s", buf_str(&text));
+	buf_deinit(&text);
+}
+
 /* Producers and consumers have the shortest allow lists, and the server logs each denied request. So this process runs
  * the job. */
 bool station_find(struct station_found *f, struct nats_conn *conn, const struct options *o, enum station_find_to to)
@@ -74,6 +88,8 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 	json_t *body = station_body(o);
 	reply_set(body, "unambiguous", json_boolean(to == STATION_FIND_TO_CHANGE));
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
+	if (failure.code && to != STATION_FIND_TO_CHANGE)
+		station_find_narrow_right(&failure, to == STATION_FIND_TO_WRITE ? "write" : "read");
 	return station_found_init(f, o, result, &failure);
 }
 

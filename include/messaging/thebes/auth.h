@@ -157,6 +157,7 @@ static inline bool request_is_private(struct slice request)
 {
 	return slice_has_prefix(request, SLICE("USER.")) || slice_has_prefix(request, SLICE("THEBES.OBJECT.")) ||
 	       slice_has_prefix(request, SLICE("THEBES.FUNCTION.")) ||
+	       slice_has_prefix(request, SLICE("THEBES.QUOTA.")) ||
 	       slice_has_prefix(request, SLICE("THEBES.REGION.")) || slice_has_prefix(request, SLICE("THEBES.OIDC."));
 }
 

@@ -36,7 +36,7 @@ static struct bed *bed_of(const void *stream)
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_group_needs_confirmation(const struct group *g);
-uint64_t __wrap_group_early_ack_index(const struct group *g);
+bool __wrap_stream_has_early_acks(const struct stream *s, uint64_t up_to_ns);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
 const struct stream_config *__wrap_stream_catalogue_config(const struct stream *s);
@@ -65,7 +65,7 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 }
 
 bool __wrap_group_needs_confirmation(const struct group *g) { return (void)g, false; }
-uint64_t __wrap_group_early_ack_index(const struct group *g) { return (void)g, 0; }
+bool __wrap_stream_has_early_acks(const struct stream *s, uint64_t up_to_ns) { return (void)s, (void)up_to_ns, false; }
 
 const char *__wrap_stream_doubt(const struct stream *s)
 {

@@ -66,7 +66,7 @@ function roles({ roles: all }) {
 /** @param {Api.Client} client */
 const state = (client) =>
 	client.slowed_by
-		? twoLines(status("Slowed", "warn"), `by the quota of its ${client.slowed_by}`)
+		? twoLines(status(client.closed ? "Closed, slowed" : "Slowed", "warn"), `by the quota of its ${client.slowed_by}`)
 		: client.connected
 			? twoLines(status("Connected", "good"), ["active ", timeAgo(client.last_active)])
 			: twoLines(status(h("span", "Left ", timeAgo(client.left))), client.reason);

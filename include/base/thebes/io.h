@@ -108,6 +108,8 @@ void io_stream_acknowledge(struct io_stream *s);
 /* From now on a failed write does not end the stream: on_end comes only after the input that the kernel has received. A
  * pending write that fails ends with on_drain. */
 void io_stream_read_to_end(struct io_stream *s);
+/* Returns true if the peer's FIN or reset has arrived, even behind unread input. Costs a system call. */
+bool io_stream_has_hung_up(const struct io_stream *s);
 /* Closes the stream and drops a pending write. Only on_close follows. Idempotent. */
 void io_stream_close(struct io_stream *s);
 

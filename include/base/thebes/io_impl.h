@@ -26,7 +26,8 @@ struct io_ops {
 	enum io_write (*stream_write)(struct io_stream *s, const struct slice *v, unsigned count);
 	size_t (*stream_pending_bytes)(const struct io_stream *s);
 	void (*stream_close_write)(struct io_stream *s);
-	void (*stream_acknowledge)(struct io_stream *s); /* may be NULL */
+	void (*stream_acknowledge)(struct io_stream *s);       /* may be NULL */
+	bool (*stream_has_hung_up)(const struct io_stream *s); /* NULL: not known */
 	void (*stream_close)(struct io_stream *s);
 	void (*stream_addr)(const struct io_stream *s, bool is_peer, struct io_addr *out);
 	/* NULL without threads. */

@@ -126,6 +126,9 @@ struct conn_ops {
 	/* The conn ends without a call of the owner: at most once, and not after conn_close or conn_close_flushed.
 	 * The conn is closed when this returns; after EOF, pending output is written first. */
 	void (*on_end)(struct conn *c, enum conn_end why);
+	/* The peer of a throttled conn has closed it, and on_data still gets the waiting input. At most once, from
+	 * conn_check_hangup. May be NULL. */
+	void (*on_hangup)(struct conn *c);
 	/* A write that had to wait is complete, and no other one waits. May be NULL. */
 	void (*on_drain)(struct conn *c);
 	/* Last callback: the owner may free the memory. */
@@ -153,6 +156,8 @@ struct conn {
 	bool yields;           /* counted in net.yielding_count */
 	bool is_offloaded;     /* an I/O thread reads and writes the stream (io_threads.h) */
 	bool was_throttled;    /* counted in net.throttled_count */
+	bool has_hung_up;      /* conn_check_hangup has found the peer gone */
+	bool ends_output;      /* conn_close_write waits for pending output */
 	uint8_t postponed_end; /* with input_ended while it is open: the enum conn_end that follows the saved input */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
@@ -217,6 +222,9 @@ void conn_stall(struct conn *c, uint64_t ns);
  * delivers all input that has reached this machine before it ends, even if the peer has reset the connection. */
 void conn_throttle(struct conn *c);
 void conn_unthrottle(struct conn *c);
+/* A throttled conn reads the end of its stream only after the waiting input. Looks for that end now, and calls on_hangup if
+ * it has arrived. Not allowed inside a callback of the conn. */
+void conn_check_hangup(struct conn *c);
 /* Limits for the work on input, in units of net.work. A PING may wait for the rest of one turn and for the next. */
 enum {
 	NET_TURN_WORK_MAX = 100 * 1024, /* about 10 ms for all conns, then the loop looks for new input */
@@ -303,6 +311,8 @@ void conn_close(struct conn *c);
 /* Drops further input, writes pending output (within write_deadline_ns), then closes. The stream itself stays open
  * for a moment, so that a peer that is still sending receives the whole output. Idempotent. */
 void conn_close_flushed(struct conn *c);
+/* Closes only the sending side, after pending output. The owner must write nothing more. */
+void conn_close_write(struct conn *c);
 
 /* ---- listener ---- */
 

@@ -121,6 +121,7 @@ struct account {
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit */
 	int64_t max_leaf_nodes;
 	uint64_t connection_count, leaf_node_count; /* open sessions of clients, and of leaf nodes */
+	uint64_t uncounted_count;                   /* further sessions: see auth_session_uncount */
 	uint64_t remote_connection_count;  /* at other nodes, as they last reported it; for accounts with a JWT */
 	struct account_settings *settings; /* owned; NULL unless it was made while the server ran */
 	struct account_trust *trust;       /* owned and private; NULL if it never had a JWT */
@@ -340,6 +341,7 @@ struct auth_session {
 	uint8_t remote;             /* enum auth_remote */
 	uint8_t error;              /* see auth_session_error */
 	bool carries_callout;       /* see auth_session_bind_callout */
+	bool is_uncounted;          /* see auth_session_uncount */
 	bool is_password_empty;     /* the user's bcrypt hash is that of the empty password */
 	struct lineage_bytes actor; /* user and connection, for the audit log and the lineage of messages */
 };
@@ -372,6 +374,9 @@ enum auth_verdict auth_login(
 void auth_login_cancel(struct auth_login *l);
 /* Leaves the account and zeroes the session. Does nothing for a zeroed one. */
 void auth_session_close(struct auth_session *s);
+/* For an open session whose client is gone while its input waits for a quota. Takes it out of the connections of its account
+ * and returns true, unless that is done already or the account has too many such sessions. */
+bool auth_session_uncount(struct auth_session *s);
 /* After a reload or a change of stored users: moves the session to the new policy. Returns false if the user, its password or its account
  * changed; then the client must be closed with WIRE_ERROR_AUTHORIZATION. `c` has the credentials of the login, which
  * are checked only if they did not matter then (AUTH_BY_DEFAULT), or if certificates select the user before or after

@@ -100,9 +100,10 @@ struct clients {
 	struct wire_info info;
 	struct list open; /* of client.link, oldest first */
 	struct map by_id;
-	uint64_t open_count; /* in `open` */
-	uint64_t count;      /* with ended sessions whose conn has not closed yet */
-	struct list entries; /* of client_entry.link, oldest first */
+	uint64_t open_count;      /* in `open` */
+	uint64_t uncounted_count; /* in `open`, but not against max_connections (auth_session_uncount) */
+	uint64_t count;           /* with ended sessions whose conn has not closed yet */
+	struct list entries;      /* of client_entry.link, oldest first */
 	struct map entries_by_id;
 	uint64_t id_last;
 	struct client_stats stats; /* traffic counts ended sessions only; clients_stats adds the open ones */
@@ -228,6 +229,7 @@ struct client_facts {
 	struct slice mqtt_client;
 	const struct account *account; /* NULL without a login */
 	const struct client_roles *roles;
+	bool has_hung_up;              /* the client is gone, and its input still waits for a quota */
 	const struct quota *slowed_by; /* NULL: no quota holds it back */
 };
 /* Returns nats-server's name for the kind of connection. */
@@ -239,6 +241,8 @@ void client_facts_of(const struct client *c, struct client_facts *f);
 /* Returns false if the session is neither open nor among the ended ones that are kept. */
 must_check bool clients_facts(const struct clients *s, uint64_t id, struct client_facts *f);
 
+/* Returns the number of NATS sessions that count against max_connections. */
+static inline int64_t clients_counted(const struct clients *s) { return (int64_t)(s->open_count - s->uncounted_count); }
 /* Returns the number of open connections, with the entries of other protocols. */
 static inline uint64_t clients_connection_count(const struct clients *s)
 {

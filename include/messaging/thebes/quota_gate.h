@@ -21,6 +21,8 @@ static inline bool quota_gate_bind(struct quota_gate **gate, struct conn *conn, 
 {
 	return quotas_are_active(s->account->auth) && quota_gate_bind_slow(gate, conn, s);
 }
+/* For a connection that logs in again, which must not renew its free acks. `g` may be NULL. */
+void quota_gate_unbind(struct quota_gate *g);
 void quota_gate_free(struct quota_gate **gate); /* when the session ends; sets it to NULL, which it may be */
 
 /* Pays for the next message. Returns false after pausing the conn; on_data must then leave the message unconsumed. */
@@ -39,7 +41,5 @@ must_check bool quota_gate_pass_msg(struct quota_gate *g, const struct quota_msg
 
 /* Returns the quota for which the connection waits, or has waited in the last second; else NULL. `g` may be NULL. */
 const struct quota *quota_gate_slowed_by(const struct quota_gate *g);
-/* Returns true if `matches` does for the conn of a slowed connection. */
-bool quotas_have_slowed(const struct quotas *all, bool (*matches)(struct conn *conn, void *arg), void *arg);
 
 #endif

@@ -161,6 +161,11 @@ void io_stream_acknowledge(struct io_stream *s)
 	if (s->io->ops->stream_acknowledge) s->io->ops->stream_acknowledge(s);
 }
 
+bool io_stream_has_hung_up(const struct io_stream *s)
+{
+	return s->io->ops->stream_has_hung_up && s->io->ops->stream_has_hung_up(s);
+}
+
 void io_stream_read_to_end(struct io_stream *s) { s->reads_to_end = true; }
 void io_stream_close(struct io_stream *s) { s->io->ops->stream_close(s); }
 void io_stream_peer(const struct io_stream *s, struct io_addr *out) { s->io->ops->stream_addr(s, true, out); }

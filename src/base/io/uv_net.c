@@ -7,6 +7,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -263,6 +264,14 @@ void uv_net_acknowledge(struct io_stream *stream)
 	uv_os_fd_t fd;
 	if (s->is_closing || uv_fileno(stream_handle(s), &fd) != 0) return;
 	(void)setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &on, sizeof on); /* optional */
+}
+
+bool uv_net_has_hung_up(const struct io_stream *stream)
+{
+	const struct uv_net_stream *s = stream_of(stream);
+	struct pollfd watched = { .events = POLLRDHUP };
+	const bool is_open = !s->is_closing && uv_fileno((const uv_handle_t *)&s->tcp, &watched.fd) == 0;
+	return is_open && poll(&watched, 1, 0) > 0;
 }
 
 /* ---- addresses ---- */

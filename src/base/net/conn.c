@@ -168,6 +168,14 @@ void conn_close_flushed(struct conn *c)
 	if (c->state == CONN_FLUSHING) conn_mark_dirty(c);
 }
 
+void conn_close_write(struct conn *c)
+{
+	if (c->state != CONN_OPEN) return;
+	if (c->websocket) websocket_write_close(c);
+	c->ends_output = true;
+	conn_mark_dirty(c);
+}
+
 static void conn_on_close(void *owner)
 {
 	struct conn *c = owner;
@@ -255,6 +263,13 @@ void conn_unthrottle(struct conn *c)
 {
 	c->paused &= (uint8_t)~CONN_PAUSE_THROTTLE;
 	if (c->state == CONN_OPEN) io_defer(c->net->io, &c->resume);
+}
+
+void conn_check_hangup(struct conn *c)
+{
+	if (c->state != CONN_OPEN || c->has_hung_up) return;
+	c->has_hung_up = c->broken || c->input_ended || io_stream_has_hung_up(c->stream);
+	if (c->has_hung_up && c->ops->on_hangup) c->ops->on_hangup(c);
 }
 
 void conn_stall(struct conn *c, uint64_t ns)
@@ -607,6 +622,10 @@ void conn_flush(struct conn *c)
 		if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
 	}
 	if (c->broken) conn_drop_output(c);
+	if (c->ends_output && c->state == CONN_OPEN && !c->writing) {
+		c->ends_output = false;
+		io_stream_close_write(c->stream);
+	}
 	if (c->state == CONN_FLUSHING) conn_finish(c);
 }
 

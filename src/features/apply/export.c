@@ -174,7 +174,7 @@ static void section_write(struct writer *w, enum apply_kind_id kind)
 	const struct apply_kind *k = apply_kinds[kind];
 	writer_begin(w, k->section, YAML_BLOCK_MAPPING_STYLE);
 	for (size_t i = 0; i < w->job->entry_count; i++)
-		if (w->job->entries[i]->kind == kind) entry_write(w, i);
+		if (w->job->entries[i]->kind == kind && !w->job->entries[i]->is_left_out) entry_write(w, i);
 	writer_end(w);
 }
 
@@ -183,7 +183,7 @@ static bool section_is_exported(const struct apply_job *job, enum apply_kind_id 
 {
 	if (kind != APPLY_TAG && kind != APPLY_QUOTA) return kind != APPLY_GROUP && !job->sections[kind].is_unknown;
 	for (size_t i = 0; i < job->entry_count; i++)
-		if (job->entries[i]->kind == kind) return true;
+		if (job->entries[i]->kind == kind && !job->entries[i]->is_left_out) return true;
 	return false;
 }
 

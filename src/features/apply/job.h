@@ -94,6 +94,7 @@ struct apply_entry {
 	bool is_partial;      /* some partitions lack the group */
 	bool waits;           /* the station changes after its groups */
 	bool is_owner;        /* the user changes before the flows and alerts that run as it */
+	bool is_left_out;     /* of an export */
 	bool has_problems;
 };
 

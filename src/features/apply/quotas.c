@@ -19,9 +19,40 @@ static const char *quota_name_problem(const char *name)
 static void quota_take(struct apply_job *job, json_t *item)
 {
 	json_t *fields = json_object_get(item, "fields");
-	if (!reply_field(fields, "user") || reply_field(fields, "account")) return;
+	if (reply_field(fields, "account")) return;
+	if (!reply_field(fields, "user")) {
+		if (job->is_export)
+			apply_warn(job, NULL,
+				"the quota of the whole account is left out: set it with `thebes quota set`");
+		return;
+	}
 	apply_entry_found(
 		apply_entry_of(job, APPLY_QUOTA, NULL, reply_text(fields, "user")), json_incref(fields), item);
+}
+
+/* A quota outlasts its user, and a file that has it could not be applied to another server. */
+static void quotas_drop_orphans(struct apply_job *job, struct apply_entry *unused, json_t *answer)
+{
+	json_t *rows = json_object_get(answer, "quotas");
+	(void)unused;
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		struct apply_entry *e = apply_find(job, APPLY_QUOTA, reply_text(row, "user"));
+		if (!e || e->is_left_out || !reply_flag(row, "user_missing")) continue;
+		apply_warn(job, NULL, "the quota of %s is left out: there is no such user", e->name);
+		e->is_left_out = true;
+	}
+
+	const json_int_t next = reply_number(answer, "offset") + (json_int_t)json_array_size(rows);
+	if (json_array_size(rows) && next < reply_number(answer, "total"))
+		apply_send(job, NULL, json_pack("{s:I}", "offset", next), quotas_drop_orphans, "THEBES.QUOTA.LIST");
+}
+
+static void quota_read(struct apply_job *job, struct apply_entry *e)
+{
+	const bool is_first =
+		strcmp(json_object_iter_key(json_object_iter(job->sections[APPLY_QUOTA].index)), e->name) == 0;
+	if (job->is_export && is_first) apply_send(job, NULL, json_object(), quotas_drop_orphans, "THEBES.QUOTA.LIST");
 }
 
 static void quota_settle(struct apply_job *job, struct apply_entry *e)
@@ -54,6 +85,7 @@ const struct apply_kind apply_quotas = { .word = "quota",
 	.list_subject = "THEBES.OBJECT.LIST." QUOTA_KIND,
 	.list_key = "objects",
 	.take = quota_take,
+	.read = quota_read,
 	.settle = quota_settle,
 	.write = quota_write,
 	.remove = quota_remove };

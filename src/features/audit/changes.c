@@ -8,6 +8,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_message.h"
 #include "thebes/js_reply.h"
+#include "thebes/objects.h"
 #include "thebes/requests/audit.h"
 #include "thebes/station_requests.h"
 
@@ -131,6 +132,18 @@ static void event_name_stream(struct audit_event *event, struct buf *name, const
 	buf_deinit(&first);
 }
 
+/* A restore puts a quota as an object, whose name is a digest. */
+static void event_name_quota_object(struct audit_event *event, struct buf *name, const struct api_request *r)
+{
+	const struct object *o = object_find(r->api->catalogue, SLICE("quota"), r->account->name, event->name);
+	if (!o) return;
+	json_t *fields = js_json_load_reply(o->json);
+	const struct slice named = reply_slice(fields, reply_field(fields, "user") ? "user" : "account");
+	buf_append_slice(name, named.n ? named : r->account->name);
+	event->name = buf_slice(name);
+	json_decref(fields);
+}
+
 /* `name` and `group` are empty buffers for the event. */
 static void event_name_target(struct audit_event *event, enum change_target target, const struct api_request *r,
 	json_t *request, json_t *answer, struct buf *name, struct buf *group)
@@ -174,6 +187,7 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 	case CHANGE_OF_OBJECT:
 		event->kind = r->stream;
 		event->name = slice_of_str(r->consumer);
+		if (strcmp(r->stream, kinds[CHANGE_OF_QUOTA]) == 0) event_name_quota_object(event, name, r);
 		break;
 	case CHANGE_OF_NODE: event->name = slice_of_str(json_string_value(js_json_get(request, "peer"))); break;
 	case CHANGE_OF_CLUSTER:

@@ -127,6 +127,7 @@ struct mqtt_session {
 	uint64_t connection;    /* 0: offline */
 	struct mqtt_node *node; /* borrowed; NULL: offline */
 	bool is_resumed, was_present, has_overflowed;
+	bool has_hung_up;  /* its connection only publishes: shared subscriptions pass it over */
 	bool is_paced;     /* its edge reports what the socket has taken */
 	bool is_responder; /* it has a connection that gets response topics */
 	uint16_t window;

@@ -395,6 +395,7 @@ struct mqtt_subscription *mqtt_group_next_member(struct mqtt_filter *f, bool nee
 		struct list *at = list_pop_front(&f->subscriptions);
 		struct mqtt_subscription *u = CONTAINER_OF(at, struct mqtt_subscription, link_by_filter);
 		list_push_back(&f->subscriptions, at);
+		if (u->session->has_hung_up) continue;
 		if (u->session->is_resumed && (!needs_room || u->session->queue.count < u->session->window)) return u;
 	}
 	return NULL;

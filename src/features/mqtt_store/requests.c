@@ -11,6 +11,12 @@ static void request_close(struct mqtt_node *node, const struct mqtt_item *frame,
 
 /* ---- connections ---- */
 
+static void request_note_hangup(struct mqtt_session *s, const struct mqtt_item *frame)
+{
+	s->has_hung_up = frame->flags & ITEM_HUNG_UP;
+	if (s->has_hung_up) mqtt_session_set_responder(s, false);
+}
+
 static uint16_t request_window(const struct mqtt_item *frame)
 {
 	return (uint16_t)u64_min(u64_max(frame->window, 1), MQTT_WINDOW_MAX);
@@ -27,6 +33,7 @@ static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const 
 	s->window = request_window(frame);
 	s->is_paced = frame->flags & ITEM_PACED;
 	mqtt_session_set_responder(s, !(frame->flags & ITEM_NO_RESPONSES));
+	request_note_hangup(s, frame);
 	s->queue.unknown_position = 0;
 	mqtt_queue_rewind(l, s, frame->position);
 	mqtt_queue_wake(l, s);
@@ -193,7 +200,10 @@ static void request_run_in_session(
 	case FRAME_MQTT_PUBREL: mqtt_received_remove(l, s, (uint16_t)frame->id); break;
 	case FRAME_MQTT_PUBREC: answer.reason = request_pubrec(l, s, (uint16_t)frame->id); break;
 	case FRAME_MQTT_PUBCOMP: request_pubcomp(l, s, (uint16_t)frame->id); break;
-	case FRAME_MQTT_WRITTEN: s->queue.written_bytes = u64_min(frame->sent, s->queue.passed_bytes); break;
+	case FRAME_MQTT_WRITTEN:
+		s->queue.written_bytes = u64_min(frame->sent, s->queue.passed_bytes);
+		if (frame->flags & ITEM_HUNG_UP) request_note_hangup(s, frame);
+		break;
 	case FRAME_MQTT_ACK: request_ack(l, s, frame); break;
 	case FRAME_MQTT_SUBSCRIBE:
 	case FRAME_MQTT_UNSUBSCRIBE:
@@ -206,6 +216,22 @@ static void request_run_in_session(
 	buf_deinit(&reasons);
 }
 
+/* The message is published like one of a session that has just ended. Without a session a repeat cannot be recognised, so one
+ * with QoS 2 is refused. */
+static void request_publish_without_session(
+	struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame, struct mqtt_requester requester)
+{
+	struct mqtt_session ended = { .number = ++l->store.last_id, .node = node };
+	struct mqtt_item publish = *frame;
+	publish.id = 0;
+	if (frame->qos == 2 && frame->flags & ITEM_DUPLICATE) {
+		diag_count(l->stores->diag, COUNTER_mqtt_refused);
+		mqtt_store_answer(l, requester, (struct mqtt_item) { .reason = MQTT_FAILED });
+	} else {
+		mqtt_publish_accept(l, &ended, &publish, requester);
+	}
+}
+
 void mqtt_request_run(struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame)
 {
 	const struct mqtt_requester requester = { node->id, node->connection.id, frame->connection, frame->request };
@@ -216,6 +242,8 @@ void mqtt_request_run(struct mqtt_leader *l, struct mqtt_node *node, const struc
 		mqtt_node_on_traffic(node, frame);
 	else if (frame->kind == FRAME_MQTT_CONNECT && (!s || s->node == node))
 		request_connect(l, node, s, frame, requester);
+	else if (!s && frame->kind == FRAME_MQTT_PUBLISH && frame->flags & ITEM_OUTLIVES_SESSION)
+		request_publish_without_session(l, node, frame, requester);
 	else if (!s || s->node != node)
 		request_close(node, frame, frame->kind == FRAME_MQTT_RESUME ? MQTT_UNAVAILABLE : MQTT_TAKEN_OVER);
 	else if (frame->kind == FRAME_MQTT_PUBLISH)

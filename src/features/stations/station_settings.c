@@ -119,9 +119,14 @@ static bool further_limit_check(struct settings *s, unsigned limit)
 static bool retention_check(struct settings *s)
 {
 	const unsigned retention = retention_of(s);
-	for (unsigned i = 0; i < COUNT_OF(limits); i++)
-		if (i != retention && settings_have(s, limits[i].key) && !further_limit_check(s, i)) return false;
-	return retention == STATION_ACK_BASED || limit_check(s, retention, false);
+	bool has_further_limit = false;
+	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
+		if (i == retention || !settings_have(s, limits[i].key)) continue;
+		if (!further_limit_check(s, i)) return false;
+		has_further_limit |= limit_value(s, i) > 0;
+	}
+	return retention == STATION_ACK_BASED ||
+	       limit_check(s, retention, has_further_limit && !settings_have(s, "retention"));
 }
 
 /* ---- other checks ---- */

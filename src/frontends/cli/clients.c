@@ -15,9 +15,13 @@ static void row_print_age(struct buf *to, json_t *row, const char *key)
 static void row_print_state(struct buf *to, json_t *row)
 {
 	bool is_connected = reply_flag(row, "connected");
-	buf_append_str(to, is_connected ? "active " : "left ");
-	row_print_age(to, row, is_connected ? "last_active" : "left");
-	buf_append_str(to, " ago");
+	if (reply_flag(row, "closed")) {
+		buf_append_str(to, "closed with waiting messages");
+	} else {
+		buf_append_str(to, is_connected ? "active " : "left ");
+		row_print_age(to, row, is_connected ? "last_active" : "left");
+		buf_append_str(to, " ago");
+	}
 	if (!is_connected) buf_printf(to, " (%s)", reply_text(row, "reason"));
 	if (reply_field(row, "slowed_by"))
 		buf_printf(to, ", slowed by the quota of its %s", reply_text(row, "slowed_by"));

@@ -52,6 +52,7 @@ static json_t *client_row(const struct monitor *m, const struct client_facts *f)
 	put_time(o, "last_active", census_wall_ns(m, f->last_in_ns));
 	if (f->stop_wall_ns) put_time(o, "left", f->stop_wall_ns);
 	put_text_if_any(o, "reason", slice_of_str(close_reason_text(f->reason)));
+	put_true(o, "closed", f->has_hung_up);
 	if (f->slowed_by) put_str(o, "slowed_by", f->slowed_by->user.n ? "user" : "account");
 	buf_deinit(&text);
 	return o;

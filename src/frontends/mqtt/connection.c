@@ -10,9 +10,8 @@
 #define JOIN_WAIT_NS SECONDS(30) /* for the login and the leader */
 #define BUSY_PAUSE_NS MILLIS(5)
 #define UNLINKED_PAUSE_NS MILLIS(100)
-#define PREDECESSOR_WAIT_NS SECONDS(20) /* for a slowed connection with the same client id */
-#define PREDECESSOR_CHECK_NS MILLIS(100)
 enum { HELLO_BYTES_MAX = 256 * 1024, PACKET_WORK = 20, LOGIN_WORK = 200 };
+enum { SESSIONLESS_KEEPALIVE_S = 2 }; /* a client that does not close such a connection may be dead */
 
 void mqtt_connection_log(const struct mqtt_connection *c, enum diag_level level, const char *format, ...)
 {
@@ -59,12 +58,18 @@ void mqtt_connection_free_if_done(struct mqtt_connection *c)
 static void connection_detach(struct mqtt_connection *c, enum close_reason why, struct mqtt_item *detach)
 {
 	ASSERT(c->phase != PHASE_ENDED);
-	client_entry_remove(&c->entry, why);
+	if (c->skipped_count)
+		mqtt_connection_log(c, DIAG_INFO,
+			"%llu unacknowledged messages that waited for a quota are left for the client to repeat in its "
+			"session",
+			(unsigned long long)c->skipped_count);
+	client_entry_remove(&c->entry, c->has_lost_session ? CLOSE_DUPLICATE_CLIENT_ID : why);
 	c->phase = PHASE_ENDED;
 	io_timer_stop(c->server->io, &c->timer);
 	io_timer_stop(c->server->io, &c->reassure);
 	quota_gate_free(&c->gate);
 	auth_login_cancel(&c->login);
+	c->server->uncounted_count -= c->session.is_uncounted;
 	auth_session_close(&c->session);
 	list_remove(&c->link);
 	c->server->connection_count--;
@@ -86,7 +91,7 @@ void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct
 		mqtt_reason_print(&text, (uint8_t)why);
 		mqtt_connection_log(c, is_usual ? DIAG_DEBUG : DIAG_INFO, "connection closed: %s", buf_str(&text));
 		buf_deinit(&text);
-		mqtt_output_refusal(c, why);
+		if (!c->has_lost_session) mqtt_output_refusal(c, why);
 	}
 	connection_detach(c, mqtt_listing_reason(c, why), detach);
 	conn_close_flushed(&c->conn);
@@ -99,6 +104,17 @@ static void connection_on_end(struct conn *conn, enum conn_end why)
 	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW)
 		mqtt_connection_log(c, DIAG_INFO, "Slow Consumer Detected");
 	if (c->phase != PHASE_ENDED) connection_detach(c, close_reason_of_end(why), NULL);
+}
+
+/* The session stays bound, because a DISCONNECT in the waiting input decides about the will. */
+static void connection_on_hangup(struct conn *conn)
+{
+	struct mqtt_connection *c = CONTAINER_OF(conn, struct mqtt_connection, conn);
+	ASSERT(c->phase == PHASE_OPEN);
+	c->server->uncounted_count += auth_session_uncount(&c->session);
+	if (c->edge->is_up && !c->has_lost_session)
+		mqtt_link_put(&c->edge->link,
+			&(struct mqtt_item) { FRAME_MQTT_WRITTEN, .connection = c->id, .flags = ITEM_HUNG_UP });
 }
 
 static void connection_on_closed(struct conn *conn)
@@ -133,6 +149,19 @@ static void connection_on_timer(struct io_timer *t)
 		io_timer_start(c->server->io, t, c->heard_ns + allowed_ns - now_ns);
 	else
 		mqtt_connection_end(c, c->phase == PHASE_OPEN ? MQTT_KEEPALIVE_OVER : MQTT_UNAVAILABLE, NULL);
+}
+
+void mqtt_connection_lose_session(struct mqtt_connection *c, enum mqtt_reason why)
+{
+	ASSERT(c->phase == PHASE_OPEN && !c->has_lost_session);
+	mqtt_connection_log(c, DIAG_INFO, "the connection has lost its session, and publishes its waiting messages");
+	mqtt_output_refusal(c, why);
+	conn_close_write(&c->conn);
+	c->has_lost_session = true;
+
+	c->terms.keepalive_s = SESSIONLESS_KEEPALIVE_S;
+	c->heard_ns = io_now_ns(c->server->io);
+	connection_on_timer(&c->timer);
 }
 
 void mqtt_connection_open(struct mqtt_connection *c)
@@ -260,34 +289,13 @@ static void connection_take_over_text(struct buf *to, struct slice text)
 	buf_append_slice(to, text);
 }
 
-static bool connection_is_predecessor(struct conn *conn, void *arg)
+static void connection_log_in(struct mqtt_connection *c)
 {
-	const struct mqtt_connection *c = arg;
-	if (conn->ops != c->conn.ops) return false;
-	const struct mqtt_connection *other = CONTAINER_OF(conn, struct mqtt_connection, conn);
-	return slice_eq(buf_slice(&other->client_id), buf_slice(&c->client_id)) &&
-	       slice_eq(buf_slice(&other->user), buf_slice(&c->user));
-}
-
-/* Taking a session over closes its connection, and would drop the publishes that a quota holds back there. So the login
- * waits for them. */
-static void connection_log_in(struct io_timer *t)
-{
-	struct mqtt_connection *c = CONTAINER_OF(t, struct mqtt_connection, timer);
 	struct mqtt_server *m = c->server;
-	struct auth *auth = m->clients->auth;
-	const bool may_wait = quotas_are_active(auth) && io_now_ns(m->io) - c->heard_ns < PREDECESSOR_WAIT_NS;
-	if (may_wait && quotas_have_slowed(auth->quotas, connection_is_predecessor, c)) {
-		t->fire = connection_log_in;
-		io_timer_start(m->io, t, PREDECESSOR_CHECK_NS);
-		return;
-	}
-
-	t->fire = connection_on_timer;
-	io_timer_start(m->io, t, JOIN_WAIT_NS);
+	io_timer_start(m->io, &c->timer, JOIN_WAIT_NS);
 	c->conn.net->work += LOGIN_WORK;
 	const struct auth_credentials who = connection_credentials(c);
-	const enum auth_verdict v = auth_login(auth, &c->login, &who, &c->session);
+	const enum auth_verdict v = auth_login(m->clients->auth, &c->login, &who, &c->session);
 	if (v != AUTH_LATER) connection_on_login(&c->login, v);
 }
 
@@ -300,8 +308,8 @@ static void connection_greet(struct mqtt_connection *c, const struct mqtt_packet
 	c->terms.is_v31 = hello.is_v31;
 	c->terms.is_bridge = hello.is_bridge;
 	if (hello.is_mqtt) c->phase = PHASE_CHECKING;
-	if (!refusal && (int64_t)(m->connection_count + m->clients->open_count) > m->clients->options.max_connections)
-		refusal = MQTT_BUSY;
+	const int64_t counted = (int64_t)(m->connection_count - m->uncounted_count) + clients_counted(m->clients);
+	if (!refusal && counted > m->clients->options.max_connections) refusal = MQTT_BUSY;
 	if (!refusal && !connection_has_certificate(c)) refusal = MQTT_NOT_AUTHORIZED;
 	if (refusal) {
 		mqtt_connection_end(c, refusal, NULL);
@@ -316,7 +324,7 @@ static void connection_greet(struct mqtt_connection *c, const struct mqtt_packet
 	connection_take_over_text(&c->password, hello.password);
 	buf_append_slice(&c->hello, packet->body);
 	conn_hold(&c->conn);
-	connection_log_in(&c->timer);
+	connection_log_in(c);
 }
 
 void mqtt_check_users(struct mqtt_server *m)
@@ -421,6 +429,7 @@ static void connection_on_drain(struct conn *conn)
 /* A slow client holds back its deliveries, and its keep-alive decides whether it is dead. */
 static const struct conn_ops connection_ops = { .on_data = connection_on_data,
 	.on_end = connection_on_end,
+	.on_hangup = connection_on_hangup,
 	.on_drain = connection_on_drain,
 	.on_closed = connection_on_closed,
 	.has_no_deadline = true };

@@ -75,7 +75,7 @@ void mqtt_edge_answer_here(
 
 uint64_t mqtt_edge_flags(const struct mqtt_connection *c)
 {
-	return ITEM_PACED | (c->terms.is_v5 ? 0 : ITEM_NO_RESPONSES);
+	return ITEM_PACED | (c->conn.has_hung_up ? ITEM_HUNG_UP : 0) | (c->terms.is_v5 ? 0 : ITEM_NO_RESPONSES);
 }
 
 bool mqtt_edge_is_idle(const struct mqtt_edge *e) { return list_is_empty(&e->members); }
@@ -100,6 +100,22 @@ static void edge_drop_all(struct mqtt_edge *e, enum mqtt_reason why)
 {
 	while (!list_is_empty(&e->members))
 		edge_drop(CONTAINER_OF(e->members.next, struct mqtt_connection, link_by_edge), why);
+}
+
+/* Closing a slowed connection would drop the publishes that wait for its quota. The leader sends a CLOSE for each frame that
+ * needs the session. */
+static void edge_on_close(struct mqtt_connection *c, enum mqtt_reason why)
+{
+	const bool may_have_input = c->phase == PHASE_OPEN && c->conn.was_throttled;
+	if (!may_have_input || (why != MQTT_TAKEN_OVER && why != MQTT_UNAVAILABLE)) {
+		edge_drop(c, why);
+		return;
+	}
+	if (c->has_lost_session) return;
+
+	while (!list_is_empty(&c->requests)) edge_request_free(edge_request_take_first(c));
+	conn_resume(&c->conn);
+	mqtt_connection_lose_session(c, why);
 }
 
 /* Packets are answered in the order of their arrival. */
@@ -168,7 +184,7 @@ static void edge_resume(struct mqtt_edge *e)
 		c->unreported = 0; /* the leader counts anew on each link */
 		const struct mqtt_request *first =
 			list_is_empty(&c->requests) ? NULL : CONTAINER_OF(c->requests.next, struct mqtt_request, link);
-		if (!first || first->reply != MQTT_CONNACK)
+		if (!c->has_lost_session && (!first || first->reply != MQTT_CONNACK))
 			mqtt_link_put(&e->link,
 				&(struct mqtt_item) { FRAME_MQTT_RESUME, .connection = c->id, .position = c->position,
 					.window = c->terms.window, .flags = mqtt_edge_flags(c) });
@@ -197,7 +213,7 @@ static void edge_on_frame(struct mqtt_edge *e, const struct mqtt_item *frame)
 	if (c && frame->kind == FRAME_MQTT_ANSWER) edge_on_answer(c, frame);
 	if (c && frame->kind == FRAME_MQTT_DELIVER) mqtt_output_delivery(c, frame);
 	if (c && frame->kind == FRAME_MQTT_PROBE) mqtt_output_probe(c, frame);
-	if (c && frame->kind == FRAME_MQTT_CLOSE) edge_drop(c, (enum mqtt_reason)(uint8_t)frame->reason);
+	if (c && frame->kind == FRAME_MQTT_CLOSE) edge_on_close(c, (enum mqtt_reason)(uint8_t)frame->reason);
 }
 
 void mqtt_edge_on_chunk(struct mqtt_edge *e, const struct mqtt_chunk *chunk)

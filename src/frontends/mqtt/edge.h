@@ -4,6 +4,7 @@
  *
  *   GREETING ──CONNECT──> CHECKING ──login──> JOINING ──the leader answers: CONNACK──> OPEN ──> ENDED
  *
+ * An OPEN connection that a quota has slowed may lose its session, and then only publishes its waiting input.
  * An ENDED connection is freed when its socket has closed and the leader has answered its last request. */
 #ifndef THEBES_MQTT_EDGE_H
 #define THEBES_MQTT_EDGE_H
@@ -62,6 +63,8 @@ struct mqtt_connection {
 	enum mqtt_phase phase;
 	bool has_connack, has_yielded, is_socket_closed;
 	bool is_close_deferred; /* it has ended, and its socket stays open until the leader has answered */
+	bool has_lost_session;  /* see mqtt_connection_lose_session */
+	uint64_t skipped_count; /* publishes since then that its client has to repeat */
 	uint64_t id;            /* unique in the cluster, also over restarts */
 	struct io_addr peer;
 	struct auth_login login;
@@ -123,6 +126,8 @@ void mqtt_connection_log(const struct mqtt_connection *c, enum diag_level level,
 /* Closes the socket, and reports the reason if the protocol has a way. `detach` is the frame for the leader; NULL: the will
  * is published. Does nothing for an ended connection. `c` stays valid until the current event ends. */
 void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct mqtt_item *detach);
+/* Reports the end to the client of an open connection, and goes on reading its publishes. */
+void mqtt_connection_lose_session(struct mqtt_connection *c, enum mqtt_reason why);
 void mqtt_connection_free_if_done(struct mqtt_connection *c);
 void mqtt_connection_open(struct mqtt_connection *c); /* after CONNACK */
 size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c);

@@ -133,12 +133,19 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 	mqtt_traffic_add(c, TRAFFIC_PUBLISHES_IN, TRAFFIC_PAYLOAD_BYTES_IN, in->message.payload.n);
 	c->stats.in_msgs++;
 	c->stats.in_bytes += in->message.payload.n;
-	if (!refusal) refusal = mqtt_quota_take(c, &in->message);
+	if (!refusal && !c->has_lost_session) refusal = mqtt_quota_take(c, &in->message);
 	if (refusal) {
 		mqtt_connection_end(c, refusal, NULL);
 		return;
 	}
+	/* The client of a persistent session repeats its unacknowledged messages over the new connection. */
+	const bool is_repeated_later = in->message.qos && c->terms.expiry_s;
+	if (c->has_lost_session && is_repeated_later) {
+		c->skipped_count++;
+		return;
+	}
 	refusal = mqtt_input_message(c, &in->message, &in->properties, &frame, &why);
+	if (!refusal && c->conn.was_throttled && !is_repeated_later) frame.flags |= ITEM_OUTLIVES_SESSION;
 	if (refusal) {
 		diag_count(c->server->diag, COUNTER_mqtt_refused);
 		mqtt_connection_log(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Topic \"%.*s\": %s",
@@ -150,7 +157,7 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 		if (in->message.is_duplicate) frame.flags |= ITEM_DUPLICATE;
 	}
 	/* The leader may hold the id of an earlier attempt, which a refusal frees for the client's next message. */
-	if (refusal && c->terms.is_v5 && in->message.qos == 2 && in->message.is_duplicate)
+	if (refusal && c->terms.is_v5 && in->message.qos == 2 && in->message.is_duplicate && !c->has_lost_session)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREL, .id = in->id }, 0, 0);
 	if (refusal == MQTT_QOS_UNSUPPORTED)
 		mqtt_connection_end(c, refusal, NULL);
@@ -282,6 +289,7 @@ void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 	const enum mqtt_reason fault = mqtt_input_parse(&checked, c->terms.is_v5, &in);
 	const enum mqtt_type type = packet->type;
 	mqtt_traffic_add(c, TRAFFIC_PACKETS_IN, TRAFFIC_BYTES_IN, packet->bytes);
+	if (c->has_lost_session && type != MQTT_PUBLISH) return;
 	if (fault)
 		mqtt_connection_end(c, fault, NULL);
 	else if (type == MQTT_PUBLISH)

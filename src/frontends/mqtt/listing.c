@@ -31,6 +31,7 @@ static void listing_describe(const struct client_entry *entry, struct client_fac
 				 : c->terms.is_v31          ? "MQTT 3.1"
 							    : "MQTT 3.1.1",
 		.mqtt_client = buf_slice(&c->client_id),
+		.has_hung_up = c->conn.has_hung_up || c->has_lost_session,
 		.slowed_by = quota_gate_slowed_by(c->gate) };
 	conn_tls_names(&c->conn, &f->tls_version, &f->tls_cipher);
 }

@@ -132,7 +132,7 @@ void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t
 {
 	const enum mqtt_reason reason = (enum mqtt_reason)(uint8_t)answer->reason;
 	const bool is_refusal = (type == MQTT_PUBACK || type == MQTT_PUBREC) && reason >= MQTT_FAILED;
-	if (c->phase == PHASE_ENDED) return;
+	if (c->phase == PHASE_ENDED || c->has_lost_session) return;
 	mqtt_quota_on_answer(c, type, id, is_refusal);
 	if (type == MQTT_CONNACK || type == MQTT_SUBACK || type == MQTT_UNSUBACK)
 		c->stats.subscription_count = (uint32_t)answer->window;

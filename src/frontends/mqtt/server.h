@@ -18,6 +18,7 @@ struct mqtt_server {
 	struct tls_context *tls; /* shared (ref); NULL: none */
 	struct list connections; /* of mqtt_connection.link: those with an open socket */
 	uint64_t connection_count, last_connection;
+	uint64_t uncounted_count; /* in connection_count, but not against max_connections (auth_session_uncount) */
 	struct buf subject, properties, packet, frame; /* scratch of the edges */
 	uint64_t drain_until_ns;                       /* 0: the node does not stop */
 };

@@ -139,9 +139,24 @@ void auth_session_close(struct auth_session *s)
 {
 	if (s->how == AUTH_BY_NOTHING) return;
 	session_unset(s);
-	--*account_count_of(s->account, s->connection_type);
+	if (s->is_uncounted)
+		s->account->uncounted_count--;
+	else
+		--*account_count_of(s->account, s->connection_type);
 	s->auth->session_count--;
 	*s = (struct auth_session) { 0 };
+}
+
+enum { UNCOUNTED_SESSIONS_MAX = 256 }; /* of an account */
+
+bool auth_session_uncount(struct auth_session *s)
+{
+	ASSERT(s->how != AUTH_BY_NOTHING);
+	if (s->is_uncounted || s->account->uncounted_count >= UNCOUNTED_SESSIONS_MAX) return false;
+	s->is_uncounted = true;
+	s->account->uncounted_count++;
+	--*account_count_of(s->account, s->connection_type);
+	return true;
 }
 
 void auth_session_copy(struct auth_session *to, const struct auth_session *from)

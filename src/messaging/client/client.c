@@ -107,6 +107,12 @@ static void client_drop_subs_timer(struct io_timer *t)
 		client_free(c);
 }
 
+void client_close_session(struct client *c)
+{
+	c->clients->uncounted_count -= c->session.is_uncounted;
+	auth_session_close(&c->session);
+}
+
 /* Releases everything but the conn. */
 static void client_detach(struct client *c, enum close_reason why)
 {
@@ -124,7 +130,7 @@ static void client_detach(struct client *c, enum close_reason why)
 	c->timer.fire = client_drop_subs_timer;
 	client_drop_subs_timer(&c->timer);
 	quota_gate_free(&c->gate);
-	auth_session_close(&c->session);
+	client_close_session(c);
 	list_remove(&c->link);
 	c->clients->open_count--;
 	map_del(&c->clients->by_id, map_key_u64(&c->id));
@@ -181,6 +187,15 @@ static void client_on_end(struct conn *conn, enum conn_end why)
 	}
 	if (why == CONN_END_TLS) client_line(c, DIAG_ERROR, "TLS handshake error: %s", conn_tls_error(conn));
 	if (c->state != CLIENT_CLOSED) client_detach(c, close_reason_of_end(why));
+}
+
+/* The session goes on publishing. Its timer ends the subscriptions, which would take messages from their queue groups. */
+static void client_on_hangup(struct conn *conn)
+{
+	struct client *c = CONTAINER_OF(conn, struct client, conn);
+	if (c->state != CLIENT_OPEN) return;
+	c->clients->uncounted_count += auth_session_uncount(&c->session);
+	io_timer_start(c->clients->io, &c->timer, 0);
 }
 
 static void client_on_closed(struct conn *conn)
@@ -312,6 +327,7 @@ static const struct conn_ops client_conn_ops = {
 	.on_data = client_on_data,
 	.on_secure = client_on_secure,
 	.on_end = client_on_end,
+	.on_hangup = client_on_hangup,
 	.on_closed = client_on_closed,
 };
 
@@ -341,6 +357,7 @@ void client_opened(struct client *c)
 	clients_report_event(c->clients, &f, CLIENT_EVENT_CONNECTED);
 	c->conn.net->work += c->subs.count;
 	client_subs_recheck(c);
+	if (c->conn.has_hung_up) client_on_hangup(&c->conn); /* a CONNECT in the waiting input */
 }
 
 static void info_for_websocket(const struct clients *s, struct wire_info *info)
@@ -439,7 +456,7 @@ void client_await_hello(struct client *c)
 
 void clients_accept(struct clients *s, struct io_stream *stream)
 {
-	if ((int64_t)s->open_count >= s->options.max_connections) {
+	if (clients_counted(s) >= s->options.max_connections) {
 		clients_refuse(s, stream);
 		return;
 	}
@@ -473,7 +490,7 @@ void clients_accept_websocket(
 	client_parser_arm(c);
 	client_send_info(c);
 	client_timer_arm_hello(c);
-	if ((int64_t)s->open_count <= s->options.max_connections) return;
+	if (clients_counted(s) <= s->options.max_connections) return;
 	client_line(c, DIAG_ERROR, "%s", wire_error_text(WIRE_ERROR_CONNECTIONS));
 	client_error(c, WIRE_ERROR_CONNECTIONS, SLICE_NULL, SLICE_NULL);
 }

@@ -17,6 +17,8 @@ enum { PERMISSION_WORK = 5 }; /* cost of a permission check in units of net.work
 void client_error(struct client *c, enum wire_error e, struct slice a, struct slice b);
 /* Closes the session after pending output is written. */
 void client_close_flushed(struct client *c, enum close_reason why);
+/* Ends the login, and leaves the connection open. */
+void client_close_session(struct client *c);
 /* The login is complete: accepts operations and starts PINGs. */
 void client_opened(struct client *c);
 void client_send_info(struct client *c);
@@ -79,6 +81,8 @@ bool client_check_pending(struct client *c, size_t pending);
 /* Removes as many subscriptions as fit in a turn. Returns true when none is left; until then c->subs must not be
  * read. The session is not open. */
 bool client_drop_subs(struct client *c);
+/* The same for an open session: c->subs stays valid. The session may be closed afterwards. */
+bool client_end_subs(struct client *c);
 /* Drops subscriptions that are no longer allowed, with an -ERR for each. */
 void client_subs_recheck(struct client *c);
 /* Returns true if the subscriptions belong to another account than the session does now. */

@@ -119,9 +119,10 @@ static void client_trim_subs(struct client *c)
 
 static void clients_trim(struct clients *s)
 {
-	while ((int64_t)s->open_count > s->options.max_connections && s->open_count > 0) {
-		struct client *newest = CONTAINER_OF(s->open.prev, struct client, link);
-		client_error(newest, WIRE_ERROR_CONNECTIONS, SLICE_NULL, SLICE_NULL);
+	while (clients_counted(s) > s->options.max_connections && clients_counted(s) > 0) {
+		struct list *newest = s->open.prev;
+		while (CONTAINER_OF(newest, struct client, link)->session.is_uncounted) newest = newest->prev;
+		client_error(CONTAINER_OF(newest, struct client, link), WIRE_ERROR_CONNECTIONS, SLICE_NULL, SLICE_NULL);
 	}
 }
 
@@ -132,6 +133,7 @@ static void clients_trim_accounts(struct clients *s)
 		struct client *c = CONTAINER_OF(at, struct client, link);
 		const struct account *a = c->session.account;
 		next = at->prev;
+		if (c->session.is_uncounted) continue;
 		if (a && a->max_connections >= 0 && a->connection_count > (uint64_t)a->max_connections)
 			client_error(c, WIRE_ERROR_ACCOUNT_CONNECTIONS, SLICE_NULL, SLICE_NULL);
 	}

@@ -25,6 +25,7 @@ void client_facts_of(const struct client *c, struct client_facts *f)
 		.account = c->session.account,
 		.is_websocket = c->conn.websocket != NULL,
 		.roles = &c->roles,
+		.has_hung_up = c->conn.has_hung_up,
 		.slowed_by = quota_gate_slowed_by(c->gate) };
 	conn_tls_names(&c->conn, &f->tls_version, &f->tls_cipher);
 }
@@ -69,6 +70,7 @@ static void closed_clients_add(struct clients *s, struct client_facts f, struct 
 	ended->facts = f;
 	ended->facts.roles = &ended->roles;
 	ended->facts.slowed_by = NULL;
+	ended->facts.has_hung_up = false;
 	list_push_front(&s->closed, &ended->link);
 	map_put(&s->closed_by_id, ended);
 	s->closed_count++;

@@ -25,7 +25,7 @@ size_t client_run_metered(struct client *c, struct slice in, uint64_t work_max)
 		if (result == WIRE_BAD) client_refuse(c, op.error, slice_from(in, used));
 		if (result == WIRE_BODY) conn_expect(&c->conn, op.used + op.total_bytes + 2);
 		if (result == WIRE_BODY && c->state == CLIENT_OPEN && client_is_metered(c))
-			quota_gate_announce(c->gate, op.subject.n + op.total_bytes);
+			quota_gate_announce(c->gate, op.subject.n + op.reply.n + op.total_bytes);
 		if (result != WIRE_OP) break;
 
 		const bool is_paid = client_pay(c, &op);

@@ -27,8 +27,8 @@ static void client_logout(struct client *c)
 	c->state = CLIENT_HELLO;
 	client_roles_clear(&c->roles);
 	object_routes_deinit(&c->object_routes);
-	quota_gate_free(&c->gate);
-	auth_session_close(&c->session);
+	quota_gate_unbind(c->gate);
+	client_close_session(c);
 	if (quotas_are_active(c->clients->auth)) conn_stall(&c->conn, 0); /* the rest of the input may be metered */
 }
 
@@ -399,6 +399,7 @@ static void client_deny_sub(struct client *c, const struct wire_op *op)
 
 static void client_op_sub(struct client *c, const struct wire_op *op)
 {
+	if (c->conn.has_hung_up) return;
 	c->conn.net->work += op->subject.n / 8; /* the cost grows with the tokens */
 	bool filtered, allowed = auth_can_subscribe(&c->session, op->subject, op->queue, &filtered);
 	c->is_filtered |= filtered;

@@ -76,6 +76,11 @@ void client_timer_fired(struct io_timer *t)
 		client_error(c, WIRE_ERROR_AUTH_TIMEOUT, SLICE_NULL, SLICE_NULL);
 		return;
 	}
+	if (c->conn.has_hung_up) {
+		const bool is_done = client_end_subs(c);
+		if (!is_done) client_timer_start(c, 0);
+		return;
+	}
 	uint64_t now = io_now_ns(c->clients->io);
 	/* The PONG would wait behind the input that a quota holds back. And if the client has closed its socket, a PING
 	 * would make its kernel discard what it has not sent yet. */

@@ -59,6 +59,18 @@ bool client_drop_subs(struct client *c)
 	return true;
 }
 
+bool client_end_subs(struct client *c)
+{
+	enum { SUBS_EACH_TURN = 2048 };
+	size_t at = 0;
+	for (unsigned i = 0; i < SUBS_EACH_TURN && c->state == CLIENT_OPEN; i++) {
+		struct client_sub *cs = map_next(&c->subs, &at);
+		if (!cs) break;
+		client_sub_drop(c, cs);
+	}
+	return c->state != CLIENT_OPEN || c->subs.count == 0;
+}
+
 /* Client libraries find their subscription by the subject and the queue in the error. */
 static void client_send_revoked(struct client *c, const struct client_sub *cs)
 {

@@ -208,6 +208,15 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 	leaf_detach(l, reasons[why]);
 }
 
+/* The waiting messages are still published. The timer ends the subs, which would take messages from their queue groups. */
+static void leaf_on_hangup(struct conn *conn)
+{
+	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
+	ASSERT(l->state == LEAF_OPEN);
+	if (!l->is_bound) (void)auth_session_uncount(&l->session);
+	io_timer_start(l->leafs->io, &l->timer, 0);
+}
+
 static void leaf_on_closed(struct conn *conn)
 {
 	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
@@ -238,6 +247,9 @@ static void leaf_on_timer(struct io_timer *t)
 	struct leaf *l = CONTAINER_OF(t, struct leaf, timer);
 	if (l->state == LEAF_OPEN && l->is_beside_gateway) {
 		leaf_on_loop(l);
+	} else if (l->state == LEAF_OPEN && l->conn.has_hung_up) {
+		const bool is_done = leaf_subs_end(l);
+		if (!is_done) io_timer_start(l->leafs->io, t, 0);
 	} else if (l->state == LEAF_OPEN) {
 		leaf_ping(l);
 	} else if (l->remote) {
@@ -278,7 +290,7 @@ static void leaf_run(struct leaf *l, const struct leaf_op *op)
 	case LEAF_MSG: (l->is_private ? link_on_message : leaf_on_message)(l, op); return;
 	case LEAF_SUB:
 	case LEAF_UNSUB:
-		if (!l->is_private) leaf_on_interest(l, op);
+		if (!l->is_private && !l->conn.has_hung_up) leaf_on_interest(l, op);
 		return;
 	case LEAF_PING: conn_write(&l->conn, WIRE_PONG_LINE); return;
 	case LEAF_PONG:
@@ -384,6 +396,7 @@ const struct conn_ops leaf_conn_ops = {
 	.on_data = leaf_on_data,
 	.on_secure = leaf_on_secure,
 	.on_end = leaf_on_end,
+	.on_hangup = leaf_on_hangup,
 	.on_closed = leaf_on_closed,
 };
 

@@ -311,6 +311,8 @@ void leaf_on_loop(struct leaf *l);
 void leaf_on_interest(struct leaf *l, const struct leaf_op *op);
 /* Removes as many subs of a closed connection as fit in a turn. Returns true when none is left. */
 bool leaf_subs_drop(struct leaf *l);
+/* The same for an open connection: l->subs stays valid. The connection may be closed afterwards. */
+bool leaf_subs_end(struct leaf *l);
 
 /* ---- link.c ---- */
 

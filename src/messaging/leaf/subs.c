@@ -90,3 +90,16 @@ bool leaf_subs_drop(struct leaf *l)
 	}
 	return bytes < BYTES_MAX;
 }
+
+bool leaf_subs_end(struct leaf *l)
+{
+	enum { SUBS_EACH_TURN = 2048 };
+	size_t at = 0;
+	for (unsigned i = 0; i < SUBS_EACH_TURN && l->state == LEAF_OPEN; i++) {
+		struct leaf_sub *s = map_next(&l->subs, &at);
+		if (!s) break;
+		map_del(&l->subs, leaf_sub_key(s));
+		leaf_sub_free(s);
+	}
+	return l->state != LEAF_OPEN || l->subs.count == 0;
+}

@@ -7,7 +7,7 @@
 #include "thebes/wire.h"
 
 enum {
-	EXEMPT_BYTES_MAX = 1024,  /* of subject and payload */
+	EXEMPT_BYTES_MAX = 1024,  /* of subject, reply subject and payload */
 	EXEMPT_AT_START = 1000,   /* for acks of deliveries to an earlier connection */
 	EXEMPT_EACH_DELIVERY = 4, /* a pull, an ack, and reports of progress */
 };
@@ -36,7 +36,8 @@ static bool subject_is_exempt(struct slice subject)
 bool quota_msg_is_exempt(struct account *account, const struct quota_msg *m, uint64_t exempt_count)
 {
 	/* A header can ask for a trace, which the server publishes. */
-	if (m->header.n || m->subject.n + m->payload.n > EXEMPT_BYTES_MAX || !subject_is_exempt(m->subject))
+	if (m->header.n || m->subject.n + m->reply.n + m->payload.n > EXEMPT_BYTES_MAX ||
+		!subject_is_exempt(m->subject))
 		return false;
 	if (exempt_count >= EXEMPT_AT_START + EXEMPT_EACH_DELIVERY * m->delivered_count) return false;
 	return !router_has_listener(&account->router, m->subject, NULL) &&

@@ -6,6 +6,9 @@
 #include "thebes/net.h"
 
 #define SLOWED_FOR_NS SECONDS(1) /* after a pause */
+/* Between two looks for the peer's FIN. The pause grows with the throttled conns, which bounds the system calls. */
+#define HANGUP_CHECK_NS_MIN MILLIS(50)
+#define HANGUP_CHECK_NS_EACH (MILLIS(1) / 10)
 enum { ANNOUNCED_BYTES_MIN = 16 * 1024 };
 
 /* ---- lifecycle ---- */
@@ -20,12 +23,27 @@ static void gate_on_paid(void *owner)
 	conn_unthrottle(g->conn);
 }
 
+static void gate_schedule_hangup_check(struct quota_gate *g)
+{
+	const uint64_t ns = u64_max(HANGUP_CHECK_NS_MIN, HANGUP_CHECK_NS_EACH * g->conn->net->throttled_count);
+	if (g->conn->has_hung_up || io_timer_is_armed(&g->hangup_check)) return;
+	io_timer_start(g->all->auth->io, &g->hangup_check, g->conn->was_throttled ? ns : 0);
+}
+
+static void gate_check_hangup(struct io_timer *t)
+{
+	struct quota_gate *g = CONTAINER_OF(t, struct quota_gate, hangup_check);
+	if (g->conn->paused) gate_schedule_hangup_check(g);
+	conn_check_hangup(g->conn); /* may free the gate */
+}
+
 static struct quota_gate *gate_new(struct conn *conn, struct account *account)
 {
 	struct quota_gate *g = NEW(struct quota_gate);
 	*g = (struct quota_gate) { .all = account->auth->quotas, .conn = conn, .account = account };
 	for (unsigned i = 0; i < GATE_STEPS; i++)
 		g->shares[i] = (struct token_share) { .on_paid = gate_on_paid, .owner = g };
+	g->hangup_check.fire = gate_check_hangup;
 	g->all->gate_count++;
 	return g;
 }
@@ -48,12 +66,22 @@ bool quota_gate_bind_slow(struct quota_gate **gate, struct conn *conn, const str
 	return applies;
 }
 
+void quota_gate_unbind(struct quota_gate *g)
+{
+	if (!g) return;
+	for (unsigned i = 0; i < GATE_STEPS; i++) token_share_leave(&g->shares[i]);
+	list_remove_if_linked(&g->link);
+	io_timer_stop(g->all->auth->io, &g->hangup_check);
+	g->revision = 0;
+	g->paid_steps = 0;
+	g->slowed_by = NULL;
+}
+
 void quota_gate_free(struct quota_gate **gate)
 {
 	struct quota_gate *g = *gate;
 	if (!g) return;
-	for (unsigned i = 0; i < GATE_STEPS; i++) token_share_leave(&g->shares[i]);
-	list_remove_if_linked(&g->link);
+	quota_gate_unbind(g);
 	g->all->gate_count--;
 	mem_free(g);
 	*gate = NULL;
@@ -68,6 +96,7 @@ static void gate_pause(struct quota_gate *g, struct quota *q)
 	if (!list_is_linked(&g->link)) list_push_back(&g->all->slowed, &g->link);
 	q->pause_count++;
 	q->reached_ns = io_now_ns(g->all->auth->io);
+	gate_schedule_hangup_check(g);
 	conn_throttle(g->conn);
 }
 
@@ -103,7 +132,7 @@ bool quota_gate_pass_msg(struct quota_gate *g, const struct quota_msg *m)
 	/* A message that has begun to pay completes that. Else the next one, of any size, would inherit the payment. */
 	const bool has_begun = g->is_waiting || g->paid_steps > 0;
 	if (has_begun || !quota_msg_is_exempt(g->account, m, g->exempt_count))
-		return quota_gate_pass(g, m->subject.n + m->header.n + m->payload.n);
+		return quota_gate_pass(g, m->subject.n + m->reply.n + m->header.n + m->payload.n);
 	g->exempt_count++;
 	return true;
 }
@@ -114,13 +143,4 @@ const struct quota *quota_gate_slowed_by(const struct quota_gate *g)
 {
 	if (!g || (!g->is_waiting && io_now_ns(g->all->auth->io) - g->resumed_ns >= SLOWED_FOR_NS)) return NULL;
 	return g->slowed_by;
-}
-
-bool quotas_have_slowed(const struct quotas *all, bool (*matches)(struct conn *conn, void *arg), void *arg)
-{
-	LIST_EACH (at, &all->slowed) {
-		const struct quota_gate *g = CONTAINER_OF(at, struct quota_gate, link);
-		if (quota_gate_slowed_by(g) && matches(g->conn, arg)) return true;
-	}
-	return false;
 }

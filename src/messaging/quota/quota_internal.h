@@ -22,6 +22,7 @@ struct quota_gate {
 	struct list link;        /* in quotas.slowed */
 	struct quota *slowed_by; /* borrowed; NULL: it has never waited, or that quota is gone */
 	uint64_t resumed_ns;
+	struct io_timer hangup_check; /* armed while the conn is paused and its peer may be there */
 };
 
 /* Sets the quotas of a session, each of which may be NULL. Returns true if there is one. */

@@ -5,6 +5,7 @@ A case either uses a quota so low that its backlog would take an hour, or assert
 """
 import fcntl
 import json
+import secrets
 import signal
 import socket
 import ssl
@@ -21,7 +22,7 @@ import jwt_tools
 from cli_run import bad, lines
 from harness import until
 from leaf_sites import Sites
-from mqtt.mqtt_wire import PINGRESP, PUBACK, port_config
+from mqtt.mqtt_wire import DISCONNECT, PINGRESP, PUBACK, port_config
 from mqtt.mqtt_wire import Client as Mqtt
 from replicas import Nodes
 from stan.stan_wire import Client as Stan
@@ -281,12 +282,136 @@ def test_a_slowed_mqtt_client_stays_alive_and_keeps_its_messages_over_a_reconnec
     for _ in range(4):  # longer than the keep-alive allows
         first.expect(PINGRESP)
 
-    second = Mqtt(server)
-    second.send(second.hello("meter", user="bob", password="p"))
+    second = Mqtt(server).connect("meter", user="bob", password="p")
+    assert first.expect(DISCONNECT).reason == 0x8E and first.last_words() is None
     ann("quota", "rm", "bob")
-    second.read()
     assert second.publish("meter", "last").kind == PUBACK
-    assert stored(ann) == 4
+    until(lambda: stored(ann) == 4, "all messages")
+
+
+def closed(admin):
+    return [row["name"] for row in lines(admin.run("clients", "ls", "--json")) if row.get("closed")]
+
+
+@pytest.mark.parametrize("keep", [False, True], ids=["clean", "persistent"])
+def test_an_mqtt_takeover_at_another_node_keeps_the_waiting_messages(make_server, keep):
+    nodes = Nodes(make_server, config=accounts() + port_config()).start()
+    ann = Admin(nodes[0], "ann", "p")
+    ann("station", "add", "orders", "--subjects", "meter")
+    old = Mqtt(nodes[0]).connect("dev", keep, user="bob", password="p")
+    old.publish("meter", "first")
+    ann("quota", "set", "bob", "--bytes-per-sec", 1)
+    until(lambda: metric(nodes[0], "quota_pauses_total") == 0, "the quota")
+    old.send(old.message("meter", bytes(3600)) + b"".join(old.message("meter", str(i), qos=i % 3) for i in range(300)))
+    old.drop()
+    until(lambda: closed(ann) == ["dev"], "the closed connection")
+
+    new = Mqtt(nodes[1]).connect("dev", keep, user="bob", password="p")
+    until(lambda: "has lost its session" in nodes[0].log_text(), "the takeover")
+    ann("quota", "rm", "bob")
+    until(lambda: closed(ann) == [], "the end of the old connection")
+    until(lambda: stored(ann) == (102 if keep else 302), "all messages")
+    assert ("200 unacknowledged messages" in nodes[0].log_text()) == keep
+    assert new.publish("meter", "last").kind == PUBACK
+
+
+def test_a_closed_mqtt_client_takes_no_messages_of_a_shared_subscription(start):
+    server, root, ann = start(port_config())
+    live, gone = Mqtt(server).connect("live", user="ann", password="p"), Mqtt(server).connect("gone", user="bob", password="p")
+    for member in (live, gone):
+        member.subscribe("$share/g/work", options=0)
+    ann("quota", "set", "bob", "--msgs-per-sec", 1)
+    gone.send(gone.message("out") * 3600)
+    gone.drop()
+    until(lambda: closed(ann) == ["gone"], "the closed connection")
+
+    live.send(live.message("work", "x") * 20)
+    assert live.payloads() == ["x"] * 20
+
+
+def take_work(live):
+    """Returns how many of 50 messages the queue member `live` receives."""
+    return live.publish(50, "work").flush().count(b"MSG work")
+
+
+@pytest.mark.parametrize("threads", [0, 1])
+def test_a_closed_connection_leaves_its_queue_groups_and_the_limit_of_connections(start, threads):
+    server, root, ann = start("", "--io_threads", str(threads))
+    ann("station", "add", "orders")
+    ann("quota", "set", "bob", "--msgs-per-sec", 1)
+    live, gone = Publisher(server, "ann"), Publisher(server)
+    live.send(b"SUB work q 1\r\n")
+    gone.send(b"SUB work q 1\r\n")
+    gone.publish(3).send(b"SUB work q 2\r\n")
+    gone.publish(1000).socket.close()
+    until(lambda: closed(ann) == ["bob-tcp"], "the closed connection")
+    assert take_work(live) == 50
+    until(lambda: stored(ann) > 3, "the second SUB")
+    assert take_work(live) == 50
+    assert "closed with waiting messages" in ann("clients", "ls")
+
+    (server.directory / "server.conf").write_text(SMALL + accounts(limits="max_connections: 2, max_msgs_per_sec: 9999"))
+    server.reload()
+    until(lambda: len(quotas(root)) == 2, "the reload")
+    ann("quota", "rm", "bob")
+    until(lambda: ann.run("station", "ls")[0] == 0 and stored(ann) == 1003, "all messages", pause=0.1)
+
+
+def test_a_closed_leaf_connection_leaves_its_queue_groups(make_server):
+    sites = Sites(make_server)
+    hub = sites.hub(config=accounts() + "max_payload: 100KB", domain="hub")
+    root, ann = Admin(hub, "root", "p"), Admin(hub, "ann", "p")
+    ann("station", "add", "orders")
+    spoke = sites.spoke("thebes", hub, login="bob:p@")
+    until(lambda: Admin(spoke).run("request", "orders$1.final", "first")[0] == 0, "the interest")
+    ann("quota", "set", "bob", "--msgs-per-sec", 1)
+    member = Publisher(spoke)
+    member.send(b"SUB work q 1\r\n")
+    member.publish(600).flush()
+    until(lambda: lines(root.run("quota", "ls", "--json"))[0]["slowed"] == 1, "the pause")
+
+    def has_member():
+        return "no service answers" not in ann.run("request", "work", "x", "--timeout", "200ms")[2]
+
+    assert has_member()
+    spoke.process.kill()
+    spoke.process.wait()
+    until(lambda: not has_member(), "the end of the interest")
+    assert stored(ann) < 601
+    ann("quota", "rm", "bob")
+    until(lambda: stored(ann) == 601, "all messages")
+
+
+def test_a_restore_waits_for_a_quota(start, tmp_path):
+    server, root, ann = start()
+    ann("station", "add", "orders")
+    ann("produce", "orders", input=secrets.token_hex(30_000) + "\n")
+    ann("backup", tmp_path / "saved")
+    ann("station", "rm", "orders", "-y")
+    ann("quota", "set", "ann", "--bytes-per-sec", 8000)  # more than five seconds for one chunk
+    ann("restore", tmp_path / "saved")
+    assert stored(ann) == 1
+
+
+def test_export_leaves_out_the_quota_of_a_removed_user_and_a_restore_names_it(start, tmp_path):
+    server, root, ann = start()
+    ann("user", "add", "temp", input="secret-password")
+    for user in ("temp", "bob"):
+        ann("quota", "set", user, "--msgs-per-sec", 5)
+    ann("user", "rm", "temp", "-y")
+    code, text, warnings = ann.run("export")
+    assert code == 0 and "quotas:\n  bob:" in text and "temp" not in text and "the quota of temp is left out" in warnings
+
+    ann("backup", tmp_path / "saved")
+    ann("quota", "rm", "bob")
+    assert "restored quota bob\n" in ann("restore", tmp_path / "saved")
+    assert lines(ann.run("audit", "--kind", "quota", "--json"))[-1]["name"] == "bob"
+
+
+def test_export_warns_of_the_quota_of_the_whole_account(make_server):
+    admin = Admin(make_server(config=SMALL, jetstream=True))
+    admin("quota", "set", "--msgs-per-sec", 500)
+    assert "the quota of the whole account is left out" in admin.run("export")[2]
 
 
 async def test_a_publisher_of_nats_streaming_is_slowed(start, connect):

@@ -87,6 +87,13 @@ def test_rest_sets_and_shows_the_limits(make_server):
     assert shown() == [{"retention": "none"}, {"retention": "forever"}]
 
 
+def test_an_age_of_zero_is_none_beside_another_limit(run):
+    good(run("station", "add", "sized", "--max-age", "0s", "--max-bytes", "1M"))
+    assert limits(run, "sized") == (0, -1, 10**6)
+    for words in (("--max-bytes", "0"), ("--max-bytes", "1M", "--retention", "age")):
+        bad(run("station", "add", "other", "--max-age", "0s", *words), 2, "a second or more")
+
+
 def test_apply_and_export_agree_on_several_limits_and_on_none(run):
     def apply(fields, *words):
         return run("apply", "-f", "-", *words, input=f"stations: {{s: {{{fields}}}}}")

@@ -45,6 +45,19 @@ static bool quota_request_may_name(struct api_request *r, struct slice account)
 	       js_error_set(&r->error, JS_OBJECT_DENIED, "a user of the system account");
 }
 
+/* JWTs, a callout and identity providers bring names that the server cannot know in advance. */
+static bool quota_user_may_exist(struct account *account, struct slice user)
+{
+	struct auth *auth = account->auth;
+	struct auth_session session;
+	if (user.n == 0 || auth_has_operator(auth) || auth_has_callout(auth) || auth_has_oidc(auth)) return true;
+
+	const bool is_open = auth_session_of_user(&session, account, user);
+	const bool exists = is_open && slice_eq(auth_session_name(&session), user);
+	if (is_open) auth_session_release(&session);
+	return exists;
+}
+
 static void quota_rates_print(struct buf *b, struct quota_rates rates)
 {
 	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++)
@@ -75,8 +88,10 @@ static const struct quota **quotas_sorted(const struct quotas *all, struct slice
 	return (const struct quota **)(void *)found.p;
 }
 
-static void quota_row_print(struct buf *b, const struct quota *q, enum quota_source by, json_t *nodes)
+static void quota_row_print(
+	struct buf *b, struct auth *auth, const struct quota *q, enum quota_source by, json_t *nodes)
 {
+	struct account *account = auth_account(auth, q->account);
 	json_int_t slowed = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *of_account = json_object_get(
@@ -90,6 +105,7 @@ static void quota_row_print(struct buf *b, const struct quota *q, enum quota_sou
 	json_put_str(b, "source", quota_source_names[by]);
 	quota_rates_print(b, q->given[by]);
 	json_put_i64(b, "slowed", slowed);
+	if (account && !quota_user_may_exist(account, q->user)) json_put_bool(b, "user_missing", true);
 	json_end_object(b);
 }
 
@@ -128,7 +144,7 @@ static void quotas_gathered(struct api_request *r, json_t *nodes, json_t *missin
 		for (enum quota_source by = 0; by < QUOTA_SOURCES; by++) {
 			if (!quota_rates_are_set(sorted[i]->given[by])) continue;
 			if (total >= query.offset && total - query.offset < QUOTAS_PAGE_ROWS)
-				quota_row_print(&b, sorted[i], by, nodes);
+				quota_row_print(&b, r->account->auth, sorted[i], by, nodes);
 			total++;
 		}
 	}
@@ -248,22 +264,17 @@ static struct object_change quota_object_change(
 		buf_slice(&r->sender), old ? old->revision : 0 };
 }
 
-/* Catches a misspelt name. JWTs, a callout and identity providers bring names that the server cannot know in advance. */
+/* Catches a misspelt name. */
 static bool quota_change_names_exist(const struct quota_change *c, struct js_error *e)
 {
 	struct auth *auth = c->request->account->auth;
 	struct account *account = auth_account(auth, c->account);
-	struct auth_session session;
 	if (auth_has_operator(auth)) return true;
 	if (!account || !account->is_configured)
 		return js_error_set(e, JS_OBJECT_INVALID, "there is no account %.*s", SLICE_FMT(c->account));
-	if (c->user.n == 0 || auth_has_callout(auth) || auth_has_oidc(auth)) return true;
-
-	const bool is_open = auth_session_of_user(&session, account, c->user);
-	const bool exists = is_open && slice_eq(auth_session_name(&session), c->user);
-	if (is_open) auth_session_release(&session);
-	return exists || js_error_set(e, JS_OBJECT_INVALID, "account %.*s has no user %.*s", SLICE_FMT(c->account),
-				 SLICE_FMT(c->user));
+	return quota_user_may_exist(account, c->user) ||
+	       js_error_set(e, JS_OBJECT_INVALID, "account %.*s has no user %.*s", SLICE_FMT(c->account),
+		       SLICE_FMT(c->user));
 }
 
 /* A rate that the request leaves out stays as it is, and 0 removes it. */

@@ -124,6 +124,14 @@ static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outc
 	free(fields);
 }
 
+/* The name of a quota's object is a digest. */
+static const char *saved_object_label(json_t *object)
+{
+	if (!reply_is(object, "kind", "quota")) return reply_text(object, "name");
+	if (reply_field(object, "fields.user")) return reply_text(object, "fields.user");
+	return reply_field(object, "fields.account") ? reply_text(object, "fields.account") : "(whole account)";
+}
+
 static void run_restore_objects(struct restore_run *r)
 {
 	json_t *objects = json_object_get(r->definitions, "objects");
@@ -137,7 +145,7 @@ static void run_restore_objects(struct restore_run *r)
 			object_restore(&r->transfer, object, json_object_get(r->manifest, "streams"), &lacks_secrets);
 		bool is_part = reply_is(object, "kind", "function_source") && outcome != OUTCOME_FAILED;
 		if (outcome != OUTCOME_NEEDS_SECRETS && !is_part)
-			run_note(r, outcome, reply_text(object, "kind"), reply_text(object, "name"));
+			run_note(r, outcome, reply_text(object, "kind"), saved_object_label(object));
 		if (lacks_secrets && outcome != OUTCOME_FAILED) run_ask_for_secrets(r, object, outcome);
 		r->flow_count += outcome == OUTCOME_RESTORED && reply_is(object, "kind", "flow");
 	}

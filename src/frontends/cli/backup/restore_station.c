@@ -97,7 +97,9 @@ static bool sending_wait(struct sending *s, size_t awaited_max)
 		struct wire_op op;
 		sending_keep_alive(s);
 		enum nats_next next = nats_conn_next(t->conn, RESTORE_KEEP_ALIVE_NS, &op);
+		const size_t awaited_before = s->awaited;
 		if (next == NATS_MSG) sending_take_answer(s, &op);
+		if (s->awaited < awaited_before) until_ns = clock_ns() + ANSWER_NS;
 		if (next == NATS_BROKEN) s->has_failed = !transfer_fail(t, "%s", t->conn->why);
 		if (!s->has_failed && clock_ns() > until_ns)
 			s->has_failed = !transfer_fail(t, "the server does not answer");
@@ -132,6 +134,8 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	enum err e = OK;
 	backup_walk_init(&walk, s->partitions[index].stream, data_load, &t->location);
 	progress_begin(&t->progress, s->partitions[index].stream);
+	const uint64_t timeout_ns = t->conn->timeout_ns;
+	t->conn->timeout_ns = u64_max(timeout_ns, ANSWER_NS); /* a quota may hold a write back */
 	sending_publish(s, index, FIRST_FRAME, true);
 	buf_append_str(&s->raw, "NATSARC1");
 	while (entry.item.kind != ARCHIVE_END && !s->has_failed && (e = backup_walk_next(&walk, &entry)) == OK) {
@@ -145,6 +149,7 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	}
 	backup_walk_deinit(&walk);
 	bool is_sent = sending_wait(s, 0);
+	t->conn->timeout_ns = timeout_ns;
 	progress_end(&t->progress);
 	return is_sent;
 }

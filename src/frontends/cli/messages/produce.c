@@ -15,6 +15,7 @@
 #include "thebes/js_settings.h"
 #include "thebes/stream/schedules.h"
 
+#define NO_ACK_IN_TIME "no acknowledgement in time (--timeout): the server is slow, or a quota holds the messages back"
 enum { WINDOW_MAX = 65536, POLL_MS = 200 };
 /* No server takes a larger batch. Its id is the random end of the inbox. */
 enum { ATOMIC_MSGS_MAX = 2000, ATOMIC_BYTES_MAX = 64 * 1024 * 1024, ATOMIC_ID_BYTES = 24 };
@@ -454,8 +455,7 @@ static int produce_loop(struct producer *p)
 		is_sending = !p->is_drained && !p->first_refused && !p->denied_count && !stopped_by;
 		if (!is_sending && p->answered_to == p->sent) return produce_finish(p, stopped_by);
 		if (p->answered_to < p->sent && clock_ns() - p->last_answer_ns > p->o->timeout_ns)
-			return report_partial(
-				p, p->denied_count ? p->denial : "no acknowledgement in time (--timeout)");
+			return report_partial(p, p->denied_count ? p->denial : NO_ACK_IN_TIME);
 		if (is_sending && window_has_space(p) && !p->is_idle) continue;
 		if (!wait_for_something(p, is_sending && p->is_idle)) return report_partial(p, p->conn->why);
 		if (!stopped_by) stopped_by = stop_signal();
@@ -549,7 +549,7 @@ static int produce_atomic(struct producer *p)
 		if (r == NATS_BROKEN || (r != NATS_MSG && !wait_for_something(p, false)))
 			return cli_fail(p->o, "%s; either all messages are stored or none", p->conn->why);
 	}
-	return cli_fail(p->o, "no acknowledgement in time (--timeout); either all messages are stored or none");
+	return cli_fail(p->o, NO_ACK_IN_TIME "; either all messages are stored or none");
 }
 
 int cli_produce(struct nats_conn *conn, const struct options *o)

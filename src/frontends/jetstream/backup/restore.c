@@ -12,11 +12,12 @@
 #include "thebes/flow.h"
 #include "thebes/mirror_backup.h"
 #include "thebes/old_keys.h"
+#include "thebes/quota.h"
 #include "thebes/s2.h"
 
 #include <jansson.h>
 
-enum { IDLE_MAX_S = 5, LEADER_MAX_S = 5, STEP_MS = 2 };
+enum { IDLE_MAX_S = 5, SLOWED_IDLE_MAX_S = 600, LEADER_MAX_S = 5, STEP_MS = 2 };
 enum { STEP_ITEMS = 4096 };
 
 /* ---- answers ---- */
@@ -66,6 +67,7 @@ static void restore_free(struct restore *w)
 	stream_config_deinit(&w->config);
 	removals_deinit(&w->removals);
 	buf_deinit(&w->dead.waiting);
+	buf_deinit(&w->last_reply);
 	buf_deinit(&w->in);
 	buf_deinit(&w->raw);
 	buf_deinit(&w->header);
@@ -430,6 +432,14 @@ static void restore_wait_for_limits(struct restore *w, struct station *s)
 
 /* ---- chunks ---- */
 
+static void restore_await_chunk(struct restore *w, struct slice reply)
+{
+	buf_clear(&w->last_reply);
+	buf_append_slice(&w->last_reply, reply);
+	w->last_chunk_ns = io_now_ns(w->api->io);
+	io_timer_start(w->api->io, &w->idle_timer, SECONDS(IDLE_MAX_S));
+}
+
 static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct restore *w = CONTAINER_OF(sink, struct restore, sink);
@@ -443,7 +453,7 @@ static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *
 	memcpy(ack->reply, m->reply.p, m->reply.n);
 	ack->audience = sink_audience(m->from, m->reply);
 	list_push_back(&w->acks, &ack->link);
-	io_timer_start(w->api->io, &w->idle_timer, SECONDS(IDLE_MAX_S));
+	restore_await_chunk(w, m->reply);
 	w->has_whole_input = m->payload.n == 0;
 	if (w->has_whole_input) io_timer_stop(w->api->io, &w->idle_timer);
 	buf_consume(&w->in, w->in_at);
@@ -460,10 +470,19 @@ static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *
 
 static const struct sink_ops chunk_ops = { .deliver = restore_chunk };
 
+/* The client may be connected to another node, so its pause is not visible here. */
+static bool restore_may_be_slowed(const struct restore *w)
+{
+	const struct quotas *all = w->account->auth->quotas;
+	return all && quotas_find(all, w->account->name, SLICE_NULL) && w->last_reply.n &&
+	       io_now_ns(w->api->io) - w->last_chunk_ns < SECONDS(SLOWED_IDLE_MAX_S) &&
+	       router_has_interest(&w->account->router, buf_slice(&w->last_reply), SLICE_NULL);
+}
+
 static void restore_idle(struct io_timer *t)
 {
 	struct restore *w = CONTAINER_OF(t, struct restore, idle_timer);
-	if (!list_is_empty(&w->acks)) /* the client waits for the server */
+	if (!list_is_empty(&w->acks) || restore_may_be_slowed(w)) /* the client waits for the server */
 		io_timer_start(w->api->io, t, SECONDS(IDLE_MAX_S));
 	else
 		restore_fail(w, JS_STREAM_RESTORE, "no chunk arrived for 5 seconds");
@@ -485,7 +504,7 @@ static void restore_begin(struct restore *w)
 	buf_deinit(&subject);
 	w->stage = RESTORE_RECEIVES;
 	w->stream_req = (struct stream_req) { .done = restore_records_applied };
-	io_timer_start(w->api->io, &w->idle_timer, SECONDS(IDLE_MAX_S));
+	restore_await_chunk(w, slice_of_str(w->request->reply));
 	diag_line(w->api->diag, DIAG_INFO, "restore of stream %s begins", w->stream);
 	struct api_request *r = w->request;
 	w->request = NULL;

@@ -86,6 +86,8 @@ struct restore {
 	struct stream_req stream_req;
 	struct io_timer step_timer, idle_timer;
 	uint64_t leader_until_ns;
+	struct buf last_reply; /* of the last chunk: while it has a subscriber, the client is connected */
+	uint64_t last_chunk_ns;
 	struct js_error error;
 };
 /* Deletes the stream and answers with the error. */

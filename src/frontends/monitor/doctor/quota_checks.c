@@ -18,9 +18,10 @@ static void finding_describe_quota(struct finding *f, const struct quota *q, con
 	if (q->slowed_count)
 		buf_printf(&f->summary, ": %llu %s slowed", (unsigned long long)q->slowed_count,
 			q->slowed_count == 1 ? "connection is" : "connections are");
-	buf_append_str(&f->remedy,
-		"`thebes clients ls` in that account marks the slowed connections. Publish less, or raise the quota "
-		"(`thebes quota ls`, `thebes quota set`)");
+	buf_printf(&f->remedy,
+		"publish less, or raise the quota (`thebes quota ls`, `thebes quota set`). Only a user of account %.*s "
+		"can list the slowed connections, with `thebes clients ls`",
+		SLICE_FMT(q->account));
 
 	if (q->user.n) json_put_text(&f->details, "user", q->user);
 	if (msgs) json_put_u64(&f->details, "msgs_per_sec", msgs);

@@ -187,6 +187,29 @@ static void acks_without_deliveries_count(void **state)
 	assert_int_equal(published(b), 1001);
 }
 
+static void a_new_login_gets_no_further_free_acks(void **state)
+{
+	struct bed *b = *state;
+	join_quietly(b, 0);
+	quota_set(b, QUOTA_BY_OPERATOR, "", 1, 0);
+	for (int login = 0; login < 3; login++) {
+		say_often(b, 0, 900, "PUB $JS.ACK.s.c.1.1.1.1.1 0\r\n\r\n");
+		say(b, 0, "CONNECT {\"verbose\":false}\r\n");
+	}
+	sim_run_for(b->sim, MILLIS(500));
+	assert_int_equal(published(b), 1001);
+}
+
+static void the_reply_subject_counts(void **state)
+{
+	struct bed *b = *state;
+	join_quietly(b, 0);
+	quota_set(b, QUOTA_BY_OPERATOR, "", 0, 100);
+	say_often(b, 0, 100, "PUB a 123456789 0\r\n\r\n");
+	sim_run_for(b->sim, MILLIS(550));
+	assert_in_range(published(b), 14, 15);
+}
+
 static void a_lifted_quota_drains_its_connections(void **state)
 {
 	struct bed *b = *state;
@@ -236,6 +259,8 @@ int main(void)
 		CASE(new_logins_gain_nothing),
 		CASE(acks_and_pulls_are_free_unless_they_can_carry_messages),
 		CASE(acks_without_deliveries_count),
+		CASE(a_new_login_gets_no_further_free_acks),
+		CASE(the_reply_subject_counts),
 		CASE(a_lifted_quota_drains_its_connections),
 		CASE(requests_get_their_part_beside_a_connection),
 	};

@@ -2,10 +2,12 @@
 /* Shares the time of a turn among the reports in progress. */
 #include "report_run.h"
 #include "thebes/backoff.h"
+#include "thebes/station.h"
 
 #define REPORT_TURN_NS MILLIS(3)
 #define REPORT_PAUSE_MIN_NS MILLIS(1)
 #define REPORT_PAUSE_MAX_NS MILLIS(64)
+#define REPORT_EARLY_WAIT_NS_MAX SECONDS(1) /* reports are needed most when the disk does not answer */
 enum { REPORT_TURN_BYTES = 192 * 1024 };
 
 struct report_budget {
@@ -32,9 +34,24 @@ static void run_advance(struct report_run *run, struct report_budget *budget)
 	}
 }
 
+/* The figures of a single node include every acknowledged message, so a report begins when the early acknowledgements
+ * from before its request are applied. A probe of health does not wait. */
+static bool run_awaits_early_acks(const struct report_run *run)
+{
+	const struct stations *stations = run->monitor->store.stations;
+	if (run->is_made || !stations || stations->relay || run->row->make == report_healthz) return false;
+	return raft_has_early_acks(stations->groups, run->started_ns) && !log_disk_hang(stations->groups->log) &&
+	       io_now_precise_ns(run->monitor->io) - run->started_ns < REPORT_EARLY_WAIT_NS_MAX;
+}
+
 /* The run may have ended when this returns. */
 static void run_serve(struct report_run *run, struct report_budget *budget)
 {
+	if (run_awaits_early_acks(run)) {
+		run->ready_ns = io_now_ns(budget->io) + REPORT_PAUSE_MIN_NS;
+		return;
+	}
+
 	if (!run->is_blocked) run_advance(run, budget);
 	run->is_blocked = !run->flush(run);
 	if (!run->is_blocked && !run->report.rest) {
@@ -80,6 +97,7 @@ void report_run_start(struct report_run *run, struct monitor *m, const struct re
 	run->monitor = m;
 	run->row = row;
 	run->params = params;
+	run->started_ns = io_now_precise_ns(m->io);
 	list_push_back(&m->runs, &run->link);
 	m->run_timer.fire = runs_on_timer;
 	io_timer_start(m->io, &m->run_timer, 0);

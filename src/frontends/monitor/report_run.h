@@ -21,7 +21,7 @@ struct report_run {
 	/* private */
 	struct list link;
 	json_t *params; /* owned */
-	uint64_t ready_ns, pause_ns;
+	uint64_t started_ns, ready_ns, pause_ns;
 	bool is_made, is_blocked;
 };
 /* Takes over `params`, which may be NULL. No callback runs inside the call. */

@@ -12,6 +12,7 @@ import pytest
 from cli_run import good, thebes
 from harness import eventually, free_port, until
 from hostile_schemas import compiled
+from plain_client import Client
 from region_sites import Region, become_equal
 from replicas import Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
 from web_client import WEB, Web
@@ -150,6 +151,21 @@ async def test_the_next_operation_meets_every_effect_of_an_acknowledged_publish(
         assert (await (await ask_later(nc, "$JS.API.CONSUMER.MSG.NEXT.W.odd", b'{"batch":1,"no_wait":true}')).next_msg(30)).data == b"odd"
         delayed = await js.publish("w", b"later", headers={"Thebes-Delay": "1h"})
         assert "error" not in await request(nc, "THEBES.SCHEDULE.CANCEL.W", {"seq": delayed.seq})
+
+
+def test_the_reports_of_a_single_node_count_every_acknowledged_message(make_server):
+    server = make_server(*WEB, jetstream=True, config=MONITORED)
+    web = Web(server)
+    assert web.post("stations", json={"name": "cache", "storage": "memory"}).status == 201
+    client = Client(server.port)
+    for count in range(1, 41, 4):
+        for _ in range(2):  # the second message waits for the next block
+            client.request("cache$1.final", b"x")
+        with urllib.request.urlopen(f"{server.monitoring}/jsz", timeout=30) as page:
+            assert json.load(page)["messages"] == count + 1
+        for _ in range(2):
+            client.request("cache$1.final", b"x")
+        assert web.get("stations").json["stations"][0]["messages"] == count + 3
 
 
 def mqtt_publish(server, topic):

@@ -45,8 +45,13 @@ static void early_on_get(struct peer_call *c, const struct wire_op *op)
 	const struct early_stream *s = c->b;
 	uint64_t code = 0, seq = 0;
 	ew->in_flight_count--;
-	if (op && json_number(op->payload, "seq", &seq)) sim_count(ew->world->sim, "early: own write read");
-	if (op && json_number(op->payload, "err_code", &code) && code == 10037)
+	if (!op) return;
+
+	const bool is_missing = slice_has_prefix(op->header, SLICE("NATS/1.0 404")) ||
+				(json_number(op->payload, "err_code", &code) && code == 10037);
+	if (json_number(op->payload, "seq", &seq) || header_get(op->header, SLICE("Nats-Sequence")).n)
+		sim_count(ew->world->sim, "early: own write read");
+	if (is_missing)
 		world_violated(ew->world, "EARLY UNREAD: a get after the PubAck misses sequence %llu of %s",
 			(unsigned long long)c->n, s->name);
 }
@@ -54,7 +59,8 @@ static void early_on_get(struct peer_call *c, const struct wire_op *op)
 static void early_read_own_write(struct early_world *ew, struct peer *p, struct early_stream *s, uint64_t seq)
 {
 	char subject[40], body[40];
-	(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.MSG.GET.%s", s->name);
+	(void)snprintf(subject, sizeof subject, "$JS.API.%s.GET.%s",
+		sim_chance(ew->world->sim, PPM / 2) ? "DIRECT" : "STREAM.MSG", s->name);
 	(void)snprintf(body, sizeof body, "{\"seq\":%llu}", (unsigned long long)seq);
 	struct peer_call *c =
 		peer_call(p, slice_of_str(subject), SLICE_NULL, slice_of_str(body), CALL_NS, early_on_get, 0);
@@ -185,7 +191,7 @@ static void early_settle(struct early_world *ew)
 
 static void early_config_print(struct buf *b, const char *name, unsigned replicas)
 {
-	buf_printf(b, "{\"name\":\"%s\",\"num_replicas\":%u," EARLY_METADATA "}", name, replicas);
+	buf_printf(b, "{\"name\":\"%s\",\"num_replicas\":%u,\"allow_direct\":true," EARLY_METADATA "}", name, replicas);
 }
 
 static void early_meddle(struct early_world *ew)

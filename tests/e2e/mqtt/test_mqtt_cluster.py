@@ -5,25 +5,13 @@ import select
 import signal
 
 import pytest
-from paho.mqtt import client as paho
 
-from harness import eventually, free_port, until
+from harness import eventually, until
+from mqtt_load import REPLICATED, MqttNodes, Sender, paho_client
 from mqtt_wire import PUBACK, PUBLISH, port_config
 from replicas import Nodes, request, stream_info
 
 pytestmark = pytest.mark.thebes
-REPLICATED = "stations { default_replicas: 3 }\n"
-
-
-class MqttNodes(Nodes):
-    """The port of a node stays the same over restarts."""
-
-    def __init__(self, make_server):
-        super().__init__(make_server, config=REPLICATED)
-        self.mqtt_ports = [free_port() for _ in self.ports]
-
-    def text(self, index):
-        return super().text(index) + f'mqtt {{ listen: "127.0.0.1:{self.mqtt_ports[index]}" }}'
 
 
 async def leader_of(nodes, nc, name="mqtt~store"):
@@ -93,37 +81,6 @@ async def test_node_without_the_port_leads_and_the_store_gains_replicas(make_ser
         await request(nc, "STREAM.LEADER.STEPDOWN.mqtt~store")
     device.publish("t", "x", qos=2)
     assert device.payloads() == ["x"]
-
-
-def paho_client(name, port, **callbacks):
-    client = paho.Client(paho.CallbackAPIVersion.VERSION2, name, clean_session=False)
-    client.reconnect_delay_set(1, 1)
-    for event, callback in callbacks.items():
-        setattr(client, event, callback)
-    client.connect_async("127.0.0.1", port)
-    client.loop_start()
-    return client
-
-
-class Sender:
-    """Publishes rising numbers, ten at a time. It does so only in callbacks, because Paho lets a message that is published during a reconnect overtake."""
-
-    def __init__(self, topic, qos, port):
-        self.topic, self.qos, self.sent, self.acknowledged, self.goes_on = topic, qos, 0, 0, True
-        self.client = paho_client(topic, port, on_connect=self.on_connect, on_publish=self.on_publish)
-
-    def send(self, client):
-        self.sent += 1
-        client.publish(self.topic, str(self.sent - 1), self.qos)
-
-    def on_connect(self, client, _data, _flags, reason, _properties):
-        while self.sent < 10 and not reason.is_failure:
-            self.send(client)
-
-    def on_publish(self, client, *_):
-        if self.goes_on:
-            self.send(client)
-        self.acknowledged += 1
 
 
 @pytest.mark.bulk

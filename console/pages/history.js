@@ -32,7 +32,7 @@ export default function historyPage(page) {
 			card(
 				{ title: "Timeline", flush: true },
 				h("div.toolbar.many", querySelect(page, "kind", "Kind", KIND_CHOICES), NAME_FILTERS.map((name) => searchBox(page, capitalised(name), name))),
-				loaded(page.get("history/events", { ...range.query, ...filter, before: after, limit: 50 }, range.refresh), ({ events, next }) => [
+				loaded(page.get("history/events", { ...range.query, ...filter, join_partitions: true, before: after, limit: 50 }, range.refresh), ({ events, next }) => [
 					events.length ? eventList(events) : next ? empty({ title: "No event on this page", text: "The next page searches older events." }) : none,
 					pager(next),
 				]),

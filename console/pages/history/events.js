@@ -38,10 +38,8 @@ const toneOf = ({ severity, kind }) => (severity === "critical" ? "bad" : severi
  */
 export function eventsOf({ page, query, refresh }, { station, group, flow, node }) {
 	const kind = station || flow || node ? NODE_KINDS : [NODE_KINDS, GROUP_KINDS, PROBLEM_KINDS].join();
-	const resources = [
-		page.get("history/events", { ...query, station, group, flow, node, limit: MARKS_MAX }, refresh),
-		page.get("history/events", { ...query, kind, node, limit: MARKS_MAX }, refresh),
-	];
+	const shared = { ...query, node, join_partitions: true, limit: MARKS_MAX };
+	const resources = [page.get("history/events", { ...shared, station, group, flow }, refresh), page.get("history/events", { ...shared, kind }, refresh)];
 	const all = resources.flatMap(({ data }) => data?.events ?? []);
 	return {
 		events: [...new Map(all.map((event) => [`${event.time} ${event.account} ${event.text}`, event])).values()].sort((a, b) => b.time_ms - a.time_ms),

@@ -116,7 +116,7 @@ static void change_print(struct buf *to, const json_t *event)
 	if (reply_field(entry, "outcome")) buf_append_str(to, " (outcome unknown)");
 }
 
-static void event_describe(json_t *event)
+void event_describe(json_t *event)
 {
 	const json_t *parts = reply_field(event, "parts");
 	if (parts) reply_set(event, "partitions", json_array());
@@ -146,7 +146,5 @@ json_t *events_join_partitions(const json_t *events)
 				reply_text(event, "node")));
 	}
 
-	json_t *joined = timeline_fold(events);
-	for (size_t i = 0; i < json_array_size(joined); i++) event_describe(json_array_get(joined, i));
-	return joined;
+	return timeline_fold(events);
 }

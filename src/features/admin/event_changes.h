@@ -5,10 +5,12 @@
 
 #include "thebes/json.h"
 
-json_t *event_of_change(
-	json_t *entry, struct slice account); /* of the audit log; its text is set by the next function */
-/* Returns the events with one for all partitions that got the same change or the same leader. Such an event has "partitions",
- * and "first_ns" as in timeline_fold. Both arrays are newest first. Changes the given events. */
+/* Returns the event for an entry of the audit log, without its text. */
+json_t *event_of_change(json_t *entry, struct slice account);
+/* Returns the events with one for all partitions that got the same change or the same leader. Such an event has "parts"
+ * and "first_ns", as in timeline_fold. Both arrays are newest first. Changes the given events. */
 json_t *events_join_partitions(const json_t *events);
+/* Sets the text of a change, and the text and "partitions" of a joined event. */
+void event_describe(json_t *event);
 
 #endif

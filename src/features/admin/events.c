@@ -27,6 +27,7 @@ struct event_search {
 	json_t *query, *kinds; /* owned; kinds: their names as keys, none for all */
 	uint64_t limit, audit_before;
 	int64_t horizon_ns; /* earlier events belong to later pages */
+	bool joins_partitions;
 };
 
 /* ---- the audit log ---- */
@@ -104,10 +105,12 @@ static bool search_matches(struct event_search *s, const json_t *event)
 	       timeline_query_has_names_of(s->query, event) && requester_may_see_event(&s->requester, event);
 }
 
-static json_t *search_show_event(struct event_search *s, const json_t *event)
+static json_t *search_show_event(struct event_search *s, json_t *event)
 {
 	static const char *const members[] = { "kind", "severity", "text", "reason", "since", "check", "node",
 		"account", "station", "stream", "partition", "partitions", "group", "flow", "alert", "user", "count" };
+	event_describe(event);
+
 	const json_int_t time_ns = reply_number(event, "ns");
 	json_t *shown =
 		json_pack("{s:o,s:I}", "time", reply_time_new(time_ns), "time_ms", time_ns / (json_int_t)NS_PER_MS);
@@ -119,13 +122,15 @@ static json_t *search_show_event(struct event_search *s, const json_t *event)
 	return shown;
 }
 
-/* Returns the events that the user has asked for and may see, with one for each change of a station. */
+/* Returns the events that the user has asked for and may see. */
 static json_t *search_select(struct event_search *s, const json_t *merged)
 {
 	json_t *matching = json_array();
 	for (size_t i = 0; i < json_array_size(merged); i++)
 		if (search_matches(s, json_array_get(merged, i)))
 			(void)json_array_append(matching, json_array_get(merged, i));
+	if (!s->joins_partitions) return matching;
+
 	json_t *selected = events_join_partitions(matching);
 	json_decref(matching);
 	return selected;
@@ -148,7 +153,8 @@ static size_t search_end_page(struct event_search *s, const json_t *events, bool
 		if (first_ns < oldest_ns) oldest_ns = first_ns;
 	}
 
-	const bool is_last_partial = is_source_cut && reply_field(json_array_get(events, total - 1), "partition");
+	const bool is_last_partial =
+		s->joins_partitions && is_source_cut && reply_field(json_array_get(events, total - 1), "partition");
 	if (end == 0 || (end < s->limit && !is_last_partial)) return total;
 	s->horizon_ns = end_ns;
 	return end;
@@ -263,7 +269,8 @@ static bool search_parse(struct event_search *s, struct api_request *r)
 	const struct js_param params[] = { { keys[0], JS_TEXT, &names[0] }, { keys[1], JS_TEXT, &names[1] },
 		{ keys[2], JS_TEXT, &names[2] }, { keys[3], JS_TEXT, &names[3] }, { keys[4], JS_TEXT, &names[4] },
 		{ "kind", JS_TEXT, &kinds }, { "before", JS_TEXT, &cursor }, { "since", JS_TIME, &since_ns },
-		{ "until", JS_TIME, &until_ns }, { "limit", JS_U64, &s->limit } };
+		{ "until", JS_TIME, &until_ns }, { "limit", JS_U64, &s->limit },
+		{ "join_partitions", JS_BOOL, &s->joins_partitions } };
 	const char *refusal = NULL;
 	json_t *body;
 	if (!api_body(r, params, COUNT_OF(params), &body)) return false;

@@ -26,6 +26,7 @@ static int events_prepare(const struct options *o, json_t *body)
 			return cli_usage_error(o, "--%s is empty, or is not UTF-8", name);
 		reply_set(body, name, is_time ? reply_time_new(ns) : json_string(text));
 	}
+	reply_set(body, "join_partitions", json_boolean(!o->json));
 	return EXIT_DONE;
 }
 

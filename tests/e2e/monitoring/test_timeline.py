@@ -98,13 +98,20 @@ def test_a_change_of_a_station_is_one_event_on_every_page(make_server):
         good(cli(server, *words))
     recorded(server, "change", station="single")
 
-    found = events(server, "change")
+    found = events(server, "change", join_partitions="true")
     assert [event["text"].split(":")[0] for event in found] == [
         f"{change} orders (partitions 1-4)" for change in ("create station", "create group billing of", "change station", "change station",
                                                            "pause group billing of", "purge station")] + ["create station single"]
     assert found[5]["text"].endswith("purged 10") and (found[5]["partition"], found[5]["partitions"]) == (1, [1, 2, 3, 4])
-    assert "partitions" not in found[6] and events(server, "change", limit=1) == found
-    assert [json.loads(line) for line in good(cli(server, "history", "events", "--kind", "change", "--json", "-n", "3")).splitlines()] == found[-3:]
+    assert "partitions" not in found[6] and events(server, "change", join_partitions="true", limit=1) == found
+    assert [line.split(maxsplit=3)[3] for line in good(cli(server, "history", "events", "--kind", "change", "-n", "3")).splitlines()[1:]] == [
+        event["text"] for event in found[-3:]]
+
+    # Scripts get an event for each partition.
+    apart = events(server, "change")
+    assert sorted(event["partition"] for event in apart if event["text"].startswith("purge")) == [1, 2, 3, 4]
+    assert len(apart) == 6 * 4 + 1 and not any("partitions" in event for event in apart) and events(server, "change", limit=1) == apart
+    assert [json.loads(line) for line in good(cli(server, "history", "events", "--kind", "change", "--json")).splitlines()] == apart
 
 
 @pytest.mark.bulk
@@ -116,7 +123,7 @@ def test_a_page_of_the_audit_log_does_not_divide_a_change(make_server):
     good(cli(server, "station", "rm", "wide", "-y"))
     good(cli(server, "station", "add", "last"))
     recorded(server, "change", station="last")
-    assert [event["partitions"] for event in events(server, "change", station="wide")] == [list(range(1, 71))] * 10
+    assert [event["partitions"] for event in events(server, "change", station="wide", join_partitions="true")] == [list(range(1, 71))] * 10
 
 
 def test_other_nodes_show_the_figures_and_events_of_a_node_that_is_down(make_server):

@@ -47,7 +47,7 @@ function detail(page, topic) {
 		facts([["Topic", h("code", topic)], ["QoS", String(message.qos)], message.expires && ["Expires", dateTime(message.expires)]]),
 		payloadViewer(topic, message),
 		Object.keys(message.headers).length > 0 && [h("h3", "Properties"), headerList(message.headers)],
-		commandLine(command("mqtt show", [topic])),
+		commandLine(command("mqtt get", [topic])),
 	];
 	return messagePane(topic, card({ title: "Retained message", actions }, loaded(page.get("mqtt/retained/message", { topic, payload_bytes: SHOWN_BYTES }), view)));
 }

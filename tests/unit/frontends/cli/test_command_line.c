@@ -132,7 +132,7 @@ static void an_alias_replaces_only_a_verb(void **state)
 		{ "thebes group show show list", "group info" },
 		{ "thebes dls show orders 7", "dls show" },
 		{ "thebes dls show orders", "dls info" },
-		{ "thebes mqtt show a/b", "mqtt show" },
+		{ "thebes mqtt show sensor", "mqtt info" },
 		{ "thebes produce list create", "produce" },
 		{ "thebes audit delete", "audit" },
 		{ "thebes history list", "history" },

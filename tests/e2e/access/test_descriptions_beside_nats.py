@@ -82,7 +82,7 @@ def test_tiers_of_limits(make_server):
             consumers = [user.request(f"$JS.API.CONSUMER.CREATE.B.{name}", {"stream_name": "B", "config": {
                 "durable_name": name, "ack_policy": "explicit"}})["config"]["max_ack_pending"] for name in "cd"]
             info = user.request("$JS.API.INFO")
-            answers.append((codes, seq, consumers, {**info, "api": None, "thebes_format_level": None}))
+            answers.append((codes, seq, consumers, {**info, "api": None}))
     assert answers[0] == answers[1]
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from cli_run import good, thebes
 from harness import binary_under_test, until
-from releases import earlier_releases
+from releases import FORMAT_LEVEL, earlier_releases
 from replicas import Nodes
 from tiering import test_tiers
 from tiering.test_tier_encryption import key_ids
@@ -72,6 +72,16 @@ def test_the_stores_of_a_new_cluster_are_stretched_when_their_level_rises(make_s
         until(lambda node=node: store_rounds(node) == {ROUNDS}, "the rounds", pause=0.05)
     node.kill()
     node.again()
+
+
+def test_each_node_of_a_cluster_gives_its_level_only_to_a_backup(make_server, tmp_path):
+    """Clients in a strict mode reject a member of $JS.API.INFO that nats-server lacks."""
+    for index, node in enumerate(Nodes(make_server).start()):
+        admin = Admin(node)
+        until(lambda admin=admin: admin.api("INFO", {"format_level": True}).get("thebes_format_level") == FORMAT_LEVEL, "the level", pause=0.05)
+        assert "thebes_format_level" not in admin.api("INFO") and "memory" in admin.api("INFO", "no object")
+        with_key(admin, "backup", tmp_path / str(index))
+        assert backup_rounds(tmp_path / str(index)) == {ROUNDS}
 
 
 @pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))

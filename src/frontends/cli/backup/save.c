@@ -41,7 +41,7 @@ static json_t *manifest_load_intact(struct location *l, json_t *numbers)
 static void run_choose_rounds(struct transfer *t)
 {
 	struct api_failure failure = { 0 };
-	json_t *info = api_try(t->conn, t->options, NULL, &failure, "INFO");
+	json_t *info = api_try(t->conn, t->options, json_pack("{s:b}", "format_level", true), &failure, "INFO");
 	if (!info || reply_count(info, "thebes_format_level") >= CIPHER_ROUNDS_FORMAT_LEVEL)
 		backup_key_stretch(t->location.key);
 	json_decref(info);

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Small stores with the records and files of format level 6. `write` makes a sample, and `check` continues its work in a later version.
 
-An archived sample never changes, so neither may the expectations of its `check`. A later level adds samples of its own.
+An archived sample never changes, so neither may the expectations of its `check`. A later level adds a file of samples.
 """
 import base64
 import contextlib
@@ -13,83 +13,15 @@ import subprocess
 import time
 from pathlib import Path
 
-import nats
-
 from connectors.brokers import Kafka, Postgres
 from connectors.connector_tools import PASSWORD, Receiver, Redis
-from harness import ROOT, Server, eventually, free_port, read_files, until
+from harness import ROOT, eventually, free_port, read_files, until
 from jwt_tools import Account, Operator, User
 from mqtt.mqtt_wire import PUBCOMP, PUBREC, PUBREL, Client, port_config
-from replicas import request
-from shifted_clock import Clock
+from store_samples_level_7 import LEVEL_7_SAMPLES
+from store_site import HOUR, KEY, Site, connected, do, flow_shows, stations, stored, take
 from tiering.tier_tools import Admin, Bucket
 from web_client import Web
-
-SMALL = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
-USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS\n"
-KEY = "0123456789abcdef" * 4
-HOUR = 3600
-
-
-class Site(contextlib.ExitStack):
-    """The servers of a sample, which are killed at its end. `notes` are archived with their stores."""
-
-    def __init__(self, folder, notes):
-        super().__init__()
-        self.folder, self.notes, self.servers = folder, notes, []
-        self.scratch = folder / "scratch"
-        self.scratch.mkdir(parents=True)
-        self.clock = Clock(self.scratch / "clock", int(notes["time"] - time.time()) + 2 if notes else 0)
-
-    def start(self, config="", name="node", users=USERS, may_connect=True):
-        """Stops the server of that name if it runs. An archived store has ports that are no longer ours, so it may not connect until they are changed."""
-        for server in self.servers:
-            if server.directory.name == name and server.is_running():
-                assert server.stop() == 0, server.log_text()
-        (self.folder / name).mkdir(exist_ok=True)
-        allowed = 'outbound_allow: ["127.0.0.1"]\n' if may_connect else ""
-        self.servers.append(Server(self.folder / name, jetstream=True, config=SMALL + users + allowed + config, env=self.clock.env).start())
-        self.callback(self.servers[-1].end)
-        return Admin(self.servers[-1], "root", "p")
-
-    def discard(self, admin):
-        admin.server.kill()
-        shutil.rmtree(admin.server.directory)
-
-
-def stations(admin, *names):
-    for name in names:
-        admin("station", "add", name, "--max-age", "30d")
-
-
-def stored(admin, station, count):
-    """Returns all payloads once there are at least so many."""
-    return until(lambda: len(found := admin("consume", station, "--from", "1").splitlines()) >= count and found, f"{count} messages in {station}", pause=0.1)
-
-
-def flow_shows(admin, name, **wanted):
-    return until(lambda: wanted.items() <= (info := admin.json("flow", "info", name)).items() and info, f"{wanted} of the flow {name}", pause=0.1)
-
-
-@contextlib.asynccontextmanager
-async def connected(admin):
-    nc = await nats.connect(admin.server.url(*admin.login), connect_timeout=30)
-    try:
-        yield nc
-    finally:
-        await nc.close()
-
-
-async def do(nc, subject, body=None):
-    assert "error" not in (answer := await request(nc, subject, body, timeout=30)), answer
-    return answer
-
-
-async def take(nc, stream, group, ack):
-    """Answers the group's next message."""
-    (message,) = await (await nc.jetstream(timeout=30).pull_subscribe_bind(group, stream)).fetch(1, timeout=30)
-    await nc.request(message.reply, ack, timeout=30)
-    return message.data
 
 
 class Flows:
@@ -357,52 +289,6 @@ class Jwt:
         assert self.run(site, admin, "consume", "copies", "--follow", "--count", 1) == "second\n"
 
 
-class MqttRoles:
-    """Level 7: two JWTs of one user have a session each under one client id."""
-
-    def join(self, site, admin, topic):
-        client = Client(admin.server).connect("worker", keep=True, user="any", password=site.notes[topic])
-        site.callback(client.drop)
-        return client
-
-    async def write(self, site):
-        operator = Operator()
-        account = Account(operator, limits={"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1})
-        user = User(account)
-        site.notes.update({topic: user.edit(bearer_token=True, sub={"allow": [topic, "mark.>"]}).jwt for topic in ("orders", "news")}, users=operator.config(account))
-        admin = site.start(port_config(), users=site.notes["users"])
-        orders = self.join(site, admin, "orders")
-        orders.subscribe("orders")
-        orders.disconnect()
-        self.join(site, admin, "news").publish("orders", "waits")
-
-    async def check(self, site):
-        admin = site.start(port_config(), users=site.notes["users"])
-        news, orders = (self.join(site, admin, topic) for topic in ("news", "orders"))
-        assert (news.connack.present, news.payloads(), orders.payloads()) == (True, [], ["waits"])
-
-
-class MqttWill:
-    """Level 7: a retained will, whose record names its session."""
-
-    def join(self, site, admin, **options):
-        client = Client(admin.server).connect(user="root", password="p", **options)
-        site.callback(client.drop)
-        return client
-
-    async def write(self, site):
-        admin = site.start(port_config())
-        watcher = self.join(site, admin)
-        watcher.subscribe("status")
-        self.join(site, admin, will=("status", "gone", 1, True)).drop()
-        watcher.receive()
-
-    async def check(self, site):
-        reader = self.join(site, site.start(port_config()))
-        reader.subscribe("status")
-        assert [(p.payload, p.retain) for p in reader.drain()] == [(b"gone", True)]
-
-
 class WorkQueue:
     """A job has become a dead letter, and waits for a copy of its queue."""
 
@@ -421,27 +307,6 @@ class WorkQueue:
             assert [(row["group"], row["seq"]) for row in (await do(nc, "DLS.LIST.JOBS"))["dead_letters"]] == [("worker", 1)]
             copied = await nc.subscribe("copied")
             await eventually(lambda: copied.next_msg(timeout=30), lambda message: message.data == b"refused", "the job at the copy")
-
-
-class Epochs:
-    """A stream has two epochs, and the positions of a source and a flow name them."""
-
-    async def write(self, site):
-        for number in 1, 2:
-            admin = site.start()
-            if number == 1:
-                stations(admin, "orders", "billing")
-                admin("station", "add", "all", "--sources", "orders", "--max-age", "30d")
-                admin("flow", "add", "bill", "--from", "orders", "--to", "billing")
-            admin.produce("orders", [number])
-            for name in "billing", "all":
-                stored(admin, name, number)
-
-    async def check(self, site):
-        admin = site.start()
-        admin.produce("orders", [3])
-        assert stored(admin, "billing", 3) == stored(admin, "all", 3) == stored(admin, "orders", 3)
-        assert "gone back" not in admin.server.log_text()
 
 
 class Upgraded:
@@ -560,105 +425,8 @@ class Backups:
             assert stored(admin, "copies", 3) == ["1", "2", "3"]
 
 
-class EarlyAcks:
-    """Level 7: the metadata of a station with early acknowledgements."""
-
-    async def write(self, site):
-        admin = site.start()
-        admin("station", "add", "clicks", "--acks", "early", "--max-age", "30d")
-        admin.produce("clicks", [1])
-        site.start()  # a clean stop loses nothing
-
-    async def check(self, site):
-        admin = site.start()
-        admin.produce("clicks", [2])
-        assert admin.json("station", "info", "clicks")["acks"] == "early"
-        assert stored(admin, "clicks", 2) == ["1", "2"]
-
-
-class FlowCounts:
-    """Level 7: the counts of a flow, in the memo of its group."""
-
-    async def write(self, site):
-        admin = site.start()
-        stations(admin, "orders", "big")
-        admin("flow", "add", "big", "--from", "orders", "--where", "payload > 1", "--to", "big")
-        admin.produce("orders", range(5))
-        flow_shows(admin, "big", lag=0, read=5)
-
-    async def check(self, site):
-        admin = site.start()
-        admin.produce("orders", [9])
-        flow_shows(admin, "big", lag=0, read=6, written=4, unmatched=2)
-
-
-class Meanings:
-    """Level 7: the versions that a station has had, the distinct keys of an aggregate, and the sequence of a delivered delayed message."""
-
-    async def write(self, site):
-        admin = site.start()
-        stations(admin, "orders", "totals", "later")
-        for version, symbols in enumerate((["NEW", "PAID"], ["NEW", "CANCELLED", "PAID"]), 1):
-            admin("schema", "add", "state", "-", "--type", "avro", input=json.dumps({"type": "record", "name": "Order", "fields": [
-                {"name": "state", "type": {"type": "enum", "name": "State", "symbols": symbols}}]}))
-            admin("schema", "activate", "state", str(version))
-            admin("schema", "attach", "state", "orders")
-            admin("produce", "orders", "\x02")
-        admin("flow", "add", "totals", "--from", "later", "--group-by", "payload.k", "--window", "none", "--select", "n = count(*)", "--to", "totals", "--paused")
-        admin("produce", "later", '{"k":"42"}', "--delay", "1s")
-        stored(admin, "later", 1)
-
-    async def check(self, site):
-        admin = site.start()
-        assert admin("query", "orders", "--select", "s = payload.state", "--csv").split() == ["s", "PAID", "CANCELLED"]
-        admin("flow", "resume", "totals")
-        flow_shows(admin, "totals", written=1, missed=0)
-        assert r'"\"42\""' in admin("consume", "totals", "--from", "1", "--json")
-
-
-class FlowNumbers:
-    """Level 7: a plan with doubles and the choices of libm, and a window in a zone with distinct values and wide sums."""
-
-    async def write(self, site):
-        admin = site.start()
-        stations(admin, "readings", "large", "days")
-        admin("flow", "add", "large", "--from", "readings", "--where", "ln(payload.n) > 1", "--to", "large")
-        admin("flow", "add", "days", "--from", "readings", "--window", "1d", "--time-zone", "Asia/Tokyo", "--time", "payload.at", "--grace", "1h",
-              "--select", "kinds = count(DISTINCT payload.n)", "--select", "spread = stddev(payload.n)", "--select", "tiny = sum(payload.n * 1e-50)", "--to", "days")
-        site.notes["at"] = int(time.time())
-        for n in (1, 4):  # the first is in a checkpoint, the second in the journal
-            admin = site.start()
-            admin("produce", "readings", json.dumps({"n": n, "at": site.notes["at"]}))
-            for name in ("large", "days"):
-                flow_shows(admin, name, lag=0)
-
-    async def check(self, site):
-        admin = site.start()
-        admin("produce", "readings", json.dumps({"n": 4, "at": site.notes["at"]}))
-        assert [json.loads(line)["n"] for line in stored(admin, "large", 2)] == [4, 4]
-        flow_shows(admin, "days", lag=0)
-        site.clock.shift(int(site.notes["time"] - time.time()) + 26 * HOUR)
-        (day,) = map(json.loads, stored(admin, "days", 1))
-        assert (day["window_start"][10:], day["kinds"], day["spread"], day["tiny"]) == ("T00:00:00+09:00", 2, 1.73205080756888, 9e-50)
-
-
-class Quotas:
-    """Level 7: the quotas of the operator and of an account."""
-
-    async def write(self, site):
-        site.start()("quota", "set", "root", "--bytes-per-sec", "1MiB")  # in a checkpoint
-        Admin(site.start().server, "admin", "p")("quota", "set", "--account", "$G", "--msgs-per-sec", 5000)  # in the journal
-
-    async def check(self, site):
-        admin = site.start()
-        assert admin.json("quota", "set", "root", "--msgs-per-sec", 900)["effective"] == {"msgs_per_sec": 900, "bytes_per_sec": 2**20}
-        assert [row.split()[1:5] for row in admin("quota", "ls").splitlines()[1:]] == [["(all)", "5000", "-", "operator"], ["root", "900", "1MiB", "account"]]
-
-
-SAMPLES = {"early-acks": EarlyAcks(), "flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(), "meanings": Meanings(),
-           "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(),
-           "quotas": Quotas()}
+SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
+           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(), **LEVEL_7_SAMPLES}
 
 
 async def write_sample(name, folder):

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores the batches of a source outside in the flow's inbox. A batch and its position are one entry; the position is a
- * message that replaces the one before it. Each session begins a generation of its origin, which shuts out the writes of
- * earlier ones, and only then reads the position. So the source resumes exactly behind the stored messages.
+/* A source in another system must resume exactly behind the stored messages, although its connection or this leader
+ * can fail at any time. So the intake stores a batch and its position as one entry of the flow's inbox; the position is
+ * a message that replaces the one before it. Each session begins a generation of its origin, which shuts out the writes
+ * of earlier ones, and only then reads the position.
  *
  *   RESTING ─> ASKING ─> FENCING ─> RECALLING ─> SEEKING ─> READING ──another generation, or no right──> RESTING
  *

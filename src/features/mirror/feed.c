@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The phases of a feed: reads its position, asks the origin for a consumer, and does so again after a problem. */
+/* The origin of a mirror or source may be unreachable, fall silent, or lose the consumer that delivers its messages. So
+ * a feed reads its stored position, asks the origin for a consumer from there, and does so again after each problem. */
 #include "feed.h"
 
 #include <stdio.h>

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the shared definitions of an account those of its origin: functions, connectors, flows, alerts and tags. It takes
- * one at a time, and each step is a pass:
+/* After a switch, the functions, connectors, flows, alerts and tags of an account must continue in the other region,
+ * and must not run in both. So the controller copies these definitions from the origin, and marks each on both sides.
+ * It takes one at a time, and each step is a pass:
  *
  *   fetch ─> check ─> the origin marks it ─> this side marks it ─> put ─> the mark gets its version
  *

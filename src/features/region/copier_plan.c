@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides when an update is stored. The rule is that the copy has a state of its origin before and afterwards. The
- * exceptions let the copying go on where it otherwise could not, and the position records them. */
+/* A copy may be promoted at any moment, so it should always have a state that its origin once had. This file decides
+ * when an update is stored: by rule, only when it leads to such a state. The exceptions let the copying go on where
+ * it otherwise could not, and the position records them. */
 #include "copier.h"
 
 #define OLD_ORIGIN_PATIENCE_NS SECONDS(2)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects chunks, and finds out whether they form a state. */
+/* The origin changes while a copy fetches its chunks, so the chunks so far may not describe any state that it had.
+ * An update collects them until they do. */
 #include "update.h"
 
 #include "thebes/stream/schedules.h"

@@ -148,8 +148,9 @@ def apply(damage, random):
             file.write(bytes([old[0] ^ 1 << random.randrange(8)]) if damage.how == "bit" else bytes(last - first))
 
 
-def inflict(census, kind, how, random, aside):
-    """Damages a file of this kind. aside: a path outside of the store for a deleted file."""
+def inflict(census, kind, how, random, aside, checkpointed_before=None):
+    """Damages a file of this kind. aside: a path outside of the store for a deleted file. checkpointed_before: the messages in segments before a running
+    server was started."""
     path = random.choice(census.kinds[kind])
     damage = Damage(kind, how, path, kept=aside)
     if path.is_dir():
@@ -163,8 +164,11 @@ def inflict(census, kind, how, random, aside):
         damage.hit = {(s, n) for _, _, s, n in touched}
         damage.certain = {(s, n) for at, _, s, n in touched if at + HEAD_BYTES < damage.last}
         if kind.startswith("journal"):
-            damage.hit -= census.checkpointed
-            damage.batches = batches_of(found, damage) - census.checkpointed
+            # A checkpoint that meets damage is undone, together with the copies that it has made so far.
+            may_be_undone = checkpointed_before is not None and damage.hit - census.checkpointed
+            safe = checkpointed_before if may_be_undone else census.checkpointed
+            damage.hit -= safe
+            damage.batches = batches_of(found, damage) - safe
             is_in_one = any(first <= damage.first and damage.last <= last for first, last, _, _ in touched)
             damage.takes_records = kind != "journal-checkpointed" and not is_in_one
     apply(damage, random)

@@ -75,7 +75,7 @@ class Case:
         if self.when == "running":
             checkpointed_before = Census(self.server.store).checkpointed
             nc = await self.start()
-            if not self.inflict_in_a_pause():
+            if not self.inflict_in_a_pause(checkpointed_before):
                 return False
             self.moment = "running"
             await self.publish(nc)
@@ -115,25 +115,25 @@ class Case:
             self.problem("died", f"a stop ended with {code}: {self.alarms()}")
         self.content.restart()
 
-    def inflict(self):
+    def inflict(self, checkpointed_before=None):
         census = Census(self.server.store)
         if self.kind == "none":
             self.damage = Damage(self.kind, self.how, self.server.store)
         elif census.kinds.get(self.kind):
-            self.damage = inflict(census, self.kind, self.how, self.random, self.directory / "aside")
+            self.damage = inflict(census, self.kind, self.how, self.random, self.directory / "aside", checkpointed_before)
         else:
             return False
         self.segments = {path: found for path, found in census.messages.items() if path.suffix == ".seg" and path.exists()}
         self.segments.pop(self.damage.path, None)
         return True
 
-    def inflict_in_a_pause(self):
+    def inflict_in_a_pause(self, checkpointed_before):
         """Pauses the server, so that no checkpoint adds messages to a file between their count and the damage."""
         process = self.server.process
         process.send_signal(signal.SIGSTOP)
         try:
             os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-            return self.inflict()
+            return self.inflict(checkpointed_before)
         finally:
             process.send_signal(signal.SIGCONT)
 

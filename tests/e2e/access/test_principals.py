@@ -10,6 +10,7 @@ from cli_run import good, thebes
 from harness import until
 from identity_provider import Provider, role
 from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
+from releases import FORMAT_LEVEL
 from replicas import Nodes
 from test_callout import Service
 from test_jwt import FULL, SMALL, push
@@ -150,7 +151,7 @@ def test_work_of_an_older_format_level_continues_and_gains_nothing(make_server, 
 
     add_secret(admin)
     add_push_consumer(ann({}))
-    assert "6" in good(thebes("cluster", "finish-upgrade", "--server", server.url("system", "p")))
+    assert f"format level {FORMAT_LEVEL} is in use" in good(thebes("cluster", "finish-upgrade", "--server", server.url("system", "p")))
     use(ann(NO_SECRETS), admin)
     assert not is_suspended(admin)
     reload(server, config("$JS.API.CONSUMER.>"))

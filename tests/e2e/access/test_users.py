@@ -328,6 +328,7 @@ async def test_an_sdk_reconnects_after_its_node_started_without_a_majority(sdk, 
     assert texts(client.consumer(station="orders").take(2)) == ["before", "after"]
 
 
+@pytest.mark.bulk
 @pytest.mark.skipif(not FULL, reason="hashes 1,000 passwords")
 @pytest.mark.timeout(600)
 async def test_an_account_has_at_most_1000_users(broker, connect):

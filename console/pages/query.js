@@ -12,9 +12,11 @@ import { createForm } from "../ui/form.js";
 import { card, meter, notice, pageHeader } from "../ui/layout.js";
 import { empty } from "../ui/states.js";
 import { pager, table } from "../ui/table.js";
-import { errorText } from "../ui/toast.js";
+import { errorText, toast } from "../ui/toast.js";
 
 const PAGE_ROWS = 50;
+const ROWS_MAX = 10_000;
+const REPLACED_BYTES = "Each byte that is not text has become \uFFFD. An export of the station's Messages keeps binary payloads.";
 const CELL_CHARACTERS_MAX = 300;
 
 /** @param {string} text @param {string} separator */
@@ -28,6 +30,9 @@ function timeOf(text) {
 
 /** @param {string} text */
 const checkTime = (text) => text !== "" && Number.isNaN(timeOf(text)) && "Give a time such as 24h or 2026-03-01 14:30.";
+
+/** @param {string} text */
+const checkLimit = (text) => Number(text) > ROWS_MAX && `The console shows at most ${count(ROWS_MAX)} rows. The command line prints all of them.`;
 
 /** @param {string} text */
 async function suggestStations(text) {
@@ -58,7 +63,7 @@ const FIELDS = [
 	{ name: "every", label: "Every", type: "duration", half: true, advanced: true, hint: "Begins a window so often, so that windows overlap." },
 	{ name: "time", label: "Time", half: true, advanced: true, mono: true, hint: "Chooses the window, instead of the stored time." },
 	{ name: "time_zone", label: "Time zone", advanced: true, placeholder: "Europe/Berlin", hint: "Windows of days begin at midnight there. Empty for UTC." },
-	{ name: "limit", label: "Most rows", type: "number", half: true, advanced: true, placeholder: "1000" },
+	{ name: "limit", label: "Most rows", type: "number", half: true, advanced: true, placeholder: "1000", check: checkLimit },
 	{ name: "max_messages", label: "Most messages", type: "number", half: true, advanced: true, placeholder: "10000000", hint: "The query fails if it has to read more." },
 ];
 
@@ -92,9 +97,17 @@ function cellView(json) {
 	return text.length > CELL_CHARACTERS_MAX ? `${text.slice(0, CELL_CHARACTERS_MAX)}…` : text;
 }
 
+/** @param {Api.QueryResult} result */
+const moreRowsAdvice = ({ rows }) => `${rows.length < ROWS_MAX ? "Raise Most rows, or use" : "Use"} the command line, which prints all rows.`;
+
+/** @param {Api.QueryResult} result */
+const hasReplacedBytes = ({ rows }) => rows.some((row) => Object.values(row).some((json) => String(json).includes("\uFFFD")));
+
 /** @param {Api.QueryResult} result @param {string} format */
-function exportRows({ columns, rows, has_more }, format) {
-	const omission = has_more && "The query has more rows: raise Most rows, or use the command line.";
+function exportRows(result, format) {
+	const { columns, rows, has_more } = result;
+	const omission = has_more && `The query has more rows. ${moreRowsAdvice(result)}`;
+	if (hasReplacedBytes(result)) toast(REPLACED_BYTES, { tone: "warn" });
 	exportSheet({ columns, rows: rows.map((row) => columns.map((name) => String(row[name]))) }, { name: "query", format, noun: "row", omission });
 }
 
@@ -107,13 +120,14 @@ function resultView(page, result) {
 		numeric: rows.every((row) => /^(-?\d|null)/.test(String(row[title]))),
 		cell: (/** @type {Record<string, unknown>} */ row) => cellView(String(row[title])),
 	}));
-	const description = `${count(result.matched)} of ${plural(result.examined, "message")} matched`;
+	const description = `${plural(result.examined, "message")} read, ${count(result.matched)} matched`;
 	const actions = [
 		button("Export CSV", { icon: "download", small: true, onclick: () => exportRows(result, "csv") }),
 		button("Export JSON", { icon: "download", small: true, onclick: () => exportRows(result, "json") }),
 	];
 	return [
-		result.has_more && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, "An export has only these too. Raise Most rows; the command line prints all of them."),
+		result.has_more && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, `An export has only these too. ${moreRowsAdvice(result)}`),
+		hasReplacedBytes(result) && notice("warn", "Some values are not text", REPLACED_BYTES),
 		result.incomplete > 0 &&
 			notice("warn", `In ${plural(result.incomplete, "message")} a value could not be computed and counts as NULL`, `First in ${result.first_incomplete}.`),
 		card(

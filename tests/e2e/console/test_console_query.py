@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """The page that runs a query."""
 import json
+import socket
 
 import pytest
 from playwright.sync_api import expect
 
-from console_site import check_accessibility, run_shown
+from console_site import PASSWORD, check_accessibility, run_shown
+from harness import until
 from steps import MARKUP, expect_text_only, fill, press, produce, rows
 
 pytestmark = [pytest.mark.console, pytest.mark.bulk]
@@ -63,3 +65,20 @@ def test_the_export_has_the_bytes_of_the_command_for_spreadsheets(make_site, vis
         press(page, "Export CSV")
     assert (saved.value.suggested_filename, saved.value.path().read_text()) == ("query-partial.csv", "a\n'=1+1\n-5\n")
     expect(page.locator(".toasts")).to_contain_text("Only a part: exported 2 rows")
+
+
+def test_replaced_bytes_and_too_many_rows_are_reported(make_site, visit):
+    site = make_site()
+    site.cli("station", "add", "images")
+    with socket.create_connection(("127.0.0.1", site.server.port), timeout=30) as client:
+        client.sendall(f'CONNECT {{"user":"root","pass":"{PASSWORD}"}}\r\n'.encode() + b"PUB images$1.final 2\r\n\xff\xfe\r\n")
+        until(lambda: site.api("GET", "stations/images")["messages"], "the message")
+    page = visit(site, "/query?from=images&select=p%20%3D%20payload&limit=10001")
+    press(page, "Run")
+    expect(page.get_by_role("main")).to_contain_text("at most 10,000 rows")
+    fill(page, {"Most rows": "10000"})
+    press(page, "Run")
+    expect(page.get_by_role("main")).to_contain_text("Some values are not text")
+    with page.expect_download():
+        press(page, "Export JSON")
+    expect(page.locator(".toasts")).to_contain_text("Each byte that is not text")

@@ -294,3 +294,12 @@ def test_keys_that_are_updated_during_queries_count_once_also_when_the_leader_ch
         assert next(events)[1]["examined"] < 30_000
         leader.kill()
         assert dict(events)["result"]["rows"] == [{"n": 30_000}]
+
+
+def test_bytes_that_are_not_text_are_reported(make_server):
+    server = make_server(jetstream=True, config=JOURNAL + USERS)
+    good(run(server, "station", "add", "images"))
+    assert run(server, "produce", "images", input="\uff1d\n".encode() + b"\xff\n", text=False)[0] == 0
+    assert run(server, "query", "images", "--select", "p = payload", "--where", "payload = '\uff1d'", "--json") == (0, '{"p":"\uff1d"}\n', "")
+    code, out, err = run(server, "query", "images", "--select", "p = payload", "--where", "payload <> '\uff1d'", "--json")
+    assert (code, out) == (0, '{"p":"\ufffd"}\n') and "bytes that are not text" in err

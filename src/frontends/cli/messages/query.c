@@ -210,6 +210,19 @@ static int query_print(const struct query *q, const struct options *o)
 	return status;
 }
 
+/* JSON has no form for bytes that are not UTF-8, so each has become U+FFFD. */
+static bool query_has_replaced_bytes(const struct query *q)
+{
+	for (size_t i = 0; i < query_progress(q).row_count; i++) {
+		struct slice rest = query_row(q, i);
+		for (ptrdiff_t at = slice_find(rest, 0xef); at >= 0; at = slice_find(rest, 0xef)) {
+			rest = slice_from(rest, (size_t)at + 1);
+			if (slice_has_prefix(rest, SLICE("\xbf\xbd"))) return true;
+		}
+	}
+	return false;
+}
+
 int cli_query(struct nats_conn *conn, const struct options *o)
 {
 	if (o->csv && o->json) return cli_usage_error(o, "give either --csv or --json");
@@ -227,6 +240,9 @@ int cli_query(struct nats_conn *conn, const struct options *o)
 			"in %" PRIu64 " of %" PRIu64
 			" messages a value could not be computed and counts as NULL, first in %s",
 			p.incomplete, p.examined, p.first_incomplete);
+	if (status == EXIT_DONE && query_has_replaced_bytes(q))
+		cli_warn(o, "the rows have U+FFFD, which replaces bytes that are not text: `thebes tail --json` keeps "
+			    "binary payloads");
 	query_free(q);
 	return status;
 }

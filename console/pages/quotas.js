@@ -29,7 +29,9 @@ const titleOf = ({ account, user }) => (user ? `user ${user}` : `account ${accou
 function setQuota(quota) {
 	/** @type {Field[]} */
 	const names = can("system") ? [{ name: "account", label: "Account", required: true }] : [];
-	names.push({ name: "user", label: "User", placeholder: "The whole account" });
+	names.push({ name: "user", label: "User", ...(can("operator") ? { placeholder: "The whole account" } : { required: true }) });
+	// The user of a new quota may have one already, and an empty field must not remove its limit.
+	const unset = quota ? 0 : undefined;
 	return formDialog({
 		title: quota ? `Quota of ${titleOf(quota)}` : "New quota",
 		description: "It applies on each node, also to open connections. A publisher above it is slowed down, and loses nothing.",
@@ -41,12 +43,13 @@ function setQuota(quota) {
 		],
 		command: (values) => {
 			const { account, user } = ownerOf(quota ?? { account: values.account, user: values.user });
-			return command("quota set", [user], { account, "msgs-per-sec": values.msgs || "0", "bytes-per-sec": values.bytes || "0" });
+			return command("quota set", [user], { account, "msgs-per-sec": values.msgs || unset?.toString(), "bytes-per-sec": values.bytes || unset?.toString() });
 		},
-		run: (values) =>
-			send("PATCH", "quotas", {
-				body: { ...ownerOf(quota ?? { account: values.account, user: values.user }), msgs_per_sec: Number(values.msgs), bytes_per_sec: values.bytes ? parseSize(values.bytes) : 0 },
-			}),
+		run({ account, user, msgs, bytes: size }) {
+			if (!quota && !msgs && !size) throw new Error("Give one of the two rates, or both.");
+			const rates = { msgs_per_sec: msgs ? Number(msgs) : unset, bytes_per_sec: size ? parseSize(size) : unset };
+			return send("PATCH", "quotas", { body: { ...ownerOf(quota ?? { account, user }), ...rates } });
+		},
 		done: "Set the quota",
 	});
 }
@@ -94,9 +97,9 @@ export default function quotasPage(page) {
 				can("system") && { title: "Account", cell: (quota) => h("span.strong", quota.account) },
 				{ title: "User", cell: (quota) => (quota.user ? h("span.strong", quota.user) : "The whole account") },
 				{ title: "Messages/s", cell: (quota) => (quota.msgs_per_sec ? count(quota.msgs_per_sec) : noLimit()), numeric: true },
-				{ title: "Bytes/s", cell: (quota) => (quota.bytes_per_sec ? bytes(quota.bytes_per_sec) : noLimit()), numeric: true, wide: true },
+				{ title: "Bytes/s", cell: (quota) => (quota.bytes_per_sec ? bytes(quota.bytes_per_sec) : noLimit()), numeric: true },
 				{ title: "Set by", cell: (quota) => SOURCES[quota.source], wide: true },
-				{ title: "Slowed connections", cell: slowedCell },
+				{ title: "Slowed connections", cell: slowedCell, wide: true },
 				{ title: "", cell: actions, numeric: true },
 			],
 			empty: empty({

@@ -16,7 +16,10 @@ def test_quota_is_added_shows_its_slowed_client_and_is_removed(make_site, visit,
     site.has_users = True
     page = visit(site, "/quotas")
     press(page, "New quota")
-    submit(page, "Create", {"User": "importer", "Messages a second": "1"}, "thebes quota set importer --msgs-per-sec 1 --bytes-per-sec 0")
+    submit(page, "Create", {"User": "importer", "Messages a second": "1"}, "thebes quota set importer --msgs-per-sec 1")
+    press(page, "New quota")
+    submit(page, "Create", {"User": "importer", "Bytes a second": "2MiB"}, "thebes quota set importer --bytes-per-sec 2MiB")
+    assert site.api("GET", "quotas")["quotas"][1].items() >= {"msgs_per_sec": 1, "bytes_per_sec": 2**21}.items()
 
     with socket.create_connection(("127.0.0.1", site.server.port), timeout=30) as importer:
         importer.sendall(f'CONNECT {{"verbose":false,"name":"nightly","user":"importer","pass":"{PASSWORD}"}}\r\n'.encode() + b"PUB a 0\r\n\r\n" * 3600)

@@ -31,7 +31,11 @@ export const reportOf = ({ page, query, refresh }, scope) => page.get("history",
 const pointsOf = ({ start_ms: start, step_ms: step }, values = []) =>
 	values.flatMap((value, index) => (value === null ? [] : [{ time: start + (index + 0.5) * step, value }]));
 
-/** Returns the times at which fewer partitions were measured than both before and afterwards. @param {Report} report */
+/**
+ * Returns the times at which fewer partitions were measured than both before and afterwards. A node that is down also takes the
+ * past of its partitions away, so then all times with fewer partitions than afterwards count.
+ * @param {Report} report
+ */
 function partialTimes(report) {
 	const points = pointsOf(report, report.series[0]?.figures.partitions);
 	/** @param {typeof points} ordered */
@@ -43,7 +47,8 @@ function partialTimes(report) {
 		});
 	}
 	const beforeRise = new Set(belowEarlierPeak(points.toReversed()));
-	return belowEarlierPeak(points).filter((point) => beforeRise.has(point)).map(({ time }) => time);
+	const candidates = report.missing.length > 0 ? points : belowEarlierPeak(points);
+	return candidates.filter((point) => beforeRise.has(point)).map(({ time }) => time);
 }
 
 /**

@@ -105,7 +105,7 @@ def test_user_sees_the_past_of_a_node_that_is_down_and_one_line_for_a_change(mak
 @pytest.mark.bulk
 def test_chart_shows_gaps_events_and_missing_nodes_and_keeps_its_range_in_the_url(demo, visit):
     start = 1_700_000_000_000
-    figures = {"lag": [5] * 20 + [None] * 20 + [7] * 20, "partitions": [2] * 10 + [1] * 10 + [None] * 20 + [2] * 20}
+    figures = {"lag": [5] * 20 + [None] * 20 + [7] * 20, "partitions": [1] * 3 + [2] * 7 + [1] * 10 + [None] * 20 + [2] * 20}
     report = {"enabled": True, "start_ms": start, "step_ms": 60_000, "count": 60, "missing": ["n7"], "omitted": 0,
               "series": [{"kind": "station", "name": "orders", "figures": figures}]}
     event = {"time": "2023-11-14T22:43:20Z", "time_ms": start + 1_800_000, "kind": "of_a_later_version", "severity": "critical", "text": MARKUP}
@@ -118,7 +118,7 @@ def test_chart_shows_gaps_events_and_missing_nodes_and_keeps_its_range_in_the_ur
 
     lag = chart(page, "Lag")
     value = page.locator(".chart").filter(has=lag).locator(".legend strong")
-    assert [lag.locator(part).get_attribute("d").count("M") for part in (".line", ".shade")] == [2, 10]
+    assert [lag.locator(part).get_attribute("d").count("M") for part in (".line", ".shade")] == [2, 13]
     expect(value).to_have_text("7")
     lag.press("Home")
     expect(value).to_have_text("5")
@@ -138,6 +138,12 @@ def test_chart_shows_gaps_events_and_missing_nodes_and_keeps_its_range_in_the_ur
     page.goto(f"{demo.base}#/history")  # the total of the account
     expect(page.locator("h1")).to_have_text("History")
     expect(settled(page).get_by_role("main")).to_contain_text("some partitions were not measured")
+
+    # When all nodes answer, fewer partitions at the beginning mean that the others were added later.
+    report["missing"] = []
+    page.goto(f"{demo.base}#/stations/orders")
+    page.reload()
+    expect(lag.locator(".shade")).to_have_attribute("d", re.compile(r"^(M[^M]*){10}$"))
 
 
 @pytest.mark.bulk

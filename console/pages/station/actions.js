@@ -3,7 +3,7 @@
 
 import { ApiError, path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
-import { count, plural, sentence } from "../../lib/format.js";
+import { count, plural } from "../../lib/format.js";
 import { go, href } from "../../lib/router.js";
 import { session } from "../../lib/session.js";
 import { STATION_SETTINGS } from "../../lib/setting-rows.js";
@@ -135,7 +135,7 @@ export async function changeStation({ station: name, settings, is_station }) {
 			await patch(values);
 		} catch (error) {
 			if (!(error instanceof ApiError) || error.code !== ERROR_WOULD_REMOVE_MESSAGES) throw error;
-			const question = { title: "Remove stored messages?", text: sentence(error.message), submit: "Change and remove", danger: true };
+			const question = { title: "Remove stored messages?", text: `With these settings, ${name} loses messages that it stores now. They cannot be brought back.`, submit: "Change and remove", danger: true };
 			const isAccepted = await confirm({ ...question, command: line(values, true), run: () => patch(values, { accept_loss: true }) });
 			if (!isAccepted) throw new Error("Nothing was changed.", { cause: error });
 		}

@@ -21,10 +21,11 @@ from web_client import WEB, Web
 pytestmark = pytest.mark.thebes
 bucket, start = test_tiers.bucket, test_tiers.start  # fixtures
 FIRST, SECOND = "1f" * 32, "2e" * 32
+PATIENT = ("--timeout", "50s")  # stretching a key is slow with sanitizers
 
 
 def set_key(admin, text):
-    admin("tier", "set", "cold", "--key-file", "-", "--timeout", "50s", input=text)  # stretching is slow with sanitizers
+    admin("tier", "set", "cold", "--key-file", "-", *PATIENT, input=text)
 
 
 def encrypted_events(admin, lake, *options, local="128KiB", count=3000):
@@ -86,13 +87,13 @@ def test_a_missing_key_is_no_damage_and_an_erasure_rewrites_the_object(start, bu
 def test_a_restore_never_writes_plain_objects(start, bucket, tmp_path):
     old, same, other = start(KEY), start(KEY), start()
     lines = encrypted_events(old, bucket)
-    old("backup", tmp_path / "backup")
-    same("restore", tmp_path / "backup")
-    code, _, err = other.run("restore", tmp_path / "backup")
+    old("backup", tmp_path / "backup", *PATIENT)
+    same("restore", tmp_path / "backup", *PATIENT)
+    code, _, err = other.run("restore", tmp_path / "backup", *PATIENT)
     assert code == 1 and "tier cold is not restored without its secrets" in err
     other.tier(bucket)
     set_key(other, SECOND)
-    other("restore", tmp_path / "backup")
+    other("restore", tmp_path / "backup", *PATIENT)
     for admin in (same, other):
         admin.tiered(2300)
         assert admin.all("all") == lines
@@ -106,14 +107,14 @@ def test_apply_and_rest_set_the_key_and_never_show_it(make_server, bucket, tmp_p
 
     def apply(more):
         file.write_text(f"tiers:\n  cold: {{url: 's3://lake', endpoint: 'http://127.0.0.1:{bucket.port}', {more}}}\n")
-        admin("apply", "-f", file, "-y")
+        admin("apply", "-f", file, "-y", *PATIENT)
         return admin.json("tier", "info", "cold")
 
     assert "encrypted" not in apply("")["fields"]
     made = apply("encryption_key: {file: key}")
     assert made["fields"]["encrypted"] and apply("encryption_key: {file: key}") == made
     file.write_text(exported := admin("export"))
-    admin("apply", "-f", file)
+    admin("apply", "-f", file, *PATIENT)
     assert "encryption_key" in exported and apply("region: eu")["fields"]["encrypted"]
     assert "encrypted" not in apply("encryption_key: none")["fields"]
     web = Web(admin.server, "root", "secret")

@@ -180,6 +180,7 @@ def test_long_lists_come_in_pages_through_any_node(make_server, join):
 
 
 @pytest.mark.bulk
+@pytest.mark.release
 def test_100000_retained_messages_are_listed_and_deleted(make_server, join):
     server = make_server(jetstream=True, config=port_config())
     topics = [f"plant/{n % 100}/{n}" for n in range(100000)]

@@ -261,7 +261,9 @@ async def test_a_single_node_reports_a_damaged_message_after_restarts_until_the_
     server.start()
     flip(server, 100)
     if finder == "read":
-        assert "error" in await request(await connect(server), "STREAM.MSG.GET.S", {"seq": 100})
+        nc = await connect(server)
+        assert "error" in await request(nc, "STREAM.MSG.GET.S", {"seq": 100})
+        await nc.jetstream(timeout=30).publish("filler", b"")  # the reply does not wait for the record of the damage; a later PubAck does
     else:
         assert one_pass(server)["findings"] == 1
         until(findings_file(server).exists, "the record")

@@ -160,9 +160,13 @@ def test_components_are_valid_and_match_the_files(release, image, tmp_path):
         assert file["hashes"][0]["content"] == hashlib.sha256((release / name).read_bytes()).hexdigest()
         assert all(part["licenses"] for part in parts[name].values())
 
-    in_image = parts[only(release, "*.oci.tar").name]
+    # tzdata is both compiled into the executable and installed in the image, so names alone do not tell the two kinds apart.
+    refs = {row["ref"]: set(row["dependsOn"]) for row in document["dependencies"]}
+    of_image, of_executable = (refs[only(release, pattern).name] for pattern in ("*.oci.tar", "*.deb"))
+    assert of_executable < of_image
+    in_image = {components[ref]["name"]: components[ref] for ref in of_image - of_executable}
     installed = dict(row.split() for row in run("chroot", image.root, "dpkg-query", "--show", "--showformat=${Package} ${Version}\n").splitlines())
-    assert {name: part["version"] for name, part in in_image.items() if name not in parts[only(release, "*.deb").name]} == installed
+    assert {name: part["version"] for name, part in in_image.items()} == installed
     assert {"license": {"id": "Apache-2.0"}} in in_image["libssl3"]["licenses"]
 
     tarball = only(release, "*.tar.gz")

@@ -20,6 +20,7 @@
 #include "thebes/base.h"
 #include "thebes/diag.h"
 #include "thebes/io.h"
+#include "thebes/loss.h"
 #include "thebes/record.h"
 #include "thebes/state.h"
 
@@ -167,7 +168,8 @@ struct log_span {
 	uint64_t entries, bytes;
 };
 struct log_live {
-	uint64_t bytes;   /* approximate size after a rewrite; 0: certainly no message is alive */
+	bool is_dead;     /* exact: the owner needs none of the entries. Nothing else deletes a segment */
+	uint64_t bytes;   /* an estimate of the size after a rewrite. It may be wrong, also 0 */
 	bool is_draining; /* its messages are removed oldest first: soon none is left, without a rewrite */
 };
 /* Functions that the owner of a group provides. The log calls them on the loop, never from inside a call by the
@@ -190,11 +192,17 @@ struct log_group_ops {
 	 * a CHECKPOINT record). */
 	void (*checkpointed)(void *owner, uint64_t index);
 	/* Reports how much of a segment is alive in the owner's current state. The log rewrites segments with low
-	 * values. If nothing is alive, it deletes the whole segment, with its barriers and configurations. */
+	 * values. It deletes a dead segment whole, with its barriers and configurations. */
 	void (*live)(void *owner, const struct log_span *span, struct log_live *out);
 	/* Returns the lowest sequence in [from, to] whose message is alive, 0 if there is none. A rewrite copies
 	 * only these messages of each batch. NULL: it copies whole entries. */
 	uint64_t (*live_next)(void *owner, uint64_t from, uint64_t to);
+	/* Returns true if the owner keeps a message in [from, to]. The log asserts the opposite for each segment that it
+	 * drops. May be NULL. */
+	bool (*keeps)(void *owner, uint64_t from, uint64_t to);
+	/* Finds the first consecutive sequences in [from, to] that the owner's index has as live on this disk. Returns false
+	 * if there is none. NULL: missing messages are not searched (thebes/log_missing.h). */
+	bool (*indexed_run)(void *owner, uint64_t from, uint64_t to, struct group_seqs *run);
 	/* Notifies the owner that a read found damage: the group is now in doubt (S7). */
 	void (*doubted)(void *owner);
 	/* Erasing (S15): the owner provides all three of the following functions, or none (NULL).
@@ -240,6 +248,7 @@ struct log_group_info {
 	bool segments_lost;           /* in doubt: the list of its segments is lost too */
 	/* in doubt: nothing but applied entries is damaged. No vote and no end of the log is lost */
 	bool is_only_applied_damaged;
+	bool has_missing;            /* in doubt: messages were found missing (thebes/log_missing.h) */
 	uint64_t checkpointed_index; /* entries up to here are in segments, or were left out */
 	uint64_t applied_seq;        /* the last sequence of the applied entries */
 };
@@ -343,12 +352,15 @@ void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r);
 /* ---- repair (S26): replaces a damaged segment by its live messages, which come from any replica ---- */
 
 /* Returns the checkpointed entries that are repaired together with `index`: one segment, and the holes before it or, at
- * the end, behind it. `entries` and `bytes` are not set. */
+ * the end, behind it; or only the hole behind a last segment that is sealed. `entries` and `bytes` are not set. */
 struct log_span log_repair_span(const struct log_group *g, uint64_t index);
+/* Returns true if `bytes` of entries fill a segment, and a span may end behind the entry `index`: no segment reaches
+ * across it. */
+bool log_repair_can_end_at(const struct log_group *g, uint64_t index, uint64_t bytes);
 /* Begins to replace everything in the span by `entries`: concatenated, in order, with every live message of the span. The
  * log takes their memory. */
 void log_repair_begin(struct log_group *g, const struct log_span *span, struct buf *entries);
-bool log_repair_can_begin(const struct log_group *g); /* false while another segment is being rewritten */
+bool log_repair_can_begin(const struct log_group *g); /* false while segments are rewritten or unlinked */
 /* Returns the result of the last log_repair_begin. ERR_BUSY: it is in progress. ERR_AGAIN: nothing was changed, for
  * example because the segment has grown or the disk is full. */
 enum err log_repair_result(const struct log_group *g);
@@ -388,11 +400,20 @@ struct log_finding {
 	uint64_t group; /* 0: the store itself, or all groups */
 	/* indexes of the entries that are lost or in doubt; 0: none known. to UINT64_MAX: all that follow */
 	uint64_t from, to;
-	const char *file; /* relative to the store's directory; NULL: not in a single file */
-	uint64_t offset;  /* in that file */
-	const char *what; /* all borrowed for the call */
+	const char *file;                 /* relative to the store's directory; NULL: not in a single file */
+	uint64_t offset;                  /* in that file */
+	const struct group_loss *missing; /* messages that the index has, and no segment; NULL: another finding */
+	const char *what;                 /* all borrowed for the call */
 };
 typedef void log_finding_fn(void *arg, const struct log_finding *f);
+/* Gives log_check the index of a group's owner, to find missing messages. */
+struct log_index_reader {
+	/* Returns the index in the stored state of the entry `index`, or NULL if that cannot be loaded. */
+	void *(*open)(struct io *io, struct diag *diag, struct state *state, uint64_t group, uint64_t index);
+	bool (*apply)(void *owner, uint64_t index, struct slice body); /* false: no more can follow */
+	bool (*indexed_run)(void *owner, uint64_t from, uint64_t to, struct group_seqs *run); /* as in log_group_ops */
+	void (*close)(void *owner);
+};
 /* Selects a group whose contents log_check passes to the caller before it reports findings. `thebes check` reads
  * the names of all stations from the catalogue this way. */
 struct log_visitor {
@@ -400,6 +421,7 @@ struct log_visitor {
 	state_each_fn *value;                          /* called for each value of its stored state; false stops */
 	void (*command)(void *arg, struct slice body); /* called for each command after the stored state, in order */
 	void *arg;
+	const struct log_index_reader *indexes; /* for all other groups; may be NULL */
 };
 struct log_check_report {
 	uint64_t groups, segments, values; /* values: of the state store */

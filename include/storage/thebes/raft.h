@@ -171,6 +171,8 @@ struct group_ops {
 	void (*live)(void *owner, const struct log_span *span, struct log_live *out);
 	/* May be NULL: then damaged entries are not repaired one by one (S26). */
 	uint64_t (*live_next)(void *owner, uint64_t from, uint64_t to);
+	/* As in log_group_ops; may be NULL. */
+	bool (*indexed_run)(void *owner, uint64_t from, uint64_t to, struct group_seqs *run);
 	/* As in log_group_ops, all three or none (S15). */
 	uint64_t (*erase_next)(void *owner, uint64_t from, uint64_t to);
 	void (*erasing)(void *owner);
@@ -302,18 +304,6 @@ static inline void group_confirmation_cancel(struct group_confirmation *c) { lis
 /* Returns false if this replica leads as the only voter, so that no other leader can exist. */
 bool group_needs_confirmation(const struct group *g);
 
-/* The live messages that no replica in reach has whole. */
-enum { GROUP_LOSS_RANGES_MAX = 32 };
-struct group_loss {
-	uint64_t count;
-	uint64_t last_seq; /* the last sequence that was found */
-	unsigned range_count;
-	struct group_seqs {
-		uint64_t first, last;
-	} ranges[GROUP_LOSS_RANGES_MAX]; /* if there are more, the last one covers the rest */
-};
-/* Appends the sequences, for example "7, 100 to 120". */
-void group_loss_print(struct buf *b, const struct group_loss *loss);
 /* Begins to read what group_recover_alone would read, and changes nothing. group_status.loss has the result. No effect
  * while that is in progress or current, or while the node inspects too many other groups: call it again. */
 void group_inspect(struct group *g);
@@ -415,6 +405,7 @@ struct group_status {
 	bool can_grant_votes, can_campaign;
 	bool is_damaged;   /* applied entries are, or may be */
 	bool is_repairing; /* … and no attempt to repair them has failed yet (S26) */
+	bool is_incomplete; /* … or it has failed, only for messages that are missing (S29), and no snapshot is awaited */
 	bool can_inspect;
 	const struct group_loss *loss;    /* result of group_inspect; NULL: none. Borrowed until the turn ends */
 	bool is_recovering, is_recovered; /* by group_recover_alone, since it was opened */

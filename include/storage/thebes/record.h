@@ -9,6 +9,7 @@
 #define THEBES_RECORD_H
 
 #include "thebes/base.h"
+#include "thebes/loss.h"
 
 /* ---- entries ---- */
 
@@ -104,6 +105,15 @@ struct record_table {
 /* Does batch_open and records_skip. The first call for a large batch builds the table, and later ones use it. */
 must_check enum err batch_seek(struct slice body, struct record_table *t, uint64_t seq, struct slice *records);
 void record_table_deinit(struct record_table *t);
+
+/* Sequences for which the log has no record. They would be in the entry `index`, or in missing entries before it. */
+struct entry_gap {
+	uint64_t index;
+	struct group_seqs seqs;
+};
+typedef void entry_gap_fn(void *arg, const struct entry_gap *gap);
+/* Calls `each` for the gaps above the sequence *seq, up to the end of a verified entry, and raises *seq to that end. */
+void entry_each_gap(const struct entry_head *h, struct slice entry, uint64_t *seq, entry_gap_fn *each, void *arg);
 
 /* ---- undamaged records of a damaged entry ---- */
 

@@ -9,6 +9,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/base/command_words.h"
+#include "thebes/consumer_offline.h"
 #include "thebes/io_uv.h"
 #include "thebes/log.h"
 #include "thebes/catalogue.h"
@@ -30,6 +31,16 @@ static void note_damaged(struct checking *c, uint64_t group)
 	c->damaged[c->damaged_count++] = group;
 }
 
+static void finding_add_loss(json_t *row, const struct group_loss *loss)
+{
+	json_t *ranges = json_array();
+	for (unsigned i = 0; i < loss->range_count; i++)
+		(void)json_array_append_new(ranges, json_pack("{s:I, s:I}", "first", (json_int_t)loss->ranges[i].first,
+							    "last", (json_int_t)loss->ranges[i].last));
+	(void)json_object_set_new(row, "lost", json_integer((json_int_t)loss->count));
+	(void)json_object_set_new(row, "lost_ranges", ranges);
+}
+
 static void print_finding_json(const struct checking *c, const struct log_finding *f)
 {
 	const char *account, *stream = catalogue_names_find(&c->names, f->group, &account);
@@ -43,6 +54,7 @@ static void print_finding_json(const struct checking *c, const struct log_findin
 		(void)json_object_set_new(row, "file", json_string(f->file));
 		(void)json_object_set_new(row, "offset", json_integer((json_int_t)f->offset));
 	}
+	if (f->missing) finding_add_loss(row, f->missing);
 	(void)output_json(row);
 	json_decref(row);
 }
@@ -145,7 +157,8 @@ static int checking_run(const struct options *o, const char *key)
 	check_store_dir(&dir, o->args[0]);
 	struct checking c = { .o = o };
 	catalogue_names_init(&c.names);
-	const struct log_visitor look = { CATALOGUE_GROUP, catalogue_names_value, catalogue_names_command, &c.names };
+	const struct log_visitor look = { CATALOGUE_GROUP, catalogue_names_value, catalogue_names_command, &c.names,
+		&offline_stream_reader };
 	enum err e = log_check(io, buf_str(&dir), key, &state_lmdb, &look, print_finding, &c, &report, why, sizeof why);
 	for (size_t i = 0; i < c.damaged_count && !why[0] && !o->json; i++) print_advice(&c, c.damaged[i]);
 	catalogue_names_deinit(&c.names);

@@ -435,7 +435,7 @@ static void catalogue_on_live(void *owner, const struct log_span *span, struct l
 {
 	(void)owner;
 	(void)span;
-	*out = (struct log_live) { 0 };
+	*out = (struct log_live) { .is_dead = true };
 }
 
 static void catalogue_on_lead(void *owner, bool leading, uint64_t term)

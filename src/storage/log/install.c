@@ -307,6 +307,8 @@ static void install_switch(struct log_install *i)
 	term_ranges_deinit(&g->terms);
 	term_ranges_copy(&g->terms, &i->terms);
 	g->damaged = (struct segment_range) { 0 };
+	missing_forget(g);
+	g->missing.is_watched = false;
 	g->is_end_lost = g->is_only_applied_damaged = false;
 	g->recorded_doubt_to = 0;
 	if (g->doubt) g->doubt_from = i->index + 1; /* until the doubt ends, it covers no installed entry */

@@ -75,6 +75,7 @@ void log_group_free(struct log_group *g)
 	locations_deinit(&g->locations);
 	locations_deinit(&g->after_gap);
 	mem_free(g->partial.p);
+	missing_forget(g);
 	term_ranges_deinit(&g->terms);
 	mem_free(g->doubt_reason);
 	mem_free(g->label);
@@ -197,6 +198,7 @@ void log_group_detach(struct log_group *g)
 {
 	g->ops = NULL;
 	g->owner = NULL;
+	g->missing.is_watched = false;
 	checkpoints_forget_owner(g->log, g);
 	erase_forget_owner(g);
 }
@@ -476,6 +478,7 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 		.damaged_from = g->damaged.from,
 		.damaged_to = g->damaged.to,
 		.is_only_applied_damaged = is_only_applied_damaged(g),
+		.has_missing = g->missing.count > 0,
 		.checkpointed_index = g->checkpointed_index,
 		.applied_seq = log_group_seq_at(g, u64_min(g->applied_index, g->last_index)),
 	};
@@ -577,12 +580,10 @@ static bool damage_is_harmless(struct log_group *g, struct segment_range bad)
 	return true;
 }
 
-void log_group_damaged(struct log_group *g, struct segment_range bad, const char *what)
+void log_group_lacks(struct log_group *g, struct segment_range bad, const char *why)
 {
 	struct log *l = g->log;
 	ASSERT(bad.from > 0 && bad.from <= bad.to);
-	diag_count(l->diag, COUNTER_log_reads_damaged);
-	if (l->is_started && damage_is_harmless(g, bad)) return;
 	bool was_in_doubt = log_group_is_in_doubt(g);
 	bool is_only_applied = (!was_in_doubt || g->is_only_applied_damaged) && bad.to <= g->applied_index;
 	struct segment_range before = lost_range(g);
@@ -591,12 +592,7 @@ void log_group_damaged(struct log_group *g, struct segment_range bad, const char
 	g->damaged.from = g->damaged.from ? u64_min(g->damaged.from, bad.from) : bad.from;
 	g->damaged.to = u64_max(g->damaged.to, bad.to);
 	if (bad.to <= g->checkpointed_index) g->contiguous_from = u64_max(g->contiguous_from, bad.to + 1);
-	if (bad.from == bad.to)
-		log_group_set_in_doubt(
-			g, DOUBT_ENTRIES, bad.from, "entry %llu: %s", (unsigned long long)bad.from, what);
-	else
-		log_group_set_in_doubt(g, DOUBT_ENTRIES, bad.from, "entries %llu..%llu: %s",
-			(unsigned long long)bad.from, (unsigned long long)bad.to, what);
+	log_group_set_in_doubt(g, DOUBT_ENTRIES, bad.from, "%s", why);
 	g->is_only_applied_damaged = is_only_applied;
 	if (was_in_doubt) {
 		/* A start verifies the entries from the recorded index on (S26). Without space, the next table has it. */
@@ -604,8 +600,22 @@ void log_group_damaged(struct log_group *g, struct segment_range bad, const char
 		return;
 	}
 	log_group_record_doubt(g);
-	/* While the log is being opened, the result of log_read_now reports the damage. */
-	if (l->is_started && g->ops && g->ops->doubted) g->ops->doubted(g->owner);
+	/* While the group is being opened, the result of log_read_now reports the damage. */
+	if ((l->is_started || g->missing.is_watched) && g->ops && g->ops->doubted) g->ops->doubted(g->owner);
+}
+
+void log_group_damaged(struct log_group *g, struct segment_range bad, const char *what)
+{
+	struct buf why = { 0 };
+	diag_count(g->log->diag, COUNTER_log_reads_damaged);
+	if (g->log->is_started && damage_is_harmless(g, bad)) return;
+	if (bad.from == bad.to)
+		buf_printf(&why, "entry %llu: %s", (unsigned long long)bad.from, what);
+	else
+		buf_printf(
+			&why, "entries %llu..%llu: %s", (unsigned long long)bad.from, (unsigned long long)bad.to, what);
+	log_group_lacks(g, bad, buf_str(&why));
+	buf_deinit(&why);
 }
 
 void log_group_lost_state(struct log_group *g)

@@ -5,6 +5,7 @@
 
 #include "encode.h"
 #include "entry_locations.h"
+#include "missing.h"
 #include "recovery/partial.h"
 
 enum {                           /* reasons why a group is in doubt (S7) */
@@ -91,6 +92,7 @@ struct log_group {
 	bool is_repair_stored; /* a checkpoint has stored the last log_repair_begin */
 
 	struct segment_range damaged; /* checkpointed entries that are known to be damaged or missing */
+	struct missing missing;
 
 	uint64_t generation_tried;      /* the highest generation that ever had a directory */
 	struct log_install *install;    /* borrowed, while one is under way */
@@ -122,6 +124,8 @@ bool log_group_records_applied_only(const struct log_group *g);
 void log_record_missing_groups(struct log *l);
 /* Puts the group in doubt after a read or a copy found that checkpointed entries are damaged. */
 void log_group_damaged(struct log_group *g, struct segment_range bad, const char *what);
+/* Does the same whatever these entries held. `why` is the whole reason. */
+void log_group_lacks(struct log_group *g, struct segment_range bad, const char *why);
 /* Puts the group in doubt after a checkpoint found that the state of an install is damaged. */
 void log_group_lost_state(struct log_group *g);
 void log_group_place(const struct log_group *g, struct segment_place *out);

@@ -22,7 +22,8 @@ struct log_read {
 	bool is_by_seq;
 	uint64_t seq;
 	uint64_t at; /* where the next part begins */
-	uint32_t epoch, cuts;
+	uint32_t epoch, cuts, repairs;
+	uint64_t last_index; /* of the group, when the read was planned */
 	/* the plan, copied for the worker */
 	struct segment_place place;
 	char *dir; /* owned: place.dir */
@@ -152,6 +153,8 @@ static void read_reset(struct log_read *w)
 	w->result = OK;
 	w->epoch = w->g->epoch;
 	w->cuts = w->g->cuts;
+	w->repairs = w->g->missing.repairs;
+	w->last_index = w->g->last_index;
 }
 
 /* Returns true if a worker is needed. Otherwise the result is complete. */
@@ -368,9 +371,22 @@ static void read_free(struct log_read *w)
 	mem_free(w);
 }
 
+/* S29: the result of a read by sequence is the first entry that reaches it, so the log lacks all that this entry passes. */
+static void read_find_missing(struct log_read *w)
+{
+	struct log_group *g = w->g;
+	uint64_t seq = w->seq - 1;
+	if (w->is_partial || w->cuts != g->cuts || w->repairs != g->missing.repairs || !missing_can_judge(g)) return;
+	if (w->result == OK) (void)log_missing_compare(g, &seq, buf_slice(&w->out));
+	if (w->result == ERR_NOT_FOUND && g->applied_index <= w->last_index &&
+		missing_note(g, (struct group_seqs) { w->seq, UINT64_MAX }, NULL))
+		missing_doubt(g, g->checkpointed_index);
+}
+
 static void read_finish(struct log_read *w)
 {
 	struct log_read_req *req = w->req;
+	if (w->g && w->is_by_seq && w->seq && !w->log->is_closing) read_find_missing(w);
 	req->result = w->g ? w->result : ERR_CLOSED;
 	if (req->result == OK) {
 		req->entries = w->out;
@@ -440,6 +456,7 @@ static bool read_again(struct log_read *w)
 static bool read_seq_again(struct log_read *w)
 {
 	if (!w->g || !w->is_by_seq || w->result != OK || w->out.n || !w->segments_count) return false;
+	if (w->epoch != w->g->epoch) return read_plan(w); /* the entry may have moved to a segment */
 	read_reset(w);
 	w->at = plan_seq(w);
 	w->to = w->at;

@@ -223,6 +223,23 @@ enum err record_next(struct slice *in, struct record *out) { return record_decod
 
 enum err record_next_verified(struct slice *in, struct record *out) { return record_decode(in, out, false); }
 
+void entry_each_gap(const struct entry_head *h, struct slice entry, uint64_t *seq, entry_gap_fn *each, void *arg)
+{
+	struct batch_head batch;
+	struct slice records = SLICE_NULL;
+	struct record r;
+	if (h->seq_last <= *seq) return;
+	if (h->kind == ENTRY_COMMAND &&
+		batch_open(slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes), &batch, &records) != OK)
+		*seq = h->seq_last; /* nothing is known about its records */
+	while (records.n && record_next_verified(&records, &r) == OK) {
+		if (r.seq > *seq + 1) each(arg, &(struct entry_gap) { h->index, { *seq + 1, r.seq - 1 } });
+		*seq = u64_max(*seq, r.seq);
+	}
+	if (h->seq_last > *seq) each(arg, &(struct entry_gap) { h->index, { *seq + 1, h->seq_last } });
+	*seq = u64_max(*seq, h->seq_last);
+}
+
 void records_skip(struct slice *in, uint64_t seq)
 {
 	while (in->n && le64_get(in->p + RECORD_AT_SEQ) < seq) *in = slice_from(*in, record_whole_bytes(*in));

@@ -25,6 +25,8 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 	if (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)
 		return "is stopped on this node, see the server's log";
 	if (s.is_repairing) return "is damaged on this node, and is being repaired";
+	if (s.is_incomplete)
+		return "lacks messages that no other replica has; to see the loss, run: thebes station recover";
 	if (s.in_doubt)
 		return "is damaged on this node, and waits for the data of the other replicas; if that lasts, run: "
 		       "thebes cluster recover";
@@ -88,7 +90,8 @@ bool membership_stream_is_catching_up(const struct membership *m, const struct c
 	if (g) group_status(g, &s);
 	if (g && (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)) return false;
 	uint64_t leader = relay_leader(m->relay, row->group);
-	if (leader) return leader != m->self;
+	/* A leader of an earlier version does not notice missing messages (S29), and is upgraded only when this node is ready. */
+	if (leader) return leader != m->self && !(s.is_incomplete && s.has_caught_up);
 	bool is_behind = !s.has_caught_up || s.in_doubt || s.installing || !status_has_voter(&s, m->self);
 	bool is_only_replica = __builtin_popcount(catalogue_placed_on(&row->placement)) == 1;
 	if (is_only_replica && g && (s.in_doubt || (s.state == GROUP_RUNNING && s.member_count == 0))) return false;

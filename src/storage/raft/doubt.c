@@ -9,13 +9,16 @@
 
 #include "group.h"
 
-/* Damaged entries that were applied come back with a repair, or else with a snapshot from the leader. */
+/* Damaged entries that were applied come back with a repair, or else with a snapshot from the leader. Missing messages
+ * (S29) wait for the repair: a leader of an earlier version does not notice that it lacks them too, and its snapshot may
+ * lack more. */
 void doubt_refresh(struct group *g)
 {
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	g->in_doubt = info.in_doubt;
-	bool is_repairing = repair_is_possible(g, &info) && !g->repair.has_failed;
+	bool is_repairing = repair_is_possible(g, &info) &&
+			    (!g->repair.has_failed || (info.has_missing && info.is_only_applied_damaged));
 	g->doubt.is_damaged = repair_is_needed(g, &info);
 	g->doubt.awaits_snapshot = g->doubt.has_gap || (g->doubt.is_damaged && !is_repairing);
 	if (!g->doubt.is_damaged) g->repair.has_failed = false;

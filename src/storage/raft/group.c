@@ -94,6 +94,18 @@ static uint64_t group_on_live_next(void *owner, uint64_t from, uint64_t to)
 	return g->ops->live_next(g->owner, from, to);
 }
 
+static bool group_on_keeps(void *owner, uint64_t from, uint64_t to)
+{
+	struct group *g = owner;
+	return g->ops->live_next && g->ops->live_next(g->owner, from, to) != 0;
+}
+
+static bool group_on_indexed_run(void *owner, uint64_t from, uint64_t to, struct group_seqs *run)
+{
+	struct group *g = owner;
+	return g->ops->indexed_run && g->ops->indexed_run(g->owner, from, to, run);
+}
+
 /* S15. Backfill cannot cross an entry from which something was erased: erasing waits while a follower is getting a
  * snapshot. */
 static uint64_t group_on_erase_next(void *owner, uint64_t from, uint64_t to)
@@ -157,13 +169,22 @@ static const struct log_group_ops log_ops = {
 	.checkpointed = group_on_checkpointed,
 	.live = group_on_live,
 	.live_next = group_on_live_next,
+	.keeps = group_on_keeps,
+	.indexed_run = group_on_indexed_run,
 	.doubted = group_on_doubted,
 	.erase_next = group_on_erase_next,
 	.erasing = group_on_erasing,
 	.erased = group_on_erased,
 };
 
-void group_log_attach(struct group *g) { log_group_attach(g->log, &log_ops, g); }
+/* The owner may have a state of another history now, so nothing that was concluded from the old one holds. */
+void group_log_attach(struct group *g)
+{
+	g->trim_index = 0;
+	g->progress.term = 0;
+	g->comparison = (struct group_comparison) { .is_reading = g->comparison.is_reading };
+	log_group_attach(g->log, &log_ops, g);
+}
 
 /* ---- create and free ---- */
 
@@ -594,6 +615,7 @@ void group_process(struct group *g)
 	if (lib_is_running(g)) member_step(g);
 	if (lib_is_running(g)) doubt_step(g);
 	if (lib_is_running(g)) progress_step(g);
+	compare_step(g);
 	if (lib_is_running(g)) barriers_start(g);
 	propose_finish(g);
 	early_step(g);

@@ -14,6 +14,7 @@
  *   confirm.c      confirms the leader's term for reads    fetch.c             reads entries for a damaged replica
  *   salvage.c      collects messages from all replicas     repair.c            repairs damaged segments (S26)
  *   inspect.c      names what a recovery would lose        early.c             acknowledgements before the sync
+ *   compare.c      searches for missing messages (S29)
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -226,6 +227,12 @@ struct group_repair {
 	struct list salvages;          /* of struct salvage */
 };
 
+/* The search for missing segments (S29). */
+struct group_comparison {
+	uint64_t from; /* the next sequence; 0: it has not begun */
+	bool is_reading, is_done;
+};
+
 /* Whether the replica has reached the leader since it was opened. */
 struct group_progress {
 	uint64_t term, commit; /* of the first message of the newest leader */
@@ -258,6 +265,7 @@ struct group {
 	bool in_doubt;
 	struct group_doubt doubt;
 	struct group_repair repair;
+	struct group_comparison comparison;
 
 	/* durable, or being written */
 	uint64_t term, vote, vote_seq, vote_durable;
@@ -463,6 +471,10 @@ bool inspection_is_possible(const struct group *g);
 const struct group_loss *inspection_result(const struct group *g); /* NULL: none, or outdated */
 void inspection_stop(struct group *g);
 
+/* ---- compare.c ---- */
+
+void compare_step(struct group *g);
+
 /* ---- vacate.c ---- */
 
 bool conf_is_vacant(struct slice conf);
@@ -472,6 +484,8 @@ struct group_load group_load_of(const struct raft_groups *r, const struct log_gr
 /* ---- progress.c ---- */
 
 void progress_on_append(struct group *g, const struct frame_append *a);
+/* Returns true if the replica has applied all that was committed before it was opened, or got its last snapshot. */
+bool progress_is_complete(const struct group *g);
 void progress_step(struct group *g);
 
 /* ---- propose.c, member.c, doubt.c ---- */

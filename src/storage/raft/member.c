@@ -367,6 +367,7 @@ void group_status(const struct group *g, struct group_status *out)
 		out->lost_to = info.lost_to;
 		out->is_damaged = repair_is_needed(g, &info);
 		out->is_repairing = out->is_damaged && repair_is_possible(g, &info) && !g->repair.has_failed;
+		out->is_incomplete = out->is_damaged && g->repair.has_failed && !g->doubt.awaits_snapshot;
 		out->can_inspect = inspection_is_possible(g);
 		out->loss = inspection_result(g);
 	}

@@ -11,7 +11,7 @@ void progress_on_append(struct group *g, const struct frame_append *a)
 }
 
 /* An entry of the current term follows everything that earlier leaders committed. */
-static bool progress_is_complete(const struct group *g)
+bool progress_is_complete(const struct group *g)
 {
 	if (g->role.leader_announced) return true;
 	return g->progress.term == g->term && g->applied_term == g->term && g->term && g->applied >= g->progress.commit;

@@ -192,13 +192,28 @@ static void span_write(struct repair *p)
 	p->phase = REPAIR_WRITES;
 }
 
+/* Ends the span behind the collected entries if they fill a segment: a hole may take many segments (S29), and these are
+ * in memory. Returns true if it did. */
+static bool span_shorten(struct repair *p, struct slice newest)
+{
+	struct entry_head h = { 0 };
+	while (entry_head_decode(newest, &h) == OK) newest = slice_from(newest, entry_bytes(h.body_bytes));
+	if (h.index >= p->span.last || !log_repair_can_end_at(p->op.g->log, h.index, p->entries.n)) return false;
+	p->to = u64_max(p->to, p->span.last);
+	p->span.last = h.index;
+	return true;
+}
+
 static void span_found(void *arg, const struct salvaged *found)
 {
 	struct repair *p = arg;
 	bool is_complete = salvage_loss(p->salvage)->count == p->lost_before;
 	if (found->entries.n) {
 		if (is_complete) buf_append_slice(&p->entries, found->entries);
-		salvage_next(p->salvage);
+		if (is_complete && span_shorten(p, found->entries))
+			span_write(p);
+		else
+			salvage_next(p->salvage);
 	} else if (is_complete && span_is_damaged(p)) {
 		span_write(p);
 	} else {

@@ -7,29 +7,6 @@
 
 enum { LOSSES_PER_STEP = 4096, RETRY_MS = 200 };
 
-/* ---- losses ---- */
-
-void salvage_lose(struct salvage *s, uint64_t first, uint64_t last)
-{
-	struct group_loss *loss = &s->loss;
-	unsigned n = loss->range_count;
-	ASSERT(first <= last);
-	loss->count += last - first + 1;
-	if (n && (loss->ranges[n - 1].last + 1 == first || n == GROUP_LOSS_RANGES_MAX))
-		loss->ranges[n - 1].last = last;
-	else
-		loss->ranges[loss->range_count++] = (struct group_seqs) { first, last };
-}
-
-void group_loss_print(struct buf *b, const struct group_loss *loss)
-{
-	for (unsigned i = 0; i < loss->range_count; i++) {
-		const struct group_seqs *range = &loss->ranges[i];
-		buf_printf(b, "%s%llu", i ? ", " : "", (unsigned long long)range->first);
-		if (range->last > range->first) buf_printf(b, " to %llu", (unsigned long long)range->last);
-	}
-}
-
 const struct group_loss *salvage_loss(const struct salvage *s) { return &s->loss; }
 bool salvage_met_damage(const struct salvage *s) { return s->met_damage; }
 
@@ -101,7 +78,10 @@ static bool messages_take_entry(struct salvage *s, const struct entry_head *h, s
 	struct batch_head batch;
 	struct slice records;
 	struct record r;
-	if (batch_open(body, &batch, &records) != OK) return false;
+	if (h->kind != ENTRY_COMMAND)
+		records = SLICE_NULL;
+	else if (batch_open(body, &batch, &records) != OK)
+		return false;
 	while (*wanted && record_next(&records, &r) == OK) {
 		if (r.seq < *wanted || r.flags & RECORD_ERASED) continue;
 		if (r.seq > *wanted) {
@@ -112,6 +92,7 @@ static bool messages_take_entry(struct salvage *s, const struct entry_head *h, s
 		s->seq = r.seq;
 		*wanted = live_next(s->op.g, s->seq + 1, s->span.seq_last);
 	}
+	if (*wanted && *wanted <= h->seq_last) s->sources[s->asked].lacks_until = h->seq_last + 1;
 	return *wanted > h->seq_last;
 }
 
@@ -121,8 +102,10 @@ static void messages_take(struct salvage *s, const struct frame_fetch_result *re
 	struct slice in = result->entries, body;
 	struct entry_head h;
 	uint64_t wanted = live_next(s->op.g, s->seq + 1, s->span.seq_last);
+	/* The answer begins with the first entry that reaches the sequence. So it shows a long gap at once. */
+	if (entry_head_decode(in, &h) == OK && h.index > s->span.last) source->lacks_until = UINT64_MAX;
 	while (wanted && entry_next(&in, &h, &body) == OK) {
-		if (h.kind != ENTRY_COMMAND || h.seq_last < wanted) continue;
+		if (h.seq_last < wanted) continue;
 		if (!entry_belongs(s, &h, result->applied) || !messages_take_entry(s, &h, body, &wanted)) break;
 	}
 	if (wanted && wanted <= s->question.seq) source->lacks_until = u64_max(source->lacks_until, wanted + 1);
@@ -161,7 +144,7 @@ static enum salvage_step messages_step(struct salvage *s)
 		s->asked = salvage_source_for(s, wanted);
 		s->question = (struct frame_fetch) { .seq = wanted, .to = s->span.last };
 		if (s->asked < s->source_count) return SALVAGE_ASKS;
-		salvage_lose(s, wanted, wanted);
+		group_loss_add(&s->loss, wanted, wanted);
 		s->seq = wanted;
 	}
 	return SALVAGE_GOES_ON;
@@ -253,7 +236,8 @@ void salvage_next(struct salvage *s)
 
 void salvage_select(struct salvage *s, const struct log_span *span)
 {
-	ASSERT(s->entry.head.index == 0);
+	s->entry.head.index = 0; /* the last selection may have been left before its end */
+	buf_clear(&s->entry.batch);
 	s->span = *span;
 	s->seq = span->seq_before;
 	s->has_tail = s->is_in_tail = s->met_damage = false;

@@ -92,7 +92,6 @@ struct salvage {
 };
 
 void salvage_on_frame(struct group *g, struct frame *f);
-void salvage_lose(struct salvage *s, uint64_t first, uint64_t last);
 /* Returns the first source that may have the position, or source_count. */
 unsigned salvage_source_for(struct salvage *s, uint64_t position);
 void entry_builder_add(struct entry_builder *b, const struct entry_head *h, const struct record *r, struct buf *out);

@@ -29,10 +29,10 @@ static void tail_note_sequences(struct salvage *s, const struct entry_head *h, s
 	if (h->kind != ENTRY_COMMAND || batch_open(body, &batch, &records) != OK) return;
 	while (may_lack && record_next(&records, &r) == OK) {
 		if (r.seq <= s->seq) continue;
-		if (r.seq > s->seq + 1) salvage_lose(s, s->seq + 1, r.seq - 1);
+		if (r.seq > s->seq + 1) group_loss_add(&s->loss, s->seq + 1, r.seq - 1);
 		s->seq = r.seq;
 	}
-	if (may_lack && h->seq_last > s->seq) salvage_lose(s, s->seq + 1, h->seq_last);
+	if (may_lack && h->seq_last > s->seq) group_loss_add(&s->loss, s->seq + 1, h->seq_last);
 	s->loss.last_seq = s->seq = u64_max(s->seq, h->seq_last);
 	s->tail.has_missed = false;
 }

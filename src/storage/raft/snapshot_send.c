@@ -12,6 +12,7 @@
  * the position, and that arrives after all of them. */
 #include "group.h"
 
+#include "thebes/log_missing.h"
 #include "thebes/raft_pace.h"
 
 enum { SNAPSHOTS_MAX = 4, WINDOW_MAX = 16, TRIES_MAX = 8 };
@@ -39,6 +40,7 @@ struct snapshot_send {
 	struct buf changes;  /* owned: the state, as changes */
 	size_t state_at;     /* next byte of it */
 	uint64_t entry;      /* next index to read from the log */
+	uint64_t message;    /* the last sequence of the entries that were read */
 	uint64_t acked;      /* the replica has stored the chunks below */
 	struct position sent[WINDOW_MAX];
 	struct log_read_req read;
@@ -81,9 +83,10 @@ void update_keep_from(struct group *g)
 }
 
 /* While a batch is applied, the log learns of it only at the end: a trim from inside waits until then. Entries above
- * keep_from_index stay. */
+ * keep_from_index stay. While the log is being replaced, the owner's state may not belong to it. */
 void trim_step(struct group *g)
 {
+	if (g->snapshot_receive || g->accept) return;
 	uint64_t index = u64_min(g->trim_index, g->reported + 1);
 	if (index && !g->is_deleted)
 		log_trim(g->log, g->keep_from_index ? u64_min(index, g->keep_from_index + 1) : index);
@@ -150,7 +153,8 @@ static void snapshot_state_done(struct io_job *job)
 void snapshot_send_start(struct group *g, struct follower *p)
 {
 	if (p->snapshot_send || g->set->snapshot_send_count >= SNAPSHOTS_MAX) return;
-	if (set_now_ms(g->set) < p->snapshot_after_ms) return; /* the follower asks again with each heartbeat */
+	/* The follower asks again with each heartbeat. */
+	if (set_now_ms(g->set) < p->snapshot_after_ms || g->comparison.is_reading) return;
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	/* There is no checkpoint yet, or it does not reach the entries that a damaged follower has acknowledged. The
@@ -269,12 +273,15 @@ static void entries_done(struct log_read_req *req)
 {
 	struct snapshot_send *f = CONTAINER_OF(req, struct snapshot_send, read);
 	struct group *g = f->op.g;
+	/* S26: the follower may have the last copy of a message that is missing here. A doubt ends the snapshot. */
+	bool is_next = f->follower && f->state == SNAPSHOT_SENDING && req->from == f->entry && req->result == OK;
+	bool has_missing = is_next && log_missing_compare(g->log, &f->message, buf_slice(&req->entries));
 	f->reading = false;
 	if (!f->follower) {
 		snapshot_send_free(f);
 		return;
 	}
-	if (!lib_is_running(g) || !g->role.lib_is_leader ||
+	if (has_missing || !lib_is_running(g) || !g->role.lib_is_leader ||
 		(req->result != OK && req->result != ERR_COMPACTED && req->result != ERR_NOT_FOUND)) {
 		snapshot_send_stop(f->follower);
 		return;

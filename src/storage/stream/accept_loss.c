@@ -89,19 +89,6 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	return lost;
 }
 
-/* A gap larger than this many messages means that the record of a purge is lost that skipped sequences. Then no
- * message from before it exists any more. */
-#define LOST_MAX UINT32_MAX
-
-void machine_skip_to(struct machine *m, uint64_t seq)
-{
-	struct record purge = { .kind = RECORD_JUMP, .seq = seq, .time_ns = m->time_ns };
-	if (m->seqs.live == 0 || seq <= m->seqs.last_seq || seq - m->seqs.last_seq <= LOST_MAX)
-		seq_index_skip_to(&m->seqs, seq);
-	else
-		(void)!machine_apply(m, m->index, &purge, &(struct machine_event) { 0 });
-}
-
 /* ---- the stream's side ---- */
 
 void rebuild_add_entry(struct stream *s, struct slice body)
@@ -150,13 +137,13 @@ bool rebuild_apply_after_gap(struct stream *s, uint64_t index, struct slice body
 	while ((e = record_next(&records, &r)) == OK) {
 		bool is_seq = record_takes_seq(&r);
 		if (is_seq && r.seq <= m->seqs.last_seq) continue;
-		if (is_seq) machine_skip_to(m, r.seq - 1);
+		if (is_seq) seq_index_skip_to(&m->seqs, r.seq - 1);
 		if (r.flags & RECORD_ERASED) continue;
 		if (r.kind == 0 || r.kind >= RECORD_KIND_END) return false;
 		if (machine_apply(m, index, &r, &ev) != OK && is_seq) return false;
 	}
 	if (e != ERR_EOF) return false;
-	machine_skip_to(m, head.seq_last);
+	seq_index_skip_to(&m->seqs, head.seq_last);
 	m->index = index;
 	if (m->seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, m->seqs.last_seq);
 	return true;
@@ -199,7 +186,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 		s->machine.consumers->gap_end(s->machine.consumers_arg);
 	s->rebuild.has_gap = false;
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
-	machine_skip_to(&s->machine, seq_bound);
+	seq_index_skip_to(&s->machine.seqs, seq_bound);
 	s->machine.index = index;
 	s->rebuild.is_past_gap = false;
 	chunks_clear(s);

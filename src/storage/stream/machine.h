@@ -170,8 +170,6 @@ void machine_rebuild_edge_msg(const struct machine *m, struct machine_rebuild *v
 void machine_rebuild_edge_end(const struct machine *m, struct machine_rebuild *v);
 /* Replaces the machine's index. Live messages that were not added are lost. Returns their number. */
 uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v);
-/* Skips the sequences up to this one: they were assigned, and their messages are lost. */
-void machine_skip_to(struct machine *m, uint64_t seq);
 
 /* ---- epochs.c ---- */
 

@@ -453,6 +453,7 @@ static void chunk_read(struct log_read_req *q)
 		read_from_disk(w);
 		return;
 	}
+	if (q->result == ERR_NOT_FOUND && stream_doubt(s) && stream_is_live(s, w->read->next)) q->result = ERR_CORRUPT;
 	if ((q->result != OK || q->is_partial) && is_mended_by_others(s)) q->result = ERR_IO;
 	enum err e = q->result == OK ? chunks_add(s, &q->entries, w->continued) : q->result;
 	buf_deinit(&q->entries);

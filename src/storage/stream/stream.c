@@ -3,6 +3,7 @@
 #include "stream_internal.h"
 
 #include "thebes/base/command_words.h"
+#include "thebes/stream/offline.h"
 
 /* ---- operations of the group ---- */
 
@@ -218,29 +219,6 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	return true;
 }
 
-/* Returns the lowest sequence >= from whose message the log has to keep; 0: none. */
-static uint64_t stream_next_kept(const struct stream *s, uint64_t from)
-{
-	from = u64_max(from, s->machine.manifest.released_to + 1);
-	uint64_t live = seq_index_next(&s->machine.seqs, from, NULL, NULL);
-	uint64_t held = machine_next_held(&s->machine, from);
-	if (diag_fault(s->options.diag, FAULT_bug_dead_letter_compacted)) return live;
-	return live && held ? u64_min(live, held) : u64_max(live, held);
-}
-
-static bool stream_pins_on_disk(const struct stream *s, uint64_t seq_before, uint64_t seq_last)
-{
-	return views_pin_in(s, u64_max(seq_before, s->machine.manifest.released_to) + 1, seq_last);
-}
-
-static bool stream_on_entry_is_dead(void *owner, const struct entry_head *e, uint64_t seq_before)
-{
-	struct stream *s = owner;
-	if (e->seq_last <= seq_before) return true; /* it has no message, and the state covers its other records */
-	uint64_t next = stream_next_kept(s, seq_before + 1);
-	return (next == 0 || next > e->seq_last) && !stream_pins_on_disk(s, seq_before, e->seq_last);
-}
-
 enum { CAPTURE_WORK = 500 * 1000 }; /* per turn, about nanoseconds */
 
 static void stream_on_capture(void *owner, struct state_batch *batch)
@@ -261,69 +239,6 @@ static void stream_on_checkpointed(void *owner, uint64_t index)
 	struct stream *s = owner;
 	(void)index;
 	machine_checkpointed(&s->machine);
-}
-
-/* Returns the size of a segment after compaction: the record of each live message, and the entries around them. */
-static uint64_t stored_bytes(const struct log_span *span, uint64_t msgs, uint64_t bytes)
-{
-	uint64_t entries = u64_min(msgs, span->entries);
-	return bytes + msgs * RECORD_HEAD_BYTES + entries * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
-}
-
-/* The table of delayed messages has no sizes, so each counts as an average entry. */
-static uint64_t stream_delayed_bytes_in(const struct stream *s, const struct log_span *span, uint64_t before)
-{
-	enum { COUNTED_MAX = 4096 };
-	const struct expiries *delayed = &s->machine.delayed;
-	uint64_t count = 0;
-	for (const struct expiry *e = expiries_next(delayed, before + 1); e && e->seq <= span->seq_last;
-		e = expiries_next(delayed, e->seq + 1))
-		if (++count > COUNTED_MAX) return span->bytes;
-	return count * (span->bytes / u64_max(span->entries, 1) + 1);
-}
-
-static void stream_on_live(void *owner, const struct log_span *span, struct log_live *out)
-{
-	const struct stream *s = owner;
-	const struct seq_index *ix = &s->machine.seqs;
-	if (stream_pins_on_disk(
-		    s, span->seq_before, span->seq_last)) { /* the segment waits until the view has passed it */
-		*out = (struct log_live) { .bytes = span->bytes };
-		return;
-	}
-	uint64_t released_to = s->machine.manifest.released_to, before = u64_max(span->seq_before, released_to);
-	uint64_t first = u64_max(ix->first_seq, released_to ? released_to + 1 : 0);
-	uint64_t bytes, msgs = seq_index_live_in(ix, before, span->seq_last, &bytes);
-	uint64_t stored = stored_bytes(span, msgs, bytes);
-	/* The index has the sizes before compression. Then the share of live messages is a better estimate. */
-	if (s->machine.config.compression != STREAM_UNCOMPRESSED || stored > span->bytes)
-		stored = u64_min(stored, span->bytes / (span->seq_last - span->seq_before + 1) * (msgs + 1));
-	*out = (struct log_live) { .bytes = u64_min(stored, span->bytes) };
-	/* Limits and work queues remove the oldest messages first: nearly all messages behind the first one are
-	 * live. */
-	uint64_t rest = first <= span->seq_last ? span->seq_last - first + 1 : 0;
-	out->is_draining = first > span->seq_before && msgs >= rest / 2;
-	uint64_t delayed_bytes = stream_delayed_bytes_in(s, span, before);
-	out->bytes = u64_min(out->bytes + delayed_bytes, span->bytes);
-	out->is_draining &= msgs > 0 || delayed_bytes == 0;
-	/* Dead letters count with their average size, also those whose message is live. */
-	const struct dead_letters *d = &s->machine.dead_letters;
-	uint64_t held = before < span->seq_last ? sorted_map_count_in(&d->by_seq, before + 1, span->seq_last) : 0;
-	if (held == 0) return;
-	uint64_t share = span->bytes / (span->seq_last - span->seq_before) * held;
-	stored = u64_min(share, stored_bytes(span, held, held * (d->state.bytes / d->state.count)));
-	out->bytes = u64_min(out->bytes + u64_max(stored, 1), span->bytes);
-	out->is_draining &= msgs > 0;
-}
-
-/* A repair does not wait for pinned messages, which the other replicas need not have. */
-static uint64_t stream_on_live_next(void *owner, uint64_t from, uint64_t to)
-{
-	const struct stream *s = owner;
-	uint64_t seq = stream_next_kept(s, from);
-	uint64_t pinned = views_next_pinned(s, u64_max(from, s->machine.manifest.released_to + 1));
-	if (pinned && (seq == 0 || pinned < seq) && !*log_group_doubt(group_log(s->group))) seq = pinned;
-	return seq <= to ? seq : 0;
 }
 
 static void propose_catalogue_config(struct stream *s);
@@ -382,12 +297,13 @@ static const struct group_ops stream_group_ops = {
 	.take = stream_on_take,
 	.drop = stream_on_drop,
 	.apply = stream_on_apply,
-	.entry_is_dead = stream_on_entry_is_dead,
+	.entry_is_dead = kept_entry_is_dead,
 	.capture = stream_on_capture,
 	.capture_more = stream_on_capture_more,
 	.checkpointed = stream_on_checkpointed,
-	.live = stream_on_live,
-	.live_next = stream_on_live_next,
+	.live = kept_in_span,
+	.live_next = kept_next,
+	.indexed_run = kept_indexed_run,
 	.erase_next = secure_erase_next,
 	.erasing = secure_erase_begin,
 	.erased = secure_erase_done,
@@ -400,6 +316,28 @@ static const struct group_ops stream_group_ops = {
 	.remedy = stream_on_remedy,
 	.joins_by_snapshot = true, /* the log of a stream from a single node does not begin with its configuration */
 };
+
+/* ---- without a group ---- */
+
+enum err stream_offline_load(struct stream *s, struct state *state, uint64_t index)
+{
+	struct group_load l = { .state = state, .group = s->options.group, .index = index };
+	ASSERT(s->options.replica == STREAM_REPLICA_NONE);
+	enum err e = stream_on_load(&l);
+	if (e == OK) e = stream_on_take(s, &l);
+	stream_on_drop(&l);
+	return e;
+}
+
+bool stream_offline_apply(struct stream *s, uint64_t index, struct slice body)
+{
+	return stream_on_apply(s, index, 0, body);
+}
+
+bool stream_offline_indexed_run(struct stream *s, uint64_t from, uint64_t to, struct group_seqs *run)
+{
+	return kept_indexed_run(s, from, to, run);
+}
 
 /* ---- the catalogue's configuration, when it is newer than the group's ---- */
 

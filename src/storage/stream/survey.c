@@ -176,16 +176,9 @@ static uint64_t count_kept(const struct survey *v, uint64_t first, uint64_t last
 	first = u64_max(first, v->cleared_to + 1);
 	last = u64_min(last, v->last_seq);
 	if (first > last) return 0;
-	uint64_t n = last > ix->last_seq ? last - u64_max(ix->last_seq, first - 1) : 0,
-		 from = u64_max(first, ix->first_seq);
-	uint64_t taken = 0;
+	uint64_t n = last > ix->last_seq ? last - u64_max(ix->last_seq, first - 1) : 0, taken = 0;
+	n += seq_index_live_in(ix, first - 1, last, &(uint64_t) { 0 });
 	/* a message removed behind the gap may have been removed before */
-	for (uint64_t at = from & ~63ull; at <= u64_min(last, ix->last_seq); at += 64) {
-		uint64_t mask = seq_index_mask(ix, at);
-		if (at < from) mask &= UINT64_MAX << (from - at);
-		if (last - at < 63) mask &= UINT64_MAX >> (63 - (last - at));
-		n += (uint64_t)__builtin_popcountll(mask);
-	}
 	for (uint32_t i = 0; i < v->removed.count; i++)
 		for (uint64_t seq = u64_max(v->removed.p[i].first, first); seq <= u64_min(v->removed.p[i].last, last);
 			seq++)

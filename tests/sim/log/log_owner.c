@@ -51,7 +51,7 @@ static void owner_live(void *owner, const struct log_span *span, struct log_live
 		if (e->kind == ENTRY_COMMAND && !machine_is_dead(&o->machine, e->seq_before, e->seq_last))
 			out->bytes += entry_bytes(e->body_bytes);
 	}
-	out->bytes = u64_min(out->bytes, span->bytes);
+	out->is_dead = out->bytes == 0;
 }
 
 static uint64_t owner_live_next(void *owner, uint64_t from, uint64_t to)

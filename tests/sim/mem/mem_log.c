@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "sim/mem/mem_log_impl.h"
+#include "thebes/log_missing.h"
 #include "thebes/log_place.h"
 
 /* ---- the store ---- */
@@ -507,6 +508,16 @@ struct log_span log_repair_span(const struct log_group *g, uint64_t index)
 {
 	(void)g, (void)index;
 	UNREACHABLE();
+}
+void log_missing_watch(struct log_group *g) { (void)g; }
+uint64_t log_missing_next_probe(const struct log_group *g, uint64_t *from) { return (void)g, *from = 0; }
+bool log_missing_compare(struct log_group *g, uint64_t *seq, struct slice entries)
+{
+	return (void)g, (void)entries, *seq = 0, false;
+}
+bool log_repair_can_end_at(const struct log_group *g, uint64_t index, uint64_t bytes)
+{
+	return (void)g, (void)index, (void)bytes, false;
 }
 bool log_repair_can_begin(const struct log_group *g) { return (void)g, false; }
 void log_repair_begin(struct log_group *g, const struct log_span *span, struct buf *entries)

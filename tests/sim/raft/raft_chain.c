@@ -207,7 +207,7 @@ static void chain_live(void *owner, const struct log_span *span, struct log_live
 	const struct chain *c = owner;
 	*out = (struct log_live) { .bytes = span->bytes };
 	if (span->last + KEEP <= c->index) out->bytes = span->bytes / 7;
-	if (span->last + KEEP_ALL <= c->index) out->bytes = 0;
+	out->is_dead = span->last + KEEP_ALL <= c->index;
 }
 
 static uint64_t acked_before(struct chain_oracle *o, unsigned group, uint64_t term)

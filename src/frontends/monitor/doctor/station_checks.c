@@ -7,6 +7,8 @@
 #include "thebes/flow.h"
 #include "thebes/group_state.h"
 #include "thebes/lineage.h"
+#include "thebes/log_missing.h"
+#include "thebes/loss_json.h"
 #include "thebes/mirror.h"
 #include "thebes/raft_repair.h"
 #include "thebes/setbacks.h"
@@ -185,6 +187,17 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+/* Names the missing messages that the replica has found. Returns false if there are none. */
+static bool print_missing(struct finding *f, const struct group *g)
+{
+	const struct group_loss loss = log_missing_loss(group_log(g));
+	if (loss.count == 0) return false;
+	buf_append_str(&f->summary, ": it lacks ");
+	group_loss_print_short(&f->summary, &loss);
+	group_loss_json_print(&f->details, &loss);
+	return true;
+}
+
 static void check_damage(struct checkup *k, const struct walk_item *item)
 {
 	struct finding f;
@@ -192,6 +205,7 @@ static void check_damage(struct checkup *k, const struct walk_item *item)
 	f.is_critical = true;
 	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " is damaged, and can only be read");
+	(void)print_missing(&f, stream_group(station_stream(item->station)));
 	print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
 	json_put_str(&f.details, "reason", item->stream->doubt);
@@ -208,8 +222,14 @@ static void check_repair(struct checkup *k, const struct walk_item *item)
 	finding_print_place(&f.summary, &f);
 	buf_printf(
 		&f.summary, " is damaged on node %s, and no other replica can repair it", k->walk.monitor->server_name);
-	buf_append_str(
-		&f.remedy, "start the nodes that are down; if all are up, `thebes cluster recover` shows what is lost");
+	buf_append_str(&f.remedy, "start the nodes that are down; if all are up, ");
+	if (print_missing(&f, g)) {
+		buf_append_str(&f.remedy, "and none has a version before 0.4.1, ");
+		print_command(&f, "station recover", "");
+	} else {
+		buf_append_str(&f.remedy, "`thebes cluster recover`");
+	}
+	buf_append_str(&f.remedy, " shows what is lost");
 	json_put_str(&f.details, "reason", failure);
 	checkup_add(k, &f);
 }

@@ -80,6 +80,9 @@ void checkpoints_unlink_later_segment(
 /* Unlinks the file `state` of an install, after this checkpoint moved it to the state store. */
 void checkpoints_unlink_later_state(struct log *l, const struct log_group *g, uint64_t checkpoint);
 void checkpoints_forget_unlinks(struct log *l);
+/* Returns true if orphaned segments may still exist. Such a file may have the name that a rewrite gives to its own file, so
+ * it is unlinked first. */
+bool unlink_has_orphans(const struct log *l);
 void unlink_step(struct log *l);
 void unlink_deinit(struct log *l);
 struct pending_unlink {
@@ -119,6 +122,9 @@ void compact_step(struct log *l);
 bool compact_needs_checkpoint(const struct log *l);
 /* Returns true if nothing is alive in the group's segment at this position, in the owner's current state. */
 bool compact_is_dead(const struct log_group *g, uint32_t at);
+/* Records that a plan found `live_bytes` alive in a segment, far more than the owner's estimate. The segment is then not
+ * read again before the estimate has fallen in proportion. */
+void compact_correct_estimate(struct log_group *g, const struct segment_info *planned, uint64_t live_bytes);
 /* Returns true if the segment still grows and little in it is alive. */
 bool compact_is_sparse_tail(const struct log_group *g, uint32_t at);
 

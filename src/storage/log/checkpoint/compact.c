@@ -7,6 +7,9 @@
  *        little is alive               ──> it is rewritten, together with neighbours in the same condition (rewrite.c)
  *        many small neighbours         ──> they are rewritten as one segment
  *
+ * Only the owner's exact answer drops a segment. Its estimate of the live bytes schedules a rewrite, which asks about
+ * each entry again.
+ *
  * If less than half is alive in a segment that still grows, the next checkpoint of its group seals it. Later
  * messages live longer, so nothing will soon be alive in the sealed segment.
  *
@@ -52,8 +55,17 @@ static bool is_small(const struct log *l, const struct segment_info *s)
 
 static bool is_sparse(const struct log *l, const struct segment_info *s, const struct log_live *live)
 {
+	if (s->sparse_below_bytes && live->bytes >= s->sparse_below_bytes) return false;
 	return live->bytes * 1000 < s->bytes * LIVE_PERMILLE_MIN &&
 	       s->bytes - live->bytes >= segment_part(l, PART_GAIN);
+}
+
+void compact_correct_estimate(struct log_group *g, const struct segment_info *planned, uint64_t live_bytes)
+{
+	const uint32_t at = segment_list_find(&g->segments, planned->first_index);
+	if (at == g->segments.count || g->segments.rows[at].first_index != planned->first_index) return;
+	const uint64_t permille = u64_max(live_bytes * 1000 / planned->bytes, LIVE_PERMILLE_MIN);
+	g->segments.rows[at].sparse_below_bytes = u64_max(planned->live_bytes * LIVE_PERMILLE_MIN / permille, 1);
 }
 
 /* Gets from the owner how much of the segment is alive. Returns false if the owner cannot answer now, or if the
@@ -73,13 +85,14 @@ static bool compact_ask_owner(const struct log_group *g, uint32_t at, struct log
 		.bytes = s->bytes,
 	};
 	g->ops->live(g->owner, &span, out);
+	out->bytes = out->is_dead ? 0 : u64_max(u64_min(out->bytes, s->bytes), 1);
 	return true;
 }
 
 bool compact_is_dead(const struct log_group *g, uint32_t at)
 {
 	struct log_live live;
-	return compact_ask_owner(g, at, &live) && live.bytes == 0;
+	return compact_ask_owner(g, at, &live) && live.is_dead;
 }
 
 bool compact_is_sparse_tail(const struct log_group *g, uint32_t at)
@@ -117,7 +130,7 @@ static bool segment_run_take(struct segment_run *r, const struct log_group *g, u
 	uint64_t most = l->options.segment_bytes_max;
 	bool small = is_small(l, s);
 	if (!is_sealed(s) || (!small && !compact_ask_owner(g, at, &live))) return false;
-	if (!small && !is_first && (live.bytes == 0 || !is_sparse(l, s, &live))) return false;
+	if (!small && !is_first && (live.is_dead || !is_sparse(l, s, &live))) return false;
 	bool fits = r->live + live.bytes <= most && r->bytes + s->bytes <= 2 * most &&
 		    r->entries + s->entry_count <= MERGE_ENTRIES_MAX;
 	if (!is_first && !fits) return false;
@@ -154,7 +167,7 @@ static void compact_examine_segment(struct log *l, struct log_group *g, uint32_t
 	c->examined_count++;
 	c->index = s->last_index;
 	if (!compact_ask_owner(g, at, &live)) return;
-	if (live.bytes == 0) {
+	if (live.is_dead) {
 		g->has_marks = true;
 		s->live_bytes = 0;
 		c->gain += s->bytes;
@@ -207,18 +220,6 @@ static void compact_pass(struct log *l)
 	if (!io_timer_is_armed(&l->checkpoints.step)) io_timer_start(l->io, &l->checkpoints.step, 0);
 }
 
-/* Returns true if orphaned segments may still exist. Such a file may have the name that a rewrite gives to its own
- * file, so it is unlinked first. */
-static bool has_orphans(const struct log *l)
-{
-	if (l->checkpoints.has_orphans || l->checkpoints.unlink_job) return true;
-	LIST_EACH (node, &l->checkpoints.pending_unlinks) {
-		const struct pending_unlink *v = CONTAINER_OF(node, struct pending_unlink, link);
-		if (v->kind == UNLINK_SEGMENT && v->after_checkpoint < l->checkpoints.recorded.checkpoint) return true;
-	}
-	return false;
-}
-
 static void compact_begin(struct io_timer *timer)
 {
 	struct compact *c = CONTAINER_OF(timer, struct compact, rest);
@@ -248,7 +249,7 @@ void compact_step(struct log *l)
 		return;
 	}
 	/* The pass continues after the checkpoint that writes the planned segment. */
-	if (t->phase != CHECKPOINT_IDLE || t->rewrite || l->erase.phase != ERASE_IDLE || has_orphans(l)) return;
+	if (t->phase != CHECKPOINT_IDLE || t->rewrite || l->erase.phase != ERASE_IDLE || unlink_has_orphans(l)) return;
 	compact_pass(l);
 }
 

@@ -86,6 +86,13 @@ void checkpoints_meta(const struct log_group *g, struct group_meta *out)
 	segment_list_copy(&out->segments, &g->segments);
 }
 
+static bool segment_is_kept(const struct log_group *g, uint32_t at)
+{
+	const uint64_t seq_before = at ? g->segments.rows[at - 1].seq_last : 0,
+		       seq_last = g->segments.rows[at].seq_last;
+	return g->ops && g->ops->keeps && seq_before < seq_last && g->ops->keeps(g->owner, seq_before + 1, seq_last);
+}
+
 /* Drops segments that are wholly below the owner's trim_index, and segments without live messages. Of the latter,
  * only the first segments of the group and those marked by a compaction pass are examined. */
 static void checkpoint_group_trim(struct checkpoint_group *rg, const struct log_group *g)
@@ -95,6 +102,7 @@ static void checkpoint_group_trim(struct checkpoint_group *rg, const struct log_
 		const struct segment_info *s = &all->rows[i];
 		bool is_asked = kept.count == 0 || s->live_bytes == 0;
 		bool is_dropped = s->last_index < g->trim_index || (is_asked && compact_is_dead(g, i));
+		ASSERT(!is_dropped || !segment_is_kept(g, i));
 		segment_list_push(is_dropped ? &rg->dropped : &kept, s);
 		if (is_dropped) rg->meta.contiguous_from = u64_max(rg->meta.contiguous_from, s->last_index + 1);
 		rg->seals_tail = !is_dropped && i + 1 == all->count && compact_is_sparse_tail(g, i);

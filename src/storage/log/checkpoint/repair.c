@@ -8,21 +8,33 @@ struct log_span log_repair_span(const struct log_group *g, uint64_t index)
 	const struct segment_list *l = &g->segments;
 	struct log_span span = { .first = 1, .last = g->checkpointed_index, .seq_last = g->checkpointed_seq };
 	ASSERT(index > 0 && index <= g->checkpointed_index);
+	/* An install knows only the sequences of the entries that it has received. */
+	for (size_t i = 0; i < g->missing.count; i++) span.seq_last = u64_max(span.seq_last, g->missing.gaps[i].last);
 	if (l->count == 0) return span;
-	uint32_t at = (uint32_t)u64_min(segment_list_find(l, index), l->count - 1);
+	uint32_t at = segment_list_find(l, index);
+	if (at == l->count && !(l->rows[at - 1].flags & SEGMENT_SEALED)) at--; /* only the last segment may grow */
 	if (at > 0) {
 		span.first = l->rows[at - 1].last_index + 1;
 		span.seq_before = l->rows[at - 1].seq_last;
 	}
 	if (at + 1 < l->count) span.last = l->rows[at].last_index;
-	span.seq_last = at + 1 < l->count ? l->rows[at].seq_last : u64_max(span.seq_last, l->rows[at].seq_last);
+	span.seq_last =
+		at + 1 < l->count ? l->rows[at].seq_last : u64_max(span.seq_last, l->rows[l->count - 1].seq_last);
 	return span;
+}
+
+bool log_repair_can_end_at(const struct log_group *g, uint64_t index, uint64_t bytes)
+{
+	const uint32_t at = segment_list_find(&g->segments, index + 1);
+	return bytes >= g->log->options.segment_bytes_max &&
+	       (at == g->segments.count || g->segments.rows[at].first_index > index);
 }
 
 bool log_repair_can_begin(const struct log_group *g)
 {
 	const struct log *l = g->log;
-	return !l->checkpoints.rewrite && !l->is_closing && !l->is_dead && log_repair_result(g) != ERR_BUSY;
+	return !l->checkpoints.rewrite && !l->is_closing && !l->is_dead && !unlink_has_orphans(l) &&
+	       log_repair_result(g) != ERR_BUSY;
 }
 
 void log_repair_begin(struct log_group *g, const struct log_span *span, struct buf *entries)
@@ -68,4 +80,5 @@ void log_repaired(struct log_group *g)
 {
 	ASSERT(g->damaged.to <= g->checkpointed_index);
 	g->damaged = (struct segment_range) { 0 };
+	missing_forget(g);
 }

@@ -113,7 +113,7 @@ static void plan_begin(struct log *l, struct rewrite_plan *p)
 
 bool rewrite_erase(struct log *l, struct log_group *g, uint32_t at)
 {
-	if (l->checkpoints.rewrite || l->is_closing || l->is_dead) return false;
+	if (l->checkpoints.rewrite || l->is_closing || l->is_dead || unlink_has_orphans(l)) return false;
 	struct rewrite_plan *p = rewrite_plan_new(l, g, at, 1);
 	p->erases = true;
 	seq_set_add_erasable(&p->erase, g, p->seq_before, g->segments.rows[at].seq_last);
@@ -206,6 +206,7 @@ void rewrite_step(struct log *l)
 	/* The owner's estimate may have been wrong. A plan that erases records does not depend on how much is alive. */
 	bool is_worth_it = p->erase_count || p->drops_damage || p->from.count > 1 || p->dead_bytes * 2 >= p->bytes;
 	if (p->asked == p->count && !is_worth_it) {
+		compact_correct_estimate(p->g, &p->from.rows[0], p->bytes - p->dead_bytes);
 		plan_drop(l);
 		return;
 	}
@@ -268,6 +269,7 @@ void rewrite_deinit(struct log *l) { plan_drop(l); }
 void rewrite_outcome(struct log *l, const struct rewrite_plan *p)
 {
 	if (p->repairs) p->g->is_repair_stored = p->result == OK;
+	p->g->missing.repairs += p->repairs;
 	if (!p->erases) return;
 	l->erase.is_passed = p->result == OK;
 	l->erase.is_failed = p->result != OK;

@@ -135,6 +135,16 @@ static void unlink_done(struct io_job *job)
 	log_job_done(l);
 }
 
+bool unlink_has_orphans(const struct log *l)
+{
+	if (l->checkpoints.has_orphans || l->checkpoints.unlink_job) return true;
+	LIST_EACH (node, &l->checkpoints.pending_unlinks) {
+		const struct pending_unlink *v = CONTAINER_OF(node, struct pending_unlink, link);
+		if (v->kind == UNLINK_SEGMENT && v->after_checkpoint < l->checkpoints.recorded.checkpoint) return true;
+	}
+	return false;
+}
+
 static bool has_durable_checkpoint_after(const struct log *l, uint64_t checkpoint)
 {
 	return l->checkpoints.recorded.checkpoint > checkpoint && l->checkpoints.is_recorded_durable;

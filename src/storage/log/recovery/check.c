@@ -6,10 +6,11 @@
  *   lock ─> identity copies ─> slots ─> state store ─> journal replayed into a temporary log ─> segments ─> findings
  *
  * Therefore it reports a group as damaged exactly when a start would put the group in doubt. It also reports the
- * places of the damage. */
+ * places of the damage, and the messages that are in an owner's index and in no entry (check_index.h). */
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "recovery/check_index.h"
 #include "recovery/recover.h"
 
 /* One of the two files of the state store. */
@@ -35,8 +36,9 @@ struct check {
 	struct replay replay;
 	struct ring_moves moves; /* owned: slots that do not have their final names */
 	struct state_file states[STATE_FILES];
-	bool state_is_lost; /* a start could use neither file */
-	struct buf path;    /* owned */
+	unsigned state_chosen; /* the file that a start would use; STATE_FILES: none */
+	bool state_is_lost;    /* a start could use neither file */
+	struct buf path;       /* owned */
 };
 
 /* ---- findings ---- */
@@ -402,15 +404,14 @@ static void report_state(struct check *c, unsigned chosen)
 static enum err check_journal(struct check *c)
 {
 	struct replay *r = &c->replay;
-	unsigned chosen;
 	enum err e = replay_survey(r);
 	if (e != OK)
 		return check_fail(
 			c, e, "the journal of %s cannot be read: %s", c->dir, r->why[0] ? r->why : err_text(e));
 	r->damaged = journal_damaged;
 	r->damaged_arg = c;
-	e = state_choose(c, &chosen);
-	if (e == OK) report_state(c, chosen);
+	e = state_choose(c, &c->state_chosen);
+	if (e == OK) report_state(c, c->state_chosen);
 	return e;
 }
 
@@ -468,6 +469,7 @@ struct segment_check {
 	const struct log_group *g;
 	const struct segment_place *place;
 	const struct segment_info *info;
+	struct index_check *index;
 };
 
 static void report_segment(const struct segment_check *s, const struct segment_damage *d)
@@ -486,19 +488,27 @@ static void report_segment(const struct segment_check *s, const struct segment_d
 
 static void segment_damaged(void *arg, const struct segment_damage *d) { report_segment(arg, d); }
 
-static enum err segment_check(
-	struct check *c, const struct log_group *g, const struct segment_place *place, const struct segment_info *info)
+static void segment_check_gap(void *arg, const struct entry_gap *gap)
 {
-	struct segment_check s = { c, g, place, info };
+	const struct segment_check *s = arg;
+	index_check_gap(s->index, gap);
+}
+
+static enum err segment_check(struct check *c, const struct log_group *g, const struct segment_place *place,
+	const struct segment_info *info, struct index_check *index)
+{
+	struct segment_check s = { c, g, place, info, index };
+	struct segment_verification verification = { .each_gap = segment_check_gap };
 	struct segment_reader r;
 	enum err e = segment_open(&r, c->io, place, info);
-	if (e == OK) e = segment_verify(&r, segment_damaged, &s);
+	if (e == OK) e = segment_verify_part(&r, &verification, UINT64_MAX, segment_damaged, &s);
 	if (e == ERR_CORRUPT || e == ERR_NOT_FOUND) {
 		const char *what = e == ERR_NOT_FOUND ? "the segment is missing" : "the file is another segment's";
 		report_segment(&s, &(struct segment_damage) { .range = r.bad, .file = SEGMENT_FILE_SEG, .what = what });
 		e = OK;
 	}
 	segment_close(&r);
+	index_check_segment_end(index, info);
 	c->report->segments++;
 	c->report->bytes += info->bytes;
 	return check_fail(c, e, "a segment of group %llu cannot be read: %s", (unsigned long long)g->id, err_text(e));
@@ -524,64 +534,78 @@ static enum err check_installed(struct check *c, const struct log_group *g, cons
 
 /* ---- the content of one group, for the caller ---- */
 
-static void show_values(const struct check *c, const char *path)
+/* Opens the file of the state store that a start would use, unless it is damaged: LMDB may crash on it then. */
+static enum err check_open_state(struct check *c)
 {
-	struct log *l = c->log;
-	if (c->ops->open(c->io, path, &l->state) != OK) return;
-	(void)!state_group_each(log_state(l), c->look->group, SLICE_NULL, SLICE_NULL, c->look->value, c->look->arg);
-	c->ops->close(l->state);
-	l->state = NULL;
+	if (!c->look || c->state_chosen == STATE_FILES || c->states[c->state_chosen].found.is_damaged) return OK;
+	const char *path = check_path(c, state_file_names[c->state_chosen]);
+	enum err e = c->ops->open(c->io, path, &c->log->state);
+	return check_fail(c, e, "%s cannot be read: %s", path, err_text(e));
 }
 
-static void show_commands(const struct check *c, struct log_group *g)
+static bool show_command(void *arg, const struct entry_head *h, struct slice entry)
 {
-	struct log_read_req r = { .from = g->state_index + 1, .to = g->last_index, .bytes_max = MIB, .holes = true };
-	while (r.from <= r.to && log_read_now(g, &r) == OK) {
-		struct entry_head h;
-		struct slice in = buf_slice(&r.entries), body;
-		while (entry_next(&in, &h, &body) == OK)
-			if (h.kind == ENTRY_COMMAND) c->look->command(c->look->arg, body);
-		buf_deinit(&r.entries);
-		if (r.next <= r.from) return;
-		r.from = r.next;
-	}
+	const struct check *c = arg;
+	if (h->kind == ENTRY_COMMAND)
+		c->look->command(c->look->arg, slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes));
+	return true;
 }
 
-/* Passes the values and commands of the requested group to the caller. Reads the values only from an undamaged file
- * of the state store, because LMDB may crash on a damaged one. */
+/* Passes the values and commands of the requested group to the caller. */
 static void show_group(struct check *c)
 {
 	struct log_group *g = c->look ? log_group_find(c->log, c->look->group) : NULL;
 	if (!g) return;
-	for (unsigned i = 0; i < STATE_FILES; i++) {
-		if (!c->states[i].is_there || c->states[i].found.is_damaged || c->states[i].is_outdated) continue;
-		show_values(c, check_path(c, state_file_names[i]));
-		break;
-	}
-	c->log->is_dead = true; /* prevents writes, even if a read finds damage */
-	show_commands(c, g);
-	c->log->is_dead = false;
+	if (c->log->state)
+		(void)!state_group_each(log_state(c->log), g->id, SLICE_NULL, SLICE_NULL, c->look->value, c->look->arg);
+	(void)check_each_entry(g, g->state_index + 1, g->last_index, show_command, c);
+}
+
+/* ---- the groups ---- */
+
+static void report_missing(struct check *c, const struct log_group *g, const struct group_loss *loss)
+{
+	struct buf what = { 0 };
+	if (loss->count == 0) return;
+	missing_print(&what, loss);
+	report_finding(c,
+		&(struct log_finding) { .is_damage = true, .group = g->id, .missing = loss, .what = buf_str(&what) });
+	buf_deinit(&what);
+}
+
+static enum err check_group(struct check *c, struct log_group *g)
+{
+	struct segment_place place;
+	struct index_check index = { 0 };
+	log_group_place(g, &place);
+	enum err e = g->is_installed ? check_installed(c, g, &place) : OK;
+	const bool has_index = c->log->state && c->look->indexes && g->id != c->look->group;
+	if (has_index && !index_check_begin(&index, g, c->look->indexes))
+		report_finding(
+			c, &(struct log_finding) {
+				   .is_damage = true, .group = g->id, .what = "its stored state cannot be loaded" });
+	for (uint32_t k = 0; e == OK && k < g->segments.count; k++)
+		e = segment_check(c, g, &place, &g->segments.rows[k], &index);
+	const struct group_loss loss = index_check_end(&index);
+	if (e == OK) report_missing(c, g, &loss);
+	return e;
 }
 
 static enum err check_groups(struct check *c)
 {
 	struct log *l = c->log;
-	enum err e = OK;
 	replay_finish(&c->replay);
+	enum err e = check_open_state(c);
+	if (e != OK) return e;
 	show_group(c);
 	c->report->bytes += c->replay.good_bytes;
 	report_slots(c);
 	report_doubts(c);
 	report_torn(c);
-	for (uint32_t i = 0; e == OK && i < l->groups_count; i++) {
-		const struct log_group *g = l->groups[i];
-		struct segment_place place;
-		log_group_place(g, &place);
-		if (g->is_installed) e = check_installed(c, g, &place);
-		for (uint32_t k = 0; e == OK && k < g->segments.count; k++)
-			e = segment_check(c, g, &place, &g->segments.rows[k]);
-	}
+	for (uint32_t i = 0; e == OK && i < l->groups_count; i++) e = check_group(c, l->groups[i]);
 	c->report->groups = l->groups_count;
+	if (l->state) c->ops->close(l->state);
+	l->state = NULL;
 	return e;
 }
 

@@ -67,9 +67,8 @@ bool scrub_is_dead(const struct log_group *g, uint64_t last_index, uint64_t seq_
 void scrub_doubt(struct scrub *s, struct log_group *g, struct segment_range range, const char *place)
 {
 	if (g->damaged.from && range.from >= g->damaged.from && range.to <= g->damaged.to) return; /* known */
-	if (scrub_report(s, "The replica is repaired from the others, if there are any",
-		    "%s: entries %llu..%llu are damaged in %s", g->label, (unsigned long long)range.from,
-		    (unsigned long long)range.to, place))
+	if (scrub_report(s, SCRUB_REMEDY_REPLICAS, "%s: entries %llu..%llu are damaged in %s", g->label,
+		    (unsigned long long)range.from, (unsigned long long)range.to, place))
 		log_group_damaged(g, range, "the scrub found a wrong checksum or a missing file");
 }
 
@@ -115,6 +114,7 @@ static void pass_clear(struct scrub *s)
 	mem_free(s->journal.items.p);
 	buf_deinit(&s->segments.dead);
 	buf_deinit(&s->segments.damages);
+	buf_deinit(&s->segments.gaps);
 	s->files = (struct scrub_files) { 0 };
 	s->journal = (struct scrub_journal) { 0 };
 	s->segments = (struct scrub_segments) { 0 };

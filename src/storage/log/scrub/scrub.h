@@ -12,6 +12,8 @@
 #include "scrub/findings.h"
 #include "thebes/log_scrub.h"
 
+#define SCRUB_REMEDY_REPLICAS "The replica is repaired from the others, if there are any"
+
 /* A pass goes through the phases in this order. */
 enum scrub_phase { SCRUB_IDENTITY, SCRUB_STATE, SCRUB_NAMES, SCRUB_BLOCKS, SCRUB_ENTRIES, SCRUB_SEGMENTS, SCRUB_IDLE };
 
@@ -64,8 +66,11 @@ struct scrub_segments {
 	struct segment_verification verification;
 	struct buf dead; /* owned: struct segment_range, in order; damaged entries without a live message */
 	bool needs_rewrite, needs_index;
+	struct group_loss missing;    /* so far */
+	struct segment_range lacking; /* the first and the last entry at which they were found */
 	/* of the job */
 	struct buf damages; /* owned: struct segment_damage */
+	struct buf gaps;    /* owned: struct entry_gap */
 };
 
 struct scrub {

@@ -2,6 +2,7 @@
 /* scrub_segments — verifies the segments of all groups, a slice in each job.
  *
  *   damage to a live message            the group is in doubt, and its owner repairs it (S26)
+ *   a live message without a record     the same (S29)
  *   damage to dead entries, or a head   the segment is rewritten without it, and the group stays in service
  *   damage to the index file            it is built again
  *
@@ -15,6 +16,12 @@ static void damage_collect(void *arg, const struct segment_damage *d)
 {
 	struct scrub_segments *w = arg;
 	buf_append(&w->damages, d, sizeof *d);
+}
+
+static void gap_collect(void *arg, const struct entry_gap *gap)
+{
+	struct scrub_segments *w = arg;
+	buf_append(&w->gaps, gap, sizeof *gap);
 }
 
 /* The cache is dropped before, so that the device is read, and afterwards, so that a pass displaces nothing else. */
@@ -96,6 +103,40 @@ static void damage_take(struct scrub *s, struct log_group *g, uint32_t at, const
 	buf_deinit(&path);
 }
 
+static void gap_take(struct scrub_segments *w, struct log_group *g, struct entry_gap gap, uint64_t seq_before)
+{
+	gap.seqs.first = u64_max(gap.seqs.first, seq_before + 1);
+	if (!missing_can_judge(g) || !missing_note(g, gap.seqs, &w->missing)) return;
+	w->lacking = (struct segment_range) { w->lacking.from ? w->lacking.from : gap.index, gap.index };
+}
+
+static void gaps_report(struct scrub *s, struct log_group *g)
+{
+	struct scrub_segments *w = &s->segments;
+	struct buf text = { 0 };
+	if (w->missing.count == 0 || !missing_can_judge(g)) return;
+	missing_print(&text, &w->missing);
+	if (scrub_report(s, SCRUB_REMEDY_REPLICAS, "%s: %s", g->label, buf_str(&text))) {
+		missing_doubt(g, w->lacking.from);
+		missing_doubt(g, w->lacking.to);
+	}
+	buf_deinit(&text);
+}
+
+static void gaps_take(struct scrub *s)
+{
+	struct scrub_segments *w = &s->segments;
+	struct entry_gap gap;
+	uint32_t at;
+	struct log_group *g = segment_current(s, &at);
+	for (size_t i = 0; g && i < w->gaps.n; i += sizeof gap) {
+		memcpy(&gap, w->gaps.p + i, sizeof gap);
+		gap_take(w, g, gap, at ? g->segments.rows[at - 1].seq_last : 0);
+	}
+	buf_clear(&w->gaps);
+	if (g && w->verification.is_done) gaps_report(s, g);
+}
+
 static void segment_verify_take(struct scrub *s)
 {
 	struct scrub_segments *w = &s->segments;
@@ -107,6 +148,7 @@ static void segment_verify_take(struct scrub *s)
 		damage_take(s, g, at, &d);
 	}
 	buf_clear(&w->damages);
+	gaps_take(s);
 }
 
 /* Begins the repairs that need no other replica. Returns false if the log is busy with another one. A group in doubt is
@@ -141,12 +183,14 @@ static void walk_begin_anywhere(struct scrub *s)
 	}
 }
 
-static void walk_select(struct scrub_segments *w, const struct log_group *g, uint32_t at)
+static void walk_select(struct scrub_segments *w, const struct log_group *g, const struct segment_info *info)
 {
 	log_group_place(g, &w->place);
-	w->info = g->segments.rows[at];
+	w->info = *info;
 	w->index = w->info.last_index;
-	w->verification = (struct segment_verification) { 0 };
+	w->verification = (struct segment_verification) { .each_gap = gap_collect };
+	w->missing = (struct group_loss) { 0 };
+	w->lacking = (struct segment_range) { 0 };
 	w->needs_rewrite = w->needs_index = false;
 	buf_clear(&w->dead);
 }
@@ -158,8 +202,20 @@ static bool walk_group(struct scrub_segments *w, const struct log_group *g)
 		w->group_last = w->has_wrapped && g->id == w->start_group ? w->start_index : g->checkpointed_index;
 	uint32_t at = segment_list_find(&g->segments, w->index + 1);
 	if (at == g->segments.count || g->segments.rows[at].first_index > w->group_last) return false;
-	walk_select(w, g, at);
+	walk_select(w, g, &g->segments.rows[at]);
 	return true;
+}
+
+/* Compares the checkpointed sequences behind the group's last segment with its index. */
+static void walk_group_end(struct scrub *s, struct log_group *g)
+{
+	struct scrub_segments *w = &s->segments;
+	const struct segment_list *l = &g->segments;
+	if (w->has_wrapped && g->id == w->start_group) return; /* the pass has begun with its end */
+	walk_select(w, g, &(struct segment_info) { .first_index = g->checkpointed_index });
+	gap_take(w, g, (struct entry_gap) { g->checkpointed_index, { 1, g->checkpointed_seq } },
+		l->count ? l->rows[l->count - 1].seq_last : 0);
+	gaps_report(s, g);
 }
 
 /* Selects the next segment with a finding. Returns false at the end of the recheck. */
@@ -172,7 +228,7 @@ static bool walk_next_finding(struct scrub *s)
 		f->rechecked_in = s->pass_number;
 		const struct log_group *g = finding_segment(s->log, &f->place, &at);
 		if (!g || !scrub_can_judge(g)) continue;
-		walk_select(&s->segments, g, at);
+		walk_select(&s->segments, g, &g->segments.rows[at]);
 		return true;
 	}
 	return false;
@@ -183,11 +239,12 @@ static bool walk_next(struct scrub *s)
 {
 	struct scrub_segments *w = &s->segments;
 	for (;;) {
-		const struct log_group *g = log_group_after(s->log, saturating_sub(w->group, 1));
+		struct log_group *g = log_group_after(s->log, saturating_sub(w->group, 1));
 		if (w->has_wrapped && (!g || g->id > w->start_group)) return false;
 		if (g && g->id != w->group) w->index = w->group_last = 0;
 		if (g) w->group = g->id;
 		if (g && scrub_can_judge(g) && walk_group(w, g)) return true;
+		if (g && scrub_can_judge(g)) walk_group_end(s, g);
 		w->has_wrapped |= !g;
 		w->group = g ? g->id + 1 : 0;
 		w->index = w->group_last = 0;

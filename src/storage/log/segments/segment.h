@@ -43,7 +43,8 @@ struct segment_info {
 	uint32_t entry_count;
 	uint64_t live_bytes; /* estimate; initially the bytes of all entries */
 	uint64_t term_last;
-	uint32_t rewrite; /* number of rewrites: part of the file name */
+	uint32_t rewrite;            /* number of rewrites: part of the file name */
+	uint64_t sparse_below_bytes; /* not stored: only a lower estimate starts a rewrite (compact.c); 0: any */
 };
 void segment_info_encode(const struct segment_info *s, uint8_t out[SEGMENT_INFO_BYTES]);
 /* Returns ERR_CORRUPT if the numbers are impossible for a segment. */
@@ -223,10 +224,13 @@ typedef void segment_damage_fn(void *arg, const struct segment_damage *d);
 must_check enum err segment_verify(struct segment_reader *r, segment_damage_fn *each, void *arg);
 /* How far the verification of a segment has come. Zeroed, it is at the beginning. */
 struct segment_verification {
+	/* Gets the gaps between sequences before the first damage, with the `arg` of `each`. The first gap begins at 1. May be
+	 * NULL. */
+	entry_gap_fn *each_gap;
 	uint64_t at; /* offset in the segment */
 	bool is_done;
 	/* private: */
-	uint64_t index_last;
+	uint64_t index_last, seq;
 	uint32_t count;      /* entries found, including damaged ones that the .idx counts */
 	uint32_t rows_lying; /* rows that differ from the segment */
 	uint32_t row_lying;  /* the first of them */

@@ -147,6 +147,8 @@ static enum err verify_entries(struct verify *v, uint64_t bytes_max)
 			if (offset > before) e = verify_zeros(v, before, offset);
 			if (v->scan.may_hide_entries) verify_unsure(v, &h, entry, before);
 			if (e == OK) e = verify_row(v, &want);
+			if (v->state->each_gap && !v->state->is_damaged)
+				entry_each_gap(&h, entry, &v->state->seq, v->state->each_gap, v->arg);
 			v->state->count++;
 			v->state->last = h;
 		}

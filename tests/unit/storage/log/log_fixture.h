@@ -274,7 +274,7 @@ static inline void owner_live(void *arg, const struct log_span *span, struct log
 	const struct owner *o = arg;
 	uint64_t live = 0;
 	for (uint64_t i = span->first; i <= span->last; i++) live += !index_is_dead(o, i);
-	*out = (struct log_live) { .bytes = u64_min(span->bytes, span->bytes * live / span->entries) };
+	*out = (struct log_live) { .is_dead = live == 0, .bytes = span->bytes * live / span->entries };
 }
 static inline void owner_doubted(void *arg) { ((struct owner *)arg)->was_doubted = true; }
 static const struct log_group_ops owner_ops = {

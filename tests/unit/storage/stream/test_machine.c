@@ -510,7 +510,7 @@ static void rebuild_keeps_readable_messages(void **state)
 	assert_false(
 		seq_index_is_live(&m.seqs, 7) || seq_index_is_live(&m.seqs, 100) || seq_index_is_live(&m.seqs, 3000));
 	assert_int_equal(subject_last_seq(subjects_find(&m.subjects, SLICE("a"))), 2988);
-	machine_skip_to(&m, 5000);
+	seq_index_skip_to(&m.seqs, 5000);
 	r.seq = 5001;
 	assert_int_equal(machine_apply(&m, 3001, &r, &ev), OK);
 	capture_whole(&m, &batch, true);
@@ -520,8 +520,8 @@ static void rebuild_keeps_readable_messages(void **state)
 	assert_int_equal(back.seqs.last_seq, 5001);
 	assert_int_equal(subject_msg_count(subjects_find(&back.subjects, SLICE("b"))),
 		subject_msg_count(subjects_find(&m.subjects, SLICE("b"))));
-	machine_skip_to(&m, (uint64_t)1 << 40); /* a lost purge skipped these sequences */
-	assert_int_equal(m.seqs.live + m.subjects.table.count, 0);
+	seq_index_skip_to(&m.seqs, (uint64_t)1 << 40); /* the size of a gap does not prove a purge */
+	assert_int_equal(m.seqs.live, back.seqs.live);
 	assert_int_equal(m.seqs.last_seq, (uint64_t)1 << 40);
 	state_batch_deinit(&batch);
 	store_deinit(&store);

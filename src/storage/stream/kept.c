@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* kept — answers the log's questions about the messages that it has to keep: live ones, dead letters, delayed messages and
+ * those that a view pins, unless a tier has released them.
+ *
+ * Whether something is kept is answered exactly, because the log deletes by it. Sizes are estimates, which only schedule
+ * rewrites (S25). */
+#include "stream_internal.h"
+
+/* ---- exact answers ---- */
+
+static uint64_t kept_on_disk_from(const struct stream *s, uint64_t from)
+{
+	return u64_max(from, s->machine.manifest.released_to + 1);
+}
+
+/* Returns the lowest sequence >= from whose message the state keeps on the disk; 0: none. */
+static uint64_t kept_next_of_state(const struct stream *s, uint64_t from)
+{
+	from = kept_on_disk_from(s, from);
+	if (diag_fault(s->options.diag, FAULT_bug_dead_letter_compacted))
+		return seq_index_next(&s->machine.seqs, from, NULL, NULL);
+	return stream_next_stored(s, from);
+}
+
+static bool kept_is_pinned(const struct stream *s, uint64_t seq_before, uint64_t seq_last)
+{
+	return views_pin_in(s, kept_on_disk_from(s, seq_before + 1), seq_last);
+}
+
+/* Returns true if nothing in (seq_before, seq_last] is kept. */
+static bool kept_is_none(const struct stream *s, uint64_t seq_before, uint64_t seq_last)
+{
+	if (seq_last <= seq_before) return true;
+	uint64_t next = kept_next_of_state(s, seq_before + 1);
+	return (next == 0 || next > seq_last) && !kept_is_pinned(s, seq_before, seq_last);
+}
+
+/* The state covers the records that are no messages. */
+bool kept_entry_is_dead(void *owner, const struct entry_head *e, uint64_t seq_before)
+{
+	return kept_is_none(owner, seq_before, e->seq_last);
+}
+
+/* A repair does not wait for pinned messages, which the other replicas need not have. */
+uint64_t kept_next(void *owner, uint64_t from, uint64_t to)
+{
+	const struct stream *s = owner;
+	uint64_t seq = kept_next_of_state(s, from);
+	uint64_t pinned = views_next_pinned(s, kept_on_disk_from(s, from));
+	if (pinned && (seq == 0 || pinned < seq) && !*log_group_doubt(group_log(s->group))) seq = pinned;
+	return seq <= to ? seq : 0;
+}
+
+bool kept_indexed_run(void *owner, uint64_t from, uint64_t to, struct group_seqs *run)
+{
+	const struct stream *s = owner;
+	const struct seq_index *ix = &s->machine.seqs;
+	const uint64_t first = seq_index_next(ix, kept_on_disk_from(s, from), NULL, NULL);
+	if (first == 0 || first > to) return false;
+	uint64_t word = first - first % 64, unused = ~seq_index_mask(ix, word) & UINT64_MAX << first % 64;
+	while (unused == 0 && to - word >= 64) unused = ~seq_index_mask(ix, word += 64);
+	*run = (struct group_seqs) { first, unused ? u64_min(to, word + (uint64_t)__builtin_ctzll(unused) - 1) : to };
+	return true;
+}
+
+/* ---- estimates ---- */
+
+/* Returns about the size that a rewrite gives to `msgs` messages of the span, which the stream counts as `bytes`. */
+static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span *span, uint64_t msgs, uint64_t bytes)
+{
+	const struct stream_config *config = &s->machine.config;
+	const uint64_t content = bytes - u64_min(bytes, msgs * stream_msg_bytes(config, 0, 0, 0));
+	const uint64_t heads = u64_min(msgs, span->entries) * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
+	const uint64_t stored = content + msgs * RECORD_HEAD_BYTES + heads;
+	if (config->compression == STREAM_UNCOMPRESSED && stored / 2 <= span->bytes) return stored;
+	/* The stream counts sizes before compression, so the average of the segment may be closer. The span may have far more
+	 * sequences than records. */
+	const uint64_t average = span->bytes / u64_max(span->seq_last - span->seq_before, 1);
+	return u64_min(stored, msgs * u64_max(average, RECORD_HEAD_BYTES) + heads);
+}
+
+/* The table of delayed messages has no sizes, so each counts as an average entry. */
+static uint64_t kept_delayed_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
+{
+	enum { COUNTED_MAX = 4096 };
+	const struct expiries *delayed = &s->machine.delayed;
+	uint64_t count = 0;
+	for (const struct expiry *e = expiries_next(delayed, before + 1); e && e->seq <= span->seq_last;
+		e = expiries_next(delayed, e->seq + 1))
+		if (++count > COUNTED_MAX) return span->bytes;
+	return count * (span->bytes / u64_max(span->entries, 1) + 1);
+}
+
+/* Dead letters count with their average size, also those whose message is live. */
+static uint64_t kept_dead_letter_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
+{
+	const struct dead_letters *d = &s->machine.dead_letters;
+	const uint64_t held = sorted_map_count_in(&d->by_seq, before + 1, span->seq_last);
+	return held ? kept_stored_bytes(s, span, held, held * (d->state.bytes / d->state.count)) : 0;
+}
+
+void kept_in_span(void *owner, const struct log_span *span, struct log_live *out)
+{
+	const struct stream *s = owner;
+	const struct seq_index *ix = &s->machine.seqs;
+	*out = (struct log_live) { .is_dead = kept_is_none(s, span->seq_before, span->seq_last) };
+	if (out->is_dead) return;
+	if (kept_is_pinned(s, span->seq_before, span->seq_last)) { /* the segment waits until the view has passed it */
+		out->bytes = span->bytes;
+		return;
+	}
+	const uint64_t before = kept_on_disk_from(s, span->seq_before + 1) - 1;
+	uint64_t bytes, msgs = seq_index_live_in(ix, before, span->seq_last, &bytes);
+	bytes = kept_stored_bytes(s, span, msgs, bytes) + kept_delayed_bytes(s, span, before) +
+		kept_dead_letter_bytes(s, span, before);
+	out->bytes = u64_min(bytes, span->bytes);
+	/* Limits and work queues remove the oldest messages first: nearly all messages behind the first one are live. */
+	const uint64_t first = kept_on_disk_from(s, ix->first_seq);
+	out->is_draining = msgs > 0 && first > span->seq_before && msgs >= (span->seq_last - first + 1) / 2;
+}

@@ -29,7 +29,7 @@ enum api_tail { API_TAIL_END, API_TAIL_MORE };
 enum api_body {
 	API_BODY_ANY,
 	API_BODY_SOURCE, /* any; a mirror or source sends the request for its consumer (source_identity.h) */
-	API_BODY_EMPTY,  /* a request with a body is refused (10038) */
+	API_BODY_EMPTY,  /* any body but an object without members is refused (10038) */
 	API_BODY_TEXT,   /* may have long strings, whose parsing counts against the turn */
 	API_BODY_SCHEMA, /* the same, also for its answer; it waits for a turn with room */
 };

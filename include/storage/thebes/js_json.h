@@ -16,6 +16,9 @@ struct json_t; /* jansson's */
 
 enum { JS_JSON_SMALL_BYTES = 16 * 1024 }; /* takes less than 0.5 ms to parse, whatever it contains */
 
+/* Returns true for no bytes, and for an object without members, which some clients send for "no parameters". White space
+ * alone and `null` are not empty. */
+bool js_json_is_empty_request(struct slice text);
 /* Returns the object in `text`; the caller releases it. Returns NULL with *e set to 10025 if there is none. */
 must_check struct json_t *js_json_load(struct slice text, struct js_error *e);
 /* The same for a request that may carry a schema or a message. Beyond JS_JSON_SMALL_BYTES it may have at most 4,096

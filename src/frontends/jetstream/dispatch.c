@@ -306,6 +306,7 @@ static void request_start(const struct api_row *row, const struct api_arrival *q
 	if (rest.n) r->tail = api_text(rest);
 	/* An audit must not repeat the body of a misspelt request, which may have a password. */
 	if (row != &api_row_unknown) buf_append_slice(&r->body, q->msg->payload);
+	if (row->body == API_BODY_EMPTY && js_json_is_empty_request(buf_slice(&r->body))) buf_clear(&r->body);
 	if (row->body == API_BODY_EMPTY && r->body.n)
 		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
 	else if (!api_members_are_known(r))

@@ -609,7 +609,7 @@ struct restore_options {
 static bool take_config(struct api_request *r, struct restore_options *o)
 {
 	json_t *root, *config;
-	if (r->body.n == 0) {
+	if (js_json_is_empty_request(buf_slice(&r->body))) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 		return false;
 	}

@@ -366,7 +366,7 @@ void api_stream_snapshot(struct api_request *r)
 {
 	struct station *s = api_station(r);
 	if (!s) return;
-	if (r->body.n == 0) {
+	if (js_json_is_empty_request(buf_slice(&r->body))) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 		return;
 	}

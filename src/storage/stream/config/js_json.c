@@ -113,6 +113,18 @@ json_t *js_json_load_reply(struct slice text)
 		text, (struct js_json_rules) { .values_max = SIZE_MAX, .allows_nul = true }, &ignored);
 }
 
+bool js_json_is_empty_request(struct slice text)
+{
+	struct slice expected = SLICE("{}");
+	for (size_t i = 0; i < text.n; i++) {
+		const uint8_t c = text.p[i];
+		if (c == ' ' || c == '\t' || c == '\n' || c == '\r') continue;
+		if (expected.n == 0 || c != expected.p[0]) return false;
+		expected = slice_from(expected, 1);
+	}
+	return text.n == 0 || expected.n == 0;
+}
+
 json_t *js_json_load(struct slice text, struct js_error *e)
 {
 	json_error_t where = { .text = "an object is expected" };

@@ -127,10 +127,22 @@ static void large_requests_have_few_values_and_levels(void **state)
 	}
 }
 
+static void an_object_without_members_is_an_empty_request(void **state)
+{
+	(void)state;
+	static const struct slice empty[] = { SLICE(""), SLICE("{}"), SLICE("{ }"), SLICE(" \t{\r\n}\n") };
+	static const struct slice others[] = { SLICE(" "), SLICE("null"), SLICE("[]"), SLICE("{"), SLICE("}"),
+		SLICE("}{"), SLICE("{}{}"), SLICE("{}x"), SLICE("{}\0"), SLICE("{\f}"), SLICE("\"\""),
+		SLICE("{\"a\":null}") };
+	for (size_t i = 0; i < COUNT_OF(empty); i++) assert_true(js_json_is_empty_request(empty[i]));
+	for (size_t i = 0; i < COUNT_OF(others); i++) assert_false(js_json_is_empty_request(others[i]));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(what_is_taken), cmocka_unit_test(what_is_refused),
 		cmocka_unit_test(large_requests_are_read_like_small_ones),
-		cmocka_unit_test(large_requests_have_few_values_and_levels) };
+		cmocka_unit_test(large_requests_have_few_values_and_levels),
+		cmocka_unit_test(an_object_without_members_is_an_empty_request) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

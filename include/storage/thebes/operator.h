@@ -3,7 +3,8 @@
  *
  *   init      founds a cluster although founders are missing (S23)
  *   remove    takes a member out of the cluster; its replicas move to the others
- *   recover   continues groups that have lost their majority, from the best replica that is left (S24)
+ *   recover   continues groups that have lost their majority, from the best replica that is left (S24); or one
+ *             damaged stream, for its account
  *   leave     turns the store of a member into that of a single node; no server runs
  *
  * Loop thread only. */
@@ -11,6 +12,7 @@
 #define THEBES_OPERATOR_H
 
 #include "thebes/membership.h"
+#include "thebes/raft.h"
 
 /* Returns false, with the reason, if this node cannot found a cluster with the nodes that are connected. Else the
  * founding has begun. */
@@ -30,6 +32,30 @@ enum removal_kind {
 void operator_remove(struct membership *m, const char *name, enum removal_kind kind, struct operator_req *r);
 /* On any node. The field `groups` lists those that cannot elect a leader. With `accepts_loss` their recovery begins. */
 void operator_recover(struct membership *m, bool accepts_loss, struct operator_req *r);
+
+/* ---- one stream with several replicas, for its account ---- */
+
+enum stream_verdict {
+	STREAM_VERDICT_IN_SERVICE,  /* it has a leader. The text is empty, or describes a damaged replica */
+	STREAM_VERDICT_WORKING,     /* a repair, an inspection or a recovery runs: repeat the survey */
+	STREAM_VERDICT_PENDING,     /* repeat the survey for a limited time. The text is the reason to give up */
+	STREAM_VERDICT_ELSEWHERE,   /* only `node` can recover it */
+	STREAM_VERDICT_RECOVERABLE, /* this node can, and gives up nothing committed but `loss` */
+};
+struct stream_recovery {
+	struct operator_req req;
+	uint64_t group;
+	/* results */
+	enum stream_verdict verdict;
+	uint64_t node; /* a raft id */
+	uint64_t term; /* the highest of all replicas */
+	struct group_loss loss;
+};
+/* Asks all nodes about the stream, and changes nothing. With OK it has set the results, and the text is a sentence. */
+void operator_survey_stream(struct membership *m, struct stream_recovery *r);
+/* Call it in the completion of a survey with STREAM_VERDICT_RECOVERABLE. After OK, r->req completes later, with `loss`
+ * set again. Errors as of group_recover_alone, and ERR_NOT_LEADER if the stream has a leader by now. */
+must_check enum err operator_recover_stream(struct membership *m, struct stream_recovery *r);
 
 /* ---- offline ---- */
 

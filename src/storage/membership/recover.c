@@ -7,7 +7,9 @@
  *
  * Every member must answer, with its own store or an empty one. A member that is only cut off could otherwise be part of
  * a majority that goes on, and the group would have two leaders. A removed member need not answer, because it may be dead.
- * Its removal may be unfinished, so the report names it, and the operator must make sure that it is stopped. */
+ * Its removal may be unfinished, so the report names it, and the operator must make sure that it is stopped.
+ *
+ * The account of a stream may continue that stream too, if it loses only messages that are damaged on every replica. */
 #include "survey.h"
 
 #include "thebes/js_json.h"
@@ -40,13 +42,17 @@ static bool log_is_ahead(const struct replica_report *a, const struct replica_re
 	return a->last_term != b->last_term ? a->last_term > b->last_term : a->last_index > b->last_index;
 }
 
+/* An earlier recovery has made the index of one of them jump. */
+static bool logs_are_a_recovery_apart(const struct replica_report *a, const struct replica_report *b)
+{
+	return u64_max(a->last_index, b->last_index) - u64_min(a->last_index, b->last_index) > INT32_MAX;
+}
+
 /* A sole voter of an older copy raises its term with each start, so the end of its log proves nothing. Among the others,
  * the log that would win an election has all committed entries that any of them has. */
 static bool replica_is_better(const struct replica_report *a, const struct replica_report *b)
 {
-	/* An earlier recovery has made the index jump. */
-	if (u64_max(a->last_index, b->last_index) - u64_min(a->last_index, b->last_index) > INT32_MAX)
-		return a->last_index > b->last_index;
+	if (logs_are_a_recovery_apart(a, b)) return a->last_index > b->last_index;
 	if ((a->flags ^ b->flags) & REPLICA_OLDER_COPY) return b->flags & REPLICA_OLDER_COPY;
 	if (a->last_seq != b->last_seq && (a->flags | b->flags) & REPLICA_DAMAGED) return a->last_seq > b->last_seq;
 	if ((a->flags ^ b->flags) & REPLICA_DAMAGED && a->group != CATALOGUE_GROUP) return b->flags & REPLICA_DAMAGED;
@@ -123,6 +129,7 @@ struct recovery {
 	struct member_op op;
 	struct group_accept_loss accept;
 	uint64_t group;
+	struct stream_recovery *requester; /* borrowed; NULL after an order */
 };
 
 static void recovery_done(struct group_accept_loss *a)
@@ -142,7 +149,22 @@ static void recovery_done(struct group_accept_loss *a)
 		buf_deinit(&seqs);
 	}
 	membership_on_catalogue(m);
+	if (r->requester) {
+		r->requester->loss = a->loss;
+		operator_answer(&r->requester->req, a->result, &(struct buf) { 0 });
+	}
 	member_op_free(&r->op);
+}
+
+static enum err recovery_start(struct membership *m, struct group *g, uint64_t term, struct stream_recovery *requester)
+{
+	struct recovery *r = member_op_new(m, sizeof *r);
+	r->accept.done = recovery_done;
+	r->group = group_id(g);
+	r->requester = requester;
+	enum err e = group_recover_alone(g, term, &r->accept);
+	if (e != OK) member_op_free(&r->op);
+	return e;
 }
 
 void recover_on_inspect(struct membership *m, const struct relay_msg *in)
@@ -159,24 +181,35 @@ void recover_on_order(struct membership *m, const struct relay_msg *in)
 	group_status(g, &s);
 	if (s.is_recovering || (s.is_recovered && s.term > in->number && s.is_sole_voter))
 		return; /* a repeated order */
-	struct recovery *r = member_op_new(m, sizeof *r);
-	r->accept.done = recovery_done;
-	r->group = in->group;
-	enum err e = group_recover_alone(g, in->number, &r->accept);
+	enum err e = recovery_start(m, g, in->number, NULL);
 	if (e == OK) return;
 	diag_line(m->diag, e == ERR_BUSY ? DIAG_DEBUG : DIAG_ERROR, "JetStream: %s cannot be recovered: %s",
 		log_group_label(group_log(g)),
 		e == ERR_NO_SPACE ? "the disk has no space for a copy of it" : err_text(e));
-	member_op_free(&r->op);
 }
 
 /* ---- the request ---- */
 
+static const char *replica_node_name(const struct membership *m, const struct replica_report *r)
+{
+	const struct peer_node *p = peers_find(m->peers, r->node);
+	return r->node == m->self ? m->conf->server_name : p ? p->name : "";
+}
+
+static uint64_t group_highest_term(struct surveyed_group group)
+{
+	uint64_t term = 0;
+	for (size_t i = 0; i < group.count; i++) term = u64_max(term, group.at[i].term);
+	return term;
+}
+
 static void recover_order(struct membership *m, struct surveyed_group group, const struct replica_report *best)
 {
 	ASSERT(best >= group.at && best < group.at + group.count); /* S24: the survivor is a replica of this group */
-	struct relay_msg order = { .kind = RELAY_MEMBERSHIP, .what = MESSAGE_RECOVER, .group = best->group };
-	for (size_t i = 0; i < group.count; i++) order.number = u64_max(order.number, group.at[i].term);
+	const struct relay_msg order = { .kind = RELAY_MEMBERSHIP,
+		.what = MESSAGE_RECOVER,
+		.group = best->group,
+		.number = group_highest_term(group) };
 	if (best->node == m->self)
 		recover_on_order(m, &order);
 	else
@@ -236,8 +269,7 @@ static void verdict_print(struct buf *b, const struct survey *s, const struct re
 	}
 	if (verdict == GROUP_IS_REPAIRING) json_put_bool(b, "checking", true);
 	if (verdict == GROUP_LACKS_MAJORITY) {
-		const struct peer_node *p = peers_find(m->peers, best->node);
-		json_put_str(b, "node", best->node == m->self ? m->conf->server_name : p ? p->name : "");
+		json_put_str(b, "node", replica_node_name(m, best));
 		if (any->group != CATALOGUE_GROUP) loss_print(b, best);
 		if (best->flags & REPLICA_DAMAGED) json_put_bool(b, "damaged", true);
 		removed_names_print(b, buf_slice(&s->removed));
@@ -284,4 +316,142 @@ void operator_recover(struct membership *m, bool accepts_loss, struct operator_r
 	}
 	buf_append_str(&why, "this node belongs to no cluster yet");
 	operator_answer(r, ERR_INVALID, &why);
+}
+
+/* ---- one stream, for its account ---- */
+
+#define ASK_OPERATOR "A user of the system account can run `thebes cluster recover`"
+
+/* The result has no reports if no node has a replica. */
+static struct surveyed_group survey_find_group(const struct survey *s, uint64_t id)
+{
+	static const struct replica_report none;
+	for (struct surveyed_group group = { 0 }; survey_next(s, &group);)
+		if (group.at->group == id) return group;
+	return (struct surveyed_group) { &none, 0 };
+}
+
+static const struct replica_report *group_replica_with(struct surveyed_group group, enum replica_flag flag)
+{
+	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
+		if (r->flags & flag) return r;
+	return NULL;
+}
+
+/* Returns the best replica that would win an election if it were intact, so that its log has every committed entry
+ * (raft §5.4.1); NULL: none. The votes of the replicas that an earlier recovery has left behind prove nothing. */
+static const struct replica_report *group_electable_replica(
+	struct surveyed_group group, const struct replica_report *best)
+{
+	const struct replica_report *chosen = NULL;
+	for (const struct replica_report *r = group.at; best && r < group.at + group.count; r++) {
+		if (!(r->flags & REPLICA_VOTES) || !(r->flags & REPLICA_HAS_DATA) || !replica_is_voter(r)) continue;
+		if (logs_are_a_recovery_apart(r, best) || !group_has_majority(group, r, REPLICA_VOTES, r)) continue;
+		if (!chosen || replica_is_better(r, chosen)) chosen = r;
+	}
+	return chosen;
+}
+
+/* `thebes station recover` looks for the first four words. */
+static void service_describe(
+	const struct membership *m, struct surveyed_group group, const struct replica_report *leader, struct buf *text)
+{
+	const struct replica_report *damaged = group_replica_with(group, REPLICA_DAMAGED);
+	if (!damaged) return;
+	buf_printf(text, "it is in service, and its replica on node %s is damaged and ", replica_node_name(m, damaged));
+	if (damaged->flags & REPLICA_REPAIRING)
+		buf_append_str(text, "is being repaired from the others");
+	else
+		buf_printf(text,
+			"waits for the others. If that lasts, its leader %s may run an older version, and lack the "
+			"messages too: finish upgrading the nodes first",
+			replica_node_name(m, leader));
+}
+
+/* Returns false, with the reason, if a node that has not answered may have a replica. */
+static bool survey_has_all_nodes(const struct survey *s, struct buf *text)
+{
+	struct slice removed = buf_slice(&s->removed), name;
+	if (s->offline.n)
+		buf_printf(text, "node %.*s does not answer, and may have the messages. Start it, and try again",
+			SLICE_FMT(s->offline));
+	else if (survey_text_decode(&removed, &name))
+		buf_printf(text, "the removed node %.*s does not answer, and may still lead the stream. " ASK_OPERATOR,
+			SLICE_FMT(name));
+	return text->n == 0;
+}
+
+/* For a stream that can elect no leader. Returns false, with the reason, if a recovery might lose more than it names. */
+static bool stream_survivor_choose(const struct survey *s, struct surveyed_group group,
+	const struct replica_report *best, struct stream_recovery *r, struct buf *text)
+{
+	struct membership *m = s->membership;
+	const struct replica_report *chosen = group_electable_replica(group, best);
+	if (!chosen) {
+		buf_append_str(text,
+			"a majority of its replicas has lost more than stored messages, so the extent of the "
+			"loss is unknown. " ASK_OPERATOR);
+		return false;
+	}
+	r->node = chosen->node;
+	r->term = group_highest_term(group);
+	if (chosen->node != m->self) {
+		r->verdict = STREAM_VERDICT_ELSEWHERE;
+	} else if (chosen->flags & REPLICA_UNINSPECTED) {
+		inspect_order(m, chosen);
+		r->verdict = STREAM_VERDICT_WORKING;
+	} else if (chosen->flags & REPLICA_INSPECTED && survey_loss_decode(chosen->loss, &r->loss) && r->loss.count) {
+		r->verdict = STREAM_VERDICT_RECOVERABLE;
+	} else { /* the next repair may succeed, and its replica could be elected during a recovery */
+		buf_append_str(text,
+			"no message is known to be lost, but no replica gets repaired: see the logs of the "
+			"nodes. " ASK_OPERATOR);
+	}
+	return true;
+}
+
+static enum err stream_survey_conclude(const struct survey *s, struct buf *text)
+{
+	const struct membership *m = s->membership;
+	struct stream_recovery *r = CONTAINER_OF(s->req, struct stream_recovery, req);
+	const struct surveyed_group group = survey_find_group(s, r->group);
+	const struct replica_report *best = group_best_replica(m, group),
+				    *leader = group_replica_with(group, REPLICA_LEADS),
+				    *read_only = group_replica_with(group, REPLICA_READ_ONLY);
+	const enum verdict verdict = group_judge(group, best);
+	r->verdict = STREAM_VERDICT_PENDING;
+	if (verdict == GROUP_IS_RECOVERING) {
+		r->verdict = STREAM_VERDICT_WORKING;
+	} else if (read_only) {
+		r->verdict = STREAM_VERDICT_ELSEWHERE;
+		r->node = read_only->node;
+	} else if (verdict == GROUP_CAN_ELECT && leader && !(leader->flags & REPLICA_DAMAGED)) {
+		r->verdict = STREAM_VERDICT_IN_SERVICE;
+		service_describe(m, group, leader, text);
+	} else if (verdict != GROUP_CAN_ELECT && !survey_has_all_nodes(s, text)) {
+		return ERR_INVALID;
+	} else if (verdict == GROUP_CAN_ELECT || verdict == GROUP_IS_BUSY) {
+		buf_append_str(text, "its replicas are still starting, or electing a leader: try again");
+	} else if (verdict == GROUP_IS_REPAIRING) {
+		r->verdict = STREAM_VERDICT_WORKING;
+	} else if (verdict == GROUP_IS_STOPPED) {
+		buf_printf(text, "its replica on node %s is stopped: see the log of that node",
+			replica_node_name(m, group_replica_with(group, REPLICA_STOPPED)));
+		return ERR_INVALID;
+	} else if (!stream_survivor_choose(s, group, best, r, text)) {
+		return ERR_INVALID;
+	}
+	return OK;
+}
+
+void operator_survey_stream(struct membership *m, struct stream_recovery *r)
+{
+	survey_start_for_group(m, stream_survey_conclude, r->group, &r->req);
+}
+
+enum err operator_recover_stream(struct membership *m, struct stream_recovery *r)
+{
+	struct group *g = raft_group_find(m->groups, r->group);
+	ASSERT(r->verdict == STREAM_VERDICT_RECOVERABLE);
+	return g && !relay_leader(m->relay, r->group) ? recovery_start(m, g, r->term, r) : ERR_NOT_LEADER;
 }

@@ -41,6 +41,7 @@ struct reporting {
 	const struct membership *membership;
 	struct buf *answer;
 	bool names_losses; /* the node that asks can read them */
+	uint64_t group;    /* 0: all */
 };
 
 /* `row` is NULL for the catalogue. */
@@ -48,6 +49,7 @@ static bool replica_report_add(void *arg, const struct catalogue_stream *row)
 {
 	const struct reporting *to = arg;
 	const struct membership *m = to->membership;
+	if (to->group && (!row || row->group != to->group)) return true;
 	const struct group *g = raft_group_find(m->groups, row ? row->group : CATALOGUE_GROUP);
 	const struct station *station = row ? stations_find_any(m->stations, row->account, row->name) : NULL;
 	struct stream_state state = { 0 };
@@ -95,18 +97,20 @@ static bool names_contain(struct slice names, struct slice name)
 	return false;
 }
 
-/* `asked` has the names of the nodes in the survey. The node that asks may know no members, and this one may still count
+/* The question has the names of the nodes in the survey. The node that asks may know no members, and this one may still count
  * a node as up that has just failed: so a member is missing unless it is among them. */
-static void survey_answer_make(const struct membership *m, uint64_t requester, struct slice asked, struct buf *answer)
+static void survey_answer_make(
+	const struct membership *m, uint64_t requester, const struct relay_msg *question, struct buf *answer)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	struct reporting to = { m, answer,
-		requester == m->self || peers_have_level(m->peers, requester, INSPECTION_FORMAT_LEVEL) };
+		requester == m->self || peers_have_level(m->peers, requester, INSPECTION_FORMAT_LEVEL),
+		question->group };
 	struct slice offline = SLICE_NULL;
 	struct buf removed = { 0 };
 	for (unsigned i = 0; i < members->count; i++) {
 		struct slice name = slice_of_str(members->at[i].name);
-		if (names_contain(asked, name)) continue;
+		if (names_contain(question->payload, name)) continue;
 		if (members->at[i].is_removed)
 			survey_text_encode(&removed, name);
 		else
@@ -123,7 +127,7 @@ static void survey_answer_make(const struct membership *m, uint64_t requester, s
 void survey_on_question(struct membership *m, const struct relay_msg *in)
 {
 	struct buf answer = { 0 };
-	survey_answer_make(m, in->from, in->payload, &answer);
+	survey_answer_make(m, in->from, in, &answer);
 	(void)relay_send_to(m->relay, in->from,
 		&(struct relay_msg) { .kind = RELAY_MEMBERSHIP,
 			.what = MESSAGE_SURVEY_ANSWER,
@@ -205,7 +209,8 @@ void survey_on_answer(struct membership *m, const struct relay_msg *in)
 	}
 }
 
-void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req)
+static void survey_ask(
+	struct membership *m, survey_fn *conclude, uint64_t argument, uint64_t group, struct operator_req *req)
 {
 	struct survey *s = NEW(struct survey);
 	*s = (struct survey) { .membership = m,
@@ -225,13 +230,24 @@ void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, 
 	}
 	const struct relay_msg question = { .kind = RELAY_MEMBERSHIP,
 		.what = MESSAGE_SURVEY_QUESTION,
+		.group = group,
 		.number = s->inquiry.number,
 		.payload = buf_slice(&names) };
 	for (unsigned i = 1; i < s->node_count; i++) (void)relay_send_to(m->relay, s->nodes[i].id, &question);
-	survey_answer_make(m, m->self, buf_slice(&names), &s->nodes[0].answer);
+	survey_answer_make(m, m->self, &question, &s->nodes[0].answer);
 	buf_deinit(&names);
 	inquiry_expect(&s->inquiry, s->node_count, SURVEY_WAIT_NS);
 	inquiry_count_answer(&s->inquiry); /* of this node */
+}
+
+void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req)
+{
+	survey_ask(m, conclude, argument, 0, req);
+}
+
+void survey_start_for_group(struct membership *m, survey_fn *conclude, uint64_t group, struct operator_req *req)
+{
+	survey_ask(m, conclude, group, group, req);
 }
 
 bool survey_next(const struct survey *s, struct surveyed_group *group)

@@ -28,6 +28,10 @@ struct api_route {
 };
 /* Returns false if this node handles the message; else it is on its way to the leader. */
 bool api_relay(struct api_account *a, const struct api_route *route, const struct msg *m);
+/* Returns the group of a stream that is placed on several nodes; else 0. */
+uint64_t api_replicated_group(const struct api_account *a, struct slice stream);
+/* Lets another node run a request about a stream from its beginning, and ends it here. */
+void api_pass_to_node(struct api_request *r, uint64_t node);
 struct msg api_relayed_as_msg(struct api_account *a, const struct relay_msg *m);
 void api_on_refused(void *arg, const struct relay_msg *m); /* of the relay; `arg` is the struct api */
 void api_change_on_relayed(struct api_account *a, const struct relay_msg *m);

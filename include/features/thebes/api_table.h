@@ -36,10 +36,11 @@ enum api_body {
 
 /* In a cluster. */
 enum api_runs_on {
-	API_ON_STREAM,    /* the leader of the stream in the subject; of the catalogue if the stream is unknown */
-	API_ON_REPLICA,   /* a current replica of that stream, if the client's node has one; else its leader */
-	API_ON_CATALOGUE, /* the leader of the catalogue */
-	API_ON_ANY_NODE,  /* the node of the client: it works without a leader */
+	API_ON_STREAM,       /* the leader of the stream in the subject; of the catalogue if the stream is unknown */
+	API_ON_REPLICA,      /* a current replica of that stream, if the client's node has one; else its leader */
+	API_ON_SOLE_REPLICA, /* as API_ON_STREAM, but on the node of the client if the stream has several replicas */
+	API_ON_CATALOGUE,    /* the leader of the catalogue */
+	API_ON_ANY_NODE,     /* the node of the client: it works without a leader */
 };
 
 /* The earlier requests of its account that a request waits for. All but the first three change the catalogue. */

@@ -120,6 +120,36 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	return true;
 }
 
+uint64_t api_replicated_group(const struct api_account *a, struct slice stream)
+{
+	const struct catalogue_stream *row =
+		a->api->membership ? catalogue_find(a->api->catalogue, a->account->name, stream) : NULL;
+	return row && __builtin_popcount(catalogue_placed_on(&row->placement)) > 1 ? row->group : 0;
+}
+
+void api_pass_to_node(struct api_request *r, uint64_t node)
+{
+	struct buf subject = { 0 };
+	bool names_actor = !log_format_level_refusal(r->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
+	buf_printf(&subject, "$JS.API.%s.%s", r->row->subject, r->stream);
+	const struct relay_msg out = { .kind = RELAY_API,
+		.what = API_RELAYED_REQUEST,
+		.audience = r->audience,
+		.rights = r->rights,
+		.sender = { .name = buf_slice(&r->sender), .version = buf_slice(&r->sender_version) },
+		.number = strlen("$JS.API."),
+		.account = r->account->name,
+		.subject = buf_slice(&subject),
+		.reply = api_reply(r),
+		.payload = buf_slice(&r->body),
+		.lineage = names_actor ? buf_slice(&r->change.actor) : SLICE_NULL };
+	if (relay_send_to(api_relay_of(r->api), node, &out))
+		api_drop(r);
+	else
+		api_refuse(r, JS_UNAVAILABLE, NULL);
+	buf_deinit(&subject);
+}
+
 void api_change_on_relayed(struct api_account *a, const struct relay_msg *m)
 {
 	if (!relay_is_local(api_relay_of(a->api), m->group)) {

@@ -50,7 +50,7 @@ static bool must_wait_for_turn(const struct api_request *r)
 /* Returns the stream whose leader runs the request, if that must wait for early acknowledgements; else NULL. */
 static struct stream *request_find_early_stream(const struct api_request *r)
 {
-	if (r->row->runs_on != API_ON_STREAM || !r->stream) return NULL;
+	if ((r->row->runs_on != API_ON_STREAM && r->row->runs_on != API_ON_SOLE_REPLICA) || !r->stream) return NULL;
 	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	return s && stream_has_early_acks(station_stream(s), r->arrival_ns) ? station_stream(s) : NULL;
 }
@@ -276,6 +276,7 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 static bool request_relay(const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights)
 {
 	if (!q->home->api->membership || row->runs_on == API_ON_ANY_NODE || rights->is_refused_here) return false;
+	if (row->runs_on == API_ON_SOLE_REPLICA && api_replicated_group(q->home, first_token(q->names))) return false;
 	struct api_route route = { .what = row->receiver ? API_RELAYED_READ : API_RELAYED_REQUEST,
 		.prefix_n = q->prefix_n,
 		.stream = row->runs_on == API_ON_CATALOGUE ? SLICE_NULL : first_token(q->names),

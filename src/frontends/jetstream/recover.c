@@ -7,11 +7,19 @@
  * THEBES.STREAM.RECOVER.<stream> accepts the loss (S7, S24) and returns the stream to service. Body:
  * {"accept_loss":true}. The answer has the same fields and the next sequence.
  *
+ * A stream with several replicas has no leader while all are damaged. For such a stream the node of the client surveys
+ * the replicas, and passes the request to the one from which the stream can continue (operator.h).
+ *
  * THEBES.CATALOGUE.INFO and .RECOVER do the same for the catalogue. It belongs to all accounts, so they are answered
  * only if a single account has JetStream. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
+
+#include "thebes/api_cluster.h"
+
+#define NOT_DAMAGED "nothing of it is damaged"
+#define NOT_IN_DOUBT "it is not in doubt"
 
 static void recover_failed(struct api_request *r, enum err e)
 {
@@ -51,7 +59,7 @@ static bool may_recover(struct api_request *r, const char *doubt)
 	json_t *root;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
 	json_decref(root);
-	if (!doubt) api_refuse(r, JS_BAD_REQUEST, "it is not in doubt");
+	if (!doubt) api_refuse(r, JS_BAD_REQUEST, NOT_IN_DOUBT);
 	if (doubt && !accepts) api_refuse(r, JS_BAD_REQUEST, "accept_loss must be true");
 	return doubt && accepts;
 }
@@ -131,19 +139,6 @@ static void survey_done(struct stream_survey *v)
 	api_answer(r, &b);
 }
 
-void api_stream_survey(struct api_request *r)
-{
-	struct station *s = api_station(r);
-	if (!s) return;
-	if (!stream_doubt(station_stream(s))) {
-		api_refuse(r, JS_BAD_REQUEST, "nothing of it is damaged");
-		return;
-	}
-	r->survey = (struct stream_survey) { .done = survey_done };
-	enum err e = stream_survey(station_stream(s), &r->survey);
-	if (e != OK) recover_failed(r, e);
-}
-
 /* ---- accepting the loss ---- */
 
 static void recovered(struct stream_accept_loss *a)
@@ -172,8 +167,155 @@ static void loss_known(struct stream_survey *v)
 	if (e != OK) recover_failed(r, e);
 }
 
+/* ---- a stream with several replicas ---- */
+
+#define SURVEY_PAUSE_NS MILLIS(100)
+#define PENDING_NS SECONDS(75) /* longer than the delay between two repairs */
+
+struct replica_recovery {
+	struct api_extension extension;
+	struct api_request *request; /* owns this */
+	struct stream_recovery stream;
+	struct io_timer timer;
+	uint64_t until_ns;
+	bool is_report;
+};
+
+static void replica_recovery_free(struct api_extension *x)
+{
+	struct replica_recovery *c = CONTAINER_OF(x, struct replica_recovery, extension);
+	io_timer_stop(c->request->api->io, &c->timer);
+	mem_free(c);
+}
+
+/* Sets r->survey and the next sequence from the loss and this node's replica. Returns false if the request is answered. */
+static bool replica_loss_take(struct replica_recovery *c, bool is_recovered)
+{
+	struct api_request *r = c->request;
+	const struct group_loss *loss = &c->stream.loss;
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	struct stream_state state;
+	if (!s || station_group(s) != c->stream.group) {
+		api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
+		return false;
+	}
+	stream_state(station_stream(s), &state);
+	uint64_t stored = state.msgs + (loss->last_seq - u64_min(loss->last_seq, state.last_seq));
+	stream_survey_deinit(&r->survey);
+	r->survey = (struct stream_survey) { .lost = loss->count,
+		.ranges = mem_alloc(GROUP_LOSS_RANGES_MAX * sizeof *r->survey.ranges),
+		.range_count = loss->range_count,
+		.kept = is_recovered ? state.msgs : stored - u64_min(stored, loss->count) };
+	for (unsigned i = 0; i < loss->range_count; i++)
+		r->survey.ranges[i] = (struct stream_range) { loss->ranges[i].first, loss->ranges[i].last };
+	r->accept.next_seq = state.last_seq + 1;
+	return true;
+}
+
+static void replica_recovered(struct operator_req *q, enum err e, struct buf *text)
+{
+	struct replica_recovery *c = CONTAINER_OF(q, struct replica_recovery, stream.req);
+	struct api_request *r = c->request;
+	(void)text;
+	if (e == OK && !replica_loss_take(c, true)) return;
+	r->is_recovery = true;
+	r->accept.result = e;
+	recovered(&r->accept);
+}
+
+static void replica_loss_known(struct replica_recovery *c)
+{
+	struct api_request *r = c->request;
+	if (!replica_loss_take(c, false)) return;
+	if (c->is_report) {
+		survey_done(&r->survey);
+		return;
+	}
+	if (!may_recover(r, "its replicas are damaged")) return;
+	enum err e = operator_recover_stream(r->api->membership, &c->stream);
+	if (e == OK) {
+		c->stream.req.done = replica_recovered;
+		log_loss(r);
+	} else if (e == ERR_BUSY && io_now_ns(r->api->io) < c->until_ns) { /* the replica is writing */
+		io_timer_start(r->api->io, &c->timer, SURVEY_PAUSE_NS);
+	} else {
+		recover_failed(r, e);
+	}
+}
+
+static void replicas_surveyed(struct operator_req *q, enum err e, struct buf *text)
+{
+	struct replica_recovery *c = CONTAINER_OF(q, struct replica_recovery, stream.req);
+	struct api_request *r = c->request;
+	const uint64_t now = io_now_ns(r->api->io);
+	const enum stream_verdict verdict = e == OK ? c->stream.verdict : STREAM_VERDICT_PENDING;
+	if (e == ERR_TIMEOUT) buf_append_str(text, "a node does not answer: see `thebes cluster status`");
+	if (verdict == STREAM_VERDICT_WORKING) c->until_ns = now + PENDING_NS;
+	if (r->api->closing)
+		api_drop(r);
+	else if (e != OK && e != ERR_TIMEOUT && e != ERR_INVALID)
+		api_refuse_err(r, e);
+	else if (e == ERR_INVALID || (verdict == STREAM_VERDICT_PENDING && now > c->until_ns))
+		api_refuse(r, JS_STORE_FAILED, buf_str(text));
+	else if (verdict == STREAM_VERDICT_IN_SERVICE)
+		api_refuse(r, JS_BAD_REQUEST, text->n ? buf_str(text) : c->is_report ? NOT_DAMAGED : NOT_IN_DOUBT);
+	else if (verdict == STREAM_VERDICT_ELSEWHERE)
+		api_pass_to_node(r, c->stream.node);
+	else if (verdict == STREAM_VERDICT_RECOVERABLE)
+		replica_loss_known(c);
+	else
+		io_timer_start(r->api->io, &c->timer, SURVEY_PAUSE_NS);
+}
+
+static void replicas_survey(struct io_timer *t)
+{
+	struct replica_recovery *c = CONTAINER_OF(t, struct replica_recovery, timer);
+	struct api_request *r = c->request;
+	if (r->api->closing)
+		api_drop(r);
+	else if (!stations_find(r->api->stations, r->account->name, slice_of_str(r->stream)))
+		api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
+	else
+		operator_survey_stream(r->api->membership, &c->stream);
+}
+
+/* Returns false if the stream has one replica, or if its sole voter is here and in doubt. */
+static bool replica_recovery_start(struct api_request *r, bool is_report)
+{
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	uint64_t group = api_replicated_group(r->home, slice_of_str(r->stream));
+	if (!s || !group || stream_doubt(station_stream(s))) return false;
+	struct replica_recovery *c = NEW(struct replica_recovery);
+	*c = (struct replica_recovery) { .extension.free = replica_recovery_free,
+		.request = r,
+		.stream = { .req.done = replicas_surveyed, .group = group },
+		.timer.fire = replicas_survey,
+		.until_ns = io_now_ns(r->api->io) + PENDING_NS,
+		.is_report = is_report };
+	r->extension = &c->extension;
+	replicas_survey(&c->timer);
+	return true;
+}
+
+/* ---- the requests about a stream ---- */
+
+void api_stream_survey(struct api_request *r)
+{
+	if (replica_recovery_start(r, true)) return;
+	struct station *s = api_station(r);
+	if (!s) return;
+	if (!stream_doubt(station_stream(s))) {
+		api_refuse(r, JS_BAD_REQUEST, NOT_DAMAGED);
+		return;
+	}
+	r->survey = (struct stream_survey) { .done = survey_done };
+	enum err e = stream_survey(station_stream(s), &r->survey);
+	if (e != OK) recover_failed(r, e);
+}
+
 void api_stream_recover(struct api_request *r)
 {
+	if (replica_recovery_start(r, false)) return;
 	struct station *s = api_station(r);
 	if (!s || !may_recover(r, stream_doubt(station_stream(s)))) return;
 	r->survey = (struct stream_survey) { .done = loss_known };

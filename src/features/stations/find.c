@@ -34,14 +34,29 @@ void consumer_group_print_name(struct buf *to, struct slice consumer)
 
 static const char *station_requested(const struct station_job *job) { return reply_text(job->request, "station"); }
 
+static void stream_find(struct station_job *job, unsigned item, job_answer_fn *done, const char *stream)
+{
+	json_t *body = reply_flag(job->request, "leaderless") ? json_pack("{s:b}", JS_NO_WAIT, true) : NULL;
+	job_call(job, item, body, done, "STREAM.INFO.%s", stream);
+}
+
+/* Returns false after failing the job. The error about a stream without a leader becomes information with only the name. */
+static bool stream_found_check(struct station_job *job, json_t *answer, const char *stream)
+{
+	if (!reply_is_error(answer, JS_STREAM_NO_LEADER)) return job_check(job, answer, "find");
+	(void)json_object_clear(answer);
+	reply_set(answer, "config", json_pack("{s:s}", "name", stream));
+	reply_set(answer, "no_leader", json_true());
+	return true;
+}
+
 static job_answer_fn partition_found;
 
 static void partition_find(struct station_job *job, unsigned number)
 {
 	struct buf stream = { 0 };
 	job_partition_name(&stream, job, number);
-	if (number <= STATION_PARTITIONS_MAX)
-		job_call(job, number, NULL, partition_found, "STREAM.INFO.%s", buf_str(&stream));
+	if (number <= STATION_PARTITIONS_MAX) stream_find(job, number, partition_found, buf_str(&stream));
 	buf_deinit(&stream);
 }
 
@@ -50,7 +65,11 @@ static void partition_found(struct station_job *job, unsigned number, json_t *an
 {
 	long long later = reply_number(answer, "later_partition");
 	if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) {
-		if (!job_check(job, answer, "find")) return;
+		struct buf stream = { 0 };
+		job_partition_name(&stream, job, number);
+		bool is_found = stream_found_check(job, answer, buf_str(&stream));
+		buf_deinit(&stream);
+		if (!is_found) return;
 		job_add_partition(job, number, answer);
 		partition_find(job, number + 1);
 	} else if (later > number && later <= STATION_PARTITIONS_MAX) {
@@ -78,7 +97,8 @@ static bool station_is_named_exactly(const struct station_job *job)
 static void plain_stream_found(struct station_job *job, unsigned item, json_t *answer)
 {
 	(void)item;
-	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || !job_check(job, answer, "find")) return;
+	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || !stream_found_check(job, answer, station_requested(job)))
+		return;
 	if (station_is_named_exactly(job)) {
 		reply_set(job->result, "stream", json_string(job->parts[0].stream));
 		job_fail(job, JS_STATION_AMBIGUOUS, "%s", station_requested(job));
@@ -94,7 +114,7 @@ void station_find_to_change(struct station_job *job)
 {
 	job->is_station = job->part_count > 0;
 	if (name_is_token(station_requested(job)) && !reply_number(job->request, "known_partitions"))
-		job_call(job, 0, NULL, plain_stream_found, "STREAM.INFO.%s", station_requested(job));
+		stream_find(job, 0, plain_stream_found, station_requested(job));
 }
 
 void station_find_to_read(struct station_job *job)

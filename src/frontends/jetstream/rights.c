@@ -6,6 +6,7 @@
 
 #include <jansson.h>
 
+#include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
@@ -123,7 +124,13 @@ static bool request_spares_keys(const struct api_arrival *q, struct js_error *e)
 bool api_rights_info(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	(void)rights;
-	return request_spares_keys(q, e);
+	if (!request_spares_keys(q, e)) return false;
+	uint64_t group = q->msg->payload.n ? api_replicated_group(q->home, names_token(q->names, 0)) : 0;
+	if (!group || relay_leader(q->home->api->stations->relay, group)) return true;
+	json_t *root = js_json_load(q->msg->payload, &(struct js_error) { 0 });
+	bool waits = !json_is_true(js_json_get(root, JS_NO_WAIT));
+	json_decref(root);
+	return waits || js_error_set(e, JS_STREAM_NO_LEADER, NULL);
 }
 
 /* Names the user if some subjects are hidden from it: only the node that reads a message knows its subject. */

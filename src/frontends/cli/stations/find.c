@@ -86,9 +86,11 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 {
 	struct api_failure failure;
 	json_t *body = station_body(o);
-	reply_set(body, "unambiguous", json_boolean(to == STATION_FIND_TO_CHANGE));
+	const bool is_change = to == STATION_FIND_TO_CHANGE || to == STATION_FIND_TO_RECOVER;
+	reply_set(body, "unambiguous", json_boolean(is_change));
+	if (to == STATION_FIND_TO_RECOVER && conn->info.thebes.n) reply_set(body, "leaderless", json_true());
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
-	if (failure.code && to != STATION_FIND_TO_CHANGE)
+	if (failure.code && !is_change)
 		station_find_narrow_right(&failure, to == STATION_FIND_TO_WRITE ? "write" : "read");
 	return station_found_init(f, o, result, &failure);
 }

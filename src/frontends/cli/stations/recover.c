@@ -78,51 +78,30 @@ static void print_loss(json_t *loss)
 			     "place\n");
 }
 
-static json_t *stream_recover_request(
-	struct nats_conn *conn, const struct options *o, const char *request, const char *stream)
-{
-	struct buf subject = { 0 };
-	buf_printf(&subject, "%s.%s", request, stream);
-	json_t *answer = recover_request(conn, o, buf_str(&subject));
-	buf_deinit(&subject);
-	return answer;
-}
-
 /* ---- stations ---- */
 
-static bool print_stream_loss(
-	struct nats_conn *conn, const struct options *o, const struct station_found *f, const char *stream)
+static json_t *stream_recover_try(struct nats_conn *conn, const struct options *o, bool accepts_loss,
+	const char *stream, struct api_failure *failure)
 {
-	json_t *loss = stream_recover_request(conn, o, "THEBES.STREAM.SURVEY", stream);
-	if (!loss) return false;
-	if (!o->json) {
-		struct buf what = { 0 };
-		station_found_print(&what, f, stream);
-		(void)printf("%s is damaged and can only be read. A recovery puts it back into service without the "
-			     "lost messages:\n",
-			buf_str(&what));
-		print_loss(loss);
-		buf_deinit(&what);
-	}
-	json_decref(loss);
-	return true;
+	struct options patient = *o;
+	patient.timeout_ns = u64_max(o->timeout_ns, SECONDS(RECOVER_SECONDS));
+	return api_try(conn, &patient, json_pack("{s:b}", "accept_loss", 1), failure, "THEBES.STREAM.%s.%s",
+		accepts_loss ? "RECOVER" : "SURVEY", stream);
 }
 
-static bool accept_loss(
-	struct nats_conn *conn, const struct options *o, const struct station_found *f, const char *stream)
+static void recover_answer_print(const struct options *o, const char *what, bool has_leader, json_t *answer)
 {
-	json_t *answer = stream_recover_request(conn, o, "THEBES.STREAM.RECOVER", stream);
-	if (!answer) return false;
-	if (!o->json) {
-		struct buf what = { 0 };
-		station_found_print(&what, f, stream);
+	if (o->json) {
+		(void)output_json(answer);
+	} else if (o->accept_loss) {
 		print_loss(answer);
-		(void)printf("%s is in service again, the next sequence is %lld\n", buf_str(&what),
-			reply_number(answer, "next_seq"));
-		buf_deinit(&what);
+		(void)printf(
+			"%s is in service again, the next sequence is %lld\n", what, reply_number(answer, "next_seq"));
+	} else {
+		(void)printf("%s is damaged and %s. A recovery puts it back into service without the lost messages:\n",
+			what, has_leader ? "can only be read" : "has no leader");
+		print_loss(answer);
 	}
-	json_decref(answer);
-	return true;
 }
 
 struct recovery {
@@ -130,28 +109,60 @@ struct recovery {
 };
 
 static void recover_stream(struct recovery *r, struct nats_conn *conn, const struct options *o,
-	const struct station_found *f, const char *stream)
+	const struct station_found *f, unsigned part)
 {
-	struct buf subject = { 0 };
-	buf_printf(&subject, "STREAM.INFO.%s", stream);
-	json_t *info = api_request(conn, o, buf_str(&subject), NULL, 0, NULL), *doubt = json_object_get(info, "doubt");
-	buf_deinit(&subject);
-	bool good = info != NULL;
-	r->damaged += doubt != NULL;
-	if (doubt && is_stopped(o, doubt))
-		good = false;
-	else if (doubt)
-		good = o->accept_loss ? accept_loss(conn, o, f, stream) : print_stream_loss(conn, o, f, stream);
-	r->failed += !good;
-	json_decref(info);
+	json_t *info = json_array_get(f->infos, part), *doubt = json_object_get(info, "doubt");
+	const bool has_leader = !reply_flag(info, "no_leader");
+	if (has_leader && !doubt) return;
+	if (is_stopped(o, doubt)) {
+		r->failed++;
+		return;
+	}
+	struct api_failure failure;
+	struct buf what = { 0 };
+	json_t *answer = stream_recover_try(conn, o, o->accept_loss, f->streams[part], &failure);
+	station_found_print(&what, f, f->streams[part]);
+	if (answer) {
+		r->damaged++;
+		recover_answer_print(o, buf_str(&what), has_leader, answer);
+	} else if (has_leader) {
+		r->failed++;
+		(void)cli_fail(o, "%s", failure.text);
+	} else if (failure.code != js_error_code(JS_BAD_REQUEST)) { /* else it has elected a leader */
+		r->failed++;
+		(void)cli_fail(o, "%s has no leader, and was not recovered: %s", buf_str(&what), failure.text);
+	}
+	buf_deinit(&what);
+	json_decref(answer);
+}
+
+/* For a stream that had a leader: describes a damaged replica. The leader may find its own damage meanwhile. */
+static void recover_check_replicas(struct recovery *r, struct nats_conn *conn, const struct options *o,
+	const struct station_found *f, unsigned part)
+{
+	struct api_failure failure = { 0 };
+	json_t *info = json_array_get(f->infos, part);
+	if (!conn->info.thebes.n || reply_number(info, "config.num_replicas") == 1) return;
+	json_t *loss = stream_recover_try(conn, o, false, f->streams[part], &failure);
+	const char *state = loss ? NULL : strstr(failure.text, "it is in service");
+	if (state) {
+		r->failed++;
+		(void)cli_fail(o, "stream %s was not recovered: %s", f->streams[part], state);
+	} else if (loss || failure.code == js_error_code(JS_STORE_FAILED)) {
+		reply_set(info, "no_leader", json_true());
+		recover_stream(r, conn, o, f, part);
+	}
+	json_decref(loss);
 }
 
 int cli_station_recover(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
 	struct recovery r = { 0 };
-	bool is_found = station_find(&f, conn, o, STATION_FIND_TO_CHANGE);
-	for (unsigned i = 0; is_found && i < f.count && !r.failed; i++) recover_stream(&r, conn, o, &f, f.streams[i]);
+	bool is_found = station_find(&f, conn, o, STATION_FIND_TO_RECOVER);
+	for (unsigned i = 0; is_found && i < f.count && !r.failed; i++) recover_stream(&r, conn, o, &f, i);
+	const bool is_in_service = is_found && !r.damaged;
+	for (unsigned i = 0; is_in_service && i < f.count && !r.failed; i++) recover_check_replicas(&r, conn, o, &f, i);
 	station_found_deinit(&f);
 	if (!is_found || r.failed) return EXIT_FAILED;
 	if (!r.damaged)

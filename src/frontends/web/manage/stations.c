@@ -113,17 +113,45 @@ static void station_show_loss(struct web_call *c)
 	web_reply(c, json_pack("{s:s,s:O}", "station", reply_text(w->found, "station"), "partitions", w->results));
 }
 
-static void station_recover_found(struct web_call *c)
+static web_outcome_fn station_recover_answered;
+
+static void station_recover_from(struct web_call *c, size_t part)
 {
 	struct station_work *w = c->state;
-	work_choose(w, "doubt");
-	w->body = json_incref(c->json);
-	c->timeout_ns = RECOVERY_NS;
-	work_on_each(c, reply_flag(c->json, "accept_loss") ? "THEBES.STREAM.RECOVER" : "THEBES.STREAM.SURVEY",
-		station_show_loss);
+	for (json_t *info; (info = json_array_get(work_infos(w), part)) != NULL; part++) {
+		if (!reply_field(info, "doubt") && !reply_flag(info, "no_leader")) continue;
+		c->timeout_ns = RECOVERY_NS;
+		web_api_try(c, station_recover_answered, part, json_incref(c->json), "THEBES.STREAM.%s.%s",
+			reply_flag(c->json, "accept_loss") ? "RECOVER" : "SURVEY", work_stream(w, part));
+		return;
+	}
+	station_show_loss(c);
 }
 
-void rest_station_recover(struct web_call *c) { work_find(c, true, station_recover_found); }
+static void station_recover_answered(struct web_call *c, json_t *answer, size_t part)
+{
+	struct station_work *w = c->state;
+	bool has_elected =
+		reply_flag(json_array_get(work_infos(w), part), "no_leader") && reply_is_error(answer, JS_BAD_REQUEST);
+	if (!has_elected && web_fail_answer(c, answer)) return;
+	if (!has_elected) partition_entry_append(w->results, work_stream(w, part), answer);
+	station_recover_from(c, part + 1);
+}
+
+static void station_recover_found(struct web_call *c, json_t *answer)
+{
+	work_of(c)->found = json_incref(answer);
+	station_recover_from(c, 0);
+}
+
+void rest_station_recover(struct web_call *c)
+{
+	json_t *body = work_station_body(c);
+	reply_set(body, "unambiguous", json_true());
+	reply_set(body, "leaderless", json_true());
+	c->timeout_ns = MANAGE_PATIENCE_NS;
+	web_api(c, station_recover_found, body, "THEBES.STATION.INFO");
+}
 
 static void station_stepped_down(struct web_call *c) { station_show_success(c, work_of(c)->found); }
 

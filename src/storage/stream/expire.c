@@ -52,13 +52,17 @@ static int by_subject_and_seq(const void *a, const void *b)
 	return x->seq < y->seq ? -1 : x->seq > y->seq;
 }
 
-/* Returns true if the messages are all that the subject has, and the newest one is no marker itself. Without disk space
- * there are no markers, because messages must expire to make some. */
+/* Returns true if the messages are all that the subject has, and the newest one is no marker itself. A marker removes
+ * every earlier message of its subject, so an equal count is not enough: a new value may have evicted an expired one,
+ * or do so when it is applied. Without disk space there are no markers, because messages must expire to make some. */
 static bool needs_marker(const struct stream *s, struct slice subject, const struct expiry *msgs, size_t n)
 {
+	const struct seq_index *ix = &s->machine.seqs;
 	uint64_t count;
 	if (s->machine.config.subject_delete_marker_ttl_ns == 0 || s->is_out_of_space) return false;
-	(void)stream_inflight_subject(s, subject, &count);
+	if (stream_inflight_subject(s, subject, &count) > ix->last_seq) return false;
+	for (size_t i = 0; i < n; i++)
+		if (!seq_index_is_live(ix, msgs[i].seq)) return false;
 	return count == n && !msgs[n - 1].is_marker;
 }
 

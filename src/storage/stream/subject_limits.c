@@ -1,69 +1,100 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Enforces max_msgs_per_subject where the index does not know the oldest messages of a subject: they were stored
- * before the limit was set. The leader reads them and removes them in the background, one subject at a time. When
- * many subjects are over the limit, one sweep over the whole stream does it. Otherwise machine.c removes the oldest
- * message when a new one is applied. */
+/* Enforces max_msgs_per_subject and roll-ups where the index does not know the oldest messages of a subject: they were
+ * stored before the limit was set, or there are too many. The leader reads them and removes them in the background, one
+ * subject at a time. When many subjects are over the limit, one sweep over the whole stream does it. Otherwise
+ * machine.c removes the oldest message when a new one is applied.
+ *
+ * While a sweep runs, messages arrive, others are removed, and the limit may change. So it decides about each message
+ * when it reads it: the message goes if it precedes a roll-up, or if the subject has enough newer ones. */
 #include "sweep.h"
 
-/* How many of its oldest messages each subject loses. */
+/* The subjects that a sweep cuts. An id may be reused meanwhile, but only by messages beyond the end of the sweep. */
 struct subject_excess {
-	uint64_t left; /* of all subjects */
-	uint32_t ids;
-	struct {
-		uint64_t incarnation;
-		uint32_t count;
-	} of[]; /* by subject id */
+	uint64_t rollup_seq; /* older messages go whatever the limit; 0: none */
+	uint64_t index;      /* the applied one, when `leaving` was last counted */
+	uint32_t first_id, ids, open_count;
+	struct excess_subject {
+		uint32_t leaving; /* its messages that the sweep has selected, and that are still live */
+		bool is_open;     /* all its messages that the sweep has read are selected, and more may follow */
+	} of[];                   /* by subject id, from first_id */
 };
+
+/* A row of sweep.selected. */
+struct excess_msg {
+	uint64_t seq;
+	struct excess_subject *subject; /* borrowed */
+};
+
+/* Forgets the selected messages that have left the stream, by this sweep or otherwise. */
+static void excess_count_leaving(struct sweep *w)
+{
+	struct subject_excess *x = w->selection;
+	const struct machine *k = &w->stream->machine;
+	size_t kept_bytes = 0;
+	struct excess_msg m;
+	if (x->index == k->index) return;
+	x->index = k->index;
+	for (size_t at = 0; at < w->selected.n; at += sizeof m) {
+		memcpy(&m, w->selected.p + at, sizeof m);
+		if (seq_index_is_live(&k->seqs, m.seq)) {
+			memcpy(w->selected.p + kept_bytes, &m, sizeof m);
+			kept_bytes += sizeof m;
+		} else {
+			m.subject->leaving--;
+		}
+	}
+	w->selected.n = kept_bytes;
+}
+
+static bool is_above_limit(const struct stream *s, const struct subject_entry *e, uint64_t leaving)
+{
+	int64_t limit = s->machine.config.max_msgs_per_subject;
+	return limit > 0 && subject_msg_count(e) > (uint64_t)limit + leaving;
+}
 
 static bool is_excess(struct sweep *w, const struct stream_msg *m)
 {
 	struct subject_excess *x = w->selection;
 	const struct subjects *t = &w->stream->machine.subjects;
 	const struct subject_entry *e = subjects_find(t, m->subject);
-	if (!e) return false;
-	uint32_t id = subjects_id(t, e);
-	if (id >= x->ids || x->of[id].count == 0 || x->of[id].incarnation != e->incarnation) return false;
-	x->of[id].count--;
-	if (--x->left == 0) w->end = m->seq + 1;
-	return true;
+	if (!e || subjects_id(t, e) < x->first_id || subjects_id(t, e) - x->first_id >= x->ids) return false;
+	struct excess_subject *subject = &x->of[subjects_id(t, e) - x->first_id];
+	if (!subject->is_open) return false;
+
+	excess_count_leaving(w);
+	bool is_selected = m->seq < x->rollup_seq || is_above_limit(w->stream, e, subject->leaving);
+	if (is_selected) {
+		buf_append(&w->selected, &(struct excess_msg) { m->seq, subject }, sizeof(struct excess_msg));
+		subject->leaving++;
+	}
+	/* A message that arrives later queues its subject again. */
+	subject->is_open = m->seq < x->rollup_seq || is_above_limit(w->stream, e, subject->leaving);
+	if (!subject->is_open && --x->open_count == 0) w->end = m->seq + 1;
+	return is_selected;
 }
 
-/* Removes the oldest messages of every subject that has more than `limit`, in one pass over the stream. */
-static void remove_excess(struct stream *s, uint64_t limit, struct stream_req *req)
+/* Cuts the `ids` subjects from `first_id` on. A stored subject may contain wildcards, and then matches others as a
+ * filter: the ids decide. */
+static void remove_excess(struct stream *s, struct slice filter, uint32_t first_id, uint32_t ids, uint64_t rollup_seq)
 {
-	const struct subjects *t = &s->machine.subjects;
-	struct sweep *w = sweep_new(s, req, SLICE_NULL, s->machine.seqs.first_seq, s->machine.seqs.last_seq + 1);
-	struct subject_excess *x = mem_zalloc(sizeof *x + t->table.id_next * sizeof x->of[0]);
-	x->ids = t->table.id_next;
-	for (uint32_t i = 0; i < t->table.id_next; i++) {
-		const struct subject_entry *e = subjects_by_id(t, i);
-		if (!e || subject_msg_count(e) <= limit) continue;
-		x->of[i].incarnation = e->incarnation;
-		x->of[i].count = (uint32_t)u64_min(subject_msg_count(e) - limit, UINT32_MAX);
-		x->left += x->of[i].count;
+	const struct seq_index *ix = &s->machine.seqs;
+	struct sweep *w = sweep_new(s, &s->subject_limit.req, filter, ix->first_seq, ix->last_seq + 1);
+	struct subject_excess *x = mem_zalloc(sizeof *x + ids * sizeof x->of[0]);
+	x->rollup_seq = rollup_seq;
+	x->first_id = first_id;
+	x->ids = ids;
+	for (uint32_t i = 0; i < ids; i++) {
+		const struct subject_entry *e = subjects_by_id(&s->machine.subjects, first_id + i);
+		x->of[i].is_open = e && (rollup_seq || is_above_limit(s, e, 0));
+		x->open_count += x->of[i].is_open;
 	}
-	if (x->left == 0) w->next = w->end = 1;
+	if (x->open_count == 0) w->next = w->end = 1;
 	w->selects = is_excess;
 	w->selection = x;
 	sweep_step(w);
 }
 
-static bool has_filter_as_subject(struct sweep *w, const struct stream_msg *m)
-{
-	return slice_eq(m->subject, w->filter_slice);
-}
-
-/* Removes all but the newest `keep` messages of one subject. A stored subject may contain wildcards, and would match
- * other subjects as the filter of a purge. */
-static void remove_oldest_of_subject(
-	struct stream *s, const struct subject_entry *e, uint64_t keep, struct stream_req *req)
-{
-	struct sweep *w = sweep_new(s, req, subjects_name(&s->machine.subjects, e), s->machine.seqs.first_seq,
-		s->machine.seqs.last_seq + 1);
-	w->left = subject_msg_count(e) - keep;
-	w->selects = has_filter_as_subject;
-	sweep_step(w);
-}
+enum { QUEUED_FOR_LIMIT = 1 }; /* as queued_below: no message has a lower sequence */
 
 struct subject_over_limit {
 	struct list link;
@@ -71,13 +102,13 @@ struct subject_over_limit {
 	uint8_t name[];
 };
 
-/* Returns the number of messages to which the subject had to be cut, or 0. `e` may be NULL. */
-static uint64_t subject_take_queued_keep(struct subject_entry *e)
+/* Returns the subject's queued_below, and clears it. `e` may be NULL. */
+static uint64_t subject_take_queued(struct subject_entry *e)
 {
 	if (!e || !e->has_history) return 0;
-	uint64_t keep = e->msgs.history->queued_keep;
-	e->msgs.history->queued_keep = 0;
-	return keep;
+	uint64_t below = e->msgs.history->queued_below;
+	e->msgs.history->queued_below = 0;
+	return below;
 }
 
 static void subject_limit_next(struct stream *s);
@@ -89,50 +120,56 @@ static void subject_limit_done(struct stream_req *r)
 	if (s->leading) subject_limit_next(s);
 }
 
+static void subject_limit_begin(struct stream *s)
+{
+	s->subject_limit.is_running = true;
+	s->subject_limit.req = (struct stream_req) { .done = subject_limit_done };
+}
+
 static void subject_limit_next(struct stream *s)
 {
+	struct subjects *subjects = &s->machine.subjects;
 	if (s->subject_limit.is_for_all && !s->subject_limit.is_running) {
-		int64_t limit = s->machine.config.max_msgs_per_subject;
 		s->subject_limit.is_for_all = false;
-		if (limit > 0) {
-			s->subject_limit.is_running = true;
-			s->subject_limit.req = (struct stream_req) { .done = subject_limit_done };
-			remove_excess(s, (uint64_t)limit, &s->subject_limit.req);
+		if (s->machine.config.max_msgs_per_subject > 0) {
+			subject_limit_begin(s);
+			remove_excess(s, SLICE_NULL, 0, subjects->table.id_next, 0);
 		}
 	}
 	while (!s->subject_limit.is_running && !list_is_empty(&s->subject_limit.queue)) {
 		struct subject_over_limit *t =
 			CONTAINER_OF(list_pop_front(&s->subject_limit.queue), struct subject_over_limit, link);
-		struct subject_entry *e = subjects_find(&s->machine.subjects, slice_of(t->name, t->n));
-		uint64_t keep = subject_take_queued_keep(e);
-		if (e && keep && subject_msg_count(e) > keep) {
-			s->subject_limit.is_running = true;
-			s->subject_limit.req = (struct stream_req) { .done = subject_limit_done };
-			remove_oldest_of_subject(s, e, keep, &s->subject_limit.req);
+		struct subject_entry *e = subjects_find(subjects, slice_of(t->name, t->n));
+		uint64_t below = subject_take_queued(e), rollup_seq = below > QUEUED_FOR_LIMIT ? below : 0;
+		if (below && (rollup_seq || is_above_limit(s, e, 0))) {
+			subject_limit_begin(s);
+			remove_excess(s, subjects_name(subjects, e), subjects_id(subjects, e), 1, rollup_seq);
 		}
 		mem_free(t);
 	}
 }
 
-static void subject_limit_queue(struct stream *s, struct subject_entry *e, uint64_t keep)
+static void subject_limit_queue(struct stream *s, struct subject_entry *e, uint64_t below)
 {
-	ASSERT(e->has_history); /* it has more messages than `keep` */
+	ASSERT(e->has_history); /* it has several messages */
 	struct subject_history *h = e->msgs.history;
-	if (h->queued_keep == 0) {
+	if (h->queued_below == 0) {
 		struct slice name = subjects_name(&s->machine.subjects, e);
 		struct subject_over_limit *t = mem_zalloc(sizeof *t + name.n);
 		memcpy(t->name, name.p, name.n);
 		t->n = (uint32_t)name.n;
 		list_push_back(&s->subject_limit.queue, &t->link);
 	}
-	if (h->queued_keep == 0 || keep < h->queued_keep) h->queued_keep = keep;
+	h->queued_below = u64_max(h->queued_below, below);
 }
 
 void subject_limit_check_msg(struct stream *s, const struct record *r)
 {
-	int64_t limit = r->flags & MACHINE_ROLLUP_SUBJECT ? 1 : s->machine.config.max_msgs_per_subject;
-	struct subject_entry *e = limit > 0 ? subjects_find(&s->machine.subjects, r->subject) : NULL;
-	if (e && subject_msg_count(e) > (uint64_t)limit) subject_limit_queue(s, e, (uint64_t)limit);
+	bool is_rollup = r->flags & MACHINE_ROLLUP_SUBJECT;
+	if (!is_rollup && s->machine.config.max_msgs_per_subject <= 0) return;
+	struct subject_entry *e = subjects_find(&s->machine.subjects, r->subject);
+	if (e && (is_rollup ? subject_msg_count(e) > 1 : is_above_limit(s, e, 0)))
+		subject_limit_queue(s, e, is_rollup ? r->seq : QUEUED_FOR_LIMIT);
 }
 
 void subject_limit_check_all(struct stream *s)
@@ -162,7 +199,7 @@ void subject_limit_reset(struct stream *s)
 	s->subject_limit.is_for_all = false;
 	for (struct list *node; (node = list_pop_front(&s->subject_limit.queue)) != NULL;) {
 		struct subject_over_limit *t = CONTAINER_OF(node, struct subject_over_limit, link);
-		(void)subject_take_queued_keep(subjects_find(&s->machine.subjects, slice_of(t->name, t->n)));
+		(void)subject_take_queued(subjects_find(&s->machine.subjects, slice_of(t->name, t->n)));
 		mem_free(t);
 	}
 }

@@ -13,7 +13,7 @@ struct subject_kept { /* size of an old message; only with max_msgs_per_subject 
 /* Every subject with several messages has one. */
 struct subject_history {
 	uint64_t count, first_seq_hint, last_seq;
-	uint64_t queued_keep; /* leader: the subject waits to be cut to so many messages; 0: it does not */
+	uint64_t queued_below; /* leader: it waits to be cut to the limit, and below this sequence; 0: it does not */
 	uint32_t kept_head, kept_count, kept_cap;
 	struct subject_kept kept[]; /* oldest first: kept[kept_head ..] */
 };

@@ -30,6 +30,7 @@ void sweep_continue(struct sweep *w)
 	if (w->is_awaited && --s->awaited_sweeps == 0 && !list_is_empty(&s->syncs) && s->applied)
 		s->applied(s->applied_arg);
 	buf_deinit(&w->drop);
+	buf_deinit(&w->selected);
 	mem_free(w->filter);
 	mem_free(w->selection);
 	mem_free(w);

@@ -18,6 +18,7 @@ struct sweep {
 	/* Returns true if the sweep removes the message. NULL: it removes every message that it reads. */
 	bool (*selects)(struct sweep *w, const struct stream_msg *m);
 	void *selection;         /* owned: state of `selects` */
+	struct buf selected;     /* what `selects` records about messages */
 	bool erases;             /* secure erase: the bytes of the messages leave the disks (S15) */
 	bool waits_for_inflight; /* messages in flight belong to its range, too */
 	bool is_awaited;         /* counted in stream.awaited_sweeps */

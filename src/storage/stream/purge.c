@@ -2,6 +2,8 @@
 /* Removes messages on request: one by its sequence (MSG.DELETE), or all that a purge names (STREAM.PURGE). */
 #include "sweep.h"
 
+#include "thebes/wire.h"
+
 void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream_req *req)
 {
 	if (diag_fault(s->options.diag, FAULT_bug_delete_not_logged)) {
@@ -10,7 +12,6 @@ void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream
 		return;
 	}
 	struct sweep *w = sweep_new(s, req, SLICE_NULL, seq, seq + 1);
-	w->left = 1;
 	const struct dead_entry *held = sorted_map_get(&s->machine.dead_letters.by_seq, seq);
 	w->erases = erase;
 	if (erase && held && !stream_is_live(s, seq)) {
@@ -46,41 +47,103 @@ static uint64_t first_seq_to_keep(const struct stream *s, uint64_t keep)
 	return seq;
 }
 
-static bool purge_count_subject(void *arg, struct slice subject, uint64_t count, uint64_t first_hint, uint64_t last)
+/* A purge with a filter that keeps the newest messages. It first finds the sequence of the oldest one that stays:
+ *
+ *   count matching messages by block, newest first ─> read the block that has that one ─> sweep below its sequence
+ *
+ * Only messages that were live when the purge began are counted, so a removal meanwhile can only lower the sequence. */
+struct purge_keep {
+	struct stream *stream;
+	struct stream_req *req; /* borrowed */
+	struct slice filter;    /* into `text` */
+	uint64_t keep, end, last_seq;
+	struct stream_subject_scan scan;
+	uint64_t block_seq, counted, counted_behind; /* the first sequence of the last block; the count without it */
+	struct stream_req block_req;
+	size_t seq_count;
+	uint64_t seqs[SEQ_BLOCK_SEQS]; /* of the matching messages in that block */
+	uint8_t text[];
+};
+
+/* Sweeps below `bound`, unless there was an error. Frees `p`. */
+static void purge_keep_end(struct purge_keep *p, enum err result, uint64_t bound)
 {
-	struct sweep *w = arg;
-	(void)subject, (void)first_hint, (void)last;
-	w->counted += count;
-	return true;
+	struct stream_req *req = p->req;
+	if (result == OK)
+		sweep_step(sweep_new(
+			p->stream, req, p->filter, p->stream->machine.seqs.first_seq, u64_min(bound, p->end)));
+	mem_free(p);
+	if (result == OK) return;
+	req->result = result;
+	req->seq = 0;
+	req->done(req);
 }
 
-static void purge_counted(struct sweep *w)
+static bool purge_note_seq(struct sweep *w, const struct stream_msg *m)
 {
-	w->left = w->counted > w->keep ? w->counted - w->keep : 0;
-	if (w->left == 0) w->next = w->end = 1;
-	sweep_step(w);
+	struct purge_keep *p = CONTAINER_OF(w->req, struct purge_keep, block_req);
+	ASSERT(p->seq_count < COUNT_OF(p->seqs));
+	p->seqs[p->seq_count++] = m->seq;
+	return false;
 }
 
-static void purge_scanned(struct stream_subject_scan *scan)
+static void purge_block_done(struct stream_req *r)
 {
-	struct sweep *w = CONTAINER_OF(scan, struct sweep, scan);
-	w->result = scan->result;
-	if (w->result == OK)
-		purge_counted(w);
-	else
-		sweep_continue(w);
+	struct purge_keep *p = CONTAINER_OF(r, struct purge_keep, block_req);
+	uint64_t staying = p->keep - p->counted_behind;
+	purge_keep_end(p, r->result, staying <= p->seq_count ? p->seqs[p->seq_count - staying] : p->block_seq);
 }
 
-/* Removes all matching messages except the newest `keep`. */
-static void purge_keep_newest(struct sweep *w, uint64_t keep)
+static bool purge_count(void *arg, struct slice subject, uint64_t count, uint64_t block_seq, uint64_t last_seq)
 {
-	w->keep = keep;
-	w->scan = (struct stream_subject_scan) { .filters = &w->filter_slice,
+	struct purge_keep *p = arg;
+	(void)subject, (void)last_seq;
+	if (block_seq != p->block_seq) p->counted_behind = p->counted;
+	p->block_seq = block_seq;
+	p->counted += count;
+	return p->counted < p->keep;
+}
+
+static void purge_counted(struct stream_subject_scan *scan)
+{
+	struct purge_keep *p = CONTAINER_OF(scan, struct purge_keep, scan);
+	if (scan->result != OK) {
+		purge_keep_end(p, scan->result, 0);
+	} else if (p->counted < p->keep) {
+		sweep_complete_later(p->stream, p->req, OK);
+		mem_free(p);
+	} else {
+		uint64_t end = u64_min(p->block_seq | (SEQ_BLOCK_SEQS - 1), p->last_seq) + 1;
+		struct sweep *w = sweep_new(p->stream, &p->block_req, p->filter, u64_max(p->block_seq, 1), end);
+		p->block_req.done = purge_block_done;
+		w->selects = purge_note_seq;
+		sweep_step(w);
+	}
+}
+
+/* Removes the matching messages below `end`, except those among the newest `keep`. */
+static void purge_keep_newest(
+	struct stream *s, struct slice filter, uint64_t end, uint64_t keep, struct stream_req *req)
+{
+	const struct subject_entry *e = subjects_find(&s->machine.subjects, filter);
+	if (subject_is_literal(filter) && (!e || subject_msg_count(e) <= keep)) {
+		sweep_complete_later(s, req, OK);
+		return;
+	}
+	struct purge_keep *p = mem_zalloc(sizeof *p + filter.n);
+	p->stream = s;
+	p->req = req;
+	p->filter = slice_of(memcpy(p->text, filter.p, filter.n), filter.n);
+	p->keep = keep;
+	p->end = end;
+	p->last_seq = s->machine.seqs.last_seq;
+	p->scan = (struct stream_subject_scan) { .filters = &p->filter,
 		.filter_count = 1,
-		.each = purge_count_subject,
-		.arg = w,
-		.done = purge_scanned };
-	if (stream_subject_scan_start(w->stream, &w->scan)) purge_counted(w);
+		.is_by_block = true,
+		.each = purge_count,
+		.arg = p,
+		.done = purge_counted };
+	if (stream_subject_scan_start(s, &p->scan)) purge_counted(&p->scan);
 }
 
 /* Removes everything below the sequence `bound`. */
@@ -125,11 +188,10 @@ void stream_purge(struct stream *s, struct slice filter, uint64_t seq, uint64_t 
 	const struct seq_index *ix = &s->machine.seqs;
 	if (filter.n && !slice_eq(filter, SLICE(">"))) {
 		uint64_t end = seq ? u64_min(seq, ix->last_seq + 1) : ix->last_seq + 1;
-		struct sweep *w = sweep_new(s, req, filter, ix->first_seq, end);
 		if (keep)
-			purge_keep_newest(w, keep);
+			purge_keep_newest(s, filter, end, keep, req);
 		else
-			sweep_step(w);
+			sweep_step(sweep_new(s, req, filter, ix->first_seq, end));
 		return;
 	}
 	uint64_t next = u64_min(seq, STREAM_SEQ_JUMP_MAX);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Scans the subjects of a stream by id. There may be millions, so a scan pauses when it has used its budget for the
- * turn. It sees a subject at most once, and each subject that exists during the whole scan. */
+/* Scans the subjects of a stream by id, or by block. There may be millions, so a scan pauses when it has used its
+ * budget for the turn. By id it sees a subject at most once, and each subject that exists during the whole scan. */
 #include "stream_internal.h"
 
 #include "thebes/wire.h"
@@ -14,11 +14,43 @@ static bool visit(struct stream_subject_scan *w, const struct subject_entry *e)
 		subject_first_seq_hint(e), subject_last_seq(e));
 }
 
+static bool has_one_literal(const struct stream_subject_scan *w)
+{
+	return w->filter_count == 1 && subject_is_literal(w->filters[0]);
+}
+
 static bool subject_scan_literal(struct stream_subject_scan *w)
 {
-	if (w->filter_count != 1 || !subject_is_literal(w->filters[0])) return false;
+	if (w->is_by_block || !has_one_literal(w)) return false;
 	const struct subject_entry *e = subjects_find(&w->stream->machine.subjects, w->filters[0]);
 	if (e) (void)visit(w, e);
+	return true;
+}
+
+/* Returns true when the scan is done. The first call visits the last block, the only one that can get messages. */
+static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t work)
+{
+	const struct machine *m = &w->stream->machine;
+	const struct subject_entry *only = has_one_literal(w) ? subjects_find(&m->subjects, w->filters[0]) : NULL;
+	if (has_one_literal(w) && !only) return true;
+	for (const struct seq_block *k; (k = seq_index_block_until(&m->seqs, w->next_block)) != NULL;) {
+		const struct seq_block_subject *subjects = seq_block_subjects(k);
+		const uint64_t first = k->number << SEQ_BLOCK_SHIFT;
+		if (work == 0) return false;
+		spend(&work,
+			LOOK_WORK + k->subject_count * (only ? NONE_WORK : LOOK_WORK + w->filter_count * PATTERN_WORK));
+		for (uint32_t i = 0; i < k->subject_count; i++) {
+			if (subjects[i].count == 0 || (only && subjects[i].id != subjects_id(&m->subjects, only)))
+				continue;
+			const struct subject_entry *e = subjects_by_id(&m->subjects, subjects[i].id);
+			if (!e || !filters_match(w->filters, w->filter_count, subjects_name(&m->subjects, e))) continue;
+			if (!w->each(w->arg, subjects_name(&m->subjects, e), subjects[i].count, first,
+				    first + (SEQ_BLOCK_SEQS - 1)))
+				return true;
+		}
+		if (k->number == 0) break;
+		w->next_block = k->number - 1;
+	}
 	return true;
 }
 
@@ -26,6 +58,7 @@ static bool subject_scan_literal(struct stream_subject_scan *w)
 static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t work)
 {
 	const struct subjects *t = &w->stream->machine.subjects;
+	if (w->is_by_block) return subject_scan_blocks(w, work);
 	for (; w->next < t->table.id_next; w->next++) {
 		const struct subject_entry *e = subjects_by_id(t, w->next);
 		if (work == 0) return false;
@@ -60,6 +93,7 @@ static void subject_scan_begin(struct stream *s, struct stream_subject_scan *w)
 {
 	w->stream = s;
 	w->next = 0;
+	w->next_block = s->machine.seqs.last_seq >> SEQ_BLOCK_SHIFT;
 	w->incarnation_next = s->machine.subjects.incarnation_next;
 	w->rest = (struct io_timer) { .fire = rested };
 	w->result = OK;

@@ -17,7 +17,7 @@ static void sweep_wait_for_inflight(struct sweep *w);
 
 void sweep_continue(struct sweep *w)
 {
-	bool done = w->result != OK || w->next >= w->end || w->left == 0;
+	bool done = w->result != OK || w->next >= w->end;
 	if (w->reading || (done && w->drops_in_flight)) return;
 	if (!done) {
 		if (w->drops_in_flight < SWEEP_DROPS_IN_FLIGHT_MAX) sweep_step(w);
@@ -86,7 +86,7 @@ static void sweep_collect_removals(struct sweep *w)
 	struct stream *s = w->stream;
 	struct stream_read *r = &w->read;
 	if (w->drop.n == 0) drop_begin(&w->drop, 0);
-	for (uint32_t i = 0; i < r->count && w->left && w->drop.n < SWEEP_DROP_BYTES; i++) {
+	for (uint32_t i = 0; i < r->count && w->drop.n < SWEEP_DROP_BYTES; i++) {
 		const struct stream_msg *m = &r->msgs[i];
 		if (m->seq >= w->end) break;
 		w->next = m->seq + 1;
@@ -96,7 +96,6 @@ static void sweep_collect_removals(struct sweep *w)
 		drop_add(&w->drop, m->seq, bytes, m->subject);
 		w->msgs++;
 		w->bytes += bytes;
-		w->left--;
 	}
 }
 
@@ -151,7 +150,6 @@ struct sweep *sweep_new(struct stream *s, struct stream_req *req, struct slice f
 	w->req = req;
 	w->next = from;
 	w->end = end;
-	w->left = UINT64_MAX;
 	if (filter.n) {
 		w->filter = mem_zalloc(filter.n + 1);
 		memcpy(w->filter, filter.p, filter.n);

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* sweep — removes messages in the background. The leader must read a message before it removes it, because the
  * record that removes it (DROP) carries its subject and size. A sweep reads some messages, proposes a DROP for those
- * that it selects, and reads on while the DROP is in flight. Its request completes with the last DROP. */
+ * that it selects, and reads on while the DROP is in flight. Its request completes with the last DROP.
+ *
+ * A sweep has a range of sequences, and never a number of messages to remove: limits, acks and other sweeps remove
+ * messages meanwhile, and the number would then be spent on newer ones. */
 #ifndef THEBES_STREAM_SWEEP_H
 #define THEBES_STREAM_SWEEP_H
 
@@ -13,7 +16,6 @@ struct sweep {
 	char *filter; /* owned: subject pattern; NULL: all subjects */
 	struct slice filter_slice;
 	uint64_t next, end; /* sequences to read: [next, end) */
-	uint64_t left;      /* how many messages it may still remove */
 	uint64_t removed;
 	/* Returns true if the sweep removes the message. NULL: it removes every message that it reads. */
 	bool (*selects)(struct sweep *w, const struct stream_msg *m);
@@ -27,8 +29,6 @@ struct sweep {
 	bool reading;
 	enum err result;
 	struct stream_read read;
-	struct stream_subject_scan scan; /* counts matching messages when `keep` of them stay */
-	uint64_t keep, counted;
 	struct buf drop; /* payload of the DROP being built, with `msgs` messages of `bytes` */
 	uint64_t msgs, bytes;
 	unsigned drops_in_flight;

@@ -48,6 +48,9 @@ void stream_subjects(
 struct stream_subject_scan {
 	const struct slice *filters; /* in: borrowed until the scan ends */
 	size_t filter_count;
+	/* Visits the blocks of sequences instead, newest first: `each` gets a subject once for each block that has
+	 * it, with its count there and the bounds of the block. Messages stored after the start are not counted. */
+	bool is_by_block;
 	stream_subject_fn *each;
 	void *arg;
 	void (*done)(struct stream_subject_scan *w);
@@ -57,7 +60,7 @@ struct stream_subject_scan {
 	struct stream *stream;
 	struct io_timer rest;
 	uint32_t next;
-	uint64_t incarnation_next;
+	uint64_t incarnation_next, next_block;
 };
 /* Scans subjects over several turns. Returns true if the scan ended at once; `done` is then not called. */
 must_check bool stream_subject_scan_start(struct stream *s, struct stream_subject_scan *w);

@@ -5,6 +5,8 @@
 #include "flow_internal.h"
 
 #include "thebes/auth_accounts.h"
+#include "thebes/base/command_words.h"
+#include "thebes/catalogue_loss.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
@@ -24,6 +26,9 @@ struct flow_sweep {
 	uint64_t checked_index; /* of the catalogue, when all inboxes were as they should be */
 	uint64_t origins_at_ns;
 	struct buf orphaned; /* a u64 hash for each origin that the last sweep found without its flow */
+	/* Inboxes from before a loss in the catalogue, each as the u64 of its group: */
+	struct buf released; /* this leader has applied the change by which the flow gave it up */
+	struct buf reported; /* a log line has reported that it is kept */
 	struct local_client client;
 	struct local_call call;
 	struct buf subject, refusal; /* of the last request */
@@ -162,7 +167,7 @@ static bool sweep_replicate_inbox(struct flow_sweep *w, const struct object *o)
 	return true;
 }
 
-bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
+static bool inbox_lacks_flow(const struct flows *flows, const struct station *s)
 {
 	struct slice name = station_stream_name(s);
 	if (!slice_has_prefix(name, SLICE(FLOW_PREFIX)) || inbox_is_unclaimed(s) ||
@@ -171,6 +176,53 @@ bool station_is_orphaned_inbox(const struct flows *flows, const struct station *
 	const struct object *o = object_find(
 		flows->catalogue, SLICE(FLOW_KIND), station_account(s)->name, slice_from(name, strlen(FLOW_PREFIX)));
 	return !o || !flow_inbox_is_of(s, o);
+}
+
+/* Returns true if the catalogue has lost changes since the inbox was created. Its flow may be among them. */
+static bool inbox_predates_loss(const struct flows *flows, const struct station *s)
+{
+	const struct catalogue_stream *row =
+		catalogue_find(flows->catalogue, station_account(s)->name, station_stream_name(s));
+	return row && catalogue_row_may_be_old(flows->catalogue, row);
+}
+
+static bool inbox_is_in(const struct buf *groups, const struct station *s)
+{
+	for (size_t at = 0; at < groups->n; at += sizeof(uint64_t))
+		if (le64_get(groups->p + at) == station_group(s)) return true;
+	return false;
+}
+
+bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
+{
+	return inbox_lacks_flow(flows, s) &&
+	       (!inbox_predates_loss(flows, s) || inbox_is_in(&flows->sweep->released, s));
+}
+
+/* Only a leader is sure to see a user's change: other nodes may install a catalogue that has lost the flow. */
+static void sweep_note_release(struct flow_sweep *w, const struct object *before, const struct object *after)
+{
+	struct buf name = { 0 };
+	if (!before || !catalogue_lost_rows(w->flows->catalogue) || !catalogue_is_leader(w->flows->catalogue)) return;
+	buf_printf(&name, FLOW_PREFIX "%.*s", SLICE_FMT(before->name));
+	const struct station *s = stations_find_any(w->flows->stations, before->account, buf_slice(&name));
+	buf_deinit(&name);
+	if (s && inbox_predates_loss(w->flows, s) && flow_inbox_is_of(s, before) &&
+		!(after && flow_inbox_is_of(s, after)))
+		buf_append_le64(&w->released, station_group(s));
+}
+
+static void sweep_report_kept(struct flow_sweep *w, const struct station *s)
+{
+	struct buf word = { 0 };
+	if (inbox_is_in(&w->reported, s)) return;
+	buf_append_le64(&w->reported, station_group(s));
+	words_append_name(&word, station_listed_config(s)->name);
+	diag_line(w->flows->stations->diag, DIAG_WARN,
+		"the inbox %s of account %.*s is kept, because the catalogue may have lost its flow. A flow of that "
+		"name waits until you delete the inbox with its messages: nats stream rm %s",
+		station_listed_config(s)->name, SLICE_FMT(station_account(s)->name), buf_str(&word));
+	buf_deinit(&word);
 }
 
 /* Makes one request at a time. */
@@ -182,9 +234,11 @@ static void sweep_inboxes(struct flow_sweep *w, const struct object **objects, s
 		w->checked_index == catalogue_index(flows->catalogue))
 		return;
 	for (size_t at = 0; (s = map_next(&flows->stations->by_name, &at)) != NULL;) {
-		if (!station_is_orphaned_inbox(flows, s)) continue;
-		sweep_request(w, station_account(s), "DELETE", station_stream_name(s), SLICE_NULL);
-		return;
+		if (station_is_orphaned_inbox(flows, s)) {
+			sweep_request(w, station_account(s), "DELETE", station_stream_name(s), SLICE_NULL);
+			return;
+		}
+		if (inbox_lacks_flow(flows, s)) sweep_report_kept(w, s);
 	}
 	for (size_t i = 0; i < count; i++) {
 		const struct object *o = objects[(w->turn + i) % count];
@@ -284,8 +338,7 @@ static void sweep_on_timer(struct io_timer *timer)
 static void sweep_on_change(struct object_watch *watch, const struct object *before, const struct object *after)
 {
 	struct flow_sweep *w = CONTAINER_OF(watch, struct flow_sweep, watch);
-	(void)before;
-	(void)after;
+	sweep_note_release(w, before, after);
 	w->delay_ns = 0;
 	io_timer_start(sweep_io(w), &w->timer, 0);
 }
@@ -307,6 +360,8 @@ void flow_sweep_free(struct flow_sweep *w)
 	io_timer_stop(sweep_io(w), &w->timer);
 	local_close(&w->client);
 	buf_deinit(&w->orphaned);
+	buf_deinit(&w->released);
+	buf_deinit(&w->reported);
 	buf_deinit(&w->subject);
 	buf_deinit(&w->refusal);
 	mem_free(w);

@@ -253,12 +253,13 @@ char *settings_info_host(const struct conf *c, int64_t port_bound, int64_t *port
 
 bool settings_has_plain_passwords(const struct conf *c)
 {
+	const bool has_certificate_users = conf_has_certificate_users(c);
 	if (c->auth_password && *c->auth_password && !auth_is_bcrypt(slice_of_str(c->auth_password))) return true;
 	for (size_t a = 0; a < c->account_count; a++) {
 		const struct conf_account *account = &c->accounts[a];
 		for (size_t u = 0; u < account->user_count; u++) {
 			const char *password = account->users[u].password;
-			if (!password && (c->tls.verify_and_map || account->users[u].is_nkey)) continue;
+			if (!password && (has_certificate_users || account->users[u].is_nkey)) continue;
 			if (!password || !auth_is_bcrypt(slice_of_str(password))) return true;
 		}
 	}
@@ -434,6 +435,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.default_permissions = auth_permissions(&a, c->default_permissions),
 		.is_open_to_global = c->is_open_to_global,
 		.maps_certificates = c->tls.verify_and_map,
+		.has_certificate_users = conf_has_certificate_users(c),
 		.has_memphis_logins = c->memphis.enabled,
 		.domain = slice_of_str(gateways_domain(c)),
 	};

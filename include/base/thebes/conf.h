@@ -542,6 +542,9 @@ void conf_deinit(struct conf *c); /* also for a zeroed conf */
 /* Returns the account of that name, or NULL. */
 const struct conf_account *conf_account_find(const struct conf *c, const char *name);
 const char *conf_preloaded_jwt(const struct conf *c, struct slice account); /* NULL: none */
+/* Returns true if a port for clients or leaves selects users by their certificates. A port that stays closed counts too:
+ * an error in its settings must not open its users to everybody. */
+bool conf_has_certificate_users(const struct conf *c);
 
 /* ---- reload (spec §3.7) ---- */
 

@@ -54,6 +54,7 @@ struct auth_user_conf {
 	const struct auth_permissions_conf *permissions; /* NULL: the account's default */
 	unsigned connection_types;                       /* a bit for each allowed enum auth_connection_type; 0: all */
 	bool is_nkey;                                    /* `user` is a public key, whose seed signs the nonce */
+	bool is_single; /* it is in no list of the file, so no certificate selects it */
 };
 struct auth_account_conf {
 	struct slice name;
@@ -85,6 +86,9 @@ struct auth_conf {
 	const struct auth_permissions_conf *default_permissions; /* for users in $G */
 	bool is_open_to_global; /* connections without credentials join $G although users are configured */
 	bool maps_certificates; /* the client's certificate selects one of `users` (spec §1.9) */
+	/* Any port of the server for clients or leaves maps certificates. Those of `users` that have neither a password nor a
+	 * key then log in only where a certificate selects them, or as the no_auth_user of a port. */
+	bool has_certificate_users;
 	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token`. */
 	bool has_memphis_logins;
 	struct slice domain; /* of JetStream; empty: none */
@@ -343,6 +347,7 @@ struct auth_session {
 	bool carries_callout;       /* see auth_session_bind_callout */
 	bool is_uncounted;          /* see auth_session_uncount */
 	bool is_password_empty;     /* the user's bcrypt hash is that of the empty password */
+	bool is_by_name_alone;      /* a listed user has logged in without a password, a key or a certificate */
 	struct lineage_bytes actor; /* user and connection, for the audit log and the lineage of messages */
 };
 
@@ -379,8 +384,8 @@ void auth_session_close(struct auth_session *s);
 bool auth_session_uncount(struct auth_session *s);
 /* After a reload or a change of stored users: moves the session to the new policy. Returns false if the user, its password or its account
  * changed; then the client must be closed with WIRE_ERROR_AUTHORIZATION. `c` has the credentials of the login, which
- * are checked only if they did not matter then (AUTH_BY_DEFAULT), or if certificates select the user before or after
- * the reload. The caller drops subscriptions that are no longer allowed. */
+ * are checked only if they did not matter then (AUTH_BY_DEFAULT), if certificates select the user before or after
+ * the reload, or if the user needs a certificate. The caller drops subscriptions that are no longer allowed. */
 bool auth_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c);
 /* Copies user and permissions, without allow_responses, for work that may outlive the session. The copy is not a
  * connection of the account. Release it with auth_session_release. */

@@ -141,6 +141,16 @@ const struct conf_account *conf_account_find(const struct conf *c, const char *n
 	return NULL;
 }
 
+bool conf_has_certificate_users(const struct conf *c)
+{
+	bool has_list = false;
+	for (size_t i = 0; i < c->account_count; i++) has_list |= c->accounts[i].user_count > 0;
+	const bool websocket_maps = c->websocket.listen.is_on && c->websocket.tls.verify_and_map;
+	const bool mqtt_maps = (c->mqtt.listen.is_on || c->mqtt.problem) && c->mqtt.tls.verify_and_map;
+	const bool leaf_maps = c->leaf.listen.is_on && c->leaf.tls.verify_and_map;
+	return leaf_maps || (has_list && (c->tls.verify_and_map || websocket_maps || mqtt_maps));
+}
+
 bool conf_strings_have(const struct conf_strings *list, struct slice text)
 {
 	for (size_t i = 0; i < list->count; i++)

@@ -160,6 +160,7 @@ struct auth_user {
 	struct permissions *permissions; /* borrowed from the policy; NULL: all permissions */
 	unsigned connection_types;       /* as in struct auth_user_conf */
 	bool is_nkey, is_callout_service;
+	bool has_no_secret;        /* it is in a list of users, and has neither a password nor a key */
 	struct slice subject_key;  /* borrowed from the policy's arena; empty unless the user is in policy.subjects */
 	bool is_subject_ambiguous; /* another user has the same subject_key */
 	bool is_application;       /* a stored user that may not manage users */
@@ -202,8 +203,10 @@ struct auth_policy {
 	struct map users;                /* name -> struct auth_user (in the arena) */
 	struct map accounts;             /* name -> struct auth_account_conf, borrowed during policy_new */
 	struct permissions *permissions; /* in the arena: all of them, to free their caches */
-	struct map subjects;             /* certificate_subject_key -> struct auth_user; only with maps_certificates */
+	struct map subjects; /* certificate_subject_key -> struct auth_user; only with has_certificate_users */
 	bool maps_certificates, has_memphis_logins;
+	bool has_certificate_users;       /* as in struct auth_conf */
+	bool websocket_maps_certificates; /* also for a protocol inside WebSocket that logs in by name */
 	struct slice token;
 	struct slice domain_prefix; /* `$JS.DOMAIN.API.` in the arena of the file's policy; empty: no domain */
 	struct stored_user stored;  /* of a stored user's policy: only its rights, in the arena */
@@ -372,6 +375,10 @@ const struct stored_user *stored_user_find(const struct auth *a, struct slice na
 bool certificate_subject_key(struct buf *key, struct slice subject);
 /* Returns the user that auth_credentials.certificate selects, or NULL. */
 const struct auth_user *certificate_user(const struct auth_policy *p, struct slice names);
+/* Returns true if the user, who may be NULL, has no secret, and no certificate of a port that maps them selects it. */
+bool user_is_unproven(const struct auth_policy *p, const struct auth_user *user, const struct auth_credentials *c);
+/* Returns true if the name of the user, who may be NULL, is not enough to log in at the port of the policy. */
+bool user_needs_certificate(const struct auth_policy *p, const struct auth_user *user);
 
 /* ---- replies.c ---- */
 

@@ -33,7 +33,8 @@ struct claim {
 	struct auth_policy *policy;   /* borrowed: that of a stored user; NULL: that of the file */
 	const struct auth_user *user; /* NULL with AUTH_BY_NAME: unknown user */
 	struct slice given, expected;
-	bool is_proven; /* no check is needed */
+	bool is_proven;         /* no check is needed */
+	bool lacks_certificate; /* the credentials name a user who needs one; `user` is NULL */
 };
 
 /* A user with a key has no password, so nothing but the key may select it. */
@@ -67,6 +68,12 @@ static struct slice claim_token(const struct auth_policy *p, struct slice given)
 	return colons ? slice_from(given, (size_t)(colons - given.p) + 2) : given;
 }
 
+static bool user_lacks_certificate(
+	const struct auth_policy *p, const struct auth_user *user, const struct auth_credentials *c)
+{
+	return user_needs_certificate(p, user) && user_is_unproven(p, user, c);
+}
+
 static struct claim claim_of(const struct auth_policy *p, const struct auth_credentials *c)
 {
 	bool is_nobody = c->user.n == 0 && c->pass.n == 0 && c->token.n == 0 && !(p->has_nkeys && c->nkey.n);
@@ -74,8 +81,10 @@ static struct claim claim_of(const struct auth_policy *p, const struct auth_cred
 	if (is_nobody && (p->no_auth_user || p->is_open_to_global))
 		return (struct claim) { .how = AUTH_BY_DEFAULT, .user = p->no_auth_user, .is_proven = true };
 	const struct auth_user *u = claim_user(p, c);
-	if (p->token.n && !u)
+	bool lacks_certificate = user_lacks_certificate(p, u, c);
+	if (p->token.n && (!u || lacks_certificate))
 		return (struct claim) { .how = AUTH_BY_TOKEN, .given = claim_token(p, c->token), .expected = p->token };
+	if (lacks_certificate) return (struct claim) { .how = AUTH_BY_NAME, .lacks_certificate = true };
 	if (p->has_nkeys && c->nkey.n) {
 		bool is_proven = credentials_prove_key(c, c->nkey) && u;
 		return (struct claim) { .how = AUTH_BY_NAME, .user = is_proven ? u : NULL, .is_proven = is_proven };
@@ -249,7 +258,7 @@ enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct 
 			if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
 			if (!claim.policy) return AUTH_DENIED;
 		}
-		if (!claim.user) return AUTH_DENIED;
+		if (!claim.user || user_needs_certificate(a->policy, claim.user)) return AUTH_DENIED;
 	} else if (how == AUTH_BY_TOKEN) {
 		if (!auth_has_token(a)) return AUTH_DENIED;
 		claim.user = NULL;
@@ -265,7 +274,8 @@ enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct 
 		.policy = claim.policy ? claim.policy : policy_ref(a->policy),
 		.user = claim.user,
 		.permissions = claim.user ? claim.user->permissions : NULL,
-		.how = how };
+		.how = how,
+		.is_by_name_alone = claim.user && claim.user->has_no_secret };
 	return AUTH_PASS;
 }
 
@@ -308,7 +318,7 @@ static bool session_claims_again(
 	case AUTH_BY_NAME: {
 		bool may_name_another = (p->maps_certificates || s->policy->maps_certificates) && !s->user->is_nkey;
 		*user = may_name_another ? claim_user(p, c) : policy_user(p, s->user->name);
-		return user_is_same(s->user, *user);
+		return user_is_same(s->user, *user) && !user_lacks_certificate(p, *user, c);
 	}
 	case AUTH_BY_DEFAULT: {
 		struct claim claim = claim_of(p, c);
@@ -349,10 +359,11 @@ bool auth_session_renew(struct auth *a, struct auth_session *s, const struct aut
 		policy_delegates(p, user))
 		return false;
 	session_move(s, p, user);
+	s->is_by_name_alone = user_is_unproven(p, user, c);
 	return true;
 }
 
-/* The certificate that selected a user is not at hand, so the user's name stands for it. */
+/* The certificate that selected a user is not at hand, so the user's name stands for it, unless the login had none. */
 bool auth_session_renew_copy(struct auth_session *copy)
 {
 	struct auth_policy *p = policy_for(copy->auth, copy->connection_type);
@@ -360,6 +371,7 @@ bool auth_session_renew_copy(struct auth_session *copy)
 	if (copy->policy == p || auth_session_is_stored(copy) || !user_is_same(copy->user, user))
 		return auth_session_renew(copy->auth, copy, &(struct auth_credentials) { 0 });
 	if (!user_allows_type(user, copy->connection_type) || policy_delegates(p, user)) return false;
+	if (copy->is_by_name_alone && user_needs_certificate(p, user)) return false;
 	session_move(copy, p, user);
 	return true;
 }
@@ -547,12 +559,19 @@ static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, c
 	struct auth_policy *p = policy_for(a, c->connection_type);
 	struct claim claim = claim_of(p, c);
 	if (login_is_delegated(a, p, claim.user, c)) return wait_ask(a, l, c, auth_account(a, p->callout.account));
+	if (claim.lacks_certificate) {
+		/* The web port, which has no `conn`, may show the reason to its caller. */
+		if (c->conn) l->why = "a user without a password needs a certificate at a port with verify_and_map";
+		return AUTH_DENIED;
+	}
 	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_exist(a, c->user, c->pass))
 		return (a->stored.state == STORED_USERS_UNKNOWN ? login_hold : stored_login)(a, l, c->user, c->pass);
 	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(a, l, &claim);
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;
-	return passes ? session_open(a, p, claim.user, claim.how, l) : AUTH_DENIED;
+	enum auth_verdict v = passes ? session_open(a, p, claim.user, claim.how, l) : AUTH_DENIED;
+	if (v == AUTH_PASS) l->session->is_by_name_alone = user_is_unproven(p, claim.user, c);
+	return v;
 }
 
 enum auth_verdict auth_login(

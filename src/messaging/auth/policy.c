@@ -177,6 +177,7 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	u->account_name = policy_copy(p, from->account.n ? from->account : AUTH_ACCOUNT_GLOBAL);
 	u->connection_types = from->connection_types;
 	u->is_nkey = from->is_nkey;
+	u->has_no_secret = !from->is_single && !from->is_nkey && from->password.n == 0;
 	p->has_nkeys |= from->is_nkey;
 	for (size_t i = 0; i < c->callout.user_count; i++)
 		u->is_callout_service |= slice_eq(c->callout.users[i], u->name);
@@ -195,7 +196,7 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	if (auth_is_bcrypt(u->password)) p->decoy = u->password;
 	map_put(&p->users, u);
 	home_add(p, &p->homes, u->account_name, fallback);
-	if (p->maps_certificates && !u->is_nkey) user_add_subject(p, u);
+	if (p->has_certificate_users && !u->is_nkey) user_add_subject(p, u);
 	return true;
 }
 
@@ -308,11 +309,13 @@ static void policy_set_trust(struct auth_policy *p, const struct auth_conf *c)
 static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	p->maps_certificates = c->maps_certificates && c->user_count > 0;
+	p->has_certificate_users = c->has_certificate_users || p->maps_certificates;
+	p->websocket_maps_certificates = c->websocket.maps_certificates;
 	p->has_memphis_logins = c->has_memphis_logins;
 	policy_set_domain(p, c->domain);
 	policy_set_trust(p, c);
 	if (!accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
-	const struct auth_user_conf single = { .user = c->user, .password = c->password };
+	const struct auth_user_conf single = { .user = c->user, .password = c->password, .is_single = true };
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;
 	if (!roles_add(p, c, seed, why)) return false;
 	p->token = policy_copy(p, c->token);

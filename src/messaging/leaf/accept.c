@@ -21,7 +21,9 @@ void accept_configure_users(struct leafs *s)
 {
 	const struct conf_leaf *c = leafs_conf(s);
 	struct auth_user_conf *users = mem_zalloc((c->user_count + 1) * sizeof *users);
-	struct auth_conf to = { .users = users, .maps_certificates = c->tls.verify_and_map };
+	struct auth_conf to = { .users = users,
+		.maps_certificates = c->tls.verify_and_map,
+		.has_certificate_users = conf_has_certificate_users(s->host.conf) };
 	struct buf why = { 0 };
 	for (size_t i = 0; i < c->user_count; i++)
 		users[to.user_count++] = (struct auth_user_conf) { .user = slice_of_str(c->users[i].name),
@@ -29,7 +31,8 @@ void accept_configure_users(struct leafs *s)
 	if (c->user || c->nkey)
 		users[to.user_count++] = (struct auth_user_conf) { .user = slice_of_str(c->user ? c->user : c->nkey),
 			.password = slice_of_str(c->password),
-			.is_nkey = !c->user };
+			.is_nkey = !c->user,
+			.is_single = true };
 	enum err e = auth_configure(&s->users, &to, &why);
 	ASSERT(e == OK); /* conf has checked the names */
 	buf_deinit(&why);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "auth_internal.h"
 #include "jobs.h"
+#include "thebes/auth_requests.h"
+#include "thebes/auth_resume.h"
 
 #define HASH "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW" /* of "secret", cost 4 */
 
@@ -348,6 +350,168 @@ static void isolation(void **state)
 	auth_deinit(&w.auth);
 }
 
+/* ---- users of certificates ---- */
+
+#define DEVICE "CN=device"
+enum { MAPS_NATS = 1, MAPS_WEBSOCKET = 2, MAPS_MQTT = 4, MAPS_LEAF = 8, MQTT_HAS_GUEST = 16, HAS_CALLOUT = 32 };
+
+static struct auth_conf conf_of_ports(unsigned ports)
+{
+	static const struct auth_user_conf users[] = { { .user = SLICE(DEVICE) }, { .user = SLICE("guest") },
+		{ .user = SLICE("ann"), .password = SLICE("pw") } };
+	static const struct slice service[] = { SLICE(DEVICE) };
+	struct auth_conf c = { .users = users,
+		.user_count = COUNT_OF(users),
+		.has_memphis_logins = true,
+		.has_certificate_users = ports & (MAPS_NATS | MAPS_WEBSOCKET | MAPS_MQTT | MAPS_LEAF),
+		.maps_certificates = ports & MAPS_NATS,
+		.websocket.maps_certificates = ports & MAPS_WEBSOCKET,
+		.mqtt.maps_certificates = ports & MAPS_MQTT };
+	if (ports & MQTT_HAS_GUEST) c.mqtt.no_auth_user = SLICE("guest");
+	if (ports & HAS_CALLOUT)
+		c.callout = (struct auth_callout_conf) {
+			.issuer = SLICE("issuer"), .account = AUTH_ACCOUNT_GLOBAL, .users = service, .user_count = 1
+		};
+	return c;
+}
+
+static void configure_ports(struct auth *a, unsigned ports)
+{
+	const struct auth_conf c = conf_of_ports(ports);
+	configure(a, &c);
+}
+
+static const struct port_case {
+	unsigned ports;
+	enum auth_connection_type type;
+	const char *user, *pass, *certificate;
+	bool passes;
+} port_cases[] = {
+	{ 0, AUTH_CONNECTION_STANDARD, DEVICE, "", NULL, true },
+	{ 0, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, true },
+	{ MAPS_MQTT, AUTH_CONNECTION_MQTT, DEVICE, "", DEVICE, true },
+	{ MAPS_MQTT, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, false },
+	{ MAPS_MQTT, AUTH_CONNECTION_STANDARD, DEVICE, "", NULL, false },
+	{ MAPS_MQTT, AUTH_CONNECTION_STANDARD, DEVICE "$1", "", NULL, false },
+	{ MAPS_MQTT, AUTH_CONNECTION_STANDARD, DEVICE, "guess", NULL, false },
+	{ MAPS_MQTT, AUTH_CONNECTION_STANDARD, DEVICE, "", DEVICE, false }, /* may be of another authority */
+	{ MAPS_MQTT, AUTH_CONNECTION_STANDARD, "ann", "pw", NULL, true },
+	{ MAPS_MQTT, AUTH_CONNECTION_WEBSOCKET, DEVICE, "", NULL, false },
+	{ MAPS_MQTT, AUTH_CONNECTION_LEAFNODE, DEVICE, "", NULL, false },
+	{ MAPS_MQTT, AUTH_CONNECTION_LEAFNODE_WS, DEVICE, "", DEVICE, false },
+	{ MAPS_MQTT | HAS_CALLOUT, AUTH_CONNECTION_MQTT, DEVICE, "", DEVICE, true },
+	{ MAPS_MQTT | HAS_CALLOUT, AUTH_CONNECTION_STANDARD, DEVICE, "", NULL, false },
+	{ MAPS_NATS, AUTH_CONNECTION_STANDARD, DEVICE, "", DEVICE, true },
+	{ MAPS_NATS, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, false },
+	{ MAPS_NATS, AUTH_CONNECTION_MQTT_WS, DEVICE, "", NULL, false },
+	{ MAPS_NATS, AUTH_CONNECTION_WEBSOCKET, DEVICE, "", NULL, false },
+	{ MAPS_NATS | MAPS_MQTT, AUTH_CONNECTION_MQTT_WS, DEVICE, "", "CN=other", false },
+	{ MAPS_NATS | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT, "", "", NULL, true },
+	{ MAPS_NATS | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT, "guest", "", NULL, true },
+	{ MAPS_NATS | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, false },
+	{ MAPS_NATS | MQTT_HAS_GUEST, AUTH_CONNECTION_WEBSOCKET, "guest", "", NULL, false },
+	{ MAPS_WEBSOCKET, AUTH_CONNECTION_WEBSOCKET, DEVICE, "", DEVICE, true },
+	{ MAPS_WEBSOCKET, AUTH_CONNECTION_STANDARD, DEVICE, "", DEVICE, false },
+	{ MAPS_WEBSOCKET, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, false },
+	{ MAPS_WEBSOCKET, AUTH_CONNECTION_LEAFNODE_WS, DEVICE, "", DEVICE, true },
+	{ MAPS_WEBSOCKET, AUTH_CONNECTION_LEAFNODE_WS, DEVICE, "", "CN=other", false },
+	{ MAPS_WEBSOCKET | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT_WS, DEVICE, "", DEVICE, true },
+	{ MAPS_WEBSOCKET | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT_WS, DEVICE, "", "CN=other", false },
+	{ MAPS_LEAF, AUTH_CONNECTION_STANDARD, DEVICE, "", NULL, false },
+	{ MAPS_LEAF, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, false },
+};
+
+static struct auth_credentials credentials_of_case(const struct port_case *c)
+{
+	return (struct auth_credentials) { .user = slice_of_str(c->user),
+		.pass = slice_of_str(c->pass),
+		.certificate = c->certificate ? slice_of(c->certificate, strlen(c->certificate) + 1) : SLICE_NULL,
+		.connection_type = c->type };
+}
+
+static void a_user_without_a_secret_needs_its_certificate_at_every_port(void **state)
+{
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(port_cases); i++) {
+		const struct auth_conf conf = conf_of_ports(port_cases[i].ports);
+		const struct auth_credentials who = credentials_of_case(&port_cases[i]);
+		struct world w;
+		struct visitor x = { 0 };
+		world_open(&w, &conf);
+		if (auth_login(&w.auth, &x.login, &who, &x.session) != (port_cases[i].passes ? AUTH_PASS : AUTH_DENIED))
+			fail_msg("case %zu", i);
+		auth_session_close(&x.session);
+		auth_deinit(&w.auth);
+	}
+}
+
+/* The first configuration has no users, or has them without a map. */
+static void a_reload_that_adds_a_map_decides_like_a_login(void **state)
+{
+	(void)state;
+	for (size_t i = 0; i < 2 * COUNT_OF(port_cases); i++) {
+		const struct port_case *c = &port_cases[i / 2];
+		const struct auth_conf first =
+			i % 2 ? conf_of_ports(c->ports & MQTT_HAS_GUEST) : (struct auth_conf) { 0 };
+		const struct auth_credentials who = credentials_of_case(c);
+		struct world w;
+		struct visitor x = { 0 };
+		world_open(&w, &first);
+		(void)auth_login(&w.auth, &x.login, &who, &x.session);
+		configure_ports(&w.auth, c->ports);
+		if (auth_session_renew(&w.auth, &x.session, &who) != c->passes)
+			fail_msg("case %zu, first %zu", i / 2, i % 2);
+		auth_session_close(&x.session);
+		auth_deinit(&w.auth);
+	}
+}
+
+static void a_map_ends_tokens_and_copies_without_a_certificate_but_no_stored_work(void **state)
+{
+	(void)state;
+	const struct auth_credentials by_name = { .user = SLICE(DEVICE) };
+	const struct auth_credentials by_certificate = { .certificate = SLICE(DEVICE "\0"),
+		.connection_type = AUTH_CONNECTION_MQTT };
+	struct auth_session of_name, of_token, of_certificate, of_work;
+	struct visitor x = { 0 };
+	struct world w;
+	world_open(&w, &(struct auth_conf) { 0 });
+	configure_ports(&w.auth, 0);
+	assert_int_equal(auth_login(&w.auth, &x.login, &by_name, &x.session), AUTH_PASS);
+	auth_session_copy(&of_name, &x.session);
+	auth_session_close(&x.session);
+	assert_int_equal(auth_session_resume(&w.auth, AUTH_BY_NAME, SLICE(DEVICE), &of_token), AUTH_PASS);
+
+	configure_ports(&w.auth, MAPS_MQTT);
+	assert_false(auth_session_renew_copy(&of_name));
+	assert_false(auth_session_renew_copy(&of_token));
+	auth_session_release(&of_name);
+	auth_session_release(&of_token);
+	assert_int_equal(auth_session_resume(&w.auth, AUTH_BY_NAME, SLICE(DEVICE), &of_token), AUTH_DENIED);
+	assert_int_equal(auth_login(&w.auth, &x.login, &by_certificate, &x.session), AUTH_PASS);
+	auth_session_copy(&of_certificate, &x.session);
+	auth_session_close(&x.session);
+	assert_true(auth_session_of_user(&of_work, w.auth.global, SLICE(DEVICE)));
+
+	configure_ports(&w.auth, MAPS_MQTT);
+	assert_true(auth_session_renew_copy(&of_certificate));
+	assert_true(auth_session_renew_copy(&of_work));
+	auth_session_release(&of_certificate);
+	auth_session_release(&of_work);
+	auth_deinit(&w.auth);
+}
+
+static void a_single_user_needs_no_certificate(void **state)
+{
+	(void)state;
+	struct world w;
+	struct visitor x = { 0 };
+	world_open(&w, &(struct auth_conf) { .user = SLICE("me"), .has_certificate_users = true });
+	assert_int_equal(visitor_login(&x, &w.auth, "me", "", ""), AUTH_PASS);
+	auth_session_close(&x.session);
+	auth_deinit(&w.auth);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -358,6 +522,10 @@ int main(void)
 		cmocka_unit_test(sessions_move_to_the_new_policy),
 		cmocka_unit_test(reload_during_check),
 		cmocka_unit_test(isolation),
+		cmocka_unit_test(a_user_without_a_secret_needs_its_certificate_at_every_port),
+		cmocka_unit_test(a_reload_that_adds_a_map_decides_like_a_login),
+		cmocka_unit_test(a_map_ends_tokens_and_copies_without_a_certificate_but_no_stored_work),
+		cmocka_unit_test(a_single_user_needs_no_certificate),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

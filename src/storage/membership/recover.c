@@ -13,6 +13,7 @@
 #include "survey.h"
 
 #include "thebes/js_json.h"
+#include "thebes/loss_json.h"
 
 enum { RECOVERIES_MAX = 32 }; /* that one request starts */
 
@@ -232,15 +233,7 @@ static void loss_print(struct buf *b, const struct replica_report *best)
 	json_put_u64(b, "last_seq", u64_max(best->last_seq, loss.last_seq));
 	if (best->flags & REPLICA_UNINSPECTED) json_put_bool(b, "checking", true);
 	if (!is_known || !(loss.count || best->flags & REPLICA_DAMAGED)) return;
-	json_put_u64(b, "lost", loss.count);
-	json_begin_array(b, "lost_ranges");
-	for (unsigned i = 0; i < loss.range_count; i++) {
-		json_begin_object(b, NULL);
-		json_put_u64(b, "first", loss.ranges[i].first);
-		json_put_u64(b, "last", loss.ranges[i].last);
-		json_end_object(b);
-	}
-	json_end_array(b);
+	group_loss_json_print(b, &loss);
 }
 
 static void removed_names_print(struct buf *b, struct slice names)

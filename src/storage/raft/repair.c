@@ -109,10 +109,14 @@ static void repair_fail(struct repair *p, const char *why)
 
 static void repair_fail_for_loss(struct repair *p)
 {
+	const struct group *g = p->op.g;
 	struct buf why = { 0 };
 	buf_append_str(&why, "no replica in reach has the messages with the sequences ");
 	group_loss_print(&why, salvage_loss(p->salvage));
-	buf_append_str(&why, ". If it has no leader while all nodes are up, run: thebes cluster recover");
+	if (g->ops->remedy) {
+		buf_append_str(&why, ". If it has no leader while all nodes are up, run: ");
+		g->ops->remedy(g->owner, &why);
+	}
 	repair_fail(p, buf_str(&why));
 	buf_deinit(&why);
 }

@@ -223,12 +223,8 @@ static void check_repair(struct checkup *k, const struct walk_item *item)
 	buf_printf(
 		&f.summary, " is damaged on node %s, and no other replica can repair it", k->walk.monitor->server_name);
 	buf_append_str(&f.remedy, "start the nodes that are down; if all are up, ");
-	if (print_missing(&f, g)) {
-		buf_append_str(&f.remedy, "and none has a version before 0.4.1, ");
-		print_command(&f, "station recover", "");
-	} else {
-		buf_append_str(&f.remedy, "`thebes cluster recover`");
-	}
+	if (print_missing(&f, g)) buf_append_str(&f.remedy, "and none has a version before 0.4.1, ");
+	print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost");
 	json_put_str(&f.details, "reason", failure);
 	checkup_add(k, &f);

@@ -46,6 +46,7 @@ target_link_libraries(thebes_node_sim PUBLIC thebes_sim_store thebes_node PRIVAT
 add_executable(node_sim node/node_sim.c node/node_recover.c)
 target_link_libraries(node_sim PRIVATE thebes_sim_batch thebes_node_sim thebes_warnings)
 thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(sim_compaction SOURCES test_compaction.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)

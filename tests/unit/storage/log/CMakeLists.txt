@@ -9,7 +9,7 @@ if(CMAKE_CROSSCOMPILING)
 	target_compile_definitions(unit_log_state_damage PRIVATE IS_EMULATED)
 endif()
 thebes_test(unit_log_state_child SOURCES test_state_child.c MODULES log PRIVATE_OF log)
-foreach(part log identity block meta entry_locations start place ring torn vanished state_copy directories journal checkpoint compact read install check erase shrink zero)
+foreach(part log identity block meta entry_locations start place ring torn vanished state_copy directories journal checkpoint compact read missing install check erase shrink zero)
 	thebes_test(unit_log_${part} SOURCES test_${part}.c MODULES log io PRIVATE_OF log)
 endforeach()
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.

@@ -177,6 +177,61 @@ static void live_segments_are_not_rewritten(void **state)
 	fixture_end(&f);
 }
 
+/* ---- wrong estimates ---- */
+
+struct misjudging_owner {
+	struct owner owner; /* first: the log gets its address */
+	uint64_t estimate_count, question_count;
+};
+
+static void nothing_seems_alive(void *arg, const struct log_span *span, struct log_live *out)
+{
+	(void)span;
+	((struct misjudging_owner *)arg)->estimate_count++;
+	*out = (struct log_live) { 0 };
+}
+
+static bool counted_is_dead(void *arg, const struct entry_head *e, uint64_t before)
+{
+	((struct misjudging_owner *)arg)->question_count++;
+	return owner_is_dead(arg, e, before);
+}
+
+/* Runs at least one pass, and until no rewrite is planned. */
+static void pass_run(struct misjudging_owner *o)
+{
+	struct checkpoints *t = &o->owner.f->log->checkpoints;
+	struct nap n = { .timer.fire = nap_end, .f = o->owner.f };
+	t->compact.repeats_pass = true;
+	checkpoints_step(o->owner.f->log);
+	while (t->compact.repeats_pass || t->compact.is_passing || t->rewrite) {
+		io_timer_start(n.f->io, &n.timer, MILLIS(1));
+		io_uv_run(n.f->io);
+		io_timer_stop(n.f->io, &n.timer);
+	}
+}
+
+static void an_estimate_of_zero_drops_nothing_and_causes_no_endless_reading(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct misjudging_owner o = { 0 };
+	struct log_group_ops ops = owner_ops;
+	begin(&f, &o.owner, 10);
+	ops.live = nothing_seems_alive;
+	ops.entry_is_dead = counted_is_dead;
+	log_group_detach(o.owner.g);
+	log_group_attach(o.owner.g, &ops, &o);
+	for (unsigned i = 0; i < 10; i++) pass_run(&o);
+	assert_true(o.question_count > 0);
+	o.estimate_count = o.question_count = 0;
+	for (unsigned i = 0; i < 3; i++) pass_run(&o);
+	assert_true(o.estimate_count > 0 && o.question_count == 0);
+	checkpoints(&f);
+	check_living(&f, &o.owner, 100);
+	fixture_end(&f);
+}
+
 /* ---- batches ---- */
 
 enum { BATCH = 20 };
@@ -313,6 +368,7 @@ int main(void)
 		cmocka_unit_test(small_neighbours_become_one),
 		cmocka_unit_test(a_start_begins_with_it),
 		cmocka_unit_test(live_segments_are_not_rewritten),
+		cmocka_unit_test(an_estimate_of_zero_drops_nothing_and_causes_no_endless_reading),
 		cmocka_unit_test(dead_records_leave_their_batch),
 		cmocka_unit_test(a_small_ring_does_not_keep_dead_segments),
 	};

@@ -58,7 +58,7 @@ e2e_further_inputs() {
 	monitoring) say monitoring/ "$(modules journey)" ;;
 	mqtt) say tests/e2e/mqtt/{rumqttc,scenarios}/ tests/e2e/hostile/shifted_clock.c ;;
 	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes tests/bench/count ;;
-	storage) say tests/e2e/powercut/ ;;
+	storage) say tests/e2e/powercut/ tests/e2e/stores/missing/ ;;
 	streams) modules api jetstream ;;
 	flows) modules local ;;
 	esac

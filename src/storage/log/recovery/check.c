@@ -5,7 +5,7 @@
  *
  *   lock ─> identity copies ─> slots ─> state store ─> journal replayed into a temporary log ─> segments ─> findings
  *
- * Therefore it reports a group as damaged exactly when a start would put the group in doubt. It also reports the
+ * Therefore it reports a group as damaged if a start would put the group in doubt. It also reports the
  * places of the damage, and the messages that are in an owner's index and in no entry (check_index.h). */
 #include <stdio.h>
 #include <stdlib.h>

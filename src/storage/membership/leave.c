@@ -49,7 +49,7 @@ static bool replica_has_data(const struct log_group *lg)
 	struct log_group_info info;
 	if (!lg) return false;
 	log_group_info(lg, &info);
-	return !raft_is_vacant(lg) && (info.conf.n || info.last_index);
+	return !raft_is_vacant(lg) && (info.conf.n || info.last_readable_index);
 }
 
 static void leave_enter(struct leave *l, enum leave_phase to)

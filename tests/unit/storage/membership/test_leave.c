@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A store leaves its cluster although the unapplied entries of a stream fill its journal. */
+/* A store leaves its cluster although the unapplied entries of a stream fill its journal, but not with a damaged replica. */
 #include "check.h"
 
 #include "sim/sim.h"
@@ -123,21 +123,24 @@ static uint64_t row_add(struct bed *b, unsigned number)
 	return b->req.group;
 }
 
+static void message_append(struct log_group *lg, uint64_t seq, struct slice payload)
+{
+	struct buf body = { 0 };
+	batch_begin(&body);
+	batch_add(&body,
+		&(struct record) { .kind = MESSAGE_KIND, .seq = seq, .subject = SLICE("s"), .payload = payload });
+	batch_end(&body, seq);
+	log_append(lg, NULL, &(struct log_entry) { ENTRY_COMMAND, 1, buf_slice(&body) }, 1);
+	buf_deinit(&body);
+}
+
 /* Appends until the journal refuses ordinary records also after its checkpoints. Returns the last sequence. */
 static uint64_t journal_fill(struct bed *b, struct log_group *lg)
 {
 	static const uint8_t payload[1000];
 	uint64_t seq = 0;
 	while (log_admit(b->log, LOG_ADMIT_FREES, 0) == OK) {
-		struct buf body = { 0 };
-		batch_begin(&body);
-		batch_add(&body, &(struct record) { .kind = MESSAGE_KIND,
-					 .seq = ++seq,
-					 .subject = SLICE("s"),
-					 .payload = slice_of(payload, sizeof payload) });
-		batch_end(&body, seq);
-		log_append(lg, NULL, &(struct log_entry) { ENTRY_COMMAND, 1, buf_slice(&body) }, 1);
-		buf_deinit(&body);
+		message_append(lg, ++seq, slice_of(payload, sizeof payload));
 		if (log_admit(b->log, LOG_ADMIT_FREES, 0) != OK) bed_flush(b);
 	}
 	return seq;
@@ -192,8 +195,56 @@ static void store_with_a_full_journal_leaves(void **state)
 	sim_free(b.sim);
 }
 
+static void leave_refused(void *arg, const char *why)
+{
+	assert_non_null(strstr(why, "replicas in the store are damaged"));
+	on_done(arg);
+}
+
+static void first_slot_damage(struct bed *b, struct slice text)
+{
+	static const char path[] = "store/journal/00";
+	static uint8_t slot[SLOT_BYTES];
+	size_t got;
+	assert_int_equal(sim_disk_read(b->node, path, 0, slot, sizeof slot, true, &got), OK);
+	const uint8_t *found = memmem(slot, got, text.p, text.n);
+	assert_non_null(found);
+	assert_int_equal(sim_disk_flip(b->node, path, (uint64_t)(found - slot), 0), OK);
+}
+
+/* The replica has neither a configuration nor a last entry, like one that has never received anything. */
+static void replica_without_its_first_entry_is_not_dropped(void **state)
+{
+	static const uint8_t cluster[16] = "a cluster";
+	struct bed b = { .sim = sim_new(7) };
+	struct log_group *lg;
+	(void)state;
+	b.node = sim_node_new(b.sim);
+	diag_init(&b.diag, DIAG_FATAL, on_line, NULL);
+	store_open(&b);
+	assert_int_equal(log_group_create(b.log, row_add(&b, 0), SLICE_NULL, NULL, &lg), OK);
+	log_vote(lg, 1, 0, NULL);
+	bed_flush(&b);
+	for (uint64_t seq = 1; seq <= 3; seq++) {
+		message_append(lg, seq, seq == 1 ? SLICE("the first message") : SLICE("another"));
+		bed_flush(&b);
+	}
+	assert_int_equal(log_replace_cluster(b.log, cluster), OK);
+	store_close(&b);
+	first_slot_damage(&b, SLICE("the first message"));
+
+	const struct leave_options options = { "store", &state_sim, true, on_stream, leave_refused, &b, NULL, NULL };
+	bed_boot(&b);
+	operator_leave(b.io, &b.diag, &options);
+	bed_wait(&b);
+	sim_node_crash(b.node, SIM_KILL);
+	diag_deinit(&b.diag);
+	sim_free(b.sim);
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(store_with_a_full_journal_leaves) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(store_with_a_full_journal_leaves),
+		cmocka_unit_test(replica_without_its_first_entry_is_not_dropped) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

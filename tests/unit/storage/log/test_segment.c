@@ -266,7 +266,7 @@ static void rewriting_damage_is_refused(void **state)
 static void infos_are_checked(void **state)
 {
 	(void)state;
-	struct segment_info s = { 10, 20, 64 + 64 * 3, 99, SEGMENT_SEALED, 3, 100, 4, 2 }, got;
+	struct segment_info s = { 10, 20, 64 + 64 * 3, 99, SEGMENT_SEALED, 3, 100, 4, 2, 0 }, got;
 	uint8_t bytes[SEGMENT_INFO_BYTES];
 	segment_info_encode(&s, bytes);
 	assert_int_equal(segment_info_decode(bytes, &got), OK);

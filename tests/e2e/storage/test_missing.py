@@ -131,7 +131,8 @@ async def test_replicas_repair_each_other_and_only_the_rest_is_lost(make_server,
     await all_current(nc, "saved")
     until(lambda: all("lacks messages" in (trouble(node) or "") for node in three), "the failed repairs", seconds=120)
     code, out, _ = await run(three[1], "doctor")
-    assert code != 0 and "it lacks" in out and "thebes station recover jobs" in out, out
+    assert code != 0 and "that node lacks" in out and "thebes station recover jobs" in out, out
+    assert "cluster recover" not in out, out
 
     await accept_loss(three[0], "jobs$1", lost)
     three.ready()

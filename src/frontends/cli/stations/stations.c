@@ -126,7 +126,7 @@ void station_warn_unavailable(const struct options *o, json_t *list)
 {
 	json_t *names = json_object_get(list, "unavailable");
 	for (size_t i = 0; i < json_array_size(names); i++)
-		cli_warn(o, "stream %s has no leader, so its messages and groups are not counted: run thebes doctor",
+		cli_warn(o, "stream %s has no leader, so its counts are missing or may be old: run thebes doctor",
 			json_string_value(json_array_get(names, i)));
 }
 

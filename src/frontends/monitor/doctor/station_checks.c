@@ -170,6 +170,13 @@ static void check_retention(
 
 /* ---- streams ---- */
 
+/* Returns NULL unless this node's replica is damaged, and the others could not repair it. */
+static const char *repair_failure(const struct walk_item *item)
+{
+	const struct group *g = stream_group(station_stream(item->station));
+	return g && !item->stream->doubt ? group_repair_failure(g) : NULL;
+}
+
 static void check_leader(struct checkup *k, const struct walk_item *item)
 {
 	struct finding f;
@@ -177,6 +184,11 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 	f.is_critical = true;
 	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " has no leader: it neither stores nor delivers messages");
+	if (repair_failure(item)) {
+		buf_append_str(&f.remedy, "see its finding stream_damaged");
+		checkup_add(k, &f);
+		return;
+	}
 	buf_append_str(&f.remedy,
 		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows "
 		"as offline. ");
@@ -188,11 +200,11 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 }
 
 /* Names the missing messages that the replica has found. Returns false if there are none. */
-static bool print_missing(struct finding *f, const struct group *g)
+static bool print_missing(struct finding *f, const struct walk_item *item, const char *who)
 {
-	const struct group_loss loss = log_missing_loss(group_log(g));
+	const struct group_loss loss = log_missing_loss(group_log(stream_group(station_stream(item->station))));
 	if (loss.count == 0) return false;
-	buf_append_str(&f->summary, ": it lacks ");
+	buf_printf(&f->summary, ": %s lacks ", who);
 	group_loss_print_short(&f->summary, &loss);
 	group_loss_json_print(&f->details, &loss);
 	return true;
@@ -205,7 +217,7 @@ static void check_damage(struct checkup *k, const struct walk_item *item)
 	f.is_critical = true;
 	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " is damaged, and can only be read");
-	(void)print_missing(&f, stream_group(station_stream(item->station)));
+	(void)print_missing(&f, item, "it");
 	print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
 	json_put_str(&f.details, "reason", item->stream->doubt);
@@ -214,8 +226,7 @@ static void check_damage(struct checkup *k, const struct walk_item *item)
 
 static void check_repair(struct checkup *k, const struct walk_item *item)
 {
-	const struct group *g = stream_group(station_stream(item->station));
-	const char *failure = g && !item->stream->doubt ? group_repair_failure(g) : NULL;
+	const char *failure = repair_failure(item);
 	struct finding f;
 	if (!failure || !finding_init(&f, k, CHECK_stream_damaged, item)) return;
 	f.is_critical = true;
@@ -223,9 +234,11 @@ static void check_repair(struct checkup *k, const struct walk_item *item)
 	buf_printf(
 		&f.summary, " is damaged on node %s, and no other replica can repair it", k->walk.monitor->server_name);
 	buf_append_str(&f.remedy, "start the nodes that are down; if all are up, ");
-	if (print_missing(&f, g)) buf_append_str(&f.remedy, "and none has a version before 0.4.1, ");
+	bool is_missing = print_missing(&f, item, "that node");
+	if (is_missing) buf_append_str(&f.remedy, "and none has a version before 0.4.1, ");
 	print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost");
+	if (is_missing) buf_append_str(&f.remedy, ", which may be less");
 	json_put_str(&f.details, "reason", failure);
 	checkup_add(k, &f);
 }

@@ -46,7 +46,8 @@ static void expect_readable(uint64_t first, uint64_t step, unsigned count)
 	char body[40];
 	for (unsigned restarts = 0; restarts < 2; restarts++) {
 		for (unsigned i = 0; i < count; i++) {
-			(void)snprintf(body, sizeof body, "{\"seq\":%llu}", (unsigned long long)(first + i * step));
+			const unsigned long long seq = first + i * step;
+			(void)snprintf(body, sizeof body, "{\"seq\":%llu}", seq);
 			bed_ask_for(&bed, GET, body, "\"message\":");
 		}
 		bed_restart(&bed);

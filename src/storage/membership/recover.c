@@ -403,6 +403,26 @@ static bool stream_survivor_choose(const struct survey *s, struct surveyed_group
 	return true;
 }
 
+/* Returns false, with the reason, if the stream cannot be recovered. */
+static bool stream_judge_leaderless(const struct survey *s, struct surveyed_group group,
+	const struct replica_report *best, struct stream_recovery *r, struct buf *text)
+{
+	const enum verdict verdict = group_judge(group, best);
+	if (verdict != GROUP_CAN_ELECT && !survey_has_all_nodes(s, text)) return false;
+	if (verdict == GROUP_CAN_ELECT || verdict == GROUP_IS_BUSY) {
+		buf_append_str(text, "its replicas are still starting, or electing a leader: try again");
+		return true;
+	}
+	if (verdict == GROUP_IS_REPAIRING) {
+		r->verdict = STREAM_VERDICT_WORKING;
+		return true;
+	}
+	if (verdict != GROUP_IS_STOPPED) return stream_survivor_choose(s, group, best, r, text);
+	buf_printf(text, "its replica on node %s is stopped: see the log of that node",
+		replica_node_name(s->membership, group_replica_with(group, REPLICA_STOPPED)));
+	return false;
+}
+
 static enum err stream_survey_conclude(const struct survey *s, struct buf *text)
 {
 	const struct membership *m = s->membership;
@@ -421,17 +441,7 @@ static enum err stream_survey_conclude(const struct survey *s, struct buf *text)
 	} else if (verdict == GROUP_CAN_ELECT && leader && !(leader->flags & REPLICA_DAMAGED)) {
 		r->verdict = STREAM_VERDICT_IN_SERVICE;
 		service_describe(m, group, leader, text);
-	} else if (verdict != GROUP_CAN_ELECT && !survey_has_all_nodes(s, text)) {
-		return ERR_INVALID;
-	} else if (verdict == GROUP_CAN_ELECT || verdict == GROUP_IS_BUSY) {
-		buf_append_str(text, "its replicas are still starting, or electing a leader: try again");
-	} else if (verdict == GROUP_IS_REPAIRING) {
-		r->verdict = STREAM_VERDICT_WORKING;
-	} else if (verdict == GROUP_IS_STOPPED) {
-		buf_printf(text, "its replica on node %s is stopped: see the log of that node",
-			replica_node_name(m, group_replica_with(group, REPLICA_STOPPED)));
-		return ERR_INVALID;
-	} else if (!stream_survivor_choose(s, group, best, r, text)) {
+	} else if (!stream_judge_leaderless(s, group, best, r, text)) {
 		return ERR_INVALID;
 	}
 	return OK;

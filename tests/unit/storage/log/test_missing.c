@@ -38,7 +38,7 @@ static void begin(struct fixture *f, struct indexed_owner *o, struct group_seqs 
 {
 	struct waiter w;
 	fixture_init(f);
-	f->options.segment_bytes_max = 16 * 1024;
+	f->options.segment_bytes_max = 16 * KIB;
 	f->is_quiet = true;
 	fixture_open(f);
 	*o = (struct indexed_owner) { .ops = owner_ops, .dropped = dropped, .indexed_from = 1 };
@@ -49,7 +49,7 @@ static void begin(struct fixture *f, struct indexed_owner *o, struct group_seqs 
 	log_group_detach(o->owner.g);
 	log_group_attach(o->owner.g, &o->ops, o);
 	for (unsigned i = 0; i < ENTRIES / 10; i++) {
-		wait_admitted(f, LOG_ADMIT_GROWS, 10 * 1400);
+		wait_admitted(f, LOG_ADMIT_GROWS, 14000);
 		owner_append_now(&o->owner, 10, ENTRY_BYTES);
 		owner_apply(&o->owner);
 	}

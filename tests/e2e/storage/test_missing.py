@@ -69,16 +69,18 @@ async def has_exactly(nc, stream, seqs):
 
 
 async def workers_go_on(nc, waiting):
-    """The group gets the jobs that it has not seen, and a new one. Only those that are left wait for their retry."""
+    """The group gets the jobs that it has not seen, and a new one. The others that are left are retried or still wait, depending on the clock."""
     js = nc.jetstream(timeout=60)
     subject = (await js.stream_info("jobs$1")).config.subjects[0].replace(">", "final")
     new = (await js.publish(subject, b"new")).seq
     sub = await js.pull_subscribe_bind("workers", "jobs$1")
-    for seq in [*waiting[-3:], new]:
+    first, retried = [], []
+    while new not in first:
         (job,) = await sub.fetch(1, timeout=60)
-        assert job.metadata.sequence.stream == seq
+        (first if job.metadata.num_delivered == 1 else retried).append(job.metadata.sequence.stream)
         await job.ack_sync(timeout=60)
-    assert (await js.consumer_info("jobs$1", "workers")).num_ack_pending == len(waiting) - 3
+    assert first == [*waiting[-3:], new] and set(retried) <= set(waiting[:-3])
+    assert (await js.consumer_info("jobs$1", "workers")).num_ack_pending == len(waiting) - 3 - len(retried)
 
 
 async def test_a_single_node_names_what_is_gone_and_goes_on_without_it(make_server, connect, tmp_path):

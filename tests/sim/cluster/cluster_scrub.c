@@ -69,6 +69,18 @@ static bool lacks_clean_passes(struct world *w, struct buf *what)
 	return what->n > 0;
 }
 
+/* The others repair a dropped message too, so only the finding shows it (S29). Use this only after damage to segments: a
+ * checkpoint leaves out a damaged entry of the journal, which gives the same finding. */
+static bool lacks_healing_without_drops(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct node *n = machine_node(&w->machines[i]);
+		const char *finding = n && n->jetstream.log ? log_scrub_status(n->jetstream.log).finding : "";
+		if (strstr(finding, "in no segment")) world_violated(w, "DROPPED: n%u: %s", i, finding);
+	}
+	return lacks_clean_passes(w, what);
+}
+
 static void world_await_healing(struct world *w)
 {
 	w->decayed_ns = sim_now_ns(w->sim);
@@ -86,7 +98,7 @@ static void message_text(const struct world *w, uint64_t seq, char text[32])
  * The last messages are often in one entry. */
 static void every_replica_decays(struct world *w)
 {
-	bool is_in_journal = sim_chance(w->sim, PPM / 2);
+	bool is_in_journal = sim_chance(w->sim, PPM / 2), has_hit_journal = false;
 	char texts[MACHINES_MAX][32];
 	world_run(w, SECONDS(4), false);
 	w->is_ending = true;
@@ -102,8 +114,10 @@ static void every_replica_decays(struct world *w)
 		if (i == 0 && !is_in_journal && sim_chance(w->sim, PPM / 2))
 			(void)text_visit(m, texts[i], ".seg", TEXT_FLIP_HEAD);
 		bool is_in_segment = text_visit(m, texts[i], ".seg", TEXT_FLIP);
-		if (!is_in_segment && text_visit(m, texts[i], "/journal/", TEXT_FLIP))
+		if (!is_in_segment && text_visit(m, texts[i], "/journal/", TEXT_FLIP)) {
 			sim_count(w->sim, "decay in a journal");
+			has_hit_journal = true;
+		}
 		sim_count(w->sim, "decayed message");
 	}
 	w->is_ending = is_in_journal;
@@ -113,7 +127,8 @@ static void every_replica_decays(struct world *w)
 			if (sim_chance(w->sim, PPM / 2)) machine_switch_off(&w->machines[i]);
 		faults_heal(w);
 	}
-	world_await_healing(w);
+	w->decayed_ns = sim_now_ns(w->sim);
+	world_await(w, true, has_hit_journal ? lacks_clean_passes : lacks_healing_without_drops);
 	for (unsigned i = 0; i < w->machine_count; i++)
 		if (!text_visit(&w->machines[i], texts[i], ".seg", TEXT_COUNT))
 			world_violated(w, "UNHEALED: n%u has no intact copy of its damaged message", i);

@@ -101,6 +101,7 @@ struct raft_groups {
 	size_t in_flight_bytes;
 	uint64_t refused_frame_logged_ms;
 	unsigned group_count, snapshot_send_count, salvage_count;
+	unsigned lacking_space_count; /* replicas with group_status.lacks_space */
 	bool muted, closing, dead;
 	void (*closed)(void *arg);
 	void *closed_arg;
@@ -194,6 +195,11 @@ struct group_ops {
 	/* Appends the command that shows the loss to an operator, for log lines about damage. May be NULL. */
 	void (*remedy)(void *owner, struct buf *command);
 	void (*accepted)(void *owner, uint64_t index, uint64_t seq_bound, struct state_batch *batch);
+	/* Both or none (S30). The first selects a few values of the stored state, which the leader sends before a snapshot. The
+	 * second gets them as a batch, in the receiver, whose state is that of `applied`. It may add changes to the state that is
+	 * installed. It returns true if the receiver may keep its entries. */
+	bool (*is_summary_key)(struct slice key);
+	bool (*compare_summary)(void *owner, struct slice values, uint64_t applied, struct state_batch *changes);
 	/* Followers learn of each commit at once, not with the next entry or heartbeat. */
 	bool announces_commits;
 	/* A replica that is made without members begins with a snapshot, never with entry 1. */
@@ -395,11 +401,13 @@ enum group_state {
 };
 struct group_status {
 	enum group_state state;
-	bool leading;       /* owner.lead(true) holds */
-	bool is_quiesced;   /* gets no ticks until something happens */
-	bool in_doubt;      /* S7 */
-	bool installing;    /* receives a snapshot from a peer (S19) */
-	bool has_caught_up; /* it has applied everything that was committed before it was opened */
+	bool leading;     /* owner.lead(true) holds */
+	bool is_quiesced; /* gets no ticks until something happens */
+	bool in_doubt;    /* S7 */
+	bool installing;  /* receives a snapshot from a peer (S19) */
+	/* it has applied everything that was committed before it was opened, or before its last snapshot began */
+	bool has_caught_up;
+	bool lacks_space;   /* it needs a snapshot, and the last one did not fit on the disk */
 	bool is_vacant;     /* see group_vacate */
 	bool is_sole_voter; /* in the committed or in the latest configuration */
 	bool can_grant_votes, can_campaign;

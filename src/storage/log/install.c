@@ -3,13 +3,15 @@
  * an operator accepts a loss on a single node, from the readable part of the group itself (src/storage/raft/accept_loss.c).
  * Both are written to the directory of a new generation, and take effect with one record of the journal.
  *
- *   begin ──> entries, state … (checkpoint lane, chunk by chunk) ──> commit: files synced
+ *   begin ──> keep: a checkpoint seals the group's segments, if the new generation continues them (kept_segments.c)
+ *        ──> entries, state … (checkpoint lane, chunk by chunk) ──> commit: files synced
  *        ──> INSTALL in the journal: the install takes effect
  *        ──> the next checkpoint moves the state into the state store ──> done
  *
  * A crash before INSTALL leaves an orphaned directory. After a crash that follows INSTALL, the next start finishes the
  * install (recover_installs.c). `done` waits for the checkpoint, so that the owner finds the installed state in
  * log_state. */
+#include "kept_segments.h"
 #include "log_internal.h"
 
 struct log_install {
@@ -18,7 +20,10 @@ struct log_install {
 	struct log_group *g;         /* borrowed; NULL once the group was deleted or the install given up */
 	struct log_install_req *req; /* borrowed while a request is in progress */
 	bool is_working, is_aborted, is_recorded;
-	bool is_waiting; /* the files are durable; INSTALL waits for space in the journal */
+	bool is_waiting;   /* the files are durable; INSTALL waits for space in the journal */
+	uint64_t seals_to; /* log_install_keep waits for the entries up to here; 0: it does not */
+	unsigned seal_checkpoints;
+	struct log_kept kept;
 	struct io_job job;
 	struct pace pace;
 	char *dir; /* owned: used by `place` */
@@ -85,6 +90,12 @@ static void install_run(struct log_install *i, const struct entry_head *h, uint6
 	term_ranges_insert(&i->terms, h->index, h->term);
 }
 
+static uint64_t install_last_index(const struct log_install *i)
+{
+	const struct segment_list *l = &i->writer.list;
+	return l->count ? l->rows[l->count - 1].last_index : i->kept.index;
+}
+
 static void entries_run(struct io_job *job)
 {
 	struct log_install *i = CONTAINER_OF(job, struct log_install, job);
@@ -94,8 +105,7 @@ static void entries_run(struct io_job *job)
 		struct entry_head h;
 		struct slice body, entry = in;
 		enum err e = entry_next(&in, &h, &body);
-		const struct segment_list *l = &i->writer.list;
-		uint64_t last = l->count ? l->rows[l->count - 1].last_index : 0;
+		uint64_t last = install_last_index(i);
 		if (e != OK || h.group != i->place.group || h.index <= last || h.kind == 0 || h.kind >= ENTRY_VOTE) {
 			i->result = ERR_CORRUPT;
 			return;
@@ -149,10 +159,7 @@ static void install_commit_run(struct io_job *job)
 static void install_free(struct log_install *i)
 {
 	list_remove_if_linked(&i->link);
-	if (i->g) {
-		i->g->install = NULL;
-		i->g->is_committing = false;
-	}
+	if (i->g) install_abort_group(i->g);
 	segment_writer_deinit(&i->writer);
 	term_ranges_deinit(&i->terms);
 	io_file_close(i->state);
@@ -206,6 +213,46 @@ enum err log_install_begin(struct log_group *g, struct log_install **out)
 	return OK;
 }
 
+bool log_install_keep(struct log_install *i, struct log_install_req *r)
+{
+	struct log_group *g = i->g;
+	ASSERT(g && !i->req && !i->is_made && !i->is_working && r->done);
+	if (g->applied_index == 0 || !kept_segments_are_worth_it(g)) return false;
+	i->req = r;
+	i->seals_to = g->applied_index;
+	return true;
+}
+
+struct log_kept log_install_kept(const struct log_install *i) { return i->kept; }
+
+/* Requests checkpoints until the segments are sealed; a crowded journal may leave some entries out. Returns true if it has
+ * completed the request. Without space for a checkpoint the install could not take effect either. */
+static bool install_keep_step(struct log_install *i)
+{
+	enum { SEAL_CHECKPOINTS_MAX = 3 };
+	struct log_group *g = i->g;
+	struct log *l = i->log;
+	enum err e = OK;
+	g->needs_seal = !g->doubt && !kept_segments_are_sealed(g, i->seals_to);
+	if (g->needs_seal && (l->is_closing || l->checkpoints.is_stopped)) e = ERR_CLOSED;
+	if (g->needs_seal && io_timer_is_armed(&l->checkpoints.retry)) e = ERR_NO_SPACE;
+	if (g->needs_seal && e == OK && checkpoints_is_busy(l)) return false;
+	if (g->needs_seal && e == OK && i->seal_checkpoints++ < SEAL_CHECKPOINTS_MAX) {
+		log_checkpoint_now(l, NULL);
+		return false;
+	}
+	g->needs_seal = false;
+	if (!g->doubt) i->kept = kept_segments_end(g, i->seals_to);
+	if (i->kept.index) {
+		term_ranges_copy(&i->terms, &g->terms);
+		term_ranges_truncate(&i->terms, i->kept.index + 1);
+	}
+	i->seq_last = i->kept.seq;
+	i->seals_to = 0;
+	install_answer(i, e);
+	return true;
+}
+
 static void install_done(struct io_job *job);
 
 static void install_work(struct log_install *i, struct log_install_req *req, void (*run)(struct io_job *j))
@@ -246,7 +293,7 @@ void log_install_commit(struct log_install *i, uint64_t index, uint64_t term, st
 	install_work(i, r, install_commit_run);
 }
 
-static void install_encode(const struct log_install *i, struct buf *body)
+static void install_encode(const struct log_install *i, const struct segment_list *segments, struct buf *body)
 {
 	struct install_body b = {
 		.generation = i->place.generation,
@@ -257,7 +304,7 @@ static void install_encode(const struct log_install *i, struct buf *body)
 		.state_crc = i->state_crc,
 		.conf = buf_slice(&i->conf),
 	};
-	segment_list_copy(&b.segments, &i->writer.list);
+	segment_list_copy(&b.segments, segments);
 	term_ranges_copy(&b.terms, &i->terms);
 	install_body_encode(&b, body);
 	install_body_deinit(&b);
@@ -273,14 +320,14 @@ static void install_record(struct log_install *i, struct slice body)
 }
 
 /* Replaces the group's content in memory with that of the install, as the INSTALL record does on disk. */
-static void install_switch(struct log_install *i)
+static void install_switch(struct log_install *i, const struct segment_list *segments)
 {
 	struct log_group *g = i->g;
 	struct log *l = i->log;
 	log_group_clear_unapplied(g);
 	l->uncheckpointed_bytes -= g->uncheckpointed_bytes;
 	g->uncheckpointed_bytes = 0;
-	checkpoints_unlink_later(l, g->id, g->generation, journal_last_number(l));
+	checkpoints_unlink_later_replaced(g, segments, journal_last_number(l));
 	checkpoints_forget_group(l, g);
 	g->generation = i->place.generation;
 	g->is_installed = true;
@@ -303,7 +350,9 @@ static void install_switch(struct log_install *i)
 	buf_clear(&g->applied_conf);
 	buf_append_slice(&g->applied_conf, buf_slice(&i->conf));
 	segment_list_deinit(&g->segments);
-	segment_list_copy(&g->segments, &i->writer.list);
+	segment_list_copy(&g->segments, segments);
+	for (uint32_t k = 0; k < segments->count && segments->rows[k].generation; k++)
+		diag_add(l->diag, COUNTER_log_install_kept_bytes, segments->rows[k].bytes);
 	term_ranges_deinit(&g->terms);
 	term_ranges_copy(&g->terms, &i->terms);
 	g->damaged = (struct segment_range) { 0 };
@@ -318,26 +367,33 @@ static void install_switch(struct log_install *i)
 }
 
 /* S8: adds INSTALL to the journal, or waits until a checkpoint has made space. INSTALL may use the reserve, but not
- * the space that is needed to free the next slot. */
-static void install_try(struct log_install *i)
+ * the space that is needed to free the next slot. Returns false if the install has failed. */
+static bool install_try(struct log_install *i)
 {
 	struct buf body = { 0 };
-	install_encode(i, &body);
+	struct segment_list segments = { 0 };
+	if (!kept_segments_list(i->g, i->kept, &segments)) {
+		segment_list_deinit(&segments);
+		install_answer(i, ERR_AGAIN);
+		return false;
+	}
+	for (uint32_t k = 0; k < i->writer.list.count; k++) segment_list_push(&segments, &i->writer.list.rows[k]);
+	install_encode(i, &segments, &body);
 	i->is_waiting = log_admit(i->log, LOG_ADMIT_RESERVED, entry_bytes(body.n)) != OK;
 	if (i->is_waiting) i->log->checkpoints.moves_in_row = 0; /* INSTALL needs the space that checkpoints free */
 	if (i->is_waiting && i->log->is_closing) install_abort_group(i->g);
 	if (!i->is_waiting) {
 		install_record(i, buf_slice(&body));
-		install_switch(i);
+		install_switch(i, &segments);
 	}
+	segment_list_deinit(&segments);
 	buf_deinit(&body);
-	/* The next checkpoint completes the request (install_checkpointed). */
+	return true; /* the next checkpoint completes the request (install_checkpointed) */
 }
 
 static void install_written(struct log_install *i)
 {
-	const struct segment_list *l = &i->writer.list;
-	uint64_t last = l->count ? l->rows[l->count - 1].last_index : 0;
+	uint64_t last = install_last_index(i);
 	if (last > i->index) {
 		install_answer(i, ERR_CORRUPT); /* the last entry is after the index of the state */
 		return;
@@ -346,7 +402,7 @@ static void install_written(struct log_install *i)
 		if (last + 1 < i->index) term_ranges_insert(&i->terms, last + 1, 0);
 		term_ranges_insert(&i->terms, i->index, i->term);
 	}
-	install_try(i);
+	(void)install_try(i);
 }
 
 static bool is_install_error(enum err e)
@@ -389,11 +445,7 @@ void log_install_abort(struct log_install *i)
 	i->req = NULL;
 	if (i->is_working) {
 		i->is_aborted = true;
-		if (i->g) {
-			i->g->install = NULL;
-			i->g->is_committing = false;
-			i->g = NULL;
-		}
+		if (i->g) install_abort_group(i->g);
 		return;
 	}
 	/* A recorded install cannot be aborted: the checkpoint finishes it, and `done` is not called. */
@@ -407,7 +459,7 @@ void install_abort_group(struct log_group *g)
 	if (!i) return;
 	i->g = NULL;
 	g->install = NULL;
-	g->is_committing = false;
+	g->is_committing = g->needs_seal = false;
 }
 
 void install_abandon_all(struct log *l)
@@ -418,16 +470,23 @@ void install_abandon_all(struct log *l)
 	}
 }
 
+/* Returns true if it has completed a request. */
+static bool install_continue(struct log_install *i)
+{
+	if (i->g && i->seals_to) return install_keep_step(i);
+	if (i->g && i->is_waiting && !install_try(i)) return true;
+	/* Requests for deleted groups are completed here, not inside the call that deleted the group. */
+	if (i->g || i->is_working || !i->req) return false;
+	install_answer(i, ERR_CLOSED);
+	return true;
+}
+
 void install_step(struct log *l)
 {
-	LIST_EACH_SAFE (node, &l->installs) {
-		struct log_install *i = CONTAINER_OF(node, struct log_install, link);
-		if (i->g && i->is_waiting) install_try(i);
-		/* Requests for deleted groups are completed here, not inside the call that deleted the group. */
-		if (i->g || i->is_working || !i->req) continue;
-		install_answer(i, ERR_CLOSED);
-		return; /* the callback may have changed the list */
-	}
+	struct list *node = l->installs.next;
+	/* A callback may have changed the list. */
+	while (node != &l->installs)
+		node = install_continue(CONTAINER_OF(node, struct log_install, link)) ? l->installs.next : node->next;
 }
 
 void install_deinit(struct log *l)

@@ -102,6 +102,7 @@ struct log_group {
 	uint32_t installed_state_crc;
 	struct group_replay replay;
 	bool has_marks;       /* the next checkpoint drops or seals segments of the group (compact.c) */
+	bool needs_seal;      /* an install waits until all applied entries are in sealed segments (S30) */
 	bool erase_requested; /* S15: the owner has requested erasing */
 	bool is_erasing;      /* S15: erasing has begun after the request */
 	bool erase_failed;    /* S15: some records could not be erased */

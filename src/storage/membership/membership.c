@@ -230,6 +230,7 @@ void membership_turn_end(struct membership *m)
 				      .is_leaving = membership_is_leaving(m),
 				      .is_full = m->is_full,
 				      .is_hanging = m->is_hanging,
+				      .is_stuck = m->groups->lacking_space_count > 0,
 				      .founders = m->birth.founders,
 				      .catalogue_index = catalogue_index(m->catalogue) });
 	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */

@@ -31,6 +31,10 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 		return "is damaged on this node, and waits for the data of the other replicas; if that lasts, run: "
 		       "thebes cluster recover";
 	if (!relay_leader(m->relay, group)) return "has no leader in reach";
+	if (s.lacks_space)
+		return "cannot catch up on this node, whose disk has no space for what it has missed: make space, or "
+		       "enlarge "
+		       "the disk";
 	if (!s.has_caught_up || s.installing || s.is_vacant) return "is catching up on this node";
 	return should_vote && !status_has_voter(&s, m->self) ? "is being refilled on this node" : NULL;
 }
@@ -104,7 +108,8 @@ static void member_print(
 	const struct peer_node *p = peers_find(m->peers, member->id);
 	bool is_self = member->id == m->self, is_up = is_self || (p && p->is_up);
 	bool hangs = member_disk_hangs(m, member->id);
-	bool is_ready = !hangs && (is_self ? membership_is_ready(m) : is_up && p->claims.is_ready);
+	bool is_stuck = is_self ? m->groups->lacking_space_count > 0 : is_up && p->claims.is_stuck;
+	bool is_ready = !hangs && !is_stuck && (is_self ? membership_is_ready(m) : is_up && p->claims.is_ready);
 	json_begin(b);
 	json_put_str(b, "name", member->name);
 	json_put_bool(b, "online", is_up);

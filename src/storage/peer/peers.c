@@ -103,7 +103,7 @@ static bool peer_claims_differ(const struct peer_claims *a, const struct peer_cl
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
 	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders ||
-	       a->purpose != b->purpose;
+	       a->purpose != b->purpose || a->is_stuck != b->is_stuck;
 }
 
 void peers_claim(struct peers *peers, const struct peer_claims *claims)

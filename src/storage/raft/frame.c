@@ -180,6 +180,7 @@ static const char *install_begin_decode(struct reader *r, struct frame *f)
 	b->index_term = decode_u64(r);
 	b->conf_index = decode_u64(r);
 	b->attempt = decode_u64(r);
+	if (f->kind == FRAME_INSTALL_OFFER) b->summary = decode_bytes(r, decode_u32(r));
 	b->conf = decode_bytes(r, r->rest.n);
 	if (r->cut) return cut;
 	if (b->index == 0 || !is_position(b->index, b->index_term)) return "the state has no index or no term";
@@ -220,8 +221,9 @@ static const char *install_answer_decode(struct reader *r, struct frame *f)
 	a->index = decode_u64(r);
 	a->attempt = decode_u64(r);
 	uint64_t answer = decode_u64(r);
-	if (answer < FRAME_ANSWER_NEXT || answer > FRAME_ANSWER_NO) return "an unknown answer";
+	if (answer < FRAME_ANSWER_NEXT || answer > FRAME_ANSWER_KEPT) return "an unknown answer";
 	if (!is_number(a->index)) return "an index is absurd";
+	if (answer == FRAME_ANSWER_KEPT && (a->index == 0 || a->seq == UINT64_MAX)) return "no entry is kept";
 	a->answer = (enum frame_answer)answer;
 	return NULL;
 }
@@ -276,6 +278,7 @@ static const struct {
 	[FRAME_FETCH] = { .decode = fetch_decode, .has_no_term = true },
 	[FRAME_FETCH_RESULT] = { .decode = fetch_result_decode, .has_no_term = true },
 	[FRAME_RECEIVED] = { .decode = received_decode },
+	[FRAME_INSTALL_OFFER] = { .decode = install_begin_decode },
 };
 
 static enum err frame_error(const char **why, const char *text, enum err e)

@@ -27,7 +27,8 @@ enum frame_kind {
 	FRAME_CONFIRM_RESULT,
 	FRAME_FETCH, /* entries for a damaged replica (S26) */
 	FRAME_FETCH_RESULT,
-	FRAME_RECEIVED, /* answers a marked append before its entries are durable */
+	FRAME_RECEIVED,      /* answers a marked append before its entries are durable */
+	FRAME_INSTALL_OFFER, /* BEGIN with a summary of the state, by which the receiver may keep its entries (S30) */
 	FRAME_KIND_END,
 };
 
@@ -70,7 +71,8 @@ struct frame_quiesce {
 };
 struct frame_install_begin {
 	uint64_t term, snapshot_id, index, index_term, conf_index;
-	uint64_t attempt; /* counts the repetitions of BEGIN, to match the answer */
+	uint64_t attempt;     /* counts the repetitions of BEGIN, to match the answer */
+	struct slice summary; /* only in an offer: changes of the state store; not checked yet */
 	struct slice conf;
 };
 enum frame_chunk { FRAME_CHUNK_ENTRIES = 1, FRAME_CHUNK_STATE };
@@ -86,6 +88,8 @@ enum frame_answer {
 	FRAME_ANSWER_NEXT = 1, /* `seq` is expected next */
 	FRAME_ANSWER_DONE,     /* committed; the replica continues from `index` */
 	FRAME_ANSWER_NO,       /* refused or failed; the last entry here is `index` */
+	/* Only to an offer: the first chunk is expected. Entries up to `index`, with messages up to `seq`, are kept. */
+	FRAME_ANSWER_KEPT,
 };
 struct frame_install_answer {
 	uint64_t term, snapshot_id, seq, index;
@@ -142,6 +146,11 @@ struct frame {
  * ERR_FORMAT (later version or kind), ERR_DENIED (well-formed, but no correct replica sends it). *why is a static
  * text with the broken rule. */
 must_check enum err frame_decode(struct slice in, struct frame *out, const char **why);
+
+static inline bool frame_begins_install(const struct frame *f)
+{
+	return f->kind == FRAME_INSTALL_BEGIN || f->kind == FRAME_INSTALL_OFFER;
+}
 
 /* Iterates over the entries of an append; begin with a zeroed *at. False behind the last one. */
 struct frame_entry {

@@ -235,6 +235,7 @@ void group_release(struct group *g)
 	list_remove_if_linked(&g->link_dirty);
 	list_remove_if_linked(&g->early.link_by_set);
 	list_remove(&g->link_all);
+	progress_set_lacks_space(g, false);
 	g->set->group_count--;
 	mem_free(g);
 }

@@ -237,6 +237,7 @@ struct group_comparison {
 struct group_progress {
 	uint64_t term, commit; /* of the first message of the newest leader */
 	bool has_caught_up;
+	bool lacks_space; /* to catch up */
 };
 
 struct group {
@@ -486,6 +487,9 @@ struct group_load group_load_of(const struct raft_groups *r, const struct log_gr
 void progress_on_append(struct group *g, const struct frame_append *a);
 /* Returns true if the replica has applied all that was committed before it was opened, or got its last snapshot. */
 bool progress_is_complete(const struct group *g);
+/* Notes that the replica is behind the leader's stored state of that index. */
+void progress_on_snapshot(struct group *g, uint64_t index);
+void progress_set_lacks_space(struct group *g, bool lacks_space);
 void progress_step(struct group *g);
 
 /* ---- propose.c, member.c, doubt.c ---- */

@@ -196,7 +196,9 @@ static uint32_t append_fits(struct group *g, const struct frame_append *a)
 			log_too_large(g, e.body.n);
 			break;
 		}
-		if (log_group_admit(g->log, what, bytes) != OK) break;
+		const enum err refusal = log_group_admit(g->log, what, bytes);
+		if (refusal == ERR_NO_SPACE && !g->progress.has_caught_up) progress_set_lacks_space(g, true);
+		if (refusal != OK) break;
 		fits++;
 	}
 	return fits;
@@ -559,6 +561,7 @@ static const struct {
 	[FRAME_INSTALL_ANSWER] = { on_install_answer, false, true },
 	[FRAME_FETCH_RESULT] = { salvage_on_frame, true, false },
 	[FRAME_RECEIVED] = { on_received, false, false },
+	[FRAME_INSTALL_OFFER] = { on_install, true, true },
 };
 
 /* Returns true for a late answer to the last heartbeat before the group quiesced: it has no news. */
@@ -573,7 +576,7 @@ static bool is_late_answer(const struct group *g, const struct frame *f)
  * committed since it started are not those of the group. */
 static bool is_of_another_history(const struct group *g, const struct frame *f)
 {
-	bool is_request = f->kind == FRAME_APPEND || f->kind == FRAME_VOTE || f->kind == FRAME_INSTALL_BEGIN;
+	bool is_request = f->kind == FRAME_APPEND || f->kind == FRAME_VOTE || frame_begins_install(f);
 	return is_request && g->ops->joins_by_snapshot && group_voters(g) == 1 && group_is_sole_voter(g);
 }
 

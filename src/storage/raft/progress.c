@@ -10,6 +10,23 @@ void progress_on_append(struct group *g, const struct frame_append *a)
 	g->progress.commit = a->commit;
 }
 
+void progress_on_snapshot(struct group *g, uint64_t index)
+{
+	g->progress.commit = u64_max(g->progress.commit, index);
+	g->progress.has_caught_up = false;
+}
+
+void progress_set_lacks_space(struct group *g, bool lacks_space)
+{
+	if (lacks_space && !g->progress.lacks_space)
+		diag_line(g->set->diag, DIAG_WARN,
+			"raft %s: cannot catch up, the disk has no space for what it has missed",
+			log_group_label(g->log));
+	g->set->lacking_space_count -= g->progress.lacks_space;
+	g->set->lacking_space_count += lacks_space;
+	g->progress.lacks_space = lacks_space;
+}
+
 /* An entry of the current term follows everything that earlier leaders committed. */
 bool progress_is_complete(const struct group *g)
 {
@@ -32,6 +49,7 @@ static void progress_announce(struct group *g, struct follower *f)
 void progress_step(struct group *g)
 {
 	if (!g->progress.has_caught_up) g->progress.has_caught_up = progress_is_complete(g);
+	if (g->progress.has_caught_up) progress_set_lacks_space(g, false);
 	if (!g->ops->announces_commits || !g->role.leader_announced || !g->role.lib_is_leader) return;
 	LIST_EACH (l, &g->role.followers) progress_announce(g, CONTAINER_OF(l, struct follower, link));
 }

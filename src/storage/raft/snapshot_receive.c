@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Receives a snapshot from the leader (S19).
  *
- *   BEGIN → a new generation of the log → chunks in order, each answered when stored → COMMIT → libraft is closed, so
+ *   BEGIN → a new generation of the log, which may keep the old entries (S30) → chunks in order, each answered when stored → COMMIT → libraft is closed, so
  *   that it acknowledges no entry that is about to be void → INSTALL durable → a worker loads the new state → the
  *   owner takes it → libraft starts with it → DONE
  *
  * Until COMMIT the replica is an ordinary follower. It accepts nothing from a leader of an old term. */
 #include "group.h"
+
+#include "thebes/log_keep.h"
 
 struct chunk {
 	struct list link;
@@ -23,13 +25,16 @@ struct snapshot_receive {
 	enum receive_state state;
 	uint64_t from, term, id, index, index_term, conf_index;
 	struct buf conf;
-	uint64_t next;       /* number of the chunk to store next */
-	uint64_t arrived;    /* number of the next chunk to arrive */
-	uint64_t last_entry; /* index of the last entry that was stored */
-	struct list chunks;  /* arrived, not yet stored */
+	struct state_batch changes; /* owned: of the owner, to the received state */
+	uint64_t attempt;           /* of the last BEGIN */
+	uint64_t next;              /* number of the chunk to store next */
+	uint64_t arrived;           /* number of the next chunk to arrive */
+	uint64_t last_entry;        /* index of the last entry that was stored */
+	struct list chunks;         /* arrived, not yet stored */
 	struct log_install_req req;
 	uint64_t received_ms;
-	bool busy; /* a request or a job is in progress */
+	bool is_sealing, stores_changes; /* the request in progress is not about a chunk */
+	bool busy;                       /* a request or a job is in progress */
 	/* for the job alone */
 	struct io_job job;
 	const struct group_ops *ops; /* the owner's: `load` does not get the owner */
@@ -55,6 +60,7 @@ static void snapshot_receive_destroy(struct group_op *a)
 	chunks_free(i);
 	if (i->ops) i->ops->drop(&i->load);
 	buf_deinit(&i->conf);
+	state_batch_deinit(&i->changes);
 	mem_free(i);
 }
 
@@ -122,29 +128,76 @@ static void snapshot_receive_abort(struct snapshot_receive *i, const char *why)
 	struct group *g = i->op.g;
 	diag_line(g->set->diag, DIAG_WARN, "raft %s: refill from=%llx given up: %s", log_group_label(g->log),
 		(unsigned long long)i->from, why);
-	snapshot_receive_reply(g, i->from, i->term, i->id, FRAME_ANSWER_NO, 0, g->last, 0);
+	snapshot_receive_reply(g, i->from, i->term, i->id, FRAME_ANSWER_NO, i->next, g->last, 0);
 	snapshot_receive_end(i);
 }
 
 static void snapshot_receive_step(struct snapshot_receive *i);
 static void snapshot_receive_commit(struct snapshot_receive *i);
 
-static void snapshot_chunk_stored(struct log_install_req *req)
+static void snapshot_receive_fail(struct snapshot_receive *i, enum err e)
+{
+	progress_set_lacks_space(i->op.g, e == ERR_NO_SPACE);
+	snapshot_receive_abort(i, err_text(e));
+}
+
+/* Returns the snapshot of a completed request, or NULL if it has ended. */
+static struct snapshot_receive *snapshot_receive_after(struct log_install_req *req)
 {
 	struct snapshot_receive *i = CONTAINER_OF(req, struct snapshot_receive, req);
-	i->busy = false;
+	i->busy = i->is_sealing = i->stores_changes = false;
 	if (req->result != OK) i->log = NULL; /* the log has freed it after the error */
-	if (i->state == RECEIVE_CANCELLED) {
+	if (i->state == RECEIVE_CANCELLED)
 		snapshot_receive_end(i);
-		return;
-	}
-	if (req->result != OK) {
-		snapshot_receive_abort(i, err_text(req->result));
-		return;
-	}
+	else if (req->result != OK)
+		snapshot_receive_fail(i, req->result);
+	else
+		return i;
+	return NULL;
+}
+
+/* Answers the last BEGIN. An answer without its number only keeps the leader waiting. */
+static void snapshot_receive_reply_position(struct snapshot_receive *i)
+{
+	const struct log_kept kept = log_install_kept(i->log);
+	if (kept.index && i->arrived == 1)
+		snapshot_receive_reply(
+			i->op.g, i->from, i->term, i->id, FRAME_ANSWER_KEPT, kept.seq, kept.index, i->attempt);
+	else
+		snapshot_receive_reply(i->op.g, i->from, i->term, i->id, FRAME_ANSWER_NEXT, i->arrived, 0,
+			i->is_sealing ? 0 : i->attempt);
+}
+
+static void snapshot_kept_sealed(struct log_install_req *req)
+{
+	struct snapshot_receive *i = snapshot_receive_after(req);
+	if (!i) return;
+	i->last_entry = log_install_kept(i->log).index;
+	snapshot_receive_reply_position(i);
+}
+
+static void snapshot_changes_stored(struct log_install_req *req)
+{
+	struct snapshot_receive *i = snapshot_receive_after(req);
+	if (i) snapshot_receive_step(i);
+}
+
+static void snapshot_chunk_stored(struct log_install_req *req)
+{
+	struct snapshot_receive *i = snapshot_receive_after(req);
+	if (!i) return;
 	i->next++;
 	snapshot_receive_reply(i->op.g, i->from, i->term, i->id, FRAME_ANSWER_NEXT, i->next, 0, 0);
 	snapshot_receive_step(i);
+}
+
+/* The owner's changes follow the whole state, so that they replace its values. */
+static void snapshot_store_changes(struct snapshot_receive *i)
+{
+	i->busy = i->stores_changes = true;
+	i->req = (struct log_install_req) { .done = snapshot_changes_stored };
+	log_install_state(i->log, buf_slice(&i->changes.ops), &i->req);
+	state_batch_deinit(&i->changes);
 }
 
 static void snapshot_receive_step(struct snapshot_receive *i)
@@ -153,6 +206,10 @@ static void snapshot_receive_step(struct snapshot_receive *i)
 	struct list *l = list_first(&i->chunks);
 	if (!l || i->busy || i->state != RECEIVE_CHUNKS) return;
 	struct chunk *c = CONTAINER_OF(l, struct chunk, link);
+	if (c->what == 0 && i->changes.ops.n) {
+		snapshot_store_changes(i);
+		return;
+	}
 	if (c->what == 0) {
 		snapshot_receive_commit(i);
 		return;
@@ -229,7 +286,7 @@ static void snapshot_receive_committed(struct log_install_req *req)
 		return;
 	}
 	if (req->result != OK) {
-		snapshot_receive_abort(i, err_text(req->result));
+		snapshot_receive_fail(i, req->result);
 		if (g->state == GROUP_RUNNING) instance_reopen(g); /* from the old state */
 		return;
 	}
@@ -309,16 +366,34 @@ static bool is_current(struct group *g, const struct frame *f)
 	       group_leader(g) == f->from;
 }
 
+/* Drops the chunks that wait: the leader sends them again, perhaps with other content. */
+static void on_begin_again(struct snapshot_receive *i, uint64_t attempt)
+{
+	i->received_ms = set_now_ms(i->op.g->set);
+	if (i->state != RECEIVE_CHUNKS) return;
+	i->attempt = attempt;
+	i->arrived = i->next + (i->busy && !i->is_sealing && !i->stores_changes);
+	chunks_free(i);
+	snapshot_receive_reply_position(i);
+}
+
+/* S30 */
+static void snapshot_receive_keep(struct snapshot_receive *i, struct slice summary)
+{
+	struct group *g = i->op.g;
+	if (summary.n == 0 || !g->ops->compare_summary) return;
+	if (!g->ops->compare_summary(g->owner, summary, g->applied, &i->changes)) return;
+	if (g->in_doubt || g->doubt.awaits_snapshot) return;
+	i->req = (struct log_install_req) { .done = snapshot_kept_sealed };
+	i->busy = i->is_sealing = log_install_keep(i->log, &i->req);
+}
+
 static void on_begin(struct group *g, const struct frame *f)
 {
 	const struct frame_install_begin *b = &f->install_begin;
 	struct snapshot_receive *i = g->snapshot_receive;
 	if (i && i->id == b->snapshot_id && i->from == f->from && i->term == f->term) {
-		i->received_ms = set_now_ms(g->set);
-		if (i->state == RECEIVE_CHUNKS) i->arrived = i->next + (i->busy ? 1 : 0), chunks_free(i);
-		if (i->state == RECEIVE_CHUNKS)
-			snapshot_receive_reply(
-				g, f->from, f->term, b->snapshot_id, FRAME_ANSWER_NEXT, i->arrived, 0, b->attempt);
+		on_begin_again(i, b->attempt);
 		return;
 	}
 	if (!is_current(g, f)) return;
@@ -351,12 +426,15 @@ static void on_begin(struct group *g, const struct frame *f)
 	list_init(&i->chunks);
 	group_op_add(g, &i->op, snapshot_receive_destroy);
 	g->snapshot_receive = i;
-	snapshot_receive_reply(g, f->from, f->term, i->id, FRAME_ANSWER_NEXT, 1, 0, b->attempt);
+	i->attempt = b->attempt;
+	progress_on_snapshot(g, b->index);
+	snapshot_receive_keep(i, b->summary);
+	snapshot_receive_reply_position(i);
 }
 
 static void snapshot_store_chunk(struct snapshot_receive *i, uint64_t seq, enum frame_chunk what, struct slice bytes)
 {
-	if (i->state != RECEIVE_CHUNKS || seq != i->arrived)
+	if (i->state != RECEIVE_CHUNKS || i->is_sealing || seq != i->arrived)
 		return; /* lost or repeated: the leader asks for the position */
 	struct chunk *c = NEW(struct chunk);
 	c->seq = seq;
@@ -370,7 +448,7 @@ static void snapshot_store_chunk(struct snapshot_receive *i, uint64_t seq, enum 
 void snapshot_receive_frame(struct group *g, const struct frame *f)
 {
 	struct snapshot_receive *i = g->snapshot_receive;
-	if (f->kind == FRAME_INSTALL_BEGIN) {
+	if (frame_begins_install(f)) {
 		on_begin(g, f);
 		return;
 	}

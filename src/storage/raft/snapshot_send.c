@@ -5,6 +5,9 @@
  *   a worker reads the stored state and its index S → BEGIN(S) → all entries up to S, then the state, in numbered
  *   chunks, some of them in flight → COMMIT → the replica answers DONE → AppendEntries from S + 1 (backfill)
  *
+ * From format level 8 on BEGIN is an offer: it has a summary of the state. The replica may then answer that it keeps its
+ * entries up to an index, and gets only those behind it (S30).
+ *
  * Entries above S stay in the log meanwhile (group.keep_from_index), or the replica would be too far behind again.
  * After a break of the link BEGIN is repeated; the replica answers with its position, and the missing chunks are
  * sent again. A chunk that is sent again may differ from the first one with its number, because entries may be gone
@@ -12,6 +15,7 @@
  * the position, and that arrives after all of them. */
 #include "group.h"
 
+#include "thebes/log_keep.h"
 #include "thebes/log_missing.h"
 #include "thebes/raft_pace.h"
 
@@ -19,7 +23,13 @@ enum { SNAPSHOTS_MAX = 4, WINDOW_MAX = 16, TRIES_MAX = 8 };
 #define STATE_BYTES_MAX (1024 * MIB)
 #define PACE_PAUSE_MAX_NS SECONDS(1) /* after one huge entry; well below every time-out */
 
-enum snapshot_send_state { SNAPSHOT_READING, SNAPSHOT_BEGUN, SNAPSHOT_SENDING, SNAPSHOT_COMMITTING };
+enum snapshot_send_state {
+	SNAPSHOT_READING,
+	SNAPSHOT_BEGUN,
+	SNAPSHOT_COMPARING,
+	SNAPSHOT_SENDING,
+	SNAPSHOT_COMMITTING
+};
 
 /* Start of a chunk, to return to it. */
 struct position {
@@ -34,14 +44,16 @@ struct snapshot_send {
 	uint64_t id, seq; /* seq: number of the next chunk */
 	uint64_t received_ms;
 	unsigned tries;
-	uint64_t attempt;    /* counts the repetitions of BEGIN */
-	struct group_at at;  /* conf borrowed from `at_value` */
-	struct buf at_value; /* owned */
-	struct buf changes;  /* owned: the state, as changes */
-	size_t state_at;     /* next byte of it */
-	uint64_t entry;      /* next index to read from the log */
-	uint64_t message;    /* the last sequence of the entries that were read */
-	uint64_t acked;      /* the replica has stored the chunks below */
+	uint64_t attempt;           /* counts the repetitions of BEGIN */
+	struct group_at at;         /* conf borrowed from `at_value` */
+	struct buf at_value;        /* owned */
+	struct buf changes;         /* owned: the state, as changes */
+	size_t state_at;            /* next byte of it */
+	uint64_t entry;             /* next index to read from the log */
+	uint64_t message;           /* the last sequence of the entries that were read */
+	struct state_batch summary; /* owned; empty: the replica gets everything */
+	struct log_kept kept;       /* by the replica */
+	uint64_t acked;             /* the replica has stored the chunks below */
 	struct position sent[WINDOW_MAX];
 	struct log_read_req read;
 	bool reading, is_paused;
@@ -50,6 +62,7 @@ struct snapshot_send {
 	struct io_job job;
 	struct state *store;
 	uint64_t group;
+	bool (*is_summary_key)(struct slice key); /* NULL: no summary is sent */
 	bool job_runs, too_large;
 	enum err job_result;
 };
@@ -59,6 +72,7 @@ static void snapshot_send_destroy(struct group_op *a)
 	struct snapshot_send *f = CONTAINER_OF(a, struct snapshot_send, op);
 	buf_deinit(&f->at_value);
 	buf_deinit(&f->changes);
+	state_batch_deinit(&f->summary);
 	buf_deinit(&f->read.entries);
 	mem_free(f);
 }
@@ -118,6 +132,7 @@ static bool snapshot_collect_value(void *arg, struct slice key, struct slice val
 	state_batch_put(&batch, key, value);
 	f->changes = batch.ops;
 	if (slice_eq(key, group_at_key)) buf_append_slice(&f->at_value, value);
+	if (f->is_summary_key && f->is_summary_key(key)) state_batch_put(&f->summary, key, value);
 	f->too_large = f->changes.n > STATE_BYTES_MAX;
 	return !f->too_large;
 }
@@ -173,6 +188,8 @@ void snapshot_send_start(struct group *g, struct follower *p)
 	f->received_ms = set_now_ms(g->set);
 	f->store = log_state(g->set->log);
 	f->group = g->id;
+	if (log_identity(g->set->log)->format_level >= LOG_KEEP_FORMAT_LEVEL)
+		f->is_summary_key = g->ops->is_summary_key;
 	f->job.run = snapshot_state_run;
 	f->job.done = snapshot_state_done;
 	f->job_runs = true;
@@ -184,26 +201,39 @@ void snapshot_send_start(struct group *g, struct follower *p)
 
 /* ---- sending ---- */
 
-static void snapshot_send_restart(struct group *g, struct snapshot_send *f)
+/* Returns to the first chunk, which begins behind the entries that the replica keeps. */
+static void snapshot_send_rewind(struct group *g, struct snapshot_send *f, struct log_kept kept)
 {
 	struct log_group_info info;
 	log_group_info(g->log, &info);
-	f->id = io_random_u64(g->set->io);
 	f->seq = f->acked = 1;
 	f->state_at = 0;
-	f->entry = info.first_index;
+	f->kept = kept;
+	f->entry = u64_max(info.first_index, kept.index + 1);
+	f->message = kept.seq;
+}
+
+static void snapshot_send_restart(struct group *g, struct snapshot_send *f)
+{
+	f->id = io_random_u64(g->set->io);
+	snapshot_send_rewind(g, f, (struct log_kept) { 0 });
 }
 
 static void begin_send(struct group *g, struct snapshot_send *f)
 {
+	const struct slice summary = buf_slice(&f->summary.ops);
 	if (f->id == 0) snapshot_send_restart(g, f);
-	struct frame_out *o = group_frame(g, FRAME_INSTALL_BEGIN, f->follower->id);
+	struct frame_out *o = group_frame(g, summary.n ? FRAME_INSTALL_OFFER : FRAME_INSTALL_BEGIN, f->follower->id);
 	frame_u64(o, g->raft.current_term);
 	frame_u64(o, f->id);
 	frame_u64(o, f->at.index);
 	frame_u64(o, f->at.term);
 	frame_u64(o, f->at.conf_index);
 	frame_u64(o, ++f->attempt);
+	if (summary.n) {
+		frame_u32(o, (uint32_t)summary.n);
+		frame_part(o, summary);
+	}
 	frame_part(o, f->at.conf);
 	frame_end(o);
 	f->state = SNAPSHOT_BEGUN;
@@ -268,6 +298,65 @@ static void pace_count(const struct group *g, struct snapshot_send *f, size_t by
 
 static void snapshot_send_more(struct group *g, struct snapshot_send *f);
 
+/* ---- the entries that the replica keeps ---- */
+
+/* The summary proves that the replica's messages are ours. It does not prove that they have our indexes: a store that was put
+ * back, or a copy of another stream, may have numbered its entries differently. The replica gets everything then. */
+static void snapshot_send_all(struct group *g, struct snapshot_send *f)
+{
+	diag_line(g->set->diag, DIAG_INFO,
+		"raft %s: the entries of replica %llx are of another history, it gets all of them again",
+		log_group_label(g->log), (unsigned long long)f->follower->id);
+	state_batch_deinit(&f->summary);
+	snapshot_send_restart(g, f);
+	begin_send(g, f);
+}
+
+/* Returns true if entries behind the kept ones begin before the last kept message. */
+static bool snapshot_repeats_kept(const struct snapshot_send *f, struct slice entries)
+{
+	struct entry_head h;
+	return entry_head_decode(entries, &h) == OK && h.seq_last < f->kept.seq;
+}
+
+/* Continues if the first message that the replica lacks is behind its entries. */
+static void first_lacking_done(struct log_read_req *req)
+{
+	struct snapshot_send *f = CONTAINER_OF(req, struct snapshot_send, read);
+	struct group *g = f->op.g;
+	struct entry_head h;
+	const bool is_behind = req->result == ERR_NOT_FOUND ||
+			       (entry_head_decode(buf_slice(&req->entries), &h) == OK && h.index > f->kept.index);
+	f->reading = false;
+	buf_deinit(&req->entries);
+	if (!f->follower) {
+		snapshot_send_free(f);
+	} else if (!lib_is_running(g) || !g->role.lib_is_leader || (req->result != OK && !is_behind)) {
+		snapshot_send_stop(f->follower);
+	} else if (!is_behind) {
+		snapshot_send_all(g, f);
+	} else {
+		f->state = SNAPSHOT_SENDING;
+		snapshot_send_more(g, f);
+	}
+}
+
+static void snapshot_send_behind(struct group *g, struct snapshot_send *f, struct log_kept kept)
+{
+	if (f->reading || f->summary.ops.n == 0) return; /* the tick repeats BEGIN */
+	if (kept.index > f->at.index) {
+		snapshot_send_all(g, f);
+		return;
+	}
+	snapshot_send_rewind(g, f, kept);
+	f->state = SNAPSHOT_COMPARING;
+	f->reading = true;
+	f->read = (struct log_read_req) { .done = first_lacking_done };
+	log_read_seq(g->log, kept.seq + 1, &f->read);
+}
+
+/* ---- chunks and answers ---- */
+
 /* Sends entries [from, S]; entries without live messages may be missing. */
 static void entries_done(struct log_read_req *req)
 {
@@ -287,7 +376,9 @@ static void entries_done(struct log_read_req *req)
 		return;
 	}
 	bool current = f->state == SNAPSHOT_SENDING && req->from == f->entry;
-	if (current && req->result == OK && req->entries.n) {
+	if (current && req->result == OK && snapshot_repeats_kept(f, buf_slice(&req->entries))) {
+		snapshot_send_all(g, f);
+	} else if (current && req->result == OK && req->entries.n) {
 		bool is_sent = snapshot_chunk_send(g, f, FRAME_CHUNK_ENTRIES, buf_slice(&req->entries));
 		pace_count(g, f, req->entries.n);
 		buf_deinit(&req->entries);
@@ -336,7 +427,9 @@ static void snapshot_send_more(struct group *g, struct snapshot_send *f)
 static void resume_from(struct group *g, struct snapshot_send *f, uint64_t seq)
 {
 	const struct position *p = &f->sent[seq % WINDOW_MAX];
-	if (seq < f->seq && p->seq == seq) {
+	if (seq == 1) { /* a replica that has begun again may keep nothing now */
+		snapshot_send_rewind(g, f, (struct log_kept) { 0 });
+	} else if (seq < f->seq && p->seq == seq) {
 		f->entry = p->entry;
 		f->state_at = p->state_at;
 		f->seq = f->acked = seq;
@@ -359,6 +452,8 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 	f->tries = 0;
 	if (a->answer == FRAME_ANSWER_NEXT && f->state == SNAPSHOT_BEGUN) {
 		if (a->attempt == f->attempt) resume_from(g, f, a->seq);
+	} else if (a->answer == FRAME_ANSWER_KEPT && f->state == SNAPSHOT_BEGUN) {
+		if (a->attempt == f->attempt) snapshot_send_behind(g, f, (struct log_kept) { a->index, a->seq });
 	} else if (a->answer == FRAME_ANSWER_NEXT && !a->attempt && a->seq > f->acked && a->seq <= f->seq) {
 		f->acked = a->seq;
 		snapshot_send_more(g, f);
@@ -366,8 +461,8 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 		p->hint = a->index;
 		if (a->answer == FRAME_ANSWER_DONE) p->needs_snapshot = false;
 		bool whole = a->answer == FRAME_ANSWER_DONE;
-		/* It has given up, for example because its disk is full. */
-		if (!whole && f->state != SNAPSHOT_BEGUN)
+		/* It has given up, for example because its disk is full. A refusal of BEGIN has no number of a chunk. */
+		if (!whole && (f->state != SNAPSHOT_BEGUN || a->seq))
 			p->snapshot_after_ms = f->received_ms + g->set->options.election_ms;
 		uint64_t keep_from_index = g->keep_from_index;
 		snapshot_send_stop(p);

@@ -188,6 +188,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
 	seq_index_skip_to(&s->machine.seqs, seq_bound);
 	s->machine.index = index;
+	erasure_history_begin_after(&s->machine.erasure_history, index);
 	s->rebuild.is_past_gap = false;
 	chunks_clear(s);
 	uint64_t work = UINT64_MAX;

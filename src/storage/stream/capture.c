@@ -29,19 +29,16 @@ static void capture_header(struct machine *m, struct state_batch *batch)
 	buf_deinit(&b);
 }
 
-/* erasures: {first u64, last u64}… */
-static void capture_erasures(struct machine *m, struct state_batch *batch, struct buf *value)
+uint64_t machine_header_last_seq(struct slice value)
 {
+	return value.n >= HEADER_BYTES && le32_get(value.p) == HEADER_VERSION ? le64_get(value.p + 16) : 0;
+}
+
+static void capture_erasures(struct machine *m, struct state_batch *batch, unsigned format_level)
+{
+	erasure_history_capture(&m->erasure_history, batch, format_level);
 	if (!m->erasures_dirty) return;
-	buf_clear(value);
-	for (uint32_t i = 0; i < m->erasures.count; i++) {
-		buf_append_le64(value, m->erasures.p[i].first);
-		buf_append_le64(value, m->erasures.p[i].last);
-	}
-	if (value->n)
-		state_batch_put(batch, SLICE("e"), buf_slice(value));
-	else
-		state_batch_del(batch, SLICE("e"));
+	erasures_capture(&m->erasures, batch);
 	m->erasures_captured = true;
 }
 
@@ -64,6 +61,7 @@ static size_t fingerprints_begin_capture(struct dedup *d, unsigned format_level)
 static void note_all(struct machine *m)
 {
 	m->config_dirty = m->erasures_dirty = true;
+	m->erasure_history.is_stored = false;
 	const struct seq_block *k;
 	for (uint64_t from = 0; (k = seq_index_block_from(&m->seqs, from)) != NULL; from = k->number + 1)
 		(void)dirty_set_mark(&m->seqs.dirty, k->number);
@@ -101,7 +99,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	}
 	capture_header(m, batch);
 	capture_payload_key(m, batch);
-	capture_erasures(m, batch, &value);
+	capture_erasures(m, batch, format_level);
 	origin_table_capture(&m->origins, batch, all);
 	machine_capture_epochs(m, batch, all);
 	capture_intact_from(m, batch, format_level);
@@ -230,6 +228,7 @@ void machine_checkpointed(struct machine *m)
 	if (m->config_captured) m->config_dirty = m->config_captured = false;
 	if (m->erasures_captured) m->erasures_dirty = m->erasures_captured = false;
 	if (m->epochs_captured) m->epochs_dirty = m->epochs_captured = false;
+	erasure_history_checkpointed(&m->erasure_history);
 	origin_table_checkpointed(&m->origins);
 	dirty_set_captured(&m->seqs.dirty);
 	dirty_set_captured(&m->subjects.dirty);
@@ -291,16 +290,10 @@ static enum err restore_intact_from(struct machine *m, struct slice v)
 	return OK;
 }
 
-static enum err restore_erasures(struct machine *m, struct slice v)
+static enum err restore_erasures(struct machine *m, struct slice key, struct slice v)
 {
-	if (v.n == 0 || v.n % 16 || m->erasures.count) return ERR_CORRUPT;
-	for (uint64_t before = 0; v.n; v = slice_from(v, 16)) {
-		uint64_t first = le64_get(v.p), last = le64_get(v.p + 8);
-		if (first <= before || first > last) return ERR_CORRUPT;
-		erasures_add(&m->erasures, first, last);
-		before = last;
-	}
-	return OK;
+	if (slice_eq(key, ERASURE_HISTORY_KEY)) return erasure_history_restore(&m->erasure_history, v);
+	return key.n == 1 ? erasures_restore(&m->erasures, v) : ERR_CORRUPT;
 }
 
 static enum err restore_expiries(struct machine *m, uint64_t number, struct slice v)
@@ -325,7 +318,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 		return machine_apply(m, 0, &(struct record) { .kind = RECORD_CONFIG, .payload = value },
 			&(struct machine_event) { 0 });
 	case 'd': return key.n == 9 ? restore_level1_id(m, state_key_number(key), value) : ERR_CORRUPT;
-	case 'e': return key.n == 1 ? restore_erasures(m, value) : ERR_CORRUPT;
+	case 'e': return restore_erasures(m, key, value);
 	case 'f': return key.n == 1 ? restore_payload_key(m, value) : ERR_CORRUPT;
 	case 'g': return key.n == 1 && epochs_take(&value, &m->epochs) && value.n == 0 ? OK : ERR_CORRUPT;
 	case 'i': return restore_fingerprints(&m->ids, key, value);

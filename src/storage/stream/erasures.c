@@ -97,3 +97,30 @@ uint64_t erasures_next(const struct erasures *e, uint64_t seq)
 	uint32_t at = position(e, seq);
 	return at < e->count ? u64_max(seq, e->p[at].first) : 0;
 }
+
+/* {first u64, last u64}… */
+void erasures_capture(const struct erasures *e, struct state_batch *batch)
+{
+	struct buf value = { 0 };
+	for (uint32_t i = 0; i < e->count; i++) {
+		buf_append_le64(&value, e->p[i].first);
+		buf_append_le64(&value, e->p[i].last);
+	}
+	if (value.n)
+		state_batch_put(batch, SLICE("e"), buf_slice(&value));
+	else
+		state_batch_del(batch, SLICE("e"));
+	buf_deinit(&value);
+}
+
+enum err erasures_restore(struct erasures *e, struct slice value)
+{
+	if (value.n == 0 || value.n % 16 || e->count) return ERR_CORRUPT;
+	for (uint64_t before = 0; value.n; value = slice_from(value, 16)) {
+		uint64_t first = le64_get(value.p), last = le64_get(value.p + 8);
+		if (first <= before || first > last) return ERR_CORRUPT;
+		erasures_add(e, first, last);
+		before = last;
+	}
+	return OK;
+}

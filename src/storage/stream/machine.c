@@ -36,6 +36,7 @@ void machine_deinit(struct machine *m)
 	origin_table_deinit(&m->origins);
 	manifest_deinit(&m->manifest);
 	erasures_deinit(&m->erasures);
+	erasure_history_deinit(&m->erasure_history);
 	removal_log_deinit(&m->removals);
 	buf_deinit(&m->last_msg_id);
 }
@@ -261,12 +262,13 @@ static void subject_dropped(void *arg, uint32_t id, uint32_t count)
 
 /* Includes messages that were removed before this record is applied, because the client received the reply that the
  * message existed. */
-static void erase_later(struct machine *m, uint64_t seq)
+static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
 {
 	if (seq == 0 || seq > m->seqs.last_seq) return;
 	dead_letters_forget_message(m, seq);
 	schedules_remove_delayed(m, seq);
 	erasures_add(&m->erasures, seq, seq);
+	erasure_history_add(&m->erasure_history, index, seq);
 	manifest_note_erasure(&m->manifest, seq);
 	m->erasures_dirty = true;
 	m->erasures_captured = false;
@@ -296,7 +298,7 @@ static void note_expiring(struct machine *m, const struct dropped *msg, int64_t 
 	m->consumers->expiring(m->consumers_arg, &l);
 }
 
-static enum err apply_drop(struct machine *m, const struct record *r, uint64_t *removed)
+static enum err apply_drop(struct machine *m, uint64_t index, const struct record *r, uint64_t *removed)
 {
 	struct slice in = r->payload;
 	struct dropped msg;
@@ -317,7 +319,7 @@ static enum err apply_drop(struct machine *m, const struct record *r, uint64_t *
 		if (!drop_next(&in, &msg)) return ERR_CORRUPT;
 		if (r->flags & MACHINE_DROP_EXPIRES) note_expiring(m, &msg, r->time_ns);
 		machine_remove(m, msg.seq, msg.subject, msg.bytes);
-		if (r->flags & MACHINE_DROP_ERASES) erase_later(m, msg.seq);
+		if (r->flags & MACHINE_DROP_ERASES) erase_later(m, index, msg.seq);
 	}
 	*removed = live - m->seqs.live;
 	return OK;
@@ -430,7 +432,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_ORIGIN: origin_table_apply(&m->origins, r->payload); break;
 	case RECORD_TIER: manifest_apply(m, r->payload); break;
 	case RECORD_EPOCHS: machine_apply_epochs(m, r); break;
-	case RECORD_DROP: e = apply_drop(m, r, &ev->removed); break;
+	case RECORD_DROP: e = apply_drop(m, index, r, &ev->removed); break;
 	case RECORD_CLEAR: apply_clear(m, m->seqs.last_seq, &ev->removed); break;
 	case RECORD_JUMP:
 		if (r->seq < m->seqs.last_seq || r->seq == UINT64_MAX) return ERR_CORRUPT;

@@ -5,7 +5,7 @@
  * Keys in the state store (after the group): 'c' configuration · 'h' header · 'b' + block number (8, big-endian) ·
  * 's' + subject id (4) · 'i', 'p' + block number (8): fingerprints of message ids, of payloads · 'f' the key of the
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
- * replica · 'g' epochs · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
+ * replica · 'eh' their history · 'g' epochs · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
  * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier. */
 #ifndef THEBES_STREAM_MACHINE_H
@@ -15,6 +15,7 @@
 #include "thebes/stream/epochs.h"
 #include "dead_letters/dead_letters_internal.h"
 #include "dedup/dedup.h"
+#include "erasure_history.h"
 #include "expiries.h"
 #include "origin_table.h"
 #include "removal_log.h"
@@ -86,6 +87,8 @@ void erasures_copy(struct erasures *to, const struct erasures *from); /* replace
 uint64_t erasures_total(const struct erasures *e);
 /* Returns the lowest sequence >= seq in the list; 0: none. */
 uint64_t erasures_next(const struct erasures *e, uint64_t seq);
+void erasures_capture(const struct erasures *e, struct state_batch *batch); /* as the value `e` */
+must_check enum err erasures_restore(struct erasures *e /* empty */, struct slice value);
 
 /* ---- the state ---- */
 
@@ -106,6 +109,7 @@ struct machine {
 	struct manifest manifest;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
+	struct erasure_history erasure_history; /* not in the hash: it begins when the replica has format level 8 */
 	/* No message from this sequence on has been removed; 0: not known. Not in the hash. */
 	uint64_t intact_from;
 	bool stores_intact_from;
@@ -205,6 +209,7 @@ void machine_checkpointed(struct machine *m);
 /* Restores one value of the state store. Begin with an empty machine, and pass the values in order of their keys.
  * ERR_CORRUPT. */
 must_check enum err machine_restore(struct machine *m, struct slice key, struct slice value);
+uint64_t machine_header_last_seq(struct slice value);    /* of the value `h`; 0 if it is invalid */
 must_check enum err machine_restored(struct machine *m); /* after the last value: checks that they are consistent */
 
 /* Builds the payload of a RECORD_DROP: drop_begin, then drop_add for each message. */

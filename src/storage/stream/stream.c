@@ -34,6 +34,7 @@ static enum err stream_on_load(struct group_load *l)
 	l->loaded = t;
 	machine_init(&t->machine, &(struct stream_config) { 0 }, l->seed);
 	t->machine.index = l->index;
+	erasure_history_begin_after(&t->machine.erasure_history, l->index); /* unless the state has one */
 	enum err e = state_group_each(l->state, l->group, SLICE_NULL, SLICE_NULL, stream_load_value, t);
 	if (e == OK) e = t->result;
 	return e == OK ? machine_restored(&t->machine) : e;
@@ -314,6 +315,8 @@ static const struct group_ops stream_group_ops = {
 	.gap = stream_on_gap,
 	.accepted = stream_on_accepted,
 	.remedy = stream_on_remedy,
+	.is_summary_key = snapshot_summary_has_key,
+	.compare_summary = snapshot_summary_compare,
 	.joins_by_snapshot = true, /* the log of a stream from a single node does not begin with its configuration */
 };
 

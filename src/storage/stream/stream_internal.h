@@ -359,6 +359,10 @@ uint64_t secure_erase_next(void *owner, uint64_t from, uint64_t to);
 void secure_erase_begin(void *owner);
 void secure_erase_done(void *owner);
 
+/* snapshot_summary.c: for group_ops */
+bool snapshot_summary_has_key(struct slice key);
+bool snapshot_summary_compare(void *owner, struct slice values, uint64_t applied, struct state_batch *changes);
+
 /* chunk.c: entries that were read from disk, cached for a short time */
 struct chunk;
 void chunks_init(struct stream *s);

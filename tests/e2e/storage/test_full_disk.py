@@ -11,48 +11,19 @@ from nats.js.errors import APIError
 
 from cli_run import thebes
 from dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
-from harness import Server, eventually, until
+from harness import eventually
 from replicas import request, stream_info
+from small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 NO_SPACE = 10047
 MIB = 1 << 20
 
 
-class ServerOnTmpfs(Server):
-    """The namespace belongs to a process that ends with its standard input, so the store outlives kill -9 of the server."""
-
-    def __init__(self, directory, holder):
-        super().__init__(directory, config="journal { slot_size: 1MB, slot_count: 4 }", jetstream=True)
-        self.holder = holder
-        self.inside = ["nsenter", "--target", str(holder.pid), "--user", "--mount", "--preserve-credentials", "--wd"]
-
-    def argv(self):
-        return self.inside + super().argv()
-
-    def leave_free(self, size):
-        def resize():
-            """Fails if the server has written more than `size` since the measurement."""
-            used = shutil.disk_usage(f"/proc/{self.holder.pid}/root{self.store}").used
-            return subprocess.call([*self.inside, "mount", "--options-mode", "ignore", "-o", f"remount,size={used + size}", self.store]) == 0
-
-        until(resize, "the new size of the disk")
-
-
 @pytest.fixture
 def on_tmpfs(tmp_path):
-    (tmp_path / "store").mkdir()
-    script = 'mount -t tmpfs -o size=1G,mode=700 store "$0" && echo mounted && exec cat'
-    with subprocess.Popen(["unshare", "--map-root-user", "--mount", "sh", "-c", script, tmp_path / "store"],
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as holder:
-        if (line := holder.stdout.readline()) != "mounted\n":
-            pytest.skip(f"no mount namespace: {line}")
-        server = ServerOnTmpfs(tmp_path, holder)
-        try:
-            yield server.start()
-        finally:
-            server.end()
-    assert "Sanitizer" not in server.log_text() and "runtime error" not in server.log_text(), server.log_text()
+    with server_on_tmpfs(tmp_path, "journal { slot_size: 1MB, slot_count: 4 }") as server:
+        yield server
 
 
 @pytest.mark.bulk

@@ -43,6 +43,8 @@ static unsigned text_visit(struct machine *m, const char *text, const char *file
 	return s.count;
 }
 
+bool disk_has_text(struct machine *m, const char *text) { return text_visit(m, text, "/", TEXT_COUNT) > 0; }
+
 static void checkpoint_all(struct world *w)
 {
 	for (struct machine *m = w->machines; m < w->machines + w->machine_count; m++)

@@ -483,7 +483,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		(b->variant == SCENARIO_REGIONS ? regions_switch : regions_only_restore)(w);
 		return seed_end(b, seed, w);
 	}
-	w->machine_count = seed % 4 == 3 ? 5 : 3;
+	w->machine_count = seed % 4 == 3 && b->variant != SCENARIO_ABSENCES ? 5 : 3;
 	w->scrubs = b->variant ? b->variant == SCENARIO_DECAY : seed % 2 == 0;
 	w->has_zones = b->variant >= SCENARIO_BALANCE && b->variant <= SCENARIO_BALANCE_FAULTS;
 	if (w->has_zones) w->machine_count = MACHINES_MAX;
@@ -491,8 +491,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
 	birth(w);
-	if (b->variant == SCENARIO_RESTORES) {
-		restores_run(w);
+	if (b->variant == SCENARIO_RESTORES || b->variant == SCENARIO_ABSENCES) {
+		(b->variant == SCENARIO_RESTORES ? restores_run : absences_run)(w);
 		return seed_end(b, seed, w);
 	}
 	if ((seed % 4 == 2 && !has_tier && b->variant != SCENARIO_EARLY) || b->variant == SCENARIO_DEAD_LETTERS)
@@ -568,6 +568,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s27_live_dropped", 3, SCENARIO_DECAY },
 	{ "bug_s27_dead_doubted", 3, SCENARIO_DECAY },
 	{ "bug_s27_finding_forgotten", 3, SCENARIO_DECAY },
+	{ "bug_s30_erasures_missed", 2, SCENARIO_ABSENCES },
+	{ "bug_s30_any_history_kept", 3, SCENARIO_ABSENCES },
 	{ "bug_rebuild_without_leader", 3, SCENARIO_REBUILD },
 	{ "bug_rebuild_at_once", 3, SCENARIO_REBUILD },
 	{ "bug_zones_ignored", 3, SCENARIO_REBUILD },
@@ -679,6 +681,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = value == 1 ? SCENARIO_RESTORES : SCENARIO_REGION_RESTORES;
 		b->floors = &restore_floors[value - 1];
 		b->floor_count = 1;
+		return true;
+	}
+	if (strcmp(name, "--absences") == 0 && value == 1) {
+		static const struct batch_floor absence_floors[] = { { "absence: segments kept", 1 },
+			{ "absence: crash in an install", 0.5 }, { "absence: other history", 1 } };
+		b->variant = SCENARIO_ABSENCES;
+		b->floors = absence_floors;
+		b->floor_count = COUNT_OF(absence_floors);
 		return true;
 	}
 	if (strcmp(name, "--mqtt") == 0 && value == 1) {

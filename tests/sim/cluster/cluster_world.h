@@ -143,6 +143,7 @@ enum scenario {
 	SCENARIO_RESTORES,        /* only the last part of SCENARIO_PUMP */
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
 	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
+	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
@@ -169,6 +170,11 @@ void damage_is_scattered(struct world *w);
 /* ---- cluster_scrub.c ---- */
 
 void disks_decay(struct world *w); /* needs w->scrubs */
+bool disk_has_text(struct machine *m, const char *text);
+
+/* ---- cluster_absences.c ---- */
+
+void absences_run(struct world *w); /* needs three nodes; no audit may follow */
 
 /* ---- cluster_balance.c ---- */
 

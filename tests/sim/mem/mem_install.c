@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* mem_install — replaces the entries and the state of a group in one step (S19). */
 #include "sim/mem/mem_log_impl.h"
+#include "thebes/log_keep.h"
 
 static void install_fire(struct io_timer *t)
 {
@@ -32,6 +33,20 @@ static void install_later(struct log_install *i, struct log_install_req *r)
 {
 	i->req = r;
 	io_timer_start(i->g->l->io, &i->timer, mem_log_delay(i->g->l));
+}
+
+/* It has no segments. */
+bool log_install_keep(struct log_install *i, struct log_install_req *r)
+{
+	(void)i;
+	(void)r;
+	return false;
+}
+
+struct log_kept log_install_kept(const struct log_install *i)
+{
+	(void)i;
+	return (struct log_kept) { 0 };
 }
 
 void log_install_entries(struct log_install *i, struct slice entries, struct log_install_req *r)

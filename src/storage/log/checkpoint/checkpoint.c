@@ -128,6 +128,7 @@ static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_gro
 	if (rg->seals_tail) e = segment_writer_seal(&w);
 	if (e == OK && rg->copies.count) e = checkpoint_group_copy(r, rg, &w);
 	if (e == OK && rg->copies.count) e = segment_writer_sync(&w);
+	if (e == OK && rg->seals_copies) e = segment_writer_seal(&w);
 	if (e == OK && w.bad.from) {
 		checkpoint_group_add_damage(rg, w.bad.from, w.bad.to);
 		rg->has_bad_segment = true;

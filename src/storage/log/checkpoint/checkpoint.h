@@ -29,6 +29,7 @@ struct checkpoint_group {
 	bool is_captured;             /* the capture has begun; the entries are not examined again */
 	bool is_installed, needs_dir;
 	bool seals_tail;      /* the last segment is sealed, full or not */
+	bool seals_copies;    /* so is the segment with the last copied entry */
 	bool is_in_doubt;     /* the group was in doubt when its state was captured */
 	bool is_state_bad;    /* set by the worker: the installed state is damaged */
 	uint64_t state_bytes; /* S19: of the state file of an install */

@@ -73,6 +73,12 @@ void checkpoints_meta(const struct log_group *g, struct group_meta *out);
 /* Unlinks a group's files when the block is durable: those of one generation, or (0) all, and then drops its state
  * with the next checkpoint. */
 void checkpoints_unlink_later(struct log *l, uint64_t id, uint64_t generation, uint64_t after_block);
+/* Does the same with all files of the group's present generation, except the segments that the next one keeps (S30). Call it
+ * before the group gets that list. */
+void checkpoints_unlink_later_replaced(
+	const struct log_group *g, const struct segment_list *next, uint64_t after_block);
+/* Unlinks the files of an earlier generation that the group's list lacks, when the checkpoint after this one is recorded. */
+void checkpoints_unlink_later_earlier(const struct log_group *g, uint64_t generation, uint64_t checkpoint);
 /* Unlinks a segment to which this checkpoint's meta no longer refers, when the following checkpoint is recorded
  * (S13). */
 void checkpoints_unlink_later_segment(
@@ -91,8 +97,10 @@ struct pending_unlink {
 	uint64_t after_block, after_checkpoint;
 	uint64_t dropped_in; /* the checkpoint that drops the group from the state store */
 	bool needs_drop, needs_unlink, is_busy;
-	enum unlink_kind { UNLINK_FILES, UNLINK_SEGMENT, UNLINK_STATE } kind;
+	/* UNLINK_FILES waits for a block, the others for a checkpoint. */
+	enum unlink_kind { UNLINK_FILES, UNLINK_EARLIER_FILES, UNLINK_SEGMENT, UNLINK_STATE } kind;
 	struct segment_info segment;
+	struct segment_list kept; /* owned: the segments that stay in a directory whose files are unlinked */
 };
 
 /* ---- rewriting segments (rewrite.c) ---- */

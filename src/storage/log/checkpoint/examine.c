@@ -52,7 +52,7 @@ static bool log_group_has_trim(const struct log_group *g)
 
 static bool checkpoint_needs_group(const struct checkpoint *r, const struct log_group *g, uint64_t copy_to)
 {
-	if (!g->is_stored || g->is_installed || log_group_has_trim(g) || g->has_marks ||
+	if (!g->is_stored || g->is_installed || log_group_has_trim(g) || g->has_marks || g->needs_seal ||
 		copy_to > g->checkpointed_index)
 		return true;
 	if (rewrite_is_ready(r->log, g)) return true;
@@ -118,6 +118,7 @@ static void checkpoint_group_capture(struct checkpoint *r, struct checkpoint_gro
 	struct log_group *g = rg->g;
 	checkpoints_meta(g, &rg->meta);
 	rg->is_in_doubt = log_group_is_in_doubt(g);
+	rg->seals_copies = g->needs_seal;
 	if (copy_to > g->checkpointed_index) {
 		rg->meta.checkpointed_seq = locations_at(&g->locations, copy_to)->seq_last;
 		term_ranges_deinit(&rg->meta.terms);

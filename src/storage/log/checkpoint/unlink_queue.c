@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* unlink_queue — removes files and states that are no longer needed:
  * - of deleted groups, when the GONE record is durable (S18);
- * - of generations that an install replaced;
+ * - of generations that an install replaced, except the segments that it keeps (S30);
  * - of segments that were dropped or rewritten, when the state store cannot fall back to a list that refers to
  *   them (S13).
  *
@@ -36,17 +36,53 @@ static struct pending_unlink *unlink_new(struct log *l, uint64_t group, uint64_t
 	return v;
 }
 
-void checkpoints_unlink_later(struct log *l, uint64_t id, uint64_t generation, uint64_t after_block)
+static struct pending_unlink *unlink_new_files(struct log *l, uint64_t id, uint64_t generation, uint64_t after_block)
 {
 	struct pending_unlink *v = unlink_new(l, id, generation);
 	v->needs_drop = generation == 0;
 	v->after_block = log_has_bug(l, FAULT_bug_s18_unlink_early) ? 0 : after_block;
+	return v;
+}
+
+void checkpoints_unlink_later(struct log *l, uint64_t id, uint64_t generation, uint64_t after_block)
+{
+	(void)unlink_new_files(l, id, generation, after_block);
+}
+
+static void unlink_later_except(
+	const struct log_group *g, uint64_t generation, const struct segment_list *kept, uint64_t after_block)
+{
+	segment_list_select(&unlink_new_files(g->log, g->id, generation, after_block)->kept, kept, generation);
+}
+
+void checkpoints_unlink_later_replaced(const struct log_group *g, const struct segment_list *next, uint64_t after_block)
+{
+	uint64_t previous = 0;
+	unlink_later_except(g, g->generation, next, after_block);
+	for (uint32_t i = 0; i < g->segments.count; i++) {
+		const struct segment_info *s = &g->segments.rows[i];
+		const uint32_t at = segment_list_find(next, s->first_index);
+		const bool is_kept = at < next->count && next->rows[at].first_index == s->first_index &&
+				     next->rows[at].rewrite == s->rewrite && next->rows[at].generation == s->generation;
+		if (s->generation == 0 || s->generation == previous || is_kept) continue;
+		previous = s->generation;
+		unlink_later_except(g, s->generation, next, after_block);
+	}
+}
+
+void checkpoints_unlink_later_earlier(const struct log_group *g, uint64_t generation, uint64_t checkpoint)
+{
+	ASSERT(generation > 0 && generation < g->generation);
+	struct pending_unlink *v = unlink_new(g->log, g->id, generation);
+	v->kind = UNLINK_EARLIER_FILES;
+	v->after_checkpoint = checkpoint;
+	segment_list_select(&v->kept, &g->segments, generation);
 }
 
 void checkpoints_unlink_later_segment(
 	struct log *l, const struct log_group *g, const struct segment_info *s, uint64_t checkpoint)
 {
-	struct pending_unlink *v = unlink_new(l, g->id, g->generation);
+	struct pending_unlink *v = unlink_new(l, g->id, segment_generation(g->generation, s));
 	v->kind = UNLINK_SEGMENT;
 	v->segment = *s;
 	v->after_checkpoint = checkpoint;
@@ -63,6 +99,7 @@ void checkpoints_unlink_later_state(struct log *l, const struct log_group *g, ui
 static void unlink_free(struct pending_unlink *v)
 {
 	list_remove(&v->link);
+	segment_list_deinit(&v->kept);
 	mem_free(v);
 }
 
@@ -75,7 +112,8 @@ void checkpoints_forget_unlinks(struct log *l)
 static enum err unlink_unlink(struct io *io, const struct pending_unlink *v, const struct segment_place *place)
 {
 	if (v->kind == UNLINK_SEGMENT) return segment_unlink(io, place, &v->segment);
-	if (v->kind == UNLINK_FILES) return segment_dir_remove(io, place);
+	if (v->kept.count) return segment_dir_clean(io, place, (const struct segment_list *[]) { &v->kept }, 1);
+	if (v->kind != UNLINK_STATE) return segment_dir_remove(io, place);
 	struct buf path = { 0 };
 	enum err e = io_path_unlink(io, install_state_path(place, &path));
 	buf_deinit(&path);
@@ -98,6 +136,14 @@ static enum err unlink_sync(struct io *io, const struct segment_place *place)
 	return e == ERR_NOT_FOUND ? OK : e;
 }
 
+/* Removes the directory of an earlier generation, unless it still has files. */
+static void unlink_empty_dir(struct io *io, const struct segment_place *place)
+{
+	struct buf path = { 0 };
+	(void)!io_dir_remove(io, segment_dir_path(place, &path));
+	buf_deinit(&path);
+}
+
 static void unlink_run(struct io_job *job)
 {
 	struct unlink_job *w = CONTAINER_OF(job, struct unlink_job, job);
@@ -112,6 +158,7 @@ static void unlink_run(struct io_job *job)
 		w->result = unlink_unlink(job->io, v, &place);
 		if (w->result == OK && w->syncs && v->kind == UNLINK_SEGMENT && !goes_on(w, i))
 			w->result = unlink_sync(job->io, &place);
+		if (w->result == OK && v->segment.generation && !goes_on(w, i)) unlink_empty_dir(job->io, &place);
 	}
 }
 

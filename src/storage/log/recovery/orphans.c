@@ -17,6 +17,7 @@ struct orphan_scan {
 	struct log *log;
 	struct log_group *g;
 	uint64_t group;
+	struct buf earlier; /* owned: the generations before the group's that have a directory, as u64 */
 };
 
 static bool hex_parse(const char *name, size_t digits, uint64_t *out)
@@ -64,13 +65,55 @@ static void orphans_add_file(void *arg, const char *name, bool is_dir)
 	t->log->checkpoints.has_orphans = true;
 }
 
+static enum err list_if_there(struct io *io, const char *path, io_dir_each_fn *each, void *arg)
+{
+	enum err e = io_dir_list(io, path, each, arg);
+	return segment_is_lost(e) ? OK : e;
+}
+
+/* The directory of an earlier generation, which may have segments that an install has kept (S30). */
+struct earlier_files {
+	const struct segment_list *list;
+	struct segment_place place;
+	bool has_kept, has_orphans;
+};
+
+static void earlier_files_add(void *arg, const char *name, bool is_dir)
+{
+	struct earlier_files *f = arg;
+	const bool is_kept = segment_list_has_file(f->list, &f->place, name);
+	f->has_kept |= is_kept;
+	f->has_orphans |= !is_kept && !is_dir;
+}
+
+static enum err orphans_add_earlier(const struct log_group *g, uint64_t generation)
+{
+	struct log *l = g->log;
+	struct buf path = { 0 };
+	struct segment_list kept = { 0 };
+	struct earlier_files f = { &kept, { .dir = l->options.dir, .group = g->id, .generation = generation }, false,
+		false };
+	segment_list_select(&kept, &g->segments, generation);
+	enum err e = list_if_there(l->io, segment_dir_path(&f.place, &path), earlier_files_add, &f);
+	if (e == OK && (f.has_orphans || !f.has_kept)) {
+		checkpoints_unlink_later_earlier(g, generation, l->checkpoints.stored_checkpoint);
+		l->checkpoints.has_orphans = true;
+	}
+	segment_list_deinit(&kept);
+	buf_deinit(&path);
+	return e;
+}
+
 static void orphans_add_generation(void *arg, const char *name, bool is_dir)
 {
 	struct orphan_scan *t = arg;
 	uint64_t generation;
 	if (!is_dir || !hex_parse(name, 8, &generation) || generation == t->g->generation) return;
 	t->g->generation_tried = u64_max(t->g->generation_tried, generation);
-	checkpoints_unlink_later(t->log, t->group, generation, 0);
+	if (generation > t->g->generation)
+		checkpoints_unlink_later(t->log, t->group, generation, 0);
+	else if (generation)
+		buf_append_le64(&t->earlier, generation);
 }
 
 static void orphans_add_group(void *arg, const char *name, bool is_dir)
@@ -78,12 +121,6 @@ static void orphans_add_group(void *arg, const char *name, bool is_dir)
 	struct buf *ids = arg;
 	uint64_t id;
 	if (is_dir && hex_parse(name, 16, &id) && id) buf_append_le64(ids, id);
-}
-
-static enum err list_if_there(struct io *io, const char *path, io_dir_each_fn *each, void *arg)
-{
-	enum err e = io_dir_list(io, path, each, arg);
-	return segment_is_lost(e) ? OK : e;
 }
 
 enum err orphans_unlink_later(struct log *l)
@@ -101,6 +138,9 @@ enum err orphans_unlink_later(struct log *l)
 		e = list_if_there(l->io, segment_dir_path(&place, &path), orphans_add_generation, &t);
 		place.generation = t.g->generation;
 		if (e == OK) e = list_if_there(l->io, segment_dir_path(&place, &path), orphans_add_file, &t);
+		for (size_t k = 0; e == OK && k < t.earlier.n; k += 8)
+			e = orphans_add_earlier(t.g, le64_get(t.earlier.p + k));
+		buf_deinit(&t.earlier);
 	}
 	buf_deinit(&ids);
 	buf_deinit(&path);

@@ -371,7 +371,7 @@ static void apply_install(const struct applied *a)
 	}
 	bool survives = log_has_bug(a->r->log, FAULT_bug_s19_suffix_survives);
 	if (b.generation > g->generation) {
-		if (g->generation) checkpoints_unlink_later(a->r->log, g->id, g->generation, 0);
+		if (g->generation) checkpoints_unlink_later_replaced(g, &b.segments, 0);
 		g->generation = b.generation;
 		g->is_installed = true;
 		replay_clear_doubt(g, DOUBT_STATE); /* the install contains a state */

@@ -21,7 +21,7 @@ void segment_info_encode(const struct segment_info *s, uint8_t out[SEGMENT_INFO_
 	le64_put(out + 40, s->live_bytes);
 	le64_put(out + 48, s->term_last);
 	le32_put(out + 56, s->rewrite);
-	le32_put(out + 60, 0);
+	le32_put(out + 60, s->generation);
 }
 
 enum err segment_info_decode(const uint8_t in[SEGMENT_INFO_BYTES], struct segment_info *out)
@@ -36,12 +36,13 @@ enum err segment_info_decode(const uint8_t in[SEGMENT_INFO_BYTES], struct segmen
 		.live_bytes = le64_get(in + 40),
 		.term_last = le64_get(in + 48),
 		.rewrite = le32_get(in + 56),
+		.generation = le32_get(in + 60),
 	};
 	bool is_range = out->first_index > 0 && out->first_index <= out->last_index;
 	bool is_count = out->entry_count > 0 && out->entry_count - 1 <= out->last_index - out->first_index;
 	bool is_length = out->bytes % 8 == 0 && out->bytes <= INT64_MAX &&
 			 out->bytes >= SEGMENT_HEAD_BYTES + (uint64_t)out->entry_count * ENTRY_HEAD_BYTES;
-	bool is_known = out->flags <= SEGMENT_SEALED && le32_get(in + 60) == 0;
+	bool is_known = out->flags == SEGMENT_SEALED || (out->flags == 0 && out->generation == 0);
 	return is_range && is_count && is_length && is_known ? OK : ERR_CORRUPT;
 }
 
@@ -62,6 +63,13 @@ void segment_list_copy(struct segment_list *to, const struct segment_list *from)
 	ASSERT(to->rows == NULL);
 	*to = (struct segment_list) { .count = from->count, .cap = from->count };
 	if (from->count) to->rows = mem_dup(from->rows, from->count * sizeof *from->rows);
+}
+
+void segment_list_select(struct segment_list *to, const struct segment_list *from, uint64_t generation)
+{
+	ASSERT(to->rows == NULL && generation > 0);
+	for (uint32_t i = 0; i < from->count; i++)
+		if (from->rows[i].generation == generation) segment_list_push(to, &from->rows[i]);
 }
 
 void segment_list_deinit(struct segment_list *l)
@@ -174,11 +182,19 @@ static void name_of(const struct segment_info *s, struct buf *out)
 	if (s->rewrite) buf_printf(out, "-%x", (unsigned)s->rewrite);
 }
 
+struct segment_place segment_place_of(const struct segment_place *p, const struct segment_info *s)
+{
+	struct segment_place own = *p;
+	own.generation = segment_generation(p->generation, s);
+	return own;
+}
+
 const char *segment_path(
 	const struct segment_place *p, const struct segment_info *s, enum segment_file f, struct buf *out)
 {
 	static const char *const kinds[] = { [SEGMENT_FILE_SEG] = ".seg", [SEGMENT_FILE_IDX] = ".idx" };
-	(void)segment_dir_path(p, out);
+	const struct segment_place own = segment_place_of(p, s);
+	(void)segment_dir_path(&own, out);
 	buf_append_byte(out, '/');
 	name_of(s, out);
 	buf_append_str(out, kinds[f]);
@@ -377,30 +393,31 @@ enum err segment_dir_compare(
 	return e;
 }
 
-/* Returns true if the file belongs to a segment of the list. The index in the name finds the segment, whose name is
- * then compared. */
-static bool list_names(const struct segment_list *l, const char *name, struct buf *scratch)
+/* The index in the name finds the segment, whose name is then compared. */
+bool segment_list_has_file(const struct segment_list *l, const struct segment_place *p, const char *name)
 {
+	struct buf stem = { 0 };
 	uint64_t first_index = strtoull(name, NULL, 16);
 	uint32_t at = segment_list_find(l, first_index);
 	if (at == l->count || l->rows[at].first_index != first_index) return false;
-	buf_clear(scratch);
-	name_of(&l->rows[at], scratch);
-	size_t n = scratch->n;
-	if (strncmp(name, buf_str(scratch), n) != 0) return false;
-	return strcmp(name + n, ".seg") == 0 || strcmp(name + n, ".idx") == 0;
+	if (segment_generation(p->generation, &l->rows[at]) != p->generation) return false;
+	name_of(&l->rows[at], &stem);
+	const size_t n = stem.n;
+	const bool has_stem = strncmp(name, buf_str(&stem), n) == 0;
+	buf_deinit(&stem);
+	return has_stem && (strcmp(name + n, ".seg") == 0 || strcmp(name + n, ".idx") == 0);
 }
 
 enum err segment_dir_clean(
 	struct io *io, const struct segment_place *p, const struct segment_list *const *lists, unsigned count)
 {
-	struct buf dir = { 0 }, names = { 0 }, path = { 0 }, scratch = { 0 };
+	struct buf dir = { 0 }, names = { 0 }, path = { 0 };
 	enum err e = io_dir_list(io, segment_dir_path(p, &dir), names_add, &names);
 	const char *name;
 	bool is_dir;
 	for (size_t at = 0; e == OK && (name = names_next(&names, &at, &is_dir)) != NULL;) {
 		bool is_named = is_dir;
-		for (unsigned i = 0; i < count && !is_named; i++) is_named = list_names(lists[i], name, &scratch);
+		for (unsigned i = 0; i < count && !is_named; i++) is_named = segment_list_has_file(lists[i], p, name);
 		if (is_named) continue;
 		buf_clear(&path);
 		buf_printf(&path, "%s/%s", buf_str(&dir), name);
@@ -409,6 +426,5 @@ enum err segment_dir_clean(
 	buf_deinit(&dir);
 	buf_deinit(&names);
 	buf_deinit(&path);
-	buf_deinit(&scratch);
 	return e == ERR_NOT_FOUND ? OK : e;
 }

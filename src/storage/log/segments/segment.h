@@ -44,8 +44,16 @@ struct segment_info {
 	uint64_t live_bytes; /* estimate; initially the bytes of all entries */
 	uint64_t term_last;
 	uint32_t rewrite;            /* number of rewrites: part of the file name */
+	uint32_t generation;         /* whose directory has its files, if an install has kept it (S30); else 0 */
 	uint64_t sparse_below_bytes; /* not stored: only a lower estimate starts a rewrite (compact.c); 0: any */
 };
+/* Returns the generation that wrote the segment; `current` is that of its list. */
+static inline uint64_t segment_generation(uint64_t current, const struct segment_info *s)
+{
+	return s->generation ? s->generation : current;
+}
+/* Returns the directory that has the files of a segment from the list of `p`. */
+struct segment_place segment_place_of(const struct segment_place *p, const struct segment_info *s);
 void segment_info_encode(const struct segment_info *s, uint8_t out[SEGMENT_INFO_BYTES]);
 /* Returns ERR_CORRUPT if the numbers are impossible for a segment. */
 must_check enum err segment_info_decode(const uint8_t in[SEGMENT_INFO_BYTES], struct segment_info *out);
@@ -57,6 +65,8 @@ struct segment_list {
 };
 void segment_list_push(struct segment_list *l, const struct segment_info *s);
 void segment_list_copy(struct segment_list *to /* zeroed */, const struct segment_list *from);
+/* Copies the segments that were kept from this earlier generation. */
+void segment_list_select(struct segment_list *to /* zeroed */, const struct segment_list *from, uint64_t generation);
 void segment_list_deinit(struct segment_list *l);
 /* Returns the position of the first segment whose last index is at least `index`, or `count` if there is none.
  * segment_list_find_seq does the same with seq_last. */
@@ -101,6 +111,8 @@ typedef void segment_lost_fn(void *arg, const struct segment_info *s,
 	const char *what /* static: "is missing", "is too short", "cannot be opened" */);
 must_check enum err segment_dir_compare(
 	struct io *io, const struct segment_place *p, const struct segment_list *l, segment_lost_fn *each, void *arg);
+/* Returns true if the file with this name, in the directory of `p`, belongs to a segment of the list. */
+bool segment_list_has_file(const struct segment_list *l, const struct segment_place *p, const char *name);
 /* Unlinks every file of the directory that is in none of the lists: orphaned files of failed checkpoints, rewrites
  * and drops. */
 must_check enum err segment_dir_clean(

@@ -154,7 +154,7 @@ static enum err reader_check_head(struct segment_reader *r)
 enum err segment_open(
 	struct segment_reader *r, struct io *io, const struct segment_place *p, const struct segment_info *s)
 {
-	*r = (struct segment_reader) { .io = io, .place = *p, .info = *s };
+	*r = (struct segment_reader) { .io = io, .place = segment_place_of(p, s), .info = *s };
 	struct buf path = { 0 };
 	enum err e = segment_file_open(io, segment_path(p, s, SEGMENT_FILE_SEG, &path), IO_OPEN_READ, &r->seg);
 	if (segment_is_lost(e) && e != ERR_NOT_FOUND) e = ERR_CORRUPT;

@@ -128,11 +128,12 @@ enum err segment_index_rebuild(
 {
 	struct buf path = { 0 };
 	struct io_file *seg = NULL;
+	const struct segment_place own = segment_place_of(p, s);
 	*bad = (struct segment_range) { 0 };
 	enum err e = io_file_open(io, segment_path(p, s, SEGMENT_FILE_SEG, &path), IO_OPEN_READ, &seg);
-	if (e == OK) e = index_replace(io, seg, p, s, bad);
+	if (e == OK) e = index_replace(io, seg, &own, s, bad);
 	io_file_close(seg);
-	if (e == OK) e = io_dir_sync(io, segment_dir_path(p, &path));
+	if (e == OK) e = io_dir_sync(io, segment_dir_path(&own, &path));
 	buf_deinit(&path);
 	return e;
 }

@@ -66,7 +66,7 @@ static void frame_take(struct slice in)
 	if (f.kind == FRAME_CONFIRM) ASSERT(f.confirm.rows.n % FRAME_CONFIRM_ROW_BYTES == 0);
 	if (f.kind == FRAME_FETCH) ASSERT((f.fetch.seq == 0) != (f.fetch.from == 0));
 	if (f.kind == FRAME_APPEND) append_check(&f, in);
-	if (f.kind == FRAME_INSTALL_BEGIN) ASSERT(f.install_begin.index > 0 && f.install_begin.index_term <= f.term);
+	if (frame_begins_install(&f)) ASSERT(f.install_begin.index > 0 && f.install_begin.index_term <= f.term);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* log_refill — replaces a group with the content of a peer that has more entries (S19): state and entries in chunks,
  * then the commit. The peer has all committed entries and some that this log never had. Below a random index it has
- * only live entries. It sometimes aborts, pauses, or sends a damaged chunk. */
+ * only live entries. It sometimes aborts, pauses, or sends a damaged chunk. At format level 8 most installs keep the
+ * segments of the group (S30). */
 #include "sim/log/log_sim.h"
+#include "thebes/log_keep.h"
 
 enum stage { STAGE_STATE, STAGE_ENTRIES, STAGE_COMMIT };
 struct refill {
@@ -13,7 +15,7 @@ struct refill {
 	bool is_busy, is_bad_chunk;
 	struct machine machine; /* of the peer */
 	uint64_t index, from;   /* of the state; from here on nothing is left out */
-	uint64_t cursor;
+	uint64_t cursor, kept_index;
 	struct model_view before; /* of `now`, while the commit is under way */
 };
 
@@ -102,6 +104,9 @@ static void send_entries(struct refill *x)
 	struct world *w = x->owner->actor->world;
 	struct buf chunk = { 0 };
 	uint64_t bytes_max = 1 + world_below(w, 16 * KIB);
+	x->kept_index = log_install_kept(x->log).index;
+	x->cursor = u64_max(x->cursor, x->kept_index + 1);
+	x->from = u64_max(x->from, x->kept_index + 1);
 	for (; x->cursor <= x->index && chunk.n < bytes_max; x->cursor++) {
 		const struct model_entry *e = m->truth.at[x->cursor];
 		bool is_dead = e->kind == ENTRY_COMMAND && machine_is_dead(&x->machine, e->seq_before, e->seq_last);
@@ -160,6 +165,7 @@ static void refill_counts(struct refill *x, bool has_state)
 	o->is_lost = o->is_frozen = false;
 	o->needs_term = true;
 	world_count(w, "log install done");
+	if (x->kept_index) world_count(w, "log install kept segments");
 }
 
 /* The install had no effect: removes it from the model. */
@@ -199,6 +205,8 @@ static void refill_sent(struct log_install_req *req)
 	} else {
 		bool is_fair = req->result == ERR_NO_SPACE && world_disk_is_low(w);
 		if (!o->g || (req->result == ERR_IO && w->damage.may_die)) is_fair = true;
+		if (x->kept_index && req->result == ERR_AGAIN)
+			is_fair = true; /* they were joined with others, or damaged */
 		if (x->is_bad_chunk && req->result == ERR_CORRUPT) is_fair = true;
 		if (!is_fair)
 			accuse(w, VERDICT_WRONG, "group %u: an install ended with %s", o->at, err_text(req->result));
@@ -255,6 +263,8 @@ bool refill_start(struct owner *o)
 	machine_run(&x->machine, &m->truth, x->index);
 	x->cursor = 1;
 	world_count(w, "log install begun");
-	refill_step(x);
+	x->req.done = refill_sent;
+	x->is_busy = x->index % 4 && log_install_keep(x->log, &x->req);
+	if (!x->is_busy) refill_step(x);
 	return true;
 }

@@ -266,15 +266,25 @@ static void rewriting_damage_is_refused(void **state)
 static void infos_are_checked(void **state)
 {
 	(void)state;
-	struct segment_info s = { 10, 20, 64 + 64 * 3, 99, SEGMENT_SEALED, 3, 100, 4, 2, 0 }, got;
+	struct segment_info s = { .first_index = 10,
+		.last_index = 20,
+		.bytes = 64 + 64 * 3,
+		.seq_last = 99,
+		.flags = SEGMENT_SEALED,
+		.entry_count = 3,
+		.live_bytes = 100,
+		.term_last = 4,
+		.rewrite = 2,
+		.generation = 7 },
+			    got;
 	uint8_t bytes[SEGMENT_INFO_BYTES];
 	segment_info_encode(&s, bytes);
 	assert_int_equal(segment_info_decode(bytes, &got), OK);
-	assert_memory_equal(&got, &s, offsetof(struct segment_info, rewrite) + sizeof s.rewrite);
+	assert_memory_equal(&got, &s, offsetof(struct segment_info, generation) + sizeof s.generation);
 	static const struct {
 		size_t at;
 		uint32_t value;
-	} lies[] = { { 0, 0 }, { 0, 21 }, { 16, 248 }, { 16, 260 }, { 32, 2 }, { 36, 0 }, { 36, 12 }, { 60, 1 } };
+	} lies[] = { { 0, 0 }, { 0, 21 }, { 16, 248 }, { 16, 260 }, { 32, 2 }, { 36, 0 }, { 36, 12 }, { 32, 0 } };
 	for (size_t i = 0; i < COUNT_OF(lies); i++) {
 		segment_info_encode(&s, bytes);
 		le32_put(bytes + lies[i].at, lies[i].value);

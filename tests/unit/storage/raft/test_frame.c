@@ -172,6 +172,16 @@ static void test_install(void **state)
 	assert_true(x.f.install_begin.snapshot_id == 99 && x.f.install_begin.index == 50 &&
 		    x.f.install_begin.index_term == 6);
 	assert_true(slice_eq(x.f.install_begin.conf, buf_slice(&conf)));
+	frame_begin(&o, FRAME_INSTALL_OFFER, GROUP, FROM, TO);
+	static const uint64_t offer[] = { 7, 99, 50, 6, 40, 1 };
+	for (size_t i = 0; i < COUNT_OF(offer); i++) frame_u64(&o, offer[i]);
+	frame_u32(&o, 7);
+	frame_part(&o, SLICE("summary"));
+	frame_part(&o, buf_slice(&conf));
+	frame_bytes(&x, &o);
+	assert_int_equal(x.e, OK);
+	assert_true(slice_eq_str(x.f.install_begin.summary, "summary") &&
+		    slice_eq(x.f.install_begin.conf, buf_slice(&conf)));
 	frame_begin(&o, FRAME_INSTALL_CHUNK, GROUP, FROM, TO);
 	static const uint64_t fields[] = { 7, 99, 1, FRAME_CHUNK_STATE };
 	for (size_t i = 0; i < COUNT_OF(fields); i++) frame_u64(&o, fields[i]);
@@ -295,7 +305,7 @@ static const struct {
 	{ FRAME_INSTALL_BEGIN, BODY + 48, 0, "no configuration with a voter" },
 	{ FRAME_INSTALL_COMMIT, BODY, 0, "the term is absurd" },
 	{ FRAME_INSTALL_ANSWER, BODY + 24, FAR_TOO_LARGE, "an index is absurd" },
-	{ FRAME_INSTALL_ANSWER, BODY + 40, 4, "an unknown answer" },
+	{ FRAME_INSTALL_ANSWER, BODY + 40, 5, "an unknown answer" },
 };
 
 static void good_build(struct frame_out *o, enum frame_kind kind, const struct buf *cmd, const struct buf *conf)

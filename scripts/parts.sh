@@ -167,6 +167,7 @@ part_e2e() {
 	previous_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "$1"
 	previous_step THEBES_LEVEL_4_BIN 5ba8b3bb "$1"
 	previous_step THEBES_LEVEL_5_BIN 09fe2aa6 "$1"
+	previous_step THEBES_LEVEL_6_BIN 84d6d6df "$1"
 	pytest_step "end to end, sanitized" run_pytest dev "not $NOT_SANITIZED" "${tests[@]}"
 	pytest_step "end to end, optimised" run_pytest release "$NOT_SANITIZED" "${tests[@]}"
 }

@@ -78,7 +78,7 @@ def test_the_session_of_a_jwt_passes_only_to_one_that_may_receive_as_much(make_s
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("release", earlier_releases("THEBES_LEVEL_6_BIN"))
 def test_a_session_of_the_previous_release_keeps_its_queue(make_server, provider, release):
     config = JOURNAL + USERS + "accounts { SYS { users: [{ user: sys, password: pw }] } }\nsystem_account: SYS\n" + port_config() + provider.config(ROLES)
     server = make_server(config=config, jetstream=True, binary=release)

@@ -141,7 +141,7 @@ async def test_a_promoted_region_has_the_limits(make_server, connect):
     assert (limits(west.run, "logs"), limits(west.run, "ledger")) == ((7 * DAY, -1, 10**6), NONE)
 
 
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("release", earlier_releases("THEBES_LEVEL_6_BIN"))
 def test_a_cluster_of_mixed_versions_takes_the_limits_but_no_early_acks(make_server, release):
     nodes = Nodes(lambda **options: make_server(binary=release, **options)).start()
     assert nodes[0].stop() == 0

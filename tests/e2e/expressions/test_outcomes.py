@@ -70,7 +70,7 @@ def test_each_path_continues_in_doubles_and_reports_a_failure(server, run):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_6_BIN"))
 def test_doubles_begin_when_the_upgrade_is_finished(make_server, previous):
     """The old version stores a message in `calm`, and then waits for the full `gale`. So the next version finds it unacknowledged."""
     server = make_server(binary=previous, jetstream=True)
@@ -114,7 +114,7 @@ def test_doubles_begin_when_the_upgrade_is_finished(make_server, previous):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_6_BIN"))
 def test_a_restore_adds_no_flow_that_the_previous_version_would_misread(make_server, server, run, previous, tmp_path):
     """A new aggregate has other keys than that version would give to its results."""
     flows = {"plain": ("--where", "payload.wind > 1"), "root": ("--where", "sqrt(payload.wind) > 1"), "counts": ("--window", "1h", "--select", "count(*)")}

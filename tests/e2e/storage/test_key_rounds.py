@@ -84,7 +84,7 @@ def test_each_node_of_a_cluster_gives_its_level_only_to_a_backup(make_server, tm
         assert backup_rounds(tmp_path / str(index)) == {ROUNDS}
 
 
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_6_BIN"))
 def test_nothing_changes_before_the_upgrade_is_finished_and_everything_opens_after_it(make_server, bucket, tmp_path, previous):
     server = make_server(config=SMALL + STORE, jetstream=True, binary=previous)
     admin, old, new = Admin(server), tmp_path / "old", tmp_path / "new"

@@ -19,6 +19,7 @@ LIBRARY = Path(__file__).resolve().parents[2] / "build" / "tools" / "powercut.so
 WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID, SYNC_FS = range(1, 13)
 RECORD = struct.Struct("<IIQQQQQIIII")
 MAGIC = 0x43575031
+FILE_SYSTEMS = {"ext4": "ef53", "FUSE": "65735546", "NFS": "6969", "overlayfs": "794c7630"}  # f_type of statfs(2)
 
 
 def build_library():
@@ -82,10 +83,10 @@ class Rig:
         self.store.mkdir(parents=True, exist_ok=True)
         self.shadow.mkdir(parents=True, exist_ok=True)
 
-    def env(self, ignore_sync: bool = False, ignore_syncfs: bool = False, kill: str = "") -> dict[str, str]:
+    def env(self, ignore_sync: bool = False, ignore_syncfs: bool = False, kill: str = "", file_system: str = "ext4") -> dict[str, str]:
         """The options are the variables that powercut.c describes."""
         env = {"LD_PRELOAD": str(build_library()), "POWERCUT_DIR": str(self.store), "POWERCUT_LOG": str(self.log),
-               "POWERCUT_SHADOW": str(self.shadow)}
+               "POWERCUT_SHADOW": str(self.shadow), "POWERCUT_FILE_SYSTEM": FILE_SYSTEMS[file_system]}
         options = {"POWERCUT_IGNORE_SYNC": "1" * ignore_sync, "POWERCUT_IGNORE_SYNCFS": "1" * ignore_syncfs, "POWERCUT_KILL": kill}
         return env | {name: value for name, value in options.items() if value}
 

@@ -22,7 +22,7 @@ HARMLESS_FUNCTIONS = {
     "network": "accept4 bind connect epoll_* eventfd* freeaddrinfo gai_strerror getaddrinfo getnameinfo getsock* hton? inet_* listen ntoh? "
                "openlog poll recv send sendmsg sendto setsockopt shutdown socket socketpair syslog",
     "descriptors": "close dup2 fcntl flock isatty lseek pipe2 tcgetattr tcsetattr",
-    "reading": "access alphasort closedir dirfd fdopendir fstat* fxstat getcwd glob lstat opendir pread read readdir realpath scandir stat statvfs",
+    "reading": "access alphasort closedir dirfd fdopendir fstat* fxstat getcwd glob lstat opendir pread read readdir realpath scandir stat statfs statvfs",
     "without a promise of durability": "posix_fadvise",
     # unknown.c refuses the streams and mappings through which these would write.
     "streams and mappings": "fclose ferror fflush fgetc fgets fileno fopencookie fprintf fputc fputs fread fwrite msync perror printf putc "

@@ -222,10 +222,11 @@ must_check enum err io_dir_remove(struct io *io, const char *path); /* must be e
 /* Makes creations, renames and unlinks in the directory durable. */
 must_check enum err io_dir_sync(struct io *io, const char *path);
 /* Makes everything durable that was written, created, renamed and unlinked below the directory so far, possibly on
- * the whole file system. Cheaper than many single syncs; a failure has the same consequences as for any of them. */
+ * the whole file system. Cheaper than many single syncs; a failure has the same consequences as for any of them.
+ * ERR_INVALID unless io_tree_watch has succeeded since the last call. */
 must_check enum err io_tree_sync(struct io *io, const char *path);
-/* Call before the writes for the next io_tree_sync, which then reports their failures. If the result is not OK, the
- * system does not report them (Linux before 5.8), and each file must be synced. From one thread at a time. */
+/* Call before the writes for the next io_tree_sync, which then reports their failures. If the result is not OK, that call
+ * cannot be trusted on this kernel or file system, and each file must be synced. From one thread at a time. */
 must_check enum err io_tree_watch(struct io *io, const char *path);
 /* Calls `each` for every entry except . and .., sorted by name. */
 typedef void io_dir_each_fn(void *arg, const char *name, bool is_dir);

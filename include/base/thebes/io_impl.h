@@ -7,6 +7,7 @@
 #define THEBES_IO_IMPL_H
 
 #include "thebes/io_background.h"
+#include "thebes/io_file_system.h"
 #include "thebes/io_layer.h"
 #include "thebes/io_threads.h"
 
@@ -71,6 +72,7 @@ struct io_ops {
 	enum err (*tree_watch)(struct io *io, const char *path); /* NULL: tree_sync reports all failures */
 	enum err (*dir_list)(struct io *io, const char *path, io_dir_each_fn *each, void *arg);
 	enum err (*space)(struct io *io, const char *path, uint64_t *free_bytes, uint64_t *total_bytes);
+	enum io_file_system (*file_system)(struct io *io, const char *path); /* NULL: not known */
 };
 
 struct io {

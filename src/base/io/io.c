@@ -310,3 +310,8 @@ enum err io_space(struct io *io, const char *path, uint64_t *free_bytes, uint64_
 {
 	return io->ops->space(io, path, free_bytes, total_bytes);
 }
+
+enum io_file_system io_file_system(struct io *io, const char *path)
+{
+	return io->ops->file_system ? io->ops->file_system(io, path) : IO_FILE_SYSTEM_OTHER;
+}

@@ -6,12 +6,14 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fs.h>
+#include <linux/magic.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <sys/utsname.h>
@@ -284,6 +286,8 @@ enum err uv_disk_dir_sync(struct io *io, const char *path)
 	return e;
 }
 
+/* ---- whole file systems ---- */
+
 bool uv_disk_syncfs_reports_errors(const char *release)
 {
 	char *end;
@@ -291,12 +295,24 @@ bool uv_disk_syncfs_reports_errors(const char *release)
 	return major > 5 || (major == 5 && minor >= 8);
 }
 
+/* syncfs returns 0 on a file system that does not implement it: FUSE does not pass it to its server. On overlayfs it depends
+ * on the file system below, which cannot be seen. tmpfs has nothing to sync. */
+bool uv_disk_syncfs_is_complete(uint32_t magic)
+{
+	return magic == EXT4_SUPER_MAGIC || magic == XFS_SUPER_MAGIC || magic == BTRFS_SUPER_MAGIC ||
+	       magic == TMPFS_MAGIC;
+}
+
 enum err uv_disk_tree_watch(struct io *io, const char *path)
 {
 	struct uv_io *u = CONTAINER_OF(io, struct uv_io, io);
 	struct utsname system;
-	if (uname(&system) != 0 || !uv_disk_syncfs_reports_errors(system.release)) return ERR_INVALID;
+	struct statfs fs;
 	if (u->tree_fd >= 0) (void)close(u->tree_fd);
+	u->tree_fd = -1;
+	if (uname(&system) != 0 || !uv_disk_syncfs_reports_errors(system.release)) return ERR_INVALID;
+	if (statfs(path, &fs) != 0) return uv_err(errno);
+	if (!uv_disk_syncfs_is_complete((uint32_t)fs.f_type)) return ERR_INVALID;
 	u->tree_fd = open_retry(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0);
 	return u->tree_fd < 0 ? uv_err(errno) : OK;
 }
@@ -304,12 +320,27 @@ enum err uv_disk_tree_watch(struct io *io, const char *path)
 enum err uv_disk_tree_sync(struct io *io, const char *path)
 {
 	struct uv_io *u = CONTAINER_OF(io, struct uv_io, io);
-	const int fd = u->tree_fd >= 0 ? u->tree_fd : open_retry(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0);
+	const int fd = u->tree_fd;
+	(void)path;
+	if (fd < 0) return ERR_INVALID;
 	u->tree_fd = -1;
-	if (fd < 0) return uv_err(errno);
 	const enum err e = syncfs(fd) == 0 ? OK : uv_err(errno);
 	(void)close(fd);
 	return e;
+}
+
+enum io_file_system uv_disk_file_system(struct io *io, const char *path)
+{
+	enum { FUSE_MAGIC = 0x65735546 }; /* not in the headers of Linux before 5.17 */
+	struct statfs fs;
+	(void)io;
+	switch (statfs(path, &fs) == 0 ? (uint32_t)fs.f_type : 0) {
+	case TMPFS_MAGIC:
+	case RAMFS_MAGIC: return IO_FILE_SYSTEM_TMPFS;
+	case FUSE_MAGIC: return IO_FILE_SYSTEM_FUSE;
+	case NFS_SUPER_MAGIC: return IO_FILE_SYSTEM_NFS;
+	default: return IO_FILE_SYSTEM_OTHER;
+	}
 }
 
 /* ---- listing ---- */

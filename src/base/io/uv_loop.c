@@ -401,6 +401,7 @@ static const struct io_ops uv_io_ops = {
 	.dir_sync = uv_disk_dir_sync,
 	.tree_sync = uv_disk_tree_sync,
 	.tree_watch = uv_disk_tree_watch,
+	.file_system = uv_disk_file_system,
 	.dir_list = uv_disk_dir_list,
 	.space = uv_disk_space,
 };

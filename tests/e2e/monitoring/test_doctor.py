@@ -153,8 +153,15 @@ def test_a_certificate_that_expires_and_a_port_without_password_are_reported(mak
     until(lambda: on_page() == {}, "the end of both findings", pause=0.05)
 
 
+def test_a_store_on_tmpfs_is_a_warning(on_tmpfs):
+    found = finding(on_tmpfs, "unsafe_file_system")
+    assert found["severity"] == "warning" and "store of node" in found["summary"] and str(on_tmpfs.store) in found["remedy"]
+    assert found["details"] == {"file_system": "tmpfs", "dir": str(on_tmpfs.store)}
+    assert cli(on_tmpfs, "doctor")[0] == 3
+
+
 def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
-    assert doctor(on_tmpfs)["findings"] == []
+    assert [found["check"] for found in doctor(on_tmpfs)["findings"]] == ["unsafe_file_system"]
     on_tmpfs.leave_free(8 * MIB)
     found = finding(on_tmpfs, "disk_full")
     assert found["severity"] == "critical" and "is full" in found["summary"] and str(on_tmpfs.store) in found["remedy"]
@@ -167,7 +174,7 @@ def test_a_disk_that_keeps_filling_is_reported_long_before_it_is_full(on_tmpfs):
 
     def fill():
         good(cli(on_tmpfs, "produce", "orders", input=("m" * 10_000 + "\n") * 400))
-        return doctor(on_tmpfs)["findings"]
+        return [found for found in doctor(on_tmpfs)["findings"] if found["check"] == "disk_full"]
     (found,) = until(fill, "the prediction", seconds=500, pause=10)
     assert "will be full in about" in found["summary"] and found["details"]["usable"] > found["details"]["total"] / 2
 

@@ -15,6 +15,7 @@
  *
  *   POWERCUT_IGNORE_SYNC    no sync covers anything
  *   POWERCUT_IGNORE_SYNCFS  syncfs covers nothing
+ *   POWERCUT_FILE_SYSTEM    the f_type that statfs returns, in hex
  *   POWERCUT_KILL           "before syncfs" or "after syncfs": the process kills itself there */
 #include <errno.h>
 #include <fcntl.h>
@@ -29,6 +30,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -82,6 +84,7 @@ NEXT(ssize_t, pwritev2, (int, const struct iovec *, int, off_t, int))
 NEXT(int, fsync, (int))
 NEXT(int, fdatasync, (int))
 NEXT(int, syncfs, (int))
+NEXT(int, statfs, (const char *, struct statfs *))
 NEXT(int, ftruncate, (int, off_t))
 NEXT(int, fallocate, (int, int, off_t, off_t))
 NEXT(int, mkdirat, (int, const char *, mode_t))
@@ -442,6 +445,15 @@ int syncfs(int fd)
 	if (!r && !getenv("POWERCUT_IGNORE_SYNC") && !getenv("POWERCUT_IGNORE_SYNCFS")) log_note(note, path, open);
 	kill_if_requested("after syncfs");
 	errno = saved;
+	return r;
+}
+
+/* The server calls syncfs only on some file systems. The tests must not depend on the one that they run on. */
+int statfs(const char *path, struct statfs *out)
+{
+	const char *type = getenv("POWERCUT_FILE_SYSTEM");
+	int r = next_statfs()(path, out);
+	if (!r && type) out->f_type = strtol(type, NULL, 16);
 	return r;
 }
 

@@ -10,6 +10,7 @@ import urllib.request
 
 import pytest
 
+from cli_run import thebes
 from harness import until
 from powercut import CREATE, SYNC_FS, Rig, read_log
 from replicas import read_all, request
@@ -128,3 +129,16 @@ async def test_only_the_syncfs_keeps_messages_that_have_left_the_journal(start, 
     streams.server.kill()
     rig.cut(1, keep="nothing")
     assert await streams.with_loss(await connect(streams.server.start())) == (OLD + NEW if does_nothing else [])
+
+
+@pytest.mark.parametrize("file_system", ["FUSE", "NFS", "overlayfs"])
+async def test_each_file_is_synced_where_syncfs_is_not_known_to_work(start, connect, rig, file_system):
+    streams = await start(ignore_syncfs=True, file_system=file_system)
+    findings = json.loads(thebes("doctor", "--json", "--server", streams.server.url())[1])["findings"]
+    named = [(found["severity"], found["details"]["file_system"]) for found in findings if found["check"] == "unsafe_file_system"]
+    assert named == ([] if file_system == "overlayfs" else [("warning", file_system)])
+    await streams.complete_hurried_checkpoint()
+    await streams.fill_slots(4)
+    streams.server.kill()
+    rig.cut(1, keep="nothing")
+    assert await streams.with_loss(await connect(streams.server.start())) == []

@@ -102,6 +102,12 @@ async def test_the_journal_moves_to_a_second_directory_and_back(make_server, con
     assert await read_all(await connect(server.start())) == texts(10)
 
 
+def test_the_doctor_names_a_journal_on_tmpfs(make_server, other_device):
+    findings = json.loads(doctor(make_server(jetstream=True, config=config(other_device))))["findings"]
+    (found,) = [found for found in findings if found["check"] == "unsafe_file_system" and "the journal of" in found["summary"]]
+    assert found["details"] == {"file_system": "tmpfs", "dir": str(other_device / "journal")}
+
+
 @pytest.mark.bulk
 async def test_kills_scrub_and_secure_delete_on_a_second_device(make_server, connect, other_device, fast):
     server = make_server(jetstream=True, config=config(other_device))

@@ -258,6 +258,36 @@ static void check_journal_device(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
+/* Only a warning: such a store works, and may be meant for a trial. */
+static void check_file_system(struct checkup *k, const char *part, const char *dir, enum io_file_system kind)
+{
+	static const struct {
+		const char *name, *risk;
+	} rows[] = {
+		[IO_FILE_SYSTEM_TMPFS] = { "tmpfs", "it is lost when the machine restarts" },
+		[IO_FILE_SYSTEM_FUSE] = { "FUSE",
+			"a power cut loses acknowledged messages unless that file system obeys each sync" },
+		[IO_FILE_SYSTEM_NFS] = { "NFS",
+			"a failure of its server or the network can lose acknowledged messages, or the store's lock" },
+	};
+	struct finding f;
+	if (kind == IO_FILE_SYSTEM_OTHER || !finding_init(&f, k, CHECK_unsafe_file_system, NULL)) return;
+	f.part = part;
+	buf_printf(&f.summary, "the %s of node %s is on %s: %s", part, k->walk.monitor->server_name, rows[kind].name,
+		rows[kind].risk);
+	buf_printf(&f.remedy, "unless the data may be lost, stop the node and move %s to a disk with ext4 or XFS", dir);
+	json_put_str(&f.details, "file_system", rows[kind].name);
+	json_put_str(&f.details, "dir", dir);
+	checkup_add(k, &f);
+}
+
+static void check_file_systems(struct checkup *k, const struct monitor *m)
+{
+	const struct log *l = m->store.log;
+	check_file_system(k, "store", m->conf->jetstream.store_dir, log_store_file_system(l));
+	if (log_journal_is_apart(l)) check_file_system(k, "journal", log_journal_dir(l), log_journal_file_system(l));
+}
+
 /* ---- limits ---- */
 
 static void check_limit(struct checkup *k, enum check check, const char *setting, uint64_t used, int64_t limit,
@@ -566,6 +596,7 @@ void checkup_check_node(struct checkup *k)
 	tier_leftovers_each(tiers_of_api(m->store.api), check_leftover, k);
 	check_disk(k, m);
 	check_journal_device(k, m);
+	check_file_systems(k, m);
 	check_storage_limits(k, m->store.stations);
 	if (!m->store.membership) return;
 	check_members(k, m);

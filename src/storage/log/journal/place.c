@@ -51,6 +51,8 @@ const char *log_journal_dir(const struct log *l) { return l->place.dir; }
 bool log_journal_is_apart(const struct log *l) { return l->place.is_apart; }
 unsigned log_journal_added_blocks(const struct log *l) { return l->place.added_blocks; }
 bool log_journal_shares_device(const struct log *l) { return l->place.shares_device; }
+enum io_file_system log_store_file_system(const struct log *l) { return l->place.store_file_system; }
+enum io_file_system log_journal_file_system(const struct log *l) { return l->place.journal_file_system; }
 
 /* ---- the file in the store ---- */
 

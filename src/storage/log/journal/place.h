@@ -3,6 +3,7 @@
 #ifndef THEBES_LOG_PLACE_INTERNAL_H
 #define THEBES_LOG_PLACE_INTERNAL_H
 
+#include "thebes/io_file_system.h"
 #include "thebes/log.h"
 
 #define JOURNAL_FOLDER "journal"
@@ -14,6 +15,7 @@ struct journal_place {
 	char *dir;            /* owned: root/journal. Both are fixed before the first job, so workers may read them */
 	struct io_file *lock; /* owned; only apart */
 	bool is_apart, shares_device;
+	enum io_file_system store_file_system, journal_file_system;
 	unsigned added_blocks; /* empty ones, by a start at a new place */
 
 	uint64_t block; /* in the last write of JOURNAL_PLACE_FILE, whatever its result */

@@ -387,6 +387,8 @@ enum err recover_place_finish(struct recovery *s)
 	if (s->place.begins_anew && l->journal.is_stalled)
 		return recovery_fail(
 			s, ERR_NO_SPACE, "the new journal in %s cannot be written: its disk is full", l->place.dir);
+	l->place.store_file_system = io_file_system(s->io, s->dir);
+	l->place.journal_file_system = io_file_system(s->io, l->place.dir);
 	/* The operator's file goes also if the journal was there: it must not give up a journal at some later start. */
 	enum err e = s->place.is_given_up ? marker_remove(s, s->dir, JOURNAL_LOST_FILE) : OK;
 	if (e == OK && s->place.is_unfinished) e = marker_remove(s, l->place.dir, "birth");

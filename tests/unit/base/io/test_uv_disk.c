@@ -327,6 +327,26 @@ static void sync_errors_of_a_tree_are_reported_from_linux_5_8_on(void **state)
 		assert_int_equal(uv_disk_syncfs_reports_errors(cases[i].release), cases[i].tells);
 }
 
+static void syncfs_is_trusted_only_on_listed_file_systems(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *name;
+		uint32_t magic;
+		bool is_complete;
+	} cases[] = { { "ext4", 0xef53, true }, { "XFS", 0x58465342, true }, { "btrfs", 0x9123683e, true },
+		{ "tmpfs", 0x01021994, true }, { "FUSE", 0x65735546, false }, { "overlayfs", 0x794c7630, false },
+		{ "NFS", 0x6969, false }, { "SMB", 0xfe534d42, false }, { "9p", 0x01021997, false },
+		{ "ZFS", 0x2fc12fc1, false }, { "none", 0, false } };
+	for (size_t i = 0; i < COUNT_OF(cases); i++)
+		if (uv_disk_syncfs_is_complete(cases[i].magic) != cases[i].is_complete) fail_msg("%s", cases[i].name);
+	struct place p = place_made();
+	(void)!io_tree_watch(p.io, p.dir);
+	assert_int_equal(io_tree_watch(p.io, "/proc"), ERR_INVALID);
+	assert_int_equal(io_tree_sync(p.io, "/proc"), ERR_INVALID);
+	place_remove(&p);
+}
+
 /* The descriptor that reports failures is opened before the writes, and each checkpoint has its own. */
 static void a_tree_is_watched_before_it_is_written(void **state)
 {
@@ -336,7 +356,8 @@ static void a_tree_is_watched_before_it_is_written(void **state)
 	for (unsigned i = 0; i < 3; i++) {
 		enum err e = io_tree_watch(p.io, p.dir);
 		assert_int_equal(u->tree_fd >= 0, e == OK);
-		assert_int_equal(io_tree_sync(p.io, p.dir), OK);
+		assert_int_equal(io_tree_sync(p.io, p.dir), e);
+		assert_int_equal(io_tree_sync(p.io, p.dir), ERR_INVALID);
 		assert_int_equal(u->tree_fd, -1);
 	}
 	(void)!io_tree_watch(p.io, p.dir); /* an aborted checkpoint leaves it open */
@@ -359,6 +380,7 @@ int main(void)
 		cmocka_unit_test(many_names_are_sorted_by_bytes),
 		cmocka_unit_test(free_space_is_reported),
 		cmocka_unit_test(sync_errors_of_a_tree_are_reported_from_linux_5_8_on),
+		cmocka_unit_test(syncfs_is_trusted_only_on_listed_file_systems),
 		cmocka_unit_test(a_tree_is_watched_before_it_is_written),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

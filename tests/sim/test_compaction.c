@@ -77,6 +77,24 @@ static void a_first_segment_at_high_sequences_stays(void **state)
 	}
 }
 
+/* The stream counts sizes before compression, so its estimate needs the number of messages in the segment. */
+static void a_compressed_first_segment_is_not_read_whole_after_a_start(void **state)
+{
+	(void)state;
+	bed_open(&bed);
+	bed_make(&bed, ",\"first_seq\":80000000,\"compression\":\"s2\"", NULL);
+	publish("s.a", 5000, MESSAGE_BYTES);
+	for (unsigned restarts = 0; restarts < 2; restarts++) {
+		compact();
+		const struct segment_info *first = &bed_log()->segments.rows[0];
+		assert_int_equal(first->sparse_below_bytes, 0); /* a plan that was given up would have set it */
+		assert_int_equal(first->rewrite, 0);
+		assert_in_range(first->seq_before, 80000000 - 100, 80000000);
+		bed_restart(&bed);
+	}
+	bed_close(&bed);
+}
+
 enum { SURVIVORS = 100, PER_SURVIVOR = 500 };
 
 /* Puts a message with a subject of its own before each run of those on s.busy. */
@@ -138,6 +156,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_first_segment_at_high_sequences_stays),
+		cmocka_unit_test(a_compressed_first_segment_is_not_read_whole_after_a_start),
 		cmocka_unit_test(keys_beside_a_busy_one_stay),
 		cmocka_unit_test(jobs_that_wait_in_a_work_queue_stay),
 	};

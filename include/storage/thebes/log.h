@@ -166,6 +166,7 @@ struct log_span {
 	uint64_t first, last;          /* indexes */
 	uint64_t seq_before, seq_last; /* their messages have sequences in (seq_before, seq_last] */
 	uint64_t entries, bytes;
+	uint64_t seqs_skipped; /* for estimates: about so many of these sequences lie before the first entry */
 };
 struct log_live {
 	bool is_dead;     /* exact: the owner needs none of the entries. Nothing else deletes a segment */

@@ -75,7 +75,9 @@ static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span 
 	if (config->compression == STREAM_UNCOMPRESSED && stored / 2 <= span->bytes) return stored;
 	/* The stream counts sizes before compression, so the average of the segment may be closer. The span may have far more
 	 * sequences than records. */
-	const uint64_t average = span->bytes / u64_max(span->seq_last - span->seq_before, 1);
+	const uint64_t record_bytes =
+		span->bytes - u64_min(span->bytes, span->entries * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES));
+	const uint64_t average = record_bytes / u64_max(span->seq_last - span->seq_before - span->seqs_skipped, 1);
 	return u64_min(stored, msgs * u64_max(average, RECORD_HEAD_BYTES) + heads);
 }
 

@@ -120,6 +120,7 @@ struct rewrite_plan {
 	struct segment_range bad;
 	enum err result;
 	bool is_reading, is_ready;
+	bool is_sample;      /* it only reads the first entries, and rewrites nothing */
 	struct seq_set live; /* owned: live messages of the thinned rows */
 	/* S15: the plan was made to erase the records in `erase`, if the segment contains any */
 	bool erases;
@@ -137,6 +138,8 @@ struct rewrite_plan {
 void rewrite_plan_free(struct rewrite_plan *p);
 /* Returns a plan for `count` segments from position `at`, owned by the caller. */
 struct rewrite_plan *rewrite_plan_new(struct log *l, struct log_group *g, uint32_t at, uint32_t count);
+/* compact.c: notes where the sequences of the sampled segment begin. */
+void compact_take_sample(const struct rewrite_plan *p);
 /* repair.c: sets p->from to the segments in p->span. Returns false if one of them reaches beyond it. */
 bool repair_find_segments(struct rewrite_plan *p, const struct segment_list *list);
 /* Returns the plan for this group, now owned by the caller. Returns NULL if no plan is complete or its segments are

@@ -109,6 +109,8 @@ void rewrite_step(struct log *l);
 void rewrite_deinit(struct log *l);
 /* Plans to rewrite these adjacent segments as one, without dead entries. There must be no other plan. */
 void rewrite_begin(struct log *l, struct log_group *g, uint32_t at, uint32_t count);
+/* Reads the first entries of a segment, for compact_take_sample. There must be no other plan. */
+void rewrite_sample(struct log *l, struct log_group *g, uint32_t at);
 /* Plans to rewrite one segment without the dead entries in `ranges` (segment_each_around), whose memory it takes. There must
  * be no other plan. */
 void rewrite_without_damage(struct log_group *g, uint32_t at, struct buf *ranges);

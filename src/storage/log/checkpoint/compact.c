@@ -8,7 +8,8 @@
  *        many small neighbours         ──> they are rewritten as one segment
  *
  * Only the owner's exact answer drops a segment. Its estimate of the live bytes schedules a rewrite, which asks about
- * each entry again.
+ * each entry again. The estimate may depend on where the sequences of a segment begin, which is not stored. So if that is
+ * not known, the first entries are read before all of them are.
  *
  * If less than half is alive in a segment that still grows, the next checkpoint of its group seals it. Later
  * messages live longer, so nothing will soon be alive in the sealed segment.
@@ -60,12 +61,38 @@ static bool is_sparse(const struct log *l, const struct segment_info *s, const s
 	       s->bytes - live->bytes >= segment_part(l, PART_GAIN);
 }
 
-void compact_correct_estimate(struct log_group *g, const struct segment_info *planned, uint64_t live_bytes)
+/* Returns the group's row for a plan's copy of it; NULL: the segment is gone. */
+static struct segment_info *segment_of_plan(struct log_group *g, const struct segment_info *planned)
 {
 	const uint32_t at = segment_list_find(&g->segments, planned->first_index);
-	if (at == g->segments.count || g->segments.rows[at].first_index != planned->first_index) return;
+	if (at == g->segments.count || g->segments.rows[at].first_index != planned->first_index) return NULL;
+	return &g->segments.rows[at];
+}
+
+void compact_correct_estimate(struct log_group *g, const struct segment_info *planned, uint64_t live_bytes)
+{
+	struct segment_info *s = segment_of_plan(g, planned);
 	const uint64_t permille = u64_max(live_bytes * 1000 / planned->bytes, LIVE_PERMILLE_MIN);
-	g->segments.rows[at].sparse_below_bytes = u64_max(planned->live_bytes * LIVE_PERMILLE_MIN / permille, 1);
+	if (s) s->sparse_below_bytes = u64_max(planned->live_bytes * LIVE_PERMILLE_MIN / permille, 1);
+}
+
+/* The sequences of a segment begin behind those of the one before it, unless it is the first, or follows a hole. */
+static bool needs_sample(const struct log_group *g, uint32_t at)
+{
+	const struct segment_info *s = &g->segments.rows[at];
+	return !s->is_sampled && (at == 0 || s[-1].last_index + 1 < s->first_index);
+}
+
+/* The first entry is not enough: a stream may jump to its first sequence in a later one. */
+void compact_take_sample(const struct rewrite_plan *p)
+{
+	struct segment_info *s = segment_of_plan(p->g, &p->from.rows[0]);
+	uint64_t seq = p->seq_before, messages = 0;
+	for (const struct rewrite_row *row = p->rows; row < p->rows + p->count; row++) {
+		messages += u64_min(row->records, saturating_sub(row->seq_last, seq));
+		seq = u64_max(seq, row->seq_last);
+	}
+	if (s) s->seq_before = seq - messages;
 }
 
 /* Gets from the owner how much of the segment is alive. Returns false if the owner cannot answer now, or if the
@@ -84,6 +111,7 @@ static bool compact_ask_owner(const struct log_group *g, uint32_t at, struct log
 		.entries = s->entry_count,
 		.bytes = s->bytes,
 	};
+	span.seqs_skipped = saturating_sub(s->seq_before, span.seq_before);
 	g->ops->live(g->owner, &span, out);
 	out->bytes = out->is_dead ? 0 : u64_max(u64_min(out->bytes, s->bytes), 1);
 	return true;
@@ -177,6 +205,12 @@ static void compact_examine_segment(struct log *l, struct log_group *g, uint32_t
 	if (!is_sealed(s)) {
 		g->has_marks |= is_worth_it;
 		c->gain += is_worth_it ? s->bytes - live.bytes : 0;
+		return;
+	}
+	if (is_worth_it && needs_sample(g, at)) {
+		s->is_sampled = true;
+		c->index = s->first_index - 1; /* the pass examines it again */
+		rewrite_sample(l, g, at);
 		return;
 	}
 	if (!is_worth_it && !is_small(l, s)) return;

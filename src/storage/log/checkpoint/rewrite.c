@@ -13,7 +13,7 @@
  * valid in the state of the next one. */
 #include "checkpoint/checkpoint.h"
 
-enum { ASK_BUDGET = 4000 };
+enum { ASK_BUDGET = 4000, SAMPLE_BYTES = 64 * 1024 };
 
 void rewrite_plan_free(struct rewrite_plan *p)
 {
@@ -50,7 +50,7 @@ static bool plan_row(void *arg, const struct entry_head *h, struct slice entry)
 	};
 	p->bytes += entry.n;
 	pace_spend_reading(&p->pace, entry.n);
-	return true;
+	return !p->is_sample || p->bytes < SAMPLE_BYTES;
 }
 
 static void plan_run(struct io_job *job)
@@ -84,7 +84,8 @@ static void plan_done(struct io_job *job)
 		if (p->erases && p->g && p->result == ERR_CORRUPT) l->erase.is_failed = true;
 		if (p->result == ERR_CORRUPT && p->g && p->bad.from)
 			log_group_damaged(p->g, p->bad, "damaged in a segment");
-		if (p->result != OK || !p->g || has_nothing) plan_drop(l);
+		if (p->is_sample && p->g) compact_take_sample(p);
+		if (p->result != OK || !p->g || has_nothing || p->is_sample) plan_drop(l);
 	}
 	log_job_done(l);
 }
@@ -124,6 +125,13 @@ bool rewrite_erase(struct log *l, struct log_group *g, uint32_t at)
 void rewrite_begin(struct log *l, struct log_group *g, uint32_t at, uint32_t count)
 {
 	plan_begin(l, rewrite_plan_new(l, g, at, count));
+}
+
+void rewrite_sample(struct log *l, struct log_group *g, uint32_t at)
+{
+	struct rewrite_plan *p = rewrite_plan_new(l, g, at, 1);
+	p->is_sample = true;
+	plan_begin(l, p);
 }
 
 static struct segment_range ranges_last(const struct buf *ranges)

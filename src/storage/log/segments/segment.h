@@ -46,6 +46,9 @@ struct segment_info {
 	uint32_t rewrite;            /* number of rewrites: part of the file name */
 	uint32_t generation;         /* whose directory has its files, if an install has kept it (S30); else 0 */
 	uint64_t sparse_below_bytes; /* not stored: only a lower estimate starts a rewrite (compact.c); 0: any */
+	/* not stored, and only for estimates: about the sequence before its first record, once its beginning was read */
+	uint64_t seq_before;
+	bool is_sampled;
 };
 /* Returns the generation that wrote the segment; `current` is that of its list. */
 static inline uint64_t segment_generation(uint64_t current, const struct segment_info *s)

@@ -27,6 +27,7 @@ struct sim_store {
 	struct state_head head;
 	uint64_t number;                 /* of the current image */
 	unsigned which;                  /* 0 or 1 */
+	struct state_size size;          /* as if each commit left free pages that are never used again */
 	bool is_named[SIM_STATE_IMAGES]; /* the name of the file is durable */
 };
 
@@ -468,6 +469,8 @@ static enum err twin_commit(
 		t->rows = next;
 		t->head = *head = after;
 		t->number++;
+		t->size.file_bytes += bytes.n;
+		t->size.needed_bytes = bytes.n;
 		t->which = !t->which;
 	} else {
 		rows_deinit(&next);
@@ -482,6 +485,8 @@ static enum err twin_head(struct state *state, struct state_head *head)
 	*head = of(state)->head;
 	return OK;
 }
+
+static struct state_size twin_size(struct state *state) { return of(state)->size; }
 
 static enum err twin_groups(struct state *state, state_group_fn *each, void *arg)
 {
@@ -532,6 +537,7 @@ const struct state_ops state_sim = {
 	.remove = twin_remove,
 	.commit = twin_commit,
 	.head = twin_head,
+	.size = twin_size,
 	.groups = twin_groups,
 	.each = twin_each,
 	.get = twin_get,

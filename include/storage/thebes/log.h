@@ -43,6 +43,8 @@ struct log_options {
 	uint64_t space_low_bytes;
 	/* S16, second mark: below it only LOG_ADMIT_RESERVED is admitted. Default one segment + 32 MiB */
 	uint64_t space_none_bytes;
+	/* A smaller file of the state store is never written again to gain space. Default 16 MiB */
+	uint64_t state_large_bytes;
 	const struct state_ops *state; /* LMDB in production, the simulated disk in simulations */
 	/* Ends the process (S17). In production it prints the last log line and does not return. In a simulation it
 	 * marks the machine as dead and returns; after that the log does nothing more. */

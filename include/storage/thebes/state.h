@@ -42,6 +42,10 @@ struct state_head {
 	uint64_t checkpoint; /* number of the last committed checkpoint; 0: new store */
 	uint64_t sum;        /* of the crcs of all values (wrapping) */
 };
+struct state_size {
+	uint64_t file_bytes;
+	uint64_t needed_bytes; /* about the size of a new file with the same values */
+};
 struct state_change {
 	uint64_t group;
 	bool drop;          /* delete all values of the group before the changes below */
@@ -99,6 +103,8 @@ struct state_ops {
 	enum err (*commit)(
 		struct state *s, const struct state_change *changes, unsigned count, struct state_head *head);
 	enum err (*head)(struct state *s, struct state_head *head);
+	/* Returns the size after the last commit. Does not block: the loop may call it while no job uses the store. */
+	struct state_size (*size)(struct state *s);
 	/* Passes each group with its meta to `each`, in order of id. */
 	enum err (*groups)(struct state *s, state_group_fn *each, void *arg);
 	/* Passes the values of a group whose keys begin with `prefix` to `each`, in order of key, beginning with key

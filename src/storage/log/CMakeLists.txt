@@ -7,7 +7,7 @@ thebes_module(log
 		segments/segment.c segments/segment_read.c segments/segment_write.c segments/segment_intact.c segments/segment_verify.c segments/segment_shrink.c
 		pacer/pacer.c pacer/delays.c
 		scrub/scrub.c scrub/scrub_files.c scrub/scrub_journal.c scrub/scrub_segments.c scrub/scrub_findings.c scrub/findings.c
-		state/state_batch.c state/state_copy.c state/state_lmdb.c state/state_lmdb_check.c
+		state/state_batch.c state/state_copy.c state/state_fill.c state/state_space.c state/state_lmdb.c state/state_lmdb_check.c
 		state/state_lmdb_child.c state/state_repair.c
 		encryption/keys.c encryption/files.c encryption/values.c encryption/convert.c
 		recovery/recover.c recovery/recover_slots.c recovery/recover_state.c recovery/recover_installs.c

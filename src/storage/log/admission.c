@@ -29,7 +29,12 @@ static void space_done(struct io_job *job)
 	log_job_done(s->log);
 }
 
-bool space_is_low(const struct log *l) { return l->space.is_known && space_left(l) < l->options.space_low_bytes; }
+uint64_t space_low_mark(const struct log *l)
+{
+	return u64_max(l->options.space_low_bytes, l->options.space_none_bytes + state_space_kept_bytes(l));
+}
+
+bool space_is_low(const struct log *l) { return l->space.is_known && space_left(l) < space_low_mark(l); }
 
 /* Starts a query of the free disk space if one is due. Also while nothing is written: the cause may be that requests are
  * refused, and an operator frees space meanwhile. */
@@ -64,7 +69,7 @@ static enum err admit_space(const struct log *l, enum log_admission what, uint64
 	if (!l->space.is_known || what == LOG_ADMIT_RESERVED) return OK;
 	uint64_t left = space_left(l);
 	bool frees = what == LOG_ADMIT_FREES && !log_has_bug(l, FAULT_bug_s16_refuse_frees);
-	uint64_t mark = frees ? l->options.space_none_bytes : l->options.space_low_bytes;
+	uint64_t mark = frees ? l->options.space_none_bytes : space_low_mark(l);
 	return left >= mark + bytes ? OK : ERR_NO_SPACE;
 }
 
@@ -115,7 +120,7 @@ enum err log_group_admit(const struct log_group *g, enum log_admission what, uin
 
 bool log_has_space(const struct log *l, uint64_t bytes)
 {
-	uint64_t left = space_left(l), kept = l->options.space_low_bytes;
+	uint64_t left = space_left(l), kept = space_low_mark(l);
 	return left >= kept && left - kept >= bytes;
 }
 

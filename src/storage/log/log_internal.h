@@ -19,6 +19,7 @@
 #include "pacer/pacer.h"
 #include "journal/place.h"
 #include "state/state_copy.h"
+#include "state/state_space.h"
 #include "thebes/log_space.h"
 
 /* ---- space (admission.c) ---- */
@@ -35,6 +36,8 @@ struct space {
 	enum err job_result;
 };
 void space_step(struct log *l);
+/* Returns the first mark (S16). A large state store raises it. */
+uint64_t space_low_mark(const struct log *l);
 /* Returns true if free space is below the first mark (S16): only records that free space are admitted. */
 bool space_is_low(const struct log *l);
 /* Returns the free space on the disk, less the size of the entries that wait in the journal. */
@@ -65,6 +68,7 @@ struct log {
 	struct block_key key; /* secret; use is set per call */
 	struct state *state;  /* owned */
 	struct state_copy state_copy;
+	struct state_space state_space;
 	struct encryption *encryption; /* owned; NULL: the store has no key */
 
 	struct log_group **groups; /* owned, in order of id */

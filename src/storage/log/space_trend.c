@@ -37,7 +37,7 @@ struct log_space log_space(const struct log *l)
 	uint64_t left = space_left(l);
 	struct log_space out = { .total_bytes = s->total_bytes,
 		.free_bytes = s->free_bytes,
-		.usable_bytes = left - u64_min(left, l->options.space_low_bytes) };
+		.usable_bytes = left - u64_min(left, space_low_mark(l)) };
 	double rate = space_trend_rate(&s->trend, (struct space_sample) { io_now_ns(l->io), s->free_bytes });
 	if (rate > 0 && (double)out.usable_bytes / rate < PREDICTION_MAX_S)
 		out.full_in_ns = SECONDS((double)out.usable_bytes / rate + 1);

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dead letters, schemas, duplicates and stored users on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
+"""Dead letters, schemas, duplicates, stored users and the state store on a full disk.
+
+The store is on a tmpfs in a private mount namespace, whose size the test changes."""
 import asyncio
+import json
 import os
 import shutil
 import subprocess
@@ -140,3 +143,30 @@ async def test_a_user_is_not_added_but_can_be_removed(on_tmpfs, connect):
     assert (await request(nc, "USER.DELETE", {"name": "ann"}))["success"]
     nc = await connect(on_tmpfs.again(), user="root", password="secret")
     assert (await request(nc, "USER.LIST"))["total"] == 0
+
+
+def state_bytes(server):
+    return sum(path.stat().st_size for path in Path(f"/proc/{server.holder.pid}/root{server.store}").glob("jetstream/state*"))
+
+
+@pytest.mark.costly
+async def test_a_large_state_store_shrinks_although_its_checkpoint_has_no_room(on_tmpfs, connect):
+    """Each long subject takes a page, so each file is larger than the space that is left, in which a purge is still admitted."""
+    nc = await connect(on_tmpfs)
+    js = nc.jetstream(timeout=60)
+    await js.add_stream(name="KEYS", subjects=["key.>"], max_msgs_per_subject=1)
+    await js.add_stream(name="ORDERS")
+    await js.publish("ORDERS", b"kept")
+    for first in range(0, 30_000, 100):
+        await asyncio.gather(*(js.publish(f"key.{n:02100}", b"v") for n in range(first, first + 100)))
+    assert state_bytes(on_tmpfs) > 220 * MIB
+    on_tmpfs.leave_free(104 * MIB)
+    assert (await request(nc, "STREAM.PURGE.KEYS", timeout=60))["success"]
+
+    async def is_accepted():
+        return state_bytes(on_tmpfs) < 10 * MIB and "error" not in json.loads((await nc.request("ORDERS", b"new", timeout=60)).data)
+
+    await eventually(is_accepted, bool, "a small state store", pause=0.1)
+    assert "no room for a checkpoint" in on_tmpfs.log_text()
+    js = (await connect(on_tmpfs.again())).jetstream(timeout=60)
+    assert (await js.get_msg("ORDERS", 1)).data == b"kept" and " is damaged" not in on_tmpfs.log_text()

@@ -119,6 +119,8 @@ void ends_count(struct actor *a)
 	world_count(w, checkpoint_step(a));
 	for (unsigned i = 0; i < w->groups_count; i++)
 		if (a->owners[i].refill) world_count(w, "crash in an install");
+	if (a->log->state_copy.is_busy && a->log->state_copy.kind != STATE_JOB_ATTACH)
+		world_count(w, "crash while a state file shrinks");
 	table_note(a);
 }
 

@@ -440,6 +440,8 @@ static void checkpoint_done(struct io_job *job)
 	if (!l->is_dead) {
 		ASSERT(l->checkpoints.phase == CHECKPOINT_WORK && l->checkpoints.checkpoint == r);
 		state_copy_committed(l, r->is_state_failure && r->result == ERR_CORRUPT);
+		if (r->is_state_failure || (r->result == OK && !r->has_found_damage))
+			state_space_committed(l, r->result);
 		if (r->result != OK)
 			checkpoint_abandon(l, r);
 		else if (r->has_found_damage)
@@ -524,8 +526,12 @@ static void step_idle(struct log *l)
 {
 	struct checkpoints *t = checkpoints_of(l);
 	if (t->is_stopped && l->is_closing) checkpoints_abandon_requests(l);
-	if (!io_timer_is_armed(&t->retry)) request_for_unlinks(l);
-	if (!io_timer_is_armed(&t->retry) && is_due(l)) checkpoint_begin(l, checkpoint_use(l));
+	if (io_timer_is_armed(&t->retry)) return;
+	request_for_unlinks(l);
+	if (is_due(l))
+		checkpoint_begin(l, checkpoint_use(l));
+	else
+		state_space_request_checkpoint(l);
 }
 
 static void step_examine(struct log *l)

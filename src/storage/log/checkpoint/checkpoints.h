@@ -128,7 +128,7 @@ void compact_init(struct log *l);
 void compact_deinit(struct log *l);
 /* Continues as far as possible. Called by checkpoints_step. */
 void compact_step(struct log *l);
-/* Returns true if the last pass found enough to free for a checkpoint of its own. */
+/* Returns true if the last pass found enough to free for a checkpoint of its own, or the state store awaits one. */
 bool compact_needs_checkpoint(const struct log *l);
 /* Returns true if nothing is alive in the group's segment at this position, in the owner's current state. */
 bool compact_is_dead(const struct log_group *g, uint32_t at);

@@ -287,7 +287,7 @@ void compact_step(struct log *l)
 	compact_pass(l);
 }
 
-/* Returns true if compaction needs a checkpoint, and the journal has space for the records of checkpoints that free
+/* Returns true if compaction or the state store needs a checkpoint, and the journal has space for the records of checkpoints that free
  * no slot. If only the current slot and the one before it are in use, no spare blocks are required: the one before
  * is always kept (S4), so there will never be more space than now, and an idle server with small slots would wait
  * forever. */
@@ -296,7 +296,8 @@ bool compact_needs_checkpoint(const struct log *l)
 	const struct compact *c = &l->checkpoints.compact;
 	const bool is_turned = l->journal.oldest_use + 1 >= l->journal.use;
 	const uint64_t spare = is_turned ? 0 : SPARE_BLOCKS * (uint64_t)BLOCK_ALIGN;
-	return c->needs_checkpoint && !l->is_closing && relocation_fits(l, l->checkpoints.checkpointed_use, 0, 0) &&
+	const bool is_needed = c->needs_checkpoint || state_space_awaits_commit(l);
+	return is_needed && !l->is_closing && relocation_fits(l, l->checkpoints.checkpointed_use, 0, 0) &&
 	       journal_has_space(l, l->unapplied_bytes + spare, 1);
 }
 

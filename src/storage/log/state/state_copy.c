@@ -3,7 +3,7 @@
 
 #include "log_internal.h"
 
-enum { FILL_BYTES = 8 << 20, RETRY_S = 30 };
+enum { RETRY_S = 30 };
 
 const char *const state_file_names[STATE_FILES] = { "state.lmdb", "state-copy.lmdb" };
 
@@ -21,77 +21,69 @@ void state_copy_deinit(struct state_copy *c)
 	*c = (struct state_copy) { 0 };
 }
 
-/* ---- rewriting the copy ---- */
-
-struct fill {
-	struct state *to;
-	uint64_t group;
-	struct state_batch batch; /* owned */
-	enum err result;
-};
-
-/* Commits the collected changes of the group. All commits but the last have checkpoint 0, so that a start does not
- * use an incomplete file. */
-static enum err fill_commit(struct fill *f, struct slice meta, uint64_t checkpoint, struct state_head *head)
+/* Exchanges the roles of the files, and closes the one that was in use. */
+static void state_copy_promote(struct state_copy *c, struct state *used)
 {
-	struct state_change change = { .group = f->group, .meta = meta, .batch = buf_slice(&f->batch.ops) };
-	*head = (struct state_head) { .checkpoint = checkpoint };
-	enum err e = f->to->ops->commit(f->to, &change, f->group ? 1 : 0, head);
-	buf_clear(&f->batch.ops);
-	f->batch.count = 0;
-	return e;
+	char *path = c->path;
+	used->ops->exchange(used, c->store);
+	copy_drop(c);
+	c->path = c->path_used;
+	c->path_used = path;
+	c->used = !c->used;
 }
 
-static bool fill_value(void *arg, struct slice key, struct slice value)
-{
-	struct fill *f = arg;
-	struct state_head head;
-	state_batch_put_stored(&f->batch, key, value);
-	if (f->batch.ops.n >= FILL_BYTES) f->result = fill_commit(f, SLICE_NULL, 0, &head);
-	return f->result == OK;
-}
-
-struct metas {
-	struct buf bytes; /* owned: u64 group | u32 bytes | meta … */
-};
-
-static bool note_meta(void *arg, uint64_t group, struct slice meta)
-{
-	struct metas *m = arg;
-	buf_append_le64(&m->bytes, group);
-	buf_append_le32(&m->bytes, (uint32_t)meta.n);
-	buf_append_slice(&m->bytes, meta);
-	return true;
-}
-
-/* Copies all values of `from` to `to`, with the same checkpoint number. ERR_CORRUPT: a value of `from` is damaged. */
-static enum err state_copy_fill(struct state *from, const struct state_head *head, struct state *to)
-{
-	struct metas metas = { 0 };
-	struct fill f = { .to = to };
-	struct state_head now;
-	enum err e = from->ops->groups(from, note_meta, &metas);
-	for (struct slice in = buf_slice(&metas.bytes); e == OK && in.n;) {
-		uint32_t bytes = le32_get(in.p + 8);
-		f.group = le64_get(in.p);
-		e = from->ops->each(from, f.group, SLICE_NULL, SLICE_NULL, fill_value, &f);
-		if (e == OK) e = f.result;
-		if (e == OK) e = fill_commit(&f, bytes ? slice_first(slice_from(in, 12), bytes) : SLICE_NULL, 0, &now);
-		in = slice_from(in, 12 + (size_t)bytes);
-	}
-	f.group = 0;
-	if (e == OK) e = fill_commit(&f, SLICE_NULL, head->checkpoint, &now);
-	if (e == OK && now.sum != head->sum) e = ERR_CORRUPT;
-	state_batch_deinit(&f.batch);
-	buf_deinit(&metas.bytes);
-	return e;
-}
-
-/* ---- the job ---- */
+/* Returns true if the error means that the file is damaged or missing. */
+static bool is_file_lost(enum err e) { return e == ERR_CORRUPT || e == ERR_NOT_FOUND; }
 
 static bool heads_are_equal(const struct state_head *a, const struct state_head *b)
 {
 	return a->checkpoint == b->checkpoint && a->sum == b->sum;
+}
+
+/* Reads the file from the device (S10). Returns ERR_CORRUPT for damage, and other errors if its condition is
+ * unknown. Adds its size to *bytes. */
+static enum err state_file_verify(
+	struct state *used, struct io *io, const char *path, struct state_head *head, uint64_t *bytes)
+{
+	struct io_file *f = NULL;
+	uint64_t size = 0;
+	if (io_file_open(io, path, IO_OPEN_READ, &f) == OK && io_file_drop_cache(f) == OK &&
+		io_file_size(f, &size) == OK)
+		*bytes += size;
+	io_file_close(f);
+	enum err e = used->ops->inspect(io, path, head);
+	return is_file_lost(e) ? ERR_CORRUPT : e;
+}
+
+/* ---- the jobs ---- */
+
+/* Returns OK if a start could continue with this file alone. */
+static enum err state_file_suffices(struct state *used, struct io *io, const char *path)
+{
+	struct state_head head, there;
+	uint64_t bytes = 0;
+	enum err e = state_file_verify(used, io, path, &there, &bytes);
+	if (e == OK) e = used->ops->head(used, &head);
+	return e == OK && !heads_are_equal(&head, &there) ? ERR_CORRUPT : e;
+}
+
+static enum err state_copy_remove(struct state_copy *c, struct io *io, struct state *used)
+{
+	copy_drop(c);
+	enum err e = used->ops->remove(io, c->path);
+	c->result.has_removed |= e == OK;
+	return e;
+}
+
+/* The old file is removed first, so that this works on a full disk. */
+static enum err state_copy_rewrite(struct state_copy *c, struct io *io, struct state *used)
+{
+	enum err e = state_copy_remove(c, io, used);
+	if (e == OK) e = used->ops->open(io, c->path, &c->store);
+	if (e == OK) e = state_fill(used, c->store, &c->pace);
+	if (e != OK) copy_drop(c);
+	if (e == ERR_NO_SPACE) (void)!state_copy_remove(c, io, used);
+	return e;
 }
 
 static enum err state_copy_attach(struct state_copy *c, struct io *io, struct state *used)
@@ -102,21 +94,37 @@ static enum err state_copy_attach(struct state_copy *c, struct io *io, struct st
 	if (e != OK) return e;
 	e = ops->inspect(io, c->path, &there);
 	if (e == OK && heads_are_equal(&head, &there)) return ops->open(io, c->path, &c->store);
-	if (e != OK && e != ERR_CORRUPT && e != ERR_NOT_FOUND) return e;
-	/* Two damaged files are left as they are: the next start may repair one of them. */
-	if (e == ERR_CORRUPT && ops->inspect(io, c->path_used, &there) == ERR_CORRUPT) return ERR_CORRUPT;
-	e = ops->remove(io, c->path);
-	if (e == OK) e = ops->open(io, c->path, &c->store);
-	if (e == OK) e = state_copy_fill(used, &head, c->store);
-	if (e != OK) copy_drop(c);
-	return e;
+	if (e != OK && !is_file_lost(e)) return e;
+	/* Beside a damaged file, the other one is left as it is: the next start may repair it, or use its checkpoint. */
+	const bool has_value = e == ERR_CORRUPT || (e == OK && there.checkpoint);
+	if (has_value && ops->inspect(io, c->path_used, &there) == ERR_CORRUPT) return ERR_CORRUPT;
+	return state_copy_rewrite(c, io, used);
 }
 
-static void attach_run(struct io_job *job)
+/* Gives up one file after verifying the other. If that one is damaged, it is given up instead. */
+static enum err state_copy_shrink(struct state_copy *c, struct io *io, struct state *used)
+{
+	bool keeps_copy = c->kind == STATE_JOB_SHRINK_USED;
+	enum err e = state_file_suffices(used, io, keeps_copy ? c->path : c->path_used);
+	c->result.was_damaged = e == ERR_CORRUPT;
+	if (c->result.was_damaged) {
+		keeps_copy = !keeps_copy;
+		e = state_file_suffices(used, io, keeps_copy ? c->path : c->path_used);
+	}
+	if (e != OK) return e;
+	if (keeps_copy) state_copy_promote(c, used);
+	return c->kind == STATE_JOB_GIVE_UP_COPY ? state_copy_remove(c, io, used) : state_copy_rewrite(c, io, used);
+}
+
+static void state_job_run(struct io_job *job)
 {
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
+	struct state *used = c->log->state;
 	pace_work(&c->pace, LOG_WORK_STATE);
-	c->result = state_copy_attach(c, job->io, c->log->state);
+	c->result.error =
+		c->kind == STATE_JOB_ATTACH ? state_copy_attach(c, job->io, used) : state_copy_shrink(c, job->io, used);
+	c->result.copy = !c->used;
+	c->result.has_copy = c->store != NULL;
 }
 
 /* Logs once that no file of the state store is undamaged. */
@@ -131,70 +139,100 @@ static void state_copy_report_loss(struct log *l)
 	c->is_lost = true;
 }
 
-static void attach_done(struct io_job *job)
+static void state_copy_report_damage(struct log *l, unsigned which)
+{
+	diag_line(l->diag, DIAG_WARN,
+		"log %s/%s is damaged: %s is used in its place, nothing is lost. The damaged file is written "
+		"again; check the disk if it happens again",
+		l->options.dir, state_file_names[which], state_file_names[!which]);
+}
+
+static void state_job_failed(struct log *l)
+{
+	struct state_copy *c = &l->state_copy;
+	const struct state_job_result *r = &c->result;
+	c->retry_ns = io_now_ns(l->io) + SECONDS(RETRY_S);
+	if (c->was_reported || l->is_dead) return;
+	c->was_reported = true;
+	if (r->has_copy)
+		diag_line(l->diag, DIAG_WARN,
+			"log %s: the state store cannot be made smaller, because neither file can be verified: %s",
+			l->options.dir, err_text(r->error));
+	else
+		diag_line(l->diag, DIAG_WARN,
+			"log %s/%s cannot be written (%s): until it can, damage to %s would cost the state of "
+			"streams and consumers",
+			l->options.dir, state_file_names[r->copy], err_text(r->error), state_file_names[!r->copy]);
+}
+
+static void state_job_succeeded(struct log *l)
+{
+	struct state_copy *c = &l->state_copy;
+	const unsigned copy = c->result.copy;
+	c->was_reported = false;
+	if (c->kind == STATE_JOB_GIVE_UP_COPY) {
+		diag_line(l->diag, DIAG_WARN,
+			"log %s/%s was removed, because the disk has no room for a checkpoint. It is written again "
+			"when there is room; until then, damage to %s would cost the state of streams and consumers",
+			l->options.dir, state_file_names[copy], state_file_names[!copy]);
+		return;
+	}
+	if (c->result.has_removed) l->state_space.fresh_files |= 1U << copy;
+	if (c->kind == STATE_JOB_ATTACH) return;
+	l->state_space.lacks_room = false; /* not known any more */
+	diag_count(l->diag, COUNTER_log_state_shrinks);
+}
+
+static void state_job_done(struct io_job *job)
 {
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
+	const struct state_job_result *r = &c->result;
 	struct log *l = c->log;
 	pace_end(&c->pace);
 	c->is_busy = false;
-	if (c->result == OK) {
-		c->was_reported = false;
-		c->is_there = true;
-	} else if (c->result == ERR_CRASHED) {
-		log_fail_stop(l, "the copy of the state store cannot be written: %s", err_text(c->result));
-	} else if (c->result == ERR_CORRUPT) {
+	c->is_there = r->has_copy;
+	l->state_space.lacks_copy = !r->has_copy && (r->has_removed || l->state_space.lacks_copy);
+	if (r->was_damaged && r->has_removed) state_copy_report_damage(l, r->copy);
+	if (r->error == OK)
+		state_job_succeeded(l);
+	else if (r->error == ERR_CRASHED)
+		log_fail_stop(l, "the copy of the state store cannot be written: %s", err_text(r->error));
+	else if (r->error == ERR_CORRUPT && !r->has_copy)
 		state_copy_report_loss(l);
-	} else {
-		c->retry_ns = io_now_ns(l->io) + SECONDS(RETRY_S);
-		if (!c->was_reported && !l->is_dead)
-			diag_line(l->diag, DIAG_WARN,
-				"log %s/%s cannot be written (%s): until it can, damage to %s would cost the state of "
-				"streams and consumers",
-				l->options.dir, state_file_names[!c->used], err_text(c->result),
-				state_file_names[c->used]);
-		c->was_reported = true;
-	}
+	else
+		state_job_failed(l);
 	log_job_done(l);
+}
+
+static char *state_file_path(const struct log *l, unsigned which)
+{
+	struct buf path = { 0 };
+	buf_printf(&path, "%s/%s", l->options.dir, state_file_names[which]);
+	char *copy = mem_strdup(buf_str(&path));
+	buf_deinit(&path);
+	return copy;
 }
 
 void state_copy_step(struct log *l)
 {
 	struct state_copy *c = &l->state_copy;
-	/* While a checkpoint or a job runs, the worker owns `store`. */
-	if (c->is_busy || l->is_closing || l->is_dead || l->checkpoints.phase == CHECKPOINT_WORK || c->store) return;
-	if (c->is_lost || c->retry_ns > io_now_ns(l->io)) return;
+	/* While a checkpoint or a job runs, the worker owns the files. */
+	if (c->is_busy || l->is_closing || l->is_dead || l->checkpoints.phase == CHECKPOINT_WORK) return;
+	c->kind = state_space_next_job(l);
+	if (c->kind == STATE_JOB_NONE || c->is_lost || c->retry_ns > io_now_ns(l->io)) return;
 	if (!c->path) {
-		struct buf path = { 0 };
-		buf_printf(&path, "%s/%s", l->options.dir, state_file_names[!c->used]);
-		c->path = mem_strdup(buf_str(&path));
-		buf_clear(&path);
-		buf_printf(&path, "%s/%s", l->options.dir, state_file_names[c->used]);
-		c->path_used = mem_strdup(buf_str(&path));
-		buf_deinit(&path);
+		c->path = state_file_path(l, !c->used);
+		c->path_used = state_file_path(l, c->used);
 	}
 	c->log = l;
 	c->is_busy = true;
-	c->job = (struct io_job) { .run = attach_run, .done = attach_done };
+	c->result = (struct state_job_result) { 0 };
+	c->job = (struct io_job) { .run = state_job_run, .done = state_job_done };
 	pace_init(&c->pace, l);
 	log_job(l, IO_LANE_CHECKPOINT, &c->job);
 }
 
 /* ---- checkpoints ---- */
-
-/* Returns true if the error means that the file is damaged or missing. */
-static bool is_file_lost(enum err e) { return e == ERR_CORRUPT || e == ERR_NOT_FOUND; }
-
-/* Puts the copy in the place of the damaged file, which a later step writes again. */
-static void state_copy_replace(struct state_copy *c, struct state *used)
-{
-	char *path = c->path;
-	used->ops->exchange(used, c->store);
-	copy_drop(c);
-	c->path = c->path_used;
-	c->path_used = path;
-	c->used = !c->used;
-	c->has_replaced = true;
-}
 
 enum err state_copy_commit(struct state_copy *c, struct io *io, struct state *used, struct state_commit *x)
 {
@@ -217,7 +255,8 @@ enum err state_copy_commit(struct state_copy *c, struct io *io, struct state *us
 		copy_drop(c);
 		return e;
 	}
-	state_copy_replace(c, used);
+	state_copy_promote(c, used);
+	c->has_replaced = true;
 	x->head = copied;
 	return OK;
 }
@@ -225,11 +264,7 @@ enum err state_copy_commit(struct state_copy *c, struct io *io, struct state *us
 void state_copy_committed(struct log *l, bool is_lost)
 {
 	struct state_copy *c = &l->state_copy;
-	if (c->has_replaced)
-		diag_line(l->diag, DIAG_WARN,
-			"log %s/%s is damaged: %s is used in its place, nothing is lost. The damaged file is written "
-			"again; check the disk if it happens again",
-			l->options.dir, state_file_names[!c->used], state_file_names[c->used]);
+	if (c->has_replaced) state_copy_report_damage(l, !c->used);
 	c->has_replaced = false;
 	c->is_there = c->store != NULL;
 	if (is_lost) state_copy_report_loss(l);
@@ -237,34 +272,20 @@ void state_copy_committed(struct log *l, bool is_lost)
 
 /* ---- verifying ---- */
 
-/* Returns ERR_CORRUPT for damage, and other errors if the condition of the file is unknown. */
-static enum err state_file_verify(const struct state_ops *ops, struct io *io, const char *path, uint64_t *bytes)
-{
-	struct io_file *f = NULL;
-	struct state_head head;
-	uint64_t size = 0;
-	if (io_file_open(io, path, IO_OPEN_READ, &f) == OK && io_file_drop_cache(f) == OK &&
-		io_file_size(f, &size) == OK)
-		*bytes += size;
-	io_file_close(f);
-	enum err e = ops->inspect(io, path, &head);
-	return is_file_lost(e) ? ERR_CORRUPT : e;
-}
-
 static void verification_run(struct io_job *job)
 {
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
 	struct state_verification *v = &c->verification;
 	struct state *used = c->log->state;
+	struct state_head head;
 	pace_work(&c->pace, LOG_WORK_SCRUB);
-	enum err used_e = state_file_verify(used->ops, job->io, c->path_used, &v->bytes);
-	enum err copy_e = c->store ? state_file_verify(used->ops, job->io, c->path, &v->bytes) : ERR_NOT_FOUND;
+	enum err used_e = state_file_verify(used, job->io, c->path_used, &head, &v->bytes);
+	enum err copy_e = c->store ? state_file_verify(used, job->io, c->path, &head, &v->bytes) : ERR_NOT_FOUND;
 	v->is_damaged[c->used] = used_e == ERR_CORRUPT;
 	v->is_damaged[!c->used] = copy_e == ERR_CORRUPT;
 	v->can_repair = used_e == OK || copy_e == OK;
 	if (v->repairs && used_e == OK && copy_e == ERR_CORRUPT) copy_drop(c);
-	if (v->repairs && used_e == ERR_CORRUPT && copy_e == OK) state_copy_replace(c, used);
-	c->has_replaced = false;
+	if (v->repairs && used_e == ERR_CORRUPT && copy_e == OK) state_copy_promote(c, used);
 	v->has_copy = c->store != NULL;
 }
 

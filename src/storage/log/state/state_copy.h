@@ -5,6 +5,7 @@
  * checked in the background, and rewritten if necessary.
  *
  *   start ──> state_copy_step ──job──> attach: is the other file equal? open it : rewrite it from the file in use
+ *                             └─> shrink (state_space.h): verify one file, remove the other, and write it again
  *   checkpoint ──> state_copy_commit: the same changes to both files
  *                    the copy is damaged: it is dropped, and a later step rewrites it
  *                    the file in use is damaged: the copy takes its place, and a later step rewrites the damaged file
@@ -34,6 +35,22 @@ struct state_verification {
 	uint64_t bytes;
 };
 
+enum state_job {
+	STATE_JOB_NONE,
+	STATE_JOB_ATTACH,
+	STATE_JOB_SHRINK_COPY,
+	STATE_JOB_SHRINK_USED,  /* the files exchange their roles first */
+	STATE_JOB_GIVE_UP_COPY, /* only removes it, to make room */
+};
+/* The next checkpoint may already use the files when the loop reads this. */
+struct state_job_result {
+	enum err error;
+	unsigned copy;    /* index of the file that is the copy now */
+	bool has_copy;    /* it is open and complete */
+	bool has_removed; /* its old file */
+	bool was_damaged; /* that file */
+};
+
 struct state_copy {
 	unsigned used;       /* index of the file in use; the other one is the copy */
 	struct state *store; /* owned; NULL: the copy is missing, outdated or not checked yet */
@@ -47,11 +64,12 @@ struct state_copy {
 	struct pace pace;
 	struct log *log;
 	char *path, *path_used; /* owned */
-	enum err result;
+	enum state_job kind;
+	struct state_job_result result;
 	struct state_verification verification;
 };
 void state_copy_deinit(struct state_copy *c);
-/* Starts a job if there is no copy. Runs on the loop thread at the end of a turn. */
+/* Starts a job if there is no copy, or to gain space. Runs on the loop thread at the end of a turn. */
 void state_copy_step(struct log *l);
 bool state_copy_can_verify(const struct log *l); /* false while a worker uses the files */
 /* Verifies both files on the checkpoint lane. With `repairs`, a damaged one is given up if the other is intact, and a later
@@ -72,5 +90,8 @@ must_check enum err state_copy_commit(
 /* Logs damage that the last commit found. `is_lost`: its result was ERR_CORRUPT. Runs on the loop after that commit's
  * job. */
 void state_copy_committed(struct log *l, bool is_lost);
+
+/* state_fill.c: copies all values and the head of `from` to the empty store `to`. ERR_CORRUPT: `from` is damaged. */
+must_check enum err state_fill(struct state *from, struct state *to, struct pace *pace);
 
 #endif

@@ -12,7 +12,7 @@
  * write of this process cannot reach the file.
  *
  * The map is far larger than the file will ever be, because a full map refuses even deletes (S16). Address space is
- * cheap, and the file grows only with its content. After a transaction LMDB keeps the memory of all pages that it
+ * cheap, and the file grows only with its content; state_space.h makes it smaller. After a transaction LMDB keeps the memory of all pages that it
  * changed, for the next transaction. So the environment is reopened after a large checkpoint. */
 #include <errno.h>
 #include <fcntl.h>
@@ -25,6 +25,11 @@
 #include "state/state_lmdb.h"
 
 enum { MAP_BYTES_MIN = 1 << 30, REOPEN_AFTER_BYTES = 4 << 20, RESERVE_BYTES = 1 << 20 };
+/* Of the blocks behind the last page, a file keeps enough for small commits, and returns the others if they are many. */
+enum { TAIL_KEPT_BYTES = 2 * RESERVE_BYTES, TAIL_BYTES_MAX = 8 * RESERVE_BYTES };
+enum {
+	NODE_EXTRA_BYTES = 10 + STATE_PREFIX_BYTES + STATE_CRC_BYTES
+}; /* a value's share of its page, beside key and value */
 
 struct state_of_lmdb {
 	struct state base;
@@ -36,6 +41,9 @@ struct state_of_lmdb {
 	char *path; /* owned */
 	uint64_t map_bytes;
 	uint64_t file_bytes;    /* after the last commit */
+	uint64_t end_bytes;     /* of the last page */
+	uint64_t tree_bytes;    /* of the pages that are not free */
+	uint64_t path_bytes;    /* of a leaf and the branches above it */
 	struct state_head head; /* of the last commit; checkpoint 0: unknown */
 	unsigned views;         /* read transactions: with NOLOCK none may be open during a write */
 };
@@ -129,6 +137,27 @@ static uint64_t file_bytes(const struct state_of_lmdb *s)
 	return fstat(s->fd, &st) == 0 ? (uint64_t)st.st_size : s->file_bytes;
 }
 
+/* Cuts the file, which does not shrink otherwise. No meta page refers to anything behind end_bytes. */
+static void store_trim(struct state_of_lmdb *s, uint64_t bytes)
+{
+	if (ftruncate(s->fd, (off_t)bytes) == 0) s->reserved_to = u64_min(s->reserved_to, bytes);
+	s->file_bytes = file_bytes(s);
+}
+
+/* Notes the sizes after a commit, and returns the reserved blocks that it did not need. */
+static void store_measure(struct state_of_lmdb *s)
+{
+	MDB_envinfo info;
+	MDB_stat stat;
+	s->file_bytes = file_bytes(s);
+	if (mdb_env_info(s->env, &info) != 0 || mdb_env_stat(s->env, &stat) != 0) return;
+	s->end_bytes = ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize;
+	s->tree_bytes = (uint64_t)(stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages) * stat.ms_psize;
+	s->path_bytes = ((uint64_t)stat.ms_depth + 1) * stat.ms_psize;
+	if (s->file_bytes > s->end_bytes + TAIL_BYTES_MAX)
+		store_trim(s, round_up(s->end_bytes, RESERVE_BYTES) + TAIL_KEPT_BYTES);
+}
+
 static enum err store_open(struct state_of_lmdb *s)
 {
 	if (s->fd < 0) s->fd = open(s->path, O_RDWR | O_CLOEXEC);
@@ -136,6 +165,7 @@ static enum err store_open(struct state_of_lmdb *s)
 	int rc = s->env ? 0 : env_open(s->path, s->map_bytes, 0, &s->env);
 	if (rc == 0) rc = dbi_open(s->env, &s->dbi);
 	s->file_bytes = file_bytes(s);
+	if (rc == 0) store_measure(s);
 	return state_lmdb_err(rc);
 }
 
@@ -419,35 +449,43 @@ static int commit_run(struct state_of_lmdb *s, const struct state_change *change
 	}
 	if ((rc = mdb_txn_commit(c.txn)) == 0) {
 		s->head = after;
-		s->file_bytes = file_bytes(s);
+		store_measure(s);
 		head->sum = after.sum;
 	}
 	*bytes = c.bytes;
 	return rc;
 }
 
-/* Reserves the blocks that a commit of this size may need, because LMDB cannot report a full disk: it returns EIO
- * for a short write, and an EIO ends the process (S17). LMDB accepts a file that is longer than its content. Each
- * change may copy a leaf and the branches above it, but no more pages than the file has. */
-static enum err commit_reserve(struct state_of_lmdb *s, const struct state_change *changes, unsigned count)
+/* Returns the bytes of the new pages that a commit may need. `appends`: all its keys lie behind the last one, as in
+ * state_fill, whose commits have checkpoint 0. Each change may copy a leaf and the branches above it, but no
+ * more pages than the tree has. New values may fill their pages by half. The list of free pages has 8 bytes for each. */
+static uint64_t commit_bytes_max(
+	const struct state_of_lmdb *s, const struct state_change *changes, unsigned count, bool appends)
 {
-	MDB_envinfo info;
-	MDB_stat stat;
-	int rc = mdb_env_info(s->env, &info);
-	if (rc == 0) rc = mdb_env_stat(s->env, &stat);
-	if (rc) return state_lmdb_err(rc);
-	uint64_t end = ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize, bytes = 0, rows = 1;
+	uint64_t bytes = 0, rows = 1;
 	for (unsigned i = 0; i < count; i++) {
 		struct slice in = changes[i].batch, key, value;
 		bool put;
-		bytes += changes[i].meta.n + changes[i].batch.n;
-		for (rows += 2; state_batch_next(&in, &put, &key, &value) == OK;) rows++;
+		bytes += changes[i].meta.n + NODE_EXTRA_BYTES;
+		for (rows += 2; state_batch_next(&in, &put, &key, &value) == OK; rows++)
+			bytes += put ? key.n + value.n + NODE_EXTRA_BYTES : 0;
 	}
-	uint64_t copied = u64_min(rows * (stat.ms_depth + 1) * stat.ms_psize, end);
-	uint64_t to = round_up(end + 2 * bytes + copied, RESERVE_BYTES) + RESERVE_BYTES;
+	return 2 * bytes + u64_min((appends ? 2 : rows) * s->path_bytes, s->tree_bytes) + s->tree_bytes / 256;
+}
+
+/* Reserves blocks behind the last page, because LMDB cannot report a full disk: it returns EIO for a short write, and an EIO
+ * ends the process (S17). LMDB accepts a file that is longer than its content. */
+static enum err commit_reserve(struct state_of_lmdb *s, uint64_t bytes)
+{
+	const uint64_t end = s->end_bytes, to = round_up(end + bytes, RESERVE_BYTES) + RESERVE_BYTES;
+	int rc;
 	if (to <= s->reserved_to) return OK;
 	while ((rc = fallocate(s->fd, 0, (off_t)end, (off_t)(to - end))) != 0 && errno == EINTR) {}
-	if (rc && errno != EOPNOTSUPP && errno != ENOSYS) return state_lmdb_err(errno);
+	if (rc && errno != EOPNOTSUPP && errno != ENOSYS) {
+		const enum err e = state_lmdb_err(errno);
+		store_trim(s, s->file_bytes); /* ext4 and XFS keep the blocks that they found: all of the disk */
+		return e;
+	}
 	s->reserved_to = to;
 	return OK;
 }
@@ -466,7 +504,7 @@ static enum err store_commit(
 	uint64_t bytes = 0;
 	ASSERT(s->views == 0);
 	enum err e = store_ensure(s);
-	if (e == OK) e = commit_reserve(s, changes, count);
+	if (e == OK) e = commit_reserve(s, commit_bytes_max(s, changes, count, head->checkpoint == 0));
 	if (e != OK) return e;
 	int rc = commit_run(s, changes, count, head, &bytes);
 	/* LMDB reports a short write as an I/O error. The transaction had no effect, and the next one writes all of
@@ -494,6 +532,12 @@ static enum err lmdb_commit(
 	enum err e = store_commit(s, changes, count, head);
 	pthread_mutex_unlock(&s->mutex);
 	return e;
+}
+
+static struct state_size lmdb_size(struct state *state)
+{
+	const struct state_of_lmdb *s = lmdb_of(state);
+	return (struct state_size) { s->file_bytes, round_up(s->tree_bytes, RESERVE_BYTES) + TAIL_KEPT_BYTES };
 }
 
 /* ---- reading ---- */
@@ -663,6 +707,7 @@ const struct state_ops state_lmdb = {
 	.remove = lmdb_remove,
 	.commit = lmdb_commit,
 	.head = lmdb_head,
+	.size = lmdb_size,
 	.groups = lmdb_groups,
 	.each = lmdb_each,
 	.get = lmdb_get,

@@ -77,20 +77,25 @@ struct seq_block *seq_index_block_until(const struct seq_index *ix, uint64_t num
 	return NULL;
 }
 
+/* Makes space for a row. Blocks that have become empty lose theirs: behind one old message there may be millions. */
+static void seq_index_pack(struct seq_index *ix)
+{
+	size_t count = 0;
+	for (size_t at = 0; at < ix->count; at++)
+		if (seq_index_at(ix, at)) ix->rows[count++] = *seq_index_row(ix, at);
+	ix->head = 0;
+	ix->count = count;
+	if (count < ix->cap / 2) return;
+	ix->cap = (ix->cap + 1) * 2;
+	ix->rows = mem_realloc(ix->rows, ix->cap * sizeof *ix->rows);
+}
+
 static void seq_index_append_row(struct seq_index *ix, uint64_t number)
 {
-	if (ix->count == 0) {
-		ix->base = number;
-		ix->head = 0;
-	}
-	if (ix->head + ix->count == ix->cap && ix->head > ix->count) {
-		memmove(ix->rows, ix->rows + ix->head, ix->count * sizeof *ix->rows);
-		ix->head = 0;
-	} else if (ix->head + ix->count == ix->cap) {
-		ix->cap = (ix->cap + 1) * 2;
-		ix->rows = mem_realloc(ix->rows, ix->cap * sizeof *ix->rows);
-	}
+	if (ix->head + ix->count == ix->cap) seq_index_pack(ix);
+	if (ix->count == 0) ix->head = 0;
 	*seq_index_row(ix, ix->count++) = (struct seq_block) { .number = number };
+	ix->base = seq_index_row(ix, 0)->number;
 }
 
 static void seq_index_pop_row(struct seq_index *ix)
@@ -103,7 +108,10 @@ static void seq_index_pop_row(struct seq_index *ix)
 static struct seq_block *seq_block_new(struct seq_index *ix, uint64_t number)
 {
 	size_t at = seq_index_find(ix, number);
-	if (at == ix->count) seq_index_append_row(ix, number);
+	if (at == ix->count) {
+		seq_index_append_row(ix, number);
+		at = ix->count - 1;
+	}
 	ASSERT(seq_index_row(ix, at)->number == number);
 	return seq_index_row(ix, at);
 }
@@ -302,7 +310,7 @@ void seq_index_remove(struct seq_index *ix, uint64_t seq, uint32_t subject, uint
 
 void seq_index_drop_blocks(struct seq_index *ix, uint64_t number, seq_block_each_fn *each, void *arg)
 {
-	while (ix->count && ix->base < number) {
+	while (ix->count && (ix->base < number || !seq_index_at(ix, 0))) {
 		struct seq_block *k = seq_index_at(ix, 0);
 		if (k) {
 			seq_block_touch(ix, k->number);

@@ -33,7 +33,7 @@ static inline const struct seq_block_subject *seq_block_subjects(const struct se
 }
 /* Pointers to blocks are borrowed until the next sequence is stored or skipped. */
 struct seq_index {
-	struct seq_block *rows;       /* owned, in rising order; a block that never existed has none */
+	struct seq_block *rows;       /* owned, in rising order; an empty block may have none */
 	size_t count, cap, head;      /* rows[head .. head + count) */
 	uint64_t base;                /* no block has a lower number */
 	uint64_t first_seq, last_seq; /* first == last + 1 if nothing is live; both 0 if nothing was ever stored */

@@ -245,6 +245,25 @@ static void gaps_take_no_memory_and_no_time(void **state)
 	seq_index_deinit(&ix);
 }
 
+/* As in a bucket with one old key, and one that is updated all the time. */
+static void removed_blocks_behind_an_old_message_take_no_memory(void **state)
+{
+	(void)state;
+	struct seq_index ix;
+	seq_index_init(&ix);
+	seq_index_store(&ix, 1, 0, 10);
+	seq_index_store(&ix, 2, 1, 10);
+	for (uint64_t seq = 2; seq < (uint64_t)10000 * SEQ_BLOCK_SEQS; seq += SEQ_BLOCK_SEQS) {
+		seq_index_skip_to(&ix, seq + SEQ_BLOCK_SEQS - 1);
+		seq_index_store(&ix, seq + SEQ_BLOCK_SEQS, 1, 10);
+		seq_index_remove(&ix, seq, 1, 10);
+		assert_int_equal(seq_index_next(&ix, 2, NULL, NULL), ix.last_seq);
+	}
+	assert_true(seq_index_is_live(&ix, 1));
+	assert_in_range(ix.cap, 2, 16);
+	seq_index_deinit(&ix);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -252,6 +271,7 @@ int main(void)
 		cmocka_unit_test(damaged_blocks_are_refused),
 		cmocka_unit_test(lost_sequences_are_skipped),
 		cmocka_unit_test(gaps_take_no_memory_and_no_time),
+		cmocka_unit_test(removed_blocks_behind_an_old_message_take_no_memory),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,6 +34,12 @@ enum { LOCAL_GROUPS_FORMAT_LEVEL = 6 };
  * exact. They have a policy of their own, and no region copies them. */
 #define DEAD_LOCAL_BASE UINT64_C(1000000000000000)
 static inline bool dead_id_is_local(uint64_t id) { return id >= DEAD_LOCAL_BASE; }
+#define DEAD_RESTORED_ID_MAX (DEAD_LOCAL_BASE / 2) /* also of an order, and of local ones above their base */
+static inline bool dead_id_is_restorable(uint64_t id, uint64_t order)
+{
+	const uint64_t base = dead_id_is_local(id) ? DEAD_LOCAL_BASE : 0;
+	return id - base <= DEAD_RESTORED_ID_MAX && order - base <= DEAD_RESTORED_ID_MAX;
+}
 
 /* Where the last requested copy of a dead letter was stored. */
 struct dead_copy {

@@ -1,5 +1,5 @@
 thebes_module(jetstream
-	SOURCES acks.c backup/hold.c backup/record.c backup/restore.c backup/restore_checks.c backup/restore_dead_letters.c
+	SOURCES acks.c backup/hold.c backup/record.c backup/restore.c backup/restore_dead_letters.c
 		backup/restore_items.c backup/restore_owners.c backup/restore_unfinished.c backup/snapshot.c backup/snapshot_archive.c cluster.c consumers.c
 		direct/batch.c direct/multi_last.c dispatch.c lists.c messages.c recover.c removals.c republish_rights.c rights.c scan.c
 		scan_views.c source_identity.c streams.c strict.c

@@ -63,7 +63,7 @@ static void capture_set(const struct consumer *c, const struct seq_set *set, uin
 	uint8_t key[KEY_BYTES];
 	struct buf b = { 0 };
 	uint32_t part = 0;
-	for (size_t at = 0; seq_set_encode(set, &b, &at, PART_BYTES); part++, buf_clear(&b))
+	for (uint64_t at = 0; seq_set_encode(set, &b, &at, PART_BYTES); part++, buf_clear(&b))
 		state_batch_put(batch, state_key(key, c->id, first | part), buf_slice(&b));
 	for (uint32_t i = part; i < keys->stored; i++) state_batch_del(batch, state_key(key, c->id, first | i));
 	keys->captured = part;
@@ -307,7 +307,7 @@ enum err consumers_restore_backup(
 		if (m->cseq)
 			append_backup_pending(&b, m);
 		else
-			seq_set_put(&given_up, m->sseq);
+			seq_set_add(&given_up, m->sseq);
 		if (b.n < (size_t)PENDING_CHUNK * PENDING_BYTES) continue;
 		propose_chunk(&w, chunk++, buf_slice(&b), NULL);
 		buf_clear(&b);
@@ -315,7 +315,7 @@ enum err consumers_restore_backup(
 	if (b.n) propose_chunk(&w, chunk, buf_slice(&b), NULL);
 	buf_clear(&b);
 	uint32_t part = 0;
-	for (size_t at = 0; seq_set_encode(&given_up, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
+	for (uint64_t at = 0; seq_set_encode(&given_up, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
 		part++, buf_clear(&b))
 		propose_chunk(&w, GIVEN_UP | part, buf_slice(&b), NULL);
 	propose_chunk(&w, GIVEN_UP | part, SLICE_NULL, req); /* the last record */

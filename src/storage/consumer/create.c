@@ -265,10 +265,7 @@ static void create_resolve(struct create *w)
 		if (stream_time_search_start(w->set->stream, &w->time_search)) start_time_found(&w->time_search);
 		return;
 	case DELIVER_LAST:
-	case DELIVER_LAST_PER_SUBJECT:
-		seq_set_init(&w->last_per_subject, s.first_seq, s.last_seq);
-		create_walk(w);
-		return;
+	case DELIVER_LAST_PER_SUBJECT: create_walk(w); return;
 	}
 	create_record(w);
 }
@@ -710,7 +707,6 @@ static void rewind_to_floor(struct create *w, const struct consumer *old)
 	w->start = sseq + 1;
 	w->bound = consumer_first_new_seq(old);
 	if (w->start < w->bound) {
-		seq_set_init(&w->last_per_subject, w->start, w->bound);
 		for (uint64_t seq = sseq; (seq = seq_set_next(&old->last_per_subject, seq + 1)) != 0;)
 			seq_set_add(&w->last_per_subject, seq);
 	}

@@ -142,7 +142,7 @@ static void note_message(const struct consumers *consumers, struct gap *gap, con
 {
 	if (!m->is_acked && (!gap->pending_from || m->sseq < gap->pending_from)) gap->pending_from = m->sseq;
 	if (stream_config(consumers->stream)->retention != STREAM_INTEREST) return;
-	seq_set_put(m->is_acked ? &gap->acked : &gap->open, m->sseq);
+	seq_set_add(m->is_acked ? &gap->acked : &gap->open, m->sseq);
 	if (m->is_acked) seq_set_remove(&gap->open, m->sseq);
 }
 

@@ -5,33 +5,47 @@ enum { SHIFT = 16, SPAN = 1 << SHIFT, WORDS = SPAN / 64, LIST_MAX = 4095, HEAD_B
 
 static uint32_t offset_of(uint64_t seq) { return (uint32_t)(seq & (SPAN - 1)); }
 
-void seq_set_init(struct seq_set *s, uint64_t first, uint64_t last)
+struct seq_set_chunk {
+	uint64_t number; /* sequence >> SHIFT */
+	uint32_t count, cap;
+	uint16_t *list; /* owned, ascending; or NULL */
+	uint64_t *bits; /* owned, or NULL */
+};
+
+static struct seq_set_chunk *chunk_new(struct seq_set *s, uint64_t number)
 {
-	*s = (struct seq_set) { .base = first >> SHIFT };
-	if (last < first) return;
-	s->n = (size_t)((last >> SHIFT) - s->base) + 1;
-	s->chunks = mem_zalloc(s->n * sizeof *s->chunks);
+	struct seq_set_chunk *c = NEW(struct seq_set_chunk);
+	c->number = number;
+	s->last_number = s->chunks.count ? u64_max(s->last_number, number) : number;
+	sorted_map_put(&s->chunks, number, c);
+	return c;
 }
 
-static void chunk_deinit(struct seq_set_chunk *c)
+static void chunk_free(struct seq_set *s, struct seq_set_chunk *c)
 {
+	s->count -= c->count;
+	sorted_map_del(&s->chunks, c->number);
 	mem_free(c->list);
 	mem_free(c->bits);
-	*c = (struct seq_set_chunk) { 0 };
-}
-
-void seq_set_deinit(struct seq_set *s)
-{
-	for (size_t i = s->head; i < s->n; i++) chunk_deinit(&s->chunks[i]);
-	mem_free(s->chunks);
-	*s = (struct seq_set) { 0 };
+	mem_free(c);
 }
 
 static struct seq_set_chunk *chunk_of(const struct seq_set *s, uint64_t seq)
 {
-	uint64_t number = seq >> SHIFT;
-	if (number < s->base + s->head || number - s->base >= s->n) return NULL;
-	return &s->chunks[number - s->base];
+	return s->chunks.count ? sorted_map_get(&s->chunks, seq >> SHIFT) : NULL;
+}
+
+/* Returns the first chunk with at least this number, or NULL. */
+static struct seq_set_chunk *chunk_from(const struct seq_set *s, uint64_t number)
+{
+	return s->chunks.count ? sorted_map_next(&s->chunks, number) : NULL;
+}
+
+void seq_set_deinit(struct seq_set *s)
+{
+	for (struct seq_set_chunk *c; (c = chunk_from(s, 0)) != NULL;) chunk_free(s, c);
+	sorted_map_deinit(&s->chunks);
+	*s = (struct seq_set) { 0 };
 }
 
 /* Returns the position of the offset in the list, or the position to insert it. */
@@ -86,34 +100,10 @@ static void chunk_add(struct seq_set_chunk *c, uint32_t offset)
 void seq_set_add(struct seq_set *s, uint64_t seq)
 {
 	struct seq_set_chunk *c = chunk_of(s, seq);
-	ASSERT(c != NULL);
+	if (!c) c = chunk_new(s, seq >> SHIFT);
 	if (chunk_has(c, offset_of(seq))) return;
 	chunk_add(c, offset_of(seq));
 	s->count++;
-}
-
-/* Drops empty chunks at the beginning. */
-static void grow_to(struct seq_set *s, uint64_t number)
-{
-	struct seq_set old = *s;
-	while (old.head < old.n && old.chunks[old.head].count == 0) old.head++;
-	uint64_t first = number, end = number + 1;
-	if (old.head < old.n) {
-		first = u64_min(first, old.base + old.head);
-		end = u64_max(end, old.base + old.n);
-	}
-	*s = (struct seq_set) { .base = first, .count = old.count, .n = (size_t)(end - first) };
-	s->chunks = mem_zalloc(s->n * sizeof *s->chunks);
-	if (old.head < old.n)
-		memcpy(s->chunks + (old.base + old.head - first), old.chunks + old.head,
-			(old.n - old.head) * sizeof *s->chunks);
-	mem_free(old.chunks);
-}
-
-void seq_set_put(struct seq_set *s, uint64_t seq)
-{
-	if (!chunk_of(s, seq)) grow_to(s, seq >> SHIFT);
-	seq_set_add(s, seq);
 }
 
 bool seq_set_has(const struct seq_set *s, uint64_t seq)
@@ -135,7 +125,7 @@ void seq_set_remove(struct seq_set *s, uint64_t seq)
 	}
 	c->count--;
 	s->count--;
-	if (c->count == 0) chunk_deinit(c);
+	if (c->count == 0) chunk_free(s, c);
 }
 
 static uint32_t keep_in_list(struct seq_set_chunk *c, uint64_t first, seq_set_mask_fn *mask, const void *arg)
@@ -164,14 +154,14 @@ static uint32_t keep_in_bits(struct seq_set_chunk *c, uint64_t first, seq_set_ma
 
 void seq_set_keep(struct seq_set *s, seq_set_mask_fn *mask, const void *arg)
 {
-	for (size_t i = s->head; i < s->n; i++) {
-		struct seq_set_chunk *c = &s->chunks[i];
-		uint64_t first = (s->base + i) << SHIFT;
-		if (c->count == 0) continue;
+	struct seq_set_chunk *c;
+	for (uint64_t number = 0; (c = chunk_from(s, number)) != NULL;) {
+		const uint64_t first = c->number << SHIFT;
+		number = c->number + 1;
 		uint32_t kept = c->bits ? keep_in_bits(c, first, mask, arg) : keep_in_list(c, first, mask, arg);
 		s->count -= c->count - kept;
 		c->count = kept;
-		if (kept == 0) chunk_deinit(c);
+		if (kept == 0) chunk_free(s, c);
 	}
 }
 
@@ -190,13 +180,17 @@ static uint32_t chunk_next(const struct seq_set_chunk *c, uint32_t from)
 	}
 }
 
+/* Returns the lowest offset in the chunk whose sequence is at least `from`. The chunk does not end before that. */
+static uint32_t chunk_offset_from(const struct seq_set_chunk *c, uint64_t from)
+{
+	return c->number == from >> SHIFT ? offset_of(from) : 0;
+}
+
 uint64_t seq_set_next(const struct seq_set *s, uint64_t from)
 {
-	from = u64_max(from, (s->base + s->head) << SHIFT);
-	for (uint64_t i = (from >> SHIFT) - s->base; i < s->n; i++) {
-		uint32_t offset = s->chunks[i].count ? chunk_next(&s->chunks[i], offset_of(from)) : SPAN;
-		if (offset < SPAN) return ((s->base + i) << SHIFT) + offset;
-		from = 0;
+	for (const struct seq_set_chunk *c = chunk_from(s, from >> SHIFT); c; c = chunk_from(s, c->number + 1)) {
+		uint32_t offset = chunk_next(c, chunk_offset_from(c, from));
+		if (offset < SPAN) return (c->number << SHIFT) + offset;
 	}
 	return 0;
 }
@@ -213,25 +207,21 @@ static uint32_t chunk_count(const struct seq_set_chunk *c, uint32_t from)
 uint64_t seq_set_count(const struct seq_set *s, uint64_t from)
 {
 	uint64_t n = 0;
-	from = u64_max(from, (s->base + s->head) << SHIFT);
-	for (uint64_t i = (from >> SHIFT) - s->base; i < s->n; i++, from = 0)
-		n += chunk_count(&s->chunks[i], offset_of(from));
+	for (const struct seq_set_chunk *c = chunk_from(s, from >> SHIFT); c; c = chunk_from(s, c->number + 1))
+		n += chunk_count(c, chunk_offset_from(c, from));
 	return n;
 }
 
 void seq_set_trim(struct seq_set *s, uint64_t below)
 {
-	for (; s->head < s->n && s->base + s->head < below >> SHIFT; s->head++) {
-		s->count -= s->chunks[s->head].count;
-		chunk_deinit(&s->chunks[s->head]);
-	}
+	for (struct seq_set_chunk *c; (c = chunk_from(s, 0)) != NULL && c->number < below >> SHIFT;) chunk_free(s, c);
 }
 
 /* ---- encoding ---- */
 
-static void chunk_encode(const struct seq_set_chunk *c, uint64_t number, struct buf *b)
+static void chunk_encode(const struct seq_set_chunk *c, struct buf *b)
 {
-	buf_append_le64(b, number);
+	buf_append_le64(b, c->number);
 	buf_append_le32(b, c->count);
 	buf_append_le32(b, 0);
 	if (c->count > LIST_MAX) {
@@ -250,17 +240,18 @@ static void chunk_encode(const struct seq_set_chunk *c, uint64_t number, struct 
 	b->n += bytes;
 }
 
-bool seq_set_encode(const struct seq_set *s, struct buf *b, size_t *at, size_t bytes_max)
+/* Versions before 0.5 take the range of all parts from the head of the first one. */
+bool seq_set_encode(const struct seq_set *s, struct buf *b, uint64_t *at, size_t bytes_max)
 {
-	size_t before = b->n;
-	*at = size_max(*at, s->head);
-	while (*at < s->n && s->chunks[*at].count == 0) ++*at;
-	if (*at >= s->n) return false;
-	buf_append_le64(b, s->base + s->head);
-	buf_append_le64(b, s->n - s->head);
+	const size_t before = b->n;
+	const struct seq_set_chunk *c = chunk_from(s, *at);
+	if (!c) return false;
+	buf_append_le64(b, c->number);
+	buf_append_le64(b, s->last_number - c->number + 1);
 	do {
-		if (s->chunks[*at].count) chunk_encode(&s->chunks[*at], s->base + *at, b);
-	} while (++*at < s->n && b->n - before < bytes_max);
+		chunk_encode(c, b);
+		*at = c->number + 1;
+	} while (b->n - before < bytes_max && (c = chunk_from(s, *at)) != NULL);
 	return true;
 }
 
@@ -289,18 +280,22 @@ enum err seq_set_decode(struct seq_set *s, struct slice in)
 {
 	if (in.n < HEAD_BYTES) return ERR_CORRUPT;
 	uint64_t base = le64_get(in.p), n = le64_get(in.p + 8);
-	if (n == 0 || n > UINT32_MAX || base > UINT64_MAX >> SHIFT) return ERR_CORRUPT;
-	if (!s->chunks) seq_set_init(s, base << SHIFT, ((base + n) << SHIFT) - 1);
 	for (in = slice_from(in, HEAD_BYTES); in.n;) {
 		if (in.n < CHUNK_HEAD_BYTES) return ERR_CORRUPT;
 		uint64_t number = le64_get(in.p);
 		uint32_t count = le32_get(in.p + 8);
 		size_t bytes = count > LIST_MAX ? SPAN / 8 : ((size_t)count * 2 + 7) / 8 * 8;
-		struct seq_set_chunk *c = chunk_of(s, number << SHIFT);
 		in = slice_from(in, CHUNK_HEAD_BYTES);
-		if (!c || c->count || count == 0 || in.n < bytes) return ERR_CORRUPT;
-		if (chunk_decode(c, count, in) != OK) return ERR_CORRUPT;
-		s->count += count;
+		if (number - base >= n || number > UINT64_MAX >> SHIFT || count == 0 || in.n < bytes)
+			return ERR_CORRUPT;
+		if (chunk_of(s, number << SHIFT)) return ERR_CORRUPT;
+		struct seq_set_chunk *c = chunk_new(s, number);
+		const enum err e = chunk_decode(c, count, in);
+		s->count += c->count;
+		if (e != OK) {
+			chunk_free(s, c);
+			return e;
+		}
 		in = slice_from(in, bytes);
 	}
 	return OK;

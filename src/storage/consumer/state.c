@@ -34,7 +34,7 @@ static void record_head(struct buf *b, enum record_kind kind, uint32_t id)
 void record_create(struct buf *b, uint32_t id, int64_t created_ns, uint64_t start_sseq, const struct consumer_config *c,
 	const struct seq_set *last_per_subject, uint64_t bound)
 {
-	size_t at = 0;
+	uint64_t at = 0;
 	struct buf json = { 0 };
 	consumer_config_print_stored(&json, c);
 	record_head(b, CREATE, id);
@@ -330,7 +330,7 @@ static void consumer_apply_end(
 	else if (p)
 		pending_free(p);
 	if (ending == ENDING_GIVEN_UP && stream_is_live(consumers->stream, sseq)) {
-		seq_set_put(&c->given_up, sseq);
+		seq_set_add(&c->given_up, sseq);
 		consumer_watch(c);
 	} else {
 		seq_set_remove(&c->given_up, sseq);

@@ -39,13 +39,13 @@ enum err stream_restore_skip(struct stream *s, uint64_t *last_seq, uint64_t to, 
 /* The end of the year 2199, in nanoseconds. Later messages must get higher times, without an overflow. */
 #define TIME_MAX_NS 7258118400000000000
 
-static bool is_restorable_time(int64_t ns) { return ns >= 0 && ns <= TIME_MAX_NS; }
+bool stream_time_is_restorable(int64_t ns) { return ns >= 0 && ns <= TIME_MAX_NS; }
 
 /* Checks the message, and skips the sequences before it. */
 static enum err restore_prepare(struct stream *s, uint64_t *last_seq, const struct stream_msg *m)
 {
 	if (m->seq <= *last_seq || m->seq == UINT64_MAX || m->subject.n == 0) return ERR_INVALID;
-	if (!is_restorable_time(m->time_ns)) return ERR_INVALID;
+	if (!stream_time_is_restorable(m->time_ns)) return ERR_INVALID;
 	return m->seq > *last_seq + 1 ? stream_restore_skip(s, last_seq, m->seq - 1, NULL) : OK;
 }
 
@@ -102,7 +102,7 @@ enum err dead_letters_restore_counters(struct stream *s, const struct dead_lette
 enum err dead_letters_restore_letter(struct stream *s, const struct dead_letter *l, uint64_t order)
 {
 	struct buf value = { 0 };
-	if (!is_restorable_time(l->time_ns) || !is_restorable_time(l->resent_ns)) return ERR_INVALID;
+	if (!stream_time_is_restorable(l->time_ns) || !stream_time_is_restorable(l->resent_ns)) return ERR_INVALID;
 	if (dead_id_is_local(l->id) && stream_level_refusal(s, LOCAL_GROUPS_FORMAT_LEVEL)) return ERR_INVALID;
 	dead_letter_encode(&value, l, order);
 	enum err e =

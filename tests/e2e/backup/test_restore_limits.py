@@ -5,13 +5,16 @@ import base64
 import json
 import os
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
+from cli_run import good, thebes
 from dead_letters import add_group, add_stream, count_is, done, fetch, letters, settings
 from harness import eventually
 from replicas import request
+from shifted_clock import Clock
 from test_backup import backup as snapshot
 from test_backup_dead_letters import send_archive
 from test_restore import backup, restore
@@ -121,10 +124,36 @@ async def test_sparse_sequences_are_restored(nc, server, connect):
     assert (await js.stream_info("S")).state.first_seq == seqs[2]
 
 
-async def test_sequences_that_span_too_much_are_refused(nc):
-    for data in (archive(entry(b"s.a", 1), entry(b"s.a", 2**36 + 2)), archive(entry(b"s.a", 1), last_seq=2**62)):
-        assert "more than 2^36" in (await send_archive(nc, CONFIG, data))["error"]["description"]
-    assert (await send_archive(nc, CONFIG, archive(entry(b"s.a", 2**62))))["state"]["first_seq"] == 2**62
+async def test_a_stream_of_any_span_is_restored_with_its_consumers(make_server, connect, nc, server, tmp_path):
+    seqs = [1, 2**33, 2**47, 2**60]
+    await send_archive(nc, {"name": "S", "subjects": ["s.>"]}, archive(*(entry(b"s.%d" % seq, seq) for seq in seqs), last_seq=2**62))
+    js = nc.jetstream(timeout=20)
+    await fetch(await add_group(js, "watcher", deliver_policy="last_per_subject", filter_subject="s.>"), 1)
+    for m in await fetch(await add_group(js, "failing", max_deliver=1), 4):
+        await m.nak()
+    await eventually(lambda: js.consumer_info("S", "failing"), lambda info: info.num_ack_pending == 0, "the end of the deliveries")
+    assert server.stop() == 0
+    nc = await connect(server.start())
+    await eventually(lambda: request(nc, "STREAM.INFO.S"), lambda info: "state" in info, "the stream")
+
+    fresh = make_server(jetstream=True)
+    good(thebes("backup", tmp_path / "saved", "--server", server.url()))
+    good(thebes("restore", tmp_path / "saved", "--server", fresh.url()))
+    nc = await connect(fresh)
+    js = nc.jetstream(timeout=20)
+    assert [m.metadata.sequence.stream for m in await fetch(await js.pull_subscribe_bind("watcher", "S"), 3)] == seqs[1:]
+    assert (await js.publish("s.a", b"")).seq == 2**62 + 1
+    _, chunks, _ = await snapshot(nc, "S")
+    assert b'"redelivered":{%s}' % b",".join(b'"%d":1' % seq for seq in seqs) in b"".join(chunks)
+    assert peak_mib(fresh) - peak_mib(make_server(jetstream=True)) < 100
+
+
+@pytest.mark.parametrize("options", [[], ["--quick"]], ids=["full", "quick"])
+async def test_a_backup_that_a_restore_would_refuse_fails(make_server, connect, tmp_path, options):
+    server = make_server(jetstream=True, env=Clock(tmp_path / "clock", int(datetime(2201, 1, 1, tzinfo=UTC).timestamp() - time.time())).env)
+    await (await add_stream(await connect(server))).publish("s.a", b"from the year 2201")
+    code, _, err = thebes("backup", tmp_path / "saved", *options, "--server", server.url())
+    assert code == 1 and "stream S is not saved: a restore would refuse it" in err and "invalid sequence or time" in err, err
 
 
 @full

@@ -12,6 +12,7 @@
 struct stream_msg;
 must_check enum err stream_restore_msg(
 	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *r);
+bool stream_time_is_restorable(int64_t ns);
 /* Skips the sequences up to `to`. Errors as above. */
 must_check enum err stream_restore_skip(struct stream *s, uint64_t *last_seq, uint64_t to, struct stream_req *r);
 struct stream_removed {

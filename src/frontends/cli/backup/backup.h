@@ -5,6 +5,7 @@
 #define THEBES_CLI_BACKUP_H
 
 #include "cli_internal.h"
+#include "thebes/archive_check.h"
 #include "thebes/backup_format.h"
 
 /* ---- files in a directory or a bucket ---- */
@@ -80,6 +81,14 @@ bool data_load(void *location, const json_t *file, struct buf *content);
 json_t *definitions_load(struct location *l, json_t *manifest);
 void walk_explain(struct location *l, const struct backup_walk *w, enum err e);
 /* Reads all files of a stream, and finds each of its messages. */
+/* The checks of a restore, for the entries of a saved stream. It must not move. Both return false with l->why set. */
+struct saved_check {
+	struct stream_config config;
+	struct archive_check check;
+};
+must_check bool saved_check_init(struct saved_check *c, struct location *l, json_t *stream);
+must_check bool saved_check_item(struct saved_check *c, struct location *l, const struct archive_item *item);
+void saved_check_deinit(struct saved_check *c); /* also after a failure */
 must_check bool saved_stream_verify(struct location *l, json_t *stream, struct progress *p);
 /* Removes the backups that --keep does not keep, and the files that no other one needs. */
 must_check bool backups_prune(struct location *l, json_t *newest /* manifest */, uint64_t *removed_count);

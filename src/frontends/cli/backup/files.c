@@ -245,20 +245,47 @@ void walk_explain(struct location *l, const struct backup_walk *w, enum err e)
 		(void)location_fail(l, "its files in the backup have invalid entries");
 }
 
+#define REFUSED_WORDS "a restore would refuse it: %s"
+
+bool saved_check_init(struct saved_check *c, struct location *l, json_t *stream)
+{
+	struct js_error e;
+	char *config = json_dumps(json_object_get(stream, "config"), JSON_COMPACT);
+	*c = (struct saved_check) { .check.config = &c->config };
+	const bool is_valid = stream_config_parse(&c->config, slice_of_str(config), &e);
+	free(config);
+	return is_valid || location_fail(l, REFUSED_WORDS, e.text);
+}
+
+bool saved_check_item(struct saved_check *c, struct location *l, const struct archive_item *item)
+{
+	struct consumer_backup consumer = { 0 };
+	const bool is_accepted = archive_check_item(&c->check, item, &consumer);
+	consumer_backup_deinit(&consumer);
+	return is_accepted || location_fail(l, REFUSED_WORDS, c->check.refusal);
+}
+
+void saved_check_deinit(struct saved_check *c) { stream_config_deinit(&c->config); }
+
 bool saved_stream_verify(struct location *l, json_t *stream, struct progress *p)
 {
 	struct backup_walk walk;
-	struct backup_entry entry;
-	enum err e;
+	struct backup_entry entry = { 0 };
+	struct saved_check check;
+	bool is_good = saved_check_init(&check, l, stream);
 	backup_walk_init(&walk, stream, data_load, l);
 	p->verb = "verifying";
 	progress_begin(p, stream);
-	while ((e = backup_walk_next(&walk, &entry)) == OK && entry.item.kind != ARCHIVE_END)
-		progress_add(p, entry.item.kind == ARCHIVE_MSG);
+	while (is_good && entry.item.kind != ARCHIVE_END) {
+		const enum err e = backup_walk_next(&walk, &entry);
+		if (e != OK) walk_explain(l, &walk, e);
+		is_good = e == OK && saved_check_item(&check, l, &entry.item);
+		progress_add(p, is_good && entry.item.kind == ARCHIVE_MSG);
+	}
 	progress_end(p);
-	if (e != OK) walk_explain(l, &walk, e);
 	backup_walk_deinit(&walk);
-	return e == OK;
+	saved_check_deinit(&check);
+	return is_good;
 }
 
 /* ---- removing ---- */

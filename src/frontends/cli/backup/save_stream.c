@@ -21,6 +21,7 @@ struct saving {
 	uint64_t arrivals, chunk_count;
 	bool is_received, has_end, has_failed;
 	struct archive archive;
+	struct saved_check check;         /* for --quick, which does not read the entries again */
 	struct buf index, messages;       /* the content of the next files */
 	uint64_t file_first, file_last;   /* the sequences in `messages` */
 	uint64_t range_first, range_last; /* the sequences that `index` still lacks; range_first 0: none */
@@ -102,6 +103,7 @@ static bool saving_compare(struct saving *s, uint64_t seq, struct slice bytes)
 static bool saving_take_entry(struct saving *s, const struct archive_item *item, struct slice bytes)
 {
 	uint64_t seq = item->msg.seq;
+	if (!saved_check_item(&s->check, &s->transfer->location, item)) return saving_fail_location(s);
 	if (item->kind == ARCHIVE_KEPT) return saving_add_range(s, item->first, item->last);
 	if (item->kind != ARCHIVE_MSG) {
 		saving_end_range(s);
@@ -135,6 +137,8 @@ static bool saving_use_input(struct saving *s)
 		if (s->index.n >= FILE_BYTES && !saving_store(s, &s->index, "index")) return false;
 	}
 	buf_consume(&s->raw, s->raw.n - raw.n);
+	if (e == ERR_TOO_LARGE)
+		return transfer_fail(s->transfer, "a restore would refuse it: the state of a consumer is too large");
 	return e == OK || e == ERR_AGAIN || transfer_fail(s->transfer, "the server's archive cannot be read");
 }
 
@@ -233,7 +237,8 @@ bool stream_save(struct transfer *t, struct stream_job *j)
 	t->location.wait_arg = &s;
 	t->progress.verb = "saving";
 	progress_begin(&t->progress, s.saved);
-	bool is_saved = saving_run(&s);
+	bool is_saved = saved_check_init(&s.check, &t->location, s.saved) ? saving_run(&s) : saving_fail_location(&s);
+	saved_check_deinit(&s.check);
 	progress_end(&t->progress);
 	t->location.on_wait = transfer_on_wait;
 	t->location.wait_arg = t;

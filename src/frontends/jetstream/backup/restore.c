@@ -316,8 +316,7 @@ static void restore_sources(struct restore *w, struct station *s)
 static void restore_finish_messages(struct restore *w, struct station *s)
 {
 	struct stream *stream = station_stream(s);
-	enum err e = restore_check_span(w, w->end_seq);
-	if (e != OK) return;
+	enum err e = OK;
 	if (w->end_seq > w->last_seq) e = stream_restore_skip(stream, &w->last_seq, w->end_seq, NULL);
 	if (e == ERR_FULL) {
 		restore_step_soon(w, MILLIS(STEP_MS));
@@ -671,6 +670,7 @@ void api_stream_restore(struct api_request *r)
 		.catalogue_req = { .done = restore_created, .members = api_own_member(r->api) } };
 	w->archive.stream = w->stream;
 	w->archive.entry_bytes_max = log_entry_bytes_max(r->api->stations->groups->log);
+	w->check = (struct archive_check) { .archive = &w->archive, .config = &w->config };
 	restore_owners_init(&w->owners, r);
 	list_init(&w->acks);
 	list_init(&w->consumers);

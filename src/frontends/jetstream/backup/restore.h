@@ -4,7 +4,7 @@
 #define THEBES_API_RESTORE_H
 
 #include "jetstream_internal.h"
-#include "thebes/archive.h"
+#include "thebes/archive_check.h"
 #include "thebes/stream/schedules.h"
 
 enum { RESTORE_STEP_BYTES = 1024 * 1024, RESTORE_INPUT_BYTES_MAX = 64 * 1024 * 1024 };
@@ -28,7 +28,7 @@ struct restore_dead_letters {
 	size_t proposed_bytes; /* of `waiting` */
 	uint64_t seq;          /* of their message; 0: none wait */
 	bool is_message_live;
-	uint64_t count, by_cause[DEAD_CAUSE_COUNT]; /* of the whole archive */
+	uint64_t by_cause[DEAD_CAUSE_COUNT]; /* of the whole archive */
 };
 
 struct restore_owners {
@@ -70,15 +70,16 @@ struct restore {
 	bool has_whole_input; /* the empty chunk has arrived */
 	bool has_end;         /* of the archive */
 	struct archive archive;
+	struct archive_check check;
+	bool is_item_checked;       /* the next item has passed, and had to wait */
 	struct buf header;          /* of the current message, if its status was removed */
-	uint64_t first_seq;         /* of the first message; 0: none yet */
 	uint64_t last_seq, end_seq; /* proposed; last sequence that was ever assigned */
 	struct removals removals;
 	struct restore_dead_letters dead;
 	bool is_next_delayed;    /* the next message */
 	struct list consumers;   /* of struct consumer_backup */
 	char consumer_name[256]; /* of the last one */
-	size_t consumer_bytes, step_bytes;
+	size_t step_bytes;
 	uint64_t tier_progress, tier_moved_ns; /* of the uploads that it waits for, and when that last changed */
 	bool in_progress;                      /* catalogue_req or stream_req */
 	bool has_lost_account;                 /* its account is being removed */
@@ -97,12 +98,6 @@ void restore_fail(struct restore *w, enum js_error_id id, const char *text);
 must_check enum err restore_take_item(struct restore *w, struct station *s, const struct archive_item *item);
 /* Returns ERR_FULL if the uploads to the stream's tier must catch up first. */
 must_check enum err restore_check_tier_backlog(struct restore *w, const struct stream *stream);
-
-/* restore_checks.c; ERR_CORRUPT, or ERR_CLOSED if they have called restore_fail */
-must_check enum err restore_check_msg(struct restore *w, struct stream_msg *m); /* may replace m->header */
-must_check enum err restore_check_span(struct restore *w, uint64_t seq);
-/* Returns about the memory that the state of the consumer takes. */
-size_t restore_consumer_bytes(const struct consumer_backup *b);
 
 /* restore_owners.c */
 void restore_owners_init(struct restore_owners *o, const struct api_request *r);

@@ -3,9 +3,7 @@
  * dead letters keep for one that it may discard. */
 #include "backup/restore.h"
 
-enum { WAITING_BYTES_MAX = 64 * 1024 * 1024 };
-enum { LETTERS_MAX = 2 * 1000 * 1000 }; /* twice the highest max_count: the policy does not run during a restore */
-enum { LETTER_STEP_BYTES = 512 };       /* a dead letter takes about as long as so many bytes of a message */
+enum { LETTER_STEP_BYTES = 512 }; /* a dead letter takes about as long as so many bytes of a message */
 enum { STEP_BYTES_MAX = 2 * 1024 * 1024 };
 
 static const char *restore_level_refusal(const struct restore *w)
@@ -34,20 +32,14 @@ enum err restore_take_dead_letter(struct restore *w, struct slice text)
 	struct restore_dead_letters *d = &w->dead;
 	struct archive_dead_letter a;
 	struct slice rest = text;
-	if (!archive_dead_letter_take(&rest, &a) || rest.n) return ERR_CORRUPT;
-	if (d->seq && (d->seq != a.letter.seq || d->is_message_live != a.is_message_live)) return ERR_CORRUPT;
+	if (!archive_dead_letter_take(&rest, &a)) return ERR_CORRUPT;
 	if (restore_level_refusal(w)) {
 		restore_refuse_level(w);
-		return ERR_CLOSED;
-	}
-	if (d->count == LETTERS_MAX || d->waiting.n > WAITING_BYTES_MAX) {
-		restore_fail(w, JS_STREAM_RESTORE, "the backup has too many dead letters");
 		return ERR_CLOSED;
 	}
 	if (!d->seq) d->waiting.n = d->proposed_bytes = 0;
 	d->seq = a.letter.seq;
 	d->is_message_live = a.is_message_live;
-	d->count++;
 	d->by_cause[a.letter.cause]++;
 	buf_append_slice(&d->waiting, text);
 	return OK;

@@ -33,32 +33,6 @@ static void restore_give_to_flow(struct restore *w, struct consumer_backup *b, c
 	buf_deinit(&memo);
 }
 
-static enum err take_consumer(struct restore *w, const struct archive_item *item)
-{
-	struct js_error why = { 0 };
-	struct consumer_backup *b = consumer_of(w, item->name);
-	bool good = b != NULL;
-	if (good && item->kind == ARCHIVE_CONSUMER_STATE) {
-		good = archive_consumer_state(item->text, b);
-		consumer_backup_finish(b);
-	} else if (good && item->kind == ARCHIVE_CONSUMER_CONFIG) {
-		good = consumer_backup_set_config(b, item->name, item->text, &w->config, &why);
-	} else if (good) {
-		good = consumer_backup_parse(b, item->name, item->text, &w->config, &why);
-		if (good && w->resumes_flows) restore_give_to_flow(w, b, item);
-	}
-	w->consumer_bytes += b ? restore_consumer_bytes(b) + item->text.n : 0;
-	if (good && w->consumer_bytes <= RESTORE_INPUT_BYTES_MAX) return OK;
-	struct buf text = { 0 };
-	buf_printf(&text, "consumer %.*s: %s", SLICE_FMT(slice_first(item->name, 100)),
-		good          ? "the backup has too many pending messages"
-		: why.text[0] ? why.text
-			      : "its state is damaged");
-	restore_fail(w, JS_STREAM_RESTORE, buf_str(&text));
-	buf_deinit(&text);
-	return ERR_CLOSED;
-}
-
 /* Reads the last sequence of a StreamState, which removed messages may have. The state of the sources is used later. */
 static enum err take_state(struct restore *w, struct slice text)
 {
@@ -101,13 +75,22 @@ enum err restore_check_tier_backlog(struct restore *w, const struct stream *stre
 	return restore_waits_for_tier(w, stream) ? ERR_FULL : OK;
 }
 
+/* A header block is delivered with its length, so any bytes are safe, except a status: clients would take it for the
+ * server's. It is removed as from a published message. */
+static void restore_strip_status(struct restore *w, struct stream_msg *m)
+{
+	if (!header_has_status(m->header)) return;
+	buf_clear(&w->header);
+	uint8_t *to = buf_reserve(&w->header, m->header.n + 2);
+	m->header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_STORE));
+}
+
 static enum err take_msg(struct restore *w, struct station *s, const struct archive_item *item)
 {
 	struct stream_msg checked = item->msg, *m = &checked;
 	struct stream *stream = station_stream(s);
 	enum js_error_id full;
-	enum err e = restore_check_msg(w, m);
-	if (e != OK) return e;
+	restore_strip_status(w, m);
 	/* the older servers keep records of messages that they have replaced */
 	if (w->archive.format == ARCHIVE_IS_TAR && m->seq <= w->last_seq) return OK;
 	uint64_t bytes = stream_msg_bytes(&w->config, m->subject.n, m->header.n, m->payload.n);
@@ -116,7 +99,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 		restore_fail(w, full, NULL);
 		return ERR_CLOSED;
 	}
-	e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
+	enum err e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
 	if (e != OK) return e;
 	w->step_bytes += bytes;
 	struct stream_req *req = w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
@@ -136,14 +119,26 @@ static enum err take_delayed(struct restore *w)
 	return refusal ? ERR_CLOSED : OK;
 }
 
-enum err restore_take_item(struct restore *w, struct station *s, const struct archive_item *item)
+/* Also reads the item of a consumer. */
+static bool restore_check_item(struct restore *w, const struct archive_item *item)
+{
+	struct consumer_backup *b = archive_item_is_of_consumer(item) ? consumer_of(w, item->name) : NULL;
+	if (!archive_check_item(&w->check, item, b)) {
+		restore_fail(w, JS_STREAM_RESTORE, w->check.refusal);
+		return false;
+	}
+	if (item->kind == ARCHIVE_CONSUMER && w->resumes_flows) restore_give_to_flow(w, b, item);
+	return true;
+}
+
+static enum err restore_take_checked(struct restore *w, struct station *s, const struct archive_item *item)
 {
 	switch (item->kind) {
-	case ARCHIVE_NOTHING: return OK;
-	case ARCHIVE_STATE: return take_state(w, item->text);
+	case ARCHIVE_NOTHING:
 	case ARCHIVE_CONSUMER:
 	case ARCHIVE_CONSUMER_CONFIG:
-	case ARCHIVE_CONSUMER_STATE: return take_consumer(w, item);
+	case ARCHIVE_CONSUMER_STATE: return OK;
+	case ARCHIVE_STATE: return take_state(w, item->text);
 	case ARCHIVE_MSG: return take_msg(w, s, item);
 	case ARCHIVE_DELAYED: return take_delayed(w);
 	case ARCHIVE_KEPT: return ERR_CORRUPT; /* its messages are missing */
@@ -155,10 +150,16 @@ enum err restore_take_item(struct restore *w, struct station *s, const struct ar
 		w->end_seq = u64_max(w->end_seq, item->last);
 		return removals_add(&w->removals, item->first, item->last);
 	case ARCHIVE_REMOVED_BITS: return removals_add_bits(&w->removals, item->first, item->text, w->last_seq);
-	case ARCHIVE_ERROR:
-		restore_fail(w, JS_STREAM_RESTORE, "the backup is incomplete: its server could not read the stream");
-		return ERR_CLOSED;
-	case ARCHIVE_END: w->has_end = !w->dead.seq; return w->has_end ? OK : ERR_CORRUPT;
+	case ARCHIVE_END: w->has_end = true; return OK;
+	case ARCHIVE_ERROR: break; /* the check refuses it */
 	}
 	UNREACHABLE();
+}
+
+enum err restore_take_item(struct restore *w, struct station *s, const struct archive_item *item)
+{
+	if (!w->is_item_checked && !restore_check_item(w, item)) return ERR_CLOSED;
+	const enum err e = restore_take_checked(w, s, item);
+	w->is_item_checked = e != OK;
+	return e;
 }

@@ -184,7 +184,7 @@ static void dead_op_restore(struct machine *m, const struct dead_record *r)
 	struct dead_letters *d = &m->dead_letters;
 	uint64_t id = dead_record_number(r, 0), order = dead_record_number(r, 1);
 	const uint64_t base = dead_id_is_local(id) ? DEAD_LOCAL_BASE : 0;
-	if (id - base > DEAD_RESTORED_ID_MAX || order - base > DEAD_RESTORED_ID_MAX || dead_letters_get(d, id)) return;
+	if (!dead_id_is_restorable(id, order) || dead_letters_get(d, id)) return;
 	if (base) {
 		d->state.local.last = u64_max(d->state.local.last, u64_max(id, order) - base);
 	} else {

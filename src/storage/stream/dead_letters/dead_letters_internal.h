@@ -10,7 +10,7 @@
 
 #include "thebes/dead_letters.h"
 #include "dirty_set.h"
-#include "dead_letters/sorted_map.h"
+#include "thebes/base/sorted_map.h"
 
 struct dead_group { /* exists while it has dead letters */
 	uint64_t count, local_count, by_cause[DEAD_CAUSE_COUNT];
@@ -81,8 +81,7 @@ enum dead_op { /* the values are stored */
 	DEAD_OP_REPLACE, /* format level 5 */
 	DEAD_OP_END
 };
-#define DEAD_RESTORED_ID_MAX (DEAD_LOCAL_BASE / 2) /* also of an order, and of local ones above their base */
-enum { DEAD_STEP_MAX = 1024 };                     /* dead letters that one record examines */
+enum { DEAD_STEP_MAX = 1024 }; /* dead letters that one record examines */
 /* Builds the payload of a RECORD_DEAD_LETTERS. */
 void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text);
 bool dead_record_is_whole(struct slice payload);

@@ -184,7 +184,6 @@ static void last_per_subject_is_stored(void **state)
 	(void)state;
 	bed_begin(&b, &n);
 	struct consumer *c = make(&b);
-	seq_set_init(&c->last_per_subject, 1, SUBJECTS + SPARSE);
 	for (uint64_t seq = 1; seq <= SUBJECTS; seq++) seq_set_add(&c->last_per_subject, seq);
 	for (uint64_t seq = SUBJECTS + 1; seq <= SUBJECTS + SPARSE; seq += 17) seq_set_add(&c->last_per_subject, seq);
 	uint64_t count = c->last_per_subject.count;

@@ -32,12 +32,12 @@ static void again(struct seq_set *s, size_t bytes_max)
 {
 	struct seq_set back = { 0 };
 	struct buf b = { 0 };
-	size_t first = 0;
+	uint64_t first = 0;
 	assert_true(seq_set_encode(s, &b, &first, bytes_max));
 	assert_int_equal(seq_set_decode(&back, slice_first(buf_slice(&b), b.n - 1)), ERR_CORRUPT);
 	seq_set_deinit(&back); /* frees what a failed decode left */
 	buf_clear(&b);
-	for (size_t at = 0; seq_set_encode(s, &b, &at, bytes_max); buf_clear(&b))
+	for (uint64_t at = 0; seq_set_encode(s, &b, &at, bytes_max); buf_clear(&b))
 		assert_int_equal(seq_set_decode(&back, buf_slice(&b)), OK);
 	buf_deinit(&b);
 	seq_set_deinit(s);
@@ -59,8 +59,7 @@ static void behaves_like_an_array(void **state)
 	bool *in = mem_zalloc(SEQS), *stay = mem_zalloc(SEQS);
 	uint64_t x = 88172645463325252u;
 	for (unsigned density = 0; density < 3; density++) {
-		struct seq_set s;
-		seq_set_init(&s, FIRST, LAST);
+		struct seq_set s = { 0 };
 		memset(in, 0, SEQS);
 		for (uint64_t n = density == 0 ? 300 : density == 1 ? 30000 : 400000; n > 0; n--) {
 			uint64_t seq = FIRST + next(&x) % (density == 1 && n % 2 ? 9000 : LAST - FIRST + 1);
@@ -98,7 +97,7 @@ static void empty_set_needs_no_memory(void **state)
 	(void)state;
 	struct seq_set s = { 0 };
 	struct buf b = { 0 };
-	size_t at = 0;
+	uint64_t at = 0;
 	assert_int_equal(seq_set_next(&s, 1), 0);
 	assert_int_equal(seq_set_count(&s, 0), 0);
 	assert_false(seq_set_has(&s, 5));
@@ -112,10 +111,10 @@ static void empty_set_needs_no_memory(void **state)
 /* In any order and far apart, as messages reach max_deliver. */
 static void growing_set_accepts_any_sequence(void **state)
 {
-	static const uint64_t some[] = { 70000, 3, 1000000, 69999, 3, 140000, (uint64_t)1 << 33 };
+	static const uint64_t some[] = { 70000, 3, 1000000, 69999, 3, 140000, (uint64_t)1 << 62 };
 	(void)state;
 	struct seq_set s = { 0 };
-	for (size_t i = 0; i < COUNT_OF(some); i++) seq_set_put(&s, some[i]);
+	for (size_t i = 0; i < COUNT_OF(some); i++) seq_set_add(&s, some[i]);
 	assert_int_equal(s.count, COUNT_OF(some) - 1);
 	for (size_t i = 0; i < COUNT_OF(some); i++) assert_true(seq_set_has(&s, some[i]));
 	assert_int_equal(seq_set_next(&s, 0), 3);
@@ -123,13 +122,13 @@ static void growing_set_accepts_any_sequence(void **state)
 	again(&s, 1);
 	assert_int_equal(s.count, COUNT_OF(some) - 1);
 	seq_set_trim(&s, 1000000);
-	seq_set_put(&s, 5);
+	seq_set_add(&s, 5);
 	assert_int_equal(seq_set_next(&s, 0), 5);
 	assert_int_equal(seq_set_count(&s, 6), 2);
 	for (uint64_t seq; (seq = seq_set_next(&s, 0)) != 0;) seq_set_remove(&s, seq);
-	seq_set_put(&s, (uint64_t)1 << 60);
+	seq_set_add(&s, (uint64_t)1 << 60);
 	assert_int_equal(seq_set_next(&s, 0), (uint64_t)1 << 60);
-	assert_int_equal(s.n, 1);
+	assert_int_equal(s.chunks.count, 1);
 	seq_set_deinit(&s);
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "dead_letters/sorted_map.h"
+#include "thebes/base/sorted_map.h"
 
 enum { PAGE_ITEMS = 128 };
 

@@ -2,7 +2,7 @@
 /* A sorted map against an array, while it grows and shrinks by many pages. */
 #include "check.h"
 
-#include "dead_letters/sorted_map.h"
+#include "thebes/base/sorted_map.h"
 
 enum { KEYS = 3000 };
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* sorted_map — items that the caller owns, in the order of their 64-bit keys: an array of sorted pages. A change moves
  * at most one page and the array of pages. Zeroed, it is empty; it may be moved by assignment. */
-#ifndef THEBES_STREAM_SORTED_MAP_H
-#define THEBES_STREAM_SORTED_MAP_H
+#ifndef THEBES_BASE_SORTED_MAP_H
+#define THEBES_BASE_SORTED_MAP_H
 
 #include "thebes/base.h"
 

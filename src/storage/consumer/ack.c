@@ -297,7 +297,7 @@ static uint64_t nak_delay(struct slice rest)
 	size_t n = 0;
 	while (n < v.n && v.p[n] >= '0' && v.p[n] <= '9') n++;
 	uint64_t delay = 0;
-	return slice_to_u64(slice_first(v, n), &delay) == OK ? delay : 0;
+	return slice_to_u64(slice_first(v, n), &delay) == OK ? u64_min(delay, INT64_MAX) : 0;
 }
 
 /* Delays the redelivery. A record preserves the delay over a restart. */
@@ -309,7 +309,7 @@ static void delay_redelivery(struct consumer *c, struct pending *p, uint64_t del
 	bool is_long_overdue = time_is_ahead(now, last_ns) &&
 			       (uint64_t)(now - last_ns - CLOCK_SLACK_NS) > consumer_ack_wait_ns(c, p->count);
 	if (is_long_overdue || time_is_ahead(p->time_ns, now)) p->time_ns = now;
-	p->due_ns = now + (int64_t)u64_min(delay_ns, MILLIS(UINT32_MAX)); /* the maximum in a record */
+	p->due_ns = now + (int64_t)u64_min(delay_ns, (uint64_t)(INT64_MAX - now));
 	p->changed = true;
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
 	consumer_log_soon(c);

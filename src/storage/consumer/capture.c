@@ -4,13 +4,13 @@
  * Key: 'k' + id (4, big-endian) + chunk (4, big-endian)
  *   id 0           u64 interest_version | u64 interest_swept | u64 only_finished
  *   chunk 0        i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 bound | u32 config n |
- *                  u32 pendings | u64 extra | config JSON | pending … | of a local group: u64 missed messages
+ *                  u32 rows of pending | u64 extra | config JSON | pending … | of a local group: u64 missed messages
  *     extra        with a memo the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
- *     pending      u64 sseq | u64 cseq | i64 time | u32 count | u32 redeliver_after_ms
+ *     pending      u64 sseq | u64 cseq | i64 time | u32 count | u32 delay of the redelivery
  *
- * redeliver_after_ms: delay of the redelivery after `time`; 0: the ordinary ack wait. */
+ * The delay counts from `time`; a second row may follow (pending_append_delay). */
 #include "consumer_internal.h"
 
 #include "thebes/stream/sources.h"
@@ -34,8 +34,10 @@ static struct slice state_key(uint8_t key[KEY_BYTES], uint32_t id, uint32_t chun
 	return slice_of(key, KEY_BYTES);
 }
 
-static void append_pendings(struct buf *b, struct list **at, const struct list *end, uint32_t n)
+/* Returns the number of rows. */
+static uint32_t append_pendings(struct buf *b, struct list **at, const struct list *end, uint32_t n)
 {
+	uint32_t rows = 0;
 	while (n && *at != end) {
 		const struct pending *p = CONTAINER_OF(*at, struct pending, link_by_seq);
 		*at = (*at)->next;
@@ -44,9 +46,10 @@ static void append_pendings(struct buf *b, struct list **at, const struct list *
 		buf_append_le64(b, p->cseq);
 		buf_append_le64(b, (uint64_t)p->time_ns);
 		buf_append_le32(b, p->count);
-		buf_append_le32(b, pending_redeliver_after_ms(p, p->time_ns));
+		rows += pending_append_delay(b, p, p->time_ns, PENDING_BYTES);
 		n--;
 	}
+	return rows;
 }
 
 static uint32_t logged_count(const struct consumer *c)
@@ -84,15 +87,17 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 		c->floor_sseq, c->last_per_subject_bound };
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&b, words[i]);
 	buf_append_le32(&b, (uint32_t)json.n);
-	buf_append_le32(&b, (uint32_t)u64_min(pendings, PENDING_CHUNK));
+	const size_t rows_at = b.n;
+	buf_append_le32(&b, 0);
 	buf_append_le64(&b, c->config.memo ? c->ended_sseq : c->where.logged_unevaluated_count);
 	buf_append_slice(&b, buf_slice(&json));
-	append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
+	const uint32_t rows = append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
+	le32_put(b.p + rows_at, rows);
 	if (c->config.is_local) buf_append_le64(&b, c->missed_count);
 	state_batch_put(batch, state_key(key, c->id, 0), buf_slice(&b));
 	for (uint32_t left = pendings; left > PENDING_CHUNK; left -= PENDING_CHUNK, chunk++) {
 		buf_clear(&b);
-		append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
+		(void)append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
 		state_batch_put(batch, state_key(key, c->id, chunk), buf_slice(&b));
 	}
 	for (uint32_t i = chunk; i < c->chunks.stored; i++) state_batch_del(batch, state_key(key, c->id, i));
@@ -154,12 +159,14 @@ void consumers_checkpointed(struct consumers *consumers)
 static void restore_pendings(struct consumer *c, struct slice in)
 {
 	if (diag_fault(c->set->diag, FAULT_bug_pending_forgotten)) return;
-	for (; in.n >= PENDING_BYTES; in = slice_from(in, PENDING_BYTES)) {
-		if (pending_find(c, le64_get(in.p))) continue;
-		uint32_t count = le32_get(in.p + 24);
-		int64_t time_ns = (int64_t)le64_get(in.p + 16);
-		struct pending *p = pending_add(c, le64_get(in.p), le64_get(in.p + 8), count, time_ns);
-		p->due_ns = pending_redeliver_at_ns(time_ns, le32_get(in.p + 28));
+	while (in.n >= PENDING_BYTES) {
+		const uint8_t *row = in.p;
+		const uint32_t count = le32_get(row + 24);
+		int64_t time_ns = (int64_t)le64_get(row + 16), due_ns;
+		(void)pending_take_delay(&in, in.n / PENDING_BYTES, PENDING_BYTES, time_ns, &due_ns);
+		if (pending_find(c, le64_get(row))) continue;
+		struct pending *p = pending_add(c, le64_get(row), le64_get(row + 8), count, time_ns);
+		p->due_ns = due_ns;
 		p->logged = true;
 		if (count > 1) c->redelivered_count++;
 		pending_mark_off_filter(c, p->sseq);

@@ -578,10 +578,14 @@ void consumer_update_floor(struct consumer *c);
 /* Returns true if an ack may remove its message from the stream. Its record must contain subject and size of the
  * message then. */
 bool consumers_need_msg_meta(const struct consumers *consumers);
-/* The delay of the redelivery after since_ns in milliseconds, and the time at which it ends; 0: the ordinary ack
- * wait. */
-uint32_t pending_redeliver_after_ms(const struct pending *p, int64_t since_ns);
-int64_t pending_redeliver_at_ns(int64_t since_ns, uint32_t redeliver_after_ms);
+/* A row of a pending message, in a record or in the state store, ends with the delay of its redelivery: u32 milliseconds
+ * after a time, or 0 for the ordinary ack wait. These end after 49 days. So from format level 8 on, a row of the same size
+ * follows for a longer delay: u64 0 (no sequence) | u64 milliseconds | zeros. */
+enum { LONG_DELAY_FORMAT_LEVEL = 8 };
+/* Ends the row with the delay after since_ns. Returns the number of rows: 1 or 2. */
+uint32_t pending_append_delay(struct buf *b, const struct pending *p, int64_t since_ns, size_t row_bytes);
+/* Advances *rows, at most `count` of them, past those of one message. Returns their number, and sets *due_ns. */
+uint32_t pending_take_delay(struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, int64_t *due_ns);
 seq_set_mask_fn live_mask_of; /* its argument is a struct stream */
 /* capture.c: operations of struct stream_consumer_ops for the state store */
 void consumers_capture(struct consumers *consumers, struct state_batch *batch, bool all);

@@ -269,7 +269,8 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 		p = pending_add(c, m->seq, c->sent_cseq, 1, c->active_ns);
 	} else {
 		if (p->count == 1) c->redelivered_count++;
-		p->count++; /* cseq remains that of the first delivery: the floor depends on it */
+		/* cseq remains that of the first delivery: the floor depends on it */
+		p->count += p->count < UINT32_MAX; /* 0 would mean that it was never delivered */
 		p->time_ns = c->active_ns;
 		p->due_ns = 0;
 		if (!p->first_time_ns) p->first_time_ns = p->time_ns;
@@ -315,7 +316,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 	uint64_t left = consumer_num_pending(c), cseq = c->sent_cseq + 1;
 	if (!p && left) left--;
 	uint64_t waiting = left + order_held_count(c) + consumer_resent_waiting(c);
-	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? p->count + 1 : 1, m, cseq, waiting);
+	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? (uint64_t)p->count + 1 : 1, m, cseq, waiting);
 	struct buf header = { 0 };
 	struct msg out = { .subject = m->subject,
 		.reply = slice_of(reply, reply_n),

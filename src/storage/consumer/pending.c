@@ -2,6 +2,7 @@
 /* Pending messages of a consumer: delivered, and not acknowledged yet. */
 #include "consumer_internal.h"
 #include "thebes/consumer_pending.h"
+#include "thebes/stream/sources.h"
 
 struct slice pending_key(const void *item) { return map_key_u64(&((const struct pending *)item)->sseq); }
 
@@ -108,14 +109,27 @@ bool consumers_need_msg_meta(const struct consumers *consumers)
 	return stream_config(consumers->stream)->retention != STREAM_LIMITS;
 }
 
-uint32_t pending_redeliver_after_ms(const struct pending *p, int64_t since_ns)
+uint32_t pending_append_delay(struct buf *b, const struct pending *p, int64_t since_ns, size_t row_bytes)
 {
-	if (!p->due_ns) return 0;
-	uint64_t left = p->due_ns > since_ns ? (uint64_t)(p->due_ns - since_ns) : 0;
-	return (uint32_t)u64_min(u64_max((left + NS_PER_MS - 1) / NS_PER_MS, 1), UINT32_MAX);
+	const uint64_t left_ns = p->due_ns > since_ns ? (uint64_t)p->due_ns - (uint64_t)since_ns : 0;
+	const uint64_t ms = p->due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
+	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
+	if (ms <= UINT32_MAX || stream_level_refusal(p->consumer->set->stream, LONG_DELAY_FORMAT_LEVEL)) return 1;
+	uint8_t *row = memset(buf_reserve(b, row_bytes), 0, row_bytes);
+	le64_put(row + 8, ms);
+	b->n += row_bytes;
+	return 2;
 }
 
-int64_t pending_redeliver_at_ns(int64_t since_ns, uint32_t redeliver_after_ms)
+uint32_t pending_take_delay(struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, int64_t *due_ns)
 {
-	return redeliver_after_ms ? since_ns + (int64_t)MILLIS(redeliver_after_ms) : 0;
+	ASSERT(count > 0 && rows->n >= row_bytes);
+	const uint8_t *next = rows->p + row_bytes;
+	const bool is_long = count > 1 && rows->n >= 2 * row_bytes && le64_get(next) == 0;
+	const uint64_t ms = is_long ? le64_get(next + 8) : le32_get(next - 4);
+	const uint32_t taken = is_long ? 2 : 1;
+	const int64_t delay_ns = (int64_t)MILLIS(u64_min(ms, INT64_MAX / NS_PER_MS));
+	*due_ns = ms == 0 ? 0 : since_ns > INT64_MAX - delay_ns ? INT64_MAX : since_ns + delay_ns;
+	*rows = slice_from(*rows, taken * row_bytes);
+	return taken;
 }

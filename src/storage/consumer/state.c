@@ -9,14 +9,14 @@
  *   PAUSE   i64 pause_until
  *   SWEPT   u64 interest_version (id 0: of all consumers)
  *   RESTORE u32 chunk | u32 is last | a value of the state store for this chunk (capture.c): a consumer of a backup
- *   STATE   u64 delivered cseq | u64 delivered sseq | u32 deliveries | u32 acks | delivery … | ack … |
+ *   STATE   u64 delivered cseq | u64 delivered sseq | u32 rows of deliveries | u32 acks | delivery … | ack … |
  *           u64 messages that the filter could not evaluate, or nothing
- *     delivery  u64 sseq | u64 cseq | u32 count | u32 redeliver_after_ms
+ *     delivery  u64 sseq | u64 cseq | u32 count | u32 delay of the redelivery
  *     ack       u64 sseq | u32 bytes | u16 subject n | u8 ending | u8 cause | subject | failure, if cause is not 0
  *     failure   u32 deliveries | u16 reason n | reason: the message becomes a dead letter (enum dead_cause)
  *   LATE_ACKS u64 sseq …: removes the dead letters of these messages
  *
- * redeliver_after_ms: delay of the redelivery after the record's time; 0: the ordinary ack wait. ending: enum
+ * The delay counts from the record's time; a second row may follow (pending_append_delay). ending: enum
  * pending_ending. An ack that leaves its job in a work queue (work_queue.c) has no subject; with a failure, which needs
  * the subject, it has the ending ACKED_AND_KEPT instead (format level 6). The format in the state store is in capture.c. */
 #include "consumer_internal.h"
@@ -81,12 +81,13 @@ void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last)
 	buf_append_le32(b, is_last);
 }
 
-static void append_delivery(struct buf *b, const struct pending *p, int64_t now_ns)
+/* Returns the number of rows. */
+static uint32_t append_delivery(struct buf *b, const struct pending *p, int64_t now_ns)
 {
 	buf_append_le64(b, p->sseq);
 	buf_append_le64(b, p->cseq);
 	buf_append_le32(b, p->count);
-	buf_append_le32(b, pending_redeliver_after_ms(p, now_ns));
+	return pending_append_delay(b, p, now_ns, DELIVERY_BYTES);
 }
 
 static void append_ack(struct buf *b, const struct pending *p)
@@ -161,8 +162,7 @@ void record_state(struct buf *b, struct consumer *c)
 	LIST_EACH (node, &part) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		if (p->acking || diag_fault(c->set->diag, FAULT_bug_delivery_not_logged)) continue;
-		append_delivery(b, p, now_ns);
-		deliveries++;
+		deliveries += append_delivery(b, p, now_ns);
 	}
 	for (struct list *node; (node = list_pop_front(&part)) != NULL;) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
@@ -293,11 +293,10 @@ static void consumer_apply_delete(struct consumer *c)
 	if (!was_local) consumers_interest_shrank(consumers);
 }
 
-static void consumer_apply_delivery(struct consumer *c, const uint8_t *p, int64_t time_ns)
+static void consumer_apply_delivery(struct consumer *c, const uint8_t *p, int64_t time_ns, int64_t due_ns)
 {
 	uint64_t sseq = le64_get(p);
 	uint32_t count = le32_get(p + 16);
-	int64_t due_ns = pending_redeliver_at_ns(time_ns, le32_get(p + 20));
 	struct pending *old = pending_find(c, sseq);
 	if (!old) {
 		if (!stream_is_live(c->set->stream, sseq) && !consumer_is_resent(c, sseq)) return;
@@ -358,8 +357,12 @@ static void consumer_apply_state(struct consumer *c, struct slice in, int64_t ti
 	}
 	uint32_t deliveries = le32_get(in.p + 16), acks = le32_get(in.p + 20);
 	in = slice_from(in, STATE_HEAD);
-	for (; deliveries && in.n >= DELIVERY_BYTES; deliveries--, in = slice_from(in, DELIVERY_BYTES))
-		consumer_apply_delivery(c, in.p, time_ns);
+	while (deliveries && in.n >= DELIVERY_BYTES) {
+		const uint8_t *row = in.p;
+		int64_t due_ns;
+		deliveries -= pending_take_delay(&in, deliveries, DELIVERY_BYTES, time_ns, &due_ns);
+		consumer_apply_delivery(c, row, time_ns, due_ns);
+	}
 	for (; acks; acks--) {
 		enum pending_ending ending;
 		struct dead_letter end;
@@ -414,8 +417,7 @@ bool record_summary_next(struct record_summary *l, struct record_message *out)
 	if (l->deliveries) {
 		if (l->rest.n < DELIVERY_BYTES) return false;
 		*out = (struct record_message) { .sseq = le64_get(l->rest.p) };
-		l->rest = slice_from(l->rest, DELIVERY_BYTES);
-		l->deliveries--;
+		l->deliveries -= pending_take_delay(&l->rest, l->deliveries, DELIVERY_BYTES, 0, &(int64_t) { 0 });
 		return true;
 	}
 	struct slice removable;

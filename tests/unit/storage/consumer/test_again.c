@@ -144,6 +144,48 @@ static void nak_delay_survives_a_restart(void **state)
 	}
 }
 
+#define DAYS(n) SECONDS((uint64_t)(n)*86400)
+
+static void restart_later(struct bed *b, bool is_killed, unsigned days)
+{
+	sim_node_wall_jump(b->w.n, (int64_t)DAYS(days));
+	end(b, is_killed);
+}
+
+/* Of a nak, and of progress with such an ack wait. The short and the endless delay have their rows beside them. */
+static void delay_of_90_days_survives_a_restart(void **state)
+{
+	struct bed b;
+	(void)state;
+	for (unsigned is_killed = 0; is_killed < 2; is_killed++) {
+		bed_open(&b);
+		bed_make(&b, "", NULL);
+		bed_ask_for(&b, "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
+			"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
+			"\"ack_wait\":7776000000000000}}",
+			"\"name\":\"C\"");
+		for (unsigned i = 0; i < 4; i++) bed_publish(&b, "s.a");
+		fetch(&b, 4);
+		peer_publish(&b.p, slice_of_str(b.got[0].reply), SLICE("-NAK {\"delay\":7776000000000000}"));
+		peer_publish(&b.p, slice_of_str(b.got[1].reply), SLICE("-NAK 240h"));
+		peer_publish(&b.p, slice_of_str(b.got[2].reply), SLICE("-NAK {\"delay\":18446744073709551615}"));
+		peer_publish(&b.p, slice_of_str(b.got[3].reply), SLICE("+WPI"));
+		sim_run_for(b.w.s, A_MOMENT);
+		end(&b, is_killed);
+		restart_later(&b, is_killed, 89);
+		fetch(&b, 4);
+		assert_int_equal(b.got_count, 2); /* with a status */
+		assert_int_equal(b.got[0].seq, 2);
+		bed_ask_for(&b, b.got[0].reply, "+ACK", "");
+		restart_later(&b, is_killed, 2);
+		fetch(&b, 4);
+		assert_int_equal(b.got_count, 3);
+		assert_int_equal(b.got[0].seq, 1);
+		assert_int_equal(b.got[1].seq, 4);
+		bed_close(&b);
+	}
+}
+
 /* A progress ack (+WPI) counts after a restart too. */
 static void progress_ack_survives_a_restart(void **state)
 {
@@ -195,6 +237,7 @@ int main(void)
 		cmocka_unit_test(double_ack_of_a_lost_delivery_is_not_confirmed),
 		cmocka_unit_test(max_deliver_holds_after_a_restart),
 		cmocka_unit_test(nak_delay_survives_a_restart),
+		cmocka_unit_test(delay_of_90_days_survives_a_restart),
 		cmocka_unit_test(progress_ack_survives_a_restart),
 		cmocka_unit_test(removed_messages_are_not_pending),
 	};

@@ -494,6 +494,27 @@ static void filters_are_found_by_their_beginning(void **state)
 	}
 }
 
+static void count_of_deliveries_stops_at_its_maximum(void **state)
+{
+	struct bed b;
+	uint64_t work = WORK;
+	(void)state;
+	bed_begin(&b, 1);
+	struct consumer *c = make(&b, 1,
+		"{\"name\":\"C\",\"ack_policy\":\"explicit\",\"max_deliver\":-1,\"ack_wait\":1000000000,"
+		"\"max_ack_pending\":-1,\"max_waiting\":512}");
+	consumer_stream_ops.lead(&b.set, true);
+	struct pending *p = pending_add(c, 1, 1, UINT32_MAX, 0);
+	c->sent_sseq = c->sent_cseq = c->redelivered_count = 1;
+	consumer_schedule(p, 1);
+	sim_run_for(b.s, MILLIS(1));
+	pull(c, "1", "C");
+	(void)consumers_turn_end(&b.set, &work);
+	assert_int_equal(c->sent_cseq, 2);
+	assert_int_equal(p->count, UINT32_MAX);
+	bed_end(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -506,6 +527,7 @@ int main(void)
 		cmocka_unit_test(stored_message_visits_matching_consumers_only),
 		cmocka_unit_test(removed_message_visits_its_consumer_only),
 		cmocka_unit_test(filters_are_found_by_their_beginning),
+		cmocka_unit_test(count_of_deliveries_stops_at_its_maximum),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -256,7 +256,8 @@ struct proposal {
 	/* For an early acknowledgement: a majority has the entry in memory, so only a crash can lose it. Called at most
 	 * once, before `done`, and not while too much would be lost. May be NULL. */
 	void (*received)(struct proposal *p);
-	bool is_patient; /* with `received`: no reply waits for `done`, as in struct log_req */
+	bool is_patient;    /* with `received`: no reply waits for `done`, as in struct log_req */
+	size_t saved_bytes; /* with `received`: by compression. A crash would lose them too */
 	enum err
 		/* OK: applied here, durable on a majority. ERR_UNKNOWN_OUTCOME: leadership was lost, it may still be
 		 * applied */

@@ -14,6 +14,7 @@ enum {
 enum { RECORD_COST = 256 };
 /* Above this cost of records in flight, publishers wait: one journal block is written while the next one fills. */
 enum { INFLIGHT_BYTES_SLOW = 8 * 1024 * 1024 };
+enum { EARLY_SAVED_BYTES_MAX = 256 * 1024 };
 
 struct stream_batch *stream_batch_open(struct stream *s)
 {
@@ -111,7 +112,8 @@ static enum err batch_propose(struct stream *s, struct stream_batch *b)
 {
 	b->proposal = (struct proposal) { .done = batch_done,
 		.received = b->has_early_reqs ? batch_received : NULL,
-		.is_patient = b->has_early_reqs && !b->has_synced_reqs };
+		.is_patient = b->has_early_reqs && !b->has_synced_reqs,
+		.saved_bytes = b->saved_bytes };
 	return group_propose(s->group, &b->proposal, &b->body, b->grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES);
 }
 
@@ -267,6 +269,12 @@ int64_t stream_next_time(struct stream *s)
 	return s->inflight.time_ns;
 }
 
+/* A batch is acknowledged early as a whole, and its original size counts against the limit of such acknowledgements. */
+static bool batch_is_large_for_early_acks(const struct stream_batch *b)
+{
+	return b->saved_bytes >= EARLY_SAVED_BYTES_MAX && b->has_early_reqs;
+}
+
 /* Reserves space for a record of this size in the open batch. While the log refuses growth, records that grow the stream and
  * records that free space get separate batches. A larger message may get a batch of its own. With small journal
  * slots the log takes less than a full batch at once. */
@@ -276,7 +284,8 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
 	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
-	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most)) stream_flush(s);
+	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most || batch_is_large_for_early_acks(b)))
+		stream_flush(s);
 	if (s->is_out_of_space && s->open && s->open->grows != grows) stream_flush(s);
 }
 
@@ -319,6 +328,7 @@ static enum err batch_add_reserved(struct stream *s, struct record *r, struct st
 	if (!s->inflight.has_own_epoch && record_needs_epoch(s, r)) stream_begin_epoch(s, r->time_ns);
 	batch_add(&b->body, r);
 	if (s->machine.config.allow_msg_schedules || s->machine.delayed.count) schedules_note_record(b, r);
+	if (r->flags & RECORD_COMPRESSED) b->saved_bytes += payload_bytes(r) - r->payload.n;
 	b->records++;
 	b->grows |= grows;
 	if (!req) return OK;

@@ -13,7 +13,8 @@ struct stream_batch {
 	struct proposal proposal;
 	struct stream *stream;
 	struct buf body;
-	struct list reqs; /* of stream_req, completed with the proposal */
+	struct list reqs;   /* of stream_req, completed with the proposal */
+	size_t saved_bytes; /* by the compression of its payloads */
 	uint32_t records;
 	uint32_t barriers;          /* requests without a record of their own */
 	uint64_t seq_last;          /* last sequence that it assigns; 0: none */

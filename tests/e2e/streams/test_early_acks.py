@@ -276,6 +276,24 @@ async def test_three_replicas_reply_early_at_every_node_and_survive_the_leaders_
     assert await read_all(nc) == acked
 
 
+async def test_the_bound_counts_the_bytes_before_compression(make_server, connect, disk):
+    server = make_server(jetstream=True, config=MONITORED, env=disk.env)
+    nc = await connect(server)
+    await nc.jetstream(timeout=30).add_stream(name="S", subjects=["s"], metadata=EARLY, compression="s2")
+    answers, size, count = await nc.subscribe(nc.new_inbox()), 64 << 10, 200
+
+    async def acknowledged_bytes():
+        await has_no_answer(nc)
+        return answers.pending_msgs * size
+
+    with disk.hanging():
+        for _ in range(count):
+            await nc.publish("s", bytes(size), reply=answers.subject)
+        await eventually(acknowledged_bytes, lambda acked: acked > 3 << 20, "the early acks")
+        assert await acknowledged_bytes() <= 4 << 20
+    assert sorted([(await answer_of(answers))["seq"] for _ in range(count)]) == list(range(1, count + 1))
+
+
 async def test_a_backup_and_a_switch_of_regions_have_every_acknowledged_message(make_server, connect, tmp_path):
     east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
     await east.add("E", metadata=EARLY)

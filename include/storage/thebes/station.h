@@ -16,6 +16,7 @@
 #include "thebes/auth.h"
 #include "thebes/base.h"
 #include "thebes/consumer.h"
+#include "thebes/consumer_trash.h"
 #include "thebes/dead_letters.h"
 #include "thebes/diag.h"
 #include "thebes/io.h"
@@ -113,6 +114,7 @@ struct stations {
 	struct setback_entry *setbacks; /* owned: oldest first (thebes/setbacks.h) */
 	size_t setback_count;
 	struct pool publishes;
+	struct consumer_trash trash;
 	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */
 	struct schema_cache *schemas;                     /* owned */
 	struct stage_counts stage_counts;                 /* of all stations */

@@ -9,6 +9,8 @@
 #include "thebes/base/assert.h"
 #include "thebes/base/heap.h"
 
+enum { HEAP_SMALL_COUNT = 4096 };
+
 static bool heap_is_before(const struct heap_node *a, const struct heap_node *b)
 {
 	return a->key != b->key ? a->key < b->key : a->order < b->order;
@@ -56,12 +58,26 @@ static struct heap_node *heap_merge(struct heap_node *first)
 	return root;
 }
 
+/* Rising keys all become children of the root, and its removal would visit each of them: a million at once. So a large
+ * heap links the newest children like the carries of a binary counter, which leaves the root about log n of them. */
+static void heap_carry(struct heap *h)
+{
+	struct heap_node *root = h->root;
+	for (uint64_t bits = h->order_next; bits % 2 == 0 && root->child && root->child->next; bits /= 2) {
+		struct heap_node *rest = root->child->next->next, *pair = heap_link(root->child, root->child->next);
+		pair->prev = root;
+		pair->next = rest;
+		if (rest) rest->prev = pair;
+		root->child = pair;
+	}
+}
+
 void heap_insert(struct heap *h, struct heap_node *n, uint64_t key)
 {
 	ASSERT(!heap_is_linked(n));
 	*n = (struct heap_node) { .key = key, .order = ++h->order_next };
 	h->root = heap_link(h->root, n);
-	h->count++;
+	if (++h->count > HEAP_SMALL_COUNT) heap_carry(h);
 }
 
 void heap_remove(struct heap *h, struct heap_node *n)

@@ -56,13 +56,12 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 void consumer_free(struct consumer *c)
 {
 	consumer_count_end(c, true);
+	consumer_discard_pending(c);
 	consumer_lead(c, false);
 	consumer_stop_reading(c);
 	consumer_forget_oldest(c);
 	order_free(c);
 	where_free(c);
-	while (!list_is_empty(&c->pending_by_seq))
-		pending_free(CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq));
 	ASSERT(c->pending.count == 0 && c->acking_count == 0 && c->resent_pending_count == 0);
 	ASSERT(c->waiting_count == 0 && list_is_empty(&c->waiting) && !c->push);
 	ASSERT(!c->reading && !c->counting && !c->is_reading_meta && !is_confirming(&c->confirmation));

@@ -6,7 +6,7 @@
  * Asserted invariants:
  * - `pending` and `pending_by_seq` have the same messages, the list in rising order. The counters follow them.
  * - A new delivery is above sent_sseq, and fits its request. An `acking` message is neither due nor delivered.
- * - The end of leadership leaves nothing acking, unlogged, due or held.
+ * - The end of leadership leaves nothing acking, unlogged, due or held, unless the stream is deleted.
  * - At most one of each is in flight: a read of each kind, a sweep, a request of flow control.
  * - num_pending_known, `counting` and `walking` exclude each other.
  * - A consumer is freed without requests, reads and timers.
@@ -385,6 +385,7 @@ struct consumers {
 	struct stream *stream;
 	struct dead_letters *dead_letters; /* borrowed of the stream; NULL: it has none */
 	struct tracer *tracer;             /* borrowed; NULL: no spans are exported */
+	struct consumer_trash *trash;      /* borrowed; may be NULL */
 	struct account *account;
 	struct map by_name; /* struct consumer (owned) */
 	struct list by_id;
@@ -421,6 +422,7 @@ struct consumers {
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
 	bool leading, stopped;
+	bool is_deleted; /* with `stopped`: the stream is deleted, so the consumers never lead again */
 };
 
 /* Returns true if only a region changes the consumer: it delivers nothing, and takes no acks. That begins when the
@@ -571,6 +573,9 @@ struct pending *pending_find(const struct consumer *c, uint64_t sseq); /* NULL *
 /* There must not be a pending message with this sequence. */
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns);
 void pending_free(struct pending *p);
+void pending_free_unlinked(struct pending *p);
+/* trash.c: has the effect of pending_free for all pending messages, in a constant time. */
+void consumer_discard_pending(struct consumer *c);
 /* Marks pending messages up to this sequence as delivered by other filters than the current ones, or by unknown
  * ones. */
 void pending_mark_off_filter(struct consumer *c, uint64_t sseq);
@@ -685,6 +690,9 @@ void order_free(struct consumer *c);
 void order_lead(struct consumer *c, bool leading); /* forgets all keys; a leader reads them again */
 void order_add(struct pending *p);                 /* a new pending message; its key is unread */
 void order_remove(struct pending *p);              /* needs c->order; the next message of the key becomes due */
+/* For consumer_discard_pending: the keys then belong to their messages, and the last one of a key frees it. */
+void order_forget_keys(struct consumer *c);
+void order_release_key(struct pending *p);
 bool order_is_unread(const struct pending *p);
 /* Returns a message that must be read before anything is delivered, or NULL. */
 struct pending *order_first_unread(const struct consumer *c);

@@ -56,6 +56,7 @@ void consumers_stop(struct consumers *consumers, bool is_deleted)
 	LIST_EACH (node, &consumers->by_id)
 		consumer_end_requests(CONTAINER_OF(node, struct consumer, link_by_id), "409 Consumer Deleted");
 	consumers->stopped = true;
+	consumers->is_deleted = is_deleted;
 	io_timer_stop(consumers->io, &consumers->retry_timer);
 	consumer_stream_ops.lead(consumers, false);
 }

@@ -639,10 +639,27 @@ static void end_requests_without_leader(struct consumer *c)
 	while (!list_is_empty(&c->waiting)) request_free(CONTAINER_OF(c->waiting.next, struct request, link_by_turn));
 }
 
+/* Discards what no applied record contains. */
+static void pendings_step_down(struct consumer *c)
+{
+	c->due = c->last_deliveries = (struct heap) { 0 };
+	LIST_EACH_SAFE (node, &c->pending_by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		p->link_by_due = (struct heap_node) { 0 };
+		list_remove_if_linked(&p->link_by_log);
+		if (p->acking) c->acking_count--;
+		p->acking = p->changed = p->is_last_delivery = false;
+		p->ending = ENDING_ACKED;
+		p->failure = DEAD_NONE;
+		if (!p->logged) pending_free(p);
+	}
+	ASSERT(c->acking_count == 0 && list_is_empty(&c->unlogged) && list_is_empty(&c->awaiting_meta));
+}
+
 void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
-	order_lead(c, leading);
+	if (!c->set->is_deleted) order_lead(c, leading);
 	c->deleting = c->is_rewinding = c->has_caught_up = false;
 	c->resent_from = 0;
 	buf_clear(&c->late_acks);
@@ -659,18 +676,7 @@ void consumer_lead(struct consumer *c, bool leading)
 		pin_end(c, NULL);
 		c->is_log_due = c->where.has_unlogged_skips = false;
 		c->where.unevaluated_count = c->where.logged_unevaluated_count;
-		LIST_EACH_SAFE (node, &c->pending_by_seq) {
-			struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-			consumer_unschedule(p);
-			list_remove_if_linked(&p->link_by_log);
-			if (p->acking) c->acking_count--;
-			p->acking = p->changed = false;
-			p->ending = ENDING_ACKED;
-			p->failure = DEAD_NONE;
-			if (!p->logged) pending_free(p);
-		}
-		ASSERT(c->acking_count == 0 && list_is_empty(&c->unlogged) && list_is_empty(&c->awaiting_meta));
-		ASSERT(!heap_min(&c->due) && !heap_min(&c->last_deliveries));
+		if (!c->set->is_deleted) pendings_step_down(c);
 		c->sent_cseq = c->delivered_cseq;
 		c->sent_sseq = c->delivered_sseq;
 		c->proposed_cseq = c->sent_cseq;

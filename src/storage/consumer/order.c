@@ -152,6 +152,24 @@ void order_remove(struct pending *p)
 	consumer_mark_if_waiting(c);
 }
 
+void order_forget_keys(struct consumer *c)
+{
+	struct order *o = c->order;
+	if (!o) return;
+	const uint64_t seed = o->keys.seed;
+	map_deinit(&o->keys);
+	map_init(&o->keys, seed, order_key_hash);
+	list_init(&o->unread);
+	o->held_count = 0;
+}
+
+void order_release_key(struct pending *p)
+{
+	if (!p->key) return;
+	list_remove(&p->link_by_key);
+	if (list_is_empty(&p->key->queue)) mem_free(p->key);
+}
+
 /* Returns false if the message has no key. */
 static bool order_hash(const struct order *o, const struct stream_msg *m, uint64_t *hash)
 {

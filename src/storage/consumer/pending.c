@@ -83,6 +83,11 @@ void pending_free(struct pending *p)
 	if (p->acking) c->acking_count--;
 	if (p->count > 1) c->redelivered_count--;
 	c->resent_pending_count -= p->is_resent;
+	pending_free_unlinked(p);
+}
+
+void pending_free_unlinked(struct pending *p)
+{
 	receiver_unref(p->receiver);
 	mem_free(p->reason);
 	if (p->trace) mem_free(p->trace);

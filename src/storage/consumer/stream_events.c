@@ -3,6 +3,8 @@
  * consumer still needs a message. */
 #include "consumer_internal.h"
 
+enum { PURGE_STEP_PENDINGS = 4096 }; /* that one record of a purge may end one by one */
+
 static void consumers_on_reset(void *arg)
 {
 	struct consumers *consumers = arg;
@@ -119,6 +121,52 @@ static void consumers_on_removed(void *arg, uint64_t seq, struct slice subject)
 	}
 }
 
+/* Returns true if a purge below the sequence ends all pending messages. A resent dead letter outlives its message. */
+static bool purge_ends_all(const struct consumer *c, uint64_t first_seq)
+{
+	const struct dead_letters *letters = c->set->dead_letters;
+	if (list_is_empty(&c->pending_by_seq)) return true;
+	return CONTAINER_OF(c->pending_by_seq.prev, struct pending, link_by_seq)->sseq < first_seq &&
+	       !(letters && dead_letters_resent_count(letters, c->name));
+}
+
+static void consumer_end_purged(struct consumer *c, uint64_t first_seq)
+{
+	if (purge_ends_all(c, first_seq)) consumer_discard_pending(c);
+	LIST_EACH_SAFE (node, &c->pending_by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (p->sseq >= first_seq) break;
+		if (!consumer_is_resent(c, p->sseq)) pending_free(p);
+	}
+}
+
+static bool purge_visits_pending(const struct consumer *c, uint64_t first_seq)
+{
+	return c->pending.count && (c->config.is_local || !purge_ends_all(c, first_seq));
+}
+
+static uint64_t consumers_on_purge_bound(void *arg, uint64_t first_seq)
+{
+	const struct consumers *consumers = arg;
+	uint64_t visited_count = 0, pending_count = 0, bound = first_seq;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		pending_count += purge_visits_pending(c, first_seq) ? c->pending.count : 0;
+		visited_count += c->pending.count > 0;
+	}
+	if (pending_count <= PURGE_STEP_PENDINGS) return first_seq;
+	LIST_EACH (node, &consumers->by_id) { /* a lower bound ends only a part of each consumer's messages */
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		uint64_t share = PURGE_STEP_PENDINGS / u64_max(visited_count, 1) + 1;
+		LIST_EACH (at, &c->pending_by_seq) {
+			const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
+			if (p->sseq >= bound) break;
+			if (!p->is_resent && share-- == 0) bound = p->sseq;
+		}
+	}
+	return bound;
+}
+
 static void consumers_on_purged(void *arg, uint64_t first_seq)
 {
 	struct consumers *consumers = arg;
@@ -126,10 +174,7 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		if (c->config.is_local) local_on_purged(c, first_seq);
 		consumer_pending_changed(c);
-		LIST_EACH_SAFE (at, &c->pending_by_seq) {
-			struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
-			if (p->sseq < first_seq && !consumer_is_resent(c, p->sseq)) pending_free(p);
-		}
+		consumer_end_purged(c, first_seq);
 		if (c->delivered_sseq + 1 < first_seq) c->delivered_sseq = first_seq - 1;
 		if (c->sent_sseq + 1 < first_seq) c->sent_sseq = first_seq - 1;
 		seq_set_trim(&c->last_per_subject, first_seq);
@@ -232,6 +277,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.stored = consumers_on_stored,
 	.removed = consumers_on_removed,
 	.purged = consumers_on_purged,
+	.purge_bound = consumers_on_purge_bound,
 	.has_interest = consumers_on_has_interest,
 	.may_remove = consumers_on_may_remove,
 	.interest = consumers_on_interest,

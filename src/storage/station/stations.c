@@ -45,6 +45,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	t->next_turn.fire = next_turn_fire;
 	t->finish_timer.fire = finish_fire;
 	pool_init(&t->publishes, sizeof(struct publish), 4096);
+	consumer_trash_init(&t->trash, io);
 	t->schemas = schema_cache_new();
 	prng_init(&t->random, io_random_u64(io));
 }
@@ -154,6 +155,7 @@ static void station_attach(void *user, struct stream *stream)
 	s->consumers = consumers_open(t->io, t->diag, stream, s->account, stream_applied, s);
 	consumers_set_filter_source(s->consumers, station_bind_filter);
 	consumers_set_tracer(s->consumers, t->tracer);
+	consumers_set_trash(s->consumers, &t->trash);
 	station_limit_consumers(s);
 }
 
@@ -355,6 +357,7 @@ void stations_deinit(struct stations *t)
 	stations_zones_free(t);
 	stations_setbacks_free(t);
 	stations_accounts_free(t);
+	consumer_trash_deinit(&t->trash);
 	pool_deinit(&t->publishes);
 	mem_free(t->domain);
 }

@@ -146,8 +146,8 @@ static void purge_keep_newest(
 	if (stream_subject_scan_start(s, &p->scan)) purge_counted(&p->scan);
 }
 
-/* Removes everything below the sequence `bound`. */
-static void purge_below(struct stream *s, uint64_t bound, struct stream_req *req)
+/* Removes everything below the sequence `bound`, and all whole blocks with one record. */
+static void purge_blocks_below(struct stream *s, uint64_t bound, struct stream_req *req)
 {
 	const struct seq_index *ix = &s->machine.seqs;
 	if (ix->live == 0 || bound <= ix->first_seq) {
@@ -162,9 +162,9 @@ static void purge_below(struct stream *s, uint64_t bound, struct stream_req *req
 	}
 	/* Whole blocks go by block number, the other messages one by one. A bound beyond the end means the end. */
 	bound = u64_min(bound, ix->last_seq + 1);
-	uint64_t number = u64_min(bound, ix->last_seq) >> SEQ_BLOCK_SHIFT, whole = 0;
+	uint64_t number = u64_min(bound, ix->last_seq) >> SEQ_BLOCK_SHIFT, bytes;
 	struct sweep *w = sweep_new(s, req, SLICE_NULL, u64_max(ix->first_seq, number << SEQ_BLOCK_SHIFT), bound);
-	whole = ix->live - seq_index_count(ix, number, NULL, NULL);
+	const uint64_t whole = number ? seq_index_live_in(ix, 0, (number << SEQ_BLOCK_SHIFT) - 1, &bytes) : 0;
 	if (whole == 0) {
 		sweep_step(w);
 		return;
@@ -172,6 +172,58 @@ static void purge_below(struct stream *s, uint64_t bound, struct stream_req *req
 	drop_begin(&w->drop, number);
 	w->msgs = whole;
 	sweep_propose_first(w, false);
+}
+
+/* Consumers that keep some of their pending messages end the others one by one. If these are many, the leader divides the
+ * purge into steps of whole blocks, and proposes each when the one before is applied. */
+struct purge_steps {
+	struct stream *stream;
+	struct stream_req *req; /* borrowed */
+	struct stream_req step;
+	uint64_t bound, step_bound, removed;
+};
+
+static uint64_t purge_step_bound(const struct stream *s, uint64_t bound)
+{
+	const struct machine *m = &s->machine;
+	if (!m->consumers || !m->consumers->purge_bound || m->seqs.live == 0) return bound;
+	/* While other records are in flight, the last block stays until its messages are read. */
+	const bool may_clear = bound > m->seqs.last_seq && list_is_empty(&s->inflight.batches) && !s->open;
+	const uint64_t at_once = may_clear ? bound : u64_min(bound, m->seqs.last_seq) / SEQ_BLOCK_SEQS * SEQ_BLOCK_SEQS;
+	const uint64_t quick = m->consumers->purge_bound(m->consumers_arg, at_once);
+	const uint64_t block_end = (u64_max(quick, m->seqs.first_seq) | (SEQ_BLOCK_SEQS - 1)) + 1;
+	return quick < at_once && block_end < at_once ? block_end : bound;
+}
+
+static void purge_step(struct purge_steps *p)
+{
+	p->step_bound = purge_step_bound(p->stream, p->bound);
+	purge_blocks_below(p->stream, p->step_bound, &p->step);
+}
+
+static void purge_step_done(struct stream_req *r)
+{
+	struct purge_steps *p = CONTAINER_OF(r, struct purge_steps, step);
+	struct stream_req *req = p->req;
+	p->removed += r->seq;
+	if (r->result == OK && p->step_bound < p->bound) {
+		purge_step(p);
+		return;
+	}
+	req->result = r->result;
+	req->seq = p->removed;
+	mem_free(p);
+	req->done(req);
+}
+
+static void purge_below(struct stream *s, uint64_t bound, struct stream_req *req)
+{
+	struct purge_steps *p = NEW(struct purge_steps);
+	*p = (struct purge_steps) { .stream = s,
+		.req = req,
+		.step.done = purge_step_done,
+		.bound = u64_min(bound, s->machine.seqs.last_seq + 1) };
+	purge_step(p);
 }
 
 /* A purge up to a sequence beyond the stream's end gives that sequence to the next message, as nats-server does. */

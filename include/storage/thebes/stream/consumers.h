@@ -15,6 +15,8 @@ struct stream_consumer_ops {
 	void (*stored)(void *arg, uint64_t seq, struct slice subject);
 	void (*removed)(void *arg, uint64_t seq, struct slice subject);
 	void (*purged)(void *arg, uint64_t first_seq); /* everything below first_seq was removed at once */
+	/* Returns the highest sequence up to first_seq for which `purged` is quick. May be NULL. */
+	uint64_t (*purge_bound)(void *arg, uint64_t first_seq);
 	/* Interest retention: returns true if a consumer needs the message that is being stored. */
 	bool (*has_interest)(void *arg, uint64_t seq, struct slice subject);
 	/* Interest retention: returns true if a sweep may remove the stored message. */

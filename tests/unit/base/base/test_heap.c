@@ -73,7 +73,7 @@ static void a_million_siblings_need_no_stack(void **state)
 	struct heap h = { 0 };
 	struct heap_node *nodes = mem_zalloc(n * sizeof *nodes);
 	heap_insert(&h, &nodes[0], 0);
-	for (size_t i = 1; i < n; i++) heap_insert(&h, &nodes[i], n - i); /* all become children of the root */
+	for (size_t i = 1; i < n; i++) heap_insert(&h, &nodes[i], n - i);
 	uint64_t last = 0;
 	for (size_t i = 0; i < n; i++) {
 		struct heap_node *min = heap_min(&h);
@@ -82,6 +82,24 @@ static void a_million_siblings_need_no_stack(void **state)
 		heap_remove(&h, min);
 	}
 	assert_true(h.count == 0);
+	mem_free(nodes);
+}
+
+/* The removal of the root visits all its children. */
+static void rising_keys_leave_the_root_few_children(void **state)
+{
+	(void)state;
+	size_t n = 200000, children = 0;
+	struct heap h = { 0 };
+	struct heap_node *nodes = mem_zalloc(n * sizeof *nodes);
+	for (size_t i = 0; i < n; i++) heap_insert(&h, &nodes[i], i / 3);
+	for (const struct heap_node *at = heap_min(&h)->child; at; at = at->next) children++;
+	assert_in_range(children, 1, 5000);
+	for (size_t i = 1; i < n; i += 2) heap_remove(&h, &nodes[i]);
+	for (size_t i = 0; i < n; i += 2) {
+		assert_ptr_equal(heap_min(&h), &nodes[i]);
+		heap_remove(&h, &nodes[i]);
+	}
 	mem_free(nodes);
 }
 
@@ -107,6 +125,7 @@ int main(void)
 		cmocka_unit_test(random_operations_against_the_model),
 		cmocka_unit_test(equal_keys_come_out_in_order_of_insertion),
 		cmocka_unit_test(a_million_siblings_need_no_stack),
+		cmocka_unit_test(rising_keys_leave_the_root_few_children),
 		cmocka_unit_test(inserting_twice_asserts),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -340,10 +340,12 @@ struct log_read_req {
 	/* OK; ERR_COMPACTED: `from` was removed or is in a hole; ERR_NOT_FOUND; ERR_CORRUPT: damage, the group is
 	 * in doubt; ERR_CLOSED: the group was removed */
 	enum err result;
-	struct buf entries;    /* out: concatenated entries; owned by the caller */
-	bool is_partial;       /* out: `entries` holds one entry, without its damaged records */
-	uint64_t next;         /* out: the index after the last one returned */
-	struct log_read *work; /* owned by the log */
+	struct buf entries;        /* out: concatenated entries; owned by the caller */
+	bool is_partial;           /* out: `entries` holds one entry, without its damaged records */
+	uint64_t next;             /* out: the index after the last one returned */
+	struct record_place place; /* in, for log_read_seq: if it is still true, only the record may be returned */
+	bool is_record;            /* out: `entries` holds only that record, verified */
+	struct log_read *work;     /* owned by the log */
 };
 void log_read(struct log_group *g, struct log_read_req *r);
 /* Does the same, blocking. Only between log_open and the first turn, in the thread that opened the log. */

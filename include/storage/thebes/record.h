@@ -96,6 +96,13 @@ must_check enum err record_next(struct slice *in, struct record *out);
  * Looks at their heads only. */
 void records_skip(struct slice *in, uint64_t seq);
 
+/* The position of a record in its entry, with which the log can read that record alone. A payload may look like a record,
+ * so the position counts only in an entry with the same body: a rewrite moves records. */
+struct record_place {
+	uint32_t body_crc, body_bytes;
+	uint32_t offset, bytes; /* in the body; bytes 0: not known */
+};
+
 /* The offsets of some records of a large batch, so that a message is found without a walk from its start. Zeroed when
  * new; it belongs to one body. */
 struct record_table {

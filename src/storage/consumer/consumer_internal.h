@@ -180,8 +180,9 @@ struct pending {
 	uint32_t count;        /* number of deliveries */
 	enum pending_ending ending;
 	bool logged, acking;
-	bool is_last_delivery; /* link_by_due is in consumer->last_deliveries, not in consumer->due */
-	bool changed;          /* delivered or delayed since the last applied record */
+	bool is_last_delivery;     /* link_by_due is in consumer->last_deliveries, not in consumer->due */
+	bool changed;              /* delivered or delayed since the last applied record */
+	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
 	uint16_t subject_n;
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
@@ -320,7 +321,11 @@ struct consumer {
 	bool is_in_batch;  /* consumer_set_in_batch */
 	bool is_log_due;   /* write `unlogged` into a record at the end of this turn */
 	struct stream_read read;
-	uint64_t scanned_to; /* nothing to deliver below it but new_msgs, whatever the index says */
+	struct {
+		uint64_t seq, near_seqs; /* of the last one; the distance up to which the next one is its neighbour */
+		uint32_t near_count;     /* neighbours in a row */
+	} retries;                       /* reads of pending messages */
+	uint64_t scanned_to;             /* nothing to deliver below it but new_msgs, whatever the index says */
 	struct new_msgs new_msgs;
 	uint64_t work; /* cost that is left in this turn */
 	/* replay_policy original: publish and delivery time of the last new message, and when the next one is due;

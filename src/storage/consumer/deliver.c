@@ -9,6 +9,7 @@
 #include "thebes/stream/clock.h"
 
 enum { READ_MSGS = 256, READ_BYTES = 256 * 1024, RETRY_S = 5 };
+enum { NEAR_BYTES = 8 * 1024, NEAR_RETRIES_MIN = 4 };
 #define CONGESTED_NS MILLIS(10) /* until a full link is checked again */
 
 /* The work that a consumer may do in one turn, and its costs, in about nanoseconds: a read, a message, eight bytes
@@ -280,6 +281,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	p->receiver = to;
 	if (order_is_unread(p)) order_place(p, m);
 	p->changed = true;
+	p->place = m->place;
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
 	if (c->config.ack_policy == ACK_NONE) {
@@ -393,9 +395,31 @@ static bool is_skipped(struct consumer *c, const struct stream_msg *m, struct pe
 	return skips;
 }
 
+/* Scattered retries read only their own message from the disk. When a worker has died, the retries are neighbours, and are
+ * read in chunks like new messages. */
+static bool retry_is_near(const struct consumer *c, uint64_t seq)
+{
+	return seq - c->retries.seq - 1 < c->retries.near_seqs;
+}
+
+static bool retry_is_lone(const struct consumer *c, uint64_t seq)
+{
+	return c->retries.near_count < NEAR_RETRIES_MIN || !retry_is_near(c, seq);
+}
+
+static void retry_note(struct consumer *c, const struct stream_msg *m)
+{
+	const uint64_t bytes = RECORD_HEAD_BYTES + m->subject.n + m->header.n + m->payload.n;
+	c->retries.near_count =
+		retry_is_near(c, m->seq) ? (uint32_t)u64_min(c->retries.near_count + 1, NEAR_RETRIES_MIN) : 0;
+	c->retries.near_seqs = NEAR_BYTES / bytes + 1;
+	c->retries.seq = m->seq;
+}
+
 static void deliver_read(struct consumer *c, struct stream_read *r, struct pending *again)
 {
 	if (again) {
+		if (r->count) retry_note(c, &r->msgs[0]);
 		if (r->count == 0 || r->msgs[0].seq != again->sseq) {
 			pending_free(again); /* it left the stream */
 		} else if (order_is_unread(again)) {
@@ -465,6 +489,8 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 	consumer_spend(c, READ_WORK);
 	*r = wanted;
 	r->is_exact = again != NULL;
+	r->is_lone = again && retry_is_lone(c, again->sseq);
+	if (r->is_lone) r->place = again->place;
 	r->done = delivery_read_done;
 	r->max_bytes = READ_BYTES;
 	if (!again && !diag_fault(c->set->diag, FAULT_bug_filter_ignored)) {

@@ -21,7 +21,8 @@ struct log_read {
 	struct log_read_req *req;
 	bool is_by_seq;
 	uint64_t seq;
-	uint64_t at; /* where the next part begins */
+	struct record_place record; /* of `seq` */
+	uint64_t at;                /* where the next part begins */
 	uint32_t epoch, cuts, repairs;
 	uint64_t last_index; /* of the group, when the read was planned */
 	/* the plan, copied for the worker */
@@ -40,6 +41,7 @@ struct log_read {
 	enum err result;
 	struct segment_range bad;
 	bool is_partial;               /* `out` contains the undamaged records of one damaged entry */
+	bool is_record;                /* `out` contains only the record of `seq` */
 	bool has_partial_entry;        /* this read found the damage of that entry: `bad` */
 	struct segment_info bad_index; /* a segment with a damaged .idx; entry_count 0: none */
 };
@@ -149,7 +151,7 @@ static void read_reset(struct log_read *w)
 	w->segments_count = 0;
 	w->items.count = 0;
 	w->bad = (struct segment_range) { 0 };
-	w->has_partial_entry = w->is_partial = false;
+	w->has_partial_entry = w->is_partial = w->is_record = false;
 	w->result = OK;
 	w->epoch = w->g->epoch;
 	w->cuts = w->g->cuts;
@@ -214,7 +216,8 @@ static enum err run_segment(struct log_read *w, struct io *io, const struct segm
 	/* A missing file is damage, unless the plan is outdated. read_again compares the epochs. */
 	if (e == ERR_NOT_FOUND) e = ERR_CORRUPT;
 	if (e == OK && w->is_by_seq) {
-		e = segment_read_seq(&r, w->seq, &w->out);
+		w->is_record = w->record.bytes && segment_read_record(&r, w->seq, &w->record, &w->out);
+		if (!w->is_record) e = segment_read_seq(&r, w->seq, &w->out);
 	} else if (e == OK) {
 		uint64_t left = w->bytes_max > w->out.n ? w->bytes_max - w->out.n : 0;
 		e = segment_read(&r, w->next, w->to, left, w->holes, &w->out, &w->next);
@@ -294,12 +297,21 @@ static void run_items(struct log_read *w, struct io *io)
 	buf_deinit(&f.bytes);
 }
 
+static bool run_record_in_slot(struct log_read *w)
+{
+	const struct fetch_item *item = &w->items.p[0];
+	if (!w->record.bytes || w->is_partial || item->body_bytes != w->record.body_bytes) return false;
+	w->is_record = entry_read_record(w->files[(item->use - 1) % w->slot_count], (uint64_t)item->offset_div8 * 8,
+		w->place.group, w->seq, &w->record, &w->out);
+	return w->is_record;
+}
+
 static void read_run(struct io_job *job)
 {
 	struct log_read *w = CONTAINER_OF(job, struct log_read, job);
 	if (w->segments_count)
 		run_segments(w, job->io);
-	else
+	else if (!run_record_in_slot(w))
 		run_items(w, job->io);
 }
 
@@ -376,6 +388,7 @@ static void read_find_missing(struct log_read *w)
 {
 	struct log_group *g = w->g;
 	uint64_t seq = w->seq - 1;
+	if (w->is_record) return;
 	if (w->is_partial || w->cuts != g->cuts || w->repairs != g->missing.repairs || !missing_can_judge(g)) return;
 	if (w->result == OK) (void)log_missing_compare(g, &seq, buf_slice(&w->out));
 	if (w->result == ERR_NOT_FOUND && g->applied_index <= w->last_index &&
@@ -394,7 +407,8 @@ static void read_finish(struct log_read *w)
 	}
 	req->next = w->next;
 	req->is_partial = w->is_partial && req->result == OK;
-	if (w->is_by_seq && req->result == OK && req->entries.n) {
+	req->is_record = w->is_record && req->result == OK;
+	if (w->is_by_seq && !w->is_record && req->result == OK && req->entries.n) {
 		struct entry_head h;
 		req->next = entry_head_decode(buf_slice(&req->entries), &h) == OK ? h.index + 1 : 0;
 	}
@@ -533,6 +547,7 @@ void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
 	struct log_read *w = read_new(g, r);
 	w->is_by_seq = true;
 	w->seq = seq;
+	w->record = r->place;
 	read_start(w);
 }
 

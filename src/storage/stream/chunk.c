@@ -220,7 +220,7 @@ struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *ent
 	if (!at) return NULL;
 	const uint8_t *p = c->entries.p + at->offset;
 	/* body_bytes; verified when the chunk was added */
-	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table, true };
+	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table, true, true };
 	c->used_ns = io_now_ns(s->options.io);
 	list_remove(&c->link);
 	list_push_back(&cache->by_use, &c->link);

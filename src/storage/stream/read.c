@@ -10,6 +10,7 @@
 
 enum {
 	COLD_BYTES = 256 * 1024, /* of one read from disk; SCAN_BYTES for a reader of many messages */
+	SMALL_REST_BYTES = 4096, /* an entry with no more beside the wanted record is read whole */
 	PINNED_MAX = 4,          /* chunks that the messages of one read may lie in */
 	ATTEMPTS_MAX = 64,       /* reads from disk for the same sequence */
 };
@@ -163,6 +164,7 @@ struct read_work {
 	struct expanded *expanded; /* owned: msgs point into them, too */
 	bool continued;            /* the log reads on behind a chunk, not at the sequence */
 	bool with_pinned;
+	struct record_place place; /* of the record that is being collected */
 	uint64_t attempted_seq, bytes;
 };
 
@@ -207,7 +209,8 @@ static bool gather_msg(struct stream_read *r, struct read_work *w, const struct 
 		w->cap = w->cap ? w->cap * 2 : 4;
 		r->msgs = mem_realloc(r->msgs, w->cap * sizeof *r->msgs);
 	}
-	r->msgs[r->count++] = (struct stream_msg) { m->seq, m->time_ns, m->subject, m->headers, payload, m->lineage };
+	r->msgs[r->count++] =
+		(struct stream_msg) { m->seq, m->time_ns, m->subject, m->headers, payload, m->lineage, w->place };
 	w->bytes += m->subject.n + m->headers.n + payload.n;
 	return true;
 }
@@ -228,11 +231,17 @@ static enum err gather(struct stream *s, struct stream_read *r, struct entry_vie
 	struct slice records;
 	struct record m;
 	enum err e = batch_seek(entry.body, entry.table, r->next, &records);
+	w->place = (struct record_place) { .body_bytes = (uint32_t)entry.body.n };
+	if (entry.is_in_log) w->place.body_crc = le32_get(entry.body.p - ENTRY_HEAD_BYTES + 4);
 	while (e == OK && !is_full(r, w)) {
+		const uint8_t *start = records.p;
+		const size_t left = records.n;
 		e = entry.is_verified ? record_next_verified(&records, &m) : record_next(&records, &m);
 		if (e != OK) break;
 		if (m.seq == 0 || m.seq < r->next || !record_takes_seq(&m)) continue;
 		r->next = m.seq + 1;
+		w->place.offset = (uint32_t)(start - entry.body.p);
+		w->place.bytes = entry.is_in_log ? (uint32_t)(left - records.n) : 0;
 		if (r->is_exact) return m.seq == r->from ? gather_kept(r, &m) : ERR_CORRUPT;
 		if ((r->with_dead && machine_holds(&s->machine, m.seq)) ||
 			(w->with_pinned && views_pin_in(s, m.seq, m.seq)))
@@ -280,7 +289,7 @@ static enum err part_in_memory(struct stream *s, struct read_work *w, uint64_t s
 		if (!p) return ERR_AGAIN;
 		w->parts[w->part_count++] = p;
 	}
-	*view = (struct entry_view) { buf_slice(&p->body), &p->table, false };
+	*view = (struct entry_view) { buf_slice(&p->body), &p->table, false, false };
 	return OK;
 }
 
@@ -293,8 +302,8 @@ static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t 
 	struct entry_head head;
 	if (at && log_view(group_log(s->group), at->index, &entry) == OK) {
 		if (entry_head_decode(entry, &head) != OK) return ERR_CORRUPT;
-		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table,
-			false };
+		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table, false,
+			true };
 		return OK;
 	}
 	if (w->pinned_count == PINNED_MAX) return ERR_AGAIN;
@@ -439,12 +448,29 @@ static bool is_mended_by_others(const struct stream *s)
 	return (status.in_doubt || status.is_recovering) && !group_is_read_only(s->group);
 }
 
+/* The log has returned only the record. The message points into w->log.entries. */
+static void record_read_done(struct read_work *w)
+{
+	struct stream_read *r = w->read;
+	struct slice in = buf_slice(&w->log.entries);
+	struct record m;
+	enum err e = record_next_verified(&in, &m);
+	w->place = r->place;
+	r->next = r->from + 1;
+	const bool is_kept = stream_is_live(w->stream, r->from) || machine_holds(&w->stream->machine, r->from);
+	stream_read_finish(r, e == OK && is_kept ? gather_kept(r, &m) : e);
+}
+
 static void chunk_read(struct log_read_req *q)
 {
 	struct read_work *w = CONTAINER_OF(q, struct read_work, log);
 	struct stream *s = w->stream;
 	if (!s || q->result == ERR_CLOSED) { /* cancelled: the request is already completed */
 		work_free(w);
+		return;
+	}
+	if (q->is_record) {
+		record_read_done(w);
 		return;
 	}
 	if (manifest_has_released(&s->machine.manifest, w->read->next)) { /* it has left the disk meanwhile */
@@ -529,8 +555,9 @@ static void read_from_disk(struct read_work *w)
 		.holes = true,
 		.allows_partial = true,
 		.to = s->machine.index };
+	if (r->is_lone && r->place.body_bytes - r->place.bytes > SMALL_REST_BYTES) w->log.place = r->place;
 	/* only the first time: if the entry is not right behind the chunk, it may be far away */
-	w->log.from = w->attempts ? 0 : chunks_continue(s, r->next, is_scan);
+	w->log.from = w->attempts || r->is_lone ? 0 : chunks_continue(s, r->next, is_scan);
 	w->continued = w->log.from && w->log.from <= w->log.to;
 	if (w->continued) {
 		if (!read_ahead_take(s, &w->log)) log_read(group_log(s->group), &w->log);

@@ -75,6 +75,7 @@ struct entry_view {
 	struct slice body;
 	struct record_table *table;
 	bool is_verified; /* by the log when it read the entry, so the checksums of its records need no check */
+	bool is_in_log;   /* its head precedes the body; else it is a part of a tier */
 };
 
 /* Messages in flight by subject. */

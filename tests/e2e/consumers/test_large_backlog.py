@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Many unacknowledged jobs: a purge or a deletion ends exactly the right ones, and a retry reads little from the disk."""
+import json
+from pathlib import Path
+
 import pytest
 
+from harness import until
 from plain_client import Client
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -43,6 +47,16 @@ class Queue(Client):
     def info(self):
         return self.request("$JS.API.CONSUMER.INFO.S.C")
 
+    def retry(self, seqs):
+        """Returns the bytes and the calls with which the server has read for each retry."""
+        def reads():
+            fields = dict(line.split(": ") for line in Path(f"/proc/{self.server.process.pid}/io").read_text().splitlines())
+            return int(fields["rchar"]), int(fields["syscr"])
+        before = reads()
+        self.answer(seqs, b"-NAK")
+        assert self.fetch(len(seqs)) == list(seqs)
+        return [(after - first) / len(seqs) for first, after in zip(before, reads(), strict=True)]
+
 
 @pytest.mark.parametrize("consumer", [{}, {"metadata": {"thebes.ordered_by": "subject"}}], ids=["plain", "ordered"])
 def test_purges_end_exactly_the_deliveries_of_their_jobs(make_server, consumer):
@@ -61,3 +75,24 @@ def test_purges_end_exactly_the_deliveries_of_their_jobs(make_server, consumer):
     assert queue.fetch(1) == [30001]
     queue.request("$JS.API.STREAM.DELETE.S")
     assert server.stop() == 0
+
+
+@pytest.mark.parametrize("journal", ["", "journal { slot_size: 4MB, slot_count: 4 }"], ids=["journal", "segments"])
+def test_a_scattered_retry_reads_only_its_job(make_server, journal):
+    queue = Queue(make_server(jetstream=True, config=journal + "\nmax_payload: 64KB\nscrub { enabled: false }"), 32000, size=1000)
+    queue.fetch(32000)
+    assert min(queue.retry(range(first, first + 2500, 97))[0] for first in (50, 3000, 6000)) < 16000  # a checkpoint may read meanwhile
+    assert queue.retry(range(9000, 13000))[1] < 0.5  # neighbours are read together
+
+
+def test_a_retry_finds_its_job_after_the_segment_was_rewritten(make_server):
+    server = make_server(jetstream=True, config="journal { slot_size: 4MB, slot_count: 4 }\nmax_payload: 64KB")
+    queue, failed = Queue(server, 32000, size=1000), range(7, 32000, 20)
+    queue.answer(sorted(set(queue.fetch(32000)) - set(failed)), b"+ACK")
+    queue.request("$JS.API.STREAM.CREATE.O", {"name": "O", "subjects": ["o"], "max_msgs": 1})
+
+    def is_rewritten():
+        queue.request("o", json.dumps("x" * 60000).encode())
+        return any(Path(server.store).glob("**/*-*.seg"))
+    until(is_rewritten, "a rewrite")
+    queue.retry(failed)

@@ -4,6 +4,7 @@
 #define THEBES_STREAM_READ_H
 
 #include "thebes/stream/propose.h"
+#include "thebes/record.h"
 
 enum { STREAM_BLOCK_SEQS = 1024 }; /* sequences are indexed in blocks that begin at multiples of it */
 /* Counts live messages with sequence >= from whose subject matches, exactly and in steps, for num_pending. The
@@ -70,15 +71,18 @@ struct stream_msg {
 	uint64_t seq;
 	int64_t time_ns;
 	struct slice subject, header, payload;
-	struct slice lineage; /* thebes/lineage.h; may be empty */
+	struct slice lineage;      /* thebes/lineage.h; may be empty */
+	struct record_place place; /* for a later read of this message alone */
 };
 struct stream_read {
 	struct list link;
 	void (*done)(struct stream_read *r); /* never from inside stream_read_start */
 	uint64_t from;                       /* in */
 	bool has_from;                       /* in: the message `from` is live and matches, so nothing is searched */
-	bool is_exact;  /* in: only the message `from`, even if only a dead letter keeps it; max_msgs is 1 */
-	bool with_dead; /* in: also messages that only a dead letter keeps; there are no filters */
+	bool is_exact; /* in: only the message `from`, even if only a dead letter keeps it; max_msgs is 1 */
+	bool is_lone;  /* in, with is_exact: its neighbours will not be read soon, so the disk is not read ahead */
+	struct record_place place;   /* in, with is_lone: from an earlier read of the message; may be zeroed */
+	bool with_dead;              /* in: also messages that only a dead letter keeps; there are no filters */
 	const struct slice *filters; /* in: patterns, borrowed until done; count 0 = all */
 	size_t filter_count;
 	uint32_t max_msgs; /* in: 1..256 */

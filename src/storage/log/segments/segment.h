@@ -189,7 +189,7 @@ struct segment_reader {
 	/* private: */
 	struct io_file *seg, *idx; /* idx is NULL if the file is missing */
 	struct buf page;           /* owned: of the .idx */
-	uint32_t page_number;      /* from 1; 0: none */
+	uint32_t page_first;       /* the number of its first row */
 	struct buf entry;          /* owned: the entry that a row was last compared with, so that it is read once */
 	uint64_t entry_offset;
 };
@@ -212,6 +212,13 @@ must_check enum err segment_read(struct segment_reader *r, uint64_t from, uint64
 	struct buf *out, uint64_t *next);
 /* Appends the first entry whose seq_last is at least `seq`. Returns ERR_NOT_FOUND if info.seq_last is lower. */
 must_check enum err segment_read_seq(struct segment_reader *r, uint64_t seq, struct buf *out);
+/* Reads only the record with this sequence into the empty `out`. Returns false if it is not verified at that place, for
+ * whatever reason: read its entry then, which also judges any damage. */
+must_check bool segment_read_record(
+	struct segment_reader *r, uint64_t seq, const struct record_place *place, struct buf *out);
+/* The same, for an entry of the group at the offset `at` of any file. */
+must_check bool entry_read_record(struct io_file *f, uint64_t at, uint64_t group, uint64_t seq,
+	const struct record_place *place, struct buf *out);
 /* Rescues the undamaged records of a damaged entry: the first one whose index (or seq_last) is at least `value`.
  * Appends an entry with these records alone. Returns ERR_CORRUPT if there are none. */
 must_check enum err segment_copy_intact(

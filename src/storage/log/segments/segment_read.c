@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* segment_read — finds and reads entries of one segment.
  *
- * A read without errors: a binary search in the .idx reads single pages of it, never the whole file. The row found
+ * A read without errors: a binary search in the .idx reads small parts of it, never the whole file. The row found
  * refers to an entry, and the entry's own head confirms its index. From there entries are read in order through a
  * window, and the checksums of each are verified.
  *
@@ -182,25 +182,32 @@ enum err segment_drop_cache(struct segment_reader *r)
 
 /* ---- rows ---- */
 
-enum { ROWS_PER_PAGE = 4096 / SEGMENT_ROW_BYTES };
+enum { ROWS_PER_PAGE = 4096 / SEGMENT_ROW_BYTES, ROWS_PER_PROBE = 16 };
 
-/* Reads row k through the page that contains it. Returns ERR_NOT_FOUND if the .idx does not have it. */
-enum err segment_reader_row(struct segment_reader *r, uint32_t k, struct segment_row *out)
+/* Reads row k with the aligned run of so many rows that contains it. Returns ERR_NOT_FOUND if the .idx does not have it. */
+static enum err reader_row_among(struct segment_reader *r, uint32_t k, uint32_t rows, struct segment_row *out)
 {
 	if (!r->idx) return ERR_NOT_FOUND;
-	uint32_t page = k / ROWS_PER_PAGE, at = k % ROWS_PER_PAGE;
-	if (r->page_number != page + 1) {
-		size_t got = 0;
+	if (k < r->page_first || k - r->page_first >= r->page.n / SEGMENT_ROW_BYTES) {
+		size_t got = 0, bytes = (size_t)rows * SEGMENT_ROW_BYTES;
 		buf_clear(&r->page);
-		uint8_t *p = buf_reserve(&r->page, 4096);
-		enum err e = io_file_read(r->idx, segment_row_at((uint64_t)page * ROWS_PER_PAGE), p, 4096, &got);
+		r->page_first = k / rows * rows;
+		enum err e =
+			io_file_read(r->idx, segment_row_at(r->page_first), buf_reserve(&r->page, bytes), bytes, &got);
 		if (e != OK && e != ERR_IO) return e;
 		r->page.n = e == OK ? got : 0;
-		r->page_number = page + 1;
 	}
-	if (r->page.n < ((size_t)at + 1) * SEGMENT_ROW_BYTES) return ERR_NOT_FOUND;
-	segment_row_decode(r->page.p + (size_t)at * SEGMENT_ROW_BYTES, out);
+	const size_t at = k - r->page_first;
+	if (r->page.n < (at + 1) * SEGMENT_ROW_BYTES) return ERR_NOT_FOUND;
+	segment_row_decode(r->page.p + at * SEGMENT_ROW_BYTES, out);
 	return OK;
+}
+
+/* A caller that has come to the end of the rows in memory probably reads on. */
+enum err segment_reader_row(struct segment_reader *r, uint32_t k, struct segment_row *out)
+{
+	const bool is_next = k == r->page_first + r->page.n / SEGMENT_ROW_BYTES && k % ROWS_PER_PAGE == 0;
+	return reader_row_among(r, k, is_next ? ROWS_PER_PAGE : ROWS_PER_PROBE, out);
 }
 
 /* The key of a search: an index or a stream sequence. */
@@ -220,7 +227,7 @@ static enum err reader_search(struct segment_reader *r, struct target t, uint32_
 	while (low < high) {
 		uint32_t mid = low + (high - low) / 2;
 		struct segment_row row;
-		enum err e = segment_reader_row(r, mid, &row);
+		enum err e = reader_row_among(r, mid, ROWS_PER_PROBE, &row);
 		if (e != OK) return e;
 		if (row_key(&row, t) < t.value)
 			low = mid + 1;

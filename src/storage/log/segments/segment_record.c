@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A retry needs one message, and its entry may have hundreds. The reader knows the place of the record from the first
+ * delivery, so this reads only the record, which has its own checksum, and the entry's head, which confirms the place. */
+#include "segments/segment_file.h"
+
+/* The head is read last: if a slot of the journal is reused meanwhile, it is overwritten before the record. */
+bool entry_read_record(
+	struct io_file *f, uint64_t at, uint64_t group, uint64_t seq, const struct record_place *place, struct buf *out)
+{
+	uint8_t head[ENTRY_HEAD_BYTES], *bytes = buf_reserve(out, place->bytes);
+	struct slice in = slice_of(bytes, place->bytes);
+	struct entry_head h;
+	struct record record;
+	ASSERT(out->n == 0 && (uint64_t)place->offset + place->bytes <= place->body_bytes);
+	if (segment_file_read(f, at + ENTRY_HEAD_BYTES + place->offset, bytes, place->bytes) != OK) return false;
+	if (record_next(&in, &record) != OK || in.n || record.seq != seq) return false;
+	if (segment_file_read(f, at, head, sizeof head) != OK) return false;
+	if (entry_head_decode(slice_of(head, sizeof head), &h) != OK || h.group != group) return false;
+	if (h.body_crc != place->body_crc || h.body_bytes != place->body_bytes) return false;
+	out->n = place->bytes;
+	return true;
+}
+
+bool segment_read_record(struct segment_reader *r, uint64_t seq, const struct record_place *place, struct buf *out)
+{
+	uint32_t k;
+	struct segment_row row;
+	if (segment_reader_search(r, true, seq, &k) != OK || k == r->info.entry_count) return false;
+	if (segment_reader_row(r, k, &row) != OK || row.entry_bytes != entry_bytes(place->body_bytes)) return false;
+	if (row.offset > r->info.bytes || row.entry_bytes > r->info.bytes - row.offset) return false;
+	return entry_read_record(r->seg, row.offset, r->place.group, seq, place, out);
+}

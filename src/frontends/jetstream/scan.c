@@ -385,7 +385,7 @@ static uint64_t scan_window_start(const struct stream *s, uint64_t first_seq, ui
 			if (--count == 0) return base + top;
 			live &= ~((uint64_t)1 << top);
 		}
-		end = u64_max(base, first_seq);
+		end = u64_max(base % STREAM_BLOCK_SEQS ? base : stream_skip_gap_before(s, base), first_seq);
 	}
 	return end;
 }

@@ -88,6 +88,12 @@ uint64_t stream_next_stored(const struct stream *s, uint64_t from)
 	return held && (live == 0 || held < live) ? held : live;
 }
 
+uint64_t stream_skip_gap_before(const struct stream *s, uint64_t end)
+{
+	const struct seq_block *k = end ? seq_index_block_until(&s->machine.seqs, (end - 1) >> SEQ_BLOCK_SHIFT) : NULL;
+	return k ? u64_min(end - 1, k->number << SEQ_BLOCK_SHIFT | (SEQ_BLOCK_SEQS - 1)) + 1 : 0;
+}
+
 /* ---- positions of entries ---- */
 
 void reads_init(struct stream *s)

@@ -148,6 +148,13 @@ async def test_a_stream_of_any_span_is_restored_with_its_consumers(make_server, 
     assert peak_mib(fresh) - peak_mib(make_server(jetstream=True)) < 100
 
 
+async def test_a_backward_scan_passes_a_gap(nc):
+    seqs = [1, 2**33, 2**47]
+    await send_archive(nc, CONFIG, archive(*(entry(b"s.a", seq) for seq in seqs)))
+    page = await request(nc, "STREAM.MSG.GET.S", {"thebes_scan": {"backward": True, "from": seqs[-1] + 1, "limit": 10}})
+    assert [m["seq"] for m in page["messages"]] == seqs[::-1]
+
+
 @pytest.mark.parametrize("options", [[], ["--quick"]], ids=["full", "quick"])
 async def test_a_backup_that_a_restore_would_refuse_fails(make_server, connect, tmp_path, options):
     server = make_server(jetstream=True, env=Clock(tmp_path / "clock", int(datetime(2201, 1, 1, tzinfo=UTC).timestamp() - time.time())).env)

@@ -40,6 +40,8 @@ uint64_t stream_next_stored(const struct stream *s, uint64_t from);
 bool stream_is_live(const struct stream *s, uint64_t seq);
 /* Returns a bit for each of the 64 sequences from `first`, a multiple of 64: 1 if it is live. */
 uint64_t stream_live_mask(const struct stream *s, uint64_t first);
+/* Returns `end`, or a lower sequence if the blocks from there up to `end` are empty. */
+uint64_t stream_skip_gap_before(const struct stream *s, uint64_t end);
 /* Called for each matching subject, in no particular order; return false to stop. A subject that is added or removed
  * during a scan is seen once or not at all. */
 typedef bool stream_subject_fn(

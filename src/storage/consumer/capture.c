@@ -302,7 +302,7 @@ enum err consumers_restore_backup(
 	struct consumers *consumers, const struct consumer_backup *from, struct stream_req *req)
 {
 	struct backup_writer w = {
-		.consumers = consumers, .from = from, .id = from->id ? from->id : consumers->id_next++
+		.consumers = consumers, .from = from, .id = from->id ? from->id : consumers_new_id(consumers)
 	};
 	struct seq_set given_up = { 0 };
 	struct buf b = { 0 };

@@ -9,6 +9,13 @@ void consumer_random_name(struct io *io, char *name, size_t size)
 	name[size - 1] = '\0';
 }
 
+/* Each watch and each ordered consumer takes an id, so a busy stream may use up all of them. They begin again then. */
+uint32_t consumers_new_id(struct consumers *consumers)
+{
+	while (consumers->id_next == 0 || consumer_by_id(consumers, consumers->id_next)) consumers->id_next++;
+	return consumers->id_next++;
+}
+
 struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 {
 	ASSERT(!consumer_by_id(consumers, id));

@@ -565,6 +565,7 @@ void record_state(struct buf *b, struct consumer *c);
 /* Marks the consumer for the next capture of the state store. */
 void consumer_mark_changed(struct consumer *c);
 void consumer_mark_if_waiting(struct consumer *c);
+uint32_t consumers_new_id(struct consumers *consumers);
 /* Creates a consumer without configuration and name. Call consumer_set_config next. */
 struct consumer *consumer_make(struct consumers *consumers, uint32_t id);
 void consumer_free(struct consumer *c);

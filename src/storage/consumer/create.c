@@ -178,7 +178,7 @@ static void create_record(struct create *w)
 {
 	struct buf b = { 0 };
 	int64_t now = io_wall_ns(w->set->io);
-	uint32_t id = w->set->id_next++;
+	uint32_t id = consumers_new_id(w->set);
 	ASSERT(w->id == 0 && w->updated_id == 0);
 	record_create(&b, id, now, w->start, &w->request.config, &w->last_per_subject, w->bound);
 	if (w->replaced_id && !reset_propose_delete(w, b.n)) {

@@ -279,6 +279,19 @@ static void unlogged_last_delivery_becomes_due_again(void **state)
 	bed_end(&b);
 }
 
+static void ids_begin_again_behind_those_in_use(void **state)
+{
+	struct bed b;
+	struct sim_node *n;
+	(void)state;
+	bed_begin(&b, &n);
+	assert_int_equal(make(&b)->id, 1);
+	b.set.id_next = UINT32_MAX;
+	assert_int_equal(consumers_new_id(&b.set), UINT32_MAX);
+	assert_int_equal(consumers_new_id(&b.set), 2);
+	bed_end(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -288,6 +301,7 @@ int main(void)
 		cmocka_unit_test(interest_version_is_stored),
 		cmocka_unit_test(lower_delivery_count_is_no_redelivery),
 		cmocka_unit_test(unlogged_last_delivery_becomes_due_again),
+		cmocka_unit_test(ids_begin_again_behind_those_in_use),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

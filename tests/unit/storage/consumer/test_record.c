@@ -5,6 +5,7 @@
 
 #include "consumer_internal.h"
 #include "sim/sim.h"
+#include "thebes/consumer_trash.h"
 
 enum { KEYS_MAX = 64 };
 
@@ -279,6 +280,76 @@ static void unlogged_last_delivery_becomes_due_again(void **state)
 	bed_end(&b);
 }
 
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker names it */
+const char *__wrap_stream_level_refusal(const struct stream *s, unsigned level);
+const char *__wrap_stream_level_refusal(const struct stream *s, unsigned level)
+{
+	return *(const unsigned *)(const void *)s < level ? "too low" : NULL;
+}
+/* NOLINTEND(bugprone-reserved-identifier) */
+
+/* Every third delay is long, so the rows of the chunks differ in number. An older level has only the first row. */
+static void long_delays_are_stored_from_their_level_on(void **state)
+{
+	enum { PENDINGS = 1200 };
+	const int64_t long_ns = (int64_t)SECONDS((uint64_t)90 * 86400), short_ns = (int64_t)SECONDS(5);
+	(void)state;
+	for (unsigned level = LONG_DELAY_FORMAT_LEVEL - 1; level <= LONG_DELAY_FORMAT_LEVEL; level++) {
+		const int64_t kept_ns = level < LONG_DELAY_FORMAT_LEVEL ? (int64_t)MILLIS(UINT32_MAX) : long_ns;
+		struct bed b;
+		struct sim_node *n;
+		bed_begin(&b, &n);
+		b.set.stream = (struct stream *)(void *)&level;
+		struct consumer *c = make(&b);
+		pend(c, 1, PENDINGS);
+		for (uint64_t seq = 1; seq <= PENDINGS; seq++)
+			pending_find(c, seq)->due_ns = seq % 3 == 2 ? long_ns : short_ns;
+		capture(&b, true);
+		restored_again(&b, n, PENDINGS);
+		for (uint64_t seq = 1; seq <= PENDINGS; seq++)
+			assert_int_equal(pending_find(consumer_by_id(&b.set, 1), seq)->due_ns,
+				seq % 3 == 2 ? kept_ns : short_ns);
+		bed_end(&b);
+	}
+}
+
+static size_t trash_count(const struct consumer_trash *t)
+{
+	size_t count = 0;
+	LIST_EACH (node, &t->pendings) count++;
+	return count;
+}
+
+static void purge_and_deletion_free_their_messages_in_later_turns(void **state)
+{
+	enum { PENDINGS = 30000 };
+	struct bed b;
+	struct sim_node *n;
+	struct consumer_trash trash;
+	(void)state;
+	bed_begin(&b, &n);
+	consumer_trash_init(&trash, b.set.io);
+	consumers_set_trash(&b.set, &trash);
+	struct consumer *c = make(&b);
+	pend(c, 1, PENDINGS);
+	consumer_reschedule(c);
+	assert_in_range(consumer_stream_ops.purge_bound(&b.set, PENDINGS), 1000, PENDINGS / 3);
+	assert_int_equal(consumer_stream_ops.purge_bound(&b.set, PENDINGS + 1), PENDINGS + 1);
+
+	consumer_stream_ops.purged(&b.set, PENDINGS + 1);
+	assert_int_equal(c->pending.count + c->due.count, 0);
+	assert_int_equal(c->floor_sseq, PENDINGS);
+	pend(c, PENDINGS + 1, PENDINGS + 100);
+	consumer_free(c);
+	assert_int_equal(trash_count(&trash), PENDINGS + 100);
+	sim_run_for(b.s, MILLIS(1));
+	assert_in_range(trash_count(&trash), 1, PENDINGS - 1);
+	sim_run_for(b.s, SECONDS(1));
+	assert_int_equal(trash_count(&trash), 0);
+	consumer_trash_deinit(&trash);
+	bed_end(&b);
+}
+
 static void ids_begin_again_behind_those_in_use(void **state)
 {
 	struct bed b;
@@ -301,6 +372,8 @@ int main(void)
 		cmocka_unit_test(interest_version_is_stored),
 		cmocka_unit_test(lower_delivery_count_is_no_redelivery),
 		cmocka_unit_test(unlogged_last_delivery_becomes_due_again),
+		cmocka_unit_test(long_delays_are_stored_from_their_level_on),
+		cmocka_unit_test(purge_and_deletion_free_their_messages_in_later_turns),
 		cmocka_unit_test(ids_begin_again_behind_those_in_use),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -350,6 +350,37 @@ static void purge_and_deletion_free_their_messages_in_later_turns(void **state)
 	bed_end(&b);
 }
 
+/* The keys of an ordered consumer leave with their messages, and are freed with the last one. */
+static void purged_messages_hold_no_key(void **state)
+{
+	struct bed b;
+	struct sim_node *n;
+	struct consumer_trash trash;
+	struct consumer_config config;
+	(void)state;
+	bed_begin(&b, &n);
+	consumer_trash_init(&trash, b.set.io);
+	consumers_set_trash(&b.set, &trash);
+	struct consumer *c = make(&b);
+	assert_true(consumer_config_parse_stored(&config, SLICE("{\"name\":\"C\",\"ack_policy\":\"explicit\","
+								"\"metadata\":{\"thebes.ordered_by\":\"subject\"}}")));
+	consumer_set_config(c, &config);
+	order_lead(c, true);
+	for (uint64_t first = 1; first < 20; first += 10) {
+		pend(c, first, first + 9); /* the key of the last one stays unread */
+		for (uint64_t seq = first; seq < first + 9; seq++)
+			order_place(pending_find(c, seq),
+				&(struct stream_msg) { .seq = seq, .subject = slice_of_str(seq % 2 ? "a" : "b") });
+		assert_int_equal(order_held_count(c), 7);
+		consumer_stream_ops.purged(&b.set, first + 10);
+		assert_int_equal(order_held_count(c), 0);
+		assert_null(order_first_unread(c));
+	}
+	consumer_free(c);
+	consumer_trash_deinit(&trash);
+	bed_end(&b);
+}
+
 static void ids_begin_again_behind_those_in_use(void **state)
 {
 	struct bed b;
@@ -374,6 +405,7 @@ int main(void)
 		cmocka_unit_test(unlogged_last_delivery_becomes_due_again),
 		cmocka_unit_test(long_delays_are_stored_from_their_level_on),
 		cmocka_unit_test(purge_and_deletion_free_their_messages_in_later_turns),
+		cmocka_unit_test(purged_messages_hold_no_key),
 		cmocka_unit_test(ids_begin_again_behind_those_in_use),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -13,13 +13,22 @@ static uint64_t kept_on_disk_from(const struct stream *s, uint64_t from)
 	return u64_max(from, s->machine.manifest.released_to + 1);
 }
 
+static bool kept_is_delayed(const struct stream *s, uint64_t seq)
+{
+	const struct expiry *e = expiries_next(&s->machine.delayed, seq);
+	return e && e->seq == seq;
+}
+
 /* Returns the lowest sequence >= from whose message the state keeps on the disk; 0: none. */
 static uint64_t kept_next_of_state(const struct stream *s, uint64_t from)
 {
 	from = kept_on_disk_from(s, from);
 	if (diag_fault(s->options.diag, FAULT_bug_dead_letter_compacted))
 		return seq_index_next(&s->machine.seqs, from, NULL, NULL);
-	return stream_next_stored(s, from);
+	uint64_t seq = stream_next_stored(s, from);
+	while (seq && diag_fault(s->options.diag, FAULT_bug_s29_delayed_discarded) && kept_is_delayed(s, seq))
+		seq = stream_next_stored(s, seq + 1);
+	return seq;
 }
 
 static bool kept_is_pinned(const struct stream *s, uint64_t seq_before, uint64_t seq_last)
@@ -46,6 +55,8 @@ uint64_t kept_next(void *owner, uint64_t from, uint64_t to)
 {
 	const struct stream *s = owner;
 	uint64_t seq = kept_next_of_state(s, from);
+	if (diag_fault(s->options.diag, FAULT_bug_s29_rewrite_keeps_only_live))
+		seq = seq_index_next(&s->machine.seqs, kept_on_disk_from(s, from), NULL, NULL);
 	uint64_t pinned = views_next_pinned(s, kept_on_disk_from(s, from));
 	if (pinned && (seq == 0 || pinned < seq) && !*log_group_doubt(group_log(s->group))) seq = pinned;
 	return seq <= to ? seq : 0;
@@ -101,6 +112,15 @@ static uint64_t kept_dead_letter_bytes(const struct stream *s, const struct log_
 	return held ? kept_stored_bytes(s, span, held, held * (d->state.bytes / d->state.count)) : 0;
 }
 
+/* The planted bug: the estimate of version 0.4.0, whose division gives 0 once a segment has fewer bytes than sequences. */
+static bool kept_estimate_is_zero(const struct stream *s, const struct log_span *span, uint64_t msgs, uint64_t bytes)
+{
+	const uint64_t heads = u64_min(msgs, span->entries) * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
+	const bool is_too_high = bytes + msgs * RECORD_HEAD_BYTES + heads > span->bytes;
+	return (s->machine.config.compression != STREAM_UNCOMPRESSED || is_too_high) &&
+	       span->bytes / (span->seq_last - span->seq_before + 1) == 0;
+}
+
 void kept_in_span(void *owner, const struct log_span *span, struct log_live *out)
 {
 	const struct stream *s = owner;
@@ -113,9 +133,10 @@ void kept_in_span(void *owner, const struct log_span *span, struct log_live *out
 	}
 	const uint64_t before = kept_on_disk_from(s, span->seq_before + 1) - 1;
 	uint64_t bytes, msgs = seq_index_live_in(ix, before, span->seq_last, &bytes);
-	bytes = kept_stored_bytes(s, span, msgs, bytes) + kept_delayed_bytes(s, span, before) +
-		kept_dead_letter_bytes(s, span, before);
-	out->bytes = u64_min(bytes, span->bytes);
+	const uint64_t held_bytes = kept_delayed_bytes(s, span, before) + kept_dead_letter_bytes(s, span, before);
+	out->bytes = u64_min(kept_stored_bytes(s, span, msgs, bytes) + held_bytes, span->bytes);
+	if (diag_fault(s->options.diag, FAULT_bug_s29_estimate_drops))
+		out->is_dead = held_bytes == 0 && kept_estimate_is_zero(s, span, msgs, bytes);
 	/* Limits and work queues remove the oldest messages first: nearly all messages behind the first one are live. */
 	const uint64_t first = kept_on_disk_from(s, ix->first_seq);
 	out->is_draining = msgs > 0 && first > span->seq_before && msgs >= (span->seq_last - first + 1) / 2;

@@ -39,11 +39,16 @@ target_link_libraries(thebes_log_sim PUBLIC thebes_sim_store thebes_log PRIVATE 
 add_executable(log_sim log/log_sim.c)
 target_link_libraries(log_sim PRIVATE thebes_sim_batch thebes_log_sim thebes_warnings)
 
+# The client of whole nodes, and what makes their stores old.
+add_library(thebes_sim_age STATIC age/age.c age/age_streams.c age/kept_watch.c node/node_peer.c)
+target_include_directories(thebes_sim_age PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log)
+target_link_libraries(thebes_sim_age PUBLIC thebes_sim_store thebes_node PRIVATE thebes_warnings)
+
 # The whole node: clients, crashes and damage, compared with a reference model.
-add_library(thebes_node_sim STATIC node/node_faults.c node/node_audit.c node/node_ops.c node/node_server.c node/node_peer.c node/node_model.c sim_state.c)
+add_library(thebes_node_sim STATIC node/node_faults.c node/node_audit.c node/node_ops.c node/node_server.c node/node_model.c sim_state.c)
 target_include_directories(thebes_node_sim PUBLIC ${CMAKE_SOURCE_DIR}/src/storage/log)
-target_link_libraries(thebes_node_sim PUBLIC thebes_sim_store thebes_node PRIVATE thebes_warnings)
-add_executable(node_sim node/node_sim.c node/node_recover.c)
+target_link_libraries(thebes_node_sim PUBLIC thebes_sim_age PRIVATE thebes_warnings)
+add_executable(node_sim node/node_sim.c node/node_age.c node/node_recover.c)
 target_link_libraries(node_sim PRIVATE thebes_sim_batch thebes_node_sim thebes_warnings)
 thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_compaction SOURCES test_compaction.c node/node_fixture.c LIBS thebes_node_sim)
@@ -57,11 +62,11 @@ target_include_directories(raft_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/raft
 target_link_libraries(raft_sim PRIVATE thebes_sim_batch thebes_sim_store thebes_raft thebes_log thebes_warnings)
 
 # Three or five whole nodes with replicated streams, and their clients.
-add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_nodes.c cluster/cluster_clients.c cluster/cluster_links.c cluster/cluster_scenarios.c
-	cluster/cluster_absences.c cluster/cluster_reads.c cluster/cluster_pages.c cluster/cluster_disks.c cluster/cluster_balance.c cluster/cluster_scrub.c cluster/cluster_dead_letters.c cluster/cluster_schemas.c cluster/cluster_users.c
-	cluster/cluster_objects.c cluster/cluster_audit_log.c cluster/cluster_origins.c cluster/cluster_schedules.c cluster/cluster_batches.c cluster/cluster_backups.c cluster/cluster_stations.c cluster/cluster_pump.c cluster/cluster_early.c cluster/cluster_flows.c cluster/cluster_windows.c cluster/cluster_devices.c cluster/cluster_mirrors.c cluster/cluster_regions.c cluster/cluster_region_states.c cluster/cluster_region_locals.c cluster/cluster_region_restores.c cluster/cluster_restores.c cluster/cluster_alerts.c cluster/cluster_tiers.c cluster/cluster_tier_forks.c cluster/cluster_bucket.c node/node_peer.c sim_state.c)
+add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_nodes.c cluster/cluster_clients.c cluster/cluster_links.c cluster/cluster_scenarios.c cluster/cluster_age.c cluster/cluster_absences.c
+	cluster/cluster_reads.c cluster/cluster_pages.c cluster/cluster_disks.c cluster/cluster_balance.c cluster/cluster_scrub.c cluster/cluster_dead_letters.c cluster/cluster_schemas.c cluster/cluster_users.c
+	cluster/cluster_objects.c cluster/cluster_audit_log.c cluster/cluster_origins.c cluster/cluster_schedules.c cluster/cluster_batches.c cluster/cluster_backups.c cluster/cluster_stations.c cluster/cluster_pump.c cluster/cluster_early.c cluster/cluster_flows.c cluster/cluster_windows.c cluster/cluster_devices.c cluster/cluster_mirrors.c cluster/cluster_regions.c cluster/cluster_region_states.c cluster/cluster_region_locals.c cluster/cluster_region_restores.c cluster/cluster_restores.c cluster/cluster_alerts.c cluster/cluster_tiers.c cluster/cluster_tier_forks.c cluster/cluster_bucket.c sim_state.c)
 target_include_directories(cluster_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log ${CMAKE_SOURCE_DIR}/src/features/tier ${CMAKE_SOURCE_DIR}/src/features/region ${CMAKE_SOURCE_DIR}/src/features/mqtt_store)
-target_link_libraries(cluster_sim PRIVATE thebes_sim_batch thebes_sim_store thebes_node PkgConfig::JANSSON thebes_warnings)
+target_link_libraries(cluster_sim PRIVATE thebes_sim_batch thebes_sim_age PkgConfig::JANSSON thebes_warnings)
 
 # What scripts/test runs in the optimised build.
 get_property(tests DIRECTORY PROPERTY TESTS)

@@ -198,6 +198,7 @@ static void bug_plant(struct batch *b, const struct batch_bug *k)
 {
 	b->bug = k->name;
 	b->variant = k->variant;
+	b->age = 0;
 }
 
 /* Returns true if the bug was found. */

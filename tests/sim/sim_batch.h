@@ -46,6 +46,8 @@ struct batch {
 	uint64_t wanted_s; /* --seconds */
 	const char *bug, *resume_path;
 	unsigned variant;
+	unsigned
+		age; /* an enum age_level (sim/age/age.h). A planted bug sets it to 0, so that its seeds keep their histories */
 	int to; /* the parent, in a child */
 };
 /* Sends a count to the parent; called from run. */

@@ -45,7 +45,7 @@ void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payl
 		world_violated(
 			w, "INVENTED: sequence %llu of %s was never published", (unsigned long long)seq, q->name);
 	else
-		queue_note(w, q, seq, (uint32_t)message);
+		queue_note(w, q, age_seq_number(q->base, seq), (uint32_t)message);
 }
 
 /* ---- publishers ---- */
@@ -62,9 +62,9 @@ static void publisher_on_answer(struct peer_call *c, const struct wire_op *op)
 		return;
 	}
 	sim_count(w->sim, memmem(op->payload.p, op->payload.n, "duplicate", 9) ? "duplicate recognised" : "PubAck");
-	m->seq = seq;
+	m->seq = age_seq_number(w->queues[p->stream].base, seq);
 	w->queues[p->stream].acked_count++;
-	queue_note(w, &w->queues[p->stream], seq, (uint32_t)c->m);
+	queue_note(w, &w->queues[p->stream], m->seq, (uint32_t)c->m);
 }
 
 static void publisher_send(struct world *w, struct publisher *p, unsigned number)
@@ -120,6 +120,7 @@ static void worker_on_delivery(struct peer_call *c, const struct wire_op *op)
 	struct queue *q = c->b;
 	uint64_t seq = op && op->reply.n ? ack_subject_seq(op->reply) : 0;
 	if (seq) queue_saw(w, q, seq, op->payload);
+	seq = age_seq_number(q->base, seq);
 	if (seq && seq < SEQS_MAX) {
 		if (q->sequences[seq].is_delivered) sim_count(w->sim, "message delivered again");
 		if (q->sequences[seq].done_ns && c->sent_ns > q->sequences[seq].done_ns)
@@ -175,9 +176,11 @@ void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas)
 {
 	buf_printf(b,
 		"{\"name\":\"%s\",\"subjects\":[\"%s.*\"],\"num_replicas\":%u,\"duplicate_window\":3600000000000,"
-		"\"allow_direct\":true,\"retention\":\"%s\"%s}",
+		"\"allow_direct\":true,\"retention\":\"%s\"%s",
 		q->name, q->name, replicas, q->is_work_queue ? "workqueue" : "limits",
 		q->is_work_queue ? ",\"metadata\":{\"thebes.lineage\":\"on\"}" : "");
+	age_config_print(b, q->base, q->is_compressed);
+	buf_append_byte(b, '}');
 }
 
 /* Limits that applying a record depends on, so that a replica with another configuration gets another state. */

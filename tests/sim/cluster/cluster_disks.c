@@ -65,7 +65,7 @@ static bool lacks_readable_replicas(struct world *w, struct buf *what)
 	if (lacks_equality(w, what)) return true;
 	for (unsigned i = 0; i < w->machine_count; i++) {
 		for (uint64_t seq = 1; seq <= q->acked_count && !what->n;) {
-			struct stream_read read = { .from = seq, .max_msgs = 256, .max_bytes = MIB };
+			struct stream_read read = { .from = q->base + seq, .max_msgs = 256, .max_bytes = MIB };
 			if (!replica_read(&w->machines[i], replica_of(&w->machines[i], q->name), &read))
 				buf_printf(what, "LOST: n%u cannot read sequence %llu", i, (unsigned long long)seq);
 			seq += read.count;

@@ -101,13 +101,14 @@ static bool flows_lack_progress(struct world *w, struct buf *what)
 	return what->n > 0;
 }
 
-/* Returns the input of a stored output. */
+/* Returns the input of a stored output. The inputs of F0 and F1 are counted from the base of Q0. */
 static struct lineage output_lineage(struct world *w, struct machine *m, const char *name, uint64_t seq)
 {
 	struct stream_read read = { .from = seq, .max_msgs = 1, .max_bytes = MIB };
 	struct lineage l = { 0 };
 	if (replica_read(m, replica_of(m, name), &read)) l = lineage_decode(read.msgs[0].lineage);
 	stream_read_release(&read);
+	if (name[0] == 'F') l.seq = age_seq_number(w->queues[0].base, l.seq);
 	if (l.kind != LINEAGE_FLOW || l.seq == 0 || l.seq >= SEQS_MAX)
 		world_violated(w, "FLOW: message %llu of %s is no output", (unsigned long long)seq, name);
 	sim_count(w->sim, "output of a flow");

@@ -18,7 +18,8 @@ static bool is_mirrored(uint64_t seq) { return seq % 3 != 0; }
 uint64_t pump_world_outputs(const struct world *w, bool only_mirrored)
 {
 	uint64_t count = 0;
-	for (uint64_t seq = 1; seq <= w->queues[0].acked_count; seq++)
+	const struct queue *q = &w->queues[0];
+	for (uint64_t seq = q->base + 1; seq <= q->base + q->acked_count; seq++)
 		count += !only_mirrored || is_mirrored(seq) ? outputs_of(seq) : 0;
 	return count;
 }
@@ -153,7 +154,8 @@ static bool pump_lacks_progress(struct world *w, struct buf *what)
 static void pump_audit_replica(struct world *w, struct machine *m, struct stream *s)
 {
 	uint64_t at = 1;
-	for (uint64_t seq = 1; seq <= w->queues[0].acked_count; seq++) {
+	const struct queue *q = &w->queues[0];
+	for (uint64_t seq = q->base + 1; seq <= q->base + q->acked_count; seq++) {
 		for (unsigned k = 0; k < outputs_of(seq) && !w->violation[0]; k++, at++) {
 			struct stream_read read = { .from = at, .max_msgs = 1, .max_bytes = MIB };
 			if (!replica_read(m, s, &read) || le64_get(read.msgs[0].payload.p) != seq)

@@ -29,7 +29,7 @@ static void reader_on_answer(struct peer_call *c, const struct wire_op *op)
 			(unsigned long long)c->m, c->peer->host, (unsigned long long)seq, (unsigned long long)c->n);
 	if (seq) sim_count(w->sim, "read answered");
 	/* A failed expectation may name a message that is not committed yet. */
-	if (c->m != READ_EXPECTATION) q->seen_seq = u64_max(q->seen_seq, seq);
+	if (c->m != READ_EXPECTATION) q->seen_seq = u64_max(q->seen_seq, age_seq_number(q->base, seq));
 }
 
 static void reader_ask(struct world *w, struct peer *p)
@@ -39,12 +39,12 @@ static void reader_ask(struct world *w, struct peer *p)
 		[READ_SEQUENCE] = "$JS.API.STREAM.MSG.GET.Q0",
 		[READ_DIRECT] = "$JS.API.DIRECT.GET.Q0",
 		[READ_EXPECTATION] = "Q0.0" };
-	uint64_t kind = sim_below(w->sim, READ_KIND_END), seq = w->queues[0].seen_seq;
+	uint64_t kind = sim_below(w->sim, READ_KIND_END), seq = w->queues[0].base + w->queues[0].seen_seq;
 	struct buf body = { 0 };
 	if (kind == READ_LAST) buf_append_str(&body, "{\"last_by_subj\":\"Q0.*\"}");
 	if (kind == READ_SEQUENCE || kind == READ_DIRECT) buf_printf(&body, "{\"seq\":%llu}", (unsigned long long)seq);
 	struct slice header = kind == READ_EXPECTATION
-				      ? SLICE("NATS/1.0\r\nNats-Expected-Last-Sequence: 999999\r\n\r\n")
+				      ? SLICE("NATS/1.0\r\nNats-Expected-Last-Sequence: 999999999999999\r\n\r\n")
 				      : SLICE_NULL;
 	struct peer_call *c =
 		peer_call(p, slice_of_str(subjects[kind]), header, buf_slice(&body), SECONDS(8), reader_on_answer, 0);

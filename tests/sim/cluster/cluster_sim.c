@@ -9,6 +9,8 @@
  *   consumers  every message was delivered, none to a pull sent after its confirmed ack, and the work queue is empty
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
  *              and the nodes that the catalogue does not name have deleted theirs
+ *   age        whenever segments change, they still have each message that must be kept; the old streams can be read
+ *              (cluster_age.c). --age 0: a young store, 2: heavy. --shape 1, 2 or 3: one shape of stream (sim/age/age.h)
  *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither, and each
  *              dead letter is copied to another stream once (cluster_dead_letters.c)
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
@@ -86,6 +88,7 @@ void world_step(struct world *w, bool with_load)
 {
 	machines_boot_due(w);
 	sim_run_for(w->sim, STEP_NS);
+	if (w->watches_segments) world_age_step(w);
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load && (!w->tier || w->is_ending)); /* it has a load of its own */
 	if (with_load && w->schemas) schema_world_step(w->schemas);
@@ -213,6 +216,7 @@ static void replicas_compare(struct world *w, const struct queue *q, struct buf 
 		struct stream_state st;
 		if (!s) continue;
 		stream_state(s, &st);
+		st.last_seq = age_seq_number(q->base, st.last_seq);
 		if (st.last_seq != q->acked_count || st.msgs != left)
 			buf_printf(what,
 				"%s: %s on n%u has %llu messages up to sequence %llu, and %llu were acknowledged",
@@ -253,6 +257,7 @@ bool lacks_equality(struct world *w, struct buf *what)
 			buf_printf(what, "DIVERGED: the catalogue on n%u", i);
 	for (unsigned i = 0; i < STREAMS && !what->n; i++) replicas_compare(w, &w->queues[i], what);
 	for (unsigned i = 0; i < SCRATCH_STREAMS && !what->n; i++) scratch_compare(w, i, what);
+	old_streams_compare(w, what);
 	return what->n > 0;
 }
 
@@ -301,7 +306,7 @@ static void audit_replica(struct world *w, struct machine *m, struct queue *q)
 {
 	struct stream *s = replica_of(m, q->name);
 	for (uint64_t seq = 1; s && !q->is_work_queue && seq <= q->acked_count && !w->violation[0];) {
-		struct stream_read read = { .from = seq, .max_msgs = 256, .max_bytes = MIB };
+		struct stream_read read = { .from = q->base + seq, .max_msgs = 256, .max_bytes = MIB };
 		if (!replica_read(m, s, &read)) {
 			world_violated(w, "LOST: n%u cannot read sequence %llu of %s", sim_node_index(m->sim),
 				(unsigned long long)seq, q->name);
@@ -338,6 +343,7 @@ static void audit(struct world *w)
 	if (w->backups) world_await(w, true, backup_world_lacks);
 	if (w->audit) world_await(w, true, audit_world_lacks);
 	world_await(w, true, lacks_equality);
+	if (w->old) old_streams_audit(w);
 	if (w->origins) origin_world_audit(w->origins);
 	if (w->schedules) schedule_world_audit(w->schedules);
 	if (w->batches) batch_world_audit(w->batches);
@@ -350,7 +356,7 @@ static void audit(struct world *w)
 
 /* ---- a seed ---- */
 
-static void queue_create(struct world *w, unsigned index)
+static void queue_create(struct world *w, unsigned index, enum scenario variant)
 {
 	struct queue *q = &w->queues[index];
 	struct buf subject = { 0 }, body = { 0 };
@@ -358,6 +364,10 @@ static void queue_create(struct world *w, unsigned index)
 	(void)snprintf(q->name, sizeof q->name, "Q%u", index);
 	q->replicas = replicas[index];
 	q->is_work_queue = index == 1;
+	/* The models of backups count the sequences of Q0 from 1. */
+	const bool begins_low = index == 0 && (variant == SCENARIO_SCHEMAS || variant == SCENARIO_WRITERS);
+	q->base = begins_low ? 0 : age_draw_base(&w->age);
+	q->is_compressed = !w->age.shape && age_chance(&w->age, 30);
 	buf_printf(&subject, "$JS.API.STREAM.CREATE.%s", q->name);
 	queue_config_print(&body, q, q->replicas);
 	world_request(w, buf_str(&subject), buf_str(&body), "config");
@@ -374,7 +384,7 @@ static void queue_create(struct world *w, unsigned index)
 }
 
 /* In some seeds a node crashes while the cluster is founded. */
-static void birth(struct world *w)
+static void birth(struct world *w, enum scenario variant)
 {
 	for (unsigned i = 0; i < w->machine_count; i++) {
 		w->machines[i] = (struct machine) { .world = w, .sim = sim_node_new(w->sim) };
@@ -387,8 +397,18 @@ static void birth(struct world *w)
 		if (sim_chance(w->sim, PPM / 100) && machine_node(m)) sim_node_crash(m->sim, SIM_POWER);
 	}
 	world_await(w, false, lacks_readiness);
-	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i);
+	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i, variant);
 	w->has_load = true;
+}
+
+/* The old streams would disturb the counts of replicas with zones, and only take time from the other features. */
+static void grow_old(struct world *w, enum scenario scenario)
+{
+	if (!w->age.level) return;
+	w->watches_segments = true;
+	if (scenario <= SCENARIO_DECAY || w->age.shape)
+		old_streams_create(w, scenario == SCENARIO_MAJORITY_LOST ? w->machine_count : 3);
+	world_pause_for_months(w);
 }
 
 static void count_installs(struct world *w)
@@ -456,6 +476,7 @@ static bool violation_counts(const struct world *w)
 		{ "bug_early_acks_unbounded", "EARLY UNBOUNDED: " }, { "bug_early_ack_unasked", "LOST: " },
 		{ "bug_early_ack_of_flows", "FLOW LOST: " }, { "bug_early_acks_unread", "EARLY UNREAD: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
+	if (w->bug && w->age.shape) return slice_has_prefix(slice_of_str(w->violation), SLICE("DISCARDED: "));
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
 			return slice_has_prefix(slice_of_str(w->violation), slice_of_str(proofs[i].violation));
@@ -469,16 +490,27 @@ static bool seed_end(struct batch *b, uint64_t seed, const struct world *w)
 	return violation_counts(w);
 }
 
-static bool seed_run(struct batch *b, uint64_t seed)
+static enum age_shape shape_of(const struct batch *b)
 {
-	/* Every fourth seed has five nodes. */
+	return b->variant >= SCENARIO_DENSE ? (enum age_shape)(SHAPE_DENSE + b->variant - SCENARIO_DENSE) : SHAPE_ANY;
+}
+
+/* Every fourth seed has five nodes. */
+static enum scenario scenario_of(const struct batch *b, uint64_t seed)
+{
 	static const enum scenario scenarios[] = { SCENARIO_DECAY, SCENARIO_OLDER_COPY, SCENARIO_OLDER_SOLE_VOTER,
 		SCENARIO_REMOVED, SCENARIO_LOWERED, SCENARIO_MAJORITY_LOST, SCENARIO_MOVED, SCENARIO_MAJORITY_LOST,
 		SCENARIO_SCATTERED_DAMAGE, SCENARIO_OLDER_COPY, SCENARIO_DISK_HANGS, SCENARIO_LEADER_CUT_OFF };
+	return b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)];
+}
+
+static bool seed_run(struct batch *b, uint64_t seed)
+{
 	struct world *w = NEW(struct world);
 	w->sim = sim_new(seed);
 	w->bug = b->bug;
 	w->is_traced = b->is_traced;
+	age_init(&w->age, w->sim, (enum age_level)b->age, shape_of(b));
 	if (b->variant == SCENARIO_REGIONS || b->variant == SCENARIO_REGION_RESTORES) {
 		(b->variant == SCENARIO_REGIONS ? regions_switch : regions_only_restore)(w);
 		return seed_end(b, seed, w);
@@ -490,12 +522,14 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_tasks = b->variant == SCENARIO_PUMP || b->variant == SCENARIO_RESTORES;
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
-	birth(w);
+	birth(w, (enum scenario)b->variant);
 	if (b->variant == SCENARIO_RESTORES || b->variant == SCENARIO_ABSENCES) {
 		(b->variant == SCENARIO_RESTORES ? restores_run : absences_run)(w);
 		return seed_end(b, seed, w);
 	}
-	if ((seed % 4 == 2 && !has_tier && b->variant != SCENARIO_EARLY) || b->variant == SCENARIO_DEAD_LETTERS)
+	grow_old(w, scenario_of(b, seed));
+	if ((seed % 4 == 2 && !has_tier && !w->age.shape && b->variant != SCENARIO_EARLY) ||
+		b->variant == SCENARIO_DEAD_LETTERS)
 		w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
 	if (b->variant == SCENARIO_SCHEMAS)
@@ -510,8 +544,10 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		early_world_run(w);
 	else if (w->has_mqtt)
 		w->devices = device_world_new(w);
+	else if (w->age.shape)
+		world_run(w, FAULTS_NS / 3, true);
 	else
-		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
+		scenario_run(w, scenario_of(b, seed));
 	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);
 	w->has_windows = w->pump && (!w->bug || strstr(w->bug, "bug_window_"));
 	if (w->has_windows) window_world_create(w);
@@ -521,6 +557,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		world_run(w, b->variant == SCENARIO_TIER_BRIEF ? FAULTS_NS / 3 : FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
+	w->watches_segments = false;
 	if (w->tier && !w->violation[0]) tier_world_fork(w);
 	if (w->pump && !w->bug && !w->violation[0]) restores_run(w);
 	return seed_end(b, seed, w);
@@ -554,6 +591,16 @@ static const struct batch_floor floors[] = {
 	{ "page read", 20 },
 	{ "link bridged", 0.2 },
 	{ "slow link", 0.2 },
+	{ "segment sealed", 100 },
+	{ "segment rewritten", 20 },
+	{ "segment dropped", 50 },
+	{ "segment with more sequences than bytes", 10 },
+	{ "age: stream above 2^32", 0.5 },
+	{ "age: pause of months", 0.3 },
+	{ "age: survivor of 100,000", 5 },
+	{ "age: dead letter", 2 },
+	{ "age: delayed message", 2 },
+	{ "age: message read back", 50 },
 };
 
 static const struct batch_bug bugs[] = {
@@ -568,6 +615,11 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s27_live_dropped", 3, SCENARIO_DECAY },
 	{ "bug_s27_dead_doubted", 3, SCENARIO_DECAY },
 	{ "bug_s27_finding_forgotten", 3, SCENARIO_DECAY },
+	{ "bug_s29_estimate_drops", 2, SCENARIO_DENSE },
+	{ "bug_s29_estimate_drops", 2, SCENARIO_KEYS },
+	{ "bug_s29_delayed_discarded", 2, SCENARIO_JOBS },
+	{ "bug_s29_rewrite_keeps_only_live", 2, SCENARIO_JOBS },
+	{ "bug_dead_letter_compacted", 2, SCENARIO_JOBS },
 	{ "bug_s30_erasures_missed", 2, SCENARIO_ABSENCES },
 	{ "bug_s30_any_history_kept", 3, SCENARIO_ABSENCES },
 	{ "bug_rebuild_without_leader", 3, SCENARIO_REBUILD },
@@ -720,13 +772,27 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	return true;
 }
 
+static bool option_take(struct batch *b, const char *name, uint64_t value)
+{
+	if (strcmp(name, "--age") == 0 && value <= AGE_HEAVY) {
+		b->age = (unsigned)value;
+	} else if (strcmp(name, "--shape") == 0 && value >= SHAPE_DENSE && value <= SHAPE_JOBS) {
+		b->variant = SCENARIO_DENSE + (unsigned)value - SHAPE_DENSE;
+	} else {
+		return option_variant(b, name, value);
+	}
+	b->floor_count = 0;
+	return true;
+}
+
 int main(int argc, char **argv)
 {
 	struct batch b = { .floors = floors,
 		.floor_count = COUNT_OF(floors),
 		.bugs = bugs,
 		.bug_count = COUNT_OF(bugs),
-		.option = option_variant,
+		.age = AGE_USUAL,
+		.option = option_take,
 		.run = seed_run };
 	return sim_batch_main(&b, argc, argv);
 }

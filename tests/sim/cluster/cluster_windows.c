@@ -41,7 +41,7 @@ static void audit_each(struct window_audit *a, const char *stream,
 	struct machine *m = stream_leader_machine(a->world, stream);
 	struct stream_state state = { 0 };
 	if (m) stream_state(replica_of(m, stream), &state);
-	for (uint64_t seq = 1; seq <= state.last_seq;) {
+	for (uint64_t seq = u64_max(state.first_seq, 1); seq <= state.last_seq;) {
 		struct stream_read read = { .from = seq, .max_msgs = 256, .max_bytes = MIB };
 		if (!replica_read(m, replica_of(m, stream), &read)) break;
 		for (uint32_t i = 0; i < read.count; i++) each(a, replica_of(m, stream), &read.msgs[i]);

@@ -4,10 +4,12 @@
  *   cluster_sim.c      a seed: birth, load under faults, healing, audit     cluster_nodes.c   starts nodes; faults
  *   cluster_clients.c  publishers, workers, an administrator; what they were promised
  *   cluster_reads.c    a reader at each node                                cluster_disks.c   disks that hang or decay
+ *   cluster_age.c      small segments, old streams, pauses of months
  *   cluster_scenarios.c  sequences of faults and commands that random seeds do not reach */
 #ifndef THEBES_TESTS_SIM_CLUSTER_WORLD_H
 #define THEBES_TESTS_SIM_CLUSTER_WORLD_H
 
+#include "sim/age/age_streams.h"
 #include "sim/node/node_peer.h"
 #include "thebes/node.h"
 
@@ -47,16 +49,18 @@ struct sequence {
 	uint64_t done_ns;  /* when the worker's ack was confirmed; 0: not yet */
 };
 
-/* A stream, and the worker that pulls from its durable consumer. */
+/* A stream, and the worker that pulls from its durable consumer. Its sequences are counted from `base` here. */
 struct queue {
 	char name[8];
 	unsigned replicas; /* at first */
-	bool is_work_queue;
+	bool is_work_queue, is_compressed;
+	uint64_t base; /* the sequence before its first one */
 	struct sequence sequences[SEQS_MAX];
 	uint64_t acked_count;
 	uint64_t seen_seq; /* the highest sequence that any client was told about */
 	struct peer worker;
 	bool is_pulling;
+	struct kept_watch watches[MACHINES_MAX];
 };
 
 struct world {
@@ -92,6 +96,11 @@ struct world {
 	struct tier_world *tier;          /* owned; NULL in seeds without a tier */
 	struct device_world *devices;     /* owned; NULL in seeds without MQTT */
 	struct early_world *early;        /* owned; NULL in seeds without early acknowledgements */
+	struct age age;
+	bool watches_segments;   /* the oracle runs: the queues exist, and nothing loses messages on purpose */
+	struct age_streams *old; /* owned; NULL in seeds without old streams */
+	struct peer old_peer;
+	bool reads_old;
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
 	struct sim_client *page_readers[MACHINES_MAX]; /* owned; NULL between two requests */
@@ -144,12 +153,23 @@ enum scenario {
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
 	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
+	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
+	SCENARIO_KEYS,
+	SCENARIO_JOBS,
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
 struct machine *machine_after(struct world *w, const struct machine *m);
 struct machine *queue_leader(struct world *w, const struct queue *q); /* NULL: none */
 void queue_set_replicas(struct world *w, const struct queue *q, unsigned replicas);
+
+/* ---- cluster_age.c ---- */
+
+void world_age_step(struct world *w);
+void world_pause_for_months(struct world *w); /* in half of the seeds; needs a cluster that is ready */
+void old_streams_create(struct world *w, unsigned replicas);
+void old_streams_compare(const struct world *w, struct buf *what); /* appends nothing if their replicas are equal */
+void old_streams_audit(struct world *w);
 
 /* ---- cluster_reads.c ---- */
 
@@ -225,7 +245,7 @@ void admin_ask(struct world *w, const char *subject, const char *body);
 uint64_t ack_subject_seq(struct slice reply);
 void admin_meddle(struct world *w); /* moves a leader or a replica, updates a stream, makes or deletes another one */
 void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
-/* Checks a stored message against everything that the clients have seen, and records it. */
+/* Checks a stored message against everything that the clients have seen, and records it. `seq` is the stream's own. */
 void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);
 
 /* ---- cluster_pump.c ---- */

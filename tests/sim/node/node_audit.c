@@ -21,6 +21,7 @@ void care_deinit(struct stream_care *c)
 	mem_free(c->shown);
 	mem_free(c->lost);
 	mem_free(c->entry_of);
+	kept_watch_deinit(&c->watch);
 }
 bool care_is_usable(const struct stream_care *c) { return c->care == CARE_OPEN; }
 
@@ -123,7 +124,7 @@ static void append_start(struct buf *b, unsigned stream, const struct model_stre
 	/* This consumer requires a filter. */
 	if (k->start == MODEL_START_LAST_PER_SUBJECT && (k->filter < 0 || k->has_where))
 		buf_printf(b, ",\"filter_subject\":\"s%u.>\"", stream);
-	if (k->start == MODEL_START_SEQ) buf_printf(b, ",\"opt_start_seq\":%llu", (unsigned long long)k->start_seq);
+	if (k->start == MODEL_START_SEQ) buf_printf(b, ",\"opt_start_seq\":%llu", model_seq_out(s, k->start_seq));
 	if (k->start != MODEL_START_TIME) return;
 	buf_append_str(b, ",\"opt_start_time\":\"");
 	time_print(b, s->slots[k->start_seq].pub->time_ns);
@@ -145,7 +146,7 @@ static void make(struct stream_care *c)
 		if (s->dedups_content)
 			buf_printf(&b, ",\"metadata\":{\"thebes.dedup_content\":\"%lluns\"}",
 				(unsigned long long)s->window_ns);
-		if (c->index % 2) buf_append_str(&b, ",\"compression\":\"s2\"");
+		age_config_print(&b, s->base, c->index % 2);
 		if (s->kind == MODEL_TTL) buf_append_str(&b, ",\"allow_msg_ttl\":true");
 		if (s->kind == MODEL_SUBJECT_NEW)
 			buf_append_str(&b, ",\"discard\":\"new\",\"discard_new_per_subject\":true");
@@ -267,7 +268,7 @@ static void purge(struct stream_care *c)
 		keep = world_between(w, 1, 20);
 	buf_append_byte(&b, '{');
 	if (subject >= 0) buf_printf(&b, "\"filter\":\"s%u.%c\",", c->index, 'a' + subject);
-	buf_printf(&b, "\"seq\":%llu,\"keep\":%llu}", (unsigned long long)seq, (unsigned long long)keep);
+	buf_printf(&b, "\"seq\":%llu,\"keep\":%llu}", model_seq_out(s, seq), (unsigned long long)keep);
 	(void)model_purge(s, subject, seq, keep, MODEL_PERHAPS, world_now(w));
 	world_trace(w, "purge of %s: %.*s", s->name, SLICE_FMT(buf_slice(&b)));
 	ask(c, "STREAM.PURGE", "", buf_slice(&b), operated)->m = PURGE;
@@ -282,7 +283,7 @@ static bool delete_one(struct stream_care *c)
 	if (seq == 0 || model_presence(s, seq) != MODEL_LIVE || s->kind == MODEL_WORKQUEUE || s->kind == MODEL_INTEREST)
 		return false;
 	(void)model_delete(s, seq, MODEL_PERHAPS, world_now(c->w));
-	buf_printf(&b, "{\"seq\":%llu}", (unsigned long long)seq);
+	buf_printf(&b, "{\"seq\":%llu}", model_seq_out(s, seq));
 	world_trace(c->w, "delete %s %llu", s->name, (unsigned long long)seq);
 	ask(c, "STREAM.MSG.DELETE", "", buf_slice(&b), operated)->m = DELETE_MSG;
 	buf_deinit(&b);
@@ -416,7 +417,7 @@ static void consumer_asked(struct peer_call *call, const struct wire_op *op)
 		doubt_end(c);
 		return;
 	}
-	struct model_consumer_info i;
+	struct model_consumer_info i = { 0 };
 	struct slice delivered = op->payload, floor = op->payload;
 	const uint8_t *at = memmem(op->payload.p, op->payload.n, "\"delivered\"", 11),
 		      *at_floor = memmem(op->payload.p, op->payload.n, "\"ack_floor\"", 11);
@@ -432,6 +433,8 @@ static void consumer_asked(struct peer_call *call, const struct wire_op *op)
 		    json_number(op->payload, "num_ack_pending", &i.ack_pending) &&
 		    json_number(op->payload, "num_pending", &i.pending);
 	if (!good) model_violated(&c->w->model, "CONSUMER.INFO can not be read: %.*s", SLICE_FMT(op->payload));
+	i.delivered_sseq = model_seq_in(s, i.delivered_sseq);
+	i.floor_sseq = model_seq_in(s, i.floor_sseq);
 	model_consumer_audit(&c->w->model, c->index, (unsigned)call->m, &i);
 	sim_count(c->w->s, "consumer audited");
 	if (s->consumer[call->m].has_where) sim_count(c->w->s, "consumer with an expression audited");
@@ -511,7 +514,7 @@ static void ask_messages(struct stream_care *c)
 	char body[48];
 	for (; c->at <= c->until && c->asked < AUDIT_WINDOW; c->at++) {
 		if (!wants_message(c, c->at)) continue;
-		int n = snprintf(body, sizeof body, "{\"seq\":%llu}", (unsigned long long)c->at);
+		int n = snprintf(body, sizeof body, "{\"seq\":%llu}", model_seq_out(stream_of(c), c->at));
 		ask(c, "STREAM.MSG.GET", "", slice_of(body, (size_t)n), message_got)->m = c->at;
 		c->asked++;
 	}
@@ -585,15 +588,18 @@ static void info_got(struct peer_call *call, const struct wire_op *op)
 		return;
 	}
 	*i = (struct model_info) { 0 };
-	bool good = code == 0 && json_number(op->payload, "messages", &i->messages) &&
-		    json_number(op->payload, "bytes", &i->bytes) &&
-		    json_number(op->payload, "first_seq", &i->first_seq) &&
-		    json_number(op->payload, "last_seq", &i->last_seq);
+	/* The configuration has a first_seq too. */
+	const uint8_t *at = code ? NULL : memmem(op->payload.p, op->payload.n, "\"state\":", 8);
+	const struct slice state = at ? slice_from(op->payload, (size_t)(at - op->payload.p)) : SLICE_NULL;
+	bool good = json_number(state, "messages", &i->messages) && json_number(state, "bytes", &i->bytes) &&
+		    json_number(state, "first_seq", &i->first_seq) && json_number(state, "last_seq", &i->last_seq);
 	(void)!json_number(op->payload, "num_deleted", &i->deleted);
 	if (!good) {
 		model_violated(&c->w->model, "STREAM.INFO of %s: %.*s", stream_of(c)->name, SLICE_FMT(op->payload));
 		return;
 	}
+	i->last_seq = model_seq_in(stream_of(c), i->last_seq);
+	i->first_seq = i->last_seq ? model_seq_in(stream_of(c), i->first_seq) : 0;
 	world_trace(c->w, "audit of %s kind %d limit %llu: messages %llu first %llu last %llu deleted %llu",
 		stream_of(c)->name, stream_of(c)->kind, (unsigned long long)stream_of(c)->limit,
 		(unsigned long long)i->messages, (unsigned long long)i->first_seq, (unsigned long long)i->last_seq,

@@ -171,10 +171,12 @@ bool faults_flip(struct world *w, char *where, size_t room)
 	uint64_t files = 0, at;
 	uint8_t around[512];
 	size_t got = 0;
-	sim_disk_each(w->n, ".", count_file, &files);
+	/* Small segments outnumber the other files. */
+	const char *dir = age_chance(&w->age, 30) ? "data/jetstream/journal" : ".";
+	sim_disk_each(w->n, dir, count_file, &files);
 	if (files == 0) return false;
 	struct victim v = { .left = sim_below(w->s, files) };
-	sim_disk_each(w->n, ".", choose_file, &v);
+	sim_disk_each(w->n, dir, choose_file, &v);
 	for (unsigned tries = 0; tries < 20; tries++) {
 		at = sim_below(w->s, v.bytes);
 		bool is_used = false;
@@ -227,7 +229,7 @@ static bool note_entry(struct hit *h, size_t at)
 		if (batch_open(body, &batch, &records) != OK) return false;
 		while (record_next(&records, &r) == OK)
 			if (r.seq && r.payload.p <= h->file.p + at && h->file.p + at < r.payload.p + r.payload.n)
-				note_lost(h->c, r.seq);
+				note_lost(h->c, model_seq_in(&h->w->model.stream[h->c->index], r.seq));
 		return true;
 	}
 	return false;
@@ -289,8 +291,11 @@ static void note_entries(struct world *w, const struct entry_head *h, struct sli
 	for (unsigned i = 0; i < w->model.stream_count; i++)
 		if (w->care[i].group == h->group) c = &w->care[i];
 	if (!c || batch_open(body, &batch, &records) != OK) return;
-	while (record_next(&records, &r) == OK)
-		if (r.seq && r.subject.n && r.seq <= w->model.stream[c->index].last) note_entry_of(c, r.seq, h->index);
+	const struct model_stream *s = &w->model.stream[c->index];
+	while (record_next(&records, &r) == OK) {
+		const uint64_t seq = model_seq_in(s, r.seq);
+		if (seq && r.subject.n && seq <= s->last) note_entry_of(c, seq, h->index);
+	}
 }
 
 static void note_file(void *arg, const char *path, uint64_t bytes)

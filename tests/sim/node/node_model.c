@@ -555,6 +555,24 @@ static void replay_one(struct model *b, struct model_stream *s, uint64_t seq)
 		drop_oldest(s, seq, (int)p->subject);
 }
 
+/* Counts the later messages from the newest one down. One without a PubAck may have any subject and size. The log may have
+ * the removal that makes room for a message before that message, so the count begins one behind its end. */
+void model_each_kept(
+	const struct model *b, unsigned stream, uint64_t last_seq, void (*each)(void *arg, uint64_t seq), void *arg)
+{
+	const struct model_stream *s = &b->stream[stream];
+	uint64_t msgs = 0, bytes = 0, of_subject[MODEL_SUBJECTS] = { 0 };
+	for (uint64_t seq = model_seq_in(s, last_seq) + 1; seq > 0; seq--) {
+		const struct model_pub *p = seq <= s->last && seq < s->cap ? s->slots[seq].pub : NULL;
+		msgs++;
+		if (s->kind == MODEL_MAX_BYTES) bytes += p ? weight(s, stream, p) : MODEL_PAYLOAD_BYTES_MAX + KIB;
+		for (unsigned i = 0; i < MODEL_SUBJECTS; i++) of_subject[i] += !p || p->subject == i;
+		if ((s->kind == MODEL_MAX_MSGS && msgs > s->limit) || bytes > s->limit) return;
+		if (!p || (s->kind == MODEL_PER_SUBJECT && of_subject[p->subject] > s->limit)) continue;
+		if (model_presence(s, seq) == MODEL_LIVE) each(arg, s->base + seq);
+	}
+}
+
 void model_replay(struct model *b, unsigned stream)
 {
 	struct model_stream *s = &b->stream[stream];

@@ -6,13 +6,15 @@
  *   history of clients ──> model_pub_… , model_purge, model_delivery ──┐
  *   replies of the server ──> model_seen, model_audit ─────────────────┴──> model.violation: one sentence, or nothing
  *
+ * Its sequences are counted from 1, behind the `base` of their stream.
+ *
  * A pure function of its input: no io, no server, no random numbers. */
 #ifndef THEBES_TESTS_SIM_NODE_MODEL_H
 #define THEBES_TESTS_SIM_NODE_MODEL_H
 
 #include "thebes/base.h"
 
-enum { MODEL_STREAMS_MAX = 6, MODEL_CONSUMERS_MAX = 2, MODEL_SUBJECTS = 5 };
+enum { MODEL_STREAMS_MAX = 6, MODEL_CONSUMERS_MAX = 2, MODEL_SUBJECTS = 5, MODEL_PAYLOAD_BYTES_MAX = 12000 };
 
 /* ---- publishes ---- */
 
@@ -116,6 +118,7 @@ struct model_consumer {
 struct model_stream {
 	char name[16];
 	enum model_kind kind;
+	uint64_t base;            /* the sequence before its first one */
 	uint64_t limit;           /* messages, messages per subject, or bytes */
 	uint64_t window_ns;       /* of duplicates */
 	bool dedups_content;      /* within the same window */
@@ -129,6 +132,13 @@ struct model_stream {
 	struct model_consumer consumer[MODEL_CONSUMERS_MAX];
 	unsigned consumer_count;
 };
+
+/* Convert between the model's sequences and the server's. 0 means none on both sides. */
+static inline uint64_t model_seq_in(const struct model_stream *s, uint64_t seq) { return seq - u64_min(seq, s->base); }
+static inline unsigned long long model_seq_out(const struct model_stream *s, uint64_t seq)
+{
+	return seq ? s->base + seq : 0;
+}
 
 struct model {
 	struct model_stream stream[MODEL_STREAMS_MAX];
@@ -176,6 +186,11 @@ bool model_consumer_matches(const struct model_consumer *k, const struct model_p
 void model_consumer_anew(struct model *b, unsigned stream, unsigned consumer);
 /* Returns the required presence of a message. Limits count only after model_replay. */
 enum model_presence model_presence(const struct model_stream *s, uint64_t seq);
+
+/* Calls `each` for the acknowledged messages that nothing can have removed from a stream whose last sequence is
+ * `last_seq`, whatever the outcome of other requests is. Both sequences are the server's. */
+void model_each_kept(
+	const struct model *b, unsigned stream, uint64_t last_seq, void (*each)(void *arg, uint64_t seq), void *arg);
 
 /* Applies the limits up to the last known sequence. The outcome of every publish must be known. */
 void model_replay(struct model *b, unsigned stream);

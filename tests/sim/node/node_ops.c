@@ -65,7 +65,7 @@ static void publish_answered(struct peer_call *c, const struct wire_op *op)
 		bool duplicate = memmem(op->payload.p, op->payload.n, "\"duplicate\"", 11) != NULL;
 		sim_count(w->s, duplicate ? "publish duplicate" : "publish acked");
 		if (duplicate && !p->id) sim_count(w->s, "publish duplicate by payload");
-		model_pub_acked(&w->model, p, seq, duplicate, now);
+		model_pub_acked(&w->model, p, model_seq_in(&w->model.stream[p->stream], seq), duplicate, now);
 	}
 	world_trace(w, "publish %llu id %llu on %s: %s %llu", (unsigned long long)p->number, (unsigned long long)p->id,
 		w->model.stream[p->stream].name,
@@ -128,7 +128,7 @@ static void pick_expectation(struct world *w, const struct model_stream *s, stru
 	p->expected = 0;
 }
 
-static void publish_header(const struct model_pub *p, struct buf *b)
+static void publish_header(const struct model_stream *s, const struct model_pub *p, struct buf *b)
 {
 	if (!p->id && !p->expects_seq && !p->expects_subject_seq && !p->expects_id && !p->is_misdirected && !p->expires)
 		return;
@@ -137,9 +137,10 @@ static void publish_header(const struct model_pub *p, struct buf *b)
 	if (p->id) buf_printf(b, "Nats-Msg-Id: id-%llu\r\n", (unsigned long long)p->id);
 	if (p->is_misdirected) buf_append_str(b, "Nats-Expected-Stream: ELSEWHERE\r\n");
 	if (p->expects_id) buf_printf(b, "Nats-Expected-Last-Msg-Id: id-%llu\r\n", (unsigned long long)p->expected);
-	if (p->expects_seq) buf_printf(b, "Nats-Expected-Last-Sequence: %llu\r\n", (unsigned long long)p->expected);
+	if (p->expects_seq)
+		buf_printf(b, "Nats-Expected-Last-Sequence: %llu\r\n", (unsigned long long)s->base + p->expected);
 	if (p->expects_subject_seq)
-		buf_printf(b, "Nats-Expected-Last-Subject-Sequence: %llu\r\n", (unsigned long long)p->expected);
+		buf_printf(b, "Nats-Expected-Last-Subject-Sequence: %llu\r\n", model_seq_out(s, p->expected));
 	buf_append_str(b, "\r\n");
 }
 
@@ -149,13 +150,13 @@ static void publish(struct world *w, struct peer *p, struct stream_care *c, size
 	struct buf subject = { 0 }, header = { 0 }, payload = { 0 };
 	struct model_pub *pub =
 		model_pub_new(&w->model, c->index, (unsigned)sim_below(w->s, MODEL_SUBJECTS), world_now(w));
-	pub->payload_bytes = (uint32_t)world_between(w, 12, world_chance(w, 80) ? 200 : 12000);
+	pub->payload_bytes = (uint32_t)world_between(w, 12, world_chance(w, 80) ? 200 : MODEL_PAYLOAD_BYTES_MAX);
 	if (s->dedups_content) pick_payload(w, c, pub);
 	pick_id(w, c, pub);
 	pub->expires = s->kind == MODEL_TTL && world_chance(w, 50);
 	pick_expectation(w, s, pub);
 	model_subject(s, c->index, pub->subject, &subject);
-	publish_header(pub, &header);
+	publish_header(s, pub, &header);
 	pub->header_bytes = (uint32_t)header.n;
 	model_payload(pub, &payload);
 	struct peer_call *call = peer_call(
@@ -362,7 +363,7 @@ static void delivered(struct peer_call *c, const struct wire_op *op)
 		model_violated(&w->model, "DELIVERY without an ack subject: %.*s", SLICE_FMT(op->reply));
 		return;
 	}
-	seq = v[1];
+	seq = model_seq_in(s, v[1]);
 	struct model_pub *pub =
 		k->headers_only ? seen_by_headers(w, s, seq, op)
 				: model_seen(&w->model, care->index, seq, op->subject, op->payload, (int64_t)v[3]);

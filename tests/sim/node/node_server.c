@@ -209,6 +209,7 @@ static enum err server_start(void *arg, struct sim_node *n, struct io *io, void 
 		server_free(v);
 		return e;
 	}
+	age_apply(&w->age, &v->node);
 	*software = v;
 	return OK;
 }

@@ -7,7 +7,10 @@
  * stopped and started, killed and started, and must have the same state each time, by hash. In some seeds bits are
  * flipped at the end: messages that are still served must be correct, and missing ones must be reported.
  *
- *   node_sim [--seeds N] [--seed S] …: sim_batch.h */
+ * The store is old (sim/age/age.h): whenever its segments change, they must still have each message that a model keeps.
+ *
+ *   node_sim [--seeds N] [--seed S] …: sim_batch.h
+ *            [--age 0|1|2] [--shape 1|2|3]: sim/age/age.h */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -68,7 +71,12 @@ static void mind_server(struct world *w)
 static void world_tick(void *arg)
 {
 	struct world *w = arg;
+	if (world_now(w) < w->ticks_from_ns) {
+		sim_after(w->s, w->ticks_from_ns - world_now(w), world_tick, w);
+		return;
+	}
 	mind_server(w);
+	old_step(w);
 	server_compare(w);
 	faults_step(w);
 	for (unsigned i = 0; i < WORLD_PEERS; i++) peer_step(w, &w->peer[i]);
@@ -81,7 +89,18 @@ bool world_is_violated(void *arg) { return ((struct world *)arg)->model.violatio
 /* ---- creating streams ---- */
 
 /* batch_bug.variant */
-enum variant { VARIANT_USUAL, VARIANT_GIVING_UP /* interest streams, whose first consumer has a delivery limit */ };
+enum variant {
+	VARIANT_USUAL,
+	VARIANT_GIVING_UP, /* interest streams, whose first consumer has a delivery limit */
+	VARIANT_DENSE,     /* this and the next two: one age_shape */
+	VARIANT_KEYS,
+	VARIANT_JOBS,
+};
+
+static enum age_shape shape_of(unsigned variant)
+{
+	return variant >= VARIANT_DENSE ? (enum age_shape)(SHAPE_DENSE + variant - VARIANT_DENSE) : SHAPE_ANY;
+}
 
 static void draw_consumers(struct world *w, struct model_stream *s, enum variant variant)
 {
@@ -122,6 +141,7 @@ static void draw_streams(struct world *w, enum variant variant)
 		s->window_ns = MILLIS(world_chance(w, 50) ? world_between(w, 300, 3000) : 120000);
 		/* interest retention acknowledges messages that it neither stores nor remembers */
 		s->dedups_content = s->kind != MODEL_INTEREST && world_chance(w, 50);
+		s->base = age_draw_base(&w->age);
 		draw_consumers(w, s, variant);
 		care_init(w, i);
 	}
@@ -131,6 +151,7 @@ static void world_open(struct world *w, const struct batch *st, uint64_t seed)
 {
 	*w = (struct world) { .s = sim_new(seed), .bug = st->bug, .is_traced = st->is_traced };
 	static const uint64_t slots[] = { 256 * KIB, 320 * KIB, 384 * KIB };
+	age_init(&w->age, w->s, (enum age_level)st->age, shape_of(st->variant));
 	w->n = sim_node_new(w->s);
 	w->slot_bytes = slots[sim_below(w->s, COUNT_OF(slots))];
 	w->slot_count = (unsigned)world_between(w, 4, 6);
@@ -142,12 +163,14 @@ static void world_open(struct world *w, const struct batch *st, uint64_t seed)
 	sim_net(w->s)->spike_max_ns = MILLIS(20);
 	draw_streams(w, (enum variant)st->variant);
 	for (unsigned i = 0; i < WORLD_PEERS; i++) peer_init(&w->peer[i], w->s, i, sim_node_host(w->n));
+	old_open(w);
 	sim_after(w->s, 0, world_tick, w);
 }
 
 static void world_close(struct world *w)
 {
 	for (unsigned i = 0; i < WORLD_PEERS; i++) peer_close(&w->peer[i]);
+	old_close(w);
 	sim_free(w->s);
 	for (unsigned i = 0; i < w->model.stream_count; i++) care_deinit(&w->care[i]);
 	model_deinit(&w->model);
@@ -446,15 +469,23 @@ static bool seed_run(struct batch *st, uint64_t seed)
 {
 	struct world *w = NEW(struct world);
 	world_open(w, st, seed);
-	world_run_for(w, MILLIS(world_between(w, 1500, 4500)));
+	const uint64_t load_ns = MILLIS(world_between(w, 1500, 4500));
+	const uint64_t before_pause_ns = w->age.level ? age_between(&w->age, 0, load_ns) : load_ns;
+	world_run_for(w, before_pause_ns);
+	world_pause_for_months(w);
+	if (before_pause_ns < load_ns) world_run_for(w, load_ns - before_pause_ns);
 	faults_end(w);
 	w->is_silent = true;
 	world_wait_for(w, are_open, SECONDS(60), "serving after the faults");
 	audit_all(w, AUDIT_WHOLE, "the audit after the faults");
+	old_reach(w, AGE_REST);
 	consumers_anew(w);
 	drain(w);
 	erases(w);
 	restarts(w);
+	old_reach(w, AGE_READ);
+	old_reach(w, AGE_DELETE);
+	old_close(w);
 	rot(w);
 	bool bad = world_is_violated(w);
 	if (bad || !st->is_quiet)
@@ -463,6 +494,7 @@ static bool seed_run(struct batch *st, uint64_t seed)
 			seed, w->model.stream_count, w->model.pub_count, w->boots, w->deaths,
 			(double)world_now(w) / 1e9, (unsigned long long)sim_events(w->s),
 			bad ? w->model.violation : "ok");
+	if (w->bug && w->age.shape) bad = slice_has_prefix(slice_of_str(w->model.violation), SLICE("DISCARDED: "));
 	sim_counts(w->s, count, st);
 	world_close(w);
 	mem_free(w);
@@ -521,6 +553,16 @@ static const struct batch_floor floors[] = {
 	{ "hash compared", 4 },
 	{ "hash compared after a death", 2 },
 	{ "clean stop", 0.9 },
+	{ "segment sealed", 30 },
+	{ "segment rewritten", 5 },
+	{ "segment dropped", 15 },
+	{ "segment with more sequences than bytes", 2 },
+	{ "age: stream above 2^32", 0.5 },
+	{ "age: pause of months", 0.3 },
+	{ "age: survivor of 100,000", 5 },
+	{ "age: dead letter", 2 },
+	{ "age: delayed message", 2 },
+	{ "age: message read back", 50 },
 };
 
 /* ---- planted bugs of all modules between the parser and the disk ---- */
@@ -565,6 +607,11 @@ static const struct batch_bug bugs[] = {
 	{ "bug_doubt_hidden", 200, 0 },
 	{ "bug_s24_gap_is_end", 200, 0 },
 	{ "bug_s24_seqs_again", 200, 0 },
+	{ "bug_s29_estimate_drops", 5, VARIANT_DENSE },
+	{ "bug_s29_estimate_drops", 5, VARIANT_KEYS },
+	{ "bug_s29_delayed_discarded", 5, VARIANT_JOBS },
+	{ "bug_s29_rewrite_keeps_only_live", 5, VARIANT_JOBS },
+	{ "bug_dead_letter_compacted", 5, VARIANT_JOBS },
 	/* of lower modules, end to end */
 	{ "bug_s15_slots_kept", 80, 0 },
 	{ "bug_s15_copied_whole", 80, 0 },
@@ -576,12 +623,26 @@ static const struct batch_bug bugs[] = {
 
 /* ---- main ---- */
 
+static bool option_take(struct batch *b, const char *name, uint64_t value)
+{
+	if (strcmp(name, "--age") == 0 && value <= AGE_HEAVY)
+		b->age = (unsigned)value;
+	else if (strcmp(name, "--shape") == 0 && value >= SHAPE_DENSE && value <= SHAPE_JOBS)
+		b->variant = VARIANT_DENSE + (unsigned)value - SHAPE_DENSE;
+	else
+		return false;
+	b->floor_count = 0;
+	return true;
+}
+
 int main(int argc, char **argv)
 {
 	struct batch b = { .floors = floors,
 		.floor_count = COUNT_OF(floors),
 		.bugs = bugs,
 		.bug_count = COUNT_OF(bugs),
+		.age = AGE_USUAL,
+		.option = option_take,
 		.run = seed_run };
 	return sim_batch_main(&b, argc, argv);
 }

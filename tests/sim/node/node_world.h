@@ -6,11 +6,13 @@
  *   node_ops.c     random operations of clients
  *   node_audit.c   for each stream: creation, exclusive operations (purge, delete), audits against the model
  *   node_faults.c  faults of the machine
+ *   node_age.c     small segments, old streams, pauses of months
  *   node_recover.c an operator accepts the loss after damage
  *   node_sim.c     seeds, phases, minimum counts */
 #ifndef THEBES_TESTS_SIM_NODE_WORLD_H
 #define THEBES_TESTS_SIM_NODE_WORLD_H
 
+#include "sim/age/age_streams.h"
 #include "sim/node/node_model.h"
 #include "sim/node/node_peer.h"
 #include "thebes/node.h"
@@ -76,6 +78,7 @@ struct stream_care {
 	/* consuming all messages at the end */
 	bool is_draining, is_drained[MODEL_CONSUMERS_MAX];
 	uint64_t drain_from_ns;
+	struct kept_watch watch;
 };
 
 struct world {
@@ -122,6 +125,13 @@ struct world {
 		unsigned stream, consumer, generation;
 		uint64_t seq;
 	} late[16];
+	/* age */
+	struct age age;
+	struct age_streams
+		*old; /* owned; NULL in a young store, and once damage begins. The oracle runs while it exists */
+	struct peer old_peer;
+	enum age_goal old_goal;
+	uint64_t ticks_from_ns; /* the end of a pause */
 };
 
 static inline uint64_t world_now(const struct world *w) { return sim_now_ns(w->s); }
@@ -175,6 +185,14 @@ must_check bool faults_hit_catalogue(struct world *w, char *where, size_t room);
  * entries. Returns false if this is impossible now, so that some damage could not be predicted. */
 must_check bool faults_note_groups(struct world *w);
 void faults_note_entries(struct world *w);
+
+/* ---- node_age.c ---- */
+
+void old_open(struct world *w);
+void old_step(struct world *w);
+void old_reach(struct world *w, enum age_goal goal); /* runs the world until the old streams are there */
+void old_close(struct world *w);
+void world_pause_for_months(struct world *w); /* in half of the seeds */
 
 /* ---- node_recover.c ---- */
 

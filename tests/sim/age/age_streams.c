@@ -411,6 +411,12 @@ bool age_streams_are_done(const struct age_streams *as)
 	return age_stream_is_done(&as->streams[0]) && age_stream_is_done(&as->streams[1]);
 }
 
+bool age_streams_are_churning(const struct age_streams *as)
+{
+	const struct age_stream *rare = &as->streams[1];
+	return as->options.age->level == AGE_HEAVY && rare->name && (rare->rounds < HEAVY_SURVIVORS || rare->busy_left);
+}
+
 const char *age_stream_name(const struct age_streams *as, unsigned index) { return as->streams[index].name; }
 
 static void age_dense_draw(struct age_stream *s, struct age *a)

@@ -37,6 +37,8 @@ void age_streams_free(struct age_streams *as); /* close the peer first */
 const char *age_streams_step(struct age_streams *as, enum age_goal goal);
 /* Returns true if the streams have reached the goal of the last step, and no request is in flight. */
 bool age_streams_are_done(const struct age_streams *as);
+/* Returns true while AGE_HEAVY has messages left to publish and remove. */
+bool age_streams_are_churning(const struct age_streams *as);
 /* Returns the name of a stream; NULL if this seed lacks it. */
 const char *age_stream_name(const struct age_streams *as, unsigned index);
 

@@ -76,7 +76,8 @@ static void backup_check(struct backup_world *bw)
 	struct buf raw = { 0 };
 	struct slice frames = buf_slice(&bw->received);
 	enum err e = OK;
-	uint64_t last = 0;
+	const uint64_t base = bw->world->queues[0].base;
+	uint64_t last = base;
 	while (e == OK) e = s2_next(&frames, &raw);
 	struct slice rest = e == ERR_EOF ? buf_slice(&raw) : SLICE_NULL;
 	while (rest.n && item.kind != ARCHIVE_END && archive_next(&archive, &rest, &item) == OK)
@@ -87,9 +88,9 @@ static void backup_check(struct backup_world *bw)
 		world_violated(bw->world, "BACKUP: it ends before the acknowledged sequence %llu",
 			(unsigned long long)bw->seen_seq);
 	sim_count(bw->world->sim, "backup complete");
-	if (!bw->first_msgs && last < FIRST_MSGS_MIN) return;
+	if (!bw->first_msgs && last - base < FIRST_MSGS_MIN) return;
 	if (!bw->first_msgs) buf_append_slice(&bw->first, buf_slice(&bw->received));
-	if (!bw->first_msgs) bw->first_msgs = last;
+	if (!bw->first_msgs) bw->first_msgs = last - base;
 	bw->saved_through = last;
 }
 
@@ -117,7 +118,7 @@ static void backup_save(struct backup_world *bw)
 		"{\"deliver_subject\":\"%s\",\"chunk_size\":%d,\"window_size\":%d,\"thebes_saved_through\":%llu}",
 		buf_str(&deliver), CHUNK_BYTES, 2 * CHUNK_BYTES, (unsigned long long)bw->saved_through);
 	buf_clear(&bw->received);
-	bw->seen_seq = bw->world->queues[0].seen_seq;
+	bw->seen_seq = bw->world->queues[0].base + bw->world->queues[0].seen_seq;
 	peer_subscribe(&bw->client, buf_slice(&deliver), CALL_NS, backup_on_chunk)->a = bw;
 	backup_call(bw, "$JS.API.STREAM.SNAPSHOT.Q0", buf_slice(&body), backup_on_begun);
 	buf_deinit(&deliver);

@@ -40,17 +40,18 @@ static void reader_ask(struct world *w, struct peer *p)
 		[READ_DIRECT] = "$JS.API.DIRECT.GET.Q0",
 		[READ_EXPECTATION] = "Q0.0" };
 	uint64_t kind = sim_below(w->sim, READ_KIND_END), seq = w->queues[0].base + w->queues[0].seen_seq;
-	struct buf body = { 0 };
+	struct buf header = { 0 }, body = { 0 };
 	if (kind == READ_LAST) buf_append_str(&body, "{\"last_by_subj\":\"Q0.*\"}");
 	if (kind == READ_SEQUENCE || kind == READ_DIRECT) buf_printf(&body, "{\"seq\":%llu}", (unsigned long long)seq);
-	struct slice header = kind == READ_EXPECTATION
-				      ? SLICE("NATS/1.0\r\nNats-Expected-Last-Sequence: 999999999999999\r\n\r\n")
-				      : SLICE_NULL;
-	struct peer_call *c =
-		peer_call(p, slice_of_str(subjects[kind]), header, buf_slice(&body), SECONDS(8), reader_on_answer, 0);
+	if (kind == READ_EXPECTATION)
+		buf_printf(&header, "NATS/1.0\r\nNats-Expected-Last-Sequence: %llu\r\n\r\n",
+			(unsigned long long)w->queues[0].base + 999999);
+	struct peer_call *c = peer_call(
+		p, slice_of_str(subjects[kind]), buf_slice(&header), buf_slice(&body), SECONDS(8), reader_on_answer, 0);
 	c->a = w;
 	c->n = seq;
 	c->m = kind;
+	buf_deinit(&header);
 	buf_deinit(&body);
 }
 

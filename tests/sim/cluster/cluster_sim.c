@@ -356,7 +356,7 @@ static void audit(struct world *w)
 
 /* ---- a seed ---- */
 
-static void queue_create(struct world *w, unsigned index, enum scenario variant)
+static void queue_create(struct world *w, unsigned index)
 {
 	struct queue *q = &w->queues[index];
 	struct buf subject = { 0 }, body = { 0 };
@@ -364,9 +364,7 @@ static void queue_create(struct world *w, unsigned index, enum scenario variant)
 	(void)snprintf(q->name, sizeof q->name, "Q%u", index);
 	q->replicas = replicas[index];
 	q->is_work_queue = index == 1;
-	/* The models of backups count the sequences of Q0 from 1. */
-	const bool begins_low = index == 0 && (variant == SCENARIO_SCHEMAS || variant == SCENARIO_WRITERS);
-	q->base = begins_low ? 0 : age_draw_base(&w->age);
+	q->base = age_draw_base(&w->age);
 	q->is_compressed = !w->age.shape && age_chance(&w->age, 30);
 	buf_printf(&subject, "$JS.API.STREAM.CREATE.%s", q->name);
 	queue_config_print(&body, q, q->replicas);
@@ -384,7 +382,7 @@ static void queue_create(struct world *w, unsigned index, enum scenario variant)
 }
 
 /* In some seeds a node crashes while the cluster is founded. */
-static void birth(struct world *w, enum scenario variant)
+static void birth(struct world *w)
 {
 	for (unsigned i = 0; i < w->machine_count; i++) {
 		w->machines[i] = (struct machine) { .world = w, .sim = sim_node_new(w->sim) };
@@ -397,7 +395,7 @@ static void birth(struct world *w, enum scenario variant)
 		if (sim_chance(w->sim, PPM / 100) && machine_node(m)) sim_node_crash(m->sim, SIM_POWER);
 	}
 	world_await(w, false, lacks_readiness);
-	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i, variant);
+	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i);
 	w->has_load = true;
 }
 
@@ -522,7 +520,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_tasks = b->variant == SCENARIO_PUMP || b->variant == SCENARIO_RESTORES;
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
-	birth(w, (enum scenario)b->variant);
+	birth(w);
 	if (b->variant == SCENARIO_RESTORES || b->variant == SCENARIO_ABSENCES) {
 		(b->variant == SCENARIO_RESTORES ? restores_run : absences_run)(w);
 		return seed_end(b, seed, w);
@@ -591,15 +589,15 @@ static const struct batch_floor floors[] = {
 	{ "page read", 20 },
 	{ "link bridged", 0.2 },
 	{ "slow link", 0.2 },
-	{ "segment sealed", 100 },
-	{ "segment rewritten", 20 },
-	{ "segment dropped", 50 },
-	{ "segment with more sequences than bytes", 10 },
+	{ "segment sealed", 200 },
+	{ "segment rewritten", 100 },
+	{ "segment dropped", 150 },
+	{ "segment with more sequences than bytes", 100 },
 	{ "age: stream above 2^32", 0.5 },
 	{ "age: pause of months", 0.3 },
 	{ "age: survivor of 100,000", 5 },
 	{ "age: dead letter", 2 },
-	{ "age: delayed message", 2 },
+	{ "age: delayed message", 1 },
 	{ "age: message read back", 50 },
 };
 

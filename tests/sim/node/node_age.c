@@ -70,9 +70,16 @@ static bool old_is_done(void *arg)
 	return world_is_violated(arg) || age_streams_are_done(w->old);
 }
 
+static bool old_has_churned(void *arg)
+{
+	const struct world *w = arg;
+	return world_is_violated(arg) || !age_streams_are_churning(w->old);
+}
+
 void old_reach(struct world *w, enum age_goal goal)
 {
 	if (!w->old) return;
+	world_wait_for(w, old_has_churned, SECONDS(60), "the messages between rare survivors");
 	w->old_goal = goal;
 	old_step(w);
 	world_wait_for(w, old_is_done, SECONDS(60), "an answer for the client of the old streams");

@@ -101,6 +101,8 @@ void world_pause_for_months(struct world *w)
 		world_run_for(w, MILLIS(10));
 		w->stays_down = false;
 	}
+	/* A disk that is full, or was a moment ago, still excuses a refusal after the pause. */
+	if (w->full_until_ns && w->full_until_ns + SECONDS(3) >= world_now(w)) w->full_until_ns += pause_ns;
 	w->ticks_from_ns = world_now(w) + pause_ns;
 	world_run_for(w, pause_ns);
 }

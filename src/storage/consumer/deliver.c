@@ -563,8 +563,11 @@ static bool search_new(struct consumer *c)
 static bool deliver_new(struct consumer *c)
 {
 	uint64_t last = seq_set_next(&c->last_per_subject, c->sent_sseq + 1);
-	if (last) return deliver_new_from(c, (struct stream_read) { .from = last, .max_msgs = 1 });
 	struct stream_read known = { .has_from = true };
+	if (last)
+		return deliver_new_from(
+			c, (struct stream_read) {
+				   .from = last, .has_from = stream_is_live(c->set->stream, last), .max_msgs = 1 });
 	if (new_msgs_first(c, &known.from, &known.max_msgs)) return deliver_new_from(c, known);
 	if (!c->new_msgs.is_complete) return search_new(c);
 	c->has_caught_up = true;

@@ -80,6 +80,8 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	expiries_deinit(&m->expiries);
 	m->seqs = v->seqs;
 	m->subjects = v->subjects;
+	const bool has_all_subjects = machine_check_subjects(m);
+	ASSERT(has_all_subjects);
 	m->expiries = v->expiries;
 	m->first_time_ns = 0;
 	manifest_count_released(m);

@@ -367,10 +367,19 @@ enum err machine_restored(struct machine *m)
 		/* a newest message that was unknown when it was captured is unknown again */
 		m->subjects.last_removed_count += !seq_index_is_live(&m->seqs, subject_last_seq(e));
 	}
+	return machine_check_subjects(m) && counted == m->seqs.live ? OK : ERR_CORRUPT;
+}
+
+bool machine_check_subjects(struct machine *m)
+{
 	const struct seq_block *k;
 	for (uint64_t from = 0; (k = seq_index_block_from(&m->seqs, from)) != NULL; from = k->number + 1) {
-		for (uint32_t s = 0; s < k->subject_count; s++)
-			if (!subjects_by_id(&m->subjects, seq_block_subjects(k)[s].id)) return ERR_CORRUPT;
+		for (uint32_t i = 0; i < k->subject_count; i++) {
+			const struct subject_entry *e = subjects_by_id(&m->subjects, seq_block_subjects(k)[i].id);
+			if (!e) return false;
+			m->subjects.has_wrong_bounds |= k->number < subject_first_seq_hint(e) >> SEQ_BLOCK_SHIFT ||
+							k->number > subject_last_seq(e) >> SEQ_BLOCK_SHIFT;
+		}
 	}
-	return counted == m->seqs.live ? OK : ERR_CORRUPT;
+	return true;
 }

@@ -7,9 +7,8 @@
  *
  * A message that is stored or removed behind `next` changes the count; the caller adjusts it. One before `next` will be
  * counted as it is then. */
+#include "selection.h"
 #include "stream_internal.h"
-
-#include "thebes/wire.h"
 
 enum { MEMO_WORK = 2 }; /* as LOOK_WORK: a look into the memo */
 
@@ -20,7 +19,6 @@ static bool counter_matches(const struct stream *s, struct stream_counter *c, ui
 	const struct subject_entry *e = subjects_by_id(&s->machine.subjects, id);
 	/* the id may belong to another subject than when the memo was begun */
 	bool remembers = c->memo && e && id < c->memo_ids && e->incarnation <= c->incarnation_next;
-	spend(work, MEMO_WORK);
 	if (remembers && c->memo[id]) return c->memo[id] == 2;
 	spend(work, LOOK_WORK + c->filter_count * PATTERN_WORK);
 	bool matches = e && filters_match(c->filters, c->filter_count, subjects_name(&s->machine.subjects, e));
@@ -28,14 +26,27 @@ static bool counter_matches(const struct stream *s, struct stream_counter *c, ui
 	return matches;
 }
 
-static uint64_t count_block(const struct stream *s, struct stream_counter *c, const struct seq_block *k, uint64_t *work)
+static uint64_t count_block(const struct stream *s, struct stream_counter *c, const struct selection *x,
+	const struct seq_block *k, uint64_t *work)
 {
 	uint64_t n = 0;
 	if (c->filter_count == 0) return k->live;
+	if (!selection_may_have_block(x, k)) return 0;
 	const struct seq_block_subject *subjects = seq_block_subjects(k);
+	spend(work, (uint64_t)k->subject_count * MEMO_WORK);
 	for (uint32_t i = 0; i < k->subject_count; i++)
-		if (counter_matches(s, c, subjects[i].id, work)) n += subjects[i].count;
+		if (selection_may_have_subject(x, k, subjects[i].id) && counter_matches(s, c, subjects[i].id, work))
+			n += subjects[i].count;
 	return n;
+}
+
+/* Returns the selection for the blocks from `from` on, or NULL. It may cost as much as comparing their messages. */
+static const struct selection *counter_selection(
+	const struct stream *s, const struct stream_counter *c, uint64_t from, uint64_t *work)
+{
+	const struct seq_index *ix = &s->machine.seqs;
+	const uint64_t msgs = u64_min(ix->live, ix->last_seq + 1 - u64_min(from, ix->last_seq + 1));
+	return selection_get(&s->machine, c->filters, c->filter_count, from, msgs * PATTERN_WORK, work);
 }
 
 /* Counts the messages from `from` to the end of its block. */
@@ -43,27 +54,13 @@ static enum err count_rest_of_block(const struct stream *s, struct stream_counte
 {
 	const struct seq_index *ix = &s->machine.seqs;
 	const struct seq_block *k = seq_index_block(ix, counter_block(from));
-	uint64_t work = UINT64_MAX, behind = 0, matching = k ? count_block(s, c, k, &work) : 0;
+	uint64_t work = UINT64_MAX, behind = 0, matching = k ? count_block(s, c, NULL, k, &work) : 0;
 	if (matching == 0) return OK;
 	for (uint64_t seq = from; counter_block(seq) == k->number && seq <= ix->last_seq; seq++)
 		behind += seq_index_is_live(ix, seq);
 	if (matching != k->live && behind != 0) return ERR_AGAIN;
 	c->n = behind;
 	return OK;
-}
-
-/* Filters without wildcards need no scan. */
-static bool count_literals(const struct stream *s, struct stream_counter *c)
-{
-	for (size_t i = 0; i < c->filter_count; i++)
-		if (!subject_is_literal(c->filters[i])) return false;
-	for (size_t i = 0; i < c->filter_count; i++) {
-		const struct subject_entry *e = subjects_find(&s->machine.subjects, c->filters[i]);
-		bool is_again = false;
-		for (size_t k = 0; k < i; k++) is_again |= slice_eq(c->filters[k], c->filters[i]);
-		if (e && !is_again) c->n += subject_msg_count(e);
-	}
-	return true;
 }
 
 enum err stream_count_begin(const struct stream *s, struct stream_counter *c, const struct slice *filters,
@@ -83,7 +80,7 @@ enum err stream_count_begin(const struct stream *s, struct stream_counter *c, co
 	if (from <= ix->first_seq) {
 		c->by_subject = true;
 		if (filter_count == 0) c->n = ix->live;
-		c->is_done = filter_count == 0 || count_literals(s, c);
+		c->is_done = filter_count == 0;
 		return OK;
 	}
 	c->next = counter_block(from + SEQ_BLOCK_SEQS - 1);
@@ -95,31 +92,36 @@ enum err stream_count_begin(const struct stream *s, struct stream_counter *c, co
 	return c->from == from ? OK : count_rest_of_block(s, c, from);
 }
 
-static void step_subject(const struct stream *s, struct stream_counter *c, uint64_t *work)
+static bool counter_add_subject(void *arg, const struct subject_entry *e)
 {
-	const struct subject_entry *e = subjects_by_id(&s->machine.subjects, (uint32_t)c->next);
-	if (e && counter_matches(s, c, (uint32_t)c->next, work))
-		c->n += subject_msg_count(e);
-	else
-		spend(work, MEMO_WORK);
+	((struct stream_counter *)arg)->n += subject_msg_count(e);
+	return true;
+}
+
+static bool count_subjects(const struct stream *s, struct stream_counter *c, uint64_t *work)
+{
+	struct subject_search q = { c->filters, c->filter_count, counter_add_subject, c, (uint32_t)c->next };
+	const bool is_done = subject_search_continue(&s->machine.subjects.table, &q, work);
+	c->next = q.next;
+	return is_done;
+}
+
+static bool count_blocks(const struct stream *s, struct stream_counter *c, uint64_t *work)
+{
+	const struct selection *x = counter_selection(s, c, c->next << SEQ_BLOCK_SHIFT, work);
+	for (const struct seq_block *k; (k = seq_index_block_from(&s->machine.seqs, c->next)) != NULL; c->next++) {
+		c->next = k->number;
+		if (*work == 0) return false;
+		spend(work, LOOK_WORK);
+		c->n += count_block(s, c, x, k, work);
+	}
+	return true;
 }
 
 bool stream_count_more(const struct stream *s, struct stream_counter *c, uint64_t *work)
 {
-	const struct seq_index *ix = &s->machine.seqs;
-	if (c->is_done) return true;
-	for (; c->by_subject && c->next < s->machine.subjects.table.id_next; c->next++) {
-		if (*work == 0) return false;
-		step_subject(s, c, work);
-	}
-	for (const struct seq_block *k; !c->by_subject && (k = seq_index_block_from(ix, c->next)) != NULL; c->next++) {
-		c->next = k->number;
-		if (*work == 0) return false;
-		spend(work, LOOK_WORK);
-		c->n += count_block(s, c, k, work);
-	}
-	c->is_done = true;
-	return true;
+	if (!c->is_done) c->is_done = c->by_subject ? count_subjects(s, c, work) : count_blocks(s, c, work);
+	return c->is_done;
 }
 
 bool stream_count_is_past(const struct stream *s, const struct stream_counter *c, uint64_t seq, struct slice subject)

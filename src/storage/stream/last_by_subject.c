@@ -13,7 +13,7 @@ static bool is_last_removed(const struct stream *s, const struct subject_entry *
 }
 
 enum { REPEATS_MAX = 64 }; /* in one search; each needs another message that is stored and removed during a read */
-enum { STEP_SUBJECTS = 16 * 1024 }; /* subjects per step, before other work continues */
+enum { FIND_STEP_WORK = 2 * 1000 * 1000, FIND_ID_WORK = 2 }; /* about nanoseconds: of a step; comparing an id */
 
 /* A search finds every unknown newest message that matches its filter. Requests for the same filter that arrive
  * during a search share the next one, so a thousand deletes at once cause two searches. */
@@ -30,7 +30,7 @@ struct find_last {
 	uint64_t block, found; /* block: the one being searched, from its start */
 	uint64_t
 		removed_seq; /* the subject's last sequence when its search began; if that changes, newer messages may be alive */
-	size_t budget;
+	uint64_t work; /* left in this step */
 	unsigned repeat_count;
 	uint64_t marks;
 	bool all, missed; /* all: no filter; missed: a subject's newest message was not found */
@@ -133,29 +133,36 @@ static enum found newest_block_of(struct find_last *f)
 		const struct seq_block *k = seq_index_block_until(ix, f->block);
 		if (!k) return FOUND_NONE;
 		f->block = k->number;
-		if (f->budget < k->subject_count) return FOUND_NOT_YET;
-		f->budget -= k->subject_count;
+		if (f->work == 0) return FOUND_NOT_YET;
+		spend(&f->work, LOOK_WORK + (uint64_t)k->subject_count * FIND_ID_WORK);
 		for (uint32_t i = 0; i < k->subject_count; i++)
 			if (seq_block_subjects(k)[i].id == f->id) return FOUND;
 		if (f->block == 0) return FOUND_NONE;
 	}
 }
 
-static struct subject_entry *next_with_last_removed(
-	const struct stream *s, struct slice filter, uint32_t *from, size_t *budget)
+struct last_removed_search {
+	const struct stream *stream;
+	const struct subject_entry *found;
+};
+
+static bool last_removed_note(void *arg, const struct subject_entry *e)
 {
-	const struct subjects *t = &s->machine.subjects;
-	if (filter.n && subject_is_literal(filter)) {
-		struct subject_entry *e = *from == 0 ? subjects_find(t, filter) : NULL;
-		*from = t->table.id_next;
-		return e && is_last_removed(s, e) ? e : NULL;
-	}
-	for (; *from < t->table.id_next && *budget; ++*from, --*budget) {
-		struct subject_entry *e = subjects_by_id(t, *from);
-		if (e && is_last_removed(s, e) && (filter.n == 0 || subject_match(filter, subjects_name(t, e))))
-			return e;
-	}
-	return NULL;
+	struct last_removed_search *q = arg;
+	if (is_last_removed(q->stream, e)) q->found = e;
+	return !q->found;
+}
+
+/* Finds the next matching subject from id *from on whose newest message is unknown, and moves *from behind it. */
+static enum found next_with_last_removed(
+	const struct stream *s, struct slice filter, uint32_t *from, uint64_t *work, const struct subject_entry **out)
+{
+	struct last_removed_search result = { s, NULL };
+	struct subject_search q = { &filter, filter.n > 0, last_removed_note, &result, *from };
+	const bool has_ended = subject_search_continue(&s->machine.subjects.table, &q, work);
+	*from = q.next;
+	*out = result.found;
+	return result.found ? FOUND : has_ended ? FOUND_NONE : FOUND_NOT_YET;
 }
 
 /* Finds the next subject with an unknown newest message, and its newest block in f->block. */
@@ -163,10 +170,10 @@ static enum found find_last_next(struct find_last *f)
 {
 	struct stream *s = f->stream;
 	if (f->id == UINT32_MAX) {
-		struct subject_entry *e = next_with_last_removed(s, buf_slice(&f->filter), &f->id_next, &f->budget);
-		if (!e) return f->id_next < s->machine.subjects.table.id_next ? FOUND_NOT_YET : FOUND_NONE;
+		const struct subject_entry *e;
+		enum found found = next_with_last_removed(s, buf_slice(&f->filter), &f->id_next, &f->work, &e);
+		if (found != FOUND) return found;
 		find_last_choose(f, e);
-		f->id_next = f->id + 1;
 	}
 	return newest_block_of(f);
 }
@@ -177,7 +184,7 @@ static void find_last_step(struct find_last *f)
 {
 	struct stream *s = f->stream;
 	enum found found;
-	f->budget = STEP_SUBJECTS;
+	f->work = FIND_STEP_WORK;
 	while ((found = find_last_next(f)) == FOUND_NONE && f->id != UINT32_MAX) f->id = UINT32_MAX;
 	if (found == FOUND_NOT_YET) {
 		io_timer_start(s->options.io, &f->rest, 0);
@@ -213,10 +220,10 @@ bool stream_last_is_known_cached(const struct stream *s, struct slice filter)
 bool stream_last_is_known(const struct stream *s, struct slice filter)
 {
 	uint32_t from = 0;
-	size_t budget = SIZE_MAX;
+	uint64_t work = UINT64_MAX;
+	const struct subject_entry *e;
 	if (stream_last_is_known_cached(s, filter)) return true;
-	return (filter.n == 0 || !subject_is_literal(filter)) &&
-	       next_with_last_removed(s, filter, &from, &budget) == NULL;
+	return next_with_last_removed(s, filter, &from, &work, &e) == FOUND_NONE;
 }
 
 static struct find_last *find_last_new(struct stream *s, struct slice filter)

@@ -152,6 +152,10 @@ void machine_erased(struct machine *m, const struct erasures *removed);
 
 /* ---- an operator accepts the loss of damaged data (group_accept_loss) ---- */
 
+/* Compares the blocks with the subjects, after both were loaded or rebuilt. Returns false if a subject is missing. Sets
+ * has_wrong_bounds, because version 0.1 may have stored a last sequence that is too low. */
+must_check bool machine_check_subjects(struct machine *m);
+
 /* The index, rebuilt from the messages that are left. */
 struct machine_rebuild {
 	struct seq_index seqs;

@@ -17,70 +17,8 @@ enum {
 
 /* Budget of one step before other work continues: subjects of blocks, in about nanoseconds; entries. */
 enum { STEP_WORK = 1000 * 1000, STEP_ENTRIES = 32 };
-enum { ID_WORK = 2 }; /* as PATTERN_WORK: compares a subject id with the id of a literal filter */
 
 _Static_assert((int)STREAM_BLOCK_SEQS == (int)SEQ_BLOCK_SEQS, "stream.h names the size of a block");
-
-/* ---- filters over subject ids ---- */
-
-enum { LITERALS_MAX = 8 };
-struct subject_filter {
-	const struct machine *m;
-	const struct slice *filters;
-	size_t count;
-	bool by_id; /* all filters are literal; ids[] has their subject ids */
-	uint32_t id_count, ids[LITERALS_MAX];
-	uint64_t work; /* when it is used up every subject matches: the read checks the message itself */
-};
-
-static bool has_id(const struct subject_filter *w, uint32_t id)
-{
-	for (uint32_t i = 0; i < w->id_count; i++)
-		if (w->ids[i] == id) return true;
-	return false;
-}
-
-static struct subject_filter subject_filter_make(const struct machine *m, const struct slice *filters, size_t count)
-{
-	struct subject_filter w = { .m = m, .filters = filters, .count = count, .work = UINT64_MAX };
-	w.by_id = count > 0 && count <= LITERALS_MAX;
-	for (size_t i = 0; i < count && w.by_id; i++) {
-		const struct subject_entry *e = subjects_find(&m->subjects, filters[i]);
-		w.by_id = subject_is_literal(filters[i]);
-		if (e && !has_id(&w, subjects_id(&m->subjects, e))) w.ids[w.id_count++] = subjects_id(&m->subjects, e);
-	}
-	return w;
-}
-
-static bool subject_filter_is_empty(const struct subject_filter *w) { return w->by_id && w->id_count == 0; }
-
-bool filters_match(const struct slice *filters, size_t count, struct slice subject)
-{
-	for (size_t i = 0; i < count; i++)
-		if (subject_match(filters[i], subject)) return true;
-	return count == 0;
-}
-
-static bool has_interest(void *arg, uint32_t id)
-{
-	struct subject_filter *w = arg;
-	if (w->work == 0) return true;
-	spend(&w->work, w->count * (w->by_id ? ID_WORK : PATTERN_WORK));
-	if (w->by_id) return has_id(w, id);
-	const struct subject_entry *e = subjects_by_id(&w->m->subjects, id);
-	return e && filters_match(w->filters, w->count, subjects_name(&w->m->subjects, e));
-}
-
-uint64_t stream_next_candidate(
-	const struct stream *s, const struct slice *filters, size_t filter_count, uint64_t from, uint64_t *work)
-{
-	struct subject_filter w = subject_filter_make(&s->machine, filters, filter_count);
-	w.work = *work;
-	if (subject_filter_is_empty(&w)) return 0;
-	uint64_t seq = seq_index_next(&s->machine.seqs, from, filter_count ? has_interest : NULL, &w);
-	*work = w.work;
-	return seq;
-}
 
 uint64_t stream_next_stored(const struct stream *s, uint64_t from)
 {

@@ -6,6 +6,7 @@
 
 #include "clock.h"
 #include "machine.h"
+#include "subject_search.h"
 
 /* A batch of records, from the open batch until its proposal is done. */
 struct stream_batch {
@@ -400,11 +401,6 @@ bool rebuild_apply_after_gap(struct stream *s, uint64_t index, struct slice body
 void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struct state_batch *batch);
 void rebuild_free(struct stream *s);
 void rebuild_gap(struct stream *s); /* entries are missing before the next one */
-
-/* Cost of looking at a subject that is not in the CPU cache, and of matching its name with a pattern, in about
- * nanoseconds. A scan subtracts it from its budget `work`, and pauses for other work when the budget is used up. */
-enum { LOOK_WORK = 60, PATTERN_WORK = 60 };
-static inline void spend(uint64_t *work, uint64_t cost) { *work -= u64_min(*work, cost); }
 
 static inline unsigned stream_format_level(const struct stream *s)
 {

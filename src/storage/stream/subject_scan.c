@@ -1,29 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Scans the subjects of a stream by id, or by block. There may be millions, so a scan pauses when it has used its
  * budget for the turn. By id it sees a subject at most once, and each subject that exists during the whole scan. */
+#include "selection.h"
 #include "stream_internal.h"
 
 #include "thebes/wire.h"
 
-enum { EACH_WORK = 100, NONE_WORK = 2 };                   /* as LOOK_WORK: a call of `each`; a free id */
+enum { NONE_WORK = 2 };                                    /* as LOOK_WORK: a subject of a block that is not compared */
 enum { FIRST_WORK = 250 * 1000, TURN_WORK = 1000 * 1000 }; /* about nanoseconds: in the call that starts it; per turn */
 
-static bool visit(struct stream_subject_scan *w, const struct subject_entry *e)
+static bool subject_scan_visit(void *arg, const struct subject_entry *e)
 {
-	return w->each(w->arg, subjects_name(&w->stream->machine.subjects, e), subject_msg_count(e),
-		subject_first_seq_hint(e), subject_last_seq(e));
+	const struct stream_subject_scan *w = arg;
+	return e->incarnation > w->incarnation_next ||
+	       w->each(w->arg, subjects_name(&w->stream->machine.subjects, e), subject_msg_count(e),
+		       subject_first_seq_hint(e), subject_last_seq(e));
 }
 
-static bool has_one_literal(const struct stream_subject_scan *w)
+/* Returns false if `each` ends the scan. `only`: the subject of a single literal filter, or NULL. */
+static bool subject_scan_block(const struct stream_subject_scan *w, const struct selection *x,
+	const struct seq_block *k, const struct subject_entry *only, uint64_t *work)
 {
-	return w->filter_count == 1 && subject_is_literal(w->filters[0]);
-}
-
-static bool subject_scan_literal(struct stream_subject_scan *w)
-{
-	if (w->is_by_block || !has_one_literal(w)) return false;
-	const struct subject_entry *e = subjects_find(&w->stream->machine.subjects, w->filters[0]);
-	if (e) (void)visit(w, e);
+	const struct subjects *t = &w->stream->machine.subjects;
+	const struct seq_block_subject *subjects = seq_block_subjects(k);
+	const uint64_t first = k->number << SEQ_BLOCK_SHIFT;
+	spend(work, (uint64_t)k->subject_count * NONE_WORK);
+	for (uint32_t i = 0; i < k->subject_count; i++) {
+		const uint32_t id = subjects[i].id;
+		if (subjects[i].count == 0 ||
+			(only ? id != subjects_id(t, only) : !selection_may_have_subject(x, k, id)))
+			continue;
+		const struct subject_entry *e = subjects_by_id(t, id);
+		spend(work, LOOK_WORK + w->filter_count * PATTERN_WORK);
+		if (!e || !filters_match(w->filters, w->filter_count, subjects_name(t, e))) continue;
+		if (!w->each(w->arg, subjects_name(t, e), subjects[i].count, first, first + (SEQ_BLOCK_SEQS - 1)))
+			return false;
+	}
 	return true;
 }
 
@@ -31,23 +43,15 @@ static bool subject_scan_literal(struct stream_subject_scan *w)
 static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t work)
 {
 	const struct machine *m = &w->stream->machine;
-	const struct subject_entry *only = has_one_literal(w) ? subjects_find(&m->subjects, w->filters[0]) : NULL;
-	if (has_one_literal(w) && !only) return true;
+	const bool is_literal = w->filter_count == 1 && subject_is_literal(w->filters[0]);
+	const struct subject_entry *only = is_literal ? subjects_find(&m->subjects, w->filters[0]) : NULL;
+	if (is_literal && !only) return true;
+	const struct selection *x =
+		selection_get(m, w->filters, w->filter_count, w->next_block << SEQ_BLOCK_SHIFT, work, &work);
 	for (const struct seq_block *k; (k = seq_index_block_until(&m->seqs, w->next_block)) != NULL;) {
-		const struct seq_block_subject *subjects = seq_block_subjects(k);
-		const uint64_t first = k->number << SEQ_BLOCK_SHIFT;
 		if (work == 0) return false;
-		spend(&work,
-			LOOK_WORK + k->subject_count * (only ? NONE_WORK : LOOK_WORK + w->filter_count * PATTERN_WORK));
-		for (uint32_t i = 0; i < k->subject_count; i++) {
-			if (subjects[i].count == 0 || (only && subjects[i].id != subjects_id(&m->subjects, only)))
-				continue;
-			const struct subject_entry *e = subjects_by_id(&m->subjects, subjects[i].id);
-			if (!e || !filters_match(w->filters, w->filter_count, subjects_name(&m->subjects, e))) continue;
-			if (!w->each(w->arg, subjects_name(&m->subjects, e), subjects[i].count, first,
-				    first + (SEQ_BLOCK_SEQS - 1)))
-				return true;
-		}
+		spend(&work, LOOK_WORK);
+		if (selection_may_have_block(x, k) && !subject_scan_block(w, x, k, only, &work)) return true;
 		if (k->number == 0) break;
 		w->next_block = k->number - 1;
 	}
@@ -57,19 +61,11 @@ static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t work)
 /* Returns true when the scan is done. */
 static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t work)
 {
-	const struct subjects *t = &w->stream->machine.subjects;
 	if (w->is_by_block) return subject_scan_blocks(w, work);
-	for (; w->next < t->table.id_next; w->next++) {
-		const struct subject_entry *e = subjects_by_id(t, w->next);
-		if (work == 0) return false;
-		spend(&work, e ? LOOK_WORK + w->filter_count * PATTERN_WORK : NONE_WORK);
-		if (!e || e->incarnation > w->incarnation_next ||
-			!filters_match(w->filters, w->filter_count, subjects_name(t, e)))
-			continue;
-		spend(&work, EACH_WORK);
-		if (!visit(w, e)) return true;
-	}
-	return true;
+	struct subject_search q = { w->filters, w->filter_count, subject_scan_visit, w, w->next };
+	const bool is_done = subject_search_continue(&w->stream->machine.subjects.table, &q, &work);
+	w->next = q.next;
+	return is_done;
 }
 
 static void subject_scan_end(struct stream_subject_scan *w, enum err result)
@@ -102,7 +98,7 @@ static void subject_scan_begin(struct stream *s, struct stream_subject_scan *w)
 bool stream_subject_scan_start(struct stream *s, struct stream_subject_scan *w)
 {
 	subject_scan_begin(s, w);
-	if (subject_scan_literal(w) || subject_scan_continue(w, FIRST_WORK)) return true;
+	if (subject_scan_continue(w, FIRST_WORK)) return true;
 	list_push_back(&s->subject_scans, &w->link);
 	io_timer_start(s->options.io, &w->rest, 0);
 	return false;
@@ -119,6 +115,6 @@ void stream_subjects(
 {
 	struct stream_subject_scan w = { .filters = filters, .filter_count = filter_count, .each = each, .arg = arg };
 	subject_scan_begin((struct stream *)(uintptr_t)s, &w);
-	bool is_done = subject_scan_literal(&w) || subject_scan_continue(&w, UINT64_MAX);
+	bool is_done = subject_scan_continue(&w, UINT64_MAX);
 	ASSERT(is_done);
 }

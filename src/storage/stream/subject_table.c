@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "subject_table.h"
 
+#include "prefix_index.h"
+
 _Static_assert(sizeof(struct subject_entry) == 32, "a bucket may have hundreds of millions of keys");
 
 static size_t page_count_of(uint32_t ids) { return ((size_t)ids + SUBJECT_PAGE_IDS - 1) / SUBJECT_PAGE_IDS; }
@@ -8,6 +10,7 @@ static size_t page_count_of(uint32_t ids) { return ((size_t)ids + SUBJECT_PAGE_I
 void subject_table_deinit(struct subject_table *t)
 {
 	for (size_t i = 0; i < page_count_of(t->id_next); i++) mem_free(t->names[i].p);
+	prefix_index_deinit(t);
 	mem_free(t->names);
 	mem_free(t->buckets);
 	mem_free(t->entries);
@@ -166,6 +169,7 @@ struct subject_entry *subject_table_add(struct subject_table *t, struct slice na
 {
 	struct subject_entry *e = subject_table_load(t, name, id);
 	subject_bucket_add(t, id);
+	prefix_index_on_added(t, id);
 	return e;
 }
 
@@ -196,6 +200,7 @@ bool subject_table_index(struct subject_table *t)
 		subject_bucket_add(t, id);
 	}
 	mem_free(filter);
+	prefix_index_extend(t);
 	return is_unique;
 }
 
@@ -212,4 +217,5 @@ void subject_table_remove(struct subject_table *t, struct subject_entry *e)
 	}
 	*e = (struct subject_entry) { 0 };
 	t->count--;
+	prefix_index_on_removed(t, id);
 }

@@ -38,10 +38,11 @@ struct subject_names {
 };
 
 struct subject_table {
-	struct subject_entry *entries; /* owned: id_next of them */
-	uint32_t *buckets;             /* owned: as many; id + 1 of the first entry, or 0 */
-	struct subject_names *names;   /* owned */
-	uint32_t count, id_next, id_cap;
+	struct subject_entry *entries;   /* owned: id_next of them */
+	uint32_t *buckets;               /* owned: as many; id + 1 of the first entry, or 0 */
+	struct subject_names *names;     /* owned */
+	struct prefix_section *sections; /* owned: prefix_index.h */
+	uint32_t count, id_next, id_cap, section_count;
 	uint64_t seed;
 };
 
@@ -52,7 +53,7 @@ struct subject_entry *subject_table_add(struct subject_table *t, struct slice na
 void subject_table_remove(struct subject_table *t, struct subject_entry *e);
 /* Fills a new table: adds a name like subject_table_add, but lookups do not find it before subject_table_index. */
 struct subject_entry *subject_table_load(struct subject_table *t, struct slice name, uint32_t id);
-/* Puts all loaded names into their buckets. Returns false if a name occurs twice. */
+/* Puts all loaded names into their buckets and the prefix index. Returns false if a name occurs twice. */
 must_check bool subject_table_index(struct subject_table *t);
 /* Returns true if the table exceeds the processor's caches, so that each lookup waits for memory. */
 static inline bool subject_table_is_large(const struct subject_table *t) { return t->count >= 128 * 1024; }

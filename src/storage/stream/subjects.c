@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "subjects.h"
 
+#include "selection.h"
+
 void subjects_init(struct subjects *t, uint64_t seed) { *t = (struct subjects) { .table.seed = seed }; }
 
 /* ---- histories ---- */
@@ -297,6 +299,7 @@ void subjects_deinit(struct subjects *t)
 	for (uint32_t i = 0; i < t->table.id_next; i++) history_free(&t->table.entries[i]);
 	subject_table_deinit(&t->table);
 	(void)subjects_free_some(t, UINT32_MAX);
+	selections_free(t->selections);
 	mem_free(t->free);
 	dirty_set_deinit(&t->dirty);
 	*t = (struct subjects) { 0 };

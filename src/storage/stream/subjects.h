@@ -35,6 +35,8 @@ struct subjects {
 	/* How often the newest message of a subject was removed, and up to which of these removals all newest
 	 * messages are known again. */
 	uint64_t last_removed_count, last_removed_resolved;
+	bool has_wrong_bounds;        /* a subject has messages outside its bounds: machine_check_subjects */
+	struct selection *selections; /* owned: selection.h; the most recently used one first */
 };
 
 /* Entries and names are borrowed until the next subject is added. NULL: there is none. */

@@ -159,14 +159,14 @@ static void a_count_is_exact_whatever_changes(void **state)
 static void a_step_costs_what_it_may(void **state)
 {
 	struct bed *b = NEW(struct bed);
-	struct slice filter = SLICE("s.3.*");
+	struct slice filter = SLICE("*.3.*");
 	unsigned steps = 1;
 	(void)state;
 	bed_begin(b, 1);
 	for (uint32_t i = 0; i < 20000; i++) store(b, i);
 	assert_int_equal(stream_count_begin(&b->s, &b->counter, &filter, 1, 1), OK);
 	for (uint64_t work = 100 * 1000; !stream_count_more(&b->s, &b->counter, &work); work = 100 * 1000) steps++;
-	assert_in_range(steps, 20, 40); /* 20,000 subjects at about 120 ns each */
+	assert_in_range(steps, 15, 40); /* 20,000 subjects at about 90 ns each */
 	assert_int_equal(b->counter.n, 20000 / KINDS);
 	stream_count_end(&b->counter);
 	machine_deinit(&b->s.machine);

@@ -45,13 +45,13 @@ static void a_look_costs_what_it_may(void **state)
 	assert_in_range(found, LAST - SEQ_BLOCK_SEQS + 1, LAST); /* somewhere in its block */
 	assert_int_equal(looks(&s, "c.*", UINT64_MAX, &found), 1);
 	assert_int_equal(found, 0);
-	unsigned few = looks(&s, "c.*", 200 * 1000, &found);
+	unsigned few = looks(&s, "*.c", 200 * 1000, &found); /* no index helps */
 	assert_int_equal(found, 0);
 	assert_in_range(few, BLOCKS / 4, BLOCKS);
 	char literal[32];
 	(void)snprintf(literal, sizeof literal, "b.%d", LAST);
-	assert_in_range(looks(&s, literal, 10 * 1000, &found), BLOCKS / 8, BLOCKS);
-	assert_in_range(found, LAST - SEQ_BLOCK_SEQS + 1, LAST);
+	assert_in_range(looks(&s, literal, 10 * 1000, &found), 1, 3);
+	assert_int_equal(found, LAST);
 	machine_deinit(&s.machine);
 }
 

@@ -84,7 +84,7 @@ static void bed_free(struct bed *b)
 
 static void a_walk_takes_turns(void **state)
 {
-	struct bed *b = bed_new("s.3.*");
+	struct bed *b = bed_new("*.3.*");
 	unsigned steps = 1, front = 0;
 	(void)state;
 	assert_false(stream_subject_scan_start(&b->s, &b->walk));

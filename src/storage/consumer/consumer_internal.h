@@ -341,6 +341,7 @@ struct consumer {
 	/* num_pending.c: counting: reads the first block from disk; walking: counts in the index */
 	bool counting, walking;
 	bool is_first_count; /* of this leader: deliveries wait for it */
+	bool is_unannounced; /* the answer to its creation, or the first one of this leader, needs the next count */
 	struct stream_read count_read;
 	struct stream_counter counter;
 	uint64_t count_from, count_next, count_sent_sseq; /* count_sent_sseq: sent_sseq at the start */
@@ -523,6 +524,7 @@ bool consumers_on_resend(void *arg, const struct dead_letter *l);
 void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
 /* create.c: returns true while the records that replace this consumer (NULL: any) are in flight. */
 bool consumers_are_resetting(const struct consumers *consumers, const struct consumer *c);
+bool consumer_is_requested(const struct consumer *c); /* a request to create or update it is in progress */
 /* Returns true if the deletion waits for a request of a mirror or source for that consumer. One that is removed sends its
  * deletion only once, and a consumer that remained would keep every message. */
 bool consumers_defer_delete(struct consumers *consumers, struct slice name, struct consumer_req *r);
@@ -647,6 +649,8 @@ void consumer_hand_over_requests(struct consumer *c);
 void consumer_take_over_requests(struct consumer *c);
 void consumer_end_requests(struct consumer *c, const char *status); /* ends all waiting requests */
 void consumer_restart_idle_timer(struct consumer *c);
+/* Begins the time of inactivity again, also of a push consumer: a client has received the answer to its creation. */
+void consumer_renew(struct consumer *c);
 void consumer_drop_dead_requests(struct consumer *c); /* requests whose reply subject has no subscriber */
 /* push.c */
 void consumer_push_begin(struct consumer *c); /* starts delivering, if it is a push consumer; call it on the leader */

@@ -83,6 +83,10 @@ static void create_end(struct create *w, enum err result)
 		if (is_other && !consumer_config_equal(&r->consumer->config, &w->request.config))
 			(void)js_error_set(&r->error, JS_CONSUMER_NAME_EXISTS, NULL); /* a concurrent one was first */
 	}
+	if (r->consumer && r->error.id == JS_OK) {
+		consumer_renew(r->consumer);
+		r->consumer->is_unannounced = true;
+	}
 	const struct consumer *made =
 		w->id && result == OK && r->error.id == JS_OK ? consumer_by_id(consumers, w->id) : NULL;
 	if (w->keeps_clients) made = NULL;
@@ -138,6 +142,15 @@ bool consumers_are_resetting(const struct consumers *consumers, const struct con
 	LIST_EACH (node, &consumers->creates) {
 		const struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
 		if (w->id && w->replaced_id && (!c || c->id == w->replaced_id)) return true;
+	}
+	return false;
+}
+
+bool consumer_is_requested(const struct consumer *c)
+{
+	LIST_EACH (node, &c->set->creates) {
+		const struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
+		if (w->is_in_flight && slice_eq_str(c->name, w->request.config.name)) return true;
 	}
 	return false;
 }

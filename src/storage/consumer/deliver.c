@@ -716,7 +716,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	}
 	c->proposed_cseq = c->sent_cseq;
 	consumer_pending_changed(c);
-	c->is_first_count = true;
+	c->is_first_count = c->is_unannounced = true;
 	consumer_reschedule(c);
 	consumer_push_begin(c);
 	consumer_resume_later(c);

@@ -60,7 +60,8 @@ static void count_finish(struct consumer *c, bool known, uint64_t n)
 {
 	c->counting = false;
 	first_count_done(c);
-	c->num_pending_known = false;
+	if (c->is_unannounced) consumer_renew(c);
+	c->is_unannounced = c->num_pending_known = false;
 	c->num_pending = n;
 	if (known) count_set(c, n);
 	struct list now;
@@ -181,6 +182,7 @@ static void count_start(struct consumer *c)
 	if (e == OK ? count_index(c, FIRST_WORK, &n) : count_first_block(c, &n)) {
 		count_set(c, n);
 		c->is_first_count = false;
+		if (list_is_empty(&c->num_pending_waiters)) c->is_unannounced = false; /* else count_finish follows */
 	}
 }
 

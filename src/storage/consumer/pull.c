@@ -190,13 +190,21 @@ static uint64_t last_wait_end(const struct consumer *c)
 	return last;
 }
 
+/* A client cannot use the consumer before it has an answer, which waits for records and for the count of messages. Later
+ * counts do not keep the consumer: monitoring may cause them forever. */
+static bool consumer_owes_answer(const struct consumer *c)
+{
+	const bool is_counting = c->counting || c->walking || !list_is_empty(&c->num_pending_waiters);
+	return (c->is_unannounced && is_counting) || consumer_is_requested(c);
+}
+
 static void idle_timer_fire(struct io_timer *t)
 {
 	struct consumer *c = CONTAINER_OF(t, struct consumer, idle_timer);
 	uint64_t now = io_now_ns(c->set->io), threshold = (uint64_t)c->config.inactive_threshold_ns,
 		 end = last_wait_end(c);
 	consumer_drop_dead_requests(c);
-	if (c->waiting_count || consumer_is_frozen(c)) {
+	if (c->waiting_count || consumer_is_frozen(c) || consumer_owes_answer(c)) {
 		consumer_restart_idle_timer(c);
 	} else if (!c->push && end > now - u64_min(now, threshold)) {
 		io_timer_start(c->set->io, &c->idle_timer, end > now ? end - now + threshold : threshold - (now - end));
@@ -215,6 +223,12 @@ void consumer_restart_idle_timer(struct consumer *c)
 	if (c->push && io_timer_is_armed(&c->idle_timer)) return;
 	c->idle_timer.fire = idle_timer_fire;
 	io_timer_start(c->set->io, &c->idle_timer, (uint64_t)c->config.inactive_threshold_ns);
+}
+
+void consumer_renew(struct consumer *c)
+{
+	io_timer_stop(c->set->io, &c->idle_timer);
+	consumer_restart_idle_timer(c);
 }
 
 /* ---- pull requests ---- */

@@ -18,7 +18,8 @@ struct bed {
 	struct consumers set;
 	uint64_t last_seq;
 	bool is_sparse; /* only the last message matches */
-	bool counts_slowly;
+	bool counts_slowly, holds_records, has_no_subscriber;
+	struct stream_req *held; /* of the last record, with holds_records */
 	unsigned scans, reads, advisories;
 	struct got {
 		uint64_t count, last;
@@ -58,9 +59,12 @@ void __wrap_stream_read_release(struct stream_read *r);
 
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r)
 {
-	(void)s, (void)body;
+	(void)body;
 	r->result = OK;
-	r->done(r); /* applied at once */
+	if (bed_of(s)->holds_records)
+		bed_of(s)->held = r;
+	else
+		r->done(r); /* applied at once */
 	return OK;
 }
 
@@ -97,7 +101,10 @@ size_t __wrap_router_publish(struct router *r, const struct msg *m)
 	return 1;
 }
 
-bool __wrap_router_has_receiver(struct router *r, const struct msg *m) { return (void)r, (void)m, true; }
+bool __wrap_router_has_receiver(struct router *r, const struct msg *m)
+{
+	return (void)m, !CONTAINER_OF(r, struct bed, account.router)->has_no_subscriber;
+}
 
 bool __wrap_router_is_congested(struct router *r, struct slice subject)
 {
@@ -107,8 +114,8 @@ bool __wrap_router_is_congested(struct router *r, struct slice subject)
 
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue)
 {
-	(void)r, (void)subject, (void)queue;
-	return true;
+	(void)subject, (void)queue;
+	return !CONTAINER_OF(r, struct bed, account.router)->has_no_subscriber;
 }
 
 enum err __wrap_stream_count_begin(const struct stream *s, struct stream_counter *c, const struct slice *filters,
@@ -352,6 +359,52 @@ static void count_continues_in_next_turn(void **state)
 	bed_end(&b);
 }
 
+enum { THRESHOLD_MS = 1000 };
+
+/* Lets a request wait for a count whose turns take 0.3 thresholds each. Returns false if the consumer expires. */
+static bool outlasts_slow_count(struct bed *b, struct consumer *c, bool is_purged)
+{
+	struct waiting a = { .wait.done = counted };
+	unsigned turns = 0;
+	assert_false(consumer_is_counted(c));
+	consumer_when_counted(c, &a.wait);
+	while (!a.answers) {
+		uint64_t work = WORK;
+		sim_run_for(b->s, MILLIS(THRESHOLD_MS * 3 / 10));
+		if (++turns == 2 && is_purged) consumer_pending_changed(c); /* the count begins again */
+		(void)consumers_turn_end(&b->set, &work);
+	}
+	assert_true(turns > 10);
+	return !c->deleting;
+}
+
+/* The consumer begins to be led when it is created, after a restart, and after an election. */
+static void inactivity_begins_with_the_first_answer(void **state)
+{
+	static const char *const configs[] = { "{\"name\":\"C\",\"inactive_threshold\":1000000000," NO_ACKS,
+		"{\"name\":\"C\",\"inactive_threshold\":1000000000,\"deliver_subject\":\"to\"," NO_ACKS };
+	(void)state;
+	for (unsigned i = 0; i < 2 * COUNT_OF(configs); i++) {
+		struct bed b;
+		bed_begin(&b, 300 * 1000);
+		b.counts_slowly = b.holds_records = b.has_no_subscriber = true;
+		router_init(&b.account.router, 1);
+		struct consumer *c = make(&b, 1, configs[i / 2]);
+		for (unsigned term = 0; term < 2; term++) {
+			consumer_stream_ops.lead(&b.set, false);
+			consumer_stream_ops.lead(&b.set, true);
+			assert_true(outlasts_slow_count(&b, c, i % 2));
+			sim_run_for(b.s, MILLIS(THRESHOLD_MS - 1));
+			assert_false(c->deleting);
+		}
+		consumer_pending_changed(c);
+		assert_false(outlasts_slow_count(&b, c, false)); /* a later count, for a monitor, does not keep it */
+		b.held->done(b.held);
+		bed_end(&b);
+		router_deinit(&b.account.router);
+	}
+}
+
 static void turn_limits_max_deliver_advisories(void **state)
 {
 	enum { ENDED = 5000, A_TURN_MAX = 600 };
@@ -522,6 +575,7 @@ int main(void)
 		cmocka_unit_test(unserved_consumer_is_first_in_next_turn),
 		cmocka_unit_test(scan_continues_in_next_turn),
 		cmocka_unit_test(count_continues_in_next_turn),
+		cmocka_unit_test(inactivity_begins_with_the_first_answer),
 		cmocka_unit_test(turn_limits_max_deliver_advisories),
 		cmocka_unit_test(ack_all_visits_each_message_once),
 		cmocka_unit_test(stored_message_visits_matching_consumers_only),

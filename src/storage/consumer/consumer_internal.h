@@ -765,11 +765,14 @@ void consumer_stop_lookup(struct consumer *c);
 enum { KEPT_FAILURES_FORMAT_LEVEL = 6 };
 /* Returns true if the job stays in its work queue after this ack, because another consumer has not finished it. */
 bool work_queue_keeps(const struct pending *p);
+bool consumer_awaits_job(const struct consumer *c, uint64_t seq); /* of a matching subject */
 bool work_queue_may_release(const struct consumers *consumers, uint64_t seq, struct slice subject);
 /* Call these two while the record is applied, and the third when leadership begins or ends. */
 void work_queue_on_deleted(const struct consumer *c);
 void work_queue_on_created(const struct consumer *c);
 void work_queue_lead(struct consumers *consumers);
+/* sweep_range.c: a stream_narrow_fn */
+uint64_t consumers_narrow_sweep(void *arg, uint64_t *first, uint64_t *end);
 /* interest_sweep.c */
 void consumers_interest_shrank(struct consumers *consumers);                /* by a deletion or new filters */
 void consumers_sweep_finished(struct consumers *consumers);                 /* finished messages remain */

@@ -6,6 +6,7 @@
 
 #include "thebes/js_settings.h"
 #include "thebes/advisory.h"
+#include "thebes/stream/sweeps.h"
 
 #include <stdlib.h>
 
@@ -33,6 +34,7 @@ struct consumers *consumers_open(struct io *io, struct diag *diag, struct stream
 	list_init(&consumers->handed_over);
 	interest_init(consumers, io_random_u64(io));
 	stream_consumers_set(s, &consumer_stream_ops, consumers);
+	stream_narrow_set(s, consumers_narrow_sweep);
 	return consumers;
 }
 

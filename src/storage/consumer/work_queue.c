@@ -20,7 +20,7 @@ static bool consumers_are_of_queue(const struct consumers *consumers)
 /* ---- acks ---- */
 
 /* An ack counts once it is in a record, which precedes the one that removes the job. */
-static bool consumer_awaits_job(const struct consumer *c, uint64_t seq)
+bool consumer_awaits_job(const struct consumer *c, uint64_t seq)
 {
 	if (c->deleting && consumer_serves_source(&c->config) && !consumers_are_resetting(c->set, c)) return false;
 	const struct pending *p = pending_find(c, seq);

@@ -108,7 +108,8 @@ struct read_work {
 	struct expanded *expanded; /* owned: msgs point into them, too */
 	bool continued;            /* the log reads on behind a chunk, not at the sequence */
 	bool with_pinned;
-	struct record_place place; /* of the record that is being collected */
+	struct record_place place;    /* of the record that is being collected */
+	read_candidate_fn *candidate; /* NULL: by the filters */
 	uint64_t attempted_seq, bytes;
 };
 
@@ -269,6 +270,8 @@ static enum err gather_hot(struct stream *s, struct stream_read *r)
 		uint64_t before = r->next, seq = before;
 		if (r->is_exact)
 			seq = stream_is_live(s, r->from) || machine_holds(&s->machine, r->from) ? r->from : 0;
+		else if (w->candidate)
+			seq = w->candidate(r, before, &work);
 		else if (!r->has_from || before != r->from)
 			seq = stream_next_candidate(s, r->filters, r->filter_count, before, &work);
 		uint64_t held = r->with_dead ? machine_next_held(&s->machine, before) : 0;
@@ -536,6 +539,12 @@ void stream_read_retained_start(struct stream *s, struct stream_read *r)
 {
 	ASSERT(r->with_dead);
 	work_of(s, r)->with_pinned = true;
+	stream_read_start(s, r);
+}
+
+void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate)
+{
+	work_of(s, r)->candidate = candidate;
 	stream_read_start(s, r);
 }
 

@@ -7,6 +7,7 @@
 #include "clock.h"
 #include "machine.h"
 #include "subject_search.h"
+#include "thebes/stream/sweeps.h"
 
 /* A batch of records, from the open batch until its proposal is done. */
 struct stream_batch {
@@ -200,6 +201,7 @@ struct stream {
 	struct stream_read first_read; /* reads the time of the first message when it is unknown */
 	bool first_reading;
 	struct list finds;         /* of struct find_last */
+	stream_narrow_fn *narrow;  /* may be NULL */
 	struct list subject_scans; /* of struct stream_subject_scan */
 	struct list views, holds;  /* of struct stream_view; of struct stream_hold */
 	int64_t complete_ns;       /* stream_note_complete */
@@ -409,6 +411,9 @@ static inline unsigned stream_format_level(const struct stream *s)
 
 /* read.c */
 bool filters_match(const struct slice *filters, size_t count, struct slice subject); /* count 0: true */
+/* Returns like stream_next_candidate, for a reader that chooses its messages by other means than filters. */
+typedef uint64_t read_candidate_fn(struct stream_read *r, uint64_t from, uint64_t *work);
+void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate);
 void reads_init(struct stream *s);
 void reads_deinit(struct stream *s);
 void reads_forget_entries(struct stream *s); /* those of reads_note_entry */

@@ -128,7 +128,7 @@ static void sweep_read_done(struct stream_read *r)
 static void sweep_read_start(struct sweep *w)
 {
 	w->reading = true;
-	stream_read_start(w->stream, &w->read);
+	stream_read_chosen_start(w->stream, &w->read, w->candidate);
 }
 
 void sweep_step(struct sweep *w)

@@ -19,11 +19,12 @@ struct sweep {
 	uint64_t removed;
 	/* Returns true if the sweep removes the message. NULL: it removes every message that it reads. */
 	bool (*selects)(struct sweep *w, const struct stream_msg *m);
-	void *selection;         /* owned: state of `selects` */
-	struct buf selected;     /* what `selects` records about messages */
-	bool erases;             /* secure erase: the bytes of the messages leave the disks (S15) */
-	bool waits_for_inflight; /* messages in flight belong to its range, too */
-	bool is_awaited;         /* counted in stream.awaited_sweeps */
+	read_candidate_fn *candidate; /* skips messages that `selects` would refuse, unread; may be NULL */
+	void *selection;              /* owned: state of `selects` */
+	struct buf selected;          /* what `selects` records about messages */
+	bool erases;                  /* secure erase: the bytes of the messages leave the disks (S15) */
+	bool waits_for_inflight;      /* messages in flight belong to its range, too */
+	bool is_awaited;              /* counted in stream.awaited_sweeps */
 	struct stream_req inflight_req;
 	uint64_t jump_to; /* sequence of the next message after a purge; 0: the next one in order */
 	bool reading;

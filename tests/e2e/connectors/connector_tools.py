@@ -138,16 +138,17 @@ class Redis(Counterpart):
 
 
 class Seaweed(Counterpart):
-    """Has the bucket `lake`."""
+    """Has the bucket `lake`. `next_port` returns each of the ports that it needs."""
 
-    def __init__(self, directory):
-        self.directory, self.port = directory, free_port()
+    def __init__(self, directory, next_port=free_port):
+        self.directory, self.port = directory, next_port()
         self.url = f"s3+http://shop@127.0.0.1:{self.port}/lake"
         identity = {"name": "shop", "credentials": [{"accessKey": "shop", "secretKey": PASSWORD}], "actions": ["Admin", "Read", "Write", "List"]}
         (directory / "keys.json").write_text(json.dumps({"identities": [identity]}))
-        ports = [f"-{part}.port{kind}={free_port()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
+        self.ports = {f"{part}.port{kind}": next_port() for part in ("master", "volume", "filer") for kind in ("", ".grpc")}
+        ports = [f"-{name}={port}" for name, port in self.ports.items()]
         self.argv = [WEED, "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-s3", f"-s3.port={self.port}",
-                     f"-s3.port.grpc={free_port()}", "-s3.port.iceberg=0", "-s3.config=keys.json", "-master.volumeSizeLimitMB=64", "-volume.max=100", *ports]
+                     f"-s3.port.grpc={next_port()}", "-s3.port.iceberg=0", "-s3.config=keys.json", "-master.volumeSizeLimitMB=64", "-volume.max=100", *ports]
 
     def request(self, method, key="", body=b"", query=""):
         path, stamp, host = quote(f"/lake/{key}".rstrip("/")), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), f"127.0.0.1:{self.port}"

@@ -33,6 +33,7 @@ parts_table() {
 	say "damage; optimised storage/test_damage.py; e2e:storage/test_damage.py $store"
 	say "chaos; optimised cluster/test_chaos.py; e2e:cluster/test_chaos.py tests/chaos/ $store $(modules routes peer relay membership)"
 	say "hostile; hostile; e2e:schemas/test_hostile_schemas.py tests/e2e/hostile/ $(modules schema registry)"
+	say "high-sequences; high_sequences; src/ include/ tests/e2e/features.toml $(grep -oP '"\K\w+/test_\w+\.py(?=::)' tests/e2e/features.toml | sort -u | sed 's/^/e2e:/' | xargs)"
 	say "threads; threads; ${E2E_THREADS[*]/#/e2e:} tests/tsan.supp tests/unit/base/io/ tests/unit/base/net/ tests/unit/storage/log/ $(modules io net log)"
 	say "arm64; arm64; scripts/run-arm64 cmake/arm64.cmake $(modules base cipher log backup wire)"
 	say "reference; reference; tests/reference/ module:schema"
@@ -190,6 +191,12 @@ part_optimised() {
 part_hostile() {
 	part_optimised schemas/test_hostile_schemas.py
 	pytest_step "end to end, sanitized" at_default_size run_pytest dev "not $NOT_SANITIZED" schemas/test_hostile_schemas.py
+}
+
+# The cases of all features with streams that begin above 2^32, as old ones do. A package would have the ordinary binary.
+part_high_sequences() {
+	step "optimised build" preset_build release thebes-high-sequences thebes-next-level && tools_step || return
+	E2E_PROGRAM=thebes-high-sequences pytest_step "features" at_default_size run_pytest release "feature and not install"
 }
 
 part_threads() {

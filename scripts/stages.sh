@@ -56,7 +56,7 @@ run_pytest() (
 	local preset=$1 marks=$2
 	shift 2
 	cd tests/e2e || return 1
-	THEBES_BIN=$BUILD/$preset/thebes "$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
+	THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes} "$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
 		-n "${E2E_PROCESSES:-$(e2e_processes)}" --dist loadgroup -m "$marks" --junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
 )
 

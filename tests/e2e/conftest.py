@@ -18,6 +18,7 @@ pytest_plugins = ["case_times"]
 def pytest_collection_modifyitems(config, items):
     mark_features(items)
     mark_changed(items)
+    skip_at_high_sequences(items)
     select_part(config, items)
     select_for_server(config, items)
 
@@ -36,6 +37,12 @@ def mark_changed(items):
     for item in items:
         if item.nodeid.partition("::")[0] in files:
             item.add_marker("changed")
+
+
+def skip_at_high_sequences(items):
+    for item in items if harness.nth_seq(1) > 1 else ():
+        if mark := item.get_closest_marker("begins_at_one"):
+            item.add_marker(pytest.mark.skip(reason=f"needs streams that begin at 1: {mark.args[0]}"))
 
 
 def select_part(config, items):

@@ -36,6 +36,11 @@ def is_thebes(binary=None):
     return not (binary or binary_under_test()).name.startswith("nats-server")
 
 
+def nth_seq(number):
+    """Returns the sequence of a new stream's message with this number, from 1. In thebes-high-sequences (CMakeLists.txt) they begin above 2^32."""
+    return number + (5_000_000_000 if binary_under_test().name == "thebes-high-sequences" else 0)
+
+
 def is_sanitized():
     """Sanitizers make figures of time and memory meaningless."""
     program = binary_under_test().read_bytes()

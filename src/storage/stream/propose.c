@@ -2,6 +2,7 @@
 /* Proposes records. They collect in one batch per turn, or until the batch is full. The batch goes through the
  * group, and its requests complete in order when it is applied. inflight.c counts messages in flight, for admission. */
 #include "compress.h"
+#include "first_seq.h"
 #include "stream_internal.h"
 
 enum {
@@ -470,7 +471,7 @@ enum err stream_propose_jump(struct stream *s, uint64_t next, struct stream_req 
 void stream_propose_first_seq(struct stream *s)
 {
 	/* limit first_seq, so that later sequences cannot overflow */
-	uint64_t first = u64_min(s->machine.config.first_seq, STREAM_SEQ_JUMP_MAX);
+	uint64_t first = u64_min(stream_config_first_seq(&s->machine.config), STREAM_SEQ_JUMP_MAX);
 	if (s->machine.config.is_restoring) return; /* the backup has the sequences */
 	if (s->inflight.last_seq == 0 && first > 1) (void)!stream_propose_jump(s, first, NULL);
 }

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cli_run import thebes
-from harness import until
+from harness import nth_seq, until
 from jwt_tools import Raw, login_error
 from replicas import Nodes
 from tenants import accounts, reload_with
@@ -32,7 +32,7 @@ def test_life_of_a_stored_account(make_server):
     with Raw(server, **ANN) as ann, Raw(server, **ANN), Raw(server) as anonymous:
         assert "maximum account" in login_error(server, **ANN).lower()
         assert "error" not in ann.request("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
-        assert ann.request("s", "kept")["seq"] == 1
+        assert ann.request("s", "kept")["seq"] == nth_seq(1)
         assert ann.request("$JS.API.STREAM.CREATE.T", {"name": "T"})["error"]["err_code"] == 10027
         assert anonymous.request("$JS.API.STREAM.NAMES")["total"] == 0
         for client in (ann, anonymous):
@@ -45,7 +45,7 @@ def test_life_of_a_stored_account(make_server):
 
     server.again()
     with Raw(server, **ANN) as ann:
-        assert ann.request("s", "more")["seq"] == 2 and "error" not in ann.request("$JS.API.STREAM.CREATE.T", {"name": "T"})
+        assert ann.request("s", "more")["seq"] == nth_seq(2) and "error" not in ann.request("$JS.API.STREAM.CREATE.T", {"name": "T"})
         assert "removed" in run(server, "account", "rm", "acme", "-y")
         assert ann.next_error() == "Authorization Violation" == login_error(server, **ANN)
 
@@ -56,7 +56,7 @@ def test_life_of_a_stored_account(make_server):
     assert [account["name"] for account in web.get("/api/v1/accounts").json["accounts"]] == ["acme"]
     assert Web(server, "ann", ANN["pass"]).get("/api/v1/accounts").status == 403
     with Raw(server, **ANN) as ann:
-        assert ann.request("s", "back")["seq"] == 3
+        assert ann.request("s", "back")["seq"] == nth_seq(3)
 
     # The file takes over the name, and gives it up again.
     reload_with(server, accounts(SYS="", acme="jetstream: false") + "system_account: SYS\n" + rest)

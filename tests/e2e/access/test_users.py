@@ -11,7 +11,7 @@ from urllib.request import urlopen
 import pytest
 
 from cli_run import bad, good, lines, spawn, thebes
-from harness import eventually, read_files, until
+from harness import eventually, nth_seq, read_files, until
 from memphis_sdks import CONFIG, MEMPHIS, SdkError, texts
 from memphis_sdks import broker as broker  # fixtures
 from memphis_sdks import sdk as sdk
@@ -97,7 +97,7 @@ async def test_a_user_lives_from_its_addition_to_its_removal(broker, connect):
     assert names(boss) == {"management_users": ["root", "boss"], "application_users": ["reader", "writer", "ann"]}
     nc = await connect(broker, user="ann", password=SECRET)
     await nc.jetstream(timeout=30).add_stream(name="a$1", subjects=["a$1.>"])
-    assert (await nc.jetstream(timeout=30).publish("a$1.final", b"x")).seq == 1
+    assert (await nc.jetstream(timeout=30).publish("a$1.final", b"x")).seq == nth_seq(1)
     ann, token = Login(broker, "ann$1").open(), Web(broker, "ann", SECRET)
     subjects = ("ac$1.final", "ab$1.final", "c$1.final", "$JS.API.CONSUMER.INFO.c$1.g", "$JS.API.CONSUMER.INFO.b$1.g", "$JS.API.USER.LIST")
     assert [ann.may_publish(subject) for subject in subjects] == [True, False, False, True, False, False]

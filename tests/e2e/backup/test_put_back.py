@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from cli_run import environment, good, thebes
-from harness import binary_under_test, eventually, free_port, until
+from harness import binary_under_test, eventually, free_port, nth_seq, until
 from leaf_sites import Sites
 from mirroring import add, fill, holds, info_when, numbers, publish_once
 from region_sites import Region, become_equal, messages_of
@@ -164,7 +164,7 @@ async def test_readers_wait_for_a_mirror_that_was_put_back(sites, connect):
         await holds(at_edge, name, 10)
     put_back(hub)
     at_hub = await connect(hub.start())
-    await info_when(at_edge, "ALL", lambda info: "ends before sequence 10" in info["sources"][0].get("error", {}).get("description", ""), "a waiting source")
+    await info_when(at_edge, "ALL", lambda info: f"ends before sequence {nth_seq(10)}" in info["sources"][0].get("error", {}).get("description", ""), "a waiting source")
     await let_it_copy(at_hub)
     await fill(at_edge, "s", range(10, 12))
     for name in "M", "ALL":
@@ -330,7 +330,7 @@ async def test_a_planned_switch_has_the_new_keys_of_a_bucket(regions):
     await west.promote()
     assert [m["subject"] for m in await messages_of(west.nc, "s")] == ["s.new1", "s.new2", "s.old"]
     assert [len(await messages_of(west.nc, saved["stream"])) for saved in (await west.status())["saved"]] == [3]
-    assert await went_back(west.server.url("admin", "admin-secret"), "s") == {"seq": 1, "lost": 3}
+    assert await went_back(west.server.url("admin", "admin-secret"), "s") == {"seq": nth_seq(1), "lost": 3}
 
 
 async def test_a_copy_gets_back_what_was_removed_by_mistake(regions):

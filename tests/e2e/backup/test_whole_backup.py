@@ -19,7 +19,7 @@ import pytest
 
 from cli_run import bad, good, spawn, thebes
 from connectors.connector_tools import PASSWORD, WEED, Operator, Receiver, Redis, Seaweed
-from harness import until
+from harness import nth_seq, until
 from replicas import Nodes
 from web_client import WEB, Web
 
@@ -108,7 +108,7 @@ def test_everything_comes_back_from_an_incremental_backup(start, tmp_path):
     until(lambda: old.json("flow", "info", "copy")["lag"] == 0, "the acks of the flow")
     old("flow", "pause", "copy")
     old.produce("orders", range(20, 25))
-    assert old.api("STREAM.MSG.DELETE.orders$1", {"seq": 6})["success"]
+    assert old.api("STREAM.MSG.DELETE.orders$1", {"seq": nth_seq(6)})["success"]
     made = old.json("backup", place)
     assert (made["number"], made["streams"], made["schemas"], made["users"], made["objects"]) == (2, 4, 1, 1, 2)
     assert files_of(place, 2, "orders$1")[:-1] == files_of(place, 1, "orders$1")

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import binary_under_test
+from harness import binary_under_test, nth_seq
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -16,15 +16,15 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 def test_a_first_run(run):
     assert "thebes station add" in good(run("station", "ls"))
     assert "thebes produce Orders.EU" in good(run("station", "add", "Orders.EU", "--max-age", "24h"))
-    assert "1 stored, last sequence 1" in good(run("produce", "orders.eu", "hello"))
-    assert "2 stored, last sequence 3" in good(run("produce", "orders.eu", input="a\nb\n"))
+    assert f"1 stored, last sequence {nth_seq(1)}" in good(run("produce", "orders.eu", "hello"))
+    assert f"2 stored, last sequence {nth_seq(3)}" in good(run("produce", "orders.eu", input="a\nb\n"))
     assert good(run("consume", "orders.eu", "--group", "g", "-n", "1")) == "hello\n"
     assert good(run("consume", "orders.eu", "--group", "g")) == "a\nb\n"
     code, out, err = run("consume", "orders.eu", "--group", "g")
     assert code == 0 and out == "" and "nothing to consume" in err
     assert good(run("consume", "orders.eu", "--group", "other", "--no-ack")) == "hello\na\nb\n"
     info = good(run("station", "info", "orders.eu"))
-    assert "station orders.eu, partition 1" in info and "24h0m0s" in info and "3, sequences 1 to 3" in info and "groups       2" in info
+    assert "station orders.eu, partition 1" in info and "24h0m0s" in info and f"3, sequences {nth_seq(1)} to {nth_seq(3)}" in info and "groups       2" in info
     row = good(run("station", "ls")).splitlines()[1].split()
     assert row[:3] == ["orders.eu", "1", "3"] and row[4] == "2"
     assert "3 messages removed" in good(run("station", "purge", "orders.eu", "--yes"))
@@ -34,7 +34,7 @@ def test_a_first_run(run):
 
 def test_json_everywhere(run):
     assert lines(run("station", "add", "j.s", "--json", "--partitions", "2")) == [{"station": "j.s", "partitions": 2, "retention": "age", "max_age": 3600 * 10**9, "groups": []}]
-    assert [m["seq"] for m in lines(run("produce", "j.s", "--json", input="1\n2\n3\n"))] == [1, 1, 2]
+    assert [m["seq"] for m in lines(run("produce", "j.s", "--json", input="1\n2\n3\n"))] == [nth_seq(1), nth_seq(1), nth_seq(2)]
     assert {(s["station"], s["partition"], s["state"]["messages"]) for s in lines(run("station", "ls", "-j"))} == {("j.s", 1, 2), ("j.s", 2, 1)}
     info = lines(run("station", "info", "j.s", "--json"))
     assert [(i["station"], i["config"]["name"]) for i in info] == [("j.s", "j#s$1"), ("j.s", "j#s$2")]

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from cli_run import bad, good, lines, spawn, thebes
-from harness import until
+from harness import nth_seq, until
 from replicas import Nodes
 from test_cli_groups import info, stored
 from test_cli_groups import started as started  # a fixture
@@ -58,7 +58,7 @@ def test_the_command_gets_the_message_as_data(run, tmp_path):
     environment = dict(line.partition("=")[::2] for line in (tmp_path / "environment").read_text().splitlines())
     assert environment["OTHER"] == "kept" and environment.pop("THEBES_TIME").endswith("Z")
     assert {name[7:]: value for name, value in environment.items() if name.startswith("THEBES_")} == {
-        "STATION": "jobs.eu", "PARTITION": "1", "GROUP": "w", "SUBJECT": "jobs#eu$1.final", "SEQUENCE": "1", "DELIVERY": "1", "CAUSE": "jobs#eu$1:1",
+        "STATION": "jobs.eu", "PARTITION": "1", "GROUP": "w", "SUBJECT": "jobs#eu$1.final", "SEQUENCE": str(nth_seq(1)), "DELIVERY": "1", "CAUSE": f"jobs#eu$1:{nth_seq(1)}",
         "HEADER_CONTENT_TYPE": "$(touch header); `touch header`"}
     assert (tmp_path / "input").read_bytes() == payload and not (tmp_path / "header").exists() and not (tmp_path / "payload").exists()
     assert info(run, "jobs.eu", "w")["oldest_unacknowledged"] is None

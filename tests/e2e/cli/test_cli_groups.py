@@ -11,7 +11,7 @@ import threading
 import pytest
 
 from cli_run import bad, good, lines, spawn, thebes
-from harness import ROOT, until
+from harness import ROOT, nth_seq, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -156,10 +156,10 @@ def test_start_and_reset_by_sequence_and_time(run):
     for text in "abc":
         good(run("produce", "s", text))
     times = [m["time"] for m in lines(run("consume", "s", "-g", "g", "--json"))]
-    for position, expected in ((("--from", "2"), "b\nc\n"), (("--since", times[2]), "c\n"), (("--since", "1d"), "a\nb\nc\n")):
+    for position, expected in ((("--from", nth_seq(2)), "b\nc\n"), (("--since", times[2]), "c\n"), (("--since", "1d"), "a\nb\nc\n")):
         good(run("group", "reset", "s", "g", *position, "-y"))
         assert good(run("consume", "s", "-g", "g")) == expected
-    for number, (position, lag) in enumerate(((("--from", "new"), 0), (("--from", "3"), 1), (("--since", times[1]), 2))):
+    for number, (position, lag) in enumerate(((("--from", "new"), 0), (("--from", nth_seq(3)), 1), (("--since", times[1]), 2))):
         assert lines(run("group", "add", "s", f"g{number}", *position, "-j"))[0]["lag"] == lag
 
 

@@ -9,7 +9,7 @@ from nats.js.errors import KeyNotFoundError
 
 from cli_run import bad, good, lines, thebes
 from cli_run import run as run  # fixture
-from harness import BUILD
+from harness import BUILD, nth_seq
 from replicas import Nodes
 from test_cli_text import CONTROLS, SHOWN, on_terminal
 
@@ -71,7 +71,7 @@ def test_settings_and_mistakes(server, run):
     good(run("kv", "put", "b", "k", CONTROLS))
     assert on_terminal(server, "kv", "get", "b", "k") == f"{SHOWN}\n"
     good(run("kv", "put", "b", "k", "--file", "-", input=b"\xff", text=False))
-    assert [(entry["payload"], entry["encoding"], entry["revision"]) for entry in lines(run("kv", "get", "b", "k", "-j"))] == [("/w==", "base64", 2)]
+    assert [(entry["payload"], entry["encoding"], entry["revision"]) for entry in lines(run("kv", "get", "b", "k", "-j"))] == [("/w==", "base64", nth_seq(2))]
     bad(run("kv", "put", "b", "k", "x" * 101), 1, "bucket b", "10054")
 
     for words in (("get", "none", "k"), ("ls", "none"), ("rm", "none", "k"), ("rm", "none", "-y")):

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from cli_run import bad, good, in_pipe, is_asleep, is_full, lines, thebes
-from harness import until
+from harness import nth_seq, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -27,14 +27,14 @@ def stored(run, station):
 def test_many_lines_keep_their_order(run):
     good(run("station", "add", "many"))
     text = "".join(f"line {i}\n" for i in range(20000))
-    assert "20000 stored, last sequence 20000" in good(run("produce", "many", input=text))
+    assert f"20000 stored, last sequence {nth_seq(20000)}" in good(run("produce", "many", input=text))
     assert good(run("consume", "many")) == text
     assert "300 stored" in good(run("produce", "many", "--window", "1", input="x\n" * 300))
     assert "7 stored" in good(run("produce", "many", "-n", "7", input=text))
     assert "5 stored" in good(run("produce", "many", "same", "-n5"))
     assert good(run("produce", "many", input="")) == "0 stored\n"
     acks = lines(run("produce", "many", "--json", input=text))
-    assert [a["seq"] for a in acks] == list(range(20313, 40313))
+    assert [a["seq"] for a in acks] == list(range(nth_seq(20313), nth_seq(40313)))
     bad(run("produce", "many", "--window", "0", input="x\n"), 2, "--window")
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import until
+from harness import nth_seq, until
 from replicas import Nodes
 from web_client import WEB, Web
 
@@ -43,11 +43,11 @@ def test_a_message_that_is_given_up_becomes_a_dead_letter_and_frees_its_key(make
     server = make_server(config=USERS, jetstream=True)
     run = command_of(server)
     hold(run)
-    bad(run("group", "give-up", "held", "g", 2), 1, "has not received")
+    bad(run("group", "give-up", "held", "g", nth_seq(2)), 1, "has not received")
     bad(run("group", "give-up", "held", "g", 0), 1, "not a sequence")
-    assert command_of(server, "writer")("group", "give-up", "held", "g", 1)[0] == 1
-    assert "is a dead letter" in good(run("group", "give-up", "held", "g", 1, "--reason", "no such currency"))
-    assert [(x["seq"], x["cause"], x["reason"]) for x in found(run, station="held")] == [(1, "refused", "no such currency")]
+    assert command_of(server, "writer")("group", "give-up", "held", "g", nth_seq(1))[0] == 1
+    assert "is a dead letter" in good(run("group", "give-up", "held", "g", nth_seq(1), "--reason", "no such currency"))
+    assert [(x["seq"], x["cause"], x["reason"]) for x in found(run, station="held")] == [(nth_seq(1), "refused", "no such currency")]
     assert good(run("consume", "held", "--group", "g")) == "next\n"
     until(lambda: "give-up" in good(run("audit")), "the entry of the audit log")
 

@@ -63,6 +63,7 @@ def run(tmp_path):
         assert not re.search("Sanitizer|runtime error", path.read_text()), path.read_text()
 
 
+@pytest.mark.begins_at_one("the tutorial shows their sequences")
 def test_the_tutorial_runs_and_prints_what_it_shows(run):
     for commands, shown in read_steps():
         deadline = time.monotonic() + WAIT_SECONDS

@@ -11,7 +11,7 @@ from collections import Counter
 import pytest
 
 from cli_run import thebes
-from harness import eventually, free_port
+from harness import eventually, free_port, nth_seq
 from replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
 from targets import Hooks
 from web_client import Web
@@ -123,7 +123,7 @@ async def test_replicas_follow_zones_and_tags(make_server, connect):
     assert "error" not in await create(nc, "S", 2, ["!az:a"], "UPDATE")
     await eventually(lambda: holders(nc), lambda names: names == {"n2", "n3"}, "the new tags", 60)
     await all_current(nc, replicas=2)
-    assert await read_all(nc) == {1: "kept"} and "does not have the tags for the stream" in logs(four)
+    assert await read_all(nc) == {nth_seq(1): "kept"} and "does not have the tags for the stream" in logs(four)
     code, _, err = await cluster(four[0], "remove", "n3", "-y")
     assert code == 1 and "no other node can take the replica" in err
 
@@ -152,7 +152,7 @@ async def test_a_new_node_gets_replicas_and_a_drained_one_none(make_server, conn
     nodes[0].kill()
     await load.advances(20)
     assert await load.end() == await read_all(nc)
-    assert [await read_all(nc, f"ONE{i}") for i in range(3)] == [{1: "only"}] * 3
+    assert [await read_all(nc, f"ONE{i}") for i in range(3)] == [{nth_seq(1): "only"}] * 3
     code, out, _ = await cluster(nodes[1], "balance")
     assert code == 0 and re.search(r"n0 +down, drained +0 +0", out)
     assert (await cluster(nodes[1], "drain", "n9"))[0] == 1

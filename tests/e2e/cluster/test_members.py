@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cli_run import thebes
-from harness import eventually, free_port, until
+from harness import eventually, free_port, nth_seq, until
 from leaf_sites import page
 from replicas import (
     RETRIED,
@@ -159,7 +159,7 @@ async def test_a_lost_majority_continues_only_with_consent(make_server, connect)
     assert code == 1 and "does not answer" in err
     three[2].start()
     wanted = [{"state": "no_majority", "catalogue": True, "node": "n0"},
-              {"state": "no_majority", "account": "$G", "stream": "S", "node": "n0", "last_seq": 3}]
+              {"state": "no_majority", "account": "$G", "stream": "S", "node": "n0", "last_seq": nth_seq(3)}]
     code, _, err = await eventually(lambda: cluster(three[2], "recover"), lambda result: result[1] == wanted, "the report")
     assert code == 1 and "--accept-loss" in err and trouble(three[0])
     assert (await cluster(three[2], "recover", "--accept-loss"))[:2] == (0, wanted)
@@ -324,7 +324,7 @@ async def test_a_member_leaves_with_its_streams_and_founds_a_new_cluster(make_se
     code, _, err = thebes("cluster", "leave", node.store, "--accept-loss")
     assert code == 1 and "in use" in err, err
     assert node.stop() == 0
-    wanted = [{"account": "$G", "stream": "ONE", "kept": False, "last_seq": 0}, {"account": "$G", "stream": "S", "kept": True, "last_seq": 2}]
+    wanted = [{"account": "$G", "stream": "ONE", "kept": False, "last_seq": 0}, {"account": "$G", "stream": "S", "kept": True, "last_seq": nth_seq(2)}]
     for consent, expected in (([], 1), (["--accept-loss"], 0)):
         code, out, err = thebes("cluster", "leave", node.store, "--json", *consent)
         assert (code, [json.loads(line) for line in out.splitlines()]) == (expected, wanted), err

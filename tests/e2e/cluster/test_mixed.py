@@ -8,7 +8,7 @@ import pytest
 from nats.js.errors import APIError, NoStreamResponseError
 
 from cli_run import thebes
-from harness import BUILD, eventually, free_port, until
+from harness import BUILD, eventually, free_port, nth_seq, until
 from jwt_tools import JETSTREAM, Account, Operator, Raw, User, login_error
 from replicas import Load, Nodes, all_current, lead_at, publish, read_all, request, trouble
 
@@ -40,14 +40,14 @@ async def test_clients_of_a_node_without_jetstream_use_streams_with_their_own_ri
     with pytest.raises(APIError):
         await js.add_stream(name="WIDE", subjects=["wide"], num_replicas=4)
     await js.add_stream(name="S", subjects=["s.>"], num_replicas=3)
-    assert [(await js.publish("s.a", text)).seq for text in (b"one", b"two")] == [1, 2]
+    assert [(await js.publish("s.a", text)).seq for text in (b"one", b"two")] == [nth_seq(1), nth_seq(2)]
     assert "edge" not in json.dumps((await all_current(admin))["cluster"])
     for message in await (await js.pull_subscribe("s.>", "g")).fetch(2, timeout=30):
         await message.ack_sync(timeout=30)
-    assert (await js.consumer_info("S", "g")).ack_floor.stream_seq == 2
-    assert await read_all(admin) == {1: "one", 2: "two"}
+    assert (await js.consumer_info("S", "g")).ack_floor.stream_seq == nth_seq(2)
+    assert await read_all(admin) == {nth_seq(1): "one", nth_seq(2): "two"}
     bucket = await js.create_key_value(bucket="B")
-    assert await bucket.put("k", b"v") == 1 and (await bucket.get("k")).value == b"v"
+    assert await bucket.put("k", b"v") == nth_seq(1) and (await bucket.get("k")).value == b"v"
     for subject in ("nobody", "$JS.API.CONSUMER.MSG.NEXT.S.none"):
         with pytest.raises(nats.errors.NoRespondersError):
             await admin.request(subject, timeout=30)
@@ -57,12 +57,12 @@ async def test_clients_of_a_node_without_jetstream_use_streams_with_their_own_ri
     assert "error" in await request(careful, "STREAM.CREATE.C", copying)
     assert json.loads((await careful.request("$JS.hub.API.STREAM.DELETE.S", timeout=30)).data)["error"]["code"] == 403
     assert "same rights" in (await request(differs, "STREAM.CREATE.C", copying))["error"]["description"]
-    assert (await differs.jetstream(timeout=30).publish("s.a", b"three")).seq == 3
+    assert (await differs.jetstream(timeout=30).publish("s.a", b"three")).seq == nth_seq(3)
     assert "error" not in await request(admin, "STREAM.CREATE.C", copying)
     with Raw(edge, user="careful", **{"pass": "p"}) as forger:  # a PubAck must not be stored where the user may not publish
         await js.add_stream(name="COPIES", subjects=["copies.>"])
         forger.sync("PUB s.a copies.x 4\r\nfour\r\n")
-        assert forger.request("s.a", "five")["seq"] == 5 and (await js.stream_info("COPIES")).state.messages == 0
+        assert forger.request("s.a", "five")["seq"] == nth_seq(5) and (await js.stream_info("COPIES")).state.messages == 0
     for user, words, code in [("shop", "station add orders", 0), ("shop", "produce orders hello", 0), ("shop", "station add other", 1),
                               ("shop", "user ls", 1), ("admin", "user ls", 0), ("admin", "cluster status", 0)]:
         done = thebes(*words.split(), "--server", edge.url(user, "p"))

@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from cli_run import bad, good, thebes
-from harness import eventually, until
+from harness import eventually, nth_seq, until
 from monitoring.targets import Hooks
 from replicas import Nodes, all_current, read_all, request, trouble
 from test_repair import COUNT, MESSAGES, counter, every_replica_has, files_with, flip, generations, stop_all, text
@@ -103,7 +103,7 @@ async def test_a_bit_flipped_on_each_of_three_nodes_heals_without_a_command_or_a
         assert "scrub: stream S: entries" in node.log_text()
         assert generations(node, seq) == {path.parent} and counter(node, "raft_repair_bytes") > 0
     assert [(row["findings"], row["replicas_repaired"], row["replicas_unrepairable"]) for row in status(three[1])] == [(1, 1, 0)] * 3
-    assert await read_all(nc) == MESSAGES
+    assert await read_all(nc) == {nth_seq(number): message for number, message in MESSAGES.items()}
     stop_all(three)
     assert [thebes("check", str(node.store))[0] for node in three] == [0, 0, 0]
 

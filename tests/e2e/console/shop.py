@@ -20,6 +20,7 @@ if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from cli_run import good, thebes
+from harness import nth_seq
 
 PASSWORD = "a password of the shop"
 
@@ -129,7 +130,7 @@ async def store(url, replicas):
             await message.ack()
     for count in (20, 3):
         for message in await take(js, "emails$1", "mailer", count):
-            await (message.nak() if message.metadata.sequence.stream <= 3 else message.ack())
+            await (message.nak() if message.metadata.sequence.stream <= nth_seq(3) else message.ack())
 
     settings = await js.create_key_value(bucket="settings", history=10, replicas=replicas, description="Switches and limits of the shop")
     for key, values in {"checkout.enabled": ["true", "false", "true"], "checkout.banner": ["Free shipping over 50 EUR"], "tax.de": ["0.16", "0.19"],

@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import PASSWORD, check_accessibility
+from harness import nth_seq
 from steps import press, produce, rows, run_instead, submit
 
 LARGE_BINARY = bytes(range(256)) * 300
@@ -70,19 +71,19 @@ def test_search_is_exported_with_all_pages_and_exact_payloads(make_site, visit):
 def test_message_is_published_again_whole_and_a_duplicate_is_reported(make_site, visit):
     site = make_site()
     site.cli("station", "add", "orders", "--partitions", 3, "--dedup", "1h")
-    site.api("POST", "stations/orders/messages?partition=2&id=first&header=Type:a&header=Nats-Expected-Last-Sequence:0", LARGE_BINARY)
-    page = visit(site, "/stations/orders/messages?partition=2&seq=1")
+    site.api("POST", f"stations/orders/messages?partition=2&id=first&header=Type:a&header=Nats-Expected-Last-Sequence:{nth_seq(0)}", LARGE_BINARY)
+    page = visit(site, f"/stations/orders/messages?partition=2&seq={nth_seq(1)}")
     press(page, "Publish again")
     check_accessibility(page)
-    submit(page, "Publish", {"Keep its id": True}, "thebes republish orders 2:1 --id first")
-    expect(page.locator(".toast.warn")).to_contain_text("Not stored: it is a duplicate of message 2:1")
+    submit(page, "Publish", {"Keep its id": True}, f"thebes republish orders 2:{nth_seq(1)} --id first")
+    expect(page.locator(".toast.warn")).to_contain_text(f"Not stored: it is a duplicate of message 2:{nth_seq(1)}")
 
     press(page, "Publish again")
-    submit(page, "Publish", {}, "thebes republish orders 2:1")
-    expect(page.locator(".toasts")).to_contain_text("Stored as message 2:2")
+    submit(page, "Publish", {}, f"thebes republish orders 2:{nth_seq(1)}")
+    expect(page.locator(".toasts")).to_contain_text(f"Stored as message 2:{nth_seq(2)}")
     press(page, "Publish again")
     run_instead(site, page, {}, "republish")
-    for seq in (2, 3):
+    for seq in (nth_seq(2), nth_seq(3)):
         message = site.api("GET", f"stations/orders/messages/{seq}?partition=2&payload_bytes=200000")
         assert payload_of(message) == LARGE_BINARY and message["headers"] == {"Thebes-Original-Msg-Id": ["first"], "Type": ["a"]}
 

@@ -7,7 +7,7 @@ import pytest
 from nats.js.api import AckPolicy, ConsumerConfig
 from nats.js.errors import APIError, NotFoundError
 
-from harness import eventually
+from harness import eventually, nth_seq
 
 pytestmark = pytest.mark.jetstream
 
@@ -35,16 +35,16 @@ async def test_durable_subscription_goes_on_after_a_restart(server):
     nc = await nats.connect(server.url())
     js = await stream(nc, 10)
     sub = await js.subscribe("s.a", durable="d", config=ConsumerConfig(ack_wait=1))
-    assert await take(sub, 6) == list(range(1, 7))
+    assert await take(sub, 6) == list(range(nth_seq(1), nth_seq(7)))
     await nc.flush()
-    await eventually(lambda: js.consumer_info("S", "d"), lambda info: info.ack_floor.stream_seq == 6, "ack floor")
+    await eventually(lambda: js.consumer_info("S", "d"), lambda info: info.ack_floor.stream_seq == nth_seq(6), "ack floor")
     await nc.close()
     server.kill()
     server.again()
     nc = await nats.connect(server.url())
     js = nc.jetstream()
     sub = await js.subscribe("s.a", durable="d")
-    assert sorted(await take(sub, 4)) == [7, 8, 9, 10]
+    assert sorted(await take(sub, 4)) == list(range(nth_seq(7), nth_seq(11)))
     assert (await js.consumer_info("S", "d")).push_bound
     with pytest.raises(nats.js.errors.Error, match="already bound"):
         await js.subscribe("s.a", durable="d")

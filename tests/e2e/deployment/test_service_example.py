@@ -17,6 +17,7 @@ EXAMPLE = ROOT / "examples/service"
 SETUP = ["apply", "-f", "thebes.yaml"]
 
 
+@pytest.mark.begins_at_one("the README of the example shows their sequences")
 def test_the_service_does_what_its_readme_shows(make_server):
     env = {"NATS_URL": make_server(jetstream=True).url()}
     _, *arguments = json.loads(re.search(r"^CMD (.*)$", (EXAMPLE / "Dockerfile").read_text(), re.M)[1])

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import binary_under_test, until
+from harness import binary_under_test, nth_seq, until
 from releases import earlier_releases
 from web_client import WEB, Web
 
@@ -55,17 +55,17 @@ def test_each_path_continues_in_doubles_and_reports_a_failure(server, run):
     windy = ("--where", f"{ROOT} > 10")
     assert [row["wind"] for row in lines(run("consume", "weather", "--group", "windy", *windy))] == [WINDS[0], WINDS[3]]
     letters = until(lambda: len(found := lines(run("dls", "ls", "weather", "--json"))) == len(flows) + 1 and found, "the dead letters")
-    assert all(letter["seq"] == 3 and letter["reason"].endswith(REASON) for letter in letters), letters
+    assert all(letter["seq"] == nth_seq(3) and letter["reason"].endswith(REASON) for letter in letters), letters
     good(run("dls", "resend", "weather", "--all", "--group", "windy", "--no-wait"))
     assert lines(run("consume", "weather", "--group", "windy", "--follow", "-n", 1)) == [{"wind": -1}]
 
     code, out, err = run("consume", "weather", *windy)
     assert (code, out.count("\n")) == (0, 2) and "could not be computed for 1 of the messages" in err
-    bad(run("query", "weather", *windy), 1, "3 of weather", REASON)
-    bad(run("query", "weather", "--select", ROOT), 1, "3 of weather", REASON)
+    bad(run("query", "weather", *windy), 1, f"{nth_seq(3)} of weather", REASON)
+    bad(run("query", "weather", "--select", ROOT), 1, f"{nth_seq(3)} of weather", REASON)
     bad(run("dls", "ls", "weather", *windy), 1, REASON)
     search = Web(server).get("stations/weather/messages", params={"where": windy[1]})
-    assert search.status == 400 and f"message 3: {REASON}" in search.message
+    assert search.status == 400 and f"message {nth_seq(3)}: {REASON}" in search.message
     assert len(lines(run("query", "weather", "--json", "--where", f"payload.wind >= 0 AND {ROOT} > 10"))) == 2
 
 

@@ -15,6 +15,7 @@ from connectors.connector_tools import PASSWORD, Redis
 from connectors.http_tools import KeepingReceiver
 from flows.test_flows_under_kills import check_outputs, last_seq, produce
 from functions.function_bed import ECHO, enabled
+from harness import nth_seq
 from monitoring.exposition import Scrape, promtool
 from replicas import Nodes, leader_of, request
 from test_released_stores import CONFIG, unpack
@@ -64,7 +65,7 @@ class Site:
 
     async def outputs(self):
         await self.flow()
-        stored = [await self.nc.jetstream().get_msg("out$1", seq + 1) for seq in range(await last_seq(self.nc, "out$1"))]
+        stored = [await self.nc.jetstream().get_msg("out$1", seq + 1) for seq in range(nth_seq(0), await last_seq(self.nc, "out$1"))]
         return [(m.data or b"").decode() for m in stored]
 
     def reload(self, config):
@@ -100,7 +101,7 @@ async def test_calls_run_in_parallel_and_outputs_keep_their_order(open_site):
         await site.nc.publish(site.asked[n].reply, b" [%d.50]\n" % n)
     assert await site.outputs() == [f'{{"n":{n},"a":{{"b":[{n}.50]}}}}' for n in range(4)]
     assert len({m.headers.pop("Idempotency-Key") for m in site.asked}) == len(site.asked) == 4
-    assert site.asked[1].headers == {"Color": "red", "Thebes-Cause": "in$1:2", "Thebes-Subject": "in$1.final"}
+    assert site.asked[1].headers == {"Color": "red", "Thebes-Cause": f"in$1:{nth_seq(2)}", "Thebes-Subject": "in$1.final"}
     assert "4, of which 0 failed" in await site("flow", "info", "f")
 
 

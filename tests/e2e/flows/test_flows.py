@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from cli_run import good, thebes
-from harness import until
+from harness import nth_seq, until
 from web_client import WEB, Web
 
 USERS = """authorization { users: [{user: root, password: secret}] }"""
@@ -57,7 +57,7 @@ def test_flow_is_tried_added_changed_and_removed(shop):
     shop.reaches("f", read=4, written=4, unmatched=2, lag=0, state="running")
     assert sorted(p["total"] for p in shop.payloads("big") if p["vip"]) == [150, 250]
     assert "orders -> big, else other" in good(shop.run("flow", "ls")) and "runs as root" in good(shop.run("flow", "info", "f"))
-    assert "(flow)" in good(shop.run("trace", "other", "1"))
+    assert "(flow)" in good(shop.run("trace", "other", nth_seq(1)))
     with urllib.request.urlopen(f"{shop.server.monitoring}/metrics") as page:
         assert 'thebes_flow_read_total{account="$G",flow="f",stream="orders$1"} 2' in page.read().decode()
     code, _, err = shop.run("group", "rm", "orders", "flow~f", "-y")

@@ -11,7 +11,7 @@ import pytest
 
 from cli_run import bad, good, lines
 from function_bed import ECHO, JOURNAL, add, cli, enabled, marks, shared_server, workers_of
-from harness import until
+from harness import nth_seq, until
 from replicas import Nodes, lead_at, leader_of, read_all, stream_info
 from web_client import WEB, Web
 
@@ -58,7 +58,7 @@ def handler(payload, headers, inputs):
     web = Web(server)
     flow(server, "enrich", ["7", " ", "8", "7 7"], "--bucket", "names", "--input", "greeting=Hello")
     assert outputs(web, "enrich", 3) == ["Hello Ann"] * 3
-    assert "AttributeError" in until(lambda: dead_letters(server, "enrich"), "the dead letter")[3]
+    assert "AttributeError" in until(lambda: dead_letters(server, "enrich"), "the dead letter")[nth_seq(3)]
     assert "got 7 7" in good(cli(server, "function", "logs", "enrich", "-n", 1))
     info = web.get("functions/enrich").json
     assert info["flows"] == [{"flow": "enrich", "version": 0}]

@@ -6,7 +6,7 @@ import nats
 import pytest
 
 from gateway_sites import joined, listing
-from harness import eventually, free_port, until
+from harness import eventually, free_port, nth_seq, until
 from leaf_sites import BINARIES, cluster_of, drain, page, settle
 from mirroring import add, fill, holds, numbers
 from replicas import request, stream_info
@@ -55,17 +55,17 @@ async def test_each_cluster_has_its_own_streams_and_reaches_the_others_by_domain
     for subject, domain in ("e", "east"), ("w", "west"):
         for n in range(3):
             ack = await at_east.jetstream(timeout=30).publish(subject, subject.encode())
-            assert (ack.domain, ack.seq) == (domain, n + 1)
+            assert (ack.domain, ack.seq) == (domain, nth_seq(n + 1))
 
     # Both consumers have one name and the same sequences.
     near = await (await at_east.jetstream(timeout=30).pull_subscribe_bind("g", "S")).fetch(3, timeout=30)
     far = await (await at_east.jetstream(domain="west", timeout=30).pull_subscribe_bind("g", "S")).fetch(3, timeout=30)
-    assert [(m.subject, m.metadata.domain, m.metadata.stream, m.metadata.sequence.stream) for m in far] == [("w", "west", "S", n) for n in (1, 2, 3)]
+    assert [(m.subject, m.metadata.domain, m.metadata.stream, m.metadata.sequence.stream) for m in far] == [("w", "west", "S", nth_seq(n)) for n in (1, 2, 3)]
     await near[0].ack_sync(timeout=30)
     await settle(at_east, at_west)
     await far[1].ack_sync(timeout=30)
     await far[2].ack_sync(timeout=30)
-    assert [(await holds(nc, "S", count))["state"]["first_seq"] for nc, count in ((at_east, 2), (at_west, 1))] == [2, 1]
+    assert [(await holds(nc, "S", count))["state"]["first_seq"] for nc, count in ((at_east, 2), (at_west, 1))] == [nth_seq(2), nth_seq(1)]
 
     await created(at_west, "O", subjects=["o"], num_replicas=size)
     await created(at_east, "M", mirror={"name": "O", "external": {"api": "$JS.west.API"}}, num_replicas=size)
@@ -87,7 +87,7 @@ async def test_each_cluster_has_its_own_streams_and_reaches_the_others_by_domain
     until(lambda: "stores w, and cluster west stores w" in json.dumps([page(node, "/doctor") for node in east]), "the finding", pause=0.1)
     for node in west:
         node.kill()
-    assert (await at_east.jetstream(timeout=30).publish("e")).seq == 4
+    assert (await at_east.jetstream(timeout=30).publish("e")).seq == nth_seq(4)
     await add(at_east, "N")
 
 

@@ -7,7 +7,7 @@ from nats.errors import NoRespondersError
 from nats.js.api import ConsumerConfig
 from nats.js.errors import NotFoundError
 
-from harness import eventually, until
+from harness import eventually, nth_seq, until
 from leaf_sites import PAIRS, drain, leafs, settle
 
 pytestmark = pytest.mark.thebes
@@ -51,11 +51,11 @@ async def check_jetstream(near, far, domain):
     with pytest.raises(NotFoundError):
         await near.jetstream().stream_info(name)
     await settle(near, far)
-    assert [(await js.publish(f"{domain}.{i}", b"m", headers={"Key": "v"})).seq for i in range(3)] == [1, 2, 3]
+    assert [(await js.publish(f"{domain}.{i}", b"m", headers={"Key": "v"})).seq for i in range(3)] == [nth_seq(1), nth_seq(2), nth_seq(3)]
 
     pull = await js.pull_subscribe(f"{domain}.*", "pull", stream=name)
     got = await pull.fetch(3, timeout=30)
-    assert [(m.subject, m.headers["Key"], m.metadata.sequence.stream) for m in got] == [(f"{domain}.{i}", "v", i + 1) for i in range(3)]
+    assert [(m.subject, m.headers["Key"], m.metadata.sequence.stream) for m in got] == [(f"{domain}.{i}", "v", nth_seq(i + 1)) for i in range(3)]
     for m in got:
         await m.ack_sync(timeout=30)
     push = await js.subscribe(f"{domain}.*", stream=name, durable="push", manual_ack=True, config=ConsumerConfig(), flow_control=True, idle_heartbeat=5)
@@ -64,11 +64,11 @@ async def check_jetstream(near, far, domain):
         assert m.subject == f"{domain}.{i}"
         await m.ack()
     for consumer in ("pull", "push"):
-        await eventually(lambda: js.consumer_info(name, consumer), lambda info: info.ack_floor.stream_seq == 3, "the acks")
+        await eventually(lambda: js.consumer_info(name, consumer), lambda info: info.ack_floor.stream_seq == nth_seq(3), "the acks")
 
     await far.jetstream().create_key_value(bucket=name)
     await settle(near, far)
-    assert json.loads((await near.request(f"$JS.{domain}.API.$KV.{name}.key", b"value", timeout=30)).data)["seq"] == 1
+    assert json.loads((await near.request(f"$JS.{domain}.API.$KV.{name}.key", b"value", timeout=30)).data)["seq"] == nth_seq(1)
     assert (await (await far.jetstream().key_value(name)).get("key")).value == b"value"
     with pytest.raises(NoRespondersError):
         await near.request(f"$KV.{name}.key", b"stays here", timeout=30)

@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 
 from cli_run import good, thebes
-from harness import eventually, until
+from harness import eventually, nth_seq, until
 from memphis_sdks import CONFIG, DRIVERS, MEMPHIS, SdkError, texts
 from memphis_sdks import broker as broker  # fixtures
 from memphis_sdks import sdk as sdk
@@ -153,7 +153,7 @@ async def check_groups(sdk, client, nc):
     first, second = (client.consumer(station="work", name=name, group="team") for name in ("first", "second"))
     assert texts(first.take(4) + second.take(6)) == numbers(10)
     assert texts(client.consumer(station="work", name="other").take(10)) == numbers(10)
-    assert texts(client.consumer(station="work", name="late", start=5).take(6)) == numbers(6, 5)
+    assert texts(client.consumer(station="work", name="late", start=nth_seq(5)).take(6)) == numbers(6, 5)
     assert texts(client.consumer(station="work", name="tail", last=3).take(3)) == numbers(3, 8)
     if sdk.language != "python":  # it would wait for 5 s
         assert client.consumer(station="work", name="new", last=0, wait_ms=1000).fetch(batch=1) == []

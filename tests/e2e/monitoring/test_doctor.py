@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from cli_run import bad, good, thebes
-from harness import ROOT, eventually, until
+from harness import ROOT, eventually, nth_seq, until
 from hostile_schemas import compiled
 from replicas import Nodes, lead_at, request
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
@@ -83,11 +83,11 @@ async def test_a_stuck_group_is_reported_with_message_member_and_time(server, co
     await failing.close()
 
     found = finding(server, "group_stuck")
-    assert (found["station"], found["group"], found["details"]["seq"], found["details"]["deliveries"]) == ("orders", "billing", 2, 3)
+    assert (found["station"], found["group"], found["details"]["seq"], found["details"]["deliveries"]) == ("orders", "billing", nth_seq(2), 3)
     assert found["details"]["member"]["name"] == "worker\x1b[2J" and found["details"]["member"]["address"].startswith("127.0.0.1:")
     assert before - 0.01 <= datetime.fromisoformat(re.sub(r"(\.\d{6})\d*Z", r"\1+00:00", found["since"])).timestamp() <= after + 0.01
     code, out, _ = cli(server, "doctor", "orders")
-    assert code == 3 and "stuck at message 2" in out and "last to worker\\x1b[2J at 127.0.0.1:" in out and "to do: " in out
+    assert code == 3 and f"stuck at message {nth_seq(2)}" in out and "last to worker\\x1b[2J at 127.0.0.1:" in out and "to do: " in out
     follow(server, found)
     await healthy.request(poison.reply, b"+ACK", timeout=30)
     assert findings(server) == []
@@ -100,7 +100,7 @@ def test_retention_that_is_about_to_remove_unread_messages_is_reported(server):
     assert findings(server) == []
     good(cli(server, "produce", "by.count", "m"))
     found = finding(server, "retention_unread")
-    assert found["severity"] == "warning" and found["details"] == {"seq": 1, "lag": 8, "backlog": 8, "limit": "max_msgs", "left": 2}
+    assert found["severity"] == "warning" and found["details"] == {"seq": nth_seq(1), "lag": 8, "backlog": 8, "limit": "max_msgs", "left": 2}
     good(cli(server, "produce", "by.count", input="m\n" * 2))
     assert finding(server, "retention_unread")["severity"] == "critical"
     follow(server, found, N="100")

@@ -6,7 +6,7 @@ import urllib.request
 
 import pytest
 
-from harness import until
+from harness import nth_seq, until
 from mqtt.mqtt_wire import Client, port_config
 from tiering.tier_tools import Admin
 from web_client import WEB, Web
@@ -46,8 +46,8 @@ def test_lists_and_counts_leave_them_out(root):
         page = web.get(f"/api/v1/{path}").json
         assert ({row["station"] for row in page["stations"]}, page["total"], page["is_complete"]) == ({"orders", "sums"}, 2, True)
     assert [row["station"] for row in web.get("/api/v1/groups").json["groups"]] == ["orders"]
-    overview = web.get("/api/v1/overview").json
-    assert {"stations": 2, "messages": 4, "stored": 4, "groups": 1, "delivered": 3}.items() <= overview["totals"].items()
+    overview, stored = web.get("/api/v1/overview").json, nth_seq(3) + nth_seq(1)  # the last sequences
+    assert {"stations": 2, "messages": 4, "stored": stored, "groups": 1, "delivered": 3}.items() <= overview["totals"].items()
     assert {row["station"] for row in overview["busiest"]} == {"orders", "sums"}
     (tenant,) = [row for row in Admin(root.server, "admin", "p").api("THEBES.CLUSTER.ACCOUNTS")["accounts"] if row["name"] == "$G"]
     assert (tenant["streams"], tenant["measured_streams"], tenant["messages"]) == (2, 2, 4)
@@ -60,8 +60,9 @@ def test_lists_and_counts_leave_them_out(root):
     with urllib.request.urlopen(f"{root.server.monitoring}/metrics", timeout=30) as page:
         metrics = page.read().decode()
     assert "\nthebes_stations 2\n" in metrics and "\nthebes_internal_streams 2\n" in metrics
-    assert sum(map(int, re.findall(r"^thebes_stream_stored_total\S* (\d+)", metrics, re.M))) == 4
+    assert sum(map(int, re.findall(r"^thebes_stream_stored_total\S* (\d+)", metrics, re.M))) == stored
     assert set(re.findall(r'^thebes_stream_bytes.*stream="(.*)",internal="true"', metrics, re.M)) == INTERNAL
+    assert all(root.info(stream)["state"]["last_seq"] >= nth_seq(1) for stream in INTERNAL)
 
 
 def test_they_are_found_with_the_replicas_by_name_and_on_request(root):

@@ -11,7 +11,7 @@ import urllib.request
 import pytest
 
 from cli_run import thebes
-from harness import BUILD, eventually, free_port
+from harness import BUILD, eventually, free_port, nth_seq
 from memphis_sdks import CONFIG
 from replicas import Nodes, lead_at, request
 from test_trace import pull
@@ -86,7 +86,7 @@ async def check_the_spans_of_a_message(nc, received):
     spans = publish, store, deliver, nak, again, ack = await received.spans(6)
     assert [s["name"] for s in spans] == ["publish S", "store S", "deliver S", "ack S", "deliver S", "ack S"]
     assert [s["parentSpanId"] for s in spans] == [PARENT, *(s["spanId"] for s in (publish, publish, deliver, publish, again))]
-    assert len({s["spanId"] for s in spans}) == 6 and {(s["traceId"], s["thebes.sequence"], s["service.name"]) for s in spans} == {(TRACE, "4", "thebes")}
+    assert len({s["spanId"] for s in spans}) == 6 and {(s["traceId"], s["thebes.sequence"], s["service.name"]) for s in spans} == {(TRACE, str(nth_seq(4)), "thebes")}
     assert [s["thebes.outcome"] for s in (publish, nak, ack)] == ["stored", "nak", "ack"] and nak["status"]["code"] == 2 and not ack.get("status")
     assert (again["messaging.consumer.group.name"], again["thebes.deliveries"]) == ("g", "2")
     times = [publish["startTimeUnixNano"], store["startTimeUnixNano"], *(s["endTimeUnixNano"] for s in (store, deliver, nak, again, ack))]

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cli_run import bad, good, thebes
-from harness import free_port, until
+from harness import free_port, nth_seq, until
 from replicas import Nodes, all_current, lead_at, request
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 from web_client import Web
@@ -86,7 +86,7 @@ async def test_an_outage_and_a_stall_are_found_after_all_nodes_restarted(make_se
     assert (stalled["station"], stalled["group"]) == ("orders", "billing") and "delivered 3 times, last to worker" in stalled["reason"]
     assert recovered["text"] == "group billing of station orders has recovered"
     out = good(cli(nodes[1], "history", "events", "--since", "1h"))
-    assert "node n2 is down" in out and "stuck at message 1" in out and "create station orders" in out and "confidential" not in out
+    assert "node n2 is down" in out and f"stuck at message {nth_seq(1)}" in out and "create station orders" in out and "confidential" not in out
 
 
 def test_a_change_of_a_station_is_one_event_on_every_page(make_server):

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import until
+from harness import nth_seq, until
 from memphis_sdks import CONFIG
 from replicas import Nodes, lead_at, request
 
@@ -59,23 +59,23 @@ async def test_a_trace_has_the_producer_and_the_state_in_each_group(server, conn
     await pull(nc, "orders$1", "busy")
     await answer(nc, await pull(nc, "orders$1", "failed"), "+TERM no such customer")
 
-    (message,) = lines(root("trace", "orders", "1", "--json"))
+    (message,) = lines(root("trace", "orders", nth_seq(1), "--json"))
     assert (message["producer"]["user"], message["producer"]["client"]) == ("ann", "checkout") and message["producer"]["address"].startswith("127.0.0.1:")
     assert {g["group"]: (g["state"], g.get("deliveries")) for g in message["groups"]} == {
         "done": ("acknowledged", None), "busy": ("pending", 2), "failed": ("dead_letter", 1), "idle": ("waiting", None),
         "late": ("skipped", None), "other": ("filtered", None)}
     assert [g["member"] for g in message["groups"] if "member" in g] == [message["producer"]]
-    text = good(root("trace", "orders", "1"))
+    text = good(root("trace", "orders", nth_seq(1)))
     assert "user ann, client checkout" in text and "failed: dead letter 1 (refused: no such customer), 1 delivery" in text
 
     server.again()
-    assert lines(root("trace", "orders", "1", "--json"))[0]["producer"] == message["producer"]
+    assert lines(root("trace", "orders", nth_seq(1), "--json"))[0]["producer"] == message["producer"]
     good(root("station", "set", "orders", "--no-lineage"))
     good(root("produce", "orders", "anonymous"))
-    assert "not recorded" in good(root("trace", "orders", "2"))
+    assert "not recorded" in good(root("trace", "orders", nth_seq(2)))
     good(root("station", "purge", "orders", "-y"))
-    assert lines(root("trace", "orders", "2", "--json"))[0]["state"] == "removed"
-    bad(root("trace", "orders", "3"), 1, "has not had")
+    assert lines(root("trace", "orders", nth_seq(2), "--json"))[0]["state"] == "removed"
+    bad(root("trace", "orders", nth_seq(3)), 1, "has not had")
     bad(root("trace", "orders", "last"), 2, "sequence")
     bad(root("trace", "missing", "1"), 1, "missing")
 

@@ -3,6 +3,7 @@
 import pytest
 
 from cli_run import MINE, good, lines, thebes
+from harness import nth_seq
 from monitoring.test_trace import USERS, command, links
 from replicas import Nodes, lead_at, request
 
@@ -49,12 +50,12 @@ async def test_a_command_of_consume_continues_the_journey(server, nc):
     good(root("flow", "add", "f", "--from", "second", "--to", "third"))
     good(root("consume", "first", "--exec", f"{MINE()} produce second --server {server.url('root', 'pw')}"))
     good(root("consume", "third", "--follow", "-n", 2))
-    for seq in (1, 2):
+    for seq in (nth_seq(1), nth_seq(2)):
         for station in ("first", "third"):
             assert sources(await journey(nc, station, seq)) == {("second", seq): ("cause", "first", seq), ("third", seq): ("flow", "second", seq)}
-    assert links((await journey(nc, "first", 1))[0]) == [("cause", "second", 1)]
-    assert (await journey(nc, "third", 2))[0]["trace_id"] == f"{7:032x}"
-    assert "came from    message 1 of station first (cause)" in good(root("trace", "second", 1))
+    assert links((await journey(nc, "first", nth_seq(1)))[0]) == [("cause", "second", nth_seq(1))]
+    assert (await journey(nc, "third", nth_seq(2)))[0]["trace_id"] == f"{7:032x}"
+    assert f"came from    message {nth_seq(1)} of station first (cause)" in good(root("trace", "second", nth_seq(1)))
 
 
 async def test_a_trace_context_links_stations_within_the_rights_of_the_user(server, nc):

@@ -7,7 +7,7 @@ import nats
 import pytest
 
 from cli_run import bad, good
-from harness import eventually
+from harness import eventually, nth_seq
 from region_sites import READ_ONLY, become_equal, content_of, messages_of
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -118,7 +118,7 @@ async def test_a_planned_switch_carries_positions_duplicates_and_delayed_message
     assert "nothing is missing" in good(west.run("region", "promote"))
     assert (await east.status())["role"] == "fenced"
     assert (await east.send("jobs.a", "late"))["error"]["err_code"] == READ_ONLY
-    assert await west.send("jobs.a", 2, **{"Nats-Msg-Id": "jobs.a:2"}) == {"stream": "jobs", "seq": 3, "duplicate": True}
+    assert await west.send("jobs.a", 2, **{"Nats-Msg-Id": "jobs.a:2"}) == {"stream": "jobs", "seq": nth_seq(3), "duplicate": True}
     assert sorted(m.data for m in await west.fetch("jobs", "g", 3)) == [b"0", b"4", b"5"]
     await eventually(lambda: messages_of(west.nc, "few"), lambda found: texts(found) == ["3", "4", "delayed"], "the delayed message")
 
@@ -126,7 +126,7 @@ async def test_a_planned_switch_carries_positions_duplicates_and_delayed_message
     await east.promote()
     assert status["saved"] == [] and (await east.status())["epoch"] == 3
     assert texts(await messages_of(east.nc, "few")) == ["3", "4", "delayed"]
-    assert (await east.send("jobs.a", "again"))["seq"] == 7
+    assert (await east.send("jobs.a", "again"))["seq"] == nth_seq(7)
 
 
 async def test_after_an_unplanned_switch_the_old_side_is_fenced_and_saves_its_messages(east, west):

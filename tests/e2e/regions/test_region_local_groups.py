@@ -6,7 +6,7 @@ import json
 import pytest
 
 from cli_run import bad, good, thebes
-from harness import eventually
+from harness import eventually, nth_seq
 from memphis_sdks import sdk as sdk  # a fixture
 from memphis_sdks import texts
 from region_sites import PASSWORD, READ_ONLY, content_of, messages_of
@@ -55,15 +55,15 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
     await has(west, "s", messages=6)
     assert await west.refusal("CONSUMER.CREATE.jobs.v", {"stream_name": "jobs", "config": {"durable_name": "v", "ack_policy": "explicit"}}) == READ_ONLY
     await west.add_group("s", "v", ack_wait=HOUR)
-    await finish((await west.fetch("s", "v", 4))[:3], refused={1, 2})
-    await finish(await east.fetch("s", "g", 5), refused={2})  # the local group has not finished 4 and 5
+    await finish((await west.fetch("s", "v", 4))[:3], refused={nth_seq(1), nth_seq(2)})
+    await finish(await east.fetch("s", "g", 5), refused={nth_seq(2)})  # the local group has not finished 4 and 5
     await has(west, "s", messages=1, num_dead_letters=3)
     await shows(west, "s.v", thebes_local=True, num_missed=2, num_ack_pending=0, num_pending=1)
-    assert await letters(west, "s") == [(1, "g", 2), (LOCAL_IDS + 1, "v", 1), (LOCAL_IDS + 2, "v", 2)]
+    assert await letters(west, "s") == [(1, "g", nth_seq(2)), (LOCAL_IDS + 1, "v", nth_seq(1)), (LOCAL_IDS + 2, "v", nth_seq(2))]
     await west.status(lambda s: s["up_to_date"] and [row.get("local_groups") for row in s["streams"]] == [None, 1], "the leader's next report")
     assert (await west.nc.request("$JS.API.CONSUMER.MSG.NEXT.s.g", b"1")).headers["Status"] == "409"
     for subject, body in [("DLS.DROP.s", {"id": 1}), ("DLS.DROP.s", {"all": True}), ("DLS.RESEND.s", {"all": True, "group": "g"}),
-                          ("DLS.RESEND.s", {"id": LOCAL_IDS + 1, "to": "station"}), ("DLS.REFUSE.s.g", {"seq": 6})]:
+                          ("DLS.RESEND.s", {"id": LOCAL_IDS + 1, "to": "station"}), ("DLS.REFUSE.s.g", {"seq": nth_seq(6)})]:
         assert await west.refusal(subject, body) == READ_ONLY, subject
 
     await restart(west)
@@ -72,7 +72,7 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
     assert sorted(m.data for m in taken) == [b"1", b"6"]
     await shows(west, "s.v", num_missed=2, num_dead_letters=1)
     await west.promote()
-    assert [m["seq"] for m in await messages_of(west.nc, "s")] == [6]
+    assert [m["seq"] for m in await messages_of(west.nc, "s")] == [nth_seq(6)]
     await west.fill("s.a", [7])
     await finish(await west.fetch("s", "g", 2))
     await has(west, "s", messages=0)
@@ -80,7 +80,7 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
 
     await east.follow(west)
     await east.promote()
-    assert list((await content_of(east.nc, "s"))["groups"]) == ["g"] and await letters(east, "s") == [(1, "g", 2)]
+    assert list((await content_of(east.nc, "s"))["groups"]) == ["g"] and await letters(east, "s") == [(1, "g", nth_seq(2))]
     await west.do("DLS.DROP.s", {"all": True, "group": "v"})
     await has(west, "s", num_dead_letters=1)
 

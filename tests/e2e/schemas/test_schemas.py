@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 from nats.js.errors import APIError
 
-from harness import BUILD, eventually
+from harness import BUILD, eventually, nth_seq
 from replicas import RETRIED, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -118,7 +118,7 @@ async def test_requests_that_do_not_wait_for_each_other_take_effect_in_order(nc)
 
 async def test_a_rejection_names_schema_version_path_and_reason(nc):
     await guarded_stream(nc, 10)
-    assert await put(nc, {"n": 10}) == 1
+    assert await put(nc, {"n": 10}) == nth_seq(1)
     assert (await put(nc, {"n": 11})).startswith("message does not match schema order version 1: /n: maximum")
     for payload in (b"", b"{", b"\xff\xfe", b'{"n":1} x'):
         assert "schema order version 1" in await put(nc, payload)

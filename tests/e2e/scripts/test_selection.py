@@ -71,8 +71,8 @@ def test_a_feature_whose_case_did_not_run_is_reported(tmp_path):
 
 
 def test_a_mended_test_repeats_one_part_and_a_module_its_own_parts(clone):
-    assert clone.parts_that_depend_on("tests/e2e/stan/test_stan_node.py") == {"e2e-stan"}
-    assert clone.parts_that_depend_on("src/frontends/stan/added.c") == {"e2e-stan", "unit", "files", "counts"}
+    assert clone.parts_that_depend_on("tests/e2e/stan/test_stan_protocol.py") == {"e2e-stan"}
+    assert clone.parts_that_depend_on("src/frontends/stan/added.c") == {"e2e-stan", "unit", "files", "counts", "high-sequences"}
     assert clone.parts_that_depend_on("README.md") == set()
     assert clone.parts_that_depend_on("docs/internals/TESTING.md") == set()
 

@@ -11,6 +11,7 @@ import time
 import pytest
 
 import harness
+from harness import nth_seq
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -69,7 +70,7 @@ async def check_neighbours(js, count, deleted):
     while len(seen) < count - len(deleted):
         for m in await sub.fetch(200, timeout=10):
             seen[m.metadata.sequence.stream] = m.data
-    assert seen == {i: secret(i) for i in range(1, count + 1) if i not in deleted}
+    assert seen == {nth_seq(i): secret(i) for i in range(1, count + 1) if i not in deleted}
 
 
 def check_whole(server):
@@ -86,8 +87,8 @@ async def test_what_is_deleted_is_nowhere_in_the_store(server, connect):
     await js.publish("s.kept", secret(1001))
     deleted = {1, 2, 3, 77, 500, 1000}
     assert set(files_with(server, [secret(i) for i in deleted])) == {secret(i) for i in deleted}
-    for seq in deleted:
-        await delete(nc, "S", seq)
+    for number in deleted:
+        await delete(nc, "S", nth_seq(number))
     wait_gone(server, [secret(i) for i in deleted])
     await check_neighbours(js, 1001, deleted)
 
@@ -98,7 +99,7 @@ async def test_what_is_deleted_is_nowhere_in_the_store(server, connect):
         assert time.monotonic() < deadline
         last += 1
         await js.publish("s.more", secret(last))
-        await delete(nc, "S", last)
+        await delete(nc, "S", nth_seq(last))
     wait_gone(server, [secret(i) for i in range(1002, last + 1)])
     assert server.stop() == 0
     assert files_with(server, [secret(i) for i in deleted]) == {}

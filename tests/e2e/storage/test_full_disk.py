@@ -14,7 +14,7 @@ from nats.js.errors import APIError
 
 from cli_run import thebes
 from dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
-from harness import eventually
+from harness import eventually, nth_seq
 from replicas import request, stream_info
 from small_disk import server_on_tmpfs
 
@@ -94,7 +94,7 @@ async def test_failures_become_dead_letters_while_everything_that_needs_space_is
     await refuse(nc, [second, third], "when full")
     await done(nc, "DROP", id=4)
     before = await letters(nc)
-    assert [(x["id"], x["seq"], x["cause"]) for x in before] == [(1, 4, "schema"), (2, 1, "refused"), (3, 2, "refused")]
+    assert [(x["id"], x["seq"], x["cause"]) for x in before] == [(1, nth_seq(4), "schema"), (2, nth_seq(1), "refused"), (3, nth_seq(2), "refused")]
 
     nc = await connect(on_tmpfs.again())
     js = nc.jetstream(timeout=20)

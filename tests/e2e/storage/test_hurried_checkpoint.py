@@ -11,7 +11,7 @@ import urllib.request
 import pytest
 
 from cli_run import thebes
-from harness import until
+from harness import nth_seq, until
 from powercut import CREATE, SYNC_FS, Rig, read_log
 from replicas import read_all, request
 
@@ -69,7 +69,7 @@ class Streams:
     async def with_loss(self, nc):
         """Returns the streams that lack an acknowledged message. One that was in flight may be there too."""
         async def is_complete(name):
-            first = await request(nc, f"STREAM.MSG.GET.{name}", {"seq": 1}, timeout=60)
+            first = await request(nc, f"STREAM.MSG.GET.{name}", {"seq": nth_seq(1)}, timeout=60)
             last = await request(nc, f"STREAM.MSG.GET.{name}", {"seq": max(self.acked[name])}, timeout=60)
             return "error" not in first | last and self.acked[name].items() <= (await read_all(nc, name)).items()
 

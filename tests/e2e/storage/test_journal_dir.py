@@ -14,7 +14,7 @@ import nats.js.errors
 import pytest
 
 from cli_run import thebes
-from harness import binary_under_test, read_files, until
+from harness import binary_under_test, nth_seq, read_files, until
 from powercut import Rig
 from replicas import Nodes, all_current, lead_at, publish, read_all, wipe
 
@@ -73,7 +73,7 @@ async def fill(nc, last, first=1, **settings):
 
 
 def texts(last):
-    return {number: text(number) for number in range(1, last + 1)}
+    return {nth_seq(number): text(number) for number in range(1, last + 1)}
 
 
 def holders(part, *directories):

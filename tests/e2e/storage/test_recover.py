@@ -7,6 +7,7 @@ import struct
 
 import pytest
 
+from harness import nth_seq
 from test_doubt import ask, flip, run
 
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
@@ -61,9 +62,10 @@ async def test_messages_of_a_lost_block_are_counted_and_named(make_server, conne
     assert flip(server, "journal/*", b"<A-7>") + flip(server, "journal/*", b"<A-8>") + flip(server, "journal/*", b"<A-15>") == 3
     nc = await connect(server.start())
     answer, text = await recover(server, "A")
-    assert answer["lost"] == 3 and answer["lost_ranges"] == [{"first": 7, "last": 8}, {"first": 15, "last": 15}] and answer["kept"] == 17
-    assert "lost         3 messages: sequences 7 to 8, 15\n" in text and "kept         17 messages\n" in text
-    assert "accepts the loss of 3 messages (sequences 7 to 8, 15)" in server.log_text()
+    assert answer["lost"] == 3 and answer["lost_ranges"] == [{"first": nth_seq(7), "last": nth_seq(8)}, {"first": nth_seq(15), "last": nth_seq(15)}] and answer["kept"] == 17
+    named = f"sequences {nth_seq(7)} to {nth_seq(8)}, {nth_seq(15)}"
+    assert f"lost         3 messages: {named}\n" in text and "kept         17 messages\n" in text
+    assert f"accepts the loss of 3 messages ({named})" in server.log_text()
     assert (await ask(nc, "STREAM.INFO.A"))["state"]["messages"] == 17
 
 

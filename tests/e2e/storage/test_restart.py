@@ -6,6 +6,7 @@ import nats.errors
 import pytest
 
 import harness
+from harness import nth_seq
 
 pytestmark = pytest.mark.jetstream
 
@@ -16,21 +17,21 @@ async def test_everything_survives_kill(make_server, connect):
     await js.add_stream(name="S", subjects=["s.>"], duplicate_window=600)
     for i in range(1, 101):
         await js.publish(f"s.{i % 5}", b"%d" % i, headers={"Nats-Msg-Id": str(i)})
-    await js.delete_msg("S", 50)
+    await js.delete_msg("S", nth_seq(50))
     await js.add_consumer("S", durable_name="c", ack_policy="explicit")
     before = await js.stream_info("S")
     js = (await connect(server.again())).jetstream(timeout=10)
     after = await js.stream_info("S")
     assert after.config == before.config
-    assert (after.state.messages, after.state.first_seq, after.state.last_seq, after.state.num_deleted) == (99, 1, 100, 1)
+    assert (after.state.messages, after.state.first_seq, after.state.last_seq, after.state.num_deleted) == (99, nth_seq(1), nth_seq(100), 1)
     for i in (1, 49, 51, 100):
-        msg = await js.get_msg("S", i)
+        msg = await js.get_msg("S", nth_seq(i))
         assert (msg.subject, msg.data) == (f"s.{i % 5}", b"%d" % i)
     info = await js.consumer_info("S", "c")
-    assert (info.ack_floor.stream_seq, info.num_pending) == (0, 99)
+    assert (info.ack_floor.stream_seq, info.num_pending) == (nth_seq(0), 99)
     again = await js.publish("s.1", b"100", headers={"Nats-Msg-Id": "100"})
-    assert again.duplicate is True and again.seq == 100
-    assert (await js.publish("s.1", b"101", headers={"Nats-Msg-Id": "101"})).seq == 101
+    assert again.duplicate is True and again.seq == nth_seq(100)
+    assert (await js.publish("s.1", b"101", headers={"Nats-Msg-Id": "101"})).seq == nth_seq(101)
 
 
 @pytest.mark.thebes  # nats-server finds ids in the stored messages
@@ -56,7 +57,7 @@ async def test_answered_acks_survive_kill(make_server, connect):
         await msg.ack_sync(timeout=30)
     js = (await connect(server.again())).jetstream(timeout=10)
     info = await js.consumer_info("S", "c")
-    assert (info.ack_floor.stream_seq, info.num_pending) == (30, 70)
+    assert (info.ack_floor.stream_seq, info.num_pending) == (nth_seq(30), 70)
     sub = await js.pull_subscribe_bind("c", "S")
     assert [int(m.data) for m in await sub.fetch(5, timeout=5)] == [31, 32, 33, 34, 35]
 

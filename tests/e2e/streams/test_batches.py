@@ -9,7 +9,7 @@ import pytest
 
 import harness
 from batching import SECONDS, Fast, atomic, code, create, direct, marks, send, seqs
-from harness import eventually
+from harness import eventually, nth_seq
 from replicas import RETRIED, Nodes, lead_at, leader_of, request, stream_info
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -36,11 +36,11 @@ async def test_an_atomic_batch_is_invisible_until_its_commit(nc):
     info = await create(nc, "A", allow_atomic=True)
     assert info["config"]["metadata"]["_nats.req.level"] == "2"
     assert await send(nc, "A.a", b"1", marks("b", 1)) is None
-    assert (await send(nc, "A.single"))["seq"] == 1
+    assert (await send(nc, "A.single"))["seq"] == nth_seq(1)
     assert await send(nc, "A.b", b"2", marks("b", 2)) is None
     assert await count(nc, "A") == 1
-    assert await send(nc, "A.c", b"", marks("b", 3, "eob")) == {"stream": "A", "seq": 3, "batch": "b", "count": 2}
-    messages, _ = await direct(nc, "A", seq=2, batch=9)
+    assert await send(nc, "A.c", b"", marks("b", 3, "eob")) == {"stream": "A", "seq": nth_seq(3), "batch": "b", "count": 2}
+    messages, _ = await direct(nc, "A", seq=nth_seq(2), batch=9)
     assert [(m.data, m.headers.get("Nats-Batch-Commit")) for m in messages] == [(b"1", None), (b"2", "1")]
 
 
@@ -187,18 +187,18 @@ async def test_counters_continue_from_disk_after_a_restart_and_after_a_deletion(
 
 async def test_direct_gets_return_ranges_and_last_messages(nc):
     await create(nc, "D", allow_atomic=True)
-    for _ in range(3):  # sequence n has the subject D.(n % 3)
+    for _ in range(3):  # message n has the subject D.(n % 3)
         await atomic(nc, [(f"D.{n % 3}", b"x", {}) for n in range(1, 403)])
-    messages, end = await direct(nc, "D", seq=10, next_by_subj="D.1", batch=300)
-    assert seqs(messages) == list(range(10, 910, 3))
-    assert (messages[1].headers["Nats-Num-Pending"], messages[1].headers["Nats-Last-Sequence"]) == ("397", "10")
-    assert (end["Status"], end["Nats-Num-Pending"], end["Nats-Last-Sequence"]) == ("204", "99", "907")
-    assert seqs((await direct(nc, "D", start_time=messages[1].headers["Nats-Time-Stamp"], batch=9, max_bytes=1))[0]) == [13]
-    await request(nc, "STREAM.MSG.DELETE.D", {"seq": 1206})
-    assert seqs((await direct(nc, "D", multi_last=["D.*", "D.1"]))[0]) == [1203, 1204, 1205]
-    messages, end = await direct(nc, "D", multi_last=["D.>"], up_to_seq=1100, batch=2)
-    assert (seqs(messages), end["Nats-Num-Pending"], end["Nats-UpTo-Sequence"]) == ([1098, 1099], "1", "1100")
-    for body, status in ({"seq": 2000, "batch": 2}, "404"), ({"multi_last": ["D.x"]}, "404"), ({"batch": 2}, "408"), (
+    messages, end = await direct(nc, "D", seq=nth_seq(10), next_by_subj="D.1", batch=300)
+    assert seqs(messages) == list(range(nth_seq(10), nth_seq(910), 3))
+    assert (messages[1].headers["Nats-Num-Pending"], messages[1].headers["Nats-Last-Sequence"]) == ("397", str(nth_seq(10)))
+    assert (end["Status"], end["Nats-Num-Pending"], end["Nats-Last-Sequence"]) == ("204", "99", str(nth_seq(907)))
+    assert seqs((await direct(nc, "D", start_time=messages[1].headers["Nats-Time-Stamp"], batch=9, max_bytes=1))[0]) == [nth_seq(13)]
+    await request(nc, "STREAM.MSG.DELETE.D", {"seq": nth_seq(1206)})
+    assert seqs((await direct(nc, "D", multi_last=["D.*", "D.1"]))[0]) == [nth_seq(1203), nth_seq(1204), nth_seq(1205)]
+    messages, end = await direct(nc, "D", multi_last=["D.>"], up_to_seq=nth_seq(1100), batch=2)
+    assert (seqs(messages), end["Nats-Num-Pending"], end["Nats-UpTo-Sequence"]) == ([nth_seq(1098), nth_seq(1099)], "1", str(nth_seq(1100)))
+    for body, status in ({"seq": nth_seq(2000), "batch": 2}, "404"), ({"multi_last": ["D.x"]}, "404"), ({"batch": 2}, "408"), (
             {"last_by_subj": "D.1", "batch": 2}, "408"), ({"multi_last": ["D.1"] * 1025}, "413"):
         assert (await direct(nc, "D", **body))[1]["Status"] == status, body
 

@@ -26,6 +26,7 @@ from nats.js.errors import APIError, ServiceUnavailableError
 
 import harness
 from cli_run import bad, good, lines, thebes
+from harness import nth_seq
 from replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -41,8 +42,9 @@ async def add_stream(nc, window="1h", **config):
 
 
 async def verdict(js, payload, subject="s.a", **headers):
+    """Returns the number of the message that the PubAck names, and whether it reports a duplicate."""
     ack = await js.publish(subject, payload, headers={k.replace("_", "-"): v for k, v in headers.items()} or None)
-    return ack.seq, bool(ack.duplicate)
+    return ack.seq - nth_seq(0), bool(ack.duplicate)
 
 
 def varz(server):
@@ -114,7 +116,7 @@ async def test_a_repeated_payload_gets_the_first_sequence(nc):
     assert await verdict(js, b"c", Nats_Msg_Id="new") == (5, False)
     assert await verdict(js, b"a", Nats_Msg_Id="new") == (5, True)  # the id decides first
     assert [await verdict(js, b"") for _ in range(2)] == [(6, False), (7, False)]
-    assert (await js.get_msg("S", 4)).data == long
+    assert (await js.get_msg("S", nth_seq(4))).data == long
     await js.purge_stream("S")
     assert await verdict(js, b"a") == (1, True)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cli_run import good, thebes
-from harness import eventually, free_port, until
+from harness import eventually, free_port, nth_seq, until
 from hostile_schemas import compiled
 from plain_client import Client
 from region_sites import Region, become_equal
@@ -95,7 +95,7 @@ async def test_a_client_reads_its_own_writes(make_server, connect, disk):
     await js.add_stream(name="S", subjects=["s"], metadata=EARLY, allow_direct=True)
     for name in ("pulling", "idle"):
         await js.add_consumer("S", durable_name=name)
-    reads = {"STREAM.MSG.GET.S": b'{"seq":1}', "DIRECT.GET.S": b'{"last_by_subj":"s"}', "STREAM.INFO.S": b"", "STREAM.LIST": b"", "INFO": b"",
+    reads = {"STREAM.MSG.GET.S": b'{"seq":%d}' % nth_seq(1), "DIRECT.GET.S": b'{"last_by_subj":"s"}', "STREAM.INFO.S": b"", "STREAM.LIST": b"", "INFO": b"",
              "CONSUMER.INFO.S.idle": b"", "CONSUMER.LIST.S": b"", "CONSUMER.MSG.NEXT.S.pulling": b'{"batch":5,"no_wait":true}'}
 
     with disk.hanging():
@@ -105,7 +105,7 @@ async def test_a_client_reads_its_own_writes(make_server, connect, disk):
 
     for subject in ("DIRECT.GET.S", "CONSUMER.MSG.NEXT.S.pulling"):
         assert (await answers[subject].next_msg(30)).data == b"mine"
-    assert (await answer_of(answers["STREAM.MSG.GET.S"]))["message"]["seq"] == 1
+    assert (await answer_of(answers["STREAM.MSG.GET.S"]))["message"]["seq"] == nth_seq(1)
     assert (await answer_of(answers["STREAM.INFO.S"]))["state"]["messages"] == 1
     assert (await answer_of(answers["STREAM.LIST"]))["streams"][0]["state"]["messages"] == 1
     assert (await answer_of(answers["INFO"]))["storage"] > 0
@@ -269,7 +269,7 @@ async def test_three_replicas_reply_early_at_every_node_and_survive_the_leaders_
     for _ in range(10):
         seq = (await nc.jetstream(timeout=30).publish("s", b"listed")).seq
         acked[seq] = "listed"
-        assert (await request(nc, "CONSUMER.LIST.S"))["consumers"][0]["num_pending"] == seq
+        assert (await request(nc, "CONSUMER.LIST.S"))["consumers"][0]["num_pending"] == len(acked)
 
     nodes[0].kill()
     assert await leader_of(nc) != "n0"

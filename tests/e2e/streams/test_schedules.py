@@ -9,7 +9,7 @@ import zoneinfo
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import BUILD, eventually, run_client
+from harness import BUILD, eventually, nth_seq, run_client
 from mirroring import add, contents, holds, info_when, reaches, update
 from replicas import Nodes, leader_of, request, stream_info
 from web_client import Web
@@ -64,7 +64,7 @@ async def test_a_schedule_fires_is_replaced_and_is_cancelled(nc):
     await add(nc, "S", subjects=["s.>"], allow_msg_schedules=True, allow_msg_ttl=True)
     await stored(nc, "s.once", b"first", Schedule=FUTURE, Schedule_Target="s.out")
     await stored(nc, "s.once", b"second", Schedule=PAST, Schedule_Target="s.out", Schedule_TTL="1h", Msg_Id="id", Own="kept")
-    await info_when(nc, "S", lambda info: info["state"]["first_seq"] == 3, "only the fired message")
+    await info_when(nc, "S", lambda info: info["state"]["first_seq"] == nth_seq(3), "only the fired message")
     assert [m[2:] for m in await contents(nc, "S")] == [
         ("s.out", {"Nats-Own": "kept", "Nats-Scheduler": "s.once", "Nats-Schedule-Next": "purge", "Nats-TTL": "1h"}, b"second")]
 
@@ -91,7 +91,7 @@ async def test_groups_see_a_delayed_message_only_when_it_is_due(make_server, con
     good(cli("station", "add", "jobs", "--retention", "ack", "--group", "workers"))
     assert "3 stored" in good(cli("produce", "jobs", "--delay", "1d", "--id-prefix", "far", input="a\nb\nc\n"))
     assert (await send(nc, "jobs$1.final", b"a", Thebes_Delay="1h", Msg_Id="far-1"))["duplicate"]
-    assert web.post("stations/jobs/messages", data=b"d", params={"at": "2100-01-01T00:00:00Z"}).json["seq"] == 4
+    assert web.post("stations/jobs/messages", data=b"d", params={"at": "2100-01-01T00:00:00Z"}).json["seq"] == nth_seq(4)
     consumer = await request(nc, "CONSUMER.INFO.jobs$1.workers")
     assert (consumer["num_pending"], (await stream_info(nc, "jobs$1"))["state"]["messages"]) == (0, 0)
     await stored(nc, "jobs$1.final", b"later", Thebes_Delay="200ms")
@@ -101,11 +101,11 @@ async def test_groups_see_a_delayed_message_only_when_it_is_due(make_server, con
 
     server.kill()
     server.again()
-    assert [(row["seq"], row["kind"]) for row in lines(cli("schedule", "ls", "jobs", "--json"))] == [(seq, "delayed") for seq in (1, 2, 3, 4)]
-    page = web.get("stations/jobs/schedules", params={"limit": 3, "cursor": "1:2"}).json
+    assert [(row["seq"], row["kind"]) for row in lines(cli("schedule", "ls", "jobs", "--json"))] == [(nth_seq(n), "delayed") for n in (1, 2, 3, 4)]
+    page = web.get("stations/jobs/schedules", params={"limit": 3, "cursor": f"1:{nth_seq(2)}"}).json
     assert (page["total"], page["next"], page["schedules"][2]["due"]) == (4, None, "2100-01-01T00:00:00Z")
-    assert [web.delete("stations/jobs/schedules/1:4").status for _ in range(2)] == [200, 404]
-    bad(cli("schedule", "rm", "jobs", "5"), 1, "it may have fired")
+    assert [web.delete(f"stations/jobs/schedules/1:{nth_seq(4)}").status for _ in range(2)] == [200, 404]
+    bad(cli("schedule", "rm", "jobs", nth_seq(5)), 1, "it may have fired")
     bad(cli("produce", "jobs", "x", "--at", "10m"), 2, "--at needs a time")
     assert good(cli("schedule", "rm", "jobs", "--all")) == "3 cancelled\n"
     assert web.post("stations/jobs/messages", data=b"d", params={"delay": "soon"}).status == 400

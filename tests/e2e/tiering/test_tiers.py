@@ -9,7 +9,7 @@ import pytest
 
 from cli_run import bad
 from connectors.connector_tools import PASSWORD, Receiver
-from harness import until
+from harness import nth_seq, until
 from replicas import Nodes, wipe
 from tiering.tier_tools import Admin, Bucket
 from web_client import WEB, Web
@@ -38,8 +38,8 @@ def fill(admin, count, first=1, station="events"):
     return lines
 
 
-def get(admin, seq):
-    answer = admin.api("STREAM.MSG.GET.events$1", {"seq": seq})
+def get(admin, number):
+    answer = admin.api("STREAM.MSG.GET.events$1", {"seq": nth_seq(number)})
     return base64.b64decode(answer["message"]["data"]).decode() if "message" in answer else answer["error"]["code"]
 
 
@@ -58,16 +58,16 @@ def test_old_messages_move_to_the_bucket_and_are_read_and_erased_there(start, bu
     assert admin.all("before") == lines
     admin.server.kill()
     admin.server.again()
-    assert [get(admin, seq) for seq in (1, 1500, 3000)] == [lines[0], lines[1499], lines[2999]]
+    assert [get(admin, number) for number in (1, 1500, 3000)] == [lines[0], lines[1499], lines[2999]]
     assert admin("tail", "events", "-n", 2990).split() == lines[10:]
 
     secret = lines[99][60:100]
     assert bucket.has(secret)
-    assert admin.api("STREAM.MSG.DELETE.events$1", {"seq": 100})["success"]
+    assert admin.api("STREAM.MSG.DELETE.events$1", {"seq": nth_seq(100)})["success"]
     until(lambda: not bucket.has(secret), "the rewrite of the object", 60)
     assert admin.all("after") == lines[:99] + lines[100:] and get(admin, 100) == 404
 
-    assert admin.api("STREAM.PURGE.events$1", {"seq": 2001})["purged"] == 1999
+    assert admin.api("STREAM.PURGE.events$1", {"seq": nth_seq(2001)})["purged"] == 1999
     until(lambda: not bucket.has(lines[1499][60:100]) and len(bucket.objects) == admin.info()["tier"]["objects"], "the deletion of objects", 60, 0.1)
     assert admin.all("purged") == lines[2000:]
 

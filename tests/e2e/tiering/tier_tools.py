@@ -7,7 +7,7 @@ import threading
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from connectors.connector_tools import PASSWORD, Operator
-from harness import until
+from harness import nth_seq, until
 
 
 class Bucket(http.server.ThreadingHTTPServer):
@@ -98,9 +98,9 @@ class Admin(Operator):
     def info(self, stream="events$1"):
         return self.api(f"STREAM.INFO.{stream}")
 
-    def tiered(self, seq, stream="events$1"):
-        """Waits until the messages up to `seq` have left the disks."""
-        until(lambda: self.info(stream).get("tier", {}).get("tiered_seq", 0) >= seq, f"sequence {seq} in the tier", 120, 0.1)
+    def tiered(self, count, stream="events$1"):
+        """Waits until the first `count` messages have left the disks."""
+        until(lambda: self.info(stream).get("tier", {}).get("tiered_seq", 0) >= nth_seq(count), f"{count} messages in the tier", 120, 0.1)
 
     def all(self, group, station="events"):
         return self("consume", station, "--group", group).splitlines()

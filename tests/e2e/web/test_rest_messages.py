@@ -13,7 +13,7 @@ from urllib.parse import urlparse
 import pytest
 
 from cli_run import thebes
-from harness import Server, eventually, until
+from harness import Server, eventually, nth_seq, until
 from replicas import Nodes, all_current, lead_at, request
 from web_client import WEB, Answer, Web
 
@@ -135,11 +135,11 @@ def test_a_message_keeps_its_bytes_id_key_and_named_headers_only(shop):
     headers = {"Idempotency-Key": "a-1", "Thebes-Header-Colour": "red", "Cookie": "a=b", "X-Other": "1", "Content-Type": "application/x-www-form-urlencoded"}
     for is_duplicate in (False, True):
         answer = shop.post(f"{station}/messages", data=b"\0\xff", headers=headers, params={"key": "k", "header": ["Size: 1", "Size:2"]})
-        assert ok(answer) == {"partition": 1, "seq": 1, "duplicate": is_duplicate}
-    m = ok(shop.get(f"{station}/messages/1"))
+        assert ok(answer) == {"partition": 1, "seq": nth_seq(1), "duplicate": is_duplicate}
+    m = ok(shop.get(f"{station}/messages/{nth_seq(1)}"))
     assert m["headers"] == {"Colour": ["red"], "Nats-Msg-Id": ["a-1"], "Size": ["1", "2"], "Thebes-Key": ["k"]}
     assert (m["id"], m["key"], m["encoding"], m["payload"], m["subject"]) == ("a-1", "k", "base64", "AP8=", "plain#bytes$1.final")
-    refused(shop.get(f"{station}/messages/2"), 404, "no message")
+    refused(shop.get(f"{station}/messages/{nth_seq(2)}"), 404, "no message")
 
 
 def test_keys_choose_the_partitions_of_the_command_line(shop):

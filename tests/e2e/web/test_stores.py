@@ -12,7 +12,7 @@ import nats.js.api
 import nats.js.errors
 import pytest
 
-from harness import BUILD, eventually, run_client
+from harness import BUILD, eventually, nth_seq, run_client
 from replicas import Nodes
 from web_client import Web, web_url
 
@@ -66,24 +66,24 @@ async def test_keys_are_those_of_a_nats_client(web, nc):
     made = ok(web.post("buckets", json={"name": "settings", "history": 3, "description": "of the shop"}), 201)
     assert (made["history"], made["keys"], made["description"]) == (3, 0, "of the shop")
     kv = await nc.jetstream().key_value("settings")
-    assert ok(web.put("buckets/settings/keys/db/main.url", data=b"first")) == {"key": "db/main.url", "revision": 1}
+    assert ok(web.put("buckets/settings/keys/db/main.url", data=b"first")) == {"key": "db/main.url", "revision": nth_seq(1)}
     assert (await kv.get("db/main.url")).value == b"first"
     await kv.put("db/main.url", b"\xff\x00")
     entry = ok(web.get("buckets/settings/keys/db%2Fmain.url"))
-    assert (entry["revision"], entry["encoding"], base64.b64decode(entry["payload"])) == (2, "base64", b"\xff\x00")
-    assert ok(web.get("buckets/settings/keys/db/main.url", params={"revision": 1}))["payload"] == "first"
+    assert (entry["revision"], entry["encoding"], base64.b64decode(entry["payload"])) == (nth_seq(2), "base64", b"\xff\x00")
+    assert ok(web.get("buckets/settings/keys/db/main.url", params={"revision": nth_seq(1)}))["payload"] == "first"
     download = web.get("buckets/settings/values/db/main.url")
     assert download.body == b"\xff\x00" and download.headers["Content-Disposition"].startswith("attachment")
 
-    assert "is not 1" in refused(web.put("buckets/settings/keys/db/main.url", data=b"late", params={"revision": 1}), 409)
+    assert f"is not {nth_seq(1)}" in refused(web.put("buckets/settings/keys/db/main.url", data=b"late", params={"revision": nth_seq(1)}), 409)
     assert "has a value" in refused(web.put("buckets/settings/keys/db/main.url", data=b"new", params={"revision": 0}), 409)
-    ok(web.delete("buckets/settings/keys/db/main.url", params={"revision": 2}))
+    ok(web.delete("buckets/settings/keys/db/main.url", params={"revision": nth_seq(2)}))
     with pytest.raises(nats.js.errors.KeyNotFoundError):
         await kv.get("db/main.url")
     assert "no key db/main.url" in refused(web.get("buckets/settings/keys/db/main.url"), 404)
     ok(web.put("buckets/settings/keys/db/main.url", data=b"again", params={"revision": 0}))
     history = ok(web.get("buckets/settings/history/db/main.url"))["entries"]
-    assert [(e["revision"], e["operation"]) for e in history] == [(4, "put"), (3, "delete"), (2, "put")]
+    assert [(e["revision"], e["operation"]) for e in history] == [(nth_seq(4), "put"), (nth_seq(3), "delete"), (nth_seq(2), "put")]
     ok(web.delete("buckets/settings/keys/db/main.url", params={"purge": "true"}))
     assert [e["operation"] for e in ok(web.get("buckets/settings/history/db/main.url"))["entries"]] == ["purge"]
 

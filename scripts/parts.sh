@@ -42,8 +42,8 @@ parts_table() {
 		Dockerfile .dockerignore cmake/ packaging/ src/main $(modules node worker)"
 	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile \
 		CMakeLists.txt CHANGELOG.md conf/ console/ helm/ tests/e2e/features.toml"
-	say "counts; counts; tests/bench/count src/ include/ cmake/ tests/e2e/harness.py tests/e2e/plain_client.py"
-	say "bench; bench; tests/bench/ $(modules io net wire router client log raft stream consumer station)"
+	say "counts; counts; tests/bench/count src/ include/ cmake/ tests/e2e/harness.py tests/e2e/plain_client.py tests/e2e/read_back.py"
+	say "bench; bench; tests/bench/ tests/e2e/read_back.py $(modules io net wire router client log raft stream consumer station)"
 }
 
 # Prints the inputs of a folder that do not follow from tests/e2e/features.toml.

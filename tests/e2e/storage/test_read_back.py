@@ -1,0 +1,23 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The check that ends each benchmark."""
+import pytest
+
+import read_back
+from cli_run import good
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+
+
+def test_a_benchmark_fails_if_a_message_is_missing_or_unreadable(server, run, monkeypatch):
+    monkeypatch.setattr(read_back, "ATTEMPTS", 1)
+    good(run("station", "add", "load"))
+    good(run("produce", "load", input="".join(f"{'.' * 50}<{n}>\n" for n in range(2500))))
+    read_back.read_back(server.port, 2500)
+    with pytest.raises(SystemExit, match="have 2,500 messages, but 2,501 were acknowledged"):
+        read_back.read_back(server.port, 2501)
+
+    assert server.stop() == 0
+    segment, = (path for path in server.store.rglob("*.seg") if b"<1700>" in path.read_bytes())
+    segment.write_bytes(segment.read_bytes().replace(b"<1700>", b"<0000>"))
+    with pytest.raises(SystemExit, match="cannot be read back.*load"):
+        read_back.read_back(server.start().port)

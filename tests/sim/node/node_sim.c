@@ -42,6 +42,7 @@ static void notice_death(struct world *w)
 	/* messages that arrived before the crash count */
 	for (unsigned i = 0; i < WORLD_PEERS; i++) (void)!peer_poll(&w->peer[i]);
 	for (unsigned i = 0; i < WORLD_PEERS; i++) peer_close(&w->peer[i]);
+	peer_close(&w->old_peer);
 	server_died(w);
 	world_trace(w, "the server is dead");
 }

@@ -11,7 +11,8 @@ static struct stream_msg msg_of(uint64_t seq, size_t payload_bytes)
 {
 	static uint8_t filler[2 * TIER_PART_BYTES];
 	return (struct stream_msg) { seq, (int64_t)seq * 10, SLICE("a.b"),
-		seq % 4 ? SLICE_NULL : SLICE("NATS/1.0\r\n\r\n"), slice_of(filler, payload_bytes), SLICE("from") };
+		seq % 4 ? SLICE_NULL : SLICE("NATS/1.0\r\n\r\n"), slice_of(filler, payload_bytes), SLICE("from"),
+		{ 0 } };
 }
 
 /* It has the even sequences of its range. */

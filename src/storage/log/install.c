@@ -269,6 +269,8 @@ void log_install_entries(struct log_install *i, struct slice entries, struct log
 {
 	buf_clear(&i->chunk);
 	buf_append_slice(&i->chunk, entries);
+	/* An install can fill the disk between two measurements. */
+	i->log->space.free_bytes = saturating_sub(i->log->space.free_bytes, entries.n);
 	install_work(i, r, entries_run);
 }
 

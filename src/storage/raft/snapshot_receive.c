@@ -30,6 +30,7 @@ struct snapshot_receive {
 	uint64_t next;              /* number of the chunk to store next */
 	uint64_t arrived;           /* number of the next chunk to arrive */
 	uint64_t last_entry;        /* index of the last entry that was stored */
+	uint64_t entry_bytes;       /* stored so far */
 	struct list chunks;         /* arrived, not yet stored */
 	struct log_install_req req;
 	uint64_t received_ms;
@@ -43,6 +44,8 @@ struct snapshot_receive {
 };
 
 enum { CHUNKS_MAX = 16 };
+/* Entries up to this size are stored even on a full disk, because such a snapshot may be what frees its space. */
+#define SMALL_SNAPSHOT_BYTES (4 * MIB)
 
 static void chunks_free(struct snapshot_receive *i)
 {
@@ -218,6 +221,13 @@ static void snapshot_receive_step(struct snapshot_receive *i)
 						    : changes_are_whole(buf_slice(&c->bytes));
 	if (!whole) {
 		snapshot_receive_abort(i, "a chunk is malformed");
+		return;
+	}
+	if (c->what == FRAME_CHUNK_ENTRIES) i->entry_bytes += c->bytes.n;
+	/* S16: like appended entries, a snapshot leaves the space that checkpoints need. */
+	if (i->entry_bytes > SMALL_SNAPSHOT_BYTES &&
+		log_admit(g->set->log, LOG_ADMIT_FREES, c->bytes.n) == ERR_NO_SPACE) {
+		snapshot_receive_fail(i, ERR_NO_SPACE);
 		return;
 	}
 	i->busy = true;

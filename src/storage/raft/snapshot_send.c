@@ -20,6 +20,8 @@
 #include "thebes/raft_pace.h"
 
 enum { SNAPSHOTS_MAX = 4, WINDOW_MAX = 16, TRIES_MAX = 8 };
+/* After a snapshot that the replica has given up, the next one waits a millisecond for each KiB that was sent. */
+enum { FAILED_PAUSE_MS_MAX = 60 * 1000 };
 #define STATE_BYTES_MAX (1024 * MIB)
 #define PACE_PAUSE_MAX_NS SECONDS(1) /* after one huge entry; well below every time-out */
 
@@ -43,6 +45,7 @@ struct snapshot_send {
 	enum snapshot_send_state state;
 	uint64_t id, seq; /* seq: number of the next chunk */
 	uint64_t received_ms;
+	uint64_t sent_bytes;
 	unsigned tries;
 	uint64_t attempt;           /* counts the repetitions of BEGIN */
 	struct group_at at;         /* conf borrowed from `at_value` */
@@ -250,6 +253,7 @@ static bool snapshot_chunk_send(struct group *g, struct snapshot_send *f, enum f
 	frame_u64(o, what);
 	frame_part(o, bytes);
 	frame_end(o);
+	f->sent_bytes += bytes.n;
 	f->sent[f->seq % WINDOW_MAX] = (struct position) { f->seq, f->entry, f->state_at };
 	return group_send(g, f->follower->id, RAFT_TRAFFIC_BULK);
 }
@@ -463,7 +467,8 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 		bool whole = a->answer == FRAME_ANSWER_DONE;
 		/* It has given up, for example because its disk is full. A refusal of BEGIN has no number of a chunk. */
 		if (!whole && (f->state != SNAPSHOT_BEGUN || a->seq))
-			p->snapshot_after_ms = f->received_ms + g->set->options.election_ms;
+			p->snapshot_after_ms = f->received_ms + g->set->options.election_ms +
+					       u64_min(f->sent_bytes / KIB, FAILED_PAUSE_MS_MAX);
 		uint64_t keep_from_index = g->keep_from_index;
 		snapshot_send_stop(p);
 		/* A follower that has every entry would refuse the next snapshot too, without end. */

@@ -12,6 +12,7 @@ from small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 MESSAGE_BYTES = 50_000
+RESERVED_BYTES = 96 << 20  # for checkpoints
 KEY_SETTING = 'jetstream { key: "Zq3t8vXw1LmN5pRs7uYb0cDe2fGh4jKa" }'
 
 
@@ -94,12 +95,13 @@ async def test_node_without_space_for_the_missed_messages_is_not_ready(make_serv
         await all_current(nc)
         away.stop()
         messages |= await work_and_checkpoint(nc, 200)
-        away.leave_free(7_000_000)
+        away.leave_free(RESERVED_BYTES + 7_000_000)
         away.start()
         await asyncio.to_thread(until, lambda: "no space for what it has missed" in (trouble(away) or ""), "the reason", 60)
         await asyncio.to_thread(until, lambda: "not ready" in thebes("cluster", "status", "--server", nodes[0].url())[1], "the status")
         assert thebes("cluster", "status", "--server", nodes[0].url())[0] == 1
         until(lambda: "raft stream S: cannot catch up" in away.log_text(), "the line in the log")
+        until(lambda: "given up: no space" in away.log_text(), "a refill that stops before the disk is full")
 
         away.leave_free(1 << 29)
         nodes.ready()

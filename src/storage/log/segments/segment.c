@@ -67,7 +67,7 @@ void segment_list_copy(struct segment_list *to, const struct segment_list *from)
 
 void segment_list_select(struct segment_list *to, const struct segment_list *from, uint64_t generation)
 {
-	ASSERT(to->rows == NULL && generation > 0);
+	ASSERT(to->count == 0 && to->cap == 0 && generation > 0);
 	for (uint32_t i = 0; i < from->count; i++)
 		if (from->rows[i].generation == generation) segment_list_push(to, &from->rows[i]);
 }

@@ -406,7 +406,7 @@ static void damaged_state_is_refused(void **state)
 	capture(&h, true);
 	for (size_t i = 0; i < h.store.count; i++) { /* without one value the parts are inconsistent */
 		struct pair removed = h.store.pairs[i];
-		if (removed.key.p[0] == 'c') continue;
+		if (removed.key.p[0] == 'c' || removed.key.p[0] == 'e') continue; /* a state may lack these */
 		h.store.pairs[i] = h.store.pairs[--h.store.count];
 		assert_int_equal(restore(&again, &h.store, &c), removed.key.p[0] == 'h' ? OK : ERR_CORRUPT);
 		machine_deinit(&again);

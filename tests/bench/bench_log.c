@@ -353,6 +353,35 @@ static void groups_make(struct bench *b)
 	mem_free(makers);
 }
 
+static uint64_t entries_acknowledged(const struct bench *b)
+{
+	uint64_t count = 0;
+	for (unsigned i = 0; i < b->shape->groups; i++) {
+		struct log_group_info info;
+		log_group_info(b->groups[i], &info);
+		count += info.durable_index;
+	}
+	return count;
+}
+
+/* Ends the program unless a log that was just opened returns so many entries. */
+static void entries_read_back(const struct bench *b, uint64_t acknowledged)
+{
+	uint64_t count = 0;
+	for (struct log_group *g = log_group_after(b->log, 0); g; g = log_group_after(b->log, log_group_id(g))) {
+		struct log_read_req r = { .from = 1, .to = UINT64_MAX, .bytes_max = MIB };
+		for (; log_read_now(g, &r) == OK && r.next > r.from; r.from = r.next) {
+			count += r.next - r.from;
+			buf_deinit(&r.entries);
+		}
+		buf_deinit(&r.entries);
+	}
+	if (count == acknowledged) return;
+	(void)fprintf(stderr, "%llu of %llu entries can be read back\n", (unsigned long long)count,
+		(unsigned long long)acknowledged);
+	exit(1);
+}
+
 static void wipe(const char *path)
 {
 	char command[600];
@@ -398,7 +427,13 @@ static struct result log_bench(struct bench *b)
 	(void)fprintf(stderr, "#   commit p50 %.2f ms, p99 %.2f ms; %.0f blocks/s\n",
 		(double)histogram_quantile(h, 0.5) / 1e6, (double)histogram_quantile(h, 0.99) / 1e6,
 		(double)(b->diag.counter[COUNTER_log_blocks] - b->begun_blocks) / seconds);
+	const uint64_t acknowledged = entries_acknowledged(b);
 	log_end(b);
+	if (!b->shape->dead) {
+		log_begin(b);
+		entries_read_back(b, acknowledged);
+		log_end(b);
+	}
 	mem_free(b->groups);
 	wipe(b->path);
 	return r;
@@ -495,6 +530,7 @@ static void restart_bench(const char *dir, unsigned gib)
 	b->is_over = true;
 	while (b->open_units) io_uv_run(b->io);
 	struct result filled = measure(b);
+	const uint64_t acknowledged = entries_acknowledged(b);
 	log_end(b);
 	struct timespec from, to;
 	double rate = disk_rate(b->path);
@@ -509,6 +545,7 @@ static void restart_bench(const char *dir, unsigned gib)
 	       "%.0f ms; the rest (target 300): %.0f ms\n",
 		gib, filled.mib_s, ms, read_mib, rate, read_mib / rate * 1e3, ms - read_mib / rate * 1e3);
 	(void)fflush(stdout);
+	entries_read_back(b, acknowledged);
 	log_end(b);
 	wipe(b->path);
 	mem_free(b->groups);

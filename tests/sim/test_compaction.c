@@ -152,12 +152,44 @@ static void jobs_that_wait_in_a_work_queue_stay(void **state)
 	expect_survivors();
 }
 
+static void ignore_answer(struct peer_call *c, const struct wire_op *op)
+{
+	(void)c;
+	(void)op;
+}
+
+/* Each entry has one delayed message, as in a region's copy, whose entries are large. */
+static void a_few_delayed_messages_do_not_keep_a_whole_segment(void **state)
+{
+	(void)state;
+	bed_open(&bed);
+	bed_make(&bed, "", NULL);
+	for (unsigned i = 0; i < SURVIVORS; i++) {
+		(void)peer_call(&bed.p, SLICE("s.later"), SLICE("NATS/1.0\r\nThebes-Delay: 1h\r\n\r\n"), SLICE("x"),
+			SECONDS(1), ignore_answer, 0);
+		publish("s.busy", BATCH, MESSAGE_BYTES);
+	}
+	compact();
+	bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.busy\"}", "\"success\":true");
+	compact();
+	compact();
+	struct log_group_info info;
+	log_group_info(bed_log(), &info);
+	assert_in_range(info.stored_bytes, 1, SURVIVORS * BATCH * MESSAGE_BYTES / 10);
+	bed_restart(&bed);
+	sim_run_for(bed.w.s, SECONDS(3700));
+	bed_restart(&bed);
+	bed_ask_for(&bed, "$JS.API.STREAM.INFO.S", "", "\"messages\":100,");
+	bed_close(&bed);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_first_segment_at_high_sequences_stays),
 		cmocka_unit_test(a_compressed_first_segment_is_not_read_whole_after_a_start),
 		cmocka_unit_test(keys_beside_a_busy_one_stay),
+		cmocka_unit_test(a_few_delayed_messages_do_not_keep_a_whole_segment),
 		cmocka_unit_test(jobs_that_wait_in_a_work_queue_stay),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -92,16 +92,19 @@ static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span 
 	return u64_min(stored, msgs * u64_max(average, RECORD_HEAD_BYTES) + heads);
 }
 
-/* The table of delayed messages has no sizes, so each counts as an average entry. */
+/* The table of delayed messages has no sizes, so they count with their share of the sequences. If they are many, that share
+ * is taken from the first part of the span. */
 static uint64_t kept_delayed_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
 {
 	enum { COUNTED_MAX = 4096 };
 	const struct expiries *delayed = &s->machine.delayed;
-	uint64_t count = 0;
-	for (const struct expiry *e = expiries_next(delayed, before + 1); e && e->seq <= span->seq_last;
+	uint64_t count = 0, end = span->seq_last;
+	for (const struct expiry *e = expiries_next(delayed, before + 1); e && e->seq <= end;
 		e = expiries_next(delayed, e->seq + 1))
-		if (++count > COUNTED_MAX) return span->bytes;
-	return count * (span->bytes / u64_max(span->entries, 1) + 1);
+		if (++count == COUNTED_MAX) end = e->seq;
+	if (count == 0) return 0;
+	const uint64_t seqs = u64_max(end - u64_min(end, span->seq_before + span->seqs_skipped), count);
+	return u64_max(count * span->bytes / seqs, count * RECORD_HEAD_BYTES);
 }
 
 /* Dead letters count with their average size, also those whose message is live. */

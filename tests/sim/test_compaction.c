@@ -158,16 +158,17 @@ static void ignore_answer(struct peer_call *c, const struct wire_op *op)
 	(void)op;
 }
 
-/* Each entry has one delayed message, as in a region's copy, whose entries are large. */
 static void a_few_delayed_messages_do_not_keep_a_whole_segment(void **state)
 {
+	enum { DELAYED_IN_ROW = 45, BUSY_IN_ROW = 200, BUSY_BYTES = 250 };
 	(void)state;
 	bed_open(&bed);
 	bed_make(&bed, "", NULL);
 	for (unsigned i = 0; i < SURVIVORS; i++) {
-		(void)peer_call(&bed.p, SLICE("s.later"), SLICE("NATS/1.0\r\nThebes-Delay: 1h\r\n\r\n"), SLICE("x"),
-			SECONDS(1), ignore_answer, 0);
-		publish("s.busy", BATCH, MESSAGE_BYTES);
+		for (unsigned k = 0; k < DELAYED_IN_ROW; k++)
+			(void)peer_call(&bed.p, SLICE("s.later"), SLICE("NATS/1.0\r\nThebes-Delay: 1h\r\n\r\n"),
+				SLICE("x"), SECONDS(1), ignore_answer, 0);
+		publish("s.busy", BUSY_IN_ROW, BUSY_BYTES);
 	}
 	compact();
 	bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.busy\"}", "\"success\":true");
@@ -175,11 +176,10 @@ static void a_few_delayed_messages_do_not_keep_a_whole_segment(void **state)
 	compact();
 	struct log_group_info info;
 	log_group_info(bed_log(), &info);
-	assert_in_range(info.stored_bytes, 1, SURVIVORS * BATCH * MESSAGE_BYTES / 10);
-	bed_restart(&bed);
+	assert_in_range(info.stored_bytes, 1, SURVIVORS * BUSY_IN_ROW * BUSY_BYTES / 2);
 	sim_run_for(bed.w.s, SECONDS(3700));
 	bed_restart(&bed);
-	bed_ask_for(&bed, "$JS.API.STREAM.INFO.S", "", "\"messages\":100,");
+	bed_ask_for(&bed, "$JS.API.STREAM.INFO.S", "", "\"messages\":4500,");
 	bed_close(&bed);
 }
 

@@ -85,7 +85,8 @@ async def test_node_keeps_its_segments_and_erases_what_was_deleted_meanwhile(mak
         assert code == 0, out + err
 
 
-async def test_node_without_space_for_the_missed_messages_is_not_ready(make_server, connect, tmp_path):
+@pytest.mark.parametrize("needs_install", [False, pytest.param(True, marks=pytest.mark.bulk)])
+async def test_node_without_space_for_the_missed_messages_is_not_ready(make_server, connect, tmp_path, needs_install):
     nodes = Nodes(make_server)
     with server_on_tmpfs(tmp_path, nodes.text(2)) as away:
         nodes.nodes = [make_server(config=nodes.text(i), jetstream=True) for i in range(2)] + [away]
@@ -95,13 +96,18 @@ async def test_node_without_space_for_the_missed_messages_is_not_ready(make_serv
         await all_current(nc)
         away.stop()
         messages |= await work_and_checkpoint(nc, 200)
-        away.leave_free(RESERVED_BYTES + 7_000_000)
+        if needs_install:  # otherwise the leader may still have the entries in memory
+            for node in nodes.others(away):
+                node.stop()
+            nc = await connect(nodes.ready([node.start() for node in nodes.others(away)])[0])
+        away.leave_free(RESERVED_BYTES + 7_000_000 if needs_install else 7_000_000)
         away.start()
         await asyncio.to_thread(until, lambda: "no space for what it has missed" in (trouble(away) or ""), "the reason", 60)
         await asyncio.to_thread(until, lambda: "not ready" in thebes("cluster", "status", "--server", nodes[0].url())[1], "the status")
         assert thebes("cluster", "status", "--server", nodes[0].url())[0] == 1
         until(lambda: "raft stream S: cannot catch up" in away.log_text(), "the line in the log")
-        until(lambda: "given up: no space" in away.log_text(), "a refill that stops before the disk is full")
+        if needs_install:
+            until(lambda: "given up: no space" in away.log_text(), "a refill that stops before the disk is full")
 
         away.leave_free(1 << 29)
         nodes.ready()

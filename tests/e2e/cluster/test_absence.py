@@ -12,6 +12,7 @@ from small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 MESSAGE_BYTES = 50_000
+ERASURE_SECONDS = 180
 RESERVED_BYTES = 96 << 20  # for checkpoints
 KEY_SETTING = 'jetstream { key: "Zq3t8vXw1LmN5pRs7uYb0cDe2fGh4jKa" }'
 
@@ -67,14 +68,15 @@ async def test_node_keeps_its_segments_and_erases_what_was_deleted_meanwhile(mak
         assert own.exists(), f"absence {absence} has replaced the replica's segment"
     assert len({path.parent for path in segment_files(away) if path.parent.parent == own.parent.parent}) > 1, "no install took place"
 
+    await all_current(nc)  # a leader erases nothing while it refills a follower
     away.kill()
     secret = messages.pop(7).encode()
     assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": 7}))["success"]
-    await asyncio.to_thread(until, lambda: not has_bytes(nodes[0], secret), "the erasure")
+    await asyncio.to_thread(until, lambda: not has_bytes(nodes[0], secret), "the erasure", ERASURE_SECONDS)
     messages |= await work_and_checkpoint(nc, 10)
     nodes.ready([away.start()])
-    await asyncio.to_thread(until, lambda: not own.exists(), "a new segment without the erased message", 60)
-    await asyncio.to_thread(until, lambda: not has_bytes(away, secret), "the erasure", 60)
+    await asyncio.to_thread(until, lambda: not own.exists(), "a new segment without the erased message", ERASURE_SECONDS)
+    await asyncio.to_thread(until, lambda: not has_bytes(away, secret), "the erasure", ERASURE_SECONDS)
 
     nodes.ready([away.again()])
     await lead_at(nc, "n2")

@@ -9,6 +9,7 @@ from typing import Any
 from plain_client import Client
 
 ATTEMPTS, ANSWER_SECONDS = 5, 60
+MQTT_STORE = "mqtt~store"  # no client may read it
 
 
 def read_back(port: int, at_least: int = 0, login: dict[str, Any] | None = None) -> None:
@@ -38,7 +39,7 @@ def count_all(port: int, login: dict[str, Any] | None) -> int:
         client.socket.settimeout(ANSWER_SECONDS)
         while page := client.request("$JS.API.STREAM.NAMES", {"offset": len(names)})["streams"]:
             names += page
-        return sum(count_stream(client, name) for name in names)
+        return sum(count_stream(client, name) for name in names if name != MQTT_STORE)
 
 
 def count_stream(client: Client, name: str) -> int:

@@ -34,20 +34,21 @@ function setQuota(quota) {
 	const unset = quota ? 0 : undefined;
 	return formDialog({
 		title: quota ? `Quota of ${titleOf(quota)}` : "New quota",
-		description: "It applies on each node, also to open connections. A publisher above it is slowed down, and loses nothing.",
+		description: "It applies on each node, also to open connections. A publisher above it is slowed down. If it reconnects meanwhile, its library may drop the messages that it has not sent.",
 		submit: quota ? "Save" : "Create",
 		fields: [
 			...(quota ? [] : names),
 			{ name: "msgs", label: "Messages a second", type: "number", value: String(quota?.msgs_per_sec ?? ""), placeholder: "No limit", half: true },
 			{ name: "bytes", label: "Bytes a second", type: "size", value: quota?.bytes_per_sec ? sizeOption(quota.bytes_per_sec) : "", placeholder: "No limit", half: true },
+			{ name: "refuse", label: "Refuse messages above it with an error instead", type: "checkbox", value: quota?.refuse === true },
 		],
 		command: (values) => {
 			const { account, user } = ownerOf(quota ?? { account: values.account, user: values.user });
-			return command("quota set", [user], { account, "msgs-per-sec": values.msgs || unset?.toString(), "bytes-per-sec": values.bytes || unset?.toString() });
+			return command("quota set", [user], { account, "msgs-per-sec": values.msgs || unset?.toString(), "bytes-per-sec": values.bytes || unset?.toString(), refuse: values.refuse, "no-refuse": quota?.refuse && !values.refuse });
 		},
-		run({ account, user, msgs, bytes: size }) {
+		run({ account, user, msgs, bytes: size, refuse }) {
 			if (!quota && !msgs && !size) throw new Error("Give one of the two rates, or both.");
-			const rates = { msgs_per_sec: msgs ? Number(msgs) : unset, bytes_per_sec: size ? parseSize(size) : unset };
+			const rates = { msgs_per_sec: msgs ? Number(msgs) : unset, bytes_per_sec: size ? parseSize(size) : unset, refuse: refuse || (quota?.refuse ? false : undefined) };
 			return send("PATCH", "quotas", { body: { ...ownerOf(quota ?? { account, user }), ...rates } });
 		},
 		done: "Set the quota",
@@ -58,7 +59,7 @@ function setQuota(quota) {
 const removeQuota = (quota) =>
 	confirm({
 		title: `Remove the quota of ${titleOf(quota)}?`,
-		text: "Its publishers are no longer slowed, unless another quota applies to them.",
+		text: "Its publishers are no longer limited, unless another quota applies to them.",
 		submit: "Remove",
 		danger: true,
 		command: command("quota rm", [quota.user], { account: ownerOf(quota).account }),
@@ -98,6 +99,7 @@ export default function quotasPage(page) {
 				{ title: "User", cell: (quota) => (quota.user ? h("span.strong", quota.user) : "The whole account") },
 				{ title: "Messages/s", cell: (quota) => (quota.msgs_per_sec ? count(quota.msgs_per_sec) : noLimit()), numeric: true },
 				{ title: "Bytes/s", cell: (quota) => (quota.bytes_per_sec ? bytes(quota.bytes_per_sec) : noLimit()), numeric: true },
+				{ title: "Above it", cell: (quota) => (quota.refuse ? "Refuses" : "Slows"), wide: true },
 				{ title: "Set by", cell: (quota) => SOURCES[quota.source], wide: true },
 				{ title: "Slowed connections", cell: slowedCell, wide: true },
 				{ title: "", cell: actions, numeric: true },

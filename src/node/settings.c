@@ -398,7 +398,7 @@ static void auth_add_account(struct arena *a, const struct conf_account *from, s
 
 static void settings_put_quota(struct quotas *all, const char *account, const char *user, struct conf_quota from)
 {
-	struct quota_rates rates = { 0 };
+	struct quota_rates rates = { .refuses = from.refuses };
 	if (from.msgs_per_s > 0) rates.per_s[QUOTA_MSGS] = (uint64_t)from.msgs_per_s;
 	if (from.bytes_per_s > 0) rates.per_s[QUOTA_BYTES] = (uint64_t)from.bytes_per_s;
 	quotas_put(all, QUOTA_BY_FILE, slice_of_str(account), slice_of_str(user), rates);

@@ -60,6 +60,7 @@ authorization:
   permissions: true
   max_msgs_per_sec: true
   max_bytes_per_sec: true
+  refuse_above_quota: true
   auth_callout:
     $optional: true
   auth_hook:

@@ -74,6 +74,7 @@ struct conf_place {
 /* For each node; 0 or -1: no limit. */
 struct conf_quota {
 	int64_t msgs_per_s, bytes_per_s;
+	bool refuses;
 };
 
 struct conf_user {

@@ -10,6 +10,7 @@
 
 #define QUOTA_KIND "quota"
 enum { QUOTAS_FORMAT_LEVEL = 7, QUOTA_NAME_BYTES_MAX = 255 }; /* of its account, and of its user */
+enum { REFUSING_QUOTAS_FORMAT_LEVEL = 8 };
 
 object_check_fn stored_quota_check;
 

@@ -3,7 +3,7 @@
  * and bytes that an account or a user publishes to this node in a second (docs/operate/quotas.md).
  *
  *   file, catalogue ──quotas_put──> quota ── a token bucket for each unit ─┬─ connections wait (thebes/quota_gate.h)
- *                                                                          └─ HTTP requests are refused
+ *                                                                          └─ others pay later (thebes/quota_payer.h)
  *
  * Other modules find the table in auth.quotas. Loop thread only. */
 #ifndef THEBES_QUOTA_H
@@ -17,24 +17,33 @@ enum quota_unit { QUOTA_MSGS, QUOTA_BYTES, QUOTA_UNITS };
 
 struct quota_rates {
 	uint64_t per_s[QUOTA_UNITS]; /* 0: no limit */
+	bool refuses;                /* with an error, where the protocol has one */
 };
 static inline bool quota_rates_are_set(struct quota_rates r) { return r.per_s[QUOTA_MSGS] || r.per_s[QUOTA_BYTES]; }
 
-/* Each source sets its own rates, and the lowest apply. So no source can lift the quota of another. */
+/* Each source sets its own rates, and the lowest apply. So no source can lift the quota of another. The quota refuses
+ * if one source says so. */
 enum quota_source { QUOTA_BY_FILE, QUOTA_BY_OPERATOR, QUOTA_BY_ACCOUNT, QUOTA_SOURCES };
+
+enum quota_payer_kind { PAYER_OF_REQUESTS, PAYER_OF_SCHEDULES, PAYER_OF_CLOSED_CONNECTIONS, PAYER_KINDS };
 
 /* Borrowed until the next quotas_commit. Other modules only read it. */
 struct quota {
 	struct list link;           /* in quotas.all */
 	struct slice account, user; /* into text, each with a NUL after it. `user` is empty for the whole account */
 	struct quota_rates given[QUOTA_SOURCES];
-	uint64_t pause_count, refusal_count; /* of connections, and of HTTP requests */
+	uint64_t pause_count, refusal_count; /* of connections and schedules; of messages and HTTP requests */
 	uint64_t reached_ns;                 /* when one of these last rose; 0: never */
 	uint64_t slowed_count;               /* connections, as of the last quotas_count_slowed */
+	struct {
+		uint64_t count, last_ns;
+		struct buf last_client; /* describes it */
+	} disconnects;                  /* clients that closed their connection while it was paused */
 	/* private */
+	bool refuses;
 	struct map users; /* of an account: name -> struct quota. Its own rates may be unset */
 	struct token_bucket buckets[QUOTA_UNITS];
-	struct token_share of_requests[QUOTA_UNITS];
+	struct map payers[PAYER_KINDS]; /* user -> struct quota_payer (owned) */
 	char text[];
 };
 struct quota_rates quota_effective_rates(const struct quota *q);
@@ -72,9 +81,6 @@ void quotas_lift(struct quotas *all);
 static inline bool quotas_are_drained(const struct quotas *all) { return !io_timer_is_armed(&all->drain.timer); }
 #define QUOTA_DRAIN_NS_MAX SECONDS(5)
 
-/* For an HTTP request, which cannot wait in a socket. Returns 0 if it may publish, and charges it in full; what the buckets lack
- * holds back later requests. Otherwise returns the time until another attempt is worthwhile, and sets *by to the quota. */
-must_check uint64_t quota_admit_request(const struct auth_session *s, uint64_t msgs, uint64_t bytes, struct quota **by);
 void quota_count_refusal(struct quota *q);
 
 #endif

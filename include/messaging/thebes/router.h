@@ -43,6 +43,7 @@ enum msg_flags {
 	MSG_FROM_MQTT = 8192,      /* the MQTT sessions of this account and cluster have it already */
 	MSG_MAY_ACK_EARLY =
 		16384, /* a NATS or REST client of this cluster waits for the PubAck, and no part of the server */
+	MSG_UNOBSERVED = 32768, /* no quota has counted it: not for clients whose pattern begins with a wildcard */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -156,6 +157,8 @@ struct sink_ops {
 	uint64_t (*round_trip_ns)(struct sink *sink); /* required for SUB_GATEWAY */
 	/* Returns false if a remote sub is known to stand for no stream. NULL: it is not known. */
 	bool (*may_be_stream)(struct sink *sink, const struct sub *s);
+	/* Returns true if the stream answers a request with a PubAck. NULL: the sink is no stream. */
+	bool (*sends_pubacks)(struct sink *sink);
 	bool imports_stream; /* its SUB_PASSIVE subs pass messages to another account */
 	bool is_service; /* it handles requests or acks for the server, and neither stores them nor passes them on */
 };
@@ -321,8 +324,10 @@ bool router_is_congested(struct router *r, struct slice subject);
 bool router_is_backed_up(struct router *r, struct slice subject); /* the same with sink_ops.is_backed_up */
 /* Returns true if a stream behind a leaf connection or a gateway may store a client's message, and answer it. */
 bool router_may_store_outside(struct router *r, struct slice subject);
-/* Returns true if a client, stream, import or mapping of this cluster matches the subject. `except` may be NULL. */
+/* Returns true if a client, stream, import or mapping of this cluster would get a message with MSG_UNOBSERVED. `except` may be
+ * NULL. */
 bool router_has_listener(struct router *r, struct slice subject, const struct sink *except);
+bool router_has_acking_stream(struct router *r, struct slice subject); /* of this cluster and account */
 /* Returns true if there is a subscription to exactly this subject. */
 bool router_has_topic(const struct router *r, struct slice subject);
 /* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */

@@ -43,7 +43,7 @@ static bool permissions_eq(const struct conf_permissions *a, const struct conf_p
 
 static bool quota_eq(struct conf_quota a, struct conf_quota b)
 {
-	return a.msgs_per_s == b.msgs_per_s && a.bytes_per_s == b.bytes_per_s;
+	return a.msgs_per_s == b.msgs_per_s && a.bytes_per_s == b.bytes_per_s && a.refuses == b.refuses;
 }
 
 static bool user_eq(const struct conf_user *a, const struct conf_user *b)

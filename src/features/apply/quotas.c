@@ -8,6 +8,7 @@
 static const struct apply_field quota_fields[] = {
 	{ .key = "msgs_per_sec", .type = APPLY_NUMBER, .fallback = "0" },
 	{ .key = "bytes_per_sec", .type = APPLY_SIZE, .fallback = "0" },
+	{ .key = "refuse", .type = APPLY_FLAG, .fallback = "false" },
 	{ 0 },
 };
 
@@ -69,7 +70,9 @@ static void quota_write(struct apply_job *job, struct apply_entry *e)
 {
 	json_t *body = json_pack("{s:s}", "user", e->name);
 	for (const struct apply_field *f = quota_fields; f->key; f++)
-		reply_set(body, f->key, json_integer(reply_number(e->wanted, f->key)));
+		if (f->type != APPLY_FLAG) reply_set(body, f->key, json_integer(reply_number(e->wanted, f->key)));
+	if (reply_flag(e->wanted, "refuse") || reply_flag(e->current, "refuse")) /* earlier versions lack the field */
+		reply_set(body, "refuse", json_boolean(reply_flag(e->wanted, "refuse")));
 	apply_send(job, e, body, NULL, "THEBES.QUOTA.SET");
 }
 

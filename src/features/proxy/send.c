@@ -115,9 +115,17 @@ static bool pattern_is_of_service(struct slice pattern)
 	       slice_eq(pattern, SLICE("$JS.FC.>"));
 }
 
+/* This node has only the subjects of the streams. One that stores everything must have no_ack. */
+static bool proxy_sub_sends_pubacks(struct sink *sink)
+{
+	return !slice_eq(CONTAINER_OF(sink, struct proxy_sub, sink)->sub.subject, SLICE(">"));
+}
+
 struct proxy_sub *proxy_sub_get(struct proxy_account *a, struct slice pattern)
 {
-	static const struct sink_ops ops = { .deliver = proxy_sub_deliver, .has_interest = proxy_sub_has_interest };
+	static const struct sink_ops ops = { .deliver = proxy_sub_deliver,
+		.has_interest = proxy_sub_has_interest,
+		.sends_pubacks = proxy_sub_sends_pubacks };
 	static const struct sink_ops service_ops = {
 		.deliver = proxy_sub_deliver, .has_interest = proxy_sub_has_interest, .is_service = true
 	};

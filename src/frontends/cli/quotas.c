@@ -9,8 +9,11 @@ const struct noun quota_noun = {
 
 int quota_prepare_set(const struct options *o, json_t *body)
 {
-	if (reply_field(body, "msgs_per_sec") || reply_field(body, "bytes_per_sec")) return EXIT_DONE;
-	return cli_usage_error(o, "give --msgs-per-sec, --bytes-per-sec or both");
+	if (o->refuse && o->no_refuse) return cli_usage_error(o, "give either --refuse or --no-refuse");
+	if (o->no_refuse) reply_set(body, "refuse", json_false());
+	if (reply_field(body, "msgs_per_sec") || reply_field(body, "bytes_per_sec") || reply_field(body, "refuse"))
+		return EXIT_DONE;
+	return cli_usage_error(o, "give --msgs-per-sec, --bytes-per-sec, --refuse or --no-refuse");
 }
 
 /* Appends "500 messages and 1MiB a second", and returns false if there is no rate. */
@@ -33,11 +36,14 @@ void quota_show_change(const struct options *o, json_t *answer)
 	const bool is_limited = quota_print_rates(&effective, reply_field(answer, "effective"));
 
 	if (is_set)
-		output_line("%s may publish %s to each node", buf_str(&who), buf_str(&own));
+		output_line("%s may publish %s to each node%s", buf_str(&who), buf_str(&own),
+			reply_flag(answer, "refuse") ? "; further messages are refused" : "");
 	else
 		output_line("removed the quota of %s", buf_str(&who));
 	if (is_limited && !slice_eq(buf_slice(&own), buf_slice(&effective)))
 		cli_warn(o, "another quota limits it to %s: see `thebes quota ls`", buf_str(&effective));
+	if (is_set && !reply_flag(answer, "refuse") && reply_flag(answer, "effective.refuse"))
+		cli_warn(o, "another quota makes it refuse messages: see `thebes quota ls`");
 	buf_deinit(&who);
 	buf_deinit(&own);
 	buf_deinit(&effective);
@@ -56,9 +62,10 @@ void quota_show_row(const struct options *o, json_t *row)
 
 	if (reply_field(row, "msgs_per_sec")) buf_append_u64(&msgs, (uint64_t)reply_number(row, "msgs_per_sec"));
 	if (reply_field(row, "bytes_per_sec")) limit_print_size(&bytes, (uint64_t)reply_number(row, "bytes_per_sec"));
-	output_line("%-20s %-20s %10s %10s  %-8s %6lld", reply_text(row, "account"),
+	output_line("%-20s %-20s %10s %10s  %-8s %6lld%s", reply_text(row, "account"),
 		reply_field(row, "user") ? reply_text(row, "user") : "(all)", msgs.n ? buf_str(&msgs) : "-",
-		bytes.n ? buf_str(&bytes) : "-", reply_text(row, "source"), reply_number(row, "slowed"));
+		bytes.n ? buf_str(&bytes) : "-", reply_text(row, "source"), reply_number(row, "slowed"),
+		reply_flag(row, "refuse") ? "  refuses" : "");
 	buf_deinit(&msgs);
 	buf_deinit(&bytes);
 }

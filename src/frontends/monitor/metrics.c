@@ -130,7 +130,7 @@ static void metric_backup_ages(const struct monitor *m, struct metric_reading *r
 	mem_free(records);
 }
 
-enum quota_figure { QUOTA_SLOWED, QUOTA_PAUSES, QUOTA_REFUSALS };
+enum quota_figure { QUOTA_SLOWED, QUOTA_PAUSES, QUOTA_REFUSALS, QUOTA_DISCONNECTS };
 
 static void metric_quotas(const struct monitor *m, struct metric_reading *r, enum quota_figure figure)
 {
@@ -138,7 +138,7 @@ static void metric_quotas(const struct monitor *m, struct metric_reading *r, enu
 	if (figure == QUOTA_SLOWED) quotas_count_slowed(m->auth->quotas);
 	LIST_EACH (at, &m->auth->quotas->all) {
 		const struct quota *q = CONTAINER_OF(at, struct quota, link);
-		const uint64_t values[] = { q->slowed_count, q->pause_count, q->refusal_count };
+		const uint64_t values[] = { q->slowed_count, q->pause_count, q->refusal_count, q->disconnects.count };
 		if (!quota_rates_are_set(quota_effective_rates(q))) continue;
 		r->sample.labels[0] = (const char *)q->account.p;
 		r->sample.labels[1] = (const char *)q->user.p;
@@ -157,6 +157,10 @@ static void metric_quota_pauses(const struct monitor *m, struct metric_reading *
 static void metric_quota_refusals(const struct monitor *m, struct metric_reading *r)
 {
 	metric_quotas(m, r, QUOTA_REFUSALS);
+}
+static void metric_quota_disconnects(const struct monitor *m, struct metric_reading *r)
+{
+	metric_quotas(m, r, QUOTA_DISCONNECTS);
 }
 
 enum region_figure { REGION_EPOCH, REGION_CONNECTED, REGION_LAG_MESSAGES, REGION_LAG_SECONDS };

@@ -63,6 +63,7 @@ static void connection_detach(struct mqtt_connection *c, enum close_reason why, 
 			"%llu unacknowledged messages that waited for a quota are left for the client to repeat in its "
 			"session",
 			(unsigned long long)c->skipped_count);
+	if (quota_gate_was_abandoned(c->gate) && why != CLOSE_KICKED) why = CLOSE_CLIENT_SLOWED;
 	client_entry_remove(&c->entry, c->has_lost_session ? CLOSE_DUPLICATE_CLIENT_ID : why);
 	c->phase = PHASE_ENDED;
 	io_timer_stop(c->server->io, &c->timer);
@@ -111,6 +112,7 @@ static void connection_on_hangup(struct conn *conn)
 {
 	struct mqtt_connection *c = CONTAINER_OF(conn, struct mqtt_connection, conn);
 	ASSERT(c->phase == PHASE_OPEN);
+	quota_gate_on_hangup(c->gate);
 	c->server->uncounted_count += auth_session_uncount(&c->session);
 	if (c->edge->is_up && !c->has_lost_session)
 		mqtt_link_put(&c->edge->link,
@@ -358,19 +360,29 @@ static void connection_reassure(struct io_timer *t)
 	mqtt_output_answer(c, MQTT_PINGRESP, 0, &(struct mqtt_item) { 0 });
 }
 
+/* Only the acknowledgements of version 5 have a reason. A repeated message may be stored already. */
+static bool connection_can_refuse(const struct mqtt_connection *c, const struct mqtt_packet *publish)
+{
+	enum { QOS_BITS = 0x6, DUPLICATE_BIT = 0x8 };
+	return c->terms.is_v5 && !c->has_lost_session && publish->flags & QOS_BITS && !(publish->flags & DUPLICATE_BIT);
+}
+
 /* Returns false if the packet is a PUBLISH that has to wait for a quota. */
 static bool connection_pay(struct mqtt_connection *c, const struct mqtt_packet *packet, bool is_whole)
 {
+	c->is_above_quota = false;
 	if (packet->type != MQTT_PUBLISH || c->phase != PHASE_OPEN ||
 		packet->bytes > mqtt_connection_packet_bytes_max(c))
 		return true;
 	if (!quota_gate_bind(&c->gate, &c->conn, &c->session)) return true;
 
 	if (!is_whole) quota_gate_announce(c->gate, packet->bytes);
-	const bool is_paid = !is_whole || quota_gate_pass(c->gate, packet->bytes);
+	const enum quota_verdict verdict =
+		is_whole ? quota_gate_pass(c->gate, packet->bytes, connection_can_refuse(c, packet)) : QUOTA_PAID;
+	c->is_above_quota = quota_verdict_is_refusal(verdict);
 	if (c->conn.paused & CONN_PAUSE_THROTTLE && c->terms.keepalive_s && !io_timer_is_armed(&c->reassure))
 		io_timer_start(c->server->io, &c->reassure, MILLIS(500) * c->terms.keepalive_s);
-	return is_paid;
+	return verdict != QUOTA_WAIT;
 }
 
 /* Returns false if the input has no whole packet that may run now, or the connection has ended. */

@@ -71,6 +71,7 @@ struct mqtt_connection {
 	struct auth_session session;
 	struct quota_gate *gate;  /* owned; NULL until a quota applies */
 	struct io_timer reassure; /* armed while that quota may hold back a PINGREQ */
+	bool is_above_quota;      /* it refuses the current PUBLISH */
 	struct mqtt_terms_of_client terms;
 	struct buf client_id, user, password, token, jwt;
 	struct buf hello; /* the body of CONNECT, during the login */

@@ -138,6 +138,11 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 		mqtt_connection_end(c, refusal, NULL);
 		return;
 	}
+	if (c->is_above_quota) {
+		mqtt_edge_answer_here(
+			c, reply, in->id, MQTT_QUOTA_EXCEEDED, "the user or the account has exceeded its quota");
+		return;
+	}
 	/* The client of a persistent session repeats its unacknowledged messages over the new connection. */
 	const bool is_repeated_later = in->message.qos && c->terms.expiry_s;
 	if (c->has_lost_session && is_repeated_later) {

@@ -186,7 +186,8 @@ static void client_on_end(struct conn *conn, enum conn_end why)
 			conn_pending_bytes(conn));
 	}
 	if (why == CONN_END_TLS) client_line(c, DIAG_ERROR, "TLS handshake error: %s", conn_tls_error(conn));
-	if (c->state != CLIENT_CLOSED) client_detach(c, close_reason_of_end(why));
+	if (c->state != CLIENT_CLOSED)
+		client_detach(c, quota_gate_was_abandoned(c->gate) ? CLOSE_CLIENT_SLOWED : close_reason_of_end(why));
 }
 
 /* The session goes on publishing. Its timer ends the subscriptions, which would take messages from their queue groups. */
@@ -194,6 +195,7 @@ static void client_on_hangup(struct conn *conn)
 {
 	struct client *c = CONTAINER_OF(conn, struct client, conn);
 	if (c->state != CLIENT_OPEN) return;
+	quota_gate_on_hangup(c->gate);
 	c->clients->uncounted_count += auth_session_uncount(&c->session);
 	io_timer_start(c->clients->io, &c->timer, 0);
 }

@@ -307,7 +307,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	m.account = c->session.account;
 	m.queues = NULL;
 	m.queue_count = 0;
-	m.flags = MSG_MAY_ACK_EARLY;
+	m.flags = MSG_MAY_ACK_EARLY | c->publish_flags;
 	m.audience = MSG_FOR_ALL;
 	m.preview = c->clients->preview;
 	m.lineage = NULL;

@@ -349,14 +349,21 @@ struct client *client_of_sink(struct sink *sink)
 	return sink && sink->ops == &client_sink_ops ? CONTAINER_OF(sink, struct client, sink) : NULL;
 }
 
-void client_send_no_responders(struct client *c, struct slice reply)
+bool client_send_answer(struct client *c, struct slice reply, struct slice header, struct slice payload)
 {
 	struct sub *s = router_find(&c->session.account->router, &c->sink, reply);
-	if (!s) return;
+	if (!s) return false;
 	struct wire_msg out = {
 		.subject = reply,
 		.sid = client_sub_sid(CONTAINER_OF(s, struct client_sub, sub)),
-		.header = SLICE("NATS/1.0 503\r\n\r\n"),
+		.header = header,
+		.payload = payload,
 	};
 	client_send(c, &out);
+	return true;
+}
+
+void client_send_no_responders(struct client *c, struct slice reply)
+{
+	(void)client_send_answer(c, reply, SLICE("NATS/1.0 503\r\n\r\n"), SLICE_NULL);
 }

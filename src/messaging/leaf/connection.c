@@ -213,6 +213,7 @@ static void leaf_on_hangup(struct conn *conn)
 {
 	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
 	ASSERT(l->state == LEAF_OPEN);
+	quota_gate_on_hangup(l->gate);
 	if (!l->is_bound) (void)auth_session_uncount(&l->session);
 	io_timer_start(l->leafs->io, &l->timer, 0);
 }
@@ -322,10 +323,10 @@ static bool leaf_is_metered(struct leaf *l)
 	return l->state == LEAF_OPEN && !l->is_private && quota_gate_bind(&l->gate, &l->conn, &l->session);
 }
 
-/* Returns false if the operation is a message that has to wait for a quota. */
-static bool leaf_pay(struct leaf *l, const struct leaf_op *op)
+/* The protocol has no error for a single message, so none is refused. */
+static enum quota_verdict leaf_pay(struct leaf *l, const struct leaf_op *op)
 {
-	if (op->verb != LEAF_MSG || !leaf_is_metered(l)) return true;
+	if (op->verb != LEAF_MSG || !leaf_is_metered(l)) return QUOTA_PAID;
 	return quota_gate_pass_msg(l->gate, &(struct quota_msg) { .subject = op->subject,
 						    .reply = op->reply,
 						    .header = op->header,
@@ -345,8 +346,9 @@ static size_t leaf_run_all(struct leaf *l, struct slice in, uint64_t work_max)
 		if (result == WIRE_BODY) conn_expect(&l->conn, op.bytes);
 		if (result == WIRE_BAD) leaf_refuse_input(l, op.error);
 		if (result != WIRE_OP) break;
-		const bool is_paid = leaf_pay(l, &op);
-		if (!is_paid) break;
+		const enum quota_verdict verdict = leaf_pay(l, &op);
+		if (verdict == QUOTA_WAIT) break;
+		l->publish_flags = verdict == QUOTA_FREE ? MSG_UNOBSERVED : 0;
 		used += op.bytes;
 		net->work++;
 		bool was_open = l->state == LEAF_OPEN;

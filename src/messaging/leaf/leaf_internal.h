@@ -160,6 +160,7 @@ struct leaf {
 	bool is_bound; /* the session has an account, and no user: auth_session_of_account */
 	uint64_t payload_bytes_max, permissions_hash;
 	struct quota_gate *gate;     /* owned; NULL until a quota applies */
+	uint32_t publish_flags;      /* enum msg_flags that it adds to the current message */
 	struct leaf_account *home;   /* shared (ref) from OPEN until the leaf is freed */
 	struct list link_by_account; /* in home.open */
 	struct leaf_rules sends, receives;

@@ -478,7 +478,7 @@ static void leaf_receive(struct leaf *l, const struct leaf_op *op)
 		.tail = op->tail,
 		.from = &l->sink,
 		.account = account,
-		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) };
+		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) | l->publish_flags };
 	/* The users of nats-server are not known. For an earlier Thebes, the login of the connection counts. */
 	l->session.remote =
 		l->other.is_thebes && !l->other.marks_senders ? AUTH_REMOTE_MANAGEMENT : AUTH_REMOTE_UNKNOWN;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Acks and pulls are messages too, and a quota on publishing must not slow a consumer. But anybody can publish to their
  * subjects, and subscribe to them. So such a message is free only if it is small, reaches nobody but the server, and is in
- * proportion to the messages that its connection has received. */
+ * proportion to the messages that its connection has received. Subscribers of everything do not get it (MSG_UNOBSERVED). */
 #include "quota_internal.h"
 
 #include "thebes/wire.h"
@@ -42,4 +42,17 @@ bool quota_msg_is_exempt(struct account *account, const struct quota_msg *m, uin
 	if (exempt_count >= EXEMPT_AT_START + EXEMPT_EACH_DELIVERY * m->delivered_count) return false;
 	return !router_has_listener(&account->router, m->subject, NULL) &&
 	       (m->reply.n == 0 || !router_has_listener(&account->router, m->reply, m->from));
+}
+
+bool quota_msg_must_wait(const struct quota_msg *m)
+{
+	/* The server's own protocols have no such error. An object or a batch would fail whole, at each attempt. */
+	static const char *const prefixes[] = { "$JS.", "$SYS.", "$memphis", "_STAN.", "$O." };
+	const struct slice fast_batch_mark = SLICE(".$FI");
+	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
+		if (slice_has_prefix(m->subject, slice_of_str(prefixes[i]))) return true;
+	if (m->reply.n > fast_batch_mark.n &&
+		slice_eq(slice_from(m->reply, m->reply.n - fast_batch_mark.n), fast_batch_mark))
+		return true;
+	return m->header.n && header_get(m->header, SLICE("Nats-Batch-Id")).n;
 }

@@ -6,8 +6,6 @@
 #define DRAIN_CHECK_NS MILLIS(100)
 /* One quiet check proves nothing: the process may not have run since the one before. */
 enum { DRAIN_QUIET_CHECKS = 4 };
-/* Requests may owe the tokens of a tenth of a second. Else a connection that waits would have every second one refused. */
-enum { REQUEST_DEBT_PARTS = 10 };
 
 /* ---- one quota ---- */
 
@@ -23,6 +21,7 @@ static struct quota *quota_new(struct quotas *all, struct map *index, struct sli
 	q->user = slice_of(q->text + account.n + 1, user.n);
 	map_init(&q->users, all->auth->seed, quota_user_key);
 	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++) token_bucket_init(&q->buckets[u], all->auth->io);
+	quota_payers_init(q, all->auth->seed);
 
 	map_put(index, q);
 	list_push_front(&all->all, &q->link); /* users before their account */
@@ -38,16 +37,20 @@ static void quota_free(struct quotas *all, struct quota *q)
 		(void)map_del(&all->accounts, q->account);
 	list_remove(&q->link);
 	map_deinit(&q->users);
+	quota_payers_deinit(q);
+	buf_deinit(&q->disconnects.last_client);
 	mem_free(q);
 }
 
 struct quota_rates quota_effective_rates(const struct quota *q)
 {
 	struct quota_rates lowest = { 0 };
-	for (const struct quota_rates *given = q->given; given < q->given + QUOTA_SOURCES; given++)
+	for (const struct quota_rates *given = q->given; given < q->given + QUOTA_SOURCES; given++) {
+		lowest.refuses |= given->refuses && quota_rates_are_set(*given);
 		for (enum quota_unit u = 0; u < QUOTA_UNITS; u++)
 			if (given->per_s[u] && (!lowest.per_s[u] || given->per_s[u] < lowest.per_s[u]))
 				lowest.per_s[u] = given->per_s[u];
+	}
 	return lowest;
 }
 
@@ -93,6 +96,7 @@ void quotas_commit(struct quotas *all)
 	LIST_EACH (at, &all->all) {
 		struct quota *q = CONTAINER_OF(at, struct quota, link);
 		const struct quota_rates rates = quota_effective_rates(q);
+		q->refuses = rates.refuses;
 		for (enum quota_unit u = 0; u < QUOTA_UNITS; u++)
 			token_bucket_set_rate(&q->buckets[u], all->is_lifted ? 0 : rates.per_s[u]);
 	}
@@ -119,44 +123,20 @@ void quotas_count_slowed(struct quotas *all)
 	}
 }
 
-bool quotas_of_session(const struct auth_session *s, struct quota *quotas[QUOTA_LEVELS])
+bool quotas_of_user(const struct account *account, struct slice user, struct quota *quotas[QUOTA_LEVELS])
 {
-	const struct slice name = auth_session_name(s);
-	struct quota *account =
-		s->account->is_system ? NULL : quotas_find(s->account->auth->quotas, s->account->name, SLICE_NULL);
-	struct quota *user = account && name.n ? map_get(&account->users, name) : NULL;
-	quotas[QUOTA_OF_USER] = quota_is_enforced(user) ? user : NULL;
-	quotas[QUOTA_OF_ACCOUNT] = quota_is_enforced(account) ? account : NULL;
+	struct quota *of_account =
+		account->is_system ? NULL : quotas_find(account->auth->quotas, account->name, SLICE_NULL);
+	struct quota *of_user = of_account && user.n ? map_get(&of_account->users, user) : NULL;
+	quotas[QUOTA_OF_USER] = quota_is_enforced(of_user) ? of_user : NULL;
+	quotas[QUOTA_OF_ACCOUNT] = quota_is_enforced(of_account) ? of_account : NULL;
 	return quotas[QUOTA_OF_USER] || quotas[QUOTA_OF_ACCOUNT];
 }
 
-/* ---- HTTP requests ---- */
-
-static uint64_t quota_request_wait_ns(const struct quota *q)
+void quota_count_pause(struct quota *q)
 {
-	uint64_t wait_ns = 0;
-	for (enum quota_unit u = 0; q && u < QUOTA_UNITS; u++)
-		if (token_share_debt(&q->of_requests[u]) * REQUEST_DEBT_PARTS >= q->buckets[u].rate)
-			wait_ns = u64_max(wait_ns, token_share_wait_ns(&q->of_requests[u]));
-	return wait_ns;
-}
-
-uint64_t quota_admit_request(const struct auth_session *s, uint64_t msgs, uint64_t bytes, struct quota **by)
-{
-	const uint64_t amounts[QUOTA_UNITS] = { [QUOTA_MSGS] = msgs, [QUOTA_BYTES] = bytes };
-	struct quota *quotas[QUOTA_LEVELS];
-	if (!s->account || !quotas_are_active(s->account->auth) || !quotas_of_session(s, quotas)) return 0;
-
-	const uint64_t user_ns = quota_request_wait_ns(quotas[QUOTA_OF_USER]);
-	const uint64_t account_ns = quota_request_wait_ns(quotas[QUOTA_OF_ACCOUNT]);
-	*by = quotas[user_ns > account_ns ? QUOTA_OF_USER : QUOTA_OF_ACCOUNT];
-	if (user_ns || account_ns) return u64_max(user_ns, account_ns);
-
-	for (struct quota **q = quotas; q < quotas + QUOTA_LEVELS; q++)
-		for (enum quota_unit u = 0; *q && u < QUOTA_UNITS; u++)
-			if ((*q)->buckets[u].rate)
-				(void)token_bucket_take(&(*q)->buckets[u], &(*q)->of_requests[u], amounts[u]);
-	return 0;
+	q->pause_count++;
+	q->reached_ns = io_now_ns(q->buckets->io);
 }
 
 void quota_count_refusal(struct quota *q)

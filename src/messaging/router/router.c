@@ -122,9 +122,17 @@ __attribute__((cold)) static bool sub_deliver_traced(struct sub *s, const struct
 	return s->sink->ops->deliver(s->sink, s, &untraced);
 }
 
+/* A subscriber of `>` or of MQTT's `#` does not ask for acks and pulls. A stream, an import or another server may need them. */
+static bool sub_only_observes(const struct sub *s)
+{
+	const struct slice first = slice_first(s->subject, 2);
+	return (slice_eq(first, SLICE(">")) || slice_eq(first, SLICE("*.")) || slice_eq(first, SLICE("*"))) &&
+	       s->role == SUB_RECEIVER && s->leaf == SUB_NO_LEAF && !s->sink->ops->sends_pubacks;
+}
+
 static inline __attribute__((always_inline)) bool sub_deliver(struct router *r, struct sub *s, const struct msg *m)
 {
-	if (!s) return false;
+	if (!s || (m->flags & MSG_UNOBSERVED && sub_only_observes(s))) return false;
 	struct sink *remote = s->is_remote ? s->sink : NULL;
 	enum sub_leaf leaf = s->leaf;
 	if (!(m->trace ? sub_deliver_traced(s, m) : s->sink->ops->deliver(s->sink, s, m)))
@@ -392,7 +400,20 @@ bool router_has_listener(struct router *r, struct slice subject, const struct si
 	bool found = false;
 	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
 		const struct sub *s = r->slots[match->slots[i]];
-		found = s->leaf == SUB_NO_LEAF && s->sink != except && !s->sink->ops->is_service;
+		found = s->leaf == SUB_NO_LEAF && s->sink != except && !s->sink->ops->is_service &&
+			!sub_only_observes(s);
+	}
+	match_unpin(r, match);
+	return found;
+}
+
+bool router_has_acking_stream(struct router *r, struct slice subject)
+{
+	struct match *match = match_pin(r, subject);
+	bool found = false;
+	for (uint32_t i = 0; i < match->plain_count && !found; i++) {
+		struct sink *sink = r->slots[match->slots[i]]->sink;
+		found = sink->ops->sends_pubacks && sink->ops->sends_pubacks(sink);
 	}
 	match_unpin(r, match);
 	return found;

@@ -3,5 +3,5 @@ thebes_module(station SOURCES stations.c limits.c pipeline.c status.c early_acks
 	schema_texts.c origins.c origin_request.c setbacks.c
 	schedules/checks.c schedules/firing.c schedules/pattern.c schedules/zone_cache.c
 	batches.c atomic_batch.c atomic_commit.c fast_batch.c fast_batch_reply.c counters.c counter_number.c
-	DEPS base schema io diag wire expr tracing auth router event local raft peer relay stream consumer catalogue
+	DEPS base schema io diag wire expr tracing auth quota router event local raft peer relay stream consumer catalogue
 	PRIVATE_DEPS PkgConfig::JANSSON)

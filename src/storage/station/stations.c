@@ -15,9 +15,15 @@
 enum { TURN_WORK = 4 * 1000 * 1000 };
 enum { FINISH_MAX_S = 1 }; /* longest wait for the last deliveries to be logged */
 
-static const struct sink_ops station_sink_ops = {
-	.deliver = station_deliver, .trace = station_deliver_traced, .preview = station_preview
-};
+static bool station_sends_pubacks(struct sink *sink)
+{
+	return !station_listed_config(CONTAINER_OF(sink, struct station, sink))->no_ack;
+}
+
+static const struct sink_ops station_sink_ops = { .deliver = station_deliver,
+	.trace = station_deliver_traced,
+	.preview = station_preview,
+	.sends_pubacks = station_sends_pubacks };
 
 static struct slice station_key(const void *item) { return buf_slice(&((const struct station *)item)->key); }
 

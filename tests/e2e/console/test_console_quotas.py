@@ -35,6 +35,11 @@ def test_quota_is_added_shows_its_slowed_client_and_is_removed(make_site, visit,
     page.screenshot(path=tmp_path / "change.png")
     submit(page, "Save", {"Messages a second": "", "Bytes a second": "1MiB"}, "thebes quota set importer --msgs-per-sec 0 --bytes-per-sec 1MiB")
     assert site.api("GET", "quotas")["quotas"][1].items() >= {"user": "importer", "bytes_per_sec": 2**20}.items()
+    for refuses, option, word in ((True, "--refuse", "Refuses"), (False, "--no-refuse", "Slows")):
+        choose(page, "Actions for the quota of user importer", "Change")
+        page.get_by_label("Refuse messages above it").set_checked(refuses)
+        submit(page, "Save", command=f"thebes quota set importer --msgs-per-sec 0 --bytes-per-sec 1MiB {option}")
+        expect(rows(page, "Quotas").last).to_contain_text(word)
     choose(page, "Actions for the quota of user importer", "Remove")
     submit(page, "Remove", command="thebes quota rm importer")
     expect(rows(page, "Quotas")).to_have_count(1)

@@ -71,6 +71,16 @@ def test_a_store_of_level_6_has_no_quota_until_the_upgrade_is_finished(make_serv
     good(run("quota set --msgs-per-sec 1000"))
 
 
+def test_a_store_of_level_7_has_no_refusing_quota_until_the_upgrade_is_finished(make_server, tmp_path):
+    unpack(Path(__file__).parents[1] / "stores" / "f5f1d646.tar.xz", tmp_path)
+    run = runner(make_server(jetstream=True, config=CONFIG))
+    good(run("quota set --msgs-per-sec 1000 --no-refuse"))
+    bad(run("quota set --refuse"), 1, REASON)
+    assert REASON in good(run('request $JS.API.THEBES.OBJECT.PUT.quota.any {"fields":{"msgs_per_sec":1000,"refuse":true}} --raw'))
+    good(run("cluster finish-upgrade"))
+    good(run("quota set --refuse"))
+
+
 @pytest.mark.skipif(not LEVEL_4, reason="needs a binary of format level 4 in THEBES_LEVEL_4_BIN")
 async def test_a_leader_of_level_4_gets_no_delayed_message(make_server, connect, tmp_path):
     nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_4), **options), journal="slot_size: 4MB, slot_count: 4").start()

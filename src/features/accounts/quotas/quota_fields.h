@@ -9,6 +9,7 @@
 #include "thebes/stored_quotas.h"
 
 extern const char *const quota_rate_keys[QUOTA_UNITS];
+#define QUOTA_REFUSE_KEY "refuse"
 
 /* Checks the members and their types. A rate may be 0. */
 must_check bool quota_fields_check(const json_t *fields, struct js_error *e);

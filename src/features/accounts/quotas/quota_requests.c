@@ -62,6 +62,7 @@ static void quota_rates_print(struct buf *b, struct quota_rates rates)
 {
 	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++)
 		if (rates.per_s[u]) json_put_u64(b, quota_rate_keys[u], rates.per_s[u]);
+	if (rates.refuses) json_put_bool(b, QUOTA_REFUSE_KEY, true);
 }
 
 /* ---- listing ---- */
@@ -277,7 +278,7 @@ static bool quota_change_names_exist(const struct quota_change *c, struct js_err
 		       SLICE_FMT(c->user));
 }
 
-/* A rate that the request leaves out stays as it is, and 0 removes it. */
+/* A field that the request leaves out stays as it is, and 0 or false removes it. */
 static void quota_change_merge(struct quota_change *c, const struct object *old)
 {
 	json_t *stored = old ? js_json_load_reply(old->json) : NULL;
@@ -286,6 +287,9 @@ static void quota_change_merge(struct quota_change *c, const struct object *old)
 			(void)json_object_set(c->fields, *key, json_object_get(stored, *key));
 		if (reply_number(c->fields, *key) == 0) (void)json_object_del(c->fields, *key);
 	}
+	if (!json_object_get(c->fields, QUOTA_REFUSE_KEY))
+		(void)json_object_set(c->fields, QUOTA_REFUSE_KEY, json_object_get(stored, QUOTA_REFUSE_KEY));
+	if (!reply_flag(c->fields, QUOTA_REFUSE_KEY)) (void)json_object_del(c->fields, QUOTA_REFUSE_KEY);
 	json_decref(stored);
 }
 

@@ -24,6 +24,8 @@ static bool quota_field_check(const char *key, const json_t *value, struct js_er
 		       js_error_set(
 			       e, JS_OBJECT_INVALID, "%s must be a name of 1 to %d bytes", key, QUOTA_NAME_BYTES_MAX);
 	}
+	if (strcmp(key, QUOTA_REFUSE_KEY) == 0)
+		return json_is_boolean(value) || js_error_set(e, JS_OBJECT_INVALID, "%s must be true or false", key);
 	if (strcmp(key, quota_rate_keys[QUOTA_MSGS]) != 0 && strcmp(key, quota_rate_keys[QUOTA_BYTES]) != 0)
 		return js_error_set(e, JS_OBJECT_INVALID, "unknown field %.40s", key);
 	return (json_is_integer(value) && (uint64_t)json_integer_value(value) <= QUOTA_RATE_MAX) ||
@@ -42,7 +44,7 @@ bool quota_fields_check(const json_t *fields, struct js_error *e)
 
 struct quota_rates quota_fields_rates(const json_t *fields)
 {
-	struct quota_rates rates;
+	struct quota_rates rates = { .refuses = json_is_true(json_object_get(fields, QUOTA_REFUSE_KEY)) };
 	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++)
 		rates.per_s[u] = u64_min(
 			(uint64_t)json_integer_value(json_object_get(fields, quota_rate_keys[u])), QUOTA_RATE_MAX);
@@ -77,8 +79,9 @@ bool stored_quota_check(struct slice name, const json_t *fields, struct js_error
 
 bool stored_quota_may_put(const struct account *owner, struct log *log, struct slice text, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(log, QUOTAS_FORMAT_LEVEL);
 	json_t *fields = js_json_load_reply(text);
+	const char *refusal = log_format_level_refusal(
+		log, json_object_get(fields, QUOTA_REFUSE_KEY) ? REFUSING_QUOTAS_FORMAT_LEVEL : QUOTAS_FORMAT_LEVEL);
 	const bool names_account = json_object_get(fields, "account"), names_user = json_object_get(fields, "user");
 	json_decref(fields);
 

@@ -133,11 +133,19 @@ static enum nats_next next_op(struct nats_conn *conn, uint64_t until_ns, struct 
 	}
 }
 
+#define QUOTA_REFUSAL "the server refuses the message: the user or the account has exceeded its quota"
+
 void nats_conn_explain_refusal(struct nats_conn *conn, struct slice text)
 {
 	static const struct slice violation = SLICE("Permissions Violation"), missing = SLICE("\" (missing right: \"");
 	bool is_permission = text.n >= violation.n && slice_eq_nocase(slice_first(text, violation.n), violation);
-	conn->is_denied = is_permission;
+	const struct slice excess = SLICE("\" (quota exceeded)");
+	const bool is_quota = is_permission && memmem(text.p, text.n, excess.p, excess.n);
+	conn->is_denied = is_permission && !is_quota;
+	if (is_quota) {
+		(void)snprintf(conn->why, sizeof conn->why, "%s", QUOTA_REFUSAL);
+		return;
+	}
 	bool is_about_inbox = is_permission && memmem(text.p, text.n, conn->inbox, strlen(conn->inbox));
 	if (is_about_inbox) conn->requests_open = false; /* else the next request would wait for a reply in vain */
 	/* Thebes names the right of a user with rights on stations, who did not choose the subject. */
@@ -445,12 +453,13 @@ enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, s
 				SLICE_FMT(slice_first(subject, 120)));
 		if (r != NATS_MSG) return r;
 		if (!slice_eq(op->subject, slice_of(reply, (size_t)n))) continue;
-		if (op->header.n && header_status(op->header, NULL) == 503) {
+		if (op->header.n == 0 || header_status(op->header, NULL) != 503) return NATS_MSG;
+		if (slice_has_prefix(op->header, SLICE("NATS/1.0 503 Quota Exceeded")))
+			(void)snprintf(conn->why, sizeof conn->why, "%s", QUOTA_REFUSAL);
+		else
 			(void)snprintf(conn->why, sizeof conn->why,
 				"no service answers on %.*s: check the subject, and whether the service is running",
 				SLICE_FMT(slice_first(subject, 120)));
-			return NATS_BROKEN;
-		}
-		return NATS_MSG;
+		return NATS_BROKEN;
 	}
 }

@@ -3,7 +3,7 @@
  * description is stored, readers get the old object. */
 #include "object.h"
 
-#include "thebes/quota.h"
+#include "thebes/quota_payer.h"
 
 enum { CHUNKS_IN_FLIGHT_MAX = 8, CHUNK_BYTES = 128 * 1024, OBJECT_ID_BYTES = 11 };
 
@@ -151,8 +151,7 @@ static void upload_resume(struct web_call *c)
 static void upload_pay(struct upload *u, size_t bytes)
 {
 	struct web_call *c = u->object.store.call;
-	struct quota *q;
-	const uint64_t wait_ns = quota_admit_request(&c->client.session, 1, u->object.store.subject.n + bytes, &q);
+	const uint64_t wait_ns = quota_admit_request(&c->client.session, 1, u->object.store.subject.n + bytes).ns;
 	if (wait_ns == 0) return;
 	u->waits_for_quota = true;
 	web_body_pause(c, true);

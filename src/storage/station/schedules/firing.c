@@ -7,14 +7,19 @@
  * One run is in flight at a time, and a new leader has applied everything of the former one. So what is due in the applied
  * state has not fired yet.
  *
+ * A schedule that a quota does not admit stays due. A delayed message was counted when it was sent.
+ *
  * When stored times are ahead of the clock, a review passes over all schedules, in runs that fire nothing, and plans
  * those again that a wrong clock has put off. */
 #include "schedules/schedules_internal.h"
 
+#include "thebes/lineage.h"
+#include "thebes/quota_payer.h"
 #include "thebes/stream/clock.h"
 
 enum { RUN_MAX = 512, RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4, REVIEW_EXAMINED_MAX = 8192 };
 enum { PAUSE_MS = 10, RETRY_MS = 1000 };   /* between runs: firings that follow each other share a disk write */
+enum { QUOTA_PAUSE_MS = 100 };             /* after a run of which a quota has put off much */
 enum { TIMER_MAX_S = 60, WARNING_S = 60 }; /* the wall clock may be set while the timer runs */
 
 struct station_scheduler {
@@ -31,6 +36,9 @@ struct station_scheduler {
 	/* the run */
 	struct stream_schedule *due; /* owned; NULL: no run is in progress */
 	size_t count, at;
+	size_t sent_count;  /* of the run's messages, to the stages */
+	bool is_over_quota; /* that of the account: the run fires no further schedule */
+	bool has_put_off;   /* a schedule, for any quota */
 	uint64_t term, bytes, pause_ms;
 	struct stream_schedule proposed; /* the last one; still due afterwards if the log has refused it */
 	struct stream_req req;
@@ -219,9 +227,29 @@ static void firing_add_schedule_headers(struct station_scheduler *k)
 	buf_deinit(&next);
 }
 
+static bool firing_pay(struct station_scheduler *k)
+{
+	const struct slice target = header_get(buf_slice(&k->header), SLICE("Nats-Schedule-Target"));
+	const struct quota_delay delay = quota_admit_firing(k->station->account,
+		lineage_decode(buf_slice(&k->lineage)).user, target.n + k->fired_header.n + k->payload.n);
+	if (!delay.by) return true;
+
+	k->has_put_off = true;
+	k->is_over_quota = delay.by->user.n == 0;
+	firing_warn(k, "waits",
+		k->is_over_quota ? "the account has reached its quota (`thebes quota ls`)"
+				 : "its user has reached its quota (`thebes quota ls`)");
+	return false;
+}
+
 static void firing_send(struct station_scheduler *k)
 {
 	struct station *s = k->station;
+	if (!k->due[k->at].is_delayed && !firing_pay(k)) {
+		firing_end(k);
+		return;
+	}
+	k->sent_count++;
 	const struct stream_schedule *due = &k->due[k->at];
 	const struct slice lineage = buf_slice(&k->lineage);
 	struct buf subject = { 0 }, header = { 0 };
@@ -397,6 +425,7 @@ static void run_applied(struct stream_req *r)
 	if (s->is_closing) return;
 	if (k->proposed.seq && schedule_is_unchanged(s->stream, &k->proposed)) k->pause_ms = RETRY_MS;
 	k->review.is_incomplete |= k->review.has_turn && k->pause_ms == RETRY_MS;
+	if (k->has_put_off && k->sent_count < RUN_MAX / 4) k->pause_ms = u64_max(k->pause_ms, QUOTA_PAUSE_MS);
 	if (!k->proposed.seq) k->pause_ms = u64_max(k->pause_ms, PAUSE_MS);
 	k->not_before_ns = io_now_ns(s->stations->io) + MILLIS(k->pause_ms);
 	station_mark_dirty(s);
@@ -405,6 +434,7 @@ static void run_applied(struct stream_req *r)
 static void run_continue(struct station_scheduler *k)
 {
 	struct station *s = k->station;
+	while (k->is_over_quota && k->at < k->count && !k->due[k->at].is_delayed) k->at++;
 	if (k->at < k->count && k->bytes < RUN_BYTES && run_is_current(k)) {
 		firing_read(k, k->due[k->at].seq, firing_read_done);
 	} else if (run_is_current(k)) {
@@ -445,7 +475,8 @@ static void run_start(struct station_scheduler *k, int64_t now, bool is_due)
 	k->due = mem_alloc(RUN_MAX * sizeof *k->due);
 	k->review.has_turn = k->review.from && !(is_due && k->review.has_turn);
 	k->count = k->review.has_turn ? review_take(k, now) : stream_schedules_due(s, now, k->due, RUN_MAX);
-	k->at = k->bytes = k->proposed.seq = 0;
+	k->at = k->sent_count = k->bytes = k->proposed.seq = 0;
+	k->is_over_quota = k->has_put_off = false;
 	k->term = stream_leader_term(s);
 	k->pause_ms = k->count < RUN_MAX ? PAUSE_MS : 0;
 	if (k->count)

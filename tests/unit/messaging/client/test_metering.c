@@ -2,6 +2,7 @@
 /* Sessions under a quota, in virtual time. */
 #include "session_fixture.h"
 #include "thebes/quota_gate.h"
+#include "thebes/quota_payer.h"
 
 static int setup_quotas(void **state)
 {
@@ -22,9 +23,29 @@ static int teardown_quotas(void **state)
 
 static void quota_set(struct bed *b, enum quota_source by, const char *user, uint64_t msgs, uint64_t bytes)
 {
-	quotas_put(
-		b->auth.quotas, by, AUTH_ACCOUNT_GLOBAL, slice_of_str(user), (struct quota_rates) { { msgs, bytes } });
+	quotas_put(b->auth.quotas, by, AUTH_ACCOUNT_GLOBAL, slice_of_str(user),
+		(struct quota_rates) { .per_s = { msgs, bytes } });
 	quotas_commit(b->auth.quotas);
+}
+
+static void quota_set_refusing(struct bed *b, uint64_t msgs, uint64_t bytes)
+{
+	quotas_put(b->auth.quotas, QUOTA_BY_OPERATOR, AUTH_ACCOUNT_GLOBAL, SLICE(""),
+		(struct quota_rates) { .per_s = { msgs, bytes }, .refuses = true });
+	quotas_commit(b->auth.quotas);
+}
+
+static const struct quota *account_quota(const struct bed *b)
+{
+	return quotas_find(b->auth.quotas, AUTH_ACCOUNT_GLOBAL, SLICE_NULL);
+}
+
+static unsigned received_count(const struct bed *b, int peer, const char *text)
+{
+	const struct slice all = sim_client_received(b->peer[peer]);
+	unsigned count = 0;
+	for (size_t at = 0; at < all.n; at++) count += slice_has_prefix(slice_from(all, at), slice_of_str(text));
+	return count;
 }
 
 static uint64_t published(const struct bed *b) { return clients_stats(&b->clients).in_msgs; }
@@ -153,7 +174,7 @@ static void acks_and_pulls_are_free_unless_they_can_carry_messages(void **state)
 		{ "other", "PUB _STAN.ack.test.1 1\r\n1\r\n", true },
 		{ "other", "PUB $JS.API.CONSUMER.MSG.NEXT.s.c other 1\r\n1\r\n", false },
 		{ "$JS.ACK.>", "PUB $JS.ACK.s.c.1.1.1.1.1 4\r\n+ACK\r\n", false },
-		{ "> workers", "PUB $JS.FC.s.c.1 0\r\n\r\n", false },
+		{ "$JS.> workers", "PUB $JS.FC.s.c.1 0\r\n\r\n", false },
 		{ "other", "HPUB $JS.ACK.s.c.1.1.1.1.1 12 12\r\nNATS/1.0\r\n\r\n\r\n", false },
 		{ "other", "PUB $JS.API.DLS.REJECT.s 1\r\n1\r\n", false },
 	};
@@ -175,6 +196,21 @@ static void acks_and_pulls_are_free_unless_they_can_carry_messages(void **state)
 		sim_run_for(b->sim, MILLIS(500));
 	}
 	buf_deinit(&line);
+}
+
+static void a_subscriber_of_everything_neither_gets_free_messages_nor_makes_them_count(void **state)
+{
+	struct bed *b = *state;
+	join_as(b, 0, "CONNECT {\"verbose\":false}\r\nSUB own.* 1");
+	join_as(b, 1, "CONNECT {\"verbose\":false}\r\nSUB > 1\r\nSUB > workers 2\r\nSUB *.ACK.> 3");
+	quota_set(b, QUOTA_BY_OPERATOR, "", 1, 0);
+	say_often(
+		b, 0, 50, "PUB $JS.ACK.s.c.1.1.1.1.1 4\r\ndata\r\nPUB $JS.API.CONSUMER.MSG.NEXT.s.c own.1 1\r\n1\r\n");
+	say(b, 0, "PUB news 0\r\n\r\n");
+	sim_run_for(b->sim, MILLIS(500));
+	assert_int_equal(published(b), 101);
+	assert_int_equal(received_count(b, 1, "MSG $JS"), 0);
+	assert_int_equal(received_count(b, 1, "MSG news"), 2);
 }
 
 static void acks_without_deliveries_count(void **state)
@@ -229,22 +265,153 @@ static void requests_get_their_part_beside_a_connection(void **state)
 {
 	struct bed *b = *state;
 	struct client *c = join_quietly(b, 0);
-	struct quota *by;
 	uint64_t admitted = 0;
 	quota_set(b, QUOTA_BY_OPERATOR, "", 100, 0);
 	publish_bytes(b, 0, 5000, 1);
 	sim_run_for(b->sim, SECONDS(1));
 
 	for (int i = 0; i < 2000; i++) {
-		admitted += quota_admit_request(&c->session, 1, 1, &by) == 0;
+		admitted += quota_admit_request(&c->session, 1, 1).ns == 0;
 		sim_run_for(b->sim, MILLIS(5));
 	}
 	assert_in_range(admitted, 490, 515);
 	assert_in_range(published(b), 690, 710);
+}
 
+static void a_batch_is_admitted_when_its_tokens_are_collected(void **state)
+{
+	struct bed *b = *state;
+	const struct auth_session *s = &(struct auth_session) { .account = b->auth.global };
+	quota_set(b, QUOTA_BY_OPERATOR, "", 100, 0);
+	assert_int_equal(quota_admit_request(s, 10000, 1).ns, SECONDS(99));
+	assert_int_equal(quota_admit_request(s, 1, 1).ns, 0);
+
+	sim_run_for(b->sim, SECONDS(98));
+	assert_in_range(quota_admit_request(s, 10000, 1).ns, MILLIS(900), MILLIS(1100));
+	sim_run_for(b->sim, SECONDS(300));
+	assert_int_equal(quota_admit_request(s, 10000, 1).ns, 0);
+	assert_int_equal(quota_admit_request(s, 10000, 1).ns, SECONDS(99));
+
+	sim_run_for(b->sim, SECONDS(99 + 601)); /* it does not come again */
+	assert_int_equal(account_quota(b)->payers[PAYER_OF_REQUESTS].count, 0);
+}
+
+static void small_requests_do_not_starve_a_batch(void **state)
+{
+	struct bed *b = *state;
+	const struct auth_session *s = &join_quietly(b, 0)->session;
+	unsigned seconds = 0;
+	quota_set(b, QUOTA_BY_OPERATOR, "", 100, 0);
+	for (; seconds < 60 && quota_admit_request(s, 1000, 1).ns; seconds++) {
+		assert_int_equal(quota_admit_request(s, 50, 1).ns, 0);
+		sim_run_for(b->sim, SECONDS(1));
+	}
+	assert_in_range(seconds, 18, 19);
+}
+
+static void a_large_request_holds_back_only_its_own_user(void **state)
+{
+	struct bed *b = *state;
+	users_set(b, "p");
+	const struct auth_session *s =
+		&join_as(b, 0, "CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"p\"}")->session;
+	const struct auth_session other = { .account = s->account };
+	quota_set(b, QUOTA_BY_OPERATOR, "", 0, 1000);
+	assert_int_equal(quota_admit_request(s, 1, 101000).ns, 0);
+	assert_int_equal(quota_admit_request(s, 1, 1).ns, SECONDS(100));
+
+	unsigned admitted = 0;
+	for (int i = 0; i < 3000; i++) {
+		admitted += quota_admit_request(&other, 1, 10).ns == 0;
+		sim_run_for(b->sim, MILLIS(10));
+	}
+	assert_in_range(admitted, 1480, 1530);
+	assert_true(quota_admit_request(s, 1, 1).ns > SECONDS(80));
+}
+
+static void schedules_get_the_share_of_one_connection(void **state)
+{
+	struct bed *b = *state;
+	const struct account *account = join_quietly(b, 0)->session.account;
+	unsigned of_user = 0, of_others = 0;
+	quota_set(b, QUOTA_BY_OPERATOR, "", 100, 0);
+	quota_set(b, QUOTA_BY_OPERATOR, "a", 10, 0);
+	publish_bytes(b, 0, 5000, 1);
 	sim_run_for(b->sim, SECONDS(1));
-	assert_int_equal(quota_admit_request(&c->session, 500, 1, &by), 0);
-	assert_in_range(quota_admit_request(&c->session, 1, 1, &by), SECONDS(5), SECONDS(10));
+
+	for (int run = 0; run < 100; run++) {
+		while (quota_admit_firing(account, SLICE("a"), 1).ns == 0) of_user++;
+		while (quota_admit_firing(account, SLICE_NULL, 1).ns == 0) of_others++;
+		sim_run_for(b->sim, MILLIS(100));
+	}
+	assert_in_range(of_user, 100, 111);
+	assert_in_range(of_user + of_others, 480, 515);
+	assert_in_range(published(b), 690, 720);
+}
+
+static void a_refusing_quota_answers_each_excess_message_and_the_ping(void **state)
+{
+	struct bed *b = *state;
+	join_as(b, 0, "CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true}\r\nSUB own 1");
+	quota_set_refusing(b, 100, 0);
+	say_often(b, 0, 1000, "PUB a 0\r\n\r\n");
+	say_often(b, 0, 10, "PUB a own 0\r\n\r\nPUB a foreign 0\r\n\r\n");
+	say(b, 0, "PING\r\n");
+	sim_run_for(b->sim, MILLIS(100));
+
+	const unsigned errors =
+		received_count(b, 0, "-ERR 'Permissions Violation for Publish to \"a\" (quota exceeded)'");
+	const unsigned statuses = received_count(b, 0, "NATS/1.0 503 Quota Exceeded");
+	assert_int_equal(received_count(b, 0, "PONG"), 1);
+	assert_in_range(published(b), 110, 115);
+	assert_in_range(statuses, 8, 10);
+	assert_int_equal(published(b) + errors + statuses, 1020);
+	assert_int_equal(account_quota(b)->refusal_count, errors + statuses);
+}
+
+static void a_refusing_quota_leaves_a_quiet_connection_its_share(void **state)
+{
+	struct bed *b = *state;
+	const struct client *loud = join_quietly(b, 0), *quiet = join_quietly(b, 1);
+	quota_set_refusing(b, 100, 0);
+	for (int i = 0; i < 200; i++) {
+		say_often(b, 0, 50, "PUB a 0\r\n\r\n");
+		say(b, 1, "PUB a 0\r\n\r\n");
+		sim_run_for(b->sim, MILLIS(50));
+	}
+	assert_int_equal(quiet->in_msgs, 200);
+	assert_in_range(loud->in_msgs, 850, 915);
+}
+
+static void new_connections_get_no_further_credit(void **state)
+{
+	struct bed *b = *state;
+	quota_set_refusing(b, 0, 100);
+	for (int i = 0; i < 5; i++) {
+		join_quietly(b, 0);
+		publish_bytes(b, 0, 2, 20000);
+		sim_run_for(b->sim, MILLIS(100));
+		sim_client_free(b->peer[0]);
+		b->peer[0] = NULL;
+		sim_run_for(b->sim, SECONDS(5));
+	}
+	assert_int_equal(published(b), 1);
+	assert_int_equal(account_quota(b)->refusal_count, 9);
+}
+
+static void parts_of_a_whole_wait_for_a_refusing_quota(void **state)
+{
+	struct bed *b = *state;
+	join_as(b, 0, "CONNECT {\"verbose\":false,\"headers\":true}");
+	quota_set_refusing(b, 10, 0);
+	say_often(b, 0, 10,
+		"PUB $O.b.C.1 0\r\n\r\nPUB $JS.API.INFO 0\r\n\r\nPUB a in.1.10.ok.1.0.$FI 0\r\n\r\n"
+		"HPUB a 30 30\r\nNATS/1.0\r\nNats-Batch-Id: 1\r\n\r\n\r\n");
+	sim_run_for(b->sim, SECONDS(1));
+	assert_in_range(published(b), 19, 20);
+	sim_run_for(b->sim, SECONDS(3));
+	assert_int_equal(published(b), 40);
+	assert_int_equal(account_quota(b)->refusal_count, 0);
 }
 
 int main(void)
@@ -263,6 +430,15 @@ int main(void)
 		CASE(the_reply_subject_counts),
 		CASE(a_lifted_quota_drains_its_connections),
 		CASE(requests_get_their_part_beside_a_connection),
+		CASE(a_batch_is_admitted_when_its_tokens_are_collected),
+		CASE(small_requests_do_not_starve_a_batch),
+		CASE(a_large_request_holds_back_only_its_own_user),
+		CASE(schedules_get_the_share_of_one_connection),
+		CASE(a_subscriber_of_everything_neither_gets_free_messages_nor_makes_them_count),
+		CASE(a_refusing_quota_answers_each_excess_message_and_the_ping),
+		CASE(a_refusing_quota_leaves_a_quiet_connection_its_share),
+		CASE(new_connections_get_no_further_credit),
+		CASE(parts_of_a_whole_wait_for_a_refusing_quota),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

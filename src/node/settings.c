@@ -439,7 +439,6 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.has_memphis_logins = c->memphis.enabled,
 		.domain = slice_of_str(gateways_domain(c)),
 	};
-	to.websocket.maps_certificates = to.maps_certificates;
 	if (c->websocket.listen.is_on) {
 		to.websocket.user = slice_of_str(c->websocket.user);
 		to.websocket.password = slice_of_str(c->websocket.password);
@@ -447,7 +446,6 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		to.websocket.no_auth_user = slice_of_str(c->websocket.no_auth_user);
 		to.websocket.maps_certificates = c->websocket.tls.verify_and_map;
 	}
-	to.mqtt.maps_certificates = to.maps_certificates;
 	if (c->mqtt.listen.is_on)
 		to.mqtt = (struct auth_port_conf) { slice_of_str(c->mqtt.user), slice_of_str(c->mqtt.password),
 			slice_of_str(c->mqtt.token), slice_of_str(c->mqtt.no_auth_user), c->mqtt.tls.verify_and_map };

@@ -482,6 +482,7 @@ void conf_check(struct conf_read *r)
 	check_tls_files(r, SECTION_WEBSOCKET_TLS, &r->conf->websocket.tls);
 	conf_check_mqtt(r);
 	conf_check_leaf(r);
+	conf_check_guards(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);
 	check_tls_files(r, SECTION_GATEWAY_TLS, &r->conf->gateway.tls);

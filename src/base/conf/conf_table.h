@@ -189,8 +189,9 @@ void conf_check_ocsp(struct conf_read *r); /* before the files of TLS are checke
 void conf_check_encryption(struct conf_read *r);
 void conf_check_cluster(struct conf_read *r);
 void conf_check_websocket(struct conf_read *r);
-void conf_check_mqtt(struct conf_read *r); /* after the checks of accounts and storage */
-void conf_check_oidc(struct conf_read *r); /* after the check of accounts */
+void conf_check_guards(struct conf_read *r); /* after the checks of all ports */
+void conf_check_mqtt(struct conf_read *r);   /* after the checks of accounts and storage */
+void conf_check_oidc(struct conf_read *r);   /* after the check of accounts */
 void conf_check_sharing(struct conf_read *r);
 void conf_check_streaming(struct conf_read *r); /* before the check of storage */
 bool conf_channels_differ(const struct conf *a, const struct conf *b);

@@ -16,6 +16,7 @@
 #include "thebes/ocsp.h"
 #include "thebes/tls_verify.h"
 #include "tls.h"
+#include "thebes/tls_peer.h"
 #include "tls_context.h"
 
 /* Results of the handshake: constant after it, and read by the loop once is_done is set. */
@@ -161,6 +162,23 @@ bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
 bool conn_matches_pins(const struct conn *c, const struct tls_context *t)
 {
 	return !t || !conn_is_secure(c) || tls_context_has_pin(t, c->tls->peer.certificate);
+}
+
+const char *conn_peer_refusal(const struct conn *c, const struct tls_context *t)
+{
+	if (!t || (SSL_CTX_get_verify_mode(t->ctx) == SSL_VERIFY_NONE && t->pins.n == 0)) return NULL;
+	const struct tls_peer *peer = conn_is_secure(c) ? &c->tls->peer : NULL;
+	if (!peer || !peer->certificate) return "the client has presented no certificate";
+	if (!tls_context_has_pin(t, peer->certificate)) return "the key of the certificate is not in pinned_certs";
+	X509_STORE_CTX *check = X509_STORE_CTX_new();
+	ASSERT(check);
+	bool is_good = X509_STORE_CTX_init(
+			       check, SSL_CTX_get_cert_store(t->ctx), peer->certificate, peer->verified_chain) == 1 &&
+		       X509_STORE_CTX_set_default(check, "ssl_client") == 1 && X509_verify_cert(check) == 1;
+	const char *why = is_good ? NULL : X509_verify_cert_error_string(X509_STORE_CTX_get_error(check));
+	X509_STORE_CTX_free(check);
+	ERR_clear_error();
+	return why;
 }
 
 bool ocsp_peer_is_good(const struct conn *c, struct slice response)

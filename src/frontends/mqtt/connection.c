@@ -6,6 +6,7 @@
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_principal.h"
+#include "thebes/tls_peer.h"
 
 #define JOIN_WAIT_NS SECONDS(30) /* for the login and the leader */
 #define BUSY_PAUSE_NS MILLIS(5)
@@ -252,10 +253,24 @@ static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *
 	buf_deinit(&will);
 }
 
+/* The WebSocket port has TLS of its own, which must not be a way around the certificates of the MQTT port. */
+static const char *connection_certificate_refusal(const struct mqtt_connection *c)
+{
+	const struct mqtt_server *m = c->server;
+	if (!conn_matches_pins(&c->conn, c->conn.websocket ? m->clients->websocket.tls : m->tls))
+		return "the key of the certificate is not in pinned_certs";
+	return c->conn.websocket ? conn_peer_refusal(&c->conn, m->tls) : NULL;
+}
+
 static void connection_on_login(struct auth_login *l, enum auth_verdict v)
 {
 	struct mqtt_connection *c = CONTAINER_OF(l, struct mqtt_connection, login);
 	struct mqtt_hello hello;
+	const char *refusal = connection_certificate_refusal(c); /* a reload may have come during the check */
+	if (refusal) {
+		l->why = refusal;
+		v = AUTH_DENIED;
+	}
 	if (v == AUTH_PASS) {
 		const enum mqtt_reason reason = mqtt_hello_parse(
 			&(struct mqtt_packet) { .type = MQTT_CONNECT, .body = buf_slice(&c->hello) }, &hello);
@@ -275,15 +290,6 @@ static void connection_on_login(struct auth_login *l, enum auth_verdict v)
 	connection_forget(&c->hello);
 }
 
-/* The WebSocket port has TLS of its own, which must not be a way around the certificates of the MQTT port. */
-static bool connection_has_certificate(const struct mqtt_connection *c)
-{
-	const struct mqtt_server *m = c->server;
-	if (!c->conn.websocket) return conn_matches_pins(&c->conn, m->tls);
-	return conn_matches_pins(&c->conn, m->clients->websocket.tls) &&
-	       (!m->conf->mqtt.tls.verify || (conn_peer_names(&c->conn).n && conn_matches_pins(&c->conn, m->tls)));
-}
-
 static void connection_take_over_text(struct buf *to, struct slice text)
 {
 	if (text.n == 0) return;
@@ -297,7 +303,9 @@ static void connection_log_in(struct mqtt_connection *c)
 	io_timer_start(m->io, &c->timer, JOIN_WAIT_NS);
 	c->conn.net->work += LOGIN_WORK;
 	const struct auth_credentials who = connection_credentials(c);
-	const enum auth_verdict v = auth_login(m->clients->auth, &c->login, &who, &c->session);
+	const enum auth_verdict v = connection_certificate_refusal(c)
+					    ? AUTH_DENIED
+					    : auth_login(m->clients->auth, &c->login, &who, &c->session);
 	if (v != AUTH_LATER) connection_on_login(&c->login, v);
 }
 
@@ -312,7 +320,6 @@ static void connection_greet(struct mqtt_connection *c, const struct mqtt_packet
 	if (hello.is_mqtt) c->phase = PHASE_CHECKING;
 	const int64_t counted = (int64_t)(m->connection_count - m->uncounted_count) + clients_counted(m->clients);
 	if (!refusal && counted > m->clients->options.max_connections) refusal = MQTT_BUSY;
-	if (!refusal && !connection_has_certificate(c)) refusal = MQTT_NOT_AUTHORIZED;
 	if (refusal) {
 		mqtt_connection_end(c, refusal, NULL);
 		return;
@@ -336,7 +343,7 @@ void mqtt_check_users(struct mqtt_server *m)
 		struct mqtt_connection *c = CONTAINER_OF(at, struct mqtt_connection, link);
 		if (c->phase < PHASE_JOINING) continue; /* auth applies the new rules to a login in progress */
 		const struct auth_credentials who = connection_credentials(c);
-		if (!connection_has_certificate(c) || !auth_session_renew(m->clients->auth, &c->session, &who))
+		if (connection_certificate_refusal(c) || !auth_session_renew(m->clients->auth, &c->session, &who))
 			mqtt_connection_end(c, MQTT_NOT_AUTHORIZED, NULL);
 	}
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* account — the accounts, and applying a new configuration. Accounts are freed only with struct auth, because their
  * routers have subscriptions of others. An account that is no longer configured accepts no logins. */
-#include "auth_internal.h"
+#include "guard.h"
 
 static struct slice account_name_key(const void *item) { return ((const struct account *)item)->name; }
 
@@ -59,6 +59,8 @@ static void users_resolve_accounts(const struct auth *a, const struct auth_polic
 {
 	struct auth_user *u;
 	for (size_t i = 0; (u = map_next(&p->users, &i)) != NULL;) u->account = auth_account(a, u->account_name);
+	for (size_t i = 0; i < GUARD_COUNT; i++)
+		if (p->guards[i].own_user) p->guards[i].own_user->account = a->global;
 }
 
 enum err auth_configure(struct auth *a, const struct auth_conf *c, struct buf *why)
@@ -69,9 +71,6 @@ enum err auth_configure(struct auth *a, const struct auth_conf *c, struct buf *w
 	policy_unref(a->policy);
 	a->policy = p;
 	users_resolve_accounts(a, p);
-	if (p->websocket) users_resolve_accounts(a, p->websocket);
-	if (p->websocket_leaf) users_resolve_accounts(a, p->websocket_leaf);
-	if (p->mqtt) users_resolve_accounts(a, p->mqtt);
 	return OK;
 }
 
@@ -115,14 +114,10 @@ void auth_deinit(struct auth *a)
 	*a = (struct auth) { 0 };
 }
 
-static bool policy_has_default_user(const struct auth_policy *p)
-{
-	return p->no_auth_user && !policy_delegates(p, p->no_auth_user);
-}
-
 bool auth_is_required_for(const struct auth *a, enum auth_connection_type type)
 {
-	return !policy_is_empty(policy_for(a, type)) && !policy_has_default_user(policy_for(a, type));
+	const struct guard *g = policy_guard(a->policy, type);
+	return !g->is_open && (!g->no_auth_user || policy_delegates(a->policy, g->no_auth_user));
 }
 
 bool auth_is_required(const struct auth *a) { return auth_is_required_for(a, AUTH_CONNECTION_STANDARD); }
@@ -153,7 +148,7 @@ bool auth_is_operator(const struct auth *a, const struct account *account)
 
 bool auth_is_open_for(const struct auth *a, enum auth_connection_type type)
 {
-	return !auth_is_required_for(a, type) || policy_for(a, type)->is_open_to_global;
+	return !auth_is_required_for(a, type) || policy_guard(a->policy, type)->is_open_to_global;
 }
 
 bool auth_is_open(const struct auth *a) { return auth_is_open_for(a, AUTH_CONNECTION_STANDARD); }

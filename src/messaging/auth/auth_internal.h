@@ -2,7 +2,8 @@
 /* auth_internal — declarations shared by the files of auth.
  *
  *   auth ──> accounts (live as long as auth)
- *     └────> policy (shared by its sessions) ── users ── permissions ── patterns, and a cache of verdicts */
+ *     └────> policy (shared by its sessions) ── users ── permissions ── patterns, and a cache of verdicts
+ *              └──── a guard for each type of connection (guard.h) */
 #ifndef THEBES_AUTH_INTERNAL_H
 #define THEBES_AUTH_INTERNAL_H
 
@@ -160,6 +161,7 @@ struct auth_user {
 	struct permissions *permissions; /* borrowed from the policy; NULL: all permissions */
 	unsigned connection_types;       /* as in struct auth_user_conf */
 	bool is_nkey, is_callout_service;
+	bool is_single;            /* as in struct auth_user_conf */
 	bool has_no_secret;        /* it is in a list of users, and has neither a password nor a key */
 	struct slice subject_key;  /* borrowed from the policy's arena; empty unless the user is in policy.subjects */
 	bool is_subject_ambiguous; /* another user has the same subject_key */
@@ -191,27 +193,22 @@ struct auth_grant {
 };
 struct auth_policy {
 	uint32_t refs;
-	struct auth_policy *file;           /* shared (ref) by the policy of a stored user; else NULL */
-	struct auth_policy *base;           /* the same for a policy with a grant */
-	struct auth_grant *grant;           /* in the arena; NULL: none */
-	struct auth_policy *websocket;      /* shared (ref): replaces this one for WebSocket connections; may be NULL */
-	struct auth_policy *websocket_leaf; /* the same for leaf connections over WebSocket */
-	struct auth_policy *mqtt;           /* the same for MQTT, also over WebSocket */
-	struct map defaults; /* account -> struct policy_home, for all accounts with a callout or roles */
+	struct auth_policy *file; /* shared (ref) by the policy of a stored user; else NULL */
+	struct auth_policy *base; /* the same for a policy with a grant */
+	struct auth_grant *grant; /* in the arena; NULL: none */
+	struct guard *guards;     /* in the arena, by enum auth_connection_type; only in the policy of a file */
+	struct map defaults;      /* account -> struct policy_home, for all accounts with a callout or roles */
 	struct arena arena;
 	struct map homes;                /* account -> struct policy_home (in the arena) */
 	struct map users;                /* name -> struct auth_user (in the arena) */
 	struct map accounts;             /* name -> struct auth_account_conf, borrowed during policy_new */
 	struct permissions *permissions; /* in the arena: all of them, to free their caches */
-	struct map subjects; /* certificate_subject_key -> struct auth_user; only with has_certificate_users */
-	bool maps_certificates, has_memphis_logins;
-	bool has_certificate_users;       /* as in struct auth_conf */
-	bool websocket_maps_certificates; /* also for a protocol inside WebSocket that logs in by name */
-	struct slice token;
+	struct map subjects;    /* certificate_subject_key -> struct auth_user; only with has_certificate_users */
+	bool maps_certificates; /* at the port for clients; stored users then have no effect at any port */
+	bool has_certificate_users, has_memphis_logins; /* as in struct auth_conf */
+	struct slice token;                             /* of the top level */
 	struct slice domain_prefix; /* `$JS.DOMAIN.API.` in the arena of the file's policy; empty: no domain */
 	struct stored_user stored;  /* of a stored user's policy: only its rights, in the arena */
-	const struct auth_user *no_auth_user; /* NULL: none */
-	bool is_open_to_global;               /* connections without credentials join $G (spec §2.1) */
 	struct slice decoy; /* a bcrypt hash to check for unknown users, so that they take as long as known ones */
 	bool has_nkeys;
 	/* In the arena, as in struct auth_conf. */
@@ -236,17 +233,22 @@ bool policy_has_rights_of(const struct auth_policy *p, const struct stored_user 
 struct auth_policy *policy_ref(struct auth_policy *p);
 void policy_unref(struct auth_policy *p); /* NULL allowed */
 const struct auth_user *policy_user(const struct auth_policy *p, struct slice name);
-/* Finds the user by the other spelling of the name: Memphis SDKs append `$` and the id of the tenant, by default 1. */
-const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, struct slice name);
-/* Returns true if no login is required because there are no users. */
+/* The same, or else the user of a port's own `authorization`. */
+const struct auth_user *policy_user_of_any_port(const struct auth_policy *p, struct slice name);
+/* Returns a user in $G who is not in p->users, or NULL with the reason in `why`. */
+struct auth_user *policy_add_port_user(
+	struct auth_policy *p, const struct auth_conf *c, const struct auth_port_conf *port, struct buf *why);
+/* Memphis SDKs append `$` and the id of the tenant, by default 1. The result is borrowed from `name` or the empty `to`. */
+struct slice name_other_spelling(struct buf *to, struct slice name);
+/* Returns true if the top level requires no login, because it has no users. */
 bool policy_is_empty(const struct auth_policy *p);
-struct auth_policy *policy_for(const struct auth *a, enum auth_connection_type type);
 /* Returns true if the callout in the file decides about this user, who may be NULL. */
 bool policy_delegates(const struct auth_policy *p, const struct auth_user *user);
 bool policy_delegates_account(const struct auth_policy *p, struct slice account);
 /* Returns one reference to a policy with a zeroed grant. */
 struct auth_policy *policy_new_granted(const struct auth *a);
 struct permissions *policy_default_permissions(const struct auth_policy *p, struct slice account);
+void *policy_alloc(struct auth_policy *p, size_t n); /* zeroed, in the arena */
 struct slice policy_copy(struct auth_policy *p, struct slice s);
 /* Sets *out to NULL without conf. Returns false only for an error. */
 bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
@@ -266,6 +268,9 @@ bool user_has_grants(const struct account *account, struct slice name);
 enum auth_verdict session_open(
 	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_login *l);
 void session_move(struct auth_session *s, struct auth_policy *p, const struct auth_user *user);
+
+/* ---- guard.c ---- */
+
 /* Returns true if the owner of the key has signed the nonce. */
 bool credentials_prove_key(const struct auth_credentials *c, struct slice key);
 
@@ -342,7 +347,7 @@ bool identity_of_grant(struct slice text, struct oidc_identity *who); /* false f
 /* Returns one reference, or NULL. */
 struct auth_policy *identity_policy_new(struct auth *a, const struct oidc_identity *who, struct grant_refusal *refusal);
 uint64_t identity_selection(struct slice text); /* the selection_hash by which the token got its role */
-/* Returns false, and leaves *v, unless the credentials have a token of a configured issuer. */
+/* Returns false, and leaves *v, unless the credentials have a token of a configured issuer, at a port that admits those. */
 bool oidc_login(struct auth *a, struct auth_login *l, const struct auth_credentials *c, enum auth_verdict *v);
 bool oidc_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c);
 
@@ -363,8 +368,8 @@ void zones_free(struct auth *a);
 
 /* ---- stored_users.c ---- */
 
-/* Returns false if these credentials are those of no stored user, whatever the catalogue has. */
-bool stored_user_may_exist(const struct auth *a, struct slice name, struct slice password);
+/* Returns false if these credentials admit no stored user at their port, whatever the catalogue has. */
+bool stored_user_may_log_in(const struct auth *a, const struct auth_credentials *c);
 /* Returns the stored user of this name, if the configuration lets it log in; else NULL. */
 const struct stored_user *stored_user_find(const struct auth *a, struct slice name);
 
@@ -375,10 +380,6 @@ const struct stored_user *stored_user_find(const struct auth *a, struct slice na
 bool certificate_subject_key(struct buf *key, struct slice subject);
 /* Returns the user that auth_credentials.certificate selects, or NULL. */
 const struct auth_user *certificate_user(const struct auth_policy *p, struct slice names);
-/* Returns true if the user, who may be NULL, has no secret, and no certificate of a port that maps them selects it. */
-bool user_is_unproven(const struct auth_policy *p, const struct auth_user *user, const struct auth_credentials *c);
-/* Returns true if the name of the user, who may be NULL, is not enough to log in at the port of the policy. */
-bool user_needs_certificate(const struct auth_policy *p, const struct auth_user *user);
 
 /* ---- replies.c ---- */
 

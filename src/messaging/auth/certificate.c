@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* certificate — selects a user by the names in a client's certificate (spec §1.9). Tools print the attributes of a
  * subject in different orders, so a subject matches a user name with the same attributes in any order.
- * "dn" is the distinguished name, the form of a certificate's subject.
- *
- * All ports share the users, and the name in a certificate is no secret. So once a port maps certificates, a user without
- * a password or a key needs its certificate at every port. */
+ * "dn" is the distinguished name, the form of a certificate's subject. */
 #include <stdlib.h>
 
 #include "auth_internal.h"
@@ -122,24 +119,4 @@ const struct auth_user *certificate_user(const struct auth_policy *p, struct sli
 	if (certificate_subject_key(&key, name)) user = map_get(&p->subjects, buf_slice(&key));
 	buf_deinit(&key);
 	return user && !user->is_subject_ambiguous ? user : NULL;
-}
-
-static bool connection_is_websocket(enum auth_connection_type type)
-{
-	return type == AUTH_CONNECTION_WEBSOCKET || type == AUTH_CONNECTION_LEAFNODE_WS ||
-	       type == AUTH_CONNECTION_MQTT_WS;
-}
-
-/* A port that only verifies certificates may trust another authority, so the names in them prove nothing. */
-bool user_is_unproven(const struct auth_policy *p, const struct auth_user *user, const struct auth_credentials *c)
-{
-	if (!user || !user->has_no_secret) return false;
-	bool is_mapped =
-		p->maps_certificates || (p->websocket_maps_certificates && connection_is_websocket(c->connection_type));
-	return !is_mapped || certificate_user(p, c->certificate) != user;
-}
-
-bool user_needs_certificate(const struct auth_policy *p, const struct auth_user *user)
-{
-	return p->has_certificate_users && user && user->has_no_secret && user != p->no_auth_user;
 }

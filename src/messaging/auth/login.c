@@ -4,7 +4,7 @@
  * up after some seconds and try again, so in the order of arrival, after a restart, each client would be gone before
  * its turn. When too many wait, the oldest is given up, which limits memory during a flood of logins. An unknown
  * user takes as long as a known one. */
-#include "auth_internal.h"
+#include "guard.h"
 
 #include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
@@ -27,71 +27,11 @@ struct auth_check {
 	uint8_t text[];
 };
 
-/* The user that credentials name, and the secret to check. */
-struct claim {
-	enum auth_how how;
-	struct auth_policy *policy;   /* borrowed: that of a stored user; NULL: that of the file */
-	const struct auth_user *user; /* NULL with AUTH_BY_NAME: unknown user */
-	struct slice given, expected;
-	bool is_proven;         /* no check is needed */
-	bool lacks_certificate; /* the credentials name a user who needs one; `user` is NULL */
-};
-
-/* A user with a key has no password, so nothing but the key may select it. */
-static const struct auth_user *claim_user(const struct auth_policy *p, const struct auth_credentials *c)
-{
-	bool is_by_key = p->has_nkeys && c->nkey.n;
-	const struct auth_user *u = is_by_key              ? policy_user(p, c->nkey)
-				    : p->maps_certificates ? certificate_user(p, c->certificate)
-							   : policy_user(p, c->user);
-	if (!u && !is_by_key && !p->maps_certificates && p->has_memphis_logins)
-		u = policy_first_tenant_user(p, c->user);
-	return u && u->is_nkey == is_by_key ? u : NULL;
-}
-
-bool credentials_prove_key(const struct auth_credentials *c, struct slice key)
-{
-	return c->nonce.n && nkey_verify(key, c->nonce, c->signature);
-}
-
 static bool user_allows_type(const struct auth_user *user, enum auth_connection_type type)
 {
 	/* Answers are not masked for a leaf connection, nor for MQTT. */
 	if (user && user->permissions && user->permissions->view && type >= AUTH_CONNECTION_LEAFNODE) return false;
 	return !user || !user->connection_types || user->connection_types & 1U << type;
-}
-
-static struct slice claim_token(const struct auth_policy *p, struct slice given)
-{
-	if (!p->has_memphis_logins || given.n == 0 || memmem(p->token.p, p->token.n, "::", 2)) return given;
-	const uint8_t *colons = memmem(given.p, given.n, "::", 2);
-	return colons ? slice_from(given, (size_t)(colons - given.p) + 2) : given;
-}
-
-static bool user_lacks_certificate(
-	const struct auth_policy *p, const struct auth_user *user, const struct auth_credentials *c)
-{
-	return user_needs_certificate(p, user) && user_is_unproven(p, user, c);
-}
-
-static struct claim claim_of(const struct auth_policy *p, const struct auth_credentials *c)
-{
-	bool is_nobody = c->user.n == 0 && c->pass.n == 0 && c->token.n == 0 && !(p->has_nkeys && c->nkey.n);
-	if (policy_is_empty(p)) return (struct claim) { .how = AUTH_BY_DEFAULT, .is_proven = true };
-	if (is_nobody && (p->no_auth_user || p->is_open_to_global))
-		return (struct claim) { .how = AUTH_BY_DEFAULT, .user = p->no_auth_user, .is_proven = true };
-	const struct auth_user *u = claim_user(p, c);
-	bool lacks_certificate = user_lacks_certificate(p, u, c);
-	if (p->token.n && (!u || lacks_certificate))
-		return (struct claim) { .how = AUTH_BY_TOKEN, .given = claim_token(p, c->token), .expected = p->token };
-	if (lacks_certificate) return (struct claim) { .how = AUTH_BY_NAME, .lacks_certificate = true };
-	if (p->has_nkeys && c->nkey.n) {
-		bool is_proven = credentials_prove_key(c, c->nkey) && u;
-		return (struct claim) { .how = AUTH_BY_NAME, .user = is_proven ? u : NULL, .is_proven = is_proven };
-	}
-	return (struct claim) {
-		.how = AUTH_BY_NAME, .user = u, .given = c->pass, .expected = u ? u->password : p->decoy
-	};
 }
 
 /* ---- sessions ---- */
@@ -181,23 +121,14 @@ void auth_session_release(struct auth_session *copy)
 	*copy = (struct auth_session) { 0 };
 }
 
-static struct auth_policy *policy_of_name(const struct auth *a, struct slice name)
-{
-	struct auth_policy *const ports[] = { a->policy->websocket, a->policy->mqtt };
-	for (size_t i = 0; i < COUNT_OF(ports); i++)
-		if (ports[i] && name.n && !policy_user(a->policy, name) && policy_user(ports[i], name)) return ports[i];
-	return a->policy;
-}
-
 bool user_has_grants(const struct account *account, struct slice name)
 {
 	const struct auth *a = account->auth;
 	if (auth_has_operator(a) || auth_is_oidc_user(a, name)) return true;
 	if (!auth_has_callout(a)) return false;
-	const struct auth_policy *file = policy_of_name(a, name);
-	const struct auth_user *user = policy_user(file, name);
+	const struct auth_user *user = policy_user_of_any_port(a->policy, name);
 	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
-	bool is_in_file = user && user->account == account && !policy_delegates(file, user);
+	bool is_in_file = user && user->account == account && !policy_delegates(a->policy, user);
 	return !is_in_file && !(stored && slice_eq(stored->account, account->name));
 }
 
@@ -212,13 +143,12 @@ static bool session_of_principal(struct auth_session *s, struct account *account
 		(void)lineage_encode_client(&s->actor, auth_session_name(s), SLICE_NULL, SLICE_NULL);
 		return true;
 	}
-	struct auth_policy *file = policy_of_name(a, name);
-	const struct auth_user *user = policy_user(file, name);
+	const struct guard *top = policy_guard(a->policy, AUTH_CONNECTION_STANDARD);
+	const struct auth_user *user = policy_user_of_any_port(a->policy, name);
 	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
-	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(file);
+	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(a->policy);
 	bool needs_no_user =
-		p &&
-		(policy_is_empty(p) || (name.n == 0 && account == a->global && (p->token.n || p->is_open_to_global)));
+		top->is_open || (name.n == 0 && account == a->global && (top->token.n || top->is_open_to_global));
 	if (!p || (user ? user->account != account : !needs_no_user)) {
 		policy_unref(p);
 		return false;
@@ -245,20 +175,21 @@ bool auth_session_of_owner(struct auth_session *s, struct account *account, stru
 
 enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct slice name, struct auth_session *copy)
 {
-	struct claim claim = claim_of(a->policy, &(struct auth_credentials) { 0 });
+	const struct guard *g = policy_guard(a->policy, AUTH_CONNECTION_STANDARD);
+	struct claim claim = guard_claim(a->policy, &(struct auth_credentials) { 0 });
 	if (how == AUTH_BY_JWT) return auth_session_of_grant(a, name, copy) ? AUTH_PASS : AUTH_DENIED;
 	if (auth_has_operator(a)) return AUTH_DENIED;
 	if (how == AUTH_BY_NAME) {
-		if (a->policy->maps_certificates || name.n == 0) return AUTH_DENIED;
-		claim.user = policy_user(a->policy, name);
-		if (!claim.user && a->stored.find && !policy_is_empty(a->policy)) {
+		if (g->certificates == CERTIFICATE_SELECTS || name.n == 0) return AUTH_DENIED;
+		claim.user = guard_user(a->policy, g, name);
+		if (!claim.user && a->stored.find && g->admits_stored_users && !g->is_open) {
 			if (a->stored.state == STORED_USERS_UNKNOWN) return AUTH_UNAVAILABLE;
 			const struct stored_user *stored =
 				a->stored.state == STORED_USERS_CURRENT ? stored_user_find(a, name) : NULL;
 			if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
 			if (!claim.policy) return AUTH_DENIED;
 		}
-		if (!claim.user || user_needs_certificate(a->policy, claim.user)) return AUTH_DENIED;
+		if (!claim.user || user_needs_certificate(a->policy, g, claim.user)) return AUTH_DENIED;
 	} else if (how == AUTH_BY_TOKEN) {
 		if (!auth_has_token(a)) return AUTH_DENIED;
 		claim.user = NULL;
@@ -283,7 +214,7 @@ enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct 
 struct slice auth_session_secret(const struct auth_session *s)
 {
 	if (s->how == AUTH_BY_JWT) return map_key_u64(&s->policy->grant->scope_hash);
-	return s->user ? s->user->password : s->policy->token;
+	return s->user ? s->user->password : policy_guard(s->policy, s->connection_type)->token;
 }
 
 bool auth_has_users(const struct auth *a) { return a->policy->users.count > 0; }
@@ -308,20 +239,24 @@ static bool claim_holds(const struct claim *claim)
 static bool session_claims_again(
 	const struct auth *a, struct auth_session *s, const struct auth_credentials *c, const struct auth_user **user)
 {
-	const struct auth_policy *p = policy_for(a, s->connection_type);
+	const struct auth_policy *p = a->policy;
+	const struct guard *g = policy_guard(p, s->connection_type);
 	/* If no login is required any more, the old credentials do not matter. */
-	if (policy_is_empty(p) && s->how != AUTH_BY_NOTHING) s->how = AUTH_BY_DEFAULT;
+	if (g->is_open && s->how != AUTH_BY_NOTHING) s->how = AUTH_BY_DEFAULT;
 	switch (s->how) {
 	case AUTH_BY_NOTHING:
 	case AUTH_BY_JWT: return false;
-	case AUTH_BY_TOKEN: *user = NULL; return slice_eq(p->token, s->policy->token);
+	case AUTH_BY_TOKEN: *user = NULL; return slice_eq(g->token, auth_session_secret(s));
 	case AUTH_BY_NAME: {
-		bool may_name_another = (p->maps_certificates || s->policy->maps_certificates) && !s->user->is_nkey;
-		*user = may_name_another ? claim_user(p, c) : policy_user(p, s->user->name);
+		bool may_name_another =
+			!s->user->is_nkey &&
+			(g->certificates == CERTIFICATE_SELECTS ||
+				policy_guard(s->policy, s->connection_type)->certificates == CERTIFICATE_SELECTS);
+		*user = may_name_another ? guard_select(p, c) : guard_user(p, g, s->user->name);
 		return user_is_same(s->user, *user) && !user_lacks_certificate(p, *user, c);
 	}
 	case AUTH_BY_DEFAULT: {
-		struct claim claim = claim_of(p, c);
+		struct claim claim = guard_claim(p, c);
 		if (!claim_holds(&claim) || (claim.user ? claim.user->account : a->global) != s->account) return false;
 		*user = claim.user;
 		s->how = claim.how;
@@ -349,29 +284,33 @@ static bool session_renew_stored(struct auth *a, struct auth_session *s)
 bool auth_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c)
 {
 	const struct auth_user *user;
-	struct auth_policy *p = policy_for(a, s->connection_type);
-	if (auth_session_is_oidc(s)) return oidc_session_renew(a, s, c);
+	struct auth_policy *p = a->policy;
+	const struct guard *g = policy_guard(p, s->connection_type);
+	struct auth_credentials who = *c;
+	who.connection_type = s->connection_type;
+	if (auth_session_is_oidc(s)) return oidc_session_renew(a, s, &who);
 	if (s->how == AUTH_BY_JWT) return grant_session_renew(a, s);
 	if (s->how != AUTH_BY_NOTHING && s->account->settings && !s->account->is_configured) return false;
 	if (s->policy == p) return true;
-	if (auth_session_is_stored(s) && !policy_is_empty(p)) return session_renew_stored(a, s);
-	if (!session_claims_again(a, s, c, &user) || !user_allows_type(user, s->connection_type) ||
+	if (auth_session_is_stored(s) && !g->is_open) return g->admits_stored_users && session_renew_stored(a, s);
+	if (!session_claims_again(a, s, &who, &user) || !user_allows_type(user, s->connection_type) ||
 		policy_delegates(p, user))
 		return false;
 	session_move(s, p, user);
-	s->is_by_name_alone = user_is_unproven(p, user, c);
+	s->is_by_name_alone = user_is_unproven(p, user, &who);
 	return true;
 }
 
 /* The certificate that selected a user is not at hand, so the user's name stands for it, unless the login had none. */
 bool auth_session_renew_copy(struct auth_session *copy)
 {
-	struct auth_policy *p = policy_for(copy->auth, copy->connection_type);
-	const struct auth_user *user = copy->how == AUTH_BY_NAME ? policy_user(p, copy->user->name) : NULL;
+	struct auth_policy *p = copy->auth->policy;
+	const struct guard *g = policy_guard(p, copy->connection_type);
+	const struct auth_user *user = copy->how == AUTH_BY_NAME ? guard_user(p, g, copy->user->name) : NULL;
 	if (copy->policy == p || auth_session_is_stored(copy) || !user_is_same(copy->user, user))
 		return auth_session_renew(copy->auth, copy, &(struct auth_credentials) { 0 });
 	if (!user_allows_type(user, copy->connection_type) || policy_delegates(p, user)) return false;
-	if (copy->is_by_name_alone && user_needs_certificate(p, user)) return false;
+	if (copy->is_by_name_alone && user_needs_certificate(p, g, user)) return false;
 	session_move(copy, p, user);
 	return true;
 }
@@ -470,7 +409,7 @@ static struct auth_check *check_new(struct auth *a, struct auth_login *l, const 
 	struct auth_check *c = mem_zalloc(sizeof *c + text_bytes);
 	c->auth = a;
 	c->login = l;
-	c->policy = policy_ref(claim->policy ? claim->policy : policy_for(a, l->connection_type));
+	c->policy = policy_ref(claim->policy ? claim->policy : a->policy);
 	c->user = claim->user;
 	c->how = claim->how;
 	c->text_bytes = text_bytes;
@@ -550,21 +489,20 @@ void auth_stored_users_update(struct auth *a, enum stored_users_state state, siz
 static bool login_is_delegated(const struct auth *a, const struct auth_policy *p, const struct auth_user *user,
 	const struct auth_credentials *c)
 {
-	if (!user && auth_has_callout(a)) user = claim_user(p, c);
+	if (!user && auth_has_callout(a)) user = guard_select(p, c);
 	return policy_delegates(p, user) && (user || !a->stored.find || !stored_user_find(a, c->user));
 }
 
 static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, const struct auth_credentials *c)
 {
-	struct auth_policy *p = policy_for(a, c->connection_type);
-	struct claim claim = claim_of(p, c);
+	struct auth_policy *p = a->policy;
+	struct claim claim = guard_claim(p, c);
 	if (login_is_delegated(a, p, claim.user, c)) return wait_ask(a, l, c, auth_account(a, p->callout.account));
-	if (claim.lacks_certificate) {
-		/* The web port, which has no `conn`, may show the reason to its caller. */
-		if (c->conn) l->why = "a user without a password needs a certificate at a port with verify_and_map";
-		return AUTH_DENIED;
-	}
-	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_exist(a, c->user, c->pass))
+	/* The web port, which has no `conn`, may show the reason to its caller. */
+	const char *refusal = c->conn ? guard_refusal(p, &claim, c) : NULL;
+	if (refusal) l->why = refusal;
+	if (claim.lacks_certificate) return AUTH_DENIED;
+	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_log_in(a, c))
 		return (a->stored.state == STORED_USERS_UNKNOWN ? login_hold : stored_login)(a, l, c->user, c->pass);
 	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(a, l, &claim);
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);

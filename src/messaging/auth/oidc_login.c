@@ -2,7 +2,7 @@
 /* oidc_login — turns the identity in a provider's token into a session with the rights of its role. The grant is:
  *
  *   `oidc`, a blank, the expiry, a blank, the role, a blank, its selection_hash, a blank, the provider, a colon, the name */
-#include "auth_internal.h"
+#include "guard.h"
 
 bool auth_has_oidc(const struct auth *a) { return a->policy->role_count > 0; }
 
@@ -147,7 +147,7 @@ bool oidc_login(struct auth *a, struct auth_login *l, const struct auth_credenti
 {
 	struct slice token = credentials_oidc_token(a, c);
 	struct oidc_identity who;
-	if (token.n == 0) return false;
+	if (token.n == 0 || !policy_guard(a->policy, c->connection_type)->admits_providers) return false;
 	enum oidc_verdict verdict = a->oidc->judge(a->oidc, token, !l->wait, &who, &l->why);
 	switch (verdict) {
 	case OIDC_FOREIGN: return false;
@@ -166,7 +166,7 @@ bool oidc_session_renew(struct auth *a, struct auth_session *s, const struct aut
 {
 	struct oidc_identity who;
 	struct grant_refusal refusal;
-	if (!s->account->is_configured) return false;
+	if (!s->account->is_configured || !policy_guard(a->policy, s->connection_type)->admits_providers) return false;
 	if (grant_session_renew(a, s)) return true;
 	/* A reload has changed which tokens get the role. */
 	struct slice token = credentials_oidc_token(a, c);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* policy — users and permissions of one configuration, in one arena. It is checked completely before it is applied,
  * and lives until its last session is closed or moved. */
-#include "auth_internal.h"
+#include "guard.h"
 
 enum { RESPONSES_DEFAULT = 1, RESPONSES_EXPIRE_DEFAULT_S = 120 };
 
@@ -10,7 +10,7 @@ static struct slice policy_home_key(const void *item) { return ((const struct po
 static struct slice policy_subject_key(const void *item) { return ((const struct auth_user *)item)->subject_key; }
 static struct slice policy_account_key(const void *item) { return ((const struct auth_account_conf *)item)->name; }
 
-static void *policy_alloc(struct auth_policy *p, size_t n)
+void *policy_alloc(struct auth_policy *p, size_t n)
 {
 	void *at = arena_alloc(&p->arena, n);
 	ASSERT(at); /* the arena has no limit */
@@ -168,8 +168,9 @@ static void home_add(struct auth_policy *p, struct map *homes, struct slice acco
 	map_put(homes, home);
 }
 
-static bool user_add(struct auth_policy *p, const struct auth_conf *c, const struct auth_user_conf *from,
-	struct permissions *fallback, uint64_t seed, struct buf *why)
+/* Returns NULL with the reason in `why`. */
+static struct auth_user *user_new(
+	struct auth_policy *p, const struct auth_conf *c, const struct auth_user_conf *from, struct buf *why)
 {
 	struct auth_user *u = policy_alloc(p, sizeof *u);
 	u->name = policy_copy(p, from->user);
@@ -177,20 +178,35 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	u->account_name = policy_copy(p, from->account.n ? from->account : AUTH_ACCOUNT_GLOBAL);
 	u->connection_types = from->connection_types;
 	u->is_nkey = from->is_nkey;
+	u->is_single = from->is_single;
 	u->has_no_secret = !from->is_single && !from->is_nkey && from->password.n == 0;
-	p->has_nkeys |= from->is_nkey;
 	for (size_t i = 0; i < c->callout.user_count; i++)
 		u->is_callout_service |= slice_eq(c->callout.users[i], u->name);
 	if (!account_is_known(p, c, u->account_name)) {
 		buf_printf(why, "user \"%.*s\" belongs to account \"%.*s\", which is not defined", SLICE_FMT(u->name),
 			SLICE_FMT(u->account_name));
-		return false;
+		return NULL;
 	}
-	if (u->name.n == 0 || map_get(&p->users, u->name)) {
-		buf_printf(why, u->name.n ? "user \"%.*s\" is defined twice" : "a user%.*s has no name",
-			SLICE_FMT(u->name));
-		return false;
-	}
+	const struct auth_user *namesake = policy_user(p, u->name);
+	/* A port's user replaces the single user of the top level. */
+	if (u->name.n && (!namesake || (namesake->is_single && u->is_single))) return u;
+	buf_printf(why, u->name.n ? "user \"%.*s\" is defined twice" : "a user%.*s has no name", SLICE_FMT(u->name));
+	return NULL;
+}
+
+struct auth_user *policy_add_port_user(
+	struct auth_policy *p, const struct auth_conf *c, const struct auth_port_conf *port, struct buf *why)
+{
+	const struct auth_user_conf own = { .user = port->user, .password = port->password, .is_single = true };
+	return user_new(p, c, &own, why);
+}
+
+static bool user_add(struct auth_policy *p, const struct auth_conf *c, const struct auth_user_conf *from,
+	struct permissions *fallback, uint64_t seed, struct buf *why)
+{
+	struct auth_user *u = user_new(p, c, from, why);
+	if (!u) return false;
+	p->has_nkeys |= from->is_nkey;
 	if (!permissions_make(p, from->permissions, seed, &u->permissions, why)) return false;
 	if (!from->permissions) u->permissions = fallback;
 	if (auth_is_bcrypt(u->password)) p->decoy = u->password;
@@ -230,7 +246,6 @@ static bool users_add(struct auth_policy *p, const struct auth_conf *c, uint64_t
 	}
 	for (size_t i = 0; i < c->account_count && (c->callout.issuer.n || c->role_count); i++)
 		home_add(p, &p->defaults, policy_copy(p, c->accounts[i].name), fallbacks[i]);
-	p->is_open_to_global = c->is_open_to_global && !p->maps_certificates && !c->callout.issuer.n;
 	return true;
 }
 
@@ -310,7 +325,6 @@ static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64
 {
 	p->maps_certificates = c->maps_certificates && c->user_count > 0;
 	p->has_certificate_users = c->has_certificate_users || p->maps_certificates;
-	p->websocket_maps_certificates = c->websocket.maps_certificates;
 	p->has_memphis_logins = c->has_memphis_logins;
 	policy_set_domain(p, c->domain);
 	policy_set_trust(p, c);
@@ -319,10 +333,7 @@ static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;
 	if (!roles_add(p, c, seed, why)) return false;
 	p->token = policy_copy(p, c->token);
-	if (c->no_auth_user.n == 0 || p->maps_certificates) return true;
-	p->no_auth_user = policy_user(p, c->no_auth_user);
-	if (!p->no_auth_user) buf_printf(why, "no_auth_user \"%.*s\" is not a user", SLICE_FMT(c->no_auth_user));
-	return p->no_auth_user != NULL;
+	return guards_make(p, c, why);
 }
 
 static struct auth_policy *policy_new_empty(uint64_t seed)
@@ -337,63 +348,15 @@ static struct auth_policy *policy_new_empty(uint64_t seed)
 	return p;
 }
 
-static struct auth_policy *policy_new_filled(const struct auth_conf *c, uint64_t seed, struct buf *why)
+struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	struct auth_policy *p = policy_new_empty(seed);
 	map_init(&p->accounts, seed, policy_account_key);
-	bool is_good = policy_fill(p, c, seed, why);
+	bool is_good = has_one_mode(c, why) && policy_fill(p, c, seed, why);
 	map_deinit(&p->accounts);
 	if (is_good) return p;
 	policy_unref(p);
 	return NULL;
-}
-
-/* Of the logins of the WebSocket port, only no_auth_user applies to leaf connections, as in nats-server. */
-static bool policy_add_websocket_leaf(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
-{
-	struct auth_conf other = *c;
-	if (c->websocket.no_auth_user.n == 0 || !policy_user(p, c->websocket.no_auth_user)) return true;
-	other.no_auth_user = c->websocket.no_auth_user;
-	other.maps_certificates = c->websocket.maps_certificates;
-	p->websocket_leaf = policy_new_filled(&other, seed, why);
-	return p->websocket_leaf != NULL;
-}
-
-/* Leaves *out NULL if the port has no logins of its own. Listed users can also use a port that has a user or a token. */
-static bool policy_add_port(struct auth_policy **out, const struct auth_conf *c, const struct auth_port_conf *port,
-	uint64_t seed, struct buf *why)
-{
-	bool has_own_login = port->user.n || port->token.n || port->no_auth_user.n;
-	if (!has_own_login && port->maps_certificates == c->maps_certificates) return true;
-	struct auth_conf other = *c;
-	if (has_own_login) {
-		other.user = port->user;
-		other.password = port->password;
-		other.token = port->token;
-		other.no_auth_user = port->no_auth_user;
-		other.is_open_to_global = false;
-	}
-	other.maps_certificates = port->maps_certificates;
-	*out = policy_new_filled(&other, seed, why);
-	return *out != NULL;
-}
-
-struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
-{
-	struct auth_policy *p = has_one_mode(c, why) ? policy_new_filled(c, seed, why) : NULL;
-	if (p && policy_add_port(&p->websocket, c, &c->websocket, seed, why) &&
-		policy_add_websocket_leaf(p, c, seed, why) && policy_add_port(&p->mqtt, c, &c->mqtt, seed, why))
-		return p;
-	policy_unref(p);
-	return NULL;
-}
-
-struct auth_policy *policy_for(const struct auth *a, enum auth_connection_type type)
-{
-	if (type == AUTH_CONNECTION_LEAFNODE_WS && a->policy->websocket_leaf) return a->policy->websocket_leaf;
-	if (type >= AUTH_CONNECTION_MQTT && a->policy->mqtt) return a->policy->mqtt;
-	bool is_websocket = type == AUTH_CONNECTION_WEBSOCKET || type == AUTH_CONNECTION_MQTT_WS;
-	return is_websocket && a->policy->websocket ? a->policy->websocket : a->policy;
 }
 
 struct auth_policy *policy_new_granted(const struct auth *a)
@@ -516,24 +479,24 @@ void policy_unref(struct auth_policy *p)
 	if (!p || --p->refs > 0) return;
 	policy_unref(p->file);
 	policy_unref(p->base);
-	policy_unref(p->websocket);
-	policy_unref(p->websocket_leaf);
-	policy_unref(p->mqtt);
 	policy_free(p);
 }
 
 const struct auth_user *policy_user(const struct auth_policy *p, struct slice name) { return map_get(&p->users, name); }
 
-const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, struct slice name)
+const struct auth_user *policy_user_of_any_port(const struct auth_policy *p, struct slice name)
 {
-	if (name.n > 2 && slice_eq(slice_from(name, name.n - 2), SLICE("$1")))
-		return policy_user(p, slice_first(name, name.n - 2));
-	struct buf longer = { 0 };
-	buf_append_slice(&longer, name);
-	buf_append_str(&longer, "$1");
-	const struct auth_user *u = policy_user(p, buf_slice(&longer));
-	buf_deinit(&longer);
-	return u;
+	const struct auth_user *user = policy_user(p, name);
+	for (size_t i = 0; !user && i < GUARD_COUNT; i++) user = guard_user(p, &p->guards[i], name);
+	return user;
+}
+
+struct slice name_other_spelling(struct buf *to, struct slice name)
+{
+	if (name.n > 2 && slice_eq(slice_from(name, name.n - 2), SLICE("$1"))) return slice_first(name, name.n - 2);
+	buf_append_slice(to, name);
+	buf_append_str(to, "$1");
+	return buf_slice(to);
 }
 
 bool policy_is_empty(const struct auth_policy *p)

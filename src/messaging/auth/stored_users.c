@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* stored_users — names of stored users, and the rules by which the configuration file takes precedence over them. */
-#include "auth_internal.h"
+#include "guard.h"
 
 #include "thebes/auth_sender.h"
 
@@ -42,8 +42,10 @@ bool stored_user_password_is_valid(struct slice password)
 
 const struct account *auth_file_user_account(const struct auth *a, struct slice name)
 {
-	const struct auth_user *u = policy_user(a->policy, name);
-	if (!u) u = policy_first_tenant_user(a->policy, name);
+	struct buf other = { 0 };
+	const struct auth_user *u = policy_user_of_any_port(a->policy, name);
+	if (!u) u = policy_user_of_any_port(a->policy, name_other_spelling(&other, name));
+	buf_deinit(&other);
 	return u ? u->account : NULL;
 }
 
@@ -73,10 +75,10 @@ static bool file_has_home(const struct auth *a)
 	return !auth_has_operator(a) && auth_stored_account_count(a) > 0;
 }
 
-bool stored_user_may_exist(const struct auth *a, struct slice name, struct slice password)
+bool stored_user_may_log_in(const struct auth *a, const struct auth_credentials *c)
 {
-	return a->stored.find && !a->policy->maps_certificates && stored_user_name_is_valid(name) &&
-	       stored_user_password_is_valid(password) && file_has_home(a);
+	return a->stored.find && policy_guard(a->policy, c->connection_type)->admits_stored_users &&
+	       stored_user_name_is_valid(c->user) && stored_user_password_is_valid(c->pass) && file_has_home(a);
 }
 
 const struct stored_user *stored_user_find(const struct auth *a, struct slice name)
@@ -122,5 +124,6 @@ bool auth_session_manages_users(const struct auth_session *s)
 		return auth_session_is_management(s) && !s->account->is_system && !s->policy->base->maps_certificates;
 	if (s->how != AUTH_BY_NAME || (!s->user->is_nkey && (s->user->password.n == 0 || s->is_password_empty)))
 		return false;
-	return auth_session_is_management(s) && !s->account->is_system && !s->policy->maps_certificates;
+	return auth_session_is_management(s) && !s->account->is_system &&
+	       policy_guard(s->auth->policy, s->connection_type)->certificates != CERTIFICATE_SELECTS;
 }

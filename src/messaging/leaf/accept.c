@@ -8,6 +8,7 @@
 
 #include "thebes/auth_requests.h"
 #include "thebes/json.h"
+#include "thebes/tls_peer.h"
 
 enum { OPENING_MAX = 1024, DENIED_IMPORTS_MAX = 256 }; /* the spoke applies further entries itself */
 
@@ -151,6 +152,20 @@ static struct auth_credentials accept_credentials(const struct leaf *l)
 		.version = c->version };
 }
 
+/* leafs.users has only this port, so its top level is the guard. */
+static struct auth_credentials accept_own_credentials(const struct leaf *l)
+{
+	struct auth_credentials who = accept_credentials(l);
+	who.connection_type = AUTH_CONNECTION_STANDARD;
+	return who;
+}
+
+/* The WebSocket port has TLS of its own, which must not be a way around the certificates of the leaf port. */
+static const char *accept_certificate_refusal(const struct leaf *l)
+{
+	return l->is_websocket ? conn_peer_refusal(&l->conn, l->leafs->files.tls) : NULL;
+}
+
 /* Returns the account that leafnodes.authorization gives to the connection; NULL if it does not exist. */
 static struct account *accept_bound_account(const struct leaf *l)
 {
@@ -265,6 +280,11 @@ static void accept_decide(struct leaf *l, enum auth_verdict v)
 	bool is_own_user = l->opening.own_user.account != NULL;
 	/* A reload during the check may have added or removed leafnodes.authorization. */
 	if (v == AUTH_PASS && is_own_user != leafs_have_users(l->leafs)) v = AUTH_DENIED;
+	const char *refusal = v == AUTH_LATER ? NULL : accept_certificate_refusal(l);
+	if (refusal) {
+		l->opening.login.why = refusal;
+		v = AUTH_DENIED;
+	}
 	if (v == AUTH_PASS && accept_needs_binding(l)) {
 		struct account *account = accept_bound_account(l);
 		if (account) leaf_bind(l, account);
@@ -316,12 +336,28 @@ void accept_on_connect(struct leaf *l, struct slice json)
 	}
 	leaf_enter(l, LEAF_CHECKING);
 	l->opening.login.done = accept_login_done;
-	const struct auth_credentials who = accept_credentials(l);
-	accept_decide(l, leafs_have_users(s) ? auth_login(&s->users, &l->opening.login, &who, &l->opening.own_user)
-					     : auth_login(s->host.auth, &l->opening.login, &who, &l->session));
+	const bool is_own = leafs_have_users(s);
+	const struct auth_credentials who = is_own ? accept_own_credentials(l) : accept_credentials(l);
+	if (accept_certificate_refusal(l))
+		accept_decide(l, AUTH_DENIED);
+	else if (is_own)
+		accept_decide(l, auth_login(&s->users, &l->opening.login, &who, &l->opening.own_user));
+	else
+		accept_decide(l, auth_login(s->host.auth, &l->opening.login, &who, &l->session));
 }
 
 /* ---- changes of users ---- */
+
+/* Binding has replaced the session of the login, so this one logs in again. It does not wait for bcrypt. */
+static bool accept_passes_without_user(const struct leaf *l, const struct auth_credentials *who)
+{
+	struct auth_login login = { .done = accept_login_done };
+	struct auth_session session = { 0 };
+	bool passes = auth_login(l->leafs->host.auth, &login, who, &session) == AUTH_PASS && !session.user;
+	auth_login_cancel(&login);
+	auth_session_close(&session);
+	return passes;
+}
 
 static bool accept_renew_bound(struct leaf *l, const struct auth_credentials *who)
 {
@@ -329,7 +365,8 @@ static bool accept_renew_bound(struct leaf *l, const struct auth_credentials *wh
 	struct account *account = l->session.account;
 	bool has_own_user = l->opening.own_user.account != NULL;
 	if (has_own_user != leafs_have_users(s)) return false;
-	if (has_own_user ? !auth_session_renew(&s->users, &l->opening.own_user, who) : !auth_is_open(s->host.auth))
+	if (has_own_user ? !auth_session_renew(&s->users, &l->opening.own_user, who)
+			 : !accept_passes_without_user(l, who))
 		return false;
 	if (accept_bound_account(l) != account) return false;
 	leaf_bind(l, account);
@@ -339,6 +376,7 @@ static bool accept_renew_bound(struct leaf *l, const struct auth_credentials *wh
 bool accept_renew(struct leaf *l)
 {
 	const struct auth_credentials who = accept_credentials(l);
+	if (accept_certificate_refusal(l)) return false;
 	if (l->is_bound) return accept_renew_bound(l, &who);
 	if (!auth_session_renew(l->leafs->host.auth, &l->session, &who) || accept_needs_binding(l)) return false;
 	/* A spoke announces its interest by the permissions that it was told, so it must start again. */

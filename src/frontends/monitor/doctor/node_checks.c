@@ -434,7 +434,9 @@ static void check_leaf_password(struct checkup *k, const struct monitor *m)
 	const struct io_addr *bound = leafs_addr(m->leafs);
 	const struct conf_leaf *c = &m->conf->leaf;
 	struct finding f;
-	if (!bound || !auth_is_open(m->auth) || c->user || c->nkey || c->user_count || c->tls.verify) return;
+	if (!bound || !auth_is_open_for(m->auth, AUTH_CONNECTION_LEAFNODE) || c->user || c->nkey || c->user_count ||
+		c->tls.verify)
+		return;
 	if (address_reach(bound->host) == REACH_MACHINE || !finding_init(&f, k, CHECK_no_password, NULL)) return;
 	f.part = "leaf";
 	f.is_critical = address_reach(bound->host) == REACH_PUBLIC;

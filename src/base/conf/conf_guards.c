@@ -41,7 +41,7 @@ void conf_check_guards(struct conf_read *r)
 {
 	const struct conf *c = r->conf;
 	guards_check_map(r, SECTION_TLS, &c->tls);
-	if (c->tls.is_on && c->tls.verify && !c->tls.verify_and_map && c->allow_non_tls)
+	if (c->tls.is_on && c->tls.verify && !(c->tls.verify_and_map && conf_lists_users(c)) && c->allow_non_tls)
 		conf_warn(r->report, conf_place_of(r, SECTION_TOP, "allow_non_tls"),
 			"allow_non_tls admits clients without a certificate, although tls has verify");
 	if (c->websocket.listen.is_on) guards_check_websocket(r);

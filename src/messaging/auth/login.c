@@ -493,11 +493,21 @@ static bool login_is_delegated(const struct auth *a, const struct auth_policy *p
 	return policy_delegates(p, user) && (user || !a->stored.find || !stored_user_find(a, c->user));
 }
 
+/* The service gets the name of the user whom a certificate has selected, as from nats-server. */
+static enum auth_verdict login_delegate(struct auth *a, struct auth_login *l, const struct auth_credentials *c)
+{
+	struct auth_credentials who = *c;
+	const struct auth_user *user = guard_select(a->policy, c);
+	if (user && !user->is_nkey && policy_guard(a->policy, c->connection_type)->certificates == CERTIFICATE_SELECTS)
+		who.user = user->name;
+	return wait_ask(a, l, &who, auth_account(a, a->policy->callout.account));
+}
+
 static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, const struct auth_credentials *c)
 {
 	struct auth_policy *p = a->policy;
 	struct claim claim = guard_claim(p, c);
-	if (login_is_delegated(a, p, claim.user, c)) return wait_ask(a, l, c, auth_account(a, p->callout.account));
+	if (login_is_delegated(a, p, claim.user, c)) return login_delegate(a, l, c);
 	/* The web port, which has no `conn`, may show the reason to its caller. */
 	const char *refusal = c->conn ? guard_refusal(p, &claim, c) : NULL;
 	if (refusal) l->why = refusal;

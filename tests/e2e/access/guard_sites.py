@@ -2,6 +2,7 @@
 """Drawn settings of all ports, the logins that are tried at them, and whom the manual admits (docs/operate/logins.md)."""
 import dataclasses
 import itertools
+import ssl
 import subprocess
 
 from jwt_tools import JETSTREAM, Account, Key, Operator, User
@@ -15,14 +16,19 @@ DEVICE, OPERATOR, STRANGER = "CN=device", "CN=operator", "CN=stranger"
 LISTED = {"ann": ("secret", "staff"), "bob": ("secret", "staff"), "guest": ("", "guests"), DEVICE: ("", "devices"), OPERATOR: ("secret", "devices")}
 STORED = {"billing": "staff", "clerk": "$G"}
 STORED_PASSWORD = "long-secret"
-BRANCHES = {"office": "branch", DEVICE: ""}
+BRANCHES = {"office": "branch", DEVICE: ""}  # of the leaf port, with their passwords
+
+
+def password_of(port):
+    """Too short for a stored user, so that no server hashes it."""
+    return f"pw-{port[0]}"
 
 
 class Authorities:
     """Each port has an authority, and each authority issues the same three names."""
 
     def __init__(self, directory):
-        self.directory = directory
+        self.directory, self.contexts = directory, {}
         self.issue("server", "CN=localhost", None)
         for port in PORTS:
             self.issue(port, f"CN=authority of {port}", None)
@@ -35,9 +41,19 @@ class Authorities:
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", "2", "-subj", f"/{subject}", "-keyout", f"{file}.key",
                         "-out", f"{file}.pem", *signed], cwd=self.directory, check=True, capture_output=True)
 
+    def client_context(self, certificate):
+        if certificate not in self.contexts:
+            context = self.contexts[certificate] = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname = False
+            context.load_verify_locations(self.directory / "server.pem")
+            if certificate:
+                context.load_cert_chain(*(self.directory / f"{'-'.join(certificate)}.{kind}" for kind in ("pem", "key")))
+        return self.contexts[certificate]
+
 
 class Keys:
     def __init__(self, provider):
+        self.authorities = Authorities(provider.directory)
         self.user, self.issuer, self.operator, self.provider = Key("U"), Key("A"), Operator(), provider
         self.account = Account(self.operator, "staff", JETSTREAM)
         self.jwt_user = User(self.account, bearer_token=True)
@@ -63,10 +79,11 @@ class Login:
 SECRETS = [{}, {"user": DEVICE}, {"user": "guest"}, {"user": "ann"}, {"password": "secret"}, {"user": "nobody", "password": "secret"},
            *({"user": user, "password": password} for user in ("ann", "bob", OPERATOR, "outsider") for password in ("secret", "wrong")),
            *({"user": user, "password": STORED_PASSWORD} for user in STORED), {"user": "billing", "password": "long-wrong"},
-           *({"user": f"{port}-user", "password": password} for port in PORTS for password in (f"{port}-password", "secret")),
+           *({"user": f"{port}-user", "password": password} for port in PORTS for password in (password_of(port), "secret")),
            *({"token": f"{port}-token"} for port in PORTS[:3]), {"user": "office", "password": "branch"},
            *({"proof": proof} for proof in ("key", "wrong key", "jwt", "wrong jwt", "provider", "expired provider"))]
-FEW_SECRETS = [{}, {"user": DEVICE}, {"user": "ann", "password": "secret"}, {"user": "office", "password": "branch"}]
+FEW_SECRETS = [{}, {"user": "ann", "password": "secret"}]
+MAIN_SECRETS = [*FEW_SECRETS, {"user": DEVICE}, {"user": "billing", "password": STORED_PASSWORD}, {"token": "websocket-token"}, {"proof": "provider"}]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -110,13 +127,13 @@ class Site:
     def has_list(self):
         return self.users in ("list", "callout")
 
-    def logins(self):
-        """Yields each kind of credentials at each way in, with each name of the right authority. Other authorities try fewer."""
+    def logins(self, secrets):
+        """Yields the secrets at each way in, with each name of the right authority. Other authorities try fewer."""
         for way, (outer, inner) in WAYS.items():
             shown = [(port, name) for port in PORTS for name in (DEVICE, OPERATOR, STRANGER)] if outer and self.port(outer).verifies else []
             own = [c for c in shown if c[0] == (inner if self.port(outer).trusts_all else outer)]
             others = [(), *(c for c in shown if c not in own and c[1] == DEVICE)] if shown else []
-            for certificate, secret in [*itertools.product(own or [()], SECRETS), *itertools.product(others, FEW_SECRETS)]:
+            for certificate, secret in [*itertools.product(own or [()], secrets), *itertools.product(others, FEW_SECRETS)]:
                 if "key" not in secret.get("proof", "") or (inner != "mqtt" and way != "web"):
                     yield Login(way, certificate=certificate, **secret)
 
@@ -131,23 +148,25 @@ class Site:
             {({"verify": "verify: true", "map": "verify_and_map: true"}.get(port.tls, ""))} }}"""
 
     def login_text(self, name, kind, more=""):
-        branches = ", ".join(f'{{ user: "{user}", account: branches{f", password: {word}" * bool(word)} }}' for user, word in BRANCHES.items())
-        own = {"user": f'user: "{name}-user", password: "{name}-password"', "token": f'token: "{name}-token"', "users": f"users: [{branches}]"}
+        account = ", account: branches" * self.has_list
+        branches = ", ".join(f'{{ user: "{user}"{account}{f", password: {word}" * bool(word)} }}' for user, word in BRANCHES.items())
+        own = {"user": f'user: "{name}-user", password: "{password_of(name)}"', "token": f'token: "{name}-token"', "users": f"users: [{branches}]"}
         return f"authorization {{ timeout: 60\n{own.get(kind, '')}\n{more} }}\n" + "no_auth_user: guest" * (kind == "guest")
 
     def accounts_text(self, keys):
         if self.users == "operator":
             return keys.operator.config(keys.account)
-        members = {"branches": []} if self.has_list or self.leaf.login == "users" else {}
-        if self.has_list:
-            members |= {"staff": [f"{{ nkey: {keys.user.public} }}"], "services": ["{ user: service, password: secret }"]}
-            for user, (password, account) in LISTED.items():
-                word = f'"{HASH}"' if user == "bob" else password
-                members.setdefault(account, []).append(f'{{ user: "{user}"{f", password: {word}" * bool(word)} }}')
+        if not self.has_list:
+            return ""
+        members = {"branches": [], "staff": [f"{{ nkey: {keys.user.public} }}"], "services": ["{ user: service, password: secret }"]}
+        for user, (password, account) in LISTED.items():
+            word = f'"{HASH}"' if user == "bob" else password
+            members.setdefault(account, []).append(f'{{ user: "{user}"{f", password: {word}" * bool(word)} }}')
         accounts = "\n".join(f"{name} {{ jetstream: true, users: [{', '.join(users)}] }}" for name, users in members.items())
-        return f"accounts {{\n{accounts}\n}}" if members else ""
+        return f"accounts {{\n{accounts}\n}}"
 
-    def config(self, directory, keys, addresses, is_thebes):
+    def config(self, keys, addresses, is_thebes):
+        directory = keys.authorities.directory
         callout = f"auth_callout {{ issuer: {keys.issuer.public}, account: services, auth_users: [service] }}" * (self.users == "callout")
         text = "\n".join((f'server_name: guarded\nhttp: "127.0.0.1:{addresses["monitoring"]}"', self.accounts_text(keys), self.tls_text("client", directory),
                           self.login_text("client", self.client.login or self.users, callout),
@@ -164,6 +183,9 @@ class Site:
         port = self.port(name)
         return not port.verifies or port.is_past_handshake or bool(certificate and (port.trusts_all or certificate[0] == name))
 
+    def accepts_certificates(self, login):
+        return login.way == "web" or all(self.accepts_certificate(name, login.certificate) for name in WAYS[login.way])
+
     def maps(self, name):
         return self.port(name).tls == "map" and (name == "leaf" or self.has_list)
 
@@ -174,8 +196,7 @@ class Site:
 
     def account_of(self, login):
         """Returns the account that the login gets, or None if it is refused."""
-        outer, inner = WAYS[login.way]
-        if outer and not (self.accepts_certificate(outer, login.certificate) and self.accepts_certificate(inner, login.certificate)):
+        if not self.accepts_certificates(login):
             return None
         name = self.guarding_port(login.way)
         if name == "leaf" and self.leaf.login:
@@ -183,7 +204,8 @@ class Site:
         if self.users == "operator":
             return "staff" if login.proof == "jwt" else None
         if self.users == "callout":
-            return "staff" if (login.user, login.password) == ("outsider", "secret") else None
+            is_renamed = self.maps(name) and login.certificate and login.certificate[1] in LISTED
+            return "staff" if (login.user, login.password) == ("outsider", "secret") and not is_renamed else None
         own = self.port(name).login if name != "client" else ""
         if own in ("user", "token"):
             return None if own == "user" and self.maps(name) else account_of_single(login, name, own)
@@ -202,7 +224,7 @@ class Site:
         user = login.certificate and login.certificate[1] if self.maps("leaf") else login.user
         if BRANCHES.get(user) != login.password or (not login.password and not self.maps("leaf") and self.needs_certificate()):
             return None
-        return "branches"
+        return "branches" if self.has_list else "$G"
 
     def account_of_listed(self, login, name):
         selects = self.maps(name)
@@ -239,5 +261,5 @@ def password_on_the_wire(login):
 
 
 def account_of_single(login, port, kind):
-    is_right = (login.user, login.password) == (f"{port}-user", f"{port}-password") if kind == "user" else login.token == f"{port}-token"
+    is_right = (login.user, login.password) == (f"{port}-user", password_of(port)) if kind == "user" else login.token == f"{port}-token"
     return "$G" if is_right else None

@@ -2,7 +2,6 @@
 """Logs in at any port of Thebes or nats-server, over plain sockets."""
 import base64
 import contextlib
-import functools
 import http.client
 import itertools
 import json
@@ -16,20 +15,10 @@ NUMBERS = itertools.count(2)
 CONNACK_REFUSALS = (4, 5)  # other codes follow the login, such as that for an account without JetStream
 
 
-@functools.cache
-def tls_context(directory, certificate):
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.load_verify_locations(directory / "server.pem")
-    if certificate:
-        context.load_cert_chain(*(directory / f"{'-'.join(certificate)}.{kind}" for kind in ("pem", "key")))
-    return context
-
-
 class Visitor:
     """One login. Each comes from an address of its own, because a server slows repeated wrong passwords of one address."""
 
-    def __init__(self, site, login, directory, keys, addresses):
+    def __init__(self, site, login, keys, addresses):
         number = next(NUMBERS)
         self.login, self.keys, self.name = login, keys, f"visitor{number}"
         self.outer, self.inner = WAYS[login.way]
@@ -40,7 +29,7 @@ class Visitor:
         with contextlib.suppress(ConnectionError, ssl.SSLError):
             info = self.read_info() if self.outer in ("client", "leaf") else None
             if self.outer and site.port(self.outer).tls:
-                self.socket = tls_context(directory, login.certificate).wrap_socket(self.socket)
+                self.socket = keys.authorities.client_context(login.certificate).wrap_socket(self.socket)
             if self.outer == "websocket":
                 self.upgrade()
             if not self.outer:
@@ -123,7 +112,7 @@ class Visitor:
         user, password = self.secrets().values()
         has_user = bool(user or password)  # MQTT 3.1.1 has no password without the flag for a user
         body = text("MQTT") + bytes([4, 2 | 128 * has_user | 64 * bool(password), 0, 0]) + text(self.name)
-        self.send(packet(CONNECT, body + text(user or "any") * has_user + text(password) * bool(password)))
+        self.send(packet(CONNECT, body + text(user or "ANY") * has_user + text(password) * bool(password)))
         code = self.read(4)[3]
         self.is_admitted, self.is_open = code not in CONNACK_REFUSALS, code == 0
 

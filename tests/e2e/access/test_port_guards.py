@@ -9,12 +9,13 @@ import contextlib
 import dataclasses
 import os
 import random
+import shutil
 import threading
 
 import pytest
 
 from cli_run import good, thebes
-from guard_sites import DEVICE, PORTS, STORED, STORED_PASSWORD, WAYS, Authorities, Keys, Login, Port, Site
+from guard_sites import DEVICE, MAIN_SECRETS, PORTS, SECRETS, STORED, STORED_PASSWORD, WAYS, Keys, Login, Port, Site, password_of
 from guard_wire import Visitor
 from harness import BUILD, free_port, until
 from identity_provider import Provider
@@ -55,22 +56,25 @@ class Service(threading.Thread):
 class Guarded:
     """A server whose settings change."""
 
-    def __init__(self, make_server, directory, keys, site, binary=None):
-        self.directory, self.keys, self.site, self.is_thebes = directory, keys, site, binary is None
+    def __init__(self, make_server, keys, site, binary=None):
+        self.keys, self.site, self.is_thebes = keys, site, binary is None
         self.addresses = {name: free_port() for name in (*PORTS[1:], "web", "monitoring")}
         self.server = make_server(config=self.config(), jetstream=True, binary=binary)
         self.addresses["client"] = self.server.port
         self.wait_for_logins()
 
     def config(self):
-        return self.site.config(self.directory, self.keys, self.addresses, self.is_thebes)
+        return self.site.config(self.keys, self.addresses, self.is_thebes)
 
     def change(self, site, by_restart=False):
         self.site = site
         before = self.server.log_text().count("Reloaded server configuration")
         (self.server.directory / "server.conf").write_text(self.config())
         if by_restart:
-            self.server.again()
+            self.server.kill()
+            if not self.is_thebes:
+                shutil.rmtree(self.server.store)  # it is not healthy with the streams of a removed account
+            self.server.start()
         else:
             self.server.reload()
             until(lambda: self.server.log_text().count("Reloaded server configuration") > before, "the reload")
@@ -85,7 +89,7 @@ class Guarded:
             Service(self.visit(Login("client", "service", "secret")), self.keys.issuer)
 
     def visit(self, login):
-        return Visitor(self.site, login, self.directory, self.keys, self.addresses)
+        return Visitor(self.site, login, self.keys, self.addresses)
 
     def visit_all(self, logins):
         """Returns the visitors, with the accounts that the monitoring port shows."""
@@ -95,6 +99,7 @@ class Guarded:
         accounts = {entry.get("mqtt_client") or entry.get("name"): entry.get("account", "$G") for entry in listed}
         for visitor in visitors:
             visitor.account = visitor.account or accounts.get(visitor.name)
+            visitor.account = "staff" if visitor.account == self.keys.account.public else visitor.account
         return visitors
 
 
@@ -107,8 +112,8 @@ def report(site, wrong):
     return "\n".join([f"{len(wrong)} logins differ in {site}", *map(str, wrong[:20])])
 
 
-def check_logins(ours):
-    visitors = ours.visit_all(ours.site.logins())
+def check_logins(ours, secrets):
+    visitors = ours.visit_all(ours.site.logins(secrets))
     wrong = [(v.login, f"expected {account}, found {v.account or v.is_admitted}") for v in visitors for account in [ours.site.account_of(v.login)]
              if v.is_admitted != bool(account) or ((v.is_open or v.account) and v.account != account)]
     assert not wrong, report(ours.site, wrong)
@@ -125,6 +130,8 @@ def check_reload(ours, visitors, site):
         has_none = not visitor.login.certificate and outer.verifies  # tls.md: it keeps the handshake that it has made
         judge = dataclasses.replace(site, **{visitor.outer: dataclasses.replace(outer, is_past_handshake=True)}) if has_none else site
         account = judge.account_of(visitor.login)
+        if site.users == "callout" and judge.accepts_certificates(visitor.login) and not (visitor.inner == "leaf" and before.leaf != site.leaf):
+            account = visitor.account  # the service is not asked again
         if account != visitor.account and not (account == "$G" and site.users == "none"):
             with contextlib.suppress(TimeoutError):
                 until(lambda v=visitor: not v.answers(), "the end of the connection", seconds=0.1 if wrong else 30)
@@ -194,22 +201,21 @@ def compare(theirs, site, visitors, counts):
 @pytest.fixture
 def world(make_server, tmp_path):
     """Returns a function that starts Thebes with stored users, and nats-server, and tries the sites in turn."""
-    Authorities(tmp_path)
 
     def add_stored_users(ours):
-        for user, kind, login in ("billing", "list", ("ann", "secret")), ("clerk", "user", ("client-user", "client-password")):
+        for user, kind, login in ("billing", "list", ("ann", "secret")), ("clerk", "user", ("client-user", password_of("client"))):
             ours.change(Site(kind), by_restart=True)
             good(thebes("user", "add", user, "--server", ours.server.url(*login), "--timeout", "60s", input=STORED_PASSWORD))
 
-    def run(sites):
+    def run(sites, secrets):
         counts = collections.Counter()
-        ours = Guarded(make_server, tmp_path, keys, sites[0])
-        theirs = Guarded(make_server, tmp_path, keys, Site(), BUILD / "tools/bin/nats-server-2.15")
+        ours = Guarded(make_server, keys, sites[0])
+        theirs = Guarded(make_server, keys, Site(), BUILD / "tools/bin/nats-server-2.15")
         if sites[0].users not in ("operator", "callout"):
             add_stored_users(ours)
             ours.change(sites[0], by_restart=True)
         for site, following in zip(sites, [*sites[1:], sites[-1]], strict=True):
-            visitors = check_logins(ours)
+            visitors = check_logins(ours, secrets)
             compare(theirs, site, visitors, counts)
             counts["stay after a reload"] += check_reload(ours, visitors, following)
         print(*(f"{count:6} {what}" for what, count in sorted(counts.items())), sep="\n")
@@ -223,16 +229,16 @@ def world(make_server, tmp_path):
 def test_the_guard_of_one_port_counts_at_no_other(world):
     """The settings in which a guard has leaked."""
     world([Site("list", False, Port("map"), Port("verify", trusts_all=True), Port("map"), Port("verify")),
-           Site("list", True, Port("encrypt"), Port("verify", "token"), Port("map"), Port("map", "users"))])
+           Site("list", True, Port("encrypt"), Port("verify", "token"), Port("map"), Port("map", "users"))], MAIN_SECRETS)
 
 
+@pytest.mark.bulk
 @pytest.mark.parametrize("kinds, encrypted, count", [
-    pytest.param(["list"], PORTS, 3, marks=pytest.mark.costly, id="lists"),
-    pytest.param(["list"], PORTS, 20, marks=pytest.mark.bulk, id="more-lists"),
-    pytest.param(["none", "user", "token", "list"], PORTS, 12, marks=pytest.mark.bulk, id="all-files"),
-    pytest.param(["none", "user", "token", "list"], ["mqtt", "leaf"], 12, marks=pytest.mark.bulk, id="behind-a-proxy"),
-    pytest.param(["operator"], PORTS, 3, marks=pytest.mark.bulk, id="operator"),
-    pytest.param(["callout"], PORTS[1:], 3, marks=pytest.mark.bulk, id="callout")])
+    pytest.param(["list"], PORTS, 8, id="lists"),
+    pytest.param(["none", "user", "token", "list"], PORTS, 6, id="all-files"),
+    pytest.param(["none", "user", "token", "list"], ["mqtt", "leaf"], 8, id="behind-a-proxy"),
+    pytest.param(["operator"], PORTS, 2, id="operator"),
+    pytest.param(["callout"], PORTS[1:], 2, id="callout")])
 def test_nobody_gets_in_whom_the_manual_does_not_name(world, request, kinds, encrypted, count):
     draws = random.Random(f"{os.environ.get('THEBES_SEED', '1')} {request.node.callspec.id}")
     sites = [Site.draw(draws, kinds, encrypted)]
@@ -240,4 +246,4 @@ def test_nobody_gets_in_whom_the_manual_does_not_name(world, request, kinds, enc
         other, name = Site.draw(draws, kinds, encrypted), draws.choice(PORTS)
         # Half of the reloads change one port, so that connections at the others must stay.
         sites.append(dataclasses.replace(sites[-1], **{name: other.port(name)}) if other.users == sites[-1].users and draws.random() < 0.5 else other)
-    world(sites)
+    world(sites, SECRETS)

@@ -60,6 +60,18 @@ static void keys_that_contradict_each_other(void **state)
 		{ "# all as it is\n", "" },
 		{ "authorization { users: [] }",
 			"main.conf:1:17: users: the list is empty, so everybody may connect\n" },
+		{ "websocket { port: 1, no_tls: true,\nauthorization { password: p } }",
+			"main.conf:2:1: websocket.authorization.password has no effect without a user\n" },
+		{ "authorization { users: [{ user: a, password: p }] }\nwebsocket { port: 1, no_tls: "
+		  "true,\nauthorization { token: t } }",
+			"main.conf:3:1: websocket.authorization has a user or a token, so no other user can log in at "
+			"this port\n" },
+		{ "tls { cert_file: c, key_file: k,\nverify_and_map: true }",
+			"main.conf:2:1: tls.verify_and_map selects no user without a list of users, and works like "
+			"verify\n" },
+		{ "allow_non_tls: true\ntls { cert_file: c, key_file: k, verify: true }",
+			"main.conf:1:1: allow_non_tls admits clients without a certificate, although tls has "
+			"verify\n" },
 	};
 	struct buf said = { 0 };
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {

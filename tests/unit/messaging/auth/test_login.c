@@ -353,7 +353,15 @@ static void isolation(void **state)
 /* ---- users of certificates ---- */
 
 #define DEVICE "CN=device"
-enum { MAPS_NATS = 1, MAPS_WEBSOCKET = 2, MAPS_MQTT = 4, MAPS_LEAF = 8, MQTT_HAS_GUEST = 16, HAS_CALLOUT = 32 };
+enum {
+	MAPS_NATS = 1,
+	MAPS_WEBSOCKET = 2,
+	MAPS_MQTT = 4,
+	MAPS_LEAF = 8,
+	MQTT_HAS_GUEST = 16,
+	HAS_CALLOUT = 32,
+	WEBSOCKET_HAS_USER = 64
+};
 
 static struct auth_conf conf_of_ports(unsigned ports)
 {
@@ -368,6 +376,10 @@ static struct auth_conf conf_of_ports(unsigned ports)
 		.websocket.maps_certificates = ports & MAPS_WEBSOCKET,
 		.mqtt.maps_certificates = ports & MAPS_MQTT };
 	if (ports & MQTT_HAS_GUEST) c.mqtt.no_auth_user = SLICE("guest");
+	if (ports & WEBSOCKET_HAS_USER) {
+		c.websocket.user = SLICE("page");
+		c.websocket.password = SLICE("pw");
+	}
 	if (ports & HAS_CALLOUT)
 		c.callout = (struct auth_callout_conf) {
 			.issuer = SLICE("issuer"), .account = AUTH_ACCOUNT_GLOBAL, .users = service, .user_count = 1
@@ -417,6 +429,20 @@ static const struct port_case {
 	{ MAPS_WEBSOCKET, AUTH_CONNECTION_LEAFNODE_WS, DEVICE, "", "CN=other", false },
 	{ MAPS_WEBSOCKET | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT_WS, DEVICE, "", DEVICE, true },
 	{ MAPS_WEBSOCKET | MQTT_HAS_GUEST, AUTH_CONNECTION_MQTT_WS, DEVICE, "", "CN=other", false },
+	{ MAPS_WEBSOCKET, AUTH_CONNECTION_LEAFNODE_WS, "", "", DEVICE, true },
+	{ MAPS_NATS, AUTH_CONNECTION_LEAFNODE, "", "", DEVICE, false }, /* of the leaf port's authority */
+	{ MAPS_NATS, AUTH_CONNECTION_LEAFNODE_WS, "", "", DEVICE, false },
+	{ MAPS_NATS, AUTH_CONNECTION_LEAFNODE, "ann", "pw", "CN=other", true },
+	{ MAPS_NATS | MAPS_MQTT, AUTH_CONNECTION_MQTT_WS, "ann", "pw", "CN=other", false },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_WEBSOCKET, "page", "pw", NULL, true },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_WEBSOCKET, "page$1", "pw", NULL, true },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_WEBSOCKET, "ann", "pw", NULL, false },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_STANDARD, "page", "pw", NULL, false },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_MQTT, "page", "pw", NULL, false },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_MQTT_WS, "page", "pw", NULL, true },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_MQTT_WS, "ann", "pw", NULL, false },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_LEAFNODE_WS, "page", "pw", NULL, false },
+	{ WEBSOCKET_HAS_USER, AUTH_CONNECTION_LEAFNODE_WS, "ann", "pw", NULL, true },
 	{ MAPS_LEAF, AUTH_CONNECTION_STANDARD, DEVICE, "", NULL, false },
 	{ MAPS_LEAF, AUTH_CONNECTION_MQTT, DEVICE, "", NULL, false },
 };
@@ -451,8 +477,8 @@ static void a_reload_that_adds_a_map_decides_like_a_login(void **state)
 	(void)state;
 	for (size_t i = 0; i < 2 * COUNT_OF(port_cases); i++) {
 		const struct port_case *c = &port_cases[i / 2];
-		const struct auth_conf first =
-			i % 2 ? conf_of_ports(c->ports & MQTT_HAS_GUEST) : (struct auth_conf) { 0 };
+		const struct auth_conf first = i % 2 ? conf_of_ports(c->ports & (MQTT_HAS_GUEST | WEBSOCKET_HAS_USER))
+						     : (struct auth_conf) { 0 };
 		const struct auth_credentials who = credentials_of_case(c);
 		struct world w;
 		struct visitor x = { 0 };

@@ -213,7 +213,9 @@ class Site:
             return self.account_of_listed(login, name)
         if self.users == "user" and (login.user, login.password) == ("clerk", STORED_PASSWORD):
             return "$G"
-        return "$G" if self.users == "none" else account_of_single(login, "client", self.users)
+        if self.users == "none":  # the web port takes a bearer token for one that it has issued
+            return None if login.way == "web" and not login.user and not login.is_anonymous else "$G"
+        return account_of_single(login, "client", self.users)
 
     def needs_certificate(self):
         return any(self.maps(name) for name in PORTS)

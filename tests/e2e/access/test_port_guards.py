@@ -15,7 +15,20 @@ import threading
 import pytest
 
 from cli_run import good, thebes
-from guard_sites import DEVICE, MAIN_SECRETS, PORTS, SECRETS, STORED, STORED_PASSWORD, WAYS, Keys, Login, Port, Site, password_of
+from guard_sites import (
+    DEVICE,
+    MAIN_SECRETS,
+    PORTS,
+    SECRETS,
+    STORED,
+    STORED_PASSWORD,
+    WAYS,
+    Keys,
+    Login,
+    Port,
+    Site,
+    password_of,
+)
 from guard_wire import Visitor
 from harness import BUILD, free_port, until
 from identity_provider import Provider

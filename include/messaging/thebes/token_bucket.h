@@ -52,8 +52,8 @@ static inline uint64_t token_share_debt(const struct token_share *s)
 {
 	return s->state == TOKEN_SHARE_WAITING ? s->due - s->credit : 0;
 }
-/* Estimates the time until that debt is down to `left`, if all who wait now keep waiting. */
-uint64_t token_share_wait_ns(const struct token_share *s, uint64_t left);
+/* Estimates how long that takes, if all who wait now keep waiting. */
+uint64_t token_share_wait_ns(const struct token_share *s);
 /* Makes the share IDLE without a callback. Its credit is lost. */
 void token_share_leave(struct token_share *s);
 

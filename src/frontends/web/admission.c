@@ -10,7 +10,6 @@
 #include "thebes/quota_payer.h"
 #include "thebes/stored_user.h"
 
-enum { BATCH_HOLD_S_MAX = 10 };   /* for its quota, before it is refused */
 enum { BODIES_BUDGET_PARTS = 4 }; /* the bodies of one account get one of them */
 
 bool call_admit_stream(struct call *k)
@@ -26,33 +25,15 @@ bool call_admit_stream(struct call *k)
 	return true;
 }
 
-static void call_refuse_messages(struct web_call *c, struct quota_delay delay)
+bool web_admit_messages(struct web_call *c, uint64_t count, uint64_t bytes)
 {
+	const struct quota_delay delay = quota_admit_request(&c->client.session, count, bytes);
+	if (!delay.by) return true;
+
 	quota_count_refusal(delay.by);
 	call_of(c)->retry_after_s = (delay.ns + NS_PER_S - 1) / NS_PER_S;
 	web_fail(c, 429, "nothing was published: the %s has reached its quota; try again in %llu s",
 		delay.by->user.n ? "user" : "account", (unsigned long long)call_of(c)->retry_after_s);
-}
-
-bool web_admit_messages(struct web_call *c, uint64_t count, uint64_t bytes)
-{
-	const struct quota_delay delay = quota_admit_request(&c->client.session, count, bytes);
-	if (delay.by) call_refuse_messages(c, delay);
-	return !delay.by;
-}
-
-bool web_admit_batch(struct web_call *c, uint64_t count, uint64_t bytes, web_handler_fn *again)
-{
-	struct call *k = call_of(c);
-	const struct quota_delay delay = quota_admit_request(&c->client.session, count, bytes);
-	if (!delay.by) return true;
-
-	const uint64_t step_ns = u64_min(delay.ns, SECONDS(1)); /* the quota may be raised meanwhile */
-	if (count > 1 && k->held_ns + delay.ns <= SECONDS(BATCH_HOLD_S_MAX))
-		web_after(c, step_ns, again);
-	else
-		call_refuse_messages(c, delay);
-	k->held_ns += step_ns;
 	return false;
 }
 

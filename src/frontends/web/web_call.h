@@ -52,8 +52,6 @@ must_check bool web_hold_memory(struct web_call *c, size_t bytes);
 uint64_t web_memory_share(const struct web_call *c);
 /* Charges messages to the quotas of the caller. Returns false after ending the call with 429, if it has to publish less. */
 must_check bool web_admit_messages(struct web_call *c, uint64_t count, uint64_t bytes);
-/* The same, but a batch that the quotas admit soon is held instead: it returns false, and `again` repeats the call. */
-must_check bool web_admit_batch(struct web_call *c, uint64_t count, uint64_t bytes, web_handler_fn *again);
 /* Calls `then` after a time; 0: in the next turn. A call has one timer, so this replaces an earlier web_after. */
 void web_after(struct web_call *c, uint64_t delay_ns, web_handler_fn *then);
 

@@ -138,7 +138,6 @@ struct call {
 	struct list requests;   /* of api.c (owned) */
 	bool has_written;       /* since the last keep-alive */
 	uint64_t retry_after_s; /* of a 429; 0: WEB_RETRY_AFTER_S */
-	uint64_t held_ns;       /* for which its batch has waited for a quota */
 	/* the login */
 	enum call_login login;
 	int64_t expiry_ns; /* since 1970; 0: never */

@@ -180,7 +180,7 @@ static struct quota *gate_find_refusal(const struct quota_gate *g)
 	for (unsigned i = g->paid_steps; i < GATE_STEPS; i++) {
 		struct quota *q = g->quotas[i / QUOTA_UNITS];
 		if (!q || !q->refuses) continue;
-		if (token_share_wait_ns(&g->debts[i], 0) >= QUOTA_CREDIT_NS) return q;
+		if (token_share_wait_ns(&g->debts[i]) >= QUOTA_CREDIT_NS) return q;
 		if (!g->has_had_credit && quota_has_inherited_debt(q, auth_session_name(g->session))) return q;
 	}
 	return NULL;

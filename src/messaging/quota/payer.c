@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A payer saves for a batch by taking its tokens from the bucket in advance. So its true debt is that of its share, less
- * what it has ordered in this way. Smaller requests of the same user may borrow what it has collected. */
 #include "thebes/quota_payer.h"
 
 #include "quota_internal.h"
 
 #define PAYER_CHECK_NS SECONDS(10) /* for a payer without debt, which is then freed */
-enum { SAVINGS_KEPT_S = 600 };     /* after the time at which the batch was expected again */
 
 struct quota_payer {
 	struct quota *quota; /* borrowed: its owner */
 	enum quota_payer_kind kind;
 	struct token_share shares[QUOTA_UNITS];
-	uint64_t ordered[QUOTA_UNITS]; /* for the largest batch that was not admitted */
 	struct io_timer expiry;
 	size_t user_bytes;
 	uint8_t user[];
@@ -39,18 +35,11 @@ static void payer_free(struct quota_payer *p)
 	mem_free(p);
 }
 
-/* Gives up the savings, and frees the payer unless it has a true debt. */
 static void payer_expire(struct io_timer *t)
 {
 	struct quota_payer *p = CONTAINER_OF(t, struct quota_payer, expiry);
 	bool has_debt = false;
-	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++) {
-		const uint64_t debt = token_share_debt(&p->shares[u]);
-		token_share_leave(&p->shares[u]);
-		payer_take(p, u, debt - u64_min(debt, p->ordered[u]));
-		p->ordered[u] = 0;
-		has_debt |= token_share_debt(&p->shares[u]) > 0;
-	}
+	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++) has_debt |= token_share_debt(&p->shares[u]) > 0;
 	if (has_debt)
 		io_timer_start(p->quota->buckets->io, t, PAYER_CHECK_NS);
 	else
@@ -89,42 +78,13 @@ void quota_payers_deinit(struct quota *q)
 
 /* ---- paying ---- */
 
-/* Returns the time until the payer has `needed`, which is ordered; 0 if it may have that on credit. */
-static uint64_t payer_wait_ns(const struct quota_payer *p, const uint64_t needed[QUOTA_UNITS])
+/* Returns the time until the debt is paid; 0 while the payer has further credit. */
+static uint64_t payer_debt_ns(const struct quota_payer *p)
 {
 	uint64_t wait_ns = 0;
-	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++) {
-		ASSERT(needed[u] <= p->ordered[u]);
-		wait_ns = u64_max(wait_ns, token_share_wait_ns(&p->shares[u], p->ordered[u] - needed[u]));
-	}
+	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++)
+		wait_ns = u64_max(wait_ns, token_share_wait_ns(&p->shares[u]));
 	return wait_ns < QUOTA_CREDIT_NS ? 0 : wait_ns;
-}
-
-static uint64_t payer_debt_ns(const struct quota_payer *p) { return payer_wait_ns(p, (uint64_t[QUOTA_UNITS]) { 0 }); }
-
-/* Returns the time until the batch can be admitted. */
-static uint64_t payer_save(struct quota_payer *p, const uint64_t amounts[QUOTA_UNITS])
-{
-	bool is_largest = false;
-	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++) {
-		if (amounts[u] < p->ordered[u]) continue;
-		payer_take(p, u, amounts[u] - p->ordered[u]);
-		p->ordered[u] = amounts[u];
-		is_largest = true;
-	}
-	const uint64_t wait_ns = payer_wait_ns(p, amounts);
-	if (is_largest) io_timer_start(p->quota->buckets->io, &p->expiry, wait_ns + SECONDS(SAVINGS_KEPT_S));
-	return wait_ns;
-}
-
-/* A smaller request leaves the order as it is. Else it could keep a large batch from ever being admitted. */
-static void payer_charge(struct quota_payer *p, const uint64_t amounts[QUOTA_UNITS])
-{
-	for (enum quota_unit u = 0; u < QUOTA_UNITS; u++) {
-		const uint64_t prepaid = amounts[u] >= p->ordered[u] ? p->ordered[u] : 0;
-		p->ordered[u] -= prepaid;
-		payer_take(p, u, amounts[u] - prepaid);
-	}
 }
 
 static struct quota_delay payers_admit(const struct account *account, struct slice user, enum quota_payer_kind kind,
@@ -138,12 +98,11 @@ static struct quota_delay payers_admit(const struct account *account, struct sli
 	for (enum quota_level l = 0; l < QUOTA_LEVELS; l++) {
 		if (!quotas[l]) continue;
 		payers[l] = payer_get(quotas[l], kind, kind == PAYER_OF_SCHEDULES ? SLICE("") : user);
-		const uint64_t wait_ns =
-			amounts[QUOTA_MSGS] > 1 ? payer_save(payers[l], amounts) : payer_debt_ns(payers[l]);
+		const uint64_t wait_ns = payer_debt_ns(payers[l]);
 		if (wait_ns) return (struct quota_delay) { wait_ns, quotas[l] };
 	}
 	for (enum quota_level l = 0; l < QUOTA_LEVELS; l++)
-		if (payers[l]) payer_charge(payers[l], amounts);
+		for (enum quota_unit u = 0; payers[l] && u < QUOTA_UNITS; u++) payer_take(payers[l], u, amounts[u]);
 	return (struct quota_delay) { 0 };
 }
 

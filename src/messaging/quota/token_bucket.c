@@ -51,11 +51,11 @@ static void token_share_spend(struct token_share *s, uint64_t amount)
 	s->spent = amount + (s->state == TOKEN_SHARE_ACTIVE ? s->spent : 0);
 }
 
-uint64_t token_share_wait_ns(const struct token_share *s, uint64_t left)
+uint64_t token_share_wait_ns(const struct token_share *s)
 {
 	const double hour_ns = (double)SECONDS(3600);
-	if (token_share_debt(s) <= left) return 0;
-	const double tokens = (double)(token_share_debt(s) - left) * (double)s->bucket->waiting_count;
+	if (s->state != TOKEN_SHARE_WAITING) return 0;
+	const double tokens = (double)token_share_debt(s) * (double)s->bucket->waiting_count;
 	const double ns = tokens * (double)NS_PER_S / (double)s->bucket->rate;
 	return u64_max(TOKEN_ROUND_NS, (uint64_t)(ns < 24 * hour_ns ? ns : 24 * hour_ns));
 }

@@ -259,12 +259,11 @@ def test_rest_answers_429_and_stores_nothing_of_that_request(start):
     assert admin.post("buckets", json={"name": "b"}).status < 300 and admin.post("object-stores", json={"name": "o"}).status < 300
     assert admin.patch("quotas", json={"user": "bob", "msgs_per_sec": 1}).json == {"account": "acme", "user": "bob", "msgs_per_sec": 1, "effective": {"msgs_per_sec": 1}}
 
-    assert admin.patch("quotas", json={"user": "bob", "bytes_per_sec": 1}).status == 200
-    assert bob.post("stations/orders/messages", data=bytes(980)).status == 200
+    assert bob.post("stations/orders/messages/batch", params={"format": "lines"}, data=b"x\n" * 1000).json["stored"] == 1000
     for answer in (bob.post("stations/orders/messages", data=b"x"), bob.post("/stations/orders/produce/single", data=b"x", headers={"Content-Type": "text/plain"}),
                    bob.post("subjects/news/publish", data=b"x"), bob.put("buckets/b/keys/k", data=b"x"), bob.put("object-stores/o/objects/n", data=b"x")):
         assert answer.status == 429 and 100 < int(answer.headers["Retry-After"]) <= 1000, answer
-    assert stored(ann) == 1 and metric(server, "quota_refusals_total") == 5
+    assert stored(ann) == 1000 and metric(server, "quota_refusals_total") == 5
     assert bob.get("stations/orders").status == 200 and admin.post("stations/orders/messages", data=b"x").status == 200
 
     assert admin.delete("quotas", params={"user": "bob"}).status == 200 and admin.get("quotas").json["total"] == 0

@@ -321,12 +321,6 @@ static uint64_t produce_bytes(const struct produce *p)
 	return bytes;
 }
 
-static void produce_admit(struct web_call *c)
-{
-	struct produce *p = c->state;
-	if (web_admit_batch(c, p->batch.count, produce_bytes(p), produce_admit)) produce_check_interest(p, 0);
-}
-
 void produce_start(struct produce *p, web_handler_fn *then)
 {
 	struct web_call *c = p->call;
@@ -352,7 +346,7 @@ void produce_start(struct produce *p, web_handler_fn *then)
 	p->then = then;
 	bool is_routed = produce_route(p, choice, subjects);
 	mem_free(subjects);
-	if (is_routed) produce_admit(c);
+	if (is_routed && web_admit_messages(c, p->batch.count, produce_bytes(p))) produce_check_interest(p, 0);
 }
 
 /* ---- routes ---- */

@@ -276,37 +276,22 @@ static void requests_get_their_part_beside_a_connection(void **state)
 	}
 	assert_in_range(admitted, 490, 515);
 	assert_in_range(published(b), 690, 710);
+
+	sim_run_for(b->sim, SECONDS(1));
+	assert_int_equal(quota_admit_request(&c->session, 500, 1).ns, 0);
+	assert_in_range(quota_admit_request(&c->session, 1, 1).ns, SECONDS(5), SECONDS(10));
 }
 
-static void a_batch_is_admitted_when_its_tokens_are_collected(void **state)
+static void a_payer_is_freed_when_its_debt_is_paid(void **state)
 {
 	struct bed *b = *state;
 	const struct auth_session *s = &(struct auth_session) { .account = b->auth.global };
 	quota_set(b, QUOTA_BY_OPERATOR, "", 100, 0);
-	assert_int_equal(quota_admit_request(s, 10000, 1).ns, SECONDS(99));
-	assert_int_equal(quota_admit_request(s, 1, 1).ns, 0);
-
-	sim_run_for(b->sim, SECONDS(98));
-	assert_in_range(quota_admit_request(s, 10000, 1).ns, MILLIS(900), MILLIS(1100));
-	sim_run_for(b->sim, SECONDS(300));
 	assert_int_equal(quota_admit_request(s, 10000, 1).ns, 0);
-	assert_int_equal(quota_admit_request(s, 10000, 1).ns, SECONDS(99));
-
-	sim_run_for(b->sim, SECONDS(99 + 601)); /* it does not come again */
+	sim_run_for(b->sim, SECONDS(98));
+	assert_in_range(quota_admit_request(s, 1, 1).ns, MILLIS(900), MILLIS(1100));
+	sim_run_for(b->sim, SECONDS(15));
 	assert_int_equal(account_quota(b)->payers[PAYER_OF_REQUESTS].count, 0);
-}
-
-static void small_requests_do_not_starve_a_batch(void **state)
-{
-	struct bed *b = *state;
-	const struct auth_session *s = &join_quietly(b, 0)->session;
-	unsigned seconds = 0;
-	quota_set(b, QUOTA_BY_OPERATOR, "", 100, 0);
-	for (; seconds < 60 && quota_admit_request(s, 1000, 1).ns; seconds++) {
-		assert_int_equal(quota_admit_request(s, 50, 1).ns, 0);
-		sim_run_for(b->sim, SECONDS(1));
-	}
-	assert_in_range(seconds, 18, 19);
 }
 
 static void a_large_request_holds_back_only_its_own_user(void **state)
@@ -430,8 +415,7 @@ int main(void)
 		CASE(the_reply_subject_counts),
 		CASE(a_lifted_quota_drains_its_connections),
 		CASE(requests_get_their_part_beside_a_connection),
-		CASE(a_batch_is_admitted_when_its_tokens_are_collected),
-		CASE(small_requests_do_not_starve_a_batch),
+		CASE(a_payer_is_freed_when_its_debt_is_paid),
 		CASE(a_large_request_holds_back_only_its_own_user),
 		CASE(schedules_get_the_share_of_one_connection),
 		CASE(a_subscriber_of_everything_neither_gets_free_messages_nor_makes_them_count),

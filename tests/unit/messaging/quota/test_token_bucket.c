@@ -178,7 +178,7 @@ static void a_new_rate_applies_to_those_that_wait(void **state)
 	bucket_start_empty(b, 1);
 	struct sender *s = sender_start(b, 1000, SECONDS(5));
 	sim_run_for(b->sim, MILLIS(100));
-	assert_int_equal(token_share_wait_ns(&s->share, 0), SECONDS(1000));
+	assert_int_equal(token_share_wait_ns(&s->share), SECONDS(1000));
 
 	token_bucket_set_rate(&b->bucket, 10000);
 	sim_run_for(b->sim, MILLIS(90));

@@ -22,6 +22,7 @@ tlsCA:
   secretName: ""
   dir: /etc/nats-ca-cert
   key: ca.crt
+  crlKey: "" # its entry with revocation lists, for the ports that verify certificates
 
 # ---- the server's configuration file: docs/reference/config.md lists its keys ----
 

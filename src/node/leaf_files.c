@@ -42,6 +42,7 @@ static uint64_t file_hash(struct io *io, const char *path, uint64_t seed)
 static uint64_t tls_files_hash(struct io *io, const struct conf_tls *c)
 {
 	uint64_t hash = file_hash(io, c->ca_file, file_hash(io, c->key_file, file_hash(io, c->cert_file, 0)));
+	hash = file_hash(io, c->crl_file, hash);
 	for (size_t i = 0; i < c->certs.count; i++) hash = file_hash(io, c->certs.at[i], hash);
 	return hash;
 }

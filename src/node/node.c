@@ -44,7 +44,7 @@ static void node_turn_end(struct io_turn_hook *h)
 
 /* ---- starting ---- */
 
-static void node_log_lines(struct node *n, enum diag_level level, const struct buf *lines)
+void node_log_lines(struct node *n, enum diag_level level, const struct buf *lines)
 {
 	struct slice left = buf_slice(lines);
 	while (left.n) {

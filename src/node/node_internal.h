@@ -18,7 +18,7 @@ must_check enum err settings_auth(struct auth *a, const struct conf *c, struct b
 void settings_quotas(struct quotas *all, const struct conf *c); /* replaces those of the file */
 /* As nats-server: a listed user without a password counts as plain; a token is not a password. */
 bool settings_has_plain_passwords(const struct conf *c);
-/* Reads the certificates of the block `title`, blocking: before the loop runs, or on a worker. *out is NULL without
+/* Reads the certificates of the block `title` (static), blocking: before the loop runs, or on a worker. *out is NULL without
  * TLS. On an error, *why gets the reason. */
 must_check enum err settings_tls(
 	struct io *io, const struct conf_tls *c, const char *title, struct tls_context **out, struct buf *why);
@@ -139,6 +139,7 @@ void malloc_trim_begin(struct node *n);
 void malloc_trim_turn_end(struct node *n);
 void malloc_trim_end(struct node *n);
 
+void node_log_lines(struct node *n, enum diag_level level, const struct buf *lines);
 /* "host:port", IPv6 in brackets. Appends. */
 void node_addr_print(struct buf *b, const char *host, unsigned port);
 

@@ -177,6 +177,14 @@ static void reload_make_files(struct node *n, struct node_reload *r, const struc
 	files_make_ports(n, &r->ports);
 }
 
+/* The owners of remotes do this for the connections that have a tls map of their own. */
+static void reload_recheck_peers(struct node *n, const struct node_reload *r)
+{
+	struct tls_context *const ports[] = { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls, r->websocket_tls,
+		r->mqtt_tls, r->leaf_files.tls, r->gateway_files.tls };
+	for (size_t i = 0; i < COUNT_OF(ports); i++) net_recheck_peers(&n->net, ports[i]);
+}
+
 /* Applies the configuration after auth accepted it: nothing can fail from here on. */
 static void reload_commit(struct node *n, struct node_reload *r)
 {
@@ -202,6 +210,8 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.domain = slice_of_str(n->conf.jetstream.domain);
 	n->clients.info.cluster = slice_of_str(conf_cluster_name(&n->conf));
+	node_log_lines(n, DIAG_WARN, &r->report.warnings);
+	reload_recheck_peers(n, r);
 	node_stapler_replace(n, r->stapler);
 	r->stapler = NULL;
 	oidc_reload(n->oidc); /* before the services, which check their sessions again */
@@ -212,6 +222,23 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	conf_deinit(&old);
 }
 
+/* An error in the map `mqtt` switches its port off, which conf_diff would report as a change of mqtt.listen. Returns false
+ * after failing with the true reason. */
+static bool reload_check_mqtt(struct node *n, const struct conf_mqtt *fresh)
+{
+	const struct conf_mqtt *old = &n->conf.mqtt;
+	struct buf why = { 0 };
+	if (old->listen.is_on && fresh->problem)
+		buf_printf(&why, "MQTT would not be served: %s", fresh->problem);
+	else if (old->problem && fresh->listen.is_on)
+		buf_append_str(&why, "the map mqtt is valid now, but its port opens only at the next start, and "
+				     "nothing of this file was taken");
+	const bool is_possible = why.n == 0;
+	if (!is_possible) reload_failed(n, buf_str(&why));
+	buf_deinit(&why);
+	return is_possible;
+}
+
 /* Returns true if the new configuration was applied. */
 static bool reload_apply(struct node *n, struct node_reload *r)
 {
@@ -220,7 +247,8 @@ static bool reload_apply(struct node *n, struct node_reload *r)
 		reload_failed(n, why->n ? buf_str(why) : err_text(r->error));
 		return false;
 	}
-	if (conf_diff(&n->conf, &r->conf, reload_log_refused, n) > 0) return false;
+	if (!reload_check_mqtt(n, &r->conf.mqtt) || conf_diff(&n->conf, &r->conf, reload_log_refused, n) > 0)
+		return false;
 	const char *refusal = stapler_missing(r->stapler);
 	if (!refusal) refusal = node_stapler_refusal(r->stapler, &r->conf);
 	if (refusal) {

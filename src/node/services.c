@@ -460,6 +460,7 @@ static enum err node_open_web(struct node *n)
 	if (e == ERR_ADDR_IN_USE && n->conf.web.is_optional) {
 		diag_line(&n->diag, DIAG_WARN,
 			"The console is not served, because another program uses port %u: change web.listen", l->port);
+		n->monitor.web_error = e;
 		return OK;
 	}
 	if (e != OK) return node_listen_failed(n, "web port", l, e);
@@ -547,8 +548,10 @@ static enum err node_open_mqtt(struct node *n)
 	if (e == OK) e = node_listen(n, &c->listen, node_open_mqtt_port);
 	if (e != OK && why.n == 0) buf_printf(&why, "port %u: %s", c->listen.port, err_text(e));
 	if (e != OK) diag_line(&n->diag, DIAG_WARN, "MQTT is not served: %s", buf_str(&why));
+	n->monitor.mqtt_error = e;
 	if (mqtt_address(m, &bound)) {
 		mqtt_reload(m, t);
+		n->monitor.mqtt_tls = t;
 		n->websocket.on_mqtt = node_on_websocket_mqtt;
 		node_log_listening(n, t ? "Listening for MQTT clients with TLS on" : "Listening for MQTT clients on",
 			c->listen.host, bound.port);
@@ -558,8 +561,16 @@ static enum err node_open_mqtt(struct node *n)
 	return OK;
 }
 
-static void mqtt_on_reload(struct node *n, const struct node_reloaded *r) { mqtt_reload(n->mqtt, r->mqtt_tls); }
-static void mqtt_on_close(struct node *n) { mqtt_close(n->mqtt); }
+static void mqtt_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	mqtt_reload(n->mqtt, r->mqtt_tls);
+	if (n->mqtt && r->mqtt_tls) n->monitor.mqtt_tls = r->mqtt_tls;
+}
+static void mqtt_on_close(struct node *n)
+{
+	n->monitor.mqtt_tls = NULL;
+	mqtt_close(n->mqtt);
+}
 
 /* ---- reloading and closing ---- */
 

@@ -74,6 +74,7 @@ static const struct {
 	[TLS_CERT] = { "cert_file", "a certificate and its chain in PEM" },
 	[TLS_KEY] = { "key_file", "the certificate's private key in PEM, without a password" },
 	[TLS_CA] = { "ca_file", "certificates of authorities in PEM" },
+	[TLS_CRL] = { "crl_file", "certificate revocation lists in PEM or DER" },
 	[TLS_OTHERS] = { "certs", "certificates and their keys in PEM" },
 	[TLS_CIPHERS] = { "cipher_suites", "names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256" },
 	[TLS_CURVES] = { "curve_preferences", "names such as X25519 or CurveP256" },
@@ -87,6 +88,7 @@ static const char *tls_path(const struct conf_tls *c, enum tls_part part)
 	case TLS_CERT: return c->cert_file;
 	case TLS_KEY: return c->key_file;
 	case TLS_CA: return c->ca_file;
+	case TLS_CRL: return c->crl_file;
 	default: return NULL;
 	}
 }
@@ -99,7 +101,7 @@ static enum err pem_read(struct io *io, const char *path, struct buf *pem, struc
 	return e == OK ? ERR_INVALID : e;
 }
 
-/* `pem` has the first certificate, its key, the authorities, and then each further certificate and its key. */
+/* `pem` has the first certificate, its key, the authorities, the revocation lists, and then each further certificate and its key. */
 static enum err tls_context_make(
 	const struct conf_tls *c, const struct buf *pem, struct tls_context **out, enum tls_part *part, struct buf *why)
 {
@@ -112,6 +114,7 @@ static enum err tls_context_make(
 		.cert = buf_slice(&pem[TLS_CERT]),
 		.key = buf_slice(&pem[TLS_KEY]),
 		.ca = buf_slice(&pem[TLS_CA]),
+		.crl = buf_slice(&pem[TLS_CRL]),
 		.verify = c->verify,
 		.is_client = c->is_client,
 		.is_1_3_only = strcmp(c->min_version, "1.3") == 0,
@@ -172,10 +175,12 @@ bool node_try_tls(void *io, const struct conf_tls *c, const char **key, struct b
 	enum tls_part part;
 	struct buf what = { 0 };
 	enum err e = tls_context_read(io, c, &t, &part, &what);
+	*key = tls_key(c, e == OK ? TLS_CRL : part);
 	if (e == OK)
-		tls_context_unref(t);
+		tls_context_warn_of_lists(t, why);
 	else
-		*key = tls_key(c, part), tls_error_append(why, c, part, &what);
+		tls_error_append(why, c, part, &what);
+	tls_context_unref(t);
 	buf_deinit(&what);
 	return e == OK;
 }
@@ -187,6 +192,7 @@ enum err settings_tls(
 	struct buf what = { 0 };
 	*out = NULL;
 	enum err e = c->is_on ? tls_context_read(io, c, out, &part, &what) : OK;
+	if (*out) tls_context_set_name(*out, title);
 	if (e != OK) {
 		buf_printf(why, "%s.%s: ", title, tls_key(c, part));
 		tls_error_append(why, c, part, &what);
@@ -200,7 +206,11 @@ enum err settings_monitor_tls(struct io *io, const struct conf *c, struct tls_co
 	struct conf_tls tls = c->tls;
 	tls.is_on = c->https.is_on;
 	tls.verify = tls.verify_and_map = false;
-	return settings_tls(io, &tls, "tls", out, why);
+	tls.crl_file = NULL;
+	tls.pinned_certs = (struct conf_strings) { 0 };
+	enum err e = settings_tls(io, &tls, "tls", out, why);
+	if (*out) tls_context_set_name(*out, "https");
+	return e;
 }
 
 enum err settings_resolver_tls(struct io *io, const struct conf *c, struct tls_context **out, struct buf *why)

@@ -22,7 +22,7 @@ http_port: {{ $config.monitor.port }}
 {{- end }}
 {{- if $config.nats.tls.enabled }}
 tls:
-  {{- include "thebes.changed" (list (include "thebes.configTls" (list . $config.nats.tls)) $config.nats.tls) | nindent 2 }}
+  {{- include "thebes.changed" (list (include "thebes.configTls" (list . $config.nats.tls false)) $config.nats.tls) | nindent 2 }}
 {{- end }}
 {{- if include "thebes.clustered" . }}
 cluster:
@@ -118,8 +118,10 @@ jetstream:
 {{- if kindIs "map" $config.tls }}{{ if or $config.tls.verify $config.tls.verify_and_map }}{{ if not $config.allow_non_tls }}true{{ end }}{{ end }}{{ end -}}
 {{- end }}
 
-{{- /* Gets a list: root context, the values `tls` of a port. */}}
+{{- /* Gets a list: root context, the values `tls` of a port, whether the port always verifies certificates. */}}
 {{- define "thebes.configTls" -}}
+{{- $more := (index . 1).merge | default dict -}}
+{{- $verifies := or (index . 2) $more.verify $more.verify_and_map -}}
 {{- with index . 1 -}}
 cert_file: {{ printf "%s/%s" .dir .cert | quote }}
 key_file: {{ printf "%s/%s" .dir .key | quote }}
@@ -127,6 +129,9 @@ key_file: {{ printf "%s/%s" .dir .key | quote }}
 {{- with (index . 0).Values.tlsCA }}
 {{- if .enabled }}
 ca_file: {{ printf "%s/%s" .dir .key | quote }}
+{{- if and .crlKey $verifies }}
+crl_file: {{ printf "%s/%s" .dir .crlKey | quote }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -148,6 +153,9 @@ tls:
   cert_file: {{ printf "%s/%s" .dir .cert | quote }}
   key_file: {{ printf "%s/%s" .dir .key | quote }}
   ca_file: {{ printf "%s/%s" $.Values.tlsCA.dir $.Values.tlsCA.key | quote }}
+  {{- with $.Values.tlsCA.crlKey }}
+  crl_file: {{ printf "%s/%s" $.Values.tlsCA.dir . | quote }}
+  {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

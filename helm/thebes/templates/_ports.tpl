@@ -26,7 +26,7 @@ name: {{ $root.Values.config.cluster.name | default (include "thebes.objectName"
 {{- end }}
 {{- if $values.tls.enabled }}
 tls:
-  {{- include "thebes.changed" (list (include "thebes.configTls" (list (index . 0) $values.tls)) $values.tls) | nindent 2 }}
+  {{- include "thebes.changed" (list (include "thebes.configTls" (list (index . 0) $values.tls (eq $name "gateway"))) $values.tls) | nindent 2 }}
 {{- else if eq $name "websocket" }}
 no_tls: true
 {{- end }}

@@ -292,28 +292,8 @@ cluster:
   write_timeout: true
 gateway:
   $optional: true
-  authorization:
-    $optional: true
-    timeout: true
-    token: true
-    users: true
-  tls:
-    $optional: true
-    cert_file: true
-    key_file: true
-    ca_file: true
-    min_version: true
-    timeout: true
-    certs: true
-    certificates: true
-    cipher_suites: true
-    curve_preferences: true
-    pinned_certs: true
-    allow_insecure_cipher_suites: true
-    verify: true
-    verify_cert_and_check_known_urls: true
-    insecure: true
-    ocsp_peer: true
+  authorization: true
+  tls: true
   gateways: true
   reject_unknown: true
   reject_unknown_cluster: true

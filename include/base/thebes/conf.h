@@ -126,6 +126,7 @@ struct conf_tls {
 	bool is_by_proxy;
 	bool is_client;                             /* this server dials; certificate and key may be NULL */
 	const char *cert_file, *key_file, *ca_file; /* PEM; ca_file may be NULL */
+	const char *crl_file;                       /* PEM or DER; may be NULL */
 	struct conf_strings
 		certs; /* of `certs`: each certificate, then its key; the first two are also cert_file and key_file */
 	struct conf_strings cipher_suites, curve_preferences, pinned_certs;
@@ -517,7 +518,8 @@ struct conf_source {
 	enum err (*read_file)(void *arg, const char *path, struct buf *out);
 	const char *(*env)(void *arg, const char *name); /* NULL: not set; borrowed until the next call */
 	/* Returns false if the files of `tls` cannot be used. Then *key is the key of the file ("cert_file", …;
-	 * static), and `why` gets the rest of a line: expected and found. Called once for each kind of connection
+	 * static), and `why` gets the rest of a line: expected and found. With true, it may get lines with warnings
+	 * about *key. Called once for each kind of connection
 	 * with TLS, if everything else is valid. */
 	bool (*try_tls)(void *arg, const struct conf_tls *tls, const char **key, struct buf *why);
 	void *arg;
@@ -527,7 +529,7 @@ struct conf_source {
 struct conf_report {
 	struct buf errors, warnings; /* owned */
 	size_t error_count, warning_count;
-	bool fails_test; /* one of the warnings also makes -t of nats-server fail */
+	bool fails_test; /* one of the warnings makes -t fail, as it does that of nats-server */
 	bool is_syntax;  /* the files were read, but have syntax errors */
 };
 void conf_report_deinit(struct conf_report *r);

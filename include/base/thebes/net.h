@@ -79,6 +79,14 @@ struct net {
 	struct net_proxies proxies;
 	struct list idle_channels; /* private to http_fetch */
 	struct list staples;       /* private to ocsp.h */
+	struct {
+		struct io_timer timer;
+		uint64_t left_count; /* conns at the front of `conns` that may wait for their check */
+	} recheck;                   /* see conn_recheck_peer */
+	struct {
+		struct io_timer timer; /* ends the period */
+		uint64_t counts[2];    /* of peers without and with a certificate */
+	} refusals;                    /* see conn_count_refusal */
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
@@ -108,13 +116,14 @@ void net_abort_lingering(struct net *n);
 /* ---- conn ---- */
 
 enum conn_end {
-	CONN_END_EOF,      /* the peer closed its side */
-	CONN_END_READ,     /* the stream broke while reading (reset) */
-	CONN_END_WRITE,    /* the stream broke while writing */
-	CONN_END_DEADLINE, /* a write was pending for longer than write_deadline_ns */
-	CONN_END_TLS,      /* the handshake failed, or the input was not TLS: see conn_tls_error */
-	CONN_END_MEMORY,   /* it held a large unfinished operation while memory was short */
-	CONN_END_SLOW,     /* it had the most pending output of all conns while memory was short */
+	CONN_END_EOF,       /* the peer closed its side */
+	CONN_END_READ,      /* the stream broke while reading (reset) */
+	CONN_END_WRITE,     /* the stream broke while writing */
+	CONN_END_DEADLINE,  /* a write was pending for longer than write_deadline_ns */
+	CONN_END_TLS,       /* the handshake failed, or the input was not TLS: see conn_tls_error */
+	CONN_END_UNTRUSTED, /* see conn_recheck_peer; it is logged already, and pending output is still written */
+	CONN_END_MEMORY,    /* it held a large unfinished operation while memory was short */
+	CONN_END_SLOW,      /* it had the most pending output of all conns while memory was short */
 };
 struct conn_ops {
 	/* Gets all unconsumed bytes, at least one of them new. Returns how many it consumed. The rest is delivered
@@ -251,6 +260,7 @@ struct tls_options {
 	/* PEM, borrowed for the call: the server's chain, its key, and the authorities for client certificates (may
 	 * be empty). */
 	struct slice cert, key, ca;
+	struct slice crl; /* revocation lists in PEM or DER, borrowed for the call; may be empty */
 	bool verify;      /* require a certificate of the peer, signed by `ca` or, if empty, by the system */
 	bool is_1_3_only; /* else TLS 1.2 and later */
 	bool is_client;   /* `cert` and `key` may be empty */
@@ -262,7 +272,7 @@ struct tls_options {
 	struct tls_names pins; /* the peer's public key must have one of these SHA-256 digests, in hex */
 	enum tls_stapling stapling;
 };
-enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS, TLS_STAPLING };
+enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_CRL, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS, TLS_STAPLING };
 /* The certificates of a server or client; shared by its conns. May be created on any thread; its references belong to the
  * loop. On an error, `part` names the wrong part and `why` has OpenSSL's message. ERR_INVALID, ERR_NO_MEMORY. */
 must_check enum err tls_context_new(
@@ -271,6 +281,12 @@ struct tls_context *tls_context_ref(struct tls_context *t);
 void tls_context_unref(struct tls_context *t); /* NULL allowed */
 /* Returns when the first certificate of its own chain expires, in seconds since 1970; INT64_MAX without one. */
 int64_t tls_context_expiry_s(const struct tls_context *t);
+/* The same for the first update that one of its revocation lists announces. */
+int64_t tls_context_next_update_s(const struct tls_context *t);
+/* Appends a line for each revocation list that is outdated, or not from a configured authority. */
+void tls_context_warn_of_lists(const struct tls_context *t, struct buf *lines);
+/* Names the settings that the context is made of, such as "mqtt.tls". `name` is static. */
+void tls_context_set_name(struct tls_context *t, const char *name);
 /* Starts TLS as the server. Pending output is still written in plain text. Input that the current on_data leaves
  * unconsumed is the start of the handshake. on_secure or on_end follows. Output written before on_secure waits for
  * it. */
@@ -280,8 +296,20 @@ void conn_secure(struct conn *c, struct tls_context *t);
 void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count);
 bool conn_is_secure(const struct conn *c);        /* true once the handshake is complete */
 const char *conn_tls_error(const struct conn *c); /* reason of a failed handshake; borrowed */
-/* Returns false if the context has pins, and the conn has TLS with a peer whose key is not among them. */
-bool conn_matches_pins(const struct conn *c, const struct tls_context *t);
+/* Returns the level for the line about a failed handshake: DIAG_ERROR, or DIAG_DEBUG while there are too many. */
+enum diag_level conn_count_refusal(struct conn *c);
+/* Logs conn_tls_error at that level, for an owner without a prefix of its own for log lines. */
+void conn_log_refusal(struct conn *c, const char *what);
+/* Appends "; subject …, serial number …" if the peer has presented a certificate. */
+void conn_describe_peer(const struct conn *c, struct buf *to);
+/* Returns true if a handshake with `t` would accept the peer now: by authorities, dates, revocations and pins. The conn may
+ * have another context, or no TLS. NULL accepts everybody. Else appends the reason and the subject to `why`, if not NULL. */
+bool conn_peer_is_trusted_by(const struct conn *c, const struct tls_context *t, struct buf *why);
+/* After a reload: checks the peer against the context that replaces that of the conn, in one of the next turns, and ends the
+ * conn if it fails. A peer without a certificate fails only by pins. Does nothing without TLS, or for NULL. */
+void conn_recheck_peer(struct conn *c, struct tls_context *fresh);
+/* The same for all conns whose context has the name of `fresh`. */
+void net_recheck_peers(struct net *n, struct tls_context *fresh);
 /* Returns the names in the peer's verified certificate, each followed by a NUL: e-mail addresses, DNS names, URIs, and
  * last the subject (RFC 4514). Empty without such a certificate. Borrowed until on_closed. */
 struct slice conn_peer_names(const struct conn *c);

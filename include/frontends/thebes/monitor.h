@@ -61,6 +61,8 @@ struct monitor {
 	struct http http;       /* the monitoring port */
 	const struct http *web; /* the port of the console; NULL: there is none */
 	uint64_t web_event_stream_count;
+	const struct tls_context *mqtt_tls; /* may be NULL */
+	enum err mqtt_error, web_error;     /* why the start could not open the port */
 	/* private */
 	struct history_sampler *sampler;       /* owned; NULL: no history is recorded */
 	struct recorder *recorder;             /* owned: of the timeline; may be NULL */
@@ -113,8 +115,10 @@ typedef void metric_fn(void *arg, const struct metric_sample *s);
 void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *each, void *arg);
 /* Returns the members of the cluster; 1 on a single node. */
 uint64_t monitor_member_count(const struct monitor *m, bool only_online);
-/* Calls `each` for the listeners with TLS: "client", "cluster", "monitoring", "web", "leaf". expiry_s: see tls_context_expiry_s. */
-typedef void certificate_fn(void *arg, const char *listener, int64_t expiry_s);
+typedef void certificate_fn(void *arg, const char *listener, int64_t time_s);
+/* Calls `each` for the listeners with TLS, such as "client" or "mqtt", with their tls_context_expiry_s. */
 void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg);
+/* The same for those with revocation lists, and for "leaf_remotes" and "gateway_remotes", with tls_context_next_update_s. */
+void monitor_each_revocation_list(const struct monitor *m, certificate_fn *each, void *arg);
 
 #endif

@@ -102,7 +102,7 @@ void cluster_init(struct cluster *c, const struct cluster_host *host, struct tls
 void cluster_start(struct cluster *c, const char *client_host, uint16_t client_port);
 /* Announces the subscriptions of an account that was made while the server runs. */
 void cluster_watch_account(struct cluster *c, const struct account *account);
-/* Applies changed routes, accounts and certificates. Open routes stay, also with an old certificate. */
+/* Applies changed routes, accounts and certificates. Closes the routes whose login no longer counts. */
 void cluster_reload(struct cluster *c, struct tls_context *tls, const char *client_host, uint16_t client_port);
 /* Tells other nodes to announce this one to clients no longer. */
 void cluster_lame_duck(struct cluster *c);

@@ -92,7 +92,8 @@ void gateway_each_account(const struct gateway *g, gateway_account_fn *each, voi
 /* Another cluster, listed or discovered. */
 struct gateway_remote_facts {
 	struct slice name;
-	struct slice urls; /* each "host:port" is followed by a NUL */
+	struct slice urls;             /* each "host:port" is followed by a NUL */
+	const struct tls_context *tls; /* of its own tls map; may be NULL */
 	bool is_configured, is_connected;
 	struct gateway_facts outbound; /* if it is connected */
 	size_t inbound_count;          /* its nodes that have dialed this one */

@@ -107,6 +107,7 @@ bool leaf_next_sub(const struct leaf *l, size_t *at, struct slice *subject);
 
 struct leaf_remote_facts {
 	const struct conf_leaf_remote *conf;
+	const struct tls_context *tls; /* may be NULL */
 	bool is_connected;
 	uint64_t down_ns;   /* since it was last connected, or configured */
 	struct slice error; /* why the last attempt failed; borrowed until the next one */

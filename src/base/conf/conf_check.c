@@ -443,16 +443,26 @@ static void check_tls(struct conf_read *r)
 	conf_check_tls(r, SECTION_TLS, &c->tls, at);
 }
 
+bool conf_try_tls(
+	struct conf_read *r, enum conf_section section, const struct conf_tls *tls, const struct conf_place *at)
+{
+	const char *key = "crl_file", *title = conf_section_of(section)->title;
+	struct buf why = { 0 };
+	const bool is_usable = !r->source->try_tls || r->source->try_tls(r->source->arg, tls, &key, &why);
+	const struct conf_place place = at ? *at : place_of(r, section, key);
+	if (!is_usable) conf_error(r->report, place, "%s.%s: %s", title, key, buf_str(&why));
+	for (const char *line = buf_str(&why), *end; is_usable && (end = strchr(line, '\n')) != NULL; line = end + 1)
+		conf_warn(r->report, place, "%s.%s: %.*s", title, key, (int)(end - line), line);
+	if (is_usable && tls->crl_file && !tls->verify && !tls->is_client)
+		conf_warn(r->report, place, "%s.crl_file: has no effect without verify", title);
+	buf_deinit(&why);
+	return is_usable;
+}
+
 /* Checks the TLS files, also with -t as nats-server does: a valid configuration must not fail at start. */
 static void check_tls_files(struct conf_read *r, enum conf_section section, const struct conf_tls *tls)
 {
-	const char *key = NULL;
-	struct buf why = { 0 };
-	if (!tls->is_on || r->report->error_count || !r->source->try_tls) return;
-	if (!r->source->try_tls(r->source->arg, tls, &key, &why))
-		conf_error(r->report, place_of(r, section, key), "%s.%s: %s", conf_section_of(section)->title, key,
-			buf_str(&why));
-	buf_deinit(&why);
+	if (tls->is_on && r->report->error_count == 0) (void)conf_try_tls(r, section, tls, NULL);
 }
 
 void conf_check(struct conf_read *r)

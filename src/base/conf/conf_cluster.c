@@ -136,6 +136,10 @@ static void check_cluster_tls(struct conf_read *r)
 	if (!at.file) return;
 	tls->is_on = tls->verify = true;
 	conf_check_tls(r, SECTION_CLUSTER_TLS, tls, at);
+	if (tls->verify_and_map && !r->conf->cluster.user)
+		conf_warn(r->report, at,
+			"cluster.tls.verify_and_map: no node can join: put the name that the certificates of the nodes "
+			"have into cluster.authorization.user, or remove the key");
 }
 
 static void check_cluster_authorization(struct conf_read *r)

@@ -117,19 +117,15 @@ static const char *gateway_remote_lack(
 static void gateway_check_remotes(struct conf_read *r)
 {
 	struct conf_gateway *g = &r->conf->gateway;
-	const struct conf_source *source = r->source;
 	size_t count = 0;
 	for (size_t i = 0; i < g->remote_count; i++) {
 		const struct conf_gateway_remote remote = g->remotes[i];
-		const char *lack = gateway_remote_lack(g, &remote, count), *key = "";
-		struct buf why = { 0 };
-		if (lack)
-			conf_error(r->report, remote.place, "gateway.gateways[]: expected %s", lack);
-		else if (remote.tls.is_on && source->try_tls && !source->try_tls(source->arg, &remote.tls, &key, &why))
-			conf_error(r->report, remote.place, "gateway.gateways[].tls.%s: %s", key, buf_str(&why));
-		else if (strcmp(remote.name, g->name) != 0)
-			g->remotes[count++] = remote;
-		buf_deinit(&why);
+		const char *lack = gateway_remote_lack(g, &remote, count);
+		if (lack) conf_error(r->report, remote.place, "gateway.gateways[]: expected %s", lack);
+		if (lack ||
+			(remote.tls.is_on && !conf_try_tls(r, SECTION_GATEWAY_REMOTE_TLS, &remote.tls, &remote.place)))
+			continue;
+		if (strcmp(remote.name, g->name) != 0) g->remotes[count++] = remote;
 	}
 	g->remote_count = count;
 }

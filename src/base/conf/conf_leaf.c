@@ -261,17 +261,6 @@ static void remote_check(struct conf_read *r, struct conf_leaf_remote *remote)
 	leaf_check_account(r, remote->account, remote->place, "remotes[].account");
 }
 
-/* Reads the files that a remote names, so that a test of the configuration finds their errors. */
-static void remote_check_files(struct conf_read *r, const struct conf_leaf_remote *remote)
-{
-	const struct conf_source *source = r->source;
-	const char *key = "";
-	struct buf why = { 0 };
-	if (remote->has_tls && source->try_tls && !source->try_tls(source->arg, &remote->tls, &key, &why))
-		conf_error(r->report, remote->place, "leafnodes.remotes[].tls.%s: %s", key, buf_str(&why));
-	buf_deinit(&why);
-}
-
 void conf_check_leaf(struct conf_read *r)
 {
 	struct conf_leaf *leaf = &r->conf->leaf;
@@ -283,7 +272,8 @@ void conf_check_leaf(struct conf_read *r)
 			"leafnodes.min_version: expected a version such as \"2.10.0\", found \"%.40s\"", version);
 	for (size_t i = 0; i < leaf->remote_count; i++) remote_check(r, &leaf->remotes[i]);
 	for (size_t i = 0; i < leaf->remote_count && r->report->error_count == 0; i++)
-		remote_check_files(r, &leaf->remotes[i]);
+		if (leaf->remotes[i].has_tls)
+			(void)conf_try_tls(r, SECTION_LEAF_REMOTE_TLS, &leaf->remotes[i].tls, &leaf->remotes[i].place);
 }
 
 /* ---- comparisons ---- */

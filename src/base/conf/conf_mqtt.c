@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* conf_mqtt — readers and checks of the map `mqtt`. Earlier versions ignored that map, so its errors become a warning, and
- * keep the port closed. */
+ * keep the port closed. They make -t fail, and a reload of a server that serves the port. */
 #include "conf_table.h"
 
 static void mqtt_note_problem(struct conf_read *r, struct conf_report *found)
@@ -48,6 +48,22 @@ static bool mqtt_user_is_listed(const struct conf *c, const char *name)
 	return false;
 }
 
+/* Returns true if a port that opens before this one has its address. */
+static bool mqtt_address_is_taken(const struct conf *c)
+{
+	const struct conf_listen *own = &c->mqtt.listen;
+	const struct conf_listen *others[] = { &c->client, &c->http, &c->https, &c->websocket.listen, &c->web.listen,
+		&c->memphis.http };
+	for (size_t i = 0; own->port && i < COUNT_OF(others); i++) {
+		const struct conf_listen *other = others[i];
+		if ((!other->is_on && other != &c->client) || other->port != own->port || !other->host) continue;
+		if (strcmp(other->host, own->host) == 0 || strcmp(other->host, "0.0.0.0") == 0 ||
+			strcmp(own->host, "0.0.0.0") == 0)
+			return true;
+	}
+	return false;
+}
+
 static const char *mqtt_conflict(const struct conf *c)
 {
 	const struct conf_mqtt *m = &c->mqtt;
@@ -60,6 +76,7 @@ static const char *mqtt_conflict(const struct conf *c)
 		return "mqtt.authorization cannot have a user or a token beside a list of users or an operator";
 	if (m->no_auth_user && !mqtt_user_is_listed(c, m->no_auth_user))
 		return "mqtt.no_auth_user is not in a list of users";
+	if (mqtt_address_is_taken(c)) return "its address is already in use by another port of this server";
 	return NULL;
 }
 
@@ -68,18 +85,14 @@ static void mqtt_check_tls(struct conf_read *r)
 	struct conf_tls *tls = &r->conf->mqtt.tls;
 	const struct conf_place at = conf_place_of(r, SECTION_MQTT, "tls");
 	struct conf_report found = { 0 }, *report = r->report;
-	struct buf why = { 0 };
-	const char *key = NULL;
 	tls->is_on = at.file != NULL;
 	tls->verify |= tls->verify_and_map;
 	if (!tls->is_on) return;
 	r->report = &found;
 	conf_check_tls(r, SECTION_MQTT_TLS, tls, at);
-	if (found.error_count == 0 && r->source->try_tls && !r->source->try_tls(r->source->arg, tls, &key, &why))
-		conf_error(&found, at, "mqtt.tls.%s: %s", key, buf_str(&why));
+	if (found.error_count == 0) (void)conf_try_tls(r, SECTION_MQTT_TLS, tls, &at);
 	r->report = report;
 	mqtt_note_problem(r, &found);
-	buf_deinit(&why);
 }
 
 void conf_check_mqtt(struct conf_read *r)
@@ -90,5 +103,6 @@ void conf_check_mqtt(struct conf_read *r)
 	if (m->listen.is_on && !m->problem) mqtt_check_tls(r);
 	if (!m->problem) return;
 	conf_warn(r->report, conf_place_of(r, SECTION_TOP, "mqtt"), "MQTT is not served: %s", m->problem);
+	r->report->fails_test = true;
 	m->listen.is_on = m->tls.is_on = false;
 }

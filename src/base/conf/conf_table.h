@@ -215,6 +215,9 @@ bool conf_resolvers_differ(const struct conf *a, const struct conf *b);
 bool conf_preloads_differ(const struct conf *a, const struct conf *b);
 /* Checks the keys of a tls map that is on; `at` is the place for missing ones. */
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at);
+/* Reads the files of a tls map that is on. Reports at `at`; NULL: at the key. Returns false after an error. */
+bool conf_try_tls(
+	struct conf_read *r, enum conf_section section, const struct conf_tls *tls, const struct conf_place *at);
 /* Applies the flags of a command line, which override the file. */
 void conf_flags_apply(struct conf_read *r, const struct conf_command *cmd);
 

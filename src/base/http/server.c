@@ -321,7 +321,7 @@ void http_conn_free(struct http_conn *hc)
 
 static void http_on_end(struct conn *c, enum conn_end why)
 {
-	(void)why;
+	if (why == CONN_END_TLS) conn_log_refusal(c, "TLS handshake error");
 	http_exchange_cancel(CONTAINER_OF(c, struct http_conn, conn));
 }
 

@@ -198,7 +198,7 @@ static void conn_on_close(void *owner)
 void conn_end(struct conn *c, enum conn_end why)
 {
 	if (c->state == CONN_OPEN) c->ops->on_end(c, why);
-	if (why == CONN_END_EOF)
+	if (why == CONN_END_EOF || why == CONN_END_UNTRUSTED)
 		conn_close_flushed(c);
 	else
 		conn_close(c);

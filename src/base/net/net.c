@@ -4,6 +4,7 @@
  * reads. */
 #include "chunk.h"
 #include "conn.h"
+#include "tls.h"
 #include "websocket.h"
 
 static void net_timer_fired(struct io_timer *t);
@@ -25,6 +26,8 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 	list_init(&n->idle_channels);
 	list_init(&n->staples);
 	n->linger_timer.fire = net_linger_timer_fired;
+	n->recheck.timer.fire = tls_recheck_timer_fired;
+	n->refusals.timer.fire = tls_refusals_timer_fired;
 	n->scratch = mem_alloc(NET_SCRATCH_HEAD + NET_SCRATCH_BYTES);
 }
 
@@ -36,6 +39,8 @@ void net_deinit(struct net *n)
 	io_timer_stop(n->io, &n->memory_timer);
 	io_timer_stop(n->io, &n->trim);
 	io_timer_stop(n->io, &n->linger_timer);
+	io_timer_stop(n->io, &n->recheck.timer);
+	io_timer_stop(n->io, &n->refusals.timer);
 	chunk_drop_spares(n);
 	mem_free(n->scratch);
 	mem_free(n->scratch_tls);

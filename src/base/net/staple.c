@@ -2,7 +2,7 @@
 /* The OCSP responses of a net, and their way into handshakes. A handshake may run on an I/O thread, so each conn takes
  * references to the current responses when it begins, and responses never change. */
 #include "thebes/ocsp.h"
-#include "tls_context.h"
+#include "tls_session.h"
 
 struct ocsp_staple {
 	struct list link;  /* in net.staples, newest first */
@@ -66,7 +66,7 @@ struct slice ocsp_staple_find(const struct net *n, const struct tls_context *t, 
 
 /* ---- those of a conn ---- */
 
-struct staple_set *staple_set_new(struct net *n, const struct tls_context *t, SSL *ssl)
+struct staple_set *staple_set_new(struct net *n, const struct tls_context *t)
 {
 	if (t->stapled_count == 0) return NULL;
 	struct staple_set *set = mem_zalloc(sizeof *set + t->stapled_count * sizeof(struct ocsp_staple *));
@@ -75,7 +75,6 @@ struct staple_set *staple_set_new(struct net *n, const struct tls_context *t, SS
 		set->at[i] = staple_find(n, t->stapled[i].certificate);
 		if (set->at[i]) set->at[i]->refs++;
 	}
-	SSL_set_app_data(ssl, set);
 	return set;
 }
 
@@ -102,7 +101,8 @@ bool staple_set_covers(const struct staple_set *set, const SSL *ssl)
 
 int staple_on_status_request(SSL *ssl, void *arg)
 {
-	struct ocsp_staple *const *place = staple_set_find(SSL_get_app_data(ssl), ssl);
+	const struct tls *t = SSL_get_app_data(ssl);
+	struct ocsp_staple *const *place = staple_set_find(t->staples, ssl);
 	(void)arg;
 	if (!place) return SSL_TLSEXT_ERR_NOACK;
 	uint8_t *copy = *place ? OPENSSL_memdup((*place)->response, (*place)->bytes) : NULL;

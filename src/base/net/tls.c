@@ -16,30 +16,7 @@
 #include "thebes/ocsp.h"
 #include "thebes/tls_verify.h"
 #include "tls.h"
-#include "thebes/tls_peer.h"
-#include "tls_context.h"
-
-/* Results of the handshake: constant after it, and read by the loop once is_done is set. */
-struct tls_peer {
-	X509 *certificate;               /* shared (ref); may be NULL */
-	STACK_OF(X509) * verified_chain; /* owned; NULL without a verified certificate */
-	struct buf names;                /* see conn_peer_names */
-	const char *version, *cipher;    /* static */
-};
-
-struct tls {
-	struct tls_context *context; /* shared (ref) */
-	struct staple_set *staples;  /* owned; may be NULL */
-	/* the session */
-	SSL *ssl; /* owned, with both BIOs */
-	BIO *from_peer, *to_peer;
-	bool is_established, has_failed;
-	char error[160]; /* constant after the first failure */
-	struct tls_peer peer;
-	/* always the loop's */
-	size_t charged_bytes; /* to the conn */
-	bool is_lent, is_done, has_shut_down;
-};
+#include "tls_session.h"
 
 /* ---- TLS of a conn ---- */
 
@@ -112,6 +89,7 @@ static struct tls *tls_new(struct tls_context *context)
 	BIO_set_mem_eof_return(t->from_peer, -1);
 	SSL_set_bio(t->ssl, t->from_peer, t->to_peer);
 	SSL_set_accept_state(t->ssl);
+	SSL_set_app_data(t->ssl, t);
 	return t;
 }
 
@@ -123,7 +101,7 @@ void conn_secure(struct conn *c, struct tls_context *t)
 	conn_flush(c);
 	ASSERT(!c->out_head || c->broken || c->is_offloaded);
 	c->tls = tls_new(t);
-	c->tls->staples = staple_set_new(c->net, t, c->tls->ssl);
+	c->tls->staples = staple_set_new(c->net, t);
 	tls_charge(c);
 }
 
@@ -132,6 +110,7 @@ void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *co
 	ASSERT(c->delivering_input || c->in_count == 0);
 	conn_secure(c, t);
 	SSL_set_connect_state(c->tls->ssl);
+	c->tls->is_client = true;
 	/* A server with several names chooses its certificate by this one (RFC 6066 §3). OpenSSL copies it. */
 	if (count && !net_host_is_numeric(names[0]))
 		(void)SSL_ctrl(c->tls->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name,
@@ -146,8 +125,12 @@ void tls_free(struct tls *t)
 	SSL_free(t->ssl);
 	staple_set_free(t->staples);
 	X509_free(t->peer.certificate);
-	sk_X509_pop_free(t->peer.verified_chain, X509_free);
+	chain_replace(&t->peer.sent_chain, NULL);
+	chain_replace(&t->peer.verified_chain, NULL);
 	buf_deinit(&t->peer.names);
+	buf_deinit(&t->error);
+	buf_deinit(&t->refusal);
+	tls_context_unref(t->successor);
 	tls_context_unref(t->context);
 	mem_free(t);
 }
@@ -156,30 +139,13 @@ size_t tls_charged_bytes(const struct tls *t) { return t->charged_bytes; }
 
 bool tls_is_lent(const struct tls *t) { return t->is_lent; }
 
-const char *conn_tls_error(const struct conn *c) { return c->tls ? c->tls->error : ""; }
+const char *conn_tls_error(const struct conn *c)
+{
+	if (!c->tls) return "";
+	return buf_str(c->tls->refusal.n ? &c->tls->refusal : &c->tls->error);
+}
+
 bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
-
-bool conn_matches_pins(const struct conn *c, const struct tls_context *t)
-{
-	return !t || !conn_is_secure(c) || tls_context_has_pin(t, c->tls->peer.certificate);
-}
-
-const char *conn_peer_refusal(const struct conn *c, const struct tls_context *t)
-{
-	if (!t || (SSL_CTX_get_verify_mode(t->ctx) == SSL_VERIFY_NONE && t->pins.n == 0)) return NULL;
-	const struct tls_peer *peer = conn_is_secure(c) ? &c->tls->peer : NULL;
-	if (!peer || !peer->certificate) return "the client has presented no certificate";
-	if (!tls_context_has_pin(t, peer->certificate)) return "the key of the certificate is not in pinned_certs";
-	X509_STORE_CTX *check = X509_STORE_CTX_new();
-	ASSERT(check);
-	bool is_good = X509_STORE_CTX_init(
-			       check, SSL_CTX_get_cert_store(t->ctx), peer->certificate, peer->verified_chain) == 1 &&
-		       X509_STORE_CTX_set_default(check, "ssl_client") == 1 && X509_verify_cert(check) == 1;
-	const char *why = is_good ? NULL : X509_verify_cert_error_string(X509_STORE_CTX_get_error(check));
-	X509_STORE_CTX_free(check);
-	ERR_clear_error();
-	return why;
-}
 
 bool ocsp_peer_is_good(const struct conn *c, struct slice response)
 {
@@ -256,10 +222,15 @@ static void session_record_peer(struct tls *t)
 	struct tls_peer *peer = &t->peer;
 	peer->version = SSL_version(t->ssl) == TLS1_3_VERSION ? "1.3" : "1.2";
 	peer->cipher = SSL_CIPHER_standard_name(SSL_get_current_cipher(t->ssl));
+	X509_free(peer->certificate);
 	peer->certificate = SSL_get1_peer_certificate(t->ssl);
-	if (!peer->certificate || SSL_get_verify_result(t->ssl) != X509_V_OK) return;
-	STACK_OF(X509) *chain = SSL_get0_verified_chain(t->ssl); /* NULL in a resumed session */
-	if (chain) peer->verified_chain = X509_chain_up_ref(chain);
+	if (!SSL_session_reused(t->ssl)) { /* else the chains come from the ticket */
+		STACK_OF(X509) *sent = SSL_get_peer_cert_chain(t->ssl), *verified = SSL_get0_verified_chain(t->ssl);
+		const bool is_verified = verified && SSL_get_verify_result(t->ssl) == X509_V_OK;
+		chain_replace(&peer->sent_chain, sent ? X509_chain_up_ref(sent) : NULL);
+		chain_replace(&peer->verified_chain, is_verified ? X509_chain_up_ref(verified) : NULL);
+	}
+	if (!peer->certificate || !peer->verified_chain) return;
 	names_append_alternatives(&peer->names, peer->certificate);
 	names_append_subject(&peer->names, peer->certificate);
 }
@@ -282,10 +253,12 @@ static void session_trim(void *session)
 	bio_trim(t->to_peer);
 }
 
-/* Keeps the first reason. Returns ERR_PARSE. */
+/* Keeps the first reason, which the verification of the peer may have given already. Returns ERR_PARSE. */
 static enum err session_fail(struct tls *t, const char *reason)
 {
-	if (!t->has_failed) (void)snprintf(t->error, sizeof t->error, "%s", reason);
+	if (t->has_failed) return ERR_PARSE;
+	if (t->error.n == 0) buf_append_str(&t->error, reason);
+	if (!t->is_established) certificate_describe(&t->error, t->peer.certificate);
 	t->has_failed = true;
 	return ERR_PARSE;
 }
@@ -317,11 +290,10 @@ static enum err session_handshake(void *session)
 	ERR_clear_error();
 	int r = SSL_do_handshake(t->ssl);
 	if (r != 1) return session_error(t, r);
-	if (!tls_context_has_pin(t->context, SSL_get0_peer_certificate(t->ssl)))
-		return session_fail(t, "the key of the certificate is not in pinned_certs");
+	session_record_peer(t);
+	if (!tls_context_has_pin(t->context, t->peer.certificate)) return session_fail(t, TLS_NOT_PINNED);
 	if (!staple_set_covers(t->staples, t->ssl))
 		return session_fail(t, "the own certificate has no current OCSP status");
-	session_record_peer(t);
 	t->is_established = true;
 	return OK;
 }
@@ -375,6 +347,10 @@ static void tls_on_handshake(void *owner)
 	struct conn *c = owner;
 	if (c->state != CONN_OPEN) return;
 	c->tls->is_done = true;
+	if (!recheck_passes(c->tls)) {
+		conn_end(c, CONN_END_TLS);
+		return;
+	}
 	tls_charge(c);
 	conn_mark_dirty(c);
 	if (c->ops->on_secure) c->ops->on_secure(c);

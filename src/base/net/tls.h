@@ -33,5 +33,8 @@ bool tls_has_output(const struct conn *c);
 struct chunk *tls_encrypt(struct conn *c);
 /* Sends close_notify, once, when no output is pending. Returns true if there is output to write. */
 bool tls_shutdown(struct conn *c);
+/* The timers of net.recheck and net.refusals. */
+void tls_recheck_timer_fired(struct io_timer *timer);
+void tls_refusals_timer_fired(struct io_timer *timer);
 
 #endif

@@ -8,6 +8,7 @@
 #include "thebes/base/text.h"
 #include "thebes/tls_client.h"
 #include "thebes/tls_system.h"
+#include "tls_session.h"
 
 /* ---- PEM ---- */
 
@@ -20,8 +21,7 @@ static void append_openssl_error(struct buf *why)
 	ERR_clear_error();
 }
 
-/* Prevents OpenSSL from asking the terminal for the password of an encrypted key. */
-static int no_password(char *to, int size, int for_writing, void *arg)
+int pem_no_password(char *to, int size, int for_writing, void *arg)
 {
 	(void)to;
 	(void)size;
@@ -32,9 +32,7 @@ static int no_password(char *to, int size, int for_writing, void *arg)
 
 static BIO *bio_of(struct slice pem) { return BIO_new_mem_buf(pem.p, (int)size_min(pem.n, INT32_MAX)); }
 
-/* Returns true if reading stopped at the end of the PEM data, which OpenSSL reports as an error too, and not at an
- * invalid certificate. */
-static bool pem_is_over(void)
+bool pem_is_over(void)
 {
 	unsigned long e = ERR_peek_last_error();
 	if (ERR_GET_LIB(e) != ERR_LIB_PEM || ERR_GET_REASON(e) != PEM_R_NO_START_LINE) return false;
@@ -45,10 +43,10 @@ static bool pem_is_over(void)
 static bool context_use_chain(SSL_CTX *ctx, struct slice pem)
 {
 	BIO *in = bio_of(pem);
-	X509 *cert = PEM_read_bio_X509_AUX(in, NULL, no_password, NULL);
+	X509 *cert = PEM_read_bio_X509_AUX(in, NULL, pem_no_password, NULL);
 	bool ok = cert && SSL_CTX_use_certificate(ctx, cert) == 1;
 	X509_free(cert);
-	while (ok && (cert = PEM_read_bio_X509(in, NULL, no_password, NULL)) != NULL) {
+	while (ok && (cert = PEM_read_bio_X509(in, NULL, pem_no_password, NULL)) != NULL) {
 		ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
 		if (!ok) X509_free(cert);
 	}
@@ -59,7 +57,7 @@ static bool context_use_chain(SSL_CTX *ctx, struct slice pem)
 static bool context_use_key(SSL_CTX *ctx, struct slice pem)
 {
 	BIO *in = bio_of(pem);
-	EVP_PKEY *key = PEM_read_bio_PrivateKey(in, NULL, no_password, NULL);
+	EVP_PKEY *key = PEM_read_bio_PrivateKey(in, NULL, pem_no_password, NULL);
 	bool ok = key && SSL_CTX_use_PrivateKey(ctx, key) == 1 && SSL_CTX_check_private_key(ctx) == 1;
 	EVP_PKEY_free(key);
 	BIO_free(in);
@@ -67,20 +65,21 @@ static bool context_use_key(SSL_CTX *ctx, struct slice pem)
 }
 
 /* Adds the authorities for client certificates. */
-static bool context_use_authorities(SSL_CTX *ctx, struct slice pem)
+static bool context_use_authorities(struct tls_context *t, struct slice pem)
 {
+	SSL_CTX *ctx = t->ctx;
 	BIO *in = bio_of(pem);
 	X509_STORE *store = SSL_CTX_get_cert_store(ctx);
 	X509 *cert;
-	size_t count = 0;
-	bool ok = true;
-	while (ok && (cert = PEM_read_bio_X509(in, NULL, no_password, NULL)) != NULL) {
-		ok = X509_STORE_add_cert(store, cert) == 1 && SSL_CTX_add_client_CA(ctx, cert) == 1;
-		X509_free(cert);
-		count++;
+	t->authorities = sk_X509_new_null();
+	bool ok = t->authorities != NULL;
+	while (ok && (cert = PEM_read_bio_X509(in, NULL, pem_no_password, NULL)) != NULL) {
+		ok = X509_STORE_add_cert(store, cert) == 1 && SSL_CTX_add_client_CA(ctx, cert) == 1 &&
+		     sk_X509_push(t->authorities, cert) > 0;
+		if (!ok) X509_free(cert);
 	}
 	BIO_free(in);
-	return ok && count > 0 && pem_is_over();
+	return ok && sk_X509_num(t->authorities) > 0 && pem_is_over();
 }
 
 /* ---- several certificates ---- */
@@ -212,8 +211,9 @@ bool tls_context_has_pin(const struct tls_context *t, const X509 *cert)
 
 /* ---- the context ---- */
 
-static enum err context_fill(SSL_CTX *ctx, const struct tls_options *o, enum tls_part *part)
+static enum err context_fill(struct tls_context *t, const struct tls_options *o, enum tls_part *part)
 {
+	SSL_CTX *ctx = t->ctx;
 	static const uint8_t session_id[] = "thebes";
 	SSL_CTX_set_min_proto_version(ctx, o->is_1_3_only ? TLS1_3_VERSION : TLS1_2_VERSION);
 	SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF |
@@ -221,7 +221,11 @@ static enum err context_fill(SSL_CTX *ctx, const struct tls_options *o, enum tls
 	SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_session_id_context(ctx, session_id, sizeof session_id - 1);
-	if (o->verify) SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	if (o->verify) {
+		SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+		trust_install(ctx);
+		tickets_install(ctx);
+	}
 	/* Trusts every configured authority, also an intermediate one whose root is not in ca_file. */
 	X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 	*part = TLS_CERT;
@@ -230,7 +234,7 @@ static enum err context_fill(SSL_CTX *ctx, const struct tls_options *o, enum tls
 	*part = TLS_KEY;
 	if (has_identity && !context_use_key(ctx, o->key)) return ERR_INVALID;
 	*part = TLS_CA;
-	if (o->ca.n && !context_use_authorities(ctx, o->ca)) return ERR_INVALID;
+	if (o->ca.n && !context_use_authorities(t, o->ca)) return ERR_INVALID;
 	if (o->verify && !o->ca.n && !tls_system_trust(ctx)) return ERR_INVALID;
 	return OK;
 }
@@ -248,6 +252,8 @@ static bool context_use_stapling(struct tls_context *t, enum tls_stapling which,
 
 static enum err context_choose(struct tls_context *t, const struct tls_options *o, enum tls_part *part, struct buf *why)
 {
+	*part = TLS_CRL;
+	if (!revocations_load(t, o->crl, why)) return ERR_INVALID;
 	*part = TLS_OTHERS;
 	if (!context_use_others(t, o, why)) return ERR_INVALID;
 	*part = TLS_STAPLING;
@@ -266,10 +272,10 @@ enum err tls_context_new(struct tls_context **out, const struct tls_options *o, 
 	t->refs = 1;
 	t->ctx = SSL_CTX_new(TLS_method());
 	*part = TLS_CERT;
-	enum err e = t->ctx ? context_fill(t->ctx, o, part) : ERR_NO_MEMORY;
+	enum err e = t->ctx ? context_fill(t, o, part) : ERR_NO_MEMORY;
 	if (e == OK) e = context_choose(t, o, part, why);
 	if (e != OK) {
-		if (*part <= TLS_OTHERS || ERR_peek_error()) append_openssl_error(why);
+		if (*part <= TLS_CA || *part == TLS_OTHERS || ERR_peek_error()) append_openssl_error(why);
 		tls_context_unref(t);
 		return e;
 	}
@@ -289,11 +295,13 @@ struct tls_context *tls_client_context_new(struct slice ca, const struct tls_ide
 	return tls_context_new(&context, &options, &part, why) == OK ? context : NULL;
 }
 
-static int64_t certificate_expiry_s(const X509 *cert)
+int64_t x509_time_s(const ASN1_TIME *time)
 {
-	struct tm end;
-	return cert && ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end) == 1 ? (int64_t)timegm(&end) : INT64_MAX;
+	struct tm parts;
+	return time && ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : INT64_MAX;
 }
+
+static int64_t certificate_expiry_s(const X509 *cert) { return x509_time_s(cert ? X509_get0_notAfter(cert) : NULL); }
 
 static int64_t chain_expiry_s(SSL_CTX *holder)
 {
@@ -317,6 +325,8 @@ int64_t tls_context_expiry_s(const struct tls_context *t)
 	return first;
 }
 
+void tls_context_set_name(struct tls_context *t, const char *name) { t->name = name; }
+
 struct tls_context *tls_context_ref(struct tls_context *t)
 {
 	t->refs++;
@@ -332,5 +342,7 @@ void tls_context_unref(struct tls_context *t)
 	for (size_t i = 0; i < t->stapled_count; i++) X509_free(t->stapled[i].issuer);
 	mem_free(t->stapled);
 	buf_deinit(&t->pins);
+	sk_X509_pop_free(t->authorities, X509_free);
+	revocations_free(t);
 	mem_free(t);
 }

@@ -14,16 +14,36 @@ struct stapled_certificate {
 };
 
 struct tls_context {
+	const char *name; /* static; may be NULL */
 	SSL_CTX *ctx;     /* owned */
 	SSL_CTX **others; /* owned: each only holds a further certificate */
 	size_t other_count;
 	struct buf pins;                     /* SHA-256 digests */
 	struct stapled_certificate *stapled; /* owned */
 	size_t stapled_count;
+	STACK_OF(X509) * authorities;  /* owned; NULL: those of the system */
+	struct revocation_list *lists; /* owned */
+	size_t list_count;
 	unsigned refs;
 };
 /* Returns true without pins, or if the key of the certificate, which may be NULL, is one of them. */
 bool tls_context_has_pin(const struct tls_context *t, const X509 *cert);
+
+/* Returns true if reading stopped at the end of the PEM data, which OpenSSL reports as an error too, and not at an
+ * invalid entry. */
+bool pem_is_over(void);
+/* Prevents OpenSSL from asking the terminal for the password of an encrypted entry. */
+int pem_no_password(char *to, int size, int for_writing, void *arg);
+int64_t x509_time_s(const ASN1_TIME *time);                  /* since 1970; INT64_MAX for NULL */
+void x509_name_print(struct buf *to, const X509_NAME *name); /* quoted, in ASCII, of limited length */
+
+/* ---- revocations.c ---- */
+
+/* Reads the lists in `file`, which may be empty, after the authorities. Returns false after appending the reason. */
+must_check bool revocations_load(struct tls_context *t, struct slice file, struct buf *why);
+void revocations_free(struct tls_context *t);
+/* Returns a revoked certificate of a verified chain, or above it; NULL if there is none. */
+X509 *revocations_find(const struct tls_context *t, const STACK_OF(X509) * chain);
 
 /* ---- ocsp.c ---- */
 
@@ -36,7 +56,7 @@ bool ocsp_chain_is_good(const STACK_OF(X509) * chain, struct slice response, int
 
 struct staple_set;
 /* Returns NULL if the context staples nothing. The set does not change, so an I/O thread may read it. */
-struct staple_set *staple_set_new(struct net *n, const struct tls_context *t, SSL *ssl);
+struct staple_set *staple_set_new(struct net *n, const struct tls_context *t);
 void staple_set_free(struct staple_set *set); /* NULL allowed */
 /* Returns false if the certificate that the session presents needs a status, and has none. `set` may be NULL. */
 bool staple_set_covers(const struct staple_set *set, const SSL *ssl);

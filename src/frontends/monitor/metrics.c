@@ -89,16 +89,41 @@ static void metric_build_info(const struct monitor *m, struct metric_reading *r)
 	metric_emit(r, 1, NULL);
 }
 
-void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg)
+static void monitor_each_tls_time(
+	const struct monitor *m, int64_t (*time_s)(const struct tls_context *t), certificate_fn *each, void *arg)
 {
 	const struct {
 		const char *listener;
 		const struct tls_context *tls;
 	} all[] = { { "client", m->clients->tls }, { "cluster", m->cluster ? m->cluster->tls : NULL },
 		{ "monitoring", m->http.tls }, { "web", m->web ? m->web->tls : NULL }, { "leaf", leafs_tls(m->leafs) },
-		{ "gateway", gateways_tls(m->gateways) } };
+		{ "gateway", gateways_tls(m->gateways) }, { "websocket", m->clients->websocket.tls },
+		{ "mqtt", m->mqtt_tls } };
 	for (size_t i = 0; i < COUNT_OF(all); i++)
-		if (all[i].tls) each(arg, all[i].listener, tls_context_expiry_s(all[i].tls));
+		if (all[i].tls && time_s(all[i].tls) != INT64_MAX) each(arg, all[i].listener, time_s(all[i].tls));
+}
+
+void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg)
+{
+	monitor_each_tls_time(m, tls_context_expiry_s, each, arg);
+}
+
+static int64_t earlier_update_s(int64_t time_s, const struct tls_context *t)
+{
+	return t && tls_context_next_update_s(t) < time_s ? tls_context_next_update_s(t) : time_s;
+}
+
+void monitor_each_revocation_list(const struct monitor *m, certificate_fn *each, void *arg)
+{
+	struct leaf_remote_facts hub;
+	struct gateway_remote_facts cluster;
+	int64_t of_hubs = INT64_MAX, of_clusters = INT64_MAX;
+	monitor_each_tls_time(m, tls_context_next_update_s, each, arg);
+	for (size_t i = 0; leafs_remote(m->leafs, i, &hub); i++) of_hubs = earlier_update_s(of_hubs, hub.tls);
+	for (const struct list *at = NULL; gateways_next_remote(m->gateways, &at, &cluster);)
+		of_clusters = earlier_update_s(of_clusters, cluster.tls);
+	if (of_hubs != INT64_MAX) each(arg, "leaf_remotes", of_hubs);
+	if (of_clusters != INT64_MAX) each(arg, "gateway_remotes", of_clusters);
 }
 
 static void metric_emit_certificate(void *arg, const char *listener, int64_t expiry_s)
@@ -111,6 +136,11 @@ static void metric_emit_certificate(void *arg, const char *listener, int64_t exp
 static void metric_certificates(const struct monitor *m, struct metric_reading *r)
 {
 	monitor_each_certificate(m, metric_emit_certificate, r);
+}
+
+static void metric_revocation_lists(const struct monitor *m, struct metric_reading *r)
+{
+	monitor_each_revocation_list(m, metric_emit_certificate, r);
 }
 
 static void metric_backup_ages(const struct monitor *m, struct metric_reading *r)

@@ -6,7 +6,6 @@
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_principal.h"
-#include "thebes/tls_peer.h"
 
 #define JOIN_WAIT_NS SECONDS(30) /* for the login and the leader */
 #define BUSY_PAUSE_NS MILLIS(5)
@@ -102,7 +101,9 @@ void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct
 static void connection_on_end(struct conn *conn, enum conn_end why)
 {
 	struct mqtt_connection *c = CONTAINER_OF(conn, struct mqtt_connection, conn);
-	if (why == CONN_END_TLS) mqtt_connection_log(c, DIAG_ERROR, "TLS handshake error: %s", conn_tls_error(conn));
+	if (why == CONN_END_TLS)
+		mqtt_connection_log(c, conn_count_refusal(conn), "TLS handshake error: %s", conn_tls_error(conn));
+	if (why == CONN_END_UNTRUSTED) mqtt_connection_end(c, MQTT_NOT_AUTHORIZED, NULL);
 	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW)
 		mqtt_connection_log(c, DIAG_INFO, "Slow Consumer Detected");
 	if (c->phase != PHASE_ENDED) connection_detach(c, close_reason_of_end(why), NULL);
@@ -254,21 +255,18 @@ static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *
 }
 
 /* The WebSocket port has TLS of its own, which must not be a way around the certificates of the MQTT port. */
-static const char *connection_certificate_refusal(const struct mqtt_connection *c)
+static bool connection_has_certificate(const struct mqtt_connection *c, struct buf *why)
 {
-	const struct mqtt_server *m = c->server;
-	if (!conn_matches_pins(&c->conn, c->conn.websocket ? m->clients->websocket.tls : m->tls))
-		return "the key of the certificate is not in pinned_certs";
-	return c->conn.websocket ? conn_peer_refusal(&c->conn, m->tls) : NULL;
+	return !c->conn.websocket || conn_peer_is_trusted_by(&c->conn, c->server->tls, why);
 }
 
 static void connection_on_login(struct auth_login *l, enum auth_verdict v)
 {
 	struct mqtt_connection *c = CONTAINER_OF(l, struct mqtt_connection, login);
 	struct mqtt_hello hello;
-	const char *refusal = connection_certificate_refusal(c); /* a reload may have come during the check */
-	if (refusal) {
-		l->why = refusal;
+	struct buf refusal = { 0 };
+	if (!connection_has_certificate(c, &refusal)) { /* also after the check, during which a reload may come */
+		l->why = buf_str(&refusal);
 		v = AUTH_DENIED;
 	}
 	if (v == AUTH_PASS) {
@@ -287,6 +285,8 @@ static void connection_on_login(struct auth_login *l, enum auth_verdict v)
 	} else {
 		mqtt_connection_end(c, v == AUTH_ACCOUNT_FULL ? MQTT_QUOTA_EXCEEDED : MQTT_UNAVAILABLE, NULL);
 	}
+	l->why = NULL;
+	buf_deinit(&refusal);
 	connection_forget(&c->hello);
 }
 
@@ -303,9 +303,9 @@ static void connection_log_in(struct mqtt_connection *c)
 	io_timer_start(m->io, &c->timer, JOIN_WAIT_NS);
 	c->conn.net->work += LOGIN_WORK;
 	const struct auth_credentials who = connection_credentials(c);
-	const enum auth_verdict v = connection_certificate_refusal(c)
-					    ? AUTH_DENIED
-					    : auth_login(m->clients->auth, &c->login, &who, &c->session);
+	const enum auth_verdict v = connection_has_certificate(c, NULL)
+					    ? auth_login(m->clients->auth, &c->login, &who, &c->session)
+					    : AUTH_DENIED;
 	if (v != AUTH_LATER) connection_on_login(&c->login, v);
 }
 
@@ -343,7 +343,7 @@ void mqtt_check_users(struct mqtt_server *m)
 		struct mqtt_connection *c = CONTAINER_OF(at, struct mqtt_connection, link);
 		if (c->phase < PHASE_JOINING) continue; /* auth applies the new rules to a login in progress */
 		const struct auth_credentials who = connection_credentials(c);
-		if (connection_certificate_refusal(c) || !auth_session_renew(m->clients->auth, &c->session, &who))
+		if (!connection_has_certificate(c, NULL) || !auth_session_renew(m->clients->auth, &c->session, &who))
 			mqtt_connection_end(c, MQTT_NOT_AUTHORIZED, NULL);
 	}
 }

@@ -163,6 +163,7 @@ enum close_reason close_reason_of_end(enum conn_end why)
 		[CONN_END_WRITE] = CLOSE_WRITE_ERROR,
 		[CONN_END_DEADLINE] = CLOSE_SLOW_DEADLINE,
 		[CONN_END_TLS] = CLOSE_TLS_HANDSHAKE,
+		[CONN_END_UNTRUSTED] = CLOSE_AUTH_FAILURE,
 		[CONN_END_MEMORY] = CLOSE_READ_ERROR,
 		[CONN_END_SLOW] = CLOSE_SLOW_PENDING,
 	};
@@ -185,7 +186,9 @@ static void client_on_end(struct conn *conn, enum conn_end why)
 		client_line(c, DIAG_INFO, "Slow Consumer Detected: %zu bytes pending while memory_budget is used up",
 			conn_pending_bytes(conn));
 	}
-	if (why == CONN_END_TLS) client_line(c, DIAG_ERROR, "TLS handshake error: %s", conn_tls_error(conn));
+	if (why == CONN_END_TLS)
+		client_line(c, conn_count_refusal(conn), "TLS handshake error: %s", conn_tls_error(conn));
+	if (why == CONN_END_UNTRUSTED) client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
 	if (c->state != CLIENT_CLOSED)
 		client_detach(c, quota_gate_was_abandoned(c->gate) ? CLOSE_CLIENT_SLOWED : close_reason_of_end(why));
 }

@@ -158,10 +158,6 @@ void clients_reload(struct clients *s, const struct client_options *o, bool auth
 	clients_info_update(s);
 	LIST_EACH_SAFE (at, &s->open) {
 		struct client *c = CONTAINER_OF(at, struct client, link);
-		if (!conn_matches_pins(&c->conn, c->conn.websocket ? s->websocket.tls : s->tls)) {
-			client_line(c, DIAG_ERROR, "the key of the certificate is not in pinned_certs any more");
-			client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
-		}
 		if (auth_changed) client_renew(c);
 		client_trim_subs(c);
 		if (c->state == CLIENT_CLOSED) continue;

@@ -150,6 +150,7 @@ static void gateway_on_end(struct conn *conn, enum conn_end why)
 		[CONN_END_WRITE] = "the connection broke",
 		[CONN_END_DEADLINE] = "it accepted no data within write_deadline",
 		[CONN_END_TLS] = "TLS failed",
+		[CONN_END_UNTRUSTED] = "its certificate is no longer accepted",
 		[CONN_END_MEMORY] = "the memory for messages is used up",
 		[CONN_END_SLOW] = "it reads too slowly, and the memory for messages is used up",
 	};
@@ -158,7 +159,7 @@ static void gateway_on_end(struct conn *conn, enum conn_end why)
 	if (why == CONN_END_TLS && g->remote)
 		redial_note_error(&g->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
-		gateway_line(g, DIAG_ERROR, "TLS gateway handshake error: %s", conn_tls_error(conn));
+		gateway_line(g, conn_count_refusal(conn), "TLS gateway handshake error: %s", conn_tls_error(conn));
 	gateway_detach(g, reasons[why]);
 }
 

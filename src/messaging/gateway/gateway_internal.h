@@ -39,6 +39,7 @@ struct gateways {
 	struct listener listener;
 	struct io_addr addr; /* of the listener */
 	struct auth users;   /* the one of gateway.authorization */
+	struct buf login;    /* the settings that `users` is made of */
 	struct auth_watch watch;
 	struct list all;     /* of struct gateway (owned), also those that are opening or closing */
 	struct list inbound; /* the open ones, by link_by_inbound */
@@ -179,7 +180,8 @@ void gateway_note_drop(struct gateway *g, const char *why, struct slice subject)
 /* ---- handshake.c ---- */
 
 enum gateway_command { COMMAND_GOSSIP = 1, COMMAND_INTEREST_BEGIN, COMMAND_INTEREST_END };
-void handshake_configure_user(struct gateways *s);
+/* Applies gateway.authorization and gateway.tls.verify_and_map. Returns true if they have changed. */
+bool handshake_configure_user(struct gateways *s);
 void handshake_accept(struct listener *listener, struct io_stream *stream);
 void handshake_dialed(struct gateway_remote *r, struct io_stream *stream);
 void handshake_on_secure(struct gateway *g);
@@ -191,6 +193,9 @@ void handshake_send_info(struct gateway *g);
 void gateway_command_begin(struct buf *b, enum gateway_command command, struct slice cluster);
 void gateway_send_json(struct gateway *g, struct buf *b);
 bool gateway_name_is_word(struct slice name);
+
+/* Returns the context of a cluster's own tls map, or NULL. */
+struct tls_context *handshake_own_tls(const struct gateway_remote *r);
 
 /* ---- remotes.c: dials a cluster until a connection opens, and again when it ends ---- */
 

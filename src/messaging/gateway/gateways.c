@@ -108,7 +108,6 @@ struct gateways *gateways_new(const struct gateway_host *host, struct gateway_fi
 	map_init(&s->accounts, host->auth->seed, gateway_account_key);
 	gateways_make_prefixes(s);
 	auth_init(&s->users, s->io, host->auth->seed);
-	handshake_configure_user(s);
 	auth_watch_add(host->auth, &s->watch);
 	notices_init(&s->urls, s->io, &host->nodes->router, URL_PREFIX, gateways_on_urls);
 	notices_init(&s->clusters, s->io, &host->nodes->router, CLUSTER_PREFIX, remotes_on_notices);
@@ -139,6 +138,13 @@ void gateways_reload(struct gateways *s, struct gateway_files *files)
 	*files = (struct gateway_files) { 0 };
 	announce_check_accounts(s);
 	remotes_follow_conf(s);
+	/* The passwords of open connections are not kept, so each logs in again. */
+	const bool has_new_login = handshake_configure_user(s);
+	LIST_EACH (at, &s->all) {
+		struct gateway *g = CONTAINER_OF(at, struct gateway, link);
+		if (has_new_login) gateway_close(g, "the login of gateways has changed");
+		if (g->remote) conn_recheck_peer(&g->conn, handshake_own_tls(g->remote));
+	}
 }
 
 /* ---- closing ---- */
@@ -186,7 +192,8 @@ void gateways_free(struct gateways *s)
 	announce_free_accounts(s);
 	auth_deinit(&s->users);
 	gateway_files_deinit(&s->files);
-	struct buf *buffers[] = { &s->return_path, &s->ack_prefix, &s->ack_pattern, &s->domain_prefix,
+	explicit_bzero(s->login.p, s->login.n);
+	struct buf *buffers[] = { &s->login, &s->return_path, &s->ack_prefix, &s->ack_pattern, &s->domain_prefix,
 		&s->bucket_prefix, &s->line, &s->key, &s->subject, &s->reply, &s->queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
 	mem_free(s->picks);
@@ -239,6 +246,7 @@ bool gateways_next_remote(const struct gateways *s, const struct list **at, stru
 	const struct gateway_remote *r = CONTAINER_OF((struct list *)(uintptr_t)*at, struct gateway_remote, link);
 	*out = (struct gateway_remote_facts) { .name = buf_slice(&r->name),
 		.urls = buf_slice(&r->urls),
+		.tls = handshake_own_tls(r),
 		.is_configured = r->conf != NULL,
 		.is_connected = r->outbound && r->outbound->state == GATEWAY_OPEN };
 	if (r->outbound && out->is_connected) {

@@ -130,9 +130,25 @@ void handshake_on_error(struct gateway *g, struct slice text)
 
 /* ---- the acceptor ---- */
 
-void handshake_configure_user(struct gateways *s)
+/* Returns false if s->login has these settings already. */
+static bool accept_record_login(struct gateways *s, const struct conf_gateway *c)
+{
+	struct buf old = s->login;
+	s->login = (struct buf) { 0 };
+	buf_append_byte(&s->login, c->tls.verify_and_map);
+	buf_append_slice(&s->login, slice_of_str(c->user));
+	buf_append_byte(&s->login, '\0');
+	buf_append_slice(&s->login, slice_of_str(c->password));
+	const bool has_changed = !slice_eq(buf_slice(&old), buf_slice(&s->login));
+	if (old.p) explicit_bzero(old.p, old.n);
+	buf_deinit(&old);
+	return has_changed;
+}
+
+bool handshake_configure_user(struct gateways *s)
 {
 	const struct conf_gateway *c = gateways_conf(s);
+	if (!accept_record_login(s, c)) return false;
 	const struct auth_user_conf user = { .user = slice_of_str(c->user), .password = slice_of_str(c->password) };
 	const struct auth_conf to = {
 		.users = &user, .user_count = c->user != NULL, .maps_certificates = c->tls.verify_and_map
@@ -141,6 +157,7 @@ void handshake_configure_user(struct gateways *s)
 	enum err e = auth_configure(&s->users, &to, &why);
 	ASSERT(e == OK);
 	buf_deinit(&why);
+	return true;
 }
 
 static void accept_greet(struct gateway *g)
@@ -243,12 +260,18 @@ static const struct conf_leaf_url *dialed_url(const struct gateway_remote *r)
 	return r->conf ? &r->conf->urls[r->url_at < r->conf->url_count ? r->url_at : 0] : NULL;
 }
 
+struct tls_context *handshake_own_tls(const struct gateway_remote *r)
+{
+	const struct gateways *s = r->gateways;
+	return r->conf ? s->files.remotes[r->conf - gateways_conf(s)->remotes] : NULL;
+}
+
 void handshake_dialed(struct gateway_remote *r, struct io_stream *stream)
 {
 	struct gateways *s = r->gateways;
 	ASSERT(!r->outbound); /* a second connection would carry each message again */
 	struct gateway *g = r->outbound = gateway_new(s, r, stream);
-	struct tls_context *own = r->conf ? s->files.remotes[r->conf - gateways_conf(s)->remotes] : NULL;
+	struct tls_context *own = handshake_own_tls(r);
 	uint64_t tls_ns = own ? r->conf->tls.timeout_ns : gateways_conf(s)->tls.timeout_ns;
 	const char *name = buf_str(&r->redial.host);
 	buf_append_slice(&g->other.cluster, buf_slice(&r->name));

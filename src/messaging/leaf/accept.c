@@ -8,7 +8,6 @@
 
 #include "thebes/auth_requests.h"
 #include "thebes/json.h"
-#include "thebes/tls_peer.h"
 
 enum { OPENING_MAX = 1024, DENIED_IMPORTS_MAX = 256 }; /* the spoke applies further entries itself */
 
@@ -161,9 +160,9 @@ static struct auth_credentials accept_own_credentials(const struct leaf *l)
 }
 
 /* The WebSocket port has TLS of its own, which must not be a way around the certificates of the leaf port. */
-static const char *accept_certificate_refusal(const struct leaf *l)
+static bool accept_has_certificate(const struct leaf *l, struct buf *why)
 {
-	return l->is_websocket ? conn_peer_refusal(&l->conn, l->leafs->files.tls) : NULL;
+	return !l->is_websocket || conn_peer_is_trusted_by(&l->conn, l->leafs->files.tls, why);
 }
 
 /* Returns the account that leafnodes.authorization gives to the connection; NULL if it does not exist. */
@@ -266,9 +265,11 @@ static void accept_deny(struct leaf *l)
 {
 	const struct wire_connect *c = &l->opening.connect;
 	struct slice user = c->pass.n ? c->user : SLICE_NULL; /* a single word may be a token */
-	const char *why = l->opening.login.why;
+	struct buf refusal = { 0 };
+	const char *why = accept_has_certificate(l, &refusal) ? l->opening.login.why : buf_str(&refusal);
 	leaf_line(l, DIAG_ERROR, "authentication error - User \"%.*s\"%s%s", SLICE_FMT(user), why ? ": " : "",
 		why ? why : "");
+	buf_deinit(&refusal);
 	auth_report_denial(l->leafs->host.auth, user, &l->peer);
 	l->reason = "Authentication Failure";
 	leaf_report(l, LEAF_EVENT_LOGIN_FAILED);
@@ -280,11 +281,7 @@ static void accept_decide(struct leaf *l, enum auth_verdict v)
 	bool is_own_user = l->opening.own_user.account != NULL;
 	/* A reload during the check may have added or removed leafnodes.authorization. */
 	if (v == AUTH_PASS && is_own_user != leafs_have_users(l->leafs)) v = AUTH_DENIED;
-	const char *refusal = v == AUTH_LATER ? NULL : accept_certificate_refusal(l);
-	if (refusal) {
-		l->opening.login.why = refusal;
-		v = AUTH_DENIED;
-	}
+	if (v == AUTH_PASS && !accept_has_certificate(l, NULL)) v = AUTH_DENIED; /* after such a reload too */
 	if (v == AUTH_PASS && accept_needs_binding(l)) {
 		struct account *account = accept_bound_account(l);
 		if (account) leaf_bind(l, account);
@@ -338,7 +335,7 @@ void accept_on_connect(struct leaf *l, struct slice json)
 	l->opening.login.done = accept_login_done;
 	const bool is_own = leafs_have_users(s);
 	const struct auth_credentials who = is_own ? accept_own_credentials(l) : accept_credentials(l);
-	if (accept_certificate_refusal(l))
+	if (!accept_has_certificate(l, NULL))
 		accept_decide(l, AUTH_DENIED);
 	else if (is_own)
 		accept_decide(l, auth_login(&s->users, &l->opening.login, &who, &l->opening.own_user));
@@ -376,7 +373,7 @@ static bool accept_renew_bound(struct leaf *l, const struct auth_credentials *wh
 bool accept_renew(struct leaf *l)
 {
 	const struct auth_credentials who = accept_credentials(l);
-	if (accept_certificate_refusal(l)) return false;
+	if (!accept_has_certificate(l, NULL)) return false;
 	if (l->is_bound) return accept_renew_bound(l, &who);
 	if (!auth_session_renew(l->leafs->host.auth, &l->session, &who) || accept_needs_binding(l)) return false;
 	/* A spoke announces its interest by the permissions that it was told, so it must start again. */

@@ -194,6 +194,7 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 		[CONN_END_WRITE] = "Write Error",
 		[CONN_END_DEADLINE] = "Slow Consumer (Write Deadline)",
 		[CONN_END_TLS] = "TLS Handshake Failure",
+		[CONN_END_UNTRUSTED] = "Authentication Failure",
 		[CONN_END_MEMORY] = "Read Error",
 		[CONN_END_SLOW] = "Slow Consumer (Pending Bytes)",
 	};
@@ -202,7 +203,7 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 	if (why == CONN_END_TLS && l->remote)
 		redial_note_error(&l->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
-		leaf_line(l, DIAG_ERROR, "TLS leafnode handshake error: %s", conn_tls_error(conn));
+		leaf_line(l, conn_count_refusal(conn), "TLS leafnode handshake error: %s", conn_tls_error(conn));
 	if (why == CONN_END_EOF && l->remote)
 		redial_note_error(&l->remote->redial, "the other server closed the connection");
 	leaf_detach(l, reasons[why]);

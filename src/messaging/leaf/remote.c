@@ -149,6 +149,7 @@ void remotes_update(struct leafs *s)
 		if (!fresh[i]) fresh[i] = remote_new(s, &c->remotes[i]);
 		reread_abandon(fresh[i]);
 		fresh[i]->files = &s->files.remotes[i];
+		if (fresh[i]->leaf) conn_recheck_peer(&fresh[i]->leaf->conn, fresh[i]->files->tls);
 	}
 	for (size_t i = 0; i < s->remote_count; i++) remote_free(s->remotes[i], "Remote Removed or Changed");
 	mem_free(s->remotes);
@@ -178,6 +179,7 @@ bool leafs_remote(const struct leafs *s, size_t index, struct leaf_remote_facts 
 	const struct leaf_remote *r = s->remotes[index];
 	bool is_connected = r->leaf && r->leaf->state == LEAF_OPEN;
 	*out = (struct leaf_remote_facts) { .conf = r->conf,
+		.tls = r->files->tls,
 		.is_connected = is_connected,
 		.down_ns = is_connected ? 0 : io_now_ns(s->io) - r->redial.down_since_ns,
 		.error = is_connected ? SLICE_NULL : buf_slice(&r->redial.error) };

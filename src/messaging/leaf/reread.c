@@ -37,7 +37,7 @@ static void reread_copy_conf(struct leaf_reread *j, const struct conf_leaf_remot
 		.tls = from->tls,
 		.has_tls = from->has_tls,
 		.is_insecure = from->is_insecure };
-	const char **texts[] = { &tls->cert_file, &tls->key_file, &tls->ca_file, &tls->min_version };
+	const char **texts[] = { &tls->cert_file, &tls->key_file, &tls->ca_file, &tls->crl_file, &tls->min_version };
 	struct conf_strings *lists[] = { &tls->certs, &tls->cipher_suites, &tls->curve_preferences,
 		&tls->pinned_certs };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) *texts[i] = reread_copy_text(&j->arena, *texts[i]);

@@ -116,6 +116,7 @@ void cluster_reload(struct cluster *c, struct tls_context *tls, const char *clie
 		if (d->is_configured) dialer_drop(d);
 	}
 	cluster_add_configured(c);
+	LIST_EACH (at, &c->routes) hello_check_again(CONTAINER_OF(at, struct route, link));
 	interest_watch_accounts(c);
 	if (c->had_permissions || c->host.conf->cluster.permissions) interest_reload(c);
 	c->had_permissions = c->host.conf->cluster.permissions != NULL;

@@ -102,6 +102,7 @@ struct route {
 	uint64_t pinged_ns, rtt_ns; /* when the last PING was sent; the round trip of the last answered one */
 	unsigned silent_ticks;      /* of links.c, since the last input */
 	struct bridge bridge;
+	char *user, *password; /* owned: that the dialing side has presented; NULL before its HELLO */
 	/* the other node; texts owned */
 	char *node_id, *node_name;
 	char *client_url;       /* NULL: clients are not told */
@@ -152,6 +153,8 @@ void hello_write(struct route *r);
 /* Handles the other side's HELLO. Opens the route, or refuses the node. */
 void hello_on_frame(struct route *r, struct slice body);
 void hello_on_status(struct route *r, struct slice body);
+/* After a reload: closes an open route whose login would be refused now, or would no longer be presented. */
+void hello_check_again(struct route *r);
 /* Refuses the other node, and closes the route after that has been sent. */
 void route_refuse(struct route *r, enum refusal why, const char *text);
 

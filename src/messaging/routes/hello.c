@@ -25,6 +25,13 @@ void hello_on_status(struct route *r, struct slice body)
 		r->has_good_status = ocsp_peer_is_good(&r->conn, body);
 }
 
+static void hello_keep_login(struct route *r, const struct route_hello *h)
+{
+	ASSERT(!r->user);
+	r->user = text_copy(h->user);
+	r->password = text_copy(h->password);
+}
+
 void hello_write(struct route *r)
 {
 	struct cluster *c = r->cluster;
@@ -45,6 +52,7 @@ void hello_write(struct route *r)
 	if (d) { /* an accepted node does not ask for credentials */
 		h.user = slice_of_str(d->user ? d->user : conf->cluster.user);
 		h.password = slice_of_str(d->user ? d->password : conf->cluster.password);
+		hello_keep_login(r, &h);
 	}
 	if (!route_is_bridged(r)) hello_write_statuses(r);
 	buf_clear(&c->body);
@@ -71,28 +79,71 @@ static bool addr_is_loopback(const struct io_addr *a)
 	return strncmp(a->host, "127.", 4) == 0 || strcmp(a->host, "::1") == 0;
 }
 
-/* Returns the reason why the other node may not join, or NULL. A certificate counts whichever side has dialed. */
-static const char *hello_access_error(const struct route *r, const struct route_hello *h)
+static bool hello_login_is(const struct route *r, const char *user, const char *password)
+{
+	const bool is_user = auth_secret_equals(slice_of_str(r->user), slice_of_str(user));
+	const bool is_password = auth_secret_equals(slice_of_str(r->password), slice_of_str(password));
+	return is_user && is_password;
+}
+
+/* Returns what is wrong with the name or the password of a node, or NULL. A certificate counts whichever side has dialed. */
+static const char *hello_login_error(const struct route *r)
+{
+	const struct conf *conf = r->cluster->host.conf;
+	const char *user = conf->cluster.user;
+	if (conf->cluster.tls.verify_and_map && !user)
+		return "cluster.tls.verify_and_map admits no node without a user in cluster.authorization";
+	if (conf->cluster.tls.verify_and_map && !certificate_names_user(conn_peer_names(&r->conn), slice_of_str(user)))
+		return "the certificate does not name the user of cluster.authorization (verify_and_map)";
+	if (r->is_accepted && conf->cluster.password && !hello_login_is(r, user, conf->cluster.password))
+		return "wrong user or password (cluster.authorization)";
+	return NULL;
+}
+
+/* Returns the reason why the other node may not join, or NULL. */
+static const char *hello_access_error(const struct route *r)
 {
 	const struct cluster *c = r->cluster;
 	const struct conf *conf = c->host.conf;
 	if (route_is_bridged(r)) return NULL; /* the carrier has checked both nodes */
 	if (ocsp_certificate_count(c->tls) && !r->has_good_status)
 		return "the node has presented no good OCSP status of its certificate (ocsp)";
-	if (conf->cluster.user && !conf->cluster.password)
-		return certificate_names_user(conn_peer_names(&r->conn), slice_of_str(conf->cluster.user))
-			       ? NULL
-			       : "the certificate does not name the user of cluster.authorization (verify_and_map)";
-	if (!r->is_accepted) return NULL;
-	if (conf->cluster.user) {
-		bool is_user = auth_secret_equals(h->user, slice_of_str(conf->cluster.user));
-		bool is_password = auth_secret_equals(h->password, slice_of_str(conf->cluster.password));
-		return is_user && is_password ? NULL : "wrong user or password (cluster.authorization)";
-	}
+	const char *error = hello_login_error(r);
+	if (error) return error;
+	if (!r->is_accepted || conf->cluster.user) return NULL;
 	if (c->tls || addr_is_loopback(&r->addr) || dialers_have_host(c, r->addr.host)) return NULL;
 	return "without cluster.authorization and cluster.tls, a node accepts only nodes of its own machine and those "
 	       "in its "
 	       "cluster.routes";
+}
+
+static void hello_print_refusal(const struct route *r, const char *reason, struct buf *why)
+{
+	buf_append_str(why, reason);
+	conn_describe_peer(&r->conn, why);
+}
+
+/* The node that has accepted a route proves only that it took our password, so that route ends with the password too. */
+static bool hello_login_is_withdrawn(const struct route *r)
+{
+	const struct conf *conf = r->cluster->host.conf;
+	if (r->is_accepted || !r->user || !conf->cluster.password) return false;
+	for (const struct conf_route *to = conf->cluster.routes; to < conf->cluster.routes + conf->cluster.route_count;
+		to++)
+		if (to->user && hello_login_is(r, to->user, to->password)) return false;
+	return !hello_login_is(r, conf->cluster.user, conf->cluster.password);
+}
+
+void hello_check_again(struct route *r)
+{
+	if (r->state == ROUTE_CLOSED || route_is_bridged(r)) return;
+	const char *error = r->state == ROUTE_OPEN ? hello_login_error(r) : NULL;
+	if (!error && hello_login_is_withdrawn(r)) error = "its password is no longer that of cluster.authorization";
+	if (!error) return;
+	struct buf why = { 0 };
+	hello_print_refusal(r, error, &why);
+	route_close(r, buf_str(&why));
+	buf_deinit(&why);
 }
 
 /* Returns another node with this name, or NULL. */
@@ -112,10 +163,10 @@ static bool hello_is_acceptable(struct route *r, const struct route_hello *h, st
 {
 	struct cluster *c = r->cluster;
 	const char *name = c->host.conf->cluster.name;
-	const char *access = hello_access_error(r, h);
+	const char *access = hello_access_error(r);
 	struct route *same_name = hello_same_name(c, h);
 	if (access)
-		buf_append_str(why, access);
+		hello_print_refusal(r, access, why);
 	else if (!slice_eq_str(h->cluster, name))
 		buf_printf(why, "the cluster names differ (cluster.name): \"%.*s\" connected to \"%s\"",
 			SLICE_FMT(h->cluster), name);
@@ -213,6 +264,7 @@ void hello_on_frame(struct route *r, struct slice body)
 		route_refuse(r, REFUSED_OTHER, "malformed greeting");
 		return;
 	}
+	if (r->is_accepted) hello_keep_login(r, &h);
 	if (r->is_accepted && !route_is_bridged(r) && h.channel < CLUSTER_CHANNELS)
 		r->channel = (enum cluster_channel)h.channel;
 	if (!is_compatible) {

@@ -37,6 +37,9 @@ static void route_free(struct route *r)
 	mem_free(r->client_url);
 	mem_free(r->websocket_url);
 	mem_free(r->links);
+	if (r->password) explicit_bzero(r->password, strlen(r->password));
+	mem_free(r->user);
+	mem_free(r->password);
 	mem_free(r);
 }
 
@@ -103,6 +106,7 @@ static void route_on_end(struct conn *conn, enum conn_end why)
 		[CONN_END_WRITE] = "the connection broke",
 		[CONN_END_DEADLINE] = "it accepted no data within write_deadline",
 		[CONN_END_TLS] = "TLS failed",
+		[CONN_END_UNTRUSTED] = "its certificate is no longer accepted",
 		[CONN_END_MEMORY] = "the memory for messages is used up",
 		[CONN_END_SLOW] = "it reads too slowly, and the memory for messages is used up",
 	};
@@ -113,7 +117,8 @@ static void route_on_end(struct conn *conn, enum conn_end why)
 	}
 	struct buf text = { 0 };
 	buf_printf(&text, "TLS handshake failed: %s", conn_tls_error(conn));
-	if (r->is_accepted) cluster_log_refused(r->cluster, &r->addr, buf_str(&text));
+	if (r->is_accepted && conn_count_refusal(conn) == DIAG_ERROR)
+		cluster_log_refused(r->cluster, &r->addr, buf_str(&text));
 	route_detach(r, buf_str(&text));
 	buf_deinit(&text);
 }

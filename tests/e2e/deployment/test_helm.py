@@ -184,6 +184,13 @@ def test_mqtt_gets_its_map_and_its_port():
     assert any("stream_replicas" in text for o in objects if o["kind"] == "ConfigMap" for text in o["data"].values())
 
 
+def test_revocation_lists_go_to_the_ports_that_verify():
+    tls = {"enabled": True, "secretName": "own"}
+    ports = {"nats": {"tls": tls}, "mqtt": {"enabled": True, "tls": {**tls, "merge": {"verify": True}}}, "gateway": {"enabled": True, "tls": tls}, "cluster": {"enabled": True, "tls": tls}}
+    objects = render(values={"tlsCA": {"enabled": True, "secretName": "ca", "crlKey": "ca.crl"}, "config": ports})
+    assert sum(text.count("/etc/nats-ca-cert/ca.crl") for o in objects if o["kind"] == "ConfigMap" for text in o["data"].values()) == 3
+
+
 def config_keys():
     """Yields the path of each plain key of the file's fixed maps in docs/reference/config.md, and whether a running server applies a change."""
     for section in (ROOT / "docs/reference/config.md").read_text().split("\n## ")[1:]:

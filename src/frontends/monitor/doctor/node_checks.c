@@ -388,6 +388,42 @@ static void check_certificate(void *arg, const char *listener, int64_t expiry_s)
 	checkup_add(k, &f);
 }
 
+static void check_revocation_list(void *arg, const char *listener, int64_t next_update_s)
+{
+	struct checkup *k = arg;
+	const int64_t late_s = checkup_now_ns(k) / (int64_t)NS_PER_S - next_update_s;
+	struct finding f;
+	if (late_s <= 0 || !finding_init(&f, k, CHECK_crl_outdated, NULL)) return;
+	f.part = listener;
+	buf_printf(&f.summary, "a revocation list of node %s (%s) may lack revocations: its update has been due for ",
+		k->walk.monitor->server_name, listener);
+	finding_print_duration(&f.summary, SECONDS(late_s));
+	buf_append_str(
+		&f.remedy, "put the current list into its crl_file, then run `thebes server --signal reload` there");
+	json_put_str(&f.details, "listener", listener);
+	json_put_time(&f.details, "next_update", next_update_s * (int64_t)NS_PER_S);
+	checkup_add(k, &f);
+}
+
+/* `problem` is an error in the file, and may be NULL. It may quote the file, so it stays out of the summary. */
+static void check_port(struct checkup *k, const char *name, const char *problem, enum err e, bool is_optional)
+{
+	struct finding f;
+	if ((!problem && e == OK) || !finding_init(&f, k, CHECK_port_not_served, NULL)) return;
+	const char *reason = problem ? problem : err_text(e);
+	f.part = name;
+	f.is_critical = !is_optional;
+	buf_printf(&f.summary, "node %s does not serve its %s port: %s", k->walk.monitor->server_name, name,
+		problem ? "its settings have an error" : reason);
+	if (problem)
+		buf_printf(&f.remedy, "correct this, and restart the node: %s", problem);
+	else
+		buf_printf(&f.remedy, "free the address or change %s.listen, and restart the node", name);
+	json_put_str(&f.details, "listener", name);
+	json_put_str(&f.details, "error", reason);
+	checkup_add(k, &f);
+}
+
 static bool address_is_in(const struct ip_range *address, const char *const *networks, size_t count)
 {
 	struct ip_range network;
@@ -587,6 +623,9 @@ void checkup_check_node(struct checkup *k)
 	check_providers(k, m);
 	check_reload(k, m);
 	monitor_each_certificate(m, check_certificate, k);
+	monitor_each_revocation_list(m, check_revocation_list, k);
+	check_port(k, "mqtt", m->conf->mqtt.problem, m->mqtt_error, false);
+	check_port(k, "web", NULL, m->web_error, true);
 	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,
 		"find the slow subscriber (/connz?sort=pending) or disk");
 	check_loop(k, m);

@@ -173,7 +173,23 @@ static bool has_greeting(void *arg) { return sim_client_received(((struct bed *)
 
 /* ---- fixture ---- */
 
-static struct bed *bed_new(bool first_byte_tells)
+static void peer_connect(struct bed *b)
+{
+	b->line = sim_client_new(b->sim, sim_node_host(b->node), PORT);
+	assert_true(sim_run_until(b->sim, has_greeting, b, SECONDS(5)));
+	assert_true(slice_eq(sim_client_received(b->line), SLICE("hello in the clear\n")));
+	sim_client_consume(b->line, 19);
+	b->ssl = SSL_new(b->peer_context);
+	b->in = BIO_new(BIO_s_mem());
+	b->out = BIO_new(BIO_s_mem());
+	assert_true(b->ssl && b->in && b->out);
+	BIO_set_mem_eof_return(b->in, -1);
+	SSL_set_bio(b->ssl, b->in, b->out);
+	SSL_set_connect_state(b->ssl);
+}
+
+/* With an authority, the peer presents the certificate "client". */
+static struct bed *bed_new(bool first_byte_tells, const char *ca)
 {
 	struct bed *b = NEW(struct bed);
 	struct buf why = { 0 };
@@ -187,34 +203,34 @@ static struct bed *bed_new(bool first_byte_tells)
 	net_init(&b->net, sim_node_io(b->node), &b->diag, SECONDS(10));
 	b->hook.turn_end = bed_turn_end;
 	io_turn_hook_add(b->net.io, &b->hook);
-	assert_int_equal(context_of("server", "server-key", NULL, &b->context, &part, &why), OK);
+	assert_int_equal(context_of("server", "server-key", ca, &b->context, &part, &why), OK);
+	tls_context_set_name(b->context, "test");
 	b->listener = (struct listener) { .on_accept = bed_on_accept, .what = "test" };
 	assert_int_equal(listener_open(&b->listener, &b->net, "0.0.0.0", PORT), OK);
-	b->line = sim_client_new(b->sim, sim_node_host(b->node), PORT);
-	assert_true(sim_run_until(b->sim, has_greeting, b, SECONDS(5)));
-	assert_true(slice_eq(sim_client_received(b->line), SLICE("hello in the clear\n")));
-	sim_client_consume(b->line, 19);
 	b->peer_context = SSL_CTX_new(TLS_client_method());
-	b->ssl = SSL_new(b->peer_context);
-	b->in = BIO_new(BIO_s_mem());
-	b->out = BIO_new(BIO_s_mem());
-	assert_true(b->ssl && b->in && b->out);
-	BIO_set_mem_eof_return(b->in, -1);
-	SSL_set_bio(b->ssl, b->in, b->out);
-	SSL_set_connect_state(b->ssl);
+	assert_true(!ca || (SSL_CTX_use_certificate_file(b->peer_context, CERTS "/client.pem", SSL_FILETYPE_PEM) == 1 &&
+				   SSL_CTX_use_PrivateKey_file(
+					   b->peer_context, CERTS "/client-key.pem", SSL_FILETYPE_PEM) == 1));
+	peer_connect(b);
 	buf_deinit(&why);
 	return b;
 }
 
 static int setup(void **state)
 {
-	*state = bed_new(false);
+	*state = bed_new(false, NULL);
 	return 0;
 }
 
 static int setup_first_byte(void **state)
 {
-	*state = bed_new(true);
+	*state = bed_new(true, NULL);
+	return 0;
+}
+
+static int setup_verifying(void **state)
+{
+	*state = bed_new(false, "ca");
 	return 0;
 }
 
@@ -416,6 +432,82 @@ static void close_notify_of_the_peer_is_eof(void **state)
 
 /* ---- contexts ---- */
 
+/* ---- certificates of peers ---- */
+
+static void bed_reload(struct bed *b, const char *name, const char *ca)
+{
+	struct tls_context *fresh;
+	struct buf why = { 0 };
+	enum tls_part part;
+	assert_int_equal(context_of("server", "server-key", ca, &fresh, &part, &why), OK);
+	tls_context_set_name(fresh, name);
+	net_recheck_peers(&b->net, fresh);
+	tls_context_unref(fresh);
+}
+
+static void a_reload_ends_a_conn_only_if_its_own_port_drops_the_authority(void **state)
+{
+	struct bed *b = *state;
+	assert_true(run_until(b, is_secure, 5000));
+	bed_reload(b, "test", "ca");
+	bed_reload(b, "another port", "issuing");
+	assert_false(run_until(b, is_closed, 100));
+	bed_reload(b, "test", "issuing");
+	assert_true(run_until(b, is_closed, 100));
+	assert_int_equal(b->why, CONN_END_UNTRUSTED);
+}
+
+static void a_handshake_that_spans_a_reload_meets_the_new_authorities(void **state)
+{
+	struct bed *b = *state;
+	bed_reload(b, "test", "issuing");
+	assert_true(run_until(b, is_closed, 5000));
+	assert_int_equal(b->why, CONN_END_TLS);
+	assert_int_equal(b->secured, 0);
+}
+
+static void a_resumed_session_has_a_verified_chain(void **state)
+{
+	struct bed *b = *state;
+	struct tls_context *other;
+	struct buf text = { 0 };
+	enum tls_part part;
+	assert_true(run_until(b, is_secure, 5000));
+	conn_close_flushed(&b->conn);
+	assert_true(run_until(b, is_over, 5000));
+	SSL *first = b->ssl;
+	sim_client_free(b->line);
+	b->conn = (struct conn) { 0 };
+	b->secured = 0;
+	b->is_done = b->is_closed = false;
+	peer_connect(b);
+	assert_int_equal(SSL_set_session(b->ssl, SSL_get_session(first)), 1);
+	assert_true(run_until(b, is_secure, 5000) && SSL_session_reused(b->ssl));
+	SSL_free(first);
+	assert_true(conn_verified_certificate(&b->conn, 1, &text));
+	assert_true(conn_peer_is_trusted_by(&b->conn, b->context, NULL));
+	buf_clear(&text);
+	assert_int_equal(context_of("server", "server-key", "issuing", &other, &part, &text), OK);
+	assert_false(conn_peer_is_trusted_by(&b->conn, other, &text));
+	assert_non_null(strstr(buf_str(&text), "unable to get local issuer certificate; subject \"CN=client\""));
+	tls_context_unref(other);
+	buf_deinit(&text);
+}
+
+static void lines_about_refusals_are_limited_for_each_kind_of_peer(void **state)
+{
+	struct bed *b = *state;
+	unsigned logged = 0;
+	for (unsigned i = 0; i < 1000; i++) logged += conn_count_refusal(&b->conn) == DIAG_ERROR;
+	assert_true(run_until(b, is_secure, 5000)); /* it has a certificate from here on */
+	for (unsigned i = 0; i < 1000; i++) logged += conn_count_refusal(&b->conn) == DIAG_ERROR;
+	assert_int_equal(logged, 200);
+	sim_run_for(b->sim, SECONDS(10));
+	assert_int_equal(conn_count_refusal(&b->conn), DIAG_ERROR);
+}
+
+/* ---- contexts ---- */
+
 static void invalid_contexts_are_refused(void **state)
 {
 	(void)state;
@@ -462,6 +554,13 @@ int main(void)
 		cmocka_unit_test_setup_teardown(key_updates_without_reading_close_the_conn, setup, teardown),
 		cmocka_unit_test_setup_teardown(close_notify_follows_a_blocked_write, setup, teardown),
 		cmocka_unit_test_setup_teardown(close_notify_of_the_peer_is_eof, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_reload_ends_a_conn_only_if_its_own_port_drops_the_authority, setup_verifying, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_handshake_that_spans_a_reload_meets_the_new_authorities, setup_verifying, teardown),
+		cmocka_unit_test_setup_teardown(a_resumed_session_has_a_verified_chain, setup_verifying, teardown),
+		cmocka_unit_test_setup_teardown(
+			lines_about_refusals_are_limited_for_each_kind_of_peer, setup_verifying, teardown),
 		cmocka_unit_test(invalid_contexts_are_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -19,6 +19,7 @@ from harness import ROOT, eventually, free_port, read_files, until
 from jwt_tools import Account, Operator, User
 from mqtt.mqtt_wire import PUBCOMP, PUBREC, PUBREL, Client, port_config
 from store_samples_level_7 import LEVEL_7_SAMPLES
+from store_samples_level_8 import LEVEL_8_SAMPLES
 from store_site import HOUR, KEY, Site, connected, do, flow_shows, stations, stored, take
 from tiering.tier_tools import Admin, Bucket
 from web_client import Web
@@ -426,7 +427,7 @@ class Backups:
 
 
 SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(), **LEVEL_7_SAMPLES}
+           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(), **LEVEL_7_SAMPLES, **LEVEL_8_SAMPLES}
 
 
 async def write_sample(name, folder):

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Small stores with the records of format level 8. store_samples.py has the rules for samples."""
+import json
+import os
+import time
+
+from harness import eventually, free_port, read_files, until
+from replicas import all_current, lead_at, request, trouble
+from store_site import HOUR, connected, do, take
+
+DAY = 24 * HOUR
+
+
+class LongDelay:
+    """Two redeliveries wait for 100 days, which 32 bits of milliseconds do not hold."""
+
+    async def write(self, site):
+        for count in (1, 2):  # the first is in a checkpoint, the second in the journal
+            async with connected(site.start()) as nc:
+                await do(nc, "STREAM.CREATE.JOBS", {"name": "JOBS", "subjects": ["jobs"]})
+                await do(nc, "CONSUMER.CREATE.JOBS.workers", {"stream_name": "JOBS", "config": {"durable_name": "workers", "ack_policy": "explicit"}})
+                await nc.request("jobs", b"%d" % count, timeout=30)
+                await take(nc, "JOBS", "workers", b"-NAK " + json.dumps({"delay": 100 * DAY * 10**9}).encode())
+                await nc.request("jobs", b"done", timeout=30)
+                await take(nc, "JOBS", "workers", b"+ACK")  # the delay is logged with the next ack
+
+    async def check(self, site):
+        site.clock.shift(int(site.notes["time"] - time.time()) + 99 * DAY)
+        async with connected(site.start()) as nc:
+            await nc.request("jobs", b"3", timeout=30)
+            assert await take(nc, "JOBS", "workers", b"+ACK") == b"3"  # a redelivery that is due would come first
+        site.clock.shift(int(site.notes["time"] - time.time()) + 101 * DAY)
+        async with connected(site.start()) as nc:
+            assert sorted([await take(nc, "JOBS", "workers", b"+ACK") for _ in range(2)]) == [b"1", b"2"]
+
+
+class KeptSegments:
+    """The node n2 was away, and an install has kept its older segment in the directory of the generation before."""
+    COUNT, MISSED = 30, 10
+
+    def start(self, site, ports, *numbers):
+        routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports)
+        admins = [site.start(f"""server_name: n{number}
+            http: "127.0.0.1:-1"
+            cluster {{ name: c, listen: "127.0.0.1:{ports[number]}", routes: [{routes}] }}""", name=f"n{number}") for number in numbers]
+        for admin in admins:
+            until(lambda: trouble(admin.server) is None, "readiness", pause=0.05)
+        return admins
+
+    def body(self, seq):
+        return (b"%d" % seq).ljust(50_000, b".")
+
+    async def publish(self, nc, subject, seqs):
+        for seq in seqs:
+            await nc.jetstream(timeout=30).publish(subject, self.body(seq))
+
+    async def write(self, site):
+        ports = [free_port() for _ in range(3)]
+        first, _, away = self.start(site, ports, 0, 1, 2)
+        async with connected(first) as nc:
+            await do(nc, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
+            await do(nc, "STREAM.CREATE.OTHER", {"name": "OTHER", "subjects": ["other"], "num_replicas": 3, "max_msgs": 1})
+            for name in ("S", "OTHER"):
+                await lead_at(nc, "n0", name)
+            await do(nc, "CONSUMER.CREATE.S.workers", {"stream_name": "S", "config": {"durable_name": "workers", "ack_policy": "explicit"}})
+            await self.publish(nc, "s", range(1, self.COUNT + 1))
+            await all_current(nc)
+            assert away.server.stop() == 0
+            kept = max(sizes := read_files(away.server.store, os.path.getsize, "*.seg"), key=sizes.get)
+            await self.publish(nc, "s", range(self.COUNT + 1, self.COUNT + self.MISSED + 1))
+            await take(nc, "S", "workers", b"+ACK")  # a checkpoint leaves this entry out, so the leader must install
+            await self.publish(nc, "other", range(100))
+            self.start(site, ports, 2)
+            await all_current(nc)
+        assert kept.exists() and len({path.parent for path in kept.parent.parent.rglob("*.seg")}) > 1, "no install has kept the segment"
+
+    async def check(self, site):
+        first, _, _ = self.start(site, [free_port() for _ in range(3)], 0, 1, 2)
+        async with connected(first) as nc:
+            await eventually(lambda: request(nc, "STREAM.INFO.S"), lambda info: "state" in info, "the stream")
+            await all_current(nc)
+            await lead_at(nc, "n2", "S")
+            for seq in range(1, self.COUNT + self.MISSED + 1):
+                assert (await nc.jetstream(timeout=30).get_msg("S", seq)).data == self.body(seq)
+            assert await take(nc, "S", "workers", b"+ACK") == self.body(2)
+        assert not any("damage" in server.log_text() for server in site.servers)
+
+
+LEVEL_8_SAMPLES = {"long-delay": LongDelay(), "kept-segments": KeptSegments()}

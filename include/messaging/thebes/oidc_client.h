@@ -15,11 +15,12 @@ struct oidc_client {
 	const char *id, *secret; /* the secret of a public client is empty */
 	const json_t *provider;  /* has OIDC_METHODS_KEY and token_endpoint as the discovery document has them */
 	unsigned attempt;        /* selects the method; 0 at first */
+	bool repeats_id;         /* names the client in the form too, beside HTTP Basic */
 	int64_t wall_ns;
 	uint64_t random;
 };
 /* Appends the header lines of a form, and the client's credentials to them or to the form. Returns true if the form then
- * names the client. */
+ * names the client, which it does beside HTTP Basic only with `repeats_id`: some providers refuse that. */
 bool oidc_client_authenticate(const struct oidc_client *c, struct buf *headers, struct buf *form);
 /* Returns true if the answer, which may be NULL, refuses the client. */
 bool oidc_client_is_refused(unsigned status, const json_t *answer);

@@ -73,7 +73,8 @@ bool oidc_client_authenticate(const struct oidc_client *c, struct buf *headers, 
 	buf_append_str(headers, HTTP_FORM_HEADERS);
 	if (method == METHOD_BASIC) {
 		http_form_client_header(headers, c->id, c->secret);
-		return false;
+		if (c->repeats_id) http_form_add(form, "client_id", c->id);
+		return c->repeats_id;
 	}
 	http_form_add(form, "client_id", c->id);
 	if (method == METHOD_POST)

@@ -23,7 +23,8 @@ BASIC, POST, JWT = METHODS = ["client_secret_basic", "client_secret_post", "clie
 
 
 class TokenHandler(Handler):
-    """Is behind a firewall that demands a User-Agent. Its client may use only `provider.method`."""
+    """Is behind a firewall that demands a User-Agent. Its client may use only `provider.method`. Like Okta, it refuses a
+    client_id beside HTTP Basic, unless `provider.demands_id` for the request that begins the device flow."""
 
     def do_GET(self):
         if self.headers.get_all("User-Agent", [""])[0].startswith("thebes/"):
@@ -46,6 +47,8 @@ class TokenHandler(Handler):
         provider.posts.append((self.path, self.methods_used(form)))
         if provider.posts[-1][1] != [provider.method] or len(self.headers.get_all("User-Agent")) != 1:
             self.answer(401, {"error": "invalid_client"})
+        elif provider.method == BASIC and ("client_id" in form) != (provider.demands_id and self.path == "/device"):
+            self.answer(400, {"error": "invalid_request"})
         elif self.path == "/device":
             self.answer(200, {"device_code": "d", "user_code": "u", "verification_uri": provider.issuer, "interval": 1})
         else:
@@ -55,7 +58,7 @@ class TokenHandler(Handler):
 @pytest.fixture
 def provider(tmp_path):
     with Provider(tmp_path, TokenHandler) as made:
-        made.posts, made.method = [], BASIC
+        made.posts, made.method, made.demands_id = [], BASIC, False
         made.discovery |= {f"{name}_endpoint": f"{made.issuer}/{path}" for name, path in (
             ("authorization", "authorize"), ("token", "token"), ("device_authorization", "device"), ("revocation", "revoke"))}
         yield made
@@ -113,10 +116,18 @@ def test_console_and_command_line_authenticate_in_the_way_that_the_provider_take
     login = ("login", "--issuer", provider.issuer, "--client-id", "thebes", "--secret-file", "-", "--server", server.url())
     good(thebes(*login, input=MARK + SECRET, env=env))
     assert json.loads(good(thebes("logout", "--json", env=env)))["revoked"]
-    assert provider.posts == [*(("/device", used) for used in of_console), ("/token", [method]), ("/revoke", [method])]
+    again = [("/device", [BASIC])] if of_console[0] == [BASIC] != [method] else []  # with the client's id in the form
+    assert provider.posts == [*again, *(("/device", used) for used in of_console), ("/token", [method]), ("/revoke", [method])]
     provider.method = None
     assert "check client_id and client_secret" in sign_in(server)[1].json["error"]["message"]
     bad(thebes(*login, input=SECRET, env=env), 1, "invalid_client")
+
+
+def test_the_client_is_named_twice_only_for_a_provider_that_demands_it(make_server, provider, tmp_path):
+    provider.demands_id = True
+    server = make_server(config=provider.config(more=CLIENT))
+    good(thebes("login", "--issuer", provider.issuer, "--client-id", "thebes", "--secret-file", "-", "--server", server.url(), input=SECRET, env={"XDG_CONFIG_HOME": str(tmp_path)}))
+    assert [path for path, _ in provider.posts] == ["/device", "/device", "/token"]
 
 
 def test_files_of_keys_and_tokens_may_begin_with_a_byte_order_mark(make_server, provider, tmp_path):

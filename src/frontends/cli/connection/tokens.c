@@ -17,18 +17,16 @@ enum { TOKEN_FILE_BYTES_MAX = 64 * 1024, RENEW_EARLY_S_MAX = 1800 };
 
 /* ---- the provider ---- */
 
-/* Some providers demand the client's id in the form that begins the device flow, also beside a header that has it. */
+/* Sets *is_named if the form has named the client. */
 static json_t *provider_post_once(
-	struct oidc_client *client, struct cli_fetch *f, const char *endpoint, struct slice fields, char *why)
+	struct oidc_client *client, struct cli_fetch *f, struct slice fields, bool *is_named, char *why)
 {
 	struct buf headers = { 0 }, form = { 0 };
 	client->wall_ns = reply_now_ns(NULL);
 	int is_random = RAND_bytes((uint8_t *)&client->random, sizeof client->random);
 	ASSERT(is_random == 1);
 	buf_append_slice(&form, fields);
-	if (!oidc_client_authenticate(client, &headers, &form) &&
-		strcmp(endpoint, "device_authorization_endpoint") == 0)
-		http_form_add(&form, "client_id", client->id);
+	*is_named = oidc_client_authenticate(client, &headers, &form);
 	f->headers = buf_slice(&headers);
 	f->form = buf_slice(&form);
 	json_t *answer = cli_fetch_json(f, why);
@@ -36,6 +34,20 @@ static json_t *provider_post_once(
 	buf_deinit(&headers);
 	buf_deinit(&form);
 	return answer;
+}
+
+/* RFC 8628 §3.1 needs no client_id beside HTTP Basic, but some providers demand it in the form that begins the flow. */
+static json_t *provider_post_by_method(
+	struct oidc_client client, struct cli_fetch *f, const char *endpoint, struct slice fields, char *why)
+{
+	bool is_named;
+	json_t *answer = provider_post_once(&client, f, fields, &is_named, why);
+	const bool may_lack_id =
+		oidc_client_is_refused(f->status, answer) || reply_is(answer, "error", "invalid_request");
+	if (is_named || !may_lack_id || strcmp(endpoint, "device_authorization_endpoint") != 0) return answer;
+	json_decref(answer);
+	client.repeats_id = true;
+	return provider_post_once(&client, f, fields, &is_named, why);
 }
 
 json_t *provider_post(
@@ -49,11 +61,11 @@ json_t *provider_post(
 		.url = reply_text(oidc, endpoint), .ca_file = reply_text(oidc, "ca"), .timeout_ns = o->timeout_ns
 	};
 	const unsigned count = oidc_client_method_count(&client);
-	json_t *answer = provider_post_once(&client, &f, endpoint, buf_slice(form), why);
+	json_t *answer = provider_post_by_method(client, &f, endpoint, buf_slice(form), why);
 	for (unsigned tried = 1; tried < count && oidc_client_is_refused(f.status, answer); tried++) {
 		json_decref(answer);
 		client.attempt = (client.attempt + 1) % count;
-		answer = provider_post_once(&client, &f, endpoint, buf_slice(form), why);
+		answer = provider_post_by_method(client, &f, endpoint, buf_slice(form), why);
 		if (!oidc_client_is_refused(f.status, answer))
 			reply_set(oidc, "auth_attempt", json_integer(client.attempt));
 	}

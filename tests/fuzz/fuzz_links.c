@@ -34,6 +34,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct auth_session link = { 0 };
 	auth_session_take_mark(&link, slice_of(data, size), SLICE("far"));
 	ASSERT(link.remote != AUTH_LOCAL);
+	struct buf restricted = { 0 };
+	auth_guards_restrict(SLICE("!a* * \n "), body, 256, &restricted);
+	ASSERT(restricted.n <= 256);
+	buf_deinit(&restricted);
 	(void)auth_guards_allow(body, &(struct msg) { .subject = subject, .to = SLICE("_INBOX.a"), .reply = subject });
 	return 0;
 }

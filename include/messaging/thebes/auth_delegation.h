@@ -16,6 +16,19 @@ enum links_rule subject_links_rule(struct slice subject);
 bool auth_is_own_api(const struct auth_session *s, struct slice subject);
 /* Returns true if the session, which may be NULL, must not name another domain as the origin of a mirror or source. */
 bool auth_stays_in_domain(const struct auth_session *s);
+
+/* A stream that a mirror or source reads through the API of another domain or account. Everything is borrowed. */
+struct auth_origin {
+	struct slice api; /* without a final dot; empty: the stream is in the same account and domain */
+	struct slice stream;
+	struct slice filter;   /* empty: none, or several */
+	struct slice consumer; /* empty: the server creates one */
+};
+/* Returns true if the session, which may be NULL, has a deny entry for publishing. */
+bool auth_has_publish_denials(const struct auth_session *s);
+/* Returns true if a deny entry refuses the request with which the server would read the origin for this user. */
+bool auth_denies_origin(const struct auth_session *s, const struct auth_origin *o);
+
 /* Returns true if a request that the sender has published to `subject` may be served as `target` with the rights of a link. */
 bool auth_may_delegate(struct sink_origin sender, struct slice subject, struct slice target, struct slice body);
 

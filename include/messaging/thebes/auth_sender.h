@@ -31,8 +31,13 @@ static inline bool msg_needs_sender_mark(const struct msg *m)
 }
 void sender_mark_print(struct buf *to, struct sink_origin sender);
 static inline bool sender_is_mark(struct slice word) { return slice_has_prefix(word, SENDER_MARK_PREFIX); }
+/* Appends the user's name. Returns false if the word is no mark, or has no valid name. */
+must_check bool sender_mark_name(struct slice mark, struct buf *to);
 /* Sets s->remote, and names the user in s->actor as USER@PLACE if the mark has one. */
 void auth_session_take_mark(struct auth_session *s, struct slice mark, struct slice place);
+
+/* The body of a pull request whose sender has lost the right to pull: its waiting pulls end. Other servers refuse it. */
+#define SENDER_PULLS_REVOKED SLICE("-REVOKED")
 
 /* Returns false for a schedule that names subjects beyond its sender's rights. A stream behind a link cannot check that. */
 bool msg_schedule_may_cross(const struct msg *m);

@@ -367,7 +367,7 @@ struct interest_watch {
 	 * The slices are borrowed for the call. Must not call the router, except for router_guards_print. */
 	void (*on_interest)(struct interest_watch *w, struct slice subject, struct slice queue, uint32_t count);
 	/* The same for single subs of every kind: the number of members that s stands for has changed, from or to 0
-	 * when it subscribes or unsubscribes. Each of the two callbacks may be NULL. */
+	 * when it subscribes or unsubscribes; or its guard has changed. Each of the two callbacks may be NULL. */
 	void (*on_sub)(struct interest_watch *w, const struct sub *s, uint32_t before, uint32_t now);
 };
 void router_interest_watch_add(struct router *r, struct interest_watch *w);

@@ -93,13 +93,25 @@ void feed_recover(struct feed *f)
 	f->error = (struct js_error) { 0 };
 }
 
+static bool source_is_denied_to_owner(struct account *account, const struct stream_source *s)
+{
+	struct auth_session session;
+	if (!s->is_external) return false;
+	if (!auth_session_of_owner(&session, account, slice_of_str(s->owner))) return true;
+	const bool is_denied = source_is_denied_to(&session, s);
+	auth_session_release(&session);
+	return is_denied;
+}
+
 /* No right on a station covers the name `*`, which stands for an origin elsewhere. */
 bool feed_check_right(struct feed *f)
 {
 	const struct stream_source *s = f->source;
 	if (!s->owner) return true;
 	const struct auth_consumer reader = { .stream = s->is_external ? SLICE("*") : slice_of_str(s->name) };
-	if (auth_owner_may_create(f->task->client.account, slice_of_str(s->owner), &reader)) return true;
+	struct account *account = f->task->client.account;
+	if (auth_owner_may_create(account, slice_of_str(s->owner), &reader) && !source_is_denied_to_owner(account, s))
+		return true;
 	feed_fail(f, JS_SOURCE_DENIED,
 		"user \"%.*s\" may no longer read the origin: give the right back, or run `thebes station set "
 		"--take-over`",

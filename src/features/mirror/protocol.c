@@ -2,6 +2,7 @@
 /* The requests, answers and deliveries between a feed and its origin (spec §5.5, §5.9). */
 #include "protocol.h"
 
+#include "thebes/auth_delegation.h"
 #include "thebes/js_json.h"
 #include "thebes/json.h"
 #include "thebes/origins.h"
@@ -14,6 +15,21 @@
 void source_api_subject_print(struct buf *b, const struct stream_source *source, const char *request)
 {
 	buf_printf(b, "%s.%s.%s", source->api_prefix ? source->api_prefix : "$JS.API", request, source->name);
+}
+
+/* Returns NULL if there is none, or several. */
+static const char *source_single_filter(const struct stream_source *source)
+{
+	return source->transform_count == 1 ? source->transforms[0].src : source->filter;
+}
+
+bool source_is_denied_to(const struct auth_session *session, const struct stream_source *source)
+{
+	const struct auth_origin origin = { .api = slice_of_str(source->api_prefix),
+		.stream = slice_of_str(source->name),
+		.filter = slice_of_str(source_single_filter(source)),
+		.consumer = slice_of_str(source->consumer) };
+	return auth_denies_origin(session, &origin);
 }
 
 static void request_print_start(struct buf *body, const struct source_request *q)
@@ -37,7 +53,7 @@ void source_request_print(
 		return;
 	}
 	/* Exports and permissions can enforce a single filter, because it is part of the subject. */
-	const char *filter = source->transform_count == 1 ? source->transforms[0].src : source->filter;
+	const char *filter = source_single_filter(source);
 	source_api_subject_print(subject, source, "CONSUMER.CREATE");
 	if (filter) buf_printf(subject, ".%.*s.%s", SLICE_FMT(q->consumer), filter);
 	json_begin(body);

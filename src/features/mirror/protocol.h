@@ -25,6 +25,9 @@ struct source_request {
 };
 /* Appends the subject of an API request to the origin, such as `CONSUMER.DELETE`, up to the stream's name. */
 void source_api_subject_print(struct buf *b, const struct stream_source *source, const char *request);
+struct auth_session;
+/* Returns true if a deny entry of the user refuses the request of source_request_print to another domain or account. */
+bool source_is_denied_to(const struct auth_session *session, const struct stream_source *source);
 void source_request_print(
 	struct buf *subject, struct buf *body, const struct stream_source *source, const struct source_request *q);
 

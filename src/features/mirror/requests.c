@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Mirrors and sources in requests: their rights, their checks against other streams, and direct gets for an origin. */
+#include "protocol.h"
+
 #include <jansson.h>
 
+#include "thebes/auth_delegation.h"
 #include "thebes/auth_requests.h"
 #include "thebes/mirror.h"
 #include "thebes/requests/mirror.h"
@@ -25,13 +28,21 @@ bool api_sources_stay_inside(
 	return true;
 }
 
-bool api_sources_stay_in_domain(const struct stream_config *old, const struct stream_config *c, struct js_error *e)
+/* A kept source with an owner is checked too, because the update may take it over. */
+bool api_sources_check_external(const struct stream_config *old, const struct stream_config *c,
+	const struct auth_session *session, struct js_error *e)
 {
-	for (const struct stream_source *s = c->sources; s < c->sources + c->source_count; s++)
-		if (s->is_external && !stream_source_is_kept(old, s))
+	for (const struct stream_source *s = c->sources; s < c->sources + c->source_count; s++) {
+		const bool is_kept = stream_source_is_kept(old, s);
+		if (!s->is_external || (is_kept && !stream_source_find(old, s->id)->owner)) continue;
+		if (!is_kept && auth_stays_in_domain(session))
 			return js_error_set(e, JS_SOURCE_DENIED,
 				"from another cluster, `external` needs a user of Thebes who may publish to every "
 				"subject");
+		if (source_is_denied_to(session, s))
+			return js_error_set(e, JS_SOURCE_DENIED, "the user is denied the consumers of %s at %.200s",
+				s->name, s->api_prefix);
+	}
 	return true;
 }
 

@@ -58,26 +58,32 @@ static bool stream_request_check(const struct api_account *a, const struct auth_
 	return is_allowed;
 }
 
-/* Checks the configuration of a sender from another cluster, whose permissions for other domains are not known here. */
-static bool stream_stays_in_domain(const struct api_arrival *q, struct slice config, struct js_error *e)
+/* The server reads an origin in another domain or account with its own rights. */
+static bool session_limits_origins(const struct auth_session *session)
+{
+	return auth_stays_in_domain(session) || auth_has_publish_denials(session);
+}
+
+static bool stream_check_origins(const struct api_arrival *q, struct slice config, struct js_error *e)
 {
 	const struct api_account *a = q->home;
 	struct stream_config c;
 	if (!stream_config_request(&c, config, stations_limits(a->api->stations, a->account)->duplicate_window_ns, e))
 		return false;
 	const struct station *s = stations_find(a->api->stations, a->account->name, q->names);
-	const bool is_allowed = api_sources_stay_in_domain(s ? station_listed_config(s) : NULL, &c, e);
+	const bool is_allowed = api_sources_check_external(
+		s ? stream_catalogue_config(station_stream(s)) : NULL, &c, sink_origin(q->msg->from).session, e);
 	stream_config_deinit(&c);
 	return is_allowed;
 }
 
-static bool restore_stays_in_domain(const struct api_arrival *q, struct js_error *e)
+static bool restore_check_origins(const struct api_arrival *q, struct js_error *e)
 {
 	struct buf config = { 0 };
 	json_t *root = js_json_load(q->msg->payload, e);
 	if (!root) return false;
 	(void)json_dump_append(&config, js_json_get(root, "config"), JSON_COMPACT);
-	const bool is_allowed = stream_stays_in_domain(q, buf_slice(&config), e);
+	const bool is_allowed = stream_check_origins(q, buf_slice(&config), e);
 	buf_deinit(&config);
 	json_decref(root);
 	return is_allowed;
@@ -95,7 +101,7 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 	const struct auth_session *session = sink_origin(m->from).session;
 	bool is_confined = session && session->permissions && auth_is_confined(session, m->subject);
 	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
-	if (auth_stays_in_domain(session) && !stream_stays_in_domain(q, m->payload, e)) return false;
+	if (session_limits_origins(session) && !stream_check_origins(q, m->payload, e)) return false;
 	/* Its mirrors and sources end with its rights. Those of users with subject permissions are as in nats-server. */
 	if (is_confined || (session && !session->permissions && !auth_login_is_management(session)))
 		rights->sender.name = sink_origin(m->from).user;
@@ -107,7 +113,7 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 bool api_rights_restore(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
-	if (auth_stays_in_domain(origin.session) && !restore_stays_in_domain(q, e)) return false;
+	if (session_limits_origins(origin.session) && !restore_check_origins(q, e)) return false;
 	if (origin.session && !auth_login_is_management(origin.session)) rights->sender.name = origin.user;
 	grant_publish(q, rights, api_may_restore(q->home, q->msg->payload, q->msg->from));
 	return true;

@@ -99,6 +99,7 @@ bool permissions_deny_gets(const struct permissions *p, struct slice prefix, str
 	struct buf *denied);
 bool permissions_hide_messages(
 	const struct permissions *p, struct slice prefix, struct slice stream, struct slice subjects);
+bool permissions_deny_origin(const struct permissions *p, const struct auth_origin *o);
 
 /* ---- delegation.c, bodies.c ---- */
 

@@ -109,11 +109,31 @@ static bool config_stays_inside(const struct link_request *q, const json_t *conf
 	       transform_stays_inside(q, json_member_nocase(config, "subject_transform"));
 }
 
+static bool source_is_denied(const struct link_request *q, const json_t *source)
+{
+	const json_t *transforms = json_member_nocase(source, "subject_transforms");
+	const struct auth_origin origin = { .api = body_text(json_member_nocase(source, "external"), "api"),
+		.stream = body_text(source, "name"),
+		.filter = json_array_size(transforms) == 1 ? body_text(json_array_get(transforms, 0), "src")
+							   : body_text(source, "filter_subject"),
+		.consumer = body_text(json_member_nocase(source, "consumer"), "name") };
+	return permissions_deny_origin(q->permissions, &origin);
+}
+
+static bool config_has_denied_origin(const struct link_request *q, const json_t *config)
+{
+	const json_t *sources = json_member_nocase(config, "sources");
+	for (size_t i = 0; i < json_array_size(sources); i++)
+		if (source_is_denied(q, json_array_get(sources, i))) return true;
+	return source_is_denied(q, json_member_nocase(config, "mirror"));
+}
+
 static bool body_allows_config(const struct link_request *q, const json_t *config)
 {
 	const json_t *republish = json_member_nocase(config, "republish");
 	const struct slice copy_to =
 		json_slice(json_object_get(json_member_nocase(config, "metadata"), "thebes.dead_letters.copy_to"));
+	if (config_has_denied_origin(q, config)) return false;
 	if ((republish || copy_to.n) && !body_may_read(q, q->stream)) return false;
 	return (!republish || body_may_republish(q, republish)) &&
 	       (!copy_to.n || body_may_publish_to_partitions(q, copy_to)) &&
@@ -121,16 +141,26 @@ static bool body_allows_config(const struct link_request *q, const json_t *confi
 }
 
 /* The settings of a station may have any member of a stream's configuration. jansson limits the depth. */
-static bool settings_name_destination(json_t *settings)
+static bool settings_have_member(json_t *settings, const char *part_of_key)
 {
 	for (void *at = json_object_iter(settings); at; at = json_object_iter_next(settings, at)) {
-		const char *key = json_object_iter_key(at);
 		json_t *value = json_object_iter_value(at);
 		if (json_is_null(value)) continue;
-		if (strcasestr(key, "republish") || strcasestr(key, "copy_to") || settings_name_destination(value))
+		if (strcasestr(json_object_iter_key(at), part_of_key) || settings_have_member(value, part_of_key))
 			return true;
 	}
+	for (size_t i = 0; i < json_array_size(settings); i++)
+		if (settings_have_member(json_array_get(settings, i), part_of_key)) return true;
 	return false;
+}
+
+/* After a refusal the command line sends the requests for the streams, whose origins are checked one by one. */
+static bool body_allows_settings(const struct link_request *q, json_t *settings)
+{
+	static const char *const origins[] = { "origin_domain", "origin_api", "external" };
+	for (size_t i = 0; q->permissions->publish_deny.count && i < COUNT_OF(origins); i++)
+		if (settings_have_member(settings, origins[i])) return false;
+	return !settings_have_member(settings, "republish") && !settings_have_member(settings, "copy_to");
 }
 
 /* ---- consumers ---- */
@@ -215,7 +245,7 @@ static bool body_is_allowed(const struct link_request *q, json_t *body)
 {
 	const struct slice subject = body_text(body, "subject");
 	switch (q->rule) {
-	case LINKS_SETTINGS: return !settings_name_destination(body);
+	case LINKS_SETTINGS: return body_allows_settings(q, body);
 	case LINKS_CONFIG: return body_allows_config(q, body);
 	case LINKS_RESTORE: return body_allows_config(q, json_member_nocase(body, "config"));
 	case LINKS_CONSUMER: return body_allows_consumer(q, body);

@@ -230,6 +230,36 @@ bool auth_denies_consumer(
 	return permissions_deny_consumer(s->permissions, API_PREFIX, subject, c, denied);
 }
 
+/* ---- origins of mirrors and sources ---- */
+
+bool auth_has_publish_denials(const struct auth_session *s)
+{
+	return s && s->permissions && s->permissions->publish_deny.count;
+}
+
+/* The server sends the request with its own rights. An allow list does not count, as in nats-server. */
+bool permissions_deny_origin(const struct permissions *p, const struct auth_origin *o)
+{
+	if (!p || o->api.n == 0) return false;
+	const struct auth_consumer c = { .stream = o->stream, .filter = o->filter };
+	struct buf api = { 0 }, request = { 0 };
+	buf_printf(&api, "%.*s.", SLICE_FMT(o->api));
+	const struct slice prefix = buf_slice(&api);
+	const struct slice subject =
+		o->consumer.n ? request_subject_under(&request, prefix, "CONSUMER.RESET", o->stream, o->consumer)
+			      : consumer_subject(&request, prefix, &c, o->filter.n ? FORM_FILTERED : FORM_OLD);
+	const bool is_denied = list_matches(&p->publish_deny, subject) ||
+			       (o->consumer.n == 0 && permissions_deny_consumer(p, prefix, subject, &c, NULL));
+	buf_deinit(&api);
+	buf_deinit(&request);
+	return is_denied;
+}
+
+bool auth_denies_origin(const struct auth_session *s, const struct auth_origin *o)
+{
+	return permissions_deny_origin(s->permissions, o);
+}
+
 /* ---- the forms of a get ---- */
 
 /* An entry as wide as `$JS.API.STREAM.>` is about managing streams, and leaves direct gets alone. */

@@ -41,6 +41,13 @@ void sender_mark_print(struct buf *to, struct sink_origin sender)
 	hex_encode(to, lineage_decode(sender.actor).user);
 }
 
+bool sender_mark_name(struct slice mark, struct buf *to)
+{
+	const struct slice digits = slice_from(mark, SENDER_MARK_PREFIX.n + 1);
+	return sender_is_mark(mark) && digits.n && digits.n <= 2 * (size_t)LINEAGE_USER_BYTES_MAX &&
+	       hex_decode(to, digits);
+}
+
 /* A letter of a later version gives the least rights. */
 void auth_session_take_mark(struct auth_session *s, struct slice mark, struct slice place)
 {
@@ -48,9 +55,8 @@ void auth_session_take_mark(struct auth_session *s, struct slice mark, struct sl
 	if (!sender_is_mark(mark) || mark.n == SENDER_MARK_PREFIX.n) return;
 	for (enum auth_remote r = AUTH_REMOTE_MANAGEMENT; r < AUTH_REMOTE_UNKNOWN; r++)
 		if (mark.p[SENDER_MARK_PREFIX.n] == mark_letters[r]) s->remote = (uint8_t)r;
-	const struct slice digits = slice_from(mark, SENDER_MARK_PREFIX.n + 1);
 	struct buf decoded = { 0 }, user = { 0 };
-	if (digits.n && digits.n <= 2 * (size_t)LINEAGE_USER_BYTES_MAX && hex_decode(&decoded, digits)) {
+	if (sender_mark_name(mark, &decoded)) {
 		const struct lineage_bytes of_link = s->actor;
 		const struct lineage link = lineage_decode(lineage_slice(&of_link));
 		buf_append_clean(&user, buf_slice(&decoded));

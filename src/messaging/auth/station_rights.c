@@ -251,14 +251,32 @@ bool station_rights_cover_stream(const struct permissions *p, struct slice strea
 	return name_is_valid(station) && has_right(p, READ_OR_WRITE, station);
 }
 
-/* ---- guards: for each subscriber its denied names, each after `!`, then its allowed ones, then a newline ---- */
+/* ---- guards: for each subscriber its denied names, each after `!`, then its allowed ones, then a newline. The names of
+ * each leaf connection on the way to the subscriber come first, and end with `&` ---- */
 
 void station_rights_print_guard(const struct permissions *p, struct buf *to)
 {
 	const struct station_globs *denied = &p->stations[STATIONS_DENY_READ], *allowed = &p->stations[STATIONS_READ];
 	for (size_t i = 0; i < denied->count; i++) buf_printf(to, "!%.*s ", SLICE_FMT(denied->at[i]));
 	for (size_t i = 0; i < allowed->count; i++) buf_printf(to, "%.*s ", SLICE_FMT(allowed->at[i]));
-	buf_append_str(to, "\n ");
+	buf_append_slice(to, AUTH_GUARD_OF_NOTHING);
+}
+
+void auth_guards_restrict(struct slice guard, struct slice guards, size_t bytes_max, struct buf *to)
+{
+	const struct slice end = AUTH_GUARD_OF_NOTHING;
+	const size_t start = to->n;
+	bool is_line_open = false;
+	while (guards.n && to->n - start <= bytes_max) {
+		const struct slice word = grant_next_word(&guards);
+		if (!is_line_open && guard.n) buf_printf(to, "%.*s& ", (int)(guard.n - end.n), (const char *)guard.p);
+		buf_append_slice(to, word);
+		buf_append_byte(to, ' ');
+		is_line_open = !slice_eq(word, SLICE("\n"));
+	}
+	if (is_line_open) buf_append_slice(to, end); /* or it would restrict the next subscriber */
+	if (to->n - start > bytes_max) to->n = start;
+	if (to->n == start && guard.n) buf_append_slice(to, guard);
 }
 
 bool auth_guards_allow(struct slice guards, const struct msg *delivery)
@@ -269,14 +287,19 @@ bool auth_guards_allow(struct slice guards, const struct msg *delivery)
 	if (!guards.n || !delivery->to.n || !slice_has_prefix(delivery->reply, acks)) return true;
 	if (!subject_next(delivery->reply, &at, &stream)) return true;
 	const struct slice station = partition_station(stream);
-	for (bool is_denied = false; guards.n && name_is_valid(station);) {
+	bool is_denied = false, is_allowed = false, passes_links = true;
+	while (guards.n && name_is_valid(station)) {
 		const struct slice word = grant_next_word(&guards);
-		if (slice_eq(word, SLICE("\n")))
-			is_denied = false;
-		else if (slice_has_prefix(word, SLICE("!")))
+		const bool ends_line = slice_eq(word, SLICE("\n"));
+		if (ends_line && passes_links && is_allowed) return true;
+		if (ends_line || slice_eq(word, SLICE("&"))) {
+			passes_links = ends_line || (passes_links && is_allowed);
+			is_denied = is_allowed = false;
+		} else if (slice_has_prefix(word, SLICE("!"))) {
 			is_denied |= glob_matches(slice_from(word, 1), station, false);
-		else if (!is_denied && glob_matches(word, station, false))
-			return true;
+		} else if (!is_denied && !is_allowed) {
+			is_allowed = glob_matches(word, station, false);
+		}
 	}
 	return false;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* announce — the interest of this side. Each connection counts the subs that it announces, by subject and queue, and sends
- * a line when the count of a queue changes, or when a subject gains its first or loses its last sub. */
+ * a line when the count of a queue changes, when a subject gains its first or loses its last sub, or when the guards change. */
 #include "leaf_internal.h"
 
 #define CANDIDATE_PREFIX SLICE("_GR_.leaf.candidate.")
@@ -10,6 +10,7 @@ enum { HUB_KEY_BYTES = 16 };
 struct announcement {
 	struct list link, link_by_use;
 	uint64_t count, sent; /* members; `sent` is what the other side has */
+	uint64_t guards_hash; /* of those that the other side has; 0: none */
 	uint64_t note_due_ns; /* of acks: the next delivery from then on calls ack_routes_note */
 	bool has_queue;
 	size_t key_bytes;
@@ -49,19 +50,35 @@ static struct announcement *announcement_get(struct leaf *l, struct slice subjec
 	return a;
 }
 
+static bool leaf_announces(const struct leaf *l, const struct sub *s);
+static bool sub_is_announced_by(const void *leaf, const struct sub *s) { return leaf_announces(leaf, s); }
+
+static void announcement_print_guards(struct leaf *l, const struct announcement *a, struct buf *to)
+{
+	struct slice words = announcement_key(a);
+	const struct slice subject = leaf_word_next(&words);
+	leaf_guards_print(l, subject, leaf_word_next(&words), sub_is_announced_by, to);
+}
+
 /* Tells the other side of a change, and frees an announcement that has ended. */
 static void announcement_send(struct leaf *l, struct announcement *a)
 {
 	enum { MEMBERS_MAX = 999999999 };
 	uint64_t members = u64_min(a->count + list_is_linked(&a->link_by_use), a->has_queue ? MEMBERS_MAX : 1);
-	if (members != a->sent) {
+	struct buf guards = { 0 };
+	if (a->count) announcement_print_guards(l, a, &guards);
+	const uint64_t guards_hash = guards.n ? hash_bytes(guards.p, guards.n, 0) | 1 : 0;
+	if (members != a->sent || guards_hash != a->guards_hash) {
 		uint8_t end[U64_TEXT_MAX + 1] = " ";
+		if (guards.n) leaf_guards_send(l, buf_slice(&guards));
 		conn_write(&l->conn, members ? SLICE("LS+ ") : SLICE("LS- "));
 		conn_write(&l->conn, announcement_key(a));
 		if (members && a->has_queue) conn_write(&l->conn, slice_of(end, 1 + wire_u64_print(end + 1, members)));
 		conn_write(&l->conn, WIRE_CRLF);
 		a->sent = members;
+		a->guards_hash = guards_hash;
 	}
+	buf_deinit(&guards);
 	if (members) return;
 	map_del(&l->announced.by_key, announcement_key(a));
 	list_remove(&a->link);

@@ -16,6 +16,7 @@
 #include "thebes/object_routes.h"
 #include "thebes/quota_gate.h"
 #include "thebes/redial.h"
+#include "thebes/router_guards.h"
 
 #define LOOP_PREFIX "$LDS."
 #define ERROR_LOOP "Loop detected"
@@ -49,6 +50,19 @@ void ack_routes_note(struct leaf *l, struct slice prefix);
 /* Returns true if the subject of an `LS+` line carries a route, and is no interest. */
 bool ack_routes_on_interest(struct leaf *l, struct slice subject);
 
+/* ---- sent_pulls.c ---- */
+
+struct sent_pulls {
+	struct map by_key;  /* of struct sent_pull (owned) */
+	struct list by_use; /* the last used last */
+};
+void sent_pulls_init(struct sent_pulls *all, uint64_t seed);
+void sent_pulls_deinit(struct sent_pulls *all);
+/* Records a request that crosses the connection, if it is a pull of a user of this cluster. */
+void sent_pulls_note(struct leaf *l, const struct msg *m);
+/* Ends the waiting pulls of users who have lost the right to send them. */
+void sent_pulls_check(struct sent_pulls *all);
+
 /* ---- leafs.c ---- */
 
 struct leaf_pick;
@@ -67,6 +81,7 @@ struct leafs {
 	size_t remote_count;
 	size_t reread_count; /* jobs in flight */
 	struct ack_routes acks;
+	struct sent_pulls pulls;
 	size_t opening_count; /* accepted connections that have not logged in */
 	struct notices urls;  /* the listeners of the cluster */
 	struct sub own_url;
@@ -169,6 +184,7 @@ struct leaf {
 	size_t subs_at;
 	struct leaf_announced announced;
 	struct leaf_queues further_queues;
+	struct buf next_guards; /* of the next LS+ line */
 	struct object_routes object_routes;
 	uint64_t side_id; /* identifies the other side and both accounts in leafs.acks */
 	/* In a cluster each node has the subs of all streams and of the API, and a hub must send their messages to one
@@ -303,6 +319,7 @@ void leaf_account_unref(struct leaf_account *a); /* NULL allowed */
 
 struct leaf_sub {
 	struct sub sub;
+	struct buf guards; /* as the other side has announced them */
 	size_t key_bytes;
 	uint8_t key[]; /* "subject" or "subject queue" */
 };
@@ -314,6 +331,19 @@ void leaf_on_interest(struct leaf *l, const struct leaf_op *op);
 bool leaf_subs_drop(struct leaf *l);
 /* The same for an open connection: l->subs stays valid. The connection may be closed afterwards. */
 bool leaf_subs_end(struct leaf *l);
+
+/* ---- guards.c ---- */
+
+/* Appends the guards of an interest that this side announces. */
+void leaf_guards_print(
+	struct leaf *l, struct slice subject, struct slice queue, sub_filter_fn *announces, struct buf *to);
+void leaf_guards_send(struct leaf *l, struct slice guards); /* before the LS+ line of their interest */
+/* Returns true if the subject of an `LS+` line carries guards, and is no interest. */
+bool leaf_guards_receive(struct leaf *l, struct slice subject);
+void leaf_print_guard(struct sink *sink, const struct sub *s, struct buf *to); /* for sink_ops */
+bool leaf_sub_allows(const struct sub *s, const struct msg *m);
+/* Brings consumers, other nodes and the other side up to date after the rights of the connection have changed. */
+void leaf_on_rights(struct leaf *l);
 
 /* ---- link.c ---- */
 

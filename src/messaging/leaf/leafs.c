@@ -76,13 +76,16 @@ void leafs_check_users(struct leafs *s)
 	LIST_EACH (at, &s->all) {
 		struct leaf *l = CONTAINER_OF(at, struct leaf, link);
 		if (l->state != LEAF_OPEN) continue;
+		const uintptr_t old_rights = (uintptr_t)l->session.permissions;
 		if (l->is_dialed && !solicit_bind(l))
 			leaf_close(l, "Missing Account");
 		else if (!l->is_dialed && !accept_renew(l))
 			leaf_refuse(
 				l, "Authentication Failure", "%s", wire_error_text(auth_session_error(&l->session)));
 		if (l->state == LEAF_OPEN) leaf_apply_limits(l);
+		if ((uintptr_t)l->session.permissions != old_rights) leaf_on_rights(l);
 	}
+	sent_pulls_check(&s->pulls);
 }
 
 static void leafs_on_sessions(struct auth_watch *w) { leafs_check_users(CONTAINER_OF(w, struct leafs, watch)); }
@@ -118,6 +121,7 @@ struct leafs *leafs_new(const struct leaf_host *host, struct leaf_files *files)
 		buf_printf(&s->domain_prefix, "$JS.%s.API.", conf->jetstream.domain);
 	buf_printf(&s->stream_queue, STREAM_QUEUE_PREFIX "%s", conf->cluster.name);
 	ack_routes_open(s);
+	sent_pulls_init(&s->pulls, host->auth->seed);
 	leafs_configure(s, files);
 	return s;
 }
@@ -180,6 +184,7 @@ void leafs_free(struct leafs *s)
 	leaf_files_deinit(&s->files);
 	map_deinit(&s->accounts);
 	ack_routes_deinit(&s->acks);
+	sent_pulls_deinit(&s->pulls);
 	struct buf *buffers[] = { &s->domain_prefix, &s->stream_queue, &s->line, &s->queues, &s->pick_queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
 	mem_free(s->picks);

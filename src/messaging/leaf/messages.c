@@ -61,6 +61,7 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 	struct slice subject = m->to.n ? m->to : m->subject, from = msg_leaf_cluster(m);
 	if (m->from == &l->sink || (from.n && slice_eq(from, buf_slice(&l->other.cluster)))) return false;
 	if (m->audience == MSG_FOR_NOBODY || leaf_keeps(l, subject)) return false;
+	if (m->to.n && !leaf_sub_allows(s, m)) return false;
 	if (subject.p[0] == '$') {
 		if (object_subject_is_local(s->router, subject)) return false;
 		subject = object_subject_plain(subject); /* as rules and permissions name it */
@@ -232,6 +233,7 @@ static void leaf_prepare_reply(struct leaf *l, const struct msg *m, struct leaf_
 	if (m->to.n && slice_has_prefix(m->reply, SLICE("$JS.ACK."))) out->stored_subject = m->subject;
 	if (leaf_subject_is_ack(m->reply) && !(m->flags & MSG_FROM_LEAF) && msg_leaf_cluster(m).n == 0)
 		announce_acks(l, m->reply);
+	if (leaf_marks(l, m)) sent_pulls_note(l, m);
 	if (auth_tracks_replies(&l->session)) auth_note_reply(&l->session, m->reply, io_now_ns(l->leafs->io));
 }
 
@@ -313,6 +315,7 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 	.slow = leaf_slow,
 	.is_congested = leaf_is_congested,
 	.has_interest = leaf_has_interest,
+	.print_guard = leaf_print_guard,
 	.audience = leaf_audience,
 	.origin = leaf_origin,
 	.leaf = leaf_identify,

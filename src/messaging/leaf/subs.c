@@ -19,6 +19,7 @@ bool leaf_next_sub(const struct leaf *l, size_t *at, struct slice *subject)
 static void leaf_sub_free(struct leaf_sub *s)
 {
 	router_unsubscribe(&s->sub);
+	buf_deinit(&s->guards);
 	mem_free(s);
 }
 
@@ -55,28 +56,40 @@ static void leaf_sub_add(struct leaf *l, struct slice key, const struct leaf_op 
 	s->sub = (struct sub) {
 		.sink = &l->sink, .weight = op->members, .is_remote = true, .leaf = l->is_spoke ? SUB_HUB : SUB_SPOKE
 	};
+	if (l->next_guards.n) buf_append_slice(&s->guards, buf_slice(&l->next_guards));
 	map_put(&l->subs, s); /* first, because the router may notify watchers at once */
 	enum err e = router_subscribe(&l->home->account->router, &s->sub, op->subject, op->queues);
 	ASSERT(e == OK);
+}
+
+static void leaf_sub_update(struct leaf_sub *s, uint32_t members, struct slice guards)
+{
+	const bool has_new_guards = !slice_eq(buf_slice(&s->guards), guards);
+	buf_clear(&s->guards);
+	if (guards.n) buf_append_slice(&s->guards, guards);
+	router_weight_set(&s->sub, members);
+	if (has_new_guards) router_rights_changed(&s->sub);
 }
 
 void leaf_on_interest(struct leaf *l, const struct leaf_op *op)
 {
 	struct buf *key = &l->leafs->line;
 	l->conn.net->work += 4 + op->subject.n / 8; /* as for a client's subscription */
-	if (op->verb == LEAF_SUB && ack_routes_on_interest(l, op->subject)) return;
+	if (op->verb == LEAF_SUB && (ack_routes_on_interest(l, op->subject) || leaf_guards_receive(l, op->subject)))
+		return;
 	buf_clear(key);
 	buf_append_slice(key, op->subject);
 	if (op->queues.n) buf_printf(key, " %.*s", SLICE_FMT(op->queues));
 	struct leaf_sub *s = map_get(&l->subs, buf_slice(key));
 	if (op->verb == LEAF_SUB && s) {
-		router_weight_set(&s->sub, op->members);
+		leaf_sub_update(s, op->members, buf_slice(&l->next_guards));
 	} else if (op->verb == LEAF_SUB) {
 		leaf_sub_add(l, buf_slice(key), op);
 	} else if (s) {
 		map_del(&l->subs, leaf_sub_key(s));
 		leaf_sub_free(s);
 	}
+	buf_clear(&l->next_guards);
 }
 
 bool leaf_subs_drop(struct leaf *l)

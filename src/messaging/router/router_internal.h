@@ -88,10 +88,11 @@ static inline bool sub_has_interest(const struct sub *s, const struct msg *m)
 	if (m->reply.n && slice_has_prefix(s->queue, QUEUE_OF_OBSERVERS)) return false;
 	return !s->sink->ops->has_interest || s->sink->ops->has_interest(s->sink, s, m);
 }
-/* Only push consumers wait for guards to allow them, and only the subscription to an inbox outlasts the right to read. */
+/* Only push consumers wait for guards to allow them, and only the subscription to an inbox outlasts the right to read.
+ * But a leaf connection keeps any subscription of the other side, also one that is not allowed. */
 static inline bool sub_may_have_guard(const struct sub *s)
 {
-	return !s->topic->is_wildcard && slice_has_prefix(s->subject, SLICE("_INBOX"));
+	return !s->topic->is_wildcard && (s->is_remote || slice_has_prefix(s->subject, SLICE("_INBOX")));
 }
 /* Collects the watches of a subject whose subscriptions have changed. */
 void watch_mark_due(struct router *r, struct slice subject);

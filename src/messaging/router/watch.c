@@ -3,6 +3,8 @@
  * list and then called one by one, so that a callback may remove watches, also those in the list. */
 #include "router_internal.h"
 
+#include "thebes/router_guards.h"
+
 enum { BUCKETS = 256 };
 
 static struct list *watch_bucket(const struct router *r, struct slice subject)
@@ -91,6 +93,7 @@ void router_rights_changed(struct sub *s)
 	struct router *r = s->router;
 	if (!r || s->topic->is_wildcard) return;
 	if (!s->is_remote && !s->is_private && sub_may_have_guard(s)) interest_changed(r, s->topic, s->group);
+	if (sub_may_have_guard(s)) interest_sub_changed(r, s, sub_members_count(s), sub_members_count(s));
 	watch_mark_due(r, s->subject);
 	watch_notify(r);
 }
@@ -98,7 +101,8 @@ void router_rights_changed(struct sub *s)
 /* A larger group counts as unguarded, because each change of it repeats this walk. */
 enum { GUARDED_MEMBERS_MAX = 256 };
 
-void router_guards_print(struct router *r, struct slice subject, struct slice queue, struct buf *to)
+void router_guards_print_selected(struct router *r, struct slice subject, struct slice queue, sub_filter_fn *selects,
+	const void *arg, struct buf *to)
 {
 	const struct members *members = members_find(r, subject, queue);
 	const size_t start = to->n;
@@ -106,7 +110,7 @@ void router_guards_print(struct router *r, struct slice subject, struct slice qu
 	for (uint32_t i = 0; members && members->count <= GUARDED_MEMBERS_MAX && i < members->count; i++) {
 		const struct sub *s = r->slots[members_slots(members)[i]];
 		const size_t before = to->n;
-		if (s->is_remote || s->is_private) continue;
+		if (!selects(arg, s)) continue;
 		if (sub_may_have_guard(s) && s->sink->ops->print_guard) s->sink->ops->print_guard(s->sink, s, to);
 		if (to->n == before) {
 			to->n = start;
@@ -117,6 +121,17 @@ void router_guards_print(struct router *r, struct slice subject, struct slice qu
 		else
 			last = before;
 	}
+}
+
+static bool sub_is_local_and_public(const void *arg, const struct sub *s)
+{
+	(void)arg;
+	return !s->is_remote && !s->is_private;
+}
+
+void router_guards_print(struct router *r, struct slice subject, struct slice queue, struct buf *to)
+{
+	router_guards_print_selected(r, subject, queue, sub_is_local_and_public, NULL, to);
 }
 
 /* ---- all interest ---- */

@@ -85,6 +85,13 @@ static bool forward_has_interest(struct sink *sink, const struct sub *s, const s
 	return guards->n == 0 || auth_guards_allow(buf_slice(guards), m);
 }
 
+static void forward_print_guard(struct sink *sink, const struct sub *s, struct buf *to)
+{
+	const struct buf *guards = &CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->guards;
+	(void)sink;
+	if (guards->n) buf_append_slice(to, buf_slice(guards));
+}
+
 /* A deposed leader of MQTT's store publishes its last committed messages, which its successor has loaded. */
 static bool forward_would_return_to_mqtt(const struct sub *s, const struct msg *m)
 {
@@ -220,6 +227,7 @@ const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,
 	.trace = forward_deliver_traced,
 	.chosen = forward_chosen,
 	.has_interest = forward_has_interest,
+	.print_guard = forward_print_guard,
 	.audience = forward_audience,
 	.leaf = forward_leaf,
 	.is_congested = forward_is_congested };

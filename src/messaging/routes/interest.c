@@ -24,6 +24,7 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 {
 	struct cluster *c = a->cluster;
 	struct route_interest sent = *i;
+	const unsigned guards_version = i->leaf == SUB_NO_LEAF ? PROTOCOL_VERSION_GUARDS : PROTOCOL_VERSION_LEAF_GUARDS;
 	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) {
 		diag_warn_seldom(c->diag,
 			"The subscription to \"%.*s\" gets no messages from other nodes: its subject, queue or account "
@@ -38,8 +39,7 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 		if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) continue;
 		if (i->leaf != SUB_NO_LEAF && r->version < PROTOCOL_VERSION_LEAF) continue;
 		if (c->replay_to && c->replay_to != r) continue;
-		sent.guards =
-			r->version >= PROTOCOL_VERSION_GUARDS && i->guards.n <= UINT16_MAX ? i->guards : SLICE_NULL;
+		sent.guards = r->version >= guards_version && i->guards.n <= UINT16_MAX ? i->guards : SLICE_NULL;
 		buf_clear(&c->body);
 		route_interest_append(&c->body, &sent);
 		route_write_body(r, ROUTE_INTEREST);
@@ -64,14 +64,19 @@ static void interest_announce(struct interest_watch *w, struct slice subject, st
 static void interest_announce_leaf(struct interest_watch *w, const struct sub *s, uint32_t before, uint32_t now)
 {
 	struct cluster_account *a = CONTAINER_OF(w, struct cluster_account, watch);
-	if ((s->leaf != SUB_SPOKE && s->leaf != SUB_HUB) || before == now) return;
+	struct buf guards = { 0 };
+	(void)before;
+	if (s->leaf != SUB_SPOKE && s->leaf != SUB_HUB) return;
+	if (now && s->sink->ops->print_guard) s->sink->ops->print_guard(s->sink, s, &guards);
 	const struct route_interest i = { .count = now,
 		.account = a->account->name,
 		.subject = s->subject,
 		.queue = s->queue,
 		.leaf = s->leaf == SUB_HUB ? SUB_PEER_HUB : SUB_PEER_SPOKE,
-		.source = sink_leaf(s->sink, s) };
+		.source = sink_leaf(s->sink, s),
+		.guards = buf_slice(&guards) };
 	interest_send(a, &i);
+	buf_deinit(&guards);
 }
 
 struct cluster_account *cluster_account_get(struct cluster *c, struct slice name)

@@ -162,7 +162,7 @@ bool route_node_decode(struct slice body, struct route_node *n)
 	return fields_are_over(&f) && n->node_id.n && n->node_id.n <= NODE_ID_BYTES_MAX && n->host.n && n->port;
 }
 
-enum { INTEREST_HAS_GUARDS = 2 }; /* in the place of the byte that tells a hub from a spoke */
+enum { INTEREST_HAS_GUARDS = 2 }; /* differs from the byte that tells a hub from a spoke */
 
 void route_interest_append(struct buf *to, const struct route_interest *i)
 {
@@ -170,14 +170,14 @@ void route_interest_append(struct buf *to, const struct route_interest *i)
 	put_text(to, i->account);
 	put_text(to, i->subject);
 	put_text(to, i->queue);
-	if (i->leaf == SUB_NO_LEAF && i->guards.n) {
-		buf_append_byte(to, INTEREST_HAS_GUARDS);
-		put_text(to, i->guards);
+	if (i->leaf != SUB_NO_LEAF) {
+		buf_append_byte(to, i->leaf == SUB_PEER_HUB);
+		buf_append_le64(to, i->source.id);
+		put_text(to, i->source.cluster);
 	}
-	if (i->leaf == SUB_NO_LEAF) return;
-	buf_append_byte(to, i->leaf == SUB_PEER_HUB);
-	buf_append_le64(to, i->source.id);
-	put_text(to, i->source.cluster);
+	if (i->guards.n == 0) return;
+	buf_append_byte(to, INTEREST_HAS_GUARDS);
+	put_text(to, i->guards);
 }
 
 bool route_interest_decode(struct slice body, struct route_interest *i)
@@ -191,16 +191,17 @@ bool route_interest_decode(struct slice body, struct route_interest *i)
 	i->leaf = SUB_NO_LEAF;
 	i->source = (struct sink_leaf) { 0 };
 	i->guards = SLICE_NULL;
+	if (f.left.n && f.left.p[0] != INTEREST_HAS_GUARDS) {
+		struct slice head = take(&f, 1 + sizeof(uint64_t));
+		if (f.is_bad || head.p[0] > 1) return false;
+		i->leaf = head.p[0] ? SUB_PEER_HUB : SUB_PEER_SPOKE;
+		i->source = (struct sink_leaf) { take_text(&f), le64_get(head.p + 1) };
+	}
 	if (f.left.n && f.left.p[0] == INTEREST_HAS_GUARDS) {
 		i->key.n -= f.left.n;
 		(void)take(&f, 1);
 		i->guards = take_text(&f);
 		if (i->guards.n == 0) return false;
-	} else if (f.left.n) {
-		struct slice head = take(&f, 1 + sizeof(uint64_t));
-		if (f.is_bad || head.p[0] > 1) return false;
-		i->leaf = head.p[0] ? SUB_PEER_HUB : SUB_PEER_SPOKE;
-		i->source = (struct sink_leaf) { take_text(&f), le64_get(head.p + 1) };
 	}
 	return fields_are_over(&f) && i->account.n && subject_is_valid(i->subject) && is_word(i->queue);
 }

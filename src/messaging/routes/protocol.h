@@ -17,11 +17,12 @@
 #include "thebes/router.h"
 
 enum {
-	PROTOCOL_VERSION = 4,        /* of this program */
-	PROTOCOL_VERSION_GUARDS = 4, /* the first one with the guards of interest */
-	PROTOCOL_VERSION_LEAF = 3,   /* the first one with leaf connections, traces and ROUTE_WEBSOCKET */
-	PROTOCOL_VERSION_BRIDGE = 2, /* the first one with ROUTE_LINKS and ROUTE_BRIDGE */
-	PROTOCOL_VERSION_OLDEST = 1, /* the oldest one that it can speak */
+	PROTOCOL_VERSION = 5,             /* of this program */
+	PROTOCOL_VERSION_LEAF_GUARDS = 5, /* the first one with guards of the interest of leaf connections */
+	PROTOCOL_VERSION_GUARDS = 4,      /* the first one with the guards of interest */
+	PROTOCOL_VERSION_LEAF = 3,        /* the first one with leaf connections, traces and ROUTE_WEBSOCKET */
+	PROTOCOL_VERSION_BRIDGE = 2,      /* the first one with ROUTE_LINKS and ROUTE_BRIDGE */
+	PROTOCOL_VERSION_OLDEST = 1,      /* the oldest one that it can speak */
 	FRAME_HEADER_BYTES = 12,
 	FRAME_BODY_BYTES_MAX = INT32_MAX,
 	HELLO_BODY_BYTES_MAX = 16 * 1024, /* for frames before the route is open */
@@ -103,7 +104,7 @@ struct route_interest {
 	struct slice account, subject, queue; /* queue empty: plain subscriptions */
 	enum sub_leaf leaf;                   /* as the receiver sees it: SUB_NO_LEAF, SUB_PEER_SPOKE or SUB_PEER_HUB */
 	struct sink_leaf source;              /* unless SUB_NO_LEAF */
-	struct slice guards;                  /* only with SUB_NO_LEAF: see router_guards_print; may be empty */
+	struct slice guards;                  /* see router_guards_print; may be empty */
 	struct slice key; /* set by route_interest_decode: identifies all but `count` and `guards` */
 };
 void route_interest_append(struct buf *to, const struct route_interest *i);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/js_fields.h"
 
 /* ---- statuses ---- */
@@ -118,6 +119,18 @@ void consumers_check_owners(struct consumers *consumers)
 		if (c->waiting_count == 0 && !consumer_push_is_bound(c)) continue;
 		consumer_mark_dirty(c); /* a message may have waited for a receiver with the right to it */
 		consumer_wake(c);
+	}
+}
+
+/* The server of a user behind a leaf connection reports that the user has lost the right to pull. */
+static void consumer_revoke_pulls(struct consumer *c, struct sink_origin sender)
+{
+	const struct slice user = lineage_decode(sender.actor).user;
+	LIST_EACH_SAFE (at, &c->waiting) {
+		struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
+		if (user.n && q->receiver && slice_eq(slice_of_str(q->owner), sender.user) &&
+			slice_eq(lineage_decode(slice_of(q->receiver->actor, q->receiver->actor_n)).user, user))
+			request_end(q, "409 Permission Revoked", true);
 	}
 }
 
@@ -353,6 +366,10 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	char text[128];
 	struct pull p = { .batch = 1 };
 	if (!c->set->leading || reply.n == 0) return;
+	if (slice_eq(body, SENDER_PULLS_REVOKED)) {
+		consumer_revoke_pulls(c, sink_origin(from));
+		return;
+	}
 	struct reply_to to = { reply, sink_audience(from, reply) };
 	const char *refused = c->deleting && !c->is_rewinding ? "409 Consumer Deleted"
 			      : c->config.deliver_subject     ? "409 Consumer is push based"

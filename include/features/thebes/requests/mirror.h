@@ -8,9 +8,9 @@
 /* Checks the new sources of a confined user. `old` is NULL for a new stream. */
 must_check bool api_sources_stay_inside(
 	const struct stream_config *old, const struct stream_config *c, struct sink *from, struct js_error *e);
-/* The same for a sender from another cluster (auth_stays_in_domain). */
-must_check bool api_sources_stay_in_domain(
-	const struct stream_config *old, const struct stream_config *c, struct js_error *e);
+/* Checks the new sources with `external` against the deny entries of the session, and against auth_stays_in_domain. */
+must_check bool api_sources_check_external(const struct stream_config *old, const struct stream_config *c,
+	const struct auth_session *session, struct js_error *e);
 /* Checks and completes the sources of r->config for the stream `s` (NULL: a new one). Sets r->error. */
 must_check bool api_check_sources(struct api_request *r, const struct station *s);
 /* Returns the mirror that gets the direct gets of a stream which is not here, or has no leader; else NULL. */

@@ -94,6 +94,70 @@ static void one_guard_must_allow_the_station(void **state)
 	assert_true(auth_guards_allow(SLICE("\n "), &(struct msg) { .subject = SLICE("_INBOX.a") }));
 }
 
+static void each_link_on_the_way_must_allow_the_station_too(void **state)
+{
+	const struct msg delivery = { .to = SLICE("_INBOX.a"), .reply = SLICE("$JS.ACK.orders$1.c.") };
+	static const struct {
+		const char *guard, *guards;
+		size_t bytes_max;
+		bool is_allowed;
+	} cases[] = {
+		{ "", "", 100, true },
+		{ "jobs \n ", "", 100, false },
+		{ "", "jobs \n ", 100, false },
+		{ "* \n ", "jobs \n orders \n ", 100, true },
+		{ "* \n ", "jobs \n !ord* * \n ", 100, false },
+		{ "jobs \n ", "jobs \n orders \n ", 100, false },
+		{ "orders \n ", "jobs & orders \n * & ord* \n ", 100, true },
+		{ "* \n ", "orders", 100, true }, /* without its end */
+		{ "* \n ", "jobs \n ", 5, true },
+		{ "jobs \n ", "orders \n ", 5, false },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct buf both = { 0 };
+		auth_guards_restrict(
+			slice_of_str(cases[i].guard), slice_of_str(cases[i].guards), cases[i].bytes_max, &both);
+		if (auth_guards_allow(buf_slice(&both), &delivery) != cases[i].is_allowed) fail_msg("case %zu", i);
+		buf_deinit(&both);
+	}
+}
+
+static void a_deny_entry_refuses_the_origin_of_a_source(void **state)
+{
+#define FAR "\"external\":{\"api\":\"$JS.far.API\"}"
+	static const struct {
+		const char *deny, *body;
+		bool is_allowed;
+	} cases[] = {
+		{ "$JS.far.API.>", "{\"mirror\":{\"name\":\"S\"," FAR "}}", false },
+		{ "$JS.far.API.>", "{\"Sources\":[{\"name\":\"T\"},{\"name\":\"S\"," FAR "}]}", false },
+		{ "$JS.far.API.>", "{\"mirror\":{\"name\":\"S\"}}", true },
+		{ "$JS.near.API.>", "{\"mirror\":{\"name\":\"S\"," FAR "}}", true },
+		{ "$JS.far.API.STREAM.DELETE.*", "{\"mirror\":{\"name\":\"S\"," FAR "}}", true },
+		{ "$JS.far.API.CONSUMER.CREATE.S.>", "{\"mirror\":{\"name\":\"S\"," FAR "}}", false },
+		{ "$JS.far.API.CONSUMER.CREATE.S.>", "{\"mirror\":{\"name\":\"T\"," FAR "}}", true },
+		{ "$JS.far.API.CONSUMER.CREATE.S", "{\"mirror\":{\"name\":\"S\",\"filter_subject\":\"a\"," FAR "}}",
+			false },
+		{ "$JS.far.API.CONSUMER.CREATE.S.*.a", "{\"mirror\":{\"name\":\"S\",\"filter_subject\":\"b\"," FAR "}}",
+			true },
+		{ "$JS.far.API.CONSUMER.CREATE.S.*.a",
+			"{\"mirror\":{\"name\":\"S\",\"subject_transforms\":[{\"src\":\"a\"}]," FAR "}}", false },
+		{ "$JS.far.API.CONSUMER.RESET.>", "{\"mirror\":{\"name\":\"S\",\"consumer\":{\"name\":\"c\"}," FAR "}}",
+			false },
+	};
+#undef FAR
+	const struct slice subject = SLICE("$JS.hub.API.STREAM.CREATE.M");
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct pattern entry = { .subject = slice_of_str(cases[i].deny) };
+		const struct permissions p = { .publish_deny = { .at = &entry, .count = 1, .is_set = true } };
+		const struct link_request q = link_request_of(&p, subject, subject);
+		if (link_request_allows_body(&q, slice_of_str(cases[i].body)) != cases[i].is_allowed)
+			fail_msg("%s %s", cases[i].deny, cases[i].body);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -101,6 +165,8 @@ int main(void)
 		cmocka_unit_test(only_requests_have_a_rule),
 		cmocka_unit_test(a_sender_is_refused_unless_somebody_vouches_for_it),
 		cmocka_unit_test(one_guard_must_allow_the_station),
+		cmocka_unit_test(each_link_on_the_way_must_allow_the_station_too),
+		cmocka_unit_test(a_deny_entry_refuses_the_origin_of_a_source),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -139,20 +139,29 @@ static void interest_must_be_a_valid_subscription(void **state)
 	}
 }
 
-static void guards_are_no_part_of_the_key_of_interest(void **state)
+static void assert_guards_are_no_part_of_the_key(struct route_interest in)
 {
-	struct route_interest in = { .count = 1, .account = SLICE("A"), .subject = SLICE("_INBOX.a") }, plain, guarded;
+	struct route_interest plain, guarded;
 	struct buf without = { 0 }, with = { 0 };
-	(void)state;
 	route_interest_append(&without, &in);
 	in.guards = SLICE("orders \n ");
 	route_interest_append(&with, &in);
 	assert_true(route_interest_decode(buf_slice(&without), &plain) && plain.guards.n == 0);
 	assert_true(route_interest_decode(buf_slice(&with), &guarded) && slice_eq(guarded.guards, in.guards));
-	assert_true(slice_eq(plain.key, guarded.key));
+	assert_true(slice_eq(plain.key, guarded.key) && guarded.leaf == in.leaf);
 	assert_false(route_interest_decode(slice_first(buf_slice(&with), with.n - 1), &guarded));
 	buf_deinit(&without);
 	buf_deinit(&with);
+}
+
+static void guards_are_no_part_of_the_key_of_interest(void **state)
+{
+	struct route_interest in = { .count = 1, .account = SLICE("A"), .subject = SLICE("_INBOX.a") };
+	(void)state;
+	assert_guards_are_no_part_of_the_key(in);
+	in.leaf = SUB_PEER_SPOKE;
+	in.source = (struct sink_leaf) { SLICE("edge"), 7 };
+	assert_guards_are_no_part_of_the_key(in);
 }
 
 static void message_keeps_its_parts(void **state)

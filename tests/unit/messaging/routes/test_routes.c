@@ -249,7 +249,7 @@ static void incompatible_version_gets_the_reason(void **state)
 	assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
 	assert_true(route_refuse_decode(body, &refused));
 	assert_true(slice_has_prefix(
-		refused.text, SLICE("incompatible versions: one node speaks 5 to 5, the other 1 to 4")));
+		refused.text, SLICE("incompatible versions: one node speaks 6 to 6, the other 1 to 5")));
 	assert_int_equal(sim_client_status(c), ERR_EOF);
 	assert_true(has_logged(&b.side[0], "to the cluster port is closed: incompatible versions"));
 	sim_client_free(c);

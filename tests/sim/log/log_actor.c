@@ -99,7 +99,9 @@ static bool act_crash_in_checkpoint(struct owner *unused)
 {
 	struct actor *a = unused->actor;
 	struct world *w = a->world;
-	if (a->log->checkpoints.phase == CHECKPOINT_IDLE) return a->dies_asking = world_chance(w, 40);
+	const unsigned asking_percent =
+		w->options.bug ? 40 : 80; /* the seeds of the planted bugs were counted with 40 */
+	if (a->log->checkpoints.phase == CHECKPOINT_IDLE) return a->dies_asking = world_chance(w, asking_percent);
 	uint64_t calls = 1 + world_below(w, 8);
 	sim_disk_crash_at(w->node, calls, SIM_SOMETIME, crash_kind(w));
 	return true;

@@ -58,7 +58,7 @@ static const struct batch_floor floors[] = {
 	{ "log slot recycled", 7 },
 	{ "log checkpoint", 12 },
 	/* each step of a checkpoint */
-	{ "crash in a checkpoint: asking", 0.08 },
+	{ "crash in a checkpoint: asking", 0.1 },
 	{ "crash in a checkpoint: waiting for the journal", 0.2 },
 	{ "crash in a checkpoint: segments written, not synced", 0.2 },
 	{ "crash in a checkpoint: segments synced, state not committed", 0.5 },

@@ -6,7 +6,7 @@ import { h } from "../lib/dom.js";
 import { bytes, count, parseSize, sizeOption } from "../lib/format.js";
 import { button, menu } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
-import { badge, card, pageHeader, timeAgo } from "../ui/layout.js";
+import { badge, card, notice, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { PASSWORD_FIELDS } from "./common.js";
@@ -97,13 +97,34 @@ const addManager = (account) =>
 const removeAccount = (name) =>
 	confirm({
 		title: `Remove account ${name}?`,
-		text: "Its connections end. Its stations and users are kept, and come back if the name is added again.",
+		text: "Its connections end. Its stations and users are kept, and come back if the name is added again. The stations keep their space until you purge the account.",
 		submit: "Remove",
 		danger: true,
 		command: command("account rm", [name], { yes: true }),
 		run: () => send("DELETE", path("accounts/{account}", name)),
 		done: `Removed ${name}`,
 	});
+
+/** @param {string} name */
+const purgeAccount = (name) =>
+	confirm({
+		title: `Purge account ${name}?`,
+		text: "All its stations and streams are deleted, with their messages. This cannot be undone.",
+		submit: "Purge",
+		danger: true,
+		command: command("account purge", [name], { yes: true }),
+		run: () => send("POST", path("accounts/{account}/purge", name)),
+		done: `Purged ${name}`,
+	});
+
+/** @param {string} name */
+const removedNotice = (name) =>
+	notice(
+		"warn",
+		`The removed account ${name} still has streams`,
+		"They keep their space, which the overview shows. Add the name again to get them back.",
+		button(`Purge ${name}`, { small: true, icon: "trash", onclick: () => purgeAccount(name) }),
+	);
 
 /** @param {Api.Account} account */
 const actions = (account) =>
@@ -150,6 +171,7 @@ export default function accountsPage(page) {
 				description: "The accounts that are stored in the server, with their limits. Those of the configuration file are changed there.",
 				actions: accounts.data && button("New account", { icon: "plus", kind: "primary", onclick: addAccount }),
 			}),
+			accounts.data?.removed?.map(removedNotice),
 			card({ flush: true }, loaded(accounts, list)),
 		];
 	};

@@ -20,11 +20,12 @@ const missingNotice = (missing) =>
 	missing.length > 0 && notice("warn", `This leaves out ${missing.join(", ")}`, "Such a node is down, or runs an earlier version.");
 
 /** @param {Api.AccountUse} account */
-const accountName = ({ name, title, is_system, streams, measured_streams }) =>
+const accountName = ({ name, title, is_system, is_removed, reserved_bytes, streams, measured_streams }) =>
 	h(
 		"span.row",
 		h("span.strong", { title: name }, title ?? name),
 		is_system && badge("System"),
+		is_removed && badge(reserved_bytes ? `Removed, reserves ${bytes(reserved_bytes)}` : "Removed", "warn"),
 		measured_streams < streams && badge(`${plural(streams - measured_streams, "stream")} not counted`, "warn"),
 	);
 

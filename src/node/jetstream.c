@@ -96,18 +96,21 @@ static void row_changed(void *arg, const struct catalogue_stream *row)
 	stations_change(&js->stations, row);
 }
 
-static void row_removed(void *arg, const struct catalogue_stream *row)
-{
-	struct jetstream *js = arg;
-	store_catalogue_soon(js);
-	stations_remove(&js->stations, row);
-}
-
 /* Deletes a group that no row refers to, unless it is open. */
 static void drop_group(struct jetstream *js, uint64_t id)
 {
 	struct log_group *g = raft_group_find(&js->groups, id) ? NULL : log_group_find(js->log, id);
 	if (g) log_group_delete(g, NULL);
+}
+
+static void row_removed(void *arg, const struct catalogue_stream *row)
+{
+	struct jetstream *js = arg;
+	store_catalogue_soon(js);
+	const bool is_open = stations_find_any(&js->stations, row->account, row->name) != NULL;
+	stations_remove(&js->stations, row);
+	/* The stream of an account that was missing at the start. Until the clean-up, rows may be applied late. */
+	if (!is_open && js->is_cleaned_up) drop_group(js, row->group);
 }
 
 static void row_reset(void *arg, const struct catalogue_stream *row, uint64_t old_group)

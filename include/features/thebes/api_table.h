@@ -95,6 +95,7 @@ enum change_target {
 	CHANGE_OF_REGION,
 	CHANGE_OF_CLIENT,
 	CHANGE_OF_QUOTA,
+	CHANGE_OF_ACCOUNT,
 };
 /* The entry of the audit log for a request that has succeeded. */
 struct change_row {

@@ -8,6 +8,7 @@
 #include "thebes/diag.h"
 #include "thebes/objects.h"
 
+#define STORED_ACCOUNT_KIND "account"
 object_check_fn stored_account_check;
 
 struct stored_accounts;

@@ -21,10 +21,12 @@
 #include "thebes/flow_call.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
+#include "thebes/removed_accounts.h"
 #include "thebes/requests/alert.h"
 #include "thebes/requests/connector.h"
 #include "thebes/requests/flow.h"
 #include "thebes/station_schema.h"
+#include "thebes/stored_accounts.h"
 #include "thebes/stored_quotas.h"
 #include "thebes/stored_user.h"
 #include "thebes/tier.h"
@@ -126,6 +128,19 @@ static void objects_print_for_backup(struct buf *b, const struct api_request *r)
 	if (user_count) json_put_bool(b, "has_users", true);
 }
 
+static void removed_account_print_name(void *arg, const struct removed_account *a)
+{
+	struct buf *b = arg;
+	if (b->n < OBJECTS_PAGE_BYTES / 4) json_put_text(b, NULL, a->name);
+}
+
+static void objects_print_removed_accounts(struct buf *b, const struct api_request *r)
+{
+	json_begin_array(b, "removed");
+	removed_accounts_each(r->api->stations, r->api->catalogue, removed_account_print_name, b);
+	json_end_array(b);
+}
+
 void api_object_list(struct api_request *r)
 {
 	uint64_t offset = 0;
@@ -145,6 +160,7 @@ void api_object_list(struct api_request *r)
 	json_put_u64(&b, "offset", (size_t)offset);
 	json_put_i64(&b, "limit", OBJECTS_PAGE_MAX);
 	if (is_for_backup) objects_print_for_backup(&b, r);
+	if (strcmp(r->stream, STORED_ACCOUNT_KIND) == 0) objects_print_removed_accounts(&b, r);
 	json_begin_array(&b, "objects");
 	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
 		json_begin_object(&b, NULL);

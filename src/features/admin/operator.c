@@ -229,12 +229,6 @@ void api_meta_rescue(struct api_request *r)
 	api_refuse(r, JS_BAD_REQUEST, "the quorum cannot be lowered: use `thebes cluster recover`");
 }
 
-void api_account_purge(struct api_request *r)
-{
-	api_refuse(
-		r, JS_BAD_REQUEST, "an account is not purged as a whole: remove its stations and streams as its user");
-}
-
 void api_cluster_balance(struct api_request *r)
 {
 	struct buf b = { 0 };

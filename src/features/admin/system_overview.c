@@ -5,6 +5,7 @@
 #include "thebes/api_reports.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/jwt.h"
+#include "thebes/removed_accounts.h"
 #include "thebes/station_page.h"
 
 #include <stdlib.h>
@@ -53,8 +54,9 @@ static json_t *tenant_row_new(const struct api_request *r, const char *name)
 	const struct account *a = auth_account(r->api->stations->auth, slice_of_str(name));
 	const struct jwt *claims = a ? account_claims(a) : NULL;
 	json_t *title = claims && claims->name.n ? json_stringn((const char *)claims->name.p, claims->name.n) : NULL;
-	return json_pack(
-		"{s:s,s:o*,s:b,s:i}", "name", name, "title", title, "is_system", a && a->is_system, "streams", 0);
+	return json_pack("{s:s,s:o*,s:b,s:b,s:i}", "name", name, "title", title, "is_system", a && a->is_system,
+		"is_removed", account_is_removed(r->api->stations, r->api->catalogue, slice_of_str(name)), "streams",
+		0);
 }
 
 static void tenants_gathered(struct api_request *r, json_t *nodes, json_t *missing)
@@ -76,6 +78,8 @@ static void tenants_gathered(struct api_request *r, json_t *nodes, json_t *missi
 			members_add_up(row, part, counts);
 			if (reply_number(part, "streams") > reply_number(row, "streams"))
 				(void)json_object_set(row, "streams", json_object_get(part, "streams"));
+			if (json_object_get(part, "reserved_bytes"))
+				(void)json_object_set(row, "reserved_bytes", json_object_get(part, "reserved_bytes"));
 		}
 	}
 	json_decref(by_name);
@@ -88,23 +92,38 @@ static int tenant_name_compare(const void *a, const void *b)
 	return slice_cmp(*(const struct slice *)a, *(const struct slice *)b);
 }
 
+struct tenant_names {
+	struct slice *at; /* owned */
+	size_t count, room;
+};
+
+static void tenant_names_add(struct tenant_names *names, struct slice name)
+{
+	if (names->count == names->room) {
+		names->room = names->room * 2 + 16;
+		names->at = mem_realloc(names->at, names->room * sizeof *names->at);
+	}
+	names->at[names->count++] = name;
+}
+
+static void tenant_names_add_removed(void *names, const struct removed_account *a) { tenant_names_add(names, a->name); }
+
 /* Returns the names of the requested page, and sets r->list_total. */
 static json_t *tenants_page_new(struct api_request *r)
 {
-	struct list *accounts = &r->api->stations->auth->account_list;
-	size_t room = 1, count = 0;
-	LIST_EACH (at, accounts) room++;
-	struct slice *names = mem_alloc(room * sizeof *names);
+	struct tenant_names names = { 0 };
 	json_t *page = json_array();
-	LIST_EACH (at, accounts) {
+	LIST_EACH (at, &r->api->stations->auth->account_list) {
 		const struct account *a = CONTAINER_OF(at, struct account, link);
-		if (a->is_configured) names[count++] = a->name;
+		if (a->is_configured) tenant_names_add(&names, a->name);
 	}
-	qsort(names, count, sizeof *names, tenant_name_compare);
-	for (uint64_t i = r->list_offset; i < count && i - r->list_offset < TENANTS_PER_PAGE; i++)
-		(void)json_array_append_new(page, json_stringn((const char *)names[i].p, names[i].n));
-	r->list_total = count;
-	mem_free(names);
+	removed_accounts_each(r->api->stations, r->api->catalogue, tenant_names_add_removed, &names);
+	ASSERT(names.at); /* the system account */
+	qsort(names.at, names.count, sizeof *names.at, tenant_name_compare);
+	for (uint64_t i = r->list_offset; i < names.count && i - r->list_offset < TENANTS_PER_PAGE; i++)
+		(void)json_array_append_new(page, json_stringn((const char *)names.at[i].p, names.at[i].n));
+	r->list_total = names.count;
+	mem_free(names.at);
 	return page;
 }
 

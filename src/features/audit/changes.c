@@ -161,7 +161,8 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 		[CHANGE_OF_CLUSTER] = "cluster",
 		[CHANGE_OF_REGION] = "region",
 		[CHANGE_OF_CLIENT] = "client",
-		[CHANGE_OF_QUOTA] = "quota" };
+		[CHANGE_OF_QUOTA] = "quota",
+		[CHANGE_OF_ACCOUNT] = "account" };
 	switch (target) {
 	case CHANGE_OF_GROUP:
 		consumer_group_print_name(group, slice_of_str(r->consumer));
@@ -179,6 +180,7 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 	case CHANGE_OF_FLOW:
 	case CHANGE_OF_TAG:
 	case CHANGE_OF_TIER:
+	case CHANGE_OF_ACCOUNT:
 	case CHANGE_OF_FUNCTION: event->name = slice_of_str(r->stream); break;
 	case CHANGE_OF_USER: event->name = slice_of_str(reply_text(answer, "name")); break;
 	case CHANGE_OF_QUOTA:

@@ -119,6 +119,19 @@ void limit_print_size(struct buf *to, uint64_t bytes)
 }
 
 /* Prints the titles if `account` is NULL. */
+void account_warn_of_removed(const struct options *o, json_t *answer)
+{
+	const json_t *removed = reply_field(answer, "removed");
+	for (size_t i = 0; i < json_array_size(removed); i++) {
+		const char *name = json_string_value(json_array_get(removed, i));
+		if (!name) continue;
+		cli_warn(o,
+			"the removed account %s still has streams: `thebes cluster accounts` shows their space, and "
+			"`thebes account purge %s` deletes them",
+			name, name);
+	}
+}
+
 void account_show(const struct options *o, json_t *account)
 {
 	(void)o;

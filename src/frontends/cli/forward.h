@@ -87,7 +87,7 @@ show_fn tag_show;
 prepare_fn mqtt_prepare_removal;
 send_fn mqtt_request_all_filters, mqtt_request_removal;
 show_fn mqtt_show_queued_row, mqtt_show_removal, mqtt_show_retained, mqtt_show_retained_row, mqtt_show_session;
-show_fn oidc_show_test, system_show_account, system_show_settings, system_warn_of_missing;
+show_fn account_warn_of_removed, oidc_show_test, system_show_account, system_show_settings, system_warn_of_missing;
 verdict_fn balance_verdict, oidc_test_verdict, scrub_verdict, tier_claim_verdict, tier_test_verdict;
 
 /* ---- accounts.c, quotas.c ---- */

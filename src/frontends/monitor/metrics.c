@@ -18,6 +18,7 @@
 #include "thebes/oidc.h"
 #include "thebes/quota.h"
 #include "thebes/raft_repair.h"
+#include "thebes/removed_accounts.h"
 #include "thebes/station_status.h"
 
 /* One pass over the table. */
@@ -141,6 +142,35 @@ static void metric_certificates(const struct monitor *m, struct metric_reading *
 static void metric_revocation_lists(const struct monitor *m, struct metric_reading *r)
 {
 	monitor_each_revocation_list(m, metric_emit_certificate, r);
+}
+
+static void metric_emit_for_account(struct metric_reading *r, struct slice account, uint64_t value)
+{
+	struct buf name = { 0 };
+	buf_append_slice(&name, account);
+	r->sample.labels[0] = buf_str(&name);
+	metric_emit(r, value, NULL);
+	buf_deinit(&name);
+}
+
+static void removed_emit_bytes(void *r, const struct removed_account *a)
+{
+	metric_emit_for_account(r, a->name, a->stored_bytes);
+}
+
+static void removed_emit_reserved_bytes(void *r, const struct removed_account *a)
+{
+	metric_emit_for_account(r, a->name, a->reserved_bytes);
+}
+
+static void metric_removed_bytes(const struct monitor *m, struct metric_reading *r)
+{
+	if (m->store.api) removed_accounts_each(m->store.stations, m->store.catalogue, removed_emit_bytes, r);
+}
+
+static void metric_removed_reserved_bytes(const struct monitor *m, struct metric_reading *r)
+{
+	if (m->store.api) removed_accounts_each(m->store.stations, m->store.catalogue, removed_emit_reserved_bytes, r);
 }
 
 static void metric_backup_ages(const struct monitor *m, struct metric_reading *r)

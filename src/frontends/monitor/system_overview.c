@@ -5,6 +5,7 @@
 #include "thebes/conf_effective.h"
 #include "thebes/internal_streams.h"
 #include "thebes/js_reply.h"
+#include "thebes/removed_accounts.h"
 
 static void effective_setting_put(void *settings, const char *key, const char *value)
 {
@@ -42,6 +43,17 @@ static void tenant_add_stream(json_t *row, const struct stations *all, const str
 	tenant_count(row, "dead_letters", dead_letters_state(stream_dead_letters(station_stream(s)))->count);
 }
 
+/* No stream is counted yet if a single node has not opened them, because the account was missing at its start. */
+static void tenant_add_removed(void *rows, const struct removed_account *a)
+{
+	json_t *row = json_object_getn(rows, (const char *)a->name.p, a->name.n);
+	if (!row) return;
+	put_u64(row, "reserved_bytes", a->reserved_bytes);
+	if (json_object_get(row, "streams")) return;
+	put_u64(row, "streams", a->stream_count);
+	put_u64(row, "bytes", a->stored_bytes);
+}
+
 /* Returns an object with a member for each name in the parameter "accounts". */
 json_t *report_tenants(const struct monitor *m, const json_t *params, struct report *out)
 {
@@ -51,12 +63,16 @@ json_t *report_tenants(const struct monitor *m, const json_t *params, struct rep
 	for (size_t i = 0; i < json_array_size(names); i++) {
 		const char *name = json_string_value(json_array_get(names, i));
 		const struct account *a = name ? auth_account(m->auth, slice_of_str(name)) : NULL;
-		if (a) reply_set(rows, name, json_pack("{s:I}", "connections", (json_int_t)a->connection_count));
+		if (!name) continue;
+		reply_set(rows, name,
+			json_pack("{s:I,s:b}", "connections", (json_int_t)(a ? a->connection_count : 0), "is_in_file",
+				a && a->is_configured && !a->settings));
 	}
 	for (size_t at = 0; m->store.api && (s = map_next(&m->store.stations->by_name, &at)) != NULL;) {
 		struct slice account = station_account(s)->name;
 		json_t *row = json_object_getn(rows, (const char *)account.p, account.n);
 		if (row) tenant_add_stream(row, m->store.stations, s);
 	}
+	if (m->store.api) removed_accounts_each(m->store.stations, m->store.catalogue, tenant_add_removed, rows);
 	return rows;
 }

@@ -24,6 +24,12 @@ def test_account_is_added_changed_given_a_user_and_removed(make_site, visit, tmp
     choose(page, "Actions for acme", "Add a management user")
     submit(page, "Create", {"Name": "ann", "Password": PASSWORD, "Repeat the password": PASSWORD}, "thebes user add ann --account acme --management")
     assert thebes("user", "ls", "--server", site.server.url("ann", PASSWORD))[0] == 0
+    assert thebes("station", "add", "logs", "--server", site.server.url("ann", PASSWORD))[0] == 0
     choose(page, "Actions for acme", "Remove")
     submit(page, "Remove", command="thebes account rm acme --yes")
     expect(page.get_by_text("No stored accounts yet")).to_be_visible()
+    expect(page.get_by_text("The removed account acme still has streams")).to_be_visible()
+    check_accessibility(page)
+    press(page, "Purge acme")
+    submit(page, "Purge", command="thebes account purge acme --yes")
+    expect(page.get_by_text("The removed account acme still has streams")).to_be_hidden()

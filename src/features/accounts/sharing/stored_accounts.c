@@ -7,8 +7,6 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/js_json.h"
 
-#define KIND "account"
-
 struct stored_accounts {
 	struct auth *auth;
 	struct catalogue *catalogue;
@@ -85,7 +83,7 @@ static struct account_settings settings_of_object(const struct object *o)
 
 static void stored_account_follow(struct stored_accounts *s, struct slice name)
 {
-	const struct object *o = object_find(s->catalogue, SLICE(KIND), s->auth->system->name, name);
+	const struct object *o = object_find(s->catalogue, SLICE(STORED_ACCOUNT_KIND), s->auth->system->name, name);
 	struct account *account = auth_account(s->auth, name);
 	if (auth_has_operator(s->auth)) return;
 	if (!o) {
@@ -124,13 +122,14 @@ void stored_accounts_turn_end(struct stored_accounts *s)
 void stored_accounts_reload(struct stored_accounts *s)
 {
 	size_t count;
-	const struct object **objects = objects_list(s->catalogue, SLICE(KIND), s->auth->system->name, &count);
+	const struct object **objects =
+		objects_list(s->catalogue, SLICE(STORED_ACCOUNT_KIND), s->auth->system->name, &count);
 	for (size_t i = 0; i < count; i++) stored_accounts_note(s, objects[i]->name);
 	mem_free(objects);
 	LIST_EACH (at, &s->auth->account_list) { /* the file may name another system account now */
 		const struct account *account = CONTAINER_OF(at, struct account, link);
 		if (account_is_stored(account) &&
-			!object_find(s->catalogue, SLICE(KIND), s->auth->system->name, account->name))
+			!object_find(s->catalogue, SLICE(STORED_ACCOUNT_KIND), s->auth->system->name, account->name))
 			stored_accounts_note(s, account->name);
 	}
 	stored_accounts_turn_end(s);
@@ -142,7 +141,7 @@ struct stored_accounts *stored_accounts_new(struct auth *auth, struct catalogue 
 	*s = (struct stored_accounts) { .auth = auth,
 		.catalogue = catalogue,
 		.diag = diag,
-		.watch = { .kind = KIND, .changed = stored_account_changed } };
+		.watch = { .kind = STORED_ACCOUNT_KIND, .changed = stored_account_changed } };
 	object_watch(catalogue, &s->watch);
 	stored_accounts_reload(s);
 	return s;

@@ -18,11 +18,15 @@ void system_show_account(const struct options *o, json_t *row)
 			"MESSAGES", "BYTES", "DEAD LETTERS");
 		return;
 	}
-	output_line("%-24s %11lld %8lld %9lld %12lld %14lld %12lld%s",
+	const long long reserved = reply_number(row, "reserved_bytes");
+	char removed[64] = "  (removed)";
+	if (reserved) (void)snprintf(removed, sizeof removed, "  (removed; reserves %lld bytes)", reserved);
+	output_line("%-24s %11lld %8lld %9lld %12lld %14lld %12lld%s%s",
 		reply_text(row, reply_field(row, "title") ? "title" : "name"), reply_number(row, "connections"),
 		reply_number(row, "streams"), reply_number(row, "consumers"), reply_number(row, "messages"),
 		reply_number(row, "bytes"), reply_number(row, "dead_letters"),
-		reply_number(row, "measured_streams") < reply_number(row, "streams") ? "  (incomplete)" : "");
+		reply_number(row, "measured_streams") < reply_number(row, "streams") ? "  (incomplete)" : "",
+		reply_flag(row, "is_removed") ? removed : "");
 }
 
 static const char *system_setting_of(json_t *nodes, size_t node, const char *key)

@@ -241,6 +241,7 @@ static bool checkup_step(struct report_rest *rest, const struct monitor *m, stru
 	enum walk_progress progress = station_walk_step(&k->walk);
 	rest->is_waiting = progress == WALK_WAITS;
 	if (progress != WALK_DONE) return true;
+	if (k->station.n == 0) checkup_check_accounts(k);
 	if (k->station.n == 0) checkup_check_node(k);
 	if (k->station.n == 0) checkup_check_quotas(k);
 	checkup_print(&out->body, k, m);

@@ -84,6 +84,9 @@ void finding_print_kept_remedy(struct buf *b, struct slice tier);
 /* aggregate_checks.c */
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */
 
+/* account_checks.c */
+void checkup_check_accounts(struct checkup *k);
+
 /* region_checks.c */
 void checkup_check_regions(struct checkup *k);
 void checkup_check_copy(struct checkup *k, const struct walk_item *item);

@@ -68,9 +68,9 @@ void rest_clients_list(struct web_call *c)
 
 void accounts_show_page(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:I,s:I,s:I,s:O}", "total", reply_number(answer, "total"), "offset",
+	web_reply(c, json_pack("{s:I,s:I,s:I,s:O,s:O*}", "total", reply_number(answer, "total"), "offset",
 			     reply_number(answer, "offset"), "limit", reply_number(answer, "limit"), "accounts",
-			     json_object_get(answer, "objects")));
+			     json_object_get(answer, "objects"), "removed", json_object_get(answer, "removed")));
 }
 
 /* ---- alerts ---- */

@@ -162,7 +162,7 @@ static void node_open_modules(struct node *n)
 {
 	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
 	mem_quota_init(&n->memory, NULL, settings_memory_budget(&n->conf, memory));
-	n->auth.memory = &n->memory;
+	auth_set_memory(&n->auth, &n->memory);
 	local_clients_init(&n->locals, &n->auth);
 	quotas_init(&n->quotas, &n->auth);
 	settings_quotas(&n->quotas, &n->conf);

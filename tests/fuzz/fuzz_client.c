@@ -54,6 +54,7 @@ static void bed_open(struct bed *b, uint8_t mode)
 	mem_quota_init(&b->memory, NULL, 0);
 	net_init(&b->net, &b->fake.io, &b->diag, SECONDS(10));
 	auth_init(&b->auth, &b->fake.io, 1);
+	auth_set_memory(&b->auth, &b->memory);
 	if (mode & MODE_LOGIN) bed_users(b);
 	struct client_options o = {
 		.max_connections = 10,

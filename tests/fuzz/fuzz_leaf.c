@@ -73,6 +73,7 @@ static void bed_open(struct bed *b, uint8_t mode)
 	mem_quota_init(&b->memory, NULL, 0);
 	net_init(&b->net, &b->fake.io, &b->diag, SECONDS(10));
 	auth_init(&b->auth, &b->fake.io, 1);
+	auth_set_memory(&b->auth, &b->memory);
 	bed_configure(b, mode);
 	b->info = (struct wire_info) { .server_id = SLICE("S"), .server_name = SLICE("S"), .version = SLICE("2.9.0") };
 	b->leafs = leafs_new(&(struct leaf_host) { .conf = &b->conf,

@@ -146,8 +146,9 @@ bool http_query_next(struct slice *query, struct buf *name, struct buf *value);
 /* Returns the size that the request announces for a body that is still to be read; 0 if it is unknown. */
 uint64_t http_body_announced_bytes(struct http_exchange *x);
 /* Counts the exchange against the share of the account that has logged in. On a full port this cancels an exchange of an
- * account that has more. Returns false if there is no such account: the caller answers 429. */
-must_check bool http_claim(struct http_exchange *x, struct slice account);
+ * account that has more. Returns false if there is no such account: the caller answers 429. The connection is
+ * charged to `memory` (borrowed until it is closed). */
+must_check bool http_claim(struct http_exchange *x, struct slice account, struct mem_quota *memory);
 #define HTTP_CLAIM_REFUSAL "the account has too many requests in progress on this node: try again shortly"
 /* Stops or continues reading a streamed body, for a receiver that is slower than the sender. A client that waits with
  * Expect is asked for the body only when reading begins. */

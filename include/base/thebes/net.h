@@ -7,7 +7,7 @@
  *
  * Loop thread only. Every struct here is its owner's memory, and a conn may be freed from on_closed on, not before.
  * Callbacks come from the loop, never from inside a call on the same conn. All buffered bytes are charged to the
- * conn's mem_quota. While that quota (or an ancestor) is full, the conn does not read. */
+ * conn's mem_quota. While that quota is full (thebes/base/mem.h), the conn does not read. */
 #ifndef THEBES_NET_H
 #define THEBES_NET_H
 
@@ -49,6 +49,7 @@ struct net {
 	struct io_timer memory_timer; /* armed while memory_blocked is not empty: closes conns that hold much memory */
 	uint64_t write_deadline_ns;   /* a conn whose write is pending for longer is closed */
 	size_t flush_bytes_max;       /* see net_limit_writes */
+	size_t flood_search_bytes; /* net_end_slowest found no conn in this turn: it waits for so much memory in use */
 	uint8_t *scratch;     /* owned: buffer for input; the free space in front is for the rest of an earlier read */
 	uint8_t *scratch_tls; /* owned: encrypted input of TLS conns; NULL until there is one */
 	struct websocket_deflater *deflater;   /* owned; NULL until a frame is compressed */
@@ -101,12 +102,13 @@ void net_turn_end(struct net *n);
 
 /* Returns true when memory exceeds its limit by an eighth. One message may be copied to thousands of conns before
  * any sender can be slowed down. The caller then completes the current write and calls net_end_slowest, which closes
- * the conn with the most pending output (CONN_END_SLOW). */
+ * the conn with the most pending output in the account that holds the most memory (CONN_END_SLOW). */
 static inline bool net_is_flooded(const struct mem_quota *memory)
 {
-	return memory && memory->limit_bytes && memory->used_bytes - memory->used_bytes / 8 > memory->limit_bytes;
+	if (!memory || memory->limit_bytes == 0 || mem_quota_total_bytes(memory) <= memory->limit_bytes) return false;
+	return memory->used_bytes - memory->used_bytes / 8 > mem_quota_used_bytes_max(memory);
 }
-void net_end_slowest(struct net *n);
+void net_end_slowest(struct net *n, const struct mem_quota *memory);
 
 /* Closes the conns that are still FLUSHING: the node does not wait for them any longer. */
 void net_abort_flushing(struct net *n);
@@ -123,7 +125,7 @@ enum conn_end {
 	CONN_END_TLS,       /* the handshake failed, or the input was not TLS: see conn_tls_error */
 	CONN_END_UNTRUSTED, /* see conn_recheck_peer; it is logged already, and pending output is still written */
 	CONN_END_MEMORY,    /* it held a large unfinished operation while memory was short */
-	CONN_END_SLOW,      /* it had the most pending output of all conns while memory was short */
+	CONN_END_SLOW,      /* it had the most pending output of its account while memory was short */
 };
 struct conn_ops {
 	/* Gets all unconsumed bytes, at least one of them new. Returns how many it consumed. The rest is delivered
@@ -144,6 +146,8 @@ struct conn_ops {
 	void (*on_closed)(struct conn *c);
 	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */
 	bool has_no_deadline;
+	/* The conn reads also while memory is short, because it carries the traffic of all accounts, and heartbeats. */
+	bool is_always_read;
 };
 enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED };
 /* Reasons for a conn not to read; it reads while no bit is set. */
@@ -190,6 +194,8 @@ void conn_open(
 /* Passes a held conn without saved input to another owner, outside of its callbacks. `to` must be zeroed, and is held.
  * `from` gets no further callback and may be freed. */
 void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, struct mem_quota *parent);
+/* Charges the conn's memory to another parent from now on: that of its account, once it has logged in. */
+static inline void conn_charge_to(struct conn *c, struct mem_quota *parent) { mem_quota_move(&c->mem_quota, parent); }
 static inline bool conn_is_open(const struct conn *c) { return c->state == CONN_OPEN; }
 
 /* Output: reserve n contiguous bytes (at most CONN_RESERVE_MAX), fill them, commit the number used. The conn must be

@@ -122,6 +122,7 @@ struct account {
 	struct slice name; /* into text */
 	struct list link;  /* in auth.account_list, oldest first */
 	struct router router;
+	struct mem_quota memory;                                 /* its share of auth.memory */
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit */
 	int64_t max_leaf_nodes;
 	uint64_t connection_count, leaf_node_count; /* open sessions of clients, and of leaf nodes */
@@ -216,7 +217,7 @@ typedef bool auth_schema_fn(void *arg, const struct auth_session *s, struct slic
 
 struct auth {
 	struct io *io;            /* borrowed */
-	struct mem_quota *memory; /* borrowed, may be NULL; set after auth_init. Charged for noted reply subjects */
+	struct mem_quota *memory; /* borrowed, may be NULL: the node's budget (auth_set_memory) */
 	uint64_t seed;
 	struct map accounts;             /* name -> struct account */
 	struct list account_list;        /* of struct account.link (owned) */
@@ -264,6 +265,7 @@ struct auth {
 };
 /* Without a configuration, every client is in $G and has all permissions. */
 void auth_init(struct auth *a, struct io *io, uint64_t seed);
+void auth_set_memory(struct auth *a, struct mem_quota *memory); /* gives each account a share of it */
 /* Asserts that no session is open and no check is running (auth_is_idle). */
 void auth_deinit(struct auth *a);
 /* Returns false while a bcrypt check runs on a worker; a closing node waits for true. */

@@ -17,8 +17,9 @@ struct consumer_status {
 	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
 	int64_t ack_wait_ns;
 	bool is_durable, is_paused;
-	bool has_receiver; /* a pull request waits, or the deliver subject has a subscriber */
-	bool is_full;      /* max_ack_pending allows no further delivery */
+	bool has_receiver;  /* a pull request waits, or the deliver subject has a subscriber */
+	bool is_full;       /* max_ack_pending allows no further delivery */
+	bool awaits_memory; /* it has unread messages, but the unacknowledged ones of its account take too much memory */
 	/* The lowest message that is unread or unacknowledged. */
 	struct consumer_oldest {
 		uint64_t seq;    /* 0: there is none, or it is not known */

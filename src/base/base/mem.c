@@ -69,30 +69,45 @@ void mem_quota_init(struct mem_quota *quota, struct mem_quota *parent, size_t li
 
 void mem_quota_deinit(struct mem_quota *quota)
 {
-	ASSERT(quota->used_bytes == 0);
+	ASSERT(quota->used_bytes == 0 && quota->lasting_bytes == 0);
 	quota->parent = NULL;
 }
 
-static bool mem_quota_has_space(const struct mem_quota *quota, size_t n)
+/* The charge comes through `child`, which may be NULL. */
+static bool mem_quota_has_space(const struct mem_quota *quota, const struct mem_quota *child, size_t n)
 {
 	if (n > SIZE_MAX - quota->used_bytes) return false;
-	return quota->limit_bytes == 0 || quota->used_bytes + n <= quota->limit_bytes;
+	if (quota->limit_bytes == 0) return true;
+	const size_t most = mem_quota_used_bytes_max(quota), unshared = quota->used_bytes - quota->shared_bytes;
+	if (quota->used_bytes + n <= most) return true;
+	if (!child || !child->is_share) return unshared + n <= most / 2;
+	const size_t holder_count = (size_t)quota->holder_count + (child->used_bytes == 0);
+	return unshared < most && child->used_bytes + n <= (most - unshared) / holder_count;
 }
 
 bool mem_quota_charge(struct mem_quota *quota, size_t n)
 {
-	for (const struct mem_quota *at = quota; at; at = at->parent)
-		if (!mem_quota_has_space(at, n)) return false;
+	for (const struct mem_quota *at = quota, *child = NULL; at; child = at, at = at->parent)
+		if (!mem_quota_has_space(at, child, n)) return false;
 	mem_quota_charge_unchecked(quota, n);
 	return true;
+}
+
+static void mem_quota_note_peak(struct mem_quota *quota)
+{
+	if (mem_quota_total_bytes(quota) > quota->peak_bytes) quota->peak_bytes = mem_quota_total_bytes(quota);
 }
 
 void mem_quota_charge_unchecked(struct mem_quota *quota, size_t n)
 {
 	for (; quota; quota = quota->parent) {
 		ASSERT(n <= SIZE_MAX - quota->used_bytes);
+		if (quota->is_share && quota->parent) {
+			quota->parent->shared_bytes += n;
+			quota->parent->holder_count += quota->used_bytes == 0 && n > 0;
+		}
 		quota->used_bytes += n;
-		if (quota->used_bytes > quota->peak_bytes) quota->peak_bytes = quota->used_bytes;
+		mem_quota_note_peak(quota);
 	}
 }
 
@@ -101,14 +116,54 @@ void mem_quota_release(struct mem_quota *quota, size_t n)
 	for (; quota; quota = quota->parent) {
 		ASSERT(n <= quota->used_bytes);
 		quota->used_bytes -= n;
+		if (quota->is_share && quota->parent) {
+			quota->parent->shared_bytes -= n;
+			quota->parent->holder_count -= quota->used_bytes == 0 && n > 0;
+		}
 	}
 }
 
 bool mem_quota_is_full(const struct mem_quota *quota)
 {
-	for (; quota; quota = quota->parent)
-		if (quota->limit_bytes && quota->used_bytes >= quota->limit_bytes) return true;
+	for (const struct mem_quota *child = NULL; quota; child = quota, quota = quota->parent)
+		if (quota->limit_bytes && !mem_quota_has_space(quota, child, 1)) return true;
 	return false;
+}
+
+void mem_quota_move(struct mem_quota *quota, struct mem_quota *parent)
+{
+	const size_t n = quota->used_bytes;
+	ASSERT(quota->lasting_bytes == 0);
+	mem_quota_release(quota, n);
+	quota->parent = parent;
+	mem_quota_charge_unchecked(quota, n);
+}
+
+void mem_quota_charge_lasting(struct mem_quota *quota, size_t n)
+{
+	for (; quota; quota = quota->parent) {
+		quota->lasting_bytes += n;
+		mem_quota_note_peak(quota);
+	}
+}
+
+void mem_quota_release_lasting(struct mem_quota *quota, size_t n)
+{
+	for (; quota; quota = quota->parent) {
+		ASSERT(n <= quota->lasting_bytes);
+		quota->lasting_bytes -= n;
+	}
+}
+
+/* Lasting memory cannot be taken back, so with equal parts each newcomer would exceed the limit further. Instead a share
+ * may hold twice as much as remains free (a dynamic threshold): alone it gets half of the limit, the largest share stops
+ * first, and the sum stays below the maximum. Only a small part is given beyond that, so that no share gets nothing. */
+bool mem_quota_is_full_of_lasting(const struct mem_quota *share)
+{
+	enum { GUARANTEED_PARTS = 256 };
+	const struct mem_quota *all = share->parent;
+	if (!all || all->limit_bytes == 0 || share->lasting_bytes < all->limit_bytes / GUARANTEED_PARTS) return false;
+	return all->lasting_bytes + share->lasting_bytes / 2 >= mem_quota_lasting_bytes_max(all);
 }
 
 /* ---- pool ---- */

@@ -48,7 +48,7 @@ bool http_places_make_room(struct http_places *all)
 	return oldest != NULL;
 }
 
-bool http_claim(struct http_exchange *x, struct slice account)
+bool http_claim(struct http_exchange *x, struct slice account, struct mem_quota *memory)
 {
 	struct http_conn *hc = http_conn_of(x);
 	struct fair_pool *claims = &x->http->places.claims;
@@ -60,5 +60,6 @@ bool http_claim(struct http_exchange *x, struct slice account)
 	}
 	http_place_move(hc, HTTP_CLAIMED);
 	fair_take(claims, &hc->claim, account, 1);
+	conn_charge_to(&hc->conn, memory);
 	return true;
 }

@@ -86,6 +86,8 @@ void http_exchange_end(struct http_conn *hc, bool keeps_alive)
 	http_timer_stop(hc);
 	if (!keeps_alive) conn_close_flushed(&hc->conn);
 	if (!conn_is_open(&hc->conn)) return;
+	/* Behind a proxy the next request may be of another account. A large response remains charged to this one. */
+	if (conn_pending_bytes_max(&hc->conn) <= CONN_RESERVE_MAX) conn_charge_to(&hc->conn, hc->exchange.http->memory);
 	http_timer_start(hc, hc->exchange.http->idle_ns);
 	conn_stall(&hc->conn, 0); /* a page may visit every client, so the loop serves others first */
 	conn_resume(&hc->conn);

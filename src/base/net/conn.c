@@ -365,7 +365,7 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 		used = n;
 	}
 	conn_save_input(c, p + used, n - used);
-	if (mem_quota_is_full(&c->mem_quota)) conn_block_on_memory(c);
+	if (!c->ops->is_always_read && mem_quota_is_full(&c->mem_quota)) conn_block_on_memory(c);
 }
 
 static void conn_append_input(struct conn *c, const uint8_t *p, size_t n);
@@ -497,7 +497,14 @@ void conn_add_chunk(struct conn *c, size_t wish, bool prefers_small)
 	if (c->websocket) websocket_frame_begin(c);
 }
 
-static void conn_grow(struct conn *c, size_t wish) { conn_add_chunk(c, wish, !c->out_tail && !c->use_large_chunks); }
+/* Output that piles up takes new pages, which cost many times the copy. Counting them keeps the turns of its publisher
+ * short. */
+static void conn_grow(struct conn *c, size_t wish)
+{
+	enum { NEW_PAGES_WORK = 800 }; /* for a large chunk */
+	if (c->writing && c->out_tail && !c->net->free_large) c->net->work += NEW_PAGES_WORK;
+	conn_add_chunk(c, wish, !c->out_tail && !c->use_large_chunks);
+}
 
 uint8_t *conn_reserve_slow(struct conn *c, size_t n)
 {

@@ -45,6 +45,7 @@ void conn_unblock(struct conn *c);
  * if the stream has to be closed at once. */
 must_check bool net_linger(struct net *n, struct io_stream *s);
 void net_linger_timer_fired(struct io_timer *t);
+void net_memory_timer_fired(struct io_timer *t);
 /* Arms the net's timer for the deadline of a newly blocked or memory_blocked conn. */
 void net_watch(struct net *n, uint64_t deadline_ns);
 

@@ -8,7 +8,6 @@
 #include "websocket.h"
 
 static void net_timer_fired(struct io_timer *t);
-static void net_memory_timer_fired(struct io_timer *t);
 
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns)
 {
@@ -61,6 +60,7 @@ void net_turn_end(struct net *n)
 	struct list *link;
 	bool flushes_all = net_flushes_all(n);
 	n->work = 0;
+	n->flood_search_bytes = 0;
 	while (flushes_all && (link = list_pop_front(&n->dirty)) != NULL)
 		conn_flush(CONTAINER_OF(link, struct conn, link_by_dirty));
 	LIST_EACH_SAFE (at, &n->memory_blocked) {
@@ -101,93 +101,11 @@ static void net_end_memory_blocked(struct net *n, uint64_t now)
 	}
 }
 
-/* Returns the bytes that closing this conn would free: output that it does not read, or unfinished input although
- * the conn is reading. */
-static size_t conn_reclaimable_bytes(const struct conn *c, enum conn_end *why)
-{
-	bool is_idle = c->state == CONN_OPEN && c->paused == 0;
-	size_t in = is_idle && c->in_count >= NET_RECLAIM_INPUT_BYTES_MIN ? c->in_count : 0;
-	size_t out = c->state == CONN_CLOSING ? 0 : conn_pending_bytes_max(c);
-	if (out < NET_RECLAIM_OUTPUT_BYTES_MIN) out = 0;
-	*why = out >= in ? CONN_END_SLOW : CONN_END_MEMORY;
-	return out >= in ? out : in;
-}
-
-static struct conn *net_largest_memory_user(const struct net *n, enum conn_end *why)
-{
-	struct conn *largest = NULL;
-	size_t most = 0;
-	LIST_EACH (at, &n->conns) {
-		struct conn *c = CONTAINER_OF(at, struct conn, link_by_net);
-		enum conn_end its_why;
-		size_t bytes = conn_reclaimable_bytes(c, &its_why);
-		if (bytes <= most) continue;
-		largest = c;
-		most = bytes;
-		*why = its_why;
-	}
-	return largest;
-}
-
 void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory)
 {
 	/* A write that is in flight keeps its memory even when its conn is closed. */
 	size_t by_memory = memory->limit_bytes ? size_max(memory->limit_bytes / 256, CONN_FLUSH_BYTES) : SIZE_MAX;
 	n->flush_bytes_max = size_min(size_max(pending_bytes_max / 4, 1), by_memory);
-}
-
-void net_end_slowest(struct net *n)
-{
-	struct conn *slowest = NULL;
-	size_t most = CONN_FLUSH_BYTES;
-	LIST_EACH (at, &n->conns) {
-		struct conn *c = CONTAINER_OF(at, struct conn, link_by_net);
-		if (c->state == CONN_CLOSING || c->delivering_input || !c->writing || conn_pending_bytes_max(c) <= most)
-			continue;
-		if (c->is_offloaded && io_stream_pending_bytes(c->stream) == 0) continue; /* it waits for the thread */
-		slowest = c;
-		most = conn_pending_bytes_max(c);
-	}
-	if (slowest) conn_end(slowest, CONN_END_SLOW);
-}
-
-/* Returns the largest conn if unfinished messages use most of the memory, because then waiting does not help. Else
- * NULL. */
-static struct conn *net_largest_unfinished(const struct net *n, const struct mem_quota *memory)
-{
-	struct conn *largest = NULL;
-	size_t all = 0;
-	LIST_EACH (at, &n->memory_blocked) {
-		struct conn *c = CONTAINER_OF(at, struct conn, link_by_memory_blocked);
-		all += c->in_count;
-		if (!largest || c->in_count > largest->in_count) largest = c;
-	}
-	return all >= memory->used_bytes / 2 ? largest : NULL;
-}
-
-/* No conn was read for a while, so healthy clients have read their output by now. Closes the conn with the most
- * reclaimable memory, one each time, until there is memory again. */
-static void net_memory_timer_fired(struct io_timer *t)
-{
-	struct net *n = CONTAINER_OF(t, struct net, memory_timer);
-	struct list *first = list_first(&n->memory_blocked);
-	if (!first) return;
-	const struct conn *oldest = CONTAINER_OF(first, struct conn, link_by_memory_blocked);
-	uint64_t due = oldest->memory_deadline_ns - CONN_MEMORY_WAIT_NS_MAX + NET_MEMORY_CHECK_NS,
-		 now = io_now_ns(n->io);
-	if (due > now) {
-		io_timer_start(n->io, t, due - now);
-		return;
-	}
-	enum conn_end why = CONN_END_SLOW;
-	bool is_full = mem_quota_is_full(&oldest->mem_quota);
-	struct conn *largest = is_full ? net_largest_memory_user(n, &why) : NULL;
-	if (is_full && !largest && oldest->mem_quota.parent) {
-		why = CONN_END_MEMORY;
-		largest = net_largest_unfinished(n, oldest->mem_quota.parent);
-	}
-	if (largest) conn_end(largest, why);
-	io_timer_start(n->io, t, largest ? NET_MEMORY_CHECK_NS / 10 : NET_MEMORY_CHECK_NS);
 }
 
 static void net_timer_fired(struct io_timer *t)

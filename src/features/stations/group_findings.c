@@ -182,6 +182,21 @@ static void check_limit(struct diagnosis *d)
 	}
 }
 
+static void check_memory(struct diagnosis *d)
+{
+	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+		if (!reply_flag(p->group, "thebes_awaits_memory")) continue;
+		buf_append_str(&d->summary,
+			"the unacknowledged messages of the account take its whole share of memory, "
+			"so the group gets new messages only as acknowledgements arrive");
+		buf_append_str(&d->remedy, "`thebes group ls` shows the groups with the most unacknowledged messages: "
+					   "make their members acknowledge them, or remove these groups. An operator "
+					   "can raise memory_budget");
+		diagnosis_add(d, "memory_share_full", true, NULL);
+		return;
+	}
+}
+
 static void check_tier(struct diagnosis *d)
 {
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
@@ -269,6 +284,7 @@ void group_findings_end(struct station_job *job)
 		check_copy(&d);
 		check_tier(&d);
 		check_limit(&d);
+		check_memory(&d);
 		check_keys(&d);
 		check_messages(&d);
 		check_no_members(&d);

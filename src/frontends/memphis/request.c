@@ -331,7 +331,7 @@ void sdk_request_start(struct sdk_request *r, struct slice body, size_t bytes_ma
 	if (body.n > bytes_max) {
 		sdk_fail(r, "the request is larger than %zu bytes", bytes_max);
 	} else if (r->tenant->request_count > SDK_REQUESTS_MAX ||
-		   !mem_quota_charge(r->tenant->memphis->parts.clients->mem_quota, bytes)) {
+		   !mem_quota_charge(&r->tenant->account->memory, bytes)) {
 		sdk_fail(r, "too many requests are in progress: try again");
 	} else if (body.n > JS_JSON_SMALL_BYTES) { /* by the timer, so that it cannot overtake those that wait */
 		r->charged_bytes = bytes;
@@ -353,7 +353,7 @@ void sdk_request_free(struct sdk_request *r)
 	io_timer_stop(request_io(r), &r->timer);
 	list_remove(&r->link);
 	r->tenant->request_count--;
-	mem_quota_release(r->tenant->memphis->parts.clients->mem_quota, r->charged_bytes);
+	mem_quota_release(&r->tenant->account->memory, r->charged_bytes);
 	local_close(&r->client);
 	json_decref(r->body);
 	json_decref(r->notes);

@@ -136,7 +136,7 @@ static void web_request_start(struct http_exchange *x)
 		web_refuse(x, 403, SLICE("the user " AUTH_RECEIVES_NOTHING));
 		return;
 	}
-	if (!http_claim(x, user->account->name)) {
+	if (!http_claim(x, user->account->name, &user->account->memory)) {
 		web_refuse(x, 429, SLICE(HTTP_CLAIM_REFUSAL));
 		return;
 	}

@@ -137,7 +137,7 @@ static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, con
 		json_put_u64(b, "disk_total", space.total_bytes);
 		json_put_u64(b, "disk_free", space.free_bytes);
 		json_put_bool(b, "encrypted", m->store.log && m->conf->jetstream.key.text);
-		json_put_u64(b, "memory_used", m->memory->used_bytes);
+		json_put_u64(b, "memory_used", mem_quota_total_bytes(m->memory));
 		json_put_u64(b, "memory_budget", m->memory->limit_bytes);
 	}
 	json_end_object(b);

@@ -190,6 +190,18 @@ static void metric_backup_ages(const struct monitor *m, struct metric_reading *r
 	mem_free(records);
 }
 
+static void metric_shares(const struct monitor *m, struct metric_reading *r, bool is_only_lasting)
+{
+	LIST_EACH (at, &m->auth->account_list) {
+		const struct account *a = CONTAINER_OF(at, struct account, link);
+		const size_t bytes = is_only_lasting ? a->memory.lasting_bytes : mem_quota_total_bytes(&a->memory);
+		if (bytes) metric_emit_for_account(r, a->name, bytes);
+	}
+}
+
+static void metric_account_memory(const struct monitor *m, struct metric_reading *r) { metric_shares(m, r, false); }
+static void metric_account_deliveries(const struct monitor *m, struct metric_reading *r) { metric_shares(m, r, true); }
+
 enum quota_figure { QUOTA_SLOWED, QUOTA_PAUSES, QUOTA_REFUSALS, QUOTA_DISCONNECTS };
 
 static void metric_quotas(const struct monitor *m, struct metric_reading *r, enum quota_figure figure)

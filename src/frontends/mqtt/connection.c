@@ -274,6 +274,7 @@ static void connection_on_login(struct auth_login *l, enum auth_verdict v)
 			&(struct mqtt_packet) { .type = MQTT_CONNECT, .body = buf_slice(&c->hello) }, &hello);
 		ASSERT(reason == MQTT_SUCCESS);
 		auth_session_describe(&c->session, buf_slice(&c->client_id), &c->peer);
+		conn_charge_to(&c->conn, &c->session.account->memory);
 		client_entry_report_login(&c->entry);
 		connection_join(c, &hello);
 	} else if (v == AUTH_DENIED) {

@@ -26,7 +26,7 @@ static void output_send(struct mqtt_connection *c, const struct buf *packet)
 	if (conn_pending_bytes_max(&c->conn) > pending_max && conn_pending_bytes(&c->conn) > pending_max)
 		mqtt_connection_end(c, MQTT_QUOTA_EXCEEDED, NULL);
 	else if (net_is_flooded(clients->mem_quota))
-		net_end_slowest(clients->net);
+		net_end_slowest(clients->net, clients->mem_quota);
 }
 
 static void output_put_property(struct buf *to, enum mqtt_property_id id, uint64_t number, unsigned bytes)

@@ -66,10 +66,7 @@ void publish_refuse(struct stan_account *a, struct reply_to to, struct slice gui
 
 /* ---- one publish ---- */
 
-static struct mem_quota *publisher_memory(const struct publisher *p)
-{
-	return p->account->stan->parts.stations->memory;
-}
+static struct mem_quota *publisher_memory(const struct publisher *p) { return &p->account->account->memory; }
 
 static struct slice publish_copy(uint8_t **at, struct slice text)
 {

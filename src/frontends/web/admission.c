@@ -119,7 +119,7 @@ uint64_t web_memory_share(const struct web_call *c)
 	return c->parts->memory->limit_bytes ? c->parts->memory->limit_bytes / BODIES_BUDGET_PARTS : UINT64_MAX;
 }
 
-/* While the memory budget is used up, no connection of any account is read. */
+/* A body is freed only when it is complete, so bodies must not fill the memory budget and pause their own connections. */
 bool web_hold_memory(struct web_call *c, size_t bytes)
 {
 	struct call *k = call_of(c);
@@ -127,7 +127,8 @@ bool web_hold_memory(struct web_call *c, size_t bytes)
 	uint64_t held = fair_held(&k->web->bodies, account);
 	if (held > k->body_claim.amount && held + bytes > web_memory_share(c)) return false;
 	fair_take(&k->web->bodies, &k->body_claim, account, bytes);
-	mem_quota_charge_unchecked(c->parts->memory, bytes);
+	k->body_memory = &c->client.account->memory;
+	mem_quota_charge_unchecked(k->body_memory, bytes);
 	return true;
 }
 

@@ -75,7 +75,7 @@ static void call_accept(struct call *k, const struct auth_session *session, unsi
 			web_fail(c, status, "%s", why);
 		return;
 	}
-	if (!http_claim(c->exchange, session->account->name)) {
+	if (!http_claim(c->exchange, session->account->name, &session->account->memory)) {
 		web_fail(c, 429, HTTP_CLAIM_REFUSAL);
 		return;
 	}

@@ -131,7 +131,8 @@ struct call {
 	enum call_state state;
 	struct io_task task;
 	struct buf body;
-	struct fair_claim stream_claim, body_claim; /* the second is also charged to the memory budget */
+	struct fair_claim stream_claim, body_claim;
+	struct mem_quota *body_memory; /* borrowed of the account: is charged with body_claim */
 	void (*state_deinit)(void *state);
 	struct call_timer after, room, watch;
 	web_handler_fn *on_room;

@@ -12,6 +12,7 @@ struct account *auth_account_get(struct auth *a, struct slice name)
 	account = mem_zalloc(sizeof *account + name.n);
 	memcpy(account->text, name.p, name.n);
 	account->auth = a;
+	account->memory = (struct mem_quota) { .parent = a->memory, .is_share = true };
 	account->max_leaf_nodes = -1;
 	account->name = slice_of(account->text, name.n);
 	/* Its own seed, so that timing in one account tells nothing about another. */
@@ -23,6 +24,12 @@ struct account *auth_account_get(struct auth *a, struct slice name)
 }
 
 struct account *auth_account(const struct auth *a, struct slice name) { return map_get(&a->accounts, name); }
+
+void auth_set_memory(struct auth *a, struct mem_quota *memory)
+{
+	a->memory = memory;
+	LIST_EACH (at, &a->account_list) mem_quota_move(&CONTAINER_OF(at, struct account, link)->memory, memory);
+}
 
 static void account_limit(struct account *account, int64_t connections, int64_t subscriptions, int64_t payload)
 {

@@ -357,6 +357,7 @@ void client_opened(struct client *c)
 {
 	struct client_facts f;
 	c->state = CLIENT_OPEN;
+	conn_charge_to(&c->conn, &c->session.account->memory);
 	client_parser_arm(c);
 	client_facts_of(c, &f);
 	clients_report_event(c->clients, &f, CLIENT_EVENT_CONNECTED);

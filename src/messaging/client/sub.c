@@ -232,8 +232,8 @@ static inline __attribute__((always_inline)) bool client_deliver_accepted(
 	if (diag_is_on(c->clients->diag, DIAG_TRACE)) client_trace_out(c, &out);
 	if (cs->delivered == 0 && m->to.n) client_note_delivery(c, m->reply);
 	if (++cs->delivered == cs->max) client_sub_drop(c, cs);
-	if (net_is_flooded(c->clients->mem_quota))
-		net_end_slowest(c->clients->net); /* possibly this client, with its subscriptions */
+	if (net_is_flooded(c->clients->mem_quota)) /* may close this client, with its subscriptions */
+		net_end_slowest(c->clients->net, c->clients->mem_quota);
 	return true;
 }
 

@@ -242,7 +242,7 @@ static void gateway_chosen(struct sink *sink, const struct msg *m)
 	for (struct gateway_pick *p = &s->picks[first]; p < s->picks + s->pick_count; p++)
 		if (p->sub) gateway_send(p, m, reply, restrictions);
 	s->pick_count = first;
-	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net);
+	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net, s->host.memory);
 }
 
 /* ---- questions of the router ---- */

@@ -450,6 +450,7 @@ void leaf_open(struct leaf *l)
 	struct leafs *s = l->leafs;
 	const char *domain = s->host.conf->jetstream.domain;
 	leaf_enter(l, LEAF_OPEN);
+	conn_charge_to(&l->conn, &l->session.account->memory);
 	leaf_apply_limits(l);
 	s->stats.open_count++;
 	leaf_line(l, DIAG_INFO, "Leafnode connection created for account %.*s: %s \"%s\"",

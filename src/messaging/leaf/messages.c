@@ -273,7 +273,7 @@ static void leaf_chosen(struct sink *sink, const struct msg *m)
 	}
 	s->pick_queues.n = s->picks[first].queue_at;
 	s->pick_count = first;
-	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net);
+	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net, s->host.memory);
 }
 
 /* ---- the other side as a publisher ---- */

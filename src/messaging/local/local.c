@@ -29,12 +29,12 @@ struct local_copy *local_copy_new(const struct local_client *c, const struct loc
 	size_t bytes = sizeof(struct local_copy) + m->subject.n + m->reply.n + m->header.n + m->payload.n;
 	struct local_copy *copy = mem_alloc(bytes);
 	uint8_t *at = copy->text;
-	*copy = (struct local_copy) { .msg.status = m->status, .quota = c->all->auth->memory, .bytes = bytes };
+	*copy = (struct local_copy) { .msg.status = m->status, .quota = &c->account->memory, .bytes = bytes };
 	copy->msg.subject = local_copy_part(&at, m->subject);
 	copy->msg.reply = local_copy_part(&at, m->reply);
 	copy->msg.header = local_copy_part(&at, m->header);
 	copy->msg.payload = local_copy_part(&at, m->payload);
-	if (copy->quota) mem_quota_charge_unchecked(copy->quota, bytes);
+	mem_quota_charge_unchecked(copy->quota, bytes);
 	return copy;
 }
 
@@ -51,7 +51,7 @@ struct local_copy *local_copy_received(const struct local_client *c, const struc
 
 void local_copy_free(struct local_copy *copy)
 {
-	if (copy && copy->quota) mem_quota_release(copy->quota, copy->bytes);
+	if (copy) mem_quota_release(copy->quota, copy->bytes);
 	mem_free(copy);
 }
 

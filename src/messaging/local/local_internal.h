@@ -17,7 +17,7 @@ static inline struct io *local_io(const struct local_client *c) { return c->all-
 struct local_copy {
 	struct list link;
 	struct local_msg msg;    /* into `text` */
-	struct mem_quota *quota; /* borrowed, may be NULL: is charged with `bytes` */
+	struct mem_quota *quota; /* borrowed of the account: is charged with `bytes` */
 	size_t bytes;
 	uint8_t text[];
 };

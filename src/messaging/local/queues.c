@@ -73,9 +73,9 @@ static enum err pull_status_result(struct slice header)
 /* A pull's messages are bounded by its request, and are in flight already, so the budget does not refuse them. */
 static bool queue_is_full(const struct local_queue *q, const struct msg *m)
 {
-	const struct mem_quota *memory = q->client->all->auth->memory;
+	const struct mem_quota *memory = &q->client->account->memory;
 	return !queue_is_pull(q) &&
-	       (q->bytes + m->header.n + m->payload.n > LOCAL_QUEUE_BYTES_MAX || (memory && mem_quota_is_full(memory)));
+	       (q->bytes + m->header.n + m->payload.n > LOCAL_QUEUE_BYTES_MAX || mem_quota_is_full(memory));
 }
 
 static bool queue_accepts(const struct local_queue *q, const struct msg *m)

@@ -98,7 +98,7 @@ static void bridge_forward(struct route *from, const struct route_bridge *b)
 	bridge_send(to, &out, &b->body, 1);
 	diag_count(c->diag, COUNTER_frames_carried);
 	c->host.net->work += FRAME_WORK + b->body.n / KIB;
-	if (net_is_flooded(c->host.memory)) net_end_slowest(c->host.net);
+	if (net_is_flooded(c->host.memory)) net_end_slowest(c->host.net, c->host.memory);
 }
 
 static struct route *bridge_find(const struct route *carrier, const struct route_bridge *b)

@@ -212,7 +212,7 @@ static void forward_chosen(struct sink *sink, const struct msg *m)
 		if (c->picks[i].route) forward_send(c, &c->picks[i], m);
 	c->pick_count = first;
 	c->pick_queues.n = queues_at;
-	if (net_is_flooded(c->host.memory)) net_end_slowest(c->host.net);
+	if (net_is_flooded(c->host.memory)) net_end_slowest(c->host.net, c->host.memory);
 }
 
 /* The permissions of a publisher on another node are unknown here, so no stream stores a reply to it. */

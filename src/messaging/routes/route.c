@@ -380,6 +380,7 @@ static const struct conn_ops route_conn_ops = {
 	.on_data = route_on_data,
 	.on_end = route_on_end,
 	.on_closed = route_on_closed,
+	.is_always_read = true,
 };
 
 /* ---- timer ---- */

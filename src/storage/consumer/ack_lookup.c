@@ -21,8 +21,7 @@ void pending_set_msg_meta(struct pending *p, const struct stream_msg *m)
 	if ((!p->failure && !consumers_need_msg_meta(c->set)) || p->subject) return;
 	ASSERT(m->seq == p->sseq);
 	p->bytes = (uint32_t)stream_msg_bytes(stream_config(c->set->stream), m->subject.n, m->header.n, m->payload.n);
-	p->subject_n = (uint16_t)m->subject.n;
-	p->subject = mem_dup(m->subject.p, m->subject.n);
+	pending_set_subject(p, m->subject);
 }
 
 static void meta_read_retry(struct io_timer *t)

@@ -70,6 +70,7 @@ void consumer_free(struct consumer *c)
 	order_free(c);
 	where_free(c);
 	ASSERT(c->pending.count == 0 && c->acking_count == 0 && c->resent_pending_count == 0);
+	ASSERT(c->pending_bytes == 0);
 	ASSERT(c->waiting_count == 0 && list_is_empty(&c->waiting) && !c->push);
 	ASSERT(!c->reading && !c->counting && !c->is_reading_meta && !is_confirming(&c->confirmation));
 	ASSERT(!io_timer_is_armed(&c->due_timer) && !io_timer_is_armed(&c->idle_timer));

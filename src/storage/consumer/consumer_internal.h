@@ -283,6 +283,7 @@ struct consumer {
 	uint64_t missed_count; /* of a local group */
 	struct map pending;    /* sseq -> struct pending (owned) */
 	struct list pending_by_seq;
+	size_t pending_bytes;          /* their memory, as charged to the account */
 	struct pending *last_inserted; /* borrowed: the last one that was not added at the back; or NULL */
 	/* Deliver policy last_per_subject: the messages below last_per_subject_bound that are delivered. All exist. */
 	struct seq_set last_per_subject;
@@ -333,6 +334,7 @@ struct consumer {
 	int64_t replay_time_ns, replay_sent_ns;
 	uint64_t replay_due_ns;
 	bool is_congested;  /* a request was passed over, because the link to its node is full */
+	bool awaits_memory; /* consumer_awaits_memory, at the end of the last delivery */
 	bool has_caught_up; /* since leadership began: no more replay */
 	/* confirm.c */
 	struct confirmation confirmation;
@@ -582,6 +584,13 @@ struct pending *pending_find(const struct consumer *c, uint64_t sseq); /* NULL *
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns);
 void pending_free(struct pending *p);
 void pending_free_unlinked(struct pending *p);
+void pending_set_subject(struct pending *p, struct slice subject); /* once */
+/* Charges the memory of pending messages to the account, and releases it. */
+void consumer_charge(struct consumer *c, size_t bytes);
+void consumer_release(struct consumer *c, size_t bytes);
+/* Returns true if the account holds too much memory for the consumer to make another message pending. */
+bool consumer_lacks_memory(const struct consumer *c);
+bool consumer_awaits_memory(struct consumer *c); /* it leads, and has such a message */
 /* trash.c: has the effect of pending_free for all pending messages, in a constant time. */
 void consumer_discard_pending(struct consumer *c);
 /* Marks pending messages up to this sequence as delivered by other filters than the current ones, or by unknown

@@ -329,6 +329,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	if (c->config.is_local) json_put_u64(b, "num_missed", c->missed_count);
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
+	if (consumer_awaits_memory(c)) json_put_bool(b, "thebes_awaits_memory", true);
 	consumer_pause_print(b, c);
 	consumer_dead_letters_print(b, c);
 	json_key(b, "ts");

@@ -8,9 +8,10 @@
 #include "thebes/advisory.h"
 #include "thebes/stream/clock.h"
 
-enum { READ_MSGS = 256, READ_BYTES = 256 * 1024, RETRY_S = 5 };
+enum { READ_MSGS = 256, READ_MSGS_SHORT_OF_MEMORY = 16, READ_BYTES = 256 * 1024, RETRY_S = 5 };
 enum { NEAR_BYTES = 8 * 1024, NEAR_RETRIES_MIN = 4 };
-#define CONGESTED_NS MILLIS(10) /* until a full link is checked again */
+#define CONGESTED_NS MILLIS(10)     /* until a full link is checked again */
+#define MEMORY_CHECK_NS MILLIS(250) /* until memory that other consumers have freed is noticed */
 
 /* The work that a consumer may do in one turn, and its costs, in about nanoseconds: a read, a message, eight bytes
  * of it, and the end of a message that reached max_deliver. */
@@ -56,6 +57,7 @@ static void arm_due(struct consumer *c)
 	if (may_deliver) at = u64_min(at, first_due(&c->due));
 	if (may_deliver && c->replay_due_ns) at = u64_min(at, c->replay_due_ns);
 	if ((c->is_congested || c->where.awaits_schema) && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
+	if (c->awaits_memory && can_deliver(c)) at = u64_min(at, now + MEMORY_CHECK_NS);
 	if (at == UINT64_MAX) {
 		io_timer_stop(c->set->io, &c->due_timer);
 		return;
@@ -222,6 +224,7 @@ static struct request *next_request(struct consumer *c)
 
 static bool has_ack_capacity(const struct consumer *c)
 {
+	if (consumer_lacks_memory(c)) return false;
 	if (c->order) return order_has_capacity(c);
 	return c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0 ||
 	       diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored) ||
@@ -374,16 +377,17 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 static uint64_t wanted_msgs(const struct consumer *c)
 {
 	uint64_t want = 0;
+	const uint64_t most = c->awaits_memory ? READ_MSGS_SHORT_OF_MEMORY : READ_MSGS;
 	LIST_EACH (node, &c->waiting) { /* a batch may be any number */
 		want += u64_min((uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left, READ_MSGS);
 		if (want >= READ_MSGS) break;
 	}
-	if (c->order) return order_held_count(c) ? READ_MSGS : u64_min(want, READ_MSGS); /* held ones take no request */
+	if (c->order) return order_held_count(c) ? most : u64_min(want, most); /* held ones take no request */
 	if (c->config.ack_policy != ACK_NONE && c->config.max_ack_pending >= 0 &&
 		!diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored))
 		want = u64_min(want, (uint64_t)c->config.max_ack_pending - u64_min((uint64_t)c->config.max_ack_pending,
 										   c->pending.count - c->acking_count));
-	return u64_min(want, READ_MSGS);
+	return u64_min(want, most);
 }
 
 /* Returns true if the filter has finished the message. `again` is NULL for a new one. */
@@ -617,6 +621,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 		}
 	}
 	bool more = can_deliver(c) && has_more;
+	c->awaits_memory = consumer_awaits_memory(c);
 	/* requests wait if messages exist that cannot be sent yet, but not for the retry of a held key */
 	bool is_blocked = c->is_congested || where_awaits_acks(c) || (!has_ack_capacity(c) && !order_is_full(c));
 	bool is_withheld = is_unready || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0);

@@ -30,7 +30,9 @@ static void pending_set_reason(struct pending *p, struct slice reason)
 	reason = slice_first(reason, DEAD_REASON_BYTES_MAX + 1); /* the table cuts it between two characters */
 	mem_free(p->reason);
 	p->reason = reason.n ? mem_dup(reason.p, reason.n) : NULL;
+	consumer_release(p->consumer, p->reason_n);
 	p->reason_n = (uint16_t)reason.n;
+	consumer_charge(p->consumer, p->reason_n);
 }
 
 bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
@@ -49,8 +51,7 @@ void pending_meta_from_dead_letter(struct pending *p)
 	const struct dead_letter *l = p->subject ? NULL : consumer_dead_letter(p->consumer, p->sseq);
 	if (!l) return;
 	p->bytes = l->bytes;
-	p->subject_n = (uint16_t)l->subject.n;
-	p->subject = mem_dup(l->subject.p, l->subject.n);
+	pending_set_subject(p, l->subject);
 }
 
 bool consumer_has_failed(const struct consumer *c, uint64_t sseq)

@@ -1,8 +1,52 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Pending messages of a consumer: delivered, and not acknowledged yet. */
+/* Pending messages of a consumer: delivered, and not acknowledged yet. Every replica charges their memory to the
+ * account. Only a leader can limit it: it delivers no new messages while the account holds too much. */
 #include "consumer_internal.h"
 #include "thebes/consumer_pending.h"
 #include "thebes/stream/sources.h"
+
+enum {
+	/* With the allocator's header, the slot in the map, and the row in a capture. */
+	PENDING_MEMORY_BYTES = sizeof(struct pending) + 96,
+	/* A consumer may always have so many, so that those that acknowledge do not stop for one that does not. */
+	PENDING_GUARANTEED = 8,
+};
+
+/* ---- memory ---- */
+
+void consumer_charge(struct consumer *c, size_t bytes)
+{
+	c->pending_bytes += bytes;
+	if (c->set->account) mem_quota_charge_lasting(&c->set->account->memory, bytes);
+}
+
+void consumer_release(struct consumer *c, size_t bytes)
+{
+	ASSERT(bytes <= c->pending_bytes);
+	c->pending_bytes -= bytes;
+	if (c->set->account) mem_quota_release_lasting(&c->set->account->memory, bytes);
+}
+
+bool consumer_lacks_memory(const struct consumer *c)
+{
+	return c->pending.count - c->acking_count >= PENDING_GUARANTEED && c->set->account &&
+	       mem_quota_is_full_of_lasting(&c->set->account->memory);
+}
+
+bool consumer_awaits_memory(struct consumer *c)
+{
+	return c->set->leading && consumer_lacks_memory(c) && (consumer_num_pending(c) || consumer_resent_waiting(c));
+}
+
+void pending_set_subject(struct pending *p, struct slice subject)
+{
+	ASSERT(!p->subject);
+	p->subject_n = (uint16_t)subject.n;
+	p->subject = mem_dup(subject.p, subject.n);
+	consumer_charge(p->consumer, p->subject_n);
+}
+
+/* ---- the set of pending messages ---- */
 
 struct slice pending_key(const void *item) { return map_key_u64(&((const struct pending *)item)->sseq); }
 
@@ -47,6 +91,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 	void *old = map_put(&c->pending, p);
 	ASSERT(old == NULL);
 	pending_insert(c, p);
+	consumer_charge(c, PENDING_MEMORY_BYTES);
 	consumer_watch(c);
 	order_add(p);
 	return p;
@@ -83,6 +128,8 @@ void pending_free(struct pending *p)
 	if (p->acking) c->acking_count--;
 	if (p->count > 1) c->redelivered_count--;
 	c->resent_pending_count -= p->is_resent;
+	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n);
+	if (c->awaits_memory) consumer_mark_if_waiting(c);
 	pending_free_unlinked(p);
 }
 

@@ -140,6 +140,7 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 	out->is_full = config->max_ack_pending > 0 && out->unacknowledged >= (uint64_t)config->max_ack_pending;
 	if (!c->set->leading) return;
 	consumer_drop_dead_requests(c);
+	out->awaits_memory = consumer_awaits_memory(c);
 	out->waiting = c->push ? 0 : c->waiting_count;
 	out->has_receiver = out->waiting || consumer_push_is_bound(c);
 	out->unread = consumer_num_pending(c) + undelivered + consumer_resent_waiting(c);

@@ -46,6 +46,7 @@ void consumer_discard_pending(struct consumer *c)
 	if (t && !io_timer_is_armed(&t->timer)) io_timer_start(t->io, &t->timer, 0);
 	if (!t) trash_free_some(&c->pending_by_seq, SIZE_MAX);
 
+	consumer_release(c, c->pending_bytes);
 	map_deinit(&c->pending);
 	map_init(&c->pending, seed, pending_key);
 	list_init(&c->unlogged);

@@ -134,7 +134,7 @@ static bool cache_has_space(const struct chunk_cache *cache, const struct chunk 
 {
 	if (cache->count < CHUNKS_MIN) return true;
 	for (const struct mem_quota *m = c->memory; m; m = m->parent)
-		if (m->limit_bytes && m->used_bytes > m->limit_bytes / BUDGET_SHARE) return false;
+		if (m->limit_bytes && mem_quota_total_bytes(m) > m->limit_bytes / BUDGET_SHARE) return false;
 	const struct chunk *oldest = cache_oldest(cache);
 	if (oldest->is_passed || c->used_ns - oldest->used_ns > SECONDS(CHUNK_IDLE_S)) return false;
 	return cache->count < CHUNKS_MAX && cache->bytes + c->charged <= CACHE_BYTES_MAX;

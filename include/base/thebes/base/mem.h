@@ -2,7 +2,15 @@
 /* mem — two kinds of memory. Internal data: mem_alloc never returns NULL; it reports and aborts. Payload: a mem_quota
  * must allow it first, and a refusal is normal back-pressure.
  *
- *   mem_quota (node) <── mem_quota (account) <── mem_quota (connection)      charges every ancestor, or none */
+ *   mem_quota (node) <── mem_quota (account) <── mem_quota (connection)      charges every ancestor, or none
+ *
+ * One account must not stop the others by filling the node's quota. So the quota of an account is a share, and a full
+ * quota still has space for:
+ * - a share that holds less than an equal part of the memory that is left for shares;
+ * - charges outside of all shares, such as logins, while these hold less than half of the memory.
+ *
+ * Lasting memory, such as unacknowledged deliveries, is freed only by further input. So it is counted apart, and always
+ * leaves a quarter of the limit to the other charges. */
 #ifndef THEBES_BASE_MEM_H
 #define THEBES_BASE_MEM_H
 
@@ -28,8 +36,12 @@ _Noreturn void mem_abort(size_t n);
 /* Bytes in use and their limit. The parent is borrowed and must outlive the child. */
 struct mem_quota {
 	struct mem_quota *parent; /* borrowed, NULL at the root */
-	size_t used_bytes, peak_bytes;
-	size_t limit_bytes; /* 0 = unlimited */
+	size_t used_bytes, lasting_bytes;
+	size_t peak_bytes;     /* of their sum */
+	size_t limit_bytes;    /* 0 = unlimited */
+	size_t shared_bytes;   /* the part of used_bytes that its shares hold */
+	unsigned holder_count; /* its shares whose used_bytes are not 0 */
+	bool is_share;         /* of its parent; set while it is empty */
 };
 void mem_quota_init(struct mem_quota *quota, struct mem_quota *parent, size_t limit_bytes);
 /* Asserts that everything was released. */
@@ -40,8 +52,23 @@ must_check bool mem_quota_charge(struct mem_quota *quota, size_t n);
 /* Charges without a check: for data that was already read and cannot be refused. */
 void mem_quota_charge_unchecked(struct mem_quota *quota, size_t n);
 void mem_quota_release(struct mem_quota *quota, size_t n);
-/* Returns true if this quota or an ancestor has reached its limit. */
+/* Returns true if it would refuse any charge. */
 bool mem_quota_is_full(const struct mem_quota *quota);
+/* Moves the quota with its charges to another parent. It must have no lasting memory. */
+void mem_quota_move(struct mem_quota *quota, struct mem_quota *parent);
+
+void mem_quota_charge_lasting(struct mem_quota *quota, size_t n);
+void mem_quota_release_lasting(struct mem_quota *quota, size_t n);
+/* Returns true if a share should take no more lasting memory. */
+bool mem_quota_is_full_of_lasting(const struct mem_quota *share);
+static inline size_t mem_quota_total_bytes(const struct mem_quota *q) { return q->used_bytes + q->lasting_bytes; }
+static inline size_t mem_quota_lasting_bytes_max(const struct mem_quota *q) { return q->limit_bytes / 4 * 3; }
+/* Returns the part of the limit that lasting memory leaves for used_bytes. */
+static inline size_t mem_quota_used_bytes_max(const struct mem_quota *q)
+{
+	const size_t most = mem_quota_lasting_bytes_max(q);
+	return q->limit_bytes - (q->lasting_bytes < most ? q->lasting_bytes : most);
+}
 
 /* Objects of one size, recycled through a free list, which keeps at most `keep` of them. */
 struct pool {

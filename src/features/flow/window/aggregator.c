@@ -83,9 +83,9 @@ static void aggregator_charge(struct flow_aggregator *g, uint64_t bytes)
 	flows->state_bytes += bytes - g->charged_bytes;
 	g->charged_bytes = bytes;
 	if (!memory) return;
-	mem_quota_release(memory, flows->charged_state_bytes);
+	mem_quota_release_lasting(memory, flows->charged_state_bytes);
 	flows->charged_state_bytes = u64_min(flows->state_bytes, flows_state_bytes_max(flows));
-	mem_quota_charge_unchecked(memory, flows->charged_state_bytes);
+	mem_quota_charge_lasting(memory, flows->charged_state_bytes);
 }
 
 /* ---- feeds and their progress ---- */

@@ -159,7 +159,7 @@ static void put_node_values(struct buf *b, const struct checkup *k, const struct
 {
 	const struct stations *stations = m->store.stations;
 	json_begin_object(b, "values");
-	json_put_u64(b, "memory_used", m->memory->used_bytes);
+	json_put_u64(b, "memory_used", mem_quota_total_bytes(m->memory));
 	json_put_u64(b, "memory_budget", m->memory->limit_bytes);
 	json_put_u64(b, "damaged_reads", m->diag->counter[COUNTER_log_reads_damaged]);
 	json_put_u64(b, "schema_violations", m->diag->counter[COUNTER_schema_violations]);
@@ -244,6 +244,7 @@ static bool checkup_step(struct report_rest *rest, const struct monitor *m, stru
 	if (k->station.n == 0) checkup_check_accounts(k);
 	if (k->station.n == 0) checkup_check_node(k);
 	if (k->station.n == 0) checkup_check_quotas(k);
+	if (k->station.n == 0) checkup_check_memory_shares(k);
 	checkup_print(&out->body, k, m);
 	return false;
 }

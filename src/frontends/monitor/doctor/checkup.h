@@ -87,6 +87,9 @@ void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, st
 /* account_checks.c */
 void checkup_check_accounts(struct checkup *k);
 
+/* memory_checks.c */
+void checkup_check_memory_shares(struct checkup *k);
+
 /* region_checks.c */
 void checkup_check_regions(struct checkup *k);
 void checkup_check_copy(struct checkup *k, const struct walk_item *item);

@@ -626,8 +626,8 @@ void checkup_check_node(struct checkup *k)
 	monitor_each_revocation_list(m, check_revocation_list, k);
 	check_port(k, "mqtt", m->conf->mqtt.problem, m->mqtt_error, false);
 	check_port(k, "web", NULL, m->web_error, true);
-	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,
-		"find the slow subscriber (/connz?sort=pending) or disk");
+	check_limit(k, CHECK_memory_full, "memory_budget", mem_quota_total_bytes(m->memory),
+		(int64_t)m->memory->limit_bytes, "find the slow subscriber (/connz?sort=pending) or disk");
 	check_loop(k, m);
 	if (!m->store.api) return;
 	check_store(k, m);

@@ -212,6 +212,58 @@ static void an_arena_aligns_and_ends_at_its_limit(void **state)
 	arena_deinit(&a);
 }
 
+static void a_full_quota_has_space_for_a_share_below_an_equal_part(void **state)
+{
+	static const struct {
+		size_t own, other, unshared, lasting;
+		size_t space, unshared_space; /* for the own share, and outside of shares */
+	} rows[] = {
+		{ 0, 0, 0, 0, 1000, 1000 }, { 1000, 0, 0, 0, 0, 500 }, /* alone, it ends at the limit */
+		{ 700, 0, 300, 0, 0, 200 },                            /* also if it holds only a part */
+		{ 0, 0, 1000, 0, 0, 0 },                               /* or nothing */
+		{ 0, 1100, 0, 0, 500, 500 },                           /* another one has filled the quota */
+		{ 400, 600, 0, 0, 100, 500 }, { 500, 500, 0, 0, 0, 500 },
+		{ 100, 300, 600, 0, 100, 0 },                              /* shares divide what is left for them */
+		{ 0, 500, 0, 500, 250, 250 }, { 0, 0, 0, 5000, 250, 250 }, /* lasting memory leaves a quarter */
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(rows); i++) {
+		struct mem_quota all = { .limit_bytes = 1000 }, conn = { .parent = &all };
+		struct mem_quota own = { .parent = &all, .is_share = true }, other = own;
+		mem_quota_charge_unchecked(&conn, rows[i].own);
+		mem_quota_move(&conn, &own);
+		mem_quota_charge_unchecked(&other, rows[i].other);
+		mem_quota_charge_unchecked(&all, rows[i].unshared);
+		mem_quota_charge_lasting(&own, rows[i].lasting);
+		assert_int_equal(mem_quota_is_full(&conn), rows[i].space == 0);
+		assert_int_equal(mem_quota_is_full(&all), rows[i].unshared_space == 0);
+		assert_false(mem_quota_charge(&all, rows[i].unshared_space + 1));
+		assert_false(mem_quota_charge(&conn, rows[i].space + 1));
+		assert_true(rows[i].space == 0 || mem_quota_charge(&conn, rows[i].space));
+		mem_quota_release(&conn, conn.used_bytes);
+		mem_quota_release(&other, rows[i].other);
+		assert_int_equal(all.used_bytes, rows[i].unshared);
+		assert_int_equal(all.shared_bytes + all.holder_count, 0);
+	}
+}
+
+static void lasting_memory_of_many_shares_stays_within_the_limit(void **state)
+{
+	enum { LIMIT = 256 * 1000, SHARES = 50 };
+	struct mem_quota all = { .limit_bytes = LIMIT }, shares[SHARES];
+	(void)state;
+	for (size_t i = 0; i < SHARES; i++) {
+		shares[i] = (struct mem_quota) { .parent = &all, .is_share = true };
+		while (!mem_quota_is_full_of_lasting(&shares[i])) mem_quota_charge_lasting(&shares[i], 100);
+		assert_in_range(shares[i].lasting_bytes, LIMIT / 256, i ? shares[i - 1].lasting_bytes : LIMIT);
+	}
+	assert_int_equal(shares[0].lasting_bytes, LIMIT / 2);
+	assert_in_range(all.lasting_bytes, LIMIT / 4 * 3, LIMIT);
+	assert_false(mem_quota_is_full(&shares[0]));
+	mem_quota_release_lasting(&shares[0], LIMIT / 2);
+	assert_false(mem_quota_is_full_of_lasting(&shares[1]));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -220,6 +272,8 @@ int main(void)
 		cmocka_unit_test(a_charge_applies_to_all_ancestors_or_none),
 		cmocka_unit_test(charges_near_the_largest_number_do_not_wrap),
 		cmocka_unit_test(random_charges_keep_sums),
+		cmocka_unit_test(a_full_quota_has_space_for_a_share_below_an_equal_part),
+		cmocka_unit_test(lasting_memory_of_many_shares_stays_within_the_limit),
 		cmocka_unit_test(a_pool_recycles_and_keeps_few),
 		cmocka_unit_test(leaks_and_double_releases_assert),
 		cmocka_unit_test(an_arena_aligns_and_ends_at_its_limit),

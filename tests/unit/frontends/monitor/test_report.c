@@ -99,6 +99,7 @@ static void metrics_of_jetstream_are_skipped_without_it(void **state)
 	struct auth auth = { .oidc = NULL };
 	const struct monitor m = { .diag = &diag, .memory = &memory, .clients = &clients, .auth = &auth };
 	json_t *values = json_object();
+	list_init(&auth.account_list);
 	list_init(&clients.open);
 	list_init(&clients.entries);
 	metrics_each(&m, METRICS_ALL, collect, values);

@@ -70,6 +70,7 @@ static inline int setup(void **state)
 	mem_quota_init(&b->memory, NULL, 0);
 	net_init(&b->net, b->io, &b->diag, SECONDS(10));
 	auth_init(&b->auth, b->io, 1);
+	auth_set_memory(&b->auth, &b->memory);
 	struct wire_info info = {
 		.server_id = SLICE("S"), .server_name = SLICE("S"), .version = SLICE("2.9.0"), .proto = 1
 	};

@@ -366,6 +366,101 @@ static void one_message_for_many_slow_clients_stays_within_memory(void **state)
 	assert_non_null(strstr(buf_str(&b->log), "pending while memory_budget is used up"));
 }
 
+enum { STUCK, LOUD, CALM, CALM_TOO };
+
+static void join_tenant(struct bed *b, int peer, const char *user)
+{
+	char connect[100];
+	(void)snprintf(connect, sizeof connect, "CONNECT {\"verbose\":false,\"user\":\"%s\",\"pass\":\"p\"}", user);
+	join_as(b, peer, connect);
+}
+
+static void subscribe_and_stop_reading(struct bed *b, int peer)
+{
+	say(b, peer, "SUB foo 1\r\nPING\r\n");
+	hear(b, peer, "PONG\r\n");
+	sim_client_read(b->peer[peer], false);
+}
+
+/* Returns the share of the account `loud`, whose subscriber has stopped reading. */
+static struct mem_quota *join_tenants(struct bed *b, const char *other_user)
+{
+	const struct auth_account_conf accounts[] = {
+		{ .name = SLICE("loud"), .max_connections = -1, .max_subscriptions = -1, .max_payload = -1 },
+		{ .name = SLICE("calm"), .max_connections = -1, .max_subscriptions = -1, .max_payload = -1 },
+	};
+	const struct auth_user_conf users[] = {
+		{ .user = SLICE("loud"), .password = SLICE("p"), .account = SLICE("loud") },
+		{ .user = SLICE("calm"), .password = SLICE("p"), .account = SLICE("calm") },
+	};
+	const struct auth_conf conf = { .users = users, .user_count = 2, .accounts = accounts, .account_count = 2 };
+	struct buf why = { 0 };
+	assert_int_equal(auth_configure(&b->auth, &conf, &why), OK);
+	buf_deinit(&why);
+	sim_net(b->sim)->window_bytes = 16384;
+	join_tenant(b, STUCK, "loud");
+	join_tenant(b, LOUD, "loud");
+	join_tenant(b, CALM, other_user);
+	subscribe_and_stop_reading(b, STUCK);
+	return &auth_account(&b->auth, SLICE("loud"))->memory;
+}
+
+static bool a_conn_is_starved(void *arg) { return ((struct bed *)arg)->diag.counter[COUNTER_conns_starved] > 0; }
+
+static void an_account_that_fills_the_memory_pauses_only_itself(void **state)
+{
+	struct bed *b = *state;
+	(void)join_tenants(b, "calm");
+	b->memory.limit_bytes = 1000 * 1000;
+	publish_bytes(b, LOUD, 1200, 1000);
+	say(b, LOUD, "PING\r\n");
+	assert_true(sim_run_until(b->sim, a_conn_is_starved, b, SECONDS(5)));
+	join_tenant(b, CALM_TOO, "calm");
+	for (int i = 0; i < 3; i++) {
+		say(b, CALM, "PING\r\n");
+		hear(b, CALM, "PONG\r\n");
+	}
+	assert_int_equal(b->diag.counter[COUNTER_conns_starved], 1);
+	assert_int_equal(b->clients.stats.slow_consumers, 0);
+	hear(b, LOUD, "PONG\r\n"); /* long before the write deadline, although little output waits */
+	assert_int_equal(b->clients.stats.slow_pending, 1);
+}
+
+static void a_single_account_keeps_a_subscriber_with_little_output(void **state)
+{
+	struct bed *b = *state;
+	(void)join_tenants(b, "loud");
+	b->memory.limit_bytes = 1000 * 1000;
+	publish_bytes(b, LOUD, 1200, 1000);
+	say(b, LOUD, "PING\r\n");
+	sim_run_for(b->sim, SECONDS(5));
+	assert_true(a_conn_is_starved(b));
+	sim_client_read(b->peer[STUCK], true);
+	hear(b, LOUD, "PONG\r\n");
+	assert_int_equal(b->clients.stats.slow_consumers, 0);
+}
+
+/* The slowest subscriber of all belongs to an account that is within its share. */
+static void the_account_with_the_most_memory_loses_a_subscriber(void **state)
+{
+	enum { ELSEWHERE = 6 * 1000 * 1000 };
+	struct bed *b = *state;
+	struct mem_quota *loud = join_tenants(b, "calm");
+	join_tenant(b, CALM_TOO, "calm");
+	subscribe_and_stop_reading(b, CALM_TOO);
+	b->memory.limit_bytes = ELSEWHERE;
+	publish_bytes(b, LOUD, 3, 100 * 1000);
+	sim_run_for(b->sim, SECONDS(1));
+	mem_quota_charge_unchecked(loud, ELSEWHERE);
+	publish_bytes(b, CALM, 20, 100 * 1000);
+	say(b, CALM, "PING\r\n");
+	hear_within(b, CALM, "PONG\r\n", SECONDS(5));
+	assert_int_equal(b->clients.stats.slow_pending, 1);
+	assert_int_equal(auth_account(&b->auth, SLICE("loud"))->connection_count, 1);
+	assert_int_equal(auth_account(&b->auth, SLICE("calm"))->connection_count, 2);
+	mem_quota_release(loud, ELSEWHERE);
+}
+
 static void memory_is_released(void **state)
 {
 	struct bed *b = *state;
@@ -402,6 +497,10 @@ int main(void)
 			an_unfinished_large_message_closes_its_client_when_memory_is_short, setup, teardown),
 		cmocka_unit_test_setup_teardown(unfinished_messages_do_not_block_each_other, setup, teardown),
 		cmocka_unit_test_setup_teardown(one_message_for_many_slow_clients_stays_within_memory, setup, teardown),
+		cmocka_unit_test_setup_teardown(an_account_that_fills_the_memory_pauses_only_itself, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_single_account_keeps_a_subscriber_with_little_output, setup, teardown),
+		cmocka_unit_test_setup_teardown(the_account_with_the_most_memory_loses_a_subscriber, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_released, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -126,6 +126,7 @@ static void open_bed_within(struct bed *b, const char *config, struct mem_quota 
 	assert_non_null(b->account);
 	stations_init(&b->stations, b->io, &b->diag, &b->auth, &b->groups, 1);
 	b->stations.memory = memory;
+	auth_set_memory(&b->auth, memory);
 	b->hook.turn_end = turn_end;
 	io_turn_hook_add(b->io, &b->hook);
 	b->sub.sink = &b->sink;

@@ -1,31 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* login — checks credentials and opens sessions. Plain secrets are checked at once. bcrypt is slow by design, so it
- * runs on a worker with copies of its input, a few checks at a time. The newest waiting login is next: clients give
- * up after some seconds and try again, so in the order of arrival, after a restart, each client would be gone before
- * its turn. When too many wait, the oldest is given up, which limits memory during a flood of logins. An unknown
+/* login — checks credentials and opens sessions. Plain secrets are checked at once, bcrypt hashes by checks.c. An unknown
  * user takes as long as a known one. */
+#include "checks.h"
 #include "guard.h"
 
 #include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
 
 #define LOGIN_HOLD_NS SECONDS(3) /* for the stored users: longer than an election */
-
-/* One bcrypt check, waiting or on a worker. It may outlive its login. */
-struct auth_check {
-	struct list link; /* in auth.waiting or auth.stored.held */
-	struct io_job job;
-	struct auth *auth;            /* borrowed */
-	struct auth_login *login;     /* borrowed; NULL: cancelled */
-	struct auth_policy *policy;   /* shared (ref) */
-	const struct auth_user *user; /* borrowed of policy */
-	enum auth_how how;
-	bool matches;             /* result of the worker */
-	uint64_t held_until_ns;   /* not 0: it waits for the stored users, and `hash` is the name of the user */
-	struct slice given, hash; /* into text */
-	size_t text_bytes;
-	uint8_t text[];
-};
 
 static bool user_allows_type(const struct auth_user *user, enum auth_connection_type type)
 {
@@ -342,95 +324,16 @@ void auth_report_login_denial(struct auth *a, const struct auth_login *l, struct
 		auth_report_denial(a, user, peer);
 }
 
-/* ---- bcrypt on a worker ---- */
+/* ---- bcrypt, and stored users ---- */
 
-static void check_free(struct auth_check *c)
+static struct auth_check *claim_check_new(struct auth *a, struct auth_login *l, const struct claim *claim)
 {
-	policy_unref(c->policy);
-	explicit_bzero(c->text, c->text_bytes);
-	mem_free(c);
-}
-
-static void check_run(struct io_job *j)
-{
-	struct auth_check *c = CONTAINER_OF(j, struct auth_check, job);
-	c->matches = secret_matches_bcrypt(c->given, c->hash);
-}
-
-static enum auth_verdict check_verdict(struct auth_check *c)
-{
-	struct auth_session *s = c->login->session;
-	if (!c->matches || (c->how == AUTH_BY_NAME && !c->user)) return AUTH_DENIED;
-	enum auth_verdict v = session_open(c->auth, c->policy, c->user, c->how, c->login);
-	if (v == AUTH_PASS) s->is_password_empty = c->given.n == 0;
-	/* The configuration or the stored user may have changed during the check. */
-	static const struct auth_credentials nobody;
-	if (v != AUTH_PASS || auth_session_renew(c->auth, s, &nobody)) return v;
-	auth_session_close(s);
-	return AUTH_DENIED;
-}
-
-static void checks_start(struct auth *a);
-
-static void check_done(struct io_job *j)
-{
-	struct auth_check *c = CONTAINER_OF(j, struct auth_check, job);
-	struct auth_login *l = c->login;
-	c->auth->running_count--;
-	checks_start(c->auth);
-	enum auth_verdict v = l ? check_verdict(c) : AUTH_DENIED;
-	if (l) l->check = NULL;
-	check_free(c);
-	if (l) l->done(l, v);
-}
-
-static void checks_start(struct auth *a)
-{
-	while (a->running_count < AUTH_JOBS_MAX && a->waiting_count > 0) {
-		struct auth_check *c = CONTAINER_OF(list_pop_front(&a->waiting), struct auth_check, link);
-		a->waiting_count--;
-		a->running_count++;
-		c->job = (struct io_job) { .run = check_run, .done = check_done };
-		io_job_submit(a->io, IO_LANE_CPU, &c->job);
-	}
-}
-
-static void checks_drop_oldest(struct auth *a)
-{
-	if (a->waiting_count < AUTH_WAITING_MAX) return;
-	struct auth_login *oldest = CONTAINER_OF(a->waiting.prev, struct auth_check, link)->login;
-	auth_login_cancel(oldest);
-	oldest->done(oldest, AUTH_GIVEN_UP);
-}
-
-static struct auth_check *check_new(struct auth *a, struct auth_login *l, const struct claim *claim)
-{
-	size_t text_bytes = claim->given.n + claim->expected.n;
-	struct auth_check *c = mem_zalloc(sizeof *c + text_bytes);
-	c->auth = a;
-	c->login = l;
+	struct auth_check *c = check_new(a, l, claim->given, claim->expected);
 	c->policy = policy_ref(claim->policy ? claim->policy : a->policy);
 	c->user = claim->user;
 	c->how = claim->how;
-	c->text_bytes = text_bytes;
-	if (claim->given.n) memcpy(c->text, claim->given.p, claim->given.n);
-	memcpy(c->text + claim->given.n, claim->expected.p, claim->expected.n);
-	c->given = slice_of(c->text, claim->given.n);
-	c->hash = slice_of(c->text + claim->given.n, claim->expected.n);
-	l->check = c;
 	return c;
 }
-
-static enum auth_verdict check_submit(struct auth *a, struct auth_login *l, const struct claim *claim)
-{
-	checks_drop_oldest(a);
-	list_push_front(&a->waiting, &check_new(a, l, claim)->link);
-	a->waiting_count++;
-	checks_start(a);
-	return AUTH_LATER;
-}
-
-/* ---- stored users ---- */
 
 static enum auth_verdict stored_login(struct auth *a, struct auth_login *l, struct slice name, struct slice password)
 {
@@ -439,7 +342,7 @@ static enum auth_verdict stored_login(struct auth *a, struct auth_login *l, stru
 	if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
 	if (a->stored.has_any) claim.expected = SECRET_DECOY;
 	if (claim.policy) claim.expected = claim.user->password;
-	enum auth_verdict v = claim.expected.n ? check_submit(a, l, &claim) : AUTH_DENIED;
+	enum auth_verdict v = claim.expected.n ? check_submit(claim_check_new(a, l, &claim)) : AUTH_DENIED;
 	policy_unref(claim.policy);
 	return v;
 }
@@ -468,7 +371,7 @@ static void held_logins_fire(struct io_timer *t)
 static enum auth_verdict login_hold(struct auth *a, struct auth_login *l, struct slice name, struct slice password)
 {
 	if (a->stored.held_count >= AUTH_WAITING_MAX) return AUTH_UNAVAILABLE;
-	struct auth_check *c = check_new(a, l, &(struct claim) { .given = password, .expected = name });
+	struct auth_check *c = check_new(a, l, password, name);
 	c->held_until_ns = io_now_ns(a->io) + LOGIN_HOLD_NS;
 	list_push_back(&a->stored.held, &c->link);
 	a->stored.timer.fire = held_logins_fire;
@@ -514,7 +417,7 @@ static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, c
 	if (claim.lacks_certificate) return AUTH_DENIED;
 	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_log_in(a, c))
 		return (a->stored.state == STORED_USERS_UNKNOWN ? login_hold : stored_login)(a, l, c->user, c->pass);
-	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(a, l, &claim);
+	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(claim_check_new(a, l, &claim));
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;
 	enum auth_verdict v = passes ? session_open(a, p, claim.user, claim.how, l) : AUTH_DENIED;
@@ -537,20 +440,4 @@ enum auth_verdict auth_login(
 	v = login_by_policy(a, l, c);
 	if (v != AUTH_DENIED) l->why = NULL;
 	return v;
-}
-
-void auth_login_cancel(struct auth_login *l)
-{
-	struct auth_check *c = l->check;
-	if (l->wait) wait_free(l->wait);
-	if (!c) return;
-	l->check = NULL;
-	c->login = NULL;
-	if (!list_is_linked(&c->link)) return; /* on a worker: check_done frees it */
-	list_remove(&c->link);
-	if (!c->held_until_ns)
-		c->auth->waiting_count--;
-	else if (--c->auth->stored.held_count == 0)
-		io_timer_stop(c->auth->io, &c->auth->stored.timer);
-	check_free(c);
 }

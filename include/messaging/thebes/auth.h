@@ -200,7 +200,7 @@ struct stored_user;
 
 enum {
 	AUTH_JOBS_MAX = 2,        /* concurrent bcrypt checks on workers */
-	AUTH_WAITING_MAX = 1024,  /* waiting logins; beyond that the oldest is given up */
+	AUTH_WAITING_MAX = 1024,  /* waiting logins; beyond that the account with the most loses its oldest */
 	AUTH_CALLOUTS_MAX = 4096, /* logins that wait for the authorization service */
 	AUTH_NONCE_BYTES = 16,    /* with the NUL */
 };
@@ -223,8 +223,7 @@ struct auth {
 	struct list account_list;        /* of struct account.link (owned) */
 	struct account *global, *system; /* borrowed of accounts */
 	struct auth_policy *policy;      /* shared (ref) */
-	struct list waiting;             /* of struct auth_check.link, newest first */
-	size_t waiting_count, running_count;
+	struct auth_checks *checks;      /* owned and private: the logins that wait for bcrypt */
 	size_t session_count;
 	auth_schema_fn *uses_schema; /* set after auth_init; NULL: the server stores nothing */
 	void *uses_schema_arg;
@@ -367,12 +366,14 @@ struct auth_login {
 	enum auth_connection_type connection_type; /* private */
 	struct auth_check *check;                  /* private: NULL if none is in progress */
 	struct auth_wait *wait;                    /* the same */
+	uint64_t address_key;                      /* private */
+	bool is_counted;                           /* auth_throttle has let it pass, and has counted it if it failed */
 	const char *why;     /* of AUTH_DENIED, for the log; may be NULL. Valid until the next login is decided */
 	struct slice person; /* the same: the user in a token that its provider has signed; else empty */
 };
 /* Checks credentials. AUTH_PASS opens *session, which must be zeroed. AUTH_LATER: `done` follows unless cancelled.
  * The others are errors: AUTH_DENIED is WIRE_ERROR_AUTHORIZATION, AUTH_ACCOUNT_FULL is
- * WIRE_ERROR_ACCOUNT_CONNECTIONS, AUTH_GIVEN_UP (too many later logins) is WIRE_ERROR_AUTH_TIMEOUT.
+ * WIRE_ERROR_ACCOUNT_CONNECTIONS, AUTH_GIVEN_UP (too many later logins, or too many wrong passwords before it) is WIRE_ERROR_AUTH_TIMEOUT.
  * AUTH_UNAVAILABLE (the stored users are not known yet) has no error line, because clients stop reconnecting after one.
  * Plain secrets are compared in constant time. */
 enum auth_verdict auth_login(

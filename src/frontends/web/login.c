@@ -269,7 +269,7 @@ static void attempt_end(struct web_attempt *a, struct verdict v)
 static bool attempt_is_throttled(struct web_attempt *a)
 {
 	struct web *w = a->web;
-	if (!throttle_refuses(&w->throttle, a->throttle_key, io_now_ns(w->parts.io))) return false;
+	if (!throttle_refuses(auth_throttle(w->parts.auth), a->throttle_key, io_now_ns(w->parts.io))) return false;
 	diag_count(w->parts.diag, COUNTER_web_logins_throttled);
 	attempt_end(a,
 		verdict_refused(429, "too many logins of this user have failed from this address: try again shortly"));
@@ -281,7 +281,8 @@ static void attempt_fail(struct web_attempt *a)
 	struct web *w = a->web;
 	struct io_addr client;
 	guard_client_address(w, a->exchange, &client);
-	throttle_count_failure(&w->throttle, a->throttle_key, io_now_ns(w->parts.io));
+	if (!a->check.is_counted)
+		throttle_count_failure(auth_throttle(w->parts.auth), a->throttle_key, io_now_ns(w->parts.io));
 	diag_count(w->parts.diag, COUNTER_web_logins_failed);
 	auth_report_login_denial(w->parts.auth, &a->check, buf_slice(&a->user), &client);
 	const char *why = auth_has_token(w->parts.auth) ? "wrong token" : "wrong user or password";
@@ -319,7 +320,7 @@ static void attempts_share_success(const struct web_attempt *passed)
 static void attempt_decided(struct auth_login *check, enum auth_verdict v)
 {
 	struct web_attempt *a = CONTAINER_OF(check, struct web_attempt, check);
-	if (attempt_is_throttled(a)) return;
+	if (!check->is_counted && attempt_is_throttled(a)) return;
 	if (v == AUTH_PASS) {
 		bool is_checked_again = slice_has_prefix(auth_session_grant(&a->session), SLICE("callout ")) ||
 					auth_session_is_oidc(&a->session);
@@ -355,7 +356,7 @@ void web_attempt_start(
 	if (!l || memcmp(http_connection_note(x), a->digest, sizeof a->digest) != 0) {
 		/* A signature cannot be guessed, and one expired token must not lock out the others of its address. */
 		bool is_signed = user.n == 0 && !is_delegated && auth_is_oidc_token(w->parts.auth, password);
-		a->throttle_key = throttle_key(&w->throttle, slice_of_str(client.host),
+		a->throttle_key = throttle_key(auth_throttle(w->parts.auth), slice_of_str(client.host),
 			is_signed                       ? slice_of(a->digest, sizeof a->digest)
 			: auth_has_token(w->parts.auth) ? SLICE_NULL
 							: stored_user_name(user));
@@ -386,7 +387,6 @@ void logins_init(struct web *w)
 	list_init(&w->login_order);
 	map_init(&w->logins, io_random_u64(w->parts.io), login_key);
 	io_random(w->parts.io, w->random, sizeof w->random);
-	w->throttle.seed = io_random_u64(w->parts.io);
 	w->sha256 = EVP_MD_fetch(NULL, "SHA256", NULL);
 	w->hashing = EVP_MD_CTX_new();
 	ASSERT(w->sha256 && w->hashing);
@@ -403,7 +403,6 @@ void logins_deinit(struct web *w)
 	ASSERT(list_is_empty(&w->attempts));
 	logins_clear(w);
 	map_deinit(&w->logins);
-	throttle_deinit(&w->throttle);
 	EVP_MD_CTX_free(w->hashing);
 	EVP_MD_free(w->sha256);
 }

@@ -8,7 +8,7 @@
 #include "headers.h"
 #include "thebes/objects.h"
 #include "thebes/revoked_tokens.h"
-#include "throttle.h"
+#include "thebes/throttle.h"
 #include "token.h"
 #include "web_call.h"
 
@@ -37,9 +37,8 @@ struct web {
 	struct list attempts;
 	struct map logins;       /* digest -> struct login (owned) */
 	struct list login_order; /* the least recently used first */
-	struct throttle throttle;
-	EVP_MD *sha256;      /* owned */
-	EVP_MD_CTX *hashing; /* owned */
+	EVP_MD *sha256;          /* owned */
+	EVP_MD_CTX *hashing;     /* owned */
 	uint8_t random[TOKEN_KEY_BYTES], key[TOKEN_KEY_BYTES];
 	bool has_key;
 	char cookie_name[24]; /* set with the key */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* account — the accounts, and applying a new configuration. Accounts are freed only with struct auth, because their
  * routers have subscriptions of others. An account that is no longer configured accepts no logins. */
+#include "checks.h"
 #include "guard.h"
 
 static struct slice account_name_key(const void *item) { return ((const struct account *)item)->name; }
@@ -87,7 +88,7 @@ void auth_init(struct auth *a, struct io *io, uint64_t seed)
 	*a = (struct auth) { .io = io, .seed = seed };
 	map_init(&a->accounts, seed, account_name_key);
 	list_init(&a->account_list);
-	list_init(&a->waiting);
+	a->checks = checks_new(a);
 	list_init(&a->stored.held);
 	list_init(&a->watches);
 	list_init(&a->trust.waits);
@@ -100,13 +101,14 @@ void auth_init(struct auth *a, struct io *io, uint64_t seed)
 	buf_deinit(&why);
 }
 
-bool auth_is_idle(const struct auth *a) { return a->running_count == 0 && a->trust.zone_job_count == 0; }
+bool auth_is_idle(const struct auth *a) { return !checks_are_running(a->checks) && a->trust.zone_job_count == 0; }
 
 void auth_deinit(struct auth *a)
 {
-	ASSERT(auth_is_idle(a) && a->waiting_count == 0 && a->stored.held_count == 0 && a->session_count == 0);
+	ASSERT(auth_is_idle(a) && a->stored.held_count == 0 && a->session_count == 0);
 	ASSERT(a->trust.wait_count == 0);
 	if (io_timer_is_armed(&a->trust.timer)) io_timer_stop(a->io, &a->trust.timer);
+	checks_free(a->checks);
 	zones_free(a);
 	buf_deinit(&a->trust.why);
 	map_deinit(&a->accounts);

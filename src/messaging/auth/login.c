@@ -342,7 +342,7 @@ static enum auth_verdict stored_login(struct auth *a, struct auth_login *l, stru
 	if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
 	if (a->stored.has_any) claim.expected = SECRET_DECOY;
 	if (claim.policy) claim.expected = claim.user->password;
-	enum auth_verdict v = claim.expected.n ? check_submit(claim_check_new(a, l, &claim)) : AUTH_DENIED;
+	enum auth_verdict v = claim.expected.n ? check_submit(claim_check_new(a, l, &claim), name) : AUTH_DENIED;
 	policy_unref(claim.policy);
 	return v;
 }
@@ -417,7 +417,8 @@ static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, c
 	if (claim.lacks_certificate) return AUTH_DENIED;
 	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_log_in(a, c))
 		return (a->stored.state == STORED_USERS_UNKNOWN ? login_hold : stored_login)(a, l, c->user, c->pass);
-	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(claim_check_new(a, l, &claim));
+	if (!claim.is_proven && auth_is_bcrypt(claim.expected))
+		return check_submit(claim_check_new(a, l, &claim), c->user);
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;
 	enum auth_verdict v = passes ? session_open(a, p, claim.user, claim.how, l) : AUTH_DENIED;
@@ -434,6 +435,7 @@ enum auth_verdict auth_login(
 	l->connection_type = c->connection_type;
 	l->why = NULL;
 	l->person = SLICE_NULL;
+	checks_note_peer(a->checks, l, c->peer);
 	if (auth_has_operator(a)) return jwt_login(a, l, c);
 	if (oidc_login(a, l, c, &v)) return v;
 	/* A token of another issuer may be a password, or meant for the callout. Its reason does not outlast a wait. */

@@ -2,7 +2,7 @@
 /* The parsers of headers, tokens, and the limit on failed logins. */
 #include "check.h"
 #include "headers.h"
-#include "throttle.h"
+#include "thebes/throttle.h"
 #include "token.h"
 
 static void host_loses_its_port_and_brackets(void **state)

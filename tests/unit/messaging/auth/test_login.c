@@ -4,6 +4,8 @@
 #include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
 
+#include <stdio.h>
+
 #define HASH "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW" /* of "secret", cost 4 */
 
 struct visitor {
@@ -157,14 +159,22 @@ static void full_account(void **state)
 	assert_int_equal(x[0].verdict, AUTH_PASS);
 	assert_int_equal(x[1].verdict, AUTH_ACCOUNT_FULL);
 	auth_session_close(&x[0].session);
-	assert_int_equal(visitor_login(&x[2], &w.auth, "crypt", "secret", ""), AUTH_LATER);
-	jobs_run_all(&w.io);
-	assert_int_equal(x[2].verdict, AUTH_PASS);
+	assert_int_equal(visitor_login(&x[2], &w.auth, "crypt", "secret", ""), AUTH_PASS);
 	auth_session_close(&x[2].session);
 	auth_deinit(&w.auth);
 }
 
 enum { FLOOD = AUTH_JOBS_MAX + AUTH_WAITING_MAX };
+
+/* Each number has its own wrong password and address, so that it is neither cached nor slowed. */
+static enum auth_verdict visitor_guess(struct visitor *x, struct auth *a, size_t number)
+{
+	struct io_addr peer = { 0 };
+	(void)snprintf(peer.host, sizeof peer.host, "10.0.%zu.%zu", number / 256, number % 256);
+	const struct auth_credentials c = { .user = SLICE("crypt"), .pass = slice_of_str(peer.host), .peer = &peer };
+	x->login.done = visitor_done;
+	return auth_login(a, &x->login, &c, &x->session);
+}
 
 /* The newest login goes first, because older clients may have given up. */
 static void the_newest_goes_first(void **state)
@@ -173,8 +183,7 @@ static void the_newest_goes_first(void **state)
 	struct world w;
 	struct visitor x[AUTH_JOBS_MAX + 3] = { 0 };
 	world_open(&w, &conf_ab);
-	for (size_t i = 0; i < COUNT_OF(x); i++)
-		assert_int_equal(visitor_login(&x[i], &w.auth, "crypt", "wrong", ""), AUTH_LATER);
+	for (size_t i = 0; i < COUNT_OF(x); i++) assert_int_equal(visitor_guess(&x[i], &w.auth, i), AUTH_LATER);
 	for (size_t i = 0; i < AUTH_JOBS_MAX; i++) assert_true(jobs_run_one(&w.io));
 	for (size_t i = COUNT_OF(x); i-- > AUTH_JOBS_MAX;) {
 		assert_int_equal(x[i].done_count, 0);
@@ -192,8 +201,7 @@ static void excess_logins_are_given_up(void **state)
 	struct world w;
 	struct visitor *x = mem_zalloc((FLOOD + 3) * sizeof *x);
 	world_open(&w, &conf_ab);
-	for (size_t i = 0; i < FLOOD; i++)
-		assert_int_equal(visitor_login(&x[i], &w.auth, "crypt", "wrong", ""), AUTH_LATER);
+	for (size_t i = 0; i < FLOOD; i++) assert_int_equal(visitor_guess(&x[i], &w.auth, i), AUTH_LATER);
 	assert_int_equal(w.io.submitted, AUTH_JOBS_MAX);
 	size_t oldest = AUTH_JOBS_MAX; /* of the waiting ones */
 	assert_int_equal(visitor_login(&x[FLOOD + 1], &w.auth, "crypt", "secret", ""), AUTH_LATER);
@@ -203,7 +211,7 @@ static void excess_logins_are_given_up(void **state)
 	auth_login_cancel(&x[FLOOD - 1].login);
 	auth_login_cancel(&x[FLOOD - 1].login);
 	auth_login_cancel(&x[0].login); /* on a worker */
-	assert_int_equal(visitor_login(&x[FLOOD + 2], &w.auth, "crypt", "wrong", ""), AUTH_LATER);
+	assert_int_equal(visitor_guess(&x[FLOOD + 2], &w.auth, FLOOD + 2), AUTH_LATER);
 	assert_int_equal(x[oldest + 1].done_count, 0); /* a cancelled login frees its place */
 	for (size_t i = 1; i < FLOOD - 1; i += 1 + i % 7) auth_login_cancel(&x[i].login);
 	size_t left = 0;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A leaky bucket for each key. A full set drops the entry with the fewest failures, so a flood of other names does not
  * clear that of the name under attack. */
-#include "throttle.h"
+#include "thebes/throttle.h"
 
 #include "thebes/base/ip_range.h"
 
@@ -16,11 +16,18 @@ void throttle_deinit(struct throttle *t)
 	t->entries = NULL;
 }
 
-uint64_t throttle_key(const struct throttle *t, struct slice address, struct slice user)
+uint64_t throttle_address_key(const struct throttle *t, struct slice address)
 {
 	struct ip_range a;
 	if (!ip_range_parse(address, &a)) a = (struct ip_range) { 0 };
-	return hash_bytes(user.p, user.n, hash_bytes(a.bytes, ip_range_is_v4(&a) ? IP_BYTES : IP_BYTES / 2, t->seed));
+	return hash_bytes(a.bytes, ip_range_is_v4(&a) ? IP_BYTES : IP_BYTES / 2, t->seed);
+}
+
+uint64_t throttle_key_at(uint64_t address_key, struct slice user) { return hash_bytes(user.p, user.n, address_key); }
+
+uint64_t throttle_key(const struct throttle *t, struct slice address, struct slice user)
+{
+	return throttle_key_at(throttle_address_key(t, address), user);
 }
 
 /* Returns the entry of the key, else the one that it would replace. */
@@ -46,4 +53,10 @@ void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ns)
 	struct throttle_entry *e = throttle_slot(t, key);
 	uint64_t from_ns = e->key == key ? u64_max(e->empty_at_ns, now_ns) : now_ns;
 	*e = (struct throttle_entry) { key, from_ns + THROTTLE_INTERVAL_NS };
+}
+
+void throttle_forgive(struct throttle *t, uint64_t key)
+{
+	struct throttle_entry *e = t->entries ? throttle_slot(t, key) : NULL;
+	if (e && e->key == key) e->empty_at_ns -= u64_min(e->empty_at_ns, THROTTLE_INTERVAL_NS);
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* throttle — limits failed logins for each pair of address and user name, in a table of fixed size. Failures for one
- * pair never delay another, so nobody can lock a user out from elsewhere. */
-#ifndef THEBES_WEB_THROTTLE_H
-#define THEBES_WEB_THROTTLE_H
+ * pair never delay another, so nobody can lock a user out from elsewhere. Part of the module auth. */
+#ifndef THEBES_THROTTLE_H
+#define THEBES_THROTTLE_H
 
 #include "thebes/base.h"
 
@@ -18,7 +18,16 @@ struct throttle {
 void throttle_deinit(struct throttle *t);
 /* The addresses of an IPv6 network /64 count as one. */
 uint64_t throttle_key(const struct throttle *t, struct slice address, struct slice user);
+/* The same in two steps. */
+uint64_t throttle_address_key(const struct throttle *t, struct slice address);
+uint64_t throttle_key_at(uint64_t address_key, struct slice user);
 bool throttle_refuses(const struct throttle *t, uint64_t key, uint64_t now_ns);
 void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ns);
+/* Takes back one failure, which was counted in advance. */
+void throttle_forgive(struct throttle *t, uint64_t key);
+
+struct auth;
+/* Returns the table that all ports of these users share. Its names are those of stored_user_name; a token has none. */
+struct throttle *auth_throttle(const struct auth *a);
 
 #endif

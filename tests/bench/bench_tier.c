@@ -8,6 +8,7 @@
 
 #include "format.h"
 #include "stream_internal.h"
+#include "thebes/io_impl.h"
 
 enum { TARGET_MIB = 64, SUBJECTS_MAX = 1024, READS = 200, OBJECTS_A_CHECKPOINT = 64 };
 
@@ -111,7 +112,12 @@ static uint64_t argument(int argc, char **argv, int at, uint64_t fallback, uint6
 int main(int argc, char **argv)
 {
 	static struct tier_port port = { .find = bucket_find };
-	static struct stream s = { .options.tier_port = &port };
+	static struct io io = { .turn_start_ns = 1 }; /* one endless turn */
+	static struct fair_steps steps;
+	static struct step_share share;
+	static struct stream s = { .options = { .tier_port = &port, .share = &share } };
+	fair_steps_init(&steps, &io);
+	step_share_init(&share, &steps);
 	struct stream_config config;
 	uint64_t gb = argument(argc, argv, 1, 1000, 1, 100000);
 	bench.msg_bytes = argument(argc, argv, 2, KIB, 8, MIB);

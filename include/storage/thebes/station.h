@@ -113,6 +113,7 @@ struct stations {
 	struct io_timer next_turn;      /* fires at once: more is left to deliver than one turn allows */
 	struct setback_entry *setbacks; /* owned: oldest first (thebes/setbacks.h) */
 	size_t setback_count;
+	struct fair_steps steps;
 	struct pool publishes;
 	struct consumer_trash trash;
 	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */

@@ -152,7 +152,21 @@ static void get_read(struct api_request *r, struct station *s)
 	stream_read_start(station_stream(s), &r->read);
 }
 
-/* Reads the last message of the subject: r->seq, or 0 if there is none. */
+static void get_synced(struct stream_req *sync);
+
+/* Searches the log, because the index does not have the last message of a subject. */
+static void get_find_last(struct api_request *r, struct stream *s)
+{
+	if (r->replica_subject) { /* only a leader searches */
+		api_refuse(r, JS_UNAVAILABLE, NULL);
+		return;
+	}
+	r->stream_req = (struct stream_req) { .done = get_synced };
+	stream_find_last(s, r->get.subject, &r->stream_req);
+}
+
+/* Reads the last message of the subject: r->seq, or 0 if there is none. The index may name a removed message for a subject,
+ * but never too low a sequence. So the highest one is right if it is live. */
 static void get_last_known(struct api_request *r)
 {
 	struct station *s = api_station(r);
@@ -160,9 +174,13 @@ static void get_last_known(struct api_request *r)
 	r->filter = SLICE_NULL;
 	if (r->seq == 0) {
 		api_refuse(r, JS_NO_MESSAGE, NULL);
-		return;
+	} else if (!stream_is_live(station_stream(s), r->seq) &&
+		   !stream_last_is_known_cached(station_stream(s), r->get.subject) && r->get.searches < SEARCHES_MAX) {
+		r->get.searches++;
+		get_find_last(r, station_stream(s));
+	} else {
+		get_read(r, s);
 	}
-	get_read(r, s);
 }
 
 static void last_scanned(struct stream_subject_scan *w)
@@ -174,8 +192,6 @@ static void last_scanned(struct stream_subject_scan *w)
 		api_refuse_err(r, w->result);
 }
 
-static void get_synced(struct stream_req *sync);
-
 /* Gets the last message of a subject. The subject may have wildcards, so the subjects of the stream are scanned. */
 static void get_last(struct api_request *r, struct stream *s)
 {
@@ -184,13 +200,8 @@ static void get_last(struct api_request *r, struct stream *s)
 		api_refuse(r, JS_STORE_FAILED, doubt);
 		return;
 	}
-	if (!stream_last_is_known(s, r->get.subject)) {
-		if (r->replica_subject) { /* only a leader searches */
-			api_refuse(r, JS_UNAVAILABLE, NULL);
-			return;
-		}
-		r->stream_req = (struct stream_req) { .done = get_synced };
-		stream_find_last(s, r->get.subject, &r->stream_req);
+	if (subject_is_literal(r->get.subject) && !stream_last_is_known(s, r->get.subject)) {
+		get_find_last(r, s);
 		return;
 	}
 	r->seq = 0;

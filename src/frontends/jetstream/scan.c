@@ -24,9 +24,7 @@ enum {
 	SCAN_WAIT_STEP_MS = 40,
 	SCAN_WAIT_S_MAX = 5,
 	SCAN_SCHEMA_WAIT_MS = 2000,
-	/* Work of an expression, in about nanoseconds: before other clients get a turn, and for a request. */
-	SCAN_STEP_WORK = 2 * 1000 * 1000,
-	SCAN_WORK_MAX = 50 * 1000 * 1000,
+	SCAN_WORK_MAX = 50 * 1000 * 1000, /* of the expressions of a request, in about nanoseconds */
 };
 
 struct scan_match {
@@ -329,7 +327,7 @@ static void scan_read_done(struct stream_read *q)
 	if (result == OK && q->count && t->input && !scan_bind_input(t, q)) return;
 
 	uint64_t next = result == OK ? q->next : t->window_end;
-	uint64_t step_end = (t->work / SCAN_STEP_WORK + 1) * SCAN_STEP_WORK;
+	uint64_t step_end = (t->work / FAIR_STEP_WORK + 1) * FAIR_STEP_WORK;
 	for (uint32_t i = 0; result == OK && i < q->count && !t->failure; i++) {
 		if (q->msgs[i].seq >= t->window_end || scan_is_full(t) || t->work >= step_end) {
 			next = q->msgs[i].seq;

@@ -346,6 +346,7 @@ struct consumer {
 	bool is_unannounced; /* the answer to its creation, or the first one of this leader, needs the next count */
 	struct stream_read count_read;
 	struct stream_counter counter;
+	struct fair_step count_step;                      /* queued while it is walking */
 	uint64_t count_from, count_next, count_sent_sseq; /* count_sent_sseq: sent_sseq at the start */
 	uint64_t count_found, count_besides, count_delivered, count_removed;
 	struct list num_pending_waiters; /* of struct num_pending_waiter */
@@ -759,8 +760,8 @@ void consumer_pending_changed(struct consumer *c); /* the next use counts again 
  * so that its num_pending is exact. Later deliveries do not wait, because the number may change faster than it can
  * be counted. */
 bool consumer_awaits_count(struct consumer *c);
-/* Continues counting for waiting requests at the end of the turn, and subtracts the cost from *work. */
-void consumer_count_turn(struct consumer *c, uint64_t *work);
+/* Counts again at the end of the turn, if requests wait for a count that was stopped. */
+void consumer_count_turn(struct consumer *c);
 void consumer_count_stored(struct consumer *c, uint64_t seq, struct slice subject); /* one that matches */
 void consumer_count_removed(struct consumer *c, uint64_t seq, struct slice subject);
 void consumer_count_end(

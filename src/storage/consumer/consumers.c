@@ -143,11 +143,10 @@ bool consumers_turn_end(struct consumers *consumers, uint64_t *work)
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_dirty);
 		if (!consumers->leading) continue;
 		bool is_served = *work > 0;
-		consumer_count_turn(c, work);
+		consumer_count_turn(c);
 		bool wants_more = is_served ? consumer_deliver(c, work) : true;
 		consumer_lookup_meta(c);
 		consumer_log(c);
-		wants_more |= c->walking;
 		more |= wants_more;
 		if (!is_served) {
 			list_remove_if_linked(&c->link_by_dirty); /* if it was marked again */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts the messages that a consumer still has to deliver (num_pending). The index counts whole blocks, in as many
- * turns as that takes. In the block of the consumer's position, messages must be read if subjects share the block:
+ * steps as that takes. In the block of the consumer's position, messages must be read if subjects share the block:
  * from memory, or from disk. Requests for the number wait until it is complete.
  *
  *   total = last_per_subject (count_besides) + read in the first block (count_found) + by the index (counter.n)
@@ -8,7 +8,6 @@
 #include "consumer_internal.h"
 
 enum { COUNT_MSGS = 256, COUNT_BYTES = 256 * 1024 };
-enum { FIRST_WORK = 250 * 1000, TURN_WORK = 1000 * 1000 }; /* about nanoseconds: at once; for a consumer in a turn */
 
 /* ---- changes since the count ---- */
 
@@ -83,24 +82,39 @@ static void count_add_read(struct consumer *c, const struct stream_read *r)
 }
 
 static void count_read_done(struct stream_read *r);
+static void count_step(struct fair_step *step);
 
 /* Continues to count in the index. Returns true with the number in *n when it is complete. A follower has no turns
  * for this, so it counts in one step. */
-static bool count_index(struct consumer *c, uint64_t work, uint64_t *n)
+static bool count_index(struct consumer *c, uint64_t *n)
 {
 	ASSERT(!c->counting && !c->num_pending_known);
-	if (!c->set->leading) work = UINT64_MAX;
+	struct step_share *share = stream_step_share(c->set->stream);
+	const uint64_t allowed = c->set->leading ? step_share_allowance(share) : UINT64_MAX;
+	uint64_t work = allowed;
 	c->walking = !stream_count_more(c->set->stream, &c->counter, &work);
+	step_share_spend(share, allowed - work);
 	if (c->walking) {
 		consumer_watch(c);
-		consumer_mark_dirty(c);
-		consumer_wake(c);
+		c->count_step.run = count_step;
+		fair_step_queue(share, &c->count_step);
 		return false;
 	}
 	uint64_t all = c->count_besides + c->count_found + c->counter.n, less = c->count_delivered + c->count_removed;
 	stream_count_end(&c->counter);
 	*n = all - u64_min(all, less);
 	return true;
+}
+
+static void count_step(struct fair_step *step)
+{
+	struct consumer *c = CONTAINER_OF(step, struct consumer, count_step);
+	uint64_t n = 0;
+	ASSERT(c->walking);
+	if (!count_index(c, &n)) return;
+	consumer_mark_dirty(c);
+	consumer_wake(c);
+	count_finish(c, true, n);
 }
 
 /* Continues from count_next. Returns true with the number in *n when it is complete. */
@@ -132,7 +146,7 @@ static bool count_first_block(struct consumer *c, uint64_t *n)
 			return false;
 		}
 	}
-	return count_index(c, FIRST_WORK, n);
+	return count_index(c, n);
 }
 
 static void count_read_done(struct stream_read *r)
@@ -163,6 +177,7 @@ static void count_stop(struct consumer *c)
 		stream_count_end(&c->counter);
 		first_count_done(c);
 	}
+	fair_step_cancel(&c->count_step);
 	c->counting = c->walking = false;
 }
 
@@ -179,7 +194,7 @@ static void count_start(struct consumer *c)
 	c->is_ahead = c->sent_sseq > state.last_seq;
 	enum err e = stream_count_begin(c->set->stream, &c->counter, c->filters, c->config.filter_count, from);
 	c->num_pending = c->counter.bound + last; /* an upper bound until the count is complete */
-	if (e == OK ? count_index(c, FIRST_WORK, &n) : count_first_block(c, &n)) {
+	if (e == OK ? count_index(c, &n) : count_first_block(c, &n)) {
 		count_set(c, n);
 		c->is_first_count = false;
 		if (list_is_empty(&c->num_pending_waiters)) c->is_unannounced = false; /* else count_finish follows */
@@ -220,15 +235,10 @@ void consumer_pending_changed(struct consumer *c)
 	consumer_wake(c);
 }
 
-void consumer_count_turn(struct consumer *c, uint64_t *work)
+void consumer_count_turn(struct consumer *c)
 {
-	uint64_t n = 0, step = u64_min(*work, TURN_WORK);
-	if (c->walking) {
-		*work -= step;
-		if (step && count_index(c, step, &n)) count_finish(c, true, n);
-	} else if (!list_is_empty(&c->num_pending_waiters) && !c->counting && consumer_is_counted(c)) {
+	if (!list_is_empty(&c->num_pending_waiters) && !c->counting && !c->walking && consumer_is_counted(c))
 		count_finish(c, true, c->num_pending);
-	}
 }
 
 /* ---- changes during a count ---- */

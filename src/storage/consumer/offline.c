@@ -6,8 +6,10 @@
 #include "thebes/stream/offline.h"
 
 struct offline_stream {
-	struct stream *stream;       /* owned */
-	struct consumers *consumers; /* owned */
+	struct stream *stream; /* owned */
+	struct consumers *consumers;
+	struct fair_steps steps;
+	struct step_share share; /* owned */
 };
 
 static void offline_stream_wake(void *arg) { (void)arg; }
@@ -18,15 +20,18 @@ static void offline_stream_close(void *owner)
 	consumers_free(o->consumers);
 	stream_consumers_set(o->stream, NULL, NULL);
 	stream_free(o->stream);
+	fair_steps_deinit(&o->steps);
 	mem_free(o);
 }
 
 static void *offline_stream_open(struct io *io, struct diag *diag, struct state *state, uint64_t group, uint64_t index)
 {
-	const struct stream_options options = {
-		.io = io, .diag = diag, .group = group, .replica = STREAM_REPLICA_NONE
-	};
 	struct offline_stream *o = NEW(struct offline_stream);
+	fair_steps_init(&o->steps, io);
+	step_share_init(&o->share, &o->steps);
+	const struct stream_options options = {
+		.io = io, .diag = diag, .group = group, .replica = STREAM_REPLICA_NONE, .share = &o->share
+	};
 	const enum err e = stream_open(&options, &(struct stream_config) { 0 }, &o->stream);
 	ASSERT(e == OK); /* only a group can fail */
 	o->consumers = consumers_open(io, diag, o->stream, NULL, offline_stream_wake, NULL);

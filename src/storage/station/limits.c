@@ -28,6 +28,7 @@ struct station_account *stations_account(struct stations *t, const struct accoun
 	*a = (struct station_account) { .account = account, .limits = station_no_limits };
 	a->subjects.seed = a->plain_names.seed = t->by_name.seed;
 	mem_quota_init(&a->memory, &auth_account(t->auth, account->name)->memory, 0);
+	step_share_init(&a->share, &t->steps);
 	map_put(&t->accounts, a);
 	return a;
 }

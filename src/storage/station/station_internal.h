@@ -44,6 +44,8 @@ struct station_account {
 	uint64_t used_by_replicas[2];                     /* the same, times the replicas of each stream */
 	struct station_tier tiers[STATION_TIERS_MAX + 1]; /* by station_config_tier */
 	struct mem_quota memory;                          /* of its streams: messages in flight */
+	struct step_share share;                          /* of its streams */
+	uint64_t reserve_work, reserve_turn_ns; /* what is left of its reserve for deliveries, and in which turn */
 	/* listing.c */
 	uint64_t stream_count, reserved[2], reserved_by_replicas[2];
 	struct subject_index subjects;    /* of its streams; the owners are stations */

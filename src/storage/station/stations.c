@@ -13,6 +13,8 @@
 
 /* The work of all consumers in one turn, in about nanoseconds. Other events are handled after it. */
 enum { TURN_WORK = 4 * 1000 * 1000 };
+/* Of each account after that, so that it need not wait behind all stations of another one. */
+enum { RESERVE_WORK = 100 * 1000 };
 enum { FINISH_MAX_S = 1 }; /* longest wait for the last deliveries to be logged */
 
 static bool station_sends_pubacks(struct sink *sink)
@@ -47,6 +49,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	list_init(&t->all);
 	list_init(&t->dirty);
 	map_init(&t->accounts, 0, station_account_key);
+	fair_steps_init(&t->steps, io);
 	t->limits = station_no_limits;
 	t->next_turn.fire = next_turn_fire;
 	t->finish_timer.fire = finish_fire;
@@ -220,6 +223,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 		.group = row->group,
 		.created_ns = row->created_ns,
 		.memory = &s->store_account->memory,
+		.share = &s->store_account->share,
 		.tier_port = &t->tier_port,
 		.user = s,
 		.keeps_config = t->config_may_be_old && config.revision == 0,
@@ -362,6 +366,7 @@ void stations_deinit(struct stations *t)
 	schema_cache_free(t->schemas);
 	stations_zones_free(t);
 	stations_setbacks_free(t);
+	fair_steps_deinit(&t->steps);
 	stations_accounts_free(t);
 	consumer_trash_deinit(&t->trash);
 	pool_deinit(&t->publishes);
@@ -371,6 +376,15 @@ void stations_deinit(struct stations *t)
 void station_mark_dirty(struct station *s)
 {
 	if (!list_is_linked(&s->link_by_dirty)) list_push_back(&s->stations->dirty, &s->link_by_dirty);
+}
+
+static uint64_t *station_reserve_work(const struct station *s)
+{
+	struct station_account *a = s->store_account;
+	const uint64_t turn_ns = io_turn_start_ns(s->stations->io);
+	if (a->reserve_turn_ns != turn_ns) a->reserve_work = RESERVE_WORK;
+	a->reserve_turn_ns = turn_ns;
+	return &a->reserve_work;
 }
 
 void stations_turn_end(struct stations *t)
@@ -389,7 +403,8 @@ void stations_turn_end(struct stations *t)
 		s->has_new_config = false;
 		if (has_changed || s->is_subscribed != can_answer(s)) subscribe(s);
 		if (has_changed) consumers_stream_changed(s->consumers);
-		bool wants_more = !station_is_restoring(s) && consumers_turn_end(s->consumers, &work);
+		bool wants_more = !station_is_restoring(s) &&
+				  consumers_turn_end(s->consumers, is_served ? &work : station_reserve_work(s));
 		station_dead_letters_turn_end(s);
 		station_schedules_turn_end(s);
 		station_copies_turn_end(s);

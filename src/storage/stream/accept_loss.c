@@ -192,7 +192,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);
 	s->rebuild.is_past_gap = false;
-	chunks_clear(s);
+	chunks_invalidate(s);
 	uint64_t work = UINT64_MAX;
 	machine_capture(&s->machine, batch, true, stream_format_level(s));
 	bool is_whole = machine_capture_more(&s->machine, batch, &work);

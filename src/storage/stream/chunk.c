@@ -99,6 +99,12 @@ void chunks_clear(struct stream *s)
 	cache->cap = 0;
 }
 
+void chunks_invalidate(struct stream *s)
+{
+	s->chunks.generation++;
+	chunks_clear(s);
+}
+
 void chunks_deinit(struct stream *s)
 {
 	io_timer_stop(s->options.io, &s->chunks.idle);

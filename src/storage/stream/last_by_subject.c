@@ -13,7 +13,7 @@ static bool is_last_removed(const struct stream *s, const struct subject_entry *
 }
 
 enum { REPEATS_MAX = 64 }; /* in one search; each needs another message that is stored and removed during a read */
-enum { FIND_STEP_WORK = 2 * 1000 * 1000, FIND_ID_WORK = 2 }; /* about nanoseconds: of a step; comparing an id */
+enum { FIND_ID_WORK = 2 }; /* about nanoseconds: comparing an id */
 
 /* A search finds every unknown newest message that matches its filter. Requests for the same filter that arrive
  * during a search share the next one, so a thousand deletes at once cause two searches. */
@@ -23,7 +23,7 @@ struct find_last {
 	struct list reqs; /* of stream_req */
 	bool waits;       /* for a search with the same filter */
 	struct stream_read read;
-	struct io_timer rest;       /* resumes the search after other work */
+	struct fair_step step;      /* resumes the search after other work */
 	struct buf filter, subject; /* subject: the current one */
 	struct slice subject_slice;
 	uint32_t id, id_next;  /* id_next: the next subject to check */
@@ -51,7 +51,7 @@ static void find_last_begin(struct find_last *f)
 {
 	f->waits = false;
 	f->marks = f->stream->machine.subjects.last_removed_count;
-	io_timer_start(f->stream->options.io, &f->rest, 0); /* done is never called from inside the call */
+	fair_step_queue(f->stream->options.share, &f->step); /* done is never called from inside the call */
 }
 
 static void find_last_end(struct find_last *f, enum err result)
@@ -61,7 +61,7 @@ static void find_last_end(struct find_last *f, enum err result)
 	list_init(&reqs);
 	list_splice_back(&reqs, &f->reqs);
 	list_remove(&f->link);
-	io_timer_stop(s->options.io, &f->rest);
+	fair_step_cancel(&f->step);
 	struct find_last *next = f->waits || s->closing ? NULL : find_last_same_filter(s, buf_slice(&f->filter), true);
 	buf_deinit(&f->filter);
 	buf_deinit(&f->subject);
@@ -178,16 +178,17 @@ static enum found find_last_next(struct find_last *f)
 	return newest_block_of(f);
 }
 
-static void find_last_resume(struct io_timer *t) { find_last_step(CONTAINER_OF(t, struct find_last, rest)); }
+static void find_last_resume(struct fair_step *step) { find_last_step(CONTAINER_OF(step, struct find_last, step)); }
 
 static void find_last_step(struct find_last *f)
 {
 	struct stream *s = f->stream;
 	enum found found;
-	f->work = FIND_STEP_WORK;
+	const uint64_t allowed = f->work = step_share_allowance(s->options.share);
 	while ((found = find_last_next(f)) == FOUND_NONE && f->id != UINT32_MAX) f->id = UINT32_MAX;
+	step_share_spend(s->options.share, allowed - f->work);
 	if (found == FOUND_NOT_YET) {
-		io_timer_start(s->options.io, &f->rest, 0);
+		fair_step_queue(s->options.share, &f->step);
 		return;
 	}
 	struct subject_entry *e = found == FOUND ? subjects_by_id(&s->machine.subjects, f->id) : NULL;
@@ -234,7 +235,7 @@ static struct find_last *find_last_new(struct stream *s, struct slice filter)
 	buf_append_slice(&f->filter, filter);
 	f->id = UINT32_MAX;
 	f->all = filter.n == 0;
-	f->rest.fire = find_last_resume;
+	f->step.run = find_last_resume;
 	return f;
 }
 

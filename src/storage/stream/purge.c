@@ -146,6 +146,32 @@ static void purge_keep_newest(
 	if (stream_subject_scan_start(s, &p->scan)) purge_counted(&p->scan);
 }
 
+/* About nanoseconds, to apply the removal of whole blocks: a subject in a block; a subject that ends; one record. */
+enum { BLOCK_SUBJECT_WORK = 20, LAST_SUBJECT_WORK = 250, PURGE_STEP_WORK = 2 * FAIR_DEBT_MAX };
+
+/* Returns the work of removing the first blocks below *bound. Lowers *bound to the end of a block if that is too much. */
+static uint64_t purge_blocks_work(const struct stream *s, uint64_t *bound)
+{
+	const uint64_t subject_count = s->machine.subjects.table.id_next, end = *bound >> SEQ_BLOCK_SHIFT;
+	uint64_t work = 0, count = 0;
+	const struct seq_block *k = seq_index_block_from(&s->machine.seqs, 0);
+	for (; k && k->number < end; k = seq_index_block_from(&s->machine.seqs, k->number + 1)) {
+		if (work >= PURGE_STEP_WORK) {
+			*bound = k->number << SEQ_BLOCK_SHIFT;
+			break;
+		}
+		count += k->subject_count;
+		work = count * BLOCK_SUBJECT_WORK + u64_min(count, subject_count) * LAST_SUBJECT_WORK;
+	}
+	return work;
+}
+
+/* Returns true if one record can remove everything, without a look at any block. */
+static bool purge_may_clear(const struct stream *s, uint64_t bound)
+{
+	return bound > s->machine.seqs.last_seq && list_is_empty(&s->inflight.batches) && !s->open;
+}
+
 /* Removes everything below the sequence `bound`, and all whole blocks with one record. */
 static void purge_blocks_below(struct stream *s, uint64_t bound, struct stream_req *req)
 {
@@ -154,7 +180,7 @@ static void purge_blocks_below(struct stream *s, uint64_t bound, struct stream_r
 		sweep_complete_later(s, req, OK);
 		return;
 	}
-	if (bound > ix->last_seq && list_is_empty(&s->inflight.batches) && !s->open) {
+	if (purge_may_clear(s, bound)) {
 		struct sweep *w = sweep_new(s, req, SLICE_NULL, 1, 1);
 		w->msgs = ix->live;
 		sweep_propose_first(w, true);
@@ -171,34 +197,62 @@ static void purge_blocks_below(struct stream *s, uint64_t bound, struct stream_r
 	}
 	drop_begin(&w->drop, number);
 	w->msgs = whole;
+	w->work = purge_blocks_work(s, &bound);
 	sweep_propose_first(w, false);
 }
 
-/* Consumers that keep some of their pending messages end the others one by one. If these are many, the leader divides the
- * purge into steps of whole blocks, and proposes each when the one before is applied. */
+/* Consumers that keep some of their pending messages end the others one by one. If these are many, or the subjects of
+ * the blocks are, the leader divides the purge into steps of whole blocks, and proposes each when the one before is applied. */
 struct purge_steps {
 	struct stream *stream;
 	struct stream_req *req; /* borrowed */
 	struct stream_req step;
+	struct stream_read wait;
 	uint64_t bound, step_bound, removed;
 };
 
 static uint64_t purge_step_bound(const struct stream *s, uint64_t bound)
 {
 	const struct machine *m = &s->machine;
+	if (!purge_may_clear(s, bound)) (void)purge_blocks_work(s, &bound);
 	if (!m->consumers || !m->consumers->purge_bound || m->seqs.live == 0) return bound;
 	/* While other records are in flight, the last block stays until its messages are read. */
-	const bool may_clear = bound > m->seqs.last_seq && list_is_empty(&s->inflight.batches) && !s->open;
+	const bool may_clear = purge_may_clear(s, bound);
 	const uint64_t at_once = may_clear ? bound : u64_min(bound, m->seqs.last_seq) / SEQ_BLOCK_SEQS * SEQ_BLOCK_SEQS;
 	const uint64_t quick = m->consumers->purge_bound(m->consumers_arg, at_once);
 	const uint64_t block_end = (u64_max(quick, m->seqs.first_seq) | (SEQ_BLOCK_SEQS - 1)) + 1;
 	return quick < at_once && block_end < at_once ? block_end : bound;
 }
 
-static void purge_step(struct purge_steps *p)
+static void purge_step_propose(struct purge_steps *p)
 {
 	p->step_bound = purge_step_bound(p->stream, p->bound);
 	purge_blocks_below(p->stream, p->step_bound, &p->step);
+}
+
+static void purge_wait_done(struct stream_read *r)
+{
+	struct purge_steps *p = CONTAINER_OF(r, struct purge_steps, wait);
+	stream_read_release(r);
+	if (r->result != ERR_CLOSED) {
+		purge_step_propose(p);
+		return;
+	}
+	p->step.result = ERR_CLOSED;
+	p->step.seq = 0;
+	p->step.done(&p->step);
+}
+
+/* While the account has too many removals in flight, it waits as sweeps do: with a read, here one that finds nothing. */
+static void purge_step(struct purge_steps *p)
+{
+	struct stream *s = p->stream;
+	if (!step_share_owes_too_much(s->options.share) || purge_may_clear(s, p->bound) || s->closing) {
+		purge_step_propose(p);
+		return;
+	}
+	p->wait = (struct stream_read) { .done = purge_wait_done, .from = UINT64_MAX, .max_msgs = 2 };
+	stream_read_chosen_start(s, &p->wait, NULL);
 }
 
 static void purge_step_done(struct stream_req *r)

@@ -15,8 +15,8 @@ enum {
 	ATTEMPTS_MAX = 64,       /* reads from disk for the same sequence */
 };
 
-/* Budget of one step before other work continues: subjects of blocks, in about nanoseconds; entries. */
-enum { STEP_WORK = 1000 * 1000, STEP_ENTRIES = 32 };
+enum { STEP_ENTRIES = 32 }; /* before other work continues */
+enum { SKIP_WORK = 40 };    /* as LOOK_WORK: a record that does not match */
 
 _Static_assert((int)STREAM_BLOCK_SEQS == (int)SEQ_BLOCK_SEQS, "stream.h names the size of a block");
 
@@ -99,7 +99,8 @@ struct read_work {
 	struct stream_read *read;
 	struct log_read_req log;
 	struct io_task task;
-	struct io_timer rest;                /* resumes the read after other work */
+	struct fair_step step;
+	uint64_t generation;                 /* of the chunks, when the log had read its entries */
 	struct chunk *pinned[PINNED_MAX];    /* msgs point into them */
 	struct tier_part *parts[PINNED_MAX]; /* shared (ref): the same for messages in a tier */
 	struct tier_wait tier_wait;
@@ -261,19 +262,18 @@ static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t 
 
 /* Reads on in memory: OK (the read is full, or there is no more), ERR_AGAIN (the rest is on disk), ERR_BUSY (the
  * budget of the step is used up), ERR_CORRUPT. */
-static enum err gather_hot(struct stream *s, struct stream_read *r)
+static enum err gather_within(struct stream *s, struct stream_read *r, uint64_t *work)
 {
 	struct read_work *w = r->work;
-	uint64_t work = STEP_WORK;
 	for (unsigned entries = 0; !is_full(r, w); entries++) {
-		if (entries == STEP_ENTRIES) return ERR_BUSY;
+		if (entries == STEP_ENTRIES || *work == 0) return ERR_BUSY;
 		uint64_t before = r->next, seq = before;
 		if (r->is_exact)
 			seq = stream_is_live(s, r->from) || machine_holds(&s->machine, r->from) ? r->from : 0;
 		else if (w->candidate)
-			seq = w->candidate(r, before, &work);
+			seq = w->candidate(r, before, work);
 		else if (!r->has_from || before != r->from)
-			seq = stream_next_candidate(s, r->filters, r->filter_count, before, &work);
+			seq = stream_next_candidate(s, r->filters, r->filter_count, before, work);
 		uint64_t held = r->with_dead ? machine_next_held(&s->machine, before) : 0;
 		if (held && (seq == 0 || held < seq)) seq = held;
 		if (w->with_pinned) seq = stream_next_retained(s, before);
@@ -282,15 +282,27 @@ static enum err gather_hot(struct stream *s, struct stream_read *r)
 			return OK;
 		}
 		r->next = seq;
-		if (work == 0 && seq > before) return ERR_BUSY;
+		if (*work == 0 && seq > before) return ERR_BUSY;
+		const uint32_t count = r->count;
 		struct entry_view entry;
 		enum err e = entry_in_memory(s, w, seq, &entry);
 		if (e == OK) e = gather(s, r, entry);
 		if (e != OK) return e == ERR_AGAIN || e == ERR_BUSY ? e : ERR_CORRUPT;
 		if (r->next <= seq && !is_full(r, w))
 			return ERR_CORRUPT; /* the entry does not have the message that the index names */
+		if (r->filter_count)
+			spend(work, u64_min(r->next - seq - (r->count - count), BATCH_RECORDS_MAX) * SKIP_WORK);
 	}
 	return OK;
+}
+
+static enum err gather_hot(struct stream *s, struct stream_read *r)
+{
+	const uint64_t allowed = step_share_allowance(s->options.share);
+	uint64_t work = allowed;
+	const enum err e = gather_within(s, r, &work);
+	step_share_spend(s->options.share, allowed - work);
+	return e;
 }
 
 static void work_free(struct read_work *w)
@@ -386,6 +398,14 @@ static void read_behind_gap(struct stream *s, struct stream_read *r)
 
 static void read_from_disk(struct read_work *w);
 
+static void read_queue(struct read_work *w, void (*run)(struct fair_step *step))
+{
+	w->step.run = run;
+	fair_step_queue(w->stream->options.share, &w->step);
+}
+
+static void read_step(struct fair_step *step) { read_from_disk(CONTAINER_OF(step, struct read_work, step)); }
+
 /* Returns true if this replica is damaged, and not the only one. What it cannot read is not lost then, so a reader must
  * not pass over it, nor report it as missing. */
 static bool is_mended_by_others(const struct stream *s)
@@ -408,19 +428,18 @@ static void record_read_done(struct read_work *w)
 	stream_read_finish(r, e == OK && is_kept ? gather_kept(r, &m) : e);
 }
 
-static void chunk_read(struct log_read_req *q)
+/* The entries enter the cache only now: while the step waited, other reads could have displaced them. */
+static void chunk_step(struct fair_step *step)
 {
-	struct read_work *w = CONTAINER_OF(q, struct read_work, log);
+	struct read_work *w = CONTAINER_OF(step, struct read_work, step);
+	struct log_read_req *q = &w->log;
 	struct stream *s = w->stream;
-	if (!s || q->result == ERR_CLOSED) { /* cancelled: the request is already completed */
-		work_free(w);
-		return;
-	}
-	if (q->is_record) {
+	const bool is_outdated = w->generation != s->chunks.generation;
+	if (q->is_record && !is_outdated) {
 		record_read_done(w);
 		return;
 	}
-	if (manifest_has_released(&s->machine.manifest, w->read->next)) { /* it has left the disk meanwhile */
+	if (is_outdated || manifest_has_released(&s->machine.manifest, w->read->next)) { /* or it has left the disk */
 		buf_deinit(&q->entries);
 		w->continued = false;
 		read_from_disk(w);
@@ -440,6 +459,17 @@ static void chunk_read(struct log_read_req *q)
 	} else {
 		stream_read_finish(w->read, e == ERR_COMPACTED ? ERR_NOT_FOUND : e);
 	}
+}
+
+static void chunk_read(struct log_read_req *q)
+{
+	struct read_work *w = CONTAINER_OF(q, struct read_work, log);
+	if (!w->stream || q->result == ERR_CLOSED) { /* cancelled: the request is already completed */
+		work_free(w);
+		return;
+	}
+	w->generation = w->stream->chunks.generation;
+	read_queue(w, chunk_step);
 }
 
 static void tier_loaded(struct tier_wait *wait, enum err result)
@@ -483,7 +513,7 @@ static void read_from_disk(struct read_work *w)
 	}
 	unpin_chunks(w); /* no message points into them yet */
 	if (e == ERR_BUSY) {
-		io_timer_start(s->options.io, &w->rest, 0);
+		read_queue(w, read_step);
 		return;
 	}
 	w->attempts = w->attempted_seq == r->next ? w->attempts + 1 : 0;
@@ -523,16 +553,17 @@ static void start_task(struct io_task *t)
 	read_from_disk(w);
 }
 
-static void rest_over(struct io_timer *t) { read_from_disk(CONTAINER_OF(t, struct read_work, rest)); }
-
+/* A get begins outside the slice. It costs no more than its request, and a queue of gets would have no bound. */
 void stream_read_start(struct stream *s, struct stream_read *r)
 {
 	ASSERT(r->done && r->max_msgs > 0);
 	struct read_work *w = work_of(s, r);
 	list_push_back(&s->reads, &r->link);
 	w->task = (struct io_task) { .run = start_task };
-	w->rest.fire = rest_over;
-	io_defer(s->options.io, &w->task);
+	if (r->max_msgs == 1 && !r->is_exact)
+		io_defer(s->options.io, &w->task);
+	else
+		read_queue(w, read_step);
 }
 
 void stream_read_retained_start(struct stream *s, struct stream_read *r)
@@ -544,7 +575,9 @@ void stream_read_retained_start(struct stream *s, struct stream_read *r)
 
 void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate)
 {
-	work_of(s, r)->candidate = candidate;
+	struct read_work *w = work_of(s, r);
+	w->candidate = candidate;
+	w->step.adds_debt = true;
 	stream_read_start(s, r);
 }
 
@@ -583,12 +616,12 @@ void reads_first_time(struct stream *s)
 	}
 }
 
-/* Unless a timer or a tier holds the work, the log or a task does: it is freed when that calls back. */
+/* Unless a share or a tier holds the work, the log or a task does: it is freed when that calls back. */
 static void orphan(struct stream_read *r)
 {
 	struct read_work *w = r->work;
-	bool rests = io_timer_is_armed(&w->rest) || list_is_linked(&w->tier_wait.link);
-	io_timer_stop(w->stream->options.io, &w->rest);
+	bool rests = fair_step_is_queued(&w->step) || list_is_linked(&w->tier_wait.link);
+	fair_step_cancel(&w->step);
 	list_remove_if_linked(&w->tier_wait.link);
 	w->stream = NULL;
 	r->work = NULL;

@@ -14,7 +14,7 @@ void secure_erase_count(struct stream *s)
 void secure_erase_added(struct stream *s)
 {
 	secure_erase_count(s);
-	chunks_clear(s); /* they may hold the erased messages */
+	chunks_invalidate(s); /* they may hold the erased messages */
 }
 
 /* A joined range of erasures includes messages that were only removed. */
@@ -36,7 +36,7 @@ void secure_erase_done(void *owner)
 {
 	struct stream *s = owner;
 	uint64_t before = erasures_total(&s->machine.erasures);
-	chunks_clear(s);
+	chunks_invalidate(s);
 	machine_erased(&s->machine, &s->erasing);
 	s->erasures_reported = erasures_total(&s->machine.erasures);
 	diag_add(s->options.diag, COUNTER_stream_erased, before - s->erasures_reported);

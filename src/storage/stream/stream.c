@@ -80,7 +80,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
 	reads_forget_entries(s);
-	chunks_clear(s); /* after a recovery, sequences may belong to other messages */
+	chunks_invalidate(s); /* after a recovery, sequences may belong to other messages */
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
@@ -120,12 +120,14 @@ static bool is_left_out(const struct stream *s, const struct record *r)
 	return false;
 }
 
-enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = DEDUP_PREFETCH_MAX, FREE_SUBJECTS_PER_TURN = 8192 };
+enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = DEDUP_PREFETCH_MAX, FREE_STEP_SUBJECTS = 8192 };
 
-static void free_fire(struct io_timer *t)
+static void stream_free_subjects(struct fair_step *step)
 {
-	struct stream *s = CONTAINER_OF(t, struct stream, free_timer);
-	if (subjects_free_some(&s->machine.subjects, FREE_SUBJECTS_PER_TURN)) io_timer_start(s->options.io, t, 0);
+	struct stream *s = CONTAINER_OF(step, struct stream, free_step);
+	if (!subjects_free_some(&s->machine.subjects, FREE_STEP_SUBJECTS)) return;
+	step_share_spend(s->options.share, FAIR_STEP_WORK);
+	fair_step_queue(s->options.share, step);
 }
 
 /* Decodes and checks a whole entry. False: it is poison (S11), and nothing of it is applied, so a group that stops
@@ -214,8 +216,7 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	s->machine.index = index;
 	if (s->machine.seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, s->machine.seqs.last_seq);
 	if (s->leading) stream_inflight_batch_applied(s, index);
-	if (s->machine.subjects.to_free && !io_timer_is_armed(&s->free_timer))
-		io_timer_start(s->options.io, &s->free_timer, 0);
+	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);
 	if (s->applied) s->applied(s->applied_arg);
 	return true;
 }
@@ -435,7 +436,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	list_init(&s->subject_limit.queue);
 	list_init(&s->syncs);
 	list_init(&s->unconfirmed);
-	s->free_timer.fire = free_fire;
+	s->free_step.run = stream_free_subjects;
 	s->config_timer.fire = config_timer_fire;
 	stream_deferred_init(s);
 	limits_init(s);
@@ -468,7 +469,7 @@ static void stream_group_closed(void *owner)
 	if (s->closed) s->closed(s->closed_arg);
 }
 
-static void closed_fire(struct io_timer *t) { stream_group_closed(CONTAINER_OF(t, struct stream, free_timer)); }
+static void closed_fire(struct io_timer *t) { stream_group_closed(CONTAINER_OF(t, struct stream, close_timer)); }
 
 void stream_close(struct stream *s, bool is_deleted, void (*closed)(void *arg), void *arg)
 {
@@ -486,8 +487,8 @@ void stream_close(struct stream *s, bool is_deleted, void (*closed)(void *arg), 
 		group_close(s->group, is_deleted, stream_group_closed);
 		return;
 	}
-	s->free_timer.fire = closed_fire;
-	io_timer_start(s->options.io, &s->free_timer, 0);
+	s->close_timer.fire = closed_fire;
+	io_timer_start(s->options.io, &s->close_timer, 0);
 }
 
 void stream_free(struct stream *s)
@@ -500,7 +501,8 @@ void stream_free(struct stream *s)
 	holds_end_all(s);
 	rebuild_free(s);
 	io_timer_stop(s->options.io, &s->inflight.deferred_timer);
-	io_timer_stop(s->options.io, &s->free_timer);
+	fair_step_cancel(&s->free_step);
+	io_timer_stop(s->options.io, &s->close_timer);
 	io_timer_stop(s->options.io, &s->config_timer);
 	io_timer_stop(s->options.io, &s->dead_leader.timer);
 	age_search_reset(&s->clock.oldest);
@@ -527,6 +529,8 @@ void stream_consumers_set(struct stream *s, const struct stream_consumer_ops *op
 }
 
 /* ---- state ---- */
+
+struct step_share *stream_step_share(const struct stream *s) { return s->options.share; }
 
 const struct stream_config *stream_config(const struct stream *s) { return &s->machine.config; }
 int64_t stream_created_ns(const struct stream *s) { return s->options.created_ns; }

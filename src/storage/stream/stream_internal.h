@@ -68,6 +68,7 @@ struct chunk_cache {
 	struct chunk **by_seq; /* owned array: the same chunks, ascending; their sequences do not overlap */
 	uint32_t count, cap;
 	size_t bytes;
+	uint64_t generation; /* entries that were read in an earlier one must not be added */
 	struct io_timer idle;
 	struct read_ahead *ahead; /* borrowed: the log holds it; NULL: none */
 };
@@ -208,7 +209,8 @@ struct stream {
 	char *tier_trouble;        /* owned; NULL: none */
 	int64_t tier_trouble_since_ns;
 	uint64_t tier_kept_count;
-	struct io_timer free_timer; /* runs while removed subjects have to be freed */
+	struct fair_step free_step;  /* queued while removed subjects have to be freed */
+	struct io_timer close_timer; /* for a stream without a group */
 };
 
 /* origins.c: returns the position after all proposals, and sets *note to its note. */
@@ -373,6 +375,7 @@ struct chunk;
 void chunks_init(struct stream *s);
 void chunks_deinit(struct stream *s);
 void chunks_clear(struct stream *s);
+void chunks_invalidate(struct stream *s); /* the same, because the log has other contents now */
 /* Takes ownership of concatenated entries that the log has verified. is_sequel: they continue an earlier chunk.
  * ERR_CORRUPT. */
 must_check enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel);
@@ -413,6 +416,7 @@ static inline unsigned stream_format_level(const struct stream *s)
 bool filters_match(const struct slice *filters, size_t count, struct slice subject); /* count 0: true */
 /* Returns like stream_next_candidate, for a reader that chooses its messages by other means than filters. */
 typedef uint64_t read_candidate_fn(struct stream_read *r, uint64_t from, uint64_t *work);
+/* For sweeps: the read waits while the share owes too much. `candidate` may be NULL. */
 void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate);
 void reads_init(struct stream *s);
 void reads_deinit(struct stream *s);

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Scans the subjects of a stream by id, or by block. There may be millions, so a scan pauses when it has used its
- * budget for the turn. By id it sees a subject at most once, and each subject that exists during the whole scan. */
+ * allowance. By id it sees a subject at most once, and each subject that exists during the whole scan. */
 #include "selection.h"
 #include "stream_internal.h"
 
 #include "thebes/wire.h"
 
-enum { NONE_WORK = 2 };                                    /* as LOOK_WORK: a subject of a block that is not compared */
-enum { FIRST_WORK = 250 * 1000, TURN_WORK = 1000 * 1000 }; /* about nanoseconds: in the call that starts it; per turn */
+enum { NONE_WORK = 2 }; /* as LOOK_WORK: a subject of a block that is not compared */
 
 static bool subject_scan_visit(void *arg, const struct subject_entry *e)
 {
@@ -40,18 +39,18 @@ static bool subject_scan_block(const struct stream_subject_scan *w, const struct
 }
 
 /* Returns true when the scan is done. The first call visits the last block, the only one that can get messages. */
-static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t work)
+static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t *work)
 {
 	const struct machine *m = &w->stream->machine;
 	const bool is_literal = w->filter_count == 1 && subject_is_literal(w->filters[0]);
 	const struct subject_entry *only = is_literal ? subjects_find(&m->subjects, w->filters[0]) : NULL;
 	if (is_literal && !only) return true;
 	const struct selection *x =
-		selection_get(m, w->filters, w->filter_count, w->next_block << SEQ_BLOCK_SHIFT, work, &work);
+		selection_get(m, w->filters, w->filter_count, w->next_block << SEQ_BLOCK_SHIFT, *work, work);
 	for (const struct seq_block *k; (k = seq_index_block_until(&m->seqs, w->next_block)) != NULL;) {
-		if (work == 0) return false;
-		spend(&work, LOOK_WORK);
-		if (selection_may_have_block(x, k) && !subject_scan_block(w, x, k, only, &work)) return true;
+		if (*work == 0) return false;
+		spend(work, LOOK_WORK);
+		if (selection_may_have_block(x, k) && !subject_scan_block(w, x, k, only, work)) return true;
 		if (k->number == 0) break;
 		w->next_block = k->number - 1;
 	}
@@ -59,11 +58,11 @@ static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t work)
 }
 
 /* Returns true when the scan is done. */
-static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t work)
+static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t *work)
 {
 	if (w->is_by_block) return subject_scan_blocks(w, work);
 	struct subject_search q = { w->filters, w->filter_count, subject_scan_visit, w, w->next };
-	const bool is_done = subject_search_continue(&w->stream->machine.subjects.table, &q, &work);
+	const bool is_done = subject_search_continue(&w->stream->machine.subjects.table, &q, work);
 	w->next = q.next;
 	return is_done;
 }
@@ -71,18 +70,27 @@ static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t work)
 static void subject_scan_end(struct stream_subject_scan *w, enum err result)
 {
 	list_remove(&w->link);
-	io_timer_stop(w->stream->options.io, &w->rest);
+	fair_step_cancel(&w->step);
 	w->result = result;
 	w->done(w);
 }
 
-static void rested(struct io_timer *t)
+/* Returns true when the scan is done. Otherwise its step is queued. */
+static bool subject_scan_advance(struct stream_subject_scan *w)
 {
-	struct stream_subject_scan *w = CONTAINER_OF(t, struct stream_subject_scan, rest);
-	if (subject_scan_continue(w, TURN_WORK))
-		subject_scan_end(w, OK);
-	else
-		io_timer_start(w->stream->options.io, &w->rest, 0);
+	struct step_share *share = w->stream->options.share;
+	const uint64_t allowed = step_share_allowance(share);
+	uint64_t work = allowed;
+	const bool is_done = subject_scan_continue(w, &work);
+	step_share_spend(share, allowed - work);
+	if (!is_done) fair_step_queue(share, &w->step);
+	return is_done;
+}
+
+static void subject_scan_step(struct fair_step *step)
+{
+	struct stream_subject_scan *w = CONTAINER_OF(step, struct stream_subject_scan, step);
+	if (subject_scan_advance(w)) subject_scan_end(w, OK);
 }
 
 static void subject_scan_begin(struct stream *s, struct stream_subject_scan *w)
@@ -91,16 +99,15 @@ static void subject_scan_begin(struct stream *s, struct stream_subject_scan *w)
 	w->next = 0;
 	w->next_block = s->machine.seqs.last_seq >> SEQ_BLOCK_SHIFT;
 	w->incarnation_next = s->machine.subjects.incarnation_next;
-	w->rest = (struct io_timer) { .fire = rested };
+	w->step = (struct fair_step) { .run = subject_scan_step };
 	w->result = OK;
 }
 
 bool stream_subject_scan_start(struct stream *s, struct stream_subject_scan *w)
 {
 	subject_scan_begin(s, w);
-	if (subject_scan_continue(w, FIRST_WORK)) return true;
+	if (subject_scan_advance(w)) return true;
 	list_push_back(&s->subject_scans, &w->link);
-	io_timer_start(s->options.io, &w->rest, 0);
 	return false;
 }
 
@@ -115,6 +122,6 @@ void stream_subjects(
 {
 	struct stream_subject_scan w = { .filters = filters, .filter_count = filter_count, .each = each, .arg = arg };
 	subject_scan_begin((struct stream *)(uintptr_t)s, &w);
-	bool is_done = subject_scan_continue(&w, UINT64_MAX);
+	bool is_done = subject_scan_continue(&w, &(uint64_t) { UINT64_MAX });
 	ASSERT(is_done);
 }

@@ -5,12 +5,13 @@
 #include "thebes/wire.h"
 
 enum { SWEEP_MSGS = 256, SWEEP_DROP_BYTES = 48 * 1024, SWEEP_DROPS_IN_FLIGHT_MAX = 16 };
+enum { DROP_MSG_WORK = 500 }; /* about nanoseconds, to apply the removal of one message */
 
 /* A DROP in flight. */
 struct sweep_drop {
 	struct stream_req req;
 	struct sweep *sweep;
-	uint64_t msgs;
+	uint64_t msgs, debt;
 };
 
 static void sweep_wait_for_inflight(struct sweep *w);
@@ -49,6 +50,7 @@ static void sweep_drop_done(struct stream_req *r)
 	} else if (w->result == OK) {
 		w->result = r->result;
 	}
+	step_share_repay(w->stream->options.share, d->debt);
 	w->drops_in_flight--;
 	mem_free(d);
 	sweep_continue(w);
@@ -58,15 +60,17 @@ static void sweep_drop_done(struct stream_req *r)
 static void sweep_propose(struct sweep *w, bool clears)
 {
 	struct sweep_drop *d = NEW(struct sweep_drop);
-	*d = (struct sweep_drop) { .req.done = sweep_drop_done, .sweep = w, .msgs = w->msgs };
+	*d = (struct sweep_drop) { .req.done = sweep_drop_done, .sweep = w, .msgs = w->msgs, .debt = w->work };
+	step_share_owe(w->stream->options.share, d->debt);
 	uint8_t flags = w->erases ? MACHINE_DROP_ERASES : 0;
 	w->drops_in_flight++;
 	enum err e = w->jump_to ? stream_propose_jump(w->stream, w->jump_to, &d->req)
 		     : clears   ? stream_propose_clear(w->stream, &d->req)
 			      : stream_propose_drop(w->stream, buf_slice(&w->drop), flags, w->msgs, w->bytes, &d->req);
-	w->msgs = w->bytes = 0;
+	w->msgs = w->bytes = w->work = 0;
 	buf_clear(&w->drop);
 	if (e == OK) return;
+	step_share_repay(w->stream->options.share, d->debt);
 	w->result = e;
 	w->drops_in_flight--;
 	mem_free(d);
@@ -96,6 +100,7 @@ static void sweep_collect_removals(struct sweep *w)
 		drop_add(&w->drop, m->seq, bytes, m->subject);
 		w->msgs++;
 		w->bytes += bytes;
+		w->work += DROP_MSG_WORK;
 	}
 }
 

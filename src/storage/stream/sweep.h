@@ -32,6 +32,7 @@ struct sweep {
 	struct stream_read read;
 	struct buf drop; /* payload of the DROP being built, with `msgs` messages of `bytes` */
 	uint64_t msgs, bytes;
+	uint64_t work; /* of applying that DROP: the debt of the share while it is in flight */
 	unsigned drops_in_flight;
 };
 

@@ -61,7 +61,7 @@ struct stream_subject_scan {
 	/* private */
 	struct list link;
 	struct stream *stream;
-	struct io_timer rest;
+	struct fair_step step;
 	uint32_t next;
 	uint64_t incarnation_next, next_block;
 };
@@ -97,6 +97,8 @@ struct stream_read {
 };
 void stream_read_start(struct stream *s, struct stream_read *r);
 void stream_read_release(struct stream_read *r);
+/* Returns the share of its account, for other long work on the stream. */
+struct step_share *stream_step_share(const struct stream *s);
 /* Cancels a read; `done` is not called. */
 void stream_read_cancel(struct stream_read *r);
 /* Reads at once if everything needed is in memory; else ERR_AGAIN: use stream_read_start. */

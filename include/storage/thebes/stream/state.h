@@ -3,6 +3,7 @@
 #ifndef THEBES_STREAM_STATE_H
 #define THEBES_STREAM_STATE_H
 
+#include "thebes/fair_steps.h"
 #include "thebes/raft.h"
 #include "thebes/stream/config.h"
 
@@ -40,6 +41,7 @@ struct stream_options {
 	/* Borrowed. Accounts for proposals in flight and for cached reads. A proposal that grows the stream is
 	 * refused (ERR_FULL) when the quota is used up. NULL: no accounting. */
 	struct mem_quota *memory;
+	struct step_share *share;          /* borrowed: runs its reads, scans and purges */
 	const struct tier_port *tier_port; /* borrowed; NULL: messages in a tier cannot be read */
 	void *user;                        /* argument of attach */
 	/* Called once the stream exists, before anything is restored or applied: call stream_consumers_set here. May

@@ -8,7 +8,6 @@
 #define BYTES_DEFAULT (64 * MIB)
 #define STALL_POLL_NS MILLIS(5)
 #define STALL_MAX_NS SECONDS(10)
-enum { COUNT_WORK = 1000 * 1000 }; /* of one step, in about nanoseconds */
 enum { ACCOUNT_BATCHES_MAX = 4096 };
 enum { BATCH_WORK = 1000 }; /* estimated cost of a step, in units of router_stats.work */
 
@@ -20,6 +19,7 @@ static void direct_free(struct api_extension *x)
 	struct api_request *r = d->request;
 	if (!r->api->closing) r->home->direct_batches--;
 	io_timer_stop(r->api->io, &d->rest);
+	fair_step_cancel(&d->step);
 	stream_count_end(&d->counter);
 	last_search_free(d->search);
 	json_decref(d->body);
@@ -53,12 +53,18 @@ void direct_resume(struct direct_batch *d, enum err result)
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 }
 
-static void direct_rest_fire(struct io_timer *t) { direct_resume(CONTAINER_OF(t, struct direct_batch, rest), OK); }
+static void direct_step(struct fair_step *step) { direct_resume(CONTAINER_OF(step, struct direct_batch, step), OK); }
 
-void direct_rest(struct direct_batch *d, direct_step_fn *next, uint64_t ns)
+void direct_queue(struct direct_batch *d, direct_step_fn *next)
 {
 	d->next = next;
-	io_timer_start(d->request->api->io, &d->rest, ns);
+	fair_step_queue(d->share, &d->step);
+}
+
+static void direct_rest_fire(struct io_timer *t)
+{
+	struct direct_batch *d = CONTAINER_OF(t, struct direct_batch, rest);
+	direct_queue(d, d->next);
 }
 
 static void direct_read_done(struct stream_read *q)
@@ -162,10 +168,11 @@ static bool direct_may_send(struct direct_batch *d, direct_step_fn *again)
 		return true;
 	}
 	if (d->stalled_ns == 0) d->stalled_ns = now;
+	d->next = again;
 	if (now - d->stalled_ns >= STALL_MAX_NS)
 		direct_end_of_batch(d);
 	else
-		direct_rest(d, again, STALL_POLL_NS);
+		io_timer_start(r->api->io, &d->rest, STALL_POLL_NS);
 	return false;
 }
 
@@ -192,7 +199,7 @@ static void range_send(struct direct_batch *d, struct stream *s)
 	else if (is_over || d->from > d->up_to || direct_is_full(d))
 		direct_end_of_batch(d);
 	else
-		direct_rest(d, range_read, 0);
+		direct_queue(d, range_read);
 }
 
 static void range_read(struct direct_batch *d, struct stream *s)
@@ -203,9 +210,12 @@ static void range_read(struct direct_batch *d, struct stream *s)
 
 static void range_count(struct direct_batch *d, struct stream *s)
 {
-	uint64_t work = COUNT_WORK;
-	if (!stream_count_more(s, &d->counter, &work)) {
-		direct_rest(d, range_count, 0);
+	const uint64_t allowed = step_share_allowance(d->share);
+	uint64_t work = allowed;
+	const bool is_done = stream_count_more(s, &d->counter, &work);
+	step_share_spend(d->share, allowed - work);
+	if (!is_done) {
+		direct_queue(d, range_count);
 		return;
 	}
 	d->pending += d->counter.n;
@@ -255,7 +265,7 @@ static bool listed_send(struct direct_batch *d)
 static void listed_on_read(struct direct_batch *d, struct stream *s)
 {
 	(void)s;
-	if (listed_send(d)) direct_rest(d, direct_send_listed, 0);
+	if (listed_send(d)) direct_queue(d, direct_send_listed);
 }
 
 void direct_send_listed(struct direct_batch *d, struct stream *s)
@@ -266,7 +276,7 @@ void direct_send_listed(struct direct_batch *d, struct stream *s)
 	if (d->pending && !direct_is_full(d) && !direct_may_send(d, direct_send_listed)) return;
 	while (d->pending && !direct_is_full(d)) {
 		if (d->sent_bytes >= turn_end_bytes) {
-			direct_rest(d, direct_send_listed, 0);
+			direct_queue(d, direct_send_listed);
 			return;
 		}
 		*q = (struct stream_read) {
@@ -313,7 +323,7 @@ static void direct_on_up_to_time(struct direct_batch *d, struct stream *s)
 	if (behind <= u64_max(state.first_seq, 1))
 		direct_end(d, "404 No Results");
 	else
-		last_search_begin(d, s);
+		direct_queue(d, last_search_begin);
 }
 
 static void direct_begin(struct direct_batch *d, struct stream *s)
@@ -321,7 +331,7 @@ static void direct_begin(struct direct_batch *d, struct stream *s)
 	if (d->is_multi && d->has_up_to_time)
 		direct_find_time(d, s, d->up_to_ns, direct_on_up_to_time);
 	else if (d->is_multi)
-		last_search_begin(d, s);
+		direct_queue(d, last_search_begin);
 	else if (d->has_start_time)
 		direct_find_time(d, s, d->start_ns, direct_on_start_time);
 	else
@@ -391,6 +401,8 @@ void api_direct_batch(struct api_request *r, struct station *s, json_t *body)
 	*d = (struct direct_batch) { .extension.free = direct_free,
 		.request = r,
 		.group = station_group(s),
+		.share = stream_step_share(station_stream(s)),
+		.step.run = direct_step,
 		.rest.fire = direct_rest_fire,
 		.next = direct_begin,
 		.body = body };

@@ -4,7 +4,7 @@
  *   sync ─> sequences of the times ─┬─ batch:      count what matches ──────────┬─> send ─> 204 EOB
  *                                   └─ multi_last: the last one of each subject ─┘
  *
- * Each step does a bounded amount of work, and the next one follows in a later turn. */
+ * Each step does a bounded amount of work, in the share of the account. */
 #ifndef THEBES_API_DIRECT_INTERNAL_H
 #define THEBES_API_DIRECT_INTERNAL_H
 
@@ -21,8 +21,10 @@ struct direct_batch {
 	struct api_extension extension;
 	struct api_request *request; /* borrowed: its owner */
 	uint64_t group;              /* of the stream */
+	struct step_share *share;    /* borrowed */
+	struct fair_step step;
 	struct io_timer rest;
-	direct_step_fn *next; /* follows the timer, or the read */
+	direct_step_fn *next; /* follows the step, the timer, or the read */
 	/* the request */
 	struct json_t *body;   /* owned */
 	struct slice *filters; /* owned array; they point into `body` */
@@ -40,7 +42,7 @@ struct direct_batch {
 };
 
 /* batch.c */
-void direct_rest(struct direct_batch *d, direct_step_fn *next, uint64_t ns);
+void direct_queue(struct direct_batch *d, direct_step_fn *next);
 /* Reads matching messages into d->request->read. `next` gets OK or ERR_NOT_FOUND there, and releases the read. */
 void direct_read(struct direct_batch *d, struct stream *s, uint64_t from, direct_step_fn *next);
 void direct_resume(struct direct_batch *d, enum err result); /* calls d->next, or ends the request */

@@ -79,7 +79,7 @@ static void window_on_read(struct direct_batch *d, struct stream *s)
 		if (t && !t->is_settled) t->seq = r->msgs[i].seq;
 	}
 	stream_read_release(r);
-	direct_rest(d, window_next, 0);
+	direct_queue(d, window_next);
 }
 
 /* Reads on in the window, or in the one before it, which is twice as large. */

@@ -5,4 +5,5 @@ endforeach()
 # The same server and clients as tests/sim/test_sim_echo.c.
 thebes_test(unit_io_echo SOURCES test_echo.c ${CMAKE_SOURCE_DIR}/tests/sim/echo_server.c MODULES io base)
 # In the simulator.
+thebes_test(unit_io_fair_steps SOURCES test_fair_steps.c MODULES io LIBS thebes_sim)
 thebes_test(unit_io_inquiry SOURCES test_inquiry.c MODULES io LIBS thebes_sim)

@@ -15,6 +15,8 @@ struct bed {
 	struct diag diag;
 	struct stream_config config;
 	struct consumers set;
+	struct fair_steps steps;
+	struct step_share share;
 	uint64_t seed, first_seq, last_seq;
 	bool is_live[SEQS_MAX + 1];
 	char subjects[SEQS_MAX + 1][8];
@@ -76,7 +78,10 @@ uint64_t __wrap_stream_next_candidate(
 	const struct stream *s, const struct slice *filters, size_t filter_count, uint64_t from, uint64_t *work);
 enum err __wrap_stream_read_now(struct stream *s, struct stream_read *r);
 void __wrap_stream_read_release(struct stream_read *r);
+struct step_share *__wrap_stream_step_share(const struct stream *s);
 /* NOLINTEND(bugprone-reserved-identifier) */
+
+struct step_share *__wrap_stream_step_share(const struct stream *s) { return &bed_of(s)->share; }
 
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r)
 {
@@ -223,6 +228,8 @@ static void bed_begin(struct bed *b, uint64_t seed)
 	};
 	struct sim_node *n = sim_node_new(b->s);
 	sim_node_boot(n, NULL, NULL);
+	fair_steps_init(&b->steps, sim_node_io(n));
+	step_share_init(&b->share, &b->steps);
 	diag_init(&b->diag, DIAG_ERROR, NULL, NULL);
 	struct consumers *consumers = &b->set;
 	*consumers = (struct consumers) { .io = sim_node_io(n),
@@ -253,6 +260,7 @@ static void bed_end(struct bed *b)
 	map_deinit(&consumers->by_name);
 	gaps_deinit(consumers);
 	interest_deinit(consumers);
+	fair_steps_deinit(&b->steps);
 	diag_deinit(&b->diag);
 	sim_free(b->s);
 }

@@ -16,6 +16,9 @@ struct bed {
 	struct diag diag;
 	struct stream_config config;
 	struct consumers set;
+	struct fair_steps steps;
+	struct step_share share;
+	struct list queued; /* of fair_step.link: run_step runs them */
 	uint64_t last_seq;
 	bool is_sparse; /* only the last message matches */
 	bool counts_slowly, holds_records, has_no_subscriber;
@@ -55,7 +58,24 @@ uint64_t __wrap_stream_next_candidate(
 	const struct stream *s, const struct slice *filters, size_t filter_count, uint64_t from, uint64_t *work);
 enum err __wrap_stream_read_now(struct stream *s, struct stream_read *r);
 void __wrap_stream_read_release(struct stream_read *r);
+struct step_share *__wrap_stream_step_share(const struct stream *s);
+void __wrap_fair_step_queue(struct step_share *share, struct fair_step *step);
 /* NOLINTEND(bugprone-reserved-identifier) */
+
+struct step_share *__wrap_stream_step_share(const struct stream *s) { return &bed_of(s)->share; }
+
+void __wrap_fair_step_queue(struct step_share *share, struct fair_step *step)
+{
+	list_push_back(&CONTAINER_OF(share, struct bed, share)->queued, &step->link);
+}
+
+/* Returns true if another step is queued afterwards. */
+static bool run_step(struct bed *b)
+{
+	struct list *first = list_pop_front(&b->queued);
+	if (first) CONTAINER_OF(first, struct fair_step, link)->run(CONTAINER_OF(first, struct fair_step, link));
+	return !list_is_empty(&b->queued);
+}
 
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r)
 {
@@ -197,6 +217,9 @@ static void bed_begin(struct bed *b, uint64_t last_seq)
 	*b = (struct bed) { .s = sim_new(1), .last_seq = last_seq, .config = { .name = (char *)(uintptr_t) "S" } };
 	struct sim_node *n = sim_node_new(b->s);
 	sim_node_boot(n, NULL, NULL);
+	list_init(&b->queued);
+	fair_steps_init(&b->steps, sim_node_io(n));
+	step_share_init(&b->share, &b->steps);
 	diag_init(&b->diag, DIAG_ERROR, NULL, NULL);
 	struct consumers *consumers = &b->set;
 	*consumers = (struct consumers) { .io = sim_node_io(n),
@@ -222,6 +245,7 @@ static void bed_end(struct bed *b)
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
 	map_deinit(&consumers->by_name);
 	interest_deinit(consumers);
+	fair_steps_deinit(&b->steps);
 	diag_deinit(&b->diag);
 	sim_free(b->s);
 }
@@ -341,7 +365,8 @@ static void count_continues_in_next_turn(void **state)
 	consumer_when_counted(c, &a.wait);
 	for (bool more = true; more;) {
 		uint64_t work = 4 * WORK;
-		more = consumers_turn_end(&b.set, &work);
+		more = run_step(&b);
+		assert_false(consumers_turn_end(&b.set, &work));
 		assert_int_equal(a.answers, more ? 0 : 1);
 		if (!more) break;
 		assert_in_range(work, 2 * WORK, 4 * WORK); /* leaves work for other consumers */
@@ -372,6 +397,7 @@ static bool outlasts_slow_count(struct bed *b, struct consumer *c, bool is_purge
 		uint64_t work = WORK;
 		sim_run_for(b->s, MILLIS(THRESHOLD_MS * 3 / 10));
 		if (++turns == 2 && is_purged) consumer_pending_changed(c); /* the count begins again */
+		(void)run_step(b);
 		(void)consumers_turn_end(&b->set, &work);
 	}
 	assert_true(turns > 10);

@@ -11,6 +11,8 @@ enum { SUBJECTS = 60 * 1000, KINDS = 5 };
 struct bed {
 	struct sim *sim;
 	struct stream s;
+	struct fair_steps steps;
+	struct step_share share;
 	uint64_t last;
 	uint8_t seen[SUBJECTS];
 	unsigned count, dones, count_max; /* count_max: the scan stops there; 0: never */
@@ -65,6 +67,9 @@ static struct bed *bed_new(const char *filter)
 	struct sim_node *n = sim_node_new(b->sim);
 	sim_node_boot(n, NULL, NULL);
 	b->s.options.io = sim_node_io(n);
+	fair_steps_init(&b->steps, b->s.options.io);
+	step_share_init(&b->share, &b->steps);
+	b->s.options.share = &b->share;
 	list_init(&b->s.subject_scans);
 	machine_init(&b->s.machine, &config, 1);
 	for (unsigned i = 0; i < SUBJECTS; i++) store(b, i);
@@ -78,6 +83,7 @@ static struct bed *bed_new(const char *filter)
 static void bed_free(struct bed *b)
 {
 	machine_deinit(&b->s.machine);
+	fair_steps_deinit(&b->steps);
 	sim_free(b->sim);
 	mem_free(b);
 }
@@ -140,12 +146,50 @@ static void a_walk_ends_with_its_stream(void **state)
 	bed_free(b);
 }
 
+static bool count_visit(void *arg, struct slice subject, uint64_t count, uint64_t first_hint, uint64_t last)
+{
+	(void)subject, (void)count, (void)first_hint, (void)last;
+	++*(uint64_t *)arg;
+	return true;
+}
+
+static void never_done(struct stream_subject_scan *w) { assert_int_equal(w->result, ERR_CLOSED); }
+
+static void fifty_scans_of_another_account_get_the_time_of_one(void **state)
+{
+	struct bed *b = bed_new("s.*.*");
+	struct stream *loud = NEW(struct stream);
+	struct step_share share;
+	struct stream_subject_scan scans[50];
+	uint64_t visit_count = 0;
+	(void)state;
+	step_share_init(&share, &b->steps);
+	*loud = (struct stream) { .options = { .io = b->s.options.io, .share = &share }, .machine = b->s.machine };
+	list_init(&loud->subject_scans);
+	for (size_t i = 0; i < COUNT_OF(scans); i++) {
+		scans[i] = (struct stream_subject_scan) { .filters = &b->filter,
+			.filter_count = 1,
+			.each = count_visit,
+			.arg = &visit_count,
+			.done = never_done };
+		assert_false(stream_subject_scan_start(loud, &scans[i]));
+	}
+	assert_false(stream_subject_scan_start(&b->s, &b->walk));
+	while (!b->dones) assert_true(sim_step(b->sim));
+	assert_int_equal(b->count, SUBJECTS);
+	assert_in_range(visit_count, SUBJECTS / 2, SUBJECTS * 3 / 2);
+	subject_scans_cancel_all(loud);
+	mem_free(loud);
+	bed_free(b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_walk_takes_turns),
 		cmocka_unit_test(what_is_small_or_literal_is_done_at_once),
 		cmocka_unit_test(a_walk_ends_with_its_stream),
+		cmocka_unit_test(fifty_scans_of_another_account_get_the_time_of_one),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

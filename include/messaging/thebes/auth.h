@@ -4,7 +4,7 @@
  *   CONNECT ──> auth_login ──> AUTH_PASS / AUTH_DENIED, or AUTH_LATER and `done` (bcrypt on a worker)
  *   PUB     ──> auth_can_publish      SUB ──> auth_can_subscribe      delivery ──> auth_can_deliver, auth_note_reply
  *
- * Each account has its own router and lives as long as struct auth. Users and permissions belong to a policy, which
+ * Each account has its own router and lives as long as struct auth. Users, permissions and the guard of each port belong to a policy, which
  * a reload replaces as a whole. A session keeps the policy of its login until auth_session_renew. Loop thread only,
  * except for bcrypt. Contract: spec §2.1 to §2.5, §1.4 for the texts. Logins by JWT: auth_jwt.h. */
 #ifndef THEBES_AUTH_H
@@ -92,7 +92,7 @@ struct auth_conf {
 	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token`. */
 	bool has_memphis_logins;
 	struct slice domain; /* of JetStream; empty: none */
-	/* If one of these is set, they replace those above for the connections of that port. */
+	/* If one of these is set, they replace those above at that port. A user or a token keeps out all other users. */
 	struct auth_port_conf {
 		struct slice user, password, token, no_auth_user;
 		bool maps_certificates; /* always replaces the one above */

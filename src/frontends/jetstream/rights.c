@@ -77,13 +77,14 @@ static bool stream_check_origins(const struct api_arrival *q, struct slice confi
 	return is_allowed;
 }
 
+/* The handler refuses a request without a configuration, with the same error for every user. */
 static bool restore_check_origins(const struct api_arrival *q, struct js_error *e)
 {
 	struct buf config = { 0 };
-	json_t *root = js_json_load(q->msg->payload, e);
-	if (!root) return false;
-	(void)json_dump_append(&config, js_json_get(root, "config"), JSON_COMPACT);
-	const bool is_allowed = stream_check_origins(q, buf_slice(&config), e);
+	json_t *root = js_json_load(q->msg->payload, &(struct js_error) { 0 });
+	const bool has_config = json_is_object(js_json_get(root, "config"));
+	if (has_config) (void)json_dump_append(&config, js_json_get(root, "config"), JSON_COMPACT);
+	const bool is_allowed = !has_config || stream_check_origins(q, buf_slice(&config), e);
 	buf_deinit(&config);
 	json_decref(root);
 	return is_allowed;

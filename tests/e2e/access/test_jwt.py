@@ -186,9 +186,12 @@ def test_full_resolver_stores_accounts_with_their_jetstream_limits_on_three_node
         return admin.request("$SYS.REQ.CLAIMS.DELETE", token, 3)
     assert all("error" in answer for answer in delete(Key("O"), shop) + delete(operator, operator.system))
     assert admin.request("$SYS.REQ.CLAIMS.LIST")["data"] == sorted([shop.public, operator.system.public])
+    assert "is not removed" in admin.request(f"$JS.API.ACCOUNT.PURGE.{shop.public}")["error"]["description"]
     assert [answer["data"]["message"] for answer in delete(operator, shop)] == ["deleted 1 accounts"] * 3
     assert first.next_error() == "Account Authentication Expired"
     assert [login_error(node, ann) for node in nodes.nodes] == [REFUSED] * 3
+    assert [row["name"] for row in admin.request("$JS.API.THEBES.CLUSTER.ACCOUNTS")["accounts"] if row["is_removed"]] == [shop.public]
+    assert until(lambda: admin.request(f"$JS.API.ACCOUNT.PURGE.{shop.public}").get("streams"), "the purge") == 1
     assert [node.stop() for node in nodes.nodes] == [0] * 3
 
 

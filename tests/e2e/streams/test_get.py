@@ -58,3 +58,14 @@ async def test_get_by_start_time(nc):
     assert (await direct(nc, start_time="2100-01-01T00:00:00Z", next_by_subj="k.a")).headers["Status"] == "404"
     for other in {"seq": 1}, {"last_by_subj": "k.a"}:
         assert (await direct(nc, start_time=third, **other)).headers["Description"] == "Bad Request", other
+
+
+async def test_last_message_of_a_wildcard_skips_acknowledged_ones_of_a_work_queue(nc):
+    await create(nc, retention="workqueue")
+    for subject, payload in ("k.a", b"1"), ("k.b", b"2"), ("k.a", b"3"), ("k.b", b"4"):
+        await nc.request(subject, payload, timeout=30)
+    worker = await nc.jetstream(timeout=30).pull_subscribe("k.*", "C", stream="S")
+    delivered = [(await worker.fetch(1, timeout=30))[0] for _ in range(4)]
+    for last in b"3", b"2", b"1":
+        await nc.request(delivered.pop().reply, b"+ACK", timeout=30)
+        assert (await direct(nc, last_by_subj="k.*")).data == last

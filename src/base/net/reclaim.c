@@ -12,8 +12,8 @@ struct victim {
 
 static void victim_consider(struct victim *v, struct conn *c, size_t bytes, enum conn_end why)
 {
-	if (bytes == 0 || !mem_quota_is_full(&c->mem_quota)) return;
 	const struct mem_quota *account = c->mem_quota.parent;
+	if (bytes == 0 || !account || !mem_quota_is_full(account)) return;
 	const size_t account_bytes = account->used_bytes - account->shared_bytes;
 	if (account_bytes > v->account_bytes || (account_bytes == v->account_bytes && bytes > v->bytes))
 		*v = (struct victim) { .conn = c, .account_bytes = account_bytes, .bytes = bytes, .why = why };

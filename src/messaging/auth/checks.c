@@ -285,7 +285,8 @@ enum auth_verdict check_submit(struct auth_check *c, struct slice name)
 	c->number = ++all->arrival_count;
 	c->arrived_ns = io_now_ns(c->auth->io);
 	c->throttle_key = throttle_key_at(c->login->address_key, stored_user_name(c->user ? c->user->name : name));
-	password_cache_digest(&all->cache, name, c->given, c->hash, c->digest);
+	/* The decoy is the hash of a user, whose name may be unknown only at this port. The two must not share a result. */
+	password_cache_digest(&all->cache, name, c->given, check_has_unknown_name(c) ? SLICE_NULL : c->hash, c->digest);
 	const bool is_slowed = check_is_slowed(c);
 	if (is_slowed || !password_is_decided(password_cache_get(&all->cache, c->digest))) checks_make_room(all);
 	if (is_slowed) check_enqueue(c, &all->slowed);

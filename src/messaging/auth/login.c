@@ -51,7 +51,7 @@ enum auth_verdict session_open(
 	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_login *l)
 {
 	struct auth_session *s = l->session;
-	ASSERT(s->how == AUTH_BY_NOTHING);
+	ASSERT(s->how == AUTH_BY_NOTHING && (user || how == AUTH_BY_TOKEN || how == AUTH_BY_DEFAULT));
 	if (!user_allows_type(user, l->connection_type)) return AUTH_DENIED;
 	struct account *account = user ? user->account : a->global;
 	bool is_leaf = auth_connection_is_leaf(l->connection_type);

@@ -535,6 +535,30 @@ static void a_map_ends_tokens_and_copies_without_a_certificate_but_no_stored_wor
 	auth_deinit(&w.auth);
 }
 
+/* At MQTT the certificate names nobody, so the password is checked against the decoy, which is this user's hash. */
+static void a_cached_result_counts_only_where_its_user_does(void **state)
+{
+	(void)state;
+	struct auth_conf conf = conf_ab;
+	conf.mqtt.maps_certificates = true;
+	for (size_t first = 0; first < 2; first++) {
+		struct world w;
+		world_open(&w, &conf);
+		for (size_t i = first; i < first + 4; i++) {
+			const struct auth_credentials who = { .user = SLICE("crypt"),
+				.pass = SLICE("secret"),
+				.certificate = SLICE("CN=other\0"),
+				.connection_type = i % 2 ? AUTH_CONNECTION_MQTT : AUTH_CONNECTION_STANDARD };
+			struct visitor x = { .login.done = visitor_done };
+			x.verdict = auth_login(&w.auth, &x.login, &who, &x.session);
+			jobs_run_all(&w.io);
+			assert_int_equal(x.verdict, i % 2 ? AUTH_DENIED : AUTH_PASS);
+			auth_session_close(&x.session);
+		}
+		auth_deinit(&w.auth);
+	}
+}
+
 static void a_single_user_needs_no_certificate(void **state)
 {
 	(void)state;
@@ -559,6 +583,7 @@ int main(void)
 		cmocka_unit_test(a_user_without_a_secret_needs_its_certificate_at_every_port),
 		cmocka_unit_test(a_reload_that_adds_a_map_decides_like_a_login),
 		cmocka_unit_test(a_map_ends_tokens_and_copies_without_a_certificate_but_no_stored_work),
+		cmocka_unit_test(a_cached_result_counts_only_where_its_user_does),
 		cmocka_unit_test(a_single_user_needs_no_certificate),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

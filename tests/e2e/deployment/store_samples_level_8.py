@@ -86,4 +86,13 @@ class KeptSegments:
         assert not any("damage" in server.log_text() for server in site.servers)
 
 
-LEVEL_8_SAMPLES = {"long-delay": LongDelay(), "kept-segments": KeptSegments()}
+class RefusingQuota:
+    async def write(self, site):
+        site.start()("quota", "set", "root", "--bytes-per-sec", "1MiB", "--refuse")
+
+    async def check(self, site):
+        effective = site.start().json("quota", "set", "root", "--msgs-per-sec", 900)["effective"]
+        assert effective == {"msgs_per_sec": 900, "bytes_per_sec": 2**20, "refuse": True}
+
+
+LEVEL_8_SAMPLES = {"long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota()}

@@ -375,7 +375,9 @@ static int load_and_serve(struct process *p, const char *name, const struct conf
 	struct conf_report report = { 0 };
 	struct conf_source source = { .read_file = read_file, .env = host_env, .try_tls = node_try_tls, .arg = p->io };
 	int code = 1;
-	if (conf_load(&conf, cmd->config_file, cmd, &source, &report) != OK)
+	const enum err e = conf_load(&conf, cmd->config_file, cmd, &source, &report);
+	if (e == OK) node_warn_of_route_name(p->io, &conf, &report.warnings);
+	if (e != OK)
 		print_report(
 			name, report.is_syntax ? "Parse error: " : "", &report.errors); /* as nats-server prints it */
 	else if (cmd->verdict == CONF_TEST)

@@ -169,5 +169,7 @@ void node_log_reopen(struct node *n);
 enum err node_read_file(void *io, const char *path, struct buf *out);
 /* conf_source.try_tls on struct io. */
 bool node_try_tls(void *io, const struct conf_tls *c, const char **key, struct buf *why);
+/* Appends a line if other nodes would refuse this one's certificate by its name. Blocking. */
+void node_warn_of_route_name(struct io *io, const struct conf *c, struct buf *lines);
 
 #endif

@@ -294,6 +294,20 @@ static void conn_stall_over(struct io_timer *t)
 	conn_unpause(c, CONN_PAUSE_STALL);
 }
 
+static void conn_watch_memory(struct conn *c)
+{
+	if (!io_timer_is_armed(&c->net->memory_timer))
+		io_timer_start(c->net->io, &c->net->memory_timer, NET_MEMORY_CHECK_NS);
+}
+
+/* The input of a route can fill the memory although no conn is paused. */
+static void conn_watch_memory_of_others(struct conn *c)
+{
+	const struct mem_quota *all = &c->mem_quota;
+	while (all->parent) all = all->parent;
+	if (mem_quota_is_full(all)) conn_watch_memory(c);
+}
+
 static void conn_block_on_memory(struct conn *c)
 {
 	if (c->paused & CONN_PAUSE_MEMORY) return;
@@ -301,8 +315,7 @@ static void conn_block_on_memory(struct conn *c)
 	c->memory_deadline_ns = io_now_ns(c->net->io) + CONN_MEMORY_WAIT_NS_MAX;
 	list_push_back(&c->net->memory_blocked, &c->link_by_memory_blocked);
 	net_watch(c->net, c->memory_deadline_ns);
-	if (!io_timer_is_armed(&c->net->memory_timer))
-		io_timer_start(c->net->io, &c->net->memory_timer, NET_MEMORY_CHECK_NS);
+	conn_watch_memory(c);
 	diag_count(c->net->diag, COUNTER_conns_starved);
 }
 
@@ -365,7 +378,10 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 		used = n;
 	}
 	conn_save_input(c, p + used, n - used);
-	if (!c->ops->is_always_read && mem_quota_is_full(&c->mem_quota)) conn_block_on_memory(c);
+	if (c->ops->is_always_read)
+		conn_watch_memory_of_others(c);
+	else if (mem_quota_is_full(&c->mem_quota))
+		conn_block_on_memory(c);
 }
 
 static void conn_append_input(struct conn *c, const uint8_t *p, size_t n);

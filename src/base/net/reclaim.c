@@ -59,12 +59,16 @@ void net_end_slowest(struct net *n, const struct mem_quota *memory)
 		n->flood_search_bytes = memory->used_bytes + memory->limit_bytes / SEARCH_AGAIN_PARTS;
 }
 
+static bool conn_is_stuck(const struct conn *c)
+{
+	return conn_is_backed_up(c) && conn_blocked_ns(c) >= NET_MEMORY_CHECK_NS;
+}
+
 static size_t conn_unread_output_bytes(const struct conn *c, bool is_shared)
 {
 	const size_t bytes = c->state == CONN_CLOSING ? 0 : conn_pending_bytes_max(c);
 	if (bytes >= NET_RECLAIM_OUTPUT_BYTES_MIN) return bytes;
-	const bool is_stuck = conn_is_backed_up(c) && conn_blocked_ns(c) >= NET_MEMORY_CHECK_NS;
-	return is_shared && conn_has_account(c) && is_stuck ? bytes : 0;
+	return is_shared && conn_has_account(c) && conn_is_stuck(c) ? bytes : 0;
 }
 
 /* Looks for output that a peer does not read, and for input that it does not finish although the conn is reading. */
@@ -95,13 +99,31 @@ static struct victim net_find_unfinished_input(const struct net *n, const struct
 	return all >= memory->used_bytes / 2 ? v : (struct victim) { 0 };
 }
 
+/* Nobody is paused, so a healthy client may have much output. Streams of the account still refuse messages from routes. */
+static void net_end_stuck(struct net *n)
+{
+	const bool is_shared = net_serves_several_accounts(n);
+	struct victim v = { 0 };
+	LIST_EACH (at, &n->conns) {
+		struct conn *c = CONTAINER_OF(at, struct conn, link_by_net);
+		if (conn_has_account(c) && conn_is_stuck(c))
+			victim_consider(&v, c, conn_unread_output_bytes(c, is_shared), CONN_END_SLOW);
+	}
+	if (!v.conn) return;
+	conn_end(v.conn, v.why);
+	io_timer_start(n->io, &n->memory_timer, NET_MEMORY_CHECK_NS / 10);
+}
+
 /* Publishers were not read for a while, so healthy clients have read their output by now. Closes one conn each time,
  * until there is memory again. */
 void net_memory_timer_fired(struct io_timer *t)
 {
 	struct net *n = CONTAINER_OF(t, struct net, memory_timer);
 	struct list *first = list_first(&n->memory_blocked);
-	if (!first) return;
+	if (!first) {
+		net_end_stuck(n);
+		return;
+	}
 	const struct conn *oldest = CONTAINER_OF(first, struct conn, link_by_memory_blocked);
 	uint64_t due = oldest->memory_deadline_ns - CONN_MEMORY_WAIT_NS_MAX + NET_MEMORY_CHECK_NS,
 		 now = io_now_ns(n->io);

@@ -235,6 +235,14 @@ static void session_record_peer(struct tls *t)
 	names_append_subject(&peer->names, peer->certificate);
 }
 
+void tls_context_own_names(const struct tls_context *t, struct buf *names)
+{
+	const X509 *certificate = SSL_CTX_get0_certificate(t->ctx);
+	if (!certificate) return;
+	names_append_alternatives(names, certificate);
+	names_append_subject(names, certificate);
+}
+
 /* Frees a BIO's large buffer: it never shrinks on its own, and an idle conn would keep it. */
 static void bio_trim(BIO *b)
 {

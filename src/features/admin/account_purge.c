@@ -6,6 +6,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/api_handlers.h"
 #include "thebes/api_reports.h"
+#include "thebes/json.h"
 #include "thebes/removed_accounts.h"
 
 static void purge_refuse(struct api_request *r, const char *format, ...) printf_like(2, 3);

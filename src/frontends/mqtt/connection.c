@@ -368,11 +368,11 @@ static void connection_reassure(struct io_timer *t)
 	mqtt_output_answer(c, MQTT_PINGRESP, 0, &(struct mqtt_item) { 0 });
 }
 
-/* Only the acknowledgements of version 5 have a reason. A repeated message may be stored already. */
+/* Only the acknowledgements of version 5 have a reason, and Paho ignores that of a PUBREC. A repeated message may be stored already. */
 static bool connection_can_refuse(const struct mqtt_connection *c, const struct mqtt_packet *publish)
 {
-	enum { QOS_BITS = 0x6, DUPLICATE_BIT = 0x8 };
-	return c->terms.is_v5 && !c->has_lost_session && publish->flags & QOS_BITS && !(publish->flags & DUPLICATE_BIT);
+	enum { QOS_BITS = 0x6, QOS_1 = 0x2, DUPLICATE_BIT = 0x8 };
+	return c->terms.is_v5 && !c->has_lost_session && (publish->flags & (QOS_BITS | DUPLICATE_BIT)) == QOS_1;
 }
 
 /* Returns false if the packet is a PUBLISH that has to wait for a quota. */

@@ -183,8 +183,10 @@ static void client_on_end(struct conn *conn, enum conn_end why)
 	if (why == CONN_END_SLOW) {
 		c->clients->stats.slow_consumers++;
 		c->clients->stats.slow_pending++;
-		client_line(c, DIAG_INFO, "Slow Consumer Detected: %zu bytes pending while memory_budget is used up",
-			conn_pending_bytes(conn));
+		client_line(c, DIAG_INFO,
+			"Slow Consumer Detected: %zu bytes pending while memory_budget is used up, in account %.*s",
+			conn_pending_bytes(conn),
+			SLICE_FMT(c->session.account ? c->session.account->name : SLICE("none")));
 	}
 	if (why == CONN_END_TLS)
 		client_line(c, conn_count_refusal(conn), "TLS handshake error: %s", conn_tls_error(conn));

@@ -157,12 +157,14 @@ def test_mqtt_5_is_refused_and_mqtt_without_an_error_is_slowed(start):  # noqa: 
     ann("station", "add", "orders", "--subjects", "meter")
     new = Mqtt(server).connect("new", user="bob", password="p")
     assert new.publish("meter", bytes(3600)).reason == 0
-    assert [new.publish("meter", "x", qos=qos).reason for qos in (1, 2)] == [0x97, 0x97]
+    assert new.publish("meter", "x", qos=1).reason == 0x97
 
     old = Mqtt(server, version=4).connect("old", user="bob", password="p")
     old.send(old.message("meter", bytes(3600), qos=1))
     new.send(new.message("meter", bytes(3600)))
-    until(lambda: set(slowed(ann)) == {"old", "new"}, "the pauses")
+    once = Mqtt(server).connect("once", user="bob", password="p")
+    once.send(once.message("meter", bytes(3600), qos=2))
+    until(lambda: set(slowed(ann)) == {"old", "new", "once"}, "the pauses")
     assert stored(ann) == 1
 
 

@@ -341,6 +341,7 @@ def test_verify_and_map_admits_only_the_named_server_also_after_a_reload(site, k
         return listens(kind, "acceptor", port, f'authorization {{ user: "{user}", {password}\ntimeout: 60 }}\n' + site.tls(more="timeout: 60, verify_and_map: true"))
 
     server = site.make_server(config=config("CN=kept"))
+    assert bool(lines(server, "[WRN]", "this node's certificate does not name")) == (kind == "route")
     login = "CN=kept:pw@" if password else ""
     named = site.make_server(config=dials(kind, two_ports(), port, site.tls("kept", "timeout: 60"), login))
     linked(kind, 1, server)

@@ -124,6 +124,9 @@ async def test_stuck_subscribers_stop_neither_routes_nor_another_account(make_se
     now = await eventually(step, lambda now: now["slow_consumers_total"] >= 20, "20 closed subscribers")
     assert calm.is_connected and BUDGET < now["memory_peak"] < 2 * BUDGET
     assert (await stream_info(calm))["state"]["messages"] == copies.delivered
+    # No connection of that account sends to this node, so none is paused.
+    until(lambda: metrics(nodes[0])["memory_used"] < BUDGET, "free memory")
+    assert "in account loud" in nodes[0].log_text()
 
 
 async def fill(nc, count):

@@ -491,9 +491,10 @@ static void a_reload_that_adds_a_map_decides_like_a_login(void **state)
 		struct world w;
 		struct visitor x = { 0 };
 		world_open(&w, &first);
-		(void)auth_login(&w.auth, &x.login, &who, &x.session);
+		/* Without a map, a certificate alone opens no session that could be renewed. */
+		bool had_no_way_in = auth_login(&w.auth, &x.login, &who, &x.session) != AUTH_PASS && !*c->user;
 		configure_ports(&w.auth, c->ports);
-		if (auth_session_renew(&w.auth, &x.session, &who) != c->passes)
+		if (auth_session_renew(&w.auth, &x.session, &who) != (c->passes && !had_no_way_in))
 			fail_msg("case %zu, first %zu", i / 2, i % 2);
 		auth_session_close(&x.session);
 		auth_deinit(&w.auth);

@@ -6,7 +6,7 @@ import os
 import pytest
 
 from cli_run import thebes
-from harness import read_files, until
+from harness import nth_seq, read_files, until
 from replicas import Nodes, all_current, lead_at, read_all, request, trouble
 from small_disk import server_on_tmpfs
 
@@ -70,8 +70,8 @@ async def test_node_keeps_its_segments_and_erases_what_was_deleted_meanwhile(mak
 
     await all_current(nc)  # a leader erases nothing while it refills a follower
     away.kill()
-    secret = messages.pop(7).encode()
-    assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": 7}))["success"]
+    secret = messages.pop(nth_seq(7)).encode()
+    assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": nth_seq(7)}))["success"]
     await asyncio.to_thread(until, lambda: not has_bytes(nodes[0], secret), "the erasure", ERASURE_SECONDS)
     messages |= await work_and_checkpoint(nc, 10)
     nodes.ready([away.start()])

@@ -246,6 +246,7 @@ def test_the_guard_of_one_port_counts_at_no_other(world):
 
 
 @pytest.mark.bulk
+@pytest.mark.timeout(3600)  # thousands of handshakes
 @pytest.mark.parametrize("kinds, encrypted, count", [
     pytest.param(["list"], PORTS, 8, id="lists"),
     pytest.param(["none", "user", "token", "list"], PORTS, 6, id="all-files"),

@@ -84,19 +84,27 @@ static void purge_delete_done(struct catalogue_req *q)
 		purge_continue(r);
 }
 
-/* The nodes are reloaded one by one. A node that is down serves no account. */
+/* The nodes are reloaded one by one, and a node that does not answer may still serve the account. */
 static void purge_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 {
-	(void)missing;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
 		const json_t *part = json_object_get(reply_field(node, "data"), r->stream);
+		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
 		if (!reply_flag(part, "is_in_file") && reply_number(part, "connections") == 0) continue;
 		purge_refuse(r, "node %s still has account %s: remove it from that node's file too, and reload it",
 			reply_text(node, "node"), r->stream);
 		return;
 	}
-	purge_continue(r);
+	if (json_array_size(missing) == 0) {
+		purge_continue(r);
+		return;
+	}
+	const char *name = json_string_value(json_array_get(missing, 0));
+	purge_refuse(r,
+		"node %s has not answered, and may still have account %s: check `thebes cluster status`, and try again "
+		"when that node is back or removed",
+		name ? name : "?", r->stream);
 }
 
 void api_account_purge(struct api_request *r)

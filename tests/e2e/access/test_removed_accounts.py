@@ -74,12 +74,17 @@ def test_a_removed_account_is_named_with_its_space_until_it_is_purged(make_serve
 
     bad(run(server, "bob", *remedy(found[0]), "-y"), 1, "system account")
     assert run(server, "sys", *remedy(found[0]))[0] != 0 and "departed" in listed(server)  # it asks first
-    assert "streams deleted: 2" in good(run(server, "sys", *remedy(found[0]), "-y"))
+    assert "streams deleted: 2" in good(purge(server, *remedy(found[0])))
     good(run(server, "bob", "station", "add", "orders", *sized, "50MiB"))
     until(lambda: findings(server) == [] and not any(map(metrics, nodes)), "the end of the findings")
     assert "departed" not in listed(server) and listed(server)["newcomer"]["streams"] == 2
     assert "no removed account departed has streams" in web.post("accounts/departed/purge").json["error"]["message"]
     assert re.search(r"sys.*purge.*account.*departed", until(lambda: "purge" in (text := good(run(server, "sys", "audit"))) and text, "the audit log"))
+
+
+def purge(server, *words):
+    """Tries again while a node does not answer, as the error advises."""
+    return until(lambda: "has not answered" not in (done := run(server, "sys", *words, "-y"))[2] and done, "the answers of all nodes")
 
 
 def fill(server):
@@ -110,6 +115,26 @@ def test_an_account_is_not_purged_while_the_file_of_one_node_has_it(make_server)
     fill(cluster[0])
     cluster.config = with_system() + WEB
     for index, node in enumerate(cluster.nodes):
-        assert re.search("is not removed|still has account OLD", run(cluster[0], "sys", "account", "purge", "OLD", "-y")[2])
+        assert re.search("is not removed|still has account OLD", purge(cluster[0], "account", "purge", "OLD")[2])
         reload_with(node, cluster.text(index))
-    assert Web(cluster[0], "sys", "pw").post("accounts/OLD/purge").json["streams"] == 1
+    web = Web(cluster[0], "sys", "pw")
+    assert until(lambda: b"has not answered" not in (answer := web.post("accounts/OLD/purge")).body and answer, "the answers of all nodes").json["streams"] == 1
+
+
+def test_an_account_is_not_purged_while_a_node_does_not_answer(make_server):
+    cluster = Nodes(make_server, config=with_system(OLD="jetstream: enabled")).start()
+    fill(cluster[0])
+    cluster[2].kill()
+    cluster.config = with_system()
+    for index in 0, 1:
+        reload_with(cluster[index], cluster.text(index))
+
+    def refusal():
+        code, _, err = run(cluster[0], "sys", "account", "purge", "OLD", "-y")
+        assert code != 0
+        return err
+
+    until(lambda: "node n2 has not answered" in refusal(), "the refusal, after an election")
+    (cluster[2].directory / "server.conf").write_text(cluster.text(2))
+    cluster.ready([cluster[2].start()])
+    assert "streams deleted: 1" in good(purge(cluster[0], "account", "purge", "OLD"))

@@ -198,6 +198,7 @@ static void answer_when_applied(
 /* Data of a delivery, as its ack repeats it. */
 struct delivery {
 	uint64_t count, sseq, cseq;
+	int64_t stored_ns; /* 0: it has none */
 };
 
 static bool advise(
@@ -386,6 +387,14 @@ static void apply_kind(
 	bool next = has_word(payload, "+NXT", &rest), is_term = has_word(payload, "+TERM", &rest);
 	bool is_ack = next || payload.n == 0 || slice_eq(payload, SLICE("+ACK")) || slice_eq(payload, SLICE("+OK"));
 	struct pending *p = is_ack || is_term ? find_ended(c, d->sseq) : pending_find(c, d->sseq);
+	if (consumer_ack_is_stale(c, p, d->sseq, d->stored_ns)) {
+		if (next)
+			consumer_pull(c, slice_trimmed(rest), reply, from);
+		else
+			consumer_refuse_stale_ack(c, reply, sink_audience(from, reply));
+		return;
+	}
+
 	uint64_t sseq = p ? p->sseq : d->sseq;
 	bool open = p && !p->acking, ends = is_ack || is_term;
 	int64_t delivered_ns = p ? p->time_ns : 0;
@@ -430,11 +439,13 @@ bool consumers_ack(struct consumers *consumers, struct slice consumer, struct sl
 {
 	struct consumer *c = consumers_find(consumers, consumer);
 	struct delivery d;
+	uint64_t stored_ns;
 	if (!c || c->config.ack_policy == ACK_NONE || c->config.memo || !is_ack_tail(tokens)) return false;
 	if (consumer_is_frozen(c)) return false;
 	if (!consumers->leading || c->deleting) return true;
 	if (!next_number(&tokens, &d.count) || !next_number(&tokens, &d.sseq) || !next_number(&tokens, &d.cseq))
 		return true;
+	d.stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;
 	apply_kind(c, &d, payload, reply, from);
 	consumer_restart_idle_timer(c);
 	consumer_wake(c);

@@ -102,8 +102,12 @@ static inline bool consumer_serves_source(const struct consumer_config *c) { ret
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers);
 /* Sets the defaults of ACK_FLOW_CONTROL, and checks it. */
 must_check bool flow_acks_config_check(struct consumer_config *c, const struct stream *s, struct js_error *e);
+struct pending;
 /* ack.c: acknowledges the pending messages up to this sequence. */
 void consumer_ack_through(struct consumer *c, uint64_t sseq);
+/* stale_acks.c: returns true if the stored time in an ack is not that of the message. `p` may be NULL, or another one. */
+bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns);
+void consumer_refuse_stale_ack(struct consumer *c, struct slice reply, enum msg_audience audience);
 
 /* Returns true for the consumers that a region copies. Readers create the others again. */
 static inline bool consumer_config_is_copied(const struct consumer_config *c)
@@ -176,6 +180,7 @@ struct pending {
 	uint64_t sseq, cseq;
 	int64_t time_ns;       /* of the last delivery */
 	int64_t first_time_ns; /* of the first one that this replica knows */
+	int64_t stored_ns;     /* the time of its message; 0: this replica has not delivered it */
 	int64_t due_ns;        /* wall clock: redeliver then, as a client requested; 0: after the ack wait */
 	uint32_t count;        /* number of deliveries */
 	enum pending_ending ending;

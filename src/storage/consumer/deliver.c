@@ -285,6 +285,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (order_is_unread(p)) order_place(p, m);
 	p->changed = true;
 	p->place = m->place;
+	p->stored_ns = m->time_ns;
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
 	if (c->config.ack_policy == ACK_NONE) {

@@ -52,6 +52,39 @@ bool epochs_have_same_list(const struct epochs *a, const struct epochs *b)
 	return a->count == b->count && memcmp(a->at, b->at, a->count * sizeof *a->at) == 0;
 }
 
+/* ---- positions without a list ---- */
+
+const struct epoch *epochs_find(const struct epochs *e, uint64_t seq)
+{
+	uint64_t count = seq <= e->last_seq ? e->count : 0;
+	while (count && e->at[count - 1].first_seq > seq) count--;
+	return count ? &e->at[count - 1] : NULL;
+}
+
+uint64_t epochs_first_seq_after(const struct epochs *e, int64_t time_ns)
+{
+	for (const struct epoch *at = e->at; at < e->at + e->count; at++)
+		if (at->began_ns > time_ns) return at->first_seq;
+	return e->last_seq + 1;
+}
+
+static uint64_t epoch_stamp(const struct epoch *e) { return e->began_ns > 0 ? (uint64_t)e->began_ns / MILLIS(1) : 0; }
+
+uint64_t epochs_stamp_of(const struct epochs *e, uint64_t position)
+{
+	const struct epoch *before = position ? epochs_find(e, position - 1) : NULL;
+	return before ? epoch_stamp(before) : 0;
+}
+
+/* An epoch that the list lacks is either older than the list, or lost. In both cases the reader has none that began later. */
+uint64_t epochs_check_position(const struct epochs *e, uint64_t position, uint64_t stamp)
+{
+	if (stamp == 0 || stamp > INT64_MAX / MILLIS(1) || e->count == 0) return position;
+	for (uint64_t i = e->count; i-- > 0;)
+		if (epoch_stamp(&e->at[i]) == stamp) return u64_min(position, epochs_end_of(e, i) + 1);
+	return u64_min(position, epochs_first_seq_after(e, (int64_t)(stamp * MILLIS(1))));
+}
+
 /* ---- changing ---- */
 
 static void epochs_drop_from(struct epochs *e, uint64_t seq)

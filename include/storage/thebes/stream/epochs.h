@@ -32,6 +32,16 @@ struct epochs_match {
 	bool has_diverged; /* both go on behind shared_seq. Otherwise one is at most shorter than the other */
 };
 struct epochs_match epochs_compare(const struct epochs *a, const struct epochs *b);
+const struct epoch *epochs_find(const struct epochs *e, uint64_t seq); /* NULL: the list does not cover the sequence */
+/* Returns the first sequence of the first epoch that began after the time; without one, the sequence after the last. */
+uint64_t epochs_first_seq_after(const struct epochs *e, int64_t time_ns);
+
+/* A cursor has no room for a list. So it has a stamp beside each position: the millisecond in which the epoch of the
+ * preceding sequence began, or 0. A position is the place before the message with that sequence. */
+enum { EPOCH_STAMPS_FORMAT_LEVEL = 8 }; /* earlier versions refuse such a cursor */
+uint64_t epochs_stamp_of(const struct epochs *e, uint64_t position);
+/* Returns the position, or an earlier one from which on the reader has had the messages of another history. */
+uint64_t epochs_check_position(const struct epochs *e, uint64_t position, uint64_t stamp);
 
 /* Appends the epoch, unless it is the newest one. Drops those that it leaves no sequence, and the oldest of too many. */
 void epochs_add(struct epochs *e, struct epoch next);

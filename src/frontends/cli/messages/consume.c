@@ -13,6 +13,8 @@
 
 #include <signal.h>
 
+#include "thebes/stale_acks.h"
+
 enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
 #define EXPIRES SECONDS(4) /* of a pull request that waits; short, because a leader that crashes loses its requests */
 #define OVERDUE (EXPIRES + SECONDS(1))
@@ -240,11 +242,11 @@ void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const
 	t->ack_progress_ns = clock_ns();
 }
 
-static void on_ack_reply(struct consume_run *t, unsigned status)
+static void on_ack_reply(struct consume_run *t, const struct wire_op *op, unsigned status)
 {
 	t->acks_confirmed++;
 	t->ack_progress_ns = clock_ns();
-	if (status)
+	if (status && !answer_is_of_stale_ack(op->header))
 		rejoin_request(t, REJOIN_IF_CHANGED,
 			"an acknowledgement was refused: check with `thebes station info` whether the station is in "
 			"doubt");
@@ -294,7 +296,7 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 	unsigned status = op->header.n ? header_status(op->header, NULL) : 0;
 	if (slice_to_u64(op->sid, &sid) != OK) return;
 	if (sid == t->ack_sid) {
-		on_ack_reply(t, status);
+		on_ack_reply(t, op, status);
 		return;
 	}
 	(void)delivery_parse(&d, op->reply);

@@ -5,6 +5,7 @@
 
 #include "messages/message.h"
 #include "thebes/base/values.h"
+#include "thebes/stale_acks.h"
 #include "thebes/station_requests.h"
 
 enum { DELIVERY_NUMBERS = 5, FIRST_ATTEMPT_S = 3, SECOND_ATTEMPT_S = 7 };
@@ -121,6 +122,7 @@ static void ack_done(struct local_call *q, enum err result, const struct local_m
 {
 	struct ack *k = CONTAINER_OF(q, struct ack, call);
 	k->status = result == ERR_DENIED ? 403 : result != OK ? 504 : answer->status ? 503 : 200;
+	if (k->status == 503 && answer_is_of_stale_ack(answer->header)) k->status = 409;
 	k->all->pending_count--;
 	acks_check(k->all);
 }
@@ -168,6 +170,7 @@ static void ack_error_print(struct buf *to, unsigned status)
 {
 	const char *text = status == 403   ? "the user is not allowed to acknowledge for this group"
 			   : status == 404 ? "the group was removed"
+			   : status == 409 ? "the station was put back or created again, and no longer has this message"
 			   : status == 503 ? "the partition has no leader, or cannot store: repeat the request"
 					   : "no confirmation in time: the message may be delivered again";
 	web_error_print(to, status, 0, slice_of_str(text));

@@ -37,6 +37,30 @@ static void histories_share_up_to_the_end_of_their_newest_common_epoch(void **st
 	}
 }
 
+static void a_stamp_moves_only_a_position_of_another_history(void **state)
+{
+	const int64_t ms = (int64_t)MILLIS(1);
+	const struct epochs e = { 200, 0, 2, { { A, 21, 10 * ms }, { C, 51, 30 * ms } } };
+	static const struct {
+		uint64_t position, stamp, checked;
+	} cases[] = {
+		{ 151, 10, 51 },  /* its epoch went on in the lost history */
+		{ 151, 20, 51 },  /* its epoch is lost */
+		{ 301, 40, 201 }, /* likewise, and no message is newer */
+		{ 15, 5, 15 },
+		{ 21, 5, 21 }, /* its epoch is older than the list */
+		{ 151, 0, 151 },
+		{ 151, UINT64_MAX, 151 },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++)
+		assert_int_equal(epochs_check_position(&e, cases[i].position, cases[i].stamp), cases[i].checked);
+	for (uint64_t position = 0; position <= 202; position++)
+		assert_int_equal(epochs_check_position(&e, position, epochs_stamp_of(&e, position)), position);
+	assert_int_equal(epochs_stamp_of(&e, 51), 10);
+	assert_int_equal(epochs_stamp_of(&e, 52), 30);
+}
+
 enum { SEQS_MAX = 200, COPIES = 4 };
 
 struct drawn_stream {
@@ -104,6 +128,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(histories_share_up_to_the_end_of_their_newest_common_epoch),
+		cmocka_unit_test(a_stamp_moves_only_a_position_of_another_history),
 		cmocka_unit_test(a_proof_is_exact_and_a_bound_is_never_too_low),
 		cmocka_unit_test(the_text_gives_the_list_back_and_damage_is_refused),
 	};

@@ -628,10 +628,21 @@ static bool start_applies_to(struct flow_start start, const struct stream *s)
 	return state.first_time_ns && state.first_time_ns < start.since_ns;
 }
 
+/* A group that is created under a later leader replaces one that the source has lost, and the source may have lost the
+ * message of the start with it. So no message that is stored after `since` is skipped. A mirror gets the same ones again. */
+static uint64_t start_seq_in_present_history(struct flow_start start, const struct stream *s)
+{
+	struct epochs epochs;
+	if (!start.since_ns || stream_leader_since_ns(s) <= start.since_ns || stream_config(s)->is_mirror)
+		return start.start_seq;
+	stream_epochs(s, &epochs);
+	return u64_min(start.start_seq, epochs_first_seq_after(&epochs, start.since_ns));
+}
+
 void flow_start_apply(struct pump_options *options, struct flow_start start, const struct station *s)
 {
 	if (!start_applies_to(start, station_stream(s))) return;
-	options->start_seq = start.start_seq;
+	options->start_seq = start_seq_in_present_history(start, station_stream(s));
 	options->start_ns = start.start_ns;
 }
 

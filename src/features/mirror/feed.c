@@ -252,7 +252,7 @@ static void feed_choose_start(const struct feed *f, struct source_request *q)
 		else
 			q->start_seq = at->last_seq;
 	} else if (f->origin.began_ns) {
-		q->start_seq = u64_max(at->position + 1, is_first ? f->source->start_seq : 0);
+		q->start_seq = u64_max(at->position + 1, feed_start_seq(f));
 	} else if (is_first) {
 		q->start_seq = f->source->start_seq;
 		q->start_time_ns = f->source->start_time_ns;

@@ -155,12 +155,13 @@ must_check bool feed_check_right(struct feed *f); /* restarts the feed if its ow
 const struct feed *feed_find(const struct stations *t, const struct station *s, uint64_t id);
 
 /* history.c */
-bool feed_has_started(const struct feed *f);  /* its position is more than the configured start */
-void feed_note_other_history(struct feed *f); /* while the queue is empty */
+uint64_t feed_start_seq(const struct feed *f); /* the configured one, while it applies; else 0 */
+bool feed_has_started(const struct feed *f);   /* its position is more than the configured start */
+void feed_note_other_history(struct feed *f);  /* while the queue is empty */
 void feed_report_setback(const struct feed *f, uint64_t shared_seq, bool is_estimate); /* before the position moves */
 /* Both compare the position with the origin's epochs, from the answer about a consumer or from a later status. They return
  * false if the feed has to ask for another consumer. Only the first one moves the position. */
-must_check bool feed_accept_epochs(struct feed *f, const struct epochs *theirs);
+must_check bool feed_accept_epochs(struct feed *f, const struct source_answer *answer);
 must_check bool feed_follow_epochs(struct feed *f, const struct epochs *theirs);
 void feed_adopt_epochs(struct feed *f); /* those of the session become those of the position */
 bool feed_origin_ends_early(const struct feed *f, uint64_t last_seq); /* by the heartbeat of an idle consumer */

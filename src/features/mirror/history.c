@@ -55,7 +55,7 @@ static void feed_go_back(struct feed *f, uint64_t seq)
 	ASSERT(!f->is_mirror && feed_queue_bytes(f) == 0 && seq < at->position);
 	if (feed_has_missed(f, seq)) {
 		at->missed -= u64_min(at->missed, seq + 1 - at->gap_first);
-		seq = at->gap_first - 1;
+		seq = u64_min(seq, u64_max(at->gap_first, feed_start_seq(f)) - 1);
 	}
 	feed_note_recreated(f);
 	f->origin.epochs = f->session.epochs;
@@ -71,10 +71,16 @@ static void feed_go_back(struct feed *f, uint64_t seq)
 
 /* ---- epochs ---- */
 
+/* The start names a message of the history in which it was given. */
+uint64_t feed_start_seq(const struct feed *f)
+{
+	return f->origin.generation == 1 && (f->is_mirror || !f->origin.recreated_ns) ? f->source->start_seq : 0;
+}
+
 bool feed_has_started(const struct feed *f)
 {
 	const struct feed_place *at = &f->received;
-	return at->position && (at->last_seq || at->position >= f->source->start_seq || f->origin.generation > 1);
+	return at->position && (at->last_seq || at->position >= feed_start_seq(f));
 }
 
 /* Without epochs of its own the feed knows only the time of its last message, which a filter may leave far behind. */
@@ -85,8 +91,10 @@ static struct epochs_match feed_match_epochs(const struct feed *f, const struct 
 	if (own.count == 0) own.last_seq = f->received.last_seq;
 	own.last_ns = f->received.last_ns;
 	if (theirs->count == 0) return (struct epochs_match) { 0 };
-	if (!feed_has_started(f)) return (struct epochs_match) { f->received.position, .is_proven = true };
 	struct epochs_match match = epochs_compare(&own, theirs);
+	/* A mirror steps to its start before the origin has reached it, and a source only afterwards. */
+	if (!feed_has_started(f) && (f->is_mirror || !(match.is_proven || match.has_diverged)))
+		return (struct epochs_match) { f->received.position, .is_proven = true };
 	if (match.is_proven && diag_fault(f->task->stations->diag, FAULT_bug_epochs_end_ignored))
 		match = (struct epochs_match) { own.last_seq, .is_proven = true };
 	return match;
@@ -116,10 +124,17 @@ void feed_report_setback(const struct feed *f, uint64_t shared_seq, bool is_esti
 				  .is_estimate = is_estimate });
 }
 
-/* An origin that is only shorter may get the same messages again: it is a mirror, or is put back to a later copy. */
-bool feed_accept_epochs(struct feed *f, const struct epochs *theirs)
+/* The same stream, put back to before its first message, has no epoch that could prove anything. */
+static bool feed_origin_is_emptied(const struct feed *f, const struct source_answer *answer)
 {
-	feed_set_epochs(f, theirs);
+	return answer->is_unused && answer->identity == f->origin.identity && feed_has_started(f) &&
+	       answer->epochs.last_seq < f->received.position;
+}
+
+/* An origin that is only shorter may get the same messages again: it is a mirror, or is put back to a later copy. */
+bool feed_accept_epochs(struct feed *f, const struct source_answer *answer)
+{
+	feed_set_epochs(f, &answer->epochs);
 	const struct epochs_match match = feed_match_epochs(f, &f->session.epochs);
 	if (match.has_diverged) {
 		if (match.is_proven || f->session.identity == f->origin.identity)
@@ -130,12 +145,11 @@ bool feed_accept_epochs(struct feed *f, const struct epochs *theirs)
 			feed_note_other_history(f);
 		return false;
 	}
-	if (!match.is_proven) return true;
+	if (!match.is_proven && !feed_origin_is_emptied(f, answer)) return true;
 	if (match.shared_seq < f->received.position) {
 		feed_fail(f, JS_OK,
 			"the origin has gone back, and ends before sequence %llu, which is copied already. Copying "
-			"goes "
-			"on with the origin's next message",
+			"goes on with the origin's next message",
 			(unsigned long long)f->received.position);
 		return false;
 	}

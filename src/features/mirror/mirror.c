@@ -91,7 +91,7 @@ static void status_add_local_origin(const struct feed *f, const struct station *
 	if (!origin || f->error.id == JS_SOURCE_DENIED) return;
 	out->origin_delayed = u64_max(out->origin_delayed, stream_delayed_count(station_stream(origin)));
 	stream_state(station_stream(origin), &state);
-	if (!f->is_filtered && state.last_seq > out->position && state.last_seq >= source->start_seq &&
+	if (!f->is_filtered && state.last_seq > out->position && state.last_seq >= feed_start_seq(f) &&
 		state.last_time_ns >= source->start_time_ns && stream_is_live(station_stream(origin), state.last_seq))
 		out->lag = u64_max(out->lag, 1);
 }

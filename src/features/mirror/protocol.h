@@ -38,6 +38,7 @@ struct source_answer {
 	uint64_t start_seq, pending;
 	uint64_t identity;    /* differs for a recreated stream; 0: the origin sends none */
 	struct epochs epochs; /* zeroed: likewise */
+	bool is_unused;       /* the origin has stored no message yet */
 	bool has_acks, is_sourcing;
 	bool is_for_request; /* it has the expected deliver subject */
 };

@@ -25,10 +25,7 @@ static void feed_trust_origin(struct feed *f)
 /* ---- gaps ---- */
 
 /* Returns the first sequence that is neither copied nor excluded by the configured start. */
-static uint64_t feed_next_seq(const struct feed *f)
-{
-	return u64_max(f->received.position + 1, f->origin.generation == 1 ? f->source->start_seq : 0);
-}
+static uint64_t feed_next_seq(const struct feed *f) { return u64_max(f->received.position + 1, feed_start_seq(f)); }
 
 /* Returns how many of the sequences from the next one up to `last` may have had a message. */
 static uint64_t feed_count_skipped(const struct feed *f, uint64_t last)
@@ -94,7 +91,7 @@ bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
 	s->has_acks = answer->has_acks;
 	s->identity = answer->identity ? answer->identity : f->origin.identity;
 	s->pending = answer->pending;
-	if (!feed_accept_epochs(f, &answer->epochs)) return false;
+	if (!feed_accept_epochs(f, answer)) return false;
 	const bool may_differ = feed_has_started(f) && !s->is_proven;
 	const bool has_probed = f->probe == PROBE_DONE;
 	s->is_probe = s->is_suspect = f->probe == PROBE_DUE && at->last_seq;

@@ -56,7 +56,7 @@ void stream_print_epochs_header(struct buf *b, const struct stream *s)
 {
 	struct epochs e;
 	stream_epochs(s, &e);
-	if (e.count == 0) return;
+	if (e.count == 0 && e.last_ns) return; /* an empty list means that there has been no message */
 	buf_append_str(b, SOURCE_EPOCHS_KEY ": ");
 	epochs_print(b, &e);
 	buf_append_str(b, "\r\n");

@@ -15,23 +15,11 @@ from mirroring import add, fill, holds, info_when, numbers, publish_once
 from region_sites import Region, become_equal, messages_of
 from replicas import Nodes, request
 from shifted_clock import Clock
+from store_copies import put_back, save
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 AT_EDGE = {"name": "S", "external": {"api": "$JS.edge.API"}}
-
-
-def save(server, name="copy"):
-    """Leaves the server stopped, like the next."""
-    assert server.stop() == 0
-    shutil.copytree(server.store, server.directory / name)
-
-
-def put_back(server, name="copy"):
-    server.kill()
-    shutil.rmtree(server.store)
-    shutil.copytree(server.directory / name, server.store)
-    (server.store / "jetstream/peers").unlink(missing_ok=True)
 
 
 async def went_back(url, stream):
@@ -144,16 +132,18 @@ async def test_a_mirror_stops_although_its_last_message_is_gone_and_continues_wi
     assert await numbers(at_hub, "M") == [1, 2, 3]
 
 
-async def test_readers_wait_for_a_mirror_that_was_put_back(sites, connect):
+@pytest.mark.parametrize("copied", [5, 0])
+async def test_readers_wait_for_a_mirror_that_was_put_back(sites, connect, copied):
     hub, edge = sites
     at_hub, at_edge = await connect(hub), await connect(edge)
     middle = {"name": "MIDDLE", "external": {"api": "$JS.hub.API"}}
     await add(at_edge, "S", subjects=["s"])
-    await add(at_hub, "MIDDLE", mirror=AT_EDGE, max_msgs=5, discard="new")  # in the copy it takes no more
+    limit = {"max_msgs": copied, "discard": "new"} if copied else {"max_msg_size": 1}  # in the copy it takes no more
+    await add(at_hub, "MIDDLE", mirror=AT_EDGE, **limit)
     await add(at_edge, "M", mirror=middle)
     await add(at_edge, "ALL", sources=[middle])
-    await fill(at_edge, "s", range(10))
-    await holds(at_hub, "MIDDLE", 5)
+    await fill(at_edge, "s", range(10), size=2)
+    await holds(at_hub, "MIDDLE", copied)
     save(hub)
 
     async def let_it_copy(client):
@@ -164,7 +154,8 @@ async def test_readers_wait_for_a_mirror_that_was_put_back(sites, connect):
         await holds(at_edge, name, 10)
     put_back(hub)
     at_hub = await connect(hub.start())
-    await info_when(at_edge, "ALL", lambda info: f"ends before sequence {nth_seq(10)}" in info["sources"][0].get("error", {}).get("description", ""), "a waiting source")
+    for name in "M", "ALL":
+        await info_when(at_edge, name, lambda info: f"ends before sequence {nth_seq(10)}" in json.dumps(info), "a waiting reader")
     await let_it_copy(at_hub)
     await fill(at_edge, "s", range(10, 12))
     for name in "M", "ALL":

@@ -14,6 +14,17 @@ static void partition_scan_update_head(struct partition_scan *p)
 	p->messages = NULL;
 }
 
+void partition_scan_set_from(const struct partition_scan *p, json_t *scan)
+{
+	reply_set(scan, "from", json_integer((json_int_t)p->next));
+	if (p->stamp) reply_set(scan, "stamp", json_integer((json_int_t)p->stamp));
+}
+
+uint64_t partition_scan_stamp(const struct partition_scan *p, uint64_t position)
+{
+	return position == p->next ? p->stamp : epochs_stamp_of(&p->epochs, position);
+}
+
 void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
 {
 	ASSERT(!p->messages);
@@ -21,6 +32,8 @@ void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
 	p->has_started = true;
 	p->next = reply_count(answer, "next");
 	p->remaining = reply_count(answer, "remaining");
+	if (!epochs_parse(reply_slice(answer, "epochs"), &p->epochs)) p->epochs = (struct epochs) { 0 };
+	p->stamp = epochs_stamp_of(&p->epochs, p->next);
 
 	p->messages = json_incref(json_object_get(answer, "messages"));
 	p->taken_count = 0;

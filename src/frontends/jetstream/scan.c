@@ -12,6 +12,8 @@
 #include "thebes/query.h"
 #include "thebes/station_input.h"
 #include "thebes/station_messages.h"
+#include "thebes/stream/epochs.h"
+#include "thebes/stream/sources.h"
 
 enum {
 	SCAN_MSGS_MAX = 1000,
@@ -53,6 +55,7 @@ struct scan {
 	uint64_t msgs_max, bytes_max, payload_bytes_max, wait_until_ns;
 	struct io_timer timer;
 	uint64_t start, stop, window_start, window_end; /* positions */
+	uint64_t stamp;                                 /* of the position that the request names */
 	uint64_t examined_count, examined_bytes;
 	int64_t reached_ns;  /* the time of the examined message that is farthest from the start */
 	struct list matches; /* of struct scan_match (owned), by rising sequence */
@@ -206,6 +209,13 @@ static void scan_answer_lost_view(struct scan *t)
 	api_answer_message(t->request, &b);
 }
 
+static void scan_print_epochs(struct buf *answer, const struct stream *s)
+{
+	struct epochs epochs;
+	stream_epochs(s, &epochs);
+	if (epochs.count && !stream_level_refusal(s, EPOCH_STAMPS_FORMAT_LEVEL)) epochs_put(answer, "epochs", &epochs);
+}
+
 static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached)
 {
 	struct stream_state state;
@@ -223,6 +233,7 @@ static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached
 	json_put_u64(&b, "next", next);
 	if (t->examined_count) json_put_time(&b, "reached", t->reached_ns);
 	json_put_u64(&b, "remaining", u64_min(remaining, state.msgs));
+	if (!t->query) scan_print_epochs(&b, s);
 	if (t->query) query_part_finish(t->query, t->request->api->diag, &b);
 	if (t->view_id) scan_finish_view(t, s, next, &b);
 	api_answer_message(t->request, &b);
@@ -442,6 +453,18 @@ static void scan_begin(struct scan *t, uint64_t position)
 	scan_read(t, t->window_start);
 }
 
+/* A reader whose messages the stream has lost continues with those that have taken their sequences. */
+static void scan_begin_checked(struct scan *t, uint64_t position)
+{
+	const struct station *s = api_station(t->request);
+	struct epochs epochs;
+	if (!s) return;
+	stream_epochs(station_stream(s), &epochs);
+	const uint64_t checked = epochs_check_position(&epochs, position, t->stamp);
+	if (checked < position) t->wait_until_ns = 0; /* the reader gets its new position at once */
+	scan_begin(t, checked);
+}
+
 static void scan_on_timer(struct io_timer *timer)
 {
 	struct scan *t = CONTAINER_OF(timer, struct scan, timer);
@@ -464,7 +487,7 @@ static void scan_synced(struct stream_req *q)
 	if (q->result != OK) {
 		api_refuse_err(r, q->result);
 	} else if (!r->get.has_start_time) {
-		scan_begin(scan_of(r), r->seq);
+		scan_begin_checked(scan_of(r), r->seq);
 	} else {
 		const struct station *s = api_station(r);
 		search->done = scan_time_found;
@@ -517,11 +540,11 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 		.timer.fire = scan_on_timer };
 	list_init(&t->matches);
 	r->extension = &t->extension;
-	const struct js_param params[] = { { "from", JS_U64, &r->seq }, { "to", JS_U64, &t->stop },
-		{ "time", JS_TIME, &r->get.time_search.time_ns }, { "backward", JS_BOOL, &t->is_backward },
-		{ "limit", JS_U64, &t->msgs_max }, { "max_bytes", JS_U64, &t->bytes_max },
-		{ "payload_bytes", JS_U64, &t->payload_bytes_max }, { "wait", JS_U64, &wait_ns },
-		{ "subject", JS_TEXT, &t->subject }, { "key", JS_TEXT, &t->key },
+	const struct js_param params[] = { { "from", JS_U64, &r->seq }, { "stamp", JS_U64, &t->stamp },
+		{ "to", JS_U64, &t->stop }, { "time", JS_TIME, &r->get.time_search.time_ns },
+		{ "backward", JS_BOOL, &t->is_backward }, { "limit", JS_U64, &t->msgs_max },
+		{ "max_bytes", JS_U64, &t->bytes_max }, { "payload_bytes", JS_U64, &t->payload_bytes_max },
+		{ "wait", JS_U64, &wait_ns }, { "subject", JS_TEXT, &t->subject }, { "key", JS_TEXT, &t->key },
 		{ "header", JS_TEXT, &t->header_name }, { "header_text", JS_TEXT, &t->header_text },
 		{ "text", JS_TEXT, &t->text }, { "where", JS_TEXT, &where } };
 	if (!json_is_object(body) || !js_json_params(body, params, COUNT_OF(params), &r->error) || t->msgs_max == 0 ||

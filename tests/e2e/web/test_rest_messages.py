@@ -15,6 +15,7 @@ import pytest
 from cli_run import thebes
 from harness import Server, eventually, nth_seq, until
 from replicas import Nodes, all_current, lead_at, request
+from store_copies import put_back, save
 from web_client import WEB, Answer, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -325,6 +326,33 @@ def test_following_resumes_and_sees_new_partitions(shop):
         assert events.payloads(1) == ["grown"]
         shop.api("THEBES.STATION.DELETE", {"station": "live"})
         assert events.take("error")["error"]["status"] == 404
+
+
+@pytest.mark.parametrize("new_count", [2, 8])
+def test_cursors_go_back_with_a_store_that_was_put_back(make_server, new_count):
+    server = make_server(*WEB, config=CONFIG, jetstream=True)
+    shop = Shop(server, "ann", "secret")
+    station = shop.stream("S", subjects=["s"])
+    ok(shop.batch(station, numbers(3)))
+    save(server)
+    server.start()
+    ok(shop.batch(station, numbers(5, 100)))
+    with Events(shop, f"{station}/events", params={"seq": nth_seq(1)}) as events:
+        events.payloads(2)
+        shared = events.id
+        assert events.payloads(6)[-1] == "104"
+    last_page = list(shop.pages(station, direction="forward"))[-1]
+    put_back(server)
+    server.start()
+    ok(shop.batch(station, new := numbers(new_count, 200)))
+
+    with Events(shop, f"{station}/events", headers={"Last-Event-ID": events.id}) as resumed:
+        assert resumed.payloads(new_count) == new
+    assert shop.read(station, direction="forward", cursor=last_page["next"]) == new
+    for cursor in shared, shared.partition(".")[0]:  # the second is of a release that had no epochs in cursors
+        assert shop.read(station, direction="forward", cursor=cursor) == ["2", *new]
+    for cursor in f"{shared}.1", "1.", ".1":
+        refused(shop.get(f"{station}/messages", params={"cursor": cursor}), 400, "cursor")
 
 
 def test_a_slow_follower_misses_nothing_and_takes_nothing(shop):

@@ -181,7 +181,8 @@ static void tail_on_failure(struct tail *t, struct tail_partition *part, const s
 static json_t *tail_scan_request(const struct tail *t, const struct partition_scan *p)
 {
 	const struct tail_partition *part = &t->partitions[p->index];
-	json_t *scan = json_pack("{s:I,s:i}", "from", (json_int_t)p->next, "max_bytes", TAIL_SCANS_BYTES / t->count);
+	json_t *scan = json_pack("{s:i}", "max_bytes", TAIL_SCANS_BYTES / t->count);
+	partition_scan_set_from(p, scan);
 	if (part->seeks_by_time) reply_set(scan, "time", reply_time_new(part->newest_ns + 1));
 	if (t->phase == TAIL_REREAD) reply_set(scan, "to", json_integer((json_int_t)part->held_from));
 	if (t->phase == TAIL_COLLECT) {
@@ -306,9 +307,12 @@ static void tail_turn_forward(struct tail *t, enum tail_phase phase)
 	for (struct partition_scan *p = t->scans; p < t->scans + t->count; p++) {
 		const uint64_t from = phase == TAIL_REREAD ? partition_scan_position(p, true) : p->start;
 		json_decref(p->messages);
-		*p = (struct partition_scan) {
-			.index = p->index, .start = p->start, .next = from, .has_started = true
-		};
+		*p = (struct partition_scan) { .index = p->index,
+			.start = p->start,
+			.next = from,
+			.stamp = partition_scan_stamp(p, from),
+			.epochs = p->epochs,
+			.has_started = true };
 		if (phase == TAIL_REREAD) p->remaining = from < t->partitions[p->index].held_from;
 	}
 }

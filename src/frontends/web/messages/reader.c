@@ -33,20 +33,34 @@ static void cursor_print(const struct reader *r, bool of_start, struct buf *to)
 {
 	if (r->is_single) buf_printf(to, "p%u-", r->parts[0].index + 1);
 	for (unsigned i = 0; i < r->part_count; i++) {
+		const struct partition_scan *p = &r->parts[i];
+		const uint64_t position = of_start ? p->start : partition_scan_position(p, r->is_backward);
+		const uint64_t stamp = partition_scan_stamp(p, position);
 		if (i) buf_append_byte(to, '-');
-		buf_append_u64(
-			to, of_start ? r->parts[i].start : partition_scan_position(&r->parts[i], r->is_backward));
+		buf_append_u64(to, position);
+		if (!stamp) continue;
+		buf_append_byte(to, '.');
+		buf_append_u64(to, stamp);
 	}
 }
 
 void reader_cursor_print(const struct reader *r, struct buf *to) { cursor_print(r, false, to); }
 
-static bool cursor_take_number(struct slice *rest, uint64_t *number)
+static bool cursor_parse_number(struct slice digits, uint64_t *number)
 {
-	ptrdiff_t dash = slice_find(*rest, '-');
-	struct slice digits = slice_first(*rest, dash < 0 ? rest->n : (size_t)dash);
-	*rest = slice_from(*rest, digits.n + 1);
 	return slice_to_u64(digits, number) == OK && *number <= INT64_MAX;
+}
+
+/* `stamp` is NULL where the number may have none. */
+static bool cursor_take_number(struct slice *rest, uint64_t *number, uint64_t *stamp)
+{
+	const ptrdiff_t dash = slice_find(*rest, '-');
+	const struct slice part = slice_first(*rest, dash < 0 ? rest->n : (size_t)dash);
+	const ptrdiff_t dot = stamp ? slice_find(part, '.') : -1;
+	*rest = slice_from(*rest, part.n + 1);
+	if (dot < 0) return cursor_parse_number(part, number);
+	return cursor_parse_number(slice_first(part, (size_t)dot), number) &&
+	       cursor_parse_number(slice_from(part, (size_t)dot + 1), stamp);
 }
 
 /* Partitions that were added later begin at their first message. */
@@ -56,12 +70,12 @@ static bool cursor_parse(struct reader *r, struct slice cursor)
 	if (r->is_single) {
 		if (cursor.p[0] != 'p') return false;
 		cursor = slice_from(cursor, 1);
-		if (!cursor_take_number(&cursor, &number) || number != r->parts[0].index + 1 || cursor.n == 0)
+		if (!cursor_take_number(&cursor, &number, NULL) || number != r->parts[0].index + 1 || cursor.n == 0)
 			return false;
 	}
 	for (unsigned i = 0; i < r->part_count; i++) {
 		r->parts[i].next = 1;
-		if (cursor.n && !cursor_take_number(&cursor, &r->parts[i].next)) return false;
+		if (cursor.n && !cursor_take_number(&cursor, &r->parts[i].next, &r->parts[i].stamp)) return false;
 	}
 	return cursor.n == 0;
 }
@@ -141,7 +155,7 @@ static void part_scan(struct reader *r, struct partition_scan *p)
 		reply_set(scan, "time", json_string(buf_str(&time)));
 		buf_deinit(&time);
 	}
-	reply_set(scan, "from", json_integer((json_int_t)p->next));
+	partition_scan_set_from(p, scan);
 	reply_set(scan, "backward", json_boolean(r->is_backward));
 	reply_set(scan, "limit", json_integer((json_int_t)share));
 	reply_set(scan, "max_bytes", json_integer(2 * PAGE_BYTES / r->part_count));

@@ -2,7 +2,8 @@
 /* reader — reads the partitions of a station with scans (docs/reference/api.md), and merges them by time. It creates no consumer.
  *
  * A cursor has a position for each partition, the sequence after it: `12-40-7`, or `p2-40` for partition 2 alone. So it
- * is valid in both directions, on every node, and whatever the clocks of the leaders show. */
+ * is valid in both directions, on every node, and whatever the clocks of the leaders show. A position may have the stamp of
+ * its epoch, as in `12.1798761600000`, by which a scan finds that the partition was put back. */
 #ifndef THEBES_WEB_READER_H
 #define THEBES_WEB_READER_H
 

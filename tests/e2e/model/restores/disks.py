@@ -63,6 +63,14 @@ async def apart(site, stores, _):
     await site.ready(newer)
 
 
+async def newest_last(site, stores, _):
+    """All nodes are restored. The copy of one is the newest, and its node stays down until the others have new messages."""
+    await disks(site, stores, _)
+    site.entry = site.nodes.index(next(iter(stores)))
+    await site.restart(*stores)
+    await site.ready(list(stores))
+
+
 async def node(site, stores, _):
     """One node goes back while the others run."""
     put_back(stores)
@@ -91,4 +99,4 @@ async def recover_until_ready(site):
     await patiently(attempt)
 
 
-WAYS = {way.__name__: way for way in (disks, apart, node, recover)}
+WAYS = {way.__name__: way for way in (disks, apart, newest_last, node, recover)}

@@ -24,7 +24,7 @@ FIRST_RESTORES = (("east", "disks"), ("east", "apart"), ("west", "disks"), ("eas
 class Restore:
     site: str
     way: str  # the name of a function in disks.py, "failover" or "backup"
-    node: int  # whose disk goes back, unless all do
+    node: int  # whose disk goes back, unless all do; with "newest_last" the one whose disk does not
     copy: str  # "new"; the "same" as in the restore before; or one of the history that the restore before has "abandoned"
     is_stopped_for_copy: bool  # or else the copy is a snapshot under load
     is_killed_under_load: bool  # or else the readers have caught up
@@ -38,7 +38,7 @@ class Restore:
         return [name for name, time in self.absences if time in times]
 
     def __str__(self):
-        facts = [f"{self.site} {self.way}" + (f" n{self.node}" if self.way in ("apart", "node", "recover") else ""), f"{self.copy} copy",
+        facts = [f"{self.site} {self.way}" + (f" n{self.node}" if self.way in ("apart", "node", "recover", "newest_last") else ""), f"{self.copy} copy",
                  self.is_stopped_for_copy and "stopped", self.has_purge and "purge", self.is_killed_under_load and "under load",
                  f"{self.kept} kept {self.lost} lost {self.new} new", *(f"{name} away at the {time}" for name, time in self.absences)]
         return ", ".join(filter(None, facts))
@@ -57,6 +57,32 @@ class RestorePlan(Plan):
         return rng.choice(("copy", "loss", "new")) if self.nodes == self.other_nodes == 1 and rng.random() < 0.15 else None
 
     @property
+    def has_late_acks(self):
+        """Returns true if workers hold messages through each restore, and answer them afterwards."""
+        return not self.upgrade and self.random("late acks").random() < 0.5
+
+    @property
+    def is_plain(self):
+        """Returns true for a single restore of the origin, without other changes."""
+        return len(self.restores) == 1 and self.restores[0].site == "east" and not (self.upgrade or self.switch or self.restarts)
+
+    @property
+    def late_readers(self):
+        """Returns the readers that are added after the copy, with a start sequence. The flow must outlast the restore."""
+        first, rng = self.restores[0], self.random("late readers")
+        if not self.is_plain or self.waits_for_acks or first.way == "failover":
+            return []
+        has_hub = bool(self.features & set(HUB_READERS)) and "hub" not in first.away("copy", "loss")
+        keeps_flow = first.way == "backup" or (first.way in ("apart", "node") and first.node == ORIGIN_NODE)
+        return [name for name, is_possible in (("late-source", has_hub), ("late-flow", keeps_flow)) if is_possible and rng.random() < 0.7]
+
+    @property
+    def has_late_stream(self):
+        """Returns true if a second stream is created after the copy. A restored or recovered catalogue lacks it, and the regions must keep it."""
+        first = self.restores[0]
+        return self.is_plain and self.has("west") and first.way in ("disks", "recover", "newest_last") and self.random("late stream").random() < 0.7
+
+    @property
     def may_lack_proof(self):
         """Returns true if a region may have no epoch and no message in common with its origin. It then takes more for lost than is."""
         return bool(self.restarts or self.upgrade) and self.retention != "age"
@@ -69,7 +95,8 @@ class RestorePlan(Plan):
     def __str__(self):
         facts = [*(f"[{restore}]" for restore in self.restores), f"nodes {self.nodes}, replicas {self.replicas}", self.other_nodes > 1 and "west is a cluster",
                  f"retention {self.retention}", self.upgrade and f"upgrade, finished again {self.upgrade}", self.switch and f"switch {self.switch}",
-                 self.restarts and f"many restarts at the {self.restarts}", " ".join(sorted(self.features))]
+                 self.restarts and f"many restarts at the {self.restarts}", self.has_late_acks and "late acks", *self.late_readers,
+                 self.has_late_stream and "late stream", " ".join(sorted(self.features))]
         return "; ".join(filter(None, facts))
 
 
@@ -77,6 +104,8 @@ def draw(seed):
     rng = random.Random(repr((seed, "restores")))
     site, way = FIRST_RESTORES[seed % len(FIRST_RESTORES)]
     nodes = 3 if way in ("apart", "node", "recover") or rng.random() < 0.12 else 1
+    if (site, way) == ("east", "disks") and random.Random(repr((seed, "newest last"))).random() < 0.25:
+        nodes, way = 3, "newest_last"
     replicas = 1 if way in ("apart", "node") else rng.choice((2, 2, 3)) if way == "recover" else nodes
     retention = rng.choice(RETENTIONS)
     features = draw_features(rng, site, way, retention, is_spread=nodes > replicas)
@@ -84,7 +113,7 @@ def draw(seed):
     if rng.random() < 0.45:
         restores.append(draw_second_restore(rng, features, restores[0], is_spread=nodes > replicas))
     switch = draw_switch(rng, features)
-    has_upgrade = rng.random() < 0.2
+    has_upgrade = rng.random() < 0.2 and way != "newest_last"  # format level 7 cannot tell its two histories apart
     last = restores[-1]
     if switch in ("there", "back") and last.site == "east" and last.way != "failover" and not last.absences:  # west has had no time to notice
         restores[-1] = replace(last, absences=(("west", "restore"),))
@@ -137,7 +166,8 @@ def draw_second_restore(rng, features, first, is_spread):
     if first.way == "failover":
         return draw_restore(rng, features - {"west"}, "west", "disks", "new", is_spread)  # the new origin, which is never away
     if rng.random() < 0.65:
-        return draw_restore(rng, features, first.site, first.way, rng.choice(("new", "same", "abandoned")), is_spread, first.node)
+        copy = rng.choice(("new", "same", "abandoned"))
+        return draw_restore(rng, features, first.site, first.way, "new" if first.way == "newest_last" else copy, is_spread, first.node)
     sites = ["east", *features & {"west"}, *(["hub"] if features & set(HUB_READERS) else [])]
     return draw_restore(rng, features, rng.choice(sites), "disks", "new", is_spread)
 

@@ -20,19 +20,38 @@ class Group:
         self.got = set()
         self.finished = set()  # the server has confirmed the ack
         self.refused = set()  # since the last restore
+        self.held = {}  # the ack subject of each write that a worker has not answered yet
 
     async def add(self, site):
         config = {"durable_name": self.durable, "ack_policy": "explicit", "ack_wait": 10**9}
         await site.api(f"CONSUMER.CREATE.{ORIGIN}.{self.durable}", {"stream_name": ORIGIN, "config": config})
 
+    async def take(self, trial, site):
+        """Returns the writes that are ready, each with its ack subject."""
+        messages = await pull(site, ORIGIN, 100, self.durable)
+        taken = {trial.ledger.write_of(Message(m.metadata.sequence.stream, m.subject, m.headers or {}, m.data), self.name): m.reply for m in messages}
+        if again := [w for w in taken if w in self.finished and w not in trial.revived and self.name not in w.may_repeat]:
+            raise Difference("; ".join(summary(f"writes that the {self.name} gets again after their ack", again)))
+        return taken
+
+    async def hold(self, trial):
+        self.held = await self.take(trial, trial.origin)
+        self.got |= set(self.held)
+
+    async def answer_late(self, trial):
+        """Another worker takes the new messages and dies. Then the answers to the held ones arrive, which must not end those."""
+        held, self.held, rng = self.held, {}, trial.plan.random("late answers")
+        await self.take(trial, trial.origin)
+        for write, subject in held.items():
+            word = rng.choice((b"+ACK", b"+ACK", b"+TERM", b"-NAK 24h")) if write.is_lost else b"+ACK"
+            with contextlib.suppress(Retry):
+                await trial.origin.request(subject, word, timeout=1)
+
     async def work(self, trial, site):
         """Finishes the messages that are ready."""
-        while messages := await pull(site, ORIGIN, 100, self.durable):
-            writes = [trial.ledger.write_of(Message(m.metadata.sequence.stream, m.subject, m.headers or {}, m.data), self.name) for m in messages]
-            if again := [w for w in writes if w in self.finished and w not in trial.revived and self.name not in w.may_repeat]:
-                raise Difference("; ".join(summary(f"writes that the {self.name} gets again after their ack", again)))
-            self.got |= set(writes)
-            await asyncio.gather(*(self.finish(site, write, message.reply) for write, message in zip(writes, messages)))
+        while taken := await self.take(trial, site):
+            self.got |= set(taken)
+            await asyncio.gather(*(self.finish(site, write, subject) for write, subject in taken.items()))
 
     async def finish(self, site, write, subject):
         refuses = self.may_refuse and write.number % 4 == 0

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The steps of a plan: copies, losses, restores, the upgrade and switches of regions, each with its effect on the model."""
 import asyncio
+import json
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -9,9 +10,11 @@ from model.changes import streams_reach_tier
 from model.ledger import Difference
 from model.plan import FLOWS
 from model.restores.disks import WAYS, snapshot
+from model.restores.latecomers import add_late_readers, add_late_stream, late_stream_is_kept
 from model.restores.plan import ORIGIN_NODE, TARGET_NODE
 from model.restores.readers import content_differences, content_of
 from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, doctor_finds, writes_in
+from model.sites import Retry, patiently
 from model.trial import ORIGIN, TIER_LOCAL_BYTES
 
 RESTARTS = 18  # more than the epochs that a stream keeps
@@ -53,6 +56,7 @@ async def run_plan(trial):
         await trial.compare()
         if len(plan.restores) == 1 and restore.way != "backup" and not (plan.upgrade or plan.switch or plan.restarts):
             await losses_are_reported(trial)
+        await late_stream_is_kept(trial)
         await trial.compare_backup()
     trial.phase += ", at the end"
     await trial.write(3)  # behind any repeats
@@ -85,7 +89,8 @@ async def restart_often(trial, restore, time):
 async def take_copy(trial, restore):
     site, began = trial.site(restore.site), trial.ledger.tick()
     groups = [trial.workers, *(region.group for region in trial.regions if region.group)]
-    nodes, directory = site.nodes if restore.way == "disks" else site.nodes[restore.node:restore.node + 1], trial.directory / f"copy{began}"
+    one, directory = site.nodes[restore.node:restore.node + 1], trial.directory / f"copy{began}"
+    nodes = {"disks": site.nodes, "newest_last": [node for node in site.nodes if node not in one]}.get(restore.way, one)
     copy = Copy(directory, {}, trial.histories[-1], began, began, {group: set(group.finished) for group in groups},
                 [target for target in trial.targets if target.had])
     if restore.way == "failover":
@@ -132,13 +137,29 @@ async def lose(trial, restore):
         await trial.compare()
         await purge(trial)
         excuse(trial, [*trial.targets, trial.workers, *(region.group for region in trial.regions if region.group)])
-    await trial.write_and_work(restore.lost - restore.lost // 2)
+    if restore.way == "newest_last":
+        await elect(trial, "loss")
+    await trial.write_and_hold(restore.lost - restore.lost // 2)
+    await add_late_readers(trial)
     await trial.compare()
+    await add_late_stream(trial)
     await trial.back_up()
     if trial.plan.has("tier"):
         await streams_reach_tier(trial.origin, [ORIGIN], 2 * TIER_LOCAL_BYTES // trial.plan.size)
     if restore.way == "failover":
         trial.regions[0].had = set(await writes_in(trial, trial.origin, ORIGIN))
+
+
+async def elect(trial, time, last=None):
+    """Changes the stream's leader up to three times, and then to the node `last`."""
+    site, rng = trial.origin, trial.plan.random("elections", time)
+    running = [index for index, node in enumerate(site.nodes) if node.is_running()]
+    for index in [*rng.choices(running, k=rng.randint(0, 3)), *([] if last is None else [last])]:
+        async def attempt(name=f"n{index}"):
+            if (await site.api(f"STREAM.INFO.{ORIGIN}"))["cluster"].get("leader") != name:
+                await site.request(f"$JS.API.STREAM.LEADER.STEPDOWN.{ORIGIN}", json.dumps({"placement": {"preferred": name}}).encode())
+                raise Retry(f"{name} does not become the leader")
+        await patiently(attempt)
 
 
 async def purge(trial):
@@ -163,7 +184,7 @@ async def go_back(trial, restore, copy):
         await trial.write(6)
         writing = asyncio.create_task(trial.write(6))
         await asyncio.sleep(trial.rng.random() / 200)
-    for node in site.nodes if restore.way in ("disks", "apart", "failover") else copy.stores:
+    for node in site.nodes if restore.way in ("disks", "apart", "newest_last", "failover") else copy.stores:
         node.end()
     while restore.is_killed_under_load and writing.cancel():  # nats-py may swallow a cancellation
         await asyncio.wait([writing], timeout=0.05)
@@ -175,7 +196,7 @@ async def go_back(trial, restore, copy):
         await restore_backup(trial, copy)
     else:
         await WAYS[restore.way](site, copy.stores, trial.plan)
-        if trial.is_present(site):
+        if trial.is_present(site) and restore.way != "newest_last":
             await trial.start(site)
     is_partial = restore.way != "disks" and trial.plan.is_spread
     has_origin = restore.way == "failover" or (site is trial.origin and (not is_partial or restore.node == ORIGIN_NODE))
@@ -204,7 +225,7 @@ async def restore_backup(trial, copy):
     await trial.origin.command("station", "rm", ORIGIN, "-y")
     await trial.origin.command("restore", copy.directory, "--station", ORIGIN)
     for write in trial.ledger.writes.values():
-        write.may_repeat |= set(FLOWS)
+        write.may_repeat |= {*FLOWS, "late-flow"}
     trial.was_recreated = True
 
 
@@ -251,7 +272,7 @@ def rewind_targets(trial, restore, copy, restored):
         if has_removed or isinstance(target, Aggregate) or (has_gone_back and not is_refilled):  # the inbox of an aggregate may be on any node
             excuse(trial, [target])
         begins_again = target not in copy.begun or may_have_missed or plan.upgrade
-        for write in writes if isinstance(target, DeadLetters) or (target.name == "flow" and begins_again) else ():
+        for write in writes if isinstance(target, DeadLetters) or target.name == "late-flow" or (target.name == "flow" and begins_again) else ():
             write.may_repeat.add(target.name)
         for write in trial.revived:
             write.may_miss.add(target.name)
@@ -264,7 +285,15 @@ async def go_on(trial, restore):
         await finish_upgrade(site)
     if trial.rng.random() < 0.3:
         await trial.back_up()
-    await trial.write_and_work(restore.new)
+    if trial.workers.held:
+        await trial.write(restore.new)
+        await trial.workers.answer_late(trial)
+    else:
+        await trial.write_and_work(restore.new)
+    if restore.way == "newest_last":
+        await elect(trial, "new")
+        await trial.start(site)
+        await elect(trial, "return", last=restore.node)  # the comparisons then read its replica
     await restart_often(trial, restore, "new")
     returning = sorted(trial.away)
     await trial.bring_back(returning)

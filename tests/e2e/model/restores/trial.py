@@ -43,6 +43,7 @@ class RestoreTrial:
         self.workers = Group("group of the origin", GROUP, may_refuse=plan.has("dead-letters"))
         self.targets = []
         self.regions = []  # including the origin, if it has a copy
+        self.late_stream_regions = []  # those that have copied it
         self.phase = "the set-up"
 
     def site(self, name):
@@ -178,6 +179,13 @@ class RestoreTrial:
             await self.workers.work(self, self.origin)
         await self.write(count - worked)
 
+    async def write_and_hold(self, count):
+        if self.plan.has_late_acks:
+            await self.write(count)
+            await self.workers.hold(self)
+        else:
+            await self.write_and_work(count)
+
     # ---- Comparisons
 
     async def compare(self, with_workers=False):
@@ -203,7 +211,7 @@ class RestoreTrial:
         await patiently(attempt)
 
     def can_advance(self, target):
-        is_paused = isinstance(target, Flow) and "flows" in self.away
+        is_paused = target.name in FLOWS and "flows" in self.away
         return self.is_present(target.site) and not is_paused and (not target.middle or self.is_present(target.middle.site))
 
     async def back_up(self):

@@ -122,6 +122,7 @@ struct local_pull {
 	uint64_t bytes_max; /* 0: no limit */
 	uint64_t wait_ns;   /* for msgs_max messages; 0: only those that are there */
 	bool ends_early;    /* waits only for the first message */
+	bool ends_if_full;  /* beyond that, it does not wait for a consumer that is at its max_ack_pending */
 };
 /* Pulls from a consumer. A message is acknowledged by a publish or a request to its `reply`. Errors of local_publish. */
 must_check enum err local_pull(struct local_client *c, struct local_sub *s, const struct local_pull *pull);

@@ -16,6 +16,8 @@ struct consumer_status {
 	uint64_t waiting;                           /* pull requests */
 	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
 	int64_t ack_wait_ns;
+	uint64_t unreadable_seq; /* where the last read for a delivery has failed; 0: it has not */
+	int64_t unreadable_since_ns;
 	bool is_durable, is_paused;
 	bool has_receiver;  /* a pull request waits, or the deliver subject has a subscriber */
 	bool is_full;       /* max_ack_pending allows no further delivery */

@@ -109,6 +109,9 @@ void flow_activity_error(struct flow_activity *activity, const char *format, ...
 void flow_activity_resume(struct flow_activity *activity, const json_t *totals /* may be NULL */);
 json_t *flow_activity_totals_new(const struct flow_activity *activity);
 void flow_activity_sample(struct flow_activity *activity); /* before the counts change */
+struct consumer_status;
+/* Returns true if the last read for the group has failed at a message that is only in the tier. */
+bool group_awaits_tier(const struct consumer_status *group, const struct stream *stream);
 void flow_activity_print(struct buf *b, struct flow_activity *activity, enum flow_detail detail);
 
 /* ---- plan.c: what must be the same in a retry. It is the memo of the pump ---- */

@@ -135,6 +135,10 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 	const struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
 	const bool is_in_round = r && r->problem.n;
 	const struct slice problem = buf_slice(is_in_round ? &r->problem : &t->problem);
+	struct consumer *c = r && r->pump ? pump_consumer(r->pump) : NULL;
+	struct consumer_status group = { 0 };
+	if (c) consumer_counts(c, &group);
+	if (!problem.n && group_awaits_tier(&group, station_stream(s))) return "the tier of its source cannot be read";
 	if (!problem.n) return "a connector cannot take in the messages of the other system";
 	for (size_t i = 0; i < COUNT_OF(causes); i++)
 		if (slice_has_prefix(problem, slice_of_str(causes[i][0]))) return causes[i][1];

@@ -2,13 +2,16 @@
 /* The state of a flow on a partition that this node leads, for requests and metrics. */
 #include "flow_internal.h"
 
+#include "thebes/base/command_words.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/consumer_status.h"
 #include "thebes/json_writer.h"
+#include "thebes/stream/tier.h"
 
 struct flow_status {
 	enum flow_state state;
 	struct slice problem;
+	struct buf tier_problem; /* empty unless that is the problem */
 	struct consumer_status group;
 	struct flow_plan plan;      /* with the messages that are missed by now */
 	const struct flow_run *run; /* NULL: the task does not run */
@@ -138,7 +141,45 @@ static enum flow_state status_judge(const struct flow_status *status, const stru
 	return status->run->definition.is_paused ? FLOW_STATE_PAUSED : FLOW_STATE_RUNNING;
 }
 
-/* The caller frees status->plan. */
+bool group_awaits_tier(const struct consumer_status *group, const struct stream *stream)
+{
+	struct tier_state tier;
+	if (!group->unreadable_seq) return false;
+	stream_tier_state(stream, &tier);
+	const struct tier_object *object = stream_tier_object_from(stream, group->unreadable_seq);
+	return object && object->first <= group->unreadable_seq && group->unreadable_seq <= tier.released_to;
+}
+
+/* The pull of the flow only stays unanswered, so its task has no problem to report. */
+static void status_check_tier(struct flow_status *status, const struct stream *stream)
+{
+	if (!group_awaits_tier(&status->group, stream)) return;
+	const struct stream_config *config = stream_config(stream);
+	struct buf *text = &status->tier_problem;
+	struct tier_state tier;
+	stream_tier_state(stream, &tier);
+	buf_printf(text, "it cannot read message %llu of stream %s from the tier",
+		(unsigned long long)status->group.unreadable_seq, config->name);
+	if (tier.trouble) buf_printf(text, " (%s)", tier.trouble);
+	buf_append_str(text, ". `thebes tier test ");
+	struct buf word = { 0 };
+	words_append_name(&word, config->stages.tier.name);
+	buf_printf(text,
+		"%s` tries the bucket, and the flow continues when that has the object again. If the object is lost "
+		"for good, "
+		"give its messages up: see \"When objects are missing\" in docs/operate/tiering.md",
+		buf_str(&word));
+	buf_deinit(&word);
+	status->problem = buf_slice(text);
+}
+
+static void status_deinit(struct flow_status *status)
+{
+	plan_deinit(&status->plan);
+	buf_deinit(&status->tier_problem);
+}
+
+/* The caller calls status_deinit. */
 static void status_take(struct flow_status *status, const struct flows *flows, const struct object *flow,
 	struct flow_activity *activity, struct station *s)
 {
@@ -151,10 +192,11 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	*status = (struct flow_status) { .run = r, .problem = r ? run_problem(r) : SLICE_NULL };
 	bool is_open = r && r->pump && pump_consumer(r->pump);
 	if (t && !status->problem.n && !(is_open && r->definition.is_paused)) status->problem = buf_slice(&t->problem);
+	if (c) consumer_counts(c, &status->group);
+	if (is_open && !status->problem.n && !r->definition.is_paused) status_check_tier(status, station_stream(s));
 	status->state = t && t->is_on_standby ? FLOW_STATE_PAUSED : status_judge(status, flow, is_open);
 	plan_init(&status->plan, c ? pump_memo_of(c) : SLICE_NULL);
 	flow_activity_resume(activity, status->plan.totals);
-	if (c) consumer_counts(c, &status->group);
 	const bool is_inbox = slice_eq(stream, buf_slice(&group));
 	if (c && consumer_memo(c).n && !is_inbox) status_add_missed(status, s, c, activity);
 	status->missed_count = is_inbox ? activity->source_missed_count : status->plan.missed_count;
@@ -200,7 +242,7 @@ void flow_status_print(
 	json_end_array(b);
 	if (status.missed_ns) json_put_time(b, "last_missed", status.missed_ns);
 	flow_activity_print(b, activity, detail);
-	plan_deinit(&status.plan);
+	status_deinit(&status);
 }
 
 enum flow_state flow_state_of(struct flows *flows, struct slice name, struct station *s, int64_t *since_ns)
@@ -210,8 +252,8 @@ enum flow_state flow_state_of(struct flows *flows, struct slice name, struct sta
 	if (!o) return FLOW_STATE_STARTING;
 	struct flow_activity *activity = flow_activity_of(flows, o, station_stream_name(s));
 	status_take(&status, flows, o, activity, s);
-	plan_deinit(&status.plan);
-	*since_ns = activity->last_error.time_ns;
+	*since_ns = status.tier_problem.n ? status.group.unreadable_since_ns : activity->last_error.time_ns;
+	status_deinit(&status);
 	return status.state;
 }
 
@@ -243,6 +285,6 @@ void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_s
 			.is_waiting = status.state == FLOW_STATE_WAITING,
 			.is_paused = status.state == FLOW_STATE_PAUSED };
 		each(arg, &stats);
-		plan_deinit(&status.plan);
+		status_deinit(&status);
 	}
 }

@@ -64,7 +64,8 @@ static enum err pull_status_result(struct slice header)
 	struct slice text = SLICE_NULL;
 	unsigned status = header_status(header, &text);
 	if (status == 404 || status == 408 || slice_has_prefix(text, SLICE("Batch Completed")) ||
-		slice_has_prefix(text, SLICE("Message Size Exceeds")))
+		slice_has_prefix(text, SLICE("Message Size Exceeds")) ||
+		slice_has_prefix(text, SLICE("Exceeded MaxAckPending")))
 		return OK;
 	if (slice_has_prefix(text, SLICE("Permission Revoked"))) return ERR_DENIED;
 	return status == 503 ? ERR_NOT_FOUND : ERR_REFUSED;
@@ -208,6 +209,7 @@ static void pull_send(struct local_queue *q, const struct local_pull *pull)
 	json_put_u64(&body, "max_bytes", pull->bytes_max);
 	json_put_u64(&body, "expires", pull->wait_ns);
 	json_put_bool(&body, "no_wait", !pull->wait_ns || pull->ends_early);
+	if (pull->ends_if_full) json_put_bool(&body, "thebes_end_if_full", true);
 	json_end_object(&body);
 	enum err e = router_subscribe(&c->account->router, &q->sub, buf_slice(&inbox), SLICE_NULL);
 	ASSERT(e == OK);

@@ -212,6 +212,7 @@ struct request {
 	int64_t left, bytes_left; /* bytes_left -1: no limit */
 	uint64_t heartbeat_ns;
 	bool no_wait, delivered_any;
+	bool ends_if_full;                /* with no_wait: it does not wait for acks to make room either */
 	struct confirmation confirmation; /* it gets nothing before */
 	/* priority.c */
 	bool has_group;
@@ -338,8 +339,10 @@ struct consumer {
 	 * 0: not set */
 	int64_t replay_time_ns, replay_sent_ns;
 	uint64_t replay_due_ns;
-	bool is_congested;  /* a request was passed over, because the link to its node is full */
-	bool awaits_memory; /* consumer_awaits_memory, at the end of the last delivery */
+	bool is_congested;       /* a request was passed over, because the link to its node is full */
+	bool awaits_memory;      /* consumer_awaits_memory, at the end of the last delivery */
+	uint64_t unreadable_seq; /* where the last read has failed; 0: it has not */
+	int64_t unreadable_since_ns;
 	bool has_caught_up; /* since leadership began: no more replay */
 	/* confirm.c */
 	struct confirmation confirmation;

@@ -466,11 +466,14 @@ static void delivery_read_done(struct stream_read *r)
 	uint64_t next = r->next;
 	stream_read_release(r);
 	if (e == OK || e == ERR_NOT_FOUND) {
+		c->unreadable_seq = 0;
 		if (e == ERR_NOT_FOUND && !again_seq) c->scanned_to = u64_max(c->scanned_to, next);
 		consumer_mark_dirty(c);
 		consumer_wake(c);
 		return;
 	}
+	if (!c->unreadable_seq) c->unreadable_since_ns = io_wall_ns(c->set->io);
+	c->unreadable_seq = u64_max(r->from, next);
 	diag_line(c->set->diag, DIAG_ERROR,
 		"consumer %s of stream %s: messages from sequence %llu on cannot be read (%s), next attempt in %d s",
 		c->config.name, stream_config(c->set->stream)->name, (unsigned long long)r->from, err_text(e), RETRY_S);
@@ -504,6 +507,7 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 	}
 	enum err e = stream_read_now(c->set->stream, r);
 	if (e == OK) {
+		c->unreadable_seq = 0;
 		deliver_read(c, r, again);
 		stream_read_release(r);
 		return true;
@@ -534,6 +538,17 @@ static void end_no_wait_requests(struct consumer *c)
 		if (!q->no_wait || (!q->delivered_any && io_timer_is_armed(&q->expiry))) continue;
 		const bool waits = request_await_early_acks(q);
 		if (!waits) request_end(q, "404 No Messages", q->delivered_any);
+	}
+}
+
+/* A reader of several partitions must not wait for this one while the others have messages. */
+static void end_requests_of_full_consumer(struct consumer *c)
+{
+	LIST_EACH_SAFE (node, &c->waiting) {
+		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+		if (!q->ends_if_full || !q->no_wait || is_confirming(&q->confirmation)) continue;
+		if (q->delivered_any || !io_timer_is_armed(&q->expiry))
+			request_end(q, "409 Exceeded MaxAckPending", true);
 	}
 }
 
@@ -631,6 +646,8 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 		c->was_blocked = !can_deliver(c) || !has_ack_capacity(c) || c->replay_due_ns || !consumer_has_turn(c);
 	if (has_ended) order_end_blocked_requests(c);
 	if (has_ended && !is_withheld && !order_may_deliver_soon(c)) end_no_wait_requests(c);
+	if (has_ended && is_withheld && !is_unready && (!has_ack_capacity(c) || where_awaits_acks(c)))
+		end_requests_of_full_consumer(c);
 	arm_due(c);
 	*work -= given - c->work;
 	return more;

@@ -248,7 +248,7 @@ void consumer_renew(struct consumer *c)
 
 struct pull {
 	int64_t batch, expires_ns, max_bytes, heartbeat_ns;
-	bool no_wait;
+	bool no_wait, ends_if_full;
 	struct priority_request priority;
 };
 
@@ -258,6 +258,7 @@ static const struct js_field pull_rows[] = {
 	{ "max_bytes", JS_FIELD_I64, false, offsetof(struct pull, max_bytes), NULL, NULL },
 	{ "idle_heartbeat", JS_FIELD_I64, false, offsetof(struct pull, heartbeat_ns), NULL, NULL },
 	{ "no_wait", JS_FIELD_BOOL, false, offsetof(struct pull, no_wait), NULL, NULL },
+	{ "thebes_end_if_full", JS_FIELD_BOOL, false, offsetof(struct pull, ends_if_full), NULL, NULL },
 	{ "group", JS_FIELD_TEXT, false, offsetof(struct pull, priority.group), NULL, NULL },
 	{ "id", JS_FIELD_TEXT, false, offsetof(struct pull, priority.id), NULL, NULL },
 	{ "min_pending", JS_FIELD_I64, false, offsetof(struct pull, priority.min_pending), NULL, NULL },
@@ -392,6 +393,7 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	if (p.max_bytes) q->bytes_left = p.max_bytes;
 	q->heartbeat_ns = (uint64_t)p.heartbeat_ns;
 	q->no_wait = p.no_wait;
+	q->ends_if_full = p.ends_if_full;
 	q->from = from;
 	const struct sink_origin origin = sink_origin(from);
 	if (origin.user.n) q->owner = consumer_text(origin.user);

@@ -144,6 +144,8 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 	out->waiting = c->push ? 0 : c->waiting_count;
 	out->has_receiver = out->waiting || consumer_push_is_bound(c);
 	out->unread = consumer_num_pending(c) + undelivered + consumer_resent_waiting(c);
+	out->unreadable_seq = consumer_status_lag(out) ? c->unreadable_seq : 0;
+	out->unreadable_since_ns = c->unreadable_since_ns;
 }
 
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out)

@@ -105,6 +105,23 @@ def test_a_missing_object_is_named_to_its_readers_until_it_is_purged(start, buck
     assert "the former one was" in admin.run("tier", "set", "cold", "--endpoint", f"http://localhost:{bucket.port}")[2]
 
 
+def test_a_flow_waits_for_a_missing_object_and_continues_when_it_is_back(start, bucket):
+    admin = start()
+    events(admin, bucket)
+    admin("station", "add", "copies")
+    key = min(bucket.objects)
+    lost = bucket.objects.pop(key)
+    admin("flow", "add", "copy", "--from", "events", "--to", "copies", "--start", "first")
+    until(lambda: admin.json("flow", "info", "copy")["state"] == "waiting", "the state", 60, 0.2)
+    trouble = admin.json("flow", "info", "copy")["trouble"]
+    assert "of stream events$1 from the tier" in trouble and "`thebes tier test cold`" in trouble
+    assert "waiting" in admin("flow", "ls")
+    until(lambda: "flow copy waits" in admin.run("doctor", "--stuck-after", "1s")[1], "the finding", 60, 0.2)
+    bucket.objects[key] = lost
+    until(lambda: admin.info("copies$1")["state"]["messages"] == 3000, "the copies", 60, 0.2)
+    assert admin.json("flow", "info", "copy")["state"] == "running"
+
+
 @pytest.mark.bulk
 def test_the_removal_of_a_tier_waits_out_a_short_outage(start, bucket):
     admin = start()

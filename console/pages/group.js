@@ -40,16 +40,16 @@ function partitions(group) {
 			rows: group.partitions,
 			key: (row) => row.stream,
 			columns: [
-				{ title: "Partition", cell: (row) => row.partition },
+				{ title: "Partition", cell: (row) => h("span.row", row.partition, row.no_leader && badge("No leader", "bad")) },
 				{
 					title: "Lag",
 					numeric: true,
 					cell: (row) =>
-						h("span.with-meter", count(row.lag), meter(row.lag / lagMax, `Lag of partition ${row.partition}`, "accent")),
+						row.no_leader ? none() : h("span.with-meter", count(row.lag), meter(row.lag / lagMax, `Lag of partition ${row.partition}`, "accent")),
 				},
-				{ title: "Unacknowledged", cell: (row) => count(row.unacknowledged), numeric: true },
+				{ title: "Unacknowledged", cell: (row) => (row.no_leader ? none() : count(row.unacknowledged)), numeric: true },
 				{ title: "Delivered up to", cell: (row) => row.delivered_seq || none(), numeric: true, wide: true },
-				{ title: "Dead letters", cell: (row) => count(row.dead_letters), numeric: true, wide: true },
+				{ title: "Dead letters", cell: (row) => (row.no_leader ? none() : count(row.dead_letters)), numeric: true, wide: true },
 				{ title: "Oldest without an ack", cell: oldest, numeric: true, wide: true },
 			],
 		}),

@@ -13,6 +13,7 @@ import { card, meter, notice, pageHeader } from "../ui/layout.js";
 import { empty } from "../ui/states.js";
 import { pager, table } from "../ui/table.js";
 import { errorText, toast } from "../ui/toast.js";
+import { partialNotice } from "./station/describe.js";
 
 const PAGE_ROWS = 50;
 const ROWS_MAX = 10_000;
@@ -105,8 +106,8 @@ const hasReplacedBytes = ({ rows }) => rows.some((row) => Object.values(row).som
 
 /** @param {Api.QueryResult} result @param {string} format */
 function exportRows(result, format) {
-	const { columns, rows, has_more } = result;
-	const omission = has_more && `The query has more rows. ${moreRowsAdvice(result)}`;
+	const { columns, rows, has_more, unavailable } = result;
+	const omission = unavailable ? `It lacks the messages of ${unavailable.join(", ")}, for lack of a leader.` : has_more && `The query has more rows. ${moreRowsAdvice(result)}`;
 	if (hasReplacedBytes(result)) toast(REPLACED_BYTES, { tone: "warn" });
 	exportSheet({ columns, rows: rows.map((row) => columns.map((name) => String(row[name]))) }, { name: "query", format, noun: "row", omission });
 }
@@ -126,7 +127,8 @@ function resultView(page, result) {
 		button("Export JSON", { icon: "download", small: true, onclick: () => exportRows(result, "json") }),
 	];
 	return [
-		result.has_more && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, `An export has only these too. ${moreRowsAdvice(result)}`),
+		partialNotice(result, "The result is partial: it has only the messages of the other partitions."),
+		result.has_more && !result.partial && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, `An export has only these too. ${moreRowsAdvice(result)}`),
 		hasReplacedBytes(result) && notice("warn", "Some values are not text", REPLACED_BYTES),
 		result.incomplete > 0 &&
 			notice("warn", `In ${plural(result.incomplete, "message")} a value could not be computed and counts as NULL`, `First in ${result.first_incomplete}.`),

@@ -95,13 +95,13 @@ void man_print_commands(struct buf *out)
 	print_flags(out);
 	buf_append_str(out, ".SH ENVIRONMENT\n");
 	print_environment(out);
-	buf_append_str(out,
-		".SH EXIT STATUS\n0 success, 1 failure, 2 invalid command line; standard error has the reason.\n"
-		"\\fBthebes doctor\\fR exits with 3 after warnings, and with 4 after critical findings.\n"
-		".SH FILES\n"
-		".TP\n\\fI@THEBES_CONF_DIR@/thebes.conf\\fR\nthe configuration of the service\n"
-		".TP\n\\fI@THEBES_STATE_DIR@\\fR\nits stored messages\n"
-		".TP\n\\fI@THEBES_DOC_DIR@\\fR\nthe manual for users and operators; "
-		"README.md is its index\n"
-		".SH SEE ALSO\n.BR thebes.conf (5)\n");
+	buf_append_str(out, ".SH EXIT STATUS\n0 success, 1 failure, 2 invalid command line, 3 partial result; standard "
+			    "error has the reason.\n"
+			    "\\fBthebes doctor\\fR exits with 3 after warnings, and with 4 after critical findings.\n"
+			    ".SH FILES\n"
+			    ".TP\n\\fI@THEBES_CONF_DIR@/thebes.conf\\fR\nthe configuration of the service\n"
+			    ".TP\n\\fI@THEBES_STATE_DIR@\\fR\nits stored messages\n"
+			    ".TP\n\\fI@THEBES_DOC_DIR@\\fR\nthe manual for users and operators; "
+			    "README.md is its index\n"
+			    ".SH SEE ALSO\n.BR thebes.conf (5)\n");
 }

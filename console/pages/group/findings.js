@@ -23,7 +23,7 @@ const TITLES = {
 	flow_waits: "The flow waits",
 	tier_unreadable: "Older messages cannot be read from the tier",
 	copy_stale: "The copy is behind the writable region",
-	no_leader: "The station has no leader",
+	no_leader: "A partition has no leader",
 };
 
 /**

@@ -61,6 +61,8 @@ class Collector {
 
 	async #collect() {
 		const { filters, direction } = this.search;
+		/** @type {Set<string>} */
+		const unavailable = new Set();
 		for (let start = this.search.start; ; ) {
 			// One message beyond the limit shows that there are more.
 			const query = { ...filters, ...start, direction, payload_bytes: REQUEST.payloadBytes, limit: Math.min(REQUEST.messages, this.limit + 1 - this.rows.length) };
@@ -72,7 +74,8 @@ class Collector {
 			}
 			this.examined += answer.examined;
 			redraw();
-			if (answer.is_end) return "";
+			for (const stream of answer.unavailable ?? []) unavailable.add(stream);
+			if (answer.remaining === 0) return unavailable.size ? `It lacks messages of ${[...unavailable].join(", ")}, for lack of a leader.` : "";
 			start = { cursor: answer.next };
 		}
 	}

@@ -62,7 +62,7 @@ export class Reader {
 				this.time ||= Date.now();
 				this.first ??= answer.previous;
 				this.examined += answer.examined;
-				Object.assign(this, { next: answer.next, remaining: answer.remaining, isEnd: answer.is_end });
+				Object.assign(this, { next: answer.next, remaining: answer.remaining, isEnd: answer.partial ? answer.remaining === 0 : answer.is_end });
 				redraw();
 			}
 		} catch (error) {

@@ -4,7 +4,8 @@
 import { h } from "../../lib/dom.js";
 import { bytes, count, duration, plural } from "../../lib/format.js";
 import { href, withQuery } from "../../lib/router.js";
-import { badge } from "../../ui/layout.js";
+import { button } from "../../ui/controls.js";
+import { badge, notice } from "../../ui/layout.js";
 
 /** @param {{ retention?: string, max_age?: number, max_msgs?: number, max_bytes?: number }} settings */
 export function retentionText({ retention, max_age, max_msgs, max_bytes }) {
@@ -25,6 +26,14 @@ export function retentionCell(row) {
 /** @param {string} state */
 export function troubleBadge(state) {
 	return state !== "ok" && badge(state === "damaged" ? "Damaged" : "No leader", "bad");
+}
+
+/** Names the partitions that an answer lacks. @param {{ unavailable?: string[] }} answer @param {string} consequence */
+export function partialNotice({ unavailable }, consequence) {
+	if (!unavailable?.length) return null;
+	const names = unavailable.map((stream) => stream.replace(/^(.*)\$(\d+)$/, (_, station, number) => `partition ${number} of ${station.replaceAll("#", ".")}`));
+	const cluster = button("Cluster", { icon: "cluster", small: true, href: "#/cluster" });
+	return notice("warn", `No leader: ${names.join(", ")}`, consequence, cluster);
 }
 
 /** @param {{ acks?: string }} station */

@@ -10,7 +10,7 @@ import { badge, notice, pageHeader, tabs } from "../../ui/layout.js";
 import { readOnlyBadge } from "../read-only.js";
 import { tagBadges } from "../tag-badges.js";
 import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
-import { acksBadge, mayManage, mayWrite, retentionText, troubleBadge } from "./describe.js";
+import { acksBadge, mayManage, mayWrite, partialNotice, retentionText, troubleBadge } from "./describe.js";
 import { produce } from "./produce.js";
 import { showCode } from "./snippets.js";
 
@@ -73,5 +73,6 @@ export function stationHeader(page, current) {
 			tab("settings", "Settings"),
 		]),
 		station && damage(station),
+		station && partialNotice(station, "The figures and lists here are partial: they have only the other partitions."),
 	];
 }

@@ -18,6 +18,8 @@ struct partition_scan {
 	int64_t reached_ns, head_ns; /* times of the last examined message, and of the next one to take */
 	json_t *messages;            /* owned: of the last scan; NULL if all are taken */
 	size_t taken_count;
+	int64_t since_ns; /* for the caller: its position is not known, and the next scan starts at this time; else 0 */
+	bool is_unavailable; /* the caller sets it after a failed scan. Until an answer, the merge does not wait for it */
 	bool has_started, has_reached, is_pending, is_missing;
 };
 

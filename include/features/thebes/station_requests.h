@@ -46,6 +46,17 @@ void station_job_answer(struct station_job *job, struct station_call *call, json
 json_t *station_job_result(const struct station_job *job);
 json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL */); /* returns {"error":{…}} */
 
+/* ---- partial results: they have "partial": true, and the streams that they lack in "unavailable" ---- */
+
+void partial_mark(json_t *result, const char *stream);
+void partial_copy(json_t *to, json_t *from /* may be NULL */); /* marks `to` with each stream that `from` lacks */
+/* Appends "partition 2 of station orders (stream orders$2)", or "stream ORDERS". */
+void partial_print_stream(struct buf *to, const char *stream);
+void partial_print(struct buf *to, json_t *result); /* appends a sentence that names the streams */
+/* Returns the first of the "partitions" of STATION.INFO that has a leader, and with it the settings; borrowed. */
+json_t *infos_first_led(json_t *infos);
+bool answer_is_outage(json_t *answer); /* an error that may end when the stream has a leader again */
+
 /* ---- groups: one durable pull consumer on each partition, all with the same name ---- */
 
 #define GROUP_ORDERED_BY_KEY "thebes.ordered_by" /* in the metadata of a consumer */

@@ -5,8 +5,8 @@
 #define THEBES_CLI_H
 
 /* argv[1] is the first word of the command. Returns the exit code: 0 success, 1 failure (a message on standard error
- * says what to do), 2 invalid command line. If a signal ended the command, the process raises that signal again
- * after cleaning up. */
+ * says what to do), 2 invalid command line, 3 partial result. If a signal ended the command, the process raises
+ * that signal again after cleaning up. */
 int cli_main(int argc, char **argv);
 
 #endif

@@ -45,7 +45,10 @@ static void query_add_station(struct query *q, json_t *found)
 	if (q->error) return;
 	q->partitions =
 		mem_realloc(q->partitions, (q->partition_count + json_array_size(infos)) * sizeof *q->partitions);
-	for (size_t i = 0; i < json_array_size(infos); i++) query_add_partition(q, json_array_get(infos, i));
+	for (size_t i = 0; i < json_array_size(infos); i++)
+		if (!reply_flag(json_array_get(infos, i), "no_leader"))
+			query_add_partition(q, json_array_get(infos, i));
+	partial_copy(q->lack, found);
 }
 
 void query_find_step(struct query *q)
@@ -56,8 +59,9 @@ void query_find_step(struct query *q)
 		return;
 	}
 	if (!q->finder)
-		q->finder = station_job_new(REQUEST_STATION_INFO,
-			json_pack("{s:O,s:b}", "station", name, "exact", reply_flag(q->request, "exact")));
+		q->finder = station_job_new(
+			REQUEST_STATION_INFO, json_pack("{s:O,s:b,s:b}", "station", name, "exact",
+						      reply_flag(q->request, "exact"), "partial", true));
 	q->call = station_job_next(q->finder);
 	if (q->call) return;
 	query_add_station(q, station_job_result(q->finder));
@@ -211,10 +215,18 @@ static void query_on_lost_view(struct query *q)
 			q->partitions[q->at].stream);
 }
 
-static bool answer_lacks_leader(json_t *answer)
+/* Some rows of the partition may be in the table already. So the query starts again, and the lookup leaves it out. */
+static void query_on_failed_scan(struct query *q, json_t *answer, uint64_t now_ns)
 {
-	return reply_is_error(answer, JS_UNAVAILABLE) || reply_is_error(answer, JS_STATION_NO_ANSWER) ||
-	       (reply_number(answer, "error.err_code") == 0 && reply_number(answer, "error.code") >= 503);
+	if (!q->give_up_ns) q->give_up_ns = now_ns + QUERY_PATIENCE_NS;
+	if (answer_is_outage(answer) && now_ns < q->give_up_ns) return;
+	if (!answer_is_outage(answer) || q->partition_count == 1 || q->has_restarted_for_outage) {
+		query_fail_with(q, json_incref(answer));
+		return;
+	}
+	q->has_restarted_for_outage = true;
+	q->give_up_ns = 0;
+	query_restart(q);
 }
 
 void query_answer(struct query *q, json_t *answer, uint64_t now_ns)
@@ -228,8 +240,7 @@ void query_answer(struct query *q, json_t *answer, uint64_t now_ns)
 	}
 	if (reply_field(answer, "error") &&
 		!reply_is_error(answer, JS_BAD_REQUEST)) { /* that one: a server without scans */
-		if (!q->give_up_ns) q->give_up_ns = now_ns + QUERY_PATIENCE_NS;
-		if (!answer_lacks_leader(answer) || now_ns >= q->give_up_ns) query_fail_with(q, json_incref(answer));
+		query_on_failed_scan(q, answer, now_ns);
 	} else if (q->phase == QUERY_LOCATE && reply_field(answer, "start")) {
 		q->give_up_ns = 0;
 		query_take_position(&q->partitions[q->at], answer);

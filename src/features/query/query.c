@@ -54,12 +54,13 @@ static void query_open_table(struct query *q)
 /* The rows of a partition cannot be taken out of the table. */
 void query_restart(struct query *q)
 {
-	ASSERT(q->phase == QUERY_SCAN && q->unfolded.n == 0);
+	ASSERT((q->phase == QUERY_LOCATE || q->phase == QUERY_SCAN) && q->unfolded.n == 0);
 	for (size_t i = 0; i < q->partition_count; i++) mem_free(q->partitions[i].stream);
 	q->partition_count = q->at = 0;
 	q->phase = QUERY_FIND;
 	q->progress = (struct query_progress) { 0 };
 	q->restart_count++;
+	(void)json_object_clear(q->lack);
 
 	query_rows_clear(&q->rows);
 	aggregate_table_free(q->table);
@@ -88,6 +89,7 @@ struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t has
 	struct query *q = NEW(struct query);
 	struct buf problem = { 0 };
 	q->request = request;
+	q->lack = json_object();
 	q->fields = query_plan_fields_new(request);
 	q->memory_bytes_max = memory_bytes_max;
 	q->hash_seed = hash_seed;
@@ -102,7 +104,7 @@ struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t has
 void query_free(struct query *q)
 {
 	if (!q) return;
-	json_t *values[] = { q->request, q->fields, q->columns, q->error, q->scan.body };
+	json_t *values[] = { q->request, q->fields, q->columns, q->error, q->lack, q->scan.body };
 	struct buf *buffers[] = { &q->scan.subject, &q->received, &q->result, &q->first_incomplete };
 	for (size_t i = 0; i < COUNT_OF(values); i++) json_decref(values[i]);
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
@@ -204,6 +206,7 @@ struct query_progress query_progress(const struct query *q)
 	struct query_progress progress = q->progress;
 	progress.memory_bytes =
 		(q->table ? aggregate_table_usage(q->table).memory_bytes : 0) + q->rows.bytes + q->received.cap;
+	progress.lack = q->lack;
 	progress.row_count = q->rows.count;
 	progress.has_more = q->rows.has_more;
 	progress.has_ended = q->phase == QUERY_ENDED;

@@ -70,7 +70,7 @@ struct query_partition {
 
 struct query {
 	enum query_phase phase;
-	json_t *request, *fields, *columns, *error; /* owned */
+	json_t *request, *fields, *columns, *error, *lack; /* owned */
 	struct query_plan plan;
 	struct query_partition *partitions; /* owned */
 	size_t partition_count, at;         /* at: the station or partition in progress */
@@ -84,6 +84,7 @@ struct query {
 	struct query_progress progress;
 	uint64_t messages_max, memory_bytes_max, hash_seed;
 	unsigned restart_count;
+	bool has_restarted_for_outage;
 };
 void query_advance(struct query *q); /* to the next phase */
 void query_restart(struct query *q); /* forgets all partitions and rows */

@@ -114,7 +114,9 @@ static void filter_set(json_t *filter, const char *key, const char *text /* may 
 
 static void exact_group_counted(struct station_job *job, unsigned part, json_t *page)
 {
-	if (reply_is_error(page, JS_STATION_DENIED) || !job_check(job, page, NULL)) return;
+	if (reply_is_error(page, JS_STATION_DENIED) || job_tolerate_outage(job, part, page) ||
+		!job_check(job, page, NULL))
+		return;
 	if (reply_number(page, "total") > 0)
 		filter_set(job->parts[part].config, "group", reply_text(job->request, "group"));
 }
@@ -128,7 +130,7 @@ static void filter_make(struct station_job *job, unsigned part)
 	filter_set(p->config, "cause", json_string_value(reply_field(job->request, "cause")));
 	filter_set(p->config, "group",
 		group ? buf_str(&job->consumer) : json_string_value(reply_field(job->request, "consumer")));
-	if (group && name_is_token(group) && strcmp(group, buf_str(&job->consumer)) != 0)
+	if (group && !p->is_unavailable && name_is_token(group) && strcmp(group, buf_str(&job->consumer)) != 0)
 		job_call(job, part, json_pack("{s:s,s:i}", "group", group, "limit", 1), exact_group_counted,
 			"DLS.LIST.%s", p->stream);
 }
@@ -184,7 +186,7 @@ static void selection_parse(struct station_job *job)
 
 static bool part_may_have_letters(const struct job_part *p)
 {
-	return !p->info || reply_field(p->info, "state.num_dead_letters");
+	return !p->is_unavailable && (!p->info || reply_field(p->info, "state.num_dead_letters"));
 }
 
 static job_answer_fn list_answered;
@@ -226,7 +228,7 @@ static void list_take(struct station_job *job, unsigned part, json_t *letter)
 
 static void list_answered(struct station_job *job, unsigned part, json_t *answer)
 {
-	if (!job_check(job, answer, NULL)) return;
+	if (!job_tolerate_outage(job, part, answer) && !job_check(job, answer, NULL)) return;
 	json_t *letters = json_array();
 	page_add_answer(&job->page, job->parts[part].stream, answer, letters);
 	for (size_t i = 0; i < json_array_size(letters); i++) {
@@ -255,7 +257,7 @@ static void list_begin(struct station_job *job)
 	if (!page_parse_cursor(&job->page, cursor))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
 	else if (!list_continue(job, 0))
-		list_call(job, 0); /* so that a user who may not read dead letters is always refused */
+		list_call(job, job_first_available(job)); /* so that a user without the right is always refused */
 }
 
 /* ---- one dead letter ---- */
@@ -297,7 +299,7 @@ static void jobs_add_up(json_t *result, json_t *of_part)
 
 static void part_answered(struct station_job *job, unsigned part, json_t *answer)
 {
-	if (!job_check(job, answer, NULL)) return;
+	if (job_tolerate_outage(job, part, answer) || !job_check(job, answer, NULL)) return;
 	(void)json_object_del(answer, "type");
 	partition_entry_append(reply_field(job->result, "partitions"), job->parts[part].stream, answer);
 	jobs_add_up(job->result, reply_field(answer, "job"));
@@ -305,6 +307,7 @@ static void part_answered(struct station_job *job, unsigned part, json_t *answer
 
 static void part_call(struct station_job *job, unsigned part)
 {
+	if (job->parts[part].is_unavailable) return;
 	if (selects_all(job)) reply_set(job->parts[part].config, "all", json_true());
 	letters_call(job, part, part, json_incref(job->parts[part].config), part_answered);
 }

@@ -45,18 +45,19 @@ static bool stream_found_check(struct station_job *job, json_t *answer, const ch
 {
 	if (!reply_is_error(answer, JS_STREAM_NO_LEADER)) return job_check(job, answer, "find");
 	(void)json_object_clear(answer);
-	reply_set(answer, "config", json_pack("{s:s}", "name", stream));
-	reply_set(answer, "no_leader", json_true());
+	(void)json_object_update_new(answer, leaderless_info_new(stream));
 	return true;
 }
 
 static job_answer_fn partition_found;
 
+static job_answer_fn partition_answered;
+
 static void partition_find(struct station_job *job, unsigned number)
 {
 	struct buf stream = { 0 };
 	job_partition_name(&stream, job, number);
-	if (number <= STATION_PARTITIONS_MAX) stream_find(job, number, partition_found, buf_str(&stream));
+	if (number <= STATION_PARTITIONS_MAX) stream_find(job, number, partition_answered, buf_str(&stream));
 	buf_deinit(&stream);
 }
 
@@ -76,6 +77,30 @@ static void partition_found(struct station_job *job, unsigned number, json_t *an
 		if (!reply_field(job->result, "missing_partition"))
 			reply_set(job->result, "missing_partition", json_integer(number));
 		partition_find(job, (unsigned)later);
+	}
+}
+
+static bool lookup_has_found_leaderless(const struct station_job *job)
+{
+	for (unsigned i = 0; i < job->part_count; i++)
+		if (reply_flag(job->parts[i].info, "no_leader")) return true;
+	return false;
+}
+
+/* An outage does not show whether the partition exists. So a lookup that accepts a partial result repeats the call in the
+ * form that does. It has waited for an election by then, and does not wait again for the other partitions.
+ *
+ * While the catalogue has no leader either, nobody confirms the end of the station. A result that is partial anyway ends at
+ * the first partition that this node does not have. */
+static void partition_answered(struct station_job *job, unsigned number, json_t *answer)
+{
+	const bool is_outage = reply_flag(job->request, "partial") && answer_is_outage(answer);
+	if (is_outage && job->repeated_partition != number) {
+		job->repeated_partition = number;
+		reply_set(job->request, "leaderless", json_true());
+		partition_find(job, number);
+	} else if (!is_outage || !reply_is_error(answer, JS_UNAVAILABLE) || !lookup_has_found_leaderless(job)) {
+		partition_found(job, number, answer);
 	}
 }
 
@@ -137,6 +162,9 @@ void station_find_end(struct station_job *job)
 	reply_set(job->result, "station", json_string(buf_str(&name)));
 	reply_set(job->result, "is_station", json_boolean(job->is_station));
 	buf_deinit(&name);
+
+	for (unsigned i = 0; i < job->part_count && reply_flag(job->request, "partial"); i++)
+		if (reply_flag(job->parts[i].info, "no_leader")) job_leave_out(job, i);
 }
 
 /* ---- the group ---- */
@@ -191,8 +219,9 @@ static void exact_consumer_found(struct station_job *job, unsigned part, json_t 
 void group_find_name(struct station_job *job)
 {
 	const char *name = group_requested(job);
+	const unsigned part = job_first_available(job);
 	if (name_is_token(name) && !strstr(name, GUARD_SUFFIX) && !group_has_known_partitions(job))
-		job_call(job, 0, NULL, exact_consumer_found, "CONSUMER.INFO.%s.%s", job->parts[0].stream, name);
+		job_call(job, part, NULL, exact_consumer_found, "CONSUMER.INFO.%s.%s", job->parts[part].stream, name);
 	else
 		group_set_name(job);
 }
@@ -206,6 +235,7 @@ static void guard_loaded(struct station_job *job, unsigned part, json_t *answer)
 /* Without the right to see the guard, a report only lacks a remark. */
 static void guard_loaded_to_show(struct station_job *job, unsigned part, json_t *answer)
 {
+	if (job_tolerate_outage(job, part, answer)) return;
 	if (!job->parts[part].group || !reply_is_error(answer, JS_STATION_DENIED)) guard_loaded(job, part, answer);
 }
 
@@ -224,7 +254,7 @@ static void group_loaded(struct station_job *job, unsigned part, json_t *answer)
 
 static void group_loaded_to_show(struct station_job *job, unsigned part, json_t *answer)
 {
-	group_take(job, part, answer, guard_loaded_to_show);
+	if (!job_tolerate_outage(job, part, answer)) group_take(job, part, answer, guard_loaded_to_show);
 }
 
 static void part_load(struct station_job *job, unsigned part)
@@ -234,7 +264,7 @@ static void part_load(struct station_job *job, unsigned part)
 
 static void part_load_to_show(struct station_job *job, unsigned part)
 {
-	group_call(job, part, NULL, group_loaded_to_show, "CONSUMER.INFO");
+	if (!job->parts[part].is_unavailable) group_call(job, part, NULL, group_loaded_to_show, "CONSUMER.INFO");
 }
 
 void group_load(struct station_job *job) { job_each(job, 0, job->part_count, part_load); }
@@ -244,7 +274,10 @@ void group_demand(struct station_job *job)
 {
 	for (unsigned i = 0; i < job->part_count; i++)
 		if (job->parts[i].group || job->parts[i].guard) return;
-	job_fail(job, JS_GROUP_NOT_FOUND, "%s", group_requested(job));
+	if (reply_flag(job->result, "partial"))
+		job_fail_unavailable(job); /* the group may be there */
+	else
+		job_fail(job, JS_GROUP_NOT_FOUND, "%s", group_requested(job));
 }
 
 void job_reset_note(json_t *to, json_t *guard)

@@ -7,6 +7,10 @@
 #include "thebes/base/values.h"
 #include "thebes/group_state.h"
 
+#define NO_LEADER_REMEDY                                                                                               \
+	"an election takes seconds; after that, start the nodes that `thebes cluster status` shows as offline. If "    \
+	"they are lost for good, run `thebes cluster recover`"
+
 /* A leader of a version without states rules out none. */
 static bool part_may_be(const struct job_part *p, enum group_health state)
 {
@@ -268,6 +272,15 @@ static void check_flow(struct diagnosis *d, struct slice flow)
 	diagnosis_add(d, "flow_waits", false, &s);
 }
 
+static void check_leaders(struct diagnosis *d)
+{
+	if (!reply_flag(d->report, "partial")) return;
+	partial_print(&d->summary, d->report);
+	buf_append_str(&d->summary, ", so the group gets only the messages of the others");
+	buf_append_str(&d->remedy, NO_LEADER_REMEDY);
+	diagnosis_add(d, "no_leader", true, NULL);
+}
+
 void group_findings_end(struct station_job *job)
 {
 	if (!reply_flag(job->request, "clients")) return;
@@ -276,6 +289,7 @@ void group_findings_end(struct station_job *job)
 	words_append_name(&d.words, reply_text(d.report, "station"));
 	words_append_name(&d.words, reply_text(d.report, "group"));
 	const struct slice group = slice_of_str(reply_text(d.report, "group")), flow_prefix = SLICE("flow~");
+	check_leaders(&d);
 	if (slice_has_prefix(group, flow_prefix)) {
 		check_flow(&d, slice_from(group, flow_prefix.n));
 	} else if (reply_flag(d.report, "paused")) {
@@ -299,8 +313,5 @@ json_t *group_findings_of(json_t *result)
 	if (!reply_is_error(result, JS_UNAVAILABLE) && !reply_is_error(result, JS_STATION_NO_ANSWER))
 		return json_incref(json_object_get(result, "findings"));
 	return json_pack("[{s:s,s:s,s:s,s:s}]", "check", "no_leader", "severity", "critical", "summary",
-		"a partition of the station has no leader, so it delivers no messages", "remedy",
-		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows as offline. "
-		"If "
-		"they are lost for good, run `thebes cluster recover`");
+		"a partition of the station has no leader, so it delivers no messages", "remedy", NO_LEADER_REMEDY);
 }

@@ -146,6 +146,25 @@ static void report_add_partition(json_t *report, json_t *info)
 	report_add_settings(report, info);
 }
 
+/* Whether the partition has the group is not known, so it does not count as missing. */
+static void report_add_unavailable(json_t *report, const char *stream)
+{
+	const unsigned partition = stream_partition_number(stream);
+	json_t *rows = json_object_get(report, "partitions");
+	size_t at = 0;
+	partial_mark(report, stream);
+	while (at < json_array_size(rows) && reply_number(json_array_get(rows, at), "partition") < partition) at++;
+	if (reply_is(json_array_get(rows, at), "stream", stream)) return; /* its leader has answered before it failed */
+
+	json_t *row = json_pack("{s:i,s:s,s:b,s:s,s:i,s:i,s:n}", "partition", (int)partition, "stream", stream,
+		"no_leader", true, "state", group_state_name(GROUP_UNKNOWN), "members", 0, "delivered_seq", 0,
+		"oldest_unacknowledged");
+	for (size_t i = 0; i < COUNT_OF(report_counters); i++) reply_set(row, report_counters[i].key, json_integer(0));
+	(void)json_array_insert_new(rows, at, row);
+	group_state_raise(report, "state", group_state_name(GROUP_UNKNOWN));
+	reply_set(report, "missing_partitions", json_integer(reply_number(report, "missing_partitions") - 1));
+}
+
 static void report_add(json_t *report, json_t *info)
 {
 	if (!consumer_is_guard(info))
@@ -174,6 +193,8 @@ void group_report_end(struct station_job *job)
 {
 	json_t *report = report_new(reply_text(job->result, "station"), buf_slice(&job->consumer), job->part_count);
 	for (size_t i = 0; i < json_array_size(job->items); i++) report_add(report, json_array_get(job->items, i));
+	for (unsigned i = 0; i < job->part_count; i++)
+		if (job->parts[i].is_unavailable) report_add_unavailable(report, job->parts[i].stream);
 	struct buf channel = { 0 };
 	group_channel_print(&channel, job->parts[0].stream, buf_str(&job->consumer));
 	reply_set(report, "channel", json_string(buf_str(&channel)));
@@ -232,6 +253,14 @@ static void station_append_reports(const struct station_job *job, const char *st
 			}
 			report_add(report, info);
 		}
+	}
+
+	for (size_t i = 0; i < json_array_size(parts); i++) {
+		const struct job_part *p = &job->parts[json_integer_value(json_array_get(parts, i))];
+		const char *name;
+		json_t *report;
+		if (!p->is_unavailable) continue;
+		json_object_foreach(by_name, name, report) report_add_unavailable(report, p->stream);
 	}
 	json_decref(by_name);
 }

@@ -261,6 +261,8 @@ static const struct job_member members[] = { { "station", JSON_STRING, 0 }, { "g
 
 static const struct job_member *job_member_find(enum station_request request, const char *key)
 {
+	static const struct job_member partial = { "partial", JSON_TRUE, 0 };
+	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (strcmp(members[i].key, key) == 0) return &members[i];

@@ -25,6 +25,7 @@ struct job_part { /* a partition, or a plain stream. All members are owned, and 
 	json_t *stages;         /* counters of the publish pipeline */
 	json_t *unacknowledged; /* the oldest such messages of `group` */
 	unsigned conflict_count;
+	bool is_unavailable; /* the result lacks it, and no further call goes to it */
 	struct {
 		int64_t began_ns; /* by the clock of the stream's leader */
 		unsigned read_count;
@@ -37,12 +38,13 @@ struct station_job {
 	struct job_part *parts;   /* owned */
 	unsigned part_count;
 	unsigned default_replicas;
-	bool is_station;        /* else one stream that a NATS client created */
-	bool only_grows;        /* STATION.GROW: the subjects of the request go to the last partition */
-	struct buf consumer;    /* the name of the group's consumers */
-	json_t *items;          /* owned: an array for the steps */
-	json_t *model;          /* owned: the configuration of new partitions or consumers, or NULL */
-	job_step *const *steps; /* those that remain, until NULL */
+	unsigned repeated_partition; /* the last one whose lookup was repeated */
+	bool is_station;             /* else one stream that a NATS client created */
+	bool only_grows;             /* STATION.GROW: the subjects of the request go to the last partition */
+	struct buf consumer;         /* the name of the group's consumers */
+	json_t *items;               /* owned: an array for the steps */
+	json_t *model;               /* owned: the configuration of new partitions or consumers, or NULL */
+	job_step *const *steps;      /* those that remain, until NULL */
 	struct station_page page;
 	struct {                         /* owned; each may be NULL */
 		json_t *request;         /* of a copy, while `request` names its target */
@@ -88,6 +90,16 @@ void job_add_partition(struct station_job *job, unsigned number, json_t *info);
 json_t *job_part_names_new(const struct station_job *job); /* the `infos` of station_ref_parse */
 void job_drop_parts(struct station_job *job);
 void job_partition_name(struct buf *b, const struct station_job *job, unsigned number);
+
+/* ---- partial.c ---- */
+
+bool request_may_be_partial(enum station_request request);
+json_t *leaderless_info_new(const char *stream);
+unsigned job_first_available(const struct station_job *job); /* a part; part_count if there is none */
+void job_leave_out(struct station_job *job, unsigned part);  /* fails the job if nothing is left of its station */
+/* Leaves the part out and returns true, if the answer is an outage and the request accepts a partial result. */
+bool job_tolerate_outage(struct station_job *job, unsigned part, json_t *answer);
+void job_fail_unavailable(struct station_job *job); /* names the parts that are left out */
 
 /* ---- find.c ---- */
 

@@ -30,6 +30,8 @@ void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
 	ASSERT(!p->messages);
 	if (!p->has_started) p->start = reply_count(answer, "start");
 	p->has_started = true;
+	p->is_unavailable = false;
+	p->since_ns = 0;
 	p->next = reply_count(answer, "next");
 	p->remaining = reply_count(answer, "remaining");
 	if (!epochs_parse(reply_slice(answer, "epochs"), &p->epochs)) p->epochs = (struct epochs) { 0 };
@@ -73,7 +75,7 @@ struct partition_scan *partition_scans_first(struct partition_scan *all, unsigne
 
 bool partition_scan_may_precede(const struct partition_scan *p, const struct partition_scan *first, bool is_backward)
 {
-	if (p->messages || partition_scan_is_at_end(p)) return false;
+	if (p->messages || p->is_unavailable || partition_scan_is_at_end(p)) return false;
 	if (!first || !p->has_reached) return true;
 	return is_backward ? first->head_ns <= p->reached_ns : first->head_ns >= p->reached_ns;
 }

@@ -9,7 +9,7 @@
 
 static void consumers_listed(struct station_job *job, unsigned part, json_t *answer)
 {
-	if (!reply_field(answer, "error"))
+	if (!job_tolerate_outage(job, part, answer) && !reply_field(answer, "error"))
 		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
 }
 
@@ -30,6 +30,7 @@ static void stages_read(struct station_job *job, unsigned part, json_t *answer)
 /* Stages have a call of their own, because other servers may refuse the member. */
 static void part_add_details(struct station_job *job, unsigned part)
 {
+	if (job->parts[part].is_unavailable) return;
 	if (reply_flag(job->request, "groups")) consumers_list(job, part, consumers_listed);
 	if (reply_flag(job->request, "stages"))
 		job_call(job, part, json_pack("{s:b}", "stages", true), stages_read, "STREAM.INFO.%s",
@@ -84,6 +85,7 @@ static void parts_report(struct station_job *job)
 	json_t *infos = json_array();
 	for (struct job_part *p = job->parts; p && p < job->parts + job->part_count; p++) {
 		if (!p->info) continue;
+		if (p->is_unavailable) reply_set(p->info, "no_leader", json_true());
 		if (p->consumers) info_set_groups(p->info, p->consumers);
 		if (p->stages) reply_set(p->info, "stages", json_incref(p->stages));
 		(void)json_array_append(infos, p->info);
@@ -129,8 +131,9 @@ static bool info_is_of_internal(const json_t *info)
 static void stream_list_add(struct station_job *job, json_t *info)
 {
 	if (info_is_of_internal(info)) return;
-	(void)job_add_part(job, reply_text(info, "config.name"), info);
+	struct job_part *part = job_add_part(job, reply_text(info, "config.name"), info);
 	if (!reply_field(info, "cluster") || reply_field(info, "cluster.leader")) return;
+	part->is_unavailable = true;
 	if (!reply_field(job->result, "unavailable")) reply_set(job->result, "unavailable", json_array());
 	(void)json_array_append(json_object_get(job->result, "unavailable"), reply_field(info, "config.name"));
 }
@@ -153,8 +156,13 @@ static void streams_listed(struct station_job *job, unsigned is_all, json_t *ans
 static void permitted_stream_read(struct station_job *job, unsigned item, json_t *answer)
 {
 	if (reply_is_error(answer, JS_STATION_DENIED) || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return;
-	if (job_check(job, answer, "list") && !info_is_of_internal(answer))
-		(void)job_add_part(job, json_string_value(json_array_get(job->items, item)), answer);
+	const char *stream = json_string_value(json_array_get(job->items, item));
+	if (reply_flag(job->request, "partial") && reply_is_error(answer, JS_UNAVAILABLE)) {
+		job_add_part(job, stream, NULL)->info = leaderless_info_new(stream);
+		job_leave_out(job, job->part_count - 1);
+	} else if (job_check(job, answer, "list") && !info_is_of_internal(answer)) {
+		(void)job_add_part(job, stream, answer);
+	}
 }
 
 static void permitted_stream_find(struct station_job *job, unsigned item)
@@ -182,6 +190,7 @@ static void group_consumers_listed(struct station_job *job, unsigned part, json_
 {
 	bool is_hidden = reply_is_error(answer, JS_STATION_DENIED) && reply_flag(job->result, "restricted");
 	if (is_hidden || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return; /* or removed since it was listed */
+	if (job_tolerate_outage(job, part, answer)) return;
 	if (job_check(job, answer, "groups"))
 		consumers_listed(job, part, answer);
 	else
@@ -190,7 +199,7 @@ static void group_consumers_listed(struct station_job *job, unsigned part, json_
 
 static void part_list_groups(struct station_job *job, unsigned part)
 {
-	consumers_list(job, part, group_consumers_listed);
+	if (!reply_flag(job->parts[part].info, "no_leader")) consumers_list(job, part, group_consumers_listed);
 }
 static void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
 

@@ -14,13 +14,11 @@
 
 /* ---- messages ---- */
 
-static void print_sentence(const struct options *o, const char *key, const char *fmt, va_list ap)
-	__attribute__((format(printf, 3, 0)));
-static void print_sentence(const struct options *o, const char *key, const char *fmt, va_list ap)
+/* `lack` may be NULL. */
+static void print_text(const struct options *o, const char *key, struct slice text, json_t *lack)
 {
-	struct buf text = { 0 }, clean = { 0 };
-	buf_vprintf(&text, fmt, ap);
-	buf_append_clean(&clean, buf_slice(&text)); /* names and replies may contain control characters */
+	struct buf clean = { 0 };
+	buf_append_clean(&clean, text); /* names and replies may contain control characters */
 	(void)fflush(stdout);
 	if (o->json) {
 		json_t *v = json_pack("{s:s%}", key, clean.p, clean.n);
@@ -29,14 +27,24 @@ static void print_sentence(const struct options *o, const char *key, const char 
 				if (clean.p[i] >= 0x80) clean.p[i] = '?';
 			v = json_pack("{s:s%}", key, clean.p, clean.n);
 		}
+		partial_copy(v, lack);
 		(void)json_dumpf(v, stderr, JSON_COMPACT);
 		(void)fputc('\n', stderr);
 		json_decref(v);
 	} else {
 		(void)fprintf(stderr, "thebes: %s\n", buf_str(&clean));
 	}
-	buf_deinit(&text);
 	buf_deinit(&clean);
+}
+
+static void print_sentence(const struct options *o, const char *key, const char *fmt, va_list ap)
+	__attribute__((format(printf, 3, 0)));
+static void print_sentence(const struct options *o, const char *key, const char *fmt, va_list ap)
+{
+	struct buf text = { 0 };
+	buf_vprintf(&text, fmt, ap);
+	print_text(o, key, buf_slice(&text), NULL);
+	buf_deinit(&text);
 }
 
 int cli_fail(const struct options *o, const char *fmt, ...)
@@ -65,6 +73,34 @@ void cli_warn(const struct options *o, const char *fmt, ...)
 	va_start(ap, fmt);
 	print_sentence(o, "warning", fmt, ap);
 	va_end(ap);
+}
+
+int cli_warn_partial(const struct options *o, json_t *result)
+{
+	struct buf text = { 0 };
+	if (!json_object_get(result, "unavailable")) return EXIT_DONE;
+	buf_append_str(&text, "the result is partial, because ");
+	partial_print(&text, result);
+	buf_append_str(&text, ": run `thebes doctor`");
+	print_text(o, "warning", buf_slice(&text), result);
+	buf_deinit(&text);
+	return EXIT_PARTIAL;
+}
+
+void station_warn_unavailable(const struct options *o, json_t *list)
+{
+	json_t *names = json_object_get(list, "unavailable");
+	struct buf text = { 0 };
+	for (size_t i = 0; i < json_array_size(names); i++, buf_clear(&text)) {
+		json_t *lack = json_pack("{s:[O]}", "unavailable", json_array_get(names, i));
+		buf_printf(&text,
+			"stream %.*s has no leader, so the result is partial: its counts are missing or may be old; "
+			"run thebes doctor",
+			SLICE_FMT(json_slice(json_array_get(names, i))));
+		print_text(o, "warning", buf_slice(&text), lack);
+		json_decref(lack);
+	}
+	buf_deinit(&text);
 }
 
 bool cli_can_confirm(const struct options *o) { return o->yes || isatty(STDIN_FILENO); }

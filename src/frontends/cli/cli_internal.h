@@ -169,7 +169,13 @@ enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, s
 
 /* ---- cli.c ---- */
 
-enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_SIGNAL = 128 /* plus the signal's number */ };
+enum {
+	EXIT_DONE = 0,
+	EXIT_FAILED = 1,
+	EXIT_USAGE = 2,
+	EXIT_PARTIAL = 3,
+	EXIT_SIGNAL = 128 /* plus the signal's number */
+};
 
 typedef int command_fn(struct nats_conn *conn /* not connected for an offline command */, const struct options *o);
 #define COMMAND(function, words, arguments, least, most, section, help, examples) command_fn cli_##function;
@@ -181,7 +187,10 @@ int cli_fail_conn(const struct options *o, const struct nats_conn *conn);
 int cli_usage_error(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 /* The same for something that does not end the command; with --json {"warning":"…"}. */
 void cli_warn(const struct options *o, const char *fmt, ...) printf_like(2, 3);
-/* Names the streams without a leader in the answer to STATION.LIST or GROUP.LIST. */
+/* Names the streams that `result` lacks, if any; with --json also as "partial" and "unavailable". Returns EXIT_PARTIAL then,
+ * and else EXIT_DONE. */
+int cli_warn_partial(const struct options *o, json_t *result);
+/* The same for the answer to STATION.LIST, or to GROUP.LIST about all stations. */
 void station_warn_unavailable(const struct options *o, json_t *list);
 bool cli_can_confirm(const struct options *o); /* -y is given, or standard input is a terminal */
 /* Asks the question unless -y is given. Returns true for yes. */
@@ -323,6 +332,7 @@ must_check bool schedule_header_add(const struct options *o, struct buf *to);
 struct station_found {
 	char **streams; /* owned, also each string */
 	json_t *infos;  /* owned: an array with the information of each stream */
+	json_t *lack;   /* owned: marked with the partitions that are left out (partial_mark) */
 	unsigned count;
 	unsigned missing;   /* the first partition that is missing before an existing one; 0: none */
 	bool is_station;    /* else a single stream, created through the JetStream API */
@@ -330,6 +340,7 @@ struct station_found {
 	char *label, *word; /* owned: "station orders" or "stream ORDERS"; the name as a word of a shell command */
 };
 enum station_find_to {
+	STATION_FIND_TO_READ_PART, /* leaves partitions without a leader out: their information has only "no_leader" */
 	STATION_FIND_TO_READ,
 	STATION_FIND_TO_WRITE,
 	STATION_FIND_TO_CHANGE, /* refuses a name that is both a station and a stream */

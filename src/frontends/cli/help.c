@@ -130,7 +130,9 @@ static void help_print_sections(FILE *to, const struct topic *topic /* NULL: all
 static void help_print_common_options(FILE *to)
 {
 	print_options(to, "Options of every command\n", COMMAND_ANY, true);
-	(void)fputs("\nExit codes: 0 success, 1 failure, 2 invalid command line; standard error has the reason.\n", to);
+	(void)fputs("\nExit codes: 0 success, 1 failure, 2 invalid command line, 3 partial result; standard error has "
+		    "the reason.\n",
+		to);
 }
 
 static void help_print_all(FILE *to)

@@ -132,8 +132,10 @@ bool api_rights_info(const struct api_arrival *q, struct api_rights *rights, str
 {
 	(void)rights;
 	if (!request_spares_keys(q, e)) return false;
-	uint64_t group = q->msg->payload.n ? api_replicated_group(q->home, names_token(q->names, 0)) : 0;
-	if (!group || relay_leader(q->home->api->stations->relay, group)) return true;
+	const struct api *api = q->home->api;
+	if (!api->membership || q->msg->payload.n == 0) return true;
+	const struct station *s = stations_find(api->stations, q->home->account->name, names_token(q->names, 0));
+	if (!s || relay_leader(api->stations->relay, station_group(s))) return true;
 	json_t *root = js_json_load(q->msg->payload, &(struct js_error) { 0 });
 	bool waits = !json_is_true(js_json_get(root, JS_NO_WAIT));
 	json_decref(root);

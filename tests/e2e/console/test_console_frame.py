@@ -260,6 +260,26 @@ def test_console_goes_on_while_a_peer_of_its_node_is_killed(make_server, visit):
     expect(page.locator(".banner")).to_have_count(0)
 
 
+@pytest.mark.costly
+def test_pages_of_a_station_show_the_partitions_that_have_a_leader(make_server, visit):
+    nodes = Nodes(lambda config, **options: make_server(config=config + web_config(), **options)).start()
+    site = Site(nodes[0])
+    site.cli("station", "add", "orders", "--partitions", "3", "--replicas", "1", "--dead-letters", "failed", "--group", "billing")
+    for partition in 1, 2, 3:
+        site.api("POST", f"stations/orders/messages?partition={partition}", f"order {partition}".encode())
+    victim = nodes[site.api("GET", "stations/orders")["partitions"][0]["leader"]]
+    victim.kill()
+    page = visit(Site(nodes.others(victim)[0]), "/stations/orders")
+    base = page.url.partition("#")[0]
+    for route, text in ("", "order 3"), ("/messages", "order 3"), ("/dead-letters", "No dead letters"), ("/settings", "orders$3"):
+        page.goto(f"{base}#/stations/orders{route}")
+        expect(page.locator("main")).to_contain_text(text)
+        expect(page.locator("main")).to_contain_text("No leader: partition 1 of orders")
+    page.goto(f"{base}#/stations/orders/groups/billing")
+    expect(page.get_by_role("table", name="Partitions")).to_contain_text("No leader")
+    expect(page.locator("main")).to_contain_text("(stream orders$1) has no leader")
+
+
 def test_keyboard_alone_reaches_pages_menus_and_dialogs(demo, visit):
     page = settled(visit(demo, "/stations"))
     keys = page.keyboard

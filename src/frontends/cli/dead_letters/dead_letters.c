@@ -37,7 +37,7 @@ bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o
 {
 	*t = (struct dls_run) { .conn = conn, .o = o };
 	if (!station_find(&t->station, conn, o, to)) return false;
-	t->now_ns = reply_now_ns(json_array_get(t->station.infos, 0));
+	t->now_ns = reply_now_ns(infos_first_led(t->station.infos));
 	return true;
 }
 
@@ -73,7 +73,10 @@ json_t *dls_body(const struct dls_run *t)
 	const struct station_found *f = &t->station;
 	json_t *body = json_pack("{s:s,s:b}", "station", f->name, "exact", !f->is_station);
 	bool needs_clocks = t->o->to_station && dls_has_search(t->o); /* of the partitions, which the lookup reads */
-	if (f->is_station && !f->missing && !needs_clocks) reply_set(body, "known_partitions", json_integer(f->count));
+	const bool is_partial = reply_flag(f->lack, "partial");       /* only after a lookup to read */
+	if (is_partial) reply_set(body, "partial", json_true());
+	if (f->is_station && !f->missing && !needs_clocks && !is_partial)
+		reply_set(body, "known_partitions", json_integer(f->count));
 	if (option_is_given(t->o, OPTION_cause)) reply_set(body, "cause", dls_filter_text(t->o->cause));
 	if (option_is_given(t->o, OPTION_group)) reply_set(body, "group", dls_filter_text(t->o->group));
 	if (option_is_given(t->o, OPTION_where)) reply_set(body, "where", dls_filter_text(t->o->where));
@@ -100,6 +103,7 @@ bool dls_print_all(struct dls_run *t, enum station_request request, json_t *body
 		if (request == REQUEST_DLS_LIST)
 			reply_set(body, "limit", json_integer((json_int_t)u64_min(left, DLS_PAGE_LETTERS)));
 		json_t *page = dls_request(t, request, json_incref(body)), *entries = json_object_get(page, key);
+		partial_copy(t->station.lack, page);
 		for (size_t i = 0; i < json_array_size(entries) && left; i++, left--)
 			print(t, json_array_get(entries, i));
 		reply_set(body, "cursor", json_string(reply_text(page, "next")));
@@ -141,9 +145,10 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
 	if (!dls_search_check(conn, o)) return EXIT_USAGE;
-	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
 	if (code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_LIST, dls_body(&t), "dead_letters", dls_print_row))
 		code = dls_exit_code(&t);
+	if (code == EXIT_DONE) code = cli_warn_partial(o, t.station.lack);
 	if (code == EXIT_DONE && t.printed_count == 0 && !o->json)
 		output_line("%s has no %sdead letters", t.station.label, dls_has_filter(o) ? "such " : "");
 	station_found_deinit(&t.station);
@@ -217,7 +222,7 @@ int cli_dls_show(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
 	int code = EXIT_FAILED;
-	if (dls_open(&t, conn, o, STATION_FIND_TO_READ))
+	if (dls_open(&t, conn, o, STATION_FIND_TO_READ_PART))
 		code = dls_id_check(&t, o->args[1]) ? dls_show(&t) : EXIT_USAGE;
 	station_found_deinit(&t.station);
 	return code;
@@ -267,9 +272,10 @@ static void dls_info_print(struct dls_run *t, json_t *info)
 int cli_dls_info(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
-	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
 	if (code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_INFO, dls_body(&t), "partitions", dls_info_print))
 		code = dls_exit_code(&t);
+	if (code == EXIT_DONE) code = cli_warn_partial(o, t.station.lack);
 	station_found_deinit(&t.station);
 	return code;
 }

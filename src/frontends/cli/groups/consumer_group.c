@@ -145,7 +145,7 @@ bool consumer_group_check_position(const struct consumer_group *g, const struct 
 {
 	for (unsigned i = 0; i < g->station.count && p->kind == POSITION_SEQUENCE; i++) {
 		long long last = reply_number(g->parts[i].stream_info, "state.last_seq");
-		if (p->seq > (uint64_t)last + 1)
+		if (p->seq > (uint64_t)last + 1 && !reply_flag(g->parts[i].stream_info, "no_leader"))
 			return consumer_group_fail_start(g, g->parts[i].stream, last) == EXIT_DONE;
 	}
 	return true;

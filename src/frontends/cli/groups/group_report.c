@@ -47,6 +47,9 @@ static void report_print_remark(struct buf *to, json_t *report)
 {
 	if (json_object_get(report, "reset")) {
 		buf_append_str(to, reply_text(report, "reset.remark"));
+	} else if (reply_flag(report, "partial")) {
+		buf_append_str(to, "partial: ");
+		partial_print(to, report);
 	} else if (json_object_get(report, "suspended")) {
 		buf_append_str(to, "suspended: its owner has lost the right to it");
 	} else if (json_object_get(report, "temporary")) {
@@ -149,7 +152,10 @@ static void report_print(json_t *report)
 	if (json_array_size(rows) > 1) report_print_heading("  PARTITION");
 	for (size_t i = 0; json_array_size(rows) > 1 && i < json_array_size(rows); i++) {
 		buf_clear(&text);
-		report_print_columns(&text, json_array_get(rows, i));
+		if (reply_flag(json_array_get(rows, i), "no_leader"))
+			buf_append_str(&text, "  no leader");
+		else
+			report_print_columns(&text, json_array_get(rows, i));
 		output_line("  %9lld%s", reply_number(json_array_get(rows, i), "partition"), buf_str(&text));
 	}
 	buf_deinit(&text);
@@ -186,12 +192,16 @@ int cli_group_info(struct nats_conn *conn, const struct options *o)
 	struct consumer_group g;
 	struct api_failure f;
 	int code = EXIT_FAILED;
-	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_READ)) {
+	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_READ_PART)) {
 		json_t *body = consumer_group_body(&g, o->args[1], NULL);
 		reply_set(body, "clients", json_true());
+		reply_set(body, "partial", json_true());
 		json_t *result = consumer_group_request(&g, REQUEST_GROUP_INFO, body, &f);
 		code = f.code ? consumer_group_fail(&g, NULL, result, &f) : EXIT_DONE;
-		if (code == EXIT_DONE) consumer_group_show(&g, result);
+		if (code == EXIT_DONE) {
+			consumer_group_show(&g, result);
+			code = cli_warn_partial(o, result);
+		}
 		json_decref(result);
 	}
 	consumer_group_deinit(&g);
@@ -230,7 +240,9 @@ static int group_list_fail(const struct options *o, json_t *result, const struct
 static int group_list(struct nats_conn *conn, const struct options *o, const struct station_found *station)
 {
 	struct api_failure f;
-	json_t *result = station_request(conn, o, REQUEST_GROUP_LIST, station ? station_body(o) : json_object(), &f);
+	json_t *body = station ? station_body(o) : json_object();
+	reply_set(body, "partial", json_true());
+	json_t *result = station_request(conn, o, REQUEST_GROUP_LIST, body, &f);
 	json_t *reports = json_object_get(result, "groups");
 	int code = f.code ? group_list_fail(o, result, &f) : EXIT_DONE;
 	for (size_t i = 0; i < json_array_size(reports); i++) {
@@ -240,10 +252,13 @@ static int group_list(struct nats_conn *conn, const struct options *o, const str
 		else
 			report_print_row(report, i == 0);
 	}
-	station_warn_unavailable(o, result);
+	if (!station) station_warn_unavailable(o, result);
 	if (code == EXIT_DONE && json_object_get(result, "doubt"))
 		code = cli_fail(o, "stations may be missing here: %s", reply_text(result, "doubt.reason"));
-	bool has_none = code == EXIT_DONE && json_array_size(reports) == 0 && !o->json;
+	if (code == EXIT_DONE && reply_flag(result, "partial"))
+		code = station ? cli_warn_partial(o, result) : EXIT_PARTIAL;
+	bool has_none =
+		code == EXIT_DONE && json_array_size(reports) == 0 && !o->json && !reply_field(result, "unavailable");
 	if (has_none && station)
 		output_line("%s has no groups yet: thebes group add %s NAME", station->label, station->word);
 	else if (has_none && reply_flag(result, "restricted"))
@@ -258,7 +273,7 @@ int cli_group_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
 	if (o->arg_count == 0) return group_list(conn, o, NULL);
-	int code = station_find(&f, conn, o, STATION_FIND_TO_READ) ? group_list(conn, o, &f) : EXIT_FAILED;
+	int code = station_find(&f, conn, o, STATION_FIND_TO_READ_PART) ? group_list(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);
 	return code;
 }

@@ -8,7 +8,10 @@
  *
  * A serial run fetches no message in advance: it asks one partition after the other for a single message. It cannot
  * wait for a message on several partitions and withdraw the other requests, because a cluster drops a delivery that is
- * on its way by then. So it waits with probes: requests for one byte, which end with a status when a message is ready. */
+ * on its way by then. So it waits with probes: requests for one byte, which end with a status when a message is ready.
+ * It also waits so for a partition that is at its max_ack_pending.
+ *
+ * A partition without a leader is left out while another one has a leader, and is joined again when it answers. */
 #include "messages/consume.h"
 
 #include <signal.h>
@@ -17,6 +20,7 @@
 
 enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
 #define EXPIRES SECONDS(4) /* of a pull request that waits; short, because a leader that crashes loses its requests */
+#define LEADER_CHECK SECONDS(2)
 #define OVERDUE (EXPIRES + SECONDS(1))
 
 void consume_fail(struct consume_run *t, const char *fmt, ...)
@@ -79,11 +83,45 @@ static void inboxes_open(struct consume_run *t)
 			.batch = 1,
 			.batch_max = t->is_serial ? 1 : BATCH_MAX,
 			.resume_seq = p->resume_seq,
-			.has_gap = p->has_gap };
+			.resume_ns = p->resume_ns,
+			.has_gap = p->has_gap,
+			.is_dry = p->leader != PARTITION_UP,
+			.leader = p->leader };
 	}
 	t->ack_sid = inbox_subscribe(t);
 	nats_conn_forget_error(t->conn);
 	t->waiting = t->acks_sent = t->acks_confirmed = t->ping_ns = 0;
+}
+
+/* ---- partitions without a leader ---- */
+
+/* The answers come to the inboxes of the partitions, so the others are read meanwhile. Joining replaces temporary consumers,
+ * so it waits for the end of a command. */
+static void leaders_check(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++) {
+		struct partition *p = &t->parts[i];
+		if (p->leader == PARTITION_BACK && list_is_empty(&t->exec.held)) rejoin_request(t, REJOIN_TO_CHECK, "");
+		if (p->leader != PARTITION_DOWN || clock_ns() - p->asked_ns < LEADER_CHECK) continue;
+		struct buf subject = { 0 };
+		char inbox[INBOX_SUBJECT_BYTES];
+		buf_printf(&subject, "$JS.API.STREAM.INFO.%s", t->group.parts[i].stream);
+		nats_conn_publish(
+			t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, 0), SLICE_NULL, SLICE_NULL);
+		buf_deinit(&subject);
+		p->asked_ns = clock_ns();
+	}
+}
+
+static void on_leader_answer(struct consume_run *t, unsigned part, struct slice payload)
+{
+	json_t *answer = js_json_load_reply(payload);
+	if (json_is_object(answer) && !answer_is_outage(answer)) t->parts[part].leader = PARTITION_BACK;
+	if (reply_field(answer, "state")) {
+		(void)json_object_clear(t->group.parts[part].stream_info);
+		(void)json_object_update(t->group.parts[part].stream_info, answer);
+	}
+	json_decref(answer);
 }
 
 /* ---- pulls ---- */
@@ -100,7 +138,8 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
 	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
 				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
-		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true}", (unsigned long long)batch);
+		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true%s}", (unsigned long long)batch,
+				waits_with_probes(t) && t->conn->info.thebes.n ? ",\"thebes_end_if_full\":true" : "");
 	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", consumer->stream, reply_text(consumer->info, "name"));
 	p->pull = ++t->pulls;
 	nats_conn_publish(t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, p->pull), SLICE_NULL,
@@ -141,6 +180,12 @@ static bool pull_next(struct consume_run *t)
 	return false;
 }
 
+/* Without --follow, a run waits for the acks of other members until the timeout. */
+static bool partition_may_get_room(const struct consume_run *t, const struct partition *p)
+{
+	return p->full_ns && clock_ns() - p->full_ns < t->o->timeout_ns;
+}
+
 /* Opens pull requests where needed. Returns false if there is nothing left to wait for. */
 static bool pull_all(struct consume_run *t)
 {
@@ -151,8 +196,10 @@ static bool pull_all(struct consume_run *t)
 	any = t->is_serial && pull_next(t);
 	for (unsigned i = 0; i < t->count; i++) {
 		struct partition *p = &t->parts[i];
-		bool wanted = !p->pull && (t->is_serial ? t->o->follow && p->is_dry : t->o->follow || !p->is_dry);
-		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, t->o->follow);
+		if (p->leader != PARTITION_UP) continue;
+		const bool waits = t->o->follow || partition_may_get_room(t, p);
+		bool wanted = !p->pull && (t->is_serial ? waits && p->is_dry : waits || !p->is_dry);
+		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, waits);
 		any = any || p->pull || wanted;
 	}
 	return any;
@@ -205,6 +252,7 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 	if (status == 100 || !is_current) return; /* a heartbeat, or the status of an earlier pull request */
 	pull_close(t, p);
 	if (status == 404 || status == 408) {
+		if (!p->is_waiting) p->full_ns = 0;
 		/* in an ordered group, the acks of this batch release more messages */
 		json_t *config = json_object_get(t->group.parts[p - t->parts].info, "config");
 		p->is_dry = !p->first_ns || !config_metadata(config, GROUP_ORDERED_BY_KEY);
@@ -214,6 +262,9 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 		on_connection_lost(t, "the server shuts down");
 	} else if (waits_with_probes(t) && slice_has_prefix(text, SLICE("Message Size Exceeds MaxBytes"))) {
 		p->is_dry = false;
+	} else if (waits_with_probes(t) && slice_has_prefix(text, SLICE("Exceeded MaxAckPending"))) {
+		p->is_dry = true;
+		if (!p->full_ns) p->full_ns = clock_ns();
 	} else if (p->batch_max > 1 && slice_has_prefix(text, SLICE("Exceeded MaxRequestBatch"))) {
 		p->batch_max = 1;
 	} else if (!slice_has_prefix(text, SLICE("Leadership Change"))) {
@@ -237,6 +288,10 @@ void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const
 	}
 	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
 	if (t->is_temporary && reply_is(t->group.parts[part].info, "config.ack_policy", "none")) return;
+	if (p->leader != PARTITION_UP) { /* the message comes again, unless a leader is elected in time */
+		consume_reply(t, reply, "+ACK");
+		return;
+	}
 	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, 0), SLICE_NULL, SLICE("+ACK"));
 	t->acks_sent++;
 	t->ack_progress_ns = clock_ns();
@@ -283,6 +338,7 @@ static void pull_count(struct consume_run *t, struct partition *p, const struct 
 {
 	if (p->left == 0) return; /* from an earlier pull request */
 	if (!p->first_ns) p->first_ns = clock_ns();
+	p->full_ns = 0;
 	p->left--;
 	t->waiting--;
 	/* some servers send no status after fewer messages than requested */
@@ -306,6 +362,8 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 		if (p->sid != sid && !slice_eq_str(d.stream, t->group.parts[i].stream)) continue;
 		if (status) {
 			on_status(t, p, op, status);
+		} else if (p->leader != PARTITION_UP && op->reply.n == 0) {
+			on_leader_answer(t, i, op->payload);
 		} else if (message_take(t, i, op, &d)) {
 			if (p->sid == sid) pull_count(t, p, &d);
 		} else {
@@ -360,9 +418,12 @@ static void on_pull_late(struct consume_run *t)
 	const struct station_found *station = &t->group.station;
 	struct buf reason = { 0 };
 	buf_append_str(&reason, "timeout: no reply to a pull request (--timeout)");
-	if (reply_field(json_array_get(station->infos, 0), "tier"))
+	if (reply_field(infos_first_led(station->infos), "tier"))
 		buf_printf(&reason, "; its tier may not answer: see `thebes station info %s`", station->word);
-	on_connection_lost(t, buf_str(&reason));
+	if (t->count > 1 && !t->o->follow)
+		rejoin_request(t, REJOIN_IF_CHANGED, buf_str(&reason)); /* the request may be lost with its leader */
+	else
+		on_connection_lost(t, buf_str(&reason));
 	buf_deinit(&reason);
 }
 
@@ -385,6 +446,8 @@ static void consume_loop(struct consume_run *t)
 		if (t->rejoin != REJOIN_NO && !consume_resume(t)) return;
 		if (*t->o->exec) exec_advance(t, !has_enough(t) && !stop_signal());
 		if (t->has_failed || t->is_unread || (!t->exec.child && stop_signal())) return;
+		leaders_check(t);
+		if (t->rejoin != REJOIN_NO) continue;
 		bool waits = pull_all(t);
 		if (!waits && t->acks_sent == t->acks_confirmed) return;
 		bool ponged;
@@ -410,10 +473,31 @@ static void consume_finish(struct consume_run *t)
 	if (consume_drain(t, awaits_acks) && !nats_conn_flush(t->conn)) return; /* also waits for the last NAK */
 }
 
+/* A run that has got its -n messages is complete. They are acknowledged, so a script must not discard them. */
+static int consume_report_lack(const struct consume_run *t)
+{
+	json_t *lack = consume_lack_new(t);
+	int code = cli_warn_partial(t->o, lack);
+	json_decref(lack);
+	if (has_enough(t)) return EXIT_DONE;
+	for (unsigned i = 0; i < t->count; i++) {
+		if (!t->parts[i].full_ns) continue;
+		struct buf place = { 0 };
+		partial_print_stream(&place, t->group.parts[i].stream);
+		code = cli_fail(t->o,
+			"%s has more messages, but the group is at its max_ack_pending there: see `thebes group info "
+			"%s`",
+			buf_str(&place), t->group.words);
+		buf_deinit(&place);
+	}
+	return code;
+}
+
 /* Returns the exit code of a run that no signal has stopped. */
 static int consume_report(const struct consume_run *t)
 {
 	const struct consumer_group *g = &t->group;
+	const int code = consume_report_lack(t);
 	size_t failed = json_object_size(t->exec.failed);
 	if (failed && t->is_temporary)
 		return cli_fail(t->o, "the command failed for %zu of the messages of %s", failed, g->station.label);
@@ -422,7 +506,7 @@ static int consume_report(const struct consume_run *t)
 			"the command failed for %zu of the messages, which %s has not acknowledged: see `thebes "
 			"group info %s`; --follow waits for retries",
 			failed, g->label, g->words);
-	if (t->taken_count || t->o->json) return EXIT_DONE;
+	if (t->taken_count || t->o->json || code != EXIT_DONE) return code;
 	if (t->is_temporary)
 		(void)fprintf(stderr, "nothing to consume from that position on (--follow waits for new messages)\n");
 	else
@@ -440,7 +524,7 @@ static int consume_run(struct consume_run *t)
 	if (is_joined) {
 		/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
 		t->is_serial = *o->exec || (o->count && t->count > 1 &&
-						   reply_number(t->group.parts[0].info, "config.max_deliver") > 0);
+						   reply_number(consume_first_info(t), "config.max_deliver") > 0);
 		inboxes_open(t);
 		if (!*o->exec || exec_open(t)) consume_loop(t);
 		if (*o->exec) exec_close(t);
@@ -472,13 +556,15 @@ int cli_consume(struct nats_conn *conn, const struct options *o)
 	if (!where_option_check(conn, o)) return EXIT_USAGE;
 	list_init(&t.exec.held);
 	t.is_temporary = (position_is_given(o) || *o->where) && !option_is_given(o, OPTION_group);
-	int code = consumer_group_init(&t.group, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
-	if (code == EXIT_DONE && !position_parse(&t.position, o, reply_now_ns(t.group.parts[0].stream_info)))
-		code = EXIT_USAGE;
+	int code = consumer_group_init(&t.group, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
+	t.began_ns = reply_now_ns(infos_first_led(t.group.station.infos));
+	if (code == EXIT_DONE && !position_parse(&t.position, o, t.began_ns)) code = EXIT_USAGE;
 	if (code == EXIT_DONE) {
 		consumer_group_set_name(&t.group, o->group);
 		t.count = t.group.station.count;
 		t.parts = mem_zalloc(t.count * sizeof *t.parts);
+		for (unsigned i = 0; i < t.count; i++)
+			if (reply_flag(t.group.parts[i].stream_info, "no_leader")) t.parts[i].leader = PARTITION_DOWN;
 		code = consume_run(&t);
 	}
 	if (code == EXIT_DONE && t.group.station.missing)

@@ -22,12 +22,16 @@ struct partition {
 	bool has_gap;        /* the command failed for resume_seq, so later messages do not advance it */
 	bool is_waiting;     /* the open pull request waits for new messages */
 	bool is_dry;         /* no messages at the moment */
+	uint64_t full_ns;    /* since when its consumer is at max_ack_pending, in a serial run; 0: it is not */
+	/* A partition without a leader gets no pull requests, and has no consumer if it was so from the start. */
+	enum { PARTITION_UP, PARTITION_DOWN, PARTITION_BACK /* it has answered, and must be joined */ } leader;
+	uint64_t asked_ns; /* when it was last asked for a leader */
 };
 
 /* Why the consumers must be looked up again, in ascending order of what is needed. */
 enum rejoin {
 	REJOIN_NO,
-	REJOIN_TO_CHECK,   /* an acknowledgement is not confirmed, which also happens after a reset */
+	REJOIN_TO_CHECK,   /* an acknowledgement is not confirmed, as after a reset; or a partition is back */
 	REJOIN_IF_CHANGED, /* a request was refused: an error, unless a reset or an election explains it */
 	REJOIN_CONNECT,    /* the connection is lost */
 };
@@ -45,6 +49,7 @@ struct consume_run {
 	const struct options *o; /* borrowed */
 	struct consumer_group group;
 	struct position position;
+	int64_t began_ns;        /* by the clock of a leader */
 	struct partition *parts; /* owned, one for each of group.parts */
 	unsigned count, next_part;
 	struct buf line;
@@ -78,7 +83,10 @@ must_check bool consume_join(struct consume_run *t);
 /* Finds the consumers again, after connecting if t->rejoin requires it. Returns like consume_join. */
 must_check bool consume_rejoin(struct consume_run *t);
 bool consume_may_reconnect(const struct consume_run *t);
-void consume_leave(struct consume_run *t); /* deletes temporary consumers */
+/* Returns the information of a consumer of the run, borrowed; NULL before the first one is joined. */
+json_t *consume_first_info(const struct consume_run *t);
+json_t *consume_lack_new(const struct consume_run *t); /* marked with the partitions that are down (partial_mark) */
+void consume_leave(struct consume_run *t);             /* deletes temporary consumers */
 
 /* ---- consume_exec.c ---- */
 

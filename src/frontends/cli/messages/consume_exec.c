@@ -308,7 +308,7 @@ bool exec_open(struct consume_run *t)
 	if (t->exec.signal_fd < 0) consume_fail(t, "--exec cannot wait for commands (%s)", strerror(errno));
 	if (!t->o->follow || t->o->count) t->exec.failed = json_object();
 	for (unsigned i = 0; i < t->count; i++)
-		if (!reply_is(t->group.parts[i].info, "config.ack_policy", "explicit"))
+		if (t->group.parts[i].info && !reply_is(t->group.parts[i].info, "config.ack_policy", "explicit"))
 			consume_fail(t,
 				"%s does not acknowledge each message by itself (ack policy), which --exec needs: "
 				"create another one with `thebes group add %s NAME`",

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the consumers that `thebes consume` pulls from: at the start, after a reset of the group, and after a lost
- * connection. A missing group is created at the start only, because later it means that somebody removed it. */
+ * connection. A missing group is created at the start only, because later it means that somebody removed it. A
+ * partition that has no leader at the start gets its consumer when it is back. */
 #include "messages/consume.h"
 
 #include <poll.h>
@@ -16,11 +17,34 @@ enum join_result { JOINED, JOIN_FAILED /* after an error message or a signal */,
 struct join {
 	struct consume_run *run; /* borrowed */
 	struct api_failure failure;
-	bool is_first, has_reconnected;
-	bool has_created, is_replaced; /* on any partition */
+	bool is_first, has_reconnected, has_lost_memory;
+	bool may_create, is_founding;                /* is_founding: no partition had the group */
+	bool has_created, is_replaced, has_left_out; /* any partition */
 };
 
 bool consume_may_reconnect(const struct consume_run *t) { return t->o->follow && !t->o->no_reconnect; }
+
+json_t *consume_first_info(const struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->group.parts[i].info) return t->group.parts[i].info;
+	return NULL;
+}
+
+json_t *consume_lack_new(const struct consume_run *t)
+{
+	json_t *lack = json_object();
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->parts[i].leader != PARTITION_UP) partial_mark(lack, t->group.parts[i].stream);
+	return lack;
+}
+
+/* Returns where the first consumer of a partition starts. One that comes late must not skip what was stored since `new_ns`. */
+static struct position join_position(const struct join *j, int64_t new_ns /* 0: it is not late */)
+{
+	const struct position *p = &j->run->position;
+	return p->kind == POSITION_NEW && new_ns ? position_at_time(new_ns) : *p;
+}
 
 /* Returns false if a signal has stopped the run, or nobody reads its output. */
 static bool join_pause(struct consume_run *t, uint64_t ms)
@@ -99,9 +123,10 @@ static json_t *temporary_create(struct join *j, unsigned part)
 	struct api_failure ignored;
 	if (!temporary_follow_setback(j, part)) return NULL;
 	const struct position resume = { .kind = POSITION_SEQUENCE, .seq = t->parts[part].resume_seq };
-	json_t *info = temporary_request(j, part, j->is_first ? &t->position : &resume);
+	const struct position first = join_position(j, j->is_first ? 0 : t->began_ns);
+	json_t *info = temporary_request(j, part, p->info ? &resume : &first);
 	if (!info) return NULL;
-	if (j->is_first) t->parts[part].resume_seq = (uint64_t)reply_number(info, "delivered.stream_seq") + 1;
+	if (!p->info) t->parts[part].resume_seq = (uint64_t)reply_number(info, "delivered.stream_seq") + 1;
 	t->parts[part].has_gap = false;
 	if (p->info) (void)!consumer_group_delete(&t->group, part, reply_text(p->info, "name"), &ignored);
 	return info;
@@ -113,7 +138,7 @@ static void consume_warn_of_unevaluated(const struct consume_run *t)
 	long long count = 0;
 	for (unsigned i = 0; i < t->count; i++) {
 		struct api_failure f;
-		const json_t *created = t->group.parts[i].info;
+		const json_t *created = t->parts[i].leader == PARTITION_UP ? t->group.parts[i].info : NULL;
 		json_t *info =
 			created ? consumer_group_get(&t->group, i, reply_text(t->group.parts[i].info, "name"), &f)
 				: NULL;
@@ -133,7 +158,7 @@ void consume_leave(struct consume_run *t)
 	if (t->is_temporary && *t->o->where && t->rejoin != REJOIN_CONNECT && !t->has_failed)
 		consume_warn_of_unevaluated(t);
 	for (unsigned i = 0; i < t->count && t->is_temporary && t->rejoin != REJOIN_CONNECT; i++) {
-		json_t *info = t->group.parts[i].info;
+		json_t *info = t->parts[i].leader == PARTITION_UP ? t->group.parts[i].info : NULL;
 		if (info && !consumer_group_delete(&t->group, i, reply_text(info, "name"), &f)) return;
 	}
 }
@@ -156,7 +181,7 @@ static json_t *join_await(struct join *j, unsigned part)
 		if (!guard && !is_denied && j->failure.code != API_CONSUMER_NOT_FOUND) return NULL;
 		/* A user who may not see the guard waits in case there is one. */
 		bool is_in_time = clock_ns() < until, is_running = json_is_true(json_object_get(guard, "push_bound"));
-		bool waits = is_running ? t->o->follow || is_in_time : is_denied && !j->is_first && is_in_time;
+		bool waits = is_running ? t->o->follow || is_in_time : is_denied && g->parts[part].info && is_in_time;
 		if (!waits) {
 			info = consumer_group_get(
 				g, part, g->consumer, &j->failure); /* a reset may have ended meanwhile */
@@ -173,17 +198,20 @@ static json_t *join_create(struct join *j, unsigned part)
 {
 	struct consume_run *t = j->run;
 	const struct consumer_group *g = &t->group;
-	json_t *model = json_object_get(g->parts[j->is_first ? 0 : part].info, "config");
-	if (j->is_first && !consumer_group_check_position(g, &t->position)) {
+	const bool is_new = !g->parts[part].info;
+	json_t *known = is_new ? consume_first_info(t) : g->parts[part].info, *model = json_object_get(known, "config");
+	if (is_new && !consumer_group_check_position(g, &t->position)) {
 		t->has_failed = true;
 		return NULL;
 	}
 	json_t *config = model ? json_deep_copy(model) : consumer_group_defaults();
-	if (j->is_first) (void)json_object_del(config, "filter_subject"); /* it names another partition */
+	if (is_new) (void)json_object_del(config, "filter_subject"); /* it names another partition */
 	if (!model && *t->o->where) config_set_metadata(config, GROUP_WHERE_KEY, t->o->where);
 	/* The server's limit ends a run whose messages would otherwise come again and again. */
 	if (t->o->no_ack && !model) (void)json_object_del(config, "max_ack_pending");
-	position_apply(j->is_first ? &t->position : &(struct position) { .kind = POSITION_FIRST }, config);
+	const struct position first =
+		join_position(j, j->is_first && j->is_founding ? 0 : reply_time_ns(known, "created"));
+	position_apply(is_new ? &first : &(struct position) { .kind = POSITION_FIRST }, config);
 	json_t *info = consumer_group_create(g, part, config, &j->failure);
 	json_decref(config);
 	j->has_created = true;
@@ -197,7 +225,9 @@ static json_t *join_group(struct join *j, unsigned part)
 	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || stop_signal()) return info;
 	/* a station in memory loses its groups in a restart */
 	bool was_in_memory = reply_is(t->group.parts[part].stream_info, "config.storage", "memory");
-	return j->is_first || (j->has_reconnected && was_in_memory) ? join_create(j, part) : NULL;
+	return j->may_create && (!t->group.parts[part].info || (j->has_lost_memory && was_in_memory))
+		       ? join_create(j, part)
+		       : NULL;
 }
 
 /* ---- all partitions ---- */
@@ -225,20 +255,68 @@ static enum join_result join_explain(struct join *j)
 	return JOIN_FAILED;
 }
 
+static void join_warn(const struct consume_run *t, unsigned part, const char *what)
+{
+	struct buf place = { 0 };
+	partial_print_stream(&place, t->group.parts[part].stream);
+	cli_warn(t->o, "%s %s", buf_str(&place), what);
+	buf_deinit(&place);
+}
+
+static void join_warn_of_lack(const struct consume_run *t, unsigned part)
+{
+	if (t->o->follow) join_warn(t, part, "has no leader; reading the other partitions until it is back");
+}
+
+/* Returns false unless the partition has failed for lack of a leader, and another one may have one. */
+static bool join_leave_out(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	bool has_other = false;
+	for (unsigned i = 0; i < t->count; i++) has_other |= i != part && t->parts[i].leader != PARTITION_DOWN;
+	if (j->failure.code != API_UNAVAILABLE || t->has_failed || !has_other) return false;
+	if (t->parts[part].leader == PARTITION_UP) join_warn_of_lack(t, part);
+	t->parts[part].leader = PARTITION_DOWN;
+	j->has_left_out = true;
+	return true;
+}
+
+static bool join_partition(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	struct group_partition *p = &t->group.parts[part];
+	json_t *info = t->is_temporary ? temporary_create(j, part) : join_group(j, part);
+	if (!info) return join_leave_out(j, part);
+	if (p->info && (t->is_temporary || !reply_is(info, "created", reply_text(p->info, "created")))) {
+		j->is_replaced = true;
+		exec_forget(t, part);
+	}
+	json_decref(p->info);
+	p->info = info;
+	if (t->parts[part].leader == PARTITION_BACK) join_warn(t, part, "is back");
+	t->parts[part].leader = PARTITION_UP;
+	return true;
+}
+
+/* The group is created only after all partitions were asked for it, because any of them may have its settings. */
 static enum join_result join_partitions(struct join *j)
 {
 	struct consume_run *t = j->run;
 	for (unsigned i = 0; i < t->count; i++) {
-		struct group_partition *p = &t->group.parts[i];
-		json_t *info = t->is_temporary ? temporary_create(j, i) : join_group(j, i);
-		if (!info) return join_explain(j);
-		if (p->info && (t->is_temporary || !reply_is(info, "created", reply_text(p->info, "created")))) {
-			j->is_replaced = true;
-			exec_forget(t, i);
-		}
-		json_decref(p->info);
-		p->info = info;
+		j->may_create = t->group.parts[i].info != NULL;
+		/* a station in memory has lost the group with its only replica */
+		j->has_lost_memory = j->has_reconnected || t->parts[i].leader == PARTITION_BACK;
+		if (t->parts[i].leader == PARTITION_DOWN || join_partition(j, i)) continue;
+		const bool is_to_create =
+			!j->may_create && j->failure.code == API_CONSUMER_NOT_FOUND && !t->has_failed && !stop_signal();
+		if (!is_to_create) return join_explain(j);
 	}
+
+	j->may_create = true;
+	j->is_founding = !consume_first_info(t);
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->parts[i].leader != PARTITION_DOWN && !t->group.parts[i].info && !join_partition(j, i))
+			return join_explain(j);
 	return JOINED;
 }
 
@@ -250,10 +328,11 @@ static void consume_warn_of_default_group(const struct consume_run *t)
 
 	const struct consumer_group *g = &t->group;
 	struct buf effect = { 0 };
-	if (reply_is(g->parts[0].stream_info, "config.retention", "interest"))
+	json_t *stream = infos_first_led(g->station.infos);
+	if (reply_is(stream, "config.retention", "interest"))
 		buf_printf(&effect, ", which holds every later message in %s until you run `thebes group rm %s`",
 			g->station.label, g->words);
-	else if (reply_is(g->parts[0].stream_info, "config.retention", "workqueue"))
+	else if (reply_is(stream, "config.retention", "workqueue"))
 		buf_printf(&effect, ", and acknowledged messages are removed from %s, a work queue", g->station.label);
 
 	cli_warn(t->o,
@@ -269,8 +348,10 @@ bool consume_join(struct consume_run *t)
 	struct join j = { .run = t, .is_first = true };
 	for (unsigned i = 0; i < t->count && t->is_temporary; i++)
 		if (!temporary_check(t, g->parts[i].stream_info)) return false;
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->parts[i].leader == PARTITION_DOWN) join_warn_of_lack(t, i);
 	if (join_partitions(&j) != JOINED) return false;
-	const char *where = config_metadata(json_object_get(g->parts[0].info, "config"), GROUP_WHERE_KEY);
+	const char *where = config_metadata(json_object_get(consume_first_info(t), "config"), GROUP_WHERE_KEY);
 	if (*t->o->where && !slice_eq_str(slice_of_str(where), t->o->where)) {
 		consume_fail(t, "%s has %s filter; `thebes group set %s %s` changes it for all members", g->label,
 			where ? "another" : "no", WORDS_AND(g->words, "--where CONDITION"));
@@ -303,6 +384,9 @@ static enum join_result join_reconnect(struct join *j, const char *reason)
 		nats_conn_close(t->conn);
 		if (!join_pause(t, ms)) return JOIN_FAILED;
 		if (nats_conn_open(t->conn, t->o)) {
+			for (unsigned i = 0; i < t->count;
+				i++) /* any of them may be the only one with a leader by now */
+				if (t->parts[i].leader == PARTITION_DOWN) t->parts[i].leader = PARTITION_BACK;
 			result = join_partitions(j);
 		} else if (t->conn->is_denied) {
 			consume_fail(t, "%s: cannot reconnect: %s", label, t->conn->why);
@@ -329,7 +413,7 @@ bool consume_rejoin(struct consume_run *t)
 	(void)snprintf(reason, sizeof reason, "%s", t->rejoin == REJOIN_CONNECT ? t->rejoin_reason : j.failure.text);
 	if (result == JOIN_UNREACHABLE) result = join_reconnect(&j, reason);
 	if (result != JOINED) return false;
-	if (t->rejoin == REJOIN_IF_CHANGED && !j.is_replaced && !join_tolerates_refusal(t)) {
+	if (t->rejoin == REJOIN_IF_CHANGED && !j.is_replaced && !j.has_left_out && !join_tolerates_refusal(t)) {
 		consume_fail(t, "%s: %s", t->group.label, t->rejoin_reason);
 		return false;
 	}

@@ -243,6 +243,7 @@ int cli_query(struct nats_conn *conn, const struct options *o)
 	if (status == EXIT_DONE && query_has_replaced_bytes(q))
 		cli_warn(o, "the rows have U+FFFD, which replaces bytes that are not text: `thebes tail --json` keeps "
 			    "binary payloads");
+	if (status == EXIT_DONE) status = cli_warn_partial(o, p.lack);
 	query_free(q);
 	return status;
 }

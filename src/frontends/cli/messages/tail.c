@@ -5,7 +5,9 @@
  *
  *   COLLECT   reads backward from the end, and holds the newest messages in memory. Of older ones it notes the positions
  *   REREAD    prints those older ones, reading forward, and then the ones in memory
- *   FOLLOW    reads forward from where COLLECT began, and polls at the end */
+ *   FOLLOW    reads forward from where COLLECT began, and polls at the end
+ *
+ * The first two phases leave out a partition without a leader. FOLLOW takes it up when it answers. */
 #include "cli_internal.h"
 
 #include <poll.h>
@@ -38,7 +40,13 @@ struct tail_partition {
 	uint64_t retry_ns;    /* FOLLOW skips it until then */
 	int64_t newest_ns;    /* when the newest message that a scan has seen was stored */
 	bool seeks_by_time;   /* its sequences have gone back, so the next scan starts after newest_ns */
+	bool may_have_gap;    /* its position is an estimate, so the next scan may start later */
 };
+
+static uint64_t tail_count_of(const struct options *o)
+{
+	return option_is_given(o, OPTION_count) ? o->count : TAIL_COUNT_DEFAULT;
+}
 
 struct tail {
 	struct nats_conn *conn;  /* borrowed */
@@ -48,7 +56,8 @@ struct tail {
 	struct tail_partition *partitions; /* owned, one for each of `scans` */
 	unsigned count;
 	enum tail_phase phase;
-	uint64_t wanted; /* messages that COLLECT still needs */
+	uint64_t wanted;  /* messages that COLLECT still needs */
+	int64_t began_ns; /* by the clock of a leader */
 	uint64_t scan_count, shown_count;
 	struct buf held; /* formatted messages, the newest first; each is followed by its length in 4 bytes */
 	struct buf out;
@@ -136,6 +145,32 @@ static void tail_reconnect(struct tail *t, const char *reason)
 	}
 }
 
+/* Returns false if it is the last partition that can be read. */
+static bool tail_leave_out(struct tail *t, struct tail_partition *part)
+{
+	struct partition_scan *p = &t->scans[part - t->partitions];
+	bool has_other = false;
+	for (unsigned i = 0; i < t->count; i++) has_other |= i != p->index && !t->scans[i].is_unavailable;
+	if (!has_other) return false;
+
+	p->is_unavailable = true;
+	if (!p->has_started) p->since_ns = t->began_ns;
+	if (!part->failed_ns) part->failed_ns = clock_ns();
+	partial_mark(t->station.lack, part->stream);
+	return true;
+}
+
+/* A request to a partition without a leader is answered only after seconds, in which the others would wait. */
+static bool tail_may_have_leader(struct tail *t, struct tail_partition *part)
+{
+	struct api_failure f;
+	if (!part->failed_ns || t->count == 1) return true;
+	json_decref(api_try(t->conn, t->o, json_pack("{s:b}", JS_NO_WAIT, true), &f, "STREAM.INFO.%s", part->stream));
+	if (f.code != js_error_code(JS_STREAM_NO_LEADER)) return true;
+	part->retry_ns = clock_ns() + MILLIS(TAIL_PAUSE_MS_MAX);
+	return false;
+}
+
 /* Handles a scan that may succeed later, on another leader or another connection. */
 static void tail_on_outage(struct tail *t, struct tail_partition *part, const struct api_failure *f, uint64_t sent_ns)
 {
@@ -148,7 +183,9 @@ static void tail_on_outage(struct tail *t, struct tail_partition *part, const st
 
 	const bool is_new = part->failed_ns == 0;
 	if (is_new) part->failed_ns = sent_ns;
-	if (!is_connected || (!o->follow && clock_ns() - part->failed_ns >= o->timeout_ns)) {
+	const bool is_overdue = t->phase != TAIL_FOLLOW && clock_ns() - part->failed_ns >= o->timeout_ns;
+	if (is_connected && is_overdue && !tail_may_have_leader(t, part) && tail_leave_out(t, part)) return;
+	if (!is_connected || (!o->follow && is_overdue)) {
 		t->code = cli_fail(o, "%s: %s", t->station.label, f->text);
 		return;
 	}
@@ -184,6 +221,10 @@ static json_t *tail_scan_request(const struct tail *t, const struct partition_sc
 	json_t *scan = json_pack("{s:i}", "max_bytes", TAIL_SCANS_BYTES / t->count);
 	partition_scan_set_from(p, scan);
 	if (part->seeks_by_time) reply_set(scan, "time", reply_time_new(part->newest_ns + 1));
+	if (p->since_ns) {
+		reply_set(scan, "time", reply_time_new(p->since_ns));
+		reply_set(scan, "to", json_integer(0)); /* only finds the position */
+	}
 	if (t->phase == TAIL_REREAD) reply_set(scan, "to", json_integer((json_int_t)part->held_from));
 	if (t->phase == TAIL_COLLECT) {
 		const uint64_t wanted = u64_max(u64_min(t->wanted, TAIL_SCAN_MSGS), 1);
@@ -205,24 +246,38 @@ static void tail_on_sequences_gone_back(struct tail *t, struct partition_scan *p
 	p->remaining = 1;
 }
 
+/* The partition had no leader at the start, when its end was at `start`. Any of the messages that were asked for may be there. */
+static void tail_take_up(struct tail *t, struct partition_scan *p, uint64_t start)
+{
+	const uint64_t from = start - u64_min(tail_count_of(t->o), start - (start > 0));
+	*p = (struct partition_scan) { .index = p->index, .next = from, .remaining = 1, .has_started = true };
+	t->partitions[p->index].may_have_gap = true;
+}
+
 static void tail_on_answer(struct tail *t, struct partition_scan *p, json_t *answer)
 {
 	struct tail_partition *part = &t->partitions[p->index];
 	const uint64_t start = reply_count(answer, "start");
 	const bool continues = t->phase != TAIL_COLLECT && !part->seeks_by_time;
+	if (part->failed_ns && t->o->follow && t->count > 1) cli_warn(t->o, "stream %s answers again", part->stream);
 	part->failed_ns = 0;
 	part->scan_number = ++t->scan_count;
 	part->seeks_by_time = false;
 
+	if (p->since_ns) {
+		tail_take_up(t, p, start);
+		return;
+	}
 	if (continues && start < p->next && t->phase == TAIL_FOLLOW) {
 		tail_on_sequences_gone_back(t, p);
 		return;
 	}
-	if (continues && start > p->next && !t->has_warned_of_gap) {
+	if (continues && start > p->next && !t->has_warned_of_gap && !part->may_have_gap) {
 		cli_warn(t->o, "some messages of %s were removed before they could be shown", t->station.label);
 		t->has_warned_of_gap = true;
 	}
 
+	part->may_have_gap = false;
 	partition_scan_add_answer(p, answer);
 	if (t->phase == TAIL_REREAD && p->next >= part->held_from) p->remaining = 0;
 	if (p->messages && p->head_ns > part->newest_ns) part->newest_ns = p->head_ns;
@@ -305,6 +360,10 @@ static void tail_turn_forward(struct tail *t, enum tail_phase phase)
 	ASSERT(phase == t->phase + 1);
 	t->phase = phase;
 	for (struct partition_scan *p = t->scans; p < t->scans + t->count; p++) {
+		if (p->is_unavailable) { /* FOLLOW continues at its end, or at since_ns */
+			p->next = p->start;
+			continue;
+		}
 		const uint64_t from = phase == TAIL_REREAD ? partition_scan_position(p, true) : p->start;
 		json_decref(p->messages);
 		*p = (struct partition_scan) { .index = p->index,
@@ -371,7 +430,9 @@ static void tail_follow(struct tail *t)
 
 		const uint64_t shown_before = t->shown_count;
 		for (struct partition_scan *p = t->scans; p < t->scans + t->count; p++)
-			if (!p->messages && clock_ns() >= t->partitions[p->index].retry_ns) tail_scan(t, p);
+			if (!p->messages && clock_ns() >= t->partitions[p->index].retry_ns &&
+				tail_may_have_leader(t, &t->partitions[p->index]))
+				tail_scan(t, p);
 		tail_print_available(t, clock_ns() + TAIL_GROWTH_CHECK_NS);
 
 		/* An idle station gets at most about 1,000 scans a second, however many partitions it has. */
@@ -385,12 +446,16 @@ static void tail_run(struct tail *t)
 	const struct station_found *s = &t->station;
 	for (unsigned i = 0; i < s->count; i++)
 		tail_add_partition(t, s->streams[i], (struct partition_scan) { .next = INT64_MAX });
+	t->began_ns = reply_now_ns(infos_first_led(s->infos));
+	for (unsigned i = 0; i < s->count; i++)
+		if (reply_flag(json_array_get(s->infos, i), "no_leader")) (void)tail_leave_out(t, &t->partitions[i]);
 	stop_catch_signals();
 
 	tail_collect(t);
 	tail_turn_forward(t, TAIL_REREAD);
 	tail_print_available(t, UINT64_MAX);
 	tail_print_held(t);
+	const int code = t->code == EXIT_DONE ? cli_warn_partial(o, s->lack) : EXIT_DONE;
 	if (o->follow) {
 		tail_turn_forward(t, TAIL_FOLLOW);
 		tail_follow(t);
@@ -399,6 +464,8 @@ static void tail_run(struct tail *t)
 
 	if (s->missing)
 		t->code = cli_fail(o, "%s was read without its missing partition %u", s->label, s->missing);
+	else if (code != EXIT_DONE)
+		t->code = code;
 	else if (!t->shown_count && t->wanted && !o->json)
 		cli_warn(o, "%s has no messages (-f waits for new ones)", s->label);
 }
@@ -406,8 +473,8 @@ static void tail_run(struct tail *t)
 int cli_tail(struct nats_conn *conn, const struct options *o)
 {
 	struct tail t = { .conn = conn, .o = o };
-	t.wanted = option_is_given(o, OPTION_count) ? o->count : TAIL_COUNT_DEFAULT;
-	t.code = station_find(&t.station, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	t.wanted = tail_count_of(o);
+	t.code = station_find(&t.station, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
 	if (t.code == EXIT_DONE) tail_run(&t);
 
 	const int code = t.code;

@@ -30,6 +30,8 @@ static void station_found_take(struct station_found *f, json_t *result)
 	for (unsigned i = 0; i < f->count; i++)
 		f->streams[i] = mem_strdup(reply_text(json_array_get(f->infos, i), "config.name"));
 	f->missing = (unsigned)reply_number(result, "missing_partition");
+	f->lack = json_object();
+	partial_copy(f->lack, result);
 	f->is_station = reply_flag(result, "is_station");
 	f->name = mem_strdup(reply_text(result, "station"));
 }
@@ -89,6 +91,7 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 	const bool is_change = to == STATION_FIND_TO_CHANGE || to == STATION_FIND_TO_RECOVER;
 	reply_set(body, "unambiguous", json_boolean(is_change));
 	if (to == STATION_FIND_TO_RECOVER && conn->info.thebes.n) reply_set(body, "leaderless", json_true());
+	if (to == STATION_FIND_TO_READ_PART) reply_set(body, "partial", json_true());
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
 	if (failure.code && !is_change)
 		station_find_narrow_right(&failure, to == STATION_FIND_TO_WRITE ? "write" : "read");
@@ -99,6 +102,7 @@ void station_found_deinit(struct station_found *f)
 {
 	while (f->count > 0) mem_free(f->streams[--f->count]);
 	json_decref(f->infos);
+	json_decref(f->lack);
 	mem_free(f->streams);
 	mem_free(f->name);
 	mem_free(f->label);

@@ -105,6 +105,7 @@ json_t *station_request_here(struct nats_conn *conn, const struct options *o, en
 	json_t *body, struct api_failure *failure)
 {
 	(void)json_object_del(body, "clients"); /* needs a request that this server or user lacks too */
+	if (!conn->info.thebes.n) (void)json_object_del(body, "partial");
 	struct station_job *job = station_job_new(request, body);
 	bool shows_streams = request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST;
 	for (struct station_call *call; (call = station_job_next(job)) != NULL;) {
@@ -127,6 +128,11 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 	reply_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
 	conn->is_patient = true; /* the server limits the time of each call, not that of the request */
 	json_t *result = api_exchange(conn, o, json_incref(body), failure, subject);
+	if (reply_field(body, "partial") && reply_is_error(result, JS_STATION_REQUEST)) { /* an earlier version */
+		json_decref(result);
+		(void)json_object_del(body, "partial");
+		result = api_exchange(conn, o, json_incref(body), failure, subject);
+	}
 	conn->is_patient = false;
 	if (failure->code == API_DENIED || reply_is(result, "type", "io.nats.jetstream.api.v1.system_response")) {
 		json_decref(result);

@@ -29,6 +29,7 @@ static void print_stream_json(json_t *info)
 	(void)json_object_set_new(all, "partition", json_integer(partition));
 	(void)json_object_set_new(all, "acks", json_string(info_has_early_acks(info) ? "early" : "synced"));
 	(void)json_object_update(all, info);
+	if (reply_flag(info, "no_leader")) partial_mark(all, reply_text(info, "config.name"));
 	static const char *const of_the_answer[] = { "type", "total", "offset", "limit", "thebes_acks" };
 	for (size_t i = 0; i < COUNT_OF(of_the_answer); i++) (void)json_object_del(all, of_the_answer[i]);
 	(void)output_json(all);
@@ -72,6 +73,7 @@ static void print_row(json_t *info, bool is_wide)
 	/* A stream in memory has them unasked, and scripts rely on its five columns. */
 	bool is_unasked = reply_is(info, "config.storage", "memory") && !info_asks_for_early_acks(info);
 	if (info_has_early_acks(info) && (is_wide || !is_unasked)) buf_append_str(&row, "  early acks");
+	if (reply_flag(info, "no_leader")) buf_append_str(&row, "  no leader");
 	output_line("%s%s", buf_str(&row), json_object_get(info, "doubt") ? "  damaged, read-only" : "");
 	buf_deinit(&name);
 	buf_deinit(&row);
@@ -81,15 +83,18 @@ static void print_row(json_t *info, bool is_wide)
 static json_t *stations_list(struct nats_conn *conn, const struct options *o, bool with_groups, struct api_failure *f)
 {
 	json_t *all = json_array(), *page = NULL;
+	bool is_partial = false;
 	do {
-		json_t *body =
-			json_pack("{s:I,s:b}", "offset", reply_number(page, "next_offset"), "groups", with_groups);
+		json_t *body = json_pack("{s:I,s:b,s:b}", "offset", reply_number(page, "next_offset"), "groups",
+			with_groups, "partial", true);
 		json_decref(page);
 		page = station_request(conn, o, REQUEST_STATION_LIST, body, f);
 		(void)json_array_extend(all, json_object_get(page, "partitions"));
 		station_warn_unavailable(o, page);
+		is_partial |= reply_flag(page, "partial") && reply_flag(page, "restricted");
 	} while (!f->code && reply_number(page, "next_offset") > 0);
 	reply_set(page, "partitions", all);
+	reply_set(page, "partial", json_boolean(is_partial));
 	if (!f->code) return page;
 	json_decref(page);
 	return NULL;
@@ -111,7 +116,7 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 		else
 			print_row(info, is_wide);
 	}
-	int code = EXIT_DONE;
+	int code = reply_flag(list, "partial") ? EXIT_PARTIAL : EXIT_DONE;
 	if (reply_field(list, "doubt.reason"))
 		code = cli_fail(o, "stations may be missing here: %s", reply_text(list, "doubt.reason"));
 	else if (json_array_size(streams) == 0 && !o->json && reply_flag(list, "restricted"))
@@ -120,14 +125,6 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 		output_line("no stations yet: thebes station add NAME");
 	json_decref(list);
 	return code;
-}
-
-void station_warn_unavailable(const struct options *o, json_t *list)
-{
-	json_t *names = json_object_get(list, "unavailable");
-	for (size_t i = 0; i < json_array_size(names); i++)
-		cli_warn(o, "stream %s has no leader, so its counts are missing or may be old: run thebes doctor",
-			json_string_value(json_array_get(names, i)));
 }
 
 /* ---- info, purge, rm ---- */
@@ -247,7 +244,13 @@ static void show_info(const struct options *o, json_t *info)
 	station_name_external(&name, slice_of_str(json_string_value(json_object_get(config, "name"))), &partition);
 	(void)printf("station %s", buf_str(&name));
 	if (partition) (void)printf(", partition %u", partition);
-	(void)printf("\n  stream       %s\n  subjects     ", json_string_value(json_object_get(config, "name")));
+	(void)printf("\n  stream       %s\n", json_string_value(json_object_get(config, "name")));
+	if (reply_flag(info, "no_leader")) {
+		output_line("  no leader    its messages and groups are not known");
+		buf_deinit(&name);
+		return;
+	}
+	(void)printf("  subjects     ");
 	json_array_foreach(json_object_get(config, "subjects"), i, subject)(void)
 		printf("%s%s", i ? ", " : "", json_string_value(subject));
 	(void)printf("\n  storage      %s\n  replicas     %lld\n",
@@ -305,15 +308,20 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 	reply_set(body, "groups", json_true());
 	reply_set(body, "stages", json_true());
 	reply_set(body, "clients", json_true());
+	reply_set(body, "partial", json_true());
 	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
 	json_t *producers = json_incref(json_object_get(result, "clients"));
 	bool good = station_found_init(&f, o, result, &failure);
 	if (f.count && producers) reply_set(json_array_get(f.infos, 0), "producers", json_incref(producers));
-	for (unsigned i = 0; i < f.count; i++) show_info(o, json_array_get(f.infos, i));
+	for (unsigned i = 0; i < f.count; i++) {
+		partial_copy(json_array_get(f.infos, i), f.lack);
+		show_info(o, json_array_get(f.infos, i));
+	}
 	if (good && !o->json) clients_show(conn, "  producers    ", producers);
 	json_decref(producers);
+	const int code = good ? cli_warn_partial(o, f.lack) : EXIT_FAILED;
 	station_found_deinit(&f);
-	return good ? EXIT_DONE : EXIT_FAILED;
+	return code;
 }
 
 typedef int station_show_fn(const struct options *o, const struct station_found *f, const char *stream, json_t *answer);

@@ -16,6 +16,13 @@ static json_t *letters_body(const struct web_call *c)
 	return body;
 }
 
+static json_t *letters_body_to_read(const struct web_call *c)
+{
+	json_t *body = letters_body(c);
+	reply_set(body, "partial", json_true());
+	return body;
+}
+
 /* Runs a request whose since and until may be durations. */
 static void letters_run(struct web_call *c, enum station_request request, json_t *body, web_answer_fn *then)
 {
@@ -37,12 +44,13 @@ static void letters_show(struct web_call *c, json_t *result)
 	static const char *const members[] = { "total", "examined", "next", "dead_letters", NULL };
 	json_t *page = json_object();
 	members_copy(page, result, members);
+	partial_copy(page, result);
 	web_reply(c, page);
 }
 
 void rest_dead_letters_list(struct web_call *c)
 {
-	json_t *body = letters_body(c);
+	json_t *body = letters_body_to_read(c);
 	reply_set(body, "total", json_true());
 	letters_run(c, REQUEST_DLS_LIST, body, letters_show);
 }
@@ -54,7 +62,10 @@ static void letters_show_info(struct web_call *c, json_t *result)
 	web_reply(c, json_incref(result));
 }
 
-void rest_dead_letters_info(struct web_call *c) { work_run(c, REQUEST_DLS_INFO, letters_body(c), letters_show_info); }
+void rest_dead_letters_info(struct web_call *c)
+{
+	work_run(c, REQUEST_DLS_INFO, letters_body_to_read(c), letters_show_info);
+}
 
 /* ---- changes ---- */
 
@@ -134,7 +145,10 @@ static void letter_download(struct web_call *c, json_t *answer)
 	buf_deinit(&payload);
 }
 
-void rest_dead_letter_payload(struct web_call *c) { work_run(c, REQUEST_DLS_GET, letters_body(c), letter_download); }
+void rest_dead_letter_payload(struct web_call *c)
+{
+	work_run(c, REQUEST_DLS_GET, letters_body_to_read(c), letter_download);
+}
 
 /* Leaves out the member "id" of a message, because a dead letter has its own. */
 static json_t *headers_new(struct slice block)
@@ -184,4 +198,4 @@ static void letter_decode(struct web_call *c, json_t *answer)
 	buf_deinit(&payload);
 }
 
-void rest_dead_letter_show(struct web_call *c) { work_run(c, REQUEST_DLS_GET, letters_body(c), letter_decode); }
+void rest_dead_letter_show(struct web_call *c) { work_run(c, REQUEST_DLS_GET, letters_body_to_read(c), letter_decode); }

@@ -114,16 +114,18 @@ bool call_parse_time(struct web_call *c, const char *key, const char *text, int6
 	return false;
 }
 
-void call_reply_page(struct web_call *c, const char *key, json_t *items)
+json_t *call_page_new(const struct web_call *c, const char *key, json_t *items)
 {
 	size_t total = json_array_size(items), first = (size_t)u64_min(web_number(c, "offset"), total);
 	uint64_t limit = web_number(c, "limit");
 	json_t *page = json_array();
 	for (size_t i = first; i < total && i - first < limit; i++)
 		(void)json_array_append(page, json_array_get(items, i));
-	web_reply(c, json_pack("{s:I,s:I,s:I,s:o}", "total", (json_int_t)total, "offset", (json_int_t)first, "limit",
-			     (json_int_t)limit, key, page));
+	return json_pack("{s:I,s:I,s:I,s:o}", "total", (json_int_t)total, "offset", (json_int_t)first, "limit",
+		(json_int_t)limit, key, page);
 }
+
+void call_reply_page(struct web_call *c, const char *key, json_t *items) { web_reply(c, call_page_new(c, key, items)); }
 
 json_t *consumer_name_new(const char *group)
 {

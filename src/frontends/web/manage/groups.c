@@ -19,7 +19,9 @@ static json_t *group_report_of(const struct web_call *c, json_t *answer)
 void group_show(struct web_call *c, json_t *answer) { web_reply(c, group_report_of(c, answer)); }
 void group_show_page(struct web_call *c, json_t *answer)
 {
-	call_reply_page(c, "groups", json_object_get(answer, "groups"));
+	json_t *page = call_page_new(c, "groups", json_object_get(answer, "groups"));
+	partial_copy(page, answer);
+	web_reply(c, page);
 }
 
 void group_show_removed(struct web_call *c, json_t *answer)
@@ -138,14 +140,15 @@ void rest_group_findings(struct web_call *c)
 static void unacknowledged_show(struct web_call *c)
 {
 	struct station_work *w = c->state;
-	web_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", page_next_new(&w->page),
-			     "messages", w->results));
+	work_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", page_next_new(&w->page),
+			      "messages", w->results));
 }
 
 static void unacknowledged_read(struct web_call *c, json_t *answer)
 {
 	struct station_work *w = c->state;
 	json_t *rows = reply_field(answer, "group.partitions");
+	w->found = json_incref(answer);
 	for (size_t i = 0; i < json_array_size(rows); i++)
 		if (reply_number(json_array_get(rows, i), "unacknowledged") > 0)
 			(void)json_array_append(w->items, json_object_get(json_array_get(rows, i), "stream"));
@@ -161,5 +164,6 @@ void rest_group_unacknowledged(struct web_call *c)
 	json_t *body = work_station_body(c);
 	(void)work_of(c);
 	reply_set(body, "group", json_string(web_text(c, "group")));
+	reply_set(body, "partial", json_true());
 	web_api(c, unacknowledged_read, body, "THEBES.GROUP.INFO");
 }

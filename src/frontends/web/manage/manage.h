@@ -24,6 +24,7 @@ must_check bool schema_token_print(struct web_call *c, struct buf *token, const 
 must_check bool call_parse_time(struct web_call *c, const char *key, const char *text, int64_t *unix_ns);
 /* Replies with the part of `items` that the parameters offset and limit select, as the member `key`. */
 void call_reply_page(struct web_call *c, const char *key, json_t *items /* borrowed */);
+json_t *call_page_new(const struct web_call *c, const char *key, json_t *items /* borrowed */); /* returns that reply */
 json_t *consumer_name_new(const char *group); /* the inverse of consumer_group_print_name */
 
 /* ---- work.c: work on the partitions of the station in the path ---- */
@@ -54,8 +55,10 @@ static inline const char *work_stream(const struct station_work *w, size_t part)
 	return reply_text(json_array_get(work_infos(w), part), "config.name");
 }
 json_t *work_station_body(const struct web_call *c); /* returns a body that names the station */
-/* Sets `found`, and calls `then`. A change refuses a name that is both a station and a stream. */
+/* Sets `found`, and calls `then`. A change refuses a name that is both a station and a stream; for a read,
+ * `found` may be partial. */
 void work_find(struct web_call *c, bool is_change, web_handler_fn *then);
+void work_reply(struct web_call *c, json_t *answer /* taken */); /* marks it as partial if `found` is */
 /* Sends the request with `body` to one stream of `items` after the other. Appends the answers to `results`, with the members
  * "partition" and "stream". The first failure ends the call. */
 void work_on_each(struct web_call *c, const char *request, web_handler_fn *then);

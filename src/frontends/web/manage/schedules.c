@@ -10,8 +10,8 @@ static void schedules_show(struct web_call *c)
 		reply_set(entry, "ref",
 			json_sprintf("%lld:%lld", reply_number(entry, "partition"), reply_number(entry, "seq")));
 	}
-	web_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", page_next_new(&w->page),
-			     "schedules", w->results));
+	work_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", page_next_new(&w->page),
+			      "schedules", w->results));
 }
 
 static void schedules_list_found(struct web_call *c)

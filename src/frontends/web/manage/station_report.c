@@ -38,6 +38,10 @@ static json_t *partition_row(json_t *info)
 		reply_field(info, "doubt.reason"), "config", json_object_get(info, "config"));
 	members_copy(row, info, (const char *const[]) { "mirror", "sources", NULL });
 	members_copy(row, json_object_get(info, "state"), of_state);
+	if (reply_flag(info, "no_leader")) {
+		reply_set(row, "no_leader", json_true());
+		members_add_up(row, NULL, of_state); /* sets the numbers that it lacks to 0 */
+	}
 	members_copy(row, json_object_get(info, "cluster"), of_cluster);
 	return row;
 }
@@ -98,7 +102,7 @@ static void report_add_partition(json_t *report, json_t *info)
 json_t *station_report_new(struct web_call *c, json_t *found)
 {
 	static const char *const names[] = { "station", "is_station", "missing_partition", NULL };
-	json_t *infos = json_object_get(found, "partitions"), *first = json_array_get(infos, 0);
+	json_t *infos = json_object_get(found, "partitions"), *first = infos_first_led(infos);
 	json_t *settings = station_settings_of(json_object_get(first, "config"), reply_flag(found, "is_station"));
 	json_t *producers = reply_field(found, "clients.clients"), *report = json_object(), *groups = json_object();
 	reply_set(settings, "partitions", json_integer((json_int_t)json_array_size(infos)));
@@ -114,6 +118,9 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 		report_add_group_states(report, json_object_get(json_array_get(infos, i), "group_states"));
 	}
 	json_decref(groups);
+	partial_copy(report, found);
+	if (reply_flag(report, "partial") && reply_is(report, "status", "ok"))
+		reply_set(report, "status", json_string("no_leader"));
 	web_mark_read_only(c, report, reply_text(first, "config.name"));
 	return report;
 }

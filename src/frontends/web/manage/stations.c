@@ -31,6 +31,7 @@ static void station_read(struct web_call *c, json_t *body, web_answer_fn *then)
 {
 	reply_set(body, "groups", json_true());
 	reply_set(body, "clients", json_true());
+	reply_set(body, "partial", json_true());
 	c->timeout_ns = MANAGE_PATIENCE_NS;
 	web_api(c, then, body, "THEBES.STATION.INFO");
 }

@@ -44,7 +44,14 @@ void work_find(struct web_call *c, bool is_change, web_handler_fn *then)
 	json_t *body = work_station_body(c);
 	work_of(c)->then = then;
 	reply_set(body, "unambiguous", json_boolean(is_change));
+	if (!is_change) reply_set(body, "partial", json_true());
 	web_api(c, work_found, body, "THEBES.STATION.INFO");
+}
+
+void work_reply(struct web_call *c, json_t *answer)
+{
+	partial_copy(answer, work_of(c)->found);
+	web_reply(c, answer);
 }
 
 void work_choose(struct station_work *w, const char *member)

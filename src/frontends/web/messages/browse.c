@@ -16,9 +16,16 @@ static void answer_send(struct web_call *c, struct buf *answer)
 
 /* ---- a page ---- */
 
+static void answer_add_lack(struct buf *answer, struct reader *r)
+{
+	json_t *lack = reader_lack_new(r);
+	partitions_print_lack(answer, lack);
+	json_decref(lack);
+}
+
 static void page_answer(struct web_call *c)
 {
-	const struct reader *r = c->state;
+	struct reader *r = c->state;
 	struct buf answer = { 0 };
 	json_begin(&answer);
 	json_begin_array(&answer, "messages");
@@ -30,6 +37,7 @@ static void page_answer(struct web_call *c)
 	}
 	json_end_array(&answer);
 	reader_progress_print(r, &answer);
+	answer_add_lack(&answer, r);
 	web_decoder_print_schema(&r->decoder, &answer);
 	answer_send(c, &answer);
 }
@@ -135,7 +143,7 @@ static void verdict_print(struct buf *to, const struct schema_error *error)
 
 static void trial_answer(struct web_call *c)
 {
-	const struct reader *r = c->state;
+	struct reader *r = c->state;
 	size_t checked = web_decoder_reached_count(&r->decoder), invalid = 0;
 	struct buf answer = { 0 }, next = { 0 };
 	json_begin(&answer);
@@ -156,7 +164,8 @@ static void trial_answer(struct web_call *c)
 	json_put_u64(&answer, "valid", checked - invalid);
 	json_put_u64(&answer, "invalid", invalid);
 	json_put_text(&answer, "next", buf_slice(checked < r->page.count ? &r->page.at[checked - 1].place : &next));
-	json_put_bool(&answer, "is_end", remaining == 0);
+	json_put_bool(&answer, "is_end", remaining == 0 && !reader_is_partial(r));
+	answer_add_lack(&answer, r);
 	json_put_u64(&answer, "remaining", remaining);
 	web_decoder_print_schema(&r->decoder, &answer);
 	answer_send(c, &answer);

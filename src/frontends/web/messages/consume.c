@@ -5,6 +5,7 @@
  *     ^  └─nothing──> wait: a probe on each partition ─┐
  *     └────────────────────a probe has ended───────────┘
  *
+ * The sweep passes over a partition that has no leader, or is at its max_ack_pending.
  * A probe is a pull for one byte. It ends when a message is ready, and delivers nothing. A single partition needs none. */
 #include "messages/consume.h"
 
@@ -17,6 +18,7 @@ enum {
 	CONSUME_MSGS = 10,
 	CONSUME_BYTES = 4 * 1024 * 1024, /* of an answer, and one message more */
 	PULL_WAIT_S = 4,                 /* short, because a leader that crashes loses its pulls */
+	LEADER_WAIT_S = 3,               /* if the other partitions have nothing */
 	PAUSE_MS = 20,
 	REFUSALS_MAX = 5,
 };
@@ -26,6 +28,8 @@ struct consume_part {
 	struct consume *consume; /* borrowed */
 	unsigned index;
 	uint64_t msgs_max, bytes_max, wait_ns_max; /* what the consumer allows a pull; 0: any */
+	bool has_created;                          /* the group, on this partition alone */
+	bool was_left_out;                         /* so it may lack a group that the others have */
 };
 
 static void consume_deinit(void *state)
@@ -36,6 +40,7 @@ static void consume_deinit(void *state)
 	web_decoder_close(&k->decoder);
 	partitions_deinit(&k->station);
 	json_decref(k->creation);
+	json_decref(k->lack);
 	buf_deinit(&k->group);
 	buf_deinit(&k->consumer);
 	mem_free(k->parts);
@@ -45,6 +50,7 @@ struct consume *consume_new(struct web_call *c)
 {
 	struct consume *k = web_state(c, sizeof *k, consume_deinit);
 	k->call = c;
+	k->lack = json_object();
 	return k;
 }
 
@@ -84,8 +90,26 @@ static void consume_hand_over(struct web_call *c)
 		k->then(c);
 }
 
+/* Returns true if the partition has no leader, and marks the answer then. */
+static bool part_note_lack(struct consume_part *p)
+{
+	struct consume *k = p->consume;
+	if (k->part_count == 1 || !partitions_lack_leader(&k->station, k->call, p->index)) return false;
+	partial_mark(k->lack, partitions_stream(&k->station, p->index));
+	p->was_left_out = true;
+	return true;
+}
+
+static bool consume_note_lack(struct consume *k)
+{
+	bool has_lack = false;
+	for (unsigned i = 0; i < k->part_count; i++) has_lack |= part_note_lack(&k->parts[i]);
+	return has_lack;
+}
+
 static void consume_finish(struct consume *k)
 {
+	(void)consume_note_lack(k);
 	if (k->decodes) (void)web_decoder_open(&k->decoder, k->call, partitions_stream(&k->station, k->parts[0].index));
 	web_decoder_add_all(&k->decoder, &k->messages);
 	web_decoder_run(&k->decoder, k->call, CONSUME_BYTES, consume_hand_over);
@@ -125,7 +149,8 @@ static bool part_pull(struct consume_part *p, uint64_t wait_ns, bool is_probe)
 		.msgs_max = is_probe ? 1 : (uint32_t)limited(k->msgs_max - k->messages.count, p->msgs_max),
 		.bytes_max = is_probe ? 1 : limited(bytes_max, p->bytes_max),
 		.wait_ns = limited(wait_ns, p->wait_ns_max),
-		.ends_early = !is_probe };
+		.ends_early = !is_probe,
+		.ends_if_full = true };
 	k->is_pull_waiting = wait_ns > 0;
 	enum err e = local_pull(&k->call->client, &p->sub, &pull);
 	if (e != OK && k->messages.count) {
@@ -141,8 +166,15 @@ static bool part_pull(struct consume_part *p, uint64_t wait_ns, bool is_probe)
 
 static void part_on_end(struct local_sub *s, enum err why);
 
+static web_handler_fn sweep_pass_over;
+
 static void sweep_pull(struct consume *k)
 {
+	if (part_note_lack(&k->parts[k->at])) {
+		k->until_ns = u64_max(k->until_ns, k->started_ns + SECONDS(LEADER_WAIT_S));
+		web_after(k->call, 0, sweep_pass_over);
+		return;
+	}
 	k->parts[k->at].sub.on_end = part_on_end;
 	(void)part_pull(&k->parts[k->at],
 		k->part_count == 1 ? u64_min(consume_time_left_ns(k), SECONDS(PULL_WAIT_S)) : 0, false);
@@ -152,7 +184,7 @@ static void sweep_start(struct web_call *c)
 {
 	struct consume *k = c->state;
 	k->left_count = k->part_count;
-	k->lacks_leader = false;
+	(void)json_object_clear(k->lack);
 	sweep_pull(k);
 }
 
@@ -186,11 +218,13 @@ static void sweep_continue(struct consume *k)
 	else if (k->messages.count == 0 && consume_time_left_ns(k) > 0)
 		web_after(k->call, k->was_woken || k->part_count == 1 ? MILLIS(PAUSE_MS) : 0,
 			k->part_count == 1 ? sweep_start : probes_start);
-	else if (k->messages.count == 0 && k->lacks_leader)
-		web_fail(k->call, 503, "a partition of the station has no leader at the moment");
+	else if (k->messages.count == 0 && reply_flag(k->lack, "partial"))
+		partitions_fail_lack(k->call, k->lack); /* an empty list would claim that there is no message */
 	else if (k->messages.count || !web_fail_expired(k->call))
 		consume_finish(k);
 }
+
+static void sweep_pass_over(struct web_call *c) { sweep_continue(c->state); }
 
 /* ---- a pull that has failed ---- */
 
@@ -201,11 +235,17 @@ static void group_created(struct web_call *c, json_t *answer, size_t tag)
 	if (exists || !web_fail_answer(c, answer)) sweep_start(c);
 }
 
+/* While a partition has no leader, the others get the group one by one, and a later request completes it. That would skip
+ * messages if the group starts with new ones, so such a group needs all partitions. */
 static void group_create(struct consume *k)
 {
-	json_t *body = json_pack("{s:s,s:s}", "station", web_text(k->call, "station"), "group", buf_str(&k->group));
+	struct consume_part *p = &k->parts[k->at];
+	const bool is_alone = !reply_field(k->creation, "start") && consume_note_lack(k);
+	const char *station = is_alone ? partitions_stream(&k->station, p->index) : web_text(k->call, "station");
+	json_t *body = json_pack("{s:s,s:s}", "station", station, "group", buf_str(&k->group));
 	if (k->creation) (void)json_object_update(body, k->creation);
-	k->has_created = true;
+	p->has_created = true;
+	k->has_created |= !is_alone;
 	k->call->timeout_ns = WEB_TIMEOUT_NS;
 	k->call->repeat_for_ns = 0;
 	web_api_try(k->call, group_created, 0, body, "THEBES.GROUP.CREATE");
@@ -222,10 +262,10 @@ static void consumer_known(struct web_call *c, json_t *info, size_t tag)
 	p->msgs_max = (uint64_t)reply_number(info, "config.max_batch");
 	p->bytes_max = (uint64_t)reply_number(info, "config.max_bytes");
 	p->wait_ns_max = (uint64_t)reply_number(info, "config.max_expires");
-	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) && !k->has_created) {
+	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) && !p->has_created && (!k->has_created || p->was_left_out)) {
 		group_create(k);
 	} else if (status == 503 || status == 504) {
-		k->lacks_leader = true;
+		partial_mark(k->lack, partitions_stream(&k->station, p->index));
 		sweep_continue(k);
 	} else if (web_fail_answer(c, info)) {
 		return;
@@ -339,8 +379,11 @@ void consume_start(struct consume *k, web_handler_fn *then)
 	if (!consume_find_parts(k)) return;
 	k->then = then;
 	k->call->on_leave = consume_on_leave;
-	k->until_ns = io_now_ns(k->call->parts->io) + web_wait_within_login(k->call, k->wait_ns);
+	k->started_ns = io_now_ns(k->call->parts->io);
+	k->until_ns = k->started_ns + web_wait_within_login(k->call, k->wait_ns);
 	k->at = (unsigned)(io_random_u64(k->call->parts->io) % k->part_count);
+	for (unsigned i = 1; i < k->part_count && part_note_lack(&k->parts[k->at]); i++)
+		k->at = (k->at + 1) % k->part_count;
 	if (k->needs_ack_right && !station_name_problem(slice_of_str(group)) && !consume_check_acks(k)) return;
 	buf_append_str(&k->consumer, group);
 	bool is_plain_name =
@@ -373,6 +416,7 @@ static void consume_answer(struct web_call *c)
 		json_end_object(&answer);
 	}
 	json_end_array(&answer);
+	partitions_print_lack(&answer, k->lack);
 	json_end_object(&answer);
 	web_reply_text(c, 200, buf_slice(&answer));
 	buf_deinit(&answer);

@@ -19,6 +19,7 @@ struct consume {
 
 	struct web_messages messages; /* the `place` of a message is its handle */
 	struct web_decoder decoder;
+	json_t *lack; /* owned: marked with the partitions that were left out (partial_mark) */
 	/* private */
 	struct web_call *call; /* borrowed; it owns this */
 	web_handler_fn *then;
@@ -26,8 +27,8 @@ struct consume {
 	struct buf consumer;
 	struct consume_part *parts; /* owned */
 	unsigned part_count, at, left_count, refusal_count;
-	uint64_t until_ns, held_bytes;
-	bool is_pull_waiting, has_created, lacks_leader, was_woken;
+	uint64_t started_ns, until_ns, held_bytes;
+	bool is_pull_waiting, has_created, was_woken;
 };
 struct consume *consume_new(struct web_call *c); /* makes the state of the call */
 /* Calls `then`, which answers, with the messages; none if the time is over. Otherwise it ends the call. */

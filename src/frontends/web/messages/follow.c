@@ -10,6 +10,7 @@ struct follow {
 	size_t sent_count; /* of the page */
 	bool has_begun;
 	struct buf event;
+	json_t *lack; /* owned: the partitions without a leader, as the client has been told; may be NULL */
 };
 
 static void follow_deinit(void *state)
@@ -17,6 +18,7 @@ static void follow_deinit(void *state)
 	struct follow *f = state;
 	reader_deinit(&f->reader);
 	buf_deinit(&f->event);
+	json_decref(f->lack);
 }
 
 /* The event "ready" has an id, so that a client which reconnects before the first message resumes here. */
@@ -33,6 +35,24 @@ static void follow_begin(struct web_call *c, struct follow *f)
 	buf_deinit(&cursor);
 }
 
+/* Sends the event "partitions" if one was left out or has returned. Returns false if the client has no room for it. */
+static bool follow_report_lack(struct web_call *c, struct follow *f)
+{
+	json_t *lack = reader_lack_new(&f->reader);
+	bool is_told = f->lack ? json_equal(lack, f->lack) : json_object_size(lack) == 0;
+	if (!is_told) {
+		buf_clear(&f->event);
+		json_begin(&f->event);
+		if (json_object_size(lack) == 0) json_put_bool(&f->event, "partial", false);
+		partitions_print_lack(&f->event, lack);
+		json_end_object(&f->event);
+		is_told = web_event(c, "partitions", SLICE_NULL, buf_slice(&f->event));
+	}
+	json_decref(is_told ? f->lack : lack);
+	if (is_told) f->lack = lack;
+	return is_told;
+}
+
 static void follow_read(struct web_call *c) { reader_next_page(c->state); }
 
 static void follow_send(struct web_call *c)
@@ -40,6 +60,10 @@ static void follow_send(struct web_call *c)
 	struct follow *f = c->state;
 	struct reader *r = &f->reader;
 	if (!f->has_begun) follow_begin(c, f);
+	if (!follow_report_lack(c, f)) {
+		if (!web_has_ended(c)) web_when_room(c, follow_send);
+		return;
+	}
 	for (; f->sent_count < r->page.count; f->sent_count++) {
 		const struct web_message *m = &r->page.at[f->sent_count];
 		buf_clear(&f->event);

@@ -36,6 +36,29 @@ const struct station *partitions_station(struct partitions *p, const struct web_
 	return stream_look_up(c, buf_slice(&p->stream));
 }
 
+bool partitions_lack_leader(struct partitions *p, const struct web_call *c, unsigned index)
+{
+	const struct station *s = partitions_station(p, c, index);
+	const struct relay *relay = s ? c->parts->monitor->store.stations->relay : NULL;
+	return relay && !relay_leader(relay, station_group(s));
+}
+
+void partitions_print_lack(struct buf *to, json_t *lack)
+{
+	if (!reply_flag(lack, "partial")) return;
+	json_put_bool(to, "partial", true);
+	json_key(to, "unavailable");
+	web_json_append(to, json_incref(json_object_get(lack, "unavailable")));
+}
+
+void partitions_fail_lack(struct web_call *c, json_t *lack)
+{
+	struct buf text = { 0 };
+	partial_print(&text, lack);
+	web_fail(c, 503, "%s at the moment", buf_str(&text));
+	buf_deinit(&text);
+}
+
 static void partitions_name(struct partitions *p, const char *name, bool is_plain)
 {
 	buf_clear(&p->name);

@@ -36,6 +36,11 @@ void partitions_deinit(struct partitions *p);
 /* An index counts from 0. The name is borrowed until the next call with `p`. */
 const char *partitions_stream(struct partitions *p, unsigned index);
 const struct station *partitions_station(struct partitions *p, const struct web_call *c, unsigned index); /* or NULL */
+/* Returns true if the partition exists, and this node reaches no leader of it. */
+bool partitions_lack_leader(struct partitions *p, const struct web_call *c, unsigned index);
+/* Appends the members "partial" and "unavailable" of `lack`, if it is marked (partial_mark). */
+void partitions_print_lack(struct buf *to, struct json_t *lack);
+void partitions_fail_lack(struct web_call *c, struct json_t *lack); /* ends the call with 503 */
 static inline unsigned partitions_number(const struct partitions *p, unsigned index)
 {
 	return p->is_plain ? 0 : index + 1;

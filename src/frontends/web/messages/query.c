@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs a query as the caller, one step in a turn. */
-#include "web_call.h"
+#include "messages/partitions.h"
 
 #include "thebes/query.h"
 
@@ -58,7 +58,10 @@ static void web_query_print_result(struct web_query *w, bool as_text)
 			json_put_raw(to, NULL, query_row(w->query, count));
 	}
 	json_end_array(to);
-	json_put_bool(to, "has_more", progress.has_more || count < progress.row_count);
+	/* Clients that do not know "partial" must not take the rows for all. */
+	json_put_bool(to, "has_more",
+		progress.has_more || count < progress.row_count || reply_flag(progress.lack, "partial"));
+	partitions_print_lack(to, progress.lack);
 	json_end_object(to);
 }
 

@@ -4,6 +4,7 @@
 #include "messages/reader.h"
 
 #include "thebes/expr.h"
+#include "thebes/station_requests.h"
 
 enum {
 	PAGE_SCANS_MAX = 16, /* beyond the first one of each partition */
@@ -11,6 +12,7 @@ enum {
 	WHOLE_PAYLOADS_BYTES = 32 * 1024 * 1024, /* of one message of each partition, for a schema */
 	FOLLOW_WAIT_S = 2,
 	FOLLOW_RETRY_MS = 250,
+	ELECTION_WAIT_S = 4,
 };
 
 static struct reader *reader_of(struct web_call *c) { return c->state; }
@@ -84,23 +86,44 @@ uint64_t reader_remaining(const struct reader *r)
 {
 	uint64_t count = 0;
 	for (const struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++)
-		count += p->remaining + positions_distance(partition_scan_position(p, r->is_backward), p->next);
+		if (!p->is_unavailable)
+			count += p->remaining + positions_distance(partition_scan_position(p, r->is_backward), p->next);
 	return count;
 }
 
-void reader_progress_print(const struct reader *r, struct buf *to)
+bool reader_is_partial(const struct reader *r)
+{
+	for (unsigned i = 0; i < r->part_count; i++)
+		if (r->parts[i].is_unavailable) return true;
+	return false;
+}
+
+json_t *reader_lack_new(struct reader *r)
+{
+	json_t *lack = json_object();
+	for (const struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++)
+		if (p->is_unavailable) partial_mark(lack, partitions_stream(&r->station, p->index));
+	return lack;
+}
+
+static uint64_t reader_examined(const struct reader *r)
 {
 	uint64_t examined = 0;
 	for (const struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++)
 		examined += positions_distance(p->start, partition_scan_position(p, r->is_backward));
+	return examined;
+}
+
+void reader_progress_print(const struct reader *r, struct buf *to)
+{
 	for (int of_start = 0; of_start < 2; of_start++) {
 		json_key(to, of_start ? "previous" : "next");
 		buf_append_byte(to, '"');
 		cursor_print(r, of_start, to);
 		buf_append_byte(to, '"');
 	}
-	json_put_bool(to, "is_end", reader_remaining(r) == 0);
-	json_put_u64(to, "examined", examined);
+	json_put_bool(to, "is_end", reader_remaining(r) == 0 && !reader_is_partial(r));
+	json_put_u64(to, "examined", reader_examined(r));
 	json_put_u64(to, "remaining", reader_remaining(r));
 }
 
@@ -125,6 +148,25 @@ static bool part_is_still_readable(struct reader *r, const struct partition_scan
 	return is_readable;
 }
 
+static bool reader_has_other_part(const struct reader *r, const struct partition_scan *but)
+{
+	for (const struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++)
+		if (p != but && !p->is_missing && !p->is_unavailable) return true;
+	return false;
+}
+
+/* The partition keeps its position. If a follower was to begin at the end, which only a leader knows, it begins at the time
+ * of the request. A cursor cannot hold a time, so it has the first position meanwhile: that repeats messages, and skips none. */
+static void part_leave_out(struct reader *r, struct partition_scan *p)
+{
+	r->has_other_lack |= !p->is_unavailable;
+	p->is_unavailable = true;
+	if (!p->has_started) p->start = p->next;
+	if (!r->follows || p->has_started || p->next != INT64_MAX) return;
+	p->since_ns = r->start.has_time ? r->start.time_ns : r->opened_ns;
+	p->next = 1;
+}
+
 static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct reader *r = reader_of(c);
@@ -132,16 +174,32 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 	long long status = reply_number(answer, "error.code");
 	p->is_pending = false;
 	r->pending_count--;
-	if (r->follows && r->has_started && (status == 503 || status == 504)) {
+	const bool is_outage = status == 503 || status == 504;
+	const bool lacks_leader = is_outage && partitions_lack_leader(&r->station, c, p->index);
+	if (r->follows && r->has_started && is_outage) {
+		if (lacks_leader) part_leave_out(r, p);
 		r->is_resting = true;
 		web_after(c, MILLIS(FOLLOW_RETRY_MS), reader_rested);
+	} else if (lacks_leader && reader_has_other_part(r, p)) {
+		part_leave_out(r, p);
+		reader_advance(r);
 	} else if (reply_is_error(answer, JS_BAD_REQUEST)) {
 		web_fail(c, 503, "the leader of %s runs an earlier version, which cannot browse: finish the upgrade",
 			partitions_stream(&r->station, p->index));
 	} else if (!web_fail_answer(c, answer) && part_is_still_readable(r, p)) {
+		r->has_other_lack |= p->is_unavailable;
 		partition_scan_add_answer(p, answer);
 		reader_advance(r);
 	}
+}
+
+/* Returns for how long a scan is repeated. The other partitions wait for an election, but not for the only replica's node. */
+static uint64_t part_patience_ns(struct reader *r, const struct partition_scan *p)
+{
+	if (r->has_started && r->follows) return 0;
+	if (r->part_count == 1 || !partitions_lack_leader(&r->station, r->call, p->index)) return WEB_TIMEOUT_NS;
+	const struct station *s = partitions_station(&r->station, r->call, p->index);
+	return s && station_listed_config(s)->num_replicas > 1 ? SECONDS(ELECTION_WAIT_S) : 0;
 }
 
 static void part_scan(struct reader *r, struct partition_scan *p)
@@ -149,9 +207,9 @@ static void part_scan(struct reader *r, struct partition_scan *p)
 	json_t *scan = r->filter ? json_copy(r->filter) : json_object();
 	uint64_t share = partition_scan_limit(p, r->part_count, r->msgs_max - r->page.count);
 	uint64_t whole_bytes = r->decoder.work ? WHOLE_PAYLOADS_BYTES / r->part_count : 0;
-	if (!p->has_started && r->start.has_time) {
+	if (p->since_ns || (!p->has_started && r->start.has_time)) {
 		struct buf time = { 0 };
-		time_print(&time, r->start.time_ns);
+		time_print(&time, p->since_ns ? p->since_ns : r->start.time_ns);
 		reply_set(scan, "time", json_string(buf_str(&time)));
 		buf_deinit(&time);
 	}
@@ -166,7 +224,7 @@ static void part_scan(struct reader *r, struct partition_scan *p)
 	r->pending_count++;
 	r->scan_count++;
 	r->call->timeout_ns = SECONDS(FOLLOW_WAIT_S + 3);
-	r->call->repeat_for_ns = r->has_started && r->follows ? 0 : WEB_TIMEOUT_NS;
+	r->call->repeat_for_ns = part_patience_ns(r, p);
 	web_api_try(r->call, part_scanned, (size_t)(p - r->parts), json_pack("{s:o}", "thebes_scan", scan),
 		"STREAM.MSG.GET.%s", partitions_stream(&r->station, p->index));
 }
@@ -214,7 +272,8 @@ static void reader_scan_more(struct reader *r)
 	if (r->follows) reader_notice_growth(r);
 	const struct partition_scan *first = partition_scans_first(r->parts, r->part_count, r->is_backward);
 	for (struct partition_scan *p = r->parts; p < r->parts + r->part_count; p++) {
-		bool waits = r->follows && r->has_started && partition_scan_is_at_end(p) && !p->is_missing;
+		bool waits = r->follows && r->has_started && (partition_scan_is_at_end(p) || p->is_unavailable) &&
+			     !p->is_missing;
 		if (!p->is_pending && (r->has_started || !r->follows || !p->has_started) &&
 			(waits || partition_scan_may_precede(p, first, r->is_backward)))
 			part_scan(r, p);
@@ -224,6 +283,7 @@ static void reader_scan_more(struct reader *r)
 static bool reader_page_is_complete(const struct reader *r)
 {
 	if (reader_page_is_full(r)) return true;
+	if (r->follows && r->has_started && r->has_other_lack) return true;
 	if (r->follows) return r->page.count > 0 || (!r->has_started && r->pending_count == 0 && r->scan_count > 0);
 	return r->pending_count == 0 && r->scan_count > 0 &&
 	       (reader_remaining(r) == 0 || r->scan_count >= r->part_count + PAGE_SCANS_MAX);
@@ -243,7 +303,15 @@ static void reader_advance(struct reader *r)
 		if (!r->is_resting) reader_scan_more(r);
 		return;
 	}
-	r->is_collecting = false;
+	/* A client that continues until the end must not repeat an empty page for as long as the outage lasts. */
+	if (!r->follows && r->has_cursor && reader_is_partial(r) && reader_examined(r) == 0 &&
+		reader_remaining(r) == 0) {
+		json_t *lack = reader_lack_new(r);
+		partitions_fail_lack(r->call, lack);
+		json_decref(lack);
+		return;
+	}
+	r->is_collecting = r->has_other_lack = false;
 	r->has_started = true;
 	reader_find_schema(r);
 	web_decoder_add_all(&r->decoder, &r->page);
@@ -322,6 +390,8 @@ bool reader_open(
 			    : r->is_backward || r->follows ? INT64_MAX
 							   : 1;
 	r->is_single = partition != 0;
+	r->has_cursor = start.cursor.n > 0;
+	r->opened_ns = io_wall_ns(c->parts->io);
 	r->start = (struct reader_start) { .has_time = start.has_time,
 		.time_ns = start.time_ns + (r->is_backward && start.time_ns < INT64_MAX) };
 	for (unsigned i = 0; i < count; i++) reader_add_part(r, first + i, position);

@@ -39,6 +39,9 @@ struct reader {
 	unsigned part_count, scan_count, pending_count;
 	bool has_started; /* the first page is complete */
 	bool is_single, is_collecting, is_resting;
+	bool has_cursor;
+	bool has_other_lack; /* a partition was left out or has returned, and no page was complete since */
+	int64_t opened_ns;
 	struct reader_start start;
 	size_t page_bytes;
 };
@@ -54,7 +57,10 @@ void reader_deinit(struct reader *r);
 void reader_cursor_print(const struct reader *r, struct buf *to); /* after the page */
 /* Appends the members next, previous, is_end, examined and remaining. */
 void reader_progress_print(const struct reader *r, struct buf *to);
-uint64_t reader_remaining(const struct reader *r); /* at most so many messages follow the page */
+uint64_t reader_remaining(
+	const struct reader *r); /* at most so many messages follow the page, where there is a leader */
+bool reader_is_partial(const struct reader *r);
+json_t *reader_lack_new(struct reader *r); /* returns an object that is marked with the partitions that are left out */
 
 /* Finds the station of the path, and gets the message that the parameters seq and partition name. Returns its partition's
  * index, unless it has ended the call. */

@@ -199,7 +199,8 @@ failureThreshold: {{ index . 2 }}
 
 {{- /* Compares the files under /etc every five seconds, and sends SIGHUP after a change. The first comparison always finds one, because files may have
        changed while this container did not run. Files that the server has rejected are tried again after a minute. The kubelet prepares new files in
-       directories that begin with two dots. Gets a list: root context, the server's container. */}}
+       directories that begin with two dots. Only the image's user may enter its working directory, and find runs no command in one that it cannot
+       return to. Gets a list: root context, the server's container. */}}
 {{- define "thebes.reloader" -}}
 {{- $mounts := list -}}
 {{- $dirs := list -}}
@@ -214,6 +215,7 @@ name: reloader
 command: [bash, -c]
 args:
   - |
+    cd /
     applied= tried= retry_at=0
     while sleep 5; do
       found=$(find -L {{ join " " $dirs }} -type f -not -path '*/..*' -exec sha256sum {} + | sort)

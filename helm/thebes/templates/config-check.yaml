@@ -15,10 +15,12 @@
 {{- set $metadata "annotations" $hook | toYaml -}}
 {{- end }}
 
-{{- /* The server's container with -t: the same image, variables and files, without the store. */}}
+{{- /* The server's pod with -t, so that whatever admits and places that pod does the same with this one. It lacks the store, the other containers, and
+       what only a running server needs. */}}
 {{- define "thebes.checkJob" -}}
 {{- $metadata := include "thebes.checkMetadata" (list . "1") | fromYaml -}}
-{{- $pod := (include "thebes.changed" (list (include "thebes.statefulSet" .) .Values.statefulSet) | fromYaml).spec.template.spec -}}
+{{- $template := (include "thebes.changed" (list (include "thebes.statefulSet" .) .Values.statefulSet) | fromYaml).spec.template -}}
+{{- $pod := $template.spec -}}
 {{- $server := first $pod.containers -}}
 {{- range $pod.containers }}{{ if eq .name "nats" }}{{ $server = . }}{{ end }}{{ end -}}
 {{- $volumes := dict -}}
@@ -31,8 +33,24 @@
 {{- end -}}
 {{- $mounts := list -}}
 {{- range $server.volumeMounts }}{{ if hasKey $volumes .name }}{{ $mounts = append $mounts . }}{{ end }}{{ end -}}
-{{- $container := pick $server "image" "imagePullPolicy" "command" "env" "envFrom" "workingDir" "securityContext" -}}
-{{- $container = merge (dict "name" "check" "args" (prepend ($server.args | default list) "-t") "volumeMounts" $mounts) $container -}}
+{{- $container := omit $server "ports" "lifecycle" "startupProbe" "livenessProbe" "readinessProbe" "volumeDevices" "resizePolicy" -}}
+{{- $_ := set $container "name" "check" -}}
+{{- $_ := set $container "args" (prepend ($server.args | default list) "-t") -}}
+{{- $_ := set $container "volumeMounts" $mounts -}}
+{{- $spec := omit $pod "initContainers" "shareProcessNamespace" "topologySpreadConstraints" "readinessGates" "hostname" "subdomain" -}}
+{{- $_ := set $spec "restartPolicy" "Never" -}}
+{{- $_ := set $spec "containers" (list $container) -}}
+{{- $_ := set $spec "volumes" list -}}
+{{- range $volumes }}{{ $_ := set $spec "volumes" (append $spec.volumes .) }}{{ end -}}
+{{- /* The servers may occupy every machine that they are allowed on. */}}
+{{- with dig "affinity" "podAntiAffinity" dict $spec }}{{ $_ := unset . "requiredDuringSchedulingIgnoredDuringExecution" }}{{ end -}}
+{{- /* This upgrade may be the first to create the ServiceAccount. */}}
+{{- $account := include "thebes.objectName" (list . .Values.serviceAccount "") -}}
+{{- if and .Values.serviceAccount.enabled (eq $account ($spec.serviceAccountName | default "")) -}}
+  {{- if not (lookup "v1" "ServiceAccount" (.Values.namespaceOverride | default .Release.Namespace) $account) }}{{ $_ := unset $spec "serviceAccountName" }}{{ end -}}
+{{- end -}}
+{{- $podMetadata := dict "labels" (merge (deepCopy $metadata.labels) $template.metadata.labels) -}}
+{{- with omit ($template.metadata.annotations | default dict) "checksum/config" "checksum/config-fixed" }}{{ $_ := set $podMetadata "annotations" . }}{{ end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -42,19 +60,7 @@ spec:
   activeDeadlineSeconds: 240
   ttlSecondsAfterFinished: 86400
   template:
-    metadata:
-      labels:
-        {{- toYaml $metadata.labels | nindent 8 }}
-    spec:
-      restartPolicy: Never
-      containers:
-        - {{- toYaml $container | nindent 10 }}
-      {{- /* Without the ServiceAccount, which this upgrade may be the first to create. */}}
-      {{- pick $pod "enableServiceLinks" "automountServiceAccountToken" "imagePullSecrets" "securityContext" "nodeSelector" "tolerations" | toYaml | nindent 6 }}
-      volumes:
-        {{- range $volumes }}
-        - {{- toYaml . | nindent 10 }}
-        {{- end }}
+    {{- dict "metadata" $podMetadata "spec" $spec | toYaml | nindent 4 }}
 {{- end }}
 
 {{- /* With `helm upgrade --reuse-values`, the values of an earlier chart lack this map. */}}

@@ -40,7 +40,7 @@ class Kubernetes(contextlib.ExitStack):
             "users": [{"name": "test", "user": {"token": self.token}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}))
         self.spawn("kube-controller-manager", f"--kubeconfig={self.config}", "--secure-port=0", "--leader-elect=false",
-                   "--controllers=statefulset,serviceaccount,disruption,job,garbagecollector")
+                   "--controllers=statefulset,serviceaccount,disruption,job,garbagecollector,resourcequota")
         ended = threading.Event()
         kubelet = threading.Thread(target=self.report_pods, args=[ended])
         kubelet.start()

@@ -10,6 +10,7 @@ import re
 import shutil
 import ssl
 import subprocess
+import tempfile
 import urllib.request
 from pathlib import Path
 
@@ -405,6 +406,40 @@ def test_a_job_checks_the_new_configuration_before_an_upgrade(tmp_path, merge, u
     assert pod.start("check").wait(60) == (1 if error else 0) and (error or "is valid") in pod.log("check")
     assert pod.labels["app.kubernetes.io/component"] == "check"
     assert render(values={"configCheck": {"enabled": False}}, before_upgrade=True) == []
+
+
+def test_the_job_that_checks_is_admitted_and_placed_like_the_server():
+    anywhere = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]}}
+    apart = {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "kubernetes.io/hostname", "labelSelector": {}}]}
+    spec = {"affinity": {"nodeAffinity": anywhere, "podAntiAffinity": apart}, "priorityClassName": "high", "serviceAccountName": "own", "runtimeClassName": "safe"}
+    values = {"container": {"resources": {"limits": {"memory": "1Gi"}}},
+              "podTemplate": {"merge": {"metadata": {"annotations": {"a": "b"}, "labels": {"team": "c"}}, "spec": spec}}}
+    job = one(render(values=values, before_upgrade=True), "Job")["spec"]["template"]
+    assert job["metadata"]["annotations"] == {"a": "b"} and job["metadata"]["labels"]["team"] == "c"
+    assert {key: job["spec"][key] for key in spec} == spec | {"affinity": {"nodeAffinity": anywhere, "podAntiAffinity": {}}}
+    (container,) = job["spec"]["containers"]
+    assert container["resources"] == values["container"]["resources"] and not {"ports", "lifecycle", "livenessProbe"} & set(container)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change the user")
+def test_the_reloader_sees_changes_under_another_user_id():
+    """As in the image, that user may not enter the working directory. The program that would send the signal only prints."""
+    with tempfile.TemporaryDirectory() as name:
+        root = Path(name)
+        root.chmod(0o755)
+        (root / "data").mkdir(0o700)
+        pod = Pod(root / "pod", render(), {})
+        (root / "thebes").write_text("#!/bin/sh\necho reload\n")
+        (root / "thebes").chmod(0o755)
+        script = pod.here(pod.containers["reloader"]["args"][0]).replace("sleep 5", "sleep 0.1")
+        with subprocess.Popen(["bash", "-c", script], cwd=root / "data", user=1000680000, group=0, extra_groups=[], text=True,
+                              env={"PATH": f"{root}:/usr/bin:/bin"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as reloader:
+            try:
+                assert reloader.stdout.readline() == "reload\n"
+                pod.update("x-thebes-config", {"nats.conf": "max_payload: 1KB"})
+                assert reloader.stdout.readline() == "reload\n"
+            finally:
+                reloader.kill()
 
 
 async def test_changed_configuration_runs(make_pod, connect):

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from deployment_tools import TOOLS, output, tool
-from harness import ROOT, until
+from harness import BUILD, ROOT, until
 from kube_api import Kubernetes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.chart, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.xdist_group("terraform")]
@@ -152,3 +152,27 @@ def test_mistakes_are_refused(project, kubernetes):
         assert "job thebes-apply failed" in " ".join(project.tofu("apply", "-auto-approve", expect=1).split())
     finally:
         kubernetes.job_phase = "Succeeded"
+
+
+def test_the_chart_is_installed_and_upgraded_under_a_quota_and_another_user_id(kubernetes):
+    """The quota refuses a pod with a container that has no limits."""
+    kubernetes.request("/api/v1/namespaces", "POST", {"metadata": {"name": "quota"}})
+    kubernetes.request("/api/v1/namespaces/quota/resourcequotas", "POST", {"metadata": {"name": "all"}, "spec": {"hard": {"limits.cpu": "3", "limits.memory": "3Gi"}}})
+    until(lambda: kubernetes.objects("quota", "resourcequotas")["all"]["status"].get("used"), "the quota", seconds=400, pause=0.3)
+    values = {"container": {"resources": {"limits": {"cpu": "1", "memory": "1Gi"}}}, "serviceAccount": {"enabled": True},
+              "reloader": {"merge": {"resources": {"limits": {"cpu": "100m", "memory": "64Mi"}}}},
+              "podTemplate": {"merge": {"spec": {"securityContext": {"runAsUser": 1000680000, "fsGroup": 1000680000}}}}}
+
+    def helm(verb, *words, **options):
+        return output(BUILD / "tools/bin/helm", verb, "x", ROOT / "helm/thebes", "--kubeconfig", kubernetes.config, "--namespace", "quota", "-f", "-", *words,
+                      input=json.dumps(values), **options)
+
+    helm("install", "--wait")
+    helm("upgrade", "--set", "config.merge.max_connections=10")
+    kubernetes.job_phase = "Failed"  # so that its pod stays
+    try:
+        helm("upgrade", expect=1)
+    finally:
+        kubernetes.job_phase = "Succeeded"
+    specs = [pod["spec"] for name, pod in kubernetes.objects("quota", "pods").items() if "-check-" in name]
+    assert {(spec["securityContext"]["runAsUser"], spec["serviceAccountName"]) for spec in specs} == {(1000680000, "x-thebes")}

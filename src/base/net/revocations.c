@@ -92,12 +92,16 @@ void revocations_free(struct tls_context *t)
 
 /* ---- checks ---- */
 
-static bool certificate_is_revoked(const struct tls_context *t, X509 *certificate)
+/* The issuer, which may be NULL, can have another key identifier than its certificate names. */
+static bool certificate_is_revoked(const struct tls_context *t, X509 *certificate, X509 *issuer)
 {
+	const ASN1_OCTET_STRING *issuer_id = issuer ? X509_get0_subject_key_id(issuer) : NULL;
 	const ASN1_OCTET_STRING *key_id = X509_get0_authority_key_id(certificate);
 	for (const struct revocation_list *list = t->lists; list < t->lists + t->list_count; list++) {
 		X509_REVOKED *entry;
-		if (key_id && list->key_id && ASN1_OCTET_STRING_cmp(key_id, list->key_id) != 0) continue;
+		if (key_id && list->key_id && ASN1_OCTET_STRING_cmp(key_id, list->key_id) != 0 &&
+			!(issuer_id && ASN1_OCTET_STRING_cmp(issuer_id, list->key_id) == 0))
+			continue;
 		if (X509_CRL_get0_by_cert(list->crl, &entry, certificate) == 1) return true; /* by issuer and serial */
 	}
 	return false;
@@ -120,11 +124,11 @@ X509 *revocations_find(const struct tls_context *t, const STACK_OF(X509) * chain
 	if (t->list_count == 0) return NULL;
 	for (int i = 0; i < sk_X509_num(chain); i++) {
 		at = sk_X509_value(chain, i);
-		if (certificate_is_revoked(t, at)) return at;
+		if (certificate_is_revoked(t, at, sk_X509_value(chain, i + 1))) return at;
 	}
 	for (unsigned depth = 0; at && depth < AUTHORITY_DEPTH_MAX; depth++) {
 		at = authority_parent(t, at);
-		if (at && certificate_is_revoked(t, at)) return at;
+		if (at && certificate_is_revoked(t, at, NULL)) return at;
 	}
 	return NULL;
 }

@@ -38,7 +38,7 @@ static bool wildcard_matches(struct slice pattern, const char *host)
 	return strlen(domain) == pattern.n - 1 && strncasecmp(domain, (const char *)pattern.p + 1, pattern.n - 1) == 0;
 }
 
-static bool certificate_has_wildcard_for(const X509 *cert, const char *host)
+bool certificate_has_wildcard_for(const X509 *cert, const char *host)
 {
 	GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
 	bool is_found = false;

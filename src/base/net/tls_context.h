@@ -36,6 +36,7 @@ bool pem_is_over(void);
 int pem_no_password(char *to, int size, int for_writing, void *arg);
 int64_t x509_time_s(const ASN1_TIME *time);                  /* since 1970; INT64_MAX for NULL */
 void x509_name_print(struct buf *to, const X509_NAME *name); /* quoted, in ASCII, of limited length */
+bool certificate_has_wildcard_for(const X509 *cert, const char *host);
 
 /* ---- revocations.c ---- */
 

@@ -4,6 +4,7 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include "thebes/tls_verify.h"
 #include "tls_session.h"
 
 enum { NAME_BYTES_MAX = 256, SERIAL_BYTES_MAX = 20 /* RFC 5280 §4.1.2.2 */ };
@@ -47,9 +48,9 @@ void chain_replace(STACK_OF(X509) * *place, STACK_OF(X509) * chain)
 	*place = chain;
 }
 
-static bool chain_verify(const struct tls_context *context, X509_STORE_CTX *check, struct buf *why)
+static bool chain_verify(const struct tls *t, const struct tls_context *context, X509_STORE_CTX *check, struct buf *why)
 {
-	const bool is_valid = X509_verify_cert(check) == 1;
+	const bool is_valid = tls_verify_chain(check, t->is_client);
 	X509 *culprit = is_valid ? revocations_find(context, X509_STORE_CTX_get0_chain(check))
 				 : X509_STORE_CTX_get_current_cert(check);
 	if (is_valid && !culprit) return true;
@@ -71,7 +72,7 @@ static int trust_on_handshake(X509_STORE_CTX *check, void *arg)
 	(void)arg;
 	X509_free(t->peer.certificate); /* OpenSSL keeps none of a failed handshake */
 	t->peer.certificate = X509_up_ref(certificate) == 1 ? certificate : NULL;
-	return chain_verify(t->context, check, &t->error);
+	return chain_verify(t, t->context, check, &t->error);
 }
 
 void trust_install(SSL_CTX *ctx) { SSL_CTX_set_cert_verify_callback(ctx, trust_on_handshake, NULL); }
@@ -85,7 +86,7 @@ STACK_OF(X509) * trust_verify(const struct tls *t, const struct tls_context *con
 		X509_STORE_CTX_set_default(check, t->is_client ? "ssl_server" : "ssl_client");
 	ASSERT(is_ready);
 	X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(check), SSL_CTX_get_security_level(context->ctx));
-	STACK_OF(X509) *chain = chain_verify(context, check, why) ? X509_STORE_CTX_get1_chain(check) : NULL;
+	STACK_OF(X509) *chain = chain_verify(t, context, check, why) ? X509_STORE_CTX_get1_chain(check) : NULL;
 	X509_STORE_CTX_free(check);
 	ERR_clear_error();
 	return chain;

@@ -64,6 +64,12 @@ static int remember_refused(int is_good, X509_STORE_CTX *chain)
 	return is_good;
 }
 
+static int secure_verify(X509_STORE_CTX *check, void *arg)
+{
+	(void)arg;
+	return tls_verify_chain(check, true);
+}
+
 static bool secure_fill(SSL_CTX *ctx, const struct options *o, char *why)
 {
 	SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
@@ -71,6 +77,7 @@ static bool secure_fill(SSL_CTX *ctx, const struct options *o, char *why)
 	SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, remember_refused);
+	SSL_CTX_set_cert_verify_callback(ctx, secure_verify, NULL);
 	/* Trusts every given authority, also an intermediate one whose root is not in the file. */
 	X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 	if (*o->tls_ca) {

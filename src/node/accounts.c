@@ -70,9 +70,7 @@ static struct station_limits tier_limits(
 	all.max_store = own->max_store;
 	all.max_streams = own->max_streams;
 	all.max_consumers = own->max_consumers;
-	all.max_ack_pending = own->max_ack_pending;
-	if (conf->jetstream.max_ack_pending > 0)
-		all.max_ack_pending = limit_min(own->max_ack_pending, conf->jetstream.max_ack_pending);
+	all.max_ack_pending = limit_min(limit_min(own->max_ack_pending, conf->jetstream.max_ack_pending), -1);
 	all.memory_max_stream_bytes = limit_min(own->memory_max_stream_bytes, -1);
 	all.store_max_stream_bytes = limit_min(own->store_max_stream_bytes, -1);
 	all.max_bytes_required = own->max_bytes_required;

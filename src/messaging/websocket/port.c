@@ -100,6 +100,12 @@ static void handshake_refuse(struct http_exchange *x, unsigned status, const cha
 	buf_deinit(&text);
 }
 
+/* Clients of MQTT 3.1 offer a subprotocol of their own, and browsers close a connection that confirms none. */
+static const char *request_mqtt_protocol(const struct http_exchange *x)
+{
+	return http_header_has(x, "Sec-WebSocket-Protocol", SLICE("mqtt")) ? "mqtt" : "mqttv3.1";
+}
+
 static void handshake_accept(struct http_exchange *x, bool is_leaf, bool is_mqtt)
 {
 	struct websocket_port *p = port_of(x);
@@ -119,7 +125,8 @@ static void handshake_accept(struct http_exchange *x, bool is_leaf, bool is_mqtt
 	request_peer(x, &peer);
 	for (size_t i = 0; i < conf->headers.count; i += 2)
 		http_reply_header(x, conf->headers.at[i], slice_of_str(conf->headers.at[i + 1]));
-	if (!http_upgrade_websocket(x, is_mqtt ? "mqtt" : NULL, options, &conn, NULL, p->http.memory)) return;
+	if (!http_upgrade_websocket(x, is_mqtt ? request_mqtt_protocol(x) : NULL, options, &conn, NULL, p->http.memory))
+		return;
 	conn_hold(&conn);
 	if (is_leaf)
 		p->on_leaf(p, &conn, &peer);

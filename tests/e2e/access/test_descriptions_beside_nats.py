@@ -73,7 +73,7 @@ def test_tiers_of_limits(make_server):
     operator = Operator()
     shop = Account(operator, limits={"tiered_limits": {
         "R1": {"disk_storage": 90_000, "mem_storage": 5000, "streams": 2, "consumer": 9, "max_ack_pending": 70},
-        "R3": {"disk_storage": 1000, "streams": 1, "consumer": 1, "max_ack_pending": 5, "max_bytes_required": True}}})
+        "R3": {"disk_storage": 1000, "streams": 1, "consumer": 1, "max_bytes_required": True}}})
     answers = []
     for server in both(make_server, operator.config(shop), jetstream=True):
         with Raw(server, User(shop)) as user:

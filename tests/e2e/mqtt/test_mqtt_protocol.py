@@ -424,6 +424,12 @@ def test_websocket_frames_need_not_align_with_packets(broker):
         assert ws.subprotocol == "mqtt" and received == packet(CONNACK, b"\0\0") + packet(PINGRESP)
 
 
+def test_websocket_confirms_the_subprotocol_of_version_31(broker):
+    with websocket_connect(broker.websocket + "/mqtt", subprotocols=["mqttv3.1"], proxy=None) as ws:
+        ws.send(packet(CONNECT, text("MQIsdp") + b"\3\2\0\0" + text("old")))
+        assert (ws.subprotocol, ws.recv(60)) == ("mqttv3.1", packet(CONNACK, b"\0\0"))
+
+
 def test_table_of_statements_names_existing_cases():
     table = (ROOT / "tests/conformance/mqtt.md").read_text()
     cases = {name for path in (ROOT / "tests/e2e/mqtt").glob("test_*.py") for name in re.findall(r"def (test_\w+)", path.read_text())}

@@ -401,5 +401,4 @@ mqtt:
   api_timeout: true
   consumer_replicas: true
   consumer_memory_storage: true
-default_js_domain: true
 {{- end }}

@@ -303,6 +303,8 @@ struct conf {
 	const char *backup_key;  /* NULL: secrets stay out of backups */
 	struct conf_strings server_tags, outbound_allow, proxy_allow;
 	bool proxy_from_environment;
+	struct conf_pair *default_domains; /* owned: account and domain */
+	size_t default_domain_count;
 	struct conf_pair *server_metadata; /* owned */
 	size_t server_metadata_count;
 
@@ -475,6 +477,15 @@ struct conf {
 	int64_t io_threads;    /* threads for sockets and TLS; 0: the loop does their work */
 	bool failpoints;       /* THEBES_FAILPOINT in the environment may inject faults */
 };
+
+/* Returns the account's default_js_domain, which may be empty; NULL if it has none. */
+const char *conf_default_domain(const struct conf *c, struct slice account);
+/* Returns true if the account's JetStream requests cross leaf connections without a domain. */
+static inline bool conf_has_empty_default_domain(const struct conf *c, struct slice account)
+{
+	const char *domain = c->default_domain_count ? conf_default_domain(c, account) : NULL;
+	return domain && !*domain;
+}
 
 /* Returns NULL for a server that has neither other nodes nor gateways. */
 static inline const char *conf_cluster_name(const struct conf *c)

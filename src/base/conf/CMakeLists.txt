@@ -1,5 +1,5 @@
 thebes_module(conf
-	SOURCES conf.c conf_lex.c conf_parse.c conf_table.c conf_custom.c conf_auth.c conf_share.c conf_trust.c conf_ocsp.c conf_check.c conf_cluster.c conf_encryption.c conf_websocket.c conf_mqtt.c conf_leaf.c conf_guards.c conf_gateway.c conf_oidc.c conf_roles.c conf_streaming.c conf_flags.c conf_reload.c conf_effective.c conf_print.c
+	SOURCES conf.c conf_lex.c conf_parse.c conf_table.c conf_custom.c conf_auth.c conf_share.c conf_domains.c conf_trust.c conf_ocsp.c conf_check.c conf_cluster.c conf_encryption.c conf_websocket.c conf_mqtt.c conf_leaf.c conf_guards.c conf_gateway.c conf_oidc.c conf_roles.c conf_streaming.c conf_flags.c conf_reload.c conf_effective.c conf_print.c
 	DEPS base jwt cipher wire share expr PRIVATE_DEPS PkgConfig::OPENSSL)
 
 # docs/reference/config.md and conf/thebes.conf are generated from conf.def; the unit test conf_print fails if they are outdated.

@@ -475,6 +475,7 @@ void conf_check(struct conf_read *r)
 	check_auth(r);
 	conf_check_oidc(r);
 	conf_check_sharing(r);
+	conf_check_default_domains(r);
 	conf_check_streaming(r);
 	conf_check_gateway(r);
 	check_storage(r);

@@ -23,21 +23,26 @@ void conf_read_http_port(struct conf_read *r, const struct conf_row *row, const 
 		conf_expected(r, m, "a port, or -1 for any free one");
 }
 
-void conf_read_metadata(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
+struct conf_pair *conf_read_pairs(struct conf_read *r, const struct conf_member *map, size_t *count)
 {
-	struct conf *c = base;
-	(void)row;
-	if (!conf_is_map(r, m)) return;
-	c->server_metadata = conf_alloc_array(r, m->value->count, sizeof *c->server_metadata);
-	c->server_metadata_count = 0;
-	for (const struct conf_member *pair = m->value->first; pair; pair = pair->next) {
+	struct conf_pair *pairs = conf_alloc_array(r, map->value->count, sizeof *pairs);
+	*count = 0;
+	for (const struct conf_member *pair = map->value->first; pair; pair = pair->next) {
 		const char *value = conf_read_string(r, pair);
 		if (!value) continue;
-		c->server_metadata[c->server_metadata_count++] = (struct conf_pair) {
+		pairs[(*count)++] = (struct conf_pair) {
 			.key = arena_strndup(r->arena, pair->name, strlen(pair->name)),
 			.value = value,
 		};
 	}
+	return pairs;
+}
+
+void conf_read_metadata(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
+{
+	struct conf *c = base;
+	(void)row;
+	if (conf_is_map(r, m)) c->server_metadata = conf_read_pairs(r, m, &c->server_metadata_count);
 }
 
 void conf_read_handshake_first(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)

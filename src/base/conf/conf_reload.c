@@ -228,6 +228,7 @@ static const struct custom_row {
 	{ SECTION_TOP, "server_metadata", differ_metadata },
 	{ SECTION_TOP, "accounts", differ_accounts },
 	{ SECTION_TOP, "mappings", conf_mappings_differ },
+	{ SECTION_TOP, "default_js_domain", conf_default_domains_differ },
 	{ SECTION_TOP, "no_auth_user", differ_no_auth_user },
 	{ SECTION_TOP, "system_account", differ_system },
 	{ SECTION_TOP, "no_system_account", differ_no_system },

@@ -193,6 +193,9 @@ void conf_check_guards(struct conf_read *r); /* after the checks of all ports */
 void conf_check_mqtt(struct conf_read *r);   /* after the checks of accounts and storage */
 void conf_check_oidc(struct conf_read *r);   /* after the check of accounts */
 void conf_check_sharing(struct conf_read *r);
+void conf_check_default_domains(struct conf_read *r);
+bool conf_default_domains_differ(const struct conf *a, const struct conf *b);
+struct conf_pair *conf_read_pairs(struct conf_read *r, const struct conf_member *map, size_t *count); /* of strings */
 void conf_check_streaming(struct conf_read *r); /* before the check of storage */
 bool conf_channels_differ(const struct conf *a, const struct conf *b);
 bool conf_mappings_differ(const struct conf *a, const struct conf *b);

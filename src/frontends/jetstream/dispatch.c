@@ -152,10 +152,11 @@ bool api_direct_get(const struct api_arrival *q)
 }
 
 /* Answers a request of an account without JetStream. Pulls and direct gets get "no responders" instead, and an
- * account that imports the API leaves the answer to the exporter. */
+ * account that imports the API, or uses it over a leaf connection, leaves the answer to the other side. */
 static bool refuse_disabled(struct api_account *a, const struct api_row *row, const struct msg *m)
 {
 	if (row->receiver || a->account->api_import_count) return false;
+	if (a->api->conf && conf_has_empty_default_domain(a->api->conf, a->account->name)) return false;
 	if (m->reply.n == 0) return true;
 	struct api_request *r = api_request_new(a, m);
 	r->type = row->type;

@@ -99,8 +99,7 @@ static bool leaf_can_announce(const struct leaf *l, struct slice subject, struct
 			SLICE_FMT(buf_slice(&l->other.name)));
 		return false;
 	}
-	return !leaf_subject_is_local(subject, l->home->account->is_system) &&
-	       leaf_rules_allow_some(&l->receives, subject);
+	return !leaf_keeps_both_ways(l, subject) && leaf_rules_allow_some(&l->receives, subject);
 }
 
 /* Acks are announced for single consumers (announce_acks). The others serve only the clients of this cluster. */

@@ -82,8 +82,8 @@ struct leafs {
 	size_t reread_count; /* jobs in flight */
 	struct ack_routes acks;
 	struct sent_pulls pulls;
-	size_t opening_count; /* accepted connections that have not logged in */
-	struct notices urls;  /* the listeners of the cluster */
+	size_t opening_count;             /* accepted connections that have not logged in */
+	struct notices urls;              /* the listeners of the cluster */
 	struct sub own_url;
 	struct io_timer timer;   /* looks for this node's address; in lame duck mode the end of the grace period */
 	struct leaf_stats stats; /* the traffic of ended connections only */
@@ -359,5 +359,7 @@ void leaf_on_message(struct leaf *l, const struct leaf_op *op);
 bool leaf_may_pull(struct leaf *l, struct slice ack_prefix);
 /* Returns true for a subject or pattern that this server sends to no other. */
 bool leaf_keeps(const struct leaf *l, struct slice subject);
+bool leaf_keeps_both_ways(
+	const struct leaf *l, struct slice subject); /* it is not accepted from the other side either */
 
 #endif

@@ -42,12 +42,22 @@ static void leaf_deny(struct leaf *l, const char *what, struct slice subject)
 
 /* ---- to the other side ---- */
 
+bool leaf_keeps_both_ways(const struct leaf *l, struct slice subject)
+{
+	const struct account *account = l->home->account;
+	if (!leaf_subject_is_local(subject, account->is_system)) return false;
+	const bool is_of_jetstream = slice_has_prefix(subject, SLICE("$JS.API.")) ||
+				     slice_has_prefix(subject, SLICE("$KV.")) ||
+				     slice_has_prefix(subject, SLICE("$OBJ."));
+	return !is_of_jetstream || !conf_has_empty_default_domain(l->leafs->host.conf, account->name) ||
+	       subject_is_private_request(subject);
+}
+
 bool leaf_keeps(const struct leaf *l, struct slice subject)
 {
 	const struct buf *domain = &l->leafs->domain_prefix;
 	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
-	return leaf_subject_is_local(subject, l->home->account->is_system) ||
-	       (domain->n && slice_has_prefix(subject, buf_slice(domain))) ||
+	return leaf_keeps_both_ways(l, subject) || (domain->n && slice_has_prefix(subject, buf_slice(domain))) ||
 	       leaf_subject_is_of_streaming(subject, l->leafs->host.conf->streaming.cluster_id);
 }
 
@@ -328,8 +338,7 @@ static bool leaf_check_message(struct leaf *l, struct msg *m)
 	struct slice subject = m->subject.p[0] == '$' ? object_subject_plain(m->subject) : m->subject;
 	struct slice *checked = subject.n == m->subject.n ? &m->subject : &subject;
 	/* The rules of an accepted connection only mirror its permissions. */
-	if (leaf_subject_is_local(subject, l->home->account->is_system) ||
-		(l->is_dialed && !leaf_passes(l, &l->receives, subject))) {
+	if (leaf_keeps_both_ways(l, subject) || (l->is_dialed && !leaf_passes(l, &l->receives, subject))) {
 		l->leafs->stats.denied_msgs++;
 		return false;
 	}
@@ -347,10 +356,11 @@ bool leaf_may_pull(struct leaf *l, struct slice ack_prefix)
 {
 	struct slice names = slice_from(slice_first(ack_prefix, ack_prefix.n - 1), strlen("$JS."));
 	struct buf pull = { 0 };
-	if (l->leafs->domain_prefix.n == 0) return false;
+	const bool is_plain = conf_has_empty_default_domain(l->leafs->host.conf, l->home->account->name);
+	const struct slice prefix = is_plain ? SLICE("$JS.API.") : buf_slice(&l->leafs->domain_prefix);
+	if (prefix.n == 0) return false;
 	names = slice_from(names, (size_t)slice_find(names, '.') + 1);
-	buf_printf(
-		&pull, "%.*sCONSUMER.MSG.NEXT.%.*s", SLICE_FMT(buf_slice(&l->leafs->domain_prefix)), SLICE_FMT(names));
+	buf_printf(&pull, "%.*sCONSUMER.MSG.NEXT.%.*s", SLICE_FMT(prefix), SLICE_FMT(names));
 	struct slice subject = buf_slice(&pull);
 	bool may = (!l->is_dialed || leaf_passes(l, &l->receives, subject)) &&
 		   auth_check_publish(&l->session, &subject, SLICE_NULL, l->ping.input_ns) == AUTH_PUBLISH_ALLOWED;

@@ -89,17 +89,45 @@ static void mapper_add(struct mapper *mapper, struct party *p, const struct shar
 	buf_deinit(&why);
 }
 
+/* Returns NULL unless the account has a default_js_domain, and no JetStream here. The file's other accounts cannot have both. */
+static const char *party_default_domain(const struct party *p)
+{
+	const struct conf *conf = p->sharing->parts.conf;
+	const char *domain = conf_default_domain(conf, p->name);
+	const bool has_own = p->account->settings
+				     ? p->account->settings->storage.is_enabled
+				     : slice_eq_str(p->name, conf->accounts[0].name) && conf->jetstream.enabled &&
+					       conf->accounts[0].jetstream.enabled;
+	return domain && *domain && !has_own ? domain : NULL;
+}
+
+/* Each source, and the end of its destination. */
+static const char *const domain_mappings[][2] = { { "$JS.API.>", ">" }, { "$KV.>", "$KV.>" }, { "$OBJ.>", "$OBJ.>" } };
+
+static void mapper_add_domain(struct mapper *mapper, struct party *p, const char *domain)
+{
+	struct buf to = { 0 };
+	for (size_t i = 0; i < COUNT_OF(domain_mappings); i++) {
+		buf_clear(&to);
+		buf_printf(&to, "$JS.%s.API.%s", domain, domain_mappings[i][1]);
+		struct share_destination destination = { .subject = buf_slice(&to), .weight = 100 };
+		mapper_add(mapper, p, &(struct share_mapping) { slice_of_str(domain_mappings[i][0]), &destination, 1 });
+	}
+	buf_deinit(&to);
+}
+
 static struct mapper *mapper_new(struct party *p)
 {
 	struct mapper *mapper = NEW(struct mapper);
 	const struct share_mapping *rules = p->rules.mappings;
 	size_t count = p->rules.mapping_count;
-	*mapper = (struct mapper) {
-		.base.apply = mapper_apply, .sharing = p->sharing, .all = mem_alloc(count * sizeof *mapper->all)
-	};
+	*mapper = (struct mapper) { .base.apply = mapper_apply,
+		.sharing = p->sharing,
+		.all = mem_alloc((count + COUNT_OF(domain_mappings)) * sizeof *mapper->all) };
 	map_init(&mapper->literals, p->links.seed, mapping_key);
 	for (size_t i = 0; i < count; i++)
 		if (!subject_is_literal(rules[i].source)) mapper_add(mapper, p, &rules[i]);
+	if (party_default_domain(p)) mapper_add_domain(mapper, p, party_default_domain(p));
 	mapper->wildcard_count = mapper->count;
 	for (size_t i = 0; i < count; i++)
 		if (subject_is_literal(rules[i].source)) mapper_add(mapper, p, &rules[i]);
@@ -126,7 +154,7 @@ void party_free_mapper(struct party *p)
 /* The new subs come first, so that leaf nodes see no gap in the interest. */
 void party_update_mapper(struct party *p)
 {
-	struct mapper *fresh = p->rules.mapping_count ? mapper_new(p) : NULL;
+	struct mapper *fresh = p->rules.mapping_count || party_default_domain(p) ? mapper_new(p) : NULL;
 	party_free_mapper(p);
 	p->mapper = fresh;
 	p->account->mapper = fresh ? &fresh->base : NULL;

@@ -82,7 +82,9 @@ static void sharing_timer_fired(struct io_timer *t) { sharing_update(CONTAINER_O
 static void sharing_on_account(struct auth_watch *w, struct account *account)
 {
 	struct sharing *s = CONTAINER_OF(w, struct sharing, watch);
-	if (!account->trust || !(account_has_share_rules(account) || map_get(&s->parties, account->name))) return;
+	if (!account->trust || !(account_has_share_rules(account) || map_get(&s->parties, account->name) ||
+				       conf_default_domain(s->parts.conf, account->name)))
+		return;
 	struct party *p = party_get(s, account->name);
 	p->account = account;
 	if (!list_is_linked(&p->link_by_change)) list_push_back(&s->changed, &p->link_by_change);
@@ -104,7 +106,10 @@ void sharing_reload(struct sharing *s)
 		if (party_is_of_file(p)) p->rules = (struct share_rules) { 0 };
 	for (size_t i = 0; i < conf->account_count; i++) {
 		struct account *account = auth_account(s->parts.auth, slice_of_str(conf->accounts[i].name));
-		if (share_rules_are_empty(&conf->accounts[i].sharing) || account->trust) continue;
+		if (share_rules_are_empty(&conf->accounts[i].sharing) &&
+			!conf_default_domain(conf, slice_of_str(conf->accounts[i].name)))
+			continue;
+		if (account->trust) continue;
 		p = party_get(s, account->name);
 		p->account = account;
 		p->rules = conf->accounts[i].sharing;

@@ -207,6 +207,7 @@ bool client_ask_to_leave(struct client *c);
 struct client_sub {
 	struct sub sub;
 	uint64_t delivered, max; /* max 0: no limit */
+	struct fetch *fetch;     /* owned and private; may be NULL */
 	uint16_t sid_bytes;
 	uint8_t sid[];
 };

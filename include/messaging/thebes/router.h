@@ -244,6 +244,11 @@ enum {
 	ROUTER_CACHE_WAYS = 4,        /* subjects in a set */
 };
 
+/* Sees the deliveries of consumers, and messages that have only a header, before their receivers do. */
+struct router_tap {
+	void (*on_answer)(struct router_tap *tap, const struct msg *m); /* may remove the tap; must not publish */
+};
+
 struct router_cache_entry;
 struct router_trie;
 struct router {
@@ -251,6 +256,7 @@ struct router {
 	size_t sub_count;
 	struct buf
 		*served_groups; /* borrowed, or NULL: gets the queue groups that accept a message with MSG_BY_STREAM */
+	struct router_tap *tap; /* borrowed, or NULL (thebes/pull_ledger.h) */
 	/* private from here on */
 	uint64_t seed;
 	struct prng prng;
@@ -324,6 +330,8 @@ bool router_is_congested(struct router *r, struct slice subject);
 bool router_is_backed_up(struct router *r, struct slice subject); /* the same with sink_ops.is_backed_up */
 /* Returns true if a stream behind a leaf connection or a gateway may store a client's message, and answer it. */
 bool router_may_store_outside(struct router *r, struct slice subject);
+/* Returns true if an open leaf connection or gateway leads to the API or the consumer that the subject names. */
+bool router_has_outside_api(struct router *r, struct slice subject);
 /* Returns true if a client, stream, import or mapping of this cluster would get a message with MSG_UNOBSERVED. `except` may be
  * NULL. */
 bool router_has_listener(struct router *r, struct slice subject, const struct sink *except);

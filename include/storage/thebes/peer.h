@@ -65,6 +65,7 @@ struct peer_node {
 struct peers_listener {
 	void (*greeted)(void *arg, const struct peer_node *p);
 	void (*closed)(void *arg, const struct peer_node *p);
+	void (*interrupted)(void *arg, const struct peer_node *p); /* the route of its messages has closed */
 	bool (*frame)(void *arg, const struct peer_node *p, struct slice frame); /* false: malformed */
 	void *arg;
 };

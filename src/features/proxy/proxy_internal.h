@@ -6,6 +6,7 @@
 #include "frame.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/proxy.h"
+#include "thebes/pull_ledger.h"
 
 struct proxy_account {
 	struct proxy *proxy;     /* borrowed */
@@ -34,10 +35,11 @@ struct proxy {
 	struct list upstreams;          /* of struct upstream (owned) */
 	struct upstream *chosen;        /* borrowed; may be NULL */
 	const struct proxy_sub *asking; /* borrowed while it looks for other receivers */
-	uint64_t ping_number;
+	uint64_t ping_number, upstream_count;
 	struct list held; /* of struct held_frame (owned), oldest first */
 	size_t held_bytes;
 	struct io_timer tick, reap;
+	struct pull_ledger pulls; /* by upstream */
 	/* PROXY_SERVES */
 	struct map grants; /* of struct granted_session (owned) */
 };
@@ -77,6 +79,7 @@ void upstreams_on_frame(struct proxy *p, struct slice node_id, const struct prox
 /* Sends a message to the chosen upstream, in order. With needs_sync it first waits until all upstreams have this node's
  * interest. Returns false if the message is dropped. `from` may be NULL. */
 bool upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from);
+void upstreams_record_pull(struct proxy *p, const struct msg *m); /* that was sent, if it is one */
 
 /* ---- offers.c: the subs of streams and the API, as a node with JetStream announces them ---- */
 

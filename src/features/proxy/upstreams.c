@@ -17,6 +17,7 @@ enum {
 struct upstream {
 	struct list link; /* in proxy.upstreams */
 	struct buf node_id;
+	uint64_t id;       /* for proxy.pulls */
 	struct map offers; /* of struct proxy_sub (shared, ref) */
 	enum proxy_readiness readiness;
 	uint64_t answered, awaited; /* numbers of PINGs; answered 0: it has sent only offers */
@@ -128,6 +129,22 @@ bool upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_syn
 	return proxy_send(p, node_id, f, limit);
 }
 
+/* ---- pulls: the upstream ends those of a lost leader, and this node those of a lost upstream ---- */
+
+void upstreams_record_pull(struct proxy *p, const struct msg *m)
+{
+	if (p->chosen) pull_ledger_add(&p->pulls, (struct pull_way) { .link = p->chosen->id }, m);
+}
+
+static bool upstreams_can_serve(struct pull_ledger *l, uint64_t group, struct router *router, struct slice subject)
+{
+	const struct upstream *chosen = CONTAINER_OF(l, struct proxy, pulls)->chosen;
+	(void)group;
+	(void)router;
+	(void)subject;
+	return chosen && chosen->late_ticks < TROUBLE_TICKS_MAX && chosen->readiness == PROXY_READY;
+}
+
 /* ---- upstreams come and go ---- */
 
 static struct slice upstream_offer_key(const void *item)
@@ -148,6 +165,7 @@ static struct upstream *upstream_find(const struct proxy *p, struct slice node_i
 static struct upstream *upstream_new(struct proxy *p, struct slice node_id)
 {
 	struct upstream *u = NEW(struct upstream);
+	u->id = ++p->upstream_count;
 	u->unready_ticks = TROUBLE_TICKS_MAX;
 	buf_append_slice(&u->node_id, node_id);
 	map_init(&u->offers, p->auth->seed, upstream_offer_key);
@@ -186,6 +204,8 @@ static void upstreams_tick(struct io_timer *t)
 		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
 		bool is_late = u->answered < u->awaited;
 		u->late_ticks = is_late ? u->late_ticks + (u->late_ticks < TROUBLE_TICKS_MAX) : 0;
+		if (u->late_ticks == TROUBLE_TICKS_MAX)
+			pull_ledger_lose(&p->pulls, (struct pull_way) { .link = u->id });
 		if (!is_late) u->awaited = p->ping_number;
 		if (u->readiness != PROXY_READY && u->unready_ticks < TROUBLE_TICKS_MAX) u->unready_ticks++;
 	}
@@ -203,6 +223,7 @@ void upstreams_on_route(struct proxy *p, struct slice node_id, bool is_open)
 		(void)proxy_send(p, node_id, &ping, SIZE_MAX);
 	} else if (u) {
 		u->is_closed = true;
+		pull_ledger_lose(&p->pulls, (struct pull_way) { .link = u->id });
 		upstreams_choose(p);
 		io_timer_start(p->io, &p->reap, 0);
 	}
@@ -243,6 +264,7 @@ void upstreams_open(struct proxy *p)
 	list_init(&p->held);
 	p->tick.fire = upstreams_tick;
 	p->reap.fire = upstreams_reap;
+	pull_ledger_init(&p->pulls, p->io, p->auth->seed, upstreams_can_serve);
 }
 
 void upstreams_close(struct proxy *p)
@@ -253,4 +275,5 @@ void upstreams_close(struct proxy *p)
 	LIST_EACH_SAFE (at, &p->upstreams) upstream_free(CONTAINER_OF(at, struct upstream, link));
 	io_timer_stop(p->io, &p->tick);
 	io_timer_stop(p->io, &p->reap);
+	pull_ledger_deinit(&p->pulls);
 }

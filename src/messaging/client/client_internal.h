@@ -67,6 +67,16 @@ int64_t client_subs_max(const struct client *c);
 /* The credentials of the last CONNECT; borrowed. */
 struct auth_credentials client_credentials(const struct client *c);
 
+/* Publishes a message without headers in the client's name, outside of its input. */
+void client_publish_again(struct client *c, const struct wire_op *op);
+
+/* ---- failover.c ---- */
+
+void client_note_fetch(struct client *c, const struct wire_op *op); /* for each request of nats-py */
+void client_sub_forget_fetch(struct client_sub *cs);
+/* Returns false if the client must not get the message. The empty `header` may get a replacement for that of m. */
+bool client_adapt_to_failover(struct client *c, struct client_sub *cs, const struct msg *m, struct buf *header);
+
 /* ---- sub.c: subscriptions and delivery ---- */
 
 extern const struct sink_ops client_sink_ops;

@@ -355,7 +355,18 @@ static inline void client_publish(struct client *c, const struct wire_op *op, st
 		client_publish_checked(c, op, header, tail, NULL);
 }
 
-static void client_op_pub(struct client *c, const struct wire_op *op) { client_publish(c, op, SLICE_NULL, op->tail); }
+void client_publish_again(struct client *c, const struct wire_op *op)
+{
+	c->clients->now_ns = io_now_ns(c->clients->io);
+	c->clients->preview = NULL;
+	client_publish(c, op, SLICE_NULL, SLICE_NULL);
+}
+
+static void client_op_pub(struct client *c, const struct wire_op *op)
+{
+	if (op->reply.n && slice_eq(c->connect.lang, SLICE("python3"))) client_note_fetch(c, op);
+	client_publish(c, op, SLICE_NULL, op->tail);
+}
 
 static void client_op_hpub(struct client *c, const struct wire_op *op)
 {

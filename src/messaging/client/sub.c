@@ -34,6 +34,7 @@ void client_sub_drop(struct client *c, struct client_sub *cs)
 {
 	map_del(&c->subs, client_sub_sid(cs));
 	router_unsubscribe(&cs->sub);
+	client_sub_forget_fetch(cs);
 	mem_free(cs);
 }
 
@@ -46,6 +47,7 @@ bool client_drop_subs(struct client *c)
 	while (bytes < BYTES_MAX && (cs = map_next(&c->subs, &c->subs_at)) != NULL) {
 		bytes += BYTES_EACH + cs->sub.subject.n;
 		router_unsubscribe(&cs->sub);
+		client_sub_forget_fetch(cs);
 		mem_free(cs);
 	}
 	/* Makes malloc merge the freed small blocks now. It would do so at the next large allocation, which takes a
@@ -251,13 +253,34 @@ static __attribute__((noinline)) bool client_deliver_to_viewer(
 	return is_delivered;
 }
 
+static inline bool client_deliver_shown(struct client *c, struct client_sub *cs, const struct msg *m)
+{
+	if (c->session.permissions && auth_is_viewer(&c->session)) return client_deliver_to_viewer(c, cs, m);
+	return client_deliver_accepted(c, cs, m);
+}
+
+static __attribute__((noinline)) bool client_deliver_adapted(
+	struct client *c, struct client_sub *cs, const struct msg *m)
+{
+	struct msg adapted = *m;
+	struct buf header = { 0 };
+	if (!client_adapt_to_failover(c, cs, m, &header)) return true;
+	if (header.n) {
+		adapted.header = buf_slice(&header);
+		adapted.tail = SLICE_NULL;
+	}
+	bool is_delivered = client_deliver_shown(c, cs, &adapted);
+	buf_deinit(&header);
+	return is_delivered;
+}
+
 static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	struct client *c = CONTAINER_OF(sink, struct client, sink);
 	struct client_sub *cs = CONTAINER_OF(s, struct client_sub, sub);
 	if (!client_accepts(c, cs, m)) return false;
-	if (c->session.permissions && auth_is_viewer(&c->session)) return client_deliver_to_viewer(c, cs, m);
-	return client_deliver_accepted(c, cs, m);
+	if (cs->fetch || (m->payload.n == 0 && m->header.n)) return client_deliver_adapted(c, cs, m);
+	return client_deliver_shown(c, cs, m);
 }
 
 struct msg_trace_peer client_trace_peer(const struct client *c)

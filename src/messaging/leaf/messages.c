@@ -144,6 +144,8 @@ static bool leaf_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 	if (l->state != LEAF_OPEN || !leaf_may_send(l, s, m) || !leaf_can_carry(l, m) || !leaf_has_space(l, m))
 		return false;
 	leaf_pick_add(l, m, s->queue);
+	if (m->reply.n && s->subject.p[0] == '$')
+		pull_ledger_add(&l->leafs->waiting_pulls, (struct pull_way) { .link = l->id }, m);
 	return true;
 }
 

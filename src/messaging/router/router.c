@@ -18,7 +18,7 @@ void router_init(struct router *r, uint64_t seed)
 
 void router_deinit(struct router *r)
 {
-	ASSERT(r->sub_count == 0 && r->depth == 0);
+	ASSERT(r->sub_count == 0 && r->depth == 0 && !r->tap);
 	ASSERT(r->watch_count == 0 && list_is_empty(&r->interest_watches));
 	cache_free(r);
 	trie_free(r);
@@ -316,6 +316,7 @@ size_t router_publish(struct router *r, const struct msg *m)
 	r->stats.in_msgs++;
 	size_t bytes = m->header.n + m->payload.n;
 	r->stats.in_bytes += bytes;
+	if (r->tap && (m->to.n || (m->header.n && m->payload.n + m->reply.n == 0))) r->tap->on_answer(r->tap, m);
 	struct match *match = match_pin(r, m->to.n ? m->to : m->subject);
 	/* A queue group receives one copy, however many members it has. */
 	r->stats.work += (1 + match->plain_count + match->group_count) * (1 + bytes / BYTES_EACH_WORK);
@@ -392,6 +393,19 @@ bool router_may_store_outside(struct router *r, struct slice subject)
 	}
 	match_unpin(r, match);
 	return may_store;
+}
+
+bool router_has_outside_api(struct router *r, struct slice subject)
+{
+	struct match *match = match_pin(r, subject);
+	bool found = false;
+	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
+		const struct sub *s = r->slots[match->slots[i]];
+		found = s->leaf != SUB_NO_LEAF && s->leaf != SUB_PEER_HUB && s->subject.p[0] == '$' &&
+			!(s->sink->ops->is_congested && s->sink->ops->is_congested(s->sink));
+	}
+	match_unpin(r, match);
+	return found;
 }
 
 bool router_has_listener(struct router *r, struct slice subject, const struct sink *except)

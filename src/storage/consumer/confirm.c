@@ -38,8 +38,10 @@ static void request_confirmed(struct group_confirmation *g)
 	struct request *q = CONTAINER_OF(g, struct request, confirmation.group);
 	if (g->result == OK)
 		consumer_note_confirmed(q->consumer, &q->confirmation);
+	else if (g->result == ERR_FULL)
+		request_end(q, "409 Leadership Change", true);
 	else
-		request_end(q, "409 Leadership Change", false);
+		consumer_end_requests_for_successor(q->consumer);
 }
 
 void request_confirm(struct request *q)

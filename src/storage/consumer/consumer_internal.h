@@ -666,6 +666,7 @@ bool request_has_subscriber(const struct request *q); /* that may receive the co
 void consumer_hand_over_requests(struct consumer *c);
 void consumer_take_over_requests(struct consumer *c);
 void consumer_end_requests(struct consumer *c, const char *status); /* ends all waiting requests */
+void consumer_end_requests_for_successor(struct consumer *c);       /* with "409 Leadership Change" */
 void consumer_restart_idle_timer(struct consumer *c);
 /* Begins the time of inactivity again, also of a push consumer: a client has received the answer to its creation. */
 void consumer_renew(struct consumer *c);

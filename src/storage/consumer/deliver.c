@@ -678,6 +678,15 @@ void consumer_reschedule(struct consumer *c)
 	LIST_EACH (node, &c->pending_by_seq) pending_reschedule(CONTAINER_OF(node, struct pending, link_by_seq));
 }
 
+/* A stream with one replica has a second member while it moves. */
+static bool consumer_has_successor(const struct consumer *c)
+{
+	struct group_status status;
+	if (stream_config(c->set->stream)->num_replicas > 1) return true;
+	group_status(stream_group(c->set->stream), &status);
+	return status.member_count > 1;
+}
+
 /* Ends the waiting requests with a status if the stream is read-only from now on, or if another replica can serve
  * them. Else drops them. */
 static void end_requests_without_leader(struct consumer *c)
@@ -686,8 +695,7 @@ static void end_requests_without_leader(struct consumer *c)
 	const char *doubt = c->waiting_count ? stream_doubt(c->set->stream) : NULL;
 	if (doubt) (void)snprintf(status, sizeof status, "409 %s", doubt);
 	if (doubt) consumer_end_requests(c, status);
-	if (c->waiting_count && stream_config(c->set->stream)->num_replicas > 1)
-		consumer_end_requests(c, "409 Leadership Change");
+	if (c->waiting_count && consumer_has_successor(c)) consumer_end_requests_for_successor(c);
 	while (!list_is_empty(&c->waiting)) request_free(CONTAINER_OF(c->waiting.next, struct request, link_by_turn));
 }
 

@@ -73,6 +73,27 @@ void consumer_end_requests(struct consumer *c, const char *status)
 		request_end(CONTAINER_OF(c->waiting.next, struct request, link_by_turn), status, false);
 }
 
+static struct slice request_key(const void *item) { return request_reply(item); }
+
+/* The requests of one inbox get one status, because nats.go asks for a whole batch at each. */
+void consumer_end_requests_for_successor(struct consumer *c)
+{
+	struct map by_inbox;
+	map_init(&by_inbox, c->set->by_name.seed, request_key);
+	LIST_EACH_SAFE (at, &c->waiting) {
+		struct request *q = CONTAINER_OF(at, struct request, link_by_turn), *earlier = map_put(&by_inbox, q);
+		if (!earlier) continue;
+		q->left += (int64_t)u64_min((uint64_t)earlier->left, (uint64_t)(INT64_MAX - q->left));
+		if (q->bytes_left > 0 && earlier->bytes_left > 0)
+			q->bytes_left +=
+				(int64_t)u64_min((uint64_t)earlier->bytes_left, (uint64_t)(INT64_MAX - q->bytes_left));
+		request_free(earlier);
+	}
+	map_deinit(&by_inbox);
+	while (!list_is_empty(&c->waiting))
+		request_end(CONTAINER_OF(c->waiting.next, struct request, link_by_turn), "409 Leadership Change", true);
+}
+
 void consumer_hand_over_requests(struct consumer *c)
 {
 	ASSERT(!c->push && list_is_empty(&c->set->handed_over));

@@ -201,6 +201,9 @@ void peers_on_route(
 {
 	if (peers->is_closing) return;
 	peers->changes++;
+	const struct peer_node *known =
+		channel == CLUSTER_MESSAGES && !is_open ? peer_by_node_id(peers, node_id) : NULL;
+	if (known) peers->listener.interrupted(peers->listener.arg, known);
 	if (channel != CLUSTER_RAFT) return;
 	if (!is_open) {
 		struct peer_node *p = peer_by_node_id(peers, node_id);

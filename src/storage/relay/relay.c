@@ -96,11 +96,18 @@ static void relay_announce(struct relay *relay, const struct peer_node *p, const
 	(void)peers_send(relay->peers, p->id, CLUSTER_RAFT, &frame, 1, SIZE_MAX); /* else the greeting repeats it */
 }
 
+/* A leader that steps down ends its pulls itself. One that is replaced without having said so is paused or cut off. */
+static void relay_on_replaced(struct relay *relay, const struct relay_group *g)
+{
+	if (g->leader) pull_ledger_lose(&relay->pulls, (struct pull_way) { g->leader, g->id });
+}
+
 void relay_lead(struct relay *relay, uint64_t group, uint64_t term)
 {
 	struct relay_group *g = term ? relay_group_get(relay, group) : relay_group_find(relay, group);
 	if (!g || g->own_term == term) return;
 	g->own_term = term;
+	if (term > g->leader_term) relay_on_replaced(relay, g);
 	relay->changes++;
 	LIST_EACH (at, &relay->peers->nodes) relay_announce(relay, CONTAINER_OF(at, struct peer_node, link), g);
 	relay_group_changed(relay, g);
@@ -118,6 +125,7 @@ static void relay_on_leader(struct relay *relay, uint64_t from, uint64_t group, 
 {
 	struct relay_group *g = relay_group_get(relay, group);
 	if (term && (term >= g->leader_term || g->leader == from)) {
+		if (g->leader != from) relay_on_replaced(relay, g);
 		g->leader = from;
 		g->leader_term = term;
 	} else if (!term && g->leader == from) {
@@ -125,6 +133,18 @@ static void relay_on_leader(struct relay *relay, uint64_t from, uint64_t group, 
 		raft_wake(relay->peers->groups, group);
 	}
 	relay_group_changed(relay, g);
+}
+
+static void relay_on_interrupted(void *arg, const struct peer_node *p)
+{
+	pull_ledger_lose_link(&((struct relay *)arg)->pulls, p->id);
+}
+
+static bool relay_can_serve(struct pull_ledger *l, uint64_t group, struct router *router, struct slice subject)
+{
+	(void)router;
+	(void)subject;
+	return relay_leader(CONTAINER_OF(l, struct relay, pulls), group) != 0;
 }
 
 static void relay_on_closed(void *arg, const struct peer_node *p)
@@ -136,6 +156,7 @@ static void relay_on_closed(void *arg, const struct peer_node *p)
 		if (g->leader == p->id) buf_append_le64(&ids, g->id);
 	for (size_t at = 0; at < ids.n; at += 8) relay_on_leader(relay, p->id, le64_get(ids.p + at), 0);
 	buf_deinit(&ids);
+	relay_on_interrupted(relay, p);
 }
 
 /* ---- delivering ---- */
@@ -202,12 +223,23 @@ bool relay_send_to(struct relay *relay, uint64_t id, const struct relay_msg *m)
 	return relay_transmit(relay, id, 0, m, HELD_BYTES_MAX);
 }
 
+static void relay_record_pull(struct relay *relay, uint64_t leader, const struct relay_msg *m)
+{
+	const struct msg pull = { .subject = m->subject,
+		.reply = m->reply,
+		.payload = m->payload,
+		.account = auth_account(relay->auth, m->account) };
+	if (pull.account) pull_ledger_add(&relay->pulls, (struct pull_way) { leader, m->group }, &pull);
+}
+
 /* Returns true if another node leads, and the message is on its way there. */
 static bool relay_forward(struct relay *relay, const struct relay_group *g, const struct relay_msg *m)
 {
 	uint64_t leader = relay_group_leader(relay, g);
-	return leader && leader == g->leader &&
-	       relay_transmit(relay, leader, g->leader_term, m, LINK_PENDING_BYTES_MAX);
+	if (!leader || leader != g->leader || !relay_transmit(relay, leader, g->leader_term, m, LINK_PENDING_BYTES_MAX))
+		return false;
+	if (m->kind == RELAY_API && m->reply.n && m->audience != MSG_FOR_NOBODY) relay_record_pull(relay, leader, m);
+	return true;
 }
 
 /* The caller links the copy into a list of relay_group_holding. */
@@ -354,7 +386,12 @@ void relay_init(struct relay *relay, struct peers *peers, struct auth *auth)
 		(struct relay) { .peers = peers, .auth = auth, .sink = { &sink_ops }, .timer.fire = relay_timer_fired };
 	map_init(&relay->groups, io_random_u64(peers->io), relay_group_key);
 	list_init(&relay->holding);
-	peers->listener = (struct peers_listener) { relay_on_greeted, relay_on_closed, relay_on_frame, relay };
+	pull_ledger_init(&relay->pulls, peers->io, relay->groups.seed, relay_can_serve);
+	peers->listener = (struct peers_listener) { .greeted = relay_on_greeted,
+		.closed = relay_on_closed,
+		.interrupted = relay_on_interrupted,
+		.frame = relay_on_frame,
+		.arg = relay };
 }
 
 void relay_close(struct relay *relay)
@@ -374,6 +411,7 @@ void relay_deinit(struct relay *relay)
 	struct relay_group *g;
 	if (!relay->peers) return;
 	relay_close(relay);
+	pull_ledger_deinit(&relay->pulls);
 	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;) mem_free(g);
 	map_deinit(&relay->groups);
 	*relay = (struct relay) { 0 };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The scenarios of cluster_sim for one link between two nodes: it is slow, or broken while all others work. */
+/* The scenarios of cluster_sim for links between nodes: one is slow, or broken while all others work; or a leader loses all. */
 #include "sim/cluster/cluster_world.h"
 
 enum { CLIENT_PORT = 4222, LARGE_BYTES = 4000, LARGE_COUNT = 150, SMALL_COUNT = 50, FLOOD_COUNT = 300 };
@@ -161,4 +161,45 @@ void links_break(struct world *w)
 	world_run(w, SECONDS(6), false);
 	links_expect_broken(w, 0);
 	world_request(w, "$JS.API.STREAM.DELETE.L", "", "success");
+}
+
+/* ---- pulls at a leader that is lost ---- */
+
+enum leader_loss { LOSS_CRASH, LOSS_RESET, LOSS_SILENCE, LOSS_STEP_DOWN, LOSS_KINDS };
+
+static void leader_lose(struct world *w, struct machine *leader, enum leader_loss loss)
+{
+	if (loss == LOSS_STEP_DOWN) world_request(w, "$JS.API.STREAM.LEADER.STEPDOWN.WAIT", "", "success");
+	if (loss == LOSS_CRASH) machine_switch_off(leader);
+	for (unsigned i = 0; (loss == LOSS_RESET || loss == LOSS_SILENCE) && i < w->machine_count; i++) {
+		struct machine *m = &w->machines[i];
+		if (m == leader) continue;
+		sim_net_cut(w->sim, m->sim, leader->sim, loss == LOSS_RESET ? SIM_CUT_RESET : SIM_CUT_STALL);
+		sim_net_cut(w->sim, leader->sim, m->sim, loss == LOSS_RESET ? SIM_CUT_RESET : SIM_CUT_STALL);
+	}
+}
+
+void pulls_lose_leader(struct world *w)
+{
+	world_request(w, "$JS.API.STREAM.CREATE.WAIT", "{\"name\":\"WAIT\",\"num_replicas\":3}", "config");
+	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.WAIT.C",
+		"{\"stream_name\":\"WAIT\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"none\"}}", "config");
+	sim_run_for(w->sim, SECONDS(2));
+	struct machine *leader = stream_leader_machine(w, "WAIT");
+	if (!leader) return;
+	struct sim_client *c = sim_client_new(w->sim, sim_node_host(machine_after(w, leader)->sim), CLIENT_PORT);
+	sim_client_send(c, SLICE("CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB served 1\r\nSUB open 2\r\n"
+				 "PUB $JS.API.CONSUMER.MSG.NEXT.WAIT.C served 1\r\n1\r\nPUB WAIT 1\r\nx\r\n"));
+	raw_await(w, c, "MSG WAIT 1 ", 1);
+	sim_client_send(c, SLICE("PUB $JS.API.CONSUMER.MSG.NEXT.WAIT.C open 1\r\n5\r\nPUB WAIT 1\r\nx\r\n"));
+	raw_await(w, c, "MSG WAIT 2 ", 1);
+	leader_lose(w, leader, (enum leader_loss)sim_below(w->sim, LOSS_KINDS));
+	raw_await(w, c, "409 Leadership Change\r\nNats-Pending-Messages: 4\r\n", 1);
+	sim_client_send(c, SLICE("PUB WAIT 1\r\nx\r\n"));
+	sim_run_for(w->sim, SECONDS(3));
+	if (raw_count(c, "HMSG served") || raw_count(c, "HMSG open") != 1 || raw_count(c, "MSG WAIT ") != 2)
+		world_violated(w, "PULLS: a served pull got a status, or an ended one got more");
+	sim_count(w->sim, "pull ended after the loss of its leader");
+	sim_client_free(c);
+	faults_heal(w);
 }

@@ -7,6 +7,7 @@
  *   order      messages that one connection sent once are stored in the order in which it sent them
  *   reads      no get and no info is older than anything that a client was told before it was sent (cluster_reads.c)
  *   consumers  every message was delivered, none to a pull sent after its confirmed ack, and the work queue is empty
+ *   pulls      one that waits at a lost leader gets one status, and a served one gets none (cluster_links.c)
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
  *              and the nodes that the catalogue does not name have deleted theirs
  *   age        whenever segments change, they still have each message that must be kept; the old streams can be read
@@ -556,6 +557,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	audit(w);
 	count_installs(w);
 	w->watches_segments = false;
+	if (!b->variant && !w->bug && !w->violation[0]) pulls_lose_leader(w);
 	if (w->tier && !w->violation[0]) tier_world_fork(w);
 	if (w->pump && !w->bug && !w->violation[0]) restores_run(w);
 	return seed_end(b, seed, w);
@@ -588,6 +590,7 @@ static const struct batch_floor floors[] = {
 	{ "read answered", 200 },
 	{ "page read", 20 },
 	{ "link bridged", 0.2 },
+	{ "pull ended after the loss of its leader", 0.5 },
 	{ "slow link", 0.2 },
 	{ "segment sealed", 200 },
 	{ "segment rewritten", 100 },

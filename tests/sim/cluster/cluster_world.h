@@ -209,6 +209,7 @@ void balance_meets_faults(struct world *w);
 
 void links_break(struct world *w); /* slows a link down, breaks it, and checks that clients are served meanwhile */
 
+void pulls_lose_leader(struct world *w);                                  /* after all audits */
 struct stream *replica_of(const struct machine *m, const char *name);     /* NULL */
 struct machine *stream_leader_machine(struct world *w, const char *name); /* NULL */
 /* Reads from this replica's own log. Returns true if the first message is read->from; release `read` then. */

@@ -61,6 +61,7 @@ static uint64_t scan_count(const struct bed *b, const struct slice *filters, siz
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_group_needs_confirmation(const struct group *g);
+void __wrap_group_status(const struct group *g, struct group_status *out);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
 const struct stream_config *__wrap_stream_catalogue_config(const struct stream *s);
@@ -93,6 +94,12 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 }
 
 bool __wrap_group_needs_confirmation(const struct group *g) { return (void)g, false; }
+
+void __wrap_group_status(const struct group *g, struct group_status *out)
+{
+	(void)g;
+	*out = (struct group_status) { .member_count = 1 };
+}
 
 const char *__wrap_stream_doubt(const struct stream *s)
 {

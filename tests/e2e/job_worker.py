@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A worker for the tests of a failover. There is one for each language: job_worker.py, node/job_worker.mjs, go/worker/main.go.
+
+    NATS_URL=... worker STREAM CONSUMER
+
+It prints the payload of each message as a line, and acknowledges it. Its pulls wait for 30 s, the default in Go and JavaScript."""
+import asyncio
+import contextlib
+import os
+import sys
+
+import nats
+
+
+async def main(stream, consumer):
+    client = await nats.connect(os.environ["NATS_URL"])
+    jobs = await client.jetstream(timeout=60).pull_subscribe_bind(consumer, stream)
+    while True:
+        with contextlib.suppress(asyncio.TimeoutError, nats.js.errors.ServiceUnavailableError):
+            for message in await jobs.fetch(1, timeout=30):
+                print(message.data.decode(), flush=True)
+                await message.ack()
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))

@@ -49,6 +49,16 @@ static bool stream_found_check(struct station_job *job, json_t *answer, const ch
 	return true;
 }
 
+/* A deletion needs no leader. Returns true if the lookup must be repeated in the form that finds such streams too. It does
+ * not begin with that form, because an import or a link may lead to a nats-server, which refuses it. */
+static bool lookup_turns_leaderless(struct station_job *job, json_t *answer)
+{
+	if (job->kind != REQUEST_STATION_DELETE || reply_flag(job->request, "leaderless")) return false;
+	if (!reply_is_error(answer, JS_UNAVAILABLE) && !reply_is_error(answer, JS_STATION_NO_ANSWER)) return false;
+	reply_set(job->request, "leaderless", json_true());
+	return true;
+}
+
 static job_answer_fn partition_found;
 
 static job_answer_fn partition_answered;
@@ -65,7 +75,9 @@ static void partition_find(struct station_job *job, unsigned number)
 static void partition_found(struct station_job *job, unsigned number, json_t *answer)
 {
 	long long later = reply_number(answer, "later_partition");
-	if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) {
+	if (lookup_turns_leaderless(job, answer)) {
+		partition_find(job, number);
+	} else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) {
 		struct buf stream = { 0 };
 		job_partition_name(&stream, job, number);
 		bool is_found = stream_found_check(job, answer, buf_str(&stream));
@@ -121,7 +133,10 @@ static bool station_is_named_exactly(const struct station_job *job)
 
 static void plain_stream_found(struct station_job *job, unsigned item, json_t *answer)
 {
-	(void)item;
+	if (lookup_turns_leaderless(job, answer)) {
+		stream_find(job, item, plain_stream_found, station_requested(job));
+		return;
+	}
 	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || !stream_found_check(job, answer, station_requested(job)))
 		return;
 	if (station_is_named_exactly(job)) {

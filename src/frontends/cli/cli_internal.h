@@ -343,8 +343,8 @@ enum station_find_to {
 	STATION_FIND_TO_READ_PART, /* leaves partitions without a leader out: their information has only "no_leader" */
 	STATION_FIND_TO_READ,
 	STATION_FIND_TO_WRITE,
-	STATION_FIND_TO_CHANGE, /* refuses a name that is both a station and a stream */
-	STATION_FIND_TO_RECOVER, /* the same; also finds replicated streams without a leader, with the member "no_leader" */
+	STATION_FIND_TO_CHANGE,  /* refuses a name that is both a station and a stream */
+	STATION_FIND_TO_RECOVER, /* the same; also finds streams without a leader, with the member "no_leader" */
 };
 /* Finds the station or stream of the first argument. Returns false after an error message. Call station_found_deinit
  * in both cases. */

@@ -6,6 +6,7 @@
  *   for each partition: request ─> chunks … ─> all answer to padding ─> last chunks ─> all are shown */
 #include "backup.h"
 
+#include "thebes/base/command_words.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/s2.h"
 
@@ -215,10 +216,34 @@ static bool partition_look_up_mqtt(struct transfer *t, struct restored_partition
 	return p->is_present || (mqtt_store_may_replace(t, info, p->stream) && stream_delete(t, MQTT_STORE_NAME));
 }
 
+/* Its node may only be down, and have later messages than the backup. So only the operator may delete it. */
+static bool stream_fail_leaderless(struct transfer *t, const char *name)
+{
+	struct buf words = { 0 };
+	words_append_name(&words, name);
+	(void)transfer_fail(t,
+		"the server has a stream %s without a leader, which stays as it is. Start its nodes; if it is lost for "
+		"good, remove it first: `thebes station rm --exact %s`",
+		name, buf_str(&words));
+	buf_deinit(&words);
+	return false;
+}
+
+/* Returns true if the lookup has failed because the stream exists, and has no leader. */
+static bool stream_lacks_leader(struct transfer *t, const char *name)
+{
+	struct api_failure failure;
+	if (t->failure.code != API_UNAVAILABLE) return false;
+	json_decref(
+		api_try(t->conn, t->options, json_pack("{s:b}", JS_NO_WAIT, true), &failure, "STREAM.INFO.%s", name));
+	return failure.code == js_error_code(JS_STREAM_NO_LEADER);
+}
+
 static bool partition_look_up(struct transfer *t, struct restored_partition *p)
 {
 	const char *name = reply_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
+	if (!info && stream_lacks_leader(t, name)) return stream_fail_leaderless(t, name);
 	if (!info) return t->failure.code == API_STREAM_NOT_FOUND;
 	if (partition_is_of_mqtt(p)) {
 		const bool may_continue = partition_look_up_mqtt(t, p, info);

@@ -5,6 +5,8 @@
 
 #include <stdio.h>
 
+#include "thebes/base/command_words.h"
+
 enum { IDLE_POLLS_MAX = 100 }; /* without a recovery in progress */
 enum { NOTICE_POLLS = 20 };
 
@@ -81,6 +83,16 @@ static void loss_print(json_t *group)
 	}
 }
 
+static void lost_group_print(json_t *group)
+{
+	struct buf words = { 0 };
+	(void)printf("has no replica with data: bring a store back, or delete it.\n");
+	if (reply_field(group, "catalogue")) return;
+	words_append_name(&words, reply_text(group, "stream"));
+	output_line("  A user of its account deletes it with `thebes station rm --exact %s`.", buf_str(&words));
+	buf_deinit(&words);
+}
+
 static void stuck_group_print(const struct options *o, json_t *group)
 {
 	static const struct {
@@ -89,7 +101,6 @@ static void stuck_group_print(const struct options *o, json_t *group)
 		{ "recovering", "is being recovered." },
 		{ "starting", "has a replica that is still starting: try again." },
 		{ "stopped", "has a replica that is stopped: see the logs of the nodes." },
-		{ "lost", "has no replica with data: bring a store back, or delete it." },
 	};
 	if (o->json) {
 		(void)output_json(group);
@@ -102,6 +113,7 @@ static void stuck_group_print(const struct options *o, json_t *group)
 	else
 		(void)printf("Stream %s of account %s ", reply_text(group, "stream"), reply_text(group, "account"));
 	if (reply_is(group, "state", "no_majority")) loss_print(group);
+	if (reply_is(group, "state", "lost")) lost_group_print(group);
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
 		if (reply_is(group, "state", texts[i].state)) (void)printf("%s\n", texts[i].text);
 }

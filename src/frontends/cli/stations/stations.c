@@ -6,6 +6,7 @@
 
 #include <unistd.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/station.h"
 
 /* ---- ls ---- */
@@ -339,6 +340,20 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
 }
 
+/* The node of such a stream may only be down, and the other partitions may be worth keeping. */
+static void station_warn_of_leaderless(const struct options *o, const struct station_found *f)
+{
+	for (unsigned i = 0; i < f->count; i++) {
+		if (!reply_flag(json_array_get(f->infos, i), "no_leader")) continue;
+		struct buf words = { 0 };
+		words_append_name(&words, f->streams[i]);
+		cli_warn(o, "stream %s has no leader: a node that returns with its messages deletes them%s%s%s",
+			f->streams[i], f->count > 1 ? ". `thebes station rm " : "", f->count > 1 ? buf_str(&words) : "",
+			f->count > 1 ? "` removes only this partition" : "");
+		buf_deinit(&words);
+	}
+}
+
 static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
 	station_show_fn *show)
 {
@@ -347,8 +362,10 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (!cli_can_confirm(o))
 		return cli_usage_error(
 			o, "to %s %s for good, give -y: standard input is not a terminal", verb, o->args[0]);
-	bool is_found = station_find(&f, conn, o, STATION_FIND_TO_CHANGE);
-	if (is_found && request == REQUEST_STATION_DELETE) flows_warn_of_removal(conn, o, &f);
+	const bool removes = request == REQUEST_STATION_DELETE;
+	bool is_found = station_find(&f, conn, o, removes ? STATION_FIND_TO_RECOVER : STATION_FIND_TO_CHANGE);
+	if (is_found && removes) flows_warn_of_removal(conn, o, &f);
+	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	if (is_found && cli_confirm(o, "%s %s for good?", verb, f.label)) code = change_run(&f, conn, o, request, show);
 	station_found_deinit(&f);
 	return code;

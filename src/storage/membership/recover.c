@@ -124,6 +124,18 @@ static enum verdict group_judge(struct surveyed_group group, const struct replic
 	return best ? GROUP_LACKS_MAJORITY : GROUP_IS_LOST;
 }
 
+enum outage group_outage(const struct membership *m, struct surveyed_group group)
+{
+	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
+		if (r->flags & REPLICA_READ_ONLY && !(r->flags & REPLICA_RECOVERING)) return OUTAGE_DAMAGED;
+	switch (group_judge(group, group_best_replica(m, group))) {
+	case GROUP_IS_STOPPED: return OUTAGE_STOPPED;
+	case GROUP_LACKS_MAJORITY: return OUTAGE_NO_MAJORITY;
+	case GROUP_IS_LOST: return OUTAGE_NO_DATA;
+	default: return OUTAGE_NONE;
+	}
+}
+
 /* ---- the survivor ---- */
 
 struct recovery {
@@ -314,15 +326,6 @@ void operator_recover(struct membership *m, bool accepts_loss, struct operator_r
 /* ---- one stream, for its account ---- */
 
 #define ASK_OPERATOR "A user of the system account can run `thebes cluster recover`"
-
-/* The result has no reports if no node has a replica. */
-static struct surveyed_group survey_find_group(const struct survey *s, uint64_t id)
-{
-	static const struct replica_report none;
-	for (struct surveyed_group group = { 0 }; survey_next(s, &group);)
-		if (group.at->group == id) return group;
-	return (struct surveyed_group) { &none, 0 };
-}
 
 static const struct replica_report *group_replica_with(struct surveyed_group group, enum replica_flag flag)
 {

@@ -92,40 +92,21 @@ bool remove_step(struct membership *m)
 
 /* ---- progress ---- */
 
-/* Without a leader, an empty replica may be waiting for the member's data. */
-bool group_needs_member(struct surveyed_group group, uint64_t id)
+static bool removal_count_row(void *arg, const struct catalogue_stream *row)
 {
-	const struct replica_report *leader = NULL;
-	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
-		if (r->flags & REPLICA_LEADS && (!leader || r->term > leader->term)) leader = r;
-	for (const struct replica_report *r = group.at; r < group.at + group.count; r++) {
-		if (leader && r != leader) continue;
-		if (r->member_count == 0) return true;
-		for (unsigned i = 0; i < r->member_count; i++)
-			if (r->members[i] == id && (r->group != CATALOGUE_GROUP || r->voters >> i & 1)) return true;
-	}
-	return false;
-}
-
-static bool row_count_removed(void *arg, const struct catalogue_stream *row)
-{
-	struct draining *d = arg;
-	d->row_count += (catalogue_placed_on(&row->placement) & members_removed(d->membership)) != 0;
+	struct remaining *r = arg;
+	remaining_count_row(r, row, catalogue_placed_on(&row->placement) & members_removed(r->survey->membership), "");
 	return true;
 }
 
 static enum err remove_conclude(const struct survey *s, struct buf *text)
 {
-	struct draining rows = { .membership = s->membership };
-	struct surveyed_group group = { 0 };
-	unsigned remaining = 0;
+	struct remaining r = { .survey = s, .text = text };
 	json_put_bool(text, "success", true);
-	while (survey_next(s, &group)) {
-		if (!group_needs_member(group, s->argument) || remaining++) continue;
-		json_put_text(text, "waits_for", group.at->stream);
-	}
-	catalogue_each(s->membership->catalogue, row_count_removed, &rows);
-	json_put_u64(text, "remaining", remaining ? remaining : rows.row_count);
+	catalogue_each(s->membership->catalogue, removal_count_row, &r);
+	r.count += group_needs_member(s, survey_find_group(s, CATALOGUE_GROUP));
+	if (r.count) json_put_text(text, "waits_for", r.first);
+	remaining_print(&r);
 	return OK;
 }
 
@@ -161,7 +142,7 @@ static bool row_allows_removal(void *arg, const struct catalogue_stream *row)
 	else if (placed == 1u << c->number && !member_is_up(c->membership, c->member->id))
 		buf_printf(c->why,
 			"the node is down, and has the only replica of stream %.*s of account %.*s: start it, or "
-			"delete the stream",
+			"delete the stream with `thebes station rm`",
 			SLICE_FMT(row->name), SLICE_FMT(row->account));
 	else if (obstacle)
 		buf_printf(c->why, "no other node can take the replica of stream %.*s of account %.*s: %s",

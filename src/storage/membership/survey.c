@@ -262,6 +262,23 @@ bool survey_next(const struct survey *s, struct surveyed_group *group)
 	return true;
 }
 
+struct surveyed_group survey_find_group(const struct survey *s, uint64_t id)
+{
+	static const struct replica_report none;
+	const struct replica_report *all = (const void *)s->reports.p;
+	const size_t count = s->reports.n / sizeof *all;
+	size_t from = 0, end = count;
+	while (from < end) {
+		const size_t middle = from + (end - from) / 2;
+		if (all[middle].group < id)
+			from = middle + 1;
+		else
+			end = middle;
+	}
+	while (end < count && all[end].group == id) end++;
+	return (struct surveyed_group) { end > from ? all + from : &none, end - from };
+}
+
 void surveys_end(struct membership *m)
 {
 	LIST_EACH_SAFE (at, &m->surveys) survey_end(CONTAINER_OF(at, struct survey, inquiry.link), ERR_CLOSED);

@@ -40,13 +40,32 @@ void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, 
 void survey_start_for_group(struct membership *m, survey_fn *conclude, uint64_t group, struct operator_req *req);
 /* Moves *group, zeroed at first, to the next group. Returns false at the end. */
 bool survey_next(const struct survey *s, struct surveyed_group *group);
-/* Returns true if the group still depends on the member with this raft id (remove.c). */
-bool group_needs_member(struct surveyed_group group, uint64_t id);
+/* The result has no reports if no node that is up has a replica. */
+struct surveyed_group survey_find_group(const struct survey *s, uint64_t id);
 void survey_on_question(struct membership *m, const struct relay_msg *in);
 void survey_on_answer(struct membership *m, const struct relay_msg *in);
 void surveys_end(struct membership *m);  /* completes them with ERR_CLOSED */
 void surveys_free(struct membership *m); /* without completions */
 /* Completes the request, and frees the text. */
 void operator_answer(struct operator_req *req, enum err e, struct buf *text);
+
+/* ---- recover.c ---- */
+
+/* Why a group serves nobody until an operator acts, as far as the nodes that are up show. */
+enum outage { OUTAGE_NONE, OUTAGE_DAMAGED, OUTAGE_STOPPED, OUTAGE_NO_MAJORITY, OUTAGE_NO_DATA };
+enum outage group_outage(const struct membership *m, struct surveyed_group group);
+
+/* ---- remaining.c: the argument of the survey is the raft id of the member that leaves ---- */
+
+struct remaining {
+	const struct survey *survey; /* borrowed */
+	struct buf *text;            /* borrowed: the answer */
+	unsigned count, blocked_count;
+	struct slice first; /* the name of a stream; borrowed until the catalogue changes */
+};
+bool group_needs_member(const struct survey *s, struct surveyed_group group);
+/* Counts the stream if its row `is_placed` on the member, or its group needs the member. `obstacle` may be empty. */
+void remaining_count_row(struct remaining *r, const struct catalogue_stream *row, bool is_placed, const char *obstacle);
+void remaining_print(const struct remaining *r);
 
 #endif

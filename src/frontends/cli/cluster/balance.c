@@ -117,8 +117,8 @@ static int drain_end(const struct options *o, json_t *answer)
 		status = cli_fail(o, "the drain of node %s was undone", node);
 	else if (remaining && !o->no_wait)
 		status = cli_fail(o,
-			"replicas on node %s that cannot move: %lld, among them that of %s. They move when there is a "
-			"place; `thebes cluster undrain %s` ends the drain",
+			"replicas on node %s that cannot move: %lld, among them that of %s. They move when that has "
+			"ended; `thebes cluster undrain %s` ends the drain",
 			node, remaining, reply_text(answer, "blocked_because"), node);
 	else if (!o->json && remaining)
 		output_line("node %s is being drained; replicas that still have to move: %lld", node, remaining);

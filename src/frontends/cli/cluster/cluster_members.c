@@ -6,6 +6,7 @@
 
 #define PAUSE_NS MILLIS(200)
 enum { FAILURES_MAX = 10, POLLS_PER_LINE = 50, FOUNDING_POLLS_MAX = 150 };
+enum { REMOVAL_BLOCKED_POLLS_MAX = 50 }; /* a node that restarts blocks a stream for some seconds */
 enum { ERROR_UNAVAILABLE = 10008 };
 
 json_t *cluster_request(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
@@ -32,10 +33,32 @@ void cluster_pause(struct nats_conn *conn)
 static void removal_progress_print(const struct options *o, json_t *answer)
 {
 	const char *stream = reply_text(answer, "waits_for");
+	const long long remaining = reply_number(answer, "remaining");
 	if (o->json) return;
-	(void)printf("replicas that still have to move: %lld%s%s\n", reply_number(answer, "remaining"),
-		*stream ? ", among them that of stream " : "", stream);
+	if (reply_number(answer, "blocked"))
+		output_line("replicas that still have to move: %lld, among them that of %s", remaining,
+			reply_text(answer, "blocked_because"));
+	else
+		output_line("replicas that still have to move: %lld%s%s", remaining,
+			*stream ? ", among them that of stream " : "", stream);
 	(void)fflush(stdout);
+}
+
+/* Takes the answer. */
+static int removal_end(const struct options *o, json_t *answer)
+{
+	const long long remaining = reply_number(answer, "remaining");
+	int code = EXIT_DONE;
+	if (o->json) (void)output_json(answer);
+	if (remaining)
+		code = cli_fail(o,
+			"replicas of node %s that cannot move: %lld, among them that of %s. The removal continues when "
+			"that has ended; run the command again to wait for it",
+			o->args[0], remaining, reply_text(answer, "blocked_because"));
+	else if (!o->json)
+		(void)printf("node %s is removed, and no stream needs it: stop it, and delete its store\n", o->args[0]);
+	json_decref(answer);
+	return code;
 }
 
 int cli_cluster_remove(struct nats_conn *conn, const struct options *o)
@@ -43,19 +66,14 @@ int cli_cluster_remove(struct nats_conn *conn, const struct options *o)
 	const char *node = o->args[0];
 	if (!cli_can_confirm(o)) return cli_usage_error(o, "add -y to remove node %s without a question", node);
 	if (!cli_confirm(o, "remove node %s from the cluster?", node)) return EXIT_FAILED;
-	for (unsigned polls = 1;; polls++) {
+	for (unsigned polls = 1, blocked_polls = 0;; polls++) {
 		json_t *answer = cluster_request(conn, o, "SERVER.REMOVE", json_pack("{s:s}", "peer", node));
 		if (!answer) return EXIT_FAILED;
-		bool is_done = reply_number(answer, "remaining") == 0;
-		if (is_done && o->json)
-			(void)output_json(answer);
-		else if (is_done)
-			(void)printf(
-				"node %s is removed, and no stream needs it: stop it, and delete its store\n", node);
-		else if (polls % POLLS_PER_LINE == 0)
-			removal_progress_print(o, answer);
+		const long long remaining = reply_number(answer, "remaining");
+		blocked_polls = remaining == reply_number(answer, "blocked") ? blocked_polls + 1 : 0;
+		if (remaining == 0 || blocked_polls == REMOVAL_BLOCKED_POLLS_MAX) return removal_end(o, answer);
+		if (polls % POLLS_PER_LINE == 0) removal_progress_print(o, answer);
 		json_decref(answer);
-		if (is_done) return EXIT_DONE;
 		cluster_pause(conn);
 	}
 }

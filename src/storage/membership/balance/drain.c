@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* drain — an operator's request to empty a node. It marks the member's record; the rounds move the leaders and replicas.
- * The answer has the progress, from a survey: a replica remains until its group has removed it, whatever the row says. */
+ * The answer has the progress, from a survey. */
 #include "../survey.h"
 #include "balance_internal.h"
 
@@ -10,8 +10,7 @@ struct drain_count {
 	const struct membership *membership;
 	struct plan_cluster cluster;
 	int number;
-	unsigned row_count, blocked_count;
-	struct buf *text;
+	struct remaining remaining;
 };
 
 /* The last round knows the size of the stream, which may be the obstacle. */
@@ -36,12 +35,10 @@ static enum plan_obstacle row_obstacle(const struct drain_count *d, const struct
 static bool drain_count_row(void *arg, const struct catalogue_stream *row)
 {
 	struct drain_count *d = arg;
-	if (!nodes_have(catalogue_placed_on(&row->placement), d->number)) return true;
-	enum plan_obstacle why = row_obstacle(d, row);
-	d->row_count++;
-	if (why == OBSTACLE_NONE || d->blocked_count++) return true;
-	json_put_format(d->text, "blocked_because", "stream %.*s of account %.*s: %s", SLICE_FMT(row->name),
-		SLICE_FMT(row->account), plan_obstacle_text(why));
+	const bool is_placed = nodes_have(catalogue_placed_on(&row->placement), d->number);
+	if (!is_placed && diag_fault(d->membership->diag, FAULT_bug_drain_ends_early)) return true;
+	remaining_count_row(
+		&d->remaining, row, is_placed, plan_obstacle_text(is_placed ? row_obstacle(d, row) : OBSTACLE_NONE));
 	return true;
 }
 
@@ -49,24 +46,23 @@ static bool drain_count_row(void *arg, const struct catalogue_stream *row)
 static enum err drain_conclude(const struct survey *s, struct buf *text)
 {
 	struct membership *m = s->membership;
-	struct drain_count d = { .membership = m, .number = member_by_id(m, s->argument), .text = text };
-	unsigned group_count = 0, leader_count = 0;
+	struct drain_count d = {
+		.membership = m, .number = member_by_id(m, s->argument), .remaining = { .survey = s, .text = text }
+	};
+	unsigned leader_count = 0;
 	if (d.number < 0) return ERR_NOT_FOUND;
 	for (struct surveyed_group group = { 0 }; survey_next(s, &group);) {
 		if (group.at->group == CATALOGUE_GROUP) continue;
-		group_count += group_needs_member(group, s->argument);
 		for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
 			leader_count +=
 				r->node == s->argument && r->flags & REPLICA_LEADS && r->voters & (r->voters - 1);
 	}
-	if (diag_fault(m->diag, FAULT_bug_drain_ends_early)) group_count = 0;
 	records_read(m);
 	place_model(m, &d.cluster);
 	json_put_bool(text, "success", true);
 	json_put_bool(text, "drained", nodes_have(m->balance->drained, d.number));
 	catalogue_each(m->catalogue, drain_count_row, &d);
-	json_put_u64(text, "remaining", u64_max(group_count, d.row_count));
-	json_put_u64(text, "blocked", d.blocked_count);
+	remaining_print(&d.remaining);
 	json_put_u64(text, "leaders", leader_count);
 	return OK;
 }

@@ -482,7 +482,8 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 /* The system account has no streams, only the requests about the cluster. */
 static const char *const system_subjects[] = { "$JS.API.THEBES.CLUSTER.*", "$JS.API.THEBES.AUDIT.LIST",
 	"$JS.API.THEBES.DOCTOR", "$JS.API.THEBES.HISTORY.*", "$JS.API.THEBES.QUOTA.*", "$JS.API.SERVER.REMOVE",
-	"$JS.API.SERVER.EVACUATE", "$JS.API.META.LEADER.STEPDOWN", "$JS.API.META.RESCUE", "$JS.API.ACCOUNT.PURGE.*" };
+	"$JS.API.SERVER.EVACUATE", "$JS.API.META.LEADER.STEPDOWN", "$JS.API.META.RESCUE", "$JS.API.ACCOUNT.PURGE.*",
+	"$JS.API.THEBES.CATALOGUE.*" };
 
 struct served_api_account {
 	struct api_account account;

@@ -11,7 +11,7 @@
  * the replicas, and passes the request to the one from which the stream can continue (operator.h).
  *
  * THEBES.CATALOGUE.INFO and .RECOVER do the same for the catalogue. It belongs to all accounts, so they are answered
- * only if a single account has JetStream. */
+ * only for the system account, or if a single account has JetStream. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
@@ -325,19 +325,20 @@ void api_stream_recover(struct api_request *r)
 
 /* ---- the catalogue ---- */
 
-static bool is_only_account(struct api_request *r)
+static bool may_manage_catalogue(struct api_request *r)
 {
 	unsigned n = 0;
 	LIST_EACH (node, &r->api->accounts) n += CONTAINER_OF(node, struct api_account, link)->is_enabled;
-	if (n == 1) return true;
+	if (n == 1 || r->account->is_system) return true;
 	api_refuse(r, JS_BAD_REQUEST,
-		"the catalogue belongs to all accounts: this request needs a server with a single JetStream account");
+		"the catalogue belongs to all accounts: on a server with several JetStream accounts, this request "
+		"needs a user of the system account");
 	return false;
 }
 
 void api_catalogue_info(struct api_request *r)
 {
-	if (!is_only_account(r)) return;
+	if (!may_manage_catalogue(r)) return;
 	struct buf b = { 0 };
 	const char *doubt = catalogue_doubt(r->api->catalogue);
 	json_put_bool(&b, "success", true);
@@ -368,7 +369,7 @@ static void catalogue_recovered(struct group_accept_loss *a)
 void api_catalogue_recover(struct api_request *r)
 {
 	const char *doubt = catalogue_doubt(r->api->catalogue);
-	if (!is_only_account(r) || !may_recover(r, doubt)) return;
+	if (!may_manage_catalogue(r) || !may_recover(r, doubt)) return;
 	diag_line(r->api->diag, DIAG_WARN, "api: an operator accepts the loss of damaged entries of the catalogue: %s",
 		doubt);
 	r->catalogue = (struct group_accept_loss) { .done = catalogue_recovered };

@@ -3,6 +3,7 @@
 #include "checkup.h"
 
 #include "thebes/log_space.h"
+#include "thebes/removed_accounts.h"
 
 /* The node that asks parses the report in one turn. */
 enum { FINDINGS_PER_CHECK_MAX = 100, VALUES_MAX = 1500 };
@@ -77,10 +78,14 @@ static void finding_put_id(struct buf *b, const struct finding *f, const char *n
 
 bool finding_init(struct finding *f, struct checkup *k, enum check check, const struct walk_item *item)
 {
+	const struct monitor *m = k->walk.monitor;
+	/* No user is left who could follow the advice. Such streams have the finding account_removed. */
+	if (item && account_is_removed(m->store.stations, m->store.catalogue, station_account(item->station)->name))
+		return false;
 	const bool is_taken = k->observer ? k->observer->takes_finding(k->observer_arg, check_names[check], item)
 					  : k->has_findings && k->found[check]++ < FINDINGS_PER_CHECK_MAX;
 	if (!is_taken) return false;
-	*f = (struct finding) { .check = check, .item = item, .stations = k->walk.monitor->store.stations };
+	*f = (struct finding) { .check = check, .item = item, .stations = m->store.stations };
 	json_begin(&f->details);
 	return true;
 }

@@ -82,8 +82,9 @@ static void check_members(struct checkup *k, const struct monitor *m)
 		f.node = member->name;
 		f.is_critical = true;
 		buf_printf(&f.summary, "node %s is down, or %s does not reach it", member->name, m->server_name);
-		buf_append_str(
-			&f.remedy, "start it, or check the network. If it is lost for good: `thebes cluster remove ");
+		buf_append_str(&f.remedy,
+			"start it, or check the network. If it is lost for good, start a node with its name and an "
+			"empty store; or, once the cluster has three other nodes, run `thebes cluster remove ");
 		words_append_name(&f.remedy, member->name);
 		buf_append_byte(&f.remedy, '`');
 		checkup_add(k, &f);
@@ -236,9 +237,10 @@ static void check_disk(struct checkup *k, const struct monitor *m)
 	buf_append_str(&f.summary, " of ");
 	finding_print_bytes(&f.summary, space.total_bytes);
 	buf_append_str(&f.summary, " are left for messages");
-	buf_printf(&f.remedy,
-		"enlarge the volume of %s, or shorten the retention of the largest stations (`thebes station ls`)",
-		m->conf->jetstream.store_dir);
+	/* A full disk refuses changes of settings too. */
+	buf_printf(&f.remedy, "enlarge the volume of %s, or %s", m->conf->jetstream.store_dir,
+		is_full ? "empty one of the largest stations (`thebes station ls`): `thebes station purge NAME`"
+			: "shorten the retention of the largest stations (`thebes station ls`)");
 	json_put_u64(&f.details, "total", space.total_bytes);
 	json_put_u64(&f.details, "usable", space.usable_bytes);
 	if (space.full_in_ns) json_put_u64(&f.details, "full_in", space.full_in_ns);

@@ -192,10 +192,16 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 	buf_append_str(&f.remedy,
 		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows "
 		"as offline. ");
-	buf_append_str(&f.remedy,
-		item->stream->config->num_replicas > 1
-			? "If they are lost for good, run `thebes cluster recover`"
-			: "If the disk with its only replica was replaced, bring that disk back, or delete the stream");
+	if (item->stream->config->num_replicas > 1) {
+		buf_append_str(&f.remedy, "If their disks are lost, start them with empty stores, and run `thebes "
+					  "cluster recover`");
+	} else {
+		buf_append_str(&f.remedy,
+			"If the disk with its only replica is lost for good, give its messages up with "
+			"`thebes station rm --exact");
+		words_append_name(&f.remedy, item->stream->config->name);
+		buf_append_str(&f.remedy, "`, and restore them from a backup");
+	}
 	checkup_add(k, &f);
 }
 

@@ -59,6 +59,7 @@ e2e_further_inputs() {
 	model) modules stream consumer station flow mirror region tier mqtt mqtt_store backup membership ;;
 	monitoring) say monitoring/ "$(modules journey)" ;;
 	mqtt) say tests/e2e/mqtt/{rumqttc,scenarios}/ tests/e2e/hostile/shifted_clock.c ;;
+	remedies) modules cli monitor stations backup log raft catalogue ;;
 	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes tests/bench/count ;;
 	storage) say tests/e2e/powercut/ tests/e2e/stores/missing/ ;;
 	streams) modules api jetstream ;;

@@ -52,14 +52,29 @@ class Steps:
     """The commands of one text. `names` replaces the text's examples and placeholders, as whole words."""
 
     def __init__(self, operator, text, names):
-        self.operator, self.printed, self.names = operator, commands(text), names
+        self.operator, self.printed, self.names, self.used = operator, commands(text), names, set()
 
     def __call__(self, command, code=0, more="", **how):
         """Runs a printed command. `more` has the arguments that the text describes in words."""
         return self.operator.run(f"{self.filled(command)} {more}".rstrip(), code, **how)
 
+    def until(self, command, code=0, having="", more=""):
+        """Repeats a command that changes nothing, until the nodes have noticed the state that it is about."""
+        line, last = f"{self.filled(command)} {more}", []
+
+        def has_ended_so():
+            last[:] = self.operator.attempt(line)
+            return last[0] == code and having in last[1] + last[2]
+
+        try:
+            until(has_ended_so, line, COMMAND_SECONDS, pause=0.2)
+        except TimeoutError as e:
+            raise AssertionError(f"{e}; it ends with {last}") from None
+        return last[1] + last[2]
+
     def filled(self, command):
         assert command in self.printed, f"`{command}` is not printed, only {self.printed}"
+        self.used.add(command)
         if not self.names:
             return command
         names = "|".join(map(re.escape, sorted(self.names, key=len, reverse=True)))
@@ -82,7 +97,7 @@ class Operator:
         keyboard, terminal = pty.openpty()
         try:
             os.write(keyboard, b"y\n")
-            done = subprocess.run(["bash", "-c", command], cwd=self.directory, env=env, stdin=terminal, capture_output=True, text=True,
+            done = subprocess.run(["bash", "-c", command], cwd=self.directory, env=env, stdin=terminal, capture_output=True, errors="replace",
                                   timeout=COMMAND_SECONDS, preexec_fn=default_signals)
         finally:
             os.close(keyboard)
@@ -99,6 +114,13 @@ class Operator:
     @contextlib.contextmanager
     def follows(self, text, names=None):
         yield Steps(self, text, names or {})
+
+    @contextlib.contextmanager
+    def obeys(self, advice, names=None):
+        """Like follows(), but fails unless every command of the advice has run."""
+        steps = Steps(self, advice, names or {})
+        yield steps
+        assert steps.used == set(steps.printed), f"not run: {set(steps.printed) - steps.used}"
 
     def doctor(self, options=""):
         """Returns the doctor's answer, or None if the checks did not run."""

@@ -167,7 +167,7 @@ tool_node() {
 tool_go() {
 	local name
 	go_ensure && unoptimised go_tool github.com/nats-io/natscli/nats "$NATS_CLI_VERSION" nats && nats_server_install "$NATS_SERVER_VERSION" || return 1
-	for name in publisher archive secured worker certificates; do go_program tests/e2e/go build "$TOOLS/bin/nats_go_$name" "./$name" || return 1; done
+	for name in publisher archive secured worker certificates watcher; do go_program tests/e2e/go build "$TOOLS/bin/nats_go_$name" "./$name" || return 1; done
 	go_program tests/e2e/go test "$TOOLS/bin/nats_go_test" -c . && go_program examples/go build "$TOOLS/bin/go_example" .
 }
 

@@ -99,6 +99,10 @@ config:
     memoryStore:
       enabled: false
       maxSize: 1Gi
+    # After the volumes were put back from snapshots: a new label, such as the date. It acts once, and may stay
+    # (docs/operate/kubernetes.md#putting-volumes-back).
+    restored: ""
+    restoredSkip: "" # sequences that each stream skips for a new label; by the age of its copy if not set
     # Encrypts the store (docs/operate/encryption.md). An existing store has to be converted.
     encryption:
       secretName: ""  # existing secret

@@ -426,7 +426,7 @@ static void open_peers(struct jetstream *js, struct auth *auth, const struct con
 {
 	struct buf dir = { 0 };
 	store_dir(&dir, conf);
-	peers_open(&js->peers, js->io, js->diag, cluster, js->log, &js->groups, buf_str(&dir));
+	peers_open(&js->peers, js->io, js->diag, cluster, js->log, &js->groups, buf_str(&dir), put_back_label_of(conf));
 	relay_init(&js->relay, &js->peers, auth);
 	buf_deinit(&dir);
 }
@@ -476,6 +476,7 @@ static enum err open_catalogue(
 	}
 	node_object_kinds_add(js->catalogue);
 	stations_use_schemas(&js->stations, js->catalogue);
+	put_backs_init(&js->put_backs, conf, &js->stations, js->catalogue);
 	const char *doubt = catalogue_doubt(js->catalogue);
 	if (doubt && catalogue_is_stopped(js->catalogue)) /* damage has been logged */
 		diag_line(js->diag, DIAG_ERROR,
@@ -560,18 +561,19 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 /* ---- ready ---- */
 
 /* Returns true if this node is the leader, or the group can have no leader. */
-static bool is_leadership_final(const struct group *g)
+static bool is_leadership_final(const struct stream *stream)
 {
 	struct group_status s;
-	group_status(g, &s);
-	return s.leading || s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN || s.state == GROUP_READ_ONLY;
+	group_status(stream_group(stream), &s);
+	return stream_is_leader(stream) || s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN ||
+	       s.state == GROUP_READ_ONLY;
 }
 
 /* Stops the iteration at the first station whose leader may still change. */
 static bool station_is_leadership_final(void *arg, struct station *s)
 {
 	bool *all = arg;
-	*all = is_leadership_final(stream_group(station_stream(s)));
+	*all = is_leadership_final(station_stream(s));
 	return *all;
 }
 
@@ -602,6 +604,7 @@ void jetstream_turn_end(struct jetstream *js)
 {
 	if (js->state != JETSTREAM_OPEN && js->state != JETSTREAM_CLOSING) return;
 	if (js->state == JETSTREAM_OPEN) {
+		put_backs_turn_end(&js->put_backs);
 		if (js->membership) membership_turn_end(js->membership);
 		api_turn_end(&js->api);
 		stations_turn_end(&js->stations);

@@ -3,6 +3,7 @@
  * epochs. */
 #include "origin_request.h"
 #include "origin_table.h"
+#include "skip_list.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -65,6 +66,18 @@ static void fuzz_epochs(struct slice in)
 	ASSERT(!epochs_compare(&a, &b).is_proven == !epochs_compare(&b, &a).is_proven);
 }
 
+static void fuzz_skips(struct slice in)
+{
+	struct skip_list l = { 0 };
+	struct buf bytes = { 0 };
+	if (!skip_list_add_encoded(&l, in)) return;
+	for (uint32_t i = 1; i < l.range_count; i++) ASSERT(l.ranges[i - 1].last + 1 < l.ranges[i].first);
+	skip_list_encode(&bytes, &l);
+	ASSERT(skip_list_is_whole(buf_slice(&bytes)));
+	buf_deinit(&bytes);
+	skip_list_deinit(&l);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	const struct slice in = slice_of(data, size);
@@ -75,5 +88,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_answer(in);
 	fuzz_records(in);
 	fuzz_epochs(in);
+	fuzz_skips(in);
 	return 0;
 }

@@ -89,8 +89,9 @@ function loss(group) {
 	);
 }
 
-/** @type {(acceptsLoss: boolean) => Promise<Api.GroupRecovery[]>} */
-const recoveryStep = async (acceptsLoss) => (await send("POST", "cluster/recover", { body: { accept_loss: acceptsLoss } })).groups;
+/** @type {(acceptsLoss: boolean, skips?: boolean) => Promise<Api.GroupRecovery[]>} */
+const recoveryStep = async (acceptsLoss, skips) =>
+	(await send("POST", "cluster/recover", { body: { accept_loss: acceptsLoss, skip_sequences: skips ? -1 : undefined } })).groups;
 
 /** Reports what a recovery would lose, and recovers when the user accepts that. @param {AbortSignal} signal */
 export async function recoverCluster(signal) {
@@ -108,6 +109,7 @@ export async function recoverCluster(signal) {
 		danger: true,
 		wide: true,
 		fields: [
+			{ name: "skips", label: "Skip sequences, so that watchers and ordered consumers get all new messages", type: "checkbox" },
 			{
 				name: "accepts",
 				label: "I accept this loss",
@@ -116,11 +118,11 @@ export async function recoverCluster(signal) {
 			},
 		],
 		extra: () => h("div.stack", groups.map(loss)),
-		command: command("cluster recover", [], { "accept-loss": true }),
-		run: async () => {
+		command: ({ skips }) => command("cluster recover", [], { "accept-loss": true, "skip-sequences": skips ? "auto" : undefined }),
+		run: async ({ skips }) => {
 			for (let idle = 0; idle < IDLE_STEPS_MAX; await pause(signal)) {
 				const before = groups.length;
-				groups = await recoveryStep(true);
+				groups = await recoveryStep(true, Boolean(skips));
 				if (!groups.length) return;
 				if (groups.every(({ state }) => state === "lost" || state === "stopped"))
 					throw new Error("not everything could be recovered");

@@ -177,6 +177,12 @@ unique_tag: "zone:"
 {{ end -}}
 {{- with .Values.config.jetstream -}}
 store_dir: {{ .fileStore.dir | quote }}
+{{- with include "thebes.text" (.restored | default "") }}
+restored: {{ . | quote }}
+{{- end }}
+{{- if regexMatch "^-?[0-9]+$" (include "thebes.text" .restoredSkip) }}
+restored_skip: {{ include "thebes.text" .restoredSkip }}
+{{- end }}
 {{- if (.encryption | default dict).secretName }}
 key_file: {{ printf "%s/%s" (include "thebes.storeKeyDir" $) (.encryption.key | default "key") | quote }}
 {{- with .encryption.previousKey }}

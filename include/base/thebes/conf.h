@@ -378,6 +378,8 @@ struct conf {
 		/* Bytes; -1: no limit for the store, three quarters of the machine's for memory. */
 		int64_t max_memory, max_store;
 		const char *domain;
+		const char *restored;   /* the label of the last put-back; NULL or empty: none */
+		int64_t restored_skip;  /* -1: by the age of the copy */
 		const char *unique_tag; /* prefix of the tags that name zones; NULL: none */
 		struct conf_store_key {
 			const char *text; /* also if it came from the file; NULL: none */

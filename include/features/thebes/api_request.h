@@ -137,6 +137,8 @@ void api_after_sync(struct api_request *r, struct station *s, void (*then)(struc
 /* Parses the body and extracts `params`. *root must be released by the caller; NULL if there is no body. Returns
  * false if the body is invalid; the request is answered then (10025). */
 must_check bool api_body(struct api_request *r, const struct js_param *params, size_t count, struct json_t **root);
+/* Reads a number of sequences to skip (thebes/stream/skips.h); 0 if `value` is NULL. Returns false with r->error set. */
+must_check bool api_skip_count(struct api_request *r, const struct json_t *value, int64_t *count);
 void api_wait(struct api_request *r); /* calls api_stream_answer once api_stream_ready(r) */
 
 /* Publishes an advisory. event: CREATED, UPDATED or DELETED. */

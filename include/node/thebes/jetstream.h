@@ -12,6 +12,7 @@
 #include "thebes/log.h"
 #include "thebes/catalogue.h"
 #include "thebes/raft.h"
+#include "thebes/put_back.h"
 #include "thebes/station.h"
 
 struct poison;
@@ -25,6 +26,7 @@ struct jetstream {
 	struct stations stations;
 	struct api api;
 	struct upgrade upgrade;
+	struct put_backs put_backs;
 	/* in a cluster; else zeroed */
 	struct peers peers;
 	struct relay relay;

@@ -23,6 +23,7 @@ must_check bool operator_init(struct membership *m, struct buf *why);
  * repeated. The text is borrowed for the call. */
 struct operator_req {
 	void (*done)(struct operator_req *r, enum err e, struct buf *text);
+	int64_t skip_count; /* private, of operator_recover */
 };
 /* On the leader of the catalogue. Repeat it until the field `remaining`, the groups that still have the member, is 0. */
 enum removal_kind {
@@ -30,8 +31,9 @@ enum removal_kind {
 	REMOVE_LOST,     /* if it is down, its groups may also keep it until a new node joins */
 };
 void operator_remove(struct membership *m, const char *name, enum removal_kind kind, struct operator_req *r);
-/* On any node. The field `groups` lists those that cannot elect a leader. With `accepts_loss` their recovery begins. */
-void operator_recover(struct membership *m, bool accepts_loss, struct operator_req *r);
+/* On any node. The field `groups` lists those that cannot elect a leader. With `accepts_loss` their recovery begins,
+ * and the recovered streams skip `skip_count` sequences (thebes/stream/skips.h). */
+void operator_recover(struct membership *m, bool accepts_loss, int64_t skip_count, struct operator_req *r);
 
 /* ---- one stream with several replicas, for its account ---- */
 

@@ -105,7 +105,8 @@ struct origin_note stream_origin_note(const struct stream *s, struct origin orig
 /* The applied position as a writer with these epochs gets it. */
 struct origin_reading {
 	struct origin_position stored;
-	uint64_t lost_seq; /* the position itself, if the source has lost it; else 0 */
+	uint64_t
+		lost_seq; /* if the source has lost the position: that, less the skipped sequences of the lost part; else 0 */
 	/* They share no epoch, so only inputs up to this time may be stored. 1: the time is not known. 0: they share one. */
 	int64_t unproven_ns;
 };

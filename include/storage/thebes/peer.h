@@ -87,14 +87,16 @@ struct peers {
 	struct witness *witness; /* owned */
 	uint64_t run;            /* random: tells this process from earlier ones */
 	uint64_t start_block;
+	uint32_t label_digest;
 	struct log_req doubt_req;
 	bool is_restored, is_recording_doubt, is_closing;
 	struct io_timer tick, reap;
 };
 
-/* Reads what this node remembers of its peers from the store's directory. */
+/* Reads what this node remembers of its peers from the store's directory. It forgets all that if `label` names a new
+ * put-back (thebes/put_back.h), because their stores have gone back too. */
 void peers_open(struct peers *peers, struct io *io, struct diag *diag, struct cluster *cluster, struct log *log,
-	struct raft_groups *groups, const char *dir);
+	struct raft_groups *groups, const char *dir, uint64_t label);
 /* Passes no more frames, writes what it remembers, then calls closed(arg). */
 void peers_close(struct peers *peers, void (*closed)(void *arg), void *arg);
 void peers_deinit(struct peers *peers); /* also for a zeroed one */

@@ -19,9 +19,14 @@ struct setback {
 	enum setback_reader reader;
 	struct slice other;            /* copied by setback_report */
 	uint64_t shared_seq, last_seq; /* the reader had the sequences above the first, up to the second */
+	uint64_t skipped_count;        /* of these: the lost history had skipped them */
 	bool is_estimate;              /* the two share no epoch */
 	int64_t found_ns;              /* set by setback_report */
 };
+static inline uint64_t setback_lost_count(const struct setback *found)
+{
+	return found->last_seq - found->shared_seq - found->skipped_count;
+}
 /* Replaces the earlier report of this reader, unless that has the same setback. Of too many, the oldest is dropped. */
 void setback_report(const struct station *s, struct setback found);
 /* Returns the station's next setback, borrowed until the next report; NULL at the end. Begin with *cursor 0. */

@@ -102,6 +102,7 @@ struct stations {
 	struct relay *relay;               /* borrowed; NULL on a single node */
 	const struct catalogue *catalogue; /* borrowed; NULL on a single node */
 	enum store_trust trust;            /* in a cluster */
+	struct put_back put_back;          /* stations_set_put_back */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct map zones;                  /* the time zones of schedules, by name; zeroed until the first one */
@@ -145,6 +146,7 @@ void stations_close(struct stations *t, void (*closed)(void *arg), void *arg);
 /* Ends the waiting pull requests of a connection (NULL: of all) with 409 Server Shutdown. */
 void stations_end_pulls(struct stations *t, const struct sink *from);
 void stations_deinit(struct stations *t);
+void stations_set_put_back(struct stations *t, struct put_back put_back);
 void stations_set_tracer(struct stations *t, struct tracer *tracer);
 
 /* Opens or creates the stream of a row of the catalogue, and begins to accept messages. On an error the station is

@@ -35,6 +35,7 @@
 #include "thebes/stream/propose.h"
 #include "thebes/stream/restore.h"
 #include "thebes/stream/read.h"
+#include "thebes/stream/skips.h"
 #include "thebes/stream/consumers.h"
 
 #endif

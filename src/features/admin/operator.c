@@ -255,8 +255,14 @@ void api_cluster_recover(struct api_request *r)
 	const struct js_param params[] = { { "accept_loss", JS_BOOL, &accepts_loss } };
 	json_t *root;
 	if (!is_from_operator(r) || !api_body(r, params, COUNT_OF(params), &root)) return;
+	int64_t skip_count;
+	const bool is_valid = api_skip_count(r, js_json_get(root, "skip_sequences"), &skip_count);
 	json_decref(root);
+	if (!is_valid) {
+		api_fail(r);
+		return;
+	}
 	r->operator_req.done = operator_done;
 	r->change.is_settled = !accepts_loss; /* only a report */
-	operator_recover(r->api->membership, accepts_loss, &r->operator_req);
+	operator_recover(r->api->membership, accepts_loss, skip_count, &r->operator_req);
 }

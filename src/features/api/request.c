@@ -100,6 +100,16 @@ bool api_body(struct api_request *r, const struct js_param *params, size_t count
 	return false;
 }
 
+bool api_skip_count(struct api_request *r, const json_t *value, int64_t *count)
+{
+	*count = json_integer_value(value);
+	if (value && (!json_is_integer(value) || !skip_count_is_valid(*count)))
+		return js_error_set(&r->error, JS_BAD_REQUEST, "the sequences to skip must be a number from -1 to %lld",
+			(long long)SKIP_COUNT_MAX);
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, SKIPS_FORMAT_LEVEL);
+	return *count == 0 || !refusal || js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
+}
+
 /* In a cluster the leader may have changed while the request waited. */
 static bool is_for_another_node(const struct api_request *r, const struct stream *s)
 {

@@ -145,7 +145,14 @@ static bool seq_is_unused(struct stream *s, uint64_t seq)
 	return is_rejected || stream_schedule_find(s, seq, NULL);
 }
 
-/* With `splits` the range ends before the next message that is still delayed. */
+/* Returns the lowest sequence from `seq` on that the stream has not skipped after a put-back. */
+static uint64_t seq_after_skip(const struct stream *s, uint64_t seq)
+{
+	const struct stream_range skip = stream_next_skip(s, seq);
+	return skip.first && skip.first <= seq ? skip.last + 1 : seq;
+}
+
+/* The range ends before the next skip, and with `splits` before the next message that is still delayed. */
 static struct flow_range plan_find_missed(
 	const struct flow_plan *p, struct stream *s, uint64_t after, uint64_t before, bool splits)
 {
@@ -153,9 +160,13 @@ static struct flow_range plan_find_missed(
 	stream_state(s, &state);
 	uint64_t first = u64_max(after, p->missed_through) + 1, end = u64_min(before, state.first_seq);
 	if (first < end) end = stream_unused_from(s, first, end - 1);
-	for (unsigned i = 0; i < UNUSED_SKIPS_MAX && first < end && seq_is_unused(s, first); i++) first++;
+	first = seq_after_skip(s, first);
+	for (unsigned i = 0; i < UNUSED_SKIPS_MAX && first < end && seq_is_unused(s, first); i++)
+		first = seq_after_skip(s, first + 1);
 	if (first >= end) return (struct flow_range) { 0 };
 
+	const struct stream_range skip = stream_next_skip(s, first);
+	if (skip.first) end = u64_min(end, skip.first);
 	struct stream_schedule delayed;
 	if (splits && stream_schedule_next(s, first + 1, &delayed)) end = u64_min(end, delayed.seq);
 	return (struct flow_range) { first, end - 1 };

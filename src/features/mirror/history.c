@@ -117,11 +117,13 @@ void feed_report_setback(const struct feed *f, uint64_t shared_seq, bool is_esti
 {
 	const struct station *s = task_station(f->task);
 	if (!s || shared_seq >= f->received.position) return;
-	setback_report(s, (struct setback) { .reader = SETBACK_SOURCE,
-				  .other = slice_of_str(f->source->name),
-				  .shared_seq = shared_seq,
-				  .last_seq = f->received.position,
-				  .is_estimate = is_estimate });
+	setback_report(s,
+		(struct setback) { .reader = SETBACK_SOURCE,
+			.other = slice_of_str(f->source->name),
+			.shared_seq = shared_seq,
+			.last_seq = f->received.position,
+			.skipped_count = epochs_count_skipped(&f->origin.epochs, shared_seq + 1, f->received.position),
+			.is_estimate = is_estimate });
 }
 
 /* The same stream, put back to before its first message, has no epoch that could prove anything. */

@@ -32,7 +32,9 @@ static uint64_t feed_count_skipped(const struct feed *f, uint64_t last)
 {
 	uint64_t first = feed_next_seq(f);
 	uint64_t from = u64_max(first, f->session.unused_first), to = u64_min(last, f->session.unused_last);
-	return last + 1 - first - (from <= to ? to + 1 - from : 0);
+	const struct epochs *epochs = &f->session.epochs;
+	const uint64_t unused = from <= to ? to + 1 - from - epochs_count_skipped(epochs, from, to) : 0;
+	return last + 1 - first - unused - epochs_count_skipped(epochs, first, last);
 }
 
 static void feed_report_gap(struct feed *f, uint64_t missed, uint64_t last)

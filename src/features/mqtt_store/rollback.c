@@ -2,7 +2,8 @@
 /* A rollback is a loss of committed records: by a restore, an unplanned switch of regions, or a recovery. The clients have
  * not gone back with the store, so either side may hold a packet id with QoS 2 that the other has released, and would drop
  * the next message with that id. This file detects a rollback, by missing parts or by the identity of the stream that the last leader has recorded, and
- * resets the ids of all sessions. Copies of files show no such sign, so the operator changes mqtt.store_generation. */
+ * resets the ids of all sessions. Copies of files show no such sign, so the operator changes
+ * jetstream.restored or mqtt.store_generation. */
 #include "leader.h"
 
 #include "thebes/origins.h"
@@ -91,7 +92,8 @@ void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream)
 	le64_put(inputs + 8, (uint64_t)stream_created_ns(stream));
 	le64_put(inputs + 16, raft_fork_of(l->store.term));
 	region_state_load(&region, l->stores->catalogue, l->account->account->name);
-	r->identity.stream = hash_bytes(inputs, sizeof inputs, (uint64_t)l->stores->conf->mqtt.store_generation) | 1;
+	const uint64_t generation = (uint64_t)l->stores->conf->mqtt.store_generation ^ stream_put_back_label(stream);
+	r->identity.stream = hash_bytes(inputs, sizeof inputs, generation) | 1;
 	r->identity.epoch = identity_epoch(&region);
 	mqtt_rollback_on_part(l, l->store.next_seq);
 	const bool was_copy = stream_origin(stream, COPY_ORIGIN).generation != 0;

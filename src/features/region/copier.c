@@ -123,7 +123,8 @@ static void copier_adopt_writer(struct copier *c, struct station *station, const
 	buf_clear(&c->known);
 	c->cursor = (struct removals_cursor) { 0 };
 	c->reaches_origin = false;
-	c->lag = h->end_seq - u64_min(h->end_seq, u64_max(state.last_seq, h->first_seq - 1));
+	const uint64_t copied_seq = u64_min(h->end_seq, u64_max(state.last_seq, h->first_seq - 1));
+	c->lag = h->end_seq - copied_seq - epochs_count_skipped(&c->origin.epochs, copied_seq + 1, h->end_seq);
 	c->update = update_new(regions_of(c->task), station, state.last_seq, &c->timer);
 	c->update->head.lag = c->lag;
 	copier_store(c, station, &plan);
@@ -196,10 +197,12 @@ static bool copier_check_history(
 		copier_retry(c);
 	} else {
 		if (match.is_same_stream)
-			setback_report(station, (struct setback) { .reader = SETBACK_REGION,
-							.shared_seq = match.shared_seq,
-							.last_seq = last,
-							.is_estimate = !match.is_proven });
+			setback_report(
+				station, (struct setback) { .reader = SETBACK_REGION,
+						 .shared_seq = match.shared_seq,
+						 .last_seq = last,
+						 .skipped_count = stream_skipped_in(s, match.shared_seq + 1, last),
+						 .is_estimate = !match.is_proven });
 		copier_diverge(c, match.shared_seq);
 	}
 	return false;

@@ -97,6 +97,7 @@ static bool entry_reserve(struct update *u, struct stream *s, size_t count, uint
 		enum err e = count <= STREAM_ENTRY_MSGS_MAX ? stream_entry_begin(s, count, bytes) : ERR_TOO_LARGE;
 		if (e == ERR_FULL) io_timer_start(update_io(u), &u->timer, MEMORY_RETRY_NS);
 		if (e == ERR_FULL || !update_note(u, e)) return false;
+		stream_copy_skips(s, &w->between.epochs, u->head.through); /* before local groups count the gap */
 		w->entry.is_open = w->entry.has_any = true;
 		w->entry.count = w->entry.bytes = 0;
 	}

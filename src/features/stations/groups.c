@@ -193,7 +193,8 @@ static void join_create(struct station_job *job, unsigned part, json_t *start)
 
 static void join_create_near_end(struct station_job *job, unsigned part, json_t *answer)
 {
-	json_int_t skipped = reply_number(answer, "state.last_seq") - reply_number(job->request, "last_messages");
+	const uint64_t count = reply_count(job->request, "last_messages");
+	json_int_t skipped = (json_int_t)state_json_seq_before_last(json_object_get(answer, "state"), count);
 	if (!job_check(job, answer, "load")) return;
 	json_t *start = json_pack("{s:s,s:I}", "deliver_policy", "by_start_sequence", "opt_start_seq", skipped + 1);
 	join_create(job, part, skipped > 0 ? start : NULL);

@@ -75,6 +75,8 @@ void tier_state_show(const char *label, struct json_t *state); /* the member "ti
 
 /* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */
 must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
+/* Sets *count to --skip-sequences, as requests have it; 0 without the option. Returns false after a usage error. */
+must_check bool option_skip_count(const struct options *o, int64_t *count);
 /* Takes the next item from a list that is separated by commas, without the blanks around it. */
 bool value_next_item(struct slice *list, struct slice *item);
 

@@ -4,6 +4,8 @@
 
 #include <time.h>
 
+#include "thebes/stream/skips.h"
+
 /* ---- points in time ---- */
 
 /* Parses "2026-03-01", "2026-03-01 14:30" or "2026-03-01 14:30:15" in the local time zone. */
@@ -46,4 +48,14 @@ bool value_next_item(struct slice *list, struct slice *item)
 	while (item->n && item->p[0] == ' ') *item = slice_from(*item, 1);
 	while (item->n && item->p[item->n - 1] == ' ') item->n--;
 	return true;
+}
+
+bool option_skip_count(const struct options *o, int64_t *count)
+{
+	const struct slice text = slice_of_str(o->skip_sequences);
+	*count = slice_eq_str(text, "auto") ? SKIP_BY_AGE : 0;
+	if (*count || !option_is_given(o, OPTION_skip_sequences)) return true;
+	if (slice_to_i64(text, count) == OK && *count >= 0 && skip_count_is_valid(*count)) return true;
+	(void)cli_usage_error(o, "--skip-sequences must be auto, or a number up to %lld", (long long)SKIP_COUNT_MAX);
+	return false;
 }

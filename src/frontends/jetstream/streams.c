@@ -55,10 +55,12 @@ static void print_deleted(struct buf *b, struct stream *s, const struct stream_s
 	if (st->deleted_count == 0) return;
 	json_begin_array(b, "deleted");
 	for (uint64_t at = st->first_seq / 64 * 64; at <= st->last_seq && n < SUBJECTS_LIMIT; at += 64) {
+		const struct stream_range skip = stream_next_skip(s, at);
+		if (skip.first && skip.first <= at) at = u64_max(at, skip.last / 64 * 64);
 		for (uint64_t deleted = ~stream_live_mask(s, at); deleted && n < SUBJECTS_LIMIT;
 			deleted &= deleted - 1) {
 			uint64_t seq = at + (uint64_t)__builtin_ctzll(deleted);
-			if (seq < st->first_seq || seq > st->last_seq) continue;
+			if (seq < st->first_seq || seq > st->last_seq || stream_skipped_in(s, seq, seq)) continue;
 			if (n++) buf_append_byte(b, ',');
 			buf_append_u64(b, seq);
 		}
@@ -81,6 +83,7 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	api_time_print(b, st.last_time_ns);
 	if (st.subject_count) json_put_u64(b, "num_subjects", st.subject_count);
 	if (st.deleted_count) json_put_u64(b, "num_deleted", st.deleted_count);
+	stream_put_skips(b, s);
 	api_dead_letters_print(b, s);
 	if (st.scheduled_count) json_put_u64(b, "scheduled", st.scheduled_count);
 	if (request->deleted_details) print_deleted(b, s, &st);

@@ -73,7 +73,8 @@ static json_t *messages_choose(struct sdk_request *r)
 		before = json_array_size(wanted);
 		for (size_t i = 0; i < json_array_size(states) && json_array_size(wanted) < most; i++) {
 			json_t *s = json_array_get(states, i);
-			json_int_t seq = reply_number(s, "state.last_seq") - back;
+			json_int_t seq =
+				(json_int_t)state_json_seq_before_last(json_object_get(s, "state"), (uint64_t)back);
 			if (reply_number(s, "state.messages") && seq >= reply_number(s, "state.first_seq"))
 				(void)json_array_append_new(wanted, json_pack("{s:I,s:O}", "message_seq", seq,
 									    "partition", reply_field(s, "partition")));

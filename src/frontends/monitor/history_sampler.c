@@ -169,7 +169,7 @@ static bool sampler_on_station(struct station_walk *w, const struct walk_item *i
 	if (!item->stream->is_leader || station_is_restoring(item->station)) return false;
 	struct stream_sample one = { .group = station_group(item->station),
 		.sample = sampler_begin_sample(s, stream_unused_until_ns(item)) };
-	one.sample.values[HISTORY_IN] = state->last_seq;
+	one.sample.values[HISTORY_IN] = state->last_seq - state->skipped_count;
 	one.sample.values[HISTORY_MESSAGES] = state->msgs;
 	one.sample.values[HISTORY_BYTES] = state->bytes;
 	one.sample.values[HISTORY_DEAD_LETTERS] = item->stream->dead_letters->count;

@@ -83,9 +83,9 @@ static bool stocktaking_on_station(struct station_walk *w, const struct walk_ite
 		if (!s->followers[i].is_up) figures[FIGURE_FLAGS] |= INVENTORY_REPLICA_DOWN;
 	figures[FIGURE_MESSAGES] = s->state.msgs;
 	figures[FIGURE_BYTES] = s->state.bytes;
-	figures[FIGURE_STORED] = s->state.last_seq;
+	figures[FIGURE_STORED] = s->state.last_seq - s->state.skipped_count;
 	figures[FIGURE_LAST_MESSAGE_NS] = s->state.last_time_ns > 0 ? (uint64_t)s->state.last_time_ns : 0;
-	figures[FIGURE_RATE] = station_sample_rate(item->station, s->state.last_seq);
+	figures[FIGURE_RATE] = station_sample_rate(item->station, figures[FIGURE_STORED]);
 	figures[FIGURE_DEAD_LETTERS] = s->dead_letters->count;
 	figures[FIGURE_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
 	if (t->has_replicas) stocktaking_add_replicas(t, s);

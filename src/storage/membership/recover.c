@@ -169,13 +169,17 @@ static void recovery_done(struct group_accept_loss *a)
 	member_op_free(&r->op);
 }
 
-static enum err recovery_start(struct membership *m, struct group *g, uint64_t term, struct stream_recovery *requester)
+static enum err recovery_start(
+	struct membership *m, struct group *g, uint64_t term, int64_t skip_count, struct stream_recovery *requester)
 {
 	struct recovery *r = member_op_new(m, sizeof *r);
 	r->accept.done = recovery_done;
 	r->group = group_id(g);
 	r->requester = requester;
+	const struct station *s = stations_find_group(m->stations, r->group);
+	if (s) stream_skip_in_recovery(station_stream(s), skip_count);
 	enum err e = group_recover_alone(g, term, &r->accept);
+	if (e != OK && s) stream_skip_in_recovery(station_stream(s), 0);
 	if (e != OK) member_op_free(&r->op);
 	return e;
 }
@@ -194,7 +198,9 @@ void recover_on_order(struct membership *m, const struct relay_msg *in)
 	group_status(g, &s);
 	if (s.is_recovering || (s.is_recovered && s.term > in->number && s.is_sole_voter))
 		return; /* a repeated order */
-	enum err e = recovery_start(m, g, in->number, NULL);
+	const int64_t skip_count = in->payload.n == sizeof skip_count ? (int64_t)le64_get(in->payload.p) : 0;
+	if (!skip_count_is_valid(skip_count)) return;
+	enum err e = recovery_start(m, g, in->number, skip_count, NULL);
 	if (e == OK) return;
 	diag_line(m->diag, e == ERR_BUSY ? DIAG_DEBUG : DIAG_ERROR, "JetStream: %s cannot be recovered: %s",
 		log_group_label(group_log(g)),
@@ -216,13 +222,17 @@ static uint64_t group_highest_term(struct surveyed_group group)
 	return term;
 }
 
-static void recover_order(struct membership *m, struct surveyed_group group, const struct replica_report *best)
+static void recover_order(
+	struct membership *m, struct surveyed_group group, const struct replica_report *best, int64_t skip_count)
 {
+	uint8_t payload[sizeof skip_count];
+	le64_put(payload, (uint64_t)skip_count);
 	ASSERT(best >= group.at && best < group.at + group.count); /* S24: the survivor is a replica of this group */
 	const struct relay_msg order = { .kind = RELAY_MEMBERSHIP,
 		.what = MESSAGE_RECOVER,
 		.group = best->group,
-		.number = group_highest_term(group) };
+		.number = group_highest_term(group),
+		.payload = slice_of(payload, skip_count ? sizeof payload : 0) };
 	if (best->node == m->self)
 		recover_on_order(m, &order);
 	else
@@ -294,6 +304,7 @@ static enum err recover_conclude(const struct survey *s, struct buf *text)
 			SLICE_FMT(s->offline));
 		return ERR_INVALID;
 	}
+	if (s->req->skip_count) json_put_bool(text, "skips", true);
 	json_begin_array(text, "groups");
 	while (survey_next(s, &group)) {
 		const struct replica_report *best = group_best_replica(m, group);
@@ -306,15 +317,16 @@ static enum err recover_conclude(const struct survey *s, struct buf *text)
 		if (best->flags & REPLICA_UNINSPECTED)
 			inspect_order(m, best);
 		else if (s->argument && started++ < RECOVERIES_MAX)
-			recover_order(m, group, best);
+			recover_order(m, group, best, s->req->skip_count);
 	}
 	json_end_array(text);
 	return OK;
 }
 
-void operator_recover(struct membership *m, bool accepts_loss, struct operator_req *r)
+void operator_recover(struct membership *m, bool accepts_loss, int64_t skip_count, struct operator_req *r)
 {
 	struct buf why = { 0 };
+	r->skip_count = skip_count;
 	if (birth_is_over(m)) {
 		survey_start(m, recover_conclude, accepts_loss, r);
 		return;
@@ -459,5 +471,5 @@ enum err operator_recover_stream(struct membership *m, struct stream_recovery *r
 {
 	struct group *g = raft_group_find(m->groups, r->group);
 	ASSERT(r->verdict == STREAM_VERDICT_RECOVERABLE);
-	return g && !relay_leader(m->relay, r->group) ? recovery_start(m, g, r->term, r) : ERR_NOT_LEADER;
+	return g && !relay_leader(m->relay, r->group) ? recovery_start(m, g, r->term, 0, r) : ERR_NOT_LEADER;
 }

@@ -55,6 +55,7 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 		.own = { peers_self(peers), peers->run,
 			p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0 },
 		.claims = peers->claims,
+		.label_digest = peers->label_digest,
 		.levels = { p->sent_level, (uint8_t)log_format_level_max() },
 	};
 	memcpy(s.cluster, log_identity(peers->log)->cluster_uuid, sizeof s.cluster);
@@ -236,7 +237,9 @@ static void peers_check_own_store(struct peers *peers, const struct peer_node *p
 	diag_line(peers->diag, DIAG_ERROR,
 		"JetStream: the store of this node is an older copy, or has lost the end of its journal: it began with "
 		"block %llu, and node %s has seen block %llu. Its replicas do not vote until other nodes have brought "
-		"them up to date. Streams with one replica on this node lack what was stored after the copy",
+		"them up to date. Streams with one replica on this node lack what was stored after the copy. If the "
+		"stores "
+		"of all nodes were put back, put them back again, and start them with a new jetstream.restored",
 		(unsigned long long)peers->start_block, p->name, (unsigned long long)remembered->block);
 	peers->is_restored = peers->is_recording_doubt = true;
 	peers->doubt_req = (struct log_req) { .done = peers_doubt_recorded };
@@ -280,6 +283,12 @@ static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slic
 	p->id = s.own.id;
 	p->claims = s.claims;
 	memcpy(p->cluster, s.cluster, sizeof s.cluster);
+	if (is_first && s.label_digest != peers->label_digest)
+		diag_line(peers->diag, DIAG_WARN,
+			"JetStream: node %s has another jetstream.restored than this node. After stores were put back, "
+			"all "
+			"nodes need the same label",
+			p->name);
 	if (is_first) peer_send_status(peers, p); /* now with the block that this node remembers */
 	if (!p->has_checked_us && s.remembered.id == peers_self(peers)) {
 		peers_check_own_store(peers, p, &s.remembered);
@@ -319,14 +328,15 @@ void peers_on_data(struct peers *peers, struct slice node_id, struct slice data)
 /* ---- life ---- */
 
 void peers_open(struct peers *peers, struct io *io, struct diag *diag, struct cluster *cluster, struct log *log,
-	struct raft_groups *groups, const char *dir)
+	struct raft_groups *groups, const char *dir, uint64_t label)
 {
 	*peers = (struct peers) { .io = io,
 		.diag = diag,
 		.cluster = cluster,
 		.log = log,
 		.groups = groups,
-		.witness = witness_open(io, diag, dir),
+		.witness = witness_open(io, diag, dir, label),
+		.label_digest = label & STATUS_LABEL_MASK,
 		.run = io_random_u64(io) | 1,
 		.start_block = log_durable_block(log) - log_journal_added_blocks(log),
 		.tick.fire = peers_tick,

@@ -27,7 +27,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 				  (c->is_leaving ? FLAG_LEAVING : 0));
 	out[AT_STORE_LEVEL] = s->levels.store;
 	out[AT_BINARY_LEVEL] = s->levels.binary;
-	out[AT_PURPOSE] = (uint8_t)c->purpose;
+	le32_put(out + AT_PURPOSE, (uint8_t)c->purpose | s->label_digest << 8);
 	if (c->is_full) out[AT_FLAGS] |= FLAG_FULL;
 	if (c->is_hanging) out[AT_FLAGS] |= FLAG_HANGING;
 	if (c->is_stuck) out[AT_FLAGS] |= FLAG_STUCK;
@@ -52,6 +52,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.founders = le64_get(in.p + AT_FOUNDERS),
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
 		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
+		.label_digest = le32_get(in.p + AT_PURPOSE) >> 8,
 		.remembered = store_mark_get(in.p + AT_REMEMBERED),
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* status — the heartbeat between two nodes as bytes. Pure functions; little-endian.
  *
- *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, u8 purpose, 3 × zero
+ *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, u8 purpose, u24 label
  *    8 u64 raft id     16 u64 run                24 u64 block    32 cluster (16)
  *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
  *
@@ -11,7 +11,7 @@
 
 #include "thebes/peer.h"
 
-enum { STATUS_BYTES = 88 };
+enum { STATUS_BYTES = 88, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
 struct store_mark {
@@ -24,6 +24,7 @@ struct peer_status {
 	uint8_t cluster[16];
 	struct peer_claims claims;
 	struct peer_levels levels;
+	uint32_t label_digest;        /* the low bits of the label of its put-back; 0: none */
 	struct store_mark remembered; /* of the receiver; id 0: the sender does not know the receiver's id yet */
 };
 

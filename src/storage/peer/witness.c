@@ -2,7 +2,7 @@
 #include "witness.h"
 
 #define WRITE_INTERVAL_NS SECONDS(1)
-enum { TABLE_HEAD_BYTES = 16, MARK_BYTES = 24, COPIES = 2 };
+enum { TABLE_HEAD_BYTES = 16, MARK_BYTES = 24, COPIES = 2, AT_LABEL = WITNESS_COPY_BYTES - 8 };
 
 struct witness {
 	struct io *io;     /* borrowed */
@@ -29,6 +29,7 @@ void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_
 	memset(out, 0, WITNESS_COPY_BYTES);
 	le32_put(out + 4, t->count);
 	le64_put(out + 8, t->number);
+	le64_put(out + AT_LABEL, t->label);
 	for (size_t i = 0; i < t->count; i++) {
 		uint8_t *to = out + TABLE_HEAD_BYTES + i * MARK_BYTES;
 		le64_put(to, t->marks[i].id);
@@ -43,6 +44,7 @@ bool witness_table_decode(struct slice in, struct witness_table *out)
 	if (in.n != WITNESS_COPY_BYTES || le32_get(in.p) != crc32c(0, in.p + 4, in.n - 4)) return false;
 	if (le32_get(in.p + 4) > WITNESS_MARKS_MAX) return false;
 	*out = (struct witness_table) { .count = le32_get(in.p + 4), .number = le64_get(in.p + 8) };
+	out->label = le64_get(in.p + AT_LABEL);
 	for (size_t i = 0; i < out->count; i++) {
 		const uint8_t *from = in.p + TABLE_HEAD_BYTES + i * MARK_BYTES;
 		out->marks[i] = (struct store_mark) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
@@ -110,7 +112,7 @@ static void witness_timer_fired(struct io_timer *t)
 	io_job_submit(w->io, IO_LANE_DISK, &w->job);
 }
 
-struct witness *witness_open(struct io *io, struct diag *diag, const char *dir)
+struct witness *witness_open(struct io *io, struct diag *diag, const char *dir, uint64_t label)
 {
 	struct witness *w = NEW(struct witness);
 	struct buf path = { 0 };
@@ -122,6 +124,8 @@ struct witness *witness_open(struct io *io, struct diag *diag, const char *dir)
 	w->timer.fire = witness_timer_fired;
 	buf_deinit(&path);
 	witness_read(w);
+	if (label && label != w->table.label)
+		w->table = (struct witness_table) { .number = w->table.number, .label = label };
 	return w;
 }
 

@@ -3,6 +3,7 @@
  * The file is written at most once a second. It has two copies, written by turns, so that a crash leaves one:
  *
  *   0 u32 crc over 4..   4 u32 count   8 u64 number of the write   16 count × { u64 raft id, u64 run, u64 block }
+ *   4088 u64 the label of the last put-back, or 0
  *
  * Without a valid copy nothing is remembered. That loses no data: it only hides an older copy of a peer's store. */
 #ifndef THEBES_PEER_WITNESS_H
@@ -13,7 +14,7 @@
 enum { WITNESS_MARKS_MAX = 64, WITNESS_COPY_BYTES = 4096 };
 
 struct witness_table {
-	uint64_t number;
+	uint64_t number, label;
 	unsigned count;
 	struct store_mark marks[WITNESS_MARKS_MAX]; /* the peer that was met last comes last */
 };
@@ -21,7 +22,8 @@ struct witness_table {
 void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_table *t);
 must_check bool witness_table_decode(struct slice in, struct witness_table *out);
 
-struct witness *witness_open(struct io *io, struct diag *diag, const char *dir); /* blocking */
+/* Blocking. Forgets the marks from before `label`, unless that is 0. */
+struct witness *witness_open(struct io *io, struct diag *diag, const char *dir, uint64_t label);
 /* Writes what has changed, then calls closed(arg). */
 void witness_close(struct witness *w, void (*closed)(void *arg), void *arg);
 void witness_free(struct witness *w);

@@ -210,6 +210,7 @@ static enum admit_verdict check_last_seq(
 	(void)m;
 	uint64_t last = stream_inflight_last_seq(s->stream);
 	if (!a->has_last_seq || last == a->expected_last_seq) return ADMIT_PASS;
+	if (stream_last_unskipped(s->stream, last) == a->expected_last_seq) return ADMIT_PASS;
 	return reject(js_error_set(e, JS_LAST_SEQUENCE_WRONG, "%llu", (unsigned long long)last));
 }
 

@@ -32,7 +32,7 @@ void stations_setbacks_free(struct stations *t)
 
 void setback_print(struct buf *b, const struct setback *found)
 {
-	const unsigned long long lost = found->last_seq - found->shared_seq;
+	const unsigned long long lost = setback_lost_count(found);
 	if (found->reader == SETBACK_SOURCE) buf_printf(b, "copies from %.*s, which ", SLICE_FMT(found->other));
 	buf_append_str(b, "has gone back");
 	if (!found->is_estimate) buf_printf(b, " to sequence %llu", (unsigned long long)found->shared_seq);
@@ -57,7 +57,7 @@ static void setback_log(const struct station *s, const struct setback *found)
 void setback_report(const struct station *s, struct setback found)
 {
 	struct stations *t = s->stations;
-	ASSERT(found.shared_seq < found.last_seq);
+	ASSERT(found.shared_seq < found.last_seq && found.skipped_count <= found.last_seq - found.shared_seq);
 	for (size_t i = 0; i < t->setback_count; i++) {
 		struct setback *known = &t->setbacks[i].found;
 		if (!setback_is_of(&t->setbacks[i], s) || known->reader != found.reader ||

@@ -8,6 +8,7 @@
 #include "thebes/consumer_filter.h"
 #include "thebes/station_input.h"
 #include "thebes/consumer_copy.h"
+#include "thebes/internal_streams.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/station_inbox.h"
 
@@ -227,6 +228,8 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 		.tier_port = &t->tier_port,
 		.user = s,
 		.keeps_config = t->config_may_be_old && config.revision == 0,
+		.is_internal = stream_is_internal(row->name, slice_of_str(config.description)),
+		.put_back = &t->put_back,
 		.make_members = how->make_members,
 		.make_member_count = how->make_member_count,
 		.replica = how->kind,
@@ -272,6 +275,12 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	station_list(s);
 	station_list_sources(s);
 	station_mark_dirty(s);
+}
+
+void stations_set_put_back(struct stations *t, struct put_back put_back)
+{
+	t->put_back = put_back;
+	LIST_EACH (node, &t->all) stream_on_put_back(CONTAINER_OF(node, struct station, link_by_age)->stream);
 }
 
 static void station_stream_closed(void *arg)

@@ -320,7 +320,9 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'd': return key.n == 9 ? restore_level1_id(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'e': return restore_erasures(m, key, value);
 	case 'f': return key.n == 1 ? restore_payload_key(m, value) : ERR_CORRUPT;
-	case 'g': return key.n == 1 && epochs_take(&value, &m->epochs) && value.n == 0 ? OK : ERR_CORRUPT;
+	case 'g':
+		if (slice_eq(key, SKIP_LIST_KEY)) return skip_list_add_encoded(&m->skips, value) ? OK : ERR_CORRUPT;
+		return key.n == 1 && epochs_take(&value, &m->epochs) && value.n == 0 ? OK : ERR_CORRUPT;
 	case 'i': return restore_fingerprints(&m->ids, key, value);
 	case 'p': return restore_fingerprints(&m->payloads, key, value);
 	case 'h': return restore_header(m, value);

@@ -47,6 +47,16 @@ struct epochs_match epochs_compare(const struct epochs *a, const struct epochs *
 	return match;
 }
 
+uint64_t epochs_count_skipped(const struct epochs *e, uint64_t first, uint64_t last)
+{
+	uint64_t count = 0;
+	for (uint64_t i = 0; i < e->count; i++) {
+		const uint64_t from = u64_max(first, e->at[i].first_seq), to = u64_min(last, epochs_end_of(e, i));
+		if (epoch_is_skip(&e->at[i]) && from <= to) count += to - from + 1;
+	}
+	return count;
+}
+
 bool epochs_have_same_list(const struct epochs *a, const struct epochs *b)
 {
 	return a->count == b->count && memcmp(a->at, b->at, a->count * sizeof *a->at) == 0;

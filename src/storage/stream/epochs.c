@@ -26,15 +26,28 @@ void machine_apply_epochs(struct machine *m, const struct record *r)
 	struct epochs added;
 	if (!epochs_take(&payload, &added)) return; /* behind a gap, records are not checked first */
 	if (r->flags & MACHINE_EPOCHS_REPLACE) machine_forget_epochs(m);
+	/* A promoted copy assigns the sequences that its origin has skipped, if it has not reached them. */
+	if (added.count && added.at[0].first_seq > m->seqs.last_seq) skip_list_cut(&m->skips, m->seqs.last_seq);
 	for (uint64_t i = 0; i < added.count; i++) epochs_add(&m->epochs, added.at[i]);
 	m->epochs_dirty = true;
 	m->epochs_captured = false;
+}
+
+/* The list is short, and most streams have none. */
+static void machine_capture_skips(const struct machine *m, struct state_batch *batch)
+{
+	struct buf value = { 0 };
+	if (!m->skips.labels && !m->skips.ranges) return;
+	skip_list_encode(&value, &m->skips);
+	state_batch_put(batch, SKIP_LIST_KEY, buf_slice(&value));
+	buf_deinit(&value);
 }
 
 /* Writes nothing for a stream that never had an epoch, whose state thus needs no higher format level. */
 void machine_capture_epochs(struct machine *m, struct state_batch *batch, bool all)
 {
 	struct buf value = { 0 };
+	machine_capture_skips(m, batch);
 	m->epochs_dirty |= all && m->epochs.count > 0;
 	if (!m->epochs_dirty) return;
 	epochs_encode(&value, &m->epochs);
@@ -66,8 +79,7 @@ void stream_print_epochs_header(struct buf *b, const struct stream *s)
 
 bool stream_has_epochs(const struct stream *s) { return stream_format_level(s) >= EPOCHS_FORMAT_LEVEL; }
 
-/* The caller has made space in the open batch. */
-static void epochs_propose(struct stream *s, const struct epochs *added, uint8_t flags)
+void stream_add_epochs(struct stream *s, const struct epochs *added, uint8_t flags)
 {
 	struct buf payload = { 0 };
 	struct stream_batch *b = stream_batch_open(s);
@@ -84,7 +96,7 @@ void stream_begin_epoch(struct stream *s, int64_t time_ns)
 	if (!stream_has_epochs(s)) return;
 	const struct epochs own = { .count = 1,
 		.at = { { io_random_u64(s->options.io) | 1, s->inflight.last_seq + 1, time_ns } } };
-	epochs_propose(s, &own, 0);
+	stream_add_epochs(s, &own, 0);
 	s->inflight.has_own_epoch = true;
 }
 
@@ -96,23 +108,24 @@ void stream_copy_epochs(struct stream *s, const struct epochs *of_origin, uint64
 	struct epochs added = { 0 };
 	ASSERT(s->is_batch_held);
 	if (last_seq < first_seq || !stream_has_epochs(s)) return;
+	stream_copy_skips(s, of_origin, last_seq);
 	for (const struct epoch *e = of_origin->at; e < of_origin->at + of_origin->count; e++)
 		if (e->first_seq <= last_seq)
 			epochs_add(&added, (struct epoch) { e->id, u64_max(e->first_seq, first_seq), e->began_ns });
 	const bool is_covered = added.count && added.at[0].first_seq == first_seq;
 	s->inflight.has_own_epoch = false;
 	if (added.count <= is_covered && epochs_newest_id(&added) == s->inflight.epoch_id) return;
-	epochs_propose(s, &added, is_covered ? 0 : MACHINE_EPOCHS_REPLACE);
+	stream_add_epochs(s, &added, is_covered ? 0 : MACHINE_EPOCHS_REPLACE);
 }
 
-enum err stream_restore_epochs(struct stream *s, const struct epochs *saved)
+enum err stream_restore_epochs(struct stream *s, const struct epochs *saved, uint64_t last_seq)
 {
 	struct epochs kept = *saved;
-	epochs_cut(&kept, s->inflight.last_seq);
+	epochs_cut(&kept, last_seq);
 	if (kept.count == 0 || !stream_has_epochs(s)) return OK;
 	enum err e = stream_entry_begin(s, 0, 0);
 	if (e != OK) return e;
-	epochs_propose(s, &kept, MACHINE_EPOCHS_REPLACE);
+	stream_add_epochs(s, &kept, MACHINE_EPOCHS_REPLACE);
 	stream_entry_end(s);
 	return OK;
 }

@@ -34,6 +34,7 @@ void machine_deinit(struct machine *m)
 	expiries_deinit(&m->delayed);
 	dead_letters_deinit(&m->dead_letters);
 	origin_table_deinit(&m->origins);
+	skip_list_deinit(&m->skips);
 	manifest_deinit(&m->manifest);
 	erasures_deinit(&m->erasures);
 	erasure_history_deinit(&m->erasure_history);
@@ -125,6 +126,16 @@ static void note_skipped(struct machine *m, uint64_t first_seq, uint64_t last_se
 {
 	if (first_seq <= last_seq && m->consumers && m->consumers->skipped)
 		m->consumers->skipped(m->consumers_arg, first_seq, last_seq);
+}
+
+/* The origin of a copy had messages under these sequences, except those that it has skipped after a put-back. */
+static void note_gap(struct machine *m, uint64_t first_seq, uint64_t last_seq)
+{
+	for (uint32_t i = 0; i < m->skips.range_count; i++) {
+		note_skipped(m, first_seq, u64_min(last_seq, m->skips.ranges[i].first - 1));
+		first_seq = u64_max(first_seq, m->skips.ranges[i].last + 1);
+	}
+	note_skipped(m, first_seq, last_seq);
 }
 
 /* The origin of a copy had accepted the message, unless a schema has refused it. */
@@ -385,6 +396,7 @@ enum err machine_check(const struct record *r, uint64_t *last_seq)
 	case RECORD_SCHEDULE: good = schedule_record_is_whole(r->payload); break;
 	case RECORD_TIER: good = manifest_record_is_whole(r->payload); break;
 	case RECORD_EPOCHS: good = epochs_record_is_whole(r->payload); break;
+	case RECORD_SKIPS: good = skip_list_is_whole(r->payload); break;
 	case RECORD_DROP: good = drop_is_whole(r->payload, *last_seq); break;
 	case RECORD_CONFIG: good = config_is_whole(r->payload); break;
 	case RECORD_JUMP:
@@ -432,6 +444,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_ORIGIN: origin_table_apply(&m->origins, r->payload); break;
 	case RECORD_TIER: manifest_apply(m, r->payload); break;
 	case RECORD_EPOCHS: machine_apply_epochs(m, r); break;
+	case RECORD_SKIPS: e = skip_list_add_encoded(&m->skips, r->payload) ? OK : ERR_CORRUPT; break;
 	case RECORD_DROP: e = apply_drop(m, index, r, &ev->removed); break;
 	case RECORD_CLEAR: apply_clear(m, m->seqs.last_seq, &ev->removed); break;
 	case RECORD_JUMP:
@@ -441,7 +454,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_SKIP_TO:
 		if (r->seq == UINT64_MAX) return ERR_CORRUPT;
 		if (m->config.is_mirror) note_unused_from(m, m->seqs.last_seq + 1);
-		if (m->config.frozen_settings) note_skipped(m, m->seqs.last_seq + 1, r->seq);
+		if (m->config.frozen_settings) note_gap(m, m->seqs.last_seq + 1, r->seq);
 		seq_index_skip_to(&m->seqs, r->seq);
 		break;
 	case RECORD_CONFIG: e = apply_config(m, r->payload); break;

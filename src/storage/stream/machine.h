@@ -5,7 +5,7 @@
  * Keys in the state store (after the group): 'c' configuration · 'h' header · 'b' + block number (8, big-endian) ·
  * 's' + subject id (4) · 'i', 'p' + block number (8): fingerprints of message ids, of payloads · 'f' the key of the
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
- * replica · 'eh' their history · 'g' epochs · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
+ * replica · 'eh' their history · 'g' epochs · 'gs' skips · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
  * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier. */
 #ifndef THEBES_STREAM_MACHINE_H
@@ -20,6 +20,7 @@
 #include "origin_table.h"
 #include "removal_log.h"
 #include "seq_index.h"
+#include "skip_list.h"
 #include "subjects.h"
 #include "tier/manifest.h"
 
@@ -38,7 +39,7 @@ enum stream_record_kind {
 	RECORD_CONSUMER, /* payload: the consumer module's */
 	/* removes everything and skips all sequences up to seq: the next message gets seq + 1 */
 	RECORD_JUMP,
-	/* The sequences up to seq hold no message: removed before the backup that is being restored was made. */
+	/* The sequences up to seq hold no message: the stream skips them, or its origin or its backup has none. */
 	RECORD_SKIP_TO,
 	RECORD_REJECTED,     /* a message that only a dead letter keeps; it takes a sequence (dead_letters_apply.c) */
 	RECORD_DEAD_LETTERS, /* payload: dead_letters_apply.c */
@@ -47,6 +48,7 @@ enum stream_record_kind {
 	RECORD_SCHEDULE,     /* payload: schedules.c. It follows the message that has fired */
 	RECORD_TIER,         /* payload: tier/manifest.c */
 	RECORD_EPOCHS,       /* payload: epochs.c. It is in the entry that has their first sequences */
+	RECORD_SKIPS,        /* payload: skip_list.h */
 	RECORD_KIND_END
 };
 static inline bool record_takes_seq(const struct record *r)
@@ -106,6 +108,7 @@ struct machine {
 	struct origin_table origins;
 	struct epochs epochs; /* without their end */
 	bool epochs_dirty, epochs_captured;
+	struct skip_list skips;
 	struct manifest manifest;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;

@@ -9,7 +9,8 @@
 enum { OUTPUT_RECORDS_MAX = 2, OUTPUT_MORE_BYTES = OUTPUT_RECORDS_MAX * RECORD_HEAD_BYTES + RECORD_TRAILER_MAX + 8 };
 enum {
 	ORIGIN_RECORD_BYTES_MAX = 2 * RECORD_HEAD_BYTES + ORIGIN_ROW_HEAD_BYTES + ORIGIN_ROW_NOTE_BYTES +
-				  ORIGIN_NAME_BYTES_MAX + 8 + EPOCHS_BYTES_MAX + EPOCHS_RECORD_BYTES_MAX
+				  ORIGIN_NAME_BYTES_MAX + 8 + EPOCHS_BYTES_MAX + EPOCHS_RECORD_BYTES_MAX +
+				  SKIPS_RECORD_BYTES_MAX
 };
 _Static_assert(ORIGIN_OUTPUTS_MAX < BATCH_RECORDS_MAX / OUTPUT_RECORDS_MAX, "a write fits into one batch");
 _Static_assert(STREAM_ENTRY_MSGS_MAX < BATCH_RECORDS_ATOMIC_MAX / OUTPUT_RECORDS_MAX, "so does an atomic batch");
@@ -81,6 +82,8 @@ static struct origin_reading position_in_history(
 	if (!match.has_diverged || (match.is_proven && diag_fault(s->options.diag, FAULT_bug_epochs_end_ignored)))
 		return reading;
 	reading.lost_seq = note->epochs.last_seq;
+	const uint64_t skipped_count = epochs_count_skipped(&note->epochs, match.shared_seq + 1, reading.lost_seq);
+	reading.lost_seq = u64_max(reading.lost_seq - skipped_count, match.shared_seq + 1);
 	reading.stored.position = match.shared_seq | (at.position & ORIGIN_SEALED);
 	return reading;
 }
@@ -123,7 +126,7 @@ static enum err batch_hold(struct stream *s, size_t count, uint64_t bytes)
 	if (BATCH_HEAD_BYTES + bytes > entry_bytes_max) return ERR_TOO_LARGE;
 	stream_propose_first_seq(s);
 	const struct stream_batch *b = s->open;
-	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 3 > BATCH_RECORDS_MAX ||
+	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 4 > BATCH_RECORDS_MAX ||
 			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) ||
 			 (s->is_out_of_space && !b->grows)))
 		stream_flush(s);

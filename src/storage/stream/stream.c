@@ -245,11 +245,9 @@ static void stream_on_checkpointed(void *owner, uint64_t index)
 
 static void propose_catalogue_config(struct stream *s);
 
-static void stream_on_lead(void *owner, bool leading, uint64_t term)
+void stream_set_leading(struct stream *s, bool leading)
 {
-	struct stream *s = owner;
-	s->term = term;
-	s->leading = leading && !s->closing;
+	s->leading = leading;
 	s->leader_since_ns = s->leading ? io_wall_ns(s->options.io) : 0;
 	s->complete_ns = 0;
 	clock_lead(s);
@@ -265,6 +263,15 @@ static void stream_on_lead(void *owner, bool leading, uint64_t term)
 		subject_limit_check_all(s);
 	}
 	if (s->applied) s->applied(s->applied_arg);
+}
+
+static void stream_on_lead(void *owner, bool leading, uint64_t term)
+{
+	struct stream *s = owner;
+	s->term = term;
+	s->is_elected = leading && !s->closing;
+	stream_set_leading(s, s->is_elected && !stream_is_skip_due(s));
+	stream_on_put_back(s);
 }
 
 static uint64_t stream_on_state_hash(void *owner)
@@ -438,6 +445,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	list_init(&s->unconfirmed);
 	s->free_step.run = stream_free_subjects;
 	s->config_timer.fire = config_timer_fire;
+	s->skip.timer.fire = stream_skip_timer_fired;
 	stream_deferred_init(s);
 	limits_init(s);
 	expire_init(s);
@@ -504,6 +512,7 @@ void stream_free(struct stream *s)
 	fair_step_cancel(&s->free_step);
 	io_timer_stop(s->options.io, &s->close_timer);
 	io_timer_stop(s->options.io, &s->config_timer);
+	io_timer_stop(s->options.io, &s->skip.timer);
 	io_timer_stop(s->options.io, &s->dead_leader.timer);
 	age_search_reset(&s->clock.oldest);
 	clock_review_reset(s);
@@ -563,12 +572,15 @@ uint64_t stream_hash(const struct stream *s)
 void stream_state(const struct stream *s, struct stream_state *out)
 {
 	const struct machine *m = &s->machine;
+	const uint64_t unused_count = seq_index_deleted_count(&m->seqs);
 	*out = (struct stream_state) {
 		.msgs = m->seqs.live,
 		.bytes = m->seqs.bytes,
 		.first_seq = m->seqs.first_seq,
 		.last_seq = m->seqs.last_seq,
-		.deleted_count = seq_index_deleted_count(&m->seqs),
+		.deleted_count =
+			unused_count - u64_min(unused_count, stream_skipped_in(s, m->seqs.first_seq, m->seqs.last_seq)),
+		.skipped_count = stream_skipped_in(s, 1, m->seqs.last_seq),
 		.subject_count = m->subjects.table.count,
 		.first_time_ns = m->seqs.live == 0  ? 0
 				 : m->first_time_ns ? m->first_time_ns

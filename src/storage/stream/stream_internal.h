@@ -30,7 +30,7 @@ struct stream_batch {
 	struct buf ended;           /* u64: the schedules and delayed messages that it removes */
 	uint64_t ends_below;        /* and all schedules below this sequence */
 	size_t charged;             /* to stream.memory */
-	bool grows, has_epochs;
+	bool grows, has_epochs, has_skips;
 	bool has_early_reqs, has_synced_reqs; /* with and without a `received` callback */
 };
 
@@ -148,6 +148,14 @@ struct stream_rebuild {
 	uint64_t lost;                 /* messages */
 	bool is_past_gap;              /* entries behind a gap of the log are being applied */
 	bool has_gap;                  /* records are missing behind the applied ones */
+	int64_t skip_count;            /* stream_skip_in_recovery */
+};
+
+/* The skip for the label of a put-back (skips.c). */
+struct stream_skip {
+	struct stream_req req;
+	struct io_timer timer;
+	bool is_proposed;
 };
 
 struct stream {
@@ -160,6 +168,7 @@ struct stream {
 	struct group *group;
 	uint64_t term;
 	int64_t leader_since_ns;
+	bool is_elected; /* its group leads. `leading` follows when no skip is due */
 	bool leading, closing, config_proposed;
 	bool is_batch_held;              /* the next records join the open batch, whatever its size (origins.c) */
 	bool is_journal_pressed;         /* the journal was filling up when the last batch was proposed */
@@ -188,6 +197,7 @@ struct stream {
 	enum err (*store_marker)(void *arg, const struct stream_publish *m); /* NULL: stream_propose_msg */
 	void *store_marker_arg;
 	struct stream_rebuild rebuild;
+	struct stream_skip skip;
 	struct list syncs;       /* of stream_req: they wait until the limits hold */
 	unsigned awaited_sweeps; /* interest sweeps over few messages: stream_sync waits for them */
 	struct list unconfirmed; /* of struct unconfirmed_sync (owned) */
@@ -223,6 +233,15 @@ enum { EPOCHS_RECORD_BYTES_MAX = RECORD_HEAD_BYTES + EPOCHS_BYTES_MAX + 8 };
 bool stream_has_epochs(const struct stream *s); /* the store has their format level */
 /* Adds an epoch of this leader to the open batch, from the next sequence on. */
 void stream_begin_epoch(struct stream *s, int64_t time_ns);
+void stream_add_epochs(struct stream *s, const struct epochs *added, uint8_t flags); /* the open batch has space */
+/* skips.c */
+/* Of a copy: every second epoch of its origin may be a skip. */
+enum { SKIPS_RECORD_BYTES_MAX = RECORD_HEAD_BYTES + SKIP_LIST_HEAD_BYTES + EPOCHS_MAX / 2 * SKIP_RANGE_BYTES };
+bool stream_is_skip_due(const struct stream *s);
+void stream_skip_timer_fired(struct io_timer *t);
+void rebuild_skip(struct stream *s); /* changes the state that a recovery captures */
+/* stream.c */
+void stream_set_leading(struct stream *s, bool leading);
 /* former_sources.c: proposes the records that precede the configuration `next`. */
 must_check enum err stream_keep_former_sources(struct stream *s, const struct stream_config *next);
 

@@ -106,6 +106,7 @@ static void look_behind_gap(struct survey *v, const struct record *r)
 	case RECORD_SCHEDULE:
 	case RECORD_TIER:
 	case RECORD_EPOCHS:
+	case RECORD_SKIPS:
 	case RECORD_KIND_END: break;
 	}
 }

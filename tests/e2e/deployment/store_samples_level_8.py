@@ -95,4 +95,23 @@ class RefusingQuota:
         assert effective == {"msgs_per_sec": 900, "bytes_per_sec": 2**20, "refuse": True}
 
 
-LEVEL_8_SAMPLES = {"long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota()}
+class SkippedSequences:
+    """The skip of the first label is in a checkpoint, that of the second in the journal."""
+
+    def start(self, site, label):
+        return site.start(f'jetstream {{ restored: "{label}", restored_skip: 1000000 }}')
+
+    async def write(self, site):
+        for label in ("new", "first", "second"):
+            async with connected(self.start(site, label)) as nc:
+                await do(nc, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+                await nc.request("s", label.encode(), timeout=30)
+
+    async def check(self, site):
+        async with connected(self.start(site, "second")) as nc:
+            state = (await request(nc, "STREAM.INFO.S"))["state"]
+            assert (state["messages"], state["last_seq"], state.get("num_deleted")) == (3, 2_000_003, None)
+            assert state["skipped"] == [[2, 1_000_001], [1_000_003, 2_000_002]]
+
+
+LEVEL_8_SAMPLES = {"long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(), "skipped-sequences": SkippedSequences()}

@@ -505,6 +505,17 @@ def test_journal_on_a_second_volume_runs(make_pod):
     assert not (pod.volume(store["metadata"]["name"]) / "jetstream/journal").exists()
 
 
+def test_a_new_label_of_a_put_back_replaces_the_pods_and_reaches_the_server(make_pod):
+    def pod_template(**jetstream):
+        return one(render(values={"config": {"jetstream": jetstream}}), "StatefulSet")["spec"]["template"]
+
+    assert pod_template(restored="2027-01-01") not in (pod_template(), pod_template(restored="2027-01-02"))
+    assert pod_template(restored=None, restoredSkip=None) == pod_template()
+    values = {"config": {"jetstream": {"restored": 20270101, "restoredSkip": 5_000_000_000}}}
+    assert "restored_skip: 5000000000" in str(one(render(values=values), "ConfigMap")["data"])
+    assert 'jetstream.restored "20270101" is new' in make_pod(values).log("nats")
+
+
 async def test_three_pods_become_ready_together_and_replicate(tmp_path, connect):
     ports = [free_port() for _ in range(3)]
     secrets = {"thebes-cluster": {"password": "secret"}, "nodes": {"tls.crt": pem("server"), "tls.key": pem("server-key")}, "ca": {"ca.crt": pem("ca")}}

@@ -114,17 +114,24 @@ def raise_generation(server):
     return server
 
 
-def put_back_files(servers):
+def give_label(server):
+    with (server.directory / "server.conf").open("a") as file:
+        file.write('\njetstream { restored: "2027-01-01" }\n')
+    return server
+
+
+def put_back_files(servers, step=raise_generation):
     for server in servers:
         server.kill()
     for server in servers:
         shutil.rmtree(server.store)
         (server.directory / "copy").rename(server.store)
-        raise_generation(server).start()
+        step(server).start()
 
 
+@pytest.mark.parametrize("step", [raise_generation, give_label])
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.bulk)])
-def test_copies_of_files_drop_no_message(make_server, serve, join, count):
+def test_copies_of_files_drop_no_message(make_server, serve, join, count, step):
     nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start() if count > 1 else None
     servers = nodes.nodes if nodes else [serve()]
     begin(join, servers[0])
@@ -140,7 +147,7 @@ def test_copies_of_files_drop_no_message(make_server, serve, join, count):
         client.expect(PUBCOMP)
     meter.publish("t", "forgotten", 2)
     held = {[reader.expect(PUBLISH) for _ in range(3)][2].id}
-    put_back_files(servers)
+    put_back_files(servers, step)
     if nodes:
         nodes.ready()
     join(servers[0], "meter", keep=True).publish("t", "another payload", 2, id=1, dup=True)

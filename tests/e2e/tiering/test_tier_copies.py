@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from backup.test_label import FAR, label
 from cli_run import good, thebes
 from harness import until
 from replicas import Nodes, wipe
@@ -63,6 +64,17 @@ def fork_of(stopped, way, make_server):
     until(lambda: fork.run("cluster", "recover", "--accept-loss")[0] == 0 and "tier" in fork.info(), "the recovery", 120, 0.5)
     others.ready()
     return fork
+
+
+def test_a_tier_takes_the_messages_on_both_sides_of_a_skip(start, bucket):
+    admin = start()
+    lines = events(admin, bucket, count=1500)
+    admin.server.stop()
+    label(admin.server, "a", FAR).start()
+    lines += fill(admin, 1500, 1501)
+    until(lambda: admin.info()["tier"]["uploaded_seq"] > FAR + 2000 and admin.info()["tier"]["local_bytes"] <= 128 * 1024, "the uploads", 60, 0.1)
+    admin.server.again()
+    assert admin("consume", "events", "--from", "first", "--count", 3000).splitlines() == lines
 
 
 @pytest.mark.parametrize("action", ["purge", "rm"])

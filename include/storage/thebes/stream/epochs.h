@@ -10,7 +10,7 @@
 enum { EPOCHS_FORMAT_LEVEL = 7, EPOCHS_MAX = 16 };
 
 struct epoch {
-	uint64_t id; /* random, and never 0 */
+	uint64_t id; /* random, and never 0. It is odd, except for skipped sequences (thebes/stream/skips.h) */
 	uint64_t first_seq;
 	int64_t began_ns;
 };
@@ -24,6 +24,10 @@ struct epochs {
 };
 
 /* ---- pure functions ---- */
+
+static inline uint64_t epoch_id_of_skip(uint64_t random) { return (random & ~(uint64_t)1) | 4; }
+static inline bool epoch_is_skip(const struct epoch *e) { return e->id % 2 == 0; }
+uint64_t epochs_count_skipped(const struct epochs *e, uint64_t first, uint64_t last); /* of these sequences */
 
 struct epochs_match {
 	/* The last sequence that both histories share. Without a proof it is an upper bound, from the times. */
@@ -71,7 +75,7 @@ uint64_t stream_epoch_id(const struct stream *s);               /* the newest ap
  * up to `last_seq`, belong to these epochs. */
 void stream_copy_epochs(struct stream *s, const struct epochs *of_origin, uint64_t last_seq);
 #define EPOCHS_STATE_KEY "thebes_epochs" /* in the state of a backup */
-/* Proposes the epochs of a backup, after its messages. Errors as of stream_entry_begin. */
-must_check enum err stream_restore_epochs(struct stream *s, const struct epochs *saved);
+/* Proposes the epochs of a backup that ends at `last_seq`, after its messages. Errors as of stream_entry_begin. */
+must_check enum err stream_restore_epochs(struct stream *s, const struct epochs *saved, uint64_t last_seq);
 
 #endif

@@ -7,6 +7,7 @@
 #include "thebes/raft.h"
 #include "thebes/stream/config.h"
 
+struct put_back;
 struct stream;
 struct tier_port;
 
@@ -14,6 +15,7 @@ struct stream_state { /* the state of STREAM.INFO; counters as of the applied in
 	uint64_t msgs, bytes, first_seq, last_seq, deleted_count, subject_count;
 	int64_t first_time_ns, last_time_ns; /* first: 0 when empty */
 	uint64_t consumer_count;
+	uint64_t skipped_count; /* of the sequences up to last_seq (thebes/stream/skips.h); none counts as deleted */
 	uint64_t scheduled_count, delayed_count; /* schedules and delayed messages; only the latter */
 };
 
@@ -37,7 +39,9 @@ struct stream_options {
 	enum stream_replica replica;
 	bool config_is_logged; /* the first command of the group is a configuration, so that replicas begin alike */
 	int64_t created_ns;
-	bool keeps_config; /* keep the applied configuration where the catalogue has another one */
+	bool keeps_config;               /* keep the applied configuration where the catalogue has another one */
+	bool is_internal;                /* only the server reads it, so it skips no sequences */
+	const struct put_back *put_back; /* borrowed; may be NULL */
 	/* Borrowed. Accounts for proposals in flight and for cached reads. A proposal that grows the stream is
 	 * refused (ERR_FULL) when the quota is used up. NULL: no accounting. */
 	struct mem_quota *memory;

@@ -305,6 +305,8 @@ static void aggregator_note_epochs(
 {
 	const struct task *t = g->run->task;
 	const bool is_outdated = f->source->epochs.count && f->source->epochs_generation != f->source->generation;
+	struct epochs read = f->source->epochs;
+	read.last_seq = before_seq;
 	if (is_outdated || !epochs_have_same_list(&f->source->epochs, &feed->request.epochs)) {
 		f->source->epochs = feed->request.epochs;
 		f->source->epochs_generation = f->source->generation;
@@ -317,6 +319,8 @@ static void aggregator_note_epochs(
 					  .other = t->name,
 					  .shared_seq = before_seq - f->rewound_count,
 					  .last_seq = before_seq,
+					  .skipped_count = epochs_count_skipped(
+						  &read, before_seq - f->rewound_count + 1, before_seq),
 					  .is_estimate = !f->match.is_proven });
 }
 

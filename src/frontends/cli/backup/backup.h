@@ -104,6 +104,7 @@ struct transfer {
 	uint64_t written_bytes, subject_count;
 	json_t *controls; /* owned, may be NULL: its keys are the subjects of the holds and snapshots to keep alive */
 	uint64_t kept_alive_ns;
+	int64_t skip_count;      /* of a restore (thebes/stream/skips.h) */
 	bool is_store_encrypted; /* on a node that has answered */
 	bool has_users;          /* stored ones, although the server requires no login */
 };

@@ -348,14 +348,17 @@ static int run_restore(struct restore_run *r)
 
 int cli_restore(struct nats_conn *conn, const struct options *o)
 {
+	int64_t skip_count;
+	if (!option_skip_count(o, &skip_count)) return EXIT_USAGE;
 	if (o->replicas == 0) return cli_usage_error(o, "--replicas must be at least 1");
 	if (option_is_given(o, OPTION_station) && !*o->station) return cli_usage_error(o, "--station needs a name");
-	struct restore_run r = {
-		.transfer = { .conn = conn, .options = o, .progress = { .options = o, .verb = "restoring" } },
+	struct restore_run r = { .transfer = { .conn = conn,
+					 .options = o,
+					 .skip_count = skip_count,
+					 .progress = { .options = o, .verb = "restoring" } },
 		.stations = json_object(),
 		.replicated = json_array(),
-		.result = json_object()
-	};
+		.result = json_object() };
 	for (size_t i = 0; i < COUNT_OF(outcome_keys); i++) reply_set(r.result, outcome_keys[i], json_array());
 	int code = run_restore(&r);
 	location_close(&r.transfer.location);

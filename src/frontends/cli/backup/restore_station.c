@@ -182,11 +182,12 @@ static bool stream_continues_backup(struct transfer *t, json_t *info, json_t *sa
 	json_t *got =
 		transfer_request(t, json_pack("{s:I}", "seq", last), "STREAM.MSG.GET.%s", reply_text(saved, "name"));
 	int64_t saved_ns = reply_time_ns(saved, "state.last_ts");
-	bool is_same = got ? reply_time_ns(got, "message.time") == saved_ns
-			   : reply_number(saved, "state.messages") == 0 ||
-				       reply_is(info, "created", reply_text(saved, "created")) ||
-				       (reply_number(info, "state.last_seq") == last &&
-					       reply_time_ns(info, "state.last_ts") == saved_ns);
+	bool is_same =
+		got ? reply_time_ns(got, "message.time") == saved_ns
+		    : reply_number(saved, "state.messages") == 0 ||
+				reply_is(info, "created", reply_text(saved, "created")) ||
+				((json_int_t)state_json_seq_before_last(json_object_get(info, "state"), 0) <= last &&
+					reply_time_ns(info, "state.last_ts") == saved_ns);
 	json_decref(got);
 	return is_same;
 }
@@ -270,6 +271,7 @@ static bool sending_begin(struct sending *s, size_t index)
 	json_t *body = json_pack("{s:O,s:O,s:b,s:O*,s:O*}", "config", json_object_get(p->stream, "config"), "state",
 		json_object_get(p->stream, "state"), "thebes_resume_flows", true, "thebes_created",
 		json_object_get(p->stream, "created"), "thebes_last_seq", json_object_get(p->stream, "mirrored_seq"));
+	if (t->skip_count) reply_set(body, "thebes_skip_sequences", json_integer(t->skip_count));
 	json_t *answer = NULL;
 	bool may_begin = true;
 	for (uint64_t until_ns = clock_ns() + NAME_WAIT_NS; may_begin && !p->is_present;) {
@@ -282,6 +284,8 @@ static bool sending_begin(struct sending *s, size_t index)
 	}
 	struct slice subject = slice_of_str(reply_text(answer, "deliver_subject"));
 	if (answer && !subject_is_literal(subject)) may_begin = transfer_fail(t, "the server's answer is invalid");
+	if (answer && t->skip_count && !reply_flag(answer, "thebes_skips"))
+		may_begin = transfer_fail(t, "the server is too old for --skip-sequences");
 	if (may_begin) buf_append_slice(&p->subject, subject);
 	json_decref(answer);
 	json_decref(body);

@@ -10,11 +10,14 @@
 enum { IDLE_POLLS_MAX = 100 }; /* without a recovery in progress */
 enum { NOTICE_POLLS = 20 };
 
-static json_t *groups_request(struct nats_conn *conn, const struct options *o, bool accepts_loss)
+static json_t *groups_request(struct nats_conn *conn, const struct options *o, bool accepts_loss, int64_t skip_count)
 {
-	json_t *answer =
-		cluster_request(conn, o, "THEBES.CLUSTER.RECOVER", json_pack("{s:b}", "accept_loss", accepts_loss));
-	json_t *groups = json_incref(json_object_get(answer, "groups"));
+	json_t *body = json_pack("{s:b}", "accept_loss", accepts_loss);
+	if (skip_count) reply_set(body, "skip_sequences", json_integer(skip_count));
+	json_t *answer = cluster_request(conn, o, "THEBES.CLUSTER.RECOVER", body);
+	const bool is_too_old = answer && skip_count && !reply_flag(answer, "skips");
+	if (is_too_old) (void)cli_fail(o, "the server is too old for --skip-sequences");
+	json_t *groups = is_too_old ? NULL : json_incref(json_object_get(answer, "groups"));
 	json_decref(answer);
 	return groups;
 }
@@ -59,16 +62,17 @@ static void damage_print(json_t *group)
 	(void)printf(".\n");
 }
 
-static void loss_print(json_t *group)
+static void loss_print(const struct options *o, json_t *group)
 {
 	(void)printf("can continue from its replica on node %s.\n", reply_text(group, "node"));
 	if (reply_field(group, "catalogue"))
 		(void)printf("  Streams that were created, changed or deleted while that node was behind may be as "
 			     "before.\n");
 	else
-		(void)printf("  Messages after sequence %lld may be missing, and their sequences are used again. "
+		(void)printf("  Messages after sequence %lld may be missing, and their sequences are %s. "
 			     "Consumers may get messages again.\n",
-			reply_number(group, "last_seq"));
+			reply_number(group, "last_seq"),
+			*o->skip_sequences && strcmp(o->skip_sequences, "0") != 0 ? "skipped" : "used again");
 	damage_print(group);
 	json_t *name;
 	size_t i;
@@ -112,7 +116,7 @@ static void stuck_group_print(const struct options *o, json_t *group)
 		(void)printf("Stream %s ", reply_text(group, "stream"));
 	else
 		(void)printf("Stream %s of account %s ", reply_text(group, "stream"), reply_text(group, "account"));
-	if (reply_is(group, "state", "no_majority")) loss_print(group);
+	if (reply_is(group, "state", "no_majority")) loss_print(o, group);
 	if (reply_is(group, "state", "lost")) lost_group_print(group);
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
 		if (reply_is(group, "state", texts[i].state)) (void)printf("%s\n", texts[i].text);
@@ -140,10 +144,15 @@ static void groups_print(const struct options *o, json_t *groups, json_t *shown)
 }
 
 /* A request starts a limited number of recoveries, so it is repeated until nothing is left that it could recover. */
-static int recover_all(struct nats_conn *conn, const struct options *o, json_t *shown)
+static int recover_all(struct nats_conn *conn, const struct options *o, int64_t skip_count, json_t *shown)
 {
+	if (skip_count) { /* a server that ignores the option must not begin */
+		json_t *report = groups_request(conn, o, false, skip_count);
+		if (!report) return EXIT_FAILED;
+		json_decref(report);
+	}
 	for (unsigned idle_polls = 0; idle_polls < IDLE_POLLS_MAX; cluster_pause(conn)) {
-		json_t *groups = groups_request(conn, o, true);
+		json_t *groups = groups_request(conn, o, true, skip_count);
 		if (!groups) return EXIT_FAILED;
 		size_t count = json_array_size(groups),
 		       hopeless = groups_count(groups, "lost") + groups_count(groups, "stopped");
@@ -167,7 +176,7 @@ static int recover_all(struct nats_conn *conn, const struct options *o, json_t *
 static int recover_report(struct nats_conn *conn, const struct options *o, json_t *shown)
 {
 	json_t *groups;
-	for (unsigned polls = 1; (groups = groups_request(conn, o, false)) && groups_are_being_checked(groups);
+	for (unsigned polls = 1; (groups = groups_request(conn, o, false, 0)) && groups_are_being_checked(groups);
 		polls++) {
 		if (polls == NOTICE_POLLS) (void)fprintf(stderr, "reading the replicas to find out what is lost\n");
 		json_decref(groups);
@@ -186,8 +195,10 @@ static int recover_report(struct nats_conn *conn, const struct options *o, json_
 
 int cli_cluster_recover(struct nats_conn *conn, const struct options *o)
 {
+	int64_t skip_count;
+	if (!option_skip_count(o, &skip_count)) return EXIT_USAGE;
 	json_t *shown = json_object();
-	int code = o->accept_loss ? recover_all(conn, o, shown) : recover_report(conn, o, shown);
+	int code = o->accept_loss ? recover_all(conn, o, skip_count, shown) : recover_report(conn, o, shown);
 	json_decref(shown);
 	return code;
 }

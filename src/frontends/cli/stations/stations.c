@@ -272,6 +272,8 @@ static void show_info(const struct options *o, json_t *info)
 			", sequences %lld to %lld", reply_number(state, "first_seq"), reply_number(state, "last_seq"));
 	else if (reply_number(state, "last_seq") > 0)
 		(void)printf(", the last had sequence %lld", reply_number(state, "last_seq"));
+	if (state_json_skipped_count(state))
+		(void)printf(", %llu skipped after a put-back", (unsigned long long)state_json_skipped_count(state));
 	(void)printf("\n  bytes        %lld\n  groups       %lld\n", reply_number(state, "bytes"),
 		reply_number(state, "consumer_count"));
 	show_groups(json_object_get(info, "groups"));

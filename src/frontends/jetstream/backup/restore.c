@@ -3,13 +3,15 @@
  * when its content is proposed.
  *
  *   request ─> [create] ─> answer (deliver subject) ─> chunk ─> frames ─> items ─> records … last chunk (empty)
- *           ─> [sources] ─> [remove] removed messages ─> [consumers] ─> [show] the stream ─> answer (StreamInfo)
+ *           ─> [sources] ─> [remove] removed messages ─> [consumers] ─> [skip] ─> [show] the stream ─> answer
  *
  * Until the last step the catalogue marks the stream as being restored. Clients do not see it, and a start deletes it
  * (api_delete_unfinished_restores), so a part of a stream never looks like the whole one. Any error deletes it, too. */
 #include "thebes/archive.h"
 #include "backup/restore.h"
 #include "thebes/flow.h"
+#include "thebes/internal_streams.h"
+#include "thebes/js_reply.h"
 #include "thebes/mirror_backup.h"
 #include "thebes/old_keys.h"
 #include "thebes/quota.h"
@@ -295,8 +297,9 @@ static enum err restore_old_keys(struct restore *w, struct station *s)
 static void restore_sources(struct restore *w, struct station *s)
 {
 	struct epochs epochs;
-	enum err e = epochs_get(w->state, EPOCHS_STATE_KEY, &epochs) ? stream_restore_epochs(station_stream(s), &epochs)
-								     : ERR_CORRUPT;
+	enum err e = epochs_get(w->state, EPOCHS_STATE_KEY, &epochs) ? OK : ERR_CORRUPT;
+	if (e == OK) e = stream_restore_epochs(station_stream(s), &epochs, u64_max(w->last_seq, w->end_seq));
+	if (e == OK) e = stream_restore_skips(station_stream(s), w->state);
 	if (e == OK) e = mirror_backup_restore(w->api->stations, s, w->state, w->created_ns);
 	if (e == OK) e = restore_old_keys(w, s);
 	restore_set_source_owners(w);
@@ -364,6 +367,23 @@ static void restore_consumer(struct restore *w, struct station *s)
 	mem_free(b);
 	w->in_progress = e == OK;
 	if (e != OK) restore_fail_err(w, e);
+}
+
+static void restore_skip(struct restore *w, struct station *s)
+{
+	const bool is_internal = stream_is_internal(slice_of_str(w->stream), slice_of_str(w->config.description));
+	if (w->skip_count == 0 || is_internal || !stream_config_can_skip(&w->config)) {
+		restore_next_stage(w);
+		return;
+	}
+	const int64_t last_ns = reply_time_ns(w->state, "last_ts");
+	w->in_progress = true;
+	w->stream_req = (struct stream_req) { .done = restore_stage_done };
+	enum err e = stream_restore_skip_ahead(
+		station_stream(s), w->skip_count, last_ns > 0 ? last_ns : w->created_ns, &w->stream_req);
+	if (e == OK) return;
+	w->in_progress = false;
+	restore_fail_err(w, e);
 }
 
 static void restore_shown(struct catalogue_req *r)
@@ -500,6 +520,7 @@ static void restore_begin(struct restore *w)
 	enum err e = router_subscribe(&w->account->router, &w->chunks, buf_slice(&subject), SLICE_NULL);
 	ASSERT(e == OK); /* a stream name is a valid token */
 	json_put_text(&fields, "deliver_subject", buf_slice(&subject));
+	if (w->skip_count) json_put_bool(&fields, "thebes_skips", true);
 	buf_deinit(&subject);
 	w->stage = RESTORE_RECEIVES;
 	w->stream_req = (struct stream_req) { .done = restore_records_applied };
@@ -564,6 +585,7 @@ static void restore_step(struct io_timer *t)
 	case RESTORE_SYNCS: restore_finish_messages(w, s); break;
 	case RESTORE_REMOVES: restore_remove(w, s); break;
 	case RESTORE_ADDS_CONSUMERS: restore_consumer(w, s); break;
+	case RESTORE_SKIPS: restore_skip(w, s); break;
 	case RESTORE_SHOWS: restore_show(w); break;
 	case RESTORE_ANSWERS: restore_wait_for_limits(w, s); break;
 	case RESTORE_DELETES: break;
@@ -600,7 +622,7 @@ static void config_describe_inbox(const struct api_request *r, json_t *config)
 struct restore_options {
 	uint64_t bytes;
 	uint64_t last_seq; /* the stream's last sequence is at least this */
-	int64_t created_ns;
+	int64_t created_ns, skip_count;
 	bool resumes_flows;
 };
 
@@ -619,7 +641,8 @@ static bool take_config(struct api_request *r, struct restore_options *o)
 	config = js_json_get(root, "config");
 	o->resumes_flows = json_is_true(json_object_get(root, "thebes_resume_flows"));
 	if (o->resumes_flows) config_describe_inbox(r, config);
-	bool good = js_json_params(js_json_get(root, "state"), params, COUNT_OF(params), &r->error);
+	bool good = js_json_params(js_json_get(root, "state"), params, COUNT_OF(params), &r->error) &&
+		    api_skip_count(r, js_json_get(root, "thebes_skip_sequences"), &o->skip_count);
 	char *text = json_is_object(config) ? json_dumps(config, JSON_COMPACT) : NULL;
 	json_decref(root);
 	if (!good) {
@@ -662,6 +685,7 @@ void api_stream_restore(struct api_request *r)
 		.stream = mem_strdup(r->stream),
 		.resumes_flows = o.resumes_flows,
 		.created_ns = o.created_ns,
+		.skip_count = o.skip_count,
 		.end_seq = o.last_seq,
 		.in_progress = true,
 		.step_timer = { .fire = restore_step },

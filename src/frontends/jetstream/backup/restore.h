@@ -51,6 +51,7 @@ struct restore {
 	struct restore_owners owners;
 	struct json_t *state; /* owned: the archive's StreamState; NULL: none yet */
 	int64_t created_ns;   /* of the saved stream, according to the request; 0: not known */
+	int64_t skip_count;   /* sequences to skip behind those of the backup (thebes/stream/skips.h) */
 	enum {
 		RESTORE_CREATES,
 		RESTORE_RECEIVES,
@@ -58,6 +59,7 @@ struct restore {
 		RESTORE_SYNCS,
 		RESTORE_REMOVES,
 		RESTORE_ADDS_CONSUMERS,
+		RESTORE_SKIPS,
 		RESTORE_SHOWS,
 		RESTORE_ANSWERS,
 		RESTORE_DELETES, /* after an error */

@@ -110,12 +110,15 @@ static void threat_consider(struct threat *t, struct threat other, double used, 
 }
 
 /* Count and bytes from the message on are estimates: it takes no read to find out that a message is not at risk. */
-static struct threat threat_to(const struct checkup *k, const struct station_status *s, uint64_t seq, int64_t time_ns)
+static struct threat threat_to(const struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns)
 {
+	const struct station_status *s = item->stream;
 	const struct stream_state *state = &s->state;
 	struct threat t = { 0 };
 	if (state->msgs == 0 || seq < state->first_seq || seq > state->last_seq) return t;
-	double part = (double)(state->last_seq - seq + 1) / (double)(state->last_seq - state->first_seq + 1);
+	const uint64_t span =
+		state->last_seq - seq + 1 - stream_skipped_in(station_stream(item->station), seq, state->last_seq);
+	double part = (double)span / (double)(state->msgs + state->deleted_count);
 	threat_consider(
 		&t, (struct threat) { .limit = BY_AGE }, (double)checkup_age_ns(k, time_ns), s->config->max_age_ns);
 	if (s->config->discard == STREAM_DISCARD_NEW) return t;
@@ -145,7 +148,7 @@ static void check_retention(
 {
 	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
 	static const char *const options[] = { "--max-age TIME", "--max-msgs N", "--max-bytes SIZE" };
-	struct threat t = threat_to(k, item->stream, seq, time_ns);
+	struct threat t = threat_to(k, item, seq, time_ns);
 	struct finding f;
 	if (t.percent < RETENTION_WARNING_PERCENT || !finding_init(&f, k, CHECK_retention_unread, item)) return;
 	f.is_critical = item->consumer && t.percent >= RETENTION_CRITICAL_PERCENT;
@@ -406,7 +409,7 @@ static void report_setback(struct checkup *k, const struct walk_item *item, cons
 	buf_printf(&f.remedy, "%s; this is shown for a day", remedies[found->reader]);
 	if (found->other.n) json_put_text(&f.details, found->reader == SETBACK_FLOW ? "flow" : "origin", found->other);
 	json_put_u64(&f.details, "seq", found->shared_seq);
-	json_put_u64(&f.details, "lost", found->last_seq - found->shared_seq);
+	json_put_u64(&f.details, "lost", setback_lost_count(found));
 	if (found->is_estimate) json_put_bool(&f.details, "is_estimate", true);
 	checkup_add(k, &f);
 	buf_deinit(&part);

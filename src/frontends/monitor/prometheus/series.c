@@ -66,7 +66,8 @@ static double stream_limit(const struct series_source *v, bool is_in_bytes)
 /* An internal stream has the messages of a flow or of MQTT a second time, and records of its own. */
 static double stream_traffic(const struct series_source *v)
 {
-	return station_is_internal(v->station) ? ABSENT : (double)v->stream->state.last_seq;
+	const struct stream_state *state = &v->stream->state;
+	return station_is_internal(v->station) ? ABSENT : (double)(state->last_seq - state->skipped_count);
 }
 
 static double server_limit(const struct series_source *v, enum stream_storage storage)

@@ -90,7 +90,9 @@ static void report_add_partition(json_t *report, json_t *info)
 	static const char *const counts[] = { "messages", "bytes", "lag", "dead_letters", NULL };
 	json_t *row = partition_row(info);
 	members_add_up(report, row, counts);
-	reply_set(report, "stored", json_integer(reply_number(report, "stored") + reply_number(row, "last_seq")));
+	const json_int_t stored =
+		reply_number(row, "last_seq") - (json_int_t)state_json_skipped_count(json_object_get(info, "state"));
+	reply_set(report, "stored", json_integer(reply_number(report, "stored") + stored));
 	if (reply_time_ns(info, "state.last_ts") > reply_time_ns(report, "last_message"))
 		(void)json_object_set(report, "last_message", reply_field(info, "state.last_ts"));
 	if (reply_field(info, "doubt")) reply_set(report, "status", json_string("damaged"));

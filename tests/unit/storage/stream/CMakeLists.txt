@@ -3,6 +3,7 @@ thebes_test(unit_stream_subjects SOURCES test_subjects.c MODULES stream PRIVATE_
 thebes_test(unit_stream_compress SOURCES test_compress.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_expiries SOURCES test_expiries.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_epoch_list SOURCES test_epoch_list.c MODULES stream)
+thebes_test(unit_stream_skip_list SOURCES test_skip_list.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_erasures SOURCES test_erasures.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_machine SOURCES test_machine.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_manifest SOURCES test_manifest.c MODULES stream PRIVATE_OF stream)

@@ -39,13 +39,15 @@ static void host_die(void *arg, const char *why)
 static enum err read_conf(void *arg, const char *path, struct buf *out)
 {
 	const struct machine *m = arg;
+	char restored[32] = "";
 	(void)path;
+	if (m->world->label) (void)snprintf(restored, sizeof restored, ", restored: \"%u\"", m->world->label);
 	buf_printf(out,
-		"server_name: n%u\nlogtime: false\njetstream { store_dir: \"data\"%s%s }\nmax_payload: 4KB\n"
+		"server_name: n%u\nlogtime: false\njetstream { store_dir: \"data\"%s%s%s }\nmax_payload: 4KB\n"
 		"journal { slot_size: 256KB, slot_count: 4 }\n"
 		"cluster { listen: 6222, ping_interval: \"2s\", authorization { user: c, password: p }, routes: [",
 		sim_node_index(m->sim), sim_store_key_setting(m->world->sim, m->world->bug),
-		m->world->has_zones ? ", unique_tag: \"zone:\"" : "");
+		m->world->has_zones ? ", unique_tag: \"zone:\"" : "", restored);
 	for (unsigned i = 0; i < m->world->machine_count; i++)
 		buf_printf(out, "\"10.0.0.%u:6222\", ", m->world->first_node + i + 1);
 	buf_printf(out, "] }\nhttp: %d\n", MONITOR_PORT);
@@ -156,6 +158,18 @@ void machine_forget_peers(struct machine *m)
 {
 	machine_switch_off(m);
 	(void)!sim_disk_remove(m->sim, "data/jetstream/peers"); /* a node that has just joined has none */
+}
+
+static bool world_uses_labels(const struct world *w)
+{
+	return w->bug ? strcmp(w->bug, "bug_skip_keeps_epoch") == 0 : sim_seed(w->sim) % 3 != 0;
+}
+
+void world_declare_put_back(struct world *w)
+{
+	w->label += world_uses_labels(w);
+	for (unsigned i = 0; i < w->machine_count; i++)
+		(w->label ? machine_switch_off : machine_forget_peers)(&w->machines[i]);
 }
 
 /* ---- faults ---- */

@@ -10,15 +10,28 @@
 #include "thebes/consumer_status.h"
 #include "thebes/stream/frozen.h"
 
-enum { LOCAL_KINDS = 2, LOCAL_SEQS_MAX = 16384 };
+enum { LOCAL_KINDS = 2, LOCAL_SEQS_MAX = 32768 };
 static const char *const local_streams[LOCAL_KINDS] = { "L", "K" };
 
 struct region_locals {
 	struct world *world;
 	struct peer *worker;
 	bool is_pulling[LOCAL_KINDS];
-	uint32_t numbers[LOCAL_KINDS][LOCAL_SEQS_MAX]; /* message + 1 that was last delivered under a sequence */
+	struct local_delivery {
+		uint64_t seq;
+		uint32_t number;                   /* message + 1 that was last delivered under the sequence */
+	} deliveries[LOCAL_KINDS][LOCAL_SEQS_MAX]; /* hash tables, because a put-back may skip sequences */
 };
+
+static uint32_t *local_number(struct region_locals *l, unsigned kind, uint64_t seq)
+{
+	for (uint64_t probes = 0; probes < LOCAL_SEQS_MAX; probes++) {
+		struct local_delivery *d = &l->deliveries[kind][(seq * 40503 + probes) % LOCAL_SEQS_MAX];
+		if (!d->number) d->seq = seq;
+		if (d->seq == seq) return &d->number;
+	}
+	UNREACHABLE();
+}
 
 struct region_locals *region_locals_new(struct world *world, struct peer *worker)
 {
@@ -45,8 +58,7 @@ static void local_on_message(struct peer_call *c, const struct wire_op *op)
 		return;
 	}
 	for (size_t at = 0, i = 0; i < 6; i++) (void)!subject_next(op->reply, &at, &token);
-	if (slice_to_u64(token, &seq) == OK && seq < LOCAL_SEQS_MAX)
-		l->numbers[c->m][seq] = le32_get(op->payload.p) + 1;
+	if (slice_to_u64(token, &seq) == OK) *local_number(l, (unsigned)c->m, seq) = le32_get(op->payload.p) + 1;
 	const bool refuses = sim_chance(l->world->sim, PPM / 8);
 	sim_count(l->world->sim, refuses ? "refusal of a local group" : "ack of a local group");
 	(void)peer_call(l->worker, op->reply, SLICE_NULL, refuses ? SLICE("+TERM") : SLICE("+ACK"), SECONDS(2),
@@ -89,8 +101,9 @@ void region_locals_find_lag(struct region_locals *l, struct buf *what)
 				break;
 			}
 			if (i == 0) first = other;
-			stream_state(replica_of(m, local_streams[kind]), &state);
-			if (other.missed != first.missed || other.floor_sseq < state.last_seq)
+			const struct stream *s = replica_of(m, local_streams[kind]);
+			stream_state(s, &state);
+			if (other.missed != first.missed || other.floor_sseq < stream_last_unskipped(s, state.last_seq))
 				buf_printf(what, "the local group of %s is behind, or its replicas differ",
 					local_streams[kind]);
 		}
@@ -106,8 +119,11 @@ void region_locals_check(struct region_locals *l, struct world *w, uint64_t k_be
 	uint64_t undelivered = 0;
 	stream_state(replica_of(m, "K"), &state);
 	(void)local_status(m, "K", &status);
-	for (uint64_t seq = k_began_after + 1; seq <= state.last_seq && seq < LOCAL_SEQS_MAX; seq++)
-		undelivered += !l->numbers[1][seq];
+	for (uint64_t seq = state.last_seq; (seq = stream_last_unskipped(replica_of(m, "K"), seq)) > k_began_after;
+		seq--)
+		undelivered += !*local_number(l, 1, seq);
+	if (status.missed > LOCAL_SEQS_MAX)
+		world_violated(w, "REGION COUNTED: a local group has missed skipped sequences");
 	if (undelivered > status.missed)
 		world_violated(w, "REGION SKIPPED: a local group never got %llu messages, and counts %llu",
 			(unsigned long long)undelivered, (unsigned long long)status.missed);
@@ -117,7 +133,7 @@ void region_locals_check(struct region_locals *l, struct world *w, uint64_t k_be
 		const bool is_read = replica_read(m, replica_of(m, "L"), &read);
 		for (const struct stream_msg *msg = read.msgs; is_read && msg < read.msgs + read.count;
 			seq = msg++->seq)
-			if (l->numbers[0][msg->seq % LOCAL_SEQS_MAX] != le32_get(msg->payload.p) + 1)
+			if (*local_number(l, 0, msg->seq) != le32_get(msg->payload.p) + 1)
 				world_violated(w, "REGION SKIPPED: a local group never got sequence %llu of L",
 					(unsigned long long)msg->seq);
 		stream_read_release(&read);

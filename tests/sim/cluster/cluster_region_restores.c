@@ -52,11 +52,9 @@ static void side_put_back(struct region_world *rw, const struct side_copy *copy)
 	struct sim *sim = rw->w->sim;
 	const bool is_link_down = sim_chance(sim, PPM / 2);
 	side_switch_off(rw, copy->side);
-	for (unsigned i = 0; i < NODES; i++) {
-		struct machine *m = &rw->sides[copy->side].world->machines[i];
-		sim_disk_restore(m->sim, copy->disks[i]);
-		machine_forget_peers(m);
-	}
+	for (unsigned i = 0; i < NODES; i++)
+		sim_disk_restore(rw->sides[copy->side].world->machines[i].sim, copy->disks[i]);
+	world_declare_put_back(rw->sides[copy->side].world);
 	world_trace(rw->w, "side %u is put back%s", copy->side, is_link_down ? ", without its link" : "");
 	regions_heal(rw);
 	if (is_link_down) regions_cut_link(rw);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The states of a region's copy in cluster_sim. The stream B keeps one message for each key, and gets atomic batches of
  * three: the hot key, and the next two of the cold ones. Each batch expects the last sequence, so the messages that B has
- * follow from that sequence alone. Every replica of both sides must have just these at all times, unless its position
+ * follow from that sequence alone, less the skipped ones. Every replica of both sides must have just these at all times, unless its position
  * records that it is between two states. */
 #include "sim/cluster/cluster_world.h"
 
@@ -9,7 +9,7 @@
 
 enum { BATCH_MSGS = 3, KEPT_BATCHES = 48, VALUE_BYTES = 1500 }; /* together they take several chunks */
 
-static void batch_publish(struct world *w, struct account *account, uint64_t last_seq)
+static void batch_publish(struct world *w, struct account *account, uint64_t last_seq, uint64_t count)
 {
 	static const struct sink_ops all_permissions = { 0 };
 	static const uint8_t value[VALUE_BYTES];
@@ -17,7 +17,7 @@ static void batch_publish(struct world *w, struct account *account, uint64_t las
 	struct buf header = { 0 }, subject = { 0 };
 	unsigned long long id = sim_below(w->sim, UINT32_MAX);
 	for (unsigned part = 0; part < BATCH_MSGS; part++, buf_clear(&header), buf_clear(&subject)) {
-		buf_printf(&subject, "B.%u-%u", part, part ? (unsigned)(last_seq / BATCH_MSGS % KEPT_BATCHES) : 0);
+		buf_printf(&subject, "B.%u-%u", part, part ? (unsigned)(count / BATCH_MSGS % KEPT_BATCHES) : 0);
 		buf_printf(&header, "NATS/1.0\r\nNats-Batch-Id: %llu\r\nNats-Batch-Sequence: %u\r\n", id, part + 1);
 		if (part == 0)
 			buf_printf(&header, "Nats-Expected-Last-Sequence: %llu\r\n", (unsigned long long)last_seq);
@@ -41,7 +41,8 @@ void region_states_publish(struct machine *m)
 	if (!s || !stream_is_synced(s) || stream_config(s)->frozen_settings || !sim_chance(m->world->sim, PPM / 5))
 		return;
 	struct station *station = stations_find(&machine_node(m)->jetstream.stations, SLICE("$G"), SLICE("B"));
-	batch_publish(m->world, station_account(station), stream_inflight_last_seq(s));
+	const uint64_t last_seq = stream_inflight_last_seq(s);
+	batch_publish(m->world, station_account(station), last_seq, last_seq - stream_skipped_in(s, 1, last_seq));
 	struct io_timer *turn = NEW(struct io_timer); /* the end of a turn proposes them */
 	turn->fire = publisher_turn;
 	io_timer_start(sim_node_io(m->sim), turn, 0);
@@ -50,12 +51,14 @@ void region_states_publish(struct machine *m)
 /* A promoted stream removes the first old value of each key a moment after the new one (subject_limits.c). */
 static bool replica_has_state(const struct stream *s, const struct stream_state *state, bool has_switched)
 {
-	uint64_t batches = u64_min(state->last_seq / BATCH_MSGS, KEPT_BATCHES);
-	for (uint64_t seq = state->last_seq - batches * BATCH_MSGS + 1; seq <= state->last_seq; seq++)
-		if (!stream_is_live(s, seq) && (seq % BATCH_MSGS != 1 || seq + BATCH_MSGS > state->last_seq))
-			return false;
-	return state->last_seq % BATCH_MSGS == 0 &&
-	       (has_switched || state->msgs == (BATCH_MSGS - 1) * batches + (batches > 0));
+	const uint64_t count = state->last_seq - state->skipped_count,
+		       batches = u64_min(count / BATCH_MSGS, KEPT_BATCHES);
+	uint64_t seq = state->last_seq;
+	for (uint64_t number = count; number > count - batches * BATCH_MSGS; number--, seq--) {
+		seq = stream_last_unskipped(s, seq);
+		if (!stream_is_live(s, seq) && (number % BATCH_MSGS != 1 || number + BATCH_MSGS > count)) return false;
+	}
+	return count % BATCH_MSGS == 0 && (has_switched || state->msgs == (BATCH_MSGS - 1) * batches + (batches > 0));
 }
 
 bool region_states_check(struct world *w, const struct machine *m, bool has_switched)

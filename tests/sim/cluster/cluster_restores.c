@@ -7,7 +7,8 @@
  *               └──source, flow, totals──> OS, OF, OT
  *
  * The disk of one of these nodes is put back to an earlier copy, once or twice, alone or with a restore of all disks. Each
- * message that is acknowledged afterwards must reach each reader once. Only a mirror that has a lost message may stop. */
+ * message that is acknowledged afterwards must reach each reader once. Only a mirror that has a lost message may stop.
+ * With a label, no sequence is used twice, and no reader counts the skipped ones. */
 #include "sim/cluster/cluster_world.h"
 #include "thebes/stream/frozen.h"
 
@@ -41,6 +42,7 @@ struct restore_world {
 	bool is_lost[MESSAGES_MAX];
 	unsigned first_new;  /* after the last restore */
 	unsigned first_owed; /* a reader that went back itself may lack earlier messages */
+	uint64_t used_seq;   /* a put-back with a label has skipped the sequences up to this one */
 	/* The copy. */
 	enum role role;
 	struct sim_image *disk; /* owned */
@@ -104,7 +106,11 @@ static void publish_on_answer(struct peer_call *c, const struct wire_op *op)
 {
 	struct restore_world *rw = c->a;
 	rw->is_in_flight = false;
-	if (op && json_number(op->payload, "seq", &rw->seqs[rw->next]) && rw->seqs[rw->next]) rw->next++;
+	if (!op || !json_number(op->payload, "seq", &rw->seqs[rw->next]) || !rw->seqs[rw->next]) return;
+	if (rw->seqs[rw->next] <= rw->used_seq)
+		world_violated(
+			rw->world, "READER WAITS: sequence %llu is used again", (unsigned long long)rw->seqs[rw->next]);
+	rw->next++;
 }
 
 static void publisher_step(struct restore_world *rw)
@@ -165,14 +171,30 @@ static void reader_count(struct restore_world *rw, const struct reader *r, uint6
 	}
 }
 
-static bool mirror_has_stopped(struct world *w, const struct reader *r)
+static void reader_ask_info(struct world *w, const struct reader *r)
 {
 	char subject[48];
 	(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.INFO.%s", r->name);
 	admin_ask(w, subject, "");
 	do world_step(w, false);
 	while (w->is_asking);
+}
+
+static bool mirror_has_stopped(struct world *w, const struct reader *r)
+{
+	reader_ask_info(w, r);
 	return strstr(buf_str(&w->answer), "\"err_code\":15421") != NULL;
+}
+
+static void reader_check_counts(struct world *w, const struct reader *r)
+{
+	static const char *const keys[] = { "missed", "num_deleted" };
+	reader_ask_info(w, r);
+	for (size_t i = 0; i < COUNT_OF(keys); i++) {
+		uint64_t count = 0;
+		if (json_number(buf_slice(&w->answer), keys[i], &count) && count > MESSAGES_MAX)
+			world_violated(w, "READER COUNTED: %s has skipped sequences in %s", r->name, keys[i]);
+	}
 }
 
 /* Returns true if the reader is a mirror that has stopped. */
@@ -239,10 +261,10 @@ static void copy_take(struct restore_world *rw)
 	faults_heal(w);
 }
 
-/* As cluster.md describes it: the nodes with the newest copies start first. */
+/* The node with the oldest copy starts late. */
 static void cluster_restore(struct world *w, struct machine *oldest)
 {
-	for (unsigned i = 0; i < w->machine_count; i++) machine_forget_peers(&w->machines[i]);
+	world_declare_put_back(w);
 	faults_heal(w);
 	oldest->boot_at_ns = UINT64_MAX;
 	world_pass(w, SECONDS(15));
@@ -272,7 +294,13 @@ static void copy_put_back(struct restore_world *rw)
 	world_await(w, false, lacks_readiness);
 	world_request(w, "$JS.API.STREAM.INFO.O", "", "last_seq");
 	(void)!json_number(buf_slice(&w->answer), "last_seq", &last_seq);
-	for (unsigned i = 0; i < rw->next; i++) rw->is_lost[i] |= rw->seqs[i] > last_seq;
+	const struct stream *origin = replica_of(rw->machines[ORIGIN], "O");
+	if (origin) last_seq = stream_last_unskipped(origin, last_seq);
+	rw->used_seq = 0;
+	for (unsigned i = 0; i < rw->next; i++) {
+		rw->is_lost[i] |= rw->seqs[i] > last_seq;
+		if (!is_alone && w->label) rw->used_seq = u64_max(rw->used_seq, rw->seqs[i]);
+	}
 	rw->first_new = rw->next;
 	if (rw->role != ORIGIN) rw->first_owed = rw->next;
 	sim_count(w->sim, "node put back");
@@ -299,4 +327,6 @@ void restores_run(struct world *w)
 	}
 	messages_publish(rw, 1, false); /* behind any repeats */
 	readers_await(rw);
+	for (const struct reader *r = readers; w->label && r < readers + COUNT_OF(readers); r++)
+		if (reader_exists(rw, r)) reader_check_counts(w, r);
 }

@@ -666,6 +666,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_region_promotes_undrained", 5, SCENARIO_REGIONS },
 	{ "bug_region_local_group_dropped", 2, SCENARIO_REGIONS },
 	{ "bug_region_local_misses_uncounted", 5, SCENARIO_REGIONS },
+	{ "bug_skip_keeps_epoch", 10, SCENARIO_RESTORES },
 	{ "bug_epochs_end_ignored", 5, SCENARIO_RESTORES },
 	{ "bug_epochs_end_ignored", 5, SCENARIO_REGION_RESTORES },
 	{ "bug_mirror_closes_gaps", 2, SCENARIO_PUMP },

@@ -64,6 +64,7 @@ struct queue {
 };
 
 struct world {
+	unsigned label; /* jetstream.restored; 0: none */
 	struct sim *sim;
 	const char *bug;
 	bool has_load;             /* the streams exist */
@@ -231,6 +232,8 @@ bool machine_has_replica(const struct machine *m, const struct queue *q);
 bool machine_is_needed(const struct machine *m);
 void machine_stop(struct machine *m);
 void machine_forget_peers(struct machine *m); /* switches it off, and prepares it for a restore of all disks */
+/* Switches all nodes off, and prepares a start from copies: with a new label, or without their files `peers`. */
+void world_declare_put_back(struct world *w);
 void machines_boot_due(struct world *w);
 void fault_inject(struct world *w);
 void fault_inject_without_loss(struct world *w); /* no crash, and nothing about a disk */

@@ -8,6 +8,7 @@ NATS_CLI_VERSION=${NATS_CLI_VERSION:-v0.5.1}
 NATS_SERVER_VERSION=2.15.3
 NSC_VERSION=v2.15.0
 NATS_EXPORTER_VERSION=${NATS_EXPORTER_VERSION:-v0.20.2}
+NATS_SURVEYOR_VERSION=${NATS_SURVEYOR_VERSION:-v0.9.11}
 HELM_VERSION=${HELM_VERSION:-3.19.0}
 KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
 KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against
@@ -220,6 +221,7 @@ tool_nsc() { unoptimised go_tool github.com/nats-io/nsc/v2 "$NSC_VERSION" nsc; }
 
 tool_collectors() {
 	go_tool github.com/nats-io/prometheus-nats-exporter "$NATS_EXPORTER_VERSION" prometheus-nats-exporter &&
+		unoptimised go_tool github.com/nats-io/nats-surveyor "$NATS_SURVEYOR_VERSION" nats-surveyor &&
 		go_program tests/e2e/monitoring/otlp_receiver build "$TOOLS/bin/otlp_receiver" .
 }
 

@@ -67,7 +67,8 @@ struct api_request {
 	char *reply;                /* owned, as all strings here */
 	enum msg_audience audience; /* of the answer */
 	char *stream, *consumer, *tail;
-	char *audited; /* the request's subject if there are subscribers to API audits, else NULL */
+	char *audited;     /* the request's subject if there are subscribers to API audits, else NULL */
+	struct buf client; /* of api_client_print */
 	struct buf body, answer_header;
 	struct js_error error;
 	struct api_extension *extension; /* owned; may be NULL */
@@ -143,6 +144,9 @@ void api_wait(struct api_request *r); /* calls api_stream_answer once api_stream
 
 /* Publishes an advisory. event: CREATED, UPDATED or DELETED. */
 void api_advise_stream(const struct api_request *r, const char *event, const char *action);
+/* Appends the JSON members that describe the sender of a request. Appends nothing if no advisory can have a subscriber, or if
+ * the account may not learn who the sender is. */
+void api_client_print(struct buf *b, const struct api_account *a, const struct msg *m);
 struct api_request *api_request_new(struct api_account *a, const struct msg *m);
 /* Returns a DIRECT.GET; `names` is the subject after these two tokens. */
 struct api_request *api_direct_request_new(struct api_account *a, struct slice names, const struct msg *m);

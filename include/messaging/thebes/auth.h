@@ -117,6 +117,17 @@ struct account_mapper {
 	bool (*apply)(struct account *account, struct slice subject, struct buf *to);
 };
 
+/* The messages of an account that this node has exchanged with other servers. */
+enum link_kind { LINK_ROUTE, LINK_GATEWAY, LINK_LEAF, LINK_KIND_COUNT };
+struct link_traffic {
+	uint64_t msgs, bytes;
+};
+static inline void link_traffic_count(struct link_traffic *t, size_t bytes)
+{
+	t->msgs++;
+	t->bytes += bytes;
+}
+
 struct account {
 	struct auth *auth; /* borrowed */
 	struct slice name; /* into text */
@@ -141,6 +152,7 @@ struct account {
 		struct buf destination; /* of the traces of messages with a sampled traceparent; empty: none */
 		unsigned percent;       /* of these messages */
 	} trace;
+	struct link_traffic sent[LINK_KIND_COUNT], received[LINK_KIND_COUNT];
 	uint8_t text[];
 };
 
@@ -232,6 +244,9 @@ struct auth {
 	void *on_denied_arg;
 	/* Appends a JSON object that names this server in the report of a trace. May be NULL. */
 	void (*describe_server)(void *arg, struct buf *to);
+	/* Appends the JSON members that describe the connection behind a sink, for advisories. Returns false if it is no
+	 * client of this node. May be NULL; gets the same argument. */
+	bool (*describe_client)(void *arg, struct sink *sink, struct buf *to);
 	void *describe_server_arg;
 	/* Users of the catalogue (stored_user.h). */
 	struct {

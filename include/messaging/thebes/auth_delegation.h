@@ -16,6 +16,7 @@ enum links_rule subject_links_rule(struct slice subject);
 bool auth_is_own_api(const struct auth_session *s, struct slice subject);
 /* Returns true if the session, which may be NULL, must not name another domain as the origin of a mirror or source. */
 bool auth_stays_in_domain(const struct auth_session *s);
+struct slice auth_domain(const struct auth *a); /* of this server's JetStream; empty: none */
 
 /* A stream that a mirror or source reads through the API of another domain or account. Everything is borrowed. */
 struct auth_origin {

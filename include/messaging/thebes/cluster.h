@@ -138,10 +138,12 @@ struct cluster_node {
 	struct io_addr addr;   /* of the connection */
 	bool is_accepted;      /* the other node connected */
 	bool has_no_jetstream; /* see cluster_note_no_jetstream */
+	bool is_configured;    /* this node has dialled an address in `routes` */
 	size_t pending_bytes, sub_count;
 	struct cluster_stats stats;
 	int64_t start_wall_ns;
 	uint64_t rtt_ns; /* of the last PING; 0: none has been answered */
+	uint64_t last_in_ns;
 };
 /* Returns true if one of two nodes reports that it does not reach the other directly. Either may be this node. */
 bool cluster_link_is_broken(const struct cluster *c, struct slice node_id, struct slice other_id);

@@ -236,6 +236,7 @@ struct router_stats {
 	uint64_t work;
 	uint64_t cache_hits, cache_misses, cache_evictions;
 	uint64_t loops_cut; /* publishes nested deeper than ROUTER_DEPTH_MAX */
+	uint64_t subs_added;
 };
 
 enum {
@@ -254,6 +255,7 @@ struct router_trie;
 struct router {
 	struct router_stats stats;
 	size_t sub_count;
+	size_t event_pattern_count; /* subscribed patterns that match any subject below $JS.EVENT */
 	struct buf
 		*served_groups; /* borrowed, or NULL: gets the queue groups that accept a message with MSG_BY_STREAM */
 	struct router_tap *tap; /* borrowed, or NULL (thebes/pull_ledger.h) */
@@ -340,6 +342,12 @@ bool router_has_acking_stream(struct router *r, struct slice subject); /* of thi
 bool router_has_topic(const struct router *r, struct slice subject);
 /* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */
 struct sub *router_find(struct router *r, const struct sink *sink, struct slice subject);
+
+/* The entries of a cache, and the receivers in them. A queue group counts as one receiver. */
+struct router_fanout {
+	uint64_t entry_count, receiver_count, receivers_max;
+};
+void router_fanout_add(const struct router *r, struct router_fanout *sum);
 
 /* ---- watches of interest ---- */
 

@@ -95,6 +95,12 @@ const struct catalogue_stream *catalogue_find(
 	const struct catalogue *catalogue, struct slice account, struct slice name);
 const struct catalogue_members *catalogue_members(const struct catalogue *catalogue);
 uint64_t catalogue_index(const struct catalogue *catalogue); /* every change up to this entry is applied */
+struct catalogue_checkpoint {
+	uint64_t pending_count, pending_bytes; /* the entries that are only in the journal */
+	int64_t wall_ns;                       /* of the last checkpoint since the start; 0: none */
+	uint64_t duration_ns;
+};
+struct catalogue_checkpoint catalogue_checkpoint(const struct catalogue *catalogue);
 uint64_t catalogue_hash(const struct catalogue *catalogue);
 uint64_t catalogue_next_group(const struct catalogue *catalogue); /* lower ids were assigned */
 

@@ -238,6 +238,7 @@ struct log_group_info {
 	uint64_t commit_index;  /* highest commit index found on disk or passed to log_commit (S8) */
 	uint64_t generation;    /* raised by every install (S19) */
 	uint64_t stored_bytes;  /* size of its segments and uncheckpointed entries */
+	uint64_t uncheckpointed_bytes;
 	bool in_doubt;
 	/* its entries are proven complete, only a vote may be missing: a sole voter may end this doubt itself */
 	bool doubt_votes_only;

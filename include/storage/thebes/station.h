@@ -132,6 +132,10 @@ struct stations {
 	 * kept. */
 	bool config_may_be_old;
 	bool forbids_early_acks, acks_async_early; /* settings of the server (thebes/station_acks.h) */
+	struct stations_advised {                  /* advisories.c: the cluster as of the last turn */
+		uint64_t changes, catalogue_term;
+		uint64_t reached[CATALOGUE_MEMBERS_MAX]; /* by member: its raft id if it was up, else 0 */
+	} advised;
 	uint64_t open_count, closing_count;
 	bool closing;
 	uint64_t finishing;           /* stations that still log their last deliveries */
@@ -272,6 +276,8 @@ struct station *stations_find_group(const struct stations *t, uint64_t group); /
 const struct stream_config *station_listed_config(const struct station *s);
 /* Appends `,"cluster":{…}` with leader and replicas; nothing on a single node. */
 void station_cluster_print(struct buf *b, const struct station *s);
+/* The same for a report of this node's replica, which may be a follower. Only in a cluster. */
+void station_replica_cluster_print(struct buf *b, const struct station *s);
 
 /* ---- names ---- */
 

@@ -50,11 +50,8 @@ static void api_audit(struct api_request *r, struct slice response)
 	if (!r->audited || r->api->closing) return;
 	if (!advisory_begin(&a, r->api->io, r->account, "advisory.v1.api_audit", audit_subject)) return;
 	advisory_text(&a, "server", slice_of_str(r->api->server_name ? r->api->server_name : ""));
-	json_begin_object(&a.body, "client");
-	json_put_text(&a.body, "acc", r->account->name);
-	json_end_object(&a.body);
+	advisory_client(&a, buf_slice(&r->client));
 	audit_put_request(&a, r, response);
-	if (r->api->stations->domain) advisory_text(&a, "domain", slice_of_str(r->api->stations->domain));
 	advisory_send(&a);
 }
 
@@ -66,7 +63,6 @@ void api_advise_stream(const struct api_request *r, const char *event, const cha
 		return;
 	advisory_text(&a, "stream", slice_of_str(r->stream));
 	advisory_text(&a, "action", slice_of_str(action));
-	if (r->api->stations->domain) advisory_text(&a, "domain", slice_of_str(r->api->stations->domain));
 	advisory_send(&a);
 }
 

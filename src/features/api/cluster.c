@@ -25,6 +25,12 @@ bool api_is_clustered(struct api_request *r)
 
 /* ---- relaying ---- */
 
+static struct slice api_relayed_client(const struct api *a, const struct buf *client)
+{
+	bool can_send = client->n && !log_format_level_refusal(a->upgrade->log, RELAY_CLIENT_FORMAT_LEVEL);
+	return can_send ? buf_slice(client) : SLICE_NULL;
+}
+
 bool api_may_cross(const struct api_account *a, enum cluster_way way, struct slice subject, struct slice reply)
 {
 	bool is_own = slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||
@@ -48,6 +54,8 @@ static struct api_request *relayed_request_new(struct api_account *a, const stru
 	const struct msg in = api_relayed_as_msg(a, m);
 	struct api_request *r = api_request_new(a, &in);
 	r->audience = m->audience;
+	buf_clear(&r->client); /* the relay may be delivering another message */
+	buf_append_slice(&r->client, m->client);
 	return r;
 }
 
@@ -102,6 +110,8 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	bool is_pull = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+NXT"));
 	bool names_actor = (route->what <= API_RELAYED_READ || is_pull) &&
 			   !log_format_level_refusal(a->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
+	struct buf client = { 0 };
+	if (route->what == API_RELAYED_REQUEST) api_client_print(&client, a, m);
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,
@@ -114,9 +124,11 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.subject = m->subject,
 		.reply = m->reply,
 		.payload = m->payload,
-		.lineage = names_actor ? sink_origin(m->from).actor : SLICE_NULL };
-	if (s && route->may_use_replica && api_replica_get_offer(a->api, s, &out)) return true;
-	api_relay_send(a->api, &out, RELAY_HOLD_NS);
+		.lineage = names_actor ? sink_origin(m->from).actor : SLICE_NULL,
+		.client = api_relayed_client(a->api, &client) };
+	if (!s || !route->may_use_replica || !api_replica_get_offer(a->api, s, &out))
+		api_relay_send(a->api, &out, RELAY_HOLD_NS);
+	if (client.p) buf_deinit(&client);
 	return true;
 }
 
@@ -142,7 +154,8 @@ void api_pass_to_node(struct api_request *r, uint64_t node)
 		.subject = buf_slice(&subject),
 		.reply = api_reply(r),
 		.payload = buf_slice(&r->body),
-		.lineage = names_actor ? buf_slice(&r->change.actor) : SLICE_NULL };
+		.lineage = names_actor ? buf_slice(&r->change.actor) : SLICE_NULL,
+		.client = api_relayed_client(r->api, &r->client) };
 	if (relay_send_to(api_relay_of(r->api), node, &out))
 		api_drop(r);
 	else
@@ -214,7 +227,8 @@ void api_answer_change(struct api_request *r)
 		.stream = slice_of_str(r->stream),
 		.subject = slice_of_str(r->audited),
 		.reply = api_reply(r),
-		.payload = r->audited ? buf_slice(&r->body) : SLICE_NULL };
+		.payload = r->audited ? buf_slice(&r->body) : SLICE_NULL,
+		.client = api_relayed_client(a, &r->client) };
 	api_relay_send(a, &out, ELECTION_WAIT_NS);
 	api_drop(r);
 }

@@ -2,7 +2,9 @@
 /* Makes and frees requests, and finds what they name. */
 #include <jansson.h>
 
+#include "thebes/advisory.h"
 #include "thebes/api_request.h"
+#include "thebes/lineage.h"
 #include "thebes/station_schema.h"
 
 enum { WAIT_MAX_S = 5 };
@@ -14,7 +16,41 @@ char *api_text(struct slice s)
 	return text;
 }
 
-struct api_request *api_request_new(struct api_account *a, const struct msg *m)
+/* Describes a sender that has no NATS connection to this node, such as a user of REST. */
+static void client_print_actor(struct buf *b, struct slice actor)
+{
+	const struct lineage l = lineage_decode(actor);
+	struct slice host = l.address;
+	while (host.n && host.p[--host.n] != ':') continue;
+	if (host.n >= 2 && host.p[0] == '[') host = slice_of(host.p + 1, host.n - 2);
+	if (host.n) json_put_text(b, "host", host);
+	if (l.user.n) json_put_text(b, "user", l.user);
+	if (l.client.n) json_put_text(b, "name", l.client);
+}
+
+/* The users behind an import, a leaf connection or a gateway may belong to another tenant. */
+void api_client_print(struct buf *b, const struct api_account *a, const struct msg *m)
+{
+	const struct relay *relay = a->api->stations->relay;
+	const struct auth *auth = a->account->auth;
+	if (!advisories_have_interest(a->account) || !m->from) return;
+	if (relay && m->from == &relay->sink) {
+		if (relay->delivering) buf_append_slice(b, relay->delivering->client);
+		return;
+	}
+	const struct sink_origin origin = sink_origin(m->from);
+	if ((m->flags & MSG_BY_SERVICE) || !origin.session || origin.session->account != a->account) return;
+	if (m->flags & MSG_FROM_LEAF) {
+		const struct slice login = auth_session_name(origin.session);
+		if (login.n) json_put_text(b, "user", login);
+		json_put_str(b, "kind", "Leafnode");
+	} else if (origin.kind == SENDER_USER &&
+		   !(auth->describe_client && auth->describe_client(auth->describe_server_arg, m->from, b))) {
+		client_print_actor(b, origin.actor);
+	}
+}
+
+static struct api_request *request_new_unaudited(struct api_account *a, const struct msg *m)
 {
 	struct api_request *r = NEW(struct api_request);
 	r->api = a->api;
@@ -24,9 +60,16 @@ struct api_request *api_request_new(struct api_account *a, const struct msg *m)
 	r->audience = sink_audience(m->from, m->reply);
 	r->row = &api_row_unknown;
 	r->type = r->row->type;
+	list_push_back(&a->api->requests, &r->link);
+	return r;
+}
+
+struct api_request *api_request_new(struct api_account *a, const struct msg *m)
+{
+	struct api_request *r = request_new_unaudited(a, m);
 	if (router_has_interest(&a->account->router, SLICE("$JS.EVENT.ADVISORY.API"), SLICE_NULL))
 		r->audited = api_text(m->subject);
-	list_push_back(&a->api->requests, &r->link);
+	api_client_print(&r->client, a, m);
 	return r;
 }
 
@@ -42,6 +85,7 @@ void api_drop(struct api_request *r)
 	mem_free(r->tail);
 	mem_free(r->audited);
 	mem_free(r->replica_subject);
+	buf_deinit(&r->client);
 	buf_deinit(&r->body);
 	buf_deinit(&r->answer_header);
 	buf_deinit(&r->leftovers);
@@ -66,7 +110,7 @@ char *api_next_name(struct slice *rest)
 /* The tokens after the stream name are the subject whose last message is requested. */
 struct api_request *api_direct_request_new(struct api_account *a, struct slice names, const struct msg *m)
 {
-	struct api_request *r = api_request_new(a, m);
+	struct api_request *r = request_new_unaudited(a, m);
 	r->is_direct = true;
 	r->stream = api_next_name(&names);
 	if (names.n) r->tail = api_text(names);

@@ -172,7 +172,8 @@ void api_usage(const struct api *a, struct slice account, struct api_usage *u)
 {
 	struct station *s;
 	for (size_t at = 0; (s = map_next(&a->stations->by_name, &at)) != NULL;)
-		if (account.n == 0 || slice_eq(station_account(s)->name, account)) add_usage(u, s);
+		if (account.n ? slice_eq(station_account(s)->name, account) : stream_group(station_stream(s)) != NULL)
+			add_usage(u, s);
 }
 
 static void print_limits(struct buf *b, const struct station_limits *l)

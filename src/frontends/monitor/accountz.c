@@ -79,6 +79,22 @@ void accounts_sum_traffic(const struct monitor *m)
 	mem_free(ids);
 }
 
+/* The totals are those of the clients and of all links. */
+static void put_account_traffic(
+	json_t *to, const char *key, struct link_traffic total, const struct link_traffic *links)
+{
+	static const char *const names[LINK_KIND_COUNT] = {
+		[LINK_ROUTE] = "routes", [LINK_GATEWAY] = "gateways", [LINK_LEAF] = "leafs"
+	};
+	for (size_t i = 0; i < LINK_KIND_COUNT; i++) {
+		total.msgs += links[i].msgs;
+		total.bytes += links[i].bytes;
+	}
+	put_traffic(to, key, total.msgs, total.bytes);
+	for (size_t i = 0; i < LINK_KIND_COUNT; i++)
+		put_traffic(json_object_get(to, key), names[i], links[i].msgs, links[i].bytes);
+}
+
 json_t *account_stats(const struct served_account *served)
 {
 	const struct account *a = served->account;
@@ -91,8 +107,8 @@ json_t *account_stats(const struct served_account *served)
 	put_u64(o, "leafnodes", leaf_count);
 	put_u64(o, "total_conns", a->connection_count + leaf_count);
 	put_u64(o, "num_subscriptions", a->router.sub_count);
-	put_traffic(o, "sent", t->out_msgs, t->out_bytes);
-	put_traffic(o, "received", t->in_msgs, t->in_bytes);
+	put_account_traffic(o, "sent", (struct link_traffic) { t->out_msgs, t->out_bytes }, a->sent);
+	put_account_traffic(o, "received", (struct link_traffic) { t->in_msgs, t->in_bytes }, a->received);
 	put_u64(o, "slow_consumers", t->slow_consumers);
 	return o;
 }

@@ -3,7 +3,7 @@
  * each connection up again when its turn comes.
  *
  *   connz: SELECTING (filters, sort keys) ──sort──> PRINTING <──> LISTING (the subscriptions of one connection) */
-#include "report.h"
+#include "system.h"
 
 #include <stdlib.h>
 
@@ -47,7 +47,9 @@ static const struct client_sub *sub_next(const struct monitor *m, uint64_t id, s
 static json_t *sub_detail(const struct client_sub *cs, uint64_t id)
 {
 	json_t *o = json_object();
-	put_text(o, "account", CONTAINER_OF(cs->sub.router, struct account, router)->name);
+	const struct account *account = CONTAINER_OF(cs->sub.router, struct account, router);
+	put_text(o, "account", account->name);
+	put_text(o, "account_tag", account_title(account));
 	put_text(o, "subject", cs->sub.subject);
 	put_text_if_any(o, "qgroup", cs->sub.queue);
 	put_text(o, "sid", slice_of(cs->sid, cs->sid_bytes));
@@ -346,17 +348,26 @@ static void subsz_free(struct report_rest *rest)
 
 void put_router_stats(json_t *o, const struct monitor *m, struct slice account)
 {
-	uint64_t subs = 0, hits = 0, matches = 0;
+	uint64_t subs = 0, added = 0, hits = 0, matches = 0;
+	struct router_fanout fanout = { 0 };
 	LIST_EACH (at, &m->auth->account_list) {
 		const struct account *a = CONTAINER_OF(at, struct account, link);
 		if (!a->is_configured || !account_is_named(a, account)) continue;
 		subs += a->router.sub_count;
+		added += a->router.stats.subs_added;
+		router_fanout_add(&a->router, &fanout);
 		hits += a->router.stats.cache_hits;
 		matches += a->router.stats.cache_hits + a->router.stats.cache_misses;
 	}
 	put_u64(o, "num_subscriptions", subs);
+	put_u64(o, "num_cache", fanout.entry_count);
+	put_u64(o, "num_inserts", added);
+	put_u64(o, "num_removes", added - subs);
 	put_u64(o, "num_matches", matches);
 	json_object_set_new(o, "cache_hit_rate", json_real(matches ? (double)hits / (double)matches : 0));
+	put_u64(o, "max_fanout", fanout.receivers_max);
+	json_object_set_new(o, "avg_fanout",
+		json_real(fanout.entry_count ? (double)fanout.receiver_count / (double)fanout.entry_count : 0));
 }
 
 json_t *report_subsz(const struct monitor *m, const json_t *params, struct report *out)

@@ -5,7 +5,9 @@
 
 #include <stdlib.h>
 
+#include "thebes/api_request.h"
 #include "thebes/js_settings.h"
+#include "thebes/mirror.h"
 #include "thebes/nats_version.h"
 
 /* ---- the node ---- */
@@ -46,6 +48,34 @@ static json_t *meta_replica(const struct monitor *m, const struct catalogue_memb
 	return o;
 }
 
+/* These requests wait for earlier ones. */
+static void meta_put_pending(json_t *o, const struct api *api)
+{
+	uint64_t count = 0, change_count = 0;
+	LIST_EACH (at, &api->postponed) {
+		count++;
+		change_count += CONTAINER_OF(at, struct api_request, link_by_wait)->row->audit != NULL;
+	}
+	put_u64(o, "pending", count);
+	put_u64(o, "pending_requests", change_count);
+	put_u64(o, "pending_infos", count - change_count);
+}
+
+/* A checkpoint of the catalogue does what a snapshot does for nats-server. */
+static json_t *meta_snapshot(const struct monitor *m)
+{
+	const struct catalogue_checkpoint c = catalogue_checkpoint(m->store.catalogue);
+	json_t *o = json_object();
+	put_u64(o, "pending_entries", c.pending_count);
+	put_u64(o, "pending_size", c.pending_bytes);
+	if (c.wall_ns)
+		put_time(o, "last_time", c.wall_ns);
+	else
+		put_str(o, "last_time", "0001-01-01T00:00:00Z");
+	if (c.duration_ns) put_u64(o, "last_duration", c.duration_ns);
+	return o;
+}
+
 void put_meta_cluster(json_t *to, const char *key, const struct monitor *m)
 {
 	if (!m->store.membership) return;
@@ -64,6 +94,8 @@ void put_meta_cluster(json_t *to, const char *key, const struct monitor *m)
 	json_object_set_new(o, "replicas", replicas);
 	put_u64(o, "cluster_size", size);
 	put_u64(o, "quorum_needed", size / 2 + 1);
+	meta_put_pending(o, m->store.api);
+	json_object_set_new(o, "snapshot", meta_snapshot(m));
 	json_object_set_new(to, key, o);
 }
 
@@ -142,18 +174,14 @@ static struct station *jsz_station(const struct jsz *z, const struct monitor *m)
 	return m->store.api ? stations_find(m->store.stations, z->account, z->stream) : NULL;
 }
 
-/* Appends `,"cluster":{…}`. Only the leader has the state of the replicas. */
 static void jsz_print_cluster(struct report *out, const struct monitor *m, const struct station *s)
 {
-	const struct relay *relay = m->store.stations->relay;
-	if (relay && node_leads(m, station_group(s))) {
-		station_cluster_print(&out->body, s);
+	if (m->store.stations->relay) {
+		station_replica_cluster_print(&out->body, s);
 		return;
 	}
-	const char *leader = relay ? member_name(m, relay_leader(relay, station_group(s))) : m->server_name;
 	json_begin_object(&out->body, "cluster");
-	if (relay) json_put_str(&out->body, "name", m->conf->cluster.name);
-	if (leader) json_put_str(&out->body, "leader", leader);
+	json_put_str(&out->body, "leader", m->server_name);
 	json_end_object(&out->body);
 }
 
@@ -188,7 +216,7 @@ static void jsz_print_consumer_groups(struct buf *b, struct name_list consumers,
 	while (name_list_next(&consumers, &name)) {
 		json_begin_object(b, NULL);
 		json_put_text(b, "name", name);
-		json_put_format(b, "raft_group", "G-%llu", (unsigned long long)group);
+		json_put_format(b, "raft_group", "S-%llu", (unsigned long long)group);
 		json_end_object(b);
 	}
 	json_end_array(b);
@@ -201,7 +229,7 @@ static void jsz_print_stream(struct jsz *z, const struct monitor *m, struct stat
 	json_put_text(&out->body, "name", z->stream);
 	json_put_time(&out->body, "created", stream_created_ns(stream));
 	if (z->with_groups && m->store.membership)
-		json_put_format(&out->body, "stream_raft_group", "G-%llu", (unsigned long long)station_group(s));
+		json_put_format(&out->body, "stream_raft_group", "S-%llu", (unsigned long long)station_group(s));
 	jsz_print_cluster(out, m, s);
 	if (z->with_config) {
 		json_key(&out->body, "config");
@@ -209,6 +237,7 @@ static void jsz_print_stream(struct jsz *z, const struct monitor *m, struct stat
 	}
 	json_key(&out->body, "state");
 	api_state_print(&out->body, stream, true);
+	if (node_leads(m, station_group(s))) mirror_info_print(&out->body, m->store.stations, s);
 	name_list_clear(&z->consumers);
 	if (z->with_consumers) consumers_each(station_consumers(s), jsz_note_consumer, &z->consumers);
 	if (z->consumers.text.n == 0) {
@@ -256,6 +285,16 @@ static void jsz_list_streams(struct jsz *z, const struct monitor *m)
 	mem_free(names);
 }
 
+static uint64_t jsz_replicated_count(const struct monitor *m, const struct account *account)
+{
+	const struct station *s;
+	uint64_t count = 0;
+	for (size_t at = 0; m->store.membership && (s = map_next(&m->store.stations->by_name, &at)) != NULL;)
+		count += station_account(s) == account && station_has_replica_here(s) &&
+			 station_listed_config(s)->num_replicas > 1;
+	return count;
+}
+
 /* nats-server reports the limits of an account as reserved. */
 static json_t *jsz_account(const struct monitor *m, const struct account *account)
 {
@@ -271,6 +310,8 @@ static json_t *jsz_account(const struct monitor *m, const struct account *accoun
 	put_u64(o, "storage", usage.storage);
 	put_u64(o, "reserved_memory", (uint64_t)limits->max_memory);
 	put_u64(o, "reserved_storage", (uint64_t)limits->max_store);
+	put_u64(o, "accounts", 1);
+	put_u64(o, "ha_assets", jsz_replicated_count(m, account));
 	json_object_set_new(o, "api",
 		json_pack("{s:i,s:I,s:I}", "level", JS_API_LEVEL, "total", (json_int_t)counts.total, "errors",
 			(json_int_t)counts.errors));

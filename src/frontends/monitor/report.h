@@ -80,12 +80,16 @@ void put_traffic(json_t *o, const char *key, uint64_t msgs, uint64_t bytes);
 /* ---- parts that several reports have ---- */
 
 void put_server_labels(json_t *o, const struct conf *c); /* tags and metadata */
+void put_feature_flags(json_t *o);
 void put_router_stats(json_t *o, const struct monitor *m, struct slice account /* empty: all */);
 bool account_has_jetstream(const struct monitor *m, const struct account *a /* may be NULL */);
 /* JetStream must be open for these three. */
 json_t *jetstream_stats(const struct monitor *m);
 json_t *varz_gateway(const struct monitor *m);
 json_t *varz_leaf(const struct monitor *m);
+/* Returns the server's limit for a kind of storage. Without one it returns what these streams have, plus what the disk can
+ * take, because dashboards divide by it: memory storage is on the disk too. -1: the size of the disk is not known. */
+int64_t storage_capacity(const struct monitor *m, enum stream_storage storage);
 void put_jetstream_settings(json_t *o, const struct monitor *m);
 void put_meta_cluster(json_t *o, const char *key, const struct monitor *m); /* nothing on a single node */
 

@@ -133,18 +133,20 @@ void monitor_lame_duck(struct monitor *m) { events_announce(m->system, "LAMEDUCK
 
 /* ---- connections ---- */
 
-static json_t *event_client(const struct client_facts *f)
+/* Returns nats-server's ClientInfo, without the account. */
+static json_t *event_client(const struct monitor *m, const struct client_facts *f)
 {
 	json_t *o = json_object();
 	put_time(o, "start", f->start_wall_ns);
 	put_str(o, "host", f->peer.host);
 	put_u64(o, "id", f->id);
-	if (f->account) put_text(o, "acc", f->account->name);
 	put_text_if_any(o, "user", f->user);
 	put_text_if_any(o, "name", f->name);
 	put_text_if_any(o, "lang", f->lang);
 	put_text_if_any(o, "ver", f->version);
 	if (f->rtt_ns) put_u64(o, "rtt", f->rtt_ns);
+	put_str(o, "server", m->server_name);
+	if (conf_cluster_name(m->conf)) put_str(o, "cluster", m->conf->cluster.name);
 	if (f->stop_wall_ns) put_time(o, "stop", f->stop_wall_ns);
 	put_str(o, "kind", "Client");
 	put_str(o, "client_type", client_facts_type(f));
@@ -152,11 +154,27 @@ static json_t *event_client(const struct client_facts *f)
 	return o;
 }
 
+static bool events_describe_client(void *system, struct sink *sink, struct buf *to)
+{
+	const struct client *c = client_of_sink(sink);
+	const size_t at = to->n;
+	struct client_facts f;
+	if (!c) return false;
+	client_facts_of(c, &f);
+	json_append(to, event_client(((struct system *)system)->monitor, &f));
+	to->p[at] = ','; /* members without their braces */
+	to->n--;
+	return true;
+}
+
 /* `sent` and `received` are from the client's point of view. */
 static json_t *event_of_connection(struct system *s, const struct client_facts *f, bool has_ended)
 {
 	json_t *o = event_body(s, has_ended ? "client_disconnect" : "client_connect");
-	json_object_set_new(o, "client", event_client(f));
+	json_t *client = event_client(s->monitor, f);
+	if (f->account) put_text(client, "acc", f->account->name);
+	if (f->account) put_text(client, "name_tag", account_title(f->account));
+	json_object_set_new(o, "client", client);
 	if (!has_ended) return o;
 	put_traffic(o, "sent", f->in_msgs, f->in_bytes);
 	put_traffic(o, "received", f->out_msgs, f->out_bytes);
@@ -233,6 +251,7 @@ void system_events_open(struct system *s)
 	s->beat_timer.fire = beat_on_timer;
 	s->watch.on_event = events_on_client;
 	s->monitor->auth->describe_server = events_describe_server;
+	s->monitor->auth->describe_client = events_describe_client;
 	s->monitor->auth->describe_server_arg = s;
 	list_push_back(&s->monitor->clients->watches, &s->watch.link);
 	io_timer_start(s->monitor->io, &s->beat_timer, BEAT_NS);
@@ -242,6 +261,7 @@ void system_events_close(struct system *s)
 {
 	list_remove(&s->watch.link);
 	s->monitor->auth->describe_server = NULL;
+	s->monitor->auth->describe_client = NULL;
 	events_announce(s, "SHUTDOWN");
 	events_publish(s, SIZE_MAX);
 	io_timer_stop(s->monitor->io, &s->event_timer);

@@ -63,9 +63,7 @@ json_t *system_server_info(struct system *s)
 	put_text_if_any(o, "domain", slice_of_str(m->conf->jetstream.domain));
 	put_str(o, "ver", m->nats_version);
 	put_server_labels(o, m->conf);
-	json_object_set_new(o, "feature_flags", /* of nats-server; this server has the behaviour without them */
-		json_pack("{s:b,s:b,s:b,s:b}", "js_ack_fc_v2", 0, "js_api_reply_v2", 0, "js_raft_delete_range", 0,
-			"js_snapshot_sources", 0));
+	put_feature_flags(o);
 	json_object_set_new(o, "jetstream", json_boolean(m->conf->jetstream.enabled));
 	put_u64(o, "flags", m->conf->jetstream.enabled); /* bit 0: JetStream */
 	put_u64(o, "seq", ++s->sequence);
@@ -348,6 +346,7 @@ static void options_complete(json_t *params, const struct question *q, const str
 	if (q->account.n == 0) return;
 	json_object_set_new(params, "acc", json_stringn_nocheck((const char *)q->account.p, q->account.n));
 	put_true(params, "auth", true);
+	put_true(params, "subs", q->row->make == report_subsz);
 }
 
 /* ---- answers ---- */

@@ -6,6 +6,7 @@
 
 #include "thebes/api.h"
 #include "thebes/log_place.h"
+#include "thebes/log_space.h"
 #include "thebes/mqtt.h"
 #include "thebes/nats_version.h"
 
@@ -54,6 +55,12 @@ static json_t *varz_metrics(const struct monitor *m, enum metric_group group)
 	return o;
 }
 
+static void put_certificate_expiry(json_t *o, const struct tls_context *tls)
+{
+	const int64_t expiry_s = tls ? tls_context_expiry_s(tls) : INT64_MAX;
+	if (expiry_s < INT64_MAX / (int64_t)NS_PER_S) put_time(o, "tls_cert_not_after", expiry_s * (int64_t)NS_PER_S);
+}
+
 static void varz_identity(json_t *o, const struct monitor *m)
 {
 	const struct conf *c = m->conf;
@@ -68,6 +75,7 @@ static void varz_identity(json_t *o, const struct monitor *m)
 	put_true(o, "tls_required", m->clients->info.tls_required);
 	put_true(o, "tls_available", m->clients->info.tls_available);
 	put_true(o, "tls_verify", m->clients->info.tls_verify);
+	put_certificate_expiry(o, m->clients->tls);
 	put_str(o, "http_host", c->https.is_on && !c->http.is_on ? c->https.host : c->http.host);
 	put_i64(o, "http_port", c->https.is_on ? m->http.plain_addr.port : m->http.addr.port);
 	put_str(o, "http_base_path", c->http_base_path);
@@ -153,6 +161,14 @@ void put_server_labels(json_t *o, const struct conf *c)
 	}
 }
 
+/* These are flags of nats-server. This server has the behaviour without them. */
+void put_feature_flags(json_t *o)
+{
+	json_object_set_new(o, "feature_flags",
+		json_pack("{s:b,s:b,s:b,s:b}", "js_ack_fc_v2", 0, "js_api_reply_v2", 0, "js_raft_delete_range", 0,
+			"js_snapshot_sources", 0));
+}
+
 json_t *jetstream_stats(const struct monitor *m)
 {
 	json_t *stats = varz_metrics(m, METRICS_JETSTREAM);
@@ -162,13 +178,24 @@ json_t *jetstream_stats(const struct monitor *m)
 	return stats;
 }
 
+int64_t storage_capacity(const struct monitor *m, enum stream_storage storage)
+{
+	const struct stations *t = m->store.stations;
+	const int64_t limit = storage == STREAM_MEMORY ? t->limits.max_memory : t->limits.max_store;
+	if (limit >= 0) return limit;
+	(void)log_space_refresh(
+		m->store.log); /* for the next report: other programs may use the disk of an idle node */
+	const struct log_space disk = log_space(m->store.log);
+	return disk.total_bytes ? (int64_t)(t->used[storage] + disk.usable_bytes) : limit;
+}
+
 void put_jetstream_settings(json_t *o, const struct monitor *m)
 {
 	struct buf dir = { 0 };
 	json_t *config = json_object(), *limits = json_object();
 	buf_printf(&dir, "%s/jetstream", m->conf->jetstream.store_dir);
-	put_i64(config, "max_memory", m->store.stations->limits.max_memory);
-	put_i64(config, "max_storage", m->store.stations->limits.max_store);
+	put_i64(config, "max_memory", storage_capacity(m, STREAM_MEMORY));
+	put_i64(config, "max_storage", storage_capacity(m, STREAM_FILE));
 	put_str(config, "store_dir", buf_str(&dir));
 	put_true(config, "sync_always", true);
 	put_true(config, "strict", m->conf->jetstream.is_strict);
@@ -224,6 +251,7 @@ static json_t *varz_cluster(const struct monitor *m)
 	put_seconds(o, "tls_timeout", m->conf->cluster.tls.timeout_ns);
 	put_true(o, "tls_required", m->conf->cluster.tls.is_on);
 	put_true(o, "tls_verify", m->conf->cluster.tls.is_on);
+	put_certificate_expiry(o, m->cluster->tls);
 	for (size_t i = 0; i < m->conf->cluster.route_count; i++) {
 		struct buf url = { 0 };
 		buf_printf(&url, "%s:%u", m->conf->cluster.routes[i].host, m->conf->cluster.routes[i].port);
@@ -286,6 +314,7 @@ static void varz_extras(json_t *o, const struct monitor *m)
 	put_time(o, "config_load_time", m->config_load_wall_ns);
 	put_str(o, "config_digest", m->conf->digest);
 	put_server_labels(o, m->conf);
+	put_feature_flags(o);
 	put_text(o, "system_account", m->auth->system->name);
 	json_object_set_new(o, "thebes", varz_thebes(m));
 }

@@ -156,6 +156,12 @@ bool auth_is_own_api(const struct auth_session *s, struct slice subject)
 	return subject_is_of_own_api(s->auth->policy->domain_prefix, subject);
 }
 
+struct slice auth_domain(const struct auth *a)
+{
+	const struct slice prefix = a->policy->domain_prefix;
+	return prefix.n ? slice_of(prefix.p + strlen("$JS."), prefix.n - strlen("$JS..API.")) : SLICE_NULL;
+}
+
 bool auth_stays_in_domain(const struct auth_session *s)
 {
 	return s && s->permissions && s->permissions->stays_in_domain;

@@ -4,6 +4,7 @@
 
 #include <stdarg.h>
 
+#include "thebes/auth_delegation.h"
 #include "thebes/wire.h"
 
 bool advisory_begin(
@@ -11,6 +12,7 @@ bool advisory_begin(
 {
 	va_list ap;
 	*a = (struct advisory) { .account = account };
+	if (!advisories_have_interest(account)) return false;
 	buf_append_str(&a->subject, "$JS.EVENT.");
 	va_start(ap, subject);
 	buf_vprintf(&a->subject, subject, ap);
@@ -32,8 +34,18 @@ void advisory_text(struct advisory *a, const char *key, struct slice v) { json_p
 
 void advisory_number(struct advisory *a, const char *key, uint64_t v) { json_put_u64(&a->body, key, v); }
 
+void advisory_client(struct advisory *a, struct slice members)
+{
+	json_begin_object(&a->body, "client");
+	json_put_text(&a->body, "acc", a->account->name);
+	buf_append_slice(&a->body, members);
+	json_end_object(&a->body);
+}
+
 void advisory_send(struct advisory *a)
 {
+	const struct slice domain = a->account->auth ? auth_domain(a->account->auth) : SLICE_NULL;
+	if (domain.n) advisory_text(a, "domain", domain);
 	json_end_object(&a->body);
 	struct msg m = { .subject = buf_slice(&a->subject), .payload = buf_slice(&a->body), .account = a->account };
 	(void)router_publish(&a->account->router, &m);

@@ -235,6 +235,7 @@ static void gateway_receive(struct gateway *g, const struct leaf_op *op)
 	ASSERT(g->state == GATEWAY_OPEN && !g->is_outbound);
 	g->traffic.in_msgs++;
 	g->traffic.in_bytes += op->header.n + op->payload.n;
+	if (in.account) link_traffic_count(&in.account->account->received[LINK_GATEWAY], op->header.n + op->payload.n);
 	if (diag_is_on(s->diag, DIAG_TRACE))
 		gateway_line(g, DIAG_TRACE, "<<- [RMSG %.*s %.*s %zu]", SLICE_FMT(op->account), SLICE_FMT(op->subject),
 			op->header.n + op->payload.n);

@@ -225,6 +225,7 @@ static void gateway_send(
 		out.queues = gateway_send_further_queues(g, sub->account->account->name, out.queues, m->subject);
 	g->traffic.out_msgs++;
 	g->traffic.out_bytes += out.header.n + out.payload.n;
+	link_traffic_count(&sub->account->account->sent[LINK_GATEWAY], out.header.n + out.payload.n);
 	gateway_write_msg(g, sub->account->account->name, &out);
 	if (diag_is_on(g->gateways->diag, DIAG_TRACE))
 		gateway_line(g, DIAG_TRACE, "->> [RMSG %.*s %.*s %zu]", SLICE_FMT(sub->account->account->name),

@@ -206,6 +206,7 @@ void leaf_write_msg(struct leaf *l, const struct leaf_msg *out)
 	size_t bytes = leaf_line_bytes_max(out) + out->header.n + out->payload.n;
 	l->traffic.out_msgs++;
 	l->traffic.out_bytes += out->header.n + out->payload.n;
+	if (l->home) link_traffic_count(&l->home->account->sent[LINK_LEAF], out->header.n + out->payload.n);
 	if (bytes <= CONN_RESERVE_MAX) {
 		conn_commit(&l->conn, leaf_msg_encode(conn_reserve(&l->conn, bytes), out));
 		return;
@@ -480,6 +481,7 @@ static void leaf_receive(struct leaf *l, const struct leaf_op *op)
 	struct account *account = l->home->account;
 	l->traffic.in_msgs++;
 	l->traffic.in_bytes += op->header.n + op->payload.n;
+	link_traffic_count(&account->received[LINK_LEAF], op->header.n + op->payload.n);
 	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
 		leaf_line(l, DIAG_TRACE, "<<- [LMSG %.*s %zu]", SLICE_FMT(op->subject), op->header.n + op->payload.n);
 	if (op->payload.n > l->payload_bytes_max) {

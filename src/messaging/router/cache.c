@@ -411,6 +411,18 @@ void cache_invalidate(struct router *r, struct slice pattern, bool is_wildcard)
 	}
 }
 
+void router_fanout_add(const struct router *r, struct router_fanout *sum)
+{
+	for (size_t i = 0; i < r->cache_sets * ROUTER_CACHE_WAYS; i++) {
+		const struct match *m = r->cache[i].match;
+		if (!m || r->cache[i].gen_sum != gen_sum(r, &r->cache[i])) continue;
+		const uint64_t receivers = (uint64_t)m->plain_count + m->group_count;
+		sum->entry_count++;
+		sum->receiver_count += receivers;
+		sum->receivers_max = u64_max(sum->receivers_max, receivers);
+	}
+}
+
 void cache_free(struct router *r)
 {
 	for (size_t i = 0; i < r->cache_sets * ROUTER_CACHE_WAYS; i++) {

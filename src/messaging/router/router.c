@@ -56,6 +56,7 @@ enum err router_subscribe(struct router *r, struct sub *s, struct slice subject,
 	s->slot = slot_alloc(r, s);
 	members_add(sub_members(s), s);
 	r->sub_count++;
+	r->stats.subs_added++;
 	cache_invalidate(r, s->subject, s->topic->is_wildcard);
 	local_changed(r, s, true);
 	interest_sub_changed(r, s, 0, sub_members_count(s));

@@ -7,6 +7,12 @@ struct slice topic_key(const void *item) { return ((const struct topic *)item)->
 
 static struct slice queue_group_key(const void *item) { return ((const struct queue_group *)item)->name; }
 
+static bool pattern_matches_events(struct slice pattern)
+{
+	return (pattern.p[0] == '$' || pattern.p[0] == '*' || pattern.p[0] == '>') &&
+	       subject_overlaps(pattern, SLICE("$JS.EVENT.>"));
+}
+
 struct topic *topic_get(struct router *r, struct slice pattern)
 {
 	struct topic *t = map_get(&r->topics, pattern);
@@ -17,6 +23,7 @@ struct topic *topic_get(struct router *r, struct slice pattern)
 	t->is_wildcard = subject_check(pattern) == SUBJECT_WILDCARD;
 	map_init(&t->groups, r->seed, queue_group_key);
 	map_put(&r->topics, t);
+	r->event_pattern_count += pattern_matches_events(pattern);
 	if (t->is_wildcard)
 		trie_insert(r, t);
 	else
@@ -33,6 +40,7 @@ void topic_free(struct router *r, struct topic *t)
 		trie_remove(r, t);
 	else
 		cache_count_literal(r, t->pattern, -1);
+	r->event_pattern_count -= pattern_matches_events(t->pattern);
 	map_del(&r->topics, t->pattern);
 	map_deinit(&t->groups);
 	mem_free(t->plain.slots);

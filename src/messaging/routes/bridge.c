@@ -121,6 +121,7 @@ static void bridge_receive(struct route *r, const struct route_bridge *b)
 	}
 	const struct route_frame f = { .kind = b->kind, .body = b->body, .bytes = FRAME_HEADER_BYTES + b->body.n };
 	r->has_input = true;
+	r->last_in_ns = io_now_ns(r->cluster->io);
 	own->received_bytes += f.bytes;
 	if (own->received_bytes - own->reported_bytes >= REPORT_BYTES) {
 		const struct route_bridge report = bridge_head(r, BRIDGE_RECEIVED, own->received_bytes);

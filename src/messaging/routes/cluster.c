@@ -195,6 +195,8 @@ bool cluster_next(const struct cluster *c, const struct list **at, struct cluste
 			.stats = r->stats,
 			.start_wall_ns = r->start_wall_ns,
 			.rtt_ns = r->rtt_ns,
+			.is_configured = r->dialer && r->dialer->is_configured,
+			.last_in_ns = r->last_in_ns,
 		};
 		return true;
 	}

@@ -97,6 +97,7 @@ struct route {
 	struct io_addr addr;   /* of the other side */
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of remote_subs_drop */
 	bool has_input;        /* since the timer fired last */
+	uint64_t last_in_ns;
 	unsigned pings_out;
 	unsigned pongs_due;
 	uint64_t pinged_ns, rtt_ns; /* when the last PING was sent; the round trip of the last answered one */

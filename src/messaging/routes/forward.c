@@ -199,6 +199,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	if (m->trace) buf_deinit(&traced_header);
 	r->stats.out_msgs++;
 	r->stats.out_bytes += m->header.n + m->payload.n;
+	link_traffic_count(&first->account->account->sent[LINK_ROUTE], m->header.n + m->payload.n);
 }
 
 static void forward_chosen(struct sink *sink, const struct msg *m)
@@ -280,6 +281,7 @@ void forward_on_frame(struct route *r, struct slice body)
 	uint64_t work = account->router.stats.work;
 	r->stats.in_msgs++;
 	r->stats.in_bytes += in.header.n + in.payload.n;
+	link_traffic_count(&account->received[LINK_ROUTE], in.header.n + in.payload.n);
 	r->leaf_cluster = in.leaf_cluster;
 	if (in.trace_account.n)
 		forward_publish_traced(r, m, in.trace_account);

@@ -361,6 +361,7 @@ static size_t route_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	struct slice in = slice_of(p, n);
 	struct net *net = conn->net;
 	r->has_input = true;
+	r->last_in_ns = io_now_ns(r->cluster->io);
 	r->silent_ticks = 0;
 	if (r->state == ROUTE_GREETED) return route_read_greeting(r, in);
 	if (r->has_yielded && net->work >= NET_TURN_WORK_MAX) {

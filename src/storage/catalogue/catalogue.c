@@ -258,6 +258,7 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 	for (size_t i = 0; i < catalogue->deleted_count; i++)
 		state_batch_del(batch, row_state_key(key, catalogue->deleted_groups[i]));
 	catalogue->deleted_captured = catalogue->deleted_count;
+	catalogue->captured_ns = io_now_ns(catalogue->io);
 	for (unsigned i = 0; i < catalogue->members.count; i++) {
 		const uint8_t member_key[] = { 'm', (uint8_t)i };
 		buf_clear(&b);
@@ -285,10 +286,23 @@ static bool catalogue_on_capture_more(void *owner, struct state_batch *batch)
 	return schema_table_capture_more(((struct catalogue *)owner)->schemas, batch);
 }
 
+struct catalogue_checkpoint catalogue_checkpoint(const struct catalogue *catalogue)
+{
+	const struct log_group *g = log_group_find(catalogue->groups->log, CATALOGUE_GROUP);
+	struct catalogue_checkpoint c = catalogue->checkpoint;
+	struct log_group_info info = { 0 };
+	if (g) log_group_info(g, &info);
+	c.pending_count = info.last_index - u64_min(info.last_index, info.checkpointed_index);
+	c.pending_bytes = info.uncheckpointed_bytes;
+	return c;
+}
+
 static void catalogue_on_checkpointed(void *owner, uint64_t index)
 {
 	struct catalogue *catalogue = owner;
 	(void)index;
+	catalogue->checkpoint.wall_ns = io_wall_ns(catalogue->io);
+	catalogue->checkpoint.duration_ns = io_now_ns(catalogue->io) - catalogue->captured_ns;
 	schema_table_checkpointed(catalogue->schemas);
 	user_table_checkpointed(catalogue->users);
 	object_table_checkpointed(catalogue->objects.table);

@@ -67,6 +67,8 @@ struct catalogue {
 	bool lost_rows;         /* rows were lost: a group without a row may be a stream */
 	bool has_left;          /* the state store may still have members */
 	struct catalogue_loss loss;
+	uint64_t captured_ns;
+	struct catalogue_checkpoint checkpoint; /* without its pending entries */
 	void (*closed)(void *arg);
 	void *closed_arg;
 };

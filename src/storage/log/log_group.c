@@ -473,6 +473,7 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 		.commit_index = g->commit_index,
 		.generation = g->generation,
 		.stored_bytes = stored,
+		.uncheckpointed_bytes = g->uncheckpointed_bytes,
 		.in_doubt = log_group_is_in_doubt(g),
 		.doubt_votes_only = g->doubt && !(g->doubt & DOUBT_ENTRIES),
 		.damaged_from = g->damaged.from,

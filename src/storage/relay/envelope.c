@@ -33,7 +33,7 @@ void envelope_encode(struct envelope *out, const struct relay_msg *m)
 		is_forwarded ? m->sender.version : m->header, m->payload };
 	const uint8_t bytes[] = { PEER_MESSAGE, (uint8_t)m->kind, m->what, is_forwarded ? m->rights : m->flags, m->hops,
 		(uint8_t)m->audience, (m->rights & RIGHTS_GRANTED) != 0, (uint8_t)m->lineage.n };
-	ASSERT(m->lineage.n <= UINT8_MAX);
+	ASSERT(m->lineage.n <= UINT8_MAX && (m->kind == RELAY_API || m->client.n == 0));
 	memcpy(out->head, bytes, sizeof bytes);
 	le64_put(out->head + AT_GROUP, m->group);
 	le64_put(out->head + AT_TERM, m->term);
@@ -44,6 +44,7 @@ void envelope_encode(struct envelope *out, const struct relay_msg *m)
 		out->parts[1 + i] = texts[i];
 	}
 	out->parts[1 + COUNT_OF(texts)] = m->lineage;
+	out->parts[2 + COUNT_OF(texts)] = m->client;
 }
 
 /* Returns true if the text can stand between blanks in a protocol line to a client. */
@@ -81,6 +82,8 @@ bool envelope_decode(struct slice in, struct relay_msg *out)
 		*texts[i] = slice_first(rest, n);
 		rest = slice_from(rest, n);
 	}
-	out->lineage = rest;
-	return rest.n == p[7] && envelope_is_word(out->subject) && envelope_is_word(out->reply);
+	if (rest.n < p[7] || (rest.n > p[7] && out->kind != RELAY_API)) return false;
+	out->lineage = slice_first(rest, p[7]);
+	out->client = slice_from(rest, p[7]);
+	return envelope_is_word(out->subject) && envelope_is_word(out->reply);
 }

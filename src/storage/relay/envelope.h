@@ -4,6 +4,7 @@
  *   LEADER    0 u8 PEER_LEADER, 7 × zero    8 u64 group    16 u64 term (0: the sender leads no longer)
  *   MESSAGE   0 u8 PEER_MESSAGE, kind, what, flags, hops, audience, has_right, lineage bytes    8 u64 group    16 u64 term
  *            24 u64 number    32 6 × u32 bytes of account, stream, subject, reply, header, payload    56 these six, lineage
+ *            From format level 8 on, the rest of a frame of RELAY_API describes the client.
  *
  * A client's message to the API has its rights as `flags`, and the name and version of its sender as `stream` and
  * `header`. has_right is 1 if it has any RELAY_MAY_…: nodes of format level 4 read and send only that byte and
@@ -13,7 +14,7 @@
 
 #include "thebes/relay.h"
 
-enum { LEADER_FRAME_BYTES = 24, ENVELOPE_HEAD_BYTES = 56, ENVELOPE_PARTS = 8 };
+enum { LEADER_FRAME_BYTES = 24, ENVELOPE_HEAD_BYTES = 56, ENVELOPE_PARTS = 9 };
 
 void leader_frame_encode(uint8_t out[LEADER_FRAME_BYTES], uint64_t group, uint64_t term);
 must_check bool leader_frame_decode(struct slice in, uint64_t *group, uint64_t *term);

@@ -22,21 +22,29 @@ static uint64_t atomic_msgs_max(const struct station *s)
 	return set > 0 ? u64_min((uint64_t)set, STREAM_ENTRY_MSGS_MAX) : ATOMIC_MSGS_DEFAULT;
 }
 
+static void atomic_batch_advise(const struct atomic_batch *b, struct account *account, const char *reason)
+{
+	const struct station *s = b->open.station;
+	struct advisory a;
+	if (!advisory_begin(&a, s->stations->io, account, "advisory.v1.stream_batch_abandoned",
+		    "ADVISORY.STREAM.BATCH_ABANDONED.%.*s", SLICE_FMT(station_stream_name(s))))
+		return;
+	if (account != s->account) advisory_text(&a, "account", s->account->name);
+	advisory_text(&a, "stream", station_stream_name(s));
+	advisory_text(&a, "batch", open_batch_id(&b->open));
+	advisory_text(&a, "reason", slice_of_str(reason));
+	advisory_send(&a);
+}
+
 void atomic_batch_end(struct atomic_batch *b, const char *reason)
 {
 	struct station *s = b->open.station;
-	struct advisory a;
 	open_batch_unlist(&b->open);
 	mem_quota_release(&s->store_account->memory, b->charged);
 	if (reason) diag_count(s->stations->diag, COUNTER_atomic_batches_abandoned);
-	if (reason && advisory_begin(&a, s->stations->io, s->account, "advisory.v1.stream_batch_abandoned",
-			      "ADVISORY.STREAM.BATCH_ABANDONED.%.*s", SLICE_FMT(station_stream_name(s)))) {
-		advisory_text(&a, "stream", station_stream_name(s));
-		if (s->stations->domain) advisory_text(&a, "domain", slice_of_str(s->stations->domain));
-		advisory_text(&a, "batch", open_batch_id(&b->open));
-		advisory_text(&a, "reason", slice_of_str(reason));
-		advisory_send(&a);
-	}
+	if (reason) atomic_batch_advise(b, s->account, reason);
+	if (reason && s->account != s->stations->auth->system)
+		atomic_batch_advise(b, s->stations->auth->system, reason);
 	for (size_t i = 0; i < b->count; i++) mem_free(b->msgs[i]);
 	mem_free(b->msgs);
 	mem_free(b->refusal);

@@ -149,6 +149,7 @@ void station_announce(struct station *s)
 	if (term == s->announced_term) return;
 	s->announced_term = term;
 	relay_lead(s->stations->relay, s->group, term);
+	station_note_elected(s, term);
 }
 
 struct station *stations_find_group(const struct stations *t, uint64_t group)
@@ -168,41 +169,46 @@ void station_yield(struct station *s, bool on)
 
 /* ---- the field `cluster` of answers (spec §5.3) ---- */
 
-/* `active` is the time since the node was heard; clients read 0 as never. */
-static void replica_print(
-	struct buf *b, const struct stations *t, const struct catalogue_member *member, const struct group_status *g)
+/* `active` is the time since the node was heard; clients read 0 as never. Only the leader has the progress of followers. */
+void station_replica_print(struct buf *b, const struct stations *t, const struct catalogue_member *member,
+	const struct group_status *g, uint64_t leader)
 {
 	const struct peer_node *p = peers_find(t->relay->peers, member->id);
 	const struct group_member_status *state = NULL;
 	for (unsigned i = 0; i < g->member_count; i++)
 		if (g->member[i].id == member->id) state = &g->member[i];
-	uint64_t lag = g->commit - u64_min(g->commit, state ? state->match : 0);
+	bool has_progress = g->leading && member->id != leader;
+	uint64_t lag = has_progress ? g->commit - u64_min(g->commit, state ? state->match : 0) : 0;
 	bool is_up = member->id == t->self || (p && p->is_up);
-	bool is_current = g->leading && is_up && state && state->role == GROUP_VOTER && lag == 0;
+	bool is_current =
+		member->id == leader || (has_progress && is_up && state && state->role == GROUP_VOTER && lag == 0);
 	json_begin_object(b, NULL);
 	json_put_str(b, "name", member->name);
 	json_put_bool(b, "current", is_current);
 	if (!is_up) json_put_bool(b, "offline", true);
 	json_put_u64(b, "active", p ? u64_max(io_now_ns(t->io) - p->heard_ns, 1) : 0);
 	if (lag) json_put_u64(b, "lag", lag);
-	json_put_format(b, "peer", "%llx", (unsigned long long)member->id);
+	json_put_format(b, "peer", "%016llx", (unsigned long long)member->id);
 	json_end_object(b);
 }
 
-void station_cluster_print(struct buf *b, const struct station *s)
+/* `other_leader` is the raft id of the leader to name while this node does not serve the stream; 0: none. */
+static void cluster_print_with(struct buf *b, const struct station *s, uint64_t other_leader)
 {
 	const struct stations *t = s->stations;
-	if (!t->relay) return;
 	const struct catalogue_stream *row = catalogue_find(t->catalogue, s->account->name, station_stream_name(s));
 	const struct catalogue_members *members = catalogue_members(t->catalogue);
 	const struct conf *conf = t->relay->peers->cluster->host.conf;
 	struct group_status g = { 0 };
 	bool is_serving = station_serving_term(s) != 0;
+	const uint64_t leader = is_serving ? t->self : other_leader;
 	if (is_serving) group_status(stream_group(s->stream), &g);
 	json_begin_object(b, "cluster");
 	json_put_str(b, "name", conf->cluster.name);
 	json_put_format(b, "raft_group", "S-%llu", (unsigned long long)s->group);
 	if (is_serving) json_put_str(b, "leader", conf->server_name);
+	for (unsigned i = 0; !is_serving && leader && i < members->count; i++)
+		if (members->at[i].id == leader) json_put_str(b, "leader", members->at[i].name);
 	if (is_serving && stream_leader_since_ns(s->stream)) {
 		json_key(b, "leader_since");
 		js_json_time_print(b, stream_leader_since_ns(s->stream));
@@ -212,11 +218,21 @@ void station_cluster_print(struct buf *b, const struct station *s)
 	json_put_str(b, "traffic_account", "$SYS");
 	unsigned shown = 0;
 	for (unsigned i = 0; row && i < members->count; i++) {
-		if (!(catalogue_placed_on(&row->placement) >> i & 1) || (is_serving && members->at[i].id == t->self))
+		if (!(catalogue_placed_on(&row->placement) >> i & 1) || (leader && members->at[i].id == t->self))
 			continue;
 		if (!shown++) json_begin_array(b, "replicas");
-		replica_print(b, t, &members->at[i], &g);
+		station_replica_print(b, t, &members->at[i], &g, leader);
 	}
 	if (shown) json_end_array(b);
 	json_end_object(b);
+}
+
+void station_cluster_print(struct buf *b, const struct station *s)
+{
+	if (s->stations->relay) cluster_print_with(b, s, 0);
+}
+
+void station_replica_cluster_print(struct buf *b, const struct station *s)
+{
+	cluster_print_with(b, s, relay_leader(s->stations->relay, s->group));
 }

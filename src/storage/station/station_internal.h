@@ -73,6 +73,13 @@ struct station_dead_letters {
 enum early_acks_reason { EARLY_ACKS_NONE, EARLY_ACKS_METADATA, EARLY_ACKS_ASYNC, EARLY_ACKS_MEMORY };
 enum early_acks_reason early_acks_reason_of(const struct stations *t, const struct stream_config *c);
 
+/* advisories.c: an event whose advisories are being published */
+struct station_advice {
+	enum station_event { STATION_EVENT_NONE, STATION_EVENT_ELECTED, STATION_EVENT_QUORUM_LOST } event;
+	bool has_stream; /* that of the stream itself is published */
+	uint64_t cursor; /* of consumers_next */
+};
+
 struct station {
 	struct list link_by_age, link_by_dirty;
 	struct stations *stations;   /* borrowed */
@@ -111,6 +118,8 @@ struct station {
 	bool awaits_consumer;    /* set by station_await_consumer */
 	bool is_yielding;        /* set by station_yield */
 	uint64_t announced_term; /* in which other nodes send its messages here; 0: they do not */
+	uint64_t elected_term;   /* the last one of these */
+	struct station_advice advice;
 };
 
 /* A message on its way through the stages. */
@@ -266,5 +275,14 @@ void station_relay_origin(struct station *s, struct slice encoded, struct reply_
 void station_turn_away(struct station *s, struct reply_to to);
 /* Informs all nodes if this one has begun or ended to serve the stream. */
 void station_announce(struct station *s);
+/* Appends an element of `replicas`. `g` is the group on this node, `leader` a raft id or 0. */
+void station_replica_print(struct buf *b, const struct stations *t, const struct catalogue_member *member,
+	const struct group_status *g, uint64_t leader);
+
+/* advisories.c; only in a cluster */
+void station_note_elected(struct station *s, uint64_t term);
+void stations_advise(struct stations *t); /* notices changes of the cluster */
+/* Publishes the next advisories of s->advice, which has an event. Returns true if another turn must follow. */
+bool station_advise(struct station *s, uint64_t *work);
 
 #endif

@@ -401,6 +401,7 @@ void stations_turn_end(struct stations *t)
 	struct list now, unserved;
 	list_init(&now);
 	list_init(&unserved);
+	if (t->relay) stations_advise(t);
 	list_splice_back(&now, &t->dirty);
 	uint64_t work = TURN_WORK;
 	bool more = false;
@@ -421,6 +422,7 @@ void stations_turn_end(struct stations *t)
 		station_count(s);
 		station_schema_turn_end(s);
 		if (t->relay) station_announce(s);
+		if (s->advice.event) wants_more |= station_advise(s, is_served ? &work : station_reserve_work(s));
 		more |= wants_more;
 		if (!wants_more) continue;
 		if (is_served) {

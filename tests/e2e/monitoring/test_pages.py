@@ -50,7 +50,7 @@ async def test_connections_are_filtered_sorted_and_paged(make_server, connect):
     assert page(server, "/connz?state=closed&sort=reason")["connections"][0]["reason"] == "Client Closed"
     assert len(names("state=any")) == 3
     [shop] = page(server, "/accstatz")["account_statz"]
-    assert (shop["acc"], shop["conns"], shop["received"], shop["sent"]) == ("SHOP", 1, {"msgs": 3, "bytes": 15}, {"msgs": 3, "bytes": 15})
+    assert (shop["acc"], shop["conns"]) == ("SHOP", 1) and [(shop[way]["msgs"], shop[way]["bytes"]) for way in ("received", "sent")] == [(3, 15)] * 2
     assert {a["acc"] for a in page(server, "/accstatz?unused=1")["account_statz"]} == set(page(server, "/accountz")["accounts"]) == {"$G", "SYS", "SHOP", "BANK"}
     assert page(server, "/accountz?acc=SHOP")["account_detail"]["client_connections"] == 1
 

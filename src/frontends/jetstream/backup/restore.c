@@ -7,6 +7,7 @@
  *
  * Until the last step the catalogue marks the stream as being restored. Clients do not see it, and a start deletes it
  * (api_delete_unfinished_restores), so a part of a stream never looks like the whole one. Any error deletes it, too. */
+#include "thebes/advisory.h"
 #include "thebes/archive.h"
 #include "backup/restore.h"
 #include "thebes/flow.h"
@@ -51,6 +52,35 @@ static void restore_reply_all(struct restore *w, struct slice payload)
 	}
 }
 
+static void restore_advise_begin(struct restore *w)
+{
+	struct advisory a;
+	w->start_wall_ns = io_wall_ns(w->api->io);
+	if (!advisory_begin(&a, w->api->io, w->account, "advisory.v1.restore_create",
+		    "ADVISORY.STREAM.RESTORE_CREATE.%s", w->stream))
+		return;
+	advisory_text(&a, "stream", slice_of_str(w->stream));
+	advisory_client(&a, buf_slice(&w->client));
+	advisory_send(&a);
+}
+
+/* As in nats-server, a restore that has failed is complete too. `error` is NULL after a success. */
+static void restore_advise_end(const struct restore *w, const char *error)
+{
+	struct advisory a;
+	if (!w->start_wall_ns || w->api->closing ||
+		!advisory_begin(&a, w->api->io, w->account, "advisory.v1.restore_complete",
+			"ADVISORY.STREAM.RESTORE_COMPLETE.%s", w->stream))
+		return;
+	advisory_text(&a, "stream", slice_of_str(w->stream));
+	json_put_time(&a.body, "start", w->start_wall_ns);
+	json_put_time(&a.body, "end", io_wall_ns(w->api->io));
+	advisory_number(&a, "bytes", w->received_bytes);
+	advisory_client(&a, buf_slice(&w->client));
+	if (error) advisory_text(&a, "error", slice_of_str(error));
+	advisory_send(&a);
+}
+
 /* ---- the end ---- */
 
 static void restore_free(struct restore *w)
@@ -69,6 +99,7 @@ static void restore_free(struct restore *w)
 	stream_config_deinit(&w->config);
 	removals_deinit(&w->removals);
 	buf_deinit(&w->dead.waiting);
+	buf_deinit(&w->client);
 	buf_deinit(&w->last_reply);
 	buf_deinit(&w->in);
 	buf_deinit(&w->raw);
@@ -160,6 +191,7 @@ void restore_fail(struct restore *w, enum js_error_id id, const char *text)
 	if (sub_is_active(&w->chunks)) router_unsubscribe(&w->chunks);
 	diag_line(w->api->diag, DIAG_WARN, "restore of stream %s failed, nothing of it remains: %s", w->stream,
 		w->error.text);
+	restore_advise_end(w, w->error.text);
 	restore_delete(w);
 }
 
@@ -433,6 +465,7 @@ static void restore_answer(struct stream_req *r)
 		diag_line(w->api->diag, DIAG_INFO, "stream %s is restored: %llu messages", w->stream,
 			(unsigned long long)st.msgs);
 	}
+	restore_advise_end(w, s ? NULL : "the stream was deleted");
 	restore_free(w);
 }
 
@@ -478,6 +511,7 @@ static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *
 	buf_consume(&w->in, w->in_at);
 	w->in_at = 0;
 	buf_append_slice(&w->in, m->payload);
+	w->received_bytes += m->payload.n;
 	if (w->in.n > RESTORE_INPUT_BYTES_MAX) {
 		restore_fail(
 			w, JS_STREAM_RESTORE, "too many chunks were sent without waiting for their acknowledgement");
@@ -526,6 +560,7 @@ static void restore_begin(struct restore *w)
 	w->stream_req = (struct stream_req) { .done = restore_records_applied };
 	restore_await_chunk(w, slice_of_str(w->request->reply));
 	diag_line(w->api->diag, DIAG_INFO, "restore of stream %s begins", w->stream);
+	restore_advise_begin(w);
 	struct api_request *r = w->request;
 	w->request = NULL;
 	api_answer(r, &fields);
@@ -696,6 +731,7 @@ void api_stream_restore(struct api_request *r)
 	w->archive.entry_bytes_max = log_entry_bytes_max(r->api->stations->groups->log);
 	w->check = (struct archive_check) { .archive = &w->archive, .config = &w->config };
 	restore_owners_init(&w->owners, r);
+	buf_append_slice(&w->client, buf_slice(&r->client));
 	list_init(&w->acks);
 	list_init(&w->consumers);
 	list_push_back(&jetstream_work_of_api(r->api)->restores, &w->link);

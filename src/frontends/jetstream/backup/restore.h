@@ -49,6 +49,9 @@ struct restore {
 	bool changes_keys;           /* that connector gets the saved messages with other keys than before */
 	bool is_marked;              /* the stream has logged that it is being restored */
 	struct restore_owners owners;
+	struct buf client;     /* api_request.client */
+	int64_t start_wall_ns; /* 0: the client could not send chunks yet */
+	uint64_t received_bytes;
 	struct json_t *state; /* owned: the archive's StreamState; NULL: none yet */
 	int64_t created_ns;   /* of the saved stream, according to the request; 0: not known */
 	int64_t skip_count;   /* sequences to skip behind those of the backup (thebes/stream/skips.h) */

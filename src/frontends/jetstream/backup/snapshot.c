@@ -11,6 +11,7 @@
 #include "backup/snapshot.h"
 
 #include "backup/hold.h"
+#include "thebes/advisory.h"
 #include "thebes/backup_control.h"
 #include "thebes/consumer_owned.h"
 
@@ -37,6 +38,7 @@ static void snapshot_free(struct snapshot *w)
 	mem_free(w->stream);
 	mem_free(w->deliver);
 	mem_free(w->owner);
+	buf_deinit(&w->client);
 	buf_deinit(&w->ack_prefix);
 	buf_deinit(&w->raw);
 	buf_deinit(&w->frames);
@@ -64,6 +66,33 @@ static bool snapshot_send(struct snapshot *w, struct slice header, struct slice 
 	return router_publish(&w->account->router, &m) > 0;
 }
 
+static void snapshot_advise_begin(const struct snapshot *w, struct slice state)
+{
+	struct advisory a;
+	if (!advisory_begin(&a, w->api->io, w->account, "advisory.v1.snapshot_create",
+		    "ADVISORY.STREAM.SNAPSHOT_CREATE.%s", w->stream))
+		return;
+	advisory_text(&a, "stream", slice_of_str(w->stream));
+	json_put_raw(&a.body, "state", state);
+	advisory_client(&a, buf_slice(&w->client));
+	advisory_send(&a);
+}
+
+/* `error` is NULL if the client has the whole archive. */
+static void snapshot_advise_end(const struct snapshot *w, const char *error)
+{
+	struct advisory a;
+	if (!advisory_begin(&a, w->api->io, w->account, "advisory.v1.snapshot_complete",
+		    "ADVISORY.STREAM.SNAPSHOT_COMPLETE.%s", w->stream))
+		return;
+	advisory_text(&a, "stream", slice_of_str(w->stream));
+	json_put_time(&a.body, "start", w->start_wall_ns);
+	json_put_time(&a.body, "end", io_wall_ns(w->api->io));
+	advisory_client(&a, buf_slice(&w->client));
+	if (error) advisory_text(&a, "error", slice_of_str(error));
+	advisory_send(&a);
+}
+
 static void snapshot_end(struct snapshot *w, const char *status)
 {
 	struct buf header = { 0 };
@@ -75,6 +104,7 @@ static void snapshot_end(struct snapshot *w, const char *status)
 	buf_deinit(&header);
 	diag_line(w->api->diag, is_good ? DIAG_INFO : DIAG_WARN, "backup of stream %s %s%s", w->stream,
 		is_good ? "is complete" : "failed: ", is_good ? "" : status + 4);
+	snapshot_advise_end(w, is_good ? NULL : status + 4);
 	snapshot_free(w);
 }
 
@@ -212,6 +242,7 @@ static void snapshot_resume(struct io_timer *t)
 {
 	struct snapshot *w = CONTAINER_OF(t, struct snapshot, resume_timer);
 	if (w->is_released) {
+		snapshot_advise_end(w, "the client has cancelled the backup");
 		snapshot_free(w);
 	} else if (is_subscribed(w)) {
 		snapshot_step(w);
@@ -285,6 +316,7 @@ static struct snapshot *snapshot_new(struct api_request *r, struct stream_view *
 		.stream = mem_strdup(r->stream),
 		.deliver = api_text(o->deliver),
 		.owner = api_text(buf_slice(&r->sender)),
+		.start_wall_ns = io_wall_ns(r->api->io),
 		.created_ns = stream_created_ns(stream),
 		.sink = { &ack_ops },
 		.acks.sink = &w->sink,
@@ -300,6 +332,7 @@ static struct snapshot *snapshot_new(struct api_request *r, struct stream_view *
 		.is_deferred = o->is_deferred };
 	uint64_t window = clamp_u64(o->window_bytes ? o->window_bytes : WINDOW_BYTES, w->chunk_bytes, WINDOW_BYTES_MAX);
 	w->in_flight_max = window / w->chunk_bytes;
+	buf_append_slice(&w->client, buf_slice(&r->client));
 	list_push_back(&jetstream_work_of_api(w->api)->snapshots, &w->link);
 	io_timer_start(w->api->io, &w->space_timer, SECONDS(1));
 	api_backup_subscribe(r, &w->acks, &w->ack_prefix);
@@ -334,6 +367,7 @@ static void snapshot_begin(struct api_request *r, struct station *s, const struc
 	if (w->is_deferred) json_put_text(&fields, BACKUP_CONTROL_KEY, buf_slice(&w->ack_prefix));
 	if (w->is_deferred && r->api->conf && r->api->conf->jetstream.key.text)
 		json_put_bool(&fields, "thebes_store_encrypted", true);
+	snapshot_advise_begin(w, buf_slice(&state));
 	buf_deinit(&state);
 	api_answer(r, &fields);
 }

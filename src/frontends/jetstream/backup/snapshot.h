@@ -14,6 +14,8 @@ struct snapshot {
 	struct account *account; /* borrowed */
 	char *stream, *deliver;  /* owned */
 	char *owner;             /* owned: the user who requested it; may be empty */
+	struct buf client;       /* api_request.client */
+	int64_t start_wall_ns;
 	struct sink sink;
 	struct sub acks;
 	struct buf ack_prefix;    /* `$JS.SNAPSHOT.ACK.STREAM.ID` */

@@ -3,6 +3,7 @@
 
 #include <math.h>
 
+#include "report.h"
 #include "text.h"
 #include "thebes/internal_streams.h"
 #include "thebes/io_threads.h"
@@ -72,8 +73,7 @@ static double stream_traffic(const struct series_source *v)
 
 static double server_limit(const struct series_source *v, enum stream_storage storage)
 {
-	const struct stations *t = v->m->store.stations;
-	return t ? (double)(storage == STREAM_MEMORY ? t->limits.max_memory : t->limits.max_store) : ABSENT;
+	return v->m->store.stations ? (double)storage_capacity(v->m, storage) : ABSENT;
 }
 
 /* ---- the table ---- */

@@ -92,6 +92,23 @@ static void rights_and_sender_are_where_level_4_has_them(void **state)
 	buf_deinit(&frame);
 }
 
+static void only_a_request_has_a_client_behind_its_lineage(void **state)
+{
+	enum { AT_KIND = 1 };
+	struct relay_msg m = { .kind = RELAY_API, .lineage = SLICE("actor"), .client = SLICE(",\"id\":1") };
+	struct envelope e;
+	struct buf frame = { 0 };
+	(void)state;
+	envelope_encode(&e, &m);
+	for (size_t i = 0; i < ENVELOPE_PARTS; i++) buf_append_slice(&frame, e.parts[i]);
+	assert_true(envelope_decode(buf_slice(&frame), &m));
+	assert_true(slice_eq(m.lineage, SLICE("actor")) && slice_eq(m.client, SLICE(",\"id\":1")));
+	assert_false(envelope_decode(slice_first(buf_slice(&frame), ENVELOPE_HEAD_BYTES + 4), &m));
+	frame.p[AT_KIND] = RELAY_PUBLISH;
+	assert_false(envelope_decode(buf_slice(&frame), &m));
+	buf_deinit(&frame);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -99,6 +116,7 @@ int main(void)
 		cmocka_unit_test(a_request_has_the_rule_of_its_row_before_it_crosses_a_link),
 		cmocka_unit_test(requests_wait_for_the_changes_that_concern_them),
 		cmocka_unit_test(rights_and_sender_are_where_level_4_has_them),
+		cmocka_unit_test(only_a_request_has_a_client_behind_its_lineage),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

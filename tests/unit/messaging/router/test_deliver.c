@@ -338,6 +338,43 @@ static void cache_is_bounded_and_true(void **state)
 	router_deinit(&r);
 }
 
+static void only_patterns_that_match_events_are_counted(void **state)
+{
+	static const struct {
+		const char *pattern;
+		size_t count;
+	} cases[] = { { ">", 1 }, { "*.*.*", 1 }, { "$JS.>", 1 }, { "$JS.EVENT.ADVISORY.CONSUMER.*.*.billing", 1 },
+		{ "$JS.EVENT.ADVISORY.API", 1 }, { "*.*", 0 }, { "$JS.EVENT", 0 }, { "$JS.API.>", 0 }, { "a.>", 0 } };
+	struct router r;
+	(void)state;
+	router_init(&r, 1);
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct receiver rx[2] = { 0 };
+		receiver_open(&rx[0], &r, cases[i].pattern, "");
+		receiver_open(&rx[1], &r, cases[i].pattern, "queue");
+		router_unsubscribe(&rx[0].sub);
+		assert_int_equal(r.event_pattern_count, cases[i].count);
+		router_unsubscribe(&rx[1].sub);
+		assert_int_equal(r.event_pattern_count, 0);
+	}
+	router_deinit(&r);
+}
+
+static void a_queue_group_is_one_receiver_in_the_fanout(void **state)
+{
+	struct router r;
+	struct receiver rx[3] = { 0 };
+	struct router_fanout sum = { 0 };
+	(void)state;
+	router_init(&r, 1);
+	for (size_t i = 0; i < COUNT_OF(rx); i++) receiver_open(&rx[i], &r, i ? "a.b" : "a.*", i ? "queue" : "");
+	assert_int_equal(send_to(&r, "a.b") + send_to(&r, "a.c"), 3);
+	router_fanout_add(&r, &sum);
+	assert_true(sum.entry_count == 2 && sum.receiver_count == 3 && sum.receivers_max == 2);
+	for (size_t i = 0; i < COUNT_OF(rx); i++) router_unsubscribe(&rx[i].sub);
+	router_deinit(&r);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -354,6 +391,8 @@ int main(void)
 		cmocka_unit_test(a_new_sub_gets_the_next_message),
 		cmocka_unit_test(loops_are_cut),
 		cmocka_unit_test(cache_is_bounded_and_true),
+		cmocka_unit_test(only_patterns_that_match_events_are_counted),
+		cmocka_unit_test(a_queue_group_is_one_receiver_in_the_fanout),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -75,7 +75,7 @@ struct gateway_stats gateways_stats(const struct gateways *s);
 /* An open connection. */
 struct gateway_facts {
 	const struct gateway *gateway;
-	uint64_t id, rtt_ns;
+	uint64_t id, rtt_ns, idle_ns; /* idle: since the last input */
 	struct io_addr peer;
 	struct slice cluster, server_id, server_name, domain, version; /* of the other side */
 	bool is_outbound, is_configured, is_secure, is_thebes;

@@ -41,8 +41,10 @@ static json_t *gatewayz_connection(const struct gateway_facts *f, int64_t now)
 	put_str(o, "ip", f->peer.host);
 	put_u64(o, "port", f->peer.port);
 	put_time(o, "start", f->start_wall_ns);
+	put_time(o, "last_activity", now - (int64_t)f->idle_ns);
 	if (f->rtt_ns) put_duration(o, "rtt", (int64_t)f->rtt_ns);
 	put_uptime(o, "uptime", now - f->start_wall_ns);
+	put_uptime(o, "idle", (int64_t)f->idle_ns);
 	put_u64(o, "pending_bytes", f->pending_bytes);
 	put_u64(o, "in_msgs", f->traffic.in_msgs);
 	put_u64(o, "out_msgs", f->traffic.out_msgs);

@@ -241,10 +241,10 @@ static json_t *varz_cluster(const struct monitor *m)
 {
 	json_t *o = json_object();
 	struct io_addr bound;
+	if (conf_cluster_name(m->conf)) put_str(o, "name", m->conf->cluster.name);
 	if (!m->cluster) return o;
 	json_t *urls = json_array();
 	listener_addr(&m->cluster->listener, &bound);
-	put_str(o, "name", m->conf->cluster.name);
 	put_str(o, "addr", m->conf->cluster.listen.host);
 	put_i64(o, "cluster_port", bound.port);
 	put_seconds(o, "auth_timeout", m->conf->cluster.auth_timeout_ns);

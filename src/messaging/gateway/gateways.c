@@ -223,6 +223,7 @@ static struct gateway_facts gateway_facts_of(const struct gateway *g)
 		.is_configured = r && r->conf,
 		.is_secure = conn_is_secure(&g->conn),
 		.start_wall_ns = g->start_wall_ns,
+		.idle_ns = io_now_ns(g->gateways->io) - g->ping.input_ns,
 		.traffic = g->traffic,
 		.sub_count = g->subs.count,
 		.pending_bytes = conn_pending_bytes_max(&g->conn) };

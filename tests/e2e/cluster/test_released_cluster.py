@@ -91,6 +91,7 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
     old, new = Path(PREVIOUS), binary_under_test()
     nodes = Nodes(lambda **options: make_server(binary=old, **options), journal="slot_size: 4MB, slot_count: 4").start()
     clients = [await connect(node, allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05) for node in nodes]
+    await clients[0].subscribe("$JS.EVENT.ADVISORY.STREAM.>")  # with a subscriber, a new node would describe the client of a request to an old one
     js = clients[0].jetstream(timeout=30)
     await js.add_stream(name="S", subjects=["s.>"], num_replicas=3, allow_direct=True, duplicate_window=3600)
     await js.add_consumer("S", durable_name="g", ack_policy="explicit", ack_wait=2)

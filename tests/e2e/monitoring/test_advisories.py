@@ -45,7 +45,7 @@ async def test_an_audit_names_the_users_of_its_account_but_not_those_behind_an_i
 
 
 async def test_an_election_is_reported_once_for_each_of_many_consumers(make_server, connect):
-    nodes = Nodes(make_server).start()
+    nodes = Nodes(make_server, config="healing { balance_leaders: false }").start()
     nc = await connect(nodes[0])
     await request(nc, "STREAM.CREATE.S", {"name": "S", "num_replicas": 3}, timeout=60)
     names = [f"c{number}" for number in range(1000)]  # more than one turn reports

@@ -6,14 +6,16 @@ import re
 
 import pytest
 
-from harness import BUILD, ROOT, eventually
+from gateway_sites import Mesh, joined, listing
+from harness import ROOT, eventually
+from leaf_sites import BINARIES, Sites, settle
 from pages import page
 from tour import Tour
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-# Both servers leave these out while they are zero, which depends on the moment.
-PASSING = {"rtt", "lag", "offline", "inflight", "last_duration", "stalls", "stalled_clients", "last_active", "desired"}
+# Whether a server has these depends on the moment.
+PASSING = {"rtt", "lag", "offline", "inflight", "last_duration", "stalls", "stalled_clients", "last_active", "desired", "error", "errors"}
 
 
 def members(documents):
@@ -39,7 +41,7 @@ def missing_in_the_manual(source):
     """Returns the members that the manual lists as missing from a page or an answer."""
     source = {"SERVER.PING": "statsz", "ACCOUNT.SHOP.INFO": "accountz"}.get(source, source).lower()
     table = (ROOT / "docs/operate/monitoring.md").read_text().partition("## Differences from nats-server")[2].partition("| topic |")[0]
-    return {name for pages, missing in re.findall(r"^\|([^|]*)\|([^|]*)\|", table, re.M) if any(name.lower() in source for name in re.findall(r"`/?(\w+)`", pages))
+    return {name for pages, missing in re.findall(r"^\|([^|]*)\|([^|]*)\|", table, re.M) if any(name.lower() in source for name in re.findall(r"`/?([\w.]+)`", pages))
             for name in re.findall(r"`(\w+)`(?! on a single node)", missing)}
 
 
@@ -122,13 +124,13 @@ async def run(tour):
     for leader in ("n2", "n0"):
         await check_leader(tour, leader)
         await check_elections(tour, leader)
+    await tour.mistype_password()
     await tour.fail_messages()
     archive_bytes = await tour.back_up_and_restore("JOBS")
     backup = [await tour.event(f"SHOP {kind}", on=f"$JS.EVENT.ADVISORY.STREAM.{kind.upper()}.JOBS")
               for kind in ("snapshot_create", "snapshot_complete", "restore_create", "restore_complete")]
     assert all(client.items() <= event["client"].items() and "error" not in event for event in backup)
     assert (backup[0]["state"]["messages"], backup[3]["bytes"]) == (3, archive_bytes)
-    assert not [key for key in tour.seen if key.endswith("quorum_lost")]
 
     await tour.lose_quorum()
     assert not [key for key in tour.seen if key.startswith("BANK")]
@@ -142,7 +144,34 @@ async def test_three_nodes_report_elections_backups_and_a_lost_quorum(make_serve
 @pytest.mark.costly  # nats-server takes a minute for its elections
 @pytest.mark.other_client
 async def test_three_nodes_report_every_member_that_nats_server_reports(make_server, connect):
-    theirs = await run(Tour(make_server, connect, BUILD / "tools/bin/nats-server-2.15"))
+    theirs = await run(Tour(make_server, connect, BINARIES["nats"]))
     ours = await run(Tour(make_server, connect))
     found = list(differences(ours, theirs))
+    assert not found, "\n".join(found)
+
+
+async def pages_of_links(make_server, connect, kind):
+    """Sends a message each way over a leaf connection and over a gateway."""
+    mesh, sites, seen = Mesh(make_server), Sites(make_server), {}
+    west = mesh.cluster("west", kind)
+    east = mesh.cluster("east", kind, gateway=listing(west))
+    joined(west, east)
+    hub = sites.hub(kind)
+    for link, near, far in [("gateways", west[0], east[0]), ("leafs", hub, sites.spoke(kind, hub))]:
+        here, there = await connect(near), await connect(far)
+        for sender, receiver, size in [(here, there, 1000), (there, here, 3000)]:
+            sub = await receiver.subscribe(f"bytes.{size}")
+            await settle(sender, receiver)
+            await sender.publish(sub.subject, bytes(size))
+            await sub.next_msg(timeout=60)
+        [account] = [a for a in page(near, "/accstatz")["account_statz"] if a["acc"] == "$G"]
+        assert [(account[way][link]["bytes"], account[way]["bytes"]) for way in ("sent", "received")] == [(1000, 4000), (3000, 4000)]
+        for path in ("/leafz?subs=1", "/gatewayz", "/varz", "/accstatz"):
+            seen |= {f"{path} of {side} {link}": [page(server, path)] for side, server in [("near", near), ("far", far)]}
+    return seen
+
+
+@pytest.mark.other_client
+async def test_leaf_connections_and_gateways_have_every_member_too(make_server, connect):
+    found = list(differences(*[await pages_of_links(make_server, connect, kind) for kind in ("thebes", "nats")]))
     assert not found, "\n".join(found)

@@ -5,6 +5,9 @@ import collections
 import contextlib
 import json
 
+import nats
+import pytest
+
 from harness import eventually, is_thebes
 from pages import ACCOUNTS, ask, ask_all, page
 from replicas import RETRIED, Nodes, all_current, publish
@@ -28,7 +31,7 @@ class Tour(Nodes):
 
     def text(self, index):
         text = super().text(index)
-        return text if is_thebes(self.binary) else text.replace(f"journal {{ {self.journal} }}", "")
+        return f"{text}\nhealing {{ balance_leaders: false }}" if is_thebes(self.binary) else text.replace(f"journal {{ {self.journal} }}", "")
 
     async def begin(self):
         await asyncio.to_thread(self.start)
@@ -39,7 +42,8 @@ class Tour(Nodes):
                                       ("SHOP", self.shop, ["$JS.EVENT.>"]), ("BANK", self.bank, ["$JS.EVENT.>"])]:
             async def keep(msg, account=account):
                 event = json.loads(msg.data)
-                self.seen[f"{account} {event['type'].rpartition('.')[2]}"].append({**event, "on": msg.subject})
+                kind = "AUTH.ERR" if msg.subject.endswith(".AUTH.ERR") else event["type"].rpartition(".")[2]
+                self.seen[f"{account} {kind}"].append({**event, "on": msg.subject})
             for subject in subjects:
                 await nc.subscribe(subject, cb=keep)
             await ask_all(nc, "$SYS.REQ.SERVER.PING.CONNZ", 3)  # follows the subscriptions on each route
@@ -124,6 +128,11 @@ class Tour(Nodes):
         await nc.close()
         await self.event("SYS client_disconnect")
         await self.event("SYS account_connections")
+
+    async def mistype_password(self):
+        with pytest.raises(nats.errors.Error):
+            await self.connect(self[2], user="shop", password="mistyped")
+        await self.event("SYS AUTH.ERR")
 
     async def lead_at(self, name):
         """Moves the leaders of ORDERS, of its consumer and of the catalogue to a node."""

@@ -224,6 +224,7 @@ static void bed_begin(struct bed *b, uint64_t last_seq)
 	*b = (struct bed) { .s = sim_new(1), .last_seq = last_seq, .config = { .name = (char *)(uintptr_t) "S" } };
 	struct sim_node *n = sim_node_new(b->s);
 	sim_node_boot(n, NULL, NULL);
+	b->account.router.event_pattern_count = 1; /* the wrapped router has a subscriber for every subject */
 	list_init(&b->queued);
 	fair_steps_init(&b->steps, sim_node_io(n));
 	step_share_init(&b->share, &b->steps);

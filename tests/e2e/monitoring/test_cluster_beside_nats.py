@@ -3,13 +3,15 @@
 import asyncio
 import collections
 import re
+import shutil
 
 import pytest
 
+from exposition import Scrape
 from gateway_sites import Mesh, joined, listing
 from harness import ROOT, eventually
 from leaf_sites import BINARIES, Sites, settle
-from pages import page
+from pages import fill, page
 from tour import Tour
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -139,6 +141,14 @@ async def run(tour):
 
 async def test_three_nodes_report_elections_backups_and_a_lost_quorum(make_server, connect):
     await run(Tour(make_server, connect))
+
+
+async def test_the_dashboard_of_nats_gets_a_share_of_the_storage_without_a_limit(make_server, connect):
+    server = make_server("-m", "-1", jetstream=True)
+    await fill(await connect(server))
+    scrape, disk = Scrape(server), shutil.disk_usage(server.store)
+    used, capacity = (scrape.value(f"gnatsd_varz_jetstream_{name}") for name in ("stats_storage", "config_max_storage"))
+    assert 0 < used < capacity <= disk.total and 0 < scrape.value("gnatsd_varz_jetstream_config_max_memory") <= disk.total
 
 
 @pytest.mark.costly  # nats-server takes a minute for its elections

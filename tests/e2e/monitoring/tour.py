@@ -81,7 +81,13 @@ class Tour(Nodes):
         await self.add_consumer("ORDERS", "billing", sample_freq="100")
         await (await self.pull("ORDERS", "billing")).ack_sync(timeout=60)
         await self.pull("ORDERS", "billing")
-        await all_current(self.shop, "ORDERS")
+
+        def delivered():
+            """A delivery is replicated after it is sent, so an early election would repeat it."""
+            return [consumer["delivered"]["consumer_seq"] for node in self.nodes
+                    for stream in page(node, "/jsz?acc=SHOP&consumers=1")["account_details"][0].get("stream_detail", []) for consumer in stream.get("consumer_detail", [])]
+
+        await eventually(lambda: asyncio.to_thread(delivered), [2, 2, 2].__eq__, "both deliveries on each replica")
 
     async def fail_messages(self):
         """Causes the advisories about single messages and consumers, in a stream that is deleted afterwards."""

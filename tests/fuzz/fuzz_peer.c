@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bytes of a malicious node with JetStream, and of its files: heartbeats, relayed messages, gathered answers, surveys, loads,
- * rows of the catalogue and the file `peers`. What decodes is encoded again, with the same result. */
+ * rows of the catalogue and the files `peers` and `former-rows`. What decodes is encoded again, with the same result. */
 #include "thebes/api_cluster.h"
 #include "balance/load.h"
 #include "envelope.h"
+#include "former_rows.h"
 #include "row.h"
 #include "survey_answer.h"
 #include "witness.h"
@@ -98,6 +99,16 @@ static void check_witness(struct slice in)
 	if (witness_table_decode(slice_of(bytes, sizeof bytes), &t)) witness_table_encode(bytes, &t);
 }
 
+static void check_former_rows(struct slice in)
+{
+	struct former_rows rows = { 0 };
+	struct buf b = { 0 };
+	if (former_rows_decode(&rows, in)) former_rows_encode(&rows, &b);
+	ASSERT(b.n <= in.n);
+	former_rows_deinit(&rows);
+	buf_deinit(&b);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct slice in = slice_of(data, size);
@@ -108,5 +119,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	check_load(in);
 	check_row(in);
 	check_witness(in);
+	check_former_rows(in);
 	return 0;
 }

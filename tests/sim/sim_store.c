@@ -7,7 +7,7 @@
 
 static bool store_find_key(struct sim_node *n, const char *path, struct cipher_xts_key *out)
 {
-	static const char *const folders[] = { "/journal/", "/groups/", "/damaged/" };
+	static const char *const folders[] = { "/journal/", "/groups/", "/damaged/", "/set-aside/" };
 	const char *slash = NULL;
 	for (size_t i = 0; !slash && i < COUNT_OF(folders); i++) slash = strstr(path, folders[i]);
 	for (unsigned copy = 0; slash && copy < 2; copy++) {

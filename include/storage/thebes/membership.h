@@ -73,6 +73,9 @@ void membership_leave(struct membership *m);
 /* Returns true when no leadership is left that another node could take, or two seconds after membership_leave. */
 bool membership_has_left(const struct membership *m);
 
+/* Returns the number of files in which this node has set aside data of another history (S31). */
+unsigned membership_set_aside_count(const struct membership *m);
+
 /* Return the reason why the node, or its replica of a stream, is not ready; NULL if it is. Borrowed until the next
  * call. */
 const char *membership_trouble(struct membership *m);

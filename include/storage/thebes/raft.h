@@ -62,6 +62,7 @@ struct raft_options {
 	bool no_pre_vote; /* for tests */
 	bool alone;       /* there are no other nodes: a group that lost its configuration (S7) has no other voter */
 	bool mute;        /* do not vote or campaign until raft_unmute (S22) */
+	bool compares_histories;   /* S31; the owner of the groups then uses thebes/raft_history.h */
 	size_t recent_bytes_max;   /* entries in memory per group, for followers close behind. Default 512 KiB */
 	size_t group_bytes_max;    /* in flight per group, then ERR_FULL. Default 8 MiB */
 	size_t node_bytes_max;     /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
@@ -102,6 +103,8 @@ struct raft_groups {
 	uint64_t refused_frame_logged_ms;
 	unsigned group_count, snapshot_send_count, salvage_count;
 	unsigned lacking_space_count; /* replicas with group_status.lacks_space */
+	unsigned unsaved_count;       /* replicas of another history that wait for group_on_set_aside */
+	uint64_t history_seed;        /* random: tells the terms of this process from equal ones of another */
 	bool muted, closing, dead;
 	void (*closed)(void *arg);
 	void *closed_arg;
@@ -410,6 +413,7 @@ struct group_status {
 	bool has_caught_up;
 	bool lacks_space;   /* it needs a snapshot, and the last one did not fit on the disk */
 	bool is_vacant;     /* see group_vacate */
+	bool is_diverged;   /* it is of another history than its leader (S31), and in doubt */
 	bool is_sole_voter; /* in the committed or in the latest configuration */
 	bool can_grant_votes, can_campaign;
 	bool is_damaged;   /* applied entries are, or may be */

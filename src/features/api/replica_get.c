@@ -18,7 +18,7 @@ static uint64_t replica_applied(const struct station *s)
 	struct group_status status;
 	if (!g || !station_is_trusted(s)) return 0;
 	group_status(g, &status);
-	if (status.is_vacant) return 0;
+	if (status.is_vacant || !status.has_caught_up) return 0; /* until then it may be of another history (S31) */
 	return status.state == GROUP_RUNNING && !status.in_doubt && !status.installing ? status.applied : 0;
 }
 

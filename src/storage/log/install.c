@@ -344,7 +344,7 @@ static void install_switch(struct log_install *i, const struct segment_list *seg
 	g->last_term = i->term;
 	g->state_index = g->applied_index = i->index;
 	g->state_term = g->applied_term = i->term;
-	g->commit_index = u64_max(g->commit_index, i->index);
+	g->commit_index = i->index; /* lower than before in a replica of another history (S31) */
 	g->contiguous_from = u64_max(i->contiguous_from, 1);
 	g->conf_index = g->applied_conf_index = i->conf_index;
 	buf_clear(&g->conf);

@@ -174,6 +174,7 @@ void log_group_delete(struct log_group *g, struct log_req *req)
 	struct entry_head h = { .kind = ENTRY_GONE, .group = g->id };
 	(void)journal_add(l, g, &h, SLICE_NULL);
 	journal_wait(l, req);
+	log_note_deleted_group(l, g->id, l->journal.use);
 	diag_trace(l->diag, "log gone", g->id, g->last_index, 0);
 	install_abort_group(g);
 	read_cancel_group(g);

@@ -91,9 +91,11 @@ struct log {
 	bool has_no_installed;                          /* no group has is_installed set; false: unknown */
 	uint32_t jobs; /* running on workers; memory must not be freed before they are done */
 
-	bool lacks_groups; /* damage may have taken groups whose ids are not known */
-	bool is_started;   /* the first turn has come */
-	bool is_dead;      /* fatal was called (S17) */
+	bool lacks_groups;         /* damage may have taken groups whose ids are not known */
+	struct buf deleted_groups; /* owned: those whose records a start may still read (other_history.c) */
+	uint64_t deleted_id_max;
+	bool is_started; /* the first turn has come */
+	bool is_dead;    /* fatal was called (S17) */
 	bool is_closing;
 	uint64_t closing_ns; /* since when */
 	void (*closed)(void *arg);
@@ -115,6 +117,7 @@ static inline uint64_t journal_pos(const struct log *l, uint64_t use, uint64_t o
 void log_fail_stop(struct log *l, const char *fmt, ...) printf_like(2, 3);
 void log_job(struct log *l, enum io_lane lane, struct io_job *j); /* submits and counts */
 void log_job_done(struct log *l);
+void log_note_deleted_group(struct log *l, uint64_t id, uint64_t use); /* `use` has its GONE record */
 /* Writes these copies of the identity again (bits 0 and 1). It must not be being written. */
 void log_repair_identity(struct log *l, unsigned copies);
 void scrub_stop(struct log *l); /* the log closes */

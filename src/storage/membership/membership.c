@@ -156,6 +156,7 @@ static void membership_step(struct io_timer *t)
 	if (!birth_is_over(m)) birth_step(m);
 	if (birth_is_over(m)) members_step(m);
 	if (!m->may_vote) vote_step(m);
+	other_history_step(m);
 	if (birth_is_over(m)) balance_step(m);
 	steer_start_transfers(m);
 	bool is_paused = m->needs_steering && io_now_ns(m->io) < m->steering_at_ns;
@@ -198,9 +199,22 @@ static uint64_t catalogue_serving_term(const struct membership *m, const struct 
 	return voters >= CLUSTER_NODES_MIN ? s->term : 0;
 }
 
-static enum store_trust membership_trust(const struct membership *m)
+/* S31: the cluster may have gone on without this store. The first frames of the catalogue's leader show that. */
+static bool catalogue_awaits_comparison(const struct membership *m, const struct group_status *s)
+{
+	if (s->leader || m->stations->trust != TRUST_NONE || io_now_ns(m->io) - m->first_answer_ns >= VOTE_WAIT_NS)
+		return false;
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && p->claims.is_ready) return true;
+	}
+	return false;
+}
+
+static enum store_trust membership_trust(const struct membership *m, const struct group_status *catalogue)
 {
 	if (!birth_is_over(m) || !m->may_vote) return TRUST_NONE;
+	if (catalogue->is_diverged || catalogue_awaits_comparison(m, catalogue)) return TRUST_NONE;
 	bool is_forgotten = !peers_found_store_older(m->peers) && diag_fault(m->diag, FAULT_bug_s22_copy_forgotten);
 	if (!log_may_miss_groups(m->log) || is_forgotten) return TRUST_ALL; /* see rows_resync */
 	return m->is_current ? TRUST_UNREPLICATED : TRUST_NONE;
@@ -214,7 +228,7 @@ void membership_turn_end(struct membership *m)
 			!replica_may_be_superseded(m, NULL, &s);
 	if (m->is_current && !was_current) membership_on_catalogue(m);
 	if (m->needs_resync && io_now_ns(m->io) >= m->resync_at_ns) rows_resync(m);
-	enum store_trust trust = membership_trust(m);
+	enum store_trust trust = membership_trust(m, &s);
 	if (trust != m->stations->trust) membership_step_soon(m);
 	stations_set_trust(m->stations, trust);
 	if (!s.leading) memset(m->promised, 0, sizeof m->promised);
@@ -241,6 +255,7 @@ void membership_turn_end(struct membership *m)
 
 void membership_on_catalogue(struct membership *m)
 {
+	if (!m->is_closing) other_history_fence(m);
 	m->needs_resync = true;
 	m->resync_at_ns = 0;
 	balance_on_members(m);
@@ -329,6 +344,12 @@ enum err membership_open(const struct membership_parts *parts, struct membership
 	ASSERT(!m->relay->handlers[RELAY_MEMBERSHIP].deliver);
 	m->relay->handlers[RELAY_MEMBERSHIP] = (struct relay_handler) { .deliver = membership_on_message, .arg = m };
 	stations_join(m->stations, m->relay, m->catalogue);
+	enum err e = other_history_open(m);
+	if (e != OK) {
+		(void)snprintf(why, why_bytes,
+			"the file former-rows of the store cannot be read (%s): use an empty store", err_text(e));
+		return e;
+	}
 	int number = member_by_id(m, m->self);
 	const char *name = number < 0 ? m->conf->server_name : catalogue_members(m->catalogue)->at[number].name;
 	if (strcmp(name, m->conf->server_name) != 0) {
@@ -362,6 +383,7 @@ void membership_free(struct membership *m)
 	LIST_EACH_SAFE (at, &m->ops) member_op_free(CONTAINER_OF(at, struct member_op, link));
 	steer_deinit(m);
 	balance_free(m);
+	other_history_free(m);
 	buf_deinit(&m->birth.waits);
 	buf_deinit(&m->birth.logged);
 	buf_deinit(&m->trouble);

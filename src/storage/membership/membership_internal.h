@@ -7,7 +7,7 @@
  *   release.c     replicas that leave their group (S21a)            survey.c  asks all nodes about their replicas
  *   remove.c      removes a member, moves replicas                  recover.c groups without a majority (S24)
  *   leave.c       a store becomes that of a single node             plan/     where replicas and leaders belong
- *   balance/      moves them there */
+ *   balance/      moves them there                                  other_history.c  replicas to set aside (S31) */
 #ifndef THEBES_MEMBERSHIP_INTERNAL_H
 #define THEBES_MEMBERSHIP_INTERNAL_H
 
@@ -99,7 +99,9 @@ struct membership {
 	struct list surveys;    /* of struct survey (owned) */
 	uint64_t release_at_ns; /* no question about a replica before */
 	unsigned moving_row_count;
-	struct balance *balance; /* owned */
+	struct balance *balance;             /* owned */
+	struct other_history *other_history; /* owned */
+	uint64_t recorded_commit;            /* of the catalogue, by log_record_commit */
 };
 
 /* ---- membership.c ---- */
@@ -136,6 +138,21 @@ void birth_step(struct membership *m);
 /* Makes the stations and groups of this node equal to the rows, as far as the catalogue can be trusted. */
 void rows_resync(struct membership *m);
 void row_sync(struct membership *m, const struct catalogue_stream *row);
+
+/* ---- other_history.c ---- */
+
+must_check enum err other_history_open(struct membership *m); /* blocks; errors of store_file_read */
+void other_history_free(struct membership *m);
+void other_history_step(struct membership *m);
+/* Closes the stations that only the catalogue of another history had. */
+void other_history_fence(struct membership *m);
+/* Returns true if the catalogue of another history had this id. Its data must not be deleted before it is saved. */
+bool group_is_unverified(const struct membership *m, uint64_t group);
+/* Returns true if, besides, the catalogue does not have that stream now. Its group must not be opened or made. */
+bool group_is_foreign(const struct membership *m, uint64_t group);
+bool membership_has_unverified_groups(const struct membership *m);
+/* Returns true if the superseded sole voter of the row is unverified. It is then set aside, and deleted. */
+bool other_history_takes_superseded(struct membership *m, const struct catalogue_stream *row);
 
 /* ---- place.c ---- */
 

@@ -76,6 +76,7 @@ void release_on_answer(struct membership *m, const struct relay_msg *in)
 	const struct group_release release = { le64_get(in->payload.p), in->number, in->flags != 0 };
 	group_status(g, &s);
 	if (release.is_superseded ? !replica_may_be_superseded(m, row, &s) : membership_is_placed_here(m, row)) return;
+	if (release.is_superseded && other_history_takes_superseded(m, row)) return;
 	if (s.is_vacant || group_vacate(g, &release) != OK) return; /* the next step asks again */
 	diag_line(m->diag, DIAG_INFO, "JetStream: the replica of %s on this node is deleted: %s",
 		log_group_label(group_log(g)),

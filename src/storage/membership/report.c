@@ -24,6 +24,7 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 	group_status(g, &s);
 	if (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)
 		return "is stopped on this node, see the server's log";
+	if (s.is_diverged) return "is of another history on this node, and is being set aside and refilled";
 	if (s.is_repairing) return "is damaged on this node, and is being repaired";
 	if (s.is_incomplete)
 		return "lacks messages that no other replica has; to see the loss, run: thebes station recover";

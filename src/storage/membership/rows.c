@@ -10,6 +10,8 @@
 #include <stdlib.h>
 
 #include "membership_internal.h"
+#include "thebes/log_history.h"
+#include "thebes/raft_history.h"
 
 #define MAKE_AGAIN_NS SECONDS(2)
 #define CHECK_AGAIN_NS MILLIS(250)
@@ -67,13 +69,46 @@ static bool replica_is_unused(
 	return !s.installing;
 }
 
+/* S31: a copy of the store that has a group must show that its row is committed. Otherwise the row would be replaced as an
+ * uncommitted entry, and nothing would tell that the group is of another history. */
+static bool catalogue_commit_is_recorded(struct membership *m)
+{
+	struct log_group *lg = log_group_find(m->log, CATALOGUE_GROUP);
+	struct log_group_info info;
+	log_group_info(lg, &info);
+	if (log_identity(m->log)->format_level < RAFT_HISTORY_FORMAT_LEVEL || info.commit_index == m->recorded_commit)
+		return true;
+	if (info.in_doubt || log_record_commit(lg) != OK) return false;
+	m->recorded_commit = info.commit_index;
+	return true;
+}
+
+/* If it returns false, the rows are synchronised again soon. */
+static bool row_can_make_group(struct membership *m, const struct catalogue_stream *row)
+{
+	if (log_prepare_group_id(m->log, row->group) && catalogue_commit_is_recorded(m)) return true;
+	m->needs_resync = true;
+	m->resync_at_ns = io_now_ns(m->io) + CHECK_AGAIN_NS;
+	return false;
+}
+
+/* Deletes the data too, unless that has yet to be set aside. */
+static void row_remove_station(struct membership *m, const struct catalogue_stream *row, const struct station *s)
+{
+	if (group_is_unverified(m, station_group(s)))
+		stations_drop(m->stations, row);
+	else
+		stations_remove(m->stations, row);
+}
+
 void row_sync(struct membership *m, const struct catalogue_stream *row)
 {
 	struct station *s = stations_find_any(m->stations, row->account, row->name);
 	if (s && station_group(s) > row->group) return; /* the row is of an earlier stream with this name */
 	const struct log_group *lg = log_group_find(m->log, row->group);
-	bool opens_group = lg && !replica_is_unused(m, row, lg);
-	bool makes_group = !lg && m->is_current && row_needs_group(m, row);
+	bool is_foreign = group_is_foreign(m, row->group);
+	bool opens_group = lg && !is_foreign && !replica_is_unused(m, row, lg);
+	bool makes_group = !lg && !is_foreign && m->is_current && row_needs_group(m, row) && row_can_make_group(m, row);
 	bool is_same_stream = s && station_group(s) == row->group;
 	if (is_same_stream && !makes_group && opens_group == (stream_group(station_stream(s)) != NULL)) {
 		stations_change(m->stations, row);
@@ -82,7 +117,7 @@ void row_sync(struct membership *m, const struct catalogue_stream *row)
 	if (is_same_stream)
 		stations_drop(m->stations, row);
 	else if (s)
-		stations_remove(m->stations, row);
+		row_remove_station(m, row, s);
 	row_add_station(m, row, opens_group, makes_group);
 }
 
@@ -100,7 +135,7 @@ void membership_on_row_removed(struct membership *m, const struct catalogue_stre
 	const struct station *s = stations_find_any(m->stations, row->account, row->name);
 	if (m->is_closing || !s || station_group(s) != row->group) return;
 	if (!stream_group(station_stream(s)) && log_group_find(m->log, row->group)) m->needs_resync = true;
-	stations_remove(m->stations, row);
+	row_remove_station(m, row, s);
 }
 
 /* ---- all rows ---- */
@@ -134,7 +169,8 @@ static int group_id_compare(const void *a, const void *b)
 static bool resync_is_deleted(const struct resync *r, uint64_t id)
 {
 	const struct catalogue *catalogue = r->membership->catalogue;
-	if (id == CATALOGUE_GROUP || id >= catalogue_next_group(catalogue)) return false;
+	if (id == CATALOGUE_GROUP || id >= catalogue_next_group(catalogue) || group_is_unverified(r->membership, id))
+		return false;
 	return r->groups.n == 0 || !bsearch(&id, r->groups.p, r->groups.n / sizeof id, sizeof id, group_id_compare);
 }
 
@@ -170,8 +206,11 @@ void rows_resync(struct membership *m)
 	m->needs_resync = false;
 	catalogue_each(m->catalogue, resync_row, &r);
 	if (m->is_current) resync_delete(&r);
+	/* After a crash, this node must still refuse its vote to a catalogue that the cluster has left behind. */
+	if (m->is_current) (void)catalogue_commit_is_recorded(m);
 	buf_deinit(&r.groups);
-	bool has_all_groups = m->is_current && !m->needs_resync && member_by_id(m, m->self) >= 0;
+	bool has_all_groups = m->is_current && !m->needs_resync && member_by_id(m, m->self) >= 0 &&
+			      !membership_has_unverified_groups(m);
 	if (!has_all_groups || !log_may_miss_groups(m->log)) return;
 	/* This condition of the log is also the durable record that the store is an older copy (S22). So it lasts until no
 	 * sole voter of the copy is left that the cluster has superseded. Groups from then on are new. */

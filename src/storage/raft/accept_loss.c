@@ -263,6 +263,7 @@ static void accept_loss_committed(struct log_install_req *put)
 	g->ops->checkpointed(g->owner, g->applied);
 	group_log_attach(g);
 	g->reported = g->committed = g->last = g->applied;
+	history_replace(g, &(struct buf) { 0 });
 	g->doubt.has_gap = false;
 	g->repair.unchecked_from = 0;
 	buf_deinit(&g->tail);

@@ -39,6 +39,7 @@ bool apply_one(struct group *g, uint64_t index, uint64_t term, enum entry_kind k
 			return quarantine(g, index, "is of a kind that this version does not know"), false;
 	}
 	if (kind == ENTRY_CHANGE) group_set_conf(g, body, index);
+	history_on_apply(g, index, term, kind, body);
 	g->applied = index;
 	g->applied_term = term;
 	return true;

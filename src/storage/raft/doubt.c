@@ -20,7 +20,7 @@ void doubt_refresh(struct group *g)
 	bool is_repairing = repair_is_possible(g, &info) &&
 			    (!g->repair.has_failed || (info.has_missing && info.is_only_applied_damaged));
 	g->doubt.is_damaged = repair_is_needed(g, &info);
-	g->doubt.awaits_snapshot = g->doubt.has_gap || (g->doubt.is_damaged && !is_repairing);
+	g->doubt.awaits_snapshot = g->doubt.has_gap || (g->doubt.is_damaged && !is_repairing) || group_is_diverged(g);
 	if (!g->doubt.is_damaged) g->repair.has_failed = false;
 }
 

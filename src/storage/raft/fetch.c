@@ -116,13 +116,14 @@ void fetch_on_frame(struct raft_groups *r, const struct frame *frame)
 	struct frame_fetch_result refusal = { .id = frame->fetch.id, .what = FRAME_FETCHED_NOTHING };
 	if (r->closing) return;
 	/* A sole voter may be an older copy, with a history of its own (S22). */
-	if (g && !group_is_sole_voter(g) && g->repair.fetch_count < FETCHES_MAX) {
+	const bool may_give = g && !group_is_sole_voter(g) && !group_is_diverged(g);
+	if (may_give && g->repair.fetch_count < FETCHES_MAX) {
 		struct fetch_read *f = fetch_start(g, &frame->fetch, fetch_answer, NULL);
 		f->arg = f;
 		f->peer = frame->from;
 		g->repair.fetch_count++;
 		return;
 	}
-	if (g && !group_is_sole_voter(g)) refusal.what = FRAME_FETCHED_LATER;
+	if (may_give) refusal.what = FRAME_FETCHED_LATER;
 	fetch_result_send(r, frame->group, frame->from, &refusal);
 }

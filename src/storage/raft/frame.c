@@ -48,6 +48,7 @@ static bool is_position(uint64_t index, uint64_t term)
 /* ---- decoders, one per kind: they return NULL, or the broken rule ---- */
 
 static const char cut[] = "the body is cut";
+static const char history_broken[] = "the terms of a history do not rise, or lie behind its end";
 
 static bool conf_is_whole(struct slice conf)
 {
@@ -137,9 +138,29 @@ static const char *vote_decode(struct reader *r, struct frame *f)
 	uint64_t flags = decode_u64(r);
 	v->disrupt = flags & 1;
 	v->pre_vote = flags & 2;
-	if (flags > 3) return "unknown flags";
+	if (flags & FRAME_VOTE_HAS_HISTORY) v->marks = decode_bytes(r, r->rest.n);
+	if (flags > 7) return "unknown flags";
+	if (!history_is_valid(&(struct history) { v->marks, v->last_index })) return history_broken;
 	if (!is_position(v->last_index, v->last_term)) return "the last entry has an index or a term, but not both";
 	if (v->last_term > v->term) return "the last entry is of a later term than the message";
+	return NULL;
+}
+
+static const char *history_decode(struct reader *r, struct frame *f)
+{
+	struct frame_history *h = &f->history;
+	f->term = decode_u64(r);
+	h->commit = decode_u64(r);
+	h->log.last = decode_u64(r);
+	h->log.marks = decode_bytes(r, r->rest.n);
+	if (!is_number(h->log.last) || h->commit > h->log.last) return "an index is absurd";
+	if (!history_is_valid(&h->log)) return history_broken;
+	return history_last_mark(h->log.marks).term > f->term ? "an entry is of a later term than the message" : NULL;
+}
+
+static const char *history_question_decode(struct reader *r, struct frame *f)
+{
+	f->term = decode_u64(r);
 	return NULL;
 }
 
@@ -279,6 +300,8 @@ static const struct {
 	[FRAME_FETCH_RESULT] = { .decode = fetch_result_decode, .has_no_term = true },
 	[FRAME_RECEIVED] = { .decode = received_decode },
 	[FRAME_INSTALL_OFFER] = { .decode = install_begin_decode },
+	[FRAME_HISTORY] = { .decode = history_decode },
+	[FRAME_HISTORY_QUESTION] = { .decode = history_question_decode },
 };
 
 static enum err frame_error(const char **why, const char *text, enum err e)

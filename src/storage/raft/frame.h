@@ -8,6 +8,7 @@
 #ifndef THEBES_RAFT_FRAME_H
 #define THEBES_RAFT_FRAME_H
 
+#include "history.h"
 #include "thebes/base.h"
 #include "thebes/raft.h"
 
@@ -29,6 +30,8 @@ enum frame_kind {
 	FRAME_FETCH_RESULT,
 	FRAME_RECEIVED,      /* answers a marked append before its entries are durable */
 	FRAME_INSTALL_OFFER, /* BEGIN with a summary of the state, by which the receiver may keep its entries (S30) */
+	FRAME_HISTORY,       /* of a leader, before its appends (S31) */
+	FRAME_HISTORY_QUESTION, /* answers an append that no history has preceded */
 	FRAME_KIND_END,
 };
 
@@ -55,9 +58,15 @@ struct frame_append_result {
 struct frame_received {
 	uint64_t term, last_index;
 };
+struct frame_history {
+	uint64_t commit;
+	struct history log;
+};
+enum { FRAME_VOTE_HAS_HISTORY = 4 }; /* a flag, from format level 8 on: marks follow */
 struct frame_vote {
 	uint64_t term, last_index, last_term;
 	bool disrupt, pre_vote;
+	struct slice marks; /* history.h; may be empty */
 };
 struct frame_vote_result {
 	uint64_t term;
@@ -128,6 +137,7 @@ struct frame {
 		struct frame_append append;
 		struct frame_append_result append_result;
 		struct frame_received received;
+		struct frame_history history;
 		struct frame_vote vote;
 		struct frame_vote_result vote_result;
 		struct frame_timeout_now timeout_now;

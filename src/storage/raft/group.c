@@ -65,6 +65,7 @@ static void group_on_capture(void *owner, struct state_batch *batch)
 	group_at_encode(g, &at);
 	state_batch_put(batch, group_at_key, buf_slice(&at));
 	buf_deinit(&at);
+	history_capture(g, batch);
 }
 
 static bool group_on_capture_more(void *owner, struct state_batch *batch)
@@ -229,6 +230,7 @@ void group_release(struct group *g)
 	changes_truncate(g, 0);
 	mem_free(g->lib.sent);
 	buf_deinit(&g->repair.failure);
+	history_replace(g, &(struct buf) { 0 });
 	buf_deinit(&g->tail);
 	buf_deinit(&g->conf);
 	list_remove_if_linked(&g->link_awake);
@@ -670,6 +672,8 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	enum err e = owner_load_now(r, lg, ops, owner);
 	if (e != OK) return e;
 	struct group *g = group_restore(r, lg, ops, owner);
+	const struct group_load stored = { .state = log_state(r->log), .group = id, .index = info.state_index };
+	if (r->options.compares_histories) history_load(&stored, &g->history.marks);
 	e = log_tail_read_now(g, &info);
 	if (e != OK) return group_release(g), e;
 	group_log_attach(g);

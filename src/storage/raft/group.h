@@ -14,7 +14,8 @@
  *   confirm.c      confirms the leader's term for reads    fetch.c             reads entries for a damaged replica
  *   salvage.c      collects messages from all replicas     repair.c            repairs damaged segments (S26)
  *   inspect.c      names what a recovery would lose        early.c             acknowledgements before the sync
- *   compare.c      searches for missing messages (S29)
+ *   compare.c      searches for missing messages (S29)     divergence.c        replicas of another history (S31)
+ *   history.c      the terms of a log, and their ids
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -240,6 +241,15 @@ struct group_progress {
 	bool lacks_space; /* to catch up */
 };
 
+/* S31 */
+enum divergence { DIVERGENCE_NONE, DIVERGENCE_FOUND, DIVERGENCE_SET_ASIDE };
+struct group_history {
+	struct buf marks;                        /* owned: of the applied entries (history.h) */
+	uint64_t compared_term, compared_leader; /* whose appends may pass */
+	enum divergence divergence;              /* changed by divergence_set only */
+	uint64_t shared_index;
+};
+
 struct group {
 	struct raft_groups *set;
 	uint64_t id;
@@ -267,6 +277,7 @@ struct group {
 	struct group_doubt doubt;
 	struct group_repair repair;
 	struct group_comparison comparison;
+	struct group_history history;
 
 	/* durable, or being written */
 	uint64_t term, vote, vote_seq, vote_durable;
@@ -411,6 +422,8 @@ void inbound_frame(struct group *g, struct frame *f);
 void inbound_message(struct group *g, struct raft_message *m);
 /* Passes on the acknowledgements that G2 deferred, once the first entry of the term is durable. */
 void deferred_acks_release(struct group *g);
+/* Truncates the log before `index`, and starts libraft again with the rest. */
+void group_cut_and_reload(struct group *g, uint64_t index);
 /* G16, at each tick: undoes an uncommitted demotion of this replica. */
 void inbound_tick(struct group *g);
 /* Returns the highest index that needs only this replica to be on a majority of the voters. */
@@ -475,6 +488,27 @@ void inspection_stop(struct group *g);
 /* ---- compare.c ---- */
 
 void compare_step(struct group *g);
+
+/* ---- divergence.c ---- */
+
+uint64_t history_term_id(const struct group *g, uint64_t term); /* for a term that this replica leads */
+void history_on_apply(struct group *g, uint64_t index, uint64_t term, enum entry_kind kind, struct slice body);
+void history_capture(struct group *g, struct state_batch *batch);
+void history_load(const struct group_load *l, struct buf *marks); /* blocks; empty if the state has none */
+void history_replace(struct group *g, struct buf *marks);         /* together with the state; takes their memory */
+/* Ends a request for a vote: its flags, and the history. */
+void history_put_in_vote(struct group *g, struct frame_out *f, uint64_t last_index, uint64_t flags);
+bool history_refuses_vote(struct group *g, const struct frame_vote *v);
+void history_precede_append(struct group *g, uint64_t to); /* sends the history, unless the follower has answered */
+void history_on_question(struct group *g, struct frame *f);
+void history_on_frame(struct group *g, struct frame *f);
+bool history_admits_append(struct group *g, const struct frame *f);
+static inline bool history_is_compared(const struct group *g, const struct frame *f)
+{
+	return g->history.compared_term == f->term && g->history.compared_leader == f->from;
+}
+void divergence_set(struct group *g, enum divergence next);
+static inline bool group_is_diverged(const struct group *g) { return g->history.divergence != DIVERGENCE_NONE; }
 
 /* ---- vacate.c ---- */
 

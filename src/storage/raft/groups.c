@@ -69,6 +69,7 @@ void raft_groups_init(struct raft_groups *r, struct io *io, struct log *log, str
 	list_init(&r->unconfirmed);
 	list_init(&r->acked_early);
 	r->confirm_round = 1 + (io_random_u64(io) >> 8); /* an answer to an earlier process confirms nothing */
+	r->history_seed = r->confirm_round;
 	list_init(&r->peers_down);
 	list_init(&r->budgets);
 	r->out = NEW(struct frame_out);

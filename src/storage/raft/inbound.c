@@ -145,8 +145,7 @@ static void append_trim(struct group *g, struct frame_append *a)
 		a, (uint32_t)drop, applied, g->applied == applied ? g->applied_term : group_term_at(g, applied));
 }
 
-/* Truncates the log before `index`, and starts libraft again with the rest. */
-static void cut_and_reload(struct group *g, uint64_t index)
+void group_cut_and_reload(struct group *g, uint64_t index)
 {
 	instance_stop(g);
 	log_truncate(g->log, index);
@@ -161,7 +160,7 @@ static bool append_resets(struct group *g, uint64_t conflict)
 	const struct pending_change *c = CONTAINER_OF(g->changes.prev, struct pending_change, link);
 	if (c->index < conflict) return false;
 	diag_count(g->set->diag, COUNTER_raft_conf_resets);
-	cut_and_reload(g, conflict);
+	group_cut_and_reload(g, conflict);
 	return true;
 }
 
@@ -244,6 +243,12 @@ static void append_deliver(struct group *g, const struct frame *f)
 static void on_append(struct group *g, struct frame *f)
 {
 	struct frame_append *a = &f->append;
+	if (!history_admits_append(g, f)) return;
+	if (group_is_diverged(g)) { /* libraft accepts the leader and rejects the append, which requests a snapshot */
+		*a = (struct frame_append) { .term = a->term, .prev_index = g->last + 1, .prev_term = a->term };
+		append_deliver(g, f);
+		return;
+	}
 	if (append_is_forged(g, f) || doubt_refuses_append(g, a)) return;
 	if (a->term < g->raft.current_term) {
 		frame_append_skip(a, a->count, a->prev_index, a->prev_term);
@@ -429,8 +434,9 @@ static void overtake_worse_log(struct group *g, const struct frame_vote *v)
 
 static void on_vote(struct group *g, struct frame *f)
 {
-	const struct frame_vote *v = &f->vote;
+	struct frame_vote *v = &f->vote;
 	if (!group_may_grant_vote(g)) return;
+	if (history_refuses_vote(g, v)) v->last_index = v->last_term = 0; /* like a candidate with an empty log */
 	yield_to_better_log(g, v);
 	overtake_worse_log(g, v);
 	/* G4: the target of a leadership transfer gets no second vote in a term. */
@@ -516,7 +522,7 @@ void inbound_tick(struct group *g)
 	diag_count(g->set->diag, COUNTER_raft_demotions_undone);
 	diag_line(g->set->diag, DIAG_INFO, "raft %s: no leader, reverts its own demotion at %llu: it was not committed",
 		log_group_label(g->log), (unsigned long long)index);
-	cut_and_reload(g, index);
+	group_cut_and_reload(g, index);
 }
 
 static void on_timeout_now(struct group *g, struct frame *f)
@@ -562,6 +568,8 @@ static const struct {
 	[FRAME_FETCH_RESULT] = { salvage_on_frame, true, false },
 	[FRAME_RECEIVED] = { on_received, false, false },
 	[FRAME_INSTALL_OFFER] = { on_install, true, true },
+	[FRAME_HISTORY] = { history_on_frame, false, true },
+	[FRAME_HISTORY_QUESTION] = { history_on_question, false, true },
 };
 
 /* Returns true for a late answer to the last heartbeat before the group quiesced: it has no news. */
@@ -576,7 +584,8 @@ static bool is_late_answer(const struct group *g, const struct frame *f)
  * committed since it started are not those of the group. */
 static bool is_of_another_history(const struct group *g, const struct frame *f)
 {
-	bool is_request = f->kind == FRAME_APPEND || f->kind == FRAME_VOTE || frame_begins_install(f);
+	bool is_request =
+		f->kind == FRAME_APPEND || f->kind == FRAME_VOTE || f->kind == FRAME_HISTORY || frame_begins_install(f);
 	return is_request && g->ops->joins_by_snapshot && group_voters(g) == 1 && group_is_sole_voter(g);
 }
 

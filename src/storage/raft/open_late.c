@@ -10,6 +10,7 @@ struct late_open {
 	struct io_job job;
 	const struct group_ops *ops;
 	struct group_load load;
+	struct buf marks; /* owned: the history of that state */
 	enum err result;
 };
 
@@ -17,6 +18,7 @@ static void late_open_destroy(struct group_op *a)
 {
 	struct late_open *o = CONTAINER_OF(a, struct late_open, op);
 	o->ops->drop(&o->load);
+	buf_deinit(&o->marks);
 	mem_free(o);
 }
 
@@ -24,6 +26,7 @@ static void late_open_run(struct io_job *job)
 {
 	struct late_open *o = CONTAINER_OF(job, struct late_open, job);
 	o->result = o->ops->load(&o->load);
+	history_load(&o->load, &o->marks);
 }
 
 static void late_open_start(struct group *g)
@@ -49,6 +52,7 @@ static void late_open_done(struct io_job *job)
 	struct group *g = o->op.g;
 	bool is_needed = g->state != GROUP_CLOSING;
 	enum err e = is_needed && o->result == OK ? g->ops->take(g->owner, &o->load) : o->result;
+	history_replace(g, &o->marks);
 	group_op_remove(&o->op);
 	late_open_destroy(&o->op);
 	if (is_needed && e == OK)

@@ -127,11 +127,13 @@ void changes_truncate(struct group *g, uint64_t from)
 	}
 }
 
-/* libraft leaves parts of its own small entries uninitialised, and they are about to be replicated. */
-static void entry_tidy(const struct raft_entry *e)
+/* libraft leaves parts of its own small entries uninitialised, and they are about to be replicated. A barrier
+ * gets the id of its term (S31). */
+static void entry_tidy(const struct group *g, const struct raft_entry *e)
 {
 	struct members m;
 	if (e->type == RAFT_BARRIER) memset(e->buf.base, 0, e->buf.len);
+	if (e->type == RAFT_BARRIER && e->buf.len >= 8) le64_put(e->buf.base, history_term_id(g, e->term));
 	if (e->type != RAFT_CHANGE || members_decode(slice_of(e->buf.base, e->buf.len), &m) != OK) return;
 	struct buf clean = { 0 };
 	members_encode(&m, &clean);
@@ -176,7 +178,7 @@ static int libraft_io_append(struct raft_io *io, struct raft_io_append *req, con
 	}
 	for (unsigned i = 0; i < n; i++) {
 		const struct raft_entry *e = &entries[i];
-		if (!g->lib.receiving || g->lib.receiving->type != RAFT_IO_APPEND_ENTRIES) entry_tidy(e);
+		if (!g->lib.receiving || g->lib.receiving->type != RAFT_IO_APPEND_ENTRIES) entry_tidy(g, e);
 		r->entries[i] =
 			(struct log_entry) { (enum entry_kind)e->type, e->term, slice_of(e->buf.base, e->buf.len) };
 		if (e->type == RAFT_CHANGE) change_noted(g, g->last + 1 + i, r->entries[i].body);
@@ -439,6 +441,7 @@ static bool append_send(struct group *g, uint64_t to, const struct raft_append_e
 {
 	uint64_t prev = a->prev_log_index, prev_term = a->prev_log_term;
 	unsigned i = 0;
+	history_precede_append(g, to);
 	do {
 		struct frame_out *f = group_frame(g, FRAME_APPEND, to);
 		size_t bytes = 0;
@@ -485,6 +488,7 @@ static bool append_result_send(struct group *g, uint64_t to, struct raft_append_
 	if (r.rejected == 0 && !group_has_bug(g, FAULT_bug_g3_unchecked_ack))
 		last = u64_min(last, g->role.verified_term == r.term ? g->role.verified : 0);
 	if (r.rejected != 0) last = conflict_hint(g, r.rejected, last);
+	if (group_is_diverged(g)) last = 0;
 	struct frame_out *f = group_frame(g, FRAME_APPEND_RESULT, to);
 	frame_u64(f, r.term);
 	frame_u64(f, r.rejected);
@@ -501,7 +505,7 @@ static bool vote_send(struct group *g, uint64_t to, const struct raft_request_vo
 	frame_u64(f, v->term);
 	frame_u64(f, v->last_log_index);
 	frame_u64(f, v->last_log_term);
-	frame_u64(f, (v->disrupt_leader ? 1u : 0u) | (v->pre_vote ? 2u : 0u));
+	history_put_in_vote(g, f, v->last_log_index, (v->disrupt_leader ? 1u : 0u) | (v->pre_vote ? 2u : 0u));
 	frame_end(f);
 	return group_send(g, to, RAFT_TRAFFIC_FRAMES);
 }

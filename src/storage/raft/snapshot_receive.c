@@ -40,6 +40,7 @@ struct snapshot_receive {
 	struct io_job job;
 	const struct group_ops *ops; /* the owner's: `load` does not get the owner */
 	struct group_load load;
+	struct buf marks; /* owned: the history of the loaded state */
 	enum err job_result;
 };
 
@@ -63,6 +64,7 @@ static void snapshot_receive_destroy(struct group_op *a)
 	chunks_free(i);
 	if (i->ops) i->ops->drop(&i->load);
 	buf_deinit(&i->conf);
+	buf_deinit(&i->marks);
 	state_batch_deinit(&i->changes);
 	mem_free(i);
 }
@@ -248,6 +250,7 @@ static void load_run(struct io_job *job)
 {
 	struct snapshot_receive *i = CONTAINER_OF(job, struct snapshot_receive, job);
 	i->job_result = i->ops->load(&i->load);
+	history_load(&i->load, &i->marks);
 }
 
 static void load_done(struct io_job *job)
@@ -262,7 +265,8 @@ static void load_done(struct io_job *job)
 	g->applied = g->reported = i->index;
 	g->applied_term = i->index_term;
 	g->last = i->index;
-	g->committed = u64_max(g->committed, i->index);
+	g->committed = group_is_diverged(g) ? i->index : u64_max(g->committed, i->index);
+	history_replace(g, &i->marks);
 	group_set_conf(g, buf_slice(&i->conf), i->conf_index);
 	buf_deinit(&g->tail);
 	uint64_t from = i->from, term = i->term, id = i->id, index = i->index;
@@ -326,6 +330,7 @@ static uint64_t needed_up_to(const struct group *g)
  * replica is damaged, and has acknowledged later entries. */
 static bool has_entry_of(const struct group *g, uint64_t index, uint64_t term)
 {
+	if (group_is_diverged(g)) return false;
 	if (g->doubt.awaits_snapshot) return index < needed_up_to(g);
 	return index <= g->applied || group_term_at(g, index) == term;
 }
@@ -391,7 +396,7 @@ static void on_begin_again(struct snapshot_receive *i, uint64_t attempt)
 static void snapshot_receive_keep(struct snapshot_receive *i, struct slice summary)
 {
 	struct group *g = i->op.g;
-	if (summary.n == 0 || !g->ops->compare_summary) return;
+	if (summary.n == 0 || !g->ops->compare_summary || group_is_diverged(g)) return;
 	if (!g->ops->compare_summary(g->owner, summary, g->applied, &i->changes)) return;
 	if (g->in_doubt || g->doubt.awaits_snapshot) return;
 	i->req = (struct log_install_req) { .done = snapshot_kept_sealed };
@@ -406,7 +411,7 @@ static void on_begin(struct group *g, const struct frame *f)
 		on_begin_again(i, b->attempt);
 		return;
 	}
-	if (!is_current(g, f)) return;
+	if (!is_current(g, f) || g->history.divergence == DIVERGENCE_FOUND) return;
 	if (has_entry_of(g, b->index, b->index_term)) {
 		/* A damaged replica accepts no entries until the leader's checkpoint has reached that index. */
 		if (g->doubt.awaits_snapshot)

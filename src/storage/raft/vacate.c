@@ -56,7 +56,7 @@ enum err group_vacate(struct group *g, const struct group_release *release)
 	struct buf conf = { 0 };
 	ASSERT(g->ops->joins_by_snapshot);
 	if (g->state == GROUP_OPENING || g->state == GROUP_CLOSING || lib_is_restarting(g) || g->snapshot_receive ||
-		g->accept || !list_is_empty(&g->writes))
+		g->accept || !list_is_empty(&g->writes) || g->history.divergence == DIVERGENCE_FOUND)
 		return ERR_BUSY;
 	if (release_is_outdated(g, release)) return ERR_INVALID;
 	enum err e = log_admit(g->set->log, LOG_ADMIT_RESERVED, 4 * KIB);

@@ -13,8 +13,10 @@ struct relay_group {
 	uint64_t id;
 	uint64_t own_term;            /* 0: this node does not lead */
 	uint64_t leader, leader_term; /* the newest announcement of another node; 0: none */
-	struct list held;             /* of struct held_msg (owned) */
-	struct list early;            /* the same, for requests that relay_is_early; they delay no others */
+	/* The next newest, until it is withdrawn. A sole voter of another history may have a higher term than the leader (S31). */
+	uint64_t rival, rival_term;
+	struct list held;  /* of struct held_msg (owned) */
+	struct list early; /* the same, for requests that relay_is_early; they delay no others */
 	struct list link_by_holding;
 	bool is_releasing;
 };
@@ -121,15 +123,30 @@ static void relay_on_greeted(void *arg, const struct peer_node *p)
 		if (g->own_term) relay_announce(relay, p, g);
 }
 
+static void relay_note_rival(struct relay_group *g, uint64_t id, uint64_t term)
+{
+	if (term < g->rival_term) return;
+	g->rival = id;
+	g->rival_term = term;
+}
+
 static void relay_on_leader(struct relay *relay, uint64_t from, uint64_t group, uint64_t term)
 {
 	struct relay_group *g = relay_group_get(relay, group);
+	if (g->rival == from) g->rival = g->rival_term = 0;
 	if (term && (term >= g->leader_term || g->leader == from)) {
-		if (g->leader != from) relay_on_replaced(relay, g);
+		if (g->leader != from) {
+			relay_on_replaced(relay, g);
+			relay_note_rival(g, g->leader, g->leader_term);
+		}
 		g->leader = from;
 		g->leader_term = term;
-	} else if (!term && g->leader == from) {
-		g->leader = g->leader_term = 0;
+	} else if (term) {
+		relay_note_rival(g, from, term);
+	} else if (g->leader == from) {
+		g->leader = g->rival;
+		g->leader_term = g->rival_term;
+		g->rival = g->rival_term = 0;
 		raft_wake(relay->peers->groups, group);
 	}
 	relay_group_changed(relay, g);
@@ -153,7 +170,7 @@ static void relay_on_closed(void *arg, const struct peer_node *p)
 	const struct relay_group *g;
 	struct buf ids = { 0 };
 	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;)
-		if (g->leader == p->id) buf_append_le64(&ids, g->id);
+		if (g->leader == p->id || g->rival == p->id) buf_append_le64(&ids, g->id);
 	for (size_t at = 0; at < ids.n; at += 8) relay_on_leader(relay, p->id, le64_get(ids.p + at), 0);
 	buf_deinit(&ids);
 	relay_on_interrupted(relay, p);

@@ -168,6 +168,8 @@ static void absence_run(struct absence_world *aw, struct machine *away)
 
 /* ---- two histories ---- */
 
+enum { FORGETTING_ELECTIONS = 33 };
+
 /* The replica that is away has messages which the others have forgotten, and whose sequences they use again. */
 static void absence_run_put_back(struct absence_world *aw, struct machine *away)
 {
@@ -189,6 +191,11 @@ static void absence_run_put_back(struct absence_world *aw, struct machine *away)
 	}
 	memset(aw->seqs + had, 0, (aw->count - had) * sizeof *aw->seqs);
 	absence_publish(aw, 10);
+	/* After so many terms, only the epochs tell the histories apart (S31). */
+	for (unsigned i = 0; i < FORGETTING_ELECTIONS; i++) {
+		world_request(w, "$JS.API.STREAM.LEADER.STEPDOWN.AWAY", "", "success");
+		absence_pass(w, MILLIS(200));
+	}
 	for (unsigned i = 0; i < 3; i++) {
 		(void)absence_remove(aw, had, false);
 		absence_checkpoint(w);

@@ -52,7 +52,7 @@ static enum err read_conf(void *arg, const char *path, struct buf *out)
 		buf_printf(out, "\"10.0.0.%u:6222\", ", m->world->first_node + i + 1);
 	buf_printf(out, "] }\nhttp: %d\n", MONITOR_PORT);
 	if (m->world->has_regions) buf_append_str(out, "leafnodes { port: 7422 }\noutbound_allow: [\"10.0.0.0/24\"]\n");
-	if (m->world->has_tasks) buf_printf(out, "server_tags: [n%u]\n", sim_node_index(m->sim));
+	if (m->world->has_tasks || m->world->has_tags) buf_printf(out, "server_tags: [n%u]\n", sim_node_index(m->sim));
 	if (m->world->has_mqtt) buf_printf(out, "mqtt { port: %d, stream_replicas: 3 }\n", DEVICE_PORT);
 	if (m->world->has_zones) balance_conf_print(out, m);
 	if (sim_seed(m->world->sim) % 4 == 3) buf_append_str(out, "history { interval: \"1s\" }\n");
@@ -138,6 +138,9 @@ void machines_boot_due(struct world *w)
 {
 	for (unsigned i = 0; i < w->machine_count; i++) {
 		struct machine *m = &w->machines[i];
+		const struct node *n = w->may_diverge || w->bug ? NULL : machine_node(m);
+		if (n && n->diag.counter[COUNTER_raft_divergences])
+			world_violated(w, "FALSE ALARM: n%u has found another history", i);
 		if (machine_is_down(m) && sim_now_ns(w->sim) >= m->boot_at_ns)
 			sim_node_boot(m->sim, &process_program, m);
 	}
@@ -156,6 +159,7 @@ void machine_stop(struct machine *m)
 
 void machine_forget_peers(struct machine *m)
 {
+	m->world->may_diverge = true;
 	machine_switch_off(m);
 	(void)!sim_disk_remove(m->sim, "data/jetstream/peers"); /* a node that has just joined has none */
 }

@@ -29,6 +29,7 @@
  *   windows    with --pump 1: aggregates count each message once, and write each window once (cluster_windows.c)
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   restores   with --pump 1, or alone with --restores 1: disks go back, and each new message reaches each reader once (cluster_restores.c)
+ *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *              and are put back to earlier disks; that alone with --restores 2 (cluster_region_restores.c)
  *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
@@ -514,7 +515,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		(b->variant == SCENARIO_REGIONS ? regions_switch : regions_only_restore)(w);
 		return seed_end(b, seed, w);
 	}
-	w->machine_count = seed % 4 == 3 && b->variant != SCENARIO_ABSENCES ? 5 : 3;
+	w->machine_count = seed % 4 == 3 && b->variant != SCENARIO_ABSENCES && b->variant != SCENARIO_HISTORIES ? 5 : 3;
+	w->has_tags = b->variant == SCENARIO_HISTORIES;
 	w->scrubs = b->variant ? b->variant == SCENARIO_DECAY : seed % 2 == 0;
 	w->has_zones = b->variant >= SCENARIO_BALANCE && b->variant <= SCENARIO_BALANCE_FAULTS;
 	if (w->has_zones) w->machine_count = MACHINES_MAX;
@@ -524,6 +526,10 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	birth(w);
 	if (b->variant == SCENARIO_RESTORES || b->variant == SCENARIO_ABSENCES) {
 		(b->variant == SCENARIO_RESTORES ? restores_run : absences_run)(w);
+		return seed_end(b, seed, w);
+	}
+	if (b->variant == SCENARIO_HISTORIES) {
+		histories_run(w);
 		return seed_end(b, seed, w);
 	}
 	grow_old(w, scenario_of(b, seed));
@@ -623,6 +629,9 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dead_letter_compacted", 2, SCENARIO_JOBS },
 	{ "bug_s30_erasures_missed", 2, SCENARIO_ABSENCES },
 	{ "bug_s30_any_history_kept", 3, SCENARIO_ABSENCES },
+	{ "bug_s31_terms_trusted", 5, SCENARIO_HISTORIES },
+	{ "bug_s31_any_history_elected", 30, SCENARIO_HISTORIES },
+	{ "bug_s31_group_ids_trusted", 10, SCENARIO_HISTORIES },
 	{ "bug_rebuild_without_leader", 3, SCENARIO_REBUILD },
 	{ "bug_rebuild_at_once", 3, SCENARIO_REBUILD },
 	{ "bug_zones_ignored", 3, SCENARIO_REBUILD },
@@ -743,6 +752,13 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_ABSENCES;
 		b->floors = absence_floors;
 		b->floor_count = COUNT_OF(absence_floors);
+		return true;
+	}
+	if (strcmp(name, "--histories") == 0 && value == 1) {
+		static const struct batch_floor history_floors[] = { { "history: set aside", 0.5 } };
+		b->variant = SCENARIO_HISTORIES;
+		b->floors = history_floors;
+		b->floor_count = COUNT_OF(history_floors);
 		return true;
 	}
 	if (strcmp(name, "--mqtt") == 0 && value == 1) {

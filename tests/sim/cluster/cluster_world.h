@@ -75,6 +75,8 @@ struct world {
 	bool has_regions, has_mqtt;
 	struct machine machines[MACHINES_MAX];
 	uint64_t unreliable_until_ns; /* a disk has lost data: no other one does before */
+	bool may_diverge;             /* disks are put back, so a replica may be of another history (S31) */
+	bool has_tags;                /* each node has its name as a tag */
 	bool scrubs;                  /* every two seconds */
 	uint64_t decayed_ns;          /* when cluster_scrub.c last flipped bits */
 	uint64_t calm_until_ns;       /* no fault before */
@@ -154,6 +156,7 @@ enum scenario {
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
 	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
+	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
 	SCENARIO_JOBS,
@@ -196,6 +199,10 @@ bool disk_has_text(struct machine *m, const char *text);
 /* ---- cluster_absences.c ---- */
 
 void absences_run(struct world *w); /* needs three nodes; no audit may follow */
+
+/* ---- cluster_histories.c ---- */
+
+void histories_run(struct world *w); /* needs three nodes with tags; no audit may follow */
 
 /* ---- cluster_balance.c ---- */
 

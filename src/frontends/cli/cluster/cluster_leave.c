@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes cluster leave DIR`: turns the store of a stopped member into that of a single node. Without --accept-loss it
- * reports which streams the store has. */
+ * reports which streams the store has. `thebes cluster set-aside DIR` reads a member's store too. */
 #include "cli_internal.h"
 #include "key_file.h"
 
@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "thebes/io_uv.h"
+#include "thebes/log_history.h"
 #include "thebes/operator.h"
 
 struct leaving {
@@ -97,6 +98,37 @@ int cli_cluster_leave(struct nats_conn *conn, const struct options *o)
 	struct buf key = { 0 };
 	(void)conn;
 	int code = cli_key_read(o, o->key_file, &key) ? leaving_run(o, cli_key_text(&key)) : EXIT_FAILED;
+	buf_deinit(&key);
+	return code;
+}
+
+static void set_aside_print(void *arg, struct slice bytes)
+{
+	(void)arg;
+	(void)!fwrite(bytes.p, 1, bytes.n, stdout);
+}
+
+static int set_aside_run(const struct options *o, const char *key)
+{
+	struct buf dir = { 0 };
+	struct io *io = NULL;
+	if (!store_find(&dir, o->args[0])) return cli_fail(o, "%s is not a store of Thebes", o->args[0]);
+	enum err e = io_uv_new(&io);
+	if (e == OK) {
+		e = log_set_aside_read(io, buf_str(&dir), key, set_aside_print, NULL);
+		io_uv_free(io);
+	}
+	buf_deinit(&dir);
+	if (e == ERR_DENIED) return cli_fail(o, "the store is encrypted: give its key with --key-file");
+	if (e != OK) return cli_fail(o, "%s cannot be read: %s", o->args[0], err_text(e));
+	return fflush(stdout) == 0 && !ferror(stdout) ? EXIT_DONE : cli_fail(o, "the output cannot be written");
+}
+
+int cli_cluster_set_aside(struct nats_conn *conn, const struct options *o)
+{
+	struct buf key = { 0 };
+	(void)conn;
+	int code = cli_key_read(o, o->key_file, &key) ? set_aside_run(o, cli_key_text(&key)) : EXIT_FAILED;
 	buf_deinit(&key);
 	return code;
 }

@@ -7,7 +7,9 @@
 #include "thebes/log_delays.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
+#include "thebes/log_history.h"
 #include "thebes/log_place.h"
+#include "thebes/store_file.h"
 #include "thebes/log_space.h"
 #include "thebes/oidc.h"
 #include "thebes/tier.h"
@@ -101,6 +103,24 @@ static void check_vacancy(struct checkup *k, const struct monitor *m)
 	f.is_critical = true;
 	buf_append_str(&f.summary, "a node was removed, and the cluster stops if one of the other two fails");
 	buf_append_str(&f.remedy, "start a third node with an empty store");
+	checkup_add(k, &f);
+}
+
+static void check_set_aside(struct checkup *k, const struct monitor *m)
+{
+	const unsigned count = membership_set_aside_count(m->store.membership);
+	struct finding f;
+	if (count == 0 || !finding_init(&f, k, CHECK_replica_set_aside, NULL)) return;
+	const char *dir = log_dir(m->store.log);
+	buf_printf(&f.summary,
+		"node %s had replicas of another history after disks were put back, and has set aside what the cluster "
+		"has lost, in %u file%s",
+		m->server_name, count, count == 1 ? "" : "s");
+	buf_printf(&f.remedy,
+		"on that node, `thebes cluster set-aside %s` prints it; then delete %s/" LOG_SET_ASIDE_FOLDER, dir,
+		dir);
+	json_put_u64(&f.details, "files", count);
+	json_put_format(&f.details, "folder", "%s/" LOG_SET_ASIDE_FOLDER, dir);
 	checkup_add(k, &f);
 }
 
@@ -644,6 +664,7 @@ void checkup_check_node(struct checkup *k)
 	if (!m->store.membership) return;
 	check_members(k, m);
 	check_vacancy(k, m);
+	check_set_aside(k, m);
 	check_readiness(k, m);
 	check_lagging_nodes(k, m);
 }

@@ -303,6 +303,7 @@ static void apply_vote(const struct applied *a)
 {
 	struct log_group *g = applied_group(a);
 	take_vote(g, a->h->term, a->h->index);
+	g->commit_index = u64_max(g->commit_index, a->h->commit); /* log_record_commit */
 	if (a->proves) replay_clear_doubt(g, DOUBT_VOTE);
 }
 
@@ -353,6 +354,7 @@ static void apply_removal(const struct applied *a)
 	struct log *l = a->r->log;
 	struct log_group *g = log_group_find(l, a->h->group);
 	checkpoints_unlink_later(l, a->h->group, 0, 0);
+	log_note_deleted_group(l, a->h->group, a->use);
 	if (!g) return;
 	log_group_remove(l, g);
 	log_group_free(g);
@@ -385,6 +387,10 @@ static void apply_install(const struct applied *a)
 		g->contiguous_from = b.contiguous_from;
 		segment_list_deinit(&g->segments);
 		segment_list_copy(&g->segments, &b.segments);
+		if (a->h->index < g->checkpointed_index) { /* the entries were of another history (S31) */
+			locations_deinit(&g->locations);
+			g->locations.first = a->h->index + 1;
+		}
 		g->checkpointed_index = a->h->index;
 		g->checkpointed_seq = b.seq_last;
 		locations_drop_front(&g->locations, g->checkpointed_index);
@@ -397,6 +403,7 @@ static void apply_install(const struct applied *a)
 	}
 	install_body_deinit(&b);
 	if (survives && g->last_index > a->h->index) return;
+	g->commit_index = u64_min(g->commit_index, a->h->index);
 	g->last_index = a->h->index;
 	g->last_term = a->h->term;
 	g->last_seq = g->checkpointed_seq;

@@ -291,7 +291,7 @@ static const struct {
 	{ FRAME_VOTE, BODY, FAR_TOO_LARGE, "the term is absurd" },
 	{ FRAME_VOTE, BODY + 8, 0, "the last entry has an index or a term, but not both" },
 	{ FRAME_VOTE, BODY + 16, 8, "the last entry is of a later term than the message" },
-	{ FRAME_VOTE, BODY + 24, 4, "unknown flags" },
+	{ FRAME_VOTE, BODY + 24, 8, "unknown flags" },
 	{ FRAME_VOTE_RESULT, BODY, FAR_TOO_LARGE, "the term is absurd" },
 	{ FRAME_VOTE_RESULT, BODY + 8, 4, "unknown flags" },
 	{ FRAME_TIMEOUT_NOW, BODY + 8, 0, "the last entry has an index or a term, but not both" },

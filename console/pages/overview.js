@@ -62,7 +62,7 @@ function figures(page, { totals, is_complete }, resource) {
 
 /** @param {Api.Finding} finding */
 function findingView({ id, check, severity, account, station, group, node, summary, remedy }) {
-	const elsewhere = check === "region_cut_off" && can("management") ? "#/region" : "#/cluster";
+	const elsewhere = check.startsWith("region_") && can("management") ? "#/region" : "#/cluster";
 	const link = station && !can("system") ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : elsewhere;
 	const parts = withCode(sentence(remedy));
 	return h(

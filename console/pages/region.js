@@ -97,6 +97,9 @@ function sidesCard(region) {
 	for (const copy of region.copies ?? []) {
 		sides.push({ ...copy, name: copy.name ?? "Without a name", role: copy.connected ? ROLES.following : "Not reached", contact: copy.last_contact });
 	}
+	for (const old of region.former_origins ?? []) {
+		if (old.role !== "following") sides.push({ name: old.url, role: ROLES[old.role ?? ""] ?? "Not reached" });
+	}
 	return card(
 		{ title: "Regions", flush: true },
 		table({

@@ -33,7 +33,8 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 {
 	const char *stream = doctor_member(entry, "stream");
 	const json_t *details = json_object_get(entry, "details");
-	if (slice_eq_str(SLICE("region_cut_off"), doctor_member(entry, "check"))) return true; /* it names no object */
+	if (!stream && slice_has_prefix(slice_of_str(doctor_member(entry, "check")), SLICE("region_")))
+		return true; /* it names no object */
 	if (slice_eq_str(SLICE("memory_share_full"), doctor_member(entry, "check"))) return true; /* the same */
 	if (slice_has_prefix(slice_of_str(doctor_member(entry, "check")), SLICE("quota_")))
 		return requester_may_request(&run->requester, "THEBES.QUOTA", "LIST", NULL) &&

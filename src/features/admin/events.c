@@ -86,7 +86,8 @@ static bool requester_may_see_event(struct requester *requester, const json_t *e
 	const char *stream = event_name(event, "stream");
 	if (!kind) return requester_is_operator(requester) && !auth_has_station_rights(&requester->client.session);
 	if (kind->topic == TOPIC_CHANGES) return true; /* search_add_changes has checked */
-	if (reply_is(event, "check", "timeline_full") || reply_is(event, "check", "region_cut_off"))
+	if (reply_is(event, "check", "timeline_full") ||
+		(!stream && slice_has_prefix(reply_slice(event, "check"), SLICE("region_"))))
 		return true; /* it names no object */
 	if (kind->topic == TOPIC_ALERTS)
 		return auth_session_is_management(&requester->client.session) &&

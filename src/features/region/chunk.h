@@ -25,6 +25,7 @@ enum read_flag {
 	READ_COLLECTS = 4,    /* the copy collects updates, and knows the items behind ITEM_KNOWN; not in version 0.2 */
 	READ_TAKES_MISSED = 8,  /* the copy can store the missed messages of flows with their groups */
 	READ_TAKES_EPOCHS = 16, /* the copy knows the items behind ITEM_CURSOR; not in version 0.3 */
+	READ_TAKES_LOST = 32,   /* asks for ITEM_LOST; not in version 0.4 */
 };
 struct read_head {
 	uint64_t id, epoch, flags;
@@ -64,6 +65,7 @@ enum item_kind {
 	ITEM_CURSOR,             /* of a chunk, and of the next request */
 	ITEM_HISTORY,            /* of a chunk. In a request it asks for the times around the copy's last one */
 	ITEM_SOURCE_WITH_EPOCHS, /* only in bytes: it is read and written as ITEM_SOURCE */
+	ITEM_LOST,               /* ranges of sequences that the origin has given up as lost */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */
@@ -73,7 +75,7 @@ struct removals_cursor {
 };
 /* Zeroed: the other side has sent none. */
 struct chunk_history {
-	uint64_t group;          /* the id of the origin in its cluster */
+	uint64_t group;          /* region_stream_id of the origin; below level 8 the id of its group */
 	int64_t leader_since_ns; /* differs after a start or an election */
 	/* On request: the origin's first message that is later than the copy's last one, or its next sequence; and the message
 	 * before that, or 0. */

@@ -168,10 +168,40 @@ bool region_greet(const struct region_request *q, struct region_state *s, struct
 	return true;
 }
 
+struct stream_search {
+	const struct region_request *request;
+	bool is_found;
+};
+
+static bool stream_search_visit(void *arg, const struct catalogue_stream *row)
+{
+	struct stream_search *search = arg;
+	const json_t *ids = json_object_get(search->request->body, "streams");
+	if (!slice_eq(row->account, search->request->account)) return true;
+	const uint64_t id = region_stream_id(row);
+	for (size_t i = 0; i < size_min(json_array_size(ids), REGION_LISTED_MAX); i++)
+		search->is_found |= (uint64_t)json_integer_value(json_array_get(ids, i)) == id;
+	return !search->is_found;
+}
+
+/* An account that was put back to before its first copy has never had a role, but has a stream that the requester has
+ * copied. */
+static bool region_is_from_before_copy(const struct region_request *q, const struct region_state *s)
+{
+	struct stream_search search = { q, false };
+	if (s->revision == 0 && reply_count(q->body, "id") && reply_count(q->body, "epoch"))
+		catalogue_each(q->regions->catalogue, stream_search_visit, &search);
+	return search.is_found;
+}
+
 /* The answer has the role and the epoch, which show the requester whether it has succeeded. */
 bool region_fence(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
 	uint64_t epoch = reply_count(q->body, "epoch");
+	if (region_is_from_before_copy(q, s)) {
+		s->id = reply_count(q->body, "id");
+		s->side = region_new_id(q);
+	}
 	if (!region_check_id(q, s, e)) return false;
 	if (epoch <= s->epoch || region_role_copies(s->role)) return true;
 	if (epoch > EPOCH_MAX || !globs_add(&s->stations, json_object_get(q->body, "stations")))

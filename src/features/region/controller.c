@@ -130,10 +130,11 @@ static void controller_refuse_origin(struct controller *ctl, const char *why)
 }
 
 /* The higher epoch wins. */
-static void controller_on_fence_answer(struct controller *ctl, enum region_role role, uint64_t epoch)
+void controller_on_fence_answer(struct controller *ctl, enum region_role role, uint64_t epoch)
 {
 	struct region_state next;
-	if (role == REGION_PRIMARY && epoch == ctl->state.epoch) {
+	ctl->has_rival = role == REGION_PRIMARY && epoch == ctl->state.epoch;
+	if (ctl->has_rival) {
 		controller_refuse_origin(
 			ctl, "the other region was promoted too, and both are writable: let one follow the other");
 	} else if (controller_begin_role(ctl, &next)) {
@@ -142,7 +143,7 @@ static void controller_on_fence_answer(struct controller *ctl, enum region_role 
 		next.patience_ms = 0;
 		next.role = has_lost ? REGION_FENCED : next.role;
 		next.epoch = u64_max(epoch, next.epoch);
-		region_drop_address(&next);
+		if (!next.is_joining) region_drop_address(&next);
 		controller_store_role(
 			ctl, &next, has_lost ? "the other region was promoted later" : "the old side is fenced");
 	}
@@ -209,7 +210,11 @@ static void controller_on_description(struct controller *ctl, json_t *origin)
 			ctl, "the other region is read-only itself: promote one of the two with --force");
 	} else if (epoch < s->epoch) {
 		controller_refuse_origin(
-			ctl, "this region was promoted later than the other: let that one follow this one");
+			ctl, s->role == REGION_PRIMARY
+				     ? "this region was promoted later than the other: let that one follow this one"
+				     : "the other region is from before a switch: follow the one that was promoted "
+				       "later, or "
+				       "promote this one with --force and let that one follow it");
 	} else if (is_fenced_by_other) {
 		controller_refuse_origin(ctl, "a third region has taken over from the other one: follow that");
 	} else if (s->is_joining) {
@@ -232,11 +237,40 @@ static void controller_on_answer(struct region_call *q, struct slice answer)
 		buf_clear(&ctl->link_problem);
 		ctl->contact_ns = io_now_ns(controller_io(ctl));
 		ctl->contact_wall_ns = io_wall_ns(controller_io(ctl));
+		controller_remember_origin(ctl, reply_count(origin, "side"));
 		controller_on_description(ctl, origin);
 	} else {
+		ctl->has_rival = false;
 		region_failure_print(&ctl->link_problem, ctl->link, answer);
 	}
 	json_decref(origin);
+}
+
+/* Returns the ids that the streams had in the region from which they were last copied. */
+static json_t *controller_origin_ids_new(const struct controller *ctl)
+{
+	json_t *ids = json_array();
+	const struct stream_report *r;
+	for (size_t at = 0; json_array_size(ids) < REGION_LISTED_MAX && (r = map_next(&ctl->reports, &at)) != NULL;)
+		if (reply_count(r->status, "origin_group"))
+			(void)json_array_append(ids, json_object_get(r->status, "origin_group"));
+	return ids;
+}
+
+json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bool names_streams)
+{
+	const struct region_state *s = &ctl->state;
+	json_t *body = json_pack("{s:I,s:I,s:I,s:I,s:o}", "id", (json_int_t)s->id, "side", (json_int_t)s->side, "epoch",
+		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest", (json_int_t)digest, "stations",
+		globs_to_json(buf_slice(&s->stations)));
+	if (!regions_level_refusal(ctl->regions)) reply_set(body, "takes_objects", json_true());
+	if (s->role == REGION_PROMOTING) reply_set(body, "awaits_drain", json_true());
+	if (s->role == REGION_PRIMARY) reply_set(body, "writable", json_true());
+	if (names_streams) reply_set(body, "streams", controller_origin_ids_new(ctl));
+	reply_set(body, "missing", json_incref(ctl->missing));
+	reply_set(body, "confirmed", json_integer((json_int_t)ctl->deletions.confirmed_id));
+	controller_report_self(ctl, body);
+	return body;
 }
 
 static void controller_call(struct controller *ctl)
@@ -245,13 +279,8 @@ static void controller_call(struct controller *ctl)
 	bool fences = s->role == REGION_PROMOTING || s->owes_fence;
 	if (s->url.n == 0 || ctl->call.link) return;
 	if (!ctl->link) ctl->link = region_link_ref(ctl->regions, ctl->task->account, s);
-	json_t *body = json_pack("{s:I,s:I,s:I,s:I,s:o}", "id", (json_int_t)s->id, "side", (json_int_t)s->side, "epoch",
-		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest",
-		(json_int_t)reply_count(ctl->origin, "digest"), "stations", globs_to_json(buf_slice(&s->stations)));
-	if (!regions_level_refusal(ctl->regions)) reply_set(body, "takes_objects", json_true());
-	if (s->role == REGION_PROMOTING) reply_set(body, "awaits_drain", json_true());
-	reply_set(body, "missing", json_incref(ctl->missing));
-	controller_report_self(ctl, body);
+	json_t *body =
+		controller_request_new(ctl, reply_count(ctl->origin, "digest"), s->owes_fence && ctl->link_problem.n);
 	char *text = json_dumps(body, JSON_COMPACT);
 	if (!region_call(ctl->link, &ctl->call, fences ? SLICE("FENCE") : SLICE("DESCRIBE"), slice_of_str(text)))
 		region_failure_print(&ctl->link_problem, ctl->link, SLICE_NULL);
@@ -424,8 +453,13 @@ static void controller_pass(struct io_timer *t)
 	ASSERT((ctl->change_count == 0) == list_is_empty(&ctl->changes));
 	if (ctl->change_count || ctl->is_ending || !o || o->revision != ctl->state.revision) return;
 	if (!catalogue_is_leader(ctl->regions->catalogue)) return;
+	if (ctl->state.role == REGION_NONE) {
+		controller_forget_origins(ctl);
+		controller_adjust_deletions(ctl);
+		if (!ctl->state.is_joining) return;
+	}
 	buf_clear(&ctl->problem);
-	ctl->is_equal = true;
+	ctl->is_equal = ctl->change_count == 0;
 	(void)json_array_clear(ctl->missing);
 	if (ctl->origin) controller_adjust_schemas(ctl);
 	if (ctl->origin) controller_adjust_users(ctl);
@@ -436,7 +470,11 @@ static void controller_pass(struct io_timer *t)
 	else
 		controller_adjust_streams(ctl);
 	controller_adjust_kept_groups(ctl);
-	if (ctl->is_equal && ctl->origin) ctl->equal_ns = ctl->contact_ns;
+	if (ctl->state.role != REGION_NONE) controller_adjust_deletions(ctl);
+	if (ctl->is_equal && ctl->origin) {
+		ctl->equal_ns = ctl->contact_ns;
+		ctl->deletions.confirmed_id = reply_count(ctl->origin, "last_deleted");
+	}
 	if (ctl->state.role == REGION_PROMOTING) controller_try_promotion(ctl);
 	controller_log_problem(ctl);
 }
@@ -452,6 +490,7 @@ static void controller_on_timer(struct io_timer *t)
 		return;
 	}
 	controller_call(ctl);
+	controller_watch_former(ctl);
 	controller_ask_leaders(ctl);
 	controller_pass_soon(ctl);
 	io_timer_start(controller_io(ctl), t,
@@ -476,7 +515,9 @@ void controller_start(struct task *t, const struct object *object)
 	map_init(&ctl->reports, t->stations->auth->seed, report_key);
 	region_state_load(&ctl->state, ctl->regions->catalogue, object->account);
 	ctl->awaits_flows = ctl->state.role == REGION_FENCED;
-	if (ctl->state.role != REGION_NONE || ctl->state.is_joining) io_timer_start(controller_io(ctl), &ctl->timer, 0);
+	controller_load_former(ctl);
+	io_timer_start(controller_io(ctl),
+		ctl->state.role != REGION_NONE || ctl->state.is_joining ? &ctl->timer : &ctl->pass_timer, 0);
 }
 
 void controller_stop(struct task *t)
@@ -496,6 +537,7 @@ void controller_stop(struct task *t)
 	json_decref(ctl->missing);
 	buf_deinit(&ctl->objects.putting);
 	region_link_unref(ctl->link);
+	controller_free_former(ctl);
 	region_state_deinit(&ctl->state);
 	json_decref(ctl->origin);
 	buf_deinit(&ctl->link_problem);

@@ -13,6 +13,8 @@
 
 enum { CHANGES_MAX = 32 }; /* in flight, and missing streams in one request */
 
+enum { FORMER_ORIGINS_MAX = 8 };
+
 /* The last answer of a stream's leader. */
 struct stream_report {
 	struct controller *controller; /* borrowed */
@@ -34,6 +36,19 @@ struct controller_change {
 	void (*refused)(struct controller *ctl, const struct js_error *e); /* of an object; may be NULL */
 };
 
+/* A region that this writable one has followed. */
+struct former_origin {
+	struct controller *controller; /* borrowed */
+	struct region_state address;   /* with the login */
+	struct region_link *link;      /* shared (ref); NULL while it is not called */
+	struct region_call call;
+	uint64_t side;   /* 0: its version has not named it */
+	uint64_t digest; /* of its last description */
+	uint64_t next_ns;
+	enum region_role role; /* NONE: not known */
+	struct buf problem;
+};
+
 struct controller {
 	struct task *task; /* borrowed */
 	struct regions *regions;
@@ -47,6 +62,14 @@ struct controller {
 		uint64_t equal_index,
 			equal_digest; /* of the catalogue and the description, when nothing was left to do */
 	} objects;
+	struct {
+		uint64_t last_id;                        /* of the stream that this region has deleted last */
+		uint64_t seen_index, confirmed_revision; /* when no record was left to remove */
+		uint64_t confirmed_id;                   /* the origin's last_id when this copy last equalled it */
+	} deletions;
+	struct former_origin former[FORMER_ORIGINS_MAX];
+	size_t former_count;
+	bool has_rival; /* the old side has answered that it is writable, with the same epoch */
 	struct io_timer timer, pass_timer;
 	struct list changes; /* of struct controller_change (owned) */
 	size_t change_count;
@@ -72,6 +95,9 @@ static inline struct object_req *controller_object_change(struct catalogue_req *
 	return &CONTAINER_OF(req, struct controller_change, req)->object;
 }
 void controller_delete_object(struct controller *ctl, const struct object *o, struct catalogue_req *req);
+/* Returns the body of DESCRIBE and FENCE. `names_streams`: the other side may have no role any more. */
+json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bool names_streams);
+void controller_on_fence_answer(struct controller *ctl, enum region_role role, uint64_t epoch);
 void controller_pass_soon(struct controller *ctl);
 void controller_set_request(
 	struct controller *ctl, const struct station *s, const char *request); /* stream_report.request */
@@ -98,6 +124,19 @@ bool controller_copies_objects(const struct controller *ctl); /* both regions ha
 void controller_adjust_objects(struct controller *ctl);
 void controller_on_object(struct region_call *q, struct slice text);
 void controller_objects_print(struct buf *b, const struct controller *ctl);
+
+/* deletions.c */
+void controller_adjust_deletions(struct controller *ctl);
+/* Removes the oldest objects of a kind: those up to a revision, and those beyond a number. */
+void controller_remove_records(struct controller *ctl, const char *kind, uint64_t revision_max, size_t kept_max);
+
+/* former_origins.c */
+void controller_remember_origin(struct controller *ctl, uint64_t side); /* that has answered at the state's address */
+void controller_forget_origins(struct controller *ctl);
+void controller_load_former(struct controller *ctl);
+void controller_watch_former(struct controller *ctl);
+void controller_free_former(struct controller *ctl);
+void controller_former_print(struct buf *b, const struct controller *ctl);
 
 /* local_groups.c */
 /* Returns true once the catalogue has the local groups of a stream that is to be copied again, at most at `common`. */

@@ -160,6 +160,23 @@ static void controller_delete_schema(struct controller *ctl, const struct catalo
 			controller_change(ctl, "schema %.*s is removed", SLICE_FMT(schema->name)));
 }
 
+/* Saved messages cannot be read without their schema. A copy that names it may be about to be saved. */
+static bool controller_keeps_schema(const struct controller *ctl, struct slice name)
+{
+	size_t count;
+	bool is_kept = false;
+	struct station **all = region_stations(ctl->task->stations, ctl->task->account, &count);
+	for (size_t i = 0; i < count && !is_kept; i++) {
+		const struct stream_config *c = station_settings_now(all[i]);
+		json_t *metadata = station_is_saved(all[i]) ? region_json_load(slice_of_str(c->metadata)) : NULL;
+		is_kept = slice_eq(name, json_slice(json_object_get(metadata, SAVED_SCHEMA_KEY))) ||
+			  (station_is_frozen(all[i]) && slice_eq_str(name, c->stages.schema.name));
+		json_decref(metadata);
+	}
+	mem_free(all);
+	return is_kept;
+}
+
 void controller_on_schema(struct region_call *q, struct slice answer)
 {
 	static const char *const keys[] = { "text", "message", "descriptor" };
@@ -224,7 +241,8 @@ void controller_adjust_schemas(struct controller *ctl)
 	const struct catalogue_schema **own = catalogue_schemas(ctl->regions->catalogue, ctl->task->account, &count);
 	ASSERT(json_is_object(theirs));
 	for (size_t i = 0; i < count; i++)
-		if (!json_object_getn(theirs, (const char *)own[i]->name.p, own[i]->name.n))
+		if (!json_object_getn(theirs, (const char *)own[i]->name.p, own[i]->name.n) &&
+			!controller_keeps_schema(ctl, own[i]->name))
 			controller_delete_schema(ctl, own[i]);
 	mem_free(own);
 	json_object_foreach(theirs, name, fields) controller_follow_schema(ctl, name, fields);

@@ -110,6 +110,7 @@ static void controller_create_saved(struct controller *ctl, const struct station
 	json_put_format(&settings, "description", SAVED_DESCRIPTION "%s", from->name);
 	json_begin_object(&settings, "metadata");
 	json_put_str(&settings, "thebes.dead_letters", "on");
+	if (*from->stages.schema.name) json_put_str(&settings, SAVED_SCHEMA_KEY, from->stages.schema.name);
 	buf_append_str(&settings, "}}");
 	const struct stream_config local = { .num_replicas = from->num_replicas };
 	if (controller_make_config(ctl, &c, name, buf_slice(&settings), &local, true)) {
@@ -131,7 +132,8 @@ static void controller_remove_stream(
 	if (!controller_may_change(ctl) || !reply_flag(report, "frozen")) return;
 	saved_name_print(&name, ctl, s, common);
 	const struct station *saved = stations_find(ctl->task->stations, ctl->task->account, buf_slice(&name));
-	if (saved && is_lost && reply_count(report, "copied"))
+	const bool is_listed = json_object_get(json_object_get(ctl->origin, "streams"), station_settings_now(s)->name);
+	if (saved && is_lost && !is_listed && reply_count(report, "copied"))
 		setback_report(saved,
 			(struct setback) { .reader = SETBACK_REGION, .last_seq = reply_count(report, "copied") });
 	if (!reply_flag(report, is_lost ? "has_messages" : "has_unmerged") ||
@@ -147,12 +149,14 @@ static void controller_remove_stream(
 
 static void controller_replace_stream(struct controller *ctl, const struct station *s, json_t *report, const char *why)
 {
-	const uint64_t common = reply_flag(report, "diverged") ? reply_count(report, "common") : 0;
+	const bool has_diverged = reply_flag(report, "diverged");
+	const uint64_t common = has_diverged ? reply_count(report, "common") : 0;
 	ctl->is_equal = false;
-	if (controller_has_kept_groups(ctl, s, report, common)) controller_remove_stream(ctl, s, report, false, why);
+	if (controller_has_kept_groups(ctl, s, report, common))
+		controller_remove_stream(ctl, s, report, !has_diverged, why);
 }
 
-/* Asks the origin whether it has deleted the stream, or was put back to a time before it. Version 0.3 cannot tell. */
+/* Asks the origin whether it has deleted the stream, or may have lost it. Version 0.3 cannot tell. */
 static void controller_follow_missing_stream(struct controller *ctl, const struct station *s, json_t *report)
 {
 	const uint64_t id = reply_count(report, "origin_group");
@@ -162,8 +166,9 @@ static void controller_follow_missing_stream(struct controller *ctl, const struc
 	ctl->is_equal = false;
 	if (id && json_array_size(ctl->missing) < CHANGES_MAX)
 		(void)json_array_append_new(ctl->missing, json_integer((json_int_t)id));
-	if (is_lost || !id || !verdicts)
-		controller_remove_stream(ctl, s, report, json_is_true(is_lost), "the other region does not have it");
+	if (id && verdicts && !is_lost) return;
+	const bool is_kept = id ? json_is_true(is_lost) : reply_field(ctl->origin, "last_deleted") != NULL;
+	controller_remove_stream(ctl, s, report, is_kept, "the other region does not have it");
 }
 
 static void controller_follow_stream(struct controller *ctl, const struct station *s)

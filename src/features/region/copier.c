@@ -186,24 +186,25 @@ static bool copier_check_history(
 	const uint64_t last = history_get(s).last;
 	const bool is_same_leader = copier_note_history(c, items), has_asked = c->asks_for_times;
 	const struct copier_match match = copier_match_history(c, s, h);
+	const uint64_t kept_seq = copier_seq_before_loss(s, items);
 	c->asks_for_times = is_same_leader && match.needs_times && !has_asked;
 	if (!is_same_leader || c->asks_for_times) {
 		copier_rest(c, 0);
-	} else if (match.shared_seq == last) {
+	} else if (match.shared_seq == last && kept_seq >= last) {
 		return true;
-	} else if (copier_awaits_mirror(s, h, match)) {
+	} else if (kept_seq >= last && copier_awaits_mirror(s, h, match)) {
 		buf_clear(&c->problem);
 		buf_append_str(&c->problem, "the mirror in the other region has gone back, and has not caught up yet");
 		copier_retry(c);
 	} else {
-		if (match.is_same_stream)
+		if (match.is_same_stream && match.shared_seq < last)
 			setback_report(
 				station, (struct setback) { .reader = SETBACK_REGION,
 						 .shared_seq = match.shared_seq,
 						 .last_seq = last,
 						 .skipped_count = stream_skipped_in(s, match.shared_seq + 1, last),
 						 .is_estimate = !match.is_proven });
-		copier_diverge(c, match.shared_seq);
+		copier_diverge(c, u64_min(match.shared_seq, kept_seq));
 	}
 	return false;
 }
@@ -263,7 +264,8 @@ static void copier_local_call_done(struct local_call *q, enum err result, const 
 static void copier_print_request(struct buf *b, struct copier *c, struct stream *s)
 {
 	bool saves = stream_config(s)->frozen_saves != NULL;
-	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS | (c->has_checked_time ? 0 : READ_CHECKS_TIME) |
+	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS |
+			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,

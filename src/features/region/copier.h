@@ -72,6 +72,8 @@ struct copier_match {
 	bool needs_times;    /* the result holds only after the origin has searched for the copy's last time */
 };
 struct copier_match copier_match_history(const struct copier *c, const struct stream *s, const struct chunk_head *h);
+/* Returns the sequence before the copy's first message that the origin has lost by damage; UINT64_MAX: it has none. */
+uint64_t copier_seq_before_loss(const struct stream *s, struct slice items);
 /* Returns true if the origin is only shorter than the copy, and will get the same messages again. */
 bool copier_awaits_mirror(const struct stream *s, const struct chunk_head *h, struct copier_match match);
 bool chunk_has_other_time(const struct chunk_head *h, int64_t own_ns); /* for the message `after` */

@@ -48,6 +48,17 @@ struct copier_match copier_match_history(const struct copier *c, const struct st
 	return match;
 }
 
+uint64_t copier_seq_before_loss(const struct stream *s, struct slice items)
+{
+	uint64_t before = UINT64_MAX;
+	for (struct item item; item_next(&items, &item);)
+		for (size_t at = 0; item.kind == ITEM_LOST && at < item.bytes.n; at += ITEM_PAIR_BYTES) {
+			const uint64_t seq = stream_next_stored(s, u64_max(le64_get(item.bytes.p + at), 1));
+			if (seq && seq <= le64_get(item.bytes.p + at + 8)) before = u64_min(before, seq - 1);
+		}
+	return before;
+}
+
 /* A mirror that was put back copies the same messages again, unless its region is fenced. */
 bool copier_awaits_mirror(const struct stream *s, const struct chunk_head *h, struct copier_match match)
 {

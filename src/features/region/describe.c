@@ -36,23 +36,6 @@ static void streams_describe(struct buf *b, const struct region_request *q, cons
 	mem_free(all);
 }
 
-/* A catalogue that was put back to before the creation of a stream has not assigned its id yet, or has given it to another
- * one. For each id the answer is true if the stream was lost in that way, and false if it was deleted. */
-static void missing_streams_describe(struct buf *b, const struct region_request *q)
-{
-	const json_t *ids = json_object_get(q->body, "missing");
-	char key[U64_TEXT_MAX + 1];
-	json_begin_object(b, "missing");
-	for (size_t i = 0; i < size_min(json_array_size(ids), CHANGES_MAX); i++) {
-		const uint64_t id = (uint64_t)json_integer_value(json_array_get(ids, i));
-		key[u64_text(key, id)] = '\0';
-		json_put_bool(b, key,
-			id >= catalogue_next_group(q->regions->catalogue) ||
-				stations_find_group(q->regions->stations, id));
-	}
-	json_end_object(b);
-}
-
 uint64_t schema_version_digest(const struct catalogue_schema_version *v)
 {
 	const struct slice parts[] = { v->text, v->message, v->descriptor };
@@ -206,12 +189,13 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 	json_put_text(b, "name", region_own_name(q->regions));
 	json_put_str(b, "role", region_role_name(s.role));
 	json_put_u64(b, "id", s.id);
+	json_put_u64(b, "side", s.side);
 	json_put_u64(b, "epoch", s.epoch);
 	json_put_u64(b, "fenced_by", s.fenced_by);
 	json_put_u64(b, "index", catalogue_index(q->regions->catalogue));
 	json_put_bool(b, "settled", is_settled);
 	json_put_bool(b, "sends_sources", true);
-	missing_streams_describe(b, q);
+	deletions_describe(b, q);
 	streams_describe(&content, q, &s);
 	schemas_describe(&content, q);
 	users_describe(&content, q);

@@ -16,7 +16,7 @@ struct slice region_own_name(const struct regions *all)
 	return slice_of_str(all->membership && cluster ? cluster : all->server_name);
 }
 
-static json_t *peers_of(const struct regions *all, struct slice account)
+json_t *peers_of(const struct regions *all, struct slice account)
 {
 	return json_object_getn(all->peers, (const char *)account.p, account.n);
 }
@@ -35,7 +35,8 @@ static void peers_drop_oldest(json_t *peers)
 
 void peers_note_call(struct regions *all, const struct region_request *q)
 {
-	static const char *const figures[] = { "id", "lag_messages", "lag_ms", "local_groups" };
+	static const char *const figures[] = { "id", "side", "epoch", "confirmed", "lag_messages", "lag_ms",
+		"local_groups" };
 	const struct slice name = reply_slice(q->body, "name");
 	char side[U64_TEXT_MAX + 1] = { 0 };
 	if (!reply_count(q->body, "id")) return;
@@ -49,8 +50,47 @@ void peers_note_call(struct regions *all, const struct region_request *q)
 	for (size_t i = 0; i < COUNT_OF(figures); i++)
 		if (json_is_integer(json_object_get(q->body, figures[i])))
 			reply_set(peer, figures[i], json_integer((json_int_t)reply_count(q->body, figures[i])));
+	reply_set(peer, "writable", json_boolean(reply_flag(q->body, "writable")));
 	reply_set(peer, "seen_ns", json_integer((json_int_t)io_now_ns(all->stations->io)));
 	reply_set(peers, side, peer);
+}
+
+bool peer_is_copy(const json_t *peer, const struct region_state *s)
+{
+	return reply_count(peer, "id") == s->id && !reply_flag(peer, "writable");
+}
+
+static uint64_t peer_silence_ns(const struct regions *all, const json_t *peer)
+{
+	return io_now_ns(all->stations->io) - reply_count(peer, "seen_ns");
+}
+
+/* A region with a higher epoch copies nothing from this one. */
+uint64_t peers_silence_ns(const struct regions *all, struct slice account, const struct region_state *s, uint64_t side)
+{
+	uint64_t ns = UINT64_MAX;
+	const char *key;
+	json_t *peer;
+	json_object_foreach(peers_of(all, account), key, peer)
+	{
+		if (peer_is_copy(peer, s) && reply_count(peer, "epoch") <= s->epoch &&
+			(!side || reply_count(peer, "side") == side))
+			ns = u64_min(ns, peer_silence_ns(all, peer));
+	}
+	return ns;
+}
+
+bool peers_have_rival(const struct regions *all, struct slice account, const struct region_state *s)
+{
+	const char *key;
+	json_t *peer;
+	json_object_foreach(peers_of(all, account), key, peer)
+	{
+		if (reply_flag(peer, "writable") && reply_count(peer, "id") == s->id &&
+			reply_count(peer, "epoch") == s->epoch && peer_silence_ns(all, peer) < PEER_CONNECTED_NS)
+			return true;
+	}
+	return false;
 }
 
 void peers_status_print(struct buf *b, const struct regions *all, struct slice account)
@@ -63,8 +103,8 @@ void peers_status_print(struct buf *b, const struct regions *all, struct slice a
 	json_begin_array(b, "copies");
 	json_object_foreach(peers_of(all, account), side, peer)
 	{
-		const uint64_t silent_ns = io_now_ns(io) - reply_count(peer, "seen_ns");
-		if (s.role != REGION_PRIMARY || reply_count(peer, "id") != s.id || silent_ns > KEPT_NS) continue;
+		const uint64_t silent_ns = peer_silence_ns(all, peer);
+		if (s.role != REGION_PRIMARY || !peer_is_copy(peer, &s) || silent_ns > KEPT_NS) continue;
 		json_begin_object(b, NULL);
 		if (reply_field(peer, "name")) json_put_text(b, "name", reply_slice(peer, "name"));
 		json_put_bool(b, "connected", silent_ns < PEER_CONNECTED_NS);

@@ -21,6 +21,11 @@ enum { COPIED_POSITIONS_FORMAT_LEVEL = 6 };
 /* Of copied flows and alerts, which version 0.2 would run in both regions, and of logins with credentials. */
 enum { SHARING_FORMAT_LEVEL = 6 };
 
+/* Of the records of deletions, copies and former origins, and of the ids of streams that these use. */
+enum { RECORDS_FORMAT_LEVEL = 8 };
+
+#define SAVED_SCHEMA_KEY "unmerged.schema" /* in the metadata of a saved stream: the schema of its messages */
+
 struct regions {
 	const struct api *api;   /* borrowed */
 	const char *server_name; /* borrowed */
@@ -39,6 +44,7 @@ struct regions {
 
 /* ---- state.c ---- */
 
+void region_state_parse(struct region_state *out, const struct object *o); /* `o` may be NULL */
 const char *region_role_name(enum region_role role);
 enum region_role region_role_parse(struct slice name); /* REGION_NONE if it is none */
 static inline bool region_role_copies(enum region_role r) { return r == REGION_FOLLOWING || r == REGION_PROMOTING; }
@@ -79,9 +85,20 @@ bool inbox_is_shared(
 const struct object *region_offered_object(const struct region_request *q, uint64_t *side, struct js_error *e);
 void region_object_print(struct buf *b, const struct regions *all, const struct object *o, uint64_t side);
 
+/* ---- deletions.c ---- */
+
+uint64_t region_stream_id(const struct catalogue_stream *row); /* no other history of the catalogue repeats it */
+void deletions_describe(struct buf *b, const struct region_request *q);
+
 /* ---- peers.c: the regions that call this one, in the memory of the catalogue's leader ---- */
 
 void peers_note_call(struct regions *all, const struct region_request *q);
+json_t *peers_of(const struct regions *all, struct slice account); /* borrowed; may be NULL */
+bool peer_is_copy(const json_t *peer, const struct region_state *s);
+/* Returns the time since this side, or with 0 any side, has called as a copy; UINT64_MAX: it has not. */
+uint64_t peers_silence_ns(const struct regions *all, struct slice account, const struct region_state *s, uint64_t side);
+/* Returns true if another writable region with the same epoch calls. */
+bool peers_have_rival(const struct regions *all, struct slice account, const struct region_state *s);
 void peers_status_print(struct buf *b, const struct regions *all, struct slice account);
 struct slice region_own_name(const struct regions *all);
 
@@ -195,6 +212,7 @@ static inline struct regions *regions_of(const struct task *t)
 	size_t offset = t->stream.n ? offsetof(struct regions, copier_kind) : offsetof(struct regions, controller_kind);
 	return (struct regions *)((uintptr_t)t->kind - offset);
 }
+bool regions_keep_records(const struct stations *t);          /* the store has RECORDS_FORMAT_LEVEL */
 const char *regions_level_refusal(const struct regions *all); /* for SHARING_FORMAT_LEVEL */
 /* Returns the state of the running controller (no stream) or copier; NULL if there is none on this node. */
 void *region_task_state(const struct stations *t, struct slice account, struct slice stream);

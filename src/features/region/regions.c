@@ -56,6 +56,11 @@ const char *regions_level_refusal(const struct regions *all)
 	return log_format_level_refusal(all->stations->groups->log, SHARING_FORMAT_LEVEL);
 }
 
+bool regions_keep_records(const struct stations *t)
+{
+	return !log_format_level_refusal(t->groups->log, RECORDS_FORMAT_LEVEL);
+}
+
 struct regions *regions_new(
 	const struct api *api, const char *server_name, struct membership *membership, struct tasks *tasks)
 {

@@ -207,7 +207,10 @@ static void reading_append_state(struct region_reading *r, struct station *stati
 
 static void reading_append_history(struct region_reading *r, const struct stream *s)
 {
-	struct chunk_history history = { .group = r->group,
+	const struct catalogue_stream *row =
+		catalogue_find(r->regions->catalogue, r->account->name, buf_slice(&r->name));
+	const bool has_id = row && row->group == r->group && regions_keep_records(r->regions->stations);
+	struct chunk_history history = { .group = has_id ? region_stream_id(row) : r->group,
 		.leader_since_ns = stream_leader_since_ns(s),
 		.newer_seq = r->search.seq,
 		.older_seq = r->search.older_seq };
@@ -229,6 +232,8 @@ static void reading_finish(struct region_reading *r, struct station *station)
 	h->history = history_get(s);
 	if (!(r->asked.flags & READ_SAVES)) reading_append_state(r, station);
 	if (r->asked.flags & READ_TAKES_EPOCHS) reading_append_history(r, s);
+	if ((r->asked.flags & READ_TAKES_LOST) && stream_lost_ranges(s).n)
+		item_append(&r->items, &(struct item) { .kind = ITEM_LOST, .bytes = stream_lost_ranges(s) });
 	h->first_seq = state.msgs ? state.first_seq : state.last_seq + 1;
 	h->end_seq = state.last_seq;
 	h->lag = stream_live_count_after(s, h->through);

@@ -44,9 +44,8 @@ static void state_read_fields(struct region_state *s, const json_t *fields)
 	}
 }
 
-void region_state_load(struct region_state *out, const struct catalogue *catalogue, struct slice account)
+void region_state_parse(struct region_state *out, const struct object *o)
 {
-	const struct object *o = object_find(catalogue, SLICE(REGION_KIND), account, SLICE(REGION_NAME));
 	*out = (struct region_state) { .revision = o ? o->revision : 0 };
 	if (!o) return;
 	json_t *fields = region_json_load(o->json), *secrets = region_json_load(o->secrets);
@@ -55,6 +54,11 @@ void region_state_load(struct region_state *out, const struct catalogue *catalog
 	state_read_fields(out, secrets);
 	json_decref(fields);
 	json_decref(secrets);
+}
+
+void region_state_load(struct region_state *out, const struct catalogue *catalogue, struct slice account)
+{
+	region_state_parse(out, object_find(catalogue, SLICE(REGION_KIND), account, SLICE(REGION_NAME)));
 }
 
 void region_wipe_login(struct region_state *s)

@@ -154,6 +154,28 @@ uint64_t region_cut_off_ns(const struct stations *t, const struct catalogue *cat
 	return is_copy ? io_now_ns(t->io) - task->problem_since_ns : 0;
 }
 
+struct role_health role_health_get(const struct stations *t, struct slice account)
+{
+	const struct controller *ctl = region_task_state(t, account, SLICE_NULL);
+	struct role_health health = { .is_fenced = ctl && ctl->state.role == REGION_FENCED };
+	if (!ctl || ctl->state.role != REGION_PRIMARY) return health;
+	health.unfollowed_ns =
+		u64_min(peers_silence_ns(ctl->regions, account, &ctl->state, 0), io_now_ns(t->io) - ctl->started_ns);
+	health.has_rival = ctl->has_rival || peers_have_rival(ctl->regions, account, &ctl->state);
+	for (size_t i = 0; i < ctl->former_count; i++) {
+		health.has_rival |= ctl->former[i].role == REGION_PRIMARY;
+		health.has_fenced_origin |= ctl->former[i].role == REGION_FENCED;
+	}
+	return health;
+}
+
+struct slice station_saved_from(const struct station *s)
+{
+	const struct slice description = slice_of_str(station_settings_now(s)->description);
+	return station_is_saved(s) && !station_is_frozen(s) ? slice_from(description, strlen(SAVED_DESCRIPTION))
+							    : SLICE_NULL;
+}
+
 struct copy_health copy_health_get(const struct stations *t, const struct station *s)
 {
 	if (!station_is_copy(s)) return (struct copy_health) { 0 };
@@ -304,6 +326,7 @@ static void controller_status_print(struct buf *b, const struct controller *ctl,
 		if (ctl->origin && !controller_copies_objects(ctl)) json_put_bool(b, "definitions_missing", true);
 		controller_objects_print(b, ctl);
 	}
+	if (ctl->former_count) controller_former_print(b, ctl);
 	copies_print(b, ctl, all, count);
 }
 

@@ -109,6 +109,22 @@ static void region_print_peers(json_t *s)
 	}
 }
 
+static void region_print_former_origins(json_t *s)
+{
+	json_t *rows = json_object_get(s, "former_origins");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		const char *url = reply_text(row, "url");
+		if (reply_is(row, "role", "fenced"))
+			output_line(
+				"the old side %s is fenced, and keeps no copy: run `thebes region follow` there", url);
+		else if (reply_is(row, "role", "primary"))
+			output_line("the old side %s is writable too: let one follow the other", url);
+		else if (reply_field(row, "trouble"))
+			output_line("the old side %s cannot be checked: %s", url, reply_text(row, "trouble"));
+	}
+}
+
 static void region_print_missing(json_t *s)
 {
 	json_t *rows = json_object_get(s, "streams");
@@ -143,6 +159,7 @@ void region_show(const struct options *o, json_t *s)
 	region_print_local_groups(s);
 	region_print_definitions(s, false);
 	region_print_peers(s);
+	region_print_former_origins(s);
 	region_print_missing(s);
 	if (more > 0) output_line("and %lld more streams", more);
 	for (size_t i = 0; i < json_array_size(saved); i++) {

@@ -10,6 +10,7 @@
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/mqtt_store_name.h"
+#include "thebes/region_deletions.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/requests/registry.h"
@@ -576,7 +577,7 @@ void api_stream_delete(struct api_request *r)
 	if (!s) return;
 	mirror_leftovers_list(&r->leftovers, r->api->stations, s, NULL);
 	r->catalogue_req = (struct catalogue_req) { .done = api_stream_deleted };
-	catalogue_stream_delete(r->api->catalogue, r->account->name, slice_of_str(r->stream), &r->catalogue_req);
+	region_delete_stream(r->api, r->account->name, slice_of_str(r->stream), &r->catalogue_req);
 }
 
 /* ---- info ---- */

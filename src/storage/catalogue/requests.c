@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests to change the catalogue: each is proposed as a command with one record, and completes when it is applied. */
 #include "catalogue_internal.h"
+#include "thebes/catalogue_notes.h"
 
 static void call_end(struct catalogue_call *c)
 {
@@ -152,6 +153,31 @@ void catalogue_stream_delete(
 	r->group = old ? old->group : 0;
 	struct catalogue_stream row = { .group = r->group, .account = account, .name = name };
 	row_propose(catalogue, CATALOGUE_DELETE, &row, r, old ? OK : ERR_NOT_FOUND);
+}
+
+void catalogue_stream_delete_noted(struct catalogue *catalogue, const struct catalogue_stream *row,
+	const struct object_change *note, struct catalogue_req *r)
+{
+	const int64_t now_ns = io_wall_ns(catalogue->io);
+	struct buf body = { 0 }, bytes = { 0 };
+	r->group = row->group;
+	batch_begin(&body);
+	object_row_encode(&bytes, &(struct object) { .kind = note->kind,
+					  .account = note->account,
+					  .name = note->name,
+					  .json = note->json,
+					  .revision = OBJECT_ANY_REVISION });
+	if (object_row_decode(buf_slice(&bytes), &(struct object) { 0 }) == OK) /* else the names are too long */
+		batch_add(
+			&body, &(struct record) {
+				       .kind = CATALOGUE_OBJECT_PUT, .time_ns = now_ns, .payload = buf_slice(&bytes) });
+	buf_clear(&bytes);
+	catalogue_row_encode(
+		&bytes, &(struct catalogue_stream) { .group = row->group, .account = row->account, .name = row->name });
+	batch_add(
+		&body, &(struct record) { .kind = CATALOGUE_DELETE, .time_ns = now_ns, .payload = buf_slice(&bytes) });
+	buf_deinit(&bytes);
+	catalogue_propose_batch(catalogue, &body, true, r, OK);
 }
 
 void catalogue_member_set(

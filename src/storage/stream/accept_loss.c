@@ -71,6 +71,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 {
 	seq_index_skip_to(&v->seqs, m->seqs.last_seq);
 	machine_rebuild_edge_end(m, v);
+	lost_ranges_add_unreadable(m, v);
 	uint64_t lost = remove_lost(m, v);
 	schedules_remove_lost(m, v);
 	/* a lost payload that is published again is no duplicate */
@@ -139,7 +140,7 @@ bool rebuild_apply_after_gap(struct stream *s, uint64_t index, struct slice body
 	while ((e = record_next(&records, &r)) == OK) {
 		bool is_seq = record_takes_seq(&r);
 		if (is_seq && r.seq <= m->seqs.last_seq) continue;
-		if (is_seq) seq_index_skip_to(&m->seqs, r.seq - 1);
+		if (is_seq) lost_ranges_skip_to(m, r.seq - 1);
 		if (r.flags & RECORD_ERASED) continue;
 		if (r.kind == 0 || r.kind >= RECORD_KIND_END) return false;
 		if (machine_apply(m, index, &r, &ev) != OK && is_seq) return false;
@@ -188,7 +189,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 		s->machine.consumers->gap_end(s->machine.consumers_arg);
 	s->rebuild.has_gap = false;
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
-	seq_index_skip_to(&s->machine.seqs, seq_bound);
+	lost_ranges_skip_to(&s->machine, seq_bound);
 	rebuild_skip(s);
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);

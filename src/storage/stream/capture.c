@@ -37,6 +37,7 @@ uint64_t machine_header_last_seq(struct slice value)
 static void capture_erasures(struct machine *m, struct state_batch *batch, unsigned format_level)
 {
 	erasure_history_capture(&m->erasure_history, batch, format_level);
+	lost_ranges_capture(m, batch, format_level);
 	if (!m->erasures_dirty) return;
 	erasures_capture(&m->erasures, batch);
 	m->erasures_captured = true;
@@ -293,6 +294,7 @@ static enum err restore_intact_from(struct machine *m, struct slice v)
 static enum err restore_erasures(struct machine *m, struct slice key, struct slice v)
 {
 	if (slice_eq(key, ERASURE_HISTORY_KEY)) return erasure_history_restore(&m->erasure_history, v);
+	if (slice_eq(key, LOST_RANGES_KEY)) return lost_ranges_restore(m, v);
 	return key.n == 1 ? erasures_restore(&m->erasures, v) : ERR_CORRUPT;
 }
 

@@ -38,6 +38,7 @@ void machine_deinit(struct machine *m)
 	manifest_deinit(&m->manifest);
 	erasures_deinit(&m->erasures);
 	erasure_history_deinit(&m->erasure_history);
+	buf_deinit(&m->lost_ranges);
 	removal_log_deinit(&m->removals);
 	buf_deinit(&m->last_msg_id);
 }

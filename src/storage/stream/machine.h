@@ -16,6 +16,7 @@
 #include "dead_letters/dead_letters_internal.h"
 #include "dedup/dedup.h"
 #include "erasure_history.h"
+#include "lost_ranges.h"
 #include "expiries.h"
 #include "origin_table.h"
 #include "removal_log.h"
@@ -113,6 +114,7 @@ struct machine {
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
 	struct erasure_history erasure_history; /* not in the hash: it begins when the replica has format level 8 */
+	struct buf lost_ranges;                 /* owned; not in the hash either */
 	/* No message from this sequence on has been removed; 0: not known. Not in the hash. */
 	uint64_t intact_from;
 	bool stores_intact_from;

@@ -114,4 +114,34 @@ class SkippedSequences:
             assert state["skipped"] == [[2, 1_000_001], [1_000_003, 2_000_002]]
 
 
-LEVEL_8_SAMPLES = {"long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(), "skipped-sequences": SkippedSequences()}
+class RegionRecords:
+    """West has taken over from east, and has deleted a station while east was stopped."""
+
+    def start(self, site, name, port):
+        return site.start(f'leafnodes {{ listen: "127.0.0.1:{port}", no_advertise: true }}', name)
+
+    def follow(self, admin, port):
+        admin("region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login", "root", "--secret-file", "-", input="p")
+        return until(lambda: (status := admin.json("region", "status")).get("up_to_date") and status, "the copy", pause=0.1)
+
+    async def write(self, site):
+        ports = free_port(), free_port()
+        east, west = self.start(site, "east", ports[0]), self.start(site, "west", ports[1])
+        east("station", "add", "orders")
+        east.produce("orders", [1])
+        self.follow(west, ports[0])
+        west("region", "promote", "--planned")
+        self.follow(east, ports[1])
+        assert east.server.stop() == 0
+        west("station", "rm", "orders", "-y")
+
+    async def check(self, site):
+        port = free_port()
+        west = self.start(site, "west", port)
+        until(lambda: len(west.json("region", "status").get("former_origins", [])) == 1, "the former origin", pause=0.1)
+        east = self.start(site, "east", free_port())
+        assert self.follow(east, port)["saved"] == [] and east.run("station", "info", "orders")[0] == 1
+
+
+LEVEL_8_SAMPLES = {"region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
+                   "skipped-sequences": SkippedSequences()}

@@ -5,6 +5,8 @@
  * have got each new message. Half of the seeds end with a planned switch, before the copy has caught up. */
 #include "sim/cluster/cluster_regions.h"
 
+#include "thebes/objects.h"
+
 enum { NODES = 3 };
 
 struct side_copy {
@@ -34,10 +36,8 @@ static void side_await_leaders(struct region_world *rw, unsigned side)
 	}
 }
 
-static void side_copy_take(struct region_world *rw, struct side_copy *copy)
+static void side_save_disks(struct region_world *rw, struct side_copy *copy)
 {
-	copy->side = rw->primary ^ sim_chance(rw->w->sim, PPM / 4);
-	clients_run(rw, SECONDS(1), false);
 	side_switch_off(rw, copy->side);
 	for (unsigned i = 0; i < NODES; i++) {
 		if (copy->disks[i]) sim_image_free(copy->disks[i]);
@@ -47,10 +47,15 @@ static void side_copy_take(struct region_world *rw, struct side_copy *copy)
 	side_await_leaders(rw, copy->side);
 }
 
-static void side_put_back(struct region_world *rw, const struct side_copy *copy)
+static void side_copy_take(struct region_world *rw, struct side_copy *copy)
 {
-	struct sim *sim = rw->w->sim;
-	const bool is_link_down = sim_chance(sim, PPM / 2);
+	copy->side = rw->primary ^ sim_chance(rw->w->sim, PPM / 4);
+	clients_run(rw, SECONDS(1), false);
+	side_save_disks(rw, copy);
+}
+
+static void side_restore_disks(struct region_world *rw, const struct side_copy *copy, bool is_link_down)
+{
 	side_switch_off(rw, copy->side);
 	for (unsigned i = 0; i < NODES; i++)
 		sim_disk_restore(rw->sides[copy->side].world->machines[i].sim, copy->disks[i]);
@@ -59,6 +64,12 @@ static void side_put_back(struct region_world *rw, const struct side_copy *copy)
 	regions_heal(rw);
 	if (is_link_down) regions_cut_link(rw);
 	side_await_leaders(rw, copy->side);
+}
+
+static void side_put_back(struct region_world *rw, const struct side_copy *copy)
+{
+	struct sim *sim = rw->w->sim;
+	side_restore_disks(rw, copy, sim_chance(sim, PPM / 2));
 	clients_run(rw, SECONDS(3), false);
 	regions_heal(rw);
 	sim_count(sim, "region put back");
@@ -110,4 +121,87 @@ void regions_restore(struct region_world *rw)
 		regions_compare(rw);
 		side_check_kept(rw, follower, "L", rw->streams[0].next);
 	}
+}
+
+/* ---- the catalogue ---- */
+
+static void side_await_copy(struct region_world *rw, unsigned side, const char *name)
+{
+	char subject[32];
+	(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.INFO.%s", name);
+	side_request(rw, side, subject, "", "\"messages\":3,", "");
+}
+
+/* Waits until the side follows with nothing left to do, and lacks the stream. Leaves its status in rw->answer. */
+static void side_await_removal(struct region_world *rw, unsigned side, const char *name)
+{
+	for (unsigned i = 0; i < 900 && replica_of(&rw->sides[side].world->machines[0], name); i++)
+		regions_run(rw, MILLIS(100), false);
+	side_await(rw, side, "\"up_to_date\":true");
+	if (replica_of(&rw->sides[side].world->machines[0], name))
+		world_violated(rw->w, "REGION STUCK: the copy of %s stays", name);
+}
+
+static void side_await_confirmed_deletions(struct region_world *rw, unsigned side)
+{
+	size_t count = 1;
+	for (unsigned i = 0; i < 900 && count && !rw->w->violation[0]; i++) {
+		regions_run(rw, MILLIS(100), false);
+		const struct node *n = machine_node(&rw->sides[side].world->machines[0]);
+		if (n) mem_free(objects_list(n->jetstream.catalogue, SLICE("region_deletion"), SLICE_NULL, &count));
+	}
+	if (count) world_violated(rw->w, "REGION STUCK: the origin keeps %zu confirmed deletions", count);
+}
+
+/* The origin loses N, gives its id to M, and deletes M and D. The copy must save N, and must not save D. */
+static void regions_lose_stream(struct region_world *rw, const struct side_copy *copy)
+{
+	const unsigned origin = rw->primary;
+	side_create(rw, origin, "N", "");
+	side_fill(rw, origin, "N.a", 1, 4);
+	side_await_copy(rw, origin ^ 1, "N");
+	side_restore_disks(rw, copy, true);
+	side_create(rw, origin, "M", "");
+	side_request(rw, origin, "$JS.API.STREAM.DELETE.M", "", "success", "");
+	side_request(rw, origin, "$JS.API.STREAM.DELETE.D", "", "success", "");
+	regions_heal(rw);
+	regions_run(rw, SECONDS(3), true);
+	side_await_removal(rw, origin ^ 1, "N");
+	side_await_removal(rw, origin ^ 1, "D");
+	if (strstr(buf_str(&rw->answer), "d-unmerged-"))
+		world_violated(rw->w, "REGION DIVERGED: the deleted D is saved");
+	side_check_kept(rw, origin ^ 1, "N", 4);
+	side_await_confirmed_deletions(rw, origin);
+}
+
+/* The old side returns as it was before the switch, and takes messages until it is fenced. */
+static void regions_return_from_before_switch(struct region_world *rw, const struct side_copy *copy)
+{
+	const unsigned old = rw->primary;
+	side_request(rw, old ^ 1, "$JS.API.THEBES.REGION.PROMOTE", "{\"planned\":true}", "role", "");
+	side_await(rw, old ^ 1, "\"role\":\"primary\"");
+	rw->primary ^= 1;
+	if (sim_chance(rw->w->sim, PPM / 2)) side_follow(rw, old);
+	regions_run(rw, SECONDS(2), true);
+	side_restore_disks(rw, copy, true);
+	side_fill(rw, old, "D.a", 4, 7);
+	regions_heal(rw);
+	side_await(rw, old, "\"role\":\"fenced\"");
+	side_follow(rw, old);
+	side_await_removal(rw, old, "D");
+	side_check_kept(rw, old, "D", 7);
+	sim_count(rw->w->sim, "region fenced again");
+}
+
+void regions_restore_catalogue(struct region_world *rw)
+{
+	struct side_copy copy = { .side = rw->primary };
+	if (rw->w->violation[0]) return;
+	side_create(rw, rw->primary, "D", "");
+	side_fill(rw, rw->primary, "D.a", 1, 4);
+	side_await_copy(rw, rw->primary ^ 1, "D");
+	side_save_disks(rw, &copy);
+	regions_lose_stream(rw, &copy);
+	if (!rw->w->violation[0]) regions_return_from_before_switch(rw, &copy);
+	regions_compare(rw);
 }

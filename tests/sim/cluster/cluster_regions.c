@@ -7,6 +7,7 @@
  *   recreated  the origin of R is replaced while the link is cut: the copy saves the old messages, and mixes none
  *   unplanned  both sides take messages. Afterwards each is in the new history, or saved on the old side
  *   restored   the disks of either side are put back to earlier copies (cluster_region_restores.c)
+ *   catalogue  the origin is put back to before a stream, and then to before a switch (the same file)
  *
  * No group of a copy is ever beyond its last message, nor its position behind it, and after each part all replicas of both
  * sides are equal. cluster_region_states.c checks the states of the stream B, and cluster_region_locals.c local
@@ -248,7 +249,7 @@ void side_follow(struct region_world *rw, unsigned side)
 	side_request(rw, side, "$JS.API.THEBES.REGION.FOLLOW", body, "role", "");
 }
 
-static void side_create(struct region_world *rw, unsigned side, const char *name, const char *settings)
+void side_create(struct region_world *rw, unsigned side, const char *name, const char *settings)
 {
 	char subject[48], body[320];
 	(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.CREATE.%s", name);
@@ -257,7 +258,7 @@ static void side_create(struct region_world *rw, unsigned side, const char *name
 		"\"metadata\":{\"thebes.dead_letters\":\"on\",\"thebes.dead_letters.max_count\":\"20\"}%s}",
 		name, name, settings);
 	side_request(rw, side, subject, body, "config", "");
-	if (strchr("KRB", *name)) return;
+	if (strchr("KRBDMN", *name)) return;
 	(void)snprintf(subject, sizeof subject, "$JS.API.CONSUMER.CREATE.%s.C", name);
 	(void)snprintf(body, sizeof body,
 		"{\"stream_name\":\"%s\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\",\"ack_wait\":"
@@ -426,12 +427,12 @@ static void regions_switch_planned(struct region_world *rw)
 	sim_count(rw->w->sim, "planned switch");
 }
 
-static void side_fill(struct region_world *rw, unsigned side, uint32_t first, uint32_t end)
+void side_fill(struct region_world *rw, unsigned side, const char *subject, uint32_t first, uint32_t end)
 {
 	for (uint32_t number = first; number < end; number++) {
 		char payload[5] = { 0 };
 		le32_put(payload, number | 0x20202000); /* its remainder by MESSAGES_MAX is the number */
-		side_request(rw, side, "R.a", payload, "seq", "");
+		side_request(rw, side, subject, payload, "seq", "");
 	}
 }
 
@@ -441,7 +442,7 @@ static void regions_recreate_origin(struct region_world *rw)
 	regions_cut_link(rw);
 	side_request(rw, rw->primary, "$JS.API.STREAM.DELETE.R", "", "success", "");
 	side_create(rw, rw->primary, "R", "");
-	side_fill(rw, rw->primary, 4, 9);
+	side_fill(rw, rw->primary, "R.a", 4, 9);
 	regions_heal(rw);
 	regions_compare(rw);
 	if (!rw->w->violation[0]) side_await(rw, rw->primary ^ 1, "\"complete\":true");
@@ -520,7 +521,7 @@ static struct region_world *region_world_new(struct world *w)
 	side_create(rw, 0, "K", ",\"max_msgs_per_subject\":1");
 	side_create(rw, 0, "R", "");
 	side_create(rw, 0, "B", ",\"max_msgs_per_subject\":1,\"allow_atomic\":true");
-	side_fill(rw, 0, 1, 4);
+	side_fill(rw, 0, "R.a", 1, 4);
 	rw->publishes = rw->works = rw->is_planned = true;
 	return rw;
 }
@@ -537,7 +538,9 @@ void regions_switch(struct world *w)
 	regions_recreate_origin(rw);
 	side_check_kept(rw, rw->primary ^ 1, "R", 9);
 	regions_switch_unplanned(rw);
-	if (!w->bug) regions_restore(rw);
+	if (w->bug) return;
+	regions_restore(rw);
+	regions_restore_catalogue(rw);
 }
 
 void regions_only_restore(struct world *w)
@@ -551,4 +554,5 @@ void regions_only_restore(struct world *w)
 	side_add_local_groups(rw, 1);
 	regions_compare(rw);
 	regions_restore(rw);
+	regions_restore_catalogue(rw);
 }

@@ -44,6 +44,8 @@ void side_request(struct region_world *rw, unsigned side, const char *subject, c
 	const char *also);
 void side_await(struct region_world *rw, unsigned side, const char *role);
 void side_follow(struct region_world *rw, unsigned side);
+void side_create(struct region_world *rw, unsigned side, const char *name, const char *settings);
+void side_fill(struct region_world *rw, unsigned side, const char *subject, uint32_t first, uint32_t end);
 /* Checks that the stream, or what this side has saved of it, has the messages from 1 up to before `count`. */
 void side_check_kept(struct region_world *rw, unsigned side, const char *name, uint32_t count);
 /* Returns a hash of the stored messages, and marks their numbers in `found` unless that is NULL. */
@@ -51,5 +53,6 @@ uint64_t replica_hash_messages(struct machine *m, const char *name, bool *found)
 
 /* In cluster_region_restores.c. Both sides are equal before and afterwards. */
 void regions_restore(struct region_world *rw);
+void regions_restore_catalogue(struct region_world *rw);
 
 #endif

@@ -37,6 +37,9 @@ must_check enum err stream_restore_drop(struct stream *s, uint64_t end, struct s
 must_check enum err stream_restore_origin(
 	struct stream *s, struct origin origin, struct origin_position at, const struct origin_note *note);
 
+/* Returns `u64 first, u64 last` for ranges of sequences that were given up as lost. Borrowed until the stream changes. */
+struct slice stream_lost_ranges(const struct stream *s);
+
 uint64_t stream_live_count_after(const struct stream *s, uint64_t seq);
 /* These return the lowest sequence or id from `from` on; 0: none. */
 uint64_t stream_next_live(const struct stream *s, uint64_t from);

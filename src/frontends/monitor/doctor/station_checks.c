@@ -11,6 +11,7 @@
 #include "thebes/loss_json.h"
 #include "thebes/mirror.h"
 #include "thebes/raft_repair.h"
+#include "thebes/region_health.h"
 #include "thebes/setbacks.h"
 #include "thebes/station_requests.h"
 
@@ -423,6 +424,20 @@ static void check_setbacks(struct checkup *k, const struct walk_item *item)
 		if (checkup_age_ns(k, found->found_ns) < SOURCE_GAP_SHOWN_NS) report_setback(k, item, found);
 }
 
+static void check_unmerged(struct checkup *k, const struct walk_item *item)
+{
+	const struct slice from = station_saved_from(item->station);
+	struct finding f;
+	if (from.n == 0 || !finding_init(&f, k, CHECK_region_unmerged, item)) return;
+	finding_print_place(&f.summary, &f);
+	buf_printf(&f.summary, " has messages of %.*s that the other region lacks", SLICE_FMT(from));
+	buf_append_str(&f.remedy, "read them with ");
+	print_command(&f, "consume", "");
+	buf_append_str(&f.remedy, ", and publish those that you need in the writable region. Then run ");
+	print_command(&f, "station rm", "");
+	checkup_add(k, &f);
+}
+
 static void check_other_clusters(struct checkup *k, const struct walk_item *item)
 {
 	const struct gateways *gateways = k->walk.monitor->gateways;
@@ -459,6 +474,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_replicas(k, item);
 	check_sources(k, item);
 	checkup_check_copy(k, item);
+	check_unmerged(k, item);
 	check_other_clusters(k, item);
 	check_tier(k, item);
 	check_kept_objects(k, item);

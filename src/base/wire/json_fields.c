@@ -165,6 +165,21 @@ static bool members_set(const struct field_table *t, json_t *root, uint8_t *obje
 	return true;
 }
 
+/* jansson has no integers from 2^63 on, which an unknown member may have. They become reals. */
+static json_t *fields_load_large(struct slice json)
+{
+	const double exact_max = 0x1p53;
+	const size_t flags = JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL;
+	json_t *root = json_loadb((const char *)json.p, json.n, flags, NULL);
+	for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at)) {
+		const json_t *v = json_object_iter_value(at);
+		const double n = json_real_value(v);
+		if (json_is_real(v) && n > -exact_max && n < exact_max && n == (double)(json_int_t)n)
+			(void)json_object_iter_set_new(root, at, json_integer((json_int_t)n));
+	}
+	return root;
+}
+
 bool fields_decode(const struct field_table *t, struct slice json, void *object, char **text, size_t *text_bytes)
 {
 	if (!depth_is_allowed(json)) return false;
@@ -172,6 +187,7 @@ bool fields_decode(const struct field_table *t, struct slice json, void *object,
 	json_repair(&clean, json);
 	json_error_t why;
 	json_t *root = json_loadb(buf_str(&clean), clean.n, JSON_DECODE_ANY | JSON_ALLOW_NUL, &why);
+	if (!root && json_error_code(&why) == json_error_numeric_overflow) root = fields_load_large(buf_slice(&clean));
 	struct slice *texts = NULL;
 	bool ok = root && members_set(t, root, object, &texts);
 	if (ok) texts_pack(t, object, text, text_bytes);

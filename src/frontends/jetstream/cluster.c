@@ -126,7 +126,7 @@ void api_step_down(struct api_request *r)
 	struct station *s = NULL;
 	if (!api_is_clustered(r) || (r->consumer ? !api_consumer(r, &s) : !(s = api_station(r)))) return;
 	json_t *root;
-	if (!api_body(r, NULL, 0, &root)) return;
+	if (!api_optional_body(r, NULL, 0, &root)) return;
 	const char *preferred = json_string_value(js_json_get(js_json_get(root, "placement"), "preferred"));
 	enum err e = membership_step_down(r->api->membership, station_group(s), slice_of_str(preferred));
 	json_decref(root);

@@ -165,7 +165,7 @@ void api_consumer_pause(struct api_request *r)
 {
 	const struct js_param params[] = { { "pause_until", JS_TIME, &r->pause_until_ns } };
 	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
@@ -269,7 +269,7 @@ static void list_consumers(struct api_request *r, bool names)
 	if (r->consumer) l.waited_for = slice_of_str(r->consumer);
 	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset } };
 	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
 	consumers_each(station_consumers(s), consumer_list_one, &l);
 	if (l.uncounted) {

@@ -292,6 +292,14 @@ static bool request_relay(const struct api_row *row, const struct api_arrival *q
 	return api_relay(q->home, &route, q->msg);
 }
 
+bool api_optional_body(struct api_request *r, const struct js_param *params, size_t count, struct json_t **root)
+{
+	const char *text = buf_str(&r->body);
+	const char first = text[strspn(text, " \t\r\n")];
+	if (first != '{' && first != '[') buf_clear(&r->body);
+	return api_body(r, params, count, root);
+}
+
 static void request_start(const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights)
 {
 	struct api_request *r = api_request_new(q->home, q->msg);

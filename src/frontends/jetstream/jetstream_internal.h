@@ -29,6 +29,9 @@ void api_scan(struct api_request *r, struct station *s, struct json_t *body);
 bool api_refuse_level(struct api_account *a, const struct api_row *row, const struct msg *m);
 must_check bool api_members_are_known(struct api_request *r); /* false: r->error is set */
 bool api_ack_is_denied_pull(const struct msg *m);             /* `+NXT` of a user who is denied pull requests */
+/* Like api_body, but ignores a body that is no object or array, as nats-server does where all members are optional. */
+must_check bool api_optional_body(
+	struct api_request *r, const struct js_param *params, size_t count, struct json_t **root);
 /* Returns false, with r->error set, if the sender of a get may not see the messages of this subject. */
 bool api_may_get(struct api_request *r, struct slice subject);
 /* Returns the user with whose rights the push consumer of a request ends, if the store's format can keep it. */

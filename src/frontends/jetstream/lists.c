@@ -123,7 +123,7 @@ static void list_streams(struct api_request *r, bool names)
 	};
 	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset }, { "subject", JS_TEXT, &l.subject } };
 	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	l.is_gathered = !names && r->api->membership;
 	stations_each(r->api->stations, r->account->name, stream_list_one, &l);
 	json_decref(root);

@@ -622,7 +622,7 @@ static void api_stream_info_synced(struct stream_req *q)
 	const struct js_param params[] = { { "deleted_details", JS_BOOL, &w->deleted_details },
 		{ "subjects_filter", JS_TEXT, &w->subjects_filter }, { "offset", JS_OFFSET, &w->offset },
 		{ "stages", JS_BOOL, &w->with_stages } };
-	if (!api_body(r, params, COUNT_OF(params), &w->root)) {
+	if (!api_optional_body(r, params, COUNT_OF(params), &w->root)) {
 		mem_free(w);
 		return;
 	}

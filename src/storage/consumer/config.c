@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "thebes/js_fields.h"
+#include "thebes/json.h"
 #include "thebes/setting_table.h"
 
 #define OWNER_KEY "thebes_owner"
@@ -59,8 +60,10 @@ static bool backoff_parse(void *config, json_t *v, struct js_error *e)
 	if (!json_is_array(v)) return bad_member(e, "backoff", "an array");
 	c->backoff_ns = mem_alloc((n + 1) * sizeof *c->backoff_ns);
 	for (size_t i = 0; i < n; i++) {
-		if (!json_is_integer(json_array_get(v, i))) return bad_member(e, "backoff", "an array of integers");
-		c->backoff_ns[c->backoff_count++] = json_integer_value(json_array_get(v, i));
+		const json_t *delay = json_array_get(v, i); /* null is 0 */
+		if (!json_is_integer(delay) && !json_is_null(delay))
+			return bad_member(e, "backoff", "an array of integers");
+		c->backoff_ns[c->backoff_count++] = json_integer_value(delay);
 	}
 	return true;
 }
@@ -226,6 +229,9 @@ void consumer_config_copy(struct consumer_config *to, const struct consumer_conf
 
 static bool parse_config(struct consumer_config *c, json_t *root, struct js_error *e)
 {
+	/* nats.go sends this for a policy that the program has not set. */
+	json_t *policy = js_json_get(root, "deliver_policy");
+	if (slice_eq(json_slice(policy), SLICE("undefined"))) (void)json_string_set(policy, deliver_names[DELIVER_ALL]);
 	return js_fields_parse(&config_fields, c, root, e);
 }
 

@@ -291,8 +291,8 @@ static const struct js_fields pull_fields = { "PullRequest", pull_rows, COUNT_OF
 static bool parse_object(struct slice body, struct pull *p)
 {
 	struct js_error e;
-	json_t *root = json_loadb((const char *)body.p, body.n, 0, NULL);
-	bool good = json_is_object(root) && js_fields_parse(&pull_fields, p, root, &e);
+	json_t *root = js_json_load(body, &e);
+	bool good = root && js_fields_parse(&pull_fields, p, root, &e);
 	p->priority.is_object = true;
 	json_decref(root);
 	return good;
@@ -304,14 +304,12 @@ static bool is_space(uint8_t c) { return c == ' ' || c == '\t' || c == '\r' || c
 static const char *parse_pull(struct consumer *c, struct slice body, struct pull *p, char *text, size_t text_size)
 {
 	const struct consumer_config *config = &c->config;
-	uint64_t n;
 	while (body.n && is_space(body.p[0])) body = slice_from(body, 1);
 	while (body.n && is_space(body.p[body.n - 1])) body.n--;
 	if (body.n && body.p[0] == '{') {
 		if (!parse_object(body, p)) return "400 Bad Request - invalid JSON";
-	} else if (body.n) {
-		if (slice_to_u64(body, &n) != OK || n > INT32_MAX) return "400 Bad Request";
-		p->batch = (int64_t)n;
+	} else if (slice_to_i64(body, &p->batch) != OK) {
+		p->batch = 1; /* any other text asks for one message, as in nats-server */
 	}
 	if (p->batch <= 0) p->batch = 1;
 	if (p->max_bytes < 0) p->max_bytes = 0; /* no limit; a negative expiry ends the request at once */

@@ -81,6 +81,15 @@ def test_a_store_of_level_7_has_no_refusing_quota_until_the_upgrade_is_finished(
     good(run("quota set --refuse"))
 
 
+def test_a_store_of_level_7_has_no_overlapping_transforms_until_the_upgrade_is_finished(make_server, tmp_path):
+    unpack(Path(__file__).parents[1] / "stores" / "f5f1d646.tar.xz", tmp_path)
+    run = runner(make_server(jetstream=True, config=CONFIG))
+    create = 'request $JS.API.STREAM.CREATE.X {"name":"X","sources":[{"name":"O","subject_transforms":[{"src":"a.*"},{"src":"*.b"}]}]} --raw'
+    assert REASON in good(run(create))
+    good(run("cluster finish-upgrade"))
+    assert "did_create" in good(run(create))
+
+
 @pytest.mark.skipif(not LEVEL_4, reason="needs a binary of format level 4 in THEBES_LEVEL_4_BIN")
 async def test_a_leader_of_level_4_gets_no_delayed_message(make_server, connect, tmp_path):
     nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_4), **options), journal="slot_size: 4MB, slot_count: 4").start()

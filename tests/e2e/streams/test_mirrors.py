@@ -63,6 +63,18 @@ async def test_filters_transforms_and_starts(nc):
     assert copied[3] == ("x.a", "O 3 o.a\fo.b x.a\f> o.a") and copied[8] == ("o.c", "O 8 *.c > o.c")
 
 
+async def test_the_first_of_two_matching_transforms_applies(nc):
+    await add(nc, "O", subjects=["o.*.*"])
+    for n, subject in enumerate(["o.a.b", "o.a.x", "o.x.x", "o.x.b"]):
+        await fill(nc, subject, [n])
+    transforms = [{"src": "o.a.*", "dest": "first.$1"}, {"src": "o.*.b", "dest": "second.$1"}]
+    await add(nc, "X", sources=[{"name": "O", "subject_transforms": transforms}])
+    await holds(nc, "X", 3)
+    assert [message[2] for message in await contents(nc, "X")] == ["first.b", "first.x", "second.x"]
+    contained = await update(nc, "X", sources=[{"name": "O", "subject_transforms": [*transforms, {"src": "o.a.b"}]}])
+    assert contained["error"]["err_code"] == 10147
+
+
 async def test_a_mirror_begins_at_its_start_before_the_origin_does(nc):
     await add(nc, "O", subjects=["o"])
     await fill(nc, "o", [1])

@@ -382,8 +382,8 @@ static void snapshot_on_synced(struct stream_req *q)
 	struct station *s = api_station(r);
 	struct snapshot_options o = { 0 };
 	const struct js_param params[] = { { "deliver_subject", JS_TEXT, &o.deliver },
-		{ "no_consumers", JS_BOOL, &o.no_consumers }, { "chunk_size", JS_U64, &o.chunk_bytes },
-		{ "window_size", JS_U64, &o.window_bytes }, { "thebes_saved_through", JS_U64, &o.saved_through },
+		{ "no_consumers", JS_BOOL, &o.no_consumers }, { "chunk_size", JS_OFFSET, &o.chunk_bytes },
+		{ "window_size", JS_OFFSET, &o.window_bytes }, { "thebes_saved_through", JS_U64, &o.saved_through },
 		{ "thebes_deferred", JS_BOOL, &o.is_deferred }, { "thebes_hold", JS_BOOL, &o.is_hold } };
 	json_t *root;
 	if (!s || !api_body(r, params, COUNT_OF(params), &root)) return;

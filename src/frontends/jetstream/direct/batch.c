@@ -355,7 +355,8 @@ static bool direct_filters_parse(struct direct_batch *d, struct slice next, stru
 	d->filters = mem_zalloc((json_array_size(multi) + 1) * sizeof *d->filters);
 	for (size_t i = 0; i < json_array_size(multi); i++) {
 		const json_t *filter = json_array_get(multi, i);
-		if (!json_is_string(filter)) return js_error_set(e, JS_INVALID_JSON, "multi_last must have strings");
+		if (!json_is_string(filter) && !json_is_null(filter))
+			return js_error_set(e, JS_INVALID_JSON, "multi_last must have strings");
 		d->filters[d->filter_count++] = json_slice(filter);
 	}
 	if (next.n && !d->is_multi) d->filters[d->filter_count++] = next;
@@ -367,8 +368,8 @@ static bool direct_parse(struct direct_batch *d, struct js_error *e)
 	struct api_request *r = d->request;
 	struct slice last = SLICE_NULL, next = SLICE_NULL;
 	const struct js_param params[] = { { "seq", JS_U64, &d->from }, { "last_by_subj", JS_TEXT, &last },
-		{ "next_by_subj", JS_TEXT, &next }, { "batch", JS_U64, &d->msgs_max },
-		{ "max_bytes", JS_U64, &d->bytes_max }, { "start_time", JS_TIME, &d->start_ns },
+		{ "next_by_subj", JS_TEXT, &next }, { "batch", JS_OFFSET, &d->msgs_max },
+		{ "max_bytes", JS_OFFSET, &d->bytes_max }, { "start_time", JS_TIME, &d->start_ns },
 		{ "up_to_seq", JS_U64, &d->up_to }, { "up_to_time", JS_TIME, &d->up_to_ns } };
 	if (!js_json_params(d->body, params, COUNT_OF(params), e) || !direct_filters_parse(d, next, e)) return false;
 	d->has_start_time = js_json_get(d->body, "start_time") != NULL;
@@ -391,7 +392,7 @@ static bool direct_parse(struct direct_batch *d, struct js_error *e)
 bool api_direct_is_batch(const json_t *body)
 {
 	const json_t *batch = js_json_get(body, "batch"), *multi = js_json_get(body, "multi_last");
-	return (batch && !(json_is_integer(batch) && json_integer_value(batch) == 0)) ||
+	return (batch && !(json_is_integer(batch) && json_integer_value(batch) <= 0)) ||
 	       (multi && !(json_is_array(multi) && json_array_size(multi) == 0));
 }
 

@@ -78,7 +78,7 @@ static bool source_parse_pair(
 {
 	struct slice texts[2] = { 0 };
 	const struct js_param params[] = { { keys[0], JS_TEXT, &texts[0] }, { keys[1], JS_TEXT, &texts[1] } };
-	if (!json_is_object(v))
+	if (!json_is_object(v) && !json_is_null(v))
 		return js_error_set(e, JS_INVALID_JSON, "expected an object with %s and %s", keys[0], keys[1]);
 	if (!js_json_params(v, params, COUNT_OF(params), e)) return false;
 	if (texts[0].n > SOURCE_SUBJECT_BYTES_MAX || texts[1].n > SOURCE_SUBJECT_BYTES_MAX)
@@ -291,6 +291,18 @@ static bool source_check_filter(const char *filter, enum js_error_id id, struct 
 	       js_error_set(e, id, "invalid subject %.200s", filter);
 }
 
+enum { CROSSING_TRANSFORMS_MAX = 32 }; /* limits the comparison of all pairs */
+
+/* The filters of a source may overlap (a.*.c, a.b.*) if none contains another. The first matching transform applies. */
+static bool source_filters_only_cross(const struct slice *filters, size_t count)
+{
+	if (count > CROSSING_TRANSFORMS_MAX) return false;
+	for (size_t i = 0; i < count; i++)
+		for (size_t k = 0; k < count; k++)
+			if (i != k && subject_is_subset(filters[i], filters[k])) return false;
+	return true;
+}
+
 static bool source_compile(struct stream_source *s, const struct source_errors *errors, struct js_error *e)
 {
 	struct slice filters[SOURCE_TRANSFORMS_MAX];
@@ -306,6 +318,7 @@ static bool source_compile(struct stream_source *s, const struct source_errors *
 		filters[i] = source_pattern(m->src);
 	}
 	return s->transform_count < 2 || !subjects_overlap(filters, s->transform_count, pair) ||
+	       (errors == &errors_of_source && source_filters_only_cross(filters, s->transform_count)) ||
 	       js_error_set(e, errors->overlap, NULL);
 }
 

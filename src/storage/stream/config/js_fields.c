@@ -36,6 +36,8 @@ char *js_metadata_text(const json_t *metadata)
 	json_t *own = json_deep_copy(metadata);
 	ASSERT(own != NULL);
 	for (size_t i = 0; i < COUNT_OF(of_nats_server); i++) (void)json_object_del(own, of_nats_server[i]);
+	for (void *at = json_object_iter(own); at; at = json_object_iter_next(own, at))
+		if (json_is_null(json_object_iter_value(at))) (void)json_object_iter_set_new(own, at, json_string(""));
 	char *text = json_dumps(own, JSON_COMPACT | JSON_SORT_KEYS);
 	ASSERT(text != NULL);
 	char *copy = json_object_size(own) ? mem_strdup(text) : NULL;

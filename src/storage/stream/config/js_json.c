@@ -128,8 +128,8 @@ bool js_json_is_empty_request(struct slice text)
 json_t *js_json_load(struct slice text, struct js_error *e)
 {
 	json_error_t where = { .text = "an object is expected" };
-	if (slice_eq(text, SLICE("null"))) return json_object(); /* Go's decoder leaves the struct unchanged */
-	json_t *root = json_loadb(text.n ? (const char *)text.p : "", text.n, 0, &where);
+	json_t *root = json_loadb(text.n ? (const char *)text.p : "", text.n, JSON_DECODE_ANY, &where);
+	if (json_is_null(root)) return json_object(); /* Go's decoder leaves the struct unchanged */
 	if (!root && json_error_code(&where) == json_error_numeric_overflow) root = load_large(text, &where);
 	if (!root && text.n) root = load_repaired(text, &where);
 	if (json_is_object(root)) return root;

@@ -8,6 +8,7 @@
 
 #include "thebes/js_json.h"
 #include "thebes/js_settings.h"
+#include "thebes/json.h"
 #include "thebes/state.h"
 #include "thebes/stream/sources.h"
 #include "thebes/wire.h"
@@ -24,6 +25,9 @@ static bool config_bad_type(struct js_error *e, const char *key, const char *exp
 {
 	return js_fields_bad_type(e, &config_fields, key, expected);
 }
+
+/* In a list or a map, Go's decoder takes null for the empty string. */
+static bool is_text_or_null(const json_t *v) { return json_is_string(v) || json_is_null(v); }
 
 static bool subjects_parse(void *config, json_t *v, struct js_error *e)
 {
@@ -57,8 +61,10 @@ static bool metadata_parse(void *config, json_t *v, struct js_error *e)
 	if (!json_is_object(v)) return config_bad_type(e, "metadata", "an object of strings");
 	const char *key;
 	json_t *item;
-	json_object_foreach(v, key, item) if (!json_is_string(item)) return config_bad_type(
-		e, "metadata", "an object of strings");
+	json_object_foreach(v, key, item)
+	{
+		if (!is_text_or_null(item)) return config_bad_type(e, "metadata", "an object of strings");
+	}
 	*out = js_metadata_text(v);
 	if (*out && strlen(*out) > METADATA_MAX_BYTES)
 		return js_error_set(e, JS_STREAM_CONFIG, "stream metadata exceeds maximum size of 128 KiB");
@@ -80,14 +86,14 @@ static bool placement_parse(void *config, json_t *v, struct js_error *e)
 	if (!json_is_object(v) || (cluster && !json_is_string(cluster)) || (tags && !json_is_array(tags)))
 		return config_bad_type(e, "placement", "an object with cluster and tags");
 	for (size_t i = 0; i < n; i++)
-		if (!json_is_string(json_array_get(tags, i)))
+		if (!is_text_or_null(json_array_get(tags, i)))
 			return config_bad_type(e, "placement.tags", "an array of strings");
 	struct buf b = { 0 };
 	json_begin(&b);
 	if (json_string_length(cluster)) json_put_str(&b, "cluster", json_string_value(cluster));
 	for (size_t i = 0; i < n; i++) {
 		if (i == 0) json_begin_array(&b, "tags");
-		json_put_str(&b, NULL, json_string_value(json_array_get(tags, i)));
+		json_put_text(&b, NULL, json_slice(json_array_get(tags, i)));
 	}
 	if (n) json_end_array(&b);
 	json_end_object(&b);
@@ -131,6 +137,27 @@ static void consumer_limits_print(struct buf *b, const void *config)
 	buf_append_str(b, b->n == before ? "{}" : "}");
 }
 
+/* nats-server takes this policy in any letter case, unlike the others. */
+static bool discard_parse(void *config, json_t *v, struct js_error *e)
+{
+	const bool is_new = slice_eq_nocase(json_slice(v), SLICE("new"));
+	((struct stream_config *)config)->discard = is_new ? STREAM_DISCARD_NEW : STREAM_DISCARD_OLD;
+	return is_new || slice_eq_nocase(json_slice(v), SLICE("old")) ||
+	       js_error_set(e, JS_INVALID_JSON, "can not unmarshal \"%s\" as discard",
+		       json_is_string(v) ? json_string_value(v) : "?");
+}
+
+static bool discard_is_new(const void *config)
+{
+	return ((const struct stream_config *)config)->discard == STREAM_DISCARD_NEW;
+}
+
+static void discard_print(struct buf *b, const void *config)
+{
+	buf_append_str(b, discard_is_new(config) ? "\"new\"" : "\"old\"");
+}
+
+static const struct js_field_ops discard_ops = { discard_parse, discard_is_new, discard_print };
 static const struct js_field_ops consumer_limits_ops = { consumer_limits_parse, consumer_limits_is_set,
 	consumer_limits_print };
 static const struct js_field_ops subjects_ops = { subjects_parse, subjects_is_set, subjects_print };
@@ -141,7 +168,6 @@ static const struct js_field_ops placement_ops = { placement_parse, placement_is
 
 static const char *const retention_names[] = { "limits", "interest", "workqueue", NULL };
 static const char *const storage_names[] = { "file", "memory", NULL };
-static const char *const discard_names[] = { "old", "new", NULL };
 static const char *const compression_names[] = { "none", "s2", NULL };
 
 static const struct js_field config_rows[] = {
@@ -156,7 +182,7 @@ static const struct js_field config_rows[] = {
 	{ "max_msgs_per_subject", JS_FIELD_I64, true, offsetof(struct stream_config, max_msgs_per_subject), NULL,
 		NULL },
 	{ "max_msg_size", JS_FIELD_I32, true, offsetof(struct stream_config, max_msg_size), NULL, NULL },
-	{ "discard", JS_FIELD_ENUM, true, offsetof(struct stream_config, discard), discard_names, NULL },
+	{ "discard", JS_FIELD_OTHER, true, 0, NULL, &discard_ops },
 	{ "storage", JS_FIELD_ENUM, true, offsetof(struct stream_config, storage), storage_names, NULL },
 	{ "num_replicas", JS_FIELD_COUNT, true, offsetof(struct stream_config, num_replicas), NULL, NULL },
 	{ "no_ack", JS_FIELD_BOOL, false, offsetof(struct stream_config, no_ack), NULL, NULL },

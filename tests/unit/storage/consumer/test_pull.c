@@ -36,7 +36,7 @@ static const struct ending {
 	{ "{\"expires\":-1}", 0, "408 Request Timeout", 0 },
 	{ "{\"batch\":5,\"max_bytes\":-1,\"no_wait\":true}", 3, "404 No Messages", 0 },
 	{ "{\"batch\":5,\"idle_heartbeat\":-1,\"no_wait\":true}", 3, "404 No Messages", 0 },
-	{ "many", 0, "400 Bad Request", 0 },
+	{ "4294967296", 0, "409 Exceeded MaxRequestBatch of 10", 0 },
 	{ "{\"batch\":11}", 0, "409 Exceeded MaxRequestBatch of 10", 0 },
 	{ "{\"batch\":1,\"expires\":3000000000}", 0, "409 Exceeded MaxRequestExpires of 2s", 0 },
 	{ "{\"batch\":1,\"max_bytes\":1000001}", 0, "409 Exceeded MaxRequestMaxBytes of 1000000", 0 },

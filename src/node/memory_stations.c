@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Purges the partitions of stations in memory at a start. Their sequences continue, so an ack that a consumer sends
- * after its reconnect cannot remove a new message. */
+ * after its reconnect cannot remove a new message. Also deletes the ordered consumers of NATS clients. */
 #include "memory_stations.h"
+
+#include "thebes/consumer_ordered.h"
 
 struct start_purge {
 	struct stream_req req;
@@ -48,8 +50,43 @@ static bool start_purge_begin(void *arg, struct station *s)
 	return true;
 }
 
+/* ---- ordered consumers: a client expects that a restart has freed the name, and may create it with another start ---- */
+
+struct start_deletion {
+	struct consumer_req req;
+	struct jetstream *jetstream; /* borrowed */
+	struct station *station;     /* borrowed until the deletion is proposed */
+};
+
+/* A consumer whose deletion has failed ends by its inactive_threshold. */
+static void start_deletion_done(struct consumer_req *r)
+{
+	struct start_deletion *deletion = CONTAINER_OF(r, struct start_deletion, req);
+	deletion->jetstream->resets_in_flight--;
+	mem_free(deletion);
+}
+
+static bool start_deletion_begin(void *pattern, struct consumer *c)
+{
+	if (!consumer_is_disposable(c)) return true;
+	struct start_deletion *deletion = mem_dup(pattern, sizeof *deletion);
+	deletion->jetstream->resets_in_flight++;
+	consumers_delete(station_consumers(deletion->station), consumer_name(c), &deletion->req);
+	station_mark_dirty(deletion->station);
+	return true;
+}
+
+static bool start_deletions_begin(void *js, struct station *s)
+{
+	struct start_deletion pattern = { .req.done = start_deletion_done, .jetstream = js, .station = s };
+	if (station_consumers(s) && stream_is_leader(station_stream(s)) && !stream_doubt(station_stream(s)))
+		consumers_each(station_consumers(s), start_deletion_begin, &pattern);
+	return true;
+}
+
 void memory_stations_purge(struct jetstream *js)
 {
 	js->are_stations_purged = true;
+	stations_each(&js->stations, SLICE_NULL, start_deletions_begin, js);
 	stations_each(&js->stations, SLICE_NULL, start_purge_begin, js);
 }

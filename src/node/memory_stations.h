@@ -8,7 +8,8 @@
 
 /* Returns true if the stream, in case it is in memory, is purged at a start instead of being reset. */
 bool memory_station_keeps_groups(const struct jetstream *js, struct slice stream_name);
-/* Purges these streams, and counts the purges in js->resets_in_flight. Call it once, before clients are accepted. */
+/* Purges these streams, deletes the ordered consumers of all streams, and counts both in js->resets_in_flight. Call it
+ * once, before clients are accepted. */
 void memory_stations_purge(struct jetstream *js);
 
 #endif

@@ -2,6 +2,7 @@
 /* All consumers of a stream: finds and deletes them, and visits them at the end of a turn. */
 #include "consumer_internal.h"
 
+#include "thebes/consumer_ordered.h"
 #include "thebes/consumer_owned.h"
 
 #include "thebes/js_settings.h"
@@ -256,6 +257,13 @@ bool consumer_propose_delete(struct consumer *c)
 {
 	delete_propose(c->set, c, NULL);
 	return c->deleting;
+}
+
+bool consumer_is_disposable(const struct consumer *c)
+{
+	const struct consumer_config *config = &c->config;
+	return config->mem_storage && !config->durable && config->ack_policy == ACK_NONE &&
+	       !consumer_serves_source(config) && stream_config(c->set->stream)->retention == STREAM_LIMITS;
 }
 
 void consumer_expire(struct consumer *c)

@@ -137,6 +137,26 @@ async def test_a_stream_in_memory_begins_anew(make_server, connect, how):
     assert [s.config.name for s in await js.streams_info()] == ["F"]
 
 
+@pytest.mark.parametrize("how", ["stop", "kill"])
+async def test_a_restart_frees_the_name_of_an_ordered_consumer(make_server, connect, how):
+    server = make_server(jetstream=True)
+    js = (await connect(server)).jetstream(timeout=30)
+    await js.add_stream(name="L", subjects=["l"])
+    await js.add_stream(name="I", subjects=["i"], retention="interest")
+    ordered = {"ack_policy": "none", "mem_storage": True, "inactive_threshold": 3600}
+    others = {"acks": {"ack_policy": "explicit"}, "durable": {"durable_name": "durable"}, "file": {"mem_storage": False}}
+    for name, change in ({"pull": {}, "push": {"deliver_subject": "to"}} | others).items():
+        await js.add_consumer("L", name=name, **ordered | change)
+    await js.add_consumer("I", name="interest", **ordered)
+    last_seq = (await js.publish("l", b"")).seq
+    await js.publish("i", b"")
+    getattr(server, how)()
+    js = (await connect(server.start())).jetstream(timeout=30)
+    assert [c.name for c in await js.consumers_info("L")] == list(others)
+    assert (await js.consumer_info("I", "interest")).num_pending == 1
+    await js.add_consumer("L", name="push", deliver_subject="other", deliver_policy="by_start_sequence", opt_start_seq=last_seq + 1, **ordered)
+
+
 @pytest.mark.parametrize("again", ["consumer", "stream", "retention"])
 async def test_interest_that_a_restart_forgot(make_server, connect, again):
     """After a restart a stream in memory with interest retention has no consumers, so publishers get an error instead of a PubAck."""

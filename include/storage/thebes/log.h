@@ -135,8 +135,8 @@ struct log_req {
 
 enum { LOG_GROUP_LOCAL_MAX = 64 * 1024 };
 /* Creates a group. `done` is called when MAKE(id, conf) is durable. `conf` (copied, opaque: the first raft
- * configuration) becomes the committed configuration of index 0. The handle is valid at once. Ids are never reused.
- * ERR_EXISTS; ERR_FULL. */
+ * configuration) becomes the committed configuration of index 0. The handle is valid at once. The id of a
+ * deleted group needs log_prepare_group_id first. ERR_EXISTS; ERR_FULL. */
 must_check enum err log_group_create(
 	struct log *l, uint64_t id, struct slice conf, struct log_req *req, struct log_group **out);
 /* Returns true if the store can hold `count` groups in all. Small slots limit the number: beyond it log_group_create

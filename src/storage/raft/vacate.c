@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* vacate — a replica that its group has removed gives up its data, and keeps its promises (S21a).
  *
- * The log cannot use the id of a deleted group again, and a replica that was made anew would have forgotten its term,
- * its vote and its acknowledgements. So the group stays in the log, and gets a snapshot without content at an entry
- * that the leader has committed. For raft this is an ordinary snapshot: the replica refuses older leaders, and
+ * A replica that was deleted and made anew would have forgotten its term, its vote and its acknowledgements. So the
+ * group stays in the log, and gets a snapshot without content at an entry that the leader has committed.
+ * For raft this is an ordinary snapshot: the replica refuses older leaders, and
  * candidates that lack the entry. The configuration of the snapshot has one member that does not exist. */
 #include "group.h"
 #include "thebes/raft_fork.h"

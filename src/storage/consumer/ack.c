@@ -388,6 +388,7 @@ static void apply_kind(
 	bool is_ack = next || payload.n == 0 || slice_eq(payload, SLICE("+ACK")) || slice_eq(payload, SLICE("+OK"));
 	struct pending *p = is_ack || is_term ? find_ended(c, d->sseq) : pending_find(c, d->sseq);
 	if (consumer_ack_is_stale(c, p, d->sseq, d->stored_ns)) {
+		diag_count(c->set->diag, COUNTER_acks_stale);
 		if (next)
 			consumer_pull(c, slice_trimmed(rest), reply, from);
 		else

@@ -13,13 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from backup.test_put_back import AT_EDGE, save, saved_messages, start, went_back
+from backup.test_put_back import AT_EDGE, saved_messages, start, went_back
 from cli_run import good, thebes
 from harness import BUILD, binary_under_test, eventually, nth_seq, until
 from leaf_sites import Sites
 from mirroring import add, fill, holds, info_when, numbers, publish_once, reaches
 from region_sites import Region, become_equal
 from replicas import Nodes, all_current, lead_at, read_all, request, stream_info, wipe
+from store_copies import label, save
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -27,17 +28,6 @@ GO_WATCHER = os.environ.get("THEBES_GO_WATCHER", BUILD / "tools/bin/nats_go_watc
 PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
 SMALL = "journal { slot_size: 1MB, slot_count: 4 }\nmax_payload: 64KB\n"
 FAR = 10**14  # nothing could visit so many sequences
-
-
-def label(server, text, skip=None):
-    """Changes the file for the next start. None removes the label."""
-    path = server.directory / "server.conf"
-    config = re.sub(r'restored: "[^"]*"(, restored_skip: \d+)?,', "", path.read_text())
-    if not re.search(r"jetstream:? *{", config):
-        config += "\njetstream { }"
-    setting = "" if text is None else f'restored: "{text}"' + ("," if skip is None else f", restored_skip: {skip},")
-    path.write_text(re.sub(r"jetstream:? *{", lambda found: f"{found[0]} {setting}", config, count=1))
-    return server
 
 
 def put_back(server, text, skip=None, name="copy"):

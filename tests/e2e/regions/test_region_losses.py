@@ -10,8 +10,9 @@ from harness import eventually, free_port, nth_seq
 from region_sites import PASSWORD, READ_ONLY, become_equal, messages_of
 from releases import earlier_releases
 from replicas import Nodes, request, wipe
+from store_copies import put_back, save
 from test_doubt import flip
-from test_put_back import put_back, save, start
+from test_put_back import start
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

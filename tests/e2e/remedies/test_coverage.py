@@ -22,11 +22,14 @@ WITHOUT_PROCEDURE = {
 ELSEWHERE = {
     "Interrupted restores": "backup/test_whole_backup.py",
     "Restoring while MQTT devices reconnect": "mqtt/test_mqtt_restore.py",
-    "After a store was put back": "backup/test_put_back.py",
+    "After a store was put back": "backup/test_label.py",
+    "Skipped sequences": "backup/test_label.py",
+    "Readers in the server": "backup/test_put_back.py",
     "thebes backup s3://backups/shop --aws-role": "tiering/test_roles.py",
     "thebes move": "leaf/test_moving.py",
     "region_cut_off": "regions",
     "copy_stopped": "regions",
+    "region_two_writers": "regions",
 }
 # Names of commands, in sentences that prescribe nothing.
 MENTIONED = {

@@ -4,10 +4,11 @@ import shutil
 
 import pytest
 
-from backup.test_label import FAR, label
+from backup.test_label import FAR
 from cli_run import good, thebes
 from harness import until
 from replicas import Nodes, wipe
+from store_copies import label
 from tiering import test_tiers
 from tiering.test_tiers import SMALL, events, fill, get
 from tiering.tier_tools import Admin

@@ -3,12 +3,14 @@
 import asyncio
 import signal
 import subprocess
+import uuid
 from pathlib import Path
 
 from harness import until
 from model.restores.plan import TARGET_NODE
 from model.sites import Retry, patiently
 from replicas import trouble, wipe
+from store_copies import label
 
 
 def is_paused(node):
@@ -47,25 +49,30 @@ def forget_peers(site):
         (node.store / "jetstream/peers").unlink(missing_ok=True)
 
 
-async def disks(site, stores, _):
+async def disks(site, stores, plan):
     """All nodes go back to one moment."""
     for node in site.nodes:
         node.end()
     put_back(stores)
-    forget_peers(site)
+    if not plan.has_labels:
+        forget_peers(site)
+        return
+    text = uuid.uuid4().hex
+    for node in site.nodes:
+        label(node, text)
 
 
-async def apart(site, stores, _):
+async def apart(site, stores, plan):
     """All nodes are restored. The copy of one is older than those of the others, which start first."""
-    await disks(site, stores, _)
+    await disks(site, stores, plan)
     newer = [node for node in site.nodes if node not in stores]
     await site.restart(*newer)
     await site.ready(newer)
 
 
-async def newest_last(site, stores, _):
+async def newest_last(site, stores, plan):
     """All nodes are restored. The copy of one is the newest, and its node stays down until the others have new messages."""
-    await disks(site, stores, _)
+    await disks(site, stores, plan)
     site.entry = site.nodes.index(next(iter(stores)))
     await site.restart(*stores)
     await site.ready(list(stores))

@@ -62,6 +62,11 @@ class RestorePlan(Plan):
         return not self.upgrade and self.random("late acks").random() < 0.5
 
     @property
+    def has_labels(self):
+        """Returns true if the operator names each put-back of all disks in jetstream.restored. Earlier releases refuse the setting."""
+        return not self.upgrade and self.random("labels").random() < 0.4
+
+    @property
     def is_plain(self):
         """Returns true for a single restore of the origin, without other changes."""
         return len(self.restores) == 1 and self.restores[0].site == "east" and not (self.upgrade or self.switch or self.restarts)
@@ -95,7 +100,8 @@ class RestorePlan(Plan):
     def __str__(self):
         facts = [*(f"[{restore}]" for restore in self.restores), f"nodes {self.nodes}, replicas {self.replicas}", self.other_nodes > 1 and "west is a cluster",
                  f"retention {self.retention}", self.upgrade and f"upgrade, finished again {self.upgrade}", self.switch and f"switch {self.switch}",
-                 self.restarts and f"many restarts at the {self.restarts}", self.has_late_acks and "late acks", *self.late_readers,
+                 self.restarts and f"many restarts at the {self.restarts}", self.has_labels and "labels", self.has_late_acks and "late acks",
+                 *self.late_readers,
                  self.has_late_stream and "late stream", " ".join(sorted(self.features))]
         return "; ".join(filter(None, facts))
 

@@ -230,7 +230,8 @@ async def restore_backup(trial, copy):
 
 
 async def cut_history(trial, restore, copy):
-    last_seq = (await trial.origin.api(f"STREAM.INFO.{ORIGIN}"))["state"]["last_seq"]
+    state = (await trial.origin.api(f"STREAM.INFO.{ORIGIN}"))["state"]
+    last_seq = next((first - 1 for first, last in state.get("skipped", []) if last == state["last_seq"]), state["last_seq"])
     sent = [w for w in copy.history if w.seq and (w.sent < copy.ended or restore.way == "failover")]
     history = [w for w in sent if w.seq <= last_seq]
     if restore.way not in ("recover", "failover") and (lacking := [w for w in sent if w.seq > last_seq and w.stored < copy.began]):

@@ -63,13 +63,15 @@ static void nothing_is_found(void **state)
 
 /* ---- bodies ---- */
 
-/* Invalid for each request that reads its body. */
+/* Invalid for each request that reads its body. One whose members are all optional reads only objects and arrays. */
 static const char *const no_json[] = { "{", "}", "{]", "nonsense", "{\"seq\":1", "{\"seq\":}", "[]", "7", "\"text\"",
 	"{\"seq\":1}{\"seq\":2}", "{\"seq\":1,}", "\xff\xfe" };
 
 static const char *const readers[] = { "STREAM.CREATE.S", "STREAM.CREATE.NEW", "STREAM.UPDATE.S", "STREAM.PURGE.S",
-	"STREAM.MSG.GET.S", "STREAM.MSG.DELETE.S", "STREAM.NAMES", "STREAM.LIST", "STREAM.INFO.S", "CONSUMER.CREATE.S",
-	"CONSUMER.CREATE.S.D", "CONSUMER.DURABLE.CREATE.S.D", "CONSUMER.NAMES.S", "CONSUMER.LIST.S" };
+	"STREAM.MSG.GET.S", "STREAM.MSG.DELETE.S", "CONSUMER.CREATE.S", "CONSUMER.CREATE.S.D",
+	"CONSUMER.DURABLE.CREATE.S.D", "STREAM.NAMES", "STREAM.LIST", "STREAM.INFO.S", "CONSUMER.NAMES.S",
+	"CONSUMER.LIST.S" };
+enum { FIRST_OPTIONAL_READER = 9 };
 
 static void invalid_json_is_refused(void **state)
 {
@@ -79,7 +81,8 @@ static void invalid_json_is_refused(void **state)
 	bed_make(&b, "", "");
 	for (size_t i = 0; i < COUNT_OF(readers); i++)
 		for (size_t k = 0; k < COUNT_OF(no_json); k++)
-			ask_all(&b, &(struct request) { readers[i], no_json[k], BAD_JSON }, 1);
+			if (i < FIRST_OPTIONAL_READER || strchr("{[", no_json[k][0]))
+				ask_all(&b, &(struct request) { readers[i], no_json[k], BAD_JSON }, 1);
 	char deep[2001]; /* too deep nesting is refused too */
 	memset(deep, '[', sizeof deep - 1);
 	deep[sizeof deep - 1] = '\0';

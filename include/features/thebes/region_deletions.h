@@ -8,7 +8,7 @@
 enum { REGION_DELETIONS_MAX = 10000 }; /* that an account keeps for copies which have not confirmed them */
 
 /* Deletes a stream at a user's request, like catalogue_stream_delete. Other regions then delete their copies. They save the
- * copy of a stream that ends in any other way. */
+ * copy of a stream that has no leader, or that ends in any other way. */
 void region_delete_stream(const struct api *api, struct slice account, struct slice name, struct catalogue_req *r);
 
 #endif

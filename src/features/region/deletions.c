@@ -12,6 +12,7 @@
 #include "thebes/api.h"
 #include "thebes/catalogue_notes.h"
 #include "thebes/region_deletions.h"
+#include "thebes/relay.h"
 
 #define DELETION_KIND "region_deletion"
 #define COPY_KIND "region_copy"
@@ -39,12 +40,21 @@ static void record_print(struct buf *b, uint64_t side)
 	json_end_object(b);
 }
 
+/* A user removes a lost or damaged stream in order to restore it. A copy may have more than the backup. */
+static bool stream_may_be_lost(const struct stations *stations, uint64_t group)
+{
+	if (stations->relay) return relay_leader(stations->relay, group) == 0;
+	const struct station *s = stations_find_group(stations, group);
+	return !s || stream_doubt(station_stream(s));
+}
+
 void region_delete_stream(const struct api *api, struct slice account, struct slice name, struct catalogue_req *r)
 {
 	const struct catalogue_stream *row = catalogue_find(api->catalogue, account, name);
 	struct region_state s;
 	region_state_load(&s, api->catalogue, account);
-	if (row && s.role == REGION_PRIMARY && regions_keep_records(api->stations)) {
+	if (row && s.role == REGION_PRIMARY && regions_keep_records(api->stations) &&
+		!stream_may_be_lost(api->stations, row->group)) {
 		char id[U64_TEXT_MAX];
 		struct buf json = { 0 };
 		record_print(&json, s.side);

@@ -285,3 +285,21 @@ async def test_a_region_that_has_forgotten_the_other_is_left_alone(east, west):
     assert status["writable"] and (await east.status())["role"] == "none" and PASSWORD not in json.dumps(status)
     await west.do("THEBES.REGION.FORGET")
     assert "former_origins" not in await west.status(lambda s: s["role"] == "none")
+
+
+async def test_a_copy_saves_a_lost_partition_that_is_removed_for_a_restore(make_server, connect, west):
+    three = NodesWithLeafPorts(make_server).start()
+    await west.do("THEBES.REGION.FOLLOW", {"url": ",".join(f"nats-leaf://127.0.0.1:{port}" for port in three.leaf_ports)})
+    await west.status(lambda s: s.get("up_to_date"))
+
+    async def run(node, *words):
+        await eventually(lambda: asyncio.to_thread(thebes, *words, "--server", node.url()), lambda result: result[0] == 0, " ".join(words), pause=0.2)
+    await run(three[0], "station", "add", "orders", "--replicas", "1")
+    await run(three[0], "produce", "orders", "x", "--id", "1")
+    await eventually(lambda: messages_of(west.nc, "orders$1"), bool, "the copy")
+    lost = int((await request(await connect(three[0]), "STREAM.INFO.orders$1"))["cluster"]["leader"][1:])
+    three[lost].kill()
+    wipe(three[lost])
+    three[lost].start()
+    await run(three[(lost + 1) % 3], "station", "rm", "orders", "-y")
+    assert await saved_by(west, "orders$1") == [1]

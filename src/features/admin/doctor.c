@@ -5,6 +5,7 @@
 #include "finding_rights.h"
 
 #include "thebes/api_request.h"
+#include "thebes/js_reply.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
 #include "thebes/report_gather.h"
@@ -58,6 +59,34 @@ static void put_value(struct buf *b, const char *key, const json_t *value, size_
 	(void)json_dump_append(&text, value, JSON_COMPACT | JSON_ENCODE_ANY | flags);
 	json_put_raw(b, key, buf_slice(&text));
 	buf_deinit(&text);
+}
+
+/* A majority of old copies elects no leader, although nothing need be lost. No node can see that alone, so their findings
+ * advise what helps after the loss of a disk. */
+static void advise_on_old_copies(const json_t *nodes, size_t node_count)
+{
+	static const char remedy[] = "most nodes have a store that is an older copy or damaged, and do not vote. "
+				     "Remove no station. If all disks were put back, "
+				     "stop all nodes, put the copies back again, and start each node with the same new "
+				     "label in jetstream.restored. "
+				     "If not, `thebes cluster recover` shows what is lost";
+	size_t old_count = 0;
+	for (size_t node = 0; node < json_array_size(nodes); node++)
+		old_count += json_is_true(report_member(nodes, node, "is_old_copy"));
+	for (size_t node = 0; 2 * old_count > node_count && node < json_array_size(nodes); node++) {
+		const json_t *findings = report_member(nodes, node, "findings");
+		for (size_t i = 0; i < json_array_size(findings); i++) {
+			json_t *f = json_array_get(findings, i);
+			const bool is_not_ready = reply_is(f, "check", "node_not_ready");
+			if (is_not_ready && json_is_true(report_member(nodes, node, "is_old_copy")))
+				reply_set(f, "summary",
+					json_sprintf("node %s is not ready: its store is an older copy or damaged",
+						reply_text(f, "node")));
+			if (is_not_ready || reply_is(f, "check", "stream_unavailable") ||
+				(reply_is(f, "check", "store_damaged") && reply_is(f, "severity", "warning")))
+				reply_set(f, "remedy", json_string(remedy));
+		}
+	}
 }
 
 /* Adds the findings of one severity to `chosen`, by id. Notes in `cut` the checks of those that exceed the limit. */
@@ -189,6 +218,7 @@ static void run_gathered(struct report_gathering *g, json_t *nodes, json_t *miss
 	if (run->has_findings && !run->has_station)
 		doctor_compare_clocks(
 			nodes, r->api->server_name, now_ns, io_now_precise_ns(r->api->io) - run->asked_ns);
+	advise_on_old_copies(nodes, json_array_size(nodes) + json_array_size(missing));
 	json_put_time(&fields, "now", now_ns);
 	json_put_bool(&fields, "is_operator", requester_is_operator(&run->requester));
 	put_nodes(&fields, run, nodes, missing);

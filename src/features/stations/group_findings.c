@@ -9,7 +9,7 @@
 
 #define NO_LEADER_REMEDY                                                                                               \
 	"an election takes seconds; after that, start the nodes that `thebes cluster status` shows as offline. If "    \
-	"they are lost for good, run `thebes cluster recover`"
+	"they are lost for good, `thebes doctor` names the next step"
 
 /* A leader of a version without states rules out none. */
 static bool part_may_be(const struct job_part *p, enum group_health state)

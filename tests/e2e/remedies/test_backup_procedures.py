@@ -212,3 +212,23 @@ def test_the_copy_of_a_stopped_store_is_checked_and_put_back(make_site, tmp_path
     node.start()
     site.awaits_clean_doctor()
     site.serves("orders", orders)
+
+
+@pytest.mark.parametrize("option", ["", pytest.param("--skip-sequences 1000", marks=pytest.mark.bulk)])
+def test_a_restore_can_be_repeated_although_the_last_message_was_deleted_before_the_backup(make_site, option):
+    site = make_site()
+
+    def fill():
+        orders = site.station("orders")
+        assert site.api("STREAM.MSG.DELETE.orders$1", {"seq": site.info("orders$1")["state"]["last_seq"]})["success"]
+        return orders[:-1]
+
+    orders = fill()
+    site.run("thebes backup shop && thebes station rm orders")
+    assert "1 restored" in site.run(f"thebes restore shop {option}")
+    assert "1 there already" in site.run(f"thebes restore shop {option}")
+    site.serves("orders", orders)
+    assert "1 there already" in site.run(f"thebes restore shop {option}")
+    site.run("thebes station rm orders")
+    fill()
+    assert "with other messages" in site.run(f"thebes restore shop {option}", code=1)

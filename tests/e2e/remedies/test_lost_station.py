@@ -8,6 +8,7 @@ from harness import until
 from remedies.printed import section
 from remedies.remedy_sites import payloads, procedure, remedy
 from replicas import trouble, wipe
+from store_copies import label, save
 from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -53,13 +54,81 @@ def test_a_lost_partition_is_restored_and_the_others_keep_their_later_messages(m
     site.produce("orders", payloads(9, 10))
     kept = set(site.read("orders")) - set(site.read(f"'{stream}'"))
     lose(site, stream)
-    with site.obeys(site.awaits_finding("stream_unavailable", having=stream)["remedy"]) as step:
+    advice = site.awaits_finding("stream_unavailable", having=stream)["remedy"]
+    assert ("stop the station's producers" in advice) == ("`thebes station add orders --partitions 3`" in advice) == (partition == 3)
+    with site.follows(advice) as step:
         step("thebes cluster status", code=1)
-        step(f"thebes station rm --exact '{stream}'")
+        assert ("Stop the producers first" in step(f"thebes station rm --exact '{stream}'")) == (partition == 3)
     site.run("thebes restore shop --station orders")
     site.awaits_health()
     assert sorted(site.run("thebes consume orders --group billing 2>/dev/null").split()) == sorted([*kept, *saved])
     site.serves("orders", [*kept, *saved])
+
+
+@remedy("partition_missing")
+@pytest.mark.parametrize("removed, options", [
+    ([2], ""), pytest.param([1], "", marks=pytest.mark.bulk), pytest.param([2, 3], "", marks=pytest.mark.bulk),
+    pytest.param([2], "--retention key", marks=pytest.mark.bulk)])
+def test_a_missing_partition_is_found_and_created_again_or_restored(make_site, removed, options):
+    site = make_site(1, 'web { listen: "127.0.0.1:-1" }')
+    site.run(f"thebes station add orders --partitions 4 {options} && thebes backup shop")
+    for way in "add", "restore":
+        for number in removed:
+            assert "producers" not in site.run(f"thebes station rm 'orders${number}'")
+        site.run("thebes produce orders x --key a", code=1)
+        page = Web(site.nodes[0]).request("GET", "stations/orders/messages").json
+        assert (page["partial"], page["missing_partition"]) == (True, removed[0])
+        finding = site.awaits_finding("partition_missing", having=f"station orders lacks partition {removed[0]}")
+        assert finding["details"] == {"first": removed[0], "last": removed[-1]}
+        if way == "add":
+            with site.obeys(finding["remedy"]) as step:
+                step("thebes station add orders --partitions 4")
+        else:
+            site.run("thebes restore shop --station orders")
+        site.awaits_clean_doctor()
+        site.run("thebes produce orders x --key a")
+
+
+def test_the_removal_of_the_last_partition_warns_that_keys_move_and_names_the_way_back(make_site):
+    site = make_site()
+    site.station("orders", "--partitions 3")
+    printed = site.run("thebes station rm 'orders$3'")
+    assert "if the producers are stopped: remove stream orders$3 for good?" in printed
+    with site.obeys(printed) as step:
+        step("thebes station add orders --partitions 3")
+    assert site.api("STREAM.NAMES")["streams"] == ["orders$1", "orders$2", "orders$3"]
+    assert "producers" not in site.run("thebes station rm orders")
+
+
+@pytest.mark.bulk
+@remedy("stream_unavailable", "node_not_ready")
+def test_disks_that_were_put_back_without_a_label_get_the_advice_to_set_one(make_site):
+    site = make_site(3)
+    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    site.holders("safe$1")
+    for node in site.nodes:
+        save(node)
+        node.start()
+        site.awaits_health()
+    site.produce("safe", ["lost"])
+    site.holders("safe$1")
+
+    def start_from_copies(text):
+        for node in site.nodes:
+            assert node.stop() == 0
+        for node in site.nodes:
+            wipe(node)
+            shutil.copytree(node.directory / "copy", node.store)
+            label(node, text).start()
+
+    start_from_copies(None)
+    findings = site.awaits(lambda answer: "jetstream.restored" in str(answer) and answer["findings"], "the advice of a label")
+    assert all("jetstream.restored" in f["remedy"] for f in findings if f["check"] in ("stream_unavailable", "node_not_ready", "store_damaged"))
+    assert "station rm" not in str(findings)
+    start_from_copies("a")
+    site.awaits_clean_doctor("single_replica", "replica_set_aside")
+    site.serves("orders", orders)
+    site.serves("safe", safe)
 
 
 @pytest.mark.bulk

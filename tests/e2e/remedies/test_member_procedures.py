@@ -130,6 +130,7 @@ def test_a_cluster_is_recovered_after_two_of_three_disks_are_lost(make_site):
     with site.follows(section(PAGE, MAJORITY)) as step:
         assert "does not answer" in step("thebes cluster recover", code=1)
         site.replace_disks(*site.cluster.others(survivor))
+        assert "`thebes cluster recover`" in site.awaits_finding("node_down", having="runs with a new store")["remedy"]
         step.until("thebes cluster recover", code=1, having="Stream safe$1 can continue")
         code, out, _ = site.attempt(step.filled("thebes cluster recover --accept-loss"))
         assert code == int("Stream orders$1 has no replica" in out), out  # an empty node knows its streams only once it has the catalogue

@@ -172,6 +172,30 @@ static bool stream_is_new_inbox(json_t *info, json_t *saved)
 	       reply_number(info, "state.last_seq") == 0 && reply_number(saved, "state.last_seq") > 0;
 }
 
+/* The saved state names the last message that the stream ever had. If that was deleted, only the backup's files name the
+ * last one that was saved. */
+static bool stream_has_last_saved_message(struct transfer *t, json_t *saved)
+{
+	struct backup_walk walk;
+	struct backup_entry entry = { 0 };
+	json_int_t seq = 0;
+	int64_t time_ns = 0;
+	enum err e;
+	backup_walk_init(&walk, saved, data_load, &t->location);
+	while ((e = backup_walk_next(&walk, &entry)) == OK && entry.item.kind != ARCHIVE_END) {
+		if (entry.item.kind != ARCHIVE_MSG) continue;
+		seq = (json_int_t)entry.item.msg.seq;
+		time_ns = entry.item.msg.time_ns;
+	}
+	backup_walk_deinit(&walk);
+	if (e != OK || seq == 0) return false;
+	json_t *got =
+		transfer_request(t, json_pack("{s:I}", "seq", seq), "STREAM.MSG.GET.%s", reply_text(saved, "name"));
+	const bool has_it = got && reply_time_ns(got, "message.time") == time_ns;
+	json_decref(got);
+	return has_it;
+}
+
 /* Returns true if the stream is the saved one or its restored copy. A stream that was created again may have reached the
  * same sequences, so without the last saved message only the time of its creation is proof. */
 static bool stream_continues_backup(struct transfer *t, json_t *info, json_t *saved)
@@ -187,7 +211,8 @@ static bool stream_continues_backup(struct transfer *t, json_t *info, json_t *sa
 		    : reply_number(saved, "state.messages") == 0 ||
 				reply_is(info, "created", reply_text(saved, "created")) ||
 				((json_int_t)state_json_seq_before_last(json_object_get(info, "state"), 0) <= last &&
-					reply_time_ns(info, "state.last_ts") == saved_ns);
+					reply_time_ns(info, "state.last_ts") == saved_ns) ||
+				stream_has_last_saved_message(t, saved);
 	json_decref(got);
 	return is_same;
 }

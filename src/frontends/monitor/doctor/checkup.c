@@ -219,6 +219,13 @@ static void put_array(struct buf *b, const char *key, struct buf *begun)
 	json_put_raw(b, key, buf_slice(begun));
 }
 
+/* Returns true while the store is an older copy (S22) or damaged, and no leader can refill it. */
+static bool store_awaits_leader(const struct monitor *m)
+{
+	return m->store.membership && log_may_miss_groups(m->store.log) &&
+	       !relay_leader(m->store.stations->relay, CATALOGUE_GROUP);
+}
+
 static void checkup_print(struct buf *b, struct checkup *k, const struct monitor *m)
 {
 	json_begin(b);
@@ -226,6 +233,7 @@ static void checkup_print(struct buf *b, struct checkup *k, const struct monitor
 	json_put_str(b, "node", m->server_name);
 	json_put_time(b, "now", checkup_now_ns(k));
 	json_put_bool(b, "values_cut", k->value_count > VALUES_MAX);
+	if (store_awaits_leader(m)) json_put_bool(b, "is_old_copy", true);
 	if (k->station.n) json_put_text(b, "stream", buf_slice(&k->first_stream));
 	json_begin_array(b, "cut");
 	for (enum check check = 0; check < CHECK_COUNT; check++)

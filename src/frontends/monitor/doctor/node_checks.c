@@ -72,6 +72,15 @@ static void check_lagging_nodes(struct checkup *k, const struct monitor *m)
 	}
 }
 
+static bool member_runs_with_other_store(const struct peers *peers, const struct catalogue_member *member)
+{
+	LIST_EACH (at, &peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && p->id != member->id && strcmp(p->name, member->name) == 0) return true;
+	}
+	return false;
+}
+
 static void check_members(struct checkup *k, const struct monitor *m)
 {
 	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
@@ -83,6 +92,14 @@ static void check_members(struct checkup *k, const struct monitor *m)
 			continue;
 		f.node = member->name;
 		f.is_critical = true;
+		if (member_runs_with_other_store(stations->relay->peers, member)) {
+			buf_printf(&f.summary, "node %s runs with a new store, and has not rejoined the cluster yet",
+				member->name);
+			buf_append_str(&f.remedy, "it rejoins by itself while most nodes run with their stores. If "
+						  "most stores are lost, run `thebes cluster recover`");
+			checkup_add(k, &f);
+			continue;
+		}
 		buf_printf(&f.summary, "node %s is down, or %s does not reach it", member->name, m->server_name);
 		buf_append_str(&f.remedy,
 			"start it, or check the network. If it is lost for good, start a node with its name and an "

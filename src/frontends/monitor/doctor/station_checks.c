@@ -37,6 +37,26 @@ static unsigned finding_partition(const struct finding *f)
 	return partition;
 }
 
+static bool station_has_partition(const struct checkup *k, const struct walk_item *item, unsigned number)
+{
+	struct buf station = { 0 }, stream = { 0 };
+	station_name_external(&station, station_stream_name(item->station), NULL);
+	station_name_internal(&stream, buf_slice(&station), number);
+	const bool exists = stations_find(k->walk.monitor->store.stations, station_account(item->station)->name,
+				    buf_slice(&stream)) != NULL;
+	buf_deinit(&station);
+	buf_deinit(&stream);
+	return exists;
+}
+
+/* Returns the number of the last partition that exists; 0: none. */
+static unsigned station_last_partition(const struct checkup *k, const struct walk_item *item)
+{
+	unsigned number = STATION_PARTITIONS_MAX;
+	while (number > 0 && !station_has_partition(k, item, number)) number--;
+	return number;
+}
+
 /* Appends "station orders", "station orders (partition 2)" or "stream ORDERS". */
 static void print_station(struct buf *b, const struct finding *f)
 {
@@ -181,6 +201,56 @@ static const char *repair_failure(const struct walk_item *item)
 	return g && !item->stream->doubt ? group_repair_failure(g) : NULL;
 }
 
+static void print_partition_remedy(struct finding *f, unsigned partition_count)
+{
+	struct buf option = { 0 };
+	buf_printf(&option, "--partitions %u", partition_count);
+	buf_append_str(&f->remedy, "restore it from a backup, or create it empty with ");
+	print_command(f, "station add", buf_str(&option));
+	buf_deinit(&option);
+}
+
+/* The partition after a gap reports it. Nothing shows that the last partition is missing: their number is not stored. */
+static void check_partitions(struct checkup *k, const struct walk_item *item)
+{
+	const unsigned own = stream_partition_number(item->stream->config->name);
+	struct buf part = { 0 };
+	struct finding f;
+	if (own < 2 || item->stream->config->is_mirror || station_has_partition(k, item, own - 1) ||
+		!station_has_partition(k, item, own) || !finding_init(&f, k, CHECK_partition_missing, item))
+		return;
+	unsigned first = own - 1;
+	while (first > 1 && !station_has_partition(k, item, first - 1)) first--;
+	buf_append_u64(&part, first);
+	f.part = buf_str(&part);
+	f.is_critical = f.is_about_station = true;
+	finding_print_place(&f.summary, &f);
+	buf_printf(&f.summary, " lacks partition %u", first);
+	if (first < own - 1) buf_printf(&f.summary, " and all others before %u", own);
+	buf_append_str(&f.summary, ", so `produce` and the REST API refuse its messages");
+	print_partition_remedy(&f, station_last_partition(k, item));
+	json_put_u64(&f.details, "first", first);
+	json_put_u64(&f.details, "last", own - 1);
+	checkup_add(k, &f);
+	buf_deinit(&part);
+}
+
+static void print_lost_replica_remedy(struct finding *f, const struct checkup *k)
+{
+	const unsigned partition = finding_partition(f);
+	const bool is_last = partition > 1 && !station_has_partition(k, f->item, partition + 1) &&
+			     partition == station_last_partition(k, f->item);
+	buf_append_str(&f->remedy, "If the disk with its only replica is lost for good, ");
+	if (is_last)
+		buf_append_str(&f->remedy, "stop the station's producers: without its last partition, keys move to the "
+					   "others and lose their order. Then ");
+	buf_append_str(&f->remedy, "give its messages up with `thebes station rm --exact");
+	words_append_name(&f->remedy, f->item->stream->config->name);
+	buf_append_str(
+		&f->remedy, is_last ? "`. Before the producers start again, " : "`, and restore them from a backup");
+	if (is_last) print_partition_remedy(f, partition);
+}
+
 static void check_leader(struct checkup *k, const struct walk_item *item)
 {
 	struct finding f;
@@ -200,11 +270,7 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 		buf_append_str(&f.remedy, "If their disks are lost, start them with empty stores, and run `thebes "
 					  "cluster recover`");
 	} else {
-		buf_append_str(&f.remedy,
-			"If the disk with its only replica is lost for good, give its messages up with "
-			"`thebes station rm --exact");
-		words_append_name(&f.remedy, item->stream->config->name);
-		buf_append_str(&f.remedy, "`, and restore them from a backup");
+		print_lost_replica_remedy(&f, k);
 	}
 	checkup_add(k, &f);
 }
@@ -471,6 +537,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_repair(k, item);
 	check_setbacks(k, item);
 	if (!item->stream->is_leader) return;
+	check_partitions(k, item);
 	check_replicas(k, item);
 	check_sources(k, item);
 	checkup_check_copy(k, item);

@@ -108,6 +108,7 @@ def test_a_restored_flow_continues_when_it_is_resumed(make_site):
 def test_a_restored_station_stops_keeping_messages_for_a_copy_that_is_gone(make_site):
     site = make_site()
     site.run("thebes station add jobs --retention ack && thebes station add copy --mirror jobs")
+    until(lambda: site.info("jobs$1")["state"]["consumer_count"], "the group of the mirror", 180)
     site.produce("jobs", ["copied"])
     until(lambda: site.read("copy") == ["copied"], "the copy", 180)
     site.run("thebes backup shop")

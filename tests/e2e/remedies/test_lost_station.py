@@ -238,6 +238,7 @@ def test_a_drain_or_removal_names_a_station_without_a_majority_and_ends_after_th
     node = site.holders("orders$1")[0]
     site.avoid(node)
     site.replace_disks(node)
+    until(lambda: "orders$1" in (trouble(node) or ""), "the return of the node to the cluster", 180)
     site.awaits_finding("stream_unavailable")
     line = f"thebes cluster {command} {site.name(node)}"
     with site.follows(site.run(line, code=1)) as step:

@@ -132,14 +132,17 @@ static void side_await_copy(struct region_world *rw, unsigned side, const char *
 	side_request(rw, side, subject, "", "\"messages\":3,", "");
 }
 
-/* Waits until the side follows with nothing left to do, and lacks the stream. Leaves its status in rw->answer. */
+/* Waits until the side follows with nothing left to do, and lacks the stream. Leaves its status in rw->answer. That need not
+ * be up to date, because the clocks of its nodes may differ. */
 static void side_await_removal(struct region_world *rw, unsigned side, const char *name)
 {
-	for (unsigned i = 0; i < 900 && replica_of(&rw->sides[side].world->machines[0], name); i++)
+	struct machine *m = &rw->sides[side].world->machines[0];
+	side_await_leaders(rw, side); /* a node that starts has no replica either */
+	for (unsigned i = 0; i < 900 && (!machine_node(m) || replica_of(m, name)); i++)
 		regions_run(rw, MILLIS(100), false);
-	side_await(rw, side, "\"up_to_date\":true");
-	if (replica_of(&rw->sides[side].world->machines[0], name))
-		world_violated(rw->w, "REGION STUCK: the copy of %s stays", name);
+	regions_run(rw, SECONDS(3), false);
+	side_await(rw, side, "\"role\":\"following\"");
+	if (!machine_node(m) || replica_of(m, name)) world_violated(rw->w, "REGION STUCK: the copy of %s stays", name);
 }
 
 static void side_await_confirmed_deletions(struct region_world *rw, unsigned side)
@@ -163,6 +166,8 @@ static void regions_lose_stream(struct region_world *rw, const struct side_copy 
 	side_restore_disks(rw, copy, true);
 	side_create(rw, origin, "M", "");
 	side_request(rw, origin, "$JS.API.STREAM.DELETE.M", "", "success", "");
+	side_await_copy(rw, origin, "D"); /* the copy of a stream without a leader is saved */
+	regions_run(rw, SECONDS(1), false);
 	side_request(rw, origin, "$JS.API.STREAM.DELETE.D", "", "success", "");
 	regions_heal(rw);
 	regions_run(rw, SECONDS(3), true);

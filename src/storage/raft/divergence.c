@@ -133,9 +133,11 @@ bool history_refuses_vote(struct group *g, const struct frame_vote *v)
 
 /* ---- the leader ---- */
 
+/* A replica in doubt may lack committed entries. Without its history no follower takes its entries, or is set aside for it. */
 static void history_send(struct group *g, uint64_t to)
 {
 	struct own_history own;
+	if (g->in_doubt) return;
 	own_history_init(&own, g);
 	struct frame_out *f = group_frame(g, FRAME_HISTORY, to);
 	frame_u64(f, g->raft.current_term);

@@ -341,6 +341,8 @@ async def test_the_nodes_of_a_cluster_skip_once_and_an_old_copy_is_still_found(m
     assert [await skips_of(nc, name) for name in ("S", "LATER")] == [[[nth_seq(count + 1), nth_seq(FAR + count)]], []]
     assert not any("older copy" in node.log_text() for node in nodes)
 
+    # An old copy does not always become ready if a stream has grown from one replica on its node since (docs/internals/RAFT.md).
+    assert "error" not in await request(nc, "STREAM.DELETE.LATER")
     put_back(early[1], "a", FAR).start()
     until(lambda: "the store of this node is an older copy" in early[1].log_text(), "the finding")
     nodes.ready()

@@ -118,6 +118,7 @@ async def test_workers_of_three_languages_go_on_before_their_pulls_expire(make_s
         for name, worker in workers.items():
             assert await worker.stdout.readline() == b"before\n"
             await hub.has_waiting(1, name)
+        await spy.flush(timeout=60)
         while lookups.pending_msgs:
             await lookups.next_msg()
         hub[0].kill()

@@ -95,11 +95,35 @@ void doubt_tick(struct group *g)
 	}
 }
 
+/* S22: the log that refills a replica may have a time in which this replica was the only voter. With that configuration it
+ * would elect itself, and after a restart serve without the later entries. */
+bool doubt_skips_conf(struct group *g, struct slice conf, uint64_t index)
+{
+	if (!g->in_doubt || !group_is_sole_voter_in(g, conf) || group_has_bug(g, FAULT_bug_s22_sole_voter_again))
+		return false;
+	g->doubt.snapshot_index_min = u64_max(g->doubt.snapshot_index_min, index + 1);
+	g->doubt.has_gap = true;
+	doubt_refresh(g);
+	return true;
+}
+
+/* The configuration of an earlier term is outdated, because the leader is a voter in its own. */
+static void doubt_check_confs(struct group *g, const struct frame_append *a)
+{
+	struct frame_entry_at at = { 0 };
+	struct frame_entry e;
+	for (uint64_t index = a->prev_index + 1; frame_entry_next(a, &at, &e); index++) {
+		const bool is_new = index > g->applied && group_term_at(g, index) != e.term;
+		if (e.kind == ENTRY_CHANGE && e.term < a->term && is_new) (void)doubt_skips_conf(g, e.body, index);
+	}
+}
+
 bool doubt_refuses_append(struct group *g, const struct frame_append *a)
 {
 	if (!g->in_doubt) return false;
 	g->doubt.ask_at_ms = set_now_ms(g->set) + g->set->options.election_ms;
 	if (set_now_ms(g->set) < g->doubt.quiet_until_ms && !group_has_bug(g, FAULT_bug_s7_doubtful_vote)) return true;
+	if (a->term >= g->raft.current_term) doubt_check_confs(g, a);
 	if (a->term > g->doubt.leader_commit_term) g->doubt.leader_commit = 0;
 	g->doubt.leader_commit_term = u64_max(g->doubt.leader_commit_term, a->term);
 	if (a->term == g->doubt.leader_commit_term) g->doubt.leader_commit = u64_max(g->doubt.leader_commit, a->commit);

@@ -139,13 +139,18 @@ void group_erase(struct group *g)
 	if (g->log && g->state == GROUP_RUNNING) log_erase(g->log);
 }
 
-bool group_is_sole_voter(const struct group *g)
+bool group_is_sole_voter_in(const struct group *g, struct slice conf)
 {
 	struct members m;
-	if (g->conf.n == 0 && g->in_doubt) return g->set->options.alone;
-	if (members_decode(buf_slice(&g->conf), &m) != OK) return false;
+	if (members_decode(conf, &m) != OK) return false;
 	const struct raft_member *self = members_find(&m, g->set->options.self);
 	return self && self->role == RAFT_VOTER && members_voters(&m) == 1;
+}
+
+bool group_is_sole_voter(const struct group *g)
+{
+	if (g->conf.n == 0 && g->in_doubt) return g->set->options.alone;
+	return group_is_sole_voter_in(g, buf_slice(&g->conf));
 }
 
 static void group_on_doubted(void *owner)

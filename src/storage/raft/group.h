@@ -210,6 +210,7 @@ struct group_doubt {
 	bool has_promises; /* the doubt began while it ran: it has forgotten no vote and no acknowledgement */
 	bool has_gap;      /* entries are missing in the log: libraft has those before the gap, and must not append */
 	uint64_t frozen_until_ms;                   /* accepts no entries, so that a snapshot can overtake them */
+	uint64_t snapshot_index_min;                /* see doubt_skips_conf */
 	uint64_t quiet_until_ms;                    /* sends no acknowledgements */
 	uint64_t leader_commit_term, leader_commit; /* as the leader sent it */
 	uint64_t ask_at_ms;                         /* wakes the other members then, unless a leader sends something */
@@ -386,6 +387,7 @@ static inline uint64_t group_leader(const struct group *g)
 const struct raft_server *group_server(const struct group *g, uint64_t id); /* NULL: not a member */
 unsigned group_voters(const struct group *g);
 bool group_is_sole_voter(const struct group *g); /* in the committed configuration */
+bool group_is_sole_voter_in(const struct group *g, struct slice conf);
 
 /* ---- apply.c ---- */
 
@@ -539,6 +541,8 @@ void doubt_open(struct group *g);
 void group_set_read_only(struct group *g);
 void doubt_refresh(struct group *g); /* reads the log's state again */
 bool doubt_refuses_append(struct group *g, const struct frame_append *a);
+/* Returns true if the replica must not store this configuration of a leader. It then waits for a snapshot behind `index`. */
+bool doubt_skips_conf(struct group *g, struct slice conf, uint64_t index);
 void doubt_step(struct group *g);
 void doubt_tick(struct group *g);
 void doubt_ended(struct group *g, uint64_t term, uint64_t leader);

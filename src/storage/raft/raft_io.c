@@ -340,12 +340,9 @@ static bool is_sole_voter(const struct group *g)
 {
 	struct slice in = buf_slice(&g->tail), body, conf = buf_slice(&g->conf);
 	struct entry_head head;
-	struct members m;
 	while (entry_next(&in, &head, &body) == OK)
 		if (head.kind == ENTRY_CHANGE) conf = body;
-	if (members_decode(conf, &m) != OK || members_voters(&m) != 1) return false;
-	const struct raft_member *self = members_find(&m, g->set->options.self);
-	return self && self->role == RAFT_VOTER;
+	return group_is_sole_voter_in(g, conf);
 }
 
 /* S9: from the durable state and the entries behind it. Each entry has its own allocation: libraft frees a shared

@@ -280,6 +280,7 @@ static void load_done(struct io_job *job)
 	}
 	group_log_attach(g);
 	g->doubt.has_gap = conf_is_vacant(buf_slice(&g->conf));
+	g->doubt.snapshot_index_min = 0;
 	g->repair.unchecked_from = 0;
 	doubt_refresh(g);
 	if (from) diag_count(g->set->diag, COUNTER_raft_installs);
@@ -323,7 +324,7 @@ static uint64_t needed_up_to(const struct group *g)
 	struct log_group_info info;
 	if (!g->doubt.has_gap) return g->last;
 	log_group_info(g->log, &info);
-	return info.commit_index;
+	return u64_max(info.commit_index, g->doubt.snapshot_index_min);
 }
 
 /* Returns true if a snapshot up to that entry is useless: the log has the entry, and so everything before it; or the
@@ -412,7 +413,7 @@ static void on_begin(struct group *g, const struct frame *f)
 		return;
 	}
 	if (!is_current(g, f) || g->history.divergence == DIVERGENCE_FOUND) return;
-	if (has_entry_of(g, b->index, b->index_term)) {
+	if (doubt_skips_conf(g, b->conf, b->index) || has_entry_of(g, b->index, b->index_term)) {
 		/* A damaged replica accepts no entries until the leader's checkpoint has reached that index. */
 		if (g->doubt.awaits_snapshot)
 			g->doubt.frozen_until_ms = set_now_ms(g->set) + 4 * (uint64_t)g->set->options.election_ms;

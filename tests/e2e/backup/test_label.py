@@ -322,8 +322,7 @@ ORDERS = [pytest.param(order, id="".join(map(str, order)), marks=() if order == 
 
 
 @pytest.mark.parametrize("order", ORDERS)
-@pytest.mark.parametrize("has_grown_stream", [False, pytest.param(True, marks=pytest.mark.bulk)])
-async def test_the_nodes_of_a_cluster_skip_once_and_an_old_copy_is_still_found(make_server, connect, order, has_grown_stream):
+async def test_the_nodes_of_a_cluster_skip_once_and_an_old_copy_is_still_found(make_server, connect, order):
     nodes = await copies_of_three(make_server, connect)
     *early, late = (put_back(nodes[number], "a", FAR) for number in order)
     nodes.ready([node.start() for node in early])
@@ -342,15 +341,10 @@ async def test_the_nodes_of_a_cluster_skip_once_and_an_old_copy_is_still_found(m
     assert [await skips_of(nc, name) for name in ("S", "LATER")] == [[[nth_seq(count + 1), nth_seq(FAR + count)]], []]
     assert not any("older copy" in node.log_text() for node in nodes)
 
-    # An old copy does not always become ready if a stream has grown from one replica on its node since (docs/internals/RAFT.md).
-    if not has_grown_stream:
-        assert "error" not in await request(nc, "STREAM.DELETE.LATER")
     put_back(early[1], "a", FAR).start()
     until(lambda: "the store of this node is an older copy" in early[1].log_text(), "the finding")
-    try:
-        nodes.ready()
-    finally:
-        assert not any("stream LATER: the replica is of another history" in node.log_text() for node in nodes)
+    nodes.ready()
+    assert not any("stream LATER: the replica is of another history" in node.log_text() for node in nodes)
     await all_current(nc)
     await lead_at(nc, f"n{order[1]}")
     assert await read_all(nc) == wanted

@@ -86,6 +86,66 @@ static void older_copy_meets_lagging_node(struct world *w)
 	machine_restore_copy(restored, copy);
 }
 
+static bool late_stream_is_on(struct world *w, unsigned replicas, uint64_t messages)
+{
+	unsigned count = 0;
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct stream *s = replica_of(&w->machines[i], "LATE");
+		struct group_status status = { 0 };
+		if (s && stream_group(s)) group_status(stream_group(s), &status);
+		struct stream_state st = { 0 };
+		if (s) stream_state(s, &st);
+		unsigned voters = 0;
+		for (unsigned k = 0; k < status.member_count; k++) voters += status.member[k].role == GROUP_VOTER;
+		count += voters == replicas && !status.in_doubt && st.msgs >= messages;
+	}
+	return count == replicas;
+}
+
+static void late_stream_await(struct world *w, unsigned replicas, uint64_t messages)
+{
+	for (unsigned waits = 0; !late_stream_is_on(w, replicas, messages) && !w->violation[0]; waits++) {
+		if (waits == 1200) world_violated(w, "STUCK: the stream LATE does not get %u equal replicas", replicas);
+		world_run(w, MILLIS(50), false);
+	}
+}
+
+static void late_stream_set(struct world *w, const char *subject, unsigned replicas)
+{
+	char body[96];
+	(void)snprintf(body, sizeof body, "{\"name\":\"LATE\",\"subjects\":[\"late\"],\"num_replicas\":%u}", replicas);
+	world_request(w, subject, body, "config");
+	late_stream_await(w, replicas, 0);
+}
+
+/* S22: the stream is created after the copy, or is lowered to one replica after it. Then it gets three. */
+static void older_copy_precedes_sole_voter(struct world *w)
+{
+	struct sim_image *copies[MACHINES_MAX] = { 0 };
+	const bool is_lowered = sim_chance(w->sim, PPM / 2);
+	world_recover(w);
+	w->is_ending = true; /* without a load the checkpoints are rare, and snapshots old */
+	if (is_lowered) late_stream_set(w, "$JS.API.STREAM.CREATE.LATE", 3);
+	for (unsigned i = 0; i < w->machine_count; i++) copies[i] = machine_copy(&w->machines[i]);
+	late_stream_set(w, is_lowered ? "$JS.API.STREAM.UPDATE.LATE" : "$JS.API.STREAM.CREATE.LATE", 1);
+	unsigned sole = 0;
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct stream *s = replica_of(&w->machines[i], "LATE");
+		if (s && stream_is_leader(s)) sole = i;
+	}
+	world_request(w, "late", "before", "seq");
+	world_run(w, SECONDS(2), false);
+	late_stream_set(w, "$JS.API.STREAM.UPDATE.LATE", 3);
+	world_request(w, "late", "after", "seq");
+	for (unsigned i = 0; i < w->machine_count; i++)
+		if (i != sole) sim_image_free(copies[i]);
+	machine_restore_copy(&w->machines[sole], copies[sole]);
+	faults_heal(w);
+	late_stream_await(w, 3, 2);
+	world_request(w, "$JS.API.STREAM.DELETE.LATE", "", "success");
+	w->is_ending = false;
+}
+
 /* S22: a copy from the time when its node had the only replica comes back, and is started several times. */
 static void older_copy_is_sole_voter(struct world *w)
 {
@@ -100,6 +160,7 @@ static void older_copy_is_sole_voter(struct world *w)
 		world_run(w, SECONDS(2) + sim_below(w->sim, SECONDS(3)), false);
 		machine_switch_off(m);
 	}
+	older_copy_precedes_sole_voter(w);
 }
 
 /* S21a: a stream goes to one replica and back while a member is cut off, and believes in the old members. */

@@ -150,7 +150,7 @@ PACKAGES_TESTS=(
 	strace:strace # for the check of tests/e2e/powercut
 	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package
 	chromium:chromium fonts-liberation # Playwright downloads no browser of its own
-	postgresql-15 mosquitto mosquitto-clients rabbitmq-server default-jre-headless:java maven:mvn
+	postgresql-15 pgbouncer mosquitto mosquitto-clients rabbitmq-server default-jre-headless:java maven:mvn
 )
 
 tool_python() {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Real servers for the drivers: Kafka, PostgreSQL, Mosquitto and RabbitMQ, each on 127.0.0.1 with a directory of its own.
+"""Real servers for the drivers: Kafka, PostgreSQL, PgBouncer, Mosquitto and RabbitMQ, each on 127.0.0.1 with a directory of its own.
 
 Each has a plain port and one with TLS, whose certificate is for localhost and 127.0.0.1, and a user `shop` with PASSWORD.
 Their client libraries (requirements.txt) are imported late, because `scripts/test --quick` does not install them."""
@@ -286,6 +286,35 @@ class Standby(Postgres):
 
     def argv(self):
         return [*super().argv(), "-p", self.port, "--hot_standby_feedback=on"]
+
+
+class PgBouncer(Broker):
+    """Pools the sessions of `shop` with `database` by transaction, without TLS. With `size` 1, each client gets the session that the last one left.
+
+    It passes on no connection for replication, so a source needs the port of the database."""
+
+    def __init__(self, database, size=1):
+        super().__init__()
+        self.database, self.size, self.tls_port = database, size, self.port
+
+    def configure(self):
+        self.write("users", f'"shop" "{PASSWORD}"\n')
+        self.write("pgbouncer.ini", f"""[databases]\n* = host=127.0.0.1 port={self.database.port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {self.port}
+            unix_socket_dir =\nauth_type = scram-sha-256\nauth_file = users\npool_mode = transaction\ndefault_pool_size = {self.size}
+            server_login_retry = 1\n""".replace("    ", ""))
+
+    def argv(self):
+        return ["/usr/sbin/pgbouncer", "pgbouncer.ini"]
+
+    def url(self, name="postgres"):
+        return f"postgres://shop@127.0.0.1:{self.port}/{name}?sslmode=disable"
+
+    def sql(self, sql, name="postgres"):
+        """Runs statements as an application that shares the pool."""
+        done = subprocess.run([self.database.bin / "psql", "-XAtq", "-v", "ON_ERROR_STOP=1", self.url(name)], env=self.env | {"PGPASSWORD": PASSWORD},
+                              input=sql, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip()
 
 
 class Mosquitto(Broker):

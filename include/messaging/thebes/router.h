@@ -340,6 +340,7 @@ bool router_has_listener(struct router *r, struct slice subject, const struct si
 bool router_has_acking_stream(struct router *r, struct slice subject); /* of this cluster and account */
 /* Returns true if there is a subscription to exactly this subject. */
 bool router_has_topic(const struct router *r, struct slice subject);
+struct sub *router_find_private(const struct router *r, struct slice subject); /* to exactly this subject; or NULL */
 /* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */
 struct sub *router_find(struct router *r, const struct sink *sink, struct slice subject);
 

@@ -156,16 +156,19 @@ static void later_partition_found(struct station_job *job, unsigned number, json
 	later_partition_find(job);
 }
 
-/* A region gives a new partition the local groups that exist by then. It may have created one since this job counted them. */
-static void local_group_extend(struct station_job *job)
+/* A region gives a new partition the local groups that exist by then, and so does the growth of a station by name with all
+ * groups. Either may have created one since this job counted them. */
+static void group_extend(struct station_job *job)
 {
-	if (job->is_station && job->parts[0].info && reply_flag(job->parts[0].group, "thebes_local") &&
+	const bool is_by_name = config_is_by_name(json_object_get(job->parts[0].info, "config"));
+	if (job->is_station && job->parts[0].info && job->parts[0].group &&
+		(is_by_name || reply_flag(job->parts[0].group, "thebes_local")) &&
 		reply_number(job->result, "changed_partitions"))
 		later_partition_find(job);
 }
 
 job_step *const group_create_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, group_load, group_refuse_guard,
-	group_plan, parts_create, local_group_extend, group_report_begin, group_report_end, NULL };
+	group_plan, parts_create, group_extend, group_report_begin, group_report_end, NULL };
 
 /* ---- join: a member declares its group at each start ---- */
 
@@ -227,8 +230,7 @@ static void part_join(struct station_job *job, unsigned part)
 }
 static void parts_join(struct station_job *job) { job_each(job, 0, job->part_count, part_join); }
 
-job_step *const group_join_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, parts_join, local_group_extend,
-	NULL };
+job_step *const group_join_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, parts_join, group_extend, NULL };
 
 /* ---- update ---- */
 

@@ -41,6 +41,7 @@ struct station_job {
 	unsigned repeated_partition; /* the last one whose lookup was repeated */
 	bool is_station;             /* else one stream that a NATS client created */
 	bool only_grows;             /* STATION.GROW: the subjects of the request go to the last partition */
+	bool has_last_partition;     /* STATION.CREATE: the lookup has shown that no further one exists */
 	struct buf consumer;         /* the name of the group's consumers */
 	json_t *items;               /* owned: an array for the steps */
 	json_t *model;               /* owned: the configuration of new partitions or consumers, or NULL */
@@ -129,10 +130,25 @@ void letter_search_run(struct station_job *job, uint64_t limit, job_answer_fn *t
 const char *letter_search_cursor(struct letter_search *search); /* where the list of candidates begins */
 void letter_search_free(struct letter_search *search);          /* accepts NULL */
 
+/* ---- station_create.c ---- */
+
+/* Returns the configuration of a consumer for another partition `stream`, where it begins with the first message; NULL if
+ * the consumer is no group. */
+json_t *group_config_for_partition(json_t *consumer, const char *stream);
+
 /* ---- station_copies.c ---- */
 
 job_step copies_find, copies_extend; /* after a growth, in this order. They set "lacking_copies" and "copies_unknown" */
 job_step mirror_check_partitions;    /* refuses to promote a mirror whose origin has more partitions */
+
+/* ---- station_naming.c ---- */
+
+bool config_is_by_name(json_t *config);
+unsigned config_ready_partitions(json_t *config); /* of partition 1: those that get the messages for the name */
+void config_set_ready_partitions(json_t *config, unsigned count);
+void subjects_remove_name(json_t *subjects, const char *stream);
+/* Makes the subjects and the number of partitions agree with the switch. */
+void config_settle_name(json_t *config, bool was_by_name);
 
 /* ---- station_origins.c ---- */
 

@@ -41,6 +41,11 @@ static json_t *partition_changed_config(const struct station_job *job, unsigned 
 	if (is_checking && reply_field(job->request, "schema_mode"))
 		config_set_metadata(config, "thebes.schema_mode", reply_text(job->request, "schema_mode"));
 	if (subjects && part == 0) config_set_subjects(config, subjects);
+	const bool was_by_name = config_is_by_name(json_object_get(job->parts[part].info, "config"));
+	if (config_is_by_name(config) && !was_by_name)
+		config_set_ready_partitions(config, stream_partition_number(job->parts[job->part_count - 1].stream));
+	/* `subjects` may name it as an ordinary subject from now on. */
+	config_settle_name(config, was_by_name && !subjects);
 	return config;
 }
 

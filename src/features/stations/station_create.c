@@ -4,6 +4,7 @@
 #include "job.h"
 
 #include "thebes/js_settings.h"
+#include "thebes/station_by_name.h"
 
 #define DEAD_LETTERS_KEY "thebes.dead_letters"
 
@@ -42,6 +43,8 @@ static void extent_found(struct station_job *job, unsigned item, json_t *answer)
 	if (is_found) job_add_partition(job, job->part_count + 1, answer);
 	if (reply_number(answer, "state.last_seq") || reply_number(answer, "state.consumer_count"))
 		reply_set(job->result, "was_used", json_true());
+	job->has_last_partition =
+		reply_is_error(answer, JS_STREAM_NOT_FOUND) && !reply_field(answer, "later_partition");
 	if (is_found && job->part_count < STATION_PARTITIONS_MAX)
 		extent_find(job);
 	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND) && job->part_count < partitions_wanted(job))
@@ -99,6 +102,12 @@ static json_t *partition_config(const struct station_job *job, unsigned part, un
 	reply_set(config, "name", json_string(stream));
 	reply_set(config, "subjects", subjects);
 	config_set_origins(config, job, part, partitions_wanted(job));
+	if (config_is_by_name(json_object_get(job->parts[part].info, "config"))) /* kept, so its subject must be too */
+		config_set_metadata(config, BY_NAME_KEY, "on");
+	/* A new station has no groups that a partition could lack. One that exists keeps its number. */
+	if (config_is_by_name(config) && partitions_before(job) == 0)
+		config_set_ready_partitions(config, partitions_wanted(job));
+	config_settle_name(config, false);
 	return config;
 }
 
@@ -184,8 +193,7 @@ static bool filter_move(json_t *filter, const char *from, const char *to)
 	return true;
 }
 
-/* Returns the configuration of a consumer for the new partition `stream`; NULL if the consumer is no group. */
-static json_t *group_config_for_partition(json_t *consumer, const char *stream)
+json_t *group_config_for_partition(json_t *consumer, const char *stream)
 {
 	const char *name = reply_text(consumer, "config.durable_name"), *from = reply_text(consumer, "stream_name");
 	if (!*name || strstr(name, GUARD_SUFFIX) || *reply_text(consumer, "config.deliver_subject")) return NULL;
@@ -292,6 +300,81 @@ static void partitions_complete(struct station_job *job)
 	job_each(job, 1, partitions_before(job), partition_complete);
 }
 
+/* ---- the partitions of a station by name ---- */
+
+/* Messages for the name go only to partitions that have all groups, since retention ack would drop them elsewhere. So
+ * their number is raised last, also when this request only repeats an interrupted one. */
+static json_t *first_config(const struct station_job *job)
+{
+	return json_object_get(job->parts[0].info ? job->parts[0].info : job->request, "config");
+}
+
+static bool ready_count_is_stale(const struct station_job *job)
+{
+	return partitions_before(job) > 0 && config_is_by_name(first_config(job)) &&
+	       config_ready_partitions(first_config(job)) != job->part_count;
+}
+
+/* A group that is created after this list finds the new partitions by itself. */
+static void ready_groups_list(struct station_job *job)
+{
+	if (!ready_count_is_stale(job)) return;
+	json_decref(job->parts[0].consumers);
+	job->parts[0].consumers = NULL;
+	job_call_pages(job, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", job->parts[0].stream);
+}
+
+static void ready_groups_complete(struct station_job *job)
+{
+	if (ready_count_is_stale(job) && !reply_field(job->result, "lacking_groups"))
+		job_each(job, config_ready_partitions(first_config(job)), job->part_count, partition_complete);
+}
+
+static job_answer_fn ready_count_written;
+
+static void ready_count_write(struct station_job *job, json_t *expected)
+{
+	json_t *body = json_deep_copy(expected);
+	config_set_ready_partitions(body, job->part_count);
+	reply_set(body, JS_EXPECTED_CONFIG, json_incref(expected));
+	job_call(job, 0, body, ready_count_written, "STREAM.UPDATE.%s", job->parts[0].stream);
+}
+
+/* A higher number is that of a concurrent growth. */
+static void ready_count_read(struct station_job *job, unsigned part, json_t *answer)
+{
+	json_t *config = json_object_get(answer, "config");
+	(void)part;
+	if (job_check(job, answer, "by_name") && config_is_by_name(config) &&
+		config_ready_partitions(config) < job->part_count)
+		ready_count_write(job, config);
+}
+
+static void ready_count_written(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (reply_is_error(answer, JS_CONFIG_CHANGED) && ++job->parts[part].conflict_count < JOB_CONFLICTS_MAX)
+		job_call_again(job, part, ready_count_read, "STREAM.INFO.%s", job->parts[part].stream);
+	else
+		(void)job_check(job, answer, "by_name");
+}
+
+/* The number falls only if a creation has failed half-way, or the last partitions were deleted. */
+static void ready_count_update(struct station_job *job)
+{
+	if (!ready_count_is_stale(job)) return;
+	const unsigned ready = config_ready_partitions(first_config(job));
+	const bool may_lack_groups =
+		reply_field(job->result, "lacking_groups") || reply_flag(job->result, "groups_denied");
+	if (ready < job->part_count && may_lack_groups)
+		reply_set(job->result, "by_name_partitions", json_integer(ready));
+	else if (ready > job->part_count && job->has_last_partition)
+		ready_count_write(job, first_config(job));
+	else
+		job_call(job, 0, NULL, ready_count_read, "STREAM.INFO.%s", job->parts[0].stream);
+}
+
+#define READY_COUNT_STEPS ready_groups_list, ready_groups_complete, ready_count_update
+
 static void growth_check(struct station_job *job)
 {
 	job->only_grows = true;
@@ -299,6 +382,6 @@ static void growth_check(struct station_job *job)
 }
 
 job_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,
-	partitions_create, groups_list, partitions_add, copies_find, copies_extend, NULL };
+	partitions_create, groups_list, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };
 job_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, groups_list, partitions_complete,
-	partitions_add, copies_find, copies_extend, NULL };
+	partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };

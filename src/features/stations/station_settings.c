@@ -381,6 +381,8 @@ json_t *station_settings_of(json_t *config, bool is_station)
 	for (size_t i = 0; i < json_array_size(subjects); i++)
 		if (i > 0 || !is_station || !json_equal(own, json_array_get(subjects, i)))
 			(void)json_array_append(json_object_get(settings, "subjects"), json_array_get(subjects, i));
+	if (config_is_by_name(config))
+		subjects_remove_name(json_object_get(settings, "subjects"), reply_text(config, "name"));
 	settings_add_stages(settings, config);
 	bool is_atomic = reply_flag(config, "allow_atomic"), is_fast = reply_flag(config, "allow_batched");
 	if (is_atomic || is_fast)

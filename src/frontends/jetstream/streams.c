@@ -16,6 +16,7 @@
 #include "thebes/requests/registry.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_acks.h"
+#include "thebes/station_by_name.h"
 #include "thebes/station_keys.h"
 #include "thebes/station_partitions.h"
 #include "thebes/station_schema.h"
@@ -347,6 +348,7 @@ static bool parse_stream_config(struct api_request *r)
 	if (!stream_config_request(&r->config, buf_slice(&r->body), window, &r->error) ||
 		!stream_config_keep_settings(
 			&r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), &r->error) ||
+		!stations_check_by_name(r->api->stations, r->account->name, &r->config, &r->error) ||
 		!api_resolve_schema(r->api, r->account, &r->config, &r->error) || !api_check_sources(r, s) ||
 		!tier_config_check(tiers_of_api(r->api), r->account->name, &r->config,
 			s ? station_listed_config(s) : NULL, &r->error)) {

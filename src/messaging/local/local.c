@@ -106,6 +106,7 @@ enum err local_check(struct local_client *c, struct slice *subject, struct slice
 	if (!is_valid || (reply.n && !subject_is_literal(reply))) return ERR_INVALID;
 	if (c->authority == LOCAL_SERVER) return OK;
 	if (c->authority == LOCAL_ENDED) return ERR_DENIED;
+	if (c->is_request_checked) return OK;
 	bool is_allowed =
 		auth_check_publish(&c->session, subject, reply, io_now_ns(local_io(c))) == AUTH_PUBLISH_ALLOWED;
 	return is_allowed && !local_lacks_inbox(c, *subject) ? OK : ERR_DENIED;

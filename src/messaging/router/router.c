@@ -436,6 +436,16 @@ bool router_has_acking_stream(struct router *r, struct slice subject)
 
 bool router_has_topic(const struct router *r, struct slice subject) { return map_get(&r->topics, subject) != NULL; }
 
+struct sub *router_find_private(const struct router *r, struct slice subject)
+{
+	const struct topic *t = map_get(&r->topics, subject);
+	for (uint32_t i = 0; t && i < t->plain.count; i++) {
+		struct sub *s = r->slots[members_slots(&t->plain)[i]];
+		if (s->is_private) return s;
+	}
+	return NULL;
+}
+
 struct sub *router_find(struct router *r, const struct sink *sink, struct slice subject)
 {
 	struct match *match = match_pin(r, subject);

@@ -522,11 +522,12 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	/* Deliveries to a client are not published messages. An answer to a user must not be stored with the rights
 	 * of the sender. A message from another node was offered to the station of that node. */
 	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & (MSG_FROM_PEER | MSG_STORED_BY_MQTT)) return false;
-	if (sub && sub->is_of_copy && copy_leaves_to_others(s, m)) return false;
+	if (sub && sub != &s->name.marker && sub->is_of_copy && copy_leaves_to_others(s, m)) return false;
 	/* Also if this node leads the stream, whose replicas and readers may be anywhere. */
 	if (relay && m->from &&
 		!cluster_permits_request(relay->peers->cluster, CLUSTER_EXPORT, s->account, m->subject, m->reply))
 		return false;
+	if (sub_is_of_name(s, sub)) return station_deliver_by_name(s, m);
 	s->account->router.stats.work += PUBLISH_WORK;
 	station_note_producer(s, m);
 	struct reply_to to = { 0 };

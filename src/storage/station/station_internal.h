@@ -89,6 +89,11 @@ struct station {
 	struct sink sink;
 	struct sub *subs; /* owned: one for each subject */
 	size_t sub_count;
+	struct {                   /* only for partition 1 of a station by name */
+		struct sub *sub;   /* borrowed from `subs`: that of the name; NULL for a mirror */
+		struct sub marker; /* thebes/auth_by_name.h */
+		uint64_t turn;     /* of messages that may go to any partition */
+	} name;
 	struct list publishes;         /* of struct publish in flight */
 	unsigned pattern_rollup_count; /* publishes with a rollup_pattern */
 	struct buf key;                /* account NUL name */
@@ -162,6 +167,14 @@ void station_dead_letters_turn_end(struct station *s); /* continues a job that r
 /* dead_letter_copies.c */
 void station_copies_turn_end(struct station *s);
 void station_copies_deinit(struct station *s);
+/* by_name.c */
+void station_name_subscribe(struct station *s); /* after `subs` have changed */
+static inline bool sub_is_of_name(const struct station *s, const struct sub *sub /* may be NULL */)
+{
+	return sub && (sub == s->name.sub || sub == &s->name.marker);
+}
+/* Passes a message for the station's name to one of its partitions. Returns what sink_ops.deliver does. */
+bool station_deliver_by_name(struct station *first, const struct msg *m);
 /* keys.c */
 /* Both need retention by key. The first gives the message the subject of its key, and a tombstone its time to live. The
  * message may already point into the buffers. */

@@ -66,6 +66,7 @@ static void unsubscribe(struct station *s)
 	mem_free(s->subs);
 	s->subs = NULL;
 	s->sub_count = 0;
+	s->name.sub = NULL;
 }
 
 /* Without a leader a single node does not subscribe, so that publishers get "no responders" at once and retry. */
@@ -75,7 +76,7 @@ static bool can_answer(const struct station *s)
 	return stream_is_leader(s->stream) || stream_doubt(s->stream);
 }
 
-static void subscribe(struct station *s)
+static void subscribe_subjects(struct station *s)
 {
 	const struct stream_config *c = station_listed_config(s);
 	unsubscribe(s);
@@ -92,6 +93,12 @@ static void subscribe(struct station *s)
 		ASSERT(e == OK); /* the configuration was checked before */
 		s->sub_count++;
 	}
+}
+
+static void subscribe(struct station *s)
+{
+	subscribe_subjects(s);
+	station_name_subscribe(s);
 }
 
 static bool subscribe_one(void *arg, struct station *s)
@@ -114,6 +121,7 @@ static void station_free(struct station *s)
 {
 	struct stations *t = s->stations;
 	unsubscribe(s);
+	router_unsubscribe(&s->name.marker);
 	station_unlist(s);
 	list_remove_if_linked(&s->link_by_dirty);
 	list_remove_if_linked(&s->link_by_age);
@@ -302,6 +310,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_unlist(s);
 	station_list_sources(s);
 	unsubscribe(s);
+	router_unsubscribe(&s->name.marker);
 	station_batches_close(s);
 	counters_forget_loaded(s);
 	station_schema_close(s, true);

@@ -29,7 +29,9 @@ static void station_add_to_trace(struct station *s, const struct msg *m)
 bool station_deliver_traced(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_FROM_PEER) return false;
-	station_add_to_trace(CONTAINER_OF(sink, struct station, sink), m);
+	struct station *s = CONTAINER_OF(sink, struct station, sink);
+	if (sub_is_of_name(s, sub)) return station_deliver(sink, sub, m); /* the chosen partition shows in the trace */
+	station_add_to_trace(s, m);
 	if (m->flags & MSG_TRACE_ONLY) return true;
 	/* Otherwise each delivery of the stored message would be traced again. */
 	struct buf header = { 0 };

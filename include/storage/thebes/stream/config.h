@@ -43,6 +43,11 @@ struct stream_keys {                          /* retention by key (thebes/statio
 	int64_t tombstone_age_ns, partitions; /* partitions 0: one */
 };
 
+struct stream_by_name {     /* thebes/station_by_name.h */
+	int is_on;          /* boolean */
+	int64_t partitions; /* 0: one */
+};
+
 enum { STREAM_TIER_NAME_MAX = 64 };
 struct stream_tier {                               /* thebes/stream/tier.h */
 	char name[STREAM_TIER_NAME_MAX + 1];       /* empty: none */
@@ -58,6 +63,7 @@ struct stream_stages {
 	struct dead_letters_config dead_letters;
 	struct stream_keys keys;
 	struct stream_tier tier;
+	struct stream_by_name by_name;
 	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
 	int has_lineage;          /* boolean: each message is stored with its producer */
 	enum stream_acks acks;    /* as requested; station_acks_early has the mode in effect */

@@ -2,6 +2,8 @@
 /* `thebes station add` and `set`. thebes/station_settings.h turns their options into requests. */
 #include "groups/consumer_group.h"
 
+#include "thebes/station_by_name.h"
+
 /* ---- retention ---- */
 
 bool config_keeps_for_ever(json_t *config)
@@ -170,10 +172,25 @@ static void station_add_warn(const struct options *o, json_t *result)
 	for (size_t i = 0; i < json_array_size(copies); i++)
 		cli_warn(o, "%s does not copy the new partitions: %s", reply_text(json_array_get(copies, i), "station"),
 			reply_text(json_array_get(copies, i), "error.description"));
-	if (before > 0 && before < o->partitions && reply_flag(result, "was_used"))
+	if (reply_field(result, "by_name_partitions"))
+		cli_warn(o,
+			"clients that use %s by name stay with %lld of its partitions, until a user who may also read "
+			"it "
+			"repeats this command",
+			name, reply_number(result, "by_name_partitions"));
+	const bool has_moved_keys = before > 0 && before < o->partitions && reply_flag(result, "was_used");
+	if (has_moved_keys &&
+		slice_eq_str(SLICE("on"), config_metadata(reply_field(result, "last_partition.config"), BY_NAME_KEY)))
+		cli_warn(o,
+			"%s has %llu partitions instead of %llu, so keys and message ids map to other partitions now: "
+			"a "
+			"message that is sent again may be stored twice, and a key's new messages may overtake its old "
+			"ones",
+			name, (unsigned long long)o->partitions, before);
+	else if (has_moved_keys)
 		cli_warn(o,
 			"%s has %llu partitions instead of %llu, so keys map to other partitions now: restart its "
-			"producers and consumers",
+			"producers and consumers. A message that is sent again with the same id may be stored twice",
 			name, (unsigned long long)o->partitions, before);
 	if (before > o->partitions && option_is_given(o, OPTION_partitions))
 		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);

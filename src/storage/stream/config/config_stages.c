@@ -27,6 +27,11 @@ static const struct setting other_keys[] = {
 		.max = 10000,
 		IN_METADATA(
 			"thebes.retention.partitions", keys.partitions, "the number of partitions of the station") },
+	{ .type = SETTING_NUMBER,
+		.min = 1,
+		.max = 10000,
+		IN_METADATA(
+			"thebes.by_name.partitions", by_name.partitions, "the number of partitions of the station") },
 };
 
 static const struct setting *stage_key_find(const char *key)

@@ -16,9 +16,11 @@ struct api_account {
 	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
 	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
 	struct list station_runs; /* stations.c: its requests about stations and groups */
-	uint64_t total, errors;   /* answered requests */
-	unsigned direct_batches;  /* direct gets of several messages in progress */
-	bool is_system;           /* when it was subscribed */
+	struct list named_runs;   /* by_name.c: its JetStream requests about stations by name */
+	unsigned named_run_count;
+	uint64_t total, errors;  /* answered requests */
+	unsigned direct_batches; /* direct gets of several messages in progress */
+	bool is_system;          /* when it was subscribed */
 	bool is_enabled;
 };
 

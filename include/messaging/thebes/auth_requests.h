@@ -75,14 +75,18 @@ bool auth_has_complete_allow_list(const struct auth_session *s, bool is_publish)
 
 enum auth_publish_verdict { AUTH_PUBLISH_ALLOWED, AUTH_PUBLISH_SUBJECT_DENIED, AUTH_PUBLISH_REPLY_DENIED };
 
+static inline enum auth_publish_verdict auth_check_reply(const struct auth_session *s, struct slice reply)
+{
+	bool is_denied = reply.n && (!auth_can_reply(reply) || account_is_sdk_subject(s->account, reply));
+	return is_denied ? AUTH_PUBLISH_REPLY_DENIED : AUTH_PUBLISH_ALLOWED;
+}
+
 /* Replaces *subject, which is not empty, with the subject to publish. */
 static inline enum auth_publish_verdict auth_check_publish(
 	struct auth_session *s, struct slice *subject, struct slice reply, uint64_t now_ns)
 {
 	if (subject->p[0] == '$') *subject = auth_subject_meant(s, *subject);
-	if (!auth_can_publish(s, *subject, now_ns)) return AUTH_PUBLISH_SUBJECT_DENIED;
-	bool is_denied = reply.n && (!auth_can_reply(reply) || account_is_sdk_subject(s->account, reply));
-	return is_denied ? AUTH_PUBLISH_REPLY_DENIED : AUTH_PUBLISH_ALLOWED;
+	return auth_can_publish(s, *subject, now_ns) ? auth_check_reply(s, reply) : AUTH_PUBLISH_SUBJECT_DENIED;
 }
 
 /* The server's own requests and their answers travel under `_GR_.`. No subscription of a user gets them. */

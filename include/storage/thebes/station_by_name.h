@@ -22,6 +22,7 @@ struct station *stations_find_partition(
 /* Returns the stream name of the station (`orders#eu`) if `c` is partition 1 of a station by name; else it is empty.
  * Borrowed from `c`. */
 struct slice config_by_name(const struct stream_config *c);
+bool subject_is_station_name(struct slice subject, struct slice name); /* `orders.eu` for `orders#eu` */
 /* Checks a new or changed stream against the names of the account. Returns false with *e set to refuse it. */
 must_check bool stations_check_by_name(
 	const struct stations *t, struct slice account, const struct stream_config *c, struct js_error *e);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "frame.h"
 
+#include "thebes/auth_by_name.h"
 #include "thebes/peer.h"
 #include "thebes/proxy.h"
 
@@ -32,7 +33,8 @@ static bool frame_has_valid_message(const struct proxy_frame *f)
 		f->code > MSG_FOR_NOBODY || f->actor.n > LINEAGE_BYTES_MAX)
 		return false;
 	if (f->pattern.n == 0) return subject_is_private_request(f->subject);
-	return subject_is_valid(f->pattern) && subject_match(f->pattern, f->subject);
+	return subject_is_valid(f->pattern) &&
+	       (subject_match(f->pattern, f->subject) || slice_has_prefix(f->pattern, SLICE(BY_NAME_MARKER_PREFIX)));
 }
 
 bool proxy_frame_decode(struct slice in, struct proxy_frame *f)

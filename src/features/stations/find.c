@@ -137,8 +137,8 @@ static void plain_stream_found(struct station_job *job, unsigned item, json_t *a
 		stream_find(job, item, plain_stream_found, station_requested(job));
 		return;
 	}
-	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || !stream_found_check(job, answer, station_requested(job)))
-		return;
+	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || reply_field(answer, BY_NAME_MARK)) return;
+	if (!stream_found_check(job, answer, station_requested(job))) return;
 	if (station_is_named_exactly(job)) {
 		reply_set(job->result, "stream", json_string(job->parts[0].stream));
 		job_fail(job, JS_STATION_AMBIGUOUS, "%s", station_requested(job));

@@ -291,18 +291,25 @@ static void job_check_request(struct station_job *job)
 	}
 }
 
-struct station_job *station_job_new(enum station_request request, json_t *body)
+struct station_job *job_new(job_step *const *steps, json_t *request)
 {
 	struct station_job *job = NEW(struct station_job);
-	ASSERT(request < STATION_REQUEST_COUNT);
-	job->kind = request;
-	job->request = body;
+	job->kind = STATION_REQUEST_COUNT;
+	job->request = request;
 	job->default_replicas = 1;
 	job->result = json_object();
 	job->items = json_array();
-	job->steps = requests[request].steps;
+	job->steps = steps;
 	list_init(&job->queued);
 	list_init(&job->sent);
+	return job;
+}
+
+struct station_job *station_job_new(enum station_request request, json_t *body)
+{
+	ASSERT(request < STATION_REQUEST_COUNT);
+	struct station_job *job = job_new(requests[request].steps, body);
+	job->kind = request;
 	job_check_request(job);
 	bool can_try =
 		request == REQUEST_GROUP_RESET || request == REQUEST_GROUP_DELETE || request == REQUEST_STATION_UPDATE;

@@ -9,6 +9,8 @@
 #include "thebes/station_page.h"
 #include "thebes/station_requests.h"
 
+#define BY_NAME_MARK "thebes_partitions" /* in the answer to STREAM.INFO for a station by name */
+
 enum { JOB_CONFLICTS_MAX = 10 }; /* changes of one partition by other requests, before a job gives up */
 
 typedef void job_step(struct station_job *job);
@@ -33,9 +35,9 @@ struct job_part { /* a partition, or a plain stream. All members are owned, and 
 };
 
 struct station_job {
-	enum station_request kind;
-	json_t *request, *result; /* owned */
-	struct job_part *parts;   /* owned */
+	enum station_request kind; /* STATION_REQUEST_COUNT for a request by name */
+	json_t *request, *result;  /* owned */
+	struct job_part *parts;    /* owned */
 	unsigned part_count;
 	unsigned default_replicas;
 	unsigned repeated_partition; /* the last one whose lookup was repeated */
@@ -68,6 +70,7 @@ struct job_member { /* of a request */
 
 /* ---- job.c ---- */
 
+struct station_job *job_new(job_step *const *steps, json_t *request /* taken, and not checked */);
 /* Calls `$JS.API.` and the subject. Takes over `body`, which may be NULL. */
 void job_call(struct station_job *job, unsigned item, json_t *body, job_answer_fn *done, const char *format, ...)
 	printf_like(5, 6);
@@ -149,6 +152,8 @@ void config_set_ready_partitions(json_t *config, unsigned count);
 void subjects_remove_name(json_t *subjects, const char *stream);
 /* Makes the subjects and the number of partitions agree with the switch. */
 void config_settle_name(json_t *config, bool was_by_name);
+/* Refuses to switch the setting on while the name is an ordinary subject, by which a consumer filters. */
+job_step name_check_consumers;
 
 /* ---- station_origins.c ---- */
 

@@ -147,7 +147,7 @@ static void partitions_update(struct station_job *job)
 }
 
 job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions, mirrors_confirm,
-	partitions_plan, partitions_update, NULL };
+	partitions_plan, name_check_consumers, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 

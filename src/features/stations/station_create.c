@@ -23,6 +23,17 @@ static bool station_grows(const struct station_job *job)
 	return partitions_before(job) > 0 && partitions_before(job) < partitions_wanted(job);
 }
 
+static json_t *first_config(const struct station_job *job)
+{
+	return json_object_get(job->parts[0].info ? job->parts[0].info : job->request, "config");
+}
+
+static bool ready_count_is_stale(const struct station_job *job)
+{
+	return partitions_before(job) > 0 && config_is_by_name(first_config(job)) &&
+	       config_ready_partitions(first_config(job)) != job->part_count;
+}
+
 /* ---- what exists ---- */
 
 static job_answer_fn extent_found;
@@ -170,7 +181,10 @@ static void partitions_create(struct station_job *job)
 	json_t *config = json_object_get(job->request, "config");
 	job->model = config ? json_deep_copy(config) : config_default(job);
 	if (!request_has_replicas(job)) model_choose_replicas(job);
-	if (!station_grows(job))
+	const bool resumes_growth = ready_count_is_stale(job) && job->parts[0].info;
+	if (resumes_growth)
+		reply_set(job->result, "last_partition", json_incref(job->parts[partitions_before(job) - 1].info));
+	if (!station_grows(job) && !resumes_growth)
 		job_each(job, 0, partitions_wanted(job), partition_create);
 	else if (reply_flag(job->request, "compare"))
 		job_each(job, 0, partitions_before(job), partition_create);
@@ -304,16 +318,6 @@ static void partitions_complete(struct station_job *job)
 
 /* Messages for the name go only to partitions that have all groups, since retention ack would drop them elsewhere. So
  * their number is raised last, also when this request only repeats an interrupted one. */
-static json_t *first_config(const struct station_job *job)
-{
-	return json_object_get(job->parts[0].info ? job->parts[0].info : job->request, "config");
-}
-
-static bool ready_count_is_stale(const struct station_job *job)
-{
-	return partitions_before(job) > 0 && config_is_by_name(first_config(job)) &&
-	       config_ready_partitions(first_config(job)) != job->part_count;
-}
 
 /* A group that is created after this list finds the new partitions by itself. */
 static void ready_groups_list(struct station_job *job)

@@ -3,7 +3,9 @@
  * Partition 1 also has the station's name as a subject, and the number of partitions to which messages may go. */
 #include "job.h"
 
+#include "thebes/requests/stations.h"
 #include "thebes/station_by_name.h"
+#include "thebes/wire.h"
 
 bool config_is_by_name(json_t *config) { return slice_eq_str(SLICE("on"), config_metadata(config, BY_NAME_KEY)); }
 
@@ -47,4 +49,51 @@ void config_settle_name(json_t *config, bool was_by_name)
 	if (!has_name) config_set_ready_partitions(config, 0);
 	if (has_name || (is_first && was_by_name)) subjects_remove_name(subjects, stream);
 	if (has_name && subjects) (void)json_array_append_new(subjects, name_subject_new(stream));
+}
+
+/* ---- consumers that filter by the name ---- */
+
+static bool filters_match(json_t *config, json_t *subject)
+{
+	json_t *filters = js_json_get(config, "filter_subjects");
+	for (size_t i = 0; i <= json_array_size(filters); i++) {
+		const struct slice filter =
+			json_slice(i ? json_array_get(filters, i - 1) : js_json_get(config, "filter_subject"));
+		if (subject_is_valid(filter) && subject_match(filter, json_slice(subject))) return true;
+	}
+	return false;
+}
+
+bool consumer_misses_named_messages(json_t *config, const char *stream)
+{
+	json_t *name = name_subject_new(stream), *stored = json_sprintf("%s.final", stream);
+	const bool misses = filters_match(config, name) && !filters_match(config, stored);
+	json_decref(name);
+	json_decref(stored);
+	return misses;
+}
+
+static void name_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	json_t *consumers = json_object_get(answer, "consumers");
+	(void)job_check(job, answer, "update");
+	for (size_t i = 0; i < json_array_size(consumers); i++)
+		if (consumer_misses_named_messages(
+			    json_object_get(json_array_get(consumers, i), "config"), job->parts[part].stream))
+			job_fail(job, JS_BY_NAME,
+				"the consumer %.80s of %.80s filters by the station's name, and would get no further "
+				"message: remove its filter first",
+				reply_text(json_array_get(consumers, i), "name"), job->parts[part].stream);
+}
+
+void name_check_consumers(struct station_job *job)
+{
+	const struct job_part *first = &job->parts[0];
+	json_t *before = json_object_get(first->info, "config"), *subjects = json_object_get(before, "subjects");
+	if (!job->is_station || config_is_by_name(before) || !config_is_by_name(first->config)) return;
+	json_t *name = name_subject_new(first->stream);
+	for (size_t i = 0; i < json_array_size(subjects); i++)
+		if (subject_match(json_slice(json_array_get(subjects, i)), json_slice(name)))
+			job_call_pages(job, 0, "consumers", name_consumers_listed, "CONSUMER.LIST.%s", first->stream);
+	json_decref(name);
 }

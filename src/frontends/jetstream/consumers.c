@@ -65,11 +65,24 @@ static void consumer_created(struct consumer_req *q)
 	}
 }
 
+/* With retention ack, the messages that such a consumer is meant for would be dropped. */
+static bool consumer_filter_check(struct api_request *r, const struct station *s)
+{
+	if (!station_listed_config(s)->stages.by_name.is_on) return true;
+	json_t *root = js_json_load(buf_slice(&r->body), &(struct js_error) { 0 });
+	const bool misses = consumer_misses_named_messages(js_json_get(root, "config"), r->stream);
+	json_decref(root);
+	return !misses || js_error_set(&r->error, JS_BY_NAME,
+				  "a filter with the station's name would get no message, since those are stored as "
+				  "%.130s.final: leave the filter out",
+				  r->stream);
+}
+
 static void create_consumer(struct api_request *r, enum consumer_via via)
 {
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
-	if (!api_identity_check(r, s)) {
+	if (!api_identity_check(r, s) || !consumer_filter_check(r, s)) {
 		api_fail(r);
 		return;
 	}

@@ -300,7 +300,8 @@ bool api_optional_body(struct api_request *r, const struct js_param *params, siz
 	return api_body(r, params, count, root);
 }
 
-static void request_start(const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights)
+static void request_start(
+	const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights, api_handler *run)
 {
 	struct api_request *r = api_request_new(q->home, q->msg);
 	struct slice rest = q->names;
@@ -322,7 +323,7 @@ static void request_start(const struct api_row *row, const struct api_arrival *q
 	else if (!api_members_are_known(r))
 		api_fail(r);
 	else
-		dispatch(r);
+		run(r);
 }
 
 static bool request_accept(const struct api_row *row, struct api_arrival q)
@@ -341,10 +342,14 @@ static bool request_accept(const struct api_row *row, struct api_arrival q)
 	if (session && !row->receiver && principal_tag(sink_origin(m->from).user).n &&
 		auth_session_is_management(session))
 		rights.granted |= RELAY_BY_MANAGEMENT;
+	if (m->reply.n && api_is_by_name(row, &q)) {
+		request_start(row, &q, &rights, api_by_name);
+		return true;
+	}
 	if (m->reply.n && request_relay(row, &q, &rights)) return true;
 	q.sender = rights.sender.name;
 	if (row->receiver) return row->receiver(&q);
-	if (m->reply.n) request_start(row, &q, &rights);
+	if (m->reply.n) request_start(row, &q, &rights, dispatch);
 	return true;
 }
 
@@ -529,6 +534,7 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		.ack_sink = { &ack_sink_ops },
 		.flow_control_sink = { &flow_control_sink_ops } };
 	list_init(&x->station_runs);
+	list_init(&x->named_runs);
 	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
@@ -566,6 +572,7 @@ static void account_free(struct api_account *x)
 	map_del(&x->api->by_account, x->account->name);
 	x->account->user_api = NULL;
 	api_station_runs_end(x);
+	api_named_runs_end(x);
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	api_scan_views_end(x->api, x->account);

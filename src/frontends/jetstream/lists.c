@@ -10,6 +10,7 @@
 #include "thebes/flow.h"
 #include "thebes/internal_streams.h"
 #include "thebes/nats_version.h"
+#include "thebes/station_by_name.h"
 #include "thebes/station_status.h"
 #include "thebes/stored_user.h"
 #include "thebes/stream/schedules.h"
@@ -116,6 +117,29 @@ static void list_gathered(struct api_request *r, const struct gathered *g)
 	api_answer(r, &b);
 }
 
+/* Clients find their stream by its subject, and need exactly one name. A mirror has no subject, but is found by its name
+ * unless a stream stores that. Returns false if the subject is not that of a station by name. */
+static bool listing_take_station(struct listing *l)
+{
+	const struct slice account = l->request->account->name;
+	struct buf name = { 0 }, subject = { 0 };
+	if (!l->names || station_name_problem(l->subject)) return false;
+	station_name_internal(&name, l->subject, 0);
+	station_name_external(&subject, buf_slice(&name), NULL);
+	const struct station *first = stations_find_partition(l->stations, account, buf_slice(&name), 1);
+	const bool is_station = slice_eq(buf_slice(&subject), l->subject) &&
+				stations_by_name(l->stations, account, buf_slice(&name)) &&
+				!stations_overlap(l->stations, account, l->subject, station_stream_name(first));
+	if (is_station && l->total++ >= l->offset) {
+		l->shown++;
+		buf_append_byte(&l->b, '[');
+		json_string_print(&l->b, buf_slice(&name));
+	}
+	buf_deinit(&name);
+	buf_deinit(&subject);
+	return is_station;
+}
+
 static void list_streams(struct api_request *r, bool names)
 {
 	struct listing l = {
@@ -125,7 +149,7 @@ static void list_streams(struct api_request *r, bool names)
 	json_t *root;
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	l.is_gathered = !names && r->api->membership;
-	stations_each(r->api->stations, r->account->name, stream_list_one, &l);
+	if (!listing_take_station(&l)) stations_each(r->api->stations, r->account->name, stream_list_one, &l);
 	json_decref(root);
 	if (l.is_gathered) {
 		r->list_total = l.total;

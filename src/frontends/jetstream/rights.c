@@ -12,6 +12,7 @@
 #include "thebes/auth_sender.h"
 #include "thebes/json.h"
 #include "thebes/requests/mirror.h"
+#include "thebes/station_by_name.h"
 #include "thebes/stored_user.h"
 
 enum { OWNERS_FORMAT_LEVEL = 5 };
@@ -36,6 +37,11 @@ static bool stream_stays_inside(const struct auth_session *session, struct slice
 		if (api_config_has_subject(old, c->subjects[i]) ||
 			auth_may_record(session, name, slice_of_str(c->subjects[i])))
 			continue;
+		if (subject_is_station_name(slice_of_str(c->subjects[i]), config_by_name(c)))
+			return js_error_set(e, JS_BY_NAME,
+				"a station by name stores the subject %.150s, and the user lacks the permission to "
+				"subscribe to it",
+				c->subjects[i]);
 		return js_error_set(e, JS_STREAM_CONFIG,
 			"the subject %.150s is outside the station, and the user lacks the permission to subscribe to "
 			"it",

@@ -126,8 +126,19 @@ bool subject_opens_mqtt_store(struct slice subject);
 /* Returns true for a request to another domain that only management users may send. */
 bool delegation_needs_management(const struct auth_session *s, struct slice subject);
 
+/* ---- by_name.c; the session must have permissions ---- */
+
+/* Returns true if the deny list has the other spelling of a subject about a station by name. */
+bool by_name_denies(const struct auth_session *s, struct slice subject);
+/* Returns true if the rights on a station by name allow a JetStream request that has its name. */
+bool by_name_allows_request(const struct auth_session *s, struct slice subject);
+/* Appends to the empty `to` the same subject for partition 1. Returns false if the subject names no station by name. */
+bool by_name_respell(const struct auth_session *s, struct slice subject, struct buf *to);
+
 /* ---- station_rights.c ---- */
 
+/* Returns the station of `orders#eu$2`; empty if the token is no partition. */
+struct slice partition_station(struct slice token);
 /* Return true if the rights on stations allow every subject that matches `subject`. */
 bool station_rights_allow_publish(const struct permissions *p, struct slice subject);
 /* The subjects of NATS Streaming (channels.c), for a session with permissions. A publish to a channel is hidden from those

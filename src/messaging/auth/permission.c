@@ -91,8 +91,8 @@ static __attribute__((noinline)) bool session_may_publish(struct auth_session *s
 {
 	if (!s->account || subject_is_reserved(s, subject)) return false;
 	if (!s->permissions) return auth_session_is_management(s) || !delegation_needs_management(s, subject);
-	if (permissions_allow_publish(s->permissions, subject)) return true;
-	if (streaming_allows_publish(s, subject)) return true;
+	if (permissions_allow_publish(s->permissions, subject)) return !by_name_denies(s, subject);
+	if (by_name_allows_request(s, subject) || streaming_allows_publish(s, subject)) return true;
 	return is_about_own_schema(s, subject) || (s->replies && replies_use(s->replies, subject, now_ns));
 }
 
@@ -168,7 +168,7 @@ enum msg_audience auth_audience(const struct auth_session *s, struct slice reply
 	if (s->account && callout_is_hidden_from(s) && subject_is_of_callout(reply)) return MSG_FOR_NOBODY;
 	if (p && subject_check(reply) == SUBJECT_WILDCARD)
 		return permissions_allow_publish_all(p, reply) ? MSG_FOR_ALL : MSG_FOR_NOBODY;
-	if (!p || publish_look_up(p, reply)) return MSG_FOR_ALL;
+	if (!p || (publish_look_up(p, reply) && !by_name_denies(s, reply))) return MSG_FOR_ALL;
 	if (s->replies && replies_use(s->replies, reply, now_ns)) return MSG_FOR_ALL;
 	if (streaming_is_inbox(s, reply)) return MSG_FOR_CLIENTS;
 	return reply_look_up(p, reply) ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;

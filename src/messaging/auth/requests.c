@@ -125,7 +125,7 @@ bool auth_has_station_rights(const struct auth_session *s)
 
 bool auth_may_write(const struct auth_session *s, struct slice subject)
 {
-	return !s->permissions || permissions_allow_publish(s->permissions, subject);
+	return !s->permissions || (permissions_allow_publish(s->permissions, subject) && !by_name_denies(s, subject));
 }
 
 bool auth_may_get_last(const struct auth_session *s, struct slice stream, struct slice subject)
@@ -167,8 +167,13 @@ void auth_guard_print(const struct auth_session *s, struct slice subject, struct
 bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to)
 {
 	const struct permissions *p = s->permissions;
-	return p && p->has_station_rights && !list_matches(&p->publish_deny, subject) &&
-	       station_rights_print_missing(p, subject, to);
+	if (!p || !p->has_station_rights || list_matches(&p->publish_deny, subject) || by_name_denies(s, subject))
+		return false;
+	struct buf other = { 0 };
+	const bool is_printed =
+		station_rights_print_missing(p, by_name_respell(s, subject, &other) ? buf_slice(&other) : subject, to);
+	buf_deinit(&other);
+	return is_printed;
 }
 
 /* ---- the forms of a request ---- */
@@ -323,7 +328,7 @@ bool auth_hides_messages(const struct auth_session *s, struct slice stream, stru
 
 static bool session_may_request(const struct auth_session *s, struct slice subject)
 {
-	return !s->permissions || permissions_allow_publish(s->permissions, subject);
+	return auth_may_write(s, subject) || by_name_allows_request(s, subject);
 }
 
 bool auth_user_may_pull(

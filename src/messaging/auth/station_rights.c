@@ -145,8 +145,7 @@ static bool has_right(const struct permissions *p, enum right right, struct slic
 	       !globs_match(&lists[STATIONS_DENY_WRITE], name);
 }
 
-/* Returns the station of `orders#eu$2`; empty if the token is no partition. */
-static struct slice partition_station(struct slice token)
+struct slice partition_station(struct slice token)
 {
 	ptrdiff_t dollar = slice_find(token, '$');
 	uint64_t partition;

@@ -3,6 +3,7 @@
  * and passes it on. */
 #include "client_internal.h"
 
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
@@ -282,6 +283,9 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	if (c->session.permissions) c->conn.net->work += PERMISSION_WORK;
 	struct slice subject = op->subject;
 	enum auth_publish_verdict verdict = auth_check_publish(&c->session, &subject, op->reply, c->clients->now_ns);
+	struct sub *station =
+		verdict == AUTH_PUBLISH_SUBJECT_DENIED ? auth_station_to_write(&c->session, subject) : NULL;
+	if (station) verdict = auth_check_reply(&c->session, op->reply);
 	if (verdict == AUTH_PUBLISH_SUBJECT_DENIED) {
 		client_trace_denial(c, op, "to", op->subject);
 		client_deny_publish(c, op->subject);
@@ -317,7 +321,9 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	uint64_t work = r->stats.work;
 	c->clients->should_stall = false; /* ignores slow consumers of earlier deliveries by streams */
 	const bool is_reserved = subject.p[0] == '$' && !slice_has_prefix(subject, SLICE("$JS.ACK."));
-	size_t delivered = is_reserved ? client_publish_reserved(c, &m, unmapped) : client_publish_msg(c, &m, unmapped);
+	size_t delivered = station       ? station->sink->ops->deliver(station->sink, station, &m)
+			   : is_reserved ? client_publish_reserved(c, &m, unmapped)
+					 : client_publish_msg(c, &m, unmapped);
 	if (delivered == 0 && op->reply.n && c->connect.no_responders && c->state == CLIENT_OPEN)
 		client_send_no_responders(c, op->reply);
 	c->conn.net->work += r->stats.work - work;

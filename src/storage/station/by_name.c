@@ -28,8 +28,7 @@ static unsigned config_named_partitions(const struct stream_config *c)
 	return (unsigned)u64_max((uint64_t)c->stages.by_name.partitions, 1);
 }
 
-/* Returns true if `subject` is `orders.eu` for the name `orders#eu`. */
-static bool subject_is_name(struct slice subject, struct slice name)
+bool subject_is_station_name(struct slice subject, struct slice name)
 {
 	if (subject.n != name.n) return false;
 	for (size_t i = 0; i < name.n; i++)
@@ -40,7 +39,7 @@ static bool subject_is_name(struct slice subject, struct slice name)
 static bool config_has_name_subject(const struct stream_config *c)
 {
 	for (size_t i = 0; i < c->subject_count; i++)
-		if (subject_is_name(slice_of_str(c->subjects[i]), config_by_name(c))) return true;
+		if (subject_is_station_name(slice_of_str(c->subjects[i]), config_by_name(c))) return true;
 	return false;
 }
 
@@ -137,7 +136,7 @@ void station_name_subscribe(struct station *s)
 	const struct slice name = config_by_name(c);
 	struct buf marker = { 0 };
 	for (size_t i = 0; i < s->sub_count; i++)
-		if (subject_is_name(s->subs[i].subject, name)) s->name.sub = &s->subs[i];
+		if (subject_is_station_name(s->subs[i].subject, name)) s->name.sub = &s->subs[i];
 	if (name.n == 0 || c->is_restoring || s->is_closing || s->store_account->is_disabled) {
 		router_unsubscribe(&s->name.marker);
 		return;
@@ -179,7 +178,7 @@ static bool named_msg_check(const struct msg *m, struct slice name, struct js_er
 	if (key.n)
 		return js_error_set(e, JS_BY_NAME, "the header %.*s needs one partition: publish to %.*s$1.final",
 			SLICE_FMT(slice_first(key, 60)), SLICE_FMT(name));
-	return expected.n == 0 || slice_eq(expected, name) || subject_is_name(expected, name) ||
+	return expected.n == 0 || slice_eq(expected, name) || subject_is_station_name(expected, name) ||
 	       js_error_set(e, JS_STREAM_NOT_MATCH, NULL);
 }
 
@@ -242,7 +241,7 @@ bool station_deliver_by_name(struct station *first, const struct msg *m)
 	const struct slice name = config_by_name(station_listed_config(first));
 	struct js_error e;
 	unsigned number;
-	if (!first->name.sub || !subject_is_name(m->subject, name)) return false;
+	if (!first->name.sub || !subject_is_station_name(m->subject, name)) return false;
 	if (!named_msg_check(m, name, &e)) {
 		named_msg_refuse(first, m, &e);
 		return true;

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* by_name — JetStream requests that name a station instead of a stream, as jobs over its partitions
+ * (docs/internals/BY_NAME.md). The request of such a job has "station" (the stream name), "verb" (the subject of the row),
+ * and if the client has sent them "group", "filter" (the rest of the subject) and "body". Unless the job fails, it leaves
+ * the answer in the member "answer" of its result. */
+#ifndef THEBES_STATION_REQUESTS_BY_NAME_H
+#define THEBES_STATION_REQUESTS_BY_NAME_H
+
+#include "job.h"
+
+/* ---- by_name_reports.c ---- */
+
+/* Refuses the request, and names the first partition as the stream with which `what` works. */
+void by_name_refuse(struct station_job *job, const char *what);
+/* Returns true, and leaves the part out, if the answer shows that it has no leader or does not exist. */
+bool by_name_tolerate(struct station_job *job, unsigned part, json_t *answer);
+job_step by_name_group_report; /* from the `group` of the parts */
+extern job_step *const by_name_stream_info_steps[], *const by_name_names_steps[], *const by_name_list_steps[];
+
+/* ---- by_name_groups.c ---- */
+
+/* Returns the kind of a consumer that cannot span partitions, such as "a push consumer"; NULL if it can. */
+const char *consumer_kind_of_one_partition(json_t *config);
+bool consumer_spans_partitions(json_t *info);
+extern job_step *const by_name_info_steps[], *const by_name_create_steps[], *const by_name_delete_steps[],
+										    *const by_name_pause_steps[];
+
+#endif

@@ -1,0 +1,331 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A client that uses a station by name takes a group for one consumer. Partition 1 decides whether the group exists, and
+ * with which settings: it is written first and deleted first, and the other partitions follow it. */
+#include "by_name.h"
+
+#include <strings.h>
+
+/* ---- which consumers are groups ---- */
+
+static bool config_has_word(json_t *config, const char *key, const char *word)
+{
+	return slice_eq_str(json_slice(js_json_get(config, key)), word);
+}
+
+const char *consumer_kind_of_one_partition(json_t *config)
+{
+	const struct slice durable = json_slice(js_json_get(config, "durable_name"));
+	if (json_slice(js_json_get(config, "deliver_subject")).n) return "a push consumer";
+	if (durable.n == 0) return "an ordered or ephemeral consumer (one without a durable name)";
+	if (slice_find(durable, '~') >= 0) return "a consumer with ~ in its name";
+	if (json_is_true(js_json_get(config, "direct")) || json_is_true(js_json_get(config, "sourcing")))
+		return "the consumer of a mirror or source";
+	if (!config_has_word(config, "ack_policy", "explicit")) return "an ack policy other than explicit";
+	return json_array_size(js_json_get(config, "priority_groups")) ? "a consumer with priority groups" : NULL;
+}
+
+bool consumer_spans_partitions(json_t *info)
+{
+	json_t *config = group_config_for_partition(info, reply_text(info, "stream_name"));
+	const bool spans = config && !consumer_kind_of_one_partition(config);
+	json_decref(config);
+	return spans;
+}
+
+/* ---- reading ---- */
+
+static void named_group_set(struct station_job *job, unsigned part, json_t *info /* may be NULL */)
+{
+	json_decref(job->parts[part].group);
+	job->parts[part].group = json_incref(info);
+}
+
+static void named_group_found(struct station_job *job, unsigned part, json_t *answer)
+{
+	named_group_set(job, part, NULL);
+	if (reply_is_error(answer, JS_CONSUMER_NOT_FOUND) || by_name_tolerate(job, part, answer)) return;
+	if (job_check(job, answer, NULL)) named_group_set(job, part, answer);
+}
+
+static void named_group_read(struct station_job *job, unsigned part)
+{
+	group_call(job, part, NULL, named_group_found, "CONSUMER.INFO");
+}
+
+static void named_groups_read(struct station_job *job) { job_each(job, 0, job->part_count, named_group_read); }
+
+static json_t *named_group_any(const struct station_job *job)
+{
+	for (unsigned i = 0; i < job->part_count; i++)
+		if (job->parts[i].group) return job->parts[i].group;
+	return NULL;
+}
+
+/* Partitions also disagree while a group is being created or deleted. A later look at partition 1 shows which it is, so
+ * that a deleted group is not completed. */
+static void first_group_read_again(struct station_job *job)
+{
+	bool is_lacking = false;
+	for (unsigned i = 0; i < job->part_count; i++)
+		is_lacking |= !job->parts[i].group && !job->parts[i].is_unavailable;
+	if (is_lacking && named_group_any(job) && !job->parts[0].is_unavailable) named_group_read(job, 0);
+}
+
+/* "Not found" would make a client create the group with its defaults, in the place of the settings that are left. */
+static void named_group_demand(struct station_job *job)
+{
+	const struct job_part *first = &job->parts[0];
+	json_t *group = named_group_any(job);
+	const char *kind = group ? consumer_kind_of_one_partition(json_object_get(group, "config")) : NULL;
+	if (!group && first->is_unavailable)
+		job_fail_unavailable(job);
+	else if (!group)
+		job_fail(job, JS_CONSUMER_NOT_FOUND, "%s", "");
+	else if (!first->group && !first->is_unavailable)
+		job_fail(job, JS_BY_NAME,
+			"%.80s lacks the group %.80s, which other partitions have: `thebes group add` completes it, "
+			"`thebes group rm` removes it",
+			first->stream, buf_str(&job->consumer));
+	else if (!consumer_spans_partitions(group))
+		by_name_refuse(job, kind ? kind : "a consumer with a filter");
+}
+
+static void named_parts_demand(struct station_job *job)
+{
+	if (reply_flag(job->result, "partial")) job_fail_unavailable(job);
+}
+
+/* ---- making the other partitions follow the first ---- */
+
+static job_item_step named_group_follow;
+
+static bool named_group_has_changed(const struct station_job *job) { return reply_flag(job->result, "has_changed"); }
+
+/* A request that changes nothing, such as that of each worker at its start, needs no leader of the other partitions. */
+static bool follower_check(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (named_group_has_changed(job) || !by_name_tolerate(job, part, answer)) return job_check(job, answer, NULL);
+	return false;
+}
+
+static void follower_read_again(struct station_job *job, unsigned part, json_t *answer)
+{
+	const bool is_missing = reply_is_error(answer, JS_CONSUMER_NOT_FOUND);
+	if (!is_missing && !follower_check(job, part, answer)) return;
+	named_group_set(job, part, is_missing ? NULL : answer);
+	named_group_follow(job, part);
+}
+
+static void follower_written(struct station_job *job, unsigned part, json_t *answer)
+{
+	const bool is_conflict = reply_is_error(answer, JS_CONSUMER_EXISTS) ||
+				 reply_is_error(answer, JS_CONSUMER_NAME_EXISTS) ||
+				 reply_is_error(answer, JS_CONFIG_CHANGED);
+	if (is_conflict && ++job->parts[part].conflict_count < JOB_CONFLICTS_MAX)
+		group_call(job, part, NULL, follower_read_again, "CONSUMER.INFO");
+	else if (follower_check(job, part, answer))
+		named_group_set(job, part, answer);
+}
+
+/* A sequence means nothing in another partition, which then begins with its first message. A group for new messages that is
+ * completed later must still get those since its creation. */
+static void follower_set_start(const struct station_job *job, json_t *config)
+{
+	json_t *first = job->parts[0].group, *start = json_object_get(first, "config");
+	if (reply_is(start, "deliver_policy", "new") && !reply_flag(job->result, "is_new")) {
+		reply_set(config, "deliver_policy", json_string("by_start_time"));
+		(void)json_object_set(config, "opt_start_time", json_object_get(first, "created"));
+	} else if (reply_is(start, "deliver_policy", "new") || reply_is(start, "deliver_policy", "by_start_time")) {
+		config_set_start(config, start);
+	}
+}
+
+/* Creates the consumer if the partition lacks it. A request to create or update also gives it the settings of the first. */
+static void named_group_follow(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	json_t *present = json_object_get(p->group, "config");
+	if (p->is_unavailable || (present && !job->model)) return;
+	json_t *config = group_config_for_partition(job->parts[0].group, p->stream);
+	if (config && present)
+		config_set_start(config, present);
+	else if (config)
+		follower_set_start(job, config);
+	if (config && !json_equal(config, present))
+		consumer_write(
+			job, part, p->stream, buf_str(&job->consumer), json_incref(config), present, follower_written);
+	json_decref(config);
+}
+
+static void named_groups_follow(struct station_job *job)
+{
+	if (job->parts[0].group) job_each(job, 1, job->part_count, named_group_follow);
+}
+
+#define NAMED_GROUP_FIND_STEPS named_groups_read, first_group_read_again, named_group_demand, named_groups_follow
+
+job_step *const by_name_info_steps[] = { NAMED_GROUP_FIND_STEPS, by_name_group_report, NULL };
+
+/* ---- the partitions of a growth ---- */
+
+static job_step added_partition_find;
+
+static void added_partition_found(struct station_job *job, unsigned number, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || !job_check(job, answer, NULL)) return;
+	job_add_partition(job, number, answer);
+	added_partition_find(job);
+}
+
+/* A growth lists the groups of partition 1 after it has created its partitions, and this lookup follows the change of
+ * partition 1. So one of the two sees the work of the other. */
+static void added_partition_find(struct station_job *job)
+{
+	if (named_group_has_changed(job) && job->part_count < STATION_PARTITIONS_MAX)
+		job_call(job, job->part_count + 1, NULL, added_partition_found, "STREAM.INFO.%s$%u",
+			reply_text(job->request, "station"), job->part_count + 1);
+}
+
+/* ---- create or update ---- */
+
+/* Like Go's decoder, the server ignores the case of keys. */
+static void member_remove(json_t *object, const char *name)
+{
+	const char *key;
+	json_t *value;
+	void *next;
+	json_object_foreach_safe(object, next, key, value)
+	{
+		if (strcasecmp(key, name) == 0) (void)json_object_del(object, key);
+	}
+}
+
+static bool filter_means_all(const struct station_job *job, json_t *filter)
+{
+	struct buf name = { 0 };
+	station_name_external(&name, reply_slice(job->request, "station"), NULL);
+	const struct slice text = json_slice(filter);
+	const bool is_all = !filter || (json_is_string(filter) && text.n == 0) || slice_eq(text, SLICE(">")) ||
+			    slice_eq(text, buf_slice(&name));
+	buf_deinit(&name);
+	return is_all;
+}
+
+/* Clients send the subject by which they have found the stream as a filter. Messages are stored under the subjects of the
+ * partitions, so it would match none. */
+static bool named_filters_remove(struct station_job *job, json_t *config)
+{
+	json_t *filters = js_json_get(config, "filter_subjects");
+	bool means_all = filter_means_all(job, json_object_get(job->request, "filter")) &&
+			 filter_means_all(job, js_json_get(config, "filter_subject")) &&
+			 (!filters || json_is_array(filters));
+	for (size_t i = 0; i < json_array_size(filters); i++)
+		means_all = means_all && filter_means_all(job, json_array_get(filters, i));
+	if (json_array_size(filters)) (void)json_object_set(job->request, "filter_subjects", filters);
+	member_remove(config, "filter_subject");
+	member_remove(config, "filter_subjects");
+	return means_all;
+}
+
+static void named_creation_check(struct station_job *job)
+{
+	json_t *body = json_object_get(job->request, "body"), *config = js_json_get(body, "config");
+	const char *kind = consumer_kind_of_one_partition(config);
+	if (!json_is_object(config))
+		job_fail(job, JS_CONSUMER_CONFIG_REQUIRED, "%s", "");
+	else if (!json_equal(js_json_get(body, "stream_name"), json_object_get(job->request, "station")))
+		job_fail(job, JS_STREAM_NAME_MISMATCH, "%s", "");
+	else if (kind || job->consumer.n == 0)
+		by_name_refuse(job, kind ? kind : "an ephemeral consumer");
+	else if (!named_filters_remove(job, config))
+		by_name_refuse(job, "a filter other than the station's name");
+	if (!json_is_object(config)) return;
+	member_remove(body, "stream_name");
+	reply_set(body, "stream_name", json_string(job->parts[0].stream));
+}
+
+/* An update may repeat the start that a reset has given the group. */
+static bool named_start_is_refused(const struct station_job *job, json_t *config)
+{
+	static const char *const policies[] = { "by_start_sequence", "last", "last_per_subject" };
+	for (size_t i = 0; i < COUNT_OF(policies) && !job->parts[0].group; i++)
+		if (config_has_word(config, "deliver_policy", policies[i])) return true;
+	return false;
+}
+
+static void first_group_written(struct station_job *job, unsigned part, json_t *answer)
+{
+	json_t *before = json_object_get(job->parts[part].group, "config");
+	if (!job_check(job, answer, NULL)) return;
+	reply_set(job->result, "is_new", json_boolean(!before));
+	reply_set(job->result, "has_changed", json_boolean(!json_equal(before, json_object_get(answer, "config"))));
+	job->model = json_incref(json_object_get(answer, "config"));
+	named_group_set(job, part, answer);
+}
+
+/* Partition 1 gets the client's own request, so it applies the action and the defaults, and finds the mistakes. A new group
+ * begins only if it can reach all partitions. */
+static void first_group_write(struct station_job *job)
+{
+	json_t *body = json_object_get(job->request, "body");
+	if (named_start_is_refused(job, js_json_get(body, "config")))
+		by_name_refuse(job, "a start at a sequence or at the last message");
+	else if (!job->parts[0].group && reply_flag(job->result, "partial"))
+		job_fail_unavailable(job);
+	else
+		group_call(job, 0, json_incref(body), first_group_written, reply_text(job->request, "verb"));
+}
+
+static void named_change_confirm(struct station_job *job)
+{
+	if (named_group_has_changed(job)) named_parts_demand(job);
+}
+
+job_step *const by_name_create_steps[] = { named_creation_check, named_groups_read, first_group_write,
+	added_partition_find, named_groups_follow, named_change_confirm, by_name_group_report, NULL };
+
+/* ---- delete ---- */
+
+static void named_group_deleted(struct station_job *job, unsigned part, json_t *answer)
+{
+	(void)part;
+	if (!reply_is_error(answer, JS_CONSUMER_NOT_FOUND)) (void)job_check(job, answer, NULL);
+}
+
+static void named_group_delete(struct station_job *job, unsigned part)
+{
+	group_call(job, part, NULL, named_group_deleted, "CONSUMER.DELETE");
+}
+
+static void first_group_delete(struct station_job *job)
+{
+	reply_set(job->result, "has_changed", json_true());
+	reply_set(job->result, "answer", json_pack("{s:b}", "success", true));
+	if (named_group_any(job))
+		named_group_delete(job, 0);
+	else
+		job_fail(job, JS_CONSUMER_NOT_FOUND, "%s", "");
+}
+
+static void other_groups_delete(struct station_job *job) { job_each(job, 1, job->part_count, named_group_delete); }
+
+job_step *const by_name_delete_steps[] = { named_groups_read, named_parts_demand, first_group_delete,
+	added_partition_find, other_groups_delete, NULL };
+
+/* ---- pause ---- */
+
+static void named_group_paused(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!job_check(job, answer, NULL) || part > 0) return;
+	(void)json_object_del(answer, "type");
+	reply_set(job->result, "answer", json_incref(answer));
+}
+
+static void named_group_pause(struct station_job *job, unsigned part)
+{
+	group_call(job, part, json_incref(json_object_get(job->request, "body")), named_group_paused, "CONSUMER.PAUSE");
+}
+
+static void named_groups_pause(struct station_job *job) { job_each(job, 0, job->part_count, named_group_pause); }
+
+job_step *const by_name_pause_steps[] = { NAMED_GROUP_FIND_STEPS, named_parts_demand, named_groups_pause, NULL };

@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The information about a station by name and about its groups, in the form that clients know from streams and consumers.
+ * Counts are sums. Each partition has its own sequences, so those are 0.
+ *
+ * A worker asks for this information before it pulls, so one partition without a leader must not fail the request. The
+ * answer then names that partition (partial.c). */
+#include "by_name.h"
+
+#include "thebes/api_request.h"
+
+void by_name_refuse(struct station_job *job, const char *what)
+{
+	job_fail(job, JS_BY_NAME, "%s needs one partition of station %.80s: use the stream %.80s", what,
+		reply_text(job->request, "station"), job->parts[0].stream);
+}
+
+bool by_name_tolerate(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!answer_is_outage(answer) && !(part > 0 && reply_is_error(answer, JS_STREAM_NOT_FOUND))) return false;
+	job->parts[part].is_unavailable = true;
+	partial_mark(job->result, job->parts[part].stream);
+	if (job_first_available(job) == job->part_count) job_fail_unavailable(job);
+	return true;
+}
+
+static void report_finish(struct station_job *job, json_t *answer /* taken */)
+{
+	partial_copy(answer, job->result);
+	reply_set(job->result, "answer", answer);
+}
+
+static void time_take_later(json_t *to, json_t *from, const char *key)
+{
+	if (reply_field(from, key) && (!reply_field(to, key) || reply_time_ns(from, key) > reply_time_ns(to, key)))
+		(void)json_object_set(to, key, json_object_get(from, key));
+}
+
+/* ---- the station ---- */
+
+static void station_state_add(json_t *sum, json_t *state)
+{
+	static const char *const counts[] = { "messages", "bytes", NULL };
+	const bool is_earlier =
+		reply_number(sum, "messages") == 0 || reply_time_ns(state, "first_ts") < reply_time_ns(sum, "first_ts");
+	if (!reply_field(sum, "first_ts") || (reply_number(state, "messages") && is_earlier))
+		(void)json_object_set(sum, "first_ts", json_object_get(state, "first_ts"));
+	if (!reply_field(sum, "consumer_count"))
+		(void)json_object_set(sum, "consumer_count", json_object_get(state, "consumer_count"));
+	time_take_later(sum, state, "last_ts");
+	members_add_up(sum, state, counts);
+}
+
+/* Without direct gets, a client that reads by sequence gets a refusal that it can show. */
+static void station_config_rename(json_t *config, const struct station_job *job)
+{
+	json_t *subjects = json_object_get(config, "subjects"), *own = json_sprintf("%s.>", reply_text(config, "name"));
+	if (json_equal(own, json_array_get(subjects, 0))) (void)json_array_remove(subjects, 0);
+	reply_set(config, "name", json_incref(json_object_get(job->request, "station")));
+	reply_set(config, "allow_direct", json_false());
+	if (subjects && job->parts[0].is_unavailable) {
+		struct buf name = { 0 };
+		station_name_external(&name, reply_slice(job->request, "station"), NULL);
+		(void)json_array_append_new(subjects, json_string(buf_str(&name)));
+		buf_deinit(&name);
+	}
+	json_decref(own);
+}
+
+static void station_info_report(struct station_job *job)
+{
+	static const char *const shared[] = { "config", "created", "ts", "domain", NULL };
+	json_t *state = json_pack("{s:i,s:i}", "first_seq", 0, "last_seq", 0);
+	json_t *answer = json_pack("{s:i,s:i,s:i,s:i,s:o}", BY_NAME_MARK, (int)job->part_count, "total", 0, "offset", 0,
+		"limit", 0, "state", state);
+	members_copy(answer, job->parts[job_first_available(job)].info, shared);
+	station_config_rename(json_object_get(answer, "config"), job);
+	for (unsigned i = 0; i < job->part_count; i++)
+		if (job->parts[i].info) station_state_add(state, json_object_get(job->parts[i].info, "state"));
+	report_finish(job, answer);
+}
+
+static void named_stream_found(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!by_name_tolerate(job, part, answer) && job_check(job, answer, NULL))
+		job->parts[part].info = json_incref(answer);
+}
+
+static void named_stream_read(struct station_job *job, unsigned part)
+{
+	job_call(job, part, NULL, named_stream_found, "STREAM.INFO.%s", job->parts[part].stream);
+}
+
+static void named_streams_read(struct station_job *job)
+{
+	json_t *body = json_object_get(job->request, "body");
+	if (json_slice(js_json_get(body, "subjects_filter")).n || json_is_true(js_json_get(body, "deleted_details")))
+		by_name_refuse(job, "a list of subjects or of deleted messages");
+	else
+		job_each(job, 0, job->part_count, named_stream_read);
+}
+
+job_step *const by_name_stream_info_steps[] = { named_streams_read, station_info_report, NULL };
+
+/* ---- one group ---- */
+
+static json_t *group_sum_new(const struct station_job *job, json_t *first)
+{
+	static const char *const shared[] = { "name", "created", "config", "paused", "pause_remaining", "ts", NULL };
+	json_t *sum = json_pack("{s:O,s:{s:i,s:i},s:{s:i,s:i},s:i}", "stream_name",
+		json_object_get(job->request, "station"), "delivered", "consumer_seq", 0, "stream_seq", 0, "ack_floor",
+		"consumer_seq", 0, "stream_seq", 0, "num_waiting", 0);
+	json_t *of_sdk = json_sprintf("%s.final", reply_text(first, "stream_name"));
+	members_copy(sum, first, shared);
+	if (json_equal(of_sdk, reply_field(sum, "config.filter_subject")))
+		(void)json_object_del(json_object_get(sum, "config"), "filter_subject");
+	json_decref(of_sdk);
+	return sum;
+}
+
+/* A pull by name waits at every partition, so those are not added up. */
+static void group_sum_add(json_t *sum, json_t *info)
+{
+	static const char *const counts[] = { "num_ack_pending", "num_redelivered", "num_pending", NULL };
+	members_add_up(sum, info, counts);
+	if (reply_number(info, "num_waiting") > reply_number(sum, "num_waiting"))
+		(void)json_object_set(sum, "num_waiting", json_object_get(info, "num_waiting"));
+	time_take_later(json_object_get(sum, "delivered"), json_object_get(info, "delivered"), "last_active");
+	time_take_later(json_object_get(sum, "ack_floor"), json_object_get(info, "ack_floor"), "last_active");
+}
+
+void by_name_group_report(struct station_job *job)
+{
+	json_t *sum = NULL;
+	for (unsigned i = 0; i < job->part_count; i++) {
+		if (!job->parts[i].group) continue;
+		if (!sum) sum = group_sum_new(job, job->parts[i].group);
+		group_sum_add(sum, job->parts[i].group);
+	}
+	ASSERT(sum);
+	/* The Go client takes an answer without its filters for that of a server which ignores them. */
+	json_t *filters = json_object_get(job->request, "filter_subjects");
+	if (filters) (void)json_object_set(json_object_get(sum, "config"), "filter_subjects", filters);
+	report_finish(job, sum);
+}
+
+/* ---- all groups ---- */
+
+static void named_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!by_name_tolerate(job, part, answer) && job_check(job, answer, NULL))
+		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+}
+
+static void named_consumers_list(struct station_job *job, unsigned part)
+{
+	job_call_pages(job, part, "consumers", named_consumers_listed, "CONSUMER.LIST.%s", job->parts[part].stream);
+}
+
+static void first_consumers_list(struct station_job *job) { named_consumers_list(job, 0); }
+static void all_consumers_list(struct station_job *job) { job_each(job, 0, job->part_count, named_consumers_list); }
+
+static void other_consumers_list(struct station_job *job)
+{
+	if (job->parts[0].is_unavailable) job_each(job, 1, job->part_count, named_consumers_list);
+}
+
+/* Returns the answer with the requested page of the groups, as the first partition with a leader has them. */
+static json_t *groups_page_new(const struct station_job *job, size_t limit)
+{
+	json_t *all = job->parts[job_first_available(job)].consumers, *page = json_array();
+	const json_int_t offset = json_integer_value(js_json_get(json_object_get(job->request, "body"), "offset"));
+	json_int_t total = 0;
+	for (size_t i = 0; i < json_array_size(all); i++)
+		if (consumer_spans_partitions(json_array_get(all, i)) && total++ >= offset &&
+			json_array_size(page) < limit)
+			(void)json_array_append(page, json_array_get(all, i));
+	return json_pack("{s:I,s:I,s:I,s:o}", "total", total, "offset",
+		offset < 0 ? 0 : (json_int_t)u64_min((uint64_t)offset, (uint64_t)total), "limit", (json_int_t)limit,
+		"consumers", page);
+}
+
+static void group_names_report(struct station_job *job)
+{
+	json_t *answer = groups_page_new(job, NAMES_LIMIT), *page = json_object_get(answer, "consumers");
+	for (size_t i = 0; i < json_array_size(page); i++)
+		(void)json_array_set(page, i, json_object_get(json_array_get(page, i), "name"));
+	report_finish(job, answer);
+}
+
+static void group_list_report(struct station_job *job)
+{
+	json_t *answer = groups_page_new(job, LIST_LIMIT), *page = json_object_get(answer, "consumers");
+	json_t *sums = json_object();
+	for (size_t i = 0; i < json_array_size(page); i++) {
+		json_t *sum = group_sum_new(job, json_array_get(page, i));
+		reply_set(sums, reply_text(sum, "name"), sum);
+		(void)json_array_set(page, i, sum);
+	}
+	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
+			json_t *info = json_array_get(p->consumers, i);
+			json_t *sum = json_object_get(sums, reply_text(info, "name"));
+			if (sum) group_sum_add(sum, info);
+		}
+	}
+	json_decref(sums);
+	report_finish(job, answer);
+}
+
+job_step *const by_name_names_steps[] = { first_consumers_list, other_consumers_list, group_names_report, NULL };
+job_step *const by_name_list_steps[] = { all_consumers_list, group_list_report, NULL };

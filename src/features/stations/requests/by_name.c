@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Runs the JetStream requests that name a station instead of a stream, on the node of the client. The calls of a job run
+ * side by side, because a client waits only a few seconds, and a partition without a leader takes two of them. */
+#include "../by_name.h"
+
+#include <stdlib.h>
+
+#include "thebes/lineage.h"
+#include "thebes/local.h"
+#include "thebes/requests/stations.h"
+#include "thebes/station_by_name.h"
+
+#define NAMED_CALL_NS SECONDS(5)
+enum { NAMED_CALLS_MAX = 64 };  /* of one request in flight */
+enum { NAMED_RUNS_MAX = 4096 }; /* of one account on one node: each worker that starts sends a request */
+
+static const struct named_request {
+	const char *verb;
+	job_step *const *steps; /* NULL: it is refused */
+	const char *command;    /* that does the same for all partitions; may be NULL */
+} named_requests[] = {
+	{ "STREAM.INFO", by_name_stream_info_steps, NULL },
+	{ "CONSUMER.INFO", by_name_info_steps, NULL },
+	{ "CONSUMER.CREATE", by_name_create_steps, NULL },
+	{ "CONSUMER.DURABLE.CREATE", by_name_create_steps, NULL },
+	{ "CONSUMER.DELETE", by_name_delete_steps, NULL },
+	{ "CONSUMER.PAUSE", by_name_pause_steps, NULL },
+	{ "CONSUMER.NAMES", by_name_names_steps, NULL },
+	{ "CONSUMER.LIST", by_name_list_steps, NULL },
+	{ "CONSUMER.RESET", NULL, "group reset" },
+	{ "CONSUMER.UNPIN", NULL, NULL },
+	{ "CONSUMER.LEADER.STEPDOWN", NULL, NULL },
+	{ "STREAM.UPDATE", NULL, "station set" },
+	{ "STREAM.DELETE", NULL, "station rm" },
+	{ "STREAM.PURGE", NULL, "station purge" },
+	{ "STREAM.SNAPSHOT", NULL, "backup" },
+	{ "STREAM.MSG.GET", NULL, NULL },
+	{ "STREAM.MSG.DELETE", NULL, NULL },
+	{ "STREAM.LEADER.STEPDOWN", NULL, NULL },
+	{ "STREAM.PEER.REMOVE", NULL, NULL },
+	{ "DIRECT.GET", NULL, NULL },
+};
+
+struct named_call {
+	struct local_call pending;
+	struct named_run *run;
+	struct station_call *call; /* borrowed from the job; NULL: this one is free */
+};
+
+struct named_run {
+	struct api_extension extension;
+	struct list link;            /* in api_account.named_runs */
+	struct api_request *request; /* owns this */
+	struct station_job *job;     /* owned */
+	struct local_client client;
+	unsigned call_count;
+	struct named_call calls[];
+};
+
+/* ---- which requests ---- */
+
+static const struct named_request *named_request_find(const struct api_row *row)
+{
+	for (size_t i = 0; i < COUNT_OF(named_requests); i++)
+		if (strcmp(named_requests[i].verb, row->subject) == 0) return &named_requests[i];
+	return NULL;
+}
+
+/* The server and the command line ask for the name to learn whether a stream has it too. Command lines of earlier versions
+ * would take any answer for such a stream, and refuse the name as ambiguous. */
+static bool sender_knows_partitions(const struct msg *m)
+{
+	return slice_has_prefix(m->reply, SLICE(LOCAL_INBOX_PREFIX)) ||
+	       slice_eq(lineage_decode(sink_origin(m->from).actor).client, SLICE("thebes"));
+}
+
+/* A relayed request has no session. Its own node did not know the station by name yet. */
+bool api_is_by_name(const struct api_row *row, const struct api_arrival *q)
+{
+	const ptrdiff_t dot = slice_find(q->names, '.');
+	const struct slice name = dot < 0 ? q->names : slice_first(q->names, (size_t)dot);
+	if (slice_find(name, '$') >= 0 || !stations_by_name(q->home->api->stations, q->home->account->name, name))
+		return false;
+	const struct named_request *kind = named_request_find(row);
+	return kind && sink_origin(q->msg->from).session &&
+	       !(kind->steps == by_name_stream_info_steps && sender_knows_partitions(q->msg));
+}
+
+static void named_request_refuse(struct api_request *r, const struct named_request *kind)
+{
+	struct buf text = { 0 };
+	buf_printf(&text, "%s needs one partition of station %.80s: use the stream %.80s$1", kind->verb, r->stream,
+		r->stream);
+	if (kind->command) buf_printf(&text, ", or `thebes %s` for the whole station", kind->command);
+	r->is_direct = r->row->runs_on == API_ON_REPLICA;
+	api_refuse(r, JS_BY_NAME, buf_str(&text));
+	buf_deinit(&text);
+}
+
+/* ---- a run ---- */
+
+static void named_run_free(struct api_extension *x)
+{
+	struct named_run *run = CONTAINER_OF(x, struct named_run, extension);
+	local_close(&run->client);
+	station_job_free(run->job);
+	list_remove(&run->link);
+	run->request->home->named_run_count--;
+	mem_free(run);
+}
+
+void api_named_runs_end(struct api_account *a)
+{
+	while (!list_is_empty(&a->named_runs))
+		api_drop(CONTAINER_OF(a->named_runs.next, struct named_run, link)->request);
+}
+
+static void named_run_answer(struct named_run *run, json_t *result)
+{
+	json_t *error = json_object_get(result, "error");
+	json_t *answer = error ? json_pack("{s:O}", "error", error) : json_incref(json_object_get(result, "answer"));
+	struct buf fields = { 0 };
+	buf_append_byte(&fields, ',');
+	const bool is_printed = json_dump_append(&fields, answer, JSON_COMPACT | JSON_EMBED);
+	ASSERT(is_printed);
+	json_decref(answer);
+	api_answer_message(run->request, &fields); /* its calls were counted and audited */
+}
+
+static void named_call_send(struct named_call *c, struct station_call *call)
+{
+	struct buf subject = { 0 };
+	char *body = call->body ? json_dumps(call->body, JSON_COMPACT) : NULL;
+	buf_printf(&subject, "$JS.API.%s", buf_str(&call->subject));
+	const struct local_msg m = { .subject = buf_slice(&subject), .payload = slice_of_str(body) };
+	const enum err e = local_request(&c->run->client, &c->pending, &m);
+	if (e == OK)
+		c->call = call;
+	else
+		station_job_answer(c->run->job, call, station_error_new(JS_BAD_REQUEST, NULL));
+	free(body);
+	buf_deinit(&subject);
+}
+
+static void named_run_continue(struct named_run *run)
+{
+	struct station_call *call;
+	for (struct named_call *c = run->calls; c < run->calls + run->call_count; c++)
+		while (!c->call && (call = station_job_next(run->job)) != NULL) named_call_send(c, call);
+	if (station_job_result(run->job)) named_run_answer(run, station_job_result(run->job));
+}
+
+static void named_call_done(struct local_call *q, enum err result, const struct local_msg *m)
+{
+	struct named_call *c = CONTAINER_OF(q, struct named_call, pending);
+	struct station_call *call = c->call;
+	c->call = NULL;
+	station_job_answer(c->run->job, call,
+		result == ERR_DENIED
+			? station_error_new(JS_STATION_DENIED, "the user was removed, or has a new password")
+		: m ? js_json_load_reply(m->payload)
+		    : NULL);
+	named_run_continue(c->run);
+}
+
+/* Takes over `body`, which may be NULL. */
+static struct station_job *named_job_new(const struct api_request *r, job_step *const *steps, json_t *body)
+{
+	const unsigned count = stations_by_name(r->api->stations, r->account->name, slice_of_str(r->stream));
+	struct station_job *job =
+		job_new(steps, json_pack("{s:s,s:s,s:o*,s:o*}", "station", r->stream, "verb", r->row->subject, "body",
+				       body, "filter", r->tail ? json_string_nocheck(r->tail) : NULL));
+	ASSERT(count > 0);
+	if (r->consumer) buf_append_str(&job->consumer, r->consumer);
+	for (unsigned number = 1; number <= count; number++) job_add_partition(job, number, NULL);
+	return job;
+}
+
+void api_by_name(struct api_request *r)
+{
+	const struct named_request *kind = named_request_find(r->row);
+	json_t *body;
+	ASSERT(kind && r->session);
+	if (!kind->steps) {
+		named_request_refuse(r, kind);
+		return;
+	}
+	if (r->home->named_run_count == NAMED_RUNS_MAX) {
+		api_refuse(r, JS_INSUFFICIENT_RESOURCES, NULL);
+		return;
+	}
+	if (!api_body(r, NULL, 0, &body)) return;
+
+	struct station_job *job = named_job_new(r, kind->steps, body);
+	const unsigned call_count = (unsigned)u64_min(job->part_count, NAMED_CALLS_MAX);
+	struct named_run *run = mem_zalloc(sizeof *run + call_count * sizeof *run->calls);
+	run->extension.free = named_run_free;
+	run->request = r;
+	run->job = job;
+	run->call_count = call_count;
+	for (unsigned i = 0; i < call_count; i++)
+		run->calls[i] =
+			(struct named_call) { { .done = named_call_done, .timeout_ns = NAMED_CALL_NS }, run, NULL };
+	r->extension = &run->extension;
+	list_push_back(&r->home->named_runs, &run->link);
+	r->home->named_run_count++;
+	run->client.is_request_checked = true;
+	local_open(&run->client, r->api->stations->locals, r->session);
+	named_run_continue(run);
+}

@@ -136,6 +136,18 @@ groups:
         annotations:
           summary: "{{ $labels.station }} has new dead letters"
           description: "`thebes dls ls` lists them with their causes."
+      - alert: ThebesDeadLettersDiscarded
+        expr: max without (instance, pod) (increase(thebes_stream_dead_letters_discarded_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.station }} has discarded dead letters at a limit"
+          description: "`thebes doctor` shows how to keep them."
+      - alert: ThebesGroupStopped
+        expr: max without (instance, pod) (thebes_group_stopped) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Group {{ $labels.group }} of {{ $labels.station }} has stopped, because the dead letters are full
+          description: "`thebes dls ls` lists them; resend or remove them."
       - alert: ThebesTierFails
         expr: max without (instance, pod) (thebes_stream_tier_failing) > 0
         for: 5m

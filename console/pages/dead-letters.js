@@ -165,7 +165,9 @@ export default function deadLettersPage(page) {
 	/** @param {Api.DeadLetterInfo} info */
 	function content(info) {
 		const turnOn = command("station set", [station], { "dead-letters": "failed" });
-		const limits = `Kept for ${duration(info.max_age)}, up to ${count(info.max_count)} and ${bytes(info.max_bytes)} for each partition.`;
+		const kept = info.max_age ? `Kept for ${duration(info.max_age)}` : "Kept until they are removed";
+		const held = info.holds ? " Beyond that, failed messages are held in their group." : "";
+		const limits = `${kept}, up to ${count(info.max_count)} and ${bytes(info.max_bytes)} for each partition.${held}`;
 		const discarded = info.discarded > 0 && ` These limits have discarded ${count(info.discarded)}.`;
 		const nothing = info.enabled
 			? { title: "No dead letters", text: ["A message appears here when a group refuses it or gives it up. ", limits, discarded] }

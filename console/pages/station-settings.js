@@ -17,7 +17,7 @@ import { stationHeader, stationOf } from "./station/header.js";
 
 /** The page has its own words for these settings, and lists the others. */
 const DESCRIBED = ["partitions", "storage", "acks", "retention", "max_age", "max_msgs", "max_bytes", "subjects", "dedup", "dedup_content", "dead_letters",
-	"dls_max_age", "dls_max_count", "dls_max_bytes", "tier", "local_max_age", "local_max_bytes", "lineage", "counters"];
+	"dls_max_age", "dls_max_count", "dls_max_bytes", "dls_full", "default_max_deliveries", "default_retry_delay", "tier", "local_max_age", "local_max_bytes", "lineage", "counters"];
 
 /** @param {Api.Station} station */
 function settingsCard(station) {
@@ -50,7 +50,10 @@ function checksCard({ settings, schema }) {
 			["Duplicate ids", `Refused for ${duration(settings.dedup)}`],
 			["Duplicate payloads", settings.dedup_content ? `Refused for ${duration(settings.dedup_content)}` : "Stored"],
 			["Dead letters", kept ?? "None are kept"],
-			kept && settings.dls_max_age && ["Their limits", `${duration(settings.dls_max_age)}; ${count(settings.dls_max_count)} or ${bytes(settings.dls_max_bytes)} a partition`],
+			kept && ["Their limits", `${settings.dls_max_age ? duration(settings.dls_max_age) : "No age limit"}; ${count(settings.dls_max_count)} or ${bytes(settings.dls_max_bytes)} a partition`],
+			kept && ["When they are full", settings.dls_full === "hold" ? "Failed messages are held in their group" : "The oldest are discarded"],
+			settings.default_max_deliveries && ["Deliveries of new groups", `At most ${count(settings.default_max_deliveries)}`],
+			settings.default_retry_delay && ["Retry delays of new groups", settings.default_retry_delay.map(duration).join(", ")],
 		]),
 	);
 }

@@ -66,12 +66,15 @@ function orderFields({ label, value }) {
 
 /** @param {object} [group] without it, the fields have the defaults @returns {Field[]} */
 function settingFields(group) {
-	const { ack_wait, max_deliveries, backoff, ordered_by, where, ...others } =
+	const { ack_wait, max_deliveries, retry_delay, backoff, ordered_by, where, ...others } =
 		Object.fromEntries(GROUP_SETTINGS.map((row) => [row.name, settingField(row, group)]));
+	const check = (/** @type {string} */ text) => commaList(text).map(parseDuration).some(Number.isNaN) && "Give durations, separated by commas.";
 	return [
 		{ ...ack_wait, when: (values) => !values.backoff },
-		{ ...max_deliveries, value: max_deliveries.value === "0" ? "" : max_deliveries.value, required: false },
-		{ ...backoff, check: (text) => commaList(text).map(parseDuration).some(Number.isNaN) && "Give durations, separated by commas." },
+		{ ...max_deliveries, value: max_deliveries.value === "0" ? "" : max_deliveries.value, required: false,
+			placeholder: group ? max_deliveries.placeholder : "The station's default" },
+		{ ...retry_delay, check },
+		{ ...backoff, check },
 		...orderFields(ordered_by),
 		{ ...where, mono: true },
 		...Object.values(others),
@@ -84,6 +87,7 @@ function settings(values) {
 	return {
 		...Object.fromEntries(GROUP_SETTINGS.map(({ name, type }) => [name, type === "number" ? Number(values[name] || 0) : values[name]])),
 		ack_wait: backoff.length ? undefined : optional(values.ack_wait),
+		retry_delay: commaList(values.retry_delay),
 		backoff: backoff.length ? backoff : undefined,
 		ordered_by: values.order === "header" ? `header:${values.header ?? ""}` : values.order,
 	};
@@ -99,7 +103,7 @@ function changesOf(fields, values) {
 /** @param {Record<string, string | number | string[] | undefined>} body */
 const asOptions = (body) =>
 	Object.fromEntries(
-		Object.entries(body).map(([name, value]) => [name.replaceAll("_", "-"), Array.isArray(value) ? value.join(",") : value === "" ? [""] : value]),
+		Object.entries(body).map(([name, value]) => [name.replaceAll("_", "-"), Array.isArray(value) ? [value.join(",")] : value === "" ? [""] : value]),
 	);
 
 /** @param {string} [station] without it, the form asks for the station */

@@ -68,7 +68,7 @@ function settingFields(present) {
 const GROUPS_FIELD = { name: "groups", label: "Groups", placeholder: "billing, shipping", hint: "Each group receives every message. You can add groups later.",
 	check: (text) => listOf(text).map(nameProblem).find(Boolean) };
 const SETTINGS = [...settingFields().filter((field) => !field.advanced), GROUPS_FIELD, ...settingFields().filter((field) => field.advanced)];
-const LISTS = ["groups", ...STATION_SETTINGS.filter(({ type }) => type === "texts").map(({ name }) => name)];
+const LISTS = ["groups", ...STATION_SETTINGS.filter(({ type }) => type === "texts" || type === "durations").map(({ name }) => name)];
 
 /** Returns the settings whose value differs from the one that the form began with. @param {Field[]} fields @param {Values} values */
 function changesOf(fields, values) {

@@ -114,12 +114,21 @@ void consumer_state_print(struct buf *b, struct consumer *c, bool with_config); 
 /* Appends the consumer as a backup of the stream contains it: `{"config":…,"state":…}`. */
 void consumer_backup_print(struct buf *b, const struct consumer *c);
 
-/* A consumer of a backup, until its stream is restored. Zeroed, it is empty. */
+enum pending_phase {     /* of a pending message; the values are stored */
+	PENDING_RUNNING, /* within its ack wait, or never delivered */
+	PENDING_FAILED,  /* by a nak, or the end of the ack wait in a group with retry delays */
+	PENDING_REFUSED, /* by +TERM, while the dead letters were full */
+	PENDING_PHASE_COUNT
+};
 struct consumer_backup_msg {
 	uint64_t sseq, cseq; /* cseq 0: not pending any more, it reached max_deliver */
 	int64_t time_ns;     /* of the last delivery */
 	uint32_t redelivered;
+	enum pending_phase phase;
+	int64_t due_ns;             /* of the retry; 0: none */
+	size_t reason_at, reason_n; /* in consumer_backup.reasons */
 };
+/* A consumer of a backup, until its stream is restored. Zeroed, it is empty. */
 struct consumer_backup {
 	struct list link;
 	char *config; /* owned: JSON */
@@ -131,6 +140,7 @@ struct consumer_backup {
 	uint64_t missed_count; /* of a local group */
 	struct consumer_backup_msg *msgs; /* owned, in rising order of sseq */
 	size_t msg_count, msg_cap;
+	struct buf reasons;
 };
 void consumer_backup_deinit(struct consumer_backup *b);
 /* Sets `config` from the JSON object that a backup contains. Returns false with *e set if this server does not support
@@ -167,6 +177,9 @@ void consumer_refuse(struct consumer *c, const char *why, struct slice reply, st
  * consumer does not exist. */
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
 	struct slice reply, struct sink *from);
+/* The same with a reason (thebes/nak_reason.h), which a nak or a term leaves as the last error of its message. */
+bool consumers_ack_with_reason(struct consumers *consumers, struct slice consumer, struct slice tokens,
+	struct slice payload, struct slice reason, struct slice reply, struct sink *from);
 
 /* Refuses a pending message like `+TERM reason`, or sets the reason if the message has failed already. Returns false if
  * it does not become a dead letter: this node does not lead, dead letters are off, or the message is not pending. */

@@ -13,6 +13,7 @@ struct consumer_status {
 	uint64_t unread, unacknowledged, redelivered, dead_letters;
 	uint64_t unevaluated;                       /* skipped, because the filter could not be evaluated */
 	uint64_t missed;                            /* of a local group: removed before its ack */
+	uint64_t parked;                            /* failed for good, and held until the dead letters have room */
 	uint64_t waiting;                           /* pull requests */
 	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
 	int64_t ack_wait_ns;
@@ -21,6 +22,7 @@ struct consumer_status {
 	bool is_durable, is_paused;
 	bool has_receiver;  /* a pull request waits, or the deliver subject has a subscriber */
 	bool is_full;       /* max_ack_pending allows no further delivery */
+	bool is_stopped;    /* it delivers no new messages until the dead letters have room */
 	bool awaits_memory; /* it has unread messages, but the unacknowledged ones of its account take too much memory */
 	/* The lowest message that is unread or unacknowledged. */
 	struct consumer_oldest {
@@ -44,6 +46,9 @@ struct consumer_delivery {
 	int64_t first_ns, last_ns;
 	struct slice member; /* as in consumer_oldest */
 	uint64_t held_count; /* later messages with its key, which wait for its ack */
+	int64_t retry_ns;    /* it has failed, and is delivered again from then on; 0: it has not */
+	bool is_parked;      /* as in consumer_status */
+	struct slice last_error;
 };
 typedef bool consumer_delivery_fn(void *arg, const struct consumer_delivery *d); /* false ends the walk */
 /* Visits them in order, from a sequence on. */

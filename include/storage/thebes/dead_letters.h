@@ -80,8 +80,9 @@ struct dead_job {
 struct dead_letters_state {
 	uint64_t count, bytes;
 	uint64_t last_id;
-	uint64_t discarded; /* by the policy, ever */
-	uint64_t copied_id; /* those up to this id were copied to the subject of copy_to */
+	uint64_t discarded;   /* by the policy, ever */
+	int64_t discarded_ns; /* the last time, also of a local group; 0: never, or not known */
+	uint64_t copied_id;   /* those up to this id were copied to the subject of copy_to */
 	struct dead_job job;
 	struct dead_local_state {
 		uint64_t count, bytes; /* are part of those above */
@@ -91,11 +92,16 @@ struct dead_letters_state {
 };
 
 struct dead_letters_policy {
-	int64_t max_age_ns;
+	int64_t max_age_ns; /* 0: no limit */
 	uint64_t max_count, max_bytes;
+	bool holds; /* these two limits discard nothing, except of local groups */
 };
 /* Returns the policy of a stream, with the defaults. */
 struct dead_letters_policy dead_letters_policy(const struct stream_config *c);
+
+/* Returns true if the policy holds, and has no room for another dead letter beside `in_flight` ones. */
+bool dead_letters_are_full(const struct stream *s, uint64_t in_flight);
+struct slice dead_reason_cut(struct slice reason); /* to DEAD_REASON_BYTES_MAX, between two characters */
 
 /* ---- inspecting, on every replica ---- */
 

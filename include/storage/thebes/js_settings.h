@@ -24,6 +24,9 @@ char *js_settings_mark(const char *metadata, unsigned required_level);
 /* Completes the parsed `*metadata` (owned, may be NULL) of the JSON `request` with the settings of `current` (may be
  * NULL), and removes empty settings. `member` of the request is a consumer's configuration; NULL: it is a stream's. */
 void js_settings_keep(char **metadata, const char *current, struct slice request, const char *member);
+/* Returns true if the request to create a consumer omits this key or member on purpose: it gives it an empty value, its
+ * marker lists it, or it was made from a reply. */
+bool js_settings_are_named(struct slice request, const char *key);
 /* Appends the settings of `before` that `after` removes or changes, for the log. Both may be NULL. */
 void js_settings_changes_print(struct buf *b, const char *before, const char *after);
 

@@ -45,7 +45,8 @@ struct relay_msg {
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
 	struct slice account, stream, subject, reply, header, payload;
 	struct slice lineage; /* thebes/lineage.h. Must be empty below LINEAGE_FORMAT_LEVEL */
-	struct slice client;  /* api_request.client. Must be empty below RELAY_CLIENT_FORMAT_LEVEL */
+	struct slice
+		client; /* api_request.client, or the header of an ack. Must be empty below RELAY_CLIENT_FORMAT_LEVEL */
 };
 enum { RELAY_CLIENT_FORMAT_LEVEL = 8 };
 

@@ -18,7 +18,7 @@ enum setting_type {       /* with the C type of a field in struct stream_stages 
 	SETTING_SIZE,     /* int64_t, bytes */
 	SETTING_DURATION, /* int64_t, ns */
 	SETTING_TEXTS,
-	SETTING_DURATIONS,
+	SETTING_DURATIONS, /* struct retry_delays */
 };
 
 enum setting_change {
@@ -40,7 +40,8 @@ struct setting {
 
 	/* Bounds of a number, or of the length of a text. `max` 0: none. A default of 0 means off, and is valid too. */
 	int64_t min, max;
-	int64_t metadata_min; /* if NATS clients may go below `min` */
+	int64_t metadata_min;  /* if NATS clients may go below `min` */
+	const char *zero_word; /* 0 is valid beside a default, and is this word in the metadata */
 	unsigned items_max;
 	bool only_server_checks; /* the command line and apply pass any number on */
 

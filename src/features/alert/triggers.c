@@ -223,6 +223,8 @@ static void triggers_find_lag(struct search *s)
 	json_decref(groups);
 }
 
+static void search_add_findings(struct search *s, bool is_critical_only);
+
 /* The growth of a station is that of all its dead letters ever, which goes on when its policy discards the oldest. */
 static void triggers_find_dead_letters(struct search *s)
 {
@@ -242,6 +244,7 @@ static void triggers_find_dead_letters(struct search *s)
 	}
 	json_decref(figures);
 	json_decref(rows);
+	search_add_findings(s, false);
 }
 
 /* The reason of a violation may quote the message, so it stays in the broker. */
@@ -532,6 +535,9 @@ static enum trigger finding_trigger(const struct alert_definition *d, json_t *fi
 	if (reply_is(finding, "check", "stream_damaged") || reply_is(finding, "check", "store_damaged"))
 		t = TRIGGER_damage;
 	if (reply_is(finding, "check", "tier_failing")) t = TRIGGER_tier;
+	if (slice_has_prefix(reply_slice(finding, "check"), SLICE("dead_letters_")) ||
+		reply_is(finding, "check", "group_stopped"))
+		t = TRIGGER_dead_letters;
 	return d->triggers >> t & 1 ? t : TRIGGER_doctor;
 }
 

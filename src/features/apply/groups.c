@@ -18,6 +18,30 @@ static void fields_name_key(json_t *fields)
 	if (reply_is(fields, "ordered_by", "header:" KEY_HEADER)) reply_set(fields, "ordered_by", json_string("key"));
 }
 
+/* ---- the defaults of the station ---- */
+
+/* Fields leave out "no limit" and "no delay". These name them where the station has other defaults. */
+static void fields_name_none(json_t *fields, json_t *station)
+{
+	if (reply_number(station, "default_max_deliveries") && !reply_field(fields, "max_deliveries"))
+		reply_set(fields, "max_deliveries", json_integer(0));
+	if (json_array_size(reply_field(station, "default_retry_delay")) && !reply_field(fields, "retry_delay"))
+		reply_set(fields, "retry_delay", json_array());
+}
+
+/* Gives a group of the file the values that the server would give it, so that the next plan has no change. */
+static void fields_take_defaults(json_t *fields, json_t *station)
+{
+	const uint64_t deliveries = (uint64_t)reply_number(station, "default_max_deliveries");
+	const size_t backoff_count = json_array_size(reply_field(fields, "backoff"));
+	if (deliveries && !reply_field(fields, "max_deliveries"))
+		reply_set(fields, "max_deliveries", json_integer((json_int_t)u64_max(deliveries, backoff_count)));
+	if (backoff_count == 0 && !reply_field(fields, "retry_delay"))
+		(void)json_object_set(fields, "retry_delay", reply_field(station, "default_retry_delay"));
+}
+
+/* ---- groups ---- */
+
 static bool group_is_wanted(const struct apply_job *job, const struct apply_entry *station, const char *name)
 {
 	struct buf key = { 0 };
@@ -48,6 +72,7 @@ static void groups_listed(struct apply_job *job, struct apply_entry *station, js
 		if (json_array_size(reply_field(report, "backoff"))) (void)json_object_del(fields, "ack_wait");
 		fields_name_key(fields);
 		apply_entry_found(e, fields, NULL);
+		if (job->is_export) fields_name_none(e->current, station->current);
 		e->is_partial = reply_number(report, "missing_partitions") > 0 && !reply_flag(report, "custom");
 	}
 }
@@ -77,6 +102,7 @@ static bool group_position(const struct apply_entry *e, struct position *p)
 static void group_settle(struct apply_job *job, struct apply_entry *e)
 {
 	struct position position;
+	fields_take_defaults(e->wanted, e->station->wanted);
 	size_t deliveries = (size_t)reply_number(e->wanted, "max_deliveries");
 	json_decref(group_changes(job, e, json_copy(e->wanted)));
 	if (!group_position(e, &position)) (void)apply_refuse(job, e, "from", "from must be first, new or a sequence");
@@ -108,7 +134,7 @@ static json_t *group_body(const struct apply_entry *e)
 /* An update names every setting, so that those which the file has dropped get their defaults. */
 static json_t *group_settings_in_full(const struct apply_entry *e)
 {
-	json_t *given = json_pack("{s:s}", "where", "");
+	json_t *given = json_pack("{s:s,s:[]}", "where", "", "retry_delay");
 	for (const struct apply_field *f = group_fields; f->key; f++)
 		(void)json_object_set_new(given, f->key, apply_field_value(f, e->wanted));
 	if (reply_field(given, "backoff")) (void)json_object_del(given, "ack_wait");
@@ -125,7 +151,12 @@ static void group_write(struct apply_job *job, struct apply_entry *e)
 	}
 	if (e->action == APPLY_UPDATE && !e->is_partial) return;
 	json_t *body = group_body(e);
-	if (e->action == APPLY_CREATE) reply_set(body, "changes", group_changes(job, e, json_copy(e->wanted)));
+	if (e->action == APPLY_CREATE) {
+		json_t *given = json_copy(e->wanted);
+		fields_name_none(given, e->station->wanted);
+		fields_name_none(given, e->station->current); /* its change may wait for this group */
+		reply_set(body, "changes", group_changes(job, e, given));
+	}
 	if (e->action == APPLY_CREATE && reply_field(e->wanted, "from") && group_position(e, &position)) {
 		reply_set(body, "start", json_object());
 		position_apply(&position, reply_field(body, "start"));

@@ -379,7 +379,7 @@ void apply_stations_check_subjects(struct apply_job *job)
 static void settings_give(struct settings *s, const struct apply_entry *e, const struct apply_field *f)
 {
 	json_t *value = apply_field_value(f, e->wanted);
-	if (!value && f->type == APPLY_TEXTS) value = json_array();
+	if (!value && (f->type == APPLY_TEXTS || f->type == APPLY_DURATIONS)) value = json_array();
 	if (!value && f->type == APPLY_TEXT) value = json_string("");
 	if (value) reply_set(s->given, f->key, value);
 }
@@ -393,10 +393,11 @@ static bool station_changes_retention(const struct apply_entry *e)
 
 static bool station_lowers_dead_letter_limit(const struct apply_entry *e)
 {
-	bool lowers = false;
+	bool lowers = apply_entry_changes(e, "dls_full") && reply_is(e->current, "dls_full", "hold");
 	for (const struct apply_field *f = station_fields; f->key; f++) {
 		if (strncmp(f->key, "dls_max_", 8) != 0 || !apply_entry_changes(e, f->key)) continue;
-		lowers |= fields_number(e->wanted, f->key) < fields_number(e->current, f->key);
+		lowers |= fields_number(e->wanted, f->key) - 1 <
+			  fields_number(e->current, f->key) - 1; /* 0 is no limit */
 	}
 	return lowers;
 }

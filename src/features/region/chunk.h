@@ -26,6 +26,8 @@ enum read_flag {
 	READ_TAKES_MISSED = 8,  /* the copy can store the missed messages of flows with their groups */
 	READ_TAKES_EPOCHS = 16, /* the copy knows the items behind ITEM_CURSOR; not in version 0.3 */
 	READ_TAKES_LOST = 32,   /* asks for ITEM_LOST; not in version 0.4 */
+	READ_TAKES_FAILURES =
+		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
 };
 struct read_head {
 	uint64_t id, epoch, flags;

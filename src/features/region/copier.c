@@ -265,7 +265,7 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 {
 	bool saves = stream_config(s)->frozen_saves != NULL;
 	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS |
-			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) |
+			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) | READ_TAKES_FAILURES |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,

@@ -131,7 +131,7 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 		struct buf missed = { 0 };
 		const struct slice memo = pump_memo_of(c);
 		if (memo.n && (part->reading->asked.flags & READ_TAKES_MISSED)) flow_memo_print_missed(&missed, memo);
-		consumer_copy_encode(&bytes, c, buf_slice(&missed));
+		consumer_copy_encode(&bytes, c, buf_slice(&missed), part->reading->asked.flags & READ_TAKES_FAILURES);
 		buf_deinit(&missed);
 		item.digest = hash_bytes(bytes.p, bytes.n, 0) | 1;
 		if (!digests_have(part->known, item.digest)) item.bytes = buf_slice(&bytes);

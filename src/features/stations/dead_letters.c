@@ -322,7 +322,7 @@ static void letters_add_up(struct station_job *job)
 {
 	static const char *const counts[] = { "count", "bytes", "discarded", NULL };
 	static const char *const causes[] = { "max_deliver", "refused", "schema", "expired", NULL };
-	static const char *const settings[] = { "enabled", "max_age", "max_count", "max_bytes", NULL };
+	static const char *const settings[] = { "enabled", "max_age", "max_count", "max_bytes", "holds", NULL };
 	json_t *infos = reply_field(job->result, "partitions"), *by_cause = json_object();
 	members_copy(job->result, json_array_get(infos, 0), settings);
 	for (size_t i = 0; i < json_array_size(infos); i++) {

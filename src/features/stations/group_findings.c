@@ -172,7 +172,8 @@ static void check_limit(struct diagnosis *d)
 		long long limit = reply_number(p->group, "config.max_ack_pending"),
 			  lag = reply_number(p->group, "num_pending");
 		const struct suspect oldest = { p, json_array_get(p->unacknowledged, 0), 0 };
-		if (limit <= 0 || reply_number(p->group, "num_ack_pending") < limit || lag == 0) continue;
+		const char *counted = reply_field(p->group, "thebes_occupied") ? "thebes_occupied" : "num_ack_pending";
+		if (limit <= 0 || reply_number(p->group, counted) < limit || lag == 0) continue;
 		buf_printf(&d->summary,
 			"the limit of %lld unacknowledged message%s is reached, so %lld more cannot be delivered",
 			limit, limit == 1 ? "" : "s", lag);
@@ -199,6 +200,26 @@ static void check_memory(struct diagnosis *d)
 		diagnosis_add(d, "memory_share_full", true, NULL);
 		return;
 	}
+}
+
+static void check_dead_letters(struct diagnosis *d)
+{
+	long long count = 0;
+	bool is_stopped = false;
+	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+		count += reply_number(p->group, "thebes_parked");
+		is_stopped |= reply_flag(p->group, "thebes_stopped");
+	}
+	if (count == 0 && !is_stopped) return;
+	buf_append_str(&d->summary, "the dead letters are full");
+	if (count)
+		buf_printf(
+			&d->summary, ", and %lld failed message%s for room", count, count == 1 ? " waits" : "s wait");
+	if (is_stopped) buf_append_str(&d->summary, "; until there is room, the group gets no new messages");
+	buf_append_str(&d->remedy, "resend or remove dead letters, which `thebes dls ls ");
+	words_append_name(&d->remedy, reply_text(d->report, "station"));
+	buf_append_str(&d->remedy, "` lists, or raise --dls-max-count or --dls-max-bytes");
+	diagnosis_add(d, "dead_letters_full", is_stopped, NULL);
 }
 
 static void check_tier(struct diagnosis *d)
@@ -290,6 +311,7 @@ void group_findings_end(struct station_job *job)
 	words_append_name(&d.words, reply_text(d.report, "group"));
 	const struct slice group = slice_of_str(reply_text(d.report, "group")), flow_prefix = SLICE("flow~");
 	check_leaders(&d);
+	check_dead_letters(&d);
 	if (slice_has_prefix(group, flow_prefix)) {
 		check_flow(&d, slice_from(group, flow_prefix.n));
 	} else if (reply_flag(d.report, "paused")) {

@@ -2,6 +2,9 @@
 /* GROUP.CREATE, JOIN, UPDATE and DELETE. Each can be repeated after it was interrupted between two partitions. */
 #include "job.h"
 
+#include "thebes/js_settings.h"
+#include "thebes/stream/config.h"
+
 static const char *const start_keys[] = { "deliver_policy", "opt_start_seq", "opt_start_time", NULL };
 
 /* ---- configurations ---- */
@@ -38,6 +41,19 @@ static json_t *config_changed(struct station_job *job, json_t *config)
 		reply_set(job->result, "max_deliveries", json_integer(deliveries));
 		job_fail(job, JS_GROUP_BACKOFF, "%lld", (long long)deliveries);
 	}
+	return changed;
+}
+
+/* JetStream cannot distinguish "no limit" and "no delay" from settings that are left to the station's defaults. */
+static json_t *config_for_creation(struct station_job *job, json_t *config)
+{
+	json_t *changed = config_changed(job, config), *changes = json_object_get(job->request, "changes");
+	const bool has_no_limit = reply_number(changes, "max_deliver") < 0;
+	const bool has_no_delay = json_is_null(json_object_get(json_object_get(changes, "metadata"), RETRY_DELAY_KEY));
+	struct buf keys = { 0 };
+	buf_printf(&keys, "%s%s", has_no_limit ? "max_deliver " : "", has_no_delay ? RETRY_DELAY_KEY : "");
+	if (keys.n) config_set_metadata(changed, JS_SETTINGS_MARKER, buf_str(&keys));
+	buf_deinit(&keys);
 	return changed;
 }
 
@@ -114,7 +130,7 @@ static void group_plan(struct station_job *job)
 	json_t *config = existing ? json_deep_copy(existing) : consumer_group_defaults();
 	(void)json_object_del(config, "filter_subject"); /* that of an SDK names another partition */
 	config_set_start(config, json_object_get(job->request, "start"));
-	job->model = config_changed(job, config);
+	job->model = config_for_creation(job, config);
 	json_decref(config);
 }
 
@@ -190,7 +206,7 @@ static void join_create(struct station_job *job, unsigned part, json_t *start)
 	json_t *config = consumer_group_defaults();
 	config_patch(config, json_object_get(job->request, "config"));
 	config_set_start(config, start);
-	group_write(job, part, config_changed(job, config), NULL, join_created);
+	group_write(job, part, config_for_creation(job, config), NULL, join_created);
 	json_decref(config);
 }
 

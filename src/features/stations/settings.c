@@ -46,11 +46,41 @@ bool settings_duration(struct settings *s, const char *key, uint64_t *ns)
 	       settings_refuse(s, "%s: \"%s\" is not a duration such as 30s, 5m or 7d", key, reply_text(s->given, key));
 }
 
+/* Replaces the items by nanoseconds. */
+static bool settings_parse_delays(struct settings *s, const struct setting *row)
+{
+	json_t *items = json_incref(json_object_get(s->given, row->key)), *delays = json_array();
+	const char *name = settings_name(s, row->key);
+	bool good = json_array_size(items) <= row->items_max ||
+		    settings_refuse(s, "%s has more than %u delays; the last one repeats", name, row->items_max);
+	for (size_t i = 0; good && i < json_array_size(items); i++) {
+		json_t *item = json_array_get(items, i);
+		uint64_t ns;
+		if (duration_of(item, &ns) && (ns == 0 || (ns >= NS_PER_MS && ns <= RETRY_DELAY_MAX_NS)))
+			(void)json_array_append_new(delays, json_integer((json_int_t)ns));
+		else if (json_is_string(item))
+			good = settings_refuse(s,
+				"%s: \"%s\" is not a duration from 1ms to 366d, or 0s; an example: 10s,1m,10m", name,
+				json_string_value(item));
+		else
+			good = settings_refuse(s,
+				"%s: a delay is 1ms to 366d, or 0s, and a number counts nanoseconds; write \"10s\" for "
+				"seconds",
+				name);
+	}
+	reply_set(s->given, row->key, delays);
+	json_decref(items);
+	return good;
+}
+
 bool settings_parse(struct settings *s, const struct setting *table)
 {
 	for (const struct setting *row = table; row->key; row++) {
 		const char *text = json_string_value(json_object_get(s->given, row->key));
 		uint64_t number = 0;
+		if (row->type == SETTING_DURATIONS && row->metadata && settings_have(s, row->key) &&
+			!settings_parse_delays(s, row))
+			return false;
 		if (!text || (row->type != SETTING_DURATION && row->type != SETTING_SIZE)) continue;
 		if (row->type == SETTING_DURATION && !settings_duration(s, row->key, &number)) return false;
 		if (row->type == SETTING_SIZE && !value_parse_size(slice_of_str(text), &number))
@@ -83,6 +113,12 @@ static void setting_write_metadata(const struct setting *row, json_t *value, jso
 		duration_print(&text, number);
 	else if (number)
 		buf_append_u64(&text, (uint64_t)number);
+	else if (row->zero_word)
+		buf_append_str(&text, row->zero_word);
+	for (size_t i = 0; i < json_array_size(value); i++) {
+		if (i) buf_append_byte(&text, ',');
+		duration_print(&text, json_integer_value(json_array_get(value, i)));
+	}
 	if (text.n) config_set_metadata(config, row->metadata, buf_str(&text));
 	buf_deinit(&text);
 }
@@ -99,6 +135,15 @@ void settings_write(const struct settings *s, const struct setting *table, json_
 	}
 }
 
+static json_t *delays_read(const char *text)
+{
+	struct retry_delays delays;
+	if (!text || !retry_delays_parse(slice_of_str(text), &delays)) return NULL;
+	json_t *items = json_array();
+	for (size_t i = 0; i < delays.count; i++) (void)json_array_append_new(items, json_integer(delays.ns[i]));
+	return items;
+}
+
 /* Both return NULL for a setting that answers leave out. */
 static json_t *setting_read_metadata(const struct setting *row, json_t *config)
 {
@@ -106,7 +151,9 @@ static json_t *setting_read_metadata(const struct setting *row, json_t *config)
 	uint64_t number = 0;
 	if (row->type == SETTING_FLAG) return json_boolean(slice_eq_str(SLICE("on"), text));
 	if (row->type == SETTING_WORD && !text && !row->has_writer) return json_string(row->fallback);
+	if (row->type == SETTING_DURATIONS) return delays_read(text);
 	if (!setting_is_numeric(row)) return json_string(text);
+	if (text && row->zero_word && strcmp(text, row->zero_word) == 0) return json_integer(0);
 	bool is_set = text && setting_parse_number(row, slice_of_str(text), &number) && number;
 	return json_integer((json_int_t)(is_set ? number : setting_default(row)));
 }

@@ -152,6 +152,7 @@ static bool bounds_refuse(struct settings *s, const struct setting *row)
 	print(&s->problem, (uint64_t)row->min);
 	buf_append_str(&s->problem, " to ");
 	print(&s->problem, (uint64_t)row->max);
+	if (row->zero_word) buf_append_str(&s->problem, ", or 0s for no limit");
 	if (row->min && setting_default(row) == 0) buf_printf(&s->problem, ", or %s for off", row->fallback);
 	return false;
 }
@@ -162,7 +163,8 @@ static bool bounds_check(struct settings *s)
 		if (!setting_is_numeric(row) || !(row->min || row->max) || row->only_server_checks) continue;
 		uint64_t number = settings_number(s, row->key);
 		bool is_within = number >= (uint64_t)row->min && number <= (uint64_t)setting_max(row);
-		if (!is_within && number != setting_default(row)) return bounds_refuse(s, row);
+		if (!is_within && number != setting_default(row) && !(row->zero_word && number == 0))
+			return bounds_refuse(s, row);
 	}
 	return true;
 }
@@ -216,6 +218,9 @@ static void config_mark_given(json_t *config, const struct settings *s)
 	struct buf keys = { 0 };
 	if (settings_have(s, "dead_letters")) buf_append_str(&keys, DEAD_LETTERS_KEY " " EXPIRED_KEY " ");
 	if (settings_have(s, "acks")) buf_append_str(&keys, ACKS_KEY " ");
+	static const char *const with_off[] = { "default_max_deliveries", "default_retry_delay", "dls_full" };
+	for (size_t i = 0; i < COUNT_OF(with_off); i++)
+		if (settings_have(s, with_off[i])) buf_printf(&keys, "%s ", setting_find(with_off[i])->metadata);
 	if (settings_have(s, "dedup_content")) buf_append_str(&keys, setting_find("dedup_content")->metadata);
 	if (keys.n) config_set_metadata(config, JS_SETTINGS_MARKER, buf_str(&keys));
 	buf_deinit(&keys);

@@ -11,7 +11,8 @@
 /* Returns false for "no responders". */
 static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
 {
-	const struct msg in = api_relayed_as_msg(a, m);
+	struct msg in = api_relayed_as_msg(a, m);
+	if (m->what == API_RELAYED_ACK) in.header = m->client;
 	bool is_request = m->what <= API_RELAYED_READ || m->what == API_RELAYED_GET_OFFER;
 	if (is_request && m->from && !api_may_cross(a, CLUSTER_IMPORT, m->subject, m->reply)) return false;
 	switch (m->what) {

@@ -322,6 +322,31 @@ static bool check_acks_level(struct api_request *r, const struct station *s)
 	return false;
 }
 
+static bool config_has_retry_settings(const struct stream_config *c)
+{
+	const struct stream_stages *s = &c->stages;
+	const bool has_key = c->metadata && (strstr(c->metadata, "\"thebes.default_") ||
+						    strstr(c->metadata, "\"thebes.dead_letters.full\""));
+	return has_key || s->dead_letters.max_age_ns == 0;
+}
+
+/* A message that expires cannot wait for room among the dead letters. */
+static bool check_retry_settings(struct api_request *r, const struct station *s)
+{
+	const struct dead_letters_config *letters = &r->config.stages.dead_letters;
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, RETRIES_FORMAT_LEVEL);
+	if (refusal && config_has_retry_settings(&r->config) &&
+		!(s && config_has_retry_settings(station_listed_config(s))))
+		api_refuse(r, JS_FORMAT_LEVEL, refusal);
+	else if (letters->holds && letters->is_on && !letters->ignores_expired)
+		api_refuse(r, JS_STREAM_CONFIG,
+			"expired messages cannot be held: --dls-full hold (thebes.dead_letters.full) needs "
+			"--dead-letters failed (thebes.dead_letters.expired off)");
+	else
+		return true;
+	return false;
+}
+
 /* A restore does not pass here: it keeps the metadata of its backup. */
 static bool check_acks_allowed(struct api_request *r)
 {
@@ -362,6 +387,7 @@ static bool parse_stream_config(struct api_request *r)
 		return false;
 	}
 	if (!check_publishing_level(r) || !check_retention_by_key(r, s) || !check_acks_level(r, s)) return false;
+	if (!check_retry_settings(r, s)) return false;
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;

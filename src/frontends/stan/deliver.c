@@ -62,7 +62,7 @@ static void consumer_send_ack(struct stan_feed *f, uint64_t seq, struct slice ki
 	ASSERT(e == OK);
 }
 
-void deliveries_repeat(struct stan_feed *f, uint64_t seq) { consumer_send_ack(f, seq, SLICE("-NAK")); }
+void deliveries_repeat(struct stan_feed *f, uint64_t seq) { consumer_send_ack(f, seq, SLICE("-NAK 0s")); }
 
 /* Stored users and the grants of JWTs may be unknown for a moment, so a missing user only suspends the subscription. */
 static bool member_may_read(struct stan_member *m)

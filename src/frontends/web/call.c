@@ -38,6 +38,7 @@ static void call_free(struct io_task *t)
 	json_decref(c->json);
 	call_values_free(k);
 	buf_deinit(&k->body);
+	buf_deinit(&k->warning);
 	mem_quota_release(k->body_memory, k->body_claim.amount);
 	fair_release(&k->web->bodies, &k->body_claim);
 	list_remove(&k->link);

@@ -292,6 +292,8 @@ bool call_read_body(struct call *k)
 		web_fail(c, 400, "the body is nested more than %d levels deep", WEB_JSON_DEPTH_MAX);
 	else if (!schemas_check_body(k->web, c->route, text, &why))
 		web_fail(c, 400, "invalid body: %s", buf_str(&why));
+	else
+		schemas_warn_of_body(k->web, c->route, c->json, &k->warning);
 	buf_deinit(&why);
 	return !web_has_ended(c);
 }

@@ -2,6 +2,7 @@
 /* Replies: JSON, downloads and server-sent events. */
 #include "web_internal.h"
 #include "thebes/json.h"
+#include "thebes/json_writer.h"
 
 #define KEEP_ALIVE_NS SECONDS(15) /* proxies close a silent connection after 30 or 60 seconds */
 #define ROOM_POLL_NS MILLIS(2)
@@ -29,7 +30,15 @@ static void reply_send(struct web_call *c, unsigned status, const char *type, st
 
 void web_reply_text(struct web_call *c, unsigned status, struct slice json)
 {
-	reply_send(c, status, HTTP_TYPE_JSON, json);
+	const struct slice warning = buf_slice(&call_of(c)->warning);
+	struct buf warned = { 0 };
+	if (warning.n && json.n && json.p[json.n - 1] == '}') {
+		buf_append(&warned, json.p, json.n - 1);
+		json_put_text(&warned, "warning", warning);
+		json_end_object(&warned);
+	}
+	reply_send(c, status, HTTP_TYPE_JSON, warned.n ? buf_slice(&warned) : json);
+	buf_deinit(&warned);
 }
 
 void web_reply_status(struct web_call *c, unsigned status, json_t *answer)

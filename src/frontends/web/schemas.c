@@ -10,6 +10,53 @@
 #define REFERENCE_PREFIX "#/components/schemas/"
 enum { BODY_BUDGET = 20 * SCHEMA_BUDGET_LOOP };
 
+/* ---- durations ---- */
+
+static bool property_is_duration(json_t *property)
+{
+	const char *description = json_string_value(json_object_get(property, "description"));
+	return description && strstr(description, "nanoseconds");
+}
+
+static json_t *schemas_properties(json_t *all, const char *name)
+{
+	return name ? json_object_get(json_object_get(all, name), "properties") : NULL;
+}
+
+/* Adds the member `warning` to the answers of the routes that take a duration. */
+static void schemas_add_warnings(json_t *all)
+{
+	for (const struct web_route *route = web_routes; route < web_routes + web_route_count; route++) {
+		json_t *answer = schemas_properties(all, route->answer_schema), *property;
+		const char *key;
+		json_object_foreach(schemas_properties(all, route->body_schema), key, property)
+		{
+			if (!answer || !property_is_duration(property) || json_object_get(answer, "warning")) continue;
+			(void)json_object_set_new(answer, "warning",
+				json_pack("{s:s,s:s}", "type", "string", "description",
+					"a number of the request was taken for less than a millisecond"));
+		}
+	}
+}
+
+void schemas_warn_of_body(struct web *w, const struct web_route *route, json_t *body, struct buf *warning)
+{
+	json_t *properties = schemas_properties(schemas_of(w), route->body_schema), *value;
+	const char *key;
+	json_object_foreach(body, key, value)
+	{
+		const long long ns = json_integer_value(value);
+		if (ns <= 0 || ns >= (long long)NS_PER_MS || !property_is_duration(json_object_get(properties, key)))
+			continue;
+		buf_printf(warning, "%s%s is %lld nanoseconds, which is less than a millisecond",
+			warning->n ? "; " : "", key, ns);
+		if (json_is_array(json_object_get(json_object_get(properties, key), "type")))
+			buf_printf(warning, ": for seconds, write \"%llds\"", ns);
+	}
+}
+
+/* ---- all schemas ---- */
+
 json_t *schemas_of(struct web *w)
 {
 	if (w->schemas) return w->schemas;
@@ -21,6 +68,7 @@ json_t *schemas_of(struct web *w)
 		json_decref(topic);
 	}
 	schemas_add_settings(w->schemas);
+	schemas_add_warnings(w->schemas);
 	return w->schemas;
 }
 

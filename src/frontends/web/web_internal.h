@@ -130,6 +130,7 @@ struct call {
 	enum call_state state;
 	struct io_task task;
 	struct buf body;
+	struct buf warning; /* for the answer */
 	struct fair_claim stream_claim, body_claim;
 	struct mem_quota *body_memory; /* borrowed of the account: is charged with body_claim */
 	void (*state_deinit)(void *state);
@@ -195,6 +196,8 @@ void call_requests_free(struct call *k);
 json_t *schemas_of(struct web *w); /* borrowed */
 /* Returns false, and appends the place and the broken rule, if the body does not match the route's schema. */
 must_check bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why);
+/* Appends a sentence for each duration that is a number below a millisecond: it was probably meant as seconds. */
+void schemas_warn_of_body(struct web *w, const struct web_route *route, json_t *body, struct buf *warning);
 void schemas_deinit(struct web *w);
 
 #endif

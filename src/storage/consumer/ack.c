@@ -272,7 +272,8 @@ static void ack_one(struct consumer *c, struct pending *p)
 	}
 	for (struct list *node = first_to_end(c, p), *end = p->link_by_seq.next; node != end; node = node->next) {
 		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (!consumer_is_resent(c, at->sseq)) consumer_end_pending(at);
+		const bool has_failed = at != p && (pending_is_parked(at) || at->phase == PENDING_REFUSED);
+		if (!consumer_is_resent(c, at->sseq) && !has_failed) consumer_end_pending(at);
 	}
 }
 
@@ -283,22 +284,34 @@ static struct slice slice_trimmed(struct slice s)
 	return s;
 }
 
-/* Parses ` {"delay":ns}` or ` 5s`. Returns 0 (redeliver at once) if it is missing or invalid. */
-static uint64_t nak_delay(struct slice rest)
+/* Parses ` {"delay":ns}` or ` 5s`. Returns false if the delay is missing or invalid. */
+static bool nak_parse_delay(struct slice rest, uint64_t *delay_ns)
 {
 	int64_t ns = 0;
 	rest = slice_trimmed(rest);
-	if (rest.n == 0) return 0;
-	if (rest.p[0] != '{') return duration_parse(rest, &ns) == OK && ns > 0 ? (uint64_t)ns : 0;
+	if (rest.n == 0) return false;
+	if (rest.p[0] != '{') {
+		if (duration_parse(rest, &ns) != OK || ns < 0) return false;
+		*delay_ns = (uint64_t)ns;
+		return true;
+	}
 	const uint8_t *at = memmem(rest.p, rest.n, "\"delay\"", 7);
-	if (!at) return 0;
+	if (!at) return false;
 	struct slice v = slice_trimmed(slice_from(rest, (size_t)(at - rest.p) + 7));
-	if (v.n == 0 || v.p[0] != ':') return 0;
+	if (v.n == 0 || v.p[0] != ':') return false;
 	v = slice_trimmed(slice_from(v, 1));
 	size_t n = 0;
 	while (n < v.n && v.p[n] >= '0' && v.p[n] <= '9') n++;
-	uint64_t delay = 0;
-	return slice_to_u64(slice_first(v, n), &delay) == OK ? u64_min(delay, INT64_MAX) : 0;
+	if (slice_to_u64(slice_first(v, n), delay_ns) != OK) return false;
+	*delay_ns = u64_min(*delay_ns, INT64_MAX);
+	return true;
+}
+
+void pending_log_change(struct pending *p)
+{
+	p->changed = true;
+	if (!list_is_linked(&p->link_by_log)) list_push_back(&p->consumer->unlogged, &p->link_by_log);
+	consumer_log_soon(p->consumer);
 }
 
 /* Delays the redelivery. A record preserves the delay over a restart. */
@@ -311,22 +324,32 @@ static void delay_redelivery(struct consumer *c, struct pending *p, uint64_t del
 			       (uint64_t)(now - last_ns - CLOCK_SLACK_NS) > consumer_ack_wait_ns(c, p->count);
 	if (is_long_overdue || time_is_ahead(p->time_ns, now)) p->time_ns = now;
 	p->due_ns = now + (int64_t)u64_min(delay_ns, (uint64_t)(INT64_MAX - now));
-	p->changed = true;
-	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
-	consumer_log_soon(c);
+	pending_log_change(p);
 }
 
-static void nak(struct consumer *c, struct pending *p, struct slice rest)
+void pending_retry_after(struct pending *p, uint64_t delay_ns)
 {
-	uint64_t delay = nak_delay(rest);
+	p->phase = PENDING_FAILED;
+	consumer_schedule(p, delay_ns ? delay_ns : 1);
+	delay_redelivery(p->consumer, p, delay_ns);
+}
+
+static void nak(struct consumer *c, struct pending *p, struct slice rest, struct slice reason)
+{
+	uint64_t delay_ns;
+	if (!nak_parse_delay(rest, &delay_ns)) delay_ns = pending_retry_delay_ns(p);
 	if (diag_fault(c->set->diag, FAULT_bug_nak_drops)) {
 		consumer_unschedule(p);
 		return;
 	}
-	consumer_schedule(p, delay ? delay : 1);
-	delay_redelivery(c, p, delay);
+	if (reason.n) pending_set_reason(p, reason);
+	if (pending_is_parked(p) || p->phase == PENDING_REFUSED)
+		pending_log_change(p);
+	else
+		pending_retry_after(p, delay_ns);
+	if (reason.n || c->retry_delays) c->is_log_due = true; /* a double ack then confirms both */
 	consumer_mark_dirty(c);
-	if (!delay) consumer_wake(c);
+	if (!delay_ns) consumer_wake(c);
 }
 
 static bool has_word(struct slice payload, const char *word, struct slice *rest)
@@ -380,8 +403,8 @@ static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
 }
 
 /* Handles an ack by its payload. Advisories are sent last, because their receivers may call this module again. */
-static void apply_kind(
-	struct consumer *c, const struct delivery *d, struct slice payload, struct slice reply, struct sink *from)
+static void apply_kind(struct consumer *c, const struct delivery *d, struct slice payload, struct slice reason,
+	struct slice reply, struct sink *from)
 {
 	struct slice rest = SLICE_NULL;
 	bool next = has_word(payload, "+NXT", &rest), is_term = has_word(payload, "+TERM", &rest);
@@ -405,11 +428,14 @@ static void apply_kind(
 	is_ack &= open;
 	is_term &= open;
 	if ((is_term || is_nak) && p->trace) pending_end_span(p, is_nak ? "nak" : "term", "the client has refused it");
-	if (is_term && p->sseq == d->sseq) (void)pending_fail(p, DEAD_REFUSED, slice_trimmed(rest));
-	if (is_ack || is_term) ack_one(c, p); /* with ack policy `all` also the messages before it */
+	if (is_term && slice_trimmed(rest).n) reason = slice_trimmed(rest);
+	const bool is_parked = is_term && p->sseq == d->sseq && pending_park_refused(p, reason);
+	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
+	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (ends && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
-	if (is_nak) nak(c, p, rest);
-	if (open && slice_has_prefix(payload, SLICE("+WPI"))) {
+	if (is_nak) nak(c, p, rest, reason);
+	if (open && slice_has_prefix(payload, SLICE("+WPI")) && !pending_is_parked(p) && p->phase != PENDING_REFUSED) {
+		p->phase = PENDING_RUNNING;
 		consumer_schedule(p, 0);
 		delay_redelivery(c, p, consumer_ack_wait_ns(c, p->count));
 	}
@@ -438,6 +464,12 @@ static bool next_number(struct slice *tokens, uint64_t *out)
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
 	struct slice reply, struct sink *from)
 {
+	return consumers_ack_with_reason(consumers, consumer, tokens, payload, SLICE_NULL, reply, from);
+}
+
+bool consumers_ack_with_reason(struct consumers *consumers, struct slice consumer, struct slice tokens,
+	struct slice payload, struct slice reason, struct slice reply, struct sink *from)
+{
 	struct consumer *c = consumers_find(consumers, consumer);
 	struct delivery d;
 	uint64_t stored_ns;
@@ -447,7 +479,7 @@ bool consumers_ack(struct consumers *consumers, struct slice consumer, struct sl
 	if (!next_number(&tokens, &d.count) || !next_number(&tokens, &d.sseq) || !next_number(&tokens, &d.cseq))
 		return true;
 	d.stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;
-	apply_kind(c, &d, payload, reply, from);
+	apply_kind(c, &d, payload, reason, reply, from);
 	consumer_restart_idle_timer(c);
 	consumer_wake(c);
 	return true;

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "thebes/consumer_owned.h"
+#include "thebes/json.h"
 
 /* A message that was never delivered (order.c) has the time 0. */
 static void print_pending(struct buf *b, const struct consumer *c)
@@ -20,6 +21,9 @@ static void print_pending(struct buf *b, const struct consumer *c)
 		json_begin(b);
 		json_put_u64(b, "Sequence", u64_max(p->cseq, 1));
 		json_put_i64(b, "Timestamp", p->count ? p->time_ns : 0);
+		if (p->phase) json_put_u64(b, "thebes_phase", p->phase);
+		if (p->phase == PENDING_FAILED) json_put_i64(b, "thebes_due", p->due_ns);
+		if (p->reason_n) json_put_text(b, "thebes_reason", pending_last_error(p));
 		json_end_object(b);
 		any = true;
 	}
@@ -80,6 +84,7 @@ void consumer_backup_deinit(struct consumer_backup *b)
 {
 	mem_free(b->config);
 	mem_free(b->msgs);
+	buf_deinit(&b->reasons);
 	*b = (struct consumer_backup) { 0 };
 }
 
@@ -146,6 +151,10 @@ void consumer_backup_finish(struct consumer_backup *b)
 	for (size_t i = 0; i < b->msg_count; i++) {
 		struct consumer_backup_msg *last = n ? &b->msgs[n - 1] : NULL, m = b->msgs[i];
 		if (last && last->sseq == m.sseq) {
+			if (m.cseq && !last->cseq) { /* the entry of the pending message has its failure */
+				m.redelivered = last->redelivered > m.redelivered ? last->redelivered : m.redelivered;
+				*last = m;
+			}
 			last->cseq = u64_max(last->cseq, m.cseq);
 			last->time_ns = last->time_ns > m.time_ns ? last->time_ns : m.time_ns;
 			last->redelivered = last->redelivered > m.redelivered ? last->redelivered : m.redelivered;
@@ -163,6 +172,24 @@ static bool parse_pair(const json_t *state, const char *key, uint64_t *cseq, uin
 	       js_json_u64(js_json_get(pair, "stream_seq"), sseq);
 }
 
+void consumer_backup_set_note(struct consumer_backup *b, struct consumer_backup_msg *m, struct pending_note note)
+{
+	const struct slice reason = dead_reason_cut(note.reason);
+	m->phase = note.phase;
+	m->due_ns = note.phase == PENDING_FAILED && note.due_ns > 0 ? note.due_ns : 0;
+	m->reason_at = b->reasons.n;
+	m->reason_n = reason.n;
+	buf_append_slice(&b->reasons, reason);
+}
+
+static struct pending_note parse_note(const json_t *value)
+{
+	const json_int_t phase = json_integer_value(js_json_get(value, "thebes_phase"));
+	return (struct pending_note) { json_integer_value(js_json_get(value, "thebes_due")),
+		phase > 0 && phase < PENDING_PHASE_COUNT ? (enum pending_phase)phase : PENDING_RUNNING,
+		json_slice(js_json_get(value, "thebes_reason")) };
+}
+
 /* Adds the members of `pending` or `redelivered`, whose keys are sequences. */
 static bool parse_msgs(struct consumer_backup *b, json_t *object, bool is_pending)
 {
@@ -177,6 +204,7 @@ static bool parse_msgs(struct consumer_backup *b, json_t *object, bool is_pendin
 			if (!js_json_u64(js_json_get(value, "Sequence"), &m.cseq) || m.cseq == 0) return false;
 			if (!js_json_u64(js_json_get(value, "Timestamp"), &time) || time > INT64_MAX) return false;
 			m.time_ns = (int64_t)time;
+			consumer_backup_set_note(b, &m, parse_note(value));
 		} else {
 			if (!js_json_u64(value, &redelivered)) return false;
 			m.redelivered = (uint32_t)u64_min(redelivered, INT32_MAX);

@@ -10,12 +10,13 @@
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
  *     pending      u64 sseq | u64 cseq | i64 time | u32 count | u32 delay of the redelivery
  *
- * The delay counts from `time`; a second row may follow (pending_append_delay). */
+ * The delay counts from `time`; further rows may follow (pending_note_append). */
 #include "consumer_internal.h"
 
 #include "thebes/stream/sources.h"
 
 enum { KEY_BYTES = 9, CHUNK_HEAD = 64, PENDING_CHUNK = 512, PENDING_BYTES = 32, PART_BYTES = 256 * 1024 };
+enum { CHUNK_ROWS_MAX = 4096 }; /* so that reasons fit into one value beside the largest configuration */
 #define LAST_PER_SUBJECT ((uint32_t)1 << 31)
 #define GIVEN_UP (LAST_PER_SUBJECT | (uint32_t)1 << 30)
 
@@ -34,29 +35,26 @@ static struct slice state_key(uint8_t key[KEY_BYTES], uint32_t id, uint32_t chun
 	return slice_of(key, KEY_BYTES);
 }
 
-/* Returns the number of rows. */
-static uint32_t append_pendings(struct buf *b, struct list **at, const struct list *end, uint32_t n)
+static struct list *next_logged(struct list *at, const struct list *end)
+{
+	while (at != end && !CONTAINER_OF(at, struct pending, link_by_seq)->logged) at = at->next;
+	return at;
+}
+
+/* Appends the messages of one chunk. Returns the number of rows. */
+static uint32_t append_pendings(struct buf *b, struct list **at, const struct list *end)
 {
 	uint32_t rows = 0;
-	while (n && *at != end) {
+	for (uint32_t n = 0; n < PENDING_CHUNK && rows < CHUNK_ROWS_MAX && *at != end; n++) {
 		const struct pending *p = CONTAINER_OF(*at, struct pending, link_by_seq);
-		*at = (*at)->next;
-		if (!p->logged) continue;
+		*at = next_logged((*at)->next, end);
 		buf_append_le64(b, p->sseq);
 		buf_append_le64(b, p->cseq);
 		buf_append_le64(b, (uint64_t)p->time_ns);
 		buf_append_le32(b, p->count);
-		rows += pending_append_delay(b, p, p->time_ns, PENDING_BYTES);
-		n--;
+		rows += pending_note_append(b, p->consumer->set, pending_note_of(p), p->time_ns, PENDING_BYTES);
 	}
 	return rows;
-}
-
-static uint32_t logged_count(const struct consumer *c)
-{
-	uint32_t n = 0;
-	LIST_EACH (node, &c->pending_by_seq) n += CONTAINER_OF(node, struct pending, link_by_seq)->logged;
-	return n;
 }
 
 /* `first` is the key of the set's first part; `keys` counts its parts in the state store. */
@@ -80,8 +78,8 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 {
 	struct buf b = { 0 }, json = { 0 };
 	uint8_t key[KEY_BYTES];
-	uint32_t pendings = logged_count(c), chunk = 1;
-	struct list *at = c->pending_by_seq.next;
+	uint32_t chunk = 1;
+	struct list *at = next_logged(c->pending_by_seq.next, &c->pending_by_seq);
 	consumer_config_print_stored(&json, &c->config);
 	const uint64_t words[6] = { (uint64_t)c->created_ns, c->delivered_cseq, c->delivered_sseq, c->floor_cseq,
 		c->floor_sseq, c->last_per_subject_bound };
@@ -91,13 +89,13 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	buf_append_le32(&b, 0);
 	buf_append_le64(&b, c->config.memo ? c->ended_sseq : c->where.logged_unevaluated_count);
 	buf_append_slice(&b, buf_slice(&json));
-	const uint32_t rows = append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
+	const uint32_t rows = append_pendings(&b, &at, &c->pending_by_seq);
 	le32_put(b.p + rows_at, rows);
 	if (c->config.is_local) buf_append_le64(&b, c->missed_count);
 	state_batch_put(batch, state_key(key, c->id, 0), buf_slice(&b));
-	for (uint32_t left = pendings; left > PENDING_CHUNK; left -= PENDING_CHUNK, chunk++) {
+	for (; at != &c->pending_by_seq; chunk++) {
 		buf_clear(&b);
-		(void)append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
+		(void)append_pendings(&b, &at, &c->pending_by_seq);
 		state_batch_put(batch, state_key(key, c->id, chunk), buf_slice(&b));
 	}
 	for (uint32_t i = chunk; i < c->chunks.stored; i++) state_batch_del(batch, state_key(key, c->id, i));
@@ -162,11 +160,12 @@ static void restore_pendings(struct consumer *c, struct slice in)
 	while (in.n >= PENDING_BYTES) {
 		const uint8_t *row = in.p;
 		const uint32_t count = le32_get(row + 24);
-		int64_t time_ns = (int64_t)le64_get(row + 16), due_ns;
-		(void)pending_take_delay(&in, in.n / PENDING_BYTES, PENDING_BYTES, time_ns, &due_ns);
+		int64_t time_ns = (int64_t)le64_get(row + 16);
+		struct pending_note note;
+		(void)pending_note_take(&in, in.n / PENDING_BYTES, PENDING_BYTES, time_ns, &note);
 		if (pending_find(c, le64_get(row))) continue;
 		struct pending *p = pending_add(c, le64_get(row), le64_get(row + 8), count, time_ns);
-		p->due_ns = due_ns;
+		pending_set_note(p, &note);
 		p->logged = true;
 		if (count > 1) c->redelivered_count++;
 		pending_mark_off_filter(c, p->sseq);
@@ -256,13 +255,15 @@ static void propose_chunk(struct backup_writer *w, uint32_t chunk, struct slice 
 	buf_deinit(&b);
 }
 
-static void append_backup_pending(struct buf *b, const struct consumer_backup_msg *m)
+static void append_backup_pending(struct buf *b, const struct backup_writer *w, const struct consumer_backup_msg *m)
 {
+	const struct slice reason = slice_first(slice_from(buf_slice(&w->from->reasons), m->reason_at), m->reason_n);
 	buf_append_le64(b, m->sseq);
 	buf_append_le64(b, m->cseq);
 	buf_append_le64(b, (uint64_t)m->time_ns);
 	buf_append_le32(b, m->redelivered + (m->time_ns != 0)); /* time 0: it was never delivered */
-	buf_append_le32(b, 0);
+	(void)pending_note_append(b, w->consumers,
+		(struct pending_note) { m->due_ns, m->phase, dead_reason_cut(reason) }, m->time_ns, PENDING_BYTES);
 }
 
 static void propose_head(struct backup_writer *w)
@@ -312,7 +313,7 @@ enum err consumers_restore_backup(
 		const struct consumer_backup_msg *m = &from->msgs[i];
 		if (!message_is_live_or_in_flight(consumers->stream, m->sseq)) continue;
 		if (m->cseq)
-			append_backup_pending(&b, m);
+			append_backup_pending(&b, &w, m);
 		else
 			seq_set_add(&given_up, m->sseq);
 		if (b.n < (size_t)PENDING_CHUNK * PENDING_BYTES) continue;

@@ -534,7 +534,7 @@ bool consumer_config_check(struct consumer_config *c, const struct stream_config
 	return check_backoff(c, e) && check_workqueue_acks(c, s, e) && check_filters(c, e) &&
 	       check_filters_overlap(c, e) && check_policy(c, e) && check_sampling(c, e) && check_workqueue(c, s, e) &&
 	       priority_config_check(c, e) && order_config_check(c, e) && where_config_check(c, s, e) &&
-	       consumer_check_size(c, e);
+	       retry_config_check(c, e) && consumer_check_size(c, e);
 }
 
 bool consumer_config_can_update(

@@ -58,6 +58,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	interest_begin(c);
 	order_configure(c);
 	where_configure(c);
+	retry_configure(c);
 }
 
 void consumer_free(struct consumer *c)
@@ -69,8 +70,10 @@ void consumer_free(struct consumer *c)
 	consumer_forget_oldest(c);
 	order_free(c);
 	where_free(c);
+	mem_free(c->retry_delays);
+	c->retry_delays = NULL;
 	ASSERT(c->pending.count == 0 && c->acking_count == 0 && c->resent_pending_count == 0);
-	ASSERT(c->pending_bytes == 0);
+	ASSERT(c->pending_bytes == 0 && c->failing_count == 0);
 	ASSERT(c->waiting_count == 0 && list_is_empty(&c->waiting) && !c->push);
 	ASSERT(!c->reading && !c->counting && !c->is_reading_meta && !is_confirming(&c->confirmation));
 	ASSERT(!io_timer_is_armed(&c->due_timer) && !io_timer_is_armed(&c->idle_timer));

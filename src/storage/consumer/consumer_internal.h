@@ -169,6 +169,7 @@ struct delivery_trace { /* spans.c: the last delivery of a message with a sample
 	int64_t sent_ns, ended_ns; /* ended_ns 0: a client has the message */
 	uint32_t count;
 };
+enum pending_queue { QUEUE_DUE, QUEUE_DEADLINES, QUEUE_PARKED }; /* the heaps of a consumer with these names */
 struct pending {
 	struct list link_by_seq;      /* pending messages of the consumer, by ascending sequence */
 	struct list link_by_log;      /* in unlogged: for the next record; or in awaiting_meta */
@@ -181,11 +182,12 @@ struct pending {
 	int64_t time_ns;       /* of the last delivery */
 	int64_t first_time_ns; /* of the first one that this replica knows */
 	int64_t stored_ns;     /* the time of its message; 0: this replica has not delivered it */
-	int64_t due_ns;        /* wall clock: redeliver then, as a client requested; 0: after the ack wait */
+	int64_t due_ns;        /* wall clock: the retry, or the end of an extended ack wait; 0: the ordinary one */
 	uint32_t count;        /* number of deliveries */
 	enum pending_ending ending;
 	bool logged, acking;
-	bool is_last_delivery;     /* link_by_due is in consumer->last_deliveries, not in consumer->due */
+	enum pending_queue queue; /* that has link_by_due */
+	enum pending_phase phase;
 	bool changed;              /* delivered or delayed since the last applied record */
 	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
@@ -193,8 +195,9 @@ struct pending {
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	/* failures.c */
-	uint8_t *reason; /* owned */
+	uint8_t *reason; /* owned: the last error */
 	uint16_t reason_n;
+	bool takes_room;         /* counts in failing_count */
 	bool is_resent;          /* it began as a resent dead letter, so it is no position of the consumer */
 	enum dead_cause failure; /* with `acking`: its record adds a dead letter */
 };
@@ -308,8 +311,11 @@ struct consumer {
 	struct stream_read meta_read;
 	struct io_timer meta_timer;
 	bool is_reading_meta;
-	struct heap due;             /* to deliver again */
-	struct heap last_deliveries; /* delivered max_deliver times: end when their ack wait ends */
+	struct heap due;       /* to deliver again */
+	struct heap deadlines; /* fail without a request: last deliveries, and with retry delays all running ones */
+	struct heap parked;    /* failed for good: wait for room among the dead letters */
+	struct retry_delays *retry_delays; /* owned; NULL: none */
+	uint64_t failing_count;            /* acking messages whose record adds a dead letter */
 	struct io_timer due_timer, idle_timer;
 	struct io_timer log_timer; /* runs while a delivery is not in a record */
 	struct io_timer pause_timer;
@@ -438,6 +444,8 @@ struct consumers {
 	bool (*bind_filter)(void *arg, struct expr_input *in); /* may be NULL */
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
+	uint64_t failing_count;                                    /* the sum of all consumers */
+	bool awaits_room; /* a consumer waits for room among the dead letters */
 	bool leading, stopped;
 	bool is_deleted; /* with `stopped`: the stream is deleted, so the consumers never lead again */
 };
@@ -514,8 +522,33 @@ void pending_end_span_late(struct pending *p);
 const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq); /* NULL */
 bool consumer_is_resent(const struct consumer *c, uint64_t sseq);
 /* Makes the end of the pending message a dead letter; call consumer_end_pending next. Returns false if the stream keeps
- * no dead letters. */
+ * no dead letters. An empty reason leaves the last error. */
 bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
+void pending_set_reason(struct pending *p, struct slice reason);
+static inline struct slice pending_last_error(const struct pending *p) { return slice_of(p->reason, p->reason_n); }
+/* parked.c */
+bool pending_lacks_room(const struct pending *p); /* among the dead letters, for its own */
+void pending_park(struct pending *p);
+/* Returns true if the refused message has to wait for room. Otherwise call pending_fail. */
+must_check bool pending_park_refused(struct pending *p, struct slice reason);
+static inline bool pending_is_parked(const struct pending *p) { return p->queue == QUEUE_PARKED; }
+struct pending *consumer_next_parked(struct consumer *c);       /* for which there is room; NULL */
+bool consumer_is_stopped_by_failures(const struct consumer *c); /* it delivers no new messages until there is room */
+void consumers_check_room(struct consumers *consumers);         /* marks the consumers that have waited for it */
+void pending_take_room(struct pending *p);
+void pending_release_room(struct pending *p);
+/* retry.c */
+/* Gives a group the defaults of its station. `old` may be NULL. */
+void retry_config_adapt(
+	struct consumer_config *c, const struct consumers *consumers, const struct consumer *old, struct slice request);
+must_check bool retry_config_check(const struct consumer_config *c, struct js_error *e);
+must_check bool retry_level_check(
+	const struct consumer_config *c, const struct stream *s, const struct consumer *old, struct js_error *e);
+void retry_configure(struct consumer *c);                 /* sets c->retry_delays from the configuration */
+uint64_t pending_retry_delay_ns(const struct pending *p); /* after its last delivery, with jitter; 0: none */
+/* Returns the time of its retry by the wall clock, which may have passed; 0 if it does not wait for one. */
+int64_t pending_retry_ns(const struct pending *p);
+uint64_t consumer_occupied_count(const struct consumer *c); /* pending messages that count towards max_ack_pending */
 void pending_meta_from_dead_letter(struct pending *p);
 /* Returns true if the message is not being delivered, and is a dead letter or is about to become one. */
 bool consumer_has_failed(const struct consumer *c, uint64_t sseq);
@@ -610,13 +643,23 @@ void consumer_update_floor(struct consumer *c);
  * message then. */
 bool consumers_need_msg_meta(const struct consumers *consumers);
 /* A row of a pending message, in a record or in the state store, ends with the delay of its redelivery: u32 milliseconds
- * after a time, or 0 for the ordinary ack wait. These end after 49 days. So from format level 8 on, a row of the same size
- * follows for a longer delay: u64 0 (no sequence) | u64 milliseconds | zeros. */
-enum { LONG_DELAY_FORMAT_LEVEL = 8 };
-/* Ends the row with the delay after since_ns. Returns the number of rows: 1 or 2. */
-uint32_t pending_append_delay(struct buf *b, const struct pending *p, int64_t since_ns, size_t row_bytes);
-/* Advances *rows, at most `count` of them, past those of one message. Returns their number, and sets *due_ns. */
-uint32_t pending_take_delay(struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, int64_t *due_ns);
+ * after a time, or 0 for the ordinary ack wait. These end after 49 days. From format level 8 on, a row of the same size
+ * follows for a longer delay, a phase or a reason: u64 0 (no sequence) | u64 milliseconds | u16 reason n | u8 phase | zeros.
+ * The reason fills further rows. */
+struct pending_note {
+	int64_t due_ns;
+	enum pending_phase phase;
+	struct slice reason; /* borrowed */
+};
+struct pending_note pending_note_of(const struct pending *p);
+void pending_set_note(struct pending *p, const struct pending_note *note); /* does not schedule it */
+void consumer_backup_set_note(struct consumer_backup *b, struct consumer_backup_msg *m, struct pending_note note);
+/* Ends the row with the delay after since_ns. Returns the number of rows, with the first one. */
+uint32_t pending_note_append(
+	struct buf *b, const struct consumers *consumers, struct pending_note note, int64_t since_ns, size_t row_bytes);
+/* Advances *rows, at most `count` of them, past those of one message. Returns their number. */
+uint32_t pending_note_take(
+	struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, struct pending_note *out);
 seq_set_mask_fn live_mask_of; /* its argument is a struct stream */
 /* capture.c: operations of struct stream_consumer_ops for the state store */
 void consumers_capture(struct consumers *consumers, struct state_batch *batch, bool all);
@@ -642,6 +685,7 @@ void consumer_unschedule(struct pending *p);
 void consumer_reschedule(struct consumer *c);
 void pending_reschedule(struct pending *p); /* the same for one; a message that was never delivered is due at once */
 uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count); /* the wait after delivery number `count` */
+bool pending_is_on_last_delivery(const struct pending *p);
 /* Returns true if a message is due for redelivery. */
 bool consumer_has_due(struct consumer *c);
 /* new_msgs.c */
@@ -808,6 +852,9 @@ void consumer_log(struct consumer *c);
 /* Returns true if a delivery, delay or ack is in no record. */
 bool consumer_is_behind(const struct consumer *c);
 void consumer_log_soon(struct consumer *c); /* starts log_timer */
+void pending_log_change(struct pending *p); /* puts its state into a record soon */
+/* Ends the delivery as failed, and schedules the next one after delay_ns, which may be 0. */
+void pending_retry_after(struct pending *p, uint64_t delay_ns);
 /* Ends a pending message, by an ack or after its last delivery. It is freed when its record is applied. */
 void consumer_end_pending(struct pending *p);
 

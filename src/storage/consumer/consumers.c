@@ -138,6 +138,7 @@ bool consumers_turn_end(struct consumers *consumers, uint64_t *work)
 	struct list now, unserved;
 	list_init(&now);
 	list_init(&unserved);
+	consumers_check_room(consumers);
 	list_splice_back(&now, &consumers->dirty);
 	bool more = false;
 	for (struct list *node; (node = list_pop_front(&now)) != NULL;) {
@@ -337,6 +338,11 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	if (consumer_awaits_memory(c)) json_put_bool(b, "thebes_awaits_memory", true);
+	const uint64_t unacknowledged = c->pending.count - c->acking_count - undelivered;
+	if (c->set->leading && consumer_occupied_count(c) < unacknowledged)
+		json_put_u64(b, "thebes_occupied", consumer_occupied_count(c));
+	if (c->parked.count) json_put_u64(b, "thebes_parked", c->parked.count);
+	if (consumer_is_stopped_by_failures(c)) json_put_bool(b, "thebes_stopped", true);
 	consumer_pause_print(b, c);
 	consumer_dead_letters_print(b, c);
 	json_key(b, "ts");

@@ -2,7 +2,8 @@
 /* A consumer for another region:
  *
  *   i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 config n | config JSON | message …
- *   message   u64 sseq | u64 cseq (0: given up) | i64 time of the delivery | u64 redeliveries
+ *   message   u64 sseq | u64 cseq (0: given up) | i64 time of the delivery | u64 redeliveries | failure, or nothing
+ *   failure   u64 0 | i64 time of the retry | u64 phase | u64 reason n | reason (format level 8)
  *
  * Only applied records count. An ack in flight may still become a dead letter, or remove its message. */
 #include "thebes/consumer_copy.h"
@@ -43,7 +44,7 @@ static void copy_print_config(struct buf *b, const struct consumer_config *confi
 	buf_deinit(&memo);
 }
 
-void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note)
+void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note, bool with_failures)
 {
 	struct buf json = { 0 };
 	copy_print_config(&json, &c->config, note);
@@ -59,6 +60,10 @@ void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice 
 		const uint64_t words[] = { p->sseq, u64_max(p->cseq, 1), p->count ? (uint64_t)p->time_ns : 0,
 			p->count ? p->count - 1 : 0 };
 		copy_append_words(b, words, COUNT_OF(words));
+		if (!with_failures || (!p->phase && !p->reason_n)) continue;
+		copy_append_words(
+			b, (const uint64_t[]) { 0, p->phase ? (uint64_t)p->due_ns : 0, p->phase, p->reason_n }, 4);
+		buf_append_slice(b, pending_last_error(p));
 	}
 	for (uint64_t seq = 0; (seq = seq_set_next(&c->given_up, seq + 1)) != 0;)
 		copy_append_words(b, (const uint64_t[]) { seq, 0, 0, 0 }, 4);
@@ -84,6 +89,29 @@ static bool copy_decode_config(struct consumer_backup *out, struct slice name, s
 	return is_valid;
 }
 
+/* Advances *in past the failure of the message, if one follows. Returns false if it is invalid. */
+static bool copy_decode_failure(struct consumer_backup *out, struct consumer_backup_msg *m, struct slice *in)
+{
+	if (in->n < COPY_MSG_BYTES || le64_get(in->p) != 0) return true;
+	const uint64_t phase = le64_get(in->p + 16), reason_n = le64_get(in->p + 24);
+	if (phase >= PENDING_PHASE_COUNT || reason_n > in->n - COPY_MSG_BYTES) return false;
+	consumer_backup_set_note(out, m,
+		(struct pending_note) { (int64_t)le64_get(in->p + 8), (enum pending_phase)phase,
+			slice_of(in->p + COPY_MSG_BYTES, reason_n) });
+	*in = slice_from(*in, COPY_MSG_BYTES + reason_n);
+	return true;
+}
+
+/* Returns the size of the rows of the messages, at most. */
+static uint64_t copy_rows_bytes(const struct consumer_backup *b)
+{
+	uint64_t bytes = b->msg_count * COPY_MSG_BYTES;
+	for (size_t i = 0; i < b->msg_count; i++)
+		if (b->msgs[i].phase || b->msgs[i].reason_n)
+			bytes += (uint64_t)2 * COPY_MSG_BYTES + b->msgs[i].reason_n;
+	return bytes;
+}
+
 bool consumer_copy_decode(struct consumer_backup *out, struct slice name, struct slice in,
 	const struct stream_config *s, consumer_note_filter *filter)
 {
@@ -94,11 +122,13 @@ bool consumer_copy_decode(struct consumer_backup *out, struct slice name, struct
 		.delivered_sseq = le64_get(in.p + 16),
 		.floor_cseq = le64_get(in.p + 24),
 		.floor_sseq = u64_min(le64_get(in.p + 32), le64_get(in.p + 16)) };
-	for (in = slice_from(in, COPY_HEAD_BYTES + json.n); in.n >= COPY_MSG_BYTES;
-		in = slice_from(in, COPY_MSG_BYTES)) {
-		const struct consumer_backup_msg m = { le64_get(in.p), le64_get(in.p + 8), (int64_t)le64_get(in.p + 16),
-			(uint32_t)u64_min(le64_get(in.p + 24), INT32_MAX) };
-		if (m.sseq == 0 || m.time_ns < 0) return false;
+	for (in = slice_from(in, COPY_HEAD_BYTES + json.n); in.n >= COPY_MSG_BYTES;) {
+		struct consumer_backup_msg m = { .sseq = le64_get(in.p),
+			.cseq = le64_get(in.p + 8),
+			.time_ns = (int64_t)le64_get(in.p + 16),
+			.redelivered = (uint32_t)u64_min(le64_get(in.p + 24), INT32_MAX) };
+		in = slice_from(in, COPY_MSG_BYTES);
+		if (m.sseq == 0 || m.time_ns < 0 || !copy_decode_failure(out, &m, &in)) return false;
 		if (m.sseq <= out->delivered_sseq) consumer_backup_add(out, &m);
 	}
 	consumer_backup_finish(out);
@@ -125,11 +155,17 @@ enum err consumer_copy_delete(struct consumer *c)
 void consumer_copy_fit(struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes)
 {
 	for (;;) {
-		*count = COPY_RECORDS_MIN + b->msg_count / COPY_RECORD_MSGS;
-		*bytes = strlen(b->config) + b->msg_count * COPY_MSG_BYTES + COPY_MORE_BYTES;
+		const uint64_t rows_bytes = copy_rows_bytes(b);
+		*count = COPY_RECORDS_MIN + rows_bytes / COPY_MSG_BYTES / COPY_RECORD_MSGS;
+		*bytes = strlen(b->config) + rows_bytes + COPY_MORE_BYTES;
 		if (b->msg_count == 0 ||
 			(*count <= STREAM_ENTRY_MSGS_MAX && *bytes <= stream_entry_bytes_max(s, *count)))
 			return;
+		if (b->reasons.n) { /* the position matters more */
+			for (size_t i = 0; i < b->msg_count; i++) b->msgs[i].reason_n = 0;
+			buf_clear(&b->reasons);
+			continue;
+		}
 		consumer_copy_limit(b, u64_min(b->floor_sseq, b->msgs[0].sseq - 1));
 	}
 }

@@ -46,15 +46,26 @@ static uint64_t first_due(const struct heap *h)
 
 static bool can_give_up(const struct consumer *c) { return c->set->leading && !c->deleting; }
 
+/* With retry delays only running messages count towards max_ack_pending, so a retry needs a place too. */
+static bool has_place(const struct consumer *c)
+{
+	return c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0 ||
+	       diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored) ||
+	       consumer_occupied_count(c) < (uint64_t)c->config.max_ack_pending;
+}
+
+static bool has_place_for_retry(const struct consumer *c) { return !c->retry_delays || has_place(c); }
+
 /* Messages that reached max_deliver end without a request. Everything else needs a waiting request: the next pull,
  * or the end of a read, sets the timer again. */
 static void arm_due(struct consumer *c)
 {
-	uint64_t now = io_now_ns(c->set->io), at = can_give_up(c) ? first_due(&c->last_deliveries) : UINT64_MAX;
+	uint64_t now = io_now_ns(c->set->io), at = can_give_up(c) ? first_due(&c->deadlines) : UINT64_MAX;
+	if (can_give_up(c) && consumer_next_parked(c)) at = now;
 	bool may_deliver = can_deliver(c) && consumer_has_turn(c) && !order_first_unread(c);
 	may_deliver &= !is_confirming(&c->confirmation); /* its end wakes the consumer */
 	may_deliver &= !c->where.awaits_schema;
-	if (may_deliver) at = u64_min(at, first_due(&c->due));
+	if (may_deliver && has_place_for_retry(c)) at = u64_min(at, first_due(&c->due));
 	if (may_deliver && c->replay_due_ns) at = u64_min(at, c->replay_due_ns);
 	if ((c->is_congested || c->where.awaits_schema) && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
 	if (c->awaits_memory && can_deliver(c)) at = u64_min(at, now + MEMORY_CHECK_NS);
@@ -75,7 +86,7 @@ uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count)
 	return (uint64_t)c->config.backoff_ns[i < c->config.backoff_count ? i : c->config.backoff_count - 1];
 }
 
-static bool has_reached_max_deliver(const struct pending *p)
+bool pending_is_on_last_delivery(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
 	if (diag_fault(c->set->diag, FAULT_bug_max_deliver_ignored)) return false;
@@ -84,23 +95,30 @@ static bool has_reached_max_deliver(const struct pending *p)
 
 static struct heap *heap_of(const struct pending *p)
 {
-	return p->is_last_delivery ? &p->consumer->last_deliveries : &p->consumer->due;
+	struct consumer *c = p->consumer;
+	return p->queue == QUEUE_DUE ? &c->due : p->queue == QUEUE_DEADLINES ? &c->deadlines : &c->parked;
 }
 
 void consumer_unschedule(struct pending *p)
 {
 	if (heap_is_linked(&p->link_by_due)) heap_remove(heap_of(p), &p->link_by_due);
-	p->is_last_delivery = false;
+	p->queue = QUEUE_DUE;
 }
 
-/* Sets the time of the redelivery, but not the timer. Returns false if there is no redelivery. */
-static bool pending_set_due(struct pending *p, uint64_t delay_ns)
+static enum pending_queue pending_queue_for(const struct pending *p, bool is_ack_wait)
+{
+	return pending_is_on_last_delivery(p) || (is_ack_wait && p->consumer->retry_delays) ? QUEUE_DEADLINES
+											    : QUEUE_DUE;
+}
+
+/* Sets the time of the redelivery, or of the end of the ack wait, but not the timer. Returns false if there is none. */
+static bool pending_set_due(struct pending *p, uint64_t delay_ns, bool is_ack_wait)
 {
 	struct consumer *c = p->consumer;
-	if (p->acking || order_is_held(p)) return false;
+	if (p->acking || order_is_held(p) || pending_is_parked(p)) return false;
 	consumer_unschedule(p);
 	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) return false;
-	p->is_last_delivery = has_reached_max_deliver(p);
+	p->queue = pending_queue_for(p, is_ack_wait);
 	heap_insert(heap_of(p), &p->link_by_due,
 		io_now_ns(c->set->io) + (delay_ns ? delay_ns : consumer_ack_wait_ns(c, p->count)));
 	return true;
@@ -108,7 +126,7 @@ static bool pending_set_due(struct pending *p, uint64_t delay_ns)
 
 void consumer_schedule(struct pending *p, uint64_t delay_ns)
 {
-	const bool is_due = pending_set_due(p, delay_ns);
+	const bool is_due = pending_set_due(p, delay_ns, delay_ns == 0);
 	if (is_due) arm_due(p->consumer);
 }
 
@@ -126,18 +144,34 @@ static void advise_max_deliveries(struct consumer *c, const struct pending *p)
 	advisory_send(&a);
 }
 
-/* Ends messages whose last delivery was not acknowledged in time, and publishes an advisory for each. This does not
+static void pending_give_up(struct pending *p)
+{
+	const bool is_refused = p->phase == PENDING_REFUSED;
+	if (!pending_fail(p, is_refused ? DEAD_REFUSED : DEAD_MAX_DELIVER, SLICE_NULL) && !is_refused)
+		p->ending = ENDING_GIVEN_UP;
+	consumer_end_pending(p);
+	if (!is_refused) advise_max_deliveries(p->consumer, p);
+}
+
+/* Ends deliveries that were not acknowledged in time, and publishes an advisory for each last one. This does not
  * depend on pull requests, because dead-letter handlers wait for the advisories. */
 static void end_last_deliveries(struct consumer *c)
 {
 	uint64_t now = io_now_ns(c->set->io);
-	while (can_give_up(c) && c->work && first_due(&c->last_deliveries) <= now) {
-		struct pending *p = CONTAINER_OF(heap_min(&c->last_deliveries), struct pending, link_by_due);
-		ASSERT(p->is_last_delivery && !p->acking);
+	for (struct pending *p; can_give_up(c) && c->work && (p = consumer_next_parked(c)) != NULL;) {
+		pending_give_up(p);
+		consumer_spend(c, END_WORK);
+	}
+	while (can_give_up(c) && c->work && first_due(&c->deadlines) <= now) {
+		struct pending *p = CONTAINER_OF(heap_min(&c->deadlines), struct pending, link_by_due);
+		ASSERT(p->queue == QUEUE_DEADLINES && !p->acking);
 		if (p->trace) pending_end_span_late(p);
-		if (!pending_fail(p, DEAD_MAX_DELIVER, SLICE_NULL)) p->ending = ENDING_GIVEN_UP;
-		consumer_end_pending(p);
-		advise_max_deliveries(c, p);
+		if (!pending_is_on_last_delivery(p))
+			pending_retry_after(p, pending_retry_delay_ns(p));
+		else if (pending_lacks_room(p))
+			pending_park(p);
+		else
+			pending_give_up(p);
 		consumer_spend(c, END_WORK);
 	}
 }
@@ -146,7 +180,7 @@ static void end_last_deliveries(struct consumer *c)
 static struct pending *next_due(struct consumer *c)
 {
 	end_last_deliveries(c);
-	if (!c->work || first_due(&c->due) > io_now_ns(c->set->io)) return NULL;
+	if (!c->work || first_due(&c->due) > io_now_ns(c->set->io) || !has_place_for_retry(c)) return NULL;
 	return CONTAINER_OF(heap_min(&c->due), struct pending, link_by_due);
 }
 
@@ -222,13 +256,16 @@ static struct request *next_request(struct consumer *c)
 	return NULL;
 }
 
-static bool has_ack_capacity(const struct consumer *c)
+static bool has_resend_capacity(const struct consumer *c)
 {
 	if (consumer_lacks_memory(c)) return false;
-	if (c->order) return order_has_capacity(c);
-	return c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0 ||
-	       diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored) ||
-	       c->pending.count - c->acking_count < (uint64_t)c->config.max_ack_pending;
+	return c->order ? order_has_capacity(c) : has_place(c);
+}
+
+/* Resent dead letters pass a consumer that is stopped, because their acks make room. */
+static bool has_ack_capacity(const struct consumer *c)
+{
+	return has_resend_capacity(c) && !consumer_is_stopped_by_failures(c);
 }
 
 /* A subscriber may be denied single subjects. Its other messages must not wait for those, unless sending one removes it
@@ -277,6 +314,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 		p->count += p->count < UINT32_MAX; /* 0 would mean that it was never delivered */
 		p->time_ns = c->active_ns;
 		p->due_ns = 0;
+		p->phase = PENDING_RUNNING;
 		if (!p->first_time_ns) p->first_time_ns = p->time_ns;
 	}
 	if (to) to->refs++;
@@ -293,7 +331,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	} else if (c->config.memo) {
 		consumer_unschedule(p); /* a pump asks for redeliveries itself */
 	} else {
-		(void)pending_set_due(p, 0); /* the timer is set once, after all messages of a read */
+		(void)pending_set_due(p, 0, true); /* the timer is set once, after all messages of a read */
 	}
 }
 
@@ -386,8 +424,8 @@ static uint64_t wanted_msgs(const struct consumer *c)
 	if (c->order) return order_held_count(c) ? most : u64_min(want, most); /* held ones take no request */
 	if (c->config.ack_policy != ACK_NONE && c->config.max_ack_pending >= 0 &&
 		!diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored))
-		want = u64_min(want, (uint64_t)c->config.max_ack_pending - u64_min((uint64_t)c->config.max_ack_pending,
-										   c->pending.count - c->acking_count));
+		want = u64_min(want, (uint64_t)c->config.max_ack_pending -
+					     u64_min((uint64_t)c->config.max_ack_pending, consumer_occupied_count(c)));
 	return u64_min(want, most);
 }
 
@@ -628,7 +666,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 		has_more = consumer_has_turn(c);
 		struct pending *again = has_more ? next_due(c) : NULL;
 		if (again && !consumer_may_redeliver(c, again->link_by_due.key)) again = NULL;
-		if (!again && has_more && c->work && has_ack_capacity(c)) again = consumer_take_resent(c);
+		if (!again && has_more && c->work && has_resend_capacity(c)) again = consumer_take_resent(c);
 		if (again) {
 			has_more = deliver_from(c, again, (struct stream_read) { .from = again->sseq, .max_msgs = 1 });
 		} else if (has_more && c->work) {
@@ -638,9 +676,11 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	}
 	bool more = can_deliver(c) && has_more;
 	c->awaits_memory = consumer_awaits_memory(c);
+	c->set->awaits_room |= c->parked.count || consumer_is_stopped_by_failures(c);
 	/* requests wait if messages exist that cannot be sent yet, but not for the retry of a held key */
 	bool is_blocked = c->is_congested || where_awaits_acks(c) || (!has_ack_capacity(c) && !order_is_full(c));
-	bool is_withheld = is_unready || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0);
+	bool is_withheld = is_unready || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0) ||
+			   (!has_place_for_retry(c) && first_due(&c->due) <= io_now_ns(c->set->io));
 	bool has_ended = !c->reading && !more && !is_confirming(&c->confirmation);
 	if (has_ended)
 		c->was_blocked = !can_deliver(c) || !has_ack_capacity(c) || c->replay_due_ns || !consumer_has_turn(c);
@@ -658,19 +698,26 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 void pending_reschedule(struct pending *p)
 {
 	struct consumer *c = p->consumer;
+	if (p->phase == PENDING_REFUSED && !p->acking) {
+		pending_park(p);
+		return;
+	}
+	if (pending_is_parked(p) && pending_is_on_last_delivery(p)) return;
+	if (pending_is_parked(p)) consumer_unschedule(p); /* max_deliver was raised */
 	if (p->count == 0 && !p->acking) {
 		consumer_unschedule(p);
 		heap_insert(&c->due, &p->link_by_due, io_now_ns(c->set->io));
 		return;
 	}
-	if (p->due_ns && heap_is_linked(&p->link_by_due) && p->is_last_delivery == has_reached_max_deliver(p)) return;
+	const bool is_running = p->phase == PENDING_RUNNING;
+	if (p->due_ns && heap_is_linked(&p->link_by_due) && p->queue == pending_queue_for(p, is_running)) return;
 	/* avoids an overflow with the longest possible ack wait */
 	int64_t now = io_wall_ns(c->set->io);
 	uint64_t wait = consumer_ack_wait_ns(c, p->count), passed = now > p->time_ns ? (uint64_t)(now - p->time_ns) : 0;
 	uint64_t left = wait - u64_min(wait, passed);
 	int64_t from_ns = time_is_ahead(p->time_ns, now) ? p->time_ns : now; /* then the delay begins again */
 	if (p->due_ns) left = p->due_ns > from_ns ? (uint64_t)(p->due_ns - from_ns) : 0;
-	consumer_schedule(p, u64_max(left, 1));
+	if (pending_set_due(p, u64_max(left, 1), is_running)) arm_due(c);
 }
 
 void consumer_reschedule(struct consumer *c)
@@ -702,13 +749,15 @@ static void end_requests_without_leader(struct consumer *c)
 /* Discards what no applied record contains. */
 static void pendings_step_down(struct consumer *c)
 {
-	c->due = c->last_deliveries = (struct heap) { 0 };
+	c->due = c->deadlines = c->parked = (struct heap) { 0 };
 	LIST_EACH_SAFE (node, &c->pending_by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		p->link_by_due = (struct heap_node) { 0 };
 		list_remove_if_linked(&p->link_by_log);
 		if (p->acking) c->acking_count--;
-		p->acking = p->changed = p->is_last_delivery = false;
+		p->acking = p->changed = false;
+		p->queue = QUEUE_DUE;
+		pending_release_room(p);
 		p->ending = ENDING_ACKED;
 		p->failure = DEAD_NONE;
 		if (!p->logged) pending_free(p);

@@ -9,6 +9,7 @@
  * message need not be in the stream any more. */
 #include "consumer_internal.h"
 #include "thebes/consumer_message.h"
+#include "thebes/nak_reason.h"
 
 #include <stdlib.h>
 
@@ -25,9 +26,22 @@ bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
 
 /* ---- failures ---- */
 
-static void pending_set_reason(struct pending *p, struct slice reason)
+struct slice nak_reason_of(struct slice header)
 {
-	reason = slice_first(reason, DEAD_REASON_BYTES_MAX + 1); /* the table cuts it between two characters */
+	return header.n ? header_get(header, SLICE(NAK_REASON_HEADER)) : SLICE_NULL;
+}
+
+void nak_reason_print(struct buf *to, struct slice reason)
+{
+	uint8_t line[DEAD_REASON_BYTES_MAX];
+	reason = dead_reason_cut(reason);
+	for (size_t i = 0; i < reason.n; i++) line[i] = reason.p[i] < ' ' ? ' ' : reason.p[i];
+	if (reason.n) (void)header_append(to, SLICE(NAK_REASON_HEADER), slice_of(line, reason.n));
+}
+
+void pending_set_reason(struct pending *p, struct slice reason)
+{
+	reason = dead_reason_cut(reason);
 	mem_free(p->reason);
 	p->reason = reason.n ? mem_dup(reason.p, reason.n) : NULL;
 	consumer_release(p->consumer, p->reason_n);
@@ -42,7 +56,8 @@ bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
 	ASSERT(cause != DEAD_NONE && !p->acking);
 	if (!is_on && !consumer_dead_letter(c, p->sseq)) return false;
 	p->failure = cause;
-	pending_set_reason(p, reason);
+	pending_take_room(p);
+	if (reason.n) pending_set_reason(p, reason);
 	return true;
 }
 
@@ -110,6 +125,7 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 	struct pending *p = pending_find(c, sseq);
 	if (!c->set->leading || c->deleting || c->config.memo) return false;
 	if (p && !p->acking) {
+		if (pending_park_refused(p, reason)) return true;
 		if (!pending_fail(p, DEAD_REFUSED, reason)) return false;
 		consumer_end_pending(p);
 	} else if (consumer_has_failed(c, sseq)) {

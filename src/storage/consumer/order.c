@@ -50,6 +50,7 @@ static const char *order_config_problem(const struct consumer_config *c, const c
 {
 	struct slice header;
 	if (!slice_has_prefix(slice_of_str(key), SLICE("thebes.")) || strcmp(key, WHERE_KEY) == 0) return NULL;
+	if (strcmp(key, RETRY_DELAY_KEY) == 0) return NULL;
 	if (strcmp(key, ORDERED_BY) != 0)
 		return "is not a setting of this server; keys that begin with thebes. are reserved";
 	if (!order_parse(value, &header)) return "must be subject or header:NAME, with a name of up to 255 characters";
@@ -255,7 +256,11 @@ bool order_has_capacity(const struct consumer *c)
 	uint64_t held = c->order->held_count;
 	ASSERT(held + c->order->keys.count <= c->pending.count);
 	if (order_first_unread(c) || order_is_full(c)) return false;
-	return c->config.max_ack_pending < 0 || c->pending.count - held < (uint64_t)c->config.max_ack_pending;
+	if (c->retry_delays) /* the successor of an acknowledged message waits for its turn like a retry */
+		return c->config.max_ack_pending < 0 ||
+		       consumer_occupied_count(c) < (uint64_t)c->config.max_ack_pending;
+	return c->config.max_ack_pending < 0 ||
+	       c->pending.count - held - c->parked.count < (uint64_t)c->config.max_ack_pending;
 }
 
 bool order_may_deliver_soon(const struct consumer *c)

@@ -126,6 +126,7 @@ void pending_free(struct pending *p)
 	ASSERT(p->count <= 1 || c->redelivered_count > 0);
 	ASSERT(!p->is_resent || c->resent_pending_count > 0);
 	if (p->acking) c->acking_count--;
+	pending_release_room(p);
 	if (p->count > 1) c->redelivered_count--;
 	c->resent_pending_count -= p->is_resent;
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n);
@@ -161,27 +162,57 @@ bool consumers_need_msg_meta(const struct consumers *consumers)
 	return stream_config(consumers->stream)->retention != STREAM_LIMITS;
 }
 
-uint32_t pending_append_delay(struct buf *b, const struct pending *p, int64_t since_ns, size_t row_bytes)
+/* ---- the end of a row ---- */
+
+struct pending_note pending_note_of(const struct pending *p)
 {
-	const uint64_t left_ns = p->due_ns > since_ns ? (uint64_t)p->due_ns - (uint64_t)since_ns : 0;
-	const uint64_t ms = p->due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
-	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
-	if (ms <= UINT32_MAX || stream_level_refusal(p->consumer->set->stream, LONG_DELAY_FORMAT_LEVEL)) return 1;
-	uint8_t *row = memset(buf_reserve(b, row_bytes), 0, row_bytes);
-	le64_put(row + 8, ms);
-	b->n += row_bytes;
-	return 2;
+	return (struct pending_note) { p->due_ns, p->phase, pending_last_error(p) };
 }
 
-uint32_t pending_take_delay(struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, int64_t *due_ns)
+void pending_set_note(struct pending *p, const struct pending_note *note)
+{
+	p->due_ns = note->due_ns;
+	p->phase = diag_fault(p->consumer->set->diag, FAULT_bug_failure_not_replayed) ? PENDING_RUNNING : note->phase;
+	if (note->reason.n || p->reason) pending_set_reason(p, note->reason);
+}
+
+uint32_t pending_note_append(
+	struct buf *b, const struct consumers *consumers, struct pending_note note, int64_t since_ns, size_t row_bytes)
+{
+	const uint64_t left_ns = note.due_ns > since_ns ? (uint64_t)note.due_ns - (uint64_t)since_ns : 0;
+	const uint64_t ms = note.due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
+	const bool is_plain = ms <= UINT32_MAX && note.phase == PENDING_RUNNING && note.reason.n == 0;
+	ASSERT(note.reason.n <= DEAD_REASON_BYTES_MAX);
+	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
+	if (is_plain || stream_level_refusal(consumers->stream, RETRIES_FORMAT_LEVEL)) return 1;
+
+	const size_t added = 1 + (note.reason.n + row_bytes - 1) / row_bytes;
+	uint8_t *row = memset(buf_reserve(b, added * row_bytes), 0, added * row_bytes);
+	le64_put(row + 8, ms);
+	le16_put(row + 16, (uint16_t)note.reason.n);
+	row[18] = (uint8_t)note.phase;
+	if (note.reason.n) memcpy(row + row_bytes, note.reason.p, note.reason.n);
+	b->n += added * row_bytes;
+	return (uint32_t)(1 + added);
+}
+
+uint32_t pending_note_take(
+	struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, struct pending_note *out)
 {
 	ASSERT(count > 0 && rows->n >= row_bytes);
 	const uint8_t *next = rows->p + row_bytes;
-	const bool is_long = count > 1 && rows->n >= 2 * row_bytes && le64_get(next) == 0;
-	const uint64_t ms = is_long ? le64_get(next + 8) : le32_get(next - 4);
-	const uint32_t taken = is_long ? 2 : 1;
+	count = size_min(count, rows->n / row_bytes);
+	const bool has_note = count > 1 && le64_get(next) == 0;
+	const uint64_t ms = has_note ? le64_get(next + 8) : le32_get(next - 4);
 	const int64_t delay_ns = (int64_t)MILLIS(u64_min(ms, INT64_MAX / NS_PER_MS));
-	*due_ns = ms == 0 ? 0 : since_ns > INT64_MAX - delay_ns ? INT64_MAX : since_ns + delay_ns;
+	size_t taken = 1;
+	*out = (struct pending_note) { 0 };
+	out->due_ns = ms == 0 ? 0 : since_ns > INT64_MAX - delay_ns ? INT64_MAX : since_ns + delay_ns;
+	if (has_note) {
+		out->reason = slice_of(next + row_bytes, size_min(le16_get(next + 16), (count - 2) * row_bytes));
+		if (next[18] < PENDING_PHASE_COUNT) out->phase = (enum pending_phase)next[18];
+		taken = 2 + (out->reason.n + row_bytes - 1) / row_bytes;
+	}
 	*rows = slice_from(*rows, taken * row_bytes);
-	return taken;
+	return (uint32_t)taken;
 }

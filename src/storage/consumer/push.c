@@ -330,7 +330,10 @@ void consumer_push_sent(struct consumer *c, uint64_t size)
 
 void consumer_redeliver_all(struct consumer *c)
 {
-	LIST_EACH (node, &c->pending_by_seq) consumer_schedule(CONTAINER_OF(node, struct pending, link_by_seq), 1);
+	LIST_EACH (node, &c->pending_by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!c->retry_delays || p->phase == PENDING_RUNNING) consumer_schedule(p, 1);
+	}
 }
 
 /* ---- lifecycle ---- */

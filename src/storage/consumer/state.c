@@ -16,7 +16,7 @@
  *     failure   u32 deliveries | u16 reason n | reason: the message becomes a dead letter (enum dead_cause)
  *   LATE_ACKS u64 sseq …: removes the dead letters of these messages
  *
- * The delay counts from the record's time; a second row may follow (pending_append_delay). ending: enum
+ * The delay counts from the record's time; further rows may follow (pending_note_append). ending: enum
  * pending_ending. An ack that leaves its job in a work queue (work_queue.c) has no subject; with a failure, which needs
  * the subject, it has the ending ACKED_AND_KEPT instead (format level 6). The format in the state store is in capture.c. */
 #include "consumer_internal.h"
@@ -87,7 +87,7 @@ static uint32_t append_delivery(struct buf *b, const struct pending *p, int64_t 
 	buf_append_le64(b, p->sseq);
 	buf_append_le64(b, p->cseq);
 	buf_append_le32(b, p->count);
-	return pending_append_delay(b, p, now_ns, DELIVERY_BYTES);
+	return pending_note_append(b, p->consumer->set, pending_note_of(p), now_ns, DELIVERY_BYTES);
 }
 
 static void append_ack(struct buf *b, const struct pending *p)
@@ -148,6 +148,7 @@ void record_state(struct buf *b, struct consumer *c)
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		bytes += p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
 		if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
+		if (!p->acking && (p->phase || p->reason_n)) bytes += (size_t)2 * DELIVERY_BYTES + p->reason_n;
 		cseq = u64_max(cseq, p->cseq);
 		if (!p->is_resent) sseq = u64_max(sseq, p->sseq);
 		list_push_back(&part, node);
@@ -293,7 +294,8 @@ static void consumer_apply_delete(struct consumer *c)
 	if (!was_local) consumers_interest_shrank(consumers);
 }
 
-static void consumer_apply_delivery(struct consumer *c, const uint8_t *p, int64_t time_ns, int64_t due_ns)
+static void consumer_apply_delivery(
+	struct consumer *c, const uint8_t *p, int64_t time_ns, const struct pending_note *note)
 {
 	uint64_t sseq = le64_get(p);
 	uint32_t count = le32_get(p + 16);
@@ -302,15 +304,16 @@ static void consumer_apply_delivery(struct consumer *c, const uint8_t *p, int64_
 		if (!stream_is_live(c->set->stream, sseq) && !consumer_is_resent(c, sseq)) return;
 		old = pending_add(c, sseq, le64_get(p + 8), count, time_ns);
 		pending_mark_off_filter(c, sseq); /* it may have been delivered before an update, and logged after it */
-		old->due_ns = due_ns;
+		pending_set_note(old, note);
 		if (count > 1) c->redelivered_count++;
-		if (c->set->leading) consumer_schedule(old, 0);
+		if (c->set->leading && old->phase) pending_reschedule(old);
+		if (c->set->leading && !old->phase) consumer_schedule(old, 0);
 	} else if (!c->set->leading) {
 		if (old->count <= 1 && count > 1) c->redelivered_count++;
 		if (old->count > 1 && count <= 1) c->redelivered_count--; /* it counted more while it led */
 		old->count = count;
 		old->time_ns = time_ns;
-		old->due_ns = due_ns;
+		pending_set_note(old, note);
 	} else if (old->count == count && !list_is_linked(&old->link_by_log)) {
 		old->changed = false;
 	}
@@ -359,9 +362,9 @@ static void consumer_apply_state(struct consumer *c, struct slice in, int64_t ti
 	in = slice_from(in, STATE_HEAD);
 	while (deliveries && in.n >= DELIVERY_BYTES) {
 		const uint8_t *row = in.p;
-		int64_t due_ns;
-		deliveries -= pending_take_delay(&in, deliveries, DELIVERY_BYTES, time_ns, &due_ns);
-		consumer_apply_delivery(c, row, time_ns, due_ns);
+		struct pending_note note;
+		deliveries -= pending_note_take(&in, deliveries, DELIVERY_BYTES, time_ns, &note);
+		consumer_apply_delivery(c, row, time_ns, &note);
 	}
 	for (; acks; acks--) {
 		enum pending_ending ending;
@@ -417,7 +420,8 @@ bool record_summary_next(struct record_summary *l, struct record_message *out)
 	if (l->deliveries) {
 		if (l->rest.n < DELIVERY_BYTES) return false;
 		*out = (struct record_message) { .sseq = le64_get(l->rest.p) };
-		l->deliveries -= pending_take_delay(&l->rest, l->deliveries, DELIVERY_BYTES, 0, &(int64_t) { 0 });
+		l->deliveries -=
+			pending_note_take(&l->rest, l->deliveries, DELIVERY_BYTES, 0, &(struct pending_note) { 0 });
 		return true;
 	}
 	struct slice removable;

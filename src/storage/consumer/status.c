@@ -137,7 +137,10 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 		.is_durable = config->durable || config->inactive_threshold_ns == 0,
 		.is_paused = consumer_is_paused(c) };
 	consumer_ack_floor(c, &out->floor_cseq, &out->floor_sseq);
-	out->is_full = config->max_ack_pending > 0 && out->unacknowledged >= (uint64_t)config->max_ack_pending;
+	out->is_full = config->max_ack_pending > 0 &&
+		       u64_min(out->unacknowledged, consumer_occupied_count(c)) >= (uint64_t)config->max_ack_pending;
+	out->parked = c->parked.count;
+	out->is_stopped = consumer_is_stopped_by_failures(c);
 	if (!c->set->leading) return;
 	consumer_drop_dead_requests(c);
 	out->awaits_memory = consumer_awaits_memory(c);
@@ -166,7 +169,10 @@ void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, consu
 			.first_ns = p->first_time_ns ? p->first_time_ns : p->time_ns,
 			.last_ns = p->time_ns,
 			.member = p->receiver ? slice_of(p->receiver->actor, p->receiver->actor_n) : SLICE_NULL,
-			.held_count = order_count_behind(p) };
+			.held_count = order_count_behind(p),
+			.retry_ns = pending_retry_ns(p),
+			.is_parked = pending_is_parked(p),
+			.last_error = pending_last_error(p) };
 		if (!each(arg, &d)) return;
 	}
 }

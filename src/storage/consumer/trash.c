@@ -52,7 +52,9 @@ void consumer_discard_pending(struct consumer *c)
 	list_init(&c->unlogged);
 	list_init(&c->awaiting_meta);
 	list_remove_if_linked(&c->link_by_off_filter);
-	c->due = c->last_deliveries = (struct heap) { 0 };
+	c->due = c->deadlines = c->parked = (struct heap) { 0 };
+	c->set->failing_count -= c->failing_count;
+	c->failing_count = 0;
 	c->last_inserted = NULL;
 	c->acking_count = c->redelivered_count = c->resent_pending_count = 0;
 	order_forget_keys(c);

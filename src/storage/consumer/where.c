@@ -113,18 +113,20 @@ static bool where_keeps_failures(const struct consumer *c)
 static void where_end_pending(struct pending *p, const char *failure)
 {
 	struct buf reason = { 0 };
+	bool is_parked = false;
 	if (failure) {
 		buf_printf(&reason, "the group's filter cannot be computed: %s", failure);
-		(void)pending_fail(p, DEAD_REFUSED, buf_slice(&reason));
+		is_parked = pending_park_refused(p, buf_slice(&reason));
+		if (!is_parked) (void)pending_fail(p, DEAD_REFUSED, buf_slice(&reason));
 	}
-	consumer_end_pending(p);
+	if (!is_parked) consumer_end_pending(p);
 	buf_deinit(&reason);
 }
 
 /* The ack takes no consumer sequence. */
 static void where_ack(struct consumer *c, const struct stream_msg *m, const char *failure)
 {
-	struct pending *p = pending_add(c, m->seq, c->sent_cseq, 0, 0);
+	struct pending *p = pending_add(c, m->seq, failure ? u64_max(c->sent_cseq, 1) : c->sent_cseq, 0, 0);
 	if (c->order) order_remove(p);
 	pending_set_msg_meta(p, m);
 	where_end_pending(p, failure);

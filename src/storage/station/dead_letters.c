@@ -42,6 +42,7 @@ enum err station_store_dead_letter(
 	if (m->header.n > UINT16_MAX ||
 		(c->max_msg_size >= 0 && m->header.n + m->payload.n > (uint64_t)c->max_msg_size))
 		return ERR_TOO_LARGE;
+	if (r && dead_letters_are_full(s->stream, 0)) return ERR_FULL; /* its sender learns that it is not stored */
 	if (!station_can_grow(s, bytes, &id)) return ERR_NO_SPACE;
 	struct rejected *q = NEW(struct rejected);
 	*q = (struct rejected) { .req.done = rejected_done, .caller = r, .station = s, .bytes = bytes };

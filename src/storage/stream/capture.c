@@ -329,6 +329,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'p': return restore_fingerprints(&m->payloads, key, value);
 	case 'h': return restore_header(m, value);
 	case 'j':
+		if (slice_eq(key, SLICE("jd"))) return dead_letters_restore_discard_time(&m->dead_letters, value);
 		if (slice_eq(key, SLICE("jl"))) return dead_letters_restore_local_head(&m->dead_letters, value);
 		return key.n == 1 ? dead_letters_restore_head(&m->dead_letters, value) : ERR_CORRUPT;
 	case 'l':

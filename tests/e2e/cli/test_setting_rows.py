@@ -20,6 +20,7 @@ SAMPLES = {
     "schema": {"schema": "order"}, "mirror": {"mirror": "origin"}, "sources": {"sources": ["origin"]},
     "origin_domain": {"mirror": "far", "origin_domain": "hub"}, "origin_api": {"mirror": "far", "origin_api": "other.api"},
     "origin_filter": {"mirror": "origin", "origin_filter": "origin$1.a"}, "origin_seq": {"mirror": "origin", "origin_seq": 3},
+    "dls_full": {"dead_letters": "failed", "dls_full": "hold"},
     "ordered_by": {"ordered_by": "subject"}, "where": {"where": "payload.total > 1"}}
 
 

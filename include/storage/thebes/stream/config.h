@@ -20,9 +20,21 @@ struct stream_mapping {                     /* of subjects */
 	struct subject_transform *compiled; /* owned */
 };
 
+/* The waits after the first, second, … failure of a message; the last one repeats. */
+#define RETRY_DELAY_KEY "thebes.retry_delay" /* in the metadata of a consumer */
+#define RETRY_DELAY_MAX_NS SECONDS(UINT64_C(366) * 86400)
+#define RETRY_DELAYS_FORM "up to 32 durations of at most 8784h, such as 10s,1m,10m"
+enum { RETRY_DELAYS_MAX = 32, RETRIES_FORMAT_LEVEL = 8 };
+struct retry_delays {
+	size_t count;
+	int64_t ns[RETRY_DELAYS_MAX];
+};
+must_check bool retry_delays_parse(struct slice text, struct retry_delays *out); /* sets *out only if it is valid */
+void retry_delays_print(struct buf *b, const struct retry_delays *delays);
+
 struct dead_letters_config {                      /* thebes/dead_letters.h */
-	int is_on, ignores_expired;               /* booleans */
-	int64_t max_age_ns, max_count, max_bytes; /* of one stream */
+	int is_on, ignores_expired, holds;        /* booleans */
+	int64_t max_age_ns, max_count, max_bytes; /* of one stream; max_age_ns 0: no limit */
 	char copy_to[160];                        /* a subject of another stream, or empty */
 };
 
@@ -64,10 +76,12 @@ struct stream_stages {
 	struct stream_keys keys;
 	struct stream_tier tier;
 	struct stream_by_name by_name;
-	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
-	int has_lineage;          /* boolean: each message is stored with its producer */
-	enum stream_acks acks;    /* as requested; station_acks_early has the mode in effect */
-	bool has_acks;            /* the metadata has that key */
+	int64_t dedup_content_ns;       /* window in which a payload is stored only once; 0: off */
+	int64_t default_max_deliveries; /* of new groups; 0: none */
+	struct retry_delays default_retry_delay;
+	int has_lineage;       /* boolean: each message is stored with its producer */
+	enum stream_acks acks; /* as requested; station_acks_early has the mode in effect */
+	bool has_acks;         /* the metadata has that key */
 };
 
 enum { PUBLISHING_FORMAT_LEVEL = 5 }; /* of batches, counters, schedules and persist_mode */

@@ -205,6 +205,7 @@ static void dls_info_synced(struct stream_req *q)
 	json_put_u64(&b, "max_age", (uint64_t)policy.max_age_ns);
 	json_put_u64(&b, "max_count", policy.max_count);
 	json_put_u64(&b, "max_bytes", policy.max_bytes);
+	if (policy.holds) json_put_bool(&b, "holds", true);
 	dls_print_job(&b, &state->job);
 	api_answer(r, &b);
 }

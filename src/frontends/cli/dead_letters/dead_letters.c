@@ -259,9 +259,13 @@ static void dls_info_print(struct dls_run *t, json_t *info)
 		if (json_integer_value(count)) output_line("    %s: %lld", cause, (long long)json_integer_value(count));
 	}
 	buf_clear(&text);
-	value_print_duration(&text, (uint64_t)reply_number(info, "max_age"));
+	if (reply_number(info, "max_age"))
+		value_print_duration(&text, (uint64_t)reply_number(info, "max_age"));
+	else
+		buf_append_str(&text, "ever");
 	output_line("  kept for     %s, at most %lld and %lld bytes", buf_str(&text), reply_number(info, "max_count"),
 		reply_number(info, "max_bytes"));
+	if (reply_flag(info, "holds")) output_line("  when full    failed messages are held in their group");
 	output_line("  discarded    %lld by these limits", reply_number(info, "discarded"));
 	buf_clear(&text);
 	dls_job_print(&text, json_object_get(info, "job"));

@@ -119,6 +119,13 @@ static void report_print_settings(json_t *report)
 		output_line("  max deliveries         %lld", reply_number(report, "max_deliveries"));
 	else
 		output_line("  max deliveries         no limit");
+	json_t *delays = json_object_get(report, "retry_delay");
+	buf_clear(&waits);
+	for (size_t i = 0; i < json_array_size(delays); i++) {
+		if (i) buf_append_byte(&waits, ',');
+		value_print_duration(&waits, (uint64_t)json_integer_value(json_array_get(delays, i)));
+	}
+	if (waits.n) output_line("  retry delay            %s", buf_str(&waits));
 	if (reply_field(report, "ordered_by"))
 		output_line("  ordered by             %s", reply_text(report, "ordered_by"));
 	if (reply_field(report, "where")) output_line("  where                  %s", reply_text(report, "where"));

@@ -278,6 +278,11 @@ void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
 	if (reply.n) nats_conn_publish(t->conn, reply, SLICE_NULL, SLICE_NULL, slice_of_str(verb));
 }
 
+void consume_return(struct consume_run *t, struct slice reply)
+{
+	consume_reply(t, reply, t->conn->info.thebes.n ? "-NAK 0s" : "-NAK");
+}
+
 void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d)
 {
 	struct partition *p = &t->parts[part];
@@ -367,8 +372,7 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 		} else if (message_take(t, i, op, &d)) {
 			if (p->sid == sid) pull_count(t, p, &d);
 		} else {
-			consume_reply(
-				t, op->reply, "-NAK"); /* so that another member gets it before the ack wait ends */
+			consume_return(t, op->reply); /* so that another member gets it before the ack wait ends */
 		}
 		return;
 	}

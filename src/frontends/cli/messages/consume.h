@@ -37,10 +37,12 @@ enum rejoin {
 };
 
 struct exec_state {
-	struct list held; /* struct held_message (owned); the command runs for the first one */
-	pid_t child;      /* 0: none */
-	int signal_fd;    /* readable after SIGCHLD */
-	json_t *failed;   /* owned: its keys name the messages whose last command failed; NULL in an endless run */
+	struct list held;  /* struct held_message (owned); the command runs for the first one */
+	pid_t child;       /* 0: none */
+	int signal_fd;     /* readable after SIGCHLD */
+	int error_fds[2];  /* the pipe that is the standard error of all commands */
+	struct buf errors; /* the end of what the last one has written there */
+	json_t *failed;    /* owned: its keys name the messages whose last command failed; NULL in an endless run */
 	bool has_succeeded, is_stop_announced;
 };
 
@@ -73,6 +75,8 @@ struct consume_run {
 void consume_fail(struct consume_run *t, const char *fmt, ...) printf_like(2, 3);
 /* Acknowledges a message, and records that it is finished. */
 void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d);
+/* Returns a message that was not worked on, without the retry delay of its group. */
+void consume_return(struct consume_run *t, struct slice reply);
 /* Sends "-NAK", "+WPI" or the like, without a confirmation. */
 void consume_reply(struct consume_run *t, struct slice reply, const char *verb);
 

@@ -3,10 +3,11 @@
  * metadata is in its environment, so the shell never parses anything that a producer wrote.
  *
  *   held ──> the command runs ── exit code 0 ──> +ACK
- *     +WPI meanwhile          └─ otherwise ────> -NAK with a delay */
+ *     +WPI meanwhile          └─ otherwise ────> -NAK with a delay, and the end of standard error as its reason */
 #include "messages/consume.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <spawn.h>
@@ -17,9 +18,12 @@
 
 #include "thebes/backoff.h"
 #include "thebes/lineage_cause.h"
+#include "thebes/nak_reason.h"
+#include "thebes/stream/config.h"
 
 enum { RETRY_S_FIRST = 1, RETRY_S_MAX = 600, PROGRESS_MS_MIN = 5, PROGRESS_MS_MAX = 5000 };
 enum { SHELL_CANNOT_EXECUTE = 126, SHELL_NOT_FOUND = 127 };
+enum { ERROR_TAIL_BYTES = 480 /* leaves room for the exit code */, ERROR_READS_MAX = 64 };
 #define HEADER_BYTES_MAX (64 * KIB) /* in the environment, whose size the system limits */
 #define HEADER_PREFIX "THEBES_HEADER_"
 
@@ -154,6 +158,36 @@ static char **environment_list(const struct buf *variables)
 	return list;
 }
 
+/* ---- standard error ---- */
+
+/* Passes on what the commands have written, and keeps its end. A process that a command leaves behind may write for ever. */
+static void errors_forward(struct consume_run *t)
+{
+	struct buf *tail = &t->exec.errors;
+	uint8_t part[16 * KIB];
+	ssize_t n;
+	for (unsigned i = 0; i < ERROR_READS_MAX && (n = read(t->exec.error_fds[0], part, sizeof part)) > 0; i++) {
+		(void)!fwrite(part, 1, (size_t)n, stderr);
+		buf_append(tail, part, (size_t)n);
+		if (tail->n <= ERROR_TAIL_BYTES) continue;
+		memmove(tail->p, tail->p + tail->n - ERROR_TAIL_BYTES, ERROR_TAIL_BYTES);
+		tail->n = ERROR_TAIL_BYTES;
+	}
+}
+
+/* Writes the header with "exit code 3: …" for the nak. */
+static void errors_print_reason(struct buf *header, struct slice tail, int status)
+{
+	struct buf reason = { 0 };
+	while (tail.n && (tail.p[0] <= ' ' || (tail.p[0] & 0xc0) == 0x80)) tail = slice_from(tail, 1);
+	while (tail.n && tail.p[tail.n - 1] <= ' ') tail.n--;
+	buf_printf(&reason, "%s %d%s", WIFEXITED(status) ? "exit code" : "signal",
+		WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status), tail.n ? ": " : "");
+	buf_append_slice(&reason, tail);
+	nak_reason_print(header, buf_slice(&reason));
+	buf_deinit(&reason);
+}
+
 /* ---- starting the command ---- */
 
 /* Returns a file in memory with the payload, or -1 with errno. Unlike a pipe, it needs no writer while the command runs. */
@@ -173,7 +207,7 @@ static int exec_input_open(struct slice payload)
 }
 
 /* Returns 0 or an errno. */
-static int exec_spawn(pid_t *child, const char *command, int input, char **environment)
+static int exec_spawn(pid_t *child, const char *command, int input, int errors, char **environment)
 {
 	char shell[] = "sh", flag[] = "-c", *text = mem_strdup(command), *argv[] = { shell, flag, text, NULL };
 	posix_spawn_file_actions_t files;
@@ -188,6 +222,7 @@ static int exec_spawn(pid_t *child, const char *command, int input, char **envir
 	(void)posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
 	(void)posix_spawn_file_actions_init(&files);
 	int error = posix_spawn_file_actions_adddup2(&files, input, STDIN_FILENO);
+	if (!error) error = posix_spawn_file_actions_adddup2(&files, errors, STDERR_FILENO);
 	if (!error) error = posix_spawn(child, "/bin/sh", &files, &attributes, argv, environment);
 	(void)posix_spawn_file_actions_destroy(&files);
 	(void)posix_spawnattr_destroy(&attributes);
@@ -200,10 +235,12 @@ static void exec_start(struct consume_run *t)
 	const struct held_message *m = held_first(t);
 	struct buf variables = { 0 };
 	pid_t child = 0;
+	errors_forward(t);
+	buf_clear(&t->exec.errors);
 	environment_describe(&variables, t, m);
 	char **environment = environment_list(&variables);
 	int input = exec_input_open(buf_slice(&m->payload));
-	int error = input < 0 ? errno : exec_spawn(&child, t->o->exec, input, environment);
+	int error = input < 0 ? errno : exec_spawn(&child, t->o->exec, input, t->exec.error_fds[1], environment);
 	if (input >= 0) (void)close(input);
 	mem_free(environment);
 	buf_deinit(&variables);
@@ -225,23 +262,32 @@ static uint64_t exec_retry_delay_ns(json_t *config, uint64_t count)
 }
 
 /* Returns the message to the group, and appends what happens to it next. */
-static void exec_retry(struct consume_run *t, const struct held_message *m, bool at_once, struct buf *text)
+static void exec_retry(struct consume_run *t, const struct held_message *m, int status, bool at_once, struct buf *text)
 {
 	json_t *config = held_config(t, m);
 	long long limit = reply_number(config, "max_deliver");
 	uint64_t delay_ns = exec_retry_delay_ns(config, m->delivery.count);
+	const bool has_delays = config_metadata(config, RETRY_DELAY_KEY) != NULL;
+	struct buf header = { 0 };
 	char verb[48] = "-NAK";
 	if (m->is_stale) return;
 	if (limit > 0 && m->delivery.count >= (uint64_t)limit) {
 		buf_printf(text,
 			"; that was its last delivery to group %s (see `thebes dls ls`, or `thebes group reset`)",
 			t->group.name);
+	} else if (has_delays && at_once) {
+		(void)snprintf(verb, sizeof verb, "-NAK 0s");
+	} else if (has_delays) {
+		buf_append_str(text, "; next delivery after the retry delay of the group");
 	} else if (!at_once) {
 		(void)snprintf(verb, sizeof verb, "-NAK {\"delay\":%llu}", (unsigned long long)delay_ns);
 		buf_append_str(text, "; next delivery in ");
 		value_print_duration(text, delay_ns);
 	}
-	consume_reply(t, buf_slice(&m->reply), verb);
+	errors_print_reason(&header, buf_slice(&t->exec.errors), status);
+	if (m->reply.n)
+		nats_conn_publish(t->conn, buf_slice(&m->reply), SLICE_NULL, buf_slice(&header), slice_of_str(verb));
+	buf_deinit(&header);
 }
 
 static void exec_failed(struct consume_run *t, const struct held_message *m, int status)
@@ -253,7 +299,7 @@ static void exec_failed(struct consume_run *t, const struct held_message *m, int
 	held_print(&text, t, m);
 	buf_printf(&text, ", delivery %llu: the command ended %s %d", (unsigned long long)m->delivery.count,
 		code ? "with exit code" : "by signal", code ? code : WTERMSIG(status));
-	exec_retry(t, m, is_unusable || stop_signal(), &text);
+	exec_retry(t, m, status, is_unusable || stop_signal(), &text);
 	if (is_unusable)
 		consume_fail(t, "%s; the shell cannot find or execute it, so check --exec", buf_str(&text));
 	else
@@ -282,16 +328,17 @@ static void exec_done(struct consume_run *t, int status)
 	held_free(m);
 }
 
-/* Handles the end of the command, if it has ended. `flags` are those of waitpid. */
-static void exec_reap(struct consume_run *t, int flags)
+/* Handles the end of the command, if it has ended. */
+static void exec_reap(struct consume_run *t)
 {
 	struct signalfd_siginfo info;
 	int status;
 	pid_t ended;
 	while (read(t->exec.signal_fd, &info, sizeof info) > 0) continue;
-	do ended = waitpid(t->exec.child, &status, flags);
+	do ended = waitpid(t->exec.child, &status, WNOHANG);
 	while (ended < 0 && errno == EINTR);
 	ASSERT(ended >= 0); /* SIGCHLD is not ignored, so the child stays until it is reaped */
+	errors_forward(t);
 	if (ended > 0) exec_done(t, status);
 }
 
@@ -306,6 +353,9 @@ bool exec_open(struct consume_run *t)
 	(void)sigprocmask(SIG_BLOCK, &child, NULL);
 	t->exec.signal_fd = signalfd(-1, &child, SFD_NONBLOCK | SFD_CLOEXEC);
 	if (t->exec.signal_fd < 0) consume_fail(t, "--exec cannot wait for commands (%s)", strerror(errno));
+	if (pipe2(t->exec.error_fds, O_CLOEXEC) != 0) t->exec.error_fds[0] = t->exec.error_fds[1] = -1;
+	if (t->exec.error_fds[0] < 0 || fcntl(t->exec.error_fds[0], F_SETFL, O_NONBLOCK) != 0)
+		consume_fail(t, "--exec cannot read the errors of commands (%s)", strerror(errno));
 	if (!t->o->follow || t->o->count) t->exec.failed = json_object();
 	for (unsigned i = 0; i < t->count; i++)
 		if (t->group.parts[i].info && !reply_is(t->group.parts[i].info, "config.ack_policy", "explicit"))
@@ -318,13 +368,21 @@ bool exec_open(struct consume_run *t)
 
 void exec_close(struct consume_run *t)
 {
-	if (t->exec.child) exec_reap(t, 0);
+	struct pollfd fds[] = { { .fd = t->exec.signal_fd, .events = POLLIN },
+		{ .fd = t->exec.error_fds[0], .events = POLLIN } };
+	while (t->exec.child) {
+		(void)poll(fds, COUNT_OF(fds), CONSUME_POLL_MS);
+		exec_reap(t);
+	}
 	LIST_EACH_SAFE (node, &t->exec.held) {
 		struct held_message *m = CONTAINER_OF(node, struct held_message, link);
-		consume_reply(t, buf_slice(&m->reply), "-NAK");
+		consume_return(t, buf_slice(&m->reply));
 		held_free(m);
 	}
 	if (t->exec.signal_fd >= 0) (void)close(t->exec.signal_fd);
+	for (size_t i = 0; i < COUNT_OF(t->exec.error_fds); i++)
+		if (t->exec.error_fds[i] >= 0) (void)close(t->exec.error_fds[i]);
+	buf_deinit(&t->exec.errors);
 }
 
 void exec_hold(struct consume_run *t, unsigned part, const struct wire_op *op)
@@ -353,7 +411,10 @@ void exec_forget(struct consume_run *t, unsigned part)
 
 void exec_advance(struct consume_run *t, bool may_start)
 {
-	if (t->exec.child) exec_reap(t, WNOHANG);
+	if (t->exec.child)
+		exec_reap(t);
+	else
+		errors_forward(t);
 	if (!t->exec.child && may_start && !t->has_failed && !list_is_empty(&t->exec.held)) exec_start(t);
 	LIST_EACH (node, &t->exec.held) {
 		struct held_message *m = CONTAINER_OF(node, struct held_message, link);
@@ -369,7 +430,7 @@ void exec_advance(struct consume_run *t, bool may_start)
 void exec_wait(struct consume_run *t)
 {
 	struct pollfd fds[] = { { .fd = t->exec.signal_fd, .events = POLLIN },
-		{ .fd = t->conn->channel.fd, .events = POLLIN } };
+		{ .fd = t->exec.error_fds[0], .events = POLLIN }, { .fd = t->conn->channel.fd, .events = POLLIN } };
 	uint64_t now = clock_ns(), until = now + MILLIS(CONSUME_POLL_MS);
 	LIST_EACH (node, &t->exec.held) {
 		const struct held_message *m = CONTAINER_OF(node, struct held_message, link);

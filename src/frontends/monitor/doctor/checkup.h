@@ -79,7 +79,12 @@ void checkup_check_group(struct checkup *k, const struct walk_item *item);
 struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item); /* of any group */
 void backlog_put_figures(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
 void finding_print_place(struct buf *b, const struct finding *f);            /* its station or stream */
+/* Appends a command for its station to the remedy. `rest` is options, or an argument. */
+void finding_print_command(struct finding *f, const char *words, const char *rest);
 void finding_print_kept_remedy(struct buf *b, struct slice tier);
+
+/* dead_letter_checks.c */
+void checkup_check_dead_letters(struct checkup *k, const struct walk_item *item); /* for a stream, or a group */
 
 /* aggregate_checks.c */
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */

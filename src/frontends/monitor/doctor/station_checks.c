@@ -99,6 +99,8 @@ static void print_command(struct finding *f, const char *words, const char *rest
 	buf_deinit(&word);
 }
 
+void finding_print_command(struct finding *f, const char *words, const char *rest) { print_command(f, words, rest); }
+
 /* Returns the name of the flow to which the group belongs; empty for other groups, and for streams. */
 static struct slice item_flow(const struct walk_item *item)
 {
@@ -545,6 +547,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_other_clusters(k, item);
 	check_tier(k, item);
 	check_kept_objects(k, item);
+	checkup_check_dead_letters(k, item);
 	if (state->consumer_count || state->msgs == 0) return;
 	/* Plain streams without consumers are logs and buckets, which are read directly. */
 	struct buf station = { 0 };
@@ -718,6 +721,7 @@ void checkup_check_group(struct checkup *k, const struct walk_item *item)
 	const struct group_verdict v =
 		group_judge(k->walk.monitor->store.api, item->station, item->consumer, g, k->stuck_after_ns);
 	if (v.state == GROUP_STANDBY) return;
+	checkup_check_dead_letters(k, item);
 	if (v.is_stalled && v.state == GROUP_WAITING) report_waiting_flow(k, item, flow, v.since_ns);
 	if (flow.n) check_flow_sources(k, item, flow);
 	if (flow.n && v.state != GROUP_PAUSED) checkup_check_aggregate(k, item, flow);

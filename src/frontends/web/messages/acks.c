@@ -5,6 +5,7 @@
 
 #include "messages/message.h"
 #include "thebes/base/values.h"
+#include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station_requests.h"
 
@@ -73,6 +74,7 @@ void acks_deinit(struct acks *a)
 	for (size_t i = 0; i < a->count; i++) buf_deinit(&a->at[i].subject);
 	mem_free(a->at);
 	buf_deinit(&a->payload);
+	buf_deinit(&a->header);
 }
 
 static bool ack_is_open(const struct ack *k) { return k->status == 0 || k->status == 503 || k->status == 504; }
@@ -131,7 +133,9 @@ static void acks_attempt(struct acks *a)
 {
 	for (struct ack *k = a->at; k < a->at + a->count; k++) {
 		if (!ack_is_open(k)) continue;
-		const struct local_msg m = { .subject = buf_slice(&k->subject), .payload = buf_slice(&a->payload) };
+		const struct local_msg m = { .subject = buf_slice(&k->subject),
+			.header = buf_slice(&a->header),
+			.payload = buf_slice(&a->payload) };
 		k->call = (struct local_call) { .done = ack_done,
 			.timeout_ns = SECONDS(a->is_repeat ? SECOND_ATTEMPT_S : FIRST_ATTEMPT_S) };
 		if (local_request(&a->call->client, &k->call, &m) == OK)
@@ -232,12 +236,13 @@ bool acks_find_station(struct partitions *station, struct web_call *c)
 	return is_found;
 }
 
-static void acks_run(struct web_call *c, const char *word, const char *argument)
+static void acks_run(struct web_call *c, const char *word, const char *argument, const char *reason)
 {
 	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
 	struct partitions station = { 0 };
 	struct buf internal = { 0 };
 	buf_printf(&a->payload, "%s%s%s", word, *argument ? " " : "", argument);
+	nak_reason_print(&a->header, slice_of_str(reason));
 	station_name_internal(&internal, slice_of_str(web_text(c, "group")), 0);
 	if (acks_find_station(&station, c) && acks_add_handles(a, c, &station, buf_slice(&internal)))
 		acks_send(a, c, acks_answer);
@@ -245,15 +250,15 @@ static void acks_run(struct web_call *c, const char *word, const char *argument)
 	buf_deinit(&internal);
 }
 
-void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", ""); }
-void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", ""); }
-void rest_messages_refuse(struct web_call *c) { acks_run(c, "+TERM", reply_text(c->json, "reason")); }
+void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", "", ""); }
+void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", "", ""); }
+void rest_messages_refuse(struct web_call *c) { acks_run(c, "+TERM", reply_text(c->json, "reason"), ""); }
 
 void rest_messages_nak(struct web_call *c)
 {
 	uint64_t delay_ns = member_duration_ns(c, "delay", SECONDS(30 * 24 * 3600));
 	struct buf delay = { 0 };
-	if (delay_ns) duration_print(&delay, (int64_t)delay_ns);
-	if (!web_has_ended(c)) acks_run(c, "-NAK", buf_str(&delay));
+	if (json_object_get(c->json, "delay")) duration_print(&delay, (int64_t)delay_ns);
+	if (!web_has_ended(c)) acks_run(c, "-NAK", buf_str(&delay), reply_text(c->json, "reason"));
 	buf_deinit(&delay);
 }

@@ -21,6 +21,7 @@ struct acks {
 	struct ack *at; /* owned */
 	size_t count;
 	struct buf payload; /* such as "+ACK" */
+	struct buf header;
 	/* private */
 	struct web_call *call; /* borrowed */
 	size_t capacity, pending_count;

@@ -65,8 +65,9 @@ static uint64_t consume_time_left_ns(const struct consume *k)
 static void consume_give_back(struct consume *k)
 {
 	for (size_t i = 0; i < k->acks.count; i++)
-		(void)!local_publish(&k->call->client,
-			&(struct local_msg) { .subject = buf_slice(&k->acks.at[i].subject), .payload = SLICE("-NAK") });
+		(void)!local_publish(
+			&k->call->client, &(struct local_msg) { .subject = buf_slice(&k->acks.at[i].subject),
+						  .payload = SLICE("-NAK 0s") });
 	web_fail(k->call, 400, "the client has left");
 }
 

@@ -54,6 +54,32 @@ static bool stage_word_parse(struct slice words, struct slice value, void *field
 	return false;
 }
 
+bool retry_delays_parse(struct slice text, struct retry_delays *out)
+{
+	struct retry_delays delays = { 0 };
+	for (bool has_more = text.n > 0; has_more;) {
+		const ptrdiff_t comma = slice_find(text, ',');
+		const struct slice item = comma < 0 ? text : slice_first(text, (size_t)comma);
+		int64_t ns;
+		if (delays.count == RETRY_DELAYS_MAX || duration_parse(item, &ns) != OK ||
+			(uint64_t)ns > RETRY_DELAY_MAX_NS)
+			return false;
+		delays.ns[delays.count++] = ns;
+		has_more = comma >= 0;
+		text = slice_from(text, item.n + 1);
+	}
+	*out = delays;
+	return true;
+}
+
+void retry_delays_print(struct buf *b, const struct retry_delays *delays)
+{
+	for (size_t i = 0; i < delays->count; i++) {
+		if (i) buf_append_byte(b, ',');
+		duration_print(b, delays->ns[i]);
+	}
+}
+
 /* Returns false, and leaves the field as it is, if the value is invalid. */
 static bool stage_key_parse(const struct setting *row, struct slice value, struct stream_stages *stages)
 {
@@ -69,6 +95,10 @@ static bool stage_key_parse(const struct setting *row, struct slice value, struc
 		return true;
 	case SETTING_DURATION: /* as in Go; 0 keeps the default */
 		if (slice_eq(value, SLICE("0"))) return true;
+		if (row->zero_word && slice_eq_str(value, row->zero_word)) {
+			memcpy(field, &n, sizeof n);
+			return true;
+		}
 		if (duration_parse(value, &n) != OK) return false;
 		if (n == 0) return true;
 		break;
@@ -76,8 +106,8 @@ static bool stage_key_parse(const struct setting *row, struct slice value, struc
 	case SETTING_SIZE:
 		if (slice_to_i64(value, &n) != OK) return false;
 		break;
-	case SETTING_TEXTS:
-	case SETTING_DURATIONS: UNREACHABLE();
+	case SETTING_DURATIONS: return retry_delays_parse(value, field);
+	case SETTING_TEXTS: UNREACHABLE();
 	}
 	if (n < (row->metadata_min ? row->metadata_min : row->min) || n > setting_max(row)) return false;
 	memcpy(field, &n, sizeof n);

@@ -87,6 +87,17 @@ void js_settings_keep(char **metadata, const char *current, struct slice request
 	for (size_t i = 0; i < COUNT_OF(used); i++) json_decref(used[i]);
 }
 
+bool js_settings_are_named(struct slice request, const char *key)
+{
+	json_t *root = js_json_load(request, &(struct js_error) { 0 });
+	const json_t *sent = js_json_get(js_json_get(root, "config"), "metadata");
+	const bool is_named = js_json_get(root, JS_EXPECTED_CONFIG) || json_object_get(sent, "_nats.level") ||
+			      json_object_get(sent, key) ||
+			      marker_lists(json_object_get(sent, JS_SETTINGS_MARKER), key);
+	json_decref(root);
+	return is_named;
+}
+
 void js_settings_changes_print(struct buf *b, const char *before, const char *after)
 {
 	json_t *old_values = metadata_load(before), *new_values = metadata_load(after), *value;

@@ -3,7 +3,7 @@
  * policy into the record.
  *
  * RECORD_DEAD_LETTERS, payload: u32 operation | u32 count | u64 number × count | text
- *   DROP, RESEND  ids
+ *   DROP, RESEND  ids                            text of a DROP or TRIM: DEAD_POLICY_MARK, or nothing
  *   MOVED         id, job (0: none)              follows the new message, in the same entry
  *   REASON        sequence, bytes of the group   text: group, reason
  *   TRIM          oldest time to keep, max_count, max_bytes; with a further number it concerns the local ones (level 6)
@@ -134,12 +134,26 @@ void dead_letters_forget_message(struct machine *m, uint64_t seq)
 
 /* ---- operations ---- */
 
+static void dead_entry_discard(struct machine *m, struct dead_entry *e, const struct dead_record *r)
+{
+	struct dead_letters *d = &m->dead_letters;
+	*(dead_id_is_local(e->letter.id) ? &d->state.local.discarded : &d->state.discarded) += 1;
+	d->state.discarded_ns = r->time_ns;
+	d->stores_discard_time |= r->text.n > 0;
+	dead_entry_drop(m, e);
+}
+
 static void dead_op_ids(struct machine *m, const struct dead_record *r)
 {
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct dead_entry *e = sorted_map_get(&m->dead_letters.by_id, dead_record_number(r, i));
-		if (e && r->op == DEAD_OP_DROP) dead_entry_drop(m, e);
-		if (e && r->op == DEAD_OP_RESEND) (void)dead_entry_resend(m, e, r->time_ns);
+		if (!e) continue;
+		if (r->op == DEAD_OP_RESEND)
+			(void)dead_entry_resend(m, e, r->time_ns);
+		else if (r->text.n)
+			dead_entry_discard(m, e, r);
+		else
+			dead_entry_drop(m, e);
 	}
 }
 
@@ -236,12 +250,9 @@ static struct dead_entry *dead_trim_next(const struct dead_letters *d, const str
 
 static void dead_op_trim(struct machine *m, const struct dead_record *r)
 {
-	struct dead_letters_state *state = &m->dead_letters.state;
 	struct dead_entry *e;
-	for (unsigned i = 0; i < DEAD_STEP_MAX && (e = dead_trim_next(&m->dead_letters, r)) != NULL; i++) {
-		*(dead_id_is_local(e->letter.id) ? &state->local.discarded : &state->discarded) += 1;
-		dead_entry_drop(m, e);
-	}
+	for (unsigned i = 0; i < DEAD_STEP_MAX && (e = dead_trim_next(&m->dead_letters, r)) != NULL; i++)
+		dead_entry_discard(m, e, r);
 }
 
 /* ---- the job ---- */

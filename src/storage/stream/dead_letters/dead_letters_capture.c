@@ -3,6 +3,7 @@
  *
  *   'j'           u64 × 15: last id, last order, discarded; of the job: number, state, action, cause, next id, last id,
  *                 total, done, skipped, start, end; last copied id | the job's group
+ *   'jd'          i64 time at which the policy last discarded one (format level 8)
  *   'jl'          u64 × 2, of local groups: last id or order above their base, discarded (format level 6)
  *   'l' + id (8)  u64 sequence | u64 order | i64 time | i64 time of the resend | u32 deliveries | u32 resends |
  *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason
@@ -59,7 +60,18 @@ void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, boo
 	buf_append_le64(&value, d->state.local.last);
 	buf_append_le64(&value, d->state.local.discarded);
 	if (d->state.local.last) state_batch_put(batch, SLICE("jl"), buf_slice(&value));
+	buf_clear(&value);
+	buf_append_le64(&value, (uint64_t)d->state.discarded_ns);
+	if (d->stores_discard_time) state_batch_put(batch, SLICE("jd"), buf_slice(&value));
 	buf_deinit(&value);
+}
+
+enum err dead_letters_restore_discard_time(struct dead_letters *d, struct slice value)
+{
+	if (value.n != 8) return ERR_CORRUPT;
+	d->state.discarded_ns = (int64_t)le64_get(value.p);
+	d->stores_discard_time = true;
+	return OK;
 }
 
 enum err dead_letters_restore_local_head(struct dead_letters *d, struct slice value)

@@ -35,6 +35,7 @@ struct dead_letters {
 	struct dead_letters_state state;
 	uint64_t by_cause[DEAD_CAUSE_COUNT], local_by_cause[DEAD_CAUSE_COUNT]; /* the first includes the second */
 	uint64_t last_order;
+	bool stores_discard_time; /* a record had DEAD_POLICY_MARK */
 	uint64_t hash;            /* sum over all entries */
 	struct sorted_map by_id;  /* of struct dead_entry (owned) */
 	struct sorted_map by_seq; /* the first entry of each message */
@@ -59,7 +60,6 @@ struct dead_entry *dead_letters_oldest(const struct dead_letters *d); /* NULL; n
 /* Returns the next local dead letter that the policy discards, or NULL. */
 struct dead_entry *dead_letters_local_excess(
 	const struct dead_letters *d, int64_t kept_from_ns, uint64_t max_count, uint64_t max_bytes);
-struct slice dead_reason_cut(struct slice reason);
 /* Returns the lowest sequence >= from that a dead letter names; 0: none. */
 uint64_t dead_letters_next_seq(const struct dead_letters *d, uint64_t from);
 
@@ -84,6 +84,7 @@ enum dead_op { /* the values are stored */
 enum { DEAD_STEP_MAX = 1024 }; /* dead letters that one record examines */
 /* Builds the payload of a RECORD_DEAD_LETTERS. */
 void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text);
+#define DEAD_POLICY_MARK "p" /* the text of a TRIM or DROP of the policy, from format level 8 on */
 bool dead_record_is_whole(struct slice payload);
 void dead_letters_apply(struct machine *m, const struct record *r);
 /* Splits the headers of a RECORD_REJECTED. Returns false if they are invalid. */
@@ -97,6 +98,7 @@ void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t ord
 void dead_letters_write(const struct dead_letters *d, uint64_t id, struct state_batch *batch); /* also if it is gone */
 void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, bool all);
 must_check enum err dead_letters_restore_head(struct dead_letters *d, struct slice value);
+must_check enum err dead_letters_restore_discard_time(struct dead_letters *d, struct slice value);
 must_check enum err dead_letters_restore_local_head(struct dead_letters *d, struct slice value);
 must_check enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice value);
 

@@ -3,6 +3,7 @@
 #include "stream_internal.h"
 
 #include "thebes/stream/frozen.h"
+#include "thebes/stream/sources.h"
 
 enum {
 	DEAD_TRIMS_MAX = 16,           /* records in flight: they may be applied in one turn */
@@ -19,12 +20,29 @@ struct dead_letters *stream_dead_letters(struct stream *s) { return &s->machine.
 struct dead_letters_policy dead_letters_policy(const struct stream_config *c)
 {
 	const struct dead_letters_config *set = &c->stages.dead_letters;
-	ASSERT(set->max_age_ns > 0 && set->max_count > 0 && set->max_bytes > 0); /* parsing sets the defaults */
+	ASSERT(set->max_age_ns >= 0 && set->max_count > 0 && set->max_bytes > 0); /* parsing sets the defaults */
 	return (struct dead_letters_policy) {
 		.max_age_ns = set->max_age_ns,
 		.max_count = (uint64_t)set->max_count,
 		.max_bytes = (uint64_t)set->max_bytes,
+		.holds = set->holds,
 	};
+}
+
+/* Those in flight are taken to have the average size. */
+bool dead_letters_are_full(const struct stream *s, uint64_t in_flight)
+{
+	const struct dead_letters_config *set = &s->machine.config.stages.dead_letters;
+	const struct dead_letters_state *state = &s->machine.dead_letters.state;
+	if (!set->holds) return false;
+	const uint64_t count = state->count - state->local.count, bytes = state->bytes - state->local.bytes;
+	return count + in_flight >= (uint64_t)set->max_count ||
+	       bytes + in_flight * (bytes / u64_max(count, 1)) >= (uint64_t)set->max_bytes;
+}
+
+static int64_t policy_kept_from_ns(const struct dead_letters_policy *policy, int64_t now_ns)
+{
+	return policy->max_age_ns ? now_ns - policy->max_age_ns : INT64_MIN;
 }
 
 uint8_t dead_letters_expiry_flag(const struct stream *s)
@@ -180,6 +198,11 @@ void dead_letters_propose_moved(struct stream *s, uint64_t id, uint64_t job, str
 
 /* ---- the policy and the job ---- */
 
+static struct slice dead_policy_mark(const struct stream *s)
+{
+	return stream_level_refusal(s, RETRIES_FORMAT_LEVEL) ? SLICE_NULL : SLICE(DEAD_POLICY_MARK);
+}
+
 static void dead_timer_fire(struct io_timer *t)
 {
 	struct stream *s = CONTAINER_OF(t, struct stream, dead_leader.timer);
@@ -224,7 +247,7 @@ static int64_t dead_letters_bound_left_ns(struct stream *s, int64_t max_age_ns, 
 {
 	const struct dead_entry *oldest = dead_letters_oldest(&s->machine.dead_letters);
 	struct age_bound *bound = &s->clock.dead_letters;
-	if (!oldest) return INT64_MAX;
+	if (!oldest || max_age_ns == 0) return INT64_MAX;
 	if (oldest->order > bound->last && time_is_ahead(dead_letter_age_from_ns(&oldest->letter), now_ns))
 		*bound = dead_letters_find_bound(s, now_ns);
 	if (oldest->order > bound->last) return INT64_MAX;
@@ -240,7 +263,7 @@ static enum err dead_letters_drop_bounded(struct stream *s, struct stream_req *r
 	while (count < COUNT_OF(ids) && (l = dead_letters_next_changed(&s->machine.dead_letters, &order)) != NULL &&
 		order <= s->clock.dead_letters.last)
 		ids[count++] = l->id;
-	return dead_letters_drop(s, ids, count, req);
+	return dead_op_propose(s, DEAD_OP_DROP, ids, count, dead_policy_mark(s), req);
 }
 
 /* Returns about how many dead letters the policy discards now. Arms the timer if the age of the oldest is not over. */
@@ -254,6 +277,7 @@ static uint64_t dead_letters_excess(
 	uint64_t excess = count - u64_min(count, policy->max_count);
 	if (bytes > policy->max_bytes)
 		excess = u64_max(excess, (bytes - policy->max_bytes) / (bytes / u64_max(count, 1) + 1) + 1);
+	if (policy->max_age_ns == 0) return excess;
 	int64_t at_ns = dead_letter_age_from_ns(&oldest->letter) + policy->max_age_ns;
 	if (at_ns < now_ns) return u64_max(excess, 1);
 	if (bound_left_ns < at_ns - now_ns) at_ns = now_ns + bound_left_ns;
@@ -267,14 +291,15 @@ static int64_t dead_letters_trim_local(struct stream *s, const struct dead_lette
 {
 	const struct dead_letters *d = &s->machine.dead_letters;
 	const struct dead_entry *oldest = sorted_map_next(&d->local_by_order, 0);
-	const int64_t kept_from_ns = now_ns - policy->max_age_ns;
+	const int64_t kept_from_ns = policy_kept_from_ns(policy, now_ns);
 	if (!oldest) return INT64_MAX;
 	if (dead_letters_local_excess(d, kept_from_ns, policy->max_count, policy->max_bytes)) {
 		const uint64_t limits[] = { (uint64_t)kept_from_ns, policy->max_count, policy->max_bytes, 1 };
-		s->dead_leader.is_in_flight = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), SLICE_NULL,
-						      &s->dead_leader.req) == OK;
+		s->dead_leader.is_in_flight = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits),
+						      dead_policy_mark(s), &s->dead_leader.req) == OK;
 		return -1;
 	}
+	if (policy->max_age_ns == 0) return INT64_MAX;
 	const int64_t left_ns = dead_letter_age_from_ns(&oldest->letter) - kept_from_ns;
 	dead_timer_start(s, now_ns + left_ns, (uint64_t)left_ns + MILLIS(DEAD_AGE_SLACK_MS));
 	return left_ns;
@@ -294,11 +319,12 @@ void dead_letters_turn_end(struct stream *s)
 		dead_timer_start(s, 0, l->not_before_ns - io_now_ns(s->options.io));
 		return;
 	}
-	const struct dead_letters_policy policy = dead_letters_policy(&s->machine.config);
+	struct dead_letters_policy policy = dead_letters_policy(&s->machine.config);
 	int64_t now_ns = io_wall_ns(s->options.io);
 	l->req = (struct stream_req) { .done = dead_round_done };
 	const int64_t local_left_ns = dead_letters_trim_local(s, &policy, now_ns);
 	if (local_left_ns < 0) return;
+	if (policy.holds) policy.max_count = policy.max_bytes = UINT64_MAX;
 	int64_t bound_left_ns = is_frozen ? INT64_MAX : dead_letters_bound_left_ns(s, policy.max_age_ns, now_ns);
 	if (bound_left_ns < 0) {
 		l->is_in_flight = dead_letters_drop_bounded(s, &l->req) == OK;
@@ -308,11 +334,12 @@ void dead_letters_turn_end(struct stream *s)
 	uint64_t excess = is_frozen ? 0 : dead_letters_excess(s, &policy, now_ns, bound_left_ns);
 	uint64_t trims = u64_min((excess + DEAD_STEP_MAX - 1) / DEAD_STEP_MAX, DEAD_TRIMS_MAX);
 	if (trims == 0 && !has_step) return;
-	const uint64_t limits[] = { (uint64_t)(now_ns - policy.max_age_ns), policy.max_count, policy.max_bytes };
+	const uint64_t limits[] = { (uint64_t)policy_kept_from_ns(&policy, now_ns), policy.max_count,
+		policy.max_bytes };
 	enum err e = OK;
 	for (; trims && e == OK; trims--) {
 		struct stream_req *last = trims == 1 && !has_step ? &l->req : NULL;
-		e = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), SLICE_NULL, last);
+		e = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), dead_policy_mark(s), last);
 	}
 	if (has_step && e == OK) e = dead_job_advance(s, 0, 0, &l->req);
 	l->is_in_flight = e == OK;

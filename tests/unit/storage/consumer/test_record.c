@@ -270,7 +270,7 @@ static void unlogged_last_delivery_becomes_due_again(void **state)
 	c->config.max_deliver = 1;
 	pend(c, 1, 1);
 	consumer_reschedule(c);
-	assert_int_equal(c->last_deliveries.count, 1);
+	assert_int_equal(c->deadlines.count, 1);
 	consumer_lead(c, false);
 	apply_delivery(&b, 0);
 	consumer_reschedule(c);

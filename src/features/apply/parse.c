@@ -5,6 +5,8 @@
 #include <strings.h>
 #include <yaml.h>
 
+#include "thebes/station_queue.h"
+
 enum { NODE_BYTES = 16, MERGES_DEPTH_MAX = 8 };
 
 struct parser {
@@ -287,6 +289,21 @@ static void field_resolve(struct apply_job *job, struct apply_entry *e, const st
 
 static void section_parse(struct parser *p, enum apply_kind_id kind, struct apply_entry *station, json_t *section);
 
+static struct apply_entry *entry_begin(
+	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *given, unsigned line);
+
+/* The plan and the export have only the plain settings. */
+static void queue_expand(struct apply_job *job, struct apply_entry *station)
+{
+	struct settings s = { .given = json_incref(station->wanted) };
+	const bool needs_group = reply_flag(s.given, "queue") && station->group_count == 0;
+	if (!settings_expand_queue(&s)) (void)apply_refuse(job, station, "queue", "%s", buf_str(&s.problem));
+	settings_deinit(&s);
+	if (!needs_group) return;
+	job->sections[APPLY_GROUP].is_given = station->has_groups = true;
+	(void)entry_begin(job, APPLY_GROUP, station, QUEUE_GROUP, station->line);
+}
+
 /* NOLINTNEXTLINE(misc-no-recursion): only the groups of a station are nested */
 static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node_t *node)
 {
@@ -304,6 +321,7 @@ static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node
 			field_parse(p, e, key, member);
 	}
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) field_resolve(p->job, e, f);
+	if (e->kind == APPLY_STATION) queue_expand(p->job, e);
 	json_decref(members);
 }
 

@@ -15,6 +15,7 @@ static const struct apply_field station_fields[] = {
 #define SETTING APPLY_SETTING
 #include "thebes/station_settings.def"
 #undef SETTING
+	{ .key = "queue", .type = APPLY_FLAG, .fallback = "false", .is_uncompared = true }, /* see queue_expand */
 	{ 0 },
 };
 static const struct {

@@ -2,6 +2,8 @@
 /* GROUP.CREATE, JOIN, UPDATE and DELETE. Each can be repeated after it was interrupted between two partitions. */
 #include "job.h"
 
+#include "thebes/station_queue.h"
+
 #include "thebes/js_settings.h"
 #include "thebes/stream/config.h"
 
@@ -126,6 +128,7 @@ static void group_plan(struct station_job *job)
 	reply_set(job->result, "created", json_boolean(is_new));
 	if (existing) group_compare(job, existing, !is_new);
 	if (!is_new) return;
+	if (!existing && queue_has_group(job->parts[0].info)) reply_set(job->result, "is_further_group", json_true());
 	group_check_start(job);
 	json_t *config = existing ? json_deep_copy(existing) : consumer_group_defaults();
 	(void)json_object_del(config, "filter_subject"); /* that of an SDK names another partition */

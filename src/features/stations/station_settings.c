@@ -8,6 +8,7 @@
 #include "thebes/js_settings.h"
 #include "thebes/station.h"
 #include "thebes/station_keys.h"
+#include "thebes/station_queue.h"
 #include "thebes/wire.h"
 
 enum { DEDUP_MS_MIN = 100, DEDUP_HOURS_MAX = 24 }; /* as in station_config */
@@ -44,6 +45,13 @@ static bool key_settings_check(struct settings *s, bool has_keys)
 			return settings_refuse(
 				s, "%s goes with %s key", settings_name(s, row->key), settings_name(s, row->needs));
 	return true;
+}
+
+static bool needs_group_check(struct settings *s, bool has_acks)
+{
+	return has_acks || !reply_flag(s->given, "needs_group") ||
+	       settings_refuse(
+		       s, "%s goes with %s ack", settings_name(s, "needs_group"), settings_name(s, "retention"));
 }
 
 static void config_set_keys(json_t *config, const struct settings *s)
@@ -268,8 +276,9 @@ static json_t *station_new_config(struct settings *s, const char *station)
 json_t *station_settings_to_create(struct settings *s, const char *station)
 {
 	uint64_t partitions = settings_number(s, "partitions");
-	bool good = settings_parse(s, station_settings) && bounds_check(s) && retention_check(s) && subjects_check(s) &&
-		    key_settings_check(s, is_by_key(s));
+	bool good = settings_expand_queue(s) && settings_parse(s, station_settings) && bounds_check(s) &&
+		    retention_check(s) && needs_group_check(s, reply_is(s->given, "retention", "ack")) &&
+		    subjects_check(s) && key_settings_check(s, is_by_key(s));
 	json_t *config = good ? station_new_config(s, station) : NULL,
 	       *subjects = json_object_get(s->given, "subjects");
 	if (!config) return NULL;
@@ -336,7 +345,10 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 	if (settings_have(s, "retention") && has_keys != is_by_key(s))
 		return settings_refuse(
 			s, "%s key can be set only for a new station, and not changed", settings_name(s, "retention"));
-	if (!key_settings_check(s, has_keys)) return false;
+	const bool has_acks = settings_have(s, "retention")
+				      ? reply_is(s->given, "retention", "ack")
+				      : !infos || reply_is(json_array_get(infos, 0), "config.retention", "interest");
+	if (!key_settings_check(s, has_keys) || !needs_group_check(s, has_acks)) return false;
 	if (settings_have(s, "retention"))
 		config_set_retention(changes, s);
 	else if (!changes_set_limits(changes, s, infos, label))

@@ -12,6 +12,9 @@
 /* The other commands that take the option of a setting. */
 static const uint16_t *const further_uses[OPTION_COUNT] = {
 	[OPTION_replicas] = COMMAND_LIST(FOR(region_follow) FOR(restore) FOR(move_mirror) FOR(move_switch) FOR(kv_add)),
+	[OPTION_ack_wait] = COMMAND_LIST(FOR(station_add)),
+	[OPTION_retry_delay] = COMMAND_LIST(FOR(station_add)),
+	[OPTION_max_deliveries] = COMMAND_LIST(FOR(station_add)),
 	[OPTION_max_bytes] = COMMAND_LIST(FOR(kv_add)),
 	[OPTION_origin_domain] = COMMAND_LIST(FOR(move_mirror) FOR(move_switch)),
 	[OPTION_where] = COMMAND_LIST(FOR(query) FOR(flow_add) FOR(flow_set) FOR(flow_test) FOR(consume) FOR(dls_ls)

@@ -13,6 +13,7 @@
 #include "thebes/region_deletions.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/mirror.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/requests/registry.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_acks.h"
@@ -347,6 +348,21 @@ static bool check_retry_settings(struct api_request *r, const struct station *s)
 	return false;
 }
 
+static bool config_names_needs_group(const struct stream_config *c)
+{
+	return c->metadata && strstr(c->metadata, "\"" NEEDS_GROUP_KEY "\"");
+}
+
+static bool check_needs_group_level(struct api_request *r, const struct station *s)
+{
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, NEEDS_GROUP_FORMAT_LEVEL);
+	if (!refusal || !config_names_needs_group(&r->config) ||
+		(s && config_names_needs_group(station_listed_config(s))))
+		return true;
+	api_refuse(r, JS_FORMAT_LEVEL, refusal);
+	return false;
+}
+
 /* A restore does not pass here: it keeps the metadata of its backup. */
 static bool check_acks_allowed(struct api_request *r)
 {
@@ -388,6 +404,7 @@ static bool parse_stream_config(struct api_request *r)
 	}
 	if (!check_publishing_level(r) || !check_retention_by_key(r, s) || !check_acks_level(r, s)) return false;
 	if (!check_retry_settings(r, s)) return false;
+	if (!check_needs_group_level(r, s)) return false;
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;

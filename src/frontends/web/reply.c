@@ -3,6 +3,7 @@
 #include "web_internal.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
+#include "thebes/station_queue.h"
 
 #define KEEP_ALIVE_NS SECONDS(15) /* proxies close a silent connection after 30 or 60 seconds */
 #define ROOM_POLL_NS MILLIS(2)
@@ -26,6 +27,14 @@ static void reply_send(struct web_call *c, unsigned status, const char *type, st
 	web_reply_header(c, "Cache-Control", SLICE("no-store"));
 	call_end(call_of(c));
 	if (x) http_reply(x, status, type, body);
+}
+
+void web_warn_of_group(struct web_call *c, json_t *answer)
+{
+	struct buf *warning = &call_of(c)->warning;
+	if (!reply_flag(answer, "is_further_group")) return;
+	if (warning->n) buf_append_str(warning, "; ");
+	queue_print_warning(warning, reply_text(answer, "station"), reply_text(answer, "group.group"));
 }
 
 void web_reply_text(struct web_call *c, unsigned status, struct slice json)

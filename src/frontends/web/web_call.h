@@ -88,6 +88,8 @@ void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *b
 
 void web_json_append(struct buf *to, json_t *value /* taken */);
 void web_reply(struct web_call *c, json_t *answer /* taken */); /* with the row's first status; 204 has no body */
+/* Adds the member "warning" to the JSON of the reply, if this answer to GROUP.CREATE is about a further group of a queue. */
+void web_warn_of_group(struct web_call *c, json_t *answer);
 void web_reply_status(struct web_call *c, unsigned status, json_t *answer /* taken */);
 void web_reply_text(struct web_call *c, unsigned status, struct slice json);
 void web_reply_download(struct web_call *c, struct slice file_name, struct slice content);

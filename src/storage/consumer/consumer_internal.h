@@ -793,6 +793,8 @@ must_check bool where_skips_new(struct consumer *c, const struct stream_msg *m, 
 must_check bool where_skips_resent(struct pending *p, const struct stream_msg *m, uint64_t *work);
 /* Prepares the filter for the current callback. Returns false while it cannot read their fields. */
 must_check bool where_bind(struct consumer *c);
+/* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
+bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */
 /* status.c */
 void consumer_forget_oldest(struct consumer *c); /* its read borrows the filters */

@@ -2,6 +2,7 @@
 /* Requests to create, update or reset a consumer: checks the configuration, finds the first sequence to
  * deliver, and proposes the record. */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 
 #include <jansson.h>
 
@@ -621,6 +622,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		record_update(&b, old->id, config);
 		create_propose(w, &b);
 	} else {
+		consumers_warn_of_further_group(consumers, config);
 		create_begin(w);
 	}
 }

@@ -2,6 +2,7 @@
 /* Implements struct stream_consumer_ops. The stream reports messages that it stored or removed, and asks whether a
  * consumer still needs a message. */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 
 enum { PURGE_STEP_PENDINGS = 4096 }; /* that one record of a purge may end one by one */
 
@@ -203,9 +204,18 @@ static bool has_no_need(struct consumer *c, void *arg)
 	return !consumer_needs(c, ((const struct stream_event *)arg)->seq);
 }
 
+static bool is_no_group(struct consumer *c, void *arg)
+{
+	(void)arg;
+	return !consumer_is_group(c);
+}
+
 static bool consumers_on_has_interest(void *arg, uint64_t seq, struct slice subject)
 {
-	return !interest_each(arg, subject, has_no_need, &(struct stream_event) { seq, subject });
+	const struct consumers *consumers = arg;
+	if (!interest_each(consumers, subject, has_no_need, &(struct stream_event) { seq, subject })) return true;
+	return consumers_need_group(consumers) && interest_each(consumers, subject, is_no_group, NULL) &&
+	       !diag_fault(consumers->diag, FAULT_bug_queue_drops_without_group);
 }
 
 static bool is_never_delivered(struct consumer *c, void *arg)
@@ -222,6 +232,8 @@ static bool consumers_on_may_remove(void *arg, uint64_t seq, struct slice subjec
 	if (stream_config(consumers->stream)->retention == STREAM_WORKQUEUE)
 		return work_queue_may_release(consumers, seq, subject);
 	if (consumers_on_has_interest(arg, seq, subject)) return false;
+	if (consumers_need_group(consumers) && !diag_fault(consumers->diag, FAULT_bug_queue_drops_without_group))
+		return consumers_have_finished(consumers, subject);
 	return !consumers->only_finished ||
 	       !interest_each(consumers, subject, is_never_delivered, &(struct stream_event) { seq, subject });
 }

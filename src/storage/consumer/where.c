@@ -6,6 +6,7 @@
  *
  * A message for which the filter fails might have matched, so it becomes a dead letter where the group can have one. */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 
 #include "thebes/consumer_filter.h"
 #include "thebes/json.h"
@@ -103,6 +104,29 @@ static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64
 	return matches;
 }
 
+bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work)
+{
+	struct where *w = &c->where;
+	enum expr_truth truth;
+	if (!w->condition || !where_bind(c)) return true;
+	expr_input_set(w->input, m->subject, m->header, m->payload);
+	expr_input_set_time(w->input, m->time_ns);
+	const char *failure = expr_test(w->condition, w->input, &truth);
+	*work += SKIP_WORK + expr_input_work(w->input);
+	expr_input_set(w->input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
+	return failure || truth == EXPR_TRUE;
+}
+
+static const char no_taker[] = "the filter of each group excludes it";
+
+/* Returns the reason for a dead letter, if a queue would otherwise drop a message that the consumer skips. */
+static const char *where_queue_failure(struct consumer *c, const struct stream_msg *m, uint64_t *work)
+{
+	const bool is_dropped =
+		consumers_need_group(c->set) && consumer_is_group(c) && !consumers_find_taker(c->set, m, c, work);
+	return is_dropped ? no_taker : NULL;
+}
+
 static bool where_keeps_failures(const struct consumer *c)
 {
 	return c->config.durable && consumer_takes_resends(c) &&
@@ -115,7 +139,8 @@ static void where_end_pending(struct pending *p, const char *failure)
 	struct buf reason = { 0 };
 	bool is_parked = false;
 	if (failure) {
-		buf_printf(&reason, "the group's filter cannot be computed: %s", failure);
+		buf_printf(
+			&reason, "%s%s", failure == no_taker ? "" : "the group's filter cannot be computed: ", failure);
 		is_parked = pending_park_refused(p, buf_slice(&reason));
 		if (!is_parked) (void)pending_fail(p, DEAD_REFUSED, buf_slice(&reason));
 	}
@@ -147,6 +172,7 @@ bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *w
 	c->where.skipped_in_a_row++;
 	c->where.has_unlogged_skips = true;
 	consumer_log_soon(c);
+	if (!failure) failure = where_queue_failure(c, m, work);
 	if (!where_keeps_failures(c)) failure = NULL; /* it is only counted */
 	/* An ack would end the dead letter that the message has from before a reset. */
 	bool needs_ack = (failure || consumers_need_msg_meta(c->set)) && !pending_find(c, m->seq) &&

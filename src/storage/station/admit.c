@@ -3,6 +3,7 @@
  * (spec §5.4). A check sees the stream including messages in flight. */
 #include "fast_batch_reply.h"
 #include "station_internal.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/stream/schedules.h"
 
@@ -290,6 +291,24 @@ static enum admit_verdict check_capacity(
 	return fits || station_is_firing_delayed(s) ? ADMIT_PASS : reject(js_error_set(e, id, NULL));
 }
 
+/* A message that is due was confirmed earlier, and waits in the stream for a group. */
+static enum admit_verdict check_taker(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	enum { NS_PER_WORK = 100 };
+	const struct consumers *consumers = station_consumers(s);
+	const struct stream_msg stored = { .subject = m->subject,
+		.header = m->header,
+		.payload = m->payload,
+		.time_ns = io_wall_ns(s->stations->io) };
+	uint64_t work = 0;
+	const bool is_taken = station_is_firing(s) || consumers_would_take(consumers, &stored, &work);
+	(void)a;
+	s->account->router.stats.work += work / NS_PER_WORK;
+	if (is_taken) return ADMIT_PASS;
+	if (consumers_first_group(consumers)) return reject(js_error_set(e, JS_STATION_NO_TAKER, NULL));
+	return reject(js_error_set(e, JS_STATION_NO_GROUP, "%s", stream_config(s->stream)->name));
+}
+
 /* ---- stages ---- */
 
 enum admit_verdict stage_request(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
@@ -350,5 +369,6 @@ enum admit_verdict stage_limits(struct station *s, const struct msg *m, struct a
 	if (check_msg_size(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_capacity(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_ttl_valid(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (stream_config(s->stream)->stages.needs_group && check_taker(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	return check_discard_new(s, m, a, e);
 }

@@ -66,7 +66,8 @@ struct stream_tier {                               /* thebes/stream/tier.h */
 	int64_t local_max_age_ns, local_max_bytes; /* 0: no such limit; both 0: an hour */
 };
 
-#define ACKS_KEY "thebes.acks" /* in the metadata (thebes/station_acks.h) */
+#define NEEDS_GROUP_KEY "thebes.needs_group" /* in the metadata */
+#define ACKS_KEY "thebes.acks"               /* in the metadata (thebes/station_acks.h) */
 enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
 
 /* The keys `thebes.*` of the metadata, or their defaults (thebes/station_settings.def). Plain values, which are copied with the struct. */
@@ -79,6 +80,7 @@ struct stream_stages {
 	int64_t dedup_content_ns;       /* window in which a payload is stored only once; 0: off */
 	int64_t default_max_deliveries; /* of new groups; 0: none */
 	struct retry_delays default_retry_delay;
+	int needs_group;       /* boolean: thebes/consumer_queue.h */
 	int has_lineage;       /* boolean: each message is stored with its producer */
 	enum stream_acks acks; /* as requested; station_acks_early has the mode in effect */
 	bool has_acks;         /* the metadata has that key */

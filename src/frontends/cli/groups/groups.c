@@ -2,25 +2,38 @@
 /* `thebes group add`, `set`, `pause`, `resume`, `rm` and `reset`. */
 #include "groups/consumer_group.h"
 
+#include "thebes/station_queue.h"
+
 #include "thebes/base/command_words.h"
 
 /* ---- add ---- */
 
-int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t *names)
+void consumer_group_warn_of_further(const struct consumer_group *g)
+{
+	struct buf text = { 0 };
+	queue_print_warning(&text, g->station.word, g->name);
+	cli_warn(g->o, "%s", buf_str(&text));
+	buf_deinit(&text);
+}
+
+int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t *changes, json_t *names)
 {
 	struct consumer_group g;
 	struct api_failure f;
 	struct slice list = slice_of_str(o->group), item;
 	struct buf name = { 0 };
 	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	const bool had_group = queue_has_group(json_array_get(g.station.infos, 0));
 	g.is_of_added_station = true;
 	while (code == EXIT_DONE && value_next_item(&list, &item)) {
 		buf_clear(&name);
 		buf_append_slice(&name, item);
 		consumer_group_set_name(&g, buf_str(&name));
-		json_t *result =
-			consumer_group_request(&g, REQUEST_GROUP_CREATE, consumer_group_body(&g, g.name, NULL), &f);
+		json_t *body = consumer_group_body(&g, g.name, NULL);
+		if (json_object_size(changes)) reply_set(body, "changes", json_incref(changes));
+		json_t *result = consumer_group_request(&g, REQUEST_GROUP_CREATE, body, &f);
 		if (f.code) code = consumer_group_fail(&g, "created", result, &f);
+		if (!f.code && had_group && reply_flag(result, "is_further_group")) consumer_group_warn_of_further(&g);
 		json_decref(result);
 		(void)json_array_append_new(names, json_string(g.name));
 	}
@@ -34,6 +47,7 @@ static int group_print_added(const struct consumer_group *g, json_t *result)
 	json_t *report = consumer_group_report(result);
 	bool is_new = reply_flag(result, "created");
 	reply_set(report, "created", json_boolean(is_new));
+	if (reply_flag(result, "is_further_group")) consumer_group_warn_of_further(g);
 	if (g->o->json) return output_json(report);
 	struct buf option = { 0 };
 	buf_append_str(&option, "--group ");
@@ -144,6 +158,10 @@ static void group_print_removed(const struct consumer_group *g, bool is_last)
 		json_t *done = json_pack("{s:s,s:s,s:b}", "station", g->station.name, "group", g->name, "success", 1);
 		(void)output_json(done);
 		json_decref(done);
+	} else if (is_last && stream_is_queue(g->parts[0].stream_info)) {
+		output_line("removed %s; the jobs stay, and new ones are refused until it has a group again: thebes "
+			    "group add %s NAME",
+			g->label, g->station.word);
 	} else if (is_last && group_keeps_messages(g)) {
 		output_line("removed %s; it keeps no messages until it has a group again: thebes group add %s NAME",
 			g->label, g->station.word);
@@ -172,9 +190,10 @@ int cli_group_rm(struct nats_conn *conn, const struct options *o)
 			"to remove group %s of %s for good, give -y: standard input is not a terminal", o->args[1],
 			o->args[0]);
 	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE) ? group_remove(&g, true) : EXIT_FAILED;
-	if (code == EXIT_DONE &&
-		!cli_confirm(o, "remove %s%s for good?", g.label,
-			group_keeps_messages(&g) ? ", and the messages that no other group needs," : ""))
+	if (code == EXIT_DONE && !cli_confirm(o, "remove %s%s for good?", g.label,
+					 group_keeps_messages(&g) && !stream_is_queue(g.parts[0].stream_info)
+						 ? ", and the messages that no other group needs,"
+						 : ""))
 		code = EXIT_FAILED;
 	if (code == EXIT_DONE) code = group_remove(&g, false);
 	consumer_group_deinit(&g);

@@ -8,6 +8,7 @@
 
 #include "thebes/backoff.h"
 #include "thebes/base/command_words.h"
+#include "thebes/station_queue.h"
 
 enum { PAUSE_MS_MIN = 20, PAUSE_MS_MAX = 2000, RESET_PAUSE_MS = 50, RESET_NOTICE_S = 2, TEMPORARY_IDLE_S = 60 };
 
@@ -342,6 +343,19 @@ static void consume_warn_of_default_group(const struct consume_run *t)
 	buf_deinit(&effect);
 }
 
+/* The default group would run each job a second time, and the queue would keep every job for it. */
+static bool consume_check_default_group(struct consume_run *t)
+{
+	const struct station_found *s = &t->group.station;
+	if (t->is_temporary || option_is_given(t->o, OPTION_group) || !stream_is_queue(infos_first_led(s->infos)))
+		return true;
+	consume_fail(t,
+		"%s is a queue, so name the group whose jobs to take, such as --group " QUEUE_GROUP
+		"; `thebes tail %s` shows jobs and changes nothing",
+		s->label, s->word);
+	return false;
+}
+
 bool consume_join(struct consume_run *t)
 {
 	const struct consumer_group *g = &t->group;
@@ -350,7 +364,9 @@ bool consume_join(struct consume_run *t)
 		if (!temporary_check(t, g->parts[i].stream_info)) return false;
 	for (unsigned i = 0; i < t->count; i++)
 		if (t->parts[i].leader == PARTITION_DOWN) join_warn_of_lack(t, i);
-	if (join_partitions(&j) != JOINED) return false;
+	if (!consume_check_default_group(t) || join_partitions(&j) != JOINED) return false;
+	if (j.is_founding && j.has_created && queue_has_group(infos_first_led(g->station.infos)))
+		consumer_group_warn_of_further(g);
 	const char *where = config_metadata(json_object_get(consume_first_info(t), "config"), GROUP_WHERE_KEY);
 	if (*t->o->where && !slice_eq_str(slice_of_str(where), t->o->where)) {
 		consume_fail(t, "%s has %s filter; `thebes group set %s %s` changes it for all members", g->label,

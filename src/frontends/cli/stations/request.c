@@ -58,6 +58,7 @@ struct settings settings_of_options(const struct options *o)
 	settings_add_options(&s, station_settings, o);
 	settings_add_options(&s, group_settings, o);
 	if (o->take_over) reply_set(s.given, "take_over", json_true());
+	if (o->is_queue) reply_set(s.given, "queue", json_true());
 	if (o->promote) reply_set(s.given, "promote", json_true());
 	return s;
 }

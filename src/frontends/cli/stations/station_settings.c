@@ -2,6 +2,8 @@
 /* `thebes station add` and `set`. thebes/station_settings.h turns their options into requests. */
 #include "groups/consumer_group.h"
 
+#include "thebes/station_queue.h"
+
 #include "thebes/station_by_name.h"
 
 /* ---- retention ---- */
@@ -69,6 +71,17 @@ static bool group_names_check(const struct options *o)
 	}
 	buf_deinit(&name);
 	return good;
+}
+
+/* Returns the settings of the station's groups; NULL after cli_usage_error. */
+static json_t *group_changes_new(const struct options *o, bool has_groups)
+{
+	json_t *changes = !has_groups || group_names_check(o) ? consumer_group_changes(o) : NULL;
+	if (has_groups || json_object_size(changes) == 0) return changes;
+	json_decref(changes);
+	(void)cli_usage_error(o,
+		"--ack-wait, --retry-delay and --max-deliveries are settings of groups: give --queue or --group too");
+	return NULL;
 }
 
 static void station_print_added(const struct options *o, json_t *info, json_t *groups)
@@ -215,19 +228,22 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 	struct options settled = *given, *o = &settled;
 	struct settings s = settings_of_options(o);
 	json_t *body = station_settings_to_create(&s, o->args[0]);
-	bool has_groups = option_is_given(o, OPTION_group);
+	const bool has_groups = option_is_given(o, OPTION_group) || o->is_queue;
+	if (!option_is_given(o, OPTION_group)) o->group = QUEUE_GROUP;
 	if (!body) (void)cli_usage_error(o, "%s", buf_str(&s.problem));
 	settings_deinit(&s);
-	if (!body || (has_groups && !group_names_check(o))) {
+	json_t *changes = body ? group_changes_new(o, has_groups) : NULL;
+	if (!changes) {
 		json_decref(body);
 		return EXIT_USAGE;
 	}
 	json_t *info = NULL, *groups = json_array();
 	int code = station_provide(conn, o, body, &info);
-	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, groups);
+	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, changes, groups);
 	if (code == EXIT_DONE) station_print_added(o, info, groups);
 	json_decref(info);
 	json_decref(groups);
+	json_decref(changes);
 	return code;
 }
 

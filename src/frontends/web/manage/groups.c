@@ -32,6 +32,7 @@ void group_show_removed(struct web_call *c, json_t *answer)
 
 static void group_show_added(struct web_call *c, json_t *answer)
 {
+	web_warn_of_group(c, answer);
 	web_reply_status(c, reply_flag(answer, "created") ? 201 : 200, group_report_of(c, answer));
 }
 

@@ -3,6 +3,7 @@
 #include "manage.h"
 
 #include "thebes/station.h"
+#include "thebes/station_queue.h"
 
 #define RECOVERY_NS SECONDS(3600) /* the server reads and rewrites all intact data */
 
@@ -63,6 +64,8 @@ static void station_add_next_group(struct web_call *c, json_t *answer)
 void rest_station_add(struct web_call *c)
 {
 	struct settings *s = &work_of(c)->settings;
+	if (reply_flag(c->json, "queue") && !json_array_size(json_object_get(c->json, "groups")))
+		reply_set(c->json, "groups", json_pack("[s]", QUEUE_GROUP));
 	json_t *groups = json_object_get(c->json, "groups");
 	bool good = true;
 	for (size_t i = 0; good && i < json_array_size(groups); i++)

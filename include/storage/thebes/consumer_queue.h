@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* consumer_queue — a station with `needs_group` accepts only messages that a group would get. Part of the consumer module. */
+#ifndef THEBES_CONSUMER_QUEUE_H
+#define THEBES_CONSUMER_QUEUE_H
+
+#include "thebes/consumer.h"
+#include "thebes/stream/read.h"
+
+enum { NEEDS_GROUP_FORMAT_LEVEL = 8 };
+
+/* On the leader. Returns true also if the station needs no group. Adds the cost of the groups' filters to *work. */
+bool consumers_would_take(const struct consumers *consumers, const struct stream_msg *m, uint64_t *work);
+const struct consumer *consumers_first_group(const struct consumers *consumers); /* the oldest; NULL: none */
+
+#endif

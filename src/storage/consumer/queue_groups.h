@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The part of queue_groups.c that only the consumer module uses. */
+#ifndef THEBES_CONSUMER_QUEUE_GROUPS_H
+#define THEBES_CONSUMER_QUEUE_GROUPS_H
+
+#include "thebes/consumer_queue.h"
+
+struct consumer_config;
+
+bool consumers_need_group(const struct consumers *consumers);
+bool consumer_is_group(const struct consumer *c); /* the same on all replicas */
+/* On the leader: returns true if a group other than `except`, which may be NULL, would get the message. */
+bool consumers_find_taker(
+	const struct consumers *consumers, const struct stream_msg *m, const struct consumer *except, uint64_t *work);
+/* For a message that no consumer needs: returns true if a group is known to have finished it. */
+bool consumers_have_finished(const struct consumers *consumers, struct slice subject);
+void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config);
+
+#endif

@@ -1,0 +1,151 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`station add --queue` loses no job: none is confirmed and then dropped, for want of a group or by a filter."""
+import json
+
+import pytest
+from nats.js.errors import APIError
+
+from cli_run import bad, good, lines, thebes
+from cli_run import run as run  # fixture
+from harness import until
+from replicas import Nodes, all_current, lead_at
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+NO_GROUP, NO_TAKER = 15606, 15609
+FURTHER_GROUP = "each group runs every job"
+
+
+def taken(run, group):
+    return sorted(good(run("consume", "jobs", "--group", group)).splitlines())
+
+
+def stored(run):
+    return len(good(run("tail", "jobs")).splitlines())
+
+
+async def refusal_of(js, payload, subject="jobs"):
+    with pytest.raises(APIError) as refusal:
+        await js.publish(subject, payload)
+    return refusal.value.err_code
+
+
+async def test_a_job_is_retried_and_becomes_a_dead_letter_that_stays(server, run, connect):
+    good(run("station", "add", "jobs", "--queue", "--partitions", 3))
+    group = lines(run("group", "info", "jobs", "workers", "--json"))[0]
+    delays = group["retry_delay"]
+    assert group["max_deliveries"] == 10 and delays == sorted(delays) and (delays[0], delays[-1]) == (3 * 10**9, 3600 * 10**9)
+
+    good(run("group", "set", "jobs", "workers", "--retry-delay", "1ms"))
+    js = (await connect(server)).jetstream()
+    await js.publish("jobs", b"resize 7")
+    workers = await js.pull_subscribe("jobs", "workers")
+    for attempt in range(1, 11):
+        [job] = await workers.fetch(10, timeout=60)
+        assert (job.data, job.metadata.num_delivered) == (b"resize 7", attempt)
+        await job.nak()
+    until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
+    settings = good(run("export"))
+    assert "dls_max_age: 0s" in settings and "dls_full: hold" in settings and "queue" not in settings
+
+
+def test_the_command_can_be_repeated_and_its_own_options_win(run):
+    add = ["station", "add", "jobs", "--queue", "--group", "mail", "--max-deliveries", 3, "--dls-max-age", "1h"]
+    for more in [], [], ["--partitions", 2]:
+        code, out, err = run(*add, *more)
+        assert code == 0 and FURTHER_GROUP not in err, (out, err)
+    assert [group["group"] for group in lines(run("group", "ls", "jobs", "--json"))] == ["mail"]
+    assert lines(run("group", "info", "jobs", "mail", "--json"))[0]["max_deliveries"] == 3
+    assert "dls_max_age: 1h" in good(run("export"))
+    bad(run("station", "add", "log", "--queue", "--retention", "age"), 2, "no other --retention than ack")
+    bad(run("station", "add", "log", "--needs-group"), 2, "--retention ack")
+    bad(run("station", "add", "log", "--max-deliveries", 3), 2, "--queue or --group")
+
+
+def test_a_file_with_a_queue_equals_the_command(run, tmp_path):
+    (tmp_path / "thebes.yaml").write_text("stations:\n  jobs:\n    queue: true\n")
+    good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))
+    exported = good(run("export"))
+    assert "workers:" in exported
+    for text in "stations:\n  jobs:\n    queue: true\n", exported:
+        (tmp_path / "thebes.yaml").write_text(text)
+        assert "matches the file" in good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))
+    good(run("station", "rm", "jobs", "-y"))
+    good(run("station", "add", "jobs", "--queue"))
+    assert good(run("export")) == exported
+
+
+async def test_the_jobs_of_the_last_group_wait_for_the_next_one(server, run, connect):
+    good(run("station", "add", "jobs", "--queue", "--partitions", 2))
+    js = (await connect(server)).jetstream()
+    for number in range(4):
+        await js.publish("jobs", b"%d" % number)
+    good(run("produce", "jobs", "delayed", "--delay", "2s"))
+    await js.delete_consumer("jobs", "workers")  # as Unsubscribe of nats.go does
+    assert await refusal_of(js, b"x") == await refusal_of(js, b"x", "jobs$2.final") == NO_GROUP
+
+    reader = await js.pull_subscribe("", stream="jobs$1")  # no group
+    for job in await reader.fetch(10, timeout=30):
+        await job.ack_sync()
+    assert await refusal_of(js, b"x", "jobs$1.final") == NO_GROUP
+    until(lambda: "delayed" in good(run("tail", "jobs")), "the delayed job")
+    server.end()
+    server.start()
+    assert taken(run, "next") == ["0", "1", "2", "3", "delayed"]
+    until(lambda: stored(run) == 0, "the removal of the finished jobs")
+
+
+async def test_a_job_that_no_filter_matches_is_refused_or_a_dead_letter(server, run, connect):
+    good(run("station", "add", "jobs", "--queue", "--group", "mail,sms"))
+    js = (await connect(server)).jetstream()
+    await js.publish("jobs", b'{"by": "fax"}')
+    for name in "mail", "sms":
+        good(run("group", "set", "jobs", name, "--where", f"payload.by = '{name}'"))
+    assert await refusal_of(js, b'{"by": "pigeon"}') == await refusal_of(js, b"no JSON") == NO_TAKER
+    for name in "mail", "sms":
+        await js.publish("jobs", json.dumps({"by": name}).encode())
+
+    assert [taken(run, name) for name in ("mail", "sms")] == [['{"by": "mail"}'], ['{"by": "sms"}']]
+    until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 2, "a dead letter of each group")
+    assert {letter["reason"] for letter in lines(run("dls", "ls", "jobs", "--json"))} == {"the filter of each group excludes it"}
+    good(run("dls", "resend", "jobs", "--all", "--group", "mail"))
+    assert good(run("consume", "jobs", "--group", "mail", "--follow", "-n", 1)) == '{"by": "fax"}\n'
+
+
+async def test_a_group_with_a_subject_that_matches_nothing_takes_no_job_away(server, run, connect):
+    good(run("station", "add", "jobs", "--queue"))
+    js = (await connect(server)).jetstream()
+    await js.publish("jobs", b"kept")
+    await js.add_consumer("jobs$1", durable_name="typo", filter_subject="jobs$1.finale")
+    good(run("group", "add", "jobs", "late", "--from", "new"))
+    good(run("group", "rm", "jobs", "workers", "-y"))
+    good(run("group", "rm", "jobs", "late", "-y"))
+    assert await refusal_of(js, b"x") == NO_TAKER
+    assert taken(run, "workers") == ["kept"]
+
+
+async def test_a_further_group_gets_a_warning_and_the_default_group_is_refused(server, run, connect):
+    good(run("station", "add", "jobs", "--queue", "--partitions", 2))
+    for words in ["group", "add", "jobs", "wokers"], ["consume", "jobs", "--group", "worker"]:
+        first, again = run(*words), run(*words)
+        assert first[0] == again[0] == 0 and FURTHER_GROUP in first[2] and FURTHER_GROUP not in again[2], (first, again)
+    bad(run("consume", "jobs"), 1, "--group workers")
+    await (await connect(server)).jetstream().pull_subscribe("jobs", "wrkers")
+    assert server.log_text().count("gets the group wrkers beside workers") == 1
+
+
+async def test_three_replicas_keep_the_jobs_without_a_group(make_server, connect):
+    nodes = Nodes(make_server).start()
+
+    def run(*words):
+        return thebes(*words, "--server", nodes[0].url())
+
+    good(run("station", "add", "jobs", "--queue", "--replicas", 3))
+    nc = await connect(nodes[1])
+    good(run("produce", "jobs", "kept"))
+    assert "the jobs stay" in good(run("group", "rm", "jobs", "workers", "-y"))
+    for name in "n0", "n1", "n2":
+        await all_current(nc, "jobs$1")
+        await lead_at(nc, name, "jobs$1")
+        assert stored(run) == 1
+    assert taken(run, "workers") == ["kept"]

@@ -109,7 +109,8 @@ export default function startPage(page) {
 					hasArrived ? "current" : "later",
 					"Use it from your code",
 					"Over HTTP, or with any NATS client.",
-					station && snippets(station, page.query.code, (code) => page.setQuery({ code }, { replace: true })),
+					station && snippets(station, { language: page.query.code, takesJobs: Boolean(page.query.consume) }, ({ language, takesJobs }) =>
+						page.setQuery({ code: language, consume: takesJobs ? "yes" : undefined }, { replace: true })),
 					h("div.row", button(`Open ${name}`, { kind: "primary", href: href`/stations/${name}` }), button("Go to the overview", { href: "#/" })),
 				),
 			),

@@ -115,7 +115,7 @@ export function addGroup(station) {
 	};
 	return formDialog({
 		title: station ? `New group of ${station}` : "New group",
-		description: "A group receives every message of its station until it acknowledges it. Its members share the work.",
+		description: "A group receives every message of its station until it acknowledges it. Its members share the work; in a queue, a second group runs every job again.",
 		submit: "Create",
 		fields: [
 			{ name: "station", label: "Station", required: true, suggest: stationNames, when: () => !station },

@@ -76,6 +76,21 @@ def test_code_to_copy_keeps_its_message_without_a_group_and_reads_all_partitions
     assert output.count("hello") == output.count("from the second") == 1
 
 
+@pytest.mark.parametrize("language", ["curl", "Python", *(pytest.param(name, marks=pytest.mark.bulk) for name in ("thebes", "JavaScript", "Go"))])
+def test_code_to_copy_takes_the_jobs_of_a_queue_only_on_request(demo, visit, tmp_path, language):
+    name = f"queue.{language.lower()}"
+    page = connect_dialog(demo, visit, name, queue=True, partitions=2)
+    demo.cli("produce", name, "a real job")
+    assert "real" not in run_sample(demo, page, language, tmp_path)
+    group = demo.api("GET", f"stations/{name}/groups/workers")
+    assert (group["lag"], group["deliveries"]) == (2, 0)
+
+    click(page, "Produce and consume")
+    expect(page.get_by_role("dialog")).to_contain_text("Its other members will not get them")
+    output = run_sample(demo, page, language, tmp_path)
+    assert (output.count("a real job"), output.count("hello")) == (1, 2)
+
+
 @pytest.mark.bulk
 @pytest.mark.parametrize("first", ["curl", "JavaScript"])
 def test_code_to_copy_shares_its_group_and_leaves_the_settings(demo, visit, tmp_path, first):

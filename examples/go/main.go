@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Stores orders, handles each of them once, and keeps the latest state of each in a key-value bucket.
+// Stores three jobs in a queue, and works until they are done. One of them fails once, and comes again.
+//
+//	thebes station add jobs --queue
 package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
-	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -21,44 +22,49 @@ func check(err error) {
 	}
 }
 
+func resize(image string, attempt uint64) error {
+	if image == "image 2" && attempt == 1 {
+		return errors.New("the disk is busy")
+	}
+	return nil
+}
+
 func main() {
 	url := os.Getenv("NATS_URL")
 	if url == "" {
 		url = nats.DefaultURL
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
+	ctx := context.Background()
 	nc, err := nats.Connect(url)
 	check(err)
 	defer nc.Close()
 	js, err := jetstream.New(nc)
 	check(err)
-	stream, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.*"}})
-	check(err)
 
-	// The publish returns when the message is on disk. The id makes a repeated publish harmless.
+	// The publish returns when the job is on disk. With jetstream.WithMsgID, repeating it would be harmless.
 	for number := 1; number <= 3; number++ {
-		ack, err := js.Publish(ctx, "orders.new", fmt.Appendf(nil, "order %d", number), jetstream.WithMsgID(fmt.Sprintf("order-%d", number)))
+		_, err = js.Publish(ctx, "jobs", fmt.Appendf(nil, "image %d", number))
 		check(err)
-		fmt.Printf("stored order %d as message %d\n", number, ack.Sequence)
 	}
 
-	states, err := js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "STATES"})
+	// All processes that name the group "workers" share the jobs. A real worker loops for ever.
+	workers, err := js.Consumer(ctx, "jobs", "workers")
 	check(err)
-
-	// Several processes that use the same consumer share the work. A message that is not acknowledged is delivered again.
-	orders, err := stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "billing", AckPolicy: jetstream.AckExplicitPolicy})
+	jobs, err := workers.Messages(jetstream.PullMaxMessages(10))
 	check(err)
-	batch, err := orders.Fetch(3)
-	check(err)
-	for message := range batch.Messages() {
-		_, err = states.PutString(ctx, strings.Replace(string(message.Data()), " ", ".", 1), "paid")
+	defer jobs.Stop()
+	for done := 0; done < 3; {
+		job, err := jobs.Next()
 		check(err)
-		check(message.Ack())
+		metadata, err := job.Metadata()
+		check(err)
+		if err := resize(string(job.Data()), metadata.NumDelivered); err != nil {
+			fmt.Printf("%s failed: %v\n", job.Data(), err)
+			check(job.Nak()) // again after the queue's delay, and at last a dead letter
+			continue
+		}
+		fmt.Printf("%s is done\n", job.Data())
+		check(job.DoubleAck(ctx))
+		done++
 	}
-	check(batch.Error())
-
-	state, err := states.Get(ctx, "order.2")
-	check(err)
-	fmt.Println("order 2 is", string(state.Value()))
 }

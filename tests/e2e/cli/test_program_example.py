@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the section "From your program" of docs/use/messages.md."""
+"""Runs the first programs of docs/use/queues.md and of the README."""
 import re
+import shlex
 import subprocess
 import sys
+import textwrap
 
 import pytest
 
@@ -13,11 +15,30 @@ from harness import ROOT, until
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 
-def test_the_program_of_the_manual_produces_and_consumes_a_station(server, run):
-    page = (ROOT / "docs/use/messages.md").read_text()
-    command, program = re.search(r"`thebes (station add [^`]*)`.*?```python\n(.*?)```", page, re.S).groups()
-    good(run(*command.split()))
+def run_program(server, program):
+    return subprocess.check_output([sys.executable, "-c", program.replace("nats://127.0.0.1:4222", server.url())], text=True, timeout=120)
 
-    printed = subprocess.check_output([sys.executable, "-c", program.replace("nats://127.0.0.1:4222", server.url())], text=True, timeout=120)
-    assert sorted(printed.splitlines()) == ["order 1", "order 2"]
+
+def test_the_program_of_the_manual_produces_and_consumes_a_station(server, run):
+    page = (ROOT / "docs/use/queues.md").read_text()
+    command, program = re.search(r"thebes (station add [^#]*).*?```python\n(.*?)```", page, re.S).groups()
+    good(run(*command.split()))
+    assert run_program(server, program) == "resize 7\n"
     until(lambda: [group["backlog"] for group in lines(run("group", "ls", "-j"))] == [0], "the acknowledgements")
+
+
+def test_the_readme_begins_with_a_queue_that_works(server, run):
+    page = (ROOT / "README.md").read_text().partition("Then create a queue")[2]
+    (_, add), (_, program), (_, worker) = re.findall(r"```(sh|python)\n(.*?)```", page, re.S)[:3]
+    good(run(*add.split()[1:]))
+    body = textwrap.indent(program.replace("ack()", "ack_sync()"), "    ")
+    assert run_program(server, f"import asyncio, nats\nresize = print\nasync def main():\n{body}\nasyncio.run(main())") == "b'resize 7'\n"
+
+    def words(line):
+        return shlex.split(line, comments=True)[1:]
+
+    produce, fail, show, succeed = worker.splitlines()
+    good(run(*words(produce)))
+    assert run(*words(fail))[0] == 1
+    until(lambda: "no disk" in good(run(*words(show))), "the error of the job")
+    assert good(run(*words(succeed))) == "resize 8\n"

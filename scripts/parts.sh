@@ -51,7 +51,7 @@ parts_table() {
 e2e_further_inputs() {
 	case $1 in
 	backup) say tests/e2e/go/ tests/e2e/stores/backups/ ;;
-	cluster) modules stream consumer station catalogue ;;
+	cluster) say tests/e2e/cluster/async_nats/ tests/e2e/{go,node}/ "$(modules stream consumer station catalogue jetstream)" ;;
 	console) say console/ tests/e2e/{node,sign_in}/ ;;
 	core) say tests/e2e/{go,node}/ "$(modules base)" ;;
 	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ ;;

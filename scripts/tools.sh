@@ -168,7 +168,7 @@ tool_node() {
 tool_go() {
 	local name
 	go_ensure && unoptimised go_tool github.com/nats-io/natscli/nats "$NATS_CLI_VERSION" nats && nats_server_install "$NATS_SERVER_VERSION" || return 1
-	for name in publisher archive secured worker certificates watcher; do go_program tests/e2e/go build "$TOOLS/bin/nats_go_$name" "./$name" || return 1; done
+	for name in publisher archive secured worker fetcher certificates watcher; do go_program tests/e2e/go build "$TOOLS/bin/nats_go_$name" "./$name" || return 1; done
 	go_program tests/e2e/go test "$TOOLS/bin/nats_go_test" -c . && go_program examples/go build "$TOOLS/bin/go_example" .
 }
 
@@ -225,19 +225,23 @@ tool_collectors() {
 		go_program tests/e2e/monitoring/otlp_receiver build "$TOOLS/bin/otlp_receiver" .
 }
 
-# Debian 12's Rust (1.63) is too old for the dependencies of rumqttc.
-tool_rumqttc() {
-	local source=tests/e2e/mqtt/rumqttc stamp=$TOOLS/.rumqttc.sources wanted PATH=$PATH
-	wanted=$(cat $source/Cargo.{toml,lock} $source/src/main.rs | sha256sum)
-	if [ -x "$TOOLS/bin/rumqttc_device" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
+# rust_program FOLDER COMMAND: builds a program of the repository. Debian 12's Rust (1.63) is too old for its dependencies.
+rust_program() {
+	local source=$1 command=$2 name=${1##*/} wanted PATH=$PATH
+	local stamp=$TOOLS/.$name.sources
+	wanted=$(cat "$source"/Cargo.{toml,lock} "$source/src/main.rs" | sha256sum)
+	if [ -x "$TOOLS/bin/$command" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
 	if ! version_is_at_least "$(cargo --version 2>/dev/null | cut -d ' ' -f 2)" "$RUST_VERSION_MIN"; then
-		conda_tools rust "the tests with rumqttc" "rust=$RUST_VERSION_MIN" || return 1
+		conda_tools rust "the tests with $name" "rust=$RUST_VERSION_MIN" || return 1
 		[ -x "$TOOLS/rust/bin/cargo" ] || return 0
 		PATH=$TOOLS/rust/bin:$PATH
 	fi
-	cargo build --quiet --locked --manifest-path $source/Cargo.toml --target-dir "$TOOLS/rumqttc" &&
-		install -D "$TOOLS/rumqttc/debug/rumqttc_device" "$TOOLS/bin/rumqttc_device" && say "$wanted" >"$stamp"
+	cargo build --quiet --locked --manifest-path "$source/Cargo.toml" --target-dir "$TOOLS/$name" &&
+		install -D "$TOOLS/$name/debug/$command" "$TOOLS/bin/$command" && say "$wanted" >"$stamp"
 }
+
+tool_rumqttc() { rust_program tests/e2e/mqtt/rumqttc rumqttc_device; }
+tool_async_nats() { rust_program tests/e2e/cluster/async_nats async_nats_worker; }
 
 tool_keycloak() {
 	local version=26.7.3 home=$TOOLS/keycloak
@@ -269,6 +273,7 @@ schemathesis       costly  web
 duckdb             costly  expressions
 package_checks     costly  deployment
 valgrind           costly  scripts
+async_nats         costly  cluster
 nsc                bulk    access
 rumqttc            bulk    mqtt
 collectors         bulk    monitoring

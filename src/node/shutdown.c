@@ -20,7 +20,9 @@ static void node_close_listeners(struct node *n)
 
 void node_end_pulls(struct node *n, const struct sink *from)
 {
-	if (n->jetstream.state == JETSTREAM_OPEN) stations_end_pulls(&n->jetstream.stations, from);
+	if (n->jetstream.state != JETSTREAM_OPEN) return;
+	api_end_pulls(&n->jetstream.api, from);
+	stations_end_pulls(&n->jetstream.stations, from);
 }
 
 static void node_close_connections(struct node *n)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A worker for the tests of a failover. There is one for each language: job_worker.py, node/job_worker.mjs, go/worker/main.go.
+"""A worker for the tests of a failover. There is one for each language: job_worker.py, node/job_worker.mjs, go/worker, go/fetcher
+and cluster/async_nats.
 
     NATS_URL=... worker STREAM CONSUMER
 
@@ -12,12 +13,12 @@ import sys
 import nats
 
 
-async def main(stream, consumer):
+async def main(stream, consumer, batch="1"):
     client = await nats.connect(os.environ["NATS_URL"])
     jobs = await client.jetstream(timeout=60).pull_subscribe_bind(consumer, stream)
     while True:
         with contextlib.suppress(asyncio.TimeoutError, nats.js.errors.ServiceUnavailableError):
-            for message in await jobs.fetch(1, timeout=30):
+            for message in await jobs.fetch(int(batch), timeout=30):
                 print(message.data.decode(), flush=True)
                 await message.ack()
 

@@ -33,6 +33,8 @@ void api_delete_unfinished_restores(struct api *a);
 /* Ends the pulls and backups, and suspends the push consumers, whose owners have lost the right to them. Call it after
  * each change of users. */
 void api_check_owners(struct api *a);
+/* Ends the pulls of a connection (NULL: of all) that wait at a dispatcher, like consumers_end_pulls. */
+void api_end_pulls(struct api *a, const struct sink *from);
 /* Answers requests whose stream is ready now. Call it at the end of the turn, before stations_turn_end. */
 void api_turn_end(struct api *a);
 

@@ -118,8 +118,11 @@ must_check enum err local_subscribe(
 
 #define LOCAL_INBOX_PREFIX "_GR_.local." /* of the reply subjects of local clients */
 
+#define LOCAL_PULL_PARTITIONS "thebes_partitions" /* the member of a pull request for partition_count */
+
 struct local_pull {
 	struct slice stream, consumer;
+	unsigned partition_count; /* not 0: `stream` is a partition, and a dispatcher reads so many of its station */
 	uint32_t msgs_max;
 	uint64_t bytes_max; /* 0: no limit */
 	uint64_t wait_ns;   /* for msgs_max messages; 0: only those that are there */

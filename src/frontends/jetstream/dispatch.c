@@ -17,6 +17,7 @@
 #include "thebes/requests/mirror.h"
 #include "thebes/requests/region.h"
 #include "thebes/requests/stations.h"
+#include "thebes/station_by_name.h"
 #include "thebes/station_schema.h"
 #include "thebes/stored_user.h"
 
@@ -105,13 +106,19 @@ bool api_consumer_next(const struct api_arrival *q)
 	ptrdiff_t dot = slice_find(rest, '.');
 	struct station *s =
 		dot < 0 ? NULL : stations_find(a->api->stations, a->account->name, slice_first(rest, (size_t)dot));
-	struct consumer *c = s ? consumers_find(station_consumers(s), slice_from(rest, (size_t)dot + 1)) : NULL;
+	return s && api_pull_from(s, slice_from(rest, (size_t)dot + 1), m, consumer_pull);
+}
+
+bool api_pull_from(struct station *s, struct slice consumer, const struct msg *m,
+	void (*pull)(struct consumer *c, struct slice body, struct slice reply, struct sink *from))
+{
+	struct consumer *c = consumers_find(station_consumers(s), consumer);
 	if (!c) return false;
 	const char *doubt = stream_doubt(station_stream(s));
 	if (doubt)
 		consumer_refuse(c, doubt, m->reply, m->from);
 	else
-		consumer_pull(c, m->payload, m->reply, m->from);
+		pull(c, m->payload, m->reply, m->from);
 	return true;
 }
 
@@ -126,7 +133,11 @@ bool api_rights_pull(const struct api_arrival *q, struct api_rights *rights, str
 {
 	struct sink *from = q->msg->from;
 	struct slice stream = first_token(q->names), consumer = slice_from(q->names, stream.n + 1);
-	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, stream);
+	const struct stations *stations = q->home->api->stations;
+	const struct station *s = stations_find(stations, q->home->account->name, stream);
+	if (!s && stations_by_name(stations, q->home->account->name, stream))
+		s = stations_find_partition(stations, q->home->account->name, stream, 1);
+	if (s) stream = station_stream_name(s);
 	if (s && from && from->ops->note_role && consumer.n && slice_find(consumer, '.') < 0)
 		from->ops->note_role(from,
 			&(struct sink_role) { .stream = stream, .group = consumer, .stream_id = station_group(s) });
@@ -163,6 +174,8 @@ static bool refuse_disabled(struct api_account *a, const struct api_row *row, co
 	api_refuse(r, JS_NOT_ENABLED_FOR_ACCOUNT, NULL);
 	return true;
 }
+
+static bool row_is_pull(const struct api_row *row) { return row->receiver && row->runs_on == API_ON_STREAM; }
 
 static bool row_is_station_request(const struct api_row *row)
 {
@@ -225,8 +238,7 @@ static bool request_check_importing_user(
 	const struct api_row *row, struct api_arrival q, struct api_rights *rights, struct js_error *e)
 {
 	struct sink *user = guest_restricted_sender(q.msg->from);
-	const bool is_pull = row->receiver && row->runs_on == API_ON_STREAM;
-	if (!user || is_pull) return true; /* the function of a pull checks nothing, but records a member */
+	if (!user || row_is_pull(row)) return true; /* the function of a pull checks nothing, but records a member */
 	struct api_rights own = { 0 };
 	struct msg as_user = *q.msg;
 	as_user.from = user;
@@ -342,6 +354,8 @@ static bool request_accept(const struct api_row *row, struct api_arrival q)
 	if (session && !row->receiver && principal_tag(sink_origin(m->from).user).n &&
 		auth_session_is_management(session))
 		rights.granted |= RELAY_BY_MANAGEMENT;
+	bool has_responder;
+	if (row_is_pull(row) && api_dispatch_pull(&q, &rights, &has_responder)) return has_responder;
 	if (m->reply.n && api_is_by_name(row, &q)) {
 		request_start(row, &q, &rights, api_by_name);
 		return true;
@@ -490,6 +504,7 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	list_init(&work->scan_views);
 	list_init(&work->restores);
 	api_attach(a, &jetstream_api_key, work);
+	api_dispatchers_init(a);
 }
 
 /* The system account has no streams, only the requests about the cluster. */
@@ -576,6 +591,7 @@ static void account_free(struct api_account *x)
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	api_scan_views_end(x->api, x->account);
+	api_dispatchers_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);
 	struct sub *system_subs = CONTAINER_OF(x, struct served_api_account, account)->system_subs;
 	for (size_t i = 0; system_subs && i < COUNT_OF(system_subjects); i++) router_unsubscribe(&system_subs[i]);
@@ -625,6 +641,7 @@ uint64_t api_account_count(const struct api *a)
 void api_close(struct api *a)
 {
 	a->closing = true;
+	api_end_pulls(a, NULL);
 	api_gatherings_end(a);
 	io_timer_stop(a->io, &a->timer);
 	for (struct list *node; (node = list_pop_front(&a->accounts)) != NULL;)
@@ -640,6 +657,7 @@ void api_deinit(struct api *a)
 	api_restores_free(a);
 	while (!list_is_empty(&a->requests)) api_drop(CONTAINER_OF(a->requests.next, struct api_request, link));
 	map_deinit(&a->by_account);
+	map_deinit(&jetstream_work_of_api(a)->dispatchers_by_key);
 	mem_free(jetstream_work_of_api(a));
 	api_attach(a, &jetstream_api_key, NULL);
 }

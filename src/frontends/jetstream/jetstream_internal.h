@@ -9,10 +9,12 @@
 
 /* The work that outlasts its request. It exists from api_init to api_deinit. */
 struct jetstream_work {
-	struct list snapshots;  /* struct snapshot: backups in progress */
-	struct list holds;      /* struct hold: streams whose tasks wait for a backup */
-	struct list scan_views; /* struct scan_view: of queries in progress */
-	struct list restores;   /* struct restore: backups that are being restored */
+	struct list snapshots;   /* struct snapshot: backups in progress */
+	struct list holds;       /* struct hold: streams whose tasks wait for a backup */
+	struct list scan_views;  /* struct scan_view: of queries in progress */
+	struct list restores;    /* struct restore: backups that are being restored */
+	struct list dispatchers; /* struct dispatcher (owned) */
+	struct map dispatchers_by_key;
 };
 struct jetstream_work *jetstream_work_of_api(const struct api *a);
 
@@ -55,6 +57,15 @@ bool api_stream_ready(struct api_request *r);
 void api_stream_answer(struct api_request *r);
 /* Handle a message that has reached its leader, or relay it again. They return false for "no responders". */
 bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m);
+/* Hands a pull to the consumer of a stream that this node leads. Returns false if there is none. */
+bool api_pull_from(struct station *s, struct slice consumer, const struct msg *m,
+	void (*pull)(struct consumer *c, struct slice body, struct slice reply, struct sink *from));
+/* pulls/: returns false unless the pull is for all partitions of a station. */
+bool api_dispatch_pull(const struct api_arrival *q, const struct api_rights *rights, bool *has_responder);
+void pull_answer(struct account *account, const struct msg *pull, const char *status);
+void api_dispatchers_init(struct api *a);
+void api_dispatchers_check_owners(struct api *a);
+void api_dispatchers_end(struct api *a, const struct account *account); /* without statuses */
 bool api_handle_ack(struct api_account *a, const struct msg *m);
 bool api_handle_flow_control(struct api_account *a, const struct msg *m);
 /* Chooses the members for the replicas of the stream in r->config, for r->catalogue_req. Returns false if the request

@@ -234,4 +234,5 @@ void api_check_owners(struct api *a)
 {
 	stations_each(a->stations, SLICE_NULL, station_check_owners, NULL);
 	api_snapshots_check_owners(a);
+	api_dispatchers_check_owners(a);
 }

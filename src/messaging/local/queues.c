@@ -210,6 +210,7 @@ static void pull_send(struct local_queue *q, const struct local_pull *pull)
 	json_put_u64(&body, "expires", pull->wait_ns);
 	json_put_bool(&body, "no_wait", !pull->wait_ns || pull->ends_early);
 	if (pull->ends_if_full) json_put_bool(&body, "thebes_end_if_full", true);
+	if (pull->partition_count) json_put_u64(&body, LOCAL_PULL_PARTITIONS, pull->partition_count);
 	json_end_object(&body);
 	enum err e = router_subscribe(&c->account->router, &q->sub, buf_slice(&inbox), SLICE_NULL);
 	ASSERT(e == OK);
@@ -234,6 +235,7 @@ enum err local_pull(struct local_client *c, struct local_sub *s, const struct lo
 		return e;
 	}
 	buf_printf(&q->ack_prefix, "$JS.ACK.%.*s.%.*s.", SLICE_FMT(pull->stream), SLICE_FMT(pull->consumer));
+	if (pull->partition_count) q->ack_prefix.n = (size_t)slice_find(pull->stream, '$') + strlen("$JS.ACK.$");
 	q->msgs_left = pull->msgs_max;
 	q->until_ns = io_now_ns(local_io(c)) + pull->wait_ns + PULL_GRACE_NS;
 	io_timer_start(local_io(c), &q->timer, pull->wait_ns + PULL_GRACE_NS);

@@ -352,6 +352,19 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 	if (!delay_ns) consumer_wake(c);
 }
 
+/* Takes back a delivery that has reached no worker: it does not count, and the next one is due at once. */
+static void delivery_take_back(struct consumer *c, struct pending *p)
+{
+	ASSERT(p->count > 0 && !p->acking);
+	if (p->trace) pending_end_span(p, "nak", "it has reached no client");
+	if (--p->count == 1) c->redelivered_count--;
+	receiver_unref(p->receiver);
+	p->receiver = NULL;
+	consumer_unschedule(p); /* it may be parked by now */
+	pending_retry_after(p, 0);
+	consumer_mark_dirty(c);
+}
+
 static bool has_word(struct slice payload, const char *word, struct slice *rest)
 {
 	struct slice w = slice_of_str(word);
@@ -416,6 +429,13 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 			consumer_pull(c, slice_trimmed(rest), reply, from);
 		else
 			consumer_refuse_stale_ack(c, reply, sink_audience(from, reply));
+		return;
+	}
+
+	if (slice_eq(payload, SLICE(ACK_RETURN))) {
+		if (p && !p->acking && p->phase != PENDING_REFUSED && p->count && p->count == d->count)
+			delivery_take_back(c, p);
+		answer_when_applied(c, d->sseq, false, reply, sink_audience(from, reply));
 		return;
 	}
 

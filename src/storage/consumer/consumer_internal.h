@@ -15,6 +15,7 @@
 #define THEBES_CONSUMER_INTERNAL_H
 
 #include "thebes/consumer.h"
+#include "thebes/consumer_pull.h"
 #include "thebes/dead_letters.h"
 #include "thebes/js_json.h"
 #include "thebes/tracing.h"
@@ -216,6 +217,8 @@ struct request {
 	uint64_t heartbeat_ns;
 	bool no_wait, delivered_any;
 	bool ends_if_full;                /* with no_wait: it does not wait for acks to make room either */
+	bool is_now, is_probe;            /* see struct pull_request */
+	bool is_by_name;                  /* consumer_pull_by_name */
 	struct confirmation confirmation; /* it gets nothing before */
 	/* priority.c */
 	bool has_group;
@@ -675,8 +678,9 @@ struct consumer *consumers_restore_chunk(
 void consumer_lead(struct consumer *c, bool leading);
 /* Delivers messages and subtracts the cost from *work. Returns true if more could be delivered. */
 bool consumer_deliver(struct consumer *c, uint64_t *work);
-void consumer_retry_later(struct consumer *c);  /* delivers again in a few seconds */
-void consumer_stop_reading(struct consumer *c); /* the read borrows the filters */
+uint64_t consumer_ready_count(struct consumer *c); /* an estimate of the new messages that can be delivered now */
+void consumer_retry_later(struct consumer *c);     /* delivers again in a few seconds */
+void consumer_stop_reading(struct consumer *c);    /* the read borrows the filters */
 /* Schedules the redelivery after delay_ns; 0: after the ack wait. */
 void consumer_schedule(struct pending *p, uint64_t delay_ns);
 void consumer_unschedule(struct pending *p);
@@ -711,6 +715,7 @@ void consumer_hand_over_requests(struct consumer *c);
 void consumer_take_over_requests(struct consumer *c);
 void consumer_end_requests(struct consumer *c, const char *status); /* ends all waiting requests */
 void consumer_end_requests_for_successor(struct consumer *c);       /* with "409 Leadership Change" */
+void consumer_end_requests_by_name(struct consumer *c);             /* the same for those of consumer_pull_by_name */
 void consumer_restart_idle_timer(struct consumer *c);
 /* Begins the time of inactivity again, also of a push consumer: a client has received the answer to its creation. */
 void consumer_renew(struct consumer *c);
@@ -735,14 +740,9 @@ bool consumer_is_allowed_to(const struct consumer *c, struct slice user);
 bool consumer_push_is_suspended(const struct consumer *c); /* its owner has lost the right to it */
 void consumer_redeliver_all(struct consumer *c);           /* all pending messages, at once */
 /* priority.c */
-struct priority_request { /* the members of a pull request about its priority */
-	bool is_object;   /* the request is a JSON object */
-	char *group, *id; /* owned */
-	int64_t min_pending, min_ack_pending, priority;
-};
 /* Returns the status of a request that the policy does not accept, or NULL. Extends the pin if the request has its id. */
-const char *priority_check(struct consumer *c, const struct priority_request *p);
-void priority_set(struct request *q, const struct priority_request *p);
+const char *priority_check(struct consumer *c, const struct pull_priority *p);
+void priority_set(struct request *q, const struct pull_priority *p);
 void request_enqueue(struct request *q); /* behind the waiting requests, or behind those of the same priority */
 enum priority_turn {
 	TURN_NOW,

@@ -164,7 +164,12 @@ bool consumers_turn_end(struct consumers *consumers, uint64_t *work)
 
 void consumers_stream_changed(struct consumers *consumers)
 {
-	LIST_EACH (node, &consumers->by_id) consumer_mark_dirty(CONTAINER_OF(node, struct consumer, link_by_id));
+	const struct stream_by_name *by_name = &stream_config(consumers->stream)->stages.by_name;
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!by_name->is_on || by_name->partitions > 1) consumer_end_requests_by_name(c);
+		consumer_mark_dirty(c);
+	}
 }
 
 void consumers_advise_action(struct consumers *consumers, const char *event, const char *action, struct slice name)

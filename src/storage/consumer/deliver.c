@@ -268,6 +268,15 @@ static bool has_ack_capacity(const struct consumer *c)
 	return has_resend_capacity(c) && !consumer_is_stopped_by_failures(c);
 }
 
+uint64_t consumer_ready_count(struct consumer *c)
+{
+	const uint64_t count = consumer_num_pending(c) + consumer_resent_waiting(c);
+	if (c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0) return count;
+	const uint64_t most = (uint64_t)c->config.max_ack_pending;
+	const uint64_t occupied = consumer_occupied_count(c), held = u64_min(occupied, order_held_count(c));
+	return u64_min(count, most - u64_min(most, occupied - held));
+}
+
 /* A subscriber may be denied single subjects. Its other messages must not wait for those, unless sending one removes it
  * from the stream. */
 static bool request_would_lose(const struct request *q, const struct msg *m)
@@ -295,7 +304,7 @@ static struct request *request_for(struct consumer *c, const struct msg *m, uint
 			priority_taken(q);
 			return q;
 		} else {
-			request_end(q, "409 Message Size Exceeds MaxBytes", true);
+			request_end(q, q->is_probe ? PULL_STATUS_READY : PULL_STATUS_TOO_LARGE, true);
 		}
 	}
 	return NULL;
@@ -580,13 +589,14 @@ static void end_no_wait_requests(struct consumer *c)
 }
 
 /* A reader of several partitions must not wait for this one while the others have messages. */
-static void end_requests_of_full_consumer(struct consumer *c)
+static void end_requests_of_withholding_consumer(struct consumer *c)
 {
+	const bool is_full = !has_ack_capacity(c) || where_awaits_acks(c);
 	LIST_EACH_SAFE (node, &c->waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		if (!q->ends_if_full || !q->no_wait || is_confirming(&q->confirmation)) continue;
-		if (q->delivered_any || !io_timer_is_armed(&q->expiry))
-			request_end(q, "409 Exceeded MaxAckPending", true);
+		if ((is_full || q->is_now) && (q->delivered_any || !io_timer_is_armed(&q->expiry)))
+			request_end(q, is_full ? PULL_STATUS_FULL : PULL_STATUS_WITHHELD, true);
 	}
 }
 
@@ -686,8 +696,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 		c->was_blocked = !can_deliver(c) || !has_ack_capacity(c) || c->replay_due_ns || !consumer_has_turn(c);
 	if (has_ended) order_end_blocked_requests(c);
 	if (has_ended && !is_withheld && !order_may_deliver_soon(c)) end_no_wait_requests(c);
-	if (has_ended && is_withheld && !is_unready && (!has_ack_capacity(c) || where_awaits_acks(c)))
-		end_requests_of_full_consumer(c);
+	if (has_ended && is_withheld && !is_unready) end_requests_of_withholding_consumer(c);
 	arm_due(c);
 	*work -= given - c->work;
 	return more;

@@ -273,7 +273,10 @@ void order_end_blocked_requests(struct consumer *c)
 	if (c->push || order_held_count(c) == 0) return;
 	LIST_EACH_SAFE (node, &c->waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
-		if (q->delivered_any) request_end(q, "408 Request Timeout", true);
+		/* the client of a dispatcher may have its messages from an earlier request */
+		const bool is_done = q->is_now && !is_confirming(&q->confirmation) && !order_may_deliver_soon(c) &&
+				     !stream_has_early_acks(c->set->stream, UINT64_MAX);
+		if (q->delivered_any || is_done) request_end(q, PULL_STATUS_TIMEOUT, true);
 	}
 }
 

@@ -92,7 +92,7 @@ struct slice consumer_pin_id(const struct consumer *c)
 
 static struct slice text_or_null(const char *s) { return s ? slice_of_str(s) : SLICE_NULL; }
 
-const char *priority_check(struct consumer *c, const struct priority_request *p)
+const char *priority_check(struct consumer *c, const struct pull_priority *p)
 {
 	const struct consumer_config *config = &c->config;
 	bool has_minimum = p->min_pending || p->min_ack_pending;
@@ -111,7 +111,7 @@ const char *priority_check(struct consumer *c, const struct priority_request *p)
 	return NULL;
 }
 
-void priority_set(struct request *q, const struct priority_request *p)
+void priority_set(struct request *q, const struct pull_priority *p)
 {
 	const struct consumer *c = q->consumer;
 	q->has_group = p->group != NULL;

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Pull requests: parses them, queues them for delivery, and ends them with a status (spec §5.10). Deletes
+/* Pull requests: checks them, queues them for delivery, and ends them with a status (spec §5.10). Deletes
  * a consumer that has been inactive for too long. */
 #include "consumer_internal.h"
 
-#include <jansson.h>
 #include <stdio.h>
 
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
-#include "thebes/js_fields.h"
 
 /* ---- statuses ---- */
 
@@ -23,11 +21,29 @@ void consumer_send_status(struct consumer *c, struct reply_to to, struct slice r
 	(void)router_publish(&c->set->account->router, &m);
 }
 
-static void send_status(struct consumer *c, struct reply_to to, const char *status, const struct request *q)
+static struct pull_limits consumer_pull_limits(const struct consumer *c)
+{
+	const struct consumer_config *config = &c->config;
+	return (struct pull_limits) { config->max_batch, config->max_expires_ns, config->max_bytes,
+		config->max_waiting };
+}
+
+static void probe_print_headers(struct buf *b, struct consumer *c, const char *status)
+{
+	const struct pull_limits limits = consumer_pull_limits(c);
+	buf_printf(b, PULL_LIMITS_HEADER ": %lld %lld %lld %lld\r\n", (long long)limits.batch,
+		(long long)limits.expires_ns, (long long)limits.bytes, (long long)limits.waiting);
+	if (strcmp(status, PULL_STATUS_READY) == 0)
+		buf_printf(b, PULL_READY_HEADER ": %llu\r\n", (unsigned long long)consumer_ready_count(c));
+}
+
+static void send_status(
+	struct consumer *c, struct reply_to to, const char *status, const struct request *q, bool with_pending)
 {
 	struct buf b = { 0 };
 	buf_printf(&b, "NATS/1.0 %s\r\n", status);
-	if (q)
+	if (q && q->is_probe) probe_print_headers(&b, c, status);
+	if (q && with_pending)
 		buf_printf(&b, "Nats-Pending-Messages: %lld\r\nNats-Pending-Bytes: %lld\r\n", (long long)q->left,
 			(long long)(q->bytes_left < 0 ? 0 : q->bytes_left));
 	buf_append_str(&b, "\r\n");
@@ -63,7 +79,7 @@ void request_end(struct request *q, const char *status, bool with_pending)
 {
 	struct consumer *c = q->consumer;
 	list_remove(&q->link_by_turn);
-	if (!c->push) send_status(c, request_reply_to(q), status, with_pending ? q : NULL);
+	if (!c->push) send_status(c, request_reply_to(q), status, q, with_pending);
 	request_free(q);
 }
 
@@ -76,12 +92,18 @@ void consumer_end_requests(struct consumer *c, const char *status)
 static struct slice request_key(const void *item) { return request_reply(item); }
 
 /* The requests of one inbox get one status, because nats.go asks for a whole batch at each. */
-void consumer_end_requests_for_successor(struct consumer *c)
+static void requests_end_for_repeat(struct consumer *c, bool only_by_name)
 {
 	struct map by_inbox;
+	struct list ending; /* apart, because a receiver may send the next request at once */
 	map_init(&by_inbox, c->set->by_name.seed, request_key);
+	list_init(&ending);
 	LIST_EACH_SAFE (at, &c->waiting) {
-		struct request *q = CONTAINER_OF(at, struct request, link_by_turn), *earlier = map_put(&by_inbox, q);
+		struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
+		if (only_by_name && !q->is_by_name) continue;
+		list_remove(at);
+		list_push_back(&ending, at);
+		struct request *earlier = map_put(&by_inbox, q);
 		if (!earlier) continue;
 		q->left += (int64_t)u64_min((uint64_t)earlier->left, (uint64_t)(INT64_MAX - q->left));
 		if (q->bytes_left > 0 && earlier->bytes_left > 0)
@@ -90,8 +112,18 @@ void consumer_end_requests_for_successor(struct consumer *c)
 		request_free(earlier);
 	}
 	map_deinit(&by_inbox);
-	while (!list_is_empty(&c->waiting))
-		request_end(CONTAINER_OF(c->waiting.next, struct request, link_by_turn), "409 Leadership Change", true);
+	while (!list_is_empty(&ending))
+		request_end(CONTAINER_OF(ending.next, struct request, link_by_turn), "409 Leadership Change", true);
+}
+
+void consumer_end_requests_for_successor(struct consumer *c)
+{
+	while (!list_is_empty(&c->waiting)) requests_end_for_repeat(c, false);
+}
+
+void consumer_end_requests_by_name(struct consumer *c)
+{
+	if (c->waiting_count) requests_end_for_repeat(c, true);
 }
 
 void consumer_hand_over_requests(struct consumer *c)
@@ -133,7 +165,9 @@ void consumers_check_owners(struct consumers *consumers)
 		consumer_push_check_owner(c);
 		LIST_EACH_SAFE (at, &c->waiting) {
 			struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
-			if (q->owner && !auth_user_may_pull(consumers->account, slice_of_str(q->owner), stream,
+			const struct slice named =
+				q->is_by_name ? slice_first(stream, stream.n - strlen("$1")) : stream;
+			if (q->owner && !auth_user_may_pull(consumers->account, slice_of_str(q->owner), named,
 						consumer_name(c), request_reply(q)))
 				request_end(q, "409 Permission Revoked", true);
 		}
@@ -267,87 +301,40 @@ void consumer_renew(struct consumer *c)
 
 /* ---- pull requests ---- */
 
-struct pull {
-	int64_t batch, expires_ns, max_bytes, heartbeat_ns;
-	bool no_wait, ends_if_full;
-	struct priority_request priority;
-};
+static const char too_many_waiting[] = PULL_STATUS_TOO_MANY;
 
-static const struct js_field pull_rows[] = {
-	{ "batch", JS_FIELD_I64, false, offsetof(struct pull, batch), NULL, NULL },
-	{ "expires", JS_FIELD_I64, false, offsetof(struct pull, expires_ns), NULL, NULL },
-	{ "max_bytes", JS_FIELD_I64, false, offsetof(struct pull, max_bytes), NULL, NULL },
-	{ "idle_heartbeat", JS_FIELD_I64, false, offsetof(struct pull, heartbeat_ns), NULL, NULL },
-	{ "no_wait", JS_FIELD_BOOL, false, offsetof(struct pull, no_wait), NULL, NULL },
-	{ "thebes_end_if_full", JS_FIELD_BOOL, false, offsetof(struct pull, ends_if_full), NULL, NULL },
-	{ "group", JS_FIELD_TEXT, false, offsetof(struct pull, priority.group), NULL, NULL },
-	{ "id", JS_FIELD_TEXT, false, offsetof(struct pull, priority.id), NULL, NULL },
-	{ "min_pending", JS_FIELD_I64, false, offsetof(struct pull, priority.min_pending), NULL, NULL },
-	{ "min_ack_pending", JS_FIELD_I64, false, offsetof(struct pull, priority.min_ack_pending), NULL, NULL },
-	{ "priority", JS_FIELD_I64, false, offsetof(struct pull, priority.priority), NULL, NULL },
-};
-static const struct js_fields pull_fields = { "PullRequest", pull_rows, COUNT_OF(pull_rows) };
-
-static bool parse_object(struct slice body, struct pull *p)
+/* A dispatcher applies max_waiting to the pulls of its own clients, so its requests have a separate bound. */
+static bool consumer_has_place_for(const struct consumer *c, const struct pull_request *p)
 {
-	struct js_error e;
-	json_t *root = js_json_load(body, &e);
-	bool good = root && js_fields_parse(&pull_fields, p, root, &e);
-	p->priority.is_object = true;
-	json_decref(root);
-	return good;
+	enum { DISPATCHED_MAX = 16384 };
+	const bool is_dispatched = p->is_now || p->is_probe;
+	const int64_t most = is_dispatched ? DISPATCHED_MAX : c->config.max_waiting;
+	int64_t count = 0;
+	if ((int64_t)c->waiting_count < most) return true;
+	LIST_EACH (node, &c->waiting) {
+		const struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+		count += (q->is_now || q->is_probe) == is_dispatched;
+	}
+	return count < most;
 }
 
-static bool is_space(uint8_t c) { return c == ' ' || c == '\t' || c == '\r' || c == '\n'; }
-
-/* Returns the status of an invalid request, or NULL. */
-static const char *parse_pull(struct consumer *c, struct slice body, struct pull *p, char *text, size_t text_size)
+static const char *check_waiting(struct consumer *c, const struct pull_request *p)
 {
-	const struct consumer_config *config = &c->config;
-	while (body.n && is_space(body.p[0])) body = slice_from(body, 1);
-	while (body.n && is_space(body.p[body.n - 1])) body.n--;
-	if (body.n && body.p[0] == '{') {
-		if (!parse_object(body, p)) return "400 Bad Request - invalid JSON";
-	} else if (slice_to_i64(body, &p->batch) != OK) {
-		p->batch = 1; /* any other text asks for one message, as in nats-server */
-	}
-	if (p->batch <= 0) p->batch = 1;
-	if (p->max_bytes < 0) p->max_bytes = 0; /* no limit; a negative expiry ends the request at once */
-	if (p->heartbeat_ns < 0) p->heartbeat_ns = 0;
-	if (p->heartbeat_ns > 0 && p->heartbeat_ns > p->expires_ns / 2)
-		return "400 Bad Request - heartbeat value too large";
-	text[0] = '\0';
-	if (config->max_batch > 0 && p->batch > config->max_batch) {
-		(void)snprintf(text, text_size, "409 Exceeded MaxRequestBatch of %lld", (long long)config->max_batch);
-	} else if (config->max_expires_ns > 0 && p->expires_ns > config->max_expires_ns) {
-		struct buf d = { 0 };
-		duration_print(&d, config->max_expires_ns);
-		(void)snprintf(text, text_size, "409 Exceeded MaxRequestExpires of %s", buf_str(&d));
-		buf_deinit(&d);
-	} else if (config->max_bytes > 0 && p->max_bytes > config->max_bytes) {
-		(void)snprintf(
-			text, text_size, "409 Exceeded MaxRequestMaxBytes of %lld", (long long)config->max_bytes);
-	}
-	return text[0] ? text : priority_check(c, &p->priority);
-}
-
-static const char too_many_waiting[] = "409 Exceeded MaxWaiting";
-
-static const char *check_waiting(struct consumer *c, const struct pull *p)
-{
-	if (p->no_wait) {
+	if (p->no_wait && !p->is_now) {
 		uint64_t there = consumer_num_pending(c) + consumer_has_due(c), requested = 0;
 		bool is_known = !consumer_needs_confirmation(c) && !stream_has_early_acks(c->set->stream, UINT64_MAX);
 		if (there == 0 && p->expires_ns == 0 && is_known) return "404 No Messages";
 		if (there > 0) consumer_drop_dead_requests(c);
-		LIST_EACH (node, &c->waiting)
-			requested += (uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left;
+		LIST_EACH (node, &c->waiting) {
+			const struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+			if (!q->is_probe) requested += (uint64_t)q->left;
+		}
 		if (there > 0 && there < requested && !stream_has_early_acks(c->set->stream, UINT64_MAX))
 			return "408 Requests Pending";
 	}
-	if ((int64_t)c->waiting_count < c->config.max_waiting) return NULL;
+	if (consumer_has_place_for(c, p)) return NULL;
 	consumer_drop_dead_requests(c);
-	return (int64_t)c->waiting_count < c->config.max_waiting ? NULL : too_many_waiting;
+	return consumer_has_place_for(c, p) ? NULL : too_many_waiting;
 }
 
 void consumer_refuse(struct consumer *c, const char *why, struct slice reply, struct sink *from)
@@ -355,7 +342,7 @@ void consumer_refuse(struct consumer *c, const char *why, struct slice reply, st
 	char status[512];
 	if (reply.n == 0) return;
 	(void)snprintf(status, sizeof status, "409 %s", why);
-	send_status(c, (struct reply_to) { reply, sink_audience(from, reply) }, status, NULL);
+	send_status(c, (struct reply_to) { reply, sink_audience(from, reply) }, status, NULL, false);
 }
 
 struct request *request_make(struct consumer *c, struct slice reply, int64_t count)
@@ -375,16 +362,23 @@ struct request *request_make(struct consumer *c, struct slice reply, int64_t cou
 	return q;
 }
 
-static void pull_deinit(struct pull *p)
+/* Returns the status of a request that is invalid for this consumer, or NULL. */
+static const char *pull_check(
+	struct consumer *c, struct slice body, struct pull_request *p, char text[PULL_REFUSAL_BYTES])
 {
-	mem_free(p->priority.group);
-	mem_free(p->priority.id);
+	const struct pull_limits limits = consumer_pull_limits(c);
+	const char *invalid = pull_request_parse(p, body);
+	if (invalid) return invalid;
+	if (p->is_probe && limits.expires_ns > 0 && p->expires_ns > limits.expires_ns)
+		p->expires_ns = limits.expires_ns;
+	return pull_request_exceeds(p, limits, text) ? text : priority_check(c, &p->priority);
 }
 
-void consumer_pull(struct consumer *c, struct slice body, struct slice reply, struct sink *from)
+static void consumer_accept_pull(
+	struct consumer *c, struct slice body, struct slice reply, struct sink *from, bool is_by_name)
 {
-	char text[128];
-	struct pull p = { .batch = 1 };
+	char text[PULL_REFUSAL_BYTES];
+	struct pull_request p = { .batch = 1 };
 	if (!c->set->leading || reply.n == 0) return;
 	if (slice_eq(body, SENDER_PULLS_REVOKED)) {
 		consumer_revoke_pulls(c, sink_origin(from));
@@ -393,26 +387,29 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	struct reply_to to = { reply, sink_audience(from, reply) };
 	const char *refused = c->deleting && !c->is_rewinding ? "409 Consumer Deleted"
 			      : c->config.deliver_subject     ? "409 Consumer is push based"
-							      : parse_pull(c, body, &p, text, sizeof text);
+							      : pull_check(c, body, &p, text);
 	if (!refused && c->config.memo && (!from || from != c->claimed_by)) refused = "409 Consumer belongs to a flow";
 	if (!refused && consumer_is_frozen(c)) refused = CONSUMER_FROZEN_STATUS;
 	if (!refused) refused = check_waiting(c, &p);
 	if (refused) {
 		/* Clients repeat a refused request at once. Without a status they wait until they miss heartbeats. */
 		bool is_silent = refused == too_many_waiting && p.heartbeat_ns > 0;
-		if (!is_silent) send_status(c, to, refused, NULL);
+		if (!is_silent) send_status(c, to, refused, NULL, false);
 		if (!c->deleting) consumer_restart_idle_timer(c);
-		pull_deinit(&p);
+		pull_request_deinit(&p);
 		return;
 	}
 	struct request *q = request_make(c, reply, p.batch);
 	priority_set(q, &p.priority);
-	pull_deinit(&p);
+	pull_request_deinit(&p);
 	request_enqueue(q);
 	if (p.max_bytes) q->bytes_left = p.max_bytes;
 	q->heartbeat_ns = (uint64_t)p.heartbeat_ns;
 	q->no_wait = p.no_wait;
 	q->ends_if_full = p.ends_if_full;
+	q->is_now = p.is_now;
+	q->is_probe = p.is_probe;
+	q->is_by_name = is_by_name;
 	q->from = from;
 	const struct sink_origin origin = sink_origin(from);
 	if (origin.user.n) q->owner = consumer_text(origin.user);
@@ -428,4 +425,14 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	request_confirm(q);
 	consumer_mark_dirty(c);
 	consumer_wake(c);
+}
+
+void consumer_pull(struct consumer *c, struct slice body, struct slice reply, struct sink *from)
+{
+	consumer_accept_pull(c, body, reply, from, false);
+}
+
+void consumer_pull_by_name(struct consumer *c, struct slice body, struct slice reply, struct sink *from)
+{
+	consumer_accept_pull(c, body, reply, from, true);
 }

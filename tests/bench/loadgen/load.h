@@ -41,10 +41,11 @@ struct options {
 		repeats; /* publish: payloads are numbered, and so many percent repeat any earlier one; 0: not numbered */
 	int pid;         /* the server's process id, to measure its memory */
 	const char *stream;
-	const char *file; /* disk: the path of a new file */
-	bool last;        /* push: only the last message of each subject */
-	bool keep;        /* publish: use the existing stream; start: leave the server running */
-	char **argv;      /* start: the server's command line, NULL-terminated */
+	const char *file;    /* disk: the path of a new file */
+	bool last;           /* push: only the last message of each subject */
+	const char *subject; /* publish with --keep: instead of the stream's own subjects; may be NULL */
+	bool keep;           /* publish: use the existing stream; start: leave the server running */
+	char **argv;         /* start: the server's command line, NULL-terminated */
 };
 
 __attribute__((noreturn, format(printf, 1, 2))) void die(const char *format, ...);

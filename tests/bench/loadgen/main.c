@@ -38,7 +38,8 @@ static void usage(FILE *to)
 	fputs("usage: loadgen MODE [--host 127.0.0.1] [--port 4222] [--seconds 1] [--warmup 0.3] [--count N] [--size "
 	      "128] [--clients 4]\n"
 	      "               [--window 1000] [--rate N] [--batch 500] [--pid PID] [--stream load0] [--keep] [--last]\n"
-	      "               [--websocket] [--keys N] [--repeats PERCENT] [--burst 1] [--file PATH] [--user NAME] [-- "
+	      "               [--websocket] [--keys N] [--repeats PERCENT] [--burst 1] [--file PATH] [--user NAME]\n"
+	      "               [--subject SUBJECT] [-- "
 	      "COMMAND "
 	      "...]\n\n",
 		to);
@@ -63,6 +64,7 @@ enum {
 	OPT_REPEATS,
 	OPT_PID,
 	OPT_STREAM,
+	OPT_SUBJECT,
 	OPT_FILE,
 	OPT_USER,
 	OPT_KEEP,
@@ -79,6 +81,7 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS },
 	{ "burst", required_argument, NULL, OPT_BURST }, { "file", required_argument, NULL, OPT_FILE },
 	{ "repeats", required_argument, NULL, OPT_REPEATS }, { "user", required_argument, NULL, OPT_USER },
+	{ "subject", required_argument, NULL, OPT_SUBJECT },
 	{ "receiver-port", required_argument, NULL, OPT_RECEIVER_PORT },
 	{ "websocket", no_argument, NULL, OPT_WEBSOCKET }, { 0 } };
 
@@ -111,6 +114,7 @@ static void option_set(struct options *o, int option)
 	case OPT_REPEATS: o->repeats = (unsigned)number(optarg, 99); break;
 	case OPT_PID: o->pid = (int)number(optarg, 1 << 22); break;
 	case OPT_STREAM: o->stream = optarg; break;
+	case OPT_SUBJECT: o->subject = optarg; break;
 	case OPT_FILE: o->file = optarg; break;
 	case OPT_USER: o->user = optarg; break;
 	case OPT_KEEP: o->keep = true; break;

@@ -85,6 +85,8 @@ static void publisher_open(struct publisher *p, struct link *l, unsigned index, 
 	*p = (struct publisher) {
 		.link = l, .free_n = o->window, .key = index, .key_step = o->clients, .key_count = o->keys
 	};
+	char subject[160];
+	snprintf(subject, sizeof subject, "%s.s.%0*u", o->stream, o->keys ? (int)key_digits(o->keys) : 1, index);
 	p->key_at = strlen("PUB .s.") + strlen(o->stream);
 	p->frames = malloc(cap * o->window);
 	p->sent_ns = calloc(o->window, sizeof *p->sent_ns);
@@ -92,8 +94,8 @@ static void publisher_open(struct publisher *p, struct link *l, unsigned index, 
 	if (!p->frames || !p->sent_ns || !p->free_slots) die("out of memory");
 	for (unsigned slot = 0; slot < o->window; slot++) {
 		char *frame = p->frames + slot * cap;
-		int head = snprintf(frame, 256, "PUB %s.s.%0*u _INBOX.p%u.%06u %u\r\n", o->stream,
-			o->keys ? (int)key_digits(o->keys) : 1, index, inbox, slot, o->size);
+		int head = snprintf(frame, 256, "PUB %s _INBOX.p%u.%06u %u\r\n", o->subject ? o->subject : subject,
+			inbox, slot, o->size);
 		memset(frame + head, 'a' + (o->repeats ? 0 : (int)(slot % 26)), o->size);
 		memcpy(frame + head + o->size, "\r\n", 2);
 		p->frame_n = (size_t)head + o->size + 2;

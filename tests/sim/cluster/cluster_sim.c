@@ -8,6 +8,7 @@
  *   reads      no get and no info is older than anything that a client was told before it was sent (cluster_reads.c)
  *   consumers  every message was delivered, none to a pull sent after its confirmed ack, and the work queue is empty
  *   pulls      one that waits at a lost leader gets one status, and a served one gets none (cluster_links.c)
+ *              with --dispatcher 1: pulls by name get every job, and no more than they ask for (cluster_dispatcher.c)
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
  *              and the nodes that the catalogue does not name have deleted theirs
  *   age        whenever segments change, they still have each message that must be kept; the old streams can be read
@@ -466,6 +467,7 @@ static bool violation_counts(const struct world *w)
 		{ "bug_copy_takes_job", "MIRROR: " }, { "bug_alert_state_unsaved", "ALERT: " },
 		{ "bug_rebuild_without_leader", "ABANDONED: " }, { "bug_rebuild_at_once", "EARLY: " },
 		{ "bug_zones_ignored", "ZONES: " }, { "bug_moves_unbounded", "MOVES: " },
+		{ "bug_dispatcher_trusts_late", "OVERDELIVERED: " }, { "bug_dispatcher_waits_for_all", "STARVED: " },
 		{ "bug_hold_ignored", "HOLD: " }, { "bug_drain_ends_early", "DRAIN: " },
 		{ "bug_tier_key_reused", "TIER OVERWRITTEN: " }, { "bug_tier_released_early", "TIER MISSING: " },
 		{ "bug_tier_deletes_unknown", "TIER MISSING: " }, { "bug_tier_deletes_first", "TIER MISSING: " },
@@ -525,6 +527,10 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
 	birth(w);
+	if (b->variant == SCENARIO_DISPATCHER) {
+		dispatcher_world_run(w);
+		return seed_end(b, seed, w);
+	}
 	if (b->variant == SCENARIO_RESTORES || b->variant == SCENARIO_ABSENCES) {
 		(b->variant == SCENARIO_RESTORES ? restores_run : absences_run)(w);
 		return seed_end(b, seed, w);
@@ -641,6 +647,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_hold_ignored", 3, SCENARIO_DRAIN },
 	{ "bug_drain_ends_early", 3, SCENARIO_DRAIN },
 	{ "bug_reads_unconfirmed", 5, SCENARIO_LEADER_CUT_OFF },
+	{ "bug_dispatcher_trusts_late", 5, SCENARIO_DISPATCHER },
+	{ "bug_dispatcher_waits_for_all", 2, SCENARIO_DISPATCHER },
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_outlives_ack", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
@@ -747,6 +755,15 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = value == 1 ? SCENARIO_RESTORES : SCENARIO_REGION_RESTORES;
 		b->floors = &restore_floors[value - 1];
 		b->floor_count = 1;
+		return true;
+	}
+	if (strcmp(name, "--dispatcher") == 0 && value == 1) {
+		static const struct batch_floor dispatcher_floors[] = { { "dispatcher: job done", 500 },
+			{ "dispatcher: silent partition", 1 }, { "dispatcher: late job returned", 0.5 },
+			{ "dispatcher: no messages", 5 } };
+		b->variant = SCENARIO_DISPATCHER;
+		b->floors = dispatcher_floors;
+		b->floor_count = COUNT_OF(dispatcher_floors);
 		return true;
 	}
 	if (strcmp(name, "--absences") == 0 && value == 1) {

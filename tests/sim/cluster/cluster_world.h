@@ -155,6 +155,7 @@ enum scenario {
 	SCENARIO_RESTORES,        /* only the last part of SCENARIO_PUMP */
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
 	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
+	SCENARIO_DISPATCHER,      /* cluster_dispatcher.c alone */
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
 	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
@@ -180,6 +181,10 @@ void old_streams_audit(struct world *w);
 void readers_open(struct world *w);
 void readers_step(struct world *w);
 void leader_is_cut_off(struct world *w);
+
+/* ---- cluster_dispatcher.c ---- */
+
+void dispatcher_world_run(struct world *w); /* no audit may follow */
 
 /* ---- cluster_pages.c ---- */
 

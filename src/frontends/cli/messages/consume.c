@@ -11,11 +11,15 @@
  * on its way by then. So it waits with probes: requests for one byte, which end with a status when a message is ready.
  * It also waits so for a partition that is at its max_ack_pending.
  *
- * A partition without a leader is left out while another one has a leader, and is joined again when it answers. */
+ * A partition without a leader is left out while another one has a leader, and is joined again when it answers.
+ *
+ * A station by name counts as a single partition here, because the server's dispatcher does all that, and also finds added
+ * partitions. Only a run that ends must name the partitions that are down or full, and so asks them itself then. */
 #include "messages/consume.h"
 
 #include <signal.h>
 
+#include "thebes/consumer_pull.h"
 #include "thebes/stale_acks.h"
 
 enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
@@ -77,8 +81,15 @@ static struct slice inbox_subject(
 /* Starts without open pull requests and acknowledgements. */
 static void inboxes_open(struct consume_run *t)
 {
-	for (unsigned i = 0; i < t->count; i++) {
-		struct partition *p = &t->parts[i];
+	const bool is_by_name = consume_can_pull_by_name(t);
+	t->sources = is_by_name ? &t->whole : t->parts;
+	t->source_count = is_by_name ? 1 : t->count;
+	for (unsigned i = 0; i < t->count; i++) t->parts[i].full_ns = 0;
+	/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
+	t->is_serial = *t->o->exec || (t->o->count && t->source_count > 1 &&
+					      reply_number(consume_first_info(t), "config.max_deliver") > 0);
+	for (unsigned i = 0; i < t->source_count; i++) {
+		struct partition *p = &t->sources[i];
 		*p = (struct partition) { .sid = inbox_subscribe(t),
 			.batch = 1,
 			.batch_max = t->is_serial ? 1 : BATCH_MAX,
@@ -126,11 +137,14 @@ static void on_leader_answer(struct consume_run *t, unsigned part, struct slice 
 
 /* ---- pulls ---- */
 
-static bool waits_with_probes(const struct consume_run *t) { return t->is_serial && t->count > 1; }
+static bool pulls_by_name(const struct consume_run *t) { return t->sources == &t->whole; }
+
+static bool waits_with_probes(const struct consume_run *t) { return t->is_serial && t->source_count > 1; }
 
 static void pull_open(struct consume_run *t, unsigned index, bool waits)
 {
-	struct partition *p = &t->parts[index];
+	struct partition *p = &t->sources[index];
+	const bool ends_if_full = pulls_by_name(t) || (waits_with_probes(t) && t->conn->info.thebes.n);
 	const struct group_partition *consumer = &t->group.parts[index];
 	struct buf subject = { 0 };
 	char body[96], inbox[INBOX_SUBJECT_BYTES];
@@ -139,8 +153,9 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
 				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
 		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true%s}", (unsigned long long)batch,
-				waits_with_probes(t) && t->conn->info.thebes.n ? ",\"thebes_end_if_full\":true" : "");
-	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", consumer->stream, reply_text(consumer->info, "name"));
+				ends_if_full ? ",\"thebes_end_if_full\":true" : "");
+	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s",
+		pulls_by_name(t) ? t->group.station.name : consumer->stream, reply_text(consumer->info, "name"));
 	p->pull = ++t->pulls;
 	nats_conn_publish(t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, p->pull), SLICE_NULL,
 		slice_of(body, (size_t)n));
@@ -168,11 +183,11 @@ static bool has_enough(const struct consume_run *t) { return t->o->count && t->t
 /* Asks the next partition that may have a message. Returns false if all are dry. */
 static bool pull_next(struct consume_run *t)
 {
-	for (unsigned i = 0; i < t->count; i++)
-		if (t->parts[i].pull && !t->parts[i].is_waiting) return true;
-	for (unsigned i = 0; i < t->count; i++) {
-		unsigned index = (t->next_part + i) % t->count;
-		if (t->parts[index].is_dry || t->parts[index].pull) continue;
+	for (unsigned i = 0; i < t->source_count; i++)
+		if (t->sources[i].pull && !t->sources[i].is_waiting) return true;
+	for (unsigned i = 0; i < t->source_count; i++) {
+		unsigned index = (t->next_part + i) % t->source_count;
+		if (t->sources[index].is_dry || t->sources[index].pull) continue;
 		t->next_part = index + 1;
 		pull_open(t, index, false);
 		return true;
@@ -194,8 +209,8 @@ static bool pull_all(struct consume_run *t)
 	if (has_enough(t)) return false;
 	if (!list_is_empty(&t->exec.held)) return true;
 	any = t->is_serial && pull_next(t);
-	for (unsigned i = 0; i < t->count; i++) {
-		struct partition *p = &t->parts[i];
+	for (unsigned i = 0; i < t->source_count; i++) {
+		struct partition *p = &t->sources[i];
 		if (p->leader != PARTITION_UP) continue;
 		const bool waits = t->o->follow || partition_may_get_room(t, p);
 		bool wanted = !p->pull && (t->is_serial ? waits && p->is_dry : waits || !p->is_dry);
@@ -209,8 +224,8 @@ static bool pull_all(struct consume_run *t)
 static bool pull_is_late(const struct consume_run *t)
 {
 	uint64_t now = clock_ns();
-	for (unsigned i = 0; i < t->count; i++) {
-		const struct partition *p = &t->parts[i];
+	for (unsigned i = 0; i < t->source_count; i++) {
+		const struct partition *p = &t->sources[i];
 		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? OVERDUE : 0);
 		if (p->pull && now - u64_max(p->opened_ns, p->first_ns) > wait_ns_max) return true;
 	}
@@ -226,8 +241,8 @@ static bool pull_is_overdue(const struct partition *p, uint64_t at_ns)
 static void pulls_ping_if_overdue(struct consume_run *t)
 {
 	uint64_t now = clock_ns();
-	for (unsigned i = 0; i < t->count && !t->ping_ns; i++) {
-		if (!pull_is_overdue(&t->parts[i], now)) continue;
+	for (unsigned i = 0; i < t->source_count && !t->ping_ns; i++) {
+		if (!pull_is_overdue(&t->sources[i], now)) continue;
 		t->ping_ns = now;
 		nats_conn_ping(t->conn);
 	}
@@ -236,12 +251,28 @@ static void pulls_ping_if_overdue(struct consume_run *t)
 /* Closes the requests that the server has lost, so that they are sent again. */
 static void on_pong(struct consume_run *t)
 {
-	for (unsigned i = 0; i < t->count; i++)
-		if (pull_is_overdue(&t->parts[i], t->ping_ns)) pull_close(t, &t->parts[i]);
+	for (unsigned i = 0; i < t->source_count; i++)
+		if (pull_is_overdue(&t->sources[i], t->ping_ns)) pull_close(t, &t->sources[i]);
 	t->ping_ns = 0;
 }
 
 /* ---- received messages ---- */
+
+/* Returns false for a status that means the same as from one partition. */
+static bool on_status_by_name(struct consume_run *t, unsigned status, struct slice text)
+{
+	struct partition *p = &t->whole;
+	if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
+		rejoin_request(t, REJOIN_TO_CHECK, ""); /* the station may only have lost its name */
+		return true;
+	}
+	if (p->is_waiting || (status != 408 && !slice_has_prefix(text, SLICE("Exceeded MaxAckPending")))) return false;
+	if (p->first_ns) return true;
+	p->is_dry = true;
+	t->avoids_name = !t->o->follow;
+	if (t->avoids_name) rejoin_request(t, REJOIN_TO_CHECK, "");
+	return true;
+}
 
 static void on_status(struct consume_run *t, struct partition *p, const struct wire_op *op, unsigned status)
 {
@@ -251,10 +282,11 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 	bool is_current = p->pull && slice_eq(op->subject, inbox_subject(t, inbox, p->sid, p->pull));
 	if (status == 100 || !is_current) return; /* a heartbeat, or the status of an earlier pull request */
 	pull_close(t, p);
+	if (pulls_by_name(t) && on_status_by_name(t, status, text)) return;
 	if (status == 404 || status == 408) {
 		if (!p->is_waiting) p->full_ns = 0;
 		/* in an ordered group, the acks of this batch release more messages */
-		json_t *config = json_object_get(t->group.parts[p - t->parts].info, "config");
+		json_t *config = json_object_get(t->group.parts[p - t->sources].info, "config");
 		p->is_dry = !p->first_ns || !config_metadata(config, GROUP_ORDERED_BY_KEY);
 	} else if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
 		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
@@ -347,7 +379,7 @@ static void pull_count(struct consume_run *t, struct partition *p, const struct 
 	p->left--;
 	t->waiting--;
 	/* some servers send no status after fewer messages than requested */
-	if (p->left == 0 || (!p->is_waiting && d->pending == 0)) pull_close(t, p);
+	if (p->left == 0 || (!p->is_waiting && d->pending == 0 && !pulls_by_name(t))) pull_close(t, p);
 }
 
 static void on_message(struct consume_run *t, const struct wire_op *op)
@@ -361,13 +393,14 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 		return;
 	}
 	(void)delivery_parse(&d, op->reply);
+	for (unsigned i = 0; status && i < t->source_count; i++)
+		if (t->sources[i].sid == sid) on_status(t, &t->sources[i], op, status);
+	if (status) return;
 	for (unsigned i = 0; i < t->count; i++) {
-		struct partition *p = &t->parts[i];
+		struct partition *p = pulls_by_name(t) ? &t->whole : &t->parts[i];
 		/* the message of a pull request from before a reset has another sid */
-		if (p->sid != sid && !slice_eq_str(d.stream, t->group.parts[i].stream)) continue;
-		if (status) {
-			on_status(t, p, op, status);
-		} else if (p->leader != PARTITION_UP && op->reply.n == 0) {
+		if ((p->sid != sid || pulls_by_name(t)) && !slice_eq_str(d.stream, t->group.parts[i].stream)) continue;
+		if (p->leader != PARTITION_UP && op->reply.n == 0) {
 			on_leader_answer(t, i, op->payload);
 		} else if (message_take(t, i, op, &d)) {
 			if (p->sid == sid) pull_count(t, p, &d);
@@ -376,6 +409,10 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 		}
 		return;
 	}
+	if (!pulls_by_name(t) || op->reply.n == 0) return;
+	consume_reply(t, op->reply, ACK_RETURN);
+	t->has_grown = true;
+	rejoin_request(t, REJOIN_TO_CHECK, "");
 }
 
 /* ---- the run ---- */
@@ -387,7 +424,7 @@ static bool consume_drain(struct consume_run *t, bool awaits_acks)
 	uint64_t until = clock_ns() + t->o->timeout_ns;
 	struct wire_op op;
 	bool ponged, is_drained = false;
-	for (unsigned i = 0; i < t->count; i++) nats_conn_unsubscribe(t->conn, t->parts[i].sid);
+	for (unsigned i = 0; i < t->source_count; i++) nats_conn_unsubscribe(t->conn, t->sources[i].sid);
 	nats_conn_ping(t->conn);
 	while (!is_drained || (awaits_acks && t->acks_confirmed < t->acks_sent)) {
 		enum nats_next r = nats_conn_next_or_pong(t->conn, MILLIS(CONSUME_POLL_MS), &op, &ponged);
@@ -526,9 +563,6 @@ static int consume_run(struct consume_run *t)
 	stop_catch_signals();
 	bool is_joined = consume_join(t);
 	if (is_joined) {
-		/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
-		t->is_serial = *o->exec || (o->count && t->count > 1 &&
-						   reply_number(consume_first_info(t), "config.max_deliver") > 0);
 		inboxes_open(t);
 		if (!*o->exec || exec_open(t)) consume_loop(t);
 		if (*o->exec) exec_close(t);

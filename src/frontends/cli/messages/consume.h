@@ -53,7 +53,10 @@ struct consume_run {
 	struct position position;
 	int64_t began_ns;        /* by the clock of a leader */
 	struct partition *parts; /* owned, one for each of group.parts */
-	unsigned count, next_part;
+	/* Where pull requests go: `parts`, or `whole`, for which the server chooses among the partitions. */
+	struct partition *sources; /* borrowed */
+	struct partition whole;
+	unsigned count, source_count, next_part;
 	struct buf line;
 	uint64_t pulls, taken_count, waiting; /* taken: printed, or given to the command; waiting: all `left` */
 	uint64_t ack_sid, acks_sent, acks_confirmed, ack_progress_ns;
@@ -64,6 +67,8 @@ struct consume_run {
 	struct exec_state exec;
 	bool is_temporary; /* --from, --since or --where without --group: consumers of this run only */
 	bool is_serial;    /* fetches one message at a time */
+	bool avoids_name;  /* a pull by the station's name has not shown why it got nothing */
+	bool has_grown;    /* a partition has delivered that is not among `parts` */
 	bool is_leaving;   /* messages that still arrive are returned */
 	bool has_failed;   /* an error message was printed */
 	bool is_unread;    /* the reader of standard output closed the pipe */
@@ -86,6 +91,8 @@ void consume_reply(struct consume_run *t, struct slice reply, const char *verb);
 must_check bool consume_join(struct consume_run *t);
 /* Finds the consumers again, after connecting if t->rejoin requires it. Returns like consume_join. */
 must_check bool consume_rejoin(struct consume_run *t);
+/* Returns true if the server serves this user's pulls by the name of the station, and all partitions are joined. */
+bool consume_can_pull_by_name(struct consume_run *t);
 bool consume_may_reconnect(const struct consume_run *t);
 /* Returns the information of a consumer of the run, borrowed; NULL before the first one is joined. */
 json_t *consume_first_info(const struct consume_run *t);

@@ -8,6 +8,7 @@
 
 #include "thebes/backoff.h"
 #include "thebes/base/command_words.h"
+#include "thebes/station_by_name.h"
 #include "thebes/station_queue.h"
 
 enum { PAUSE_MS_MIN = 20, PAUSE_MS_MAX = 2000, RESET_PAUSE_MS = 50, RESET_NOTICE_S = 2, TEMPORARY_IDLE_S = 60 };
@@ -384,6 +385,46 @@ bool consume_join(struct consume_run *t)
 	return true;
 }
 
+/* The trial takes no message. It fails with an older server, and for a user who is allowed only the partitions. */
+bool consume_can_pull_by_name(struct consume_run *t)
+{
+	const struct consumer_group *g = &t->group;
+	const char *setting = config_metadata(json_object_get(g->parts[0].stream_info, "config"), BY_NAME_KEY);
+	bool can = !t->avoids_name && !t->is_temporary && g->station.is_station && !g->station.missing &&
+		   t->conn->info.thebes.n && setting && strcmp(setting, "on") == 0;
+	for (unsigned i = 0; i < t->count; i++) can = can && t->parts[i].leader == PARTITION_UP;
+	if (!can) return false;
+
+	struct buf subject = { 0 };
+	struct wire_op op;
+	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", g->station.name, reply_text(g->parts[0].info, "name"));
+	can = nats_conn_request(t->conn, buf_slice(&subject), SLICE_NULL,
+		      SLICE("{\"thebes_probe\":true,\"thebes_now\":true}"), t->o->timeout_ns, &op) == NATS_MSG &&
+	      header_status(op.header, NULL) > 403;
+	buf_deinit(&subject);
+	return can;
+}
+
+/* Finds the station again, and keeps what is known about its earlier partitions. Returns false after an error message. */
+static bool join_added_partitions(struct consume_run *t)
+{
+	struct consumer_group grown;
+	t->has_grown = false;
+	t->has_failed |= !consumer_group_init(&grown, t->conn, t->o, STATION_FIND_TO_READ_PART);
+	if (t->has_failed || grown.station.count <= t->count || grown.station.missing) {
+		t->avoids_name = true;
+		consumer_group_deinit(&grown);
+		return !t->has_failed;
+	}
+	consumer_group_set_name(&grown, t->o->group);
+	t->parts = mem_realloc(t->parts, grown.station.count * sizeof *t->parts);
+	for (unsigned i = 0; i < t->count; i++) grown.parts[i].info = json_incref(t->group.parts[i].info);
+	while (t->count < grown.station.count) t->parts[t->count++] = (struct partition) { 0 };
+	consumer_group_deinit(&t->group);
+	t->group = grown;
+	return true;
+}
+
 /* Connects and joins until that succeeds. Gives up only if the server refuses the user or the group is gone. */
 static enum join_result join_reconnect(struct join *j, const char *reason)
 {
@@ -425,6 +466,7 @@ bool consume_rejoin(struct consume_run *t)
 {
 	struct join j = { .run = t };
 	char reason[sizeof j.failure.text];
+	if (t->has_grown && t->rejoin != REJOIN_CONNECT && !join_added_partitions(t)) return false;
 	enum join_result result = t->rejoin == REJOIN_CONNECT ? JOIN_UNREACHABLE : join_partitions(&j);
 	(void)snprintf(reason, sizeof reason, "%s", t->rejoin == REJOIN_CONNECT ? t->rejoin_reason : j.failure.text);
 	if (result == JOIN_UNREACHABLE) result = join_reconnect(&j, reason);

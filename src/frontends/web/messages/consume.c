@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A long poll. It never has more messages delivered than it returns, because each delivery counts against max_deliver:
+/* A long poll. It never has more messages delivered than it returns, because each delivery counts against max_deliver. So it
+ * has one pull at a time, which a dispatcher serves if there are several partitions (docs/internals/DISPATCHER.md).
  *
- *   sweep: one partition after the other, without waiting ──messages──> answer
- *     ^  └─nothing──> wait: a probe on each partition ─┐
- *     └────────────────────a probe has ended───────────┘
- *
- * The sweep passes over a partition that has no leader, or is at its max_ack_pending.
- * A probe is a pull for one byte. It ends when a message is ready, and delivers nothing. A single partition needs none. */
+ *   pull ──messages, or the time is over──> answer
+ *    ^ └─refused─> ask each partition about the group: create it, or learn its limits ─┐
+ *    └─────────────────────────────────────────────────────────────────────────────────┘ */
 #include "messages/consume.h"
 
 #include "expiry.h"
+#include "thebes/consumer_pull.h"
 #include "thebes/station_inbox.h"
 #include "thebes/station_messages.h"
 #include "thebes/station_requests.h"
@@ -24,12 +23,9 @@ enum {
 };
 
 struct consume_part {
-	struct local_sub sub;
-	struct consume *consume; /* borrowed */
 	unsigned index;
-	uint64_t msgs_max, bytes_max, wait_ns_max; /* what the consumer allows a pull; 0: any */
-	bool has_created;                          /* the group, on this partition alone */
-	bool was_left_out;                         /* so it may lack a group that the others have */
+	bool has_created;  /* the group, on this partition alone */
+	bool was_left_out; /* so it may lack a group that the others have */
 };
 
 static void consume_deinit(void *state)
@@ -67,7 +63,7 @@ static void consume_give_back(struct consume *k)
 	for (size_t i = 0; i < k->acks.count; i++)
 		(void)!local_publish(
 			&k->call->client, &(struct local_msg) { .subject = buf_slice(&k->acks.at[i].subject),
-						  .payload = SLICE("-NAK 0s") });
+						  .payload = SLICE(ACK_RETURN) });
 	web_fail(k->call, 400, "the client has left");
 }
 
@@ -75,8 +71,8 @@ static void consume_give_back(struct consume *k)
 static void consume_on_leave(struct web_call *c)
 {
 	struct consume *k = c->state;
-	if (!k->is_pull_waiting && local_sub_is_active(&k->parts[k->at].sub)) return;
-	for (unsigned i = 0; i < k->part_count; i++) local_unsubscribe(&k->parts[i].sub);
+	if (!k->is_pull_waiting && local_sub_is_active(&k->sub)) return;
+	local_unsubscribe(&k->sub);
 	consume_give_back(k);
 }
 
@@ -92,9 +88,8 @@ static void consume_hand_over(struct web_call *c)
 }
 
 /* Returns true if the partition has no leader, and marks the answer then. */
-static bool part_note_lack(struct consume_part *p)
+static bool part_note_lack(struct consume *k, struct consume_part *p)
 {
-	struct consume *k = p->consume;
 	if (k->part_count == 1 || !partitions_lack_leader(&k->station, k->call, p->index)) return false;
 	partial_mark(k->lack, partitions_stream(&k->station, p->index));
 	p->was_left_out = true;
@@ -104,7 +99,7 @@ static bool part_note_lack(struct consume_part *p)
 static bool consume_note_lack(struct consume *k)
 {
 	bool has_lack = false;
-	for (unsigned i = 0; i < k->part_count; i++) has_lack |= part_note_lack(&k->parts[i]);
+	for (unsigned i = 0; i < k->part_count; i++) has_lack |= part_note_lack(k, &k->parts[i]);
 	return has_lack;
 }
 
@@ -118,122 +113,91 @@ static void consume_finish(struct consume *k)
 
 /* ---- pulls ---- */
 
-static void part_on_msg(struct local_sub *s, const struct local_msg *delivered)
+static void consume_on_msg(struct local_sub *s, const struct local_msg *delivered)
 {
-	struct consume_part *p = CONTAINER_OF(s, struct consume_part, sub);
-	struct consume *k = p->consume;
+	struct consume *k = CONTAINER_OF(s, struct consume, sub);
 	struct web_message *m = web_messages_add(&k->messages);
 	struct delivery d;
+	struct buf station = { 0 };
+	unsigned number = k->parts[0].index + 1;
 	(void)delivery_parse(&d, delivered->reply);
-	m->partition = partitions_number(&k->station, p->index);
+	if (k->part_count > 1) station_name_external(&station, d.stream, &number);
+	buf_deinit(&station);
+	m->partition = partitions_number(&k->station, number - 1);
 	m->seq = d.seq;
 	m->time_ns = d.time_ns;
 	m->size = delivered->payload.n;
 	buf_append_slice(&m->subject, delivered->subject);
 	buf_append_slice(&m->header, delivered->header);
 	buf_append_slice(&m->payload, delivered->payload);
-	handle_print(&m->place, p->index, delivered->reply);
+	handle_print(&m->place, number - 1, delivered->reply);
 	buf_append_slice(acks_add(&k->acks), delivered->reply);
-	k->held_bytes += delivered->header.n + delivered->payload.n;
 }
 
 static uint64_t limited(uint64_t value, uint64_t limit) { return limit ? u64_min(value, limit) : value; }
 
-/* Returns false if the user may not pull; the call has ended then, or is about to. */
-static bool part_pull(struct consume_part *p, uint64_t wait_ns, bool is_probe)
+/* Returns false, and ends the call, unless the user may pull from all partitions. */
+static bool consume_check_pulls(struct consume *k)
 {
-	struct consume *k = p->consume;
-	const char *stream = partitions_stream(&k->station, p->index);
-	uint64_t bytes_max = CONSUME_BYTES - k->held_bytes + web_payload_bytes_max(k->call);
-	const struct local_pull pull = { .stream = slice_of_str(stream),
-		.consumer = buf_slice(&k->consumer),
-		.msgs_max = is_probe ? 1 : (uint32_t)limited(k->msgs_max - k->messages.count, p->msgs_max),
-		.bytes_max = is_probe ? 1 : limited(bytes_max, p->bytes_max),
-		.wait_ns = limited(wait_ns, p->wait_ns_max),
-		.ends_early = !is_probe,
-		.ends_if_full = true };
-	k->is_pull_waiting = wait_ns > 0;
-	enum err e = local_pull(&k->call->client, &p->sub, &pull);
-	if (e != OK && k->messages.count) {
-		consume_finish(k);
-	} else if (e != OK) {
-		struct buf subject = { 0 };
-		buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", stream, buf_str(&k->consumer));
-		web_fail_local(k->call, e, buf_slice(&subject));
-		buf_deinit(&subject);
+	struct buf subject = { 0 };
+	bool is_allowed = true;
+	for (unsigned i = 0; is_allowed && i < k->part_count; i++) {
+		buf_clear(&subject);
+		buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s",
+			partitions_stream(&k->station, k->parts[i].index), buf_str(&k->consumer));
+		is_allowed = local_may_publish(&k->call->client, buf_slice(&subject));
 	}
-	return e == OK;
+	if (!is_allowed)
+		web_fail_local(k->call, subject_is_literal(buf_slice(&subject)) ? ERR_DENIED : ERR_INVALID,
+			buf_slice(&subject));
+	buf_deinit(&subject);
+	return is_allowed;
 }
 
-static void part_on_end(struct local_sub *s, enum err why);
-
-static web_handler_fn sweep_pass_over;
-
-static void sweep_pull(struct consume *k)
-{
-	if (part_note_lack(&k->parts[k->at])) {
-		k->until_ns = u64_max(k->until_ns, k->started_ns + SECONDS(LEADER_WAIT_S));
-		web_after(k->call, 0, sweep_pass_over);
-		return;
-	}
-	k->parts[k->at].sub.on_end = part_on_end;
-	(void)part_pull(&k->parts[k->at],
-		k->part_count == 1 ? u64_min(consume_time_left_ns(k), SECONDS(PULL_WAIT_S)) : 0, false);
-}
-
-static void sweep_start(struct web_call *c)
+static void consume_pull(struct web_call *c)
 {
 	struct consume *k = c->state;
-	k->left_count = k->part_count;
 	(void)json_object_clear(k->lack);
-	sweep_pull(k);
+	if (consume_note_lack(k)) k->until_ns = u64_max(k->until_ns, k->started_ns + SECONDS(LEADER_WAIT_S));
+	if (!consume_check_pulls(k)) return;
+	const struct local_pull pull = { .stream = slice_of_str(partitions_stream(&k->station, k->parts[0].index)),
+		.consumer = buf_slice(&k->consumer),
+		.partition_count = k->part_count > 1 ? k->station.count : 0,
+		.msgs_max = (uint32_t)limited(k->msgs_max, k->allowed.msgs),
+		.bytes_max = limited(CONSUME_BYTES + web_payload_bytes_max(c), k->allowed.bytes),
+		.wait_ns = limited(u64_min(consume_time_left_ns(k), SECONDS(PULL_WAIT_S)), k->allowed.wait_ns),
+		.ends_early = true,
+		.ends_if_full = true };
+	k->is_pull_waiting = pull.wait_ns > 0;
+	const enum err e = local_pull(&c->client, &k->sub, &pull);
+	if (e != OK) web_fail_local(c, e, pull.stream);
 }
 
-static void probe_on_end(struct local_sub *s, enum err why)
+/* The pause keeps a pull that ends at once, for whatever reason, from becoming a busy loop. */
+static void consume_continue(struct consume *k)
 {
-	struct consume_part *p = CONTAINER_OF(s, struct consume_part, sub);
-	struct consume *k = p->consume;
-	(void)why;
-	for (unsigned i = 0; i < k->part_count; i++) local_unsubscribe(&k->parts[i].sub);
-	k->at = (unsigned)(p - k->parts);
-	k->was_woken = true;
-	sweep_start(k->call);
-}
-
-static void probes_start(struct web_call *c)
-{
-	struct consume *k = c->state;
-	uint64_t wait_ns = u64_max(u64_min(consume_time_left_ns(k), SECONDS(PULL_WAIT_S)), MILLIS(1));
-	for (unsigned i = 0; i < k->part_count; i++) {
-		k->parts[i].sub.on_end = probe_on_end;
-		if (!part_pull(&k->parts[i], wait_ns, true)) return;
-	}
-}
-
-/* The pauses keep a pull that ends at once, for whatever reason, from becoming a busy loop. */
-static void sweep_continue(struct consume *k)
-{
-	k->at = (k->at + 1) % k->part_count;
-	if (--k->left_count > 0 && k->messages.count < k->msgs_max && k->held_bytes < CONSUME_BYTES)
-		sweep_pull(k);
-	else if (k->messages.count == 0 && consume_time_left_ns(k) > 0)
-		web_after(k->call, k->was_woken || k->part_count == 1 ? MILLIS(PAUSE_MS) : 0,
-			k->part_count == 1 ? sweep_start : probes_start);
+	if (k->messages.count == 0 && consume_note_lack(k))
+		k->until_ns = u64_max(k->until_ns, k->started_ns + SECONDS(LEADER_WAIT_S));
+	if (k->messages.count == 0 && consume_time_left_ns(k) > 0)
+		web_after(k->call, MILLIS(PAUSE_MS), consume_pull);
 	else if (k->messages.count == 0 && reply_flag(k->lack, "partial"))
 		partitions_fail_lack(k->call, k->lack); /* an empty list would claim that there is no message */
 	else if (k->messages.count || !web_fail_expired(k->call))
 		consume_finish(k);
 }
 
-static void sweep_pass_over(struct web_call *c) { sweep_continue(c->state); }
-
 /* ---- a pull that has failed ---- */
 
-static void group_created(struct web_call *c, json_t *answer, size_t tag)
+static void inspection_continue(struct consume *k);
+
+static void group_created(struct web_call *c, json_t *answer, size_t is_alone)
 {
-	(void)tag;
+	struct consume *k = c->state;
 	bool exists = reply_is_error(answer, JS_GROUP_EXISTS) || reply_is_error(answer, JS_GROUP_OTHER_START);
-	if (exists || !web_fail_answer(c, answer)) sweep_start(c);
+	if (!exists && web_fail_answer(c, answer)) return;
+	k->inspection = INSPECTION_CREATED;
+	k->at = is_alone ? k->at + 1 : k->part_count;
+	inspection_continue(k);
 }
 
 /* While a partition has no leader, the others get the group one by one, and a later request completes it. That would skip
@@ -249,38 +213,43 @@ static void group_create(struct consume *k)
 	k->has_created |= !is_alone;
 	k->call->timeout_ns = WEB_TIMEOUT_NS;
 	k->call->repeat_for_ns = 0;
-	web_api_try(k->call, group_created, 0, body, "THEBES.GROUP.CREATE");
+	web_api_try(k->call, group_created, is_alone, body, "THEBES.GROUP.CREATE");
 }
 
-static void sweep_pull_again(struct web_call *c) { sweep_pull(c->state); }
+static void limit_lower(uint64_t *limit, json_t *info, const char *path)
+{
+	const uint64_t value = (uint64_t)reply_number(info, path);
+	if (value) *limit = limited(value, *limit);
+}
 
 static void consumer_known(struct web_call *c, json_t *info, size_t tag)
 {
 	struct consume *k = c->state;
-	struct consume_part *p = &k->parts[k->at];
+	const struct consume_part *p = &k->parts[k->at];
 	long long status = reply_number(info, "error.code");
 	(void)tag;
-	p->msgs_max = (uint64_t)reply_number(info, "config.max_batch");
-	p->bytes_max = (uint64_t)reply_number(info, "config.max_bytes");
-	p->wait_ns_max = (uint64_t)reply_number(info, "config.max_expires");
+	limit_lower(&k->allowed.msgs, info, "config.max_batch");
+	limit_lower(&k->allowed.bytes, info, "config.max_bytes");
+	limit_lower(&k->allowed.wait_ns, info, "config.max_expires");
 	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) && !p->has_created && (!k->has_created || p->was_left_out)) {
 		group_create(k);
-	} else if (status == 503 || status == 504) {
+		return;
+	}
+	if (status == 503 || status == 504) {
 		partial_mark(k->lack, partitions_stream(&k->station, p->index));
-		sweep_continue(k);
+		if (k->inspection == INSPECTION_NOTHING) k->inspection = INSPECTION_OUTAGE;
 	} else if (web_fail_answer(c, info)) {
 		return;
-	} else if (reply_field(info, "config.deliver_subject")) {
+	}
+	if (reply_field(info, "config.deliver_subject")) {
 		web_fail(c, 409, "%s is a push consumer, which cannot be polled", buf_str(&k->group));
-	} else if (slice_has_prefix(
+	} else if (reply_field(info, "config") &&
+		   slice_has_prefix(
 			   buf_slice(&k->group), SLICE(INBOX_NAME_PREFIX))) { /* a flow names its groups alike */
 		web_fail(c, 409, "the group %s belongs to a flow, so clients cannot read from it", buf_str(&k->group));
-	} else if (++k->refusal_count > REFUSALS_MAX) {
-		web_fail(c, 409,
-			"%s refuses pulls: too many are waiting, it has priority groups, or this region is read-only",
-			buf_str(&k->group));
 	} else {
-		web_after(c, MILLIS(PAUSE_MS) << k->refusal_count, sweep_pull_again);
+		k->at++;
+		inspection_continue(k);
 	}
 }
 
@@ -292,22 +261,42 @@ static void consumer_ask(struct consume *k, web_outcome_fn *then)
 		partitions_stream(&k->station, k->parts[k->at].index), buf_str(&k->consumer));
 }
 
-/* A group that existed during this request is not created again: somebody has removed it. */
-static void part_on_end(struct local_sub *s, enum err why)
+static void inspection_continue(struct consume *k)
 {
-	struct consume *k = CONTAINER_OF(s, struct consume_part, sub)->consume;
+	while (k->at < k->part_count && part_note_lack(k, &k->parts[k->at])) k->at++;
+	if (k->at < k->part_count)
+		consumer_ask(k, consumer_known);
+	else if (k->inspection == INSPECTION_CREATED)
+		consume_pull(k->call);
+	else if (k->inspection == INSPECTION_OUTAGE)
+		consume_continue(k);
+	else if (++k->refusal_count <= REFUSALS_MAX)
+		web_after(k->call, MILLIS(PAUSE_MS) << k->refusal_count, consume_pull);
+	else
+		web_fail(k->call, 409,
+			"%s refuses pulls: too many are waiting, it has priority groups, or this region is read-only",
+			buf_str(&k->group));
+}
+
+/* A group that existed during this request is not created again: somebody has removed it. */
+static void consume_on_pull_end(struct local_sub *s, enum err why)
+{
+	struct consume *k = CONTAINER_OF(s, struct consume, sub);
 	if (web_has_ended(k->call)) {
 		consume_give_back(k);
 	} else if (why == OK) {
 		k->refusal_count = 0;
-		sweep_continue(k);
+		k->has_created |= k->part_count > 1;
+		consume_continue(k);
 	} else if (k->messages.count) {
 		consume_finish(k);
 	} else if (why == ERR_DENIED) {
 		web_fail(k->call, 403, "the user has lost the right to read the station");
 	} else {
-		k->has_created = k->has_created || why == ERR_REFUSED || k->was_woken;
-		consumer_ask(k, consumer_known);
+		k->has_created |= why == ERR_REFUSED;
+		k->inspection = INSPECTION_NOTHING;
+		k->at = 0;
+		inspection_continue(k);
 	}
 }
 
@@ -319,7 +308,7 @@ static void consume_use_internal_name(struct consume *k)
 	buf_clear(&k->consumer);
 	station_name_internal(&k->consumer, buf_slice(&k->group), 0);
 	if (!station_name_problem(buf_slice(&k->group))) {
-		sweep_start(k->call);
+		consume_pull(k->call);
 		return;
 	}
 	(void)js_error_set(&e, JS_GROUP_NAME, "%.150s", buf_str(&k->group));
@@ -332,7 +321,7 @@ static void exact_name_known(struct web_call *c, json_t *info, size_t tag)
 	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) || reply_number(info, "error.code") == 403)
 		consume_use_internal_name(c->state);
 	else if (!web_fail_answer(c, info))
-		sweep_start(c);
+		consume_pull(c);
 }
 
 static bool consume_find_parts(struct consume *k)
@@ -351,8 +340,7 @@ static bool consume_find_parts(struct consume *k)
 	k->parts = mem_zalloc(count * sizeof *k->parts);
 	for (unsigned index = first; index < first + count; index++)
 		if (count == 1 || partitions_station(&k->station, k->call, index))
-			k->parts[k->part_count++] =
-				(struct consume_part) { .sub.on_msg = part_on_msg, .consume = k, .index = index };
+			k->parts[k->part_count++] = (struct consume_part) { .index = index };
 	return true;
 }
 
@@ -382,9 +370,8 @@ void consume_start(struct consume *k, web_handler_fn *then)
 	k->call->on_leave = consume_on_leave;
 	k->started_ns = io_now_ns(k->call->parts->io);
 	k->until_ns = k->started_ns + web_wait_within_login(k->call, k->wait_ns);
-	k->at = (unsigned)(io_random_u64(k->call->parts->io) % k->part_count);
-	for (unsigned i = 1; i < k->part_count && part_note_lack(&k->parts[k->at]); i++)
-		k->at = (k->at + 1) % k->part_count;
+	k->sub = (struct local_sub) { .on_msg = consume_on_msg, .on_end = consume_on_pull_end };
+	while (k->at + 1 < k->part_count && part_note_lack(k, &k->parts[k->at])) k->at++;
 	if (k->needs_ack_right && !station_name_problem(slice_of_str(group)) && !consume_check_acks(k)) return;
 	buf_append_str(&k->consumer, group);
 	bool is_plain_name =

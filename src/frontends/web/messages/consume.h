@@ -26,9 +26,15 @@ struct consume {
 	struct partitions station;
 	struct buf consumer;
 	struct consume_part *parts; /* owned */
-	unsigned part_count, at, left_count, refusal_count;
-	uint64_t started_ns, until_ns, held_bytes;
-	bool is_pull_waiting, has_created, was_woken;
+	struct local_sub sub;
+	struct {
+		uint64_t msgs, bytes, wait_ns;
+	} allowed; /* to one pull, by the group; 0: any */
+	/* What asking the partitions has found since the last pull failed. */
+	enum { INSPECTION_NOTHING, INSPECTION_OUTAGE, INSPECTION_CREATED } inspection;
+	unsigned part_count, at, refusal_count; /* at: the partition that is asked */
+	uint64_t started_ns, until_ns;
+	bool is_pull_waiting, has_created;
 };
 struct consume *consume_new(struct web_call *c); /* makes the state of the call */
 /* Calls `then`, which answers, with the messages; none if the time is over. Otherwise it ends the call. */

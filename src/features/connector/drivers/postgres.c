@@ -56,6 +56,19 @@ PGresult *postgres_query_with(
 	return NULL;
 }
 
+/* A pooler invents the process id that it reports at the login. */
+bool postgres_find_pooler(struct driver *d, bool *is_pooled)
+{
+	const struct postgres *p = d->state;
+	int64_t pid = 0;
+	PGresult *found = postgres_query(d, "SELECT pg_catalog.pg_backend_pid()", NULL, 1);
+	if (!found) return false;
+	*is_pooled = slice_to_i64(slice_of_str(p->lib.PQgetvalue(found, 0, 0)), &pid) != OK ||
+		     pid != p->lib.PQbackendPID(p->connection);
+	p->lib.PQclear(found);
+	return true;
+}
+
 static void postgres_on_notice(void *context, const char *text)
 {
 	driver_log(context, "%.*s", SLICE_FMT(text_first_line(text)));

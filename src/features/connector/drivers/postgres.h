@@ -20,7 +20,7 @@
 	X(PQgetvalue) X(PQclear) X(PQconsumeInput) X(PQgetCopyData) X(PQputCopyData) X(PQflush) X(PQfreemem)           \
 	X(PQgetResult) X(PQenterPipelineMode) X(PQexitPipelineMode) X(PQpipelineSync) X(PQsendPrepare)                 \
 	X(PQsendQueryPrepared) X(PQsendQueryParams) X(PQsetSingleRowMode) X(PQisBusy) X(PQgetisnull) X(PQgetlength)    \
-	X(PQserverVersion) X(PQpingParams) X(PQsendQuery) X(PQsslInUse)
+	X(PQserverVersion) X(PQpingParams) X(PQsendQuery) X(PQsslInUse) X(PQbackendPID)
 /* clang-format on */
 struct libpq {
 	LIBPQ_FUNCTIONS(LIBRARY_POINTER)
@@ -39,6 +39,7 @@ struct postgres {
 	struct {
 		size_t step, step_max; /* rows in one pipeline; 0 at first */
 		bool has_progress_table, has_warned;
+		bool is_pooled, has_warned_of_sequence;
 	} sink;
 
 	struct postgres_source *source; /* owned; from `seek` */
@@ -57,6 +58,8 @@ PGconn *postgres_dial_again(struct driver *d);
 PGconn *postgres_dial_other(struct driver *d, const struct connector_host *host);
 /* Returns true if the server at that address refuses all logins, as while it shuts down. */
 bool postgres_refuses_logins(struct driver *d);
+/* Finds out whether a pooler lies between, which may give the session to another client after each transaction. */
+must_check bool postgres_find_pooler(struct driver *d, bool *is_pooled);
 /* Returns the rows of a query, which the caller frees, or NULL after driver_fail. A source's connection takes no
  * parameters: there `parameter` is NULL. */
 PGresult *postgres_query(struct driver *d, const char *sql, const char *parameter, int column_count);

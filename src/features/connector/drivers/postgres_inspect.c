@@ -8,19 +8,18 @@
 
 enum { FINDINGS_SHOWN_MAX = 3 }; /* of one check; a publication may have thousands of tables */
 
-/* The queries name functions without their schema, so the role's path is kept aside for `names`. */
-static const char session_sql[] =
-	"SELECT pg_catalog.set_config('thebes.schemas', pg_catalog.current_schemas(false)::text, false); "
-	"SET search_path = pg_catalog; SET lock_timeout = '2s'; SET jit = off";
+/* The queries name functions without their schema, so `o` has the role's path for `names`. */
+static const char begin_sql[] =
+	"BEGIN; SET LOCAL search_path = pg_catalog; SET LOCAL lock_timeout = '2s'; SET LOCAL jit = off";
 
 /* clang-format off */
 static const char common_views[] =
 	"WITH o AS MATERIALIZED ("
 	"  SELECT *, current_setting('server_version_num')::int AS version, quote_ident(current_user) AS role,"
-	"    current_setting('thebes.schemas')::name[] AS schemas,"
 	"    format('%s %s', extract(epoch FROM pg_postmaster_start_time()), current_database()) AS database_id"
 	"  FROM json_to_record($1::json) AS o(resource text, slot text, snapshot text, key_option text, format text,"
-	"    tombstones text, unknown text, sequences text, hosts int, is_unordered bool, samples jsonb)"
+	"    tombstones text, unknown text, sequences text, hosts int, is_unordered bool, samples jsonb,"
+	"    schemas name[], is_pooled bool)"
 	"), names AS ("
 	"  SELECT DISTINCT ON (x.name) x.name, c.oid FROM o, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,"
 	"    LATERAL (VALUES (n.nspname || '.' || c.relname, 0), (c.relname::text, array_position(schemas, n.nspname))) x(name, rank)"
@@ -64,12 +63,26 @@ static int findings_report(
 	return end;
 }
 
+/* Returns the result, which the caller frees. Each query has a transaction of its own: behind a pooler, a setting that outlived
+ * it would apply to the session's next client. */
+static PGresult *inspection_execute(struct database_inspection *in, const char *sql)
+{
+	const struct postgres *p = in->driver->state;
+	const char *facts = buf_str(&in->facts);
+	PGresult *result = p->lib.PQexec(p->connection, begin_sql);
+	if (p->lib.PQresultStatus(result) == PGRES_COMMAND_OK) {
+		p->lib.PQclear(result);
+		result = p->lib.PQexecParams(p->connection, sql, 1, NULL, &facts, NULL, NULL, 0);
+	}
+	p->lib.PQclear(p->lib.PQexec(p->connection, "ROLLBACK"));
+	return result;
+}
+
 /* Returns the rows, which the caller frees, or NULL after a warning. */
 static PGresult *inspection_query(struct database_inspection *in, const char *sql)
 {
 	const struct postgres *p = in->driver->state;
-	const char *facts = buf_str(&in->facts);
-	PGresult *found = p->lib.PQexecParams(p->connection, sql, 1, NULL, &facts, NULL, NULL, 0);
+	PGresult *found = inspection_execute(in, sql);
 	if (p->lib.PQresultStatus(found) == PGRES_TUPLES_OK && p->lib.PQnfields(found) == 2) return found;
 	const char *reason = p->lib.PQresultErrorField(found, PG_DIAG_MESSAGE_PRIMARY);
 	driver_warn(
@@ -116,9 +129,17 @@ static void inspect_encryption(struct database_inspection *in)
 			  "sslmode=disable");
 }
 
-static void facts_print(struct buf *json, const struct driver *d, const struct driver_inspection *request)
+static bool facts_print(struct buf *json, struct driver *d, const struct driver_inspection *request)
 {
+	const struct libpq *lib = &((struct postgres *)d->state)->lib;
+	bool is_pooled;
+	if (!postgres_find_pooler(d, &is_pooled)) return false;
+	PGresult *schemas = postgres_query(d, "SELECT pg_catalog.current_schemas(false)", NULL, 1);
+	if (!schemas) return false;
 	json_begin(json);
+	json_put_text(json, "schemas", slice_of_str(lib->PQgetvalue(schemas, 0, 0)));
+	lib->PQclear(schemas);
+	json_put_bool(json, "is_pooled", is_pooled);
 	json_put_str(json, "resource", d->definition->resource);
 	for (const struct connector_option *option = d->definition->kind->options; option->name; option++) {
 		const char *value = connector_option(d->definition, option->name);
@@ -130,6 +151,7 @@ static void facts_print(struct buf *json, const struct driver *d, const struct d
 	json_put_bool(json, "is_unordered", request->is_unordered);
 	if (request->samples.n) json_put_raw(json, "samples", request->samples);
 	json_end_object(json);
+	return true;
 }
 
 /* ---- the sides ---- */
@@ -161,10 +183,9 @@ static bool inspect_resource(struct database_inspection *in)
 		"SELECT current_setting('server_version'), current_setting('wal_level'), "
 		"(SELECT 'publication' FROM pg_publication WHERE pubname::text = resource), "
 		"(SELECT 'table' FROM names WHERE name = resource), EXISTS (SELECT FROM pg_publication) FROM o");
-	PGresult *found = postgres_query(d, buf_str(&sql), buf_str(&in->facts), COLUMNS);
+	PGresult *found = inspection_execute(in, buf_str(&sql));
 	buf_deinit(&sql);
-	if (!found) return false;
-	if (lib->PQntuples(found) != 1) return postgres_fail(d, "PostgreSQL", found);
+	if (lib->PQntuples(found) != 1 || lib->PQnfields(found) != COLUMNS) return postgres_fail(d, "PostgreSQL", found);
 
 	driver_log(d, "PostgreSQL %s, wal_level %s", lib->PQgetvalue(found, 0, VERSION),
 		lib->PQgetvalue(found, 0, WAL_LEVEL));
@@ -192,14 +213,9 @@ static bool inspect_resource(struct database_inspection *in)
 
 bool postgres_inspect(struct driver *d, const struct driver_inspection *request)
 {
-	const struct postgres *p = d->state;
-	PGresult *session = p->lib.PQexec(p->connection, session_sql);
-	if (p->lib.PQresultStatus(session) != PGRES_COMMAND_OK) return postgres_fail(d, "PostgreSQL", session);
-	p->lib.PQclear(session);
-
 	struct database_inspection in = { .driver = d, .severity_max = FINDING_FAILURE };
 	bool has_passed = true;
-	facts_print(&in.facts, d, request);
+	if (!facts_print(&in.facts, d, request)) return false;
 	if (request->side == CONNECTOR_SOURCE)
 		inspect_source(&in);
 	else if (request->side == CONNECTOR_SINK)

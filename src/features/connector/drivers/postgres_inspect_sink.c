@@ -21,7 +21,7 @@ static const char target_views[] =
 	"    c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid::regclass)) AS parts"
 	"  FROM o, pg_class c WHERE c.oid IN (SELECT oid FROM wanted JOIN names USING (name))"
 	"), attributes AS MATERIALIZED ("
-	"  SELECT a.attrelid AS oid, a.attname::text, a.attnum, a.attnotnull, a.atthasdef, a.attidentity, a.attgenerated,"
+	"  SELECT a.attrelid AS oid, a.attname::text, a.attnum, a.atttypid, a.atttypmod, a.attnotnull, a.atthasdef, a.attidentity, a.attgenerated,"
 	"    (" POSTGRES_COLUMN_SEQUENCE ")::regclass AS sequence"
 	"  FROM pg_attribute a WHERE a.attrelid IN (SELECT oid FROM targets) AND a.attnum > 0 AND NOT a.attisdropped"
 	")";
@@ -83,10 +83,15 @@ static const struct database_check sink_checks[] = {
 		"number that is in use. If the copy is to take over, set sequences=advance', sequence) FROM o, attributes "
 		"WHERE format = 'changes' AND sequences = 'keep' AND sequence IS NOT NULL" },
 	{ FINDING_WARNING, "SELECT format('table %s has rows already, and its sequence moves only with the next message. To move it now, "
-		"run SELECT setval(%L, %s(%I)) FROM %1$s', name, sequence, CASE WHEN seqincrement < 0 THEN 'min' ELSE 'max' END, attname) "
-		"FROM o, targets JOIN attributes USING (oid) JOIN pg_sequence ON seqrelid = sequence WHERE sequences = 'advance' AND "
+		"run SELECT setval(%L, %s(%I)::bigint) FROM %1$s WHERE %4$I BETWEEN %s AND %s', name, sequence, "
+		"CASE WHEN seqincrement < 0 THEN 'min' ELSE 'max' END, attname, LEAST(first, reach), GREATEST(first, reach)) "
+		"FROM o, targets JOIN attributes a USING (oid) JOIN pg_sequence s ON seqrelid = sequence, " POSTGRES_SEQUENCE_BOUNDS " "
+		"WHERE sequences = 'advance' AND "
 		"CASE WHEN has_sequence_privilege(sequence, 'SELECT') THEN pg_sequence_last_value(sequence) IS NULL END AND "
 		"EXISTS (SELECT FROM unnest(parts) part WHERE pg_relation_size(part::regclass) > 0)" },
+	{ FINDING_WARNING, "SELECT format('the sequence %s cycles, so its furthest value need not be its latest: run setval before "
+		"an application adds rows', sequence) FROM o, attributes JOIN pg_sequence ON seqrelid = sequence "
+		"WHERE sequences = 'advance' AND seqcycle" },
 	{ FINDING_WARNING, "SELECT format('the sequence %s numbers no column of numbers, so the sink does not move it: run setval before "
 		"the copy takes over', c.oid::regclass) FROM o, pg_class c WHERE sequences = 'advance' AND format = 'changes' AND "
 		"c.relkind = 'S' AND c.relnamespace IN (SELECT relnamespace FROM targets) AND c.oid NOT IN ("

@@ -30,6 +30,8 @@ static const struct database_check server_checks[] = {
 		"rolname IN ('rds_replication', 'rds_superuser') AND pg_has_role(oid, 'MEMBER'))" },
 	{ FINDING_FAILURE, "SELECT 'the server is a standby, from which a source can read only with PostgreSQL 16 or later: name the "
 		"primary in the URL' FROM o WHERE pg_is_in_recovery() AND version < 160000" },
+	{ FINDING_WARNING, "SELECT 'the URL leads to a pooler, and the checks cannot see whether it passes replication on, as a source "
+		"needs: give the source a connector with the address of the database itself' FROM o WHERE is_pooled" },
 	{ FINDING_FAILURE, "SELECT 'no replication slot is free for a source: raise max_replication_slots and restart PostgreSQL, "
 		"or drop a slot with pg_drop_replication_slot' FROM room WHERE slots < 1" },
 	{ FINDING_FAILURE, "SELECT 'no WAL sender is free for a source: raise max_wal_senders, and restart PostgreSQL' "
@@ -54,6 +56,11 @@ static const struct database_check server_checks[] = {
 		"SELECT format('the open transaction of process %s: end it', pid), xact_start FROM pg_stat_activity "
 		"WHERE backend_xid IS NOT NULL) x(what, since) WHERE since < now() - interval '10 seconds' AND "
 		"(snapshot <> 'never' OR NOT EXISTS (SELECT FROM own WHERE confirmed_flush_lsn IS NOT NULL))" },
+	{ FINDING_WARNING, "SELECT format('a new slot and a snapshot wait for the open transaction of process %s, and the role cannot see "
+		"how old that is. To have it checked, run GRANT pg_read_all_stats TO %s', pid, role) FROM o, ("
+		"SELECT pid FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND usesysid IS NOT NULL AND backend_start IS NULL "
+		"ORDER BY age(backend_xid) DESC LIMIT 1) x WHERE "
+		"snapshot <> 'never' OR NOT EXISTS (SELECT FROM own WHERE confirmed_flush_lsn IS NOT NULL)" },
 
 	{ FINDING_WARNING, "SELECT $$" STANDBY_WILDCARD_WARNING "$$ WHERE " STANDBY_LISTING_SQL " = 1" },
 	{ FINDING_WARNING, "SELECT $$" STANDBY_NAME_WARNING "$$ WHERE " STANDBY_LISTING_SQL " = 2" },
@@ -184,15 +191,17 @@ static const struct database_check publication_checks[] = {
 
 /* ---- standbys ---- */
 
-/* primary_conninfo is hidden from most roles. */
+/* Returns the settings that are wrong, and those that are hidden from the role, as primary_conninfo is from most. */
 static const char standby_sql[] =
-	"SELECT string_agg(wanted, ', ') FROM pg_settings JOIN (VALUES"
+	"SET LOCAL search_path = pg_catalog; "
+	"SELECT string_agg(wanted, ', ') FILTER (WHERE setting !~ pattern), string_agg(wanted, ', ') FILTER (WHERE setting IS NULL) "
+	"FROM pg_settings RIGHT JOIN (VALUES"
 	"  ('sync_replication_slots', '^on$', 'sync_replication_slots = on'),"
 	"  ('hot_standby_feedback', '^on$', 'hot_standby_feedback = on'),"
 	"  ('primary_slot_name', '.', 'a primary_slot_name'),"
 	"  ('primary_conninfo', 'dbname|://.*/.', 'a dbname in primary_conninfo')"
 	") w(name, pattern, wanted) USING (name) "
-	"WHERE setting !~ pattern AND pg_is_in_recovery() AND current_setting('server_version_num')::int >= 170000";
+	"WHERE pg_is_in_recovery() AND current_setting('server_version_num')::int >= 170000";
 /* clang-format on */
 
 void inspect_server_of_source(struct database_inspection *in)
@@ -217,9 +226,15 @@ static void inspect_standby(struct driver *d, const struct connector_host *host)
 		return;
 	}
 
-	lib->PQclear(lib->PQexec(connection, "SET search_path = pg_catalog"));
 	PGresult *missing = lib->PQexec(connection, standby_sql);
-	if (lib->PQntuples(missing) == 1 && lib->PQgetvalue(missing, 0, 0)[0])
+	const bool is_answered = lib->PQntuples(missing) == 1 && lib->PQnfields(missing) == 2;
+	if (!is_answered) driver_warn(d, "the settings of the server %s:%u could not be checked", host->name, host->port);
+	if (is_answered && lib->PQgetvalue(missing, 0, 1)[0])
+		driver_warn(d,
+			"the role cannot see whether the standby %s:%u has %s, which a fail-over needs. To have it "
+			"checked, grant it pg_read_all_settings",
+			host->name, host->port, lib->PQgetvalue(missing, 0, 1));
+	if (is_answered && lib->PQgetvalue(missing, 0, 0)[0])
 		driver_warn(d,
 			"the standby %s:%u gets no copy of the slot, so a fail-over to it loses changes: set %s there",
 			host->name, host->port, lib->PQgetvalue(missing, 0, 0));

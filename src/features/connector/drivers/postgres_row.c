@@ -644,17 +644,29 @@ static void value_print(const struct reading *r, const struct postgres_column *c
 		json_put_raw(&r->planner->text, (const char *)column->name.p, field->source);
 }
 
+/* A value just before the end is usually a marker, such as 2147483647 for "unknown". So beyond its reach the sequence follows
+ * only a step that is no longer than the rest, as when the numbers really run out. */
+void postgres_sequence_follow(struct postgres_sequence *s, int64_t value)
+{
+	const uint64_t flip = s->is_descending ? INT64_MAX : (uint64_t)INT64_MIN; /* makes the order ascending, and unsigned */
+	const uint64_t to = (uint64_t)value ^ flip, end = (uint64_t)s->end ^ flip;
+	const uint64_t from = (uint64_t)(s->has_value ? s->value : s->last) ^ flip;
+	if (to < from || to > end) return;
+	if (end - to < s->step || (to > ((uint64_t)s->reach ^ flip) && end - to < to - from)) {
+		s->has_passed_over = true;
+		return;
+	}
+	s->value = value;
+	s->has_value = true;
+}
+
 /* A source sends the value of a domain as a string. */
 static void sequence_note_value(struct postgres_sequence *sequence, const struct json_value *value)
 {
 	int64_t number;
 	const bool is_integer = value->kind == KIND_STRING ? slice_to_i64(json_value_text(value), &number) == OK
 							   : json_value_to_i64(value, &number);
-	if (!is_integer || number < sequence->min || number > sequence->max) return;
-
-	const bool is_further = sequence->is_descending ? number < sequence->value : number > sequence->value;
-	if (!sequence->has_value || is_further) sequence->value = number;
-	sequence->has_value = true;
+	if (is_integer) postgres_sequence_follow(sequence, number);
 }
 
 static struct slice values_print(const struct reading *r, enum side side, uint64_t *key_hash)

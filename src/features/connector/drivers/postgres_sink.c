@@ -195,6 +195,7 @@ static bool part_write(struct sink_write *w, size_t at, size_t end)
 bool postgres_write(struct driver *d, const struct flow_msg *msgs, size_t count)
 {
 	struct postgres *p = d->state;
+	if (p->sink.step == 0 && !postgres_find_pooler(d, &p->sink.is_pooled)) return false;
 	struct sink_write w = {
 		.driver = d, .postgres = p, .msgs = msgs, .rows = mem_zalloc(count * sizeof *w.rows), .count = count
 	};

@@ -8,9 +8,10 @@ enum {
 	SEQUENCE_TABLE,
 	SEQUENCE_COLUMN,
 	SEQUENCE_QUOTED,
-	SEQUENCE_MIN,
-	SEQUENCE_MAX,
-	SEQUENCE_IS_DESCENDING,
+	SEQUENCE_LAST,
+	SEQUENCE_REACH,
+	SEQUENCE_END,
+	SEQUENCE_INCREMENT,
 	SEQUENCE_IS_INDEXED,
 	SEQUENCE_MAY_BE_SET,
 	SEQUENCE_COLUMNS,
@@ -19,12 +20,15 @@ enum {
 /* $1 has the OIDs of the tables. */
 /* clang-format off */
 static const char sequences_sql[] =
-	"SELECT a.attrelid, a.attname, s.seqrelid::regclass, s.seqmin, s.seqmax, s.seqincrement < 0,"
+	"SELECT a.attrelid, a.attname, s.seqrelid::regclass, COALESCE(CASE WHEN"
+	"  pg_catalog.has_sequence_privilege(s.seqrelid, 'SELECT') THEN pg_catalog.pg_sequence_last_value(s.seqrelid) END, first),"
+	"  reach, final, s.seqincrement,"
 	"  pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT') AND EXISTS (SELECT FROM pg_catalog.pg_index i"
 	"    WHERE i.indrelid = a.attrelid AND i.indkey[0] = a.attnum AND i.indisunique AND i.indpred IS NULL),"
 	"  pg_catalog.has_sequence_privilege(s.seqrelid, 'SELECT') AND"
 	"    pg_catalog.has_sequence_privilege(s.seqrelid, 'UPDATE') "
-	"FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_sequence s ON s.seqrelid = " POSTGRES_COLUMN_SEQUENCE " "
+	"FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_sequence s ON s.seqrelid = " POSTGRES_COLUMN_SEQUENCE ","
+	"  " POSTGRES_SEQUENCE_BOUNDS " "
 	"WHERE a.attrelid = ANY (pg_catalog.string_to_array($1, ',')::oid[]) AND a.attnum > 0 AND NOT a.attisdropped";
 /* clang-format on */
 
@@ -42,12 +46,15 @@ static bool sequence_attach(struct sink_write *w, const PGresult *found, int row
 	if (!column) return true; /* it was added just now */
 	struct postgres_sequence *sequence = column->sequence = arena_alloc(&w->planner.memory, sizeof *sequence);
 	*sequence = (struct postgres_sequence) { .quoted = arena_strndup(&w->planner.memory, quoted, strlen(quoted)),
-		.is_descending = lib->PQgetvalue(found, row, SEQUENCE_IS_DESCENDING)[0] == 't',
 		.is_indexed = lib->PQgetvalue(found, row, SEQUENCE_IS_INDEXED)[0] == 't' };
-	const bool has_bounds =
-		slice_to_i64(slice_of_str(lib->PQgetvalue(found, row, SEQUENCE_MIN)), &sequence->min) == OK &&
-		slice_to_i64(slice_of_str(lib->PQgetvalue(found, row, SEQUENCE_MAX)), &sequence->max) == OK;
-	return has_bounds || driver_fail(w->driver, "PostgreSQL: an unexpected answer");
+	int64_t increment = 0;
+	int64_t *const numbers[] = { &sequence->last, &sequence->reach, &sequence->end, &increment };
+	for (int i = 0; i < (int)COUNT_OF(numbers); i++)
+		if (slice_to_i64(slice_of_str(lib->PQgetvalue(found, row, SEQUENCE_LAST + i)), numbers[i]) != OK)
+			return driver_fail(w->driver, "PostgreSQL: an unexpected answer");
+	sequence->is_descending = increment < 0;
+	sequence->step = increment < 0 ? 0 - (uint64_t)increment : (uint64_t)increment;
+	return true;
 }
 
 bool sink_sequences_find(struct sink_write *w, struct postgres_table *const tables[], size_t count)
@@ -81,18 +88,30 @@ static void sequence_print_advance(
 			", (SELECT pg_catalog.%s(%s)::bigint FROM %s WHERE %s BETWEEN '%lld'::bigint AND "
 			"'%lld'::bigint)",
 			s->is_descending ? "min" : "max", column->quoted, table->quoted, column->quoted,
-			(long long)s->min, (long long)s->max);
+			(long long)(s->is_descending ? s->reach : s->last), (long long)(s->is_descending ? s->last : s->reach));
 	buf_printf(sql, ")) x(v) WHERE v %c s.last_value OR (v = s.last_value AND NOT s.is_called);",
 		s->is_descending ? '<' : '>');
+}
+
+static void sequence_warn(const struct sink_write *w, const struct postgres_table *table, const struct postgres_column *column)
+{
+	if (!column->sequence->has_passed_over || w->postgres->sink.has_warned_of_sequence) return;
+	w->postgres->sink.has_warned_of_sequence = true;
+	driver_log(w->driver,
+		"the sequence %s does not follow a value of the column %s of table %s, which is so near its end that it "
+		"would be used up",
+		column->sequence->quoted, column->quoted, table->quoted);
 }
 
 bool sink_sequences_advance(struct sink_write *w, struct postgres_table *const tables[], size_t count)
 {
 	struct buf sql = { 0 };
 	for (size_t i = 0; i < count; i++)
-		for (size_t k = 0; k < tables[i]->column_count; k++)
-			if (tables[i]->columns[k].sequence)
-				sequence_print_advance(&sql, tables[i], &tables[i]->columns[k]);
+		for (size_t k = 0; k < tables[i]->column_count; k++) {
+			if (!tables[i]->columns[k].sequence) continue;
+			sequence_print_advance(&sql, tables[i], &tables[i]->columns[k]);
+			sequence_warn(w, tables[i], &tables[i]->columns[k]);
+		}
 	const bool is_done = sql.n == 0 || sink_execute(w, buf_str(&sql));
 	buf_deinit(&sql);
 	return is_done;

@@ -45,10 +45,9 @@ bool snapshot_open(struct driver *d, const char *name, uint64_t lsn)
 		.commit_wall_ns = (int64_t)time(NULL) * 1000 * 1000 * 1000 };
 	if (libpq_of(d)->PQstatus(s->reader) != CONNECTION_OK) return snapshot_fail(d, NULL);
 	buf_printf(&sql, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '%s'", name);
-	const bool is_open =
-		snapshot_run(d, "SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings "
-				"WHERE name = 'transaction_timeout'") &&
-		snapshot_run(d, buf_str(&sql)) && snapshot_list_tables(d);
+	buf_append_str(&sql, "; SELECT pg_catalog.set_config(name, '0', true) FROM pg_catalog.pg_settings "
+			     "WHERE name = 'transaction_timeout'");
+	const bool is_open = snapshot_run(d, buf_str(&sql)) && snapshot_list_tables(d);
 	buf_deinit(&sql);
 	return is_open;
 }

@@ -29,6 +29,7 @@ export const STATION_SETTINGS = [
 	{ name: "local_max_age", type: "duration", fallback: "0s", label: "Keep on the disks for", example: "1h", needs: "tier" },
 	{ name: "local_max_bytes", type: "size", fallback: "0", label: "Keep on the disks at most", needs: "tier" },
 	{ name: "lineage", type: "flag", fallback: "", label: "Record the producer of each message", hint: "The journey of a message then names it." },
+	{ name: "http_headers", type: "text", fallback: "", label: "HTTP headers to keep", hint: "Of webhooks, so that flows can route by them. Separated by commas.", example: "X-GitHub-Event" },
 	{ name: "batches", type: "word", fallback: "off", label: "Batches", hint: "All messages of an atomic batch are stored, or none.", words: "off|atomic|fast|all", choices: "None|Atomic|Fast|Atomic and fast" },
 	{ name: "counters", type: "flag", fallback: "", label: "Each subject is a counter", hint: "Messages add to it with the header Nats-Incr.", isFixed: true },
 ];

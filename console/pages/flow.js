@@ -7,7 +7,7 @@ import { go, href } from "../lib/router.js";
 import { can } from "../lib/session.js";
 import { inlineCode } from "../ui/code.js";
 import { button, menu } from "../ui/controls.js";
-import { confirm } from "../ui/dialog.js";
+import { confirm, formDialog } from "../ui/dialog.js";
 import { card, facts, notice, pageHeader, status, tabs, tile, tiles, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
@@ -26,6 +26,28 @@ const switchTo = (name, verb) =>
 		command: command(`flow ${verb}`, [name]),
 		run: () => send("POST", path(`flows/{flow}/${verb}`, name)),
 		done: `${verb === "pause" ? "Paused" : "Resumed"} ${name}`,
+	});
+
+/** @type {(flow: Api.Flow) => boolean} */
+const mayCopyTables = ({ claims = [], definition }) => claims.some(({ claim }) => claim.includes("replication slot")) || Boolean(definition.to?.includes("format=changes"));
+
+/** @type {(name: string) => unknown} */
+const recopy = (name) =>
+	formDialog({
+		title: "Copy a table afresh",
+		submit: "Copy",
+		fields: [
+			{
+				name: "table",
+				label: "Table of the PostgreSQL source",
+				required: true,
+				placeholder: "public.orders",
+				hint: "Its copy is emptied, and is incomplete until all rows have arrived. The other tables go on.",
+			},
+		],
+		command: (values) => command("flow recopy", [name, values.table || "TABLE"]),
+		run: (values) => send("POST", path("flows/{flow}/recopy", name), { body: { table: values.table } }),
+		done: "The table will be copied afresh",
 	});
 
 /** @param {Api.Flow} flow */
@@ -218,7 +240,10 @@ export default function flowPage(page) {
 				actions: flow && can("change") && !flow.standby && [
 					button(verb === "pause" ? "Pause" : "Resume", { onclick: () => switchTo(name, verb) }),
 					button("Edit", { href: href`/flows/${name}/edit` }),
-					menu("More actions", [{ label: "Remove", danger: true, onclick: () => remove(flow) }]),
+					menu("More actions", [
+						...(mayCopyTables(flow) ? [{ label: "Copy a table afresh", onclick: () => recopy(name) }] : []),
+						{ label: "Remove", danger: true, onclick: () => remove(flow) },
+					]),
 				],
 			}),
 			loaded(resource, (data) => [

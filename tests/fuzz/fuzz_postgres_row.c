@@ -19,7 +19,8 @@ static void parameter_check(struct slice json)
 
 static void message_plan(const struct flow_msg *msg, const char *key, bool takes_changes)
 {
-	struct postgres_sequence sequence = { "s.q", .min = 1, .max = INT32_MAX };
+	struct postgres_sequence sequence = { "s.q", .last = 1, .reach = INT32_MAX / 100 * 99, .end = INT32_MAX,
+		.step = 1 };
 	struct postgres_column columns[] = {
 		{ SLICE("b"), "b", "bytea", .base = BASE_BYTEA, .is_required = true },
 		{ SLICE("d"), "d", "document", .base = BASE_JSONB, .is_domain = true },

@@ -8,7 +8,7 @@ import { commaList, optional } from "../common.js";
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
 
-const TEXTS = /** @type {const} */ (["secret", "token", "tls_ca", "tls_cert", "tls_key"]);
+const TEXTS = /** @type {const} */ (["secret", "token", "secret_headers", "tls_ca", "tls_cert", "tls_key"]);
 
 /** @type {(url: string) => boolean} */
 const hasPassword = (url) => /^[^/]*\/\/[^/?#]*:[^/?#]*@/.test(url);
@@ -31,10 +31,23 @@ const optionFields = (kind, old) =>
 		when: (/** @type {Values} */ values) => isKindOf(kind, values.url),
 	}));
 
+/** @type {(text?: string) => Record<string, string>} */
+const headersOf = (text = "") =>
+	Object.fromEntries(
+		text
+			.split("\n")
+			.filter((line) => line.trim())
+			.map((line) => [line.split(":")[0].trim(), line.replace(/^[^:]*:?/, "").trim()]),
+	);
+
+/** @type {(headers?: Record<string, string>) => string[]} */
+const headerLines = (headers = {}) => Object.entries(headers).map((pair) => pair.join(": ").trim());
+
 /** @type {(kinds: Api.ConnectorKind[], connector?: Api.Connector) => Field[]} */
 function connectorFields(kinds, connector) {
 	const old = connector?.fields ?? {};
 	const kept = (/** @type {string} */ name) => (connector?.secrets?.includes(name) ? "Kept while the URL stays the same" : "");
+	const hasHeaders = (/** @type {Values} */ values) => kinds.some((kind) => kind.has_headers && isKindOf(kind, values.url));
 	return [
 		{
 			name: "url",
@@ -61,6 +74,8 @@ function connectorFields(kinds, connector) {
 			placeholder: kept("token"),
 			when: (values) => kinds.some((kind) => kind.has_token && isKindOf(kind, values.url)),
 		},
+		{ name: "headers", label: "Headers", type: "textarea", rows: 2, value: headerLines(old.headers).join("\n"), hint: "One NAME: VALUE on each line.", when: hasHeaders },
+		{ name: "secret_headers", label: "Secret headers", type: "textarea", rows: 2, placeholder: kept("secret_headers"), hint: "The same for keys. They are not shown again.", when: hasHeaders },
 		{ name: "users", label: "Users who may use it", value: old.users?.join(", "), hint: "Besides management users." },
 		...kinds.flatMap((kind) => optionFields(kind, old)),
 		{ name: "tls_ca", label: "Certificate authorities (PEM)", type: "textarea", rows: 3, value: old.tls_ca, advanced: true },
@@ -87,6 +102,7 @@ function connectorCommand(values, connector) {
 	return command(connector ? "connector set" : "connector add", [connector?.name ?? (values.name || "NAME"), url], {
 		...Object.fromEntries(changed.map((name) => [`${name.replace("_", "-")}-file`, [values[name] && `${name}.txt`]])),
 		option: Object.entries({ ...removed, ...optionsOf(values) }).map((pair) => pair.join("=")),
+		header: headerLines({ ...Object.fromEntries(Object.keys(old.headers ?? {}).map((name) => [name, ""])), ...headersOf(values.headers) }),
 		"allow-user": commaList(values.users).join(",") || (Boolean(old.users?.length) && [""]),
 	});
 }
@@ -101,7 +117,7 @@ export const editConnector = (kinds, connector) =>
 		command: (values) => connectorCommand(values, connector),
 		run: (values) => {
 			const texts = Object.fromEntries(TEXTS.map((name) => [name, optional(values[name])]));
-			const fields = { url: values.url, options: optionsOf(values), users: commaList(values.users), ...texts };
+			const fields = { url: values.url, options: optionsOf(values), users: commaList(values.users), headers: values.headers?.trim() ? headersOf(values.headers) : undefined, ...texts };
 			return send("PUT", path("connectors/{connector}", connector?.name ?? values.name), {
 				body: { fields: values.tls_cert ? fields : { ...fields, tls_key: null }, expected_revision: connector?.revision ?? 0 },
 			});

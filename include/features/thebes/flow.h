@@ -82,6 +82,9 @@ void flow_naming_pin(struct json_t *fields, const struct object *o);
 void flow_stations_print(struct buf *names, const struct object *o);
 /* Returns the number that tells a source, given without its options, from the same one in other installations. */
 uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct slice resource);
+/* Appends the tables of `flow recopy` for a source, given without its options, or for the sink if `connector` is empty: a JSON
+ * object with the time of each request. Appends nothing if there are none. */
+void flow_recopies_print(struct buf *to, const struct object *o, struct slice connector, struct slice resource);
 /* Returns false for a flow that keeps the keys of an earlier version, which different rows or groups may share. */
 bool flow_has_distinct_keys(const struct object *o);
 

@@ -188,7 +188,10 @@ void flow_source_set_lag(struct flow_port *port, struct source_lag lag); /* at a
 struct flow_port_inspection {
 	void (*done)(struct flow_port_inspection *call);
 	bool is_source;
-	bool is_unordered;       /* the flow reads a station with several partitions */
+	bool is_unordered; /* the flow reads a station with several partitions */
+	/* Of a source, for `flow recopy`; else empty. Only this table is checked, and any finding is a refusal. Each sample then
+	 * is an object for a table: "name", "is_named", "time" in microseconds, and the "headers" and "payload" of its truncate. */
+	struct slice table;
 	struct json_t *warnings; /* gets a text with its remedy for each finding */
 	/* A source appends texts: payloads that stand for the messages of each table or the like. A sink finds those that reach
 	 * it, as objects with "payload", and with "resource" if that is computed. */

@@ -102,3 +102,14 @@ void value_print_duration(struct buf *to, uint64_t ns)
 	}
 	if (ns || to->n == before) duration_print(to, (int64_t)ns);
 }
+
+bool value_next_item(struct slice *list, struct slice *item)
+{
+	if (list->n == 0) return false;
+	ptrdiff_t comma = slice_find(*list, ',');
+	*item = comma < 0 ? *list : slice_first(*list, (size_t)comma);
+	*list = slice_from(*list, item->n + 1);
+	while (item->n && item->p[0] == ' ') *item = slice_from(*item, 1);
+	while (item->n && item->p[item->n - 1] == ' ') item->n--;
+	return true;
+}

@@ -8,6 +8,7 @@
 
 #include "channel.h"
 #include "http_internal.h"
+#include "thebes/base/header_names.h"
 
 #define FETCH_TIMEOUT_NS SECONDS(30)
 #define FETCH_BODY_WAIT_NS SECONDS(3) /* with needs_only_status */
@@ -451,13 +452,6 @@ static void fetch_connect(struct http_fetch *f)
 		f->channel = http_channel_open(f->net, &q, &ops, f);
 }
 
-static bool text_is_token(struct slice s)
-{
-	for (size_t i = 0; i < s.n; i++)
-		if (s.p[i] <= ' ' || s.p[i] >= 0x7f || strchr("\"(),/:;<=>?@[\\]{}", s.p[i])) return false;
-	return s.n > 0;
-}
-
 /* Refuses lines that would change where the request ends, or whom it is for. */
 static bool headers_are_valid(struct slice lines)
 {
@@ -465,7 +459,7 @@ static bool headers_are_valid(struct slice lines)
 	if (lines.n > HTTP_HEAD_BYTES_MAX || (lines.n && lines.p[lines.n - 1] != '\n')) return false;
 	while (lines.n) {
 		struct slice value = http_split(&lines, '\n'), name = http_split(&value, ':');
-		if (!text_is_token(name) || value.n == 0 || value.p[value.n - 1] != '\r') return false;
+		if (!header_name_is_token(name) || value.n == 0 || value.p[value.n - 1] != '\r') return false;
 		for (size_t i = 0; i + 1 < value.n; i++)
 			if (value.p[i] < ' ' && value.p[i] != '\t') return false;
 		for (size_t i = 0; i < COUNT_OF(own); i++)
@@ -480,7 +474,7 @@ static void fetch_start(struct io_task *t)
 	if (!http_url_parse(buf_slice(&f->url), &f->target)) {
 		f->target.host[0] = '\0';
 		fetch_fail(f, ERR_INVALID, "expected a URL with http:// or https://, a host, and no user or spaces");
-	} else if (!text_is_token(buf_slice(&f->method)) || !headers_are_valid(buf_slice(&f->headers))) {
+	} else if (!header_name_is_token(buf_slice(&f->method)) || !headers_are_valid(buf_slice(&f->headers))) {
 		fetch_fail(f, ERR_INVALID, "the method or a header is invalid");
 	} else if (f->target.is_secure && !f->tls) {
 		fetch_fail(f, ERR_INVALID, "https is not available for this request");

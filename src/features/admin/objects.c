@@ -347,7 +347,8 @@ static void object_call_write(struct object_call *c)
 	if (is_put && strcmp(r->stream, ALERT_KIND) == 0) is_good = alert_fits_format_level(r, c->fields);
 	if (is_put && strcmp(r->stream, QUOTA_KIND) == 0)
 		is_good = stored_quota_may_put(r->account, r->api->upgrade->log, slice_of_str(c->fields), &r->error);
-	if (!is_put && strcmp(r->stream, CONNECTOR_KIND) == 0) is_good = api_connector_may_go(r);
+	if (strcmp(r->stream, CONNECTOR_KIND) == 0)
+		is_good = is_put ? api_connector_fits_level(r, c->fields) : api_connector_may_go(r);
 	if (!is_put && strcmp(r->stream, TIER_KIND) == 0)
 		is_good = tier_may_go(tiers_of_api(r->api), change.account, change.name, &r->error);
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);

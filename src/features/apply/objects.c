@@ -37,6 +37,7 @@ static json_t *object_outcome(const struct apply_entry *e)
 			reply_set(fields, f->key,
 				json_string(strcmp(f->key, "routing_key") == 0 ? KEPT_ROUTING_KEY : KEPT_SECRET));
 	}
+	if (reply_is(fields, "secret_headers", KEPT_SECRET)) (void)json_object_del(fields, "secret_headers");
 	if (reply_is(fields, "tls_key", KEPT_SECRET)) { /* the pair has passed the check before */
 		(void)json_object_del(fields, "tls_key");
 		(void)json_object_del(fields, "tls_cert");
@@ -88,8 +89,10 @@ static const struct apply_field connector_fields[] = {
 	{ .key = "url", .may_be_reference = true },
 	{ .key = "options", .type = APPLY_MAP },
 	{ .key = "users", .type = APPLY_TEXTS },
+	{ .key = "headers", .type = APPLY_MAP },
 	{ .key = "secret", .type = APPLY_SECRET, .bound_to = { "url" } },
 	{ .key = "token", .type = APPLY_SECRET, .bound_to = { "url" } },
+	{ .key = "secret_headers", .type = APPLY_SECRET, .bound_to = { "url" }, .has_lines = true },
 	{ .key = "tls_ca", .type = APPLY_CONTENT },
 	{ .key = "tls_cert", .type = APPLY_CONTENT },
 	{ .key = "tls_key", .type = APPLY_SECRET, .bound_to = { "url", "tls_cert" }, .has_lines = true },

@@ -198,16 +198,19 @@ static bool child_inspect(struct driver_child *c, struct slice text)
 {
 	const struct driver_ops *ops = c->definition.kind->driver;
 	uint32_t side, is_unordered;
+	struct slice table;
 	if (text.n == 0 || !ops->inspect) return true;
-	const bool is_valid = frame_take_number(&text, &side) && frame_take_number(&text, &is_unordered);
+	const bool is_valid = frame_take_number(&text, &side) && frame_take_number(&text, &is_unordered) &&
+			      frame_take_text(&text, &table);
 	ASSERT(is_valid);
 	driver_forget_failure(&c->driver);
-	return ops->inspect(&c->driver, &(struct driver_inspection) { (enum connector_role)side, is_unordered, text });
+	return ops->inspect(
+		&c->driver, &(struct driver_inspection) { (enum connector_role)side, is_unordered, table, text });
 }
 
 static bool child_open(struct driver_child *c, struct slice body, const int files[PEM_FILE_COUNT])
 {
-	enum { FIELDS, RESOURCE, ACCOUNT, FLOW, ID, POSITION, INSPECTION, TEXT_COUNT };
+	enum { FIELDS, RESOURCE, ACCOUNT, FLOW, ID, POSITION, INSPECTION, RECOPIES, TEXT_COUNT };
 	struct connector_definition *definition = &c->definition;
 	struct driver *d = &c->driver;
 	struct slice texts[TEXT_COUNT];
@@ -233,7 +236,8 @@ static bool child_open(struct driver_child *c, struct slice body, const int file
 		.key_file = pem_file_fill(c, files[2], definition->tls_key),
 		.msg_bytes_max = msg_bytes_max,
 		.format_level = format_level,
-		.has_distinct_keys = has_distinct_keys };
+		.has_distinct_keys = has_distinct_keys,
+		.recopies = texts[RECOPIES].n ? js_json_load_reply(texts[RECOPIES]) : NULL };
 	c->batch.msg_bytes_max = msg_bytes_max;
 	return ops->open(d) && child_inspect(c, texts[INSPECTION]) &&
 	       (role != CONNECTOR_SOURCE || !ops->seek || ops->seek(d, texts[POSITION]));

@@ -32,8 +32,8 @@ size_t connector_msg_bytes_max(const struct conf *conf);                        
 /* Returns false with *e set if the resource does not fit the connector. */
 bool connector_accepts(
 	const struct object *connector, enum connector_role role, struct slice resource, struct js_error *e);
-/* Sets what a test that was just started is for. `samples` may be NULL. */
-void link_set_inspection(struct link *l, enum connector_role side, bool is_unordered, const json_t *samples);
+/* Sets what a test that was just started is for. `call` is NULL for `connector test`. */
+void link_set_inspection(struct link *l, enum connector_role side, const struct flow_port_inspection *call);
 
 /* link.c */
 struct link *link_new(struct connectors *all, enum connector_role role, struct slice account, struct slice name,

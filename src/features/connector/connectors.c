@@ -129,10 +129,10 @@ json_t *connector_kinds_describe(void)
 		json_t *schemes = json_array();
 		for (const struct connector_scheme *s = kind->schemes; s->name; s++)
 			(void)json_array_append_new(schemes, json_string(s->name));
-		(void)json_array_append_new(
-			kinds, json_pack("{s:s,s:o,s:s*,s:s*,s:b,s:o}", "kind", kind->name, "schemes", schemes,
-				       "source", kind->source_resource, "sink", kind->sink_resource, "has_token",
-				       kind->has_token, "options", kind_options_describe(kind)));
+		(void)json_array_append_new(kinds,
+			json_pack("{s:s,s:o,s:s*,s:s*,s:b,s:b,s:o}", "kind", kind->name, "schemes", schemes, "source",
+				kind->source_resource, "sink", kind->sink_resource, "has_token", kind->has_token,
+				"has_headers", kind->has_headers, "options", kind_options_describe(kind)));
 	}
 	return kinds;
 }
@@ -189,13 +189,15 @@ static void test_timed_out(struct io_timer *t)
 	link_fail(CONTAINER_OF(t, struct link, test_timer), "no answer within %d seconds", CONNECTOR_TEST_S);
 }
 
-void link_set_inspection(struct link *l, enum connector_role side, bool is_unordered, const json_t *samples)
+void link_set_inspection(struct link *l, enum connector_role side, const struct flow_port_inspection *call)
 {
 	ASSERT(l->test && !l->is_open);
 	buf_clear(&l->inspection);
 	buf_append_le32(&l->inspection, side);
-	buf_append_le32(&l->inspection, is_unordered);
-	if (json_array_size(samples)) (void)json_dump_append(&l->inspection, samples, JSON_COMPACT);
+	buf_append_le32(&l->inspection, call && call->is_unordered);
+	frame_put_text(&l->inspection, call ? call->table : SLICE_NULL);
+	if (call && !call->is_source && json_array_size(call->samples))
+		(void)json_dump_append(&l->inspection, call->samples, JSON_COMPACT);
 }
 
 bool connector_test_start(struct connectors *all, const struct object *connector, struct slice resource,
@@ -216,7 +218,7 @@ bool connector_test_start(struct connectors *all, const struct object *connector
 	l->test = t;
 	l->test_timer.fire = test_timed_out;
 	memcpy(l->id, "thebes_test", sizeof "thebes_test");
-	link_set_inspection(l, CONNECTOR_TEST, false, NULL);
+	link_set_inspection(l, CONNECTOR_TEST, NULL);
 	io_timer_start(l->io, &l->test_timer, SECONDS(CONNECTOR_TEST_S));
 	link_schedule(l);
 	return true;

@@ -265,8 +265,9 @@ static bool definition_take_texts(struct connector_definition *d, const json_t *
 		{ "tls_ca", &d->tls_ca, CONNECTOR_PEM_BYTES_MAX, true },
 		{ "tls_cert", &d->tls_cert, CONNECTOR_PEM_BYTES_MAX, true },
 		{ "tls_key", &d->tls_key, CONNECTOR_PEM_BYTES_MAX, true } };
-	size_t known_count =
-		(size_t)(json_object_get(fields, "options") != NULL) + (json_object_get(fields, "users") != NULL);
+	static const char *const others[] = { "options", "users", "headers", "secret_headers" };
+	size_t known_count = 0;
+	for (size_t i = 0; i < COUNT_OF(others); i++) known_count += json_object_get(fields, others[i]) != NULL;
 	for (size_t i = 0; i < COUNT_OF(rows); i++) {
 		const json_t *value = json_object_get(fields, rows[i].key);
 		struct slice text = json_slice(value);
@@ -281,8 +282,8 @@ static bool definition_take_texts(struct connector_definition *d, const json_t *
 			return definition_refuse(why, "%s must be PEM text, not the name of a file", rows[i].key);
 	}
 	if (known_count != json_object_size(fields))
-		return definition_refuse(
-			why, "the fields are url, options, users, secret, token, tls_ca, tls_cert and tls_key");
+		return definition_refuse(why, "the fields are url, options, users, headers, secret, token, "
+					      "secret_headers, tls_ca, tls_cert and tls_key");
 	if (strstr(d->tls_ca, "PRIVATE KEY") || strstr(d->tls_cert, "PRIVATE KEY"))
 		return definition_refuse(why, "a private key belongs in tls_key: tls_ca and tls_cert are shown");
 	return !*d->tls_cert == !*d->tls_key ||
@@ -319,7 +320,8 @@ bool definition_parse(struct connector_definition *d, const json_t *fields, enum
 	arena_init(&d->texts, 0);
 	if (!definition_take_texts(d, fields, why) || !definition_take_url(d, why)) return false;
 	if (*d->token && !d->kind->has_token) return definition_refuse(why, "%s has no token", d->kind->name);
-	return definition_take_options(d, json_object_get(fields, "options"), why) &&
+	return definition_take_headers(d, fields, why) &&
+	       definition_take_options(d, json_object_get(fields, "options"), why) &&
 	       users_check(json_object_get(fields, "users"), why) && definition_take_resource(d, resource, why) &&
 	       (!d->kind->check || d->kind->check(d, why));
 }
@@ -343,6 +345,9 @@ static void definition_list_secrets(const struct connector_definition *d, struct
 	struct buf key = { 0 };
 	for (size_t i = 0; i < COUNT_OF(fields); i++) secrets_add(out, slice_of_str(fields[i]));
 	if (d->kind != &http_kind) return;
+	for (struct slice lines = slice_of_str(d->secret_headers), name, value;
+		definition_next_header(&lines, &name, &value);)
+		secrets_add(out, value);
 	secrets_add_url(out, slice_of_str(d->url));
 	if (webhook_key_decode(&key, slice_of_str(d->secret))) secrets_add(out, buf_slice(&key));
 	buf_deinit(&key);

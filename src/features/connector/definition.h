@@ -13,6 +13,7 @@ enum {
 	CONNECTOR_RESOURCE_BYTES_MAX = 1024,
 	CONNECTOR_SECRET_BYTES_MAX = 8 * 1024,
 	CONNECTOR_PEM_BYTES_MAX = 32 * 1024,
+	CONNECTOR_HEADERS_BYTES_MAX = 4 * 1024,
 	CONNECTOR_USERS_MAX = 100,
 };
 
@@ -33,6 +34,10 @@ flow_compute_fn *connector_kind_rule(const struct connector_kind *kind, struct s
 void definition_deinit(struct connector_definition *d);
 /* Appends a text of another system, with stars in the place of the definition's secrets, and without control characters. */
 void definition_print_safely(struct buf *to, const struct connector_definition *d, struct slice text);
+/* headers.c: sets `headers` and `secret_headers`, after the kind and the token. Returns false with a reason in `why`. */
+must_check bool definition_take_headers(struct connector_definition *d, const json_t *fields, struct buf *why);
+/* Removes the next header from such lines. Returns false at their end. */
+bool definition_next_header(struct slice *lines, struct slice *name, struct slice *value);
 /* Returns true if a path has no segment `.` or `..`, with which a flow could leave the connector's path. */
 bool path_stays_below(const char *path);
 

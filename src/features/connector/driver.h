@@ -37,12 +37,15 @@ struct driver {
 	/* Of the store when the process began: an older server must be able to read a position. */
 	unsigned format_level;
 	bool has_distinct_keys; /* the flow gives no KEY_HEADER that different rows could share; older flows keep theirs */
+	/* The requests of `flow recopy`: an object with the time of each table's last one, by the origin's clock. May be NULL. */
+	struct json_t *recopies;
 };
 
 /* What a test is for. The members are those of struct flow_port_inspection. */
 struct driver_inspection {
 	enum connector_role side; /* of the flow that is being saved; CONNECTOR_TEST for `connector test` */
 	bool is_unordered;
+	struct slice table;
 	struct slice samples; /* for a sink, as JSON; may be empty */
 };
 

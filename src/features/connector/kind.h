@@ -39,8 +39,10 @@ struct connector_definition {
 	struct connector_host hosts[CONNECTOR_HOSTS_MAX];
 	size_t host_count;
 	const char *url, *user;
-	const char *path;                        /* without its first slash */
-	const char *secret, *token;              /* never for a message */
+	const char *path;           /* without its first slash */
+	const char *secret, *token; /* never for a message */
+	const char *headers;        /* of the user's choice, as lines of HTTP; first the shown ones, then */
+	const char *secret_headers; /* the end of the same text */
 	const char *tls_ca, *tls_cert, *tls_key; /* PEM. Without `tls_ca` the system's authorities apply */
 	enum connector_role role;                /* of the flow's side; CONNECTOR_TEST without a flow */
 	const char *resource;                    /* of the flow, without its options; may be "" in a test */
@@ -58,7 +60,7 @@ struct connector_kind {
 	const struct connector_option *options;
 	/* What a flow names after the colon, such as "topic". NULL: the kind has no such side. */
 	const char *source_resource, *sink_resource;
-	bool has_many_hosts, has_token;
+	bool has_many_hosts, has_token, has_headers;
 	bool has_own_query; /* the URL's query is not read as options */
 	/* Further checks, in the server, without a library or the network. The resource is "" when the connector is saved.
 	 * Returns false with a reason in `why`. May be NULL. */

@@ -451,7 +451,7 @@ struct link *link_new(struct connectors *all, enum connector_role role, struct s
 void link_free(struct link *l)
 {
 	struct buf *owned[] = { &l->account, &l->flow, &l->name, &l->resource, &l->fields, &l->position, &l->batch.msgs,
-		&l->failure, &l->inspection };
+		&l->failure, &l->inspection, &l->recopies };
 	ASSERT(list_is_empty(&l->ports) && list_is_empty(&l->waiting));
 	link_forget_definition(l);
 	list_remove_if_linked(&l->step.link);

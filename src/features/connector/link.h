@@ -26,9 +26,10 @@ struct link {
 	char id[LINK_ID_BYTES];                   /* see struct driver */
 	struct buf fields;                        /* JSON, with the secrets */
 	struct buf position;                      /* of a source: behind its last batch. At `open` that is durable */
-	struct buf inspection;  /* of a test: `side`, `is_unordered` and then `samples` of struct driver_inspection */
-	bool has_distinct_keys; /* see struct driver */
-	struct source_batch batch; /* of the read in progress */
+	struct buf inspection;                    /* of a test: the members of struct driver_inspection */
+	struct buf recopies;                      /* JSON for struct driver; may be empty */
+	bool has_distinct_keys;                   /* see struct driver */
+	struct source_batch batch;                /* of the read in progress */
 	/* Set by the kind. The first messages of the write in progress that are done or rejected: link_fail does not repeat
 	 * them. */
 	size_t done_count;

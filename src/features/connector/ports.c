@@ -74,7 +74,7 @@ static void port_id_print(char id[LINK_ID_BYTES], const struct flow_port *port, 
 }
 
 /* The partitions of a flow share the process of a sink. Links in the server are cheap, and work in parallel. */
-static struct link *sink_link_find(const struct flow_port *port, const char *id)
+static struct link *sink_link_find(const struct flow_port *port, const char *id, struct slice recopies)
 {
 	const struct connectors *all = port->context;
 	const struct object *connector = port_connector(port);
@@ -84,7 +84,7 @@ static struct link *sink_link_find(const struct flow_port *port, const char *id)
 		struct link *l = CONTAINER_OF(at, struct link, link_by_all);
 		if (strcmp(l->id, id) == 0 && !l->test && !l->is_call && l->is_computed == port->is_computed &&
 			slice_eq(buf_slice(&l->resource), port->resource) &&
-			slice_eq(buf_slice(&l->account), port->account))
+			slice_eq(buf_slice(&l->recopies), recopies) && slice_eq(buf_slice(&l->account), port->account))
 			return l;
 	}
 	return NULL;
@@ -101,16 +101,23 @@ static void connector_port_attach(struct flow_port *port, struct link *l)
 static void connector_port_open(struct flow_port *port, enum connector_role role)
 {
 	char id[LINK_ID_BYTES];
+	const struct object *flow = port_flow(port);
+	struct slice options = port->resource;
+	struct buf recopies = { 0 };
 	port_id_print(id, port, role);
-	struct link *l = role == CONNECTOR_SINK ? sink_link_find(port, id) : NULL;
+	if (flow)
+		flow_recopies_print(
+			&recopies, flow, role == CONNECTOR_SINK ? SLICE_NULL : port->name, http_split(&options, '?'));
+	struct link *l = role == CONNECTOR_SINK ? sink_link_find(port, id, buf_slice(&recopies)) : NULL;
 	if (!l) {
-		const struct object *flow = port_flow(port);
 		l = link_new(port->context, role, port->account, port->name, port->resource);
 		buf_append_slice(&l->flow, port->flow);
 		l->is_computed = port->is_computed;
 		l->has_distinct_keys = flow && flow_has_distinct_keys(flow);
+		buf_append_slice(&l->recopies, buf_slice(&recopies));
 		memcpy(l->id, id, sizeof id);
 	}
+	buf_deinit(&recopies);
 	connector_port_attach(port, l);
 }
 
@@ -307,7 +314,7 @@ static void port_inspection_start(const struct flow_port *port, struct flow_port
 	buf_append_slice(&l->flow, port->flow);
 	l->is_computed = port->is_computed;
 	port_id_print(l->id, port, side);
-	link_set_inspection(l, side, call->is_unordered, call->is_source ? NULL : call->samples);
+	link_set_inspection(l, side, call);
 }
 
 const struct flow_inspector_ops connector_inspector_ops = { port_can_inspect, port_inspection_start,

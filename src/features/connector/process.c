@@ -156,7 +156,8 @@ static void process_on_ready(struct worker *w)
 {
 	const struct link *l = process_of(w)->link;
 	const struct slice texts[] = { buf_slice(&l->fields), buf_slice(&l->resource), buf_slice(&l->account),
-		buf_slice(&l->flow), slice_of_str(l->id), buf_slice(&l->position), buf_slice(&l->inspection) };
+		buf_slice(&l->flow), slice_of_str(l->id), buf_slice(&l->position), buf_slice(&l->inspection),
+		buf_slice(&l->recopies) };
 	struct buf body = { 0 };
 	buf_append_le32(&body, l->definition.role);
 	buf_append_le32(&body, l->definition.is_computed);

@@ -79,6 +79,17 @@ void api_connector_info(struct api_request *r)
 	api_answer_report(r, info);
 }
 
+bool api_connector_fits_level(struct api_request *r, const char *fields)
+{
+	enum { HEADERS_FORMAT_LEVEL = 8 };
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, HEADERS_FORMAT_LEVEL);
+	json_t *parsed = refusal ? json_loads(fields, 0, NULL) : NULL;
+	const bool has_headers =
+		json_object_get(parsed, "headers") || json_is_string(json_object_get(parsed, "secret_headers"));
+	json_decref(parsed);
+	return !has_headers || js_error_set(&r->error, JS_FORMAT_LEVEL, "headers of a connector: %s", refusal);
+}
+
 bool api_connector_may_go(struct api_request *r)
 {
 	json_t *flows = connector_flows(r->api->catalogue, r->account->name, slice_of_str(r->consumer));

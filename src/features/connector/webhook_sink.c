@@ -66,10 +66,11 @@ static bool hook_check(const struct connector_definition *d, struct buf *why)
 
 /* ---- a request ---- */
 
-/* A token with a blank names its own scheme, such as "Basic …". */
+/* Also appends the headers of the user's choice. A token with a blank names its own scheme, such as "Basic …". */
 static void hook_print_login(struct buf *headers, const struct connector_definition *d)
 {
 	if (*d->token) buf_printf(headers, "Authorization: %s%s\r\n", strchr(d->token, ' ') ? "" : "Bearer ", d->token);
+	buf_append_str(headers, d->headers);
 }
 
 /* HTTP allows fewer bytes in a header than NATS does. */
@@ -287,6 +288,7 @@ const struct connector_kind http_kind = { .name = "http",
 	.options = hook_options,
 	.sink_resource = "path",
 	.has_token = true,
+	.has_headers = true,
 	.has_own_query = true,
 	.check = hook_check,
 	.compute = hook_compute,

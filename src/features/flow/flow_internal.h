@@ -71,6 +71,21 @@ struct flow_inspection *flow_inspection_new(
 const json_t *flow_inspection_warnings(const struct flow_inspection *in); /* texts; NULL until it is done */
 void flow_inspection_free(struct flow_inspection *in);                    /* NULL allowed */
 
+/* inspection.c: returns false if nothing is known about the outputs for a sample. */
+bool flow_passes_samples(const struct flow_definition *d);
+
+/* recopy.c */
+#define RECOPIES_KEY "recopies" /* in the field `naming` */
+enum { RECOPY_FORMAT_LEVEL = 8 };
+/* Returns the flow that reads the tables for `o`: that one itself, or the one that fills its station. NULL with *e set. */
+const struct object *flow_recopy_reader(const struct flows *flows, const struct object *o, struct js_error *e);
+/* Looks for the table, and then starts `done`. It is freed before `flows`. */
+struct flow_recopy *flow_recopy_new(const struct flows *flows, const struct object *reader, const struct object *o,
+	struct slice table, struct io_timer *done);
+/* Returns the fields of one of the two flows with the request added, or NULL with *e set. */
+must_check json_t *flow_recopy_fields(const struct flow_recopy *recopy, const struct object *o, struct js_error *e);
+void flow_recopy_free(struct flow_recopy *recopy); /* NULL allowed */
+
 /* access.c: returns false, and appends why, unless the client may publish to the subject. */
 must_check bool flow_may_publish(struct local_client *client, struct slice subject, struct buf *why);
 /* Appends the subject of messages for a stream; returns false if it has none without wildcards. */

@@ -44,7 +44,7 @@ static void inspection_warn(struct flow_inspection *in, const struct flow_place 
 /* ---- samples ---- */
 
 /* Nothing is known about the outputs of a function, a call or an aggregate, and a sample has no keys for a lookup. */
-static bool definition_passes_samples(const struct flow_definition *d)
+bool flow_passes_samples(const struct flow_definition *d)
 {
 	return !d->function.n && !d->call.connector.n && !d->aggregation.aggregate &&
 	       !(flow_expressions_needs(d, EXPRESSIONS_ALL) & EXPR_NEEDS_LOOKUPS);
@@ -95,7 +95,7 @@ static void inspection_end_call(struct flow_inspection *in)
 		inspection_warn(in, place, json_slice(json_array_get(in->call.warnings, i)));
 	(void)json_array_clear(in->call.warnings);
 
-	const bool takes_samples = in->call.is_source && definition_passes_samples(&in->definition);
+	const bool takes_samples = in->call.is_source && flow_passes_samples(&in->definition);
 	for (size_t i = 0; takes_samples && i < json_array_size(in->call.samples); i++) {
 		const struct slice payload =
 			flow_batch_copy(&in->batch, json_slice(json_array_get(in->call.samples, i)));

@@ -9,7 +9,9 @@
  *
  * An aggregate or a reader of a connector that was added at format level 7 or later also has "distinct_keys":true, for the
  * forms of keys.c and of struct driver. An earlier one keeps its keys, because its targets would take known results for new
- * ones. */
+ * ones.
+ *
+ * recopy.c keeps its requests here too. */
 #include "flow_internal.h"
 
 #include "thebes/js_reply.h"
@@ -61,6 +63,9 @@ bool flow_naming_complete(json_t *fields, const struct object *old, const struct
 	refusal = log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL);
 	if (refusal && !old && json_object_get(naming, FLOW_DISTINCT_KEYS_KEY)) /* it comes from a backup */
 		return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+
+	refusal = log_format_level_refusal(stations->groups->log, RECOPY_FORMAT_LEVEL);
+	if (refusal && json_object_get(naming, RECOPIES_KEY)) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 
 	if (!naming) {
 		naming = old ? naming_of_stored_new(old) : NULL;

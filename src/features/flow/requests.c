@@ -38,6 +38,8 @@ struct flow_call {
 	struct js_error refusal;            /* of a source */
 	struct flow_inspection *inspection; /* owned; of the stored flow. May be NULL */
 	struct io_timer inspected;
+	struct flow_recopy *recopy; /* owned; may be NULL */
+	bool has_stored_reader;     /* with the request of `recopy` */
 };
 
 static struct flow_call *flow_call_of(const struct api_request *r)
@@ -53,6 +55,7 @@ static void flow_call_free(struct api_extension *x)
 	flow_query_deinit(&c->query);
 	flow_admission_free(c->admission);
 	flow_inspection_free(c->inspection);
+	flow_recopy_free(c->recopy);
 	io_timer_stop(c->request->api->io, &c->inspected);
 	json_decref(c->left_claims);
 	mem_free(c);
@@ -92,6 +95,12 @@ bool api_rights_flows(const struct api_arrival *q, struct api_rights *rights, st
 	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
 	api_run_as_grant(q, rights);
 	return refusal ? js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal) : api_rights_sender(q, rights, e);
+}
+
+bool api_rights_flow_recopy(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, RECOPY_FORMAT_LEVEL);
+	return refusal ? js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal) : api_rights_flows(q, rights, e);
 }
 
 static void flow_call_retry(struct io_timer *timer)
@@ -274,7 +283,8 @@ static void flow_inspect(struct flow_call *c)
 	const struct object *o =
 		object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, slice_of_str(r->stream));
 	c->inspected.fire = flow_on_inspected;
-	if (o && c->admission) c->inspection = flow_inspection_new(flows_of_api(r->api), o, &c->inspected);
+	if (o && (c->admission || c->recopy))
+		c->inspection = flow_inspection_new(flows_of_api(r->api), o, &c->inspected);
 }
 
 static void flow_on_spread(struct api_request *r)
@@ -460,6 +470,62 @@ void api_flow_set(struct api_request *r)
 		flow_put(r, old);
 	else
 		api_fail(r);
+}
+
+static void flow_on_reader_stored(struct object_req *q)
+{
+	struct flow_call *c = CONTAINER_OF(q, struct flow_call, req);
+	c->has_stored_reader = q->result == OK;
+	if (c->has_stored_reader)
+		io_timer_start(c->request->api->io, &c->timer, 0);
+	else
+		flow_on_stored(q);
+}
+
+/* The reader comes first: a sink may skip changes only if their table is certain to be copied. Both keep their owners. */
+static void flow_store_recopy(struct flow_call *c, const struct object *reader, const struct object *o)
+{
+	struct api_request *r = c->request;
+	const struct object *next = c->has_stored_reader ? o : reader;
+	json_t *fields = flow_recopy_fields(c->recopy, next, &r->error);
+	if (!fields) {
+		api_fail(r);
+		return;
+	}
+
+	struct object_change put = flow_change_of(r, next);
+	char *text = json_dumps(fields, JSON_COMPACT);
+	put.name = next->name;
+	put.json = slice_of_str(text);
+	put.changed_by = next->changed_by;
+	if (next != o) c->req.done = flow_on_reader_stored;
+	object_put(r->api->catalogue, &put, &c->req);
+	free(text);
+	json_decref(fields);
+}
+
+void api_flow_recopy(struct api_request *r)
+{
+	struct slice table = SLICE_NULL;
+	json_t *root;
+	struct flow_call *c = flow_call_new(r);
+	if (!c || !api_body(r, &(struct js_param) { "table", JS_TEXT, &table }, 1, &root)) return;
+	struct flows *flows = flows_of_api(r->api);
+	const struct object *o = flow_find(r, r->stream);
+	const bool may_run = o && flow_object_allows(flows, &c->query.client, o, FLOW_RUN, &r->error);
+	const struct object *reader = may_run ? flow_recopy_reader(flows, o, &r->error) : NULL;
+
+	if (!reader || !flow_object_allows(flows, &c->query.client, reader, FLOW_RUN, &r->error)) {
+		api_fail(r);
+	} else if (!flow_text_is_line(table)) {
+		api_refuse(r, JS_FLOW_UNAVAILABLE, "name a table, as TABLE or SCHEMA.TABLE");
+	} else if (c->recopy) {
+		flow_store_recopy(c, reader, o);
+	} else {
+		list_remove_if_linked(&r->link_by_change); /* later changes need not wait for the database */
+		c->recopy = flow_recopy_new(flows, reader, o, table, &c->timer); /* the handler runs again */
+	}
+	json_decref(root);
 }
 
 static void flow_on_inbox_counted(struct local_call *call, enum err result, const struct local_msg *answer)

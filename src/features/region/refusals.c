@@ -32,7 +32,8 @@ static bool put_changes_only_secrets(const struct api_request *r, const struct o
 
 static bool request_changes_shared_definition(const struct api_request *r)
 {
-	static const char *const of_flow[] = { "THEBES.FLOW.ADD", "THEBES.FLOW.SET", "THEBES.FLOW.DELETE", NULL };
+	static const char *const of_flow[] = { "THEBES.FLOW.ADD", "THEBES.FLOW.SET", "THEBES.FLOW.RECOPY",
+		"THEBES.FLOW.DELETE", NULL };
 	static const char *const of_function[] = { "THEBES.FUNCTION.ADD", "THEBES.FUNCTION.ACTIVATE",
 		"THEBES.FUNCTION.DELETE", NULL };
 	static const char *const of_tag[] = { "THEBES.TAG.ATTACH", "THEBES.TAG.DETACH", NULL };

@@ -77,8 +77,6 @@ void tier_state_show(const char *label, struct json_t *state); /* the member "ti
 must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
 /* Sets *count to --skip-sequences, as requests have it; 0 without the option. Returns false after a usage error. */
 must_check bool option_skip_count(const struct options *o, int64_t *count);
-/* Takes the next item from a list that is separated by commas, without the blanks around it. */
-bool value_next_item(struct slice *list, struct slice *item);
 
 /* ---- channel.c: reads and writes a socket, plain or TLS, with deadlines (clock_ns) ---- */
 

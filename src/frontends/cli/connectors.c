@@ -32,7 +32,7 @@ static json_t *connector_text_new(struct slice text)
 bool fields_read_file(json_t *fields, const char *key, bool is_line, const struct options *o, const char *path)
 {
 	struct buf text = { 0 };
-	if (!*path && (is_line || strcmp(key, "tls_key") == 0))
+	if (!*path && (is_line || strcmp(key, "tls_key") == 0 || strcmp(key, "secret_headers") == 0))
 		reply_set(fields, key, json_null());
 	else if (!*path)
 		(void)json_object_del(fields, key);
@@ -84,6 +84,25 @@ static bool fields_set_options(json_t *fields, const struct options *o)
 	return true;
 }
 
+/* A name replaces the same one in another case. */
+static bool fields_set_headers(json_t *fields, const struct options *o)
+{
+	if (!json_object_get(fields, "headers")) reply_set(fields, "headers", json_object());
+	json_t *headers = json_object_get(fields, "headers"), *old;
+	for (unsigned i = 0; i < o->headers.count; i++) {
+		const char *text = o->headers.at[i], *colon = strchr(text, ':'), *key;
+		void *next;
+		if (!colon) return false;
+		const struct slice name = slice_of(text, (size_t)(colon - text));
+		const char *value = colon + 1 + strspn(colon + 1, " ");
+		json_object_foreach_safe(headers, next, key, old) if (slice_eq_nocase(slice_of_str(key), name))(void)
+			json_object_del(headers, key);
+		if (*value && json_object_setn_new(headers, text, name.n, json_string(value)) != 0) return false;
+	}
+	if (json_object_size(headers) == 0) (void)json_object_del(fields, "headers");
+	return true;
+}
+
 /* Returns the exit code. */
 static int fields_take_options(json_t *fields, const struct options *o)
 {
@@ -93,10 +112,12 @@ static int fields_take_options(json_t *fields, const struct options *o)
 		const char *key, *path;
 	} files[] = { { OPTION_secret_file, true, "secret", o->secret_file },
 		{ OPTION_token_file, true, "token", o->token_file },
+		{ OPTION_secret_headers_file, false, "secret_headers", o->secret_headers_file },
 		{ OPTION_tls_ca_file, false, "tls_ca", o->tls_ca_file },
 		{ OPTION_tls_cert_file, false, "tls_cert", o->tls_cert_file },
 		{ OPTION_tls_key_file, false, "tls_key", o->tls_key_file } };
 	if (!fields_set_options(fields, o)) return cli_usage_error(o, "--option must be NAME=VALUE");
+	if (!fields_set_headers(fields, o)) return cli_usage_error(o, "--header must be NAME:VALUE");
 	if (o->arg_count > 1) fields_set_url(fields, o, o->args[1]);
 	for (size_t i = 0; i < COUNT_OF(files); i++)
 		if (option_is_given(o, files[i].option) &&
@@ -139,7 +160,9 @@ static void warn_of_cleared_secrets(const struct options *o, json_t *fields, jso
 		const char *key = json_string_value(json_array_get(secrets, i));
 		if (!json_object_get(fields, key))
 			cli_warn(o, "the new URL has cleared the %s: give it again with --%s-file", key,
-				strcmp(key, "tls_key") == 0 ? "tls-key" : key);
+				strcmp(key, "tls_key") == 0          ? "tls-key"
+				: strcmp(key, "secret_headers") == 0 ? "secret-headers"
+								     : key);
 	}
 }
 
@@ -213,6 +236,10 @@ void connector_show(const struct options *o, json_t *info)
 	output_line("  kind         %s", reply_text(info, "kind"));
 	output_line("  url          %s", reply_text(info, "fields.url"));
 	connector_show_names("secrets", json_object_get(info, "secrets"), "", "none");
+	const char *header;
+	json_t *text;
+	json_object_foreach(reply_field(info, "fields.headers"), header, text)
+		output_line("  header       %s: %s", header, json_string_value(text));
 	if (reply_field(info, "fields.tls_ca")) output_line("  authorities  its own");
 	if (reply_field(info, "fields.tls_cert")) output_line("  certificate  its own");
 	connector_show_names("may use it", reply_field(info, "fields.users"), "management users", "");

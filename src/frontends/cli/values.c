@@ -37,19 +37,6 @@ bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns)
 	return time_parse(slice_of_str(text), unix_ns) == OK || value_parse_local_time(text, unix_ns);
 }
 
-/* ---- lists ---- */
-
-bool value_next_item(struct slice *list, struct slice *item)
-{
-	if (list->n == 0) return false;
-	ptrdiff_t comma = slice_find(*list, ',');
-	*item = comma < 0 ? *list : slice_first(*list, (size_t)comma);
-	*list = slice_from(*list, item->n + 1);
-	while (item->n && item->p[0] == ' ') *item = slice_from(*item, 1);
-	while (item->n && item->p[item->n - 1] == ' ') item->n--;
-	return true;
-}
-
 bool option_skip_count(const struct options *o, int64_t *count)
 {
 	const struct slice text = slice_of_str(o->skip_sequences);

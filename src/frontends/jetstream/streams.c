@@ -5,6 +5,8 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/base/header_names.h"
+#include "thebes/base/values.h"
 #include "thebes/api_cluster.h"
 #include "thebes/consumer_local.h"
 #include "thebes/js_settings.h"
@@ -363,6 +365,29 @@ static bool check_needs_group_level(struct api_request *r, const struct station 
 	return false;
 }
 
+/* Earlier versions do not serve a stream with this key. */
+static bool check_http_headers(struct api_request *r)
+{
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, HTTP_HEADERS_FORMAT_LEVEL);
+	if (refusal && r->config.metadata && strstr(r->config.metadata, "\"" HTTP_HEADERS_KEY "\":")) {
+		api_refuse(r, JS_FORMAT_LEVEL, refusal);
+		return false;
+	}
+	for (struct slice rest = slice_of_str(r->config.stages.http_headers), name; value_next_item(&rest, &name);) {
+		const char *problem = !header_name_is_token(name) ? "that is no name of a header"
+				      : header_name_steers(name)  ? "the server acts on it, so a sender must not set it"
+				      : header_may_be_secret(name, SLICE_NULL)
+					      ? "it may have a credential, which every reader would see"
+					      : NULL;
+		if (!problem) continue;
+		(void)js_error_set(&r->error, JS_STREAM_CONFIG, "the HTTP header \"%.*s\" cannot be kept: %s",
+			SLICE_FMT(name), problem);
+		api_fail(r);
+		return false;
+	}
+	return true;
+}
+
 /* A restore does not pass here: it keeps the metadata of its backup. */
 static bool check_acks_allowed(struct api_request *r)
 {
@@ -405,6 +430,7 @@ static bool parse_stream_config(struct api_request *r)
 	if (!check_publishing_level(r) || !check_retention_by_key(r, s) || !check_acks_level(r, s)) return false;
 	if (!check_retry_settings(r, s)) return false;
 	if (!check_needs_group_level(r, s)) return false;
+	if (!check_http_headers(r)) return false;
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;

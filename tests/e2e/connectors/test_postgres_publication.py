@@ -82,7 +82,9 @@ def test_a_dropped_partition_and_an_added_table_are_no_gap(db, pipeline, tables)
     db.sql("CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF parted DEFAULT")
     follow(db, pipeline, tables)
     db.sql("DROP TABLE part; CREATE TABLE added (id int);" + ("" if tables == "ALL TABLES" else "ALTER PUBLICATION p ADD TABLE added"))
+    former = db.sql("SELECT active_pid FROM pg_replication_slots")
     pipeline.server.again()
+    pipeline.until(lambda: db.sql("SELECT active_pid FROM pg_replication_slots") not in ("", former), "the source")  # it has seen the table empty
     db.sql("INSERT INTO added VALUES (1)")
     assert operations(pipeline, 3) == "read insert insert"
     assert pipeline.info()["missed"] == 0

@@ -95,6 +95,19 @@ class RefusingQuota:
         assert effective == {"msgs_per_sec": 900, "bytes_per_sec": 2**20, "refuse": True}
 
 
+class WebhookHeaders:
+    async def write(self, site):
+        admin = site.start()
+        admin("station", "add", "hooks", "--http-headers", "X-Event")
+        admin("connector", "add", "hook", "http://127.0.0.1:9", "--header", "X-Tenant:acme", "--secret-headers-file", "-", input="X-Api-Key: secret")
+
+    async def check(self, site):
+        admin = site.start()
+        hook = admin.json("connector", "info", "hook")
+        assert hook["fields"]["headers"] == {"X-Tenant": "acme"} and "secret_headers" in hook["secrets"]
+        assert "X-Event" in admin("station", "info", "hooks")
+
+
 class SkippedSequences:
     """The skip of the first label is in a checkpoint, that of the second in the journal."""
 
@@ -143,5 +156,6 @@ class RegionRecords:
         assert self.follow(east, port)["saved"] == [] and east.run("station", "info", "orders")[0] == 1
 
 
-LEVEL_8_SAMPLES = {"region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
+LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(),
+                   "region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
                    "skipped-sequences": SkippedSequences()}

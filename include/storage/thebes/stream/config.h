@@ -71,6 +71,9 @@ struct stream_tier {                               /* thebes/stream/tier.h */
 enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
 
 /* The keys `thebes.*` of the metadata, or their defaults (thebes/station_settings.def). Plain values, which are copied with the struct. */
+#define HTTP_HEADERS_KEY "thebes.http_headers"
+enum { STREAM_HTTP_HEADERS_BYTES_MAX = 255, HTTP_HEADERS_FORMAT_LEVEL = 8 };
+
 struct stream_stages {
 	struct stream_schema schema;
 	struct dead_letters_config dead_letters;
@@ -84,6 +87,7 @@ struct stream_stages {
 	int has_lineage;       /* boolean: each message is stored with its producer */
 	enum stream_acks acks; /* as requested; station_acks_early has the mode in effect */
 	bool has_acks;         /* the metadata has that key */
+	char http_headers[STREAM_HTTP_HEADERS_BYTES_MAX + 1]; /* that REST keeps: names, with commas */
 };
 
 enum { PUBLISHING_FORMAT_LEVEL = 5 }; /* of batches, counters, schedules and persist_mode */

@@ -39,7 +39,7 @@ struct postgres {
 	struct {
 		size_t step, step_max; /* rows in one pipeline; 0 at first */
 		bool has_progress_table, has_warned;
-		bool is_pooled, has_warned_of_sequence;
+		bool is_pooled, has_warned_of_sequence, has_skipped;
 	} sink;
 
 	struct postgres_source *source; /* owned; from `seek` */
@@ -70,6 +70,8 @@ static inline bool postgres_option_is(const struct driver *d, const char *name, 
 {
 	return strcmp(connector_option(d->definition, name), value) == 0;
 }
+
+uint64_t recopy_latest_us(const struct driver *d); /* the time of the last `flow recopy`, or 0 */
 
 void postgres_describe(const struct connector_definition *d, const char *id, struct flow_source_facts *out);
 bool postgres_inspect(struct driver *d, const struct driver_inspection *inspection);

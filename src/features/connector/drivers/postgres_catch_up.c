@@ -102,7 +102,10 @@ bool catch_up_admit(void *driver, struct pgoutput_event *e)
 {
 	struct postgres_source *s = source_of(driver);
 	struct snapshot_progress *progress = &s->position.snapshot;
-	if (progress->state == SNAPSHOT_REPEATED) return e->table->oid >= progress->table_oid; /* it is not yet empty */
+	const enum recopy_part part = recopy_part_of(driver, e->table->oid);
+	if (part != RECOPY_INSIDE) return part == RECOPY_OUTSIDE;
+	if (progress->state == SNAPSHOT_REPEATED) /* it is not yet empty */
+		return !s->position.recopy.copied_count && e->table->oid >= progress->table_oid;
 	if (e->table->oid < progress->table_oid) return true;
 	if (e->table->oid > progress->table_oid || progress->copy == COPY_STALE) return false;
 	if (!event_needs_places(s, e)) return progress->copy == COPY_PARTIAL; /* it has left the publication */

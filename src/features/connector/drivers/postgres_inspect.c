@@ -19,7 +19,7 @@ static const char common_views[] =
 	"    format('%s %s', extract(epoch FROM pg_postmaster_start_time()), current_database()) AS database_id"
 	"  FROM json_to_record($1::json) AS o(resource text, slot text, snapshot text, key_option text, format text,"
 	"    tombstones text, unknown text, sequences text, hosts int, is_unordered bool, samples jsonb,"
-	"    schemas name[], is_pooled bool)"
+	"    schemas name[], is_pooled bool, recopied text)"
 	"), names AS ("
 	"  SELECT DISTINCT ON (x.name) x.name, c.oid FROM o, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,"
 	"    LATERAL (VALUES (n.nspname || '.' || c.relname, 0), (c.relname::text, array_position(schemas, n.nspname))) x(name, rank)"
@@ -147,6 +147,7 @@ static bool facts_print(struct buf *json, struct driver *d, const struct driver_
 		if (value && value[0])
 			json_put_str(json, strcmp(option->name, "key") == 0 ? "key_option" : option->name, value);
 	}
+	if (request->table.n) json_put_text(json, "recopied", request->table);
 	json_put_u64(json, "hosts", d->definition->host_count);
 	json_put_bool(json, "is_unordered", request->is_unordered);
 	if (request->samples.n) json_put_raw(json, "samples", request->samples);
@@ -185,7 +186,8 @@ static bool inspect_resource(struct database_inspection *in)
 		"(SELECT 'table' FROM names WHERE name = resource), EXISTS (SELECT FROM pg_publication) FROM o");
 	PGresult *found = inspection_execute(in, buf_str(&sql));
 	buf_deinit(&sql);
-	if (lib->PQntuples(found) != 1 || lib->PQnfields(found) != COLUMNS) return postgres_fail(d, "PostgreSQL", found);
+	if (lib->PQntuples(found) != 1 || lib->PQnfields(found) != COLUMNS)
+		return postgres_fail(d, "PostgreSQL", found);
 
 	driver_log(d, "PostgreSQL %s, wal_level %s", lib->PQgetvalue(found, 0, VERSION),
 		lib->PQgetvalue(found, 0, WAL_LEVEL));
@@ -216,13 +218,15 @@ bool postgres_inspect(struct driver *d, const struct driver_inspection *request)
 	struct database_inspection in = { .driver = d, .severity_max = FINDING_FAILURE };
 	bool has_passed = true;
 	if (!facts_print(&in.facts, d, request)) return false;
-	if (request->side == CONNECTOR_SOURCE)
+	if (request->table.n)
+		inspect_recopy(&in);
+	else if (request->side == CONNECTOR_SOURCE)
 		inspect_source(&in);
 	else if (request->side == CONNECTOR_SINK)
 		inspect_sink(&in);
 	else
 		has_passed = inspect_resource(&in);
-	inspect_encryption(&in);
+	if (!request->table.n) inspect_encryption(&in);
 
 	/* A standby that could not be resolved has left its reason, which is not that of the test. */
 	if (has_passed) driver_forget_failure(d);

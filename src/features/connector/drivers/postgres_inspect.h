@@ -34,6 +34,7 @@ void inspection_run(
 
 void inspect_server_of_source(struct database_inspection *in);
 void inspect_publication(struct database_inspection *in);
+void inspect_recopy(struct database_inspection *in);
 void inspect_standbys(struct database_inspection *in);
 void inspect_sink(struct database_inspection *in);
 

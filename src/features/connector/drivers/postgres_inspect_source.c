@@ -189,6 +189,37 @@ static const struct database_check publication_checks[] = {
 		"ON NOT is_full AND c <> ALL (key) WHERE has_rows GROUP BY oid) i USING (oid)" },
 };
 
+/* ---- one table that is to be copied afresh ---- */
+
+/* `wholes` counts the partitions of a table as that table: in a copy they may share one. */
+static const char recopy_views[] =
+	", wholes AS MATERIALIZED ("
+	"  SELECT p.*, whole, recopied IN (whole, (SELECT relname::text FROM pg_class"
+	"    WHERE oid = COALESCE(pg_partition_root(p.oid)::oid, p.oid))) AS is_named"
+	"  FROM o, published p, COALESCE(root, nspname || '.' || relname) whole"
+	"), truncates AS ("
+	"  SELECT is_named, jsonb_build_object('name', whole, 'is_named', is_named,"
+	"    'time', (extract(epoch FROM now()) * 1000000)::bigint,"
+	"    'headers', jsonb_build_object('Postgres-Operation', 'truncate', 'Postgres-Schema', nspname, 'Postgres-Table', relname),"
+	"    'payload', jsonb_strip_nulls(jsonb_build_object('op', 'truncate', 'schema', nspname, 'table', relname,"
+	"      'partition_of', root, 'lsn', '0/1', 'row', 1, 'xid', 0, 'time', now()))::text)::text AS sample FROM wholes"
+	")";
+
+static const struct database_check recopy_checks[] = {
+	{ FINDING_FAILURE, "SELECT COALESCE((SELECT format('table %s is a partition: name %s, whose partitions are copied together', "
+		"recopied, min(root)) FROM wholes WHERE recopied IN (relname::text, nspname || '.' || relname) HAVING count(*) > 0), "
+		"format('the publication %s has no table %s', resource, recopied)) FROM o "
+		"WHERE NOT EXISTS (SELECT FROM wholes WHERE is_named)" },
+	{ FINDING_FAILURE, "SELECT format('the publication has the tables %s and %s: name one with its schema', min(whole), max(whole)) "
+		"FROM wholes WHERE is_named HAVING count(DISTINCT whole) > 1" },
+	{ FINDING_FAILURE, "SELECT format('the source cannot read table %s: %s', w.name, remedy) FROM wholes w JOIN unreadable USING (oid) "
+		"WHERE is_named AND remedy IS NOT NULL" },
+	{ FINDING_FAILURE, "SELECT 'the copy needs a second replication slot, and none is free: raise max_replication_slots' "
+		"FROM room WHERE slots < 2" },
+	{ FINDING_SAMPLE, "SELECT sample FROM truncates WHERE is_named" },
+	{ FINDING_SAMPLE, "SELECT sample FROM truncates WHERE NOT is_named" },
+};
+
 /* ---- standbys ---- */
 
 /* Returns the settings that are wrong, and those that are hidden from the role, as primary_conninfo is from most. */
@@ -215,6 +246,12 @@ void inspect_publication(struct database_inspection *in)
 		in, (const char *[]) { publication_views, NULL }, publication_checks, COUNT_OF(publication_checks));
 }
 
+void inspect_recopy(struct database_inspection *in)
+{
+	inspection_run(in, (const char *[]) { server_views, publication_views, recopy_views, NULL }, recopy_checks,
+		COUNT_OF(recopy_checks));
+}
+
 static void inspect_standby(struct driver *d, const struct connector_host *host)
 {
 	const struct libpq *lib = libpq_of(d);
@@ -228,7 +265,8 @@ static void inspect_standby(struct driver *d, const struct connector_host *host)
 
 	PGresult *missing = lib->PQexec(connection, standby_sql);
 	const bool is_answered = lib->PQntuples(missing) == 1 && lib->PQnfields(missing) == 2;
-	if (!is_answered) driver_warn(d, "the settings of the server %s:%u could not be checked", host->name, host->port);
+	if (!is_answered)
+		driver_warn(d, "the settings of the server %s:%u could not be checked", host->name, host->port);
 	if (is_answered && lib->PQgetvalue(missing, 0, 1)[0])
 		driver_warn(d,
 			"the role cannot see whether the standby %s:%u has %s, which a fail-over needs. To have it "

@@ -3,13 +3,15 @@
  *
  *   system, timeline, LSN, rows                        8 bytes each; all that is stored before format level 6
  *   states, table, digest of its order, ties, label    8 bytes each
- *   number of entries, entries, cursor                 4 bytes, 12 bytes each, and the rest */
+ *   number of entries, entries                         4 bytes, and 12 bytes each
+ *   time of the request, flag, two counts, tables      8 bytes, and 4 each; only with a bit in the state, from format level 8
+ *   cursor                                             the rest */
 #ifndef THEBES_CONNECTOR_POSTGRES_POSITION_H
 #define THEBES_CONNECTOR_POSTGRES_POSITION_H
 
 #include "pgoutput.h"
 
-enum { POSITION_FORMAT_LEVEL = 6, PUBLICATION_ENTRIES_MAX = 1000 };
+enum { POSITION_FORMAT_LEVEL = 6, PUBLICATION_ENTRIES_MAX = 1000, RECOPY_TABLES_MAX = 64 };
 
 enum snapshot_state {
 	SNAPSHOT_NONE,
@@ -41,10 +43,20 @@ struct publication_entry {
 	uint32_t name_hash; /* 0: no table, or a partition */
 };
 
+/* The tables that are copied afresh, each with its partitions. */
+struct recopy_progress {
+	uint64_t request_us; /* of the last request that was taken; 0: there has been none */
+	bool lacks_snapshot; /* the state is SNAPSHOT_NONE apart from this */
+	/* A running snapshot has only the first `copied_count` tables, unless that is 0. The others wait for its end. */
+	size_t count, copied_count;
+	uint32_t oids[RECOPY_TABLES_MAX];
+};
+
 struct postgres_position {
 	uint64_t system_id, timeline; /* LSNs can be compared only within one history */
 	struct pgoutput_position log;
 	struct snapshot_progress snapshot;
+	struct recopy_progress recopy;
 	uint64_t label_digest; /* of the last snapshot_label that has begun a snapshot */
 	size_t entry_count;
 	struct publication_entry entries[PUBLICATION_ENTRIES_MAX];

@@ -1,14 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Notices that a table has left the publication, or that another table has taken its name. Replication sends nothing in
  * either case, so the catalog is compared with the entries in the position. A table that is added again gets a new entry.
- * The query reads only catalogs, because pg_get_publication_tables may wait for the lock of a migration. */
+ * The same finds a table that joins with rows. The query locks no other table, because pg_get_publication_tables may wait for the lock of a migration. */
 #include "postgres_source.h"
 
+#include "thebes/base/command_words.h"
+
 enum { SCHEMAS_VERSION = 150000 };
-enum { ROW_ENTRY, ROW_TABLE, ROW_NAME, ROW_GAP, ROW_COLUMNS };
+_Static_assert(PUBLICATION_ENTRIES_MAX == 1000, "the query has this figure");
+enum { ROW_ENTRY, ROW_TABLE, ROW_NAME, ROW_GAP, ROW_JOINED, ROW_COLUMNS };
 
 /* Follows `pub`, `spaces` and `stored`. Returns the new entries, each with the first gap. 0 and 1 are explained at
- * struct publication_entry. */
+ * struct publication_entry.
+ *
+ * A new entry has its table's name if that has rows which were never published. A table that is published with its schema has
+ * none if it was created there, and not rewritten: its dependencies on that schema and of its row type are then equally old. */
 /* clang-format off */
 static const char compare_sql[] =
 	"tables AS NOT MATERIALIZED ("
@@ -45,8 +51,20 @@ static const char compare_sql[] =
 	"    UNION ALL SELECT rel, hash, place FROM stored WHERE entry = 1) x"
 	"  WHERE CASE hash WHEN 0 THEN rel NOT IN (SELECT rel FROM present) ELSE hash NOT IN (SELECT hash FROM present) END"
 	"  ORDER BY place LIMIT 64"
+	"), unknown AS MATERIALIZED ("
+	"  SELECT entry, rel FROM present WHERE rel <> 0 AND rel NOT IN (SELECT rel FROM stored) AND"
+	"    (SELECT pg_catalog.count(*) FROM stored) BETWEEN 1 AND 999"
+	"), joined AS MATERIALIZED ("
+	"  SELECT rel, COALESCE(" PARTITION_ROOT_SQL ", title) AS title"
+	"  FROM unknown JOIN tables USING (rel) JOIN pg_catalog.pg_class c ON c.oid = rel WHERE CASE"
+	"    WHEN entry = 0 AND c.relfilenode IN (0, c.oid) AND EXISTS (SELECT FROM pg_catalog.pg_depend s, pg_catalog.pg_depend t"
+	"      WHERE (s.classid, s.objid, s.refobjid) = (c.tableoid, c.oid, c.relnamespace) AND"
+	"      (t.refclassid, t.refobjid, t.objid) = (c.tableoid, c.oid, c.reltype) AND s.xmin = t.xmin) THEN false"
+	"    ELSE pg_catalog.pg_relation_size(c.oid) > 0 OR EXISTS (SELECT FROM pg_catalog.pg_partition_tree(c.oid)"
+	"      WHERE pg_catalog.pg_relation_size(relid) > 0) END"
 	") "
-	"SELECT entry, rel, hash, (SELECT reason FROM gaps ORDER BY rank, reason LIMIT 1) "
+	"SELECT entry, rel, hash, (SELECT reason FROM gaps ORDER BY rank, reason LIMIT 1),"
+	"  (SELECT title FROM joined j WHERE j.rel = x.rel) "
 	"FROM (SELECT *, 0 AS place FROM present UNION ALL SELECT 1, rel, hash, place FROM departed) x "
 	"ORDER BY place, rel, entry";
 /* clang-format on */
@@ -92,6 +110,34 @@ static uint32_t publication_row_number(const struct libpq *lib, const PGresult *
 												     : 0;
 }
 
+bool publication_has_joined(struct driver *d, const PGresult *entries)
+{
+	const struct libpq *lib = libpq_of(d);
+	for (int i = 0; i < lib->PQntuples(entries) && !postgres_option_is(d, "snapshot", "never"); i++)
+		if (lib->PQgetvalue(entries, i, ROW_JOINED)[0]) return true;
+	return false;
+}
+
+#define JOINED_FORMAT                                                                                                  \
+	"the table %s has joined the publication, and rows from before that are not copied: run thebes flow recopy %s"
+
+void publication_report_joined(struct driver *d, const PGresult *entries)
+{
+	const struct libpq *lib = libpq_of(d);
+	struct buf word = { 0 };
+	for (int i = 0; i < lib->PQntuples(entries); i++, buf_clear(&word)) {
+		const char *table = lib->PQgetvalue(entries, i, ROW_JOINED);
+		if (!table[0]) continue;
+		words_append_name(&word, d->flow);
+		words_append_name(&word, table);
+		if (postgres_option_is(d, "snapshot", "never"))
+			driver_log(d, JOINED_FORMAT, table, buf_str(&word));
+		else
+			driver_missed(d, 0, JOINED_FORMAT, table, buf_str(&word));
+	}
+	buf_deinit(&word);
+}
+
 void publication_record(struct driver *d, const PGresult *entries)
 {
 	const struct libpq *lib = libpq_of(d);
@@ -119,10 +165,12 @@ void publication_watch(struct driver *d, PGconn *connection)
 {
 	struct buf gap = { 0 };
 	PGresult *entries = publication_compare(d, connection, &gap);
-	if (gap.n)
+	if (gap.n || publication_has_joined(d, entries)) {
 		source_of(d)->has_lost_table = true;
-	else if (entries)
+	} else if (entries) {
+		publication_report_joined(d, entries);
 		publication_record(d, entries);
+	}
 	libpq_of(d)->PQclear(entries);
 	buf_deinit(&gap);
 }

@@ -610,6 +610,15 @@ static bool change_read(const struct reading *r, const struct flow_msg *msg, boo
 					   "could not read them from the table");
 }
 
+void postgres_row_print_origin(struct buf *to, struct postgres_planner *planner, const struct flow_msg *msg)
+{
+	struct field members[MEMBER_COUNT] = { 0 };
+	const struct field payload = reading_parse(&(struct reading) { .planner = planner }, msg->payload);
+	if (!json_value_is(payload.value, KINDS_OBJECT)) return;
+	change_split(payload, members);
+	change_print_origin(to, members);
+}
+
 enum postgres_origin postgres_row_origin(struct postgres_planner *planner, const struct flow_msg *msg)
 {
 	struct field members[MEMBER_COUNT] = { 0 };
@@ -648,7 +657,8 @@ static void value_print(const struct reading *r, const struct postgres_column *c
  * only a step that is no longer than the rest, as when the numbers really run out. */
 void postgres_sequence_follow(struct postgres_sequence *s, int64_t value)
 {
-	const uint64_t flip = s->is_descending ? INT64_MAX : (uint64_t)INT64_MIN; /* makes the order ascending, and unsigned */
+	const uint64_t flip =
+		s->is_descending ? INT64_MAX : (uint64_t)INT64_MIN; /* makes the order ascending, and unsigned */
 	const uint64_t to = (uint64_t)value ^ flip, end = (uint64_t)s->end ^ flip;
 	const uint64_t from = (uint64_t)(s->has_value ? s->value : s->last) ^ flip;
 	if (to < from || to > end) return;

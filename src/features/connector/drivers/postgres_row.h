@@ -32,16 +32,20 @@
 	"(a.attrelid, pg_catalog.pg_partition_root(a.attrelid::regclass)::oid) LIMIT 1)) END"
 /* For FROM, after pg_attribute a and pg_sequence s. `first` and `final` are the ends of the numbers that fit both the sequence
  * and the column. `reach` lies a hundredth of that range, and at least one step, before `final`. */
-#define POSTGRES_SEQUENCE_BOUNDS \
-	"LATERAL (SELECT CASE typoutput::text WHEN 'int2out' THEN 32767 WHEN 'int4out' THEN 2147483647 " \
-	"WHEN 'numeric_out' THEN CASE WHEN m >= 0 AND m & 65535 < m >> 16 THEN 10::numeric ^ ((m >> 16) - (m & 65535)) - 1 END END, " \
-	"(typoutput::text <> 'numeric_out')::int " \
-	"FROM pg_catalog.pg_type, GREATEST(a.atttypmod, typtypmod) typmod, LATERAL (SELECT typmod - 4) x(m) " \
-	"WHERE oid = a.atttypid) fit(top, more), " \
-	"LATERAL (SELECT GREATEST(s.seqmin, -top - more), LEAST(s.seqmax, top)) span(low, high), " \
-	"LATERAL (SELECT GREATEST(pg_catalog.div(high - low, 100), pg_catalog.abs(s.seqincrement::numeric))) spare(size), " \
-	"LATERAL (SELECT first::bigint, reach::bigint, final::bigint FROM (VALUES (false, low, GREATEST(high - size, low), high), " \
-	"(true, high, LEAST(low + size, high), low)) x(descends, first, reach, final) WHERE descends = (s.seqincrement < 0)) bounds"
+#define POSTGRES_SEQUENCE_BOUNDS                                                                                       \
+	"LATERAL (SELECT CASE typoutput::text WHEN 'int2out' THEN 32767 WHEN 'int4out' THEN 2147483647 "               \
+	"WHEN 'numeric_out' THEN CASE WHEN m >= 0 AND m & 65535 < m >> 16 THEN 10::numeric ^ ((m >> 16) - (m & "       \
+	"65535)) - 1 END END, "                                                                                        \
+	"(typoutput::text <> 'numeric_out')::int "                                                                     \
+	"FROM pg_catalog.pg_type, GREATEST(a.atttypmod, typtypmod) typmod, LATERAL (SELECT typmod - 4) x(m) "          \
+	"WHERE oid = a.atttypid) fit(top, more), "                                                                     \
+	"LATERAL (SELECT GREATEST(s.seqmin, -top - more), LEAST(s.seqmax, top)) span(low, high), "                     \
+	"LATERAL (SELECT GREATEST(pg_catalog.div(high - low, 100), pg_catalog.abs(s.seqincrement::numeric))) "         \
+	"spare(size), "                                                                                                \
+	"LATERAL (SELECT first::bigint, reach::bigint, final::bigint FROM (VALUES (false, low, GREATEST(high - size, " \
+	"low), high), "                                                                                                \
+	"(true, high, LEAST(low + size, high), low)) x(descends, first, reach, final) WHERE descends = "               \
+	"(s.seqincrement < 0)) bounds"
 #define POSTGRES_FULL_ADVICE                                                                                           \
 	"Run ALTER TABLE ... REPLICA IDENTITY FULL in the origin, for each partition too, and set a new "              \
 	"snapshot_label"
@@ -53,7 +57,7 @@ enum postgres_base_type { BASE_OTHER, BASE_JSON, BASE_JSONB, BASE_BYTEA };
 /* The sequence that numbers a column. */
 struct postgres_sequence {
 	const char *quoted; /* borrowed */
-	int64_t last;      /* where it stands */
+	int64_t last;       /* where it stands */
 	int64_t reach, end; /* see POSTGRES_SEQUENCE_BOUNDS */
 	uint64_t step;
 	bool is_descending;
@@ -183,5 +187,7 @@ enum postgres_origin {
 	ORIGIN_PROGRESS, /* a change of POSTGRES_PROGRESS_TABLE, which is never written */
 };
 enum postgres_origin postgres_row_origin(struct postgres_planner *planner, const struct flow_msg *msg);
+/* Appends SCHEMA.TABLE of the table of a change, or of its root. */
+void postgres_row_print_origin(struct buf *to, struct postgres_planner *planner, const struct flow_msg *msg);
 
 #endif

@@ -3,6 +3,7 @@
  *
  *   postgres_sink_tables.c    describes the tables, and plans a row for each message
  *   postgres_sink_sequences.c moves the sequences of the tables past the planned values
+ *   postgres_sink_recopy.c    finds the changes that a new copy of their table replaces
  *   postgres_sink_progress.c  finds the changes that an earlier attempt has applied
  *   postgres_sink.c           chooses transactions, and isolates the rows that PostgreSQL refuses
  *   postgres_sink_send.c      sends rows in a pipeline
@@ -84,6 +85,9 @@ void sink_part_deinit(struct sink_write *w);
 /* Gives the columns of these tables their sequences, before the rows are planned. */
 must_check bool sink_sequences_find(struct sink_write *w, struct postgres_table *const tables[], size_t count);
 must_check bool sink_sequences_advance(struct sink_write *w, struct postgres_table *const tables[], size_t count);
+
+/* Returns true if `flow recopy` replaces this change: a truncate of its table follows, and then the rows. */
+bool sink_change_is_replaced(struct sink_write *w, size_t at);
 
 /* Outside a transaction: marks the rows that an earlier attempt has handled. */
 must_check bool sink_progress_load(struct sink_write *w);

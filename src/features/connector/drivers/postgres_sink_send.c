@@ -211,9 +211,9 @@ bool sink_send_rows(struct sink_write *w, size_t at, size_t end, PGresult **erro
 	pipeline_begin(&pl, w);
 	/* Where statements alternate, each is prepared once. Its plan does not outlive the pipeline, so it follows the growth of
 	 * the table. A pooled session also has the statements of other clients, which must neither go nor meet ours. */
-	pl.names_statements = end - at > 1 && !w->postgres->sink.is_pooled &&
-			      (w->planner.takes_changes || w->planner.deletes_tombstones ||
-				      w->driver->definition->is_computed);
+	pl.names_statements =
+		end - at > 1 && !w->postgres->sink.is_pooled &&
+		(w->planner.takes_changes || w->planner.deletes_tombstones || w->driver->definition->is_computed);
 	if (pl.names_statements) pipeline_command(&pl, "DEALLOCATE ALL");
 	while (at < end) at = w->rows[at].plan.statement ? pipeline_add_run(&pl, at, end) : at + 1;
 	return pipeline_end(&pl, error);

@@ -88,17 +88,20 @@ static void sequence_print_advance(
 			", (SELECT pg_catalog.%s(%s)::bigint FROM %s WHERE %s BETWEEN '%lld'::bigint AND "
 			"'%lld'::bigint)",
 			s->is_descending ? "min" : "max", column->quoted, table->quoted, column->quoted,
-			(long long)(s->is_descending ? s->reach : s->last), (long long)(s->is_descending ? s->last : s->reach));
+			(long long)(s->is_descending ? s->reach : s->last),
+			(long long)(s->is_descending ? s->last : s->reach));
 	buf_printf(sql, ")) x(v) WHERE v %c s.last_value OR (v = s.last_value AND NOT s.is_called);",
 		s->is_descending ? '<' : '>');
 }
 
-static void sequence_warn(const struct sink_write *w, const struct postgres_table *table, const struct postgres_column *column)
+static void sequence_warn(
+	const struct sink_write *w, const struct postgres_table *table, const struct postgres_column *column)
 {
 	if (!column->sequence->has_passed_over || w->postgres->sink.has_warned_of_sequence) return;
 	w->postgres->sink.has_warned_of_sequence = true;
 	driver_log(w->driver,
-		"the sequence %s does not follow a value of the column %s of table %s, which is so near its end that it "
+		"the sequence %s does not follow a value of the column %s of table %s, which is so near its end that "
+		"it "
 		"would be used up",
 		column->sequence->quoted, column->quoted, table->quoted);
 }

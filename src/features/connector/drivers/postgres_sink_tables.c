@@ -4,6 +4,8 @@
  * next write. */
 #include "postgres_sink.h"
 
+#include "thebes/base/values.h"
+
 enum {
 	FOUND_NUMBER, /* of the name in the parameter, from 1 */
 	FOUND_TABLE,
@@ -48,9 +50,9 @@ static const char describe_sql[] =
 	"), tables AS MATERIALIZED ("
 	"  SELECT t.*, t.relkind IN ('r', 'p') AND pg_catalog.has_table_privilege(t.oid, 'TRUNCATE') AS can_truncate,"
 	"    t.oid IN (SELECT confrelid FROM pg_catalog.pg_constraint) AS is_referenced,"
-	"    pg_catalog.current_setting('session_replication_role') <> 'replica' AND t.oid IN ("
-	"      SELECT confrelid FROM pg_catalog.pg_constraint WHERE confdeltype IN ('c', 'n', 'd') AND"
-	"      conrelid NOT IN (SELECT oid FROM named)) AS cascades,"
+	"    (SELECT pg_catalog.string_agg(conrelid::text, ',') FROM pg_catalog.pg_constraint WHERE confrelid = t.oid AND"
+	"      confdeltype IN ('c', 'n', 'd') AND"
+	"      pg_catalog.current_setting('session_replication_role') <> 'replica') AS cascades,"
 	"    EXISTS (SELECT FROM pg_catalog.pg_trigger g WHERE g.tgrelid = t.oid AND g.tgtype & 7 = 7) AS has_trigger,"
 	"    EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = t.oid AND ev_type IN ('2', '3')) AS has_rules,"
 	"    pg_catalog.row_security_active(t.oid) AND NOT EXISTS ("
@@ -89,7 +91,7 @@ struct target {
 	struct postgres_table table; /* without columns: it does not exist */
 	const char *failure;         /* why the flow cannot use it */
 	bool lacks_policy;
-	bool cascades; /* a delete changes a table for which the part has no messages */
+	const char *cascades; /* borrowed: the OIDs of the tables that a delete changes, with commas */
 };
 struct targets {
 	struct target all[SINK_TABLES_MAX];
@@ -178,7 +180,7 @@ static bool targets_describe(struct targets *targets, struct sink_write *w)
 				.has_rules = found_flag(w, row, FOUND_HAS_RULES),
 				.oid = found_text(w, row, FOUND_OID) };
 		target->lacks_policy = found_flag(w, row, FOUND_LACKS_POLICY);
-		target->cascades = found_flag(w, row, FOUND_CASCADES);
+		target->cascades = found_text(w, row, FOUND_CASCADES);
 		target->table.column_count++;
 		columns[row] = column_describe(w, row);
 	}
@@ -268,10 +270,7 @@ static bool target_admit_change(const struct sink_write *w, const struct target 
 {
 	const struct sink_row *row = &w->rows[at];
 	if (!row->plan.statement || !w->planner.origin_table.n) return true;
-	if (target->cascades && sink_row_is_truncate(row))
-		buf_printf(why, "a truncate of table %s would change other tables by ON DELETE. " SINK_REPLICA_ADVICE,
-			target->table.quoted);
-	else if (row->is_forked && row->plan.is_read)
+	if (row->is_forked && row->plan.is_read)
 		buf_printf(why,
 			"the snapshot continues after a restore, so table %s may get rows twice or keep deleted ones. "
 			"Delete the flow's row in " POSTGRES_PROGRESS_TABLE ", and then copy the tables once more",
@@ -304,6 +303,41 @@ static const char *row_plan(struct sink_write *w, const struct target *target, s
 	return NULL;
 }
 
+/* Returns true if the truncates from `first` to `end` include all tables with these OIDs. */
+static bool truncates_cover(const struct sink_write *w, size_t first, size_t end, struct slice oids)
+{
+	for (struct slice oid; value_next_item(&oids, &oid);) {
+		size_t at = first;
+		while (at < end && !slice_eq_str(oid, w->rows[at].plan.statement->shape->table->oid)) at++;
+		if (at == end) return false;
+	}
+	return true;
+}
+
+/* Lowers *end to the first neighbouring truncates of a source whose ON DELETE actions would reach a table beyond them.
+ * Returns the reason, or NULL. */
+static const char *rows_find_cascade(
+	struct sink_write *w, const struct targets *targets, size_t first, size_t *end, struct buf *why)
+{
+	for (size_t at = first, run = first, run_end = first; at < *end; at++) {
+		if (!sink_row_is_truncate(&w->rows[at])) continue;
+		if (at >= run_end)
+			for (run = run_end = at; run_end < *end && sink_row_is_truncate(&w->rows[run_end]);) run_end++;
+		const struct target *target =
+			map_get(&targets->by_name, connector_resource(w->driver->definition, &w->msgs[at]));
+		if (truncates_cover(w, run, run_end, slice_of_str(target->cascades))) continue;
+		buf_clear(why);
+		postgres_row_print_origin(why, &w->planner, &w->msgs[at]);
+		if (why->n == 0) continue;
+		buf_clear(why);
+		buf_printf(why, "a truncate of table %s would change other tables by ON DELETE. " SINK_REPLICA_ADVICE,
+			target->table.quoted);
+		*end = run;
+		return planner_keep(&w->planner, why);
+	}
+	return NULL;
+}
+
 /* Lowers *end to the first row for which the flow must wait, so that the earlier ones are written. They may need a column
  * that must be renamed for the later ones. The truncates just before that row wait too, as they may belong to it. If the
  * first changes for a table are of several tables, all wait. */
@@ -316,7 +350,7 @@ static bool rows_plan(struct sink_write *w, const struct targets *targets, size_
 		struct sink_row *row = &w->rows[at];
 		const struct slice name = connector_resource(w->driver->definition, &w->msgs[at]);
 		row->is_forked |= at > 0 && row[-1].is_forked;
-		if (row->is_applied || row->failure) continue;
+		if (row->is_applied || row->failure || sink_change_is_replaced(w, at)) continue;
 		obstacle = row_plan(w, map_get(&targets->by_name, name), at, why);
 		if (obstacle) *end = at;
 		if (sink_row_is_truncate(row)) row->is_forked = false;
@@ -327,6 +361,8 @@ static bool rows_plan(struct sink_write *w, const struct targets *targets, size_
 	map_deinit(&last_by_key);
 	if (obstacle && sink_row_is_truncate(&w->rows[*end]))
 		while (*end > first && sink_row_is_truncate(&w->rows[*end - 1])) --*end;
+	const char *cascade = rows_find_cascade(w, targets, first, end, why);
+	if (cascade) obstacle = cascade;
 	if (w->has_rival_origins) *end = first;
 	return !obstacle || *end > first || driver_fail(w->driver, "%s", obstacle);
 }

@@ -17,6 +17,7 @@ struct opening {
 	bool is_failover_slot, is_slot_active;
 	uint64_t slot_lsn; /* the slot has forgotten the transactions before it */
 	struct buf gap;    /* why the log does not continue at the position; empty: it does */
+	PGresult *entries; /* owned: of the publication */
 };
 
 const char *slot_name(const struct connector_definition *d, const char *id)
@@ -216,33 +217,42 @@ static bool position_compare_tables(struct driver *d, struct opening *o)
 {
 	const struct postgres *p = d->state;
 	struct buf reason = { 0 };
-	PGresult *entries = publication_compare(d, p->connection, &reason);
+	PGresult *entries = o->entries = publication_compare(d, p->connection, &reason);
 	if (!entries) return postgres_fail(d, "the publication cannot be read", NULL);
 	if (reason.n && !o->gap.n) buf_printf(&o->gap, "%s, so changes may be missing", buf_str(&reason));
 	publication_record(d, entries);
-	p->lib.PQclear(entries);
 	buf_deinit(&reason);
 	return true;
 }
 
-/* Begins, continues or ends the snapshot in the position. Returns true if one begins. */
+/* Begins, continues or ends the snapshot of all tables. Returns true if one begins. */
 static bool snapshot_decide(struct driver *d, const struct opening *o)
 {
 	struct postgres_source *s = source_of(d);
 	struct snapshot_progress *progress = &s->position.snapshot;
+	struct recopy_progress *recopy = &s->position.recopy;
+	const bool is_recopying = recopy->copied_count > 0, is_running = snapshot_is_running(progress) && !is_recopying;
+	if (is_recopying && o->gap.n) { /* its rows have missed changes */
+		progress->state = SNAPSHOT_REPEATED;
+		snapshot_move_to(progress, 0);
+	}
 	if (postgres_option_is(d, "snapshot", "never")) {
-		if (snapshot_is_running(progress))
-			driver_log(d, "the snapshot is not complete, and ends here because of snapshot=never");
-		progress->state = SNAPSHOT_NONE;
+		if (is_running) driver_log(d, "the snapshot is not complete, and ends here because of snapshot=never");
+		if (is_recopying)
+			recopy->lacks_snapshot = true;
+		else
+			progress->state = SNAPSHOT_NONE;
 		return false;
 	}
-	const bool mends_gap = postgres_option_is(d, "snapshot", "when_needed") ||
-			       (snapshot_is_running(progress) && o->slot_state == SLOT_READY);
+	const bool mends_gap =
+		postgres_option_is(d, "snapshot", "when_needed") || (is_running && o->slot_state == SLOT_READY);
 	const char *label = connector_option(d->definition, "snapshot_label");
 	const uint64_t digest = label ? hash_bytes(label, strlen(label), 0) : s->position.label_digest;
-	const bool is_requested = progress->state == SNAPSHOT_NONE || digest != s->position.label_digest;
+	const bool is_requested = (is_recopying ? recopy->lacks_snapshot : progress->state == SNAPSHOT_NONE) ||
+				  digest != s->position.label_digest;
 	if (!is_requested && !(o->gap.n && mends_gap)) return false;
 	s->position.label_digest = digest;
+	recopy->copied_count = 0; /* those tables follow it */
 	progress->state = s->has_position ? SNAPSHOT_REPEATED : SNAPSHOT_FIRST;
 	snapshot_move_to(progress, 0);
 	return true;
@@ -255,14 +265,15 @@ static bool position_settle(struct driver *d, struct opening *o, bool is_first)
 	if (s->has_position && !position_compare(d, o)) return false;
 	if (!position_compare_tables(d, o)) return false;
 	/* Batches in flight could still confirm positions of the former log. */
-	if (!is_first && (o->gap.n || own->timeline != o->timeline))
+	if (!is_first && (o->gap.n || publication_has_joined(d, o->entries) || own->timeline != o->timeline))
 		return driver_fail(d, "PostgreSQL, the publication or the replication slot has changed");
 	const bool begins_snapshot = snapshot_decide(d, o);
 	if (begins_snapshot && d->format_level < POSITION_FORMAT_LEVEL)
 		return driver_fail(d, "a snapshot needs format level %d: run thebes cluster finish-upgrade",
 			POSITION_FORMAT_LEVEL);
+	if (o->slot_state != SLOT_READY && s->has_position && !begins_snapshot) return slot_refuse(d, o);
+	if (!recopy_take_requests(d)) return false;
 	if (o->slot_state != SLOT_READY) {
-		if (s->has_position && !begins_snapshot) return slot_refuse(d, o);
 		if (!slot_create(d, o)) return false;
 	} else if (o->can_fail_over && !o->is_failover_slot && o->slot == d->id) {
 		if (!source_command(d, "ALTER_REPLICATION_SLOT", o->slot, "(FAILOVER)")) return false;
@@ -272,6 +283,7 @@ static bool position_settle(struct driver *d, struct opening *o, bool is_first)
 		driver_missed(d, 0, "%s%s", buf_str(&o->gap),
 			begins_snapshot ? ". The tables are copied again"
 					: ". To copy the tables again, set snapshot=initial and a new snapshot_label");
+	if (!begins_snapshot) publication_report_joined(d, o->entries);
 	own->system_id = o->system_id;
 	own->timeline = o->timeline;
 	s->has_position = true;
@@ -290,6 +302,8 @@ static bool session_begin_stamps(struct driver *d, const struct opening *o)
 	*stamp = (struct stamp) { .source = (uint32_t)hash_bytes(d->id, strlen(d->id), o->system_id),
 		.timeline = o->timeline };
 	const bool is_valid = slice_to_u64(first_row_text(p, result, 0), &stamp->session_us) == OK;
+	stamp->session_us =
+		u64_max(stamp->session_us, recopy_latest_us(d)); /* a sink skips changes of earlier sessions */
 	p->lib.PQclear(result);
 	return is_valid || driver_fail(d, "PostgreSQL does not report its time");
 }
@@ -313,7 +327,8 @@ static bool snapshot_enter(struct driver *d)
 {
 	struct postgres_source *s = source_of(d);
 	/* Before the first row nothing has to catch up, and an older slot's log may precede the publication. */
-	if (s->position.snapshot.state == SNAPSHOT_FIRST && s->position.snapshot.table_oid == 0)
+	if (s->position.snapshot.state == SNAPSHOT_FIRST && s->position.snapshot.table_oid == 0 &&
+		!s->position.recopy.copied_count)
 		s->position.log = s->decoder.position = (struct pgoutput_position) { s->snapshot.lsn, 0 };
 	if (s->position.log.lsn >= s->snapshot.lsn) {
 		source_end_replication(d);
@@ -370,9 +385,11 @@ bool slot_open(struct driver *d, bool is_first)
 	struct postgres_source *s = p->source;
 	struct opening o = { .slot = slot_name(d->definition, d->id) };
 	ASSERT(s->phase == SOURCE_CLOSED);
+	s->opened_ms = driver_clock_ms();
 	bool is_settled = (p->connection || postgres_connect(d)) && system_identify(d, &o) &&
 			  publication_check(d, &o) && slot_await_release(d, &o) && position_settle(d, &o, is_first);
 	buf_deinit(&o.gap);
+	p->lib.PQclear(o.entries);
 	if (!is_settled || !partitions_list(d, o.end_lsn) || !session_begin_stamps(d, &o)) return false;
 	status_watch_listing(d, p->connection);
 	pgoutput_deinit(&s->decoder);

@@ -47,7 +47,7 @@ bool snapshot_open(struct driver *d, const char *name, uint64_t lsn)
 	buf_printf(&sql, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '%s'", name);
 	buf_append_str(&sql, "; SELECT pg_catalog.set_config(name, '0', true) FROM pg_catalog.pg_settings "
 			     "WHERE name = 'transaction_timeout'");
-	const bool is_open = snapshot_run(d, buf_str(&sql)) && snapshot_list_tables(d);
+	const bool is_open = snapshot_run(d, buf_str(&sql)) && recopy_list_tables(d) && snapshot_list_tables(d);
 	buf_deinit(&sql);
 	return is_open;
 }
@@ -58,6 +58,7 @@ void snapshot_close(struct driver *d)
 	struct snapshot *s = &source_of(d)->snapshot;
 	snapshot_table_free(d);
 	lib->PQclear(s->listing);
+	lib->PQclear(s->recopied);
 	lib->PQclear(s->places);
 	lib->PQclear(s->lookup);
 	lib->PQfinish(s->reader);
@@ -86,6 +87,7 @@ static bool snapshot_select(struct driver *d)
 	struct buf sql = { 0 };
 	if (progress->copy == COPY_STALE) {
 		progress->copy = COPY_EMPTY;
+		source_of(d)->takes_no_turns = true;
 		snapshot_print(s,
 			(struct pgoutput_event) { .operation = "truncate", .may_be_partition = s->table.is_partition });
 	}
@@ -137,6 +139,7 @@ static bool snapshot_begin_table(struct driver *d)
 	if (oid != progress->table_oid) snapshot_move_to(progress, oid);
 	if (oid) return (s->table.published || snapshot_table_open(d)) && snapshot_select(d);
 	progress->state = SNAPSHOT_DONE;
+	recopy_end(d);
 	driver_log(d, "the snapshot is complete; changes follow from " LSN_FORMAT, LSN_FMT(s->lsn));
 	return true;
 }

@@ -44,14 +44,21 @@ bool snapshot_list_tables(struct driver *d)
 		"JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname "
 		"JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename, "
 		"pg_catalog.to_jsonb(t) j "
-		"WHERE t.pubname::text = $1 AND c.oid::bigint >= $2::bigint ORDER BY 1";
+		"WHERE t.pubname::text = $1 AND c.oid::bigint >= $2::bigint AND "
+		"($3::oid[] = '{}' OR " WHOLE_TABLE_SQL " = ANY ($3::oid[])) AND " WHOLE_TABLE_SQL
+		" <> ALL ($4::oid[]) ORDER BY 1";
 	struct postgres_source *s = source_of(d);
-	struct buf first = { 0 };
+	struct buf first = { 0 }, copied = { 0 }, waiting = { 0 };
+	recopy_print_oids(&copied, &s->position.recopy, false);
+	recopy_print_oids(&waiting, &s->position.recopy, true);
 	buf_append_u64(&first, s->position.snapshot.table_oid);
 	libpq_of(d)->PQclear(s->snapshot.listing);
 	s->snapshot.listed_at = 0;
-	s->snapshot.listing = snapshot_query(d, sql, 2, (const char *[]) { d->definition->resource, buf_str(&first) });
+	s->snapshot.listing = snapshot_query(d, sql, 4,
+		(const char *[]) { d->definition->resource, buf_str(&first), buf_str(&copied), buf_str(&waiting) });
 	buf_deinit(&first);
+	buf_deinit(&copied);
+	buf_deinit(&waiting);
 	return s->snapshot.listing != NULL;
 }
 

@@ -212,7 +212,7 @@ static bool source_step(struct driver *d, bool *has_arrived)
 	}
 	ASSERT(s->phase == SOURCE_COPYING);
 	if (!snapshot_step(d, has_arrived)) return false;
-	if (snapshot_is_running(&s->position.snapshot)) return true;
+	if (snapshot_is_running(&s->position.snapshot) && !recopy_turn_is_over(d)) return true;
 	source_close(d);
 	s->must_announce = true;
 	return true;

@@ -8,7 +8,8 @@
  *
  * During a snapshot, the messages so far add up to exactly the copied rows, as they were at the position's LSN. PostgreSQL's
  * snapshot ends with its connection, so each session takes a new one, whose LSN a slot provides. The session first catches
- * up: it sends the changes of the copied rows until that LSN. Then it copies the other rows. */
+ * up: it sends the changes of the copied rows until that LSN. Then it copies the other rows. For `flow recopy` a snapshot has
+ * only some tables (postgres_recopy.c). */
 #ifndef THEBES_CONNECTOR_POSTGRES_SOURCE_H
 #define THEBES_CONNECTOR_POSTGRES_SOURCE_H
 
@@ -41,7 +42,9 @@ struct snapshot {
 	struct pgoutput printer;
 	struct buf values;
 	bool is_selecting;
-	uint64_t skip_count; /* of the rows that equal the cursor */
+	uint64_t skip_count;  /* of the rows that equal the cursor */
+	PGresult *recopied;   /* owned: the tables of the position's `recopy`, and their partitions, by OID */
+	uint64_t turn_end_ms; /* of a recopy; 0 before the first row */
 
 	/* catching up */
 	struct pgoutput scout; /* finds the keys in a group of messages before the source's decoder gets them */
@@ -82,7 +85,9 @@ struct postgres_source {
 	bool has_equal_names;    /* likewise */
 	bool has_lost_table;     /* likewise; the next process reports the gap */
 	bool has_warned_of_size;
-	struct stamp stamp; /* of the last change */
+	bool takes_no_turns; /* a table of the recopy has had to begin again */
+	uint64_t opened_ms;  /* the session */
+	struct stamp stamp;  /* of the last change */
 	struct backlog backlog;
 	struct buf header, key, encoded;
 	struct buf announced; /* the position at the end of the last batch */
@@ -125,10 +130,34 @@ void partitions_find_whole_tables(void *driver, struct slice oids, struct buf *t
 /* Returns the publication's entries, which the caller frees, or NULL if the query fails. Appends the reason to `gap` if
  * changes of a table in the position are missing. */
 PGresult *publication_compare(struct driver *d, PGconn *connection, struct buf *gap);
+/* Returns true if a table has joined with rows, and the source takes snapshots, so that this is a gap. */
+bool publication_has_joined(struct driver *d, const PGresult *entries);
+/* Reports that gap for each table, or logs the table. */
+void publication_report_joined(struct driver *d, const PGresult *entries);
 /* Replaces the entries in the position. */
 void publication_record(struct driver *d, const PGresult *entries);
 /* Records added tables, or sets `has_lost_table`. */
 void publication_watch(struct driver *d, PGconn *connection);
+
+/* ---- postgres_recopy.c ---- */
+
+/* An expression on pg_class c: its own OID, or that of its root. */
+#define WHOLE_TABLE_SQL "COALESCE(pg_catalog.pg_partition_root(c.oid)::oid, c.oid)"
+
+/* Adds the tables of new requests to the position, and begins their snapshot unless one is running. */
+must_check bool recopy_take_requests(struct driver *d);
+/* Appends the OIDs of the tables that are being copied, or of those that wait, as an array of PostgreSQL. */
+void recopy_print_oids(struct buf *to, const struct recopy_progress *recopy, bool are_waiting);
+must_check bool recopy_list_tables(struct driver *d); /* in a snapshot that has just been opened */
+enum recopy_part {
+	RECOPY_OUTSIDE, /* of the running snapshot: its changes pass */
+	RECOPY_INSIDE,
+	RECOPY_WAITING, /* for a later one, which replaces its changes */
+};
+enum recopy_part recopy_part_of(struct driver *d, uint32_t table_oid);
+/* Returns true if the session should end, so that the changes of the other tables get their turn. */
+bool recopy_turn_is_over(struct driver *d);
+void recopy_end(struct driver *d); /* the snapshot is complete */
 
 /* ---- postgres_slot.c ---- */
 

@@ -5,7 +5,7 @@ list(APPEND DRIVER_SOURCES postgres_partitions.c postgres_row_sql.c postgres_sin
 	postgres_sink_verdict.c postgres_copies.c postgres_stamp.c)
 list(TRANSFORM DRIVER_SOURCES PREPEND drivers/)
 list(APPEND DRIVER_SOURCES drivers/postgres_catch_up.c drivers/postgres_lag.c drivers/postgres_position.c
-	drivers/postgres_publication.c drivers/postgres_slot.c
+	drivers/postgres_publication.c drivers/postgres_recopy.c drivers/postgres_sink_recopy.c drivers/postgres_slot.c
 	drivers/postgres_snapshot.c drivers/postgres_snapshot_table.c)
 list(APPEND DRIVER_SOURCES drivers/pgoutput_identity.c drivers/postgres_inspect.c drivers/postgres_inspect_sink.c
 	drivers/postgres_inspect_source.c drivers/postgres_reselect.c drivers/postgres_sink_sequences.c drivers/postgres_status.c)

@@ -3,6 +3,7 @@
 #include "messages/consume.h"
 #include "messages/produce.h"
 
+#include "thebes/base/header_names.h"
 #include "thebes/station_schema.h"
 
 #define GATEWAY_NAME "rest-gateway"
@@ -109,35 +110,10 @@ static bool station_creation_has_failed(struct web_call *c, json_t *answer)
 
 /* ---- headers ---- */
 
-static bool name_contains(struct slice name, struct slice part)
-{
-	for (size_t at = 0; at + part.n <= name.n; at++)
-		if (slice_eq_nocase(slice_of(name.p + at, part.n), part)) return true;
-	return false;
-}
-
-/* Services name their access keys freely, so only keys with a known other meaning pass. */
-static bool name_is_of_access_key(struct slice name)
-{
-	static const char *const harmless[] = { "idempotency-key", "thebes-key", "routing-key", "partition-key",
-		"message-key" };
-	for (size_t i = 0; i < COUNT_OF(harmless); i++)
-		if (name_contains(name, slice_of_str(harmless[i]))) return false;
-	return name_contains(name, SLICE("-key")) || name_contains(name, SLICE("_key")) ||
-	       name_contains(name, SLICE("accesskey"));
-}
-
-/* Proxies pass credentials on under many names, and repeat the URL, whose query may have the token. Headers of the broker
- * would let a webhook's sender purge the station, or choose its producer's name. */
+/* Headers of the broker would let a webhook's sender purge the station, or choose its producer's name. */
 static bool header_is_withheld(struct slice name, struct slice value)
 {
-	static const char *const parts[] = { "authorization", "authentication", "cookie", "token", "secret", "passw",
-		"pwd", "passphrase", "passcode", "credential", "session", "jwt", "apikey", "x-auth", "oidc",
-		"assertion" };
-	for (size_t i = 0; i < COUNT_OF(parts); i++)
-		if (name_contains(name, slice_of_str(parts[i]))) return true;
-	return name_is_of_access_key(name) || name_contains(value, SLICE("authorization=")) ||
-	       slice_eq_nocase(slice_first(name, 5), SLICE("Nats-")) ||
+	return header_may_be_secret(name, value) || slice_eq_nocase(slice_first(name, 5), SLICE("Nats-")) ||
 	       slice_eq_nocase(slice_first(name, 8), SLICE("$memphis"));
 }
 

@@ -4,6 +4,7 @@
 
 #include "messages/message.h"
 #include "thebes/auth_requests.h"
+#include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/consumer_local.h"
 #include "thebes/station_dead_letters.h"
@@ -407,6 +408,44 @@ static bool single_delay_add(struct web_call *c, struct buf *block)
 	return true;
 }
 
+/* Appends the request's headers that the station names, in its spelling: conditions compare names exactly. The setting was
+ * checked, unless it comes from a backup or another region. */
+static void kept_headers_print(struct buf *block, struct web_call *c)
+{
+	struct partitions station = { 0 };
+	const struct station *s =
+		partitions_look_up(&station, c, web_text(c, "station")) ? partitions_station(&station, c, 0) : NULL;
+	struct slice rest = slice_of_str(s ? station_listed_config(s)->stages.http_headers : ""), kept, name, value;
+	while (value_next_item(&rest, &kept)) {
+		if (header_name_steers(kept) || (block->n && header_get(buf_slice(block), kept).p)) continue;
+		for (struct slice lines = http_header_lines(c->exchange); request_header_next(&lines, &name, &value);)
+			if (slice_eq_nocase(name, kept) && !header_may_be_secret(name, value))
+				(void)!message_header_add(block, kept, value);
+	}
+	partitions_deinit(&station);
+}
+
+/* Gives each message those headers, unless it has its own with that name. Returns false if it has ended the call. */
+static bool produce_keep_headers(struct produce *p)
+{
+	struct buf kept = { 0 }, block = { 0 };
+	struct slice name, value;
+	kept_headers_print(&kept, p->call);
+	const bool fits = kept.n * p->batch.count <= WEB_BATCH_BYTES_MAX;
+	for (size_t i = 0; fits && kept.n && i < p->batch.count; i++) {
+		const struct slice own = web_batch_slice(&p->batch, p->batch.items[i].header);
+		buf_clear(&block);
+		buf_append_slice(&block, own);
+		for (size_t at = 0; header_next(buf_slice(&kept), &at, &name, &value);)
+			if (!own.n || !header_get(own, name).p) (void)header_append(&block, name, value);
+		p->batch.items[i].header = web_batch_keep(&p->batch, buf_slice(&block));
+	}
+	if (!fits) web_fail(p->call, 413, "nothing was stored: the kept headers of so many messages are too large");
+	buf_deinit(&kept);
+	buf_deinit(&block);
+	return fits;
+}
+
 void rest_message_produce(struct web_call *c)
 {
 	struct produce *p = produce_new(c);
@@ -420,7 +459,7 @@ void rest_message_produce(struct web_call *c)
 		item.header = web_batch_keep(&p->batch, buf_slice(&header));
 		item.subject = web_batch_keep(&p->batch, slice_of_str(web_text(c, "subject")));
 		web_batch_add(&p->batch, &item);
-		produce_start(p, produce_single_answer);
+		if (produce_keep_headers(p)) produce_start(p, produce_single_answer);
 	}
 	buf_deinit(&header);
 }
@@ -470,6 +509,7 @@ void rest_messages_produce(struct web_call *c)
 {
 	if (batch_refuses_headers(c)) return;
 	struct produce *p = produce_new(c);
-	if (produce_parse(p, strcmp(web_text(c, "format"), "lines") == 0 ? BATCH_LINES : BATCH_MESSAGES))
+	if (produce_parse(p, strcmp(web_text(c, "format"), "lines") == 0 ? BATCH_LINES : BATCH_MESSAGES) &&
+		produce_keep_headers(p))
 		produce_start(p, batch_answer);
 }

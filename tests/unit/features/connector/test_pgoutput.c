@@ -255,6 +255,21 @@ static void a_key_that_is_too_long_to_store_restarts_its_table(void **state)
 	buf_deinit(&bytes);
 }
 
+static void a_position_keeps_the_tables_of_a_recopy(void **state)
+{
+	struct postgres_position at = { .recopy = { 7, true, 2, 1, { ORDERS, 20000 } } }, back = { 0 };
+	struct buf bytes = { 0 };
+	(void)state;
+	postgres_position_encode(&at, &bytes);
+	assert_false(postgres_position_decode(slice_of(bytes.p, bytes.n - 1), &back));
+	assert_true(postgres_position_decode(buf_slice(&bytes), &back));
+	assert_true(back.snapshot.state == SNAPSHOT_NONE && back.snapshot.cursor.n == 0);
+	assert_true(back.recopy.request_us == 7 && back.recopy.lacks_snapshot && back.recopy.copied_count == 1);
+	assert_memory_equal(back.recopy.oids, at.recopy.oids, sizeof at.recopy.oids);
+	buf_deinit(&back.snapshot.cursor);
+	buf_deinit(&bytes);
+}
+
 static void malformed_messages_are_refused(void **state)
 {
 	struct bed *b = *state;
@@ -296,6 +311,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(the_position_ends_at_the_stop, bed_open, bed_close),
 		cmocka_unit_test(a_history_has_the_end_of_each_timeline),
 		cmocka_unit_test(a_key_that_is_too_long_to_store_restarts_its_table),
+		cmocka_unit_test(a_position_keeps_the_tables_of_a_recopy),
 		cmocka_unit_test(an_lsn_has_two_halves),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -26,6 +26,7 @@ export const ROUTES = [
 	{ path: "/stations/:station/messages", module: "messages", title: "Messages", under: "/stations", rights: ["payloads"] },
 	{ path: "/stations/:station/settings", module: "station-settings", title: "Settings", under: "/stations" },
 	{ path: "/stations/:station/messages/:seq/journey", module: "journey", title: "Journey", under: "/stations", rights: ["payloads"] },
+	{ path: "/stations/:station/jobs", module: "jobs", title: "Jobs", under: "/stations", rights: ["payloads"] },
 	{ path: "/stations/:station/dead-letters", module: "dead-letters", title: "Dead letters", under: "/stations", rights: ["payloads"] },
 	{ path: "/stations/:station/schedules", module: "schedules", title: "Scheduled", under: "/stations" },
 	{ path: "/groups", module: "groups", title: "Groups", section: "Messaging", icon: "group" },

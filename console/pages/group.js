@@ -17,6 +17,7 @@ import { clientName, createCursorPager, deadLettersHref, journeyHref, messageHre
 import { changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
 import { findingList } from "./group/findings.js";
 import { giveUpButton } from "./group/give-up.js";
+import { jobState, jobTiles } from "./group/job-states.js";
 import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
@@ -169,6 +170,7 @@ export default function groupPage(page) {
 								member ? h("span.row", clientName(member), h("span.muted.mono", member.address)) : none(),
 							grow: true,
 						},
+						{ title: "State", cell: ({ state, due }) => (state ? [status(...jobState(state)), due && h("div.small.muted", timeAgo(due))] : none()) },
 						{ title: "Deliveries", cell: deliveries, numeric: true },
 						{
 							title: "First delivery",
@@ -234,6 +236,7 @@ export default function groupPage(page) {
 						tone: group.missed ? "warn" : undefined,
 					}),
 			]),
+			jobTiles(station, group.jobs, name),
 			historySection(page, { station, group: name }, PANELS.group, measuredCharts(group, info)),
 			group.partitions.length > 1 && partitions(group),
 			unacknowledged(group),

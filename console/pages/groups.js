@@ -42,6 +42,8 @@ export default function groupsPage(page) {
 						numeric: true,
 						wide: true,
 					},
+					{ title: "Running", cell: (row) => count(row.jobs?.running ?? 0), numeric: true, wide: true },
+					{ title: "Retrying", cell: (row) => count(row.jobs?.retrying ?? 0), numeric: true, wide: true },
 					{
 						title: "Dead letters",
 						sort: "dead_letters",

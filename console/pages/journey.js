@@ -13,6 +13,7 @@ import { table } from "../ui/table.js";
 import { tree } from "../ui/tree.js";
 import { clientName, deadLettersHref, groupHref, journeyHref, messageHref, none, qualified, stationHref } from "./common.js";
 import { connectorNode, flowHref, isConnector } from "./flow/describe.js";
+import { jobState } from "./group/job-states.js";
 
 const SEARCH_DEFAULT = 100_000;
 const GROUPS_DRAWN = 12;
@@ -22,6 +23,7 @@ const GROUPS_DRAWN = 12;
 
 /** @type {Record<string, [string, Tone?]>} */
 const STATES = {
+	delayed: ["Delayed", "info"],
 	waiting: ["Not delivered yet"],
 	pending: ["Delivered, no ack yet", "warn"],
 	acknowledged: ["Acknowledged", "good"],
@@ -45,8 +47,8 @@ const VIA = {
 	trace: "Later in the trace",
 };
 
-/** @type {(group: {state: string}) => [string, Tone?]} */
-const stateOf = ({ state }) => STATES[state] ?? [state];
+/** @type {(group: {state: string, job_state?: string}) => [string, Tone?]} */
+const stateOf = ({ state, job_state }) => (job_state && job_state !== "gone" && state === "pending" ? jobState(job_state) : (STATES[state] ?? [state]));
 
 /** @type {(place: {stream?: string, seq?: number}) => string} */
 const idOf = (place) => `${place.stream} ${place.seq}`;
@@ -166,6 +168,8 @@ const groupTable = (message) =>
 							h("a", { href: letterHref(message, group.dead_letter) }, group.dead_letter.reason || group.dead_letter.cause),
 						),
 					group.member && h("div.small.muted.wraps", `to ${clientName(group.member)}, ${dateTime(group.last_delivery)}`),
+					group.due && h("div.small.muted.wraps", `due ${dateTime(group.due)}`),
+					group.last_error && !group.dead_letter && h("div.small.wraps", group.last_error),
 				],
 			},
 			{ title: "Deliveries", cell: (group) => (group.deliveries ? count(group.deliveries) : none()), numeric: true, wide: true },
@@ -187,6 +191,7 @@ export default function journeyPage(page) {
 			"div.stack",
 			facts([
 				message.time ? ["Stored", dateTime(message.time)] : ["State", "No longer stored"],
+				message.due ? ["Delayed until", dateTime(message.due)] : null,
 				message.subject ? ["Subject", h("span.mono.break", message.subject)] : null,
 				message.time ? ["Payload", bytes(message.payload_bytes)] : null,
 				(message.came_from && !producer) || message.from_connectors || !message.time

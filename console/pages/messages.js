@@ -167,7 +167,7 @@ function results(page, station, reader, restart) {
 	const isOpen = Boolean(query.seq);
 	const link = (/** @type {Api.Message} */ message) => page.link({ partition: message.partition || null, seq: message.seq });
 	const retry = button("Try again", { small: true, onclick: reader.live === "closed" ? restart : () => void reader.read() });
-	let none = empty({ icon: "message", title: station.messages ? "No messages here" : "No messages", text: query.live ? "New messages appear as they are stored." : null });
+	let none = empty({ icon: "message", title: station.messages ? "No messages here" : station.jobs?.delayed ? `${plural(station.jobs.delayed, "delayed job")}, none due yet` : "No messages", text: query.live ? "New messages appear as they are stored." : null });
 	if (isSearch) none = empty({ title: reader.isEnd ? "No message matches" : "No match so far", actions: button("Clear the search", { href: `#${page.path}` }) });
 	else if (reader.isReading) none = skeleton(8);
 	return [

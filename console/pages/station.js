@@ -13,6 +13,7 @@ import { icon } from "../ui/icons.js";
 import { card, meter, tile, tiles, timeAgo } from "../ui/layout.js";
 import { payloadPreview } from "../ui/payload.js";
 import { empty, loaded, noRight, payloadsHidden } from "../ui/states.js";
+import { jobTiles } from "./group/job-states.js";
 import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
@@ -131,8 +132,8 @@ function newestMessages(page, station) {
 		);
 	const none = empty({
 		icon: "message",
-		title: "No messages",
-		text: "Messages appear here as soon as they are stored.",
+		title: station.jobs?.delayed ? plural(station.jobs.delayed, "delayed job") : "No messages",
+		text: station.jobs?.delayed ? "Each appears here when it is due." : "Messages appear here as soon as they are stored.",
 		actions: mayWrite(station) && button("Produce a test message", { onclick: () => produce(station) }),
 		command: mayWrite(station) && station.is_station && command("produce", [name, "hello"]),
 	});
@@ -154,6 +155,7 @@ export default function stationPage(page) {
 		stationHeader(page, "overview"),
 		loaded(stationOf(page), (station) => [
 			figures(station, stationOf(page)),
+			jobTiles(station.station, station.jobs, undefined, station.rights.read),
 			h("div.flow", producers(station), newestMessages(page, station), groups(station)),
 		]),
 		stationHistory(page),

@@ -17,6 +17,9 @@ import { figure, retentionCell, stationLink } from "./station/describe.js";
 const COLUMNS = [
 	{ title: "Name", sort: "name", grow: true, cell: stationLink },
 	{ title: "Messages", sort: "messages", numeric: true, cell: (row) => figure(row.messages) },
+	{ title: "Delayed", numeric: true, cell: (row) => figure(row.jobs?.delayed ?? 0) },
+	{ title: "Running", numeric: true, wide: true, cell: (row) => figure(row.jobs?.running ?? 0) },
+	{ title: "Retrying", numeric: true, wide: true, cell: (row) => figure(row.jobs?.retrying ?? 0) },
 	{ title: "Size", sort: "bytes", numeric: true, wide: true, cell: (row) => h("span", { class: !row.bytes && "muted" }, bytes(row.bytes)) },
 	{ title: "Per second", sort: "rate", numeric: true, wide: true, cell: (row) => figure(Math.ceil(row.rate)) },
 	{ title: "Groups", sort: "groups", numeric: true, wide: true, cell: (row) => figure(row.groups) },

@@ -11,6 +11,7 @@ import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
+import { jobsText } from "../group/job-states.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -143,11 +144,14 @@ export async function changeStation({ station: name, settings, is_station }) {
 	await formDialog({ title: `Change ${name}`, fields, command: (values) => line(values), run, done: `Changed ${name}` });
 }
 
+/** @param {Api.JobCounts} [jobs] */
+const jobsSentence = (jobs) => (jobsText(jobs) ? ` Its jobs: ${jobsText(jobs)}.` : "");
+
 /** @param {Api.Station} station */
-export function purgeStation({ station: name, messages }) {
+export function purgeStation({ station: name, messages, jobs }) {
 	return confirm({
 		title: `Purge ${name}?`,
-		text: `This removes ${plural(messages, "message")} for good, whether or not the groups have received them. The station and its groups stay.`,
+		text: `This removes ${plural(messages, "message")} for good, whether or not the groups have received them.${jobsSentence(jobs)} The station and its groups stay${jobs?.delayed || jobs?.dead ? ", and so do delayed jobs and dead letters" : ""}.`,
 		submit: "Purge",
 		danger: true,
 		command: command("station purge", [name], { yes: true }),
@@ -157,13 +161,13 @@ export function purgeStation({ station: name, messages }) {
 }
 
 /** @param {Api.Station} station */
-export function removeStation({ station: name, messages, groups }) {
+export function removeStation({ station: name, messages, groups, jobs }) {
 	return confirm({
 		title: `Remove ${name}?`,
-		text: `This removes the station with ${plural(messages, "message")}, ${plural(groups.length, "group")} and its dead letters for good.`,
+		text: `This removes the station with ${plural(messages, "message")}, ${plural(groups.length, "group")} and its dead letters for good.${jobsSentence(jobs)}`,
 		submit: "Remove",
 		danger: true,
-		typed: messages ? name : undefined,
+		typed: messages || jobsText(jobs) ? name : undefined,
 		command: command("station rm", [name], { yes: true }),
 		async run() {
 			await send("DELETE", path("stations/{station}", name));

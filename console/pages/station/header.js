@@ -50,7 +50,7 @@ function damage(station) {
 	return station.status === "damaged" && notice("bad", "This station may have lost messages, and is read-only", reason, remedy);
 }
 
-/** @param {Page} page @param {"overview" | "messages" | "dead-letters" | "schedules" | "settings"} current */
+/** @param {Page} page @param {"overview" | "messages" | "jobs" | "dead-letters" | "schedules" | "settings"} current */
 export function stationHeader(page, current) {
 	const name = page.params.station;
 	const station = stationOf(page).data;
@@ -68,6 +68,7 @@ export function stationHeader(page, current) {
 		station && tabs("Station", [
 			tab("overview", "Overview"),
 			station.rights.read && tab("messages", "Messages", station.messages),
+			station.rights.read && tab("jobs", "Jobs"),
 			station.rights.read && tab("dead-letters", "Dead letters", station.dead_letters),
 			tab("schedules", "Scheduled"),
 			tab("settings", "Settings"),

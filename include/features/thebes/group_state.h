@@ -31,16 +31,15 @@ enum group_health group_state_of_name(const char *name);                        
 void group_state_raise(struct json_t *object, const char *key, const char *name); /* sets it, unless it is higher */
 #define GROUP_STATE_KEY "thebes_state" /* in the information of a consumer, if the server itself requests it */
 
-enum { GROUP_FAILING_DELIVERIES = 3, GROUP_EXAMINED_MAX = 100 /* of the oldest unacknowledged messages */ };
-#define GROUP_GRACE_NS                                                                                                 \
-	SECONDS(10) /* for the next pull of a member, and for the ack of a message that holds others back */
-#define GROUP_PATIENCE_NS SECONDS(60)
+enum { GROUP_EXAMINED_MAX = 100 /* of the oldest unacknowledged messages */ };
+#define GROUP_GRACE_NS SECONDS(10) /* for the next pull of a member */
+#define GROUP_PATIENCE_NS JOB_PATIENCE_NS
 
 struct group_verdict {
 	enum group_health state;
-	bool is_stalled;                  /* it is stuck, or has been waiting or without members beyond the patience */
-	int64_t since_ns;                 /* of these three states; 0: not known */
-	struct consumer_delivery message; /* at which it is stuck; borrowed until the turn ends */
+	bool is_stalled;           /* it is stuck, or has been waiting or without members beyond the patience */
+	int64_t since_ns;          /* of these three states; 0: not known */
+	struct job_status message; /* at which it is stuck; borrowed until the turn ends */
 };
 /* Judges a group on a partition that this node leads, and reads no message. `status` is from consumer_status; with that of
  * consumer_counts, a group without members never counts as stalled. `patience_ns` is 0 for the default. Part of the flow

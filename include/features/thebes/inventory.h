@@ -9,6 +9,8 @@
 #ifndef THEBES_INVENTORY_H
 #define THEBES_INVENTORY_H
 
+#include "thebes/job_state.h"
+
 enum inventory_figure {
 	FIGURE_FLAGS,
 	FIGURE_GROUPS, /* durable consumers */
@@ -25,7 +27,8 @@ enum inventory_figure {
 	FIGURE_REDELIVERED, /* this and the next two: only of a group */
 	FIGURE_MEMBERS,
 	FIGURE_STATE, /* enum group_health */
-	FIGURE_COUNT
+	FIGURE_JOBS,  /* one for each enum job_state but the last. Of a stream: the sums of its groups */
+	FIGURE_COUNT = FIGURE_JOBS + JOB_GONE
 };
 
 enum inventory_flag {

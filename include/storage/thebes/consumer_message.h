@@ -17,6 +17,7 @@ enum message_state {
 	MESSAGE_DEAD_LETTER,
 	MESSAGE_RESENT,   /* its dead letter waits for a delivery or an ack */
 	MESSAGE_FINISHED, /* the consumer is past it; what is kept does not show whether it was acknowledged */
+	MESSAGE_DELAYED,
 	MESSAGE_STATE_COUNT
 };
 const char *message_state_name(enum message_state state);

@@ -4,9 +4,9 @@
 #ifndef THEBES_CONSUMER_STATUS_H
 #define THEBES_CONSUMER_STATUS_H
 
-#include "thebes/consumer.h"
+#include "thebes/job_state.h"
 
-/* Slices are borrowed until the turn ends. A follower has only the replicated part: `unread`, `waiting` and `oldest` are 0. */
+/* Slices are borrowed until the turn ends. A follower has only the replicated part: `unread`, `waiting`, `jobs` and `oldest` are 0. */
 struct consumer_status {
 	struct slice description, deliver_subject;
 	uint64_t delivered_cseq, delivered_sseq, floor_cseq, floor_sseq;
@@ -17,6 +17,9 @@ struct consumer_status {
 	uint64_t waiting;                           /* pull requests */
 	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
 	int64_t ack_wait_ns;
+	uint64_t jobs[JOB_GONE]; /* by state */
+	int64_t refused_ns;      /* the latest NAK under this leader, or 0 */
+	bool has_due_retry;
 	uint64_t unreadable_seq; /* where the last read for a delivery has failed; 0: it has not */
 	int64_t unreadable_since_ns;
 	bool is_durable, is_paused;
@@ -38,21 +41,6 @@ struct consumer_status {
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out);
 void consumer_counts(struct consumer *c, struct consumer_status *out); /* the same without `oldest`; reads no message */
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
-
-/* A message that was delivered, and is not acknowledged. */
-struct consumer_delivery {
-	uint64_t seq;
-	uint32_t count;
-	int64_t first_ns, last_ns;
-	struct slice member; /* as in consumer_oldest */
-	uint64_t held_count; /* later messages with its key, which wait for its ack */
-	int64_t retry_ns;    /* it has failed, and is delivered again from then on; 0: it has not */
-	bool is_parked;      /* as in consumer_status */
-	struct slice last_error;
-};
-typedef bool consumer_delivery_fn(void *arg, const struct consumer_delivery *d); /* false ends the walk */
-/* Visits them in order, from a sequence on. */
-void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, consumer_delivery_fn *each, void *arg);
 
 /* Returns the consumers one by one, oldest first, then NULL. *cursor is 0 at first, and stays valid whatever happens to
  * the consumers. */

@@ -4,6 +4,7 @@
 
 #include "inventory_run.h"
 #include "thebes/group_state.h"
+#include "thebes/job_report.h"
 #include "thebes/js_settings.h"
 #include "thebes/json_writer.h"
 #include "thebes/station_acks.h"
@@ -32,7 +33,7 @@ static const enum inventory_figure station_figures[] = { FIGURE_MESSAGES, FIGURE
 
 bool inventory_sort_parse(struct slice key, enum inventory_figure *sort)
 {
-	for (*sort = 0; *sort < FIGURE_COUNT; (*sort)++)
+	for (*sort = 0; *sort < FIGURE_JOBS; (*sort)++)
 		if (key.n == 0 || slice_eq_str(key, figure_keys[*sort])) return true;
 	return false;
 }
@@ -155,6 +156,7 @@ static void station_row_print(struct buf *b, const struct inventory *v, const st
 	json_put_u64(b, "partitions", row->listed_count ? row->listed_count : row->led_count);
 	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
 		json_put_u64(b, figure_keys[station_figures[i]], row->figures[station_figures[i]]);
+	job_counts_put(b, "jobs", row->figures + FIGURE_JOBS);
 	json_put_double(b, "rate", (double)row->figures[FIGURE_RATE] / 1000);
 	if (row->figures[FIGURE_LAST_MESSAGE_NS])
 		json_put_time(b, "last_message", (int64_t)row->figures[FIGURE_LAST_MESSAGE_NS]);
@@ -183,6 +185,7 @@ static void group_row_print(struct buf *b, const struct inventory *v, const stru
 	for (size_t i = 0; i < COUNT_OF(figures); i++)
 		json_put_u64(b, figure_keys[figures[i]], row->figures[figures[i]]);
 	json_put_u64(b, "backlog", row->figures[FIGURE_LAG] + row->figures[FIGURE_UNACKNOWLEDGED]);
+	job_counts_put(b, "jobs", row->figures + FIGURE_JOBS);
 	json_put_u64(b, "deliveries", row->figures[FIGURE_DELIVERED]);
 	if (row->figures[FIGURE_FLAGS] & INVENTORY_PAUSED) json_put_bool(b, "paused", true);
 	if (row->figures[FIGURE_FLAGS] & INVENTORY_TEMPORARY) json_put_bool(b, "temporary", true);

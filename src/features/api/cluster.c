@@ -109,7 +109,8 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	uint64_t group = s ? station_group(s) : CATALOGUE_GROUP;
 	if (relay_is_local(relay, group)) return false;
 	bool is_pull = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+NXT"));
-	bool names_actor = (route->what <= API_RELAYED_READ || is_pull) &&
+	bool is_progress = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+WPI"));
+	bool names_actor = (route->what <= API_RELAYED_READ || is_pull || is_progress) &&
 			   !log_format_level_refusal(a->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
 	struct buf client = { 0 };
 	if (route->what == API_RELAYED_REQUEST) api_client_print(&client, a, m);

@@ -11,8 +11,7 @@
 struct judgement {
 	const struct consumer_status *group;
 	int64_t now_ns;
-	uint64_t patience_ns, ack_patience_ns;
-	unsigned examined_count;
+	uint64_t patience_ns;
 	bool has_blocked_key;
 	struct group_verdict verdict;
 };
@@ -22,20 +21,19 @@ static bool judgement_is_after(const struct judgement *j, int64_t since_ns, uint
 	return j->now_ns > since_ns && (uint64_t)(j->now_ns - since_ns) >= span_ns;
 }
 
-static bool judgement_examine(void *arg, const struct consumer_delivery *d)
+static void judgement_examine(struct judgement *j, struct consumer *c, uint64_t patience_ns)
 {
-	struct judgement *j = arg;
-	if (d->count >= GROUP_FAILING_DELIVERIES || judgement_is_after(j, d->first_ns, j->ack_patience_ns)) {
-		j->verdict = (struct group_verdict) { GROUP_STUCK, true, d->first_ns, *d };
-		return false;
-	}
-	j->has_blocked_key |= d->held_count && (d->count > 1 || judgement_is_after(j, d->first_ns, GROUP_GRACE_NS));
-	return ++j->examined_count < GROUP_EXAMINED_MAX;
+	struct job_troubles t;
+	consumer_find_troubles(c, patience_ns, &t);
+	const struct job_status *job = t.failing.seq ? &t.failing : &t.hanging;
+	if (job->seq) j->verdict = (struct group_verdict) { GROUP_STUCK, true, job->trouble_since_ns, *job };
+	j->has_blocked_key = t.blocking.seq != 0;
 }
 
 static enum group_health state_of_counts(const struct consumer_status *g)
 {
-	return g->redelivered ? GROUP_RETRYING : consumer_status_lag(g) ? GROUP_WORKING : GROUP_UP_TO_DATE;
+	if (g->redelivered || g->jobs[JOB_RETRYING]) return GROUP_RETRYING;
+	return consumer_status_lag(g) ? GROUP_WORKING : GROUP_UP_TO_DATE;
 }
 
 static struct group_verdict judgement_of_flow(
@@ -57,14 +55,15 @@ static struct group_verdict judgement_of_flow(
 		.since_ns = since_ns };
 }
 
-/* A member that works on a message has no pull request waiting, so it counts as present until the ack wait ends. */
+/* A member that works on a job has no pull request waiting, so it counts as present while the job runs. A retry needs no
+ * member before it is due. */
 static bool judgement_find_no_members(struct judgement *j)
 {
 	const struct consumer_status *g = j->group;
 	int64_t since_ns = g->delivered_ns > g->acked_ns ? g->delivered_ns : g->acked_ns;
-	const uint64_t grace_ns =
-		u64_max(u64_min(GROUP_GRACE_NS, j->patience_ns), g->unacknowledged ? (uint64_t)g->ack_wait_ns : 0);
-	if (!consumer_status_lag(g) || g->has_receiver || (since_ns && !judgement_is_after(j, since_ns, grace_ns)))
+	if (g->refused_ns > since_ns) since_ns = g->refused_ns;
+	if ((!g->unread && !g->has_due_retry) || g->has_receiver || g->jobs[JOB_RUNNING] ||
+		(since_ns && !judgement_is_after(j, since_ns, u64_min(GROUP_GRACE_NS, j->patience_ns))))
 		return false;
 	if (g->created_ns > since_ns) since_ns = g->created_ns;
 	if (g->oldest.time_ns > since_ns) since_ns = g->oldest.time_ns;
@@ -96,9 +95,7 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 {
 	struct judgement j = { .group = status,
 		.now_ns = io_wall_ns(api->io),
-		.patience_ns = patience_ns ? patience_ns : GROUP_PATIENCE_NS,
-		.ack_patience_ns =
-			patience_ns ? patience_ns : u64_max(GROUP_PATIENCE_NS, (uint64_t)status->ack_wait_ns) };
+		.patience_ns = patience_ns ? patience_ns : GROUP_PATIENCE_NS };
 	const struct stream *stream = station_stream(s);
 	if (!stream_is_leader(stream)) return (struct group_verdict) { .state = GROUP_UNKNOWN };
 	if (stream_config(stream)->frozen_settings && !consumer_is_local(c))
@@ -106,8 +103,7 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	struct flows *flows = flows_of_api(api);
 	const bool is_stale = stream_config(stream)->frozen_settings && flows && flows->copy_is_stale &&
 			      flows->copy_is_stale(api->stations, s);
-	if (group_flow_name(c).n) j.ack_patience_ns = j.patience_ns;
-	consumer_each_unacknowledged(c, 0, judgement_examine, &j);
+	judgement_examine(&j, c, patience_ns);
 	if (group_flow_name(c).n) return judgement_of_flow(&j, flows, group_flow_name(c), s);
 	if (status->is_paused) return (struct group_verdict) { .state = GROUP_PAUSED };
 	if (j.verdict.is_stalled || judgement_find_no_members(&j)) return j.verdict;

@@ -7,8 +7,10 @@
 #include "thebes/base/text.h"
 #include "thebes/consumer_message.h"
 #include "thebes/api_handlers.h"
+#include "thebes/job_report.h"
 #include "thebes/lineage_cause.h"
 #include "thebes/station_requests.h"
+#include "thebes/stream/schedules.h"
 #include "thebes/tracing.h"
 
 static void put_text_if_any(struct buf *b, const char *key, struct slice text)
@@ -87,13 +89,18 @@ static bool trace_print_group(void *arg, struct consumer *c)
 	struct buf *b = list->out, name = { 0 };
 	if (list->count++ >= TRACE_GROUPS_MAX) return true;
 	const struct message_progress progress = consumer_message_progress(c, list->seq, list->msg);
+	const struct job_status job = consumer_job(c, list->seq, list->msg);
 	consumer_group_print_name(&name, consumer_name(c));
 	json_begin_object(b, NULL);
 	json_put_text(b, "group", buf_slice(&name));
 	json_put_str(b, "state", message_state_name(progress.state));
+	json_put_str(b, "job_state", job_state_name(job.state));
 	if (!consumer_is_durable(c)) json_put_bool(b, "temporary", true);
 	if (progress.deliveries) json_put_u64(b, "deliveries", progress.deliveries);
 	if (progress.delivered_ns) json_put_time(b, "last_delivery", progress.delivered_ns);
+	if (job.progress_ns) json_put_time(b, "last_progress", job.progress_ns);
+	if (job.due_ns) json_put_time(b, "due", job.due_ns);
+	job_status_put_error(b, &job);
 	trace_print_lineage(b, "member", progress.member);
 	trace_print_dead_letter(b, dead_letters_find(list->dead_letters, consumer_name(c), list->seq));
 	json_end_object(b);
@@ -108,7 +115,13 @@ static void trace_answer(struct api_request *r, const struct station *s, const s
 	struct buf b = { 0 };
 	struct group_list groups = { &b, stream_dead_letters(stream), r->seq, m, 0 };
 	const struct dead_letter *rejection = dead_letters_find(groups.dead_letters, SLICE_NULL, r->seq);
-	json_put_str(&b, "state", !m ? "removed" : stream_is_live(stream, r->seq) ? "stored" : "dead_letter");
+	struct stream_schedule schedule;
+	if (m && stream_schedule_next(stream, r->seq, &schedule) && schedule.seq == r->seq && schedule.is_delayed) {
+		json_put_str(&b, "state", job_state_name(JOB_DELAYED));
+		json_put_time(&b, "due", schedule.at_ns);
+	} else {
+		json_put_str(&b, "state", !m ? "removed" : stream_is_live(stream, r->seq) ? "stored" : "dead_letter");
+	}
 	json_put_bool(&b, "lineage", stream_config(stream)->stages.has_lineage);
 	if (m) trace_print_message(&b, m);
 	trace_print_dead_letter(&b, rejection);

@@ -48,6 +48,8 @@ static void station_state_add(json_t *sum, json_t *state)
 		(void)json_object_set(sum, "consumer_count", json_object_get(state, "consumer_count"));
 	time_take_later(sum, state, "last_ts");
 	members_add_up(sum, state, counts);
+	if (reply_field(state, "scheduled"))
+		members_add_up(sum, state, (const char *const[]) { "scheduled", "delayed", NULL });
 }
 
 /* Without direct gets, a client that reads by sequence gets a refusal that it can show. */

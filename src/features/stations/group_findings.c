@@ -22,7 +22,7 @@ static bool part_may_be(const struct job_part *p, enum group_health state)
 /* The findings only lack the messages if the request fails. */
 static void unacknowledged_listed(struct station_job *job, unsigned part, json_t *answer)
 {
-	job->parts[part].unacknowledged = json_incref(json_object_get(answer, "messages"));
+	job->parts[part].unacknowledged = json_incref(answer);
 }
 
 static void part_list_unacknowledged(struct station_job *job, unsigned part)
@@ -98,13 +98,20 @@ static void suspect_print(struct diagnosis *d, const struct suspect *s)
 		buf_printf(b, " at %s", reply_text(s->message, "member.address"));
 }
 
-/* Returns the message with the highest weight above 0; of several, the first. */
-static struct suspect suspect_find(const struct station_job *job, long long (*weigh)(const struct job_part *, json_t *))
+/* Returns the message with the highest weight among those that the leaders name as this trouble (thebes/job_state.h). A leader
+ * of an earlier version names none, so all of its messages with a weight count. */
+static struct suspect suspect_find(
+	const struct station_job *job, const char *trouble, long long (*weigh)(const struct job_part *, json_t *))
 {
 	struct suspect worst = { 0 };
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
-		for (size_t i = 0; i < json_array_size(p->unacknowledged); i++) {
-			json_t *message = json_array_get(p->unacknowledged, i);
+		json_t *troubles = json_object_get(p->unacknowledged, "troubles"),
+		       *named = json_object_get(troubles, trouble);
+		json_t *messages = troubles ? NULL : json_object_get(p->unacknowledged, "messages");
+		if (named && (!worst.message || weigh(p, named) > worst.weight))
+			worst = (struct suspect) { p, named, weigh(p, named) };
+		for (size_t i = 0; i < json_array_size(messages); i++) {
+			json_t *message = json_array_get(messages, i);
 			long long weight = weigh(p, message);
 			if (weight > worst.weight) worst = (struct suspect) { p, message, weight };
 		}
@@ -171,7 +178,8 @@ static void check_limit(struct diagnosis *d)
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
 		long long limit = reply_number(p->group, "config.max_ack_pending"),
 			  lag = reply_number(p->group, "num_pending");
-		const struct suspect oldest = { p, json_array_get(p->unacknowledged, 0), 0 };
+		const struct suspect oldest = { p, json_array_get(json_object_get(p->unacknowledged, "messages"), 0),
+			0 };
 		const char *counted = reply_field(p->group, "thebes_occupied") ? "thebes_occupied" : "num_ack_pending";
 		if (limit <= 0 || reply_number(p->group, counted) < limit || lag == 0) continue;
 		buf_printf(&d->summary,
@@ -240,8 +248,7 @@ static void check_tier(struct diagnosis *d)
 static long long weight_of_failure(const struct job_part *p, json_t *message)
 {
 	(void)p;
-	return reply_number(message, "deliveries") >= GROUP_FAILING_DELIVERIES ? reply_number(message, "deliveries")
-									       : 0;
+	return reply_number(message, "deliveries") >= JOB_FAILING_DELIVERIES ? reply_number(message, "deliveries") : 0;
 }
 
 static long long weight_of_hang(const struct job_part *p, json_t *message)
@@ -253,14 +260,14 @@ static long long weight_of_hang(const struct job_part *p, json_t *message)
 static long long weight_of_blockage(const struct job_part *p, json_t *message)
 {
 	bool is_late =
-		reply_number(message, "deliveries") > 1 || part_age_ns(p, message, "first_delivery") >= GROUP_GRACE_NS;
+		reply_number(message, "deliveries") > 1 || part_age_ns(p, message, "first_delivery") >= JOB_BLOCKING_NS;
 	return is_late ? reply_number(message, "blocks") : 0;
 }
 
 static void check_messages(struct diagnosis *d)
 {
-	struct suspect failing = suspect_find(d->job, weight_of_failure);
-	struct suspect s = failing.message ? failing : suspect_find(d->job, weight_of_hang);
+	struct suspect failing = suspect_find(d->job, "failing", weight_of_failure);
+	struct suspect s = failing.message ? failing : suspect_find(d->job, "hanging", weight_of_hang);
 	if (!s.message || (!failing.message && !part_may_be(s.part, GROUP_STUCK))) return;
 	suspect_print(d, &s);
 	buf_append_str(&d->summary, ", and is not acknowledged");
@@ -272,11 +279,11 @@ static void check_messages(struct diagnosis *d)
 
 static void check_keys(struct diagnosis *d)
 {
-	struct suspect s = suspect_find(d->job, weight_of_blockage);
+	struct suspect s = suspect_find(d->job, "blocking", weight_of_blockage);
+	const long long blocks = reply_number(s.message, "blocks");
 	if (!s.message) return;
 	suspect_print(d, &s);
-	buf_printf(
-		&d->summary, ", and holds back %lld later message%s with its key", s.weight, s.weight == 1 ? "" : "s");
+	buf_printf(&d->summary, ", and holds back %lld later message%s with its key", blocks, blocks == 1 ? "" : "s");
 	buf_append_str(&d->remedy, "the group is ordered, so they follow when a member acknowledges or refuses it");
 	remedy_give_up(d, &s);
 	diagnosis_add(d, "key_blocked", true, &s);
@@ -285,7 +292,7 @@ static void check_keys(struct diagnosis *d)
 /* The group of a flow has no members, and no setting that a user can change. */
 static void check_flow(struct diagnosis *d, struct slice flow)
 {
-	struct suspect s = suspect_find(d->job, weight_of_hang);
+	struct suspect s = suspect_find(d->job, "hanging", weight_of_hang);
 	if (s.message ? reply_is(d->report, "state", "paused") : !reply_is(d->report, "state", "waiting")) return;
 	buf_printf(&d->summary, "flow %.*s %s", SLICE_FMT(flow), s.message ? "has not got past " : "waits");
 	if (s.message) suspect_print_place(d, &s);

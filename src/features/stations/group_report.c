@@ -4,6 +4,7 @@
 #include "settings.h"
 
 #include "thebes/group_state.h"
+#include "thebes/job_report.h"
 #include "thebes/station_settings.h"
 
 /* ---- the oldest message ---- */
@@ -121,6 +122,8 @@ static void report_add_partition(json_t *report, json_t *info)
 		reply_set(row, key, json_integer(reply_number(row, key) + count));
 		reply_set(report, key, json_integer(reply_number(report, key) + count));
 	}
+	reply_set(row, "jobs", job_counts_of_consumer(info));
+	job_counts_add(report, "jobs", json_object_get(row, "jobs"));
 	if (reply_field(info, "num_unevaluated"))
 		reply_set(report, "unevaluated",
 			json_integer(reply_number(report, "unevaluated") + reply_number(info, "num_unevaluated")));

@@ -262,8 +262,12 @@ static const struct job_member members[] = { { "station", JSON_STRING, 0 }, { "g
 static const struct job_member *job_member_find(enum station_request request, const char *key)
 {
 	static const struct job_member partial = { "partial", JSON_TRUE, 0 };
+	static const struct job_member of_jobs[] = { { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 },
+		{ "limit", JSON_INTEGER, 1000 } };
 	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
+	for (size_t i = 0; request == REQUEST_STATION_JOBS && i < COUNT_OF(of_jobs); i++)
+		if (strcmp(of_jobs[i].key, key) == 0) return &of_jobs[i];
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (strcmp(members[i].key, key) == 0) return &members[i];
 	return NULL;

@@ -25,7 +25,7 @@ struct job_part { /* a partition, or a plain stream. All members are owned, and 
 	json_t *consumers;      /* an array of consumer information */
 	json_t *config;         /* that a later step writes */
 	json_t *stages;         /* counters of the publish pipeline */
-	json_t *unacknowledged; /* the oldest such messages of `group` */
+	json_t *unacknowledged; /* the first page of such messages of `group` */
 	unsigned conflict_count;
 	bool is_unavailable; /* the result lacks it, and no further call goes to it */
 	struct {
@@ -49,6 +49,7 @@ struct station_job {
 	json_t *model;               /* owned: the configuration of new partitions or consumers, or NULL */
 	job_step *const *steps;      /* those that remain, until NULL */
 	struct station_page page;
+	unsigned page_call_count;
 	struct {                         /* owned; each may be NULL */
 		json_t *request;         /* of a copy, while `request` names its target */
 		json_t *target_subjects; /* one for each partition */
@@ -138,6 +139,13 @@ void letter_search_free(struct letter_search *search);          /* accepts NULL 
 /* Returns the configuration of a consumer for another partition `stream`, where it begins with the first message; NULL if
  * the consumer is no group. */
 json_t *group_config_for_partition(json_t *consumer, const char *stream);
+/* ---- job_report.c ---- */
+
+bool consumer_has_jobs_of_station(json_t *info); /* a temporary consumer only reads, so its jobs do not count */
+
+/* ---- station_report.c ---- */
+
+job_step parts_list_groups; /* sets `consumers` of the parts */
 
 /* ---- station_copies.c ---- */
 

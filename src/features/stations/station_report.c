@@ -4,6 +4,7 @@
 
 #include "thebes/group_state.h"
 #include "thebes/internal_streams.h"
+#include "thebes/job_report.h"
 
 /* ---- groups and stages of a stream ---- */
 
@@ -57,10 +58,10 @@ void job_add_clients(struct station_job *job)
 
 static void parts_add_details(struct station_job *job) { job_each(job, 0, job->part_count, part_add_details); }
 
-/* Sets "groups", "group_states" and "lag", that of the slowest one. */
+/* Sets "groups", "group_states", "group_jobs" and "lag", that of the slowest one. */
 static void info_set_groups(json_t *info, json_t *consumers)
 {
-	json_t *groups = json_array(), *states = json_object();
+	json_t *groups = json_array(), *states = json_object(), *jobs = json_object();
 	json_int_t lag = 0;
 	for (size_t i = 0; i < json_array_size(consumers); i++) {
 		json_t *consumer = json_array_get(consumers, i);
@@ -71,12 +72,14 @@ static void info_set_groups(json_t *info, json_t *consumers)
 		(void)json_array_append_new(
 			groups, json_pack("{s:s,s:I,s:I}", "group", buf_str(&name), "lag", pending, "unacknowledged",
 					(json_int_t)reply_number(consumer, "num_ack_pending")));
+		reply_set(jobs, buf_str(&name), job_counts_of_consumer(consumer));
 		group_state_raise(states, buf_str(&name), reply_text(consumer, GROUP_STATE_KEY));
 		if (pending > lag) lag = pending;
 		buf_deinit(&name);
 	}
 	reply_set(info, "groups", groups);
 	reply_set(info, "group_states", states);
+	reply_set(info, "group_jobs", jobs);
 	reply_set(info, "lag", json_integer(lag));
 }
 
@@ -87,6 +90,8 @@ static void parts_report(struct station_job *job)
 		if (!p->info) continue;
 		if (p->is_unavailable) reply_set(p->info, "no_leader", json_true());
 		if (p->consumers) info_set_groups(p->info, p->consumers);
+		if (!p->is_unavailable && !reply_flag(p->info, "no_leader"))
+			reply_set(p->info, "jobs", job_counts_of_stream(p->info, p->consumers));
 		if (p->stages) reply_set(p->info, "stages", json_incref(p->stages));
 		(void)json_array_append(infos, p->info);
 	}
@@ -201,7 +206,7 @@ static void part_list_groups(struct station_job *job, unsigned part)
 {
 	if (!reply_flag(job->parts[part].info, "no_leader")) consumers_list(job, part, group_consumers_listed);
 }
-static void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
+void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
 
 static void streams_list_all(struct station_job *job)
 {

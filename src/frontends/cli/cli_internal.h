@@ -357,6 +357,14 @@ void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
 
+/* ---- jobs.c: lines of a report, whose labels have `width` characters ---- */
+
+void jobs_print_remark(struct buf *row, json_t *counts); /* ends a row of a list, unless all jobs are waiting */
+void jobs_show_counts(json_t *counts, int width);
+/* Prints the first running and retrying jobs of the station in the first argument. `group` may be NULL. */
+void jobs_show_active(struct nats_conn *conn, const struct options *o, const char *group, json_t *counts, int width,
+	bool has_partitions);
+
 /* ---- events.c ---- */
 
 /* Returns the time until which an answer about the history has the copy of a node that is down, or NULL. */

@@ -7,6 +7,7 @@
 
 #include "thebes/auth_requests.h"
 #include "thebes/group_state.h"
+#include "thebes/job_report.h"
 #include "thebes/local.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/stations.h"
@@ -19,6 +20,7 @@ static void consumer_put_state(struct buf *b, const struct api_request *r, struc
 	if (!slice_has_prefix(api_reply(r), SLICE(LOCAL_INBOX_PREFIX))) return;
 	consumer_counts(c, &status);
 	json_put_str(b, GROUP_STATE_KEY, group_state_name(group_judge(r->api, s, c, &status, 0).state));
+	job_counts_put(b, JOB_COUNTS_KEY, status.jobs);
 }
 
 static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c)

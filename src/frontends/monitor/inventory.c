@@ -88,8 +88,14 @@ static bool stocktaking_on_station(struct station_walk *w, const struct walk_ite
 	figures[FIGURE_RATE] = station_sample_rate(item->station, figures[FIGURE_STORED]);
 	figures[FIGURE_DEAD_LETTERS] = s->dead_letters->count;
 	figures[FIGURE_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
+	figures[FIGURE_JOBS + JOB_DELAYED] = s->state.delayed_count;
+	figures[FIGURE_JOBS + JOB_DEAD] = s->dead_letters->count;
 	if (t->has_replicas) stocktaking_add_replicas(t, s);
-	return auth_may_list_groups(&t->viewer, name);
+	const bool sees_groups = auth_may_list_groups(&t->viewer, name);
+	const uint64_t schedule_count = s->state.scheduled_count - s->state.delayed_count;
+	if (sees_groups || s->state.consumer_count == 0) /* unless it has a group */
+		figures[FIGURE_JOBS + JOB_WAITING] = s->state.msgs - u64_min(s->state.msgs, schedule_count);
+	return sees_groups;
 }
 
 static void stocktaking_on_group(struct station_walk *w, const struct walk_item *item)
@@ -99,7 +105,10 @@ static void stocktaking_on_group(struct station_walk *w, const struct walk_item 
 	struct slice name = consumer_name(item->consumer), suffix = SLICE(GUARD_SUFFIX);
 	if (name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix)) return;
 	if (g->is_durable) {
-		t->figures[FIGURE_GROUPS]++;
+		uint64_t *jobs = t->figures + FIGURE_JOBS;
+		if (t->figures[FIGURE_GROUPS]++ == 0) jobs[JOB_WAITING] = 0;
+		jobs[JOB_DEAD] -= u64_min(jobs[JOB_DEAD], g->dead_letters);
+		for (enum job_state state = JOB_WAITING; state < JOB_GONE; state++) jobs[state] += g->jobs[state];
 		t->figures[FIGURE_DELIVERED] += g->delivered_cseq;
 		t->figures[FIGURE_UNACKNOWLEDGED] += g->unacknowledged;
 		t->figures[FIGURE_LAG] = u64_max(t->figures[FIGURE_LAG], g->unread);
@@ -107,7 +116,7 @@ static void stocktaking_on_group(struct station_walk *w, const struct walk_item 
 	bool is_wanted = t->groups_wanted == INVENTORY_ALL_GROUPS ||
 			 (t->groups_wanted == INVENTORY_LAGGING_GROUPS && g->is_durable && consumer_status_lag(g));
 	if (!is_wanted || t->group_count++ >= GROUP_ROWS_MAX) return;
-	const uint64_t figures[FIGURE_COUNT] = {
+	uint64_t figures[FIGURE_COUNT] = {
 		[FIGURE_FLAGS] = (g->is_paused ? INVENTORY_PAUSED : 0) | (g->is_durable ? 0 : INVENTORY_TEMPORARY),
 		[FIGURE_DELIVERED] = g->delivered_cseq,
 		[FIGURE_LAG] = g->unread,
@@ -117,6 +126,7 @@ static void stocktaking_on_group(struct station_walk *w, const struct walk_item 
 		[FIGURE_MEMBERS] = g->waiting ? g->waiting : g->has_receiver,
 		[FIGURE_STATE] = group_judge(w->monitor->store.api, item->station, item->consumer, g, 0).state,
 	};
+	memcpy(figures + FIGURE_JOBS, g->jobs, sizeof g->jobs);
 	row_append(&t->groups, buf_slice(&t->stream), name, figures);
 }
 

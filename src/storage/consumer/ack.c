@@ -314,15 +314,20 @@ void pending_log_change(struct pending *p)
 	consumer_log_soon(p->consumer);
 }
 
+/* A capture stores the delay from the time of the delivery on, so both must be from the same clock. */
+void pending_check_clock(struct pending *p, int64_t now_ns)
+{
+	int64_t last_ns = p->due_ns ? p->due_ns : p->time_ns;
+	bool is_long_overdue = time_is_ahead(now_ns, last_ns) && (uint64_t)(now_ns - last_ns - CLOCK_SLACK_NS) >
+									 consumer_ack_wait_ns(p->consumer, p->count);
+	if (is_long_overdue || time_is_ahead(p->time_ns, now_ns)) p->time_ns = now_ns;
+}
+
 /* Delays the redelivery. A record preserves the delay over a restart. */
 static void delay_redelivery(struct consumer *c, struct pending *p, uint64_t delay_ns)
 {
 	int64_t now = io_wall_ns(c->set->io);
-	/* A capture stores the delay from the time of the delivery on, so both must be from the same clock. */
-	int64_t last_ns = p->due_ns ? p->due_ns : p->time_ns;
-	bool is_long_overdue = time_is_ahead(now, last_ns) &&
-			       (uint64_t)(now - last_ns - CLOCK_SLACK_NS) > consumer_ack_wait_ns(c, p->count);
-	if (is_long_overdue || time_is_ahead(p->time_ns, now)) p->time_ns = now;
+	pending_check_clock(p, now);
 	p->due_ns = now + (int64_t)u64_min(delay_ns, (uint64_t)(INT64_MAX - now));
 	pending_log_change(p);
 }
@@ -330,6 +335,8 @@ static void delay_redelivery(struct consumer *c, struct pending *p, uint64_t del
 void pending_retry_after(struct pending *p, uint64_t delay_ns)
 {
 	p->phase = PENDING_FAILED;
+	pending_recount(p);
+	if (delay_ns) list_remove_if_linked(&p->link_by_silence);
 	consumer_schedule(p, delay_ns ? delay_ns : 1);
 	delay_redelivery(p->consumer, p, delay_ns);
 }
@@ -342,6 +349,7 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 		consumer_unschedule(p);
 		return;
 	}
+	pending_on_nak(p, delay_ns > 0);
 	if (reason.n) pending_set_reason(p, reason);
 	if (pending_is_parked(p) || p->phase == PENDING_REFUSED)
 		pending_log_change(p);
@@ -360,9 +368,22 @@ static void delivery_take_back(struct consumer *c, struct pending *p)
 	if (--p->count == 1) c->redelivered_count--;
 	receiver_unref(p->receiver);
 	p->receiver = NULL;
+	list_remove_if_linked(&p->link_by_silence);
 	consumer_unschedule(p); /* it may be parked by now */
 	pending_retry_after(p, 0);
 	consumer_mark_dirty(c);
+}
+
+/* Workers are not replicated, so a new leader learns of one by its report. */
+static void report_progress(struct consumer *c, struct pending *p, struct sink *from)
+{
+	const struct slice actor = p->receiver ? SLICE_NULL : sink_origin(from).actor;
+	if (actor.n) p->receiver = receiver_new(actor);
+	p->phase = PENDING_RUNNING;
+	pending_recount(p);
+	consumer_schedule(p, 0);
+	delay_redelivery(c, p, consumer_ack_wait_ns(c, p->count));
+	if (p->state == JOB_RUNNING) pending_on_progress(p);
 }
 
 static bool has_word(struct slice payload, const char *word, struct slice *rest)
@@ -454,11 +475,8 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (ends && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) nak(c, p, rest, reason);
-	if (open && slice_has_prefix(payload, SLICE("+WPI")) && !pending_is_parked(p) && p->phase != PENDING_REFUSED) {
-		p->phase = PENDING_RUNNING;
-		consumer_schedule(p, 0);
-		delay_redelivery(c, p, consumer_ack_wait_ns(c, p->count));
-	}
+	if (open && slice_has_prefix(payload, SLICE("+WPI")) && !pending_is_parked(p) && p->phase != PENDING_REFUSED)
+		report_progress(c, p, from);
 	/* other payloads have no effect; a double ack of them is answered */
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */

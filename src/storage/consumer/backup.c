@@ -187,7 +187,7 @@ static struct pending_note parse_note(const json_t *value)
 	const json_int_t phase = json_integer_value(js_json_get(value, "thebes_phase"));
 	return (struct pending_note) { json_integer_value(js_json_get(value, "thebes_due")),
 		phase > 0 && phase < PENDING_PHASE_COUNT ? (enum pending_phase)phase : PENDING_RUNNING,
-		json_slice(js_json_get(value, "thebes_reason")) };
+		json_slice(js_json_get(value, "thebes_reason")), 0 };
 }
 
 /* Adds the members of `pending` or `redelivered`, whose keys are sequences. */

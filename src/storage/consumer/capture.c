@@ -263,7 +263,9 @@ static void append_backup_pending(struct buf *b, const struct backup_writer *w, 
 	buf_append_le64(b, (uint64_t)m->time_ns);
 	buf_append_le32(b, m->redelivered + (m->time_ns != 0)); /* time 0: it was never delivered */
 	(void)pending_note_append(b, w->consumers,
-		(struct pending_note) { m->due_ns, m->phase, dead_reason_cut(reason) }, m->time_ns, PENDING_BYTES);
+		(struct pending_note) {
+			m->due_ns, m->phase, dead_reason_cut(reason), m->phase ? m->redelivered + 1 : 0 },
+		m->time_ns, PENDING_BYTES);
 }
 
 static void propose_head(struct backup_writer *w)

@@ -25,6 +25,7 @@ struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 	map_init(&c->pending, io_random_u64(consumers->io), pending_key);
 	list_init(&c->pending_by_seq);
 	list_init(&c->unlogged);
+	list_init(&c->silent);
 	list_init(&c->awaiting_meta);
 	list_init(&c->awaiting_meta_answers);
 	list_init(&c->waiting);

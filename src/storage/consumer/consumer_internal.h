@@ -16,6 +16,7 @@
 
 #include "thebes/consumer.h"
 #include "thebes/consumer_pull.h"
+#include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
 #include "thebes/js_json.h"
 #include "thebes/tracing.h"
@@ -195,6 +196,11 @@ struct pending {
 	uint16_t subject_n;
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
+	enum job_state state;         /* job_state.c: as it is counted */
+	/* job_troubles.c */
+	uint32_t excused_count;      /* `count` at the last nak with a delay */
+	struct list link_by_silence; /* leader */
+	int64_t silent_since_ns;
 	/* failures.c */
 	uint8_t *reason; /* owned: the last error */
 	uint16_t reason_n;
@@ -308,15 +314,18 @@ struct consumer {
 	uint64_t sent_cseq, sent_sseq;
 	uint64_t proposed_cseq; /* highest cseq in a proposed record */
 	uint64_t acking_count, redelivered_count;
+	uint64_t pending_counts[JOB_GONE + 1]; /* by their state */
+	struct list silent;                    /* job_troubles.c */
+	int64_t refused_ns;                    /* of the last nak */
 	struct list unlogged;
 	/* ack_lookup.c: acks that wait until the subject and size of their message are read */
 	struct list awaiting_meta, awaiting_meta_answers; /* of pending; of ack_answer */
 	struct stream_read meta_read;
 	struct io_timer meta_timer;
 	bool is_reading_meta;
-	struct heap due;       /* to deliver again */
-	struct heap deadlines; /* fail without a request: last deliveries, and with retry delays all running ones */
-	struct heap parked;    /* failed for good: wait for room among the dead letters */
+	struct heap due;                   /* to deliver again */
+	struct heap deadlines;             /* running ones and last deliveries: they fail without a request */
+	struct heap parked;                /* failed for good: wait for room among the dead letters */
 	struct retry_delays *retry_delays; /* owned; NULL: none */
 	uint64_t failing_count;            /* acking messages whose record adds a dead letter */
 	struct io_timer due_timer, idle_timer;
@@ -647,12 +656,14 @@ void consumer_update_floor(struct consumer *c);
 bool consumers_need_msg_meta(const struct consumers *consumers);
 /* A row of a pending message, in a record or in the state store, ends with the delay of its redelivery: u32 milliseconds
  * after a time, or 0 for the ordinary ack wait. These end after 49 days. From format level 8 on, a row of the same size
- * follows for a longer delay, a phase or a reason: u64 0 (no sequence) | u64 milliseconds | u16 reason n | u8 phase | zeros.
+ * follows for a longer delay, a phase or a reason: u64 0 (no sequence) | u64 milliseconds | u16 reason n | u8 phase | u8 0 |
+ * u32 excused count | zeros.
  * The reason fills further rows. */
 struct pending_note {
 	int64_t due_ns;
 	enum pending_phase phase;
 	struct slice reason; /* borrowed */
+	uint32_t excused_count;
 };
 struct pending_note pending_note_of(const struct pending *p);
 void pending_set_note(struct pending *p, const struct pending_note *note); /* does not schedule it */
@@ -701,6 +712,7 @@ void new_msgs_stored(struct consumer *c, uint64_t seq); /* one that matches */
 bool new_msgs_first(struct consumer *c, uint64_t *seq, uint32_t *count);
 /* pull.c */
 void request_free(struct request *q); /* without a status */
+struct receiver *receiver_new(struct slice actor);
 /* Makes a request for `count` messages to `reply`. Call request_enqueue next. */
 struct request *request_make(struct consumer *c, struct slice reply, int64_t count);
 void consumer_send_status(struct consumer *c, struct reply_to to, struct slice reply, struct slice block);
@@ -781,7 +793,7 @@ void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
 uint64_t order_count_behind(const struct pending *p);       /* 0 unless it is the first of its key; visits them */
 bool order_is_full(const struct consumer *c);               /* no more messages can be held */
-uint64_t order_undelivered_count(const struct consumer *c); /* pending without a delivery; visits all pending ones */
+uint64_t order_undelivered_count(const struct consumer *c); /* pending without a delivery */
 /* where.c */
 must_check bool where_config_check(const struct consumer_config *c, const struct stream_config *s, struct js_error *e);
 must_check bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e);
@@ -796,6 +808,16 @@ must_check bool where_bind(struct consumer *c);
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */
+/* job_state.c */
+void pending_recount(struct pending *p); /* call it after each change of its count, phase, queue or end */
+struct job_status pending_job(const struct pending *p);
+int64_t pending_progress_ns(const struct pending *p); /* of the last report in this delivery; 0: none, or not running */
+void consumer_count_jobs(const struct consumer *c, struct consumer_status *s); /* needs `unread` and `dead_letters` */
+/* job_troubles.c */
+void pending_await_answer(struct pending *p, int64_t since_ns); /* it was delivered */
+void pending_on_progress(struct pending *p);
+void pending_on_nak(struct pending *p, bool has_delay);
+void consumer_await_answers(struct consumer *c); /* call it when leadership begins */
 /* status.c */
 void consumer_forget_oldest(struct consumer *c); /* its read borrows the filters */
 /* pause.c */
@@ -855,6 +877,8 @@ void consumer_log(struct consumer *c);
 bool consumer_is_behind(const struct consumer *c);
 void consumer_log_soon(struct consumer *c); /* starts log_timer */
 void pending_log_change(struct pending *p); /* puts its state into a record soon */
+/* Sets the time of its delivery to now_ns if the two are from different clocks. */
+void pending_check_clock(struct pending *p, int64_t now_ns);
 /* Ends the delivery as failed, and schedules the next one after delay_ns, which may be 0. */
 void pending_retry_after(struct pending *p, uint64_t delay_ns);
 /* Ends a pending message, by an ack or after its last delivery. It is freed when its record is applied. */

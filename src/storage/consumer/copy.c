@@ -97,7 +97,7 @@ static bool copy_decode_failure(struct consumer_backup *out, struct consumer_bac
 	if (phase >= PENDING_PHASE_COUNT || reason_n > in->n - COPY_MSG_BYTES) return false;
 	consumer_backup_set_note(out, m,
 		(struct pending_note) { (int64_t)le64_get(in->p + 8), (enum pending_phase)phase,
-			slice_of(in->p + COPY_MSG_BYTES, reason_n) });
+			slice_of(in->p + COPY_MSG_BYTES, reason_n), 0 });
 	*in = slice_from(*in, COPY_MSG_BYTES + reason_n);
 	return true;
 }

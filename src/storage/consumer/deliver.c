@@ -56,7 +56,7 @@ static bool has_place(const struct consumer *c)
 
 static bool has_place_for_retry(const struct consumer *c) { return !c->retry_delays || has_place(c); }
 
-/* Messages that reached max_deliver end without a request. Everything else needs a waiting request: the next pull,
+/* Ack waits end without a request. Everything else needs a waiting request: the next pull,
  * or the end of a read, sets the timer again. */
 static void arm_due(struct consumer *c)
 {
@@ -103,12 +103,12 @@ void consumer_unschedule(struct pending *p)
 {
 	if (heap_is_linked(&p->link_by_due)) heap_remove(heap_of(p), &p->link_by_due);
 	p->queue = QUEUE_DUE;
+	pending_recount(p);
 }
 
 static enum pending_queue pending_queue_for(const struct pending *p, bool is_ack_wait)
 {
-	return pending_is_on_last_delivery(p) || (is_ack_wait && p->consumer->retry_delays) ? QUEUE_DEADLINES
-											    : QUEUE_DUE;
+	return pending_is_on_last_delivery(p) || is_ack_wait ? QUEUE_DEADLINES : QUEUE_DUE;
 }
 
 /* Sets the time of the redelivery, or of the end of the ack wait, but not the timer. Returns false if there is none. */
@@ -121,6 +121,7 @@ static bool pending_set_due(struct pending *p, uint64_t delay_ns, bool is_ack_wa
 	p->queue = pending_queue_for(p, is_ack_wait);
 	heap_insert(heap_of(p), &p->link_by_due,
 		io_now_ns(c->set->io) + (delay_ns ? delay_ns : consumer_ack_wait_ns(c, p->count)));
+	pending_recount(p);
 	return true;
 }
 
@@ -153,6 +154,15 @@ static void pending_give_up(struct pending *p)
 	if (!is_refused) advise_max_deliveries(p->consumer, p);
 }
 
+/* Without retry delays the next delivery is due at the end of the ack wait, which no record has to repeat. */
+static void pending_make_due(struct pending *p)
+{
+	const uint64_t due_ns = p->link_by_due.key;
+	consumer_unschedule(p);
+	heap_insert(&p->consumer->due, &p->link_by_due, due_ns);
+	pending_recount(p);
+}
+
 /* Ends deliveries that were not acknowledged in time, and publishes an advisory for each last one. This does not
  * depend on pull requests, because dead-letter handlers wait for the advisories. */
 static void end_last_deliveries(struct consumer *c)
@@ -165,6 +175,11 @@ static void end_last_deliveries(struct consumer *c)
 	while (can_give_up(c) && c->work && first_due(&c->deadlines) <= now) {
 		struct pending *p = CONTAINER_OF(heap_min(&c->deadlines), struct pending, link_by_due);
 		ASSERT(p->queue == QUEUE_DEADLINES && !p->acking);
+		if (!c->retry_delays && !pending_is_on_last_delivery(p)) {
+			pending_make_due(p);
+			consumer_spend(c, MSG_WORK);
+			continue;
+		}
 		if (p->trace) pending_end_span_late(p);
 		if (!pending_is_on_last_delivery(p))
 			pending_retry_after(p, pending_retry_delay_ns(p));
@@ -326,6 +341,8 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 		p->phase = PENDING_RUNNING;
 		if (!p->first_time_ns) p->first_time_ns = p->time_ns;
 	}
+	pending_recount(p);
+	pending_await_answer(p, c->active_ns);
 	if (to) to->refs++;
 	receiver_unref(p->receiver);
 	p->receiver = to;
@@ -769,6 +786,8 @@ static void pendings_step_down(struct consumer *c)
 		pending_release_room(p);
 		p->ending = ENDING_ACKED;
 		p->failure = DEAD_NONE;
+		list_remove_if_linked(&p->link_by_silence);
+		pending_recount(p);
 		if (!p->logged) pending_free(p);
 	}
 	ASSERT(c->acking_count == 0 && list_is_empty(&c->unlogged) && list_is_empty(&c->awaiting_meta));
@@ -807,6 +826,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	consumer_pending_changed(c);
 	c->is_first_count = c->is_unannounced = true;
 	consumer_reschedule(c);
+	consumer_await_answers(c);
 	consumer_push_begin(c);
 	consumer_resume_later(c);
 	consumer_restart_idle_timer(c);

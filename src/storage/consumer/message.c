@@ -2,11 +2,12 @@
 /* Derives the state of one message for a consumer. Nothing is recorded for this. */
 #include "consumer_internal.h"
 #include "thebes/consumer_message.h"
+#include "thebes/stream/schedules.h"
 
 const char *message_state_name(enum message_state state)
 {
 	static const char *const names[MESSAGE_STATE_COUNT] = { "filtered", "skipped", "waiting", "pending",
-		"delivered", "acknowledged", "given_up", "dead_letter", "resent", "finished" };
+		"delivered", "acknowledged", "given_up", "dead_letter", "resent", "finished", "delayed" };
 	ASSERT(state < MESSAGE_STATE_COUNT);
 	return names[state];
 }
@@ -37,7 +38,9 @@ static bool consumer_may_have_passed_over(const struct consumer *c, const struct
 /* For a message that is neither pending nor a dead letter of this consumer. */
 static enum message_state consumer_position_state(const struct consumer *c, uint64_t seq, const struct stream_msg *m)
 {
+	struct stream_schedule schedule;
 	if (m && !consumer_matches(c, m->subject)) return MESSAGE_FILTERED;
+	if (stream_schedule_find(c->set->stream, seq, &schedule) && schedule.is_delayed) return MESSAGE_DELAYED;
 	if (seq > c->sent_sseq) {
 		bool is_due = m && stream_is_live(c->set->stream, seq) && consumer_will_deliver(c, seq, m->subject);
 		return is_due ? MESSAGE_WAITING : MESSAGE_SKIPPED;

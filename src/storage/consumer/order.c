@@ -280,13 +280,4 @@ void order_end_blocked_requests(struct consumer *c)
 	}
 }
 
-uint64_t order_undelivered_count(const struct consumer *c)
-{
-	uint64_t count = 0;
-	if (!c->order) return 0;
-	LIST_EACH (node, &c->pending_by_seq) {
-		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		count += p->count == 0 && !p->acking;
-	}
-	return count;
-}
+uint64_t order_undelivered_count(const struct consumer *c) { return c->order ? c->pending_counts[JOB_WAITING] : 0; }

@@ -77,6 +77,7 @@ void consumer_redeliver_others(struct consumer *c, bool (*is_held)(void *arg, ui
 		if (is_due || p->acking || is_held(arg, p->sseq)) continue;
 		consumer_unschedule(p);
 		heap_insert(&c->due, &p->link_by_due, now_ns); /* in this turn, so that no new message comes first */
+		pending_recount(p);
 	}
 }
 

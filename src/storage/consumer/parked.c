@@ -48,6 +48,7 @@ void pending_park(struct pending *p)
 	if (order_is_held(p)) return; /* until it is the first of its key */
 	p->queue = QUEUE_PARKED;
 	heap_insert(&c->parked, &p->link_by_due, p->sseq);
+	pending_recount(p);
 	c->set->awaits_room = true;
 }
 

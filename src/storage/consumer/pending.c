@@ -86,6 +86,8 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 	struct pending *p = mem_alloc(sizeof *p);
 	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
 	p->first_time_ns = count ? time_ns : 0;
+	c->pending_counts[p->state]++;
+	pending_recount(p);
 	p->is_resent = consumer_is_resent(c, sseq);
 	c->resent_pending_count += p->is_resent;
 	void *old = map_put(&c->pending, p);
@@ -121,6 +123,8 @@ void pending_free(struct pending *p)
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);
 	consumer_unschedule(p);
+	c->pending_counts[p->state]--;
+	list_remove_if_linked(&p->link_by_silence);
 	if (c->order) order_remove(p);
 	ASSERT(!p->acking || c->acking_count > 0);
 	ASSERT(p->count <= 1 || c->redelivered_count > 0);
@@ -166,7 +170,7 @@ bool consumers_need_msg_meta(const struct consumers *consumers)
 
 struct pending_note pending_note_of(const struct pending *p)
 {
-	return (struct pending_note) { p->due_ns, p->phase, pending_last_error(p) };
+	return (struct pending_note) { p->due_ns, p->phase, pending_last_error(p), p->excused_count };
 }
 
 void pending_set_note(struct pending *p, const struct pending_note *note)
@@ -174,6 +178,8 @@ void pending_set_note(struct pending *p, const struct pending_note *note)
 	p->due_ns = note->due_ns;
 	p->phase = diag_fault(p->consumer->set->diag, FAULT_bug_failure_not_replayed) ? PENDING_RUNNING : note->phase;
 	if (note->reason.n || p->reason) pending_set_reason(p, note->reason);
+	p->excused_count = note->excused_count;
+	pending_recount(p);
 }
 
 uint32_t pending_note_append(
@@ -181,7 +187,8 @@ uint32_t pending_note_append(
 {
 	const uint64_t left_ns = note.due_ns > since_ns ? (uint64_t)note.due_ns - (uint64_t)since_ns : 0;
 	const uint64_t ms = note.due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
-	const bool is_plain = ms <= UINT32_MAX && note.phase == PENDING_RUNNING && note.reason.n == 0;
+	const bool is_plain =
+		ms <= UINT32_MAX && note.phase == PENDING_RUNNING && note.reason.n == 0 && !note.excused_count;
 	ASSERT(note.reason.n <= DEAD_REASON_BYTES_MAX);
 	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
 	if (is_plain || stream_level_refusal(consumers->stream, RETRIES_FORMAT_LEVEL)) return 1;
@@ -191,6 +198,7 @@ uint32_t pending_note_append(
 	le64_put(row + 8, ms);
 	le16_put(row + 16, (uint16_t)note.reason.n);
 	row[18] = (uint8_t)note.phase;
+	le32_put(row + 20, note.excused_count);
 	if (note.reason.n) memcpy(row + row_bytes, note.reason.p, note.reason.n);
 	b->n += added * row_bytes;
 	return (uint32_t)(1 + added);
@@ -211,6 +219,7 @@ uint32_t pending_note_take(
 	if (has_note) {
 		out->reason = slice_of(next + row_bytes, size_min(le16_get(next + 16), (count - 2) * row_bytes));
 		if (next[18] < PENDING_PHASE_COUNT) out->phase = (enum pending_phase)next[18];
+		out->excused_count = le32_get(next + 20);
 		taken = 2 + (out->reason.n + row_bytes - 1) / row_bytes;
 	}
 	*rows = slice_from(*rows, taken * row_bytes);

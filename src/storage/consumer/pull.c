@@ -189,7 +189,7 @@ static void consumer_revoke_pulls(struct consumer *c, struct sink_origin sender)
 	}
 }
 
-static struct receiver *receiver_new(struct slice actor)
+struct receiver *receiver_new(struct slice actor)
 {
 	struct receiver *r = mem_alloc(sizeof *r + actor.n);
 	*r = (struct receiver) { .refs = 1, .actor_n = actor.n };

@@ -148,7 +148,8 @@ void record_state(struct buf *b, struct consumer *c)
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		bytes += p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
 		if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
-		if (!p->acking && (p->phase || p->reason_n)) bytes += (size_t)2 * DELIVERY_BYTES + p->reason_n;
+		if (!p->acking && (p->phase || p->reason_n || p->excused_count))
+			bytes += (size_t)2 * DELIVERY_BYTES + p->reason_n;
 		cseq = u64_max(cseq, p->cseq);
 		if (!p->is_resent) sseq = u64_max(sseq, p->sseq);
 		list_push_back(&part, node);
@@ -311,8 +312,11 @@ static void consumer_apply_delivery(
 	} else if (!c->set->leading) {
 		if (old->count <= 1 && count > 1) c->redelivered_count++;
 		if (old->count > 1 && count <= 1) c->redelivered_count--; /* it counted more while it led */
+		if (old->count == count && note->due_ns) /* progress or a nak: the delivery began earlier */
+			pending_check_clock(old, time_ns);
+		else
+			old->time_ns = time_ns;
 		old->count = count;
-		old->time_ns = time_ns;
 		pending_set_note(old, note);
 	} else if (old->count == count && !list_is_linked(&old->link_by_log)) {
 		old->changed = false;

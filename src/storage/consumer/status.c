@@ -147,6 +147,7 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 	out->waiting = c->push ? 0 : c->waiting_count;
 	out->has_receiver = out->waiting || consumer_push_is_bound(c);
 	out->unread = consumer_num_pending(c) + undelivered + consumer_resent_waiting(c);
+	consumer_count_jobs(c, out);
 	out->unreadable_seq = consumer_status_lag(out) ? c->unreadable_seq : 0;
 	out->unreadable_since_ns = c->unreadable_since_ns;
 }
@@ -155,26 +156,6 @@ bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *
 {
 	consumer_counts(c, out);
 	return !c->set->leading || (status_find_oldest(c, may_read, out) && !c->counting && !c->walking);
-}
-
-void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, consumer_delivery_fn *each, void *arg)
-{
-	struct pending *first = map_get(&c->pending, map_key_u64(&from));
-	const struct list *head = &c->pending_by_seq;
-	for (struct list *at = first ? &first->link_by_seq : head->next; at != head; at = at->next) {
-		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
-		if (p->sseq < from || p->acking || p->count == 0) continue;
-		const struct consumer_delivery d = { .seq = p->sseq,
-			.count = p->count,
-			.first_ns = p->first_time_ns ? p->first_time_ns : p->time_ns,
-			.last_ns = p->time_ns,
-			.member = p->receiver ? slice_of(p->receiver->actor, p->receiver->actor_n) : SLICE_NULL,
-			.held_count = order_count_behind(p),
-			.retry_ns = pending_retry_ns(p),
-			.is_parked = pending_is_parked(p),
-			.last_error = pending_last_error(p) };
-		if (!each(arg, &d)) return;
-	}
 }
 
 /* The cursor is the id of the last consumer, plus one. Ids rise in the list. */

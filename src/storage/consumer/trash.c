@@ -50,6 +50,8 @@ void consumer_discard_pending(struct consumer *c)
 	map_deinit(&c->pending);
 	map_init(&c->pending, seed, pending_key);
 	list_init(&c->unlogged);
+	list_init(&c->silent);
+	memset(c->pending_counts, 0, sizeof c->pending_counts);
 	list_init(&c->awaiting_meta);
 	list_remove_if_linked(&c->link_by_off_filter);
 	c->due = c->deadlines = c->parked = (struct heap) { 0 };

@@ -18,6 +18,7 @@ DETAILS = {
 OTHERS = {
     "/groups": "analytics",
     "/stations/orders/groups/billing": "billing-2",
+    "/stations/payments/jobs": "ledger",
     "/dead-letters": "mailer",
     "/map": "checkout",
     "/schemas": "Protobuf",

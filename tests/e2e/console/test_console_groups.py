@@ -52,6 +52,22 @@ def test_group_is_created_changed_paused_reset_and_removed(demo, visit):
     assert demo.api("GET", "stations/parcels/groups")["total"] == 0
 
 
+def test_jobs_are_counted_and_listed_by_their_state(demo, visit):
+    demo.api("POST", "stations", {"name": "letters"})
+    demo.api("POST", "stations/letters/groups", {"name": "post", "ack_wait": "1h"})
+    produce(demo, "letters", "abc")
+    take(demo, "letters", "post", 1)
+    answer(demo, "letters", "post", "nak", take(demo, "letters", "post", 1), delay="1h", reason=MARKUP)
+    page = visit(demo, "/stations/letters")
+    expect(tile(page, "Running")).to_have_text("1")
+    tile(page, "Retrying").click()
+    expect(rows(page, "Jobs")).to_have_count(1)
+    expect(rows(page, "Jobs")).to_contain_text("Due in")
+    expect_text_only(page, MARKUP)
+    page.get_by_role("combobox", name="State").select_option("")
+    expect(rows(page, "Jobs")).to_contain_text(["Running", "Retrying", "Waiting"])
+
+
 def test_stuck_group_names_the_message_and_what_to_do(demo, visit):
     demo.api("POST", "stations", {"name": "refunds", "groups": ["bank"]})
     produce(demo, "refunds", ["fine", MARKUP])

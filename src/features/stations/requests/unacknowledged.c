@@ -4,8 +4,8 @@
 
 #include "thebes/api_request.h"
 #include "thebes/consumer_status.h"
+#include "thebes/job_report.h"
 #include "thebes/json_writer.h"
-#include "thebes/lineage.h"
 #include "thebes/api_handlers.h"
 
 enum { UNACKED_PAGE_DEFAULT = 100, UNACKED_PAGE_MAX = 1000 };
@@ -15,31 +15,36 @@ struct unacknowledged_page {
 	uint64_t left, next;
 };
 
-static bool page_add(void *arg, const struct consumer_delivery *d)
+static void unacknowledged_put(struct buf *b, const char *key, const struct job_status *job)
+{
+	json_begin_object(b, key);
+	json_put_u64(b, "seq", job->seq);
+	json_put_str(b, "state", job_state_name(job->state));
+	job_status_put(b, job);
+	json_end_object(b);
+}
+
+static bool page_add(void *arg, const struct job_status *job)
 {
 	struct unacknowledged_page *page = arg;
-	const struct lineage member = lineage_decode(d->member);
-	struct buf *b = page->out;
 	if (page->left == 0) {
-		page->next = d->seq;
+		page->next = job->seq;
 		return false;
 	}
 	page->left--;
-	json_begin_object(b, NULL);
-	json_put_u64(b, "seq", d->seq);
-	json_put_u64(b, "deliveries", d->count);
-	json_put_time(b, "first_delivery", d->first_ns);
-	json_put_time(b, "last_delivery", d->last_ns);
-	if (d->held_count) json_put_u64(b, "blocks", d->held_count);
-	if (member.kind == LINEAGE_CLIENT) {
-		json_begin_object(b, "member");
-		if (member.user.n) json_put_text(b, "user", member.user);
-		json_put_text(b, "client", member.client);
-		json_put_text(b, "address", member.address);
-		json_end_object(b);
-	}
-	json_end_object(b);
+	unacknowledged_put(page->out, NULL, job);
 	return true;
+}
+
+static void unacknowledged_put_troubles(struct buf *b, struct consumer *c)
+{
+	struct job_troubles t;
+	consumer_find_troubles(c, 0, &t);
+	json_begin_object(b, "troubles");
+	if (t.failing.seq) unacknowledged_put(b, "failing", &t.failing);
+	if (t.hanging.seq) unacknowledged_put(b, "hanging", &t.hanging);
+	if (t.blocking.seq) unacknowledged_put(b, "blocking", &t.blocking);
+	json_end_object(b);
 }
 
 static void unacknowledged_synced(struct stream_req *q)
@@ -57,6 +62,7 @@ static void unacknowledged_synced(struct stream_req *q)
 	consumer_each_unacknowledged(c, r->seq, page_add, &page);
 	json_end_array(&b);
 	if (page.next) json_put_u64(&b, "next", page.next);
+	if (r->seq == 0) unacknowledged_put_troubles(&b, c);
 	api_answer_message(r, &b); /* an audit advisory would show the members to other users */
 }
 

@@ -135,7 +135,7 @@ static void report_print_settings(json_t *report)
 	buf_deinit(&waits);
 }
 
-static void report_print(json_t *report)
+static void report_print(const struct consumer_group *g, json_t *report)
 {
 	json_t *rows = json_object_get(report, "partitions");
 	struct buf text = { 0 };
@@ -149,6 +149,9 @@ static void report_print(json_t *report)
 		reply_number(report, "redelivered"));
 	output_line(
 		"  backlog                %lld", reply_number(report, "lag") + reply_number(report, "unacknowledged"));
+	jobs_show_counts(json_object_get(report, "jobs"), 22);
+	jobs_show_active(g->conn, g->o, reply_text(report, "group"), json_object_get(report, "jobs"), 22,
+		json_array_size(rows) > 1);
 	report_print_oldest(report);
 	output_line("  deliveries             %lld", reply_number(report, "deliveries"));
 	output_line("  dead letters           %lld", reply_number(report, "dead_letters"));
@@ -188,7 +191,7 @@ void consumer_group_show(const struct consumer_group *g, json_t *result)
 		(void)output_json(report);
 	} else {
 		output_line("%s", g->label);
-		report_print(report);
+		report_print(g, report);
 		clients_show(g->conn, "  connections            ", clients);
 		findings_print(findings);
 	}
@@ -228,6 +231,7 @@ static void report_print_row(json_t *report, bool is_first)
 	report_print_remark(&remark, report);
 	if (slice_eq_str(buf_slice(&remark), row_state(report))) buf_clear(&remark);
 	if (reply_flag(report, "local")) buf_printf(&text, "  local, %lld missed", reply_number(report, "missed"));
+	jobs_print_remark(&text, json_object_get(report, "jobs"));
 	output_line("%s%s%s", buf_str(&text), remark.n ? "  " : "", buf_str(&remark));
 	buf_deinit(&text);
 	buf_deinit(&remark);

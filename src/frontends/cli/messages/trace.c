@@ -46,6 +46,7 @@ static void trace_print_group(json_t *group)
 	struct buf text = { 0 };
 	json_t *letter = json_object_get(group, "dead_letter");
 	long long deliveries = reply_number(group, "deliveries");
+	const bool is_active = reply_is(group, "job_state", "running") || reply_is(group, "job_state", "retrying");
 	if (!reply_is(group, "state", "dead_letter"))
 		buf_printf(&text, "%s%s",
 			reply_is(group, "state", "given_up") ? "given up" : reply_text(group, "state"),
@@ -56,6 +57,12 @@ static void trace_print_group(json_t *group)
 		buf_printf(&text, ", the last at %.19sZ", reply_text(group, "last_delivery"));
 	if (reply_field(group, "member")) buf_append_str(&text, " to ");
 	trace_client_print(&text, json_object_get(group, "member"));
+	if (is_active) buf_printf(&text, "; %s", reply_text(group, "job_state"));
+	if (is_active && reply_field(group, "due")) buf_printf(&text, " at %.19sZ", reply_text(group, "due"));
+	if (reply_field(group, "last_progress"))
+		buf_printf(&text, ", last progress at %.19sZ", reply_text(group, "last_progress"));
+	if (reply_field(group, "last_error") && !letter)
+		buf_printf(&text, "; last error: %s", reply_text(group, "last_error"));
 	if (reply_field(group, "flow")) buf_printf(&text, "; the flow writes to %s", reply_text(group, "flow.to"));
 	if (reply_field(group, "flow.else")) buf_printf(&text, ", else %s", reply_text(group, "flow.else"));
 	output_line("  %-12s %s: %s", reply_flag(group, "temporary") ? "consumer" : "group", reply_text(group, "group"),
@@ -105,6 +112,7 @@ static void trace_print_message(json_t *message)
 		output_line("  stored       %s, %lld bytes on %s%s", reply_text(message, "time"),
 			reply_number(message, "payload_bytes"), reply_text(message, "subject"),
 			reply_is(message, "state", "dead_letter") ? "; kept only as a dead letter" : "");
+		if (reply_field(message, "due")) output_line("  delayed      until %s", reply_text(message, "due"));
 		trace_print_origin(message);
 	}
 	for (size_t i = 0; i < json_array_size(connectors); i++)

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "thebes/base/command_words.h"
+#include "thebes/job_report.h"
 #include "thebes/station.h"
 
 /* ---- ls ---- */
@@ -71,6 +72,10 @@ static void print_row(json_t *info, bool is_wide)
 		reply_number(info, "state.messages"), reply_number(info, "state.bytes"),
 		reply_number(info, "state.consumer_count"));
 	if (is_wide) row_print_wide(&row, info);
+	if (is_wide)
+		jobs_print_remark(&row, json_object_get(info, "jobs"));
+	else if (reply_number(info, "jobs.delayed"))
+		buf_printf(&row, "  %lld delayed", reply_number(info, "jobs.delayed"));
 	/* A stream in memory has them unasked, and scripts rely on its five columns. */
 	bool is_unasked = reply_is(info, "config.storage", "memory") && !info_asks_for_early_acks(info);
 	if (info_has_early_acks(info) && (is_wide || !is_unasked)) buf_append_str(&row, "  early acks");
@@ -221,12 +226,17 @@ static void show_stages(json_t *stages)
 	}
 }
 
-static void show_groups(json_t *groups)
+static void show_groups(json_t *groups, json_t *group_jobs)
 {
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *group = json_array_get(groups, i);
-		output_line("    %s: lag %lld, %lld unacknowledged", reply_text(group, "group"),
-			reply_number(group, "lag"), reply_number(group, "unacknowledged"));
+		struct buf jobs = { 0 };
+		if (json_array_size(groups) > 1)
+			job_counts_print(&jobs, json_object_get(group_jobs, reply_text(group, "group")));
+		output_line("    %s: lag %lld, %lld unacknowledged%s%s", reply_text(group, "group"),
+			reply_number(group, "lag"), reply_number(group, "unacknowledged"), jobs.n ? "; " : "",
+			buf_str(&jobs));
+		buf_deinit(&jobs);
 	}
 }
 
@@ -276,10 +286,11 @@ static void show_info(const struct options *o, json_t *info)
 		(void)printf(", %llu skipped after a put-back", (unsigned long long)state_json_skipped_count(state));
 	(void)printf("\n  bytes        %lld\n  groups       %lld\n", reply_number(state, "bytes"),
 		reply_number(state, "consumer_count"));
-	show_groups(json_object_get(info, "groups"));
+	show_groups(json_object_get(info, "groups"), json_object_get(info, "group_jobs"));
 	if (reply_field(info, "tier")) tier_state_show("tier", reply_field(info, "tier"));
 	dls_settings_show(info);
 	if (doubt) (void)printf("  damaged      %s\n", json_string_value(json_object_get(doubt, "reason")));
+	jobs_show_counts(json_object_get(info, "jobs"), 12);
 	buf_deinit(&name);
 }
 
@@ -303,6 +314,30 @@ static int show_removed(const struct options *o, const struct station_found *f, 
 	return EXIT_DONE;
 }
 
+/* Returns the numbers of jobs in the partitions that have a leader; NULL if there is none. */
+static json_t *infos_count_jobs(json_t *infos)
+{
+	json_t *sum = json_object();
+	for (size_t i = 0; i < json_array_size(infos); i++)
+		if (!reply_flag(json_array_get(infos, i), "no_leader"))
+			job_counts_add(sum, "jobs", json_object_get(json_array_get(infos, i), "jobs"));
+	json_t *counts = json_incref(json_object_get(sum, "jobs"));
+	json_decref(sum);
+	return counts;
+}
+
+static void show_jobs(struct nats_conn *conn, const struct options *o, const struct station_found *f)
+{
+	json_t *counts = infos_count_jobs(f->infos);
+	struct buf text = { 0 };
+	job_counts_print(&text, counts);
+	if (text.n && f->count > 1) output_line("%s, all partitions", f->label);
+	if (text.n && f->count > 1) jobs_show_counts(counts, 12);
+	jobs_show_active(conn, o, NULL, counts, 12, f->count > 1);
+	buf_deinit(&text);
+	json_decref(counts);
+}
+
 int cli_station_info(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
@@ -320,6 +355,7 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 		partial_copy(json_array_get(f.infos, i), f.lack);
 		show_info(o, json_array_get(f.infos, i));
 	}
+	if (good && !o->json) show_jobs(conn, o, &f);
 	if (good && !o->json) clients_show(conn, "  producers    ", producers);
 	json_decref(producers);
 	const int code = good ? cli_warn_partial(o, f.lack) : EXIT_FAILED;
@@ -395,6 +431,36 @@ static bool station_warn_of_last_partition(
 	return number > 0;
 }
 
+/* Appends a sentence about the content that the user is about to lose. A purge leaves delayed jobs and dead letters. */
+static void station_print_content(
+	struct buf *to, struct nats_conn *conn, const struct options *o, const struct station_found *f, bool removes)
+{
+	struct api_failure failure;
+	struct buf jobs = { 0 };
+	json_t *body = station_body(o);
+	reply_set(body, "groups", json_true());
+	reply_set(body, "partial", json_true());
+	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
+	json_t *infos = failure.code ? f->infos : json_object_get(result, "partitions"),
+	       *counts = infos_count_jobs(infos);
+	long long messages = 0;
+	bool is_partial = false;
+	for (size_t i = 0; i < json_array_size(infos); i++) {
+		messages += reply_number(json_array_get(infos, i), "state.messages");
+		is_partial |= reply_flag(json_array_get(infos, i), "no_leader");
+	}
+	job_counts_print(&jobs, counts);
+	if (messages || jobs.n) buf_printf(to, "%s has %s", f->label, is_partial ? "at least " : "");
+	if (messages) buf_printf(to, "%lld message%s%s", messages, messages == 1 ? "" : "s", jobs.n ? ", and " : "");
+	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
+	if (!removes && (reply_number(counts, "delayed") || reply_number(counts, "dead")))
+		buf_append_str(to, ". Delayed jobs and dead letters stay");
+	if (to->n) buf_append_str(to, ".\n");
+	buf_deinit(&jobs);
+	json_decref(counts);
+	json_decref(result);
+}
+
 static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
 	station_show_fn *show)
 {
@@ -408,9 +474,12 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (is_found && removes) flows_warn_of_removal(conn, o, &f);
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	const bool moves_keys = is_found && removes && station_warn_of_last_partition(conn, o, &f);
-	if (is_found &&
-		cli_confirm(o, "%s%s %s for good?", moves_keys ? "if the producers are stopped: " : "", verb, f.label))
+	struct buf content = { 0 };
+	if (is_found && !o->yes) station_print_content(&content, conn, o, &f, removes);
+	if (is_found && cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
+				moves_keys ? "if the producers are stopped: " : "", verb, f.label))
 		code = change_run(&f, conn, o, request, show);
+	buf_deinit(&content);
 	station_found_deinit(&f);
 	return code;
 }

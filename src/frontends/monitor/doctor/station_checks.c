@@ -568,10 +568,10 @@ static void print_message_command(struct finding *f, const char *words, uint64_t
 	buf_deinit(&message);
 }
 
-static void finding_add_member(struct finding *f, const struct consumer_status *g, const struct consumer_delivery *m)
+static void finding_add_member(struct finding *f, const struct consumer_status *g, const struct job_status *m)
 {
 	const struct lineage member = lineage_decode(m->member);
-	const char *to = m->count > 1 ? ", last to" : " to";
+	const char *to = m->deliveries > 1 ? ", last to" : " to";
 	if (member.kind != LINEAGE_CLIENT) {
 		if (g->deliver_subject.n) /* auth/viewer.c masks the subject by these words */
 			buf_printf(&f->summary, " to the subject %.*s", SLICE_FMT(g->deliver_subject));
@@ -587,23 +587,23 @@ static void finding_add_member(struct finding *f, const struct consumer_status *
 	json_end_object(&f->details);
 }
 
-static void report_stuck_group(struct checkup *k, const struct walk_item *item, const struct consumer_delivery *m)
+static void report_stuck_group(struct checkup *k, const struct walk_item *item, const struct job_status *m)
 {
 	const struct consumer_status *g = item->group;
 	struct finding f;
 	if (!finding_init(&f, k, CHECK_group_stuck, item)) return;
 	f.is_critical = g->is_full && g->unread;
-	f.since_ns = m->first_ns;
+	f.since_ns = m->trouble_since_ns;
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)m->seq);
 	finding_print_duration(&f.summary, checkup_age_ns(k, f.since_ns));
-	buf_printf(&f.summary, ": it was delivered %u time%s", m->count, plural(m->count));
+	buf_printf(&f.summary, ": it was delivered %u time%s", m->deliveries, plural(m->deliveries));
 	finding_add_member(&f, g, m);
 	buf_append_str(&f.summary, ", and not acknowledged");
 	if (f.is_critical)
 		buf_printf(&f.summary, "; %llu more cannot be delivered until then", (unsigned long long)g->unread);
-	buf_append_str(&f.remedy, m->count > 1 ? "find out why the member fails on it"
-					       : "find out why the member hangs, or start another one");
+	buf_append_str(&f.remedy, m->deliveries > 1 ? "find out why the member fails on it"
+						    : "find out why the member hangs, or start another one");
 	buf_append_str(&f.remedy, " (");
 	print_message_command(&f, "trace", m->seq);
 	buf_append_str(&f.remedy, ", ");
@@ -613,8 +613,8 @@ static void report_stuck_group(struct checkup *k, const struct walk_item *item, 
 	buf_append_str(&f.remedy, "), or all such: ");
 	print_command(&f, "group set", "--max-deliveries 3");
 	json_put_u64(&f.details, "seq", m->seq);
-	json_put_u64(&f.details, "deliveries", m->count);
-	json_put_time(&f.details, "last_delivery", m->last_ns);
+	json_put_u64(&f.details, "deliveries", m->deliveries);
+	json_put_time(&f.details, "last_delivery", m->last_delivery_ns);
 	finding_put_backlog(&f, consumer_status_lag(g));
 	checkup_add(k, &f);
 }

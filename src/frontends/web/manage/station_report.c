@@ -3,6 +3,7 @@
 #include "manage.h"
 
 #include "thebes/group_state.h"
+#include "thebes/job_report.h"
 
 static bool call_may(struct web_call *c, const char *prefix, const char *name)
 {
@@ -36,7 +37,7 @@ static json_t *partition_row(json_t *info)
 		"stream", stream, "subjects", subjects ? json_incref(subjects) : json_array(), "lag",
 		reply_number(info, "lag"), "dead_letters", reply_number(info, "state.num_dead_letters"), "damage",
 		reply_field(info, "doubt.reason"), "config", json_object_get(info, "config"));
-	members_copy(row, info, (const char *const[]) { "mirror", "sources", NULL });
+	members_copy(row, info, (const char *const[]) { "mirror", "sources", "jobs", NULL });
 	members_copy(row, json_object_get(info, "state"), of_state);
 	if (reply_flag(info, "no_leader")) {
 		reply_set(row, "no_leader", json_true());
@@ -73,6 +74,14 @@ static void report_add_group_states(json_t *report, json_t *states)
 	}
 }
 
+static void report_add_group_jobs(json_t *report, json_t *jobs)
+{
+	const char *group;
+	json_t *counts;
+	if (!json_object_get(report, "group_jobs")) reply_set(report, "group_jobs", json_object());
+	json_object_foreach(jobs, group, counts) job_counts_add(json_object_get(report, "group_jobs"), group, counts);
+}
+
 static void report_add_schema(json_t *report, json_t *attached)
 {
 	static const char *const counts[] = { "valid", "invalid", NULL }, *const texts[] = { "last_violation", NULL };
@@ -90,6 +99,7 @@ static void report_add_partition(json_t *report, json_t *info)
 	static const char *const counts[] = { "messages", "bytes", "lag", "dead_letters", NULL };
 	json_t *row = partition_row(info);
 	members_add_up(report, row, counts);
+	if (!reply_flag(info, "no_leader")) job_counts_add(report, "jobs", json_object_get(info, "jobs"));
 	const json_int_t stored =
 		reply_number(row, "last_seq") - (json_int_t)state_json_skipped_count(json_object_get(info, "state"));
 	reply_set(report, "stored", json_integer(reply_number(report, "stored") + stored));
@@ -118,6 +128,7 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 		report_add_partition(report, json_array_get(infos, i));
 		report_add_groups(report, groups, json_object_get(json_array_get(infos, i), "groups"));
 		report_add_group_states(report, json_object_get(json_array_get(infos, i), "group_states"));
+		report_add_group_jobs(report, json_object_get(json_array_get(infos, i), "group_jobs"));
 	}
 	json_decref(groups);
 	partial_copy(report, found);

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+// The jobs of a station by their state: who runs them, and when and why they are retried.
+import { path } from "../lib/api.js";
+import { command } from "../lib/command.js";
+import { h } from "../lib/dom.js";
+import { count } from "../lib/format.js";
+import { commandLine } from "../ui/code.js";
+import { querySelect } from "../ui/controls.js";
+import { card, status, timeAgo } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { table } from "../ui/table.js";
+import { clientName, createCursorPager, deadLettersHref, groupHref, journeyHref, none, qualified } from "./common.js";
+import { JOB_STATES, jobState, jobTiles } from "./group/job-states.js";
+import { stationHeader, stationOf } from "./station/header.js";
+
+/** @param {Api.Job} job */
+function jobTime({ due, dead_letter, last_delivery, last_progress, stored, state }) {
+	if (due) return h("span", "Due ", timeAgo(due));
+	if (dead_letter) return h("span", "Failed ", timeAgo(dead_letter.time));
+	if (state === "running")
+		return h("span", "Started ", timeAgo(last_delivery), last_progress && h("span.muted", ", progress ", timeAgo(last_progress)));
+	return stored ? h("span", "Stored ", timeAgo(stored)) : none();
+}
+
+/** @param {string} station @param {Api.Job} job */
+function jobDetails(station, { state, member, last_error, dead_letter, partition }) {
+	const parts = [
+		state === "running" && member && h("div.row", clientName(member), h("span.muted.mono", member.address)),
+		dead_letter && h("a", { href: deadLettersHref(station, { id: qualified(partition, dead_letter.id) }) }, `Dead letter ${dead_letter.id}`),
+		last_error && h("div.small.wraps", last_error),
+	];
+	return parts.some(Boolean) ? parts : none();
+}
+
+/** @param {import("../lib/page.js").Page} page */
+export default function jobsPage(page) {
+	const { station } = page.params;
+	const pager = createCursorPager(page);
+
+	/** @param {Api.JobList} data */
+	function content({ jobs, counts, next }) {
+		const { state, group } = page.query;
+		const report = stationOf(page).data;
+		const hasPartitions = (report?.partitions.length ?? 1) > 1;
+		const states = [["", "All states"], ...Object.entries(JOB_STATES).map(([name, [label]]) => [name, label])];
+		const groups = [["", "All groups"], ...(report?.groups ?? []).map((each) => [each.group, each.group])];
+		/** @type {import("../ui/table.js").Column<Api.Job>[]} */
+		const columns = [
+			{ title: "Job", cell: (job) => h("a.name", { href: journeyHref({ ...job, station }) }, qualified(hasPartitions ? job.partition : 0, job.seq)) },
+			{ title: "State", cell: (job) => status(...jobState(job.state)) },
+			{ title: "Group", cell: (job) => (job.group ? h("a", { href: groupHref(station, job.group) }, job.group) : none()), wide: true },
+			{ title: "Attempts", cell: (job) => (job.deliveries ? count(job.deliveries) : none()), numeric: true, wide: true },
+			{ title: "Time", cell: jobTime },
+			{ title: "Worker, last error", cell: (job) => jobDetails(station, job), grow: true },
+		];
+		return [
+			jobTiles(station, counts, group),
+			card(
+				{ flush: true },
+				h(
+					"div.toolbar",
+					querySelect(page, "state", "State", states, { after: null }),
+					querySelect(page, "group", "Group", groups, { after: null }),
+					h("div.push", commandLine(command("job ls", [station], { state, group }))),
+				),
+				table({
+					label: "Jobs",
+					rows: jobs,
+					key: (job) => `${job.state} ${job.group} ${job.ref}`,
+					columns,
+					empty: empty({ icon: "check", title: state ? `No ${state} jobs` : "No jobs" }),
+				}),
+				pager(next),
+			),
+		];
+	}
+
+	return () => {
+		const { state, group, after } = page.query;
+		return [stationHeader(page, "jobs"), loaded(page.get(path("stations/{station}/jobs", station), { state, group, cursor: after, limit: 50 }), content)];
+	};
+}

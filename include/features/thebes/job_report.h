@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* job_report — jobs and their numbers as JSON (docs/use/job-states.md). Part of the module stations.
+ *
+ * The numbers are an object with a member for each state but "gone". It lacks those that are not known: a leader of an
+ * earlier version does not tell running jobs from retrying ones, and a user may lack the right to see the groups. */
+#ifndef THEBES_JOB_REPORT_H
+#define THEBES_JOB_REPORT_H
+
+#include "thebes/job_state.h"
+#include "thebes/js_reply.h"
+
+#define JOB_COUNTS_KEY "thebes_jobs" /* in the information of a consumer, if the server itself requests it */
+
+void job_counts_put(struct buf *b, const char *key, const uint64_t counts[JOB_GONE]);
+json_t *job_counts_of_consumer(json_t *info);
+/* `consumers` has the information of all consumers of the stream; NULL: not known. */
+json_t *job_counts_of_stream(json_t *info, json_t *consumers);
+void job_counts_add(json_t *object, const char *key, json_t *counts /* borrowed; may be NULL */); /* to that member */
+/* Appends "3 waiting, 1 running", without the states that have no job. */
+void job_counts_print(struct buf *to, json_t *counts);
+
+/* Adds the members that describe the deliveries of a job. */
+void job_status_put(struct buf *b, const struct job_status *job);
+void job_status_put_error(struct buf *b, const struct job_status *job); /* only for users who may read messages */
+
+#endif

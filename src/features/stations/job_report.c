@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Jobs and their numbers as JSON, and the sums of these numbers over groups and partitions. */
+#include "thebes/job_report.h"
+
+#include "job.h"
+#include "thebes/json_writer.h"
+#include "thebes/lineage.h"
+
+/* ---- numbers ---- */
+
+void job_counts_put(struct buf *b, const char *key, const uint64_t counts[JOB_GONE])
+{
+	json_begin_object(b, key);
+	for (enum job_state state = 0; state < JOB_GONE; state++) json_put_u64(b, job_state_name(state), counts[state]);
+	json_end_object(b);
+}
+
+static void counts_set(json_t *counts, enum job_state state, long long count)
+{
+	reply_set(counts, job_state_name(state), json_integer(count > 0 ? count : 0));
+}
+
+json_t *job_counts_of_consumer(json_t *info)
+{
+	if (json_is_object(json_object_get(info, JOB_COUNTS_KEY)))
+		return json_copy(json_object_get(info, JOB_COUNTS_KEY));
+	json_t *counts = json_object();
+	counts_set(counts, JOB_WAITING, reply_number(info, "num_pending"));
+	if (reply_number(info, "num_ack_pending") == 0) {
+		counts_set(counts, JOB_RUNNING, 0);
+		counts_set(counts, JOB_RETRYING, 0);
+	}
+	counts_set(counts, JOB_DEAD, reply_number(info, "num_dead_letters") - reply_number(info, "num_resent"));
+	return counts;
+}
+
+/* A sum is known only if all of its terms are. */
+static void counts_add(json_t *sum, json_t *counts, enum job_state first)
+{
+	for (enum job_state state = first; state < JOB_GONE; state++) {
+		const char *key = job_state_name(state);
+		if (json_object_get(sum, key) && json_object_get(counts, key))
+			counts_set(sum, state, reply_number(sum, key) + reply_number(counts, key));
+		else
+			(void)json_object_del(sum, key);
+	}
+}
+
+void job_counts_add(json_t *object, const char *key, json_t *counts)
+{
+	if (json_object_get(object, key))
+		counts_add(json_object_get(object, key), counts, JOB_DELAYED);
+	else
+		reply_set(object, key, counts ? json_copy(counts) : json_object());
+}
+
+bool consumer_has_jobs_of_station(json_t *info)
+{
+	return !consumer_is_guard(info) &&
+	       (reply_field(info, "config.durable_name") || reply_number(info, "config.inactive_threshold") == 0);
+}
+
+json_t *job_counts_of_stream(json_t *info, json_t *consumers)
+{
+	json_t *counts = json_object();
+	long long other_letters = reply_number(info, "state.num_dead_letters");
+	bool has_group = false;
+	for (enum job_state state = 0; state < JOB_GONE; state++) counts_set(counts, state, 0);
+	counts_set(counts, JOB_DELAYED, reply_number(info, "state.delayed"));
+	if (reply_field(info, "state.scheduled") && !reply_field(info, "state.delayed"))
+		(void)json_object_del(counts, job_state_name(JOB_DELAYED));
+
+	for (size_t i = 0; i < json_array_size(consumers); i++) {
+		json_t *consumer = json_array_get(consumers, i);
+		if (!consumer_has_jobs_of_station(consumer)) continue;
+		json_t *own = job_counts_of_consumer(consumer);
+		counts_add(counts, own, JOB_WAITING);
+		json_decref(own);
+		other_letters -= reply_number(consumer, "num_dead_letters");
+		has_group = true;
+	}
+	if (!consumers && reply_number(info, "state.consumer_count") > 0) {
+		for (enum job_state state = JOB_WAITING; state < JOB_DEAD; state++)
+			(void)json_object_del(counts, job_state_name(state));
+	} else if (!has_group) {
+		const long long schedules = reply_number(info, "state.scheduled") - reply_number(info, "state.delayed");
+		counts_set(counts, JOB_WAITING,
+			reply_number(info, "state.messages") - (reply_field(info, "state.delayed") ? schedules : 0));
+	}
+	counts_set(counts, JOB_DEAD, reply_number(counts, job_state_name(JOB_DEAD)) + other_letters);
+	return counts;
+}
+
+void job_counts_print(struct buf *to, json_t *counts)
+{
+	const size_t start = to->n;
+	for (enum job_state state = 0; state < JOB_GONE; state++) {
+		const long long count = reply_number(counts, job_state_name(state));
+		if (count) buf_printf(to, "%s%lld %s", to->n > start ? ", " : "", count, job_state_name(state));
+	}
+}
+
+/* ---- one job ---- */
+
+void job_status_put(struct buf *b, const struct job_status *job)
+{
+	const struct lineage member = lineage_decode(job->member);
+	if (job->deliveries) json_put_u64(b, "deliveries", job->deliveries);
+	if (job->first_delivery_ns) json_put_time(b, "first_delivery", job->first_delivery_ns);
+	if (job->last_delivery_ns) json_put_time(b, "last_delivery", job->last_delivery_ns);
+	if (job->progress_ns) json_put_time(b, "last_progress", job->progress_ns);
+	if (job->due_ns) json_put_time(b, "due", job->due_ns);
+	if (job->held_count) json_put_u64(b, "blocks", job->held_count);
+	if (member.kind != LINEAGE_CLIENT) return;
+	json_begin_object(b, "member");
+	if (member.user.n) json_put_text(b, "user", member.user);
+	json_put_text(b, "client", member.client);
+	json_put_text(b, "address", member.address);
+	json_end_object(b);
+}
+
+void job_status_put_error(struct buf *b, const struct job_status *job)
+{
+	if (job->last_error.n) json_put_text(b, "last_error", job->last_error);
+}

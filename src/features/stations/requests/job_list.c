@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.JOB.LIST: a page of the jobs that one consumer has in one state. The consumer has those that it has reached in
+ * memory; the waiting ones behind them are read from the stream. Without a consumer, all messages wait. */
+#include <jansson.h>
+
+#include "thebes/api_request.h"
+#include "thebes/api_handlers.h"
+#include "thebes/job_report.h"
+#include "thebes/json_writer.h"
+#include "thebes/stream/schedules.h"
+
+enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_MAX = 256, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024 };
+
+struct job_page {
+	struct api_extension extension;
+	enum job_state state;
+	uint64_t from, left;
+	struct buf consumer, entries; /* entries: the beginning of a JSON array */
+	struct slice *filters;        /* owned, into filter_texts: the consumer may change during the read */
+	struct buf filter_texts;
+};
+
+static void job_page_free(struct api_extension *x)
+{
+	struct job_page *p = CONTAINER_OF(x, struct job_page, extension);
+	buf_deinit(&p->consumer);
+	buf_deinit(&p->entries);
+	buf_deinit(&p->filter_texts);
+	mem_free(p->filters);
+	mem_free(p);
+}
+
+static struct job_page *job_page_of(const struct api_request *r)
+{
+	return CONTAINER_OF(r->extension, struct job_page, extension);
+}
+
+static bool job_page_add(void *arg, const struct job_status *job)
+{
+	struct job_page *p = arg;
+	json_begin_object(&p->entries, NULL);
+	json_put_u64(&p->entries, "seq", job->seq);
+	job_status_put(&p->entries, job);
+	job_status_put_error(&p->entries, job);
+	json_end_object(&p->entries);
+	p->left--;
+	return true;
+}
+
+static void job_page_answer(struct api_request *r, uint64_t next)
+{
+	struct job_page *p = job_page_of(r);
+	struct buf b = { 0 };
+	json_end_array(&p->entries);
+	json_put_raw(&b, "jobs", buf_slice(&p->entries));
+	if (next) json_put_u64(&b, "next", next);
+	api_answer_message(r, &b); /* an audit advisory would show members and errors to other users */
+}
+
+static struct consumer *job_page_consumer(const struct job_page *p, const struct station *s)
+{
+	return p->consumer.n ? consumers_find(station_consumers(s), buf_slice(&p->consumer)) : NULL;
+}
+
+static void job_page_add_unread(struct job_page *p, const struct station *s, const struct stream_msg *m)
+{
+	const struct consumer *c = job_page_consumer(p, s);
+	if (stream_schedule_find(station_stream(s), m->seq, NULL)) return;
+	if (c && consumer_job(c, m->seq, m).state != JOB_WAITING) return;
+	json_begin_object(&p->entries, NULL);
+	json_put_u64(&p->entries, "seq", m->seq);
+	json_put_time(&p->entries, "stored", m->time_ns);
+	json_end_object(&p->entries);
+}
+
+static void job_page_read_done(struct stream_read *read)
+{
+	struct api_request *r = CONTAINER_OF(read, struct api_request, read);
+	struct stream_read done = *read; /* an answer frees the request */
+	const bool is_read = done.result == OK || done.result == ERR_NOT_FOUND;
+	const struct station *s = is_read ? api_station(r) : NULL;
+	if (!is_read) api_refuse_err(r, done.result);
+	if (s) {
+		struct stream_state state;
+		stream_state(station_stream(s), &state);
+		for (uint32_t i = 0; done.result == OK && i < done.count; i++)
+			job_page_add_unread(job_page_of(r), s, &done.msgs[i]);
+		job_page_answer(r, done.result == OK && done.next <= state.last_seq ? done.next : 0);
+	}
+	stream_read_release(&done);
+}
+
+static void job_page_read_unread(struct api_request *r, const struct station *s, const struct consumer *c)
+{
+	struct job_page *p = job_page_of(r);
+	r->read = (struct stream_read) { .done = job_page_read_done,
+		.from = u64_max(p->from, 1),
+		.max_msgs = (uint32_t)p->left,
+		.max_bytes = JOB_PAGE_READ_BYTES };
+	if (c) consumer_aim_at_unread(c, &r->read);
+	if (p->left == 0) {
+		job_page_answer(r, r->read.from);
+		return;
+	}
+	p->filters = mem_alloc((r->read.filter_count + 1) * sizeof *p->filters);
+	for (size_t i = 0; i < r->read.filter_count; i++) buf_append_slice(&p->filter_texts, r->read.filters[i]);
+	for (size_t i = 0, at = 0; i < r->read.filter_count; at += p->filters[i++].n)
+		p->filters[i] = slice_of(p->filter_texts.p + at, r->read.filters[i].n);
+	r->read.filters = p->filters;
+	stream_read_start(station_stream(s), &r->read);
+}
+
+static void job_page_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct job_page *p = job_page_of(r);
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return;
+	}
+	const struct station *s = api_station(r);
+	if (!s) return;
+	struct consumer *c = job_page_consumer(p, s);
+	if (p->consumer.n && !c) {
+		api_refuse(r, JS_CONSUMER_NOT_FOUND, NULL);
+		return;
+	}
+	const uint64_t next = c ? consumer_each_job(c, p->state, p->from, p->left, job_page_add, p) : 0;
+	if (next || p->state != JOB_WAITING)
+		job_page_answer(r, next);
+	else
+		job_page_read_unread(r, s, c);
+}
+
+void api_job_list(struct api_request *r)
+{
+	struct job_page *p = NEW(struct job_page);
+	struct slice state = SLICE_NULL, consumer = SLICE_NULL;
+	const struct js_param params[] = { { "state", JS_TEXT, &state }, { "consumer", JS_TEXT, &consumer },
+		{ "from", JS_U64, &p->from }, { "limit", JS_U64, &p->left } };
+	json_t *root;
+	p->extension.free = job_page_free;
+	r->extension = &p->extension;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	p->state = job_state_of_name(state);
+	buf_append_slice(&p->consumer, consumer);
+	json_decref(root);
+	if (p->state == JOB_DELAYED || p->state == JOB_GONE) {
+		api_refuse(r, JS_STATION_REQUEST, "state must be waiting, running, retrying or dead");
+		return;
+	}
+	p->left = p->left ? u64_min(p->left, JOB_PAGE_MAX) : JOB_PAGE_DEFAULT;
+	buf_append_byte(&p->entries, '[');
+	struct station *s = api_station(r);
+	if (s) api_after_sync(r, s, job_page_synced);
+}

@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes job ls`, and the jobs in the output of `station info` and `group info`. */
+#include "cli_internal.h"
+
+#include "thebes/job_report.h"
+
+enum { JOBS_PAGE_ENTRIES = 250, JOBS_SHOWN = 5 /* of each state, in a report */ };
+
+/* ---- one job ---- */
+
+/* Appends a duration in whole seconds. */
+static void job_print_span(struct buf *to, int64_t span_ns)
+{
+	value_print_duration(to, span_ns > 0 ? (uint64_t)span_ns / NS_PER_S * NS_PER_S : 0);
+}
+
+static void job_print_time(struct buf *to, json_t *job, enum job_state state)
+{
+	const int64_t now_ns = reply_now_ns(job), due_ns = reply_time_ns(job, "due");
+	if (state == JOB_RUNNING) {
+		buf_printf(to, "since %.19sZ (", reply_text(job, "last_delivery"));
+		job_print_span(to, now_ns - reply_time_ns(job, "last_delivery"));
+		buf_append_byte(to, ')');
+	} else if (due_ns) {
+		buf_printf(to, "due %.19sZ (%s", reply_text(job, "due"), due_ns > now_ns ? "in " : "");
+		job_print_span(to, due_ns > now_ns ? due_ns - now_ns : now_ns - due_ns);
+		buf_append_str(to, due_ns > now_ns ? ")" : " ago)");
+	} else if (reply_field(job, "dead_letter")) {
+		buf_printf(to, "since %.19sZ", reply_text(job, "dead_letter.time"));
+	} else if (reply_field(job, "stored")) {
+		buf_printf(to, "since %.19sZ", reply_text(job, "stored"));
+	} else {
+		buf_append_byte(to, '-');
+	}
+}
+
+static void job_print_worker(struct buf *to, json_t *job)
+{
+	const char *client = reply_text(job, "member.client"), *user = reply_text(job, "member.user");
+	if (!reply_field(job, "member")) return;
+	buf_append_str(to, *client ? client : "a client");
+	if (*user) buf_printf(to, " of user %s", user);
+	if (*reply_text(job, "member.address")) buf_printf(to, " at %s", reply_text(job, "member.address"));
+}
+
+/* Appends the worker of a running job, and the error of any. */
+static void job_print_details(struct buf *to, json_t *job, enum job_state state)
+{
+	const size_t start = to->n;
+	if (state == JOB_RUNNING) job_print_worker(to, job);
+	if (reply_field(job, "dead_letter"))
+		buf_printf(to, "dead letter %lld (%s)", reply_number(job, "dead_letter.id"),
+			reply_text(job, "dead_letter.cause"));
+	if (reply_field(job, "last_error"))
+		buf_printf(to, "%slast error: %s", to->n > start ? "; " : "", reply_text(job, "last_error"));
+}
+
+static void job_print_id(struct buf *to, json_t *job, bool has_partitions)
+{
+	if (has_partitions) buf_printf(to, "%lld:", reply_number(job, "partition"));
+	buf_printf(to, "%lld", reply_number(job, "seq"));
+}
+
+static void job_print_row(json_t *job, bool has_partitions)
+{
+	const enum job_state state = job_state_of_name(reply_slice(job, "state"));
+	struct buf id = { 0 }, when = { 0 }, details = { 0 };
+	job_print_id(&id, job, has_partitions);
+	job_print_time(&when, job, state);
+	job_print_details(&details, job, state);
+	output_line("%-10s %-9s %-20s %8lld  %-*s%s", buf_str(&id), reply_text(job, "state"),
+		reply_field(job, "group") ? reply_text(job, "group") : "-", reply_number(job, "deliveries"),
+		details.n ? 42 : 0, buf_str(&when), buf_str(&details));
+	buf_deinit(&id);
+	buf_deinit(&when);
+	buf_deinit(&details);
+}
+
+static json_t *jobs_body(const struct options *o, const char *state, const char *group, uint64_t limit)
+{
+	json_t *body = station_body(o);
+	if (state) reply_set(body, "state", json_string(state));
+	if (group) reply_set(body, "group", json_string_nocheck(group));
+	reply_set(body, "limit", json_integer((json_int_t)limit));
+	reply_set(body, "partial", json_true());
+	return body;
+}
+
+/* ---- in reports ---- */
+
+static void job_show_line(json_t *job, enum job_state state, int width, bool has_partitions, bool has_group)
+{
+	struct buf text = { 0 }, details = { 0 };
+	job_print_id(&text, job, has_partitions);
+	if (has_group) buf_printf(&text, " in group %s", reply_text(job, "group"));
+	buf_printf(&text, ", attempt %lld%s, ", reply_number(job, "deliveries"), state == JOB_RUNNING ? "" : " failed");
+	job_print_time(&text, job, state);
+	job_print_details(&details, job, state);
+	output_line("    %-*s %s%s%s", width - 2, job_state_name(state), buf_str(&text), details.n ? ": " : "",
+		buf_str(&details));
+	buf_deinit(&text);
+	buf_deinit(&details);
+}
+
+void jobs_print_remark(struct buf *row, json_t *counts)
+{
+	bool has_others = false;
+	for (enum job_state state = 0; state < JOB_GONE; state++)
+		has_others |= state != JOB_WAITING && reply_number(counts, job_state_name(state)) > 0;
+	if (!has_others) return;
+	buf_append_str(row, "  ");
+	job_counts_print(row, counts);
+}
+
+void jobs_show_counts(json_t *counts, int width)
+{
+	struct buf text = { 0 };
+	job_counts_print(&text, counts);
+	const bool is_whole = json_object_size(counts) == JOB_GONE;
+	if (text.n || is_whole)
+		output_line("  %-*s %s%s", width, "jobs", text.n ? buf_str(&text) : "none",
+			is_whole ? "" : "; other states are not known");
+	buf_deinit(&text);
+}
+
+/* The report is complete without the list, which needs the right to read messages. So an error is ignored. */
+void jobs_show_active(struct nats_conn *conn, const struct options *o, const char *group, json_t *counts, int width,
+	bool has_partitions)
+{
+	for (enum job_state state = JOB_RUNNING; state <= JOB_RETRYING; state++) {
+		struct api_failure f;
+		if (reply_number(counts, job_state_name(state)) == 0) continue;
+		json_t *body = jobs_body(o, job_state_name(state), group, JOBS_SHOWN);
+		json_t *page = station_request(conn, o, REQUEST_STATION_JOBS, body, &f);
+		json_t *jobs = json_object_get(page, "jobs");
+		const long long more = reply_number(page, "total") - (long long)json_array_size(jobs);
+		for (size_t i = 0; i < json_array_size(jobs); i++)
+			job_show_line(json_array_get(jobs, i), state, width, has_partitions, !group);
+		if (!f.code && more > 0)
+			output_line("    %-*s %lld more: `thebes job ls` lists all", width - 2, job_state_name(state),
+				more);
+		json_decref(page);
+	}
+}
+
+/* ---- ls ---- */
+
+static int jobs_list(struct nats_conn *conn, const struct options *o, const struct station_found *station)
+{
+	const char *state = option_is_given(o, OPTION_job_state) ? o->job_state : NULL;
+	const char *group = option_is_given(o, OPTION_group) ? o->group : NULL;
+	const uint64_t most = o->count ? o->count : UINT64_MAX;
+	json_t *page = NULL, *lack = json_object();
+	struct api_failure f;
+	uint64_t count = 0;
+	do {
+		json_t *body = jobs_body(o, state, group, u64_min(most - count, JOBS_PAGE_ENTRIES));
+		if (page) (void)json_object_set(body, "cursor", json_object_get(page, "next"));
+		json_decref(page);
+		page = station_request(conn, o, REQUEST_STATION_JOBS, body, &f);
+		partial_copy(lack, page);
+		json_t *jobs = json_object_get(page, "jobs");
+		for (size_t i = 0; i < json_array_size(jobs); i++, count++) {
+			json_t *job = json_array_get(jobs, i);
+			reply_set(job, "station", json_string(station->name));
+			if (count == 0 && !o->json)
+				output_line("%-10s %-9s %-20s %8s  %-42s%s", "ID", "STATE", "GROUP", "ATTEMPTS", "TIME",
+					"WORKER, ERROR");
+			if (o->json)
+				(void)output_json(job);
+			else
+				job_print_row(job, station->count > 1);
+		}
+	} while (!f.code && count < most && *reply_text(page, "next"));
+	const int code = f.code ? cli_fail(o, "%s", f.text) : cli_warn_partial(o, lack);
+	if (code == EXIT_DONE && count == 0 && !o->json)
+		output_line("%s has no %s%sjobs%s%s", station->label, state ? state : "", state ? " " : "",
+			group ? " in group " : "", group ? group : "");
+	json_decref(page);
+	json_decref(lack);
+	return code;
+}
+
+int cli_job_ls(struct nats_conn *conn, const struct options *o)
+{
+	struct station_found f;
+	if (!conn->info.thebes.n) return cli_fail(o, "this server has no states of jobs: it is not Thebes");
+	int code = station_find(&f, conn, o, STATION_FIND_TO_READ_PART) ? jobs_list(conn, o, &f) : EXIT_FAILED;
+	station_found_deinit(&f);
+	return code;
+}

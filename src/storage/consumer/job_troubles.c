@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the jobs that keep failing or hang, among any number of healthy ones. The leader keeps the list `silent`: jobs for
+ * which it awaits an answer, the longest wait first. A report of progress moves a job to the back, and a job that waits for
+ * a delayed retry is not in the list. So a few at the front show whether any job is in trouble. */
+#include "consumer_internal.h"
+
+enum { SILENT_EXAMINED_MAX = 100 };
+
+/* ---- events ---- */
+
+static uint32_t pending_unexcused_count(const struct pending *p)
+{
+	return p->count > p->excused_count ? p->count - p->excused_count : 0;
+}
+
+static bool pending_keeps_failing(const struct pending *p)
+{
+	return pending_unexcused_count(p) >= JOB_FAILING_DELIVERIES;
+}
+
+/* The end of an ack wait is no answer, so the silence goes on with the next delivery. */
+void pending_await_answer(struct pending *p, int64_t since_ns)
+{
+	if (!list_is_linked(&p->link_by_silence)) {
+		p->silent_since_ns = since_ns;
+		list_push_back(&p->consumer->silent, &p->link_by_silence);
+	}
+	if (!pending_keeps_failing(p)) return;
+	list_remove(&p->link_by_silence);
+	list_push_front(&p->consumer->silent, &p->link_by_silence);
+}
+
+void pending_on_progress(struct pending *p)
+{
+	list_remove_if_linked(&p->link_by_silence);
+	p->silent_since_ns = io_wall_ns(p->consumer->set->io);
+	list_push_back(&p->consumer->silent, &p->link_by_silence);
+}
+
+void pending_on_nak(struct pending *p, bool has_delay)
+{
+	p->consumer->refused_ns = io_wall_ns(p->consumer->set->io);
+	if (has_delay) p->excused_count = p->count;
+	if (!pending_keeps_failing(p)) list_remove_if_linked(&p->link_by_silence);
+}
+
+void consumer_await_answers(struct consumer *c)
+{
+	LIST_EACH (node, &c->pending_by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		const int64_t progress_ns = pending_progress_ns(p);
+		if (p->state == JOB_RUNNING ||
+			(p->state == JOB_RETRYING && !c->retry_delays && pending_keeps_failing(p)))
+			pending_await_answer(p, progress_ns ? progress_ns : p->time_ns);
+	}
+}
+
+/* ---- the search ---- */
+
+static void trouble_set(struct job_status *trouble, const struct pending *p, int64_t since_ns)
+{
+	if (trouble->seq) return;
+	*trouble = pending_job(p);
+	trouble->trouble_since_ns = since_ns;
+}
+
+static bool is_silent_for(const struct consumer *c, int64_t since_ns, uint64_t span_ns)
+{
+	const int64_t now_ns = io_wall_ns(c->set->io);
+	return now_ns > since_ns && (uint64_t)(now_ns - since_ns) >= span_ns;
+}
+
+/* A pump has no ack wait that a user has chosen. */
+static uint64_t pending_patience_ns(const struct pending *p)
+{
+	const struct consumer *c = p->consumer;
+	return c->config.memo ? JOB_PATIENCE_NS : u64_max(JOB_PATIENCE_NS, consumer_ack_wait_ns(c, p->count));
+}
+
+static void troubles_examine(struct job_troubles *t, const struct pending *p, uint64_t patience_ns)
+{
+	const struct consumer *c = p->consumer;
+	const int64_t since_ns = p->silent_since_ns;
+	if (p->phase != PENDING_FAILED &&
+		is_silent_for(c, since_ns, patience_ns ? patience_ns : pending_patience_ns(p)))
+		trouble_set(&t->hanging, p, since_ns);
+	if (pending_progress_ns(p)) return;
+	if (pending_keeps_failing(p))
+		trouble_set(&t->failing, p, p->excused_count || !p->first_time_ns ? since_ns : p->first_time_ns);
+	const bool is_late = pending_unexcused_count(p) > 1 || is_silent_for(c, since_ns, JOB_BLOCKING_NS);
+	if (is_late && !t->blocking.seq && order_count_behind(p)) trouble_set(&t->blocking, p, since_ns);
+}
+
+/* A worker that hangs has let the ack wait end. If it was the only one, nobody takes the retry after its delay. */
+static void troubles_examine_first_retry(struct job_troubles *t, const struct consumer *c, uint64_t patience_ns)
+{
+	if (!c->retry_delays || !heap_min(&c->due) || c->pending_counts[JOB_RUNNING]) return;
+	const struct pending *p = CONTAINER_OF(heap_min(&c->due), struct pending, link_by_due);
+	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
+		is_silent_for(c, p->due_ns, patience_ns ? patience_ns : JOB_PATIENCE_NS))
+		trouble_set(&t->hanging, p, p->time_ns);
+}
+
+void consumer_find_troubles(struct consumer *c, uint64_t patience_ns, struct job_troubles *out)
+{
+	size_t examined = 0;
+	*out = (struct job_troubles) { 0 };
+	LIST_EACH (node, &c->silent) {
+		if (examined++ == SILENT_EXAMINED_MAX) break;
+		troubles_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), patience_ns);
+	}
+	troubles_examine_first_retry(out, c, patience_ns);
+}

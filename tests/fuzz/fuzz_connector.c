@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The URL of a connector and, after a line end, the resource of a flow; and the same bytes as a worker's batch, and as
- * Kafka's position and key, and the read set of an S3 source. */
+/* The URL of a connector and, after a line end, the resource of a flow; and the same bytes as a worker's batch, as
+ * secret headers, Kafka's position and key, and the read set of an S3 source. */
 #include "definition.h"
 #include "drivers/kafka.h"
 #include "frames.h"
@@ -40,6 +40,21 @@ static void read_set_check_any_cells(struct slice bytes)
 	buf_deinit(&encoded);
 }
 
+/* Whatever is accepted gives whole lines of HTTP. */
+static void headers_check_lines(struct slice bytes)
+{
+	struct connector_definition d;
+	struct buf why = { 0 };
+	json_t *fields = json_pack("{s:s,s:s,s:o*}", "url", "http://a", "secret", "0123456789abcdef", "secret_headers",
+		bytes.n ? json_stringn((const char *)bytes.p, bytes.n) : NULL);
+	if (definition_parse(&d, fields, CONNECTOR_TEST, SLICE_NULL, &why))
+		for (const char *at = d.headers; *at; at++)
+			ASSERT((*at == '\r') == (at[1] == '\n') && (*at != '\n' || at[1] != '\r'));
+	definition_deinit(&d);
+	buf_deinit(&why);
+	json_decref(fields);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -52,6 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	bool is_valid = definition_parse(&d, fields, (enum connector_role)(size % 3), resource, &why);
 	ASSERT(is_valid ? d.host_count > 0 : why.n > 0);
 	ASSERT(source_batch_parse(slice_of(data, size), size, msgs) <= FLOW_SOURCE_MSGS_MAX);
+	headers_check_lines(slice_of(data, size));
 	kafka_check_round_trips(slice_of(data, size));
 	read_set_check_any_cells(slice_of(data, size));
 	definition_deinit(&d);

@@ -409,6 +409,7 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 	struct settings s = { .given = json_object() };
 	bool changes_retention = station_changes_retention(e);
 	for (const struct apply_field *f = station_fields; f->key; f++) {
+		if (strcmp(f->key, "queue") == 0) continue; /* it stands for other settings */
 		bool is_retention = strcmp(f->key, "retention") == 0 || setting_find(f->key)->change == SETTING_LIMIT;
 		bool is_schema = strncmp(f->key, "schema", 6) == 0 && apply_entry_changes(e, "schema");
 		if (apply_entry_changes(e, f->key) || (is_retention && changes_retention) || is_schema)

@@ -5,7 +5,7 @@ import { ApiError, path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { count, plural } from "../../lib/format.js";
 import { go, href } from "../../lib/router.js";
-import { session } from "../../lib/session.js";
+import { can, session } from "../../lib/session.js";
 import { STATION_SETTINGS } from "../../lib/setting-rows.js";
 import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
@@ -54,6 +54,7 @@ const LAYOUT = {
 	retention: { half: true },
 	max_msgs: limitLayout(1),
 	max_bytes: limitLayout(2),
+	by_name: { advanced: false },
 	subjects: { mono: true },
 	dead_letters: { half: true },
 };
@@ -101,10 +102,16 @@ function optionsOf(changes) {
 /** @type {Field} */
 export const NAME_FIELD = { name: "name", label: "Name", placeholder: "orders", required: true, check: nameProblem };
 
+/** Other users may lack the permission to store the name as a subject. @param {Field} field @returns {Field} */
+function proposedField(field) {
+	if (field.name === "by_name") return { ...field, value: can("management") };
+	return field.name === "replicas" && session.cluster ? { ...field, value: REPLICAS_PROPOSED } : field;
+}
+
 export function createStation() {
 	return formDialog({
 		title: "Create a station",
-		fields: [NAME_FIELD, ...SETTINGS.map((field) => (field.name === "replicas" && session.cluster ? { ...field, value: REPLICAS_PROPOSED } : field))],
+		fields: [NAME_FIELD, ...SETTINGS.map(proposedField)],
 		submit: "Create",
 		command: (values) => command("station add", [values.name || "NAME"], optionsOf(changesOf(SETTINGS, values))),
 		async run(values) {
@@ -124,6 +131,7 @@ function retentionField(field, value = "") {
 /** @param {Api.Station} station */
 export async function changeStation({ station: name, settings, is_station }) {
 	const fields = settingFields(settings).map((field) => (field.name === "retention" ? retentionField(field, settings.retention) : field));
+	if (!is_station) Object.assign(fields.find((field) => field.name === "by_name") ?? {}, { when: () => false });
 	if (!is_station) Object.assign(fields.find((field) => field.name === "subjects") ?? {}, { label: "Subjects", advanced: false });
 	/** @param {Values} values @param {boolean} [yes] */
 	const line = (values, yes) => command("station set", [name], { ...optionsOf(changesOf(fields, values)), yes });

@@ -7,7 +7,9 @@ import subprocess
 
 import pytest
 
+from cli_run import good, thebes
 from harness import BUILD, run_client
+from replicas import Nodes
 
 pytestmark = pytest.mark.other_client
 
@@ -41,6 +43,29 @@ def test_go_core(server):
 @pytest.mark.jetstream
 def test_go_jetstream(server):
     assert "PASS" in run_client([GO, "-test.v", "-test.run", "^TestJetStream"], server)
+
+
+@pytest.mark.jetstream
+@pytest.mark.thebes
+@pytest.mark.parametrize("client", ["go", "node", "nats"])
+def test_a_station_by_name_on_three_nodes(make_server, tmp_path, client):
+    nodes = Nodes(make_server).start()
+    good(thebes("station", "add", "jobs", "--by-name", "--partitions", 3, "--replicas", 3, "--server", nodes[0].url(), "--timeout", "30s"))
+    if client == "go":
+        assert "--- PASS" in run_client([GO, "-test.v", "-test.run", "^TestStationByName"], nodes[1])
+    elif client == "node":
+        node(nodes[1], "by_name.test.mjs")
+    else:
+        def nats(*words):
+            return run_client([NATS, *words], nodes[1], env={"HOME": str(tmp_path), "XDG_CONFIG_HOME": str(tmp_path), "NATS_TIMEOUT": "30s"})
+
+        nats("consumer", "add", "jobs", "workers", "--pull", "--defaults")
+        nats("pub", "--jetstream", "--count", 4, "jobs", "job")
+        assert json.loads(nats("stream", "info", "jobs", "--json"))["state"]["messages"] == 4
+        assert "Unprocessed Messages: 4" in nats("consumer", "info", "jobs", "workers")
+        assert "workers" in nats("consumer", "report", "jobs")
+        nats("consumer", "rm", "jobs", "workers", "--force")
+        assert "workers" not in nats("consumer", "ls", "jobs")
 
 
 @pytest.fixture

@@ -108,6 +108,19 @@ class WebhookHeaders:
         assert "X-Event" in admin("station", "info", "hooks")
 
 
+class StationByName:
+    async def write(self, site):
+        admin = site.start()
+        admin("station", "add", "jobs", "--by-name", "--partitions", 2, "--retention", "ack", "--group", "workers")
+        async with connected(admin) as nc:
+            await nc.request("jobs", b"1", timeout=30)
+
+    async def check(self, site):
+        async with connected(site.start()) as nc:
+            assert {json.loads((await nc.request("jobs", b"2", timeout=30)).data)["stream"] for _ in range(2)} == {"jobs$1", "jobs$2"}
+            assert (await do(nc, "CONSUMER.INFO.jobs.workers"))["num_pending"] == 3
+
+
 class SkippedSequences:
     """The skip of the first label is in a checkpoint, that of the second in the journal."""
 
@@ -158,4 +171,4 @@ class RegionRecords:
 
 LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(),
                    "region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
-                   "skipped-sequences": SkippedSequences()}
+                   "station-by-name": StationByName(), "skipped-sequences": SkippedSequences()}

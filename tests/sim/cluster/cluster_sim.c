@@ -24,6 +24,7 @@
  *   batches    in the same seeds: a replica has only whole atomic batches, and a counter misses no increment (cluster_batches.c)
  *   backups    in the same seeds: a backup lacks no message, and no half-restored stream is served (cluster_backups.c)
  *   stations   in the same seeds: a repeated request about a station or group completes it, and loses no message
+ *   by name    with --by-name 1: a growing station loses no job that is sent to its name, and an id moves only with a growth
  *   flows      with --pump 1: two chained flows pass each message of Q0 once, and in order (cluster_flows.c)
  *   balance    with --balance 1 or 2: zones, bounded moves, even leaders, rebuilds, drains, holds (cluster_balance.c)
  *   tier       with --tier 1: a bucket fails, and messages that have left the disks are read, removed and erased (cluster_tiers.c)
@@ -104,6 +105,7 @@ void world_step(struct world *w, bool with_load)
 	if (w->batches) batch_world_step(w->batches);
 	if (w->backups) backup_world_step(w->backups);
 	if (w->stations) station_world_step(w->stations);
+	if (w->named) named_world_step(w->named);
 	if (w->pump) pump_world_step(w->pump);
 	if (w->tier) tier_world_step(w->tier);
 	if (w->flows) flow_world_step(w->flows);
@@ -464,6 +466,7 @@ static bool violation_counts(const struct world *w)
 		{ "bug_region_deletes_on_absence", "REGION LOST: " },
 		{ "bug_region_local_group_dropped", "REGION DIFFERS: the local group" },
 		{ "bug_region_local_misses_uncounted", "REGION SKIPPED: " }, { "bug_mirror_closes_gaps", "MIRROR: " },
+		{ "bug_by_name_uses_unready_partition", "BY NAME LOST: " }, { "bug_by_name_moves_ids", "BY NAME DOUBLED: " },
 		{ "bug_copy_takes_job", "MIRROR: " }, { "bug_alert_state_unsaved", "ALERT: " },
 		{ "bug_rebuild_without_leader", "ABANDONED: " }, { "bug_rebuild_at_once", "EARLY: " },
 		{ "bug_zones_ignored", "ZONES: " }, { "bug_moves_unbounded", "MOVES: " },
@@ -535,8 +538,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		(b->variant == SCENARIO_RESTORES ? restores_run : absences_run)(w);
 		return seed_end(b, seed, w);
 	}
-	if (b->variant == SCENARIO_HISTORIES) {
-		histories_run(w);
+	if (b->variant == SCENARIO_HISTORIES || b->variant == SCENARIO_BY_NAME) {
+		(b->variant == SCENARIO_HISTORIES ? histories_run : named_world_run)(w);
 		return seed_end(b, seed, w);
 	}
 	grow_old(w, scenario_of(b, seed));
@@ -635,6 +638,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s29_delayed_discarded", 2, SCENARIO_JOBS },
 	{ "bug_s29_rewrite_keeps_only_live", 2, SCENARIO_JOBS },
 	{ "bug_dead_letter_compacted", 2, SCENARIO_JOBS },
+	{ "bug_by_name_uses_unready_partition", 5, SCENARIO_BY_NAME },
+	{ "bug_by_name_moves_ids", 10, SCENARIO_BY_NAME },
 	{ "bug_s30_erasures_missed", 2, SCENARIO_ABSENCES },
 	{ "bug_s30_any_history_kept", 3, SCENARIO_ABSENCES },
 	{ "bug_s31_terms_trusted", 5, SCENARIO_HISTORIES },
@@ -755,6 +760,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = value == 1 ? SCENARIO_RESTORES : SCENARIO_REGION_RESTORES;
 		b->floors = &restore_floors[value - 1];
 		b->floor_count = 1;
+		return true;
+	}
+	if (strcmp(name, "--by-name") == 0 && value == 1) {
+		static const struct batch_floor name_floors[] = { { "by name: PubAck", 200 },
+			{ "by name: job repeated", 10 }, { "by name: job doubled by a growth", 3 } };
+		b->variant = SCENARIO_BY_NAME;
+		b->floors = name_floors;
+		b->floor_count = COUNT_OF(name_floors);
 		return true;
 	}
 	if (strcmp(name, "--dispatcher") == 0 && value == 1) {

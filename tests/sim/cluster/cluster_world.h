@@ -90,6 +90,7 @@ struct world {
 	struct flow_world *flows;         /* owned; NULL in seeds without flows */
 	struct alert_world *alerts;       /* owned; NULL in seeds without alerts */
 	struct station_world *stations;   /* owned; NULL in seeds without requests about stations */
+	struct named_world *named;        /* owned; NULL in seeds without a station by name */
 	struct audit_world *audit;        /* owned; NULL in seeds without objects */
 	struct object_world *objects;     /* owned; NULL in seeds without objects */
 	struct batch_world *batches;      /* owned; NULL in the same seeds */
@@ -155,6 +156,7 @@ enum scenario {
 	SCENARIO_RESTORES,        /* only the last part of SCENARIO_PUMP */
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
 	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
+	SCENARIO_BY_NAME,         /* cluster_by_name.c alone */
 	SCENARIO_DISPATCHER,      /* cluster_dispatcher.c alone */
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
 	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
@@ -200,6 +202,11 @@ void damage_is_scattered(struct world *w);
 
 void disks_decay(struct world *w); /* needs w->scrubs */
 bool disk_has_text(struct machine *m, const char *text);
+
+/* ---- cluster_by_name.c ---- */
+
+void named_world_run(struct world *w); /* no audit may follow */
+void named_world_step(struct named_world *nw);
 
 /* ---- cluster_absences.c ---- */
 

@@ -14,7 +14,7 @@ export const STATION_SETTINGS = [
 	{ name: "max_msgs", type: "number", fallback: "0", label: "Maximum number", needs: "retention", needsWord: "messages" },
 	{ name: "max_bytes", type: "size", fallback: "0", label: "Maximum size", example: "10GiB", needs: "retention", needsWord: "bytes" },
 	{ name: "tombstone_age", type: "duration", fallback: "24h", label: "Keep tombstones for", hint: "A message with an empty payload deletes its key.", needs: "retention", needsWord: "key" },
-	{ name: "by_name", type: "flag", fallback: "", label: "NATS clients use it by its name", hint: "The name is then its subject and its stream." },
+	{ name: "by_name", type: "flag", fallback: "", label: "One stream for NATS clients", hint: "They use the station by name, as a subject and as a stream." },
 	{ name: "subjects", type: "texts", fallback: "", label: "Additional subjects", hint: "Separated by commas.", example: "shop.orders.>" },
 	{ name: "dedup", type: "duration", fallback: "2m", label: "Remember ids for" },
 	{ name: "dedup_content", type: "duration", fallback: "0s", label: "Remember payloads for" },

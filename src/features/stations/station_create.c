@@ -279,7 +279,13 @@ static void partition_added(struct station_job *job, unsigned part, json_t *answ
 	}
 	job_count_change(job);
 	reply_set(job->result, "last_partition", json_incref(answer));
+	const size_t copies_before = json_array_size(job->items);
 	partition_complete(job, part);
+	/* The command line would otherwise advise to create a first group. */
+	if (reply_field(answer, "state"))
+		reply_set(reply_field(answer, "state"), "consumer_count",
+			json_integer(reply_number(answer, "state.consumer_count") +
+				     (json_int_t)(json_array_size(job->items) - copies_before)));
 }
 
 static void partition_add(struct station_job *job, unsigned part)

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 USERS = """authorization { users: [{ user: admin, password: p },
     { user: writer, password: p, permissions { write_stations: "*" } },
     { user: reader, password: p, permissions { read_stations: "*" } },
-    { user: named, password: p, permissions { publish: [jobs, "$JS.API.CONSUMER.*.jobs.>", "$JS.hub.API.CONSUMER.*.jobs.>"] } },
+    { user: named, password: p, permissions { publish: [jobs, "$JS.API.CONSUMER.*.jobs.>", "$JS.hub.API.CONSUMER.*.jobs.>", "$JS.hub.API.CONSUMER.MSG.NEXT.jobs.*"] } },
     { user: no-name, password: p, permissions { publish { deny: [jobs, "$JS.API.CONSUMER.DELETE.jobs.*"] } } },
     { user: no-partition, password: p, permissions { read_stations: jobs, write_stations: jobs,
         publish { deny: ["jobs$2.>", "$JS.API.CONSUMER.DELETE.jobs$2.workers"] } } } ] }
@@ -56,6 +56,8 @@ async def check_rights(connect, server):
     await send(named, "jobs", "of a subject's user")
     assert (await watcher.next_msg(30)).data == b"of a subject's user"  # the right to write reaches only the station
     assert [(await group_of(nc, "jobs"))["num_pending"] for nc in (reader, named)] == [3, 3]
+    (job,) = await (await reader.jetstream(timeout=30).pull_subscribe("jobs", "workers")).fetch(1, timeout=30)
+    await job.ack_sync(timeout=30)
     assert "error" not in await create_group(named, "jobs", "audit")
     assert (await writer.jetstream(timeout=30).stream_info("jobs")).state.messages == 3
 
@@ -121,8 +123,9 @@ async def test_a_user_of_another_cluster_needs_only_the_subjects_with_the_name(m
     good(run(hub, "station", "add", "jobs", "--by-name", "--partitions", 2))
     nc = await login(connect, far, "named")
     assert {(await stored(nc, "jobs"))["stream"] for _ in range(2)} == {"jobs$1", "jobs$2"}
-    await nc.jetstream(domain="hub", timeout=30).pull_subscribe("jobs", "workers", stream="jobs")
+    workers = await nc.jetstream(domain="hub", timeout=30).pull_subscribe("jobs", "workers", stream="jobs")
     assert json.loads((await nc.request("$JS.hub.API.CONSUMER.INFO.jobs.workers", timeout=30)).data)["num_pending"] == 2
+    assert {(await workers.fetch(1, timeout=30))[0].metadata.stream for _ in range(2)} == {"jobs$1", "jobs$2"}
 
 
 async def test_a_mirror_is_read_by_name_and_a_backup_keeps_the_name(make_server, connect, tmp_path):

@@ -162,7 +162,7 @@ def test_a_station_has_several_limits_or_none_and_shows_early_acks(demo, visit):
     dialog, header = page.get_by_role("dialog").last, page.locator(".page-header")
     dialog.get_by_label("Name").fill("taps")
     dialog.get_by_label("Maximum size", exact=True).fill("1GiB")
-    dialog.get_by_label("NATS clients use it by its name").uncheck()
+    dialog.get_by_label("One stream for NATS clients").uncheck()
     dialog.get_by_text("More settings").click()
     dialog.get_by_label("Acknowledge messages").select_option("early")
     expect(dialog.locator(".command")).to_have_text("thebes station add taps --max-age 1h --max-bytes 1GiB --acks early")

@@ -172,7 +172,8 @@ async def test_a_new_partition_gets_messages_only_when_it_has_the_groups(make_se
     good(run("admin", "station", "add", "jobs", "--partitions", 3))
     assert {(await send(nc, "jobs"))["stream"] for _ in range(3)} == {"jobs$1", "jobs$2", "jobs$3"}
     assert [(await group_of(nc, f"jobs${n}"))["num_pending"] for n in (1, 2, 3)] == [4, 1, 1]
-    assert "may be stored twice" in run("admin", "station", "add", "jobs", "--partitions", 4)[2]
+    _, advice, warning = run("admin", "station", "add", "jobs", "--partitions", 4)
+    assert "may be stored twice" in warning and "group add" not in advice
     bad(run("writer", "station", "set", "jobs", "--subjects", "payments"), 1, "permission to subscribe")
 
 

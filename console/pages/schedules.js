@@ -1,25 +1,60 @@
 // SPDX-License-Identifier: Apache-2.0
-// The delayed messages and schedules of a station.
+// The recurring jobs, delayed messages and schedules of a station.
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes } from "../lib/format.js";
 import { button } from "../ui/controls.js";
-import { confirm } from "../ui/dialog.js";
-import { card, timeAgo } from "../ui/layout.js";
+import { confirm, formDialog } from "../ui/dialog.js";
+import { badge, card, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { createCursorPager, none } from "./common.js";
 import { mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
+import { HEADERS_FIELD, headerLines } from "./station/produce.js";
+
+/** Returns the values of each header. @param {string} text */
+function headersOf(text) {
+	/** @type {Map<string, string[]>} */
+	const headers = new Map();
+	for (const line of headerLines(text)) {
+		const name = line.slice(0, line.indexOf(":"));
+		headers.set(name, [...(headers.get(name) ?? []), line.slice(name.length + 1)]);
+	}
+	return Object.fromEntries([...headers].map(([name, values]) => [name, values.length > 1 ? values : values[0]]));
+}
+
+/** @param {string} station */
+function addRecurring(station) {
+	return formDialog({
+		title: `Add a recurring job to ${station}`,
+		description: "It replaces the job of the same name.",
+		fields: [
+			{ name: "name", label: "Name", required: true, placeholder: "report" },
+			{ name: "cron", label: "Times", required: true, mono: true, half: true, placeholder: "30 8 * * mon-fri", hint: "As in a crontab, or @daily." },
+			{ name: "zone", label: "Time zone", half: true, placeholder: "UTC", hint: "Such as Europe/Berlin." },
+			{ name: "payload", label: "Payload", type: "textarea", mono: true, placeholder: '{"id": 1}' },
+			{ name: "key", label: "Key", advanced: true, hint: "Chooses the partition." },
+			{ ...HEADERS_FIELD, advanced: true },
+		],
+		submit: "Add job",
+		command: ({ name, cron, zone, payload, key, headers }) =>
+			command("schedule add", payload ? [station, name, payload] : [station, name], { cron, "time-zone": zone, key, header: headerLines(headers) }),
+		run: ({ name, cron, zone, payload, key, headers }) =>
+			send("POST", path("stations/{station}/schedules", station), { body: { name, cron, time_zone: zone, payload, key, headers: headersOf(headers) } }),
+		done: (_, { name, change }) => `Recurring job ${name} is ${change}`,
+	});
+}
 
 /** @param {string} station @param {Api.Schedule} entry */
 function cancel(station, entry) {
 	const isDelayed = entry.kind === "delayed";
+	const noun = { delayed: "delayed message", schedule: "schedule", recurring: "recurring job" }[entry.kind];
 	return confirm({
-		title: `Cancel ${isDelayed ? "the delayed message" : "the schedule"} ${entry.ref}?`,
+		title: `Cancel the ${noun} ${entry.ref}?`,
 		text: isDelayed ? "It is removed, and no group receives it." : "It stores no further messages.",
-		submit: isDelayed ? "Remove the message" : "Remove the schedule",
+		submit: isDelayed ? "Remove the message" : `Remove the ${noun}`,
 		danger: true,
 		command: command("schedule rm", [station, entry.ref]),
 		run: () => send("DELETE", path("stations/{station}/schedules/{ref}", station, entry.ref)),
@@ -29,34 +64,65 @@ function cancel(station, entry) {
 
 /** @param {Api.Schedule} entry */
 const repetition = ({ schedule, time_zone, target }) =>
-	schedule ? h("span.truncate", `${schedule}${time_zone ? ` in ${time_zone}` : ""} to ${target}`) : "Once";
+	schedule ? h("span.truncate", `${schedule}${time_zone ? ` in ${time_zone}` : ""}${target ? ` to ${target}` : ""}`) : "Once";
 
 /** @param {import("../lib/page.js").Page} page */
 export default function schedulesPage(page) {
 	const { station } = page.params;
 	const pager = createCursorPager(page);
 
+	const address = path("stations/{station}/schedules", station);
+	const mayChange = () => {
+		const report = stationOf(page).data;
+		return Boolean(report && mayWrite(report));
+	};
+	/** @typedef {import("../ui/table.js").Column<Api.Schedule>} Column */
+	/** @type {Column} */
+	const due = { title: "Due", cell: (entry) => (entry.due ? timeAgo(entry.due) : none()) };
+	/** @type {Column} */
+	const action = { title: "Action", cell: (entry) => mayChange() && button("Cancel…", { small: true, onclick: () => cancel(station, entry) }) };
+
 	/** @param {Api.ScheduleList} data */
-	function content(data) {
+	function recurring(data) {
+		const actions = mayChange() && button("Add recurring job…", { small: true, onclick: () => addRecurring(station) });
+		const example = command("schedule add", [station, "report"], { cron: "30 8 * * mon" });
+		const text = "A recurring job stores a message at the times of a cron pattern.";
+		if (!data.total) return card({ title: "Recurring jobs", actions }, empty({ icon: "send", title: "No recurring jobs", text, command: example }));
+		/** @type {Column[]} */
+		const columns = [
+			{ title: "Name", cell: (entry) => entry.ref },
+			{ title: "Schedule", cell: repetition },
+			due,
+			{ title: "Last", cell: (entry) => (entry.last ? timeAgo(entry.last) : none()), wide: true },
+			{ title: "Problem", cell: (entry) => (entry.problem ? h("span", badge("Refused", "warning"), " ", entry.problem) : none()), grow: true },
+			action,
+		];
+		const rows = data.schedules.toSorted((a, b) => a.ref.localeCompare(b.ref));
+		return card({ title: "Recurring jobs", actions, flush: true }, table({ label: "Recurring jobs", rows, key: (entry) => entry.ref, columns }));
+	}
+
+	/** @param {Api.ScheduleList} data */
+	function others(data) {
+		const title = "Delayed messages and schedules";
 		const example = command("produce", [station, "hello"], { delay: "10m" });
 		const text = "A delayed message waits here until it is due. Groups do not see it before.";
-		if (!data.total) return card({}, empty({ icon: "send", title: "Nothing is scheduled", text, command: example }));
-		const report = stationOf(page).data;
-		const mayCancel = report && mayWrite(report);
-		/** @type {import("../ui/table.js").Column<Api.Schedule>[]} */
+		const rows = data.schedules.filter((entry) => entry.kind !== "recurring");
+		if (!rows.length && !data.next && !page.query.after) return card({ title }, empty({ icon: "send", title: "Nothing is delayed", text, command: example }));
+		/** @type {Column[]} */
 		const columns = [
 			{ title: "Id", cell: (entry) => entry.ref },
-			{ title: "Due", cell: (entry) => (entry.due ? timeAgo(entry.due) : none()) },
+			due,
 			{ title: "Schedule", cell: repetition, grow: true },
 			{ title: "Subject", cell: (entry) => h("span.truncate", entry.subject), wide: true },
 			{ title: "Size", cell: (entry) => bytes(entry.bytes), numeric: true, wide: true },
-			{ title: "Action", cell: (entry) => mayCancel && button("Cancel…", { small: true, onclick: () => cancel(station, entry) }) },
+			action,
 		];
-		return card({ flush: true }, table({ label: "Scheduled", rows: data.schedules, key: (entry) => entry.ref, columns }), pager(data.next));
+		return card({ title, flush: true }, table({ label: "Scheduled", rows, key: (entry) => entry.ref, columns }), pager(data.next));
 	}
 
 	return () => [
 		stationHeader(page, "schedules"),
-		loaded(page.get(path("stations/{station}/schedules", station), { cursor: page.query.after, limit: 50 }), content),
+		stationOf(page).data?.is_station && loaded(page.get(address, { recurring: true, limit: 500 }), recurring),
+		loaded(page.get(address, { cursor: page.query.after, limit: 50 }), others),
 	];
 }

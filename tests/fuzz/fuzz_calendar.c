@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Patterns of schedules, and files of time zones. Input: a pattern, a line feed, a time (8 bytes), and a file. */
+/* Patterns of schedules and of recurring jobs, and files of time zones. Input: a pattern, a line feed, a time (8 bytes), and a file. */
 #include "schedules/calendar.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -16,6 +16,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	(void)time_zone_offset(&z, after, &until);
 	ASSERT(until > after);
 	if (schedule_pattern_parse(&p, slice_first(in, (size_t)line)) && p.kind != PATTERN_AT) {
+		int64_t next_ns = schedule_pattern_next(&p, &z, after_ns);
+		ASSERT(next_ns == 0 || next_ns > after_ns);
+	}
+	if (!crontab_parse(&p, slice_first(in, (size_t)line))) {
 		int64_t next_ns = schedule_pattern_next(&p, &z, after_ns);
 		ASSERT(next_ns == 0 || next_ns > after_ns);
 	}

@@ -105,7 +105,6 @@ struct stations {
 	struct put_back put_back;          /* stations_set_put_back */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
-	struct map zones;                  /* the time zones of schedules, by name; zeroed until the first one */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
 	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */
 	/* The store of MQTT of an account has opened; may be NULL. */

@@ -142,7 +142,7 @@ static void fields_write(struct writer *w, const struct apply_entry *e)
 
 /* ---- sections ---- */
 
-/* Each station is followed by its groups. */
+/* Each station is followed by its groups and recurring jobs. */
 static int export_entry_order(const void *left, const void *right)
 {
 	const struct apply_entry *a = *(struct apply_entry *const *)left, *b = *(struct apply_entry *const *)right;
@@ -153,19 +153,28 @@ static int export_entry_order(const void *left, const void *right)
 	return strcmp(a->name, b->name);
 }
 
-static void entry_write(struct writer *w, size_t at)
+/* Writes the entries of a kind that follow the station at `at`. */
+static void nested_write(struct writer *w, size_t at, enum apply_kind_id kind)
 {
 	const struct apply_job *job = w->job;
-	const struct apply_entry *e = job->entries[at];
-	writer_begin(w, e->name, YAML_BLOCK_MAPPING_STYLE);
-	fields_write(w, e);
-	if (e->has_groups) writer_begin(w, "groups", YAML_BLOCK_MAPPING_STYLE);
-	while (e->has_groups && ++at < job->entry_count && job->entries[at]->station == e) {
+	const struct apply_entry *station = job->entries[at];
+	writer_begin(w, apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
+	while (++at < job->entry_count && job->entries[at]->station == station) {
+		if (job->entries[at]->kind != kind || job->entries[at]->is_left_out) continue;
 		writer_begin(w, job->entries[at]->name, YAML_BLOCK_MAPPING_STYLE);
 		fields_write(w, job->entries[at]);
 		writer_end(w);
 	}
-	if (e->has_groups) writer_end(w);
+	writer_end(w);
+}
+
+static void entry_write(struct writer *w, size_t at)
+{
+	const struct apply_entry *e = w->job->entries[at];
+	writer_begin(w, e->name, YAML_BLOCK_MAPPING_STYLE);
+	fields_write(w, e);
+	if (e->has_groups) nested_write(w, at, APPLY_GROUP);
+	if (e->has_schedules) nested_write(w, at, APPLY_SCHEDULE);
 	writer_end(w);
 }
 
@@ -181,7 +190,8 @@ static void section_write(struct writer *w, enum apply_kind_id kind)
 /* Without tags or quotas their section is left out, so that earlier versions can apply the file. */
 static bool section_is_exported(const struct apply_job *job, enum apply_kind_id kind)
 {
-	if (kind != APPLY_TAG && kind != APPLY_QUOTA) return kind != APPLY_GROUP && !job->sections[kind].is_unknown;
+	if (kind != APPLY_TAG && kind != APPLY_QUOTA)
+		return !apply_kind_is_nested(kind) && !job->sections[kind].is_unknown;
 	for (size_t i = 0; i < job->entry_count; i++)
 		if (job->entries[i]->kind == kind && !job->entries[i]->is_left_out) return true;
 	return false;

@@ -8,6 +8,7 @@ const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT] = { [APPLY_SCHEMA] 
 	[APPLY_TIER] = &apply_tiers,
 	[APPLY_STATION] = &apply_stations,
 	[APPLY_GROUP] = &apply_groups,
+	[APPLY_SCHEDULE] = &apply_schedules,
 	[APPLY_FUNCTION] = &apply_functions,
 	[APPLY_CONNECTOR] = &apply_connectors,
 	[APPLY_FLOW] = &apply_flows,
@@ -34,7 +35,7 @@ struct apply_entry *apply_entry_of(
 	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *name)
 {
 	struct buf key = { 0 };
-	ASSERT((kind == APPLY_GROUP) == (station != NULL));
+	ASSERT(apply_kind_is_nested(kind) == (station != NULL));
 	buf_printf(&key, "%s%s%s", station ? station->name : "", station ? "/" : "", name);
 	struct apply_entry *e = apply_find(job, kind, buf_str(&key));
 	if (!e) {

@@ -59,6 +59,7 @@ enum apply_kind_id {
 	APPLY_TIER,
 	APPLY_STATION,
 	APPLY_GROUP,
+	APPLY_SCHEDULE,
 	APPLY_FUNCTION,
 	APPLY_CONNECTOR,
 	APPLY_FLOW,
@@ -68,13 +69,17 @@ enum apply_kind_id {
 	APPLY_QUOTA,
 	APPLY_KIND_COUNT
 };
+static inline bool apply_kind_is_nested(enum apply_kind_id kind)
+{
+	return kind == APPLY_GROUP || kind == APPLY_SCHEDULE;
+}
 enum apply_action { APPLY_KEEP, APPLY_CREATE, APPLY_UPDATE, APPLY_REMOVE };
 
 struct apply_entry {
 	enum apply_kind_id kind;
 	enum apply_action action;
 	char *name;                         /* owned; that of a group is without its station */
-	struct apply_entry *station;        /* borrowed: of a group */
+	struct apply_entry *station;        /* borrowed: of a group or a recurring job */
 	const struct apply_entry *function; /* borrowed: of a flow that is pinned; may be NULL */
 	/* All JSON is owned. */
 	json_t *wanted;     /* NULL: the file lacks the object */
@@ -90,6 +95,7 @@ struct apply_entry {
 	unsigned group_count; /* that the file gives the station */
 	unsigned rank;        /* orders the changes of one kind */
 	bool has_groups;      /* the file lists the groups of the station */
+	bool has_schedules;   /* likewise its recurring jobs; in an export, it has some */
 	bool has_read_url;    /* its `url` comes from a reference, so it may have a password */
 	bool is_partial;      /* some partitions lack the group */
 	bool waits;           /* the station changes after its groups */
@@ -113,13 +119,14 @@ struct apply_kind {
 	apply_entry_fn *refer;  /* calls apply_need for each object that it uses */
 	apply_entry_fn *write, *remove;
 };
-extern const struct apply_kind apply_schemas, apply_tiers, apply_stations, apply_groups, apply_functions,
-	apply_connectors, apply_flows, apply_alerts, apply_tags, apply_users, apply_quotas;
+extern const struct apply_kind apply_schemas, apply_tiers, apply_stations, apply_groups, apply_schedules,
+	apply_functions, apply_connectors, apply_flows, apply_alerts, apply_tags, apply_users, apply_quotas;
 extern const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT];
 void apply_stations_check_subjects(struct apply_job *job);
 apply_entry_fn apply_owner_need;                                                           /* the user in `run_as` */
 void apply_owner_warn(struct apply_job *job, const struct apply_entry *e, json_t *answer); /* if its login expires */
 void apply_groups_read(struct apply_job *job, struct apply_entry *station);
+void apply_schedules_read(struct apply_job *job, struct apply_entry *station);
 bool apply_connector_accepts(
 	const struct apply_entry *e, bool is_source, struct slice resource, struct js_error *error);
 
@@ -158,7 +165,7 @@ struct apply_job {
 };
 
 struct apply_entry *apply_find(const struct apply_job *job, enum apply_kind_id kind, const char *name);
-/* Finds or adds it. `station` is that of a group, else NULL. */
+/* Finds or adds it. `station` is that of a nested kind, else NULL. */
 struct apply_entry *apply_entry_of(
 	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *name);
 /* Records the object as the server has it. `fields` is taken, `server` borrowed. */

@@ -209,6 +209,7 @@ static void field_parse(struct parser *p, struct apply_entry *e, const char *key
 		struct suggestion s = { .given = key };
 		for (f = table; f->key; f++) suggestion_offer(&s, f->key);
 		if (e->kind == APPLY_STATION) suggestion_offer(&s, "groups");
+		if (e->kind == APPLY_STATION) suggestion_offer(&s, "schedules");
 		suggestion_refuse(&s, p, e, member_line(member), "field");
 		return;
 	}
@@ -304,7 +305,7 @@ static void queue_expand(struct apply_job *job, struct apply_entry *station)
 	(void)entry_begin(job, APPLY_GROUP, station, QUEUE_GROUP, station->line);
 }
 
-/* NOLINTNEXTLINE(misc-no-recursion): only the groups of a station are nested */
+/* NOLINTNEXTLINE(misc-no-recursion): only the groups and schedules of a station are nested */
 static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node_t *node)
 {
 	const char *key;
@@ -317,6 +318,8 @@ static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node
 		if (!parser_goes_on(p)) break;
 		if (e->kind == APPLY_STATION && strcmp(key, "groups") == 0)
 			section_parse(p, APPLY_GROUP, e, member);
+		else if (e->kind == APPLY_STATION && strcmp(key, "schedules") == 0)
+			section_parse(p, APPLY_SCHEDULE, e, member);
 		else
 			field_parse(p, e, key, member);
 	}
@@ -348,7 +351,7 @@ static struct apply_entry *entry_begin(
 	e->lines = json_object();
 	e->references = json_object();
 	job->sections[kind].wanted_count++;
-	if (station) station->group_count++;
+	if (station && kind == APPLY_GROUP) station->group_count++;
 	return e;
 }
 
@@ -367,7 +370,7 @@ static void section_parse(struct parser *p, enum apply_kind_id kind, struct appl
 	const char *name;
 	json_t *members = mapping_members(p, station, node, 0), *member;
 	p->job->sections[kind].is_given = true;
-	if (station) station->has_groups = true;
+	if (station) *(kind == APPLY_GROUP ? &station->has_groups : &station->has_schedules) = true;
 	json_object_foreach(members, name, member)
 	{
 		if (!parser_goes_on(p)) break;
@@ -381,17 +384,17 @@ static void root_parse_member(struct parser *p, const char *key, json_t *member)
 {
 	struct suggestion s = { .given = key };
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++) {
-		if (kind == APPLY_GROUP || strcmp(key, apply_kinds[kind]->section) != 0) continue;
+		if (apply_kind_is_nested(kind) || strcmp(key, apply_kinds[kind]->section) != 0) continue;
 		section_parse(p, kind, NULL, member);
 		return;
 	}
 	if (strncmp(key, "x-", 2) == 0) return; /* holds anchors */
-	if (strcmp(key, "groups") == 0) {
-		(void)apply_refuse_at(p->job, NULL, member_line(member), "groups are a field of their station");
+	if (strcmp(key, "groups") == 0 || strcmp(key, "schedules") == 0) {
+		(void)apply_refuse_at(p->job, NULL, member_line(member), "%s are a field of their station", key);
 		return;
 	}
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++)
-		if (kind != APPLY_GROUP) suggestion_offer(&s, apply_kinds[kind]->section);
+		if (!apply_kind_is_nested(kind)) suggestion_offer(&s, apply_kinds[kind]->section);
 	suggestion_refuse(&s, p, NULL, member_line(member), "section");
 }
 

@@ -162,8 +162,8 @@ static void entry_compare_fields(struct apply_job *job, struct apply_entry *e)
 static bool entry_is_pruned(struct apply_job *job, const struct apply_entry *e)
 {
 	const struct apply_section *s = &job->sections[e->kind];
-	if (!job->options.prunes || !s->is_given || s->is_unknown || (e->station && !e->station->has_groups))
-		return false;
+	if (!job->options.prunes || !s->is_given || s->is_unknown) return false;
+	if (e->station && !(e->kind == APPLY_GROUP ? e->station->has_groups : e->station->has_schedules)) return false;
 	if (e->kind != APPLY_USER || !slice_eq_str(job->options.caller, e->name)) return true;
 	apply_warn(job, e, "it is not removed, because it applies the file");
 	return false;

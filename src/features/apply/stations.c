@@ -148,6 +148,9 @@ static void station_take(struct apply_job *job, json_t *info)
 	if (reply_number(info, "state.consumer_count") ||
 		(reply_field(info, "cluster") && !reply_field(info, "cluster.leader")))
 		reply_set(e->server, "may_have_groups", json_true());
+	if (partition == 1 && (reply_number(info, "state.recurring") ||
+				      (reply_field(info, "cluster") && !reply_field(info, "cluster.leader"))))
+		reply_set(e->server, "may_have_schedules", json_true());
 	json_t *first = json_object_get(partitions, "1");
 	json_t *fields = json_copy(first ? first : json_object_iter_value(json_object_iter(partitions)));
 	(void)json_object_update(fields, origins);
@@ -170,6 +173,8 @@ static void station_read(struct apply_job *job, struct apply_entry *e)
 {
 	e->has_groups |= job->is_export;
 	if (e->has_groups && reply_flag(e->server, "may_have_groups")) apply_groups_read(job, e);
+	if ((e->has_schedules || job->is_export) && reply_flag(e->server, "may_have_schedules"))
+		apply_schedules_read(job, e);
 	if (!job->node_count && reply_number(e->wanted, "replicas") >
 					(long long)u64_max((uint64_t)reply_number(e->current, "replicas"), 1))
 		apply_send(job, e, NULL, nodes_counted, "THEBES.CLUSTER.INFO");

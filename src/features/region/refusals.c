@@ -55,8 +55,8 @@ static bool request_changes_shared_definition(const struct api_request *r)
 bool api_region_refuses(struct api_request *r)
 {
 	static const char *const of_stream[] = { "STREAM.CREATE", "STREAM.UPDATE", "STREAM.DELETE", "STREAM.PURGE",
-		"STREAM.RESTORE", "STREAM.MSG.DELETE", "THEBES.SCHEDULE.CANCEL", "SCHEMA.ATTACH", "SCHEMA.DETACH",
-		"DLS.COPY", "DLS.REJECT", NULL };
+		"STREAM.RESTORE", "STREAM.MSG.DELETE", "THEBES.SCHEDULE.CANCEL", "THEBES.SCHEDULE.SET", "SCHEMA.ATTACH",
+		"SCHEMA.DETACH", "DLS.COPY", "DLS.REJECT", NULL };
 	static const char *const of_group[] = { "DLS.RESEND", "DLS.DROP", "DLS.REFUSE", NULL };
 	static const char *const of_account[] = { "SCHEMA.ADD", "SCHEMA.ACTIVATE", "SCHEMA.DELETE", "USER.ADD",
 		"USER.UPDATE", "USER.PASSWORD", "USER.DELETE", "THEBES.QUOTA.SET", "THEBES.QUOTA.DELETE", NULL };

@@ -5,7 +5,7 @@ thebes_module(stations
 		dead_letter_search.c group_give_up.c page.c partition.c delivery.c republication.c
 		by_name_groups.c by_name_reports.c requests/by_name.c
 		partial.c partition_scan.c queue.c bucket_format.c
-		requests/stations.c requests/schedules.c requests/dead_letters.c requests/dead_letter_copy.c
+		requests/stations.c requests/schedules.c requests/recurring.c requests/dead_letters.c requests/dead_letter_copy.c
 		requests/dead_letter_reports.c requests/unacknowledged.c
 		job_report.c station_jobs.c requests/job_list.c
 	DEPS base wire expr stream station api PRIVATE_DEPS PkgConfig::JANSSON)

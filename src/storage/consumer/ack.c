@@ -87,7 +87,7 @@ static void log_retry(struct consumer *c)
 	list_splice_back(&again, &c->unlogged);
 	list_splice_back(&c->unlogged, &again);
 	c->proposed_cseq = c->delivered_cseq;
-	c->where.has_unlogged_skips = c->where.condition != NULL;
+	c->where.has_unlogged_skips = c->where.condition != NULL || c->sent_sseq > c->delivered_sseq;
 	c->is_log_due = true;
 	c->set->retry_timer.fire = retry_fire;
 	io_timer_start(c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS));

@@ -803,6 +803,7 @@ void where_free(struct consumer *c);
  * next new one, or a resent dead letter that expired before the filter saw it. */
 must_check bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *work);
 must_check bool where_skips_resent(struct pending *p, const struct stream_msg *m, uint64_t *work);
+must_check bool consumer_skips_schedule(struct consumer *c, uint64_t seq); /* moves past a schedule of a station */
 /* Prepares the filter for the current callback. Returns false while it cannot read their fields. */
 must_check bool where_bind(struct consumer *c);
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */

@@ -504,6 +504,7 @@ static void deliver_read(struct consumer *c, struct stream_read *r, struct pendi
 		/* The read of a last message returns the next one if that was removed meanwhile. */
 		if (r->msgs[i].seq < first_new && !seq_set_has(&c->last_per_subject, r->msgs[i].seq)) continue;
 		if (c->where.condition && c->work == 0 && c->sent_sseq != sent_before) return;
+		if (r->msgs[i].header.n && consumer_skips_schedule(c, r->msgs[i].seq)) continue;
 		if (c->where.condition && is_skipped(c, &r->msgs[i], NULL)) continue;
 		if (!has_ack_capacity(c) || must_wait_for_replay(c, &r->msgs[i])) return;
 		if (c->order && order_hold_new(c, &r->msgs[i]))

@@ -10,6 +10,7 @@
 
 #include "thebes/consumer_filter.h"
 #include "thebes/json.h"
+#include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
 enum {
@@ -157,6 +158,24 @@ static void where_ack(struct consumer *c, const struct stream_msg *m, const char
 	where_end_pending(p, failure);
 }
 
+static void consumer_skip(struct consumer *c, uint64_t seq)
+{
+	uint64_t left = consumer_num_pending(c);
+	c->num_pending = left - u64_min(left, 1);
+	c->sent_sseq = seq;
+	c->count_delivered++;
+	c->where.has_unlogged_skips = true;
+	consumer_log_soon(c);
+}
+
+/* It gets no ack, which would remove it. Mirrors and sources copy it. */
+bool consumer_skips_schedule(struct consumer *c, uint64_t seq)
+{
+	if (c->config.direct || c->config.sourcing || !stream_is_station_schedule(c->set->stream, seq)) return false;
+	consumer_skip(c, seq);
+	return true;
+}
+
 bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *work)
 {
 	const char *failure;
@@ -165,13 +184,8 @@ bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *w
 		c->where.skipped_in_a_row = 0;
 		return false;
 	}
-	uint64_t left = consumer_num_pending(c);
-	c->num_pending = left - u64_min(left, 1);
-	c->sent_sseq = m->seq;
-	c->count_delivered++;
+	consumer_skip(c, m->seq);
 	c->where.skipped_in_a_row++;
-	c->where.has_unlogged_skips = true;
-	consumer_log_soon(c);
 	if (!failure) failure = where_queue_failure(c, m, work);
 	if (!where_keeps_failures(c)) failure = NULL; /* it is only counted */
 	/* An ack would end the dead letter that the message has from before a reset. */

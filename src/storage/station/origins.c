@@ -146,6 +146,10 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_re
 	out->verdict = request->mode == ORIGIN_PUBLISHES
 			       ? station_admit(s, &out->prepared.msg, &out->admission, e)
 			       : copy_admit(s, &out->prepared.msg, request->mode == ORIGIN_MIRRORS, &out->admission, e);
+	/* The firings of a recurring job have equal payloads. */
+	if (out->verdict == ADMIT_DUPLICATE && out->admission.stage == STAGE_duplicate_content &&
+		slice_has_prefix(request->origin.name, SLICE(RECURRING_ORIGIN_PREFIX)))
+		out->verdict = station_readmit(s, &out->prepared.msg, &out->admission, e);
 	if (request->has_lineage)
 		out->admission.publish.lineage =
 			lineage_encode_message(&out->lineage, LINEAGE_FLOW, request->origin.source, in->seq);

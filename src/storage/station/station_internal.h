@@ -113,6 +113,7 @@ struct station {
 	struct counter_loader *counter_loader; /* owned; NULL: no value of a counter is read from disk */
 	struct station_dead_letters dead_letters;
 	struct station_scheduler *scheduler; /* owned; NULL until it has led with a schedule or a delayed message */
+	struct recurring_table *recurring;   /* owned; NULL until it has had a recurring job */
 	struct rate_sample {
 		uint64_t at_ns, last_seq, rate;
 	} sample;                          /* of station_sample_rate */
@@ -189,7 +190,9 @@ stage_fn station_check_schedule;
 bool station_is_firing(const struct station *s); /* the message in the stages is the server's own */
 void station_schedules_turn_end(struct station *s);
 void station_schedules_deinit(struct station *s);
-void stations_zones_free(struct stations *t);
+void station_recurring_turn_end(struct station *s);
+void station_recurring_deinit(struct station *s);
+#define RECURRING_ORIGIN_PREFIX "recurring."
 void stations_setbacks_free(struct stations *t);
 /* subjects.c */
 /* Returns the subject under which the stream stores the message: `subject`, or a new one in the empty `out`. */

@@ -130,6 +130,7 @@ static void station_free(struct station *s)
 	station_schema_close(s, false);
 	station_dead_letters_deinit(s);
 	station_schedules_deinit(s);
+	station_recurring_deinit(s);
 	station_copies_deinit(s);
 	consumers_free(s->consumers);
 	stream_free(s->stream);
@@ -382,7 +383,6 @@ void stations_deinit(struct stations *t)
 	map_deinit(&t->by_name);
 	map_deinit(&t->copying);
 	schema_cache_free(t->schemas);
-	stations_zones_free(t);
 	stations_setbacks_free(t);
 	fair_steps_deinit(&t->steps);
 	stations_accounts_free(t);
@@ -426,6 +426,7 @@ void stations_turn_end(struct stations *t)
 				  consumers_turn_end(s->consumers, is_served ? &work : station_reserve_work(s));
 		station_dead_letters_turn_end(s);
 		station_schedules_turn_end(s);
+		station_recurring_turn_end(s);
 		station_copies_turn_end(s);
 		stream_turn_end(s->stream);
 		station_count(s);

@@ -348,7 +348,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'u': return key.n == 9 ? expiries_restore(&m->schedules, state_key_number(key), value) : ERR_CORRUPT;
 	case 'v':
 		if (slice_eq(key, SLICE("vi"))) return restore_intact_from(m, value);
-		return key.n == 9 ? expiries_restore(&m->delayed, state_key_number(key), value) : ERR_CORRUPT;
+		return key.n == 9 ? schedules_restore_delayed(m, state_key_number(key), value) : ERR_CORRUPT;
 	default: return ERR_CORRUPT;
 	}
 }

@@ -4,6 +4,7 @@
  * knows to be needed are not read. */
 #include "sweep.h"
 
+#include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
 /* A sweep over at most this many messages ends soon: stream_sync waits for it. */
@@ -12,6 +13,7 @@ enum { AWAITED_MSGS = 100 * 1000 };
 static bool has_no_interest(struct sweep *w, const struct stream_msg *m)
 {
 	const struct machine *k = &w->stream->machine;
+	if (stream_is_station_schedule(w->stream, m->seq)) return false;
 	return !k->consumers || k->consumers->may_remove(k->consumers_arg, m->seq, m->subject);
 }
 

@@ -32,6 +32,7 @@ void machine_deinit(struct machine *m)
 	expiries_deinit(&m->expiries);
 	expiries_deinit(&m->schedules);
 	expiries_deinit(&m->delayed);
+	buf_deinit(&m->recurring);
 	dead_letters_deinit(&m->dead_letters);
 	origin_table_deinit(&m->origins);
 	skip_list_deinit(&m->skips);

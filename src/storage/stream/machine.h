@@ -105,6 +105,7 @@ struct machine {
 	/* By sequence: keys 'd', which the next capture deletes. `ids` has their content. */
 	struct dirty_set level1_ids;
 	struct expiries expiries, schedules, delayed;
+	struct buf recurring; /* owned: the sequences of `delayed` that are recurring jobs, as rising u64; derived */
 	struct dead_letters dead_letters;
 	struct origin_table origins;
 	struct epochs epochs; /* without their end */
@@ -198,6 +199,8 @@ void schedules_apply_cancellation(struct machine *m, const struct record *r);
 void schedules_apply_config(struct machine *m);
 void schedules_apply_delayed(struct machine *m, const struct record *r);
 void schedules_remove_delayed(struct machine *m, uint64_t seq); /* if there is one */
+must_check enum err schedules_restore_delayed(struct machine *m, uint64_t number, struct slice value); /* a block */
+bool schedule_needs_no_interest(const struct stream_config *c, struct slice headers); /* of a message to be stored */
 bool schedule_record_is_whole(struct slice payload);
 void schedules_apply(struct machine *m, struct slice payload);
 void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v);

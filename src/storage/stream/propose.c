@@ -375,7 +375,8 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	stream_propose_first_seq(s);
 	if (m->seq) stream_origin_skip_to(s, m->seq - 1);
 	const struct machine *k = &s->machine;
-	bool stores = m->is_delayed || stream_would_store(s, m->subject);
+	bool stores =
+		m->is_delayed || stream_would_store(s, m->subject) || schedule_needs_no_interest(&k->config, m->header);
 	/* A message without interest is skipped; its message id is still remembered, and it may cancel a schedule. */
 	struct record r = { .kind = RECORD_SKIP };
 	if (stores || m->msg_id.n || k->config.allow_msg_schedules) r.headers = m->header;

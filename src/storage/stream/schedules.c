@@ -93,17 +93,51 @@ void schedules_apply_msg(struct machine *m, const struct record *r)
 	expiries_add(&m->schedules, &e);
 }
 
+/* Returns the offset in machine.recurring of the first sequence from `from` on, or its end. */
+static size_t recurring_offset(const struct machine *m, uint64_t from)
+{
+	size_t low = 0, high = m->recurring.n / sizeof from;
+	while (low < high) {
+		const size_t mid = low + (high - low) / 2;
+		if (le64_get(m->recurring.p + mid * sizeof from) < from)
+			low = mid + 1;
+		else
+			high = mid;
+	}
+	return low * sizeof from;
+}
+
+static void delayed_remove(struct machine *m, uint64_t seq)
+{
+	const size_t at = recurring_offset(m, seq);
+	expiries_remove(&m->delayed, seq);
+	if (at == m->recurring.n || le64_get(m->recurring.p + at) != seq) return;
+	m->recurring.n -= sizeof seq;
+	memmove(m->recurring.p + at, m->recurring.p + at + sizeof seq, m->recurring.n - at);
+}
+
+enum err schedules_restore_delayed(struct machine *m, uint64_t number, struct slice value)
+{
+	const enum err result = expiries_restore(&m->delayed, number, value);
+	if (result != OK) return result;
+	const struct expiry_block *block = &m->delayed.blocks[m->delayed.block_count - 1];
+	for (uint32_t i = 0; i < block->count; i++)
+		if (block->entries[i].at_ns == RECURRING_AT_NS) buf_append_le64(&m->recurring, block->entries[i].seq);
+	return OK;
+}
+
 void schedules_apply_delayed(struct machine *m, const struct record *r)
 {
 	struct expiry e = { .seq = r->seq, .bytes = (uint32_t)machine_msg_bytes(m, r) & INT32_MAX };
 	if (!delay_parse(r->headers, r->time_ns, &e.at_ns)) e.at_ns = r->time_ns;
 	expiries_add(&m->delayed, &e);
+	if (e.at_ns == RECURRING_AT_NS) buf_append_le64(&m->recurring, e.seq);
 }
 
 void schedules_remove_delayed(struct machine *m, uint64_t seq)
 {
 	removal_log_note(&m->removals, SET_DELAYED, seq, m->time_ns);
-	expiries_remove(&m->delayed, seq);
+	delayed_remove(m, seq);
 }
 
 bool schedule_record_is_whole(struct slice payload) { return payload.n >= SCHEDULE_RECORD_HEAD_BYTES; }
@@ -132,7 +166,7 @@ void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v)
 	}
 	for (uint64_t seq = 0; (e = expiries_next(&m->delayed, seq + 1)) != NULL;) {
 		seq = e->seq;
-		if (!sorted_map_get(&v->held, seq)) expiries_remove(&m->delayed, seq);
+		if (!sorted_map_get(&v->held, seq)) delayed_remove(m, seq);
 	}
 }
 
@@ -210,6 +244,31 @@ size_t stream_schedules_due(struct stream *s, int64_t now_ns, struct stream_sche
 
 uint64_t stream_delayed_bytes(const struct stream *s) { return s->machine.delayed.bytes; }
 uint64_t stream_delayed_count(const struct stream *s) { return s->machine.delayed.count; }
+uint64_t stream_recurring_count(const struct stream *s) { return s->machine.recurring.n / sizeof(uint64_t); }
+
+uint64_t stream_recurring_next(const struct stream *s, uint64_t from)
+{
+	const size_t at = recurring_offset(&s->machine, from);
+	return at < s->machine.recurring.n ? le64_get(s->machine.recurring.p + at) : 0;
+}
+
+static bool config_is_of_station(const struct stream_config *c)
+{
+	const char *dollar = strrchr(c->name, '$');
+	uint64_t partition;
+	return dollar && slice_to_u64(slice_of_str(dollar + 1), &partition) == OK && partition > 0;
+}
+
+bool stream_is_station_schedule(const struct stream *s, uint64_t seq)
+{
+	const struct machine *m = &s->machine;
+	return schedules_can_fire(m) && expiries_find(&m->schedules, seq) && config_is_of_station(&m->config);
+}
+
+bool schedule_needs_no_interest(const struct stream_config *c, struct slice headers)
+{
+	return c->allow_msg_schedules && header_get(headers, SCHEDULE_KEY).n && config_is_of_station(c);
+}
 
 uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t last)
 {
@@ -284,4 +343,20 @@ enum err stream_propose_schedule(
 	if (live) inflight_add_drops(s, 1, live->bytes);
 	buf_append_le64(&s->open->ended, seq);
 	return OK;
+}
+
+enum err stream_propose_recurring(struct stream *s, struct slice record, uint64_t replaced, struct stream_req *req)
+{
+	const struct stream_publish m = { .subject = SLICE("$THEBES.RECURRING"),
+		.header = SLICE("NATS/1.0\r\nThebes-Deliver-At: 2262-01-01T00:00:00.000000001Z\r\n\r\n"),
+		.payload = record,
+		.is_delayed = true };
+	uint64_t seq;
+	ASSERT(record.n || replaced);
+	enum err e = stream_entry_begin(s, 2, m.subject.n + m.header.n + record.n + SCHEDULE_RECORD_HEAD_BYTES);
+	if (e != OK) return e;
+	if (record.n) e = stream_propose_msg(s, &m, replaced ? NULL : req, &seq);
+	if (e == OK && replaced) e = stream_propose_schedule(s, replaced, SLICE_NULL, 0, req);
+	stream_entry_end(s);
+	return e;
 }

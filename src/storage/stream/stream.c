@@ -2,6 +2,7 @@
 /* Opens and closes a stream, and implements the operations that its group calls: load, apply, capture, lead. */
 #include "stream_internal.h"
 
+#include "thebes/stream/schedules.h"
 #include "thebes/base/command_words.h"
 #include "thebes/stream/offline.h"
 
@@ -586,8 +587,10 @@ void stream_state(const struct stream *s, struct stream_state *out)
 				 : m->first_time_ns ? m->first_time_ns
 						    : limits_first_time_ns(s),
 		.last_time_ns = m->last_time_ns,
-		.scheduled_count = (m->config.is_mirror ? 0 : m->schedules.count) + m->delayed.count,
-		.delayed_count = m->delayed.count,
+		.scheduled_count =
+			(m->config.is_mirror ? 0 : m->schedules.count) + m->delayed.count - stream_recurring_count(s),
+		.delayed_count = m->delayed.count - stream_recurring_count(s),
+		.recurring_count = stream_recurring_count(s),
 		.consumer_count = m->consumers ? m->consumers->count(m->consumers_arg) : 0,
 	};
 }

@@ -34,6 +34,22 @@ class LongDelay:
             assert sorted([await take(nc, "JOBS", "workers", b"+ACK") for _ in range(2)]) == [b"1", b"2"]
 
 
+class RecurringJobs:
+    """Two jobs with a key are due in 100 days."""
+
+    async def write(self, site):
+        for name in ("checkpoint", "journal"):
+            async with connected(site.start()) as nc:
+                await do(nc, "STREAM.CREATE.jobs$1", {"name": "jobs$1", "subjects": ["jobs$1.>"]})
+                await do(nc, "THEBES.SCHEDULE.SET.jobs$1", {"name": name, "cron": "@every 2400h", "payload": name, "key": "k"})
+
+    async def check(self, site):
+        site.clock.shift(int(site.notes["time"] - time.time()) + 301 * DAY)
+        async with connected(site.start()) as nc:
+            await eventually(lambda: do(nc, "THEBES.SCHEDULE.LIST.jobs$1"), lambda page: sum("last" in job for job in page["schedules"]) == 2, "firings")
+            assert (await do(nc, "STREAM.INFO.jobs$1"))["state"]["messages"] == 2
+
+
 class KeptSegments:
     """The node n2 was away, and an install has kept its older segment in the directory of the generation before."""
     COUNT, MISSED = 30, 10
@@ -171,4 +187,4 @@ class RegionRecords:
 
 LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(),
                    "region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
-                   "station-by-name": StationByName(), "skipped-sequences": SkippedSequences()}
+                   "station-by-name": StationByName(), "recurring-jobs": RecurringJobs(), "skipped-sequences": SkippedSequences()}

@@ -129,6 +129,23 @@ async def test_a_planned_switch_carries_positions_duplicates_and_delayed_message
     assert (await east.send("jobs.a", "again"))["seq"] == nth_seq(7)
 
 
+@pytest.mark.bulk
+async def test_a_recurring_job_fires_only_in_the_writable_region(east, west):
+    good(east.run("station", "add", "jobs"))
+    good(east.run("schedule", "add", "jobs", "tick", "--cron", "@every 1s"))
+    await west.follow(east)
+    for old, new in (east, west), (west, east):
+        assert "tick" in good(new.run("schedule", "ls", "jobs"))
+        assert await new.refusal("THEBES.SCHEDULE.SET.jobs$1", {"name": "a", "cron": "@daily"}) == READ_ONLY
+        await new.promote()
+        count = len(await messages_of(old.nc, "jobs$1"))
+        await eventually(lambda new=new: messages_of(new.nc, "jobs$1"), lambda found, count=count: len(found) >= count + 2, "two firings")
+        assert len(await messages_of(old.nc, "jobs$1")) == count
+        assert (await old.follow(new))["saved"] == []
+    headers = [m["hdrs"] for m in await messages_of(east.nc, "jobs$1")]
+    assert len(headers) == len(set(headers))
+
+
 async def test_after_an_unplanned_switch_the_old_side_is_fenced_and_saves_its_messages(east, west):
     await east.add("s")
     await east.fill("s.a", range(100))

@@ -21,6 +21,7 @@
  *   audit log  in the same seeds: each event of a process is stored once, and in order (cluster_audit_log.c)
  *   origins    in the same seeds: competing writers store each output once and in order (cluster_origins.c)
  *   schedules  in the same seeds: each fires once, not early, and not after a cancellation (cluster_schedules.c)
+ *   recurring  with --recurring 1: each time of a recurring job is stored once, also while the station grows (cluster_recurring.c)
  *   batches    in the same seeds: a replica has only whole atomic batches, and a counter misses no increment (cluster_batches.c)
  *   backups    in the same seeds: a backup lacks no message, and no half-restored stream is served (cluster_backups.c)
  *   stations   in the same seeds: a repeated request about a station or group completes it, and loses no message
@@ -102,6 +103,7 @@ void world_step(struct world *w, bool with_load)
 	if (w->audit) audit_world_step(w->audit);
 	if (w->origins) origin_world_step(w->origins);
 	if (w->schedules) schedule_world_step(w->schedules);
+	if (w->recurring) recurring_world_step(w->recurring);
 	if (w->batches) batch_world_step(w->batches);
 	if (w->backups) backup_world_step(w->backups);
 	if (w->stations) station_world_step(w->stations);
@@ -344,6 +346,7 @@ static void audit(struct world *w)
 	if (w->origins) world_await(w, true, origin_world_lacks);
 	if (w->schedules) schedule_world_reach_times(w->schedules);
 	if (w->schedules) world_await(w, true, schedule_world_lacks);
+	if (w->recurring) recurring_world_end(w->recurring);
 	if (w->batches) world_await(w, true, batch_world_lacks);
 	if (w->backups) world_await(w, true, backup_world_lacks);
 	if (w->audit) world_await(w, true, audit_world_lacks);
@@ -351,6 +354,7 @@ static void audit(struct world *w)
 	if (w->old) old_streams_audit(w);
 	if (w->origins) origin_world_audit(w->origins);
 	if (w->schedules) schedule_world_audit(w->schedules);
+	if (w->recurring) recurring_world_audit(w->recurring);
 	if (w->batches) batch_world_audit(w->batches);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
@@ -552,6 +556,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		schemas_run(w);
 	else if (b->variant == SCENARIO_WRITERS)
 		writers_start(w);
+	else if (b->variant == SCENARIO_RECURRING)
+		w->recurring = recurring_world_new(w);
 	else if (has_tier)
 		w->tier = tier_world_new(w);
 	else if (w->has_tasks)
@@ -569,7 +575,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	if (w->has_windows) window_world_create(w);
 	if (w->pump && (!w->bug || strcmp(w->bug, "bug_alert_state_unsaved") == 0)) w->alerts = alert_world_new(w);
 	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || b->variant == SCENARIO_WRITERS || w->pump ||
-		w->tier || w->devices)
+		w->tier || w->devices || w->recurring)
 		world_run(w, b->variant == SCENARIO_TIER_BRIEF ? FAULTS_NS / 3 : FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
@@ -665,6 +671,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_origin_gap_accepted", 5, SCENARIO_WRITERS },
 	{ "bug_origins_forgotten", 5, SCENARIO_WRITERS },
 	{ "bug_schedules_forgotten", 5, SCENARIO_WRITERS },
+	{ "bug_recurring_position_of_term", 6, SCENARIO_RECURRING },
 	{ "bug_atomic_batch_split", 5, SCENARIO_WRITERS },
 	{ "bug_counter_in_flight_unseen", 2, SCENARIO_WRITERS },
 	{ "bug_restore_served_early", 3, SCENARIO_WRITERS },
@@ -786,6 +793,15 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_ABSENCES;
 		b->floors = absence_floors;
 		b->floor_count = COUNT_OF(absence_floors);
+		return true;
+	}
+	if (strcmp(name, "--recurring") == 0 && value == 1) {
+		static const struct batch_floor recurring_floors[] = { { "recurring firing", 50 },
+			{ "recurring job changed", 3 }, { "firing in an added partition", 1 },
+			{ "crash in a firing", 0.5 } };
+		b->variant = SCENARIO_RECURRING;
+		b->floors = recurring_floors;
+		b->floor_count = COUNT_OF(recurring_floors);
 		return true;
 	}
 	if (strcmp(name, "--histories") == 0 && value == 1) {

@@ -82,24 +82,25 @@ struct world {
 	uint64_t calm_until_ns;       /* no fault before */
 	struct publisher publishers[PUBLISHERS];
 	struct queue queues[STREAMS];
-	struct schema_world *schemas;     /* owned; NULL until the stream V exists */
-	struct user_world *users;         /* owned; NULL in seeds without stored users */
-	bool has_tasks;                   /* its nodes know the task of cluster_pump.c */
-	bool has_windows;                 /* of cluster_windows.c */
-	struct pump_world *pump;          /* owned; NULL until the stream P exists */
-	struct flow_world *flows;         /* owned; NULL in seeds without flows */
-	struct alert_world *alerts;       /* owned; NULL in seeds without alerts */
-	struct station_world *stations;   /* owned; NULL in seeds without requests about stations */
-	struct named_world *named;        /* owned; NULL in seeds without a station by name */
-	struct audit_world *audit;        /* owned; NULL in seeds without objects */
-	struct object_world *objects;     /* owned; NULL in seeds without objects */
-	struct batch_world *batches;      /* owned; NULL in the same seeds */
-	struct origin_world *origins;     /* owned; NULL in the same seeds */
-	struct schedule_world *schedules; /* owned; NULL in the same seeds */
-	struct backup_world *backups;     /* owned; NULL in the same seeds */
-	struct tier_world *tier;          /* owned; NULL in seeds without a tier */
-	struct device_world *devices;     /* owned; NULL in seeds without MQTT */
-	struct early_world *early;        /* owned; NULL in seeds without early acknowledgements */
+	struct schema_world *schemas;      /* owned; NULL until the stream V exists */
+	struct user_world *users;          /* owned; NULL in seeds without stored users */
+	bool has_tasks;                    /* its nodes know the task of cluster_pump.c */
+	bool has_windows;                  /* of cluster_windows.c */
+	struct pump_world *pump;           /* owned; NULL until the stream P exists */
+	struct flow_world *flows;          /* owned; NULL in seeds without flows */
+	struct alert_world *alerts;        /* owned; NULL in seeds without alerts */
+	struct station_world *stations;    /* owned; NULL in seeds without requests about stations */
+	struct named_world *named;         /* owned; NULL in seeds without a station by name */
+	struct audit_world *audit;         /* owned; NULL in seeds without objects */
+	struct object_world *objects;      /* owned; NULL in seeds without objects */
+	struct batch_world *batches;       /* owned; NULL in the same seeds */
+	struct origin_world *origins;      /* owned; NULL in the same seeds */
+	struct schedule_world *schedules;  /* owned; NULL in the same seeds */
+	struct backup_world *backups;      /* owned; NULL in the same seeds */
+	struct tier_world *tier;           /* owned; NULL in seeds without a tier */
+	struct device_world *devices;      /* owned; NULL in seeds without MQTT */
+	struct early_world *early;         /* owned; NULL in seeds without early acknowledgements */
+	struct recurring_world *recurring; /* owned; NULL in seeds without recurring jobs */
 	struct age age;
 	bool watches_segments;   /* the oracle runs: the queues exist, and nothing loses messages on purpose */
 	struct age_streams *old; /* owned; NULL in seeds without old streams */
@@ -160,6 +161,7 @@ enum scenario {
 	SCENARIO_DISPATCHER,      /* cluster_dispatcher.c alone */
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
 	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
+	SCENARIO_RECURRING,       /* only random faults, with cluster_recurring.c */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
 	SCENARIO_JOBS,
@@ -378,6 +380,13 @@ struct origin_world *origin_world_new(struct world *w);
 void origin_world_step(struct origin_world *ow);
 bool origin_world_lacks(struct world *w, struct buf *what);
 void origin_world_audit(struct origin_world *ow);
+
+/* ---- cluster_recurring.c ---- */
+
+struct recurring_world *recurring_world_new(struct world *w);
+void recurring_world_step(struct recurring_world *rw);
+void recurring_world_end(struct recurring_world *rw); /* after the faults */
+void recurring_world_audit(struct recurring_world *rw);
 
 /* ---- cluster_schedules.c ---- */
 

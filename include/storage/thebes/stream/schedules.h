@@ -13,6 +13,9 @@
 #define DELAYED_KEY SLICE("Thebes-Delayed") /* of a fired message: the sequence of its waiting copy */
 #define SCHEDULE_NEVER INT64_MAX
 enum { SCHEDULES_MAX = 10 * 1000 * 1000 }; /* of a stream, for a further delayed message */
+/* The record of a recurring job (thebes/recurring.h) is a delayed message with this time, in the year 2262. */
+#define RECURRING_AT_NS 9214646400000000001
+enum { RECURRING_FORMAT_LEVEL = 8 };
 
 struct stream_schedule {
 	uint64_t seq;
@@ -36,6 +39,10 @@ int64_t stream_schedules_next_ns(const struct stream *s); /* nothing is due earl
 size_t stream_schedules_due(struct stream *s, int64_t now_ns, struct stream_schedule *out, size_t max);
 uint64_t stream_delayed_bytes(const struct stream *s);
 uint64_t stream_delayed_count(const struct stream *s);
+uint64_t stream_recurring_count(const struct stream *s);               /* stream_delayed_count includes them */
+uint64_t stream_recurring_next(const struct stream *s, uint64_t from); /* the lowest sequence from there on; 0: none */
+/* Returns true for a schedule of a station. It is no job: groups skip it, and it needs no interest to stay. */
+bool stream_is_station_schedule(const struct stream *s, uint64_t seq);
 /* Of the sequences first..last, none of which is live, returns the lowest from which on none is known to have had a live
  * message: delayed and rejected messages have taken them. Returns last + 1 if there is none. */
 uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t last);
@@ -51,6 +58,10 @@ void stream_schedule_end(struct stream *s); /* also allowed after an error */
 /* Sets the time of the next firing. 0 removes the schedule, which has `subject`, or the delayed message. */
 must_check enum err stream_propose_schedule(
 	struct stream *s, uint64_t seq, struct slice subject, int64_t next_ns, struct stream_req *r);
+/* Adds the record of a recurring job unless it is empty, and removes the record `replaced` unless that is 0, in one entry.
+ * Errors of stream_entry_begin. */
+must_check enum err stream_propose_recurring(
+	struct stream *s, struct slice record, uint64_t replaced, struct stream_req *r);
 /* Does stream_restore_msg for a delayed message. */
 must_check enum err stream_restore_delayed(
 	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *r);

@@ -17,6 +17,7 @@ struct stream_state { /* the state of STREAM.INFO; counters as of the applied in
 	uint64_t consumer_count;
 	uint64_t skipped_count; /* of the sequences up to last_seq (thebes/stream/skips.h); none counts as deleted */
 	uint64_t scheduled_count, delayed_count; /* schedules and delayed messages; only the latter */
+	uint64_t recurring_count;                /* recurring jobs; they are in neither */
 };
 
 /* Returns the size of a message as max_bytes and state.bytes count it (spec §9.2). */

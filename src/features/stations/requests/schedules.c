@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists and cancels the schedules and delayed messages of a stream (docs/use/schedules.md). */
+/* Lists and cancels the recurring jobs, schedules and delayed messages of a stream (docs/use/schedules.md). */
 #include <jansson.h>
 
-#include "thebes/api_request.h"
+#include "requests/recurring.h"
 #include "thebes/api_handlers.h"
+#include "thebes/recurring.h"
 #include "thebes/stream/schedules.h"
 
 enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000, PAGE_BYTES = 256 * 1024, PAGE_READ_BYTES = 16 * 1024 * 1024 };
@@ -15,6 +16,7 @@ struct schedule_page {
 	struct buf entries;
 	uint64_t from, left, read_bytes;
 	struct stream_schedule current;
+	bool has_only_recurring, has_definitions;
 };
 
 static void schedule_page_free(struct api_extension *x)
@@ -52,6 +54,23 @@ static void schedule_print(struct buf *b, const struct stream_schedule *schedule
 	json_end_object(b);
 }
 
+static void recurring_print(struct schedule_page *p, const struct api_request *r, const struct stream_msg *m)
+{
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	const char *problem = s ? recurring_problem(s, m->seq) : NULL;
+	struct buf *b = &p->entries, station = { 0 };
+	station_name_external(&station, slice_of_str(r->stream), NULL);
+	if (b->n) buf_append_byte(b, ',');
+	json_begin(b);
+	json_put_u64(b, "seq", m->seq);
+	json_put_str(b, "kind", "recurring");
+	json_put_text(b, "subject", buf_slice(&station));
+	recurring_record_print(b, m->payload, p->has_definitions);
+	if (problem) json_put_text(b, "problem", slice_of_str(problem));
+	json_end_object(b);
+	buf_deinit(&station);
+}
+
 static void schedule_page_continue(struct api_request *r);
 
 static void schedule_read_done(struct stream_read *read)
@@ -60,7 +79,10 @@ static void schedule_read_done(struct stream_read *read)
 	struct schedule_page *p = schedule_page_of(r);
 	enum err e = read->result;
 	if (e == OK) {
-		schedule_print(&p->entries, &p->current, &read->msgs[0]);
+		if (p->current.is_delayed && p->current.at_ns == RECURRING_AT_NS)
+			recurring_print(p, r, &read->msgs[0]);
+		else
+			schedule_print(&p->entries, &p->current, &read->msgs[0]);
 		p->read_bytes += read->msgs[0].payload.n;
 	}
 	stream_read_release(read);
@@ -75,7 +97,9 @@ static void schedule_page_continue(struct api_request *r)
 	struct schedule_page *p = schedule_page_of(r);
 	struct station *s = api_station(r);
 	if (!s) return;
-	bool has_more = stream_schedule_next(station_stream(s), p->from, &p->current);
+	const uint64_t from =
+		p->has_only_recurring ? stream_recurring_next(station_stream(s), p->from) : u64_max(p->from, 1);
+	bool has_more = from && stream_schedule_next(station_stream(s), from, &p->current);
 	if (has_more && p->left && p->entries.n < PAGE_BYTES && p->read_bytes < PAGE_READ_BYTES) {
 		p->left--;
 		p->from = p->current.seq + 1;
@@ -88,12 +112,12 @@ static void schedule_page_continue(struct api_request *r)
 	struct buf b = { 0 };
 	struct stream_state state;
 	stream_state(station_stream(s), &state);
-	json_put_u64(&b, "total", state.scheduled_count);
+	json_put_u64(&b, "total", state.recurring_count + (p->has_only_recurring ? 0 : state.scheduled_count));
 	if (has_more) json_put_u64(&b, "next", p->current.seq);
 	json_begin_array(&b, "schedules");
 	buf_append_slice(&b, buf_slice(&p->entries));
 	json_end_array(&b);
-	api_answer(r, &b);
+	(p->has_definitions ? api_answer_message : api_answer)(r, &b);
 }
 
 static void schedule_list_synced(struct stream_req *q)
@@ -101,19 +125,25 @@ static void schedule_list_synced(struct stream_req *q)
 	schedule_page_continue(CONTAINER_OF(q, struct api_request, stream_req));
 }
 
-void api_schedule_list(struct api_request *r)
+static void schedule_list_start(struct api_request *r, bool has_definitions)
 {
 	struct schedule_page *p = NEW(struct schedule_page);
-	const struct js_param params[] = { { "from", JS_U64, &p->from }, { "limit", JS_U64, &p->left } };
+	const struct js_param params[] = { { "from", JS_U64, &p->from }, { "limit", JS_U64, &p->left },
+		{ "recurring", JS_BOOL, &p->has_only_recurring } };
 	json_t *root;
 	p->extension.free = schedule_page_free;
 	r->extension = &p->extension;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
+	p->has_definitions = has_definitions;
+	p->has_only_recurring |= has_definitions;
 	p->left = p->left ? u64_min(p->left, PAGE_MAX) : PAGE_DEFAULT;
 	struct station *s = api_station(r);
 	if (s) api_after_sync(r, s, schedule_list_synced);
 }
+
+void api_schedule_list(struct api_request *r) { schedule_list_start(r, false); }
+void api_schedule_definitions(struct api_request *r) { schedule_list_start(r, true); }
 
 /* ---- cancel ---- */
 
@@ -168,13 +198,21 @@ static void schedule_cancel_read_done(struct stream_read *read)
 	buf_deinit(&subject);
 }
 
+static void schedule_cancel_found(struct api_request *r) { schedule_cancel_propose(r, SLICE_NULL); }
+
 /* The removal of a schedule needs its subject. */
 void api_schedule_cancel(struct api_request *r)
 {
-	const struct js_param params[] = { { "seq", JS_U64, &r->seq } };
+	struct slice name = SLICE_NULL;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "name", JS_TEXT, &name } };
 	struct stream_schedule found;
 	json_t *root;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	if (name.n) {
+		api_recurring_find(r, json_pack("{s:s%}", "name", (const char *)name.p, name.n), schedule_cancel_found);
+		json_decref(root);
+		return;
+	}
 	json_decref(root);
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes schedule ls` and `rm`, and the header with which `thebes produce` delays a message. */
+/* `thebes schedule add`, `ls` and `rm`, and the header with which `thebes produce` delays a message. */
 #include "cli_internal.h"
 
 #include "thebes/js_error.h"
+#include "thebes/recurring.h"
 #include "thebes/station_dead_letters.h"
 
 enum { PAGE_ENTRIES = 500 };
@@ -39,27 +40,33 @@ struct schedule_run {
 };
 typedef int schedule_each_fn(struct schedule_run *t, struct station_ref id, json_t *entry);
 
-static void schedule_id_print(struct buf *to, const struct schedule_run *t, struct station_ref id)
+static void schedule_id_print(struct buf *to, const struct schedule_run *t, struct station_ref id, json_t *entry)
 {
+	buf_append_str(to, reply_text(entry, "name"));
+	if (to->n) return;
 	if (t->station.count > 1) buf_printf(to, "%u:", stream_partition_number(t->station.streams[id.part]));
 	buf_append_u64(to, id.id);
 }
 
-static int schedules_of_partition(struct schedule_run *t, unsigned part, schedule_each_fn *each)
+static int schedules_of_partition(struct schedule_run *t, unsigned part, bool is_recurring, schedule_each_fn *each)
 {
 	uint64_t most = t->o->count ? t->o->count : UINT64_MAX;
 	int code = EXIT_DONE;
 	for (long long from = 1; from && t->count < most && code == EXIT_DONE;) {
 		struct api_failure f;
-		json_t *page = api_try(t->conn, t->o, json_pack("{s:I,s:i}", "from", from, "limit", PAGE_ENTRIES), &f,
-			"THEBES.SCHEDULE.LIST.%s", t->station.streams[part]);
+		json_t *body = json_pack("{s:I,s:i}", "from", from, "limit", PAGE_ENTRIES);
+		if (is_recurring) reply_set(body, "recurring", json_true());
+		json_t *page = api_try(t->conn, t->o, body, &f, "THEBES.SCHEDULE.LIST.%s", t->station.streams[part]);
 		if (!page) return cli_fail(t->o, "%s", f.text);
 		json_t *entries = json_object_get(page, "schedules");
 		for (size_t i = 0; i < json_array_size(entries) && t->count < most && code == EXIT_DONE; i++) {
 			json_t *entry = json_array_get(entries, i);
+			if (reply_is(entry, "kind", "recurring") != is_recurring) continue;
 			code = each(t, (struct station_ref) { part, (uint64_t)reply_number(entry, "seq") }, entry);
 		}
-		from = reply_number(page, "next");
+		/* An earlier version lists the others instead. */
+		const bool is_other_kind = is_recurring && !reply_is(json_array_get(entries, 0), "kind", "recurring");
+		from = is_other_kind ? 0 : reply_number(page, "next");
 		json_decref(page);
 	}
 	return code;
@@ -67,9 +74,9 @@ static int schedules_of_partition(struct schedule_run *t, unsigned part, schedul
 
 static int schedules_each(struct schedule_run *t, schedule_each_fn *each)
 {
-	int code = EXIT_DONE;
+	int code = t->station.is_station ? schedules_of_partition(t, 0, true, each) : EXIT_DONE;
 	for (unsigned part = 0; part < t->station.count && code == EXIT_DONE; part++)
-		code = schedules_of_partition(t, part, each);
+		code = schedules_of_partition(t, part, false, each);
 	return code;
 }
 
@@ -80,6 +87,81 @@ static void schedule_print_json(const struct schedule_run *t, struct station_ref
 	(void)output_json(entry);
 }
 
+/* ---- add ---- */
+
+/* Returns NULL after a usage error. */
+static json_t *schedule_headers_new(const struct options *o)
+{
+	json_t *headers = json_object();
+	for (unsigned i = 0; i < o->headers.count; i++) {
+		const char *text = o->headers.at[i], *colon = strchr(text, ':');
+		json_t *value = colon ? json_string(colon + 1 + strspn(colon + 1, " \t")) : NULL;
+		const size_t key_n = colon ? (size_t)(colon - text) : 0;
+		json_t *earlier = json_object_getn(headers, text, key_n);
+		if (json_is_string(earlier)) value = json_pack("[O,o]", earlier, value);
+		if (json_is_array(earlier) ? json_array_append_new(earlier, value) == 0
+					   : json_object_setn_new(headers, text, key_n, value) == 0)
+			continue;
+		(void)cli_usage_error(o, "--header needs KEY:VALUE, as UTF-8 text");
+		json_decref(headers);
+		return NULL;
+	}
+	return headers;
+}
+
+/* Sets *out, or returns the exit code after an error message. */
+static int schedule_definition_read(struct nats_conn *conn, const struct options *o, json_t **out)
+{
+	struct buf payload = { 0 };
+	struct js_error e;
+	if (!*o->cron) return cli_usage_error(o, "give the times with --cron, such as --cron '30 8 * * mon-fri'");
+	json_t *headers = schedule_headers_new(o);
+	if (!headers) return EXIT_USAGE;
+	json_t *given = json_pack("{s:o,s:s,s:s,s:s,s:s}", "headers", headers, "name", o->args[1], "cron", o->cron,
+		"time_zone", o->time_zone, "key", o->key);
+	if (!given) return cli_usage_error(o, "the name, --cron, --time-zone and --key must be UTF-8 text");
+	const char *text = o->arg_count > 2 ? o->args[2] : NULL;
+	int code = text || *o->file ? input_whole_of(conn, o, text, false, &payload) : EXIT_DONE;
+	recurring_payload_set(given, buf_slice(&payload));
+	*out = code == EXIT_DONE ? recurring_definition_new(given, &e) : NULL;
+	if (code == EXIT_DONE && !*out) code = cli_usage_error(o, "%s", e.text);
+	json_decref(given);
+	buf_deinit(&payload);
+	return code;
+}
+
+static int schedule_set(const struct schedule_run *t, json_t *definition)
+{
+	struct api_failure f;
+	json_t *reply =
+		api_try(t->conn, t->o, json_incref(definition), &f, "THEBES.SCHEDULE.SET.%s", t->station.streams[0]);
+	if (!reply && f.code == js_error_code(JS_BAD_REQUEST))
+		return cli_fail(t->o, "the server has no recurring jobs: they need a later version of Thebes");
+	if (!reply) return cli_fail(t->o, "%s", f.text);
+	(void)json_object_del(reply, "type");
+	reply_set(reply, "station", json_string(t->station.name));
+	if (t->o->json)
+		(void)output_json(reply);
+	else
+		output_line("recurring job %s of %s is %s; it is due at %.19sZ", reply_text(reply, "name"),
+			t->station.label, reply_text(reply, "change"), reply_text(reply, "due"));
+	json_decref(reply);
+	return EXIT_DONE;
+}
+
+int cli_schedule_add(struct nats_conn *conn, const struct options *o)
+{
+	struct schedule_run t = { .conn = conn, .o = o };
+	json_t *definition = NULL;
+	int code = schedule_definition_read(conn, o, &definition);
+	if (code == EXIT_DONE)
+		code = station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE) ? schedule_set(&t, definition)
+										 : EXIT_FAILED;
+	station_found_deinit(&t.station);
+	json_decref(definition);
+	return code;
+}
+
 /* ---- ls ---- */
 
 static int schedule_print_row(struct schedule_run *t, struct station_ref id, json_t *entry)
@@ -87,12 +169,12 @@ static int schedule_print_row(struct schedule_run *t, struct station_ref id, jso
 	struct buf name = { 0 }, due = { 0 }, pattern = { 0 };
 	if (t->count++ == 0 && !t->o->json)
 		output_line("%-10s %-20s %8s %-24s %s", "ID", "DUE", "BYTES", "SUBJECT", "SCHEDULE");
-	schedule_id_print(&name, t, id);
+	schedule_id_print(&name, t, id, entry);
 	if (*reply_text(entry, "due")) buf_printf(&due, "%.19sZ", reply_text(entry, "due"));
-	if (reply_is(entry, "kind", "schedule"))
-		buf_printf(&pattern, "%s%s%s to %s", reply_text(entry, "schedule"),
-			*reply_text(entry, "time_zone") ? " in " : "", reply_text(entry, "time_zone"),
-			reply_text(entry, "target"));
+	buf_append_str(&pattern, reply_text(entry, "schedule"));
+	if (*reply_text(entry, "time_zone")) buf_printf(&pattern, " in %s", reply_text(entry, "time_zone"));
+	if (*reply_text(entry, "target")) buf_printf(&pattern, " to %s", reply_text(entry, "target"));
+	if (*reply_text(entry, "problem")) buf_printf(&pattern, "; REFUSED: %s", reply_text(entry, "problem"));
 	if (t->o->json)
 		schedule_print_json(t, id, entry);
 	else
@@ -123,11 +205,12 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 {
 	struct api_failure f;
 	struct buf name = { 0 };
-	json_t *body = json_pack("{s:I}", "seq", (json_int_t)id.id);
+	json_t *body = *reply_text(entry, "name") ? json_pack("{s:s}", "name", reply_text(entry, "name"))
+						  : json_pack("{s:I}", "seq", (json_int_t)id.id);
 	json_t *reply =
 		api_try(t->conn, t->o, json_incref(body), &f, "THEBES.SCHEDULE.CANCEL.%s", t->station.streams[id.part]);
-	bool is_done = reply || (entry && f.code == js_error_code(JS_SCHEDULE_NOT_FOUND));
-	schedule_id_print(&name, t, id);
+	bool is_done = reply || (t->o->all && f.code == js_error_code(JS_SCHEDULE_NOT_FOUND));
+	schedule_id_print(&name, t, id, entry);
 	int code = is_done ? EXIT_DONE : cli_fail(t->o, "%s is not cancelled: %s", buf_str(&name), f.text);
 	t->count += reply != NULL;
 	if (reply && t->o->json) schedule_print_json(t, id, body);
@@ -142,14 +225,17 @@ static int schedules_cancel_named(struct schedule_run *t)
 	struct station_ref id;
 	int code = EXIT_DONE;
 	for (unsigned i = 1; i < t->o->arg_count; i++)
-		if (!station_ref_parse(t->station.infos, t->o->args[i], &id))
+		if (recurring_name_problem(t->o->args[i]) && !station_ref_parse(t->station.infos, t->o->args[i], &id))
 			return cli_usage_error(t->o, "\"%s\" is not an id%s: `thebes schedule ls %s` shows them",
 				t->o->args[i], t->station.count > 1 ? " of the form PARTITION:NUMBER" : "",
 				t->station.word);
-	for (unsigned i = 1; i < t->o->arg_count; i++)
-		if (station_ref_parse(t->station.infos, t->o->args[i], &id) &&
-			schedule_cancel(t, id, NULL) != EXIT_DONE)
+	for (unsigned i = 1; i < t->o->arg_count; i++) {
+		const bool is_named = !station_ref_parse(t->station.infos, t->o->args[i], &id);
+		json_t *entry = is_named ? json_pack("{s:s}", "name", t->o->args[i]) : NULL;
+		if (schedule_cancel(t, is_named ? (struct station_ref) { 0 } : id, entry) != EXIT_DONE)
 			code = EXIT_FAILED;
+		json_decref(entry);
+	}
 	return code;
 }
 

@@ -455,6 +455,10 @@ static void station_print_content(
 	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
 	if (!removes && (reply_number(counts, "delayed") || reply_number(counts, "dead")))
 		buf_append_str(to, ". Delayed jobs and dead letters stay");
+	const long long recurring = removes ? reply_number(json_array_get(infos, 0), "state.recurring") : 0;
+	if (recurring)
+		buf_printf(to, "%s%s has %lld recurring job%s", to->n ? ". " : "", to->n ? "It" : f->label, recurring,
+			recurring == 1 ? "" : "s");
 	if (to->n) buf_append_str(to, ".\n");
 	buf_deinit(&jobs);
 	json_decref(counts);

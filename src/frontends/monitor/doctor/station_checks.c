@@ -11,6 +11,7 @@
 #include "thebes/loss_json.h"
 #include "thebes/mirror.h"
 #include "thebes/raft_repair.h"
+#include "thebes/recurring.h"
 #include "thebes/region_health.h"
 #include "thebes/setbacks.h"
 #include "thebes/station_requests.h"
@@ -531,6 +532,22 @@ static void check_other_clusters(struct checkup *k, const struct walk_item *item
 	}
 }
 
+static void check_recurring(struct checkup *k, const struct walk_item *item)
+{
+	const struct recurring_refusals refusals = recurring_refusals_of(item->station);
+	struct finding f;
+	if (refusals.count == 0 || !finding_init(&f, k, CHECK_recurring_refused, item)) return;
+	f.is_about_station = true;
+	buf_printf(&f.summary, "the recurring job %s of ", refusals.name);
+	finding_print_place(&f.summary, &f);
+	buf_printf(&f.summary, " is due, and cannot be stored: %s", refusals.problem);
+	if (refusals.count > 1) buf_printf(&f.summary, "; %u jobs wait in all", refusals.count);
+	print_command(&f, "schedule ls", "");
+	buf_append_str(&f.remedy, " shows the reason of each job; a job fires once when its reason has ended");
+	json_put_u64(&f.details, "jobs", refusals.count);
+	checkup_add(k, &f);
+}
+
 void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 {
 	const struct stream_state *state = &item->stream->state;
@@ -542,6 +559,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_partitions(k, item);
 	check_replicas(k, item);
 	check_sources(k, item);
+	check_recurring(k, item);
 	checkup_check_copy(k, item);
 	check_unmerged(k, item);
 	check_other_clusters(k, item);

@@ -9,6 +9,7 @@
 #include "thebes/io_threads.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
+#include "thebes/recurring.h"
 
 enum { STEP_ROWS = 64 };
 #define ABSENT ((double)NAN)

@@ -1,6 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes of delayed messages and schedules. A reference to one is PARTITION:SEQUENCE. */
+/* The routes of recurring jobs, delayed messages and schedules. A reference is the name of a job, or PARTITION:SEQUENCE. */
 #include "manage.h"
+
+#include "thebes/recurring.h"
+
+static void schedule_show_set(struct web_call *c, json_t *answer)
+{
+	web_reply(c, json_pack("{s:s,s:s,s:O*}", "name", reply_text(answer, "name"), "change",
+			     reply_text(answer, "change"), "due", reply_field(answer, "due")));
+}
+
+static void schedule_add_found(struct web_call *c)
+{
+	web_api(c, schedule_show_set, json_incref(c->json), "THEBES.SCHEDULE.SET.%s", work_stream(c->state, 0));
+}
+
+void rest_schedule_add(struct web_call *c) { work_find(c, true, schedule_add_found); }
 
 static void schedules_show(struct web_call *c)
 {
@@ -8,7 +23,9 @@ static void schedules_show(struct web_call *c)
 	for (size_t i = 0; i < json_array_size(w->results); i++) {
 		json_t *entry = json_array_get(w->results, i);
 		reply_set(entry, "ref",
-			json_sprintf("%lld:%lld", reply_number(entry, "partition"), reply_number(entry, "seq")));
+			*reply_text(entry, "name") ? json_string(reply_text(entry, "name"))
+						   : json_sprintf("%lld:%lld", reply_number(entry, "partition"),
+							     reply_number(entry, "seq")));
 	}
 	work_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", page_next_new(&w->page),
 			      "schedules", w->results));
@@ -19,7 +36,12 @@ static void schedules_list_found(struct web_call *c)
 	struct station_work *w = c->state;
 	w->page.key = "schedules";
 	w->page.limit = web_number(c, "limit");
-	work_choose(w, "state.scheduled");
+	if (web_flag(c, "recurring")) w->body = json_pack("{s:b}", "recurring", true);
+	work_choose(w, web_flag(c, "recurring") ? "state.recurring" : "state.scheduled");
+	json_t *first = json_array_get(work_infos(w), 0);
+	if (!web_flag(c, "recurring") && reply_field(first, "state.recurring") &&
+		!reply_field(first, "state.scheduled"))
+		(void)json_array_insert_new(w->items, 0, json_string(work_stream(w, 0)));
 	work_read_page(c, "THEBES.SCHEDULE.LIST", web_text(c, "cursor"), schedules_show);
 }
 
@@ -33,7 +55,10 @@ static void schedule_show_cancelled(struct web_call *c, json_t *answer)
 static void schedule_cancel_found(struct web_call *c)
 {
 	struct station_ref ref;
-	if (station_ref_parse(work_infos(c->state), web_text(c, "ref"), &ref))
+	if (!recurring_name_problem(web_text(c, "ref")))
+		web_api(c, schedule_show_cancelled, json_pack("{s:s}", "name", web_text(c, "ref")),
+			"THEBES.SCHEDULE.CANCEL.%s", work_stream(c->state, 0));
+	else if (station_ref_parse(work_infos(c->state), web_text(c, "ref"), &ref))
 		web_api(c, schedule_show_cancelled, json_pack("{s:I}", "seq", (json_int_t)ref.id),
 			"THEBES.SCHEDULE.CANCEL.%s", work_stream(c->state, ref.part));
 	else

@@ -3,6 +3,7 @@
 #include "schedules/schedules_internal.h"
 
 #include "thebes/auth_requests.h"
+#include "thebes/expr_time.h"
 
 static struct slice subject_in(struct slice header, const char *key) { return header_get(header, slice_of_str(key)); }
 
@@ -43,18 +44,17 @@ struct slice schedule_header(struct slice header, struct buf *out)
 	return buf_slice(out);
 }
 
-enum err schedule_timing_read(struct stations *t, struct slice header, struct schedule_timing *out, struct js_error *e)
+/* The rules are those of expressions. NATS takes only names of zones; earlier versions also found them below posix/. */
+bool schedule_timing_read(struct slice header, struct schedule_timing *out, struct js_error *e)
 {
-	static const struct time_zone utc = { 0 };
 	struct slice zone = header_get(header, SLICE("Nats-Schedule-Time-Zone"));
-	out->zone = &utc;
-	enum err result = zone.p && !slice_eq(zone, SLICE("UTC")) ? time_zone_find(t, zone, &out->zone, e) : OK;
-	if (result != OK) return result;
-	if (schedule_pattern_parse(&out->pattern, header_get(header, SCHEDULE_KEY)) &&
-		(!zone.p || out->pattern.kind == PATTERN_CRON))
-		return OK;
-	(void)js_error_set(e, JS_SCHEDULE_PATTERN, NULL);
-	return ERR_INVALID;
+	out->zone = (struct time_zone) { 0 };
+	if (slice_has_prefix(zone, SLICE("posix/"))) zone = slice_from(zone, strlen("posix/"));
+	if (zone.p && (!time_zone_name_is_valid(zone) || strchr("+-", zone.p[0]) || !expr_zone_init(&out->zone, zone)))
+		return js_error_set(e, JS_SCHEDULE_TIME_ZONE, NULL);
+	return (schedule_pattern_parse(&out->pattern, header_get(header, SCHEDULE_KEY)) &&
+		       (!zone.p || out->pattern.kind == PATTERN_CRON)) ||
+	       js_error_set(e, JS_SCHEDULE_PATTERN, NULL);
 }
 
 /* Estimated cost of the longest search for a firing, in units of router_stats.work. */
@@ -71,7 +71,7 @@ static enum js_error_id schedule_problem(
 	int64_t seconds;
 	if (timing->pattern.kind == PATTERN_CRON) s->account->router.stats.work += SEARCH_WORK;
 	if (timing->pattern.kind != PATTERN_AT &&
-		!schedule_pattern_next(&timing->pattern, timing->zone, io_wall_ns(s->stations->io)))
+		!schedule_pattern_next(&timing->pattern, &timing->zone, io_wall_ns(s->stations->io)))
 		return JS_SCHEDULE_PATTERN;
 	if (ttl.n && !ttl_parse(ttl, &seconds)) return JS_SCHEDULE_TTL;
 	if (rollup.n && !slice_eq(rollup, SLICE("sub"))) return JS_SCHEDULE_ROLLUP;
@@ -108,7 +108,7 @@ static bool delay_check(struct station *s, const struct msg *m, struct admission
 	int64_t at_ns;
 	stream_state(s->stream, &state);
 	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-	if (!delay_parse(m->header, io_wall_ns(s->stations->io), &at_ns))
+	if (!delay_parse(m->header, io_wall_ns(s->stations->io), &at_ns) || at_ns == RECURRING_AT_NS)
 		return js_error_set(e, JS_DELAY_INVALID,
 			"give either Thebes-Delay, such as 10m, or Thebes-Deliver-At, such as 2030-01-31T08:00:00Z");
 	if (header_get(m->header, SCHEDULE_KEY).n || header_get(m->header, SCHEDULE_NEXT_KEY).n || c->allow_msg_counter)
@@ -128,10 +128,10 @@ static enum admit_verdict schedule_check(
 	struct schedule_timing timing;
 	enum js_error_id id = JS_MESSAGE_SCHEDULES_DISABLED;
 	if (stream_config(s->stream)->allow_msg_schedules) {
-		enum err result = schedule_timing_read(s->stations, m->header, &timing, e);
-		if (result == ERR_AGAIN) (void)station_checks_get(s); /* it has the backlog */
-		if (result != OK) return result == ERR_AGAIN ? ADMIT_WAIT : ADMIT_REJECT;
-		id = schedule_problem(s, m, a, &timing);
+		const bool is_read = schedule_timing_read(m->header, &timing, e);
+		if (is_read) id = schedule_problem(s, m, a, &timing);
+		time_zone_deinit(&timing.zone);
+		if (!is_read) return ADMIT_REJECT;
 	}
 	return id == JS_OK || js_error_set(e, id, NULL) ? ADMIT_PASS : ADMIT_REJECT;
 }

@@ -340,17 +340,20 @@ static bool firing_plan(struct station_scheduler *k)
 	struct schedule_timing timing;
 	struct js_error why;
 	int64_t now = io_wall_ns(t->io);
-	enum err e = schedule_timing_read(t, buf_slice(&k->header), &timing, &why);
-	if (e == ERR_NOT_FOUND) firing_postpone(k, why.text);
-	if (e == ERR_NOT_FOUND || e == ERR_AGAIN) return false;
+	const bool has_timing = schedule_timing_read(buf_slice(&k->header), &timing, &why);
+	if (!has_timing && why.id == JS_SCHEDULE_TIME_ZONE) {
+		firing_postpone(k, "this version of the server lacks its time zone");
+		return false;
+	}
 	struct slice target = header_get(buf_slice(&k->header), SLICE("Nats-Schedule-Target"));
-	bool is_valid = e == OK && target.n && subject_is_valid(target); /* a backup may contain any header */
+	bool is_valid = has_timing && target.n && subject_is_valid(target); /* a backup may contain any header */
 	k->next_ns = 0;
 	if (is_valid && timing.pattern.kind != PATTERN_AT) {
-		k->next_ns = schedule_pattern_next(&timing.pattern, timing.zone, due->at_ns > 0 ? due->at_ns : now);
+		k->next_ns = schedule_pattern_next(&timing.pattern, &timing.zone, due->at_ns > 0 ? due->at_ns : now);
 		if (k->next_ns && k->next_ns <= now && !due->is_unplanned)
-			k->next_ns = schedule_pattern_next(&timing.pattern, timing.zone, now);
+			k->next_ns = schedule_pattern_next(&timing.pattern, &timing.zone, now);
 	}
+	time_zone_deinit(&timing.zone);
 	if (is_valid && !due->is_unplanned) return true;
 	if (k->next_ns == 0) k->next_ns = SCHEDULE_NEVER;
 	if (firing_is_wanted(k)) firing_propose_next(k);
@@ -363,11 +366,11 @@ static void firing_review(struct station_scheduler *k)
 	const struct stream_schedule *was = &k->due[k->at];
 	struct stations *t = k->station->stations;
 	struct schedule_timing timing;
-	enum err e = schedule_timing_read(t, buf_slice(&k->header), &timing, &(struct js_error) { 0 });
-	k->review.is_incomplete |= e == ERR_AGAIN;
-	if (e != OK || timing.pattern.kind == PATTERN_AT) return;
-	k->next_ns = schedule_pattern_next(&timing.pattern, timing.zone, io_wall_ns(t->io));
-	int64_t second_ns = k->next_ns ? schedule_pattern_next(&timing.pattern, timing.zone, k->next_ns) : 0;
+	const bool repeats = schedule_timing_read(buf_slice(&k->header), &timing, &(struct js_error) { 0 }) &&
+			     timing.pattern.kind != PATTERN_AT;
+	k->next_ns = repeats ? schedule_pattern_next(&timing.pattern, &timing.zone, io_wall_ns(t->io)) : 0;
+	int64_t second_ns = k->next_ns ? schedule_pattern_next(&timing.pattern, &timing.zone, k->next_ns) : 0;
+	time_zone_deinit(&timing.zone);
 	if (k->next_ns && (was->is_unplanned || (second_ns && time_is_ahead(was->at_ns, second_ns))))
 		firing_propose_next(k);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses `@at`, `@every` and cron patterns, and finds their next firing (spec §5.6). */
+/* Parses `@at`, `@every` and cron patterns, and finds their next firing (spec §5.6, crontab(5)). */
 #include "schedules/calendar.h"
 
 enum { SEARCH_YEARS = 5 };
@@ -95,6 +95,66 @@ bool schedule_pattern_parse(struct schedule_pattern *p, struct slice text)
 	return cron_parse(p, text);
 }
 
+/* ---- crontab ---- */
+
+/* Unlike NATS, it refuses empty items, and steps such as 90 minutes, which would not mean what they seem to. */
+static bool crontab_parse_item(struct slice text, enum cron_field field, uint64_t *bits)
+{
+	static const struct cron_bounds weekdays = { 0, 7, "sunmontuewedthufrisat" };
+	const struct cron_bounds *b = field == CRON_WEEKDAY ? &weekdays : &cron_bounds[field];
+	struct slice step_text, last_text;
+	uint64_t first = b->min, last = cron_bounds[field].max, step = 1;
+	const bool has_step = cron_split(&text, '/', &step_text), has_last = cron_split(&text, '-', &last_text);
+	if (has_step && (slice_to_u64(step_text, &step) != OK || step == 0 || step > last - first + 1)) return false;
+	if (slice_eq(text, SLICE("*"))) {
+		if (has_last) return false;
+	} else {
+		if (!cron_parse_value(text, b, &first) || (has_last && !cron_parse_value(last_text, b, &last)))
+			return false;
+		if (!has_last) last = has_step ? b->max : first;
+		if (field == CRON_WEEKDAY && first > 0 && last == 0) last = 7; /* fri-sun */
+	}
+	for (uint64_t value = first; value <= last; value += step)
+		*bits |= (uint64_t)1 << (field == CRON_WEEKDAY ? value % 7 : value);
+	return first <= last;
+}
+
+const char *crontab_parse(struct schedule_pattern *p, struct slice text)
+{
+	static const char *const problems[CRON_FIELD_COUNT] = { "",
+		"has an invalid minute: it takes 0-59, in lists, rising ranges and steps up to 60",
+		"has an invalid hour: it takes 0-23, in lists, rising ranges and steps up to 24",
+		"has an invalid day of the month: it takes 1-31, in lists, rising ranges and steps up to 31",
+		"has an invalid month: it takes 1-12 or jan-dec, in lists, rising ranges and steps up to 12",
+		"has an invalid day of the week: it takes 0-7 or sun-sat, in lists, rising ranges and steps up to 7" };
+	struct slice fields[CRON_FIELD_COUNT] = { 0 }, rest = text;
+	const struct slice word = cron_take_field(&rest);
+	if (slice_has_prefix(word, SLICE("@"))) {
+		if (slice_eq(word, SLICE("@at")) || !schedule_pattern_parse(p, text))
+			return "takes @hourly, @daily, @weekly, @monthly, @yearly, or @every with a duration of at "
+			       "least 1s";
+		p->is_fixed_time = p->kind == PATTERN_CRON && !slice_eq(word, SLICE("@hourly"));
+		return NULL;
+	}
+
+	*p = (struct schedule_pattern) { .kind = PATTERN_CRON, .bits[CRON_SECOND] = 1 };
+	rest = text;
+	for (size_t i = CRON_MINUTE; i < CRON_FIELD_COUNT; i++) fields[i] = cron_take_field(&rest);
+	if (text.n > PATTERN_BYTES_MAX || fields[CRON_WEEKDAY].n == 0 || cron_take_field(&rest).n)
+		return "needs five fields: minute, hour, day of the month, month, day of the week";
+	bool has_star[CRON_FIELD_COUNT] = { 0 };
+	for (enum cron_field i = CRON_MINUTE; i < CRON_FIELD_COUNT; i++) {
+		has_star[i] = slice_has_prefix(fields[i], SLICE("*"));
+		for (bool has_more = true; has_more; fields[i] = rest) {
+			has_more = cron_split(&fields[i], ',', &rest);
+			if (!crontab_parse_item(fields[i], i, &p->bits[i])) return problems[i];
+		}
+	}
+	p->needs_both_days = has_star[CRON_DAY] || has_star[CRON_WEEKDAY];
+	p->is_fixed_time = !has_star[CRON_MINUTE] && !has_star[CRON_HOUR];
+	return NULL;
+}
+
 /* ---- the next firing ---- */
 
 static bool cron_has(const struct schedule_pattern *p, enum cron_field field, int64_t value)
@@ -140,10 +200,25 @@ static int64_t cron_next(const struct schedule_pattern *p, const struct time_zon
 	return 0;
 }
 
+/* Each matching local time fires when the clocks first reach it. */
+static int64_t cron_next_fixed(const struct schedule_pattern *p, const struct time_zone *z, int64_t after)
+{
+	int64_t until, from = after < 2 * (int64_t)DAY_S ? 2 * (int64_t)DAY_S : after;
+	int64_t local = from + time_zone_offset(z, from, &until) + 1;
+	int64_t end = local + (int64_t)(SEARCH_YEARS + 1) * 365 * DAY_S;
+	if (end > LAST_SECOND - 2 * (int64_t)DAY_S) end = LAST_SECOND - 2 * (int64_t)DAY_S;
+	for (; (local = cron_next_local(p, local, end)) < end; local++) {
+		const int64_t at = time_zone_first_reaches(z, local);
+		if (at > after) return at;
+	}
+	return 0;
+}
+
 int64_t schedule_pattern_next(const struct schedule_pattern *p, const struct time_zone *z, int64_t after_ns)
 {
 	ASSERT(p->kind != PATTERN_AT && after_ns >= 0);
 	if (after_ns / SECOND_NS >= LAST_SECOND) return 0;
+	if (p->is_fixed_time) return cron_next_fixed(p, z, after_ns / SECOND_NS) * SECOND_NS;
 	if (p->kind == PATTERN_CRON) return cron_next(p, z, after_ns / SECOND_NS) * SECOND_NS;
 	int64_t rounded = (after_ns + SECOND_NS / 2) / SECOND_NS * SECOND_NS;
 	return p->ns < INT64_MAX - rounded ? rounded + p->ns : 0;

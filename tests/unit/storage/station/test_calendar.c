@@ -20,6 +20,22 @@ static bool zone_of_rule(struct time_zone *z, const char *rule)
 	return is_valid;
 }
 
+static void assert_times(const struct schedule_pattern *p, const char *rule, const char *times)
+{
+	struct time_zone z;
+	struct buf got = { 0 };
+	int64_t at_ns;
+	assert_true(zone_of_rule(&z, rule));
+	assert_int_equal(time_parse(slice_of(times, strcspn(times, " ")), &at_ns), OK);
+	for (time_print(&got, at_ns); got.n < strlen(times); time_print(&got, at_ns)) {
+		at_ns = schedule_pattern_next(p, &z, at_ns);
+		buf_append_byte(&got, ' ');
+	}
+	assert_string_equal(buf_str(&got), times);
+	buf_deinit(&got);
+	time_zone_deinit(&z);
+}
+
 #define BERLIN "CET-1CEST,M3.5.0,M10.5.0/3"
 
 static void patterns_fire_at_these_times(void **state)
@@ -45,21 +61,40 @@ static void patterns_fire_at_these_times(void **state)
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct schedule_pattern p;
-		struct time_zone z;
-		struct slice times = slice_of_str(cases[i].times);
-		struct buf got = { 0 };
-		int64_t at_ns;
-		assert_true(
-			zone_of_rule(&z, cases[i].rule) && schedule_pattern_parse(&p, slice_of_str(cases[i].pattern)));
-		assert_int_equal(time_parse(slice_first(times, (size_t)slice_find(times, ' ')), &at_ns), OK);
-		for (time_print(&got, at_ns); got.n < times.n; time_print(&got, at_ns)) {
-			at_ns = schedule_pattern_next(&p, &z, at_ns);
-			buf_append_byte(&got, ' ');
-		}
-		assert_string_equal(buf_str(&got), cases[i].times);
-		buf_deinit(&got);
-		time_zone_deinit(&z);
+		assert_true(schedule_pattern_parse(&p, slice_of_str(cases[i].pattern)));
+		assert_times(&p, cases[i].rule, cases[i].times);
 	}
+}
+
+static void crontabs_fire_at_these_times(void **state)
+{
+	static const struct {
+		const char *pattern, *rule, *times; /* the first time is the start */
+	} cases[] = {
+		{ "*/20 9 * * SAT-sun", "",
+			"2030-01-05T09:30:00Z 2030-01-05T09:40:00Z 2030-01-06T09:00:00Z 2030-01-06T09:20:00Z" },
+		{ "0 0 * * 7", "", "2030-01-01T00:00:00Z 2030-01-06T00:00:00Z" },
+		{ "0 0 2 * fri", "", "2030-01-01T00:00:00Z 2030-01-02T00:00:00Z 2030-01-04T00:00:00Z" },
+		{ "0 0 */2 * fri", "", "2030-01-01T00:00:00Z 2030-01-11T00:00:00Z 2030-01-25T00:00:00Z" },
+		{ "15,30 2 * * *", BERLIN, "2030-03-30T12:00:00Z 2030-03-31T01:00:00Z 2030-04-01T00:15:00Z" },
+		{ "30 2 * * *", BERLIN, "2030-10-26T12:00:00Z 2030-10-27T00:30:00Z 2030-10-28T01:30:00Z" },
+		{ "30 2 * * *", BERLIN, "2030-10-27T01:10:00Z 2030-10-28T01:30:00Z" },
+		{ "@hourly", BERLIN, "2030-10-26T23:30:00Z 2030-10-27T00:00:00Z 2030-10-27T01:00:00Z" },
+		{ "*/30 2 * * *", BERLIN, "2030-03-30T12:00:00Z 2030-04-01T00:00:00Z" },
+		{ "@daily", "<-04>4<-03>,M9.1.6/24,M4.1.6/24",
+			"2030-09-07T12:00:00Z 2030-09-08T04:00:00Z 2030-09-09T03:00:00Z" },
+	};
+	static const char *const invalid[] = { "", "* * * *", "* * * * * *", "@reboot", "@at 2030-01-01T00:00:00Z",
+		"60 * * * *", "*/90 * * * *", "*/0 * * * *", "1,,2 * * * *", "1, * * * *", "*-5 * * * *",
+		"* 22-2 * * *", "* * 0 * *", "* * L * *", "* * * 13 *", "* * * * 8", "* * * * mon#1" };
+	struct schedule_pattern p;
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		assert_null(crontab_parse(&p, slice_of_str(cases[i].pattern)));
+		assert_times(&p, cases[i].rule, cases[i].times);
+	}
+	for (size_t i = 0; i < COUNT_OF(invalid); i++)
+		if (!crontab_parse(&p, slice_of_str(invalid[i]))) fail_msg("accepted: %s", invalid[i]);
 }
 
 static void invalid_texts_are_refused(void **state)
@@ -84,6 +119,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(patterns_fire_at_these_times),
+		cmocka_unit_test(crontabs_fire_at_these_times),
 		cmocka_unit_test(invalid_texts_are_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The definition of a recurring job: its checks, its message, and its members in a list. */
+#include "schedules/recurring_internal.h"
+
+#include "thebes/expr_time.h"
+#include "thebes/js_json.h"
+#include "thebes/json_writer.h"
+#include "thebes/station_keys.h"
+
+const char *recurring_name_problem(const char *name)
+{
+	const size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-");
+	return n == 0 || n > RECURRING_NAME_BYTES_MAX || name[n] || *name == '-' || strspn(name, "0123456789") == n
+		       ? "name must have 1 to 128 letters, digits, '_' and '-', not only digits, and no '-' at first"
+		       : NULL;
+}
+
+bool recurring_timing_read(const json_t *definition, struct schedule_timing *out, struct js_error *e)
+{
+	const struct slice zone = reply_slice(definition, "time_zone");
+	const char *problem = crontab_parse(&out->pattern, reply_slice(definition, "cron"));
+	out->zone = (struct time_zone) { 0 };
+	if (problem) return js_error_set(e, JS_RECURRING_INVALID, "cron %s", problem);
+	if (zone.n && !expr_zone_init(&out->zone, zone))
+		return js_error_set(e, JS_RECURRING_INVALID, "time_zone must be %s", expr_zone_expected);
+	return true;
+}
+
+/* ---- the message ---- */
+
+void recurring_payload_set(json_t *definition, struct slice payload)
+{
+	struct buf text = { 0 };
+	if (payload.n == 0) return;
+	if (utf8_is_valid(payload) && slice_find(payload, 0) < 0) {
+		buf_append_slice(&text, payload);
+	} else {
+		base64_encode(&text, payload);
+		reply_set(definition, "encoding", json_string("base64"));
+	}
+	reply_set(definition, "payload", json_string(buf_str(&text)));
+	buf_deinit(&text);
+}
+
+static bool recurring_payload_print(struct buf *to, const json_t *definition)
+{
+	if (reply_is(definition, "encoding", "base64")) return base64_decode(to, reply_slice(definition, "payload"));
+	buf_append_slice(to, reply_slice(definition, "payload"));
+	return !reply_field(definition, "encoding") || reply_is(definition, "encoding", "utf8");
+}
+
+/* The server sets some of these. The others would refuse every firing but one, or put it off. */
+static bool recurring_header_is_reserved(struct slice key)
+{
+	static const char *const names[] = { "Nats-Msg-Id", "msg-id", KEY_HEADER, "Thebes-Delay", "Thebes-Deliver-At",
+		RECURRING_NAME_HEADER, RECURRING_DUE_HEADER };
+	static const char *const prefixes[] = { "Nats-Schedule", "Nats-Expected-", "Nats-Batch-" };
+	for (size_t i = 0; i < COUNT_OF(names); i++)
+		if (slice_eq_nocase(key, slice_of_str(names[i]))) return true;
+	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
+		if (slice_eq_nocase(slice_first(key, size_min(key.n, strlen(prefixes[i]))), slice_of_str(prefixes[i])))
+			return true;
+	return false;
+}
+
+static bool recurring_header_append(struct buf *to, struct slice key, const json_t *value)
+{
+	return json_is_string(value) && slice_find(json_slice(value), 0) < 0 &&
+	       header_append(to, key, json_slice(value));
+}
+
+static bool recurring_headers_print(struct buf *to, const json_t *definition, struct js_error *e)
+{
+	json_t *headers = json_object_get(definition, "headers"), *value;
+	const struct slice key = reply_slice(definition, "key");
+	const char *name;
+	json_object_foreach(headers, name, value)
+	{
+		bool is_valid = json_is_array(value) || recurring_header_append(to, slice_of_str(name), value);
+		for (size_t i = 0; is_valid && i < json_array_size(value); i++)
+			is_valid = recurring_header_append(to, slice_of_str(name), json_array_get(value, i));
+		if (!is_valid)
+			return js_error_set(
+				e, JS_RECURRING_INVALID, "headers must have valid names, and texts of one line");
+		if (recurring_header_is_reserved(slice_of_str(name)))
+			return js_error_set(e, JS_RECURRING_INVALID, "headers cannot have %.60s%s", name,
+				slice_eq_nocase(slice_of_str(name), SLICE(KEY_HEADER)) ? ": give it as the key" : "");
+	}
+	if (key.n == 0) return true;
+	const bool has_blank_end = strchr(" \t", key.p[0]) || strchr(" \t", key.p[key.n - 1]);
+	return (!has_blank_end && recurring_header_append(to, SLICE(KEY_HEADER), json_object_get(definition, "key"))) ||
+	       js_error_set(e, JS_RECURRING_INVALID, "key must not contain line breaks, or begin or end with a blank");
+}
+
+/* The id also finds a firing in a restored or promoted station, which lacks the positions of origins. */
+void recurring_message_print(const json_t *definition, int64_t due_ns, struct buf *header, struct buf *payload)
+{
+	struct buf due = { 0 }, id = { 0 };
+	time_print(&due, due_ns);
+	buf_printf(&id, "schedule:%s:%s", reply_text(definition, "name"), buf_str(&due));
+	(void)recurring_payload_print(payload, definition);
+	(void)recurring_headers_print(header, definition, &(struct js_error) { 0 });
+	(void)header_append(header, SLICE(RECURRING_NAME_HEADER), reply_slice(definition, "name"));
+	(void)header_append(header, SLICE(RECURRING_DUE_HEADER), buf_slice(&due));
+	(void)header_append(header, SLICE("Nats-Msg-Id"), buf_slice(&id));
+	buf_deinit(&due);
+	buf_deinit(&id);
+}
+
+/* ---- checks ---- */
+
+static bool recurring_members_check(const json_t *given, struct js_error *e)
+{
+	static const char *const texts[] = { "name", "cron", "time_zone", "payload", "encoding", "key" };
+	const json_t *headers = json_object_get(given, "headers");
+	size_t known = headers != NULL;
+	if (headers && !json_is_object(headers))
+		return js_error_set(e, JS_RECURRING_INVALID, "headers must be an object");
+	for (size_t i = 0; i < COUNT_OF(texts); i++) {
+		const json_t *value = json_object_get(given, texts[i]);
+		if (value && !json_is_string(value))
+			return js_error_set(e, JS_RECURRING_INVALID, "%s must be a text", texts[i]);
+		known += value != NULL;
+	}
+	if (known != json_object_size(given))
+		return js_error_set(e, JS_RECURRING_INVALID,
+			"it has only name, cron, time_zone, payload, encoding, headers and key");
+	const char *problem = recurring_name_problem(reply_text(given, "name"));
+	return !problem || js_error_set(e, JS_RECURRING_INVALID, "%s", problem);
+}
+
+json_t *recurring_definition_new(const json_t *given, struct js_error *e)
+{
+	struct schedule_timing timing = { 0 };
+	struct buf header = { 0 }, payload = { 0 };
+	json_t *definition = NULL;
+	if (recurring_members_check(given, e) && recurring_timing_read(given, &timing, e) &&
+		recurring_headers_print(&header, given, e) &&
+		(recurring_payload_print(&payload, given) ||
+			js_error_set(
+				e, JS_RECURRING_INVALID, "encoding must be utf8 or base64, and fit the payload")) &&
+		(header.n + payload.n <= RECURRING_BYTES_MAX ||
+			js_error_set(e, JS_RECURRING_INVALID, "payload and headers have at most %d bytes",
+				RECURRING_BYTES_MAX))) {
+		definition =
+			json_pack("{s:s,s:s}", "name", reply_text(given, "name"), "cron", reply_text(given, "cron"));
+		if (*reply_text(given, "time_zone") && !slice_eq_nocase(reply_slice(given, "time_zone"), SLICE("UTC")))
+			reply_set(definition, "time_zone", json_string(reply_text(given, "time_zone")));
+		if (*reply_text(given, "key")) reply_set(definition, "key", json_string(reply_text(given, "key")));
+		if (json_object_size(reply_field(given, "headers")))
+			reply_set(definition, "headers", json_deep_copy(reply_field(given, "headers")));
+		recurring_payload_set(definition, buf_slice(&payload));
+	}
+	time_zone_deinit(&timing.zone);
+	buf_deinit(&header);
+	buf_deinit(&payload);
+	return definition;
+}
+
+/* ---- lists ---- */
+
+void recurring_record_print(struct buf *b, struct slice text, bool with_content)
+{
+	static const char *const times[] = { "due", "last" };
+	json_t *record = json_loadb((const char *)text.p, text.n, 0, NULL);
+	const json_t *definition = json_object_get(record, "definition");
+	struct buf payload = { 0 };
+	(void)recurring_payload_print(&payload, definition);
+	json_put_text(b, "name", reply_slice(definition, "name"));
+	json_put_text(b, "schedule", reply_slice(definition, "cron"));
+	if (reply_field(definition, "time_zone")) json_put_text(b, "time_zone", reply_slice(definition, "time_zone"));
+	json_put_u64(b, "bytes", payload.n);
+	for (size_t i = 0; i < COUNT_OF(times); i++) {
+		if (reply_number(record, times[i]) <= 0) continue;
+		json_key(b, times[i]);
+		js_json_time_print(b, reply_number(record, times[i]));
+	}
+	if (with_content && json_is_object(definition)) {
+		json_key(b, "definition");
+		(void)json_dump_append(b, definition, JSON_COMPACT);
+	}
+	buf_deinit(&payload);
+	json_decref(record);
+}

@@ -63,14 +63,6 @@ static void jobs_publish(struct dispatcher_world *dw)
 
 /* ---- workers ---- */
 
-static void named_worker_on_ack_answer(struct peer_call *c, const struct wire_op *op)
-{
-	struct named_job *job = c->a;
-	if (!op || op->header.n || job->is_done) return;
-	job->is_done = true;
-	sim_count(c->peer->s, "dispatcher: job done");
-}
-
 static void named_worker_on_status(struct dispatcher_world *dw, struct peer_call *c, const struct wire_op *op)
 {
 	const unsigned status = header_status(op->header, NULL);
@@ -102,10 +94,11 @@ static void named_worker_on_answer(struct peer_call *c, const struct wire_op *op
 	} else {
 		c->n--;
 		struct named_job *job = &dw->jobs[number];
-		if (!dw->stuck_partition || job->partition != dw->stuck_partition)
-			peer_call(&worker->peer, op->reply, SLICE_NULL, SLICE_NULL, SECONDS(3),
-				named_worker_on_ack_answer, 0)
-				->a = job;
+		if (!dw->stuck_partition || job->partition != dw->stuck_partition) {
+			peer_publish(&worker->peer, op->reply, SLICE_NULL);
+			if (!job->is_done) sim_count(dw->world->sim, "dispatcher: job done");
+			job->is_done = true;
+		}
 	}
 	if (was_open && c->n == 0) worker->is_pulling = false;
 }

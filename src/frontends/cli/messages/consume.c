@@ -21,6 +21,7 @@
 
 #include "thebes/consumer_pull.h"
 #include "thebes/stale_acks.h"
+#include "thebes/station.h"
 
 enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
 #define EXPIRES SECONDS(4) /* of a pull request that waits; short, because a leader that crashes loses its requests */
@@ -411,7 +412,11 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 	}
 	if (!pulls_by_name(t) || op->reply.n == 0) return;
 	consume_reply(t, op->reply, ACK_RETURN);
-	t->has_grown = true;
+	struct buf station = { 0 };
+	unsigned number;
+	station_name_external(&station, d.stream, &number);
+	buf_deinit(&station);
+	t->delivering_count = (unsigned)u64_max(t->delivering_count, number);
 	rejoin_request(t, REJOIN_TO_CHECK, "");
 }
 

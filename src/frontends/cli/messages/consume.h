@@ -57,6 +57,7 @@ struct consume_run {
 	struct partition *sources; /* borrowed */
 	struct partition whole;
 	unsigned count, source_count, next_part;
+	unsigned delivering_count; /* the number of a partition that has delivered, and is not among `parts` */
 	struct buf line;
 	uint64_t pulls, taken_count, waiting; /* taken: printed, or given to the command; waiting: all `left` */
 	uint64_t ack_sid, acks_sent, acks_confirmed, ack_progress_ns;
@@ -68,7 +69,6 @@ struct consume_run {
 	bool is_temporary; /* --from, --since or --where without --group: consumers of this run only */
 	bool is_serial;    /* fetches one message at a time */
 	bool avoids_name;  /* a pull by the station's name has not shown why it got nothing */
-	bool has_grown;    /* a partition has delivered that is not among `parts` */
 	bool is_leaving;   /* messages that still arrive are returned */
 	bool has_failed;   /* an error message was printed */
 	bool is_unread;    /* the reader of standard output closed the pipe */

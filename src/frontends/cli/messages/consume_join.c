@@ -405,24 +405,26 @@ bool consume_can_pull_by_name(struct consume_run *t)
 	return can;
 }
 
-/* Finds the station again, and keeps what is known about its earlier partitions. Returns false after an error message. */
-static bool join_added_partitions(struct consume_run *t)
+/* Joins all partitions, with those that were added during the run. */
+static enum join_result join_grown_station(struct join *j)
 {
-	struct consumer_group grown;
-	t->has_grown = false;
-	t->has_failed |= !consumer_group_init(&grown, t->conn, t->o, STATION_FIND_TO_READ_PART);
-	if (t->has_failed || grown.station.count <= t->count || grown.station.missing) {
-		t->avoids_name = true;
-		consumer_group_deinit(&grown);
-		return !t->has_failed;
+	struct consume_run *t = j->run;
+	struct station_found *s = &t->group.station;
+	while (t->count < t->delivering_count) {
+		json_t *info = api_try(t->conn, t->o, NULL, &j->failure, "STREAM.INFO.%s$%u", s->name, t->count + 1);
+		if (!info) return join_explain(j);
+		const unsigned added = t->count;
+		s->count = ++t->count;
+		s->streams = mem_realloc(s->streams, s->count * sizeof *s->streams);
+		s->streams[added] = mem_strdup(reply_text(info, "config.name"));
+		(void)json_array_append_new(s->infos, info);
+		t->group.parts = mem_realloc(t->group.parts, s->count * sizeof *t->group.parts);
+		t->group.parts[added] = (struct group_partition) { .stream = s->streams[added], .stream_info = info };
+		t->parts = mem_realloc(t->parts, s->count * sizeof *t->parts);
+		t->parts[added] = (struct partition) { 0 };
+		if (t->sources != &t->whole) t->sources = t->parts;
 	}
-	consumer_group_set_name(&grown, t->o->group);
-	t->parts = mem_realloc(t->parts, grown.station.count * sizeof *t->parts);
-	for (unsigned i = 0; i < t->count; i++) grown.parts[i].info = json_incref(t->group.parts[i].info);
-	while (t->count < grown.station.count) t->parts[t->count++] = (struct partition) { 0 };
-	consumer_group_deinit(&t->group);
-	t->group = grown;
-	return true;
+	return join_partitions(j);
 }
 
 /* Connects and joins until that succeeds. Gives up only if the server refuses the user or the group is gone. */
@@ -444,7 +446,7 @@ static enum join_result join_reconnect(struct join *j, const char *reason)
 			for (unsigned i = 0; i < t->count;
 				i++) /* any of them may be the only one with a leader by now */
 				if (t->parts[i].leader == PARTITION_DOWN) t->parts[i].leader = PARTITION_BACK;
-			result = join_partitions(j);
+			result = join_grown_station(j);
 		} else if (t->conn->is_denied) {
 			consume_fail(t, "%s: cannot reconnect: %s", label, t->conn->why);
 			return JOIN_FAILED;
@@ -466,8 +468,7 @@ bool consume_rejoin(struct consume_run *t)
 {
 	struct join j = { .run = t };
 	char reason[sizeof j.failure.text];
-	if (t->has_grown && t->rejoin != REJOIN_CONNECT && !join_added_partitions(t)) return false;
-	enum join_result result = t->rejoin == REJOIN_CONNECT ? JOIN_UNREACHABLE : join_partitions(&j);
+	enum join_result result = t->rejoin == REJOIN_CONNECT ? JOIN_UNREACHABLE : join_grown_station(&j);
 	(void)snprintf(reason, sizeof reason, "%s", t->rejoin == REJOIN_CONNECT ? t->rejoin_reason : j.failure.text);
 	if (result == JOIN_UNREACHABLE) result = join_reconnect(&j, reason);
 	if (result != JOINED) return false;

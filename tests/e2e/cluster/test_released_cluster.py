@@ -8,18 +8,20 @@ import os
 import random
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from nats.js.errors import APIError
 
-from cli_run import environment, thebes
+from cli_run import environment, good, thebes
 from connectors.connector_tools import WEED, Seaweed
 from harness import binary_under_test, eventually, until
 from releases import FORMAT_LEVEL
 from replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info
 from test_mixed import USABLE, start_edge
 from tiering.tier_tools import Admin
+from web_client import Web
 
 PREVIOUS, LEVEL_5 = os.environ.get("THEBES_PREVIOUS_BIN"), os.environ.get("THEBES_LEVEL_5_BIN")
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,
@@ -145,6 +147,24 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
         await all_current(clients[0])
         await lead_at(clients[0], name)
         assert await read_all(clients[0]) == acked
+
+
+def test_rest_on_an_upgraded_node_reads_partitions_that_earlier_versions_lead(make_server):
+    binaries = [binary_under_test(), Path(PREVIOUS), Path(PREVIOUS)]
+    nodes = Nodes(lambda **options: make_server(binary=binaries.pop(0), **options), config='web { listen: "127.0.0.1:-1" }').start()
+    web = Web(nodes[0])
+    good(thebes("station", "add", "jobs", "--partitions", 3, "--replicas", 1, "--timeout", "30s", "-s", nodes[0].url()))
+    assert {row["leader"] for row in web.get("stations/jobs").json["partitions"]} > {"n0"}
+
+    def poll(**terms):
+        return sorted(m["payload"] for m in web.post("stations/jobs/groups/g/consume", json={"ack": True, **terms}).json["messages"])
+
+    assert poll() == []
+    with ThreadPoolExecutor(1) as pool:
+        for number in 1, 2, 3:
+            waiting = pool.submit(poll, wait="60s")
+            assert web.post("stations/jobs/messages", data=f"job{number}", params={"partition": number}).status == 200
+            assert waiting.result() == [f"job{number}"]
 
 
 class PreviousAdmin(Admin):

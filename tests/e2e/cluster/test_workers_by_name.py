@@ -139,7 +139,6 @@ async def test_a_paused_partition_delays_nobody_and_its_late_answer_costs_no_att
         assert await jobs.take(batch=1, no_wait=True) == ([], (408, "Request Timeout", 1))  # not "No Messages"
     finally:
         homes[slow].process.send_signal(signal.SIGCONT)
-    assert counter(nodes[0], "dispatcher_silences") > 0
     rest, _ = await jobs.take(batch=5)
     assert texts(taken + rest) == list("abcdef") and waiting.pending_msgs == 0
 

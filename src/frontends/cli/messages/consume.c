@@ -155,8 +155,9 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
 		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true%s}", (unsigned long long)batch,
 				ends_if_full ? ",\"thebes_end_if_full\":true" : "");
-	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s",
-		pulls_by_name(t) ? t->group.station.name : consumer->stream, reply_text(consumer->info, "name"));
+	const struct slice stream = pulls_by_name(t) ? consume_station_stream(t) : slice_of_str(consumer->stream);
+	buf_printf(
+		&subject, "$JS.API.CONSUMER.MSG.NEXT.%.*s.%s", SLICE_FMT(stream), reply_text(consumer->info, "name"));
 	p->pull = ++t->pulls;
 	nats_conn_publish(t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, p->pull), SLICE_NULL,
 		slice_of(body, (size_t)n));

@@ -93,6 +93,7 @@ must_check bool consume_join(struct consume_run *t);
 must_check bool consume_rejoin(struct consume_run *t);
 /* Returns true if the server serves this user's pulls by the name of the station, and all partitions are joined. */
 bool consume_can_pull_by_name(struct consume_run *t);
+struct slice consume_station_stream(const struct consume_run *t); /* `orders#eu`; borrowed */
 bool consume_may_reconnect(const struct consume_run *t);
 /* Returns the information of a consumer of the run, borrowed; NULL before the first one is joined. */
 json_t *consume_first_info(const struct consume_run *t);

@@ -385,6 +385,12 @@ bool consume_join(struct consume_run *t)
 	return true;
 }
 
+struct slice consume_station_stream(const struct consume_run *t)
+{
+	const char *first = t->group.parts[0].stream;
+	return slice_of(first, strcspn(first, "$"));
+}
+
 /* The trial takes no message. It fails with an older server, and for a user who is allowed only the partitions. */
 bool consume_can_pull_by_name(struct consume_run *t)
 {
@@ -397,7 +403,8 @@ bool consume_can_pull_by_name(struct consume_run *t)
 
 	struct buf subject = { 0 };
 	struct wire_op op;
-	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", g->station.name, reply_text(g->parts[0].info, "name"));
+	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%.*s.%s", SLICE_FMT(consume_station_stream(t)),
+		reply_text(g->parts[0].info, "name"));
 	can = nats_conn_request(t->conn, buf_slice(&subject), SLICE_NULL,
 		      SLICE("{\"thebes_probe\":true,\"thebes_now\":true}"), t->o->timeout_ns, &op) == NATS_MSG &&
 	      header_status(op.header, NULL) > 403;
@@ -411,7 +418,8 @@ static enum join_result join_grown_station(struct join *j)
 	struct consume_run *t = j->run;
 	struct station_found *s = &t->group.station;
 	while (t->count < t->delivering_count) {
-		json_t *info = api_try(t->conn, t->o, NULL, &j->failure, "STREAM.INFO.%s$%u", s->name, t->count + 1);
+		json_t *info = api_try(t->conn, t->o, NULL, &j->failure, "STREAM.INFO.%.*s$%u",
+			SLICE_FMT(consume_station_stream(t)), t->count + 1);
 		if (!info) return join_explain(j);
 		const unsigned added = t->count;
 		s->count = ++t->count;

@@ -298,8 +298,12 @@ void sub_pull_take(struct dispatcher *d, unsigned index, struct client_pull *p, 
 	p->has_asked = true;
 	part->lent += batch;
 	part->ready -= u64_min(part->ready, batch);
-	(void)snprintf(body, sizeof body, "{\"batch\":%llu,\"max_bytes\":%llu," AT_ONCE "}", (unsigned long long)batch,
-		(unsigned long long)p->bytes_left);
+	/* Parsing is much of the cost of a pull for one message. A station by name has no leader of an earlier version. */
+	if (d->fixed_count || p->bytes_left)
+		(void)snprintf(body, sizeof body, "{\"batch\":%llu,\"max_bytes\":%llu," AT_ONCE "}",
+			(unsigned long long)batch, (unsigned long long)p->bytes_left);
+	else
+		(void)snprintf(body, sizeof body, "{\"batch\":%llu,\"thebes_now\":true}", (unsigned long long)batch);
 	diag_count(dispatcher_diag(d), COUNTER_dispatcher_sub_pulls);
 	d->actor = p->actor;
 	sub_pull_send(d, s, body);

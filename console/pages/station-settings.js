@@ -52,7 +52,7 @@ function checksCard({ settings, schema }) {
 			["Dead letters", kept ?? "None are kept"],
 			kept && ["Their limits", `${settings.dls_max_age ? duration(settings.dls_max_age) : "No age limit"}; ${count(settings.dls_max_count)} or ${bytes(settings.dls_max_bytes)} a partition`],
 			kept && ["When they are full", settings.dls_full === "hold" ? "Failed messages are held in their group" : "The oldest are discarded"],
-			settings.default_max_deliveries && ["Deliveries of new groups", `At most ${count(settings.default_max_deliveries)}`],
+			settings.default_max_deliveries !== 0 && ["Deliveries of new groups", `At most ${count(settings.default_max_deliveries)}`],
 			settings.default_retry_delay && ["Retry delays of new groups", settings.default_retry_delay.map(duration).join(", ")],
 		]),
 	);

@@ -1,6 +1,8 @@
 # Writes the files of the time zone database as C, sorted by their names in lower case (src/base/expr/zone_table.h):
 #   cmake -DFOLDER=/usr/share/zoneinfo -DOUTPUT=file.c -P embed_zones.cmake
-file(WRITE ${OUTPUT}.new "#include \"zone_table.h\"\n")
+file(STRINGS ${FOLDER}/tzdata.zi release REGEX "^# version " LIMIT_COUNT 1)
+string(REGEX MATCH "[0-9]+[a-z]+" release "${release}")
+file(WRITE ${OUTPUT}.new "#include \"zone_table.h\"\nconst char zone_table_release[] = \"${release}\";\n")
 
 # The lines are `Z NAME …` for a zone, and `L ZONE NAME` for another name of one. Debian 13 has no files for old names.
 file(STRINGS ${FOLDER}/tzdata.zi lines REGEX "^[ZL] ")

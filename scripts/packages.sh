@@ -108,12 +108,20 @@ system_check() {
 	esac
 }
 
+# The rules of time zones are compiled into the program, so it takes the newest ones in apt's lists. Older ones also build.
+zones_upgrade() {
+	local versions
+	mapfile -t versions < <(LC_ALL=C apt-cache policy tzdata 2>/dev/null | sed -En 's/^ *(Installed|Candidate): //p')
+	if [ ${#versions[@]} -ne 2 ] || [ "${versions[0]}" = "${versions[1]}" ]; then return 0; fi
+	apt_get install -y --no-install-recommends --only-upgrade tzdata || say "tzdata stays at ${versions[0]}"
+}
+
 # build_packages [LINE...]: installs what the build needs, and these packages.
 build_packages() {
 	if [ "$(system_name)" = debian-12 ]; then
-		packages_install "${PACKAGES_BUILD[@]}" libraft-dev "$@"
+		packages_install "${PACKAGES_BUILD[@]}" libraft-dev "$@" && zones_upgrade
 	else
-		packages_install "${PACKAGES_BUILD[@]}" "$@" && libraft_unpack
+		packages_install "${PACKAGES_BUILD[@]}" "$@" && zones_upgrade && libraft_unpack
 	fi
 }
 

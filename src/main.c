@@ -21,6 +21,7 @@
 #include "thebes/connector.h"
 #include "thebes/function.h"
 #include "thebes/io_uv.h"
+#include "thebes/expr_time.h"
 #include "thebes/node.h"
 #include "main_fatal.h"
 #include "main_notify.h"
@@ -225,6 +226,7 @@ static void process_init_host(struct process *p, const char *program)
 		.memory_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE),
 		.file_bytes_max = file_bytes_max(),
 		.system_root = "",
+		.zone_dir = getenv("TZDIR") ? getenv("TZDIR") : "/usr/share/zoneinfo",
 		.utc_offset = host_utc_offset,
 		.files_left = host_files_left,
 		.print = host_print,
@@ -433,12 +435,17 @@ static bool is_json_flag(const char *word) { return strcmp(word, "--json") == 0 
 
 static int version_main(int argc, char **argv)
 {
-	bool is_json = false;
-	for (int i = 1; i < argc; i++) is_json |= is_json_flag(argv[i]);
+	bool is_json = false, is_command = false; /* --version has one line, as in nats-server */
+	for (int i = 1; i < argc; i++) {
+		is_json |= is_json_flag(argv[i]);
+		is_command |= strcmp(argv[i], "version") == 0;
+	}
 	if (is_json)
-		(void)printf("{\"version\":\"%s\",\"nats_version\":\"%s\"}\n", THEBES_VERSION, NODE_NATS_VERSION);
+		(void)printf("{\"version\":\"%s\",\"nats_version\":\"%s\",\"tzdata\":\"%s\"}\n", THEBES_VERSION,
+			NODE_NATS_VERSION, expr_zone_release());
 	else
 		(void)printf("thebes: v%s (NATS v%s)\n", THEBES_VERSION, NODE_NATS_VERSION);
+	if (is_command && !is_json) (void)printf("time zones: tzdata %s\n", expr_zone_release());
 	return 0;
 }
 

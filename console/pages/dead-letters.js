@@ -156,6 +156,7 @@ export default function deadLettersPage(page) {
 						? h("p.all-clear", "None among these; there may be more on the next page.")
 						: noMatch(page, "dead letter", FILTERS),
 				}),
+				!!data.unevaluated && h("p.all-clear", `The condition leaves out ${plural(data.unevaluated, "dead letter")}: not JSON, or of a wrong type.`),
 				isSearch(filter) && data.next && h("p.all-clear", `This page has searched ${count(data.examined)} of ${plural(data.total, "dead letter")}.`),
 				pager(data.next),
 			]),

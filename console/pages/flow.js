@@ -193,7 +193,7 @@ function missedNotice({ missed, partitions = [], sources = [] }) {
 const overview = (page, flow) => [
 	tiles([
 		tile({ label: "Lag", value: count(flow.lag), hint: flow.sources ? `in the source: ${sourceLag(flow).replace("Unknown", "unknown")}` : "messages still to handle" }),
-		tile({ label: "Read", value: compact(flow.read_rate), unit: "/s", hint: `${count(flow.read)} in all, ${count(flow.unmatched)} unmatched` }),
+		tile({ label: "Read", value: compact(flow.read_rate), unit: "/s", hint: `${count(flow.read)} in all, ${count(flow.unmatched)} unmatched${flow.unreadable ? `, ${count(flow.unreadable)} not JSON or of a wrong type` : ""}` }),
 		tile({ label: "Written", value: compact(flow.write_rate), unit: "/s", hint: `${count(flow.written)} in all` }),
 		tile({ label: "Dead letters", value: count(flow.dead_letters), tone: flow.dead_letters > 0 && "warn", hint: "can be resent" }),
 	]),

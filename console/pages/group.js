@@ -109,7 +109,7 @@ const settings = (group) =>
 				["Retry delays", group.retry_delay?.map(duration).join(", ") ?? "None"],
 				["Maximum deliveries", group.max_deliveries > 0 ? count(group.max_deliveries) : "No limit"],
 				["Filter", group.where ? h("code", group.where) : "All messages"],
-				group.unevaluated && ["Not evaluated", `${plural(group.unevaluated, "message")} skipped: not JSON, or beyond a limit`],
+				group.unevaluated && ["Not evaluated", `${plural(group.unevaluated, "message")} skipped: not JSON, of a wrong type, or beyond a limit`],
 				group.local && ["Local", "Only this region has the group. Retention does not wait for it."],
 				["Channel", h("code", group.channel)],
 				["Ordered by", group.ordered_by?.replace("header:Thebes-Key", "key") ?? "Not ordered"],

@@ -125,7 +125,7 @@ function progress(reader) {
 	const action = isReading ? { icon: "pause", onclick: () => reader.stop() } : { icon: "play", onclick: () => void reader.read() };
 	return h(
 		"div.search-progress",
-		h("span", { role: "status", "aria-busy": isReading }, text),
+		h("span", { role: "status", "aria-busy": isReading }, reader.unevaluated ? `${text}. Some messages are left out, because ${reader.unevaluated}` : text),
 		meter(isEnd ? 1 : examined / (examined + remaining), "Progress of the search"),
 		!isComplete && button(isReading ? "Stop" : "Resume", { small: true, ...action }),
 	);

@@ -229,6 +229,7 @@ static enum err node_serve(struct node *n)
 	n->state = NODE_SERVING;
 	n->monitor.is_accepting_clients = true;
 	malloc_trim_begin(n);
+	system_zones_begin(n);
 	diag_line(&n->diag, DIAG_INFO, "Server is ready");
 	if (n->conf.streaming.cluster_id)
 		diag_line(&n->diag, DIAG_INFO, "Streaming Server is ready, with the cluster id %s",
@@ -303,6 +304,7 @@ void node_deinit(struct node *n)
 		io_turn_hook_remove(n->io, &n->hook);
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
+		system_zones_end(n);
 		recorder_free(&n->monitor);
 		history_sampler_free(&n->monitor);
 		if (n->web) web_close(n->web);

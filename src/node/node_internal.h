@@ -133,6 +133,11 @@ void node_timer_fired(struct io_timer *t);
 /* Ends the pull requests of a closed connection (`from`), or of all (NULL). */
 void node_end_pulls(struct node *n, const struct sink *from);
 
+/* ---- system_zones.c ---- */
+
+void system_zones_begin(struct node *n); /* blocks: before the loop runs */
+void system_zones_end(struct node *n);
+
 /* ---- malloc_trim.c ---- */
 
 void malloc_trim_begin(struct node *n);

@@ -32,7 +32,7 @@ static void check_document(const struct schema *schema, struct schema_scratch *s
 		result = schema_decode(schema, scratch, document, SCHEMA_BUDGET_WORKER, half, &part, &error);
 		ASSERT(result == SCHEMA_VALID && part.n > half && memcmp(part.p, whole.p, half) == 0);
 		buf_clear(&whole);
-		result = schema_read(schema, scratch, document, 1, SCHEMA_BUDGET_LOOP, &whole, &error);
+		result = schema_read(schema, scratch, document, 1, SCHEMA_BUDGET_LOOP, &whole, NULL, &error);
 		ASSERT(result != SCHEMA_INVALID);
 		if (result == SCHEMA_VALID) check_is_json(buf_slice(&whole));
 	}

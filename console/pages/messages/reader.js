@@ -15,6 +15,8 @@ export class Reader {
 	/** @type {Api.Message[]} in the order in which they were read */
 	messages = [];
 	examined = 0;
+	/** Why the condition could not be evaluated for a message; empty if it always could. */
+	unevaluated = "";
 	remaining = 0;
 	isEnd = false;
 	/** When the page was last known to be current, in milliseconds. */
@@ -62,6 +64,7 @@ export class Reader {
 				this.time ||= Date.now();
 				this.first ??= answer.previous;
 				this.examined += answer.examined;
+				this.unevaluated ||= answer.unevaluated_reason ?? "";
 				Object.assign(this, { next: answer.next, remaining: answer.remaining, isEnd: answer.partial ? answer.remaining === 0 : answer.is_end });
 				redraw();
 			}

@@ -26,6 +26,7 @@ enum {
 	EXPR_LOOKUPS_MAX = 100,        /* different keys for one message */
 	EXPR_SCHEMA_FORMAT_LEVEL = 6,  /* of reading by a schema */
 	EXPR_DOUBLES_FORMAT_LEVEL = 7, /* of EXPR_DIALECT_DOUBLES in flows */
+	EXPR_TYPED_FORMAT_LEVEL = 8,   /* of EXPR_DIALECT_TYPED in flows */
 };
 
 struct expr_error {
@@ -53,12 +54,13 @@ enum {
 	EXPR_NEEDS_LEVEL_6 = 4,
 	EXPR_NEEDS_LEVEL_7 = 8,
 	EXPR_NEEDS_PLATFORM = 16, /* libm or the rules of time zones, so another node may have another result */
+	EXPR_NEEDS_LEVEL_8 = 32,
 };
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
 /* Returns the format level from which an expression with these needs may be stored. */
 static inline unsigned expr_format_level(unsigned needs)
 {
-	return needs & EXPR_NEEDS_LEVEL_7 ? 7 : needs & EXPR_NEEDS_LEVEL_6 ? 6 : 1;
+	return needs & EXPR_NEEDS_LEVEL_8 ? 8 : needs & EXPR_NEEDS_LEVEL_7 ? 7 : needs & EXPR_NEEDS_LEVEL_6 ? 6 : 1;
 }
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
 struct slice expr_bucket(const struct expr *x, size_t index);
@@ -71,14 +73,17 @@ void expr_input_free(struct expr_input *in); /* accepts NULL */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
 void expr_input_take_texts_as_arrays(struct expr_input *in); /* from now on ANY and ALL take a text as one item */
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
+/* After expr_input_set: copies the marks of a payload that is JSON (thebes/json_marks.h). */
+void expr_input_set_marks(struct expr_input *in, struct slice marks);
 
-/* A retry must not choose another target than an attempt on a node of format level 6, which has neither doubles nor named
- * time zones. */
+/* A retry must not choose another target than an attempt on a node of an earlier format level. */
 enum expr_dialect {
-	EXPR_DIALECT_DOUBLES, /* the default */
-	EXPR_DIALECT_EXACT,   /* what needs one of the two is a failure */
+	EXPR_DIALECT_TYPED,   /* the default */
+	EXPR_DIALECT_DOUBLES, /* level 7: no value has a mark, so a time is a plain number or text */
+	EXPR_DIALECT_EXACT,   /* level 6: what needs doubles or a named time zone is a failure */
 	EXPR_DIALECT_LENIENT, /* it is NULL, as on such a node: only the end of the budget is a failure */
 };
+static inline bool expr_dialect_has_doubles(enum expr_dialect dialect) { return dialect <= EXPR_DIALECT_DOUBLES; }
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect); /* for the following messages too */
 enum expr_dialect expr_input_dialect(const struct expr_input *in);
 
@@ -102,6 +107,8 @@ uint64_t expr_input_work(const struct expr_input *in);
 /* Returns why the fields that an evaluation since expr_input_set has read were NULL ("the payload is not JSON"); else
  * NULL. A field that is absent is no problem. Static memory. */
 const char *expr_input_problem(const struct expr_input *in);
+/* Returns that problem, or else why an operand of the wrong type has counted as NULL; else NULL. Static memory. */
+const char *expr_input_warning(const struct expr_input *in);
 
 enum expr_truth { EXPR_FALSE, EXPR_TRUE, EXPR_UNKNOWN };
 /* Only EXPR_TRUE is a match. After a failure *truth is EXPR_UNKNOWN. */
@@ -128,6 +135,7 @@ const struct expr *expr_edits_at(const struct expr_edits *edits, size_t index);
 
 struct expr_edited {
 	struct slice header, payload; /* borrowed from the message or the input, until the input is used again */
+	struct slice marks;           /* of the payload; borrowed like it */
 	const char *problem;          /* why the edits failed; static memory */
 };
 /* Bytes that no edit names stay as they are. Returns false if a value fails, or if an edit is impossible, such as a field

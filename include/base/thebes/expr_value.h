@@ -4,6 +4,7 @@
 #define THEBES_EXPR_VALUE_H
 
 #include "thebes/expr.h"
+#include "thebes/json_marks.h"
 
 /* Stored in the rows of aggregates, and in the order in which min and max compare them. */
 enum expr_kind {
@@ -14,10 +15,17 @@ enum expr_kind {
 	EXPR_KIND_CONTAINER,
 };
 
+struct expr_typing {
+	enum expr_kind kind;
+	enum json_mark mark;
+};
+
 /* Appends a text as it is, nothing for NULL, and any other value as JSON without spaces. The whole `payload` is its
  * JSON value if it has one. With `wants_number`, text without a type is converted, and any other type is NULL. */
 must_check const char *expr_value_append(
-	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, enum expr_kind *kind);
+	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, struct expr_typing *typing);
+/* Returns the mark of all its values in EXPR_DIALECT_TYPED; MARK_NONE if that depends on the message. */
+enum json_mark expr_mark(const struct expr *x);
 bool expr_is_number(struct slice text); /* in the syntax of JSON */
 
 #endif

@@ -21,9 +21,11 @@ must_check enum schema_result schema_decode_stored(const struct schema *schema, 
  *   protobuf  integers of 64 bits are numbers; fields without presence have their defaults; a Timestamp is RFC 3339 text,
  *             a wrapper is its value, and a key of a map has only its last entry
  *   Avro      a datum of another version has the field names and the defaults of this one; a datum in JSON is printed
- *             like a binary one */
+ *             like a binary one
+ * `marks` is empty or NULL. It gets those of times and of unnamed values of enums (thebes/json_marks.h). */
 must_check enum schema_result schema_read(const struct schema *schema, struct schema_scratch *scratch,
-	struct slice document, int64_t stored_ns, uint64_t budget, struct buf *out, struct schema_error *error);
+	struct slice document, int64_t stored_ns, uint64_t budget, struct buf *out, struct buf *marks,
+	struct schema_error *error);
 
 /* Returns true if `newer` may accept a binary document of `older`, and read other values from it. Only for Avro, whose
  * producers may go on with an earlier version. Call it on a worker. */

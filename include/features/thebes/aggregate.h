@@ -108,6 +108,12 @@ must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row
 /* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);
+/* Also of the last result: why an operand of the wrong type has counted as NULL, or NULL; and its marks
+ * (thebes/json_marks.h), borrowed until the next one. */
+const char *aggregate_result_warning(const struct aggregate *a);
+struct slice aggregate_result_marks(const struct aggregate *a);
+/* From now on rows and results have marks, which a node or a caller of format level 7 cannot read; or have none. */
+void aggregate_set_typed(struct aggregate *a, bool is_typed);
 
 /* ---- the table: an entry for each window and key ----
  * Rows that it returns are borrowed until the next fold, load or remove. Each call takes a short time, except

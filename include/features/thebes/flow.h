@@ -133,7 +133,7 @@ void flow_status_print(
 	COUNT(unmatched)   /* inputs for which `where` was not true */                                                 \
 	COUNT(dropped)     /* inputs for which the step gave nothing */                                                \
 	COUNT(failed)      /* inputs that became dead letters */                                                       \
-	COUNT(unreadable)  /* inputs whose payload was needed, and is not JSON */                                      \
+	COUNT(unreadable)  /* inputs that are not JSON, or have a wrong type */                                        \
 	COUNT(late)        /* inputs of which a window was over */                                                     \
 	COUNT(over_limit)  /* those for whose key there was no room */                                                 \
 	COUNT(calls)       /* requests to the service that have ended */                                               \

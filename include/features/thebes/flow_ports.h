@@ -37,9 +37,10 @@ struct flow_msg {
 	/* For a sink: the resource, and the value of the option, that the flow has computed for this message. Empty: the
 	 * flow's own applies. Neither has a control character. */
 	struct slice resource, option;
-	uint32_t epoch;    /* for a sink: changes when `flow set --start` asks for the same keys again */
-	bool is_tombstone; /* for a sink: it has no payload, as opposed to an empty one, and deletes its key */
-	bool is_resent;    /* for a sink: it is a resent dead letter, so it comes behind later messages */
+	struct slice marks; /* for a sink: which values of the payload are times (thebes/json_marks.h) */
+	uint32_t epoch;     /* for a sink: changes when `flow set --start` asks for the same keys again */
+	bool is_tombstone;  /* for a sink: it has no payload, as opposed to an empty one, and deletes its key */
+	bool is_resent;     /* for a sink: it is a resent dead letter, so it comes behind later messages */
 };
 
 /* A computed text of one message: literals[0] values[0] literals[1] … literals[count]. The user has written the literals.

@@ -24,6 +24,8 @@ struct process_usage {
 };
 
 /* The node sets the fields and keeps them current. All borrowed. */
+enum { ZONE_RELEASE_BYTES = 16 };
+
 struct monitor {
 	struct io *io;
 	const struct diag *diag;
@@ -44,7 +46,8 @@ struct monitor {
 		struct membership *membership; /* NULL on a single node */
 	} store;
 	const char *server_id, *server_name, *nats_version;
-	struct io_addr client_addr; /* that was bound */
+	char system_zone_release[ZONE_RELEASE_BYTES]; /* such as 2025b; empty: unknown */
+	struct io_addr client_addr;                   /* that was bound */
 	int64_t start_wall_ns, config_load_wall_ns;
 	bool is_accepting_clients; /* the client listener is open and the node is not shutting down */
 	void (*usage)(void *arg, struct process_usage *out); /* node_host.usage; may be NULL */

@@ -43,6 +43,7 @@ struct node_host {
 	uint64_t memory_bytes;   /* of the machine; 0: unknown */
 	uint64_t file_bytes_max; /* maximum size of a file (ulimit -f); 0: no limit */
 	const char *system_root; /* prefix for /proc and /sys; NULL: neither exists */
+	const char *zone_dir;    /* of the system's time zones; NULL: there are none */
 	/* Returns the seconds between UTC and local time at that moment, for log lines. They change with summer
 	 * time. NULL: UTC. */
 	int32_t (*utc_offset)(void *arg, int64_t unix_s);
@@ -74,6 +75,13 @@ struct node_host {
 };
 
 enum node_state { NODE_NEW, NODE_STARTING, NODE_SERVING, NODE_LAME, NODE_STOPPING, NODE_STOPPED };
+
+struct node_system_zones {
+	struct io_timer timer;
+	struct io_job job;
+	bool is_reading;
+	char release[ZONE_RELEASE_BYTES]; /* the worker's, while is_reading */
+};
 
 struct node_malloc_trim {
 	struct io_timer timer;
@@ -133,6 +141,7 @@ struct node {
 	struct io_turn_hook hook;
 	struct io_timer timer; /* lame duck: the next step */
 	struct node_malloc_trim malloc_trim;
+	struct node_system_zones system_zones;
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */
 	bool is_draining_quotas;    /* stopping: slowed connections still have input */

@@ -11,6 +11,8 @@ struct cast_type {
 	const char *failure;
 	unsigned parameter_count; /* at most, in parentheses */
 	const char *least, *most; /* of an integer */
+	enum json_mark mark;      /* of its values */
+	unsigned needs;
 };
 
 static struct slice cast_trim(struct slice text)
@@ -119,27 +121,35 @@ static struct expr_value cast_to_date(const struct expr_cast *c, struct expr_val
 	return value_to_date(v, in);
 }
 
+static struct expr_value cast_to_interval(const struct expr_cast *c, struct expr_value v, struct expr_input *in)
+{
+	(void)c;
+	return value_to_interval(v, in);
+}
+
 #define CAST_TYPE(name, more, types, convert, ...)                                                                     \
 	{                                                                                                              \
 		name, more, types, convert, "a value cannot be cast to " name, __VA_ARGS__                             \
 	}
 static const struct cast_type cast_types[] = {
-	CAST_TYPE("SMALLINT", "", TYPES_NUMBER, cast_to_integer, 0, "-32768", "32767"),
-	CAST_TYPE("INT", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647"),
-	CAST_TYPE("INTEGER", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647"),
-	CAST_TYPE("BIGINT", "", TYPES_NUMBER, cast_to_integer, 0, "-9223372036854775808", "9223372036854775807"),
-	CAST_TYPE("DECIMAL", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL),
-	CAST_TYPE("NUMERIC", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL),
-	CAST_TYPE("DOUBLE", "PRECISION", TYPES_NUMBER, cast_to_double, 0, NULL, NULL),
-	CAST_TYPE("FLOAT", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL),
-	CAST_TYPE("REAL", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL),
-	CAST_TYPE("TEXT", "", TYPES_STRING, cast_to_text, 0, NULL, NULL),
-	CAST_TYPE("VARCHAR", "", TYPES_STRING, cast_to_text, 1, NULL, NULL),
-	CAST_TYPE("BOOLEAN", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL),
-	CAST_TYPE("BOOL", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL),
-	CAST_TYPE("TIMESTAMP", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL),
-	CAST_TYPE("TIMESTAMPTZ", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL),
-	CAST_TYPE("DATE", "", TYPES_STRING, cast_to_date, 0, NULL, NULL),
+	CAST_TYPE("SMALLINT", "", TYPES_NUMBER, cast_to_integer, 0, "-32768", "32767", MARK_NONE, 0),
+	CAST_TYPE("INT", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", MARK_NONE, 0),
+	CAST_TYPE("INTEGER", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", MARK_NONE, 0),
+	CAST_TYPE("BIGINT", "", TYPES_NUMBER, cast_to_integer, 0, "-9223372036854775808", "9223372036854775807",
+		MARK_NONE, 0),
+	CAST_TYPE("DECIMAL", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("NUMERIC", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("DOUBLE", "PRECISION", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("FLOAT", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("REAL", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("TEXT", "", TYPES_STRING, cast_to_text, 0, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("VARCHAR", "", TYPES_STRING, cast_to_text, 1, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("BOOLEAN", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("BOOL", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, MARK_NONE, 0),
+	CAST_TYPE("TIMESTAMP", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, MARK_TIME_S, 0),
+	CAST_TYPE("TIMESTAMPTZ", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, MARK_TIME_S, 0),
+	CAST_TYPE("DATE", "", TYPES_STRING, cast_to_date, 0, NULL, NULL, MARK_DATE_TEXT, 0),
+	CAST_TYPE("INTERVAL", "", TYPES_NUMBER, cast_to_interval, 0, NULL, NULL, MARK_INTERVAL, EXPR_NEEDS_LEVEL_8),
 };
 
 static int32_t cast_parse_parameter(struct expr_lexer *l, int32_t least, int32_t most)
@@ -151,16 +161,45 @@ static int32_t cast_parse_parameter(struct expr_lexer *l, int32_t least, int32_t
 	return value;
 }
 
-unsigned cast_parse_type(struct expr_lexer *l, struct expr_cast *out)
+/* Takes the name of a type, or PostgreSQL's short name for it. */
+static const struct cast_type *cast_take_type(struct expr_lexer *l)
+{
+	static const char *const aliases[][2] = { { "INT2", "SMALLINT" }, { "INT4", "INTEGER" }, { "INT8", "BIGINT" },
+		{ "FLOAT4", "REAL" }, { "FLOAT8", "DOUBLE" } };
+	struct slice name = l->kind == TOKEN_WORD ? l->text : SLICE_NULL;
+	for (size_t i = 0; i < COUNT_OF(aliases); i++) {
+		if (!lexer_is(l, aliases[i][0])) continue;
+		name = slice_of_str(aliases[i][1]);
+		l->x->needs |= EXPR_NEEDS_LEVEL_8;
+	}
+	for (size_t i = 0; i < COUNT_OF(cast_types); i++) {
+		if (!slice_eq_nocase(name, slice_of_str(cast_types[i].name))) continue;
+		lexer_next(l);
+		return &cast_types[i];
+	}
+	return NULL;
+}
+
+void cast_parse_type(struct expr_lexer *l, struct expr_node *n)
 {
 	enum { LENGTH_MAX = 1000 * 1000 };
-	for (size_t i = 0; i < COUNT_OF(cast_types) && !out->type; i++)
-		if (lexer_take(l, cast_types[i].name)) out->type = &cast_types[i];
+	struct expr_cast *out = &n->cast;
+	out->type = cast_take_type(l);
 	if (!out->type) {
-		lexer_fail_expected(l, "a type: INTEGER, BIGINT, DECIMAL, DOUBLE, TEXT, BOOLEAN, TIMESTAMP or DATE");
-		return 0;
+		lexer_fail_expected(
+			l, "a type: INTEGER, BIGINT, DECIMAL, DOUBLE, TEXT, BOOLEAN, TIMESTAMP, DATE or INTERVAL");
+		return;
 	}
+	n->types = out->type->types;
+	n->mark = out->type->mark;
+	n->is_time = mark_is_time(n->mark);
+	l->x->needs |= out->type->needs;
 
+	if (n->mark == MARK_TIME_S && (lexer_take(l, "WITH") || lexer_take(l, "WITHOUT"))) {
+		lexer_expect(l, "TIME");
+		lexer_expect(l, "ZONE");
+		l->x->needs |= EXPR_NEEDS_LEVEL_8;
+	}
 	(void)lexer_take(l, out->type->more);
 	if (out->type->parameter_count > 0 && lexer_take(l, "(")) {
 		out->length = cast_parse_parameter(l, 1, LENGTH_MAX);
@@ -168,7 +207,6 @@ unsigned cast_parse_type(struct expr_lexer *l, struct expr_cast *out)
 			out->scale = cast_parse_parameter(l, 0, out->length);
 		lexer_expect(l, ")");
 	}
-	return out->type->types;
 }
 
 struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, struct expr_input *in)
@@ -178,7 +216,7 @@ struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, str
 
 	const char *earlier_failure = in->failure;
 	v = c->type->convert(c, v, in);
-	if (v.type != TYPE_NULL) return v;
+	if (v.type != TYPE_NULL) return value_marked(v, c->type->mark, in);
 	in->failure = earlier_failure; /* a number beyond the range of doubles does not fit either */
 	return c->is_attempt ? VALUE_NULL : input_fail(in, c->type->failure);
 }

@@ -37,7 +37,7 @@ static struct expr_value number_of_double(double value, struct expr_input *in)
 
 static bool input_allows_doubles(struct expr_input *in)
 {
-	if (in->dialect == EXPR_DIALECT_DOUBLES) return true;
+	if (expr_dialect_has_doubles(in->dialect)) return true;
 	(void)input_fail(in, "a number is too long for exact arithmetic, and doubles need a finished upgrade");
 	return false;
 }

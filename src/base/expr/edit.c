@@ -75,15 +75,13 @@ static size_t scan_value(struct slice json, size_t at)
 }
 
 /* Returns the text of a value on a tape, which has values and keys in the order of the text. Empty beyond the budget. */
-static struct slice scan_to_container(struct expr_input *in, const struct json_value *container)
+static struct slice scan_to_container(
+	struct expr_input *in, const struct expr_document *d, const struct json_value *container)
 {
-	const struct expr_found *found = in->lookups.found;
-	while (found && (uintptr_t)container - (uintptr_t)found->tape.values >= found->tape.count * sizeof *container)
-		found = found->next;
-	const struct slice json = found ? found->value : in->json;
+	const struct slice json = d->json;
 	if (!input_spend(in, SCAN_WORK * (uint64_t)json.n)) return SLICE_NULL;
 	size_t at = scan_blanks(json, 0);
-	for (const struct json_value *v = found ? found->tape.values : in->tape.values; v < container; v++)
+	for (const struct json_value *v = d->root; v < container; v++)
 		at = scan_past(json, v->kind >= KIND_ARRAY ? at + 1 : scan_value(json, at), " \t\r\n,:]}");
 	return slice_of(json.p + at, scan_value(json, at) - at);
 }
@@ -148,10 +146,17 @@ static struct buf *spare_of(struct buf pair[2], struct slice current)
 	return spare;
 }
 
+/* The marks of the text are in the input's text_marks. */
 static void editor_splice(struct editor *ed, size_t from, size_t to, struct slice text)
 {
 	struct slice payload = ed->out->payload;
 	ASSERT(from <= to && to <= payload.n);
+	struct buf *marks = spare_of(ed->in->payload_marks, ed->out->marks);
+	json_marks_copy(marks, ed->out->marks, 0, from, 0);
+	json_marks_copy(marks, buf_slice(&ed->in->text_marks), 0, text.n, from);
+	json_marks_copy(marks, ed->out->marks, to, payload.n, from + text.n);
+	ed->out->marks = marks->n ? buf_slice(marks) : SLICE_NULL;
+
 	struct buf *next = spare_of(ed->in->payloads, payload);
 	buf_append_slice(next, slice_first(payload, from));
 	buf_append_slice(next, text);
@@ -161,10 +166,15 @@ static void editor_splice(struct editor *ed, size_t from, size_t to, struct slic
 
 static void editor_print(struct editor *ed, struct expr_value v, struct buf *to)
 {
+	json_marks_add(&ed->in->text_marks, to->n, v.mark);
 	if (v.type == TYPE_NULL) {
 		buf_append_slice(to, ed->document.n ? ed->document : SLICE("null"));
 	} else if (v.type == TYPE_CONTAINER) {
-		buf_append_slice(to, scan_to_container(ed->in, v.json));
+		const struct expr_document d = input_document_of(ed->in, v.json);
+		const struct slice text = scan_to_container(ed->in, &d, v.json);
+		const size_t from = text.n ? (size_t)(text.p - d.json.p) : 0;
+		json_marks_copy(&ed->in->text_marks, d.marks, from, from + text.n, to->n);
+		buf_append_slice(to, text);
 	} else if (!value_is_text(v)) {
 		buf_append_slice(to, value_to_string(v).text);
 	} else if (input_spend(ed->in, 6 * (uint64_t)v.text.n)) { /* an escape has six bytes */
@@ -201,7 +211,10 @@ static bool editor_edit_field(struct editor *ed, const struct expr_step *step, c
 {
 	if (ed->is_replaced) return editor_fail(ed, "a field cannot be edited after the whole payload was set");
 	if (!input_root(ed->in)) return editor_fail(ed, "the payload is not JSON");
-	if (ed->out->payload.p == ed->in->payload.p) ed->out->payload = ed->in->json;
+	if (ed->out->payload.p == ed->in->payload.p) {
+		ed->out->payload = ed->in->json;
+		ed->out->marks = buf_slice(&ed->in->marks);
+	}
 	struct slice json = ed->out->payload;
 	struct buf *text = &ed->in->text;
 	struct entry e = { .value = scan_blanks(json, 0), .end = json.n };
@@ -265,6 +278,7 @@ static bool editor_apply(struct editor *ed, const struct expr_node *target)
 	if (failure) return editor_fail(ed, failure);
 
 	buf_clear(&ed->in->text);
+	buf_clear(&ed->in->text_marks);
 	if (target->op == OP_HEADER) return editor_edit_header(ed, target->value.text, v);
 	if (target->op == OP_FIELD) return editor_edit_field(ed, target->steps, target->next ? &v : NULL);
 	ASSERT(target->op == OP_PAYLOAD);
@@ -278,6 +292,7 @@ static bool edits_apply(
 	const struct expr_edits *edits, bool keeps_payload, struct expr_input *in, struct expr_edited *out)
 {
 	*out = (struct expr_edited) { .header = in->header, .payload = in->payload };
+	if (!in->source.schema) out->marks = buf_slice(&in->marks);
 	struct editor ed = { .in = in, .out = out };
 	bool is_done = true;
 	for (size_t i = 0; is_done && i < edits->count; i++) {
@@ -330,6 +345,7 @@ bool expr_field_put(const struct expr *field, struct expr_input *in, struct slic
 		out->problem = NULL;
 		expr_input_set(in, SLICE_NULL, SLICE_NULL, payload);
 		buf_clear(&in->text);
+		buf_clear(&in->text_marks);
 		(void)editor_edit_field(&ed, field->root->steps, &null);
 	}
 	if (schema_budget_is_spent(&in->budget)) out->problem = input_failure(in);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluates the tree with SQL's three-valued logic. An operand of the wrong type counts as NULL. A node that fails
- * is NULL too, as is every node once the budget is used up; expr_evaluate then discards the result. */
+/* Evaluates the tree with SQL's three-valued logic. An operand of the wrong type counts as NULL, and is recorded. A
+ * node that fails is NULL too, as is every node once the budget is used up; expr_evaluate then discards the result. */
 #include "expr_internal.h"
 
 #include "thebes/wire.h"
@@ -13,12 +13,17 @@ static struct expr_value node_eval(const struct expr_node *n, struct expr_input 
 
 /* ---- conversions ---- */
 
-static struct expr_value value_of_json(const struct json_value *json)
+static struct expr_value value_of_json(const struct json_value *json, struct expr_input *in)
 {
 	if (!json || json->kind == KIND_NULL) return VALUE_NULL;
 	if (json->kind == KIND_BOOLEAN) return value_of_bool(json->size);
 	if (json->kind >= KIND_ARRAY) return (struct expr_value) { .type = TYPE_CONTAINER, .json = json };
-	return value_of_text(json->kind == KIND_STRING ? TYPE_STRING : TYPE_NUMBER, json_value_text(json));
+
+	const struct expr_value v =
+		value_of_text(json->kind == KIND_STRING ? TYPE_STRING : TYPE_NUMBER, json_value_text(json));
+	if (in->marks.n == 0 && !in->built) return v;
+	const struct expr_document d = input_document_of(in, json);
+	return value_marked(v, document_mark_of(&d, json), in);
 }
 
 static struct expr_value value_of_truth(enum expr_truth truth)
@@ -39,7 +44,34 @@ static enum expr_truth value_to_truth(struct expr_value v)
 struct expr_value value_to_number(struct expr_value v, struct expr_input *in)
 {
 	if (v.type == TYPE_UNTYPED) return number_from_text(v.text, in);
+	__int128 ns;
+	if (v.mark == MARK_TIME_TEXT) return value_to_ns(v, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
 	return v.type == TYPE_NUMBER ? v : VALUE_NULL;
+}
+
+struct expr_value operand_to_number(struct expr_value v, struct expr_input *in)
+{
+	if (v.type == TYPE_NUMBER || v.type == TYPE_NULL) return v;
+	v = value_to_number(v, in);
+	return v.type != TYPE_NULL
+		       ? v
+		       : input_mismatch(in, "a value of another type is used as a number: convert it with CAST");
+}
+
+/* A number that its enum lacks has its digits in place of a name. */
+static struct expr_value operand_to_text(struct expr_value v, struct expr_input *in)
+{
+	if (value_is_text(v) || v.type == TYPE_NULL) return v;
+	if (v.mark == MARK_UNNAMED) return value_to_string(v);
+	return input_mismatch(in, "a value of another type is used as a text: convert it with CAST");
+}
+
+static enum expr_truth operand_to_truth(struct expr_value v, struct expr_input *in)
+{
+	const enum expr_truth truth = value_to_truth(v);
+	if (truth == EXPR_UNKNOWN && v.type != TYPE_NULL)
+		(void)input_mismatch(in, "a value of another type is used as a condition: convert it with CAST");
+	return truth;
 }
 
 struct expr_value value_to_string(struct expr_value v)
@@ -80,8 +112,19 @@ static const struct expr_found *lookup_find(const struct expr_node *lookup, stru
 	return key.type == TYPE_NULL ? NULL : input_look_up(in, lookup->value.text, key.text);
 }
 
+static const struct json_value *node_build(const struct expr_node *n, struct expr_input *in)
+{
+	struct expr_builder b = { .is_object = n->symbol == '{' };
+	bool is_whole = true;
+	for (const struct expr_node *part = n->first; part && is_whole; part = part->next)
+		is_whole = builder_add(
+			&b, node_eval(part->op == OP_PAYLOAD ? export_payload_node(part, in) : part, in), in);
+	return builder_finish(&b, is_whole, in);
+}
+
 static const struct json_value *field_root(const struct expr_node *field, struct expr_input *in)
 {
+	if (field->op == OP_BUILD) return node_build(field, in);
 	if (field->op == OP_FIELD) return field->item ? in->items[field->item] : input_root(in);
 	ASSERT(field->op == OP_LOOKUP);
 	const struct expr_found *found = lookup_find(field, in);
@@ -98,10 +141,10 @@ static const struct json_value *field_find(const struct expr_node *field, struct
 
 static struct expr_value eval_lookup(const struct expr_node *n, struct expr_input *in)
 {
-	if (n->steps) return value_of_json(field_find(n, in));
+	if (n->steps) return value_of_json(field_find(n, in), in);
 	const struct expr_found *found = lookup_find(n, in);
 	if (!found) return VALUE_NULL;
-	return found->is_json ? value_of_json(found->tape.values) : value_of_text(TYPE_UNTYPED, found->value);
+	return found->is_json ? value_of_json(found->tape.values, in) : value_of_text(TYPE_UNTYPED, found->value);
 }
 
 static struct expr_value eval_header(const struct expr_node *n, struct expr_input *in)
@@ -115,7 +158,7 @@ static struct expr_value eval_header(const struct expr_node *n, struct expr_inpu
 
 static enum expr_truth node_test(const struct expr_node *n, struct expr_input *in)
 {
-	return value_to_truth(node_eval(n, in));
+	return operand_to_truth(node_eval(n, in), in);
 }
 
 /* Adds an operand to an OR (decisive: EXPR_TRUE) or an AND (EXPR_FALSE). Returns true once the result is final. */
@@ -125,25 +168,54 @@ static bool truth_combine(enum expr_truth *result, enum expr_truth operand, enum
 	return operand == decisive;
 }
 
+static bool value_has_unit(struct expr_value v) { return mark_is_time(v.mark) || mark_is_span(v.mark); }
+
+/* Returns true if they stand for times or spans, and their numbers or bytes would give another order. */
+static bool values_need_unit(struct expr_value a, struct expr_value b)
+{
+	if (value_has_unit(a) && value_has_unit(b)) return a.mark != b.mark || a.mark == MARK_TIME_TEXT;
+	return (mark_is_time(a.mark) && b.is_constant_time) || (mark_is_time(b.mark) && a.is_constant_time);
+}
+
+static unsigned values_mismatch(struct expr_value a, struct expr_value b, struct expr_input *in)
+{
+	const char *reason = "a text is compared with a number: convert one with CAST";
+	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return 0;
+	if (a.type == TYPE_CONTAINER || b.type == TYPE_CONTAINER)
+		reason = "an array or an object cannot be compared";
+	else if (a.type == TYPE_BOOLEAN || b.type == TYPE_BOOLEAN)
+		reason = "a boolean is compared with a value of another type: convert one with CAST";
+	else if (mark_is_time(a.mark) || mark_is_time(b.mark))
+		reason = "a time is compared with a value of another type: convert it with CAST or parse_time()";
+	(void)input_mismatch(in, reason);
+	return 0;
+}
+
 /* Returns ORDER_LESS, ORDER_EQUAL or ORDER_GREATER; 0 if they cannot be compared. `b` is the value of `right`. */
 static unsigned values_order(
 	struct expr_value a, struct expr_value b, const struct expr_node *right, struct expr_input *in)
 {
+	__int128 a_ns, b_ns;
 	int order;
-	if (value_is_text(a) && value_is_text(b)) {
+	if ((a.mark || b.mark) && values_need_unit(a, b) && value_to_ns(a, in, &a_ns) && value_to_ns(b, in, &b_ns)) {
+		order = (a_ns > b_ns) - (a_ns < b_ns);
+	} else if (value_is_text(a) && value_is_text(b)) {
 		if (!input_spend(in, size_min(a.text.n, b.text.n) / 8)) return 0;
 		order = slice_cmp(a.text, b.text);
 	} else if (a.type == TYPE_NUMBER || b.type == TYPE_NUMBER) {
-		a = value_to_number(a, in);
-		b = value_to_number(b, in);
-		if (a.type == TYPE_NULL || b.type == TYPE_NULL) return 0;
-		if (!input_spend(in, NODE_WORK + 3 * (uint64_t)(a.text.n + b.text.n))) return 0;
-		struct json_decimal x = json_decimal_of(a.text);
-		struct json_decimal y = right->op == OP_LITERAL ? right->decimal : json_decimal_of(b.text);
+		const struct expr_value m = value_to_number(a, in), n = value_to_number(b, in);
+		if (m.type == TYPE_NULL || n.type == TYPE_NULL) {
+			const bool has_name = value_is_text(a) || value_is_text(b);
+			if (has_name && a.mark == MARK_UNNAMED) return ORDER_LESS;
+			return has_name && b.mark == MARK_UNNAMED ? ORDER_GREATER : values_mismatch(a, b, in);
+		}
+		if (!input_spend(in, NODE_WORK + 3 * (uint64_t)(m.text.n + n.text.n))) return 0;
+		struct json_decimal x = json_decimal_of(m.text);
+		struct json_decimal y = right->op == OP_LITERAL ? right->decimal : json_decimal_of(n.text);
 		order = json_decimal_compare(&x, &y);
 	} else {
 		enum expr_truth x = value_to_truth(a), y = value_to_truth(b);
-		if (x == EXPR_UNKNOWN || y == EXPR_UNKNOWN) return 0;
+		if (x == EXPR_UNKNOWN || y == EXPR_UNKNOWN) return values_mismatch(a, b, in);
 		order = (x == EXPR_TRUE) - (y == EXPR_TRUE);
 	}
 	return order < 0 ? ORDER_LESS : order > 0 ? ORDER_GREATER : ORDER_EQUAL;
@@ -186,7 +258,8 @@ static enum expr_truth test_between(const struct expr_node *n, struct expr_input
 
 static enum expr_truth test_like(const struct expr_node *n, struct expr_input *in)
 {
-	struct expr_value text = node_eval(n->first, in), pattern = node_eval(n->first->next, in);
+	const struct expr_value text = operand_to_text(node_eval(n->first, in), in);
+	const struct expr_value pattern = operand_to_text(node_eval(n->first->next, in), in);
 	if (!value_is_text(text) || !value_is_text(pattern)) return EXPR_UNKNOWN;
 	return truth_of_bool(like_matches(n, text.text, pattern.text, in));
 }
@@ -194,8 +267,11 @@ static enum expr_truth test_like(const struct expr_node *n, struct expr_input *i
 static enum expr_truth test_items(const struct expr_node *n, struct expr_input *in)
 {
 	const struct json_value *array = field_find(n->first, in);
-	if (!json_value_is(array, in->takes_texts_as_arrays ? KINDS_ARRAY | KINDS_STRING : KINDS_ARRAY))
+	if (!json_value_is(array, in->takes_texts_as_arrays ? KINDS_ARRAY | KINDS_STRING : KINDS_ARRAY)) {
+		if (array && array->kind != KIND_NULL)
+			(void)input_mismatch(in, "ANY or ALL has a value that is no array");
 		return EXPR_UNKNOWN;
+	}
 	ASSERT(n->item > 0 && n->item < COUNT_OF(in->items));
 	/* In `(a = ANY(x)) = ANY(y)` both have the same number, and the inner one runs inside the outer one. */
 	const struct json_value *outer = in->items[n->item];
@@ -215,6 +291,27 @@ static enum expr_truth test_items(const struct expr_node *n, struct expr_input *
 	return result;
 }
 
+/* An operand of the wrong type is not reported if another one has decided, as in `a IN (36, '36')`. */
+static struct expr_value eval_alternatives(const struct expr_node *n,
+	enum expr_truth (*test)(const struct expr_node *, struct expr_input *), enum expr_truth decisive,
+	struct expr_input *in)
+{
+	const char *mismatch = in->mismatch;
+	const enum expr_truth truth = test(n, in);
+	if (truth == decisive) in->mismatch = mismatch;
+	return value_of_truth(truth);
+}
+
+/* Values of different types are distinct. */
+static struct expr_value eval_distinct(const struct expr_node *n, struct expr_input *in)
+{
+	const struct expr_value a = node_eval(n->first, in), b = node_eval(n->first->next, in);
+	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return value_of_bool(a.type != b.type);
+	if (a.type == TYPE_CONTAINER && b.type == TYPE_CONTAINER)
+		return value_of_bool(!json_value_equals(a.json, b.json, &in->budget));
+	return value_of_bool(values_order(a, b, n->first->next, in) != ORDER_EQUAL);
+}
+
 /* ---- values ---- */
 
 static struct expr_value eval_not(const struct expr_node *n, struct expr_input *in)
@@ -227,6 +324,16 @@ static struct expr_value eval_case(const struct expr_node *n, struct expr_input 
 {
 	const struct expr_node *branch = n->first;
 	while (branch->next && node_test(branch, in) != EXPR_TRUE) branch = branch->next->next;
+	return node_eval(branch->next ? branch->next : branch, in);
+}
+
+static struct expr_value eval_case_of(const struct expr_node *n, struct expr_input *in)
+{
+	const struct expr_value v = node_eval(n->first, in);
+	const struct expr_node *branch = n->first->next;
+	const char *mismatch = in->mismatch;
+	while (branch->next && compare(v, ORDER_EQUAL, branch, in) != EXPR_TRUE) branch = branch->next->next;
+	if (branch->next) in->mismatch = mismatch;
 	return node_eval(branch->next ? branch->next : branch, in);
 }
 
@@ -251,13 +358,15 @@ static struct expr_value eval_extreme(const struct expr_node *n, struct expr_inp
 	for (const struct expr_node *operand = n->first; operand; operand = operand->next) {
 		struct expr_value v = node_eval(operand, in);
 		if (v.type == TYPE_NULL) continue;
-		if (n->types == TYPES_NUMBER) v = value_to_number(v, in);
+		if (n->types == TYPES_NUMBER && !mark_is_time(v.mark)) v = operand_to_number(v, in);
 		const unsigned order = best.type == TYPE_NULL ? n->orders : values_order(best, v, operand, in);
 		if (order == 0 || v.type == TYPE_NULL || v.type == TYPE_CONTAINER) return VALUE_NULL;
 
 		const bool has_number = best.type == TYPE_NUMBER || v.type == TYPE_NUMBER;
 		if (best.type == TYPE_NULL || order != n->orders) best = v;
-		if (has_number) best = value_to_number(best, in);
+		if (has_number)
+			best = value_is_text(best) && (best.mark || best.is_constant_time) ? value_read_time(best, in)
+											   : value_to_number(best, in);
 	}
 	return best;
 }
@@ -269,12 +378,20 @@ static struct expr_value eval_exists(const struct expr_node *field, struct expr_
 	return value_of_bool(field_find(field, in) != NULL);
 }
 
+struct expr_value numbers_calculate(struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in)
+{
+	a = operand_to_number(a, in);
+	b = operand_to_number(b, in);
+	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return VALUE_NULL;
+	return (a.is_double || b.is_double ? doubles_calculate : number_calculate)(a.text, symbol, b.text, in);
+}
+
 static struct expr_value eval_arithmetic(const struct expr_node *n, struct expr_input *in)
 {
-	struct expr_value a = value_to_number(node_eval(n->first, in), in);
-	struct expr_value b = value_to_number(node_eval(n->first->next, in), in);
+	const struct expr_value a = node_eval(n->first, in), b = node_eval(n->first->next, in);
+	if (a.mark == MARK_NONE && b.mark == MARK_NONE) return numbers_calculate(a, n->symbol, b, in);
 	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return VALUE_NULL;
-	return (a.is_double || b.is_double ? doubles_calculate : number_calculate)(a.text, n->symbol, b.text, in);
+	return n->is_negation && mark_is_span(b.mark) ? span_negate(b, in) : marked_calculate(a, n->symbol, b, in);
 }
 
 static struct expr_value eval_concat(const struct expr_node *n, struct expr_input *in)
@@ -297,9 +414,13 @@ static struct expr_value eval_call(const struct expr_node *n, struct expr_input 
 		ASSERT(i < FUNCTION_ARGUMENTS_MAX);
 		const int kind = n->function->parameters[i] | 0x20;
 		struct expr_value v = node_eval(argument, in);
-		if (kind == 'n') v = value_to_number(v, in);
-		if (kind == 's') v = value_to_string(v);
-		if (v.type == TYPE_NULL || (kind != 'n' && kind != 'v' && !value_is_text(v))) return VALUE_NULL;
+		if (kind == 'n')
+			v = operand_to_number(v, in);
+		else if (kind == 's' && !mark_is_time(v.mark)) /* a time has its text, and keeps its mark */
+			v = value_to_string(v);
+		else if (kind != 's' && kind != 'v')
+			v = operand_to_text(v, in);
+		if (v.type == TYPE_NULL) return VALUE_NULL;
 		/* This pays for one pass over each argument. */
 		if (v.type >= TYPE_NUMBER && v.type <= TYPE_UNTYPED && !input_spend(in, 2 * (uint64_t)v.text.n))
 			return VALUE_NULL;
@@ -320,18 +441,21 @@ static struct expr_value node_eval(const struct expr_node *n, struct expr_input 
 	case OP_LOOKUP: return eval_lookup(n, in);
 	case OP_PAYLOAD: return value_of_text(TYPE_UNTYPED, in->payload);
 	case OP_HEADER: return eval_header(n, in);
-	case OP_FIELD: return value_of_json(field_find(n, in));
+	case OP_BUILD:
+	case OP_FIELD: return value_of_json(field_find(n, in), in);
 	case OP_AND:
-	case OP_OR: return value_of_truth(test_chain(n, in));
+	case OP_OR: return eval_alternatives(n, test_chain, truth_of_bool(n->op == OP_OR), in);
 	case OP_NOT: return eval_not(n, in);
 	case OP_IS_NULL: return value_of_bool(node_eval(n->first, in).type == TYPE_NULL);
 	case OP_COMPARE: return value_of_truth(compare(node_eval(n->first, in), n->orders, n->first->next, in));
-	case OP_IN: return value_of_truth(test_in(n, in));
+	case OP_IN: return eval_alternatives(n, test_in, EXPR_TRUE, in);
 	case OP_BETWEEN: return value_of_truth(test_between(n, in));
 	case OP_LIKE: return value_of_truth(test_like(n, in));
 	case OP_ANY:
-	case OP_ALL: return value_of_truth(test_items(n, in));
+	case OP_ALL: return eval_alternatives(n, test_items, truth_of_bool(n->op == OP_ANY), in);
 	case OP_CASE: return eval_case(n, in);
+	case OP_CASE_OF: return eval_case_of(n, in);
+	case OP_DISTINCT: return eval_distinct(n, in);
 	case OP_ARITHMETIC: return eval_arithmetic(n, in);
 	case OP_CONCAT: return eval_concat(n, in);
 	case OP_COALESCE: return eval_coalesce(n, in);
@@ -358,7 +482,7 @@ const char *expr_test(const struct expr *x, struct expr_input *in, enum expr_tru
 {
 	struct expr_value v;
 	const char *failure = expr_evaluate(x->root, in, &v);
-	*truth = value_to_truth(v);
+	*truth = operand_to_truth(v, in);
 	return failure;
 }
 

@@ -8,8 +8,10 @@
 enum { PRINT_WORK = 2 }; /* for a byte */
 
 /* NOLINTNEXTLINE(misc-no-recursion): JSON_DEPTH_MAX bounds the depth */
-void export_print(const struct json_value *v, struct buf *to)
+static void export_print_of(
+	const struct expr_document *d, const struct json_value *v, struct buf *to, struct buf *marks)
 {
+	if (d->marks.n) json_marks_add(marks, to->n, document_mark_of(d, v));
 	if (v->kind == KIND_STRING) {
 		json_string_print(to, json_value_text(v));
 	} else if (json_value_is(v, KINDS_NUMBER)) {
@@ -21,15 +23,26 @@ void export_print(const struct json_value *v, struct buf *to)
 		buf_append_byte(to, v->kind == KIND_ARRAY ? '[' : '{');
 		JSON_EACH_ITEM (item, v) {
 			if (position) buf_append_byte(to, v->kind == KIND_OBJECT && position % 2 ? ':' : ',');
-			export_print(item, to);
+			export_print_of(d, item, to, marks);
 			position++;
 		}
 		buf_append_byte(to, v->kind == KIND_ARRAY ? ']' : '}');
 	}
 }
 
-/* Returns the node that reads the whole payload. One that is not JSON is text here, which is no problem. */
-static const struct expr_node *export_payload_node(const struct expr_node *bytes, struct expr_input *in)
+void export_print(const struct json_value *v, struct buf *to)
+{
+	export_print_of(&(struct expr_document) { 0 }, v, to, NULL);
+}
+
+void export_print_marked(struct expr_input *in, const struct json_value *v, struct buf *to, struct buf *marks)
+{
+	const struct expr_document d = input_document_of(in, v);
+	export_print_of(&d, v, to, marks);
+}
+
+/* A payload that is not JSON is text here, which is no problem. */
+const struct expr_node *export_payload_node(const struct expr_node *bytes, struct expr_input *in)
 {
 	static const struct expr_node document = { .op = OP_FIELD };
 	const char *problem = in->problem;
@@ -40,7 +53,7 @@ static const struct expr_node *export_payload_node(const struct expr_node *bytes
 }
 
 const char *expr_value_append(
-	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, enum expr_kind *kind)
+	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, struct expr_typing *typing)
 {
 	static const enum expr_kind kinds[] = { [TYPE_BOOLEAN] = EXPR_KIND_BOOLEAN,
 		[TYPE_NUMBER] = EXPR_KIND_NUMBER,
@@ -49,12 +62,12 @@ const char *expr_value_append(
 		[TYPE_CONTAINER] = EXPR_KIND_CONTAINER };
 	const size_t start = to->n;
 	struct expr_value v;
-	*kind = EXPR_KIND_NULL;
+	*typing = (struct expr_typing) { 0 };
 	const char *failure =
 		expr_evaluate(x->root->op == OP_PAYLOAD ? export_payload_node(x->root, in) : x->root, in, &v);
 	if (failure) return failure;
 
-	if (wants_number) v = value_to_number(v, in);
+	if (wants_number) v = operand_to_number(v, in);
 	if (v.type == TYPE_NUMBER && !expr_is_number(v.text)) /* the longest literal, with a sign */
 		v = input_fail(in, "a number is too long");
 	if (v.type == TYPE_CONTAINER)
@@ -63,10 +76,12 @@ const char *expr_value_append(
 		buf_append_slice(to, value_to_string(v).text);
 
 	if (input_spend(in, PRINT_WORK * (uint64_t)(to->n - start)))
-		*kind = kinds[v.type];
+		*typing = (struct expr_typing) { kinds[v.type], v.mark };
 	else
 		to->n = start;
 	return input_failure(in);
 }
+
+enum json_mark expr_mark(const struct expr *x) { return x->root->mark; }
 
 bool expr_is_number(struct slice text) { return text.n > 0 && number_scan(text) == text.n; }

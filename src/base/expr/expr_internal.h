@@ -5,6 +5,7 @@
 
 #include "thebes/expr.h"
 #include "thebes/expr_time.h"
+#include "thebes/json_marks.h"
 #include "thebes/json_tape.h"
 #include "thebes/regex.h"
 
@@ -29,7 +30,10 @@ enum { /* sets of types, without NULL */
 struct expr_value {
 	enum expr_type type;
 	bool is_true;
-	bool is_double; /* a number that is rounded already, so arithmetic with it continues in doubles */
+	bool is_double;        /* a number that is rounded already, so arithmetic with it continues in doubles */
+	bool is_constant_time; /* a literal text that is a time if it meets one */
+	enum json_mark mark;   /* only of a string with mark_is_of_text, or else of a number */
+	int32_t months;        /* MARK_INTERVAL: those that its seconds include, with 30 days each */
 	union {
 		struct slice text;             /* borrowed from the message, the tree or the input's arena */
 		const struct json_value *json; /* TYPE_CONTAINER: on a tape of the input */
@@ -68,8 +72,11 @@ enum expr_op {
 	OP_LIKE,
 	OP_ANY, /* array, condition */
 	OP_ALL,
-	OP_CASE, /* condition, value, …, and the value of ELSE */
+	OP_CASE,    /* condition, value, …, and the value of ELSE */
+	OP_CASE_OF, /* a value, and then the same with values to compare it with */
+	OP_DISTINCT,
 	OP_ARITHMETIC,
+	OP_BUILD, /* items, or keys and values */
 	OP_CONCAT,
 	OP_COALESCE,
 	OP_NULLIF,
@@ -98,6 +105,8 @@ struct expr_node {
 	unsigned types;                 /* that its value may have; 0: it is always NULL */
 	uint32_t offset, height;        /* offset: in the text */
 	struct expr_node *first, *next; /* the first operand; the next operand of the parent */
+	enum json_mark mark;            /* that its value has for certain */
+	bool is_time;                   /* its value is one, with whatever mark */
 	struct expr_value value;
 	struct json_decimal decimal; /* of a literal number */
 	struct expr_step *steps;
@@ -107,8 +116,9 @@ struct expr_node {
 	struct expr_node *next_listed; /* in expr.patterns or expr.lookups */
 	uint8_t item;                  /* OP_FIELD, OP_ANY, OP_ALL: the number of the item, from 1; 0: the payload */
 	uint8_t orders;                /* OP_COMPARE: those for which it is true. OP_EXTREME: the one that wins */
-	uint8_t symbol;                /* OP_ARITHMETIC: the operator. OP_LIKE: the escape character, or 0 */
+	uint8_t symbol; /* OP_ARITHMETIC: the operator. OP_LIKE: the escape character, or 0. OP_BUILD: [ or { */
 	bool ignores_case;
+	bool is_negation; /* OP_ARITHMETIC: the first operand is 0 */
 };
 
 struct expr {
@@ -155,10 +165,11 @@ struct expr *expr_compile_edit(struct slice text, enum expr_edit_kind kind, stru
 
 /* ---- input.c ---- */
 
-/* A key that the expressions of this message have read. */
+/* A key that the expressions of this message have read; or, without a bucket, an object or array that they have built. */
 struct expr_found {
 	struct expr_found *next;
 	struct slice bucket, key, value; /* in the arena, except for the value */
+	struct slice marks;              /* of a built value; in the arena */
 	bool exists, is_json;
 	struct json_tape tape;
 };
@@ -175,6 +186,8 @@ struct expr_input {
 	struct buf source_name;
 	struct slice json; /* the text of `tape`: the payload, or `decoded` */
 	struct buf decoded;
+	struct buf marks;               /* of `json` */
+	struct expr_found *built;       /* in the arena; the tapes are owned */
 	struct schema_scratch *scratch; /* owned, like `matcher`; NULL before the first use */
 	struct regex_matcher *matcher;
 	struct {
@@ -192,15 +205,26 @@ struct expr_input {
 	enum expr_dialect dialect;
 	struct schema_budget budget;
 	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */
+	const char *mismatch;          /* why the first operand of the wrong type has counted as NULL */
 	enum { PAYLOAD_UNREAD, PAYLOAD_PARSED, PAYLOAD_INVALID } payload_state;
 	struct json_tape tape;
 	struct arena arena;                                 /* computed texts of this message */
 	const struct json_value *items[EXPR_DEPTH_MAX + 2]; /* the current ones of ANY and ALL */
 	struct buf payloads[2], headers[2], text;           /* edit.c: an edit reads one version and writes the other */
+	struct buf payload_marks[2], text_marks;
 };
+/* Gives a value its mark, unless it is NULL or the dialect has none. */
+static inline struct expr_value value_marked(struct expr_value v, enum json_mark mark, const struct expr_input *in)
+{
+	v.mark = v.type != TYPE_NULL && in->dialect == EXPR_DIALECT_TYPED ? mark : MARK_NONE;
+	if (v.mark != MARK_INTERVAL) v.months = 0;
+	return v;
+}
 static inline bool input_spend(struct expr_input *in, uint64_t work) { return schema_budget_spend(&in->budget, work); }
 /* Records the first failure of the message, and returns NULL for the evaluation to go on with. */
 struct expr_value input_fail(struct expr_input *in, const char *reason /* static */);
+/* Records the first operand of the wrong type, and returns NULL for it. */
+struct expr_value input_mismatch(struct expr_input *in, const char *reason /* static */);
 const char *input_failure(const struct expr_input *in); /* NULL: there is none */
 /* Returns the root of the parsed payload, or NULL. */
 const struct json_value *input_root(struct expr_input *in);
@@ -214,22 +238,47 @@ struct expr_value input_copy(struct expr_input *in, enum expr_type type, struct 
 const struct expr_found *input_look_up(struct expr_input *in, struct slice bucket, struct slice key);
 void input_forget_lookups(struct expr_input *in);
 
+/* ---- builders.c ---- */
+
+struct expr_builder {
+	bool is_object; /* the rest begins zeroed */
+	size_t count;
+	struct buf json, marks;
+};
+must_check bool builder_add(struct expr_builder *b, struct expr_value v, struct expr_input *in); /* a key, too */
+/* Frees the builder. Returns NULL after a failure, which `is_whole` passes on from builder_add. */
+const struct json_value *builder_finish(struct expr_builder *b, bool is_whole, struct expr_input *in);
+
+/* The payload, the value of a key, or a built value. All is borrowed from the input. */
+struct expr_document {
+	struct slice json, marks;
+	const struct json_value *root;
+};
+struct expr_document input_document_of(struct expr_input *in, const struct json_value *v);
+enum json_mark document_mark_of(const struct expr_document *d, const struct json_value *v);
+
 /* ---- eval.c ---- */
 
 /* The only way into the tree. Returns the reason of a failure, and *out is NULL then. */
 must_check const char *expr_evaluate(const struct expr_node *root, struct expr_input *in, struct expr_value *out);
 /* Return NULL for a value without such a form. */
-struct expr_value value_to_number(struct expr_value v, struct expr_input *in); /* converts only untyped text */
+struct expr_value value_to_number(struct expr_value v, struct expr_input *in); /* converts untyped text and times */
 struct expr_value value_to_string(struct expr_value v);                        /* converts every scalar */
+/* These record an operand of the wrong type. */
+struct expr_value operand_to_number(struct expr_value v, struct expr_input *in);
+struct expr_value numbers_calculate(struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in);
 
 /* ---- exports.c ---- */
 
 void export_print(const struct json_value *v, struct buf *to); /* as JSON without spaces */
+void export_print_marked(struct expr_input *in, const struct json_value *v, struct buf *to, struct buf *marks);
+/* Returns the node that reads the whole payload as JSON if it is that, and otherwise `bytes`. */
+const struct expr_node *export_payload_node(const struct expr_node *bytes, struct expr_input *in);
 
 /* ---- casts.c ---- */
 
-/* Reads the type after AS. Returns the types that a value of it has here. */
-unsigned cast_parse_type(struct expr_lexer *l, struct expr_cast *out);
+/* Reads the type after AS, and sets the cast, the types and the mark of the node. */
+void cast_parse_type(struct expr_lexer *l, struct expr_node *n);
 struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, struct expr_input *in);
 
 /* ---- like.c ---- */
@@ -270,7 +319,7 @@ enum { FUNCTION_ARGUMENTS_MAX = 3 };
 struct expr_function {
 	const char *name;
 	/* A letter for each: t text, n number, v any value, s any scalar as text, p a constant pattern,
-	 * f a format of times, u a unit of time, z a time zone. Upper case: optional. */
+	 * f a format of times, u a unit of time, d one of an interval, z a time zone. Upper case: optional. */
 	const char *parameters;
 	unsigned types;
 	/* The arguments have the types of their parameters; one that was left out is NULL. */
@@ -284,13 +333,37 @@ struct slice text_skip(struct slice text, int64_t count);
 /* ---- times.c, patterns.c, hashes.c, doubles.c: further functions. Each table ends with a row without a name ---- */
 
 extern const struct expr_function expr_time_functions[], expr_pattern_functions[], expr_hash_functions[],
-	expr_double_functions[];
+	expr_double_functions[], expr_interval_functions[];
+#define DAY_NS 86400000000000LL
+bool time_is_in_range(__int128 ns);
+__int128 time_floor(__int128 ns, int64_t step);
+int time_month_number(__int128 ns); /* since the year 0 */
+/* Keeps the day, or takes the last one of a shorter month. Returns false outside the years 1 to 9999. */
+must_check bool time_add_months(__int128 *ns, int32_t months);
+struct expr_value value_of_date(__int128 ns, struct expr_input *in);
 struct expr_value value_of_time(__int128 ns, struct expr_input *in);
-/* Return the time of a text or a number, as parse_time does, and its date in UTC; NULL if it has none. */
+/* Return the time of a text or a number as parse_time does, as CAST does, and its date in UTC; NULL if it has none. */
+struct expr_value value_read_time(struct expr_value v, struct expr_input *in);
 struct expr_value value_to_time(struct expr_value v, struct expr_input *in);
 struct expr_value value_to_date(struct expr_value v, struct expr_input *in);
 must_check bool time_take_offset(struct slice *text, int *offset_s); /* Z, +01, +0100 or +01:00 */
-/* Returns what was expected in the place of a text for a parameter f, u or z; NULL if it is valid. */
+/* Returns what was expected in the place of a text for a parameter f, u, d or z; NULL if it is valid. */
 const char *time_argument_problem(char kind, struct slice text);
+
+/* ---- intervals.c ---- */
+
+struct interval {
+	__int128 ns; /* includes the months, with 30 days each */
+	int32_t months;
+};
+const struct interval *interval_unit_find(struct slice word); /* NULL */
+must_check bool interval_parse(struct slice text, struct interval *out);
+struct expr_value value_of_ns(__int128 ns, enum json_mark mark, struct expr_input *in); /* a number in that unit */
+/* Converts a number by its mark, and a text as RFC 3339. */
+must_check bool value_to_ns(struct expr_value v, struct expr_input *in, __int128 *ns);
+struct expr_value value_to_interval(struct expr_value v, struct expr_input *in);
+/* Neither operand is NULL. */
+struct expr_value marked_calculate(struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in);
+struct expr_value span_negate(struct expr_value span, struct expr_input *in);
 
 #endif

@@ -105,6 +105,31 @@ static struct expr_value call_replace(const struct expr_value *a, struct expr_in
 	return v;
 }
 
+/* As in PostgreSQL, a part that does not exist is empty, and an empty separator does not split. */
+static struct expr_value call_split_part(const struct expr_value *a, struct expr_input *in)
+{
+	const struct slice separator = a[1].text;
+	struct slice rest = a[0].text;
+	ptrdiff_t at;
+	int32_t wanted;
+	if (!number_to_i32(a[2].text, &wanted)) return VALUE_NULL;
+	int64_t left = wanted;
+	if (wanted < 0) {
+		for (left += 2; separator.n && (at = text_find(rest, separator)) >= 0 && input_spend(in, MATCH_WORK);
+			left++)
+			rest = slice_from(rest, (size_t)at + separator.n);
+		rest = a[0].text;
+	}
+
+	for (; left > 0 && input_spend(in, MATCH_WORK); left--) {
+		at = separator.n ? text_find(rest, separator) : -1;
+		if (left == 1) return value_of_text(TYPE_UNTYPED, at < 0 ? rest : slice_first(rest, (size_t)at));
+		if (at < 0) break;
+		rest = slice_from(rest, (size_t)at + separator.n);
+	}
+	return value_of_text(TYPE_UNTYPED, SLICE(""));
+}
+
 static struct expr_value call_token(const struct expr_value *a, struct expr_input *in)
 {
 	int32_t wanted;
@@ -125,32 +150,40 @@ static struct expr_value call_matches(const struct expr_value *a, struct expr_in
 
 static struct expr_value call_abs(const struct expr_value *a, struct expr_input *in)
 {
-	(void)in;
 	struct expr_value magnitude = a[0];
+	if (magnitude.mark == MARK_INTERVAL && magnitude.text.p[0] == '-') return span_negate(magnitude, in);
 	magnitude.text = slice_from(magnitude.text, magnitude.text.p[0] == '-');
 	return magnitude;
+}
+
+/* A time keeps its unit. */
+static struct expr_value value_round(
+	struct expr_value v, int32_t places, enum number_rounding how, struct expr_input *in)
+{
+	return value_marked(number_round(v.text, places, how, in), v.mark, in);
 }
 
 static struct expr_value call_round(const struct expr_value *a, struct expr_input *in)
 {
 	int32_t places = 0;
 	if (a[1].type != TYPE_NULL && !number_to_i32(a[1].text, &places)) return VALUE_NULL;
-	return number_round(a[0].text, places, ROUND_NEAREST, in);
+	return value_round(a[0], places, ROUND_NEAREST, in);
 }
 
 static struct expr_value call_floor(const struct expr_value *a, struct expr_input *in)
 {
-	return number_round(a[0].text, 0, ROUND_FLOOR, in);
+	return value_round(a[0], 0, ROUND_FLOOR, in);
 }
 
 static struct expr_value call_ceil(const struct expr_value *a, struct expr_input *in)
 {
-	return number_round(a[0].text, 0, ROUND_CEILING, in);
+	return value_round(a[0], 0, ROUND_CEILING, in);
 }
 
 static struct expr_value call_number(const struct expr_value *a, struct expr_input *in)
 {
-	return value_is_text(a[0]) ? number_from_text(a[0].text, in) : value_to_number(a[0], in);
+	return value_is_text(a[0]) ? number_from_text(a[0].text, in)
+				   : value_marked(value_to_number(a[0], in), MARK_NONE, in);
 }
 
 static struct expr_value call_text(const struct expr_value *a, struct expr_input *in)
@@ -171,6 +204,7 @@ static const struct expr_function functions[] = {
 	{ "octet_length", "t", TYPES_NUMBER, call_octet_length, 0 },
 	{ "replace", "ttt", TYPES_STRING, call_replace, 0 },
 	{ "round", "nN", TYPES_NUMBER, call_round, 0 },
+	{ "split_part", "ttn", TYPES_SCALAR, call_split_part, EXPR_NEEDS_LEVEL_8 },
 	{ "substr", "tnN", TYPES_STRING, call_substr, 0 },
 	{ "text", "v", TYPES_STRING, call_text, 0 },
 	{ "token", "tn", TYPES_SCALAR, call_token, 0 },
@@ -183,7 +217,7 @@ const struct expr_function *expr_function_find(struct slice name)
 	for (size_t i = 0; i < COUNT_OF(functions); i++)
 		if (slice_eq_nocase(name, slice_of_str(functions[i].name))) return &functions[i];
 	const struct expr_function *const tables[] = { expr_time_functions, expr_pattern_functions, expr_hash_functions,
-		expr_double_functions };
+		expr_double_functions, expr_interval_functions };
 	for (size_t i = 0; i < COUNT_OF(tables); i++)
 		for (const struct expr_function *f = tables[i]; f->name; f++)
 			if (slice_eq_nocase(name, slice_of_str(f->name))) return f;

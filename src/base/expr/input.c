@@ -19,9 +19,12 @@ static void input_free_edited(struct expr_input *in)
 	for (size_t i = 0; i < 2; i++) {
 		buf_deinit(&in->payloads[i]);
 		buf_deinit(&in->headers[i]);
+		buf_deinit(&in->payload_marks[i]);
 	}
 	buf_deinit(&in->text);
+	buf_deinit(&in->text_marks);
 	buf_deinit(&in->decoded);
+	buf_deinit(&in->marks);
 }
 
 void expr_input_free(struct expr_input *in)
@@ -50,7 +53,8 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->header = header;
 	in->payload = payload;
 	in->budget.left = EXPR_WORK_MAX;
-	in->problem = in->failure = NULL;
+	in->problem = in->failure = in->mismatch = NULL;
+	buf_clear(&in->marks);
 	in->stored_ns = 0;
 	input_forget_lookups(in);
 	in->payload_state = PAYLOAD_UNREAD;
@@ -63,6 +67,12 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 }
 
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns) { in->stored_ns = stored_ns; }
+
+void expr_input_set_marks(struct expr_input *in, struct slice marks)
+{
+	buf_clear(&in->marks);
+	if (in->dialect == EXPR_DIALECT_TYPED) buf_append_slice(&in->marks, marks);
+}
 
 void expr_input_set_source(struct expr_input *in, const struct expr_source *source)
 {
@@ -83,6 +93,12 @@ struct expr_value input_fail(struct expr_input *in, const char *reason)
 	return VALUE_NULL;
 }
 
+struct expr_value input_mismatch(struct expr_input *in, const char *reason)
+{
+	if (!in->mismatch) in->mismatch = reason;
+	return VALUE_NULL;
+}
+
 /* The end of the budget comes first, because the NULLs that follow it may cause other failures. */
 const char *input_failure(const struct expr_input *in)
 {
@@ -95,13 +111,18 @@ const char *expr_input_problem(const struct expr_input *in)
 	return schema_budget_is_spent(&in->budget) ? NULL : in->problem;
 }
 
+const char *expr_input_warning(const struct expr_input *in)
+{
+	return in->problem || input_failure(in) ? expr_input_problem(in) : in->mismatch;
+}
+
 /* A dense document could use up the budget before any of its fields is read. So a parse has an allowance by its size, and
  * costs the expressions at most half of their work. A node of format level 6 has none, and must choose the same target. */
 static bool input_parse_json(struct expr_input *in, struct slice json)
 {
 	struct schema_error error;
 	in->json = json;
-	if (in->dialect != EXPR_DIALECT_DOUBLES || in->budget.left < PARSE_WORK_MAX)
+	if (!expr_dialect_has_doubles(in->dialect) || in->budget.left < PARSE_WORK_MAX)
 		return json_tape_parse(&in->tape, json, &in->budget, &error);
 
 	const int64_t allowance = in->budget.left + PARSE_BYTE_WORK * (int64_t)json.n;
@@ -128,8 +149,9 @@ static bool input_decode(struct expr_input *in)
 	if (!input_spend(in, in->payload.n)) return false;
 	if (!in->scratch) in->scratch = schema_scratch_new();
 	buf_clear(&in->decoded);
+	buf_clear(&in->marks);
 	const enum schema_result result = schema_read(in->source.schema, in->scratch, in->payload, in->stored_ns,
-		(uint64_t)in->budget.left, &in->decoded, &error);
+		(uint64_t)in->budget.left, &in->decoded, in->dialect == EXPR_DIALECT_TYPED ? &in->marks : NULL, &error);
 	if (!input_spend(in, schema_work_used(in->scratch) + (result == SCHEMA_OUT_OF_BUDGET))) return false;
 
 	if (result == SCHEMA_VALID) return input_parse_json(in, buf_slice(&in->decoded));

@@ -88,7 +88,7 @@ static size_t lexer_read_quoted(struct expr_lexer *l, struct slice rest)
 
 static size_t symbol_length(struct slice rest)
 {
-	static const char *const pairs[] = { "<=", ">=", "<>", "!=", "==", "||" };
+	static const char *const pairs[] = { "<=", ">=", "<>", "!=", "==", "||", "::" };
 	for (size_t i = 0; i < COUNT_OF(pairs); i++)
 		if (slice_has_prefix(rest, slice_of_str(pairs[i]))) return 2;
 	return 1;

@@ -13,7 +13,8 @@ void expr_input_set_lookup(struct expr_input *in, expr_lookup_fn *lookup, void *
 void input_forget_lookups(struct expr_input *in)
 {
 	for (struct expr_found *found = in->lookups.found; found; found = found->next) json_tape_deinit(&found->tape);
-	in->lookups.found = NULL;
+	for (struct expr_found *built = in->built; built; built = built->next) json_tape_deinit(&built->tape);
+	in->lookups.found = in->built = NULL;
 }
 
 static struct expr_found *input_read_key(struct expr_input *in, struct slice bucket, struct slice key)

@@ -3,6 +3,8 @@
  * can never fit. After an error it still returns nodes, which are thrown away. */
 #include "expr_internal.h"
 
+#include "thebes/expr_value.h"
+
 enum { HEIGHT_MAX = 200 };                    /* bounds the recursion of node_eval */
 enum { PATTERNS_WORK_MAX = 2 * 1000 * 1000 }; /* for compiling those of one expression */
 
@@ -38,9 +40,7 @@ static const char *types_name(unsigned types)
 static void node_require(struct expr_parser *p, const struct expr_node *n, unsigned types)
 {
 	if (!n->types || !types || (n->types & types)) return;
-	__int128 ns;
-	const bool is_time = types == TYPES_NUMBER && n->op == OP_LITERAL && n->value.type == TYPE_STRING &&
-			     expr_time_parse(n->value.text, &(struct time_zone) { 0 }, &ns);
+	const bool is_time = types == TYPES_NUMBER && n->value.is_constant_time;
 	lexer_fail(&p->lexer, n->offset, "expected %s, found %s%s", types_name(types), types_name(n->types),
 		is_time ? "; for a time, put it into parse_time()" : "");
 }
@@ -59,6 +59,29 @@ static struct expr_node *node_add(
 	return parent;
 }
 
+/* Appends an operand that is compared with `left`. Times can be compared as numbers and as texts. */
+static struct expr_node *node_add_compared(
+	struct expr_parser *p, struct expr_node *parent, const struct expr_node *left, struct expr_node *operand)
+{
+	const bool are_times = (left->is_time && (operand->is_time || operand->value.is_constant_time)) ||
+			       (operand->is_time && left->value.is_constant_time);
+	if (!are_times || left->types & operand->types) return node_add(p, parent, operand, left->types);
+	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
+	return node_add(p, parent, operand, TYPES_ALL);
+}
+
+/* Appends one of the values that the parent chooses from, before the parent's types include it. */
+static struct expr_node *node_add_choice(
+	struct expr_parser *p, struct expr_node *parent, struct expr_node *value, unsigned types, bool *has_choice)
+{
+	if (value->types) {
+		parent->mark = !*has_choice || parent->mark == value->mark ? value->mark : MARK_NONE;
+		parent->is_time = value->is_time && (!*has_choice || parent->is_time);
+		*has_choice = true;
+	}
+	return node_add(p, parent, value, types);
+}
+
 /* Makes a node that begins with its first operand. */
 static struct expr_node *node_wrap(
 	struct expr_parser *p, enum expr_op op, unsigned types, struct expr_node *operand, unsigned operand_types)
@@ -74,7 +97,10 @@ static struct expr_node *node_negate_if(struct expr_parser *p, bool is_negated, 
 static struct expr_node *node_make_literal(struct expr_parser *p, struct expr_value v, uint32_t offset)
 {
 	struct expr_node *n = node_make(p, OP_LITERAL, v.type == TYPE_NULL ? 0 : 1u << v.type, offset);
+	__int128 ns;
+	v.is_constant_time = v.type == TYPE_STRING && expr_time_parse(v.text, &(struct time_zone) { 0 }, &ns);
 	n->value = v;
+	n->mark = v.mark;
 	if (v.type == TYPE_NUMBER) n->decimal = json_decimal_of(v.text);
 	return n;
 }
@@ -146,7 +172,7 @@ static struct expr_node *parse_array(struct expr_parser *p)
 	struct expr_node *n = parse_nested(p, parse_or);
 	if (n->op == OP_PAYLOAD) n->op = OP_FIELD;
 	if (n->op == OP_FIELD) p->lexer.x->needs |= EXPR_NEEDS_FIELDS;
-	if (n->op != OP_FIELD && n->op != OP_LOOKUP)
+	if (n->op != OP_FIELD && n->op != OP_LOOKUP && (n->op != OP_BUILD || n->symbol != '['))
 		lexer_fail(&p->lexer, n->offset, "expected a field with an array, such as payload.tags");
 	return n;
 }
@@ -177,16 +203,24 @@ static struct expr_node *parse_quantifier(struct expr_parser *p, enum expr_op op
 static struct expr_node *parse_case(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_lexer *l = &p->lexer;
-	struct expr_node *n = node_make(p, OP_CASE, 0, offset), *value;
+	struct expr_node *n = node_make(p, lexer_is(l, "WHEN") ? OP_CASE : OP_CASE_OF, 0, offset), *value;
+	bool has_choice = false;
+	if (n->op == OP_CASE_OF) {
+		l->x->needs |= EXPR_NEEDS_LEVEL_8;
+		node_add(p, n, parse_nested(p, parse_or), TYPES_ALL);
+	}
 	lexer_expect(l, "WHEN");
 	do {
-		node_add(p, n, parse_nested(p, parse_or), TYPES_BOOLEAN);
+		if (n->op == OP_CASE)
+			node_add(p, n, parse_nested(p, parse_or), TYPES_BOOLEAN);
+		else
+			node_add_compared(p, n, n->first, parse_nested(p, parse_or));
 		lexer_expect(l, "THEN");
 		value = parse_nested(p, parse_or);
-		node_add(p, n, value, TYPES_ALL)->types |= value->types;
+		node_add_choice(p, n, value, TYPES_ALL, &has_choice)->types |= value->types;
 	} while (lexer_take(l, "WHEN"));
 	value = lexer_take(l, "ELSE") ? parse_nested(p, parse_or) : node_make_literal(p, VALUE_NULL, offset);
-	node_add(p, n, value, TYPES_ALL)->types |= value->types;
+	node_add_choice(p, n, value, TYPES_ALL, &has_choice)->types |= value->types;
 	lexer_expect(l, "END");
 	return n;
 }
@@ -194,9 +228,10 @@ static struct expr_node *parse_case(struct expr_parser *p, uint32_t offset)
 static struct expr_node *parse_coalesce(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_node *n = node_make(p, OP_COALESCE, 0, offset);
+	bool has_choice = false;
 	do {
 		struct expr_node *value = parse_nested(p, parse_or);
-		node_add(p, n, value, TYPES_ALL)->types |= value->types;
+		node_add_choice(p, n, value, TYPES_ALL, &has_choice)->types |= value->types;
 	} while (lexer_take(&p->lexer, ","));
 	return n;
 }
@@ -207,18 +242,21 @@ static struct expr_node *parse_nullif(struct expr_parser *p, uint32_t offset)
 	struct expr_node *n = node_add(p, node_make(p, OP_NULLIF, value->types, offset), value, TYPES_ALL);
 	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	if (!lexer_take(&p->lexer, ",")) lexer_fail_expected(&p->lexer, "a comma and another argument");
-	return node_add(p, n, parse_nested(p, parse_or), value->types);
+	n->mark = value->mark;
+	n->is_time = value->is_time;
+	return node_add_compared(p, n, value, parse_nested(p, parse_or));
 }
 
 /* greatest(a, b, …) and least(a, b, …). The result has a type that all operands may have. */
 static struct expr_node *parse_extreme(struct expr_parser *p, uint8_t order, uint32_t offset)
 {
 	struct expr_node *n = node_make(p, OP_EXTREME, TYPES_SCALAR, offset);
+	bool has_choice = false;
 	n->orders = order;
 	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	do {
 		struct expr_node *value = parse_nested(p, parse_or);
-		node_add(p, n, value, n->types);
+		node_add_choice(p, n, value, n->types, &has_choice);
 		if (value->types) n->types &= value->types;
 	} while (lexer_take(&p->lexer, ","));
 	return n;
@@ -231,8 +269,54 @@ static struct expr_node *parse_cast(struct expr_parser *p, bool is_attempt, uint
 	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	lexer_expect(&p->lexer, "AS");
 	n->cast.is_attempt = is_attempt;
-	n->types = cast_parse_type(&p->lexer, &n->cast);
+	cast_parse_type(&p->lexer, n);
 	return n;
+}
+
+/* EXTRACT(EPOCH FROM value) */
+static struct expr_node *parse_extract(struct expr_parser *p, uint32_t offset)
+{
+	struct expr_node *n = node_make(p, OP_CALL, TYPES_NUMBER, offset);
+	n->function = expr_function_find(SLICE("epoch"));
+	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
+	if (!lexer_take(&p->lexer, "EPOCH"))
+		lexer_fail(&p->lexer, offset, "only EPOCH can be extracted; write format_time(time, '%%H')");
+	lexer_expect(&p->lexer, "FROM");
+	return node_add(p, n, parse_nested(p, parse_or), TYPES_NUMBER | TYPES_STRING);
+}
+
+/* Parses the items of an array ('['), or the keys and values of an object ('{'), up to `end`, which it does not take. */
+static struct expr_node *parse_built(struct expr_parser *p, uint8_t symbol, const char *end, uint32_t offset)
+{
+	struct expr_lexer *l = &p->lexer;
+	struct expr_node *n = node_make(p, OP_BUILD, 1 << TYPE_CONTAINER, offset);
+	n->symbol = symbol;
+	l->x->needs |= EXPR_NEEDS_LEVEL_8;
+	if (lexer_is(l, end)) return n;
+	do {
+		if (symbol == '{' && *end == '}' && (l->kind == TOKEN_WORD || l->kind == TOKEN_NAME))
+			l->kind = TOKEN_STRING; /* between braces, a key needs no quotes */
+		if (symbol == '{') {
+			node_add(p, n, parse_nested(p, parse_or), TYPES_STRING | TYPES_NUMBER);
+			if (!lexer_take(l, ":") && (*end == '}' || (!lexer_take(l, ",") && !lexer_take(l, "VALUE"))))
+				lexer_fail_expected(
+					l, *end == '}' ? "a colon and a value" : "a comma and the key's value");
+		}
+		struct expr_node *value = parse_nested(p, parse_or);
+		if (value->op == OP_PAYLOAD) l->x->needs |= EXPR_NEEDS_FIELDS;
+		node_add(p, n, value, TYPES_ALL);
+	} while (lexer_take(l, ","));
+	return n;
+}
+
+/* Returns the symbol of what a function of PostgreSQL or DuckDB builds, or 0. */
+static uint8_t builder_symbol(struct slice name)
+{
+	static const char *const names[] = { "json_object", "json_array", "json_build_object", "json_build_array",
+		"jsonb_build_object", "jsonb_build_array" };
+	for (size_t i = 0; i < COUNT_OF(names); i++)
+		if (slice_eq_nocase(name, slice_of_str(names[i]))) return i % 2 ? '[' : '{';
+	return 0;
 }
 
 static struct expr_node *parse_exists(struct expr_parser *p, uint32_t offset)
@@ -307,13 +391,13 @@ static void parse_argument(struct expr_parser *p, struct expr_node *call, char k
 /* Returns what other dialects of SQL mean by a function that does not exist here, or NULL. */
 static const char *function_replacement(struct slice name)
 {
-	static const char *const replacements[][2] = { { "concat", "a || b" },
+	static const char *const replacements[][2] = { { "age", "a - b" }, { "concat", "a || b" },
 		{ "date_part", "format_time(time, '%H')" }, { "date_trunc", "truncate_time(time, 'day')" },
-		{ "extract", "format_time(time, '%H')" }, { "ifnull", "coalesce(a, b)" }, { "log", "ln(n) / ln(10)" },
-		{ "log10", "ln(n) / ln(10)" }, { "mod", "a % b" }, { "now", "stored_time" },
-		{ "pow", "power(n, exponent)" }, { "stddev_samp", "stddev(a)" },
-		{ "strftime", "format_time(time, '%Y-%m-%d')" }, { "substring", "substr(text, start, length)" },
-		{ "to_char", "format_time(time, '%Y-%m-%d')" }, { "to_timestamp", "parse_time(a)" } };
+		{ "ifnull", "coalesce(a, b)" }, { "log", "ln(n) / ln(10)" }, { "log10", "ln(n) / ln(10)" },
+		{ "mod", "a % b" }, { "now", "stored_time" }, { "pow", "power(n, exponent)" },
+		{ "stddev_samp", "stddev(a)" }, { "strftime", "format_time(time, '%Y-%m-%d')" },
+		{ "substring", "substr(text, start, length)" }, { "to_char", "format_time(time, '%Y-%m-%d')" },
+		{ "to_timestamp", "parse_time(a)" } };
 	for (size_t i = 0; i < COUNT_OF(replacements); i++)
 		if (slice_eq_nocase(name, slice_of_str(replacements[i][0]))) return replacements[i][1];
 	return NULL;
@@ -332,6 +416,8 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 	}
 	n->function = f;
 	l->x->needs |= f->needs;
+	n->is_time = strcmp(f->name, "parse_time") == 0 || strcmp(f->name, "truncate_time") == 0;
+	if (n->is_time) n->mark = MARK_TIME_S;
 	for (const char *kind = f->parameters; *kind; kind++) {
 		if (*kind < 'a' && !lexer_is(l, ",")) break;
 		if (kind > f->parameters && !lexer_take(l, ",")) lexer_fail_expected(l, "a comma and another argument");
@@ -361,6 +447,10 @@ static struct expr_node *parse_call(struct expr_parser *p, struct slice name, ui
 		n = parse_cast(p, false, offset);
 	else if (slice_eq_nocase(name, SLICE("TRY_CAST")))
 		n = parse_cast(p, true, offset);
+	else if (slice_eq_nocase(name, SLICE("EXTRACT")))
+		n = parse_extract(p, offset);
+	else if (builder_symbol(name))
+		n = parse_built(p, builder_symbol(name), ")", offset);
 	else if (slice_eq_nocase(name, SLICE("exists")))
 		n = parse_exists(p, offset);
 	else if (slice_eq_nocase(name, SLICE("json")))
@@ -397,11 +487,99 @@ static struct slice hyphenated_name(struct slice source, uint32_t offset)
 	return is_step ? slice_of(source.p + first, end - first) : SLICE_NULL;
 }
 
+static struct expr_node *node_make_arithmetic(
+	struct expr_parser *p, struct expr_node *left, uint8_t symbol, struct expr_node *right);
+static struct expr_node *parse_sign(struct expr_parser *p);
+static struct expr_node *parse_primary(struct expr_parser *p);
+
+static struct expr_node *node_make_interval(struct expr_parser *p, struct interval length, uint32_t offset)
+{
+	struct buf text = { 0 };
+	mark_number_print(&text, MARK_INTERVAL, length.ns);
+	struct expr_value v =
+		value_of_text(TYPE_NUMBER, slice_of(arena_strndup(&p->lexer.x->arena, text.p, text.n), text.n));
+	buf_deinit(&text);
+	v.mark = MARK_INTERVAL;
+	v.months = length.months;
+	return node_make_literal(p, v, offset);
+}
+
+/* After the word: INTERVAL '1 day 2 hours', INTERVAL '90' MINUTE, INTERVAL 3 DAY or INTERVAL (payload.n) DAY. */
+static struct expr_node *parse_interval(struct expr_parser *p, uint32_t offset)
+{
+	struct expr_lexer *l = &p->lexer;
+	struct expr_node *amount = parse_nested(p, parse_sign);
+	const bool is_text = amount->op == OP_LITERAL && amount->value.type == TYPE_STRING;
+	const struct interval *unit = l->kind == TOKEN_WORD ? interval_unit_find(l->text) : NULL;
+	struct interval length;
+	l->x->needs |= EXPR_NEEDS_LEVEL_8;
+	if (!unit && is_text && interval_parse(amount->value.text, &length))
+		return node_make_interval(p, length, offset);
+	if (!unit || (is_text && !expr_is_number(amount->value.text))) {
+		lexer_fail(l, amount->offset, "write an interval like INTERVAL '1 day 2 hours' or INTERVAL 90 MINUTE");
+		return amount;
+	}
+
+	lexer_next(l);
+	if (is_text) amount = node_make_literal(p, value_of_text(TYPE_NUMBER, amount->value.text), amount->offset);
+	return node_make_arithmetic(p, node_make_interval(p, *unit, offset), '*', amount);
+}
+
+/* DATE '2026-03-01' and TIMESTAMP '2026-03-01 14:30' are casts. The lexer is at the type. */
+static struct expr_node *parse_typed_time(struct expr_parser *p, uint32_t offset)
+{
+	struct expr_lexer *l = &p->lexer;
+	struct expr_node *n = node_make(p, OP_CAST, 0, offset);
+	l->x->needs |= EXPR_NEEDS_LEVEL_8;
+	cast_parse_type(l, n);
+	struct expr_node *text = parse_nested(p, parse_primary);
+	if (!text->value.is_constant_time) lexer_fail(l, text->offset, "expected a time such as '2026-03-01 14:30'");
+	return node_add(p, n, text, TYPES_ALL);
+}
+
+static struct expr_node *parse_enclosed(struct expr_parser *p, uint8_t symbol, uint32_t offset)
+{
+	const char *end = symbol == '[' ? "]" : "}";
+	struct expr_node *n = parse_built(p, symbol, end, offset);
+	lexer_expect(&p->lexer, end);
+	return n;
+}
+
+/* Parses what begins with INTERVAL, DATE, TIMESTAMP or ARRAY; else returns NULL. An item or a field may have such a name. */
+static struct expr_node *parse_typed(struct expr_parser *p)
+{
+	struct expr_lexer *l = &p->lexer;
+	const uint32_t offset = l->start;
+	for (uint8_t item = p->item_count; item > 0; item--)
+		if (slice_eq_nocase(l->text, p->item_names[item])) return NULL;
+
+	const bool is_interval = lexer_is(l, "INTERVAL"), is_array = lexer_is(l, "ARRAY");
+	const bool is_time = lexer_is(l, "DATE") || lexer_is(l, "TIMESTAMP") || lexer_is(l, "TIMESTAMPTZ");
+	if (!is_interval && !is_array && !is_time) return NULL;
+
+	struct expr_lexer ahead = *l;
+	lexer_next(&ahead);
+	if (is_time && (ahead.kind == TOKEN_STRING || lexer_is(&ahead, "WITH") || lexer_is(&ahead, "WITHOUT")))
+		return parse_typed_time(p, offset);
+	if (is_array && lexer_is(&ahead, "[")) {
+		*l = ahead;
+		lexer_next(l);
+		return parse_enclosed(p, '[', offset);
+	}
+	const bool has_amount = ahead.kind == TOKEN_STRING || ahead.kind == TOKEN_NUMBER || lexer_is(&ahead, "(") ||
+				lexer_is(&ahead, "-");
+	if (!is_interval || !has_amount) return NULL;
+	*l = ahead;
+	return parse_interval(p, offset);
+}
+
 static struct expr_node *parse_word(struct expr_parser *p)
 {
 	struct expr_lexer *l = &p->lexer;
 	struct slice word = l->text;
 	uint32_t offset = l->start;
+	struct expr_node *typed = parse_typed(p);
+	if (typed) return typed;
 	if (lexer_take(l, "NULL")) return node_make_literal(p, VALUE_NULL, offset);
 	if (lexer_take(l, "TRUE")) return node_make_literal(p, value_of_bool(true), offset);
 	if (lexer_take(l, "FALSE")) return node_make_literal(p, value_of_bool(false), offset);
@@ -417,8 +595,11 @@ static struct expr_node *parse_word(struct expr_parser *p)
 	const bool is_source = slice_eq_nocase(word, SLICE("source"));
 	if (!whole.n && (is_source || slice_eq_nocase(word, SLICE("stored_time")))) { /* an item may have these names */
 		l->x->needs |= EXPR_NEEDS_LEVEL_6;
-		return is_source ? node_make(p, OP_SOURCE, TYPES_STRING, offset)
-				 : node_make(p, OP_STORED_TIME, TYPES_NUMBER, offset);
+		if (is_source) return node_make(p, OP_SOURCE, TYPES_STRING, offset);
+		struct expr_node *n = node_make(p, OP_STORED_TIME, TYPES_NUMBER, offset);
+		n->mark = MARK_TIME_S;
+		n->is_time = true;
+		return n;
 	}
 	if (whole.n)
 		lexer_fail(l, offset, "a hyphen subtracts; write ['%.*s'] in place of the dot and that name",
@@ -440,6 +621,9 @@ static struct expr_node *parse_primary(struct expr_parser *p)
 		lexer_expect(l, ")");
 		return inner;
 	}
+	const uint32_t offset = l->start;
+	if (lexer_take(l, "[")) return parse_enclosed(p, '[', offset);
+	if (lexer_take(l, "{")) return parse_enclosed(p, '{', offset);
 	struct expr_value v = VALUE_NULL;
 	if (l->kind == TOKEN_NUMBER || l->kind == TOKEN_STRING)
 		v = value_of_text(l->kind == TOKEN_NUMBER ? TYPE_NUMBER : TYPE_STRING, l->text);
@@ -450,26 +634,70 @@ static struct expr_node *parse_primary(struct expr_parser *p)
 	return n;
 }
 
+static struct expr_node *parse_postfix(struct expr_parser *p)
+{
+	struct expr_node *n = parse_primary(p);
+	while (lexer_take(&p->lexer, "::")) {
+		p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
+		n = node_wrap(p, OP_CAST, 0, n, TYPES_ALL);
+		cast_parse_type(&p->lexer, n);
+	}
+	return n;
+}
+
+/* Sets what is known of a sum or difference with a time (intervals.c). A date that moves by days stays a text. */
+static void node_infer_sum(struct expr_node *n, const struct expr_node *left, const struct expr_node *right)
+{
+	const bool is_swapped = n->symbol == '+' && (right->is_time || left->mark == MARK_INTERVAL);
+	const struct expr_node *time = is_swapped ? right : left, *step = is_swapped ? left : right;
+	if (step->mark == MARK_INTERVAL) {
+		n->is_time = time->mark != MARK_INTERVAL && (time->is_time || time->op != OP_ARITHMETIC);
+		n->mark = time->mark == MARK_DATE_TEXT ? MARK_TIME_S : time->mark;
+	} else if (time->is_time && !step->is_time) {
+		n->is_time = true;
+		if (step->op == OP_LITERAL) n->mark = time->mark;
+		if (time->types & TYPES_STRING)
+			n->types = n->mark == MARK_DATE_TEXT ? TYPES_STRING : TYPES_STRING | TYPES_NUMBER;
+	}
+}
+
+/* Returns the types that an operand must be able to have. */
+static unsigned node_operand_types(struct expr_parser *p, const struct expr_node *operand, bool is_sum)
+{
+	if (!is_sum || !operand->is_time || operand->types & TYPES_NUMBER) return TYPES_NUMBER;
+	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
+	return TYPES_STRING;
+}
+
 static struct expr_node *node_make_arithmetic(
 	struct expr_parser *p, struct expr_node *left, uint8_t symbol, struct expr_node *right)
 {
-	struct expr_node *n = node_wrap(p, OP_ARITHMETIC, TYPES_NUMBER, left, TYPES_NUMBER);
+	const bool is_sum = symbol == '+' || symbol == '-';
+	struct expr_node *n = node_wrap(p, OP_ARITHMETIC, TYPES_NUMBER, left, node_operand_types(p, left, is_sum));
 	n->symbol = symbol;
-	return node_add(p, n, right, TYPES_NUMBER);
+	if (is_sum)
+		node_infer_sum(n, left, right);
+	else if (symbol == '*' && (left->mark == MARK_INTERVAL || right->mark == MARK_INTERVAL))
+		n->mark = MARK_INTERVAL;
+	return node_add(p, n, right, node_operand_types(p, right, is_sum));
 }
 
 static struct expr_node *parse_sign(struct expr_parser *p)
 {
 	struct expr_lexer *l = &p->lexer;
 	uint32_t offset = l->start;
-	if (!lexer_take(l, "-")) return parse_primary(p);
+	if (!lexer_take(l, "-")) return parse_postfix(p);
 	if (l->kind == TOKEN_NUMBER && l->start == offset + 1) { /* a literal, which may have any number of digits */
 		l->text = slice_of(l->text.p - 1, l->text.n + 1);
 		l->start = offset;
-		return parse_primary(p);
+		return parse_postfix(p);
 	}
 	struct expr_node *zero = node_make_literal(p, value_of_text(TYPE_NUMBER, SLICE("0")), offset);
-	return node_make_arithmetic(p, zero, '-', parse_nested(p, parse_sign));
+	struct expr_node *operand = parse_nested(p, parse_sign), *n = node_make_arithmetic(p, zero, '-', operand);
+	n->is_negation = true;
+	n->is_time = false;
+	n->mark = operand->mark == MARK_INTERVAL ? MARK_INTERVAL : MARK_NONE;
+	return n;
 }
 
 /* Takes one of these operators and returns it, or returns 0. */
@@ -529,7 +757,7 @@ static struct expr_node *parse_comparison(struct expr_parser *p, struct expr_nod
 	n->orders = orders;
 	if (lexer_is(l, "NULL")) lexer_fail(l, l->start, "a comparison with NULL is never true; write IS NULL");
 	bool is_any = lexer_take(l, "ANY");
-	if (!is_any && !lexer_take(l, "ALL")) return node_add(p, n, parse_concat(p), left->types);
+	if (!is_any && !lexer_take(l, "ALL")) return node_add_compared(p, n, left, parse_concat(p));
 	struct expr_node *each = node_make(p, is_any ? OP_ANY : OP_ALL, TYPES_BOOLEAN, left->offset);
 	struct expr_node *item = node_make(p, OP_FIELD, TYPES_ALL, left->offset);
 	each->item = item->item = (uint8_t)(p->item_count + 1);
@@ -543,7 +771,7 @@ static struct expr_node *parse_in(struct expr_parser *p, struct expr_node *left)
 {
 	struct expr_node *n = node_wrap(p, OP_IN, TYPES_BOOLEAN, left, TYPES_ALL);
 	lexer_expect(&p->lexer, "(");
-	do node_add(p, n, parse_nested(p, parse_or), left->types);
+	do node_add_compared(p, n, left, parse_nested(p, parse_or));
 	while (lexer_take(&p->lexer, ","));
 	lexer_expect(&p->lexer, ")");
 	return n;
@@ -552,9 +780,9 @@ static struct expr_node *parse_in(struct expr_parser *p, struct expr_node *left)
 static struct expr_node *parse_between(struct expr_parser *p, struct expr_node *left)
 {
 	struct expr_node *n = node_wrap(p, OP_BETWEEN, TYPES_BOOLEAN, left, TYPES_ALL);
-	node_add(p, n, parse_concat(p), left->types);
+	node_add_compared(p, n, left, parse_concat(p));
 	lexer_expect(&p->lexer, "AND");
-	return node_add(p, n, parse_concat(p), left->types);
+	return node_add_compared(p, n, left, parse_concat(p));
 }
 
 static struct expr_node *parse_like(struct expr_parser *p, struct expr_node *left, bool ignores_case)
@@ -572,15 +800,21 @@ static struct expr_node *parse_like(struct expr_parser *p, struct expr_node *lef
 	return n;
 }
 
-/* IS NULL, IS TRUE, IS FALSE, each also with NOT. */
+/* IS NULL, IS DISTINCT FROM, IS TRUE, IS FALSE, each also with NOT. */
 static struct expr_node *parse_is(struct expr_parser *p, struct expr_node *left)
 {
 	struct expr_lexer *l = &p->lexer;
 	bool is_negated = lexer_take(l, "NOT");
 	if (lexer_take(l, "NULL"))
 		return node_negate_if(p, is_negated, node_wrap(p, OP_IS_NULL, TYPES_BOOLEAN, left, TYPES_ALL));
+	if (lexer_take(l, "DISTINCT")) {
+		lexer_expect(l, "FROM");
+		l->x->needs |= EXPR_NEEDS_LEVEL_8;
+		struct expr_node *distinct = node_wrap(p, OP_DISTINCT, TYPES_BOOLEAN, left, TYPES_ALL);
+		return node_negate_if(p, is_negated, node_add_compared(p, distinct, left, parse_concat(p)));
+	}
 	bool is_false = lexer_take(l, "FALSE");
-	if (!is_false && !lexer_take(l, "TRUE")) lexer_fail_expected(l, "NULL, TRUE or FALSE");
+	if (!is_false && !lexer_take(l, "TRUE")) lexer_fail_expected(l, "NULL, TRUE, FALSE or DISTINCT FROM");
 	struct expr_node *n = node_wrap(p, OP_CASE, TYPES_BOOLEAN, node_negate_if(p, is_false, left), TYPES_BOOLEAN);
 	node_add(p, n, node_make_literal(p, value_of_bool(!is_negated), left->offset), TYPES_ALL);
 	return node_add(p, n, node_make_literal(p, value_of_bool(is_negated), left->offset), TYPES_ALL);

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions for times. A time is a number of seconds since 1970 with up to nine decimal places, in the years 1 to 9999.
- * Nothing depends on the node's clock, locale or files. */
+/* The functions for times. They return a number of seconds since 1970 with up to nine decimal places, in the years 1 to
+ * 9999, and with a mark, so that its unit is never guessed again. Nothing depends on the node's clock, locale or files. */
 #include "expr_internal.h"
 
 enum { TIME_WORK = 400, FORMAT_BYTE_WORK = 100, BILLION = 1000 * 1000 * 1000, DAYS_IN_2000_YEARS = 5 * 146097 };
 #define FIRST_S (-62135596800LL)
 #define END_S 253402300800LL
-#define DAY_NS 86400000000000LL
 
 /* ---- the calendar ---- */
 
@@ -19,12 +18,9 @@ struct local_time {
 
 static const struct time_zone utc_zone = { 0 };
 
-static __int128 time_floor(__int128 ns, int64_t step) { return ns - (ns % step + step) % step; }
+__int128 time_floor(__int128 ns, int64_t step) { return ns - (ns % step + step) % step; }
 
-static bool time_is_in_range(__int128 ns)
-{
-	return ns >= (__int128)FIRST_S * BILLION && ns < (__int128)END_S * BILLION;
-}
+bool time_is_in_range(__int128 ns) { return ns >= (__int128)FIRST_S * BILLION && ns < (__int128)END_S * BILLION; }
 
 /* Dates and weekdays repeat after 400 years. */
 static struct local_time local_time_of(__int128 ns, int offset_s)
@@ -51,6 +47,26 @@ static __int128 local_time_ns(const struct local_time *t)
 	for (int month = 1; month < t->parts[PART_MONTH]; month++) days += month_days(t->parts[PART_YEAR], month);
 	const int s = t->parts[PART_HOUR] * 3600 + t->parts[PART_MINUTE] * 60 + t->parts[PART_SECOND] - t->offset_s;
 	return (__int128)(FIRST_S + days * DAY_S + s) * BILLION + t->ns;
+}
+
+int time_month_number(__int128 ns)
+{
+	const struct local_time t = local_time_of(ns, 0);
+	return t.parts[PART_YEAR] * 12 + t.parts[PART_MONTH] - 1;
+}
+
+bool time_add_months(__int128 *ns, int32_t months)
+{
+	struct local_time t = local_time_of(*ns, 0);
+	const int64_t number = (int64_t)time_month_number(*ns) + months;
+	if (number < 12 || number / 12 > 9999) return false;
+
+	t.parts[PART_YEAR] = (int)(number / 12);
+	t.parts[PART_MONTH] = (int)(number % 12) + 1;
+	const int last_day = month_days(t.parts[PART_YEAR], t.parts[PART_MONTH]);
+	if (t.parts[PART_DAY] > last_day) t.parts[PART_DAY] = last_day;
+	*ns = local_time_ns(&t);
+	return true;
 }
 
 static int64_t time_seconds(__int128 ns) { return (int64_t)(time_floor(ns, BILLION) / BILLION); }
@@ -216,24 +232,18 @@ bool expr_time_parse(struct slice text, const struct time_zone *z, __int128 *ns)
 	return time_from_text(text, NULL, z, ns);
 }
 
-/* With `guesses_unit`, 12 to 14 digits are milliseconds, 15 to 17 microseconds, and more are nanoseconds. */
-static bool time_from_number(struct slice text, bool guesses_unit, __int128 *ns)
+/* Up to 11 digits are seconds, 12 to 14 milliseconds, 15 to 17 microseconds, and more are nanoseconds. */
+bool expr_time_of_number(struct slice number, enum json_mark mark, __int128 *ns)
 {
-	const struct json_decimal d = json_decimal_of(text);
-	int digits = d.sign ? d.exponent : 0;
-	for (int i = 0; guesses_unit && i < 3 && digits > 11; i++) digits -= 3;
-	if (digits > 12) return false;
-	*ns = 0;
-	digits += 9;
-	for (size_t at = 0; at < text.n && (text.p[at] | 0x20) != 'e' && digits > 0; at++) {
-		if (text.p[at] < '0' || (text.p[at] == '0' && *ns == 0))
-			continue; /* the sign, the point, leading zeros */
-		*ns = *ns * 10 + text.p[at] - '0';
-		digits--;
+	if (!mark_is_time(mark)) {
+		const struct json_decimal d = json_decimal_of(number);
+		const int digits = d.sign ? d.exponent : 0;
+		mark = digits <= 11   ? MARK_TIME_S
+		       : digits <= 14 ? MARK_TIME_MS
+		       : digits <= 17 ? MARK_TIME_US
+				      : MARK_TIME_NS;
 	}
-	for (; digits > 0; digits--) *ns *= 10;
-	*ns *= d.sign;
-	return time_is_in_range(*ns);
+	return mark_number_to_ns(mark, number, ns) && time_is_in_range(*ns);
 }
 
 static bool time_from_value(
@@ -241,7 +251,9 @@ static bool time_from_value(
 {
 	const struct expr_value number = value_to_number(v, in);
 	if (!input_spend(in, TIME_WORK)) return false;
-	if (number.type == TYPE_NUMBER) return time_from_number(number.text, guesses_unit, ns);
+	if (number.type == TYPE_NUMBER)
+		return expr_time_of_number(
+			number.text, guesses_unit || mark_is_time(number.mark) ? number.mark : MARK_TIME_S, ns);
 	return value_is_text(v) && time_from_text(v.text, NULL, z, ns);
 }
 
@@ -294,17 +306,7 @@ void expr_time_print(struct buf *to, __int128 ns, const struct time_zone *z)
 
 struct expr_value value_of_time(__int128 ns, struct expr_input *in)
 {
-	struct buf text = { 0 };
-	if (!input_spend(in, TIME_WORK) || !time_is_in_range(ns)) return VALUE_NULL;
-	if (ns < 0) {
-		buf_append_byte(&text, '-');
-		ns = -ns;
-	}
-	buf_append_u64(&text, (uint64_t)(ns / BILLION));
-	time_print_fraction(&text, (int)(ns % BILLION));
-	const struct expr_value v = input_copy(in, TYPE_NUMBER, buf_slice(&text));
-	buf_deinit(&text);
-	return v;
+	return input_spend(in, TIME_WORK) && time_is_in_range(ns) ? value_of_ns(ns, MARK_TIME_S, in) : VALUE_NULL;
 }
 
 /* ---- the functions ---- */
@@ -336,6 +338,8 @@ const char *time_argument_problem(char kind, struct slice text)
 		return "a format with %Y %m %b %B %d %H %M %S %f %z %u %a %A or %%";
 	if (kind == 'u' && !time_unit_parse(text, &unit))
 		return "second, minute, hour, day, week, month, quarter, year, or a duration such as '15m'";
+	if (kind == 'd' && !interval_unit_find(text))
+		return "microsecond, millisecond, second, minute, hour, day, week, month, quarter or year";
 	return kind == 'z' && zone_kind_of(text) == ZONE_UNKNOWN ? expr_zone_expected : NULL;
 }
 
@@ -384,6 +388,7 @@ static struct expr_value time_format(
 /* A text of digits is a number here. */
 static bool time_from_scalar(struct expr_value v, const struct time_zone *z, struct expr_input *in, __int128 *ns)
 {
+	if (mark_is_time(v.mark)) return time_from_value(v, true, z, in, ns);
 	v = value_to_string(v);
 	return v.type != TYPE_NULL && time_from_value(value_of_text(TYPE_UNTYPED, v.text), true, z, in, ns);
 }
@@ -392,9 +397,15 @@ static bool time_from_scalar(struct expr_value v, const struct time_zone *z, str
 static bool time_from_cast(struct expr_value v, struct expr_input *in, __int128 *ns)
 {
 	const struct slice format = SLICE("%Y%m%d");
-	bool is_date = (v.type == TYPE_NUMBER || value_is_text(v)) && v.text.n == 8;
+	bool is_date = (v.type == TYPE_NUMBER || value_is_text(v)) && !mark_is_time(v.mark) && v.text.n == 8;
 	for (size_t at = 0; is_date && at < v.text.n; at++) is_date = v.text.p[at] >= '0' && v.text.p[at] <= '9';
 	return is_date ? time_from_text(v.text, &format, &utc_zone, ns) : time_from_scalar(v, &utc_zone, in, ns);
+}
+
+struct expr_value value_read_time(struct expr_value v, struct expr_input *in)
+{
+	__int128 ns;
+	return time_from_scalar(v, &utc_zone, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
 }
 
 struct expr_value value_to_time(struct expr_value v, struct expr_input *in)
@@ -403,11 +414,16 @@ struct expr_value value_to_time(struct expr_value v, struct expr_input *in)
 	return time_from_cast(v, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
 }
 
-struct expr_value value_to_date(struct expr_value v, struct expr_input *in)
+struct expr_value value_of_date(__int128 ns, struct expr_input *in)
 {
 	const struct slice format = SLICE("%Y-%m-%d");
+	return value_marked(value_to_string(time_format(ns, &format, &utc_zone, in)), MARK_DATE_TEXT, in);
+}
+
+struct expr_value value_to_date(struct expr_value v, struct expr_input *in)
+{
 	__int128 ns;
-	return time_from_cast(v, in, &ns) ? value_to_string(time_format(ns, &format, &utc_zone, in)) : VALUE_NULL;
+	return time_from_cast(v, in, &ns) ? value_of_date(ns, in) : VALUE_NULL;
 }
 
 static struct expr_value call_parse_time(const struct expr_value *a, struct expr_input *in)

@@ -11,5 +11,6 @@ struct zone_file {
 };
 extern const struct zone_file zone_table[]; /* sorted by name */
 extern const size_t zone_table_count;
+extern const char zone_table_release[];
 
 #endif

@@ -11,6 +11,8 @@ enum { ZONE_WORK = 1500 }; /* also for a cached zone, or the work would depend o
 
 const char expr_zone_expected[] = "a time zone such as 'Europe/Berlin', or an offset from UTC such as '+01:00'";
 
+const char *expr_zone_release(void) { return zone_table_release; }
+
 static int zone_file_compare(const void *name, const void *file)
 {
 	return strcmp(name, ((const struct zone_file *)file)->name);
@@ -68,7 +70,7 @@ const struct time_zone *input_zone(struct expr_input *in, struct expr_value text
 	if (text.type == TYPE_NULL || zone_parse_offset(text.text, &in->zones.fixed.first_offset_s))
 		return &in->zones.fixed;
 
-	const bool has_names = in->dialect == EXPR_DIALECT_DOUBLES;
+	const bool has_names = expr_dialect_has_doubles(in->dialect);
 	if (has_names && !input_spend(in, ZONE_WORK)) return NULL;
 	const struct zone_file *file = has_names ? zone_file_find(text.text) : NULL;
 	const struct time_zone *zone = file ? input_load_zone(in, file) : NULL;

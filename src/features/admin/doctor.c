@@ -89,6 +89,32 @@ static void advise_on_old_copies(const json_t *nodes, size_t node_count)
 	}
 }
 
+/* Adds a finding to the report of each node whose built-in rules of time zones are not the newest. Version 0.4 names none. */
+static void compare_zone_rules(json_t *nodes)
+{
+	json_t *newest = NULL;
+	for (size_t i = 0; i < json_array_size(nodes); i++)
+		if (strcmp(reply_text(json_array_get(nodes, i), "data.tzdata"), reply_text(newest, "data.tzdata")) > 0)
+			newest = json_array_get(nodes, i);
+
+	const char *wanted = reply_text(newest, "data.tzdata"), *other = reply_text(newest, "node");
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *node = json_array_get(nodes, i);
+		const char *name = reply_text(node, "node"), *own = reply_text(node, "data.tzdata");
+		if (!*own || strcmp(own, wanted) == 0) continue;
+		(void)json_array_append_new(reply_field(node, "data.findings"),
+			json_pack("{s:o,s:s,s:s,s:s,s:o,s:s,s:{s:s,s:s,s:s}}", "id",
+				json_sprintf("zone_rules_differ/%s", name), "check", "zone_rules_differ", "severity",
+				"warning", "node", name, "summary",
+				json_sprintf("node %s has the time zone rules %s built in, but node %s has %s", name,
+					own, other, wanted),
+				"remedy",
+				"run the same build of Thebes on all nodes. Until then, a local time may depend on the "
+				"node that computes it",
+				"details", "tzdata", own, "other_tzdata", wanted, "reference", other));
+	}
+}
+
 /* Adds the findings of one severity to `chosen`, by id. Notes in `cut` the checks of those that exceed the limit. */
 static void choose_findings(struct doctor_run *run, const json_t *nodes, bool is_critical, json_t *chosen, json_t *cut)
 {
@@ -215,9 +241,11 @@ static void run_gathered(struct report_gathering *g, json_t *nodes, json_t *miss
 		return;
 	}
 	const int64_t now_ns = io_wall_ns(r->api->io);
-	if (run->has_findings && !run->has_station)
+	if (run->has_findings && !run->has_station) {
 		doctor_compare_clocks(
 			nodes, r->api->server_name, now_ns, io_now_precise_ns(r->api->io) - run->asked_ns);
+		compare_zone_rules(nodes);
+	}
 	advise_on_old_copies(nodes, json_array_size(nodes) + json_array_size(missing));
 	json_put_time(&fields, "now", now_ns);
 	json_put_bool(&fields, "is_operator", requester_is_operator(&run->requester));

@@ -6,6 +6,7 @@
 
 #include "thebes/base/varint.h"
 
+enum { KINDS_OF_A_MARK = 8 };
 #define COUNT_HAS_WIDE ((uint64_t)1 << 63)
 
 /* Refuses a number with more bytes than it needs, so that a row has one encoding. */
@@ -88,7 +89,7 @@ static void distinct_read(struct row_reader *r, struct accumulator *out)
 
 static void chosen_write(enum fold_function function, const struct accumulator *c, struct buf *to)
 {
-	uvarint_append(to, c->kind);
+	uvarint_append(to, c->kind + (uint64_t)KINDS_OF_A_MARK * c->mark);
 	if (c->kind == EXPR_KIND_NULL) return;
 	row_write_text(to, c->text);
 	if (function < FOLD_FIRST) return;
@@ -100,7 +101,15 @@ static void chosen_write(enum fold_function function, const struct accumulator *
 
 static void chosen_read(enum fold_function function, struct row_reader *r, struct accumulator *out)
 {
-	out->kind = (enum expr_kind)row_read_u64(r, function < FOLD_FIRST ? EXPR_KIND_TEXT : EXPR_KIND_CONTAINER);
+	const uint64_t head = row_read_u64(r, KINDS_OF_A_MARK * MARK_COUNT - 1), kind = head % KINDS_OF_A_MARK;
+	const enum json_mark mark = (enum json_mark)(head / KINDS_OF_A_MARK);
+	if (kind > (function < FOLD_FIRST ? EXPR_KIND_TEXT : EXPR_KIND_CONTAINER) ||
+		(mark != MARK_NONE && kind != (mark_is_of_text(mark) ? EXPR_KIND_TEXT : EXPR_KIND_NUMBER))) {
+		*r = (struct row_reader) { .has_failed = true };
+		return;
+	}
+	out->kind = (enum expr_kind)kind;
+	out->mark = mark;
 	if (out->kind == EXPR_KIND_NULL) return;
 	out->text = row_read_text(r);
 	if (function < FOLD_FIRST) return;
@@ -135,6 +144,12 @@ void accumulator_read(enum fold_function function, struct row_reader *r, struct 
 	}
 }
 
+/* Without its Z, a time with whole seconds sorts before those with a fraction. */
+static struct slice accumulator_sorted_text(const struct accumulator *c)
+{
+	return c->mark == MARK_TIME_TEXT && c->text.n ? slice_first(c->text, c->text.n - 1) : c->text;
+}
+
 /* A total order: by the place of the message, which min and max do not have, then by value, then by spelling. */
 static int accumulator_compare(const struct accumulator *a, const struct accumulator *b)
 {
@@ -144,12 +159,17 @@ static int accumulator_compare(const struct accumulator *a, const struct accumul
 	if (x->partition != y->partition) return x->partition < y->partition ? -1 : 1;
 	if (x->seq != y->seq) return x->seq < y->seq ? -1 : 1;
 	if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
-	if (a->kind == EXPR_KIND_NUMBER) {
+	__int128 a_ns, b_ns;
+	if (a->kind == EXPR_KIND_NUMBER && a->mark != b->mark && mark_number_to_ns(a->mark, a->text, &a_ns) &&
+		mark_number_to_ns(b->mark, b->text, &b_ns)) {
+		if (a_ns != b_ns) return a_ns < b_ns ? -1 : 1;
+	} else if (a->kind == EXPR_KIND_NUMBER) {
 		struct json_decimal left = json_decimal_of(a->text), right = json_decimal_of(b->text);
 		int order = json_decimal_compare(&left, &right);
 		if (order) return order;
 	}
-	return slice_cmp(a->text, b->text);
+	const int order = slice_cmp(accumulator_sorted_text(a), accumulator_sorted_text(b));
+	return order ? order : (int)b->mark - (int)a->mark;
 }
 
 /* The wide sums of the result may point into `spaces`. Distinct values have become counts by now. */

@@ -6,7 +6,7 @@
  *   sum, avg      count; unless it is 0, the limbs of the sum. With bit 63 of the count, a wide sum follows
  *   stddev        count; unless it is 0, the wide sums of the numbers and of their squares
  *   distinct      twice the count of an entry; with 1 added, the length and the fingerprints of values follow
- *   min, max      kind; unless it is NULL, length and text
+ *   min, max      kind + 8 × mark; unless it is NULL, length and text
  *   first, last   the same, and then stored time, source, partition and sequence */
 #ifndef THEBES_AGGREGATE_INTERNAL_H
 #define THEBES_AGGREGATE_INTERNAL_H
@@ -52,15 +52,16 @@ struct aggregate {
 	size_t select_count, call_count, key_part_count, value_bytes_max;
 	int64_t window_ns, every_ns;
 	struct time_zone zone;
-	bool is_plain, has_zone, has_distinct;
+	bool is_plain, has_zone, has_distinct, is_typed;
 	bool compares_with_call;                         /* as in 1 < count(*), which format level 6 cannot compile */
 	enum expr_use value_use, filter_use;             /* of the expressions that read messages */
 	struct slice key_texts[AGGREGATE_KEY_PARTS_MAX]; /* borrowed from the spec, while it is compiled */
 	uint64_t result_work;
-	const char *result_problem; /* static */
+	const char *result_problem, *result_warning; /* static */
+	struct buf result_marks;
 	/* Scratch memory. */
 	struct expr_input *input; /* owned */
-	struct buf text, key, values, canonical;
+	struct buf text, key, values, value_marks, canonical;
 	struct json_tape tape;
 };
 
@@ -131,6 +132,7 @@ struct accumulator {
 	struct sum sum;
 	struct slice wide, squares; /* borrowed. For sum and avg, `wide` has the terms that do not fit `sum` */
 	enum expr_kind kind;
+	enum json_mark mark;
 	struct slice text; /* borrowed: as from expr_value_append, or the fingerprints of distinct values */
 	struct aggregate_order order;
 };

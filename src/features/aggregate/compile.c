@@ -131,6 +131,7 @@ struct aggregate *aggregate_compile(const struct aggregate_spec *spec, struct ag
 {
 	struct aggregate *a = NEW(struct aggregate);
 	a->input = expr_input_new();
+	aggregate_set_typed(a, false);
 	a->value_use = spec->allows_lookups ? EXPR_VALUE | EXPR_WITH_LOOKUPS : EXPR_VALUE;
 	a->filter_use = spec->allows_lookups ? EXPR_CONDITION | EXPR_WITH_LOOKUPS : EXPR_CONDITION;
 	if (compile_windows(a, spec, error) && compile_zone(a, spec, error) && compile_key(a, spec, error) &&
@@ -162,10 +163,18 @@ void aggregate_free(struct aggregate *a)
 	buf_deinit(&a->text);
 	buf_deinit(&a->key);
 	buf_deinit(&a->values);
+	buf_deinit(&a->value_marks);
+	buf_deinit(&a->result_marks);
 	buf_deinit(&a->canonical);
 	time_zone_deinit(&a->zone);
 	json_tape_deinit(&a->tape);
 	mem_free(a);
+}
+
+void aggregate_set_typed(struct aggregate *a, bool is_typed)
+{
+	a->is_typed = is_typed;
+	expr_input_set_dialect(a->input, is_typed ? EXPR_DIALECT_TYPED : EXPR_DIALECT_DOUBLES);
 }
 
 bool aggregate_is_plain(const struct aggregate *a) { return a->is_plain; }

@@ -16,15 +16,16 @@ void aggregate_value_print(enum expr_kind kind, struct slice text, struct buf *t
 		buf_append_slice(to, kind == EXPR_KIND_NULL ? SLICE("null") : text);
 }
 
-/* Returns the reason of a failure; the field is null then. */
+/* Returns the reason of a failure; the field is null then. The result begins at `start`. */
 must_check static const char *result_put_value(
-	struct aggregate *a, const struct aggregate_select *s, struct expr_input *in, struct buf *to)
+	struct aggregate *a, const struct aggregate_select *s, struct expr_input *in, struct buf *to, size_t start)
 {
-	enum expr_kind kind;
+	struct expr_typing typing;
 	buf_clear(&a->text);
-	const char *failure = expr_value_append(s->value, in, false, &a->text, &kind);
+	const char *failure = expr_value_append(s->value, in, false, &a->text, &typing);
 	json_key(to, s->name);
-	aggregate_value_print(kind, buf_slice(&a->text), to);
+	json_marks_add(&a->result_marks, to->n - start, typing.mark);
+	aggregate_value_print(typing.kind, buf_slice(&a->text), to);
 	return failure;
 }
 
@@ -33,8 +34,10 @@ const char *aggregate_plain_result(struct aggregate *a, struct expr_input *in, s
 	const size_t start = to->n;
 	const char *failure = NULL;
 	ASSERT(a->is_plain);
+	buf_clear(&a->result_marks);
 	json_begin(to);
-	for (size_t i = 0; i < a->select_count && !failure; i++) failure = result_put_value(a, &a->selects[i], in, to);
+	for (size_t i = 0; i < a->select_count && !failure; i++)
+		failure = result_put_value(a, &a->selects[i], in, to, start);
 	json_end_object(to);
 	if (failure) to->n = start;
 	return failure;
@@ -55,13 +58,35 @@ static void result_print_call(enum fold_function function, const struct accumula
 		sum_print_quotient(&c->sum, divisor, to);
 }
 
+/* Adds the marks of a key that begins at `start`. A row has none for its key, so these are the ones that its expressions
+ * always give. */
+static void result_mark_key(struct aggregate *a, struct slice key, size_t start, struct buf *marks)
+{
+	struct schema_error error;
+	bool has_marks = false;
+	for (size_t i = 0; a->is_typed && i < a->key_part_count; i++)
+		has_marks |= expr_mark(a->key_parts[i]) != MARK_NONE;
+	if (!has_marks || !json_tape_parse(&a->tape, key, &(struct schema_budget) { INT64_MAX }, &error)) return;
+
+	const size_t first = a->key_part_count > 1;
+	for (size_t i = 0; i < a->key_part_count && first + i < a->tape.count; i++) {
+		const struct json_value *part = &a->tape.values[first + i];
+		const enum json_mark mark = expr_mark(a->key_parts[i]);
+		if (!json_value_is(part, mark_is_of_text(mark) ? KINDS_STRING : KINDS_NUMBER)) continue;
+		const size_t offset = (uintptr_t)part->text - (uintptr_t)key.p - mark_is_of_text(mark);
+		if (offset < key.n) json_marks_add(marks, start + offset, mark);
+	}
+}
+
 /* Prints the array that selects read into a->values. The value of call i lies between bounds[i] and bounds[i + 1]. */
 static void result_print_calls(struct aggregate *a, const struct aggregate_row *row, size_t *bounds)
 {
 	struct row_reader r = { .rest = row->accumulators };
 	struct buf *to = &a->values;
 	buf_clear(to);
+	buf_clear(&a->value_marks);
 	buf_append_byte(to, '[');
+	result_mark_key(a, row->key, to->n, &a->value_marks);
 	buf_append_slice(to, row->key);
 	for (size_t i = 0; i < a->call_count; i++) {
 		enum fold_function function = a->calls[i].function;
@@ -69,6 +94,7 @@ static void result_print_calls(struct aggregate *a, const struct aggregate_row *
 		accumulator_read(function, &r, &c);
 		bounds[i] = to->n;
 		buf_append_byte(to, ',');
+		if (a->is_typed) json_marks_add(&a->value_marks, to->n, c.mark);
 		result_print_call(function, &c, to);
 	}
 	ASSERT(!r.has_failed);
@@ -91,26 +117,32 @@ static void result_put_bound(const struct aggregate *a, const char *name, int64_
 static void result_note_evaluation(struct aggregate *a, const char *failure, struct slice payload)
 {
 	if (!a->result_problem) a->result_problem = failure ? failure : expr_input_problem(a->input);
+	if (!a->result_warning) a->result_warning = expr_input_warning(a->input);
 	if (!failure || expr_input_work(a->input) >= EXPR_WORK_MAX || a->result_work >= EXPR_WORK_MAX) return;
 	a->result_work += expr_input_work(a->input);
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, payload);
+	expr_input_set_marks(a->input, buf_slice(&a->value_marks));
 }
 
-static void result_put_selects(struct aggregate *a, const struct aggregate_row *row, struct buf *to)
+static void result_put_selects(struct aggregate *a, const struct aggregate_row *row, struct buf *to, size_t start)
 {
 	size_t bounds[AGGREGATE_CALLS_MAX + 1];
 	result_print_calls(a, row, bounds);
 	const struct slice values = buf_slice(&a->values);
 	a->result_work = RESULT_WORK + RESULT_CALL_WORK * a->call_count + RESULT_BYTE_WORK * values.n;
-	a->result_problem = NULL;
+	a->result_problem = a->result_warning = NULL;
 
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, values);
+	expr_input_set_marks(a->input, buf_slice(&a->value_marks));
 	for (const struct aggregate_select *s = a->selects; s < a->selects + a->select_count; s++) {
-		if (s->value)
-			result_note_evaluation(a, result_put_value(a, s, a->input, to), values);
-		else
-			json_put_raw(
-				to, s->name, slice_from(slice_first(values, bounds[s->call + 1]), bounds[s->call] + 1));
+		if (s->value) {
+			result_note_evaluation(a, result_put_value(a, s, a->input, to, start), values);
+			continue;
+		}
+		const size_t from = bounds[s->call] + 1, end = bounds[s->call + 1];
+		json_key(to, s->name);
+		json_marks_copy(&a->result_marks, buf_slice(&a->value_marks), from, end, to->n - start);
+		buf_append_slice(to, slice_from(slice_first(values, end), from));
 	}
 	a->result_work += expr_input_work(a->input);
 }
@@ -120,17 +152,22 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 	const size_t start = to->n;
 	ASSERT(!a->is_plain);
 	json_begin(to);
-	if (a->key_part_count) json_put_raw(to, "key", row->key);
+	buf_clear(&a->result_marks);
+	if (a->key_part_count) {
+		json_put_raw(to, "key", row->key);
+		result_mark_key(a, row->key, to->n - row->key.n - start, &a->result_marks);
+	}
 	if (a->window_ns) {
 		result_put_bound(a, "window_start", row->time_ns, to);
 		result_put_bound(a, "window_end", row->time_ns + a->window_ns, to);
 	}
-	result_put_selects(a, row, to);
+	result_put_selects(a, row, to, start);
 	json_end_object(to);
 	if (!a->having || expr_needs(a->having) & EXPR_NEEDS_LOOKUPS) return true;
 
 	enum expr_truth truth;
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, slice_from(buf_slice(to), start));
+	expr_input_set_marks(a->input, buf_slice(&a->result_marks));
 	result_note_evaluation(a, expr_test(a->having, a->input, &truth), SLICE_NULL);
 	a->result_work += expr_input_work(a->input);
 	if (truth == EXPR_TRUE || a->result_problem) return true;
@@ -140,3 +177,5 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 
 uint64_t aggregate_result_work(const struct aggregate *a) { return a->result_work; }
 const char *aggregate_result_problem(const struct aggregate *a) { return a->result_problem; }
+const char *aggregate_result_warning(const struct aggregate *a) { return a->result_warning; }
+struct slice aggregate_result_marks(const struct aggregate *a) { return buf_slice(&a->result_marks); }

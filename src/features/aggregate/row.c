@@ -12,10 +12,10 @@ static bool row_is_json(struct aggregate *a, struct slice text)
 
 /* The value is in a->text. Returns the reason of a failure. */
 must_check static const char *row_evaluate(
-	struct aggregate *a, const struct expr *x, struct expr_input *in, bool wants_number, enum expr_kind *kind)
+	struct aggregate *a, const struct expr *x, struct expr_input *in, bool wants_number, struct expr_typing *typing)
 {
 	buf_clear(&a->text);
-	return expr_value_append(x, in, wants_number, &a->text, kind);
+	return expr_value_append(x, in, wants_number, &a->text, typing);
 }
 
 /* Seconds have up to 11 digits, milliseconds 14, microseconds 17; longer numbers are nanoseconds. */
@@ -31,15 +31,17 @@ static bool row_time_of_number(struct slice number, int64_t *out)
 
 static const char *row_read_time(struct aggregate *a, struct expr_input *in, __int128 *time_ns)
 {
-	enum expr_kind kind;
-	const char *failure = row_evaluate(a, a->time, in, false, &kind);
+	struct expr_typing typing;
+	const char *failure = row_evaluate(a, a->time, in, false, &typing);
 	if (failure) return failure;
-	if (kind == EXPR_KIND_NULL) return "the time of the message is NULL";
+	if (typing.kind == EXPR_KIND_NULL) return "the time of the message is NULL";
 
 	const struct slice text = buf_slice(&a->text);
 	int64_t ns = 0;
 	const bool is_number = expr_is_number(text);
-	if (is_number ? !row_time_of_number(text, &ns) : !expr_time_parse(text, &a->zone, time_ns))
+	if (is_number && mark_is_time(typing.mark) && expr_time_of_number(text, typing.mark, time_ns)) return NULL;
+	if (is_number ? mark_is_time(typing.mark) || !row_time_of_number(text, &ns)
+		      : !expr_time_parse(text, &a->zone, time_ns))
 		return "the time of the message is not a valid time, such as 2026-03-01T14:30:00Z or a number since "
 		       "1970";
 	if (is_number) *time_ns = ns;
@@ -64,10 +66,11 @@ static const char *row_make_key(struct aggregate *a, struct expr_input *in)
 	buf_clear(&a->key);
 	if (a->key_part_count != 1) buf_append_str(&a->key, a->key_part_count ? "[" : "null");
 	for (size_t i = 0; i < a->key_part_count; i++) {
-		enum expr_kind kind;
-		const char *failure = row_evaluate(a, a->key_parts[i], in, false, &kind);
+		struct expr_typing typing;
+		const char *failure = row_evaluate(a, a->key_parts[i], in, false, &typing);
 		if (failure) return failure;
 
+		const enum expr_kind kind = typing.kind;
 		struct slice text = buf_slice(&a->text);
 		if (kind == EXPR_KIND_CONTAINER) return "the value to group by is an array or an object";
 		if (kind == EXPR_KIND_TEXT && !utf8_is_valid(text)) return "the value to group by is not text in UTF-8";
@@ -93,7 +96,7 @@ static const char *row_make_term(
 	if (function != FOLD_STDDEV) {
 		const enum sum_fit fit = sum_parse(c->text, &c->sum);
 		if (fit == SUM_EXACT) return NULL;
-		if (expr_input_dialect(in) != EXPR_DIALECT_DOUBLES)
+		if (!expr_dialect_has_doubles(expr_input_dialect(in)))
 			return fit == SUM_CUT ? NULL : "a number to add has more than 36 digits before its point";
 		c->sum = (struct sum) { 0 };
 	}
@@ -120,9 +123,10 @@ static const char *row_make_accumulator(
 	const struct aggregate_call *call = &a->calls[index];
 	const bool is_sum = call->function >= FOLD_SUM && call->function < FOLD_MIN;
 	enum expr_truth truth = EXPR_TRUE;
-	enum expr_kind kind = EXPR_KIND_BOOLEAN;
+	struct expr_typing typing = { EXPR_KIND_BOOLEAN, MARK_NONE };
 	const char *failure = call->filter ? expr_test(call->filter, in, &truth) : NULL;
-	if (truth == EXPR_TRUE && call->argument) failure = row_evaluate(a, call->argument, in, is_sum, &kind);
+	if (truth == EXPR_TRUE && call->argument) failure = row_evaluate(a, call->argument, in, is_sum, &typing);
+	const enum expr_kind kind = typing.kind;
 	if (truth != EXPR_TRUE || kind == EXPR_KIND_NULL) return failure;
 	ASSERT(!failure);
 
@@ -133,6 +137,7 @@ static const char *row_make_accumulator(
 	if (call->function < FOLD_MIN || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;
 
 	c->kind = kind;
+	c->mark = a->is_typed ? typing.mark : MARK_NONE;
 	return c->text.n > a->value_bytes_max ? "a value of min, max, first or last exceeds its share of 256 KiB"
 					      : NULL;
 }

@@ -56,12 +56,13 @@ static int word_function(struct word w)
 	return -1;
 }
 
-/* Returns true for `payload`, `subject`, a function without arguments and the like. */
+/* Returns true for `payload`, `subject`, a function without arguments and the like; but not for the key of an object. */
 static bool word_reads_message(struct word w)
 {
 	static const char *const values[] = { "payload", "header", "subject", "source", "stored_time", "lookup" };
 	for (size_t i = 0; i < COUNT_OF(values); i++)
-		if (!w.is_step && word_is(w, values[i])) return true;
+		if (!w.is_step && word_is(w, values[i]))
+			return !word_is(word_after(w), ":") || word_is(word_after(word_after(w)), ":");
 	return word_is_name(w) && word_is(word_after(w), "(") && word_is(word_after(word_after(w)), ")");
 }
 
@@ -76,7 +77,8 @@ size_t select_item_bytes(struct slice list)
 {
 	struct word w = word_first(list);
 	for (int depth = 0; !word_is_end(w) && (depth > 0 || !word_is(w, ",")); w = word_after(w))
-		depth += word_is(w, "(") - word_is(w, ")");
+		depth += word_is(w, "(") + word_is(w, "[") + word_is(w, "{") - word_is(w, ")") - word_is(w, "]") -
+			 word_is(w, "}");
 	return w.start;
 }
 

@@ -30,12 +30,30 @@ void flow_batch_deinit(struct flow_batch *b)
 	mem_free(b->outputs);
 }
 
+/* Moves the marks of an aggregate's result out of its header, so that no target gets them. */
+static void msg_take_marks(struct flow_batch *b, struct flow_msg *m)
+{
+	struct buf *text = &b->scratch[0];
+	struct slice name, value;
+	for (size_t at = 0; header_next(m->header, &at, &name, &value);) {
+		if (!slice_eq(name, SLICE(FLOW_MARKS_HEADER))) continue;
+		buf_clear(text);
+		if (base64_decode(text, value)) m->marks = flow_batch_copy(b, buf_slice(text));
+		buf_clear(text);
+		buf_append(text, m->header.p, (size_t)(name.p - m->header.p));
+		buf_append_slice(text, slice_from(m->header, at));
+		m->header = flow_batch_copy(b, buf_slice(text));
+		return;
+	}
+}
+
 struct flow_item *flow_batch_add(struct flow_batch *b, uint64_t seq, struct flow_msg in)
 {
 	if (b->count == b->capacity) {
 		b->capacity = u64_max(16, 2 * b->capacity);
 		b->items = mem_realloc(b->items, b->capacity * sizeof *b->items);
 	}
+	if (in.header.n && slice_has_prefix(in.subject, SLICE(FLOW_PREFIX))) msg_take_marks(b, &in);
 	b->items[b->count] = (struct flow_item) { .in = in, .edited = in, .seq = seq };
 	return &b->items[b->count++];
 }
@@ -102,13 +120,17 @@ struct slice flow_item_reason(
 	return flow_batch_copy(b, buf_slice(text));
 }
 
-void flow_result_mark_problem(struct buf *header, const struct aggregate *a)
+void flow_result_describe(struct buf *header, const struct aggregate *a)
 {
-	struct buf reason = { 0 };
-	if (!aggregate_result_problem(a)) return;
-	buf_printf(&reason, "its selects or having cannot be computed: %s", aggregate_result_problem(a));
-	(void)header_append(header, SLICE(FLOW_ERROR_HEADER), buf_slice(&reason));
-	buf_deinit(&reason);
+	struct buf text = { 0 };
+	if (aggregate_result_problem(a)) {
+		buf_printf(&text, "its selects or having cannot be computed: %s", aggregate_result_problem(a));
+		(void)header_append(header, SLICE(FLOW_ERROR_HEADER), buf_slice(&text));
+	} else if (aggregate_result_marks(a).n) {
+		base64_encode(&text, aggregate_result_marks(a));
+		(void)header_append(header, SLICE(FLOW_MARKS_HEADER), buf_slice(&text));
+	}
+	buf_deinit(&text);
 }
 
 /* ---- routing ---- */
@@ -261,6 +283,7 @@ static void item_edit(struct flow_batch *b, struct flow_item *item, const struct
 	item->edited.header = edited.header.p == item->in.header.p ? edited.header : flow_batch_copy(b, edited.header);
 	item->edited.payload =
 		edited.payload.p == item->in.payload.p ? edited.payload : flow_batch_copy(b, edited.payload);
+	item->edited.marks = flow_batch_copy(b, edited.marks);
 }
 
 /* A tombstone has no fields, and takes nothing back from an aggregate. */
@@ -292,11 +315,12 @@ bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d)
 		struct flow_item *item = &b->items[b->routed_count];
 		if (!flow_context_prepare(b, d, &work)) return false;
 		if (item_read_headers(b, item)) item_choose_way(b, item, d);
-		if (item->has_failed_expression && b->context.is_exact && !b->order) item_find_earlier_way(b, item, d);
+		if (item->has_failed_expression && b->context.dialect == EXPR_DIALECT_EXACT && !b->order)
+			item_find_earlier_way(b, item, d);
 		if (item->way == WAY_TO) item_edit(b, item, d);
 		if (item->way == WAY_TO) call_prepare_item(b, item, d);
 		if (item->way == WAY_TO && b->order) item_make_row(b, item, &d->aggregation);
-		item->is_unreadable = !item->is_tombstone && expr_input_problem(b->input) != NULL;
+		item->is_unreadable = !item->is_tombstone && expr_input_warning(b->input) != NULL;
 		work += MSG_WORK + item->in.header.n + expr_input_work(b->input);
 	}
 	return b->routed_count == b->count;
@@ -360,5 +384,6 @@ void flow_batch_output(struct flow_batch *b, struct flow_item *item, struct flow
 	b->outputs[b->output_count++] = (struct flow_msg) { .subject = item->in.subject,
 		.header = output_header(b, item, output.header, needs_mark),
 		.is_tombstone = has_mark || needs_mark || (is_empty && item->is_null),
+		.marks = is_borrowed ? output.marks : SLICE_NULL,
 		.payload = is_borrowed ? output.payload : flow_batch_copy(b, output.payload) };
 }

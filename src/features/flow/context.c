@@ -36,8 +36,9 @@ void flow_context_enter(struct flow_batch *b, const struct flow_definition *d)
 	c->source = (struct expr_source) { 0 };
 	if (c->needs & EXPR_NEEDS_LOOKUPS && c->client && !c->lookups) c->lookups = flow_lookups_new(c);
 	if (!b->input) b->input = expr_input_new();
-	c->is_exact |= c->stations && !flow_allows_doubles(c->stations);
-	expr_input_set_dialect(b->input, c->is_exact ? EXPR_DIALECT_EXACT : EXPR_DIALECT_DOUBLES);
+	if (c->stations && flow_dialect(c->stations) > c->dialect) c->dialect = flow_dialect(c->stations);
+	expr_input_set_dialect(b->input, c->dialect);
+	if (d->aggregation.aggregate) aggregate_set_typed(d->aggregation.aggregate, c->dialect == EXPR_DIALECT_TYPED);
 	expr_input_set_source(b->input, &c->source);
 	expr_input_set_lookup(b->input, c->lookups ? flow_lookups_get : NULL, c->lookups);
 }
@@ -66,6 +67,7 @@ static const char *context_set_input(struct flow_batch *b, const struct flow_ite
 	}
 	expr_input_set(b->input, item->in.subject, item->in.header, item->in.payload);
 	expr_input_set_time(b->input, item->time_ns);
+	expr_input_set_marks(b->input, item->in.marks);
 	return NULL;
 }
 

@@ -25,7 +25,7 @@ unsigned flow_expressions_needs(const struct flow_definition *d, unsigned which)
 /* Both return false with *e set: the client may not read a bucket; a node may lack a function. */
 must_check bool flow_buckets_check(const struct flow_definition *d, struct local_client *client, struct js_error *e);
 must_check bool flow_expressions_fit_level(const json_t *fields, const struct stations *stations, struct js_error *e);
-bool flow_allows_doubles(const struct stations *stations);
+enum expr_dialect flow_dialect(const struct stations *stations); /* the newest one that the format level allows */
 
 /* ---- context.c ---- */
 
@@ -38,11 +38,11 @@ struct flow_context {
 	struct local_client *client; /* NULL: each lookup fails its message */
 	struct io_timer *timer;      /* is started when the routing can go on */
 	/* until flow_batch_reset */
-	bool ignores_schema; /* set by the owner */
-	bool is_exact;       /* EXPR_DIALECT_EXACT: below format level 7, or set by the owner */
-	bool has_schema;     /* an item was routed with one */
-	bool is_waiting;     /* for the timer */
-	struct buf problem;  /* why the routing cannot go on; the batch has to be reset */
+	enum expr_dialect dialect; /* that of the format level, or an earlier one that the owner has set */
+	bool ignores_schema;       /* set by the owner */
+	bool has_schema;           /* an item was routed with one */
+	bool is_waiting;           /* for the timer */
+	struct buf problem;        /* why the routing cannot go on; the batch has to be reset */
 	/* private */
 	unsigned needs, schema_wait_count;
 	struct slice bound; /* the stream of `source`, during one flow_batch_route */

@@ -144,9 +144,9 @@ struct flow_plan {
 	uint64_t resent_base;
 	json_t *ranges; /* the last messages that retention has taken, as [first, last] */
 	uint64_t missed_count, missed_through;
-	int64_t missed_ns; /* when the last range was added; 0: unknown */
-	json_t *totals;    /* flow_activity_totals_new; may be NULL */
-	bool has_doubles;  /* its route is evaluated in EXPR_DIALECT_DOUBLES */
+	int64_t missed_ns;         /* when the last range was added; 0: unknown */
+	json_t *totals;            /* flow_activity_totals_new; may be NULL */
+	enum expr_dialect dialect; /* in which its route is evaluated */
 	bool is_changed;
 };
 void plan_init(struct flow_plan *p, struct slice memo);

@@ -28,7 +28,9 @@ void plan_init(struct flow_plan *p, struct slice memo)
 		.targets = member_or(root, "targets", json_object()),
 		.choices = json_incref(json_object_get(root, "choices")),
 		.totals = json_incref(json_object_get(root, "totals")),
-		.has_doubles = json_is_true(json_object_get(root, "doubles")),
+		.dialect = json_is_true(json_object_get(root, "types"))     ? EXPR_DIALECT_TYPED
+			   : json_is_true(json_object_get(root, "doubles")) ? EXPR_DIALECT_DOUBLES
+									    : EXPR_DIALECT_EXACT,
 		.resent = member_or(root, "resent", json_array()),
 		.resent_base = json_count(json_object_get(root, "resent_base")),
 		.ranges = member_or(root, "missed_ranges", json_array()),
@@ -55,7 +57,8 @@ void plan_print(struct buf *b, const struct flow_plan *p)
 		p->route, "targets", p->targets, "resent", p->resent, "resent_base", (json_int_t)p->resent_base,
 		"missed_ranges", p->ranges, "missed", (json_int_t)p->missed_count);
 	if (p->choices) (void)json_object_set(root, "choices", p->choices);
-	if (p->has_doubles) (void)json_object_set_new(root, "doubles", json_true());
+	if (expr_dialect_has_doubles(p->dialect)) (void)json_object_set_new(root, "doubles", json_true());
+	if (p->dialect == EXPR_DIALECT_TYPED) (void)json_object_set_new(root, "types", json_true());
 	if (p->totals) (void)json_object_set(root, "totals", p->totals);
 	if (p->missed_ns) (void)json_object_set_new(root, "missed_ns", json_integer(p->missed_ns));
 	bool is_printed = json_dump_append(b, root, JSON_COMPACT);

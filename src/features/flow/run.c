@@ -231,7 +231,7 @@ static void run_renew_plan(struct flow_run *r)
 	destinations_clear(r);
 	plan_renew(&r->plan, &r->definition,
 		u64_max(r->generation_min, (uint64_t)io_wall_ns(r->task->stations->io) / 1000));
-	r->plan.has_doubles = flow_allows_doubles(r->task->stations);
+	r->plan.dialect = flow_dialect(r->task->stations);
 	r->needs_settling = r->is_settling = false;
 }
 
@@ -294,8 +294,8 @@ static void run_check(struct flow_run *r)
 	bool skips_settling =
 		r->needs_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_replans_unsettled);
 	if (r->plan.generation == 0 || skips_settling) run_renew_plan(r);
-	const bool gains_doubles = !r->feeder && !r->plan.has_doubles && flow_allows_doubles(r->task->stations);
-	if ((r->given_up_seq || gains_doubles) && !r->needs_settling) {
+	const bool gains_dialect = !r->feeder && flow_dialect(r->task->stations) < r->plan.dialect;
+	if ((r->given_up_seq || gains_dialect) && !r->needs_settling) {
 		run_settle_next(r);
 		return;
 	}
@@ -308,7 +308,7 @@ static void run_check(struct flow_run *r)
 	r->round++;
 	stream_epochs(station_stream(s), &r->epochs);
 	run_choose_items(r);
-	r->batch.context.is_exact = !r->feeder && !r->plan.has_doubles;
+	if (!r->feeder) r->batch.context.dialect = r->plan.dialect;
 	if (!r->is_settling) port_find_rules(&r->sink, &r->batch);
 	if (r->is_settling) choices_replay(r);
 	if (r->feeder) feeder_begin(r->feeder);

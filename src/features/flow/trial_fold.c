@@ -47,7 +47,7 @@ static void trial_fold_close(
 	struct buf payload = { 0 }, header = { 0 };
 	if (aggregate_result(f->definition.aggregation.aggregate, row, &payload)) {
 		flow_result_add_key(&header, row->key, &f->definition);
-		flow_result_mark_problem(&header, f->definition.aggregation.aggregate);
+		flow_result_describe(&header, f->definition.aggregation.aggregate);
 		const struct flow_msg m = { .subject = buf_slice(&f->subject),
 			.header = flow_batch_copy(results, buf_slice(&header)),
 			.payload = flow_batch_copy(results, buf_slice(&payload)) };

@@ -102,7 +102,7 @@ uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struc
 	if (matches && !failure && part_folds_rows(p)) failure = part_fold_row(p);
 	p->matched += matches;
 	part_note_problem(&p->failure, m->seq, failure);
-	part_note_problem(&p->incomplete, m->seq, expr_input_problem(in));
+	part_note_problem(&p->incomplete, m->seq, expr_input_warning(in));
 	return work;
 }
 

@@ -13,6 +13,7 @@ json_t *query_plan_fields_new(json_t *request)
 		json_t *value = json_object_get(request, keys[i]);
 		if (json_array_size(value) || json_string_length(value)) reply_set(fields, keys[i], json_incref(value));
 	}
+	reply_set(fields, "takes_marks", json_true()); /* a caller of an earlier version cannot read rows with them */
 	bool groups = reply_field(fields, "group_by") || reply_field(fields, "window");
 	if (!reply_field(fields, "select"))
 		reply_set(fields, "select",
@@ -76,7 +77,10 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 	plan->overlaps = spec.every_ns > 0 && spec.every_ns < spec.window_ns;
 	if (where.n) plan->where = expr_compile(where, EXPR_CONDITION, &error.at);
 	if (plan->where || !where.n) plan->aggregate = aggregate_compile(&spec, &error);
-	if (!plan->aggregate) aggregate_error_print(problem, &error);
+	if (plan->aggregate)
+		aggregate_set_typed(plan->aggregate, reply_flag(fields, "takes_marks"));
+	else
+		aggregate_error_print(problem, &error);
 	return plan->aggregate != NULL;
 }
 

@@ -158,6 +158,14 @@ static void query_fold_step(struct query *q)
 	}
 }
 
+static void query_note_result_warning(struct query *q, struct slice key)
+{
+	const char *warning = aggregate_result_warning(q->plan.aggregate);
+	if (!warning || q->progress.incomplete++ > 0) return;
+	buf_printf(&q->first_incomplete, "the result for the key %.*s: %s", SLICE_FMT(key), warning);
+	q->progress.first_incomplete = buf_str(&q->first_incomplete);
+}
+
 static void query_collect_step(struct query *q)
 {
 	struct aggregate_row row;
@@ -173,6 +181,7 @@ static void query_collect_step(struct query *q)
 		if (problem)
 			query_fail(q, 422, "the result for the key %.*s cannot be computed: %s", SLICE_FMT(row.key),
 				problem);
+		query_note_result_warning(q, row.key);
 		aggregate_table_remove(q->table, row.time_ns, row.key);
 	}
 }

@@ -21,7 +21,7 @@ struct letter_search {
 	struct buf cursor;  /* without that time */
 	json_t *candidates; /* owned: [{"part", "letter"}] */
 	size_t at;          /* in `candidates` */
-	uint64_t room, read_bytes, work;
+	uint64_t room, read_bytes, work, unevaluated_count;
 	job_answer_fn *take;
 	unsigned schema_wait_count;
 };
@@ -95,6 +95,7 @@ static bool letter_search_test(struct letter_search *search, const char *stream,
 	*failure = json_string_value(reply_field(answer, "where_failure"));
 	if (matches) {
 		search->read_bytes += reply_slice(message, "hdrs").n + reply_slice(message, "data").n;
+		search->unevaluated_count += reply_flag(answer, "is_unevaluated");
 		return json_is_true(matches);
 	}
 	struct buf header = { 0 }, payload = { 0 }, name = { 0 };
@@ -111,6 +112,7 @@ static bool letter_search_test(struct letter_search *search, const char *stream,
 	if (message && is_read) *failure = expr_test(search->condition, search->input, &truth);
 	search->read_bytes += header.n + payload.n;
 	search->work += expr_input_work(search->input);
+	search->unevaluated_count += truth != EXPR_TRUE && expr_input_warning(search->input);
 	buf_deinit(&header);
 	buf_deinit(&payload);
 	return truth == EXPR_TRUE;
@@ -141,6 +143,8 @@ static void letter_search_end(struct station_job *job)
 	if (next->n && search->began_ns) buf_printf(next, "@%llu", (unsigned long long)search->began_ns);
 	reply_set(job->result, "next", page_next_new(&job->page));
 	reply_set(job->result, "examined", json_integer((json_int_t)search->at));
+	if (search->unevaluated_count)
+		reply_set(job->result, "unevaluated", json_integer((json_int_t)search->unevaluated_count));
 }
 
 static job_answer_fn letter_search_read_done;

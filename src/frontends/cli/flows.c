@@ -281,7 +281,8 @@ void flow_show(const struct options *o, json_t *f)
 	output_line("  %-12s %lld", "lag", reply_number(f, "lag"));
 	output_line("  %-12s %.0f read, %.0f written in a second", "rates", flow_rate(f, "read_rate"),
 		flow_rate(f, "write_rate"));
-	output_line("  %-12s %lld read, %lld written, %lld unmatched, %lld dropped, %lld failed, %lld not JSON",
+	output_line("  %-12s %lld read, %lld written, %lld unmatched, %lld dropped, %lld failed, %lld not JSON or of a "
+		    "wrong type",
 		"messages", reply_number(f, "read"), reply_number(f, "written"), reply_number(f, "unmatched"),
 		reply_number(f, "dropped"), reply_number(f, "failed"), reply_number(f, "unreadable"));
 	if (reply_number(f, "calls"))
@@ -475,7 +476,8 @@ static void trial_outcome_show(json_t *m, bool is_result)
 		buf_append_str(&line, reply_is(m, "outcome", "written") ? "match" : "no match");
 	if (reply_field(m, "target") && json_array_size(outputs)) buf_printf(&line, ", to %s", reply_text(m, "target"));
 	if (reply_number(m, "partition")) buf_printf(&line, ", partition %lld", reply_number(m, "partition"));
-	if (reply_flag(m, "unreadable")) buf_append_str(&line, " (the payload is not JSON)");
+	if (reply_flag(m, "unreadable"))
+		buf_append_str(&line, " (the payload is not JSON, or a value has a wrong type)");
 	if (reply_field(m, "waits")) buf_printf(&line, "; the flow would wait: %s", reply_text(m, "waits"));
 	output_line(
 		"%s #%lld: %s", is_result ? "result" : reply_text(m, "stream"), reply_number(m, "seq"), buf_str(&line));

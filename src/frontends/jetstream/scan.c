@@ -46,6 +46,8 @@ struct scan {
 	struct query_part *query; /* owned; may be NULL */
 	const char *failure;      /* static: of `where`, for the message failed_seq; NULL: none */
 	uint64_t failed_seq;
+	const char *warning; /* static: why `where` could not be evaluated for a message that does not match */
+	uint64_t unevaluated_count;
 	bool takes_view;          /* the sender of a query can name one in its next scan */
 	uint64_t view_id;         /* 0: it reads the stream as it is */
 	uint64_t view_stop;       /* replaces `stop` in a view, which may be later than the start of the query */
@@ -127,6 +129,8 @@ static bool scan_where_matches(struct scan *t, const struct stream_msg *m)
 	t->failure = expr_test(t->where, t->input, &truth);
 	t->failed_seq = m->seq;
 	t->work += expr_input_work(t->input);
+	if (truth != EXPR_TRUE && expr_input_warning(t->input) && t->unevaluated_count++ == 0)
+		t->warning = expr_input_warning(t->input);
 	return truth == EXPR_TRUE;
 }
 
@@ -233,6 +237,10 @@ static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached
 	json_put_u64(&b, "next", next);
 	if (t->examined_count) json_put_time(&b, "reached", t->reached_ns);
 	json_put_u64(&b, "remaining", u64_min(remaining, state.msgs));
+	if (t->warning) {
+		json_put_u64(&b, "unevaluated", t->unevaluated_count);
+		json_put_str(&b, "unevaluated_reason", t->warning);
+	}
 	if (!t->query) scan_print_epochs(&b, s);
 	if (t->query) query_part_finish(t->query, t->request->api->diag, &b);
 	if (t->view_id) scan_finish_view(t, s, next, &b);

@@ -100,7 +100,7 @@ static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64
 	const bool matches = truth == EXPR_TRUE;
 	*work += SKIP_WORK + expr_input_work(w->input);
 	if (!matches) diag_count(c->set->diag, COUNTER_filter_skips);
-	if (*failure || (!matches && expr_input_problem(w->input))) w->unevaluated_count++;
+	if (*failure || (!matches && expr_input_warning(w->input))) w->unevaluated_count++;
 	if (expr_input_work(w->input) > LARGE_WORK) expr_input_set(w->input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
 	return matches;
 }

@@ -5,6 +5,7 @@
 #define THEBES_SCHEMA_AVRO_H
 
 #include "schema_impl.h"
+#include "thebes/json_marks.h"
 
 enum avro_kind {
 	AVRO_NULL,
@@ -37,7 +38,8 @@ struct avro_field {
 struct avro_type {
 	enum avro_kind kind;
 	enum avro_logical logical;
-	struct slice name; /* the full name; for types without one, the name of the kind */
+	enum json_mark mark; /* the unit of a date or a time */
+	struct slice name;   /* the full name; for types without one, the name of the kind */
 	const struct json_value *source;
 	const struct json_value *aliases;  /* or NULL */
 	uint32_t count;                    /* fields, symbols, branches, or the bytes of a fixed */
@@ -65,6 +67,11 @@ struct avro_schema {
 static inline bool avro_type_is_named(const struct avro_type *type)
 {
 	return type->kind >= AVRO_RECORD && type->kind <= AVRO_FIXED;
+}
+/* A number has the unit that it was written with, or else the one that a later version has added. */
+static inline enum json_mark avro_mark_of(const struct avro_type *type, const struct avro_type *wanted /* or NULL */)
+{
+	return type->mark == MARK_NONE && wanted ? wanted->mark : type->mark;
 }
 /* For "%.*s". */
 #define AVRO_NAME_FMT(type) SLICE_FMT(slice_first((type)->name, 80))

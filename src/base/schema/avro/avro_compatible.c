@@ -9,6 +9,7 @@
 enum { RESOLUTION_DEPTH_MAX = 300, COST_RESOLUTION_STEP = 20 };
 
 struct avro_resolution {
+	bool compares_units; /* not for a version that is active already: its producers must stay accepted */
 	struct pair_set pairs;
 	struct schema_budget budget;
 	struct schema_error *error;
@@ -90,6 +91,11 @@ static const struct avro_type *avro_select_branch(
 	return first;
 }
 
+static bool avro_unit_changes(const struct avro_type *writer, const struct avro_type *reader)
+{
+	return writer->mark != MARK_NONE && reader->mark != MARK_NONE && writer->mark != reader->mark;
+}
+
 static bool avro_resolve_content(
 	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
 {
@@ -109,6 +115,8 @@ static bool avro_resolve_content(
 	if (writer->logical == AVRO_DECIMAL && reader->logical == AVRO_DECIMAL &&
 		(writer->precision != reader->precision || writer->scale != reader->scale))
 		return schema_error_set(check->error, "the precision or the scale of the decimal changes");
+	if (check->compares_units && avro_unit_changes(writer, reader))
+		return schema_error_set(check->error, "the unit of the date or time changes with its logicalType");
 	switch (writer->kind) {
 	case AVRO_ARRAY:
 	case AVRO_MAP: return avro_resolve(check, writer->element, reader->element);
@@ -172,7 +180,7 @@ bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *w
 bool avro_is_compatible(const void *older, const void *newer, struct schema_error *error)
 {
 	const struct avro_schema *writer = older, *reader = newer;
-	struct avro_resolution check = { .budget = { SCHEMA_BUDGET_WORKER }, .error = error };
+	struct avro_resolution check = { .compares_units = true, .budget = { SCHEMA_BUDGET_WORKER }, .error = error };
 	pair_set_init(&check.pairs);
 	bool is_readable = avro_resolve(&check, writer->root, reader->root);
 	pair_set_deinit(&check.pairs);
@@ -223,6 +231,7 @@ static bool avro_content_stays(
 static bool avro_layout_stays(
 	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
 {
+	if (avro_unit_changes(writer, reader)) return false;
 	if (writer->kind != reader->kind)
 		return (writer->kind == AVRO_INT && reader->kind == AVRO_LONG) ||
 		       (writer->kind == AVRO_LONG && reader->kind == AVRO_INT) ||

@@ -110,6 +110,7 @@ struct reading {
 	struct field *fields[SIDE_COUNT]; /* for each column */
 	struct postgres_shape *shape;
 	struct buf *why;
+	const struct flow_msg *msg;
 };
 
 static bool reading_refuse(const struct reading *r, const char *reason)
@@ -646,6 +647,11 @@ static void value_print(const struct reading *r, const struct postgres_column *c
 	const bool is_text = field->value->kind == KIND_STRING &&
 			     (field->is_json_text || (r->shape->is_change && column->is_domain));
 	/* The name is a whole text of PostgreSQL's. */
+	if (column->time_type && json_value_is(field->value, KINDS_NUMBER | KINDS_ARRAY)) {
+		json_key(&r->planner->text, (const char *)column->name.p);
+		postgres_times_print(&r->planner->text, column->time_type, field->value, r->msg);
+		return;
+	}
 	if (is_json && !field_is_null(field) && !is_text)
 		json_put_text(&r->planner->text, (const char *)column->name.p,
 			r->planner->keeps_blanks ? source_with_blanks(field->source) : field->source);
@@ -746,7 +752,7 @@ bool postgres_row_plan(struct postgres_planner *planner, const struct postgres_t
 {
 	struct field *fields = zeroes_reserve(&planner->fields, SIDE_COUNT * table->column_count * sizeof *fields);
 	const struct reading r = { planner, table, msg->header, { fields, fields + table->column_count },
-		zeroes_reserve(&planner->shape, shape_bytes(table)), why };
+		zeroes_reserve(&planner->shape, shape_bytes(table)), why, msg };
 	bool is_ignored = false;
 	r.shape->table = table;
 	r.shape->is_change = planner->takes_changes;

@@ -53,6 +53,7 @@
 enum { POSTGRES_STEPS_MAX = 5 };
 
 enum postgres_base_type { BASE_OTHER, BASE_JSON, BASE_JSONB, BASE_BYTEA };
+enum postgres_time_type { TIME_TYPE_NONE, TIME_TYPE_POINT /* date, timestamp */, TIME_TYPE_SPAN /* time, interval */ };
 
 /* The sequence that numbers a column. */
 struct postgres_sequence {
@@ -76,6 +77,7 @@ struct postgres_column {
 	const char *generation;             /* the expression of a generated column */
 	struct postgres_sequence *sequence; /* borrowed; NULL unless the sink advances one */
 	enum postgres_base_type base;       /* also of a domain */
+	enum postgres_time_type time_type;  /* also of a domain, and of the items of an array */
 	bool is_domain;
 	bool is_generated; /* takes no value */
 	bool is_identity;  /* GENERATED ALWAYS AS IDENTITY: takes a value only in an insert */
@@ -100,6 +102,12 @@ void postgres_table_sort(struct postgres_table *table);
 struct postgres_column *postgres_column_find(const struct postgres_table *table, struct slice name); /* or NULL */
 /* Makes the columns of a list with commas the key. Returns false with a reason if the table lacks one. */
 must_check bool postgres_table_set_key(struct postgres_table *table, struct slice list, struct buf *why);
+
+/* postgres_row_times.c. `output` is the name of the type's output function. */
+enum postgres_time_type postgres_time_type_of(const char *type, const char *output);
+/* Appends a number or an array of the message's payload, with each time as a text. */
+void postgres_times_print(
+	struct buf *to, enum postgres_time_type type, const struct json_value *value, const struct flow_msg *msg);
 
 enum postgres_action {
 	ACTION_INSERT,

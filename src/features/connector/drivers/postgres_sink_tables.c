@@ -137,6 +137,7 @@ static struct postgres_column column_describe(const struct sink_write *w, int ro
 	struct postgres_column column = { .name = slice_of_str(found_text(w, row, FOUND_NAME)),
 		.quoted = found_text(w, row, FOUND_QUOTED),
 		.type = found_text(w, row, FOUND_TYPE),
+		.time_type = postgres_time_type_of(found_text(w, row, FOUND_TYPE), found_text(w, row, FOUND_OUTPUT)),
 		.is_domain = found_flag(w, row, FOUND_IS_DOMAIN),
 		.is_generated = found_flag(w, row, FOUND_IS_GENERATED),
 		.is_identity = found_flag(w, row, FOUND_IS_IDENTITY),

@@ -282,6 +282,7 @@ static void dls_print_match(struct buf *b, struct station *s, struct slice where
 		enum expr_truth truth;
 		const char *failure = expr_test(x, in, &truth);
 		json_put_bool(b, "matches", truth == EXPR_TRUE);
+		if (truth != EXPR_TRUE && expr_input_warning(in)) json_put_bool(b, "is_unevaluated", true);
 		if (failure) json_put_str(b, "where_failure", failure);
 		expr_input_free(in);
 	}

@@ -98,18 +98,24 @@ int dls_exit_code(const struct dls_run *t)
 
 bool dls_print_all(struct dls_run *t, enum station_request request, json_t *body, const char *key, dls_print_fn *print)
 {
-	uint64_t left = t->o->count ? t->o->count : UINT64_MAX;
+	uint64_t left = t->o->count ? t->o->count : UINT64_MAX, unevaluated_count = 0;
 	do {
 		if (request == REQUEST_DLS_LIST)
 			reply_set(body, "limit", json_integer((json_int_t)u64_min(left, DLS_PAGE_LETTERS)));
 		json_t *page = dls_request(t, request, json_incref(body)), *entries = json_object_get(page, key);
 		partial_copy(t->station.lack, page);
+		unevaluated_count += reply_count(page, "unevaluated");
 		for (size_t i = 0; i < json_array_size(entries) && left; i++, left--)
 			print(t, json_array_get(entries, i));
 		reply_set(body, "cursor", json_string(reply_text(page, "next")));
 		json_decref(page);
 	} while (!t->failure.code && left && *reply_text(body, "cursor"));
 	json_decref(body);
+	if (unevaluated_count)
+		cli_warn(t->o,
+			"--where leaves out %llu of the dead letters, which are not JSON or have a value of a wrong "
+			"type",
+			(unsigned long long)unevaluated_count);
 	return !t->failure.code || left == 0;
 }
 

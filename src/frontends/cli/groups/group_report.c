@@ -130,7 +130,7 @@ static void report_print_settings(json_t *report)
 		output_line("  ordered by             %s", reply_text(report, "ordered_by"));
 	if (reply_field(report, "where")) output_line("  where                  %s", reply_text(report, "where"));
 	if (reply_number(report, "unevaluated"))
-		output_line("  not evaluated          %lld, skipped: not JSON, or beyond a limit",
+		output_line("  not evaluated          %lld, skipped: not JSON, of a wrong type, or beyond a limit",
 			reply_number(report, "unevaluated"));
 	buf_deinit(&waits);
 }

@@ -94,6 +94,7 @@ struct query_sheet {
 	json_t *columns; /* borrowed */
 	size_t *widths;  /* owned: of the widest cell so far */
 	bool is_csv, is_for_spreadsheet;
+	bool quotes_texts;      /* of this line */
 	uint64_t formula_count; /* of the texts that were written without an apostrophe */
 	struct buf out, text;
 };
@@ -103,10 +104,20 @@ static bool text_is_like_formula(struct slice text)
 {
 	static const char *const starts[] = { "=", "+", "-", "@", "\t", "\r", "\n", "\uff1d", "\uff0b", "\uff0d",
 		"\uff20" };
-	while (text.n && text.p[0] == ' ') text = slice_from(text, 1);
+	while (text.n && (text.p[0] == ' ' || text.p[0] == '"')) text = slice_from(text, 1);
 	for (size_t i = 0; i < COUNT_OF(starts); i++)
 		if (slice_has_prefix(text, slice_of_str(starts[i]))) return true;
 	return false;
+}
+
+/* A spreadsheet that divides at semicolons does not notice the quotes of a cell that follows a comma. So it begins a cell
+ * after each semicolon and line end. Returns true if a formula would begin at this later byte of the text. */
+static bool text_hides_formula_at(struct slice text, size_t at)
+{
+	const uint8_t before = at ? text.p[at - 1] : 0;
+	if (before != ';' && before != '\n' && before != '\r') return false;
+	if (text.p[at] == '\n' || text.p[at] == '\r') return false; /* the next line has its own test */
+	return text_is_like_formula(slice_from(text, at));
 }
 
 /* Returns true for digits that a spreadsheet would change: it drops leading zeros, and rounds to 15 digits. */
@@ -117,22 +128,26 @@ static bool text_is_fragile_number(struct slice text)
 	return text.n > 15 || (text.n > 1 && text.p[0] == '0');
 }
 
-/* RFC 4180. An empty text has quotes, which NULL has not. Some spreadsheets divide cells at semicolons. */
+/* RFC 4180. An empty text has quotes, which NULL has not. */
 static void sheet_add_csv_cell(struct query_sheet *s, struct slice text, bool is_text)
 {
 	struct buf *to = &s->out;
-	const bool is_like_formula = is_text && text_is_like_formula(text);
-	bool is_quoted = text.n == 0 || (s->is_for_spreadsheet && slice_find(text, ';') >= 0);
+	bool is_like_formula = is_text && text_is_like_formula(text);
+	bool is_quoted = text.n == 0 || (s->is_for_spreadsheet && slice_find(text, ';') >= 0) ||
+			 (s->quotes_texts && (is_text || text.p[0] == '[' || text.p[0] == '{'));
 	for (size_t i = 0; i < text.n; i++) is_quoted |= text.p[i] < ' ' || text.p[i] == ',' || text.p[i] == '"';
 	if (is_quoted) buf_append_byte(to, '"');
 	if (s->is_for_spreadsheet && (is_like_formula || (is_text && text_is_fragile_number(text))))
 		buf_append_byte(to, '\'');
-	s->formula_count += is_like_formula && !s->is_for_spreadsheet;
 	for (size_t i = 0; i < text.n; i++) {
+		const bool hides_formula = text_hides_formula_at(text, i);
+		if (hides_formula && s->is_for_spreadsheet) buf_append_byte(to, '\'');
+		is_like_formula |= hides_formula;
 		if (text.p[i] == '"') buf_append_byte(to, '"');
 		buf_append_byte(to, text.p[i]);
 	}
 	if (is_quoted) buf_append_byte(to, '"');
+	s->formula_count += is_like_formula && !s->is_for_spreadsheet;
 }
 
 static void sheet_add_table_cell(struct query_sheet *s, size_t column, struct slice text)
@@ -155,6 +170,8 @@ static void sheet_add_line(struct query_sheet *s, struct slice row)
 		bool is_text = is_heading || slice_has_prefix(text, SLICE("\""));
 		buf_clear(&s->text);
 		if (!is_heading && is_text && json_string_parse(&text, &s->text)) text = buf_slice(&s->text);
+		/* With semicolons the line is one cell, which a minus makes a formula. In quotes, its texts are only data. */
+		if (i == 0) s->quotes_texts = s->is_for_spreadsheet && !is_text && slice_has_prefix(text, SLICE("-"));
 		if (i > 0) buf_append_str(&s->out, s->is_csv ? "," : "  ");
 		if (!s->is_csv)
 			sheet_add_table_cell(s, i, is_null ? SLICE("NULL") : text);

@@ -2,6 +2,7 @@
 /* The report "doctor": its parameters, its steps, and the JSON of findings and values (docs/operate/doctor.md). */
 #include "checkup.h"
 
+#include "thebes/expr_time.h"
 #include "thebes/log_space.h"
 #include "thebes/removed_accounts.h"
 
@@ -232,6 +233,7 @@ static void checkup_print(struct buf *b, struct checkup *k, const struct monitor
 	json_put_str(b, "server_id", m->server_id);
 	json_put_str(b, "node", m->server_name);
 	json_put_time(b, "now", checkup_now_ns(k));
+	json_put_str(b, "tzdata", expr_zone_release());
 	json_put_bool(b, "values_cut", k->value_count > VALUES_MAX);
 	if (store_awaits_leader(m)) json_put_bool(b, "is_old_copy", true);
 	if (k->station.n) json_put_text(b, "stream", buf_slice(&k->first_stream));

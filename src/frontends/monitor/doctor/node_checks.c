@@ -4,6 +4,7 @@
 
 #include "thebes/cipher_text.h"
 #include "thebes/base/command_words.h"
+#include "thebes/expr_time.h"
 #include "thebes/log_delays.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
@@ -407,6 +408,23 @@ static void check_reload(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
+static void check_zone_rules(struct checkup *k, const struct monitor *m)
+{
+	const char *own = expr_zone_release(), *other = m->system_zone_release;
+	struct finding f;
+	if (!*other || strcmp(own, other) == 0 || !finding_init(&f, k, CHECK_zone_rules_differ, NULL)) return;
+	f.part = "system";
+	buf_printf(&f.summary, "node %s has the time zone rules %s built in, but its system has %s", m->server_name,
+		own, other);
+	buf_append_str(&f.remedy, strcmp(own, other) < 0 ? "upgrade Thebes, or build it again on this system"
+							 : "update the system's package tzdata");
+	buf_append_str(&f.remedy,
+		". Until then, Thebes and other programs disagree on local times in zones whose rules have changed");
+	json_put_str(&f.details, "tzdata", own);
+	json_put_str(&f.details, "other_tzdata", other);
+	checkup_add(k, &f);
+}
+
 static void check_certificate(void *arg, const char *listener, int64_t expiry_s)
 {
 	struct checkup *k = arg;
@@ -661,6 +679,7 @@ void checkup_check_node(struct checkup *k)
 	check_gateways(k, m);
 	check_providers(k, m);
 	check_reload(k, m);
+	check_zone_rules(k, m);
 	monitor_each_certificate(m, check_certificate, k);
 	monitor_each_revocation_list(m, check_revocation_list, k);
 	check_port(k, "mqtt", m->conf->mqtt.problem, m->mqtt_error, false);

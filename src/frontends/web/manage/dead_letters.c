@@ -41,7 +41,7 @@ static void letters_run(struct web_call *c, enum station_request request, json_t
 
 static void letters_show(struct web_call *c, json_t *result)
 {
-	static const char *const members[] = { "total", "examined", "next", "dead_letters", NULL };
+	static const char *const members[] = { "total", "examined", "unevaluated", "next", "dead_letters", NULL };
 	json_t *page = json_object();
 	members_copy(page, result, members);
 	partial_copy(page, result);

@@ -3,6 +3,8 @@
  * partition can still have an earlier one. */
 #include "messages/reader.h"
 
+#include <stdio.h>
+
 #include "thebes/expr.h"
 #include "thebes/station_requests.h"
 
@@ -125,6 +127,9 @@ void reader_progress_print(const struct reader *r, struct buf *to)
 	json_put_bool(to, "is_end", reader_remaining(r) == 0 && !reader_is_partial(r));
 	json_put_u64(to, "examined", reader_examined(r));
 	json_put_u64(to, "remaining", reader_remaining(r));
+	if (r->unevaluated_count == 0) return;
+	json_put_u64(to, "unevaluated", r->unevaluated_count);
+	json_put_str(to, "unevaluated_reason", r->unevaluated_reason);
 }
 
 /* ---- scans ---- */
@@ -188,6 +193,10 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 			partitions_stream(&r->station, p->index));
 	} else if (!web_fail_answer(c, answer) && part_is_still_readable(r, p)) {
 		r->has_other_lack |= p->is_unavailable;
+		if (r->unevaluated_count == 0)
+			(void)snprintf(r->unevaluated_reason, sizeof r->unevaluated_reason, "%s",
+				reply_text(answer, "unevaluated_reason"));
+		r->unevaluated_count += reply_count(answer, "unevaluated");
 		partition_scan_add_answer(p, answer);
 		reader_advance(r);
 	}

@@ -19,6 +19,8 @@ struct reader_start { /* at most one member is set */
 };
 
 /* The first member of the state of its call. */
+enum { READER_REASON_BYTES = 160 };
+
 struct reader {
 	/* Set before reader_open. */
 	bool is_backward;
@@ -44,6 +46,8 @@ struct reader {
 	int64_t opened_ns;
 	struct reader_start start;
 	size_t page_bytes;
+	uint64_t unevaluated_count; /* by `where`, in all scans */
+	char unevaluated_reason[READER_REASON_BYTES];
 };
 
 /* Reads the parameters of a route into the settings and into `start`. Returns false if it has ended the call. */

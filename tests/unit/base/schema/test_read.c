@@ -36,7 +36,7 @@ static void expect_read(const struct schema *schema, struct slice document, int6
 	struct schema_error error;
 	struct buf out = { 0 };
 	char *wanted = quoted_json(expected ? expected : "");
-	assert_int_equal(schema_read(schema, scratch, document, stored_ns, SCHEMA_BUDGET_LOOP, &out, &error),
+	assert_int_equal(schema_read(schema, scratch, document, stored_ns, SCHEMA_BUDGET_LOOP, &out, NULL, &error),
 		expected ? SCHEMA_VALID : SCHEMA_INVALID);
 	assert_string_equal(buf_str(&out), wanted);
 	mem_free(wanted);

@@ -69,6 +69,33 @@ def test_settings_of_the_role_do_not_change_arrays_or_refuse_xml(db, pipeline):
     assert db.sql("SELECT a, x FROM t") == '{NULL,"NULL"}|text<b/>'
 
 
+def test_a_time_is_written_as_a_time(db, pipeline):
+    db.sql("""ALTER ROLE shop SET timezone = 'Asia/Tokyo'; CREATE DOMAIN moment AS timestamp;
+        CREATE TABLE t (id int, at timestamptz, plain moment, day date, times timestamptz[], took interval, seconds numeric, sent timestamptz)""")
+    times = ["0001-01-01 00:00:00", "1971-06-17 23:59:59.5", "2026-03-01 01:55:01", "9999-12-31 23:00:00"]
+    produce(pipeline, *({"id": n, "at": at, "sent": 1772330101000} for n, at in enumerate(times)))
+    edits = [*(f"{name} = payload.at::timestamp" for name in ("at", "plain", "day", "seconds")), "times = [payload.at::timestamp, NULL]", "took = -INTERVAL '26 hours'"]
+    good(pipeline.run("flow", "add", "f", "--from", "s", "--to", "c:t", *(word for edit in edits for word in ("--set", f"payload.{edit}"))))
+    pipeline.await_written()
+    assert db.sql("""SET timezone = 'UTC'; SELECT at::timestamp FROM t WHERE plain = at::timestamp AND day = at::date AND times = ARRAY[at, NULL] AND
+        took = '-26 hours' AND seconds = extract(epoch FROM at) AND sent = '2026-03-01 01:55:01' ORDER BY id""").splitlines()[-4:] == times
+
+
+def test_times_of_avro_and_of_aggregates_are_written_as_times(db, pipeline):
+    db.sql("CREATE TABLE t (day date, at timestamp, opens time); CREATE TABLE months (key date PRIMARY KEY, last date)")
+    types = {"day": ("int", "date"), "at": ("long", "timestamp-micros"), "opens": ("int", "time-millis")}
+    schema = {"type": "record", "name": "R", "fields": [{"name": name, "type": {"type": kind, "logicalType": unit}} for name, (kind, unit) in types.items()]}
+    good(pipeline.run("schema", "add", "r", "-", "--type", "avro", input=json.dumps(schema)))
+    good(pipeline.run("schema", "attach", "r", "s"))
+    produce(pipeline, {"day": 400, "at": 1_000_001, "opens": 30_600_000})
+    good(pipeline.run("flow", "add", "f", "--from", "s", "--to", "c:t", "--set", "payload = json(payload)"))
+    good(pipeline.run("flow", "add", "months", "--from", "s", "--to", "c:months?key=key", "--window", "none", "--group-by", "truncate_time(payload.day, 'month')",
+                      "--select", "last = max(payload.day)"))
+    pipeline.await_written()
+    assert db.sql("SELECT * FROM t") == "1971-02-05|1970-01-01 00:00:01.000001|08:30:00"
+    assert pipeline.until(lambda: db.sql("SELECT * FROM months"), "the result") == "1971-02-01|1971-02-05"
+
+
 def test_any_error_of_a_type_an_extension_or_a_trigger_makes_a_dead_letter(db, pipeline):
     db.sql("""CREATE EXTENSION hstore; CREATE SCHEMA origin; CREATE TABLE origin.hidden ();
         CREATE TABLE t (id int, code text, run text, c regclass, p regproc, r regrole, h hstore, q tsquery, j jsonb, v varchar(2));

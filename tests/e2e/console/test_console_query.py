@@ -47,7 +47,7 @@ def test_a_query_shows_exact_rows_or_why_it_has_none(make_site, visit):
 def test_the_export_has_the_bytes_of_the_command_for_spreadsheets(make_site, visit):
     site = make_site()
     site.cli("station", "add", "cells")
-    produce(site, "cells", [json.dumps({"a": value}) for value in ("=1+1", -5, "-5", " @a", "\t1", "\uff1d1", 'a;"b"', "", None, True, {"b": [1, 2]}, 2**70, "007", "1" * 16, "12")])
+    produce(site, "cells", [json.dumps({"a": value}) for value in ("=1+1", -5, "-5", " @a", "\t1", "\uff1d1", 'a;"b"', 'a;=1; "@\n\n+', ["a;-1"], "", None, True, {"b": [1, 2]}, 2**70, "007", "1" * 16, "12")])
     page = visit(site, "/query?from=cells")
     fill(page, {"Select": "a = payload.a"})
     press(page, "Run")

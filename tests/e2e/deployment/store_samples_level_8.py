@@ -185,6 +185,26 @@ class RegionRecords:
         assert self.follow(east, port)["saved"] == [] and east.run("station", "info", "orders")[0] == 1
 
 
-LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(),
+class MarkedTimes:
+    """The state of an aggregate has a time with its unit."""
+
+    async def write(self, site):
+        admin = site.start()
+        for name in ("people", "ends"):
+            admin("station", "add", name)
+        admin("flow", "add", "ends", "--from", "people", "--window", "none", "--select", "last = max(payload.t::timestamp)::date", "--select", "n = count(*)",
+              "--to", "ends")
+        for count, day in enumerate(("9999-12-30", "9999-12-31"), 1):  # the first is in a checkpoint, the second in the journal
+            self.add(site.start(), day, count)
+
+    def add(self, admin, day, count):
+        admin("produce", "people", json.dumps({"t": day}))
+        return until(lambda: admin("query", "ends", "--where", f"payload.n = {count}", "--select", "last = payload.last", "--csv").split()[1:], "the result", pause=0.1)
+
+    async def check(self, site):
+        assert self.add(site.start(), "2026-03-01", 3) == ["9999-12-31"]
+
+
+LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(), "marked-times": MarkedTimes(),
                    "region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
                    "station-by-name": StationByName(), "recurring-jobs": RecurringJobs(), "skipped-sequences": SkippedSequences()}

@@ -23,7 +23,7 @@ import duckdb
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from expressions.generator import DECIMALS, DIFFERENCES, MACROS, ZONES, Form, Generator, combine, constant  # noqa: E402
+from expressions.generator import DECIMALS, DIFFERENCES, MACROS, ZONES, Form, Generator, combine, constant, time_in_any_year  # noqa: E402
 from expressions.paths import END, SLOTS, TEXT_BYTES_MAX, Failure, Refusal, Station, condition_of  # noqa: E402
 from expressions.real_data import DATA_SETS, sample  # noqa: E402
 from harness import ROOT, Server  # noqa: E402
@@ -115,11 +115,13 @@ class Tally:
 
 
 class Round:
-    def __init__(self, server, db, seed, tally):
+    def __init__(self, server, db, seed, tally, has_all_years):
         self.db, self.seed, self.tally, self.random = db, seed, tally, Random(seed)
         self.data = DATA_SETS[seed % len(DATA_SETS)]
         self.rows = sample(self.data, self.random, ROWS)
-        self.generator, self.oracle = Generator(self.random, self.data, self.rows), Oracle(db)
+        for row in self.rows if has_all_years and self.data.time else ():
+            row[self.data.time] = time_in_any_year(self.random).isoformat() + "Z"
+        self.generator, self.oracle = Generator(self.random, self.data, self.rows, has_all_years), Oracle(db)
         self.station, self.checks = Station(server, f"s{seed}", self.rows), []
 
         columns = [f'"{name}" {"DOUBLE" if name in self.data.numbers.split() else "VARCHAR"}' for name in self.data.fields()]
@@ -127,7 +129,7 @@ class Round:
         db.executemany(f"INSERT INTO rows VALUES (?{', ?' * len(columns)})", [(number, *row.values()) for number, row in enumerate(self.rows)])
 
     def run(self):
-        for kind, share in (("n", 0.5), ("c", 0.25), ("t", 0.15), ("w", 0.1)):
+        for kind, share in zip("nctw", (0.25,) * 4 if self.generator.has_all_years else (0.5, 0.25, 0.15, 0.1), strict=True):
             for values, conditions in self.batches(kind, round(share * ROUND_EXPRESSIONS)):
                 self.start_batch(kind, values, conditions)
         self.attempt("aggregates", self.start_aggregates)
@@ -214,7 +216,7 @@ class Round:
                                                        {(row["key"][0],): row for row in self.station.outputs[flow][:-1]}))
 
     def compare_windows(self):
-        if not self.data.time:
+        if not self.data.time or self.generator.has_all_years:  # windows have the years 1685 to 2254
             return
         (expressions, selects), zone, days = self.selects(), self.random.choice(ZONES), self.random.choice([1, 1, 3])
         rows = self.station.query("--where", "payload.slot = 0", "--window", f"{days}d", "--every", "1d", "--time-zone", zone, "--time", f"payload.{self.data.time}",
@@ -233,6 +235,7 @@ def main():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--count", type=int, default=1000, help="of expressions")
     parser.add_argument("--seconds", type=int, help="start rounds for so long, whatever --count is")
+    parser.add_argument("--all-years", action="store_true", help="replace the times of the data by some from the years 1 to 9999")
     options = parser.parse_args()
     manual = (ROOT / "docs/use/expressions.md").read_text()
     assert all(f"\n| {name} |" in manual for name in DIFFERENCES), "the comparison allows a difference that the manual lacks"
@@ -245,7 +248,7 @@ def main():
             for rounds, seed in enumerate(itertools.count(options.seed)):
                 if time.monotonic() - started > options.seconds if options.seconds else rounds * ROUND_EXPRESSIONS >= options.count:
                     break
-                Round(server, db, seed, tally).run()
+                Round(server, db, seed, tally, options.all_years).run()
             assert server.stop() == 0, server.log_text()[-5000:]
         finally:
             server.end()

@@ -6,12 +6,13 @@ difference between decimals and doubles cannot be written so. For it an expressi
 """
 import re
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from functools import reduce
 from operator import or_
 
 # The first column of the table of differences in docs/use/expressions.md.
-DECIMALS, BY_ZERO, HALVES, LETTERS, FIRST_LAST = DIFFERENCES = (
-    "decimals", "division by zero", "a half in `CAST`", "letters beyond ASCII", "`first`, `last`")
+DECIMALS, BY_ZERO, HALVES, LETTERS, FIRST_LAST, YEARS = DIFFERENCES = (
+    "decimals", "division by zero", "a half in `CAST`", "letters beyond ASCII", "`first`, `last`", "times")
 
 MACROS = """
     CREATE MACRO near(a, b) AS abs(a - b) <= 1e-9 * greatest(abs(a), abs(b));
@@ -20,6 +21,8 @@ MACROS = """
     CREATE MACRO ascii_lower(t) AS translate(t, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ', 'abcdefghijklmnopqrstuvwxyz');
     CREATE MACRO ascii_upper(t) AS translate(t, 'abcdefghijklmnopqrstuvwxyz', 'ABCDEFGHIJKLMNOPQRSTUVWXYZ');
     CREATE MACRO wall(t, zone) AS timezone(zone, to_timestamp(t));
+    CREATE MACRO utc(t) AS make_timestamp((t * 1000)::BIGINT * 1000);
+    CREATE MACRO is_outside(t) AS t < epoch(DATE '0001-01-01') OR t >= epoch(DATE '10000-01-01');
 """
 ZONES = ["America/New_York", "Europe/Berlin", "Europe/London", "Australia/Lord_Howe", "Asia/Kathmandu", "America/St_Johns", "America/Sao_Paulo",
          "Pacific/Auckland", "America/Los_Angeles"]
@@ -30,6 +33,10 @@ CONSTANTS = {
     "like": ["'%A%'", "'_F%'", "'%r'", "'N___%'", "'%o%o%'", "'%É%'", "''"], "pattern": ["'[0-9]+'", "'^[A-K]'", "'[aeiou]{1,2}'", "'.$'", "'\\s'"],
     "zone": [f"'{zone}'" for zone in ZONES], "unit": ["'day'", "'week'", "'month'", "'quarter'", "'year'"],
     "format": ["'%Y-%m-%d'", "'%H:%M'", "'%a %d %b %H'", "'%u %B %A'"], "seconds": ["1800", "3600", "-7200", "86399", "12345678"],
+    "interval": ["INTERVAL '1 day'", "INTERVAL '1 month'", "INTERVAL '1 year 2 months 3 days'", "INTERVAL '-36 hours'", "INTERVAL '90' MINUTE", "INTERVAL 2 WEEK",
+                 "INTERVAL '01:30:15'", "'3 months'::INTERVAL", "(INTERVAL '11 months' * 2)"],
+    "span": ["INTERVAL '1 day'", "INTERVAL '36 hours'", "INTERVAL '-90 minutes'", "INTERVAL 1000 DAY"], "sign": ["+", "-"], "days": ["1", "31", "365"],
+    "part": ["'second'", "'minute'", "'hour'", "'day'", "'week'", "'month'", "'quarter'", "'year'"], "separator": ["' '", "'A'", "'-'", "'1'", "'er'"],
     "digest": ["md5", "sha1", "sha256"],
 }
 NUMBERS = ["0", "1", "2", "3", "-1", "7", "10", "60", "100", "0.5", "0.1", "2.5", "-1.5", "1.15078", "0.3048", "3.141592653589793", "1e6", "1e-7"]
@@ -68,17 +75,24 @@ def arithmetic(symbol, **more):
     return Form("nn", f"({{0}} {symbol} {{1}})", exact="never", is_strict=True, **more)
 
 
+def moved(ours, plain):
+    """Beyond the years 1 to 9999 there is no time here."""
+    return Form("w", ours, plain, f"CASE WHEN NOT is_outside({plain}) THEN {plain} END", YEARS)
+
+
 def choices(kind):
     tie = "near({0}, {1})" if kind == "n" else ""
     return [Form(kind * 2, "coalesce({0}, {1})"), Form(kind * 2, "nullif({0}, {1})", tie=tie), Form(kind * 2, "$extreme({0}, {1})", is_strict=True),
             Form(kind * 3, "$extreme({0}, {1}, {2})", is_strict=True), Form("c" + kind * 2, "CASE WHEN {0} THEN {1} ELSE {2} END"),
-            Form("c" + kind, "CASE WHEN {0} THEN {1} END")]
+            Form("c" + kind, "CASE WHEN {0} THEN {1} END"), Form("ttt" + kind * 2, "CASE {0} WHEN {1} THEN {3} WHEN {2} THEN {4} END"),
+            Form("nn" + kind * 2, "CASE {0} WHEN {1} THEN {2} ELSE {3} END", tie="near({0}, {1})")]
 
 
 def comparisons(kind):
     tie, ties = ("near({0}, {1})", "near({0}, {1}) OR near({0}, {2})") if kind == "n" else ("", "")
     return [*[Form(kind * 2, "({0} $compare {1})", tie=tie, is_strict=True)] * 3, Form(kind * 3, "({0} $notIN ({1}, {2}))", tie=ties),
-            Form(kind * 3, "({0} $notBETWEEN {1} AND {2})", tie=ties), Form(kind, "({0} IS $notNULL)")]
+            Form(kind * 3, "({0} $notBETWEEN {1} AND {2})", tie=ties), Form(kind, "({0} IS $notNULL)"),
+            Form(kind * 2, "({0} IS $notDISTINCT FROM {1})", tie=tie, is_strict=True)]
 
 
 FORMS = {
@@ -108,6 +122,10 @@ FORMS = {
         Form("c", "CAST({0} AS INTEGER)", "CAST({0} AS INTEGER)::DOUBLE"),
         Form("t", "length({0})", "length({0})::DOUBLE"), Form("tt", "instr({0}, {1})", "instr({0}, {1})::DOUBLE"),
         Form("t", "octet_length({0})", "strlen({0})::DOUBLE"), Form("ww", "({0} - {1})", is_strict=True),
+        Form("n", "({0})::float8"), Form("ww", "EXTRACT(EPOCH FROM {0} - {1})", "epoch(utc({0}) - utc({1}))", is_strict=True),
+        Form("ww", "number(({0})::date - ({1})::date)", "(utc({0})::date - utc({1})::date)::DOUBLE", is_strict=True),
+        Form("ww", "date_diff($part, {0}, {1})", "date_diff($part, utc({0}), utc({1}))::DOUBLE"),
+        Form("nnn", "length([{0}, {1}, {2}])", "length([{0}, {1}, {2}])::DOUBLE", exact="always", is_strict=True),
         *choices("n")],
     "t": [
         Form("tt", "({0} || {1})", is_strict=True), Form("t", "trim({0})"), Form("ttt", "replace({0}, {1}, {2})"),
@@ -118,16 +136,23 @@ FORMS = {
         Form("n", "CAST(TRY_CAST(floor({0}) AS INTEGER) AS TEXT)", tie="near_step({0})"), Form("c", "CAST({0} AS VARCHAR)"),
         *[Form("w", "text(format_time({0}, $format, $zone))", "strftime(wall({0}, $zone), $format)")] * 2,
         Form("w", "CAST(format_time({0}) AS DATE)", "CAST(wall({0}, 'UTC') AS DATE)::VARCHAR"),
+        *[Form("w", "CAST({0} AS DATE)", "utc({0})::DATE::VARCHAR")] * 2, Form("t", "text(split_part({0}, $separator, $start))", "split_part({0}, $separator, $start)"),
+        Form("w", "text(({0})::date $sign $days)", "(utc({0})::date $sign $days)::VARCHAR",
+             "CASE WHEN NOT is_outside(epoch(utc({0})::date $sign $days)) THEN (utc({0})::date $sign $days)::VARCHAR END", YEARS),
+        Form("tc", "json_object('a', {0}, 'b', json_array({1}, NULL))::text", is_strict=True),
+        Form("tc", "{{'a': [{0}], 'b': {1}}}::text", "to_json({{'a': [{0}], 'b': {1}}})::text", is_strict=True),
         *choices("t")],
     "c": [
         *comparisons("n") * 3, *comparisons("t"), *comparisons("w"), *[Form("cc", "({0} AND {1})"), Form("cc", "({0} OR {1})")] * 4,
         Form("c", "(NOT {0})"), Form("c", "({0} IS $not$truth)"), Form("cc", "coalesce({0}, {1})"), Form("n", "CAST({0} AS BOOLEAN)"),
         Form("t", "TRY_CAST(trim({0}) AS BOOLEAN)"), Form("t", "({0} $notLIKE $like)"), Form("t", "regexp_like({0}, $pattern)", "regexp_matches({0}, $pattern)"),
+        Form("ww", "({0} - {1} $compare $span)", "(utc({0}) - utc({1}) $compare $span)", is_strict=True),
         Form("t", "({0} $notILIKE $like)", listed="(ascii_lower({0}) $notLIKE ascii_lower($like))", difference=LETTERS)],
     "w": [
-        Form("w", "({0} + $seconds)"), Form("w", "truncate_time({0}, 'hour')", "epoch(date_trunc('hour', wall({0}, 'UTC')))"),
-        *[Form("w", "truncate_time({0}, $unit, $zone)", "epoch(timezone($zone, date_trunc($unit, wall({0}, $zone))::TIMESTAMP))")] * 2,
-        Form("w", "parse_time(format_time({0}, '%Y-%m-%d %H:%M:%S'), $zone)", "epoch(timezone($zone, wall({0}, 'UTC')))"),
+        moved("parse_time({0} + $seconds)", "({0} + $seconds)"), *[moved("({0} $sign $interval)", "epoch(utc({0}) $sign $interval)")] * 2,
+        Form("w", "({0})::timestamp", "{0}"), Form("w", "truncate_time({0}, 'hour')", "epoch(date_trunc('hour', wall({0}, 'UTC')))"),
+        *[moved("truncate_time({0}, $unit, $zone)", "epoch(timezone($zone, date_trunc($unit, wall({0}, $zone))::TIMESTAMP))")] * 2,
+        moved("parse_time(format_time({0}, '%Y-%m-%d %H:%M:%S'), $zone)", "epoch(timezone($zone, wall({0}, 'UTC')))"),
         Form("ww", "$extreme({0}, {1})", is_strict=True)],
 }
 
@@ -154,6 +179,12 @@ def constant(value):
     return Expression(repr(value), *[f"'{value!r}'::DOUBLE"] * 2)
 
 
+def time_in_any_year(random):
+    """Prefers the ends, and the years whose seconds look like a date or like milliseconds."""
+    year = random.choice([random.randint(1, 9999)] * 4 + [1, 9999, random.randint(1966, 1974), random.randint(5100, 5200)])
+    return datetime(year, 1, 1) + timedelta(seconds=random.randrange(365 * 86400))
+
+
 def combine(form, operands, constants):
     def fill(template, side):
         text = re.sub(r"\$([a-z]+)", lambda name: constants[name[1]].replace("{", "{{").replace("}", "}}"), template)
@@ -178,8 +209,8 @@ def combine(form, operands, constants):
 
 
 class Generator:
-    def __init__(self, random, data, rows):
-        self.random, self.data, self.rows = random, data, rows
+    def __init__(self, random, data, rows, has_all_years):
+        self.random, self.data, self.rows, self.has_all_years = random, data, rows, has_all_years
         self.avoids_failures = False
         self.has_aggregates = False  # the leaves of numbers are aggregates
 
@@ -197,12 +228,13 @@ class Generator:
         if self.data.time and not self.has_aggregates and self.random.random() < 0.85:
             ours = self.random.choice(["parse_time(payload.{})", "CAST(payload.{} AS TIMESTAMPTZ)"]).format(self.data.time)
             return Expression(ours, *[f'epoch("{self.data.time}"::TIMESTAMPTZ)'] * 2)
-        time = constant(self.random.randrange(400_000_000, 1_700_000_000, 1800))
+        at = time_in_any_year(self.random) if self.has_all_years else datetime(1970, 1, 1) + timedelta(seconds=self.random.randrange(400_000_000, 1_700_000_000, 1800))
+        time = Expression(f"TIMESTAMP '{at}'", *[f"epoch(TIMESTAMP '{at}')"] * 2)
         if not self.data.zone or self.has_aggregates:
             return time
         zone = self.data.zone
-        return combine(Form("w", f"truncate_time({{0}}, 'month', payload.{zone})",
-                            f"epoch(timezone({zone}, date_trunc('month', wall({{0}}, {zone}))::TIMESTAMP))"), [time], {})
+        return combine(moved(f"truncate_time({{0}}, 'month', payload.{zone})",
+                             f"epoch(timezone({zone}, date_trunc('month', wall({{0}}, {zone}))::TIMESTAMP))"), [time], {})
 
     def leaf(self, kind):
         r = self.random

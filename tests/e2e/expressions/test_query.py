@@ -174,16 +174,26 @@ def test_values_keep_their_digits_and_their_text(shop):
     assert rows(shop, "odd", select=["sum(payload.a)", "last(payload)"], as_text=True) == [("12345678901234567890.1", '"no JSON"')]
 
 
+def test_a_spreadsheet_that_divides_at_semicolons_finds_no_formula(shop):
+    texts = ["a;=1+1;b", "a; @x", 'a;"=1"', "a\n=1", "a\r\n\r\n+1", ["a;-1"]]
+    store(shop, "semicolons", [json.dumps({"n": 1, "a": text}) for text in texts] + [json.dumps({"n": -5, "a": "1+SUM(A1)"})])
+    words = ("query", "semicolons", "--select", "n = payload.n", "--select", "a = payload.a")
+    *rows, last = csv.reader(io.StringIO(good(run(shop, *words, "--spreadsheet"))), delimiter=";")
+    assert [cell for row in rows for cell in row if cell.lstrip(' "').startswith(tuple("=+-@"))] == []
+    assert last == ['-5,"1+SUM(A1)"']
+    assert "6 of these texts for a formula" in run(shop, *words, "--csv")[2]
+
+
 def test_a_text_stays_a_text_in_a_spreadsheet(shop):
-    formulas, others = ["=1+1", "+49 30", "-5", "@sum", " =1", "\t1", "\uff1d1", '=a,"b"'], ["a=1", "a;=1", "'a"]
+    formulas, others = ["=1+1", "+49 30", "-5", "@sum", " =1", "\t1", "\uff1d1", '=a,"b"'], ["a=1", "a;1", "'a"]
     store(shop, "cells", [json.dumps({"a": value}) for value in [*formulas, *others, -5, -0.5]])
     words = ("query", "cells", "--select", '"=a" = payload.a')
     code, out, err = run(shop, *words, "--spreadsheet")
-    assert (code, err) == (0, "") and '"a;=1"' in out
+    assert (code, err) == (0, "") and '"a;1"' in out
     assert [cell for cell, in csv.reader(io.StringIO(out))] == ["\ufeff'=a", *(f"'{text}" for text in formulas), *others, "-5", "-0.5"]
     code, out, err = run(shop, *words, "--csv")
     assert [cell for cell, in csv.reader(io.StringIO(out))] == ["=a", *formulas, *others, "-5", "-0.5"]
-    assert code == 0 and "9 of these texts for a formula: use --spreadsheet" in err and "\na;=1\n" in out
+    assert code == 0 and "9 of these texts for a formula: use --spreadsheet" in err and "\na;1\n" in out
     assert run(shop, "query", "cells", "--select", "n = -count(*)", "--csv") == (0, "n\n-13\n", "")
     assert run(shop, *words, "--spreadsheet", "--json")[:2] == (2, "")
 

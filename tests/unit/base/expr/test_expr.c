@@ -93,7 +93,7 @@ static void errors_have_a_place(void **state)
 		{ "(payload.a", "column 11: expected ), found the end" },
 		{ "sin(1) > 0", "column 1: unknown function" },
 		{ "MOD(1, 2) > 0", "column 1: unknown function; write a % b" },
-		{ "stored_time > '2026-03-01'",
+		{ "stored_time - '2026-03-01' > 0",
 			"column 15: expected a number, found text; for a time, put it into parse_time()" },
 		{ "header['a b']", "column 7: expected the name of a header, as in header['Type']" },
 		{ "subject = '\xff'", "column 12: a byte that is not text in UTF-8" },

@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A time keeps its unit in each path, and no path is silent about a value of the wrong type."""
+import io
+import json
+import shutil
+import subprocess
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import fastavro
+import pytest
+
+from cli_run import bad, good, lines, thebes
+from harness import binary_under_test, free_port, until
+from plain_client import Client
+from releases import earlier_releases
+from web_client import WEB, Web
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+
+MONTH = "CAST(truncate_time(payload.t, 'month') AS DATE)"
+
+
+@pytest.fixture
+def server(make_server):
+    return make_server(*WEB, jetstream=True)
+
+
+def produce(run, station, *payloads):
+    good(run("produce", station, input="".join(json.dumps(payload) + "\n" for payload in payloads)))
+
+
+def stored(run, station):
+    return [row["payload"] for row in lines(run("query", station, "--json", "--select", "payload"))]
+
+
+def await_flow(run, name, read):
+    return until(lambda: (info := lines(run("flow", "info", name, "--json"))[0])["read"] >= read and info["lag"] == 0 and info, f"the flow {name}", pause=0.05)
+
+
+def selected(run, station, *selects, options=()):
+    return lines(run("query", station, "--json", *options, *(word for select in selects for word in ("--select", select))))
+
+
+def test_each_path_counts_comparisons_of_different_types(server, run):
+    for name in ("orders", "large"):
+        good(run("station", "add", name))
+    produce(run, "orders", {"price": "19.90"}, {"price": 20}, {"price": 5}, {}, {"price": "7"})
+    where = ("--where", "payload.price > 10")
+
+    code, out, err = run("query", "orders", *where, "--select", "n = count(*)", "--json")
+    assert (code, json.loads(out)) == (0, {"n": 1}) and "in 2 of 5 messages" in err and "a text is compared with a number" in err
+    assert "in 2 of 5 messages" in run("query", "orders", "--select", "sum(payload.price)")[2]
+    assert "the result for the key" in run("query", "orders", "--select", "p = max(payload.price)", "--having", "payload.p > 10")[2]
+    assert run("query", "orders", "--where", "payload.price::numeric > 10", "--select", "n = count(*)", "--csv") == (0, "n\n2\n", "")
+
+    good(run("flow", "add", "large", "--from", "orders", *where, "--to", "large"))
+    assert {"written": 1, "unmatched": 4, "unreadable": 2, "failed": 0}.items() <= await_flow(run, "large", 5).items()
+    assert lines(run("consume", "orders", "--group", "g", *where)) == [{"price": 20}]
+    assert lines(run("group", "info", "orders", "g", "--json"))[0]["unevaluated"] == 2
+    assert "for 2 of the messages" in run("consume", "orders", *where)[2]
+    found = Web(server).get("stations/orders/messages", params={"where": where[1]}).json
+    assert (len(found["messages"]), found["unevaluated"]) == (1, 2) and "compared" in found["unevaluated_reason"]
+
+    good(run("flow", "add", "fails", "--from", "orders", "--to", "no{payload.absent}"))
+    until(lambda: len(lines(run("dls", "ls", "orders", "--json"))) == 5, "the dead letters", pause=0.05)
+    code, out, err = run("dls", "ls", "orders", *where, "--json")
+    assert (code, out.count("\n")) == (0, 1) and "leaves out 2 of the dead letters" in err
+
+
+def avro_schema(unit):
+    return {"type": "record", "name": "Birth", "fields": [{"name": "day", "type": {"type": "int", "logicalType": "date"}},
+                                                          {"name": "at", "type": ["null", {"type": "long", "logicalType": f"timestamp-{unit}"}]}]}
+
+
+def avro_of(schema, time):
+    out = io.BytesIO()
+    fastavro.schemaless_writer(out, schema, {"day": time.date(), "at": time})
+    return out.getvalue()
+
+
+def test_avro_has_its_units_and_may_not_change_them(server, run):
+    times = [datetime(1, 1, 1, tzinfo=UTC), datetime(1970, 1, 2, 3, tzinfo=UTC), datetime(9999, 12, 31, 23, tzinfo=UTC)]
+    good(run("station", "add", "births"))
+    good(run("schema", "add", "birth", "-", "--type", "avro", input=json.dumps(avro_schema("millis"))))
+    good(run("schema", "attach", "birth", "births"))
+    client = Client(server.port)
+    for time in times:
+        client.request("births$1.final", avro_of(avro_schema("millis"), time))
+
+    rows = selected(run, "births", "at = format_time(payload.at)", "day = payload.day::date", "ms = payload.at", "old = payload.at < stored_time")
+    assert rows == [{"at": time.isoformat().replace("+00:00", "Z"), "day": time.date().isoformat(), "old": time.year < 2000,
+                     "ms": (time - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)} for time in times]
+    assert selected(run, "births", "last = max(payload.at)::date", "days = max(payload.day) - min(payload.day)") == [{"last": "9999-12-31", "days": 3652058}]
+    windows = selected(run, "births", "n = count(*)", options=("--where", "payload.day = DATE '1970-01-02'", "--window", "1h", "--time", "payload.at"))
+    assert [row["window_start"][:13] for row in windows] == ["1970-01-02T03"]
+    bad(run("schema", "add", "birth", "-", "--type", "avro", input=json.dumps(avro_schema("micros"))), 1, "the unit of the date or time changes")
+
+
+def test_protobuf_has_times_and_values_that_its_enum_lacks(server, run):
+    good(run("station", "add", "orders"))
+    good(run("schema", "add", "order", "-", "--type", "protobuf", input="""syntax = "proto3"; import "google/protobuf/timestamp.proto";
+        message Order { enum State { NEW = 0; PAID = 1; } State state = 1; google.protobuf.Timestamp at = 2; }"""))
+    good(run("schema", "attach", "order", "orders"))
+    client = Client(server.port)
+    for payload in (b"\x08\x01\x12\x02\x08\x3c", b"\x08\x07\x12\x04\x08\x3c\x10\x05"):  # a minute after 1970, and 5 ns later
+        client.request("orders$1.final", payload)
+
+    assert selected(run, "orders", "state = payload.state", options=("--where", "payload.state <> 'PAID' AND payload.at < stored_time")) == [{"state": 7}]
+    assert selected(run, "orders", "last = max(payload.at)") == [{"last": "1970-01-01T00:01:00.000000005Z"}]
+    assert good(run("consume", "orders", "--where", "payload.state NOT IN ('NEW', 'PAID')", "--json")).count("\n") == 1
+
+
+def test_the_results_of_an_aggregate_keep_their_times(server, run):
+    for name in ("people", "months"):
+        good(run("station", "add", name))
+    produce(run, "people", {"t": "9999-12-31"})
+    good(run("flow", "add", "months", "--from", "people", "--window", "none", "--group-by", "truncate_time(payload.t, 'month')", "--to", "months",
+             "--select", "last = max(payload.t::timestamp)", "--set", "payload.days = [payload.key::date, payload.last::date]"))
+    assert until(lambda: stored(run, "months"), "the result", pause=0.05) == [{"key": 253399622400, "last": 253402214400, "days": ["9999-12-01", "9999-12-31"]}]
+    assert "Marks" not in good(run("tail", "months", "--json"))
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+def test_a_flow_gets_the_new_results_when_the_upgrade_is_finished(make_server, previous):
+    """The old version stores a message in `past`, and then waits for `future`. So the next version finds it unacknowledged."""
+    server = make_server(binary=previous, jetstream=True)
+
+    def run(*words, **how):
+        return thebes(*words, "--server", server.url(), "--timeout", "30s", **how)
+
+    for name in ("people", "past"):
+        good(run("station", "add", name))
+    good(run("station", "add", "future", "--retention", "ack"))  # refuses outputs until it has a group
+    produce(run, "people", {"t": "9999-12-31"}, {"t": "2999-01-01"})
+    good(run("flow", "add", "f", "--from", "people", "--where", f"{MONTH} > '2100'", "--to", "future", "--else", "past"))
+    until(lambda: stored(run, "past"), "the output of the old version", pause=0.05)
+    assert server.stop() == 0
+    server.binary = binary_under_test()
+    server.start()
+
+    bad(run("flow", "add", "newer", "--from", "people", "--to", "past", "--where", "payload.t::date > '2100'"), 1, "finish-upgrade")
+    bad(run("group", "add", "people", "newer", "--where", "payload.t IS DISTINCT FROM 1"), 1, "finish-upgrade")
+    words = ("query", "people", "--select", "last = max(parse_time(payload.t))", "--csv", "--server", server.url())
+    assert subprocess.check_output([previous, *words], text=True) == good(thebes(*words)) == "last\n253402214400\n"
+    good(run("flow", "pause", "f"))
+    good(run("cluster", "finish-upgrade"))
+    good(run("group", "add", "future", "g"))
+    good(run("flow", "resume", "f"))
+    produce(run, "people", {"t": "9999-01-01"})
+    await_flow(run, "f", 1)
+    assert (stored(run, "past"), stored(run, "future")) == ([{"t": "9999-12-31"}], [{"t": "2999-01-01"}, {"t": "9999-01-01"}])
+
+
+def zone_findings(server):
+    findings = Client(server.port).request("$JS.API.THEBES.DOCTOR", {})["findings"]
+    return [(f["node"], f["severity"], f["details"]["tzdata"], f["details"]["other_tzdata"]) for f in findings if f["check"] == "zone_rules_differ"]
+
+
+def test_the_doctor_compares_the_rules_of_zones_with_those_of_the_system(make_server, tmp_path):
+    own = json.loads(good(thebes("version", "--json")))["tzdata"]
+    for release, wanted in ((own, []), ("2999a", [("n", "warning", own, "2999a")])):
+        (tmp_path / "tzdata.zi").write_text(f"# version {release}\n")
+        assert zone_findings(make_server("--name", "n", jetstream=True, env={"TZDIR": str(tmp_path)})) == wanted
+
+
+@pytest.mark.bulk
+def test_the_doctor_compares_the_rules_of_zones_between_nodes(make_server, tmp_path):
+    own, older = json.loads(good(thebes("version", "--json")))["tzdata"], tmp_path / "older"
+    shutil.copy(binary_under_test(), older)
+    older.write_bytes(Path(binary_under_test()).read_bytes().replace(own.encode() + b"\0", b"1999a\0"))
+    ports = [free_port() for _ in range(3)]
+    routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports)
+    servers = [make_server(config=f'server_name: n{n}\ncluster {{ name: c, listen: "127.0.0.1:{port}", routes: [{routes}] }}', jetstream=True,
+                           binary=older if n == 2 else None, env={"TZDIR": str(tmp_path)}) for n, port in enumerate(ports)]
+    assert until(lambda: zone_findings(servers[0]), "the finding", pause=0.1) == [("n2", "warning", "1999a", own)]

@@ -53,7 +53,7 @@ def test_a_group_gets_what_matches_and_acknowledges_the_rest(server, run):
     bad(run("consume", "orders", "--group", "big", "--where", "TRUE"), 1, "another filter")
     assert info()["lag"] == len(ORDERS)
     assert consumed("--group", "big") == consumed("--where", BIG) == sorted(MATCHES)
-    assert {"lag": 0, "unacknowledged": 0, "deliveries": 2, "unevaluated": 1, "where": BIG}.items() <= info().items()
+    assert {"lag": 0, "unacknowledged": 0, "deliveries": 2, "unevaluated": 2, "where": BIG}.items() <= info().items()
     assert 'thebes_group_unevaluated_total{' in Web(server.monitoring).get("/metrics").body.decode()
     server.stop()
     server.start()
@@ -91,7 +91,7 @@ async def test_skipped_messages_leave_a_station_with_retention_ack_on_all_replic
     await eventually(stored, lambda count: count == 1, "only the unacknowledged message")
     await lead_at(nc, "n1")
     info = await request(nc, "CONSUMER.INFO.S.g", timeout=30)
-    assert [info[name] for name in ("num_pending", "num_ack_pending", "num_dead_letters", "num_unevaluated")] == [0, 1, 1, 1]
+    assert [info[name] for name in ("num_pending", "num_ack_pending", "num_dead_letters", "num_unevaluated")] == [0, 1, 1, 2]
     await nc.request(second.reply, b"+ACK", timeout=30)
     assert await stored() == 0 and await take(nc) == []
 

@@ -55,7 +55,7 @@ static bool span_print(struct buf *to, __int128 ns)
 static void time_number_print(struct buf *to, enum postgres_time_type type, struct slice number, enum json_mark mark)
 {
 	__int128 ns;
-	const bool is_point = mark_is_time(mark) || (mark == MARK_NONE && number_shows_unit(number));
+	const bool is_point = mark_is_time(mark) || number_shows_unit(number);
 	if (type == TIME_TYPE_POINT && is_point && expr_time_of_number(number, mark, &ns))
 		point_print(to, ns);
 	else if (type != TIME_TYPE_SPAN || !mark_is_span(mark) || !mark_number_to_ns(mark, number, &ns) ||

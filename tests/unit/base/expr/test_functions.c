@@ -117,7 +117,7 @@ static void constant_arguments_are_checked(void **state)
 		{ "greatest(1, 'a')", "expected a number, found text" },
 		{ "nullif(1)", "another argument" },
 		{ "truncate_time(0, '0s')", "or a duration" },
-		{ "stored_time > '2024-01-01'", "expected a number" },
+		{ "stored_time > 'yesterday'", "expected a number" },
 		{ "payload.event-source", "a hyphen subtracts" },
 	};
 	struct expr_error error;

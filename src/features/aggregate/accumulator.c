@@ -6,7 +6,8 @@
 
 #include "thebes/base/varint.h"
 
-enum { KINDS_OF_A_MARK = 8 };
+enum { KINDS_OF_A_MARK = 8, COUNT_MARK_SHIFT = 58 };
+#define COUNT_MAX (((uint64_t)1 << COUNT_MARK_SHIFT) - 1) /* of a sum */
 #define COUNT_HAS_WIDE ((uint64_t)1 << 63)
 
 /* Refuses a number with more bytes than it needs, so that a row has one encoding. */
@@ -39,7 +40,7 @@ struct slice row_read_text(struct row_reader *r)
 
 static void sum_write(const struct accumulator *c, struct buf *to)
 {
-	uvarint_append(to, c->count | (c->wide.n ? COUNT_HAS_WIDE : 0));
+	uvarint_append(to, c->count | (uint64_t)c->mark << COUNT_MARK_SHIFT | (c->wide.n ? COUNT_HAS_WIDE : 0));
 	for (size_t i = 0; c->count && i < SUM_LIMBS; i++) {
 		int64_t limb = c->sum.limbs[i];
 		uvarint_append(to, (uint64_t)(limb < 0 ? -2 * limb - 1 : 2 * limb));
@@ -50,7 +51,13 @@ static void sum_write(const struct accumulator *c, struct buf *to)
 static void sum_read(struct row_reader *r, struct accumulator *out)
 {
 	const uint64_t head = row_read_u64(r, UINT64_MAX);
-	out->count = head & ~COUNT_HAS_WIDE;
+	const uint64_t mark = (head & ~COUNT_HAS_WIDE) >> COUNT_MARK_SHIFT;
+	out->count = head & COUNT_MAX;
+	if (mark >= MARK_COUNT || (mark && out->count == 0)) {
+		*r = (struct row_reader) { .has_failed = true };
+		return;
+	}
+	out->mark = (enum json_mark)mark;
 	for (size_t i = 0; out->count && i < SUM_LIMBS; i++) {
 		int64_t code = (int64_t)row_read_u64(r, SUM_BASE - 1);
 		out->sum.limbs[i] = code % 2 ? -(code + 1) / 2 : code / 2;
@@ -177,8 +184,10 @@ static void accumulator_merge(enum fold_function function, struct accumulator *t
 	struct wide_space spaces[2])
 {
 	if (function < FOLD_MIN) {
-		to->count = u64_min(to->count + other->count, INT64_MAX);
-		if (function == FOLD_SUM || function == FOLD_AVG) sum_add(&to->sum, &other->sum);
+		const bool has_sum = function == FOLD_SUM || function == FOLD_AVG;
+		if (other->count && to->mark != other->mark) to->mark = to->count ? MARK_NONE : other->mark;
+		to->count = u64_min(to->count + other->count, has_sum ? COUNT_MAX : INT64_MAX);
+		if (has_sum) sum_add(&to->sum, &other->sum);
 		if (other->wide.n) to->wide = wide_merge(to->wide, other->wide, WIDE_SUM_REACH, &spaces[0]);
 		if (other->squares.n)
 			to->squares = wide_merge(to->squares, other->squares, WIDE_SQUARES_REACH, &spaces[1]);

@@ -3,7 +3,8 @@
  * and counts are varints. There is one accumulator for each call:
  *
  *   count         count
- *   sum, avg      count; unless it is 0, the limbs of the sum. With bit 63 of the count, a wide sum follows
+ *   sum, avg      count; unless it is 0, the limbs of the sum. With bit 63 of the count, a wide sum follows.
+ *                 Its bits from 58 on have the mark that all terms share
  *   stddev        count; unless it is 0, the wide sums of the numbers and of their squares
  *   distinct      twice the count of an entry; with 1 added, the length and the fingerprints of values follow
  *   min, max      kind + 8 × mark; unless it is NULL, length and text

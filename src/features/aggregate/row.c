@@ -132,6 +132,9 @@ static const char *row_make_accumulator(
 
 	c->count = 1;
 	c->text = buf_slice(&a->text);
+	const bool keeps_unit = call->function == FOLD_AVG ? mark_is_span(typing.mark) || mark_is_time(typing.mark)
+							   : call->function == FOLD_SUM && mark_is_span(typing.mark);
+	if (keeps_unit && a->is_typed) c->mark = typing.mark;
 	if (is_sum) return row_make_term(call->function, in, c, space);
 	if (call->function == FOLD_DISTINCT) row_make_fingerprint(a, index, kind, c, space);
 	if (call->function < FOLD_MIN || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;

@@ -92,6 +92,7 @@ def test_avro_has_its_units_and_may_not_change_them(server, run):
     assert rows == [{"at": time.isoformat().replace("+00:00", "Z"), "day": time.date().isoformat(), "old": time.year < 2000,
                      "ms": (time - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)} for time in times]
     assert selected(run, "births", "last = max(payload.at)::date", "days = max(payload.day) - min(payload.day)") == [{"last": "9999-12-31", "days": 3652058}]
+    assert selected(run, "births", "hours = sum(payload.at - (payload.at - 3600000)) / INTERVAL '1 hour'") == [{"hours": 3}]
     windows = selected(run, "births", "n = count(*)", options=("--where", "payload.day = DATE '1970-01-02'", "--window", "1h", "--time", "payload.at"))
     assert [row["window_start"][:13] for row in windows] == ["1970-01-02T03"]
     bad(run("schema", "add", "birth", "-", "--type", "avro", input=json.dumps(avro_schema("micros"))), 1, "the unit of the date or time changes")

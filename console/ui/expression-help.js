@@ -13,7 +13,7 @@ const EXAMPLES = [
 	["Missing fields", "payload.note IS NULL"],
 	["Types", "CAST(payload.count AS INTEGER) > 5"],
 	["Arithmetic", "sqrt(power(payload.x, 2) + power(payload.y, 2)) < 10"],
-	["Times, in seconds", "stored_time - parse_time(payload.sent) > 60"],
+	["Times", "stored_time - payload.sent::timestamp > INTERVAL '1 minute'"],
 	["Dates", "format_time(truncate_time(stored_time, 'week'), '%Y-%m-%d') = '2026-03-02'"],
 	["Time zones", "format_time(stored_time, '%H', 'Europe/Berlin') BETWEEN 9 AND 17"],
 	["Patterns", "regexp_like(payload.sku, '^A-[0-9]+$')"],

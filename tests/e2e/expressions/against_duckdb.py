@@ -23,7 +23,7 @@ import duckdb
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from expressions.generator import DECIMALS, DIFFERENCES, MACROS, ZONES, Form, Generator, combine, constant, time_in_any_year  # noqa: E402
+from expressions.generator import DECIMALS, DIFFERENCES, MACROS, ZONES, Form, Generator, any_time, combine, constant  # noqa: E402
 from expressions.paths import END, SLOTS, TEXT_BYTES_MAX, Failure, Refusal, Station, condition_of  # noqa: E402
 from expressions.real_data import DATA_SETS, sample  # noqa: E402
 from harness import ROOT, Server  # noqa: E402
@@ -120,7 +120,7 @@ class Round:
         self.data = DATA_SETS[seed % len(DATA_SETS)]
         self.rows = sample(self.data, self.random, ROWS)
         for row in self.rows if has_all_years and self.data.time else ():
-            row[self.data.time] = time_in_any_year(self.random).isoformat() + "Z"
+            row[self.data.time] = any_time(self.random).isoformat() + "Z"
         self.generator, self.oracle = Generator(self.random, self.data, self.rows, has_all_years), Oracle(db)
         self.station, self.checks = Station(server, f"s{seed}", self.rows), []
 

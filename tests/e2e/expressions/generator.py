@@ -179,7 +179,7 @@ def constant(value):
     return Expression(repr(value), *[f"'{value!r}'::DOUBLE"] * 2)
 
 
-def time_in_any_year(random):
+def any_time(random):
     """Prefers the ends, and the years whose seconds look like a date or like milliseconds."""
     year = random.choice([random.randint(1, 9999)] * 4 + [1, 9999, random.randint(1966, 1974), random.randint(5100, 5200)])
     return datetime(year, 1, 1) + timedelta(seconds=random.randrange(365 * 86400))
@@ -228,7 +228,7 @@ class Generator:
         if self.data.time and not self.has_aggregates and self.random.random() < 0.85:
             ours = self.random.choice(["parse_time(payload.{})", "CAST(payload.{} AS TIMESTAMPTZ)"]).format(self.data.time)
             return Expression(ours, *[f'epoch("{self.data.time}"::TIMESTAMPTZ)'] * 2)
-        at = time_in_any_year(self.random) if self.has_all_years else datetime(1970, 1, 1) + timedelta(seconds=self.random.randrange(400_000_000, 1_700_000_000, 1800))
+        at = any_time(self.random) if self.has_all_years else datetime(1970, 1, 1) + timedelta(seconds=self.random.randrange(400_000_000, 1_700_000_000, 1800))
         time = Expression(f"TIMESTAMP '{at}'", *[f"epoch(TIMESTAMP '{at}')"] * 2)
         if not self.data.zone or self.has_aggregates:
             return time

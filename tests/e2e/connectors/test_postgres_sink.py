@@ -77,7 +77,7 @@ def test_a_time_is_written_as_a_time(db, pipeline):
     edits = [*(f"{name} = payload.at::timestamp" for name in ("at", "plain", "day", "seconds")), "times = [payload.at::timestamp, NULL]", "took = -INTERVAL '26 hours'"]
     good(pipeline.run("flow", "add", "f", "--from", "s", "--to", "c:t", *(word for edit in edits for word in ("--set", f"payload.{edit}"))))
     pipeline.await_written()
-    assert db.sql("""SET timezone = 'UTC'; SELECT at::timestamp FROM t WHERE plain = at::timestamp AND day = at::date AND times = ARRAY[at, NULL] AND
+    assert db.sql("""SET timezone = 'UTC'; SET datestyle = ISO; SELECT at::timestamp FROM t WHERE plain = at::timestamp AND day = at::date AND times = ARRAY[at, NULL] AND
         took = '-26 hours' AND seconds = extract(epoch FROM at) AND sent = '2026-03-01 01:55:01' ORDER BY id""").splitlines()[-4:] == times
 
 
@@ -92,8 +92,8 @@ def test_times_of_avro_and_of_aggregates_are_written_as_times(db, pipeline):
     good(pipeline.run("flow", "add", "months", "--from", "s", "--to", "c:months?key=key", "--window", "none", "--group-by", "truncate_time(payload.day, 'month')",
                       "--select", "last = max(payload.day)"))
     pipeline.await_written()
-    assert db.sql("SELECT * FROM t") == "1971-02-05|1970-01-01 00:00:01.000001|08:30:00"
-    assert pipeline.until(lambda: db.sql("SELECT * FROM months"), "the result") == "1971-02-01|1971-02-05"
+    assert db.sql("SET datestyle = ISO; SELECT * FROM t") == "1971-02-05|1970-01-01 00:00:01.000001|08:30:00"
+    assert pipeline.until(lambda: db.sql("SET datestyle = ISO; SELECT * FROM months"), "the result") == "1971-02-01|1971-02-05"
 
 
 def test_any_error_of_a_type_an_extension_or_a_trigger_makes_a_dead_letter(db, pipeline):

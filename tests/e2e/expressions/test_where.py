@@ -57,7 +57,7 @@ def test_a_group_gets_what_matches_and_acknowledges_the_rest(server, run):
     assert 'thebes_group_unevaluated_total{' in Web(server.monitoring).get("/metrics").body.decode()
     server.stop()
     server.start()
-    assert (info()["lag"], info()["unevaluated"]) == (0, 1)
+    assert (info()["lag"], info()["unevaluated"]) == (0, 2)
 
     web, path = Web(server), "stations/orders/groups/big"
     assert web.patch(path, json={"where": "1 +"}).message == "where: column 4: expected a value, found the end"

@@ -94,7 +94,7 @@ export default function schedulesPage(page) {
 			{ title: "Schedule", cell: repetition },
 			due,
 			{ title: "Last", cell: (entry) => (entry.last ? timeAgo(entry.last) : none()), wide: true },
-			{ title: "Problem", cell: (entry) => (entry.problem ? h("span", badge("Refused", "warning"), " ", entry.problem) : none()), grow: true },
+			{ title: "Problem", cell: (entry) => (entry.problem ? h("span", badge("Refused", "warn"), " ", entry.problem) : none()), grow: true },
 			action,
 		];
 		const rows = data.schedules.toSorted((a, b) => a.ref.localeCompare(b.ref));

@@ -26,6 +26,13 @@ def test_group_is_created_changed_paused_reset_and_removed(demo, visit):
     assert (group["max_deliveries"], group["backoff"]) == (4, [10**10, 6 * 10**10])
 
     press(page, "Settings")
+    submit(page, "Save", {"Retry delays": "5s, 1h"}, "thebes group set parcels sorter --retry-delay 5s,1h")
+    expect(page.locator(".facts")).to_contain_text("5s, 1h")
+    press(page, "Settings")
+    run_instead(demo, page, {"Retry delays": ""}, "--retry-delay ''")
+    assert "retry_delay" not in demo.api("GET", route)
+
+    press(page, "Settings")
     submit(page, "Save", {"Only messages where": "payload.total > 100"}, "thebes group set parcels sorter --where 'payload.total > 100'")
     expect(page.locator(".facts")).to_contain_text("payload.total > 100")
     press(page, "Settings")

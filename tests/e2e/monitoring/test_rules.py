@@ -43,6 +43,8 @@ FAULTS = [
     ("GroupBehind", {"group_oldest_age_seconds": gauge(1, 900)}),
     ("GroupStuck", {"group_oldest_deliveries": gauge(1, 3)}),
     ("DeadLetters", {"stream_failed_total": counter()}),
+    ("DeadLettersDiscarded", {"stream_dead_letters_discarded_total": counter()}),
+    ("GroupStopped", {"group_stopped": gauge(0, 1)}),
     ("TierFails", {"stream_tier_failing": gauge(0, 1)}),
     ("ReplicaLags", {"stream_replica_lag_entries": gauge(5, 5000)}),
     ("FlowWaits", {"flow_waiting": gauge(0, 1)}),

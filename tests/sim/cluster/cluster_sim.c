@@ -32,6 +32,7 @@
  *   windows    with --pump 1: aggregates count each message once, and write each window once (cluster_windows.c)
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   restores   with --pump 1, or alone with --restores 1: disks go back, and each new message reaches each reader once (cluster_restores.c)
+ *   retries    with --retries 1: retry delays, refusals and reasons outlive leaders; full dead letters lose nothing (cluster_retries.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *              and are put back to earlier disks; that alone with --restores 2 (cluster_region_restores.c)
@@ -94,6 +95,7 @@ void world_step(struct world *w, bool with_load)
 	machines_boot_due(w);
 	sim_run_for(w->sim, STEP_NS);
 	if (w->watches_segments) world_age_step(w);
+	if (with_load && w->retries) retry_world_step(w->retries);
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load && (!w->tier || w->is_ending)); /* it has a load of its own */
 	if (with_load && w->schemas) schema_world_step(w->schemas);
@@ -356,6 +358,7 @@ static void audit(struct world *w)
 	if (w->schedules) schedule_world_audit(w->schedules);
 	if (w->recurring) recurring_world_audit(w->recurring);
 	if (w->batches) batch_world_audit(w->batches);
+	if (w->retries && !w->violation[0]) retry_world_audit(w->retries);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
 	for (unsigned i = 0; i < w->machine_count; i++)
@@ -462,6 +465,7 @@ static bool violation_counts(const struct world *w)
 	static const struct {
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " }, { "bug_s26_dead_taken", "RETURNED: " },
+		{ "bug_retry_delay_ignored", "RETRY EARLY: " }, { "bug_failure_not_replayed", "RETRY REFUSED: " },
 		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
 		{ "bug_window_folds_repeats", "WINDOW DOUBLED: " }, { "bug_flow_acks_early", "FLOW LOST: " },
 		{ "bug_flow_replans_unsettled", "FLOW DOUBLED: " }, { "bug_region_position_apart", "REGION APART: " },
@@ -548,7 +552,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		return seed_end(b, seed, w);
 	}
 	grow_old(w, scenario_of(b, seed));
-	if ((seed % 4 == 2 && !has_tier && !w->age.shape && b->variant != SCENARIO_EARLY) ||
+	if (b->variant == SCENARIO_RETRIES) w->retries = retry_world_new(w);
+	if ((seed % 4 == 2 && !w->retries && !has_tier && !w->age.shape && b->variant != SCENARIO_EARLY) ||
 		b->variant == SCENARIO_DEAD_LETTERS)
 		w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
@@ -566,8 +571,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		early_world_run(w);
 	else if (w->has_mqtt)
 		w->devices = device_world_new(w);
-	else if (w->age.shape)
-		world_run(w, FAULTS_NS / 3, true);
+	else if (w->age.shape || w->retries)
+		world_run(w, w->retries ? FAULTS_NS : FAULTS_NS / 3, true);
 	else
 		scenario_run(w, scenario_of(b, seed));
 	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);
@@ -661,6 +666,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_reads_unconfirmed", 5, SCENARIO_LEADER_CUT_OFF },
 	{ "bug_dispatcher_trusts_late", 5, SCENARIO_DISPATCHER },
 	{ "bug_dispatcher_waits_for_all", 2, SCENARIO_DISPATCHER },
+	{ "bug_retry_delay_ignored", 2, SCENARIO_RETRIES },
+	{ "bug_failure_not_replayed", 5, SCENARIO_RETRIES },
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_outlives_ack", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
@@ -802,6 +809,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_RECURRING;
 		b->floors = recurring_floors;
 		b->floor_count = COUNT_OF(recurring_floors);
+		return true;
+	}
+	if (strcmp(name, "--retries") == 0 && value == 1) {
+		static const struct batch_floor retry_floors[] = { { "retry: nak confirmed", 10 },
+			{ "retry: message parked", 5 } };
+		b->variant = SCENARIO_RETRIES;
+		b->floors = retry_floors;
+		b->floor_count = COUNT_OF(retry_floors);
 		return true;
 	}
 	if (strcmp(name, "--histories") == 0 && value == 1) {

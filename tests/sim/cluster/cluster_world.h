@@ -113,6 +113,7 @@ struct world {
 	bool is_asking;
 	bool has_zones, counts_moves; /* of cluster_balance.c */
 	struct machine *watched;      /* the one that a condition of that file is about */
+	struct retry_world *retries;  /* owned; NULL in other scenarios */
 	struct dead_world *dead;      /* owned; NULL in seeds without dead letters */
 };
 
@@ -148,6 +149,7 @@ enum scenario {
 	SCENARIO_REBUILD,
 	SCENARIO_DRAIN,
 	SCENARIO_BALANCE_FAULTS,
+	SCENARIO_RETRIES,         /* only random faults, with cluster_retries.c */
 	SCENARIO_REGIONS,         /* two clusters, with cluster_regions.c alone */
 	SCENARIO_PUMP,            /* only random faults, with cluster_pump.c, cluster_flows.c and cluster_alerts.c */
 	SCENARIO_WRITERS,         /* only random faults, with cluster_objects.c and cluster_origins.c */
@@ -236,6 +238,12 @@ struct stream *replica_of(const struct machine *m, const char *name);     /* NUL
 struct machine *stream_leader_machine(struct world *w, const char *name); /* NULL */
 /* Reads from this replica's own log. Returns true if the first message is read->from; release `read` then. */
 bool replica_read(struct machine *m, struct stream *s, struct stream_read *read);
+
+/* ---- cluster_retries.c ---- */
+
+struct retry_world *retry_world_new(struct world *w);
+void retry_world_step(struct retry_world *r);
+void retry_world_audit(struct retry_world *r);
 
 /* ---- cluster_dead_letters.c ---- */
 

@@ -1,0 +1,48 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Dead letters at their limits are reported."""
+import json
+
+import pytest
+
+from cli_run import good, lines, thebes
+from harness import until
+from targets import Hooks
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+CONFIG = 'history { interval: "100ms" }\njournal { slot_size: 1MB, slot_count: 4 }\n'
+
+
+def command_of(server):
+    return lambda *words, **how: thebes(*words, "-s", server.url(), "--timeout", "30s", **how)
+
+
+def checks(run):
+    return [finding["check"] for finding in json.loads(run("doctor", "-j")[1])["findings"]]
+
+
+@pytest.mark.parametrize("limit", [("--dls-max-count", 1), ("--dls-max-age", "1s")], ids=["count", "age"])
+def test_a_discard_is_shown_by_the_doctor_the_timeline_and_an_alert(make_server, limit):
+    server = make_server(config=CONFIG, jetstream=True)
+    run = command_of(server)
+    good(run("station", "add", "jobs", "--default-max-deliveries", 1, "--group", "workers", *limit))
+    with Hooks() as hooks:
+        good(run("alert", "add", "failures", "--on", "dead-letters", "--interval", "100ms", "--webhook", hooks.url("failures")))
+        good(run("produce", "jobs", "job", "-n", 2))
+        run("consume", "jobs", "--group", "workers", "--exec", "false")
+        until(lambda: any(change.get("check") == "dead_letters_discarded" for change in hooks.changes("failures")), "the alert", 60, 0.1)
+    until(lambda: "station jobs has discarded dead letters" in good(run("history", "events")), "the event", 60, 0.1)
+    assert server.stop() == 0
+    server.start()
+    until(lambda: "dead_letters_discarded" in checks(run), "the finding", 60, 0.1)
+
+
+def test_a_flow_waits_for_room_among_the_dead_letters(run):
+    good(run("station", "add", "jobs", "--dls-max-count", 1, "--dls-full", "hold"))
+    good(run("station", "add", "done"))
+    good(run("flow", "add", "f", "--from", "jobs", "--to", "done", "--where", "ln(payload.n) > 0"))
+    good(run("produce", "jobs", '{"n":0}'))
+    until(lambda: "group_stopped" in checks(run), "the finding", 60, 0.1)
+    good(run("produce", "jobs", '{"n":2}'))
+    assert lines(run("tail", "done", "-j")) == []
+    good(run("dls", "rm", "jobs", "--all", "-y"))
+    until(lambda: lines(run("tail", "done", "-j")), "the next message", 60, 0.1)

@@ -143,7 +143,12 @@ const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct sl
 	struct pending *p = pending_find(c, seq);
 	if (c->config.memo) return "the server reads this group itself, as for a flow: use `thebes group give-up`";
 	if (!c->set->leading || c->deleting || !p || p->acking) return "the group does not hold this message";
-	if (!pending_fail(p, DEAD_REFUSED, reason) && !accepts_loss) return "dead letters are off";
+	struct buf both = { 0 };
+	buf_append_slice(&both, reason);
+	if (p->reason_n) buf_printf(&both, "; last error: %.*s", SLICE_FMT(pending_last_error(p)));
+	const bool is_kept = pending_fail(p, DEAD_REFUSED, reason.n ? buf_slice(&both) : SLICE_NULL);
+	buf_deinit(&both);
+	if (!is_kept && !accepts_loss) return "dead letters are off";
 	if (p->trace) pending_end_span(p, "term", "a user has given it up");
 	consumer_end_pending(p);
 	consumer_wake(c);

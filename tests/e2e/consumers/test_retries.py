@@ -134,7 +134,7 @@ async def expect_waiting_retry(run, nc):
     assert third.data == b"third"
     assert (await request(nc, "CONSUMER.INFO.jobs$1.workers"))["thebes_occupied"] == 1
     good(run("group", "give-up", "jobs", "workers", nth_seq(1)))
-    assert reasons(run) == ["no route"]
+    assert reasons(run) == ["given up by a user; last error: no route"]
 
 
 def add_jobs(run, *options):

@@ -44,18 +44,22 @@ async def test_a_group_that_has_stopped_for_full_dead_letters_goes_on_when_they_
     site, count = make_site(), 1100
     site.station("orders", "--retention ack --group billing --dls-max-count 10 --dls-full hold", count=count)
     pull = await (await connect(site.nodes[0])).jetstream(timeout=60).pull_subscribe_bind("billing", "orders$1")
-    for _ in range(101):
-        for message in await pull.fetch(10, timeout=60):
-            await message.term()
+
+    async def take(left):
+        while left:
+            for message in await pull.fetch(min(left, 100), timeout=60):
+                left -= 1
+                yield message
+    async for message in take(1010):
+        await message.term()
     advice = site.awaits_finding("group_stopped")["remedy"]
     site.awaits_finding("dead_letters_full", "warning")
     assert "1000 failed messages wait for room" in site.run("thebes group info orders billing")
     with site.obeys(advice) as step:
         step("thebes dls ls orders")
         step("thebes dls resend orders --all")
-    for _ in range(10):
-        for message in await pull.fetch(10, timeout=60):  # the ten resent ones, and then those that it had not got
-            await message.ack_sync(60)
+    async for message in take(100):  # the ten resent ones, and then those that it had not got
+        await message.ack_sync(60)
     site.run("thebes station set orders --dls-max-count 2000")
     site.awaits_clean_doctor()
     until(lambda: site.api("DLS.INFO.orders$1")["count"] == 1000, "all dead letters", 60, 0.1)

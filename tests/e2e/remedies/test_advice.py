@@ -43,7 +43,8 @@ async def test_a_group_continues_after_its_stuck_message_is_given_up(make_site, 
 async def test_a_group_that_has_stopped_for_full_dead_letters_goes_on_when_they_are_resent(make_site, connect):
     site, count = make_site(), 1100
     site.station("orders", "--retention ack --group billing --dls-max-count 10 --dls-full hold", count=count)
-    pull = await (await connect(site.nodes[0])).jetstream(timeout=60).pull_subscribe_bind("billing", "orders$1")
+    nc = await connect(site.nodes[0])
+    pull = await nc.jetstream(timeout=60).pull_subscribe_bind("billing", "orders$1")
 
     async def take(left):
         while left:
@@ -52,14 +53,16 @@ async def test_a_group_that_has_stopped_for_full_dead_letters_goes_on_when_they_
                 yield message
     async for message in take(1010):
         await message.term()
+    await nc.request(message.reply, b"+TERM", timeout=60)  # also sends those that the client has buffered
     advice = site.awaits_finding("group_stopped")["remedy"]
     site.awaits_finding("dead_letters_full", "warning")
     assert "1000 failed messages wait for room" in site.run("thebes group info orders billing")
     with site.obeys(advice) as step:
         step("thebes dls ls orders")
         step("thebes dls resend orders --all")
-    async for message in take(100):  # the ten resent ones, and then those that it had not got
-        await message.ack_sync(60)
+    for part in (10, 90):  # the resent ones, and those that it had not got
+        async for message in take(part):
+            await message.ack_sync(60)
     site.run("thebes station set orders --dls-max-count 2000")
     site.awaits_clean_doctor()
     until(lambda: site.api("DLS.INFO.orders$1")["count"] == 1000, "all dead letters", 60, 0.1)

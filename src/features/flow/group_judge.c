@@ -108,7 +108,7 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	if (status->is_paused) return (struct group_verdict) { .state = GROUP_PAUSED };
 	if (j.verdict.is_stalled || judgement_find_no_members(&j)) return j.verdict;
 	const bool is_blocked = j.has_blocked_key || (status->is_full && status->unread) || status->awaits_memory ||
-				group_needs_failing_tier(status, stream);
+				status->is_stopped || group_needs_failing_tier(status, stream);
 	if (is_blocked) return (struct group_verdict) { .state = GROUP_BLOCKED };
 	return (struct group_verdict) { .state = is_stale ? GROUP_STALE : state_of_counts(status) };
 }

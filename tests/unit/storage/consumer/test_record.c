@@ -294,7 +294,7 @@ static void long_delays_are_stored_from_their_level_on(void **state)
 	enum { PENDINGS = 1200 };
 	const int64_t long_ns = (int64_t)SECONDS((uint64_t)90 * 86400), short_ns = (int64_t)SECONDS(5);
 	(void)state;
-	for (unsigned level = RETRIES_FORMAT_LEVEL - 1; level <= LONG_DELAY_FORMAT_LEVEL; level++) {
+	for (unsigned level = RETRIES_FORMAT_LEVEL - 1; level <= RETRIES_FORMAT_LEVEL; level++) {
 		const int64_t kept_ns = level < RETRIES_FORMAT_LEVEL ? (int64_t)MILLIS(UINT32_MAX) : long_ns;
 		struct bed b;
 		struct sim_node *n;

@@ -50,6 +50,30 @@ class RecurringJobs:
             assert (await do(nc, "STREAM.INFO.jobs$1"))["state"]["messages"] == 2
 
 
+class FailedJobs:
+    """The dead letters are full. In a checkpoint and in the journal, a job waits for its retry, and a refused one for room."""
+
+    async def write(self, site):
+        for is_first in (True, False):
+            admin = site.start()
+            admin("station", "add", "jobs", "--retention", "ack", "--group", "workers", "--default-retry-delay", "100d",
+                  "--dls-max-age", "0s", "--dls-max-count", "1", "--dls-full", "hold")
+            async with connected(admin) as nc:
+                for answer in [b"+TERM first"] * is_first + [b"+TERM held", b"-NAK"]:
+                    await nc.request("jobs$1.final", answer, timeout=30)
+                    await take(nc, "jobs$1", "workers", answer)
+
+    async def check(self, site):
+        site.clock.shift(int(site.notes["time"] - time.time()) + 99 * DAY)
+        admin = site.start()
+        async with connected(admin) as nc:
+            await nc.request("jobs$1.final", b"new", timeout=30)
+            assert await take(nc, "jobs$1", "workers", b"+ACK") == b"new"
+            admin("station", "set", "jobs", "--dls-max-count", "10")
+            letters = await eventually(lambda: do(nc, "DLS.LIST.jobs$1"), lambda page: len(page["dead_letters"]) == 3, "the held jobs")
+        assert [letter["reason"] for letter in letters["dead_letters"]] == ["first", "held", "held"]
+
+
 class KeptSegments:
     """The node n2 was away, and an install has kept its older segment in the directory of the generation before."""
     COUNT, MISSED = 30, 10

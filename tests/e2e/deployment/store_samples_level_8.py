@@ -230,5 +230,6 @@ class MarkedTimes:
 
 
 LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(), "marked-times": MarkedTimes(),
-                   "region-records": RegionRecords(), "long-delay": LongDelay(), "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
+                   "region-records": RegionRecords(), "long-delay": LongDelay(), "failed-jobs": FailedJobs(),
+                   "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
                    "station-by-name": StationByName(), "recurring-jobs": RecurringJobs(), "skipped-sequences": SkippedSequences()}

@@ -435,7 +435,7 @@ static bool is_json_flag(const char *word) { return strcmp(word, "--json") == 0 
 
 static int version_main(int argc, char **argv)
 {
-	bool is_json = false, is_command = false; /* --version has one line, as in nats-server */
+	bool is_json = false, is_command = false; /* --version names only the versions */
 	for (int i = 1; i < argc; i++) {
 		is_json |= is_json_flag(argv[i]);
 		is_command |= strcmp(argv[i], "version") == 0;
@@ -443,9 +443,11 @@ static int version_main(int argc, char **argv)
 	if (is_json)
 		(void)printf("{\"version\":\"%s\",\"nats_version\":\"%s\",\"tzdata\":\"%s\"}\n", THEBES_VERSION,
 			NODE_NATS_VERSION, expr_zone_release());
+	else if (is_command)
+		(void)printf(
+			"thebes: v%s (NATS v%s) tzdata %s\n", THEBES_VERSION, NODE_NATS_VERSION, expr_zone_release());
 	else
 		(void)printf("thebes: v%s (NATS v%s)\n", THEBES_VERSION, NODE_NATS_VERSION);
-	if (is_command && !is_json) (void)printf("time zones: tzdata %s\n", expr_zone_release());
 	return 0;
 }
 

@@ -113,7 +113,7 @@ class ProcessTest(unittest.TestCase):
     def test_thebes_itself(self):
         done = subprocess.run([BINARY, "version"], capture_output=True, text=True, timeout=SECONDS, check=False)
         self.assertEqual(done.returncode, 0)
-        self.assertRegex(done.stdout, r"^thebes: v\S+ \(NATS v2\.14\.\d+\)\n$")
+        self.assertRegex(done.stdout, r"^thebes: v\S+ \(NATS v2\.14\.\d+\) tzdata \d{4}[a-z]+\n$")
         self.assertNotEqual(subprocess.run([BINARY], capture_output=True, timeout=SECONDS, check=False).returncode, 0)
 
     def test_config_is_tested(self):

@@ -21,4 +21,4 @@ def test_a_verb_is_not_taken_for_a_directory(make_server, tmp_path):
 
 def test_version_as_json():
     for words in (("version", "--json"), ("-j", "version")):
-        assert good(thebes("version")) == "thebes: v{version} (NATS v{nats_version})\ntime zones: tzdata {tzdata}\n".format(**json.loads(good(thebes(*words))))
+        assert good(thebes("version")) == "thebes: v{version} (NATS v{nats_version}) tzdata {tzdata}\n".format(**json.loads(good(thebes(*words))))

@@ -10,16 +10,20 @@ import { button, querySelect, searchBox } from "../ui/controls.js";
 import { card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
+import { jobsText } from "./group/job-states.js";
 import { createStation } from "./station/actions.js";
 import { figure, retentionCell, stationLink } from "./station/describe.js";
+
+/** The waiting and the dead jobs have columns of their own. @param {Api.StationRow} row */
+function messagesCell({ messages, jobs = {} }) {
+	const others = [{ delayed: jobs.delayed }, { running: jobs.running }, { retrying: jobs.retrying }].map(jobsText).filter(Boolean);
+	return [figure(messages), others.map((text) => h("div.small.muted", text))];
+}
 
 /** @type {import("../ui/table.js").Column<Api.StationRow>[]} */
 const COLUMNS = [
 	{ title: "Name", sort: "name", grow: true, cell: stationLink },
-	{ title: "Messages", sort: "messages", numeric: true, cell: (row) => figure(row.messages) },
-	{ title: "Delayed", numeric: true, cell: (row) => figure(row.jobs?.delayed ?? 0) },
-	{ title: "Running", numeric: true, wide: true, cell: (row) => figure(row.jobs?.running ?? 0) },
-	{ title: "Retrying", numeric: true, wide: true, cell: (row) => figure(row.jobs?.retrying ?? 0) },
+	{ title: "Messages", sort: "messages", numeric: true, cell: messagesCell },
 	{ title: "Size", sort: "bytes", numeric: true, wide: true, cell: (row) => h("span", { class: !row.bytes && "muted" }, bytes(row.bytes)) },
 	{ title: "Per second", sort: "rate", numeric: true, wide: true, cell: (row) => figure(Math.ceil(row.rate)) },
 	{ title: "Groups", sort: "groups", numeric: true, wide: true, cell: (row) => figure(row.groups) },

@@ -12,7 +12,7 @@ export const JOB_STATES = {
 	delayed: ["Delayed", "info", "not due yet"],
 	waiting: ["Waiting", undefined, "for a free worker"],
 	running: ["Running", "good", "a worker has them"],
-	retrying: ["Retrying", "warn", "failed, and come again"],
+	retrying: ["Retrying", "warn", "await another attempt"],
 	dead: ["Dead", "bad", "given up"],
 };
 const NAMES = /** @type {(keyof Api.JobCounts)[]} */ (Object.keys(JOB_STATES));

@@ -43,6 +43,10 @@ uint64_t consumer_each_job(
  * filters are borrowed until the turn ends. */
 void consumer_aim_at_unread(const struct consumer *c, struct stream_read *r);
 
+/* Returns true if a job has reported progress or has run for `span_ns`, and its ack wait has not ended. Works on every
+ * replica, and examines a limited number. */
+bool consumer_has_long_job(const struct consumer *c, uint64_t span_ns);
+
 enum { JOB_FAILING_DELIVERIES = 3 };
 #define JOB_PATIENCE_NS SECONDS(60)
 #define JOB_BLOCKING_NS SECONDS(10)

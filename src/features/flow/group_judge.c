@@ -8,6 +8,8 @@
 #include "thebes/group_state.h"
 #include "thebes/stream/tier.h"
 
+enum { SIBLINGS_EXAMINED_MAX = 64 };
+
 struct judgement {
 	const struct consumer_status *group;
 	int64_t now_ns;
@@ -53,6 +55,29 @@ static struct group_verdict judgement_of_flow(
 	return (struct group_verdict) { .state = GROUP_WAITING,
 		.is_stalled = !since_ns || judgement_is_after(j, since_ns, j->patience_ns),
 		.since_ns = since_ns };
+}
+
+/* A member that works on a long job of one partition pulls from none. Only the replicas on this node can show that. */
+static bool group_is_busy_elsewhere(
+	const struct api *api, const struct station *s, const struct consumer *c, uint64_t span_ns)
+{
+	struct buf name = { 0 }, stream = { 0 };
+	unsigned own;
+	bool is_busy = false;
+	station_name_external(&name, station_stream_name(s), &own);
+	for (unsigned number = 1; own && !is_busy && number <= SIBLINGS_EXAMINED_MAX; number++) {
+		buf_clear(&stream);
+		station_name_internal(&stream, buf_slice(&name), number);
+		const struct station *sibling =
+			stations_find(api->stations, station_account(s)->name, buf_slice(&stream));
+		if (!sibling && number > own) break;
+		struct consumers *replica = sibling ? station_consumers(sibling) : NULL;
+		const struct consumer *same = replica ? consumers_find(replica, consumer_name(c)) : NULL;
+		is_busy = same && same != c && consumer_has_long_job(same, span_ns);
+	}
+	buf_deinit(&name);
+	buf_deinit(&stream);
+	return is_busy;
 }
 
 /* A member that works on a job has no pull request waiting, so it counts as present while the job runs. A retry needs no
@@ -106,7 +131,10 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	judgement_examine(&j, c, patience_ns);
 	if (group_flow_name(c).n) return judgement_of_flow(&j, flows, group_flow_name(c), s);
 	if (status->is_paused) return (struct group_verdict) { .state = GROUP_PAUSED };
-	if (j.verdict.is_stalled || judgement_find_no_members(&j)) return j.verdict;
+	if (j.verdict.is_stalled) return j.verdict;
+	if (judgement_find_no_members(&j) &&
+		!group_is_busy_elsewhere(api, s, c, u64_min(GROUP_GRACE_NS, j.patience_ns)))
+		return j.verdict;
 	const bool is_blocked = j.has_blocked_key || (status->is_full && status->unread) || status->awaits_memory ||
 				status->is_stopped || group_needs_failing_tier(status, stream);
 	if (is_blocked) return (struct group_verdict) { .state = GROUP_BLOCKED };

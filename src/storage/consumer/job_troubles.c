@@ -4,7 +4,7 @@
  * a delayed retry is not in the list. So a few at the front show whether any job is in trouble. */
 #include "consumer_internal.h"
 
-enum { SILENT_EXAMINED_MAX = 100 };
+enum { SILENT_EXAMINED_MAX = 100, LONG_EXAMINED_MAX = 1000 };
 
 /* ---- events ---- */
 
@@ -110,4 +110,21 @@ void consumer_find_troubles(struct consumer *c, uint64_t patience_ns, struct job
 		troubles_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), patience_ns);
 	}
 	troubles_examine_first_retry(out, c, patience_ns);
+}
+
+/* ---- long jobs ---- */
+
+/* A follower has no deadlines, so this uses the replicated times. */
+bool consumer_has_long_job(const struct consumer *c, uint64_t span_ns)
+{
+	const struct list *head = &c->pending_by_seq;
+	size_t left = c->pending_counts[JOB_RUNNING] ? LONG_EXAMINED_MAX : 0;
+	for (struct list *at = head->prev; at != head && left; at = at->prev, left--) {
+		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
+		const int64_t progress_ns = pending_progress_ns(p);
+		if (p->state == JOB_RUNNING && (progress_ns || is_silent_for(c, p->time_ns, span_ns)) &&
+			!is_silent_for(c, progress_ns ? progress_ns : p->time_ns, consumer_ack_wait_ns(c, p->count)))
+			return true;
+	}
+	return false;
 }

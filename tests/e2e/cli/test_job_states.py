@@ -251,6 +251,18 @@ async def test_a_job_that_hangs_is_found_behind_many_that_wait_for_their_retry(s
     assert (found["check"], found["details"]["seq"]) == ("group_stuck", nth_seq(151))
 
 
+async def test_a_worker_with_a_long_job_is_a_member_on_all_partitions(site, connect):
+    add(site, "--ack-wait", "1h", station=("--partitions", 2))
+    pull = await site.worker(connect)
+    for partition in (1, 2):
+        await site.produce(1, partition)
+    (job,) = await take(pull, 1)
+    await site.answer(job, "+WPI")
+    assert site.health() == ("working", [], [])
+    await job.ack_sync(30)
+    assert site.health()[0] == "no_members"
+
+
 async def test_the_only_worker_hangs_in_a_group_with_retry_delays(site, connect):
     add(site, "--ack-wait", "100ms", "--retry-delay", "100ms")
     pull = await site.worker(connect)

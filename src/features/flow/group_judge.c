@@ -87,7 +87,7 @@ static bool judgement_find_no_members(struct judgement *j)
 	const struct consumer_status *g = j->group;
 	int64_t since_ns = g->delivered_ns > g->acked_ns ? g->delivered_ns : g->acked_ns;
 	if (g->refused_ns > since_ns) since_ns = g->refused_ns;
-	if ((!g->unread && !g->has_due_retry) || g->has_receiver || g->jobs[JOB_RUNNING] ||
+	if ((!g->jobs[JOB_WAITING] && !g->has_due_retry) || g->has_receiver || g->jobs[JOB_RUNNING] ||
 		(since_ns && !judgement_is_after(j, since_ns, u64_min(GROUP_GRACE_NS, j->patience_ns))))
 		return false;
 	if (g->created_ns > since_ns) since_ns = g->created_ns;

@@ -117,8 +117,9 @@ static void trace_answer(struct api_request *r, const struct station *s, const s
 	const struct dead_letter *rejection = dead_letters_find(groups.dead_letters, SLICE_NULL, r->seq);
 	struct stream_schedule schedule;
 	if (m && stream_schedule_next(stream, r->seq, &schedule) && schedule.seq == r->seq && schedule.is_delayed) {
-		json_put_str(&b, "state", job_state_name(JOB_DELAYED));
-		json_put_time(&b, "due", schedule.at_ns);
+		const bool is_recurring = schedule.at_ns == RECURRING_AT_NS;
+		json_put_str(&b, "state", is_recurring ? "recurring" : job_state_name(JOB_DELAYED));
+		if (!is_recurring) json_put_time(&b, "due", schedule.at_ns);
 	} else {
 		json_put_str(&b, "state", !m ? "removed" : stream_is_live(stream, r->seq) ? "stored" : "dead_letter");
 	}

@@ -105,8 +105,14 @@ void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 {
 	const uint64_t resent = c->set->dead_letters ? dead_letters_resent_count(c->set->dead_letters, c->name) : 0;
 	const struct heap_node *first_retry = heap_min(&c->due);
-	s->jobs[JOB_DELAYED] = stream_delayed_count(c->set->stream);
-	s->jobs[JOB_WAITING] = s->unread + c->pending_counts[JOB_WAITING] - order_undelivered_count(c);
+	/* The consumer skips a schedule only when it reaches it. Whether one passes a filter is not known. */
+	const uint64_t schedules =
+		c->config.filter_count ? 0 : stream_station_schedules_after(c->set->stream, c->sent_sseq);
+	struct stream_state stream;
+	stream_state(c->set->stream, &stream);
+	s->jobs[JOB_DELAYED] = stream.delayed_count;
+	s->jobs[JOB_WAITING] =
+		s->unread - u64_min(s->unread, schedules) + c->pending_counts[JOB_WAITING] - order_undelivered_count(c);
 	s->jobs[JOB_RUNNING] = c->pending_counts[JOB_RUNNING];
 	s->jobs[JOB_RETRYING] = c->pending_counts[JOB_RETRYING];
 	s->jobs[JOB_DEAD] = c->pending_counts[JOB_DEAD] + c->given_up.count + s->dead_letters - resent;

@@ -40,7 +40,9 @@ static enum message_state consumer_position_state(const struct consumer *c, uint
 {
 	struct stream_schedule schedule;
 	if (m && !consumer_matches(c, m->subject)) return MESSAGE_FILTERED;
-	if (stream_schedule_find(c->set->stream, seq, &schedule) && schedule.is_delayed) return MESSAGE_DELAYED;
+	if (stream_is_station_schedule(c->set->stream, seq)) return MESSAGE_SKIPPED;
+	if (stream_schedule_find(c->set->stream, seq, &schedule) && schedule.is_delayed)
+		return schedule.at_ns == RECURRING_AT_NS ? MESSAGE_SKIPPED : MESSAGE_DELAYED;
 	if (seq > c->sent_sseq) {
 		bool is_due = m && stream_is_live(c->set->stream, seq) && consumer_will_deliver(c, seq, m->subject);
 		return is_due ? MESSAGE_WAITING : MESSAGE_SKIPPED;

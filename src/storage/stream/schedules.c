@@ -265,6 +265,18 @@ bool stream_is_station_schedule(const struct stream *s, uint64_t seq)
 	return schedules_can_fire(m) && expiries_find(&m->schedules, seq) && config_is_of_station(&m->config);
 }
 
+uint64_t stream_station_schedules_after(const struct stream *s, uint64_t seq)
+{
+	enum { COUNTED_MAX = 1000 };
+	const struct machine *m = &s->machine;
+	uint64_t count = 0;
+	if (!schedules_can_fire(m) || !config_is_of_station(&m->config)) return 0;
+	const struct expiry *e = expiries_next(&m->schedules, seq + 1);
+	if (e == expiries_next(&m->schedules, 1)) return m->schedules.count;
+	for (; e && count < COUNTED_MAX; count++) e = expiries_next(&m->schedules, e->seq + 1);
+	return count;
+}
+
 bool schedule_needs_no_interest(const struct stream_config *c, struct slice headers)
 {
 	return c->allow_msg_schedules && header_get(headers, SCHEDULE_KEY).n && config_is_of_station(c);

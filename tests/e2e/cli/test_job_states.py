@@ -177,6 +177,16 @@ async def test_a_stream_without_groups_has_waiting_jobs_but_schedules_are_none(s
     assert web.get("stations/jobs").json["jobs"] == web.get("stations").json["stations"][0]["jobs"] == counts(waiting=1)
 
 
+async def test_a_group_counts_neither_recurring_jobs_nor_schedules(site, connect):
+    add(site)
+    await site.worker(connect)
+    good(site.run("schedule", "add", "jobs", "yearly", "--cron", "0 0 1 1 *", "m"))
+    config = (await request(site.nc, "STREAM.INFO.jobs$1"))["config"]
+    await request(site.nc, "STREAM.UPDATE.jobs$1", config | {"allow_msg_schedules": True, "allow_rollup_hdrs": True, "deny_purge": False})
+    await site.js.publish("jobs$1.plan", b"m", headers={"Nats-Schedule": "@every 24h", "Nats-Schedule-Target": "jobs$1.final"})
+    assert site.group()["jobs"] == counts() and site.jobs() == [] and site.health()[1:] == ([], [])
+
+
 async def test_users_with_few_rights_see_what_they_may(site, connect):
     await one_in_each_state(site, connect)
     def known(user):
@@ -216,7 +226,9 @@ async def test_delayed_retries_and_progress_are_healthy_also_after_a_restart(sit
     add(site, "--ack-wait", "1h", "--ordered-by", "key")
     pull = await site.worker(connect)
     await site.produce(2, **{"Thebes-Key": "k"})
-    for _ in range(3):
+    (first,) = await pull.fetch(2, timeout=30)  # reaches the second job, which is held
+    await site.answer(first, "-NAK 1ms")
+    for _ in range(2):
         await site.answer((await take(pull, 1))[0], "-NAK 1ms")
     (job,) = await take(pull, 1)
     assert site.health() == ("retrying", [], [])

@@ -43,6 +43,8 @@ uint64_t stream_recurring_count(const struct stream *s);               /* stream
 uint64_t stream_recurring_next(const struct stream *s, uint64_t from); /* the lowest sequence from there on; 0: none */
 /* Returns true for a schedule of a station. It is no job: groups skip it, and it needs no interest to stay. */
 bool stream_is_station_schedule(const struct stream *s, uint64_t seq);
+/* Returns the number of those above a sequence. The result may be too low if it is 1,000. */
+uint64_t stream_station_schedules_after(const struct stream *s, uint64_t seq);
 /* Of the sequences first..last, none of which is live, returns the lowest from which on none is known to have had a live
  * message: delayed and rejected messages have taken them. Returns last + 1 if there is none. */
 uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t last);

@@ -65,8 +65,8 @@ static struct consumer *job_page_consumer(const struct job_page *p, const struct
 static void job_page_add_unread(struct job_page *p, const struct station *s, const struct stream_msg *m)
 {
 	const struct consumer *c = job_page_consumer(p, s);
-	if (stream_schedule_find(station_stream(s), m->seq, NULL)) return;
-	if (c && consumer_job(c, m->seq, m).state != JOB_WAITING) return;
+	if (c ? consumer_job(c, m->seq, m).state != JOB_WAITING : stream_schedule_find(station_stream(s), m->seq, NULL))
+		return;
 	json_begin_object(&p->entries, NULL);
 	json_put_u64(&p->entries, "seq", m->seq);
 	json_put_time(&p->entries, "stored", m->time_ns);

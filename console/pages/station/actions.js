@@ -108,14 +108,26 @@ function proposedField(field) {
 	return field.name === "replicas" && session.cluster ? { ...field, value: REPLICAS_PROPOSED } : field;
 }
 
+const QUEUE_FIELD = /** @type {Field} */ ({ name: "queue", label: "Work queue", type: "checkbox", value: false,
+	hint: "Keeps each job until it is done, retries it, and at last keeps it as a dead letter. Its group is workers, unless you name others." });
+/** A queue has its own values for these settings. */
+const OF_QUEUE = ["retention", "max_age", "max_msgs", "max_bytes", "tombstone_age", "needs_group", "by_name", "default_max_deliveries", "default_retry_delay",
+	"dls_max_age", "dls_full"];
+
+/** @param {Field} field @returns {Field} */
+const unlessQueue = (field) => (OF_QUEUE.includes(field.name) ? { ...field, when: (values) => !values.queue && (!field.when || field.when(values)) } : field);
+
+/** @param {Values} values @returns {[string, SettingValue][]} */
+const creationOf = (values) => [...(values.queue ? /** @type {[string, SettingValue][]} */ ([["queue", true]]) : []), ...changesOf(SETTINGS, values)];
+
 export function createStation() {
 	return formDialog({
 		title: "Create a station",
-		fields: [NAME_FIELD, ...SETTINGS.map(proposedField)],
+		fields: [NAME_FIELD, QUEUE_FIELD, ...SETTINGS.map(proposedField).map(unlessQueue)],
 		submit: "Create",
-		command: (values) => command("station add", [values.name || "NAME"], optionsOf(changesOf(SETTINGS, values))),
+		command: (values) => command("station add", [values.name || "NAME"], optionsOf(creationOf(values))),
 		async run(values) {
-			const created = await send("POST", "stations", { body: { name: values.name, ...Object.fromEntries(changesOf(SETTINGS, values)) } });
+			const created = await send("POST", "stations", { body: { name: values.name, ...Object.fromEntries(creationOf(values)) } });
 			go(href`/stations/${created.station}`);
 		},
 		done: (values) => `Created ${values.name}`,

@@ -421,7 +421,10 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 			settings_give(&s, e, f);
 	}
 	json_t *body = station_settings_are_given(&s) ? json_pack("{s:s}", "station", e->name) : NULL;
-	json_t *infos = json_pack("[{s:{}}]", "config"); /* the limit comes with its retention, so only "key" counts */
+	json_t *infos =
+		json_pack("[{s:{}}]", "config"); /* a limit comes with its retention, so only ack and key count */
+	if (reply_is(e->current, "retention", "ack"))
+		reply_set(reply_field(json_array_get(infos, 0), "config"), "retention", json_string("interest"));
 	if (reply_is(e->current, "retention", "key"))
 		config_set_metadata(reply_field(json_array_get(infos, 0), "config"), RETENTION_KEY, "key");
 	if (body &&

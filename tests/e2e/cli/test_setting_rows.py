@@ -151,7 +151,7 @@ def test_each_row_is_in_help_openapi_console_and_reference(node):
 def test_each_changeable_flag_can_be_switched_off(node):
     for key in (key for key, row in ROWS.items() if row.kind == "FLAG" and row.is_changeable and row.noun == "station"):
         option = key.replace("_", "-")
-        good(cli(node, "station", "add", key, f"--{option}"))
+        good(cli(node, "station", "add", key, *options(sample(ROWS[key], key))))
         bad(cli(node, "station", "set", key, f"--{option}", f"--no-{option}"), 2, f"give either --{option} or --no-{option}")
         good(cli(node, "station", "set", key, f"--no-{option}"))
         assert not Web(node).get(f"stations/{key}").json["settings"].get(key)

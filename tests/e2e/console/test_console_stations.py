@@ -104,6 +104,24 @@ def test_code_to_copy_shares_its_group_and_leaves_the_settings(demo, visit, tmp_
     assert all(each == settings[0] for each in settings)
 
 
+def test_create_dialog_makes_a_queue(demo, visit):
+    page = visit(demo, "/stations")
+    click(page, "Create station")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name", exact=True).fill("thumbnails")
+    dialog.get_by_label("Work queue").check()
+    expect(dialog.get_by_label("Keep messages")).to_have_count(0)
+    expect(dialog).to_contain_text("thebes station add thumbnails --queue")
+    click(dialog, "Create")
+    expect(dialog).to_have_count(0)
+    station = demo.api("GET", "stations/thumbnails")
+    assert (station["settings"]["needs_group"], [group["group"] for group in station["groups"]]) == (True, ["workers"])
+
+    assert "each group runs every job" in demo.api("POST", "stations/thumbnails/groups", {"name": "wokers"})["warning"]
+    assert "each group runs every job" in demo.api("POST", "stations/thumbnails/groups/worker/consume", {})["warning"]
+    assert "warning" not in demo.api("POST", "stations/thumbnails/groups/worker/consume", {})
+
+
 def test_create_dialog_explains_names_and_drops_an_outdated_error(demo, visit):
     page = visit(demo, "/stations")
     click(page, "Create station")

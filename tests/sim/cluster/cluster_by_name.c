@@ -5,7 +5,8 @@
  *   history                                           outcome
  *   a job reaches a new partition before the group    BY NAME LOST: the partition drops it
  *   a job times out, and its partition has no leader  BY NAME DOUBLED, if the repetition goes to another partition
- *   a job is stored, the station grows, it is resent  accepted: the id belongs to another partition then */
+ *   a job is stored, the station grows, it is resent  accepted: the id belongs to another partition then
+ *   the only group of a queue is removed for a while  BY NAME LOST, if its jobs are dropped, or new ones confirmed */
 #include "sim/cluster/cluster_world.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_partitions.h"
@@ -135,6 +136,32 @@ static void named_grow(struct named_world *nw)
 	for (unsigned i = 0; i < RESENT_AFTER_GROWTH && before; i++) job_open(nw, &nw->jobs[sim_below(w->sim, before)]);
 }
 
+/* ---- the group ---- */
+
+static void named_add_group(struct world *w)
+{
+	world_request(w, "$JS.API.CONSUMER.CREATE.jobs.workers.jobs",
+		"{\"stream_name\":\"jobs\",\"config\":{\"durable_name\":\"workers\",\"ack_policy\":\"explicit\","
+		"\"filter_subject\":\"jobs\"}}",
+		"config");
+}
+
+static void named_replace_group(struct world *w)
+{
+	world_request(w, "$JS.API.THEBES.STATION.UPDATE",
+		"{\"station\":\"jobs\",\"changes\":{\"metadata\":{\"" NEEDS_GROUP_KEY "\":\"on\"}}}", "config");
+	named_pass(w, SECONDS(1));
+	while (w->is_asking) world_step(w, false);
+	admin_ask(w, "$JS.API.THEBES.GROUP.DELETE", "{\"station\":\"jobs\",\"group\":\"workers\"}");
+	named_pass(w, sim_below(w->sim, MILLIS(300)));
+	named_crash_one(w);
+	named_pass(w, SECONDS(3));
+	faults_heal(w);
+	world_await(w, false, lacks_readiness);
+	while (w->is_asking) world_step(w, false);
+	world_request(w, "$JS.API.THEBES.GROUP.CREATE", "{\"station\":\"jobs\",\"group\":\"workers\"}", "created");
+}
+
 /* ---- the audit ---- */
 
 static void named_read_partition(struct named_world *nw, unsigned partition)
@@ -222,10 +249,7 @@ void named_world_run(struct world *w)
 		"{\"station\":\"jobs\",\"partitions\":2,\"config\":{\"retention\":\"interest\",\"num_replicas\":3,"
 		"\"duplicate_window\":7200000000000,\"metadata\":{\"" BY_NAME_KEY "\":\"on\"}}}",
 		"partitions");
-	world_request(w, "$JS.API.CONSUMER.CREATE.jobs.workers.jobs",
-		"{\"stream_name\":\"jobs\",\"config\":{\"durable_name\":\"workers\",\"ack_policy\":\"explicit\","
-		"\"filter_subject\":\"jobs\"}}",
-		"config");
+	named_add_group(w);
 	w->named = nw;
 	while (nw->count_max < PARTITIONS_AT_LAST && !w->violation[0]) {
 		for (unsigned crashes = 0; crashes < 2; crashes++) {
@@ -237,5 +261,6 @@ void named_world_run(struct world *w)
 		}
 		named_grow(nw);
 	}
+	named_replace_group(w);
 	named_audit(nw);
 }

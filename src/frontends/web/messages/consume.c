@@ -195,6 +195,7 @@ static void group_created(struct web_call *c, json_t *answer, size_t is_alone)
 	struct consume *k = c->state;
 	bool exists = reply_is_error(answer, JS_GROUP_EXISTS) || reply_is_error(answer, JS_GROUP_OTHER_START);
 	if (!exists && web_fail_answer(c, answer)) return;
+	web_warn_of_group(c, answer);
 	k->inspection = INSPECTION_CREATED;
 	k->at = is_alone ? k->at + 1 : k->part_count;
 	inspection_continue(k);

@@ -210,7 +210,8 @@ static void a_restricted_user_lists_the_streams_that_it_may_see(void **state)
 	job_expect(REQUEST_STATION_LIST, "{}",
 		SCRIPT(CALL("STREAM.LIST", DENIED), CALL("STREAM.NAMES", "{'total':3,'streams':['a$1','b$1']}"),
 			CALL("STREAM.INFO.a$1", DENIED), CALL("STREAM.INFO.b$1", STREAM("b$1", "", ""))),
-		"{'next_offset':2,'partitions':[{'config':{'name':'b$1'},'state':{}}],'restricted':true}");
+		"{'next_offset':2,'partitions':[{'config':{'name':'b$1'},"
+		"'jobs':{'dead':0,'delayed':0,'retrying':0,'running':0,'waiting':0},'state':{}}],'restricted':true}");
 }
 
 #define TWO_PARTITIONS "{'station':'s','known_partitions':2,"

@@ -100,10 +100,13 @@ bool client_pull_has_subscriber(const struct client_pull *p)
 	return router_has_receiver(&client_pull_account(p)->router, &delivery);
 }
 
+/* The subscriber of a revoked pull may get no deliveries any more, but still waits for the status. */
 void client_pulls_drop_dead(struct dispatcher *d)
 {
-	LIST_EACH_SAFE (at, &d->pulls)
-		if (!client_pull_has_subscriber(client_pull_at(at))) client_pull_end(client_pull_at(at), "");
+	LIST_EACH_SAFE (at, &d->pulls) {
+		struct client_pull *p = client_pull_at(at);
+		if (!p->is_revoked && !client_pull_has_subscriber(p)) client_pull_end(p, "");
+	}
 }
 
 /* ---- messages ---- */

@@ -85,7 +85,11 @@ async def test_the_usual_loop_of_each_client_gets_every_job_under_kills_and_adde
     for name in clients.split():
         good(jobs.run("group", "add", "jobs", name, "--ack-wait", "3s"))
     env = {**os.environ, "NATS_URL": tap.url, "THEBES_URL": tap.url}
-    workers = {name: await asyncio.create_subprocess_exec(*WORKERS[name], stdout=subprocess.PIPE, env=env) for name in clients.split()}
+
+    def start(name):
+        return asyncio.create_subprocess_exec(*WORKERS[name], stdout=subprocess.PIPE, env=env)
+
+    workers = {name: await start(name) for name in clients.split()}
     done = {name: set() for name in workers}
 
     async def send(count):
@@ -94,10 +98,13 @@ async def test_the_usual_loop_of_each_client_gets_every_job_under_kills_and_adde
             sent.add(text)
 
     async def all_are_done():
-        for name, worker in workers.items():
+        for name in workers:
             while not done[name] >= sent:
-                line = await asyncio.wait_for(worker.stdout.readline(), 120)
-                assert line, f"{name} has ended"
+                line = await asyncio.wait_for(workers[name].stdout.readline(), 120)
+                assert line or name == "nats", f"{name} has ended"
+                if not line:  # `nats consumer next` exits at any status, such as that of a growth, so scripts repeat it
+                    await workers[name].wait()
+                    workers[name] = await start(name)
                 done[name].add(line.decode().strip())
 
     try:

@@ -117,9 +117,11 @@ async def test_the_usual_loop_of_each_client_gets_every_job_under_kills_and_adde
             await send(20)
             nodes[victim].kill()
             await send(20)
-            await all_are_done()
+            if victim != 0:  # the command line reconnects only to its own URL
+                await all_are_done()
             await asyncio.to_thread(nodes[victim].start)
             await asyncio.to_thread(nodes.ready)
+        await all_are_done()
         assert not tap.surplus and tap.delivered >= 45 * len(workers)
         assert (await request(nc, "STREAM.INFO.jobs$3", timeout=60))["state"]["messages"] > 0
     finally:

@@ -793,7 +793,6 @@ void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
 uint64_t order_count_behind(const struct pending *p);       /* 0 unless it is the first of its key; visits them */
 bool order_is_full(const struct consumer *c);               /* no more messages can be held */
-uint64_t order_undelivered_count(const struct consumer *c); /* pending without a delivery */
 /* where.c */
 must_check bool where_config_check(const struct consumer_config *c, const struct stream_config *s, struct js_error *e);
 must_check bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e);

@@ -329,7 +329,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	}
 	print_position(b, "delivered", c->sent_cseq, c->sent_sseq, c->active_ns);
 	print_floor(b, c);
-	uint64_t undelivered = order_undelivered_count(c);
+	const uint64_t undelivered = c->pending_counts[JOB_WAITING]; /* held, resent or returned */
 	json_put_u64(b, "num_ack_pending", c->pending.count - c->acking_count - undelivered);
 	json_put_u64(b, "num_redelivered", c->redelivered_count);
 	json_put_u64(b, "num_waiting", c->push ? 0 : c->waiting_count);

@@ -111,8 +111,7 @@ void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 	struct stream_state stream;
 	stream_state(c->set->stream, &stream);
 	s->jobs[JOB_DELAYED] = stream.delayed_count;
-	s->jobs[JOB_WAITING] =
-		s->unread - u64_min(s->unread, schedules) + c->pending_counts[JOB_WAITING] - order_undelivered_count(c);
+	s->jobs[JOB_WAITING] = s->unread - u64_min(s->unread, schedules);
 	s->jobs[JOB_RUNNING] = c->pending_counts[JOB_RUNNING];
 	s->jobs[JOB_RETRYING] = c->pending_counts[JOB_RETRYING];
 	s->jobs[JOB_DEAD] = c->pending_counts[JOB_DEAD] + c->given_up.count + s->dead_letters - resent;

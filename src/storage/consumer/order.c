@@ -279,5 +279,3 @@ void order_end_blocked_requests(struct consumer *c)
 		if (q->delivered_any || is_done) request_end(q, PULL_STATUS_TIMEOUT, true);
 	}
 }
-
-uint64_t order_undelivered_count(const struct consumer *c) { return c->order ? c->pending_counts[JOB_WAITING] : 0; }

@@ -120,7 +120,7 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 {
 	const struct consumer_config *config = &c->config;
 	const struct dead_letter_filter own = { .group = c->name };
-	uint64_t undelivered = order_undelivered_count(c);
+	const uint64_t undelivered = c->pending_counts[JOB_WAITING];
 	*out = (struct consumer_status) { .description = slice_of_str(config->description),
 		.deliver_subject = slice_of_str(config->deliver_subject),
 		.delivered_cseq = c->sent_cseq,

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A queue is no second kind of station. `queue` stands for plain settings with which no job is lost, and for one group. */
 #include "job.h"
+#include "settings.h"
 
+#include "thebes/station_dead_letters.h"
 #include "thebes/station_queue.h"
 
 static json_t *queue_settings_new(void)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The input as a row, a change and the key of a tombstone, for tables with several keys. Also as a stamp, and as the
- * parts of a record of progress. */
+/* The input as a row, a change and the key of a tombstone, for tables with several keys. Also as a stamp, as a value
+ * that may be rounded, and as the parts of a record of progress. */
 #include "drivers/postgres_copies.h"
+#include "drivers/postgres_definition.h"
 #include "drivers/postgres_stamp.h"
 #include "drivers/postgres_row.h"
 
@@ -49,6 +50,7 @@ static void message_plan(const struct flow_msg *msg, const char *key, bool takes
 		parameter_check(row.old_values);
 	}
 	ASSERT((postgres_row_origin(&planner, msg) == ORIGIN_PROGRESS) == (is_planned && !row.statement));
+	postgres_row_print_fields(&planner, &table, msg, &why);
 	postgres_planner_deinit(&planner);
 	buf_deinit(&why);
 }
@@ -90,6 +92,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		message_plan(&tombstone, keys[i], false);
 	}
 	record_try(slice_of(data, size));
+	for (unsigned kind = ROUNDING_FRACTION; kind <= ROUNDING_DATE; kind++)
+		(void)rounding_changes((struct rounding) { kind, 2 }, msg.payload);
 	buf_deinit(&header);
 	return 0;
 }

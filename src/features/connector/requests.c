@@ -86,7 +86,9 @@ bool api_connector_fits_level(struct api_request *r, const char *fields)
 	json_t *parsed = refusal ? json_loads(fields, 0, NULL) : NULL;
 	const bool has_headers =
 		json_object_get(parsed, "headers") || json_is_string(json_object_get(parsed, "secret_headers"));
+	const bool has_migrations = json_object_get(json_object_get(parsed, "options"), "migrations");
 	json_decref(parsed);
+	if (has_migrations) return js_error_set(&r->error, JS_FORMAT_LEVEL, "the option migrations: %s", refusal);
 	return !has_headers || js_error_set(&r->error, JS_FORMAT_LEVEL, "headers of a connector: %s", refusal);
 }
 

@@ -153,6 +153,11 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 		{ "function ", "its function cannot run" },
 		{ "connector ", "a connector cannot write to the other system" },
 	};
+	static const char *const copy_causes[][2] = {
+		{ " differs from its origin: ", "a table of its copy differs from its origin" },
+		{ " has row security, ", "row security keeps it from the rows of a table" },
+		{ "the copy refuses a ", "a table of its copy refuses a change" },
+	};
 	const struct task *t =
 		tasks_find(flows_of_api(api)->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
 	if (!t) return "it has not started";
@@ -164,6 +169,10 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 	if (c) consumer_counts(c, &group);
 	if (!problem.n && group_awaits_tier(&group, station_stream(s))) return "the tier of its source cannot be read";
 	if (!problem.n) return "a connector cannot take in the messages of the other system";
+	if (slice_has_prefix(problem, SLICE("connector ")))
+		for (size_t i = 0; i < COUNT_OF(copy_causes); i++)
+			if (memmem(problem.p, problem.n, copy_causes[i][0], strlen(copy_causes[i][0])))
+				return copy_causes[i][1];
 	for (size_t i = 0; i < COUNT_OF(causes); i++)
 		if (slice_has_prefix(problem, slice_of_str(causes[i][0]))) return causes[i][1];
 	return is_in_round ? "one of its steps cannot run" : "it cannot read its source, or store its progress";

@@ -340,9 +340,16 @@ static struct object_change flow_change_of(struct api_request *r, const struct o
 		.expected_revision = old ? old->revision : 0 };
 }
 
+enum { FLOW_MIGRATIONS_FORMAT_LEVEL = 8 };
+
 static bool flow_fits_format_level(struct api_request *r, const json_t *fields)
 {
-	const char *refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_COMPUTED_FORMAT_LEVEL);
+	const char *refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_MIGRATIONS_FORMAT_LEVEL);
+	const char *options = strchr(reply_text(fields, "to"), '?');
+	if (refusal && options && (strstr(options, "?migrations=") || strstr(options, "&migrations=")))
+		return js_error_set(&r->error, JS_FORMAT_LEVEL, "the option migrations: %s", refusal);
+
+	refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_COMPUTED_FORMAT_LEVEL);
 	return !refusal || !json_object_get(fields, "computed") ||
 	       js_error_set(&r->error, JS_FORMAT_LEVEL, "braces in the resource of a connector: %s", refusal);
 }

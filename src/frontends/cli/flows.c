@@ -169,7 +169,6 @@ static double flow_rate(json_t *flow, const char *key) { return json_number_valu
 void flow_show_row(const struct options *o, json_t *f)
 {
 	struct buf from = { 0 };
-	(void)o;
 	if (!f)
 		output_line("%-20s %-8s %10s %8s %6s  %s", "FLOW", "STATE", "LAG", "READ/S", "DEAD", "FROM -> TO");
 	else
@@ -178,6 +177,8 @@ void flow_show_row(const struct options *o, json_t *f)
 			reply_number(f, "dead_letters"), list_text(&from, reply_field(f, "definition.from")),
 			reply_text(f, "definition.to"), reply_field(f, "definition.else") ? ", else " : "",
 			reply_text(f, "definition.else"));
+	if (reply_is(f, "state", "waiting"))
+		cli_warn(o, "flow %s waits: %s", reply_text(f, "name"), reply_text(f, "trouble"));
 	buf_deinit(&from);
 }
 

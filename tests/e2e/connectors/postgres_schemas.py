@@ -49,7 +49,7 @@ class Table:
         self.schema, self.draw, self.name = schema, schema.draw, name
         self.sql_name = f"{schema.name}.{quoted(name)}"
         self.definitions, self.values, self.generated, self.constraints, self.statements = {}, {}, [], [], []
-        self.partitions, self.numbered, self.constant = [], [], set()
+        self.partitions, self.numbered, self.constant, self.compared = [], [], set(), {}
         self.filter = self.column_list = self.limit = self.listed = self.child = None
         self.is_deferrable = self.has_flat_copy = False
         self.is_partitioned = self.chance(0.3)
@@ -222,7 +222,7 @@ class Table:
 
     def contents(self, is_origin):
         """Returns a query for the published rows as a JSON array of texts, of which long ones are shortened."""
-        row = f"ROW({', '.join(self.column_list or self.definitions)})::text"
+        row = f"ROW({', '.join(self.compared.get(column, column) for column in self.column_list or self.definitions)})::text"
         return (f"SELECT COALESCE(json_agg(left(v, 150) || md5(v)), '[]') FROM (SELECT {row} FROM {self.sql_name} "
                 f"WHERE {is_origin and self.filter or 'true'}) rows(v)").replace("\n", " ")
 

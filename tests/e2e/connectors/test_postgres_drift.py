@@ -202,12 +202,11 @@ def test_a_restored_flow_keeps_its_slot_and_applies_no_change_twice(db, pipeline
 
 def test_a_resent_dead_letter_is_applied_behind_later_changes(db, pipeline):
     make_tables(db, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)", "t")
-    db.sql("ALTER TABLE t ADD CONSTRAINT high CHECK (id > 1)")
-    copy(pipeline, "t")
+    copy(pipeline, "t", "--set", "payload.op = CASE WHEN payload.new.id = 1 THEN 'spoilt' ELSE payload.op END")
     pipeline.until(lambda: rows(db, "t") == ["2"], "the second row")
     db.sql("INSERT INTO origin.t VALUES (3)")
     pipeline.until(lambda: rows(db, "t") == ["2", "3"], "a later change")
-    db.sql("ALTER TABLE t DROP CONSTRAINT high")
+    good(pipeline.run("flow", "set", "f", "--set", "payload.op = payload.op"))
     good(pipeline.run("dls", "resend", "flow~f", "--all"))
     pipeline.until(lambda: rows(db, "t") == ["1", "2", "3"], "the resent row")
 

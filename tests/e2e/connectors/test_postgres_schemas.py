@@ -2,28 +2,35 @@
 """Drawn schemas (postgres_schemas.py) are copied to a second database under writes, and the tables are compared.
 
 A table must be equal. Only one with a limit that the manual lists may differ: then `flow add` has warned of it, and a dead letter or the flow's
-trouble gives the reason, unless PostgreSQL itself does not publish the change.
+trouble gives the reason, unless PostgreSQL itself does not publish the change. A flow that waits is mended as its trouble says.
+
+The role has only the rights that the manual lists. Every second sink writes through PgBouncer.
 
 THEBES_SCHEMAS_SEED is the first seed, and THEBES_SCHEMAS_COUNT the number of schemas. `pytest -s` shows the counts.
 """
 import collections
 import concurrent.futures
 import contextlib
+import itertools
 import json
 import os
+import re
+import shlex
 import subprocess
 
 import pytest
 
-from brokers import Postgres
+from brokers import PgBouncer, Postgres
 from cli_run import good, lines
 from harness import until
 from pipeline import SECONDS, Pipeline
+from postgres_migrations import Migrations
 from postgres_schemas import TYPES, Schema, literal
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 AT_A_TIME = 4
+REMEDIES_MAX = 40  # of one schema
 # For each limit: a part of the warning, and parts of the reasons.
 LIMITS = {
     "a generated key": ("only a part of the key", ("no old values of the row", "only a part of the key", "no large values", "lacks the row",
@@ -64,23 +71,54 @@ class Session:
 class Trial:
     """The flow of one schema."""
 
-    def __init__(self, pipeline, schema, origin, copy):
+    def __init__(self, pipeline, schema, origin, copy, sink, migrations):
         self.pipeline, self.schema, self.origin, self.copy, self.name = pipeline, schema, origin, copy, schema.name
+        self.sink, self.migrations, self.remedies = sink, migrations, collections.Counter()
 
     def info(self):
         return json.loads(good(self.pipeline.run("flow", "info", self.name, "--json")))
 
     def start(self):
         schema = self.schema
-        grants = [f"GRANT USAGE ON SCHEMA {self.name} TO copier", *(f"GRANT ALL ON ALL {kind} IN SCHEMA {self.name} TO copier" for kind in ("TABLES", "SEQUENCES"))]
-        self.copy.run(*schema.definition(is_origin=False), *grants)
-        self.origin.run(*schema.definition(is_origin=True), *grants)
+        self.copy.run(*schema.definition(is_origin=False))
+        self.origin.run(*schema.definition(is_origin=True))
+        if self.migrations:
+            statements = self.migrations.preparation()
+            self.origin.run(*statements)
+            self.copy.run(*statements, *self.migrations.ownership("shop"))
+        usage, of_all = f"GRANT USAGE ON SCHEMA {self.name} TO shop", f"IN SCHEMA {self.name} TO shop"
+        self.origin.run(usage, f"GRANT SELECT ON ALL TABLES {of_all}")
+        self.copy.run(usage, f"GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON ALL TABLES {of_all}",
+                      *[f"GRANT SELECT, UPDATE ON ALL SEQUENCES {of_all}"] * schema.advances_sequences)
+        options = schema.sink_options() + "&migrations=follow" * bool(self.migrations and self.migrations.are_followed)
         self.origin.attempt(*schema.rows(), *(table.block() for table in schema.blocked))
         self.origin.run(schema.publication())
         added = self.pipeline.run("flow", "add", self.name, "--from", f"origin:{self.name}?snapshot=initial&slot={self.name}",
-                                  "--to", "copy:{payload.schema}.{payload.table}?" + schema.sink_options(), "--json")
+                                  "--to", self.sink + ":{payload.schema}.{payload.table}?" + options, "--json")
         self.warnings = json.loads(good(added)).get("warnings", [])
         assert not any("could not run" in warning and "lock" not in warning for warning in self.warnings), self.warnings
+
+    def mend(self, trouble):
+        """Follows the advice of a flow that waits. Returns false if there is none, or if the wait has no cause in the schema."""
+        statement = re.search(r"Run in the copy: (.*?)(\. To copy the table afresh|$)", trouble)
+        command = re.search(r"afresh, run thebes flow recopy \S+ (.*)$", trouble)
+        is_migration = self.migrations and "differs from its origin" in trouble
+        has_kept_rows = "duplicate key value" in trouble and command and any(
+            table.listed and shlex.split(command[1]) == [f"{self.name}.{table.name}"] for table in self.schema.tables)
+        if not (is_migration or has_kept_rows or any(self.explains(table, trouble) for table in self.schema.tables)):
+            return False
+        if self.remedies.total() >= REMEDIES_MAX or not (command or statement):
+            return False
+        good(self.pipeline.run("flow", "pause", self.name))  # so the next trouble is a new one
+        if statement and is_migration and not any("ERROR" in line for line in self.copy.attempt(statement[1])):
+            self.remedies["statements"] += 1
+        elif command:
+            good(self.pipeline.run("flow", "recopy", self.name, *shlex.split(command[1])))
+            self.remedies["fresh copies"] += 1
+        else:
+            return False
+        good(self.pipeline.run("flow", "resume", self.name))
+        return True
 
     def await_mark(self, number, or_blocker=False):
         """Sets `trouble` if the sink stops before the copy has the mark."""
@@ -88,7 +126,7 @@ class Trial:
             if self.copy.run(f"SELECT count(*) FROM {self.name}.done WHERE u1 = {number}") == ["1"]:
                 return True
             trouble = self.info().get("trouble", "")
-            self.trouble = trouble if trouble.startswith("connector copy") else ""
+            self.trouble = trouble if trouble.startswith(f"connector {self.sink}") and not self.mend(trouble) else ""
             return self.trouble or (or_blocker and "max_payload" in trouble)
 
         self.trouble = ""
@@ -109,11 +147,40 @@ class Trial:
         self.origin.attempt(*self.schema.writes(20))
         self.await_mark(10)
 
+        if self.migrations:
+            self.migrate()
         self.origin.attempt(*self.schema.writes(25))
         if self.schema.loses_connection:
             self.origin.run(f"SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{self.name}'")
         self.origin.attempt(*self.schema.writes(25))
         self.await_mark(11)
+        self.await_fresh_copies()
+
+    def await_fresh_copies(self):
+        """The changes of the other tables overtake a fresh copy, so a mark does not show its end."""
+        def are_equal():
+            self.await_mark(next(marks))
+            return self.trouble or all(table.listed or self.rows(table, self.origin) == self.rows(table, self.copy) for table in self.schema.tables)
+
+        marks = itertools.count(20)
+        with contextlib.suppress(TimeoutError):  # the verdict shows the difference
+            until(lambda: not self.remedies["fresh copies"] or are_equal(), "the fresh copies", SECONDS, 0.5)
+
+    def migrate(self):
+        """A paused source later finds a catalog that is newer than its changes."""
+        if self.migrations.meet_a_paused_flow:
+            good(self.pipeline.run("flow", "pause", self.name))
+        for statements, writes in self.migrations.steps():
+            self.origin.run(*statements)
+            self.origin.attempt(*writes, *self.schema.writes(6))
+        good(self.pipeline.run("flow", "resume", self.name))
+
+    def rows(self, table, db):
+        """An empty table has no changes, so its copy may lack columns."""
+        if db is self.copy and db.run(f"SELECT EXISTS (SELECT FROM {table.sql_name})") == ["f"]:
+            return collections.Counter()
+        output = db.attempt(table.contents(db is self.origin))
+        return collections.Counter(output if db is self.copy and "ERROR" in output[0] else json.loads("".join(output)))
 
     def reasons_of(self, table):
         """Returns those of its dead letters."""
@@ -122,7 +189,7 @@ class Trial:
 
     def explains(self, table, reason):
         warning, reasons = LIMITS.get(table.limit, ("", ()))
-        return any(part in reason for part in reasons) and any(warning in text or "in time" in text for text in self.warnings)
+        return any(part in reason for part in reasons) and any(warning in text or "ended in time" in text for text in self.warnings)
 
     def sequence_problem(self, table):
         for column in table.numbered if self.schema.advances_sequences else ():
@@ -133,7 +200,7 @@ class Trial:
 
     def judge_table(self, table, reasons):
         """Returns a verdict and its reason."""
-        wanted, got = (collections.Counter(json.loads("".join(db.run(table.contents(db is self.origin))))) for db in (self.origin, self.copy))
+        wanted, got = self.rows(table, self.origin), self.rows(table, self.copy)
         if table.listed and (reasons or wanted != got):
             return "listed", table.listed
         if reasons:
@@ -162,37 +229,41 @@ class Trial:
         self.copy.run(f"DROP SCHEMA {self.name} CASCADE")
 
 
-def prepare(db, pipeline):
-    db.write("data/pg_hba.conf", "host all admin,copier 127.0.0.1/32 trust\n")
+def prepare(db, pool, pipeline):
+    db.write("data/pg_hba.conf", "host all admin,shop 127.0.0.1/32 trust\n")
     db.sql("""ALTER SYSTEM SET fsync = off; ALTER SYSTEM SET autovacuum = off; ALTER SYSTEM SET jit = off; ALTER SYSTEM SET log_min_messages = fatal;
         ALTER SYSTEM SET logical_decoding_work_mem = '16MB'; SELECT pg_reload_conf();
-        CREATE ROLE copier LOGIN REPLICATION; CREATE DATABASE origin; CREATE DATABASE copy;
-        ALTER ROLE copier IN DATABASE copy SET session_replication_role = replica""")
+        CREATE DATABASE origin; CREATE DATABASE copy;
+        ALTER ROLE shop IN DATABASE copy SET session_replication_role = replica""")
     for database in ("origin", "copy"):
-        db.sql(f"\\c {database}\n{TYPES}; CREATE TABLE thebes_progress (sink text PRIMARY KEY, version bigint, messages bytea); GRANT ALL ON thebes_progress TO copier")
-        pipeline.connect(f"postgres://copier@127.0.0.1:{db.port}/{database}?sslmode=disable", secret=None, name=database)
+        db.sql(f"\\c {database}\n{TYPES}; CREATE TABLE thebes_progress (sink text PRIMARY KEY, version bigint, messages bytea);"
+               "GRANT SELECT, INSERT, UPDATE ON thebes_progress TO shop")
+        pipeline.connect(f"postgres://shop@127.0.0.1:{db.port}/{database}?sslmode=disable", secret=None, name=database)
+    pipeline.connect(pool.url("copy"), name="pool")
 
 
-def copy_schemas(pipeline, version, count):
+def copy_schemas(pipeline, version, count, are_migrated=False):
     def try_seed(seed):
         with contextlib.closing(Session(db, "origin")) as origin, contextlib.closing(Session(db, "copy")) as copy:
-            trial = Trial(pipeline, Schema(seed, version), origin, copy)
+            schema = Schema(seed, version)
+            trial = Trial(pipeline, schema, origin, copy, ("copy", "pool")[seed % 2], are_migrated and Migrations(schema, seed))
             trial.start()
             trial.write()
-            result = trial.judge(), trial.info()["written"]
+            result = trial.judge(), trial.remedies + collections.Counter(changes=trial.info()["written"], migrations=are_migrated and trial.migrations.count)
             trial.remove()
             return result
 
     first = int(os.environ.get("THEBES_SCHEMAS_SEED", 1))
     seeds = range(first, first + int(os.environ.get("THEBES_SCHEMAS_COUNT", count)))
-    with Postgres(version) as db, concurrent.futures.ThreadPoolExecutor(AT_A_TIME) as pool:
-        prepare(db, pipeline)
-        results = list(pool.map(try_seed, seeds))
+    with Postgres(version) as db, PgBouncer(db, size=3) as pool, concurrent.futures.ThreadPoolExecutor(AT_A_TIME) as threads:
+        prepare(db, pool, pipeline)
+        results = list(threads.map(try_seed, seeds))
 
     tables = [table for verdicts, _ in results for table in verdicts]
     counts = collections.Counter(verdict for verdict, _, _ in tables)
     equal_count = sum(all(verdict == "equal" for verdict, _, _ in verdicts) for verdicts, _ in results)
-    print(f"\nPostgreSQL {version}, seeds {seeds[0]} to {seeds[-1]}: {equal_count} of {len(seeds)} schemas equal, {sum(written for _, written in results)} changes;",
+    print(f"\nPostgreSQL {version}, seeds {seeds[0]} to {seeds[-1]}: {equal_count} of {len(seeds)} schemas equal;",
+          ", ".join(f"{number} {what}" for what, number in sum((figures for _, figures in results), collections.Counter()).items()) + ";",
           f"{len(tables)} tables:", ", ".join(f"{counts[verdict]} {verdict}" for verdict in ("equal", "listed", "refused", "unexpectedly refused", "wrong")))
     for (verdict, reason), number in collections.Counter(table[:2] for table in tables if table[0] in ("listed", "refused")).most_common():
         print(f"  {number} {verdict}: {reason}")
@@ -204,6 +275,10 @@ def copy_schemas(pipeline, version, count):
 @pytest.mark.costly
 def test_drawn_schemas_are_copied(make_server):
     copy_schemas(Pipeline(make_server(jetstream=True)), 15, 60 if "THEBES_TEST_FULL" in os.environ else 6)
+
+
+def test_drawn_schemas_are_copied_under_migrations(make_server):
+    copy_schemas(Pipeline(make_server(jetstream=True)), 15, 40 if "THEBES_TEST_FULL" in os.environ else 2, are_migrated=True)
 
 
 @pytest.mark.bulk

@@ -361,7 +361,7 @@ def test_a_copy_waits_for_the_definitions_of_its_origin(db, pipeline):
     db.sql("""BEGIN; SET search_path = origin; INSERT INTO t VALUES (1, 1), (2, 2); UPDATE t SET a = 3 WHERE id = 2;
         ALTER TABLE t RENAME a TO b; INSERT INTO t VALUES (4, 4); COMMIT""")
     for text, cure in [("there is no table t", "CREATE TABLE t (id int, a int)"), ("the update has no old values", "ALTER TABLE t ADD PRIMARY KEY (id)"),
-                       ("has no column b", "ALTER TABLE t RENAME a TO b")]:
+                       ("has renamed its column a to b", "ALTER TABLE t RENAME a TO b")]:
         pipeline.await_text(text)
         db.sql(cure)
     pipeline.until(lambda: 4 in ids(db), "the last row")

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from brokers import Postgres
-from cli_run import good, lines
+from cli_run import good
 from pipeline import pipeline as pipeline  # a fixture
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("postgres-tables")]
@@ -54,9 +54,9 @@ def await_equal(db, pipeline, condition="true"):
     pipeline.await_written()
 
 
-def reasons(pipeline, count):
-    pipeline.await_written(dead_letters=count)
-    return [letter["reason"] for letter in lines(pipeline.run("dls", "ls", "flow~f", "--json"))]
+def await_trouble(pipeline, part):
+    pipeline.until(lambda: part in pipeline.info().get("trouble", ""), f"a wait for {part!r}")
+    assert pipeline.info()["failed"] == 0
 
 
 def start_articles(db, pipeline):
@@ -72,10 +72,10 @@ def test_rows_that_enter_a_row_filter_keep_their_large_values(db, pipeline):
 
 
 @pytest.mark.bulk
-def test_a_row_whose_large_values_cannot_be_read_is_a_dead_letter(db, pipeline):
+def test_a_row_whose_large_values_cannot_be_read_makes_the_flow_wait(db, pipeline):
     start_articles(db, pipeline)
     write(db, "REVOKE SELECT ON t FROM shop; UPDATE t SET status = 'public' WHERE id = 1")
-    assert "no large values for a row that enters a row filter" in reasons(pipeline, 1)[0]
+    await_trouble(pipeline, "no large values for a row that enters a row filter")
     assert rows(db) == []
 
 
@@ -85,7 +85,7 @@ def test_changes_of_partitions_find_their_rows_or_say_why_not(db, pipeline):
     write(db, "DELETE FROM t WHERE id = 1 OR note IS NULL; UPDATE t SET note = 'e' WHERE id IN (2, 4); UPDATE t SET id = 5 WHERE id = 3")
     await_equal(db, pipeline)
     write(db, "DELETE FROM t WHERE id = 9 AND day = 2")
-    assert "no single row has these old values" in reasons(pipeline, 1)[0]
+    await_trouble(pipeline, "no single row has these old values")
     assert db.sql("SELECT count(*) FROM t WHERE id = 9") == "2"
 
 
@@ -102,8 +102,10 @@ def test_a_delete_by_a_part_of_a_generated_key_takes_no_other_row(db, pipeline):
     write(db, "UPDATE t SET n = 1; DELETE FROM t WHERE shop = 1")
     await_equal(db, pipeline)
     write(db, "DELETE FROM t WHERE id = '2'")
-    assert "only a part of the key" in reasons(pipeline, 1)[0]
+    await_trouble(pipeline, "only a part of the key")
     assert len(rows(db)) == 2
+    good(pipeline.run("flow", "recopy", "f", "origin.t"))
+    await_equal(db, pipeline)
 
 
 @pytest.mark.bulk

@@ -107,7 +107,7 @@ static size_t pgoutput_table_place(const struct pgoutput *d, uint32_t oid)
 	return low;
 }
 
-static struct pgoutput_table *pgoutput_table_find(const struct pgoutput *d, uint32_t oid)
+struct pgoutput_table *pgoutput_table_find(const struct pgoutput *d, uint32_t oid)
 {
 	size_t at = pgoutput_table_place(d, oid);
 	return at < d->table_count && d->tables[at]->oid == oid ? d->tables[at] : NULL;
@@ -117,6 +117,8 @@ static void pgoutput_table_free(struct pgoutput_table *table)
 {
 	mem_free(table->description);
 	mem_free(table->partition_of);
+	buf_deinit(&table->definition);
+	buf_deinit(&table->new_labels);
 	mem_free(table);
 }
 
@@ -138,7 +140,7 @@ static struct pgoutput_table *pgoutput_table_new(struct slice message)
 		table->has_key |= table->columns[i].is_key && !head.is_identified_by_row;
 		table->columns[i].name = fields_string(&f);
 		table->columns[i].type = (uint32_t)fields_number(&f, 4);
-		(void)fields_number(&f, 4); /* the type's modifier */
+		table->columns[i].modifier = (int32_t)(uint32_t)fields_number(&f, 4);
 	}
 	if (fields_are_complete(&f)) return table;
 	pgoutput_table_free(table);
@@ -348,7 +350,8 @@ void pgoutput_print(struct pgoutput *d, const struct pgoutput_event *event)
 		pgoutput_put_row(d, &d->key, table, new_row ? new_row : old_row, true);
 	const struct pgoutput_change change = { event->operation, slice_of_str(table->schema),
 		slice_of_str(table->name), buf_slice(&d->json), buf_slice(&d->key), d->current,
-		table->description ? d->commit_wall_ns : 0, table->is_root_unknown, table->has_partial_key };
+		table->description ? d->commit_wall_ns : 0, table->is_root_unknown, table->has_partial_key,
+		buf_slice(&table->definition) };
 	d->on_change(d->context, &change);
 }
 

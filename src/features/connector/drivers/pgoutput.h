@@ -30,13 +30,17 @@ struct pgoutput_change {
 	struct pgoutput_position place;
 	int64_t commit_wall_ns; /* 0 in a snapshot */
 	bool is_root_unknown;
-	bool is_key_partial; /* other rows may have this key */
+	bool is_key_partial;     /* other rows may have this key */
+	struct slice definition; /* of its table */
 };
 
 struct pgoutput_column {
 	const char *name; /* borrowed */
 	uint32_t type;
+	int32_t modifier;
 	bool is_key;
+	bool has_labels,
+		is_array; /* the table's definition lists the labels of its enum type; it has arrays of those */
 	bool is_in_some_key, is_in_all_keys; /* of the described partitions that have a key */
 };
 struct pgoutput_table {
@@ -50,6 +54,9 @@ struct pgoutput_table {
 	bool has_partial_key;      /* the publication leaves out a column of that key */
 	bool has_filter;
 	bool has_keyed_partition, has_full_partition; /* among those whose changes have come under its name */
+	/* Of postgres_describe.c; owned. `new_labels` has those that have renewed the definition. */
+	bool has_definition;
+	struct buf definition, new_labels;
 	size_t column_count;
 	struct pgoutput_column columns[];
 };
@@ -101,6 +108,7 @@ struct pgoutput {
 must_check bool pgoutput_decode(struct pgoutput *d, struct slice message);
 /* Prints a change with `current`, `xid` and `commit_wall_ns`, and passes it to `on_change`. */
 void pgoutput_print(struct pgoutput *d, const struct pgoutput_event *event);
+struct pgoutput_table *pgoutput_table_find(const struct pgoutput *d, uint32_t oid); /* or NULL */
 void pgoutput_deinit(struct pgoutput *d);
 
 enum { PGOUTPUT_STATUS_BYTES = 34 };

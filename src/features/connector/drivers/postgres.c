@@ -69,6 +69,29 @@ bool postgres_find_pooler(struct driver *d, bool *is_pooled)
 	return true;
 }
 
+PGresult *postgres_query_catalog(struct driver *d, PGconn *connection, const char *sql, int count,
+	const char *const parameters[], int column_count)
+{
+	const struct libpq *lib = &((struct postgres *)d->state)->lib;
+	const bool is_nested = lib->PQtransactionStatus(connection) != PQTRANS_IDLE;
+	PGresult *result = lib->PQexec(connection, is_nested ? "SAVEPOINT catalog; SET LOCAL search_path = pg_catalog"
+							     : "BEGIN; SET LOCAL search_path = pg_catalog");
+	if (lib->PQresultStatus(result) == PGRES_COMMAND_OK) {
+		lib->PQclear(result);
+		result = lib->PQexecParams(connection, sql, count, NULL, parameters, NULL, NULL, 0);
+	}
+	if (lib->PQresultStatus(result) == PGRES_TUPLES_OK && lib->PQnfields(result) >= column_count) {
+		PGresult *end =
+			lib->PQexec(connection, is_nested ? "ROLLBACK TO catalog; RELEASE catalog" : "ROLLBACK");
+		const bool has_ended = lib->PQresultStatus(end) == PGRES_COMMAND_OK;
+		lib->PQclear(has_ended ? end : result);
+		if (has_ended) return result;
+		result = end;
+	}
+	(void)postgres_fail_on(d, connection, "the catalog cannot be read", result);
+	return NULL;
+}
+
 static void postgres_on_notice(void *context, const char *text)
 {
 	driver_log(context, "%.*s", SLICE_FMT(text_first_line(text)));
@@ -229,6 +252,9 @@ static bool postgres_check(const struct connector_definition *d, struct buf *why
 	else if (d->role == CONNECTOR_SINK && strcmp(connector_option(d, "tombstones"), "delete") == 0 &&
 		 strcmp(connector_option(d, "format"), "rows") == 0 && !connector_option(d, "key"))
 		buf_append_str(why, "tombstones=delete needs key=COLUMN");
+	else if (d->role == CONNECTOR_SINK && strcmp(connector_option(d, "migrations"), "follow") == 0 &&
+		 strcmp(connector_option(d, "format"), "rows") == 0)
+		buf_append_str(why, "migrations=follow needs format=changes");
 	else if (d->role == CONNECTOR_SOURCE &&
 		 !name_is_made_of(d->resource, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"))
 		buf_append_str(why, "the name of a publication has at most 63 letters, digits, '_' and '-'");
@@ -250,6 +276,8 @@ static const struct connector_option postgres_options[] = {
 	{ "key", NULL, "columns, with commas, by which a sink updates a row that exists", .is_per_flow = true },
 	{ "format", "rows", "a sink's messages are rows, or the changes of a PostgreSQL source",
 		.choices = "rows changes", .is_per_flow = true },
+	{ "migrations", "wait", "whether a copy adds columns and enum values, and widens types, as its origin does",
+		.choices = "wait follow", .is_per_flow = true },
 	{ "tombstones", "refuse", "whether a sink deletes the row that has the key of a tombstone",
 		.choices = "refuse delete", .is_per_flow = true },
 	{ "unknown", "refuse", "what a sink does with a field that has no column", .choices = "refuse ignore",

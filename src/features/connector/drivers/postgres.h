@@ -20,7 +20,7 @@
 	X(PQgetvalue) X(PQclear) X(PQconsumeInput) X(PQgetCopyData) X(PQputCopyData) X(PQflush) X(PQfreemem)           \
 	X(PQgetResult) X(PQenterPipelineMode) X(PQexitPipelineMode) X(PQpipelineSync) X(PQsendPrepare)                 \
 	X(PQsendQueryPrepared) X(PQsendQueryParams) X(PQsetSingleRowMode) X(PQisBusy) X(PQgetisnull) X(PQgetlength)    \
-	X(PQserverVersion) X(PQpingParams) X(PQsendQuery) X(PQsslInUse) X(PQbackendPID)
+	X(PQserverVersion) X(PQpingParams) X(PQsendQuery) X(PQsslInUse) X(PQbackendPID) X(PQtransactionStatus)
 /* clang-format on */
 struct libpq {
 	LIBPQ_FUNCTIONS(LIBRARY_POINTER)
@@ -40,6 +40,8 @@ struct postgres {
 		size_t step, step_max; /* rows in one pipeline; 0 at first */
 		bool has_progress_table, has_warned;
 		bool is_pooled, has_warned_of_sequence, has_skipped;
+		bool has_reviews;
+		struct map reviews; /* of struct table_review, which it owns */
 	} sink;
 
 	struct postgres_source *source; /* owned; from `seek` */
@@ -65,6 +67,9 @@ must_check bool postgres_find_pooler(struct driver *d, bool *is_pooled);
 PGresult *postgres_query(struct driver *d, const char *sql, const char *parameter, int column_count);
 PGresult *postgres_query_with(
 	struct driver *d, const char *sql, int count, const char *const parameters[], int column_count);
+/* The same on any ordinary connection, for a query that needs the search path pg_catalog. Its changes are taken back. */
+PGresult *postgres_query_catalog(struct driver *d, PGconn *connection, const char *sql, int count,
+	const char *const parameters[], int column_count);
 
 static inline bool postgres_option_is(const struct driver *d, const char *name, const char *value)
 {

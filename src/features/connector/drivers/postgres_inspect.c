@@ -19,7 +19,7 @@ static const char common_views[] =
 	"    format('%s %s', extract(epoch FROM pg_postmaster_start_time()), current_database()) AS database_id"
 	"  FROM json_to_record($1::json) AS o(resource text, slot text, snapshot text, key_option text, format text,"
 	"    tombstones text, unknown text, sequences text, hosts int, is_unordered bool, samples jsonb,"
-	"    schemas name[], is_pooled bool, recopied text)"
+	"    schemas name[], is_pooled bool, recopied text, migrations text)"
 	"), names AS ("
 	"  SELECT DISTINCT ON (x.name) x.name, c.oid FROM o, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,"
 	"    LATERAL (VALUES (n.nspname || '.' || c.relname, 0), (c.relname::text, array_position(schemas, n.nspname))) x(name, rank)"

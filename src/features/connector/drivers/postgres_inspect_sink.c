@@ -56,6 +56,9 @@ static const struct database_check sink_checks[] = {
 		"%1$s TO %s USING (true)', name, role) FROM targets t WHERE row_security_active(oid) AND NOT EXISTS ("
 		"SELECT FROM pg_policy p, unnest(p.polroles) r WHERE p.polrelid = t.oid AND p.polpermissive AND "
 		"p.polcmd IN ('a', '*') AND CASE r WHEN 0 THEN true ELSE pg_has_role(r, 'USAGE') END)" },
+	{ FINDING_WARNING, "SELECT format('table %s has row security, whose policies may hide rows from an update or a delete, so the flow "
+		"waits at one that finds no row: run %s', name, advice) FROM targets t, LATERAL (SELECT " SINK_POLICY_ADVICE_SQL ") a(advice) "
+		"WHERE is_copy AND advice IS NOT NULL" },
 	{ FINDING_WARNING, "SELECT format('a row without the column %I of table %s needs a right: run GRANT USAGE ON SEQUENCE %s TO %s', "
 		"attname, name, sequence, role) FROM targets JOIN attributes USING (oid) WHERE NOT is_copy AND atthasdef AND "
 		"NOT has_sequence_privilege(sequence, 'USAGE, UPDATE')" },
@@ -118,7 +121,7 @@ static const struct database_check sink_checks[] = {
 		"(SELECT 'rules' FROM pg_rewrite WHERE ev_class = t.oid AND ev_type <> '1' AND ev_enabled = 'O' LIMIT 1)) what "
 		"WHERE is_copy AND is_table AND what <> '' AND current_setting('session_replication_role') <> 'replica'" },
 	{ FINDING_WARNING, "SELECT format('older rows of the origin may violate the constraint %I of table %s, which is NOT VALID, and "
-		"would be dead letters: drop it in the copy', conname, name) FROM targets t JOIN pg_constraint ON conrelid = t.oid "
+		"would make the flow wait: drop it in the copy', conname, name) FROM targets t JOIN pg_constraint ON conrelid = t.oid "
 		"WHERE is_copy AND contype = 'c' AND NOT convalidated" },
 	{ FINDING_WARNING, "SELECT 'the flow reads several partitions, so changes can arrive out of order: use a station with one "
 		"partition' FROM o WHERE format = 'changes' AND is_unordered" },
@@ -133,7 +136,7 @@ static const struct database_check sink_checks[] = {
 		"GROUP BY name HAVING count(DISTINCT origin_name) > 1" },
 	{ FINDING_FAILURE, "SELECT format('table %s lacks the column %I of its origin: add it, or set unknown=ignore', name, c) "
 		"FROM o, copies, jsonb_object_keys(CASE jsonb_typeof(fields) WHEN 'object' THEN fields END) c "
-		"WHERE is_copy AND unknown = 'refuse' AND c <> ALL (columns)" },
+		"WHERE is_copy AND unknown = 'refuse' AND c <> ALL (columns) AND migrations <> 'follow'" },
 	{ FINDING_WARNING, "SELECT format('changes have no value for the column %I of table %s, %s', attname, name, "
 		"CASE WHEN origin->'generated' ? attname THEN 'because the origin generates it: generate it in the copy too' "
 		"ELSE 'which needs one: publish the column, or give it a default and keep it out of the key' END) "
@@ -147,9 +150,33 @@ static const struct database_check sink_checks[] = {
 		"REPLICA IDENTITY FULL for %s in the origin', name, origin_name) FROM copies WHERE is_copy AND key = '{}' AND "
 		"origin->'has_changes' = 'true' AND origin->'is_full' = 'false'" },
 };
+
+/* Each table is compared on its own, so the time grows only with their number. The checks above have the other differences. */
+static const char differing_head[] =
+	", differing AS MATERIALIZED (SELECT c.name, x.* FROM copies c, LATERAL (WITH pairs AS ("
+	"  SELECT c.oid, c.key, c.has_option, c.origin->'definition' AS origin, NULL::jsonb AS stored, c.fields)";
+static const char differing_tail[] =
+	" SELECT * FROM differences) x WHERE is_copy AND c.origin ? 'definition' AND (place IN (2, 4) OR (place = 5 AND kind = 'wait')))";
+
+static const struct database_check difference_checks[] = {
+	{ FINDING_FAILURE, "SELECT format('table %s would merge rows of its origin: %s. Run %s', name, finding, statement) "
+		"FROM differing WHERE kind = 'wait'" },
+	{ FINDING_WARNING, "SELECT format('the flow waits at a value that table %s cannot hold: %s', name, finding) || "
+		"COALESCE('. Run ' || statement, '') FROM o, differing WHERE kind = 'hint' AND NOT (is_harmless AND migrations = 'follow')" },
+	{ FINDING_WARNING, "SELECT format('migrations=follow needs a role that owns table %s: run ALTER TABLE %1$s OWNER TO %s', name, "
+		"t.role) FROM o, targets t JOIN pg_class USING (oid) WHERE migrations = 'follow' AND NOT pg_has_role(relowner, 'USAGE')" },
+};
 /* clang-format on */
 
 void inspect_sink(struct database_inspection *in)
 {
 	inspection_run(in, (const char *[]) { target_views, copy_views, NULL }, sink_checks, COUNT_OF(sink_checks));
+	if (!postgres_option_is(in->driver, "format", "changes")) return;
+
+	struct buf views = { 0 };
+	difference_views_print(&views);
+	inspection_run(in,
+		(const char *[]) { target_views, copy_views, differing_head, buf_str(&views), differing_tail, NULL },
+		difference_checks, COUNT_OF(difference_checks));
+	buf_deinit(&views);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The checks of a source: its server, its publication, and the standbys in its URL. Settings and columns that only some
  * versions have are read from pg_settings, or from a row as JSON. */
+#include "postgres_definition.h"
 #include "postgres_inspect.h"
 #include "postgres_source.h"
 
@@ -112,6 +113,13 @@ static const char publication_views[] =
 	"    END AS remedy, p.oid, name, snapshot FROM published p, o"
 	")";
 
+/* The views of a definition stand between these two. */
+static const char defined_head[] =
+	", defined AS (SELECT p.oid, definition FROM published p, LATERAL (WITH described AS ("
+	"  SELECT p.oid, attname::text COLLATE \"default\" AS name, atttypid AS type, atttypmod AS modifier, false AS is_key"
+	"  FROM pg_attribute WHERE attrelid = p.oid AND attname::text = ANY (p.columns))";
+static const char defined_tail[] = " SELECT definition FROM definitions) x)";
+
 static const struct database_check publication_checks[] = {
 	{ FINDING_FAILURE, "SELECT format('there is no publication %s: run CREATE PUBLICATION \"%1$s\" FOR TABLE ...', resource) "
 		"FROM o WHERE NOT EXISTS (SELECT FROM pub)" },
@@ -155,10 +163,10 @@ static const struct database_check publication_checks[] = {
 		"FROM identities, o WHERE version >= 180000 AND has_changes AND has_rows AND is_full AND NOT generated <@ columns" },
 	{ FINDING_WARNING, "SELECT format('a row that enters the row filter of table %s comes without its large values, %s. To have "
 		"PostgreSQL send them, run ALTER TABLE %s REPLICA IDENTITY FULL', i.name, CASE WHEN remedy IS NOT NULL "
-		"THEN format('and the source cannot read them (%s), so it is a dead letter in a copy', remedy) "
+		"THEN format('and the source cannot read them (%s), so a copy waits at it', remedy) "
 		"WHEN EXISTS (SELECT FROM identities top WHERE top.member = i.name AND top.key <> '{}' AND top.key <@ top.columns) "
 		"THEN 'so the source reads them from the table afterwards' "
-		"ELSE 'and the source has no key to read them by, so it is a dead letter in a copy' END, member) "
+		"ELSE 'and the source has no key to read them by, so a copy waits at it' END, member) "
 		"FROM identities i JOIN unreadable USING (oid) "
 		"WHERE pubupdate AND filter IS NOT NULL AND has_rows AND has_toast AND NOT is_full" },
 	{ FINDING_WARNING, "SELECT format('the replica identity of partition %s differs from that of %s, under whose name it is "
@@ -181,12 +189,12 @@ static const struct database_check publication_checks[] = {
 	/* An insert for each table. `origin.identity` has the columns that all its old rows have. */
 	{ FINDING_SAMPLE, "SELECT (jsonb_strip_nulls(jsonb_build_object('op', 'insert', 'schema', nspname, 'table', relname, "
 		"'partition_of', root, 'origin', jsonb_build_object('id', database_id || ' ' || p.oid, 'has_changes', has_changes, "
-		"'generated', generated, 'is_full', i.is_full, 'is_keyed', i.is_keyed, 'identity', "
+		"'definition', definition, 'generated', generated, 'is_full', i.is_full, 'is_keyed', i.is_keyed, 'identity', "
 		"ARRAY(SELECT c FROM unnest(columns || generated) c WHERE c <> ALL (i.outside))))) || "
 		"jsonb_build_object('new', (SELECT COALESCE(jsonb_object_agg(c, NULL), '{}') FROM unnest(columns) c)))::text "
 		"FROM o, published p JOIN (SELECT oid, bool_and(is_full) AS is_full, bool_or(key <> '{}') AS is_keyed, "
 		"array_remove(array_agg(c), NULL) AS outside FROM identities LEFT JOIN unnest(columns || generated) c "
-		"ON NOT is_full AND c <> ALL (key) WHERE has_rows GROUP BY oid) i USING (oid)" },
+		"ON NOT is_full AND c <> ALL (key) WHERE has_rows GROUP BY oid) i USING (oid) LEFT JOIN defined USING (oid)" },
 };
 
 /* ---- one table that is to be copied afresh ---- */
@@ -242,8 +250,11 @@ void inspect_server_of_source(struct database_inspection *in)
 
 void inspect_publication(struct database_inspection *in)
 {
-	inspection_run(
-		in, (const char *[]) { publication_views, NULL }, publication_checks, COUNT_OF(publication_checks));
+	struct buf defined = { 0 };
+	definition_views_print(&defined);
+	inspection_run(in, (const char *[]) { publication_views, defined_head, buf_str(&defined), defined_tail, NULL },
+		publication_checks, COUNT_OF(publication_checks));
+	buf_deinit(&defined);
 }
 
 void inspect_recopy(struct database_inspection *in)

@@ -587,6 +587,7 @@ static bool change_read(const struct reading *r, const struct flow_msg *msg, boo
 		return true;
 	}
 	*is_read = field_is_text(op, "read");
+	r->planner->has_new_row = op_has_new(op);
 	change_print_origin(&r->planner->origin_table, members);
 	change_note_table(r, members);
 	r->planner->keeps_blanks = slice_has_prefix(msg->payload, SLICE("{\"op\":\""));
@@ -606,6 +607,7 @@ static bool change_read(const struct reading *r, const struct flow_msg *msg, boo
 
 	r->shape->action = reading_count(r, USE_KEY) ? ACTION_UPSERT : ACTION_INSERT;
 	if (field_is_text(op, "update")) return change_read_update(r, members);
+	if (r->table->has_loose_key) r->shape->action = ACTION_INSERT;
 	return !lacks_values || members[MEMBER_SUPERSEDED].value ||
 	       change_refuse_incomplete(r, "no large values for a row that enters a row filter, and the source "
 					   "could not read them from the table");
@@ -636,7 +638,35 @@ enum postgres_origin postgres_row_origin(struct postgres_planner *planner, const
 	return is_whole && json_value_is(members[MEMBER_LSN].value, KINDS_STRING) ? ORIGIN_SOURCE : ORIGIN_OTHER;
 }
 
+void postgres_row_print_fields(struct postgres_planner *planner, const struct postgres_table *table,
+	const struct flow_msg *msg, struct buf *to)
+{
+	struct field members[MEMBER_COUNT] = { 0 };
+	const struct field payload = reading_parse(&(struct reading) { .planner = planner }, msg->payload);
+	if (json_value_is(payload.value, KINDS_OBJECT)) change_split(payload, members);
+	const struct json_value *row = members[MEMBER_NEW].value, *unchanged = members[MEMBER_UNCHANGED].value;
+	if (!json_value_is(row, KINDS_OBJECT)) return;
+	buf_append_byte(to, '[');
+	JSON_EACH_KEY (name, row)
+		if (!planner->ignores_unknown || postgres_column_find(table, json_value_text(name)))
+			json_put_text(to, NULL, json_value_text(name));
+	if (json_value_is(unchanged, KINDS_ARRAY))
+		JSON_EACH_ITEM (name, unchanged)
+			if (name->kind == KIND_STRING &&
+				(!planner->ignores_unknown || postgres_column_find(table, json_value_text(name))))
+				json_put_text(to, NULL, json_value_text(name));
+	json_end_array(to);
+}
+
 /* ---- parameters ---- */
+
+struct slice postgres_row_new_text(const struct postgres_planner *planner, const struct postgres_table *table,
+	const struct postgres_column *column)
+{
+	const struct json_value *value =
+		((const struct field *)(const void *)planner->fields.p)[column - table->columns].value;
+	return json_value_is(value, KINDS_NUMBER | KINDS_STRING) ? json_value_text(value) : SLICE_NULL;
+}
 
 /* A column of JSON gets its value as a text, because PostgreSQL would turn JSON's null into NULL, and refuse \u0000. A source
  * sends the value of a domain as such a text. */
@@ -762,7 +792,7 @@ bool postgres_row_plan(struct postgres_planner *planner, const struct postgres_t
 	buf_clear(&planner->key);
 	buf_clear(&planner->origin_table);
 	planner->table_hash = 0;
-	planner->is_name_ambiguous = planner->keeps_blanks = planner->is_incomplete = false;
+	planner->is_name_ambiguous = planner->keeps_blanks = planner->is_incomplete = planner->has_new_row = false;
 	*row = (struct postgres_row) { .key_hash = (uintptr_t)table };
 	if (msg->is_tombstone            ? !tombstone_read(&r, msg)
 		: planner->takes_changes ? !change_read(&r, msg, &is_ignored, &row->is_read)

@@ -47,8 +47,7 @@
 	"(true, high, LEAST(low + size, high), low)) x(descends, first, reach, final) WHERE descends = "               \
 	"(s.seqincrement < 0)) bounds"
 #define POSTGRES_FULL_ADVICE                                                                                           \
-	"Run ALTER TABLE ... REPLICA IDENTITY FULL in the origin, for each partition too, and set a new "              \
-	"snapshot_label"
+	"To prevent that, run ALTER TABLE ... REPLICA IDENTITY FULL in the origin, for each partition too"
 
 enum { POSTGRES_STEPS_MAX = 5 };
 
@@ -84,7 +83,8 @@ struct postgres_column {
 	bool is_unique;    /* has a unique index of its own */
 	bool is_required;  /* may refuse NULL, and has no default */
 	bool is_key;
-	bool feeds_key; /* a generated column of the key is computed from it */
+	bool feeds_key;      /* a generated column of the key is computed from it */
+	const char *type_id; /* the OID and the modifier of its type, with a colon */
 };
 struct postgres_table {
 	const char *quoted;
@@ -96,6 +96,10 @@ struct postgres_table {
 	bool has_insert_trigger; /* BEFORE INSERT FOR EACH ROW */
 	bool has_rules;          /* on INSERT or UPDATE, so PostgreSQL refuses ON CONFLICT */
 	const char *oid;
+	bool has_loose_key; /* the origin may have several rows with one value of the key, so an insert replaces no row */
+	/* The remedy if row security may hide rows from a copy, or NULL. A change must then find its row. */
+	const char *policy_advice;
+	uint64_t digest; /* of the description of its columns */
 };
 
 void postgres_table_sort(struct postgres_table *table);
@@ -152,9 +156,10 @@ struct postgres_statement {
 	const char *steps[POSTGRES_STEPS_MAX];
 	const char *set_steps[POSTGRES_STEPS_MAX]; /* the same for arrays of such objects */
 	const char *conversion;                    /* only converts the parameters to the types of the columns */
-	bool takes_sets; /* a set of rows with different keys has the effect of those rows in order */
-	bool needs_row;  /* the change is lost unless a step returns a row */
-	size_t index;    /* among the planner's statements */
+	bool takes_sets;   /* a set of rows with different keys has the effect of those rows in order */
+	bool needs_row;    /* the change is lost unless a step returns a row */
+	bool is_swallowed; /* row security may keep it from a row, and nothing would show that */
+	size_t index;      /* among the planner's statements */
 };
 /* Sets the texts, in `memory`, and the flags from the shape. */
 void postgres_statement_make(struct postgres_statement *statement, struct arena *memory);
@@ -181,6 +186,7 @@ struct postgres_planner {
 	uint64_t table_hash; /* of that change's own schema and table */
 	bool is_name_ambiguous; /* another schema may have such a table, and the name of the sink's table lacks the schema */
 	bool is_incomplete; /* the change is refused because PostgreSQL has left out values, which no wait brings */
+	bool has_new_row;   /* the change is a read, an insert or an update */
 	bool keeps_blanks;  /* the change is compact, so the blanks around a value belong to the value */
 };
 void postgres_planner_init(struct postgres_planner *planner);
@@ -188,6 +194,12 @@ void postgres_planner_deinit(struct postgres_planner *planner);
 /* Returns false with a reason if the message cannot be written to the table, which must outlive the planner. */
 must_check bool postgres_row_plan(struct postgres_planner *planner, const struct postgres_table *table,
 	const struct flow_msg *msg, struct postgres_row *row, struct buf *why);
+/* Returns the new number or string that the last planned row has for the column, else nothing. */
+struct slice postgres_row_new_text(const struct postgres_planner *planner, const struct postgres_table *table,
+	const struct postgres_column *column);
+/* Appends a JSON array with the columns of a change's new row that the sink does not ignore, if it has such a row. */
+void postgres_row_print_fields(struct postgres_planner *planner, const struct postgres_table *table,
+	const struct flow_msg *msg, struct buf *to);
 
 enum postgres_origin {
 	ORIGIN_OTHER,

@@ -41,6 +41,8 @@ enum step_condition {
 	IF_NO_CONFLICTS = 1 << 7, /* it is refused in a table with rules, and does not find a key with NULL */
 	IF_UNIQUE = 1 << 8,
 	IF_AMBIGUOUS = 1 << 9,
+	IF_POLICIES = 1 << 10, /* row security may hide the row */
+	IF_NO_POLICIES = 1 << 11,
 };
 
 /* The steps of an action are its rows whose conditions hold. */
@@ -84,9 +86,11 @@ static const struct step {
 	REPLACE_STEPS(IF_UNIQUE, ONE_OLD_ROW),
 	REPLACE_STEPS(IF_AMBIGUOUS, ONLY_OLD_ROW),
 
-	{ ACTION_DELETE, 0, "DELETE FROM {target} t USING {old} WHERE {old key}" },
-	{ ACTION_REMOVE, IF_UNIQUE, "DELETE FROM {target} t WHERE " ONE_OLD_ROW },
-	{ ACTION_REMOVE, IF_AMBIGUOUS, "SELECT WHERE NOT EXISTS (SELECT " OLD_ROWS ")" },
+	{ ACTION_DELETE, IF_NO_POLICIES, "DELETE FROM {target} t USING {old} WHERE {old key}" },
+	{ ACTION_DELETE, IF_POLICIES, "DELETE FROM {target} t USING {old} WHERE {old key} RETURNING 1" },
+	{ ACTION_REMOVE, IF_UNIQUE | IF_NO_POLICIES, "DELETE FROM {target} t WHERE " ONE_OLD_ROW },
+	{ ACTION_REMOVE, IF_UNIQUE | IF_POLICIES, "DELETE FROM {target} t WHERE " ONE_OLD_ROW " RETURNING 1" },
+	{ ACTION_REMOVE, IF_AMBIGUOUS | IF_NO_POLICIES, "SELECT WHERE NOT EXISTS (SELECT " OLD_ROWS ")" },
 	{ ACTION_REMOVE, IF_AMBIGUOUS, "DELETE FROM {target} t WHERE " ONLY_OLD_ROW " RETURNING 1" },
 
 	{ ACTION_TRUNCATE, IF_TRUNCATES, "TRUNCATE {target}" },
@@ -238,6 +242,7 @@ static unsigned shape_conditions(const struct postgres_shape *shape)
 	return (uses & USE_UPDATE ? IF_UPDATES : IF_NO_UPDATES) | (uses & USE_IDENTITY ? IF_IDENTITY : 0) |
 	       (shape->is_partial ? 0 : IF_COMPLETE) | (shape->may_match_others ? IF_AMBIGUOUS : IF_UNIQUE) |
 	       (shape->table->has_rules || (uses & USE_NULL) ? IF_NO_CONFLICTS : IF_CONFLICTS) |
+	       (shape->table->policy_advice ? IF_POLICIES : IF_NO_POLICIES) |
 	       (shape->table->can_truncate && !shape->table->is_referenced ? IF_TRUNCATES : IF_NO_TRUNCATE);
 }
 
@@ -256,7 +261,13 @@ void postgres_statement_make(struct postgres_statement *statement, struct arena 
 	statement->conversion = template_print("SELECT FROM {new}, {old}", shape, false, memory);
 	/* Plain rows have a statement each, as their triggers may expect. Only ON CONFLICT notices two spellings of one key. */
 	const bool inserts_sets = action == ACTION_INSERT || (action == ACTION_UPSERT && (conditions & IF_CONFLICTS));
-	statement->takes_sets = action == ACTION_DELETE || (shape->is_change && inserts_sets);
-	statement->needs_row =
-		shape->is_partial || shape->hides_old_key || shape->may_match_others || action == ACTION_REPLACE;
+	const bool may_be_hidden = (conditions & IF_POLICIES) &&
+				   (action == ACTION_DELETE || action == ACTION_REMOVE || action == ACTION_REKEY);
+	statement->takes_sets = (action == ACTION_DELETE && !may_be_hidden) || (shape->is_change && inserts_sets);
+	statement->is_swallowed =
+		(conditions & IF_POLICIES) &&
+		(action == ACTION_TRUNCATE ? conditions & IF_NO_TRUNCATE
+					   : action == ACTION_UPSERT && (conditions & (IF_NO_CONFLICTS | IF_IDENTITY)));
+	statement->needs_row = may_be_hidden || shape->is_partial || shape->hides_old_key || shape->may_match_others ||
+			       action == ACTION_REPLACE;
 }

@@ -33,6 +33,17 @@ static void rows_check_found(struct sink_write *w, size_t at, size_t end)
 			row->refusal = row->plan.statement->shape->may_match_others ? row_is_ambiguous : row_is_missing;
 }
 
+/* Returns the first refused row that makes the flow wait, or `end`. An update that may have changed its key always does. */
+static size_t rows_find_obstacle(const struct sink_write *w, size_t at, size_t end)
+{
+	for (; at < end; at++) {
+		const struct sink_row *row = &w->rows[at];
+		if (row->refusal && sink_row_is_needed(w, at)) break;
+		if (row->refusal == row_is_missing && row->plan.statement->shape->hides_old_key) break;
+	}
+	return at;
+}
+
 /* Sends the rows from *at to `end`, and moves *at if they are written or refused. Chooses the size of the next pipeline. */
 static bool rows_attempt(struct sink_write *w, size_t *at, size_t end, bool *has_failed)
 {
@@ -67,12 +78,14 @@ static bool rows_write(struct sink_write *w, size_t at, size_t *end)
 	const size_t first = at;
 	bool has_failed = false;
 	while (at < *end) {
+		const size_t start = at;
 		size_t next = size_min(at + w->postgres->sink.step, *end);
 		while (!has_failed && next < *end && sink_row_is_truncate(&w->rows[next])) next++;
 		if (!w->rows[at].plan.statement)
 			at++;
 		else if (!rows_attempt(w, &at, next, &has_failed))
 			return false;
+		if (rows_find_obstacle(w, start, at) < at) *end = at;
 		if (at > first && driver_clock_ms() - start_ms > TRANSACTION_MS) *end = at;
 	}
 	return true;
@@ -97,33 +110,48 @@ static void rows_report(const struct sink_write *w, size_t at, size_t end)
 	driver_done_until(w->driver, end);
 }
 
-/* Returns the first update that may have changed the key of its row, or `end`. */
-static size_t rows_find_hidden_key(const struct sink_write *w, size_t at, size_t end)
+/* Returns false after making the flow wait at a refused row. */
+static bool row_wait(struct sink_write *w, size_t at, const char *reason)
 {
-	while (at < end && (w->rows[at].refusal != row_is_missing || !w->rows[at].plan.statement->shape->hides_old_key))
-		at++;
-	return at;
+	const struct sink_row *row = &w->rows[at];
+	const struct postgres_shape *shape = row->plan.statement->shape;
+	const struct postgres_table *table = shape->table;
+	const bool is_not_found = reason == row_is_missing || reason == row_is_ambiguous;
+	struct buf text = { 0 };
+	if (table->policy_advice && (is_not_found || strstr(reason, "row-level security")))
+		buf_printf(&text, SINK_POLICY_TROUBLE, table->quoted, table->policy_advice);
+	else if (reason == row_is_missing && shape->hides_old_key)
+		buf_printf(&text,
+			"the key of table %s has a column outside the origin's replica identity, and no row has the "
+			"key of this "
+			"update. Choose another key, or give the row these values in the copy: %.*s",
+			table->quoted, SLICE_FMT(slice_first(row->plan.new_values, 300)));
+	else
+		buf_printf(&text, "the copy refuses a %s of table %s: %.*s",
+			sink_row_is_truncate(row) ? "truncate" : "change", table->quoted,
+			SLICE_FMT(slice_first(slice_of_str(reason), 400)));
+	if (row->review)
+		(void)sink_refusal_wait(w, at, buf_str(&text));
+	else
+		(void)driver_fail(w->driver, "%s", buf_str(&text));
+	buf_deinit(&text);
+	return false;
 }
 
-/* Begins a transaction, and writes rows as rows_write does. The flow waits at an update whose row cannot be found; the rows
- * before it are written again without it. */
+/* Begins a transaction, and writes rows as rows_write does. The rows before one that makes the flow wait are written again
+ * without it: they may need the table as it is before the remedy. */
 static bool transaction_fill(struct sink_write *w, size_t at, size_t *end)
 {
 	for (;;) {
 		if (!sink_begin(w) || !rows_write(w, at, end)) return false;
-		const size_t hidden = rows_find_hidden_key(w, at, *end);
-		if (hidden == *end) return true;
-		if (hidden == at)
-			return driver_fail(w->driver,
-				"the key of table %s has a column outside the origin's replica identity, and no row "
-				"has the key of this "
-				"update. Choose another key, or give the row these values in the copy: %.*s",
-				w->rows[at].plan.statement->shape->table->quoted,
-				SLICE_FMT(slice_first(w->rows[at].plan.new_values, 300)));
+		const size_t obstacle = rows_find_obstacle(w, at, *end);
+		if (obstacle == *end) return true;
+		if (obstacle == at || sink_row_is_truncate(&w->rows[obstacle]))
+			return row_wait(w, obstacle, w->rows[obstacle].refusal);
 		w->is_in_transaction = false;
 		if (!sink_execute(w, "ROLLBACK")) return false;
 		for (size_t i = at; i < *end; i++) w->rows[i].refusal = NULL;
-		*end = hidden;
+		*end = obstacle;
 	}
 }
 
@@ -168,7 +196,8 @@ static bool row_find_partners(struct sink_write *w, size_t *at, size_t end, cons
 		*at = next;
 		return true;
 	}
-	if (!sink_refusal_check(w, *at, reason, is_reference)) return false;
+	w->rows[*at].breaks_reference = is_reference;
+	if (sink_row_is_needed(w, *at)) return row_wait(w, *at, reason);
 	w->rows[*at].failure = reason;
 	w->rows[*at].plan.statement = NULL;
 	return true;

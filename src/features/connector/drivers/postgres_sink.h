@@ -2,6 +2,7 @@
 /* postgres_sink — the parts of a write to PostgreSQL (docs/internals/CONNECTORS.md).
  *
  *   postgres_sink_tables.c    describes the tables, and plans a row for each message
+ *   postgres_sink_review.c    compares the tables of a copy with their origins
  *   postgres_sink_sequences.c moves the sequences of the tables past the planned values
  *   postgres_sink_recopy.c    finds the changes that a new copy of their table replaces
  *   postgres_sink_progress.c  finds the changes that an earlier attempt has applied
@@ -14,6 +15,7 @@
 
 #include "postgres.h"
 #include "postgres_copies.h"
+#include "postgres_definition.h"
 #include "postgres_stamp.h"
 
 #define SINK_PROGRESS_DEFINITION                                                                                       \
@@ -22,19 +24,53 @@
 #define SINK_REPLICA_ADVICE                                                                                            \
 	"To skip the foreign keys of the copy, run ALTER ROLE ... SET session_replication_role = replica there"
 
+#define SINK_POLICY_TROUBLE                                                                                            \
+	"table %s has row security, whose policies may hide the rows of a change. Run in the copy: %s"
+/* An expression on a table t.oid: the statement that lets the role reach all its rows, or NULL if it does. PostgreSQL hides
+ * rows from an update or delete without an error. */
+/* clang-format off */
+#define SINK_POLICY_ADVICE_SQL \
+	"CASE WHEN pg_catalog.row_security_active(t.oid) THEN (SELECT CASE" \
+	"  WHEN pg_catalog.bool_or(NOT polpermissive AND NOT is_total)" \
+	"    THEN pg_catalog.format('ALTER ROLE %I BYPASSRLS', current_user)" \
+	"  WHEN pg_catalog.count(DISTINCT command) FILTER (WHERE polpermissive AND is_total) < 3" \
+	"    THEN pg_catalog.format('CREATE POLICY thebes ON %s TO %I USING (true)', t.oid::regclass, current_user) END" \
+	"  FROM (SELECT command, polpermissive, pg_catalog.pg_get_expr(polqual, polrelid) IS NOT DISTINCT FROM 'true' OR" \
+	"      (polqual IS NULL AND NOT polpermissive) AS is_total" \
+	"    FROM pg_catalog.pg_policy, pg_catalog.unnest('{r,w,d}'::text[]) command" \
+	"    WHERE polrelid = t.oid AND polcmd::text IN (command, '*') AND EXISTS (SELECT FROM pg_catalog.unnest(polroles) r" \
+	"      WHERE CASE r WHEN 0 THEN true ELSE pg_catalog.pg_has_role(r, 'USAGE') END)) p) END"
+/* clang-format on */
+
 enum { SINK_TABLES_MAX = 256 }; /* that are described at a time */
+
+/* A column whose type is narrower than that of its origin. */
+struct column_limit {
+	char name[4 * POSTGRES_NAME_BYTES_MAX + 1]; /* in UTF-8 */
+	struct rounding rounding;
+};
+/* The last comparison of a table with an origin. It lives as long as the process, which ends when the flow waits. */
+struct table_review {
+	uint64_t pair_hash, table_hash;
+	uint64_t digests[2]; /* of both definitions, for a change without and with a new row; 0: none */
+	bool has_loose_key;
+	struct buf limits; /* of struct column_limit */
+	struct buf hints;  /* the differences that may make the copy refuse a change, and their remedies */
+};
 
 struct sink_row {
 	struct postgres_row plan;
-	size_t same_key_end; /* behind the last earlier row with this key; 0: there is none */
-	const char *failure; /* why it is a dead letter in any transaction; in the planner's memory */
-	const char *refusal; /* why it is one if the open transaction commits; likewise */
+	const struct table_review *review; /* borrowed; NULL unless it is a change of a source */
+	size_t same_key_end;               /* behind the last earlier row with this key; 0: there is none */
+	const char *failure;               /* why it is a dead letter in any transaction; in the planner's memory */
+	const char *refusal;               /* why it is one if the open transaction commits; likewise */
 	struct stamp stamp;
 	enum stamp_order order;
-	bool is_handled;    /* by an earlier write, as its stamp or else its key shows */
-	bool is_applied;    /* by an earlier attempt */
-	bool has_found_row; /* its statement has returned one */
-	bool is_forked;     /* it follows a restore that has lost handled messages, and no truncate has come since */
+	bool is_handled;       /* by an earlier write, as its stamp or else its key shows */
+	bool is_applied;       /* by an earlier attempt */
+	bool breaks_reference; /* a foreign key has refused it */
+	bool has_found_row;    /* its statement has returned one */
+	bool is_forked;        /* it follows a restore that has lost handled messages, and no truncate has come since */
 };
 
 static inline bool sink_row_is_truncate(const struct sink_row *row)
@@ -82,6 +118,20 @@ struct sink_write {
 must_check bool sink_part_plan(struct sink_write *w);
 void sink_part_deinit(struct sink_write *w);
 
+enum review_result {
+	REVIEW_PASSED,
+	REVIEW_AGAIN, /* the part ends before this row, which is then planned again */
+	REVIEW_FAILED,
+};
+/* For a change of a source that was just planned, before any row of the part is written. Sets the row's `review`. The
+ * change must be planned again before sink_values_fit. */
+must_check enum review_result sink_review(struct sink_write *w, const struct postgres_table *table, size_t at);
+/* Returns false with a reason if the table would change a value of the row that was just planned. */
+must_check bool sink_values_fit(
+	const struct sink_write *w, const struct postgres_table *table, size_t at, struct buf *why);
+/* Makes the flow wait at a change of a source, and names the command that copies its table afresh. Returns false. */
+bool sink_wait(struct sink_write *w, size_t at, const char *reason);
+
 /* Gives the columns of these tables their sequences, before the rows are planned. */
 must_check bool sink_sequences_find(struct sink_write *w, struct postgres_table *const tables[], size_t count);
 must_check bool sink_sequences_advance(struct sink_write *w, struct postgres_table *const tables[], size_t count);
@@ -97,6 +147,7 @@ void sink_progress_deinit(struct sink_progress *progress);
 
 /* Begins a transaction, unless one is open. */
 must_check bool sink_begin(struct sink_write *w);
+must_check bool sink_commit(struct sink_write *w);
 /* Runs statements without parameters. Any error is a problem. */
 must_check bool sink_execute(struct sink_write *w, const char *sql);
 
@@ -129,8 +180,14 @@ static inline bool sink_cause_is_row(enum sink_cause cause) { return cause == CA
 
 /* Returns true if a foreign key has raised the error. */
 bool sink_error_is_reference(const struct sink_write *w, const PGresult *error);
-/* Makes the flow wait, and returns false, if a copy cannot do without this refused row. */
-must_check bool sink_refusal_check(struct sink_write *w, size_t at, const char *reason, bool is_reference);
+/* Returns true if the flow must wait when this row is refused. As a dead letter it would be overtaken by the later changes of
+ * its row, as has happened to one that is resent. */
+static inline bool sink_row_is_needed(const struct sink_write *w, size_t at)
+{
+	return w->rows[at].review && !w->msgs[at].is_resent;
+}
+/* Makes the flow wait at such a row, with the remedies that its review has found. Returns false. */
+bool sink_refusal_wait(struct sink_write *w, size_t at, const char *reason);
 
 /* Frees the error, and returns its text in the planner's memory. */
 const char *sink_error_take_text(struct sink_write *w, PGresult *error);

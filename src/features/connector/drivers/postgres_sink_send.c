@@ -46,6 +46,12 @@ bool sink_begin(struct sink_write *w)
 	return sink_execute(w, sql);
 }
 
+bool sink_commit(struct sink_write *w)
+{
+	w->is_in_transaction = false;
+	return sink_execute(w, "COMMIT");
+}
+
 /* ---- commands ---- */
 
 static void pipeline_note(struct pipeline *pl, int is_sent, struct sink_row *row)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The statements of a sink depend on the columns and keys of its tables, which may change at any time. So each write
- * reads the definitions of a part's tables with one query, and plans its rows from them. Nothing is kept for the
- * next write. */
+ * reads the definitions of a part's tables with one query, and plans its rows from them. */
 #include "postgres_sink.h"
 
 #include "thebes/base/values.h"
@@ -17,6 +16,7 @@ enum {
 	FOUND_CASCADES,
 	FOUND_HAS_RULES,
 	FOUND_OID,
+	FOUND_POLICY_ADVICE,
 	FOUND_NAME,
 	FOUND_QUOTED,
 	FOUND_TYPE,
@@ -29,6 +29,7 @@ enum {
 	FOUND_IS_KEY,
 	FOUND_GENERATION,
 	FOUND_FEEDS_KEY,
+	FOUND_TYPE_ID,
 	FOUND_COUNT,
 };
 
@@ -59,6 +60,7 @@ static const char describe_sql[] =
 	"      SELECT FROM pg_catalog.pg_policy p, pg_catalog.unnest(p.polroles) r WHERE p.polrelid = t.oid AND"
 	"      p.polpermissive AND p.polcmd IN ('a', '*') AND"
 	"      CASE r WHEN 0 THEN true ELSE pg_catalog.pg_has_role(r, 'USAGE') END) AS lacks_policy,"
+	"    " SINK_POLICY_ADVICE_SQL " AS policy_advice,"
 	"    (SELECT (i.indkey::int2[])[0:i.indnkeyatts - 1] FROM pg_catalog.pg_index i WHERE i.indrelid = t.oid AND"
 	"      (i.indisreplident OR i.indisprimary) AND i.indimmediate AND NOT i.indisexclusion"
 	"      ORDER BY i.indisreplident DESC LIMIT 1) AS key,"
@@ -73,13 +75,13 @@ static const char describe_sql[] =
 	"  FROM tables t"
 	") "
 	"SELECT t.number, t.quoted, t.relkind = 'r', t.can_truncate, t.is_referenced, t.has_trigger, t.lacks_policy,"
-	"  t.cascades, t.has_rules, t.oid,"
+	"  t.cascades, t.has_rules, t.oid, t.policy_advice,"
 	"  a.attname, pg_catalog.quote_ident(a.attname), pg_catalog.format_type(a.atttypid, a.atttypmod), y.typoutput,"
 	"  y.typtype = 'd', a.attgenerated <> '', a.attidentity = 'a', a.attnum = ANY (t.uniques),"
 	"  (a.attnotnull OR y.typtype = 'd') AND NOT a.atthasdef AND a.attidentity = '', a.attnum = ANY (t.key),"
 	"  (SELECT pg_catalog.pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef WHERE a.attgenerated <> '' AND"
 	"    adrelid = t.oid AND adnum = a.attnum),"
-	"  t.key_trees LIKE '%:varattno ' || a.attnum || ' %' "
+	"  t.key_trees LIKE '%:varattno ' || a.attnum || ' %', pg_catalog.concat(a.atttypid, ':', a.atttypmod) "
 	"FROM keyed t JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped"
 	"  JOIN pg_catalog.pg_type y ON y.oid = a.atttypid "
 	"ORDER BY t.number";
@@ -138,6 +140,7 @@ static struct postgres_column column_describe(const struct sink_write *w, int ro
 		.quoted = found_text(w, row, FOUND_QUOTED),
 		.type = found_text(w, row, FOUND_TYPE),
 		.time_type = postgres_time_type_of(found_text(w, row, FOUND_TYPE), found_text(w, row, FOUND_OUTPUT)),
+		.type_id = found_text(w, row, FOUND_TYPE_ID),
 		.is_domain = found_flag(w, row, FOUND_IS_DOMAIN),
 		.is_generated = found_flag(w, row, FOUND_IS_GENERATED),
 		.is_identity = found_flag(w, row, FOUND_IS_IDENTITY),
@@ -182,6 +185,12 @@ static bool targets_describe(struct targets *targets, struct sink_write *w)
 				.oid = found_text(w, row, FOUND_OID) };
 		target->lacks_policy = found_flag(w, row, FOUND_LACKS_POLICY);
 		target->cascades = found_text(w, row, FOUND_CASCADES);
+		if (w->planner.takes_changes && found_text(w, row, FOUND_POLICY_ADVICE)[0])
+			target->table.policy_advice = found_text(w, row, FOUND_POLICY_ADVICE);
+		for (int field = FOUND_OID; field < FOUND_COUNT; field++) {
+			const char *text = found_text(w, row, field);
+			target->table.digest = hash_bytes(text, strlen(text), target->table.digest);
+		}
 		target->table.column_count++;
 		columns[row] = column_describe(w, row);
 	}
@@ -209,6 +218,9 @@ static bool target_prepare(struct target *target, const struct sink_write *w, st
 	if (key && key[0] && !postgres_table_set_key(table, slice_of_str(key), why)) return false;
 	if (dot && strcmp(dot + 1, POSTGRES_PROGRESS_TABLE) == 0)
 		buf_printf(why, "table %s takes no messages", table->quoted);
+	else if (target->lacks_policy && table->policy_advice)
+		buf_printf(why, "table %s has row security, and no policy lets the role insert. Run in the copy: %s",
+			table->quoted, table->policy_advice);
 	else if (target->lacks_policy)
 		buf_printf(why, "table %s has row security, and no policy lets the role insert", table->quoted);
 	else if (w->planner.takes_changes && !w->progress.is_kept && !table_has_key(table))
@@ -271,7 +283,9 @@ static bool target_admit_change(const struct sink_write *w, const struct target 
 {
 	const struct sink_row *row = &w->rows[at];
 	if (!row->plan.statement || !w->planner.origin_table.n) return true;
-	if (row->is_forked && row->plan.is_read)
+	if (row->plan.statement->is_swallowed)
+		buf_printf(why, SINK_POLICY_TROUBLE, target->table.quoted, target->table.policy_advice);
+	else if (row->is_forked && row->plan.is_read)
 		buf_printf(why,
 			"the snapshot continues after a restore, so table %s may get rows twice or keep deleted ones. "
 			"Delete the flow's row in " POSTGRES_PROGRESS_TABLE ", and then copy the tables once more",
@@ -279,29 +293,71 @@ static bool target_admit_change(const struct sink_write *w, const struct target 
 	return why->n == 0;
 }
 
-/* Plans the row, or makes it a dead letter. Returns the reason if the flow must wait instead: its own table is unusable, or a
- * copy differs from its origin. Else NULL. */
-static const char *row_plan(struct sink_write *w, const struct target *target, size_t at, struct buf *why)
+/* Why the part ends before a row. */
+struct obstacle {
+	enum review_result result;
+	const char *reason; /* the flow waits once the row is the first of a part; in the planner's memory */
+	bool is_refusal;    /* of a reviewed change */
+};
+
+/* Returns true if the message that was just planned is a whole change of a source. */
+static bool row_is_of_source(struct sink_write *w, size_t at, bool is_planned)
+{
+	if (!w->planner.origin_table.n) return false;
+	return is_planned || w->planner.is_incomplete ||
+	       postgres_row_origin(&w->planner, &w->msgs[at]) == ORIGIN_SOURCE;
+}
+
+/* Reviews the table for the change of a source that was just planned, and plans it again if the review may have changed that. */
+static enum review_result row_review(
+	struct sink_write *w, struct postgres_table *table, size_t at, bool *is_planned, struct buf *why)
+{
+	struct sink_row *row = &w->rows[at];
+	const enum review_result result = sink_review(w, table, at);
+	if (result != REVIEW_PASSED) return result;
+	/* Only the record of progress keeps a repeat from colliding with its own row. */
+	const bool has_loose_key = row->review->has_loose_key && row->order == STAMP_NEW;
+	if (*is_planned && (has_loose_key != table->has_loose_key || row->review->limits.n)) {
+		table->has_loose_key = has_loose_key;
+		*is_planned = postgres_row_plan(&w->planner, table, &w->msgs[at], &row->plan, why) &&
+			      sink_values_fit(w, table, at, why);
+		if (!*is_planned) row->plan.statement = NULL;
+	}
+	return REVIEW_PASSED;
+}
+
+/* Plans the row, or makes it a dead letter. The flow must wait instead if its own table is unusable, or a copy differs from
+ * its origin. */
+static struct obstacle row_plan(struct sink_write *w, struct target *target, size_t at, struct buf *why)
 {
 	struct sink_row *row = &w->rows[at];
 	buf_clear(why);
 	if (!target->failure) {
-		const bool is_planned = postgres_row_plan(&w->planner, &target->table, &w->msgs[at], &row->plan, why);
-		if (!target_admit_origin(w, target, at, why) || !target_admit_change(w, target, at, why))
-			return planner_keep(&w->planner, why);
+		bool is_planned = postgres_row_plan(&w->planner, &target->table, &w->msgs[at], &row->plan, why);
+		if (!target_admit_origin(w, target, at, why))
+			return (struct obstacle) { .reason = planner_keep(&w->planner, why) };
+		const enum review_result result = row_is_of_source(w, at, is_planned)
+							  ? row_review(w, &target->table, at, &is_planned, why)
+							  : REVIEW_PASSED;
+		if (result != REVIEW_PASSED) return (struct obstacle) { .result = result };
+		if (!target_admit_change(w, target, at, why))
+			return (struct obstacle) { .reason = planner_keep(&w->planner, why) };
+		if (!is_planned && sink_row_is_needed(w, at))
+			return (struct obstacle) { .reason = planner_keep(&w->planner, why), .is_refusal = true };
 		if (row->plan.statement && row->order == STAMP_LATE && !table_has_key(&target->table)) {
 			row->plan.statement = NULL;
 			row->failure = "it comes behind later changes of its source, and the table has no key. Resend "
 				       "it unless it is a repeat";
 		}
 		if (w->planner.is_incomplete) row->failure = planner_keep(&w->planner, why);
-		if (is_planned || w->planner.is_incomplete) return NULL;
+		if (is_planned || w->planner.is_incomplete) return (struct obstacle) { 0 };
 	}
 	const char *failure = target->failure ? target->failure : planner_keep(&w->planner, why);
 	const enum postgres_origin origin = postgres_row_origin(&w->planner, &w->msgs[at]);
-	if (origin == ORIGIN_SOURCE || (target->failure && !w->driver->definition->is_computed)) return failure;
+	if (origin == ORIGIN_SOURCE || (target->failure && !w->driver->definition->is_computed))
+		return (struct obstacle) { .reason = failure };
 	if (origin == ORIGIN_OTHER) row->failure = failure;
-	return NULL;
+	return (struct obstacle) { 0 };
 }
 
 /* Returns true if the truncates from `first` to `end` include all tables with these OIDs. */
@@ -345,27 +401,31 @@ static const char *rows_find_cascade(
 static bool rows_plan(struct sink_write *w, const struct targets *targets, size_t first, size_t *end, struct buf *why)
 {
 	struct map last_by_key;
-	const char *obstacle = NULL;
+	struct obstacle obstacle = { 0 };
 	map_init(&last_by_key, 0, row_key);
 	for (size_t at = first; at < *end; at++) {
 		struct sink_row *row = &w->rows[at];
 		const struct slice name = connector_resource(w->driver->definition, &w->msgs[at]);
+		row->same_key_end = 0;
 		row->is_forked |= at > 0 && row[-1].is_forked;
 		if (row->is_applied || row->failure || sink_change_is_replaced(w, at)) continue;
 		obstacle = row_plan(w, map_get(&targets->by_name, name), at, why);
-		if (obstacle) *end = at;
+		if (obstacle.reason || obstacle.result != REVIEW_PASSED) *end = at;
 		if (sink_row_is_truncate(row)) row->is_forked = false;
 		if (!row->plan.statement || row->plan.statement->shape->action != ACTION_UPSERT) continue;
 		const struct sink_row *last = map_put(&last_by_key, row);
 		if (last) row->same_key_end = (size_t)(last - w->rows) + 1;
 	}
 	map_deinit(&last_by_key);
-	if (obstacle && sink_row_is_truncate(&w->rows[*end]))
+	if (obstacle.result == REVIEW_FAILED) return false;
+	if (obstacle.reason && sink_row_is_truncate(&w->rows[*end]))
 		while (*end > first && sink_row_is_truncate(&w->rows[*end - 1])) --*end;
 	const char *cascade = rows_find_cascade(w, targets, first, end, why);
-	if (cascade) obstacle = cascade;
+	if (cascade) obstacle = (struct obstacle) { .reason = cascade };
 	if (w->has_rival_origins) *end = first;
-	return !obstacle || *end > first || driver_fail(w->driver, "%s", obstacle);
+	if (!obstacle.reason || *end > first) return true;
+	return obstacle.is_refusal ? sink_refusal_wait(w, first, obstacle.reason)
+				   : driver_fail(w->driver, "%s", obstacle.reason);
 }
 
 bool sink_part_plan(struct sink_write *w)

@@ -35,22 +35,38 @@ bool sink_error_is_reference(const struct sink_write *w, const PGresult *error)
 	return function && strcmp(function, "ri_ReportViolation") == 0;
 }
 
-/* Neither is the fault of the change: a snapshot may bring a child before its parent, and a truncate has no values. */
-bool sink_refusal_check(struct sink_write *w, size_t at, const char *reason, bool is_reference)
+bool sink_wait(struct sink_write *w, size_t at, const char *reason)
 {
-	const bool is_truncate = sink_row_is_truncate(&w->rows[at]);
-	if ((!is_reference && !is_truncate) || postgres_row_origin(&w->planner, &w->msgs[at]) != ORIGIN_SOURCE)
-		return true;
-	return driver_fail(w->driver, "the copy refuses a %s: %s%s", is_truncate ? "truncate" : "change", reason,
-		is_reference ? ". " SINK_REPLICA_ADVICE : "");
+	struct buf origin = { 0 }, word = { 0 };
+	postgres_row_print_origin(&origin, &w->planner, &w->msgs[at]);
+	buf_append_shell_word(&word, buf_str(&origin));
+	(void)driver_fail(w->driver, "%s. To copy the table afresh, run thebes flow recopy %s %s", reason,
+		w->driver->flow, buf_str(&word));
+	buf_deinit(&origin);
+	buf_deinit(&word);
+	return false;
+}
+
+bool sink_refusal_wait(struct sink_write *w, size_t at, const char *reason)
+{
+	const struct sink_row *row = &w->rows[at];
+	struct buf text = { 0 };
+	buf_append_str(&text, reason);
+	if (row->breaks_reference)
+		buf_append_str(&text, ". " SINK_REPLICA_ADVICE);
+	else if (row->review->hints.n)
+		buf_printf(&text, "; %.*s", SLICE_FMT(buf_slice(&row->review->hints)));
+	(void)sink_wait(w, at, buf_str(&text));
+	buf_deinit(&text);
+	return false;
 }
 
 static bool verdict_give(struct sink_write *w, size_t at, PGresult *error /* taken */, bool is_refused)
 {
 	if (!is_refused) return sink_fail(w, error);
-	const bool is_reference = sink_error_is_reference(w, error);
+	w->rows[at].breaks_reference = sink_error_is_reference(w, error);
 	w->rows[at].refusal = sink_error_take_text(w, error);
-	return sink_refusal_check(w, at, w->rows[at].refusal, is_reference);
+	return true;
 }
 
 /* Finds out whether a value names the missing object, as one of the type regclass can. Its error has no function in its

@@ -14,6 +14,7 @@ enum {
 	COLUMN_KEY_PLACE, /* from 1; empty if it is not in the key */
 	COLUMN_KEY_COUNT,
 	COLUMN_KEY_IS_IDENTITY,
+	COLUMN_MODIFIER, /* plus 1 */
 };
 
 static char *listed_text(struct driver *d, int field)
@@ -100,7 +101,7 @@ static PGresult *table_query_columns(struct driver *d)
 		"(SELECT pg_catalog.min(place) FROM pg_catalog.unnest(i.indkey::int2[]) WITH ORDINALITY k(number, "
 		"place) "
 		"WHERE number = a.attnum AND place <= i.indnkeyatts), "
-		"i.indnkeyatts, i.indimmediate AND c.relreplident IN ('d', 'i') "
+		"i.indnkeyatts, i.indimmediate AND c.relreplident IN ('d', 'i'), a.atttypmod::bigint + 1 "
 		"FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid "
 		"LEFT JOIN pg_catalog.pg_index i ON i.indrelid = c.oid AND i.indisvalid AND "
 		"CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END "
@@ -160,6 +161,7 @@ bool snapshot_table_open(struct driver *d)
 	for (int i = 0; i < count; i++) {
 		table->columns[i] = (struct pgoutput_column) { .name = column_text(d, i, COLUMN_NAME),
 			.type = (uint32_t)text_number(column_text(d, i, COLUMN_TYPE_OID)),
+			.modifier = (int32_t)(text_number(column_text(d, i, COLUMN_MODIFIER)) - 1),
 			.is_key = column_text(d, i, COLUMN_KEY_PLACE)[0] &&
 				  column_text(d, i, COLUMN_KEY_IS_IDENTITY)[0] == 't' };
 		table->has_key |= table->columns[i].is_key;
@@ -167,13 +169,14 @@ bool snapshot_table_open(struct driver *d)
 	table_choose_order(d, t);
 	source_note_table(d, table);
 	if (progress->copy == COPY_PARTIAL && progress->order_digest != t->order_digest) progress->copy = COPY_STALE;
-	return true;
+	return definition_query(d, source_of(d)->snapshot.reader, table);
 }
 
 void snapshot_table_free(struct driver *d)
 {
 	struct snapshot_table *t = &source_of(d)->snapshot.table;
 	libpq_of(d)->PQclear(t->columns);
+	if (t->published) buf_deinit(&t->published->definition);
 	mem_free(t->published);
 	t->columns = NULL;
 	t->published = NULL;

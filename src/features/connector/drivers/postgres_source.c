@@ -3,6 +3,7 @@
  * the slot only keeps the log, and moves when a position is synced. */
 #include "postgres_source.h"
 
+#include "postgres_definition.h"
 #include "thebes/station_keys.h"
 #include "thebes/wire.h"
 
@@ -60,6 +61,8 @@ void source_on_change(void *driver, const struct pgoutput_change *change)
 	if (change->is_root_unknown)
 		connector_header_add(&s->header, SLICE(FLOW_UNKNOWN_HEADER), SLICE("partition_of"));
 	source_add_stamp(s, change);
+	if (change->definition.n)
+		connector_header_add(&s->header, SLICE(POSTGRES_DEFINITION_HEADER), change->definition);
 	if (change->key.n && !(change->is_key_partial && ((struct driver *)driver)->has_distinct_keys)) {
 		source_print_key(&s->key, change);
 		connector_header_add(&s->header, SLICE(KEY_HEADER), buf_slice(&s->key));
@@ -71,7 +74,8 @@ bool source_admit(void *driver, struct pgoutput_event *event)
 {
 	struct postgres_source *s = source_of(driver);
 	if (s->phase == SOURCE_CATCHING_UP && !catch_up_admit(driver, event)) return false;
-	if (!s->has_failed && !reselection_complete(driver, event)) s->has_failed = true;
+	if (!s->has_failed && !(definition_complete(driver, event) && reselection_complete(driver, event)))
+		s->has_failed = true;
 	return true;
 }
 

@@ -54,7 +54,7 @@ struct snapshot {
 	PGresult *lookup; /* owned: has the values that the last change has borrowed */
 };
 
-/* Reads the large values that a change lacks. */
+/* Reads the large values that a change lacks. Definitions are read over its connection too. */
 struct reselection {
 	PGconn *connection; /* owned; NULL: it has not been needed since the last measurement of the lag */
 	PGresult *row;      /* owned: has the values that the last change has borrowed */
@@ -124,6 +124,13 @@ must_check bool partitions_list(struct driver *d, uint64_t end_lsn);
 /* Callbacks of struct pgoutput. */
 void partitions_complete_table(void *driver, struct pgoutput_table *table);
 void partitions_find_whole_tables(void *driver, struct slice oids, struct buf *to);
+
+/* ---- postgres_describe.c ---- */
+
+/* Sets the table's definition from the catalog that this connection sees. */
+must_check bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table);
+/* The same for the table of a change, unless its definition is still valid. */
+must_check bool definition_complete(struct driver *d, const struct pgoutput_event *event);
 
 /* ---- postgres_publication.c ---- */
 

@@ -722,11 +722,12 @@ static void report_waiting_flow(struct checkup *k, const struct walk_item *item,
 		buf_append_str(&f.summary, " on ");
 		print_station(&f.summary, &f);
 	}
-	buf_printf(&f.remedy, "`thebes flow info %s%.*s` shows the reason; the flow continues when that has ended",
-		options_end(name), SLICE_FMT(name));
+	const char *cause = flow_wait_cause(k->walk.monitor->store.api, name, item->station);
+	buf_printf(&f.remedy, "%s. `thebes flow info %s%.*s` shows the reason; the flow continues when that has ended",
+		cause, options_end(name), SLICE_FMT(name));
 	json_put_text(&f.details, "flow", name);
 	finding_put_backlog(&f, lag);
-	json_put_str(&f.details, "cause", flow_wait_cause(k->walk.monitor->store.api, name, item->station));
+	json_put_str(&f.details, "cause", cause);
 	const struct flow_backlog backlog = checkup_backlog(k, item);
 	finding_add_backlog(&f, &backlog);
 	checkup_add(k, &f);

@@ -175,12 +175,38 @@ static void stamps_separate_repeats_from_new_changes(void **state)
 	assert_int_equal(stamps_add(&many, (struct stamp) { .source = 0 }), STAMP_NEW);
 }
 
+static void a_narrower_type_changes_only_the_values_that_it_cannot_hold(void **state)
+{
+	static const struct {
+		const char *rounding, *fitting, *changed;
+	} cases[] = {
+		{ "fraction 2", "-1200.2500", "0.001" },
+		{ "fraction 2", "1.234e+1", "1e-05" },
+		{ "fraction 0", "2026-01-01 10:00:00+00", "2026-01-01 10:00:00.5+00" },
+		{ "fraction 1", "{1.5,NULL,NaN}", "{1.5,1.25}" },
+		{ "length 2", "\xc3\xa4\xc3\xb6", "ab " },
+		{ "real 0", "0.1", "16777217" },
+		{ "real 0", "-0", "1e+300" },
+		{ "double 0", "0.30000000000000004", "9007199254740993" },
+		{ "date 0", "2026-01-31 00:00:00+00", "2026-01-31 00:00:01" },
+	};
+	struct rounding rounding;
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		assert_true(rounding_parse(slice_of_str(cases[i].rounding), &rounding));
+		assert_false(rounding_changes(rounding, slice_of_str(cases[i].fitting)));
+		assert_true(rounding_changes(rounding, slice_of_str(cases[i].changed)));
+	}
+	assert_false(rounding_parse(SLICE("fraction"), &rounding));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(stamps_separate_repeats_from_new_changes),
 		cmocka_unit_test(a_statement_has_only_the_tables_own_names),
 		cmocka_unit_test(a_message_has_an_action_and_parameters),
+		cmocka_unit_test(a_narrower_type_changes_only_the_values_that_it_cannot_hold),
 		cmocka_unit_test(a_tombstone_finds_a_key_with_null),
 		cmocka_unit_test(only_known_problems_make_a_flow_wait),
 	};

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* postgres_definition — the definition of an origin's table, which each change carries, and its comparison with a copy.
+ * PostgreSQL prints and reads it, with the search path pg_catalog. It is a JSON object:
+ *
+ *   id        the OID of the table, or of the root of a partition
+ *   file      changes when PostgreSQL rewrites the table; 0 with partitions
+ *   keys      the lists of columns that are unique; the replica identity comes first
+ *   enums     the labels of each enum type that a column has, unless they are too long
+ *   columns   for each name: its number, its type, the type's modifier, and the value that it got in the older rows when it
+ *             was added, as a letter and a text. `k`: known. `p`: probable. `u`: unknown. `r`: NULL, unless `file` has changed
+ *
+ * Only the names and types of the columns and the replica identity are those of the change. The rest is from the catalog,
+ * which may be newer; a column that it lacks has the number 0. */
+#ifndef THEBES_CONNECTOR_POSTGRES_DEFINITION_H
+#define THEBES_CONNECTOR_POSTGRES_DEFINITION_H
+
+#include "thebes/base.h"
+
+#define POSTGRES_DEFINITION_HEADER "Postgres-Definition"
+
+/* clang-format off */
+
+/* An expression on pg_type t: its name in a definition. */
+#define DEFINITION_TYPE_SQL \
+	"CASE WHEN t.typnamespace = 11 THEN t.typname::text " \
+	"ELSE (SELECT nspname FROM pg_namespace WHERE oid = t.typnamespace) || '.' || t.typname END"
+/* A condition on pg_type e: it is the enum type that pg_type t is, or has as its base or its elements. */
+#define DEFINITION_ENUM_SQL "e.typtype = 'e' AND e.oid IN (t.oid, t.typelem, t.typbasetype)"
+
+/* clang-format on */
+
+/* Both functions append views, of which each begins with a comma. */
+
+/* From `described(oid, name, type, modifier, is_key)`, which has a row for each column: `definitions(oid, definition)`. */
+void definition_views_print(struct buf *sql);
+
+/* From `pairs`: `differences(oid, place, kind, is_harmless, finding, statement, detail)`. A pair has
+ *
+ *   oid, key, has_option   the table of the copy, the columns of its key, and whether the option `key` names them
+ *   origin, stored         the definition, and that of the table's earlier changes or NULL
+ *   fields                 a JSON array of the columns that the changes have values for, or NULL if that is unknown
+ *
+ * | kind | the copy |
+ * | wait | takes no change until `statement` has run there |
+ * | rows | the same, but only if the query `detail` returns true. `statement` may be NULL |
+ * | hint | may refuse a change, and `statement` would mend that |
+ * | fits | may round or cut the values of the column `finding`. `detail` is the argument of rounding_parse |
+ * | key  | has a key that need not be unique in the origin | */
+void difference_views_print(struct buf *sql);
+
+/* ---- postgres_rounding.c ---- */
+
+/* How a type changes the values that it cannot hold, without an error. */
+struct rounding {
+	enum { ROUNDING_FRACTION, ROUNDING_LENGTH, ROUNDING_REAL, ROUNDING_DOUBLE, ROUNDING_DATE } kind;
+	uint64_t limit; /* digits of a fraction, or characters */
+};
+/* Parses a word for the kind, a blank and the limit. */
+must_check bool rounding_parse(struct slice text, struct rounding *rounding);
+/* Returns true if the value would change. `text` is in PostgreSQL's notation; except for a length, it may be an array. */
+bool rounding_changes(struct rounding rounding, struct slice text);
+
+#endif

@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Gives each table of a source its definition (postgres_definition.h), whenever PostgreSQL describes it. PostgreSQL does not
+ * do that for a new label of an enum type, so the source watches the values of such columns. */
+#include <poll.h>
+
+#include "postgres_definition.h"
+#include "postgres_source.h"
+#include "thebes/json_writer.h"
+#include "thebes/wire.h"
+
+enum { DEFINITION_BYTES_MAX = 32 * 1024, COMMIT_VISIBLE_S = 10, COMMIT_POLL_MS = 10 };
+enum { DESCRIBED_DEFINITION, DESCRIBED_ENUMS, DESCRIBED_COUNT };
+
+/* The second column has a letter for each column: `e` for an enum with listed labels, `a` for an array of one. */
+static const char described_sql[] =
+	"WITH described AS (SELECT $1::oid AS oid, c->>0 AS name, (c->>1)::oid AS type, (c->>2)::int AS modifier, "
+	"(c->>3)::bool AS is_key, place FROM jsonb_array_elements($2::jsonb) WITH ORDINALITY x(c, place))";
+static const char described_result_sql[] =
+	" SELECT definition, (SELECT string_agg(CASE WHEN definition->'enums' ? type_name IS NOT TRUE THEN '-' "
+	"WHEN (SELECT typelem <> 0 FROM pg_type WHERE oid = type) THEN 'a' ELSE 'e' END, '' ORDER BY place) FROM "
+	"fills) "
+	"FROM definitions";
+
+static void columns_print(struct buf *json, const struct pgoutput_table *table)
+{
+	buf_append_byte(json, '[');
+	for (const struct pgoutput_column *c = table->columns; c < table->columns + table->column_count; c++) {
+		json_begin_array(json, NULL);
+		json_put_str(json, NULL, c->name);
+		json_put_u64(json, NULL, c->type);
+		json_put_i64(json, NULL, c->modifier);
+		json_put_bool(json, NULL, c->is_key && table->has_key && !table->has_partial_key);
+		json_end_array(json);
+	}
+	json_end_array(json);
+}
+
+/* Leaves out the blanks that PostgreSQL prints outside strings. */
+static void definition_compact(struct buf *to, const char *json)
+{
+	for (bool is_string = false; *json; json++) {
+		if (*json == ' ' && !is_string) continue;
+		buf_append_byte(to, (uint8_t)*json);
+		is_string ^= *json == '"';
+		if (*json == '\\' && json[1]) buf_append_byte(to, (uint8_t) * ++json);
+	}
+}
+
+static void definition_take(struct driver *d, const PGresult *found, struct pgoutput_table *table)
+{
+	const struct libpq *lib = libpq_of(d);
+	const char *enums = lib->PQgetvalue(found, 0, DESCRIBED_ENUMS);
+	definition_compact(&table->definition, lib->PQgetvalue(found, 0, DESCRIBED_DEFINITION));
+	if (table->definition.n > DEFINITION_BYTES_MAX) {
+		driver_log(d,
+			"the definition of table %s.%s is too long for a header, so a copy cannot compare its types",
+			table->schema, table->name);
+		buf_clear(&table->definition);
+		return;
+	}
+	for (size_t i = 0; i < table->column_count && enums[i]; i++) {
+		table->columns[i].has_labels = enums[i] != '-';
+		table->columns[i].is_array = enums[i] == 'a';
+	}
+}
+
+bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table)
+{
+	struct buf sql = { 0 }, oid = { 0 }, columns = { 0 };
+	buf_append_str(&sql, described_sql);
+	definition_views_print(&sql);
+	buf_append_str(&sql, described_result_sql);
+	buf_append_u64(&oid, table->oid);
+	columns_print(&columns, table);
+	PGresult *found = postgres_query_catalog(d, connection, buf_str(&sql), 2,
+		(const char *[]) { buf_str(&oid), buf_str(&columns) }, DESCRIBED_COUNT);
+	buf_deinit(&sql);
+	buf_deinit(&oid);
+	buf_deinit(&columns);
+	if (!found) return false;
+	buf_clear(&table->definition);
+	if (libpq_of(d)->PQntuples(found) == 1) definition_take(d, found, table);
+	libpq_of(d)->PQclear(found);
+	return true;
+}
+
+/* A commit is sent before other sessions see its migration, by as long as it waits for a synchronous standby. If that may be
+ * the source itself, waiting would not help. */
+static void definition_await_commit(struct driver *d, PGconn *connection)
+{
+	const struct libpq *lib = libpq_of(d);
+	const uint64_t deadline_ms = driver_deadline_ms(COMMIT_VISIBLE_S);
+	struct buf sql = { 0 };
+	buf_printf(&sql, "SELECT FROM pg_catalog.pg_locks WHERE transactionid = '%" PRIu32 "' AND granted",
+		source_of(d)->decoder.xid);
+	for (bool is_running = source_of(d)->listing == STANDBY_UNLISTED; is_running;) {
+		PGresult *locks = lib->PQexec(connection, buf_str(&sql));
+		is_running = lib->PQntuples(locks) > 0 && driver_clock_ms() < deadline_ms;
+		lib->PQclear(locks);
+		if (is_running) (void)poll(NULL, 0, COMMIT_POLL_MS);
+	}
+	buf_deinit(&sql);
+}
+
+/* Returns true, once for each label, if the definition lacks it. The catalog may have renamed it since. */
+static bool label_is_new(struct pgoutput_table *table, struct slice label, struct buf *json)
+{
+	buf_clear(json);
+	json_string_print(json, label);
+	if (memmem(table->definition.p, table->definition.n, json->p, json->n)) return false;
+	if (table->new_labels.n && memmem(table->new_labels.p, table->new_labels.n, json->p, json->n)) return false;
+	buf_append_slice(&table->new_labels, buf_slice(json));
+	return true;
+}
+
+static bool array_has_new_label(struct pgoutput_table *table, struct slice array, struct buf *json)
+{
+	struct buf label = { 0 };
+	bool has_new = false, is_quoted = false;
+	for (size_t i = 0; i < array.n; i++) {
+		const uint8_t c = array.p[i];
+		if (c == '"') {
+			is_quoted = !is_quoted;
+		} else if (is_quoted || (c != '{' && c != '}' && c != ',')) {
+			i += c == '\\' && i + 1 < array.n;
+			buf_append_byte(&label, array.p[i]);
+		} else {
+			if (label.n && c != '{') has_new |= label_is_new(table, buf_slice(&label), json);
+			buf_clear(&label);
+		}
+	}
+	buf_deinit(&label);
+	return has_new;
+}
+
+static bool row_has_new_label(struct pgoutput_table *table, const struct column_value *row, struct buf *json)
+{
+	bool has_new = false;
+	for (size_t i = 0; row && table->definition.n && i < table->column_count; i++) {
+		if (!table->columns[i].has_labels || row[i].state != COLUMN_TEXT) continue;
+		has_new |= table->columns[i].is_array ? array_has_new_label(table, row[i].text, json)
+						      : label_is_new(table, row[i].text, json);
+	}
+	return has_new;
+}
+
+bool definition_complete(struct driver *d, const struct pgoutput_event *event)
+{
+	struct postgres_source *s = source_of(d);
+	struct pgoutput_table *table = pgoutput_table_find(&s->decoder, event->table->oid);
+	ASSERT(table == event->table);
+	if (table->has_definition && !row_has_new_label(table, event->new_row, &s->key)) return true;
+	if (!s->reselection.connection) s->reselection.connection = postgres_dial_again(d);
+	if (libpq_of(d)->PQstatus(s->reselection.connection) != CONNECTION_OK)
+		return postgres_fail_on(d, s->reselection.connection, "the catalog cannot be read", NULL);
+	definition_await_commit(d, s->reselection.connection);
+	table->has_definition = true;
+	return definition_query(d, s->reselection.connection, table);
+}

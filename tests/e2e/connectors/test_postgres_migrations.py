@@ -1,0 +1,234 @@
+# SPDX-License-Identifier: Apache-2.0
+"""After a migration of its origin a copy is equal, or its flow waits with the statement that mends it."""
+import json
+import re
+
+import pytest
+
+from brokers import Postgres
+from cli_run import good
+from pipeline import pipeline as pipeline  # a fixture
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("postgres-migrations")]
+
+TABLE = """CREATE TYPE state AS ENUM ('new', 'paid');
+    CREATE TABLE t (id int PRIMARY KEY, tenant int NOT NULL DEFAULT 1, total numeric(8,2), state state, at timestamp(0), note varchar(4) NOT NULL DEFAULT '')"""
+ROWS = "INSERT INTO t (id, total, state, at) SELECT n, 1.5, 'new', '2026-01-01' FROM generate_series(1, 3) n"
+WIDER_KEY = "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (tenant, id); INSERT INTO t (id, tenant) VALUES (1, 2)"
+HELD = """ALTER TYPE state ADD VALUE 'held' BEFORE 'paid'; UPDATE t SET state = 'held'; UPDATE t SET state = 'paid' WHERE id = 1;
+    INSERT INTO t (id, state) VALUES (7, 'held'); DELETE FROM t WHERE id = 7"""
+TOUCH = "UPDATE t SET total = 2 WHERE id = 1"
+
+
+def bulk(*values, id):
+    return pytest.param(*values, id=id, marks=pytest.mark.bulk)
+
+
+@pytest.fixture(scope="module")
+def server():
+    with Postgres() as server:
+        server.sql("ALTER SYSTEM SET fsync = off; CREATE DATABASE origin; ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf()")
+        yield server
+
+
+class Copy:
+    """The flow `f` copies the table `t` of the database `origin`, with the rights that the manual lists."""
+
+    def __init__(self, db, pipeline):
+        self.db, self.pipeline = db, pipeline
+
+    def origin(self, sql):
+        return self.db.sql(f"\\c origin\n{sql}")
+
+    def start(self, options="", own="SELECT", both="SELECT"):
+        self.origin(f"{TABLE}; {both}; {ROWS}; GRANT SELECT ON t TO shop; CREATE PUBLICATION p FOR TABLE t")
+        self.db.sql(f"{TABLE}; {both}; GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON t TO shop; {own}")
+        good(self.pipeline.run("flow", "add", "f", "--from", "origin:p?snapshot=initial", "--to", f"c:t?format=changes{options}"))
+
+    def assert_warnings(self, *parts):
+        """The checks have a time limit, so the flow is saved until they have ended."""
+        def save():
+            warnings = json.loads(good(self.pipeline.run("flow", "set", "f", "--description", "again", "--json"))).get("warnings", [])
+            return not any("ended in time" in warning for warning in warnings) and [[warning for warning in warnings if warning.startswith("c:")]]
+
+        warnings = self.pipeline.until(save, "the end of the checks")[0]
+        assert len(warnings) == len(parts) and all(part in warning for part, warning in zip(parts, warnings)), warnings
+
+    def await_equal(self):
+        rows = "SELECT to_jsonb(t) FROM t ORDER BY 1"
+        self.pipeline.until(lambda: self.db.sql(rows) == self.origin(rows), "equal tables")
+        self.pipeline.await_written()
+
+    def await_trouble(self, part):
+        trouble = self.pipeline.until(lambda: part in (trouble := self.pipeline.info().get("trouble", "")) and trouble, f"a wait for {part!r}")
+        assert self.pipeline.info()["failed"] == 0
+        return trouble
+
+    def mend(self, part):
+        trouble = self.await_trouble(part)
+        self.db.sql(re.search(r"Run in the copy: (.*?)(\. To copy the table afresh|$)", trouble)[1])
+
+
+@pytest.fixture
+def copy(server, pipeline):
+    server.sql("""SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'shop';
+        SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots; ALTER ROLE shop NOBYPASSRLS""")
+    for database, name in (("origin", "origin"), ("postgres", "c")):
+        server.sql(f"\\c {database}\nDROP PUBLICATION IF EXISTS p; DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT ALL ON SCHEMA public TO shop")
+        pipeline.connect(f"postgres://shop@127.0.0.1:{server.port}/{database}?sslmode=disable", name=name)
+    return Copy(server, pipeline)
+
+
+@pytest.mark.parametrize("migration,reasons", [
+    pytest.param(f"{WIDER_KEY}; {HELD}; ALTER TABLE t ALTER total TYPE numeric(12,4); UPDATE t SET total = 1.2345 WHERE id = 2",
+                 ["its key is (id), and the origin has (id, tenant)", "lacks the value 'held'", "has the type numeric(8,2)"], id="key_enum_type"),
+    bulk(f"ALTER TABLE t REPLICA IDENTITY FULL; {WIDER_KEY}", ["its key is (id)"], id="key_with_full_identity"),
+    bulk("ALTER TABLE t ALTER at TYPE timestamp(3); UPDATE t SET at = '2026-01-01 00:00:00.25'", ["timestamp(3)"], id="finer_time"),
+    bulk(f"ALTER TABLE t ALTER total TYPE numeric(8,0); {TOUCH}", ["has converted its column total"], id="narrower_type"),
+    bulk(f"ALTER TABLE t ADD c text DEFAULT 'it''s'; {TOUCH}", ["has no column c"], id="new_column"),
+    bulk(f"CREATE TYPE size AS ENUM ('s', 'm'); ALTER TABLE t ADD c size DEFAULT 'm'; {TOUCH}", ["CREATE TYPE"], id="new_type"),
+    bulk(f"ALTER TABLE t RENAME state TO status; {TOUCH}", ["has renamed its column state to status"], id="renamed_column"),
+    bulk(f"ALTER TYPE state RENAME VALUE 'new' TO 'open'; {TOUCH}", ["RENAME VALUE"], id="renamed_value"),
+])
+def test_a_flow_waits_at_a_migration_until_its_statement_has_run(copy, migration, reasons):
+    copy.start()
+    copy.await_equal()
+    copy.origin(migration)
+    for reason in reasons:
+        copy.mend(reason)
+    copy.await_equal()
+
+
+def test_a_sink_follows_harmless_migrations_on_request(copy):
+    copy.start("&migrations=follow", own="ALTER TABLE t OWNER TO shop; ALTER TYPE state OWNER TO shop")
+    copy.await_equal()
+    copy.origin(f"""{HELD}; ALTER TABLE t ADD "a b" text DEFAULT 'x''; y', ADD n int, ALTER id TYPE bigint, ALTER total TYPE numeric(12,4), ALTER note TYPE text;
+        INSERT INTO t (id, total, note, n) VALUES (1e12, 1.2345, 'longer', 3)""")
+    copy.await_equal()
+    assert copy.db.sql("SELECT enum_range(NULL::state)") == "{new,held,paid}"
+    copy.pipeline.await_text("the copy follows its origin: ALTER TABLE public.t ALTER id TYPE bigint")
+
+    copy.origin(f"ALTER TABLE t ADD luck float8 DEFAULT random(); {TOUCH}")
+    copy.mend("has no column luck")
+    assert "thebes flow recopy f public.t" in copy.await_trouble("values in the new column luck, which PostgreSQL does not publish")
+    assert copy.db.sql("SELECT count(luck) FROM t") == "0"
+
+
+@pytest.mark.bulk
+def test_a_role_that_does_not_own_the_table_cannot_follow(copy):
+    copy.start("&migrations=follow")
+    copy.assert_warnings("OWNER TO shop")
+    copy.await_equal()
+    copy.origin(f"ALTER TABLE t ADD n int; {TOUCH}")
+    copy.mend("the sink cannot follow: must be owner")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("theirs,ours,reason", [
+    ("ADD c timestamptz DEFAULT now()", "ADD c timestamptz DEFAULT now()", "its older rows lack the value"),
+    ("ADD c int DEFAULT 5", "ADD c int", "its older rows lack the value '5'"),
+    ("ADD c int DEFAULT 5, ALTER id TYPE bigint", "ADD c int DEFAULT 5, ALTER id TYPE bigint", None),
+    ("ADD c int; ALTER TABLE t ALTER c SET DEFAULT 5", "ADD c int; ALTER TABLE t ALTER c SET DEFAULT 5", None),
+    ("ADD c int; UPDATE t SET c = id; ALTER TABLE t ALTER c SET NOT NULL", "ADD c int", None),
+])
+def test_a_copy_that_is_migrated_first_gets_the_older_values_of_its_origin(copy, theirs, ours, reason):
+    copy.start()
+    copy.await_equal()
+    copy.db.sql(f"ALTER TABLE t {ours}")
+    copy.origin(f"ALTER TABLE t {theirs}; {TOUCH}")
+    if reason:
+        copy.mend(reason)
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_a_column_that_the_origin_has_dropped_may_not_need_a_value(copy):
+    copy.start(both="ALTER TABLE t ADD c int NOT NULL DEFAULT 0", own="ALTER TABLE t ALTER c DROP DEFAULT")
+    copy.await_equal()
+    copy.origin("ALTER TABLE t DROP c; INSERT INTO t (id) VALUES (4)")
+    copy.await_trouble("ALTER TABLE public.t ALTER c DROP NOT NULL")
+    copy.db.sql("ALTER TABLE t DROP c")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("theirs,ours,fitting,other", [
+    ("numeric", "numeric(6,2)", "1.25", "1.255"), ("float8", "real", "0.5", "0.1234567891"), ("timestamp", "timestamp(0)", "2026-01-01", "2026-01-01 00:00:00.5"),
+    ("text", "varchar(2)", "äö", "ab "), ("numeric[]", "numeric(3,1)[]", "{1.5}", "{1.5,1.25}"), ("bigint", "int", "5", "5000000000"),
+])
+def test_a_narrower_copy_takes_only_the_values_that_it_holds(copy, theirs, ours, fitting, other):
+    copy.start(both=f"ALTER TABLE t ADD c {theirs}", own=f"ALTER TABLE t ALTER c TYPE {ours}")
+    copy.assert_warnings("cannot hold: its column c")
+    copy.origin(f"UPDATE t SET c = '{fitting}'")
+    copy.await_equal()
+    copy.origin(f"UPDATE t SET c = '{other}'")
+    copy.mend("its column c has the type")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_a_narrower_key_is_found_when_the_flow_is_added(copy):
+    copy.start(both="ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (tenant, id)", own="ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id)")
+    copy.assert_warnings("would merge rows of its origin")
+    copy.mend("its key is (id)")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_an_insert_replaces_no_row_by_a_key_that_the_origin_lacks(copy):
+    copy.start(both="ALTER TABLE t ADD c serial", own="ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (c)")
+    copy.await_equal()
+    copy.origin("INSERT INTO t (id, c) VALUES (4, 1)")
+    copy.mend("duplicate key")
+    copy.await_equal()
+
+
+@pytest.mark.parametrize("policy,change", [
+    pytest.param("FOR UPDATE USING (true)", "DELETE FROM t WHERE id < 3", id="delete"),
+    bulk("FOR DELETE USING (true)", "UPDATE t SET total = 3", id="update"),
+    bulk("FOR DELETE USING (true)", "UPDATE t SET id = 9 WHERE id = 1", id="new_key"),
+    bulk("USING (true); CREATE POLICY few ON t AS RESTRICTIVE FOR DELETE USING (id > 1)", "DELETE FROM t", id="restrictive"),
+    bulk("FOR UPDATE USING (true); REVOKE TRUNCATE ON t FROM shop", "TRUNCATE t", id="truncate"),
+])
+def test_row_security_swallows_no_change(copy, policy, change):
+    copy.start(own=f"""ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY reads ON t FOR SELECT USING (true);
+        CREATE POLICY adds ON t FOR INSERT WITH CHECK (true); CREATE POLICY more ON t {policy}""")
+    copy.await_equal()
+    copy.origin(change)
+    copy.mend("row security")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_row_security_is_found_when_the_flow_is_added(copy):
+    copy.start(own="ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY some_rows ON t USING (tenant = 1)")
+    copy.assert_warnings("CREATE POLICY thebes ON public.t TO shop USING (true)")
+    copy.db.sql("CREATE POLICY thebes ON t TO shop USING (true)")
+    copy.assert_warnings()
+
+
+@pytest.mark.bulk
+def test_the_reason_shows_wherever_the_flow_does(copy):
+    copy.start()
+    copy.await_equal()
+    copy.origin(WIDER_KEY)
+    copy.await_trouble("ADD PRIMARY KEY")
+    assert "ADD PRIMARY KEY (id, tenant)" in "".join(copy.pipeline.run("flow", "ls")[1:])
+    copy.pipeline.until(lambda: "differs from its origin" in copy.pipeline.run("doctor")[1], "the doctor's finding")
+
+
+@pytest.mark.bulk
+def test_changes_without_a_definition_are_applied_in_order(copy):
+    """As version 0.4.1 has stored them."""
+    def change(state):
+        return json.dumps({"op": "update", "schema": "public", "table": "t", "lsn": "0/1", "new": {"id": 1, "state": state}})
+
+    copy.db.sql(f"{TABLE}; GRANT ALL ON t TO shop")
+    copy.pipeline.produce(map(change, ("new", "held", "paid")))
+    copy.pipeline.write_to("t?format=changes")
+    copy.await_trouble("invalid input value for enum")
+    assert copy.db.sql("SELECT state FROM t") == "new"
+    copy.db.sql("ALTER TYPE state ADD VALUE 'held'")
+    copy.pipeline.await_written()
+    assert copy.db.sql("SELECT state FROM t") == "paid"

@@ -209,6 +209,20 @@ class RegionRecords:
         assert self.follow(east, port)["saved"] == [] and east.run("station", "info", "orders")[0] == 1
 
 
+class QueueWithoutGroup:
+    async def write(self, site):
+        admin = site.start()
+        admin("station", "add", "jobs", "--queue")
+        admin("produce", "jobs", "kept")
+        admin("group", "rm", "jobs", "workers", "-y")
+
+    async def check(self, site):
+        admin = site.start()
+        async with connected(admin) as nc:
+            assert json.loads((await nc.request("jobs", b"refused", timeout=30)).data)["error"]["err_code"] == 15606
+        assert admin("consume", "jobs", "--group", "next").split() == ["kept"]
+
+
 class MarkedTimes:
     """The state of an aggregate has a time with its unit."""
 
@@ -229,7 +243,7 @@ class MarkedTimes:
         assert self.add(site.start(), "2026-03-01", 3) == ["9999-12-31"]
 
 
-LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(), "marked-times": MarkedTimes(),
+LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(), "marked-times": MarkedTimes(), "queue-without-group": QueueWithoutGroup(),
                    "region-records": RegionRecords(), "long-delay": LongDelay(), "failed-jobs": FailedJobs(),
                    "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
                    "station-by-name": StationByName(), "recurring-jobs": RecurringJobs(), "skipped-sequences": SkippedSequences()}

@@ -151,7 +151,8 @@ static void double_ack_done(struct stream_req *r)
 	bool leads = a->set->leading && a->lead == a->set->lead; /* else the ack was discarded when leadership ended */
 	bool is_dead = c && a->is_ack && !p && consumer_dead_letter(c, a->sseq) &&
 		       !diag_fault(a->set->diag, FAULT_bug_dead_letter_outlives_ack);
-	if (leads && r->result == OK && !(p && p->acking) && !is_dead) { /* else its record was refused */
+	bool is_unapplied = p && p->acking && !a->leaves_open;
+	if (leads && r->result == OK && !is_unapplied && !is_dead) { /* else its record was refused */
 		struct msg m = {
 			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
 		};
@@ -185,6 +186,7 @@ static void answer_when_applied(
 		return;
 	}
 	const struct pending *p = pending_find(c, sseq);
+	a->leaves_open = p && !p->acking;
 	if (p && p->acking && pending_lacks_msg_meta(p)) {
 		list_push_back(&c->awaiting_meta_answers, &a->req.link);
 		return;

@@ -395,6 +395,7 @@ struct ack_answer { /* a double ack that waits for its record */
 	uint64_t sseq;              /* the acknowledged message */
 	uint32_t id;                /* of the consumer */
 	bool is_ack;                /* not a nak or term: it leaves no dead letter */
+	bool leaves_open;           /* a nak or a report of progress: a later end of the message is not its own */
 	enum msg_audience audience; /* of the answer */
 	uint32_t reply_n;
 	uint8_t reply[];
@@ -782,7 +783,8 @@ bool order_is_unread(const struct pending *p);
 /* Returns a message that must be read before anything is delivered, or NULL. */
 struct pending *order_first_unread(const struct consumer *c);
 void order_place(struct pending *p, const struct stream_msg *m); /* reads the key of an unread message */
-bool order_is_held(const struct pending *p);                     /* behind another message of its key */
+void order_pass_parked(struct pending *p);   /* lets a resent dead letter pass the parked first message of p's key */
+bool order_is_held(const struct pending *p); /* behind another message of its key */
 /* Needs c->order. Returns true if the next new message must not be sent now: the consumer has then moved past it. */
 must_check bool order_hold_new(struct consumer *c, const struct stream_msg *m);
 bool order_has_capacity(const struct consumer *c); /* needs c->order; for a new message, sent or held */
@@ -791,8 +793,8 @@ bool order_may_deliver_soon(const struct consumer *c);
 /* Ends partly filled pull requests while messages are held: their clients may acknowledge only after the batch. */
 void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
-uint64_t order_count_behind(const struct pending *p);       /* 0 unless it is the first of its key; visits them */
-bool order_is_full(const struct consumer *c);               /* no more messages can be held */
+uint64_t order_count_behind(const struct pending *p); /* 0 unless it is the first of its key; visits them */
+bool order_is_full(const struct consumer *c);         /* no more messages can be held */
 /* where.c */
 must_check bool where_config_check(const struct consumer_config *c, const struct stream_config *s, struct js_error *e);
 must_check bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Derives the state of one message for a consumer. Nothing is recorded for this. */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 #include "thebes/consumer_message.h"
 #include "thebes/stream/schedules.h"
 
@@ -16,7 +17,7 @@ bool consumer_is_durable(const struct consumer *c) { return c->config.durable !=
 
 void consumer_settings_print(struct buf *b, const struct consumer *c) { consumer_config_print(b, &c->config); }
 
-static bool consumer_starts_behind(const struct consumer *c, const struct stream_msg *m)
+bool consumer_starts_behind(const struct consumer *c, const struct stream_msg *m)
 {
 	switch (c->config.deliver_policy) {
 	case DELIVER_NEW: return m->time_ns < c->created_ns;

@@ -190,6 +190,19 @@ static void order_insert_held(struct order_key *key, struct pending *p)
 	consumer_unschedule(p);
 }
 
+/* The parked message waits for room, which only the ack of the resent one may make. */
+void order_pass_parked(struct pending *p)
+{
+	struct list *queue = p->key ? &p->key->queue : NULL;
+	if (!queue || queue->next == queue->prev) return;
+	struct pending *first = order_pending_at(queue->next), *second = order_pending_at(queue->next->next);
+	if (!pending_is_parked(first) || !consumer_is_resent(p->consumer, second->sseq)) return;
+	list_remove(&second->link_by_key);
+	list_push_front(queue, &second->link_by_key);
+	consumer_unschedule(first);
+	pending_reschedule(second);
+}
+
 bool order_is_unread(const struct pending *p) { return !p->key && list_is_linked(&p->link_by_key); }
 
 void order_place(struct pending *p, const struct stream_msg *m)
@@ -216,6 +229,7 @@ void order_place(struct pending *p, const struct stream_msg *m)
 	} else {
 		order_insert_held(p->key, p);
 	}
+	order_pass_parked(p);
 }
 
 /* ---- delivery ---- */

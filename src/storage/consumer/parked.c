@@ -50,6 +50,7 @@ void pending_park(struct pending *p)
 	heap_insert(&c->parked, &p->link_by_due, p->sseq);
 	pending_recount(p);
 	c->set->awaits_room = true;
+	order_pass_parked(p);
 }
 
 bool pending_park_refused(struct pending *p, struct slice reason)

@@ -29,7 +29,8 @@ struct taker_search {
 
 static bool search_passes_over(const struct taker_search *s, const struct consumer *c)
 {
-	return c == s->except || c->deleting || !consumer_is_group(c);
+	if (c == s->except || c->deleting || !consumer_is_group(c)) return true;
+	return s->msg->seq <= c->sent_sseq && consumer_starts_behind(c, s->msg);
 }
 
 static bool is_no_unfiltered_taker(struct consumer *c, void *arg)

@@ -296,7 +296,8 @@ static enum admit_verdict check_taker(struct station *s, const struct msg *m, st
 {
 	enum { NS_PER_WORK = 100 };
 	const struct consumers *consumers = station_consumers(s);
-	const struct stream_msg stored = { .subject = m->subject,
+	const struct stream_msg stored = { .seq = stream_inflight_last_seq(s->stream) + 1,
+		.subject = m->subject,
 		.header = m->header,
 		.payload = m->payload,
 		.time_ns = io_wall_ns(s->stations->io) };

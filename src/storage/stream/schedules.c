@@ -30,6 +30,7 @@ bool delay_parse(struct slice headers, int64_t stored_ns, int64_t *at_ns)
 	if (at.n) return delay.n == 0 && time_parse(at, at_ns) == OK && *at_ns != SCHEDULE_NEVER;
 	if (duration_parse(delay, &ns) != OK || ns < 0 || stored_ns >= SCHEDULE_NEVER - ns) return false;
 	*at_ns = stored_ns + ns;
+	if (*at_ns == RECURRING_AT_NS) ++*at_ns; /* the checks saw another time, and could not refuse it */
 	return true;
 }
 

@@ -49,6 +49,29 @@ async def test_a_job_is_retried_and_becomes_a_dead_letter_that_stays(server, run
     assert "dls_max_age: 0s" in settings and "dls_full: hold" in settings and "queue" not in settings
 
 
+@pytest.mark.parametrize("failure", ["nak", "term"])
+async def test_resent_dead_letters_pass_a_job_of_their_key_that_waits_for_room(server, run, connect, failure):
+    good(run("station", "add", "jobs", "--queue", "--dls-max-count", 2, "--max-deliveries", 1))
+    good(run("group", "set", "jobs", "workers", "--ordered-by", "key"))
+    nc = await connect(server)
+    js = nc.jetstream(timeout=30)
+    workers = await js.pull_subscribe("jobs", "workers")
+
+    async def answer(verb):
+        [job] = await workers.fetch(1, timeout=30)
+        await nc.request(job.reply, verb, timeout=30)
+        return job.data
+
+    for payload in b"1", b"2", b"3", b"4":
+        await js.publish("jobs", payload, headers={"Thebes-Key": "a"})
+    for payload in b"1", b"2", b"3":
+        assert await answer({"nak": b"-NAK", "term": b"+TERM"}[failure]) == payload
+    good(run("dls", "resend", "jobs", "--all"))
+    assert await answer(b"+ACK") == b"1"
+    assert {await answer(b"+ACK"), await answer(b"+ACK")} == {b"2", b"4"}
+    until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter of the third job")
+
+
 def test_the_command_can_be_repeated_and_its_own_options_win(run):
     add = ["station", "add", "jobs", "--queue", "--group", "mail", "--max-deliveries", 3, "--dls-max-age", "1h"]
     for more in [], [], ["--partitions", 2]:
@@ -110,6 +133,20 @@ async def test_a_job_that_no_filter_matches_is_refused_or_a_dead_letter(server, 
     assert {letter["reason"] for letter in lines(run("dls", "ls", "jobs", "--json"))} == {"the filter of each group excludes it"}
     good(run("dls", "resend", "jobs", "--all", "--group", "mail"))
     assert good(run("consume", "jobs", "--group", "mail", "--follow", "-n", 1)) == '{"by": "fax"}\n'
+
+
+async def test_a_group_that_starts_later_does_not_take_a_job_that_the_filter_excludes(server, run, connect):
+    good(run("station", "add", "jobs", "--queue"))
+    good(run("produce", "jobs", '{"by": "fax"}'))
+    good(run("group", "add", "jobs", "late", "--from", "new"))
+    good(run("group", "set", "jobs", "workers", "--where", "payload.by = 'mail'"))
+    assert taken(run, "workers") == taken(run, "late") == []
+    until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
+
+    js = (await connect(server)).jetstream(timeout=30)
+    await js.add_consumer("jobs$1", durable_name="far", deliver_policy="by_start_sequence", opt_start_seq=2**60)
+    good(run("group", "rm", "jobs", "late", "-y"))
+    assert await refusal_of(js, b'{"by": "fax"}') == NO_TAKER
 
 
 async def test_a_group_with_a_subject_that_matches_nothing_takes_no_job_away(server, run, connect):

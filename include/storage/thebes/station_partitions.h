@@ -31,4 +31,10 @@ bool station_has_partition_group(const struct station *s, uint64_t group);
 /* Returns true if the sender may publish to each subject that station_choose_for_copy can put in the place of this one. */
 bool stations_may_copy_to(const struct stations *t, struct slice account, struct slice subject, struct sink *from);
 
+/* Returns true if neither the order of a key nor the search for duplicates depends on the partition. */
+static inline bool partition_may_be_any(struct partition_choice choice, struct partition_msg m)
+{
+	return !(m.key.n || m.id.n || choice.dedups_content);
+}
+
 #endif

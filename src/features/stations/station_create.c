@@ -181,7 +181,10 @@ static void partitions_create(struct station_job *job)
 	json_t *config = json_object_get(job->request, "config");
 	job->model = config ? json_deep_copy(config) : config_default(job);
 	if (!request_has_replicas(job)) model_choose_replicas(job);
-	const bool resumes_growth = ready_count_is_stale(job) && job->parts[0].info;
+	/* A growth by name can be repeated with the same request, which names no setting. */
+	const bool repeats_growth = partitions_wanted(job) > 1 && !reply_flag(job->request, "compare") &&
+				    config_is_by_name(reply_field(job->parts[0].info, "config"));
+	const bool resumes_growth = (ready_count_is_stale(job) || repeats_growth) && job->parts[0].info;
 	if (resumes_growth)
 		reply_set(job->result, "last_partition", json_incref(job->parts[partitions_before(job) - 1].info));
 	if (!station_grows(job) && !resumes_growth)

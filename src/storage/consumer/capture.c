@@ -4,7 +4,8 @@
  * Key: 'k' + id (4, big-endian) + chunk (4, big-endian)
  *   id 0           u64 interest_version | u64 interest_swept | u64 only_finished
  *   chunk 0        i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 bound | u32 config n |
- *                  u32 rows of pending | u64 extra | config JSON | pending … | of a local group: u64 missed messages
+ *                  u32 rows of pending | u64 extra | config JSON | pending … | last word
+ *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none
  *     extra        with a memo the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
@@ -12,6 +13,7 @@
  *
  * The delay counts from `time`; further rows may follow (pending_note_append). */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 
 #include "thebes/stream/sources.h"
 
@@ -91,7 +93,10 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	buf_append_slice(&b, buf_slice(&json));
 	const uint32_t rows = append_pendings(&b, &at, &c->pending_by_seq);
 	le32_put(b.p + rows_at, rows);
-	if (c->config.is_local) buf_append_le64(&b, c->missed_count);
+	if (c->config.is_local)
+		buf_append_le64(&b, c->missed_count);
+	else if (consumers_need_group(c->set))
+		buf_append_le64(&b, c->covered_from_sseq);
 	state_batch_put(batch, state_key(key, c->id, 0), buf_slice(&b));
 	for (; at != &c->pending_by_seq; chunk++) {
 		buf_clear(&b);
@@ -185,7 +190,8 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 	struct consumer_config config;
 	const uint64_t end = CHUNK_HEAD + config_n + pendings * PENDING_BYTES;
 	if (v.n < end || !consumer_config_parse_stored(&config, slice_of(v.p + CHUNK_HEAD, config_n))) return NULL;
-	const bool is_valid = config.name && v.n - end == (config.is_local ? sizeof(uint64_t) : 0);
+	const bool has_last_word = v.n - end == sizeof(uint64_t);
+	const bool is_valid = config.name && (has_last_word || (v.n == end && !config.is_local));
 	if (is_valid && is_record && !config.is_local) locals_vacate(consumers, slice_of_str(config.name));
 	if (!is_valid || consumers_find(consumers, slice_of_str(config.name))) {
 		consumer_config_deinit(&config);
@@ -201,6 +207,7 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 	c->floor_sseq = le64_get(v.p + 32);
 	c->last_per_subject_bound = le64_get(v.p + 40);
 	if (config.is_local) c->missed_count = le64_get(v.p + end);
+	c->covered_from_sseq = has_last_word && !config.is_local ? le64_get(v.p + end) : c->delivered_sseq + 1;
 	if (config.memo)
 		c->ended_sseq = le64_get(v.p + 56);
 	else

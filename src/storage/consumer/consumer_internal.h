@@ -299,7 +299,10 @@ struct consumer {
 	uint64_t floor_cseq, floor_sseq;
 	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without a memo */
 	uint64_t missed_count; /* of a local group */
-	struct map pending;    /* sseq -> struct pending (owned) */
+	/* Its start or an earlier filter may have left out the messages before this one. Replicas may differ, but none has
+	 * too low a value (queue_groups.c). */
+	uint64_t covered_from_sseq;
+	struct map pending; /* sseq -> struct pending (owned) */
 	struct list pending_by_seq;
 	size_t pending_bytes;          /* their memory, as charged to the account */
 	struct pending *last_inserted; /* borrowed: the last one that was not added at the back; or NULL */
@@ -807,6 +810,7 @@ must_check bool where_skips_resent(struct pending *p, const struct stream_msg *m
 must_check bool consumer_skips_schedule(struct consumer *c, uint64_t seq); /* moves past a schedule of a station */
 /* Prepares the filter for the current callback. Returns false while it cannot read their fields. */
 must_check bool where_bind(struct consumer *c);
+bool where_is_kept(const struct consumer *c, const struct consumer_config *next);
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */

@@ -8,6 +8,8 @@
 #include "consumer_internal.h"
 #include "queue_groups.h"
 
+#include "thebes/stream/schedules.h"
+
 bool consumers_need_group(const struct consumers *consumers)
 {
 	const struct stream_config *config = stream_config(consumers->stream);
@@ -30,6 +32,7 @@ struct taker_search {
 static bool search_passes_over(const struct taker_search *s, const struct consumer *c)
 {
 	if (c == s->except || c->deleting || !consumer_is_group(c)) return true;
+	if (s->msg->seq < c->covered_from_sseq && !consumer_needs(c, s->msg->seq)) return true;
 	return s->msg->seq <= c->sent_sseq && consumer_starts_behind(c, s->msg);
 }
 
@@ -68,18 +71,39 @@ const struct consumer *consumers_first_group(const struct consumers *consumers)
 	return NULL;
 }
 
-/* ---- a sweep ---- */
+/* ---- messages that no consumer needs ---- */
 
-static bool may_have_passed_over(struct consumer *c, void *arg)
+/* A follower does not know how far the leader has skipped. */
+void consumer_on_filter_change(struct consumer *c)
 {
-	(void)arg;
-	return !consumer_is_group(c) || c->where.condition || c->config.deliver_policy != DELIVER_ALL;
+	struct stream_state stream;
+	stream_state(c->set->stream, &stream);
+	c->covered_from_sseq = u64_max(c->covered_from_sseq, (c->set->leading ? c->sent_sseq : stream.last_seq) + 1);
 }
 
-/* The state of a group does not tell a finished message from one that its filter or its start has left out. */
-bool consumers_have_finished(const struct consumers *consumers, struct slice subject)
+static bool may_have_left_out(struct consumer *c, void *seq)
 {
-	return !interest_each(consumers, subject, may_have_passed_over, NULL);
+	return !consumer_is_group(c) || c->where.condition || *(const uint64_t *)seq < c->covered_from_sseq;
+}
+
+bool consumers_have_finished(const struct consumers *consumers, uint64_t seq, struct slice subject)
+{
+	return !interest_each(consumers, subject, may_have_left_out, &seq);
+}
+
+uint64_t consumers_first_unclaimed(const struct consumers *consumers)
+{
+	struct stream_state stream;
+	stream_state(consumers->stream, &stream);
+	if (!consumers_need_group(consumers) || stream.msgs == 0 ||
+		stream_station_schedules_after(consumers->stream, 0) ||
+		consumers->interest_version != consumers->interest_swept)
+		return 0;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!c->config.durable || consumer_needs(c, stream.first_seq)) return 0;
+	}
+	return stream.first_seq;
 }
 
 /* ---- a further group ---- */

@@ -14,7 +14,8 @@ bool consumer_starts_behind(const struct consumer *c, const struct stream_msg *m
 bool consumers_find_taker(
 	const struct consumers *consumers, const struct stream_msg *m, const struct consumer *except, uint64_t *work);
 /* For a message that no consumer needs: returns true if a group is known to have finished it. */
-bool consumers_have_finished(const struct consumers *consumers, struct slice subject);
+bool consumers_have_finished(const struct consumers *consumers, uint64_t seq, struct slice subject);
+void consumer_on_filter_change(struct consumer *c);
 void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config);
 
 #endif

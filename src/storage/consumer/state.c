@@ -20,6 +20,7 @@
  * pending_ending. An ack that leaves its job in a work queue (work_queue.c) has no subject; with a failure, which needs
  * the subject, it has the ending ACKED_AND_KEPT instead (format level 6). The format in the state store is in capture.c. */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 
 enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS };
 enum { HEAD = 8, CREATE_HEAD = 32, STATE_HEAD = 24, DELIVERY_BYTES = 24, ACK_BYTES = 16, STATE_BYTES_MAX = 48 * 1024 };
@@ -200,6 +201,7 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 	uint64_t start = le64_get(in.p + 8);
 	c->delivered_sseq = c->floor_sseq = start ? start - 1 : 0;
 	c->sent_sseq = c->delivered_sseq;
+	c->covered_from_sseq = u64_max(start, le64_get(in.p + 16));
 	if (config.memo) c->ended_sseq = c->delivered_sseq;
 	c->last_per_subject_bound = le64_get(in.p + 16);
 	if (last_per_subject.n && seq_set_decode(&c->last_per_subject, last_per_subject) == OK)
@@ -256,6 +258,7 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 		pending_mark_off_filter(c, u64_max(c->sent_sseq, c->delivered_sseq));
 		is_narrowed = true;
 	}
+	if (is_narrowed || !where_is_kept(c, &config)) consumer_on_filter_change(c);
 	if (config.priority_policy != PRIORITY_PINNED) pin_end(c, NULL);
 	consumer_push_end(c);
 	consumer_set_config(c, &config);
@@ -349,6 +352,7 @@ static void consumer_apply_end(
 		consumers_sweep_finished(consumers);
 	if (ending != ENDING_ACKED || subject.n == 0 || retention == STREAM_LIMITS) return;
 	if (retention == STREAM_WORKQUEUE && diag_fault(consumers->diag, FAULT_bug_workqueue_keeps)) return;
+	if (!c->config.durable && consumers_need_group(consumers)) return; /* the sweep after its end decides */
 	if (retention == STREAM_WORKQUEUE || !consumer_stream_ops.has_interest(consumers, sseq, subject))
 		stream_apply_remove(consumers->stream, sseq, subject, bytes);
 }

@@ -233,7 +233,7 @@ static bool consumers_on_may_remove(void *arg, uint64_t seq, struct slice subjec
 		return work_queue_may_release(consumers, seq, subject);
 	if (consumers_on_has_interest(arg, seq, subject)) return false;
 	if (consumers_need_group(consumers) && !diag_fault(consumers->diag, FAULT_bug_queue_drops_without_group))
-		return consumers_have_finished(consumers, subject);
+		return consumers_have_finished(consumers, seq, subject);
 	return !consumers->only_finished ||
 	       !interest_each(consumers, subject, is_never_delivered, &(struct stream_event) { seq, subject });
 }

@@ -20,15 +20,31 @@ enum {
 	LARGE_WORK = 100 * 1000,   /* the memory for such a message is freed at once */
 };
 
+static json_t *where_text_new(const struct consumer_config *c)
+{
+	if (!c->metadata || !strstr(c->metadata, "\"" WHERE_KEY "\"")) return NULL;
+	json_t *metadata = json_loads(c->metadata, 0, NULL), *value = json_incref(json_object_get(metadata, WHERE_KEY));
+	json_decref(metadata);
+	return value;
+}
+
+bool where_is_kept(const struct consumer *c, const struct consumer_config *next)
+{
+	json_t *before = where_text_new(&c->config), *after = where_text_new(next);
+	const bool is_kept = slice_eq(json_slice(before), json_slice(after));
+	json_decref(before);
+	json_decref(after);
+	return is_kept;
+}
+
 /* Returns NULL without a filter, and then sets error->column to 0; or if the filter is invalid. */
 static struct expr *where_compile(const struct consumer_config *c, struct expr_error *error)
 {
 	*error = (struct expr_error) { 0 };
-	if (!c->metadata || !strstr(c->metadata, "\"" WHERE_KEY "\"")) return NULL;
-	json_t *metadata = json_loads(c->metadata, 0, NULL), *value = json_object_get(metadata, WHERE_KEY);
+	json_t *value = where_text_new(c);
 	struct slice text = json_slice(value);
 	struct expr *x = text.n ? expr_compile(text, EXPR_CONDITION, error) : NULL;
-	json_decref(metadata);
+	json_decref(value);
 	return x;
 }
 
@@ -134,7 +150,7 @@ static bool where_keeps_failures(const struct consumer *c)
 	       stream_config(c->set->stream)->stages.dead_letters.is_on;
 }
 
-/* With a failure of the filter the message becomes a dead letter, unless these are off. */
+/* With a failure the message becomes a dead letter. If these are off, a queue keeps it like one that was given up. */
 static void where_end_pending(struct pending *p, const char *failure)
 {
 	struct buf reason = { 0 };
@@ -143,7 +159,8 @@ static void where_end_pending(struct pending *p, const char *failure)
 		buf_printf(
 			&reason, "%s%s", failure == no_taker ? "" : "the group's filter cannot be computed: ", failure);
 		is_parked = pending_park_refused(p, buf_slice(&reason));
-		if (!is_parked) (void)pending_fail(p, DEAD_REFUSED, buf_slice(&reason));
+		if (!is_parked && !pending_fail(p, DEAD_REFUSED, buf_slice(&reason)) && failure == no_taker)
+			p->ending = ENDING_GIVEN_UP;
 	}
 	if (!is_parked) consumer_end_pending(p);
 	buf_deinit(&reason);
@@ -186,8 +203,8 @@ bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *w
 	}
 	consumer_skip(c, m->seq);
 	c->where.skipped_in_a_row++;
-	if (!failure) failure = where_queue_failure(c, m, work);
 	if (!where_keeps_failures(c)) failure = NULL; /* it is only counted */
+	if (!failure) failure = where_queue_failure(c, m, work);
 	/* An ack would end the dead letter that the message has from before a reset. */
 	bool needs_ack = (failure || consumers_need_msg_meta(c->set)) && !pending_find(c, m->seq) &&
 			 !consumer_dead_letter(c, m->seq);

@@ -217,8 +217,8 @@ static struct station *named_msg_choose(struct station *first, struct slice name
 	const struct partition_choice choice = { named_partition_count(first, name),
 		station_listed_config(first)->stages.dedup_content_ns > 0 };
 	struct partition_msg decisive = partition_msg_of(m->header, m->payload);
-	const bool may_move = !(decisive.key.n || decisive.id.n || choice.dedups_content) ||
-			      diag_fault(t->diag, FAULT_bug_by_name_moves_ids);
+	const bool may_move =
+		partition_may_be_any(choice, decisive) || diag_fault(t->diag, FAULT_bug_by_name_moves_ids);
 	for (unsigned tries = 1;; tries++) {
 		*number = partition_choose(choice, decisive, first->name.turn) + 1;
 		if (may_move) first->name.turn++;

@@ -9,6 +9,7 @@ from cli_run import bad, good, lines, thebes
 from cli_run import run as run  # fixture
 from harness import until
 from replicas import Nodes, all_current, lead_at
+from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -77,6 +78,8 @@ def test_the_command_can_be_repeated_and_its_own_options_win(run):
     for more in [], [], ["--partitions", 2]:
         code, out, err = run(*add, *more)
         assert code == 0 and FURTHER_GROUP not in err, (out, err)
+    for _ in range(2):
+        assert "create one first" not in good(run("station", "add", "jobs", "--partitions", 3))
     assert [group["group"] for group in lines(run("group", "ls", "jobs", "--json"))] == ["mail"]
     assert lines(run("group", "info", "jobs", "mail", "--json"))[0]["max_deliveries"] == 3
     assert "dls_max_age: 1h" in good(run("export"))
@@ -111,6 +114,7 @@ async def test_the_jobs_of_the_last_group_wait_for_the_next_one(server, run, con
     for job in await reader.fetch(10, timeout=30):
         await job.ack_sync()
     assert await refusal_of(js, b"x", "jobs$1.final") == NO_GROUP
+    await js.delete_consumer("jobs$1", (await reader.consumer_info()).name)
     until(lambda: "delayed" in good(run("tail", "jobs")), "the delayed job")
     server.end()
     server.start()
@@ -147,6 +151,46 @@ async def test_a_group_that_starts_later_does_not_take_a_job_that_the_filter_exc
     await js.add_consumer("jobs$1", durable_name="far", deliver_policy="by_start_sequence", opt_start_seq=2**60)
     good(run("group", "rm", "jobs", "late", "-y"))
     assert await refusal_of(js, b'{"by": "fax"}') == NO_TAKER
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_job_that_an_earlier_filter_has_skipped_outlives_its_own_group(server, run, restarts):
+    good(run("station", "add", "jobs", "--queue", "--group", "workers,low"))
+    for group, condition in ("workers", "payload > 2"), ("low", "payload <= 2"):
+        good(run("group", "set", "jobs", group, "--where", condition))
+    good(run("produce", "jobs", input="1\n3\n"))
+    assert taken(run, "workers") == ["3"]
+    good(run("group", "set", "jobs", "workers", "--where", ""))
+    good(run("produce", "jobs", "4"))
+    assert taken(run, "workers") == ["4"]
+    if restarts:
+        server.end()
+        server.start()
+    good(run("group", "rm", "jobs", "low", "-y"))
+    until(lambda: "jobs_without_group" in run("doctor", "--json")[1], "the finding")
+    assert taken(run, "rest") == ["1", "3"]  # 4 is known to be finished
+    until(lambda: stored(run) == 0, "the removal of the finished jobs")
+
+
+def test_removing_a_mistyped_group_frees_the_jobs_that_the_workers_have_finished(server, run):
+    good(run("station", "add", "jobs", "--queue", "--group", "workers,wokers"))
+    good(run("produce", "jobs", input="1\n2\n"))
+    assert taken(run, "workers") == ["1", "2"]
+    server.end()
+    server.start()
+    good(run("group", "rm", "jobs", "wokers", "-y"))
+    until(lambda: stored(run) == 0, "the removal of the finished jobs")
+
+
+@pytest.mark.parametrize("dead_letters", ["failed", "off"])
+def test_a_filter_keeps_the_job_that_another_group_has_never_seen(run, dead_letters):
+    good(run("station", "add", "jobs", "--queue", "--dead-letters", dead_letters))
+    good(run("produce", "jobs", "1"))
+    good(run("group", "add", "jobs", "late", "--from", "new"))
+    good(run("group", "set", "jobs", "workers", "--where", "payload > 1"))
+    assert taken(run, "workers") == []
+    until(lambda: lines(run("job", "ls", "jobs", "--state", "dead", "--json")), "the dead job")
+    assert stored(run) == (dead_letters == "off")
 
 
 async def test_a_group_with_a_subject_that_matches_nothing_takes_no_job_away(server, run, connect):
@@ -186,3 +230,14 @@ async def test_three_replicas_keep_the_jobs_without_a_group(make_server, connect
         await lead_at(nc, name, "jobs$1")
         assert stored(run) == 1
     assert taken(run, "workers") == ["kept"]
+
+
+def test_rest_avoids_a_partition_without_a_leader(make_server):
+    nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }\n').start()
+    good(thebes("station", "add", "jobs", "--queue", "--partitions", 3, "--server", nodes[0].url()))
+    web = Web(nodes[0])
+    leaders = [partition["leader"] for partition in web.get("stations/jobs").json["partitions"]]
+    lost = next(name for name in leaders if name != "n0")
+    nodes[int(lost[1])].end()
+    until(lambda: web.get("stations/jobs").json.get("partial"), "the loss of a leader")
+    assert [web.post("stations/jobs/messages", data=b"job").status for _ in range(20)] == [200] * 20

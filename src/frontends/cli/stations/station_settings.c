@@ -113,6 +113,9 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 		output_line("%s: thebes produce %s hello --key greeting", buf_str(&text), name);
 	else
 		output_line("%s: thebes produce %s hello", buf_str(&text), name);
+	if (slice_eq_str(SLICE("on"), config_metadata(config, BY_NAME_KEY)) &&
+		strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
+		cli_warn(o, "NATS clients must write the name %s in lower case", name);
 	if (*reply_text(info, "cluster.name") && reply_number(config, "num_replicas") == 1 &&
 		!option_is_given(o, OPTION_replicas))
 		output_line(

@@ -2,6 +2,7 @@
 /* The doctor's checks of streams and groups. */
 #include "checkup.h"
 
+#include "thebes/consumer_queue.h"
 #include "thebes/api.h"
 #include "thebes/base/command_words.h"
 #include "thebes/flow.h"
@@ -548,6 +549,21 @@ static void check_recurring(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+static void check_unclaimed(struct checkup *k, const struct walk_item *item)
+{
+	const uint64_t seq = consumers_first_unclaimed(station_consumers(item->station));
+	struct finding f;
+	if (seq == 0 || !finding_init(&f, k, CHECK_jobs_without_group, item)) return;
+	f.is_about_station = true;
+	finding_print_place(&f.summary, &f);
+	buf_printf(&f.summary, " keeps jobs that none of its groups will get, from sequence %llu on",
+		(unsigned long long)seq);
+	print_command(&f, "group add", "NAME");
+	buf_append_str(&f.remedy, " runs them, with all later jobs that are still stored; some may have run before");
+	json_put_u64(&f.details, "seq", seq);
+	checkup_add(k, &f);
+}
+
 void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 {
 	const struct stream_state *state = &item->stream->state;
@@ -560,6 +576,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_replicas(k, item);
 	check_sources(k, item);
 	check_recurring(k, item);
+	check_unclaimed(k, item);
 	checkup_check_copy(k, item);
 	check_unmerged(k, item);
 	check_other_clusters(k, item);

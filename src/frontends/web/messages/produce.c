@@ -201,13 +201,23 @@ static bool outcome_route_to(struct produce_outcome *o, unsigned index, struct b
 	return true;
 }
 
+/* In a station by name, a message that may go anywhere avoids partitions without a leader. */
 static unsigned item_partition_index(
-	const struct web_batch *b, const struct batch_item *item, struct partition_choice choice, uint64_t turn)
+	struct produce *p, const struct batch_item *item, struct partition_choice choice, uint64_t turn)
 {
 	if (item->partition) return (unsigned)item->partition - 1;
 	if (item->subject.n || choice.partition_count == 1) return 0;
-	return partition_choose(
-		choice, partition_msg_of(web_batch_slice(b, item->header), web_batch_slice(b, item->payload)), turn);
+	const struct station *first = partitions_station(&p->station, p->call, 0);
+	const struct partition_msg m =
+		partition_msg_of(web_batch_slice(&p->batch, item->header), web_batch_slice(&p->batch, item->payload));
+	const bool may_move =
+		first && station_listed_config(first)->stages.by_name.is_on && partition_may_be_any(choice, m);
+	unsigned index = partition_choose(choice, m, turn);
+	for (unsigned tries = 1;
+		may_move && tries < choice.partition_count && partitions_lack_leader(&p->station, p->call, index);
+		tries++)
+		index = partition_choose(choice, m, turn + tries);
+	return index;
 }
 
 /* Such a message gets no PubAck of its own. */
@@ -234,7 +244,7 @@ static bool produce_route(struct produce *p, struct partition_choice choice, str
 				"produce --atomic`");
 			return false;
 		}
-		unsigned index = item_partition_index(&p->batch, item, choice, turn++);
+		unsigned index = item_partition_index(p, item, choice, turn++);
 		p->is_used[index] = true;
 		if (item->subject.n ? !outcome_route_by_subject(o, index)
 				    : !outcome_route_to(o, index, &subjects[index]))

@@ -180,6 +180,8 @@ static bool option_take_arg(struct options *o, struct repeats *repeats, int argc
 	if (d == &cli_options[OPTION_window] && o->arg_count > 0 &&
 		(strcmp(o->args[0], "flow") == 0 || strcmp(o->args[0], "query") == 0))
 		d = &cli_options[OPTION_window_span]; /* has the same name */
+	if (d == &cli_options[OPTION_queue] && o->arg_count > 0 && strncmp(o->args[0], "station", 7) == 0)
+		d = &cli_options[OPTION_is_queue]; /* has the same name */
 	if (is_apply && d == &cli_options[OPTION_file] && o->given[OPTION_file]) {
 		(void)cli_usage_error(o, "thebes apply takes one file: join several, with a line --- between them");
 		return false;

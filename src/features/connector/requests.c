@@ -86,7 +86,10 @@ bool api_connector_fits_level(struct api_request *r, const char *fields)
 	json_t *parsed = refusal ? json_loads(fields, 0, NULL) : NULL;
 	const bool has_headers =
 		json_object_get(parsed, "headers") || json_is_string(json_object_get(parsed, "secret_headers"));
-	const bool has_migrations = json_object_get(json_object_get(parsed, "options"), "migrations");
+	const char *url = reply_text(parsed, "url"); /* the query of a webhook's URL has no options */
+	const bool has_migrations = json_object_get(json_object_get(parsed, "options"), "migrations") ||
+				    (!slice_eq_nocase(slice_first(slice_of_str(url), 4), SLICE("http")) &&
+					    (strstr(url, "?migrations=") || strstr(url, "&migrations=")));
 	json_decref(parsed);
 	if (has_migrations) return js_error_set(&r->error, JS_FORMAT_LEVEL, "the option migrations: %s", refusal);
 	return !has_headers || js_error_set(&r->error, JS_FORMAT_LEVEL, "headers of a connector: %s", refusal);

@@ -4,6 +4,7 @@
 
 #include <ctype.h>
 
+#include "drivers/postgres_definition.h"
 #include "thebes/http.h"
 #include "thebes/webhook.h"
 
@@ -90,6 +91,13 @@ static void hook_print_header(struct buf *headers, const char *prefix, struct sl
 	buf_append_str(headers, "\r\n");
 }
 
+/* Web servers commonly refuse more than 8 KiB of headers, and each change of a wide table would become a dead letter. */
+static bool header_is_long_definition(struct slice name, struct slice value)
+{
+	enum { SENT_DEFINITION_BYTES_MAX = 4 * 1024 };
+	return value.n > SENT_DEFINITION_BYTES_MAX && slice_eq(name, SLICE(POSTGRES_DEFINITION_HEADER));
+}
+
 void hook_print_headers(struct buf *headers, const struct hook *h, const struct flow_msg *m)
 {
 	const struct connector_definition *d = &h->link->definition;
@@ -102,7 +110,7 @@ void hook_print_headers(struct buf *headers, const struct hook *h, const struct 
 	while (connector_header_next(&left, &name, &value)) {
 		bool is_trace =
 			slice_eq_nocase(name, SLICE("traceparent")) || slice_eq_nocase(name, SLICE("tracestate"));
-		if (!slice_eq_nocase(name, SLICE("Content-Type")))
+		if (!slice_eq_nocase(name, SLICE("Content-Type")) && !header_is_long_definition(name, value))
 			hook_print_header(headers, is_trace ? "" : "Thebes-Header-", name, value);
 	}
 	webhook_sign(headers, buf_slice(&h->key), m->key, m->payload, io_wall_ns(h->link->io));

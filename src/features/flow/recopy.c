@@ -2,7 +2,9 @@
 /* `flow recopy` has to reach both ends of a flow, and to outlive any failure: the source copies the table, and a sink that
  * waits at one of its changes skips them. So the request is stored in the flow, in the field that only the server sets:
  *
- *   "naming": {"recopies": {"public.orders": TIME}, "recopy_source": "db:shop"}
+ *   "naming": {"recopies": {"public.orders": TIME}, "recopy_source": "db:shop", "recopy_from": "changes"}
+ *
+ * `recopy_from` is the flow's own source, which may be a station. No copy replaces the changes that come from another one.
  *
  * The time is from the clock of the origin, in microseconds, and rises with each request. Before that, the source looks for
  * the table, and the truncates of all its tables pass the flow's condition and edits: only that of the table may reach its
@@ -14,6 +16,7 @@
 #include "thebes/wire.h"
 
 #define RECOPY_SOURCE_KEY "recopy_source"
+#define RECOPY_FROM_KEY "recopy_from"
 enum { RECOPIES_MAX = 200, RECOPY_FLOWS_MAX = 2 };
 
 struct flow_recopy {
@@ -42,9 +45,10 @@ void flow_recopies_print(struct buf *to, const struct object *o, struct slice co
 	json_t *fields = flow_object_fields(o), *naming = json_object_get(fields, FLOW_NAMING_KEY);
 	const struct flow_place source = flow_place_of(reply_slice(naming, RECOPY_SOURCE_KEY));
 	const json_t *recopies = json_object_get(naming, RECOPIES_KEY);
-	if (json_object_size(recopies) &&
-		(!connector.n || (slice_eq(source.connector, connector) && slice_eq(source.resource, resource))))
-		(void)json_dump_append(to, recopies, JSON_COMPACT);
+	const struct flow_place own = fields_only_source(fields);
+	const bool applies = connector.n ? slice_eq(source.connector, connector) && slice_eq(source.resource, resource)
+					 : slice_eq(flow_place_identity(&own), reply_slice(naming, RECOPY_FROM_KEY));
+	if (json_object_size(recopies) && applies) (void)json_dump_append(to, recopies, JSON_COMPACT);
 	json_decref(fields);
 }
 
@@ -249,8 +253,11 @@ json_t *flow_recopy_fields(const struct flow_recopy *r, const struct object *o, 
 	if (!json_object_get(fields, FLOW_NAMING_KEY))
 		reply_set(fields, FLOW_NAMING_KEY, json_pack("{s:I}", "seed", (json_int_t)o->first_revision));
 	json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
-	const struct slice source = flow_place_identity(r->definitions[0].from);
-	if (!slice_eq(reply_slice(naming, RECOPY_SOURCE_KEY), source)) {
+	const struct slice source = flow_place_identity(r->definitions[0].from),
+			   own = flow_place_identity(checked->from);
+	if (!slice_eq(reply_slice(naming, RECOPY_SOURCE_KEY), source) ||
+		!slice_eq(reply_slice(naming, RECOPY_FROM_KEY), own)) {
+		reply_set(naming, RECOPY_FROM_KEY, json_stringn((const char *)own.p, own.n));
 		reply_set(naming, RECOPY_SOURCE_KEY, json_stringn((const char *)source.p, source.n));
 		reply_set(naming, RECOPIES_KEY, json_object());
 	}

@@ -342,11 +342,20 @@ static struct object_change flow_change_of(struct api_request *r, const struct o
 
 enum { FLOW_MIGRATIONS_FORMAT_LEVEL = 8 };
 
+static bool place_sets_migrations(const json_t *place)
+{
+	const char *options = json_is_string(place) ? strchr(json_string_value(place), '?') : NULL;
+	return options && (strstr(options, "?migrations=") || strstr(options, "&migrations="));
+}
+
 static bool flow_fits_format_level(struct api_request *r, const json_t *fields)
 {
 	const char *refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_MIGRATIONS_FORMAT_LEVEL);
-	const char *options = strchr(reply_text(fields, "to"), '?');
-	if (refusal && options && (strstr(options, "?migrations=") || strstr(options, "&migrations=")))
+	const json_t *from = json_object_get(fields, "from");
+	bool has_migrations = place_sets_migrations(json_object_get(fields, "to"));
+	for (size_t i = 0; i < json_array_size(from); i++)
+		has_migrations |= place_sets_migrations(json_array_get(from, i));
+	if (refusal && has_migrations)
 		return js_error_set(&r->error, JS_FORMAT_LEVEL, "the option migrations: %s", refusal);
 
 	refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_COMPUTED_FORMAT_LEVEL);

@@ -107,6 +107,8 @@ def test_a_sink_follows_harmless_migrations_on_request(copy):
     copy.await_equal()
     assert copy.db.sql("SELECT enum_range(NULL::state)") == "{new,held,paid}"
     copy.pipeline.await_text("the copy follows its origin: ALTER TABLE public.t ALTER id TYPE bigint")
+    copy.origin("ALTER TYPE state ADD VALUE 'text'; UPDATE t SET state = 'text'")  # the definition has this word already
+    copy.await_equal()
 
     copy.origin(f"ALTER TABLE t ADD luck float8 DEFAULT random(); {TOUCH}")
     copy.mend("has no column luck")

@@ -82,6 +82,20 @@ def test_a_recopy_frees_a_waiting_flow_and_keeps_the_other_tables(db, pipeline, 
 
 
 @pytest.mark.costly
+def test_a_request_skips_no_change_of_a_later_source(db, pipeline):
+    create(db)
+    good(pipeline.run("flow", "add", "reader", "--from", "c:p?snapshot=initial", "--to", "s"))
+    pipeline.messages(3)
+    good(pipeline.run("flow", "pause", "reader"))
+    start(pipeline, source="c:p")
+    good(pipeline.run("flow", "pause", "f"))
+    recopy(pipeline, "parent")
+    good(pipeline.run("flow", "set", "f", "--from", "s"))
+    good(pipeline.run("flow", "resume", "f"))
+    await_equal(db, pipeline, "child", "parent")
+
+
+@pytest.mark.costly
 def test_a_request_is_carried_out_once_also_without_snapshots(db, pipeline):
     def changes(count):
         return [f"{m['headers']['Postgres-Operation']} {m['headers']['Postgres-Table']}" for m in pipeline.messages(count)]

@@ -71,3 +71,14 @@ def test_a_sink_sends_chosen_headers_and_hides_the_secret_ones(pipeline, tmp_pat
         assert code != 0 and reason in err and KEY not in err
     assert "--secret-headers-file" in pipeline.run("connector", "set", "c", hook.url + "/elsewhere")[2]
     assert "secret_headers" not in json.loads(good(pipeline.run("connector", "info", "c", "--json")))["secrets"]
+
+
+@pytest.mark.costly
+def test_the_long_definition_of_a_wide_table_does_not_stop_its_webhook(pipeline):
+    with Receiver() as hook:
+        good(pipeline.run("connector", "add", "c", hook.url))
+        for size in (100, 20000):
+            good(pipeline.run("produce", "s", "change", "--header", "Postgres-Definition:" + "x" * size))
+        pipeline.write_to("")
+        pipeline.await_written()
+        assert [request.headers.get("Thebes-Header-Postgres-Definition") for request in hook.accepted] == ["x" * 100, None]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import binary_under_test
+from harness import binary_under_test, free_port
 from leaf_sites import BINARIES
 from replicas import Nodes, lead_at, request
 from test_released_stores import CONFIG, unpack
@@ -88,6 +88,20 @@ def test_a_store_of_level_7_has_no_overlapping_transforms_until_the_upgrade_is_f
     assert REASON in good(run(create))
     good(run("cluster finish-upgrade"))
     assert "did_create" in good(run(create))
+
+
+def test_a_store_of_level_7_has_no_option_migrations_until_the_upgrade_is_finished(make_server, tmp_path):
+    unpack(Path(__file__).parents[1] / "stores" / "f5f1d646.tar.xz", tmp_path)
+    run = runner(make_server(jetstream=True, config=CONFIG))
+    url = f"postgres://shop@127.0.0.1:{free_port()}/shop"
+    good(run(f"connector add plain {url}"))
+    good(run("station add changes"))
+    commands = [f"connector add db {url}?migrations=wait", "flow add writer --from changes --to plain:t?format=changes&migrations=follow",
+                "flow add reader --from plain:p?migrations=wait --to changes"]
+    for command in commands:
+        bad(run(command), 1, REASON)
+    good(run("cluster finish-upgrade"))
+    good(run(commands[0]))
 
 
 @pytest.mark.skipif(not LEVEL_4, reason="needs a binary of format level 4 in THEBES_LEVEL_4_BIN")

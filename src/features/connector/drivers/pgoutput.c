@@ -118,7 +118,7 @@ static void pgoutput_table_free(struct pgoutput_table *table)
 	mem_free(table->description);
 	mem_free(table->partition_of);
 	buf_deinit(&table->definition);
-	buf_deinit(&table->new_labels);
+	buf_deinit(&table->seen_labels);
 	mem_free(table);
 }
 

@@ -54,9 +54,9 @@ struct pgoutput_table {
 	bool has_partial_key;      /* the publication leaves out a column of that key */
 	bool has_filter;
 	bool has_keyed_partition, has_full_partition; /* among those whose changes have come under its name */
-	/* Of postgres_describe.c; owned. `new_labels` has those that have renewed the definition. */
+	/* Of postgres_describe.c; owned. `seen_labels` has those that were looked up in the definition. */
 	bool has_definition;
-	struct buf definition, new_labels;
+	struct buf definition, seen_labels;
 	size_t column_count;
 	struct pgoutput_column columns[];
 };

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Gives each table of a source its definition (postgres_definition.h), whenever PostgreSQL describes it. PostgreSQL does not
  * do that for a new label of an enum type, so the source watches the values of such columns. */
+#include <jansson.h>
 #include <poll.h>
 
 #include "postgres_definition.h"
 #include "postgres_source.h"
+#include "thebes/json.h"
 #include "thebes/json_writer.h"
 #include "thebes/wire.h"
 
@@ -102,18 +104,32 @@ static void definition_await_commit(struct driver *d, PGconn *connection)
 	buf_deinit(&sql);
 }
 
-/* Returns true, once for each label, if the definition lacks it. The catalog may have renamed it since. */
-static bool label_is_new(struct pgoutput_table *table, struct slice label, struct buf *json)
+static bool definition_has_label(const struct pgoutput_table *table, size_t column, struct slice label)
 {
-	buf_clear(json);
-	json_string_print(json, label);
-	if (memmem(table->definition.p, table->definition.n, json->p, json->n)) return false;
-	if (table->new_labels.n && memmem(table->new_labels.p, table->new_labels.n, json->p, json->n)) return false;
-	buf_append_slice(&table->new_labels, buf_slice(json));
-	return true;
+	json_t *definition = json_loadb((const char *)table->definition.p, table->definition.n, 0, NULL);
+	const json_t *described = json_object_get(json_object_get(definition, "columns"), table->columns[column].name);
+	const json_t *labels =
+		json_object_get(json_object_get(definition, "enums"), json_string_value(json_array_get(described, 1)));
+	bool has_label = false;
+	for (size_t i = 0; i < json_array_size(labels); i++)
+		has_label |= slice_eq(json_slice(json_array_get(labels, i)), label);
+	json_decref(definition);
+	return has_label;
 }
 
-static bool array_has_new_label(struct pgoutput_table *table, struct slice array, struct buf *json)
+/* Returns true, once for each column and label, if the definition lacks it. The catalog may have renamed it since. */
+static bool label_is_new(struct pgoutput_table *table, size_t column, struct slice label, struct buf *json)
+{
+	buf_clear(json);
+	buf_append_byte(json, '\n');
+	buf_append_u64(json, column);
+	json_string_print(json, label);
+	if (table->seen_labels.n && memmem(table->seen_labels.p, table->seen_labels.n, json->p, json->n)) return false;
+	buf_append_slice(&table->seen_labels, buf_slice(json));
+	return !definition_has_label(table, column, label);
+}
+
+static bool array_has_new_label(struct pgoutput_table *table, size_t column, struct slice array, struct buf *json)
 {
 	struct buf label = { 0 };
 	bool has_new = false, is_quoted = false;
@@ -125,7 +141,7 @@ static bool array_has_new_label(struct pgoutput_table *table, struct slice array
 			i += c == '\\' && i + 1 < array.n;
 			buf_append_byte(&label, array.p[i]);
 		} else {
-			if (label.n && c != '{') has_new |= label_is_new(table, buf_slice(&label), json);
+			if (label.n && c != '{') has_new |= label_is_new(table, column, buf_slice(&label), json);
 			buf_clear(&label);
 		}
 	}
@@ -138,8 +154,8 @@ static bool row_has_new_label(struct pgoutput_table *table, const struct column_
 	bool has_new = false;
 	for (size_t i = 0; row && table->definition.n && i < table->column_count; i++) {
 		if (!table->columns[i].has_labels || row[i].state != COLUMN_TEXT) continue;
-		has_new |= table->columns[i].is_array ? array_has_new_label(table, row[i].text, json)
-						      : label_is_new(table, row[i].text, json);
+		has_new |= table->columns[i].is_array ? array_has_new_label(table, i, row[i].text, json)
+						      : label_is_new(table, i, row[i].text, json);
 	}
 	return has_new;
 }

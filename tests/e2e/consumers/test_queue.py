@@ -8,6 +8,7 @@ from nats.js.errors import APIError
 from cli_run import bad, good, lines, thebes
 from cli_run import run as run  # fixture
 from harness import until
+from region_sites import Region, become_equal
 from replicas import Nodes, all_current, lead_at
 from web_client import Web
 
@@ -241,3 +242,29 @@ def test_rest_avoids_a_partition_without_a_leader(make_server):
     nodes[int(lost[1])].end()
     until(lambda: web.get("stations/jobs").json.get("partial"), "the loss of a leader")
     assert [web.post("stations/jobs/messages", data=b"job").status for _ in range(20)] == [200] * 20
+
+
+@pytest.mark.bulk
+async def test_a_second_region_has_the_unfinished_jobs_and_keeps_them_without_a_group(make_server, connect):
+    east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
+    good(east.run("station", "add", "jobs", "--queue", "--partitions", 2))
+    await west.follow(east)
+    good(east.run("produce", "jobs", input="1\n2\n"))
+    assert taken(east.run, "workers") == ["1", "2"]
+    good(east.run("produce", "jobs", input="3\n4\n"))
+    await become_equal(west, east, "jobs$1", "jobs$2")
+    await west.promote()
+    assert lines(west.run("group", "info", "jobs", "workers", "--json"))[0]["max_deliveries"] == 10
+    good(west.run("group", "rm", "jobs", "workers", "-y"))
+    assert await refusal_of(west.js, b"x") == NO_GROUP
+    assert taken(west.run, "next") == ["3", "4"]
+
+
+def test_a_restored_queue_has_the_jobs_that_wait_for_a_group(run, make_server, tmp_path):
+    good(run("station", "add", "jobs", "--queue", "--partitions", 2))
+    good(run("produce", "jobs", input="1\n2\n"))
+    good(run("group", "rm", "jobs", "workers", "-y"))
+    good(run("backup", tmp_path / "backup"))
+    other = make_server(jetstream=True)
+    good(thebes("restore", tmp_path / "backup", "--server", other.url()))
+    assert taken(lambda *words: thebes(*words, "--server", other.url()), "next") == ["1", "2"]

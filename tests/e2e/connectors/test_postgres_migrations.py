@@ -40,10 +40,10 @@ class Copy:
     def origin(self, sql):
         return self.db.sql(f"\\c origin\n{sql}")
 
-    def start(self, options="", own="SELECT", both="SELECT"):
+    def start(self, options="", own="SELECT", both="SELECT", target="t"):
         self.origin(f"{TABLE}; {both}; {ROWS}; GRANT SELECT ON t TO shop; CREATE PUBLICATION p FOR TABLE t")
         self.db.sql(f"{TABLE}; {both}; GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON t TO shop; {own}")
-        good(self.pipeline.run("flow", "add", "f", "--from", "origin:p?snapshot=initial", "--to", f"c:t?format=changes{options}"))
+        good(self.pipeline.run("flow", "add", "f", "--from", "origin:p?snapshot=initial", "--to", f"c:{target}?format=changes{options}"))
 
     def assert_warnings(self, *parts):
         """The checks have a time limit, so the flow is saved until they have ended."""
@@ -54,8 +54,8 @@ class Copy:
         warnings = self.pipeline.until(save, "the end of the checks")[0]
         assert len(warnings) == len(parts) and all(part in warning for part, warning in zip(parts, warnings)), warnings
 
-    def await_equal(self):
-        rows = "SELECT to_jsonb(t) FROM t ORDER BY 1"
+    def await_equal(self, table="t"):
+        rows = f"SELECT to_jsonb(t) FROM {table} t ORDER BY 1"
         self.pipeline.until(lambda: self.db.sql(rows) == self.origin(rows), "equal tables")
         self.pipeline.await_written()
 
@@ -67,6 +67,12 @@ class Copy:
     def mend(self, part):
         trouble = self.await_trouble(part)
         self.db.sql(re.search(r"Run in the copy: (.*?)(\. To copy the table afresh|$)", trouble)[1])
+        return trouble
+
+    def recopy(self, part):
+        self.pipeline.until(lambda: re.search(f"{part}.*afresh, run thebes flow recopy f public.t$", trouble := self.pipeline.info().get("trouble", "")) and
+                            "Run in the copy" not in trouble, f"a wait for {part!r}")
+        good(self.pipeline.run("flow", "recopy", "f", "public.t"))
 
 
 @pytest.fixture
@@ -99,10 +105,113 @@ def test_a_flow_waits_at_a_migration_until_its_statement_has_run(copy, migration
     copy.await_equal()
 
 
+TEXTS = "ALTER TABLE t ADD a text DEFAULT 'a', ADD b text DEFAULT 'b'"
+SWAP = "ALTER TABLE t RENAME a TO x; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME x TO b"
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("both,migration,reason", [
+    pytest.param(TEXTS, f"{SWAP}; {TOUCH}", "b to a", id="swap"),
+    pytest.param(TEXTS, f"ALTER TABLE t RENAME a TO old; ALTER TABLE t RENAME b TO a; {TOUCH}", "a to old, and b to a", id="chain"),
+    pytest.param(TEXTS, f"ALTER TABLE t DROP a; ALTER TABLE t RENAME b TO a; {TOUCH}", "b to a", id="replaced"),
+    pytest.param("ALTER TABLE t ADD g int GENERATED ALWAYS AS (2 * id) STORED", "ALTER TABLE t ALTER g DROP EXPRESSION; UPDATE t SET g = 9 WHERE id = 1",
+                 "its column g is generated", id="expression"),
+    pytest.param("SELECT", "ALTER TABLE t ALTER note DROP NOT NULL; UPDATE t SET note = NULL", "its column note is NOT NULL", id="null"),
+    pytest.param("ALTER TABLE t ADD u int UNIQUE", "ALTER TABLE t DROP CONSTRAINT t_u_key; UPDATE t SET u = 1", "not unique in the origin", id="unique"),
+    pytest.param("CREATE TYPE k AS (x int); ALTER TABLE t ADD k k", "ALTER TYPE k ADD ATTRIBUTE y varchar(3); UPDATE t SET k = '(1,a)'",
+                 "lacks the attribute y", id="attribute"),
+])
+def test_a_statement_is_the_only_advice_where_it_is_enough(copy, both, migration, reason):
+    copy.start(both=both)
+    copy.await_equal()
+    copy.origin(TOUCH)
+    copy.await_equal()
+    copy.origin(migration)
+    assert "recopy" not in copy.mend(reason)
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("migration", [SWAP, "ALTER TABLE t DROP a; ALTER TABLE t RENAME b TO a"], ids=["swap", "replaced"])
+def test_changes_from_before_a_rename_keep_their_columns(copy, migration):
+    copy.start(both=TEXTS)
+    copy.await_equal()
+    good(copy.pipeline.run("flow", "pause", "f"))
+    copy.origin(f"UPDATE t SET a = 'first' WHERE id = 2; {migration}; {TOUCH}")
+    good(copy.pipeline.run("flow", "resume", "f"))
+    copy.mend("b to a")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_a_value_is_renamed_long_after_the_sink_has_seen_that(copy):
+    copy.start()
+    copy.await_equal()
+    copy.origin("ALTER TYPE state RENAME VALUE 'new' TO 'open'; ALTER TYPE state ADD VALUE 'held'; ALTER TABLE t ALTER tenant SET DEFAULT 2; INSERT INTO t (id) VALUES (4)")
+    copy.pipeline.until(lambda: copy.db.sql("SELECT count(*) FROM t") == "4", "the new row")
+    copy.origin(f"ALTER TABLE t ALTER tenant SET DEFAULT 3; {TOUCH}")
+    copy.mend("RENAME VALUE 'new' TO 'open'")
+    copy.await_equal()
+
+
+REWRITE = "ALTER TABLE t ADD c int DEFAULT 7; ALTER TABLE t ALTER c {}; " + TOUCH + "; VACUUM FULL t"
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("is_paused,migration,first,reason,last", [
+    pytest.param(False, "ALTER TYPE state RENAME VALUE 'new' TO 'old'; ALTER TYPE state ADD VALUE 'new'; UPDATE t SET state = 'new' WHERE id = 1",
+                 None, "uses the old name again", "lacks the value 'old'", id="reused_value"),
+    pytest.param(True, REWRITE.format("DROP DEFAULT"), "has no column c", "new column c", None, id="dropped_default"),
+    pytest.param(True, REWRITE.format("SET DEFAULT 9"), "has no column c", "new column c", None, id="later_default"),
+    pytest.param(True, "UPDATE t SET total = 4; " + REWRITE.format("DROP DEFAULT"), "has no column c", "new column c", None, id="behind_other_changes"),
+    pytest.param(False, f"SET timezone = 'Asia/Tokyo'; ALTER TABLE t ALTER at TYPE timestamptz; RESET timezone; {TOUCH}", "time zone", "a fresh copy", None, id="zone"),
+])
+def test_a_flow_waits_for_a_fresh_copy_if_the_older_values_are_unknown(copy, is_paused, migration, first, reason, last):
+    copy.start()
+    copy.await_equal()
+    for total in (5, 6):  # the source has described the table
+        copy.origin(f"UPDATE t SET total = {total}")
+        copy.await_equal()
+    if is_paused:
+        good(copy.pipeline.run("flow", "pause", "f"))
+    copy.origin(migration)
+    if is_paused:
+        good(copy.pipeline.run("flow", "resume", "f"))
+    if first:
+        copy.mend(first)
+    copy.recopy(reason)
+    if last:
+        copy.mend(last)
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_a_new_column_is_followed_behind_other_changes_and_after_an_earlier_rewrite(copy):
+    copy.start("&migrations=follow", own="ALTER TABLE t OWNER TO shop")
+    copy.await_equal()
+    copy.origin(f"VACUUM FULL t; {TOUCH}")
+    copy.await_equal()
+    good(copy.pipeline.run("flow", "pause", "f"))
+    copy.origin(f"UPDATE t SET total = 4; ALTER TABLE t ADD c int; {TOUCH}; ALTER TABLE t ADD d int DEFAULT 7; ALTER TABLE t ALTER d DROP DEFAULT; {TOUCH}")
+    good(copy.pipeline.run("flow", "resume", "f"))
+    copy.await_equal()
+
+
+@pytest.mark.bulk
+def test_a_renamed_table_is_renamed_in_the_copy(copy):
+    copy.start(target="{payload.schema}.{payload.table}")
+    copy.await_equal()
+    copy.origin("ALTER TABLE t RENAME TO u; INSERT INTO u (id) VALUES (4)")
+    copy.mend("the origin has renamed it")
+    copy.await_equal("u")
+
+
 def test_a_sink_follows_harmless_migrations_on_request(copy):
     copy.start("&migrations=follow", own="ALTER TABLE t OWNER TO shop; ALTER TYPE state OWNER TO shop")
     copy.await_equal()
-    copy.origin(f"""{HELD}; ALTER TABLE t ADD "a b" text DEFAULT 'x''; y', ADD n int, ALTER id TYPE bigint, ALTER total TYPE numeric(12,4), ALTER note TYPE text;
+    copy.origin(f"""{HELD}; ALTER TABLE t ADD "a b" text DEFAULT 'x''; y', ADD n int; {TOUCH}""")
+    copy.await_equal()
+    copy.origin("""ALTER TABLE t ALTER id TYPE bigint, ALTER total TYPE numeric(12,4), ALTER note TYPE text;
         INSERT INTO t (id, total, note, n) VALUES (1e12, 1.2345, 'longer', 3)""")
     copy.await_equal()
     assert copy.db.sql("SELECT enum_range(NULL::state)") == "{new,held,paid}"
@@ -130,7 +239,7 @@ def test_a_role_that_does_not_own_the_table_cannot_follow(copy):
 @pytest.mark.parametrize("theirs,ours,reason", [
     ("ADD c timestamptz DEFAULT now()", "ADD c timestamptz DEFAULT now()", "its older rows lack the value"),
     ("ADD c int DEFAULT 5", "ADD c int", "its older rows lack the value '5'"),
-    ("ADD c int DEFAULT 5, ALTER id TYPE bigint", "ADD c int DEFAULT 5, ALTER id TYPE bigint", None),
+    ("ALTER id TYPE bigint; ALTER TABLE t ADD c int DEFAULT 5", "ADD c int DEFAULT 5, ALTER id TYPE bigint", None),
     ("ADD c int; ALTER TABLE t ALTER c SET DEFAULT 5", "ADD c int; ALTER TABLE t ALTER c SET DEFAULT 5", None),
     ("ADD c int; UPDATE t SET c = id; ALTER TABLE t ALTER c SET NOT NULL", "ADD c int", None),
 ])

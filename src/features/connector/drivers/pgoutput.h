@@ -57,6 +57,7 @@ struct pgoutput_table {
 	/* Of postgres_describe.c; owned. `seen_labels` has those that were looked up in the definition. */
 	bool has_definition;
 	struct buf definition, seen_labels;
+	uint64_t labels_digest; /* that of the source when the definition was read */
 	size_t column_count;
 	struct pgoutput_column columns[];
 };

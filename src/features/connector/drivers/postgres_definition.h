@@ -3,14 +3,18 @@
  * PostgreSQL prints and reads it, with the search path pg_catalog. It is a JSON object:
  *
  *   id        the OID of the table, or of the root of a partition
- *   file      changes when PostgreSQL rewrites the table; 0 with partitions
+ *   part      the OID of a partition
+ *   file      changes when PostgreSQL rewrites the table, or its oldest partition `leaf`
+ *   ahead     true if the catalog has a later column than the change, so that `file` may be newer than that column
+ *   generated, required   the numbers of the generated columns, and of those that are NOT NULL
  *   keys      the lists of columns that are unique; the replica identity comes first
- *   enums     the labels of each enum type that a column has, unless they are too long
+ *   enums     the labels of each enum type that a column has, unless they are too long; `oids` has their OIDs
+ *   composites   the name, type and modifier of the attributes of each composite type, likewise
  *   columns   for each name: its number, its type, the type's modifier, and the value that it got in the older rows when it
- *             was added, as a letter and a text. `k`: known. `p`: probable. `u`: unknown. `r`: NULL, unless `file` has changed
+ *             was added, as a letter and a text. `k`: known. `p`: holds unless `file` has changed. `u`: unknown
  *
  * Only the names and types of the columns and the replica identity are those of the change. The rest is from the catalog,
- * which may be newer; a column that it lacks has the number 0. */
+ * which may be newer; a column that it lacks has the number 0. Members without a value are left out. */
 #ifndef THEBES_CONNECTOR_POSTGRES_DEFINITION_H
 #define THEBES_CONNECTOR_POSTGRES_DEFINITION_H
 
@@ -26,6 +30,12 @@
 	"ELSE (SELECT nspname FROM pg_namespace WHERE oid = t.typnamespace) || '.' || t.typname END"
 /* A condition on pg_type e: it is the enum type that pg_type t is, or has as its base or its elements. */
 #define DEFINITION_ENUM_SQL "e.typtype = 'e' AND e.oid IN (t.oid, t.typelem, t.typbasetype)"
+/* The columns of a definition as rows (key, value). A column gets the number 0 if the catalog is newer than the change, and
+ * has passed its name to a column that the change has by its old name. */
+#define DEFINITION_COLUMNS_SQL(origin, earlier) \
+	"(SELECT key, CASE WHEN " earlier "->'columns' ? key AND EXISTS (SELECT FROM pg_catalog.jsonb_each(" earlier "->'columns') o" \
+	"  WHERE o.value->0 = n.value->0 AND " origin "->'columns'->o.key->>0 = '0') THEN pg_catalog.jsonb_set(value, '{0}', '0')" \
+	"  ELSE value END AS value FROM pg_catalog.jsonb_each(" origin "->'columns') n)"
 
 /* clang-format on */
 
@@ -37,13 +47,14 @@ void definition_views_print(struct buf *sql);
 /* From `pairs`: `differences(oid, place, kind, is_harmless, finding, statement, detail)`. A pair has
  *
  *   oid, key, has_option   the table of the copy, the columns of its key, and whether the option `key` names them
- *   origin, stored         the definition, and that of the table's earlier changes or NULL
+ *   origin, stored         the definition, and that of the table's earlier changes (see record_store) or NULL
  *   fields                 a JSON array of the columns that the changes have values for, or NULL if that is unknown
  *
  * | kind | the copy |
  * | wait | takes no change until `statement` has run there |
  * | rows | the same, but only if the query `detail` returns true. `statement` may be NULL |
  * | hint | may refuse a change, and `statement` would mend that |
+ * | index | the same, because of a unique index |
  * | fits | may round or cut the values of the column `finding`. `detail` is the argument of rounding_parse |
  * | key  | has a key that need not be unique in the origin | */
 void difference_views_print(struct buf *sql);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Gives each table of a source its definition (postgres_definition.h), whenever PostgreSQL describes it. PostgreSQL does not
- * do that for a new label of an enum type, so the source watches the values of such columns. */
+ * do that for a new label of an enum type, or a renamed one, so the source watches the values of such columns and
+ * the catalog. */
 #include <jansson.h>
 #include <poll.h>
 
@@ -160,15 +161,58 @@ static bool row_has_new_label(struct pgoutput_table *table, const struct column_
 	return has_new;
 }
 
+static bool table_has_labels(const struct pgoutput_table *table)
+{
+	for (size_t i = 0; i < table->column_count; i++)
+		if (table->columns[i].has_labels) return true;
+	return false;
+}
+
+static bool catalog_connect(struct driver *d)
+{
+	struct postgres_source *s = source_of(d);
+	if (!s->reselection.connection) s->reselection.connection = postgres_dial_again(d);
+	return libpq_of(d)->PQstatus(s->reselection.connection) == CONNECTION_OK ||
+	       postgres_fail_on(d, s->reselection.connection, "the catalog cannot be read", NULL);
+}
+
+/* No value shows that its name has passed to another label. One reading serves all transactions that had committed before
+ * it, so a busy source seldom needs one. */
+static bool labels_read(struct driver *d)
+{
+	static const char end_sql[] = "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN "
+				      "pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_lsn() END";
+	static const char digest_sql[] = "SELECT pg_catalog.sum(pg_catalog.hashnameextended(enumlabel, oid::bigint)) "
+					 "FROM pg_catalog.pg_enum";
+	struct postgres_source *s = source_of(d);
+	const struct libpq *lib = libpq_of(d);
+	if (s->decoder.current.lsn < s->labels_lsn) return true;
+	if (!catalog_connect(d)) return false;
+	PGconn *connection = s->reselection.connection;
+	PGresult *found = lib->PQexec(connection, end_sql);
+	if (lib->PQntuples(found) != 1 || !lsn_parse(slice_of_str(lib->PQgetvalue(found, 0, 0)), &s->labels_lsn))
+		return postgres_fail_on(d, connection, "the catalog cannot be read", found);
+	lib->PQclear(found);
+	found = lib->PQexec(connection, digest_sql);
+	if (lib->PQntuples(found) != 1) return postgres_fail_on(d, connection, "the catalog cannot be read", found);
+	const char *sum = lib->PQgetvalue(found, 0, 0);
+	s->labels_digest = hash_bytes(sum, strlen(sum), 0);
+	lib->PQclear(found);
+	return true;
+}
+
 bool definition_complete(struct driver *d, const struct pgoutput_event *event)
 {
 	struct postgres_source *s = source_of(d);
 	struct pgoutput_table *table = pgoutput_table_find(&s->decoder, event->table->oid);
 	ASSERT(table == event->table);
-	if (table->has_definition && !row_has_new_label(table, event->new_row, &s->key)) return true;
-	if (!s->reselection.connection) s->reselection.connection = postgres_dial_again(d);
-	if (libpq_of(d)->PQstatus(s->reselection.connection) != CONNECTION_OK)
-		return postgres_fail_on(d, s->reselection.connection, "the catalog cannot be read", NULL);
+	const bool has_labels = table_has_labels(table);
+	if (has_labels && !labels_read(d)) return false;
+	if (table->has_definition && !row_has_new_label(table, event->new_row, &s->key) &&
+		(!has_labels || table->labels_digest == s->labels_digest))
+		return true;
+	if (!catalog_connect(d)) return false;
+	table->labels_digest = s->labels_digest;
 	definition_await_commit(d, s->reselection.connection);
 	table->has_definition = true;
 	return definition_query(d, s->reselection.connection, table);

@@ -116,7 +116,7 @@ static const char publication_views[] =
 /* The views of a definition stand between these two. */
 static const char defined_head[] =
 	", defined AS (SELECT p.oid, definition FROM published p, LATERAL (WITH described AS ("
-	"  SELECT p.oid, attname::text COLLATE \"default\" AS name, atttypid AS type, atttypmod AS modifier, false AS is_key"
+	"  SELECT p.oid, attname::text COLLATE \"default\" AS name, atttypid AS type, atttypmod AS modifier, false AS is_key, attnum AS place"
 	"  FROM pg_attribute WHERE attrelid = p.oid AND attname::text = ANY (p.columns))";
 static const char defined_tail[] = " SELECT definition FROM definitions) x)";
 

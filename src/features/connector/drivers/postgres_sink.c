@@ -29,8 +29,11 @@ static const char row_is_ambiguous[] = "PostgreSQL has sent only a part of the k
 static void rows_check_found(struct sink_write *w, size_t at, size_t end)
 {
 	for (struct sink_row *row = w->rows + at; row < w->rows + end; row++)
-		if (row->plan.statement && row->plan.statement->needs_row && !row->has_found_row && !row->refusal)
+		if (row->plan.statement && row->plan.statement->needs_row && !row->has_found_row && !row->refusal) {
 			row->refusal = row->plan.statement->shape->may_match_others ? row_is_ambiguous : row_is_missing;
+			row->refusal_kind =
+				row->plan.statement->shape->table->policy_advice ? REFUSAL_OTHER : REFUSAL_NO_ROW;
+		}
 }
 
 /* Returns the first refused row that makes the flow wait, or `end`. An update that may have changed its key always does. */

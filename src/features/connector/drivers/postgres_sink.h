@@ -24,6 +24,7 @@
 #define SINK_REPLICA_ADVICE                                                                                            \
 	"To skip the foreign keys of the copy, run ALTER ROLE ... SET session_replication_role = replica there"
 
+#define SINK_STATEMENT_LEAD "Run in the copy: "
 #define SINK_POLICY_TROUBLE                                                                                            \
 	"table %s has row security, whose policies may hide the rows of a change. Run in the copy: %s"
 /* An expression on a table t.oid: the statement that lets the role reach all its rows, or NULL if it does. PostgreSQL hides
@@ -53,17 +54,19 @@ struct column_limit {
 struct table_review {
 	uint64_t pair_hash, table_hash;
 	uint64_t digests[2]; /* of both definitions, for a change without and with a new row; 0: none */
-	bool has_loose_key;
+	bool has_loose_key, has_own_index;
 	struct buf limits; /* of struct column_limit */
 	struct buf hints;  /* the differences that may make the copy refuse a change, and their remedies */
 };
 
+enum refusal_kind { REFUSAL_OTHER, REFUSAL_VALUE, REFUSAL_DUPLICATE, REFUSAL_NO_ROW };
 struct sink_row {
 	struct postgres_row plan;
 	const struct table_review *review; /* borrowed; NULL unless it is a change of a source */
 	size_t same_key_end;               /* behind the last earlier row with this key; 0: there is none */
 	const char *failure;               /* why it is a dead letter in any transaction; in the planner's memory */
 	const char *refusal;               /* why it is one if the open transaction commits; likewise */
+	enum refusal_kind refusal_kind;
 	struct stamp stamp;
 	enum stamp_order order;
 	bool is_handled;       /* by an earlier write, as its stamp or else its key shows */
@@ -129,6 +132,8 @@ must_check enum review_result sink_review(struct sink_write *w, const struct pos
 /* Returns false with a reason if the table would change a value of the row that was just planned. */
 must_check bool sink_values_fit(
 	const struct sink_write *w, const struct postgres_table *table, size_t at, struct buf *why);
+/* For a change of a source whose table `name` is missing: appends the statement that renames its earlier copy, if it has one. */
+must_check bool sink_find_renamed(struct sink_write *w, size_t at, struct slice name, struct buf *why);
 /* Makes the flow wait at a change of a source, and names the command that copies its table afresh. Returns false. */
 bool sink_wait(struct sink_write *w, size_t at, const char *reason);
 

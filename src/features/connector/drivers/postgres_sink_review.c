@@ -10,6 +10,8 @@
 #include "postgres_sink.h"
 #include "thebes/json_writer.h"
 
+#define KEY_PLACE "5" /* of a difference between the keys */
+
 enum { SHOWN_DIFFERENCES_MAX = 3 };
 enum {
 	DIFFERENCE_KIND,
@@ -17,6 +19,7 @@ enum {
 	DIFFERENCE_TEXT,
 	DIFFERENCE_STATEMENT,
 	DIFFERENCE_DETAIL,
+	DIFFERENCE_PLACE,
 	DIFFERENCE_COUNT
 };
 
@@ -80,19 +83,30 @@ static bool record_read(struct sink_write *w, const struct postgres_table *table
 }
 
 /* Commits at once: no row of the part is written yet. The record has only the columns that the copy has, and keeps the
- * numbers that the catalog of the origin has lost. */
+ * numbers that the catalog of the origin has lost, and the `file` from before a column that is still to come. `own` has the
+ * numbers of the copy's columns. `labels` has the label of each OID, by its old name until the copy has the new one. */
 static bool record_store(struct sink_write *w, const struct postgres_table *table, struct table_record *record,
 	int64_t lsn, const char *definition)
 {
+	/* clang-format off */
 	static const char sql[] =
-		"INSERT INTO " POSTGRES_PROGRESS_TABLE " SELECT $1, $2::bigint, pg_catalog.convert_to(($3::jsonb || "
-		"pg_catalog.jsonb_build_object('columns', (SELECT COALESCE(pg_catalog.jsonb_object_agg(key, "
-		"pg_catalog.jsonb_set(value, '{0}', COALESCE(NULLIF(value->0, '0'), $4::jsonb->'columns'->key->0, "
-		"'0'))), '{}') "
-		"FROM pg_catalog.jsonb_each($3::jsonb->'columns') JOIN pg_catalog.pg_attribute ON attrelid = $5::oid "
-		"AND "
-		"attname = key::name)))::text, 'UTF8') "
+		"INSERT INTO " POSTGRES_PROGRESS_TABLE " SELECT $1, $2::bigint, pg_catalog.convert_to(($3::jsonb ||"
+		"  CASE WHEN $3::jsonb ? 'ahead' AND $3::jsonb->'id' = $4::jsonb->'id' AND $3::jsonb->'leaf' IS NOT DISTINCT FROM"
+		"    $4::jsonb->'leaf' THEN pg_catalog.jsonb_build_object('file', $4::jsonb->'file') ELSE '{}' END ||"
+		"  (SELECT pg_catalog.jsonb_build_object('own', pg_catalog.jsonb_object_agg(key, attnum), 'columns',"
+		"    COALESCE(pg_catalog.jsonb_object_agg(key, pg_catalog.jsonb_set(value, '{0}',"
+		"      COALESCE(NULLIF(value->0, '0'), $4::jsonb->'columns'->key->0, '0'))), '{}'))"
+		"    FROM " DEFINITION_COLUMNS_SQL("$3::jsonb", "$4::jsonb") " c"
+		"      JOIN pg_catalog.pg_attribute ON attrelid = $5::oid AND attname = key::name) ||"
+		"  (SELECT pg_catalog.jsonb_build_object('labels', pg_catalog.jsonb_object_agg(id, CASE WHEN NOT value ? former AND EXISTS ("
+		"      SELECT FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type t ON t.oid = atttypid JOIN pg_catalog.pg_enum"
+		"        ON enumtypid IN (t.oid, t.typelem, t.typbasetype) WHERE attrelid = $5::oid GROUP BY enumtypid"
+		"      HAVING pg_catalog.bool_or(enumlabel = former) AND pg_catalog.bool_and(enumlabel <> label)) THEN former ELSE label END))"
+		"    FROM pg_catalog.jsonb_each($3::jsonb->'enums'), ROWS FROM (pg_catalog.jsonb_array_elements_text(value),"
+		"      pg_catalog.jsonb_array_elements_text($3::jsonb->'oids'->key)) l(label, id),"
+		"      LATERAL (SELECT $4::jsonb->'labels'->>id) f(former) WHERE id IS NOT NULL))::text, 'UTF8') "
 		"ON CONFLICT (sink) DO UPDATE SET version = excluded.version, messages = excluded.messages RETURNING 1";
+	/* clang-format on */
 	char number[24];
 	(void)snprintf(number, sizeof number, "%" PRId64, lsn);
 	const char *const values[] = { buf_str(&record->key), number, definition,
@@ -100,6 +114,38 @@ static bool record_store(struct sink_write *w, const struct postgres_table *tabl
 	PGresult *stored = postgres_query_with(w->driver, sql, COUNT_OF(values), values, 1);
 	w->postgres->lib.PQclear(stored);
 	return stored && sink_commit(w) && sink_begin(w);
+}
+
+bool sink_find_renamed(struct sink_write *w, size_t at, struct slice name, struct buf *why)
+{
+	/* clang-format off */
+	static const char sql[] =
+		"SELECT pg_catalog.concat_ws('; ',"
+		"  CASE WHEN nspname <> space THEN pg_catalog.format('ALTER TABLE %I.%I SET SCHEMA %I', nspname, relname, space) END,"
+		"  CASE WHEN relname <> title THEN pg_catalog.format('ALTER TABLE %I.%I RENAME TO %I', space, relname, title) END) "
+		"FROM pg_catalog.pg_class JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace"
+		"  JOIN " POSTGRES_PROGRESS_TABLE " ON sink = $1 || pg_catalog.format('%I.%I', nspname, relname),"
+		"  LATERAL (SELECT CASE WHEN pg_catalog.starts_with(sink, $1) THEN pg_catalog.convert_from(messages, 'UTF8')::jsonb END,"
+		"    COALESCE(pg_catalog.substring($3, '^(.*)[.]'), nspname), pg_catalog.substring($3, '[^.]*$')) x(stored, space, title) "
+		"WHERE COALESCE(stored->'part', stored->'id') = COALESCE($2::jsonb->'part', $2::jsonb->'id') ORDER BY version DESC LIMIT 1";
+	/* clang-format on */
+	const struct libpq *lib = &w->postgres->lib;
+	const struct slice header = connector_header_find(w->msgs[at].header, POSTGRES_DEFINITION_HEADER);
+	if (!w->progress.is_kept || !header.n) return true;
+	struct buf prefix = { 0 }, scratch = { 0 }, definition = { 0 }, table = { 0 };
+	buf_printf(&prefix, "%s:%s:", w->driver->flow, w->driver->id);
+	buf_append_slice(&definition, flow_bytes_decode(header, &scratch));
+	buf_append_slice(&table, name);
+	const char *const values[] = { buf_str(&prefix), buf_str(&definition), buf_str(&table) };
+	PGresult *found = postgres_query_with(w->driver, sql, COUNT_OF(values), values, 1);
+	struct buf *owned[] = { &prefix, &scratch, &definition, &table };
+	for (size_t i = 0; i < COUNT_OF(owned); i++) buf_deinit(owned[i]);
+	if (!found) return false;
+	if (lib->PQntuples(found) == 1)
+		buf_printf(why, ", because the origin has renamed it. " SINK_STATEMENT_LEAD "%s",
+			lib->PQgetvalue(found, 0, 0));
+	lib->PQclear(found);
+	return true;
 }
 
 /* ---- differences ---- */
@@ -184,7 +230,7 @@ static void advice_finish(struct advice *advice, const struct postgres_table *ta
 	buf_clear(to);
 	if (advice->count)
 		buf_printf(to, "table %s differs from its origin: %s", table->quoted, buf_str(&advice->findings));
-	if (advice->statements.n) buf_printf(to, ". Run in the copy: %s", buf_str(&advice->statements));
+	if (advice->statements.n) buf_printf(to, ". " SINK_STATEMENT_LEAD "%s", buf_str(&advice->statements));
 	buf_deinit(&advice->findings);
 	buf_deinit(&advice->statements);
 }
@@ -194,12 +240,14 @@ static void differences_note(const struct comparison *c)
 {
 	struct table_review *review = c->review;
 	struct advice hints = { 0 };
-	review->has_loose_key = false;
+	review->has_loose_key = review->has_own_index = false;
 	buf_clear(&review->limits);
 	for (int row = 0; row < c->write->postgres->lib.PQntuples(c->differences); row++) {
 		struct column_limit limit = { 0 };
 		review->has_loose_key |= difference_is(c, row, "key");
-		if (difference_is(c, row, "hint") || difference_is(c, row, "key")) advice_add(&hints, c, row);
+		review->has_own_index |= difference_is(c, row, "index");
+		if (difference_is(c, row, "hint") || difference_is(c, row, "key") || difference_is(c, row, "index"))
+			advice_add(&hints, c, row);
 		if (!difference_is(c, row, "fits") ||
 			!rounding_parse(slice_of_str(difference_text(c, row, DIFFERENCE_DETAIL)), &limit.rounding))
 			continue;
@@ -258,13 +306,19 @@ static enum review_result differences_judge(const struct comparison *c)
 
 	struct advice advice = { 0 };
 	struct buf reason = { 0 };
-	bool is_judged = true, blocks = false;
+	bool is_judged = true, blocks = false, is_of_rows = false;
 	for (int row = 0; row < count && is_judged; row++) {
 		is_judged = difference_blocks(c, row, &blocks);
-		if (is_judged && blocks) advice_add(&advice, c, row);
+		if (!is_judged || !blocks) continue;
+		advice_add(&advice, c, row);
+		/* The rows of the copy may not allow the new key. */
+		is_of_rows |= difference_is(c, row, "rows") ||
+			      strcmp(difference_text(c, row, DIFFERENCE_PLACE), KEY_PLACE) == 0;
 	}
 	advice_finish(&advice, c->table, &reason);
-	if (is_judged && reason.n) is_judged = sink_wait(w, c->at, buf_str(&reason));
+	if (is_judged && reason.n)
+		is_judged = is_of_rows ? sink_wait(w, c->at, buf_str(&reason))
+				       : driver_fail(w->driver, "%s", buf_str(&reason));
 	buf_deinit(&reason);
 	return is_judged ? REVIEW_PASSED : REVIEW_FAILED;
 }

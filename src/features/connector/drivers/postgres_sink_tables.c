@@ -269,7 +269,8 @@ static bool target_admit_origin(struct sink_write *w, const struct target *targe
 	if (own) {
 		buf_append_str(why, " after those of ");
 		buf_append_clean(why, slice_first(own->origin, 200));
-		buf_append_str(why, ". Choose one table with --where, or write to {payload.schema}.{payload.table}");
+		buf_append_str(why, ". Choose one table with --where, or write to {payload.schema}.{payload.table}. "
+				    "If the origin was renamed, delete the flow's row in " POSTGRES_PROGRESS_TABLE);
 	} else {
 		buf_append_str(why, ". Leave that table out with --where. If it is the origin of this one, "
 				    "run: " SINK_PROGRESS_ADVICE);
@@ -354,6 +355,11 @@ static struct obstacle row_plan(struct sink_write *w, struct target *target, siz
 	}
 	const char *failure = target->failure ? target->failure : planner_keep(&w->planner, why);
 	const enum postgres_origin origin = postgres_row_origin(&w->planner, &w->msgs[at]);
+	if (origin == ORIGIN_SOURCE && target->table.column_count == 0 && w->driver->definition->is_computed) {
+		buf_append_str(why, failure);
+		if (!sink_find_renamed(w, at, target->name, why)) return (struct obstacle) { .result = REVIEW_FAILED };
+		failure = planner_keep(&w->planner, why);
+	}
 	if (origin == ORIGIN_SOURCE || (target->failure && !w->driver->definition->is_computed))
 		return (struct obstacle) { .reason = failure };
 	if (origin == ORIGIN_OTHER) row->failure = failure;

@@ -56,14 +56,34 @@ bool sink_refusal_wait(struct sink_write *w, size_t at, const char *reason)
 		buf_append_str(&text, ". " SINK_REPLICA_ADVICE);
 	else if (row->review->hints.n)
 		buf_printf(&text, "; %.*s", SLICE_FMT(buf_slice(&row->review->hints)));
-	(void)sink_wait(w, at, buf_str(&text));
+
+	/* A fresh copy empties the table, and then waits again unless the cause was in the rows of the copy. */
+	const bool is_of_rows = row->refusal_kind == REFUSAL_NO_ROW ||
+				(row->refusal_kind == REFUSAL_DUPLICATE && !row->review->has_own_index);
+	const bool has_statement = strstr(buf_str(&text), SINK_STATEMENT_LEAD) != NULL;
+	if (row->refusal_kind == REFUSAL_VALUE && !has_statement)
+		buf_append_str(&text, ". Alter the copy so that it accepts the change. A fresh copy helps only once "
+				      "the origin has no such row");
+	if (has_statement && !is_of_rows)
+		(void)driver_fail(w->driver, "%s", buf_str(&text));
+	else
+		(void)sink_wait(w, at, buf_str(&text));
 	buf_deinit(&text);
 	return false;
+}
+
+static enum refusal_kind refusal_kind_of(const char *code)
+{
+	if (strcmp(code, "23505") == 0 || strcmp(code, "23P01") == 0) return REFUSAL_DUPLICATE;
+	const bool is_value = strncmp(code, "22", 2) == 0 || strcmp(code, "23502") == 0 || strcmp(code, "23514") == 0;
+	return is_value ? REFUSAL_VALUE : REFUSAL_OTHER;
 }
 
 static bool verdict_give(struct sink_write *w, size_t at, PGresult *error /* taken */, bool is_refused)
 {
 	if (!is_refused) return sink_fail(w, error);
+	const char *code = w->postgres->lib.PQresultErrorField(error, PG_DIAG_SQLSTATE);
+	w->rows[at].refusal_kind = refusal_kind_of(code ? code : "");
 	w->rows[at].breaks_reference = sink_error_is_reference(w, error);
 	w->rows[at].refusal = sink_error_take_text(w, error);
 	return true;

@@ -75,7 +75,8 @@ struct postgres_source {
 	struct pgoutput decoder;
 	struct snapshot snapshot;
 	struct reselection reselection;
-	bool has_failed; /* a callback of the decoder has called driver_fail */
+	uint64_t labels_digest, labels_lsn; /* of all enum labels, and the end of the log just before they were read */
+	bool has_failed;                    /* a callback of the decoder has called driver_fail */
 	enum standby_listing listing;
 	uint64_t delayed_lsn, delayed_until_ms; /* the next confirmation with STANDBY_BY_WILDCARD */
 	PGresult *

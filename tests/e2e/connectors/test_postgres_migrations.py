@@ -162,6 +162,8 @@ REWRITE = "ALTER TABLE t ADD c int DEFAULT 7; ALTER TABLE t ALTER c {}; " + TOUC
     pytest.param(False, "ALTER TYPE state RENAME VALUE 'new' TO 'old'; ALTER TYPE state ADD VALUE 'new'; UPDATE t SET state = 'new' WHERE id = 1",
                  None, "uses the old name again", "lacks the value 'old'", id="reused_value"),
     pytest.param(True, REWRITE.format("DROP DEFAULT"), "has no column c", "new column c", None, id="dropped_default"),
+    pytest.param(False, f"ALTER TABLE t ADD c int DEFAULT 7; ALTER TABLE t ALTER c DROP DEFAULT, ALTER id TYPE bigint; {TOUCH}", "has no column c", "new column c",
+                 None, id="dropped_default_and_wider_type"),
     pytest.param(True, REWRITE.format("SET DEFAULT 9"), "has no column c", "new column c", None, id="later_default"),
     pytest.param(True, "UPDATE t SET total = 4; " + REWRITE.format("DROP DEFAULT"), "has no column c", "new column c", None, id="behind_other_changes"),
     pytest.param(False, f"SET timezone = 'Asia/Tokyo'; ALTER TABLE t ALTER at TYPE timestamptz; RESET timezone; {TOUCH}", "time zone", "a fresh copy", None, id="zone"),
@@ -209,9 +211,7 @@ def test_a_renamed_table_is_renamed_in_the_copy(copy):
 def test_a_sink_follows_harmless_migrations_on_request(copy):
     copy.start("&migrations=follow", own="ALTER TABLE t OWNER TO shop; ALTER TYPE state OWNER TO shop")
     copy.await_equal()
-    copy.origin(f"""{HELD}; ALTER TABLE t ADD "a b" text DEFAULT 'x''; y', ADD n int; {TOUCH}""")
-    copy.await_equal()
-    copy.origin("""ALTER TABLE t ALTER id TYPE bigint, ALTER total TYPE numeric(12,4), ALTER note TYPE text;
+    copy.origin(f"""{HELD}; ALTER TABLE t ADD "a b" text DEFAULT 'x''; y', ADD n int, ALTER id TYPE bigint, ALTER total TYPE numeric(12,4), ALTER note TYPE text;
         INSERT INTO t (id, total, note, n) VALUES (1e12, 1.2345, 'longer', 3)""")
     copy.await_equal()
     assert copy.db.sql("SELECT enum_range(NULL::state)") == "{new,held,paid}"
@@ -239,6 +239,8 @@ def test_a_role_that_does_not_own_the_table_cannot_follow(copy):
 @pytest.mark.parametrize("theirs,ours,reason", [
     ("ADD c timestamptz DEFAULT now()", "ADD c timestamptz DEFAULT now()", "its older rows lack the value"),
     ("ADD c int DEFAULT 5", "ADD c int", "its older rows lack the value '5'"),
+    ("ADD c int DEFAULT 5, ALTER id TYPE bigint", "ADD c int DEFAULT 5, ALTER id TYPE bigint", None),
+    ("ADD c int; ALTER TABLE t ALTER id TYPE bigint", "ADD c int, ALTER id TYPE bigint", None),
     ("ALTER id TYPE bigint; ALTER TABLE t ADD c int DEFAULT 5", "ADD c int DEFAULT 5, ALTER id TYPE bigint", None),
     ("ADD c int; ALTER TABLE t ALTER c SET DEFAULT 5", "ADD c int; ALTER TABLE t ALTER c SET DEFAULT 5", None),
     ("ADD c int; UPDATE t SET c = id; ALTER TABLE t ALTER c SET NOT NULL", "ADD c int", None),

@@ -60,12 +60,12 @@ def test_group_is_created_changed_paused_reset_and_removed(demo, visit):
 
 
 def test_jobs_are_counted_and_listed_by_their_state(demo, visit):
-    demo.api("POST", "stations", {"name": "letters"})
-    demo.api("POST", "stations/letters/groups", {"name": "post", "ack_wait": "1h"})
-    produce(demo, "letters", "abc")
-    take(demo, "letters", "post", 1)
-    answer(demo, "letters", "post", "nak", take(demo, "letters", "post", 1), delay="1h", reason=MARKUP)
-    page = visit(demo, "/stations/letters")
+    demo.api("POST", "stations", {"name": "postcards"})
+    demo.api("POST", "stations/postcards/groups", {"name": "post", "ack_wait": "1h"})
+    produce(demo, "postcards", "abc")
+    take(demo, "postcards", "post", 1)
+    answer(demo, "postcards", "post", "nak", take(demo, "postcards", "post", 1), delay="1h", reason=MARKUP)
+    page = visit(demo, "/stations/postcards")
     expect(tile(page, "Running")).to_have_text("1")
     tile(page, "Retrying").click()
     expect(rows(page, "Jobs")).to_have_count(1)

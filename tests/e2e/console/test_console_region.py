@@ -27,7 +27,7 @@ def test_page_follows_another_region_and_switches(make_site, visit):
     west.cli("group", "add", "orders", "reports")
     group = visit(west, "/stations/orders/groups/reports")
     expect(group.locator(".page-header")).to_contain_text("Local")
-    expect(group.locator(".tiles")).to_contain_text("Missed")
+    expect(group.locator(".tiles").first).to_contain_text("Missed")
     main.get_by_role("button", name="Switch to this region").click()
     page.get_by_role("dialog").get_by_role("button", name="Switch").click()
     expect(main).to_contain_text("Writable")

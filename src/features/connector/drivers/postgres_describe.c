@@ -215,5 +215,7 @@ bool definition_complete(struct driver *d, const struct pgoutput_event *event)
 	table->labels_digest = s->labels_digest;
 	definition_await_commit(d, s->reselection.connection);
 	table->has_definition = true;
-	return definition_query(d, s->reselection.connection, table);
+	if (!definition_query(d, s->reselection.connection, table)) return false;
+	definition_confirm_old_rows(d, s->reselection.connection, table);
+	return true;
 }

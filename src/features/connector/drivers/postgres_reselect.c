@@ -17,7 +17,7 @@ static bool reselection_fail(struct driver *d, PGresult *result)
 	return postgres_fail_on(d, source_of(d)->reselection.connection, "large values cannot be read", result);
 }
 
-static void identifier_print(struct buf *sql, const char *name)
+void postgres_print_identifier(struct buf *sql, const char *name)
 {
 	buf_append_byte(sql, '"');
 	for (; *name; name++) {
@@ -27,11 +27,11 @@ static void identifier_print(struct buf *sql, const char *name)
 	buf_append_byte(sql, '"');
 }
 
-static void table_name_print(struct buf *sql, const struct pgoutput_table *table)
+void postgres_print_table(struct buf *sql, const struct pgoutput_table *table)
 {
-	identifier_print(sql, table->schema);
+	postgres_print_identifier(sql, table->schema);
 	buf_append_byte(sql, '.');
-	identifier_print(sql, table->name);
+	postgres_print_identifier(sql, table->name);
 }
 
 /* ---- the table ---- */
@@ -98,11 +98,11 @@ static PGresult *row_query(struct driver *d, const struct pgoutput_event *event)
 	for (size_t i = 0; i < table->column_count; i++) {
 		if (event->new_row[i].state != COLUMN_UNCHANGED) continue;
 		buf_append_str(&sql, separator);
-		identifier_print(&sql, table->columns[i].name);
+		postgres_print_identifier(&sql, table->columns[i].name);
 		separator = ", ";
 	}
 	buf_append_str(&sql, r->is_partitioned ? " FROM " : " FROM ONLY ");
-	table_name_print(&sql, table);
+	postgres_print_table(&sql, table);
 
 	const char *values[PGOUTPUT_COLUMNS_MAX];
 	Oid types[PGOUTPUT_COLUMNS_MAX];
@@ -114,7 +114,7 @@ static PGresult *row_query(struct driver *d, const struct pgoutput_event *event)
 		values[count] = arena_strndup(&texts, event->new_row[i].text.p, event->new_row[i].text.n);
 		types[count++] = table->columns[i].type;
 		buf_append_str(&sql, count == 1 ? " WHERE " : " AND ");
-		identifier_print(&sql, table->columns[i].name);
+		postgres_print_identifier(&sql, table->columns[i].name);
 		buf_printf(&sql, " = $%d", count);
 	}
 	ASSERT(count > 0);

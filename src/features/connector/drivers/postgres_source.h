@@ -242,4 +242,11 @@ bool catch_up_admit(void *driver, struct pgoutput_event *event);
 /* Decodes the messages that have arrived. */
 must_check bool catch_up_step(struct driver *d, bool *has_arrived);
 
+void postgres_print_identifier(struct buf *sql, const char *name);
+void postgres_print_table(struct buf *sql, const struct pgoutput_table *table);
+
+/* ---- postgres_old_rows.c ---- */
+
+void definition_confirm_old_rows(struct driver *d, PGconn *connection, struct pgoutput_table *table);
+
 #endif

@@ -54,7 +54,7 @@ def read_rows():
         columns = [column.strip().strip('"') for column in text.partition("AUDIT(")[0].strip().rstrip(",").split(",")]
         subject = ("THEBES." if kind == "STATION_" else "") + columns[1]
         names = {"STATION_": "0", "READ_": columns[2]}.get(kind, columns[3])
-        is_change = not re.search("(INFO|LIST|GET)$", subject) if kind == "STATION_" else "AUDIT(" in text
+        is_change = not re.search("(INFO|LIST|GET|JOBS)$", subject) if kind == "STATION_" else "AUDIT(" in text
         rows.append(Row(subject, int(names), columns[-1], is_change))
     assert len(rows) == len(re.findall(r"^\w*REQUEST\(", TABLE, re.M)) > 100
     return rows

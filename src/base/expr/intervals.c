@@ -5,6 +5,7 @@
 #include "expr_internal.h"
 
 enum { INTERVAL_WORK = 400, MONTH_DAYS = 30, MONTHS_MAX = 12 * 10000, INTERVAL_BYTES_MAX = 200 };
+#define SECOND_NS ((__int128)1000000000)
 #define MONTH_NS ((__int128)MONTH_DAYS * DAY_NS)
 
 /* ---- reading ---- */
@@ -15,9 +16,9 @@ static const struct {
 } interval_units[] = {
 	{ " microsecond usec us ", { 1000, 0 } },
 	{ " millisecond msec ms ", { 1000000, 0 } },
-	{ " second sec s ", { SECONDS(1), 0 } },
-	{ " minute min m ", { SECONDS(60), 0 } },
-	{ " hour hr h ", { SECONDS(3600), 0 } },
+	{ " second sec s ", { SECOND_NS, 0 } },
+	{ " minute min m ", { 60 * SECOND_NS, 0 } },
+	{ " hour hr h ", { 3600 * SECOND_NS, 0 } },
 	{ " day d ", { DAY_NS, 0 } },
 	{ " week w ", { 7 * (__int128)DAY_NS, 0 } },
 	{ " month mon ", { MONTH_NS, 1 } },
@@ -70,7 +71,7 @@ static bool interval_take_part(struct slice *text, __int128 *ns, __int128 *month
 		if (!interval_take_amount(text, &minutes)) return false;
 		if (interval_take_byte(text, ':') && !interval_take_amount(text, &seconds)) return false;
 		*ns = amount * 3600 + minutes * 60 + seconds;
-		return minutes < SECONDS(60) && seconds < SECONDS(60);
+		return minutes < 60 * SECOND_NS && seconds < 60 * SECOND_NS;
 	}
 
 	size_t n = 0;
@@ -80,7 +81,7 @@ static bool interval_take_part(struct slice *text, __int128 *ns, __int128 *month
 	if (!unit) return false;
 	*text = slice_from(*text, n);
 	*ns = amount * (unit->ns / 1000) / 1000000;
-	*months = amount * unit->months / NS_PER_S;
+	*months = amount * unit->months / SECOND_NS;
 	return true;
 }
 
@@ -200,12 +201,12 @@ static struct expr_value interval_scale(
 	if (product.type == TYPE_NULL) return product;
 	if (interval.months) {
 		const struct expr_value months = numbers_calculate(
-			value_of_ns((__int128)interval.months * NS_PER_S, MARK_SPAN_S, in), symbol, factor, in);
+			value_of_ns((__int128)interval.months * SECOND_NS, MARK_SPAN_S, in), symbol, factor, in);
 		if (months.type == TYPE_NULL || !mark_number_to_ns(MARK_SPAN_S, months.text, &billionths) ||
-			billionths / NS_PER_S != (int32_t)(billionths / NS_PER_S))
+			billionths / SECOND_NS != (int32_t)(billionths / SECOND_NS))
 			return interval_of_sum(product, INT32_MAX, in);
 	}
-	return interval_of_sum(product, (int32_t)(billionths / NS_PER_S), in);
+	return interval_of_sum(product, (int32_t)(billionths / SECOND_NS), in);
 }
 
 static struct expr_value marked_multiply(

@@ -165,7 +165,7 @@ static bool retry_world_lacks(struct world *w, struct buf *what)
 void retry_world_audit(struct retry_world *r)
 {
 	struct world *w = r->world;
-	struct stream *stream;
+	struct stream *stream = NULL;
 	struct consumer_status status;
 	world_await(w, true, retry_world_lacks);
 	if (w->violation[0]) return;

@@ -169,7 +169,7 @@ static void pulls_serve(struct dispatcher *d)
 		struct client_pull *p = client_pull_at(at);
 		list_push_back(&d->pulls, at);
 		if (!pull_has_credit(p)) continue;
-		const uint64_t share = hungry_count == 1 ? UINT64_MAX : (ready + hungry_count - 1) / hungry_count;
+		const uint64_t share = hungry_count <= 1 ? UINT64_MAX : (ready + hungry_count - 1) / hungry_count;
 		hungry_count--;
 		if (!client_pull_has_subscriber(p)) {
 			client_pull_end(p, "");

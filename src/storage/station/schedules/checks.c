@@ -125,7 +125,7 @@ static bool delay_check(struct station *s, const struct msg *m, struct admission
 static enum admit_verdict schedule_check(
 	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	struct schedule_timing timing;
+	struct schedule_timing timing = { 0 };
 	enum js_error_id id = JS_MESSAGE_SCHEDULES_DISABLED;
 	if (stream_config(s->stream)->allow_msg_schedules) {
 		const bool is_read = schedule_timing_read(m->header, &timing, e);

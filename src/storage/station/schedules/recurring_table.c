@@ -254,7 +254,8 @@ static bool recurring_fits(
 	const uint64_t bytes = json_dumpb(record, NULL, 0, JSON_COMPACT) + RECURRING_GROWTH_BYTES;
 	uint64_t total = bytes;
 	enum js_error_id full;
-	LIST_EACH (node, &k->jobs) total += recurring_job_at(node) == old ? 0 : recurring_job_at(node)->bytes;
+	LIST_EACH (node, &k->jobs) total += recurring_job_at(node)->bytes;
+	if (old) total -= old->bytes;
 	if ((!old && k->count >= STATION_RECURRING_MAX) || total > STATION_RECURRING_BYTES_MAX)
 		return js_error_set(e, JS_RECURRING_INVALID, "a station has at most %d, with %d MiB in all",
 			STATION_RECURRING_MAX, STATION_RECURRING_BYTES_MAX >> 20);

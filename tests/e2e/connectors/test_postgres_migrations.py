@@ -200,6 +200,17 @@ def test_a_new_column_is_followed_behind_other_changes_and_after_an_earlier_rewr
 
 
 @pytest.mark.bulk
+def test_a_copy_with_values_under_both_names_of_a_column_is_copied_afresh(copy):
+    copy.start()
+    copy.await_equal()
+    copy.db.sql("ALTER TABLE t ADD remark text; UPDATE t SET remark = 'newer' WHERE id = 2")
+    copy.origin(f"ALTER TABLE t RENAME note TO remark; {TOUCH}")
+    copy.recopy("the copy has both")
+    copy.db.sql("ALTER TABLE t DROP note")
+    copy.await_equal()
+
+
+@pytest.mark.bulk
 def test_a_renamed_table_is_renamed_in_the_copy(copy):
     copy.start(target="{payload.schema}.{payload.table}")
     copy.await_equal()

@@ -12,8 +12,8 @@
 
 bool consumers_need_group(const struct consumers *consumers)
 {
-	const struct stream_config *config = stream_config(consumers->stream);
-	return config->stages.needs_group && config->retention == STREAM_INTEREST;
+	const struct stream_config *config = consumers->stream ? stream_config(consumers->stream) : NULL;
+	return config && config->stages.needs_group && config->retention == STREAM_INTEREST;
 }
 
 bool consumer_is_group(const struct consumer *c)

@@ -10,18 +10,18 @@ void consumer_end_pending(struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	if (p->acking) return;
-	ASSERT(c->acking_count < c->pending.count);
+	ASSERT(c->pending.acking_count < c->pending.map.count);
 	p->acking = true;
 	if (p->trace) pending_end_span(p, "ack", NULL);
-	c->acking_count++;
+	c->pending.acking_count++;
 	consumer_unschedule(p);
 	pending_meta_from_dead_letter(p);
 	if (pending_lacks_msg_meta(p)) {
 		list_remove_if_linked(&p->link_by_log); /* it was in the list because of a delayed redelivery */
-		list_push_back(&c->awaiting_meta, &p->link_by_log);
+		list_push_back(&c->log.awaiting_meta, &p->link_by_log);
 	} else {
-		if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
-		c->is_log_due = true;
+		if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
+		c->log.is_due = true;
 	}
 	consumer_mark_dirty(c);
 }
@@ -33,28 +33,29 @@ enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
 
 bool consumer_is_behind(const struct consumer *c)
 {
-	return !list_is_empty(&c->unlogged) || c->sent_cseq != c->proposed_cseq || c->where.has_unlogged_skips;
+	return !list_is_empty(&c->log.unlogged) || c->leader.sent_cseq != c->log.proposed_cseq ||
+	       c->where.has_unlogged_skips;
 }
 
 static bool must_log(struct consumer *c)
 {
-	if (!consumer_is_behind(c)) c->is_log_due = false;
-	return c->is_log_due || c->sent_cseq - c->proposed_cseq >= UNLOGGED_MAX;
+	if (!consumer_is_behind(c)) c->log.is_due = false;
+	return c->log.is_due || c->leader.sent_cseq - c->log.proposed_cseq >= UNLOGGED_MAX;
 }
 
 static void log_fire(struct io_timer *t)
 {
-	struct consumer *c = CONTAINER_OF(t, struct consumer, log_timer);
-	c->is_log_due = true;
+	struct consumer *c = CONTAINER_OF(t, struct consumer, log.timer);
+	c->log.is_due = true;
 	consumer_mark_dirty(c);
 	consumer_wake(c);
 }
 
 void consumer_log_soon(struct consumer *c)
 {
-	if (io_timer_is_armed(&c->log_timer) || diag_fault(c->set->diag, FAULT_bug_deliveries_not_logged)) return;
-	c->log_timer.fire = log_fire;
-	io_timer_start(c->set->io, &c->log_timer, MILLIS(LOG_AFTER_MS));
+	if (io_timer_is_armed(&c->log.timer) || diag_fault(c->set->diag, FAULT_bug_deliveries_not_logged)) return;
+	c->log.timer.fire = log_fire;
+	io_timer_start(c->set->io, &c->log.timer, MILLIS(LOG_AFTER_MS));
 }
 
 struct state_log {
@@ -77,18 +78,18 @@ static void log_retry(struct consumer *c)
 	if (diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
 	struct list again; /* all new deliveries: they must ascend in `unlogged` */
 	list_init(&again);
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		bool is_there = list_is_linked(&p->link_by_log);
 		if (is_there ? p->acking || p->logged : !p->acking && p->logged && !p->changed) continue;
 		list_remove_if_linked(&p->link_by_log);
 		list_push_back(&again, &p->link_by_log);
 	}
-	list_splice_back(&again, &c->unlogged);
-	list_splice_back(&c->unlogged, &again);
-	c->proposed_cseq = c->delivered_cseq;
-	c->where.has_unlogged_skips = c->where.condition != NULL || c->sent_sseq > c->delivered_sseq;
-	c->is_log_due = true;
+	list_splice_back(&again, &c->log.unlogged);
+	list_splice_back(&c->log.unlogged, &again);
+	c->log.proposed_cseq = c->applied.delivered_cseq;
+	c->where.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
+	c->log.is_due = true;
 	c->set->retry_timer.fire = retry_fire;
 	io_timer_start(c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS));
 }
@@ -110,7 +111,7 @@ static bool log_part(struct consumer *c)
 	record_state(&b, c);
 	enum err e = stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
 	buf_deinit(&b);
-	if (e == OK) return !list_is_empty(&c->unlogged);
+	if (e == OK) return !list_is_empty(&c->log.unlogged);
 	mem_free(q);
 	if (c->set->leading) log_retry(c);
 	return false;
@@ -118,16 +119,16 @@ static bool log_part(struct consumer *c)
 
 void consumer_log(struct consumer *c)
 {
-	if (must_log(c) && !c->deleting) {
-		c->is_log_due = false; /* log_retry sets it again */
+	if (must_log(c) && !c->leader.deleting) {
+		c->log.is_due = false; /* log_retry sets it again */
 		while (log_part(c)) continue;
 	}
-	if (c->late_acks.n) consumer_log_late_acks(c);
+	if (c->log.late_acks.n) consumer_log_late_acks(c);
 }
 
 void consumer_log_acks(struct consumer *c)
 {
-	if (c->set->leading && c->acking_count) consumer_log(c);
+	if (c->set->leading && c->pending.acking_count) consumer_log(c);
 }
 
 /* ---- double acks ---- */
@@ -169,7 +170,7 @@ static void answer_when_applied(
 	if (reply.n == 0) return;
 	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
 	 * confirmed. */
-	if (sseq > c->sent_sseq && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
+	if (sseq > c->leader.sent_sseq && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
 	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
 	*a = (struct ack_answer) { .req = { .done = double_ack_done },
 		.set = c->set,
@@ -188,7 +189,7 @@ static void answer_when_applied(
 	const struct pending *p = pending_find(c, sseq);
 	a->leaves_open = p && !p->acking;
 	if (p && p->acking && pending_lacks_msg_meta(p)) {
-		list_push_back(&c->awaiting_meta_answers, &a->req.link);
+		list_push_back(&c->log.awaiting_meta_answers, &a->req.link);
 		return;
 	}
 	consumer_log(c);
@@ -250,7 +251,7 @@ static void sample_ack(struct consumer *c, const struct delivery *d, int64_t del
 static struct list *first_to_end(const struct consumer *c, struct pending *p)
 {
 	struct list *first = &p->link_by_seq;
-	for (; first->prev != &c->pending_by_seq; first = first->prev) {
+	for (; first->prev != &c->pending.by_seq; first = first->prev) {
 		const struct pending *before = CONTAINER_OF(first->prev, struct pending, link_by_seq);
 		if (before->acking && before->ending == ENDING_ACKED && !consumer_is_resent(c, before->sseq)) break;
 	}
@@ -267,7 +268,7 @@ static bool acks_are_cumulative(const struct consumer *c)
 static void ack_one(struct consumer *c, struct pending *p)
 {
 	ASSERT(p->consumer == c && !p->acking);
-	c->acked_ns = io_wall_ns(c->set->io);
+	c->leader.acked_ns = io_wall_ns(c->set->io);
 	if (!acks_are_cumulative(c) || consumer_is_resent(c, p->sseq)) {
 		consumer_end_pending(p);
 		return;
@@ -312,7 +313,7 @@ static bool nak_parse_delay(struct slice rest, uint64_t *delay_ns)
 void pending_log_change(struct pending *p)
 {
 	p->changed = true;
-	if (!list_is_linked(&p->link_by_log)) list_push_back(&p->consumer->unlogged, &p->link_by_log);
+	if (!list_is_linked(&p->link_by_log)) list_push_back(&p->consumer->log.unlogged, &p->link_by_log);
 	consumer_log_soon(p->consumer);
 }
 
@@ -357,7 +358,7 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 		pending_log_change(p);
 	else
 		pending_retry_after(p, delay_ns);
-	if (reason.n || c->retry_delays) c->is_log_due = true; /* a double ack then confirms both */
+	if (reason.n || c->retry_delays) c->log.is_due = true; /* a double ack then confirms both */
 	consumer_mark_dirty(c);
 	if (!delay_ns) consumer_wake(c);
 }
@@ -367,7 +368,7 @@ static void delivery_take_back(struct consumer *c, struct pending *p)
 {
 	ASSERT(p->count > 0 && !p->acking);
 	if (p->trace) pending_end_span(p, "nak", "it has reached no client");
-	if (--p->count == 1) c->redelivered_count--;
+	if (--p->count == 1) c->pending.redelivered_count--;
 	receiver_unref(p->receiver);
 	p->receiver = NULL;
 	list_remove_if_linked(&p->link_by_silence);
@@ -401,8 +402,8 @@ static bool has_word(struct slice payload, const char *word, struct slice *rest)
 static struct pending *find_ended(const struct consumer *c, uint64_t sseq)
 {
 	struct pending *p = pending_find(c, sseq);
-	if (p || !acks_are_cumulative(c) || sseq > c->sent_sseq) return p;
-	LIST_EACH (node, &c->pending_by_seq) {
+	if (p || !acks_are_cumulative(c) || sseq > c->leader.sent_sseq) return p;
+	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (at->sseq > sseq) break;
 		if (!consumer_is_resent(c, at->sseq)) p = at;
@@ -412,7 +413,7 @@ static struct pending *find_ended(const struct consumer *c, uint64_t sseq)
 
 void consumer_ack_through(struct consumer *c, uint64_t sseq)
 {
-	struct pending *p = c->set->leading && !c->deleting ? find_ended(c, sseq) : NULL;
+	struct pending *p = c->set->leading && !c->leader.deleting ? find_ended(c, sseq) : NULL;
 	if (p && !p->acking) ack_one(c, p);
 }
 
@@ -421,18 +422,18 @@ void consumer_ack_through(struct consumer *c, uint64_t sseq)
  * (ack_lookup.c). Returns false if the ack is not of this kind. */
 static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
 {
-	bool was_delivered = d->sseq <= c->sent_sseq && d->cseq > 0 && d->cseq <= c->sent_cseq;
-	bool may_matter = consumers_need_msg_meta(c->set) || seq_set_has(&c->given_up, d->sseq);
+	bool was_delivered = d->sseq <= c->leader.sent_sseq && d->cseq > 0 && d->cseq <= c->leader.sent_cseq;
+	bool may_matter = consumers_need_msg_meta(c->set) || seq_set_has(&c->applied.given_up, d->sseq);
 	if (c->config.ack_policy == ACK_NONE || !may_matter || !was_delivered) return false;
 	if (!stream_is_live(c->set->stream, d->sseq)) return false;
 	struct pending *p = pending_find(c, d->sseq);
 	if (p && !(p->acking && p->ending != ENDING_ACKED)) return false;
 	if (p) {
 		/* the record with ENDING_GIVEN_UP may be in flight: consumer_apply_end leaves this ack for the next */
-		ASSERT(c->acking_count > 0);
+		ASSERT(c->pending.acking_count > 0);
 		p->ending = ENDING_ACKED;
 		p->acking = false;
-		c->acking_count--;
+		c->pending.acking_count--;
 	}
 	ack_one(c, p ? p : pending_add(c, d->sseq, d->cseq, 1, 0));
 	return true;
@@ -515,7 +516,7 @@ bool consumers_ack_with_reason(struct consumers *consumers, struct slice consume
 	uint64_t stored_ns;
 	if (!c || c->config.ack_policy == ACK_NONE || c->config.memo || !is_ack_tail(tokens)) return false;
 	if (consumer_is_frozen(c)) return false;
-	if (!consumers->leading || c->deleting) return true;
+	if (!consumers->leading || c->leader.deleting) return true;
 	if (!next_number(&tokens, &d.count) || !next_number(&tokens, &d.sseq) || !next_number(&tokens, &d.cseq))
 		return true;
 	d.stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;

@@ -26,15 +26,15 @@ void pending_set_msg_meta(struct pending *p, const struct stream_msg *m)
 
 static void meta_read_retry(struct io_timer *t)
 {
-	consumer_mark_dirty(CONTAINER_OF(t, struct consumer, meta_timer));
-	consumer_wake(CONTAINER_OF(t, struct consumer, meta_timer));
+	consumer_mark_dirty(CONTAINER_OF(t, struct consumer, log.meta_timer));
+	consumer_wake(CONTAINER_OF(t, struct consumer, log.meta_timer));
 }
 
 /* Completes the oldest waiting ack. Stores the message's subject and size, unless the message has left the stream. */
 static void ack_meta_found(struct consumer *c, const struct stream_read *r)
 {
-	struct pending *p = CONTAINER_OF(c->awaiting_meta.next, struct pending, link_by_log);
-	if (list_is_empty(&c->awaiting_meta) || p->sseq != r->from) return; /* removed during the read */
+	struct pending *p = CONTAINER_OF(c->log.awaiting_meta.next, struct pending, link_by_log);
+	if (list_is_empty(&c->log.awaiting_meta) || p->sseq != r->from) return; /* removed during the read */
 	ASSERT(p->acking && p->ending == ENDING_ACKED);
 	list_remove(&p->link_by_log);
 	bool is_there = r->result == OK && r->msgs[0].seq == p->sseq;
@@ -43,23 +43,23 @@ static void ack_meta_found(struct consumer *c, const struct stream_read *r)
 		pending_set_msg_meta(p, &r->msgs[0]);
 	else
 		p->ending = ENDING_VOID;
-	list_push_back(&c->unlogged, &p->link_by_log);
-	c->is_log_due = true;
+	list_push_back(&c->log.unlogged, &p->link_by_log);
+	c->log.is_due = true;
 }
 
 static void ack_meta_read_done(struct stream_read *r)
 {
-	struct consumer *c = CONTAINER_OF(r, struct consumer, meta_read);
-	ASSERT(c->is_reading_meta);
-	c->is_reading_meta = false;
+	struct consumer *c = CONTAINER_OF(r, struct consumer, log.meta_read);
+	ASSERT(c->log.is_reading_meta);
+	c->log.is_reading_meta = false;
 	if (r->result == ERR_CLOSED) return;
 	if (r->result == OK || r->result == ERR_NOT_FOUND) {
 		ack_meta_found(c, r);
 		consumer_mark_dirty(c);
 		consumer_wake(c);
 	} else {
-		c->meta_timer.fire = meta_read_retry;
-		io_timer_start(c->set->io, &c->meta_timer, MILLIS(LOOKUP_RETRY_MS));
+		c->log.meta_timer.fire = meta_read_retry;
+		io_timer_start(c->set->io, &c->log.meta_timer, MILLIS(LOOKUP_RETRY_MS));
 	}
 	stream_read_release(r);
 }
@@ -68,33 +68,34 @@ static void ack_meta_read_done(struct stream_read *r)
  * turn. */
 void consumer_lookup_meta(struct consumer *c)
 {
-	while (!c->is_reading_meta && !list_is_empty(&c->awaiting_meta) && !io_timer_is_armed(&c->meta_timer)) {
-		const struct pending *p = CONTAINER_OF(c->awaiting_meta.next, struct pending, link_by_log);
-		struct stream_read *r = &c->meta_read;
+	while (!c->log.is_reading_meta && !list_is_empty(&c->log.awaiting_meta) &&
+		!io_timer_is_armed(&c->log.meta_timer)) {
+		const struct pending *p = CONTAINER_OF(c->log.awaiting_meta.next, struct pending, link_by_log);
+		struct stream_read *r = &c->log.meta_read;
 		*r = (struct stream_read) {
 			.done = ack_meta_read_done, .from = p->sseq, .max_msgs = 1, .max_bytes = META_READ_BYTES
 		};
 		r->result = stream_read_now(c->set->stream, r);
 		if (r->result == ERR_AGAIN) {
-			c->is_reading_meta = true;
+			c->log.is_reading_meta = true;
 			stream_read_start(c->set->stream, r);
 			return;
 		}
 		ack_meta_found(c, r);
 		if (r->result == OK) stream_read_release(r);
 	}
-	if (!list_is_empty(&c->awaiting_meta)) return;
+	if (!list_is_empty(&c->log.awaiting_meta)) return;
 	consumer_log(c);
-	for (struct list *node; (node = list_pop_front(&c->awaiting_meta_answers)) != NULL;)
+	for (struct list *node; (node = list_pop_front(&c->log.awaiting_meta_answers)) != NULL;)
 		stream_sync(c->set->stream, &CONTAINER_OF(node, struct ack_answer, req.link)->req);
 }
 
 /* Ends lookups without answers. Call it when leadership ends or the consumer is deleted. */
 void consumer_stop_lookup(struct consumer *c)
 {
-	if (c->is_reading_meta) stream_read_cancel(&c->meta_read);
-	c->is_reading_meta = false;
-	io_timer_stop(c->set->io, &c->meta_timer);
-	for (struct list *node; (node = list_pop_front(&c->awaiting_meta_answers)) != NULL;)
+	if (c->log.is_reading_meta) stream_read_cancel(&c->log.meta_read);
+	c->log.is_reading_meta = false;
+	io_timer_stop(c->set->io, &c->log.meta_timer);
+	for (struct list *node; (node = list_pop_front(&c->log.awaiting_meta_answers)) != NULL;)
 		mem_free(CONTAINER_OF(node, struct ack_answer, req.link));
 }

@@ -13,9 +13,9 @@
 static void print_pending(struct buf *b, const struct consumer *c)
 {
 	bool any = false;
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->sseq > c->delivered_sseq) continue;
+		if (p->sseq > c->applied.delivered_sseq) continue;
 		if (!any) json_begin_object(b, "pending");
 		json_key_u64(b, p->sseq);
 		json_begin(b);
@@ -34,15 +34,15 @@ static void print_pending(struct buf *b, const struct consumer *c)
 static void print_redelivered(struct buf *b, const struct consumer *c)
 {
 	bool any = false;
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->sseq > c->delivered_sseq || p->count <= 1) continue;
+		if (p->sseq > c->applied.delivered_sseq || p->count <= 1) continue;
 		if (!any) json_begin_object(b, "redelivered");
 		json_key_u64(b, p->sseq);
 		json_put_u64(b, NULL, p->count - 1);
 		any = true;
 	}
-	for (uint64_t seq = 0; (seq = seq_set_next(&c->given_up, seq + 1)) != 0;) {
+	for (uint64_t seq = 0; (seq = seq_set_next(&c->applied.given_up, seq + 1)) != 0;) {
 		if (!any) json_begin_object(b, "redelivered");
 		json_key_u64(b, seq);
 		json_put_i64(b, NULL, c->config.max_deliver);
@@ -55,26 +55,26 @@ void consumer_backup_print(struct buf *b, const struct consumer *c)
 {
 	uint64_t cseq, sseq;
 	consumer_ack_floor(c, &cseq, &sseq);
-	if (c->config.memo) sseq = u64_min(sseq, c->ended_sseq); /* as in consumer_copy_encode */
+	if (c->config.memo) sseq = u64_min(sseq, c->applied.ended_sseq); /* as in consumer_copy_encode */
 	json_begin(b);
 	json_key(b, "config");
 	const struct consumer_config config = consumer_config_in_effect(c);
 	consumer_config_print(b, &config);
 	json_begin_object(b, "state");
 	json_begin_object(b, "delivered");
-	json_put_u64(b, "consumer_seq", c->delivered_cseq);
-	json_put_u64(b, "stream_seq", c->delivered_sseq);
+	json_put_u64(b, "consumer_seq", c->applied.delivered_cseq);
+	json_put_u64(b, "stream_seq", c->applied.delivered_sseq);
 	json_end_object(b);
 	json_begin_object(b, "ack_floor");
-	json_put_u64(b, "consumer_seq", u64_min(cseq, c->delivered_cseq));
-	json_put_u64(b, "stream_seq", u64_min(sseq, c->delivered_sseq));
+	json_put_u64(b, "consumer_seq", u64_min(cseq, c->applied.delivered_cseq));
+	json_put_u64(b, "stream_seq", u64_min(sseq, c->applied.delivered_sseq));
 	json_end_object(b);
 	print_pending(b, c);
 	print_redelivered(b, c);
 	json_end_object(b);
 	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
-	if (c->config.is_local) json_put_u64(b, "thebes_missed", c->missed_count);
+	if (c->config.is_local) json_put_u64(b, "thebes_missed", c->applied.missed_count);
 	json_end_object(b);
 }
 

@@ -81,39 +81,39 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	struct buf b = { 0 }, json = { 0 };
 	uint8_t key[KEY_BYTES];
 	uint32_t chunk = 1;
-	struct list *at = next_logged(c->pending_by_seq.next, &c->pending_by_seq);
+	struct list *at = next_logged(c->pending.by_seq.next, &c->pending.by_seq);
 	consumer_config_print_stored(&json, &c->config);
-	const uint64_t words[6] = { (uint64_t)c->created_ns, c->delivered_cseq, c->delivered_sseq, c->floor_cseq,
-		c->floor_sseq, c->last_per_subject_bound };
+	const uint64_t words[6] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, c->applied.delivered_sseq,
+		c->applied.floor_cseq, c->applied.floor_sseq, c->applied.last_per_subject_bound };
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&b, words[i]);
 	buf_append_le32(&b, (uint32_t)json.n);
 	const size_t rows_at = b.n;
 	buf_append_le32(&b, 0);
-	buf_append_le64(&b, c->config.memo ? c->ended_sseq : c->where.logged_unevaluated_count);
+	buf_append_le64(&b, c->config.memo ? c->applied.ended_sseq : c->where.logged_unevaluated_count);
 	buf_append_slice(&b, buf_slice(&json));
-	const uint32_t rows = append_pendings(&b, &at, &c->pending_by_seq);
+	const uint32_t rows = append_pendings(&b, &at, &c->pending.by_seq);
 	le32_put(b.p + rows_at, rows);
 	if (c->config.is_local)
-		buf_append_le64(&b, c->missed_count);
+		buf_append_le64(&b, c->applied.missed_count);
 	else if (consumers_need_group(c->set))
-		buf_append_le64(&b, c->covered_from_sseq);
+		buf_append_le64(&b, c->applied.covered_from_sseq);
 	state_batch_put(batch, state_key(key, c->id, 0), buf_slice(&b));
-	for (; at != &c->pending_by_seq; chunk++) {
+	for (; at != &c->pending.by_seq; chunk++) {
 		buf_clear(&b);
-		(void)append_pendings(&b, &at, &c->pending_by_seq);
+		(void)append_pendings(&b, &at, &c->pending.by_seq);
 		state_batch_put(batch, state_key(key, c->id, chunk), buf_slice(&b));
 	}
-	for (uint32_t i = chunk; i < c->chunks.stored; i++) state_batch_del(batch, state_key(key, c->id, i));
-	c->chunks.captured = chunk;
-	c->chunks.stored = (uint32_t)u64_max(c->chunks.stored, chunk);
+	for (uint32_t i = chunk; i < c->capture.chunks.stored; i++) state_batch_del(batch, state_key(key, c->id, i));
+	c->capture.chunks.captured = chunk;
+	c->capture.chunks.stored = (uint32_t)u64_max(c->capture.chunks.stored, chunk);
 	buf_deinit(&b);
 	buf_deinit(&json);
-	capture_set(c, &c->last_per_subject, LAST_PER_SUBJECT, &c->last_per_subject_parts, batch);
+	capture_set(c, &c->applied.last_per_subject, LAST_PER_SUBJECT, &c->capture.last_per_subject_parts, batch);
 	/* Messages whose subject no longer matches the filters are not removed from the set when they leave the
 	 * stream. This removes them. */
-	seq_set_keep(&c->given_up, live_mask_of, c->set->stream);
-	capture_set(c, &c->given_up, GIVEN_UP, &c->given_up_parts, batch);
-	c->captured = true;
+	seq_set_keep(&c->applied.given_up, live_mask_of, c->set->stream);
+	capture_set(c, &c->applied.given_up, GIVEN_UP, &c->capture.given_up_parts, batch);
+	c->capture.captured = true;
 }
 
 static void delete_keys(struct state_batch *batch, uint32_t id, uint32_t first, uint32_t count)
@@ -135,7 +135,7 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 	interest_capture(consumers, batch, state_key(key, 0, 0), all);
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (all || c->dirty) capture_one(c, batch);
+		if (all || c->capture.dirty) capture_one(c, batch);
 	}
 }
 
@@ -150,12 +150,12 @@ void consumers_checkpointed(struct consumers *consumers)
 	interest_checkpointed(consumers);
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (!c->captured) continue;
-		ASSERT(0 < c->chunks.captured && c->chunks.captured <= c->chunks.stored);
-		c->dirty = c->captured = false;
-		c->chunks.stored = c->chunks.captured;
-		c->last_per_subject_parts.stored = c->last_per_subject_parts.captured;
-		c->given_up_parts.stored = c->given_up_parts.captured;
+		if (!c->capture.captured) continue;
+		ASSERT(0 < c->capture.chunks.captured && c->capture.chunks.captured <= c->capture.chunks.stored);
+		c->capture.dirty = c->capture.captured = false;
+		c->capture.chunks.stored = c->capture.chunks.captured;
+		c->capture.last_per_subject_parts.stored = c->capture.last_per_subject_parts.captured;
+		c->capture.given_up_parts.stored = c->capture.given_up_parts.captured;
 	}
 }
 
@@ -172,7 +172,7 @@ static void restore_pendings(struct consumer *c, struct slice in)
 		struct pending *p = pending_add(c, le64_get(row), le64_get(row + 8), count, time_ns);
 		pending_set_note(p, &note);
 		p->logged = true;
-		if (count > 1) c->redelivered_count++;
+		if (count > 1) c->pending.redelivered_count++;
 		pending_mark_off_filter(c, p->sseq);
 	}
 }
@@ -198,18 +198,20 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 		return NULL;
 	}
 	struct consumer *c = consumer_make(consumers, id);
-	c->chunks.stored = 1;
+	c->capture.chunks.stored = 1;
 	c->created_ns = (int64_t)le64_get(v.p);
-	c->delivered_cseq = c->sent_cseq = le64_get(v.p + 8);
-	c->delivered_sseq = c->sent_sseq = le64_get(v.p + 16);
-	if (diag_fault(consumers->diag, FAULT_bug_delivered_behind) && c->sent_sseq) c->delivered_sseq = --c->sent_sseq;
-	c->floor_cseq = le64_get(v.p + 24);
-	c->floor_sseq = le64_get(v.p + 32);
-	c->last_per_subject_bound = le64_get(v.p + 40);
-	if (config.is_local) c->missed_count = le64_get(v.p + end);
-	c->covered_from_sseq = has_last_word && !config.is_local ? le64_get(v.p + end) : c->delivered_sseq + 1;
+	c->applied.delivered_cseq = c->leader.sent_cseq = le64_get(v.p + 8);
+	c->applied.delivered_sseq = c->leader.sent_sseq = le64_get(v.p + 16);
+	if (diag_fault(consumers->diag, FAULT_bug_delivered_behind) && c->leader.sent_sseq)
+		c->applied.delivered_sseq = --c->leader.sent_sseq;
+	c->applied.floor_cseq = le64_get(v.p + 24);
+	c->applied.floor_sseq = le64_get(v.p + 32);
+	c->applied.last_per_subject_bound = le64_get(v.p + 40);
+	if (config.is_local) c->applied.missed_count = le64_get(v.p + end);
+	c->applied.covered_from_sseq =
+		has_last_word && !config.is_local ? le64_get(v.p + end) : c->applied.delivered_sseq + 1;
 	if (config.memo)
-		c->ended_sseq = le64_get(v.p + 56);
+		c->applied.ended_sseq = le64_get(v.p + 56);
 	else
 		c->where.unevaluated_count = c->where.logged_unevaluated_count = le64_get(v.p + 56);
 	restore_pendings(c, slice_of(v.p + CHUNK_HEAD + config_n, pendings * PENDING_BYTES));
@@ -224,12 +226,13 @@ struct consumer *consumers_restore_chunk(
 	if (chunk == 0) return c ? NULL : restore_head(consumers, id, v, is_record);
 	if (!c) return NULL;
 	if (chunk >= GIVEN_UP) {
-		restore_set(&c->given_up, &c->given_up_parts, chunk & ~GIVEN_UP, v);
+		restore_set(&c->applied.given_up, &c->capture.given_up_parts, chunk & ~GIVEN_UP, v);
 	} else if (chunk >= LAST_PER_SUBJECT) {
-		restore_set(&c->last_per_subject, &c->last_per_subject_parts, chunk & ~LAST_PER_SUBJECT, v);
+		restore_set(
+			&c->applied.last_per_subject, &c->capture.last_per_subject_parts, chunk & ~LAST_PER_SUBJECT, v);
 	} else {
 		restore_pendings(c, v);
-		c->chunks.stored = (uint32_t)u64_max(c->chunks.stored, (uint64_t)chunk + 1);
+		c->capture.chunks.stored = (uint32_t)u64_max(c->capture.chunks.stored, (uint64_t)chunk + 1);
 	}
 	return c;
 }

@@ -27,8 +27,8 @@ static void confirmation_begin(
 
 static void consumer_note_confirmed(struct consumer *c, const struct confirmation *what)
 {
-	c->confirmed_ns = u64_max(c->confirmed_ns, what->asked_ns);
-	c->was_blocked = false;
+	c->leader.confirmed_ns = u64_max(c->leader.confirmed_ns, what->asked_ns);
+	c->leader.was_blocked = false;
 	consumer_mark_dirty(c);
 	consumer_wake(c);
 }
@@ -64,9 +64,9 @@ bool request_await_early_acks(struct request *q)
 /* Leadership is lost, or the disk is full and a barrier cannot replace the round. */
 static void consumer_confirmed(struct group_confirmation *g)
 {
-	struct consumer *c = CONTAINER_OF(g, struct consumer, confirmation.group);
+	struct consumer *c = CONTAINER_OF(g, struct consumer, leader.confirmation.group);
 	if (g->result == OK)
-		consumer_note_confirmed(c, &c->confirmation);
+		consumer_note_confirmed(c, &c->leader.confirmation);
 	else
 		consumer_retry_later(c);
 }
@@ -74,13 +74,13 @@ static void consumer_confirmed(struct group_confirmation *g)
 static bool consumer_confirm(struct consumer *c)
 {
 	if (!consumer_needs_confirmation(c)) return true;
-	if (!is_confirming(&c->confirmation)) confirmation_begin(c, &c->confirmation, consumer_confirmed);
+	if (!is_confirming(&c->leader.confirmation)) confirmation_begin(c, &c->leader.confirmation, consumer_confirmed);
 	return false;
 }
 
 bool consumer_may_redeliver(struct consumer *c, uint64_t due_ns)
 {
-	return due_ns <= c->confirmed_ns || consumer_confirm(c);
+	return due_ns <= c->leader.confirmed_ns || consumer_confirm(c);
 }
 
-bool consumer_may_deliver_new(struct consumer *c) { return !c->was_blocked || consumer_confirm(c); }
+bool consumer_may_deliver_new(struct consumer *c) { return !c->leader.was_blocked || consumer_confirm(c); }

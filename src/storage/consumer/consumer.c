@@ -22,14 +22,14 @@ struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 	struct consumer *c = NEW(struct consumer);
 	c->set = consumers;
 	c->id = id;
-	map_init(&c->pending, io_random_u64(consumers->io), pending_key);
-	list_init(&c->pending_by_seq);
-	list_init(&c->unlogged);
-	list_init(&c->silent);
-	list_init(&c->awaiting_meta);
-	list_init(&c->awaiting_meta_answers);
-	list_init(&c->waiting);
-	list_init(&c->num_pending_waiters);
+	map_init(&c->pending.map, io_random_u64(consumers->io), pending_key);
+	list_init(&c->pending.by_seq);
+	list_init(&c->log.unlogged);
+	list_init(&c->leader.silent);
+	list_init(&c->log.awaiting_meta);
+	list_init(&c->log.awaiting_meta_answers);
+	list_init(&c->leader.waiting);
+	list_init(&c->count.waiters);
 	list_push_back(&consumers->by_id, &c->link_by_id);
 	(void)map_put(&consumers->by_number, c);
 	if (id >= consumers->id_next) consumers->id_next = id + 1;
@@ -73,13 +73,14 @@ void consumer_free(struct consumer *c)
 	where_free(c);
 	mem_free(c->retry_delays);
 	c->retry_delays = NULL;
-	ASSERT(c->pending.count == 0 && c->acking_count == 0 && c->resent_pending_count == 0);
-	ASSERT(c->pending_bytes == 0 && c->failing_count == 0);
-	ASSERT(c->waiting_count == 0 && list_is_empty(&c->waiting) && !c->push);
-	ASSERT(!c->reading && !c->counting && !c->is_reading_meta && !is_confirming(&c->confirmation));
-	ASSERT(!io_timer_is_armed(&c->due_timer) && !io_timer_is_armed(&c->idle_timer));
-	ASSERT(!io_timer_is_armed(&c->log_timer) && !io_timer_is_armed(&c->pause_timer));
-	map_deinit(&c->pending);
+	ASSERT(c->pending.map.count == 0 && c->pending.acking_count == 0 && c->pending.resent_count == 0);
+	ASSERT(c->pending.bytes == 0 && c->pending.failing_count == 0);
+	ASSERT(c->leader.waiting_count == 0 && list_is_empty(&c->leader.waiting) && !c->push);
+	ASSERT(!c->reader.is_reading && !c->count.is_reading && !c->log.is_reading_meta &&
+		!is_confirming(&c->leader.confirmation));
+	ASSERT(!io_timer_is_armed(&c->leader.due_timer) && !io_timer_is_armed(&c->leader.idle_timer));
+	ASSERT(!io_timer_is_armed(&c->log.timer) && !io_timer_is_armed(&c->leader.pause_timer));
+	map_deinit(&c->pending.map);
 	c->set->direct_count -= c->config.direct;
 	c->set->source_count -= consumer_serves_source(&c->config);
 	ASSERT(c->set->local_count >= c->config.is_local);
@@ -93,22 +94,22 @@ void consumer_free(struct consumer *c)
 	interest_end(c);
 	consumer_config_deinit(&c->config);
 	mem_free(c->filters);
-	seq_set_deinit(&c->last_per_subject);
-	seq_set_deinit(&c->given_up);
+	seq_set_deinit(&c->applied.last_per_subject);
+	seq_set_deinit(&c->applied.given_up);
 	buf_deinit(&c->ack_prefix);
-	buf_deinit(&c->late_acks);
+	buf_deinit(&c->log.late_acks);
 	mem_free(c);
 }
 
 void consumer_mark_changed(struct consumer *c)
 {
-	c->dirty = true;
-	c->captured = false;
+	c->capture.dirty = true;
+	c->capture.captured = false;
 }
 
 /* Visits the consumer at the end of the turn if requests wait: there may be a new message, or capacity for more
  * pending ones. */
 void consumer_mark_if_waiting(struct consumer *c)
 {
-	if (c->waiting_count) consumer_mark_dirty(c);
+	if (c->leader.waiting_count) consumer_mark_dirty(c);
 }

@@ -47,7 +47,7 @@ bool consumers_finish(struct consumers *consumers)
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		consumer_push_end(c);
 		if (diag_fault(consumers->diag, FAULT_bug_deliveries_not_logged)) continue;
-		c->is_log_due = true;
+		c->log.is_due = true;
 		consumer_log(c);
 	}
 	return true;
@@ -102,12 +102,13 @@ bool consumer_matches(const struct consumer *c, struct slice subject)
 
 uint64_t consumer_first_new_seq(const struct consumer *c)
 {
-	return c->config.deliver_policy == DELIVER_LAST_PER_SUBJECT ? c->last_per_subject_bound : 0;
+	return c->config.deliver_policy == DELIVER_LAST_PER_SUBJECT ? c->applied.last_per_subject_bound : 0;
 }
 
 bool consumer_will_deliver(const struct consumer *c, uint64_t seq, struct slice subject)
 {
-	return seq < consumer_first_new_seq(c) ? seq_set_has(&c->last_per_subject, seq) : consumer_matches(c, subject);
+	return seq < consumer_first_new_seq(c) ? seq_set_has(&c->applied.last_per_subject, seq)
+					       : consumer_matches(c, subject);
 }
 
 static int by_name(const void *a, const void *b)
@@ -201,7 +202,7 @@ static void delete_refused(const struct deletion *d)
 {
 	struct consumer *c = d->id ? consumer_by_id(d->set, d->id) : NULL;
 	if (!c || !d->set->leading) return;
-	c->deleting = c->is_rewinding = false;
+	c->leader.deleting = c->leader.is_rewinding = false;
 	consumer_restart_idle_timer(c);
 	consumer_mark_dirty(c);
 	consumer_wake(c);
@@ -233,9 +234,9 @@ static void delete_propose(struct consumers *consumers, struct consumer *c, stru
 		e = stream_propose_consumer(consumers->stream, buf_slice(&b), &d->stream_req);
 		buf_deinit(&b);
 		if (e == OK) {
-			c->deleting = true;
+			c->leader.deleting = true;
 			d->id = c->id;
-			d->is_silent = c->is_rewinding;
+			d->is_silent = c->leader.is_rewinding;
 			d->name = mem_strdup(c->config.name);
 		}
 		if (e != OK && req) (void)js_error_set(&req->error, JS_UNAVAILABLE, NULL);
@@ -262,7 +263,7 @@ void consumers_delete(struct consumers *consumers, struct slice name, struct con
 bool consumer_propose_delete(struct consumer *c)
 {
 	delete_propose(c->set, c, NULL);
-	return c->deleting;
+	return c->leader.deleting;
 }
 
 bool consumer_is_disposable(const struct consumer *c)
@@ -274,7 +275,7 @@ bool consumer_is_disposable(const struct consumer *c)
 
 void consumer_expire(struct consumer *c)
 {
-	if (!c->deleting) delete_propose(c->set, c, NULL);
+	if (!c->leader.deleting) delete_propose(c->set, c, NULL);
 }
 
 /* ---- info ---- */
@@ -292,19 +293,20 @@ static void print_position(struct buf *b, const char *key, uint64_t cseq, uint64
  * pending message is finished. */
 void consumer_ack_floor(const struct consumer *c, uint64_t *cseq, uint64_t *sseq)
 {
-	*cseq = c->sent_cseq;
-	*sseq = c->sent_sseq;
-	if (list_is_empty(&c->pending_by_seq)) return;
-	const struct pending *first = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq);
-	*cseq = u64_max(c->floor_cseq, first->cseq - u64_min(first->cseq, 1)); /* a skipped message may have 0 */
-	*sseq = u64_max(c->floor_sseq, u64_min(first->sseq - 1, c->sent_sseq));
+	*cseq = c->leader.sent_cseq;
+	*sseq = c->leader.sent_sseq;
+	if (list_is_empty(&c->pending.by_seq)) return;
+	const struct pending *first = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
+	*cseq = u64_max(
+		c->applied.floor_cseq, first->cseq - u64_min(first->cseq, 1)); /* a skipped message may have 0 */
+	*sseq = u64_max(c->applied.floor_sseq, u64_min(first->sseq - 1, c->leader.sent_sseq));
 }
 
 static void print_floor(struct buf *b, const struct consumer *c)
 {
 	uint64_t cseq, sseq;
 	consumer_ack_floor(c, &cseq, &sseq);
-	print_position(b, "ack_floor", cseq, sseq, c->acked_ns);
+	print_position(b, "ack_floor", cseq, sseq, c->leader.acked_ns);
 }
 
 static void print_config(struct buf *b, const struct consumer *c)
@@ -327,26 +329,26 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 		json_key(b, "config");
 		print_config(b, c);
 	}
-	print_position(b, "delivered", c->sent_cseq, c->sent_sseq, c->active_ns);
+	print_position(b, "delivered", c->leader.sent_cseq, c->leader.sent_sseq, c->leader.active_ns);
 	print_floor(b, c);
-	const uint64_t undelivered = c->pending_counts[JOB_WAITING]; /* held, resent or returned */
-	json_put_u64(b, "num_ack_pending", c->pending.count - c->acking_count - undelivered);
-	json_put_u64(b, "num_redelivered", c->redelivered_count);
-	json_put_u64(b, "num_waiting", c->push ? 0 : c->waiting_count);
+	const uint64_t undelivered = c->pending.by_state[JOB_WAITING]; /* held, resent or returned */
+	json_put_u64(b, "num_ack_pending", c->pending.map.count - c->pending.acking_count - undelivered);
+	json_put_u64(b, "num_redelivered", c->pending.redelivered_count);
+	json_put_u64(b, "num_waiting", c->push ? 0 : c->leader.waiting_count);
 	json_put_u64(b, "num_pending",
 		with_pending ? consumer_num_pending(c) + undelivered + consumer_resent_waiting(c) : 0);
 	if (consumer_serves_source(&c->config))
 		json_put_time(b, "thebes_stream_created", stream_created_ns(c->set->stream));
 	if (c->where.unevaluated_count) json_put_u64(b, "num_unevaluated", c->where.unevaluated_count);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
-	if (c->config.is_local) json_put_u64(b, "num_missed", c->missed_count);
+	if (c->config.is_local) json_put_u64(b, "num_missed", c->applied.missed_count);
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	if (consumer_awaits_memory(c)) json_put_bool(b, "thebes_awaits_memory", true);
-	const uint64_t unacknowledged = c->pending.count - c->acking_count - undelivered;
+	const uint64_t unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered;
 	if (c->set->leading && consumer_occupied_count(c) < unacknowledged)
 		json_put_u64(b, "thebes_occupied", consumer_occupied_count(c));
-	if (c->parked.count) json_put_u64(b, "thebes_parked", c->parked.count);
+	if (c->leader.parked.count) json_put_u64(b, "thebes_parked", c->leader.parked.count);
 	if (consumer_is_stopped_by_failures(c)) json_put_bool(b, "thebes_stopped", true);
 	consumer_pause_print(b, c);
 	consumer_dead_letters_print(b, c);

@@ -17,7 +17,10 @@ enum { COPY_HEAD_BYTES = 48, COPY_MSG_BYTES = 32, COPY_RECORDS_MIN = 4, COPY_REC
 
 bool consumer_is_copied(const struct consumer *c) { return consumer_config_is_copied(&c->config); }
 bool consumer_belongs_to_source(const struct consumer *c) { return consumer_serves_source(&c->config); }
-bool consumer_has_acks_in_flight(const struct consumer *c) { return c->acking_count > 0 || c->late_acks.n > 0; }
+bool consumer_has_acks_in_flight(const struct consumer *c)
+{
+	return c->pending.acking_count > 0 || c->log.late_acks.n > 0;
+}
 
 static void copy_append_words(struct buf *b, const uint64_t *words, size_t count)
 {
@@ -49,13 +52,14 @@ void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice 
 	struct buf json = { 0 };
 	copy_print_config(&json, &c->config, note);
 	/* The floor becomes the copy's consumer_ended_seq, so it must not pass messages that were only removed. */
-	const uint64_t floor_sseq = c->config.memo ? u64_min(c->floor_sseq, c->ended_sseq) : c->floor_sseq;
-	const uint64_t head[] = { (uint64_t)c->created_ns, c->delivered_cseq, c->delivered_sseq, c->floor_cseq,
-		floor_sseq, json.n };
+	const uint64_t floor_sseq =
+		c->config.memo ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
+	const uint64_t head[] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, c->applied.delivered_sseq,
+		c->applied.floor_cseq, floor_sseq, json.n };
 	copy_append_words(b, head, COUNT_OF(head));
 	buf_append_slice(b, buf_slice(&json));
 	buf_deinit(&json);
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		const uint64_t words[] = { p->sseq, u64_max(p->cseq, 1), p->count ? (uint64_t)p->time_ns : 0,
 			p->count ? p->count - 1 : 0 };
@@ -65,7 +69,7 @@ void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice 
 			b, (const uint64_t[]) { 0, p->phase ? (uint64_t)p->due_ns : 0, p->phase, p->reason_n }, 4);
 		buf_append_slice(b, pending_last_error(p));
 	}
-	for (uint64_t seq = 0; (seq = seq_set_next(&c->given_up, seq + 1)) != 0;)
+	for (uint64_t seq = 0; (seq = seq_set_next(&c->applied.given_up, seq + 1)) != 0;)
 		copy_append_words(b, (const uint64_t[]) { seq, 0, 0, 0 }, 4);
 }
 
@@ -186,7 +190,7 @@ struct source_consumers consumers_review_sources(struct consumers *consumers, bo
 	struct source_consumers found = { 0 };
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (!c->config.sourcing || c->deleting) continue;
+		if (!c->config.sourcing || c->leader.deleting) continue;
 		bool is_local =
 			slice_has_prefix(slice_of_str(c->config.deliver_subject), SLICE(SOURCE_LOCAL_INBOX "."));
 		bool is_counted = is_local && c->config.durable, is_unused = is_counted && !consumer_push_is_bound(c);

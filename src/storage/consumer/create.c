@@ -86,7 +86,7 @@ static void create_end(struct create *w, enum err result)
 	}
 	if (r->consumer && r->error.id == JS_OK) {
 		consumer_renew(r->consumer);
-		r->consumer->is_unannounced = true;
+		r->consumer->count.is_unannounced = true;
 	}
 	const struct consumer *made =
 		w->id && result == OK && r->error.id == JS_OK ? consumer_by_id(consumers, w->id) : NULL;
@@ -166,7 +166,7 @@ static void config_copy_start(struct consumer_config *to, const struct consumer_
 /* Returns true if the consumer has the settings that the reset has copied, whatever its start is. */
 static bool reset_is_current(const struct create *w, const struct consumer *old)
 {
-	if (!old || old->deleting || consumer_is_being_updated(old, w)) return false;
+	if (!old || old->leader.deleting || consumer_is_being_updated(old, w)) return false;
 	struct consumer_config now = old->config;
 	config_copy_start(&now, &w->request.config);
 	return now.pause_until_ns == w->request.config.pause_until_ns &&
@@ -182,9 +182,9 @@ static bool reset_propose_delete(struct create *w, size_t create_bytes)
 	if (!stream_reserve_for_pair(w->set->stream, create_bytes + DELETE_BYTES))
 		return js_error_set(e, w->set->leading ? JS_BAD_REQUEST : JS_UNAVAILABLE, NULL);
 	struct consumer *old = consumer_by_id(w->set, w->replaced_id);
-	bool is_current = w->is_rewound ? old && !old->deleting : reset_is_current(w, old);
+	bool is_current = w->is_rewound ? old && !old->leader.deleting : reset_is_current(w, old);
 	if (!is_current) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
-	old->is_rewinding = w->keeps_clients;
+	old->leader.is_rewinding = w->keeps_clients;
 	return consumer_propose_delete(old) || js_error_set(e, JS_UNAVAILABLE, NULL);
 }
 
@@ -396,7 +396,7 @@ static bool check_unique(const struct consumers *consumers, const struct consume
 	if (stream_config(consumers->stream)->retention != STREAM_WORKQUEUE) return true;
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *other = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (!other->deleting && !check_no_overlap(config, &other->config, e)) return false;
+		if (!other->leader.deleting && !check_no_overlap(config, &other->config, e)) return false;
 	}
 	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL)
 		if (!check_no_overlap(config, in_flight, e)) return false;
@@ -435,11 +435,11 @@ static bool check_limits(const struct consumers *consumers, const struct consume
 	if (max <= 0 || is_create_in_flight(consumers, config->name)) return true;
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		count += !c->deleting && consumer_serves_source(&c->config) == consumer_serves_source(config);
+		count += !c->leader.deleting && consumer_serves_source(&c->config) == consumer_serves_source(config);
 	}
 	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL) {
 		const struct consumer *there = consumers_find(consumers, slice_of_str(in_flight->name));
-		count += (!there || there->deleting) &&
+		count += (!there || there->leader.deleting) &&
 			 consumer_serves_source(in_flight) == consumer_serves_source(config);
 	}
 	return count < (uint64_t)max || js_error_set(e, JS_CONSUMERS_MAX, NULL);
@@ -462,7 +462,7 @@ bool consumers_fit_limits(const struct consumers *consumers, const struct stream
 		const struct consumer_config *c = &consumer->config;
 		bool fits = (pending <= 0 || c->max_ack_pending <= pending) &&
 			    (threshold <= 0 || c->inactive_threshold_ns <= threshold);
-		if (fits || consumer->deleting || consumer_serves_source(c)) continue;
+		if (fits || consumer->leader.deleting || consumer_serves_source(c)) continue;
 		buf_printf(&names, "%s%.*s", names.n ? ", " : "", SLICE_FMT(consumer_name(consumer)));
 	}
 	bool fits = names.n == 0;
@@ -584,7 +584,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;
 	if (old && w->request.is_conditional && consumers_are_resetting(consumers, old))
 		good = js_error_set(e, JS_CONFIG_CHANGED, NULL);
-	if (old && old->deleting) old = NULL; /* its deletion is applied before the record of this request */
+	if (old && old->leader.deleting) old = NULL; /* its deletion is applied before the record of this request */
 	good = good && !owned_refuses(old, e);
 	good = good && local_config_adapt(config, consumers, old, r->memo.n > 0, e);
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
@@ -724,7 +724,7 @@ static void rewind_to_floor(struct create *w, const struct consumer *old)
 	w->start = sseq + 1;
 	w->bound = consumer_first_new_seq(old);
 	if (w->start < w->bound) {
-		for (uint64_t seq = sseq; (seq = seq_set_next(&old->last_per_subject, seq + 1)) != 0;)
+		for (uint64_t seq = sseq; (seq = seq_set_next(&old->applied.last_per_subject, seq + 1)) != 0;)
 			seq_set_add(&w->last_per_subject, seq);
 	}
 	rewind_record(w);

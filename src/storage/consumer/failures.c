@@ -80,7 +80,7 @@ void consumer_ack_failed(struct consumer *c, uint64_t sseq)
 	struct pending *p = pending_find(c, sseq);
 	if (p) p->failure = DEAD_NONE; /* its record may be in flight, or be built later */
 	if (diag_fault(c->set->diag, FAULT_bug_dead_letter_outlives_ack)) return;
-	buf_append_le64(&c->late_acks, sseq);
+	buf_append_le64(&c->log.late_acks, sseq);
 	consumer_mark_dirty(c);
 }
 
@@ -88,8 +88,8 @@ enum { LATE_ACKS_BYTES_MAX = 8 * DEAD_LETTER_IDS_MAX }; /* in one record */
 
 void consumer_log_late_acks(struct consumer *c)
 {
-	struct buf acks = c->late_acks, record = { 0 };
-	c->late_acks = (struct buf) { 0 };
+	struct buf acks = c->log.late_acks, record = { 0 };
+	c->log.late_acks = (struct buf) { 0 };
 	for (size_t at = 0; at < acks.n; at += LATE_ACKS_BYTES_MAX, buf_clear(&record)) {
 		record_late_acks(&record, c->id, slice_first(slice_from(buf_slice(&acks), at), LATE_ACKS_BYTES_MAX));
 		/* if the record is refused, the dead letters stay, and double acks of them are refused */
@@ -123,7 +123,7 @@ void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcom
 bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice reason)
 {
 	struct pending *p = pending_find(c, sseq);
-	if (!c->set->leading || c->deleting || c->config.memo) return false;
+	if (!c->set->leading || c->leader.deleting || c->config.memo) return false;
 	if (p && !p->acking) {
 		if (pending_park_refused(p, reason)) return true;
 		if (!pending_fail(p, DEAD_REFUSED, reason)) return false;
@@ -142,7 +142,7 @@ const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct sl
 {
 	struct pending *p = pending_find(c, seq);
 	if (c->config.memo) return "the server reads this group itself, as for a flow: use `thebes group give-up`";
-	if (!c->set->leading || c->deleting || !p || p->acking) return "the group does not hold this message";
+	if (!c->set->leading || c->leader.deleting || !p || p->acking) return "the group does not hold this message";
 	struct buf both = { 0 };
 	buf_append_slice(&both, reason);
 	if (p->reason_n) buf_printf(&both, "; last error: %.*s", SLICE_FMT(pending_last_error(p)));
@@ -222,7 +222,7 @@ bool consumers_on_resend(void *arg, const struct dead_letter *l)
 {
 	struct consumer *c = consumers_find(arg, l->group);
 	if (!c || !consumer_takes_resends(c)) return false;
-	c->resent_from = u64_min(c->resent_from, l->seq);
+	c->leader.resent_from = u64_min(c->leader.resent_from, l->seq);
 	consumer_mark_if_waiting(c);
 	return true;
 }
@@ -244,8 +244,9 @@ const struct dead_letter *consumer_next_resent(struct consumer *c)
 {
 	const struct dead_letter *l;
 	if (!c->set->dead_letters || !consumer_takes_resends(c)) return NULL;
-	while ((l = dead_letters_next_resent(c->set->dead_letters, c->name, c->resent_from)) && pending_find(c, l->seq))
-		c->resent_from = l->seq + 1;
+	while ((l = dead_letters_next_resent(c->set->dead_letters, c->name, c->leader.resent_from)) &&
+		pending_find(c, l->seq))
+		c->leader.resent_from = l->seq + 1;
 	return l;
 }
 
@@ -254,8 +255,8 @@ struct pending *consumer_take_resent(struct consumer *c)
 	const struct dead_letter *l = consumer_next_resent(c);
 	if (!l) return NULL;
 	/* This consumer sequence leaves the floor where it is. */
-	struct pending *p = pending_add(c, l->seq, c->floor_cseq + 1, 0, 0);
-	c->resent_from = l->seq + 1;
+	struct pending *p = pending_add(c, l->seq, c->applied.floor_cseq + 1, 0, 0);
+	c->leader.resent_from = l->seq + 1;
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;
@@ -264,7 +265,7 @@ struct pending *consumer_take_resent(struct consumer *c)
 uint64_t consumer_resent_waiting(const struct consumer *c)
 {
 	uint64_t count = c->set->dead_letters ? dead_letters_resent_count(c->set->dead_letters, c->name) : 0;
-	return consumer_takes_resends(c) ? count - u64_min(count, c->resent_pending_count) : 0;
+	return consumer_takes_resends(c) ? count - u64_min(count, c->pending.resent_count) : 0;
 }
 
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c)

@@ -80,10 +80,10 @@ void consumers_gap(void *arg, bool is_first)
 		if (gap_find(consumers, c->id)) continue;
 		gap = gap_add(consumers, c->id);
 		gap->is_unlogged = c->config.ack_policy == ACK_NONE;
-		gap->cseq = c->delivered_cseq;
-		gap->sseq = c->delivered_sseq;
-		if (!list_is_empty(&c->pending_by_seq))
-			gap->pending_from = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq)->sseq;
+		gap->cseq = c->applied.delivered_cseq;
+		gap->sseq = c->applied.delivered_sseq;
+		if (!list_is_empty(&c->pending.by_seq))
+			gap->pending_from = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq)->sseq;
 	}
 	for (size_t i = 0; (gap = map_next(&consumers->gaps, &i)) != NULL;) {
 		gap->is_open = true;
@@ -119,8 +119,8 @@ static bool has_finished(struct consumer *c, void *arg)
 	uint64_t seq = *(const uint64_t *)arg;
 	const struct gap *gap = gap_find(c->set, c->id);
 	if (!gap || c->config.is_local || seq_set_has(&gap->acked, seq)) return true;
-	if (gap_keeps(c, seq) || seq_set_has(&gap->open, seq) || seq_set_has(&c->given_up, seq)) return false;
-	if (seq > gap->sseq) return seq < consumer_first_new_seq(c) && !seq_set_has(&c->last_per_subject, seq);
+	if (gap_keeps(c, seq) || seq_set_has(&gap->open, seq) || seq_set_has(&c->applied.given_up, seq)) return false;
+	if (seq > gap->sseq) return seq < consumer_first_new_seq(c) && !seq_set_has(&c->applied.last_per_subject, seq);
 	return !pending_find(c, seq);
 }
 
@@ -180,7 +180,7 @@ void consumers_gap_record(struct consumers *consumers, struct slice body)
 	consumers_gap_inspect(consumers, body, NULL, NULL);
 	const struct gap *gap = gap_find(consumers, l.id);
 	struct consumer *c = gap ? consumer_by_id(consumers, l.id) : NULL;
-	if (c) c->rewinds_after_gap = gap->rewinds;
+	if (c) c->applied.rewinds_after_gap = gap->rewinds;
 }
 
 void consumers_gap_range(void *arg, uint64_t *first, uint64_t *last)
@@ -201,17 +201,17 @@ void consumers_gap_range(void *arg, uint64_t *first, uint64_t *last)
 
 static void consumer_rewind(struct consumer *c, uint64_t sseq)
 {
-	LIST_EACH_SAFE (node, &c->pending_by_seq) {
+	LIST_EACH_SAFE (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->sseq > sseq) pending_free(p);
 	}
-	c->delivered_sseq = c->sent_sseq = sseq;
-	c->floor_sseq = u64_min(c->floor_sseq, sseq);
+	c->applied.delivered_sseq = c->leader.sent_sseq = sseq;
+	c->applied.floor_sseq = u64_min(c->applied.floor_sseq, sseq);
 	consumer_update_floor(c);
 	consumer_pending_changed(c);
 	new_msgs_forget(c);
-	c->dirty = true;
-	c->captured = c->rewinds_after_gap = false;
+	c->capture.dirty = true;
+	c->capture.captured = c->applied.rewinds_after_gap = false;
 }
 
 void consumers_gap_end(void *arg)

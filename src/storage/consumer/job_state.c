@@ -93,7 +93,7 @@ struct job_status consumer_job(const struct consumer *c, uint64_t seq, const str
 
 void pending_recount(struct pending *p)
 {
-	uint64_t *counts = p->consumer->pending_counts;
+	uint64_t *counts = p->consumer->pending.by_state;
 	ASSERT(counts[p->state] > 0);
 	counts[p->state]--;
 	p->state = pending_state(p);
@@ -104,19 +104,19 @@ void pending_recount(struct pending *p)
 void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 {
 	const uint64_t resent = c->set->dead_letters ? dead_letters_resent_count(c->set->dead_letters, c->name) : 0;
-	const struct heap_node *first_retry = heap_min(&c->due);
+	const struct heap_node *first_retry = heap_min(&c->leader.due);
 	/* The consumer skips a schedule only when it reaches it. Whether one passes a filter is not known. */
 	const uint64_t schedules =
-		c->config.filter_count ? 0 : stream_station_schedules_after(c->set->stream, c->sent_sseq);
+		c->config.filter_count ? 0 : stream_station_schedules_after(c->set->stream, c->leader.sent_sseq);
 	struct stream_state stream;
 	stream_state(c->set->stream, &stream);
 	s->jobs[JOB_DELAYED] = stream.delayed_count;
 	s->jobs[JOB_WAITING] = s->unread - u64_min(s->unread, schedules);
-	s->jobs[JOB_RUNNING] = c->pending_counts[JOB_RUNNING];
-	s->jobs[JOB_RETRYING] = c->pending_counts[JOB_RETRYING];
-	s->jobs[JOB_DEAD] = c->pending_counts[JOB_DEAD] + c->given_up.count + s->dead_letters - resent;
+	s->jobs[JOB_RUNNING] = c->pending.by_state[JOB_RUNNING];
+	s->jobs[JOB_RETRYING] = c->pending.by_state[JOB_RETRYING];
+	s->jobs[JOB_DEAD] = c->pending.by_state[JOB_DEAD] + c->applied.given_up.count + s->dead_letters - resent;
 	s->has_due_retry = first_retry && first_retry->key <= io_now_ns(c->set->io);
-	s->refused_ns = c->refused_ns;
+	s->refused_ns = c->leader.refused_ns;
 }
 
 /* ---- lists ---- */
@@ -125,7 +125,7 @@ void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
  * message, and if that has ended since, one of its neighbours mostly has not. */
 static struct list *pending_seek(const struct consumer *c, uint64_t from)
 {
-	const struct list *head = &c->pending_by_seq;
+	const struct list *head = &c->pending.by_seq;
 	struct list *at = head->next;
 	if (at == head || CONTAINER_OF(head->prev, struct pending, link_by_seq)->sseq < from) return head->prev->next;
 	for (uint64_t seq = from; seq < from + NEIGHBOURS_TRIED; seq++) {
@@ -138,7 +138,7 @@ static struct list *pending_seek(const struct consumer *c, uint64_t from)
 
 void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, job_status_fn *each, void *arg)
 {
-	for (struct list *at = pending_seek(c, from); at != &c->pending_by_seq; at = at->next) {
+	for (struct list *at = pending_seek(c, from); at != &c->pending.by_seq; at = at->next) {
 		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 		if (p->acking || p->count == 0) continue;
 		const struct job_status job = pending_job(p);
@@ -149,10 +149,10 @@ void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, job_s
 /* Returns the lowest sequence from `from` on of a job that has this state without being pending; UINT64_MAX: none. */
 static uint64_t consumer_next_unpending(const struct consumer *c, enum job_state state, uint64_t from)
 {
-	uint64_t seq = state == JOB_DEAD ? seq_set_next(&c->given_up, from) : 0;
+	uint64_t seq = state == JOB_DEAD ? seq_set_next(&c->applied.given_up, from) : 0;
 	if (state == JOB_WAITING && c->set->dead_letters) {
 		const struct dead_letter *l = dead_letters_next_resent(c->set->dead_letters, c->name, from);
-		if (l && l->seq <= c->sent_sseq) seq = l->seq;
+		if (l && l->seq <= c->leader.sent_sseq) seq = l->seq;
 	}
 	return seq ? seq : UINT64_MAX;
 }
@@ -160,7 +160,7 @@ static uint64_t consumer_next_unpending(const struct consumer *c, enum job_state
 uint64_t consumer_each_job(
 	struct consumer *c, enum job_state state, uint64_t from, uint64_t max, job_status_fn *each, void *arg)
 {
-	struct list *head = &c->pending_by_seq, *at = c->pending_counts[state] ? pending_seek(c, from) : head;
+	struct list *head = &c->pending.by_seq, *at = c->pending.by_state[state] ? pending_seek(c, from) : head;
 	uint64_t other_seq = consumer_next_unpending(c, state, from);
 	for (size_t examined = 0; at != head || other_seq != UINT64_MAX; examined++) {
 		const struct pending *p = at != head ? CONTAINER_OF(at, struct pending, link_by_seq) : NULL;
@@ -179,7 +179,7 @@ uint64_t consumer_each_job(
 
 void consumer_aim_at_unread(const struct consumer *c, struct stream_read *r)
 {
-	r->from = u64_max(r->from, c->sent_sseq + 1);
+	r->from = u64_max(r->from, c->leader.sent_sseq + 1);
 	r->filters = c->filters;
 	r->filter_count = c->config.filter_count;
 }

@@ -23,30 +23,30 @@ void pending_await_answer(struct pending *p, int64_t since_ns)
 {
 	if (!list_is_linked(&p->link_by_silence)) {
 		p->silent_since_ns = since_ns;
-		list_push_back(&p->consumer->silent, &p->link_by_silence);
+		list_push_back(&p->consumer->leader.silent, &p->link_by_silence);
 	}
 	if (!pending_keeps_failing(p)) return;
 	list_remove(&p->link_by_silence);
-	list_push_front(&p->consumer->silent, &p->link_by_silence);
+	list_push_front(&p->consumer->leader.silent, &p->link_by_silence);
 }
 
 void pending_on_progress(struct pending *p)
 {
 	list_remove_if_linked(&p->link_by_silence);
 	p->silent_since_ns = io_wall_ns(p->consumer->set->io);
-	list_push_back(&p->consumer->silent, &p->link_by_silence);
+	list_push_back(&p->consumer->leader.silent, &p->link_by_silence);
 }
 
 void pending_on_nak(struct pending *p, bool has_delay)
 {
-	p->consumer->refused_ns = io_wall_ns(p->consumer->set->io);
+	p->consumer->leader.refused_ns = io_wall_ns(p->consumer->set->io);
 	if (has_delay) p->excused_count = p->count;
 	if (!pending_keeps_failing(p)) list_remove_if_linked(&p->link_by_silence);
 }
 
 void consumer_await_answers(struct consumer *c)
 {
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		const int64_t progress_ns = pending_progress_ns(p);
 		if (p->state == JOB_RUNNING ||
@@ -94,8 +94,8 @@ static void troubles_examine(struct job_troubles *t, const struct pending *p, ui
 /* A worker that hangs has let the ack wait end. If it was the only one, nobody takes the retry after its delay. */
 static void troubles_examine_first_retry(struct job_troubles *t, const struct consumer *c, uint64_t patience_ns)
 {
-	if (!c->retry_delays || !heap_min(&c->due) || c->pending_counts[JOB_RUNNING]) return;
-	const struct pending *p = CONTAINER_OF(heap_min(&c->due), struct pending, link_by_due);
+	if (!c->retry_delays || !heap_min(&c->leader.due) || c->pending.by_state[JOB_RUNNING]) return;
+	const struct pending *p = CONTAINER_OF(heap_min(&c->leader.due), struct pending, link_by_due);
 	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
 		is_silent_for(c, p->due_ns, patience_ns ? patience_ns : JOB_PATIENCE_NS))
 		trouble_set(&t->hanging, p, p->time_ns);
@@ -105,7 +105,7 @@ void consumer_find_troubles(struct consumer *c, uint64_t patience_ns, struct job
 {
 	size_t examined = 0;
 	*out = (struct job_troubles) { 0 };
-	LIST_EACH (node, &c->silent) {
+	LIST_EACH (node, &c->leader.silent) {
 		if (examined++ == SILENT_EXAMINED_MAX) break;
 		troubles_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), patience_ns);
 	}
@@ -117,8 +117,8 @@ void consumer_find_troubles(struct consumer *c, uint64_t patience_ns, struct job
 /* A follower has no deadlines, so this uses the replicated times. */
 bool consumer_has_long_job(const struct consumer *c, uint64_t span_ns)
 {
-	const struct list *head = &c->pending_by_seq;
-	size_t left = c->pending_counts[JOB_RUNNING] ? LONG_EXAMINED_MAX : 0;
+	const struct list *head = &c->pending.by_seq;
+	size_t left = c->pending.by_state[JOB_RUNNING] ? LONG_EXAMINED_MAX : 0;
 	for (struct list *at = head->prev; at != head && left; at = at->prev, left--) {
 		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 		const int64_t progress_ns = pending_progress_ns(p);

@@ -18,7 +18,7 @@ struct local_totals consumers_local_totals(const struct consumers *consumers)
 	struct local_totals totals = { .count = consumers->local_count };
 	if (totals.count == 0) return totals;
 	LIST_EACH (node, &consumers->by_id)
-		totals.missed += CONTAINER_OF(node, struct consumer, link_by_id)->missed_count;
+		totals.missed += CONTAINER_OF(node, struct consumer, link_by_id)->applied.missed_count;
 	return totals;
 }
 
@@ -78,7 +78,7 @@ bool local_config_check(const struct consumer_config *config, struct js_error *e
 static void local_add_missed(struct consumer *c, uint64_t count)
 {
 	ASSERT(c->config.is_local && c->set->local_count > 0);
-	c->missed_count += count;
+	c->applied.missed_count += count;
 	if (count) consumer_mark_changed(c);
 }
 
@@ -96,8 +96,8 @@ static bool local_on_removed(struct consumer *c, void *arg)
 {
 	const struct removed_msg *m = arg;
 	if (c->config.is_local)
-		local_add_missed(c, m->seq > c->delivered_sseq ? consumer_will_deliver(c, m->seq, m->subject)
-							       : local_awaits_ack(pending_find(c, m->seq)));
+		local_add_missed(c, m->seq > c->applied.delivered_sseq ? consumer_will_deliver(c, m->seq, m->subject)
+								       : local_awaits_ack(pending_find(c, m->seq)));
 	return true;
 }
 
@@ -111,10 +111,10 @@ void local_on_purged(struct consumer *c, uint64_t first_seq)
 {
 	const struct stream *s = c->set->stream;
 	ASSERT(c->config.is_local);
-	if (c->delivered_sseq + 1 < first_seq)
-		local_add_missed(
-			c, stream_live_count_after(s, c->delivered_sseq) - stream_live_count_after(s, first_seq - 1));
-	LIST_EACH (node, &c->pending_by_seq) {
+	if (c->applied.delivered_sseq + 1 < first_seq)
+		local_add_missed(c, stream_live_count_after(s, c->applied.delivered_sseq) -
+					    stream_live_count_after(s, first_seq - 1));
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->sseq >= first_seq) break;
 		local_add_missed(c, local_awaits_ack(p));
@@ -127,7 +127,7 @@ void locals_on_skipped(void *arg, uint64_t first_seq, uint64_t last_seq)
 	if (consumers->local_count == 0 || diag_fault(consumers->diag, FAULT_bug_region_local_misses_uncounted)) return;
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		const uint64_t passed = u64_max(c->delivered_sseq, first_seq - 1);
+		const uint64_t passed = u64_max(c->applied.delivered_sseq, first_seq - 1);
 		if (c->config.is_local && passed < last_seq) local_add_missed(c, last_seq - passed);
 	}
 }
@@ -137,7 +137,7 @@ void local_on_deleted(const struct consumer *c, uint64_t index)
 	if (!c->config.is_local) return;
 	c->set->deleted_local.index = index;
 	c->set->deleted_local.name_hash = hash_bytes(c->name.p, c->name.n, 0);
-	c->set->deleted_local.missed_count = c->missed_count;
+	c->set->deleted_local.missed_count = c->applied.missed_count;
 }
 
 void local_on_created(struct consumer *c, uint64_t index)
@@ -218,9 +218,9 @@ void consumer_local_print(struct buf *b, const struct consumer *c, uint64_t comm
 	json_put_text(b, "name", c->name);
 	json_put_text(b, "config", buf_slice(&config));
 	json_put_i64(b, "created_ns", c->created_ns);
-	json_put_u64(b, "deliveries", c->sent_cseq);
-	json_put_u64(b, "position", u64_min(c->floor_sseq, common));
-	json_put_u64(b, "missed", c->missed_count);
+	json_put_u64(b, "deliveries", c->leader.sent_cseq);
+	json_put_u64(b, "position", u64_min(c->applied.floor_sseq, common));
+	json_put_u64(b, "missed", c->applied.missed_count);
 	json_put_u64(b, "dead_letters", dead_letters_local_count(c->set->dead_letters, c->name));
 	buf_deinit(&config);
 }

@@ -44,7 +44,7 @@ static enum message_state consumer_position_state(const struct consumer *c, uint
 	if (stream_is_station_schedule(c->set->stream, seq)) return MESSAGE_SKIPPED;
 	if (stream_schedule_find(c->set->stream, seq, &schedule) && schedule.is_delayed)
 		return schedule.at_ns == RECURRING_AT_NS ? MESSAGE_SKIPPED : MESSAGE_DELAYED;
-	if (seq > c->sent_sseq) {
+	if (seq > c->leader.sent_sseq) {
 		bool is_due = m && stream_is_live(c->set->stream, seq) && consumer_will_deliver(c, seq, m->subject);
 		return is_due ? MESSAGE_WAITING : MESSAGE_SKIPPED;
 	}
@@ -66,7 +66,7 @@ struct message_progress consumer_message_progress(const struct consumer *c, uint
 	} else if (l) {
 		progress.state = l->resent_ns ? MESSAGE_RESENT : MESSAGE_DEAD_LETTER;
 		progress.deliveries = l->deliveries;
-	} else if (seq_set_has(&c->given_up, seq)) {
+	} else if (seq_set_has(&c->applied.given_up, seq)) {
 		progress.state = MESSAGE_GIVEN_UP;
 		progress.deliveries = c->config.max_deliver > 0 ? (uint64_t)c->config.max_deliver : 0;
 	} else {

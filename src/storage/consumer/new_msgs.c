@@ -10,30 +10,31 @@ enum { NEAR_SEQS = 32 }; /* reads messages at most so far apart together, which 
 
 void new_msgs_forget(struct consumer *c)
 {
-	c->scanned_to = 0;
-	c->new_msgs = (struct new_msgs) { 0 };
+	c->reader.scanned_to = 0;
+	c->reader.new_msgs = (struct new_msgs) { 0 };
 }
 
-void new_msgs_reached_end(struct consumer *c) { c->new_msgs.is_complete = true; }
+void new_msgs_reached_end(struct consumer *c) { c->reader.new_msgs.is_complete = true; }
 
 void new_msgs_stored(struct consumer *c, uint64_t seq)
 {
-	struct new_msgs *m = &c->new_msgs;
-	if (!m->is_complete || seq <= c->sent_sseq || seq < consumer_first_new_seq(c)) return;
+	struct new_msgs *m = &c->reader.new_msgs;
+	if (!m->is_complete || seq <= c->leader.sent_sseq || seq < consumer_first_new_seq(c)) return;
 	if (m->count < NEW_MSGS_MAX) {
 		m->seqs[(m->head + m->count++) % NEW_MSGS_MAX] = seq;
 		return;
 	}
 	m->is_complete = false;
-	c->scanned_to = u64_max(c->scanned_to, seq);
+	c->reader.scanned_to = u64_max(c->reader.scanned_to, seq);
 }
 
 static uint64_t new_msg_at(const struct new_msgs *m, uint32_t i) { return m->seqs[(m->head + i) % NEW_MSGS_MAX]; }
 
 bool new_msgs_first(struct consumer *c, uint64_t *seq, uint32_t *count)
 {
-	struct new_msgs *m = &c->new_msgs;
-	while (m->count && (new_msg_at(m, 0) <= c->sent_sseq || !stream_is_live(c->set->stream, new_msg_at(m, 0)))) {
+	struct new_msgs *m = &c->reader.new_msgs;
+	while (m->count &&
+		(new_msg_at(m, 0) <= c->leader.sent_sseq || !stream_is_live(c->set->stream, new_msg_at(m, 0)))) {
 		m->head = (m->head + 1) % NEW_MSGS_MAX;
 		m->count--;
 	}

@@ -16,14 +16,15 @@ enum { COUNT_MSGS = 256, COUNT_BYTES = 256 * 1024 };
 void consumer_count_catch_up(struct consumer *c)
 {
 	const struct filter_set *f = c->filter_set;
-	if (!c->num_pending_known) return;
-	ASSERT(c->stored_seen <= f->stored && c->removed_seen <= f->removed);
+	if (!c->count.is_known) return;
+	ASSERT(c->count.stored_seen <= f->stored && c->count.removed_seen <= f->removed);
 	bool is_watching = list_is_linked(&c->link_by_event[EVENT_REMOVED]);
-	bool missed_any = !is_watching && f->removed != c->removed_seen && f->removed_max_seq > c->sent_sseq;
-	if (missed_any || (c->is_ahead && f->stored != c->stored_seen)) c->num_pending_known = false;
-	c->num_pending += f->stored - c->stored_seen;
-	c->stored_seen = f->stored;
-	c->removed_seen = f->removed;
+	bool missed_any =
+		!is_watching && f->removed != c->count.removed_seen && f->removed_max_seq > c->leader.sent_sseq;
+	if (missed_any || (c->count.is_ahead && f->stored != c->count.stored_seen)) c->count.is_known = false;
+	c->count.num_pending += f->stored - c->count.stored_seen;
+	c->count.stored_seen = f->stored;
+	c->count.removed_seen = f->removed;
 }
 
 void consumer_watch(struct consumer *c)
@@ -36,11 +37,11 @@ void consumer_watch(struct consumer *c)
 /* Sets the exact number as of now. */
 static void count_set(struct consumer *c, uint64_t n)
 {
-	ASSERT(!c->counting && !c->walking);
-	c->num_pending = n;
-	c->num_pending_known = true;
-	c->stored_seen = c->filter_set->stored;
-	c->removed_seen = c->filter_set->removed;
+	ASSERT(!c->count.is_reading && !c->count.is_walking);
+	c->count.num_pending = n;
+	c->count.is_known = true;
+	c->count.stored_seen = c->filter_set->stored;
+	c->count.removed_seen = c->filter_set->removed;
 }
 
 /* ---- counting ---- */
@@ -48,24 +49,24 @@ static void count_set(struct consumer *c, uint64_t n)
 /* Resumes deliveries that waited for the first count, whatever its result. */
 static void first_count_done(struct consumer *c)
 {
-	if (!c->is_first_count) return;
-	c->is_first_count = false;
-	if (c->waiting_count == 0) return;
+	if (!c->count.is_first) return;
+	c->count.is_first = false;
+	if (c->leader.waiting_count == 0) return;
 	consumer_mark_dirty(c);
 	consumer_wake(c);
 }
 
 static void count_finish(struct consumer *c, bool known, uint64_t n)
 {
-	c->counting = false;
+	c->count.is_reading = false;
 	first_count_done(c);
-	if (c->is_unannounced) consumer_renew(c);
-	c->is_unannounced = c->num_pending_known = false;
-	c->num_pending = n;
+	if (c->count.is_unannounced) consumer_renew(c);
+	c->count.is_unannounced = c->count.is_known = false;
+	c->count.num_pending = n;
 	if (known) count_set(c, n);
 	struct list now;
 	list_init(&now);
-	list_splice_back(&now, &c->num_pending_waiters);
+	list_splice_back(&now, &c->count.waiters);
 	for (struct list *node; (node = list_pop_front(&now)) != NULL;) {
 		struct num_pending_waiter *w = CONTAINER_OF(node, struct num_pending_waiter, link);
 		w->done(w, c);
@@ -76,9 +77,9 @@ static uint64_t block_end(uint64_t seq) { return seq | (STREAM_BLOCK_SEQS - 1); 
 
 static void count_add_read(struct consumer *c, const struct stream_read *r)
 {
-	uint64_t end = block_end(c->count_from);
-	for (uint32_t i = 0; i < r->count && r->msgs[i].seq <= end; i++) c->count_found++;
-	c->count_next = r->next;
+	uint64_t end = block_end(c->count.from);
+	for (uint32_t i = 0; i < r->count && r->msgs[i].seq <= end; i++) c->count.found++;
+	c->count.next = r->next;
 }
 
 static void count_read_done(struct stream_read *r);
@@ -88,29 +89,30 @@ static void count_step(struct fair_step *step);
  * for this, so it counts in one step. */
 static bool count_index(struct consumer *c, uint64_t *n)
 {
-	ASSERT(!c->counting && !c->num_pending_known);
+	ASSERT(!c->count.is_reading && !c->count.is_known);
 	struct step_share *share = stream_step_share(c->set->stream);
 	const uint64_t allowed = c->set->leading ? step_share_allowance(share) : UINT64_MAX;
 	uint64_t work = allowed;
-	c->walking = !stream_count_more(c->set->stream, &c->counter, &work);
+	c->count.is_walking = !stream_count_more(c->set->stream, &c->count.counter, &work);
 	step_share_spend(share, allowed - work);
-	if (c->walking) {
+	if (c->count.is_walking) {
 		consumer_watch(c);
-		c->count_step.run = count_step;
-		fair_step_queue(share, &c->count_step);
+		c->count.step.run = count_step;
+		fair_step_queue(share, &c->count.step);
 		return false;
 	}
-	uint64_t all = c->count_besides + c->count_found + c->counter.n, less = c->count_delivered + c->count_removed;
-	stream_count_end(&c->counter);
+	uint64_t all = c->count.besides + c->count.found + c->count.counter.n,
+		 less = c->count.delivered + c->count.removed;
+	stream_count_end(&c->count.counter);
 	*n = all - u64_min(all, less);
 	return true;
 }
 
 static void count_step(struct fair_step *step)
 {
-	struct consumer *c = CONTAINER_OF(step, struct consumer, count_step);
+	struct consumer *c = CONTAINER_OF(step, struct consumer, count.step);
 	uint64_t n = 0;
-	ASSERT(c->walking);
+	ASSERT(c->count.is_walking);
 	if (!count_index(c, &n)) return;
 	consumer_mark_dirty(c);
 	consumer_wake(c);
@@ -121,28 +123,28 @@ static void count_step(struct fair_step *step)
 static bool count_first_block(struct consumer *c, uint64_t *n)
 {
 	struct stream *s = c->set->stream;
-	uint64_t end = block_end(c->count_from);
+	uint64_t end = block_end(c->count.from);
 	enum err e = OK;
-	ASSERT(!c->counting && !c->walking);
-	while (e == OK && c->count_next <= end) {
-		c->count_read = (struct stream_read) { .done = count_read_done,
-			.from = c->count_next,
+	ASSERT(!c->count.is_reading && !c->count.is_walking);
+	while (e == OK && c->count.next <= end) {
+		c->count.read = (struct stream_read) { .done = count_read_done,
+			.from = c->count.next,
 			.filters = c->filters,
 			.filter_count = c->config.filter_count,
 			.max_msgs = COUNT_MSGS,
 			.max_bytes = COUNT_BYTES };
-		e = stream_read_now(s, &c->count_read);
+		e = stream_read_now(s, &c->count.read);
 		if (e != OK) break;
-		count_add_read(c, &c->count_read);
-		stream_read_release(&c->count_read);
+		count_add_read(c, &c->count.read);
+		stream_read_release(&c->count.read);
 	}
 	if (e == ERR_AGAIN) {
-		c->count_next = u64_max(c->count_next, c->count_read.next);
-		if (c->count_next <= end) {
-			c->count_read.from = c->count_next;
-			c->counting = true;
+		c->count.next = u64_max(c->count.next, c->count.read.next);
+		if (c->count.next <= end) {
+			c->count.read.from = c->count.next;
+			c->count.is_reading = true;
 			consumer_watch(c);
-			stream_read_start(s, &c->count_read);
+			stream_read_start(s, &c->count.read);
 			return false;
 		}
 	}
@@ -151,20 +153,20 @@ static bool count_first_block(struct consumer *c, uint64_t *n)
 
 static void count_read_done(struct stream_read *r)
 {
-	struct consumer *c = CONTAINER_OF(r, struct consumer, count_read);
+	struct consumer *c = CONTAINER_OF(r, struct consumer, count.read);
 	uint64_t n = 0;
 	enum err e = r->result;
-	ASSERT(c->counting && !c->walking && !c->num_pending_known);
-	c->counting = false;
+	ASSERT(c->count.is_reading && !c->count.is_walking && !c->count.is_known);
+	c->count.is_reading = false;
 	if (e == OK) {
 		count_add_read(c, r);
 	} else if (e == ERR_NOT_FOUND) {
-		c->count_next = block_end(c->count_from) + 1;
+		c->count.next = block_end(c->count.from) + 1;
 	}
 	stream_read_release(r);
 	if (e != OK && e != ERR_NOT_FOUND) {
-		stream_count_end(&c->counter);
-		count_finish(c, false, c->num_pending);
+		stream_count_end(&c->count.counter);
+		count_finish(c, false, c->count.num_pending);
 	} else if (count_first_block(c, &n)) {
 		count_finish(c, true, n);
 	}
@@ -172,101 +174,101 @@ static void count_read_done(struct stream_read *r)
 
 static void count_stop(struct consumer *c)
 {
-	if (c->counting) stream_read_cancel(&c->count_read);
-	if (c->counting || c->walking) {
-		stream_count_end(&c->counter);
+	if (c->count.is_reading) stream_read_cancel(&c->count.read);
+	if (c->count.is_reading || c->count.is_walking) {
+		stream_count_end(&c->count.counter);
 		first_count_done(c);
 	}
-	fair_step_cancel(&c->count_step);
-	c->counting = c->walking = false;
+	fair_step_cancel(&c->count.step);
+	c->count.is_reading = c->count.is_walking = false;
 }
 
 static void count_start(struct consumer *c)
 {
-	uint64_t from = u64_max(c->sent_sseq + 1, consumer_first_new_seq(c)), n = 0;
-	uint64_t last = seq_set_count(&c->last_per_subject, c->sent_sseq + 1);
+	uint64_t from = u64_max(c->leader.sent_sseq + 1, consumer_first_new_seq(c)), n = 0;
+	uint64_t last = seq_set_count(&c->applied.last_per_subject, c->leader.sent_sseq + 1);
 	struct stream_state state;
-	c->count_from = c->count_next = from;
-	c->count_sent_sseq = c->sent_sseq;
-	c->count_found = c->count_delivered = c->count_removed = 0;
-	c->count_besides = last;
+	c->count.from = c->count.next = from;
+	c->count.sent_sseq = c->leader.sent_sseq;
+	c->count.found = c->count.delivered = c->count.removed = 0;
+	c->count.besides = last;
 	stream_state(c->set->stream, &state);
-	c->is_ahead = c->sent_sseq > state.last_seq;
-	enum err e = stream_count_begin(c->set->stream, &c->counter, c->filters, c->config.filter_count, from);
-	c->num_pending = c->counter.bound + last; /* an upper bound until the count is complete */
+	c->count.is_ahead = c->leader.sent_sseq > state.last_seq;
+	enum err e = stream_count_begin(c->set->stream, &c->count.counter, c->filters, c->config.filter_count, from);
+	c->count.num_pending = c->count.counter.bound + last; /* an upper bound until the count is complete */
 	if (e == OK ? count_index(c, &n) : count_first_block(c, &n)) {
 		count_set(c, n);
-		c->is_first_count = false;
-		if (list_is_empty(&c->num_pending_waiters)) c->is_unannounced = false; /* else count_finish follows */
+		c->count.is_first = false;
+		if (list_is_empty(&c->count.waiters)) c->count.is_unannounced = false; /* else count_finish follows */
 	}
 }
 
 uint64_t consumer_num_pending(struct consumer *c)
 {
 	consumer_count_catch_up(c);
-	if (!c->num_pending_known && !c->counting && !c->walking) count_start(c);
-	return c->num_pending;
+	if (!c->count.is_known && !c->count.is_reading && !c->count.is_walking) count_start(c);
+	return c->count.num_pending;
 }
 
 bool consumer_is_counted(struct consumer *c)
 {
 	(void)consumer_num_pending(c);
-	return c->num_pending_known;
+	return c->count.is_known;
 }
 
 bool consumer_awaits_count(struct consumer *c)
 {
-	return c->is_first_count && !consumer_is_counted(c) && (c->counting || c->walking);
+	return c->count.is_first && !consumer_is_counted(c) && (c->count.is_reading || c->count.is_walking);
 }
 
 void consumer_when_counted(struct consumer *c, struct num_pending_waiter *w)
 {
-	list_push_back(&c->num_pending_waiters, &w->link);
+	list_push_back(&c->count.waiters, &w->link);
 }
 
 /* Runs while a record is applied, so it does not count: the end of the turn does, if a request waits. */
 void consumer_pending_changed(struct consumer *c)
 {
 	count_stop(c);
-	c->num_pending_known = false;
-	c->replay_due_ns = 0; /* the message may have been removed */
-	if (list_is_empty(&c->num_pending_waiters)) return;
+	c->count.is_known = false;
+	c->replay.due_ns = 0; /* the message may have been removed */
+	if (list_is_empty(&c->count.waiters)) return;
 	consumer_mark_dirty(c);
 	consumer_wake(c);
 }
 
 void consumer_count_turn(struct consumer *c)
 {
-	if (!list_is_empty(&c->num_pending_waiters) && !c->counting && !c->walking && consumer_is_counted(c))
-		count_finish(c, true, c->num_pending);
+	if (!list_is_empty(&c->count.waiters) && !c->count.is_reading && !c->count.is_walking && consumer_is_counted(c))
+		count_finish(c, true, c->count.num_pending);
 }
 
 /* ---- changes during a count ---- */
 
 void consumer_count_stored(struct consumer *c, uint64_t seq, struct slice subject)
 {
-	if (!c->walking) return;
-	c->num_pending++; /* the upper bound */
-	c->count_found += stream_count_is_past(c->set->stream, &c->counter, seq, subject);
+	if (!c->count.is_walking) return;
+	c->count.num_pending++; /* the upper bound */
+	c->count.found += stream_count_is_past(c->set->stream, &c->count.counter, seq, subject);
 }
 
 void consumer_count_removed(struct consumer *c, uint64_t seq, struct slice subject)
 {
-	if (!c->walking || seq <= c->count_sent_sseq || !consumer_will_deliver(c, seq, subject)) return;
-	bool is_counted =
-		seq < consumer_first_new_seq(c) || stream_count_is_past(c->set->stream, &c->counter, seq, subject);
-	if (seq > c->sent_sseq) {
-		c->count_removed += is_counted;
+	if (!c->count.is_walking || seq <= c->count.sent_sseq || !consumer_will_deliver(c, seq, subject)) return;
+	bool is_counted = seq < consumer_first_new_seq(c) ||
+			  stream_count_is_past(c->set->stream, &c->count.counter, seq, subject);
+	if (seq > c->leader.sent_sseq) {
+		c->count.removed += is_counted;
 	} else if (!is_counted) {
-		c->count_delivered--; /* compensates: its delivery was subtracted, but it was never counted */
+		c->count.delivered--; /* compensates: its delivery was subtracted, but it was never counted */
 	}
 }
 
 void consumer_count_end(struct consumer *c, bool is_deleted)
 {
 	count_stop(c);
-	c->num_pending_known = false;
-	for (struct list *node; (node = list_pop_front(&c->num_pending_waiters)) != NULL;) {
+	c->count.is_known = false;
+	for (struct list *node; (node = list_pop_front(&c->count.waiters)) != NULL;) {
 		struct num_pending_waiter *w = CONTAINER_OF(node, struct num_pending_waiter, link);
 		w->done(w, is_deleted ? NULL : c);
 	}

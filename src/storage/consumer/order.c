@@ -128,7 +128,7 @@ void order_lead(struct consumer *c, bool leading)
 {
 	if (!c->order) return;
 	c->order->is_leading = leading;
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		order_unlink(c->order, p);
 		if (!diag_fault(c->set->diag, FAULT_bug_order_keys_forgotten)) order_add(p);
@@ -238,19 +238,19 @@ bool order_hold_new(struct consumer *c, const struct stream_msg *m)
 {
 	uint64_t hash;
 	bool is_resent = pending_find(c, m->seq) != NULL; /* before its turn; it has its place */
-	ASSERT(m->seq > c->sent_sseq);
+	ASSERT(m->seq > c->leader.sent_sseq);
 	if (!is_resent && !(order_hash(c->order, m, &hash) && map_get(&c->order->keys, map_key_u64(&hash))))
 		return false;
 	uint64_t left = consumer_num_pending(c);
-	c->num_pending = left - u64_min(left, 1);
-	c->sent_sseq = m->seq;
-	c->count_delivered++;
+	c->count.num_pending = left - u64_min(left, 1);
+	c->leader.sent_sseq = m->seq;
+	c->count.delivered++;
 	if (is_resent) return true;
 	/* It takes no consumer sequence before it is delivered. */
-	struct pending *p = pending_add(c, m->seq, u64_max(c->sent_cseq, 1), 0, io_wall_ns(c->set->io));
+	struct pending *p = pending_add(c, m->seq, u64_max(c->leader.sent_cseq, 1), 0, io_wall_ns(c->set->io));
 	order_place(p, m);
 	p->changed = true;
-	list_push_back(&c->unlogged, &p->link_by_log);
+	list_push_back(&c->log.unlogged, &p->link_by_log);
 	consumer_log_soon(c);
 	return true;
 }
@@ -268,24 +268,24 @@ bool order_is_full(const struct consumer *c) { return order_held_count(c) >= HEL
 bool order_has_capacity(const struct consumer *c)
 {
 	uint64_t held = c->order->held_count;
-	ASSERT(held + c->order->keys.count <= c->pending.count);
+	ASSERT(held + c->order->keys.count <= c->pending.map.count);
 	if (order_first_unread(c) || order_is_full(c)) return false;
 	if (c->retry_delays) /* the successor of an acknowledged message waits for its turn like a retry */
 		return c->config.max_ack_pending < 0 ||
 		       consumer_occupied_count(c) < (uint64_t)c->config.max_ack_pending;
 	return c->config.max_ack_pending < 0 ||
-	       c->pending.count - held - c->parked.count < (uint64_t)c->config.max_ack_pending;
+	       c->pending.map.count - held - c->leader.parked.count < (uint64_t)c->config.max_ack_pending;
 }
 
 bool order_may_deliver_soon(const struct consumer *c)
 {
-	return c->order && (order_first_unread(c) || (c->acking_count && c->order->held_count));
+	return c->order && (order_first_unread(c) || (c->pending.acking_count && c->order->held_count));
 }
 
 void order_end_blocked_requests(struct consumer *c)
 {
 	if (c->push || order_held_count(c) == 0) return;
-	LIST_EACH_SAFE (node, &c->waiting) {
+	LIST_EACH_SAFE (node, &c->leader.waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		/* the client of a dispatcher may have its messages from an earlier request */
 		const bool is_done = q->is_now && !is_confirming(&q->confirmation) && !order_may_deliver_soon(c) &&

@@ -29,7 +29,7 @@ void owned_config_adapt(struct consumer_config *c, const struct consumers *consu
 
 struct slice consumer_memo(const struct consumer *c) { return slice_of_str(c->config.memo); }
 uint64_t consumers_owned_count(const struct consumers *consumers) { return consumers->owned_count; }
-uint64_t consumer_ended_seq(const struct consumer *c) { return c->ended_sseq; }
+uint64_t consumer_ended_seq(const struct consumer *c) { return c->applied.ended_sseq; }
 
 enum err consumer_propose_memo(struct consumer *c, struct slice memo)
 {
@@ -54,15 +54,16 @@ void consumer_propose_removal(struct consumer *c)
 void consumer_claim(struct consumer *c, const struct sink *from)
 {
 	ASSERT(c->config.memo);
-	c->claimed_by = from;
-	while (!list_is_empty(&c->waiting)) request_free(CONTAINER_OF(c->waiting.next, struct request, link_by_turn));
+	c->leader.claimed_by = from;
+	while (!list_is_empty(&c->leader.waiting))
+		request_free(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn));
 }
 
 void consumer_end_owned(struct consumer *c, uint64_t seq, struct slice refusal)
 {
 	struct pending *p = pending_find(c, seq);
 	ASSERT(c->config.memo);
-	if (!p || p->acking || !c->set->leading || c->deleting) return;
+	if (!p || p->acking || !c->set->leading || c->leader.deleting) return;
 	if (refusal.n && p->trace) pending_end_span(p, "term", "the flow has refused it");
 	if (refusal.n) (void)pending_fail(p, DEAD_REFUSED, refusal);
 	consumer_end_pending(p);
@@ -71,20 +72,21 @@ void consumer_end_owned(struct consumer *c, uint64_t seq, struct slice refusal)
 void consumer_redeliver_others(struct consumer *c, bool (*is_held)(void *arg, uint64_t seq), void *arg)
 {
 	uint64_t now_ns = io_now_ns(c->set->io);
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		bool is_due = heap_is_linked(&p->link_by_due) && p->link_by_due.key <= now_ns;
 		if (is_due || p->acking || is_held(arg, p->sseq)) continue;
 		consumer_unschedule(p);
-		heap_insert(&c->due, &p->link_by_due, now_ns); /* in this turn, so that no new message comes first */
+		heap_insert(
+			&c->leader.due, &p->link_by_due, now_ns); /* in this turn, so that no new message comes first */
 		pending_recount(p);
 	}
 }
 
 void consumer_log_now(struct consumer *c)
 {
-	if (c->acking_count) c->acked_ns = io_wall_ns(c->set->io);
-	c->is_log_due = true;
+	if (c->pending.acking_count) c->leader.acked_ns = io_wall_ns(c->set->io);
+	c->log.is_due = true;
 	consumer_log(c);
 	consumer_wake(c);
 }
@@ -94,24 +96,24 @@ void consumers_log_now(struct consumers *consumers)
 	if (!consumers->leading) return;
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		c->is_log_due = true;
+		c->log.is_due = true;
 		consumer_log(c);
 	}
 }
 
-void consumer_set_in_batch(struct consumer *c, bool is_in_batch) { c->is_in_batch = is_in_batch; }
+void consumer_set_in_batch(struct consumer *c, bool is_in_batch) { c->leader.is_in_batch = is_in_batch; }
 
 bool consumers_are_in_batch(const struct consumers *consumers)
 {
 	LIST_EACH (node, &consumers->by_id)
-		if (CONTAINER_OF(node, struct consumer, link_by_id)->is_in_batch) return true;
+		if (CONTAINER_OF(node, struct consumer, link_by_id)->leader.is_in_batch) return true;
 	return false;
 }
 
 bool consumer_is_logged(const struct consumer *c)
 {
-	if (c->acking_count || c->sent_cseq != c->delivered_cseq) return false;
-	LIST_EACH (node, &c->pending_by_seq) {
+	if (c->pending.acking_count || c->leader.sent_cseq != c->applied.delivered_cseq) return false;
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!p->logged && p->count > 0) return false; /* a resent dead letter may wait for its delivery */
 	}

@@ -26,7 +26,7 @@ void pending_take_room(struct pending *p)
 	struct consumer *c = p->consumer;
 	if (p->takes_room || c->config.is_local || consumer_dead_letter(c, p->sseq)) return;
 	p->takes_room = true;
-	c->failing_count++;
+	c->pending.failing_count++;
 	c->set->failing_count++;
 }
 
@@ -34,9 +34,9 @@ void pending_release_room(struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	if (!p->takes_room) return;
-	ASSERT(c->failing_count > 0 && c->set->failing_count >= c->failing_count);
+	ASSERT(c->pending.failing_count > 0 && c->set->failing_count >= c->pending.failing_count);
 	p->takes_room = false;
-	c->failing_count--;
+	c->pending.failing_count--;
 	c->set->failing_count--;
 }
 
@@ -47,7 +47,7 @@ void pending_park(struct pending *p)
 	consumer_unschedule(p);
 	if (order_is_held(p)) return; /* until it is the first of its key */
 	p->queue = QUEUE_PARKED;
-	heap_insert(&c->parked, &p->link_by_due, p->sseq);
+	heap_insert(&c->leader.parked, &p->link_by_due, p->sseq);
 	pending_recount(p);
 	c->set->awaits_room = true;
 	order_pass_parked(p);
@@ -61,21 +61,21 @@ bool pending_park_refused(struct pending *p, struct slice reason)
 	p->phase = PENDING_REFUSED;
 	pending_park(p);
 	pending_log_change(p);
-	c->is_log_due = true;
+	c->log.is_due = true;
 	consumer_mark_dirty(c);
 	return true;
 }
 
 struct pending *consumer_next_parked(struct consumer *c)
 {
-	if (c->parked.count == 0 || consumer_lacks_room(c)) return NULL;
-	return CONTAINER_OF(heap_min(&c->parked), struct pending, link_by_due);
+	if (c->leader.parked.count == 0 || consumer_lacks_room(c)) return NULL;
+	return CONTAINER_OF(heap_min(&c->leader.parked), struct pending, link_by_due);
 }
 
 /* A pump ends its messages in order, so it cannot park one. It may pass the limit by the messages that it has. */
 bool consumer_is_stopped_by_failures(const struct consumer *c)
 {
-	return c->parked.count >= PARKED_MAX || (c->config.memo && consumer_lacks_room(c));
+	return c->leader.parked.count >= PARKED_MAX || (c->config.memo && consumer_lacks_room(c));
 }
 
 void consumers_check_room(struct consumers *consumers)

@@ -32,7 +32,7 @@ void consumer_advise_pause(const struct consumer *c)
 
 static void pause_ended(struct io_timer *t)
 {
-	struct consumer *c = CONTAINER_OF(t, struct consumer, pause_timer);
+	struct consumer *c = CONTAINER_OF(t, struct consumer, leader.pause_timer);
 	consumer_resume_later(c);
 	if (io_timer_is_armed(t)) return;
 	consumer_advise_pause(c);
@@ -43,11 +43,11 @@ static void pause_ended(struct io_timer *t)
 void consumer_resume_later(struct consumer *c)
 {
 	if (!c->set->leading || !consumer_is_paused(c)) {
-		io_timer_stop(c->set->io, &c->pause_timer);
+		io_timer_stop(c->set->io, &c->leader.pause_timer);
 		return;
 	}
-	c->pause_timer.fire = pause_ended;
-	io_timer_start(c->set->io, &c->pause_timer, u64_min(pause_left_ns(c), SECONDS(TIMER_MAX_S)));
+	c->leader.pause_timer.fire = pause_ended;
+	io_timer_start(c->set->io, &c->leader.pause_timer, u64_min(pause_left_ns(c), SECONDS(TIMER_MAX_S)));
 }
 
 void consumer_apply_pause(struct consumer *c, int64_t until_ns)
@@ -101,7 +101,7 @@ void consumers_pause(struct consumers *consumers, struct slice name, int64_t unt
 		.stream_req = { .done = pause_applied }, .set = consumers, .req = r, .id = c ? c->id : 0
 	};
 	r->error = (struct js_error) { 0 };
-	if (!c || c->deleting) (void)js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL);
+	if (!c || c->leader.deleting) (void)js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL);
 	if (r->error.id == JS_OK && !owned_refuses(c, &r->error)) {
 		record_pause(&b, p->id, until_ns);
 		enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), &p->stream_req);

@@ -16,20 +16,20 @@ enum {
 
 void consumer_charge(struct consumer *c, size_t bytes)
 {
-	c->pending_bytes += bytes;
+	c->pending.bytes += bytes;
 	if (c->set->account) mem_quota_charge_lasting(&c->set->account->memory, bytes);
 }
 
 void consumer_release(struct consumer *c, size_t bytes)
 {
-	ASSERT(bytes <= c->pending_bytes);
-	c->pending_bytes -= bytes;
+	ASSERT(bytes <= c->pending.bytes);
+	c->pending.bytes -= bytes;
 	if (c->set->account) mem_quota_release_lasting(&c->set->account->memory, bytes);
 }
 
 bool consumer_lacks_memory(const struct consumer *c)
 {
-	return c->pending.count - c->acking_count >= PENDING_GUARANTEED && c->set->account &&
+	return c->pending.map.count - c->pending.acking_count >= PENDING_GUARANTEED && c->set->account &&
 	       mem_quota_is_full_of_lasting(&c->set->account->memory);
 }
 
@@ -53,12 +53,12 @@ struct slice pending_key(const void *item) { return map_key_u64(&((const struct 
 struct pending *pending_find(const struct consumer *c, uint64_t sseq)
 {
 	/* Acks mostly come in order. */
-	struct list *head = list_first(&c->pending_by_seq);
+	struct list *head = list_first(&c->pending.by_seq);
 	struct pending *first = head ? CONTAINER_OF(head, struct pending, link_by_seq) : NULL;
-	return first && first->sseq == sseq ? first : map_get(&c->pending, map_key_u64(&sseq));
+	return first && first->sseq == sseq ? first : map_get(&c->pending.map, map_key_u64(&sseq));
 }
 
-size_t consumer_pending_count(const struct consumer *c) { return c->pending.count; }
+size_t consumer_pending_count(const struct consumer *c) { return c->pending.map.count; }
 bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pending_find(c, seq) != NULL; }
 
 static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
@@ -66,17 +66,17 @@ static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, st
 /* Sequences ascend, so it nearly always goes to the back. Resent dead letters ascend too, but begin anywhere. */
 static void pending_insert(struct consumer *c, struct pending *p)
 {
-	struct list *head = &c->pending_by_seq, *before = head;
+	struct list *head = &c->pending.by_seq, *before = head;
 	if (!list_is_empty(head) && pending_seq_at(head->prev) > p->sseq) {
-		if (c->last_inserted && c->last_inserted->sseq < p->sseq)
-			before = &c->last_inserted->link_by_seq;
+		if (c->pending.last_inserted && c->pending.last_inserted->sseq < p->sseq)
+			before = &c->pending.last_inserted->link_by_seq;
 		else if (pending_seq_at(head->next) > p->sseq)
 			before = head->next;
 		while (before != head && pending_seq_at(before) < p->sseq) before = before->next;
 		while (before->prev != head && pending_seq_at(before->prev) > p->sseq) before = before->prev;
 		ASSERT(before != head && pending_seq_at(before) > p->sseq);
 		ASSERT(before->prev == head || pending_seq_at(before->prev) < p->sseq);
-		c->last_inserted = p;
+		c->pending.last_inserted = p;
 	}
 	list_insert_before(before, &p->link_by_seq);
 }
@@ -86,11 +86,11 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 	struct pending *p = mem_alloc(sizeof *p);
 	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
 	p->first_time_ns = count ? time_ns : 0;
-	c->pending_counts[p->state]++;
+	c->pending.by_state[p->state]++;
 	pending_recount(p);
 	p->is_resent = consumer_is_resent(c, sseq);
-	c->resent_pending_count += p->is_resent;
-	void *old = map_put(&c->pending, p);
+	c->pending.resent_count += p->is_resent;
+	void *old = map_put(&c->pending.map, p);
 	ASSERT(old == NULL);
 	pending_insert(c, p);
 	consumer_charge(c, PENDING_MEMORY_BYTES);
@@ -101,14 +101,14 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 
 static bool has_off_filter(const struct consumer *c)
 {
-	if (list_is_empty(&c->pending_by_seq)) return false;
-	const struct pending *first = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq);
-	return first->sseq <= c->off_filter_max_seq;
+	if (list_is_empty(&c->pending.by_seq)) return false;
+	const struct pending *first = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
+	return first->sseq <= c->pending.off_filter_max_seq;
 }
 
 void pending_mark_off_filter(struct consumer *c, uint64_t sseq)
 {
-	c->off_filter_max_seq = u64_max(c->off_filter_max_seq, sseq);
+	c->pending.off_filter_max_seq = u64_max(c->pending.off_filter_max_seq, sseq);
 	if (has_off_filter(c) && !list_is_linked(&c->link_by_off_filter))
 		list_push_back(&c->set->off_filter, &c->link_by_off_filter);
 }
@@ -116,25 +116,25 @@ void pending_mark_off_filter(struct consumer *c, uint64_t sseq)
 void pending_free(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	const struct pending *removed = map_del(&c->pending, map_key_u64(&p->sseq));
+	const struct pending *removed = map_del(&c->pending.map, map_key_u64(&p->sseq));
 	ASSERT(removed == p);
-	if (c->last_inserted == p) c->last_inserted = NULL;
+	if (c->pending.last_inserted == p) c->pending.last_inserted = NULL;
 	list_remove(&p->link_by_seq);
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);
 	consumer_unschedule(p);
-	c->pending_counts[p->state]--;
+	c->pending.by_state[p->state]--;
 	list_remove_if_linked(&p->link_by_silence);
 	if (c->order) order_remove(p);
-	ASSERT(!p->acking || c->acking_count > 0);
-	ASSERT(p->count <= 1 || c->redelivered_count > 0);
-	ASSERT(!p->is_resent || c->resent_pending_count > 0);
-	if (p->acking) c->acking_count--;
+	ASSERT(!p->acking || c->pending.acking_count > 0);
+	ASSERT(p->count <= 1 || c->pending.redelivered_count > 0);
+	ASSERT(!p->is_resent || c->pending.resent_count > 0);
+	if (p->acking) c->pending.acking_count--;
 	pending_release_room(p);
-	if (p->count > 1) c->redelivered_count--;
-	c->resent_pending_count -= p->is_resent;
+	if (p->count > 1) c->pending.redelivered_count--;
+	c->pending.resent_count -= p->is_resent;
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n);
-	if (c->awaits_memory) consumer_mark_if_waiting(c);
+	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
 	pending_free_unlinked(p);
 }
 
@@ -149,16 +149,16 @@ void pending_free_unlinked(struct pending *p)
 
 void consumer_update_floor(struct consumer *c)
 {
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!p->logged || diag_fault(c->set->diag, FAULT_bug_floor_ahead)) continue;
-		c->floor_sseq =
-			u64_max(c->floor_sseq, u64_min(p->sseq - 1, c->delivered_sseq)); /* resent ones may be ahead */
-		c->floor_cseq = u64_max(c->floor_cseq, p->cseq - 1);
+		c->applied.floor_sseq = u64_max(c->applied.floor_sseq,
+			u64_min(p->sseq - 1, c->applied.delivered_sseq)); /* resent ones may be ahead */
+		c->applied.floor_cseq = u64_max(c->applied.floor_cseq, p->cseq - 1);
 		return;
 	}
-	c->floor_sseq = c->delivered_sseq;
-	c->floor_cseq = c->delivered_cseq;
+	c->applied.floor_sseq = c->applied.delivered_sseq;
+	c->applied.floor_cseq = c->applied.delivered_cseq;
 }
 
 bool consumers_need_msg_meta(const struct consumers *consumers)

@@ -37,9 +37,9 @@ static bool pin_advisory_begin(struct advisory *a, struct consumer *c, const cha
 void pin_end(struct consumer *c, const char *reason)
 {
 	struct advisory a;
-	io_timer_stop(c->set->io, &c->pin.timer);
-	c->pin.id[0] = '\0';
-	c->pin.since_ns = 0;
+	io_timer_stop(c->set->io, &c->leader.pin.timer);
+	c->leader.pin.id[0] = '\0';
+	c->leader.pin.since_ns = 0;
 	if (!reason || !pin_advisory_begin(&a, c, "advisory.v1.consumer_group_unpinned", "UNPINNED")) return;
 	advisory_text(&a, "reason", slice_of_str(reason));
 	advisory_send(&a);
@@ -47,7 +47,7 @@ void pin_end(struct consumer *c, const char *reason)
 
 static void pin_expired(struct io_timer *t)
 {
-	struct consumer *c = CONTAINER_OF(t, struct consumer, pin.timer);
+	struct consumer *c = CONTAINER_OF(t, struct consumer, leader.pin.timer);
 	pin_end(c, "timeout");
 	consumer_mark_dirty(c);
 	consumer_wake(c);
@@ -55,24 +55,24 @@ static void pin_expired(struct io_timer *t)
 
 static void pin_extend(struct consumer *c)
 {
-	c->pin.timer.fire = pin_expired;
-	io_timer_start(c->set->io, &c->pin.timer, (uint64_t)c->config.priority_timeout_ns);
+	c->leader.pin.timer.fire = pin_expired;
+	io_timer_start(c->set->io, &c->leader.pin.timer, (uint64_t)c->config.priority_timeout_ns);
 }
 
 static void pin_begin(struct consumer *c, struct request *q)
 {
 	struct advisory a;
-	consumer_random_name(c->set->io, c->pin.id, sizeof c->pin.id);
-	c->pin.number++;
-	c->pin.since_ns = io_wall_ns(c->set->io);
-	q->pin = c->pin.number;
+	consumer_random_name(c->set->io, c->leader.pin.id, sizeof c->leader.pin.id);
+	c->leader.pin.number++;
+	c->leader.pin.since_ns = io_wall_ns(c->set->io);
+	q->pin = c->leader.pin.number;
 	pin_extend(c);
 	if (!pin_advisory_begin(&a, c, "advisory.v1.consumer_group_pinned", "PINNED")) return;
-	advisory_text(&a, "pinned_id", slice_of_str(c->pin.id));
+	advisory_text(&a, "pinned_id", slice_of_str(c->leader.pin.id));
 	advisory_send(&a);
 }
 
-static bool has_pin(const struct consumer *c) { return c->pin.id[0] != '\0'; }
+static bool has_pin(const struct consumer *c) { return c->leader.pin.id[0] != '\0'; }
 
 bool consumer_unpin(struct consumer *c, struct slice group)
 {
@@ -85,7 +85,7 @@ bool consumer_unpin(struct consumer *c, struct slice group)
 
 struct slice consumer_pin_id(const struct consumer *c)
 {
-	return c->config.priority_policy == PRIORITY_PINNED ? slice_of_str(c->pin.id) : SLICE_NULL;
+	return c->config.priority_policy == PRIORITY_PINNED ? slice_of_str(c->leader.pin.id) : SLICE_NULL;
 }
 
 /* ---- arriving requests ---- */
@@ -106,7 +106,7 @@ const char *priority_check(struct consumer *c, const struct pull_priority *p)
 	if (!priority_config_has_group(config, slice_of_str(p->group)))
 		return "400 Bad Request - Invalid Priority Group";
 	if (!has_pin(c) || !p->id) return NULL;
-	if (!slice_eq_str(slice_of_str(p->id), c->pin.id)) return "423 Nats-Pin-Id mismatch";
+	if (!slice_eq_str(slice_of_str(p->id), c->leader.pin.id)) return "423 Nats-Pin-Id mismatch";
 	pin_extend(c);
 	return NULL;
 }
@@ -118,14 +118,14 @@ void priority_set(struct request *q, const struct pull_priority *p)
 	q->min_pending = p->min_pending;
 	q->min_ack_pending = p->min_ack_pending;
 	q->priority = p->is_object ? (int)p->priority : PRIORITY_MAX + 1;
-	if (p->id) q->pin = slice_eq_str(text_or_null(p->id), c->pin.id) ? c->pin.number : UINT64_MAX;
+	if (p->id) q->pin = slice_eq_str(text_or_null(p->id), c->leader.pin.id) ? c->leader.pin.number : UINT64_MAX;
 }
 
 void request_enqueue(struct request *q)
 {
 	struct consumer *c = q->consumer;
-	struct list *before = &c->waiting;
-	while (c->config.priority_policy == PRIORITY_ORDERED && before->prev != &c->waiting &&
+	struct list *before = &c->leader.waiting;
+	while (c->config.priority_policy == PRIORITY_ORDERED && before->prev != &c->leader.waiting &&
 		CONTAINER_OF(before->prev, struct request, link_by_turn)->priority > q->priority)
 		before = before->prev;
 	list_push_back(before, &q->link_by_turn);
@@ -136,7 +136,7 @@ void request_enqueue(struct request *q)
 static bool overflows(struct consumer *c, const struct request *q)
 {
 	if (q->min_pending <= 0 && q->min_ack_pending <= 0) return true;
-	uint64_t ack_pending = c->pending.count - c->acking_count;
+	uint64_t ack_pending = c->pending.map.count - c->pending.acking_count;
 	return (q->min_pending > 0 && (uint64_t)q->min_pending <= consumer_num_pending(c)) ||
 	       (q->min_ack_pending > 0 && (uint64_t)q->min_ack_pending <= ack_pending);
 }
@@ -146,18 +146,18 @@ enum priority_turn priority_turn_of(struct request *q)
 	struct consumer *c = q->consumer;
 	if (is_confirming(&q->confirmation)) return TURN_LATER;
 	if (router_is_congested(&c->set->account->router, request_reply(q))) {
-		c->is_congested = true;
+		c->leader.is_congested = true;
 		return TURN_LATER;
 	}
 	if (c->config.priority_policy == PRIORITY_OVERFLOW) return overflows(c, q) ? TURN_NOW : TURN_LATER;
 	if (c->config.priority_policy != PRIORITY_PINNED) return TURN_NOW;
-	if (q->pin && (!has_pin(c) || q->pin != c->pin.number)) return TURN_NEVER;
+	if (q->pin && (!has_pin(c) || q->pin != c->leader.pin.number)) return TURN_NEVER;
 	return q->pin || !has_pin(c) ? TURN_NOW : TURN_LATER;
 }
 
 bool consumer_has_turn(const struct consumer *c)
 {
-	LIST_EACH (node, &c->waiting)
+	LIST_EACH (node, &c->leader.waiting)
 		if (priority_turn_of(CONTAINER_OF(node, struct request, link_by_turn)) != TURN_LATER) return true;
 	return false;
 }
@@ -174,9 +174,9 @@ void priority_print(struct buf *b, const struct consumer *c)
 	json_begin_array(b, "priority_groups");
 	json_begin_object(b, NULL);
 	json_put_str(b, "group", priority_group(c));
-	if (has_pin(c)) json_put_str(b, "pinned_client_id", c->pin.id);
+	if (has_pin(c)) json_put_str(b, "pinned_client_id", c->leader.pin.id);
 	json_key(b, "pinned_ts");
-	js_json_time_print(b, has_pin(c) ? c->pin.since_ns : INT64_MIN);
+	js_json_time_print(b, has_pin(c) ? c->leader.pin.since_ns : INT64_MIN);
 	json_end_object(b);
 	json_end_array(b);
 }

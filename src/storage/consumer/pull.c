@@ -61,17 +61,17 @@ static struct reply_to request_reply_to(const struct request *q)
 void request_free(struct request *q)
 {
 	struct consumer *c = q->consumer;
-	ASSERT(c->waiting_count > 0);
+	ASSERT(c->leader.waiting_count > 0);
 	list_remove_if_linked(&q->link_by_turn);
 	group_confirmation_cancel(&q->confirmation.group);
 	io_timer_stop(c->set->io, &q->expiry);
 	io_timer_stop(c->set->io, &q->heartbeat);
-	c->waiting_count--;
+	c->leader.waiting_count--;
 	consumer_push_request_freed(c, q);
 	receiver_unref(q->receiver);
 	mem_free(q->owner);
 	mem_free(q);
-	if (c->waiting_count == 0) consumer_restart_idle_timer(c);
+	if (c->leader.waiting_count == 0) consumer_restart_idle_timer(c);
 }
 
 /* Removes the request before it sends the status, because the receiver may send the next request at once. */
@@ -85,8 +85,8 @@ void request_end(struct request *q, const char *status, bool with_pending)
 
 void consumer_end_requests(struct consumer *c, const char *status)
 {
-	while (!list_is_empty(&c->waiting))
-		request_end(CONTAINER_OF(c->waiting.next, struct request, link_by_turn), status, false);
+	while (!list_is_empty(&c->leader.waiting))
+		request_end(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn), status, false);
 }
 
 static struct slice request_key(const void *item) { return request_reply(item); }
@@ -98,7 +98,7 @@ static void requests_end_for_repeat(struct consumer *c, bool only_by_name)
 	struct list ending; /* apart, because a receiver may send the next request at once */
 	map_init(&by_inbox, c->set->by_name.seed, request_key);
 	list_init(&ending);
-	LIST_EACH_SAFE (at, &c->waiting) {
+	LIST_EACH_SAFE (at, &c->leader.waiting) {
 		struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
 		if (only_by_name && !q->is_by_name) continue;
 		list_remove(at);
@@ -118,28 +118,28 @@ static void requests_end_for_repeat(struct consumer *c, bool only_by_name)
 
 void consumer_end_requests_for_successor(struct consumer *c)
 {
-	while (!list_is_empty(&c->waiting)) requests_end_for_repeat(c, false);
+	while (!list_is_empty(&c->leader.waiting)) requests_end_for_repeat(c, false);
 }
 
 void consumer_end_requests_by_name(struct consumer *c)
 {
-	if (c->waiting_count) requests_end_for_repeat(c, true);
+	if (c->leader.waiting_count) requests_end_for_repeat(c, true);
 }
 
 void consumer_hand_over_requests(struct consumer *c)
 {
 	ASSERT(!c->push && list_is_empty(&c->set->handed_over));
-	list_splice_back(&c->set->handed_over, &c->waiting);
-	c->waiting_count = 0;
+	list_splice_back(&c->set->handed_over, &c->leader.waiting);
+	c->leader.waiting_count = 0;
 }
 
 void consumer_take_over_requests(struct consumer *c)
 {
 	if (list_is_empty(&c->set->handed_over)) return;
-	list_splice_back(&c->waiting, &c->set->handed_over);
-	LIST_EACH (node, &c->waiting) {
+	list_splice_back(&c->leader.waiting, &c->set->handed_over);
+	LIST_EACH (node, &c->leader.waiting) {
 		CONTAINER_OF(node, struct request, link_by_turn)->consumer = c;
-		c->waiting_count++;
+		c->leader.waiting_count++;
 	}
 	consumer_watch(c);
 	consumer_restart_idle_timer(c);
@@ -150,7 +150,7 @@ void consumers_end_pulls(struct consumers *consumers, const struct sink *from)
 {
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		LIST_EACH_SAFE (at, &c->waiting) {
+		LIST_EACH_SAFE (at, &c->leader.waiting) {
 			struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
 			if (!from || q->from == from) request_end(q, "409 Server Shutdown", true);
 		}
@@ -163,7 +163,7 @@ void consumers_check_owners(struct consumers *consumers)
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		consumer_push_check_owner(c);
-		LIST_EACH_SAFE (at, &c->waiting) {
+		LIST_EACH_SAFE (at, &c->leader.waiting) {
 			struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
 			const struct slice named =
 				q->is_by_name ? slice_first(stream, stream.n - strlen("$1")) : stream;
@@ -171,7 +171,7 @@ void consumers_check_owners(struct consumers *consumers)
 						consumer_name(c), request_reply(q)))
 				request_end(q, "409 Permission Revoked", true);
 		}
-		if (c->waiting_count == 0 && !consumer_push_is_bound(c)) continue;
+		if (c->leader.waiting_count == 0 && !consumer_push_is_bound(c)) continue;
 		consumer_mark_dirty(c); /* a message may have waited for a receiver with the right to it */
 		consumer_wake(c);
 	}
@@ -181,7 +181,7 @@ void consumers_check_owners(struct consumers *consumers)
 static void consumer_revoke_pulls(struct consumer *c, struct sink_origin sender)
 {
 	const struct slice user = lineage_decode(sender.actor).user;
-	LIST_EACH_SAFE (at, &c->waiting) {
+	LIST_EACH_SAFE (at, &c->leader.waiting) {
 		struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
 		if (user.n && q->receiver && slice_eq(slice_of_str(q->owner), sender.user) &&
 			slice_eq(lineage_decode(slice_of(q->receiver->actor, q->receiver->actor_n)).user, user))
@@ -213,7 +213,7 @@ static void heartbeat_fired(struct io_timer *t)
 	}
 	io_timer_start(c->set->io, &q->heartbeat, q->heartbeat_ns);
 	buf_printf(&b, "NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n\r\n",
-		(unsigned long long)c->sent_cseq, (unsigned long long)c->sent_sseq);
+		(unsigned long long)c->leader.sent_cseq, (unsigned long long)c->leader.sent_sseq);
 	consumer_send_status(c, request_reply_to(q), SLICE_NULL, buf_slice(&b));
 	buf_deinit(&b);
 }
@@ -240,7 +240,7 @@ bool request_has_subscriber(const struct request *q)
 
 void consumer_drop_dead_requests(struct consumer *c)
 {
-	LIST_EACH_SAFE (node, &c->waiting) {
+	LIST_EACH_SAFE (node, &c->leader.waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		if (!request_has_subscriber(q)) request_free(q);
 	}
@@ -251,7 +251,7 @@ void consumer_drop_dead_requests(struct consumer *c)
 static uint64_t last_wait_end(const struct consumer *c)
 {
 	uint64_t last = 0;
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (heap_is_linked(&p->link_by_due)) last = u64_max(last, p->link_by_due.key);
 	}
@@ -262,20 +262,21 @@ static uint64_t last_wait_end(const struct consumer *c)
  * counts do not keep the consumer: monitoring may cause them forever. */
 static bool consumer_owes_answer(const struct consumer *c)
 {
-	const bool is_counting = c->counting || c->walking || !list_is_empty(&c->num_pending_waiters);
-	return (c->is_unannounced && is_counting) || consumer_is_requested(c);
+	const bool is_counting = c->count.is_reading || c->count.is_walking || !list_is_empty(&c->count.waiters);
+	return (c->count.is_unannounced && is_counting) || consumer_is_requested(c);
 }
 
 static void idle_timer_fire(struct io_timer *t)
 {
-	struct consumer *c = CONTAINER_OF(t, struct consumer, idle_timer);
+	struct consumer *c = CONTAINER_OF(t, struct consumer, leader.idle_timer);
 	uint64_t now = io_now_ns(c->set->io), threshold = (uint64_t)c->config.inactive_threshold_ns,
 		 end = last_wait_end(c);
 	consumer_drop_dead_requests(c);
-	if (c->waiting_count || consumer_is_frozen(c) || consumer_owes_answer(c)) {
+	if (c->leader.waiting_count || consumer_is_frozen(c) || consumer_owes_answer(c)) {
 		consumer_restart_idle_timer(c);
 	} else if (!c->push && end > now - u64_min(now, threshold)) {
-		io_timer_start(c->set->io, &c->idle_timer, end > now ? end - now + threshold : threshold - (now - end));
+		io_timer_start(
+			c->set->io, &c->leader.idle_timer, end > now ? end - now + threshold : threshold - (now - end));
 	} else {
 		consumer_expire(c);
 	}
@@ -285,17 +286,17 @@ static void idle_timer_fire(struct io_timer *t)
 void consumer_restart_idle_timer(struct consumer *c)
 {
 	if (!c->set->leading || c->config.inactive_threshold_ns <= 0 || consumer_push_is_bound(c)) {
-		io_timer_stop(c->set->io, &c->idle_timer); /* an update may have removed the threshold */
+		io_timer_stop(c->set->io, &c->leader.idle_timer); /* an update may have removed the threshold */
 		return;
 	}
-	if (c->push && io_timer_is_armed(&c->idle_timer)) return;
-	c->idle_timer.fire = idle_timer_fire;
-	io_timer_start(c->set->io, &c->idle_timer, (uint64_t)c->config.inactive_threshold_ns);
+	if (c->push && io_timer_is_armed(&c->leader.idle_timer)) return;
+	c->leader.idle_timer.fire = idle_timer_fire;
+	io_timer_start(c->set->io, &c->leader.idle_timer, (uint64_t)c->config.inactive_threshold_ns);
 }
 
 void consumer_renew(struct consumer *c)
 {
-	io_timer_stop(c->set->io, &c->idle_timer);
+	io_timer_stop(c->set->io, &c->leader.idle_timer);
 	consumer_restart_idle_timer(c);
 }
 
@@ -310,8 +311,8 @@ static bool consumer_has_place_for(const struct consumer *c, const struct pull_r
 	const bool is_dispatched = p->is_now || p->is_probe;
 	const int64_t most = is_dispatched ? DISPATCHED_MAX : c->config.max_waiting;
 	int64_t count = 0;
-	if ((int64_t)c->waiting_count < most) return true;
-	LIST_EACH (node, &c->waiting) {
+	if ((int64_t)c->leader.waiting_count < most) return true;
+	LIST_EACH (node, &c->leader.waiting) {
 		const struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		count += (q->is_now || q->is_probe) == is_dispatched;
 	}
@@ -325,7 +326,7 @@ static const char *check_waiting(struct consumer *c, const struct pull_request *
 		bool is_known = !consumer_needs_confirmation(c) && !stream_has_early_acks(c->set->stream, UINT64_MAX);
 		if (there == 0 && p->expires_ns == 0 && is_known) return "404 No Messages";
 		if (there > 0) consumer_drop_dead_requests(c);
-		LIST_EACH (node, &c->waiting) {
+		LIST_EACH (node, &c->leader.waiting) {
 			const struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 			if (!q->is_probe) requested += (uint64_t)q->left;
 		}
@@ -357,7 +358,7 @@ struct request *request_make(struct consumer *c, struct slice reply, int64_t cou
 	memcpy(q->reply, reply.p, reply.n);
 	q->expiry.fire = request_expired;
 	q->heartbeat.fire = heartbeat_fired;
-	c->waiting_count++;
+	c->leader.waiting_count++;
 	consumer_watch(c);
 	return q;
 }
@@ -385,17 +386,18 @@ static void consumer_accept_pull(
 		return;
 	}
 	struct reply_to to = { reply, sink_audience(from, reply) };
-	const char *refused = c->deleting && !c->is_rewinding ? "409 Consumer Deleted"
-			      : c->config.deliver_subject     ? "409 Consumer is push based"
-							      : pull_check(c, body, &p, text);
-	if (!refused && c->config.memo && (!from || from != c->claimed_by)) refused = "409 Consumer belongs to a flow";
+	const char *refused = c->leader.deleting && !c->leader.is_rewinding ? "409 Consumer Deleted"
+			      : c->config.deliver_subject                   ? "409 Consumer is push based"
+									    : pull_check(c, body, &p, text);
+	if (!refused && c->config.memo && (!from || from != c->leader.claimed_by))
+		refused = "409 Consumer belongs to a flow";
 	if (!refused && consumer_is_frozen(c)) refused = CONSUMER_FROZEN_STATUS;
 	if (!refused) refused = check_waiting(c, &p);
 	if (refused) {
 		/* Clients repeat a refused request at once. Without a status they wait until they miss heartbeats. */
 		bool is_silent = refused == too_many_waiting && p.heartbeat_ns > 0;
 		if (!is_silent) send_status(c, to, refused, NULL, false);
-		if (!c->deleting) consumer_restart_idle_timer(c);
+		if (!c->leader.deleting) consumer_restart_idle_timer(c);
 		pull_request_deinit(&p);
 		return;
 	}

@@ -29,7 +29,7 @@ struct push {
 	struct router_watch watch; /* of the deliver subject */
 	struct msg delivery;       /* for the watch; its subjects are in `subjects` */
 	struct buf subjects;
-	struct request *request; /* borrowed from consumer->waiting; NULL while deliveries must wait */
+	struct request *request; /* borrowed from consumer->leader.waiting; NULL while deliveries must wait */
 	struct io_timer heartbeat_timer, resume_timer;
 	uint64_t active_ns; /* last message or heartbeat */
 	uint64_t resume_ns; /* deliveries wait until then */
@@ -88,7 +88,7 @@ void consumer_push_update(struct consumer *c)
 	uint64_t now = io_now_ns(c->set->io);
 	bool waits = push_is_open(p) && p->resume_ns > now;
 	if (waits) io_timer_start(c->set->io, &p->resume_timer, p->resume_ns - now);
-	bool may_send = push_is_open(p) && !waits && !c->deleting;
+	bool may_send = push_is_open(p) && !waits && !c->leader.deleting;
 	if (may_send && !p->request) {
 		p->request = request_make(c, slice_of_str(c->config.deliver_subject), INT64_MAX);
 		request_enqueue(p->request);
@@ -158,9 +158,9 @@ static uint64_t push_passed_sseq(struct consumer *c)
 {
 	struct stream_state state;
 	if (!consumer_serves_source(&c->config) || !consumer_is_counted(c) || consumer_num_pending(c))
-		return c->sent_sseq;
+		return c->leader.sent_sseq;
 	stream_state(c->set->stream, &state);
-	return u64_max(c->sent_sseq, state.last_seq);
+	return u64_max(c->leader.sent_sseq, state.last_seq);
 }
 
 static void push_ask_for_answer(struct push *p);
@@ -168,14 +168,16 @@ static void push_ask_for_answer(struct push *p);
 static bool push_lacks_acks(const struct push *p)
 {
 	const struct consumer *c = p->consumer;
-	return c->config.ack_policy == ACK_FLOW_CONTROL && !p->answer_subject.n && c->pending.count > c->acking_count;
+	return c->config.ack_policy == ACK_FLOW_CONTROL && !p->answer_subject.n &&
+	       c->pending.map.count > c->pending.acking_count;
 }
 
 /* Appends the headers for the sequences behind the last delivery, up to `last`. Returns false if none is unused. */
 static bool push_print_unused(struct buf *b, const struct consumer *c, uint64_t last)
 {
-	if (!c->config.sourcing || c->config.filter_count || c->where.condition || last <= c->sent_sseq) return false;
-	uint64_t first = stream_unused_from(c->set->stream, c->sent_sseq + 1, last);
+	if (!c->config.sourcing || c->config.filter_count || c->where.condition || last <= c->leader.sent_sseq)
+		return false;
+	uint64_t first = stream_unused_from(c->set->stream, c->leader.sent_sseq + 1, last);
 	if (first > last) return false;
 	buf_printf(b, SOURCE_UNUSED_FIRST_KEY ": %llu\r\n" SOURCE_UNUSED_LAST_KEY ": %llu\r\n",
 		(unsigned long long)first, (unsigned long long)last);
@@ -232,7 +234,7 @@ static void push_send_heartbeat(struct push *p)
 	struct buf b = { 0 };
 	uint64_t passed = push_passed_sseq(c), delayed = c->config.sourcing ? stream_delayed_count(c->set->stream) : 0;
 	buf_printf(&b, "NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
-		(unsigned long long)c->sent_cseq, (unsigned long long)passed);
+		(unsigned long long)c->leader.sent_cseq, (unsigned long long)passed);
 	(void)push_print_unused(&b, c, passed);
 	if (consumer_sends_details(c)) {
 		buf_printf(&b, SOURCE_PENDING_KEY ": %llu\r\n", (unsigned long long)consumer_num_pending(c));
@@ -330,7 +332,7 @@ void consumer_push_sent(struct consumer *c, uint64_t size)
 
 void consumer_redeliver_all(struct consumer *c)
 {
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!c->retry_delays || p->phase == PENDING_RUNNING) consumer_schedule(p, 1);
 	}

@@ -31,9 +31,9 @@ struct taker_search {
 
 static bool search_passes_over(const struct taker_search *s, const struct consumer *c)
 {
-	if (c == s->except || c->deleting || !consumer_is_group(c)) return true;
-	if (s->msg->seq < c->covered_from_sseq && !consumer_needs(c, s->msg->seq)) return true;
-	return s->msg->seq <= c->sent_sseq && consumer_starts_behind(c, s->msg);
+	if (c == s->except || c->leader.deleting || !consumer_is_group(c)) return true;
+	if (s->msg->seq < c->applied.covered_from_sseq && !consumer_needs(c, s->msg->seq)) return true;
+	return s->msg->seq <= c->leader.sent_sseq && consumer_starts_behind(c, s->msg);
 }
 
 static bool is_no_unfiltered_taker(struct consumer *c, void *arg)
@@ -66,7 +66,7 @@ const struct consumer *consumers_first_group(const struct consumers *consumers)
 {
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (consumer_is_group(c) && !c->deleting) return c;
+		if (consumer_is_group(c) && !c->leader.deleting) return c;
 	}
 	return NULL;
 }
@@ -78,12 +78,13 @@ void consumer_on_filter_change(struct consumer *c)
 {
 	struct stream_state stream;
 	stream_state(c->set->stream, &stream);
-	c->covered_from_sseq = u64_max(c->covered_from_sseq, (c->set->leading ? c->sent_sseq : stream.last_seq) + 1);
+	c->applied.covered_from_sseq =
+		u64_max(c->applied.covered_from_sseq, (c->set->leading ? c->leader.sent_sseq : stream.last_seq) + 1);
 }
 
 static bool may_have_left_out(struct consumer *c, void *seq)
 {
-	return !consumer_is_group(c) || c->where.condition || *(const uint64_t *)seq < c->covered_from_sseq;
+	return !consumer_is_group(c) || c->where.condition || *(const uint64_t *)seq < c->applied.covered_from_sseq;
 }
 
 bool consumers_have_finished(const struct consumers *consumers, uint64_t seq, struct slice subject)

@@ -108,5 +108,6 @@ int64_t pending_retry_ns(const struct pending *p)
 
 uint64_t consumer_occupied_count(const struct consumer *c)
 {
-	return c->retry_delays ? c->deadlines.count : c->pending.count - c->acking_count - c->parked.count;
+	return c->retry_delays ? c->leader.deadlines.count
+			       : c->pending.map.count - c->pending.acking_count - c->leader.parked.count;
 }

@@ -44,7 +44,7 @@ void consumer_trace_delivery(struct consumer *c, const struct stream_msg *m)
 	struct span span = consumer_span(c, SPAN_DELIVER, m->seq, p ? p->count : 1);
 	span.parent = trace_context_child(&producer, span.stream, m->seq);
 	const struct trace_context inside =
-		trace_context_child(&span.parent, c->name, (uint64_t)c->created_ns + c->sent_cseq);
+		trace_context_child(&span.parent, c->name, (uint64_t)c->created_ns + c->leader.sent_cseq);
 	span.id = inside.span_id;
 	span.start_ns = p && p->trace ? p->trace->ended_ns : m->time_ns;
 	span.subject = m->subject;

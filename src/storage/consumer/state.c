@@ -144,8 +144,8 @@ void record_state(struct buf *b, struct consumer *c)
 	int64_t now_ns = io_wall_ns(c->set->io);
 	size_t bytes = 0;
 	list_init(&part);
-	while (bytes < STATE_BYTES_MAX && !list_is_empty(&c->unlogged)) {
-		struct list *node = list_pop_front(&c->unlogged);
+	while (bytes < STATE_BYTES_MAX && !list_is_empty(&c->log.unlogged)) {
+		struct list *node = list_pop_front(&c->log.unlogged);
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		bytes += p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
 		if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
@@ -155,11 +155,11 @@ void record_state(struct buf *b, struct consumer *c)
 		if (!p->is_resent) sseq = u64_max(sseq, p->sseq);
 		list_push_back(&part, node);
 	}
-	bool is_last = list_is_empty(&c->unlogged);
+	bool is_last = list_is_empty(&c->log.unlogged);
 	record_head(b, STATE, c->id);
-	buf_append_le64(b, is_last ? c->sent_cseq : cseq);
-	buf_append_le64(b, is_last ? c->sent_sseq : sseq);
-	c->proposed_cseq = is_last ? c->sent_cseq : u64_max(c->proposed_cseq, cseq);
+	buf_append_le64(b, is_last ? c->leader.sent_cseq : cseq);
+	buf_append_le64(b, is_last ? c->leader.sent_sseq : sseq);
+	c->log.proposed_cseq = is_last ? c->leader.sent_cseq : u64_max(c->log.proposed_cseq, cseq);
 	size_t counts = b->n;
 	buf_append_le64(b, 0);
 	LIST_EACH (node, &part) {
@@ -199,16 +199,15 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 	struct consumer *c = consumer_make(consumers, id);
 	c->created_ns = (int64_t)le64_get(in.p);
 	uint64_t start = le64_get(in.p + 8);
-	c->delivered_sseq = c->floor_sseq = start ? start - 1 : 0;
-	c->sent_sseq = c->delivered_sseq;
-	c->covered_from_sseq = u64_max(start, le64_get(in.p + 16));
-	if (config.memo) c->ended_sseq = c->delivered_sseq;
-	c->last_per_subject_bound = le64_get(in.p + 16);
-	if (last_per_subject.n && seq_set_decode(&c->last_per_subject, last_per_subject) == OK)
-		seq_set_keep(&c->last_per_subject, live_mask_of,
+	c->applied.delivered_sseq = c->applied.floor_sseq = start ? start - 1 : 0;
+	c->leader.sent_sseq = c->applied.delivered_sseq;
+	c->applied.covered_from_sseq = u64_max(start, le64_get(in.p + 16));
+	if (config.memo) c->applied.ended_sseq = c->applied.delivered_sseq;
+	c->applied.last_per_subject_bound = le64_get(in.p + 16);
+	if (last_per_subject.n && seq_set_decode(&c->applied.last_per_subject, last_per_subject) == OK)
+		seq_set_keep(&c->applied.last_per_subject, live_mask_of,
 			consumers->stream); /* messages may have been removed since the record was made */
 	consumer_set_config(c, &config);
-	c->is_new = true;
 	work_queue_on_created(c);
 	consumer_mark_changed(c);
 	if (consumers->leading) consumer_lead(c, true);
@@ -253,9 +252,9 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 						  strcmp(c->config.deliver_subject, config.deliver_subject) != 0;
 	/* last_per_subject is valid for the old filters only: from now on all messages that match are delivered */
 	if (!consumer_has_filters_of(c, &config)) {
-		seq_set_deinit(&c->last_per_subject);
-		c->last_per_subject_bound = 0;
-		pending_mark_off_filter(c, u64_max(c->sent_sseq, c->delivered_sseq));
+		seq_set_deinit(&c->applied.last_per_subject);
+		c->applied.last_per_subject_bound = 0;
+		pending_mark_off_filter(c, u64_max(c->leader.sent_sseq, c->applied.delivered_sseq));
 		is_narrowed = true;
 	}
 	if (is_narrowed || !where_is_kept(c, &config)) consumer_on_filter_change(c);
@@ -281,9 +280,9 @@ static void deleted_consumer_add(struct consumers *consumers, const struct consu
 			mem_realloc(consumers->deleted, consumers->deleted_cap * sizeof *consumers->deleted);
 	}
 	consumers->deleted[consumers->deleted_count++] = (struct deleted_consumer) { .id = c->id,
-		.chunks = c->chunks.stored,
-		.last_per_subject_parts = c->last_per_subject_parts.stored,
-		.given_up_parts = c->given_up_parts.stored };
+		.chunks = c->capture.chunks.stored,
+		.last_per_subject_parts = c->capture.last_per_subject_parts.stored,
+		.given_up_parts = c->capture.given_up_parts.stored };
 }
 
 static void consumer_apply_delete(struct consumer *c)
@@ -292,7 +291,7 @@ static void consumer_apply_delete(struct consumer *c)
 	const bool was_local = c->config.is_local;
 	deleted_consumer_add(consumers, c);
 	work_queue_on_deleted(c);
-	if (c->is_rewinding && !c->push) consumer_hand_over_requests(c);
+	if (c->leader.is_rewinding && !c->push) consumer_hand_over_requests(c);
 	consumer_end_requests(c, "409 Consumer Deleted");
 	consumer_free(c);
 	if (!was_local) consumers_interest_shrank(consumers);
@@ -309,12 +308,12 @@ static void consumer_apply_delivery(
 		old = pending_add(c, sseq, le64_get(p + 8), count, time_ns);
 		pending_mark_off_filter(c, sseq); /* it may have been delivered before an update, and logged after it */
 		pending_set_note(old, note);
-		if (count > 1) c->redelivered_count++;
+		if (count > 1) c->pending.redelivered_count++;
 		if (c->set->leading && old->phase) pending_reschedule(old);
 		if (c->set->leading && !old->phase) consumer_schedule(old, 0);
 	} else if (!c->set->leading) {
-		if (old->count <= 1 && count > 1) c->redelivered_count++;
-		if (old->count > 1 && count <= 1) c->redelivered_count--; /* it counted more while it led */
+		if (old->count <= 1 && count > 1) c->pending.redelivered_count++;
+		if (old->count > 1 && count <= 1) c->pending.redelivered_count--; /* it counted more while it led */
 		if (old->count == count && note->due_ns) /* progress or a nak: the delivery began earlier */
 			pending_check_clock(old, time_ns);
 		else
@@ -339,10 +338,10 @@ static void consumer_apply_end(
 	else if (p)
 		pending_free(p);
 	if (ending == ENDING_GIVEN_UP && stream_is_live(consumers->stream, sseq)) {
-		seq_set_add(&c->given_up, sseq);
+		seq_set_add(&c->applied.given_up, sseq);
 		consumer_watch(c);
 	} else {
-		seq_set_remove(&c->given_up, sseq);
+		seq_set_remove(&c->applied.given_up, sseq);
 	}
 	if (c->config.is_local) return;
 	enum stream_retention retention = stream_config(consumers->stream)->retention;
@@ -360,11 +359,11 @@ static void consumer_apply_end(
 static void consumer_apply_state(struct consumer *c, struct slice in, int64_t time_ns)
 {
 	if (in.n < STATE_HEAD) return;
-	c->delivered_cseq = u64_max(c->delivered_cseq, le64_get(in.p));
-	c->delivered_sseq = u64_max(c->delivered_sseq, le64_get(in.p + 8));
+	c->applied.delivered_cseq = u64_max(c->applied.delivered_cseq, le64_get(in.p));
+	c->applied.delivered_sseq = u64_max(c->applied.delivered_sseq, le64_get(in.p + 8));
 	if (!c->set->leading) {
-		c->sent_cseq = c->delivered_cseq;
-		c->sent_sseq = c->delivered_sseq;
+		c->leader.sent_cseq = c->applied.delivered_cseq;
+		c->leader.sent_sseq = c->applied.delivered_sseq;
 	}
 	uint32_t deliveries = le32_get(in.p + 16), acks = le32_get(in.p + 20);
 	in = slice_from(in, STATE_HEAD);
@@ -382,12 +381,14 @@ static void consumer_apply_state(struct consumer *c, struct slice in, int64_t ti
 		end.group = c->name;
 		end.time_ns = time_ns;
 		if (ending == ENDING_ACKED) consumer_apply_outcome(c, &end);
-		if (c->config.memo) c->ended_sseq = u64_max(c->ended_sseq, u64_min(end.seq, c->delivered_sseq));
+		if (c->config.memo)
+			c->applied.ended_sseq =
+				u64_max(c->applied.ended_sseq, u64_min(end.seq, c->applied.delivered_sseq));
 		consumer_apply_end(c, end.seq, end.bytes, removable, ending);
 	}
 	if (in.n >= 8) c->where.logged_unevaluated_count = le64_get(in.p);
 	if (!c->set->leading) c->where.unevaluated_count = c->where.logged_unevaluated_count;
-	if (!c->rewinds_after_gap) seq_set_trim(&c->last_per_subject, c->delivered_sseq);
+	if (!c->applied.rewinds_after_gap) seq_set_trim(&c->applied.last_per_subject, c->applied.delivered_sseq);
 	consumer_update_floor(c);
 	consumer_mark_changed(c);
 }

@@ -73,7 +73,7 @@ static bool oldest_read(struct consumer *c, const struct stream_read *wanted, bo
 
 static const struct pending *first_unacknowledged(const struct consumer *c)
 {
-	LIST_EACH (node, &c->pending_by_seq) {
+	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!p->acking) return p;
 	}
@@ -83,7 +83,7 @@ static const struct pending *first_unacknowledged(const struct consumer *c)
 /* Returns the sequence of the first unread message if the index alone has it, else 0. */
 static uint64_t first_unread_by_index(const struct consumer *c, uint64_t from)
 {
-	uint64_t work = UINT64_MAX, seq = seq_set_next(&c->last_per_subject, c->sent_sseq + 1);
+	uint64_t work = UINT64_MAX, seq = seq_set_next(&c->applied.last_per_subject, c->leader.sent_sseq + 1);
 	return seq || c->config.filter_count ? seq : stream_next_candidate(c->set->stream, NULL, 0, from, &work);
 }
 
@@ -93,7 +93,7 @@ static bool status_find_oldest(struct consumer *c, bool may_read, struct consume
 	struct consumer_oldest *out = &s->oldest;
 	struct stream_state state;
 	if (!p && s->unread == 0) return true;
-	uint64_t from = u64_max(c->sent_sseq + 1, consumer_first_new_seq(c));
+	uint64_t from = u64_max(c->leader.sent_sseq + 1, consumer_first_new_seq(c));
 	out->seq = p ? p->sseq : first_unread_by_index(c, from);
 	if (p && p->count) {
 		out->deliveries = p->count;
@@ -120,42 +120,43 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 {
 	const struct consumer_config *config = &c->config;
 	const struct dead_letter_filter own = { .group = c->name };
-	const uint64_t undelivered = c->pending_counts[JOB_WAITING];
+	const uint64_t undelivered = c->pending.by_state[JOB_WAITING];
 	*out = (struct consumer_status) { .description = slice_of_str(config->description),
 		.deliver_subject = slice_of_str(config->deliver_subject),
-		.delivered_cseq = c->sent_cseq,
-		.delivered_sseq = c->sent_sseq,
-		.unacknowledged = c->pending.count - c->acking_count - undelivered,
-		.redelivered = c->redelivered_count,
+		.delivered_cseq = c->leader.sent_cseq,
+		.delivered_sseq = c->leader.sent_sseq,
+		.unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered,
+		.redelivered = c->pending.redelivered_count,
 		.dead_letters = c->set->dead_letters ? dead_letters_count(c->set->dead_letters, &own) : 0,
 		.unevaluated = c->where.unevaluated_count,
-		.missed = c->missed_count,
+		.missed = c->applied.missed_count,
 		.created_ns = c->created_ns,
-		.delivered_ns = c->active_ns,
-		.acked_ns = c->acked_ns,
+		.delivered_ns = c->leader.active_ns,
+		.acked_ns = c->leader.acked_ns,
 		.ack_wait_ns = config->ack_wait_ns,
 		.is_durable = config->durable || config->inactive_threshold_ns == 0,
 		.is_paused = consumer_is_paused(c) };
 	consumer_ack_floor(c, &out->floor_cseq, &out->floor_sseq);
 	out->is_full = config->max_ack_pending > 0 &&
 		       u64_min(out->unacknowledged, consumer_occupied_count(c)) >= (uint64_t)config->max_ack_pending;
-	out->parked = c->parked.count;
+	out->parked = c->leader.parked.count;
 	out->is_stopped = consumer_is_stopped_by_failures(c);
 	if (!c->set->leading) return;
 	consumer_drop_dead_requests(c);
 	out->awaits_memory = consumer_awaits_memory(c);
-	out->waiting = c->push ? 0 : c->waiting_count;
+	out->waiting = c->push ? 0 : c->leader.waiting_count;
 	out->has_receiver = out->waiting || consumer_push_is_bound(c);
 	out->unread = consumer_num_pending(c) + undelivered + consumer_resent_waiting(c);
 	consumer_count_jobs(c, out);
-	out->unreadable_seq = consumer_status_lag(out) ? c->unreadable_seq : 0;
-	out->unreadable_since_ns = c->unreadable_since_ns;
+	out->unreadable_seq = consumer_status_lag(out) ? c->reader.unreadable_seq : 0;
+	out->unreadable_since_ns = c->reader.unreadable_since_ns;
 }
 
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out)
 {
 	consumer_counts(c, out);
-	return !c->set->leading || (status_find_oldest(c, may_read, out) && !c->counting && !c->walking);
+	return !c->set->leading ||
+	       (status_find_oldest(c, may_read, out) && !c->count.is_reading && !c->count.is_walking);
 }
 
 /* The cursor is the id of the last consumer, plus one. Ids rise in the list. */

@@ -26,7 +26,7 @@ static void consumer_on_stored(struct consumer *c, const struct stream_event *m)
 	consumer_count_stored(c, m->seq, m->subject);
 	new_msgs_stored(c, m->seq);
 	consumer_mark_if_waiting(c);
-	if (!c->waiting_count && !c->walking && !c->new_msgs.is_complete)
+	if (!c->leader.waiting_count && !c->count.is_walking && !c->reader.new_msgs.is_complete)
 		list_remove(&c->link_by_event[EVENT_STORED]); /* until consumer_watch */
 }
 
@@ -49,8 +49,8 @@ static void consumers_on_stored(void *arg, uint64_t seq, struct slice subject)
 /* Frees the pending message, even if its ack is in flight: every replica does the same. */
 static void end_removed(struct consumer *c, uint64_t seq)
 {
-	if (list_is_empty(&c->pending_by_seq)) return;
-	const struct pending *first = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq);
+	if (list_is_empty(&c->pending.by_seq)) return;
+	const struct pending *first = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
 	/* avoids nearly all searches: removed messages are older than all pending ones */
 	struct pending *p = first->sseq <= seq ? pending_find(c, seq) : NULL;
 	if (!p || consumer_is_resent(c, seq)) return;
@@ -64,22 +64,23 @@ static void consumer_on_removed(struct consumer *c, const struct stream_event *m
 {
 	consumer_count_catch_up(c);
 	consumer_count_removed(c, m->seq, m->subject);
-	if (m->seq > c->sent_sseq && c->counting) {
+	if (m->seq > c->leader.sent_sseq && c->count.is_reading) {
 		consumer_pending_changed(c);
-	} else if (m->seq > c->sent_sseq && !c->walking && c->num_pending_known &&
+	} else if (m->seq > c->leader.sent_sseq && !c->count.is_walking && c->count.is_known &&
 		   consumer_will_deliver(c, m->seq, m->subject)) {
-		c->num_pending -= u64_min(1, c->num_pending);
+		c->count.num_pending -= u64_min(1, c->count.num_pending);
 	}
-	if (c->replay_due_ns && m->seq > c->sent_sseq) { /* it may be the message that waited for its replay time */
-		c->replay_due_ns = 0;
+	if (c->replay.due_ns &&
+		m->seq > c->leader.sent_sseq) { /* it may be the message that waited for its replay time */
+		c->replay.due_ns = 0;
 		consumer_mark_if_waiting(c);
 	}
-	if (seq_set_has(&c->last_per_subject, m->seq)) {
-		seq_set_remove(&c->last_per_subject, m->seq);
+	if (seq_set_has(&c->applied.last_per_subject, m->seq)) {
+		seq_set_remove(&c->applied.last_per_subject, m->seq);
 		consumer_mark_changed(c);
 	}
-	if (seq_set_has(&c->given_up, m->seq)) {
-		seq_set_remove(&c->given_up, m->seq);
+	if (seq_set_has(&c->applied.given_up, m->seq)) {
+		seq_set_remove(&c->applied.given_up, m->seq);
 		consumer_mark_changed(c);
 	}
 	end_removed(c, m->seq);
@@ -88,8 +89,9 @@ static void consumer_on_removed(struct consumer *c, const struct stream_event *m
 /* Returns true if a removed message may concern the consumer, except for its num_pending. */
 static bool needs_removed(const struct consumer *c)
 {
-	return c->waiting_count || c->counting || c->walking || c->new_msgs.is_complete || c->pending.count ||
-	       c->last_per_subject.count || c->given_up.count;
+	return c->leader.waiting_count || c->count.is_reading || c->count.is_walking ||
+	       c->reader.new_msgs.is_complete || c->pending.map.count || c->applied.last_per_subject.count ||
+	       c->applied.given_up.count;
 }
 
 static bool filter_set_on_removed(struct filter_set *f, void *arg)
@@ -118,7 +120,7 @@ static void consumers_on_removed(void *arg, uint64_t seq, struct slice subject)
 	}
 	LIST_EACH_SAFE (node, &consumers->off_filter) { /* whether or not their filters match */
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_off_filter);
-		if (seq <= c->off_filter_max_seq) end_removed(c, seq);
+		if (seq <= c->pending.off_filter_max_seq) end_removed(c, seq);
 	}
 }
 
@@ -126,15 +128,15 @@ static void consumers_on_removed(void *arg, uint64_t seq, struct slice subject)
 static bool purge_ends_all(const struct consumer *c, uint64_t first_seq)
 {
 	const struct dead_letters *letters = c->set->dead_letters;
-	if (list_is_empty(&c->pending_by_seq)) return true;
-	return CONTAINER_OF(c->pending_by_seq.prev, struct pending, link_by_seq)->sseq < first_seq &&
+	if (list_is_empty(&c->pending.by_seq)) return true;
+	return CONTAINER_OF(c->pending.by_seq.prev, struct pending, link_by_seq)->sseq < first_seq &&
 	       !(letters && dead_letters_resent_count(letters, c->name));
 }
 
 static void consumer_end_purged(struct consumer *c, uint64_t first_seq)
 {
 	if (purge_ends_all(c, first_seq)) consumer_discard_pending(c);
-	LIST_EACH_SAFE (node, &c->pending_by_seq) {
+	LIST_EACH_SAFE (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->sseq >= first_seq) break;
 		if (!consumer_is_resent(c, p->sseq)) pending_free(p);
@@ -143,7 +145,7 @@ static void consumer_end_purged(struct consumer *c, uint64_t first_seq)
 
 static bool purge_visits_pending(const struct consumer *c, uint64_t first_seq)
 {
-	return c->pending.count && (c->config.is_local || !purge_ends_all(c, first_seq));
+	return c->pending.map.count && (c->config.is_local || !purge_ends_all(c, first_seq));
 }
 
 static uint64_t consumers_on_purge_bound(void *arg, uint64_t first_seq)
@@ -152,14 +154,14 @@ static uint64_t consumers_on_purge_bound(void *arg, uint64_t first_seq)
 	uint64_t visited_count = 0, pending_count = 0, bound = first_seq;
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		pending_count += purge_visits_pending(c, first_seq) ? c->pending.count : 0;
-		visited_count += c->pending.count > 0;
+		pending_count += purge_visits_pending(c, first_seq) ? c->pending.map.count : 0;
+		visited_count += c->pending.map.count > 0;
 	}
 	if (pending_count <= PURGE_STEP_PENDINGS) return first_seq;
 	LIST_EACH (node, &consumers->by_id) { /* a lower bound ends only a part of each consumer's messages */
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		uint64_t share = PURGE_STEP_PENDINGS / u64_max(visited_count, 1) + 1;
-		LIST_EACH (at, &c->pending_by_seq) {
+		LIST_EACH (at, &c->pending.by_seq) {
 			const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 			if (p->sseq >= bound) break;
 			if (!p->is_resent && share-- == 0) bound = p->sseq;
@@ -176,10 +178,10 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 		if (c->config.is_local) local_on_purged(c, first_seq);
 		consumer_pending_changed(c);
 		consumer_end_purged(c, first_seq);
-		if (c->delivered_sseq + 1 < first_seq) c->delivered_sseq = first_seq - 1;
-		if (c->sent_sseq + 1 < first_seq) c->sent_sseq = first_seq - 1;
-		seq_set_trim(&c->last_per_subject, first_seq);
-		seq_set_trim(&c->given_up, first_seq);
+		if (c->applied.delivered_sseq + 1 < first_seq) c->applied.delivered_sseq = first_seq - 1;
+		if (c->leader.sent_sseq + 1 < first_seq) c->leader.sent_sseq = first_seq - 1;
+		seq_set_trim(&c->applied.last_per_subject, first_seq);
+		seq_set_trim(&c->applied.given_up, first_seq);
 		consumer_update_floor(c);
 		consumer_mark_changed(c);
 		consumer_mark_if_waiting(c);
@@ -190,11 +192,13 @@ bool consumer_needs(const struct consumer *c, uint64_t seq)
 {
 	if (c->config.is_local) return false;
 	/* It reached max_deliver and is not acknowledged: the stream keeps it, so that the failure can be examined. */
-	if (seq_set_has(&c->given_up, seq) && !diag_fault(c->set->diag, FAULT_bug_max_deliver_loses)) return true;
+	if (seq_set_has(&c->applied.given_up, seq) && !diag_fault(c->set->diag, FAULT_bug_max_deliver_loses))
+		return true;
 	const struct dead_letter *l = consumer_dead_letter(c, seq);
 	if (l && l->cause == DEAD_MAX_DELIVER) return true;
-	if (c->rewinds_after_gap && gap_keeps(c, seq)) return true;
-	if (seq > c->delivered_sseq) return seq >= consumer_first_new_seq(c) || seq_set_has(&c->last_per_subject, seq);
+	if (c->applied.rewinds_after_gap && gap_keeps(c, seq)) return true;
+	if (seq > c->applied.delivered_sseq)
+		return seq >= consumer_first_new_seq(c) || seq_set_has(&c->applied.last_per_subject, seq);
 	const struct pending *p = pending_find(c, seq);
 	return p && p->logged && !diag_fault(c->set->diag, FAULT_bug_interest_early);
 }
@@ -266,9 +270,9 @@ static uint64_t consumers_on_hash(void *arg)
 	uint64_t sum = consumers->interest_version * 31 + consumers->interest_swept;
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		uint64_t words[6] = { c->id, c->delivered_cseq, c->delivered_sseq, c->floor_cseq, c->floor_sseq,
-			c->missed_count };
-		LIST_EACH (at, &c->pending_by_seq) {
+		uint64_t words[6] = { c->id, c->applied.delivered_cseq, c->applied.delivered_sseq,
+			c->applied.floor_cseq, c->applied.floor_sseq, c->applied.missed_count };
+		LIST_EACH (at, &c->pending.by_seq) {
 			const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 			if (p->logged) words[5] += p->sseq * 31 + p->cseq;
 		}

@@ -34,8 +34,8 @@ static bool range_note_position(struct consumer *c, void *arg)
 {
 	struct sweep_range *r = arg;
 	r->work += RANGE_ITEM_WORK;
-	if (c->config.is_local || c->deleting) return true;
-	const uint64_t position = r->is_work_queue ? c->sent_sseq : c->delivered_sseq;
+	if (c->config.is_local || c->leader.deleting) return true;
+	const uint64_t position = r->is_work_queue ? c->leader.sent_sseq : c->applied.delivered_sseq;
 	r->needed_from = u64_min(r->needed_from, u64_max(position + 1, consumer_first_new_seq(c)));
 	return r->needed_from > r->first;
 }
@@ -104,12 +104,12 @@ static void range_add_msg(struct sweep_range *r, const struct consumer *c, uint6
 static void range_add_consumer(struct sweep_range *r, const struct consumer *c)
 {
 	r->work += RANGE_ITEM_WORK;
-	if (c->config.is_local || (c->pending.count == 0 && c->given_up.count == 0)) return;
+	if (c->config.is_local || (c->pending.map.count == 0 && c->applied.given_up.count == 0)) return;
 	const bool is_covered = range_is_covered_by(r, c);
-	for (uint64_t seq = r->first; (seq = seq_set_next(&c->given_up, seq)) != 0 && seq < r->open_end; seq++)
+	for (uint64_t seq = r->first; (seq = seq_set_next(&c->applied.given_up, seq)) != 0 && seq < r->open_end; seq++)
 		range_add_msg(r, c, seq, is_covered);
-	if (c->pending.count <= STREAM_BLOCK_SEQS) {
-		LIST_EACH (node, &c->pending_by_seq) {
+	if (c->pending.map.count <= STREAM_BLOCK_SEQS) {
+		LIST_EACH (node, &c->pending.by_seq) {
 			const uint64_t seq = CONTAINER_OF(node, struct pending, link_by_seq)->sseq;
 			if (seq >= r->open_end) break;
 			range_add_msg(r, c, seq, is_covered);

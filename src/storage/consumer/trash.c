@@ -40,24 +40,24 @@ void consumers_set_trash(struct consumers *consumers, struct consumer_trash *t) 
 void consumer_discard_pending(struct consumer *c)
 {
 	struct consumer_trash *t = c->set->trash;
-	const uint64_t seed = c->pending.seed;
-	if (list_is_empty(&c->pending_by_seq)) return;
-	if (t) list_splice_back(&t->pendings, &c->pending_by_seq);
+	const uint64_t seed = c->pending.map.seed;
+	if (list_is_empty(&c->pending.by_seq)) return;
+	if (t) list_splice_back(&t->pendings, &c->pending.by_seq);
 	if (t && !io_timer_is_armed(&t->timer)) io_timer_start(t->io, &t->timer, 0);
-	if (!t) trash_free_some(&c->pending_by_seq, SIZE_MAX);
+	if (!t) trash_free_some(&c->pending.by_seq, SIZE_MAX);
 
-	consumer_release(c, c->pending_bytes);
-	map_deinit(&c->pending);
-	map_init(&c->pending, seed, pending_key);
-	list_init(&c->unlogged);
-	list_init(&c->silent);
-	memset(c->pending_counts, 0, sizeof c->pending_counts);
-	list_init(&c->awaiting_meta);
+	consumer_release(c, c->pending.bytes);
+	map_deinit(&c->pending.map);
+	map_init(&c->pending.map, seed, pending_key);
+	list_init(&c->log.unlogged);
+	list_init(&c->leader.silent);
+	memset(c->pending.by_state, 0, sizeof c->pending.by_state);
+	list_init(&c->log.awaiting_meta);
 	list_remove_if_linked(&c->link_by_off_filter);
-	c->due = c->deadlines = c->parked = (struct heap) { 0 };
-	c->set->failing_count -= c->failing_count;
-	c->failing_count = 0;
-	c->last_inserted = NULL;
-	c->acking_count = c->redelivered_count = c->resent_pending_count = 0;
+	c->leader.due = c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
+	c->set->failing_count -= c->pending.failing_count;
+	c->pending.failing_count = 0;
+	c->pending.last_inserted = NULL;
+	c->pending.acking_count = c->pending.redelivered_count = c->pending.resent_count = 0;
 	order_forget_keys(c);
 }

@@ -169,7 +169,8 @@ static void where_end_pending(struct pending *p, const char *failure)
 /* The ack takes no consumer sequence. */
 static void where_ack(struct consumer *c, const struct stream_msg *m, const char *failure)
 {
-	struct pending *p = pending_add(c, m->seq, failure ? u64_max(c->sent_cseq, 1) : c->sent_cseq, 0, 0);
+	struct pending *p =
+		pending_add(c, m->seq, failure ? u64_max(c->leader.sent_cseq, 1) : c->leader.sent_cseq, 0, 0);
 	if (c->order) order_remove(p);
 	pending_set_msg_meta(p, m);
 	where_end_pending(p, failure);
@@ -178,9 +179,9 @@ static void where_ack(struct consumer *c, const struct stream_msg *m, const char
 static void consumer_skip(struct consumer *c, uint64_t seq)
 {
 	uint64_t left = consumer_num_pending(c);
-	c->num_pending = left - u64_min(left, 1);
-	c->sent_sseq = seq;
-	c->count_delivered++;
+	c->count.num_pending = left - u64_min(left, 1);
+	c->leader.sent_sseq = seq;
+	c->count.delivered++;
 	c->where.has_unlogged_skips = true;
 	consumer_log_soon(c);
 }
@@ -196,7 +197,7 @@ bool consumer_skips_schedule(struct consumer *c, uint64_t seq)
 bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *work)
 {
 	const char *failure;
-	ASSERT(c->set->leading && m->seq > c->sent_sseq);
+	ASSERT(c->set->leading && m->seq > c->leader.sent_sseq);
 	if (where_matches(c, m, work, &failure)) {
 		c->where.skipped_in_a_row = 0;
 		return false;
@@ -224,4 +225,4 @@ bool where_skips_resent(struct pending *p, const struct stream_msg *m, uint64_t 
 	return true;
 }
 
-bool where_awaits_acks(const struct consumer *c) { return c->where.condition && c->acking_count >= ACKING_MAX; }
+bool where_awaits_acks(const struct consumer *c) { return c->where.condition && c->pending.acking_count >= ACKING_MAX; }

@@ -22,10 +22,11 @@ static bool consumers_are_of_queue(const struct consumers *consumers)
 /* An ack counts once it is in a record, which precedes the one that removes the job. */
 bool consumer_awaits_job(const struct consumer *c, uint64_t seq)
 {
-	if (c->deleting && consumer_serves_source(&c->config) && !consumers_are_resetting(c->set, c)) return false;
+	if (c->leader.deleting && consumer_serves_source(&c->config) && !consumers_are_resetting(c->set, c))
+		return false;
 	const struct pending *p = pending_find(c, seq);
 	if (p) return !p->acking || p->ending != ENDING_ACKED || list_is_linked(&p->link_by_log);
-	return seq > c->sent_sseq || seq_set_has(&c->given_up, seq);
+	return seq > c->leader.sent_sseq || seq_set_has(&c->applied.given_up, seq);
 }
 
 struct job_search {
@@ -39,7 +40,7 @@ static bool consumer_has_passed_job(struct consumer *c, void *arg)
 {
 	struct job_search *q = arg;
 	if (c == q->acking || c->config.is_local) return true;
-	q->is_taken |= !c->deleting && q->seq >= c->config.opt_start_seq && !c->config.opt_start_time_ns;
+	q->is_taken |= !c->leader.deleting && q->seq >= c->config.opt_start_seq && !c->config.opt_start_time_ns;
 	return !consumer_awaits_job(c, q->seq);
 }
 
@@ -118,11 +119,11 @@ void work_queue_on_deleted(const struct consumer *c)
 	struct job_release *release = &consumers->release;
 	if (!consumer_serves_source(&c->config) || !consumers_are_of_queue(consumers)) return;
 	job_range_merge(&release->due, &release->deleted);
-	release->deleted.first = c->floor_sseq + 1;
+	release->deleted.first = c->applied.floor_sseq + 1;
 	release->deleted_name_hash = hash_bytes(c->name.p, c->name.n, 0);
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *other = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (other != c) release->deleted.end = u64_max(release->deleted.end, other->delivered_sseq + 1);
+		if (other != c) release->deleted.end = u64_max(release->deleted.end, other->applied.delivered_sseq + 1);
 	}
 	release_start_after(consumers, 0);
 }
@@ -132,7 +133,7 @@ void work_queue_on_created(const struct consumer *c)
 {
 	struct job_release *release = &c->set->release;
 	if (release->deleted.end && release->deleted_name_hash == hash_bytes(c->name.p, c->name.n, 0))
-		release->deleted.end = u64_min(release->deleted.end, c->delivered_sseq + 1);
+		release->deleted.end = u64_min(release->deleted.end, c->applied.delivered_sseq + 1);
 }
 
 void work_queue_lead(struct consumers *consumers)

@@ -254,7 +254,7 @@ static void bed_begin(struct bed *b, uint64_t seed)
 	interest_init(consumers, 1);
 	for (uint32_t id = 1; id <= CONSUMERS; id++) configure(b, id);
 	struct consumer *ahead = consumer_by_id(consumers, 1); /* starts at a sequence that does not exist yet */
-	ahead->sent_sseq = ahead->delivered_sseq = b->sent[1] = 100;
+	ahead->leader.sent_sseq = ahead->applied.delivered_sseq = b->sent[1] = 100;
 	consumer_stream_ops.lead(consumers, true);
 }
 
@@ -307,8 +307,8 @@ static void pull(struct bed *b, struct consumer *c)
 static void ack(struct bed *b, struct consumer *c)
 {
 	char tokens[80];
-	for (uint64_t n = any(b, 30); n && !list_is_empty(&c->pending_by_seq); n--) {
-		const struct pending *p = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq);
+	for (uint64_t n = any(b, 30); n && !list_is_empty(&c->pending.by_seq); n--) {
+		const struct pending *p = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
 		if (p->acking) return;
 		(void)snprintf(tokens, sizeof tokens, "1.%llu.%llu.0.0", (unsigned long long)p->sseq,
 			(unsigned long long)p->cseq);
@@ -323,7 +323,7 @@ static void change_leader(struct bed *b)
 	consumer_stream_ops.lead(&b->set, false);
 	LIST_EACH (node, &b->set.by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		b->sent[c->id] = c->sent_sseq;
+		b->sent[c->id] = c->leader.sent_sseq;
 	}
 	consumer_stream_ops.lead(&b->set, true);
 }
@@ -362,10 +362,10 @@ static void step(struct bed *b)
 
 static void check_consumer(const struct bed *b, struct consumer *c)
 {
-	uint64_t left = scan_count(b, c->filters, c->config.filter_count, c->sent_sseq + 1);
+	uint64_t left = scan_count(b, c->filters, c->config.filter_count, c->leader.sent_sseq + 1);
 	bool is_full = c->config.ack_policy != ACK_NONE && c->config.max_ack_pending >= 0 &&
-		       c->pending.count >= (uint64_t)c->config.max_ack_pending;
-	if (c->waiting_count && !is_full && left)
+		       c->pending.map.count >= (uint64_t)c->config.max_ack_pending;
+	if (c->leader.waiting_count && !is_full && left)
 		fail_msg("seed %llu: C%u waits, and %llu messages are not delivered", (unsigned long long)b->seed,
 			c->id, (unsigned long long)left);
 	if (consumer_num_pending(c) != left)

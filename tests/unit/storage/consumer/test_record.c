@@ -97,21 +97,21 @@ static struct consumer *make(struct bed *b)
 	assert_true(consumer_config_parse_stored(&config, SLICE("{\"name\":\"C\",\"ack_policy\":\"explicit\"}")));
 	struct consumer *c = consumer_make(&b->set, 1);
 	consumer_set_config(c, &config);
-	c->dirty = true;
+	c->capture.dirty = true;
 	return c;
 }
 
 static void pend(struct consumer *c, uint64_t from, uint64_t to)
 {
 	for (uint64_t seq = from; seq <= to; seq++) pending_add(c, seq, seq, 1, 0)->logged = true;
-	c->dirty = true;
+	c->capture.dirty = true;
 }
 
 static void settle_all(struct consumer *c)
 {
-	while (!list_is_empty(&c->pending_by_seq))
-		pending_free(CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq));
-	c->dirty = true;
+	while (!list_is_empty(&c->pending.by_seq))
+		pending_free(CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq));
+	c->capture.dirty = true;
 }
 
 static void bed_begin(struct bed *b, struct sim_node **n)
@@ -138,7 +138,7 @@ static void restored_again(struct bed *b, struct sim_node *n, size_t pendings)
 	restore(b);
 	struct consumer *c = consumer_by_id(&b->set, 1);
 	assert_non_null(c);
-	assert_int_equal(c->pending.count, pendings);
+	assert_int_equal(c->pending.map.count, pendings);
 }
 
 static void unused_chunks_are_deleted(void **state)
@@ -185,19 +185,20 @@ static void last_per_subject_is_stored(void **state)
 	(void)state;
 	bed_begin(&b, &n);
 	struct consumer *c = make(&b);
-	for (uint64_t seq = 1; seq <= SUBJECTS; seq++) seq_set_add(&c->last_per_subject, seq);
-	for (uint64_t seq = SUBJECTS + 1; seq <= SUBJECTS + SPARSE; seq += 17) seq_set_add(&c->last_per_subject, seq);
-	uint64_t count = c->last_per_subject.count;
-	c->sent_sseq = 1000; /* delivered_sseq: none */
+	for (uint64_t seq = 1; seq <= SUBJECTS; seq++) seq_set_add(&c->applied.last_per_subject, seq);
+	for (uint64_t seq = SUBJECTS + 1; seq <= SUBJECTS + SPARSE; seq += 17)
+		seq_set_add(&c->applied.last_per_subject, seq);
+	uint64_t count = c->applied.last_per_subject.count;
+	c->leader.sent_sseq = 1000; /* delivered_sseq: none */
 	capture(&b, true);
 	assert_true(b.count > 2);
 	restored_again(&b, n, 0);
 	c = consumer_by_id(&b.set, 1);
-	assert_int_equal(c->last_per_subject.count, count);
-	assert_int_equal(seq_set_next(&c->last_per_subject, c->sent_sseq + 1), 1);
-	assert_int_equal(seq_set_next(&c->last_per_subject, SUBJECTS + 2), SUBJECTS + 18);
-	seq_set_trim(&c->last_per_subject, SUBJECTS + SPARSE);
-	c->dirty = true;
+	assert_int_equal(c->applied.last_per_subject.count, count);
+	assert_int_equal(seq_set_next(&c->applied.last_per_subject, c->leader.sent_sseq + 1), 1);
+	assert_int_equal(seq_set_next(&c->applied.last_per_subject, SUBJECTS + 2), SUBJECTS + 18);
+	seq_set_trim(&c->applied.last_per_subject, SUBJECTS + SPARSE);
+	c->capture.dirty = true;
 	capture(&b, true);
 	assert_int_equal(b.count, 2);
 	restored_again(&b, n, 0);
@@ -234,9 +235,9 @@ static void apply_delivery(struct bed *b, uint32_t count)
 	struct buf record = { 0 };
 	bed_begin(&leader, &n);
 	struct consumer *c = make(&leader);
-	c->sent_cseq = c->sent_sseq = 1;
-	c->redelivered_count = count > 1;
-	list_push_back(&c->unlogged, &pending_add(c, 1, 1, count, 0)->link_by_log);
+	c->leader.sent_cseq = c->leader.sent_sseq = 1;
+	c->pending.redelivered_count = count > 1;
+	list_push_back(&c->log.unlogged, &pending_add(c, 1, 1, count, 0)->link_by_log);
 	record_state(&record, c);
 	bed_end(&leader);
 	consumers_apply(&b->set, 1, 0, buf_slice(&record));
@@ -253,9 +254,9 @@ static void lower_delivery_count_is_no_redelivery(void **state)
 	struct consumer *c = make(&b);
 	pend(c, 1, 1);
 	apply_delivery(&b, 2);
-	assert_int_equal(c->redelivered_count, 1);
+	assert_int_equal(c->pending.redelivered_count, 1);
 	apply_delivery(&b, 1);
-	assert_int_equal(c->redelivered_count, 0);
+	assert_int_equal(c->pending.redelivered_count, 0);
 	bed_end(&b);
 }
 
@@ -270,13 +271,13 @@ static void unlogged_last_delivery_becomes_due_again(void **state)
 	c->config.max_deliver = 1;
 	pend(c, 1, 1);
 	consumer_reschedule(c);
-	assert_int_equal(c->deadlines.count, 1);
+	assert_int_equal(c->leader.deadlines.count, 1);
 	consumer_lead(c, false);
 	apply_delivery(&b, 0);
 	consumer_reschedule(c);
-	assert_int_equal(c->due.count, 1);
+	assert_int_equal(c->leader.due.count, 1);
 	settle_all(c);
-	assert_int_equal(c->due.count, 0);
+	assert_int_equal(c->leader.due.count, 0);
 	bed_end(&b);
 }
 
@@ -337,8 +338,8 @@ static void purge_and_deletion_free_their_messages_in_later_turns(void **state)
 	assert_int_equal(consumer_stream_ops.purge_bound(&b.set, PENDINGS + 1), PENDINGS + 1);
 
 	consumer_stream_ops.purged(&b.set, PENDINGS + 1);
-	assert_int_equal(c->pending.count + c->due.count, 0);
-	assert_int_equal(c->floor_sseq, PENDINGS);
+	assert_int_equal(c->pending.map.count + c->leader.due.count, 0);
+	assert_int_equal(c->applied.floor_sseq, PENDINGS);
 	pend(c, PENDINGS + 1, PENDINGS + 100);
 	consumer_free(c);
 	assert_int_equal(trash_count(&trash), PENDINGS + 100);

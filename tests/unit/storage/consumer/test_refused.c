@@ -157,8 +157,8 @@ static void bed_end(struct bed *b)
 static void deliver(struct consumer *c, uint64_t seq)
 {
 	struct pending *p = pending_add(c, seq, seq, 1, 0);
-	c->sent_sseq = c->sent_cseq = seq;
-	list_push_back(&c->unlogged, &p->link_by_log);
+	c->leader.sent_sseq = c->leader.sent_cseq = seq;
+	list_push_back(&c->log.unlogged, &p->link_by_log);
 }
 
 static void complete(struct stream_req *r, enum err result)
@@ -176,10 +176,10 @@ static void refused_delete_keeps_the_consumer(void **state)
 	(void)state;
 	struct consumer *c = bed_begin(&b);
 	consumers_delete(&b.set, SLICE("C"), &r);
-	assert_true(c->deleting);
+	assert_true(c->leader.deleting);
 	b.woken = 0;
 	complete(b.proposed[0], ERR_FULL);
-	assert_false(c->deleting);
+	assert_false(c->leader.deleting);
 	assert_true(list_is_linked(&c->link_by_dirty));
 	assert_int_equal(b.woken, 1);
 	list_remove(&c->link_by_dirty);
@@ -341,22 +341,22 @@ static void many_deliveries_are_divided_into_records(void **state)
 	struct consumer *c = bed_begin(&b), *copy = consumer_by_id(&b.other, 1);
 	for (uint64_t seq = 1; seq <= MANY; seq++) deliver(c, seq);
 	for (uint64_t seq = 2; seq <= MANY; seq += 2) consumer_end_pending(pending_find(c, seq));
-	c->sent_sseq += 5;
+	c->leader.sent_sseq += 5;
 	consumer_log(c);
 	assert_in_range(b.body_count, 3, 20);
 	for (unsigned i = 0; i < b.body_count; i++) {
-		uint64_t before = copy->delivered_sseq;
+		uint64_t before = copy->applied.delivered_sseq;
 		assert_in_range(b.bodies[i].n, 1, 64 * KIB);
 		consumer_stream_ops.apply(&b.other, i + 1, 1, buf_slice(&b.bodies[i]));
-		assert_true(copy->delivered_sseq > before);
+		assert_true(copy->applied.delivered_sseq > before);
 		complete(b.proposed[i], OK);
 		bool is_last = i + 1 == b.body_count;
-		uint64_t logged = copy->delivered_sseq - (is_last ? 5 : 0);
-		assert_int_equal(copy->pending.count, (logged + 1) / 2);
+		uint64_t logged = copy->applied.delivered_sseq - (is_last ? 5 : 0);
+		assert_int_equal(copy->pending.map.count, (logged + 1) / 2);
 		if (!is_last) assert_true(logged < MANY);
 	}
-	assert_int_equal(copy->delivered_sseq, MANY + 5);
-	assert_int_equal(copy->delivered_cseq, MANY);
+	assert_int_equal(copy->applied.delivered_sseq, MANY + 5);
+	assert_int_equal(copy->applied.delivered_cseq, MANY);
 	bed_end(&b);
 }
 

@@ -333,8 +333,8 @@ static void scan_continues_in_next_turn(void **state)
 		b.scans = 0;
 		more = consumers_turn_end(&b.set, &work);
 		assert_true(b.scans <= 2);
-		assert_int_equal(
-			c->waiting_count, more ? 1 : 0); /* a no_wait request remains until the scan is complete */
+		assert_int_equal(c->leader.waiting_count,
+			more ? 1 : 0); /* a no_wait request remains until the scan is complete */
 		assert_true(++turns < TURNS_MAX);
 	} while (more);
 	assert_int_equal(b.got[0].count, 1);
@@ -409,7 +409,7 @@ static bool outlasts_slow_count(struct bed *b, struct consumer *c, bool is_purge
 		(void)consumers_turn_end(&b->set, &work);
 	}
 	assert_true(turns > 10);
-	return !c->deleting;
+	return !c->leader.deleting;
 }
 
 /* The consumer begins to be led when it is created, after a restart, and after an election. */
@@ -429,7 +429,7 @@ static void inactivity_begins_with_the_first_answer(void **state)
 			consumer_stream_ops.lead(&b.set, true);
 			assert_true(outlasts_slow_count(&b, c, i % 2));
 			sim_run_for(b.s, MILLIS(THRESHOLD_MS - 1));
-			assert_false(c->deleting);
+			assert_false(c->leader.deleting);
 		}
 		consumer_pending_changed(c);
 		assert_false(outlasts_slow_count(&b, c, false)); /* a later count, for a monitor, does not keep it */
@@ -456,7 +456,7 @@ static void turn_limits_max_deliver_advisories(void **state)
 		p->logged = true;
 		consumer_schedule(p, 1);
 	}
-	c->sent_sseq = c->sent_cseq = ENDED;
+	c->leader.sent_sseq = c->leader.sent_cseq = ENDED;
 	sim_run_for(b.s, MILLIS(1));
 	pull(c, "1", "C");
 	do {
@@ -485,13 +485,13 @@ static void ack_all_visits_each_message_once(void **state)
 	struct consumer *c = make(&b, 1, "{\"name\":\"C\",\"ack_policy\":\"all\",\"max_ack_pending\":-1}");
 	consumer_stream_ops.lead(&b.set, true);
 	for (uint64_t seq = 1; seq <= OPEN; seq++) pending_add(c, seq, seq, 1, 0)->logged = true;
-	c->sent_sseq = c->sent_cseq = OPEN;
+	c->leader.sent_sseq = c->leader.sent_cseq = OPEN;
 	clock_t from = clock();
 	for (unsigned seq = 1; seq <= OPEN; seq++) {
 		char tokens[64];
 		(void)snprintf(tokens, sizeof tokens, "1.%u.%u.0.0", seq, seq);
 		assert_true(consumers_ack(&b.set, SLICE("C"), slice_of_str(tokens), SLICE_NULL, SLICE_NULL, NULL));
-		assert_int_equal(c->acking_count, seq);
+		assert_int_equal(c->pending.acking_count, seq);
 	}
 	print_time_since(from, __func__);
 	bed_end(&b);
@@ -543,7 +543,7 @@ static void removed_message_visits_its_consumer_only(void **state)
 		struct consumer *c = consumer_by_id(&b.set, i);
 		for (uint64_t n = 0; n < ROUNDS; n++) (void)pending_add(c, n * CONSUMERS + i, n + 1, 1, 0);
 		(void)pending_add(c, LATE + i, ROUNDS + 1, 1, 0);
-		c->sent_sseq = LATE + i;
+		c->leader.sent_sseq = LATE + i;
 	}
 	clock_t from = clock();
 	for (uint64_t seq = 1; seq <= ROUNDS * CONSUMERS; seq++) {
@@ -551,7 +551,7 @@ static void removed_message_visits_its_consumer_only(void **state)
 		consumer_stream_ops.removed(&b.set, seq, slice_of_str(text));
 	}
 	print_time_since(from, __func__);
-	for (uint32_t i = 1; i <= CONSUMERS; i++) assert_int_equal(consumer_by_id(&b.set, i)->pending.count, 1);
+	for (uint32_t i = 1; i <= CONSUMERS; i++) assert_int_equal(consumer_by_id(&b.set, i)->pending.map.count, 1);
 	bed_end(&b);
 }
 
@@ -592,12 +592,12 @@ static void count_of_deliveries_stops_at_its_maximum(void **state)
 		"\"max_ack_pending\":-1,\"max_waiting\":512}");
 	consumer_stream_ops.lead(&b.set, true);
 	struct pending *p = pending_add(c, 1, 1, UINT32_MAX, 0);
-	c->sent_sseq = c->sent_cseq = c->redelivered_count = 1;
+	c->leader.sent_sseq = c->leader.sent_cseq = c->pending.redelivered_count = 1;
 	consumer_schedule(p, 1);
 	sim_run_for(b.s, MILLIS(1));
 	pull(c, "1", "C");
 	(void)consumers_turn_end(&b.set, &work);
-	assert_int_equal(c->sent_cseq, 2);
+	assert_int_equal(c->leader.sent_cseq, 2);
 	assert_int_equal(p->count, UINT32_MAX);
 	bed_end(&b);
 }

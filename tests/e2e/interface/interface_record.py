@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Observes the binary THEBES_BIN. As a program, writes the record of a release: see README.md."""
+"""Observes the binary THEBES_BIN. As a program, adds the facts of a release to the record: see README.md."""
 import re
 import subprocess
 import sys
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import interface_declared
 from harness import Server
-from interface_facts import HERE, render
+from interface_facts import HERE, RECORD, extend, render
 from interface_tour import Tour
 from web_client import WEB, Web
 
@@ -51,7 +51,6 @@ def documented_settings(page):
 
 def record(release, settings_page, *parts):
     page = subprocess.check_output(["git", "show", f"{release}:{settings_page}"], text=True, cwd=HERE)
-    (HERE / release).mkdir(exist_ok=True)
     for part in parts or ["commands", "settings", "openapi", *sorted(path.stem for path in HERE.glob("tours/*.txt"))]:
         runs = []
         for _ in range(RUNS):
@@ -60,7 +59,7 @@ def record(release, settings_page, *parts):
         facts = set.intersection(*runs)
         print(f"{part}: left out because they vary:\n{render(set.union(*runs) - facts) or 'none'}")
         facts -= {(subject, "known" + line[5:]) for subject, line in facts if line.startswith("valid ")}
-        (HERE / release / f"{part}.facts").write_text(render(facts))
+        extend(RECORD / f"{part}.facts", facts)
 
 
 if __name__ == "__main__":

@@ -2,37 +2,43 @@
 """Everything that a release offered is still offered."""
 import pytest
 
-from interface_facts import HERE, broken, compact, read, render
+from interface_facts import RECORD, broken, compact, extend, read, render
 from interface_record import observe
 
 pytestmark = pytest.mark.thebes
 
-# Results that a release got wrong: (record, subject, recorded statement, the statement that must hold instead).
+# Results that a release got wrong: (part, subject, recorded statement, the statement that must hold instead).
 CORRECTED_RESULTS = [
-    # `version --json` ignored the option, and printed a line of text that was no JSON.
-    ("09fe2aa6/features.facts", "thebes version", "out[] string", "out[].version string"),
+    # In 0.2, `version --json` ignored the option, and printed a line of text that was no JSON.
+    ("features", "thebes version", "out[] string", "out[].version string"),
 ]
 
 
-def corrected(path):
-    recorded = read(path)
+def corrected(part):
+    recorded = read(RECORD / f"{part}.facts")
     assert recorded
-    for record, subject, wrong, right in CORRECTED_RESULTS:
-        if path == HERE / record:
+    for its_part, subject, wrong, right in CORRECTED_RESULTS:
+        if its_part == part:
             recorded.remove((subject, wrong))
             recorded.add((subject, right))
     return recorded
 
 
-@pytest.mark.parametrize("part", sorted({path.stem for path in HERE.glob("*/*.facts")}))
+@pytest.mark.parametrize("part", sorted(path.stem for path in RECORD.glob("*.facts")))
 def test_recorded_facts_hold(part, tmp_path):
-    """One observation serves the records of all releases."""
-    recorded = set().union(*map(corrected, HERE.glob(f"*/{part}.facts")))
+    recorded = corrected(part)
     observed = observe(part, tmp_path, recorded)
     if lost := broken(recorded, observed):
         names = {(subject, line.split()[0]) for subject, line in lost}
         instead = {(subject, line) for subject, line in observed - recorded if (subject, line.split()[0]) in names}
         pytest.fail(f"no longer true:\n{render(lost)}\nobserved instead:\n{render(instead)}", pytrace=False)
+
+
+def test_a_new_release_keeps_the_facts_of_earlier_ones(tmp_path):
+    path = tmp_path / "part.facts"
+    extend(path, {("a", "x"), ("a", "y")})
+    extend(path, {("a", "y"), ("b", "z")})
+    assert read(path) == {("a", "x"), ("a", "y"), ("b", "z")}
 
 
 def test_removal_breaks_a_fact_and_addition_does_not():

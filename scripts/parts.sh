@@ -43,7 +43,7 @@ parts_table() {
 	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile \
 		CMakeLists.txt CHANGELOG.md conf/ console/ helm/ tests/e2e/features.toml"
 	say "counts; counts; tests/bench/count src/ include/ cmake/ tests/e2e/harness.py tests/e2e/plain_client.py tests/e2e/read_back.py"
-	say "bench; bench; tests/bench/ tests/e2e/read_back.py tests/e2e/go/firehose/ \
+	say "bench; bench; tests/bench/ tests/e2e/read_back.py tests/e2e/go/firehose/ tests/e2e/connectors/brokers.py tests/e2e/connectors/connector_tools.py \
 		$(modules io net wire router client auth quota log raft stream consumer station)"
 }
 
@@ -240,4 +240,5 @@ part_bench() {
 	with_closing_lines '^targets:' 1 "comparison with nats-server" tests/bench/compare --quick
 	with_closing_lines 'MISSED' 20 "limits on time" "$VENV/bin/python" tests/bench/limits --quick
 	with_closing_lines '^targets:' 1 "noisy neighbours" tests/bench/quotas --quick
+	with_closing_lines '^targets:' 1 "job queues" "$VENV/bin/python" tests/bench/jobs --quick
 }

@@ -137,6 +137,21 @@ release_tools() {
 		venv_make packaging/release/requirements.txt "$TOOLS/release-venv"
 }
 
+# job_queue_tools SYSTEM...: builds the client of tests/bench/jobs, and installs these systems.
+job_queue_tools() {
+	local system
+	go_ensure && go_program tests/bench/jobs_load build "$TOOLS/bin/jobs_load" . || return 1
+	for system in "$@"; do
+		case $system in
+		redis) servers_install redis-tools ;;
+		rabbitmq*) servers_install rabbitmq-server && tool_rabbitmq_4 ;;
+		postgres) servers_install postgresql-15 ;;
+		beanstalkd) servers_install beanstalkd:beanstalkd ;;
+		nats) nats_server_install "$NATS_SERVER_VERSION" ;;
+		esac || return 1
+	done
+}
+
 # ---- the tools of the end-to-end tests ----
 
 PACKAGES_TESTS=(
@@ -211,7 +226,8 @@ tool_kubeconform() {
 }
 
 tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; }
-tool_newer_servers() { conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 && conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2; }
+tool_rabbitmq_4() { conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2; }
+tool_newer_servers() { conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 && tool_rabbitmq_4; }
 tool_function_libraries() { venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv"; }
 tool_schemathesis() { venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv"; } # it needs a newer pytest
 tool_duckdb() { PIP_NO_DEPS=1 venv_make tests/e2e/expressions/requirements.txt "$BUILD/duckdb-venv"; } # only the files of the data sets are read

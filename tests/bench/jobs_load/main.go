@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The producers and workers of tests/bench/jobs. Runs one load against one system, and prints its figures as JSON.
+// Fails unless every job has arrived unchanged, and the queue is empty at the end.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"log"
+	"os"
+	"strconv"
+	"time"
+)
+
+// The longest wait for an answer, and for the last job of a load.
+const patience = 120 * time.Second
+
+var ctx = context.Background()
+
+// A producer stores the jobs, and returns when the server has confirmed all of them.
+type producer func(jobs [][]byte)
+
+// A worker takes jobs until the program ends. It reports each one to the ledger before and after its ack.
+type worker func(*ledger)
+
+// A queue is the driver of one system. Each producer and each worker has a connection of its own.
+type queue interface {
+	length() int
+	newProducer() producer
+	newWorker(batch int) worker
+}
+
+type options struct {
+	duration time.Duration
+	backlog  int
+	servers  []int // process ids
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func main() {
+	var o options
+	driver := flag.String("driver", "", "jetstream, redis, rabbitmq, postgres or beanstalkd")
+	url := flag.String("url", "", "of the server")
+	load := flag.String("load", "", "single, drain or idle")
+	flag.DurationVar(&o.duration, "duration", 4*time.Second, "for which jobs are produced")
+	flag.IntVar(&o.backlog, "backlog", 50000, "the most jobs to drain")
+	flag.Func("pid", "a process of the server; may be repeated", func(text string) error {
+		pid, err := strconv.Atoi(text)
+		o.servers = append(o.servers, pid)
+		return err
+	})
+	flag.Parse()
+
+	open := map[string]func(url string) queue{
+		"jetstream":  openJetStream,
+		"redis":      openRedis,
+		"rabbitmq":   openRabbitMQ,
+		"postgres":   func(url string) queue { return openPostgres(url, *load == "idle") },
+		"beanstalkd": openBeanstalkd,
+	}[*driver]
+	run := map[string]func(queue, *ledger, options) figures{"single": runSingle, "drain": runDrain, "idle": runIdle}[*load]
+	if open == nil || run == nil || *url == "" || o.duration < idleInterval || o.backlog <= 0 {
+		flag.Usage()
+		os.Exit(2)
+	}
+
+	q, l := open(*url), newLedger()
+	if count := q.length(); count != 0 {
+		log.Fatalf("%d jobs are left from an earlier load", count)
+	}
+	result := run(q, l, o)
+	result["jobs"], result["repeated"] = float64(l.sent.Load()), float64(l.repeated.Load())
+	check(json.NewEncoder(os.Stdout).Encode(result))
+}

@@ -69,6 +69,7 @@ static void item_append_body(struct buf *b, const struct item *t)
 	case ITEM_WORDS:
 	case ITEM_WINDOW: words_append(b, (const uint64_t[]) { t->set, t->from, t->end }, 24); break;
 	case ITEM_KNOWN:
+	case ITEM_FREED:
 	case ITEM_LOST:
 	case ITEM_HISTORY: break;
 	case ITEM_REMOVED: buf_append_le64(b, t->set); break;
@@ -222,6 +223,7 @@ static bool item_take_body(struct slice in, struct item *out)
 		return out->name.n > 0 && out->name.n <= UINT8_MAX;
 	case ITEM_WORDS:
 	case ITEM_WINDOW: return item_take_range(in, out);
+	case ITEM_FREED:
 	case ITEM_KNOWN: out->bytes = in; return in.n % 8 == 0;
 	case ITEM_LOST: out->bytes = in; return in.n % ITEM_PAIR_BYTES == 0;
 	case ITEM_REMOVED: return item_take_removed(in, out);

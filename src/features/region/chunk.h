@@ -26,6 +26,7 @@ enum read_flag {
 	READ_TAKES_MISSED = 8,  /* the copy can store the missed messages of flows with their groups */
 	READ_TAKES_EPOCHS = 16, /* the copy knows the items behind ITEM_CURSOR; not in version 0.3 */
 	READ_TAKES_LOST = 32,   /* asks for ITEM_LOST; not in version 0.4 */
+	READ_TAKES_FREED = 64,  /* asks for ITEM_FREED; not in version 0.4 */
 	READ_TAKES_FAILURES =
 		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
 };
@@ -68,6 +69,7 @@ enum item_kind {
 	ITEM_HISTORY,            /* of a chunk. In a request it asks for the times around the copy's last one */
 	ITEM_SOURCE_WITH_EPOCHS, /* only in bytes: it is read and written as ITEM_SOURCE */
 	ITEM_LOST,               /* ranges of sequences that the origin has given up as lost */
+	ITEM_FREED,              /* sequences of cancelled jobs, whose ids may be used again */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */

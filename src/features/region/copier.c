@@ -4,6 +4,7 @@
  * copier.h has the phases. */
 #include "copier.h"
 
+#include "thebes/stream/cancel.h"
 #include "thebes/stream/sources.h"
 
 #include "thebes/backoff.h"
@@ -41,7 +42,7 @@ static void copier_rest(struct copier *c, uint64_t ns)
 	io_timer_start(copier_io(c), &c->timer, ns);
 }
 
-/* The results of the searches are lost with it. */
+/* The results of the searches are lost with it, and so is what the origin has listed up to the cursor. */
 static void copier_discard_update(struct copier *c)
 {
 	ASSERT(!c->update || !list_is_linked(&c->update->storing.link));
@@ -49,6 +50,7 @@ static void copier_discard_update(struct copier *c)
 	update_free(c->update);
 	c->update = NULL;
 	memset(c->searches, 0, sizeof c->searches);
+	c->cursor = (struct removals_cursor) { 0 };
 	c->is_current = c->is_drained = c->has_checked_time = false;
 	c->seen_index = 0;
 }
@@ -121,7 +123,6 @@ static void copier_adopt_writer(struct copier *c, struct station *station, const
 		plan.position.current_ns = state.last_time_ns > 0 ? state.last_time_ns : 1;
 	copier_discard_update(c);
 	buf_clear(&c->known);
-	c->cursor = (struct removals_cursor) { 0 };
 	c->reaches_origin = false;
 	const uint64_t copied_seq = u64_min(h->end_seq, u64_max(state.last_seq, h->first_seq - 1));
 	c->lag = h->end_seq - copied_seq - epochs_count_skipped(&c->origin.epochs, copied_seq + 1, h->end_seq);
@@ -173,7 +174,6 @@ static bool copier_note_history(struct copier *c, struct slice items)
 	(void)!chunk_history_find(items, &c->origin);
 	if (since_ns == 0 || since_ns == c->origin.leader_since_ns) return true;
 	copier_discard_update(c);
-	c->cursor = (struct removals_cursor) { 0 };
 	c->has_letters = false;
 	return false;
 }
@@ -266,7 +266,8 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 	bool saves = stream_config(s)->frozen_saves != NULL;
 	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS |
 			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) | READ_TAKES_FAILURES |
-			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED);
+			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED) |
+			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,
 		.flags = saves ? READ_SAVES : flags,

@@ -102,3 +102,10 @@ uint64_t number_set_count_from(const struct number_set *m, uint64_t from)
 		count += (uint64_t)__builtin_popcountll(number_set_mask_from(m, at, from));
 	return count;
 }
+
+size_t number_set_copy(const struct number_set *m, uint64_t from, uint64_t *out, size_t max)
+{
+	size_t count = 0;
+	while (count < max && (out[count] = number_set_next(m, from)) != 0) from = out[count++] + 1;
+	return count;
+}

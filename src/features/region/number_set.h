@@ -16,6 +16,8 @@ void number_set_add(struct number_set *m, struct buf *numbers);
 uint64_t number_set_next_word(const struct number_set *m, uint64_t *word);
 uint64_t number_set_next(const struct number_set *m, uint64_t from); /* the lowest from `from` on; 0: none */
 uint64_t number_set_count_from(const struct number_set *m, uint64_t from);
+/* Copies up to `max` members from `from` on, and returns their number. */
+size_t number_set_copy(const struct number_set *m, uint64_t from, uint64_t *out, size_t max);
 
 void numbers_sort(struct buf *numbers); /* u64 */
 

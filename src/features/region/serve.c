@@ -10,11 +10,12 @@
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
 #include "thebes/pump.h"
+#include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
 
 #define WAIT_STEP_MAX_NS MILLIS(100)
 enum { CHUNK_BYTES_MAX = 4 * 1024 * 1024, READ_MSGS = 256, CHANGED_LETTERS_MAX = 4096 };
-enum { CONSUMERS_BYTES_MAX = 8 * 1024 * 1024 };
+enum { CONSUMERS_BYTES_MAX = 8 * 1024 * 1024, FREED_BYTES_MAX = 2 * 1024 * 1024 };
 
 enum reading_phase { READING_WAITS, READING_SYNCS, READING_SEARCHES, READING_READS };
 
@@ -181,6 +182,21 @@ static void reading_append_removals(struct region_reading *r, struct stream *s)
 	buf_deinit(&members);
 }
 
+/* Lists the freed sequences of this chunk, and those that were freed since the cursor. A copy whose cursor is too old gets
+ * all, or the highest ones. */
+static void reading_append_freed(struct region_reading *r, const struct stream *s)
+{
+	const struct removals_cursor cursor = chunk_cursor(r->asked_items);
+	struct buf seqs = { 0 };
+	const bool has_recent = cursor.term == r->term && stream_freed_append_recent(&seqs, s, cursor.number);
+	stream_freed_append(&seqs, s, has_recent ? r->head.after + 1 : 1, r->head.through);
+	const size_t excess = has_recent ? 0 : seqs.n - size_min(seqs.n, FREED_BYTES_MAX);
+	if (seqs.n)
+		item_append(&r->items,
+			&(struct item) { .kind = ITEM_FREED, .bytes = slice_from(buf_slice(&seqs), excess) });
+	buf_deinit(&seqs);
+}
+
 /* A message that a dead letter has kept must not leave the copy before that dead letter is there. A copy of version 0.2
  * applies each removal at once, so it gets them only with the last message. */
 static void reading_append_state(struct region_reading *r, struct station *station)
@@ -190,6 +206,7 @@ static void reading_append_state(struct region_reading *r, struct station *stati
 	struct item item;
 	bool collects = (r->asked.flags & READ_COLLECTS) != 0, is_at_end = r->head.through >= r->head.history.last;
 	bool has_letters = reading_append_changed_letters(r, stream_dead_letters(s));
+	if (r->asked.flags & READ_TAKES_FREED) reading_append_freed(r, s);
 	if (collects) reading_append_removals(r, s);
 	if (!has_letters || (!collects && !is_at_end)) return;
 	r->head.flags |= CHUNK_HAS_LETTERS;

@@ -3,6 +3,7 @@
  * An update collects them until they do. */
 #include "update.h"
 
+#include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
 
 struct update *update_new(struct regions *all, struct station *s, uint64_t after, struct io_timer *wake)
@@ -33,6 +34,7 @@ void update_free(struct update *u)
 		number_set_deinit(&u->added[i]);
 		number_set_deinit(&u->gone[i]);
 	}
+	number_set_deinit(&u->freed);
 	buf_deinit(&u->account);
 	buf_deinit(&u->name);
 	buf_deinit(&u->state);
@@ -115,6 +117,18 @@ static bool update_find_gone(struct buf *gone, const struct update *u, struct st
 	return true;
 }
 
+/* A sequence beyond the chunk is listed again with its id. */
+static void update_add_freed(struct update *u, const struct stream *s, struct slice seqs)
+{
+	struct buf lacking = { 0 };
+	for (size_t at = 0; at < seqs.n; at += 8) {
+		const uint64_t seq = le64_get(seqs.p + at);
+		if (seq > u->after ? seq <= u->head.through : stream_can_free(s, seq)) buf_append_le64(&lacking, seq);
+	}
+	number_set_add(&u->freed, &lacking);
+	buf_deinit(&lacking);
+}
+
 bool update_add(struct update *u, struct stream *s, const struct chunk_head *head, struct slice items)
 {
 	struct buf gone[SET_COUNT] = { 0 };
@@ -128,6 +142,7 @@ bool update_add(struct update *u, struct stream *s, const struct chunk_head *hea
 	buf_clear(&u->state);
 	while (item_next(&items, &item)) {
 		if (item.kind == ITEM_CONSUMER || item.kind == ITEM_SOURCE) item_append(&u->state, &item);
+		if (item.kind == ITEM_FREED) update_add_freed(u, s, item.bytes);
 		if (item.kind == ITEM_REMOVED || (item.kind == ITEM_WORDS && (head->flags & CHUNK_HAS_LETTERS)))
 			has_all &= update_find_gone(&gone[item.set], u, s, &item);
 	}
@@ -165,7 +180,7 @@ bool update_is_divisible(const struct update *u, struct stream *s)
 {
 	struct stream_config c;
 	if (!u->has_only_live || u->ends_in_batch || stream_delayed_count(s) || u->gone[SET_LIVE].count ||
-		u->gone[SET_LETTERS].count || !update_has_set(u, s, SET_LIVE))
+		u->gone[SET_LETTERS].count || u->freed.count || !update_has_set(u, s, SET_LIVE))
 		return false;
 	if (!settings_parse_frozen(&c, s)) return false;
 	bool is_divisible =

@@ -15,6 +15,7 @@ enum update_step {
 	STEP_MESSAGES,
 	STEP_DROPS,
 	STEP_DELAYED,
+	STEP_FREED,
 	STEP_LETTERS,
 	STEP_STATE,
 	STEP_POSITION,
@@ -66,6 +67,7 @@ struct update {
 	struct spool *spool;                                 /* owned: messages, ids and dead letters */
 	struct buf state;                                    /* the consumers and sources of the last chunk */
 	struct number_set added[SET_COUNT], gone[SET_COUNT]; /* gone: of the copy or of `added` */
+	struct number_set freed;                             /* thebes/stream/cancel.h */
 	uint64_t item_count, bytes;
 	int64_t last_time_ns; /* of the message head.through; 0: there is none */
 	bool has_only_live;   /* each of its sequences has a live message, and it has no dead letter */

@@ -2,19 +2,20 @@
 /* Turns an update into records of the copy. They share one entry if they fit. Otherwise messages come before removals,
  * and the position in each entry but the last records that the stream has no state of its origin.
  *
- *   PREPARE ──> MESSAGES ──> DROPS ──> DELAYED ──> LETTERS ──> STATE ──> POSITION
+ *   PREPARE ──> MESSAGES ──> DROPS ──> DELAYED ──> FREED ──> LETTERS ──> STATE ──> POSITION
  *
  * A step returns false if it has to wait, and later continues at its cursor. */
 #include "update.h"
 
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
+#include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
 #define MEMORY_RETRY_NS MILLIS(10)
 enum { SHORT_ENTRY_ITEMS = 100, SHORT_ENTRY_BYTES = 48 * 1024, UNAPPLIED_BYTES_MAX = 4 * 1024 * 1024 };
-enum { DROPS_BYTES_MAX = 256 * 1024, DROP_RECORD_BYTES = 16 * 1024, DROP_READ_MSGS = 256 };
+enum { DROPS_BYTES_MAX = 256 * 1024, DROP_RECORD_BYTES = 16 * 1024, DROP_READ_MSGS = 256, FREED_RECORD_SEQS = 256 };
 enum { SMALL_RECORD_BYTES = 64, SOURCE_RECORD_BYTES = 128 + ORIGIN_NAME_BYTES_MAX + EPOCHS_BYTES_MAX };
 
 /* A proposal, which may outlive its update. */
@@ -286,6 +287,20 @@ static bool store_delayed(struct update *u, struct station *station)
 	return true;
 }
 
+static bool store_freed(struct update *u, struct station *station)
+{
+	struct update_storing *w = &u->storing;
+	struct stream *s = station_stream(station);
+	uint64_t seqs[FREED_RECORD_SEQS];
+	for (size_t count; (count = number_set_copy(&u->freed, w->cursor, seqs, COUNT_OF(seqs))) != 0;) {
+		if (!entry_reserve(u, s, 1, count * STREAM_FREED_SEQ_BYTES) ||
+			!update_note(u, stream_restore_freed(s, seqs, count)))
+			return false;
+		w->cursor = seqs[count - 1] + 1;
+	}
+	return true;
+}
+
 static bool store_letters(struct update *u, struct station *station)
 {
 	struct update_storing *w = &u->storing;
@@ -294,15 +309,11 @@ static bool store_letters(struct update *u, struct station *station)
 	const struct dead_letters_state theirs = { .last_id = u->head.letters_last_id,
 		.discarded = u->head.letters_discarded,
 		.copied_id = u->head.letters_copied_id };
-	for (;;) {
-		uint64_t ids[DEAD_LETTER_IDS_MAX / 4], next = w->cursor;
-		size_t count = 0;
-		while (count < COUNT_OF(ids) && (ids[count] = number_set_next(&u->gone[SET_LETTERS], next)) != 0)
-			next = ids[count++] + 1;
-		if (count == 0) break;
+	uint64_t ids[DEAD_LETTER_IDS_MAX / 4];
+	for (size_t count; (count = number_set_copy(&u->gone[SET_LETTERS], w->cursor, ids, COUNT_OF(ids))) != 0;) {
 		if (!entry_reserve(u, s, 1, sizeof ids) || !update_note(u, dead_letters_drop(s, ids, count, NULL)))
 			return false;
-		w->cursor = next;
+		w->cursor = ids[count - 1] + 1;
 	}
 	if (theirs.last_id <= own->last_id && theirs.discarded == own->discarded && theirs.copied_id == own->copied_id)
 		return true;
@@ -458,6 +469,7 @@ static void update_run_steps(struct update *u, struct station *s)
 		[STEP_MESSAGES] = { store_messages, false },
 		[STEP_DROPS] = { store_drops, true },
 		[STEP_DELAYED] = { store_delayed, true },
+		[STEP_FREED] = { store_freed, false },
 		[STEP_LETTERS] = { store_letters, true },
 		[STEP_STATE] = { store_state, true },
 		[STEP_POSITION] = { store_position, false } };

@@ -71,6 +71,7 @@ static void note_all(struct machine *m)
 	expiries_mark_all(&m->expiries);
 	expiries_mark_all(&m->schedules);
 	expiries_mark_all(&m->delayed);
+	expiries_mark_all(&m->freed);
 	dedup_mark_all(&m->ids);
 	dedup_mark_all(&m->payloads);
 }
@@ -92,6 +93,7 @@ static void capture_intact_from(struct machine *m, struct state_batch *batch, un
 void machine_capture(struct machine *m, struct state_batch *batch, bool all, unsigned format_level)
 {
 	struct buf value = { 0 };
+	cancel_trim_freed(m);
 	if (all) note_all(m);
 	if (m->config_dirty) {
 		stream_config_encode(&value, &m->config);
@@ -115,6 +117,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	(void)dirty_set_begin_capture(&m->expiries.dirty);
 	(void)dirty_set_begin_capture(&m->schedules.dirty);
 	(void)dirty_set_begin_capture(&m->delayed.dirty);
+	(void)dirty_set_begin_capture(&m->freed.dirty);
 	dead_letters_capture(&m->dead_letters, batch, all);
 	if (m->consumers) m->consumers->capture(m->consumers_arg, batch, all);
 }
@@ -218,9 +221,10 @@ bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t
 	     ids = fingerprints_more(&m->ids, batch, work), payloads = fingerprints_more(&m->payloads, batch, work),
 	     level1_ids = level1_ids_more(&m->level1_ids, batch, work),
 	     expiries = expiries_more(&m->expiries, batch, work), schedules = expiries_more(&m->schedules, batch, work),
-	     delayed = expiries_more(&m->delayed, batch, work), manifest = manifest_more(&m->manifest, batch, work);
+	     delayed = expiries_more(&m->delayed, batch, work), freed = expiries_more(&m->freed, batch, work),
+	     manifest = manifest_more(&m->manifest, batch, work);
 	return dead_letters_more(&m->dead_letters, batch, work) && blocks && subjects && ids && payloads &&
-	       level1_ids && expiries && schedules && delayed && manifest;
+	       level1_ids && expiries && schedules && delayed && freed && manifest;
 }
 
 void machine_checkpointed(struct machine *m)
@@ -236,6 +240,7 @@ void machine_checkpointed(struct machine *m)
 	dirty_set_captured(&m->expiries.dirty);
 	dirty_set_captured(&m->schedules.dirty);
 	dirty_set_captured(&m->delayed.dirty);
+	dirty_set_captured(&m->freed.dirty);
 	dirty_set_captured(&m->dead_letters.dirty);
 	dirty_set_captured(&m->manifest.dirty);
 	dirty_set_captured(&m->ids.dirty);
@@ -349,6 +354,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'v':
 		if (slice_eq(key, SLICE("vi"))) return restore_intact_from(m, value);
 		return key.n == 9 ? schedules_restore_delayed(m, state_key_number(key), value) : ERR_CORRUPT;
+	case 'w': return key.n == 9 ? expiries_restore(&m->freed, state_key_number(key), value) : ERR_CORRUPT;
 	default: return ERR_CORRUPT;
 	}
 }
@@ -359,6 +365,7 @@ enum err machine_restored(struct machine *m)
 	dirty_set_deinit(&m->expiries.dirty);
 	dirty_set_deinit(&m->schedules.dirty);
 	dirty_set_deinit(&m->delayed.dirty);
+	dirty_set_deinit(&m->freed.dirty);
 	dirty_set_deinit(&m->dead_letters.dirty);
 	if (subjects_restored(&m->subjects) != OK) return ERR_CORRUPT;
 	manifest_count_released(m);

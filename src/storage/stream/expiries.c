@@ -64,17 +64,35 @@ void expiries_deinit(struct expiries *x)
 
 /* ---- changes ---- */
 
-static struct expiry_block *expiry_block_add(struct expiries *x, uint64_t number)
+static struct expiry_block *expiry_block_add(struct expiries *x, size_t at, uint64_t number)
 {
-	ASSERT(x->block_count == 0 || x->blocks[x->block_count - 1].number < number);
+	ASSERT(at == 0 || x->blocks[at - 1].number < number);
 	if (x->block_count == x->block_cap) {
 		x->block_cap = x->block_cap ? x->block_cap * 2 : 8;
 		x->blocks = mem_realloc(x->blocks, x->block_cap * sizeof *x->blocks);
 	}
-	struct expiry_block *b = &x->blocks[x->block_count++];
+	struct expiry_block *b = &x->blocks[at];
+	memmove(b + 1, b, (x->block_count++ - at) * sizeof *b);
 	*b = (struct expiry_block) { .number = number, .next_at_ns = EXPIRY_NEVER };
 	x->empty_count++;
 	return b;
+}
+
+static void expiry_block_put(struct expiries *x, struct expiry_block *b, uint32_t at, const struct expiry *e)
+{
+	ASSERT(at == 0 || b->entries[at - 1].seq < e->seq);
+	if (b->count == 0) x->empty_count--;
+	if (b->count == b->cap) {
+		b->cap = b->cap ? b->cap * 2 : 4;
+		b->entries = mem_realloc(b->entries, b->cap * sizeof *b->entries);
+	}
+	if (at < b->count) memmove(b->entries + at + 1, b->entries + at, (b->count - at) * sizeof *e);
+	b->entries[at] = *e;
+	b->count++;
+	x->bytes += e->bytes;
+	if (x->count++ == 0) x->next_at_ns = e->at_ns;
+	if (e->at_ns < b->next_at_ns) b->next_at_ns = e->at_ns;
+	if (e->at_ns < x->next_at_ns) x->next_at_ns = e->at_ns;
 }
 
 void expiries_add(struct expiries *x, const struct expiry *e)
@@ -82,18 +100,18 @@ void expiries_add(struct expiries *x, const struct expiry *e)
 	uint64_t number = e->seq >> EXPIRY_BLOCK_SHIFT;
 	struct expiry_block *b = x->block_count ? &x->blocks[x->block_count - 1] : NULL;
 	expiries_touch(x, number);
-	if (!b || b->number != number) b = expiry_block_add(x, number);
-	ASSERT(b->count == 0 || b->entries[b->count - 1].seq < e->seq);
-	if (b->count == 0) x->empty_count--;
-	if (b->count == b->cap) {
-		b->cap = b->cap ? b->cap * 2 : 4;
-		b->entries = mem_realloc(b->entries, b->cap * sizeof *b->entries);
-	}
-	b->entries[b->count++] = *e;
-	x->bytes += e->bytes;
-	if (x->count++ == 0) x->next_at_ns = e->at_ns;
-	if (e->at_ns < b->next_at_ns) b->next_at_ns = e->at_ns;
-	if (e->at_ns < x->next_at_ns) x->next_at_ns = e->at_ns;
+	if (!b || b->number != number) b = expiry_block_add(x, x->block_count, number);
+	expiry_block_put(x, b, b->count, e);
+}
+
+void expiries_insert(struct expiries *x, uint64_t seq)
+{
+	const uint64_t number = seq >> EXPIRY_BLOCK_SHIFT;
+	struct expiry_block *b = expiry_block_get(x, number);
+	ASSERT(!expiries_find(x, seq));
+	expiries_touch(x, number);
+	if (!b) b = expiry_block_add(x, expiry_block_find(x, number), number);
+	expiry_block_put(x, b, entry_find(b, seq), &(struct expiry) { .seq = seq, .at_ns = EXPIRY_NEVER });
 }
 
 /* Removes empty blocks when they are the majority. */

@@ -2,7 +2,7 @@
 /* expiries — the messages of a stream that have a time to live (header Nats-TTL), in blocks of 256 sequences. Each has
  * its subject and size, so the leader can remove it without reading it. Each block has the time before which nothing in
  * it expires, so a search skips most blocks. Messages without the header take no memory. schedules.c uses the
- * same table for the times at which messages fire. */
+ * same table for the times at which messages fire, and cancel.c as a set of sequences. */
 #ifndef THEBES_STREAM_EXPIRIES_H
 #define THEBES_STREAM_EXPIRIES_H
 
@@ -37,6 +37,8 @@ struct expiries {
 void expiries_deinit(struct expiries *x);
 /* Adds an entry; its sequence is higher than all others. */
 void expiries_add(struct expiries *x, const struct expiry *e);
+/* Adds an entry that never expires, for any sequence that has none. */
+void expiries_insert(struct expiries *x, uint64_t seq);
 /* A message was removed, or all below a sequence were, or all. */
 void expiries_remove(struct expiries *x, uint64_t seq);
 void expiries_remove_below(struct expiries *x, uint64_t seq);

@@ -11,7 +11,7 @@ enum { BLOCKS_EXPIRED_MAX = 1 };
 
 void machine_init(struct machine *m, const struct stream_config *config, uint64_t seed)
 {
-	*m = (struct machine) { .schedules.key = 'u', .delayed.key = 'v' };
+	*m = (struct machine) { .schedules.key = 'u', .delayed.key = 'v', .freed.key = 'w' };
 	stream_config_copy(&m->config, config);
 	seq_index_init(&m->seqs);
 	subjects_init(&m->subjects, seed);
@@ -32,6 +32,7 @@ void machine_deinit(struct machine *m)
 	expiries_deinit(&m->expiries);
 	expiries_deinit(&m->schedules);
 	expiries_deinit(&m->delayed);
+	expiries_deinit(&m->freed);
 	buf_deinit(&m->recurring);
 	dead_letters_deinit(&m->dead_letters);
 	origin_table_deinit(&m->origins);
@@ -333,6 +334,7 @@ static enum err apply_drop(struct machine *m, uint64_t index, const struct recor
 		if (r->flags & MACHINE_DROP_EXPIRES) note_expiring(m, &msg, r->time_ns);
 		machine_remove(m, msg.seq, msg.subject, msg.bytes);
 		if (r->flags & MACHINE_DROP_ERASES) erase_later(m, index, msg.seq);
+		if (r->flags & (MACHINE_DROP_CANCELS | MACHINE_DROP_FREES)) cancel_apply(m, msg.seq, r->flags);
 	}
 	*removed = live - m->seqs.live;
 	return OK;

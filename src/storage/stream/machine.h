@@ -7,7 +7,7 @@
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
  * replica · 'eh' their history · 'g' epochs · 'gs' skips · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
- * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier. */
+ * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
@@ -63,9 +63,11 @@ enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 
 	MACHINE_ROLLUP_ALL = 8,     /* removes everything before it */
 };
 
-enum machine_drop_flags {         /* record.flags of RECORD_DROP */
-	MACHINE_DROP_ERASES = 4,  /* erase the messages that it names (S15) */
-	MACHINE_DROP_EXPIRES = 8, /* they become dead letters of the consumers that have not acknowledged them */
+enum machine_drop_flags {          /* record.flags of RECORD_DROP */
+	MACHINE_DROP_ERASES = 4,   /* erase the messages that it names (S15) */
+	MACHINE_DROP_EXPIRES = 8,  /* they become dead letters of the consumers that have not acknowledged them */
+	MACHINE_DROP_CANCELS = 16, /* their delays and resent dead letters end too (cancel.c) */
+	MACHINE_DROP_FREES = 32,   /* their ids and payloads may be stored again */
 };
 
 enum { MACHINE_EPOCHS_REPLACE = 4 }; /* record.flags of RECORD_EPOCHS: the earlier ones are dropped */
@@ -102,6 +104,7 @@ struct machine {
 	struct subjects subjects;
 	struct dedup ids, payloads;
 	struct fingerprint payload_key; /* zeroed until the first payload is remembered */
+	struct expiries freed;          /* sequences whose entries in these windows do not count (cancel.c) */
 	/* By sequence: keys 'd', which the next capture deletes. `ids` has their content. */
 	struct dirty_set level1_ids;
 	struct expiries expiries, schedules, delayed;
@@ -207,6 +210,11 @@ void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v);
 /* Returns true if the log has to keep the message although it may not be live: for a dead letter, or until it is due. */
 bool machine_holds(const struct machine *m, uint64_t seq);
 uint64_t machine_next_held(const struct machine *m, uint64_t from); /* 0: none */
+
+/* ---- cancel.c ---- */
+
+void cancel_apply(struct machine *m, uint64_t seq, uint8_t flags); /* after a RECORD_DROP has removed the message */
+void cancel_trim_freed(struct machine *m); /* forgets the sequences that have left both duplicate windows */
 
 /* ---- captures ---- */
 

@@ -3,8 +3,11 @@
  * reader the recording ends. */
 #include "stream_internal.h"
 
+#include "thebes/stream/cancel.h"
+
 #define GENERATION_NS SECONDS(10)
 #define UNREAD_MAX_NS ((int64_t)SECONDS(60))
+#define FREED_SEQS SET_COUNT /* in place of a set */
 enum { REMOVAL_BYTES = 9, GENERATION_BYTES_MAX = 128 * 1024 * REMOVAL_BYTES };
 
 void removal_log_deinit(struct removal_log *r)
@@ -35,6 +38,20 @@ void removal_log_record(struct removal_log *r, enum copy_set set, uint64_t membe
 		removal_log_deinit(r);
 }
 
+/* No comparison of sets finds a freed sequence, so it takes a number even if it is not recorded. */
+void removal_log_note_freed(struct removal_log *r, uint64_t seq, int64_t time_ns)
+{
+	if (r->is_recording)
+		removal_log_record(r, FREED_SEQS, seq, time_ns);
+	else
+		r->next++;
+}
+
+static uint64_t removal_log_first(const struct removal_log *r)
+{
+	return r->next - (r->older.n + r->newer.n) / REMOVAL_BYTES;
+}
+
 uint64_t stream_removals_watch(struct stream *s)
 {
 	struct removal_log *r = &s->machine.removals;
@@ -52,11 +69,18 @@ void stream_removals_append(struct buf *members, const struct stream *s, enum co
 {
 	const struct removal_log *r = &s->machine.removals;
 	const struct slice generations[] = { buf_slice(&r->older), buf_slice(&r->newer) };
-	uint64_t number = r->next - (r->older.n + r->newer.n) / REMOVAL_BYTES;
+	uint64_t number = removal_log_first(r);
 	for (const struct slice *g = generations; g < generations + COUNT_OF(generations); g++) {
 		uint64_t count = g->n / REMOVAL_BYTES;
 		for (uint64_t i = from - u64_min(from, number); i < count; i++)
 			if (g->p[i * REMOVAL_BYTES] == set) buf_append(members, g->p + i * REMOVAL_BYTES + 1, 8);
 		number += count;
 	}
+}
+
+bool stream_freed_append_recent(struct buf *seqs, const struct stream *s, uint64_t number)
+{
+	if (number < removal_log_first(&s->machine.removals)) return false;
+	stream_removals_append(seqs, s, FREED_SEQS, number);
+	return true;
 }

@@ -21,5 +21,6 @@ static inline void removal_log_note(struct removal_log *r, enum copy_set set, ui
 {
 	if (r->is_recording) removal_log_record(r, set, member, time_ns);
 }
+void removal_log_note_freed(struct removal_log *r, uint64_t seq, int64_t time_ns); /* thebes/stream/cancel.h */
 
 #endif

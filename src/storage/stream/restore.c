@@ -23,7 +23,7 @@ static enum err add_in_order(struct stream *s, uint64_t last_seq, struct record 
 	if (r->trailer.n) m.payload_fingerprint = fingerprint_get(r->trailer.p);
 	if (!stream_reserve_for_publish(s, &m)) return check_in_order(s, last_seq, refusals);
 	e = stream_add_record(s, r, req, true);
-	if (e == OK) s->inflight.last_seq = s->open->seq_last = r->seq;
+	if (e == OK) s->inherited_seq = s->inflight.last_seq = s->open->seq_last = r->seq;
 	return e;
 }
 

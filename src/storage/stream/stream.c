@@ -86,6 +86,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
 	if (diag_fault(s->options.diag, FAULT_bug_schedules_forgotten)) expiries_deinit(&s->machine.delayed);
+	if (diag_fault(s->options.diag, FAULT_bug_freed_ids_forgotten)) expiries_deinit(&s->machine.freed);
 	if (diag_fault(s->options.diag, FAULT_bug_origins_forgotten)) origin_table_deinit(&s->machine.origins);
 	if (diag_fault(s->options.diag, FAULT_bug_tier_manifest_forgotten)) s->machine.manifest.count = 0;
 	erasures_deinit(&s->erasing);
@@ -250,6 +251,7 @@ void stream_set_leading(struct stream *s, bool leading)
 {
 	s->leading = leading;
 	s->leader_since_ns = s->leading ? io_wall_ns(s->options.io) : 0;
+	s->inherited_seq = s->machine.seqs.last_seq;
 	s->complete_ns = 0;
 	clock_lead(s);
 	stream_inflight_reset(s);

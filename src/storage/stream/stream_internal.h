@@ -27,7 +27,7 @@ struct stream_batch {
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
 	struct buf origins;         /* rows of origin_table.h: the positions that it stores */
 	uint32_t new_origins;       /* of which the stream had none */
-	struct buf ended;           /* u64: the schedules and delayed messages that it removes */
+	struct buf ended;           /* u64: the schedules, delayed messages and cancelled jobs that it removes */
 	uint64_t ends_below;        /* and all schedules below this sequence */
 	size_t charged;             /* to stream.memory */
 	bool grows, has_epochs, has_skips;
@@ -168,7 +168,8 @@ struct stream {
 	struct group *group;
 	uint64_t term;
 	int64_t leader_since_ns;
-	bool is_elected; /* its group leads. `leading` follows when no skip is due */
+	uint64_t inherited_seq; /* the last one that this leader has not assigned itself */
+	bool is_elected;        /* its group leads. `leading` follows when no skip is due */
 	bool leading, closing, config_proposed;
 	bool is_batch_held;              /* the next records join the open batch, whatever its size (origins.c) */
 	bool is_journal_pressed;         /* the journal was filling up when the last batch was proposed */

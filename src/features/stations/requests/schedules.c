@@ -5,6 +5,7 @@
 #include "requests/recurring.h"
 #include "thebes/api_handlers.h"
 #include "thebes/recurring.h"
+#include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
 
 enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000, PAGE_BYTES = 256 * 1024, PAGE_READ_BYTES = 16 * 1024 * 1024 };
@@ -179,7 +180,7 @@ static void schedule_cancel_propose(struct api_request *r, struct slice subject)
 		return;
 	}
 	r->stream_req = (struct stream_req) { .done = schedule_cancelled };
-	enum err e = stream_propose_schedule(stream, r->seq, subject, 0, &r->stream_req);
+	enum err e = stream_cancel_schedule(stream, r->seq, subject, &r->stream_req);
 	station_mark_dirty(s);
 	if (e != OK) api_refuse_err(r, e);
 }

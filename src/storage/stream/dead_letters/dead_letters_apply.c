@@ -132,6 +132,14 @@ void dead_letters_forget_message(struct machine *m, uint64_t seq)
 	for (struct dead_entry *e; (e = sorted_map_get(&m->dead_letters.by_seq, seq)) != NULL;) dead_entry_drop(m, e);
 }
 
+void dead_letters_forget_resent(struct machine *m, uint64_t seq)
+{
+	for (struct dead_entry *e = sorted_map_get(&m->dead_letters.by_seq, seq), *next; e; e = next) {
+		next = e->next_of_seq;
+		if (e->letter.resent_ns) dead_entry_drop(m, e);
+	}
+}
+
 /* ---- operations ---- */
 
 static void dead_entry_discard(struct machine *m, struct dead_entry *e, const struct dead_record *r)

@@ -92,6 +92,7 @@ must_check bool rejected_split(struct slice headers, struct slice *reason, struc
 void dead_letters_apply_rejected(struct machine *m, const struct record *r);
 /* Removes all dead letters of a message that is erased or lost. */
 void dead_letters_forget_message(struct machine *m, uint64_t seq);
+void dead_letters_forget_resent(struct machine *m, uint64_t seq); /* only those that wait for their group */
 
 /* dead_letters_capture.c */
 void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t order);           /* its value */

@@ -16,6 +16,7 @@ static uint64_t duplicate_find(
 	if (!dedup_index_find(d, f, &number)) return 0; /* usual, and reading the clock costs as much as the search */
 	uint64_t seq = dedup_seq_by_number(d, number, io_wall_ns(s->options.io) - window_ns);
 	if (seq > s->machine.seqs.last_seq && diag_fault(s->options.diag, fault)) return 0;
+	if (s->machine.freed.count && expiries_find(&s->machine.freed, seq)) return 0;
 	return seq > s->forgotten_seq && clock_least_age_ns(s, NULL, seq) <= window_ns ? seq : 0;
 }
 

@@ -25,17 +25,83 @@ static const struct js_field pull_rows[] = {
 };
 static const struct js_fields pull_fields = { "PullRequest", pull_rows, COUNT_OF(pull_rows) };
 
+static bool is_space(uint8_t c) { return c == ' ' || c == '\t' || c == '\r' || c == '\n'; }
+
+/* ---- plain objects ----
+ *
+ * A worker sends a pull for each job, and jansson would need nearly half of the job's instructions. A
+ * plain object has only members of pull_rows, in their exact spelling, with natural numbers and booleans. */
+
+/* Removes the text, and a blank before it, from the front of *rest. Returns false if the text is not there. */
+static inline bool plain_skip(struct slice *rest, struct slice text)
+{
+	if (rest->n && rest->p[0] == ' ') *rest = slice_from(*rest, 1);
+	if (!slice_has_prefix(*rest, text)) return false;
+	*rest = slice_from(*rest, text.n);
+	return true;
+}
+
+static const struct js_field *plain_parse_key(struct slice *rest)
+{
+	const ptrdiff_t n = plain_skip(rest, SLICE("\"")) ? slice_find(*rest, '"') : -1;
+	if (n <= 0) return NULL;
+	const struct slice key = slice_first(*rest, (size_t)n);
+	*rest = slice_from(*rest, key.n + 1);
+	for (const struct js_field *row = pull_rows; row < pull_rows + COUNT_OF(pull_rows); row++)
+		if ((uint8_t)row->key[0] == key.p[0] && slice_eq(slice_of_str(row->key), key)) return row;
+	return NULL;
+}
+
+static bool plain_parse_number(struct slice *rest, int64_t *out)
+{
+	enum { DIGITS_MAX = 18 }; /* cannot overflow; a further digit is no end of a member */
+	(void)plain_skip(rest, SLICE(""));
+	const struct slice text = slice_first(*rest, DIGITS_MAX);
+	int64_t number = 0;
+	size_t n = 0;
+	for (; n < text.n && text.p[n] >= '0' && text.p[n] <= '9'; n++) number = number * 10 + (text.p[n] - '0');
+	*out = number;
+	*rest = slice_from(*rest, n);
+	return n == 1 || (n > 1 && text.p[0] != '0');
+}
+
+static bool plain_parse_member(struct slice *rest, struct pull_request *p)
+{
+	const struct js_field *row = plain_parse_key(rest);
+	if (!row || !plain_skip(rest, SLICE(":"))) return false;
+	void *member = (uint8_t *)p + row->offset;
+	if (row->type == JS_FIELD_I64) return plain_parse_number(rest, member);
+	if (row->type != JS_FIELD_BOOL) return false;
+	bool *flag = member;
+	*flag = plain_skip(rest, SLICE("true"));
+	return *flag || plain_skip(rest, SLICE("false"));
+}
+
+/* Returns false, and leaves *p unchanged, for any other text, valid or not. */
+static bool plain_parse_object(struct slice rest, struct pull_request *p)
+{
+	struct pull_request parsed = *p;
+	if (!plain_skip(&rest, SLICE("{"))) return false;
+	do {
+		if (!plain_parse_member(&rest, &parsed)) return false;
+	} while (plain_skip(&rest, SLICE(",")));
+	if (!slice_eq(rest, SLICE("}"))) return false;
+	*p = parsed;
+	return true;
+}
+
+/* ---- requests ---- */
+
 static bool parse_object(struct slice body, struct pull_request *p)
 {
+	p->priority.is_object = true;
+	if (plain_parse_object(body, p)) return true;
 	struct js_error e;
 	json_t *root = js_json_load(body, &e);
 	bool good = root && js_fields_parse(&pull_fields, p, root, &e);
-	p->priority.is_object = true;
 	json_decref(root);
 	return good;
 }
-
-static bool is_space(uint8_t c) { return c == ' ' || c == '\t' || c == '\r' || c == '\n'; }
 
 const char *pull_request_parse(struct pull_request *p, struct slice body)
 {

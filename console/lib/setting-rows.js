@@ -15,6 +15,7 @@ export const STATION_SETTINGS = [
 	{ name: "max_bytes", type: "size", fallback: "0", label: "Maximum size", example: "10GiB", needs: "retention", needsWord: "bytes" },
 	{ name: "tombstone_age", type: "duration", fallback: "24h", label: "Keep tombstones for", hint: "A message with an empty payload deletes its key.", needs: "retention", needsWord: "key" },
 	{ name: "by_name", type: "flag", fallback: "", label: "One stream for NATS clients", hint: "They use the station by name, as a subject and as a stream." },
+	{ name: "priorities", type: "flag", fallback: "", label: "Priorities", hint: "Urgent messages overtake the others. There are five levels." },
 	{ name: "subjects", type: "texts", fallback: "", label: "Additional subjects", hint: "Separated by commas.", example: "shop.orders.>" },
 	{ name: "dedup", type: "duration", fallback: "2m", label: "Remember ids for" },
 	{ name: "dedup_content", type: "duration", fallback: "0s", label: "Remember payloads for" },
@@ -41,5 +42,7 @@ export const GROUP_SETTINGS = [
 	{ name: "backoff", type: "durations", fallback: "", label: "Backoff", hint: "An ack wait for each delivery, as in JetStream. A nak skips it.", example: "10s,1m,10m" },
 	{ name: "max_deliveries", type: "number", fallback: "0", label: "Maximum deliveries", hint: "The message then becomes a dead letter.", example: "No limit" },
 	{ name: "ordered_by", type: "text", fallback: "none", label: "One message at a time" },
+	{ name: "per_key", type: "number", fallback: "0", label: "Running jobs of one key", hint: "A key at its limit holds up no other. 0 is no limit.", example: "No limit" },
+	{ name: "rate", type: "text", fallback: "", label: "Rate", hint: "Deliveries to all members together, such as 100/s, 30/m or 10/h.", example: "100/s" },
 	{ name: "where", type: "text", fallback: "", label: "Only messages where", hint: "A condition in SQL on subject, header['Name'] and payload. The group skips and acknowledges other messages.", example: "payload.total > 100" },
 ];

@@ -33,9 +33,9 @@ export function checkSize(payload) {
 export function produce(station) {
 	const name = station.station;
 	/** @param {Values} values */
-	function line({ payload, file, key, id, delay, subject, headers }) {
+	function line({ payload, file, key, id, delay, priority, subject, headers }) {
 		const header = headerLines(headers);
-		if (station.is_station) return command("produce", [name, payload], { file: file?.name, key, id, delay, header });
+		if (station.is_station) return command("produce", [name, payload], { file: file?.name, key, id, delay, priority, header });
 		const more = [id && `Nats-Msg-Id:${id}`, key && `Thebes-Key:${key}`, delay && `Thebes-Delay:${delay}`].filter(Boolean);
 		return command("request", [subject, payload], { file: file?.name, header: [...header, ...more] });
 	}
@@ -48,13 +48,15 @@ export function produce(station) {
 			{ name: "key", label: "Key", half: true, hint: "Chooses the partition." },
 			{ name: "id", label: "Id", half: true, hint: "An id is stored only once." },
 			HEADERS_FIELD,
+			{ name: "priority", label: "Priority", type: "select", value: "", when: () => !!station.settings.priorities,
+				options: [["1", "1, first"], ["2", "2"], ["", "3, the default"], ["4", "4"], ["5", "5, last"]] },
 			{ name: "delay", label: "Delay", placeholder: "10m", advanced: true, hint: "Groups receive the message only after this time." },
 			{ name: "file", label: "Send a file instead", type: "file", advanced: true, check: (_, { file = null }) => checkSize(file) },
 		],
 		submit: "Produce",
 		command: line,
-		run: ({ payload, file, key, id, delay, subject, headers }) =>
-			send("POST", path("stations/{station}/messages", name), { query: { key, id, delay, subject, header: headerLines(headers) }, raw: file ?? payload }),
+		run: ({ payload, file, key, id, delay, priority, subject, headers }) =>
+			send("POST", path("stations/{station}/messages", name), { query: { key, id, delay, priority, subject, header: headerLines(headers) }, raw: file ?? payload }),
 		done: (_, stored) => `${stored.duplicate ? "Not stored: it is a duplicate of" : "Stored as"} message ${placeOf(stored, station)}`,
 	});
 }

@@ -141,6 +141,7 @@ struct consumer_backup {
 	struct consumer_backup_msg *msgs; /* owned, in rising order of sseq */
 	size_t msg_count, msg_cap;
 	struct buf reasons;
+	struct ahead *ahead; /* owned: the messages that it has taken ahead of its position; may be NULL */
 };
 void consumer_backup_deinit(struct consumer_backup *b);
 /* Sets `config` from the JSON object that a backup contains. Returns false with *e set if this server does not support

@@ -20,6 +20,7 @@ typedef void consumer_note_filter(struct buf *b, struct slice note);
 /* Reads the output of consumer_copy_encode into the zeroed `out`, which needs consumer_backup_deinit also after a failure. */
 must_check bool consumer_copy_decode(struct consumer_backup *out, struct slice name, struct slice bytes,
 	const struct stream_config *s, consumer_note_filter *filter);
+uint64_t consumer_copy_highest_seq(const struct consumer_backup *b); /* that the consumer has taken */
 /* Takes the messages above `seq` for undelivered. */
 void consumer_copy_limit(struct consumer_backup *b, uint64_t seq);
 /* Sets the arguments of stream_entry_begin for consumers_replace. If the pending messages do not fit into an entry, the

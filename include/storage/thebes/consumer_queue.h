@@ -6,8 +6,6 @@
 #include "thebes/consumer.h"
 #include "thebes/stream/read.h"
 
-enum { NEEDS_GROUP_FORMAT_LEVEL = 8 };
-
 /* On the leader. Returns true also if the station needs no group. Adds the cost of the groups' filters to *work. */
 bool consumers_would_take(const struct consumers *consumers, const struct stream_msg *m, uint64_t *work);
 /* On the leader: returns the sequence of the oldest message of a queue if no group will get it; else 0. */

@@ -20,7 +20,10 @@ struct consumer_status {
 	uint64_t jobs[JOB_GONE]; /* by state */
 	int64_t refused_ns;      /* the latest NAK under this leader, or 0 */
 	bool has_due_retry;
-	uint64_t unreadable_seq; /* where the last read for a delivery has failed; 0: it has not */
+	uint64_t waiting_for_key; /* as far as the leader has read */
+	uint64_t ahead;           /* stored messages that it has taken ahead of its position */
+	bool awaits_rate;         /* the rate allows no delivery at present */
+	uint64_t unreadable_seq;  /* where the last read for a delivery has failed; 0: it has not */
 	int64_t unreadable_since_ns;
 	bool is_durable, is_paused;
 	bool has_receiver;  /* a pull request waits, or the deliver subject has a subscriber */

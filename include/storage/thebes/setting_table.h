@@ -50,6 +50,7 @@ struct setting {
 	const char *member, *metadata;
 	size_t offset;        /* of the field in struct stream_stages that gets a stream's `metadata`, or the default */
 	const char *expected; /* completes "metadata KEY must be " */
+	unsigned format_level; /* that a store needs before `metadata` is set; 0: any */
 
 	struct { /* a line of `thebes station info`, if it is set. The value follows */
 		const char *label, *text;
@@ -62,6 +63,9 @@ struct setting {
 
 extern const struct setting station_settings[], group_settings[]; /* each ends with a NULL key */
 const struct setting *setting_find(const char *key);              /* one of the two has it */
+/* Returns the highest format level of the keys that `metadata` adds to `before`; 0: none. Both are JSON, or NULL. A restored
+ * or copied configuration may have a key at any level, so only new keys count. */
+unsigned settings_format_level(const struct setting *table, const char *metadata, const char *before);
 bool setting_is_numeric(const struct setting *row);
 must_check bool setting_parse_number(const struct setting *row, struct slice text, uint64_t *number);
 uint64_t setting_default(const struct setting *row); /* of a numeric row */

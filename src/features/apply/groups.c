@@ -134,7 +134,7 @@ static json_t *group_body(const struct apply_entry *e)
 /* An update names every setting, so that those which the file has dropped get their defaults. */
 static json_t *group_settings_in_full(const struct apply_entry *e)
 {
-	json_t *given = json_pack("{s:s,s:[]}", "where", "", "retry_delay");
+	json_t *given = json_pack("{s:s,s:s,s:[]}", "where", "", "rate", "", "retry_delay");
 	for (const struct apply_field *f = group_fields; f->key; f++)
 		(void)json_object_set_new(given, f->key, apply_field_value(f, e->wanted));
 	if (reply_field(given, "backoff")) (void)json_object_del(given, "ack_wait");

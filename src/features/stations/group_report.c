@@ -38,8 +38,9 @@ static json_int_t oldest_from_seq(json_t *info)
 {
 	bool is_delivered = reply_number(info, "num_ack_pending") > 0;
 	if (consumer_is_guard(info) || (!is_delivered && reply_number(info, "num_pending") == 0)) return 0;
-	/* an ordered group has moved past the messages that it holds back */
-	bool is_ordered = config_metadata(json_object_get(info, "config"), GROUP_ORDERED_BY_KEY) != NULL;
+	/* an ordered group has moved past the messages that it holds back, and any group may have overtaken some */
+	bool is_ordered = config_metadata(json_object_get(info, "config"), GROUP_ORDERED_BY_KEY) != NULL ||
+			  reply_field(info, "thebes_position");
 	return reply_number(info, is_delivered || is_ordered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
 }
 
@@ -59,7 +60,9 @@ static json_t *report_oldest(json_t *info, unsigned partition)
 	int64_t now_ns = reply_time_ns(info, "ts"), age_ns = now_ns - reply_time_ns(oldest, "time");
 	if (now_ns && json_object_get(oldest, "time")) reply_set(oldest, "age", json_integer(age_ns > 0 ? age_ns : 0));
 	reply_set(oldest, "partition", json_integer(partition));
-	reply_set(oldest, "delivered", json_boolean(reply_number(info, "num_ack_pending") > 0));
+	const bool is_overtaken = reply_field(info, "thebes_position") &&
+				  reply_number(oldest, "seq") > reply_number(info, "thebes_position");
+	reply_set(oldest, "delivered", json_boolean(reply_number(info, "num_ack_pending") > 0 && !is_overtaken));
 	return oldest;
 }
 
@@ -124,6 +127,10 @@ static void report_add_partition(json_t *report, json_t *info)
 	}
 	reply_set(row, "jobs", job_counts_of_consumer(info));
 	job_counts_add(report, "jobs", json_object_get(row, "jobs"));
+	if (reply_field(info, "thebes_waiting_for_key"))
+		reply_set(report, "waiting_for_key",
+			json_integer(reply_number(report, "waiting_for_key") +
+				     reply_number(info, "thebes_waiting_for_key")));
 	if (reply_field(info, "num_unevaluated"))
 		reply_set(report, "unevaluated",
 			json_integer(reply_number(report, "unevaluated") + reply_number(info, "num_unevaluated")));

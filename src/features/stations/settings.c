@@ -3,6 +3,7 @@
 #include "settings.h"
 
 #include "thebes/base/values.h"
+#include "thebes/consumer_rate.h"
 #include "thebes/expr.h"
 #include "thebes/station.h"
 #include "thebes/station_messages.h"
@@ -283,6 +284,13 @@ static bool changes_configure(json_t *config, struct settings *s)
 	if (settings_have(s, "max_deliveries"))
 		reply_set(config, "max_deliver", json_integer(deliveries ? (json_int_t)deliveries : -1));
 	if (settings_have(s, "backoff") && !backoff_configure(config, s)) return false;
+	const char *rate = reply_text(s->given, "rate");
+	if (*rate && !group_rate_interval_ns(slice_of_str(rate)))
+		return settings_refuse(s, "%s: \"%s\" is not " GROUP_RATE_FORM, settings_name(s, "rate"), rate);
+	if (settings_number(s, "per_key") && settings_have(s, "ordered_by") &&
+		!reply_is(s->given, "ordered_by", "none"))
+		return settings_refuse(s, "%s and %s both limit the messages of a key: use one of them",
+			settings_name(s, "per_key"), settings_name(s, "ordered_by"));
 	if (settings_have(s, "where") && !where_check(s)) return false;
 	return !settings_have(s, "ordered_by") || ordered_by_configure(config, s);
 }

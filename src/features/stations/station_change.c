@@ -2,6 +2,7 @@
 /* STATION.UPDATE, PURGE and DELETE. */
 #include "job.h"
 
+#include "thebes/priorities.h"
 #include "thebes/stream/sources.h"
 #include "thebes/stream/clock.h"
 
@@ -141,13 +142,40 @@ static void partition_update(struct station_job *job, unsigned part)
 
 static void partitions_plan(struct station_job *job) { job_each(job, 0, job->part_count, partition_prepare); }
 
+static void priority_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	json_t *consumers = json_object_get(answer, "consumers");
+	struct js_error e;
+	(void)job_check(job, answer, "update");
+	for (size_t i = 0; i < json_array_size(consumers); i++) {
+		char *config = json_dumps(json_object_get(json_array_get(consumers, i), "config"), JSON_COMPACT);
+		if (!priorities_consumer_check(job->parts[part].stream, slice_of_str(config), &e))
+			job_fail(job, JS_STATION_REQUEST, "%s", e.text);
+		free(config);
+	}
+}
+
+/* The node that updates a stream may have no replica of it, and a refusal should leave every partition as it is. */
+static void partition_check_priorities(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	if (config_has_priorities(p->config) && !config_has_priorities(json_object_get(p->info, "config")) &&
+		reply_number(p->info, "state.consumer_count"))
+		job_call_pages(job, part, "consumers", priority_consumers_listed, "CONSUMER.LIST.%s", p->stream);
+}
+
+static void partitions_check_priorities(struct station_job *job)
+{
+	job_each(job, 0, job->part_count, partition_check_priorities);
+}
+
 static void partitions_update(struct station_job *job)
 {
 	if (!reply_flag(job->request, "dry_run")) job_each(job, 0, job->part_count, partition_update);
 }
 
 job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions, mirrors_confirm,
-	partitions_plan, name_check_consumers, partitions_update, NULL };
+	partitions_plan, name_check_consumers, partitions_check_priorities, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 

@@ -326,6 +326,9 @@ void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failu
 
 /* Adds the header for --delay or --at, if one is given. Returns false after an error message. */
 must_check bool schedule_header_add(const struct options *o, struct buf *to);
+struct station_found;
+/* Returns false after an error message if --priority is given, and the station would ignore it. */
+bool priority_check_station(const struct options *o, const struct station_found *f);
 
 /* ---- find.c: which streams NAME means ---- */
 

@@ -12,12 +12,14 @@
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/mqtt_store_name.h"
+#include "thebes/priorities.h"
 #include "thebes/region_deletions.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/requests/registry.h"
 #include "thebes/requests/stations.h"
+#include "thebes/setting_table.h"
 #include "thebes/station_acks.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_keys.h"
@@ -290,8 +292,18 @@ static bool check_republish(struct api_request *r)
 	return false;
 }
 
-/* Earlier versions do not serve a stream with this key, whatever its value is. */
-static bool config_names_lineage(const char *metadata) { return metadata && strstr(metadata, "\"thebes.lineage\":"); }
+/* Earlier versions do not serve a stream with a key that they lack, whatever its value is. Nor do they have dead letters
+ * without a maximum age. */
+static bool check_settings_level(struct api_request *r, const struct station *s)
+{
+	const struct stream_config *now = s ? station_listed_config(s) : NULL;
+	unsigned level = settings_format_level(station_settings, r->config.metadata, now ? now->metadata : NULL);
+	if (r->config.stages.dead_letters.max_age_ns == 0 && (!now || now->stages.dead_letters.max_age_ns))
+		level = (unsigned)u64_max(level, RETRIES_FORMAT_LEVEL);
+	const char *refusal = level ? log_format_level_refusal(r->api->stations->groups->log, level) : NULL;
+	if (refusal) api_refuse(r, JS_FORMAT_LEVEL, refusal);
+	return !refusal;
+}
 
 /* Clients set allow_atomic and allow_batched by default, and versions with a lower format level ignore both. So they are
  * ignored while such a version may read the store, and the reply shows it. */
@@ -318,63 +330,19 @@ static bool check_retention_by_key(struct api_request *r, const struct station *
 	return false;
 }
 
-/* Earlier versions refuse every update of a stream with this key. A region's copy may have it at any level. */
-static bool check_acks_level(struct api_request *r, const struct station *s)
-{
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, EARLY_ACKS_FORMAT_LEVEL);
-	if (!refusal || !r->config.stages.has_acks || (s && station_listed_config(s)->stages.has_acks)) return true;
-	api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	return false;
-}
-
-static bool config_has_retry_settings(const struct stream_config *c)
-{
-	const struct stream_stages *s = &c->stages;
-	const bool has_key = c->metadata && (strstr(c->metadata, "\"thebes.default_") ||
-						    strstr(c->metadata, "\"thebes.dead_letters.full\""));
-	return has_key || s->dead_letters.max_age_ns == 0;
-}
-
 /* A message that expires cannot wait for room among the dead letters. */
-static bool check_retry_settings(struct api_request *r, const struct station *s)
+static bool check_held_letters(struct api_request *r)
 {
 	const struct dead_letters_config *letters = &r->config.stages.dead_letters;
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, RETRIES_FORMAT_LEVEL);
-	if (refusal && config_has_retry_settings(&r->config) &&
-		!(s && config_has_retry_settings(station_listed_config(s))))
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	else if (letters->holds && letters->is_on && !letters->ignores_expired)
-		api_refuse(r, JS_STREAM_CONFIG,
-			"expired messages cannot be held: --dls-full hold (thebes.dead_letters.full) needs "
-			"--dead-letters failed (thebes.dead_letters.expired off)");
-	else
-		return true;
+	if (!letters->holds || !letters->is_on || letters->ignores_expired) return true;
+	api_refuse(r, JS_STREAM_CONFIG,
+		"expired messages cannot be held: --dls-full hold (thebes.dead_letters.full) needs "
+		"--dead-letters failed (thebes.dead_letters.expired off)");
 	return false;
 }
 
-static bool config_names_needs_group(const struct stream_config *c)
-{
-	return c->metadata && strstr(c->metadata, "\"" NEEDS_GROUP_KEY "\"");
-}
-
-static bool check_needs_group_level(struct api_request *r, const struct station *s)
-{
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, NEEDS_GROUP_FORMAT_LEVEL);
-	if (!refusal || !config_names_needs_group(&r->config) ||
-		(s && config_names_needs_group(station_listed_config(s))))
-		return true;
-	api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	return false;
-}
-
-/* Earlier versions do not serve a stream with this key. */
 static bool check_http_headers(struct api_request *r)
 {
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, HTTP_HEADERS_FORMAT_LEVEL);
-	if (refusal && r->config.metadata && strstr(r->config.metadata, "\"" HTTP_HEADERS_KEY "\":")) {
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-		return false;
-	}
 	for (struct slice rest = slice_of_str(r->config.stages.http_headers), name; value_next_item(&rest, &name);) {
 		const char *problem = !header_name_is_token(name) ? "that is no name of a header"
 				      : header_name_steers(name)  ? "the server acts on it, so a sender must not set it"
@@ -417,22 +385,15 @@ static bool parse_stream_config(struct api_request *r)
 		!stream_config_keep_settings(
 			&r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), &r->error) ||
 		!stations_check_by_name(r->api->stations, r->account->name, &r->config, &r->error) ||
+		!priorities_config_check(&r->config, &r->error) ||
 		!api_resolve_schema(r->api, r->account, &r->config, &r->error) || !api_check_sources(r, s) ||
 		!tier_config_check(tiers_of_api(r->api), r->account->name, &r->config,
 			s ? station_listed_config(s) : NULL, &r->error)) {
 		api_fail(r);
 		return false;
 	}
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, LINEAGE_FORMAT_LEVEL);
-	if (refusal && config_names_lineage(r->config.metadata) &&
-		!(s && config_names_lineage(station_listed_config(s)->metadata))) {
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-		return false;
-	}
-	if (!check_publishing_level(r) || !check_retention_by_key(r, s) || !check_acks_level(r, s)) return false;
-	if (!check_retry_settings(r, s)) return false;
-	if (!check_needs_group_level(r, s)) return false;
-	if (!check_http_headers(r)) return false;
+	if (!check_settings_level(r, s) || !check_publishing_level(r) || !check_retention_by_key(r, s)) return false;
+	if (!check_held_letters(r) || !check_http_headers(r)) return false;
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;
@@ -608,7 +569,10 @@ void api_stream_update(struct api_request *r)
 		return;
 	}
 	if (overlaps(r) || !may_have(r, false)) return;
-	if (!consumers_fit_limits(station_consumers(s), &r->config, &r->error)) {
+	const bool gains_priorities =
+		r->config.stages.has_priorities && !station_listed_config(s)->stages.has_priorities;
+	if (!consumers_fit_limits(station_consumers(s), &r->config, &r->error) ||
+		(gains_priorities && !consumers_allow_priorities(station_consumers(s), &r->error))) {
 		api_fail(r);
 		return;
 	}

@@ -34,7 +34,7 @@ enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
 bool consumer_is_behind(const struct consumer *c)
 {
 	return !list_is_empty(&c->log.unlogged) || c->leader.sent_cseq != c->log.proposed_cseq ||
-	       c->where.has_unlogged_skips;
+	       c->log.has_unlogged_skips;
 }
 
 static bool must_log(struct consumer *c)
@@ -88,7 +88,7 @@ static void log_retry(struct consumer *c)
 	list_splice_back(&again, &c->log.unlogged);
 	list_splice_back(&c->log.unlogged, &again);
 	c->log.proposed_cseq = c->applied.delivered_cseq;
-	c->where.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
+	c->log.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
 	c->log.is_due = true;
 	c->set->retry_timer.fire = retry_fire;
 	io_timer_start(c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS));
@@ -170,7 +170,7 @@ static void answer_when_applied(
 	if (reply.n == 0) return;
 	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
 	 * confirmed. */
-	if (sseq > c->leader.sent_sseq && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
+	if (!consumer_has_taken(c, sseq) && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
 	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
 	*a = (struct ack_answer) { .req = { .done = double_ack_done },
 		.set = c->set,
@@ -422,7 +422,7 @@ void consumer_ack_through(struct consumer *c, uint64_t sseq)
  * (ack_lookup.c). Returns false if the ack is not of this kind. */
 static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
 {
-	bool was_delivered = d->sseq <= c->leader.sent_sseq && d->cseq > 0 && d->cseq <= c->leader.sent_cseq;
+	bool was_delivered = consumer_has_taken(c, d->sseq) && d->cseq > 0 && d->cseq <= c->leader.sent_cseq;
 	bool may_matter = consumers_need_msg_meta(c->set) || seq_set_has(&c->applied.given_up, d->sseq);
 	if (c->config.ack_policy == ACK_NONE || !may_matter || !was_delivered) return false;
 	if (!stream_is_live(c->set->stream, d->sseq)) return false;

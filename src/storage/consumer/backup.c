@@ -15,7 +15,7 @@ static void print_pending(struct buf *b, const struct consumer *c)
 	bool any = false;
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->sseq > c->applied.delivered_sseq) continue;
+		if (!consumer_has_applied(c, p->sseq)) continue;
 		if (!any) json_begin_object(b, "pending");
 		json_key_u64(b, p->sseq);
 		json_begin(b);
@@ -36,7 +36,7 @@ static void print_redelivered(struct buf *b, const struct consumer *c)
 	bool any = false;
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->sseq > c->applied.delivered_sseq || p->count <= 1) continue;
+		if (!consumer_has_applied(c, p->sseq) || p->count <= 1) continue;
 		if (!any) json_begin_object(b, "redelivered");
 		json_key_u64(b, p->sseq);
 		json_put_u64(b, NULL, p->count - 1);
@@ -49,6 +49,16 @@ static void print_redelivered(struct buf *b, const struct consumer *c)
 		any = true;
 	}
 	if (any) json_end_object(b);
+}
+
+static void print_ahead(struct buf *b, const struct consumer *c)
+{
+	struct buf bytes = { 0 }, text = { 0 };
+	if (!ahead_encode(&c->applied.ahead, &bytes, &(uint64_t) { 0 }, SIZE_MAX)) return;
+	base64_encode(&text, buf_slice(&bytes));
+	json_put_text(b, "thebes_ahead", buf_slice(&text));
+	buf_deinit(&bytes);
+	buf_deinit(&text);
 }
 
 void consumer_backup_print(struct buf *b, const struct consumer *c)
@@ -71,6 +81,7 @@ void consumer_backup_print(struct buf *b, const struct consumer *c)
 	json_end_object(b);
 	print_pending(b, c);
 	print_redelivered(b, c);
+	print_ahead(b, c);
 	json_end_object(b);
 	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
@@ -85,6 +96,8 @@ void consumer_backup_deinit(struct consumer_backup *b)
 	mem_free(b->config);
 	mem_free(b->msgs);
 	buf_deinit(&b->reasons);
+	if (b->ahead) ahead_deinit(b->ahead);
+	mem_free(b->ahead);
 	*b = (struct consumer_backup) { 0 };
 }
 
@@ -214,6 +227,17 @@ static bool parse_msgs(struct consumer_backup *b, json_t *object, bool is_pendin
 	return true;
 }
 
+static bool parse_ahead(struct consumer_backup *b, const json_t *text)
+{
+	struct buf bytes = { 0 };
+	if (!text) return true;
+	if (!b->ahead) b->ahead = NEW(struct ahead);
+	const bool is_valid =
+		base64_decode(&bytes, json_slice(text)) && ahead_decode(b->ahead, buf_slice(&bytes)) == OK;
+	buf_deinit(&bytes);
+	return is_valid;
+}
+
 bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct slice json,
 	const struct stream_config *s, struct js_error *e)
 {
@@ -224,7 +248,8 @@ bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct 
 	bool good = text && parse_pair(state, "delivered", &b->delivered_cseq, &b->delivered_sseq) &&
 		    parse_pair(state, "ack_floor", &b->floor_cseq, &b->floor_sseq) &&
 		    parse_msgs(b, js_json_get(state, "pending"), true) &&
-		    parse_msgs(b, js_json_get(state, "redelivered"), false);
+		    parse_msgs(b, js_json_get(state, "redelivered"), false) &&
+		    parse_ahead(b, js_json_get(state, "thebes_ahead"));
 	if (!good) (void)js_error_set(e, JS_INVALID_JSON, "no configuration or state");
 	good = good && consumer_backup_set_config(b, name, slice_of_str(text), s, e);
 	struct slice owner = slice_of_str(json_string_value(js_json_get(root, "thebes_owner")));

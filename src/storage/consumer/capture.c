@@ -9,6 +9,7 @@
  *     extra        with a memo the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
+ *   from AHEAD on  the parts of ahead.h (format level 8)
  *     pending      u64 sseq | u64 cseq | i64 time | u32 count | u32 delay of the redelivery
  *
  * The delay counts from `time`; further rows may follow (pending_note_append). */
@@ -21,6 +22,7 @@ enum { KEY_BYTES = 9, CHUNK_HEAD = 64, PENDING_CHUNK = 512, PENDING_BYTES = 32, 
 enum { CHUNK_ROWS_MAX = 4096 }; /* so that reasons fit into one value beside the largest configuration */
 #define LAST_PER_SUBJECT ((uint32_t)1 << 31)
 #define GIVEN_UP (LAST_PER_SUBJECT | (uint32_t)1 << 30)
+#define AHEAD (GIVEN_UP | (uint32_t)1 << 29)
 
 static uint32_t consumer_key_u32(const uint8_t *p)
 {
@@ -59,6 +61,15 @@ static uint32_t append_pendings(struct buf *b, struct list **at, const struct li
 	return rows;
 }
 
+static void capture_end_parts(
+	const struct consumer *c, uint32_t first, uint32_t count, struct stored_keys *keys, struct state_batch *batch)
+{
+	uint8_t key[KEY_BYTES];
+	for (uint32_t i = count; i < keys->stored; i++) state_batch_del(batch, state_key(key, c->id, first | i));
+	keys->captured = count;
+	keys->stored = (uint32_t)u64_max(keys->stored, count); /* until the checkpoint both may exist */
+}
+
 /* `first` is the key of the set's first part; `keys` counts its parts in the state store. */
 static void capture_set(const struct consumer *c, const struct seq_set *set, uint32_t first, struct stored_keys *keys,
 	struct state_batch *batch)
@@ -68,13 +79,22 @@ static void capture_set(const struct consumer *c, const struct seq_set *set, uin
 	uint32_t part = 0;
 	for (uint64_t at = 0; seq_set_encode(set, &b, &at, PART_BYTES); part++, buf_clear(&b))
 		state_batch_put(batch, state_key(key, c->id, first | part), buf_slice(&b));
-	for (uint32_t i = part; i < keys->stored; i++) state_batch_del(batch, state_key(key, c->id, first | i));
-	keys->captured = part;
-	keys->stored = (uint32_t)u64_max(keys->stored, part); /* until the checkpoint both may exist */
+	capture_end_parts(c, first, part, keys, batch);
 	buf_deinit(&b);
 }
 
 uint64_t live_mask_of(const void *stream, uint64_t first) { return stream_live_mask(stream, first); }
+
+static void capture_ahead(struct consumer *c, struct state_batch *batch)
+{
+	uint8_t key[KEY_BYTES];
+	struct buf b = { 0 };
+	uint32_t part = 0;
+	for (uint64_t at = 0; ahead_encode(&c->applied.ahead, &b, &at, PART_BYTES); part++, buf_clear(&b))
+		state_batch_put(batch, state_key(key, c->id, AHEAD | part), buf_slice(&b));
+	capture_end_parts(c, AHEAD, part, &c->capture.ahead_parts, batch);
+	buf_deinit(&b);
+}
 
 static void capture_one(struct consumer *c, struct state_batch *batch)
 {
@@ -103,9 +123,7 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 		(void)append_pendings(&b, &at, &c->pending.by_seq);
 		state_batch_put(batch, state_key(key, c->id, chunk), buf_slice(&b));
 	}
-	for (uint32_t i = chunk; i < c->capture.chunks.stored; i++) state_batch_del(batch, state_key(key, c->id, i));
-	c->capture.chunks.captured = chunk;
-	c->capture.chunks.stored = (uint32_t)u64_max(c->capture.chunks.stored, chunk);
+	capture_end_parts(c, 0, chunk, &c->capture.chunks, batch);
 	buf_deinit(&b);
 	buf_deinit(&json);
 	capture_set(c, &c->applied.last_per_subject, LAST_PER_SUBJECT, &c->capture.last_per_subject_parts, batch);
@@ -113,6 +131,7 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	 * stream. This removes them. */
 	seq_set_keep(&c->applied.given_up, live_mask_of, c->set->stream);
 	capture_set(c, &c->applied.given_up, GIVEN_UP, &c->capture.given_up_parts, batch);
+	capture_ahead(c, batch);
 	c->capture.captured = true;
 }
 
@@ -130,6 +149,7 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 		delete_keys(batch, g->id, 0, g->chunks);
 		delete_keys(batch, g->id, LAST_PER_SUBJECT, g->last_per_subject_parts);
 		delete_keys(batch, g->id, GIVEN_UP, g->given_up_parts);
+		delete_keys(batch, g->id, AHEAD, g->ahead_parts);
 	}
 	consumers->deleted_captured = consumers->deleted_count;
 	interest_capture(consumers, batch, state_key(key, 0, 0), all);
@@ -156,6 +176,7 @@ void consumers_checkpointed(struct consumers *consumers)
 		c->capture.chunks.stored = c->capture.chunks.captured;
 		c->capture.last_per_subject_parts.stored = c->capture.last_per_subject_parts.captured;
 		c->capture.given_up_parts.stored = c->capture.given_up_parts.captured;
+		c->capture.ahead_parts.stored = c->capture.ahead_parts.captured;
 	}
 }
 
@@ -180,6 +201,16 @@ static void restore_pendings(struct consumer *c, struct slice in)
 static void restore_set(struct seq_set *set, struct stored_keys *keys, uint32_t part, struct slice v)
 {
 	if (seq_set_decode(set, v) == OK) keys->stored = part + 1;
+}
+
+static void restore_ahead(struct consumer *c, uint32_t part, struct slice v, bool is_record)
+{
+	struct ahead *a = &c->applied.ahead;
+	c->capture.ahead_parts.stored = part + 1;
+	if (ahead_decode(a, v) != OK) return;
+	if (is_record || !consumers_need_group(c->set))
+		c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, a->highest_sseq + 1);
+	consumer_watch(c);
 }
 
 /* Restores the first chunk, which has everything but further pending messages and sets. */
@@ -225,7 +256,9 @@ struct consumer *consumers_restore_chunk(
 	struct consumer *c = consumer_by_id(consumers, id);
 	if (chunk == 0) return c ? NULL : restore_head(consumers, id, v, is_record);
 	if (!c) return NULL;
-	if (chunk >= GIVEN_UP) {
+	if (chunk >= AHEAD) {
+		restore_ahead(c, chunk & ~AHEAD, v, is_record);
+	} else if (chunk >= GIVEN_UP) {
 		restore_set(&c->applied.given_up, &c->capture.given_up_parts, chunk & ~GIVEN_UP, v);
 	} else if (chunk >= LAST_PER_SUBJECT) {
 		restore_set(
@@ -310,6 +343,18 @@ static bool message_is_live_or_in_flight(const struct stream *s, uint64_t seq)
 	return seq > state.last_seq ? seq <= stream_inflight_last_seq(s) : stream_is_live(s, seq);
 }
 
+/* Below its format level, the consumer gets these messages again. */
+static void propose_ahead(struct backup_writer *w)
+{
+	struct buf b = { 0 };
+	uint32_t part = 0;
+	if (!w->from->ahead || stream_level_refusal(w->consumers->stream, AHEAD_FORMAT_LEVEL)) return;
+	for (uint64_t at = 0; ahead_encode(w->from->ahead, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
+		buf_clear(&b))
+		propose_chunk(w, AHEAD | part++, buf_slice(&b), NULL);
+	buf_deinit(&b);
+}
+
 /* A message that is redelivered and not pending reached max_deliver. */
 enum err consumers_restore_backup(
 	struct consumers *consumers, const struct consumer_backup *from, struct stream_req *req)
@@ -338,6 +383,7 @@ enum err consumers_restore_backup(
 	for (uint64_t at = 0; seq_set_encode(&given_up, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
 		part++, buf_clear(&b))
 		propose_chunk(&w, GIVEN_UP | part, buf_slice(&b), NULL);
+	propose_ahead(&w);
 	propose_chunk(&w, GIVEN_UP | part, SLICE_NULL, req); /* the last record */
 	seq_set_deinit(&given_up);
 	buf_deinit(&b);

@@ -57,7 +57,9 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	for (size_t i = 0; i < c->config.filter_count; i++) c->filters[i] = slice_of_str(c->config.filters[i]);
 	(void)map_put(&c->set->by_name, c);
 	interest_begin(c);
+	lanes_restart(c);
 	order_configure(c);
+	rate_configure(c);
 	where_configure(c);
 	retry_configure(c);
 }
@@ -65,6 +67,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 void consumer_free(struct consumer *c)
 {
 	consumer_count_end(c, true);
+	lanes_free(c);
 	consumer_discard_pending(c);
 	consumer_lead(c, false);
 	consumer_stop_reading(c);
@@ -96,6 +99,8 @@ void consumer_free(struct consumer *c)
 	mem_free(c->filters);
 	seq_set_deinit(&c->applied.last_per_subject);
 	seq_set_deinit(&c->applied.given_up);
+	ahead_deinit(&c->applied.ahead);
+	seq_set_deinit(&c->pending.index);
 	buf_deinit(&c->ack_prefix);
 	buf_deinit(&c->log.late_acks);
 	mem_free(c);

@@ -3,7 +3,7 @@
 #ifndef THEBES_CONSUMER_INTERNAL_H
 #define THEBES_CONSUMER_INTERNAL_H
 
-#include "consumer_state.h"
+#include "lanes.h"
 #include "thebes/consumer_pull.h"
 #include "thebes/wire.h"
 
@@ -56,6 +56,17 @@ static inline bool consumer_is_frozen(const struct consumer *c)
 	const struct stream *s = c->set->stream;
 	return (stream_config(s)->frozen_settings || stream_catalogue_config(s)->frozen_settings) &&
 	       consumer_config_is_copied(&c->config);
+}
+
+/* Moves past a new message, which is sent, held or skipped. */
+static inline void consumer_take(struct consumer *c, uint64_t seq, uint64_t num_pending)
+{
+	c->count.num_pending = num_pending - u64_min(num_pending, 1);
+	c->count.delivered++;
+	if (c->lanes)
+		lanes_take(c, seq);
+	else
+		c->leader.sent_sseq = seq;
 }
 
 /* confirm.c */
@@ -141,8 +152,6 @@ void pending_release_room(struct pending *p);
 void retry_config_adapt(
 	struct consumer_config *c, const struct consumers *consumers, const struct consumer *old, struct slice request);
 must_check bool retry_config_check(const struct consumer_config *c, struct js_error *e);
-must_check bool retry_level_check(
-	const struct consumer_config *c, const struct stream *s, const struct consumer *old, struct js_error *e);
 void retry_configure(struct consumer *c);                 /* sets c->retry_delays from the configuration */
 uint64_t pending_retry_delay_ns(const struct pending *p); /* after its last delivery, with jitter; 0: none */
 /* Returns the time of its retry by the wall clock, which may have passed; 0 if it does not wait for one. */
@@ -157,8 +166,8 @@ void consumer_apply_late_acks(struct consumer *c, struct slice acks);
 /* Applies the end of a delivery: adds the dead letter, or with DEAD_NONE removes it. */
 void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome);
 const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is not pending yet; NULL */
-struct pending *consumer_take_resent(struct consumer *c);           /* makes that one pending and due; NULL */
-uint64_t consumer_resent_waiting(const struct consumer *c);         /* number of those that are not pending yet */
+struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l); /* makes it pending and due */
+uint64_t consumer_resent_waiting(const struct consumer *c); /* number of those that are not pending yet */
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c);
 /* For struct stream_consumer_ops. */
 void consumers_on_expiring(void *arg, const struct dead_letter *l);
@@ -176,6 +185,8 @@ bool consumer_propose_delete(struct consumer *c);
 /* state.c */
 /* Applies a record of the stream's group: the operation `apply` of struct stream_consumer_ops. */
 void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice body);
+/* Forgets taken messages that the stream lacks, after a restore or a loss. New ones may get their sequences. */
+void consumer_fit_ahead(struct consumer *c);
 bool consumer_has_filters_of(const struct consumer *c, const struct consumer_config *config);
 /* Append the body of a record for stream_propose_consumer (formats: state.c). */
 void record_create(struct buf *b, uint32_t id, int64_t created_ns, uint64_t start_sseq, const struct consumer_config *c,
@@ -191,8 +202,9 @@ void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last);
 struct record_summary {
 	enum { SUMMARY_OTHER, SUMMARY_CREATED, SUMMARY_DELETED, SUMMARY_STATE } kind;
 	uint32_t id;
-	uint64_t cseq, sseq; /* created, state: highest delivered sequences */
-	bool is_unlogged;    /* created with ack policy none: records name no messages */
+	uint64_t cseq, sseq;   /* created, state: highest delivered sequences */
+	bool is_unlogged;      /* created with ack policy none: records name no messages */
+	uint64_t highest_sseq; /* state: of the messages that are taken ahead of sseq; 0: none */
 	uint32_t deliveries, acks;
 	struct slice rest;
 };
@@ -276,7 +288,8 @@ void consumer_lead(struct consumer *c, bool leading);
 /* deliver.c */
 /* Delivers messages and subtracts the cost from *work. Returns true if more could be delivered. */
 bool consumer_deliver(struct consumer *c, uint64_t *work);
-uint64_t consumer_ready_count(struct consumer *c); /* an estimate of the new messages that can be delivered now */
+uint64_t consumer_available_count(struct consumer *c); /* num_pending, without messages that wait for a busy key */
+uint64_t consumer_ready_count(struct consumer *c);     /* an estimate of the new messages that can be delivered now */
 /* reader.c */
 void consumer_stop_reading(struct consumer *c); /* the read borrows the filters */
 /* redelivery.c */
@@ -381,8 +394,33 @@ bool order_may_deliver_soon(const struct consumer *c);
 /* Ends partly filled pull requests while messages are held: their clients may acknowledge only after the batch. */
 void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
-uint64_t order_count_behind(const struct pending *p); /* 0 unless it is the first of its key; visits them */
-bool order_is_full(const struct consumer *c);         /* no more messages can be held */
+uint64_t order_count_behind(const struct pending *p);   /* 0 unless it is the first of an ordered key */
+uint64_t order_waiting_count(const struct consumer *c); /* held and deferred messages */
+bool order_can_hold(const struct consumer *c);
+bool order_is_full(const struct consumer *c); /* no more messages can be held, and none deferred */
+void per_key_recount(struct pending *p);      /* per_key.c: for pending_recount; needs p->key */
+/* settings.c. `key` is that of a row of group_settings.def. */
+struct json_t *consumer_setting_new(const struct consumer_config *c, const char *key); /* NULL: it is absent */
+bool consumer_setting_is_set(const struct consumer_config *c, const char *key);
+must_check bool consumer_settings_check_keys(const struct consumer_config *c, struct js_error *e);
+/* Checks a request against the format level and the stream's priorities. `old` may be NULL. */
+must_check bool consumer_settings_check_stream(
+	const struct consumer_config *c, const struct stream *s, const struct consumer *old, struct js_error *e);
+/* priorities.c */
+bool filters_cover_lanes(const struct consumer_config *c, const char *stream);
+must_check bool consumer_config_allows_priorities(
+	const struct consumer_config *c, const char *stream, enum js_error_id id, struct js_error *e);
+/* rate.c */
+must_check bool rate_config_check(const struct consumer_config *c, struct js_error *e);
+void rate_configure(struct consumer *c);
+void rate_lead(struct consumer *c);
+void rate_allow_first(struct consumer *c); /* the next delivery need not wait */
+void rate_count_partitions(struct consumers *all);
+/* These need a rate. */
+uint64_t rate_wait_ns(const struct consumer *c); /* until the next delivery */
+void rate_charge(struct consumer *c);
+void rate_end_requests(struct consumer *c); /* those that must not wait for the next delivery */
+static inline bool consumer_awaits_rate(const struct consumer *c) { return c->rate.interval_ns && rate_wait_ns(c); }
 /* where.c */
 must_check bool where_config_check(const struct consumer_config *c, const struct stream_config *s, struct js_error *e);
 must_check bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e);
@@ -466,7 +504,7 @@ void interest_restore(struct consumers *consumers, struct slice v);
 void consumer_log(struct consumer *c);
 /* Returns true if a delivery, delay or ack is in no record. */
 bool consumer_is_behind(const struct consumer *c);
-void consumer_log_soon(struct consumer *c); /* starts log_timer */
+void consumer_log_soon(struct consumer *c); /* starts log.timer */
 void pending_log_change(struct pending *p); /* puts its state into a record soon */
 /* Sets the time of its delivery to now_ns if the two are from different clocks. */
 void pending_check_clock(struct pending *p, int64_t now_ns);

@@ -5,7 +5,7 @@
  *
  * Asserted invariants:
  * - The map and the list of `pending` have the same messages, the list in rising order. The counters follow them.
- * - A new delivery is above sent_sseq, and fits its request. An `acking` message is neither due nor delivered.
+ * - A new delivery is not taken yet, and fits its request. An `acking` message is neither due nor delivered.
  * - The end of leadership leaves nothing acking, unlogged, due or held, unless the stream is deleted.
  * - At most one of each is in flight: a read of each kind, a sweep, a request of flow control.
  * - In a count, is_known, is_reading and is_walking exclude each other.
@@ -14,8 +14,8 @@
 #ifndef THEBES_CONSUMER_STATE_H
 #define THEBES_CONSUMER_STATE_H
 
+#include "ahead.h"
 #include "consumer_config.h"
-#include "seq_set.h"
 #include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
 #include "thebes/tracing.h"
@@ -41,7 +41,8 @@ struct delivery_trace { /* spans.c: the last delivery of a message with a sample
 	int64_t sent_ns, ended_ns; /* ended_ns 0: a client has the message */
 	uint32_t count;
 };
-enum pending_queue { QUEUE_DUE, QUEUE_DEADLINES, QUEUE_PARKED }; /* the heaps of a consumer with these names */
+/* The heaps of a consumer with these names, and the heap `blocked` of a key. */
+enum pending_queue { QUEUE_DUE, QUEUE_DEADLINES, QUEUE_PARKED, QUEUE_BLOCKED };
 struct pending {
 	struct list link_by_seq;      /* pending messages of the consumer, by ascending sequence */
 	struct list link_by_log;      /* in unlogged: for the next record; or in awaiting_meta */
@@ -58,12 +59,14 @@ struct pending {
 	uint32_t count;        /* number of deliveries */
 	enum pending_ending ending;
 	bool logged, acking;
-	enum pending_queue queue; /* that has link_by_due */
+	bool has_slot, is_blocked; /* per_key.c: as it is counted */
+	enum pending_queue queue;  /* that has link_by_due */
 	enum pending_phase phase;
 	bool changed;              /* delivered or delayed since the last applied record */
 	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
 	uint16_t subject_n;
+	uint8_t priority;             /* leader; 0: not known */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	enum job_state state;         /* job_state.c: as it is counted */
@@ -149,7 +152,7 @@ struct where {                    /* the filter (where.c) */
 	struct expr *condition;   /* owned; NULL: there is no filter */
 	struct expr_input *input; /* owned, with `condition` */
 	uint64_t skipped_in_a_row;
-	bool has_unlogged_skips, awaits_schema;
+	bool awaits_schema;
 	/* Skipped messages that could not be evaluated: as the leader counts them, and as in applied records. */
 	uint64_t unevaluated_count, logged_unevaluated_count;
 };
@@ -157,6 +160,7 @@ struct where {                    /* the filter (where.c) */
 /* The state that applied records define. Every replica has the same, and a capture stores it. */
 struct consumer_applied {
 	uint64_t delivered_cseq, delivered_sseq;
+	struct ahead ahead; /* of delivered_sseq */
 	uint64_t floor_cseq, floor_sseq;
 	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without a memo */
 	uint64_t missed_count; /* of a local group */
@@ -172,15 +176,15 @@ struct consumer_applied {
 
 struct consumer_capture { /* capture.c */
 	bool dirty, captured;
-	struct stored_keys chunks, last_per_subject_parts, given_up_parts;
+	struct stored_keys chunks, last_per_subject_parts, given_up_parts, ahead_parts;
 };
 
 /* The pending messages (pending.c). Those with `logged` are replicated state. */
 struct pending_set {
 	struct map map; /* sseq -> struct pending (owned) */
 	struct list by_seq;
-	size_t bytes;                  /* their memory, as charged to the account */
-	struct pending *last_inserted; /* borrowed: the last one that was not added at the back; or NULL */
+	size_t bytes;         /* their memory, as charged to the account */
+	struct seq_set index; /* their sequences; empty until one is added in the middle of the list */
 	uint64_t by_state[JOB_GONE + 1];
 	uint64_t acking_count, redelivered_count, resent_count;
 	uint64_t failing_count; /* acking messages whose record adds a dead letter */
@@ -209,6 +213,7 @@ struct consumer_leader {
 	bool is_in_batch;   /* consumer_set_in_batch */
 	bool is_congested;  /* a request was passed over, because the link to its node is full */
 	bool awaits_memory; /* consumer_awaits_memory, at the end of the last delivery */
+	bool awaits_cancel; /* its next message is withheld (cancel.c) */
 	/* confirm.c */
 	struct confirmation confirmation;
 	uint64_t confirmed_ns; /* this replica still led at that time */
@@ -218,10 +223,11 @@ struct consumer_leader {
 /* The leader's changes that are in no record yet (ack.c). */
 struct consumer_log {
 	struct list unlogged;
-	uint64_t proposed_cseq; /* highest cseq in a proposed record */
-	struct io_timer timer;  /* runs while a delivery is not in a record */
-	bool is_due;            /* write `unlogged` into a record at the end of this turn */
-	struct buf late_acks;   /* failures.c: u64 sequences whose dead letters the next record removes */
+	uint64_t proposed_cseq;  /* highest cseq in a proposed record */
+	struct io_timer timer;   /* runs while a delivery is not in a record */
+	bool is_due;             /* write `unlogged` into a record at the end of this turn */
+	bool has_unlogged_skips; /* the position has advanced without a delivery */
+	struct buf late_acks;    /* failures.c: u64 sequences whose dead letters the next record removes */
 	/* ack_lookup.c: acks that wait until the subject and size of their message are read */
 	struct list awaiting_meta, awaiting_meta_answers; /* of pending; of ack_answer */
 	struct stream_read meta_read;
@@ -234,6 +240,8 @@ struct consumer_reader {
 	struct stream_read read;
 	bool is_reading;     /* from the disk */
 	uint64_t scanned_to; /* nothing to deliver below it but new_msgs, whatever the index says */
+	unsigned lane;       /* of the read, if the consumer has lanes */
+	bool is_deferred;    /* it reads a message that has waited for its key */
 	struct new_msgs new_msgs;
 	struct {
 		uint64_t seq, near_seqs; /* of the last one; the distance up to which the next one is its neighbour */
@@ -245,9 +253,10 @@ struct consumer_reader {
 
 /* The number of unread messages (num_pending.c). */
 struct consumer_count {
-	/* Matching messages above sent_sseq, when the filter set had counted this many stored and removed ones. */
+	/* Matching messages that are not taken, when the filter set had counted this many stored and removed ones. */
 	uint64_t num_pending, stored_seen, removed_seen;
 	bool is_known;
+	bool has_taken;              /* the number includes messages that earlier filters have taken ahead */
 	bool is_reading, is_walking; /* the first block from disk; through the index */
 	bool is_ahead;               /* at the last count, the stream had not reached sent_sseq yet */
 	bool is_first;               /* of this leader: deliveries wait for it */
@@ -267,6 +276,11 @@ struct consumer_replay {
 	bool has_caught_up;       /* since leadership began: no more replay */
 };
 
+struct consumer_rate {        /* rate.c */
+	uint64_t interval_ns; /* between two deliveries of the whole group; 0: no limit */
+	int64_t last_ns;      /* leader: the time at which the last delivery was allowed, by io_now_ns */
+};
+
 struct consumer {
 	struct consumers *set;
 	uint32_t id;
@@ -279,8 +293,9 @@ struct consumer {
 	struct buf ack_prefix;             /* `$JS.ACK.<stream>.<consumer>.`, made on first use */
 	struct retry_delays *retry_delays; /* owned; NULL: none */
 	struct push *push;                 /* owned; NULL for pull consumers */
-	struct order *order;               /* owned; NULL unless the messages of a key are delivered one at a time */
+	struct order *order;               /* owned; NULL unless its messages have keys (keys.h) */
 	struct where where;
+	struct consumer_rate rate;
 
 	struct consumer_applied applied;
 	struct consumer_capture capture;
@@ -290,6 +305,7 @@ struct consumer {
 	struct consumer_reader reader;
 	struct consumer_count count;
 	struct consumer_replay replay;
+	struct lanes *lanes;       /* owned; NULL unless it leads, and may take messages out of their order (lanes.h) */
 	struct oldest_msg *oldest; /* owned; NULL until status.c needs it */
 
 	struct list link_by_id, link_by_filter_set, link_by_event[EVENT_COUNT], link_by_off_filter;
@@ -310,7 +326,7 @@ struct ack_answer { /* a double ack that waits for its record */
 };
 
 struct deleted_consumer { /* its keys have to be deleted from the state store */
-	uint32_t id, chunks, last_per_subject_parts, given_up_parts;
+	uint32_t id, chunks, last_per_subject_parts, given_up_parts, ahead_parts;
 };
 
 struct job_range { /* the sequences from `first` up to `end` - 1 */
@@ -362,7 +378,10 @@ struct consumers {
 	struct io_timer sweep_timer; /* starts a failed sweep again */
 	struct job_release release;
 	void (*wake)(void *arg);
-	bool (*bind_filter)(void *arg, struct expr_input *in); /* may be NULL */
+	bool (*bind_filter)(void *arg, struct expr_input *in);      /* may be NULL */
+	unsigned (*count_partitions)(void *arg, unsigned previous); /* may be NULL */
+	unsigned partition_count;                                   /* its last result */
+	struct sorted_map withheld; /* cancel.c: by sequence, the number of requests (owned) */
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
 	uint64_t failing_count;                                    /* the sum of all consumers */

@@ -79,6 +79,8 @@ void consumers_free(struct consumers *consumers)
 	gaps_deinit(consumers);
 	interest_deinit(consumers);
 	mem_free(consumers->deleted);
+	ASSERT(consumers->withheld.count == 0);
+	sorted_map_deinit(&consumers->withheld);
 	mem_free(consumers);
 }
 
@@ -329,7 +331,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 		json_key(b, "config");
 		print_config(b, c);
 	}
-	print_position(b, "delivered", c->leader.sent_cseq, c->leader.sent_sseq, c->leader.active_ns);
+	print_position(b, "delivered", c->leader.sent_cseq, consumer_highest_taken(c), c->leader.active_ns);
 	print_floor(b, c);
 	const uint64_t undelivered = c->pending.by_state[JOB_WAITING]; /* held, resent or returned */
 	json_put_u64(b, "num_ack_pending", c->pending.map.count - c->pending.acking_count - undelivered);
@@ -348,6 +350,8 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	const uint64_t unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered;
 	if (c->set->leading && consumer_occupied_count(c) < unacknowledged)
 		json_put_u64(b, "thebes_occupied", consumer_occupied_count(c));
+	if (consumer_highest_taken(c) > c->leader.sent_sseq) json_put_u64(b, "thebes_position", c->leader.sent_sseq);
+	if (order_waiting_count(c)) json_put_u64(b, "thebes_waiting_for_key", order_waiting_count(c));
 	if (c->leader.parked.count) json_put_u64(b, "thebes_parked", c->leader.parked.count);
 	if (consumer_is_stopped_by_failures(c)) json_put_bool(b, "thebes_stopped", true);
 	consumer_pause_print(b, c);

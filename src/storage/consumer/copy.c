@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A consumer for another region:
  *
- *   i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 config n | config JSON | message …
+ *   i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 config n | config JSON | ahead | message …
+ *   ahead     u64 0 | u64 n | the encoding of ahead.h (format level 8); or nothing
  *   message   u64 sseq | u64 cseq (0: given up) | i64 time of the delivery | u64 redeliveries | failure, or nothing
  *   failure   u64 0 | i64 time of the retry | u64 phase | u64 reason n | reason (format level 8)
  *
@@ -47,6 +48,15 @@ static void copy_print_config(struct buf *b, const struct consumer_config *confi
 	buf_deinit(&memo);
 }
 
+static void copy_append_ahead(struct buf *b, const struct ahead *a)
+{
+	struct buf bytes = { 0 };
+	if (!ahead_encode(a, &bytes, &(uint64_t) { 0 }, SIZE_MAX)) return;
+	copy_append_words(b, (const uint64_t[]) { 0, bytes.n }, 2);
+	buf_append_slice(b, buf_slice(&bytes));
+	buf_deinit(&bytes);
+}
+
 void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note, bool with_failures)
 {
 	struct buf json = { 0 };
@@ -59,6 +69,7 @@ void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice 
 	copy_append_words(b, head, COUNT_OF(head));
 	buf_append_slice(b, buf_slice(&json));
 	buf_deinit(&json);
+	if (with_failures) copy_append_ahead(b, &c->applied.ahead);
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		const uint64_t words[] = { p->sseq, u64_max(p->cseq, 1), p->count ? (uint64_t)p->time_ns : 0,
@@ -106,10 +117,23 @@ static bool copy_decode_failure(struct consumer_backup *out, struct consumer_bac
 	return true;
 }
 
+static bool copy_decode_ahead(struct consumer_backup *out, struct slice *in)
+{
+	if (in->n < 16 || le64_get(in->p) != 0) return true;
+	const struct slice bytes = slice_first(slice_from(*in, 16), le64_get(in->p + 8));
+	const bool is_whole = bytes.n == le64_get(in->p + 8);
+	*in = slice_from(*in, 16 + bytes.n);
+	out->ahead = NEW(struct ahead);
+	return is_whole && ahead_decode(out->ahead, bytes) == OK;
+}
+
 /* Returns the size of the rows of the messages, at most. */
 static uint64_t copy_rows_bytes(const struct consumer_backup *b)
 {
-	uint64_t bytes = b->msg_count * COPY_MSG_BYTES;
+	struct buf ahead = { 0 };
+	if (b->ahead) copy_append_ahead(&ahead, b->ahead);
+	uint64_t bytes = b->msg_count * COPY_MSG_BYTES + ahead.n + ahead.n / 64; /* each part has a head */
+	buf_deinit(&ahead);
 	for (size_t i = 0; i < b->msg_count; i++)
 		if (b->msgs[i].phase || b->msgs[i].reason_n)
 			bytes += (uint64_t)2 * COPY_MSG_BYTES + b->msgs[i].reason_n;
@@ -126,24 +150,34 @@ bool consumer_copy_decode(struct consumer_backup *out, struct slice name, struct
 		.delivered_sseq = le64_get(in.p + 16),
 		.floor_cseq = le64_get(in.p + 24),
 		.floor_sseq = u64_min(le64_get(in.p + 32), le64_get(in.p + 16)) };
-	for (in = slice_from(in, COPY_HEAD_BYTES + json.n); in.n >= COPY_MSG_BYTES;) {
+	in = slice_from(in, COPY_HEAD_BYTES + json.n);
+	if (!copy_decode_ahead(out, &in)) return false;
+	while (in.n >= COPY_MSG_BYTES) {
 		struct consumer_backup_msg m = { .sseq = le64_get(in.p),
 			.cseq = le64_get(in.p + 8),
 			.time_ns = (int64_t)le64_get(in.p + 16),
 			.redelivered = (uint32_t)u64_min(le64_get(in.p + 24), INT32_MAX) };
 		in = slice_from(in, COPY_MSG_BYTES);
 		if (m.sseq == 0 || m.time_ns < 0 || !copy_decode_failure(out, &m, &in)) return false;
-		if (m.sseq <= out->delivered_sseq) consumer_backup_add(out, &m);
+		if (m.sseq <= out->delivered_sseq || (out->ahead && ahead_has(out->ahead, m.sseq)))
+			consumer_backup_add(out, &m);
 	}
 	consumer_backup_finish(out);
 	return in.n == 0 && out->created_ns >= 0 && out->delivered_sseq < UINT64_MAX &&
 	       copy_decode_config(out, name, json, s, filter);
 }
 
+uint64_t consumer_copy_highest_seq(const struct consumer_backup *b)
+{
+	return u64_max(b->delivered_sseq, b->ahead ? b->ahead->highest_sseq : 0);
+}
+
 void consumer_copy_limit(struct consumer_backup *b, uint64_t seq)
 {
 	b->delivered_sseq = u64_min(b->delivered_sseq, seq);
 	b->floor_sseq = u64_min(b->floor_sseq, seq);
+	if (b->ahead) ahead_limit(b->ahead, seq);
+	if (b->ahead) ahead_advance(b->ahead, b->delivered_sseq);
 	while (b->msg_count && b->msgs[b->msg_count - 1].sseq > seq) b->msg_count--;
 }
 
@@ -160,17 +194,16 @@ void consumer_copy_fit(struct consumer_backup *b, const struct stream *s, size_t
 {
 	for (;;) {
 		const uint64_t rows_bytes = copy_rows_bytes(b);
-		*count = COPY_RECORDS_MIN + rows_bytes / COPY_MSG_BYTES / COPY_RECORD_MSGS;
+		*count = COPY_RECORDS_MIN + (b->ahead ? 1 : 0) + rows_bytes / COPY_MSG_BYTES / COPY_RECORD_MSGS;
 		*bytes = strlen(b->config) + rows_bytes + COPY_MORE_BYTES;
-		if (b->msg_count == 0 ||
-			(*count <= STREAM_ENTRY_MSGS_MAX && *bytes <= stream_entry_bytes_max(s, *count)))
+		if (rows_bytes == 0 || (*count <= STREAM_ENTRY_MSGS_MAX && *bytes <= stream_entry_bytes_max(s, *count)))
 			return;
 		if (b->reasons.n) { /* the position matters more */
 			for (size_t i = 0; i < b->msg_count; i++) b->msgs[i].reason_n = 0;
 			buf_clear(&b->reasons);
 			continue;
 		}
-		consumer_copy_limit(b, u64_min(b->floor_sseq, b->msgs[0].sseq - 1));
+		consumer_copy_limit(b, b->msg_count ? u64_min(b->floor_sseq, b->msgs[0].sseq - 1) : b->floor_sseq);
 	}
 }
 

@@ -590,7 +590,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
 	if (good && r->memo.n == 0) retry_config_adapt(config, consumers, old, json);
 	good = good && where_level_check(config, consumers->stream, e);
-	good = good && retry_level_check(config, consumers->stream, old, e);
+	good = good && consumer_settings_check_stream(config, consumers->stream, old, e);
 	good = good && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&
 	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e) &&

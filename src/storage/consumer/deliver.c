@@ -1,20 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The decision to deliver. Pull requests wait in a queue and get one message each in turn: first messages that are due for
- * redelivery, then resent dead letters, then new messages. When none can be sent, the reason decides which requests end. */
+ * redelivery, then resent dead letters, then new messages. With priorities, that order holds within a level. When no
+ * message can be sent, the reason decides which requests end. */
 #include "delivery.h"
+#include "keys.h"
 
 enum delivery_stop {
 	STOP_OUT_OF_WORK, /* it continues in the next turn */
-	STOP_WAITING,     /* for the disk, or for a confirmation of the leader */
+	STOP_WAITING,     /* for the disk, a confirmation of the leader, or the record of a cancellation */
 	STOP_UNREADY,     /* it lacks its first count, or the schema of its filter */
 	STOP_WITHHELD,    /* there are messages, but a limit does not allow them yet */
+	STOP_RATE,        /* the same, and the limit is the rate */
 	STOP_KEYS_BUSY,   /* a held message may become due without any action of a client */
 	STOP_EMPTY,
 };
 
+uint64_t consumer_available_count(struct consumer *c)
+{
+	const uint64_t count = consumer_num_pending(c);
+	for (unsigned lane = 0; c->order && lane < LANE_COUNT; lane++)
+		if (keys_are_ready(c, lane)) return count;
+	return count - u64_min(count, consumer_deferred_count(c));
+}
+
 uint64_t consumer_ready_count(struct consumer *c)
 {
-	const uint64_t count = consumer_num_pending(c) + consumer_resent_waiting(c);
+	const uint64_t count = consumer_available_count(c) + consumer_resent_waiting(c);
 	if (c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0) return count;
 	const uint64_t most = (uint64_t)c->config.max_ack_pending;
 	const uint64_t occupied = consumer_occupied_count(c), held = u64_min(occupied, order_held_count(c));
@@ -46,17 +57,41 @@ static bool consumer_may_read_new(struct consumer *c)
 	       consumer_may_deliver_new(c);
 }
 
+/* Returns the most urgent lane that may deliver a new message now; LANE_COUNT: none, or there are no priorities. */
+static unsigned consumer_urgent_lane(const struct consumer *c)
+{
+	return consumer_has_priorities(c) && consumer_has_ack_capacity(c) ? lanes_first_busy(c) : LANE_COUNT;
+}
+
+/* Due messages alternate with more urgent new ones, because they are in the order of their times: an urgent one may be
+ * behind the first. */
+static struct pending *consumer_choose_due(struct consumer *c)
+{
+	struct pending *p = consumer_next_due(c);
+	if (!p || !consumer_may_redeliver(c, p->link_by_due.key)) return NULL;
+	if (p->queue == QUEUE_BLOCKED && !consumer_may_deliver_new(c)) return NULL;
+	const unsigned lane = p->priority ? p->priority - 1u : LANE_LAST;
+	return consumer_urgent_lane(c) < lane && !c->lanes->retry_has_turn ? NULL : p;
+}
+
+static struct pending *consumer_choose_resent(struct consumer *c)
+{
+	if (!consumer_has_pending_capacity(c) || !order_can_hold(c)) return NULL;
+	const struct dead_letter *l =
+		consumer_has_priorities(c) ? lanes_next_resent(c, consumer_urgent_lane(c)) : consumer_next_resent(c);
+	return l ? consumer_take_resent(c, l) : NULL;
+}
+
 /* Delivers the messages of one read. Returns true if more may follow. */
 static bool consumer_deliver_next(struct consumer *c)
 {
 	if (c->order && !read_keys(c)) return c->leader.work == 0;
-	if (!consumer_has_turn(c)) return false;
+	if (!consumer_has_turn(c) || c->leader.awaits_cancel || consumer_awaits_rate(c)) return false;
 
-	struct pending *again = consumer_next_due(c);
-	if (again && !consumer_may_redeliver(c, again->link_by_due.key)) again = NULL;
-	if (c->leader.work == 0) return true;
-	if (!again && consumer_has_resend_capacity(c)) again = consumer_take_resent(c);
-	return again ? consumer_deliver_pending(again) : consumer_may_read_new(c) && consumer_deliver_new(c);
+	struct pending *again = consumer_choose_due(c);
+	if (!again && c->leader.work) again = consumer_choose_resent(c);
+	if (again) return consumer_deliver_pending(again);
+	return c->leader.work == 0 || (consumer_may_read_new(c) && consumer_deliver_new(c));
 }
 
 /* ---- the reason to stop ---- */
@@ -67,8 +102,14 @@ static bool consumer_withholds(struct consumer *c)
 	if (c->replay.due_ns) return true;
 	const bool is_blocked =
 		c->leader.is_congested || where_awaits_acks(c) || (!consumer_has_ack_capacity(c) && !order_is_full(c));
-	if (is_blocked && consumer_num_pending(c) > 0) return true;
-	return !consumer_has_place_for_retry(c) && heap_first_due(&c->leader.due) <= io_now_ns(c->set->io);
+	if (is_blocked && consumer_available_count(c) > 0) return true;
+	return !consumer_has_place_for_retry(c) && consumer_has_due_retry(c);
+}
+
+static bool consumer_has_messages(struct consumer *c)
+{
+	return consumer_available_count(c) || consumer_resent_waiting(c) || consumer_has_due_retry(c) ||
+	       per_key_next_unblocked(c);
 }
 
 /* Delivers as much as it can, and returns the reason why it sends no more. */
@@ -80,9 +121,11 @@ static enum delivery_stop consumer_deliver_until_stop(struct consumer *c)
 		if (c->leader.work == 0) return STOP_OUT_OF_WORK;
 		if (!consumer_deliver_next(c)) break;
 	}
-	if (c->reader.is_reading || is_confirming(&c->leader.confirmation)) return STOP_WAITING;
+	if (c->reader.is_reading || is_confirming(&c->leader.confirmation) || c->leader.awaits_cancel)
+		return STOP_WAITING;
 	if (!is_ready) return STOP_UNREADY;
 	if (consumer_withholds(c)) return STOP_WITHHELD;
+	if (consumer_awaits_rate(c) && consumer_has_messages(c)) return STOP_RATE;
 	return order_may_deliver_soon(c) ? STOP_KEYS_BUSY : STOP_EMPTY;
 }
 
@@ -117,24 +160,28 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 	c->set->awaits_room |= c->leader.parked.count || consumer_is_stopped_by_failures(c);
 	if (stop == STOP_OUT_OF_WORK || stop == STOP_WAITING) return;
 
-	c->leader.was_blocked =
-		!consumer_can_deliver(c) || !consumer_has_ack_capacity(c) || c->replay.due_ns || !consumer_has_turn(c);
+	c->leader.was_blocked = !consumer_can_deliver(c) || !consumer_has_ack_capacity(c) || c->replay.due_ns ||
+				!consumer_has_turn(c) || stop == STOP_RATE;
 	order_end_blocked_requests(c);
 	if (stop == STOP_EMPTY) end_no_wait_requests(c);
-	if (stop == STOP_WITHHELD) end_requests_of_withholding_consumer(c);
+	if (stop == STOP_RATE) rate_end_requests(c);
+	if (stop == STOP_WITHHELD || stop == STOP_RATE) end_requests_of_withholding_consumer(c);
 }
 
 bool consumer_deliver(struct consumer *c, uint64_t *work)
 {
 	if (consumer_is_frozen(c)) return false;
 	consumer_push_update(c);
+	lanes_configure(c);
+	if (c->rate.interval_ns) rate_count_partitions(c->set);
 	const uint64_t given = u64_min(*work, CONSUMER_WORK);
 	c->leader.work = given;
 	c->leader.is_congested = false;
 
 	const enum delivery_stop stop = consumer_deliver_until_stop(c);
+	const bool has_position = !c->lanes || lanes_advance_position(c);
 	consumer_on_stop(c, stop);
 	consumer_arm_due(c);
 	*work -= given - c->leader.work;
-	return stop == STOP_OUT_OF_WORK;
+	return stop == STOP_OUT_OF_WORK || !has_position;
 }

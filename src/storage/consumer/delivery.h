@@ -45,7 +45,7 @@ static inline bool consumer_has_place_for_retry(const struct consumer *c)
 	return !c->retry_delays || consumer_has_place(c);
 }
 
-static inline bool consumer_has_resend_capacity(const struct consumer *c)
+static inline bool consumer_has_pending_capacity(const struct consumer *c)
 {
 	if (consumer_lacks_memory(c)) return false;
 	return c->order ? order_has_capacity(c) : consumer_has_place(c);
@@ -54,7 +54,12 @@ static inline bool consumer_has_resend_capacity(const struct consumer *c)
 /* Resent dead letters pass a consumer that is stopped, because their acks make room. */
 static inline bool consumer_has_ack_capacity(const struct consumer *c)
 {
-	return consumer_has_resend_capacity(c) && !consumer_is_stopped_by_failures(c);
+	return consumer_has_pending_capacity(c) && !consumer_is_stopped_by_failures(c);
+}
+
+static inline bool consumer_has_due_retry(const struct consumer *c)
+{
+	return heap_first_due(&c->leader.due) <= io_now_ns(c->set->io);
 }
 
 /* redelivery.c */

@@ -223,6 +223,8 @@ bool consumers_on_resend(void *arg, const struct dead_letter *l)
 	struct consumer *c = consumers_find(arg, l->group);
 	if (!c || !consumer_takes_resends(c)) return false;
 	c->leader.resent_from = u64_min(c->leader.resent_from, l->seq);
+	for (unsigned i = 0; c->lanes && i < LANE_COUNT; i++)
+		c->lanes->at[i].resent_from = u64_min(c->lanes->at[i].resent_from, l->seq);
 	consumer_mark_if_waiting(c);
 	return true;
 }
@@ -250,13 +252,11 @@ const struct dead_letter *consumer_next_resent(struct consumer *c)
 	return l;
 }
 
-struct pending *consumer_take_resent(struct consumer *c)
+struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l)
 {
-	const struct dead_letter *l = consumer_next_resent(c);
-	if (!l) return NULL;
 	/* This consumer sequence leaves the floor where it is. */
 	struct pending *p = pending_add(c, l->seq, c->applied.floor_cseq + 1, 0, 0);
-	c->leader.resent_from = l->seq + 1;
+	pending_note_priority(p, l->subject);
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;

@@ -15,10 +15,11 @@
 
 struct gap { /* of one consumer, as of its last record that is readable */
 	uint32_t id;
-	bool is_unlogged;    /* records do not name its messages */
-	bool is_open;        /* records after the last one are missing */
-	bool rewinds;        /* lost records may contain deliveries above rewind_to */
-	uint64_t cseq, sseq; /* highest delivered sequences */
+	bool is_unlogged;      /* records do not name its messages */
+	bool is_open;          /* records after the last one are missing */
+	bool rewinds;          /* lost records may contain deliveries above rewind_to */
+	uint64_t cseq, sseq;   /* highest delivered sequences */
+	uint64_t highest_sseq; /* that it has taken ahead of sseq */
 	uint64_t rewind_to;
 	uint64_t pending_from; /* lowest message that is not acknowledged; 0: none */
 	uint64_t again_from;   /* pending_from at the first missing record */
@@ -82,6 +83,7 @@ void consumers_gap(void *arg, bool is_first)
 		gap->is_unlogged = c->config.ack_policy == ACK_NONE;
 		gap->cseq = c->applied.delivered_cseq;
 		gap->sseq = c->applied.delivered_sseq;
+		gap->highest_sseq = c->applied.ahead.highest_sseq;
 		if (!list_is_empty(&c->pending.by_seq))
 			gap->pending_from = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq)->sseq;
 	}
@@ -96,6 +98,9 @@ static void gap_apply_state(struct gap *gap, const struct record_summary *l, uin
 	bool is_missing = !gap->is_unlogged && l->cseq > gap->cseq && l->cseq - gap->cseq != named;
 	/* No record counts the messages that are held (order.c) or skipped (where.c). */
 	is_missing = is_missing || (passes_msgs && l->sseq > gap->sseq);
+	/* A later record may move the position over messages that lost records have taken ahead of it. */
+	gap->highest_sseq = u64_max(gap->highest_sseq, l->highest_sseq);
+	is_missing = is_missing || gap->highest_sseq > gap->sseq;
 	if (gap->is_open && is_missing && !gap->rewinds) {
 		gap->rewinds = true;
 		gap->rewind_to = gap->sseq;
@@ -120,7 +125,8 @@ static bool has_finished(struct consumer *c, void *arg)
 	const struct gap *gap = gap_find(c->set, c->id);
 	if (!gap || c->config.is_local || seq_set_has(&gap->acked, seq)) return true;
 	if (gap_keeps(c, seq) || seq_set_has(&gap->open, seq) || seq_set_has(&c->applied.given_up, seq)) return false;
-	if (seq > gap->sseq) return seq < consumer_first_new_seq(c) && !seq_set_has(&c->applied.last_per_subject, seq);
+	if (seq > gap->sseq && !ahead_has(&c->applied.ahead, seq))
+		return seq < consumer_first_new_seq(c) && !seq_set_has(&c->applied.last_per_subject, seq);
 	return !pending_find(c, seq);
 }
 
@@ -168,7 +174,10 @@ void consumers_gap_inspect(
 		note_message(consumers, gap, &m);
 	}
 	const struct consumer *c = consumer_by_id(consumers, l.id);
-	if (gap) gap_apply_state(gap, &l, named, c && (c->order || c->where.condition));
+	if (gap)
+		gap_apply_state(gap, &l, named,
+			c && (c->order || c->where.condition ||
+				     stream_config(consumers->stream)->stages.has_priorities));
 	while (removed && record_summary_next(&again, &m))
 		if (is_removed(consumers, &m)) removed(removed_arg, m.sseq);
 }
@@ -190,11 +199,11 @@ void consumers_gap_range(void *arg, uint64_t *first, uint64_t *last)
 	*first = *last = 0;
 	for (size_t i = 0; (gap = map_next(&consumers->gaps, &i)) != NULL;) {
 		uint64_t from = gap->again_from;
-		if (!from && gap->rewinds) from = gap->rewind_to + 1;
+		if (gap->rewinds && (!from || from > gap->rewind_to)) from = gap->rewind_to + 1;
 		if (!from && gap->is_open) from = gap->sseq + 1; /* the last deliveries may be in the gap */
 		if (!from || gap->is_unlogged) continue;
 		*first = *first ? u64_min(*first, from) : from;
-		*last = gap->is_open ? UINT64_MAX : u64_max(*last, gap->sseq);
+		*last = gap->is_open ? UINT64_MAX : u64_max(*last, u64_max(gap->sseq, gap->highest_sseq));
 	}
 	gaps_clear(consumers);
 }
@@ -205,6 +214,8 @@ static void consumer_rewind(struct consumer *c, uint64_t sseq)
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->sseq > sseq) pending_free(p);
 	}
+	lanes_free(c);
+	ahead_deinit(&c->applied.ahead);
 	c->applied.delivered_sseq = c->leader.sent_sseq = sseq;
 	c->applied.floor_sseq = u64_min(c->applied.floor_sseq, sseq);
 	consumer_update_floor(c);

@@ -29,7 +29,7 @@ static enum job_state pending_state(const struct pending *p)
 	if (p->acking) return p->failure || p->ending == ENDING_GIVEN_UP ? JOB_DEAD : JOB_GONE;
 	if (pending_is_parked(p) || p->phase == PENDING_REFUSED) return JOB_DEAD;
 	if (p->count == 0) return JOB_WAITING;
-	const bool is_due = heap_is_linked(&p->link_by_due) && p->queue == QUEUE_DUE;
+	const bool is_due = heap_is_linked(&p->link_by_due) && p->queue != QUEUE_DEADLINES;
 	return is_due || p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_RUNNING;
 }
 
@@ -99,6 +99,7 @@ void pending_recount(struct pending *p)
 	p->state = pending_state(p);
 	counts[p->state]++;
 	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
+	if (p->key) per_key_recount(p);
 }
 
 void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
@@ -166,6 +167,8 @@ uint64_t consumer_each_job(
 		const struct pending *p = at != head ? CONTAINER_OF(at, struct pending, link_by_seq) : NULL;
 		const uint64_t seq = p ? u64_min(p->sseq, other_seq) : other_seq;
 		const bool is_pending = p && p->sseq == seq;
+		if (c->lanes && state == JOB_WAITING && seq > c->leader.sent_sseq)
+			break; /* listed with the unread ones */
 		if (is_pending) at = at->next;
 		if (seq == other_seq) other_seq = consumer_next_unpending(c, state, seq + 1);
 		if (examined == LIST_EXAMINED_MAX) return seq;
@@ -182,4 +185,5 @@ void consumer_aim_at_unread(const struct consumer *c, struct stream_read *r)
 	r->from = u64_max(r->from, c->leader.sent_sseq + 1);
 	r->filters = c->filters;
 	r->filter_count = c->config.filter_count;
+	r->with_dead = c->lanes && r->filter_count == 0; /* a resent one may be ahead of the position */
 }

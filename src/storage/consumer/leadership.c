@@ -50,6 +50,8 @@ static void pendings_step_down(struct consumer *c)
 void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
+	lanes_free(c);
+	c->reader.is_deferred = false;
 	if (!c->set->is_deleted) order_lead(c, leading);
 	c->leader.deleting = c->leader.is_rewinding = c->replay.has_caught_up = false;
 	c->leader.resent_from = 0;
@@ -65,7 +67,7 @@ void consumer_lead(struct consumer *c, bool leading)
 		io_timer_stop(io, &c->log.timer);
 		io_timer_stop(io, &c->leader.pause_timer);
 		pin_end(c, NULL);
-		c->log.is_due = c->where.has_unlogged_skips = false;
+		c->log.is_due = c->log.has_unlogged_skips = false;
 		c->where.unevaluated_count = c->where.logged_unevaluated_count;
 		if (!c->set->is_deleted) pendings_step_down(c);
 		c->leader.sent_cseq = c->applied.delivered_cseq;
@@ -79,6 +81,9 @@ void consumer_lead(struct consumer *c, bool leading)
 	c->log.proposed_cseq = c->leader.sent_cseq;
 	consumer_pending_changed(c);
 	c->count.is_first = c->count.is_unannounced = true;
+	consumer_fit_ahead(c);
+	rate_lead(c);
+	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
 	consumer_reschedule(c);
 	consumer_await_answers(c);
 	consumer_push_begin(c);

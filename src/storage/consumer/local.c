@@ -96,8 +96,8 @@ static bool local_on_removed(struct consumer *c, void *arg)
 {
 	const struct removed_msg *m = arg;
 	if (c->config.is_local)
-		local_add_missed(c, m->seq > c->applied.delivered_sseq ? consumer_will_deliver(c, m->seq, m->subject)
-								       : local_awaits_ack(pending_find(c, m->seq)));
+		local_add_missed(c, !consumer_has_applied(c, m->seq) ? consumer_will_deliver(c, m->seq, m->subject)
+								     : local_awaits_ack(pending_find(c, m->seq)));
 	return true;
 }
 
@@ -111,9 +111,12 @@ void local_on_purged(struct consumer *c, uint64_t first_seq)
 {
 	const struct stream *s = c->set->stream;
 	ASSERT(c->config.is_local);
-	if (c->applied.delivered_sseq + 1 < first_seq)
-		local_add_missed(c, stream_live_count_after(s, c->applied.delivered_sseq) -
-					    stream_live_count_after(s, first_seq - 1));
+	if (c->applied.delivered_sseq + 1 < first_seq) {
+		const struct seq_set *taken = &c->applied.ahead.taken;
+		const uint64_t count = stream_live_count_after(s, c->applied.delivered_sseq) -
+				       stream_live_count_after(s, first_seq - 1);
+		local_add_missed(c, count - u64_min(count, taken->count - seq_set_count(taken, first_seq)));
+	}
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->sseq >= first_seq) break;

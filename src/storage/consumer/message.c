@@ -44,7 +44,7 @@ static enum message_state consumer_position_state(const struct consumer *c, uint
 	if (stream_is_station_schedule(c->set->stream, seq)) return MESSAGE_SKIPPED;
 	if (stream_schedule_find(c->set->stream, seq, &schedule) && schedule.is_delayed)
 		return schedule.at_ns == RECURRING_AT_NS ? MESSAGE_SKIPPED : MESSAGE_DELAYED;
-	if (seq > c->leader.sent_sseq) {
+	if (stream_is_live(c->set->stream, seq) ? !consumer_has_taken(c, seq) : seq > consumer_highest_taken(c)) {
 		bool is_due = m && stream_is_live(c->set->stream, seq) && consumer_will_deliver(c, seq, m->subject);
 		return is_due ? MESSAGE_WAITING : MESSAGE_SKIPPED;
 	}

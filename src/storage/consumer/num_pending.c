@@ -3,8 +3,8 @@
  * steps as that takes. In the block of the consumer's position, messages must be read if subjects share the block:
  * from memory, or from disk. Requests for the number wait until it is complete.
  *
- *   total = last_per_subject (count_besides) + read in the first block (count_found) + by the index (counter.n)
- *   num_pending = total - messages that were delivered or removed since the count began */
+ *   total = last_per_subject (besides) + read in the first block (found) + by the index (counter.n)
+ *   num_pending = total - messages that were taken ahead of the position, or taken or removed since the count began */
 #include "consumer_internal.h"
 
 enum { COUNT_MSGS = 256, COUNT_BYTES = 256 * 1024 };
@@ -119,7 +119,7 @@ static void count_step(struct fair_step *step)
 	count_finish(c, true, n);
 }
 
-/* Continues from count_next. Returns true with the number in *n when it is complete. */
+/* Continues from count.next. Returns true with the number in *n when it is complete. */
 static bool count_first_block(struct consumer *c, uint64_t *n)
 {
 	struct stream *s = c->set->stream;
@@ -190,7 +190,11 @@ static void count_start(struct consumer *c)
 	struct stream_state state;
 	c->count.from = c->count.next = from;
 	c->count.sent_sseq = c->leader.sent_sseq;
-	c->count.found = c->count.delivered = c->count.removed = 0;
+	c->count.found = c->count.removed = 0;
+	const uint64_t unmatched =
+		u64_max(c->leader.sent_sseq, u64_min(c->applied.ahead.unmatched_sseq, consumer_highest_taken(c)));
+	c->count.delivered = consumer_taken_count_after(c, unmatched);
+	c->count.has_taken = unmatched > c->leader.sent_sseq;
 	c->count.besides = last;
 	stream_state(c->set->stream, &state);
 	c->count.is_ahead = c->leader.sent_sseq > state.last_seq;
@@ -230,7 +234,7 @@ void consumer_when_counted(struct consumer *c, struct num_pending_waiter *w)
 void consumer_pending_changed(struct consumer *c)
 {
 	count_stop(c);
-	c->count.is_known = false;
+	c->count.is_known = c->count.has_taken = false;
 	c->replay.due_ns = 0; /* the message may have been removed */
 	if (list_is_empty(&c->count.waiters)) return;
 	consumer_mark_dirty(c);
@@ -257,7 +261,7 @@ void consumer_count_removed(struct consumer *c, uint64_t seq, struct slice subje
 	if (!c->count.is_walking || seq <= c->count.sent_sseq || !consumer_will_deliver(c, seq, subject)) return;
 	bool is_counted = seq < consumer_first_new_seq(c) ||
 			  stream_count_is_past(c->set->stream, &c->count.counter, seq, subject);
-	if (seq > c->leader.sent_sseq) {
+	if (!consumer_has_taken(c, seq)) {
 		c->count.removed += is_counted;
 	} else if (!is_counted) {
 		c->count.delivered--; /* compensates: its delivery was subtracted, but it was never counted */

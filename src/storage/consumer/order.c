@@ -3,7 +3,8 @@
  *
  * A new message whose key is taken becomes pending without a delivery (count 0), so that the consumer goes on to other
  * keys. Records and captures store it like any pending message. Keys are not stored: a new leader reads the pending
- * messages, and delivers nothing before it knows all their keys.
+ * messages, and delivers nothing before it knows all their keys. A consumer with lanes holds only a few messages of a key,
+ * and defers the others (key_backlog.c). A limit for each key (per_key.c) uses the same table of keys.
  *
  *   pending_add ─> unread ──order_place──┬─ no key ─────────────────────────────> delivered as usual
  *                                        ├─ first of its key ───────────────────> delivered as usual
@@ -11,26 +12,15 @@
  *
  * The next message follows when the end of the first one is applied, not when its ack arrives. Otherwise a new leader
  * could deliver the first one again after the second. */
-#include "consumer_internal.h"
+#include "keys.h"
 
 #include "thebes/json.h"
+#include "thebes/setting_table.h"
 
-enum { HELD_MAX = 50000, HEADER_NAME_MAX = 255 };
-
-#define ORDERED_BY "thebes.ordered_by"
-
-struct order_key {
-	uint64_t hash;     /* of the key. Two keys with one hash wait for each other, and each keeps its order */
-	struct list queue; /* of struct pending: the first, then the held ones by sequence */
-};
-
-struct order {
-	char header[HEADER_NAME_MAX + 1]; /* the name of the header with the key; empty: the key is the subject */
-	bool is_leading;                  /* else the rest is empty */
-	struct map keys;                  /* of struct order_key (owned) */
-	struct list unread;               /* of struct pending */
-	uint64_t held_count;
-};
+enum { HELD_MAX = 50000 };
+enum { KEY_HELD_MAX = 64 }; /* further ones are deferred */
+/* A key that the search has met so often is deferred even if it is not busy, while so many messages are unread. */
+enum { FREQUENT_COUNT = 16, FREQUENT_UNREAD_MIN = 16, FREQUENT_UNREAD_MIN_ORDERED = 10000 };
 
 /* ---- the setting ---- */
 
@@ -43,32 +33,40 @@ static bool order_parse(const json_t *value, struct slice *header)
 	*header = slice_from(text, prefix.n);
 	for (size_t i = 0; i < header->n; i++)
 		if (header->p[i] <= ' ' || header->p[i] > '~' || header->p[i] == ':') return false;
-	return header->n > 0 && header->n <= HEADER_NAME_MAX;
+	return header->n > 0 && header->n <= KEY_HEADER_NAME_MAX;
 }
 
-static const char *order_config_problem(const struct consumer_config *c, const char *key, const json_t *value)
+/* Reads both settings into *o. Returns a problem, or NULL. */
+static const char *order_read(const struct consumer_config *c, struct order *o, bool *has_keys)
 {
-	struct slice header;
-	if (!slice_has_prefix(slice_of_str(key), SLICE("thebes.")) || strcmp(key, WHERE_KEY) == 0) return NULL;
-	if (strcmp(key, RETRY_DELAY_KEY) == 0) return NULL;
-	if (strcmp(key, ORDERED_BY) != 0)
-		return "is not a setting of this server; keys that begin with thebes. are reserved";
-	if (!order_parse(value, &header)) return "must be subject or header:NAME, with a name of up to 255 characters";
-	return c->ack_policy == ACK_EXPLICIT ? NULL : "requires ack policy explicit";
+	json_t *by = consumer_setting_new(c, "ordered_by"), *limit = consumer_setting_new(c, "per_key");
+	struct slice header = SLICE("Thebes-Key");
+	uint64_t slots = 0;
+	const char *problem = NULL;
+	if (by && !order_parse(by, &header))
+		problem = "thebes.ordered_by must be subject or header:NAME, with a name of up to 255 characters";
+	else if (limit &&
+		 (slice_to_u64(json_slice(limit), &slots) != OK || slots > (uint64_t)setting_find("per_key")->max))
+		problem = "thebes.per_key must be a number up to 1000000";
+	else if (by && slots)
+		problem = "thebes.per_key (--per-key) cannot be combined with thebes.ordered_by (--ordered-by), which "
+			  "runs one message of a key at a time";
+	else if ((by || slots) && c->ack_policy != ACK_EXPLICIT)
+		problem = by ? "thebes.ordered_by requires ack policy explicit"
+			     : "thebes.per_key requires ack policy explicit";
+	*has_keys = !problem && (by || slots);
+	if (*has_keys && header.n) memcpy(o->header, header.p, header.n);
+	o->slots = (uint32_t)slots;
+	json_decref(by);
+	json_decref(limit);
+	return problem;
 }
 
 bool order_config_check(const struct consumer_config *c, struct js_error *e)
 {
-	json_t *metadata = c->metadata ? json_loads(c->metadata, 0, NULL) : NULL, *value;
-	const char *key;
-	bool is_valid = true;
-	json_object_foreach(metadata, key, value)
-	{
-		const char *problem = order_config_problem(c, key, value);
-		if (problem) is_valid = js_error_set(e, JS_CONSUMER_CREATE, "metadata %.100s %s", key, problem);
-	}
-	json_decref(metadata);
-	return is_valid;
+	bool has_keys;
+	const char *problem = order_read(c, &(struct order) { 0 }, &has_keys);
+	return !problem || js_error_set(e, JS_CONSUMER_CREATE, "metadata %s", problem);
 }
 
 static struct slice order_key_hash(const void *item) { return map_key_u64(&((const struct order_key *)item)->hash); }
@@ -82,46 +80,92 @@ void order_free(struct consumer *c)
 	c->order = NULL;
 }
 
+static void order_init_keys(struct order *o, uint64_t seed)
+{
+	map_init(&o->keys, seed, order_key_hash);
+	list_init(&o->unread);
+	list_init(&o->unblocked);
+	list_init(&o->backlogs);
+	for (unsigned i = 0; i < LANE_COUNT; i++) list_init(&o->ready[i]);
+	o->held_count = 0;
+}
+
 /* Ignores an invalid value: a stored configuration may be older than the meaning of the key. */
 void order_configure(struct consumer *c)
 {
-	json_t *metadata = c->config.metadata ? json_loads(c->config.metadata, 0, NULL) : NULL;
-	struct slice header;
+	struct order settings = { 0 };
+	bool has_keys;
 	order_free(c);
-	if (order_parse(json_object_get(metadata, ORDERED_BY), &header) && c->config.ack_policy == ACK_EXPLICIT) {
-		c->order = NEW(struct order);
-		if (header.n) memcpy(c->order->header, header.p, header.n);
-		map_init(&c->order->keys, io_random_u64(c->set->io), order_key_hash);
-		list_init(&c->order->unread);
-		order_lead(c, c->set->leading);
-	}
-	json_decref(metadata);
+	(void)order_read(&c->config, &settings, &has_keys);
+	if (!has_keys) return;
+	c->order = mem_dup(&settings, sizeof settings);
+	order_init_keys(c->order, io_random_u64(c->set->io));
+	order_lead(c, c->set->leading);
 }
 
 /* ---- the queues of the keys ---- */
 
 static struct pending *order_pending_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_key); }
 
-bool order_is_held(const struct pending *p) { return p->key && p->key->queue.next != &p->link_by_key; }
+static bool pending_is_ordered(const struct pending *p) { return p->key && !p->consumer->order->slots; }
+
+bool order_is_held(const struct pending *p) { return pending_is_ordered(p) && p->key->queue.next != &p->link_by_key; }
 
 uint64_t order_count_behind(const struct pending *p)
 {
-	uint64_t count = 0;
-	if (!p->key || order_is_held(p)) return 0;
-	LIST_EACH (node, &p->key->queue) count++;
-	return count - 1;
+	if (!pending_is_ordered(p) || order_is_held(p)) return 0;
+	return p->key->pending_count - 1 + u64_min(key_deferred_count(p->key), consumer_deferred_count(p->consumer));
+}
+
+static struct order_key *key_get(struct order *o, uint64_t hash)
+{
+	struct order_key *key = map_get(&o->keys, map_key_u64(&hash));
+	if (key) return key;
+	key = NEW(struct order_key);
+	key->hash = hash;
+	list_init(&key->queue);
+	(void)map_put(&o->keys, key);
+	return key;
+}
+
+static bool key_admits_new(const struct order *o, const struct order_key *key)
+{
+	return o->slots ? per_key_admits_new(o, key) : key->pending_count == 0;
+}
+
+/* Puts the key at the back of the list, which may be NULL. */
+static void key_enqueue(struct order_key *key, struct list *ready)
+{
+	list_remove_if_linked(&key->link_by_ready);
+	if (ready) list_push_back(ready, &key->link_by_ready);
+	key->ready = ready;
+}
+
+void key_update(struct consumer *c, struct order_key *key)
+{
+	struct order *o = c->order;
+	const unsigned lane = key_backlog_trim(c, key);
+	struct list *ready = lane < LANE_COUNT && key_admits_new(o, key) ? &o->ready[lane] : NULL;
+	ASSERT((key->pending_count == 0) == list_is_empty(&key->queue));
+	if (key->blocked.count && key->running_count < o->slots) ready = &o->unblocked;
+	if (ready != key->ready) key_enqueue(key, ready);
+	if (key->pending_count == 0 && !key->backlog) mem_free(map_del(&o->keys, order_key_hash(key)));
 }
 
 static void order_unlink(struct order *o, struct pending *p)
 {
 	struct order_key *key = p->key;
 	list_remove_if_linked(&p->link_by_key);
-	p->key = NULL;
-	ASSERT(!key || list_is_empty(&key->queue) || o->held_count > 0);
-	if (key && list_is_empty(&key->queue))
-		mem_free(map_del(&o->keys, order_key_hash(key)));
-	else if (key)
+	if (!key) return;
+	if (o->slots) {
+		per_key_unlink(p);
+	} else if (key->pending_count > 1) {
+		ASSERT(o->held_count > 0);
 		o->held_count--;
+	}
+	p->key = NULL;
+	key->pending_count--;
+	key_update(p->consumer, key);
 }
 
 void order_lead(struct consumer *c, bool leading)
@@ -146,7 +190,7 @@ void order_add(struct pending *p)
 void order_remove(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	bool has_successor = p->key && !order_is_held(p) && p->link_by_key.next != &p->key->queue;
+	bool has_successor = pending_is_ordered(p) && !order_is_held(p) && p->link_by_key.next != &p->key->queue;
 	struct pending *next = has_successor ? order_pending_at(p->link_by_key.next) : NULL;
 	order_unlink(c->order, p);
 	if (next) pending_reschedule(next);
@@ -158,10 +202,9 @@ void order_forget_keys(struct consumer *c)
 	struct order *o = c->order;
 	if (!o) return;
 	const uint64_t seed = o->keys.seed;
+	ASSERT(list_is_empty(&o->backlogs));
 	map_deinit(&o->keys);
-	map_init(&o->keys, seed, order_key_hash);
-	list_init(&o->unread);
-	o->held_count = 0;
+	order_init_keys(o, seed);
 }
 
 void order_release_key(struct pending *p)
@@ -193,7 +236,7 @@ static void order_insert_held(struct order_key *key, struct pending *p)
 /* The parked message waits for room, which only the ack of the resent one may make. */
 void order_pass_parked(struct pending *p)
 {
-	struct list *queue = p->key ? &p->key->queue : NULL;
+	struct list *queue = pending_is_ordered(p) ? &p->key->queue : NULL;
 	if (!queue || queue->next == queue->prev) return;
 	struct pending *first = order_pending_at(queue->next), *second = order_pending_at(queue->next->next);
 	if (!pending_is_parked(first) || !consumer_is_resent(p->consumer, second->sseq)) return;
@@ -212,13 +255,12 @@ void order_place(struct pending *p, const struct stream_msg *m)
 	ASSERT(o->is_leading && order_is_unread(p) && m->seq == p->sseq);
 	list_remove(&p->link_by_key);
 	if (!order_hash(o, m, &hash)) return;
-	p->key = map_get(&o->keys, map_key_u64(&hash));
-	if (!p->key) {
-		p->key = NEW(struct order_key);
-		p->key->hash = hash;
-		list_init(&p->key->queue);
-		(void)map_put(&o->keys, p->key);
+	p->key = key_get(o, hash);
+	if (p->key->pending_count++ == 0 || o->slots) {
 		list_push_back(&p->key->queue, &p->link_by_key);
+		key_enqueue(p->key, p->key->ready); /* it has had its turn */
+		per_key_recount(p);
+		key_update(p->consumer, p->key);
 		return;
 	}
 	o->held_count++;
@@ -234,24 +276,56 @@ void order_place(struct pending *p, const struct stream_msg *m)
 
 /* ---- delivery ---- */
 
+/* Too few workers never keep a key busy, and its backlog would then hold up the keys behind it. */
+static bool key_note_frequent(struct consumer *c, uint64_t hash)
+{
+	struct recent_key *recent = &c->order->recent[hash % RECENT_KEYS];
+	if (recent->hash != hash >> 32) *recent = (struct recent_key) { .hash = (uint32_t)(hash >> 32) };
+	if (++recent->count < FREQUENT_COUNT) return false;
+	recent->count = 0;
+	return consumer_num_pending(c) >=
+	       consumer_deferred_count(c) + (c->order->slots ? FREQUENT_UNREAD_MIN : FREQUENT_UNREAD_MIN_ORDERED);
+}
+
+/* A message overtakes only those of its key that are less urgent. */
+static bool key_must_wait(const struct consumer *c, const struct order_key *key)
+{
+	if (!key_admits_new(c->order, key)) return true;
+	return key->ready && key->ready <= &c->order->ready[c->reader.lane];
+}
+
+/* Half of the held messages are left for resent dead letters. */
+static bool key_has_room_to_hold(const struct order *o, const struct order_key *key)
+{
+	return !o->slots && !key->backlog && key->pending_count <= KEY_HELD_MAX && o->held_count < HELD_MAX / 2;
+}
+
+/* The message takes no consumer sequence before it is delivered. */
+static void order_hold(struct consumer *c, const struct stream_msg *m)
+{
+	consumer_take(c, m->seq, consumer_num_pending(c));
+	struct pending *p = pending_add(c, m->seq, u64_max(c->leader.sent_cseq, 1), 0, io_wall_ns(c->set->io));
+	order_place(p, m);
+	if (c->order->slots) pending_reschedule(p);
+	pending_log_change(p);
+}
+
 bool order_hold_new(struct consumer *c, const struct stream_msg *m)
 {
 	uint64_t hash;
-	bool is_resent = pending_find(c, m->seq) != NULL; /* before its turn; it has its place */
-	ASSERT(m->seq > c->leader.sent_sseq);
-	if (!is_resent && !(order_hash(c->order, m, &hash) && map_get(&c->order->keys, map_key_u64(&hash))))
-		return false;
-	uint64_t left = consumer_num_pending(c);
-	c->count.num_pending = left - u64_min(left, 1);
-	c->leader.sent_sseq = m->seq;
-	c->count.delivered++;
-	if (is_resent) return true;
-	/* It takes no consumer sequence before it is delivered. */
-	struct pending *p = pending_add(c, m->seq, u64_max(c->leader.sent_cseq, 1), 0, io_wall_ns(c->set->io));
-	order_place(p, m);
-	p->changed = true;
-	list_push_back(&c->log.unlogged, &p->link_by_log);
-	consumer_log_soon(c);
+	ASSERT(!consumer_has_taken(c, m->seq));
+	if (pending_find(c, m->seq)) { /* resent before its turn; it has its place */
+		consumer_take(c, m->seq, consumer_num_pending(c));
+		return true;
+	}
+	if (c->reader.is_deferred || !order_hash(c->order, m, &hash)) return false;
+	struct order_key *key = map_get(&c->order->keys, map_key_u64(&hash));
+	const bool must_wait = key && key_must_wait(c, key);
+	if (!must_wait && !(c->lanes && key_note_frequent(c, hash))) return false;
+	if (must_wait && (!c->lanes || key_has_room_to_hold(c->order, key)))
+		order_hold(c, m);
+	else
+		key_defer(c, key ? key : key_get(c->order, hash), m);
 	return true;
 }
 
@@ -262,13 +336,17 @@ struct pending *order_first_unread(const struct consumer *c)
 
 uint64_t order_held_count(const struct consumer *c) { return c->order ? c->order->held_count : 0; }
 
-bool order_is_full(const struct consumer *c) { return order_held_count(c) >= HELD_MAX; }
+uint64_t order_waiting_count(const struct consumer *c) { return order_held_count(c) + consumer_deferred_count(c); }
+
+bool order_can_hold(const struct consumer *c) { return order_held_count(c) < HELD_MAX; }
+
+bool order_is_full(const struct consumer *c) { return !c->lanes && !order_can_hold(c); }
 
 /* An acknowledged message counts until it is freed, because the next one of its key then takes its place. */
 bool order_has_capacity(const struct consumer *c)
 {
 	uint64_t held = c->order->held_count;
-	ASSERT(held + c->order->keys.count <= c->pending.map.count);
+	ASSERT(held <= c->pending.map.count);
 	if (order_first_unread(c) || order_is_full(c)) return false;
 	if (c->retry_delays) /* the successor of an acknowledged message waits for its turn like a retry */
 		return c->config.max_ack_pending < 0 ||
@@ -279,12 +357,12 @@ bool order_has_capacity(const struct consumer *c)
 
 bool order_may_deliver_soon(const struct consumer *c)
 {
-	return c->order && (order_first_unread(c) || (c->pending.acking_count && c->order->held_count));
+	return c->order && (order_first_unread(c) || (c->pending.acking_count && order_waiting_count(c)));
 }
 
 void order_end_blocked_requests(struct consumer *c)
 {
-	if (c->push || order_held_count(c) == 0) return;
+	if (!c->order || c->push || order_waiting_count(c) == 0) return;
 	LIST_EACH_SAFE (node, &c->leader.waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		/* the client of a dispatcher may have its messages from an earlier request */

@@ -63,21 +63,20 @@ bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pendin
 
 static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
 
-/* Sequences ascend, so it nearly always goes to the back. Resent dead letters ascend too, but begin anywhere. */
+/* Sequences mostly ascend. Resent dead letters, priorities and keys add them anywhere, and need an index. */
 static void pending_insert(struct consumer *c, struct pending *p)
 {
 	struct list *head = &c->pending.by_seq, *before = head;
-	if (!list_is_empty(head) && pending_seq_at(head->prev) > p->sseq) {
-		if (c->pending.last_inserted && c->pending.last_inserted->sseq < p->sseq)
-			before = &c->pending.last_inserted->link_by_seq;
-		else if (pending_seq_at(head->next) > p->sseq)
-			before = head->next;
-		while (before != head && pending_seq_at(before) < p->sseq) before = before->next;
-		while (before->prev != head && pending_seq_at(before->prev) > p->sseq) before = before->prev;
-		ASSERT(before != head && pending_seq_at(before) > p->sseq);
-		ASSERT(before->prev == head || pending_seq_at(before->prev) < p->sseq);
-		c->pending.last_inserted = p;
+	struct seq_set *index = &c->pending.index;
+	if (!list_is_empty(head) && pending_seq_at(head->prev) > p->sseq) before = head->next;
+	if (before != head && pending_seq_at(before) < p->sseq) {
+		if (index->count == 0)
+			LIST_EACH (node, head) seq_set_add(index, pending_seq_at(node));
+		ASSERT(index->count + 1 == c->pending.map.count);
+		before = &pending_find(c, seq_set_next(index, p->sseq))->link_by_seq;
+		ASSERT(pending_seq_at(before->prev) < p->sseq && p->sseq < pending_seq_at(before));
 	}
+	if (index->count) seq_set_add(index, p->sseq);
 	list_insert_before(before, &p->link_by_seq);
 }
 
@@ -118,7 +117,7 @@ void pending_free(struct pending *p)
 	struct consumer *c = p->consumer;
 	const struct pending *removed = map_del(&c->pending.map, map_key_u64(&p->sseq));
 	ASSERT(removed == p);
-	if (c->pending.last_inserted == p) c->pending.last_inserted = NULL;
+	if (c->pending.index.count) seq_set_remove(&c->pending.index, p->sseq);
 	list_remove(&p->link_by_seq);
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);

@@ -213,7 +213,7 @@ static void heartbeat_fired(struct io_timer *t)
 	}
 	io_timer_start(c->set->io, &q->heartbeat, q->heartbeat_ns);
 	buf_printf(&b, "NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n\r\n",
-		(unsigned long long)c->leader.sent_cseq, (unsigned long long)c->leader.sent_sseq);
+		(unsigned long long)c->leader.sent_cseq, (unsigned long long)consumer_highest_taken(c));
 	consumer_send_status(c, request_reply_to(q), SLICE_NULL, buf_slice(&b));
 	buf_deinit(&b);
 }
@@ -322,7 +322,7 @@ static bool consumer_has_place_for(const struct consumer *c, const struct pull_r
 static const char *check_waiting(struct consumer *c, const struct pull_request *p)
 {
 	if (p->no_wait && !p->is_now) {
-		uint64_t there = consumer_num_pending(c) + consumer_has_due(c), requested = 0;
+		uint64_t there = consumer_available_count(c) + consumer_has_due(c), requested = 0;
 		bool is_known = !consumer_needs_confirmation(c) && !stream_has_early_acks(c->set->stream, UINT64_MAX);
 		if (there == 0 && p->expires_ns == 0 && is_known) return "404 No Messages";
 		if (there > 0) consumer_drop_dead_requests(c);

@@ -158,7 +158,7 @@ static uint64_t push_passed_sseq(struct consumer *c)
 {
 	struct stream_state state;
 	if (!consumer_serves_source(&c->config) || !consumer_is_counted(c) || consumer_num_pending(c))
-		return c->leader.sent_sseq;
+		return consumer_highest_taken(c);
 	stream_state(c->set->stream, &state);
 	return u64_max(c->leader.sent_sseq, state.last_seq);
 }

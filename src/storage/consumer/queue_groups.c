@@ -78,8 +78,8 @@ void consumer_on_filter_change(struct consumer *c)
 {
 	struct stream_state stream;
 	stream_state(c->set->stream, &stream);
-	c->applied.covered_from_sseq =
-		u64_max(c->applied.covered_from_sseq, (c->set->leading ? c->leader.sent_sseq : stream.last_seq) + 1);
+	c->applied.covered_from_sseq = u64_max(
+		c->applied.covered_from_sseq, (c->set->leading ? consumer_highest_taken(c) : stream.last_seq) + 1);
 }
 
 static bool may_have_left_out(struct consumer *c, void *seq)

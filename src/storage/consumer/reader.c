@@ -2,6 +2,7 @@
 /* Finds and reads the messages to deliver. Those in memory are sent at once. A read from the disk ends in a later turn, and
  * the consumer delivers nothing else meanwhile. */
 #include "delivery.h"
+#include "keys.h"
 
 enum { READ_MSGS = 256, READ_MSGS_SHORT_OF_MEMORY = 16, READ_BYTES = 256 * 1024 };
 enum { NEAR_BYTES = 8 * 1024, NEAR_RETRIES_MIN = 4 };
@@ -37,7 +38,9 @@ static uint64_t wanted_msgs(const struct consumer *c)
 		want += u64_min((uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left, READ_MSGS);
 		if (want >= READ_MSGS) break;
 	}
-	if (c->order) return order_held_count(c) ? most : u64_min(want, most); /* held ones take no request */
+	if (c->order)
+		return order_held_count(c) && !c->order->slots ? most
+							       : u64_min(want, most); /* held ones take no request */
 	if (c->config.ack_policy != ACK_NONE && c->config.max_ack_pending >= 0 &&
 		!diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored))
 		want = u64_min(want, (uint64_t)c->config.max_ack_pending -
@@ -75,54 +78,99 @@ static void retry_note(struct consumer *c, const struct stream_msg *m)
 	c->reader.retries.seq = m->seq;
 }
 
+/* Notes that the read has left no message below `next`. */
+static void reader_pass_to(struct consumer *c, uint64_t next)
+{
+	if (!c->lanes) {
+		c->reader.scanned_to = u64_max(c->reader.scanned_to, next);
+	} else if (!c->reader.is_deferred && next) {
+		struct lane *lane = &c->lanes->at[c->reader.lane];
+		lane->passed_sseq = u64_max(lane->passed_sseq, next - 1);
+	}
+}
+
+static void reader_on_missing(struct consumer *c, const struct stream_read *r)
+{
+	if (c->reader.is_deferred)
+		lanes_on_removed(c, r->from);
+	else
+		reader_pass_to(c, r->next);
+}
+
+static void redeliver_read(struct consumer *c, const struct stream_read *r, struct pending *again)
+{
+	if (r->count) retry_note(c, &r->msgs[0]);
+	if (r->count == 0 || r->msgs[0].seq != again->sseq) {
+		pending_free(again); /* it left the stream */
+	} else if (order_is_unread(again)) {
+		pending_note_priority(again, r->msgs[0].subject);
+		order_place(again, &r->msgs[0]);
+	} else if (!per_key_block(again) && (!c->where.condition || !is_skipped(c, &r->msgs[0], again))) {
+		(void)consumer_send(c, &r->msgs[0], again);
+	}
+}
+
+/* Moves the lane up to the message. Returns true if the consumer has already taken or deferred it. */
+static bool lane_skips(struct consumer *c, uint64_t seq)
+{
+	reader_pass_to(c, seq);
+	return consumer_has_taken(c, seq) || (!c->reader.is_deferred && seq_set_has(&c->lanes->deferred, seq));
+}
+
 static void deliver_read(struct consumer *c, struct stream_read *r, struct pending *again)
 {
 	if (again) {
-		if (r->count) retry_note(c, &r->msgs[0]);
-		if (r->count == 0 || r->msgs[0].seq != again->sseq) {
-			pending_free(again); /* it left the stream */
-		} else if (order_is_unread(again)) {
-			order_place(again, &r->msgs[0]);
-		} else if (!c->where.condition || !is_skipped(c, &r->msgs[0], again)) {
-			(void)consumer_send(c, &r->msgs[0], again);
-		}
+		redeliver_read(c, r, again);
 		return;
 	}
-	uint64_t sent_before = c->leader.sent_sseq, first_new = consumer_first_new_seq(c);
-	for (uint32_t i = 0; i < r->count; i++) {
-		if (r->msgs[i].seq <= c->leader.sent_sseq || !stream_is_live(c->set->stream, r->msgs[i].seq)) continue;
+	const uint64_t first_new = consumer_first_new_seq(c);
+	bool has_begun = false;
+	if (c->reader.is_deferred) retry_note(c, &r->msgs[0]);
+	if (c->reader.is_deferred && !stream_is_live(c->set->stream, r->from)) reader_on_missing(c, r);
+	for (const struct stream_msg *m = r->msgs; m < r->msgs + r->count; m++) {
+		if (m->seq <= c->leader.sent_sseq || !stream_is_live(c->set->stream, m->seq)) continue;
+		if (c->lanes && lane_skips(c, m->seq)) continue;
 		/* The read of a last message returns the next one if that was removed meanwhile. */
-		if (r->msgs[i].seq < first_new && !seq_set_has(&c->applied.last_per_subject, r->msgs[i].seq)) continue;
-		if (c->where.condition && c->leader.work == 0 && c->leader.sent_sseq != sent_before) return;
-		if (r->msgs[i].header.n && consumer_skips_schedule(c, r->msgs[i].seq)) continue;
-		if (c->where.condition && is_skipped(c, &r->msgs[i], NULL)) continue;
-		if (!consumer_has_ack_capacity(c) || must_wait_for_replay(c, &r->msgs[i])) return;
-		if (c->order && order_hold_new(c, &r->msgs[i]))
+		if (m->seq < first_new && !seq_set_has(&c->applied.last_per_subject, m->seq)) continue;
+		if (c->where.condition && c->leader.work == 0 && has_begun) return;
+		has_begun = true;
+		if (m->header.n && consumer_skips_schedule(c, m->seq)) continue;
+		if (c->where.condition && is_skipped(c, m, NULL)) continue;
+		if (!consumer_has_ack_capacity(c) || must_wait_for_replay(c, m)) return;
+		if (c->order && order_hold_new(c, m))
 			consumer_spend(c, MSG_WORK);
-		else if (consumer_send(c, &r->msgs[i], NULL) == NOBODY)
+		else if (consumer_send(c, m, NULL) == NOBODY)
 			return;
 	}
-	c->reader.scanned_to = u64_max(c->reader.scanned_to, r->next);
+	reader_pass_to(c, r->next);
+}
+
+/* During a read from the disk, a more urgent message may have been stored, or the key have become busy. */
+static bool reader_still_has_turn(struct consumer *c)
+{
+	if (!c->lanes) return true;
+	if (c->reader.is_deferred && keys_next_deferred(c, c->reader.lane) != c->reader.read.from) return false;
+	return lanes_first_busy(c) >= c->reader.lane;
 }
 
 static void delivery_read_done(struct stream_read *r)
 {
 	struct consumer *c = CONTAINER_OF(r, struct consumer, reader.read);
-	uint64_t again_seq = r->is_exact ? r->from : 0;
+	uint64_t again_seq = r->is_exact && !c->reader.is_deferred ? r->from : 0;
 	ASSERT(c->reader.is_reading);
 	c->reader.is_reading = false;
 	if (r->result == ERR_CLOSED) return;
 	struct pending *again = again_seq ? pending_find(c, again_seq) : NULL;
-	if (c->set->leading && (!again_seq || (again && !again->acking)) && where_bind(c)) {
+	if (c->set->leading && (again_seq ? again && !again->acking : reader_still_has_turn(c)) && where_bind(c)) {
 		if (r->result == OK || (again && r->result == ERR_NOT_FOUND)) deliver_read(c, r, again);
 		consumer_arm_due(c);
 	}
+	if (r->result == ERR_NOT_FOUND && !again_seq) reader_on_missing(c, r);
 	enum err e = r->result;
 	uint64_t next = r->next;
 	stream_read_release(r);
 	if (e == OK || e == ERR_NOT_FOUND) {
 		c->reader.unreadable_seq = 0;
-		if (e == ERR_NOT_FOUND && !again_seq) c->reader.scanned_to = u64_max(c->reader.scanned_to, next);
 		consumer_mark_dirty(c);
 		consumer_wake(c);
 		return;
@@ -143,7 +191,7 @@ void consumer_stop_reading(struct consumer *c)
 	if (c->set->leading) consumer_mark_dirty(c);
 }
 
-/* Reads messages as `wanted` describes. Returns true if they were in memory and are delivered. */
+/* Reads messages as `wanted` describes; an exact one is deferred. Returns true if they were in memory and are delivered. */
 static bool deliver_from(struct consumer *c, struct pending *again, struct stream_read wanted)
 {
 	struct stream_read *r = &c->reader.read;
@@ -151,12 +199,13 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 	ASSERT(!again || (!again->acking && wanted.from == again->sseq));
 	consumer_spend(c, READ_WORK);
 	*r = wanted;
-	r->is_exact = again != NULL;
-	r->is_lone = again && retry_is_lone(c, again->sseq);
-	if (r->is_lone) r->place = again->place;
+	c->reader.is_deferred = wanted.is_exact;
+	r->is_exact |= again != NULL;
+	r->is_lone = r->is_exact && retry_is_lone(c, r->from);
+	if (again && r->is_lone) r->place = again->place;
 	r->done = delivery_read_done;
 	r->max_bytes = READ_BYTES;
-	if (!again && !diag_fault(c->set->diag, FAULT_bug_filter_ignored)) {
+	if (!r->is_exact && !r->filters && !diag_fault(c->set->diag, FAULT_bug_filter_ignored)) {
 		r->filters = c->filters;
 		r->filter_count = c->config.filter_count;
 	}
@@ -171,9 +220,10 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 		pending_free(again);
 		return true;
 	}
-	if (!again) {
+	if (e == ERR_NOT_FOUND) reader_on_missing(c, r);
+	if (!r->is_exact) {
 		r->from = r->next;
-		c->reader.scanned_to = u64_max(c->reader.scanned_to, r->next);
+		reader_pass_to(c, r->next);
 	}
 	if (e != ERR_NOT_FOUND) { /* from disk: a damaged message is detected and logged there, and read again later */
 		c->reader.is_reading = true;
@@ -211,9 +261,33 @@ static bool search_new(struct consumer *c)
 	return deliver_new_from(c, (struct stream_read) { .from = from, .max_msgs = READ_MSGS });
 }
 
+/* Reads from the most urgent lane. Returns true if that was progress. */
+static bool lanes_deliver_new(struct consumer *c)
+{
+	const unsigned number = lanes_first_busy(c);
+	if (number == LANE_COUNT) return false;
+	struct lane *lane = &c->lanes->at[number];
+	struct stream_read wanted = { .is_exact = lane_prefers_deferred(c, number), .max_msgs = 1 };
+	wanted.from = wanted.is_exact ? keys_next_deferred(c, number) : lane_seek(c, number);
+	if (wanted.from == 0) return true;
+	if (!wanted.is_exact) {
+		const bool takes_turns = keys_are_ready(c, number) || consumer_has_due_retry(c);
+		const uint64_t count =
+			(takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
+		wanted.max_msgs = (uint32_t)u64_min(count, READ_MSGS);
+		wanted.filters = number < LANE_LAST ? &lane->filter : NULL;
+		wanted.filter_count = number < LANE_LAST ? 1 : 0;
+	}
+	c->reader.lane = number;
+	(void)deliver_from(c, NULL, wanted);
+	if (c->reader.is_reading) return false;
+	return wanted.is_exact ? !seq_set_has(&c->lanes->deferred, wanted.from) : lane->passed_sseq >= wanted.from;
+}
+
 /* Delivers the new messages of one read. Returns false if there are none, or if they are read from disk. */
 bool consumer_deliver_new(struct consumer *c)
 {
+	if (c->lanes) return lanes_deliver_new(c);
 	uint64_t last = seq_set_next(&c->applied.last_per_subject, c->leader.sent_sseq + 1);
 	struct stream_read known = { .has_from = true };
 	if (last)

@@ -2,6 +2,7 @@
 /* The times of pending messages on the leader. A running message waits in the heap `deadlines` for the end of its ack wait,
  * and a failed one in `due` for its next delivery. One timer wakes the consumer for both. */
 #include "delivery.h"
+#include "keys.h"
 
 #include "thebes/advisory.h"
 #include "thebes/stream/clock.h"
@@ -31,7 +32,11 @@ void consumer_arm_due(struct consumer *c)
 	if (can_give_up(c) && consumer_next_parked(c)) at = now;
 	bool may_deliver = consumer_can_deliver(c) && consumer_has_turn(c) && !order_first_unread(c);
 	may_deliver &= !is_confirming(&c->leader.confirmation); /* its end wakes the consumer */
-	may_deliver &= !c->where.awaits_schema;
+	may_deliver &= !c->where.awaits_schema && !c->leader.awaits_cancel;
+	if (may_deliver && consumer_awaits_rate(c)) {
+		at = u64_min(at, now + rate_wait_ns(c));
+		may_deliver = false;
+	}
 	if (may_deliver && consumer_has_place_for_retry(c)) at = u64_min(at, heap_first_due(&c->leader.due));
 	if (may_deliver && c->replay.due_ns) at = u64_min(at, c->replay.due_ns);
 	if ((c->leader.is_congested || c->where.awaits_schema) && consumer_can_deliver(c))
@@ -64,6 +69,7 @@ bool pending_is_on_last_delivery(const struct pending *p)
 static struct heap *heap_of(const struct pending *p)
 {
 	struct consumer *c = p->consumer;
+	if (p->queue == QUEUE_BLOCKED) return &p->key->blocked;
 	return p->queue == QUEUE_DUE         ? &c->leader.due
 	       : p->queue == QUEUE_DEADLINES ? &c->leader.deadlines
 					     : &c->leader.parked;
@@ -165,10 +171,14 @@ void consumer_end_ack_waits(struct consumer *c)
 struct pending *consumer_next_due(struct consumer *c)
 {
 	consumer_end_ack_waits(c);
-	if (!c->leader.work || heap_first_due(&c->leader.due) > io_now_ns(c->set->io) ||
-		!consumer_has_place_for_retry(c))
-		return NULL;
-	return CONTAINER_OF(heap_min(&c->leader.due), struct pending, link_by_due);
+	struct pending *p = per_key_next_unblocked(c);
+	while (!p && c->leader.work && consumer_has_due_retry(c)) {
+		p = CONTAINER_OF(heap_min(&c->leader.due), struct pending, link_by_due);
+		if (!per_key_block(p)) break;
+		consumer_spend(c, MSG_WORK);
+		p = NULL;
+	}
+	return p && c->leader.work && consumer_has_place_for_retry(c) ? p : NULL;
 }
 
 bool consumer_has_due(struct consumer *c)

@@ -53,15 +53,6 @@ bool retry_config_check(const struct consumer_config *c, struct js_error *e)
 	       js_error_set(e, JS_CONSUMER_CREATE, "metadata " RETRY_DELAY_KEY " requires ack policy explicit");
 }
 
-/* A restored consumer may have the key at any level. */
-bool retry_level_check(
-	const struct consumer_config *c, const struct stream *s, const struct consumer *old, struct js_error *e)
-{
-	if (!retry_is_mentioned(c) || (old && old->retry_delays)) return true;
-	const char *refusal = stream_level_refusal(s, RETRIES_FORMAT_LEVEL);
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 void retry_configure(struct consumer *c)
 {
 	struct retry_delays delays;

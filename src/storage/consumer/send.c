@@ -106,6 +106,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	p->changed = true;
 	p->place = m->place;
 	p->stored_ns = m->time_ns;
+	pending_note_priority(p, m->subject);
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
 	if (c->config.ack_policy == ACK_NONE) {
@@ -134,7 +135,12 @@ static void request_charge(struct request *q, uint64_t size)
 enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct pending *p)
 {
 	char reply[700]; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
-	ASSERT(p ? p->sseq == m->seq && !p->acking : m->seq > c->leader.sent_sseq);
+	ASSERT(p ? p->sseq == m->seq && !p->acking : !consumer_has_taken(c, m->seq));
+	if (c->set->withheld.count && sorted_map_get(&c->set->withheld, m->seq)) {
+		c->leader.awaits_cancel = true;
+		return NOBODY;
+	}
+	if (consumer_awaits_rate(c)) return NOBODY;
 	if (c->push) consumer_push_announce_epochs(c);
 	if (c->push && !p && m->seq > c->leader.sent_sseq + 1) consumer_push_explain_gap(c, m->seq);
 	uint64_t left = consumer_num_pending(c), cseq = c->leader.sent_cseq + 1;
@@ -171,10 +177,11 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 	if (!p) {
 		if (c->replay.sent_ns == 0 || m->time_ns > c->replay.time_ns) c->replay.time_ns = m->time_ns;
 		c->replay.sent_ns = c->leader.active_ns;
-		c->leader.sent_sseq = m->seq;
-		c->count.num_pending = left;
-		c->count.delivered++;
+		consumer_take(c, m->seq, left + 1);
+	} else if (c->lanes) {
+		c->lanes->retry_has_turn = false;
 	}
+	if (c->rate.interval_ns) rate_charge(c);
 	note_delivery(c, m, p, q->receiver);
 	if (c->set->tracer) consumer_trace_delivery(c, m);
 	consumer_log_soon(c);

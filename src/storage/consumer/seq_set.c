@@ -217,6 +217,40 @@ void seq_set_trim(struct seq_set *s, uint64_t below)
 	for (struct seq_set_chunk *c; (c = chunk_from(s, 0)) != NULL && c->number < below >> SHIFT;) chunk_free(s, c);
 }
 
+void seq_set_remove_through(struct seq_set *s, uint64_t last)
+{
+	seq_set_trim(s, last);
+	struct seq_set_chunk *c = chunk_of(s, last);
+	const uint32_t offset = offset_of(last);
+	uint32_t removed = 0;
+	if (!c) return;
+	for (uint32_t i = 0; c->bits && i <= offset / 64; i++) {
+		const uint64_t gone = c->bits[i] & (i < offset / 64 ? UINT64_MAX : UINT64_MAX >> (63 - offset % 64));
+		removed += (uint32_t)__builtin_popcountll(gone);
+		c->bits[i] ^= gone;
+	}
+	if (!c->bits) {
+		removed = list_find(c, offset + 1);
+		memmove(c->list, c->list + removed, (c->count - removed) * sizeof *c->list);
+	}
+	c->count -= removed;
+	s->count -= removed;
+	if (c->count == 0) chunk_free(s, c);
+}
+
+uint64_t seq_set_mask(const struct seq_set *s, uint64_t first)
+{
+	const struct seq_set_chunk *c = chunk_of(s, first);
+	const uint32_t offset = offset_of(first);
+	uint64_t mask = 0;
+	ASSERT(first % 64 == 0);
+	if (!c) return 0;
+	if (c->bits) return c->bits[offset / 64];
+	for (uint32_t at = list_find(c, offset); at < c->count && c->list[at] < offset + 64; at++)
+		mask |= (uint64_t)1 << c->list[at] % 64;
+	return mask;
+}
+
 /* ---- encoding ---- */
 
 static void chunk_encode(const struct seq_set_chunk *c, struct buf *b)

@@ -33,6 +33,8 @@ uint64_t seq_set_next(const struct seq_set *s, uint64_t from);  /* the lowest >=
 uint64_t seq_set_count(const struct seq_set *s, uint64_t from); /* the number of sequences >= from */
 /* Frees whole chunks below the sequence. Lower sequences must not be used any more. */
 void seq_set_trim(struct seq_set *s, uint64_t below);
+void seq_set_remove_through(struct seq_set *s, uint64_t last);  /* exactly the sequences up to this one */
+uint64_t seq_set_mask(const struct seq_set *s, uint64_t first); /* a seq_set_mask_fn of its members */
 
 /* Appends at least one chunk from *at on (at first 0), up to about bytes_max. Returns false if none is left. */
 must_check bool seq_set_encode(const struct seq_set *s, struct buf *b, uint64_t *at, size_t bytes_max);

@@ -15,6 +15,8 @@
  *     ack       u64 sseq | u32 bytes | u16 subject n | u8 ending | u8 cause | subject | failure, if cause is not 0
  *     failure   u32 deliveries | u16 reason n | reason: the message becomes a dead letter (enum dead_cause)
  *   LATE_ACKS u64 sseq …: removes the dead letters of these messages
+ *   STATE_AHEAD the head of ahead.h | u64 count | u64 sseq … | the content of STATE: it also takes these messages, which
+ *           are ahead of its delivered sseq (format level 8)
  *
  * The delay counts from the record's time; further rows may follow (pending_note_append). ending: enum
  * pending_ending. An ack that leaves its job in a work queue (work_queue.c) has no subject; with a failure, which needs
@@ -22,7 +24,7 @@
 #include "consumer_internal.h"
 #include "queue_groups.h"
 
-enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS };
+enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS, STATE_AHEAD };
 enum { HEAD = 8, CREATE_HEAD = 32, STATE_HEAD = 24, DELIVERY_BYTES = 24, ACK_BYTES = 16, STATE_BYTES_MAX = 48 * 1024 };
 enum { FAILURE_BYTES = 6, ACKED_AND_KEPT = ENDING_VOID + 1 };
 
@@ -133,9 +135,37 @@ static bool ack_next(struct slice *in, enum pending_ending *ending, struct dead_
 	return true;
 }
 
+/* A message is taken by the record that has its delivery or end. An earlier one would lose it in a crash, and a later
+ * one repeat it after its ack. */
+static void append_ahead(struct buf *b, const struct consumer *c, struct list *part, uint64_t position, bool is_last)
+{
+	const struct ahead head =
+		is_last ? lanes_positions(c) : (struct ahead) { .highest_sseq = consumer_highest_taken(c) };
+	ahead_encode_head(&head, b);
+	const size_t count_at = b->n;
+	buf_append_le64(b, 0);
+	LIST_EACH (node, part) {
+		const uint64_t seq = CONTAINER_OF(node, struct pending, link_by_log)->sseq;
+		if (seq > position && consumer_has_taken(c, seq) && !consumer_has_applied(c, seq))
+			buf_append_le64(b, seq);
+	}
+	le64_put(b->p + count_at, (b->n - count_at) / 8 - 1);
+}
+
+/* Removes the beginning of a STATE_AHEAD record from *in, and returns it. It is empty if the record is invalid. */
+static struct slice record_take_ahead(struct slice *in)
+{
+	const size_t head_bytes = AHEAD_HEAD_BYTES + 8;
+	const bool is_valid = in->n >= head_bytes && le64_get(in->p + AHEAD_HEAD_BYTES) <= (in->n - head_bytes) / 8;
+	const struct slice taken =
+		is_valid ? slice_first(*in, head_bytes + 8 * le64_get(in->p + AHEAD_HEAD_BYTES)) : SLICE_NULL;
+	*in = is_valid ? slice_from(*in, taken.n) : SLICE_NULL;
+	return taken;
+}
+
 /* Appends as many unlogged deliveries and ends as fit into a record. New deliveries ascend in `unlogged`. So a
  * record that is not the last one sets the delivered sequences only as far as it goes, and another leader would
- * deliver the rest. */
+ * deliver the rest. With lanes they do not ascend, so only the last record moves the position. */
 void record_state(struct buf *b, struct consumer *c)
 {
 	struct list part;
@@ -144,7 +174,9 @@ void record_state(struct buf *b, struct consumer *c)
 	int64_t now_ns = io_wall_ns(c->set->io);
 	size_t bytes = 0;
 	list_init(&part);
-	while (bytes < STATE_BYTES_MAX && !list_is_empty(&c->log.unlogged)) {
+	const size_t bytes_max =
+		c->lanes ? STATE_BYTES_MAX * 2 / 3 : STATE_BYTES_MAX; /* leaves room for append_ahead */
+	while (bytes < bytes_max && !list_is_empty(&c->log.unlogged)) {
 		struct list *node = list_pop_front(&c->log.unlogged);
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		bytes += p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
@@ -156,9 +188,13 @@ void record_state(struct buf *b, struct consumer *c)
 		list_push_back(&part, node);
 	}
 	bool is_last = list_is_empty(&c->log.unlogged);
-	record_head(b, STATE, c->id);
+	if (c->lanes && !diag_fault(c->set->diag, FAULT_bug_part_moves_position)) sseq = 0;
+	if (is_last) sseq = c->leader.sent_sseq;
+	const bool is_ahead = c->lanes && consumer_highest_taken(c) > sseq;
+	record_head(b, is_ahead ? STATE_AHEAD : STATE, c->id);
+	if (is_ahead) append_ahead(b, c, &part, sseq, is_last);
 	buf_append_le64(b, is_last ? c->leader.sent_cseq : cseq);
-	buf_append_le64(b, is_last ? c->leader.sent_sseq : sseq);
+	buf_append_le64(b, sseq);
 	c->log.proposed_cseq = is_last ? c->leader.sent_cseq : u64_max(c->log.proposed_cseq, cseq);
 	size_t counts = b->n;
 	buf_append_le64(b, 0);
@@ -176,7 +212,7 @@ void record_state(struct buf *b, struct consumer *c)
 	le32_put(b->p + counts, deliveries);
 	le32_put(b->p + counts + 4, acks);
 	if (!is_last) return;
-	c->where.has_unlogged_skips = false;
+	c->log.has_unlogged_skips = false;
 	if (c->where.unevaluated_count) buf_append_le64(b, c->where.unevaluated_count);
 }
 
@@ -211,7 +247,18 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 	work_queue_on_created(c);
 	consumer_mark_changed(c);
 	if (consumers->leading) consumer_lead(c, true);
+	rate_allow_first(c);
 	consumer_take_over_requests(c);
+}
+
+void consumer_fit_ahead(struct consumer *c)
+{
+	struct stream_state stream;
+	if (c->applied.ahead.highest_sseq == 0) return;
+	stream_state(c->set->stream, &stream);
+	ahead_limit(&c->applied.ahead, stream.last_seq);
+	seq_set_keep(&c->applied.ahead.taken, live_mask_of, c->set->stream);
+	ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
 }
 
 /* Leaders begin to serve the consumer with its last record. */
@@ -221,6 +268,7 @@ static void consumer_apply_restore(struct consumers *consumers, uint32_t id, str
 	struct consumer *c = consumers_restore_chunk(consumers, id, le32_get(in.p), slice_from(in, 8), true);
 	if (!c) return;
 	consumer_mark_changed(c);
+	if (le32_get(in.p + 4)) consumer_fit_ahead(c);
 	if (le32_get(in.p + 4) && consumers->leading) consumer_lead(c, true);
 }
 
@@ -254,7 +302,10 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 	if (!consumer_has_filters_of(c, &config)) {
 		seq_set_deinit(&c->applied.last_per_subject);
 		c->applied.last_per_subject_bound = 0;
-		pending_mark_off_filter(c, u64_max(c->leader.sent_sseq, c->applied.delivered_sseq));
+		pending_mark_off_filter(c, u64_max(consumer_highest_taken(c), c->applied.delivered_sseq));
+		struct stream_state stream;
+		stream_state(c->set->stream, &stream);
+		c->applied.ahead.unmatched_sseq = stream.last_seq;
 		is_narrowed = true;
 	}
 	if (is_narrowed || !where_is_kept(c, &config)) consumer_on_filter_change(c);
@@ -282,6 +333,7 @@ static void deleted_consumer_add(struct consumers *consumers, const struct consu
 	consumers->deleted[consumers->deleted_count++] = (struct deleted_consumer) { .id = c->id,
 		.chunks = c->capture.chunks.stored,
 		.last_per_subject_parts = c->capture.last_per_subject_parts.stored,
+		.ahead_parts = c->capture.ahead_parts.stored,
 		.given_up_parts = c->capture.given_up_parts.stored };
 }
 
@@ -356,11 +408,25 @@ static void consumer_apply_end(
 		stream_apply_remove(consumers->stream, sseq, subject, bytes);
 }
 
+static void consumer_apply_ahead(struct consumer *c, struct slice in)
+{
+	struct ahead *a = &c->applied.ahead;
+	if (diag_fault(c->set->diag, FAULT_bug_ahead_forgotten)) return;
+	if (ahead_decode(a, slice_first(in, AHEAD_HEAD_BYTES)) != OK) return;
+	for (in = slice_from(in, AHEAD_HEAD_BYTES + 8); in.n; in = slice_from(in, 8)) {
+		const uint64_t seq = le64_get(in.p);
+		if (seq <= a->highest_sseq && stream_is_live(c->set->stream, seq)) seq_set_add(&a->taken, seq);
+		if (c->lanes) seq_set_remove(&c->lanes->unapplied, seq);
+	}
+	consumer_watch(c);
+}
+
 static void consumer_apply_state(struct consumer *c, struct slice in, int64_t time_ns)
 {
 	if (in.n < STATE_HEAD) return;
 	c->applied.delivered_cseq = u64_max(c->applied.delivered_cseq, le64_get(in.p));
 	c->applied.delivered_sseq = u64_max(c->applied.delivered_sseq, le64_get(in.p + 8));
+	ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
 	if (!c->set->leading) {
 		c->leader.sent_cseq = c->applied.delivered_cseq;
 		c->leader.sent_sseq = c->applied.delivered_sseq;
@@ -400,6 +466,10 @@ void record_summary(struct record_summary *l, struct slice body)
 	enum record_kind kind = (enum record_kind)le32_get(body.p);
 	struct slice rest = slice_from(body, HEAD);
 	l->id = le32_get(body.p + 4);
+	if (kind == STATE_AHEAD && record_take_ahead(&rest).n) {
+		l->highest_sseq = le64_get(body.p + HEAD);
+		kind = STATE;
+	}
 	if (kind == DELETE) {
 		l->kind = SUMMARY_DELETED;
 	} else if (kind == STATE && rest.n >= STATE_HEAD) {
@@ -466,7 +536,8 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 	if (kind == DELETE) consumer_apply_delete(c);
 	if (kind == PAUSE && rest.n >= 8) consumer_apply_pause(c, (int64_t)le64_get(rest.p));
 	if (kind == LATE_ACKS) consumer_apply_late_acks(c, rest);
-	if (kind == STATE) {
+	if (kind == STATE_AHEAD) consumer_apply_ahead(c, record_take_ahead(&rest));
+	if (kind == STATE || kind == STATE_AHEAD) {
 		consumer_apply_state(c, rest, time_ns);
 		if (consumers->leading) consumer_mark_dirty(c);
 	}

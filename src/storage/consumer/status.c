@@ -93,6 +93,8 @@ static bool status_find_oldest(struct consumer *c, bool may_read, struct consume
 	struct consumer_oldest *out = &s->oldest;
 	struct stream_state state;
 	if (!p && s->unread == 0) return true;
+	if (p && p->sseq > c->leader.sent_sseq && c->lanes && consumer_num_pending(c))
+		p = NULL; /* it has overtaken one */
 	uint64_t from = u64_max(c->leader.sent_sseq + 1, consumer_first_new_seq(c));
 	out->seq = p ? p->sseq : first_unread_by_index(c, from);
 	if (p && p->count) {
@@ -124,7 +126,10 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 	*out = (struct consumer_status) { .description = slice_of_str(config->description),
 		.deliver_subject = slice_of_str(config->deliver_subject),
 		.delivered_cseq = c->leader.sent_cseq,
-		.delivered_sseq = c->leader.sent_sseq,
+		.delivered_sseq = consumer_highest_taken(c),
+		.ahead = c->applied.ahead.taken.count,
+		.waiting_for_key = order_waiting_count(c),
+		.awaits_rate = c->set->leading && consumer_awaits_rate(c),
 		.unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered,
 		.redelivered = c->pending.redelivered_count,
 		.dead_letters = c->set->dead_letters ? dead_letters_count(c->set->dead_letters, &own) : 0,

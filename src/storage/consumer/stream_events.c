@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements struct stream_consumer_ops. The stream reports messages that it stored or removed, and asks whether a
  * consumer still needs a message. */
-#include "consumer_internal.h"
+#include "keys.h"
 #include "queue_groups.h"
 
 enum { PURGE_STEP_PENDINGS = 4096 }; /* that one record of a purge may end one by one */
@@ -25,8 +25,9 @@ static void consumer_on_stored(struct consumer *c, const struct stream_event *m)
 {
 	consumer_count_stored(c, m->seq, m->subject);
 	new_msgs_stored(c, m->seq);
+	if (c->lanes) lanes_on_stored(c, m->seq, m->subject);
 	consumer_mark_if_waiting(c);
-	if (!c->leader.waiting_count && !c->count.is_walking && !c->reader.new_msgs.is_complete)
+	if (!c->leader.waiting_count && !c->count.is_walking && !c->reader.new_msgs.is_complete && !c->lanes)
 		list_remove(&c->link_by_event[EVENT_STORED]); /* until consumer_watch */
 }
 
@@ -66,7 +67,7 @@ static void consumer_on_removed(struct consumer *c, const struct stream_event *m
 	consumer_count_removed(c, m->seq, m->subject);
 	if (m->seq > c->leader.sent_sseq && c->count.is_reading) {
 		consumer_pending_changed(c);
-	} else if (m->seq > c->leader.sent_sseq && !c->count.is_walking && c->count.is_known &&
+	} else if (!consumer_has_taken(c, m->seq) && !c->count.is_walking && c->count.is_known &&
 		   consumer_will_deliver(c, m->seq, m->subject)) {
 		c->count.num_pending -= u64_min(1, c->count.num_pending);
 	}
@@ -83,6 +84,11 @@ static void consumer_on_removed(struct consumer *c, const struct stream_event *m
 		seq_set_remove(&c->applied.given_up, m->seq);
 		consumer_mark_changed(c);
 	}
+	if (ahead_has(&c->applied.ahead, m->seq)) {
+		seq_set_remove(&c->applied.ahead.taken, m->seq);
+		consumer_mark_changed(c);
+	}
+	if (c->lanes) lanes_on_removed(c, m->seq);
 	end_removed(c, m->seq);
 }
 
@@ -91,7 +97,7 @@ static bool needs_removed(const struct consumer *c)
 {
 	return c->leader.waiting_count || c->count.is_reading || c->count.is_walking ||
 	       c->reader.new_msgs.is_complete || c->pending.map.count || c->applied.last_per_subject.count ||
-	       c->applied.given_up.count;
+	       c->applied.given_up.count || c->applied.ahead.taken.count || c->lanes;
 }
 
 static bool filter_set_on_removed(struct filter_set *f, void *arg)
@@ -129,6 +135,7 @@ static bool purge_ends_all(const struct consumer *c, uint64_t first_seq)
 {
 	const struct dead_letters *letters = c->set->dead_letters;
 	if (list_is_empty(&c->pending.by_seq)) return true;
+	if (c->order && !list_is_empty(&c->order->backlogs)) return false; /* their keys must stay */
 	return CONTAINER_OF(c->pending.by_seq.prev, struct pending, link_by_seq)->sseq < first_seq &&
 	       !(letters && dead_letters_resent_count(letters, c->name));
 }
@@ -177,11 +184,13 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		if (c->config.is_local) local_on_purged(c, first_seq);
 		consumer_pending_changed(c);
+		if (c->lanes) lanes_on_purged(c, first_seq);
 		consumer_end_purged(c, first_seq);
 		if (c->applied.delivered_sseq + 1 < first_seq) c->applied.delivered_sseq = first_seq - 1;
 		if (c->leader.sent_sseq + 1 < first_seq) c->leader.sent_sseq = first_seq - 1;
 		seq_set_trim(&c->applied.last_per_subject, first_seq);
 		seq_set_trim(&c->applied.given_up, first_seq);
+		ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
 		consumer_update_floor(c);
 		consumer_mark_changed(c);
 		consumer_mark_if_waiting(c);
@@ -197,7 +206,7 @@ bool consumer_needs(const struct consumer *c, uint64_t seq)
 	const struct dead_letter *l = consumer_dead_letter(c, seq);
 	if (l && l->cause == DEAD_MAX_DELIVER) return true;
 	if (c->applied.rewinds_after_gap && gap_keeps(c, seq)) return true;
-	if (seq > c->applied.delivered_sseq)
+	if (!consumer_has_applied(c, seq))
 		return seq >= consumer_first_new_seq(c) || seq_set_has(&c->applied.last_per_subject, seq);
 	const struct pending *p = pending_find(c, seq);
 	return p && p->logged && !diag_fault(c->set->diag, FAULT_bug_interest_early);
@@ -276,6 +285,8 @@ static uint64_t consumers_on_hash(void *arg)
 			const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 			if (p->logged) words[5] += p->sseq * 31 + p->cseq;
 		}
+		for (uint64_t seq = 0; (seq = seq_set_next(&c->applied.ahead.taken, seq + 1)) != 0;)
+			if (stream_is_live(consumers->stream, seq)) words[5] += seq * 37;
 		sum += hash_bytes(words, sizeof words, 0);
 	}
 	return sum;

@@ -4,7 +4,7 @@
  *
  *   - A consumer needs all matching messages behind its position. A subject of the block is `open` if no such position is
  *     before the block's first message.
- *   - A consumer needs the matching messages that it has received and not finished.
+ *   - A consumer needs the matching messages that it has received or overtaken, and not finished.
  *
  * This only spares reads. Whether a message is removed is decided when it has been read (consumers_on_may_remove). */
 #include "consumer_internal.h"
@@ -35,7 +35,8 @@ static bool range_note_position(struct consumer *c, void *arg)
 	struct sweep_range *r = arg;
 	r->work += RANGE_ITEM_WORK;
 	if (c->config.is_local || c->leader.deleting) return true;
-	const uint64_t position = r->is_work_queue ? c->leader.sent_sseq : c->applied.delivered_sseq;
+	const uint64_t position = r->is_work_queue ? consumer_highest_taken(c)
+						   : u64_max(c->applied.delivered_sseq, c->applied.ahead.highest_sseq);
 	r->needed_from = u64_min(r->needed_from, u64_max(position + 1, consumer_first_new_seq(c)));
 	return r->needed_from > r->first;
 }
@@ -104,11 +105,13 @@ static void range_add_msg(struct sweep_range *r, const struct consumer *c, uint6
 static void range_add_consumer(struct sweep_range *r, const struct consumer *c)
 {
 	r->work += RANGE_ITEM_WORK;
-	if (c->config.is_local || (c->pending.map.count == 0 && c->applied.given_up.count == 0)) return;
+	const bool has_overtaken = c->applied.ahead.highest_sseq != 0;
+	if (c->config.is_local || (!has_overtaken && c->pending.map.count == 0 && c->applied.given_up.count == 0))
+		return;
 	const bool is_covered = range_is_covered_by(r, c);
 	for (uint64_t seq = r->first; (seq = seq_set_next(&c->applied.given_up, seq)) != 0 && seq < r->open_end; seq++)
 		range_add_msg(r, c, seq, is_covered);
-	if (c->pending.map.count <= STREAM_BLOCK_SEQS) {
+	if (!has_overtaken && c->pending.map.count <= STREAM_BLOCK_SEQS) {
 		LIST_EACH (node, &c->pending.by_seq) {
 			const uint64_t seq = CONTAINER_OF(node, struct pending, link_by_seq)->sseq;
 			if (seq >= r->open_end) break;

@@ -57,7 +57,7 @@ void consumer_discard_pending(struct consumer *c)
 	c->leader.due = c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
 	c->set->failing_count -= c->pending.failing_count;
 	c->pending.failing_count = 0;
-	c->pending.last_inserted = NULL;
+	seq_set_deinit(&c->pending.index);
 	c->pending.acking_count = c->pending.redelivered_count = c->pending.resent_count = 0;
 	order_forget_keys(c);
 }

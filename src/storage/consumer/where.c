@@ -20,13 +20,7 @@ enum {
 	LARGE_WORK = 100 * 1000,   /* the memory for such a message is freed at once */
 };
 
-static json_t *where_text_new(const struct consumer_config *c)
-{
-	if (!c->metadata || !strstr(c->metadata, "\"" WHERE_KEY "\"")) return NULL;
-	json_t *metadata = json_loads(c->metadata, 0, NULL), *value = json_incref(json_object_get(metadata, WHERE_KEY));
-	json_decref(metadata);
-	return value;
-}
+static json_t *where_text_new(const struct consumer_config *c) { return consumer_setting_new(c, "where"); }
 
 bool where_is_kept(const struct consumer *c, const struct consumer_config *next)
 {
@@ -178,11 +172,8 @@ static void where_ack(struct consumer *c, const struct stream_msg *m, const char
 
 static void consumer_skip(struct consumer *c, uint64_t seq)
 {
-	uint64_t left = consumer_num_pending(c);
-	c->count.num_pending = left - u64_min(left, 1);
-	c->leader.sent_sseq = seq;
-	c->count.delivered++;
-	c->where.has_unlogged_skips = true;
+	consumer_take(c, seq, consumer_num_pending(c));
+	c->log.has_unlogged_skips = true;
 	consumer_log_soon(c);
 }
 
@@ -197,7 +188,7 @@ bool consumer_skips_schedule(struct consumer *c, uint64_t seq)
 bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *work)
 {
 	const char *failure;
-	ASSERT(c->set->leading && m->seq > c->leader.sent_sseq);
+	ASSERT(c->set->leading && !consumer_has_taken(c, m->seq));
 	if (where_matches(c, m, work, &failure)) {
 		c->where.skipped_in_a_row = 0;
 		return false;

@@ -26,7 +26,7 @@ bool consumer_awaits_job(const struct consumer *c, uint64_t seq)
 		return false;
 	const struct pending *p = pending_find(c, seq);
 	if (p) return !p->acking || p->ending != ENDING_ACKED || list_is_linked(&p->link_by_log);
-	return seq > c->leader.sent_sseq || seq_set_has(&c->applied.given_up, seq);
+	return !consumer_has_taken(c, seq) || seq_set_has(&c->applied.given_up, seq);
 }
 
 struct job_search {
@@ -123,7 +123,9 @@ void work_queue_on_deleted(const struct consumer *c)
 	release->deleted_name_hash = hash_bytes(c->name.p, c->name.n, 0);
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *other = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (other != c) release->deleted.end = u64_max(release->deleted.end, other->applied.delivered_sseq + 1);
+		if (other != c)
+			release->deleted.end = u64_max(release->deleted.end,
+				u64_max(other->applied.delivered_sseq, other->applied.ahead.highest_sseq) + 1);
 	}
 	release_start_after(consumers, 0);
 }

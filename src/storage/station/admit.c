@@ -315,6 +315,8 @@ static enum admit_verdict check_taker(struct station *s, const struct msg *m, st
 enum admit_verdict stage_request(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	if (stream_config(s->stream)->stages.keys.is_on && !station_check_key(s, m, e)) return ADMIT_REJECT;
+	if (m->header.n && stream_config(s->stream)->stages.has_priorities && !station_check_priority(s, m, e))
+		return ADMIT_REJECT;
 	if (check_sealed(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_subject_size(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_features(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;

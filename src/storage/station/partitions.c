@@ -4,6 +4,7 @@
 #include "thebes/station_partitions.h"
 
 #include "station_internal.h"
+#include "thebes/station_by_name.h"
 #include "thebes/station_keys.h"
 
 /* ---- MurmurHash3 (x86, 32 bits) by Austin Appleby, with the seed of the Memphis SDKs for Go and Python ---- */
@@ -92,6 +93,19 @@ struct station *station_choose_for_copy(
 	buf_clear(subject_out);
 	buf_append_slice(subject_out, subject);
 	return named;
+}
+
+unsigned station_count_partitions(void *station, unsigned guess)
+{
+	const struct station *s = station;
+	unsigned own;
+	const struct slice stem = partition_stem(station_stream_name(s), &own);
+	if (stem.n == 0) return 1;
+	const struct slice name = slice_first(stem, stem.n - 1);
+	unsigned count = guess > own ? guess : own;
+	while (count > own && !stations_find_partition(s->stations, s->account->name, name, count)) count--;
+	while (stations_find_partition(s->stations, s->account->name, name, count + 1)) count++;
+	return count;
 }
 
 bool station_has_partition_group(const struct station *s, uint64_t group)

@@ -330,6 +330,7 @@ void prepared_msg_init(struct prepared_msg *p, struct station *s, const struct m
 	if (c->transform.compiled) p->msg.subject = station_transform(s, m->subject, &p->subject);
 	if (m->header.n) p->msg.header = station_header(s, m->header, &p->header);
 	if (c->stages.keys.is_on) station_apply_key(s, &p->msg, &p->subject, &p->header);
+	if (c->stages.has_priorities) station_apply_priority(s, &p->msg, &p->subject);
 }
 
 void prepared_msg_set_header(struct prepared_msg *p, struct buf *header)

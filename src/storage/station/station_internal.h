@@ -181,6 +181,11 @@ bool station_deliver_by_name(struct station *first, const struct msg *m);
  * message may already point into the buffers. */
 void station_apply_key(const struct station *s, struct msg *m, struct buf *subject, struct buf *header);
 must_check bool station_check_key(const struct station *s, const struct msg *m, struct js_error *e);
+/* priorities.c; both need a station with priorities */
+void station_apply_priority(const struct station *s, struct msg *m, struct buf *subject);
+must_check bool station_check_priority(const struct station *s, const struct msg *m, struct js_error *e);
+/* partitions.c: returns the number of partitions of its station; 1 for a plain stream. The search begins at `guess`. */
+unsigned station_count_partitions(void *station, unsigned guess);
 /* schedules/ */
 /* Returns false with *e set if the sender has rights on stations, and they do not cover the subjects in the headers. */
 must_check bool station_sender_may_schedule(const struct station *s, const struct msg *m, struct js_error *e);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "thebes/consumer_filter.h"
+#include "thebes/consumer_rate.h"
 #include "thebes/station_input.h"
 #include "thebes/consumer_copy.h"
 #include "thebes/internal_streams.h"
@@ -173,6 +174,7 @@ static void station_attach(void *user, struct stream *stream)
 	stream_on_marker(stream, station_store_unanswered, s);
 	s->consumers = consumers_open(t->io, t->diag, stream, s->account, stream_applied, s);
 	consumers_set_filter_source(s->consumers, station_bind_filter);
+	consumers_set_partition_source(s->consumers, station_count_partitions);
 	consumers_set_tracer(s->consumers, t->tracer);
 	consumers_set_trash(s->consumers, &t->trash);
 	station_limit_consumers(s);

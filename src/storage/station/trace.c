@@ -18,6 +18,7 @@ static void station_add_to_trace(struct station *s, const struct msg *m)
 	clean.subject = station_transform(s, m->subject, &subject);
 	clean.header = station_header(s, m->header, &header);
 	if (stream_config(s->stream)->stages.keys.is_on) station_apply_key(s, &clean, &subject, &header);
+	if (stream_config(s->stream)->stages.has_priorities) station_apply_priority(s, &clean, &subject);
 	enum admit_verdict verdict = station_admit(s, &clean, &a, &e);
 	const char *error = verdict == ADMIT_REJECT || verdict == ADMIT_DEAD_LETTER ? e.text : NULL;
 	if (verdict == ADMIT_DUPLICATE) error = "duplicate message id";

@@ -84,6 +84,7 @@ struct stream_stages {
 	int64_t default_max_deliveries; /* of new groups; 0: none */
 	struct retry_delays default_retry_delay;
 	int needs_group;       /* boolean: thebes/consumer_queue.h */
+	int has_priorities;    /* boolean: thebes/priorities.h */
 	int has_lineage;       /* boolean: each message is stored with its producer */
 	enum stream_acks acks; /* as requested; station_acks_early has the mode in effect */
 	bool has_acks;         /* the metadata has that key */

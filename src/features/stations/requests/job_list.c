@@ -7,6 +7,7 @@
 #include "thebes/api_handlers.h"
 #include "thebes/job_report.h"
 #include "thebes/json_writer.h"
+#include "thebes/priorities.h"
 #include "thebes/stream/schedules.h"
 
 enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_MAX = 256, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024 };
@@ -70,6 +71,9 @@ static void job_page_add_unread(struct job_page *p, const struct station *s, con
 	json_begin_object(&p->entries, NULL);
 	json_put_u64(&p->entries, "seq", m->seq);
 	json_put_time(&p->entries, "stored", m->time_ns);
+	const struct stream_config *config = stream_config(station_stream(s));
+	if (config->stages.has_priorities)
+		json_put_u64(&p->entries, "priority", priority_of_subject(config->name, m->subject));
 	json_end_object(&p->entries);
 }
 

@@ -14,7 +14,7 @@ must_check bool position_parse(struct position *p, const struct options *o, int6
 /* Appends the option that selects the position again, such as "--from 17". */
 void position_print(struct buf *to, const struct position *p);
 
-/* Returns what --ack-wait, --max-deliveries, --backoff, --ordered-by and --where give, as a merge patch; NULL after
+/* Returns what the options of group_settings.def give, as a merge patch; NULL after
  * cli_usage_error. */
 json_t *consumer_group_changes(const struct options *o);
 /* Returns the group's wait for the acknowledgement of delivery number `count`. */

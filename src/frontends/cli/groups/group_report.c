@@ -128,6 +128,11 @@ static void report_print_settings(json_t *report)
 	if (waits.n) output_line("  retry delay            %s", buf_str(&waits));
 	if (reply_field(report, "ordered_by"))
 		output_line("  ordered by             %s", reply_text(report, "ordered_by"));
+	if (reply_number(report, "per_key"))
+		output_line("  per key                %lld at once", reply_number(report, "per_key"));
+	if (reply_number(report, "waiting_for_key"))
+		output_line("  waiting for their key  %lld", reply_number(report, "waiting_for_key"));
+	if (reply_field(report, "rate")) output_line("  rate                   %s", reply_text(report, "rate"));
 	if (reply_field(report, "where")) output_line("  where                  %s", reply_text(report, "where"));
 	if (reply_number(report, "unevaluated"))
 		output_line("  not evaluated          %lld, skipped: not JSON, of a wrong type, or beyond a limit",

@@ -101,7 +101,7 @@ int cli_group_set(struct nats_conn *conn, const struct options *o)
 	settings_deinit(&s);
 	if (!has_settings)
 		return cli_usage_error(o, "thebes group set needs --ack-wait, --max-deliveries, --retry-delay, "
-					  "--backoff, --ordered-by or --where");
+					  "--backoff, --ordered-by, --per-key, --rate or --where");
 	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE) ? EXIT_DONE : EXIT_FAILED;
 	if (code == EXIT_DONE) code = group_configure(&g, REQUEST_GROUP_UPDATE, NULL);
 	consumer_group_deinit(&g);

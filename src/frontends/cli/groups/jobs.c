@@ -29,6 +29,7 @@ static void job_print_time(struct buf *to, json_t *job, enum job_state state)
 		buf_printf(to, "since %.19sZ", reply_text(job, "dead_letter.time"));
 	} else if (reply_field(job, "stored")) {
 		buf_printf(to, "since %.19sZ", reply_text(job, "stored"));
+		if (reply_field(job, "priority")) buf_printf(to, ", priority %lld", reply_number(job, "priority"));
 	} else {
 		buf_append_byte(to, '-');
 	}

@@ -20,6 +20,7 @@
 #include <signal.h>
 
 #include "thebes/consumer_pull.h"
+#include "thebes/setting_table.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station.h"
 
@@ -287,9 +288,11 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 	if (pulls_by_name(t) && on_status_by_name(t, status, text)) return;
 	if (status == 404 || status == 408) {
 		if (!p->is_waiting) p->full_ns = 0;
-		/* in an ordered group, the acks of this batch release more messages */
+		/* the acks of this batch may free a key, and a rate allows more messages soon */
 		json_t *config = json_object_get(t->group.parts[p - t->sources].info, "config");
-		p->is_dry = !p->first_ns || !config_metadata(config, GROUP_ORDERED_BY_KEY);
+		p->is_dry = !p->first_ns || !(config_metadata(config, GROUP_ORDERED_BY_KEY) ||
+						    config_metadata(config, setting_find("per_key")->metadata) ||
+						    config_metadata(config, setting_find("rate")->metadata));
 	} else if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
 		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
 	} else if (slice_has_prefix(text, SLICE("Server Shutdown"))) {

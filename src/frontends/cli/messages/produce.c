@@ -103,7 +103,7 @@ static bool stream_can_delay(const struct producer *p, json_t *info)
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
-	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE);
+	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && priority_check_station(p->o, &f);
 	if (good && f.missing) {
 		good = false;
 		(void)cli_fail(p->o,

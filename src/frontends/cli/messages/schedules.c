@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes schedule add`, `ls` and `rm`, and the header with which `thebes produce` delays a message. */
+/* `thebes schedule add`, `ls` and `rm`, and the headers with which `thebes produce` delays a message or gives it a priority. */
 #include "cli_internal.h"
 
 #include "thebes/js_error.h"
+#include "thebes/priorities.h"
 #include "thebes/recurring.h"
 #include "thebes/station_dead_letters.h"
 
@@ -23,6 +24,8 @@ bool schedule_header_add(const struct options *o, struct buf *to)
 		(void)cli_usage_error(o, "--at needs a time: '2030-03-01 14:30' in local time, or RFC 3339");
 		return false;
 	}
+	if (option_is_given(o, OPTION_priority))
+		(void)header_append(to, SLICE(PRIORITY_HEADER), slice_of_str(o->priority));
 	if (has_time) time_print(&value, at_ns);
 	if (has_delay) duration_print(&value, (int64_t)o->delay_ns);
 	if (value.n)
@@ -30,6 +33,16 @@ bool schedule_header_add(const struct options *o, struct buf *to)
 			to, has_time ? SLICE("Thebes-Deliver-At") : SLICE("Thebes-Delay"), buf_slice(&value));
 	buf_deinit(&value);
 	return true;
+}
+
+bool priority_check_station(const struct options *o, const struct station_found *f)
+{
+	if (!option_is_given(o, OPTION_priority) ||
+		config_has_priorities(json_object_get(json_array_get(f->infos, 0), "config")))
+		return true;
+	(void)cli_fail(o, "nothing was stored: %s has no priorities: run `thebes station set %s %s` first", f->label,
+		WORDS_AND(f->word, "--priorities"));
+	return false;
 }
 
 struct schedule_run {
@@ -106,6 +119,7 @@ static json_t *schedule_headers_new(const struct options *o)
 		json_decref(headers);
 		return NULL;
 	}
+	if (option_is_given(o, OPTION_priority)) reply_set(headers, PRIORITY_HEADER, json_string(o->priority));
 	return headers;
 }
 
@@ -132,6 +146,7 @@ static int schedule_definition_read(struct nats_conn *conn, const struct options
 
 static int schedule_set(const struct schedule_run *t, json_t *definition)
 {
+	if (!priority_check_station(t->o, &t->station)) return EXIT_FAILED;
 	struct api_failure f;
 	json_t *reply =
 		api_try(t->conn, t->o, json_incref(definition), &f, "THEBES.SCHEDULE.SET.%s", t->station.streams[0]);

@@ -79,8 +79,8 @@ static json_t *group_changes_new(const struct options *o, bool has_groups)
 	json_t *changes = !has_groups || group_names_check(o) ? consumer_group_changes(o) : NULL;
 	if (has_groups || json_object_size(changes) == 0) return changes;
 	json_decref(changes);
-	(void)cli_usage_error(o,
-		"--ack-wait, --retry-delay and --max-deliveries are settings of groups: give --queue or --group too");
+	(void)cli_usage_error(o, "--ack-wait, --retry-delay, --max-deliveries, --per-key and --rate are settings of "
+				 "groups: give --queue or --group too");
 	return NULL;
 }
 

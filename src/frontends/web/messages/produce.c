@@ -7,6 +7,7 @@
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/consumer_local.h"
+#include "thebes/priorities.h"
 #include "thebes/station_dead_letters.h"
 #include "thebes/station_messages.h"
 
@@ -345,6 +346,10 @@ void produce_start(struct produce *p, web_handler_fn *then)
 		web_fail(c, 400, "nothing was stored: %s %s", config->name, problem);
 		return;
 	}
+	if (p->needs_priorities && !config->stages.has_priorities) {
+		web_fail(c, 409, "nothing was stored: the station has no priorities; switch that setting on first");
+		return;
+	}
 	if (config->no_ack) {
 		web_fail(c, 409, "nothing was stored: %s confirms no message (no_ack); publish to its subject",
 			config->name);
@@ -460,9 +465,11 @@ void rest_message_produce(struct web_call *c)
 {
 	struct produce *p = produce_new(c);
 	struct buf header = { 0 };
+	p->needs_priorities = web_has(c, "priority");
 	if (single_header_add(c, &header, SLICE("Nats-Msg-Id"), "id", "Idempotency-Key") &&
 		single_header_add(c, &header, SLICE(KEY_HEADER), "key", KEY_HEADER) && single_delay_add(c, &header) &&
 		single_header_add(c, &header, SLICE("Thebes-Deliver-At"), "at", "Thebes-Deliver-At") &&
+		single_header_add(c, &header, SLICE(PRIORITY_HEADER), "priority", PRIORITY_HEADER) &&
 		message_headers_of_request(c, &header) && message_fits(c, header.n + c->body.n)) {
 		struct batch_item item = { .partition = web_number(c, "partition") };
 		item.payload = web_batch_keep(&p->batch, c->body);

@@ -266,6 +266,7 @@ static void firing_send(struct station_scheduler *k)
 			s, header_get(buf_slice(&k->header), SLICE("Nats-Schedule-Target")), &subject);
 	}
 	m.header = station_header(s, buf_slice(&k->fired_header), &header);
+	if (stream_config(s->stream)->stages.has_priorities) station_apply_priority(s, &m, &subject);
 	k->firing = (struct station_resend) {
 		.done = firing_failed, .proposed = firing_proposed, .propose = firing_propose, .station = s
 	};

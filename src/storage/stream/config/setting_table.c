@@ -2,6 +2,8 @@
 /* The rows of station_settings.def and group_settings.def as arrays. */
 #include "thebes/setting_table.h"
 
+#include <jansson.h>
+
 #include "thebes/base/values.h"
 #include "thebes/stream/config.h"
 
@@ -26,6 +28,20 @@ const struct setting *setting_find(const char *key)
 	for (const struct setting *row = station_settings; row->key; row++)
 		if (strcmp(row->key, key) == 0) return row;
 	UNREACHABLE();
+}
+
+unsigned settings_format_level(const struct setting *table, const char *metadata, const char *before)
+{
+	if (!metadata || !strstr(metadata, "\"thebes.")) return 0;
+	json_t *keys = json_loads(metadata, 0, NULL), *earlier = before ? json_loads(before, 0, NULL) : NULL;
+	unsigned level = 0;
+	for (const struct setting *row = table; row->key; row++)
+		if (row->format_level > level && json_object_get(keys, row->metadata) &&
+			!json_object_get(earlier, row->metadata))
+			level = row->format_level;
+	json_decref(keys);
+	json_decref(earlier);
+	return level;
 }
 
 bool setting_is_numeric(const struct setting *row)

@@ -17,7 +17,7 @@ option(THEBES_WERROR "Warnings are errors" ON)
 set(THEBES_COLD_FLAGS "" CACHE STRING "Further flags for the modules that are not in THEBES_HOT_MODULES")
 
 # The modules on the path of a message (docs/internals/ARCHITECTURE.md).
-set(THEBES_HOT_MODULES base io cipher diag wire net router quota auth pull_ledger client routes log raft peer relay stream consumer station)
+set(THEBES_HOT_MODULES base io cipher diag wire net router quota auth pull_ledger client routes log raft peer relay stream consumer station api jetstream)
 
 include(cmake/modules.cmake)
 

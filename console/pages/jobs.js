@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // The jobs of a station by their state: who runs them, and when and why they are retried.
-import { path } from "../lib/api.js";
+import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { commandLine } from "../ui/code.js";
-import { querySelect } from "../ui/controls.js";
+import { button, querySelect } from "../ui/controls.js";
+import { formDialog } from "../ui/dialog.js";
 import { card, status, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { clientName, createCursorPager, deadLettersHref, groupHref, journeyHref, none, qualified } from "./common.js";
 import { JOB_STATES, jobState, jobTiles } from "./group/job-states.js";
+import { mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** @param {Api.Job} job */
@@ -32,6 +34,27 @@ function jobDetails(station, { state, member, last_error, dead_letter, partition
 	return parts.some(Boolean) ? parts : none();
 }
 
+/** @param {Api.JobCancelled} answer */
+function cancelOutcome({ outcome, jobs }) {
+	if (outcome === "unknown") return "Not cancelled: the job has finished, was removed, or its delay has ended";
+	if (outcome === "cancelled") return jobs[0].earlier_leader ? "Cancelled; no delivery is recorded" : "Cancelled before any delivery";
+	return jobs[0].removed ? "Already delivered; it will not be delivered again" : "Not cancelled: the job has finished";
+}
+
+/** @param {string} station @param {string} job */
+function cancel(station, job) {
+	return formDialog({
+		title: `Cancel job ${job}?`,
+		description: "It is removed for all groups. A worker that has it already goes on.",
+		fields: [],
+		submit: "Remove the job",
+		danger: true,
+		command: command("cancel", [station, job]),
+		run: () => send("POST", path("stations/{station}/jobs/cancel", station), { body: { job } }),
+		done: (_, answer) => cancelOutcome(answer),
+	});
+}
+
 /** @param {import("../lib/page.js").Page} page */
 export default function jobsPage(page) {
 	const { station } = page.params;
@@ -42,17 +65,20 @@ export default function jobsPage(page) {
 		const { state, group } = page.query;
 		const report = stationOf(page).data;
 		const hasPartitions = (report?.partitions.length ?? 1) > 1;
+		const nameOf = (/** @type {Api.Job} */ job) => qualified(hasPartitions ? job.partition : 0, job.seq);
 		const states = [["", "All states"], ...Object.entries(JOB_STATES).map(([name, [label]]) => [name, label])];
 		const groups = [["", "All groups"], ...(report?.groups ?? []).map((each) => [each.group, each.group])];
 		/** @type {import("../ui/table.js").Column<Api.Job>[]} */
 		const columns = [
-			{ title: "Job", cell: (job) => h("a.name", { href: journeyHref({ ...job, station }) }, qualified(hasPartitions ? job.partition : 0, job.seq)) },
+			{ title: "Job", cell: (job) => h("a.name", { href: journeyHref({ ...job, station }) }, nameOf(job)) },
 			{ title: "State", cell: (job) => status(...jobState(job.state)) },
 			{ title: "Group", cell: (job) => (job.group ? h("a", { href: groupHref(station, job.group) }, job.group) : none()), wide: true },
 			{ title: "Attempts", cell: (job) => (job.deliveries ? count(job.deliveries) : none()), numeric: true, wide: true },
 			{ title: "Time", cell: jobTime },
 			{ title: "Worker, last error", cell: (job) => jobDetails(station, job), grow: true },
 		];
+		if (report && mayWrite(report))
+			columns.push({ title: "Action", cell: (job) => job.state !== "dead" && button("Cancel…", { small: true, onclick: () => cancel(station, nameOf(job)) }) });
 		return [
 			jobTiles(station, counts, group),
 			card(

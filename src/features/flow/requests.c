@@ -640,6 +640,7 @@ static enum inbox_right inbox_right_of(const struct api_row *row)
 		{ "STREAM.CREATE", INBOX_SERVER },
 		{ "STREAM.PURGE", INBOX_NOBODY },
 		{ "STREAM.MSG.DELETE", INBOX_NOBODY },
+		{ "THEBES.JOB.CANCEL", INBOX_NOBODY },
 		{ "CONSUMER.CREATE", INBOX_NOBODY },
 		{ "CONSUMER.DURABLE.CREATE", INBOX_NOBODY },
 		{ "DLS.REJECT", INBOX_NOBODY },

@@ -7,5 +7,5 @@ thebes_module(stations
 		partial.c partition_scan.c queue.c bucket_format.c
 		requests/stations.c requests/schedules.c requests/recurring.c requests/dead_letters.c requests/dead_letter_copy.c
 		requests/dead_letter_reports.c requests/unacknowledged.c
-		job_report.c station_jobs.c requests/job_list.c
+		job_report.c station_jobs.c requests/job_list.c station_cancel.c requests/job_cancel.c
 	DEPS base wire expr stream station api PRIVATE_DEPS PkgConfig::JANSSON)

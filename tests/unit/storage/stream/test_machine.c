@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "machine.h"
+#include "thebes/stream/cancel.h"
 
 /* ---- a state store in memory ---- */
 
@@ -648,6 +649,56 @@ static void ids_go_by_and_by(void **state)
 	stream_config_deinit(&c);
 }
 
+static void history_restart(struct history *h)
+{
+	struct state_batch batch = { 0 };
+	machine_capture(&h->m, &batch, false, CANCEL_FORMAT_LEVEL);
+	assert_true(machine_capture_more(&h->m, &batch, &(uint64_t) { UINT64_MAX }));
+	store_take(&h->store, &batch);
+	state_batch_deinit(&batch);
+	machine_deinit(&h->m);
+	assert_int_equal(restore(&h->m, &h->store, NULL), OK);
+}
+
+static void freed_sequences_are_stored_until_their_ids_expire(void **state)
+{
+	enum { JOBS = 1500 };
+	const uint64_t base = UINT64_C(1) << 50;
+	const char *headers = "NATS/1.0\r\nNats-Msg-Id: a\r\n\r\n";
+	struct stream_config c = config_of("{\"name\":\"S\",\"duplicate_window\":3600000000000}");
+	struct history h = { .random = 1 };
+	struct buf drop = { 0 };
+	bool is_freed[JOBS] = { 0 };
+	(void)state;
+	machine_init(&h.m, &c, 1);
+	apply(&h, (struct record) { .kind = RECORD_JUMP, .seq = base - 1 });
+	for (unsigned i = 0; i < JOBS; i++) publish(&h, 0, 1, headers, 0);
+	for (unsigned i = 1; i <= JOBS / 3; i++, buf_clear(&drop)) {
+		const uint64_t job = below(&h, JOBS);
+		is_freed[job] = true;
+		drop_begin(&drop, 0);
+		drop_add(&drop, base + job, stream_msg_bytes(&c, 3, strlen(headers), 1), SLICE("s.0"));
+		apply(&h, (struct record) { .kind = RECORD_DROP,
+				  .flags = MACHINE_DROP_CANCELS | MACHINE_DROP_FREES,
+				  .payload = buf_slice(&drop) });
+		if (i % 100 == 0) history_restart(&h);
+	}
+	for (unsigned i = 0; i < JOBS; i++) {
+		assert_int_equal(expiries_find(&h.m.freed, base + i) != NULL, is_freed[i]);
+		assert_int_equal(seq_index_is_live(&h.m.seqs, base + i), !is_freed[i]);
+	}
+
+	h.time_ns += c.duplicate_window_ns;
+	while (h.m.ids.count) consume(&h);
+	history_restart(&h);
+	assert_int_equal(h.m.freed.count, 0);
+	machine_deinit(&h.m);
+	store_deinit(&h.store);
+	buf_deinit(&h.subject_of);
+	buf_deinit(&drop);
+	stream_config_deinit(&c);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -658,6 +709,7 @@ int main(void)
 		cmocka_unit_test(limits_per_subject),
 		cmocka_unit_test(one_subject_has_most),
 		cmocka_unit_test(ids_go_by_and_by),
+		cmocka_unit_test(freed_sequences_are_stored_until_their_ids_expire),
 		cmocka_unit_test(poison_is_refused),
 		cmocka_unit_test(rebuild_keeps_readable_messages),
 	};

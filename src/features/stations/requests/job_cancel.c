@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.JOB.CANCEL: cancels one job of a stream. Its answer must hold although groups go on delivering. So the leader
+ * decides and proposes in one step, and withholds the job until the record is applied.
+ *
+ *   sync ─> find the sequence ─> read the message ─> decide, withhold, propose ─> applied: release, answer
+ *     ^──── a record in flight stores, fires or cancels it ────┘ */
+#include <jansson.h>
+
+#include "thebes/api_handlers.h"
+#include "thebes/consumer_cancel.h"
+#include "thebes/stream/cancel.h"
+#include "thebes/stream/schedules.h"
+#include "thebes/stream/sources.h"
+
+enum { CANCEL_SYNCS_MAX = 16 };
+
+struct cancellation {
+	struct api_extension extension;
+	struct buf id;        /* empty: the request names the sequence */
+	uint64_t group, term; /* of the stream, at the first sync */
+	struct consumers
+		*consumers; /* borrowed while the record is in flight, which ends before the stream has closed */
+	unsigned sync_count;
+	bool is_delivered, is_inherited;
+};
+
+static void cancellation_free(struct api_extension *x)
+{
+	struct cancellation *c = CONTAINER_OF(x, struct cancellation, extension);
+	buf_deinit(&c->id);
+	mem_free(c);
+}
+
+static struct cancellation *cancellation_of(const struct api_request *r)
+{
+	return CONTAINER_OF(r->extension, struct cancellation, extension);
+}
+
+/* Returns NULL unless this node has led the stream since the request began. */
+static struct station *cancellation_station(const struct api_request *r)
+{
+	const struct cancellation *c = cancellation_of(r);
+	if (r->api->closing) return NULL;
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	return s && station_group(s) == c->group && stream_leader_term(station_stream(s)) == c->term ? s : NULL;
+}
+
+static void cancellation_answer(struct api_request *r, bool is_removed)
+{
+	const struct cancellation *c = cancellation_of(r);
+	struct buf b = { 0 };
+	json_put_str(&b, "outcome", c->is_delivered ? "already_delivered" : is_removed ? "cancelled" : "unknown");
+	if (r->seq) json_put_u64(&b, "seq", r->seq);
+	json_put_bool(&b, "removed", is_removed);
+	if (c->is_inherited) json_put_bool(&b, "earlier_leader", true);
+	api_answer(r, &b);
+}
+
+static void cancellation_applied(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	const struct cancellation *c = cancellation_of(r);
+	consumers_release(c->consumers, r->seq);
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return;
+	}
+	diag_count(r->api->stations->diag, c->is_delivered ? COUNTER_jobs_cancelled_late : COUNTER_jobs_cancelled);
+	cancellation_answer(r, true);
+}
+
+/* ERR_NOT_FOUND: there is nothing to remove. A job that all groups have ended stays, as history or for its dead letters. */
+static enum err cancellation_propose(struct api_request *r, struct station *s, const struct stream_msg *m)
+{
+	struct cancellation *c = cancellation_of(r);
+	struct stream *stream = station_stream(s);
+	struct stream_schedule schedule = { 0 };
+	if (stream_schedule_find(stream, m->seq, &schedule) &&
+		(!schedule.is_delayed || schedule.at_ns == RECURRING_AT_NS))
+		return ERR_NOT_FOUND; /* it is no job */
+	c->consumers = station_consumers(s);
+	const struct job_progress progress = consumers_job_progress(c->consumers, m);
+	const bool is_live = stream_is_live(stream, m->seq);
+	c->is_delivered = progress.is_delivered;
+	if (c->is_delivered ? !progress.is_open : !is_live && !schedule.is_delayed) return ERR_NOT_FOUND;
+
+	c->is_inherited = !c->is_delivered && progress.is_open && stream_job_is_inherited(stream, m->seq);
+	r->stream_req = (struct stream_req) { .done = cancellation_applied };
+	const enum err e = stream_cancel_job(stream, m, !c->is_delivered, &r->stream_req);
+	if (e == OK) consumers_withhold(c->consumers, m->seq);
+	station_mark_dirty(s);
+	return e;
+}
+
+/* Returns false after refusing the request. */
+static bool cancellation_is_allowed(struct api_request *r, const struct station *s)
+{
+	const struct stream_config *config = stream_config(station_stream(s));
+	const char *refusal = stream_level_refusal(station_stream(s), CANCEL_FORMAT_LEVEL);
+	if (refusal)
+		api_refuse(r, JS_FORMAT_LEVEL, refusal);
+	else if (config->sealed)
+		api_refuse(r, JS_STREAM_SEALED, NULL);
+	else if (config->deny_delete)
+		api_refuse(r, JS_STREAM_MSG_DELETE, "message delete not permitted");
+	else if (config->frozen_settings)
+		api_refuse(r, JS_REGION_READ_ONLY, NULL);
+	else if (config->is_restoring)
+		api_refuse(r, JS_UNAVAILABLE, NULL);
+	else
+		return api_may_change(r, s);
+	return false;
+}
+
+static uint64_t cancellation_find(const struct api_request *r, const struct stream *s)
+{
+	const struct slice id = buf_slice(&cancellation_of(r)->id);
+	return id.n ? stream_duplicate_by_id(s, &(struct stream_publish) { .msg_id = id }) : r->seq;
+}
+
+static void cancellation_synced(struct stream_req *q);
+
+static void cancellation_sync(struct api_request *r, struct station *s)
+{
+	if (cancellation_of(r)->sync_count++ == CANCEL_SYNCS_MAX)
+		api_refuse(r, JS_UNAVAILABLE, NULL);
+	else if (cancellation_is_allowed(r, s))
+		api_after_sync(r, s, cancellation_synced);
+}
+
+/* A region that was fenced during the read may have sent its last chunk already. */
+static bool cancellation_is_outdated(const struct api_request *r, const struct station *s)
+{
+	const struct stream *stream = station_stream(s);
+	return cancellation_find(r, stream) != r->seq || stream_job_is_changing(stream, r->seq) ||
+	       stream_config(stream)->frozen_settings;
+}
+
+static void cancellation_read_done(struct stream_read *read)
+{
+	struct api_request *r = CONTAINER_OF(read, struct api_request, read);
+	struct station *s = read->result == ERR_CLOSED ? NULL : cancellation_station(r);
+	const bool is_outdated = s && cancellation_is_outdated(r, s);
+	enum err e = s ? read->result : ERR_NOT_LEADER;
+	if (e == OK && !is_outdated) e = cancellation_propose(r, s, &read->msgs[0]);
+	stream_read_release(read);
+	if (is_outdated)
+		cancellation_sync(r, s);
+	else if (e == ERR_NOT_FOUND)
+		cancellation_answer(r, false);
+	else if (e != OK)
+		api_refuse_err(r, e);
+}
+
+static void cancellation_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct station *s = q->result == OK ? cancellation_station(r) : NULL;
+	if (!s) {
+		api_refuse(r, JS_UNAVAILABLE, NULL);
+		return;
+	}
+	struct stream *stream = station_stream(s);
+	r->seq = cancellation_find(r, stream);
+	if (r->seq && stream_job_is_changing(stream, r->seq)) {
+		cancellation_sync(r, s);
+	} else if (r->seq == 0 || stream_next_stored(stream, r->seq) != r->seq) {
+		cancellation_answer(r, false);
+	} else {
+		r->read = (struct stream_read) {
+			.done = cancellation_read_done, .from = r->seq, .is_exact = true, .is_lone = true, .max_msgs = 1
+		};
+		stream_read_start(stream, &r->read);
+	}
+}
+
+/* A leader of an earlier version would not know the request. */
+bool api_rights_cancel(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, CANCEL_FORMAT_LEVEL);
+	(void)rights;
+	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+}
+
+void api_job_cancel(struct api_request *r)
+{
+	struct slice id = SLICE_NULL;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "id", JS_TEXT, &id } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	struct cancellation *c = NEW(struct cancellation);
+	c->extension.free = cancellation_free;
+	r->extension = &c->extension;
+	buf_append_slice(&c->id, id);
+	json_decref(root);
+	if ((c->id.n == 0) == (r->seq == 0)) {
+		api_refuse(r, JS_STATION_REQUEST, "give either seq or id");
+		return;
+	}
+	struct station *s = api_station(r);
+	if (!s) return;
+	c->group = station_group(s);
+	c->term = stream_leader_term(station_stream(s));
+	cancellation_sync(r, s);
+}

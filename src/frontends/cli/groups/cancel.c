@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes cancel`. */
+#include "cli_internal.h"
+
+static const char *cancel_explanation(json_t *job)
+{
+	if (reply_flag(job, "earlier_leader"))
+		return "will not be delivered. A delivery just before a crash or a change of leader would not be known";
+	if (reply_is(job, "outcome", "cancelled")) return "was not delivered, and will not be";
+	if (reply_is(job, "outcome", "unknown"))
+		return "is not waiting or running: it has finished, was removed, or got a new sequence when its delay "
+		       "ended";
+	return reply_flag(job, "removed") ? "will not be delivered again, but a worker that has it goes on"
+					  : "has finished or is dead, so nothing was changed";
+}
+
+static void cancel_print(const struct options *o, const struct station_found *station, json_t *result)
+{
+	json_t *jobs = json_object_get(result, "jobs");
+	for (size_t i = 0; i < json_array_size(jobs); i++) {
+		json_t *job = json_array_get(jobs, i);
+		struct buf ref = { 0 };
+		if (station->count > 1) buf_printf(&ref, "%lld:", (long long)reply_number(job, "partition"));
+		buf_printf(&ref, "%lld", (long long)reply_number(job, "seq"));
+		output_line("%s: job %s of %s %s", reply_text(job, "outcome"), buf_str(&ref), station->label,
+			cancel_explanation(job));
+		buf_deinit(&ref);
+	}
+	if (json_array_size(jobs) == 0 && reply_is(result, "outcome", "unknown"))
+		output_line("unknown: %s does not remember the id %s. Ids work only within --dedup; `thebes job ls %s` "
+			    "shows the sequences",
+			station->label, o->id, station->word);
+}
+
+static int cancel_run(struct nats_conn *conn, const struct options *o, const struct station_found *station)
+{
+	struct api_failure f;
+	json_t *name = json_string(*o->id ? o->id : o->args[1]);
+	if (!name) return cli_usage_error(o, "the sequence and --id must be UTF-8");
+	json_t *body = station_body(o);
+	reply_set(body, *o->id ? "id" : "job", name);
+	json_t *result = station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
+	(void)json_object_del(result, "type");
+	if (!o->json)
+		cancel_print(o, station, result); /* also those before an error */
+	else if (!f.code || reply_number(result, "changed_partitions"))
+		(void)output_json(result);
+	const int code = f.code                                     ? cli_fail(o, "%s", f.text)
+			 : reply_is(result, "outcome", "cancelled") ? EXIT_DONE
+								    : EXIT_FAILED;
+	json_decref(result);
+	return code;
+}
+
+int cli_cancel(struct nats_conn *conn, const struct options *o)
+{
+	struct station_found f;
+	if ((*o->id != 0) == (o->arg_count > 1)) return cli_usage_error(o, "give either a sequence or --id");
+	if (!conn->info.thebes.n) return cli_fail(o, "this server cannot cancel jobs: it is not Thebes");
+	const int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? cancel_run(conn, o, &f) : EXIT_FAILED;
+	station_found_deinit(&f);
+	return code;
+}

@@ -33,6 +33,7 @@
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   restores   with --pump 1, or alone with --restores 1: disks go back, and each new message reaches each reader once (cluster_restores.c)
  *   retries    with --retries 1: retry delays, refusals and reasons outlive leaders; full dead letters lose nothing (cluster_retries.c)
+ *   cancel     with --cancel 1: a cancelled job never runs, and its id can be used again (cluster_cancel.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *              and are put back to earlier disks; that alone with --restores 2 (cluster_region_restores.c)
@@ -96,6 +97,7 @@ void world_step(struct world *w, bool with_load)
 	sim_run_for(w->sim, STEP_NS);
 	if (w->watches_segments) world_age_step(w);
 	if (with_load && w->retries) retry_world_step(w->retries);
+	if (with_load && w->cancels) cancel_world_step(w->cancels);
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load && (!w->tier || w->is_ending)); /* it has a load of its own */
 	if (with_load && w->schemas) schema_world_step(w->schemas);
@@ -351,6 +353,7 @@ static void audit(struct world *w)
 	if (w->recurring) recurring_world_end(w->recurring);
 	if (w->batches) world_await(w, true, batch_world_lacks);
 	if (w->backups) world_await(w, true, backup_world_lacks);
+	if (w->cancels) world_await(w, true, cancel_world_lacks);
 	if (w->audit) world_await(w, true, audit_world_lacks);
 	world_await(w, true, lacks_equality);
 	if (w->old) old_streams_audit(w);
@@ -465,6 +468,7 @@ static bool violation_counts(const struct world *w)
 	static const struct {
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " }, { "bug_s26_dead_taken", "RETURNED: " },
+		{ "bug_cancel_not_withheld", "CANCEL RAN: " }, { "bug_freed_ids_forgotten", "CANCEL ID TAKEN: " },
 		{ "bug_retry_delay_ignored", "RETRY EARLY: " }, { "bug_failure_not_replayed", "RETRY REFUSED: " },
 		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
 		{ "bug_window_folds_repeats", "WINDOW DOUBLED: " }, { "bug_flow_acks_early", "FLOW LOST: " },
@@ -553,7 +557,9 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	}
 	grow_old(w, scenario_of(b, seed));
 	if (b->variant == SCENARIO_RETRIES) w->retries = retry_world_new(w);
-	if ((seed % 4 == 2 && !w->retries && !has_tier && !w->age.shape && b->variant != SCENARIO_EARLY) ||
+	if (b->variant == SCENARIO_CANCEL) w->cancels = cancel_world_new(w);
+	if ((seed % 4 == 2 && !w->retries && !w->cancels && !has_tier && !w->age.shape &&
+		    b->variant != SCENARIO_EARLY) ||
 		b->variant == SCENARIO_DEAD_LETTERS)
 		w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
@@ -571,8 +577,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		early_world_run(w);
 	else if (w->has_mqtt)
 		w->devices = device_world_new(w);
-	else if (w->age.shape || w->retries)
-		world_run(w, w->retries ? FAULTS_NS : FAULTS_NS / 3, true);
+	else if (w->age.shape || w->retries || w->cancels)
+		world_run(w, w->retries || w->cancels ? FAULTS_NS : FAULTS_NS / 3, true);
 	else
 		scenario_run(w, scenario_of(b, seed));
 	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);
@@ -669,6 +675,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dispatcher_waits_for_all", 2, SCENARIO_DISPATCHER },
 	{ "bug_retry_delay_ignored", 2, SCENARIO_RETRIES },
 	{ "bug_failure_not_replayed", 5, SCENARIO_RETRIES },
+	{ "bug_cancel_not_withheld", 3, SCENARIO_CANCEL },
+	{ "bug_freed_ids_forgotten", 6, SCENARIO_CANCEL },
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_outlives_ack", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
@@ -818,6 +826,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_RETRIES;
 		b->floors = retry_floors;
 		b->floor_count = COUNT_OF(retry_floors);
+		return true;
+	}
+	if (strcmp(name, "--cancel") == 0 && value == 1) {
+		static const struct batch_floor cancel_floors[] = { { "cancel: in time", 30 },
+			{ "cancel: after a delivery", 5 }, { "cancel: id used again", 20 } };
+		b->variant = SCENARIO_CANCEL;
+		b->floors = cancel_floors;
+		b->floor_count = COUNT_OF(cancel_floors);
 		return true;
 	}
 	if (strcmp(name, "--histories") == 0 && value == 1) {

@@ -114,6 +114,7 @@ struct world {
 	bool has_zones, counts_moves; /* of cluster_balance.c */
 	struct machine *watched;      /* the one that a condition of that file is about */
 	struct retry_world *retries;  /* owned; NULL in other scenarios */
+	struct cancel_world *cancels; /* owned; NULL in other scenarios */
 	struct dead_world *dead;      /* owned; NULL in seeds without dead letters */
 };
 
@@ -164,6 +165,7 @@ enum scenario {
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
 	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
 	SCENARIO_RECURRING,       /* only random faults, with cluster_recurring.c */
+	SCENARIO_CANCEL,          /* only random faults, with cluster_cancel.c */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
 	SCENARIO_JOBS,
@@ -244,6 +246,12 @@ bool replica_read(struct machine *m, struct stream *s, struct stream_read *read)
 struct retry_world *retry_world_new(struct world *w);
 void retry_world_step(struct retry_world *r);
 void retry_world_audit(struct retry_world *r);
+
+/* ---- cluster_cancel.c ---- */
+
+struct cancel_world *cancel_world_new(struct world *w);
+void cancel_world_step(struct cancel_world *cw);
+bool cancel_world_lacks(struct world *w, struct buf *what);
 
 /* ---- cluster_dead_letters.c ---- */
 

@@ -21,7 +21,7 @@ SAMPLES = {
     "origin_domain": {"mirror": "far", "origin_domain": "hub"}, "origin_api": {"mirror": "far", "origin_api": "other.api"},
     "origin_filter": {"mirror": "origin", "origin_filter": "origin$1.a"}, "origin_seq": {"mirror": "origin", "origin_seq": 3},
     "dls_full": {"dead_letters": "failed", "dls_full": "hold"},
-    "ordered_by": {"ordered_by": "subject"}, "where": {"where": "payload.total > 1"}}
+    "ordered_by": {"ordered_by": "subject"}, "where": {"where": "payload.total > 1"}, "rate": {"rate": "100/s"}}
 
 
 def rows_of(noun):

@@ -101,15 +101,15 @@ async def test_held_messages_do_not_count_against_max_ack_pending(nc):
     assert list(await pull(nc)) == ["c1"]
 
 
-async def test_new_messages_wait_while_50000_are_held(server, nc):
+async def test_another_key_passes_50000_held_messages(server, nc):
     js = await prepare(nc, "")
     await asyncio.to_thread(Publisher(server).check, range(1, 50_002), 0)
     await js.publish("s.b", b"b1")
     got = await pull(nc)
-    assert [int(text) for text in got] == [1]
+    assert list(got) == [f"{1:0128}", "b1"]
     assert await pull(nc) == {}  # a request that must not wait is answered
-    await ack(*got.values())
-    await expect(nc, f"{2:0128} b1")
+    await ack(got[f"{1:0128}"])
+    await expect(nc, f"{2:0128}")
 
 
 async def test_a_resent_dead_letter_waits_for_its_key_and_goes_before_held_messages(nc):

@@ -223,6 +223,23 @@ class QueueWithoutGroup:
         assert admin("consume", "jobs", "--group", "next").split() == ["kept"]
 
 
+class OvertakenJobs:
+    """The station keeps two urgent jobs that its group has finished. One ack is in a checkpoint, the other in the journal."""
+
+    async def write(self, site):
+        admin = site.start()
+        admin("station", "add", "jobs", "--priorities", "--retention", "forever", "--group", "workers", "--per-key", "2", "--rate", "1000/s")
+        admin("produce", "jobs", "last", "--priority", "5")
+        for _ in range(2):
+            admin = site.start()
+            admin("produce", "jobs", "done", "--priority", "1")
+            assert admin("consume", "jobs", "--group", "workers", "-n", "1").split() == ["done"]
+        admin("produce", "jobs", "next")
+
+    async def check(self, site):
+        assert site.start()("consume", "jobs", "--group", "workers").split() == ["next", "last"]
+
+
 class MarkedTimes:
     """The state of an aggregate has a time with its unit."""
 
@@ -245,5 +262,5 @@ class MarkedTimes:
 
 LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(), "marked-times": MarkedTimes(), "queue-without-group": QueueWithoutGroup(),
                    "region-records": RegionRecords(), "long-delay": LongDelay(), "failed-jobs": FailedJobs(),
-                   "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(),
+                   "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(), "overtaken-jobs": OvertakenJobs(),
                    "station-by-name": StationByName(), "recurring-jobs": RecurringJobs(), "skipped-sequences": SkippedSequences()}

@@ -288,10 +288,7 @@ static void tails(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct wire_parser p = parser_new(WIRE_FROM_CLIENT);
 		struct wire_op op;
-		/* The fast path reads some bytes behind the line. */
-		char in[128];
-		(void)snprintf(in, sizeof in, "%sPING\r\nPING\r\nPING\r\nPING\r\n", cases[i].in);
-		assert_int_equal(wire_parse(&p, slice_of_str(in), &op), WIRE_OP);
+		assert_int_equal(wire_parse(&p, slice_of_str(cases[i].in), &op), WIRE_OP);
 #ifdef __SSE2__
 		assert_true(slice_eq_str(op.tail, cases[i].tail));
 #else

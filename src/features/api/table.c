@@ -23,6 +23,7 @@ const struct api_row *api_row_find(const struct api_table *table, struct slice s
 		if ((subject.n > s.n) != (rows[i].names > 0)) continue;
 		best = &rows[i];
 		best_n = s.n;
+		if (best->receiver) break; /* pulls and direct gets: the first rows, and the start of no other */
 	}
 	if (!best) return &api_row_unknown;
 	struct slice rest = subject.n > best_n ? slice_from(subject, best_n + 1) : SLICE_NULL;

@@ -24,6 +24,17 @@ static void a_subject_has_one_row(void **state)
 	assert_ptr_equal(row_of("STREAM.INFOS.S"), &api_row_unknown);
 }
 
+static void no_row_hides_another(void **state)
+{
+	(void)state;
+	for (const struct api_row *row = node_requests.rows; row < node_requests.rows + node_requests.count; row++) {
+		struct buf subject = { 0 };
+		buf_printf(&subject, "%s%s", row->subject, row->names ? ".S" : "");
+		assert_ptr_equal(row_of(buf_str(&subject)), row);
+		buf_deinit(&subject);
+	}
+}
+
 /* The server of the sender has a table of its own, in which the first match counts. */
 static void a_request_has_the_rule_of_its_row_before_it_crosses_a_link(void **state)
 {
@@ -113,6 +124,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_subject_has_one_row),
+		cmocka_unit_test(no_row_hides_another),
 		cmocka_unit_test(a_request_has_the_rule_of_its_row_before_it_crosses_a_link),
 		cmocka_unit_test(requests_wait_for_the_changes_that_concern_them),
 		cmocka_unit_test(rights_and_sender_are_where_level_4_has_them),

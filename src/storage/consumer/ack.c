@@ -389,7 +389,7 @@ static void report_progress(struct consumer *c, struct pending *p, struct sink *
 	if (p->state == JOB_RUNNING) pending_on_progress(p);
 }
 
-static bool has_word(struct slice payload, const char *word, struct slice *rest)
+static inline bool has_word(struct slice payload, const char *word, struct slice *rest)
 {
 	struct slice w = slice_of_str(word);
 	if (!slice_has_prefix(payload, w)) return false;
@@ -464,10 +464,12 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	}
 
 	uint64_t sseq = p ? p->sseq : d->sseq;
-	bool open = p && !p->acking, ends = is_ack || is_term;
+	bool open = p && !p->acking;
+	const bool is_ack_in_time = is_ack && open && p->sseq == d->sseq && p->ending == ENDING_ACKED;
+	const bool may_be_late = (is_ack || is_term) && !is_ack_in_time; /* the message may have ended as failed */
 	int64_t delivered_ns = p ? p->time_ns : 0;
 	bool is_nak = has_word(payload, "-NAK", &rest) && open;
-	bool is_positive = is_ack, has_failed = ends && consumer_has_failed(c, d->sseq);
+	bool is_positive = is_ack, has_failed = may_be_late && consumer_has_failed(c, d->sseq);
 	if (has_failed && is_ack) consumer_ack_failed(c, d->sseq);
 	is_ack &= open;
 	is_term &= open;
@@ -476,7 +478,7 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	const bool is_parked = is_term && p->sseq == d->sseq && pending_park_refused(p, reason);
 	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
-	if (has_failed || (ends && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
+	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) nak(c, p, rest, reason);
 	if (open && slice_has_prefix(payload, SLICE("+WPI")) && !pending_is_parked(p) && p->phase != PENDING_REFUSED)
 		report_progress(c, p, from);

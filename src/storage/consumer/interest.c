@@ -165,10 +165,8 @@ static bool is_matched_before(const struct interest *one, struct slice subject)
 	return false;
 }
 
-static bool interest_head_each(
-	const struct consumers *consumers, struct slice beginning, struct slice subject, filter_set_fn *each, void *arg)
+static bool interest_head_each(const struct interest_head *h, struct slice subject, filter_set_fn *each, void *arg)
 {
-	const struct interest_head *h = map_get(&consumers->heads, beginning);
 	if (!h) return true;
 	LIST_EACH (node, &h->interests) {
 		const struct interest *one = CONTAINER_OF(node, struct interest, link);
@@ -182,10 +180,13 @@ static bool interest_head_each(
 bool interest_each_set(const struct consumers *consumers, struct slice subject, filter_set_fn *each, void *arg)
 {
 	if (consumers->heads.count == 0) return true;
-	bool has_more = interest_head_each(consumers, SLICE_NULL, subject, each, arg);
+	const struct interest_head *any = map_get(&consumers->heads, SLICE_NULL);
+	bool has_more = interest_head_each(any, subject, each, arg);
+	if (any && consumers->heads.count == 1) return has_more; /* as in a station, whose groups have no filter */
 	for (size_t n = 1; n <= subject.n && has_more; n++)
 		if (n == subject.n || subject.p[n] == '.')
-			has_more = interest_head_each(consumers, slice_first(subject, n), subject, each, arg);
+			has_more = interest_head_each(
+				map_get(&consumers->heads, slice_first(subject, n)), subject, each, arg);
 	return has_more;
 }
 

@@ -51,6 +51,7 @@ static void members_make(struct buf *text, struct prng *r)
 		buf_printf(text, "\"%s\":", keys[prng_below(r, COUNT_OF(keys))]);
 		buf_printf(text, "%s%c", values[prng_below(r, COUNT_OF(values))], left > 1 ? ',' : '}');
 	}
+	ASSERT(text->p);
 	const uint64_t at = prng_below(r, text->n), damage = prng_below(r, 4);
 	if (damage == 0) text->p[at] = (uint8_t)bytes[prng_below(r, sizeof bytes)];
 	if (damage == 1) text->n = at;

@@ -110,6 +110,25 @@ async def test_a_job_that_was_only_skipped_held_or_watched_is_not_delivered(node
     assert jobs.send("4", "--key", "a") and jobs.take() == ["4"]
 
 
+async def test_a_job_that_was_overtaken_or_passed_over_is_not_delivered(node, connect):
+    jobs, nc = Jobs.at(node).add("--queue", "--priorities"), await connect(node)
+    good(jobs.run("group", "set", "jobs", "workers", "--per-key", 1))
+    for name, key, priority in (("overtaken", "a", 5), ("urgent", "b", 1), ("passed", "b", 1), ("next", "b", 1), ("other", "c", 1)):
+        assert jobs.send(name, "--key", key, "--priority", priority)
+    assert [(await pull(nc)).data for _ in range(2)] == [b"urgent", b"other"]
+    assert [jobs.cancel("--id", name) for name in ("overtaken", "passed", "urgent", "other")] == [CANCELLED, CANCELLED, STOPPED, STOPPED]
+    assert jobs.take() == ["next"] and jobs.states() == []
+
+
+async def test_a_station_is_removed_while_its_jobs_are_being_cancelled(node, connect):
+    jobs, nc = Jobs.at(node).add("--queue"), await connect(node)
+    good(jobs.run("produce", "jobs", "job", "--count", 200))
+    cancels = [request(nc, "THEBES.JOB.CANCEL.jobs$1", {"seq": nth_seq(n + 1)}) for n in range(200)]
+    *answers, removal = await asyncio.gather(*cancels, request(nc, "STREAM.DELETE.jobs$1"))
+    assert removal["success"] and all("error" in answer or answer["outcome"] == "cancelled" for answer in answers)
+    assert node.stop() == 0
+
+
 def test_ids_and_payloads_stay_free_after_a_crash_a_restart_and_a_restore(node, make_server, tmp_path):
     jobs = Jobs.at(node).add("--queue", "--dedup-content", "1h")
     assert jobs.send("fired", "--delay", "1ms")

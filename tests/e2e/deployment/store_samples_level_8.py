@@ -260,7 +260,29 @@ class MarkedTimes:
         assert self.add(site.start(), "2026-03-01", 3) == ["9999-12-31"]
 
 
+class CancelledJobs:
+    async def write(self, site):
+        for place in ("checkpoint", "journal"):
+            admin = site.start()
+            admin("station", "add", "jobs", "--queue", "--dedup", "1d")
+            for state, options in (("running", ()), ("waiting", ()), ("delayed", ("--delay", "1h"))):
+                admin("produce", "jobs", "old", "--id", f"{state}-{place}", *options)
+            async with connected(admin) as nc:
+                await take(nc, "jobs$1", "workers", b"+WPI")
+            assert "already_delivered" in admin.run("cancel", "jobs", "--id", f"running-{place}")[1]
+            for state in ("waiting", "delayed"):
+                admin("cancel", "jobs", "--id", f"{state}-{place}")
+
+    async def check(self, site):
+        admin = site.start()
+        assert "has no jobs" in admin("job", "ls", "jobs")
+        ids = [f"{state}-{place}" for state in ("running", "waiting", "delayed") for place in ("checkpoint", "journal")]
+        for name in ids:
+            admin("produce", "jobs", name, "--id", name)
+        assert admin("consume", "jobs", "--group", "workers").split() == ids[2:]
+
+
 LEVEL_8_SAMPLES = {"webhook-headers": WebhookHeaders(), "marked-times": MarkedTimes(), "queue-without-group": QueueWithoutGroup(),
                    "region-records": RegionRecords(), "long-delay": LongDelay(), "failed-jobs": FailedJobs(),
-                   "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(), "overtaken-jobs": OvertakenJobs(),
+                   "kept-segments": KeptSegments(), "refusing-quota": RefusingQuota(), "cancelled-jobs": CancelledJobs(), "overtaken-jobs": OvertakenJobs(),
                    "station-by-name": StationByName(), "recurring-jobs": RecurringJobs(), "skipped-sequences": SkippedSequences()}

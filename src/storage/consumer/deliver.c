@@ -103,13 +103,12 @@ static bool consumer_withholds(struct consumer *c)
 	const bool is_blocked =
 		c->leader.is_congested || where_awaits_acks(c) || (!consumer_has_ack_capacity(c) && !order_is_full(c));
 	if (is_blocked && consumer_available_count(c) > 0) return true;
-	return !consumer_has_place_for_retry(c) && consumer_has_due_retry(c);
+	return !consumer_has_place_for_retry(c) && consumer_has_ready_retry(c);
 }
 
 static bool consumer_has_messages(struct consumer *c)
 {
-	return consumer_available_count(c) || consumer_resent_waiting(c) || consumer_has_due_retry(c) ||
-	       per_key_next_unblocked(c);
+	return consumer_available_count(c) || consumer_resent_waiting(c) || consumer_has_ready_retry(c);
 }
 
 /* Delivers as much as it can, and returns the reason why it sends no more. */

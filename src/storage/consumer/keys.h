@@ -46,6 +46,8 @@ bool per_key_admits_new(const struct order *o, const struct order_key *key);
 void per_key_unlink(struct pending *p);
 bool per_key_block(struct pending *p); /* returns true if the due message now waits for a slot */
 struct pending *per_key_next_unblocked(const struct consumer *c); /* NULL */
+/* Returns true if a retry is due, or has waited for a slot that is now free. */
+bool consumer_has_ready_retry(const struct consumer *c);
 
 /* key_backlog.c */
 void key_defer(struct consumer *c, struct order_key *key, const struct stream_msg *m);

@@ -107,7 +107,7 @@ void lanes_take(struct consumer *c, uint64_t seq)
 	if (!c->reader.is_deferred) lane->passed_count = 0;
 	lane->passed_bytes = 0;
 	lane->deferred_have_turn = !c->reader.is_deferred;
-	l->retry_has_turn = consumer_has_due_retry(c);
+	l->retry_has_turn = consumer_has_ready_retry(c);
 	l->highest_sseq = u64_max(l->highest_sseq, seq);
 
 	const bool is_next =

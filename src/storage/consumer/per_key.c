@@ -4,6 +4,7 @@
  *
  *   running ── nak, end of the ack wait ──> due ─┬─ the key has a free slot ───────────> running
  *                                                └─ blocked ── a slot becomes free ────> running */
+#include "delivery.h"
 #include "keys.h"
 
 /* With so many more unfinished messages than slots, a key gets no new ones. The whole backlog of a failing key would
@@ -70,4 +71,9 @@ struct pending *per_key_next_unblocked(const struct consumer *c)
 	if (!c->order || list_is_empty(&c->order->unblocked)) return NULL;
 	const struct order_key *key = CONTAINER_OF(c->order->unblocked.next, struct order_key, link_by_ready);
 	return CONTAINER_OF(heap_min(&key->blocked), struct pending, link_by_due);
+}
+
+bool consumer_has_ready_retry(const struct consumer *c)
+{
+	return consumer_has_due_retry(c) || per_key_next_unblocked(c);
 }

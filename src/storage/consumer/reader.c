@@ -271,7 +271,7 @@ static bool lanes_deliver_new(struct consumer *c)
 	wanted.from = wanted.is_exact ? keys_next_deferred(c, number) : lane_seek(c, number);
 	if (wanted.from == 0) return true;
 	if (!wanted.is_exact) {
-		const bool takes_turns = keys_are_ready(c, number) || consumer_has_due_retry(c);
+		const bool takes_turns = keys_are_ready(c, number) || consumer_has_ready_retry(c);
 		const uint64_t count =
 			(takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
 		wanted.max_msgs = (uint32_t)u64_min(count, READ_MSGS);

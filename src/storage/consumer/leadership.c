@@ -47,6 +47,18 @@ static void pendings_step_down(struct consumer *c)
 	ASSERT(c->pending.acking_count == 0 && list_is_empty(&c->log.unlogged) && list_is_empty(&c->log.awaiting_meta));
 }
 
+/* A checkpoint restores the pending messages before the dead letters, so they are not yet marked as resent. */
+static void pendings_mark_resent(struct consumer *c)
+{
+	if (consumer_resent_waiting(c) == 0) return;
+	LIST_EACH (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (p->is_resent || !consumer_is_resent(c, p->sseq)) continue;
+		p->is_resent = true;
+		c->pending.resent_count++;
+	}
+}
+
 void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
@@ -82,6 +94,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	consumer_pending_changed(c);
 	c->count.is_first = c->count.is_unannounced = true;
 	consumer_fit_ahead(c);
+	pendings_mark_resent(c);
 	rate_lead(c);
 	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
 	consumer_reschedule(c);

@@ -33,6 +33,7 @@
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   restores   with --pump 1, or alone with --restores 1: disks go back, and each new message reaches each reader once (cluster_restores.c)
  *   retries    with --retries 1: retry delays, refusals and reasons outlive leaders; full dead letters lose nothing (cluster_retries.c)
+ *   priorities with --priorities 1: levels, limits for keys and rates agree with a model (cluster_priorities.c)
  *   cancel     with --cancel 1: a cancelled job never runs, and its id can be used again (cluster_cancel.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
@@ -468,8 +469,12 @@ static bool violation_counts(const struct world *w)
 	static const struct {
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " }, { "bug_s26_dead_taken", "RETURNED: " },
-		{ "bug_cancel_not_withheld", "CANCEL RAN: " }, { "bug_freed_ids_forgotten", "CANCEL ID TAKEN: " },
-		{ "bug_retry_delay_ignored", "RETRY EARLY: " }, { "bug_failure_not_replayed", "RETRY REFUSED: " },
+		{ "bug_urgent_moves_position", "PRIORITY LOST: " }, { "bug_part_moves_position", "PRIORITY LOST: " },
+		{ "bug_ahead_forgotten", "PRIORITY REPEATED: " }, { "bug_lanes_ignored", "PRIORITY ORDER: " },
+		{ "bug_pump_uses_lanes", "FLOW LOST: " }, { "bug_order_keys_forgotten", "KEY LIMIT: " },
+		{ "bug_rate_starts_full", "RATE: " }, { "bug_cancel_not_withheld", "CANCEL RAN: " },
+		{ "bug_freed_ids_forgotten", "CANCEL ID TAKEN: " }, { "bug_retry_delay_ignored", "RETRY EARLY: " },
+		{ "bug_failure_not_replayed", "RETRY REFUSED: " },
 		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
 		{ "bug_window_folds_repeats", "WINDOW DOUBLED: " }, { "bug_flow_acks_early", "FLOW LOST: " },
 		{ "bug_flow_replans_unsettled", "FLOW DOUBLED: " }, { "bug_region_position_apart", "REGION APART: " },
@@ -543,8 +548,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
 	birth(w);
-	if (b->variant == SCENARIO_DISPATCHER) {
-		dispatcher_world_run(w);
+	if (b->variant == SCENARIO_DISPATCHER || b->variant == SCENARIO_PRIORITIES) {
+		(b->variant == SCENARIO_DISPATCHER ? dispatcher_world_run : priorities_run)(w);
 		return seed_end(b, seed, w);
 	}
 	if (b->variant == SCENARIO_RESTORES || b->variant == SCENARIO_ABSENCES) {
@@ -675,6 +680,13 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dispatcher_waits_for_all", 2, SCENARIO_DISPATCHER },
 	{ "bug_retry_delay_ignored", 2, SCENARIO_RETRIES },
 	{ "bug_failure_not_replayed", 5, SCENARIO_RETRIES },
+	{ "bug_urgent_moves_position", 2, SCENARIO_PRIORITIES },
+	{ "bug_part_moves_position", 5, SCENARIO_PRIORITIES },
+	{ "bug_ahead_forgotten", 2, SCENARIO_PRIORITIES },
+	{ "bug_lanes_ignored", 2, SCENARIO_PRIORITIES },
+	{ "bug_pump_uses_lanes", 2, SCENARIO_PRIORITIES },
+	{ "bug_order_keys_forgotten", 2, SCENARIO_PRIORITIES },
+	{ "bug_rate_starts_full", 2, SCENARIO_PRIORITIES },
 	{ "bug_cancel_not_withheld", 3, SCENARIO_CANCEL },
 	{ "bug_freed_ids_forgotten", 6, SCENARIO_CANCEL },
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
@@ -826,6 +838,16 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_RETRIES;
 		b->floors = retry_floors;
 		b->floor_count = COUNT_OF(retry_floors);
+		return true;
+	}
+	if (strcmp(name, "--priorities") == 0 && value == 1) {
+		static const struct batch_floor priority_floors[] = { { "priorities: order compared", 1000 },
+			{ "priorities: count with jobs ahead", 20 }, { "priorities: count with a hot key", 20 },
+			{ "priorities: job resent", 20 }, { "priorities: paced job", 4 },
+			{ "priorities: crash between two parts", 0.3 } };
+		b->variant = SCENARIO_PRIORITIES;
+		b->floors = priority_floors;
+		b->floor_count = COUNT_OF(priority_floors);
 		return true;
 	}
 	if (strcmp(name, "--cancel") == 0 && value == 1) {

@@ -165,6 +165,7 @@ enum scenario {
 	SCENARIO_ABSENCES,        /* cluster_absences.c alone */
 	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
 	SCENARIO_RECURRING,       /* only random faults, with cluster_recurring.c */
+	SCENARIO_PRIORITIES,      /* cluster_priorities.c alone */
 	SCENARIO_CANCEL,          /* only random faults, with cluster_cancel.c */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
@@ -246,6 +247,10 @@ bool replica_read(struct machine *m, struct stream *s, struct stream_read *read)
 struct retry_world *retry_world_new(struct world *w);
 void retry_world_step(struct retry_world *r);
 void retry_world_audit(struct retry_world *r);
+
+/* ---- cluster_priorities.c ---- */
+
+void priorities_run(struct world *w); /* no audit may follow */
 
 /* ---- cluster_cancel.c ---- */
 

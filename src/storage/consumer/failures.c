@@ -99,10 +99,16 @@ void consumer_log_late_acks(struct consumer *c)
 	buf_deinit(&acks);
 }
 
+/* A resent message may have become pending while its ack was committed. It then needs an ordinary ack as well. */
 void consumer_apply_late_acks(struct consumer *c, struct slice acks)
 {
-	for (; c->set->dead_letters && acks.n >= 8; acks = slice_from(acks, 8))
+	for (; c->set->dead_letters && acks.n >= 8; acks = slice_from(acks, 8)) {
 		dead_letters_apply_ack(c->set->dead_letters, c->name, le64_get(acks.p));
+		struct pending *p = c->set->leading ? pending_find(c, le64_get(acks.p)) : NULL;
+		if (!p || !p->is_resent) continue;
+		consumer_end_pending(p);
+		consumer_wake(c);
+	}
 }
 
 void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome)

@@ -196,6 +196,23 @@ static void resent_job_counts_once_after_restart(struct world *w)
 	backlog_close(b);
 }
 
+/* While the ack commits, a pull makes the resent job pending, and the job then waits for its key. */
+static void late_ack_ends_resent_job(struct world *w)
+{
+	struct backlog *b = backlog_open(w, "late", (struct backlog_settings) { .per_key = 1 });
+	struct backlog_job *job = backlog_publish(b, 3, 1);
+	if (backlog_fetch(b, 1)) backlog_answer(b, job, "+TERM");
+	(void)backlog_publish(b, 3, 1);
+	(void)backlog_fetch(b, 1);
+	backlog_resend(b);
+
+	backlog_pull(b, 0, 1, "\"expires\":500000000");
+	backlog_answer(b, job, "+ACK");
+	backlog_await_calls(b);
+	backlog_drain(b, 1);
+	backlog_close(b);
+}
+
 static uint64_t leader_msg_count(struct world *w, const char *stream)
 {
 	const struct machine *leader = stream_leader_machine(w, stream);
@@ -239,6 +256,7 @@ void priorities_run(struct world *w)
 		{ elections_do_not_raise_rate, "bug_rate_starts_full" },
 		{ retry_does_not_hold_up_its_key, "" },
 		{ resent_job_counts_once_after_restart, "" },
+		{ late_ack_ends_resent_job, "" },
 		{ leader_crashes_between_parts, "bug_part_moves_position" },
 		{ urgent_jobs_overtake, "bug_urgent_moves_position bug_lanes_ignored" },
 		{ hot_key_is_limited, "" },

@@ -60,7 +60,8 @@ static bool consumer_may_read_new(struct consumer *c)
 /* Returns the most urgent lane that may deliver a new message now; LANE_COUNT: none, or there are no priorities. */
 static unsigned consumer_urgent_lane(const struct consumer *c)
 {
-	return consumer_has_priorities(c) && consumer_has_ack_capacity(c) ? lanes_first_busy(c) : LANE_COUNT;
+	if (!consumer_has_priorities(c) || !consumer_has_ack_capacity(c) || where_awaits_acks(c)) return LANE_COUNT;
+	return lanes_first_busy(c);
 }
 
 /* Due messages alternate with more urgent new ones, because they are in the order of their times: an urgent one may be

@@ -17,11 +17,12 @@ struct item {
 };
 typedef void item_fn(struct buf *out, const struct command *c, const struct item *item);
 
-static enum value item_value_of(const char *name)
+/* Takes the word that stands for the value in the help. */
+static enum value item_value_of(struct slice name)
 {
-	if (!name || !*name) return VALUE_NONE;
-	if (slice_eq_nocase(slice_of_str(name), SLICE("file"))) return VALUE_FILE;
-	return slice_eq_nocase(slice_of_str(name), SLICE("directory")) ? VALUE_DIRECTORY : VALUE_TEXT;
+	if (!name.n) return VALUE_NONE;
+	if (cli_word_is_listed("FILE|file", name)) return VALUE_FILE;
+	return cli_word_is_listed("DIR|NEW-DIR|LOCATION|directory", name) ? VALUE_DIRECTORY : VALUE_TEXT;
 }
 
 /* Frees the buffers. */
@@ -37,9 +38,10 @@ static void item_print(struct buf *out, const struct command *c, struct item ite
 
 static void item_print_option(struct buf *out, const struct command *c, const struct option *d, item_fn *print)
 {
-	struct item item = { .value = item_value_of(d->value), .value_name = d->value, .help = d->help };
+	struct item item = { .value = item_value_of(slice_of_str(d->value)), .value_name = d->value, .help = d->help };
 	struct buf names = { 0 }, words = { 0 };
 	item.is_repeated = d->kind == LIST || d->kind == ITEMS;
+	if (c && c->id == COMMAND_apply && d->offset == cli_options[OPTION_file].offset) buf_append_str(&names, "-f ");
 	if (d->letter) buf_printf(&names, "-%c ", d->letter);
 	buf_printf(&names, "--%s", d->name);
 	if (d->kind == WORD) {
@@ -54,9 +56,8 @@ static bool item_print_flag(struct buf *out, const struct command *c, size_t ind
 {
 	struct conf_flag_usage f = { 0 };
 	if (!conf_flag_describe(index, &f)) return false;
-	struct item item = {
-		.value = f.choices.n ? VALUE_WORDS : item_value_of(f.argument), .value_name = f.argument, .help = f.text
-	};
+	const enum value value = f.argument ? item_value_of(slice_of_str(f.argument)) : VALUE_NONE;
+	struct item item = { .value = f.choices.n ? VALUE_WORDS : value, .value_name = f.argument, .help = f.text };
 	item_print(out, c, item, &f.names, &f.choices, print);
 	return true;
 }
@@ -76,6 +77,43 @@ static void items_print(struct buf *out, const struct command *c, item_fn *print
 		if (cli_option_is_common(i) && cli_option_is_for(i, c->id) &&
 			(c->connects || i == OPTION_json || i == OPTION_help))
 			item_print_option(out, c, &cli_options[i], print);
+}
+
+/* Prints the options to offer while the line has no complete command. */
+static void items_print_common(struct buf *out, item_fn *print)
+{
+	for (size_t i = 0; i < OPTION_COUNT; i++)
+		if (cli_option_is_common(i)) item_print_option(out, NULL, &cli_options[i], print);
+}
+
+static void item_print_names(struct buf *out, const struct command *c, const struct item *item)
+{
+	(void)c;
+	buf_printf(out, " %s", item->names);
+}
+
+/* Prints the options that take a value. Scripts skip that value when they look for the command. */
+static void items_print_with_value(struct buf *out, item_fn *print)
+{
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		if (i == OPTION_window_span || i == OPTION_token_file) continue; /* another row has the same name */
+		if (cli_options[i].kind != FLAG) item_print_option(out, NULL, &cli_options[i], print);
+	}
+}
+
+/* ---- arguments of a command ---- */
+
+/* Prints each argument that is a file or a directory. The first argument has the index 0. */
+typedef void path_fn(struct buf *out, const struct command *c, unsigned index, enum value value);
+static void path_arguments_print(struct buf *out, const struct command *c, path_fn *print)
+{
+	const char *p = c->arguments;
+	for (unsigned index = 0; *p && index < c->most; index++) {
+		size_t n = strcspn(p, " ");
+		const enum value value = item_value_of(slice_of(p, n));
+		if (value == VALUE_FILE || value == VALUE_DIRECTORY) print(out, c, index, value);
+		p += n + (p[n] == ' ');
+	}
 }
 
 /* ---- the words of commands ---- */
@@ -144,18 +182,24 @@ static void bash_word(struct buf *out, const struct command *noun, struct slice 
 	buf_printf(out, " %.*s", SLICE_FMT(word));
 }
 
-static void bash_option(struct buf *out, const struct command *c, const struct item *item)
+static const char *const bash_kinds[] = {
+	[VALUE_TEXT] = "TEXT", [VALUE_FILE] = "FILE", [VALUE_DIRECTORY] = "DIRECTORY"
+};
+
+/* Prints a row of _thebes_argument. */
+static void bash_path(struct buf *out, const struct command *c, unsigned index, enum value value)
 {
-	(void)c;
-	buf_printf(out, " %s", item->names);
+	struct buf before = { 0 };
+	buf_printf(&before, "'%u:", cli_command_word_count(c) + index);
+	buf_append_byte(out, '\t');
+	spellings_print(out, c, buf_str(&before), " '*", " | ");
+	buf_printf(out, ") value=%s ;;\n", bash_kinds[value]);
+	buf_deinit(&before);
 }
 
 /* Prints a row of _thebes_value. Options have no dashes there, because the server accepts one and two. */
 static void bash_value(struct buf *out, const struct command *c /* NULL: any but the server */, const struct item *item)
 {
-	static const char *const kinds[] = {
-		[VALUE_TEXT] = "TEXT", [VALUE_FILE] = "FILE", [VALUE_DIRECTORY] = "DIRECTORY"
-	};
 	if (item->value == VALUE_NONE) return;
 	buf_append_byte(out, '\t');
 	for (const char *p = item->names; *p;) {
@@ -164,13 +208,17 @@ static void bash_value(struct buf *out, const struct command *c /* NULL: any but
 		p += n + (p[n] == ' ');
 		buf_append_str(out, *p ? " | " : ") ");
 	}
-	buf_printf(out, "value='%s' ;;\n", item->value == VALUE_WORDS ? item->words : kinds[item->value]);
+	buf_printf(out, "value='%s' ;;\n", item->value == VALUE_WORDS ? item->words : bash_kinds[item->value]);
 }
 
 static void bash_words(struct buf *out)
 {
-	buf_append_str(out, "# Sets `value` to the words that can follow these words of the command line.\n"
-			    "_thebes_words()\n{\n\tcase $1 in\n\t'') value='");
+	buf_append_str(out, "# Sets `value` to the kind of the argument that follows these words.\n"
+			    "_thebes_argument()\n{\n\tcase \"$#:$* \" in\n");
+	for (size_t i = 0; i < cli_command_count; i++) path_arguments_print(out, &cli_commands[i], bash_path);
+	buf_append_str(out, "\t*) value=TEXT ;;\n\tesac\n}\n\n"
+			    "# Sets `value` to the words that can follow these words of the command line.\n"
+			    "_thebes_words()\n{\n\tcase $* in\n\t'') value='");
 	next_words_print(out, NULL, bash_word);
 	buf_append_str(out, "' ;;\n\thelp) value='");
 	help_words_print(out, bash_word);
@@ -178,13 +226,12 @@ static void bash_words(struct buf *out)
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		struct slice word = cli_command_noun(c);
-		if (strcmp(c->arguments, "DIR") == 0) buf_printf(out, "\t'%s') value=DIRECTORY ;;\n", c->words);
 		if (!command_begins_verbs(c)) continue;
 		buf_printf(out, "\t%.*s | 'help %.*s') value='", SLICE_FMT(word), SLICE_FMT(word));
 		next_words_print(out, c, bash_word);
 		buf_append_str(out, "' ;;\n");
 	}
-	buf_append_str(out, "\t*) value=TEXT ;;\n\tesac\n}\n\n");
+	buf_append_str(out, "\t*) _thebes_argument \"$@\" ;;\n\tesac\n}\n\n");
 }
 
 static void bash_main(struct buf *out)
@@ -225,7 +272,7 @@ static void bash_main(struct buf *out)
 		"\telif [[ $current == -* ]]; then\n"
 		"\t\t_thebes_options \"${words[*]}\"\n"
 		"\telse\n"
-		"\t\t_thebes_words \"${words[*]}\"\n"
+		"\t\t_thebes_words \"${words[@]}\"\n"
 		"\tfi\n"
 		"\tCOMPREPLY=()\n"
 		"\tcase $value in\n"
@@ -246,10 +293,10 @@ void complete_print_bash(struct buf *out)
 			    "_thebes_value() # COMMAND:OPTION\n{\n\tcase $1 in\n");
 	for (size_t i = 0; i < cli_command_count; i++)
 		if (command_is(&cli_commands[i], "server")) items_print(out, &cli_commands[i], bash_value);
+	/* For these commands option_take_arg gives an option another meaning. */
+	buf_append_str(out, "\tapply:f) value=FILE ;;\n\tstation:queue) value='' ;;\n");
 	buf_append_str(out, "\tserver:*) value='' ;;\n");
-	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if (i != OPTION_window_span && i != OPTION_token_file) /* another row has the same name */
-			item_print_option(out, NULL, &cli_options[i], bash_value);
+	items_print_with_value(out, bash_value);
 	buf_append_str(out, "\t*) value='' ;;\n\tesac\n}\n\n"
 			    "# Sets `value` to the options of the command that the words begin with.\n"
 			    "_thebes_options()\n{\n\tcase \"$1 \" in\n");
@@ -257,10 +304,12 @@ void complete_print_bash(struct buf *out)
 		buf_append_byte(out, '\t');
 		spellings_print(out, &cli_commands[i], "'", " '*", " | ");
 		buf_append_str(out, ") value='");
-		items_print(out, &cli_commands[i], bash_option);
+		items_print(out, &cli_commands[i], item_print_names);
 		buf_append_str(out, "' ;;\n");
 	}
-	buf_append_str(out, "\t*) value='--help' ;;\n\tesac\n}\n\n");
+	buf_append_str(out, "\t*) value='");
+	items_print_common(out, item_print_names);
+	buf_append_str(out, "' ;;\n\tesac\n}\n\n");
 	bash_words(out);
 	bash_main(out);
 }
@@ -309,15 +358,20 @@ static void zsh_option(struct buf *out, const struct command *c, const struct it
 	buf_append_byte(out, '\'');
 }
 
+static void zsh_path(struct buf *out, const struct command *c, unsigned index, enum value value)
+{
+	(void)c;
+	buf_printf(out, " \\\n\t\t\t'%u:%s'", index + 1, value == VALUE_FILE ? "file:_files" : "directory:_files -/");
+}
+
 static void zsh_command(struct buf *out, const struct command *c)
 {
 	buf_append_str(out, "\t(");
 	spellings_print(out, c, "'", "'", "|");
 	buf_append_str(out, ")\n\t\t_arguments -S");
 	items_print(out, c, zsh_option);
-	if (strcmp(c->arguments, "DIR") == 0)
-		buf_append_str(out, " \\\n\t\t\t':directory:_files -/'");
-	else if (command_is(c, "help"))
+	path_arguments_print(out, c, zsh_path);
+	if (command_is(c, "help"))
 		buf_append_str(out, " \\\n\t\t\t':topic or command:_thebes_help'");
 	else if (command_is(c, "completion"))
 		buf_append_str(out, " \\\n\t\t\t':shell:(" COMPLETION_SHELLS ")'");
@@ -329,40 +383,52 @@ static void zsh_command(struct buf *out, const struct command *c)
 	buf_append_str(out, "\n\t\t;;\n");
 }
 
+static void zsh_main(struct buf *out)
+{
+	buf_append_str(out, "_thebes()\n{\n\tlocal command=''\n\tlocal -i i=2\n\tlocal -a next_words with_value=(");
+	items_print_with_value(out, item_print_names);
+	buf_append_str(out, " )\n"
+			    "\t# Moves the words of the command out of `words`. Options may precede each of them.\n"
+			    "\t_thebes_next ''\n"
+			    "\twhile (( $#next_words && i < CURRENT )); do\n"
+			    "\t\tif [[ $words[i] == -* ]]; then\n"
+			    "\t\t\t(( i += ${with_value[(Ie)${words[i]}]} ? 2 : 1 ))\n"
+			    "\t\telse\n"
+			    "\t\t\tcommand+=${command:+ }$words[i]\n"
+			    "\t\t\twords[i]=()\n"
+			    "\t\t\t(( CURRENT -= 1 ))\n"
+			    "\t\t\t_thebes_next \"$command\"\n"
+			    "\t\tfi\n"
+			    "\tdone\n"
+			    "\tif (( $#next_words )); then\n"
+			    "\t\t_arguments -S '*:command:{_describe command next_words}'");
+	items_print_common(out, zsh_option);
+	buf_append_str(out, "\n\t\treturn\n\tfi\n\tcase $command in\n");
+	for (size_t i = 0; i < cli_command_count; i++) zsh_command(out, &cli_commands[i]);
+	buf_append_str(out, "\tesac\n}\n\n");
+}
+
 void complete_print_zsh(struct buf *out)
 {
 	buf_append_str(out, "#compdef thebes\n"
 			    "# zsh completion for thebes, generated from its tables of commands and options\n\n"
-			    "_thebes_first()\n{\n\tlocal -a commands=(");
-	next_words_print(out, NULL, zsh_word);
-	buf_append_str(out, " )\n\t_describe command commands\n}\n\n_thebes_help()\n{\n\tlocal -a pages=(");
+			    "_thebes_help()\n{\n\tlocal -a pages=(");
 	help_words_print(out, zsh_word);
 	buf_append_str(out, " )\n\t_describe help pages\n}\n\n"
-			    "_thebes()\n{\n"
-			    "\tlocal command=$words[2]\n"
-			    "\tlocal -a verbs\n"
-			    "\tif (( CURRENT == 2 )); then _thebes_first; return; fi\n"
-			    "\tcase $command in\n");
+			    "# Sets `next_words` to the words that continue a command; empty if it is complete.\n"
+			    "_thebes_next()\n{\n\tcase $1 in\n\t('') next_words=(");
+	next_words_print(out, NULL, zsh_word);
+	buf_append_str(out, " ) ;;\n");
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (!command_begins_verbs(c)) continue;
-		buf_printf(out, "\t(%.*s) verbs=(", SLICE_FMT(cli_command_noun(c)));
+		buf_printf(out, "\t(%.*s) next_words=(", SLICE_FMT(cli_command_noun(c)));
 		next_words_print(out, c, zsh_word);
 		buf_append_str(out, " ) ;;\n");
 	}
-	buf_append_str(out, "\tesac\n"
-			    "\tif (( $#verbs )); then\n"
-			    "\t\tif (( CURRENT == 3 )); then _describe command verbs; return; fi\n"
-			    "\t\tcommand+=\" $words[3]\"\n"
-			    "\t\tshift words\n"
-			    "\t\t(( CURRENT -= 1 ))\n"
-			    "\tfi\n"
-			    "\tshift words\n"
-			    "\t(( CURRENT -= 1 ))\n"
-			    "\tcase $command in\n");
-	for (size_t i = 0; i < cli_command_count; i++) zsh_command(out, &cli_commands[i]);
+	buf_append_str(out, "\t(*) next_words=() ;;\n\tesac\n}\n\n");
+	zsh_main(out);
 	buf_append_str(out,
-		"\tesac\n}\n\n"
 		"# In fpath this file is the body of _thebes. A sourced file has to register the function.\n"
 		"if [[ $funcstack[1] == _thebes ]]; then _thebes \"$@\"; else compdef _thebes thebes; fi\n");
 }
@@ -379,10 +445,13 @@ static void fish_help(struct buf *out, const char *help)
 	buf_append_str(out, "'\n");
 }
 
-static void fish_option(struct buf *out, const struct command *c, const struct item *item)
+static void fish_option(struct buf *out, const struct command *c /* NULL: none yet */, const struct item *item)
 {
 	buf_append_str(out, "complete -c thebes -n '");
-	spellings_print(out, c, "__thebes_words_begin ", "", "; or ");
+	if (c)
+		spellings_print(out, c, "__thebes_words_begin ", "", "; or ");
+	else
+		buf_append_str(out, "__thebes_needs_command");
 	buf_append_byte(out, '\'');
 	for (const char *p = item->names; *p;) {
 		size_t n = strcspn(p, " "), dashes = strspn(p, "-");
@@ -404,32 +473,59 @@ static void fish_word(struct buf *out, const struct command *noun, struct slice 
 	fish_help(out, help);
 }
 
+static void fish_path(struct buf *out, const struct command *c, unsigned index, enum value value)
+{
+	buf_append_str(out, "complete -c thebes -n '");
+	spellings_print(out, c, "__thebes_words_begin ", "", "; or ");
+	buf_printf(out, "; and test (count (__thebes_words)) = %u' %s\n", cli_command_word_count(c) + index,
+		value == VALUE_FILE ? "-F" : "-a '(__fish_complete_directories)'");
+}
+
+static void fish_functions(struct buf *out)
+{
+	buf_append_str(out, "set -g __thebes_with_value");
+	items_print_with_value(out, item_print_names);
+	buf_append_str(out, "\nset -g __thebes_nouns");
+	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++)
+		if (command_begins_verbs(c)) buf_printf(out, " %.*s", SLICE_FMT(cli_command_noun(c)));
+	buf_append_str(out,
+		"\n\n# Prints the words before the cursor, without options and their values.\n"
+		"function __thebes_words\n"
+		"    set -l rest (commandline -opc)[2..-1]\n"
+		"    while set -q rest[1]\n"
+		"        if not string match -v -- '-*' $rest[1]; and contains -- $rest[1] $__thebes_with_value\n"
+		"            set -e rest[2]\n"
+		"        end\n"
+		"        set -e rest[1]\n"
+		"    end\n"
+		"end\n"
+		"function __thebes_needs_command\n"
+		"    set -l words (__thebes_words)\n"
+		"    contains -- \"$words\" '' $__thebes_nouns\n"
+		"end\n"
+		"function __thebes_words_are\n"
+		"    set -l words (__thebes_words)\n"
+		"    test \"$words\" = \"$argv\"\n"
+		"end\n"
+		"function __thebes_words_begin\n"
+		"    set -l words (__thebes_words)\n"
+		"    test \"$words[1..$(count $argv)]\" = \"$argv\"\n"
+		"end\n\n");
+}
+
 void complete_print_fish(struct buf *out)
 {
-	buf_append_str(out, "# fish completion for thebes, generated from its tables of commands and options\n\n"
-			    "# Prints the words before the cursor that are no options.\n"
-			    "function __thebes_words\n"
-			    "    string match -v -- '-*' (commandline -opc)[2..-1]\n"
-			    "end\n"
-			    "function __thebes_words_are\n"
-			    "    set -l words (__thebes_words)\n"
-			    "    test \"$words\" = \"$argv\"\n"
-			    "end\n"
-			    "function __thebes_words_begin\n"
-			    "    set -l words (__thebes_words)\n"
-			    "    test \"$words[1..$(count $argv)]\" = \"$argv\"\n"
-			    "end\n\n"
-			    "complete -c thebes -f\n"
+	buf_append_str(out, "# fish completion for thebes, generated from its tables of commands and options\n\n");
+	fish_functions(out);
+	buf_append_str(out, "complete -c thebes -f\n"
 			    "complete -c thebes -n '__thebes_words_are completion' -a '" COMPLETION_SHELLS "'\n");
+	items_print_common(out, fish_option);
 	next_words_print(out, NULL, fish_word);
 	help_words_print(out, fish_word);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (command_begins_verbs(c)) next_words_print(out, c, fish_word);
 		items_print(out, c, fish_option);
-		if (strcmp(c->arguments, "DIR") == 0)
-			buf_printf(out,
-				"complete -c thebes -n '__thebes_words_begin %s' -a '(__fish_complete_directories)'\n",
-				c->words);
+		path_arguments_print(out, c, fish_path);
 	}
 }

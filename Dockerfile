@@ -24,12 +24,13 @@ FROM debian:12-slim
 # For functions: docker build --build-arg RUNTIMES="python3 nodejs" -t thebes .
 ARG RUNTIMES=""
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    libuv1 libssl3 libraft2 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 libsodium23 libyaml-0-2 ca-certificates tzdata $RUNTIMES \
+    libuv1 libssl3 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 libsodium23 libyaml-0-2 ca-certificates tzdata $RUNTIMES \
     librdkafka1 libpq5 librabbitmq4 \
  && rm -rf /var/lib/apt/lists/* \
  && groupadd --gid 10001 thebes \
  && useradd --uid 10001 --gid thebes --no-create-home --home-dir /data --shell /usr/sbin/nologin thebes \
  && install -d -o thebes -g thebes -m 0700 /data
+COPY packaging/debian/copyright /usr/share/doc/thebes/copyright
 COPY --from=build /src/build/package/thebes /usr/bin/thebes
 USER 10001:10001
 # Without store_dir the store is a folder of the working directory, as after `docker run thebes -js`.

@@ -47,9 +47,10 @@ def list_libraries() -> tuple[list[Component], list[Component]]:
     for row in LIBRARIES.read_text().splitlines():
         if row.startswith("#"):
             continue
-        name, archives, package, licence = row.split("|")
+        name, _, package, licence, executables = row.split("|")
         found = describe_package(output("dpkg-query", "--show", f"--showformat={FIELDS}", package), "linked")
-        (static if archives else everywhere).append(found | {"name": name, "licenses": [{"expression": licence}]})
+        listed = everywhere if executables == "all" else static
+        listed.append(found | {"name": name, "licenses": [{"expression": licence}]})
     return everywhere, static
 
 

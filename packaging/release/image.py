@@ -34,6 +34,7 @@ class Stage:
     suite: str = ""
     arguments: dict[str, str] = field(default_factory=dict)
     commands: list[str] = field(default_factory=list)
+    files: dict[str, Path] = field(default_factory=dict)  # of the repository, by their paths in the image
     executable: str = ""  # its path in the image
     options: list[str] = field(default_factory=list)  # of `umoci config`
     health_check: dict[str, Any] = field(default_factory=dict)
@@ -51,10 +52,12 @@ def read_stage(dockerfile: str) -> Stage:
         elif name == "ARG" and not stage.commands:
             key, _, default = shlex.split(value)[0].partition("=")
             stage.arguments[key] = default
-        elif name == "RUN" and is_early and not value.startswith(("[", "--")):
+        elif name == "RUN" and is_early and not stage.files and not value.startswith(("[", "--")):
             stage.commands.append(value)
         elif name == "COPY" and is_early and (copy := re.fullmatch(r"--from=build \S+/thebes (/\S+/thebes)", value)):
             stage.executable = copy[1]
+        elif name == "COPY" and is_early and (copy := re.fullmatch(r"([\w/]+/copyright) (/\S+/copyright)", value)):
+            stage.files[copy[2]] = DOCKERFILE.parent / copy[1]
         elif name == "EXPOSE" and re.fullmatch(r"[\d ]+", value):
             stage.options += [f"--config.exposedports={port}/tcp" for port in value.split()]
         elif name in ("ENTRYPOINT", "CMD") and value.startswith("["):
@@ -93,11 +96,12 @@ def make_system(stage: Stage, layer: Path) -> None:
 
 def make_program(stage: Stage, executable: Path, layer: Path) -> None:
     root = layer.with_suffix("")
-    target = root / stage.executable[1:]
-    target.parent.mkdir(parents=True)
-    shutil.copy(executable, target)
+    files = {path[1:]: source for path, source in (stage.files | {stage.executable: executable}).items()}
+    for path, source in files.items():
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(source, root / path)
     (root / "dev").mkdir()  # the system's layer has neither devices nor their folder
-    pack(root, layer, "dev", stage.executable[1:])
+    pack(root, layer, "dev", *(str(Path(path).parent) for path in files))
 
 
 def complete(layout: Path, stage: Stage, version: str) -> None:

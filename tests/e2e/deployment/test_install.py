@@ -43,8 +43,6 @@ class Machine:
         self.root = root
         self.port = harness.free_port()
         self.server = None
-        root.mkdir()
-        run(*as_root("tar", "-C", str(root), "-xf", str(harness.BUILD / "install-root.tar")))
 
     def run(self, *argv, **options):
         settings = ("env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive", f"THEBES_URL=127.0.0.1:{self.port}")
@@ -108,7 +106,9 @@ def installed(module_path, package):
 
 def machine_of(directory):
     made = Machine(directory / "root")
+    made.root.mkdir()
     try:
+        run(*as_root("tar", "-C", str(made.root), "-xf", str(harness.BUILD / "install-root.tar")))
         yield made
     finally:
         if made.server and made.server.poll() is None:
@@ -129,6 +129,13 @@ def earlier(package, directory):
 
 def test_package_follows_the_policy_of_debian(package):
     run("lintian", "--allow-root", "--fail-on", "error,warning", package)
+
+
+def test_package_contains_libraft_and_has_the_notices_of_its_libraries(package, installed):
+    assert "libraft" not in run("dpkg-deb", "--field", package, "Depends")
+    contained = re.findall(r"(?m)^(\w+)\|.*\|all$", (harness.ROOT / "packaging/libraries.txt").read_text())
+    notices = installed.run("cat", "/usr/share/doc/thebes/copyright")
+    assert "libraft" in contained and re.findall(r"(?m)^Files: (\w+)/", notices) == contained
 
 
 def test_installed_service_and_commands_work(installed, tmp_path):
@@ -160,13 +167,13 @@ def test_installed_documents_name_existing_files(installed):
     assert (documents / "operate/upgrade.md", "../CHANGELOG.md") in links
 
 
-def test_completion_in_each_shell(installed):
+def test_completion_in_each_shell(installed, tmp_path):
     share = installed.root / "usr/share"
     scripts = {"bash": share / "bash-completion/completions/thebes", "zsh": share / "zsh/vendor-completions/_thebes",
                "fish": share / "fish/vendor_completions.d/thebes.fish"}
     for shell, script in scripts.items():
         assert installed.run("thebes", "completion", shell) == script.read_text()
-    check_each_shell(**scripts)
+    check_each_shell(tmp_path, **scripts)
 
 
 def test_upgrade_and_removal_keep_data_and_changed_configuration(machine, package, tmp_path):

@@ -15,11 +15,12 @@ from pathlib import Path
 import pytest
 import yaml
 
+from debian_13 import fresh as fresh  # a fixture
 from deployment_tools import output
 from harness import BUILD, ROOT, until
 from image_runner import Container, Image, ImagePod
 from test_helm import one, render
-from test_install import VERSION, machine_of, run, script
+from test_install import VERSION, Machine, machine_of, run, script
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600), pytest.mark.xdist_group("install"),
               pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
@@ -123,18 +124,35 @@ def test_archives_have_the_time_of_the_commit(release):
             assert {(member.mtime, member.uid) for member in archive} == {(time, 0)}
 
 
-def test_package_installs_and_serves(release, tmp_path):
+def check_service(machine, log):
+    assert machine.run("thebes", "version").split()[1] == f"v{VERSION}"
+    machine.configure("#port: 4222", f"port: {machine.port}")
+    try:
+        machine.start(log)
+        machine.run("thebes", "station", "add", "orders")
+        machine.run("thebes", "produce", "orders", "first order")
+        assert machine.run("thebes", "consume", "orders", "--group", "cli") == "first order\n"
+    finally:
+        machine.stop()
+
+
+def test_package_installs_and_serves_on_debian_12(release, tmp_path):
     package = only(release, "*.deb")
     script("install_root_make", package)
     for machine in machine_of(tmp_path):
         machine.install(package)
-        assert machine.run("thebes", "version").split()[1] == f"v{VERSION}"
-        machine.configure("#port: 4222", f"port: {machine.port}")
-        machine.start(tmp_path / "log")
-        machine.run("thebes", "station", "add", "orders")
-        machine.run("thebes", "produce", "orders", "first order")
-        assert machine.run("thebes", "consume", "orders", "--group", "cli") == "first order\n"
-        machine.stop()
+        check_service(machine, tmp_path / "log")
+
+
+def test_package_installs_and_serves_on_debian_13(release, fresh, tmp_path):
+    """Some libraries have the suffix t64 there, and provide the names that the package depends on."""
+    package = shutil.copy(only(release, "*.deb"), fresh.root / "thebes.deb")
+    assert fresh.run("cat", "/etc/debian_version").startswith("13.")
+    fresh.run("apt-get", "update")
+    fresh.run("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--no-install-recommends", "/thebes.deb")
+    check_service(Machine(fresh.root), tmp_path / "log")
+    optional = run("dpkg-deb", "--show", "--showformat=${Recommends}, ${Suggests}", package)
+    fresh.run("apt-get", "satisfy", "--simulate", optional)
 
 
 def test_tarball_serves(release, tmp_path, make_server):
@@ -163,7 +181,7 @@ def test_components_are_valid_and_match_the_files(release, image, tmp_path):
     # tzdata is both compiled into the executable and installed in the image, so names alone do not tell the two kinds apart.
     refs = {row["ref"]: set(row["dependsOn"]) for row in document["dependencies"]}
     of_image, of_executable = (refs[only(release, pattern).name] for pattern in ("*.oci.tar", "*.deb"))
-    assert of_executable < of_image
+    assert of_executable < of_image and "linked:libraft-dev" in of_executable
     in_image = {components[ref]["name"]: components[ref] for ref in of_image - of_executable}
     installed = dict(row.split() for row in run("chroot", image.root, "dpkg-query", "--show", "--showformat=${Package} ${Version}\n").splitlines())
     assert {name: part["version"] for name, part in in_image.items()} == installed
@@ -189,6 +207,7 @@ def test_image_equals_that_of_the_dockerfile(image):
     assert config["Labels"]["org.opencontainers.image.version"] == VERSION
     packages = re.search(r"--no-install-recommends (.*?)&&", instruction("RUN"))[1].replace("$RUNTIMES", "").split()
     assert run("chroot", image.root, "dpkg-query", "--show", "--showformat=${db:Status-Status}\n", *packages).split() == ["installed"] * len(packages)
+    assert (image.root / "usr/share/doc/thebes/copyright").read_text() == (ROOT / "packaging/debian/copyright").read_text()
     volume = (image.root / "data").stat()
     assert (volume.st_uid, volume.st_gid, volume.st_mode & 0o777) == (*image.user, 0o700)
     assert (image.root / "etc/hostname").read_text() == (image.root / "etc/resolv.conf").read_text() == ""

@@ -25,8 +25,10 @@ function jobTime({ due, dead_letter, last_delivery, last_progress, stored, state
 }
 
 /** @param {string} station @param {Api.Job} job */
-function jobDetails(station, { state, member, last_error, dead_letter, partition }) {
+function jobDetails(station, { state, member, last_error, dead_letter, partition, priority, id, key }) {
+	const names = [priority && `priority ${priority}`, id && `id ${id}`, key && `key ${key}`].filter(Boolean).join(", ");
 	const parts = [
+		names && h("div.small.wraps", names),
 		state === "running" && member && h("div.row", clientName(member), h("span.muted.mono", member.address)),
 		dead_letter && h("a", { href: deadLettersHref(station, { id: qualified(partition, dead_letter.id) }) }, `Dead letter ${dead_letter.id}`),
 		last_error && h("div.small.wraps", last_error),
@@ -44,7 +46,7 @@ function cancelOutcome({ outcome, jobs }) {
 /** @param {string} station @param {string} job */
 function cancel(station, job) {
 	return formDialog({
-		title: `Cancel job ${job}?`,
+		title: `Remove job ${job}?`,
 		description: "It is removed for all groups. A worker that has it already goes on.",
 		fields: [],
 		submit: "Remove the job",
@@ -75,7 +77,7 @@ export default function jobsPage(page) {
 			{ title: "Group", cell: (job) => (job.group ? h("a", { href: groupHref(station, job.group) }, job.group) : none()), wide: true },
 			{ title: "Attempts", cell: (job) => (job.deliveries ? count(job.deliveries) : none()), numeric: true, wide: true },
 			{ title: "Time", cell: jobTime },
-			{ title: "Worker, last error", cell: (job) => jobDetails(station, job), grow: true },
+			{ title: "Details", cell: (job) => jobDetails(station, job), grow: true },
 		];
 		if (report && mayWrite(report))
 			columns.push({ title: "Action", cell: (job) => job.state !== "dead" && button("Cancel…", { small: true, onclick: () => cancel(station, nameOf(job)) }) });

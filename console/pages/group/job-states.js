@@ -10,7 +10,7 @@ import { tile, tiles } from "../../ui/layout.js";
 /** @type {Record<keyof Api.JobCounts, [string, Tone | undefined, string]>} */
 export const JOB_STATES = {
 	delayed: ["Delayed", "info", "not due yet"],
-	waiting: ["Waiting", undefined, "for a free worker"],
+	waiting: ["Waiting", undefined, "not delivered yet"],
 	running: ["Running", "good", "a worker has them"],
 	retrying: ["Retrying", "warn", "await another attempt"],
 	dead: ["Dead", "bad", "given up"],

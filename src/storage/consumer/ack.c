@@ -469,6 +469,7 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	const bool may_be_late = (is_ack || is_term) && !is_ack_in_time; /* the message may have ended as failed */
 	int64_t delivered_ns = p ? p->time_ns : 0;
 	bool is_nak = has_word(payload, "-NAK", &rest) && open;
+	if (is_nak && p->has_slot && d->count < p->count) is_nak = false; /* a later attempt runs, and keeps its slot */
 	bool is_positive = is_ack, has_failed = may_be_late && consumer_has_failed(c, d->sseq);
 	if (has_failed && is_ack) consumer_ack_failed(c, d->sseq);
 	is_ack &= open;

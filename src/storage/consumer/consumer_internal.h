@@ -58,6 +58,25 @@ static inline bool consumer_is_frozen(const struct consumer *c)
 	       consumer_config_is_copied(&c->config);
 }
 
+static inline struct heap *pending_due_heap(const struct pending *p) { return &p->consumer->leader.due[p->priority]; }
+
+/* Returns the message whose next delivery has the earliest time, or NULL. */
+static inline struct pending *consumer_first_retry(const struct consumer *c)
+{
+	struct heap_node *first = heap_min(&c->leader.due[0]);
+	for (unsigned i = PRIORITY_FIRST; i <= c->leader.priority_max; i++) {
+		struct heap_node *node = heap_min(&c->leader.due[i]);
+		if (node && (!first || node->key < first->key)) first = node;
+	}
+	return first ? CONTAINER_OF(first, struct pending, link_by_due) : NULL;
+}
+
+static inline bool consumer_has_due_retry(const struct consumer *c)
+{
+	const struct pending *p = consumer_first_retry(c);
+	return p && p->link_by_due.key <= io_now_ns(c->set->io);
+}
+
 /* Moves past a new message, which is sent, held or skipped. */
 static inline void consumer_take(struct consumer *c, uint64_t seq, uint64_t num_pending)
 {
@@ -296,6 +315,7 @@ void consumer_stop_reading(struct consumer *c); /* the read borrows the filters 
 void consumer_retry_later(struct consumer *c); /* delivers again in a few seconds */
 /* Schedules the redelivery after delay_ns; 0: after the ack wait. */
 void consumer_schedule(struct pending *p, uint64_t delay_ns);
+void pending_set_priority(struct pending *p, struct slice subject); /* of one that lacks it */
 void consumer_unschedule(struct pending *p);
 /* Schedules the redelivery of all pending messages: after their ack wait, counted from the last delivery, or at the
  * time that a client requested. Call it when leadership begins or the ack wait changes. */

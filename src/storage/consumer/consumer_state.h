@@ -66,7 +66,7 @@ struct pending {
 	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
 	uint16_t subject_n;
-	uint8_t priority;             /* leader; 0: not known */
+	uint8_t priority;             /* 0: there are none, or this replica has not read the message */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	enum job_state state;         /* job_state.c: as it is counted */
@@ -202,11 +202,12 @@ struct consumer_leader {
 	size_t waiting_count;
 	const struct sink *claimed_by; /* with a memo: the only one that may pull; compared only */
 	struct pin pin;
-	struct heap due;       /* to deliver again */
-	struct heap deadlines; /* running ones and last deliveries: they fail without a request */
-	struct heap parked;    /* failed for good: wait for room among the dead letters */
-	struct list silent;    /* job_troubles.c */
-	uint64_t resent_from;  /* failures.c: resent dead letters below this sequence are pending */
+	struct heap due[PRIORITY_LAST + 1]; /* to deliver again, by their `priority` */
+	unsigned priority_max;              /* the heaps above it are empty */
+	struct heap deadlines;              /* running ones and last deliveries: they fail without a request */
+	struct heap parked;                 /* failed for good: wait for room among the dead letters */
+	struct list silent;                 /* job_troubles.c */
+	uint64_t resent_from;               /* failures.c: resent dead letters below this sequence are pending */
 	struct io_timer due_timer, idle_timer, pause_timer;
 	bool deleting;
 	bool is_rewinding;  /* with `deleting`: the next record creates its successor, which gets the pull requests */

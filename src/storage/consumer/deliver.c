@@ -64,15 +64,13 @@ static unsigned consumer_urgent_lane(const struct consumer *c)
 	return lanes_first_busy(c);
 }
 
-/* Due messages alternate with more urgent new ones, because they are in the order of their times: an urgent one may be
- * behind the first. */
+/* Due messages alternate with more urgent new ones. They take memory and count against limits, so they must not starve. */
 static struct pending *consumer_choose_due(struct consumer *c)
 {
 	struct pending *p = consumer_next_due(c);
 	if (!p || !consumer_may_redeliver(c, p->link_by_due.key)) return NULL;
 	if (p->queue == QUEUE_BLOCKED && !consumer_may_deliver_new(c)) return NULL;
-	const unsigned lane = p->priority ? p->priority - 1u : LANE_LAST;
-	return consumer_urgent_lane(c) < lane && !c->lanes->retry_has_turn ? NULL : p;
+	return consumer_urgent_lane(c) + 1 < p->priority && !c->lanes->retry_has_turn ? NULL : p;
 }
 
 static struct pending *consumer_choose_resent(struct consumer *c)
@@ -171,7 +169,7 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 
 	c->leader.was_blocked = !consumer_can_deliver(c) || !consumer_has_ack_capacity(c) || c->replay.due_ns ||
 				!consumer_has_turn(c) || stop == STOP_RATE;
-	order_end_blocked_requests(c);
+	if (stop != STOP_RATE) order_end_blocked_requests(c);
 	if (stop == STOP_EMPTY) end_no_wait_requests(c);
 	if (stop == STOP_RATE) rate_end_requests(c);
 	if (stop == STOP_WITHHELD && c->config.memo && !consumer_has_place(c)) end_requests_of_full_pump(c);

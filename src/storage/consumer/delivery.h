@@ -57,11 +57,6 @@ static inline bool consumer_has_ack_capacity(const struct consumer *c)
 	return consumer_has_pending_capacity(c) && !consumer_is_stopped_by_failures(c);
 }
 
-static inline bool consumer_has_due_retry(const struct consumer *c)
-{
-	return heap_first_due(&c->leader.due) <= io_now_ns(c->set->io);
-}
-
 /* redelivery.c */
 void consumer_arm_due(struct consumer *c);
 bool pending_set_due(struct pending *p, uint64_t delay_ns, bool is_ack_wait);
@@ -69,7 +64,7 @@ void consumer_end_ack_waits(struct consumer *c);
 struct pending *consumer_next_due(struct consumer *c);
 /* reader.c: each returns true if more may follow at once. */
 bool consumer_deliver_new(struct consumer *c);
-bool consumer_deliver_pending(struct pending *p); /* only reads the key of one that is unread */
+bool consumer_deliver_pending(struct pending *p); /* only reads one whose key or priority is not known */
 /* send.c */
 enum sent { SENT, NOBODY };
 enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct pending *p);

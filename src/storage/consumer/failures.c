@@ -262,7 +262,7 @@ struct pending *consumer_take_resent(struct consumer *c, const struct dead_lette
 {
 	/* This consumer sequence leaves the floor where it is. */
 	struct pending *p = pending_add(c, l->seq, c->applied.floor_cseq + 1, 0, 0);
-	pending_note_priority(p, l->subject);
+	if (pending_lacks_priority(p)) pending_set_priority(p, l->subject);
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;

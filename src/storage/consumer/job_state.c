@@ -105,7 +105,6 @@ void pending_recount(struct pending *p)
 void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 {
 	const uint64_t resent = c->set->dead_letters ? dead_letters_resent_count(c->set->dead_letters, c->name) : 0;
-	const struct heap_node *first_retry = heap_min(&c->leader.due);
 	/* The consumer skips a schedule only when it reaches it. Whether one passes a filter is not known. */
 	const uint64_t schedules =
 		c->config.filter_count ? 0 : stream_station_schedules_after(c->set->stream, c->leader.sent_sseq);
@@ -116,7 +115,7 @@ void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 	s->jobs[JOB_RUNNING] = c->pending.by_state[JOB_RUNNING];
 	s->jobs[JOB_RETRYING] = c->pending.by_state[JOB_RETRYING];
 	s->jobs[JOB_DEAD] = c->pending.by_state[JOB_DEAD] + c->applied.given_up.count + s->dead_letters - resent;
-	s->has_due_retry = first_retry && first_retry->key <= io_now_ns(c->set->io);
+	s->has_due_retry = consumer_has_due_retry(c);
 	s->refused_ns = c->leader.refused_ns;
 }
 

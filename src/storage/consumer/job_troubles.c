@@ -94,8 +94,8 @@ static void troubles_examine(struct job_troubles *t, const struct pending *p, ui
 /* A worker that hangs has let the ack wait end. If it was the only one, nobody takes the retry after its delay. */
 static void troubles_examine_first_retry(struct job_troubles *t, const struct consumer *c, uint64_t patience_ns)
 {
-	if (!c->retry_delays || !heap_min(&c->leader.due) || c->pending.by_state[JOB_RUNNING]) return;
-	const struct pending *p = CONTAINER_OF(heap_min(&c->leader.due), struct pending, link_by_due);
+	const struct pending *p = consumer_first_retry(c);
+	if (!c->retry_delays || !p || c->pending.by_state[JOB_RUNNING]) return;
 	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
 		is_silent_for(c, p->due_ns, patience_ns ? patience_ns : JOB_PATIENCE_NS))
 		trouble_set(&t->hanging, p, p->time_ns);

@@ -30,6 +30,7 @@ struct order {
 	struct list backlogs;
 	struct recent_key {
 		uint32_t hash, count;
+		uint64_t seq; /* the last one: a message that no request takes is read again */
 	} recent[RECENT_KEYS];
 };
 

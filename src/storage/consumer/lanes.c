@@ -7,6 +7,7 @@
 enum { MASK_WORK = 100, LETTER_WORK = 100 };
 /* The search has its turn for so many bytes of deferred messages, each of which counts with a minimum. */
 enum { SEARCH_TURN_BYTES = 32 << 20, PASSED_BYTES_MIN = 256 };
+enum { LONG_SEARCH_COUNT = 4096 }; /* of deferred messages in a row */
 
 static uint64_t consumer_stream_end(const struct consumer *c)
 {
@@ -239,8 +240,9 @@ unsigned lanes_first_busy(const struct consumer *c)
 bool lane_prefers_deferred(const struct consumer *c, unsigned lane)
 {
 	const struct lane *l = &c->lanes->at[lane];
-	return keys_are_ready(c, lane) &&
-	       (l->deferred_have_turn || (l->passed_count && c->leader.waiting_count > 1) || !lane_can_search(c, lane));
+	const bool has_spare_request =
+		l->passed_count >= LONG_SEARCH_COUNT && c->leader.waiting_count > 1 && !c->rate.interval_ns;
+	return keys_are_ready(c, lane) && (l->deferred_have_turn || has_spare_request || !lane_can_search(c, lane));
 }
 
 uint64_t lane_seek(struct consumer *c, unsigned lane)

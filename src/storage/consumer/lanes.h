@@ -50,11 +50,9 @@ static inline bool consumer_has_taken(const struct consumer *c, uint64_t seq)
 	       (c->lanes && seq_set_has(&c->lanes->unapplied, seq));
 }
 
-static inline void pending_note_priority(struct pending *p, struct slice subject)
+static inline bool pending_lacks_priority(const struct pending *p)
 {
-	const struct consumer *c = p->consumer;
-	if (consumer_has_priorities(c))
-		p->priority = (uint8_t)priority_of_subject(stream_config(c->set->stream)->name, subject);
+	return consumer_has_priorities(p->consumer) && !p->priority;
 }
 
 uint64_t consumer_highest_taken(const struct consumer *c);

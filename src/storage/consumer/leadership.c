@@ -29,7 +29,8 @@ static void end_requests_without_leader(struct consumer *c)
 /* Discards what no applied record contains. */
 static void pendings_step_down(struct consumer *c)
 {
-	c->leader.due = c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
+	memset(c->leader.due, 0, sizeof c->leader.due);
+	c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
 	LIST_EACH_SAFE (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		p->link_by_due = (struct heap_node) { 0 };

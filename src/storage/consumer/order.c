@@ -19,8 +19,8 @@
 
 enum { HELD_MAX = 50000 };
 enum { KEY_HELD_MAX = 64 }; /* further ones are deferred */
-/* A key that the search has met so often is deferred even if it is not busy, while so many messages are unread. */
-enum { FREQUENT_COUNT = 16, FREQUENT_UNREAD_MIN = 16, FREQUENT_UNREAD_MIN_ORDERED = 10000 };
+/* An ordered group gives up the stored order among keys only for a long backlog, and a key that it meets often. */
+enum { ORDERED_FREQUENT_COUNT = 16, ORDERED_UNREAD_MIN = 10000 };
 
 /* ---- the setting ---- */
 
@@ -276,15 +276,17 @@ void order_place(struct pending *p, const struct stream_msg *m)
 
 /* ---- delivery ---- */
 
-/* Too few workers never keep a key busy, and its backlog would then hold up the keys behind it. */
-static bool key_note_frequent(struct consumer *c, uint64_t hash)
+/* Returns true if the key is deferred although it is not busy. A rate or a few workers never keep a key busy, and its
+ * backlog would then hold up the keys behind it. */
+static bool key_note_frequent(struct consumer *c, uint64_t hash, uint64_t seq)
 {
 	struct recent_key *recent = &c->order->recent[hash % RECENT_KEYS];
 	if (recent->hash != hash >> 32) *recent = (struct recent_key) { .hash = (uint32_t)(hash >> 32) };
-	if (++recent->count < FREQUENT_COUNT) return false;
-	recent->count = 0;
-	return consumer_num_pending(c) >=
-	       consumer_deferred_count(c) + (c->order->slots ? FREQUENT_UNREAD_MIN : FREQUENT_UNREAD_MIN_ORDERED);
+	if (recent->seq != seq && recent->count < ORDERED_FREQUENT_COUNT) recent->count++;
+	recent->seq = seq;
+	const uint64_t count = consumer_num_pending(c), unread = count - u64_min(count, consumer_deferred_count(c));
+	if (c->order->slots) return recent->count > 1 && unread > 1;
+	return recent->count == ORDERED_FREQUENT_COUNT && unread >= ORDERED_UNREAD_MIN;
 }
 
 /* A message overtakes only those of its key that are less urgent. */
@@ -321,7 +323,7 @@ bool order_hold_new(struct consumer *c, const struct stream_msg *m)
 	if (c->reader.is_deferred || !order_hash(c->order, m, &hash)) return false;
 	struct order_key *key = map_get(&c->order->keys, map_key_u64(&hash));
 	const bool must_wait = key && key_must_wait(c, key);
-	if (!must_wait && !(c->lanes && key_note_frequent(c, hash))) return false;
+	if (!must_wait && !(c->lanes && key_note_frequent(c, hash, m->seq))) return false;
 	if (must_wait && (!c->lanes || key_has_room_to_hold(c->order, key)))
 		order_hold(c, m);
 	else

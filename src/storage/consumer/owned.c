@@ -77,8 +77,7 @@ void consumer_redeliver_others(struct consumer *c, bool (*is_held)(void *arg, ui
 		bool is_due = heap_is_linked(&p->link_by_due) && p->link_by_due.key <= now_ns;
 		if (is_due || p->acking || is_held(arg, p->sseq)) continue;
 		consumer_unschedule(p);
-		heap_insert(
-			&c->leader.due, &p->link_by_due, now_ns); /* in this turn, so that no new message comes first */
+		heap_insert(pending_due_heap(p), &p->link_by_due, now_ns); /* now, so that no new message is first */
 		pending_recount(p);
 	}
 }

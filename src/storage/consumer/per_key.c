@@ -43,7 +43,7 @@ void per_key_recount(struct pending *p)
 
 static void pending_move(struct pending *p, enum pending_queue to)
 {
-	struct heap *due = &p->consumer->leader.due, *blocked = &p->key->blocked;
+	struct heap *due = pending_due_heap(p), *blocked = &p->key->blocked;
 	const uint64_t due_ns = p->link_by_due.key;
 	ASSERT(heap_is_linked(&p->link_by_due) && p->queue == (to == QUEUE_DUE ? QUEUE_BLOCKED : QUEUE_DUE));
 	heap_remove(to == QUEUE_DUE ? blocked : due, &p->link_by_due);

@@ -102,9 +102,9 @@ static void redeliver_read(struct consumer *c, const struct stream_read *r, stru
 	if (r->count) retry_note(c, &r->msgs[0]);
 	if (r->count == 0 || r->msgs[0].seq != again->sseq) {
 		pending_free(again); /* it left the stream */
-	} else if (order_is_unread(again)) {
-		pending_note_priority(again, r->msgs[0].subject);
-		order_place(again, &r->msgs[0]);
+	} else if (order_is_unread(again) || pending_lacks_priority(again)) {
+		if (pending_lacks_priority(again)) pending_set_priority(again, r->msgs[0].subject);
+		if (order_is_unread(again)) order_place(again, &r->msgs[0]);
 	} else if (!per_key_block(again) && (!c->where.condition || !is_skipped(c, &r->msgs[0], again))) {
 		(void)consumer_send(c, &r->msgs[0], again);
 	}
@@ -274,6 +274,7 @@ static bool lanes_deliver_new(struct consumer *c)
 		const bool takes_turns = keys_are_ready(c, number) || consumer_has_ready_retry(c);
 		const uint64_t count =
 			(takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
+		lane->deferred_have_turn = false; /* the search keeps its turn until it takes a message */
 		wanted.max_msgs = (uint32_t)u64_min(count, READ_MSGS);
 		wanted.filters = number < LANE_LAST ? &lane->filter : NULL;
 		wanted.filter_count = number < LANE_LAST ? 1 : 0;

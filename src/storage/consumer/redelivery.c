@@ -37,7 +37,8 @@ void consumer_arm_due(struct consumer *c)
 		at = u64_min(at, now + rate_wait_ns(c));
 		may_deliver = false;
 	}
-	if (may_deliver && consumer_has_place_for_retry(c)) at = u64_min(at, heap_first_due(&c->leader.due));
+	const struct pending *retry = may_deliver ? consumer_first_retry(c) : NULL;
+	if (retry && consumer_has_place_for_retry(c)) at = u64_min(at, retry->link_by_due.key);
 	if (may_deliver && c->replay.due_ns) at = u64_min(at, c->replay.due_ns);
 	if ((c->leader.is_congested || c->where.awaits_schema) && consumer_can_deliver(c))
 		at = u64_min(at, now + CONGESTED_NS);
@@ -70,7 +71,7 @@ static struct heap *heap_of(const struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	if (p->queue == QUEUE_BLOCKED) return &p->key->blocked;
-	return p->queue == QUEUE_DUE         ? &c->leader.due
+	return p->queue == QUEUE_DUE         ? pending_due_heap(p)
 	       : p->queue == QUEUE_DEADLINES ? &c->leader.deadlines
 					     : &c->leader.parked;
 }
@@ -135,7 +136,7 @@ static void pending_make_due(struct pending *p)
 {
 	const uint64_t due_ns = p->link_by_due.key;
 	consumer_unschedule(p);
-	heap_insert(&p->consumer->leader.due, &p->link_by_due, due_ns);
+	heap_insert(pending_due_heap(p), &p->link_by_due, due_ns);
 	pending_recount(p);
 }
 
@@ -167,13 +168,34 @@ void consumer_end_ack_waits(struct consumer *c)
 	}
 }
 
+void pending_set_priority(struct pending *p, struct slice subject)
+{
+	struct consumer *c = p->consumer;
+	const uint64_t due_ns = p->link_by_due.key;
+	const bool is_queued = p->queue == QUEUE_DUE && heap_is_linked(&p->link_by_due);
+	ASSERT(pending_lacks_priority(p));
+	if (is_queued) heap_remove(pending_due_heap(p), &p->link_by_due);
+	p->priority = (uint8_t)priority_of_subject(stream_config(c->set->stream)->name, subject);
+	c->leader.priority_max = PRIORITY_LAST;
+	if (is_queued) heap_insert(pending_due_heap(p), &p->link_by_due, due_ns);
+}
+
+/* Needs a due message. One without a priority is first, because it has to be read. */
+static struct pending *consumer_most_urgent_due(const struct consumer *c)
+{
+	unsigned priority = 0;
+	while (priority < PRIORITY_LAST && heap_first_due(&c->leader.due[priority]) > io_now_ns(c->set->io)) priority++;
+	ASSERT(c->leader.due[priority].count > 0);
+	return CONTAINER_OF(heap_min(&c->leader.due[priority]), struct pending, link_by_due);
+}
+
 /* Returns the next message that is due, or NULL. NULL too if no work is left in this turn. */
 struct pending *consumer_next_due(struct consumer *c)
 {
 	consumer_end_ack_waits(c);
 	struct pending *p = per_key_next_unblocked(c);
 	while (!p && c->leader.work && consumer_has_due_retry(c)) {
-		p = CONTAINER_OF(heap_min(&c->leader.due), struct pending, link_by_due);
+		p = consumer_most_urgent_due(c);
 		if (!per_key_block(p)) break;
 		consumer_spend(c, MSG_WORK);
 		p = NULL;
@@ -198,7 +220,7 @@ void pending_reschedule(struct pending *p)
 	if (pending_is_parked(p)) consumer_unschedule(p); /* max_deliver was raised */
 	if (p->count == 0 && !p->acking) {
 		consumer_unschedule(p);
-		heap_insert(&c->leader.due, &p->link_by_due, io_now_ns(c->set->io));
+		heap_insert(pending_due_heap(p), &p->link_by_due, io_now_ns(c->set->io));
 		return;
 	}
 	const bool is_running = p->phase == PENDING_RUNNING;

@@ -54,7 +54,8 @@ void consumer_discard_pending(struct consumer *c)
 	memset(c->pending.by_state, 0, sizeof c->pending.by_state);
 	list_init(&c->log.awaiting_meta);
 	list_remove_if_linked(&c->link_by_off_filter);
-	c->leader.due = c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
+	memset(c->leader.due, 0, sizeof c->leader.due);
+	c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
 	c->set->failing_count -= c->pending.failing_count;
 	c->pending.failing_count = 0;
 	seq_set_deinit(&c->pending.index);

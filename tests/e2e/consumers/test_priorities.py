@@ -16,7 +16,7 @@ from replicas import Nodes, all_current, lead_at, request
 from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
-PAGE = Path(__file__).parents[3] / "docs/use/priorities.md"
+ROOT = Path(__file__).parents[3]
 
 
 def command_of(server):
@@ -35,9 +35,17 @@ def group_info(run):
     return lines(run("group", "info", "jobs", "workers", "-j"))[0]
 
 
+def run_example(run, page):
+    commands = re.search(r"```sh\n(.*?)```", page.read_text(), re.S)[1].splitlines()
+    return [good(run(*shlex.split(line, comments=True)[1:])) for line in commands][-1]
+
+
+def test_the_example_of_the_manual_moves_a_reminder(run):
+    assert run_example(run, ROOT / "docs/use/cancel.md").startswith("1 stored")
+
+
 def test_the_example_of_the_manual_runs_the_urgent_job(run):
-    commands = re.search(r"```sh\n(.*?)```", PAGE.read_text(), re.S)[1].splitlines()
-    assert [good(run(*shlex.split(line, comments=True)[1:])) for line in commands][-1] == "reset password\n"
+    assert run_example(run, ROOT / "docs/use/priorities.md") == "reset password\n"
     info = group_info(run)
     assert (info["lag"], info["per_key"], info["rate"]) == (1, 2, "100/s")
     assert info["oldest_unacknowledged"]["seq"] == nth_seq(1)
@@ -187,7 +195,7 @@ def test_a_key_with_a_long_backlog_holds_up_no_other(make_server, setting, first
     good(run("group", "set", "jobs", "workers", *setting))
     produce(run, range(backlog), "--key", "hot")
     produce(run, ["a"], "--key", "cold")
-    assert take(run, "--no-ack") == [*first, "a"]
+    assert sorted(take(run, "--no-ack")) == [*first, "a"]
     server.stop()
     server.start()
     produce(run, ["b"], "--key", "other")
@@ -196,6 +204,23 @@ def test_a_key_with_a_long_backlog_holds_up_no_other(make_server, setting, first
     assert info["lag"] == info["waiting_for_key"] == backlog - len(first)
     good(run("group", "give-up", "jobs", "workers", nth_seq(1)))
     assert take(run, "-n", 100) == [str(len(first) + i) for i in range(100)]
+
+
+def test_keys_take_turns_although_a_rate_keeps_none_busy(run):
+    good(run("station", "add", "jobs", "--queue", "--per-key", 1, "--rate", "50/s"))
+    produce(run, range(30), "--key", "a")
+    produce(run, ["b"], "--key", "b", "--id", "mail-7")
+    assert "id mail-7, key b" in good(run("job", "ls", "jobs"))
+    order = take(run)
+    assert order.index("b") <= 2 and len(order) == 31
+
+
+@pytest.mark.parametrize("options", [(), ("--exec", "cat; echo")], ids=["print", "exec"])
+@pytest.mark.parametrize("partitions", [1, 2])
+def test_consume_waits_for_a_slow_rate(run, partitions, options):
+    good(run("station", "add", "jobs", "--queue", "--partitions", partitions, "--rate", f"{45 * partitions}/m"))
+    produce(run, range(3 * partitions))
+    assert sorted(map(int, take(run, *options))) == list(range(3 * partitions))
 
 
 def test_partitions_share_the_rate_and_apply_removes_the_limits(run, tmp_path):

@@ -7,6 +7,7 @@
 #include <jansson.h>
 
 #include "thebes/api_handlers.h"
+#include "thebes/api_request.h"
 #include "thebes/consumer_cancel.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"

@@ -49,6 +49,8 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 {
 	const size_t start = to->n;
 	if (state == JOB_RUNNING) job_print_worker(to, job);
+	if (reply_field(job, "id")) buf_printf(to, "id %s", reply_text(job, "id"));
+	if (reply_field(job, "key")) buf_printf(to, "%skey %s", to->n > start ? ", " : "", reply_text(job, "key"));
 	if (reply_field(job, "dead_letter"))
 		buf_printf(to, "dead letter %lld (%s)", reply_number(job, "dead_letter.id"),
 			reply_text(job, "dead_letter.cause"));

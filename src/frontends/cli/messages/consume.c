@@ -179,6 +179,7 @@ static void pull_close(struct consume_run *t, struct partition *p)
 	t->waiting -= p->left;
 	p->left = 0;
 	p->pull = 0;
+	if (p->awaits_rate) p->awaits_rate = p->is_dry = false;
 }
 
 static bool has_enough(const struct consume_run *t) { return t->o->count && t->taken_count >= t->o->count; }
@@ -215,7 +216,7 @@ static bool pull_all(struct consume_run *t)
 	for (unsigned i = 0; i < t->source_count; i++) {
 		struct partition *p = &t->sources[i];
 		if (p->leader != PARTITION_UP) continue;
-		const bool waits = t->o->follow || partition_may_get_room(t, p);
+		const bool waits = t->o->follow || p->awaits_rate || partition_may_get_room(t, p);
 		bool wanted = !p->pull && (t->is_serial ? waits && p->is_dry : waits || !p->is_dry);
 		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, waits);
 		any = any || p->pull || wanted;
@@ -277,6 +278,19 @@ static bool on_status_by_name(struct consume_run *t, unsigned status, struct sli
 	return true;
 }
 
+/* The acks of a batch may free a key. With a rate, only 404 means that no message is left. */
+static void on_no_more_messages(const struct consume_run *t, struct partition *p, unsigned status)
+{
+	json_t *config = json_object_get(t->group.parts[p - t->sources].info, "config");
+	const bool has_keys = config_metadata(config, GROUP_ORDERED_BY_KEY) ||
+			      config_metadata(config, setting_find("per_key")->metadata);
+	if (!p->is_waiting) p->full_ns = 0;
+	if (status == 408 && config_metadata(config, setting_find("rate")->metadata))
+		p->is_dry = p->awaits_rate = !p->is_waiting && !p->first_ns;
+	else
+		p->is_dry = !p->first_ns || !has_keys;
+}
+
 static void on_status(struct consume_run *t, struct partition *p, const struct wire_op *op, unsigned status)
 {
 	char inbox[INBOX_SUBJECT_BYTES];
@@ -287,12 +301,7 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 	pull_close(t, p);
 	if (pulls_by_name(t) && on_status_by_name(t, status, text)) return;
 	if (status == 404 || status == 408) {
-		if (!p->is_waiting) p->full_ns = 0;
-		/* the acks of this batch may free a key, and a rate allows more messages soon */
-		json_t *config = json_object_get(t->group.parts[p - t->sources].info, "config");
-		p->is_dry = !p->first_ns || !(config_metadata(config, GROUP_ORDERED_BY_KEY) ||
-						    config_metadata(config, setting_find("per_key")->metadata) ||
-						    config_metadata(config, setting_find("rate")->metadata));
+		on_no_more_messages(t, p, status);
 	} else if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
 		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
 	} else if (slice_has_prefix(text, SLICE("Server Shutdown"))) {

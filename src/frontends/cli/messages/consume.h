@@ -21,6 +21,7 @@ struct partition {
 	int64_t resume_ns;   /* when the last of these was stored; 0: there is none */
 	bool has_gap;        /* the command failed for resume_seq, so later messages do not advance it */
 	bool is_waiting;     /* the open pull request waits for new messages */
+	bool awaits_rate;    /* it has messages, which the rate of the group does not allow yet */
 	bool is_dry;         /* no messages at the moment */
 	uint64_t full_ns;    /* since when its consumer is at max_ack_pending, in a serial run; 0: it is not */
 	/* A partition without a leader gets no pull requests, and has no consumer if it was so from the start. */

@@ -116,6 +116,34 @@ static void due_retries_alternate_with_more_urgent_jobs(void **state)
 	bed_close(&b);
 }
 
+static void retries_keep_their_level_under_a_new_leader(void **state)
+{
+	struct bed b;
+	(void)state;
+	open_queue(&b, "on", "\"thebes.retry_delay\":\"1s\"");
+	publish(&b, "a5 a4 a1");
+	expect(&b, "3 2 1");
+	for (unsigned number = 1; number <= 3; number++) answer(&b, number, "-NAK");
+	bed_kill(&b);
+	sim_run_for(b.w.s, SECONDS(5));
+	expect(&b, "3 2 1");
+	bed_close(&b);
+}
+
+static void a_late_nak_leaves_the_slot_to_the_next_attempt(void **state)
+{
+	struct bed b;
+	(void)state;
+	open_queue(&b, "off", "\"thebes.per_key\":\"1\"");
+	publish(&b, "a3 a3");
+	expect(&b, "1");
+	answer(&b, 1, "-NAK");
+	expect(&b, "1");
+	answer(&b, 1, "-NAK 1h");
+	expect(&b, "");
+	bed_close(&b);
+}
+
 static void only_running_jobs_take_the_slots_of_a_key(void **state)
 {
 	struct bed b;
@@ -148,7 +176,7 @@ static void one_worker_reaches_a_key_behind_a_backlog(void **state)
 	publish(&b, "b3");
 	unsigned before = 0;
 	while (finish_next(&b) != 201) before++;
-	assert_in_range(before, 1, 20);
+	assert_int_equal(before, 1);
 	for (unsigned number = before + 1; number <= 200; number++) assert_int_equal(finish_next(&b), number);
 	expect(&b, "");
 	bed_close(&b);
@@ -196,6 +224,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_floor_stays_behind_overtaken_jobs),
 		cmocka_unit_test(due_retries_alternate_with_more_urgent_jobs),
+		cmocka_unit_test(retries_keep_their_level_under_a_new_leader),
+		cmocka_unit_test(a_late_nak_leaves_the_slot_to_the_next_attempt),
 		cmocka_unit_test(only_running_jobs_take_the_slots_of_a_key),
 		cmocka_unit_test(one_worker_reaches_a_key_behind_a_backlog),
 		cmocka_unit_test(a_new_filter_keeps_the_count_above_the_waiting_jobs),

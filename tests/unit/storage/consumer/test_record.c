@@ -275,9 +275,9 @@ static void unlogged_last_delivery_becomes_due_again(void **state)
 	consumer_lead(c, false);
 	apply_delivery(&b, 0);
 	consumer_reschedule(c);
-	assert_int_equal(c->leader.due.count, 1);
+	assert_int_equal(c->leader.due[0].count, 1);
 	settle_all(c);
-	assert_int_equal(c->leader.due.count, 0);
+	assert_int_equal(c->leader.due[0].count, 0);
 	bed_end(&b);
 }
 
@@ -338,7 +338,7 @@ static void purge_and_deletion_free_their_messages_in_later_turns(void **state)
 	assert_int_equal(consumer_stream_ops.purge_bound(&b.set, PENDINGS + 1), PENDINGS + 1);
 
 	consumer_stream_ops.purged(&b.set, PENDINGS + 1);
-	assert_int_equal(c->pending.map.count + c->leader.due.count, 0);
+	assert_int_equal(c->pending.map.count + c->leader.due[0].count, 0);
 	assert_int_equal(c->applied.floor_sseq, PENDINGS);
 	pend(c, PENDINGS + 1, PENDINGS + 100);
 	consumer_free(c);

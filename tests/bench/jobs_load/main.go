@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // The producers and workers of tests/bench/jobs. Runs one load against one system, and prints its figures as JSON.
-// Fails unless every job has arrived unchanged, and the queue is empty at the end.
+// Fails unless every job has arrived unchanged, and none waits in the queue at the end.
 package main
 
 import (

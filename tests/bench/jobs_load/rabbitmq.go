@@ -18,6 +18,8 @@ func dialRabbitMQ(url string) *amqp.Channel { return must(must(amqp.Dial(url)).C
 
 func openRabbitMQ(url string) queue {
 	q := rabbitQueue{url, dialRabbitMQ(url)}
+	// The last acks of an earlier load may have been lost with its connections.
+	must(q.control.QueueDelete("jobs", false, false, false))
 	q.declare()
 	return q
 }

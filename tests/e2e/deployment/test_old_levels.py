@@ -71,6 +71,22 @@ def test_a_store_of_level_6_has_no_quota_until_the_upgrade_is_finished(make_serv
     good(run("quota set --msgs-per-sec 1000"))
 
 
+def test_a_store_of_level_7_delivers_nothing_ahead_until_the_upgrade_is_finished(make_server, tmp_path):
+    unpack(Path(__file__).parents[1] / "stores" / "f5f1d646.tar.xz", tmp_path)
+    run = runner(make_server(jetstream=True, config=CONFIG))
+    for command in ("station add tasks", "group add tasks ordered --ordered-by key", "produce tasks a --key a -n 100", "produce tasks b --key b",
+                    "produce tasks later --delay 1h", "schedule rm tasks 102"):
+        good(run(command))
+    newer = ["station add new --priorities", "group add tasks fair --per-key 1", "group add tasks slow --rate 1/s", "cancel tasks 50"]
+    for command in newer:
+        bad(run(command), 1, REASON)
+    assert good(run("consume tasks --group ordered --no-ack")).split() == ["a", "b"]
+    assert "thebes_position" not in good(run("request $JS.API.CONSUMER.INFO.tasks$1.ordered {} --raw"))
+    good(run("cluster finish-upgrade"))
+    for command in newer:
+        good(run(command))
+
+
 def test_a_store_of_level_7_has_no_refusing_quota_until_the_upgrade_is_finished(make_server, tmp_path):
     unpack(Path(__file__).parents[1] / "stores" / "f5f1d646.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))

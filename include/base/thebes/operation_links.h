@@ -14,6 +14,7 @@ enum links_rule {
 	LINKS_SETTINGS,     /* the same; every subject if the settings of a station name a destination */
 	LINKS_RESET,        /* to be allowed to delete and create the consumer */
 	LINKS_REWIND,       /* the same, if only a right on the station allows the subject */
+	LINKS_DELETE,       /* to be allowed to delete the messages of the stream */
 	LINKS_TRACE,        /* to be allowed to get the messages and the dead letters of the stream */
 	LINKS_FILTERED,     /* nothing, but the answer names no stations unless the user is allowed every subject */
 	/* The rights on what the body names. */

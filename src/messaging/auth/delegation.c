@@ -139,6 +139,7 @@ static bool link_request_allows_subject(const struct link_request *q)
 	case LINKS_SETTINGS: return link_request_allows(q, "", SLICE(">"));
 	case LINKS_RESET: return link_request_may_reset(q);
 	case LINKS_REWIND: return !permissions_confine(q->permissions, q->subject) || link_request_may_reset(q);
+	case LINKS_DELETE: return link_request_allows(q, "STREAM.MSG.DELETE.", q->names);
 	case LINKS_TRACE: return link_request_may_trace(q);
 	default: return true;
 	}

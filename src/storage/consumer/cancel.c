@@ -27,8 +27,10 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 		job.is_delivered = stream_is_live(c->set->stream, m->seq) &&
 				   (m->seq < c->applied.covered_from_sseq || where_may_match(c, m, &work));
 		break;
+	case MESSAGE_SKIPPED: /* a mirror or source that connects again starts behind the messages that it has */
+		job.is_delivered = consumer_serves_source(&c->config) && stream_is_live(c->set->stream, m->seq);
+		break;
 	case MESSAGE_FILTERED:
-	case MESSAGE_SKIPPED:
 	case MESSAGE_DEAD_LETTER:
 	case MESSAGE_DELAYED: break;
 	case MESSAGE_STATE_COUNT: UNREACHABLE();

@@ -11,8 +11,9 @@ enum { KEY_HEADER_NAME_MAX = 255, RECENT_KEYS = 64 };
 struct order_key {
 	uint64_t hash;     /* of the key. Two keys with one hash wait for each other, and each keeps its order */
 	struct list queue; /* of struct pending; with an order the first, then the held ones by sequence */
-	uint32_t pending_count, running_count;
-	struct heap blocked;         /* per_key.c: pending messages that are due, and wait for a slot */
+	uint32_t pending_count, running_count, blocked_count;
+	/* per_key.c: pending messages that are due and wait for a slot, by their `priority` */
+	struct heap blocked[PRIORITY_LAST + 1];
 	struct key_backlog *backlog; /* owned; NULL: no message is deferred */
 	struct list link_by_ready;
 	struct list *ready; /* the list of struct order that has link_by_ready; NULL: none */

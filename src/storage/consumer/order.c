@@ -147,7 +147,7 @@ void key_update(struct consumer *c, struct order_key *key)
 	const unsigned lane = key_backlog_trim(c, key);
 	struct list *ready = lane < LANE_COUNT && key_admits_new(o, key) ? &o->ready[lane] : NULL;
 	ASSERT((key->pending_count == 0) == list_is_empty(&key->queue));
-	if (key->blocked.count && key->running_count < o->slots) ready = &o->unblocked;
+	if (key->blocked_count && key->running_count < o->slots) ready = &o->unblocked;
 	if (ready != key->ready) key_enqueue(key, ready);
 	if (key->pending_count == 0 && !key->backlog) mem_free(map_del(&o->keys, order_key_hash(key)));
 }

@@ -13,7 +13,7 @@ enum { KEY_RETRYING_MAX = 1000 };
 
 bool per_key_admits_new(const struct order *o, const struct order_key *key)
 {
-	return key->running_count < o->slots && key->blocked.count == 0 &&
+	return key->running_count < o->slots && key->blocked_count == 0 &&
 	       key->pending_count < o->slots + KEY_RETRYING_MAX;
 }
 
@@ -23,10 +23,12 @@ static void per_key_count(struct pending *p, bool has_slot, bool is_blocked)
 	ASSERT(!(has_slot && is_blocked));
 	if (p->has_slot) p->key->running_count--;
 	if (p->is_blocked) o->held_count--;
+	if (p->is_blocked) p->key->blocked_count--;
 	p->has_slot = has_slot;
 	p->is_blocked = is_blocked;
 	if (p->has_slot) p->key->running_count++;
 	if (p->is_blocked) o->held_count++;
+	if (p->is_blocked) p->key->blocked_count++;
 	ASSERT(p->key->running_count <= p->key->pending_count);
 }
 
@@ -43,7 +45,7 @@ void per_key_recount(struct pending *p)
 
 static void pending_move(struct pending *p, enum pending_queue to)
 {
-	struct heap *due = pending_due_heap(p), *blocked = &p->key->blocked;
+	struct heap *due = pending_due_heap(p), *blocked = &p->key->blocked[p->priority];
 	const uint64_t due_ns = p->link_by_due.key;
 	ASSERT(heap_is_linked(&p->link_by_due) && p->queue == (to == QUEUE_DUE ? QUEUE_BLOCKED : QUEUE_DUE));
 	heap_remove(to == QUEUE_DUE ? blocked : due, &p->link_by_due);
@@ -70,7 +72,9 @@ struct pending *per_key_next_unblocked(const struct consumer *c)
 {
 	if (!c->order || list_is_empty(&c->order->unblocked)) return NULL;
 	const struct order_key *key = CONTAINER_OF(c->order->unblocked.next, struct order_key, link_by_ready);
-	return CONTAINER_OF(heap_min(&key->blocked), struct pending, link_by_due);
+	for (unsigned i = 0; i <= PRIORITY_LAST; i++)
+		if (key->blocked[i].count) return CONTAINER_OF(heap_min(&key->blocked[i]), struct pending, link_by_due);
+	UNREACHABLE();
 }
 
 bool consumer_has_ready_retry(const struct consumer *c)

@@ -70,7 +70,7 @@ bool pending_is_on_last_delivery(const struct pending *p)
 static struct heap *heap_of(const struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	if (p->queue == QUEUE_BLOCKED) return &p->key->blocked;
+	if (p->queue == QUEUE_BLOCKED) return &p->key->blocked[p->priority];
 	return p->queue == QUEUE_DUE         ? pending_due_heap(p)
 	       : p->queue == QUEUE_DEADLINES ? &c->leader.deadlines
 					     : &c->leader.parked;
@@ -172,12 +172,12 @@ void pending_set_priority(struct pending *p, struct slice subject)
 {
 	struct consumer *c = p->consumer;
 	const uint64_t due_ns = p->link_by_due.key;
-	const bool is_queued = p->queue == QUEUE_DUE && heap_is_linked(&p->link_by_due);
+	const bool is_queued = heap_is_linked(&p->link_by_due);
 	ASSERT(pending_lacks_priority(p));
-	if (is_queued) heap_remove(pending_due_heap(p), &p->link_by_due);
+	if (is_queued) heap_remove(heap_of(p), &p->link_by_due);
 	p->priority = (uint8_t)priority_of_subject(stream_config(c->set->stream)->name, subject);
 	c->leader.priority_max = PRIORITY_LAST;
-	if (is_queued) heap_insert(pending_due_heap(p), &p->link_by_due, due_ns);
+	if (is_queued) heap_insert(heap_of(p), &p->link_by_due, due_ns);
 }
 
 /* Needs a due message. One without a priority is first, because it has to be read. */
@@ -194,11 +194,13 @@ struct pending *consumer_next_due(struct consumer *c)
 {
 	consumer_end_ack_waits(c);
 	struct pending *p = per_key_next_unblocked(c);
-	while (!p && c->leader.work && consumer_has_due_retry(c)) {
-		p = consumer_most_urgent_due(c);
-		if (!per_key_block(p)) break;
-		consumer_spend(c, MSG_WORK);
-		p = NULL;
+	while (c->leader.work && consumer_has_due_retry(c)) {
+		struct pending *due = consumer_most_urgent_due(c);
+		if (p && p->priority <= due->priority) break;
+		if (per_key_block(due))
+			consumer_spend(c, MSG_WORK);
+		else
+			p = due;
 	}
 	return p && c->leader.work && consumer_has_place_for_retry(c) ? p : NULL;
 }

@@ -212,3 +212,27 @@ async def test_cancelling_needs_the_write_right_and_a_stream_that_allows_deletes
     for change, refusal in (({"deny_delete": True}, "not permitted"), ({"deny_delete": True, "sealed": True}, "sealed")):
         assert (await request(nc, "STREAM.UPDATE.LEDGER", {"name": "LEDGER", **change}))["state"]["messages"] == 1
         bad(root.run("cancel", "LEDGER", nth_seq(1)), 1, refusal)
+
+
+def test_a_user_who_may_not_delete_messages_cannot_cancel(make_server):
+    server = make_server(jetstream=True, config='authorization { users: [{user: app, password: p, permissions: {publish: {deny: "$JS.API.STREAM.MSG.DELETE.>"}}}] }')
+    jobs = Jobs.at(server, "app", "p").add("--queue")
+    jobs.send("a")
+    bad(jobs.run("cancel", "jobs", "--id", "a"), 1, "not allowed")
+    assert jobs.states() == ["waiting"]
+
+
+async def test_a_job_before_the_start_of_a_mirrors_consumer_counts_as_delivered(server, connect):
+    jobs, nc = Jobs.at(server).add(), await connect(server)
+    jobs.send("a")
+    jobs.send("b")
+    await request(nc, "STREAM.CREATE.M", {"name": "M", "mirror": {"name": "jobs$1", "opt_start_seq": nth_seq(2)}})  # as after a new connection
+    until(lambda: good(jobs.run("tail", "M")).split() == ["b"], "the copy")
+    assert jobs.cancel("--id", "a") == ENDED
+
+
+async def test_a_conditional_publish_may_follow_a_cancellation_at_once(nc):
+    await request(nc, "STREAM.CREATE.S", {"name": "S"})
+    seqs = [json.loads((await nc.request("S", b"x", timeout=30)).data)["seq"] for _ in range(4)]
+    assert (await request(nc, "THEBES.JOB.CANCEL.S", {"seq": seqs[-1]}))["removed"]
+    assert b"error" not in (await nc.request("S", b"y", headers={"Nats-Expected-Last-Subject-Sequence": str(seqs[-2])}, timeout=30)).data

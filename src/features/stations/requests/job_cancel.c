@@ -8,6 +8,7 @@
 
 #include "thebes/api_handlers.h"
 #include "thebes/api_request.h"
+#include "thebes/auth_requests.h"
 #include "thebes/consumer_cancel.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
@@ -57,6 +58,11 @@ static void cancellation_answer(struct api_request *r, bool is_removed)
 	api_answer(r, &b);
 }
 
+static void cancellation_finish(struct stream_req *q)
+{
+	cancellation_answer(CONTAINER_OF(q, struct api_request, stream_req), true);
+}
+
 static void cancellation_applied(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
@@ -67,7 +73,16 @@ static void cancellation_applied(struct stream_req *q)
 		return;
 	}
 	diag_count(r->api->stations->diag, c->is_delivered ? COUNTER_jobs_cancelled_late : COUNTER_jobs_cancelled);
-	cancellation_answer(r, true);
+
+	/* The next request may be for the last message of the subject. */
+	const struct station *s = cancellation_station(r);
+	struct stream *stream = s ? station_stream(s) : NULL;
+	r->stream_req = (struct stream_req) { .done = cancellation_finish };
+	if (stream && stream_config(stream)->retention == STREAM_LIMITS &&
+		!stream_last_is_known_cached(stream, SLICE_NULL))
+		stream_find_last(stream, SLICE_NULL, &r->stream_req);
+	else
+		cancellation_finish(&r->stream_req);
 }
 
 /* ERR_NOT_FOUND: there is nothing to remove. A job that all groups have ended stays, as history or for its dead letters. */
@@ -175,11 +190,16 @@ static void cancellation_synced(struct stream_req *q)
 	}
 }
 
-/* A leader of an earlier version would not know the request. */
+/* A cancellation deletes a message, so an entry that denies that applies too. A leader of an earlier version would not know
+ * the request. */
 bool api_rights_cancel(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, CANCEL_FORMAT_LEVEL);
+	const struct auth_session *session = sink_origin(q->msg->from).session;
 	(void)rights;
+	if (session && auth_denies_request(session, "STREAM.MSG.DELETE", q->names, SLICE_NULL))
+		return js_error_set(e, JS_STATION_DENIED, "the user is not allowed to delete messages of %.*s",
+			SLICE_FMT(q->names));
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 }
 

@@ -13,7 +13,7 @@
 
 enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_MAX = 256, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024 };
 
-enum { JOB_NAME_BYTES_MAX = 128 }; /* of an id or key in a list */
+enum { JOB_NAME_BYTES_MAX = 128 }; /* a list leaves out a longer id or key */
 
 struct job_page {
 	struct api_extension extension;
@@ -75,8 +75,8 @@ static void job_page_add_unread(struct job_page *p, const struct station *s, con
 	json_put_u64(&p->entries, "seq", m->seq);
 	json_put_time(&p->entries, "stored", m->time_ns);
 	const struct partition_msg named = partition_msg_of(m->header, SLICE_NULL);
-	if (named.id.n) json_put_text(&p->entries, "id", slice_first(named.id, JOB_NAME_BYTES_MAX));
-	if (named.key.n) json_put_text(&p->entries, "key", slice_first(named.key, JOB_NAME_BYTES_MAX));
+	if (named.id.n && named.id.n <= JOB_NAME_BYTES_MAX) json_put_text(&p->entries, "id", named.id);
+	if (named.key.n && named.key.n <= JOB_NAME_BYTES_MAX) json_put_text(&p->entries, "key", named.key);
 	const struct stream_config *config = stream_config(station_stream(s));
 	if (config->stages.has_priorities)
 		json_put_u64(&p->entries, "priority", priority_of_subject(config->name, m->subject));

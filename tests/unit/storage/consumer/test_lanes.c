@@ -130,6 +130,24 @@ static void retries_keep_their_level_under_a_new_leader(void **state)
 	bed_close(&b);
 }
 
+static void retries_keep_their_level_while_they_wait_for_a_slot(void **state)
+{
+	struct bed b;
+	(void)state;
+	open_queue(&b, "on", "\"thebes.per_key\":\"1\"");
+	publish(&b, "a1 a4 a5");
+	expect(&b, "1");
+	answer(&b, 1, "-NAK 20s");
+	expect(&b, "2");
+	answer(&b, 2, "-NAK 10s");
+	expect(&b, "3");
+	sim_run_for(b.w.s, SECONDS(30));
+	expect(&b, "");
+	answer(&b, 3, "+ACK");
+	expect(&b, "1");
+	bed_close(&b);
+}
+
 static void a_late_nak_leaves_the_slot_to_the_next_attempt(void **state)
 {
 	struct bed b;
@@ -225,6 +243,7 @@ int main(void)
 		cmocka_unit_test(the_floor_stays_behind_overtaken_jobs),
 		cmocka_unit_test(due_retries_alternate_with_more_urgent_jobs),
 		cmocka_unit_test(retries_keep_their_level_under_a_new_leader),
+		cmocka_unit_test(retries_keep_their_level_while_they_wait_for_a_slot),
 		cmocka_unit_test(a_late_nak_leaves_the_slot_to_the_next_attempt),
 		cmocka_unit_test(only_running_jobs_take_the_slots_of_a_key),
 		cmocka_unit_test(one_worker_reaches_a_key_behind_a_backlog),

@@ -78,7 +78,7 @@ def start_nats(stack: ExitStack) -> Queue:
 
 def start_redis(stack: ExitStack) -> Queue:
     server = connector_tools.Redis(new_directory(stack))
-    server.argv += ["--save", ""]  # no snapshots beside the log
+    server.argv += ["--save", "", "--auto-aof-rewrite-percentage", "0"]  # a fork would slow whichever load runs then
     stack.enter_context(server)
     url = f"redis://:{connector_tools.PASSWORD}@127.0.0.1:{server.port}"
     return Queue(f"Redis {version_of('redis-cli', '--version')}", "redis", url, [server.process.pid])

@@ -37,7 +37,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	json_t *nothing = json_object();
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++)
-		if (apply_kinds[i]->list_key) reply_set(nothing, apply_kinds[i]->list_key, json_array());
+		if (apply_kinds[i]->list_key) json_field_set(nothing, apply_kinds[i]->list_key, json_array());
 	struct apply_job *job = apply_job_new(slice_of(data, size), &(struct apply_options) { .read = reference_read });
 	if (job_succeeds(job, nothing)) {
 		apply_job_proceed(job);

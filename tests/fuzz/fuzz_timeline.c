@@ -14,10 +14,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	buf_append_slice(&file, rest);
 	timeline_decode(t, buf_slice(&file));
 	json_t *query = json_pack("{s:I,s:i}", "until", (json_int_t)INT64_MAX, "topics", 0xffff);
-	json_t *page = timeline_page(t, query), *merged = timeline_merge(reply_field(page, "events"));
+	json_t *page = timeline_page(t, query), *merged = timeline_merge(json_get_field(page, "events"));
 	for (size_t i = 1; i < json_array_size(merged); i++)
-		ASSERT(reply_number(json_array_get(merged, i), "ns") <=
-			reply_number(json_array_get(merged, i - 1), "ns"));
+		ASSERT(json_get_number(json_array_get(merged, i), "ns") <=
+			json_get_number(json_array_get(merged, i - 1), "ns"));
 	json_decref(timeline_fold(merged));
 	json_decref(merged);
 	json_decref(page);

@@ -9,18 +9,18 @@
 
 #include "thebes/base.h"
 
-/* Fields of a reply or another object (which may be NULL) by a path such as "state.messages", so not by a key that may
+/* Fields of an object (which may be NULL) by a path such as "state.messages", so not by a key that may
  * contain a dot. A field that is missing or has another type is 0, empty or false. Results are borrowed from the object. */
-json_t *reply_field(const json_t *reply, const char *path); /* NULL if it is missing; null is a value */
-long long reply_number(const json_t *reply, const char *path);
-uint64_t reply_count(const json_t *reply, const char *path);     /* a negative number is 0 */
-const char *reply_text(const json_t *reply, const char *path);   /* never NULL; ends at the first NUL */
-struct slice reply_slice(const json_t *reply, const char *path); /* as json_slice */
-bool reply_flag(const json_t *reply, const char *path);
-bool reply_is(const json_t *reply, const char *path, const char *text);
-int64_t reply_time_ns(const json_t *reply, const char *path);
-json_t *reply_time_new(int64_t unix_ns); /* returns the time as an RFC 3339 string */
-void reply_set(json_t *object, const char *key, json_t *value /* taken */);
+json_t *json_get_field(const json_t *object, const char *path); /* NULL if it is missing; null is a value */
+long long json_get_number(const json_t *object, const char *path);
+uint64_t json_get_count(const json_t *object, const char *path);     /* a negative number is 0 */
+const char *json_get_text(const json_t *object, const char *path);   /* never NULL; ends at the first NUL */
+struct slice json_get_slice(const json_t *object, const char *path); /* as json_slice */
+bool json_get_flag(const json_t *object, const char *path);
+bool json_field_is(const json_t *object, const char *path, const char *text);
+int64_t json_get_time_ns(const json_t *object, const char *path);
+json_t *json_time_new(int64_t unix_ns); /* returns the time as an RFC 3339 string */
+void json_field_set(json_t *object, const char *key, json_t *value /* taken */);
 
 /* Returns the last member whose key differs at most in case, as Go's decoder does; NULL if it is absent or null. */
 json_t *json_member_nocase(const json_t *object, const char *key);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "thebes/json.h"
 
-json_t *reply_field(const json_t *reply, const char *path)
+json_t *json_get_field(const json_t *reply, const char *path)
 {
 	for (;;) {
 		size_t n = strcspn(path, ".");
@@ -12,36 +12,39 @@ json_t *reply_field(const json_t *reply, const char *path)
 	}
 }
 
-long long reply_number(const json_t *reply, const char *path) { return json_integer_value(reply_field(reply, path)); }
-
-uint64_t reply_count(const json_t *reply, const char *path)
+long long json_get_number(const json_t *reply, const char *path)
 {
-	long long number = reply_number(reply, path);
+	return json_integer_value(json_get_field(reply, path));
+}
+
+uint64_t json_get_count(const json_t *reply, const char *path)
+{
+	long long number = json_get_number(reply, path);
 	return number > 0 ? (uint64_t)number : 0;
 }
 
-const char *reply_text(const json_t *reply, const char *path)
+const char *json_get_text(const json_t *reply, const char *path)
 {
-	const char *text = json_string_value(reply_field(reply, path));
+	const char *text = json_string_value(json_get_field(reply, path));
 	return text ? text : "";
 }
 
-struct slice reply_slice(const json_t *reply, const char *path) { return json_slice(reply_field(reply, path)); }
+struct slice json_get_slice(const json_t *reply, const char *path) { return json_slice(json_get_field(reply, path)); }
 
-bool reply_is(const json_t *reply, const char *path, const char *text)
+bool json_field_is(const json_t *reply, const char *path, const char *text)
 {
-	return strcmp(reply_text(reply, path), text) == 0;
+	return strcmp(json_get_text(reply, path), text) == 0;
 }
 
-bool reply_flag(const json_t *reply, const char *path) { return json_is_true(reply_field(reply, path)); }
+bool json_get_flag(const json_t *reply, const char *path) { return json_is_true(json_get_field(reply, path)); }
 
-int64_t reply_time_ns(const json_t *reply, const char *path)
+int64_t json_get_time_ns(const json_t *reply, const char *path)
 {
 	int64_t ns;
-	return time_parse(slice_of_str(reply_text(reply, path)), &ns) == OK ? ns : 0;
+	return time_parse(slice_of_str(json_get_text(reply, path)), &ns) == OK ? ns : 0;
 }
 
-json_t *reply_time_new(int64_t unix_ns)
+json_t *json_time_new(int64_t unix_ns)
 {
 	struct buf text = { 0 };
 	time_print(&text, unix_ns);
@@ -50,7 +53,7 @@ json_t *reply_time_new(int64_t unix_ns)
 	return time;
 }
 
-void reply_set(json_t *object, const char *key, json_t *value) { (void)json_object_set_new(object, key, value); }
+void json_field_set(json_t *object, const char *key, json_t *value) { (void)json_object_set_new(object, key, value); }
 
 struct slice json_slice(const json_t *value) { return slice_of(json_string_value(value), json_string_length(value)); }
 

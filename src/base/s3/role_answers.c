@@ -41,7 +41,7 @@ bool role_credentials_parse(struct role_credentials *c, enum role_source_kind ki
 		if (is_xml)
 			is_valid = xml_text(&text, xml_find(body, members[i].in_xml));
 		else
-			buf_append_slice(&text, reply_slice(json, members[i].in_json));
+			buf_append_slice(&text, json_get_slice(json, members[i].in_json));
 		buf_append_slice(members[i].to, role_token_parse(buf_slice(&text)));
 		is_valid = is_valid && credential_is_valid(members[i].to);
 		buf_deinit(&text);
@@ -86,7 +86,7 @@ void role_error_print(
 	/* The body of a success may have credentials. */
 	if (!json && kind == ROLE_CONTAINER && status >= 400) role_plain_error_print(why, body, secrets);
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
-		struct slice text = reply_slice(json, keys[i]);
+		struct slice text = json_get_slice(json, keys[i]);
 		if (text.n == 0) continue;
 		buf_append_str(why, i < 2 ? ", " : ": ");
 		s3_text_print(why, text, secrets, ROLE_MESSAGE_BYTES_MAX);

@@ -89,11 +89,11 @@ static void purge_gathered(struct api_request *r, json_t *nodes, json_t *missing
 {
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
-		const json_t *part = json_object_get(reply_field(node, "data"), r->stream);
-		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
-		if (!reply_flag(part, "is_in_file") && reply_number(part, "connections") == 0) continue;
+		const json_t *part = json_object_get(json_get_field(node, "data"), r->stream);
+		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
+		if (!json_get_flag(part, "is_in_file") && json_get_number(part, "connections") == 0) continue;
 		purge_refuse(r, "node %s still has account %s: remove it from that node's file too, and reload it",
-			reply_text(node, "node"), r->stream);
+			json_get_text(node, "node"), r->stream);
 		return;
 	}
 	if (json_array_size(missing) == 0) {

@@ -36,8 +36,8 @@ static bool clients_refuse_as_node(struct api_request *r, json_t *nodes, long lo
 {
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		if (reply_number(node, "error.code") != code) continue;
-		api_refuse(r, JS_BAD_REQUEST, reply_text(node, "error.description"));
+		if (json_get_number(node, "error.code") != code) continue;
+		api_refuse(r, JS_BAD_REQUEST, json_get_text(node, "error.description"));
 		return true;
 	}
 	return false;
@@ -54,8 +54,8 @@ static void groups_add_counts(json_t *groups, json_t *sums, json_t *counts)
 	{
 		json_t *sum = json_object_get(sums, key);
 		if (sum) {
-			reply_set(sum, "members",
-				json_integer(reply_number(sum, "members") + reply_number(row, "members")));
+			json_field_set(sum, "members",
+				json_integer(json_get_number(sum, "members") + json_get_number(row, "members")));
 		} else {
 			(void)json_object_set(sums, key, row);
 			(void)json_array_append(groups, row);
@@ -70,12 +70,12 @@ static void clients_gathered(struct api_request *r, json_t *nodes, json_t *missi
 	bool is_count = false;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
-		if (reply_field(node, "data.next"))
-			(void)json_object_set(next, reply_text(node, "node"), reply_field(node, "data.next"));
-		(void)json_array_extend(rows, reply_field(node, "data.clients"));
-		groups_add_counts(rows, sums, reply_field(node, "data.groups"));
-		is_count = is_count || reply_field(node, "data.groups");
+		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
+		if (json_get_field(node, "data.next"))
+			(void)json_object_set(next, json_get_text(node, "node"), json_get_field(node, "data.next"));
+		(void)json_array_extend(rows, json_get_field(node, "data.clients"));
+		groups_add_counts(rows, sums, json_get_field(node, "data.groups"));
+		is_count = is_count || json_get_field(node, "data.groups");
 	}
 	json_t *answer = json_pack("{s:o,s:O}", is_count ? "groups" : "clients", rows, "missing", missing);
 	if (json_object_size(next)) (void)json_object_set(answer, "next", next);
@@ -103,7 +103,7 @@ static void kick_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 	(void)missing;
 	if (clients_refuse_as_node(r, nodes, 404) || clients_refuse_as_node(r, nodes, 400)) return;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *kicked = reply_field(json_array_get(nodes, i), "data.kicked");
+		json_t *kicked = json_get_field(json_array_get(nodes, i), "data.kicked");
 		if (!kicked) continue;
 		api_change_record(r, SLICE_NULL, false);
 		api_answer_report(r, json_pack("{s:O}", "kicked", kicked));

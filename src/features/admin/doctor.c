@@ -77,14 +77,14 @@ static void advise_on_old_copies(const json_t *nodes, size_t node_count)
 		const json_t *findings = report_member(nodes, node, "findings");
 		for (size_t i = 0; i < json_array_size(findings); i++) {
 			json_t *f = json_array_get(findings, i);
-			const bool is_not_ready = reply_is(f, "check", "node_not_ready");
+			const bool is_not_ready = json_field_is(f, "check", "node_not_ready");
 			if (is_not_ready && json_is_true(report_member(nodes, node, "is_old_copy")))
-				reply_set(f, "summary",
+				json_field_set(f, "summary",
 					json_sprintf("node %s is not ready: its store is an older copy or damaged",
-						reply_text(f, "node")));
-			if (is_not_ready || reply_is(f, "check", "stream_unavailable") ||
-				(reply_is(f, "check", "store_damaged") && reply_is(f, "severity", "warning")))
-				reply_set(f, "remedy", json_string(remedy));
+						json_get_text(f, "node")));
+			if (is_not_ready || json_field_is(f, "check", "stream_unavailable") ||
+				(json_field_is(f, "check", "store_damaged") && json_field_is(f, "severity", "warning")))
+				json_field_set(f, "remedy", json_string(remedy));
 		}
 	}
 }
@@ -94,15 +94,16 @@ static void compare_zone_rules(json_t *nodes)
 {
 	json_t *newest = NULL;
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		if (strcmp(reply_text(json_array_get(nodes, i), "data.tzdata"), reply_text(newest, "data.tzdata")) > 0)
+		if (strcmp(json_get_text(json_array_get(nodes, i), "data.tzdata"),
+			    json_get_text(newest, "data.tzdata")) > 0)
 			newest = json_array_get(nodes, i);
 
-	const char *wanted = reply_text(newest, "data.tzdata"), *other = reply_text(newest, "node");
+	const char *wanted = json_get_text(newest, "data.tzdata"), *other = json_get_text(newest, "node");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		const char *name = reply_text(node, "node"), *own = reply_text(node, "data.tzdata");
+		const char *name = json_get_text(node, "node"), *own = json_get_text(node, "data.tzdata");
 		if (!*own || strcmp(own, wanted) == 0) continue;
-		(void)json_array_append_new(reply_field(node, "data.findings"),
+		(void)json_array_append_new(json_get_field(node, "data.findings"),
 			json_pack("{s:o,s:s,s:s,s:s,s:o,s:s,s:{s:s,s:s,s:s}}", "id",
 				json_sprintf("zone_rules_differ/%s", name), "check", "zone_rules_differ", "severity",
 				"warning", "node", name, "summary",

@@ -25,11 +25,11 @@ static int by_offset(const void *a, const void *b)
 
 static void clock_add_finding(const struct node_clock *c, const struct node_clock *reference, int64_t offset_ms)
 {
-	const char *name = reply_text(c->node, "node"), *other = reply_text(reference->node, "node");
+	const char *name = json_get_text(c->node, "node"), *other = json_get_text(reference->node, "node");
 	const uint64_t apart_ms = (uint64_t)llabs(offset_ms);
 	struct buf apart = { 0 };
 	value_print_duration(&apart, SECONDS((apart_ms + 500) / 1000));
-	(void)json_array_append_new(reply_field(c->node, "data.findings"),
+	(void)json_array_append_new(json_get_field(c->node, "data.findings"),
 		json_pack("{s:o,s:s,s:s,s:s,s:o,s:s,s:{s:I,s:s}}", "id", json_sprintf("clock_differs/%s", name),
 			"check", "clock_differs", "severity",
 			apart_ms >= DIFFERENCE_CRITICAL_MS ? "critical" : "warning", "node", name, "summary",
@@ -49,9 +49,9 @@ void doctor_compare_clocks(json_t *nodes, const char *self, int64_t now_ns, uint
 	size_t count = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		const int64_t time_ns = reply_time_ns(node, "data.now");
+		const int64_t time_ns = json_get_time_ns(node, "data.now");
 		const int64_t low_ms = time_ns / (int64_t)NS_PER_MS - now_ns / (int64_t)NS_PER_MS;
-		if (reply_is(node, "node", self))
+		if (json_field_is(node, "node", self))
 			clocks[count++] = (struct node_clock) { node, 0, 0 };
 		else if (time_ns)
 			clocks[count++] = (struct node_clock) { node, low_ms, low_ms + (int64_t)(took_ns / NS_PER_MS) };

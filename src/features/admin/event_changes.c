@@ -11,9 +11,9 @@ enum { PARTITION_RANGES_MAX = 8 };
 /* Returns the details of an entry before its result, which differs between partitions. */
 static struct slice entry_request_details(const json_t *entry)
 {
-	const struct slice details = reply_slice(entry, "details");
-	const bool is_purge = reply_is(entry, "action", "purge");
-	if (!is_purge && !reply_is(entry, "action", "reset")) return details;
+	const struct slice details = json_get_slice(entry, "details");
+	const bool is_purge = json_field_is(entry, "action", "purge");
+	if (!is_purge && !json_field_is(entry, "action", "reset")) return details;
 
 	size_t last = details.n;
 	while (last >= 2 && !slice_has_prefix(slice_from(details, last - 2), SLICE(", "))) last--;
@@ -25,7 +25,7 @@ static struct slice entry_request_details(const json_t *entry)
 
 static uint64_t entry_purged_count(const json_t *entry)
 {
-	const char *number = strrchr(reply_text(entry, "details"), ' ');
+	const char *number = strrchr(json_get_text(entry, "details"), ' ');
 	uint64_t count;
 	return number && slice_to_u64(slice_of_str(number + 1), &count) == OK ? count : 0;
 }
@@ -35,7 +35,7 @@ static json_t *entry_change_name(const json_t *entry)
 	static const char *const members[] = { "action", "kind", "name", "group", "user", "client", "address",
 		"outcome" };
 	struct buf text = { 0 };
-	for (size_t i = 0; i < COUNT_OF(members); i++) buf_printf(&text, "%s\n", reply_text(entry, members[i]));
+	for (size_t i = 0; i < COUNT_OF(members); i++) buf_printf(&text, "%s\n", json_get_text(entry, members[i]));
 	buf_append_slice(&text, entry_request_details(entry));
 	json_t *name = json_text_new(buf_slice(&text));
 	buf_deinit(&text);
@@ -44,21 +44,22 @@ static json_t *entry_change_name(const json_t *entry)
 
 static bool entry_is_of_part(const json_t *entry)
 {
-	return reply_field(entry, "group") || reply_is(entry, "kind", "message") ||
-	       reply_is(entry, "kind", "dead-letter");
+	return json_get_field(entry, "group") || json_field_is(entry, "kind", "message") ||
+	       json_field_is(entry, "kind", "dead-letter");
 }
 
 json_t *event_of_change(json_t *entry, struct slice account)
 {
 	static const char *const members[] = { "group", "partition", "user", "count" };
 	json_t *event = json_pack("{s:s,s:s,s:I,s:o*,s:O}", "kind", "change", "severity", "info", "ns",
-		(json_int_t)reply_time_ns(entry, "time"), "account", json_text_new(account), "entry", entry);
+		(json_int_t)json_get_time_ns(entry, "time"), "account", json_text_new(account), "entry", entry);
 	for (size_t i = 0; i < COUNT_OF(members); i++)
-		(void)json_object_set(event, members[i], reply_field(entry, members[i]));
-	if (reply_is(entry, "kind", "flow")) (void)json_object_set(event, "flow", reply_field(entry, "name"));
-	if (entry_is_of_part(entry) || reply_is(entry, "kind", "station") || reply_is(entry, "kind", "stream"))
-		(void)json_object_set(event, "station", reply_field(entry, "name"));
-	if (reply_field(entry, "partition")) reply_set(event, "change", entry_change_name(entry));
+		(void)json_object_set(event, members[i], json_get_field(entry, members[i]));
+	if (json_field_is(entry, "kind", "flow")) (void)json_object_set(event, "flow", json_get_field(entry, "name"));
+	if (entry_is_of_part(entry) || json_field_is(entry, "kind", "station") ||
+		json_field_is(entry, "kind", "stream"))
+		(void)json_object_set(event, "station", json_get_field(entry, "name"));
+	if (json_get_field(entry, "partition")) json_field_set(event, "change", entry_change_name(entry));
 	return event;
 }
 
@@ -72,7 +73,7 @@ static long long partitions_at(const json_t *partitions, size_t index)
 /* Appends " (partitions 1-4, 7)", " (partition 2)", or nothing for the first or only partition. */
 static void event_print_partitions(struct buf *to, const json_t *event)
 {
-	const json_t *partitions = reply_field(event, "partitions");
+	const json_t *partitions = json_get_field(event, "partitions");
 	struct buf ranges = { 0 };
 	size_t range_count = 0;
 	for (size_t first = 0, last = 0; first < json_array_size(partitions); first = ++last) {
@@ -85,54 +86,54 @@ static void event_print_partitions(struct buf *to, const json_t *event)
 		buf_printf(to, " (%zu partitions)", json_array_size(partitions));
 	else if (range_count)
 		buf_printf(to, " (partitions %s)", buf_str(&ranges));
-	else if (reply_number(event, "partition") > 1)
-		buf_printf(to, " (partition %lld)", reply_number(event, "partition"));
+	else if (json_get_number(event, "partition") > 1)
+		buf_printf(to, " (partition %lld)", json_get_number(event, "partition"));
 	buf_deinit(&ranges);
 }
 
 static void change_print_details(struct buf *to, const json_t *event)
 {
-	const json_t *entry = reply_field(event, "entry"), *parts = reply_field(event, "parts");
-	const struct slice all = reply_slice(entry, "details"), shown = parts ? entry_request_details(entry) : all;
+	const json_t *entry = json_get_field(event, "entry"), *parts = json_get_field(event, "parts");
+	const struct slice all = json_get_slice(entry, "details"), shown = parts ? entry_request_details(entry) : all;
 	if (shown.n) buf_printf(to, ": %.*s", SLICE_FMT(shown));
-	if (shown.n == all.n || !reply_is(entry, "action", "purge")) return;
+	if (shown.n == all.n || !json_field_is(entry, "action", "purge")) return;
 
 	unsigned long long purged = 0;
 	for (size_t i = 0; i < json_array_size(parts); i++)
-		purged += entry_purged_count(reply_field(json_array_get(parts, i), "entry"));
+		purged += entry_purged_count(json_get_field(json_array_get(parts, i), "entry"));
 	buf_printf(to, "%s purged %llu", shown.n ? "," : ":", purged);
 }
 
 static void change_print(struct buf *to, const json_t *event)
 {
-	const json_t *entry = reply_field(event, "entry");
-	buf_printf(to, "%s %s", reply_text(entry, "action"), reply_text(entry, "kind"));
-	if (reply_field(entry, "group")) buf_printf(to, " %s", reply_text(entry, "group"));
-	if (reply_field(entry, "name"))
-		buf_printf(to, "%s %s", entry_is_of_part(entry) ? " of" : "", reply_text(entry, "name"));
+	const json_t *entry = json_get_field(event, "entry");
+	buf_printf(to, "%s %s", json_get_text(entry, "action"), json_get_text(entry, "kind"));
+	if (json_get_field(entry, "group")) buf_printf(to, " %s", json_get_text(entry, "group"));
+	if (json_get_field(entry, "name"))
+		buf_printf(to, "%s %s", entry_is_of_part(entry) ? " of" : "", json_get_text(entry, "name"));
 	event_print_partitions(to, event);
-	if (reply_field(entry, "user")) buf_printf(to, ", by %s", reply_text(entry, "user"));
+	if (json_get_field(entry, "user")) buf_printf(to, ", by %s", json_get_text(entry, "user"));
 	change_print_details(to, event);
-	if (reply_field(entry, "outcome")) buf_append_str(to, " (outcome unknown)");
+	if (json_get_field(entry, "outcome")) buf_append_str(to, " (outcome unknown)");
 }
 
 void event_describe(json_t *event)
 {
-	const json_t *parts = reply_field(event, "parts");
-	if (parts) reply_set(event, "partitions", json_array());
+	const json_t *parts = json_get_field(event, "parts");
+	if (parts) json_field_set(event, "partitions", json_array());
 	for (size_t i = 0; i < json_array_size(parts); i++)
 		(void)json_array_append(
-			reply_field(event, "partitions"), reply_field(json_array_get(parts, i), "partition"));
+			json_get_field(event, "partitions"), json_get_field(json_array_get(parts, i), "partition"));
 
 	struct buf text = { 0 };
-	if (reply_field(event, "entry")) {
+	if (json_get_field(event, "entry")) {
 		change_print(&text, event);
 	} else if (parts) {
-		buf_printf(
-			&text, "node %s now leads station %s", reply_text(event, "node"), reply_text(event, "station"));
+		buf_printf(&text, "node %s now leads station %s", json_get_text(event, "node"),
+			json_get_text(event, "station"));
 		event_print_partitions(&text, event);
 	}
-	if (text.n) reply_set(event, "text", json_text_new(buf_slice(&text)));
+	if (text.n) json_field_set(event, "text", json_text_new(buf_slice(&text)));
 	buf_deinit(&text);
 }
 
@@ -140,10 +141,10 @@ json_t *events_join_partitions(const json_t *events)
 {
 	for (size_t i = 0; i < json_array_size(events); i++) {
 		json_t *event = json_array_get(events, i);
-		if (!reply_is(event, "kind", "leader_changed")) continue;
-		reply_set(event, "change",
-			json_sprintf("leader\n%s\n%s\n%s", reply_text(event, "account"), reply_text(event, "station"),
-				reply_text(event, "node")));
+		if (!json_field_is(event, "kind", "leader_changed")) continue;
+		json_field_set(event, "change",
+			json_sprintf("leader\n%s\n%s\n%s", json_get_text(event, "account"),
+				json_get_text(event, "station"), json_get_text(event, "node")));
 	}
 
 	return timeline_fold(events);

@@ -37,10 +37,10 @@ static json_t *search_add_changes(struct event_search *s, json_t *events)
 {
 	const struct api_request *r = s->requester.request;
 	struct audit_query q = {
-		.account = reply_slice(s->query, "account"), .before = s->audit_before, .limit = CHANGES_MAX
+		.account = json_get_slice(s->query, "account"), .before = s->audit_before, .limit = CHANGES_MAX
 	};
 	struct buf text = { 0 };
-	if (!(reply_count(s->query, "topics") >> TOPIC_CHANGES & 1) ||
+	if (!(json_get_count(s->query, "topics") >> TOPIC_CHANGES & 1) ||
 		!auth_session_is_management(&s->requester.client.session) ||
 		!requester_may_request(&s->requester, "THEBES.AUDIT", "LIST", NULL))
 		return NULL;
@@ -52,11 +52,11 @@ static json_t *search_add_changes(struct event_search *s, json_t *events)
 	int64_t time_ns = 0;
 	for (size_t i = 0; i < json_array_size(entries); i++) {
 		json_t *entry = json_array_get(entries, i);
-		time_ns = reply_time_ns(entry, "time");
-		if (!reply_is(entry, "kind", "login"))
+		time_ns = json_get_time_ns(entry, "time");
+		if (!json_field_is(entry, "kind", "login"))
 			(void)json_array_append_new(events, event_of_change(entry, q.account));
 	}
-	if (reply_field(page, "next") && time_ns > s->horizon_ns) s->horizon_ns = time_ns;
+	if (json_get_field(page, "next") && time_ns > s->horizon_ns) s->horizon_ns = time_ns;
 	buf_deinit(&text);
 	return page;
 }
@@ -64,11 +64,11 @@ static json_t *search_add_changes(struct event_search *s, json_t *events)
 static json_t *search_cursor_new(const struct event_search *s, const json_t *audit_page)
 {
 	const json_t *entries = json_object_get(audit_page, "entries");
-	const long long until_ns = (long long)u64_min((uint64_t)s->horizon_ns, reply_count(s->query, "until"));
+	const long long until_ns = (long long)u64_min((uint64_t)s->horizon_ns, json_get_count(s->query, "until"));
 	unsigned long long before = s->audit_before;
 	for (size_t i = 0;
-		i < json_array_size(entries) && reply_time_ns(json_array_get(entries, i), "time") >= until_ns; i++)
-		before = reply_count(json_array_get(entries, i), "id");
+		i < json_array_size(entries) && json_get_time_ns(json_array_get(entries, i), "time") >= until_ns; i++)
+		before = json_get_count(json_array_get(entries, i), "id");
 	return json_sprintf("%lld-%llu", until_ns, before);
 }
 
@@ -82,12 +82,12 @@ static const char *event_name(const json_t *event, const char *key)
 /* The nodes have left out other accounts. */
 static bool requester_may_see_event(struct requester *requester, const json_t *event)
 {
-	const struct timeline_kind *kind = timeline_kind_find(reply_slice(event, "kind"));
+	const struct timeline_kind *kind = timeline_kind_find(json_get_slice(event, "kind"));
 	const char *stream = event_name(event, "stream");
 	if (!kind) return requester_is_operator(requester) && !auth_has_station_rights(&requester->client.session);
 	if (kind->topic == TOPIC_CHANGES) return true; /* search_add_changes has checked */
-	if (reply_is(event, "check", "timeline_full") ||
-		(!stream && slice_has_prefix(reply_slice(event, "check"), SLICE("region_"))))
+	if (json_field_is(event, "check", "timeline_full") ||
+		(!stream && slice_has_prefix(json_get_slice(event, "check"), SLICE("region_"))))
 		return true; /* it names no object */
 	if (kind->topic == TOPIC_ALERTS)
 		return auth_session_is_management(&requester->client.session) &&
@@ -100,9 +100,9 @@ static bool requester_may_see_event(struct requester *requester, const json_t *e
 
 static bool search_matches(struct event_search *s, const json_t *event)
 {
-	const int64_t time_ns = reply_number(event, "ns");
-	return time_ns >= s->horizon_ns && time_ns < reply_number(s->query, "until") &&
-	       (!json_object_size(s->kinds) || json_object_get(s->kinds, reply_text(event, "kind"))) &&
+	const int64_t time_ns = json_get_number(event, "ns");
+	return time_ns >= s->horizon_ns && time_ns < json_get_number(s->query, "until") &&
+	       (!json_object_size(s->kinds) || json_object_get(s->kinds, json_get_text(event, "kind"))) &&
 	       timeline_query_has_names_of(s->query, event) && requester_may_see_event(&s->requester, event);
 }
 
@@ -112,14 +112,14 @@ static json_t *search_show_event(struct event_search *s, json_t *event)
 		"account", "station", "stream", "partition", "partitions", "group", "flow", "alert", "user", "count" };
 	event_describe(event);
 
-	const json_int_t time_ns = reply_number(event, "ns");
+	const json_int_t time_ns = json_get_number(event, "ns");
 	json_t *shown =
-		json_pack("{s:o,s:I}", "time", reply_time_new(time_ns), "time_ms", time_ns / (json_int_t)NS_PER_MS);
-	json_t *anonymous = reply_field(event, "reason_without_member");
+		json_pack("{s:o,s:I}", "time", json_time_new(time_ns), "time_ms", time_ns / (json_int_t)NS_PER_MS);
+	json_t *anonymous = json_get_field(event, "reason_without_member");
 	for (size_t i = 0; i < COUNT_OF(members); i++)
-		(void)json_object_set(shown, members[i], reply_field(event, members[i]));
-	if (anonymous && !requester_may_see_members(&s->requester, reply_text(event, "stream")))
-		reply_set(shown, "reason", json_incref(anonymous));
+		(void)json_object_set(shown, members[i], json_get_field(event, members[i]));
+	if (anonymous && !requester_may_see_members(&s->requester, json_get_text(event, "stream")))
+		json_field_set(shown, "reason", json_incref(anonymous));
 	return shown;
 }
 
@@ -146,8 +146,8 @@ static size_t search_end_page(struct event_search *s, const json_t *events, bool
 	size_t end = 0;
 	for (size_t i = 0; i < total && end < s->limit; i++) {
 		const json_t *event = json_array_get(events, i);
-		const int64_t first_ns = reply_number(event, reply_field(event, "first_ns") ? "first_ns" : "ns");
-		if (reply_number(event, "ns") < oldest_ns) {
+		const int64_t first_ns = json_get_number(event, json_get_field(event, "first_ns") ? "first_ns" : "ns");
+		if (json_get_number(event, "ns") < oldest_ns) {
 			end = i;
 			end_ns = oldest_ns;
 		}
@@ -155,7 +155,7 @@ static size_t search_end_page(struct event_search *s, const json_t *events, bool
 	}
 
 	const bool is_last_partial =
-		s->joins_partitions && is_source_cut && reply_field(json_array_get(events, total - 1), "partition");
+		s->joins_partitions && is_source_cut && json_get_field(json_array_get(events, total - 1), "partition");
 	if (end == 0 || (end < s->limit && !is_last_partial)) return total;
 	s->horizon_ns = end_ns;
 	return end;
@@ -174,8 +174,8 @@ static json_t *search_fill_page(struct event_search *s, const json_t *merged, bo
 /* Returns false if a node has sent no page. */
 static bool search_add_page(struct event_search *s, json_t *events, const json_t *page)
 {
-	if (reply_number(page, "horizon") > s->horizon_ns) s->horizon_ns = reply_number(page, "horizon");
-	return json_array_extend(events, reply_field(page, "events")) == 0;
+	if (json_get_number(page, "horizon") > s->horizon_ns) s->horizon_ns = json_get_number(page, "horizon");
+	return json_array_extend(events, json_get_field(page, "events")) == 0;
 }
 
 static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
@@ -189,8 +189,8 @@ static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *m
 	json_t *events = json_array(), *silent = json_copy(missing), *copied = json_array();
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
-		const bool has_page = search_add_page(s, events, reply_field(node, "data"));
-		if (!has_page) (void)json_array_append(silent, reply_field(node, "node"));
+		const bool has_page = search_add_page(s, events, json_get_field(node, "data"));
+		if (!has_page) (void)json_array_append(silent, json_get_field(node, "node"));
 	}
 	for (size_t i = 0; i < json_array_size(missing); i++)
 		(void)search_add_page(
@@ -200,7 +200,7 @@ static void search_gathered(struct report_gathering *g, json_t *nodes, json_t *m
 	json_t *answer = json_pack("{s:b,s:o,s:o}", "enabled", s->requester.request->api->conf->history.enabled,
 		"events", search_fill_page(s, merged, s->horizon_ns > since_ns), "missing", silent);
 	if (json_array_size(copied)) (void)json_object_set(answer, "copied", copied);
-	if (s->horizon_ns > since_ns) reply_set(answer, "next", search_cursor_new(s, audit_page));
+	if (s->horizon_ns > since_ns) json_field_set(answer, "next", search_cursor_new(s, audit_page));
 
 	json_decref(copied);
 	json_decref(audit_page);
@@ -220,10 +220,10 @@ static bool search_parse_kinds(struct event_search *s, struct slice list)
 		const struct timeline_kind *kind = timeline_kind_find(name);
 		if (!kind) return false;
 		topics |= 1U << kind->topic;
-		reply_set(s->kinds, kind->name, json_true());
+		json_field_set(s->kinds, kind->name, json_true());
 		list = slice_from(list, name.n + 1);
 	}
-	reply_set(s->query, "topics", json_integer(topics));
+	json_field_set(s->query, "topics", json_integer(topics));
 	return true;
 }
 
@@ -235,8 +235,8 @@ static bool search_parse_range(struct event_search *s, int64_t since_ns, int64_t
 				slice_to_u64(slice_from(cursor, (size_t)dash + 1), &s->audit_before) != OK))
 		return false;
 	s->horizon_ns = since_ns > 0 ? since_ns : 0;
-	reply_set(s->query, "since", json_integer(s->horizon_ns));
-	reply_set(s->query, "until", json_integer(until_ns < before_ns ? until_ns : before_ns));
+	json_field_set(s->query, "since", json_integer(s->horizon_ns));
+	json_field_set(s->query, "until", json_integer(until_ns < before_ns ? until_ns : before_ns));
 	return true;
 }
 

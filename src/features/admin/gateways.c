@@ -8,8 +8,8 @@ static void gateways_gathered(struct api_request *r, json_t *nodes, json_t *miss
 {
 	json_t *all = json_array();
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *rows = reply_field(node, "data.clusters");
-		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
+		json_t *node = json_array_get(nodes, i), *rows = json_get_field(node, "data.clusters");
+		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
 		for (size_t k = 0; k < json_array_size(rows); k++)
 			(void)json_object_set(json_array_get(rows, k), "node", json_object_get(node, "node"));
 		if (json_is_array(rows)) (void)json_array_extend(all, rows);

@@ -142,7 +142,7 @@ static void run_add_report(struct inventory_run *run, const char *node, json_t *
 {
 	json_t *streams = json_object_get(report, "streams"), *groups = json_object_get(report, "groups");
 	json_t *replicas = json_object_get(report, "replicas");
-	run->inventory.is_cut |= reply_flag(report, "groups_cut");
+	run->inventory.is_cut |= json_get_flag(report, "groups_cut");
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *columns = json_array_get(streams, i);
 		struct slice stream = column_text(columns, 0);
@@ -168,7 +168,7 @@ static void gatherer_continue(struct gatherer *gatherer)
 	struct inventory_run *run = gatherer->run;
 	if (run->next_bucket == run->bucket_count) return;
 	json_t *params = json_copy(run->question);
-	reply_set(params, "bucket", json_integer((json_int_t)run->next_bucket++));
+	json_field_set(params, "bucket", json_integer((json_int_t)run->next_bucket++));
 	report_gather(run->inventory.request->api, &gatherer->gathering, "inventory", params);
 }
 
@@ -184,14 +184,14 @@ static void gatherer_gathered(struct report_gathering *g, json_t *nodes, json_t 
 		return;
 	}
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *figures = reply_field(node, "data.node");
-		const char *name = reply_text(node, "node");
+		json_t *node = json_array_get(nodes, i), *figures = json_get_field(node, "data.node");
+		const char *name = json_get_text(node, "node");
 		if (!figures || !json_object_get(v->nodes, name))
-			reply_set(v->nodes, name, figures ? json_incref(figures) : json_null());
+			json_field_set(v->nodes, name, figures ? json_incref(figures) : json_null());
 		run_add_report(run, name, json_object_get(node, "data"));
 	}
 	for (size_t i = 0; i < json_array_size(missing); i++)
-		reply_set(v->nodes, json_string_value(json_array_get(missing, i)), json_null());
+		json_field_set(v->nodes, json_string_value(json_array_get(missing, i)), json_null());
 	if (++run->done_count < run->bucket_count) {
 		gatherer_continue(gatherer);
 		return;

@@ -311,7 +311,7 @@ static void put_inventory_nodes(struct buf *b, const struct inventory *v, bool i
 		put_members(b, figures);
 		json_end_object(b);
 		is_degraded |= !json_is_object(figures);
-		is_disk_full |= reply_flag(figures, "disk_full");
+		is_disk_full |= json_get_flag(figures, "disk_full");
 	}
 	json_end_array(b);
 	json_put_str(b, "node", v->request->api->server_name);

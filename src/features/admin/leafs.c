@@ -9,7 +9,7 @@ enum { LEAFS_LISTED_MAX = 500 }; /* of each node */
 
 static void leafs_add_rows(json_t *to, json_t *node, const char *path)
 {
-	json_t *rows = reply_field(node, path);
+	json_t *rows = json_get_field(node, path);
 	for (size_t i = 0; i < json_array_size(rows) && i < LEAFS_LISTED_MAX; i++) {
 		(void)json_object_set(json_array_get(rows, i), "node", json_object_get(node, "node"));
 		(void)json_array_append(to, json_array_get(rows, i));
@@ -22,8 +22,8 @@ static void leafs_gathered(struct api_request *r, json_t *nodes, json_t *missing
 	json_int_t total = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
-		total += reply_number(node, "data.leafnodes");
+		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
+		total += json_get_number(node, "data.leafnodes");
 		leafs_add_rows(leafs, node, "data.leafs");
 		leafs_add_rows(remotes, node, "data.remotes");
 	}

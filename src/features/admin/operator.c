@@ -162,11 +162,11 @@ static void evacuation_begun(struct operator_req *q, enum err e, struct buf *tex
 	struct buf object = { 0 };
 	if (e == OK) buf_printf(&object, "{%.*s}", SLICE_FMT(slice_from(buf_slice(text), strlen(","))));
 	json_t *progress = object.n ? js_json_load_reply(buf_slice(&object)) : NULL;
-	if (reply_number(progress, "blocked") > 0) {
+	if (json_get_number(progress, "blocked") > 0) {
 		api_change_record(r, SLICE_NULL, false);
 		buf_clear(&object);
 		buf_printf(&object, "%s; the node stays drained until `thebes cluster undrain`",
-			reply_text(progress, "blocked_because"));
+			json_get_text(progress, "blocked_because"));
 		api_refuse(r, JS_PEER_REMAP, buf_str(&object));
 	} else {
 		operator_done(q, e, text);
@@ -196,10 +196,12 @@ static bool peer_is_ready(const struct api *a, struct slice name)
 /* Returns NULL if the leader of the catalogue can be chosen in this way. */
 static const char *placement_refusal(const struct api *a, const json_t *placement)
 {
-	const struct slice cluster = reply_slice(placement, "cluster"), preferred = reply_slice(placement, "preferred");
+	const struct slice cluster = json_get_slice(placement, "cluster"),
+			   preferred = json_get_slice(placement, "preferred");
 	if (cluster.n && !slice_eq_str(cluster, a->conf->cluster.name))
 		return "each cluster has a catalogue of its own, so its leader stays in this cluster";
-	if (json_array_size(reply_field(placement, "tags"))) return "the new leader is chosen by its name, not by tags";
+	if (json_array_size(json_get_field(placement, "tags")))
+		return "the new leader is chosen by its name, not by tags";
 	if (preferred.n && !peer_is_ready(a, preferred))
 		return "the preferred node is no other node that is ready to lead";
 	return NULL;
@@ -213,8 +215,8 @@ void api_meta_step_down(struct api_request *r)
 	const json_t *placement = js_json_get(root, "placement");
 	const char *refusal = placement_refusal(r->api, placement);
 	const enum err e = refusal ? OK
-				   : membership_step_down(
-					     r->api->membership, CATALOGUE_GROUP, reply_slice(placement, "preferred"));
+				   : membership_step_down(r->api->membership, CATALOGUE_GROUP,
+					     json_get_slice(placement, "preferred"));
 	json_decref(root);
 	if (refusal || e == ERR_NOT_FOUND)
 		api_refuse(r, JS_BAD_REQUEST, refusal ? refusal : "no other node is ready to lead");

@@ -18,14 +18,14 @@ static void scrub_gathered(struct api_request *r, json_t *nodes, json_t *missing
 	json_t *rows = json_array();
 	bool has_started = false;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *row = reply_field(node, "data");
+		json_t *node = json_array_get(nodes, i), *row = json_get_field(node, "data");
 		if (!json_is_object(row)) {
 			(void)json_array_append(missing, json_object_get(node, "node"));
 			continue;
 		}
 		(void)json_object_set(row, "node", json_object_get(node, "node"));
 		(void)json_array_append(rows, row);
-		has_started |= reply_flag(row, "started");
+		has_started |= json_get_flag(row, "started");
 	}
 	if (has_started) api_change_record(r, SLICE_NULL, false);
 	api_answer_report(r, json_pack("{s:o,s:O}", "nodes", rows, "missing", missing));

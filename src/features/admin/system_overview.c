@@ -22,7 +22,7 @@ static bool system_overview_is_allowed(struct api_request *r)
 /* Returns the report of a node. A node of an earlier version has none, and is added to `missing`. */
 static json_t *system_overview_part(json_t *node, json_t *missing)
 {
-	json_t *data = reply_field(node, "data");
+	json_t *data = json_get_field(node, "data");
 	if (json_is_object(data)) return data;
 	(void)json_array_append(missing, json_object_get(node, "node"));
 	return NULL;
@@ -36,8 +36,8 @@ static void settings_gathered(struct api_request *r, json_t *nodes, json_t *miss
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i), *settings = system_overview_part(node, missing);
 		if (settings)
-			(void)json_array_append_new(
-				rows, json_pack("{s:s,s:O}", "node", reply_text(node, "node"), "settings", settings));
+			(void)json_array_append_new(rows,
+				json_pack("{s:s,s:O}", "node", json_get_text(node, "node"), "settings", settings));
 	}
 	api_answer_report(r, json_pack("{s:o,s:O}", "nodes", rows, "missing", missing));
 }
@@ -73,10 +73,10 @@ static void tenants_gathered(struct api_request *r, json_t *nodes, json_t *missi
 			if (!row) {
 				row = tenant_row_new(r, name);
 				(void)json_array_append(rows, row);
-				reply_set(by_name, name, row);
+				json_field_set(by_name, name, row);
 			}
 			members_add_up(row, part, counts);
-			if (reply_number(part, "streams") > reply_number(row, "streams"))
+			if (json_get_number(part, "streams") > json_get_number(row, "streams"))
 				(void)json_object_set(row, "streams", json_object_get(part, "streams"));
 			if (json_object_get(part, "reserved_bytes"))
 				(void)json_object_set(row, "reserved_bytes", json_object_get(part, "reserved_bytes"));

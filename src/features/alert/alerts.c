@@ -105,7 +105,7 @@ static const struct task *alert_task(const struct alerts *all, const struct obje
 static struct slice watch_trouble(const struct watch *w)
 {
 	const struct slice troubles[] = { buf_slice(&w->courier.trouble), buf_slice(&w->check_trouble),
-		buf_slice(&w->save_trouble), slice_of_str(reply_text(w->courier.ledger.state, "failure")) };
+		buf_slice(&w->save_trouble), slice_of_str(json_get_text(w->courier.ledger.state, "failure")) };
 	for (size_t i = 0; i < COUNT_OF(troubles); i++)
 		if (troubles[i].n) return troubles[i];
 	return SLICE_NULL;
@@ -132,7 +132,7 @@ static void status_set_trouble(json_t *status, struct slice trouble)
 	struct buf text = { 0 };
 	buf_append_slice(&text, trouble);
 	if (text.n && !json_object_get(status, "trouble"))
-		reply_set(status, "trouble", alert_text_new(buf_str(&text), TROUBLE_BYTES_MAX));
+		json_field_set(status, "trouble", alert_text_new(buf_str(&text), TROUBLE_BYTES_MAX));
 	buf_deinit(&text);
 }
 
@@ -142,12 +142,13 @@ static void status_add_ledger(json_t *status, const struct ledger *l)
 	const char *id;
 	json_object_foreach(ledger_conditions(l), id, condition)(void)
 		json_array_append_new(conditions, ledger_condition_copy(condition));
-	reply_set(status, "conditions", conditions);
-	reply_set(status, "waiting", json_integer((json_int_t)ledger_change_count(l) + (ledger_message(l) != NULL)));
-	reply_set(status, "sent", json_integer(reply_number(l->state, "sent")));
-	if (reply_field(l->state, "last_sent"))
-		reply_set(status, "last_sent", json_incref(reply_field(l->state, "last_sent")));
-	status_set_trouble(status, slice_of_str(reply_text(l->state, "failure")));
+	json_field_set(status, "conditions", conditions);
+	json_field_set(
+		status, "waiting", json_integer((json_int_t)ledger_change_count(l) + (ledger_message(l) != NULL)));
+	json_field_set(status, "sent", json_integer(json_get_number(l->state, "sent")));
+	if (json_get_field(l->state, "last_sent"))
+		json_field_set(status, "last_sent", json_incref(json_get_field(l->state, "last_sent")));
+	status_set_trouble(status, slice_of_str(json_get_text(l->state, "failure")));
 }
 
 static void status_add_definition(json_t *status, const struct alerts *all, const struct object *alert)
@@ -155,8 +156,8 @@ static void status_add_definition(json_t *status, const struct alerts *all, cons
 	struct alert_definition d;
 	struct js_error e;
 	if (alert_definition_load(&d, alert, &e)) {
-		reply_set(status, "host", json_string(d.origin.host));
-		reply_set(status, "port", json_integer(d.origin.port));
+		json_field_set(status, "host", json_string(d.origin.host));
+		json_field_set(status, "port", json_integer(d.origin.port));
 		status_set_trouble(status, slice_of_str(alert_obstacle(all, alert, &d)));
 	}
 	alert_definition_deinit(&d);
@@ -178,7 +179,7 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	if (is_paused) status_set_trouble(status, buf_slice(&t->problem));
 	if (object_is_on_standby(all->parts.tasks, alert)) {
 		is_paused = true;
-		reply_set(status, "standby", json_true());
+		json_field_set(status, "standby", json_true());
 		status_set_trouble(status, SLICE(STANDBY_TEXT));
 	}
 	status_add_definition(status, all, alert);
@@ -193,7 +194,7 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 		ledger_deinit(&stored);
 	}
 	bool is_firing = json_array_size(json_object_get(status, "conditions")) > 0;
-	reply_set(status, "state", json_string(is_paused ? "paused" : is_firing ? "firing" : "ok"));
+	json_field_set(status, "state", json_string(is_paused ? "paused" : is_firing ? "firing" : "ok"));
 	return status;
 }
 
@@ -236,8 +237,8 @@ bool alert_test_start(struct alerts *all, const struct object *alert, struct ale
 		return js_error_set(e, JS_ALERT_NOT_SENT, "%d other test messages are on their way", TESTS_MAX);
 	if (alert_definition_load(&d, alert, e)) {
 		json_t *message = alert_message_new(all, alert->account, alert->name);
-		reply_set(message, "type", json_string("alert.test"));
-		reply_set(json_object_get(message, "data"), "changes", json_array());
+		json_field_set(message, "type", json_string("alert.test"));
+		json_field_set(json_object_get(message, "data"), "changes", json_array());
 		t->alerts = all;
 		t->delivery = delivery_start(all, &d, message, 0, TEST_TIMEOUT_NS, alert_test_done, t);
 		all->test_count++;

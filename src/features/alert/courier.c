@@ -91,7 +91,7 @@ static void courier_attempt_done(void *arg, const struct attempt *a)
 	buf_clear(&c->trouble);
 	mail_queue_add(&c->ledger, c->definition.to, ledger_message(&c->ledger), c->skipped | a->deferred);
 	struct buf failure = { 0 }; /* while mails wait, their reason stays */
-	buf_append_str(&failure, *a->why || !c->skipped ? a->why : reply_text(c->ledger.state, "failure"));
+	buf_append_str(&failure, *a->why || !c->skipped ? a->why : json_get_text(c->ledger.state, "failure"));
 	ledger_finish(&c->ledger, a->outcome == ATTEMPT_ACCEPTED, buf_str(&failure), io_wall_ns(c->alerts->io));
 	if (a->refused || a->outcome == ATTEMPT_REFUSED) ledger_note_failure(&c->ledger, buf_str(&failure), true);
 	buf_deinit(&failure);

@@ -102,7 +102,7 @@ static bool definition_check_fields(struct alert_definition *d, struct js_error 
 	static const char *const targets[TARGET_COUNT] = { "slack", "webhook", "email", "teams", "pagerduty" };
 	const char *key;
 	json_t *value;
-	while (d->target < TARGET_COUNT && !reply_is(d->fields, "target", targets[d->target])) d->target++;
+	while (d->target < TARGET_COUNT && !json_field_is(d->fields, "target", targets[d->target])) d->target++;
 	if (d->target == TARGET_COUNT)
 		return js_error_set(e, JS_OBJECT_INVALID, "target must be teams, pagerduty, slack, webhook or email");
 	json_object_foreach(d->fields, key, value)
@@ -157,9 +157,9 @@ static bool definition_take_numbers(struct alert_definition *d, struct js_error 
 
 static bool definition_take_scope(struct alert_definition *d, struct js_error *e)
 {
-	d->station = reply_text(d->fields, "station");
-	d->group = reply_text(d->fields, "group");
-	d->is_critical_only = reply_is(d->fields, "severity", "critical");
+	d->station = json_get_text(d->fields, "station");
+	d->group = json_get_text(d->fields, "group");
+	d->is_critical_only = json_field_is(d->fields, "severity", "critical");
 	if (strlen(d->station) > NAME_BYTES_MAX || strlen(d->group) > NAME_BYTES_MAX ||
 		strpbrk(d->station, " \t\r\n*>") || strpbrk(d->group, " \t\r\n*>"))
 		return js_error_set(e, JS_OBJECT_INVALID, "station and group are names, without wildcards");
@@ -176,7 +176,7 @@ static bool definition_take_scope(struct alert_definition *d, struct js_error *e
 		return js_error_set(
 			e, JS_OBJECT_INVALID, "backup concerns the account: give it an alert without a station");
 	return !json_object_get(d->fields, "severity") || d->is_critical_only ||
-	       reply_is(d->fields, "severity", "warning") ||
+	       json_field_is(d->fields, "severity", "warning") ||
 	       js_error_set(e, JS_OBJECT_INVALID, "severity must be warning or critical");
 }
 
@@ -184,12 +184,12 @@ static bool definition_take_scope(struct alert_definition *d, struct js_error *e
 
 static bool definition_take_url(struct alert_definition *d, struct js_error *e)
 {
-	d->url = reply_text(d->fields, "url");
+	d->url = json_get_text(d->fields, "url");
 	if (!http_url_origin(slice_of_str(d->url), &d->origin))
 		return js_error_set(e, JS_OBJECT_INVALID,
 			"url must begin with https:// or http://, and have a host, and no user or spaces");
 	if (d->target != TARGET_WEBHOOK) return true;
-	struct slice key = slice_of_str(reply_text(d->fields, "signing_key"));
+	struct slice key = slice_of_str(json_get_text(d->fields, "signing_key"));
 	if (!webhook_key_decode(&d->signing_key, key))
 		return js_error_set(e, JS_OBJECT_INVALID, "in signing_key, base64 must follow whsec_");
 	return (d->signing_key.n >= WEBHOOK_KEY_BYTES_MIN && key.n <= CREDENTIAL_BYTES_MAX) ||
@@ -200,8 +200,8 @@ static bool definition_take_url(struct alert_definition *d, struct js_error *e)
 
 static bool definition_take_pagerduty(struct alert_definition *d, struct js_error *e)
 {
-	d->url = *reply_text(d->fields, "events_url") ? reply_text(d->fields, "events_url") : PAGERDUTY_URL;
-	d->routing_key = reply_text(d->fields, "routing_key");
+	d->url = *json_get_text(d->fields, "events_url") ? json_get_text(d->fields, "events_url") : PAGERDUTY_URL;
+	d->routing_key = json_get_text(d->fields, "routing_key");
 	if (!http_url_origin(slice_of_str(d->url), &d->origin))
 		return js_error_set(e, JS_OBJECT_INVALID,
 			"events_url must begin with https:// or http://, and have a host, and no user or spaces");
@@ -218,7 +218,7 @@ static bool definition_take_mail_server(struct alert_definition *d)
 	} schemes[] = { [SMTP_STARTTLS] = { "smtp://", 587 },
 		[SMTP_TLS_FIRST] = { "smtps://", 465 },
 		[SMTP_PLAIN] = { "smtp+plain://", 25 } };
-	const char *url = reply_text(d->fields, "smtp");
+	const char *url = json_get_text(d->fields, "smtp");
 	for (d->security = 0; d->security < COUNT_OF(schemes); d->security++) {
 		const char *scheme = schemes[d->security].scheme;
 		if (strncmp(url, scheme, strlen(scheme)) != 0) continue;
@@ -254,7 +254,7 @@ static bool definition_take_oauth(struct alert_definition *d, struct js_error *e
 		{ "client_secret", &d->oauth.client_secret }, { "refresh_token", &d->oauth.refresh_token },
 		{ "scope", &d->oauth.scope } };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) {
-		const char *text = *texts[i].out = reply_text(d->fields, texts[i].key);
+		const char *text = *texts[i].out = json_get_text(d->fields, texts[i].key);
 		if (*text && !*d->oauth.token_url)
 			return js_error_set(e, JS_OBJECT_INVALID, "%s needs a token_url", texts[i].key);
 		if (strlen(text) > OAUTH_FIELD_BYTES_MAX)
@@ -275,10 +275,10 @@ static bool definition_take_oauth(struct alert_definition *d, struct js_error *e
 
 static bool definition_take_mail(struct alert_definition *d, struct js_error *e)
 {
-	d->from = reply_text(d->fields, "from");
+	d->from = json_get_text(d->fields, "from");
 	d->to = json_object_get(d->fields, "to");
-	d->login = reply_text(d->fields, "login");
-	d->password = reply_text(d->fields, "password");
+	d->login = json_get_text(d->fields, "login");
+	d->password = json_get_text(d->fields, "password");
 	if (!definition_take_mail_server(d))
 		return js_error_set(e, JS_OBJECT_INVALID,
 			"smtp must be smtp://HOST[:PORT] for STARTTLS, smtps://… for TLS, or smtp+plain://…, without a "
@@ -359,7 +359,7 @@ bool alert_check(struct slice name, const struct json_t *fields, struct js_error
 unsigned alert_format_level(const char *json)
 {
 	json_t *fields = json_loads(json, 0, NULL);
-	bool is_new = reply_is(fields, "target", "teams") || reply_is(fields, "target", "pagerduty");
+	bool is_new = json_field_is(fields, "target", "teams") || json_field_is(fields, "target", "pagerduty");
 	static const char *const keys[] = { "token_url", "client_id", "scope", "lag_bytes" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++) is_new |= json_object_get(fields, keys[i]) != NULL;
 	json_decref(fields);

@@ -36,7 +36,7 @@ json_t *alert_message_new(const struct alerts *all, struct slice account, struct
 		alert_text_new(buf_str(&account_name), NAME_BYTES), "sender",
 		alert_text_new(all->parts.server_name, NAME_BYTES));
 	if (all->parts.membership)
-		reply_set(data, "cluster", alert_text_new(all->parts.conf->cluster.name, NAME_BYTES));
+		json_field_set(data, "cluster", alert_text_new(all->parts.conf->cluster.name, NAME_BYTES));
 	json_t *message = json_pack(
 		"{s:s,s:o,s:o}", "id", buf_str(&id), "timestamp", alert_time_new(io_wall_ns(all->io)), "data", data);
 	buf_deinit(&id);

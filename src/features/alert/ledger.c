@@ -50,7 +50,7 @@ static size_t json_bytes(const json_t *value) { return json_dumpb(value, NULL, 0
 
 static void json_add(json_t *object, const char *key, json_int_t n)
 {
-	reply_set(object, key, json_integer(reply_number(object, key) + n));
+	json_field_set(object, key, json_integer(json_get_number(object, key) + n));
 }
 
 /* ---- observations ---- */
@@ -108,8 +108,9 @@ static json_t *condition_new(const struct condition *c)
 	json_t *condition = json_pack("{s:s,s:s}", "id", id, "trigger", trigger_rows[c->trigger].word);
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (members[i].text && *members[i].text)
-			reply_set(condition, members[i].key, alert_text_new(members[i].text, members[i].bytes_max));
-	if (c->figure) reply_set(condition, "figure", json_integer(c->figure));
+			json_field_set(
+				condition, members[i].key, alert_text_new(members[i].text, members[i].bytes_max));
+	if (c->figure) json_field_set(condition, "figure", json_integer(c->figure));
 	return condition;
 }
 
@@ -121,20 +122,23 @@ json_t *ledger_condition_copy(json_t *condition)
 	return copy;
 }
 
-static enum trigger condition_trigger(json_t *condition) { return trigger_of_word(reply_text(condition, "trigger")); }
+static enum trigger condition_trigger(json_t *condition)
+{
+	return trigger_of_word(json_get_text(condition, "trigger"));
+}
 
 void observation_add(struct observation *o, const struct condition *c)
 {
 	json_t *condition = condition_new(c);
-	reply_set(o->found, reply_text(condition, "id"), condition);
+	json_field_set(o->found, json_get_text(condition, "id"), condition);
 }
 
 void observation_add_event(struct observation *o, const struct condition *c, uint64_t remaining_ns)
 {
 	char id[ID_BYTES];
 	condition_id(c, id);
-	if (json_object_get(o->ends, id) && (uint64_t)reply_number(o->ends, id) >= remaining_ns) return;
-	reply_set(o->ends, id, json_integer((json_int_t)remaining_ns));
+	if (json_object_get(o->ends, id) && (uint64_t)json_get_number(o->ends, id) >= remaining_ns) return;
+	json_field_set(o->ends, id, json_integer((json_int_t)remaining_ns));
 	if (remaining_ns) observation_add(o, c);
 }
 
@@ -151,22 +155,23 @@ static json_t *hidden_key_new(const char *account, const char *name)
 void observation_hide_station(struct observation *o, const char *account, const char *station)
 {
 	json_t *key = hidden_key_new(account, station);
-	reply_set(o->hidden, json_string_value(key), json_true());
+	json_field_set(o->hidden, json_string_value(key), json_true());
 	json_decref(key);
 }
 
 void observation_hide_node(struct observation *o, const char *node) { observation_hide_station(o, "", node); }
 
-void observation_hide_check(struct observation *o, const char *check) { reply_set(o->hidden, check, json_true()); }
+void observation_hide_check(struct observation *o, const char *check) { json_field_set(o->hidden, check, json_true()); }
 
 static bool observation_covers(const struct observation *o, json_t *condition)
 {
 	bool has_station = json_object_get(condition, "station") != NULL;
-	json_t *key = has_station ? hidden_key_new(reply_text(condition, "account"), reply_text(condition, "station"))
-				  : hidden_key_new("", reply_text(condition, "node"));
+	json_t *key = has_station
+			      ? hidden_key_new(json_get_text(condition, "account"), json_get_text(condition, "station"))
+			      : hidden_key_new("", json_get_text(condition, "node"));
 	enum trigger t = condition_trigger(condition);
 	bool is_hidden = (t != TRIGGER_node_down && json_object_get(o->hidden, json_string_value(key))) ||
-			 json_object_get(o->hidden, reply_text(condition, "check"));
+			 json_object_get(o->hidden, json_get_text(condition, "check"));
 	json_decref(key);
 	return !is_hidden && o->covered >> t & 1;
 }
@@ -186,7 +191,7 @@ static json_t *receiver_digest_new(const struct object *alert)
 	json_t *fields = alert_fields_load(alert), *to = json_object_get(fields, "to");
 	struct buf text = { 0 };
 	uint8_t digest[SHA256_DIGEST_LENGTH] = { 0 };
-	for (size_t i = 0; i < COUNT_OF(keys); i++) buf_printf(&text, "%s\n", reply_text(fields, keys[i]));
+	for (size_t i = 0; i < COUNT_OF(keys); i++) buf_printf(&text, "%s\n", json_get_text(fields, keys[i]));
 	for (size_t i = 0; i < json_array_size(to); i++)
 		buf_printf(&text, "%s\n", json_string_value(json_array_get(to, i)));
 	(void)SHA256(text.p, text.n, digest);
@@ -201,7 +206,7 @@ static json_t *receiver_digest_new(const struct object *alert)
 static bool changes_have_condition(json_t *changes, const char *id)
 {
 	for (size_t i = 0; i < json_array_size(changes); i++)
-		if (reply_is(json_array_get(changes, i), "id", id)) return true;
+		if (json_field_is(json_array_get(changes, i), "id", id)) return true;
 	return false;
 }
 
@@ -211,8 +216,8 @@ static bool ledger_is_queued(const struct ledger *l, const char *id)
 	json_t *changes = json_object_get(l->state, "changes"), *message = ledger_message(l);
 	if (ledger_change_count(l) > json_array_size(changes)) return false;
 	return changes_have_condition(changes, id) ||
-	       (reply_is(message, "type", "alert.firing") &&
-		       changes_have_condition(reply_field(message, "data.changes"), id));
+	       (json_field_is(message, "type", "alert.firing") &&
+		       changes_have_condition(json_get_field(message, "data.changes"), id));
 }
 
 /* Lists the conditions to queue again. They keep their "since", which is part of the key of an incident. */
@@ -224,8 +229,8 @@ static void ledger_plan_repeats(struct ledger *l)
 	{
 		if (!ledger_is_queued(l, id)) (void)json_array_append_new(ids, json_string(id));
 	}
-	reply_set(l->state, "repeats", ids);
-	reply_set(l->state, "refused_due",
+	json_field_set(l->state, "repeats", ids);
+	json_field_set(l->state, "refused_due",
 		json_integer((json_int_t)json_array_size(json_object_get(l->state, "refused"))));
 	(void)json_object_del(l->state, "has_gap");
 	l->is_dirty = true;
@@ -234,7 +239,7 @@ static void ledger_plan_repeats(struct ledger *l)
 void ledger_init(struct ledger *l, const struct object *alert, struct slice stored)
 {
 	json_t *state = stored.n ? json_loadb((const char *)stored.p, stored.n, 0, NULL) : NULL;
-	bool is_usable = (uint64_t)reply_number(state, "alert") == alert->first_revision &&
+	bool is_usable = (uint64_t)json_get_number(state, "alert") == alert->first_revision &&
 			 json_is_object(json_object_get(state, "conditions")) &&
 			 json_is_array(json_object_get(state, "changes"));
 	if (!is_usable) {
@@ -248,28 +253,29 @@ void ledger_init(struct ledger *l, const struct object *alert, struct slice stor
 		.is_dirty = is_usable && is_new_receiver,
 		.first_found = json_object(),
 		.ends_at = json_object() };
-	if (is_usable && (uint64_t)reply_number(state, "revision") != alert->revision) {
+	if (is_usable && (uint64_t)json_get_number(state, "revision") != alert->revision) {
 		state_forget_failure(state);
-		if (is_new_receiver || reply_flag(state, "has_gap")) ledger_plan_repeats(l);
+		if (is_new_receiver || json_get_flag(state, "has_gap")) ledger_plan_repeats(l);
 	}
-	reply_set(state, "receiver", receiver);
-	reply_set(state, "revision", json_integer((json_int_t)alert->revision));
+	json_field_set(state, "receiver", receiver);
+	json_field_set(state, "revision", json_integer((json_int_t)alert->revision));
 }
 
 void ledger_set_epoch(struct ledger *l, uint64_t epoch, bool is_shared)
 {
-	const uint64_t stored = u64_max(reply_count(l->state, "epoch"), 1);
+	const uint64_t stored = u64_max(json_get_count(l->state, "epoch"), 1);
 	const char *id;
 	json_t *condition;
 	if (epoch == stored) return;
-	reply_set(l->state, "epoch", json_integer((json_int_t)epoch));
+	json_field_set(l->state, "epoch", json_integer((json_int_t)epoch));
 	l->is_dirty = true;
 	if (!is_shared) return;
 	ledger_plan_repeats(l);
 	json_object_foreach(ledger_conditions(l), id, condition)
 	{
 		/* An old event ends with the first check, unless it has happened again. */
-		if (trigger_rows[condition_trigger(condition)].is_event) reply_set(l->ends_at, id, json_integer(0));
+		if (trigger_rows[condition_trigger(condition)].is_event)
+			json_field_set(l->ends_at, id, json_integer(0));
 	}
 }
 
@@ -311,8 +317,8 @@ static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is
 	json_t *state = p->ledger->state, *changes = json_object_get(state, "changes"),
 	       *change = ledger_condition_copy(condition);
 	(void)json_object_del(change, "checked");
-	reply_set(change, "state", json_string(is_firing ? "firing" : "resolved"));
-	if (!is_firing) reply_set(change, "until", alert_time_new(p->clock.wall_ns));
+	json_field_set(change, "state", json_string(is_firing ? "firing" : "resolved"));
+	if (!is_firing) json_field_set(change, "until", alert_time_new(p->clock.wall_ns));
 	bool has_room = json_array_size(changes) == ledger_change_count(p->ledger) &&
 			json_array_size(changes) < LEDGER_CHANGES_MAX &&
 			json_bytes(changes) + json_bytes(change) <= CHANGES_BYTES_MAX;
@@ -327,7 +333,7 @@ static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is
 /* Records the reported figures, and their time. */
 static void condition_set_reported(json_t *condition, json_t *found, int64_t wall_ns)
 {
-	reply_set(condition, "reported",
+	json_field_set(condition, "reported",
 		json_pack("{s:I,s:O*,s:O*}", "at", (json_int_t)wall_ns, "figure", json_object_get(found, "figure"),
 			"severity", json_object_get(found, "severity")));
 }
@@ -335,10 +341,10 @@ static void condition_set_reported(json_t *condition, json_t *found, int64_t wal
 static void ledger_begin(struct ledger_pass *p, json_t *found)
 {
 	json_t *condition = json_copy(found);
-	reply_set(condition, "since", alert_time_new(p->clock.wall_ns));
-	reply_set(condition, "checked", alert_time_new(p->clock.wall_ns));
+	json_field_set(condition, "since", alert_time_new(p->clock.wall_ns));
+	json_field_set(condition, "checked", alert_time_new(p->clock.wall_ns));
 	condition_set_reported(condition, found, p->clock.wall_ns);
-	reply_set(ledger_conditions(p->ledger), reply_text(found, "id"), condition);
+	json_field_set(ledger_conditions(p->ledger), json_get_text(found, "id"), condition);
 	p->bytes += json_bytes(condition) + ID_BYTES + 3;
 	ledger_note_change(p, condition, true);
 	p->moves.begun++;
@@ -355,7 +361,7 @@ static void ledger_end(struct ledger_pass *p, const char *id)
 static void ledger_set_end(struct ledger_pass *p, const char *id, uint64_t after_ns)
 {
 	uint64_t at_ns = p->clock.now_ns + after_ns;
-	reply_set(p->ledger->ends_at, id, json_integer((json_int_t)at_ns));
+	json_field_set(p->ledger->ends_at, id, json_integer((json_int_t)at_ns));
 }
 
 static bool ledger_condition_is_over(struct ledger_pass *p, const char *id, json_t *condition)
@@ -366,7 +372,7 @@ static bool ledger_condition_is_over(struct ledger_pass *p, const char *id, json
 	if (!(p->definition->triggers >> t & 1)) return true;
 	if (trigger_rows[t].is_event) {
 		if (json_object_get(o->ends, id))
-			ledger_set_end(p, id, (uint64_t)reply_number(o->ends, id));
+			ledger_set_end(p, id, (uint64_t)json_get_number(o->ends, id));
 		else if (!json_object_get(ends_at, id))
 			ledger_set_end(p, id, p->definition->quiet_ns);
 	} else if (json_object_get(o->found, id) || !observation_covers(o, condition)) {
@@ -375,7 +381,7 @@ static bool ledger_condition_is_over(struct ledger_pass *p, const char *id, json
 	} else if (!json_object_get(ends_at, id)) {
 		ledger_set_end(p, id, ABSENT_NS_MIN);
 	}
-	return p->clock.now_ns >= (uint64_t)reply_number(ends_at, id);
+	return p->clock.now_ns >= (uint64_t)json_get_number(ends_at, id);
 }
 
 static void ledger_end_conditions(struct ledger_pass *p)
@@ -385,7 +391,7 @@ static void ledger_end_conditions(struct ledger_pass *p)
 	void *next;
 	json_object_foreach_safe(ledger_conditions(p->ledger), next, id, condition)
 	{
-		bool is_excess = reply_flag(condition, "stands_for_more");
+		bool is_excess = json_get_flag(condition, "stands_for_more");
 		if (is_excess && p->definition->triggers >> condition_trigger(condition) & 1) continue;
 		if (ledger_condition_is_over(p, id, condition) && ledger_can_change(p))
 			ledger_end(p, id);
@@ -397,8 +403,9 @@ static void ledger_end_conditions(struct ledger_pass *p)
 /* Returns how the condition has worsened since its last report; NULL if it has not, or if the report must wait. */
 static const char *condition_worsening(json_t *condition, json_t *found, bool is_due)
 {
-	const json_int_t figure = reply_number(found, "figure"), reported = reply_number(condition, "reported.figure");
-	if (reply_is(found, "severity", "critical") && !reply_is(condition, "reported.severity", "critical"))
+	const json_int_t figure = json_get_number(found, "figure"),
+			 reported = json_get_number(condition, "reported.figure");
+	if (json_field_is(found, "severity", "critical") && !json_field_is(condition, "reported.severity", "critical"))
 		return "critical";
 	if (!is_due || figure <= reported) return NULL;
 	return condition_trigger(found) == TRIGGER_dead_letters || figure / 2 >= reported ? "grown" : NULL;
@@ -408,23 +415,24 @@ static const char *condition_worsening(json_t *condition, json_t *found, bool is
 static void condition_note_improvement(json_t *condition, json_t *found, bool is_due)
 {
 	json_t *reported = json_object_get(condition, "reported");
-	const json_int_t now = reply_number(found, "figure"), before = reply_number(condition, "figure");
+	const json_int_t now = json_get_number(found, "figure"), before = json_get_number(condition, "figure");
 	const json_int_t figure = now > before ? now : before;
-	if (condition_trigger(found) == TRIGGER_dead_letters && figure < reply_number(reported, "figure"))
-		reply_set(reported, "figure", json_integer(figure));
-	if (is_due && reply_is(found, "severity", "warning")) reply_set(reported, "severity", json_string("warning"));
+	if (condition_trigger(found) == TRIGGER_dead_letters && figure < json_get_number(reported, "figure"))
+		json_field_set(reported, "figure", json_integer(figure));
+	if (is_due && json_field_is(found, "severity", "warning"))
+		json_field_set(reported, "severity", json_string("warning"));
 }
 
 /* New figures alone are not stored: a new leader has them after its first check. A text without room keeps its "checked". */
 static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *found)
 {
-	if (reply_number(found, "figure") < reply_number(condition, "figure") &&
+	if (json_get_number(found, "figure") < json_get_number(condition, "figure") &&
 		!observation_covers(p->observation, found))
 		return; /* a partition may be missing from the sum */
 	const size_t other_bytes = p->bytes - json_bytes(condition);
 	if (!json_is_object(json_object_get(condition, "reported"))) condition_set_reported(condition, found, 0);
 	/* A report that is ahead of the clock delays nothing. */
-	const bool is_due = (uint64_t)p->clock.wall_ns - (uint64_t)reply_number(condition, "reported.at") >=
+	const bool is_due = (uint64_t)p->clock.wall_ns - (uint64_t)json_get_number(condition, "reported.at") >=
 			    p->definition->quiet_ns;
 	const char *worsening =
 		ledger_has_room_for_change(p->ledger) ? condition_worsening(condition, found, is_due) : NULL;
@@ -432,12 +440,12 @@ static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *fou
 	condition_note_improvement(condition, found, is_due && !worsening);
 	json_t *fresh = json_copy(condition);
 	(void)json_object_update(fresh, found);
-	reply_set(fresh, "checked", alert_time_new(p->clock.wall_ns));
+	json_field_set(fresh, "checked", alert_time_new(p->clock.wall_ns));
 	if (other_bytes + json_bytes(fresh) <= u64_max(p->bytes, CONDITIONS_BYTES_MAX + GROWTH_BYTES_MAX))
 		(void)json_object_update(condition, fresh);
 	p->bytes = other_bytes + json_bytes(condition);
 	if (worsening) {
-		reply_set(fresh, "update", json_string(worsening));
+		json_field_set(fresh, "update", json_string(worsening));
 		ledger_note_change(p, fresh, true);
 	}
 	json_decref(fresh);
@@ -466,7 +474,7 @@ static void ledger_begin_conditions(struct ledger_pass *p)
 		json_t *known = json_object_get(p->ledger->first_found, id);
 		uint64_t first_ns = known ? (uint64_t)json_integer_value(known) : p->clock.now_ns;
 		if (json_object_get(ledger_conditions(p->ledger), id)) continue;
-		reply_set(first_found, id, json_integer((json_int_t)first_ns));
+		json_field_set(first_found, id, json_integer((json_int_t)first_ns));
 		if (!row->is_event && p->clock.now_ns - first_ns < u64_max(p->definition->for_ns, row->lasts_ns_min))
 			continue;
 		if (p->counts[t] >= LEDGER_CONDITIONS_MAX || p->bytes >= CONDITIONS_BYTES_MAX) {
@@ -476,7 +484,7 @@ static void ledger_begin_conditions(struct ledger_pass *p)
 		p->counts[t]++;
 		if (!ledger_can_change(p)) continue;
 		ledger_begin(p, found);
-		if (row->is_event) ledger_set_end(p, id, (uint64_t)reply_number(p->observation->ends, id));
+		if (row->is_event) ledger_set_end(p, id, (uint64_t)json_get_number(p->observation->ends, id));
 	}
 	json_decref(p->ledger->first_found);
 	p->ledger->first_found = first_found;
@@ -489,10 +497,10 @@ static void ledger_follow_excess(struct ledger_pass *p, enum trigger t)
 	(void)snprintf(text, sizeof text, "%zu more conditions of the trigger %s are not reported one by one",
 		p->excess[t], trigger_rows[t].word);
 	json_t *excess = condition_new(&(struct condition) { .trigger = t, .identity = "excess", .text = text });
-	const char *id = reply_text(excess, "id");
+	const char *id = json_get_text(excess, "id");
 	bool is_firing = json_object_get(ledger_conditions(p->ledger), id) != NULL;
 	bool has_place = p->counts[t] < LEDGER_CONDITIONS_MAX && p->bytes < CONDITIONS_BYTES_MAX;
-	reply_set(excess, "stands_for_more", json_true());
+	json_field_set(excess, "stands_for_more", json_true());
 	if (p->excess[t] && !is_firing) ledger_begin(p, excess);
 	if (p->excess[t] && is_firing) ledger_refresh(p, json_object_get(ledger_conditions(p->ledger), id), excess);
 	if (!p->excess[t] && is_firing && has_place && p->observation->covered >> t & 1) ledger_end(p, id);
@@ -504,7 +512,7 @@ static void ledger_repeat_resolves(struct ledger_pass *p)
 	json_t *state = p->ledger->state;
 	if (!alert_tracks_incidents(p->definition)) (void)json_object_del(state, "refused");
 	json_t *refused = json_object_get(state, "refused");
-	while (json_array_size(refused) && reply_number(state, "refused_due") > 0 && ledger_can_change(p)) {
+	while (json_array_size(refused) && json_get_number(state, "refused_due") > 0 && ledger_can_change(p)) {
 		(void)json_array_append(json_object_get(state, "changes"), json_array_get(refused, 0));
 		(void)json_array_remove(refused, 0);
 		json_add(state, "refused_due", -1);
@@ -547,8 +555,8 @@ struct ledger_moves ledger_observe(
 
 size_t ledger_change_count(const struct ledger *l)
 {
-	return json_array_size(json_object_get(l->state, "changes")) + (size_t)reply_number(l->state, "more_firing") +
-	       (size_t)reply_number(l->state, "more_resolved");
+	return json_array_size(json_object_get(l->state, "changes")) +
+	       (size_t)json_get_number(l->state, "more_firing") + (size_t)json_get_number(l->state, "more_resolved");
 }
 
 void ledger_compose(struct ledger *l, json_t *message, size_t allowed_count)
@@ -559,35 +567,35 @@ void ledger_compose(struct ledger *l, json_t *message, size_t allowed_count)
 	ASSERT(count > 0 && allowed_count > 0 && !ledger_message(l));
 	if (count > json_array_size(changes) ||
 		(allowed_count != LEDGER_NO_SUMMARY && count > size_min(allowed_count, LEDGER_SINGLES_MAX))) {
-		reply_set(message, "type", json_string("alert.summary"));
-		reply_set(data, "changes", json_copy(changes));
+		json_field_set(message, "type", json_string("alert.summary"));
+		json_field_set(data, "changes", json_copy(changes));
 		(void)json_array_clear(changes);
 		for (size_t i = 0; i < COUNT_OF(counts); i++) {
-			reply_set(data, counts[i], json_integer(reply_number(l->state, counts[i])));
+			json_field_set(data, counts[i], json_integer(json_get_number(l->state, counts[i])));
 			(void)json_object_del(l->state, counts[i]);
 		}
-		reply_set(data, "firing", json_integer((json_int_t)json_object_size(ledger_conditions(l))));
+		json_field_set(data, "firing", json_integer((json_int_t)json_object_size(ledger_conditions(l))));
 	} else {
 		json_t *change = json_array_get(changes, 0);
-		reply_set(message, "type", json_sprintf("alert.%s", reply_text(change, "state")));
-		reply_set(data, "changes", json_pack("[O]", change));
+		json_field_set(message, "type", json_sprintf("alert.%s", json_get_text(change, "state")));
+		json_field_set(data, "changes", json_pack("[O]", change));
 		(void)json_array_remove(changes, 0);
 	}
-	reply_set(l->state, "message", message);
+	json_field_set(l->state, "message", message);
 	l->is_dirty = true;
 }
 
 void ledger_note_failure(struct ledger *l, const char *failure, bool is_final)
 {
 	if (!is_final && json_object_get(l->state, "failure")) return;
-	reply_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
-	reply_set(l->state, "is_failure_final", json_boolean(is_final));
+	json_field_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
+	json_field_set(l->state, "is_failure_final", json_boolean(is_final));
 	l->is_dirty = true;
 }
 
 bool ledger_clear_failure(struct ledger *l)
 {
-	if (!json_object_get(l->state, "failure") || reply_flag(l->state, "is_failure_final")) return false;
+	if (!json_object_get(l->state, "failure") || json_get_flag(l->state, "is_failure_final")) return false;
 	state_forget_failure(l->state);
 	l->is_dirty = true;
 	return true;
@@ -595,10 +603,10 @@ bool ledger_clear_failure(struct ledger *l)
 
 void ledger_keep_refused(struct ledger *l)
 {
-	if (!reply_is(ledger_message(l), "type", "alert.resolved")) return;
-	if (!json_object_get(l->state, "refused")) reply_set(l->state, "refused", json_array());
+	if (!json_field_is(ledger_message(l), "type", "alert.resolved")) return;
+	if (!json_object_get(l->state, "refused")) json_field_set(l->state, "refused", json_array());
 	json_t *refused = json_object_get(l->state, "refused"),
-	       *changes = reply_field(ledger_message(l), "data.changes");
+	       *changes = json_get_field(ledger_message(l), "data.changes");
 	if (json_bytes(refused) + json_bytes(changes) <= REFUSED_BYTES_MAX) (void)json_array_extend(refused, changes);
 }
 
@@ -607,12 +615,12 @@ void ledger_finish(struct ledger *l, bool is_accepted, const char *failure, int6
 	ASSERT(ledger_message(l));
 	(void)json_object_del(l->state, "message");
 	state_forget_failure(l->state);
-	if (*failure) reply_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
+	if (*failure) json_field_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
 	if (is_accepted) {
 		json_add(l->state, "sent", 1);
-		reply_set(l->state, "last_sent", alert_time_new(wall_ns));
+		json_field_set(l->state, "last_sent", alert_time_new(wall_ns));
 	} else {
-		reply_set(l->state, "has_gap", json_true());
+		json_field_set(l->state, "has_gap", json_true());
 	}
 	l->is_dirty = true;
 }

@@ -2,7 +2,7 @@
 /* A mail is stored once for all its recipients. The mail queue has the room that the rest of the state leaves. */
 #include "mail_queue.h"
 
-static json_t *mail_queue_mails(const struct ledger *l) { return reply_field(l->state, "mail_queue.mails"); }
+static json_t *mail_queue_mails(const struct ledger *l) { return json_get_field(l->state, "mail_queue.mails"); }
 
 static json_t *mail_queue_message(const struct ledger *l, size_t place)
 {
@@ -11,7 +11,7 @@ static json_t *mail_queue_message(const struct ledger *l, size_t place)
 
 static recipient_set mail_queue_waiting(const struct ledger *l, size_t place)
 {
-	return (recipient_set)reply_number(json_array_get(mail_queue_mails(l), place), "waiting");
+	return (recipient_set)json_get_number(json_array_get(mail_queue_mails(l), place), "waiting");
 }
 
 /* Removes a mail for which nobody waits, and the mail queue with its last mail. */
@@ -20,7 +20,7 @@ static void mail_queue_set_waiting(struct ledger *l, size_t place, recipient_set
 	json_t *mails = mail_queue_mails(l);
 	ASSERT(place < json_array_size(mails));
 	if (waiting)
-		reply_set(json_array_get(mails, place), "waiting", json_integer(waiting));
+		json_field_set(json_array_get(mails, place), "waiting", json_integer(waiting));
 	else
 		(void)json_array_remove(mails, place);
 	if (json_array_size(mails) == 0) (void)json_object_del(l->state, "mail_queue");
@@ -30,7 +30,7 @@ static void mail_queue_set_waiting(struct ledger *l, size_t place, recipient_set
 static void mail_queue_report(
 	const struct ledger *l, recipient_set lost, const char *why, mail_queue_drop_fn *dropped, void *arg)
 {
-	json_t *to = reply_field(l->state, "mail_queue.to");
+	json_t *to = json_get_field(l->state, "mail_queue.to");
 	for (size_t i = 0; i < size_min(json_array_size(to), ALERT_RECIPIENTS_MAX); i++)
 		if (lost >> i & 1) dropped(arg, json_string_value(json_array_get(to, i)), why);
 }
@@ -45,7 +45,7 @@ static recipient_set recipients_with_address(json_t *to, json_t *address)
 
 void mail_queue_readdress(struct ledger *l, json_t *to, mail_queue_drop_fn *dropped, void *arg)
 {
-	json_t *before = reply_field(l->state, "mail_queue.to");
+	json_t *before = json_get_field(l->state, "mail_queue.to");
 	if (json_equal(before, to)) return;
 	for (size_t place = json_array_size(mail_queue_mails(l)); place-- > 0;) {
 		recipient_set waiting = 0, lost = 0;
@@ -58,14 +58,14 @@ void mail_queue_readdress(struct ledger *l, json_t *to, mail_queue_drop_fn *drop
 		mail_queue_report(l, lost, "the alert no longer has this recipient", dropped, arg);
 		mail_queue_set_waiting(l, place, waiting);
 	}
-	if (mail_queue_mails(l)) reply_set(json_object_get(l->state, "mail_queue"), "to", json_incref(to));
+	if (mail_queue_mails(l)) json_field_set(json_object_get(l->state, "mail_queue"), "to", json_incref(to));
 }
 
 void mail_queue_add(struct ledger *l, json_t *to, json_t *message, recipient_set waiting)
 {
 	if (!waiting) return;
-	if (!mail_queue_mails(l)) reply_set(l->state, "mail_queue", json_pack("{s:O,s:[]}", "to", to, "mails"));
-	ASSERT(json_equal(reply_field(l->state, "mail_queue.to"), to));
+	if (!mail_queue_mails(l)) json_field_set(l->state, "mail_queue", json_pack("{s:O,s:[]}", "to", to, "mails"));
+	ASSERT(json_equal(json_get_field(l->state, "mail_queue.to"), to));
 	(void)json_array_append_new(
 		mail_queue_mails(l), json_pack("{s:O,s:I}", "message", message, "waiting", (json_int_t)waiting));
 	l->is_dirty = true;
@@ -83,8 +83,8 @@ static void summary_shorten(json_t *message)
 	json_t *data = json_object_get(message, "data"), *changes = json_object_get(data, "changes");
 	for (size_t i = 0; i < json_array_size(changes); i++) {
 		const char *key =
-			reply_is(json_array_get(changes, i), "state", "firing") ? "more_firing" : "more_resolved";
-		reply_set(data, key, json_integer(reply_number(data, key) + 1));
+			json_field_is(json_array_get(changes, i), "state", "firing") ? "more_firing" : "more_resolved";
+		json_field_set(data, key, json_integer(json_get_number(data, key) + 1));
 	}
 	(void)json_array_clear(changes);
 }
@@ -101,7 +101,7 @@ void mail_queue_trim(struct ledger *l, mail_queue_drop_fn *dropped, void *arg)
 		if (lost) mail_queue_set_waiting(l, place, waiting & ~lost);
 	}
 	for (size_t place = 0; place < json_array_size(mail_queue_mails(l)); place++) {
-		if (!reply_is(mail_queue_message(l, place), "type", "alert.summary")) continue;
+		if (!json_field_is(mail_queue_message(l, place), "type", "alert.summary")) continue;
 		if (!mail_queue_is_too_large(l)) return;
 		summary_shorten(mail_queue_message(l, place));
 	}

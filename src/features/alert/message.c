@@ -26,16 +26,16 @@ static struct slice text_first(struct slice text, size_t n)
 
 static const char *change_label(json_t *change)
 {
-	return !reply_is(change, "state", "firing")     ? "RESOLVED"
-	       : reply_is(change, "update", "critical") ? "CRITICAL"
-	       : reply_field(change, "update")          ? "GROWING"
-							: "FIRING";
+	return !json_field_is(change, "state", "firing")     ? "RESOLVED"
+	       : json_field_is(change, "update", "critical") ? "CRITICAL"
+	       : json_get_field(change, "update")            ? "GROWING"
+							     : "FIRING";
 }
 
 static long long message_count(json_t *message, const char *label, const char *more)
 {
-	json_t *changes = reply_field(message, "data.changes");
-	long long count = reply_number(message, more);
+	json_t *changes = json_get_field(message, "data.changes");
+	long long count = json_get_number(message, more);
 	for (size_t i = 0; i < json_array_size(changes); i++)
 		count += strcmp(change_label(json_array_get(changes, i)), label) == 0;
 	return count;
@@ -43,14 +43,15 @@ static long long message_count(json_t *message, const char *label, const char *m
 
 static void message_print_title(struct buf *b, json_t *message)
 {
-	const char *alert = reply_text(message, "data.alert");
-	json_t *change = json_array_get(reply_field(message, "data.changes"), 0);
-	if (reply_is(message, "type", "alert.summary"))
+	const char *alert = json_get_text(message, "data.alert");
+	json_t *change = json_array_get(json_get_field(message, "data.changes"), 0);
+	if (json_field_is(message, "type", "alert.summary"))
 		buf_printf(b, "[SUMMARY] %s: %lld conditions began, %lld ended, %lld are firing", alert,
 			message_count(message, "FIRING", "data.more_firing"),
-			message_count(message, "RESOLVED", "data.more_resolved"), reply_number(message, "data.firing"));
+			message_count(message, "RESOLVED", "data.more_resolved"),
+			json_get_number(message, "data.firing"));
 	else if (change)
-		buf_printf(b, "[%s] %s: %s", change_label(change), alert, reply_text(change, "text"));
+		buf_printf(b, "[%s] %s: %s", change_label(change), alert, json_get_text(change, "text"));
 	else
 		buf_printf(b, "[TEST] %s: this target receives the alert's messages", alert);
 }
@@ -63,34 +64,35 @@ static void paragraphs_add(json_t *paragraphs, struct buf *text)
 
 static void change_print_details(struct buf *b, json_t *change)
 {
-	if (!reply_is(change, "state", "firing"))
-		buf_printf(b, "\nFrom %s until %s.", reply_text(change, "since"), reply_text(change, "until"));
-	else if (*reply_text(change, "remedy"))
-		buf_printf(b, "\nSince %s. What to do: %s", reply_text(change, "since"), reply_text(change, "remedy"));
+	if (!json_field_is(change, "state", "firing"))
+		buf_printf(b, "\nFrom %s until %s.", json_get_text(change, "since"), json_get_text(change, "until"));
+	else if (*json_get_text(change, "remedy"))
+		buf_printf(b, "\nSince %s. What to do: %s", json_get_text(change, "since"),
+			json_get_text(change, "remedy"));
 	else
-		buf_printf(b, "\nSince %s.", reply_text(change, "since"));
+		buf_printf(b, "\nSince %s.", json_get_text(change, "since"));
 }
 
 /* Returns an array of strings. */
 static json_t *message_paragraphs(json_t *message)
 {
-	json_t *paragraphs = json_array(), *changes = reply_field(message, "data.changes");
-	bool is_summary = reply_is(message, "type", "alert.summary");
-	long long more = reply_number(message, "data.more_firing") + reply_number(message, "data.more_resolved");
+	json_t *paragraphs = json_array(), *changes = json_get_field(message, "data.changes");
+	bool is_summary = json_field_is(message, "type", "alert.summary");
+	long long more = json_get_number(message, "data.more_firing") + json_get_number(message, "data.more_resolved");
 	struct buf text = { 0 };
 	message_print_title(&text, message);
 	if (!is_summary && json_array_size(changes)) change_print_details(&text, json_array_get(changes, 0));
 	paragraphs_add(paragraphs, &text);
 	for (size_t i = 0; is_summary && i < json_array_size(changes); i++) {
 		json_t *change = json_array_get(changes, i);
-		buf_printf(&text, "%s: %s", change_label(change), reply_text(change, "text"));
+		buf_printf(&text, "%s: %s", change_label(change), json_get_text(change, "text"));
 		paragraphs_add(paragraphs, &text);
 	}
 	if (more) buf_printf(&text, "%lld more changes are not listed; thebes alert ls shows what is firing.\n", more);
-	buf_printf(&text, "Sent by node %s", reply_text(message, "data.sender"));
-	if (reply_field(message, "data.cluster"))
-		buf_printf(&text, " of cluster %s", reply_text(message, "data.cluster"));
-	buf_printf(&text, " for account %s.", reply_text(message, "data.account"));
+	buf_printf(&text, "Sent by node %s", json_get_text(message, "data.sender"));
+	if (json_get_field(message, "data.cluster"))
+		buf_printf(&text, " of cluster %s", json_get_text(message, "data.cluster"));
+	buf_printf(&text, " for account %s.", json_get_text(message, "data.account"));
 	paragraphs_add(paragraphs, &text);
 	buf_deinit(&text);
 	return paragraphs;
@@ -166,12 +168,12 @@ void message_print_teams(struct buf *body, json_t *message)
 /* The start of the condition tells it from an equal one of another installation with the same routing key. */
 static json_t *pagerduty_key_new(json_t *message, json_t *change)
 {
-	const char *const parts[] = { reply_text(message, "data.account"), reply_text(message, "data.alert"),
-		reply_text(change, "id") };
+	const char *const parts[] = { json_get_text(message, "data.account"), json_get_text(message, "data.alert"),
+		json_get_text(change, "id") };
 	uint64_t hash = 0;
-	if (!change) return json_sprintf("thebes-%s", reply_text(message, "id"));
+	if (!change) return json_sprintf("thebes-%s", json_get_text(message, "id"));
 	for (size_t i = 0; i < COUNT_OF(parts); i++) hash = hash_bytes(parts[i], strlen(parts[i]), hash);
-	return json_sprintf("thebes-%016llx-%s", (unsigned long long)hash, reply_text(change, "since"));
+	return json_sprintf("thebes-%016llx-%s", (unsigned long long)hash, json_get_text(change, "since"));
 }
 
 static json_t *pagerduty_payload_new(json_t *message, json_t *change)
@@ -180,13 +182,13 @@ static json_t *pagerduty_payload_new(json_t *message, json_t *change)
 	struct buf title = { 0 };
 	message_print_title(&title, message);
 	struct slice summary = text_first(buf_slice(&title), PAGERDUTY_SUMMARY_BYTES_MAX);
-	bool is_critical = reply_is(change, "trigger", "node-down") || reply_is(change, "trigger", "damage") ||
-			   reply_is(change, "severity", "critical");
+	bool is_critical = json_field_is(change, "trigger", "node-down") ||
+			   json_field_is(change, "trigger", "damage") || json_field_is(change, "severity", "critical");
 	json_t *payload = json_pack("{s:s%,s:s,s:s,s:O*,s:O*,s:O*,s:O*,s:O}", "summary", summary.p, summary.n, "source",
-		reply_text(data, json_object_get(data, "cluster") ? "cluster" : "sender"), "severity",
-		reply_is(message, "type", "alert.test") ? "info"
-		: is_critical                           ? "critical"
-							: "error",
+		json_get_text(data, json_object_get(data, "cluster") ? "cluster" : "sender"), "severity",
+		json_field_is(message, "type", "alert.test") ? "info"
+		: is_critical                                ? "critical"
+							     : "error",
 		"timestamp", json_object_get(change, "since"), "component", json_object_get(change, "station"), "group",
 		json_object_get(change, "group"), "class", json_object_get(change, "trigger"), "custom_details", data);
 	buf_deinit(&title);
@@ -196,10 +198,10 @@ static json_t *pagerduty_payload_new(json_t *message, json_t *change)
 /* A test, or a summary that was left for an earlier target, opens an incident of its own. */
 void message_print_pagerduty(struct buf *body, json_t *message, const char *routing_key)
 {
-	json_t *change = reply_is(message, "type", "alert.summary")
+	json_t *change = json_field_is(message, "type", "alert.summary")
 				 ? NULL
-				 : json_array_get(reply_field(message, "data.changes"), 0);
-	bool is_resolved = reply_is(change, "state", "resolved");
+				 : json_array_get(json_get_field(message, "data.changes"), 0);
+	bool is_resolved = json_field_is(change, "state", "resolved");
 	json_t *event = json_pack("{s:s,s:s,s:o,s:s,s:o*}", "routing_key", routing_key, "event_action",
 		is_resolved ? "resolve" : "trigger", "dedup_key", pagerduty_key_new(message, change), "client",
 		"Thebes", "payload", is_resolved ? NULL : pagerduty_payload_new(message, change));
@@ -212,7 +214,7 @@ void message_print_pagerduty(struct buf *body, json_t *message, const char *rout
 void message_print_webhook(struct buf *headers, struct buf *body, json_t *message, struct slice key, int64_t wall_ns)
 {
 	message_dump(body, message);
-	webhook_sign(headers, key, slice_of_str(reply_text(message, "id")), buf_slice(body), wall_ns);
+	webhook_sign(headers, key, slice_of_str(json_get_text(message, "id")), buf_slice(body), wall_ns);
 }
 
 /* ---- mail ---- */
@@ -276,7 +278,7 @@ static void mail_print_quoted(struct buf *b, struct slice text)
 
 static void mail_print_headers(struct buf *b, json_t *message, const struct alert_definition *d)
 {
-	time_t seconds = (time_t)(reply_time_ns(message, "timestamp") / (int64_t)NS_PER_S);
+	time_t seconds = (time_t)(json_get_time_ns(message, "timestamp") / (int64_t)NS_PER_S);
 	struct tm utc;
 	char date[64] = "";
 	struct buf title = { 0 };
@@ -284,7 +286,7 @@ static void mail_print_headers(struct buf *b, json_t *message, const struct aler
 	buf_printf(b, "Date: %s\r\nFrom: Thebes <%s>\r\nTo:", date, d->from);
 	for (size_t i = 0; i < json_array_size(d->to); i++)
 		buf_printf(b, "%s %s", i ? ",\r\n" : "", json_string_value(json_array_get(d->to, i)));
-	buf_printf(b, "\r\nMessage-ID: <%s%s>\r\nSubject:", reply_text(message, "id"), strchr(d->from, '@'));
+	buf_printf(b, "\r\nMessage-ID: <%s%s>\r\nSubject:", json_get_text(message, "id"), strchr(d->from, '@'));
 	message_print_title(&title, message);
 	struct slice subject = text_first(buf_slice(&title), TITLE_BYTES_MAX);
 	(subject_is_plain(subject) ? mail_print_plain_subject : mail_print_encoded_subject)(b, subject);

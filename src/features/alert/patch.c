@@ -16,7 +16,7 @@ static bool status_has_secret(json_t *status, const char *key)
 static void fields_remove(json_t *fields, json_t *status, const char *key)
 {
 	if (status_has_secret(status, key))
-		reply_set(fields, key, json_null());
+		json_field_set(fields, key, json_null());
 	else
 		(void)json_object_del(fields, key);
 }
@@ -30,7 +30,8 @@ static void fields_remove_target(json_t *fields, json_t *status)
 		if (alert_field_is_of_target(key)) fields_remove(fields, status, key);
 	}
 	for (size_t i = 0; i < json_array_size(secrets); i++)
-		if ((key = json_string_value(json_array_get(secrets, i))) != NULL) reply_set(fields, key, json_null());
+		if ((key = json_string_value(json_array_get(secrets, i))) != NULL)
+			json_field_set(fields, key, json_null());
 }
 
 json_t *alert_fields_patch(json_t *status, json_t *changes)
@@ -38,17 +39,17 @@ json_t *alert_fields_patch(json_t *status, json_t *changes)
 	json_t *fields = json_object(), *value;
 	const char *key;
 	(void)json_object_update(fields, json_object_get(status, "fields"));
-	if (json_object_get(changes, "target") && !reply_is(changes, "target", reply_text(fields, "target")))
+	if (json_object_get(changes, "target") && !json_field_is(changes, "target", json_get_text(fields, "target")))
 		fields_remove_target(fields, status);
 	json_object_foreach(changes, key, value)
 	{
 		if (json_is_null(value) || (json_is_string(value) && json_string_length(value) == 0))
 			fields_remove(fields, status, key);
 		else
-			reply_set(fields, key, json_incref(value));
+			json_field_set(fields, key, json_incref(value));
 	}
 	if (!json_object_get(changes, "password") &&
-		(reply_field(fields, "token_url") || !reply_field(fields, "login")))
+		(json_get_field(fields, "token_url") || !json_get_field(fields, "login")))
 		fields_remove(fields, status, "password");
 	return fields;
 }

@@ -34,17 +34,18 @@ static json_t *doctor_body(const struct alert_definition *d, const struct answer
 /* An SDK that destroys its producer, and the end of `thebes produce`, are no disconnects. */
 static bool client_has_disconnected(json_t *row)
 {
-	return !reply_flag(row, "connected") && !reply_is(row, "reason", "Destroyed") &&
-	       !(reply_is(row, "name", "thebes") && reply_is(row, "role", "producer"));
+	return !json_get_flag(row, "connected") && !json_field_is(row, "reason", "Destroyed") &&
+	       !(json_field_is(row, "name", "thebes") && json_field_is(row, "role", "producer"));
 }
 
 /* The later pages have only open connections, which matter only to find a client that has come back. */
 static bool clients_have_recent_disconnect(const struct alert_definition *d, const struct answers *a)
 {
-	json_t *rows = reply_field(a->of[SOURCE_CLIENTS], "clients");
+	json_t *rows = json_get_field(a->of[SOURCE_CLIENTS], "clients");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		if (client_has_disconnected(row) && event_remaining_ns(d, a, a->wall_ns - reply_time_ns(row, "left")))
+		if (client_has_disconnected(row) &&
+			event_remaining_ns(d, a, a->wall_ns - json_get_time_ns(row, "left")))
 			return true;
 	}
 	return false;
@@ -74,7 +75,7 @@ const char *source_request(
 	*body = source == SOURCE_DOCTOR    ? doctor_body(d, a)
 		: source == SOURCE_MEMBERS ? json_pack("{s:b}", "count", true)
 					   : json_pack("{s:i,s:O*}", "left", LEFT_CLIENTS_MAX, "from", next);
-	if (*d->station) reply_set(*body, "station", json_string(d->station));
+	if (*d->station) json_field_set(*body, "station", json_string(d->station));
 	return source == SOURCE_DOCTOR ? "$JS.API.THEBES.DOCTOR" : "$JS.API.THEBES.CLIENTS.LIST";
 }
 
@@ -95,35 +96,36 @@ struct search {
 
 static json_t *search_rows(const struct search *s, enum source source, const char *path)
 {
-	return reply_field(s->answers->of[source], path);
+	return json_get_field(s->answers->of[source], path);
 }
 
 /* Sets s->group to the name that users see. Returns false if the alert is about another group. */
 static bool search_take_group(struct search *s, json_t *row)
 {
 	buf_clear(&s->group);
-	consumer_group_print_name(&s->group, slice_of_str(reply_text(row, "group")));
+	consumer_group_print_name(&s->group, slice_of_str(json_get_text(row, "group")));
 	return !*s->definition->group || slice_eq_nocase(buf_slice(&s->group), slice_of_str(s->definition->group));
 }
 
 /* Returns true if the row is of the alert's own account; an alert of the system account sees all. */
 static bool search_is_at_home(const struct search *s, json_t *row)
 {
-	return slice_eq_str(s->answers->account, reply_text(row, "account"));
+	return slice_eq_str(s->answers->account, json_get_text(row, "account"));
 }
 
 /* Begins the text with "group billing of station orders". */
 static void search_print_place(struct search *s, json_t *row)
 {
 	if (s->group.n) buf_printf(&s->text, "group %s of ", buf_str(&s->group));
-	buf_printf(&s->text, "%s %s", reply_field(row, "partition") ? "station" : "stream", reply_text(row, "station"));
-	if (!search_is_at_home(s, row)) buf_printf(&s->text, " in account %s", reply_text(row, "account"));
+	buf_printf(&s->text, "%s %s", json_get_field(row, "partition") ? "station" : "stream",
+		json_get_text(row, "station"));
+	if (!search_is_at_home(s, row)) buf_printf(&s->text, " in account %s", json_get_text(row, "account"));
 }
 
 static void search_print_command(struct search *s, const char *command, json_t *row, const char *purpose)
 {
 	buf_printf(&s->remedy, "`thebes %s ", command);
-	words_append_name(&s->remedy, reply_text(row, "station"));
+	words_append_name(&s->remedy, json_get_text(row, "station"));
 	if (s->group.n) words_append_name(&s->remedy, buf_str(&s->group));
 	buf_printf(&s->remedy, "` %s", purpose);
 }
@@ -131,13 +133,13 @@ static void search_print_command(struct search *s, const char *command, json_t *
 /* Returns the condition about the station in `row`, or else about its node. Its texts are valid until they are appended to. */
 static struct condition search_take_condition(struct search *s, json_t *row, const char *node_key)
 {
-	const char *station = reply_text(row, "station");
+	const char *station = json_get_text(row, "station");
 	bool is_about_named_node = !*station && !s->answers->is_node_unnamed;
 	const struct condition c = { .trigger = s->trigger,
-		.account = reply_text(row, "account"),
+		.account = json_get_text(row, "account"),
 		.station = station,
 		.group = buf_str(&s->group),
-		.node = is_about_named_node ? reply_text(row, node_key) : NULL,
+		.node = is_about_named_node ? json_get_text(row, node_key) : NULL,
 		.text = buf_str(&s->text),
 		.remedy = buf_str(&s->remedy) };
 	buf_clear(&s->text);
@@ -157,7 +159,7 @@ static void search_add(struct search *s, json_t *row) { search_add_figure(s, row
 /* Returns the key of a group, or of a station. */
 static json_t *row_key_new(json_t *row, const char *group)
 {
-	return json_sprintf("%s %s %s", reply_text(row, "account"), reply_text(row, "station"), group);
+	return json_sprintf("%s %s %s", json_get_text(row, "account"), json_get_text(row, "station"), group);
 }
 
 /* Returns one row for each station, or group, with the sum of a member over its partitions. */
@@ -165,13 +167,14 @@ static json_t *rows_add_up(json_t *rows, const char *member)
 {
 	json_t *by_key = json_object(), *sums = json_array();
 	for (size_t i = 0; i < json_array_size(rows); i++) {
-		json_t *row = json_array_get(rows, i), *key = row_key_new(row, reply_text(row, "group"));
+		json_t *row = json_array_get(rows, i), *key = row_key_new(row, json_get_text(row, "group"));
 		json_t *sum = json_object_get(by_key, json_string_value(key));
 		if (sum) {
-			reply_set(sum, member, json_integer(reply_number(sum, member) + reply_number(row, member)));
+			json_field_set(
+				sum, member, json_integer(json_get_number(sum, member) + json_get_number(row, member)));
 		} else {
 			(void)json_array_append_new(sums, sum = json_copy(row));
-			reply_set(by_key, json_string_value(key), json_incref(sum));
+			json_field_set(by_key, json_string_value(key), json_incref(sum));
 		}
 		json_decref(key);
 	}
@@ -186,13 +189,14 @@ static const char *plural(long long count) { return count == 1 ? "" : "s"; }
 /* The row is that of a flow's group on its inbox, with the figures of its sources outside. */
 static void search_add_source_lag(struct search *s, json_t *row)
 {
-	const char *flow = reply_text(row, "group") + size_min(strlen(FLOW_PREFIX), strlen(reply_text(row, "group")));
-	const long long lag = reply_number(row, "lag") + reply_number(row, "source_lag"),
-			bytes = reply_number(row, "source_lag_bytes"), held = reply_number(row, "held_bytes");
+	const char *flow =
+		json_get_text(row, "group") + size_min(strlen(FLOW_PREFIX), strlen(json_get_text(row, "group")));
+	const long long lag = json_get_number(row, "lag") + json_get_number(row, "source_lag"),
+			bytes = json_get_number(row, "source_lag_bytes"), held = json_get_number(row, "held_bytes");
 	if ((uint64_t)lag < s->definition->lag && u64_max((uint64_t)bytes, (uint64_t)held) < s->definition->lag_bytes)
 		return;
 	buf_printf(&s->text, "flow %s", flow);
-	if (!search_is_at_home(s, row)) buf_printf(&s->text, " in account %s", reply_text(row, "account"));
+	if (!search_is_at_home(s, row)) buf_printf(&s->text, " in account %s", json_get_text(row, "account"));
 	buf_append_str(&s->text, " is ");
 	if (lag || !bytes) buf_printf(&s->text, "%lld message%s %s", lag, plural(lag), bytes ? "and " : "");
 	if (bytes) buf_printf(&s->text, "%lld bytes ", bytes);
@@ -200,7 +204,7 @@ static void search_add_source_lag(struct search *s, json_t *row)
 	if (held) buf_printf(&s->text, ", and its replication slot holds %lld bytes of WAL", held);
 	buf_printf(&s->remedy, "`thebes flow info %s%s` shows whether it is paused, waits or catches up",
 		options_end_str(flow), flow);
-	search_add_figure(s, row, reply_field(row, "source_lag") ? lag : bytes > held ? bytes : held);
+	search_add_figure(s, row, json_get_field(row, "source_lag") ? lag : bytes > held ? bytes : held);
 }
 
 static void triggers_find_lag(struct search *s)
@@ -208,9 +212,9 @@ static void triggers_find_lag(struct search *s)
 	json_t *groups = rows_add_up(search_rows(s, SOURCE_DOCTOR, "groups"), "lag");
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *row = json_array_get(groups, i);
-		long long lag = reply_number(row, "lag");
-		const bool has_source = reply_field(row, "source_lag") || reply_field(row, "source_lag_bytes") ||
-					reply_field(row, "held_bytes");
+		long long lag = json_get_number(row, "lag");
+		const bool has_source = json_get_field(row, "source_lag") || json_get_field(row, "source_lag_bytes") ||
+					json_get_field(row, "held_bytes");
 		if (!search_take_group(s, row)) continue;
 		if (has_source) search_add_source_lag(s, row);
 		if (has_source || (uint64_t)lag < s->definition->lag) continue;
@@ -233,14 +237,14 @@ static void triggers_find_dead_letters(struct search *s)
 	json_t *rows = rows_add_up(partitions, "dead_letters"), *figures = rows_add_up(partitions, growing);
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		long long count = reply_number(row, "dead_letters");
+		long long count = json_get_number(row, "dead_letters");
 		if (!search_take_group(s, row) || count == 0) continue;
 		search_print_place(s, row);
 		buf_printf(&s->text, " has %lld dead letter%s", count, plural(count));
 		buf_append_str(&s->remedy, "`thebes dls ls ");
-		words_append_name(&s->remedy, reply_text(row, "station"));
+		words_append_name(&s->remedy, json_get_text(row, "station"));
 		buf_append_str(&s->remedy, "` lists them; resend or remove them");
-		search_add_figure(s, row, reply_number(json_array_get(figures, i), growing));
+		search_add_figure(s, row, json_get_number(json_array_get(figures, i), growing));
 	}
 	json_decref(figures);
 	json_decref(rows);
@@ -254,8 +258,8 @@ static void triggers_find_schema(struct search *s)
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *row = json_array_get(streams, i);
 		uint64_t remaining_ns =
-			event_remaining_ns(s->definition, s->answers, reply_number(row, "schema_violation_age"));
-		if (!reply_field(row, "schema_violation_age") || remaining_ns == 0) continue;
+			event_remaining_ns(s->definition, s->answers, json_get_number(row, "schema_violation_age"));
+		if (!json_get_field(row, "schema_violation_age") || remaining_ns == 0) continue;
 		search_print_place(s, row);
 		buf_append_str(&s->text, " receives messages that violate its schema");
 		search_print_command(s, "station info", row, "shows the last violation");
@@ -271,19 +275,20 @@ static void triggers_find_no_members(struct search *s)
 	json_t *counts = search_rows(s, SOURCE_MEMBERS, "groups"), *have = json_object(), *had = json_object();
 	for (size_t i = 0; i < json_array_size(counts); i++) {
 		json_t *row = json_array_get(counts, i);
-		json_t *key = json_sprintf("%s %s", reply_text(row, "station"), reply_text(row, "group"));
-		reply_set(have, json_string_value(key), key);
+		json_t *key = json_sprintf("%s %s", json_get_text(row, "station"), json_get_text(row, "group"));
+		json_field_set(have, json_string_value(key), key);
 	}
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *row = json_array_get(groups, i);
 		if (!search_take_group(s, row) || !search_is_at_home(s, row) ||
 			slice_has_prefix(buf_slice(&s->group), SLICE(FLOW_PREFIX)))
 			continue;
-		json_t *key = json_sprintf("%s %s", reply_text(row, "station"), buf_str(&s->group));
+		json_t *key = json_sprintf("%s %s", json_get_text(row, "station"), buf_str(&s->group));
 		const char *name = json_string_value(key);
-		bool has_member = json_object_get(have, name) || reply_number(row, "waiting") > 0;
-		if (has_member || json_object_get(s->answers->had_members, name) || reply_number(row, "deliveries") > 0)
-			reply_set(had, name, json_true());
+		bool has_member = json_object_get(have, name) || json_get_number(row, "waiting") > 0;
+		if (has_member || json_object_get(s->answers->had_members, name) ||
+			json_get_number(row, "deliveries") > 0)
+			json_field_set(had, name, json_true());
 		if (!has_member && json_object_get(had, name)) {
 			search_print_place(s, row);
 			buf_append_str(&s->text, " has lost its last member");
@@ -304,22 +309,22 @@ static void triggers_find_no_members(struct search *s)
  * a message, so it stays in the broker. */
 static bool search_take_flow(struct search *s, json_t *flow, const char *purpose)
 {
-	json_t *from = reply_field(flow, "definition.from");
+	json_t *from = json_get_field(flow, "definition.from");
 	bool is_watched = !*s->definition->station;
 	for (size_t i = 0; i < json_array_size(from); i++)
 		is_watched |= slice_eq_nocase(
 			slice_of_str(json_string_value(json_array_get(from, i))), slice_of_str(s->definition->station));
 	if (!is_watched) return false;
-	buf_printf(&s->text, "flow %s ", reply_text(flow, "name"));
-	buf_printf(&s->remedy, "`thebes flow info %s%s` shows %s", options_end(reply_slice(flow, "name")),
-		reply_text(flow, "name"), purpose);
+	buf_printf(&s->text, "flow %s ", json_get_text(flow, "name"));
+	buf_printf(&s->remedy, "`thebes flow info %s%s` shows %s", options_end(json_get_slice(flow, "name")),
+		json_get_text(flow, "name"), purpose);
 	return true;
 }
 
 static struct condition search_take_flow_condition(struct search *s, json_t *flow)
 {
 	struct condition c = search_take_condition(s, flow, "node");
-	c.identity = reply_text(flow, "name");
+	c.identity = json_get_text(flow, "name");
 	return c;
 }
 
@@ -328,10 +333,10 @@ static void triggers_find_flow_waits(struct search *s)
 	json_t *flows = search_rows(s, SOURCE_FLOWS, "flows");
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
-		if (!(reply_is(flow, "state", "waiting") || reply_is(flow, "state", "unknown")) ||
+		if (!(json_field_is(flow, "state", "waiting") || json_field_is(flow, "state", "unknown")) ||
 			!search_take_flow(s, flow, "why"))
 			continue;
-		const json_int_t lag = reply_number(flow, "lag");
+		const json_int_t lag = json_get_number(flow, "lag");
 		buf_append_str(&s->text, "waits");
 		if (lag) buf_printf(&s->text, ", and is %lld message%s behind", lag, plural(lag));
 		const struct condition c = search_take_flow_condition(s, flow);
@@ -345,8 +350,8 @@ static void triggers_find_flow_missed(struct search *s)
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
 		uint64_t remaining_ns = event_remaining_ns(
-			s->definition, s->answers, s->answers->wall_ns - reply_time_ns(flow, "last_missed"));
-		if (!reply_field(flow, "last_missed") || remaining_ns == 0 || !search_take_flow(s, flow, "which"))
+			s->definition, s->answers, s->answers->wall_ns - json_get_time_ns(flow, "last_missed"));
+		if (!json_get_field(flow, "last_missed") || remaining_ns == 0 || !search_take_flow(s, flow, "which"))
 			continue;
 		buf_append_str(&s->text, "has missed messages, which its source removed before they were handled");
 		const struct condition c = search_take_flow_condition(s, flow);
@@ -360,8 +365,8 @@ static void triggers_find_backup(struct search *s)
 {
 	json_t *record = json_array_get(search_rows(s, SOURCE_BACKUP, "objects"), 0);
 	/* A record that is further ahead of the clock than this age shows nothing. */
-	if (record &&
-		llabs(s->answers->wall_ns - reply_time_ns(record, "changed")) < (int64_t)s->definition->backup_age_ns)
+	if (record && llabs(s->answers->wall_ns - json_get_time_ns(record, "changed")) <
+			      (int64_t)s->definition->backup_age_ns)
 		return;
 	buf_printf(&s->text, "account %.*s has no verified backup of the last ", SLICE_FMT(s->answers->account));
 	value_print_duration(&s->text, s->definition->backup_age_ns);
@@ -378,13 +383,14 @@ static void triggers_find_region(struct search *s)
 {
 	json_t *status = s->answers->of[SOURCE_REGION];
 	double seconds = json_number_value(json_object_get(status, "lag_seconds"));
-	const char *trouble = reply_text(status, "trouble");
-	bool is_paused = *trouble && reply_is(status, "role", "following") && !json_object_get(status, "lag_seconds");
+	const char *trouble = json_get_text(status, "trouble");
+	bool is_paused =
+		*trouble && json_field_is(status, "role", "following") && !json_object_get(status, "lag_seconds");
 	if (!is_paused && seconds * NS_PER_S < (double)s->definition->region_lag_ns) return;
 	buf_printf(&s->text, "the copy of account %.*s is ", SLICE_FMT(s->answers->account));
 	if (!is_paused)
 		buf_printf(&s->text, "%.0f seconds and at least %lld messages ", seconds,
-			reply_number(status, "lag_messages"));
+			json_get_number(status, "lag_messages"));
 	buf_printf(&s->text, "behind its origin%s%s", *trouble ? ": " : "", trouble);
 	const struct condition c = { .trigger = s->trigger,
 		.text = buf_str(&s->text),
@@ -398,24 +404,25 @@ static void triggers_find_region(struct search *s)
 /* A client is known by name, user and host, because it comes back with another port. Returns an array of the key and the host. */
 static json_t *client_identity_new(json_t *row)
 {
-	const char *address = reply_text(row, "address"), *colon = strrchr(address, ':');
+	const char *address = json_get_text(row, "address"), *colon = strrchr(address, ':');
 	int host_bytes = (int)(colon ? (size_t)(colon - address) : strlen(address));
 	return json_pack("[o,s#]",
-		json_sprintf("%.*s\n%s\n%s", host_bytes, address, reply_text(row, "user"), reply_text(row, "name")),
+		json_sprintf(
+			"%.*s\n%s\n%s", host_bytes, address, json_get_text(row, "user"), json_get_text(row, "name")),
 		address, host_bytes);
 }
 
 static void search_print_client(struct search *s, json_t *row, const char *host)
 {
-	const char *name = reply_text(row, "name"), *user = reply_text(row, "user");
+	const char *name = json_get_text(row, "name"), *user = json_get_text(row, "user");
 	buf_printf(&s->text, "%s%.100s at %s", *name ? "client " : "a client without a name", name, host);
 	if (*user) buf_printf(&s->text, ", user %s,", user);
-	buf_printf(&s->text, " has disconnected (%s)", reply_text(row, "reason"));
-	if (reply_is(row, "role", "member"))
-		buf_printf(&s->text, "; it was a member of group %s of %s", reply_text(row, "group"),
-			reply_text(row, "station"));
-	if (reply_is(row, "role", "producer"))
-		buf_printf(&s->text, "; it was a producer of %s", reply_text(row, "station"));
+	buf_printf(&s->text, " has disconnected (%s)", json_get_text(row, "reason"));
+	if (json_field_is(row, "role", "member"))
+		buf_printf(&s->text, "; it was a member of group %s of %s", json_get_text(row, "group"),
+			json_get_text(row, "station"));
+	if (json_field_is(row, "role", "producer"))
+		buf_printf(&s->text, "; it was a producer of %s", json_get_text(row, "station"));
 }
 
 /* A client has come back if one of its kind has connected since it left. */
@@ -425,9 +432,9 @@ static void triggers_find_disconnect(struct search *s)
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i), *identity = client_identity_new(row);
 		const char *key = json_string_value(json_array_get(identity, 0));
-		if (key && reply_flag(row, "connected") &&
-			reply_time_ns(row, "since") > json_integer_value(json_object_get(newest, key)))
-			reply_set(newest, key, json_integer(reply_time_ns(row, "since")));
+		if (key && json_get_flag(row, "connected") &&
+			json_get_time_ns(row, "since") > json_integer_value(json_object_get(newest, key)))
+			json_field_set(newest, key, json_integer(json_get_time_ns(row, "since")));
 		json_decref(identity);
 	}
 	for (size_t i = 0; i < json_array_size(rows); i++) {
@@ -435,7 +442,7 @@ static void triggers_find_disconnect(struct search *s)
 		if (!client_has_disconnected(row) || !search_take_group(s, row)) continue;
 		json_t *identity = client_identity_new(row);
 		const char *key = json_string_value(json_array_get(identity, 0));
-		int64_t left_ns = reply_time_ns(row, "left");
+		int64_t left_ns = json_get_time_ns(row, "left");
 		if (key) {
 			bool is_back = json_integer_value(json_object_get(newest, key)) >= left_ns;
 			search_print_client(s, row, json_string_value(json_array_get(identity, 1)));
@@ -465,12 +472,13 @@ static void triggers_find_disk(struct search *s)
 	json_t *nodes = search_rows(s, SOURCE_DOCTOR, "nodes");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *row = json_array_get(nodes, i);
-		long long total = reply_number(row, "disk_total");
-		unsigned disk = percent_of(total - reply_number(row, "disk_free"), total);
-		unsigned store = percent_of(reply_number(row, "storage_used"), reply_number(row, "storage_limit"));
+		long long total = json_get_number(row, "disk_total");
+		unsigned disk = percent_of(total - json_get_number(row, "disk_free"), total);
+		unsigned store =
+			percent_of(json_get_number(row, "storage_used"), json_get_number(row, "storage_limit"));
 		if (u64_max(disk, store) < s->definition->disk_percent) continue;
-		buf_printf(&s->text, "node %s uses %u %% of %s", reply_text(row, "name"), disk >= store ? disk : store,
-			disk >= store ? "its disk" : "its max_file_store");
+		buf_printf(&s->text, "node %s uses %u %% of %s", json_get_text(row, "name"),
+			disk >= store ? disk : store, disk >= store ? "its disk" : "its max_file_store");
 		buf_append_str(&s->remedy, "shorten the retention of stations, purge them, or add space");
 		search_add(s, row);
 	}
@@ -481,9 +489,10 @@ static void triggers_find_memory(struct search *s)
 	json_t *nodes = search_rows(s, SOURCE_DOCTOR, "nodes");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *row = json_array_get(nodes, i);
-		unsigned percent = percent_of(reply_number(row, "memory_used"), reply_number(row, "memory_budget"));
+		unsigned percent =
+			percent_of(json_get_number(row, "memory_used"), json_get_number(row, "memory_budget"));
 		if (percent < s->definition->memory_percent) continue;
-		buf_printf(&s->text, "node %s uses %u %% of its memory_budget", reply_text(row, "name"), percent);
+		buf_printf(&s->text, "node %s uses %u %% of its memory_budget", json_get_text(row, "name"), percent);
 		buf_append_str(&s->remedy, "look for a slow subscriber or a slow disk, or raise memory_budget");
 		search_add(s, row);
 	}
@@ -494,8 +503,8 @@ static void triggers_find_node_down(struct search *s)
 	json_t *members = search_rows(s, SOURCE_CLUSTER, "cluster.members");
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		json_t *row = json_array_get(members, i);
-		if (reply_flag(row, "online")) continue;
-		buf_printf(&s->text, "node %s is down", reply_text(row, "name"));
+		if (json_get_flag(row, "online")) continue;
+		buf_printf(&s->text, "node %s is down", json_get_text(row, "name"));
 		buf_append_str(
 			&s->remedy, "start it, or remove it with `thebes cluster remove` if it is lost for good");
 		search_add(s, row);
@@ -508,14 +517,14 @@ static void triggers_find_unplaced(struct search *s)
 	json_t *rows = search_rows(s, SOURCE_BALANCE, "unplaced"), *seen = json_object();
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		if (json_object_get(seen, reply_text(row, "from"))) continue;
-		reply_set(seen, reply_text(row, "from"), json_true());
+		if (json_object_get(seen, json_get_text(row, "from"))) continue;
+		json_field_set(seen, json_get_text(row, "from"), json_true());
 		buf_printf(&s->text, "%s, among them %s: node %s, and %s",
-			reply_flag(row, "lacks_replica") ? "streams lack a replica"
-							 : "streams have a replica that cannot move",
-			reply_text(row, "stream"), reply_text(row, "reason"), reply_text(row, "obstacle"));
+			json_get_flag(row, "lacks_replica") ? "streams lack a replica"
+							    : "streams have a replica that cannot move",
+			json_get_text(row, "stream"), json_get_text(row, "reason"), json_get_text(row, "obstacle"));
 		const struct condition c = { .trigger = s->trigger,
-			.node = reply_text(row, "from"),
+			.node = json_get_text(row, "from"),
 			.text = buf_str(&s->text),
 			.remedy = "`thebes cluster balance` lists them; add a node that suits them, or lower their "
 				  "replicas" };
@@ -531,12 +540,12 @@ static void triggers_find_unplaced(struct search *s)
 static enum trigger finding_trigger(const struct alert_definition *d, json_t *finding)
 {
 	enum trigger t = TRIGGER_doctor;
-	if (reply_is(finding, "check", "node_down")) t = TRIGGER_node_down;
-	if (reply_is(finding, "check", "stream_damaged") || reply_is(finding, "check", "store_damaged"))
+	if (json_field_is(finding, "check", "node_down")) t = TRIGGER_node_down;
+	if (json_field_is(finding, "check", "stream_damaged") || json_field_is(finding, "check", "store_damaged"))
 		t = TRIGGER_damage;
-	if (reply_is(finding, "check", "tier_failing")) t = TRIGGER_tier;
-	if (slice_has_prefix(reply_slice(finding, "check"), SLICE("dead_letters_")) ||
-		reply_is(finding, "check", "group_stopped"))
+	if (json_field_is(finding, "check", "tier_failing")) t = TRIGGER_tier;
+	if (slice_has_prefix(json_get_slice(finding, "check"), SLICE("dead_letters_")) ||
+		json_field_is(finding, "check", "group_stopped"))
 		t = TRIGGER_dead_letters;
 	return d->triggers >> t & 1 ? t : TRIGGER_doctor;
 }
@@ -544,9 +553,9 @@ static enum trigger finding_trigger(const struct alert_definition *d, json_t *fi
 /* The id of a finding about a node is CHECK/NODE, or CHECK/NODE/PART. A condition has the first two by themselves. */
 static const char *finding_identity(json_t *finding)
 {
-	const char *id = reply_text(finding, "id");
-	size_t head_bytes = strlen(reply_text(finding, "check")) + 1 + strlen(reply_text(finding, "node"));
-	return reply_field(finding, "station") ? id : id + size_min(head_bytes, strlen(id));
+	const char *id = json_get_text(finding, "id");
+	size_t head_bytes = strlen(json_get_text(finding, "check")) + 1 + strlen(json_get_text(finding, "node"));
+	return json_get_field(finding, "station") ? id : id + size_min(head_bytes, strlen(id));
 }
 
 static void search_add_findings(struct search *s, bool is_critical_only)
@@ -555,14 +564,14 @@ static void search_add_findings(struct search *s, bool is_critical_only)
 	for (size_t i = 0; i < json_array_size(findings); i++) {
 		json_t *row = json_array_get(findings, i);
 		if (finding_trigger(s->definition, row) != s->trigger || (!search_take_group(s, row) && s->group.n) ||
-			(is_critical_only && !reply_is(row, "severity", "critical")))
+			(is_critical_only && !json_field_is(row, "severity", "critical")))
 			continue;
 		struct condition c = search_take_condition(s, row, "node");
 		c.identity = finding_identity(row);
-		c.check = reply_text(row, "check");
-		c.severity = reply_text(row, "severity");
-		c.text = reply_text(row, "summary");
-		c.remedy = reply_text(row, "remedy");
+		c.check = json_get_text(row, "check");
+		c.severity = json_get_text(row, "severity");
+		c.text = json_get_text(row, "summary");
+		c.remedy = json_get_text(row, "remedy");
 		observation_add(s->observation, &c);
 	}
 }
@@ -584,11 +593,11 @@ static bool names_have(json_t *names, const char *name)
  * any stream, and have any member. */
 static bool answer_lacks_running_node(const struct answers *a, enum source source)
 {
-	json_t *nodes = reply_field(a->of[SOURCE_DOCTOR], "nodes");
+	json_t *nodes = json_get_field(a->of[SOURCE_DOCTOR], "nodes");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		if (reply_flag(node, "is_up") &&
-			names_have(reply_field(a->of[source], "missing"), reply_text(node, "name")))
+		if (json_get_flag(node, "is_up") &&
+			names_have(json_get_field(a->of[source], "missing"), json_get_text(node, "name")))
 			return true;
 	}
 	return false;
@@ -596,12 +605,12 @@ static bool answer_lacks_running_node(const struct answers *a, enum source sourc
 
 static void observation_hide_unreported(struct observation *o, json_t *doctor)
 {
-	json_t *findings = reply_field(doctor, "findings"), *missing = reply_field(doctor, "missing");
-	json_t *cut = reply_field(doctor, "cut");
+	json_t *findings = json_get_field(doctor, "findings"), *missing = json_get_field(doctor, "missing");
+	json_t *cut = json_get_field(doctor, "cut");
 	for (size_t i = 0; i < json_array_size(findings); i++) {
 		json_t *row = json_array_get(findings, i);
-		if (reply_is(row, "check", "stream_unavailable") || reply_is(row, "check", "stream_damaged"))
-			observation_hide_station(o, reply_text(row, "account"), reply_text(row, "station"));
+		if (json_field_is(row, "check", "stream_unavailable") || json_field_is(row, "check", "stream_damaged"))
+			observation_hide_station(o, json_get_text(row, "account"), json_get_text(row, "station"));
 	}
 	for (size_t i = 0; i < json_array_size(missing); i++)
 		observation_hide_node(o, json_string_value(json_array_get(missing, i)));
@@ -618,15 +627,15 @@ const char *triggers_find(struct observation *o, const struct alert_definition *
 	};
 	const unsigned need_values = TRIGGER_BIT(lag) | TRIGGER_BIT(dead_letters) | TRIGGER_BIT(no_members);
 	json_t *doctor = answers->of[SOURCE_DOCTOR];
-	bool is_cut = reply_flag(doctor, "values_cut");
+	bool is_cut = json_get_flag(doctor, "values_cut");
 	bool is_partial = answer_lacks_running_node(answers, SOURCE_DOCTOR) ||
-			  names_have(reply_field(doctor, "cut"), "stream_unavailable");
+			  names_have(json_get_field(doctor, "cut"), "stream_unavailable");
 	struct search s = { .observation = o, .definition = d, .answers = answers };
 	unsigned answered = 0;
 	for (enum source source = 0; source < SOURCE_COUNT; source++)
 		if (answers->of[source]) answered |= 1U << source;
 	if (answer_lacks_running_node(answers, SOURCE_MEMBERS)) answered &= ~(1U << SOURCE_MEMBERS);
-	if (reply_flag(answers->of[SOURCE_BALANCE], "pending")) answered &= ~(1U << SOURCE_BALANCE);
+	if (json_get_flag(answers->of[SOURCE_BALANCE], "pending")) answered &= ~(1U << SOURCE_BALANCE);
 	observation_hide_unreported(o, doctor);
 	for (s.trigger = 0; s.trigger < TRIGGER_COUNT; s.trigger++) {
 		unsigned bit = 1U << s.trigger, sources = trigger_rows[s.trigger].sources;

@@ -225,13 +225,13 @@ static void watch_request_done(struct local_call *call, enum err result, const s
 	bool has_more = false;
 	w->answers.wall_ns = io_wall_ns(w->courier.alerts->io);
 	if (w->last_check_start_ns) w->answers.unchecked_ns = io_now_ns(w->courier.alerts->io) - w->last_check_start_ns;
-	if (page && (!reply_field(page, "error") || source_error_is_empty(page))) {
+	if (page && (!json_get_field(page, "error") || source_error_is_empty(page))) {
 		answer_add_page(&w->answers.of[q->source], page);
 		has_more = watch_request_send(q, page);
 	} else {
 		struct buf why = { 0 };
 		buf_printf(&why, "its last check failed: %s",
-			page ? reply_text(page, "error.description")
+			page ? json_get_text(page, "error.description")
 			     : err_text(result == OK ? ERR_NOT_LEADER : result));
 		watch_request_fail(q, &why);
 	}

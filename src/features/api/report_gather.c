@@ -38,7 +38,7 @@ void report_gather_cancel(struct report_gathering *g)
 static bool nodes_have(json_t *nodes, const char *name)
 {
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		if (reply_is(json_array_get(nodes, i), "node", name)) return true;
+		if (json_field_is(json_array_get(nodes, i), "node", name)) return true;
 	return false;
 }
 
@@ -57,10 +57,10 @@ static json_t *round_missing(const struct gather_round *round)
 static void round_add_answer(struct gather_round *round, struct slice text)
 {
 	json_t *answer = js_json_load_reply(text);
-	const char *name = reply_text(answer, "node");
+	const char *name = json_get_text(answer, "node");
 	size_t at = 0;
 	while (at < json_array_size(round->nodes) &&
-		strcmp(reply_text(json_array_get(round->nodes, at), "node"), name) < 0)
+		strcmp(json_get_text(json_array_get(round->nodes, at), "node"), name) < 0)
 		at++;
 	if (*name) (void)json_array_insert(round->nodes, at, answer);
 	json_decref(answer);
@@ -191,14 +191,14 @@ void api_answer_report(struct api_request *r, json_t *members)
 void report_question_set_remote(json_t *question, const struct auth_session *s)
 {
 	if (s->remote > AUTH_REMOTE_MANAGEMENT)
-		reply_set(question, "remote", json_integer(s->remote));
+		json_field_set(question, "remote", json_integer(s->remote));
 	else
 		(void)json_object_del(question, "remote");
 }
 
 bool report_question_session(struct auth_session *s, struct account *account, const json_t *question)
 {
-	if (!auth_session_of_user(s, account, reply_slice(question, "user"))) return false;
-	s->remote = (uint8_t)u64_min(reply_count(question, "remote"), AUTH_REMOTE_UNKNOWN);
+	if (!auth_session_of_user(s, account, json_get_slice(question, "user"))) return false;
+	s->remote = (uint8_t)u64_min(json_get_count(question, "remote"), AUTH_REMOTE_UNKNOWN);
 	return true;
 }

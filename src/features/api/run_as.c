@@ -86,7 +86,7 @@ bool api_run_as_put(struct api_request *r, const struct object *old, const json_
 
 bool api_run_as_restore(struct api_request *r, json_t *fields, struct slice owner)
 {
-	if (owner.n == 0 || !slice_eq(reply_slice(fields, RUN_AS_KEY), owner)) {
+	if (owner.n == 0 || !slice_eq(json_get_slice(fields, RUN_AS_KEY), owner)) {
 		(void)json_object_del(fields, RUN_AS_KEY);
 		return true;
 	}
@@ -111,13 +111,13 @@ int64_t api_owner_expiry_ns(struct auth *auth, const struct object *o)
 void api_owner_expiry_set(json_t *status, struct auth *auth, const struct object *o)
 {
 	const int64_t ns = api_owner_expiry_ns(auth, o);
-	if (ns) reply_set(status, "owner_expires", reply_time_new(ns));
+	if (ns) json_field_set(status, "owner_expires", json_time_new(ns));
 }
 
 void api_owner_expiry_put(struct buf *fields, struct auth *auth, const struct object *o)
 {
 	const int64_t ns = api_owner_expiry_ns(auth, o);
-	json_t *time = ns ? reply_time_new(ns) : NULL;
+	json_t *time = ns ? json_time_new(ns) : NULL;
 	if (time) json_put_str(fields, "owner_expires", json_string_value(time));
 	json_decref(time);
 }

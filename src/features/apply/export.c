@@ -115,7 +115,7 @@ static void secret_write(struct writer *w, const struct apply_entry *e, const ch
 		name.n = n;
 		buf_printf(&name, "_%u", number);
 	}
-	reply_set(w->variables, buf_str(&name), json_true());
+	json_field_set(w->variables, buf_str(&name), json_true());
 	writer_begin(w, key, YAML_FLOW_MAPPING_STYLE);
 	writer_text(w, "env");
 	writer_text(w, buf_str(&name));

@@ -152,7 +152,7 @@ json_t *apply_fields_tidy(const struct apply_field *table, json_t *fields)
 	for (const struct apply_field *f = table; f->key; f++) {
 		json_t *value = json_object_get(fields, f->key);
 		if (value && f->type != APPLY_SECRET && !value_is_implied(f, value))
-			reply_set(tidy, f->key, json_incref(value));
+			json_field_set(tidy, f->key, json_incref(value));
 	}
 	return tidy;
 }

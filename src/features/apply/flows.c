@@ -42,9 +42,9 @@ static const struct apply_field flow_fields[] = {
 /* Returns the target with doubled braces if the stored flow takes those of its connector's resource literally, else NULL. */
 static json_t *flow_escaped_target(json_t *stored)
 {
-	const char *to = reply_text(stored, "to");
+	const char *to = json_get_text(stored, "to");
 	struct buf text = { 0 };
-	if (reply_flag(stored, "computed") || to[strcspn(to, ":{")] != ':' || !strchr(to, '{')) return NULL;
+	if (json_get_flag(stored, "computed") || to[strcspn(to, ":{")] != ':' || !strchr(to, '{')) return NULL;
 	for (; *to; to++) {
 		buf_append_byte(&text, (uint8_t)*to);
 		if (*to == '{' || *to == '}') buf_append_byte(&text, (uint8_t)*to);
@@ -57,26 +57,26 @@ static json_t *flow_escaped_target(json_t *stored)
 /* Returns the fields as the server would store them. A target that does not change keeps the meaning of its braces. */
 static json_t *flow_stored_fields(const struct apply_entry *e, json_t *given)
 {
-	json_t *fields = flow_fields_merge(NULL, given, 1), *stored = reply_field(e->server, "definition");
-	if (json_equal(reply_field(given, "to"), reply_field(stored, "to")) && !reply_flag(stored, "computed"))
+	json_t *fields = flow_fields_merge(NULL, given, 1), *stored = json_get_field(e->server, "definition");
+	if (json_equal(json_get_field(given, "to"), json_get_field(stored, "to")) && !json_get_flag(stored, "computed"))
 		(void)json_object_del(fields, "computed");
 	return fields;
 }
 
 static void flow_take(struct apply_job *job, json_t *item)
 {
-	struct apply_entry *e = apply_entry_of(job, APPLY_FLOW, NULL, reply_text(item, "name"));
-	apply_entry_found(e, json_incref(reply_field(item, "definition")), item);
-	json_t *escaped = job->is_export ? flow_escaped_target(reply_field(item, "definition")) : NULL;
-	if (escaped) reply_set(e->current, "to", escaped);
+	struct apply_entry *e = apply_entry_of(job, APPLY_FLOW, NULL, json_get_text(item, "name"));
+	apply_entry_found(e, json_incref(json_get_field(item, "definition")), item);
+	json_t *escaped = job->is_export ? flow_escaped_target(json_get_field(item, "definition")) : NULL;
+	if (escaped) json_field_set(e->current, "to", escaped);
 }
 
 static void flow_settle(struct apply_job *job, struct apply_entry *e)
 {
 	struct js_error error;
-	json_t *stored = reply_field(e->server, "definition"), *escaped = flow_escaped_target(stored);
-	if (json_equal(escaped, reply_field(e->wanted, "to")))
-		reply_set(e->wanted, "to", json_incref(reply_field(stored, "to")));
+	json_t *stored = json_get_field(e->server, "definition"), *escaped = flow_escaped_target(stored);
+	if (json_equal(escaped, json_get_field(e->wanted, "to")))
+		json_field_set(e->wanted, "to", json_incref(json_get_field(stored, "to")));
 	json_decref(escaped);
 	json_t *fields = flow_stored_fields(e, e->wanted);
 	if (!flow_check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(job, e, error.text);
@@ -114,7 +114,7 @@ static void function_need(struct apply_job *job, struct apply_entry *e, const ch
 	struct slice name = slice_of(text, strcspn(text, "@"));
 	const struct apply_entry *function = apply_need(job, e, "function", APPLY_FUNCTION, name);
 	if (!function || function->current || !text[name.n] || apply_pin_is_open(text)) return;
-	if (reply_field(function->wanted, "versions"))
+	if (json_get_field(function->wanted, "versions"))
 		(void)apply_refuse(
 			job, e, "function", "function %s is new, so it has only its `versions`", function->name);
 	else if (strcmp(text + name.n, "@1") != 0)
@@ -127,9 +127,9 @@ static void flow_refer(struct apply_job *job, struct apply_entry *e)
 	for (size_t i = 0; i < json_array_size(from); i++) place_need(job, e, "from", json_array_get(from, i));
 	place_need(job, e, "to", json_object_get(fields, "to"));
 	place_need(job, e, "else", json_object_get(fields, "else"));
-	if (!slice_has_prefix(reply_slice(fields, "call"), SLICE(FLOW_CALL_NATS ":")))
+	if (!slice_has_prefix(json_get_slice(fields, "call"), SLICE(FLOW_CALL_NATS ":")))
 		place_need(job, e, "call", json_object_get(fields, "call"));
-	function_need(job, e, reply_text(fields, "function"));
+	function_need(job, e, json_get_text(fields, "function"));
 	apply_owner_need(job, e);
 }
 
@@ -152,8 +152,8 @@ static void flow_verify(struct apply_job *job, struct apply_entry *e)
 static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	const json_t *warnings = json_object_get(answer, "warnings");
-	if (apply_check(job, e, answer) && reply_is(answer, "state", "waiting"))
-		apply_warn(job, e, "it waits: %s", reply_text(answer, "trouble"));
+	if (apply_check(job, e, answer) && json_field_is(answer, "state", "waiting"))
+		apply_warn(job, e, "it waits: %s", json_get_text(answer, "trouble"));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		apply_warn(job, e, "%s", json_string_value(json_array_get(warnings, i)));
 	apply_owner_warn(job, e, answer);
@@ -162,15 +162,16 @@ static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *a
 static void flow_write(struct apply_job *job, struct apply_entry *e)
 {
 	bool is_new = e->action == APPLY_CREATE;
-	if (apply_pin_is_open(reply_text(e->wanted, "function"))) apply_flow_pin(job, e);
+	if (apply_pin_is_open(json_get_text(e->wanted, "function"))) apply_flow_pin(job, e);
 	json_t *body = is_new ? json_copy(e->wanted)
-			      : json_pack("{s:I}", "expected_revision", reply_number(e->server, "revision"));
+			      : json_pack("{s:I}", "expected_revision", json_get_number(e->server, "revision"));
 	for (const struct apply_field *f = flow_fields; f->key && !is_new; f++) {
 		json_t *value = json_object_get(e->wanted, f->key);
-		if (apply_entry_changes(e, f->key)) reply_set(body, f->key, value ? json_incref(value) : json_null());
+		if (apply_entry_changes(e, f->key))
+			json_field_set(body, f->key, value ? json_incref(value) : json_null());
 	}
 	if (!is_new && flow_state_difference(e->current, e->wanted))
-		reply_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
+		json_field_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
 	apply_send(job, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
 }

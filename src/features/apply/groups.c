@@ -15,7 +15,8 @@ static const struct apply_field group_fields[] = {
 
 static void fields_name_key(json_t *fields)
 {
-	if (reply_is(fields, "ordered_by", "header:" KEY_HEADER)) reply_set(fields, "ordered_by", json_string("key"));
+	if (json_field_is(fields, "ordered_by", "header:" KEY_HEADER))
+		json_field_set(fields, "ordered_by", json_string("key"));
 }
 
 /* ---- the defaults of the station ---- */
@@ -23,21 +24,21 @@ static void fields_name_key(json_t *fields)
 /* Fields leave out "no limit" and "no delay". These name them where the station has other defaults. */
 static void fields_name_none(json_t *fields, json_t *station)
 {
-	if (reply_number(station, "default_max_deliveries") && !reply_field(fields, "max_deliveries"))
-		reply_set(fields, "max_deliveries", json_integer(0));
-	if (json_array_size(reply_field(station, "default_retry_delay")) && !reply_field(fields, "retry_delay"))
-		reply_set(fields, "retry_delay", json_array());
+	if (json_get_number(station, "default_max_deliveries") && !json_get_field(fields, "max_deliveries"))
+		json_field_set(fields, "max_deliveries", json_integer(0));
+	if (json_array_size(json_get_field(station, "default_retry_delay")) && !json_get_field(fields, "retry_delay"))
+		json_field_set(fields, "retry_delay", json_array());
 }
 
 /* Gives a group of the file the values that the server would give it, so that the next plan has no change. */
 static void fields_take_defaults(json_t *fields, json_t *station)
 {
-	const uint64_t deliveries = (uint64_t)reply_number(station, "default_max_deliveries");
-	const size_t backoff_count = json_array_size(reply_field(fields, "backoff"));
-	if (deliveries && !reply_field(fields, "max_deliveries"))
-		reply_set(fields, "max_deliveries", json_integer((json_int_t)u64_max(deliveries, backoff_count)));
-	if (backoff_count == 0 && !reply_field(fields, "retry_delay"))
-		(void)json_object_set(fields, "retry_delay", reply_field(station, "default_retry_delay"));
+	const uint64_t deliveries = (uint64_t)json_get_number(station, "default_max_deliveries");
+	const size_t backoff_count = json_array_size(json_get_field(fields, "backoff"));
+	if (deliveries && !json_get_field(fields, "max_deliveries"))
+		json_field_set(fields, "max_deliveries", json_integer((json_int_t)u64_max(deliveries, backoff_count)));
+	if (backoff_count == 0 && !json_get_field(fields, "retry_delay"))
+		(void)json_object_set(fields, "retry_delay", json_get_field(station, "default_retry_delay"));
 }
 
 /* ---- groups ---- */
@@ -57,11 +58,11 @@ static void groups_listed(struct apply_job *job, struct apply_entry *station, js
 	if (!apply_check_read(job, APPLY_GROUP, station, answer)) station->has_groups = false;
 	for (size_t i = 0; i < json_array_size(reports); i++) {
 		json_t *report = json_array_get(reports, i);
-		const char *name = reply_text(report, "group");
-		if (reply_flag(report, "temporary") || apply_station_name_problem(name) ||
+		const char *name = json_get_text(report, "group");
+		if (json_get_flag(report, "temporary") || apply_station_name_problem(name) ||
 			strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 			continue;
-		if (reply_flag(report, "custom") && !group_is_wanted(job, station, name)) {
+		if (json_get_flag(report, "custom") && !group_is_wanted(job, station, name)) {
 			if (job->is_export)
 				apply_warn(job, station,
 					"%s is left out: it has a filter, push delivery or another ack policy", name);
@@ -69,11 +70,11 @@ static void groups_listed(struct apply_job *job, struct apply_entry *station, js
 		}
 		struct apply_entry *e = apply_entry_of(job, APPLY_GROUP, station, name);
 		json_t *fields = json_copy(report);
-		if (json_array_size(reply_field(report, "backoff"))) (void)json_object_del(fields, "ack_wait");
+		if (json_array_size(json_get_field(report, "backoff"))) (void)json_object_del(fields, "ack_wait");
 		fields_name_key(fields);
 		apply_entry_found(e, fields, NULL);
 		if (job->is_export) fields_name_none(e->current, station->current);
-		e->is_partial = reply_number(report, "missing_partitions") > 0 && !reply_flag(report, "custom");
+		e->is_partial = json_get_number(report, "missing_partitions") > 0 && !json_get_flag(report, "custom");
 	}
 }
 
@@ -103,12 +104,12 @@ static void group_settle(struct apply_job *job, struct apply_entry *e)
 {
 	struct position position;
 	fields_take_defaults(e->wanted, e->station->wanted);
-	size_t deliveries = (size_t)reply_number(e->wanted, "max_deliveries");
+	size_t deliveries = (size_t)json_get_number(e->wanted, "max_deliveries");
 	json_decref(group_changes(job, e, json_copy(e->wanted)));
 	if (!group_position(e, &position)) (void)apply_refuse(job, e, "from", "from must be first, new or a sequence");
 	if (position.kind == POSITION_SEQUENCE && position.seq > 1 && !e->station->current)
 		(void)apply_refuse(job, e, "from", "from is beyond the end of the new station");
-	if (deliveries && json_array_size(reply_field(e->wanted, "backoff")) > deliveries)
+	if (deliveries && json_array_size(json_get_field(e->wanted, "backoff")) > deliveries)
 		(void)apply_refuse(job, e, "backoff", "backoff has more delays than max_deliveries");
 	fields_name_key(e->wanted);
 }
@@ -117,10 +118,10 @@ static void group_verify(struct apply_job *job, struct apply_entry *e)
 {
 	(void)job;
 	if (e->action == APPLY_UPDATE && e->is_partial) apply_note(e, "some partitions lack it");
-	if (e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && reply_field(e->wanted, "where") &&
-		reply_is(e->station->current, "retention", "ack"))
+	if (e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where") &&
+		json_field_is(e->station->current, "retention", "ack"))
 		apply_note(e, "stored messages that it now skips are removed, unless another group needs them");
-	if (e->action == APPLY_REMOVE && reply_is(e->station->current, "retention", "ack"))
+	if (e->action == APPLY_REMOVE && json_field_is(e->station->current, "retention", "ack"))
 		apply_note(e, "with its position, and the messages that only it still needs");
 	else if (e->action == APPLY_REMOVE)
 		apply_note(e, "with its position");
@@ -137,7 +138,7 @@ static json_t *group_settings_in_full(const struct apply_entry *e)
 	json_t *given = json_pack("{s:s,s:s,s:[]}", "where", "", "rate", "", "retry_delay");
 	for (const struct apply_field *f = group_fields; f->key; f++)
 		(void)json_object_set_new(given, f->key, apply_field_value(f, e->wanted));
-	if (reply_field(given, "backoff")) (void)json_object_del(given, "ack_wait");
+	if (json_get_field(given, "backoff")) (void)json_object_del(given, "ack_wait");
 	return given;
 }
 
@@ -146,7 +147,7 @@ static void group_write(struct apply_job *job, struct apply_entry *e)
 	struct position position;
 	if (e->action == APPLY_UPDATE && json_object_size(e->changed)) {
 		json_t *update = group_body(e);
-		reply_set(update, "changes", group_changes(job, e, group_settings_in_full(e)));
+		json_field_set(update, "changes", group_changes(job, e, group_settings_in_full(e)));
 		apply_send(job, e, update, NULL, "THEBES.GROUP.UPDATE");
 	}
 	if (e->action == APPLY_UPDATE && !e->is_partial) return;
@@ -155,11 +156,11 @@ static void group_write(struct apply_job *job, struct apply_entry *e)
 		json_t *given = json_copy(e->wanted);
 		fields_name_none(given, e->station->wanted);
 		fields_name_none(given, e->station->current); /* its change may wait for this group */
-		reply_set(body, "changes", group_changes(job, e, given));
+		json_field_set(body, "changes", group_changes(job, e, given));
 	}
-	if (e->action == APPLY_CREATE && reply_field(e->wanted, "from") && group_position(e, &position)) {
-		reply_set(body, "start", json_object());
-		position_apply(&position, reply_field(body, "start"));
+	if (e->action == APPLY_CREATE && json_get_field(e->wanted, "from") && group_position(e, &position)) {
+		json_field_set(body, "start", json_object());
+		position_apply(&position, json_get_field(body, "start"));
 	}
 	apply_send(job, e, body, NULL, "THEBES.GROUP.CREATE");
 }

@@ -44,7 +44,7 @@ struct apply_entry *apply_entry_of(
 			job->entries = mem_realloc(job->entries, size_max(2 * count, 1) * sizeof(struct apply_entry *));
 		e = job->entries[count] = NEW(struct apply_entry);
 		*e = (struct apply_entry) { .kind = kind, .name = mem_strdup(name), .station = station };
-		reply_set(job->sections[kind].index, buf_str(&key), json_integer((json_int_t)count));
+		json_field_set(job->sections[kind].index, buf_str(&key), json_integer((json_int_t)count));
 	}
 	buf_deinit(&key);
 	return e;
@@ -74,7 +74,10 @@ bool apply_entry_changes(const struct apply_entry *e, const char *key) { return 
 
 /* ---- problems and warnings ---- */
 
-bool apply_has_problems(const struct apply_job *job) { return json_array_size(reply_field(job->result, "problems")); }
+bool apply_has_problems(const struct apply_job *job)
+{
+	return json_array_size(json_get_field(job->result, "problems"));
+}
 
 /* A text that was cut may end within a character. */
 static json_t *sentence_new(const struct apply_entry *e, const char *format, va_list ap) printf_like(2, 0);
@@ -97,18 +100,18 @@ static json_t *sentence_new(const struct apply_entry *e, const char *format, va_
 
 static void problem_add(struct apply_job *job, struct apply_entry *e, unsigned line, json_t *message /* taken */)
 {
-	json_t *problems = reply_field(job->result, "problems"), *problem = json_pack("{s:o}", "message", message);
-	if (line) reply_set(problem, "line", json_integer(line));
+	json_t *problems = json_get_field(job->result, "problems"), *problem = json_pack("{s:o}", "message", message);
+	if (line) json_field_set(problem, "line", json_integer(line));
 	if (e) {
 		struct buf name = { 0 };
 		apply_entry_print_name(&name, e);
-		reply_set(problem, "kind", json_string(apply_kinds[e->kind]->word));
-		reply_set(problem, "name", json_string(buf_str(&name)));
+		json_field_set(problem, "kind", json_string(apply_kinds[e->kind]->word));
+		json_field_set(problem, "name", json_string(buf_str(&name)));
 		buf_deinit(&name);
 		e->has_problems = true;
 	}
 	size_t at = json_array_size(problems);
-	while (at > 0 && reply_number(json_array_get(problems, at - 1), "line") > line) at--;
+	while (at > 0 && json_get_number(json_array_get(problems, at - 1), "line") > line) at--;
 	if (json_array_size(problems) < APPLY_PROBLEMS_MAX) (void)json_array_insert(problems, at, problem);
 	json_decref(problem);
 }
@@ -147,7 +150,7 @@ void apply_warn(struct apply_job *job, const struct apply_entry *e, const char *
 {
 	va_list ap;
 	va_start(ap, format);
-	(void)json_array_append_new(reply_field(job->result, "warnings"), sentence_new(e, format, ap));
+	(void)json_array_append_new(json_get_field(job->result, "warnings"), sentence_new(e, format, ap));
 	va_end(ap);
 }
 
@@ -157,8 +160,9 @@ void apply_note(struct apply_entry *e, const char *format, ...)
 	va_start(ap, format);
 	json_t *note = sentence_new(NULL, format, ap);
 	va_end(ap);
-	const char *earlier = reply_text(e->change, "note");
-	reply_set(e->change, "note", json_sprintf("%s%s%s", earlier, *earlier ? "; " : "", json_string_value(note)));
+	const char *earlier = json_get_text(e->change, "note");
+	json_field_set(
+		e->change, "note", json_sprintf("%s%s%s", earlier, *earlier ? "; " : "", json_string_value(note)));
 	json_decref(note);
 }
 
@@ -207,30 +211,30 @@ struct apply_call *apply_send(struct apply_job *job, struct apply_entry *e, json
 
 bool apply_check(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
-	if (!reply_field(answer, "error")) return true;
-	if (!reply_field(job->result, "cause"))
-		reply_set(job->result, "cause", json_incref(reply_field(answer, "error")));
-	return apply_refuse(job, e, NULL, "%s", reply_text(answer, "error.description"));
+	if (!json_get_field(answer, "error")) return true;
+	if (!json_get_field(job->result, "cause"))
+		json_field_set(job->result, "cause", json_incref(json_get_field(answer, "error")));
+	return apply_refuse(job, e, NULL, "%s", json_get_text(answer, "error.description"));
 }
 
 /* The kind is not there for this user or this server, as opposed to a request that has failed. */
 static bool answer_is_refusal(json_t *answer)
 {
-	return reply_number(answer, "error.code") == STATUS_DENIED || reply_is_error(answer, JS_FORMAT_LEVEL) ||
+	return json_get_number(answer, "error.code") == STATUS_DENIED || reply_is_error(answer, JS_FORMAT_LEVEL) ||
 	       reply_is_error(answer, JS_USER_FORMAT_LEVEL);
 }
 
 bool apply_check_read(struct apply_job *job, enum apply_kind_id kind, struct apply_entry *e, json_t *answer)
 {
 	struct apply_section *s = &job->sections[kind];
-	const char *section = apply_kinds[kind]->section, *reason = reply_text(answer, "error.description");
-	if (!reply_field(answer, "error")) return true;
+	const char *section = apply_kinds[kind]->section, *reason = json_get_text(answer, "error.description");
+	if (!json_get_field(answer, "error")) return true;
 	/* A user with rights on stations may read their schemas, but not list them. */
 	bool is_needed = !job->is_export && (e || (s->wanted_count && kind != APPLY_SCHEMA));
 	if (e && (is_needed || !answer_is_refusal(answer))) return apply_check(job, e, answer);
 	if (is_needed || !answer_is_refusal(answer)) {
-		if (!reply_field(job->result, "cause"))
-			reply_set(job->result, "cause", json_incref(reply_field(answer, "error")));
+		if (!json_get_field(job->result, "cause"))
+			json_field_set(job->result, "cause", json_incref(json_get_field(answer, "error")));
 		return apply_refuse(job, NULL, NULL, "the %s cannot be read: %s", section, reason);
 	}
 	bool has_no_users = kind == APPLY_USER && job->caller.n == 0;
@@ -264,12 +268,12 @@ static void list_answered(struct apply_job *job, struct apply_entry *e, json_t *
 		(void)apply_refuse(job, NULL, NULL, "this server has no %s", apply_kinds[kind]->section);
 		return;
 	}
-	if (kind == APPLY_STATION) job->default_replicas = (unsigned)reply_number(answer, "default_replicas");
+	if (kind == APPLY_STATION) job->default_replicas = (unsigned)json_get_number(answer, "default_replicas");
 	for (size_t i = 0; i < json_array_size(items); i++) apply_kinds[kind]->take(job, json_array_get(items, i));
-	json_int_t next = reply_number(apply_call_body(job), "offset") + (json_int_t)json_array_size(items);
-	if (reply_field(answer, "next_offset"))
-		list_send(job, reply_number(answer, "next_offset"));
-	else if (json_array_size(items) && next < reply_number(answer, "total"))
+	json_int_t next = json_get_number(apply_call_body(job), "offset") + (json_int_t)json_array_size(items);
+	if (json_get_field(answer, "next_offset"))
+		list_send(job, json_get_number(answer, "next_offset"));
+	else if (json_array_size(items) && next < json_get_number(answer, "total"))
 		list_send(job, next);
 }
 
@@ -301,7 +305,7 @@ static void job_end_export(struct apply_job *job)
 {
 	struct buf text = { 0 };
 	apply_export(job, &text);
-	reply_set(job->result, "text", json_string(buf_str(&text)));
+	json_field_set(job->result, "text", json_string(buf_str(&text)));
 	buf_deinit(&text);
 	job_enter(job, APPLY_ENDED);
 }
@@ -309,7 +313,7 @@ static void job_end_export(struct apply_job *job)
 static void job_end_phase(struct apply_job *job)
 {
 	if (job->phase == APPLY_COMPARING) apply_stations_check_subjects(job);
-	if (job->phase == APPLY_CHANGING) reply_set(job->result, "applied", json_true());
+	if (job->phase == APPLY_CHANGING) json_field_set(job->result, "applied", json_true());
 	if (job->phase == APPLY_READING && job->is_export) {
 		job_end_export(job);
 	} else if (job->phase == APPLY_VERIFYING && apply_has_problems(job)) {
@@ -362,11 +366,11 @@ void apply_job_answer(struct apply_job *job, json_t *answer)
 	bool is_changing = job->phase == APPLY_CHANGING;
 	/* Further requests to a server that does not answer would each wait as long. */
 	if (apply_has_problems(job) && (is_changing || reply_is_error(answer, JS_STATION_NO_ANSWER))) {
-		if (is_changing) reply_set(e->change, "state", json_string("failed"));
+		if (is_changing) json_field_set(e->change, "state", json_string("failed"));
 		job_drop_calls(job);
 		job_enter(job, APPLY_ENDED);
 	} else if (is_changing && list_is_empty(&job->calls)) {
-		reply_set(e->change, "state", json_string("done"));
+		json_field_set(e->change, "state", json_string("done"));
 	}
 }
 

@@ -15,7 +15,8 @@ static void object_take(struct apply_job *job, enum apply_kind_id kind, json_t *
 {
 	json_t *fields = json_object_get(item, "fields");
 	if (fields) {
-		apply_entry_found(apply_entry_of(job, kind, NULL, reply_text(item, "name")), json_incref(fields), item);
+		apply_entry_found(
+			apply_entry_of(job, kind, NULL, json_get_text(item, "name")), json_incref(fields), item);
 		return;
 	}
 	json_t *refusal =
@@ -32,13 +33,13 @@ static json_t *object_outcome(const struct apply_entry *e)
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
 		json_t *secret = json_object_get(e->secrets, f->key);
 		if (json_is_string(secret))
-			reply_set(fields, f->key, json_incref(secret));
+			json_field_set(fields, f->key, json_incref(secret));
 		else if (!secret && apply_entry_has_secret(e, f->key))
-			reply_set(fields, f->key,
+			json_field_set(fields, f->key,
 				json_string(strcmp(f->key, "routing_key") == 0 ? KEPT_ROUTING_KEY : KEPT_SECRET));
 	}
-	if (reply_is(fields, "secret_headers", KEPT_SECRET)) (void)json_object_del(fields, "secret_headers");
-	if (reply_is(fields, "tls_key", KEPT_SECRET)) { /* the pair has passed the check before */
+	if (json_field_is(fields, "secret_headers", KEPT_SECRET)) (void)json_object_del(fields, "secret_headers");
+	if (json_field_is(fields, "tls_key", KEPT_SECRET)) { /* the pair has passed the check before */
 		(void)json_object_del(fields, "tls_key");
 		(void)json_object_del(fields, "tls_cert");
 	}
@@ -60,7 +61,7 @@ static void object_verify(struct apply_job *job, struct apply_entry *e)
 
 static void object_drop_secret(struct apply_entry *e, const char *key)
 {
-	if (!json_object_get(e->references, key)) reply_set(e->references, key, json_null());
+	if (!json_object_get(e->references, key)) json_field_set(e->references, key, json_null());
 }
 
 static void object_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
@@ -73,13 +74,13 @@ static void object_write(struct apply_job *job, struct apply_entry *e)
 	json_t *fields = json_copy(e->wanted);
 	(void)json_object_update(fields, e->secrets);
 	apply_send(job, e,
-		json_pack("{s:o,s:I}", "fields", fields, "expected_revision", reply_number(e->server, "revision")),
+		json_pack("{s:o,s:I}", "fields", fields, "expected_revision", json_get_number(e->server, "revision")),
 		object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
 }
 
 static void object_remove(struct apply_job *job, struct apply_entry *e)
 {
-	apply_send(job, e, json_pack("{s:I}", "expected_revision", reply_number(e->server, "revision")), NULL,
+	apply_send(job, e, json_pack("{s:I}", "expected_revision", json_get_number(e->server, "revision")), NULL,
 		"THEBES.OBJECT.DELETE.%s.%s", apply_kinds[e->kind]->word, e->name);
 }
 
@@ -105,15 +106,15 @@ static void connector_take(struct apply_job *job, json_t *item) { object_take(jo
 static void connector_move_password(struct apply_job *job, struct apply_entry *e)
 {
 	struct buf url = { 0 }, password = { 0 };
-	if (connector_url_split(&url, &password, reply_text(e->wanted, "url"))) {
+	if (connector_url_split(&url, &password, json_get_text(e->wanted, "url"))) {
 		json_t *text = slice_find(buf_slice(&password), 0) < 0 ? json_string(buf_str(&password)) : NULL;
 		if (!text)
 			(void)apply_refuse(job, e, "url", "the password in its url is not UTF-8 text");
 		else if (json_object_get(e->references, "secret"))
 			(void)apply_refuse(job, e, "secret", "its url has a password, so it can have no other secret");
 		else
-			reply_set(e->references, "secret", json_pack("{s:O}", "text", text));
-		reply_set(e->wanted, "url", json_string(buf_str(&url)));
+			json_field_set(e->references, "secret", json_pack("{s:O}", "text", text));
+		json_field_set(e->wanted, "url", json_string(buf_str(&url)));
 		json_decref(text);
 	}
 	buf_deinit(&url);
@@ -123,8 +124,8 @@ static void connector_move_password(struct apply_job *job, struct apply_entry *e
 static void connector_settle(struct apply_job *job, struct apply_entry *e)
 {
 	if (e->has_read_url) connector_move_password(job, e);
-	if (!*reply_text(e->wanted, "url")) (void)apply_refuse(job, e, "url", "it needs its url");
-	if (!*reply_text(e->wanted, "tls_cert")) object_drop_secret(e, "tls_key");
+	if (!*json_get_text(e->wanted, "url")) (void)apply_refuse(job, e, "url", "it needs its url");
+	if (!*json_get_text(e->wanted, "tls_cert")) object_drop_secret(e, "tls_key");
 }
 
 bool apply_connector_accepts(const struct apply_entry *e, bool is_source, struct slice resource, struct js_error *error)
@@ -167,7 +168,7 @@ static void tier_take(struct apply_job *job, json_t *item) { object_take(job, AP
 static void tier_settle(struct apply_job *job, struct apply_entry *e)
 {
 	(void)job;
-	if (*reply_text(e->wanted, "access_key")) return;
+	if (*json_get_text(e->wanted, "access_key")) return;
 	object_drop_secret(e, "secret");
 	object_drop_secret(e, "token");
 }
@@ -224,14 +225,14 @@ static void alert_take(struct apply_job *job, json_t *item) { object_take(job, A
 static void alert_settle(struct apply_job *job, struct apply_entry *e)
 {
 	(void)job;
-	const bool is_pagerduty = reply_is(e->wanted, "target", "pagerduty"),
-		   has_oauth = *reply_text(e->wanted, "token_url");
-	if (is_pagerduty || reply_is(e->wanted, "target", "email")) object_drop_secret(e, "url");
+	const bool is_pagerduty = json_field_is(e->wanted, "target", "pagerduty"),
+		   has_oauth = *json_get_text(e->wanted, "token_url");
+	if (is_pagerduty || json_field_is(e->wanted, "target", "email")) object_drop_secret(e, "url");
 	if (!is_pagerduty) object_drop_secret(e, "routing_key");
 	if (!has_oauth) object_drop_secret(e, "client_secret");
 	if (!has_oauth) object_drop_secret(e, "refresh_token");
-	if (!reply_is(e->wanted, "target", "webhook")) object_drop_secret(e, "signing_key");
-	if (has_oauth || !*reply_text(e->wanted, "login")) object_drop_secret(e, "password");
+	if (!json_field_is(e->wanted, "target", "webhook")) object_drop_secret(e, "signing_key");
+	if (has_oauth || !*json_get_text(e->wanted, "login")) object_drop_secret(e, "password");
 }
 
 const struct apply_kind apply_alerts = { .word = "alert",

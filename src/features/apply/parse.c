@@ -47,7 +47,7 @@ static yaml_node_t *node_at(struct parser *p, json_int_t index)
 static bool parser_goes_on(const struct parser *p)
 {
 	return p->job->text_bytes <= APPLY_TEXT_BYTES_MAX && p->job->entry_count <= APPLY_OBJECTS_MAX &&
-	       json_array_size(reply_field(p->job->result, "problems")) < APPLY_PROBLEMS_MAX;
+	       json_array_size(json_get_field(p->job->result, "problems")) < APPLY_PROBLEMS_MAX;
 }
 
 /* ---- mappings ---- */
@@ -87,7 +87,7 @@ static json_t *mapping_members(struct parser *p, struct apply_entry *e, const ya
 		else if (json_object_get(members, name))
 			(void)apply_refuse_at(p->job, e, node_line(key), "%.64s is given twice", name);
 		else
-			reply_set(members, name, json_pack("[i,i]", pair->value, (int)node_line(key)));
+			json_field_set(members, name, json_pack("[i,i]", pair->value, (int)node_line(key)));
 	}
 	(void)json_object_update_missing_new(members, merged);
 	return members;
@@ -159,7 +159,7 @@ static json_t *reference_parse(struct parser *p, struct apply_entry *e, const ya
 	json_t *member = json_object_size(members) == 1 ? json_object_get(members, key) : NULL;
 	if (member) reference = json_pack("{s:o}", key, scalar_parse(&name, member_node(p, member)));
 	json_decref(members);
-	if (*reply_text(reference, key)) return reference;
+	if (*json_get_text(reference, key)) return reference;
 	json_decref(reference);
 	return NULL;
 }
@@ -216,9 +216,9 @@ static void field_parse(struct parser *p, struct apply_entry *e, const char *key
 	const yaml_node_t *node = member_node(p, member);
 	json_t *value = value_parse(p, e, f, node);
 	struct buf form = { 0 };
-	reply_set(e->lines, key, json_integer(member_line(member)));
+	json_field_set(e->lines, key, json_integer(member_line(member)));
 	if (value) {
-		reply_set(f->type == APPLY_SECRET ? e->references : e->wanted, key, value);
+		json_field_set(f->type == APPLY_SECRET ? e->references : e->wanted, key, value);
 		return;
 	}
 	apply_field_print_form(&form, f);
@@ -255,14 +255,14 @@ static void reference_resolve(
 	json_t *text = NULL;
 	if (job->text_bytes <= APPLY_TEXT_BYTES_MAX) {
 		text = apply_reference_read(
-			job, reference, e->kind == APPLY_SCHEMA ? reply_text(e->wanted, "type") : NULL, &problem);
+			job, reference, e->kind == APPLY_SCHEMA ? json_get_text(e->wanted, "type") : NULL, &problem);
 		if (!text) apply_reference_miss(job, reference);
 		if (!text) (void)apply_refuse(job, e, f->key, "%s: %s", f->key, buf_str(&problem));
 	}
 	struct slice bytes = text ? slice_of_str(json_string_value(text)) : SLICE("");
 	bool keeps_end = f->type == APPLY_CONTENT || f->has_lines;
 	while (!keeps_end && bytes.n && (bytes.p[bytes.n - 1] == '\n' || bytes.p[bytes.n - 1] == '\r')) bytes.n--;
-	reply_set(holder, key, json_stringn((const char *)bytes.p, bytes.n));
+	json_field_set(holder, key, json_stringn((const char *)bytes.p, bytes.n));
 	json_decref(text);
 	buf_deinit(&problem);
 }
@@ -271,8 +271,8 @@ static void reference_resolve(
 static void content_set_type(struct apply_entry *e, json_t *reference)
 {
 	const char *type_key = e->kind == APPLY_SCHEMA ? "type" : "language";
-	const char *type = apply_type_of_file(e->kind, reply_text(reference, "file"));
-	if (type && !json_object_get(e->wanted, type_key)) reply_set(e->wanted, type_key, json_string(type));
+	const char *type = apply_type_of_file(e->kind, json_get_text(reference, "file"));
+	if (type && !json_object_get(e->wanted, type_key)) json_field_set(e->wanted, type_key, json_string(type));
 }
 
 static void field_resolve(struct apply_job *job, struct apply_entry *e, const struct apply_field *f)
@@ -297,7 +297,7 @@ static struct apply_entry *entry_begin(
 static void queue_expand(struct apply_job *job, struct apply_entry *station)
 {
 	struct settings s = { .given = json_incref(station->wanted) };
-	const bool needs_group = reply_flag(s.given, "queue") && station->group_count == 0;
+	const bool needs_group = json_get_flag(s.given, "queue") && station->group_count == 0;
 	if (!settings_expand_queue(&s)) (void)apply_refuse(job, station, "queue", "%s", buf_str(&s.problem));
 	settings_deinit(&s);
 	if (!needs_group) return;

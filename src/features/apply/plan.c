@@ -34,9 +34,9 @@ const char *apply_station_name_problem(const char *name)
 
 json_t *apply_reference_read(struct apply_job *job, json_t *reference, const char *schema_type, struct buf *problem)
 {
-	if (reply_field(reference, "text")) return json_incref(reply_field(reference, "text"));
-	bool is_file = reply_field(reference, "file") != NULL;
-	const struct apply_reference r = { is_file, reply_text(reference, is_file ? "file" : "env"), schema_type };
+	if (json_get_field(reference, "text")) return json_incref(json_get_field(reference, "text"));
+	bool is_file = json_get_field(reference, "file") != NULL;
+	const struct apply_reference r = { is_file, json_get_text(reference, is_file ? "file" : "env"), schema_type };
 	struct buf text = { 0 };
 	json_t *value = NULL;
 	if (job->text_bytes > APPLY_TEXT_BYTES_MAX) {
@@ -52,7 +52,7 @@ json_t *apply_reference_read(struct apply_job *job, json_t *reference, const cha
 
 void apply_reference_miss(struct apply_job *job, json_t *reference)
 {
-	json_t *missing = reply_field(job->result, "missing");
+	json_t *missing = json_get_field(job->result, "missing");
 	for (size_t i = 0; i < json_array_size(missing); i++)
 		if (json_equal(json_array_get(missing, i), reference)) return;
 	if (json_array_size(missing) < APPLY_PROBLEMS_MAX) (void)json_array_append(missing, reference);
@@ -70,11 +70,11 @@ bool apply_entry_has_secret(const struct apply_entry *e, const char *key)
 
 static void secret_set(struct apply_entry *e, const char *key, json_t *value /* taken */)
 {
-	reply_set(e->changed, key,
+	json_field_set(e->changed, key,
 		json_pack("{s:s,s:s*,s:s*,s:b}", "field", key, "before",
 			apply_entry_has_secret(e, key) ? "(secret)" : NULL, "after",
 			json_is_null(value) ? NULL : "(secret)", "is_secret", true));
-	reply_set(e->secrets, key, value);
+	json_field_set(e->secrets, key, value);
 }
 
 static void secret_compare(struct apply_job *job, struct apply_entry *e, const struct apply_field *f)
@@ -128,12 +128,12 @@ static void field_compare(struct apply_job *job, struct apply_entry *e, const st
 	if ((before || after) && !json_equal(before, after)) {
 		json_t *row = json_pack("{s:s,s:o*,s:o*}", "field", f->key, "before", value_show(f, before), "after",
 			value_show(f, after));
-		reply_set(e->changed, f->key, row);
+		json_field_set(e->changed, f->key, row);
 		if (e->current && f->is_fixed)
 			(void)apply_refuse(job, e, f->key,
 				"%s cannot be changed from %s to %s: keep it, or use a new %s with another name",
-				f->key, before ? reply_text(row, "before") : "none",
-				after ? reply_text(row, "after") : "none", apply_kinds[e->kind]->word);
+				f->key, before ? json_get_text(row, "before") : "none",
+				after ? json_get_text(row, "after") : "none", apply_kinds[e->kind]->word);
 	}
 	json_decref(before);
 	json_decref(after);
@@ -185,7 +185,7 @@ void apply_entry_compare(struct apply_job *job, struct apply_entry *e)
 	apply_entry_print_name(&name, e);
 	e->change = json_pack("{s:s,s:s,s:s,s:s,s:[]}", "action", actions[e->action], "kind",
 		apply_kinds[e->kind]->word, "name", buf_str(&name), "state", "planned", "fields");
-	json_object_foreach(e->changed, key, row)(void) json_array_append(reply_field(e->change, "fields"), row);
+	json_object_foreach(e->changed, key, row)(void) json_array_append(json_get_field(e->change, "fields"), row);
 	buf_deinit(&name);
 }
 
@@ -240,8 +240,8 @@ void apply_plan_order(struct apply_job *job)
 	if (job->entry_count) qsort(job->entries, job->entry_count, sizeof(struct apply_entry *), entry_order);
 	for (size_t i = 0; i < job->entry_count; i++) {
 		const struct apply_entry *e = job->entries[i];
-		if (e->change) (void)json_array_append(reply_field(job->result, "changes"), e->change);
+		if (e->change) (void)json_array_append(json_get_field(job->result, "changes"), e->change);
 		unchanged += !e->change && e->wanted;
 	}
-	reply_set(job->result, "unchanged", json_integer(unchanged));
+	json_field_set(job->result, "unchanged", json_integer(unchanged));
 }

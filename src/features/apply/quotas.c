@@ -20,15 +20,15 @@ static const char *quota_name_problem(const char *name)
 static void quota_take(struct apply_job *job, json_t *item)
 {
 	json_t *fields = json_object_get(item, "fields");
-	if (reply_field(fields, "account")) return;
-	if (!reply_field(fields, "user")) {
+	if (json_get_field(fields, "account")) return;
+	if (!json_get_field(fields, "user")) {
 		if (job->is_export)
 			apply_warn(job, NULL,
 				"the quota of the whole account is left out: set it with `thebes quota set`");
 		return;
 	}
 	apply_entry_found(
-		apply_entry_of(job, APPLY_QUOTA, NULL, reply_text(fields, "user")), json_incref(fields), item);
+		apply_entry_of(job, APPLY_QUOTA, NULL, json_get_text(fields, "user")), json_incref(fields), item);
 }
 
 /* A quota outlasts its user, and a file that has it could not be applied to another server. */
@@ -38,14 +38,14 @@ static void quotas_drop_orphans(struct apply_job *job, struct apply_entry *unuse
 	(void)unused;
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		struct apply_entry *e = apply_find(job, APPLY_QUOTA, reply_text(row, "user"));
-		if (!e || e->is_left_out || !reply_flag(row, "user_missing")) continue;
+		struct apply_entry *e = apply_find(job, APPLY_QUOTA, json_get_text(row, "user"));
+		if (!e || e->is_left_out || !json_get_flag(row, "user_missing")) continue;
 		apply_warn(job, NULL, "the quota of %s is left out: there is no such user", e->name);
 		e->is_left_out = true;
 	}
 
-	const json_int_t next = reply_number(answer, "offset") + (json_int_t)json_array_size(rows);
-	if (json_array_size(rows) && next < reply_number(answer, "total"))
+	const json_int_t next = json_get_number(answer, "offset") + (json_int_t)json_array_size(rows);
+	if (json_array_size(rows) && next < json_get_number(answer, "total"))
 		apply_send(job, NULL, json_pack("{s:I}", "offset", next), quotas_drop_orphans, "THEBES.QUOTA.LIST");
 }
 
@@ -58,10 +58,10 @@ static void quota_read(struct apply_job *job, struct apply_entry *e)
 
 static void quota_settle(struct apply_job *job, struct apply_entry *e)
 {
-	if (!reply_number(e->wanted, "msgs_per_sec") && !reply_number(e->wanted, "bytes_per_sec"))
+	if (!json_get_number(e->wanted, "msgs_per_sec") && !json_get_number(e->wanted, "bytes_per_sec"))
 		(void)apply_refuse(job, e, NULL, "it needs msgs_per_sec or bytes_per_sec");
 	for (const struct apply_field *f = quota_fields; f->key; f++)
-		if ((uint64_t)reply_number(e->wanted, f->key) > QUOTA_RATE_MAX)
+		if ((uint64_t)json_get_number(e->wanted, f->key) > QUOTA_RATE_MAX)
 			(void)apply_refuse(
 				job, e, f->key, "%s is at most %llu", f->key, (unsigned long long)QUOTA_RATE_MAX);
 }
@@ -70,9 +70,11 @@ static void quota_write(struct apply_job *job, struct apply_entry *e)
 {
 	json_t *body = json_pack("{s:s}", "user", e->name);
 	for (const struct apply_field *f = quota_fields; f->key; f++)
-		if (f->type != APPLY_FLAG) reply_set(body, f->key, json_integer(reply_number(e->wanted, f->key)));
-	if (reply_flag(e->wanted, "refuse") || reply_flag(e->current, "refuse")) /* earlier versions lack the field */
-		reply_set(body, "refuse", json_boolean(reply_flag(e->wanted, "refuse")));
+		if (f->type != APPLY_FLAG)
+			json_field_set(body, f->key, json_integer(json_get_number(e->wanted, f->key)));
+	if (json_get_flag(e->wanted, "refuse") ||
+		json_get_flag(e->current, "refuse")) /* earlier versions lack the field */
+		json_field_set(body, "refuse", json_boolean(json_get_flag(e->wanted, "refuse")));
 	apply_send(job, e, body, NULL, "THEBES.QUOTA.SET");
 }
 

@@ -34,7 +34,7 @@ static void schedule_headers_join(json_t *headers)
 		struct buf text = { 0 };
 		for (size_t i = 0; i < json_array_size(values); i++)
 			buf_printf(&text, "%s%.*s", i ? "\n" : "", SLICE_FMT(json_slice(json_array_get(values, i))));
-		if (json_is_array(values)) reply_set(headers, name, json_string(buf_str(&text)));
+		if (json_is_array(values)) json_field_set(headers, name, json_string(buf_str(&text)));
 		buf_deinit(&text);
 	}
 }
@@ -51,7 +51,7 @@ static void schedule_headers_split(json_t *headers)
 		for (ptrdiff_t end; (end = slice_find(rest, '\n')) >= 0; rest = slice_from(rest, (size_t)end + 1))
 			(void)json_array_append_new(values, json_text_new(slice_first(rest, (size_t)end)));
 		(void)json_array_append_new(values, json_text_new(rest));
-		reply_set(headers, name, values);
+		json_field_set(headers, name, values);
 	}
 }
 
@@ -62,15 +62,15 @@ static void schedules_listed(struct apply_job *job, struct apply_entry *station,
 	if (!apply_check_read(job, APPLY_SCHEDULE, station, answer)) return;
 	for (size_t i = 0; i < json_array_size(entries); i++) {
 		json_t *definition = json_object_get(json_array_get(entries, i), "definition");
-		if (recurring_name_problem(reply_text(definition, "name"))) continue;
+		if (recurring_name_problem(json_get_text(definition, "name"))) continue;
 		schedule_headers_join(json_object_get(definition, "headers"));
-		apply_entry_found(apply_entry_of(job, APPLY_SCHEDULE, station, reply_text(definition, "name")),
+		apply_entry_found(apply_entry_of(job, APPLY_SCHEDULE, station, json_get_text(definition, "name")),
 			json_incref(definition), NULL);
 		station->has_schedules = true;
 	}
-	if (reply_number(answer, "next"))
-		schedule_send(job, station, json_pack("{s:I}", "from", reply_number(answer, "next")), schedules_listed,
-			"DEFINITIONS");
+	if (json_get_number(answer, "next"))
+		schedule_send(job, station, json_pack("{s:I}", "from", json_get_number(answer, "next")),
+			schedules_listed, "DEFINITIONS");
 }
 
 void apply_schedules_read(struct apply_job *job, struct apply_entry *station)
@@ -81,7 +81,7 @@ void apply_schedules_read(struct apply_job *job, struct apply_entry *station)
 static json_t *schedule_body_new(const struct apply_entry *e)
 {
 	json_t *body = json_deep_copy(e->wanted);
-	reply_set(body, "name", json_string(e->name));
+	json_field_set(body, "name", json_string(e->name));
 	schedule_headers_split(json_object_get(body, "headers"));
 	return body;
 }

@@ -9,7 +9,7 @@
 
 static void source_take(struct apply_job *job, enum apply_kind_id kind, json_t *item)
 {
-	apply_entry_found(apply_entry_of(job, kind, NULL, reply_text(item, "name")), json_object(), item);
+	apply_entry_found(apply_entry_of(job, kind, NULL, json_get_text(item, "name")), json_object(), item);
 }
 
 /* ---- schemas ---- */
@@ -38,8 +38,8 @@ static void schema_found(struct apply_job *job, struct apply_entry *e, json_t *a
 	if (!e->current && reply_is_error(answer, JS_SCHEMA_NOT_FOUND)) return;
 	if (!apply_check_read(job, APPLY_SCHEMA, e, answer)) return;
 	apply_entry_found(e,
-		json_pack("{s:s,s:s,s:s}", "type", reply_text(answer, "schema_type"), "message",
-			reply_text(answer, "message"), "content", reply_text(answer, "content")),
+		json_pack("{s:s,s:s,s:s}", "type", json_get_text(answer, "schema_type"), "message",
+			json_get_text(answer, "message"), "content", json_get_text(answer, "content")),
 		NULL);
 }
 
@@ -51,7 +51,7 @@ static void schema_read(struct apply_job *job, struct apply_entry *e)
 /* The server ignores the white space at the end of a version. */
 static struct slice content_trimmed(json_t *fields)
 {
-	struct slice text = slice_of_str(reply_text(fields, "content"));
+	struct slice text = slice_of_str(json_get_text(fields, "content"));
 	while (text.n && slice_find(SLICE(" \t\r\n"), text.p[text.n - 1]) >= 0) text.n--;
 	return text;
 }
@@ -61,29 +61,29 @@ static void schema_settle(struct apply_job *job, struct apply_entry *e)
 	if (content_trimmed(e->wanted).n == 0)
 		(void)apply_refuse(job, e, "content", "it needs its content, as a text or as {file: PATH}");
 	else if (slice_eq(content_trimmed(e->wanted), content_trimmed(e->current)))
-		(void)json_object_set(e->wanted, "content", reply_field(e->current, "content"));
+		(void)json_object_set(e->wanted, "content", json_get_field(e->current, "content"));
 }
 
 static json_t *schema_addition(const struct apply_entry *e, bool is_dry_run)
 {
-	json_t *message = reply_field(e->wanted, "message");
-	return json_pack("{s:s,s:s,s:O*,s:b,s:b,s:b}", "schema_type", reply_text(e->wanted, "type"), "content",
-		reply_text(e->wanted, "content"), "message", message ? message : reply_field(e->current, "message"),
-		"skip_compatibility", reply_flag(e->wanted, "skip_compatibility"), "activate", true, "dry_run",
-		is_dry_run);
+	json_t *message = json_get_field(e->wanted, "message");
+	return json_pack("{s:s,s:s,s:O*,s:b,s:b,s:b}", "schema_type", json_get_text(e->wanted, "type"), "content",
+		json_get_text(e->wanted, "content"), "message",
+		message ? message : json_get_field(e->current, "message"), "skip_compatibility",
+		json_get_flag(e->wanted, "skip_compatibility"), "activate", true, "dry_run", is_dry_run);
 }
 
 static void schema_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
-	const char *reason = reply_text(answer, "error.description");
+	const char *reason = json_get_text(answer, "error.description");
 	if (reply_is_error(answer, JS_SCHEMA_INCOMPATIBLE))
 		(void)apply_refuse(job, e, "content", "%s; `skip_compatibility: true` adds it all the same", reason);
 	else if (reply_is_error(answer, JS_SCHEMA_INVALID))
 		(void)apply_refuse(job, e, "content", "%s", reason);
 	else if (apply_check(job, e, answer) && e->current)
-		apply_note(e, "activates %s %lld", reply_flag(answer, "did_create") ? "the new version" : "version",
-			reply_number(answer, "version"));
-	if (reply_field(answer, "warning")) apply_warn(job, e, "%s", reply_text(answer, "warning"));
+		apply_note(e, "activates %s %lld", json_get_flag(answer, "did_create") ? "the new version" : "version",
+			json_get_number(answer, "version"));
+	if (json_get_field(answer, "warning")) apply_warn(job, e, "%s", json_get_text(answer, "warning"));
 }
 
 static void schema_verify(struct apply_job *job, struct apply_entry *e)
@@ -130,8 +130,8 @@ static void function_found(struct apply_job *job, struct apply_entry *e, json_t 
 {
 	if (!apply_check_read(job, APPLY_FUNCTION, e, answer)) return;
 	apply_entry_found(e,
-		json_pack("{s:s,s:s}", "language", reply_text(e->server, "language"), "source",
-			reply_text(answer, "source")),
+		json_pack("{s:s,s:s}", "language", json_get_text(e->server, "language"), "source",
+			json_get_text(answer, "source")),
 		e->server);
 	apply_versions_read(job, e, answer);
 }
@@ -144,23 +144,23 @@ static void function_read(struct apply_job *job, struct apply_entry *e)
 
 static void function_settle(struct apply_job *job, struct apply_entry *e)
 {
-	if (!*reply_text(e->wanted, "source"))
+	if (!*json_get_text(e->wanted, "source"))
 		(void)apply_refuse(job, e, "source", "it needs its source, as a text or as {file: PATH}");
-	else if (!reply_field(e->wanted, "language"))
+	else if (!json_get_field(e->wanted, "language"))
 		(void)apply_refuse(job, e, NULL, "it needs its language: python or javascript");
 	apply_versions_settle(job, e);
 }
 
 static json_t *function_body(const struct apply_entry *e)
 {
-	return json_pack("{s:O,s:O}", "language", reply_field(e->wanted, "language"), "source",
-		reply_field(e->wanted, "source"));
+	return json_pack("{s:O,s:O}", "language", json_get_field(e->wanted, "language"), "source",
+		json_get_field(e->wanted, "source"));
 }
 
 static void function_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	if (reply_is_error(answer, JS_FUNCTION_INVALID))
-		(void)apply_refuse(job, e, "source", "%s", reply_text(answer, "error.description"));
+		(void)apply_refuse(job, e, "source", "%s", json_get_text(answer, "error.description"));
 	else
 		(void)apply_check(job, e, answer);
 }
@@ -168,7 +168,7 @@ static void function_tried(struct apply_job *job, struct apply_entry *e, json_t 
 static void version_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	if (reply_is_error(answer, JS_FUNCTION_INVALID))
-		(void)apply_refuse(job, e, "versions", "versions: %s", reply_text(answer, "error.description"));
+		(void)apply_refuse(job, e, "versions", "versions: %s", json_get_text(answer, "error.description"));
 	else
 		(void)apply_check(job, e, answer);
 }
@@ -181,7 +181,7 @@ static void function_verify(struct apply_job *job, struct apply_entry *e)
 	}
 	apply_versions_send(job, e, "TEST", version_tried);
 	json_t *body = function_body(e);
-	reply_set(body, "load_only", json_true());
+	json_field_set(body, "load_only", json_true());
 	apply_send(job, e, body, function_tried, "THEBES.FUNCTION.TEST.%s", e->name)->wait_ns = APPLY_FUNCTION_WAIT_NS;
 }
 

@@ -35,23 +35,23 @@ static void names_insert(json_t *names, const char *name)
 
 static bool fields_have_remote_origin(json_t *fields)
 {
-	return *reply_text(fields, "origin_api") || *reply_text(fields, "origin_domain");
+	return *json_get_text(fields, "origin_api") || *json_get_text(fields, "origin_domain");
 }
 
 static void fields_prefer_domain(json_t *fields)
 {
-	struct slice api = slice_of_str(reply_text(fields, "origin_api")), domain = slice_from(api, strlen("$JS."));
+	struct slice api = slice_of_str(json_get_text(fields, "origin_api")), domain = slice_from(api, strlen("$JS."));
 	ptrdiff_t dot = slice_find(domain, '.');
 	if (!slice_has_prefix(api, SLICE("$JS.")) || dot <= 0 ||
 		!slice_eq(slice_from(domain, (size_t)dot), SLICE(".API")))
 		return;
-	reply_set(fields, "origin_domain", json_stringn((const char *)domain.p, (size_t)dot));
+	json_field_set(fields, "origin_domain", json_stringn((const char *)domain.p, (size_t)dot));
 	(void)json_object_del(fields, "origin_api");
 }
 
 static bool fields_take_limits(json_t *fields)
 {
-	return !reply_is(fields, "retention", "ack") && !reply_is(fields, "retention", "key");
+	return !json_field_is(fields, "retention", "ack") && !json_field_is(fields, "retention", "key");
 }
 
 /* Drops the limits that are none, and names the retention after the first of the others. Version 0.3 exported no limit as
@@ -61,8 +61,8 @@ static void fields_settle_retention(json_t *fields)
 	const char *retention = NULL;
 	bool had_limit = false;
 	for (size_t i = 0; i < COUNT_OF(limits); i++) {
-		if (!reply_field(fields, limits[i].key)) continue;
-		const long long value = reply_number(fields, limits[i].key);
+		if (!json_get_field(fields, limits[i].key)) continue;
+		const long long value = json_get_number(fields, limits[i].key);
 		had_limit = true;
 		if (value == 0 || (value == INT64_MAX && strcmp(limits[i].key, "max_msgs") == 0))
 			(void)json_object_del(fields, limits[i].key);
@@ -70,27 +70,27 @@ static void fields_settle_retention(json_t *fields)
 			retention = limits[i].retention;
 	}
 	if (had_limit && fields_take_limits(fields))
-		reply_set(fields, "retention", json_string(retention ? retention : "forever"));
+		json_field_set(fields, "retention", json_string(retention ? retention : "forever"));
 }
 
 /* ---- the server's side ---- */
 
 static void fields_add_origin(json_t *fields, json_t *source, bool is_mirror)
 {
-	const char *stream = reply_text(source, "name");
+	const char *stream = json_get_text(source, "name");
 	struct buf name = { 0 };
-	if (reply_field(source, "external") || !stream_partition_number(stream))
+	if (json_get_field(source, "external") || !stream_partition_number(stream))
 		buf_append_str(&name, stream);
 	else
 		station_name_external(&name, slice_of_str(stream), NULL);
-	if (!is_mirror && !reply_field(fields, "sources")) reply_set(fields, "sources", json_array());
+	if (!is_mirror && !json_get_field(fields, "sources")) json_field_set(fields, "sources", json_array());
 	if (is_mirror)
-		reply_set(fields, "mirror", json_string(buf_str(&name)));
+		json_field_set(fields, "mirror", json_string(buf_str(&name)));
 	else
-		names_insert(reply_field(fields, "sources"), buf_str(&name));
-	(void)json_object_set(fields, "origin_api", reply_field(source, "external.api"));
-	(void)json_object_set(fields, "origin_filter", reply_field(source, "filter_subject"));
-	(void)json_object_set(fields, "origin_seq", reply_field(source, "opt_start_seq"));
+		names_insert(json_get_field(fields, "sources"), buf_str(&name));
+	(void)json_object_set(fields, "origin_api", json_get_field(source, "external.api"));
+	(void)json_object_set(fields, "origin_filter", json_get_field(source, "filter_subject"));
+	(void)json_object_set(fields, "origin_seq", json_get_field(source, "opt_start_seq"));
 	fields_prefer_domain(fields);
 	buf_deinit(&name);
 }
@@ -100,8 +100,8 @@ static void fields_add_origin(json_t *fields, json_t *source, bool is_mirror)
 static bool fields_name_all_limits(json_t *fields)
 {
 	unsigned count = 0;
-	for (size_t i = 0; i < COUNT_OF(limits); i++) count += reply_field(fields, limits[i].key) != NULL;
-	return count > (fields_take_limits(fields) ? 1u : 0u) || reply_is(fields, "retention", "forever");
+	for (size_t i = 0; i < COUNT_OF(limits); i++) count += json_get_field(fields, limits[i].key) != NULL;
+	return count > (fields_take_limits(fields) ? 1u : 0u) || json_field_is(fields, "retention", "forever");
 }
 
 /* A NATS client may have added limits to the retention ack or key, which no file can name. */
@@ -110,7 +110,7 @@ static json_t *partition_fields(json_t *config, bool shows_all_limits, bool *has
 	json_t *fields = station_settings_of(config, true);
 	const bool hides_limits = !shows_all_limits || !fields_take_limits(fields);
 	for (size_t i = 0; i < COUNT_OF(limits) && hides_limits; i++)
-		if (!reply_is(fields, "retention", limits[i].retention))
+		if (!json_field_is(fields, "retention", limits[i].retention))
 			*has_more_limits |= json_object_del(fields, limits[i].key) == 0;
 	fields_settle_retention(fields);
 	return fields;
@@ -123,39 +123,40 @@ static void station_take(struct apply_job *job, json_t *info)
 	struct buf name = { 0 }, number = { 0 };
 	unsigned partition;
 	bool has_more_limits = false;
-	station_name_external(&name, slice_of_str(reply_text(config, "name")), &partition);
+	station_name_external(&name, slice_of_str(json_get_text(config, "name")), &partition);
 	if (!partition || station_name_problem(buf_slice(&name))) {
 		json_t *subjects = json_object_get(config, "subjects");
-		if (!stream_name_claims_subjects(slice_of_str(reply_text(config, "name")))) subjects = NULL;
-		reply_set(job->streams, reply_text(config, "name"), subjects ? json_incref(subjects) : json_array());
+		if (!stream_name_claims_subjects(slice_of_str(json_get_text(config, "name")))) subjects = NULL;
+		json_field_set(
+			job->streams, json_get_text(config, "name"), subjects ? json_incref(subjects) : json_array());
 		buf_deinit(&name);
 		return;
 	}
 	struct apply_entry *e = apply_entry_of(job, APPLY_STATION, NULL, buf_str(&name));
 	if (!e->server) e->server = json_pack("{s:{},s:{}}", "partitions", "origins");
-	json_t *partitions = reply_field(e->server, "partitions"), *origins = reply_field(e->server, "origins");
+	json_t *partitions = json_get_field(e->server, "partitions"), *origins = json_get_field(e->server, "origins");
 	buf_append_u64(&number, partition);
 	const bool shows_all_limits = job->is_export || fields_name_all_limits(e->wanted);
-	reply_set(partitions, buf_str(&number), partition_fields(config, shows_all_limits, &has_more_limits));
-	if (has_more_limits) reply_set(e->server, "has_more_limits", json_true());
+	json_field_set(partitions, buf_str(&number), partition_fields(config, shows_all_limits, &has_more_limits));
+	if (has_more_limits) json_field_set(e->server, "has_more_limits", json_true());
 	if (has_more_limits && partition == 1 && (job->is_export || e->wanted))
 		apply_warn(job, e, "it has further limits besides that of its retention, which the file does not name");
-	if (reply_field(config, "mirror")) fields_add_origin(origins, reply_field(config, "mirror"), true);
+	if (json_get_field(config, "mirror")) fields_add_origin(origins, json_get_field(config, "mirror"), true);
 	for (size_t i = 0; i < json_array_size(sources); i++)
 		fields_add_origin(origins, json_array_get(sources, i), false);
-	reply_set(e->server, "messages",
-		json_integer(reply_number(e->server, "messages") + reply_number(info, "state.messages")));
-	if (reply_number(info, "state.consumer_count") ||
-		(reply_field(info, "cluster") && !reply_field(info, "cluster.leader")))
-		reply_set(e->server, "may_have_groups", json_true());
-	if (partition == 1 && (reply_number(info, "state.recurring") ||
-				      (reply_field(info, "cluster") && !reply_field(info, "cluster.leader"))))
-		reply_set(e->server, "may_have_schedules", json_true());
+	json_field_set(e->server, "messages",
+		json_integer(json_get_number(e->server, "messages") + json_get_number(info, "state.messages")));
+	if (json_get_number(info, "state.consumer_count") ||
+		(json_get_field(info, "cluster") && !json_get_field(info, "cluster.leader")))
+		json_field_set(e->server, "may_have_groups", json_true());
+	if (partition == 1 && (json_get_number(info, "state.recurring") ||
+				      (json_get_field(info, "cluster") && !json_get_field(info, "cluster.leader"))))
+		json_field_set(e->server, "may_have_schedules", json_true());
 	json_t *first = json_object_get(partitions, "1");
 	json_t *fields = json_copy(first ? first : json_object_iter_value(json_object_iter(partitions)));
 	(void)json_object_update(fields, origins);
-	if (!reply_field(origins, "mirror")) /* a mirror has as many as its origin */
-		reply_set(fields, "partitions", json_integer((json_int_t)json_object_size(partitions)));
+	if (!json_get_field(origins, "mirror")) /* a mirror has as many as its origin */
+		json_field_set(fields, "partitions", json_integer((json_int_t)json_object_size(partitions)));
 	apply_entry_found(e, fields, e->server);
 	buf_deinit(&name);
 	buf_deinit(&number);
@@ -166,17 +167,17 @@ static void nodes_counted(struct apply_job *job, struct apply_entry *e, json_t *
 	(void)e;
 	job->node_count = reply_is_error(answer, JS_CLUSTER_REQUIRED)
 				  ? 1
-				  : (unsigned)json_array_size(reply_field(answer, "cluster.members"));
+				  : (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
 }
 
 static void station_read(struct apply_job *job, struct apply_entry *e)
 {
 	e->has_groups |= job->is_export;
-	if (e->has_groups && reply_flag(e->server, "may_have_groups")) apply_groups_read(job, e);
-	if ((e->has_schedules || job->is_export) && reply_flag(e->server, "may_have_schedules"))
+	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(job, e);
+	if ((e->has_schedules || job->is_export) && json_get_flag(e->server, "may_have_schedules"))
 		apply_schedules_read(job, e);
-	if (!job->node_count && reply_number(e->wanted, "replicas") >
-					(long long)u64_max((uint64_t)reply_number(e->current, "replicas"), 1))
+	if (!job->node_count && json_get_number(e->wanted, "replicas") >
+					(long long)u64_max((uint64_t)json_get_number(e->current, "replicas"), 1))
 		apply_send(job, e, NULL, nodes_counted, "THEBES.CLUSTER.INFO");
 }
 
@@ -201,34 +202,35 @@ static void station_settle_origins(struct apply_job *job, json_t *fields)
 		names_insert(sources, json_string_value(name));
 		json_decref(name);
 	}
-	reply_set(fields, "sources", sources);
-	reply_set(fields, "mirror", origin_name_new(job, fields, reply_text(fields, "mirror")));
-	if (*reply_text(fields, "mirror")) (void)json_object_del(fields, "partitions");
+	json_field_set(fields, "sources", sources);
+	json_field_set(fields, "mirror", origin_name_new(job, fields, json_get_text(fields, "mirror")));
+	if (*json_get_text(fields, "mirror")) (void)json_object_del(fields, "partitions");
 	fields_prefer_domain(fields);
 }
 
 static uint64_t fields_number(json_t *fields, const char *key)
 {
-	return reply_field(fields, key) ? (uint64_t)reply_number(fields, key) : setting_default(setting_find(key));
+	return json_get_field(fields, key) ? (uint64_t)json_get_number(fields, key)
+					   : setting_default(setting_find(key));
 }
 
 /* Rounds as the server does. */
 static void station_settle_times(json_t *fields)
 {
-	bool is_by_age = !reply_field(fields, "retention") || reply_is(fields, "retention", "age");
+	bool is_by_age = !json_get_field(fields, "retention") || json_field_is(fields, "retention", "age");
 	uint64_t age_ns = fields_number(fields, "max_age"), dedup_ns = fields_number(fields, "dedup");
 	age_ns = age_ns / NS_PER_S * NS_PER_S;
 	dedup_ns = u64_max(dedup_ns / NS_PER_MS * NS_PER_MS, MILLIS(100));
-	if (is_by_age) reply_set(fields, "max_age", json_integer((json_int_t)age_ns));
-	reply_set(fields, "dedup", json_integer((json_int_t)(is_by_age ? u64_min(dedup_ns, age_ns) : dedup_ns)));
+	if (is_by_age) json_field_set(fields, "max_age", json_integer((json_int_t)age_ns));
+	json_field_set(fields, "dedup", json_integer((json_int_t)(is_by_age ? u64_min(dedup_ns, age_ns) : dedup_ns)));
 }
 
 /* The server's default is for new stations only. */
 static void station_settle_replicas(const struct apply_job *job, struct apply_entry *e)
 {
-	if (!job->default_replicas || reply_field(e->wanted, "replicas")) return;
+	if (!job->default_replicas || json_get_field(e->wanted, "replicas")) return;
 	uint64_t replicas = e->current ? fields_number(e->current, "replicas") : job->default_replicas;
-	reply_set(e->wanted, "replicas", json_integer((json_int_t)replicas));
+	json_field_set(e->wanted, "replicas", json_integer((json_int_t)replicas));
 }
 
 /* An interrupted change has reached only some partitions: a value that is not the wanted one stands for all. */
@@ -236,7 +238,7 @@ static void station_show_drift(struct apply_entry *e)
 {
 	json_t *wanted = apply_fields_tidy(station_fields, e->wanted), *raw;
 	const char *number;
-	json_object_foreach(reply_field(e->server, "partitions"), number, raw)
+	json_object_foreach(json_get_field(e->server, "partitions"), number, raw)
 	{
 		json_t *fields = apply_fields_tidy(station_fields, raw);
 		for (const struct apply_field *f = station_fields + 1; f->key; f++) {
@@ -254,7 +256,8 @@ static void station_show_drift(struct apply_entry *e)
 static json_t *station_creation(struct apply_job *job, struct apply_entry *e)
 {
 	struct settings s = { .given = json_copy(e->wanted) };
-	if (!reply_field(s.given, "replicas")) reply_set(s.given, "replicas", json_integer(1)); /* as in the plan */
+	if (!json_get_field(s.given, "replicas"))
+		json_field_set(s.given, "replicas", json_integer(1)); /* as in the plan */
 	json_t *body = station_settings_to_create(&s, e->name);
 	if (!body) (void)apply_refuse_text(job, e, buf_str(&s.problem));
 	settings_deinit(&s);
@@ -264,29 +267,29 @@ static json_t *station_creation(struct apply_job *job, struct apply_entry *e)
 static void station_settle(struct apply_job *job, struct apply_entry *e)
 {
 	struct buf schema = { 0 };
-	if (json_array_size(reply_field(e->wanted, "sources")) > SOURCES_MAX)
+	if (json_array_size(json_get_field(e->wanted, "sources")) > SOURCES_MAX)
 		(void)apply_refuse(job, e, "sources", "it has more than %d sources", SOURCES_MAX);
-	if (*reply_text(e->wanted, "tier") && !reply_field(e->wanted, "retention") &&
-		!reply_field(e->wanted, "max_age"))
-		reply_set(e->wanted, "retention", json_string("forever")); /* as in `thebes station add` */
+	if (*json_get_text(e->wanted, "tier") && !json_get_field(e->wanted, "retention") &&
+		!json_get_field(e->wanted, "max_age"))
+		json_field_set(e->wanted, "retention", json_string("forever")); /* as in `thebes station add` */
 	json_decref(station_creation(job, e));
-	if (reply_field(e->wanted, "schema_mode") && !*reply_text(e->wanted, "schema"))
+	if (json_get_field(e->wanted, "schema_mode") && !*json_get_text(e->wanted, "schema"))
 		(void)apply_refuse(job, e, "schema_mode", "schema_mode needs a schema");
 	if (!e->current && json_object_get(job->streams, e->name))
 		(void)apply_refuse(job, e, NULL, "a stream that is no station has this name");
 	if (e->has_problems) return;
 	/* It may get the subjects that another station gives up. */
-	e->rank = e->current && reply_field(e->wanted, "subjects") && !reply_field(e->current, "subjects");
-	apply_name_print_lower(&schema, slice_of_str(reply_text(e->wanted, "schema")));
-	reply_set(e->wanted, "schema", json_string(buf_str(&schema)));
+	e->rank = e->current && json_get_field(e->wanted, "subjects") && !json_get_field(e->current, "subjects");
+	apply_name_print_lower(&schema, slice_of_str(json_get_text(e->wanted, "schema")));
+	json_field_set(e->wanted, "schema", json_string(buf_str(&schema)));
 	buf_deinit(&schema);
 	station_settle_origins(job, e->wanted);
 	fields_settle_retention(e->wanted);
 	station_settle_times(e->wanted);
 	station_settle_replicas(job, e);
 	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
-	if (!reply_field(e->wanted, "compression") && reply_is(e->current, "compression", "s2"))
-		reply_set(e->wanted, "compression", json_string("s2"));
+	if (!json_get_field(e->wanted, "compression") && json_field_is(e->current, "compression", "s2"))
+		json_field_set(e->wanted, "compression", json_string("s2"));
 	station_show_drift(e);
 }
 
@@ -318,9 +321,9 @@ static bool station_rank(const struct apply_job *job, struct apply_entry *e, uns
 static void station_refer(struct apply_job *job, struct apply_entry *e)
 {
 	json_t *fields = apply_entry_outcome(e);
-	const char *key = reply_field(fields, "mirror") ? "mirror" : "sources";
-	(void)apply_need(job, e, "schema", APPLY_SCHEMA, slice_of_str(reply_text(fields, "schema")));
-	(void)apply_need(job, e, "tier", APPLY_TIER, slice_of_str(reply_text(fields, "tier")));
+	const char *key = json_get_field(fields, "mirror") ? "mirror" : "sources";
+	(void)apply_need(job, e, "schema", APPLY_SCHEMA, slice_of_str(json_get_text(fields, "schema")));
+	(void)apply_need(job, e, "tier", APPLY_TIER, slice_of_str(json_get_text(fields, "tier")));
 	for (size_t i = 0; e->action == APPLY_CREATE && station_origin_at(e, i); i++)
 		(void)apply_need(job, e, key, APPLY_STATION, slice_of_str(json_string_value(station_origin_at(e, i))));
 	if (!station_rank(job, e, 0))
@@ -366,7 +369,7 @@ void apply_stations_check_subjects(struct apply_job *job)
 			struct apply_entry *e = job->entries[i];
 			if (e->kind == APPLY_STATION && !e->has_problems &&
 				apply_entry_changes(e, "subjects") == is_changed)
-				claims_add(&c, reply_field(apply_entry_outcome(e), "subjects"),
+				claims_add(&c, json_get_field(apply_entry_outcome(e), "subjects"),
 					(struct claim) { e->name, e });
 		}
 	}
@@ -387,7 +390,7 @@ static void settings_give(struct settings *s, const struct apply_entry *e, const
 	json_t *value = apply_field_value(f, e->wanted);
 	if (!value && (f->type == APPLY_TEXTS || f->type == APPLY_DURATIONS)) value = json_array();
 	if (!value && f->type == APPLY_TEXT) value = json_string("");
-	if (value) reply_set(s->given, f->key, value);
+	if (value) json_field_set(s->given, f->key, value);
 }
 
 static bool station_changes_retention(const struct apply_entry *e)
@@ -399,7 +402,7 @@ static bool station_changes_retention(const struct apply_entry *e)
 
 static bool station_lowers_dead_letter_limit(const struct apply_entry *e)
 {
-	bool lowers = apply_entry_changes(e, "dls_full") && reply_is(e->current, "dls_full", "hold");
+	bool lowers = apply_entry_changes(e, "dls_full") && json_field_is(e->current, "dls_full", "hold");
 	for (const struct apply_field *f = station_fields; f->key; f++) {
 		if (strncmp(f->key, "dls_max_", 8) != 0 || !apply_entry_changes(e, f->key)) continue;
 		lowers |= fields_number(e->wanted, f->key) - 1 <
@@ -423,10 +426,11 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 	json_t *body = station_settings_are_given(&s) ? json_pack("{s:s}", "station", e->name) : NULL;
 	json_t *infos =
 		json_pack("[{s:{}}]", "config"); /* a limit comes with its retention, so only ack and key count */
-	if (reply_is(e->current, "retention", "ack"))
-		reply_set(reply_field(json_array_get(infos, 0), "config"), "retention", json_string("interest"));
-	if (reply_is(e->current, "retention", "key"))
-		config_set_metadata(reply_field(json_array_get(infos, 0), "config"), RETENTION_KEY, "key");
+	if (json_field_is(e->current, "retention", "ack"))
+		json_field_set(
+			json_get_field(json_array_get(infos, 0), "config"), "retention", json_string("interest"));
+	if (json_field_is(e->current, "retention", "key"))
+		config_set_metadata(json_get_field(json_array_get(infos, 0), "config"), RETENTION_KEY, "key");
 	if (body &&
 		(!station_settings_check_change(&s) || !station_settings_to_update(&s, infos, "the station", body))) {
 		(void)apply_refuse_text(job, e, buf_str(&s.problem));
@@ -445,7 +449,7 @@ static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *a
 		if (apply_entry_changes(e, limits[i].key) && json_object_get(e->lines, limits[i].key))
 			key = limits[i].key;
 	bool gets_group = reply_is_error(answer, JS_STATION_NO_GROUP) && e->group_count > 0;
-	if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && reply_number(e->server, "messages")))
+	if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && json_get_number(e->server, "messages")))
 		(void)apply_refuse(job, e, key,
 			"this retention would remove stored messages: keep the present one, or change it with `thebes "
 			"station set %s` first",
@@ -462,15 +466,15 @@ static void station_verify(struct apply_job *job, struct apply_entry *e)
 {
 	long long before = fields_partitions(e->current), after = fields_partitions(e->wanted);
 	if (e->action == APPLY_REMOVE) {
-		apply_note(e, "with its groups and %lld stored messages", reply_number(e->server, "messages"));
+		apply_note(e, "with its groups and %lld stored messages", json_get_number(e->server, "messages"));
 		return;
 	}
 	if (job->node_count && apply_entry_changes(e, "replicas") &&
-		reply_number(e->wanted, "replicas") > job->node_count)
+		json_get_number(e->wanted, "replicas") > job->node_count)
 		(void)apply_refuse(job, e, "replicas", "%lld replicas need as many nodes, and there %s %u",
-			reply_number(e->wanted, "replicas"), job->node_count == 1 ? "is" : "are", job->node_count);
+			json_get_number(e->wanted, "replicas"), job->node_count == 1 ? "is" : "are", job->node_count);
 	if (e->action == APPLY_CREATE) return;
-	if (reply_flag(e->server, "has_more_limits") && station_changes_retention(e))
+	if (json_get_flag(e->server, "has_more_limits") && station_changes_retention(e))
 		(void)apply_refuse(job, e, NULL,
 			"a new retention would erase the further limits of the station: name them in the file (0 is "
 			"none), or change it with `thebes station set %s` first",
@@ -479,13 +483,13 @@ static void station_verify(struct apply_job *job, struct apply_entry *e)
 	if (after < before)
 		(void)apply_refuse(
 			job, e, "partitions", "partitions cannot be lowered from %lld to %lld", before, after);
-	else if (after > before && reply_is(e->current, "retention", "key"))
+	else if (after > before && json_field_is(e->current, "retention", "key"))
 		(void)apply_refuse(job, e, "partitions", "partitions cannot be added with retention key");
 	else if (after > before)
 		apply_note(e, "keys then map to other partitions: restart its producers and consumers");
 	json_t *body = station_update(job, e);
 	if (!body) return;
-	reply_set(body, "dry_run", json_true());
+	json_field_set(body, "dry_run", json_true());
 	apply_send(job, e, body, update_tried, "THEBES.STATION.UPDATE");
 }
 

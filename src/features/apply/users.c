@@ -36,25 +36,26 @@ static bool fields_are_restricted(json_t *fields)
 static void fields_settle_lists(json_t *fields)
 {
 	if (!fields_are_restricted(fields)) return;
-	if (!reply_field(fields, "read") && !reply_field(fields, "write"))
+	if (!json_get_field(fields, "read") && !json_get_field(fields, "write"))
 		(void)json_object_update_new(fields, json_pack("{s:[s],s:[s]}", "read", "*", "write", "*"));
 	for (size_t i = 0; i < STATION_LISTS; i++)
 		if (json_array_size(json_object_get(fields, user_fields[i].key)) == 0)
 			(void)json_object_del(fields, user_fields[i].key);
-	if (!reply_field(fields, "read") && !reply_field(fields, "write")) reply_set(fields, "read", json_array());
+	if (!json_get_field(fields, "read") && !json_get_field(fields, "write"))
+		json_field_set(fields, "read", json_array());
 }
 
 static void user_take(struct apply_job *job, json_t *item)
 {
-	if (job->is_export && reply_flag(item, "is_overridden")) return;
-	json_t *fields = json_pack("{s:b,s:O*,s:b}", "management", reply_is(item, "user_type", "management"), "view",
-		json_object_get(item, "view_stations"), "view_payloads", reply_flag(item, "view_payloads"));
+	if (job->is_export && json_get_flag(item, "is_overridden")) return;
+	json_t *fields = json_pack("{s:b,s:O*,s:b}", "management", json_field_is(item, "user_type", "management"),
+		"view", json_object_get(item, "view_stations"), "view_payloads", json_get_flag(item, "view_payloads"));
 	json_t *server =
-		json_pack("{s:[s],s:b}", "secrets", "password", "is_overridden", reply_flag(item, "is_overridden"));
-	for (size_t i = 0; i < STATION_LISTS && !reply_field(fields, "view"); i++)
+		json_pack("{s:[s],s:b}", "secrets", "password", "is_overridden", json_get_flag(item, "is_overridden"));
+	for (size_t i = 0; i < STATION_LISTS && !json_get_field(fields, "view"); i++)
 		(void)json_object_set(fields, user_fields[i].key, json_object_get(item, list_keys[i]));
 	fields_settle_lists(fields);
-	apply_entry_found(apply_entry_of(job, APPLY_USER, NULL, reply_text(item, "name")), fields, server);
+	apply_entry_found(apply_entry_of(job, APPLY_USER, NULL, json_get_text(item, "name")), fields, server);
 	json_decref(server);
 }
 
@@ -79,15 +80,16 @@ static void user_check_lists(struct apply_job *job, struct apply_entry *e)
 static void user_settle(struct apply_job *job, struct apply_entry *e)
 {
 	json_t *password = json_object_get(e->references, "password");
-	if (reply_flag(e->server, "is_overridden") || (!e->current && slice_eq_str(job->options.caller, e->name)))
+	if (json_get_flag(e->server, "is_overridden") || (!e->current && slice_eq_str(job->options.caller, e->name)))
 		(void)apply_refuse(job, e, NULL, "the configuration file of the server has this user");
 	else if (json_is_null(password) || (!password && !e->current))
 		(void)apply_refuse(job, e, "password", "it needs a password: {file: PATH} or {env: NAME}");
-	if (reply_flag(e->wanted, "management") && fields_are_restricted(e->wanted))
+	if (json_get_flag(e->wanted, "management") && fields_are_restricted(e->wanted))
 		(void)apply_refuse(job, e, "management", "a management user cannot be restricted to stations");
-	if (reply_field(e->wanted, "view") && (reply_flag(e->wanted, "management") || fields_are_restricted(e->wanted)))
+	if (json_get_field(e->wanted, "view") &&
+		(json_get_flag(e->wanted, "management") || fields_are_restricted(e->wanted)))
 		(void)apply_refuse(job, e, "view", "a viewer has no other rights than view and view_payloads");
-	if (reply_flag(e->wanted, "view_payloads") && !reply_field(e->wanted, "view"))
+	if (json_get_flag(e->wanted, "view_payloads") && !json_get_field(e->wanted, "view"))
 		(void)apply_refuse(job, e, "view_payloads", "view_payloads needs view, such as ['*']");
 	if (slice_eq_str(job->options.caller, e->name) && json_object_del(e->references, "password") == 0 &&
 		job->options.updates_secrets)
@@ -114,7 +116,7 @@ static void user_verify(struct apply_job *job, struct apply_entry *e)
 		apply_note(e, "without read and write it gets ALL stations; write `read: []` for none");
 	else if (password && e->current)
 		apply_note(e, "the password closes its connections");
-	if (e->action == APPLY_UPDATE && reply_field(e->current, "view") && !reply_field(e->wanted, "view"))
+	if (e->action == APPLY_UPDATE && json_get_field(e->current, "view") && !json_get_field(e->wanted, "view"))
 		apply_note(e, "without view it is no longer a viewer");
 }
 
@@ -124,15 +126,16 @@ static void user_write(struct apply_job *job, struct apply_entry *e)
 	bool is_new = e->action == APPLY_CREATE;
 	if (is_new || json_object_size(e->changed) > (password != NULL)) {
 		json_t *body = json_pack("{s:s,s:s}", "name", e->name, "user_type",
-			reply_flag(e->wanted, "management") ? "management" : "application");
+			json_get_flag(e->wanted, "management") ? "management" : "application");
 		for (size_t i = 0; i < STATION_LISTS; i++)
 			(void)json_object_set(body, list_keys[i], json_object_get(e->wanted, user_fields[i].key));
-		if (reply_field(e->wanted, "view"))
+		if (json_get_field(e->wanted, "view"))
 			(void)json_object_update_new(
 				body, json_pack("{s:s,s:O,s:b}", "user_type", "viewer", "view_stations",
-					      reply_field(e->wanted, "view"), "view_payloads",
-					      reply_flag(e->wanted, "view_payloads")));
-		reply_set(body, is_new ? "password" : "all_stations", is_new ? json_incref(password) : json_true());
+					      json_get_field(e->wanted, "view"), "view_payloads",
+					      json_get_flag(e->wanted, "view_payloads")));
+		json_field_set(
+			body, is_new ? "password" : "all_stations", is_new ? json_incref(password) : json_true());
 		apply_send(job, e, body, NULL, is_new ? "USER.ADD" : "USER.UPDATE");
 	}
 	if (!is_new && password)
@@ -149,16 +152,16 @@ void apply_owner_need(struct apply_job *job, struct apply_entry *e)
 {
 	if (!job->sections[APPLY_USER].is_given) return; /* they were not listed; the server checks the name */
 	struct apply_entry *user =
-		apply_need(job, e, "run_as", APPLY_USER, reply_slice(apply_entry_outcome(e), "run_as"));
+		apply_need(job, e, "run_as", APPLY_USER, json_get_slice(apply_entry_outcome(e), "run_as"));
 	if (user) user->is_owner = true;
 }
 
 void apply_owner_warn(struct apply_job *job, const struct apply_entry *e, json_t *answer)
 {
-	if (reply_field(answer, "owner_expires"))
+	if (json_get_field(answer, "owner_expires"))
 		apply_warn(job, e,
 			"it stops at %.19sZ, when the login of its user expires: name a stored user in run_as",
-			reply_text(answer, "owner_expires"));
+			json_get_text(answer, "owner_expires"));
 }
 
 const struct apply_kind apply_users = { .word = "user",

@@ -10,7 +10,7 @@
 static const char *version_language(json_t *fields, const char *key)
 {
 	const char *language = apply_type_of_file(APPLY_FUNCTION, key);
-	return language ? language : reply_text(fields, "language");
+	return language ? language : json_get_text(fields, "language");
 }
 
 /* Returns the key for the number at the start of the text, or NULL. */
@@ -28,7 +28,7 @@ static const char *version_key(json_t *fields, const char *text)
 
 static json_t *member_ensure(json_t *object, const char *key)
 {
-	if (!json_object_get(object, key)) reply_set(object, key, json_object());
+	if (!json_object_get(object, key)) json_field_set(object, key, json_object());
 	return json_object_get(object, key);
 }
 
@@ -43,8 +43,8 @@ static void version_match(struct apply_entry *e, const char *language, const cha
 		if (strcmp(json_string_value(source), text) != 0 ||
 			strcmp(version_language(e->wanted, key), language) != 0)
 			continue;
-		reply_set(e->numbers, key, json_integer(number));
-		if (e->current) reply_set(member_ensure(e->current, "versions"), key, json_incref(source));
+		json_field_set(e->numbers, key, json_integer(number));
+		if (e->current) json_field_set(member_ensure(e->current, "versions"), key, json_incref(source));
 	}
 }
 
@@ -53,16 +53,16 @@ static void version_match(struct apply_entry *e, const char *language, const cha
 static void version_found(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	if (!apply_check(job, e, answer)) return;
-	const char *language = reply_text(answer, "language"), *source = reply_text(answer, "source");
+	const char *language = json_get_text(answer, "language"), *source = json_get_text(answer, "source");
 	if (!job->is_export) {
-		version_match(e, language, source, reply_number(answer, "version"));
+		version_match(e, language, source, json_get_number(answer, "version"));
 		return;
 	}
 	struct buf key = { 0 };
-	buf_printf(&key, "%lld", reply_number(answer, "version"));
-	if (!reply_is(e->current, "language", language))
+	buf_printf(&key, "%lld", json_get_number(answer, "version"));
+	if (!json_field_is(e->current, "language", language))
 		buf_append_str(&key, strcmp(language, "python") == 0 ? ".py" : ".js");
-	reply_set(member_ensure(e->current, "versions"), buf_str(&key), json_string(source));
+	json_field_set(member_ensure(e->current, "versions"), buf_str(&key), json_string(source));
 	buf_deinit(&key);
 }
 
@@ -70,7 +70,7 @@ static bool version_is_pinned(json_t *info, json_int_t number)
 {
 	json_t *flows = json_object_get(info, "flows");
 	for (size_t i = 0; i < json_array_size(flows); i++)
-		if (reply_number(json_array_get(flows, i), "version") == number) return true;
+		if (json_get_number(json_array_get(flows, i), "version") == number) return true;
 	return false;
 }
 
@@ -78,9 +78,9 @@ void apply_versions_read(struct apply_job *job, struct apply_entry *function, js
 {
 	json_t *versions = json_object_get(info, "versions");
 	for (size_t i = 0; i < json_array_size(versions); i++) {
-		json_int_t number = reply_number(json_array_get(versions, i), "version");
+		json_int_t number = json_get_number(json_array_get(versions, i), "version");
 		if (job->is_export ? version_is_pinned(info, number)
-				   : reply_field(function->wanted, "versions") != NULL)
+				   : json_get_field(function->wanted, "versions") != NULL)
 			apply_send(job, function, json_pack("{s:I}", "version", number), version_found,
 				"THEBES.FUNCTION.INFO.%s", function->name)
 				->wait_ns = INFO_WAIT_NS;
@@ -126,8 +126,8 @@ void apply_version_added(struct apply_job *job, struct apply_entry *function, js
 {
 	json_t *body = apply_call_body(job);
 	if (apply_check(job, function, answer))
-		version_match(function, reply_text(body, "language"), reply_text(body, "source"),
-			reply_number(answer, "version"));
+		version_match(function, json_get_text(body, "language"), json_get_text(body, "source"),
+			json_get_number(answer, "version"));
 }
 
 /* ---- its flows ---- */
@@ -136,7 +136,7 @@ bool apply_pin_is_open(const char *function) { return strstr(function, OPEN_PIN_
 
 void apply_flow_pin(struct apply_job *job, struct apply_entry *flow)
 {
-	const char *text = reply_text(flow->wanted, "function"), *at = strchr(text, '@');
+	const char *text = json_get_text(flow->wanted, "function"), *at = strchr(text, '@');
 	if (!at) return;
 	struct buf pin = { 0 };
 	buf_append(&pin, text, (size_t)(at - text));
@@ -148,6 +148,6 @@ void apply_flow_pin(struct apply_job *job, struct apply_entry *flow)
 		buf_printf(&pin, "@%lld", json_integer_value(number));
 	else if (key)
 		buf_printf(&pin, "@%.*s" OPEN_PIN_MARK, (int)strcspn(key, "."), key);
-	if (key) reply_set(flow->wanted, "function", json_string(buf_str(&pin)));
+	if (key) json_field_set(flow->wanted, "function", json_string(buf_str(&pin)));
 	buf_deinit(&pin);
 }

@@ -138,7 +138,7 @@ static void event_name_quota_object(struct audit_event *event, struct buf *name,
 	const struct object *o = object_find(r->api->catalogue, SLICE("quota"), r->account->name, event->name);
 	if (!o) return;
 	json_t *fields = js_json_load_reply(o->json);
-	const struct slice named = reply_slice(fields, reply_field(fields, "user") ? "user" : "account");
+	const struct slice named = json_get_slice(fields, json_get_field(fields, "user") ? "user" : "account");
 	buf_append_slice(name, named.n ? named : r->account->name);
 	event->name = buf_slice(name);
 	json_decref(fields);
@@ -182,9 +182,9 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 	case CHANGE_OF_TIER:
 	case CHANGE_OF_ACCOUNT:
 	case CHANGE_OF_FUNCTION: event->name = slice_of_str(r->stream); break;
-	case CHANGE_OF_USER: event->name = slice_of_str(reply_text(answer, "name")); break;
+	case CHANGE_OF_USER: event->name = slice_of_str(json_get_text(answer, "name")); break;
 	case CHANGE_OF_QUOTA:
-		event->name = reply_slice(answer, reply_field(answer, "user") ? "user" : "account");
+		event->name = json_get_slice(answer, json_get_field(answer, "user") ? "user" : "account");
 		break;
 	case CHANGE_OF_OBJECT:
 		event->kind = r->stream;

@@ -191,7 +191,7 @@ static json_t *cursor_peek(struct ring_cursor *c, uint64_t before, unsigned *pag
 
 static bool entry_has(const json_t *entry, const char *key, struct slice wanted)
 {
-	return wanted.n == 0 || slice_eq_nocase(reply_slice(entry, key), wanted);
+	return wanted.n == 0 || slice_eq_nocase(json_get_slice(entry, key), wanted);
 }
 
 static bool entry_matches(const json_t *entry, const struct audit_query *q)

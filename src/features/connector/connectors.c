@@ -64,7 +64,7 @@ const struct connector_kind *connector_kind_stored(const struct object *connecto
 {
 	const struct connector_scheme *scheme;
 	json_t *fields = js_json_load_reply(connector->json);
-	const struct connector_kind *kind = connector_kind_of(slice_of_str(reply_text(fields, "url")), &scheme);
+	const struct connector_kind *kind = connector_kind_of(slice_of_str(json_get_text(fields, "url")), &scheme);
 	json_decref(fields);
 	return kind;
 }
@@ -145,10 +145,10 @@ json_t *connector_describe(const struct object *connector, bool has_details)
 	if (has_details) object_print(&text, connector);
 	buf_append_byte(&text, '}');
 	json_t *description = js_json_load_reply(buf_slice(&text));
-	reply_set(description, "name", json_stringn((const char *)connector->name.p, connector->name.n));
-	reply_set(description, "kind", json_string(kind ? kind->name : "unknown"));
-	if (kind && kind->source_resource) reply_set(description, "source", json_string(kind->source_resource));
-	if (kind && kind->sink_resource) reply_set(description, "sink", json_string(kind->sink_resource));
+	json_field_set(description, "name", json_stringn((const char *)connector->name.p, connector->name.n));
+	json_field_set(description, "kind", json_string(kind ? kind->name : "unknown"));
+	if (kind && kind->source_resource) json_field_set(description, "source", json_string(kind->source_resource));
+	if (kind && kind->sink_resource) json_field_set(description, "sink", json_string(kind->sink_resource));
 	buf_deinit(&text);
 	return description;
 }

@@ -71,10 +71,11 @@ void api_connector_info(struct api_request *r)
 	const struct object *connector = request_connector(r);
 	if (!connector) return;
 	json_t *info = connector_describe(connector, true), *kinds = connector_kinds_describe();
-	reply_set(info, "flows", connector_flows(r->api->catalogue, r->account->name, connector->name));
+	json_field_set(info, "flows", connector_flows(r->api->catalogue, r->account->name, connector->name));
 	for (size_t i = 0; i < json_array_size(kinds); i++)
-		if (reply_is(json_array_get(kinds, i), "kind", reply_text(info, "kind")))
-			reply_set(info, "kind_options", json_incref(reply_field(json_array_get(kinds, i), "options")));
+		if (json_field_is(json_array_get(kinds, i), "kind", json_get_text(info, "kind")))
+			json_field_set(
+				info, "kind_options", json_incref(json_get_field(json_array_get(kinds, i), "options")));
 	json_decref(kinds);
 	api_answer_report(r, info);
 }
@@ -86,7 +87,7 @@ bool api_connector_fits_level(struct api_request *r, const char *fields)
 	json_t *parsed = refusal ? json_loads(fields, 0, NULL) : NULL;
 	const bool has_headers =
 		json_object_get(parsed, "headers") || json_is_string(json_object_get(parsed, "secret_headers"));
-	const char *url = reply_text(parsed, "url"); /* the query of a webhook's URL has no options */
+	const char *url = json_get_text(parsed, "url"); /* the query of a webhook's URL has no options */
 	const bool has_migrations = json_object_get(json_object_get(parsed, "options"), "migrations") ||
 				    (!slice_eq_nocase(slice_first(slice_of_str(url), 4), SLICE("http")) &&
 					    (strstr(url, "?migrations=") || strstr(url, "&migrations=")));

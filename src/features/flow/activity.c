@@ -83,7 +83,7 @@ json_t *flow_activity_totals_new(const struct flow_activity *activity)
 	json_t *totals = json_pack("{s:I}", "revision", (json_int_t)activity->first_revision);
 	for (enum flow_count c = 0; c < FLOW_COUNT_KINDS; c++)
 		if (activity->counts[c])
-			reply_set(totals, flow_count_name(c), json_integer((json_int_t)activity->counts[c]));
+			json_field_set(totals, flow_count_name(c), json_integer((json_int_t)activity->counts[c]));
 	return totals;
 }
 
@@ -91,9 +91,9 @@ void flow_activity_resume(struct flow_activity *activity, const json_t *totals)
 {
 	uint64_t *counts = activity->counts;
 	const uint64_t read = counts[FLOW_COUNT_read], written = counts[FLOW_COUNT_written];
-	if (reply_count(totals, "revision") != activity->first_revision) return;
+	if (json_get_count(totals, "revision") != activity->first_revision) return;
 	for (enum flow_count c = 0; c < FLOW_COUNT_KINDS; c++)
-		counts[c] = u64_max(counts[c], reply_count(totals, flow_count_name(c)));
+		counts[c] = u64_max(counts[c], json_get_count(totals, flow_count_name(c)));
 	struct flow_sample *const samples[] = { &activity->older, &activity->newer };
 	for (size_t i = 0; i < COUNT_OF(samples); i++) { /* the difference is no part of a rate */
 		samples[i]->read += counts[FLOW_COUNT_read] - read;

@@ -126,9 +126,9 @@ static void admission_on_answer(struct local_call *call, enum err result, const 
 	struct admission_call *c = CONTAINER_OF(call, struct admission_call, call);
 	struct flow_admission *a = c->admission;
 	json_t *root = result == OK ? js_json_load_reply(answer->payload) : NULL;
-	if (reply_field(root, "refusal") && a->refusal->id == JS_OK)
+	if (json_get_field(root, "refusal") && a->refusal->id == JS_OK)
 		(void)js_error_set(a->refusal, JS_FLOW_INVALID, "its group cannot be created on %.*s: %s",
-			SLICE_FMT(c->stream), reply_text(root, "refusal"));
+			SLICE_FMT(c->stream), json_get_text(root, "refusal"));
 	json_decref(root);
 	a->in_flight--;
 	admission_ask_next(c);

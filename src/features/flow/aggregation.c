@@ -30,7 +30,7 @@ static bool windows_parse(struct flow_aggregation *g, const json_t *fields, stru
 	if (!json_object_get(fields, "window"))
 		return js_error_set(
 			e, JS_FLOW_INVALID, "select needs a window: a duration such as 1m, or none for running totals");
-	if (slice_eq(reply_slice(fields, "window"), SLICE("none"))) {
+	if (slice_eq(json_get_slice(fields, "window"), SLICE("none"))) {
 		for (size_t i = 0; i < COUNT_OF(of_windows); i++)
 			if (json_object_get(fields, of_windows[i]))
 				return js_error_set(e, JS_FLOW_INVALID, "%s is not for the window none", of_windows[i]);
@@ -214,7 +214,7 @@ bool flow_aggregation_allows(
 	if (!flow_expressions_fit_level(fields, stations, e)) return false; /* a restore checks them only here */
 	if (!old) return true;
 	json_t *before = flow_object_fields(old);
-	const bool starts_again = !slice_eq(reply_slice(before, "since"), reply_slice(fields, "since"));
+	const bool starts_again = !slice_eq(json_get_slice(before, "since"), json_get_slice(fields, "since"));
 	const char *changed = starts_again ? NULL : flow_state_difference(before, fields);
 	const bool changes_kind = flow_aggregates(before) != flow_aggregates(fields);
 	json_decref(before);

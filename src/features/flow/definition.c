@@ -253,7 +253,7 @@ json_t *flow_fields_merge(const struct object *old, const json_t *change, int64_
 			(void)json_object_set(fields, key, value);
 	}
 	if (json_is_true(json_object_get(fields, "computed")) &&
-		slice_find(flow_place_of(reply_slice(fields, "to")).resource, '{') < 0)
+		slice_find(flow_place_of(json_get_slice(fields, "to")).resource, '{') < 0)
 		(void)json_object_del(fields, "computed");
 	const json_t *start = json_object_get(copy, "start");
 	if (start && slice_eq(json_slice(start), SLICE("first"))) /* earlier versions read only "all" */

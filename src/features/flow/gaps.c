@@ -8,7 +8,7 @@
 
 static uint64_t gaps_number(json_t *object, const char *key, uint64_t most)
 {
-	const long long value = reply_number(object, key);
+	const long long value = json_get_number(object, key);
 	return value > 0 ? u64_min((uint64_t)value, most) : 0;
 }
 
@@ -41,9 +41,9 @@ void source_gaps_print(struct buf *b, const struct source_gaps *g)
 	for (size_t i = 0; i < json_array_size(g->list); i++) {
 		json_t *gap = json_array_get(g->list, i);
 		json_begin_object(b, NULL);
-		json_put_i64(b, "time_ns", reply_number(gap, "time_ns"));
-		json_put_i64(b, "count", reply_number(gap, "count"));
-		json_put_text(b, "reason", reply_slice(gap, "reason"));
+		json_put_i64(b, "time_ns", json_get_number(gap, "time_ns"));
+		json_put_i64(b, "count", json_get_number(gap, "count"));
+		json_put_text(b, "reason", json_get_slice(gap, "reason"));
 		json_end_object(b);
 	}
 	json_end_array(b);
@@ -74,7 +74,8 @@ static json_t *gaps_take_replaced(struct source_gaps *g, uint64_t count, struct 
 {
 	for (size_t i = 0; i < json_array_size(g->replaced); i++) {
 		json_t *gap = json_array_get(g->replaced, i);
-		if ((uint64_t)reply_number(gap, "count") != count || !slice_eq(reply_slice(gap, "reason"), reason))
+		if ((uint64_t)json_get_number(gap, "count") != count ||
+			!slice_eq(json_get_slice(gap, "reason"), reason))
 			continue;
 		json_incref(gap);
 		(void)json_array_remove(g->replaced, i);
@@ -105,7 +106,7 @@ int64_t source_gaps_last_ns(const struct source_gaps *g)
 {
 	int64_t last_ns = 0;
 	for (size_t i = 0; i < json_array_size(g->list); i++) {
-		const int64_t time_ns = reply_number(json_array_get(g->list, i), "time_ns");
+		const int64_t time_ns = json_get_number(json_array_get(g->list, i), "time_ns");
 		if (time_ns > last_ns) last_ns = time_ns;
 	}
 	return last_ns;

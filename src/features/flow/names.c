@@ -83,8 +83,8 @@ void flow_stations_print(struct buf *names, const struct object *o)
 	const json_t *from = json_object_get(fields, "from");
 	for (size_t i = 0; i < json_array_size(from); i++)
 		place_print_station(names, json_slice(json_array_get(from, i)));
-	place_print_station(names, reply_slice(fields, "to"));
-	place_print_station(names, reply_slice(fields, "else"));
+	place_print_station(names, json_get_slice(fields, "to"));
+	place_print_station(names, json_get_slice(fields, "else"));
 	json_decref(fields);
 }
 
@@ -110,7 +110,7 @@ void flow_inbox_describe(struct buf *b, const struct object *o)
 	json_t *fields = flow_object_fields(o);
 	buf_printf(b, INBOX_DESCRIPTION "%llu", (unsigned long long)o->first_revision);
 	if (flow_aggregates(fields)) {
-		const struct slice since = reply_slice(fields, "since");
+		const struct slice since = json_get_slice(fields, "since");
 		const struct slice source = json_slice(json_array_get(json_object_get(fields, "from"), 0));
 		if (since.n) buf_printf(b, ", since %.*s", SLICE_FMT(since));
 		buf_printf(b, INBOX_AGGREGATE_FORMAT, (unsigned long long)flow_state_hash(fields), SLICE_FMT(source));

@@ -47,7 +47,7 @@ void flow_naming_mark_new(json_t *fields, const struct stations *stations)
 	ASSERT(!json_object_get(fields, FLOW_NAMING_KEY));
 	const bool makes_keys = flow_aggregates(fields) || flow_has_outside_source(fields);
 	if (makes_keys && !log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL))
-		reply_set(fields, FLOW_NAMING_KEY, json_pack("{s:b}", FLOW_DISTINCT_KEYS_KEY, true));
+		json_field_set(fields, FLOW_NAMING_KEY, json_pack("{s:b}", FLOW_DISTINCT_KEYS_KEY, true));
 }
 
 bool flow_naming_complete(json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e)
@@ -69,16 +69,16 @@ bool flow_naming_complete(json_t *fields, const struct object *old, const struct
 
 	if (!naming) {
 		naming = old ? naming_of_stored_new(old) : NULL;
-		const bool has_sink = flow_place_of(reply_slice(fields, "to")).connector.n > 0;
+		const bool has_sink = flow_place_of(json_get_slice(fields, "to")).connector.n > 0;
 		if (!naming && !flow_has_outside_source(fields) && (old || !has_sink)) return true;
 		if (!naming) naming = json_object();
-		reply_set(fields, FLOW_NAMING_KEY, naming);
+		json_field_set(fields, FLOW_NAMING_KEY, naming);
 	}
 	if (!json_is_object(naming)) return true; /* flow_check refuses it */
 	if (json_object_get(naming, "old_seed") && !json_object_get(naming, "old_sources"))
-		reply_set(naming, "old_sources", outside_sources_new(fields));
+		json_field_set(naming, "old_sources", outside_sources_new(fields));
 	if (!json_object_get(naming, "seed")) /* JavaScript and jq keep 53 bits */
-		reply_set(naming, "seed", json_integer((json_int_t)(io_random_u64(stations->io) >> 11)));
+		json_field_set(naming, "seed", json_integer((json_int_t)(io_random_u64(stations->io) >> 11)));
 	return true;
 }
 
@@ -87,8 +87,8 @@ void flow_naming_pin(json_t *fields, const struct object *o)
 	json_t *naming = json_object_get(fields, FLOW_NAMING_KEY) ? NULL : naming_of_stored_new(o);
 	if (!naming) return;
 	const uint64_t seed = hash_bytes(o->json.p, o->json.n, (uint64_t)o->changed_ns) >> 11;
-	reply_set(naming, "seed", json_integer((json_int_t)seed));
-	reply_set(fields, FLOW_NAMING_KEY, naming);
+	json_field_set(naming, "seed", json_integer((json_int_t)seed));
+	json_field_set(fields, FLOW_NAMING_KEY, naming);
 }
 
 uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct slice resource)
@@ -100,7 +100,7 @@ uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct
 		const struct flow_place p = flow_place_of(json_slice(json_array_get(old_sources, i)));
 		is_old = slice_eq(p.connector, connector) && slice_eq(p.resource, resource);
 	}
-	uint64_t seed = naming ? (uint64_t)reply_number(naming, is_old ? "old_seed" : "seed") : o->first_revision;
+	uint64_t seed = naming ? (uint64_t)json_get_number(naming, is_old ? "old_seed" : "seed") : o->first_revision;
 	json_decref(fields);
 	return seed;
 }

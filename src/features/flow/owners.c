@@ -74,7 +74,7 @@ static bool owner_is_expected(const struct api_request *r, const struct object *
 struct slice api_resumed_flow_owner(const struct api_request *r, const struct object *old)
 {
 	json_t *fields = js_json_load(old->json, &(struct js_error) { 0 });
-	bool is_kept = reply_flag(fields, "paused") && old->changed_by.n && owner_is_expected(r, old);
+	bool is_kept = json_get_flag(fields, "paused") && old->changed_by.n && owner_is_expected(r, old);
 	json_decref(fields);
 	return is_kept ? old->changed_by : buf_slice(&r->sender);
 }

@@ -43,11 +43,11 @@ static struct flow_place fields_only_source(const json_t *fields)
 void flow_recopies_print(struct buf *to, const struct object *o, struct slice connector, struct slice resource)
 {
 	json_t *fields = flow_object_fields(o), *naming = json_object_get(fields, FLOW_NAMING_KEY);
-	const struct flow_place source = flow_place_of(reply_slice(naming, RECOPY_SOURCE_KEY));
+	const struct flow_place source = flow_place_of(json_get_slice(naming, RECOPY_SOURCE_KEY));
 	const json_t *recopies = json_object_get(naming, RECOPIES_KEY);
 	const struct flow_place own = fields_only_source(fields);
 	const bool applies = connector.n ? slice_eq(source.connector, connector) && slice_eq(source.resource, resource)
-					 : slice_eq(flow_place_identity(&own), reply_slice(naming, RECOPY_FROM_KEY));
+					 : slice_eq(flow_place_identity(&own), json_get_slice(naming, RECOPY_FROM_KEY));
 	if (json_object_size(recopies) && applies) (void)json_dump_append(to, recopies, JSON_COMPACT);
 	json_decref(fields);
 }
@@ -61,7 +61,7 @@ static const struct object *station_find_writer(const struct flows *flows, struc
 	const struct object **all = objects_list(flows->catalogue, SLICE(FLOW_KIND), account, &count), *writer = NULL;
 	for (size_t i = 0; i < count; i++) {
 		json_t *fields = flow_object_fields(all[i]);
-		if (slice_eq(reply_slice(fields, "to"), station)) writer = all[i], writer_count++;
+		if (slice_eq(json_get_slice(fields, "to"), station)) writer = all[i], writer_count++;
 		json_decref(fields);
 	}
 	mem_free(all);
@@ -98,7 +98,7 @@ static void recopy_add_truncate(struct flow_recopy *r, size_t index)
 		header_append(&header, slice_of_str(name), json_slice(value));
 	(void)flow_batch_add(r->batches, index,
 		(struct flow_msg) { .header = flow_batch_copy(r->batches, buf_slice(&header)),
-			.payload = reply_slice(table, "payload") });
+			.payload = json_get_slice(table, "payload") });
 	buf_deinit(&header);
 }
 
@@ -108,10 +108,10 @@ static bool item_arrives(const struct flow_item *item) { return item->way == WAY
 static void item_print_origin(struct buf *to, const struct flow_item *item)
 {
 	json_t *change = js_json_load_reply(item->edited.payload);
-	if (*reply_text(change, "partition_of"))
-		buf_append_str(to, reply_text(change, "partition_of"));
+	if (*json_get_text(change, "partition_of"))
+		buf_append_str(to, json_get_text(change, "partition_of"));
 	else
-		buf_printf(to, "%s.%s", reply_text(change, "schema"), reply_text(change, "table"));
+		buf_printf(to, "%s.%s", json_get_text(change, "schema"), json_get_text(change, "table"));
 	json_decref(change);
 }
 
@@ -120,7 +120,7 @@ static bool recopy_check_truncates(struct flow_recopy *r, const struct flow_batc
 {
 	struct buf own = { 0 }, other = { 0 };
 	for (const struct flow_item *item = b->items; item < b->items + b->count && !own.n; item++)
-		if (item_arrives(item) && reply_flag(json_array_get(r->tables, item->seq), "is_named"))
+		if (item_arrives(item) && json_get_flag(json_array_get(r->tables, item->seq), "is_named"))
 			item_print_origin(&own, item);
 	if (!own.n)
 		(void)js_error_set(&r->refusal, JS_FLOW_UNAVAILABLE,
@@ -128,14 +128,14 @@ static bool recopy_check_truncates(struct flow_recopy *r, const struct flow_batc
 
 	for (const struct flow_item *item = b->items; item < b->items + b->count && r->refusal.id == JS_OK; item++) {
 		json_t *table = json_array_get(r->tables, item->seq);
-		if (!item_arrives(item) || reply_flag(table, "is_named")) continue;
+		if (!item_arrives(item) || json_get_flag(table, "is_named")) continue;
 		buf_clear(&other);
 		item_print_origin(&other, item);
 		if (slice_eq(buf_slice(&own), buf_slice(&other)))
 			(void)js_error_set(&r->refusal, JS_FLOW_UNAVAILABLE,
 				"the copy of table %s also has the rows of %s: copy all tables with a new "
 				"snapshot_label",
-				buf_str(&r->table), reply_text(table, "name"));
+				buf_str(&r->table), json_get_text(table, "name"));
 	}
 	buf_deinit(&own);
 	buf_deinit(&other);
@@ -168,7 +168,7 @@ static void recopy_on_inspected(struct flow_port_inspection *call)
 	for (size_t i = 0; i < json_array_size(call->samples); i++) {
 		json_t *table = js_json_load_reply(json_slice(json_array_get(call->samples, i)));
 		if (json_array_append_new(r->tables, table) != 0) continue;
-		if (reply_flag(table, "is_named")) r->named = table;
+		if (json_get_flag(table, "is_named")) r->named = table;
 		recopy_add_truncate(r, json_array_size(r->tables) - 1);
 	}
 
@@ -251,18 +251,18 @@ json_t *flow_recopy_fields(const struct flow_recopy *r, const struct object *o, 
 
 	/* The names in other systems stay those of a flow without the field. */
 	if (!json_object_get(fields, FLOW_NAMING_KEY))
-		reply_set(fields, FLOW_NAMING_KEY, json_pack("{s:I}", "seed", (json_int_t)o->first_revision));
+		json_field_set(fields, FLOW_NAMING_KEY, json_pack("{s:I}", "seed", (json_int_t)o->first_revision));
 	json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
 	const struct slice source = flow_place_identity(r->definitions[0].from),
 			   own = flow_place_identity(checked->from);
-	if (!slice_eq(reply_slice(naming, RECOPY_SOURCE_KEY), source) ||
-		!slice_eq(reply_slice(naming, RECOPY_FROM_KEY), own)) {
-		reply_set(naming, RECOPY_FROM_KEY, json_stringn((const char *)own.p, own.n));
-		reply_set(naming, RECOPY_SOURCE_KEY, json_stringn((const char *)source.p, source.n));
-		reply_set(naming, RECOPIES_KEY, json_object());
+	if (!slice_eq(json_get_slice(naming, RECOPY_SOURCE_KEY), source) ||
+		!slice_eq(json_get_slice(naming, RECOPY_FROM_KEY), own)) {
+		json_field_set(naming, RECOPY_FROM_KEY, json_stringn((const char *)own.p, own.n));
+		json_field_set(naming, RECOPY_SOURCE_KEY, json_stringn((const char *)source.p, source.n));
+		json_field_set(naming, RECOPIES_KEY, json_object());
 	}
-	recopies_add(
-		json_object_get(naming, RECOPIES_KEY), reply_text(r->named, "name"), reply_number(r->named, "time"));
+	recopies_add(json_object_get(naming, RECOPIES_KEY), json_get_text(r->named, "name"),
+		json_get_number(r->named, "time"));
 	return fields;
 }
 

@@ -81,7 +81,7 @@ static void flow_call_answer(struct flow_query *q)
 
 	const json_t *warnings = c->inspection ? flow_inspection_warnings(c->inspection) : NULL;
 	if (c->inspection && !warnings && q->error.id == JS_OK) return; /* flow_on_inspected follows */
-	if (json_array_size(warnings)) reply_set(q->result, "warnings", json_deep_copy(warnings));
+	if (json_array_size(warnings)) json_field_set(q->result, "warnings", json_deep_copy(warnings));
 	char *members = json_dumps(q->result, JSON_COMPACT | JSON_EMBED);
 	if (members && *members) buf_printf(&fields, ",%s", members);
 	free(members);
@@ -400,7 +400,7 @@ static bool flow_count_results(struct flow_call *c, const struct object *old, co
 {
 	if (!old || !flow_aggregates(fields) || c->is_inbox_empty) return false;
 	json_t *before = flow_object_fields(old);
-	const bool keeps_start = slice_eq(reply_slice(before, "since"), reply_slice(fields, "since"));
+	const bool keeps_start = slice_eq(json_get_slice(before, "since"), json_get_slice(fields, "since"));
 	json_decref(before);
 	return !keeps_start && flow_count_inbox(c, old);
 }
@@ -549,9 +549,9 @@ static void flow_on_inbox_counted(struct local_call *call, enum err result, cons
 	struct flow_call *c = CONTAINER_OF(call, struct flow_call, count);
 	struct api_request *r = c->request;
 	json_t *info = result == OK ? js_json_load_reply(answer->payload) : NULL;
-	long long lag = reply_number(info, "num_pending") + reply_number(info, "num_ack_pending"),
-		  letters = reply_number(info, "num_dead_letters");
-	bool is_known = reply_field(info, "config") || reply_is_error(info, JS_CONSUMER_NOT_FOUND);
+	long long lag = json_get_number(info, "num_pending") + json_get_number(info, "num_ack_pending"),
+		  letters = json_get_number(info, "num_dead_letters");
+	bool is_known = json_get_field(info, "config") || reply_is_error(info, JS_CONSUMER_NOT_FOUND);
 	json_decref(info);
 	c->is_inbox_empty = is_known && lag == 0 && letters == 0;
 	if (r->api->closing) {

@@ -59,7 +59,7 @@ bool flow_restored_has_sink(const struct catalogue *catalogue, struct slice acco
 {
 	const struct object *o = flow_of_name(catalogue, account, group);
 	json_t *fields = o ? flow_object_fields(o) : NULL;
-	const bool has_sink = flow_place_of(reply_slice(fields, "to")).connector.n > 0;
+	const bool has_sink = flow_place_of(json_get_slice(fields, "to")).connector.n > 0;
 	json_decref(fields);
 	return has_sink;
 }

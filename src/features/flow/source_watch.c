@@ -41,10 +41,10 @@ bool source_watch_get(struct source_watch *w, struct local_call *call, struct bu
 bool source_watch_parse(enum err result, const struct local_msg *answer, struct buf *payload, uint64_t *seq)
 {
 	json_t *root = result == OK ? js_json_load_reply(answer->payload) : NULL;
-	const bool is_known = reply_field(root, "message")
-				      ? base64_decode(payload, json_slice(reply_field(root, "message.data")))
+	const bool is_known = json_get_field(root, "message")
+				      ? base64_decode(payload, json_slice(json_get_field(root, "message.data")))
 				      : reply_is_error(root, JS_NO_MESSAGE);
-	*seq = (uint64_t)reply_number(root, "message.seq");
+	*seq = (uint64_t)json_get_number(root, "message.seq");
 	json_decref(root);
 	return is_known;
 }
@@ -202,10 +202,10 @@ static void watch_print_gaps(struct buf *b, const struct source_gaps *g, enum fl
 	for (size_t i = 0; i < json_array_size(g->list); i++) {
 		json_t *gap = json_array_get(g->list, i);
 		json_begin_object(b, NULL);
-		json_put_time(b, "time", reply_number(gap, "time_ns"));
-		if (reply_number(gap, "count") > 0) json_put_i64(b, "count", reply_number(gap, "count"));
+		json_put_time(b, "time", json_get_number(gap, "time_ns"));
+		if (json_get_number(gap, "count") > 0) json_put_i64(b, "count", json_get_number(gap, "count"));
 		if (detail >= FLOW_DETAIL_ERRORS) /* it may quote a message */
-			json_put_text(b, "reason", reply_slice(gap, "reason"));
+			json_put_text(b, "reason", json_get_slice(gap, "reason"));
 		json_end_object(b);
 	}
 	json_end_array(b);

@@ -53,25 +53,26 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 		(void)json_array_append_new(
 			partitions, json_pack("{s:o,s:s}", "stream", text_new(stream), "state", "unknown"));
 	json_t *flow = json_pack("{s:o,s:I,s:o,s:o,s:o,s:o}", "name", text_new(o->name), "revision",
-		(json_int_t)o->revision, "changed", reply_time_new(o->changed_ns), "changed_by",
+		(json_int_t)o->revision, "changed", json_time_new(o->changed_ns), "changed_by",
 		text_new(principal_name(o->changed_by)), "definition", fields, "partitions", partitions);
 	const json_t *from = json_object_get(fields, "from");
 	json_t *claims = flow_claims_new(all, o, NULL);
-	if (claims) reply_set(flow, "claims", claims);
+	if (claims) json_field_set(flow, "claims", claims);
 	api_owner_expiry_set(flow, all->stations->auth, o);
 	buf_printf(&inbox, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
 	for (size_t i = 0; i < json_array_size(from); i++) {
 		const struct flow_place p = flow_place_of(json_slice(json_array_get(from, i)));
 		const struct station *s = stations_find(all->stations, o->account, buf_slice(&inbox));
 		if ((p.connector.n || (i == 0 && flow_aggregates(fields))) && !(s && flow_inbox_is_of(s, o)))
-			reply_set(flow, "trouble", json_sprintf("its inbox %s does not exist yet", buf_str(&inbox)));
+			json_field_set(
+				flow, "trouble", json_sprintf("its inbox %s does not exist yet", buf_str(&inbox)));
 		if (!p.connector.n && !flow_layout_of(all->stations, o->account, p.text).partitions)
-			reply_set(
+			json_field_set(
 				flow, "trouble", json_sprintf("there is no station or stream %.*s", SLICE_FMT(p.text)));
 	}
 	if (object_is_on_standby(all->tasks, o)) {
-		reply_set(flow, "standby", json_true());
-		reply_set(flow, "trouble", json_string(STANDBY_TEXT));
+		json_field_set(flow, "standby", json_true());
+		json_field_set(flow, "trouble", json_string(STANDBY_TEXT));
 	}
 	buf_deinit(&names);
 	buf_deinit(&inbox);
@@ -120,8 +121,8 @@ static void flow_add_count(json_t *flow, const char *key)
 	json_t *partitions = json_object_get(flow, "partitions");
 	json_int_t sum = 0;
 	for (size_t i = 0; i < json_array_size(partitions); i++)
-		sum += reply_number(json_array_get(partitions, i), key);
-	reply_set(flow, key, json_integer(sum));
+		sum += json_get_number(json_array_get(partitions, i), key);
+	json_field_set(flow, key, json_integer(sum));
 }
 
 static void flow_add_rate(json_t *flow, const char *key)
@@ -130,7 +131,7 @@ static void flow_add_rate(json_t *flow, const char *key)
 	double sum = 0;
 	for (size_t i = 0; i < json_array_size(partitions); i++)
 		sum += json_number_value(json_object_get(json_array_get(partitions, i), key));
-	reply_set(flow, key, json_real(sum));
+	json_field_set(flow, key, json_real(sum));
 }
 
 /* Moves the sources outside from the inbox to the flow, which gets the sum of each statistic that any of them has. */
@@ -141,11 +142,12 @@ static void flow_take_sources(json_t *flow, json_t *partition)
 	for (size_t i = 0; i < json_array_size(sources); i++) {
 		json_t *source = json_array_get(sources, i);
 		for (size_t k = 0; k < COUNT_OF(stats); k++)
-			if (reply_field(source, stats[k]))
-				reply_set(flow, stats[k],
-					json_integer(reply_number(flow, stats[k]) + reply_number(source, stats[k])));
+			if (json_get_field(source, stats[k]))
+				json_field_set(flow, stats[k],
+					json_integer(
+						json_get_number(flow, stats[k]) + json_get_number(source, stats[k])));
 	}
-	if (json_array_size(sources)) reply_set(flow, "sources", json_incref(sources));
+	if (json_array_size(sources)) json_field_set(flow, "sources", json_incref(sources));
 	(void)json_object_del(partition, "sources");
 }
 
@@ -154,20 +156,21 @@ static void flow_add_up(json_t *flow)
 {
 	static const char *const counts[] = { "lag", "dead_letters", "missed" };
 	json_t *partitions = json_object_get(flow, "partitions");
-	const char *state = reply_field(flow, "trouble") ? "waiting" : "running";
+	const char *state = json_get_field(flow, "trouble") ? "waiting" : "running";
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *p = json_array_get(partitions, i);
-		if (state_rank(reply_text(p, "state")) > state_rank(state)) state = reply_text(p, "state");
-		if (reply_field(p, "aggregate")) reply_set(flow, "aggregate", json_incref(reply_field(p, "aggregate")));
-		if (reply_field(p, "trouble") && !reply_field(flow, "trouble"))
-			reply_set(flow, "trouble", json_incref(reply_field(p, "trouble")));
-		if (reply_time_ns(p, "last_missed") > reply_time_ns(flow, "last_missed"))
-			reply_set(flow, "last_missed", json_incref(reply_field(p, "last_missed")));
-		if (reply_time_ns(p, "last_error.time") > reply_time_ns(flow, "last_error.time"))
-			reply_set(flow, "last_error", json_incref(reply_field(p, "last_error")));
+		if (state_rank(json_get_text(p, "state")) > state_rank(state)) state = json_get_text(p, "state");
+		if (json_get_field(p, "aggregate"))
+			json_field_set(flow, "aggregate", json_incref(json_get_field(p, "aggregate")));
+		if (json_get_field(p, "trouble") && !json_get_field(flow, "trouble"))
+			json_field_set(flow, "trouble", json_incref(json_get_field(p, "trouble")));
+		if (json_get_time_ns(p, "last_missed") > json_get_time_ns(flow, "last_missed"))
+			json_field_set(flow, "last_missed", json_incref(json_get_field(p, "last_missed")));
+		if (json_get_time_ns(p, "last_error.time") > json_get_time_ns(flow, "last_error.time"))
+			json_field_set(flow, "last_error", json_incref(json_get_field(p, "last_error")));
 	}
-	if (reply_flag(flow, "definition.paused") || reply_flag(flow, "standby")) state = "paused";
-	reply_set(flow, "state", json_string(state));
+	if (json_get_flag(flow, "definition.paused") || json_get_flag(flow, "standby")) state = "paused";
+	json_field_set(flow, "state", json_string(state));
 	for (size_t i = 0; i < COUNT_OF(counts); i++) flow_add_count(flow, counts[i]);
 	for (enum flow_count c = 0; c < FLOW_COUNT_KINDS; c++) flow_add_count(flow, flow_count_name(c));
 	flow_add_rate(flow, "read_rate");
@@ -180,10 +183,11 @@ static bool flow_has_started(json_t *flow)
 	json_t *partitions = json_object_get(flow, "partitions");
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *p = json_array_get(partitions, i);
-		if (reply_is(p, "state", "starting") || reply_number(p, "revision") < reply_number(flow, "revision"))
+		if (json_field_is(p, "state", "starting") ||
+			json_get_number(p, "revision") < json_get_number(flow, "revision"))
 			return false;
 	}
-	return !strstr(reply_text(flow, "trouble"), "its inbox ");
+	return !strstr(json_get_text(flow, "trouble"), "its inbox ");
 }
 
 struct dated_line {
@@ -211,7 +215,7 @@ static json_t *flow_log_new(json_t *flow)
 		for (size_t k = 0; k < json_array_size(log); k++, count++) {
 			json_t *line = json_array_get(log, k);
 			(void)json_object_set(line, "stream", json_object_get(p, "stream"));
-			entries[count] = (struct dated_line) { reply_time_ns(line, "time"), count, line };
+			entries[count] = (struct dated_line) { json_get_time_ns(line, "time"), count, line };
 		}
 	}
 	if (count) qsort(entries, count, sizeof *entries, dated_line_compare);
@@ -251,15 +255,15 @@ static void survey_on_answer(struct local_call *call, enum err result, const str
 	struct survey_call *c = CONTAINER_OF(call, struct survey_call, call);
 	json_t *status = result == OK ? js_json_load_reply(answer->payload) : NULL;
 	(void)json_object_del(status, "type");
-	if (reply_field(status, "state"))
+	if (json_get_field(status, "state"))
 		(void)json_object_update(c->partition, status);
 	else if (reply_is_error(status, JS_FLOW_NOT_FOUND)) /* that node has not applied the catalogue yet */
-		reply_set(c->partition, "state", json_string("starting"));
+		json_field_set(c->partition, "state", json_string("starting"));
 	else
-		reply_set(c->partition, "trouble",
-			json_sprintf("%s: %s", reply_text(c->partition, "stream"),
-				reply_field(status, "error") ? reply_text(status, "error.description")
-							     : "no leader answers"));
+		json_field_set(c->partition, "trouble",
+			json_sprintf("%s: %s", json_get_text(c->partition, "stream"),
+				json_get_field(status, "error") ? json_get_text(status, "error.description")
+								: "no leader answers"));
 	json_decref(status);
 	c->survey->in_flight--;
 	io_timer_start(c->survey->io, &c->survey->timer, 0);
@@ -271,8 +275,8 @@ static void survey_ask(struct flow_survey *v, json_t *flow, json_t *partition)
 	struct buf subject = { 0 };
 	while (local_call_is_pending(&c->call)) c++;
 	*c = (struct survey_call) { { .done = survey_on_answer, .timeout_ns = SURVEY_CALL_NS }, v, partition };
-	buf_printf(&subject, "$JS.API.THEBES.FLOW.STATUS.%s.%s", reply_text(partition, "stream"),
-		reply_text(flow, "name"));
+	buf_printf(&subject, "$JS.API.THEBES.FLOW.STATUS.%s.%s", json_get_text(partition, "stream"),
+		json_get_text(flow, "name"));
 	const struct local_msg m = { .subject = buf_slice(&subject),
 		.payload = v->kind == FLOW_QUERY_LOGS      ? SLICE("{\"log\":true}")
 			   : v->kind == FLOW_QUERY_STARTED ? SLICE("{\"begin\":true}")
@@ -280,7 +284,7 @@ static void survey_ask(struct flow_survey *v, json_t *flow, json_t *partition)
 	if (local_request(&v->query->client, &c->call, &m) == OK)
 		v->in_flight++;
 	else
-		reply_set(partition, "trouble", json_sprintf("the user may not publish to %s", buf_str(&subject)));
+		json_field_set(partition, "trouble", json_sprintf("the user may not publish to %s", buf_str(&subject)));
 	buf_deinit(&subject);
 }
 

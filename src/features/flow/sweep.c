@@ -43,7 +43,7 @@ static void sweep_on_answer(struct local_call *call, enum err result, const stru
 {
 	struct flow_sweep *w = CONTAINER_OF(call, struct flow_sweep, call);
 	json_t *root = result == OK ? js_json_load_reply(answer->payload) : NULL;
-	const char *error = reply_text(root, "error.description");
+	const char *error = json_get_text(root, "error.description");
 	if (*error && !slice_eq_str(buf_slice(&w->refusal), error))
 		diag_line(w->flows->stations->diag, DIAG_WARN, "the inbox of a flow cannot be changed (%s): %s",
 			buf_str(&w->subject), error);
@@ -82,7 +82,7 @@ static const struct stream_config *first_partition_config(
 static int inbox_replicas(const struct flows *flows, struct slice account, const json_t *fields, int assumed)
 {
 	const json_t *from = flow_aggregates(fields) ? json_object_get(fields, "from") : NULL;
-	const struct stream_config *c = first_partition_config(flows, account, reply_slice(fields, "to"));
+	const struct stream_config *c = first_partition_config(flows, account, json_get_slice(fields, "to"));
 	int replicas = c ? (int)c->num_replicas : assumed;
 	for (size_t i = 0; i < json_array_size(from); i++) {
 		c = first_partition_config(flows, account, json_slice(json_array_get(from, i)));

@@ -187,7 +187,7 @@ static void trial_answer(struct flow_trial *t)
 	json_end_object(&b);
 	t->query->result = js_json_load_reply(buf_slice(&b));
 	ASSERT(t->query->result);
-	reply_set(t->query->result, "log", json_incref(t->log));
+	json_field_set(t->query->result, "log", json_incref(t->log));
 	buf_deinit(&b);
 	t->query->done(t->query);
 }
@@ -227,10 +227,10 @@ static struct slice trial_decode(struct flow_trial *t, const json_t *base64)
 
 static void trial_add(struct flow_trial *t, json_t *message)
 {
-	const struct flow_msg m = { .subject = flow_batch_copy(t->inputs, reply_slice(message, "subject")),
+	const struct flow_msg m = { .subject = flow_batch_copy(t->inputs, json_get_slice(message, "subject")),
 		.header = trial_decode(t, json_object_get(message, "hdrs")),
 		.payload = trial_decode(t, json_object_get(message, "data")) };
-	uint64_t seq = (uint64_t)reply_number(message, "seq");
+	uint64_t seq = (uint64_t)json_get_number(message, "seq");
 	const struct station *source = stations_find(t->flows->stations, t->query->client.account->name, t->stream);
 	struct flow_item *item = flow_batch_add(t->inputs, seq, m);
 	if (source) flow_item_note_source(item, source);
@@ -244,16 +244,16 @@ static void trial_on_answer(struct local_call *call, enum err result, const stru
 {
 	struct flow_trial *t = CONTAINER_OF(call, struct flow_trial, call);
 	json_t *root = result == OK ? js_json_load_reply(answer->payload) : NULL;
-	uint64_t last = (uint64_t)reply_number(root, "state.last_seq");
-	if (reply_field(root, "message")) {
-		trial_add(t, reply_field(root, "message"));
-	} else if (reply_field(root, "state")) {
+	uint64_t last = (uint64_t)json_get_number(root, "state.last_seq");
+	if (json_get_field(root, "message")) {
+		trial_add(t, json_get_field(root, "message"));
+	} else if (json_get_field(root, "state")) {
 		t->next_seq = last - u64_min(last, t->left) + 1;
 	} else if (reply_is_error(root, JS_NO_MESSAGE)) {
 		t->left = 0;
 	} else {
 		(void)js_error_set(&t->query->error, JS_FLOW_UNAVAILABLE, "%.*s cannot be read: %s",
-			SLICE_FMT(t->stream), root ? reply_text(root, "error.description") : "no leader answers");
+			SLICE_FMT(t->stream), root ? json_get_text(root, "error.description") : "no leader answers");
 	}
 	json_decref(root);
 	io_timer_start(t->io, &t->timer, 0);

@@ -9,7 +9,7 @@ object_check_fn function_check, function_source_check;
 
 static uint64_t member_number(const json_t *object, const char *key)
 {
-	uint64_t number = reply_count(object, key);
+	uint64_t number = json_get_count(object, key);
 	return number <= UINT32_MAX ? number : 0;
 }
 
@@ -56,7 +56,7 @@ bool function_check(struct slice name, const json_t *fields, struct js_error *e)
 			e, JS_FUNCTION_INVALID, "it has %d versions already: remove one", FUNCTION_VERSIONS_MAX);
 	for (size_t i = 0; i < json_array_size(versions); i++) {
 		const json_t *version = json_array_get(versions, i);
-		if (!language_parse(reply_slice(version, "language"), &language, e)) return false;
+		if (!language_parse(json_get_slice(version, "language"), &language, e)) return false;
 		if (member_number(version, "version") <= previous)
 			return js_error_set(e, JS_FUNCTION_INVALID, "the numbers of the versions must rise");
 		previous = member_number(version, "version");
@@ -70,8 +70,8 @@ bool function_source_check(struct slice name, const json_t *fields, struct js_er
 {
 	enum function_language language;
 	(void)name;
-	return language_parse(reply_slice(fields, "language"), &language, e) &&
-	       source_size_check(reply_slice(fields, "source"), e);
+	return language_parse(json_get_slice(fields, "language"), &language, e) &&
+	       source_size_check(json_get_slice(fields, "source"), e);
 }
 
 void function_source_name_print(struct buf *to, struct slice name, uint64_t version)
@@ -122,8 +122,8 @@ struct function_code *function_code_load(const struct catalogue *catalogue, stru
 		return NULL;
 	}
 	fields = js_json_load_reply(object->json);
-	struct function_code *code =
-		function_code_new(account, name, reply_slice(fields, "language"), reply_slice(fields, "source"), e);
+	struct function_code *code = function_code_new(
+		account, name, json_get_slice(fields, "language"), json_get_slice(fields, "source"), e);
 	json_decref(fields);
 	if (!code) return NULL;
 	code->version = version;
@@ -160,7 +160,8 @@ json_t *function_flows(const struct catalogue *catalogue, struct slice account, 
 		uint64_t version;
 		if (!memmem(flows[i]->json.p, flows[i]->json.n, name.p, name.n)) continue; /* saves parsing most */
 		json_t *fields = js_json_load_reply(flows[i]->json);
-		if (function_reference_parse(reply_slice(fields, "function"), &used, &version) && slice_eq(used, name))
+		if (function_reference_parse(json_get_slice(fields, "function"), &used, &version) &&
+			slice_eq(used, name))
 			(void)json_array_append_new(
 				users, json_pack("{s:s%,s:I}", "flow", (const char *)flows[i]->name.p, flows[i]->name.n,
 					       "version", (json_int_t)version));

@@ -169,20 +169,20 @@ static struct timeline_key *timeline_key_get(struct timeline *t, struct slice te
 unsigned timeline_add(struct timeline *t, const json_t *event, struct buf *file)
 {
 	char json[TIMELINE_EVENT_BYTES_MAX];
-	const struct timeline_kind *kind = timeline_kind_find(reply_slice(event, "kind"));
-	if (!kind || reply_number(event, "ns") <= 0 || !*reply_text(event, "key")) return 1;
+	const struct timeline_kind *kind = timeline_kind_find(json_get_slice(event, "kind"));
+	if (!kind || json_get_number(event, "ns") <= 0 || !*json_get_text(event, "key")) return 1;
 	const size_t bytes = json_dumpb(event, json, sizeof json, JSON_COMPACT);
 	if (bytes == 0 || bytes > sizeof json) return 1;
 	struct timeline_event *e = mem_alloc(sizeof *e + bytes);
-	*e = (struct timeline_event) { .account = timeline_account_get(t, reply_slice(event, "account")),
-		.key = timeline_key_get(t, reply_slice(event, "key")),
+	*e = (struct timeline_event) { .account = timeline_account_get(t, json_get_slice(event, "account")),
+		.key = timeline_key_get(t, json_get_slice(event, "key")),
 		.topic = kind->topic,
-		.time_ns = reply_number(event, "ns"),
+		.time_ns = json_get_number(event, "ns"),
 		.serial = ++t->last_serial,
 		.json_bytes = bytes };
 	memcpy(e->json, json, bytes);
 	for (size_t i = 0; i < COUNT_OF(name_members); i++)
-		e->name_hashes[i] = timeline_name_hash(reply_slice(event, name_members[i]));
+		e->name_hashes[i] = timeline_name_hash(json_get_slice(event, name_members[i]));
 	list_push_back(&t->events, &e->link);
 	list_push_back(&e->account->topics[e->topic], &e->link_by_topic);
 	list_push_back(&e->key->events, &e->link_by_key);
@@ -213,20 +213,20 @@ void timeline_each_last(const struct timeline *t, void (*each)(void *arg, json_t
 bool timeline_query_has_names_of(const json_t *query, const json_t *event)
 {
 	for (size_t i = 0; i < COUNT_OF(name_members); i++) {
-		const struct slice wanted = reply_slice(query, name_members[i]);
-		if (wanted.n && !slice_eq_nocase(wanted, reply_slice(event, name_members[i]))) return false;
+		const struct slice wanted = json_get_slice(query, name_members[i]);
+		if (wanted.n && !slice_eq_nocase(wanted, json_get_slice(event, name_members[i]))) return false;
 	}
 	return true;
 }
 
 static size_t timeline_select(const struct timeline *t, const json_t *query, const struct timeline_event **found)
 {
-	const struct slice account = reply_slice(query, "account");
-	const int64_t since_ns = reply_number(query, "since"), until_ns = reply_number(query, "until");
-	uint64_t topics = reply_count(query, "topics"), hashes[COUNT_OF(name_members)];
+	const struct slice account = json_get_slice(query, "account");
+	const int64_t since_ns = json_get_number(query, "since"), until_ns = json_get_number(query, "until");
+	uint64_t topics = json_get_count(query, "topics"), hashes[COUNT_OF(name_members)];
 	size_t count = 0;
 	for (size_t i = 0; i < COUNT_OF(hashes); i++)
-		hashes[i] = timeline_name_hash(reply_slice(query, name_members[i]));
+		hashes[i] = timeline_name_hash(json_get_slice(query, name_members[i]));
 	LIST_EACH (at, &t->events) {
 		const struct timeline_event *e = CONTAINER_OF(at, struct timeline_event, link);
 		bool matches = e->time_ns >= since_ns && e->time_ns < until_ns && (topics >> e->topic & 1) &&
@@ -251,7 +251,7 @@ json_t *timeline_page(const struct timeline *t, const json_t *query)
 	qsort(found, count, sizeof(void *), timeline_event_compare);
 	for (size_t i = 0, bytes = 0; i < count; bytes += found[i++]->json_bytes) {
 		if (bytes >= TIMELINE_PAGE_BYTES && found[i]->time_ns < found[i - 1]->time_ns) {
-			reply_set(page, "horizon", json_integer(found[i - 1]->time_ns));
+			json_field_set(page, "horizon", json_integer(found[i - 1]->time_ns));
 			break;
 		}
 		(void)json_array_append_new(events, json_loadb(found[i]->json, found[i]->json_bytes, 0, NULL));

@@ -21,12 +21,13 @@ static int timed_event_compare(const void *a, const void *b)
 
 static bool event_repeats(const json_t *event, const json_t *previous)
 {
-	const struct timeline_kind *kind = timeline_kind_find(reply_slice(event, "kind"));
-	if (!kind || kind->phase == EVENT_HAPPENS || !reply_is(previous, "kind", kind->name)) return false;
+	const struct timeline_kind *kind = timeline_kind_find(json_get_slice(event, "kind"));
+	if (!kind || kind->phase == EVENT_HAPPENS || !json_field_is(previous, "kind", kind->name)) return false;
 	if (kind->phase == EVENT_ENDS) return true;
-	if (reply_is(event, "severity", "critical") && !reply_is(previous, "severity", "critical")) return false;
-	return json_equal(reply_field(event, "since"), reply_field(previous, "since")) ||
-	       reply_count(event, "ns") - reply_count(previous, "ns") < SAME_BEGINNING_NS;
+	if (json_field_is(event, "severity", "critical") && !json_field_is(previous, "severity", "critical"))
+		return false;
+	return json_equal(json_get_field(event, "since"), json_get_field(previous, "since")) ||
+	       json_get_count(event, "ns") - json_get_count(previous, "ns") < SAME_BEGINNING_NS;
 }
 
 json_t *timeline_merge(const json_t *events)
@@ -36,15 +37,15 @@ json_t *timeline_merge(const json_t *events)
 	json_t *last_by_key = json_object(), *merged = json_array();
 	size_t kept = 0;
 	for (size_t i = 0; i < count; i++)
-		sorted[i] = (struct timed_event) { reply_count(json_array_get(events, i), "ns"),
+		sorted[i] = (struct timed_event) { json_get_count(json_array_get(events, i), "ns"),
 			json_array_get(events, i) };
 	qsort(sorted, count, sizeof *sorted, timed_event_compare);
 	for (size_t i = 0; i < count; i++) {
 		json_t *event = sorted[i].event;
-		const char *key = reply_text(event, "key");
-		if (reply_flag(event, "handed_over") || event_repeats(event, json_object_get(last_by_key, key)))
+		const char *key = json_get_text(event, "key");
+		if (json_get_flag(event, "handed_over") || event_repeats(event, json_object_get(last_by_key, key)))
 			continue;
-		reply_set(last_by_key, key, json_incref(event));
+		json_field_set(last_by_key, key, json_incref(event));
 		sorted[kept++] = sorted[i];
 	}
 	while (kept) (void)json_array_append(merged, sorted[--kept].event);
@@ -58,24 +59,24 @@ json_t *timeline_merge(const json_t *events)
 /* Returns the index in "parts" for a further event, or -1 if that belongs to another change. */
 static ptrdiff_t fold_find_place(const json_t *fold, const json_t *event)
 {
-	const json_t *parts = reply_field(fold, "parts");
-	const uint64_t partition = reply_count(event, "partition");
-	if (!fold || reply_count(fold, "first_ns") - reply_count(event, "ns") > TIMELINE_FOLD_NS) return -1;
+	const json_t *parts = json_get_field(fold, "parts");
+	const uint64_t partition = json_get_count(event, "partition");
+	if (!fold || json_get_count(fold, "first_ns") - json_get_count(event, "ns") > TIMELINE_FOLD_NS) return -1;
 
 	size_t low = 0;
 	for (size_t high = json_array_size(parts); low < high;) {
 		const size_t middle = (low + high) / 2;
-		if (reply_count(json_array_get(parts, middle), "partition") < partition)
+		if (json_get_count(json_array_get(parts, middle), "partition") < partition)
 			low = middle + 1;
 		else
 			high = middle;
 	}
-	return reply_count(json_array_get(parts, low), "partition") == partition ? -1 : (ptrdiff_t)low;
+	return json_get_count(json_array_get(parts, low), "partition") == partition ? -1 : (ptrdiff_t)low;
 }
 
 static json_t *fold_to_event(json_t *fold)
 {
-	json_t *parts = reply_field(fold, "parts"), *lowest = json_array_get(parts, 0);
+	json_t *parts = json_get_field(fold, "parts"), *lowest = json_array_get(parts, 0);
 	if (json_array_size(parts) == 1) return json_incref(lowest);
 	json_t *event = json_copy(lowest);
 	(void)json_object_update(event, fold);
@@ -87,17 +88,17 @@ json_t *timeline_fold(const json_t *events)
 	json_t *folds = json_array(), *open_by_change = json_object(), *folded = json_array();
 	for (size_t i = 0; i < json_array_size(events); i++) {
 		json_t *event = json_array_get(events, i);
-		const char *change = reply_count(event, "partition") ? reply_text(event, "change") : "";
+		const char *change = json_get_count(event, "partition") ? json_get_text(event, "change") : "";
 		json_t *fold = json_object_get(open_by_change, change);
 		const ptrdiff_t place = fold_find_place(fold, event);
 		if (place >= 0) {
-			(void)json_array_insert(reply_field(fold, "parts"), (size_t)place, event);
+			(void)json_array_insert(json_get_field(fold, "parts"), (size_t)place, event);
 		} else {
-			fold = json_pack("{s:I,s:[O]}", "ns", reply_number(event, "ns"), "parts", event);
+			fold = json_pack("{s:I,s:[O]}", "ns", json_get_number(event, "ns"), "parts", event);
 			(void)json_array_append_new(folds, fold);
-			if (*change) reply_set(open_by_change, change, json_incref(fold));
+			if (*change) json_field_set(open_by_change, change, json_incref(fold));
 		}
-		reply_set(fold, "first_ns", json_integer(reply_number(event, "ns")));
+		json_field_set(fold, "first_ns", json_integer(json_get_number(event, "ns")));
 	}
 
 	for (size_t i = 0; i < json_array_size(folds); i++)

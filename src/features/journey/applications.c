@@ -39,19 +39,19 @@ const struct station *trace_cause_stream(const struct api_request *r, struct sli
 /* Anybody can write a name into the header, so a restricted user does not learn whether it exists. */
 static void cause_follow(struct journey *j, json_t *message, bool goes_back)
 {
-	const struct station *s = trace_cause_stream(j->request, slice_of_str(reply_text(message, "cause.name")));
+	const struct station *s = trace_cause_stream(j->request, slice_of_str(json_get_text(message, "cause.name")));
 	const size_t step_count = json_array_size(j->steps);
 	if (!s || !journey_may_read(j, s)) {
 		const char *why = s || j->client.session.permissions ? "hidden" : "removed";
-		reply_set(message, "came_from", json_pack("{s:s,s:b}", "via", TRACE_VIA_CAUSE, why, true));
+		json_field_set(message, "came_from", json_pack("{s:s,s:b}", "via", TRACE_VIA_CAUSE, why, true));
 		return;
 	}
 	json_t *link = journey_link_new(station_stream_name(s), TRACE_VIA_CAUSE);
-	reply_set(link, "seq", json_integer(reply_number(message, "cause.seq")));
-	reply_set(message, "came_from", link);
+	json_field_set(link, "seq", json_integer(json_get_number(message, "cause.seq")));
+	json_field_set(message, "came_from", link);
 	if (goes_back) (void)journey_visit(j, link, true, false);
 	if (json_array_size(j->steps) > step_count)
-		reply_set(json_array_get(j->steps, step_count), "effect", json_incref(message));
+		json_field_set(json_array_get(j->steps, step_count), "effect", json_incref(message));
 }
 
 /* A message that is newer than its effect belongs to a later station with the same name. */
@@ -59,10 +59,10 @@ bool applications_confirm_cause(struct journey *j, json_t *step, json_t *answer)
 {
 	json_t *effect = json_object_get(step, "effect");
 	size_t index = 0;
-	if (!effect || !reply_field(answer, "time") ||
-		reply_time_ns(answer, "time") <= reply_time_ns(effect, "time") + journey_skew_ns(j))
+	if (!effect || !json_get_field(answer, "time") ||
+		json_get_time_ns(answer, "time") <= json_get_time_ns(effect, "time") + journey_skew_ns(j))
 		return true;
-	reply_set(effect, "came_from", json_pack("{s:s,s:b}", "via", TRACE_VIA_CAUSE, "removed", true));
+	json_field_set(effect, "came_from", json_pack("{s:s,s:b}", "via", TRACE_VIA_CAUSE, "removed", true));
 	while (json_array_get(j->messages, index) != json_object_get(step, "message")) index++;
 	(void)json_array_remove(j->messages, index);
 	return false;
@@ -72,9 +72,10 @@ bool applications_confirm_cause(struct journey *j, json_t *step, json_t *answer)
 
 static void sweep_add(struct journey *j, json_t *message, json_t *body /* taken */, int before, int reach)
 {
-	if (reply_field(message, "time")) reply_set(body, "since", json_incref(reply_field(message, "time")));
-	reply_set(body, "before", json_integer(before * (json_int_t)journey_scale(j)));
-	reply_set(body, "reach", json_integer(reach * (json_int_t)journey_scale(j)));
+	if (json_get_field(message, "time"))
+		json_field_set(body, "since", json_incref(json_get_field(message, "time")));
+	json_field_set(body, "before", json_integer(before * (json_int_t)journey_scale(j)));
+	json_field_set(body, "reach", json_integer(reach * (json_int_t)journey_scale(j)));
 	(void)json_array_append_new(j->sweeps.queue,
 		json_pack("{s:s,s:b,s:o,s:O}", "verb", "SEARCH", "is_sweep", true, "body", body, "message", message));
 }
@@ -83,21 +84,22 @@ static void sweep_add(struct journey *j, json_t *message, json_t *body /* taken 
 static void sweep_add_effects(struct journey *j, json_t *message)
 {
 	const struct station *s = stations_find(
-		journey_stations(j), j->request->account->name, slice_of_str(reply_text(message, "stream")));
+		journey_stations(j), j->request->account->name, slice_of_str(json_get_text(message, "stream")));
 	if (!s) return;
 	json_t *body = json_pack("{s:s,s:I,s:I}", "via", TRACE_VIA_CAUSE, "source_id", (json_int_t)station_group(s),
-		"source_seq", reply_number(message, "seq"));
-	if (!reply_field(message, "time")) {
+		"source_seq", json_get_number(message, "seq"));
+	if (!json_get_field(message, "time")) {
 		sweep_add(j, message, body, TRACE_CONTEXT_REACH, TRACE_CAUSE_REACH);
 		return;
 	}
-	reply_set(body, "earliest", reply_time_new(reply_time_ns(message, "time") - journey_skew_ns(j)));
+	json_field_set(body, "earliest", json_time_new(json_get_time_ns(message, "time") - journey_skew_ns(j)));
 	sweep_add(j, message, body, journey_skew_ns(j) ? TRACE_CAUSE_REACH : 0, TRACE_CAUSE_REACH);
 }
 
 static bool messages_share_trace(json_t *a, json_t *b)
 {
-	return reply_field(a, "trace_id") && json_equal(reply_field(a, "trace_id"), reply_field(b, "trace_id"));
+	return json_get_field(a, "trace_id") &&
+	       json_equal(json_get_field(a, "trace_id"), json_get_field(b, "trace_id"));
 }
 
 static bool message_begins_trace(const struct journey *j, json_t *message)
@@ -112,15 +114,16 @@ void applications_follow(struct journey *j, json_t *step)
 {
 	const struct api *a = j->request->api;
 	json_t *message = json_object_get(step, "message");
-	if (reply_field(message, "cause")) cause_follow(j, message, reply_flag(step, "goes_back"));
+	if (json_get_field(message, "cause")) cause_follow(j, message, json_get_flag(step, "goes_back"));
 	(void)json_object_del(message, "cause");
-	if (reply_field(message, "error") ||
+	if (json_get_field(message, "error") ||
 		(a->membership && log_format_level_refusal(a->upgrade->log, SWEEP_FORMAT_LEVEL)))
 		return;
-	if (reply_flag(step, "goes_forward")) sweep_add_effects(j, message);
+	if (json_get_flag(step, "goes_forward")) sweep_add_effects(j, message);
 	if (message_begins_trace(j, message))
 		sweep_add(j, message,
-			json_pack("{s:s,s:O}", "via", TRACE_VIA_CONTEXT, "trace_id", reply_field(message, "trace_id")),
+			json_pack(
+				"{s:s,s:O}", "via", TRACE_VIA_CONTEXT, "trace_id", json_get_field(message, "trace_id")),
 			TRACE_CONTEXT_REACH, TRACE_CONTEXT_REACH);
 }
 
@@ -158,8 +161,8 @@ static bool sweep_note_gap(json_t *step, const char *key, json_t *value /* taken
 {
 	json_t *message = json_object_get(step, "message");
 	const bool has_room = json_array_size(json_object_get(message, "not_searched")) < TRACE_TARGETS_MAX;
-	json_t *gap = journey_link_new(slice_of_str(reply_text(step, "stream")), reply_text(step, "body.via"));
-	reply_set(gap, key, value);
+	json_t *gap = journey_link_new(slice_of_str(json_get_text(step, "stream")), json_get_text(step, "body.via"));
+	json_field_set(gap, key, value);
 	if (has_room) journey_append(message, "not_searched", json_incref(gap));
 	json_decref(gap);
 	return has_room;
@@ -168,10 +171,10 @@ static bool sweep_note_gap(json_t *step, const char *key, json_t *value /* taken
 /* Returns true if the journey has a message of this trace and station. Others there are its siblings, such as a batch. */
 static bool sweep_has_station(const struct journey *j, json_t *sweep, json_t *place)
 {
-	for (size_t i = 0; i < (size_t)reply_number(sweep, "known_count"); i++) {
+	for (size_t i = 0; i < (size_t)json_get_number(sweep, "known_count"); i++) {
 		json_t *known = json_array_get(j->messages, i);
 		if (messages_share_trace(json_object_get(sweep, "body"), known) &&
-			reply_is(known, "station", reply_text(place, "station")))
+			json_field_is(known, "station", json_get_text(place, "station")))
 			return true;
 	}
 	return false;
@@ -183,7 +186,7 @@ static json_t *sweep_step_new(struct journey *j, json_t *sweep)
 	const json_t *id = json_array_get(j->sweeps.streams, j->sweeps.next);
 	const struct station *s = stations_find_group(journey_stations(j), (uint64_t)json_integer_value(id));
 	if (j->sweeps.next == 0)
-		reply_set(sweep, "known_count", json_integer((json_int_t)json_array_size(j->messages)));
+		json_field_set(sweep, "known_count", json_integer((json_int_t)json_array_size(j->messages)));
 	if (!s || !journey_may_read(j, s)) {
 		/* Later sweeps do not check it again. */
 		(void)json_array_set_new(j->sweeps.streams, j->sweeps.next, json_integer(0));
@@ -191,7 +194,7 @@ static json_t *sweep_step_new(struct journey *j, json_t *sweep)
 	}
 	json_t *step = journey_link_new(station_stream_name(s), "");
 	(void)json_object_update(step, sweep);
-	reply_set(step, "body", json_copy(json_object_get(sweep, "body")));
+	json_field_set(step, "body", json_copy(json_object_get(sweep, "body")));
 	if (!sweep_has_station(j, sweep, step)) return step;
 	json_decref(step);
 	return NULL;
@@ -221,13 +224,13 @@ bool applications_add_step(struct journey *j)
 static bool sweep_take_found(struct journey *j, json_t *step, json_t *seq)
 {
 	json_t *message = json_object_get(step, "message");
-	if (reply_is(step, "body.via", TRACE_VIA_CONTEXT)) {
-		reply_set(step, "seq", json_incref(seq));
+	if (json_field_is(step, "body.via", TRACE_VIA_CONTEXT)) {
+		json_field_set(step, "seq", json_incref(seq));
 		return journey_visit(j, step, true, true);
 	}
 	if (json_array_size(json_object_get(message, "led_to")) >= TRACE_MESSAGES_MAX) return false;
 	journey_add_result(
-		j, message, slice_of_str(reply_text(step, "stream")), TRACE_VIA_CAUSE, json_integer_value(seq));
+		j, message, slice_of_str(json_get_text(step, "stream")), TRACE_VIA_CAUSE, json_integer_value(seq));
 	return true;
 }
 
@@ -235,8 +238,8 @@ void applications_take_search(struct journey *j, json_t *step, json_t *answer)
 {
 	json_t *body = json_object_get(step, "body"), *found = json_object_get(answer, "found");
 	json_t *next = json_object_get(answer, "next"), *error = json_object_get(answer, "error");
-	const json_int_t cost = reply_number(step, "cost") + reply_number(answer, "cost");
-	j->sweeps.cost += REQUEST_COST + (uint64_t)reply_number(answer, "cost");
+	const json_int_t cost = json_get_number(step, "cost") + json_get_number(answer, "cost");
+	j->sweeps.cost += REQUEST_COST + (uint64_t)json_get_number(answer, "cost");
 	for (size_t i = 0; i < json_array_size(found); i++) {
 		if (sweep_take_found(j, step, json_array_get(found, i))) continue;
 		(void)sweep_note_gap(step, "error",
@@ -245,9 +248,9 @@ void applications_take_search(struct journey *j, json_t *step, json_t *answer)
 		return;
 	}
 	if (next && !sweeps_are_spent(j) && (uint64_t)cost < TRACE_SEARCH_DEFAULT * journey_scale(j)) {
-		reply_set(step, "cost", json_integer(cost));
-		reply_set(body, "from", json_incref(next));
-		reply_set(body, "end", json_integer(reply_number(answer, "end")));
+		json_field_set(step, "cost", json_integer(cost));
+		json_field_set(body, "from", json_incref(next));
+		json_field_set(body, "end", json_integer(json_get_number(answer, "end")));
 		(void)json_array_append(j->steps, step);
 	} else if (next || error) {
 		(void)sweep_note_gap(step, next ? "from" : "error", json_incref(next ? next : error));
@@ -262,10 +265,11 @@ static json_t *trace_find_predecessor(const struct journey *j, json_t *message)
 	json_t *last = NULL;
 	for (size_t i = 0; i < json_array_size(j->messages); i++) {
 		json_t *other = json_array_get(j->messages, i);
-		if (!messages_share_trace(message, other) || reply_is(other, "station", reply_text(message, "station")))
+		if (!messages_share_trace(message, other) ||
+			json_field_is(other, "station", json_get_text(message, "station")))
 			continue;
-		const int64_t time_ns = reply_time_ns(other, "time");
-		if (time_ns < reply_time_ns(message, "time") && (!last || time_ns > reply_time_ns(last, "time")))
+		const int64_t time_ns = json_get_time_ns(other, "time");
+		if (time_ns < json_get_time_ns(message, "time") && (!last || time_ns > json_get_time_ns(last, "time")))
 			last = other;
 	}
 	return last;
@@ -273,8 +277,8 @@ static json_t *trace_find_predecessor(const struct journey *j, json_t *message)
 
 static json_t *trace_link_new(json_t *message)
 {
-	json_t *link = journey_link_new(slice_of_str(reply_text(message, "stream")), TRACE_VIA_CONTEXT);
-	reply_set(link, "seq", json_integer(reply_number(message, "seq")));
+	json_t *link = journey_link_new(slice_of_str(json_get_text(message, "stream")), TRACE_VIA_CONTEXT);
+	json_field_set(link, "seq", json_integer(json_get_number(message, "seq")));
 	return link;
 }
 
@@ -282,9 +286,9 @@ void applications_link_traces(struct journey *j)
 {
 	for (size_t i = 0; i < json_array_size(j->messages); i++) {
 		json_t *message = json_array_get(j->messages, i);
-		json_t *before = reply_field(message, "came_from") ? NULL : trace_find_predecessor(j, message);
+		json_t *before = json_get_field(message, "came_from") ? NULL : trace_find_predecessor(j, message);
 		if (!before) continue;
-		reply_set(message, "came_from", trace_link_new(before));
+		json_field_set(message, "came_from", trace_link_new(before));
 		journey_append(before, "led_to", trace_link_new(message));
 	}
 }

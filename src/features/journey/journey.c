@@ -32,7 +32,7 @@ static void journey_free(struct api_extension *x)
 static const struct station *journey_stream(const struct journey *j, json_t *link)
 {
 	const struct station *s =
-		stations_find_group(j->request->api->stations, (uint64_t)reply_number(link, "stream_id"));
+		stations_find_group(j->request->api->stations, (uint64_t)json_get_number(link, "stream_id"));
 	return s && station_account(s) == j->request->account ? s : NULL;
 }
 
@@ -54,15 +54,15 @@ static void place_set(json_t *place, struct slice stream)
 	struct buf name = { 0 };
 	unsigned partition;
 	station_name_external(&name, stream, &partition);
-	reply_set(place, "station", text_new(partition ? buf_slice(&name) : stream));
-	reply_set(place, "partition", json_integer(partition));
-	reply_set(place, "stream", text_new(stream));
+	json_field_set(place, "station", text_new(partition ? buf_slice(&name) : stream));
+	json_field_set(place, "partition", json_integer(partition));
+	json_field_set(place, "stream", text_new(stream));
 	buf_deinit(&name);
 }
 
 void journey_append(json_t *message, const char *key, json_t *item)
 {
-	if (!json_object_get(message, key)) reply_set(message, key, json_array());
+	if (!json_object_get(message, key)) json_field_set(message, key, json_array());
 	(void)json_array_append_new(json_object_get(message, key), item);
 }
 
@@ -70,14 +70,14 @@ bool journey_visit(struct journey *j, json_t *link, bool goes_back, bool goes_fo
 {
 	for (size_t i = 0; i < json_array_size(j->messages); i++) {
 		json_t *known = json_array_get(j->messages, i);
-		if (reply_is(known, "stream", reply_text(link, "stream")) &&
-			reply_number(known, "seq") == reply_number(link, "seq"))
+		if (json_field_is(known, "stream", json_get_text(link, "stream")) &&
+			json_get_number(known, "seq") == json_get_number(link, "seq"))
 			return true;
 	}
 	if (json_array_size(j->messages) == TRACE_MESSAGES_MAX || j->bytes > ANSWER_BYTES_MAX) return false;
 	json_t *message = json_object();
-	place_set(message, slice_of_str(reply_text(link, "stream")));
-	reply_set(message, "seq", json_integer(reply_number(link, "seq")));
+	place_set(message, slice_of_str(json_get_text(link, "stream")));
+	json_field_set(message, "seq", json_integer(json_get_number(link, "seq")));
 	(void)json_array_append_new(j->messages, message);
 	(void)json_array_append_new(
 		j->steps, json_pack("{s:s,s:O,s:{s:O},s:O,s:b,s:b}", "verb", "MESSAGE", "stream",
@@ -97,7 +97,7 @@ static void journey_follow_source(struct journey *j, json_t *link, bool goes_bac
 		if (goes_back) (void)journey_visit(j, link, true, false);
 	} else {
 		(void)json_object_del(link, "seq");
-		reply_set(link, s ? "hidden" : "removed", json_true());
+		json_field_set(link, s ? "hidden" : "removed", json_true());
 	}
 }
 
@@ -111,14 +111,14 @@ json_t *journey_link_new(struct slice stream, const char *via)
 void journey_add_result(struct journey *j, json_t *message, struct slice stream, const char *via, json_int_t seq)
 {
 	json_t *link = journey_link_new(stream, via);
-	reply_set(link, "seq", json_integer(seq));
+	json_field_set(link, "seq", json_integer(seq));
 	journey_append(message, "led_to", link);
 	(void)journey_visit(j, link, false, true);
 }
 
 static void journey_add_search(struct journey *j, json_t *message, struct slice stream, json_t *body /* taken */)
 {
-	reply_set(body, "limit", json_integer((json_int_t)j->search_limit));
+	json_field_set(body, "limit", json_integer((json_int_t)j->search_limit));
 	(void)json_array_append_new(j->steps, json_pack("{s:s,s:o,s:o,s:O}", "verb", "SEARCH", "stream",
 						      text_new(stream), "body", body, "message", message));
 }
@@ -128,9 +128,9 @@ static void journey_follow_target(struct journey *j, json_t *message, json_t *ta
 {
 	const struct station *s = journey_stream(j, target);
 	if (!s || !journey_may_read(j, s)) return;
-	if (reply_number(target, "seq"))
-		journey_add_result(
-			j, message, station_stream_name(s), reply_text(target, "via"), reply_number(target, "seq"));
+	if (json_get_number(target, "seq"))
+		journey_add_result(j, message, station_stream_name(s), json_get_text(target, "via"),
+			json_get_number(target, "seq"));
 	else
 		journey_add_search(j, message, station_stream_name(s), json_incref(target));
 }
@@ -152,7 +152,8 @@ static json_t *journey_flow_new(struct journey *j, const char *group)
 /* Names the targets of the flows that read the message, and the connectors that fill an inbox. */
 static void journey_describe_flows(struct journey *j, json_t *message)
 {
-	json_t *groups = json_object_get(message, "groups"), *flow = journey_flow_new(j, reply_text(message, "stream"));
+	json_t *groups = json_object_get(message, "groups"),
+	       *flow = journey_flow_new(j, json_get_text(message, "stream"));
 	json_t *from = json_object_get(flow, "from");
 	for (size_t i = 0; i < json_array_size(from); i++)
 		if (strchr(json_string_value(json_array_get(from, i)), ':'))
@@ -160,10 +161,10 @@ static void journey_describe_flows(struct journey *j, json_t *message)
 	json_decref(flow);
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *group = json_array_get(groups, i);
-		const char *name = reply_text(group, "group");
+		const char *name = json_get_text(group, "group");
 		flow = journey_flow_new(j, name);
 		if (flow)
-			reply_set(group, "flow",
+			json_field_set(group, "flow",
 				json_pack("{s:s,s:O*,s:O*}", "name", name + strlen(FLOW_PREFIX), "to",
 					json_object_get(flow, "to"), "else", json_object_get(flow, "else")));
 		json_decref(flow);
@@ -181,8 +182,8 @@ static void journey_take_message(struct journey *j, json_t *step, json_t *answer
 	(void)json_object_del(message, "targets");
 	journey_describe_flows(j, message);
 	if (json_is_object(json_object_get(message, "came_from")))
-		journey_follow_source(j, json_object_get(message, "came_from"), reply_flag(step, "goes_back"));
-	for (size_t i = 0; reply_flag(step, "goes_forward") && i < json_array_size(targets); i++)
+		journey_follow_source(j, json_object_get(message, "came_from"), json_get_flag(step, "goes_back"));
+	for (size_t i = 0; json_get_flag(step, "goes_forward") && i < json_array_size(targets); i++)
 		journey_follow_target(j, message, json_array_get(targets, i));
 	applications_follow(j, step);
 }
@@ -192,12 +193,12 @@ static void journey_search_earlier(struct journey *j, json_t *step)
 {
 	json_t *body = json_deep_copy(json_object_get(step, "body"));
 	struct buf since = { 0 };
-	time_print(&since, reply_time_ns(body, "since") - (int64_t)CLOCKS_DIFFER_NS);
-	reply_set(body, "until", json_incref(json_object_get(body, "since")));
-	reply_set(body, "since", text_new(buf_slice(&since)));
-	reply_set(body, "is_last", json_true());
+	time_print(&since, json_get_time_ns(body, "since") - (int64_t)CLOCKS_DIFFER_NS);
+	json_field_set(body, "until", json_incref(json_object_get(body, "since")));
+	json_field_set(body, "since", text_new(buf_slice(&since)));
+	json_field_set(body, "is_last", json_true());
 	(void)json_object_del(body, "from");
-	journey_add_search(j, json_object_get(step, "message"), slice_of_str(reply_text(step, "stream")), body);
+	journey_add_search(j, json_object_get(step, "message"), slice_of_str(json_get_text(step, "stream")), body);
 	buf_deinit(&since);
 }
 
@@ -205,22 +206,23 @@ static void journey_take_search(struct journey *j, json_t *step, json_t *answer)
 {
 	json_t *message = json_object_get(step, "message"), *body = json_object_get(step, "body");
 	json_t *found = json_object_get(answer, "found");
-	struct slice stream = slice_of_str(reply_text(step, "stream"));
-	json_int_t left = reply_number(body, "limit") - reply_number(answer, "cost"),
-		   next = reply_number(answer, "next");
+	struct slice stream = slice_of_str(json_get_text(step, "stream"));
+	json_int_t left = json_get_number(body, "limit") - json_get_number(answer, "cost"),
+		   next = json_get_number(answer, "next");
 	for (size_t i = 0; i < json_array_size(found); i++)
 		journey_add_result(
-			j, message, stream, reply_text(body, "via"), json_integer_value(json_array_get(found, i)));
-	if (json_array_size(found)) reply_set(body, "is_last", json_true());
+			j, message, stream, json_get_text(body, "via"), json_integer_value(json_array_get(found, i)));
+	if (json_array_size(found)) json_field_set(body, "is_last", json_true());
 	if (next && left > 0 && json_array_size(json_object_get(message, "led_to")) < TRACE_MESSAGES_MAX) {
-		reply_set(body, "from", json_integer(next));
-		reply_set(body, "limit", json_integer(left));
+		json_field_set(body, "from", json_integer(next));
+		json_field_set(body, "limit", json_integer(left));
 		(void)json_array_append(j->steps, step);
-	} else if (next || reply_field(answer, "error")) {
-		json_t *rest = journey_link_new(stream, reply_text(body, "via"));
-		reply_set(rest, next ? "from" : "error", json_incref(json_object_get(answer, next ? "next" : "error")));
+	} else if (next || json_get_field(answer, "error")) {
+		json_t *rest = journey_link_new(stream, json_get_text(body, "via"));
+		json_field_set(
+			rest, next ? "from" : "error", json_incref(json_object_get(answer, next ? "next" : "error")));
 		journey_append(message, "not_searched", rest);
-	} else if (j->request->api->membership && reply_field(body, "since") && !reply_flag(body, "is_last")) {
+	} else if (j->request->api->membership && json_get_field(body, "since") && !json_get_flag(body, "is_last")) {
 		journey_search_earlier(j, step);
 	}
 }
@@ -236,9 +238,9 @@ static void journey_take(struct journey *j, enum err result, json_t *answer)
 		json_decref(answer);
 		answer = station_error_new(result == ERR_DENIED ? JS_TRACE_DENIED : JS_UNAVAILABLE, NULL);
 	}
-	if (reply_is(step, "verb", "MESSAGE"))
+	if (json_field_is(step, "verb", "MESSAGE"))
 		journey_take_message(j, step, answer);
-	else if (reply_flag(step, "is_sweep"))
+	else if (json_get_flag(step, "is_sweep"))
 		applications_take_search(j, step, answer);
 	else
 		journey_take_search(j, step, answer);
@@ -262,8 +264,8 @@ static void journey_continue(struct journey *j)
 		json_t *step = json_array_get(j->steps, 0);
 		struct buf subject = { 0 };
 		char *body = json_dumps(json_object_get(step, "body"), JSON_COMPACT);
-		buf_printf(
-			&subject, "$JS.API.THEBES.TRACE.%s.%s", reply_text(step, "verb"), reply_text(step, "stream"));
+		buf_printf(&subject, "$JS.API.THEBES.TRACE.%s.%s", json_get_text(step, "verb"),
+			json_get_text(step, "stream"));
 		enum err e = local_request(&j->client, &j->call,
 			&(struct local_msg) { .subject = buf_slice(&subject), .payload = slice_of_str(body) });
 		free(body);
@@ -282,7 +284,7 @@ static void journey_call_done(struct local_call *q, enum err result, const struc
 		api_drop(j->request);
 		return;
 	}
-	if (m && reply_is(json_array_get(j->steps, 0), "verb", "MESSAGE")) j->bytes += m->payload.n;
+	if (m && json_field_is(json_array_get(j->steps, 0), "verb", "MESSAGE")) j->bytes += m->payload.n;
 	journey_take(j, result, m ? js_json_load_reply(m->payload) : NULL);
 	journey_continue(j);
 }

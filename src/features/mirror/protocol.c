@@ -86,7 +86,7 @@ static bool answer_parse_error(const json_t *error, struct source_answer *out)
 	uint64_t code;
 	if (!js_json_u64(json_object_get(error, "err_code"), &code) || code == 0 || code > UINT16_MAX) return false;
 	out->error_code = (unsigned)code;
-	struct slice text = slice_first(reply_slice(error, "description"), sizeof out->error.text - 1);
+	struct slice text = slice_first(json_get_slice(error, "description"), sizeof out->error.text - 1);
 	if (text.n) memcpy(out->error.text, text.p, text.n);
 	for (int id = JS_ERROR_COUNT - 1; id > JS_OK; id--)
 		if (js_error_code((enum js_error_id)id) == code) out->error.id = (enum js_error_id)id;
@@ -97,7 +97,7 @@ static bool answer_parse_consumer(
 	const json_t *root, struct slice header, struct slice deliver_subject, struct source_answer *out)
 {
 	const json_t *config = json_object_get(root, "config");
-	struct slice name = reply_slice(root, "name"), identity = header_get(header, SLICE(SOURCE_IDENTITY_KEY));
+	struct slice name = json_get_slice(root, "name"), identity = header_get(header, SLICE(SOURCE_IDENTITY_KEY));
 	uint64_t delivered;
 	if (name.n == 0 || name.n > SOURCE_CONSUMER_BYTES_MAX ||
 		!js_json_u64(json_object_get(json_object_get(root, "delivered"), "stream_seq"), &delivered) ||
@@ -105,14 +105,14 @@ static bool answer_parse_consumer(
 		return false;
 	memcpy(out->consumer, name.p, name.n);
 	out->start_seq = delivered + 1;
-	struct slice created = reply_slice(root, "thebes_stream_created");
+	struct slice created = json_get_slice(root, "thebes_stream_created");
 	out->is_unused =
 		epochs_parse(header_get(header, SLICE(SOURCE_EPOCHS_KEY)), &out->epochs) && out->epochs.count == 0;
 	if (identity.n == 0) identity = created;
 	out->identity = identity.n ? hash_bytes(identity.p, identity.n, 0) | 1 : 0;
-	out->has_acks = slice_eq(reply_slice(config, "ack_policy"), SLICE("flow_control"));
+	out->has_acks = slice_eq(json_get_slice(config, "ack_policy"), SLICE("flow_control"));
 	out->is_sourcing = json_is_true(json_object_get(config, "sourcing"));
-	out->is_for_request = slice_eq(reply_slice(config, "deliver_subject"), deliver_subject);
+	out->is_for_request = slice_eq(json_get_slice(config, "deliver_subject"), deliver_subject);
 	return true;
 }
 

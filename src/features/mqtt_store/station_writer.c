@@ -272,7 +272,7 @@ static void writer_dead_letter_done(struct local_call *call, enum err result, co
 {
 	struct mqtt_writer *w = CONTAINER_OF(call, struct mqtt_writer, call);
 	json_t *reply = result == OK && answer->payload.n ? js_json_load_reply(answer->payload) : NULL;
-	writer_answer_refusal(w, reply_count(reply, "seq") != 0);
+	writer_answer_refusal(w, json_get_count(reply, "seq") != 0);
 	json_decref(reply);
 	mqtt_leader_wake(w->leader);
 }

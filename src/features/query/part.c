@@ -33,10 +33,10 @@ struct query_part *query_part_new(json_t *fields, uint64_t hash_seed, struct js_
 		return NULL;
 	}
 	p->table = aggregate_table_new(p->plan.aggregate, hash_seed);
-	p->source = (uint32_t)reply_count(fields, "source");
-	p->partition = (uint32_t)reply_count(fields, "partition");
-	p->examined_max = reply_count(fields, "max_messages");
-	p->matched_max = reply_count(fields, "max_matches");
+	p->source = (uint32_t)json_get_count(fields, "source");
+	p->partition = (uint32_t)json_get_count(fields, "partition");
+	p->examined_max = json_get_count(fields, "max_messages");
+	p->matched_max = json_get_count(fields, "max_matches");
 	return p;
 }
 

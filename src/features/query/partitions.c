@@ -13,9 +13,9 @@ enum { QUERY_RESTARTS_MAX = 3 };
 
 static void query_add_partition(struct query *q, json_t *info)
 {
-	const char *stream = reply_text(info, "config.name");
-	uint64_t end = reply_count(info, "state.last_seq") + 1, stored = reply_count(info, "state.messages");
-	uint64_t first = stored ? u64_min(reply_count(info, "state.first_seq"), end) : end;
+	const char *stream = json_get_text(info, "config.name");
+	uint64_t end = json_get_count(info, "state.last_seq") + 1, stored = json_get_count(info, "state.messages");
+	uint64_t first = stored ? u64_min(json_get_count(info, "state.first_seq"), end) : end;
 	bool ends_early = aggregate_is_plain(q->plan.aggregate) && q->rows.order_count == 0;
 	q->partitions[q->partition_count++] = (struct query_partition) { .stream = mem_strdup(stream),
 		.source = (uint32_t)q->at,
@@ -31,29 +31,29 @@ static void query_add_partition(struct query *q, json_t *info)
 
 static void query_add_station(struct query *q, json_t *found)
 {
-	json_t *infos = reply_field(found, "partitions");
-	const char *name = reply_text(found, "station");
-	if (reply_field(found, "error")) query_fail_with(q, json_incref(found));
-	if (reply_field(found, "missing_partition"))
+	json_t *infos = json_get_field(found, "partitions");
+	const char *name = json_get_text(found, "station");
+	if (json_get_field(found, "error")) query_fail_with(q, json_incref(found));
+	if (json_get_field(found, "missing_partition"))
 		query_fail(q, 409, "partition %lld of %s is missing; name the streams of the others to read them",
-			reply_number(found, "missing_partition"), name);
+			json_get_number(found, "missing_partition"), name);
 	for (size_t i = 0; i < q->partition_count; i++) {
 		size_t same = json_array_size(infos) > 1 ? (size_t)q->partitions[i].number - 1 : 0;
-		if (reply_is(json_array_get(infos, same), "config.name", q->partitions[i].stream))
+		if (json_field_is(json_array_get(infos, same), "config.name", q->partitions[i].stream))
 			query_fail(q, 400, "%s is named twice", name);
 	}
 	if (q->error) return;
 	q->partitions =
 		mem_realloc(q->partitions, (q->partition_count + json_array_size(infos)) * sizeof *q->partitions);
 	for (size_t i = 0; i < json_array_size(infos); i++)
-		if (!reply_flag(json_array_get(infos, i), "no_leader"))
+		if (!json_get_flag(json_array_get(infos, i), "no_leader"))
 			query_add_partition(q, json_array_get(infos, i));
 	partial_copy(q->lack, found);
 }
 
 void query_find_step(struct query *q)
 {
-	json_t *name = json_array_get(reply_field(q->request, "from"), q->at);
+	json_t *name = json_array_get(json_get_field(q->request, "from"), q->at);
 	if (!name) {
 		query_advance(q);
 		return;
@@ -61,7 +61,7 @@ void query_find_step(struct query *q)
 	if (!q->finder)
 		q->finder = station_job_new(
 			REQUEST_STATION_INFO, json_pack("{s:O,s:b,s:b}", "station", name, "exact",
-						      reply_flag(q->request, "exact"), "partial", true));
+						      json_get_flag(q->request, "exact"), "partial", true));
 	q->call = station_job_next(q->finder);
 	if (q->call) return;
 	query_add_station(q, station_job_result(q->finder));
@@ -110,7 +110,7 @@ void query_locate_step(struct query *q)
 	for (; q->at < q->partition_count; q->at++) {
 		const struct query_partition *p = &q->partitions[q->at];
 		if (!p->lacks_since && !p->lacks_until) continue;
-		json_t *time = reply_field(q->fields, p->lacks_since ? "since" : "until");
+		json_t *time = json_get_field(q->fields, p->lacks_since ? "since" : "until");
 		query_call_scan(q, json_pack("{s:O,s:i}", "time", time, "to", 0));
 		return;
 	}
@@ -120,7 +120,7 @@ void query_locate_step(struct query *q)
 
 static void query_take_position(struct query_partition *p, json_t *answer)
 {
-	uint64_t position = u64_min(u64_max(reply_count(answer, "start"), p->next), p->end);
+	uint64_t position = u64_min(u64_max(json_get_count(answer, "start"), p->next), p->end);
 	if (p->lacks_since) {
 		p->next = position;
 		p->lacks_since = false;
@@ -141,12 +141,12 @@ void query_scan_step(struct query *q)
 	}
 	const struct query_partition *p = &q->partitions[q->at];
 	json_t *fields = json_copy(q->fields);
-	reply_set(fields, "source", json_integer(p->source));
-	reply_set(fields, "partition", json_integer(p->number));
-	reply_set(fields, "max_messages", query_count_new(q->messages_max - q->progress.examined + 1));
-	reply_set(fields, "max_matches", query_count_new(p->wanted));
-	if (!p->has_begun || p->view) reply_set(fields, "view", query_count_new(p->view));
-	if (p->is_cut) reply_set(fields, "view_to", query_count_new(p->end));
+	json_field_set(fields, "source", json_integer(p->source));
+	json_field_set(fields, "partition", json_integer(p->number));
+	json_field_set(fields, "max_messages", query_count_new(q->messages_max - q->progress.examined + 1));
+	json_field_set(fields, "max_matches", query_count_new(p->wanted));
+	if (!p->has_begun || p->view) json_field_set(fields, "view", query_count_new(p->view));
+	if (p->is_cut) json_field_set(fields, "view_to", query_count_new(p->end));
 	query_call_scan(q, json_pack("{s:o,s:o,s:o}", "from", query_count_new(p->next), "to", query_count_new(p->end),
 				   "query", fields));
 }
@@ -157,19 +157,19 @@ static const char *query_print_problem(const struct query *q, json_t *problem, s
 	buf_clear(to);
 	buf_append_str(to, "message ");
 	if (p->number) buf_printf(to, "%u:", p->number);
-	buf_printf(to, "%lld of %s: %s", reply_number(problem, "seq"),
-		json_string_value(json_array_get(reply_field(q->request, "from"), p->source)),
-		reply_text(problem, "reason"));
+	buf_printf(to, "%lld of %s: %s", json_get_number(problem, "seq"),
+		json_string_value(json_array_get(json_get_field(q->request, "from"), p->source)),
+		json_get_text(problem, "reason"));
 	return buf_str(to);
 }
 
 static void query_take_rows(struct query *q, struct query_partition *p, json_t *answer)
 {
-	json_t *part = reply_field(answer, "query"), *incomplete = reply_field(part, "incomplete");
-	uint64_t next = reply_count(answer, "next");
-	if (reply_field(answer, "view")) {
-		p->view = reply_count(answer, "view");
-		p->end = u64_max(p->end, reply_count(answer, "view_end"));
+	json_t *part = json_get_field(answer, "query"), *incomplete = json_get_field(part, "incomplete");
+	uint64_t next = json_get_count(answer, "next");
+	if (json_get_field(answer, "view")) {
+		p->view = json_get_count(answer, "view");
+		p->end = u64_max(p->end, json_get_count(answer, "view_end"));
 	}
 	p->has_begun = true;
 
@@ -177,23 +177,23 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 	if (!part)
 		query_fail(
 			q, 503, "the leader of %s cannot run queries: upgrade it to this version of Thebes", p->stream);
-	else if (q->plan.has_zone && !reply_flag(part, "has_zone"))
+	else if (q->plan.has_zone && !json_get_flag(part, "has_zone"))
 		query_fail(
 			q, 503, "the leader of %s has no time zones: upgrade it to this version of Thebes", p->stream);
-	else if (reply_field(part, "failure"))
+	else if (json_get_field(part, "failure"))
 		query_fail(q, 422, "%s; leave such messages out with where",
-			query_print_problem(q, reply_field(part, "failure"), &q->result));
+			query_print_problem(q, json_get_field(part, "failure"), &q->result));
 	else if (next <= p->next && p->next < p->end)
 		query_fail(q, 409, "%s was replaced while the query ran: run it again", p->stream);
-	else if (!base64_decode(&q->received, reply_slice(part, "rows")))
+	else if (!base64_decode(&q->received, json_get_slice(part, "rows")))
 		query_fail(q, 503, "the leader of %s has sent an invalid answer", p->stream);
 	if (incomplete && !q->progress.incomplete)
 		q->progress.first_incomplete = query_print_problem(q, incomplete, &q->first_incomplete);
 	q->unfolded = buf_slice(&q->received);
-	q->progress.incomplete += reply_count(incomplete, "count");
-	q->progress.examined += reply_count(part, "examined");
-	q->progress.matched += reply_count(part, "matched");
-	p->wanted -= u64_min(reply_count(part, "matched"), p->wanted);
+	q->progress.incomplete += json_get_count(incomplete, "count");
+	q->progress.examined += json_get_count(part, "examined");
+	q->progress.matched += json_get_count(part, "matched");
+	p->wanted -= u64_min(json_get_count(part, "matched"), p->wanted);
 	p->next = next;
 	p->is_read = next >= p->end || p->wanted == 0;
 	query_check_work(q, q->progress.examined);
@@ -202,7 +202,7 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 /* A leader of version 0.3 has no views, and answers with the messages that it has now. */
 static bool answer_lacks_view(const struct query_partition *p, json_t *answer)
 {
-	return reply_flag(answer, "view_lost") || (p->view && reply_count(answer, "view") != p->view);
+	return json_get_flag(answer, "view_lost") || (p->view && json_get_count(answer, "view") != p->view);
 }
 
 static void query_on_lost_view(struct query *q)
@@ -238,10 +238,10 @@ void query_answer(struct query *q, json_t *answer, uint64_t now_ns)
 		station_job_answer(q->finder, call, answer);
 		return;
 	}
-	if (reply_field(answer, "error") &&
+	if (json_get_field(answer, "error") &&
 		!reply_is_error(answer, JS_BAD_REQUEST)) { /* that one: a server without scans */
 		query_on_failed_scan(q, answer, now_ns);
-	} else if (q->phase == QUERY_LOCATE && reply_field(answer, "start")) {
+	} else if (q->phase == QUERY_LOCATE && json_get_field(answer, "start")) {
 		q->give_up_ns = 0;
 		query_take_position(&q->partitions[q->at], answer);
 	} else if (answer_lacks_view(&q->partitions[q->at], answer)) {

@@ -11,12 +11,14 @@ json_t *query_plan_fields_new(json_t *request)
 	json_t *fields = json_object();
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		json_t *value = json_object_get(request, keys[i]);
-		if (json_array_size(value) || json_string_length(value)) reply_set(fields, keys[i], json_incref(value));
+		if (json_array_size(value) || json_string_length(value))
+			json_field_set(fields, keys[i], json_incref(value));
 	}
-	reply_set(fields, "takes_marks", json_true()); /* a caller of an earlier version cannot read rows with them */
-	bool groups = reply_field(fields, "group_by") || reply_field(fields, "window");
-	if (!reply_field(fields, "select"))
-		reply_set(fields, "select",
+	json_field_set(
+		fields, "takes_marks", json_true()); /* a caller of an earlier version cannot read rows with them */
+	bool groups = json_get_field(fields, "group_by") || json_get_field(fields, "window");
+	if (!json_get_field(fields, "select"))
+		json_field_set(fields, "select",
 			groups ? json_pack("[s]", "n = count(*)") : json_pack("[ss]", "subject", "payload"));
 	return fields;
 }
@@ -32,8 +34,8 @@ static size_t plan_read_texts(json_t *list, struct slice *out, size_t capacity)
 static bool plan_read_duration(json_t *fields, const char *key, int64_t *out, struct buf *problem)
 {
 	uint64_t ns;
-	if (!reply_field(fields, key) || reply_is(fields, key, "none")) return true;
-	if (!value_parse_duration(reply_slice(fields, key), &ns) || ns == 0) {
+	if (!json_get_field(fields, key) || json_field_is(fields, key, "none")) return true;
+	if (!value_parse_duration(json_get_slice(fields, key), &ns) || ns == 0) {
 		buf_printf(problem, "%s: expected a duration such as 90s, 1h or 7d", key);
 		return false;
 	}
@@ -43,7 +45,7 @@ static bool plan_read_duration(json_t *fields, const char *key, int64_t *out, st
 
 static bool plan_read_time(json_t *fields, const char *key, int64_t *out, struct buf *problem)
 {
-	if (!reply_field(fields, key) || js_json_time(reply_field(fields, key), out)) return true;
+	if (!json_get_field(fields, key) || js_json_time(json_get_field(fields, key), out)) return true;
 	buf_printf(problem, "%s: expected an RFC 3339 time", key);
 	return false;
 }
@@ -51,15 +53,15 @@ static bool plan_read_time(json_t *fields, const char *key, int64_t *out, struct
 bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *problem)
 {
 	struct slice selects[AGGREGATE_SELECTS_MAX + 1], keys[AGGREGATE_KEY_PARTS_MAX + 1],
-		where = reply_slice(fields, "where");
+		where = json_get_slice(fields, "where");
 	struct aggregate_error error = { .field = "where", .text = where };
 	struct aggregate_spec spec = { .selects = selects,
-		.select_count = plan_read_texts(reply_field(fields, "select"), selects, COUNT_OF(selects)),
+		.select_count = plan_read_texts(json_get_field(fields, "select"), selects, COUNT_OF(selects)),
 		.group_by = keys,
-		.group_by_count = plan_read_texts(reply_field(fields, "group_by"), keys, COUNT_OF(keys)),
-		.time = reply_slice(fields, "time"),
-		.time_zone = reply_slice(fields, "time_zone"),
-		.having = reply_slice(fields, "having"),
+		.group_by_count = plan_read_texts(json_get_field(fields, "group_by"), keys, COUNT_OF(keys)),
+		.time = json_get_slice(fields, "time"),
+		.time_zone = json_get_slice(fields, "time_zone"),
+		.having = json_get_slice(fields, "having"),
 		.allows_plain = true };
 	*plan = (struct query_plan) { .since_ns = INT64_MIN, .until_ns = INT64_MAX };
 	if (!plan_read_duration(fields, "window", &spec.window_ns, problem) ||
@@ -78,7 +80,7 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 	if (where.n) plan->where = expr_compile(where, EXPR_CONDITION, &error.at);
 	if (plan->where || !where.n) plan->aggregate = aggregate_compile(&spec, &error);
 	if (plan->aggregate)
-		aggregate_set_typed(plan->aggregate, reply_flag(fields, "takes_marks"));
+		aggregate_set_typed(plan->aggregate, json_get_flag(fields, "takes_marks"));
 	else
 		aggregate_error_print(problem, &error);
 	return plan->aggregate != NULL;

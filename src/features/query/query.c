@@ -69,7 +69,7 @@ void query_restart(struct query *q)
 
 static bool query_prepare(struct query *q, struct buf *problem)
 {
-	size_t station_count = json_array_size(reply_field(q->request, "from"));
+	size_t station_count = json_array_size(json_get_field(q->request, "from"));
 	if (station_count == 0 || station_count > QUERY_STATIONS_MAX) {
 		buf_printf(problem, "a query reads 1 to %d stations", QUERY_STATIONS_MAX);
 		return false;
@@ -81,7 +81,7 @@ static bool query_prepare(struct query *q, struct buf *problem)
 	if (!query_plan_init(&q->plan, q->fields, problem)) return false;
 	q->columns = query_columns_new(&q->plan);
 	query_open_table(q);
-	return query_rows_set_order(&q->rows, &q->plan, q->columns, reply_field(q->request, "order_by"), problem);
+	return query_rows_set_order(&q->rows, &q->plan, q->columns, json_get_field(q->request, "order_by"), problem);
 }
 
 struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t hash_seed)
@@ -93,9 +93,9 @@ struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t has
 	q->fields = query_plan_fields_new(request);
 	q->memory_bytes_max = memory_bytes_max;
 	q->hash_seed = hash_seed;
-	q->messages_max =
-		reply_field(request, "max_messages") ? reply_count(request, "max_messages") : QUERY_MESSAGES_DEFAULT;
-	q->rows.limit = reply_count(request, "limit") ? reply_count(request, "limit") : INT64_MAX;
+	q->messages_max = json_get_field(request, "max_messages") ? json_get_count(request, "max_messages")
+								  : QUERY_MESSAGES_DEFAULT;
+	q->rows.limit = json_get_count(request, "limit") ? json_get_count(request, "limit") : INT64_MAX;
 	if (!query_prepare(q, &problem)) query_fail(q, 400, "%s", buf_str(&problem));
 	buf_deinit(&problem);
 	return q;

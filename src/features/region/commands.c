@@ -78,7 +78,7 @@ bool region_follow(const struct region_request *q, struct region_state *s, struc
 		return js_error_set(e, JS_REGION_REFUSED,
 			"stations has up to %d names of letters, digits, '_', '-', '.' and '*'", REGION_STATIONS_MAX);
 	if (s->stations.n == 0) buf_append_str(&s->stations, "*,");
-	if (json_object_get(q->body, "replicas")) s->replicas = reply_count(q->body, "replicas");
+	if (json_object_get(q->body, "replicas")) s->replicas = json_get_count(q->body, "replicas");
 	if (s->replicas > (q->regions->membership ? CATALOGUE_REPLICAS_MAX : 1))
 		return js_error_set(e, JS_REGION_REFUSED, "replicas is at most 5, and 1 on a single node");
 	if (!s->side) s->side = region_new_id(q);
@@ -110,8 +110,8 @@ bool region_promote(const struct region_request *q, struct region_state *s, stru
 {
 	static const char *const keys[] = { "force", "planned", "wait_ms" };
 	const struct controller *ctl = region_task_state(q->regions->stations, q->account, SLICE_NULL);
-	bool is_forced = reply_flag(q->body, "force"), is_planned = reply_flag(q->body, "planned");
-	uint64_t wait_ms = u64_min(reply_count(q->body, "wait_ms"), PATIENCE_MAX_MS);
+	bool is_forced = json_get_flag(q->body, "force"), is_planned = json_get_flag(q->body, "planned");
+	uint64_t wait_ms = u64_min(json_get_count(q->body, "wait_ms"), PATIENCE_MAX_MS);
 	if (!body_check(q->body, keys, "bbi", e)) return false;
 	if (is_forced && is_planned) return js_error_set(e, JS_REGION_REFUSED, "force and planned exclude each other");
 	if (s->role == REGION_NONE)
@@ -151,14 +151,14 @@ bool region_forget(const struct region_request *q, struct region_state *s, struc
 /* An origin that has lost its store must not make its copy remove everything. */
 bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e)
 {
-	return (s->id && reply_count(q->body, "id") == s->id) ||
+	return (s->id && json_get_count(q->body, "id") == s->id) ||
 	       js_error_set(e, JS_REGION_REFUSED,
 		       "that account is not the one of which this is a copy, or has lost its data; nothing is changed");
 }
 
 bool region_greet(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
-	if (reply_count(q->body, "id")) return region_check_id(q, s, e);
+	if (json_get_count(q->body, "id")) return region_check_id(q, s, e);
 	if (s->role != REGION_NONE) return true;
 	if (s->is_joining) return js_error_set(e, JS_REGION_REFUSED, "that account is about to follow a region itself");
 	s->role = REGION_PRIMARY;
@@ -189,7 +189,7 @@ static bool stream_search_visit(void *arg, const struct catalogue_stream *row)
 static bool region_is_from_before_copy(const struct region_request *q, const struct region_state *s)
 {
 	struct stream_search search = { q, false };
-	if (s->revision == 0 && reply_count(q->body, "id") && reply_count(q->body, "epoch"))
+	if (s->revision == 0 && json_get_count(q->body, "id") && json_get_count(q->body, "epoch"))
 		catalogue_each(q->regions->catalogue, stream_search_visit, &search);
 	return search.is_found;
 }
@@ -197,9 +197,9 @@ static bool region_is_from_before_copy(const struct region_request *q, const str
 /* The answer has the role and the epoch, which show the requester whether it has succeeded. */
 bool region_fence(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
-	uint64_t epoch = reply_count(q->body, "epoch");
+	uint64_t epoch = json_get_count(q->body, "epoch");
 	if (region_is_from_before_copy(q, s)) {
-		s->id = reply_count(q->body, "id");
+		s->id = json_get_count(q->body, "id");
 		s->side = region_new_id(q);
 	}
 	if (!region_check_id(q, s, e)) return false;
@@ -208,8 +208,8 @@ bool region_fence(const struct region_request *q, struct region_state *s, struct
 		return js_error_set(e, JS_REGION_REFUSED, "the epoch or the stations are invalid");
 	s->role = REGION_FENCED;
 	s->epoch = epoch;
-	s->fenced_by = reply_count(q->body, "side");
-	s->patience_ms = reply_flag(q->body, "awaits_drain") ? TASK_FINISH_NS / NS_PER_MS : 0;
+	s->fenced_by = json_get_count(q->body, "side");
+	s->patience_ms = json_get_flag(q->body, "awaits_drain") ? TASK_FINISH_NS / NS_PER_MS : 0;
 	s->owes_fence = s->is_unplanned = false;
 	if (!s->is_joining) region_drop_address(s);
 	return true;

@@ -158,8 +158,8 @@ static void controller_join(struct controller *ctl, json_t *origin)
 		controller_refuse_origin(ctl, e.text);
 	} else if (controller_begin_role(ctl, &next)) {
 		next.role = REGION_FOLLOWING;
-		next.id = reply_count(origin, "id");
-		next.epoch = reply_count(origin, "epoch");
+		next.id = json_get_count(origin, "id");
+		next.epoch = json_get_count(origin, "epoch");
 		next.is_joining = next.is_unplanned = false;
 		next.fenced_by = next.contact_ns = 0;
 		controller_store_role(ctl, &next, "the stations are read-only here");
@@ -170,7 +170,7 @@ static void controller_join(struct controller *ctl, json_t *origin)
 static bool controller_finds_stale(struct controller *ctl, json_t *origin)
 {
 	uint64_t now = io_now_ns(controller_io(ctl));
-	if (reply_count(origin, "index") >= reply_count(ctl->origin, "index"))
+	if (json_get_count(origin, "index") >= json_get_count(ctl->origin, "index"))
 		ctl->stale_since_ns = 0;
 	else if (!ctl->stale_since_ns)
 		ctl->stale_since_ns = now;
@@ -181,7 +181,7 @@ static void controller_keep_description(struct controller *ctl, json_t *origin)
 {
 	if (controller_finds_stale(ctl, origin)) return;
 	(void)json_object_del(ctl->origin, "missing"); /* the next leader there may not judge them */
-	if (ctl->origin && reply_count(origin, "digest") == reply_count(ctl->origin, "digest"))
+	if (ctl->origin && json_get_count(origin, "digest") == json_get_count(ctl->origin, "digest"))
 		(void)json_object_update_missing(origin, ctl->origin);
 	else
 		ctl->is_equal = false;
@@ -199,9 +199,9 @@ static void controller_keep_description(struct controller *ctl, json_t *origin)
 static void controller_on_description(struct controller *ctl, json_t *origin)
 {
 	const struct region_state *s = &ctl->state;
-	enum region_role role = region_role_parse(reply_slice(origin, "role"));
-	uint64_t epoch = reply_count(origin, "epoch");
-	bool is_fenced_by_other = role == REGION_FENCED && reply_count(origin, "fenced_by") != s->side;
+	enum region_role role = region_role_parse(json_get_slice(origin, "role"));
+	uint64_t epoch = json_get_count(origin, "epoch");
+	bool is_fenced_by_other = role == REGION_FENCED && json_get_count(origin, "fenced_by") != s->side;
 	struct region_state next;
 	if (s->owes_fence) {
 		controller_on_fence_answer(ctl, role, epoch);
@@ -232,12 +232,12 @@ static void controller_on_answer(struct region_call *q, struct slice answer)
 {
 	struct controller *ctl = CONTAINER_OF(q, struct controller, call);
 	json_t *origin = region_json_load(answer);
-	uint64_t id = reply_count(origin, "id");
-	if (id && (!ctl->state.id || id == ctl->state.id) && reply_count(origin, "epoch") < INT64_MAX / 2) {
+	uint64_t id = json_get_count(origin, "id");
+	if (id && (!ctl->state.id || id == ctl->state.id) && json_get_count(origin, "epoch") < INT64_MAX / 2) {
 		buf_clear(&ctl->link_problem);
 		ctl->contact_ns = io_now_ns(controller_io(ctl));
 		ctl->contact_wall_ns = io_wall_ns(controller_io(ctl));
-		controller_remember_origin(ctl, reply_count(origin, "side"));
+		controller_remember_origin(ctl, json_get_count(origin, "side"));
 		controller_on_description(ctl, origin);
 	} else {
 		ctl->has_rival = false;
@@ -252,7 +252,7 @@ static json_t *controller_origin_ids_new(const struct controller *ctl)
 	json_t *ids = json_array();
 	const struct stream_report *r;
 	for (size_t at = 0; json_array_size(ids) < REGION_LISTED_MAX && (r = map_next(&ctl->reports, &at)) != NULL;)
-		if (reply_count(r->status, "origin_group"))
+		if (json_get_count(r->status, "origin_group"))
 			(void)json_array_append(ids, json_object_get(r->status, "origin_group"));
 	return ids;
 }
@@ -263,12 +263,12 @@ json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bo
 	json_t *body = json_pack("{s:I,s:I,s:I,s:I,s:o}", "id", (json_int_t)s->id, "side", (json_int_t)s->side, "epoch",
 		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest", (json_int_t)digest, "stations",
 		globs_to_json(buf_slice(&s->stations)));
-	if (!regions_level_refusal(ctl->regions)) reply_set(body, "takes_objects", json_true());
-	if (s->role == REGION_PROMOTING) reply_set(body, "awaits_drain", json_true());
-	if (s->role == REGION_PRIMARY) reply_set(body, "writable", json_true());
-	if (names_streams) reply_set(body, "streams", controller_origin_ids_new(ctl));
-	reply_set(body, "missing", json_incref(ctl->missing));
-	reply_set(body, "confirmed", json_integer((json_int_t)ctl->deletions.confirmed_id));
+	if (!regions_level_refusal(ctl->regions)) json_field_set(body, "takes_objects", json_true());
+	if (s->role == REGION_PROMOTING) json_field_set(body, "awaits_drain", json_true());
+	if (s->role == REGION_PRIMARY) json_field_set(body, "writable", json_true());
+	if (names_streams) json_field_set(body, "streams", controller_origin_ids_new(ctl));
+	json_field_set(body, "missing", json_incref(ctl->missing));
+	json_field_set(body, "confirmed", json_integer((json_int_t)ctl->deletions.confirmed_id));
 	controller_report_self(ctl, body);
 	return body;
 }
@@ -279,8 +279,8 @@ static void controller_call(struct controller *ctl)
 	bool fences = s->role == REGION_PROMOTING || s->owes_fence;
 	if (s->url.n == 0 || ctl->call.link) return;
 	if (!ctl->link) ctl->link = region_link_ref(ctl->regions, ctl->task->account, s);
-	json_t *body =
-		controller_request_new(ctl, reply_count(ctl->origin, "digest"), s->owes_fence && ctl->link_problem.n);
+	json_t *body = controller_request_new(
+		ctl, json_get_count(ctl->origin, "digest"), s->owes_fence && ctl->link_problem.n);
 	char *text = json_dumps(body, JSON_COMPACT);
 	if (!region_call(ctl->link, &ctl->call, fences ? SLICE("FENCE") : SLICE("DESCRIBE"), slice_of_str(text)))
 		region_failure_print(&ctl->link_problem, ctl->link, SLICE_NULL);
@@ -303,7 +303,7 @@ static void report_free(struct stream_report *r)
 json_t *controller_report(const struct controller *ctl, const struct station *s)
 {
 	const struct stream_report *r = map_get(&ctl->reports, station_stream_name(s));
-	return r && reply_count(r->status, "group") == station_group(s) ? r->status : NULL;
+	return r && json_get_count(r->status, "group") == station_group(s) ? r->status : NULL;
 }
 
 void controller_set_request(struct controller *ctl, const struct station *s, const char *request)
@@ -316,7 +316,7 @@ bool controller_awaits_copier(const struct controller *ctl, const struct station
 {
 	const struct stream_report *r = map_get(&ctl->reports, station_stream_name(s));
 	json_t *status = controller_report(ctl, s);
-	if (status && !reply_flag(status, "storing") && !reply_count(status, "revision")) return false;
+	if (status && !json_get_flag(status, "storing") && !json_get_count(status, "revision")) return false;
 	return io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, r ? r->answered_ns : 0) < REPORT_SILENCE_NS;
 }
 
@@ -349,7 +349,8 @@ static void controller_ask_leader(struct controller *ctl, const struct station *
 	}
 	r->is_wanted = true;
 	json_t *last = controller_report(ctl, s);
-	bool is_final = last && !reply_flag(last, "frozen") && !reply_flag(last, "has_strays") && !station_is_frozen(s);
+	bool is_final =
+		last && !json_get_flag(last, "frozen") && !json_get_flag(last, "has_strays") && !station_is_frozen(s);
 	if (local_call_is_pending(&r->call) || (is_final && !r->request && !ctl->awaits_flows)) return;
 	buf_printf(&subject, REGION_API "STREAM.%s", buf_str(&r->name));
 	(void)!local_request(&ctl->task->client, &r->call,
@@ -388,7 +389,7 @@ static bool controller_has_running_flows(const struct controller *ctl)
 	for (size_t i = 0; i < count && !has_running; i++) {
 		if (station_is_frozen(all[i]) || !station_is_in_region(ctl->regions, all[i], &ctl->state)) continue;
 		json_t *report = controller_report(ctl, all[i]);
-		has_running = !report || reply_flag(report, "runs_flows");
+		has_running = !report || json_get_flag(report, "runs_flows");
 	}
 	mem_free(all);
 	return has_running;
@@ -398,8 +399,8 @@ static bool controller_has_running_flows(const struct controller *ctl)
 
 static bool controller_is_drained(const struct controller *ctl)
 {
-	if (!ctl->is_equal || !reply_is(ctl->origin, "role", "fenced") || !reply_flag(ctl->origin, "settled") ||
-		reply_count(ctl->origin, "epoch") != ctl->state.epoch + 1)
+	if (!ctl->is_equal || !json_field_is(ctl->origin, "role", "fenced") || !json_get_flag(ctl->origin, "settled") ||
+		json_get_count(ctl->origin, "epoch") != ctl->state.epoch + 1)
 		return false;
 	size_t count;
 	struct station **all = region_stations(ctl->task->stations, ctl->task->account, &count);
@@ -408,8 +409,8 @@ static bool controller_is_drained(const struct controller *ctl)
 		i++) {
 		json_t *report = controller_report(ctl, all[i]);
 		if (station_is_frozen(all[i]))
-			is_drained &=
-				reply_flag(report, "drained") && reply_count(report, "revision") == ctl->state.revision;
+			is_drained &= json_get_flag(report, "drained") &&
+				      json_get_count(report, "revision") == ctl->state.revision;
 	}
 	mem_free(all);
 	return is_drained;
@@ -473,7 +474,7 @@ static void controller_pass(struct io_timer *t)
 	if (ctl->state.role != REGION_NONE) controller_adjust_deletions(ctl);
 	if (ctl->is_equal && ctl->origin) {
 		ctl->equal_ns = ctl->contact_ns;
-		ctl->deletions.confirmed_id = reply_count(ctl->origin, "last_deleted");
+		ctl->deletions.confirmed_id = json_get_count(ctl->origin, "last_deleted");
 	}
 	if (ctl->state.role == REGION_PROMOTING) controller_try_promotion(ctl);
 	controller_log_problem(ctl);

@@ -35,9 +35,9 @@ static bool user_parse(struct stored_user *out, const struct controller *ctl, co
 {
 	*out = (struct stored_user) { .name = slice_of_str(name),
 		.account = ctl->task->account,
-		.hash = reply_slice(fields, "hash"),
-		.is_restricted = !reply_flag(fields, "unrestricted"),
-		.is_application = !reply_flag(fields, "management") };
+		.hash = json_get_slice(fields, "hash"),
+		.is_restricted = !json_get_flag(fields, "unrestricted"),
+		.is_application = !json_get_flag(fields, "management") };
 	bool is_valid = stored_user_name_is_valid(out->name) && slice_eq(stored_user_name(out->name), out->name) &&
 			stored_user_hash_is_valid(out->hash) && (out->is_application || !out->is_restricted);
 	for (size_t i = 0; i < STATION_LISTS; i++) {
@@ -60,11 +60,11 @@ static bool user_parse_viewer(struct stored_user *user, struct controller *ctl, 
 	}
 	*user = (struct stored_user) { .name = user->name,
 		.account = user->account,
-		.hash = reply_slice(viewer, "hash"),
+		.hash = json_get_slice(viewer, "hash"),
 		.is_restricted = true,
 		.is_application = true,
-		.view = reply_flag(viewer, "payloads") ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES,
-		.view_stations = reply_slice(viewer, "stations") };
+		.view = json_get_flag(viewer, "payloads") ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES,
+		.view_stations = json_get_slice(viewer, "stations") };
 	return stored_user_hash_is_valid(user->hash) &&
 	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX && globs_are_valid(user->view_stations);
 }
@@ -134,7 +134,7 @@ void controller_adjust_users(struct controller *ctl)
 static bool schema_is_start_of(const struct catalogue_schema *own, json_t *theirs)
 {
 	const json_t *digests = json_object_get(theirs, "versions");
-	bool is = reply_is(theirs, "type", schema_type_name(own->type));
+	bool is = json_field_is(theirs, "type", schema_type_name(own->type));
 	for (uint32_t i = 0; is && i < own->version_count; i++)
 		is = (uint64_t)json_integer_value(json_array_get(digests, i)) ==
 		     schema_version_digest(own->versions[i]);
@@ -182,14 +182,14 @@ void controller_on_schema(struct region_call *q, struct slice answer)
 	static const char *const keys[] = { "text", "message", "descriptor" };
 	struct controller *ctl = CONTAINER_OF(q, struct controller, schema_call);
 	json_t *reply = region_json_load(answer);
-	const char *name = reply_text(reply, "name");
+	const char *name = json_get_text(reply, "name");
 	json_t *listed = json_object_get(json_object_get(ctl->origin, "schemas"), name);
 	struct buf parts[COUNT_OF(keys)] = { 0 };
 	enum schema_type type;
-	bool is_valid = schema_type_parse(slice_of_str(reply_text(listed, "type")), &type);
+	bool is_valid = schema_type_parse(slice_of_str(json_get_text(listed, "type")), &type);
 	for (size_t i = 0; i < COUNT_OF(keys); i++)
-		(void)base64_decode(&parts[i], slice_of_str(reply_text(reply, keys[i])));
-	const struct catalogue_schema_version v = { .number = (uint32_t)reply_count(reply, "version"),
+		(void)base64_decode(&parts[i], slice_of_str(json_get_text(reply, keys[i])));
+	const struct catalogue_schema_version v = { .number = (uint32_t)json_get_count(reply, "version"),
 		.text = buf_slice(&parts[0]),
 		.message = buf_slice(&parts[1]),
 		.descriptor = buf_slice(&parts[2]) };
@@ -218,7 +218,8 @@ static void controller_follow_schema(struct controller *ctl, const char *name, j
 {
 	const struct catalogue_schema *own =
 		catalogue_schema_find(ctl->regions->catalogue, ctl->task->account, slice_of_str(name));
-	uint64_t active = reply_count(theirs, "active"), count = json_array_size(json_object_get(theirs, "versions"));
+	uint64_t active = json_get_count(theirs, "active"),
+		 count = json_array_size(json_object_get(theirs, "versions"));
 	if (!*name || strlen(name) > STREAM_SCHEMA_NAME_MAX || active == 0 || active > count) {
 		controller_note_problem(ctl, "schema %.128s of the other region is invalid", name);
 	} else if (own && !schema_is_start_of(own, theirs)) {

@@ -28,8 +28,8 @@ static json_t *progress_find(const struct controller *ctl, const struct object *
 static void progress_end(json_t *entry, const char *refusal /* may be NULL */)
 {
 	(void)json_object_del(entry, "answer");
-	reply_set(entry, "done", json_true());
-	if (refusal) reply_set(entry, "refusal", json_string_nocheck(refusal));
+	json_field_set(entry, "done", json_true());
+	if (refusal) json_field_set(entry, "refusal", json_string_nocheck(refusal));
 }
 
 static json_t *controller_listed(const struct controller *ctl, struct slice kind, struct slice name)
@@ -44,13 +44,13 @@ void controller_on_object(struct region_call *q, struct slice text)
 {
 	struct controller *ctl = CONTAINER_OF(q, struct controller, objects.call);
 	json_t *answer = region_json_load(text);
-	const struct object id = { .kind = reply_slice(answer, "kind"), .name = reply_slice(answer, "name") };
-	const uint64_t version = reply_count(answer, "version");
+	const struct object id = { .kind = json_get_slice(answer, "kind"), .name = json_get_slice(answer, "name") };
+	const uint64_t version = json_get_count(answer, "version");
 	struct buf key = { 0 };
-	if (version && id.kind.n && version == reply_count(controller_listed(ctl, id.kind, id.name), "version") &&
+	if (version && id.kind.n && version == json_get_count(controller_listed(ctl, id.kind, id.name), "version") &&
 		json_is_object(json_object_get(answer, "fields"))) {
 		(void)progress_find(ctl, &id, &key);
-		reply_set(ctl->objects.progress, buf_str(&key),
+		json_field_set(ctl->objects.progress, buf_str(&key),
 			json_pack("{s:I,s:O,s:O*}", "version", (json_int_t)version, "answer", answer, "secrets",
 				json_object_get(answer, "secrets")));
 		controller_pass_soon(ctl);
@@ -84,8 +84,8 @@ struct fetched {
 
 static struct fetched fetched_open(const struct controller *ctl, const struct object *id, json_t *answer)
 {
-	struct fetched f = { json_object_get(answer, "fields"), NULL, reply_slice(answer, "owner"), false };
-	f.secrets = api_secrets_unseal(ctl->regions->api, id, f.fields, reply_text(answer, "sealed_secrets"));
+	struct fetched f = { json_object_get(answer, "fields"), NULL, json_get_slice(answer, "owner"), false };
+	f.secrets = api_secrets_unseal(ctl->regions->api, id, f.fields, json_get_text(answer, "sealed_secrets"));
 	f.lacks_secrets = !f.secrets && json_array_size(json_object_get(answer, "secrets")) > 0;
 	return f;
 }
@@ -95,7 +95,7 @@ static json_t *fetched_fields_new(const struct fetched *f, const struct object *
 {
 	json_t *fields = json_copy(f->fields), *old = own && f->secrets ? region_json_load(own->secrets) : NULL;
 	for (void *at = json_object_iter(old); at; at = json_object_iter_next(old, at))
-		reply_set(fields, json_object_iter_key(at), json_null());
+		json_field_set(fields, json_object_iter_key(at), json_null());
 	if (f->secrets) (void)json_object_update(fields, f->secrets);
 	json_decref(old);
 	return fields;
@@ -137,7 +137,7 @@ static void controller_put_object(
 	struct catalogue_req *req =
 		controller_change(ctl, "%.*s %.*s is copied", SLICE_FMT(id->kind), SLICE_FMT(id->name));
 	CONTAINER_OF(req, struct controller_change, req)->refused = controller_on_put_refused;
-	reply_set(progress_find(ctl, id, &ctl->objects.putting), "replaces",
+	json_field_set(progress_find(ctl, id, &ctl->objects.putting), "replaces",
 		json_integer((json_int_t)change.expected_revision));
 	object_put(ctl->regions->catalogue, &change, controller_object_change(req));
 	explicit_bzero(text.p, text.n);
@@ -157,15 +157,16 @@ static void controller_store_object(struct controller *ctl, json_t *entry, const
 	const struct object *own = object_find(ctl->regions->catalogue, id->kind, id->account, id->name);
 	json_t *answer = json_object_get(entry, "answer");
 	struct fetched f = fetched_open(ctl, id, answer);
-	const struct mark last = { SHARING_SHARED, reply_count(entry, "version"), f.lacks_secrets };
-	const bool is_put = own && reply_field(entry, "replaces") && own->revision != reply_count(entry, "replaces");
+	const struct mark last = { SHARING_SHARED, json_get_count(entry, "version"), f.lacks_secrets };
+	const bool is_put =
+		own && json_get_field(entry, "replaces") && own->revision != json_get_count(entry, "replaces");
 	struct js_error e;
 	if (f.owner.n > PRINCIPAL_BYTES_MAX) {
 		progress_end(entry, "the name of its owner is too long");
 	} else if (!own && mark.sharing != SHARING_SHARED && !fetched_check(ctl, &f, id, &e)) {
 		progress_end(entry,
 			f.lacks_secrets ? "it needs its secrets: give both regions the same backup_key" : e.text);
-	} else if (!reply_flag(answer, "shared")) {
+	} else if (!json_get_flag(answer, "shared")) {
 		controller_fetch_object(ctl, id, true);
 	} else if (mark.sharing != SHARING_SHARED) {
 		controller_put_mark(ctl, id, (struct mark) { .sharing = SHARING_SHARED });
@@ -196,24 +197,24 @@ static bool controller_has_own(const struct controller *ctl, struct object id)
 /* Returns false while it is being worked on. */
 static bool controller_follow_object(struct controller *ctl, const struct object *id, json_t *listed, struct buf *key)
 {
-	const uint64_t version = reply_count(listed, "version");
+	const uint64_t version = json_get_count(listed, "version");
 	json_t *entry = progress_find(ctl, id, key);
-	if (entry && reply_count(entry, "version") != version) entry = NULL;
-	if (!reply_flag(entry, "done")) {
+	if (entry && json_get_count(entry, "version") != version) entry = NULL;
+	if (!json_get_flag(entry, "done")) {
 		if (controller_has_own(ctl, *id)) return true;
 		const struct mark mark = mark_get(ctl->regions->catalogue, ctl->state.side, id);
 		if (entry) {
 			controller_store_object(ctl, entry, id, mark);
-		} else if (mark.version == version && !mark.lacks_secrets && reply_flag(listed, "shared")) {
+		} else if (mark.version == version && !mark.lacks_secrets && json_get_flag(listed, "shared")) {
 			entry = json_pack("{s:I,s:b}", "version", (json_int_t)version, "done", true);
-			reply_set(ctl->objects.progress, buf_str(key), entry);
+			json_field_set(ctl->objects.progress, buf_str(key), entry);
 		} else {
 			controller_fetch_object(ctl, id, false);
 		}
 	}
 	/* The description that lists it as shared also has the inbox of a flow. */
-	if (!reply_flag(listed, "shared") && !reply_field(entry, "refusal")) ctl->is_equal = false;
-	return reply_flag(entry, "done");
+	if (!json_get_flag(listed, "shared") && !json_get_field(entry, "refusal")) ctl->is_equal = false;
+	return json_get_flag(entry, "done");
 }
 
 static bool controller_follow_kind(struct controller *ctl, const char *kind)
@@ -265,7 +266,7 @@ static void controller_remove_stale_marks(struct controller *ctl)
 		objects_list(ctl->regions->catalogue, SLICE(MARK_KIND), ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
 		json_t *fields = region_json_load(marks[i]->json);
-		const struct slice kind = reply_slice(fields, "kind"), name = reply_slice(fields, "name");
+		const struct slice kind = json_get_slice(fields, "kind"), name = json_get_slice(fields, "name");
 		if (!object_find(ctl->regions->catalogue, kind, ctl->task->account, name) &&
 			!controller_listed(ctl, kind, name) && controller_may_change(ctl))
 			controller_delete_object(ctl, marks[i], controller_change(ctl, "%s", ""));
@@ -295,7 +296,7 @@ bool controller_copies_objects(const struct controller *ctl)
 
 void controller_adjust_objects(struct controller *ctl)
 {
-	const uint64_t index = catalogue_index(ctl->regions->catalogue), digest = reply_count(ctl->origin, "digest");
+	const uint64_t index = catalogue_index(ctl->regions->catalogue), digest = json_get_count(ctl->origin, "digest");
 	const bool was_equal = ctl->is_equal, copies = controller_copies_objects(ctl);
 	if (ctl->objects.equal_index == index && ctl->objects.equal_digest == digest) return;
 	ctl->is_equal = true;
@@ -345,8 +346,8 @@ static void definition_print(struct buf *b, const struct controller *ctl, const 
 			controller_listed(ctl, o->kind, o->name)
 				? "the other region has another one of this name, which is not copied"
 				: "");
-	else if (reply_field(entry, "refusal"))
-		definition_row_print(b, o->kind, o->name, "outdated", reply_text(entry, "refusal"));
+	else if (json_get_field(entry, "refusal"))
+		definition_row_print(b, o->kind, o->name, "outdated", json_get_text(entry, "refusal"));
 	else if (object_lacks_secrets(o, json_object_get(entry, "secrets")))
 		definition_row_print(b, o->kind, o->name, "lacks_secrets",
 			"it lacks its secrets: set them here, or give both regions the same backup_key");
@@ -365,10 +366,10 @@ void controller_objects_print(struct buf *b, const struct controller *ctl)
 	{
 		const struct slice text = slice_of_str(name), kind = slice_first(text, (size_t)slice_find(text, '.'));
 		const struct slice own = slice_from(text, kind.n + 1);
-		if (reply_field(entry, "refusal") &&
+		if (json_get_field(entry, "refusal") &&
 			!object_find(ctl->regions->catalogue, kind, ctl->task->account, own) &&
 			listed++ < REGION_LISTED_MAX)
-			definition_row_print(b, kind, own, "missing", reply_text(entry, "refusal"));
+			definition_row_print(b, kind, own, "missing", json_get_text(entry, "refusal"));
 	}
 	for (const char *const *kind = copied_kinds + 1; *kind; kind++) { /* a function stands for its sources */
 		const struct object **all =

@@ -125,18 +125,18 @@ static void controller_create_saved(struct controller *ctl, const struct station
 static void controller_remove_stream(
 	struct controller *ctl, const struct station *s, json_t *report, bool is_lost, const char *why)
 {
-	const uint64_t common = is_lost ? 0 : reply_count(report, "common");
+	const uint64_t common = is_lost ? 0 : json_get_count(report, "common");
 	struct buf name = { 0 };
 	ASSERT(ctl->origin && region_role_is_frozen(ctl->state.role));
 	ASSERT(station_is_frozen(s) && !station_settings_now(s)->frozen_saves);
-	if (!controller_may_change(ctl) || !reply_flag(report, "frozen")) return;
+	if (!controller_may_change(ctl) || !json_get_flag(report, "frozen")) return;
 	saved_name_print(&name, ctl, s, common);
 	const struct station *saved = stations_find(ctl->task->stations, ctl->task->account, buf_slice(&name));
 	const bool is_listed = json_object_get(json_object_get(ctl->origin, "streams"), station_settings_now(s)->name);
-	if (saved && is_lost && !is_listed && reply_count(report, "copied"))
+	if (saved && is_lost && !is_listed && json_get_count(report, "copied"))
 		setback_report(saved,
-			(struct setback) { .reader = SETBACK_REGION, .last_seq = reply_count(report, "copied") });
-	if (!reply_flag(report, is_lost ? "has_messages" : "has_unmerged") ||
+			(struct setback) { .reader = SETBACK_REGION, .last_seq = json_get_count(report, "copied") });
+	if (!json_get_flag(report, is_lost ? "has_messages" : "has_unmerged") ||
 		(saved && station_is_saved(saved) && !station_is_frozen(saved)))
 		catalogue_stream_delete(ctl->regions->catalogue, ctl->task->account, station_stream_name(s),
 			controller_change(ctl, "stream %s is removed: %s", station_settings_now(s)->name, why));
@@ -149,8 +149,8 @@ static void controller_remove_stream(
 
 static void controller_replace_stream(struct controller *ctl, const struct station *s, json_t *report, const char *why)
 {
-	const bool has_diverged = reply_flag(report, "diverged");
-	const uint64_t common = has_diverged ? reply_count(report, "common") : 0;
+	const bool has_diverged = json_get_flag(report, "diverged");
+	const uint64_t common = has_diverged ? json_get_count(report, "common") : 0;
 	ctl->is_equal = false;
 	if (controller_has_kept_groups(ctl, s, report, common))
 		controller_remove_stream(ctl, s, report, !has_diverged, why);
@@ -159,7 +159,7 @@ static void controller_replace_stream(struct controller *ctl, const struct stati
 /* Asks the origin whether it has deleted the stream, or may have lost it. Version 0.3 cannot tell. */
 static void controller_follow_missing_stream(struct controller *ctl, const struct station *s, json_t *report)
 {
-	const uint64_t id = reply_count(report, "origin_group");
+	const uint64_t id = json_get_count(report, "origin_group");
 	const json_t *verdicts = json_object_get(ctl->origin, "missing");
 	char key[U64_TEXT_MAX];
 	const json_t *is_lost = json_object_getn(verdicts, key, u64_text(key, id));
@@ -167,7 +167,7 @@ static void controller_follow_missing_stream(struct controller *ctl, const struc
 	if (id && json_array_size(ctl->missing) < CHANGES_MAX)
 		(void)json_array_append_new(ctl->missing, json_integer((json_int_t)id));
 	if (id && verdicts && !is_lost) return;
-	const bool is_kept = id ? json_is_true(is_lost) : reply_field(ctl->origin, "last_deleted") != NULL;
+	const bool is_kept = id ? json_is_true(is_lost) : json_get_field(ctl->origin, "last_deleted") != NULL;
 	controller_remove_stream(ctl, s, report, is_kept, "the other region does not have it");
 }
 
@@ -179,7 +179,7 @@ static void controller_follow_stream(struct controller *ctl, const struct statio
 	struct stream_config next;
 	if (settings.n == 0) {
 		controller_follow_missing_stream(ctl, s, report);
-	} else if (reply_flag(report, "diverged")) {
+	} else if (json_get_flag(report, "diverged")) {
 		controller_replace_stream(
 			ctl, s, report, "the other region has other messages, and it is copied again");
 	} else if (slice_eq_str(settings, now->frozen_settings) ||
@@ -199,7 +199,7 @@ static int controller_choose_replicas(const struct controller *ctl, struct slice
 {
 	const struct catalogue_members *members = catalogue_members(ctl->regions->catalogue);
 	json_t *config = region_json_load(settings);
-	uint64_t nodes = 0, wanted = reply_count(config, "num_replicas");
+	uint64_t nodes = 0, wanted = json_get_count(config, "num_replicas");
 	for (unsigned i = 0; ctl->regions->membership && i < members->count; i++) nodes += !members->at[i].is_removed;
 	json_decref(config);
 	return (int)u64_max(1, ctl->state.replicas ? ctl->state.replicas : u64_min(wanted, nodes));
@@ -243,7 +243,7 @@ static void controller_adjust_stream(struct controller *ctl, const struct statio
 		if (!controller_awaits_copier(ctl, s)) controller_set_frozen(ctl, s, false);
 	} else if (saves) {
 		ctl->is_equal = false;
-		if (reply_flag(controller_report(ctl, s), "drained") ||
+		if (json_get_flag(controller_report(ctl, s), "drained") ||
 			!stations_find(ctl->task->stations, ctl->task->account, slice_of_str(saves)))
 			controller_set_frozen(ctl, s, false);
 	} else if (ctl->origin) {

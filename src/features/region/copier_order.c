@@ -19,8 +19,8 @@ static void order_call_done(struct local_call *q, enum err result, const struct 
 {
 	struct copier *c = CONTAINER_OF(q, struct copier, order.call);
 	json_t *report = result == OK ? region_json_load(m->payload) : NULL;
-	c->order.may_store = reply_count(report, "copied") >= c->order.seq ||
-			     (report && reply_number(report, "current_ns") > c->order.since_ns);
+	c->order.may_store = json_get_count(report, "copied") >= c->order.seq ||
+			     (report && json_get_number(report, "current_ns") > c->order.since_ns);
 	json_decref(report);
 	io_timer_start(c->task->stations->io, &c->timer, c->order.may_store ? 0 : POLL_NS);
 }

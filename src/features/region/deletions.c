@@ -137,7 +137,7 @@ static uint64_t controller_confirmed_revision(struct controller *ctl)
 	for (size_t i = 0; i < count; i++) {
 		const json_t *peer = json_object_getn(peers, (const char *)copies[i]->name.p, copies[i]->name.n);
 		const struct object *last = record_find(
-			catalogue, SLICE(DELETION_KIND), ctl->task->account, reply_count(peer, "confirmed"));
+			catalogue, SLICE(DELETION_KIND), ctl->task->account, json_get_count(peer, "confirmed"));
 		revision = u64_min(revision, last ? last->revision : 0);
 	}
 	mem_free(copies);

@@ -16,7 +16,7 @@ static void view_load(struct region_state *view, const struct region_request *q)
 
 static bool request_takes_objects(const struct region_request *q)
 {
-	return reply_flag(q->body, "takes_objects") && !regions_level_refusal(q->regions);
+	return json_get_flag(q->body, "takes_objects") && !regions_level_refusal(q->regions);
 }
 
 static void streams_describe(struct buf *b, const struct region_request *q, const struct region_state *view)
@@ -146,7 +146,7 @@ const struct object *region_offered_object(const struct region_request *q, uint6
 {
 	struct region_state view;
 	const struct object *o = object_find(
-		q->regions->catalogue, reply_slice(q->body, "kind"), q->account, reply_slice(q->body, "name"));
+		q->regions->catalogue, json_get_slice(q->body, "kind"), q->account, json_get_slice(q->body, "name"));
 	view_load(&view, q);
 	*side = view.side;
 	const bool is_offered = region_check_id(q, &view, e) &&
@@ -202,7 +202,7 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 	if (request_takes_objects(q)) objects_describe(&content, q, &s);
 	uint64_t digest = region_json_digest(hash_bytes(content.p, content.n, 0));
 	json_put_u64(b, "digest", digest);
-	if (digest != reply_count(q->body, "digest")) buf_append_slice(b, buf_slice(&content));
+	if (digest != json_get_count(q->body, "digest")) buf_append_slice(b, buf_slice(&content));
 	buf_deinit(&content);
 	region_state_deinit(&s);
 }
@@ -210,8 +210,8 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 bool region_schema_print(struct buf *b, const struct region_request *q)
 {
 	const struct catalogue_schema *schema =
-		catalogue_schema_find(q->regions->catalogue, q->account, reply_slice(q->body, "name"));
-	uint64_t number = reply_count(q->body, "version");
+		catalogue_schema_find(q->regions->catalogue, q->account, json_get_slice(q->body, "name"));
+	uint64_t number = json_get_count(q->body, "version");
 	const struct catalogue_schema_version *v =
 		schema && number <= UINT32_MAX ? catalogue_schema_version(schema, (uint32_t)number) : NULL;
 	if (!v) return false;

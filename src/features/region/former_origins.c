@@ -75,12 +75,12 @@ static void former_on_answer(struct region_call *q, struct slice text)
 	struct former_origin *f = CONTAINER_OF(q, struct former_origin, call);
 	struct controller *ctl = f->controller;
 	json_t *answer = region_json_load(text);
-	const uint64_t epoch = reply_count(answer, "epoch");
-	const bool is_valid = reply_count(answer, "id") == ctl->state.id && epoch < INT64_MAX / 2;
-	const enum region_role role = is_valid ? region_role_parse(reply_slice(answer, "role")) : REGION_NONE;
-	const bool was_fenced_here = role == REGION_FENCED && reply_count(answer, "fenced_by") == ctl->state.side;
+	const uint64_t epoch = json_get_count(answer, "epoch");
+	const bool is_valid = json_get_count(answer, "id") == ctl->state.id && epoch < INT64_MAX / 2;
+	const enum region_role role = is_valid ? region_role_parse(json_get_slice(answer, "role")) : REGION_NONE;
+	const bool was_fenced_here = role == REGION_FENCED && json_get_count(answer, "fenced_by") == ctl->state.side;
 	f->role = role;
-	f->digest = reply_count(answer, "digest");
+	f->digest = json_get_count(answer, "digest");
 	buf_clear(&f->problem);
 	if (!is_valid)
 		region_failure_print(&f->problem, f->link, text);

@@ -175,7 +175,7 @@ void region_links_free(struct regions *all)
 void region_failure_print(struct buf *b, const struct region_link *k, struct slice answer)
 {
 	json_t *reply = region_json_load(answer);
-	struct slice why = slice_of_str(reply_text(reply, "error.description"));
+	struct slice why = slice_of_str(json_get_text(reply, "error.description"));
 	if (answer.n && why.n == 0) why = SLICE("the answer of the other region is invalid");
 	if (why.n == 0 && k) why = leaf_link_error(k->leaf);
 	buf_clear(b);

@@ -15,7 +15,7 @@
 #define ASK_TO_CLOSE "close" /* and to list */
 #define ASK_TO_RESTORE "restore"
 
-static bool kept_is_reminder(json_t *kept) { return reply_slice(kept, "name").n == 0; }
+static bool kept_is_reminder(json_t *kept) { return json_get_slice(kept, "name").n == 0; }
 
 /* ---- on the stream's leader ---- */
 
@@ -39,10 +39,10 @@ bool local_groups_restore(const struct regions *all, struct station *s)
 	region_state_load(&state, all->catalogue, count ? station_account(s)->name : SLICE_NULL);
 	for (size_t i = 0; i < count; i++) {
 		json_t *group = region_json_load(kept[i]->json);
-		if (!kept_is_reminder(group) && slice_eq(reply_slice(group, "stream"), station_stream_name(s)) &&
-			reply_count(group, "side") == state.side &&
-			reply_count(group, "stream_id") != station_group(s) &&
-			!consumers_find(station_consumers(s), reply_slice(group, "name"))) {
+		if (!kept_is_reminder(group) && slice_eq(json_get_slice(group, "stream"), station_stream_name(s)) &&
+			json_get_count(group, "side") == state.side &&
+			json_get_count(group, "stream_id") != station_group(s) &&
+			!consumers_find(station_consumers(s), json_get_slice(group, "name"))) {
 			has_all = false;
 			(void)!consumers_restore_local(station_consumers(s), group); /* the controller asks again */
 			station_mark_dirty(s);
@@ -94,7 +94,7 @@ void local_groups_report(
 static json_t *controller_kept_new(const struct controller *ctl, const char *stream, json_t *group)
 {
 	struct buf name = { 0 };
-	region_record_name_print(&name, slice_of_str(stream), slice_of_str(reply_text(group, "name")));
+	region_record_name_print(&name, slice_of_str(stream), slice_of_str(json_get_text(group, "name")));
 	const struct object *o =
 		object_find(ctl->regions->catalogue, SLICE(KEPT_KIND), ctl->task->account, buf_slice(&name));
 	buf_deinit(&name);
@@ -105,10 +105,10 @@ static void controller_put_kept(
 	struct controller *ctl, const char *stream, json_t *fields /* taken */, struct catalogue_req *req)
 {
 	struct buf name = { 0 }, text = { 0 };
-	reply_set(fields, "side", json_integer((json_int_t)ctl->state.side));
-	reply_set(fields, "stream", json_string(stream));
+	json_field_set(fields, "side", json_integer((json_int_t)ctl->state.side));
+	json_field_set(fields, "stream", json_string(stream));
 	(void)json_dump_append(&text, fields, JSON_COMPACT);
-	region_record_name_print(&name, slice_of_str(stream), slice_of_str(reply_text(fields, "name")));
+	region_record_name_print(&name, slice_of_str(stream), slice_of_str(json_get_text(fields, "name")));
 	const struct object_change change = { .kind = SLICE(KEPT_KIND),
 		.account = ctl->task->account,
 		.name = buf_slice(&name),
@@ -124,16 +124,16 @@ static void controller_put_kept(
 static void controller_keep_group(
 	struct controller *ctl, const struct station *from, const char *stream, json_t *group, uint64_t common)
 {
-	const uint64_t position = u64_min(reply_count(group, "position"), common);
+	const uint64_t position = u64_min(json_get_count(group, "position"), common);
 	if (!controller_may_change(ctl)) return;
 	json_t *fields = json_copy(group);
-	reply_set(fields, "position", json_integer((json_int_t)position));
-	reply_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
+	json_field_set(fields, "position", json_integer((json_int_t)position));
+	json_field_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
 	controller_put_kept(ctl, stream, fields,
 		controller_change(ctl, "local group %s of stream %s is set to sequence %llu%s",
-			reply_text(group, "name"), stream, (unsigned long long)position + 1,
-			reply_count(group, "dead_letters") ? ". Its dead letters are removed, and count as missed"
-							   : ""));
+			json_get_text(group, "name"), stream, (unsigned long long)position + 1,
+			json_get_count(group, "dead_letters") ? ". Its dead letters are removed, and count as missed"
+							      : ""));
 }
 
 /* Asks also if the last report has no local group, because the request closes the stream to new ones. */
@@ -146,12 +146,12 @@ bool controller_has_kept_groups(struct controller *ctl, const struct station *s,
 		diag_fault(ctl->task->stations->diag, FAULT_bug_region_local_group_dropped))
 		return true;
 	controller_set_request(ctl, s, ASK_TO_CLOSE);
-	if (!reply_flag(report, "closed")) return false;
+	if (!json_get_flag(report, "closed")) return false;
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *group = json_array_get(groups, i), *kept = controller_kept_new(ctl, stream, group);
-		const bool is_kept = reply_count(kept, "stream_id") == station_group(s) &&
-				     reply_count(kept, "side") == ctl->state.side &&
-				     reply_count(kept, "position") <= common;
+		const bool is_kept = json_get_count(kept, "stream_id") == station_group(s) &&
+				     json_get_count(kept, "side") == ctl->state.side &&
+				     json_get_count(kept, "position") <= common;
 		if (!is_kept) controller_keep_group(ctl, s, stream, group, common);
 		has_all &= is_kept;
 		json_decref(kept);
@@ -162,9 +162,9 @@ bool controller_has_kept_groups(struct controller *ctl, const struct station *s,
 /* A consumer with a filter or a deliver subject is about its own stream. */
 static bool group_spans_station(json_t *group)
 {
-	json_t *config = region_json_load(reply_slice(group, "config"));
-	const bool spans = reply_field(config, "durable_name") && !reply_field(config, "deliver_subject") &&
-			   !reply_field(config, "filter_subject") && !reply_field(config, "filter_subjects");
+	json_t *config = region_json_load(json_get_slice(group, "config"));
+	const bool spans = json_get_field(config, "durable_name") && !json_get_field(config, "deliver_subject") &&
+			   !json_get_field(config, "filter_subject") && !json_get_field(config, "filter_subjects");
 	json_decref(config);
 	return spans;
 }
@@ -189,7 +189,7 @@ bool controller_has_groups_for_partition(struct controller *ctl, const char *str
 	json_t *report = first ? controller_report(ctl, first) : NULL, *groups = json_object_get(report, "groups");
 	bool has_all = groups != NULL;
 	if (first && !report) return false; /* its leader has not answered yet, and it may have local groups */
-	if (reply_count(report, "local_groups") == 0) return true;
+	if (json_get_count(report, "local_groups") == 0) return true;
 	controller_set_request(ctl, first, ASK_TO_LIST);
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *group = json_copy(json_array_get(groups, i)), *kept = controller_kept_new(ctl, stream, group);
@@ -213,16 +213,17 @@ void controller_remind_of_partition(struct controller *ctl, const char *stream)
  * of the catalogue, a revision may be above its index. */
 static bool report_follows(const struct controller *ctl, json_t *report, const struct object *o)
 {
-	return reply_count(report, "catalogue_index") >= u64_min(o->revision, catalogue_index(ctl->regions->catalogue));
+	return json_get_count(report, "catalogue_index") >=
+	       u64_min(o->revision, catalogue_index(ctl->regions->catalogue));
 }
 
 /* Returns true once the catalogue has each group that the first partition had when the new one was created. A later
  * group finds the partition by itself (src/features/stations/groups.c). */
 static bool controller_review_reminder(struct controller *ctl, const struct object *o, json_t *reminder)
 {
-	const char *stream = reply_text(reminder, "stream");
+	const char *stream = json_get_text(reminder, "stream");
 	const struct station *first = controller_first_partition(ctl, stream);
-	if (!first || reply_count(reminder, "side") != ctl->state.side ||
+	if (!first || json_get_count(reminder, "side") != ctl->state.side ||
 		!stations_find_any(ctl->task->stations, ctl->task->account, slice_of_str(stream)))
 		return true;
 	ctl->is_equal = false;
@@ -242,18 +243,18 @@ static bool controller_has_reminder(const struct controller *ctl, const char *st
 /* Returns why the object is not needed any more; NULL while it is. */
 static const char *controller_review_kept(struct controller *ctl, const struct object *o, json_t *group)
 {
-	const char *stream = reply_text(group, "stream");
+	const char *stream = json_get_text(group, "stream");
 	const struct station *s = stations_find(ctl->task->stations, ctl->task->account, slice_of_str(stream));
 	const bool is_writable = !region_role_is_frozen(ctl->state.role);
-	if (reply_count(group, "side") != ctl->state.side) return "is dropped, because its region was forgotten";
+	if (json_get_count(group, "side") != ctl->state.side) return "is dropped, because its region was forgotten";
 	if (!s && (is_writable || (ctl->origin && !json_object_get(json_object_get(ctl->origin, "streams"), stream))))
 		return "is dropped, because the stream is gone";
 	if (!s) return NULL;
-	if (station_group(s) == reply_count(group, "stream_id")) return is_writable ? "stays as it was" : NULL;
+	if (station_group(s) == json_get_count(group, "stream_id")) return is_writable ? "stays as it was" : NULL;
 	if (station_will_be_queue(s)) return "is dropped, because the stream is a work queue now";
 	ctl->is_equal = false;
 	json_t *report = controller_report(ctl, s);
-	if (reply_flag(report, "has_kept_groups") && report_follows(ctl, report, o) &&
+	if (json_get_flag(report, "has_kept_groups") && report_follows(ctl, report, o) &&
 		!controller_has_reminder(ctl, stream))
 		return "continues in the new copy";
 	controller_set_request(ctl, s, ASK_TO_RESTORE);
@@ -273,8 +274,8 @@ void controller_adjust_kept_groups(struct controller *ctl)
 			controller_delete_object(ctl, kept[i], controller_change(ctl, "%s", ""));
 		if (outcome && controller_may_change(ctl))
 			controller_delete_object(ctl, kept[i],
-				controller_change(ctl, "local group %s of stream %s %s", reply_text(group, "name"),
-					reply_text(group, "stream"), outcome));
+				controller_change(ctl, "local group %s of stream %s %s", json_get_text(group, "name"),
+					json_get_text(group, "stream"), outcome));
 		json_decref(group);
 	}
 	mem_free(kept);

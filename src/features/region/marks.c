@@ -24,11 +24,11 @@ struct mark mark_get(const struct catalogue *catalogue, uint64_t side, const str
 	if (!record) return mark;
 	json_t *fields = region_json_load(record->json);
 	const struct object *now = object_find(catalogue, o->kind, o->account, o->name);
-	const uint64_t own = reply_count(fields, "own");
-	if (reply_count(fields, "side") == side && own == 0)
-		mark = (struct mark) { SHARING_SHARED, reply_count(fields, "version"),
-			reply_flag(fields, "lacks_secrets") };
-	else if (reply_count(fields, "side") == side && now && now->first_revision == own)
+	const uint64_t own = json_get_count(fields, "own");
+	if (json_get_count(fields, "side") == side && own == 0)
+		mark = (struct mark) { SHARING_SHARED, json_get_count(fields, "version"),
+			json_get_flag(fields, "lacks_secrets") };
+	else if (json_get_count(fields, "side") == side && now && now->first_revision == own)
 		mark.sharing = SHARING_OWN;
 	json_decref(fields);
 	return mark;
@@ -77,7 +77,7 @@ static bool alert_is_copied(const struct object *o, struct slice globs)
 {
 	json_t *fields = region_json_load(o->json);
 	const json_t *triggers = json_object_get(fields, "triggers");
-	const struct slice station = reply_slice(fields, "station");
+	const struct slice station = json_get_slice(fields, "station");
 	bool is_copied = station.n == 0 || globs_match_stream(globs, station);
 	for (size_t i = 0; i < json_array_size(triggers); i++)
 		is_copied &= !slice_eq(json_slice(json_array_get(triggers, i)), SLICE("region"));

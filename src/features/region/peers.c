@@ -27,7 +27,8 @@ static void peers_drop_oldest(json_t *peers)
 	json_t *peer;
 	json_object_foreach(peers, side, peer)
 	{
-		if (!oldest || reply_count(peer, "seen_ns") < reply_count(json_object_get(peers, oldest), "seen_ns"))
+		if (!oldest ||
+			json_get_count(peer, "seen_ns") < json_get_count(json_object_get(peers, oldest), "seen_ns"))
 			oldest = side;
 	}
 	(void)json_object_del(peers, oldest);
@@ -37,10 +38,10 @@ void peers_note_call(struct regions *all, const struct region_request *q)
 {
 	static const char *const figures[] = { "id", "side", "epoch", "confirmed", "lag_messages", "lag_ms",
 		"local_groups" };
-	const struct slice name = reply_slice(q->body, "name");
+	const struct slice name = json_get_slice(q->body, "name");
 	char side[U64_TEXT_MAX + 1] = { 0 };
-	if (!reply_count(q->body, "id")) return;
-	(void)u64_text(side, reply_count(q->body, "side"));
+	if (!json_get_count(q->body, "id")) return;
+	(void)u64_text(side, json_get_count(q->body, "side"));
 	if (!peers_of(all, q->account))
 		(void)json_object_setn_new_nocheck(all->peers, (const char *)q->account.p, q->account.n, json_object());
 	json_t *peers = peers_of(all, q->account), *peer = json_object();
@@ -49,20 +50,20 @@ void peers_note_call(struct regions *all, const struct region_request *q)
 		(void)json_object_set(peer, "name", json_object_get(q->body, "name"));
 	for (size_t i = 0; i < COUNT_OF(figures); i++)
 		if (json_is_integer(json_object_get(q->body, figures[i])))
-			reply_set(peer, figures[i], json_integer((json_int_t)reply_count(q->body, figures[i])));
-	reply_set(peer, "writable", json_boolean(reply_flag(q->body, "writable")));
-	reply_set(peer, "seen_ns", json_integer((json_int_t)io_now_ns(all->stations->io)));
-	reply_set(peers, side, peer);
+			json_field_set(peer, figures[i], json_integer((json_int_t)json_get_count(q->body, figures[i])));
+	json_field_set(peer, "writable", json_boolean(json_get_flag(q->body, "writable")));
+	json_field_set(peer, "seen_ns", json_integer((json_int_t)io_now_ns(all->stations->io)));
+	json_field_set(peers, side, peer);
 }
 
 bool peer_is_copy(const json_t *peer, const struct region_state *s)
 {
-	return reply_count(peer, "id") == s->id && !reply_flag(peer, "writable");
+	return json_get_count(peer, "id") == s->id && !json_get_flag(peer, "writable");
 }
 
 static uint64_t peer_silence_ns(const struct regions *all, const json_t *peer)
 {
-	return io_now_ns(all->stations->io) - reply_count(peer, "seen_ns");
+	return io_now_ns(all->stations->io) - json_get_count(peer, "seen_ns");
 }
 
 /* A region with a higher epoch copies nothing from this one. */
@@ -73,8 +74,8 @@ uint64_t peers_silence_ns(const struct regions *all, struct slice account, const
 	json_t *peer;
 	json_object_foreach(peers_of(all, account), key, peer)
 	{
-		if (peer_is_copy(peer, s) && reply_count(peer, "epoch") <= s->epoch &&
-			(!side || reply_count(peer, "side") == side))
+		if (peer_is_copy(peer, s) && json_get_count(peer, "epoch") <= s->epoch &&
+			(!side || json_get_count(peer, "side") == side))
 			ns = u64_min(ns, peer_silence_ns(all, peer));
 	}
 	return ns;
@@ -86,8 +87,8 @@ bool peers_have_rival(const struct regions *all, struct slice account, const str
 	json_t *peer;
 	json_object_foreach(peers_of(all, account), key, peer)
 	{
-		if (reply_flag(peer, "writable") && reply_count(peer, "id") == s->id &&
-			reply_count(peer, "epoch") == s->epoch && peer_silence_ns(all, peer) < PEER_CONNECTED_NS)
+		if (json_get_flag(peer, "writable") && json_get_count(peer, "id") == s->id &&
+			json_get_count(peer, "epoch") == s->epoch && peer_silence_ns(all, peer) < PEER_CONNECTED_NS)
 			return true;
 	}
 	return false;
@@ -106,13 +107,13 @@ void peers_status_print(struct buf *b, const struct regions *all, struct slice a
 		const uint64_t silent_ns = peer_silence_ns(all, peer);
 		if (s.role != REGION_PRIMARY || !peer_is_copy(peer, &s) || silent_ns > KEPT_NS) continue;
 		json_begin_object(b, NULL);
-		if (reply_field(peer, "name")) json_put_text(b, "name", reply_slice(peer, "name"));
+		if (json_get_field(peer, "name")) json_put_text(b, "name", json_get_slice(peer, "name"));
 		json_put_bool(b, "connected", silent_ns < PEER_CONNECTED_NS);
 		json_put_time(b, "last_contact", io_wall_ns(io) - (int64_t)silent_ns);
-		if (reply_field(peer, "lag_ms")) {
-			json_put_u64(b, "lag_messages", reply_count(peer, "lag_messages"));
-			json_put_double(b, "lag_seconds", (double)reply_count(peer, "lag_ms") / 1000);
-			json_put_u64(b, "local_groups", reply_count(peer, "local_groups"));
+		if (json_get_field(peer, "lag_ms")) {
+			json_put_u64(b, "lag_messages", json_get_count(peer, "lag_messages"));
+			json_put_double(b, "lag_seconds", (double)json_get_count(peer, "lag_ms") / 1000);
+			json_put_u64(b, "local_groups", json_get_count(peer, "local_groups"));
 		}
 		json_end_object(b);
 	}

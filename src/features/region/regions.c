@@ -41,8 +41,8 @@ void *region_task_state(const struct stations *t, struct slice account, struct s
 static void regions_list_copied(const struct stations *stations, const struct object *object, struct buf *names)
 {
 	json_t *fields = region_json_load(object->json);
-	bool copies = reply_is(fields, "role", region_role_name(REGION_FOLLOWING)) ||
-		      reply_is(fields, "role", region_role_name(REGION_PROMOTING));
+	bool copies = json_field_is(fields, "role", region_role_name(REGION_FOLLOWING)) ||
+		      json_field_is(fields, "role", region_role_name(REGION_PROMOTING));
 	size_t count = 0;
 	struct station **all = copies ? region_stations(stations, object->account, &count) : NULL;
 	for (size_t i = 0; i < count; i++)

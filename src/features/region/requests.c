@@ -266,7 +266,8 @@ void api_region_object(struct api_request *r)
 	const struct object *o = region_offered_object(&c->parsed, &side, &r->error);
 	c->answer = region_answer_object;
 	c->req.done = region_change_done;
-	if (o && reply_flag(c->parsed.body, "share") && mark_get(r->api->catalogue, side, o).sharing != SHARING_SHARED)
+	if (o && json_get_flag(c->parsed.body, "share") &&
+		mark_get(r->api->catalogue, side, o).sharing != SHARING_SHARED)
 		mark_put(r->api->catalogue, side, o, (struct mark) { .sharing = SHARING_SHARED }, &c->req);
 	else
 		region_answer_object(r);

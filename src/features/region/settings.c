@@ -26,7 +26,7 @@ bool settings_are_in_region(struct slice name, struct slice settings, struct sli
 {
 	if (!stream_name_is_of_inbox(name)) return globs_match_stream(globs, name);
 	json_t *config = region_json_load(settings);
-	const bool matches = globs_match_inbox(globs, reply_slice(config, "description"));
+	const bool matches = globs_match_inbox(globs, json_get_slice(config, "description"));
 	json_decref(config);
 	return matches;
 }
@@ -44,7 +44,7 @@ bool station_is_plain_inbox(const struct station *s)
 bool settings_are_of_plain_inbox(struct slice name, struct slice settings)
 {
 	json_t *config = stream_name_is_of_inbox(name) ? region_json_load(settings) : NULL;
-	const bool are = description_is_of_plain_inbox(reply_slice(config, "description"));
+	const bool are = description_is_of_plain_inbox(json_get_slice(config, "description"));
 	json_decref(config);
 	return are;
 }
@@ -103,9 +103,9 @@ static void settings_take_local(json_t *config, const struct stream_config *loca
 		const char *value = json_string_value(json_object_get(metadata, tier_keys[i]));
 		if (value || config_metadata(config, tier_keys[i])) config_set_metadata(config, tier_keys[i], value);
 	}
-	reply_set(config, "num_replicas", json_integer(local->num_replicas));
+	json_field_set(config, "num_replicas", json_integer(local->num_replicas));
 	(void)json_object_del(config, "placement");
-	if (placement) reply_set(config, "placement", placement);
+	if (placement) json_field_set(config, "placement", placement);
 	json_decref(metadata);
 }
 
@@ -115,7 +115,7 @@ static void settings_freeze(json_t *config, struct slice settings)
 		"discard_new_per_subject", "first_seq", "republish", "subject_delete_marker_ttl", "mirror", "sources",
 		"mirror_direct" };
 	for (size_t i = 0; i < COUNT_OF(active); i++) (void)json_object_del(config, active[i]);
-	reply_set(config, "thebes_frozen", json_stringn((const char *)settings.p, settings.n));
+	json_field_set(config, "thebes_frozen", json_stringn((const char *)settings.p, settings.n));
 }
 
 static bool config_from_json(struct stream_config *out, const json_t *config, struct js_error *e)

@@ -38,7 +38,7 @@ static void state_read_fields(struct region_state *s, const json_t *fields)
 		const json_t *value = json_object_get(fields, f->key);
 		void *to = (char *)s + f->offset;
 		if (!value) continue;
-		if (f->kind == STATE_NUMBER) *(uint64_t *)to = reply_count(fields, f->key);
+		if (f->kind == STATE_NUMBER) *(uint64_t *)to = json_get_count(fields, f->key);
 		if (f->kind == STATE_FLAG) *(bool *)to = json_is_true(value);
 		if (f->kind == STATE_TEXT) buf_append_slice(to, json_slice(value));
 	}
@@ -49,7 +49,7 @@ void region_state_parse(struct region_state *out, const struct object *o)
 	*out = (struct region_state) { .revision = o ? o->revision : 0 };
 	if (!o) return;
 	json_t *fields = region_json_load(o->json), *secrets = region_json_load(o->secrets);
-	out->role = region_role_parse(reply_slice(fields, "role"));
+	out->role = region_role_parse(json_get_slice(fields, "role"));
 	state_read_fields(out, fields);
 	state_read_fields(out, secrets);
 	json_decref(fields);
@@ -106,7 +106,7 @@ void region_state_put(const struct region_state *s, struct catalogue *catalogue,
 object_check_fn region_check;
 bool region_check(struct slice name, const json_t *fields, struct js_error *e)
 {
-	struct slice url = reply_slice(fields, "url");
+	struct slice url = json_get_slice(fields, "url");
 	return (slice_eq(name, SLICE(REGION_NAME)) && (url.n == 0 || leaf_link_urls_are_valid(url))) ||
 	       js_error_set(e, JS_OBJECT_INVALID, "it is no region");
 }
@@ -115,7 +115,7 @@ object_check_fn region_record_check;
 bool region_record_check(struct slice name, const json_t *fields, struct js_error *e)
 {
 	(void)name;
-	return reply_count(fields, "side") || js_error_set(e, JS_OBJECT_INVALID, "it belongs to no region");
+	return json_get_count(fields, "side") || js_error_set(e, JS_OBJECT_INVALID, "it belongs to no region");
 }
 
 void region_record_name_print(struct buf *b, struct slice first, struct slice second)

@@ -73,12 +73,12 @@ void region_stream_status_print(
 static uint64_t copy_lag_ns(const struct controller *ctl, const struct station *s, json_t *report)
 {
 	struct io *io = ctl->task->stations->io;
-	int64_t current_ns = reply_number(report, "current_ns"), now_ns = io_wall_ns(io);
+	int64_t current_ns = json_get_number(report, "current_ns"), now_ns = io_wall_ns(io);
 	if (!report) return io_now_ns(io) - ctl->started_ns + 1;
 	int64_t since_ns = current_ns ? current_ns : stream_created_ns(station_stream(s));
 	uint64_t ns = now_ns > since_ns ? (uint64_t)(now_ns - since_ns) : 1;
-	bool has_all = current_ns && reply_count(report, "lag") == 0 && !reply_flag(report, "behind") &&
-		       reply_count(report, "copied") >= reply_count(report, "origin_last");
+	bool has_all = current_ns && json_get_count(report, "lag") == 0 && !json_get_flag(report, "behind") &&
+		       json_get_count(report, "copied") >= json_get_count(report, "origin_last");
 	if (!has_all && time_is_ahead(since_ns, now_ns)) return io_now_ns(io) - ctl->started_ns + 1; /* it is unknown */
 	return has_all && ns < CURRENT_NS ? 0 : ns;
 }
@@ -100,7 +100,7 @@ static void controller_lag(const struct controller *ctl, struct region_lag *out)
 	for (size_t i = 0; i < count; i++) {
 		if (!station_is_copy(all[i])) continue;
 		json_t *report = controller_report(ctl, all[i]);
-		out->msgs += reply_count(report, "lag");
+		out->msgs += json_get_count(report, "lag");
 		out->ns = u64_max(out->ns, copy_lag_ns(ctl, all[i], report));
 	}
 	uint64_t unequal_ns = io_now_ns(ctl->task->stations->io) - u64_max(ctl->equal_ns, ctl->started_ns);
@@ -126,11 +126,11 @@ void controller_report_self(const struct controller *ctl, json_t *body)
 	if (!region_role_copies(ctl->state.role)) return;
 	controller_lag(ctl, &lag);
 	for (size_t at = 0; (r = map_next(&ctl->reports, &at)) != NULL;)
-		local_groups += reply_count(r->status, "local_groups");
+		local_groups += json_get_count(r->status, "local_groups");
 	if (name.n) (void)json_object_set_new(body, "name", json_stringn((const char *)name.p, name.n));
-	reply_set(body, "lag_messages", json_integer((json_int_t)u64_min(lag.msgs, INT64_MAX)));
-	reply_set(body, "lag_ms", json_integer((json_int_t)((lag.ns + NS_PER_MS - 1) / NS_PER_MS)));
-	reply_set(body, "local_groups", json_integer((json_int_t)local_groups));
+	json_field_set(body, "lag_messages", json_integer((json_int_t)u64_min(lag.msgs, INT64_MAX)));
+	json_field_set(body, "lag_ms", json_integer((json_int_t)((lag.ns + NS_PER_MS - 1) / NS_PER_MS)));
+	json_field_set(body, "local_groups", json_integer((json_int_t)local_groups));
 }
 
 /* ---- health ---- */
@@ -212,21 +212,22 @@ static void stream_names_print(struct buf *b, const struct station *s)
 static void copy_status_print(struct buf *b, const struct controller *ctl, const struct station *s)
 {
 	json_t *report = controller_report(ctl, s);
-	const char *error = !report ? "its leader has not answered yet" : reply_text(report, "trouble");
-	if (reply_flag(report, "diverged")) error = "the other region has other messages: it is saved and copied again";
+	const char *error = !report ? "its leader has not answered yet" : json_get_text(report, "trouble");
+	if (json_get_flag(report, "diverged"))
+		error = "the other region has other messages: it is saved and copied again";
 	json_begin_object(b, NULL);
 	stream_names_print(b, s);
-	json_put_u64(b, "copied_seq", reply_count(report, "copied"));
-	json_put_u64(b, "origin_seq", reply_count(report, "origin_last"));
+	json_put_u64(b, "copied_seq", json_get_count(report, "copied"));
+	json_put_u64(b, "origin_seq", json_get_count(report, "origin_last"));
 	if (region_role_copies(ctl->state.role)) {
-		json_put_u64(b, "lag_messages", reply_count(report, "lag"));
+		json_put_u64(b, "lag_messages", json_get_count(report, "lag"));
 		json_put_double(b, "lag_seconds", lag_seconds(copy_lag_ns(ctl, s, report)));
 	}
-	if (reply_count(report, "local_groups")) {
-		json_put_u64(b, "local_groups", reply_count(report, "local_groups"));
-		json_put_u64(b, "missed", reply_count(report, "missed"));
+	if (json_get_count(report, "local_groups")) {
+		json_put_u64(b, "local_groups", json_get_count(report, "local_groups"));
+		json_put_u64(b, "missed", json_get_count(report, "missed"));
 	}
-	if (reply_flag(report, "mixed")) json_put_bool(b, "mixed", true);
+	if (json_get_flag(report, "mixed")) json_put_bool(b, "mixed", true);
 	if (*error) json_put_str(b, "trouble", error);
 	json_end_object(b);
 }
@@ -234,8 +235,8 @@ static void copy_status_print(struct buf *b, const struct controller *ctl, const
 static bool copy_has_problem(const struct controller *ctl, const struct station *s)
 {
 	json_t *report = controller_report(ctl, s);
-	return !report || json_object_get(report, "trouble") || reply_count(report, "lag") ||
-	       reply_flag(report, "diverged") || reply_flag(report, "mixed");
+	return !report || json_object_get(report, "trouble") || json_get_count(report, "lag") ||
+	       json_get_flag(report, "diverged") || json_get_flag(report, "mixed");
 }
 
 /* After an unplanned promotion it lists the streams that were copied. If there are too many, those with a problem come first. */
@@ -247,7 +248,7 @@ static void copies_print(struct buf *b, const struct controller *ctl, struct sta
 	for (int is_fine = 0; is_fine <= 1 && (copies || ctl->state.is_unplanned); is_fine++)
 		for (size_t i = 0; i < count; i++) {
 			bool is_listed = copies ? station_is_copy(all[i])
-						: reply_flag(controller_report(ctl, all[i]), "was_copied");
+						: json_get_flag(controller_report(ctl, all[i]), "was_copied");
 			if (is_listed && copy_has_problem(ctl, all[i]) != is_fine && total++ < REGION_LISTED_MAX)
 				copy_status_print(b, ctl, all[i]);
 		}
@@ -280,10 +281,11 @@ static bool controller_is_settled(const struct controller *ctl, struct station *
 	for (size_t i = 0; i < count; i++) {
 		json_t *report = controller_report(ctl, all[i]);
 		if (station_is_in_region(ctl->regions, all[i], &ctl->state) &&
-			(!report || reply_flag(report, "frozen") != is_frozen ||
+			(!report || json_get_flag(report, "frozen") != is_frozen ||
 				station_is_frozen(all[i]) != is_frozen))
 			return false;
-		if (region_role_copies(ctl->state.role) && station_is_copy(all[i]) && !reply_flag(report, "was_copied"))
+		if (region_role_copies(ctl->state.role) && station_is_copy(all[i]) &&
+			!json_get_flag(report, "was_copied"))
 			return false; /* its lag is not known yet */
 	}
 	return ctl->is_equal || ctl->state.role == REGION_NONE;
@@ -292,7 +294,7 @@ static bool controller_is_settled(const struct controller *ctl, struct station *
 /* Version 0.2 sends neither the positions of mirrors and sources nor their consumers. */
 bool controller_copies_positions(const struct controller *ctl)
 {
-	return reply_flag(ctl->origin, "sends_sources") &&
+	return json_get_flag(ctl->origin, "sends_sources") &&
 	       !log_format_level_refusal(ctl->task->stations->groups->log, COPIED_POSITIONS_FORMAT_LEVEL);
 }
 
@@ -320,9 +322,9 @@ static void controller_status_print(struct buf *b, const struct controller *ctl,
 		json_put_double(b, "lag_seconds", lag_seconds(lag.ns));
 		json_put_bool(b, "up_to_date", lag.ns == 0);
 		if (controller_lacks_sources(ctl, all, count)) json_put_bool(b, "sources_missing", true);
-		json_put_bool(b, "origin_fenced", reply_is(ctl->origin, "role", "fenced"));
-		if (reply_field(ctl->origin, "name"))
-			json_put_text(b, "origin_name", slice_first(reply_slice(ctl->origin, "name"), 128));
+		json_put_bool(b, "origin_fenced", json_field_is(ctl->origin, "role", "fenced"));
+		if (json_get_field(ctl->origin, "name"))
+			json_put_text(b, "origin_name", slice_first(json_get_slice(ctl->origin, "name"), 128));
 		if (ctl->origin && !controller_copies_objects(ctl)) json_put_bool(b, "definitions_missing", true);
 		controller_objects_print(b, ctl);
 	}

@@ -42,7 +42,7 @@ bool bucket_key_is_valid(struct slice key)
 static void store_config_take(json_t *config, const char *key, json_t *body, const char *member)
 {
 	json_t *value = json_object_get(body, member);
-	if (value) reply_set(config, key, json_incref(value));
+	if (value) json_field_set(config, key, json_incref(value));
 }
 
 static void store_config_add_subject(json_t *config, enum store_kind kind, const char *name, const char *suffix)
@@ -58,12 +58,12 @@ json_t *store_config_new(enum store_kind kind, const char *name, json_t *setting
 		"discard", "new", "allow_rollup_hdrs", true, "allow_direct", true);
 
 	if (kind == STORE_BUCKET) {
-		uint64_t ttl_ns = reply_count(settings, "ttl");
+		uint64_t ttl_ns = json_get_count(settings, "ttl");
 		uint64_t window_ns = ttl_ns ? u64_min(ttl_ns, BUCKET_DUPLICATE_WINDOW_NS) : BUCKET_DUPLICATE_WINDOW_NS;
 		store_config_add_subject(config, kind, name, ".>");
-		reply_set(config, "deny_delete", json_true());
-		reply_set(config, "duplicate_window", json_integer((json_int_t)window_ns));
-		reply_set(config, "max_msgs_per_subject", json_integer(1));
+		json_field_set(config, "deny_delete", json_true());
+		json_field_set(config, "duplicate_window", json_integer((json_int_t)window_ns));
+		json_field_set(config, "max_msgs_per_subject", json_integer(1));
 		store_config_take(config, "max_msgs_per_subject", settings, "history");
 		store_config_take(config, "max_msg_size", settings, "max_value_size");
 	} else {
@@ -74,7 +74,7 @@ json_t *store_config_new(enum store_kind kind, const char *name, json_t *setting
 	store_config_take(config, "description", settings, "description");
 	store_config_take(config, "max_age", settings, "ttl");
 	store_config_take(config, "max_bytes", settings, "max_bytes");
-	reply_set(config, "num_replicas", json_integer(default_replicas));
+	json_field_set(config, "num_replicas", json_integer(default_replicas));
 	store_config_take(config, "num_replicas", settings, "replicas");
 	return config;
 }
@@ -82,18 +82,18 @@ json_t *store_config_new(enum store_kind kind, const char *name, json_t *setting
 json_t *store_describe(enum store_kind kind, json_t *info)
 {
 	json_t *store = json_pack("{s:s,s:s,s:I,s:I,s:I,s:I,s:s}", "name",
-		reply_text(info, "config.name") + strlen(store_stream_prefix(kind)), "description",
-		reply_text(info, "config.description"), "bytes", reply_number(info, "state.bytes"), "ttl",
-		reply_number(info, "config.max_age"), "max_bytes", reply_number(info, "config.max_bytes"), "replicas",
-		reply_number(info, "config.num_replicas"), "created", reply_text(info, "created"));
+		json_get_text(info, "config.name") + strlen(store_stream_prefix(kind)), "description",
+		json_get_text(info, "config.description"), "bytes", json_get_number(info, "state.bytes"), "ttl",
+		json_get_number(info, "config.max_age"), "max_bytes", json_get_number(info, "config.max_bytes"),
+		"replicas", json_get_number(info, "config.num_replicas"), "created", json_get_text(info, "created"));
 	if (kind == STORE_OBJECTS) {
-		reply_set(store, "sealed", json_boolean(reply_flag(info, "config.sealed")));
+		json_field_set(store, "sealed", json_boolean(json_get_flag(info, "config.sealed")));
 		return store;
 	}
-	reply_set(store, "keys", json_integer(reply_number(info, "state.num_subjects")));
-	reply_set(store, "values", json_integer(reply_number(info, "state.messages")));
-	reply_set(store, "history", json_integer(reply_number(info, "config.max_msgs_per_subject")));
-	reply_set(store, "max_value_size", json_integer(reply_number(info, "config.max_msg_size")));
+	json_field_set(store, "keys", json_integer(json_get_number(info, "state.num_subjects")));
+	json_field_set(store, "values", json_integer(json_get_number(info, "state.messages")));
+	json_field_set(store, "history", json_integer(json_get_number(info, "config.max_msgs_per_subject")));
+	json_field_set(store, "max_value_size", json_integer(json_get_number(info, "config.max_msg_size")));
 	return store;
 }
 

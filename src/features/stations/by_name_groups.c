@@ -26,7 +26,7 @@ const char *consumer_kind_of_one_partition(json_t *config)
 
 bool consumer_spans_partitions(json_t *info)
 {
-	json_t *config = group_config_for_partition(info, reply_text(info, "stream_name"));
+	json_t *config = group_config_for_partition(info, json_get_text(info, "stream_name"));
 	const bool spans = config && !consumer_kind_of_one_partition(config);
 	json_decref(config);
 	return spans;
@@ -92,14 +92,14 @@ static void named_group_demand(struct station_job *job)
 
 static void named_parts_demand(struct station_job *job)
 {
-	if (reply_flag(job->result, "partial")) job_fail_unavailable(job);
+	if (json_get_flag(job->result, "partial")) job_fail_unavailable(job);
 }
 
 /* ---- making the other partitions follow the first ---- */
 
 static job_item_step named_group_follow;
 
-static bool named_group_has_changed(const struct station_job *job) { return reply_flag(job->result, "has_changed"); }
+static bool named_group_has_changed(const struct station_job *job) { return json_get_flag(job->result, "has_changed"); }
 
 /* A request that changes nothing, such as that of each worker at its start, needs no leader of the other partitions. */
 static bool follower_check(struct station_job *job, unsigned part, json_t *answer)
@@ -132,10 +132,11 @@ static void follower_written(struct station_job *job, unsigned part, json_t *ans
 static void follower_set_start(const struct station_job *job, json_t *config)
 {
 	json_t *first = job->parts[0].group, *start = json_object_get(first, "config");
-	if (reply_is(start, "deliver_policy", "new") && !reply_flag(job->result, "is_new")) {
-		reply_set(config, "deliver_policy", json_string("by_start_time"));
+	if (json_field_is(start, "deliver_policy", "new") && !json_get_flag(job->result, "is_new")) {
+		json_field_set(config, "deliver_policy", json_string("by_start_time"));
 		(void)json_object_set(config, "opt_start_time", json_object_get(first, "created"));
-	} else if (reply_is(start, "deliver_policy", "new") || reply_is(start, "deliver_policy", "by_start_time")) {
+	} else if (json_field_is(start, "deliver_policy", "new") ||
+		   json_field_is(start, "deliver_policy", "by_start_time")) {
 		config_set_start(config, start);
 	}
 }
@@ -183,7 +184,7 @@ static void added_partition_find(struct station_job *job)
 {
 	if (named_group_has_changed(job) && job->part_count < STATION_PARTITIONS_MAX)
 		job_call(job, job->part_count + 1, NULL, added_partition_found, "STREAM.INFO.%s$%u",
-			reply_text(job->request, "station"), job->part_count + 1);
+			json_get_text(job->request, "station"), job->part_count + 1);
 }
 
 /* ---- create or update ---- */
@@ -203,7 +204,7 @@ static void member_remove(json_t *object, const char *name)
 static bool filter_means_all(const struct station_job *job, json_t *filter)
 {
 	struct buf name = { 0 };
-	station_name_external(&name, reply_slice(job->request, "station"), NULL);
+	station_name_external(&name, json_get_slice(job->request, "station"), NULL);
 	const struct slice text = json_slice(filter);
 	const bool is_all = !filter || (json_is_string(filter) && text.n == 0) || slice_eq(text, SLICE(">")) ||
 			    slice_eq(text, buf_slice(&name));
@@ -241,7 +242,7 @@ static void named_creation_check(struct station_job *job)
 		by_name_refuse(job, "a filter other than the station's name");
 	if (!json_is_object(config)) return;
 	member_remove(body, "stream_name");
-	reply_set(body, "stream_name", json_string(job->parts[0].stream));
+	json_field_set(body, "stream_name", json_string(job->parts[0].stream));
 }
 
 /* An update may repeat the start that a reset has given the group. */
@@ -257,8 +258,9 @@ static void first_group_written(struct station_job *job, unsigned part, json_t *
 {
 	json_t *before = json_object_get(job->parts[part].group, "config");
 	if (!job_check(job, answer, NULL)) return;
-	reply_set(job->result, "is_new", json_boolean(!before));
-	reply_set(job->result, "has_changed", json_boolean(!json_equal(before, json_object_get(answer, "config"))));
+	json_field_set(job->result, "is_new", json_boolean(!before));
+	json_field_set(
+		job->result, "has_changed", json_boolean(!json_equal(before, json_object_get(answer, "config"))));
 	job->model = json_incref(json_object_get(answer, "config"));
 	named_group_set(job, part, answer);
 }
@@ -270,10 +272,10 @@ static void first_group_write(struct station_job *job)
 	json_t *body = json_object_get(job->request, "body");
 	if (named_start_is_refused(job, js_json_get(body, "config")))
 		by_name_refuse(job, "a start at a sequence or at the last message");
-	else if (!job->parts[0].group && reply_flag(job->result, "partial"))
+	else if (!job->parts[0].group && json_get_flag(job->result, "partial"))
 		job_fail_unavailable(job);
 	else
-		group_call(job, 0, json_incref(body), first_group_written, reply_text(job->request, "verb"));
+		group_call(job, 0, json_incref(body), first_group_written, json_get_text(job->request, "verb"));
 }
 
 static void named_change_confirm(struct station_job *job)
@@ -299,8 +301,8 @@ static void named_group_delete(struct station_job *job, unsigned part)
 
 static void first_group_delete(struct station_job *job)
 {
-	reply_set(job->result, "has_changed", json_true());
-	reply_set(job->result, "answer", json_pack("{s:b}", "success", true));
+	json_field_set(job->result, "has_changed", json_true());
+	json_field_set(job->result, "answer", json_pack("{s:b}", "success", true));
 	if (named_group_any(job))
 		named_group_delete(job, 0);
 	else
@@ -318,7 +320,7 @@ static void named_group_paused(struct station_job *job, unsigned part, json_t *a
 {
 	if (!job_check(job, answer, NULL) || part > 0) return;
 	(void)json_object_del(answer, "type");
-	reply_set(job->result, "answer", json_incref(answer));
+	json_field_set(job->result, "answer", json_incref(answer));
 }
 
 static void named_group_pause(struct station_job *job, unsigned part)

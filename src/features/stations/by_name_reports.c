@@ -11,7 +11,7 @@
 void by_name_refuse(struct station_job *job, const char *what)
 {
 	job_fail(job, JS_BY_NAME, "%s needs one partition of station %.80s: use the stream %.80s", what,
-		reply_text(job->request, "station"), job->parts[0].stream);
+		json_get_text(job->request, "station"), job->parts[0].stream);
 }
 
 bool by_name_tolerate(struct station_job *job, unsigned part, json_t *answer)
@@ -26,12 +26,13 @@ bool by_name_tolerate(struct station_job *job, unsigned part, json_t *answer)
 static void report_finish(struct station_job *job, json_t *answer /* taken */)
 {
 	partial_copy(answer, job->result);
-	reply_set(job->result, "answer", answer);
+	json_field_set(job->result, "answer", answer);
 }
 
 static void time_take_later(json_t *to, json_t *from, const char *key)
 {
-	if (reply_field(from, key) && (!reply_field(to, key) || reply_time_ns(from, key) > reply_time_ns(to, key)))
+	if (json_get_field(from, key) &&
+		(!json_get_field(to, key) || json_get_time_ns(from, key) > json_get_time_ns(to, key)))
 		(void)json_object_set(to, key, json_object_get(from, key));
 }
 
@@ -40,28 +41,29 @@ static void time_take_later(json_t *to, json_t *from, const char *key)
 static void station_state_add(json_t *sum, json_t *state)
 {
 	static const char *const counts[] = { "messages", "bytes", NULL };
-	const bool is_earlier =
-		reply_number(sum, "messages") == 0 || reply_time_ns(state, "first_ts") < reply_time_ns(sum, "first_ts");
-	if (!reply_field(sum, "first_ts") || (reply_number(state, "messages") && is_earlier))
+	const bool is_earlier = json_get_number(sum, "messages") == 0 ||
+				json_get_time_ns(state, "first_ts") < json_get_time_ns(sum, "first_ts");
+	if (!json_get_field(sum, "first_ts") || (json_get_number(state, "messages") && is_earlier))
 		(void)json_object_set(sum, "first_ts", json_object_get(state, "first_ts"));
-	if (!reply_field(sum, "consumer_count"))
+	if (!json_get_field(sum, "consumer_count"))
 		(void)json_object_set(sum, "consumer_count", json_object_get(state, "consumer_count"));
 	time_take_later(sum, state, "last_ts");
 	members_add_up(sum, state, counts);
-	if (reply_field(state, "scheduled"))
+	if (json_get_field(state, "scheduled"))
 		members_add_up(sum, state, (const char *const[]) { "scheduled", "delayed", NULL });
 }
 
 /* Without direct gets, a client that reads by sequence gets a refusal that it can show. */
 static void station_config_rename(json_t *config, const struct station_job *job)
 {
-	json_t *subjects = json_object_get(config, "subjects"), *own = json_sprintf("%s.>", reply_text(config, "name"));
+	json_t *subjects = json_object_get(config, "subjects"),
+	       *own = json_sprintf("%s.>", json_get_text(config, "name"));
 	if (json_equal(own, json_array_get(subjects, 0))) (void)json_array_remove(subjects, 0);
-	reply_set(config, "name", json_incref(json_object_get(job->request, "station")));
-	reply_set(config, "allow_direct", json_false());
+	json_field_set(config, "name", json_incref(json_object_get(job->request, "station")));
+	json_field_set(config, "allow_direct", json_false());
 	if (subjects && job->parts[0].is_unavailable) {
 		struct buf name = { 0 };
-		station_name_external(&name, reply_slice(job->request, "station"), NULL);
+		station_name_external(&name, json_get_slice(job->request, "station"), NULL);
 		(void)json_array_append_new(subjects, json_string(buf_str(&name)));
 		buf_deinit(&name);
 	}
@@ -111,9 +113,9 @@ static json_t *group_sum_new(const struct station_job *job, json_t *first)
 	json_t *sum = json_pack("{s:O,s:{s:i,s:i},s:{s:i,s:i},s:i}", "stream_name",
 		json_object_get(job->request, "station"), "delivered", "consumer_seq", 0, "stream_seq", 0, "ack_floor",
 		"consumer_seq", 0, "stream_seq", 0, "num_waiting", 0);
-	json_t *of_sdk = json_sprintf("%s.final", reply_text(first, "stream_name"));
+	json_t *of_sdk = json_sprintf("%s.final", json_get_text(first, "stream_name"));
 	members_copy(sum, first, shared);
-	if (json_equal(of_sdk, reply_field(sum, "config.filter_subject")))
+	if (json_equal(of_sdk, json_get_field(sum, "config.filter_subject")))
 		(void)json_object_del(json_object_get(sum, "config"), "filter_subject");
 	json_decref(of_sdk);
 	return sum;
@@ -124,7 +126,7 @@ static void group_sum_add(json_t *sum, json_t *info)
 {
 	static const char *const counts[] = { "num_ack_pending", "num_redelivered", "num_pending", NULL };
 	members_add_up(sum, info, counts);
-	if (reply_number(info, "num_waiting") > reply_number(sum, "num_waiting"))
+	if (json_get_number(info, "num_waiting") > json_get_number(sum, "num_waiting"))
 		(void)json_object_set(sum, "num_waiting", json_object_get(info, "num_waiting"));
 	time_take_later(json_object_get(sum, "delivered"), json_object_get(info, "delivered"), "last_active");
 	time_take_later(json_object_get(sum, "ack_floor"), json_object_get(info, "ack_floor"), "last_active");
@@ -195,13 +197,13 @@ static void group_list_report(struct station_job *job)
 	json_t *sums = json_object();
 	for (size_t i = 0; i < json_array_size(page); i++) {
 		json_t *sum = group_sum_new(job, json_array_get(page, i));
-		reply_set(sums, reply_text(sum, "name"), sum);
+		json_field_set(sums, json_get_text(sum, "name"), sum);
 		(void)json_array_set(page, i, sum);
 	}
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
 		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
 			json_t *info = json_array_get(p->consumers, i);
-			json_t *sum = json_object_get(sums, reply_text(info, "name"));
+			json_t *sum = json_object_get(sums, json_get_text(info, "name"));
 			if (sum) group_sum_add(sum, info);
 		}
 	}

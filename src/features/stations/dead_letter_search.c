@@ -28,22 +28,22 @@ struct letter_search {
 
 static void letter_search_parse_time(struct station_job *job, const char *key, int64_t *ns)
 {
-	json_t *time = reply_field(job->request, key);
+	json_t *time = json_get_field(job->request, key);
 	if (time && !js_json_time(time, ns)) job_fail(job, JS_DEAD_LETTER_REQUEST, "%s is not an RFC 3339 time", key);
 }
 
 static void letter_search_parse_cursor(struct station_job *job)
 {
 	struct letter_search *search = job->search;
-	struct slice cursor = reply_slice(job->request, "cursor");
+	struct slice cursor = json_get_slice(job->request, "cursor");
 	ptrdiff_t mark = cursor.n ? slice_find(cursor, '@') : -1;
 	buf_append_slice(&search->cursor, mark < 0 ? cursor : slice_first(cursor, (size_t)mark));
 	if (mark >= 0 && slice_to_u64(slice_from(cursor, (size_t)mark + 1), &search->began_ns) != OK)
 		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
-	if (mark >= 0 || !reply_is(job->request, "to", "station")) return;
+	if (mark >= 0 || !json_field_is(job->request, "to", "station")) return;
 	for (unsigned i = 0; i < job->part_count; i++) {
 		int64_t now_ns;
-		json_t *now = reply_field(job->parts[i].info, "ts");
+		json_t *now = json_get_field(job->parts[i].info, "ts");
 		if (now && js_json_time(now, &now_ns)) search->began_ns = u64_max(search->began_ns, (uint64_t)now_ns);
 	}
 }
@@ -59,8 +59,8 @@ void letter_search_open(struct station_job *job)
 	letter_search_parse_time(job, "since", &search->since_ns);
 	letter_search_parse_time(job, "until", &search->until_ns);
 	letter_search_parse_cursor(job);
-	if (!reply_field(job->request, "where")) return;
-	search->condition = expr_compile(reply_slice(job->request, "where"), EXPR_CONDITION, &error);
+	if (!json_get_field(job->request, "where")) return;
+	search->condition = expr_compile(json_get_slice(job->request, "where"), EXPR_CONDITION, &error);
 	if (search->condition) return;
 	expr_error_print(&problem, &error);
 	job_fail(job, JS_DEAD_LETTER_REQUEST, "where: %s", buf_str(&problem));
@@ -69,7 +69,7 @@ void letter_search_open(struct station_job *job)
 
 bool letters_request_searches(json_t *request)
 {
-	return reply_field(request, "where") || reply_field(request, "since") || reply_field(request, "until");
+	return json_get_field(request, "where") || json_get_field(request, "since") || json_get_field(request, "until");
 }
 
 const char *letter_search_cursor(struct letter_search *search) { return buf_str(&search->cursor); }
@@ -82,7 +82,7 @@ void letter_search_add(struct station_job *job, unsigned part, json_t *letter)
 
 static bool letter_is_in_period(const struct letter_search *search, json_t *letter)
 {
-	json_t *time = reply_field(letter, "time");
+	json_t *time = json_get_field(letter, "time");
 	int64_t ns;
 	return time && js_json_time(time, &ns) && ns >= search->since_ns && ns < search->until_ns &&
 	       (!search->began_ns || (uint64_t)ns <= search->began_ns);
@@ -91,21 +91,21 @@ static bool letter_is_in_period(const struct letter_search *search, json_t *lett
 /* Sets *failure, which may be borrowed from the answer, as expr_test returns it. */
 static bool letter_search_test(struct letter_search *search, const char *stream, json_t *answer, const char **failure)
 {
-	json_t *message = reply_field(answer, "message"), *matches = reply_field(answer, "matches");
-	*failure = json_string_value(reply_field(answer, "where_failure"));
+	json_t *message = json_get_field(answer, "message"), *matches = json_get_field(answer, "matches");
+	*failure = json_string_value(json_get_field(answer, "where_failure"));
 	if (matches) {
-		search->read_bytes += reply_slice(message, "hdrs").n + reply_slice(message, "data").n;
-		search->unevaluated_count += reply_flag(answer, "is_unevaluated");
+		search->read_bytes += json_get_slice(message, "hdrs").n + json_get_slice(message, "data").n;
+		search->unevaluated_count += json_get_flag(answer, "is_unevaluated");
 		return json_is_true(matches);
 	}
 	struct buf header = { 0 }, payload = { 0 }, name = { 0 };
 	station_name_external(&name, slice_of_str(stream), NULL);
 	expr_input_set_source(search->input, &(struct expr_source) { .name = buf_slice(&name) });
 	buf_deinit(&name);
-	bool is_read = base64_decode(&header, reply_slice(message, "hdrs")) &&
-		       base64_decode(&payload, reply_slice(message, "data"));
-	expr_input_set(search->input, reply_slice(message, "subject"), buf_slice(&header), buf_slice(&payload));
-	json_t *time = reply_field(message, "time");
+	bool is_read = base64_decode(&header, json_get_slice(message, "hdrs")) &&
+		       base64_decode(&payload, json_get_slice(message, "data"));
+	expr_input_set(search->input, json_get_slice(message, "subject"), buf_slice(&header), buf_slice(&payload));
+	json_t *time = json_get_field(message, "time");
 	int64_t stored_ns;
 	if (time && js_json_time(time, &stored_ns)) expr_input_set_time(search->input, stored_ns);
 	enum expr_truth truth = EXPR_FALSE;
@@ -120,7 +120,7 @@ static bool letter_search_test(struct letter_search *search, const char *stream,
 
 static json_t *letter_search_current(const struct letter_search *search) /* NULL after the last candidate */
 {
-	return reply_field(json_array_get(search->candidates, search->at), "letter");
+	return json_get_field(json_array_get(search->candidates, search->at), "letter");
 }
 
 static void letter_search_advance(struct station_job *job, unsigned part, bool is_match)
@@ -138,13 +138,13 @@ static void letter_search_end(struct station_job *job)
 	struct buf *next = &job->page.next;
 	if (rest) {
 		buf_clear(next);
-		buf_printf(next, "%lld:%lld", reply_number(rest, "partition"), reply_number(rest, "id"));
+		buf_printf(next, "%lld:%lld", json_get_number(rest, "partition"), json_get_number(rest, "id"));
 	}
 	if (next->n && search->began_ns) buf_printf(next, "@%llu", (unsigned long long)search->began_ns);
-	reply_set(job->result, "next", page_next_new(&job->page));
-	reply_set(job->result, "examined", json_integer((json_int_t)search->at));
+	json_field_set(job->result, "next", page_next_new(&job->page));
+	json_field_set(job->result, "examined", json_integer((json_int_t)search->at));
 	if (search->unevaluated_count)
-		reply_set(job->result, "unevaluated", json_integer((json_int_t)search->unevaluated_count));
+		json_field_set(job->result, "unevaluated", json_integer((json_int_t)search->unevaluated_count));
 }
 
 static job_answer_fn letter_search_read_done;
@@ -154,12 +154,12 @@ static void letter_search_continue(struct station_job *job)
 	struct letter_search *search = job->search;
 	bool has_budget = search->read_bytes < SEARCH_READ_BYTES_MAX && search->work < SEARCH_CONDITION_WORK_MAX;
 	for (json_t *letter; has_budget && search->room && (letter = letter_search_current(search)) != NULL;) {
-		unsigned part = (unsigned)reply_number(json_array_get(search->candidates, search->at), "part");
+		unsigned part = (unsigned)json_get_number(json_array_get(search->candidates, search->at), "part");
 		bool is_in_period = letter_is_in_period(search, letter);
 		if (is_in_period && search->condition) {
 			job_call(job, part,
-				json_pack("{s:I,s:O}", "id", reply_number(letter, "id"), "where",
-					reply_field(job->request, "where")),
+				json_pack("{s:I,s:O}", "id", json_get_number(letter, "id"), "where",
+					json_get_field(job->request, "where")),
 				letter_search_read_done, "DLS.GET.%s", job->parts[part].stream);
 			return;
 		}
@@ -172,7 +172,7 @@ static void letter_search_read_done(struct station_job *job, unsigned part, json
 {
 	bool is_gone = reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND);
 	if (!is_gone && !job_check(job, answer, NULL)) return;
-	const char *trouble = json_string_value(reply_field(answer, "undecided"));
+	const char *trouble = json_string_value(json_get_field(answer, "undecided"));
 	if (trouble && ++job->search->schema_wait_count > SEARCH_SCHEMA_WAITS_MAX) {
 		job_fail(job, JS_STORE_FAILED, "%s", trouble);
 		return;
@@ -187,7 +187,7 @@ static void letter_search_read_done(struct station_job *job, unsigned part, json
 	const bool is_match = !is_gone && letter_search_test(job->search, job->parts[part].stream, answer, &failure);
 	if (failure) {
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "where cannot be computed for dead letter %lld of %s: %s",
-			reply_number(letter_search_current(job->search), "id"), job->parts[part].stream, failure);
+			json_get_number(letter_search_current(job->search), "id"), job->parts[part].stream, failure);
 		return;
 	}
 	letter_search_advance(job, part, is_match);

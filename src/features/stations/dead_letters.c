@@ -52,24 +52,24 @@ const struct job_member *letters_member_find(enum station_request request, const
 	return NULL;
 }
 
-static bool selects_all(const struct station_job *job) { return reply_flag(job->request, "all"); }
+static bool selects_all(const struct station_job *job) { return json_get_flag(job->request, "all"); }
 
 static void selection_check(struct station_job *job)
 {
 	static const char *const of_all[] = { "group", "consumer", "cause", "cursor", "limit" };
-	json_t *ids = reply_field(job->request, "ids");
+	json_t *ids = json_get_field(job->request, "ids");
 	if ((ids != NULL) == selects_all(job))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "give either ids, or \"all\": true");
 	if (json_array_size(ids) > IDS_MAX) job_fail(job, JS_DEAD_LETTER_REQUEST, "it has more than %d ids", IDS_MAX);
 	for (size_t i = 0; ids && i < COUNT_OF(of_all); i++)
-		if (reply_field(job->request, of_all[i]))
+		if (json_get_field(job->request, of_all[i]))
 			job_fail(job, JS_DEAD_LETTER_REQUEST, "group, cause, limit and cursor go with all");
 	if (ids && letters_request_searches(job->request))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "where, since and until go with all");
-	if (job->kind != REQUEST_DLS_COPY && reply_field(job->request, "cursor") &&
+	if (job->kind != REQUEST_DLS_COPY && json_get_field(job->request, "cursor") &&
 		!letters_request_searches(job->request))
 		job_fail(job, JS_STATION_REQUEST, "\"cursor\" goes with where, since or until");
-	if (!ids && reply_flag(job->request, "erase"))
+	if (!ids && json_get_flag(job->request, "erase"))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "erase goes with ids, and not with all");
 }
 
@@ -77,27 +77,27 @@ static void selection_check(struct station_job *job)
 static void letters_call(struct station_job *job, unsigned item, unsigned part, json_t *body, job_answer_fn *done)
 {
 	const char *verb = station_request_subject(job->kind) + strlen("STATION.DLS_");
-	if (reply_field(job->request, "to")) (void)json_object_set(body, "to", reply_field(job->request, "to"));
+	if (json_get_field(job->request, "to")) (void)json_object_set(body, "to", json_get_field(job->request, "to"));
 	job_call(job, item, body, done, "DLS.%s.%s", verb, job->parts[part].stream);
 }
 
 /* Sets "ref" from "partition" and "id". */
 static void letter_set_ref(json_t *letter)
 {
-	reply_set(letter, "ref",
-		json_sprintf("%lld:%lld", reply_number(letter, "partition"), reply_number(letter, "id")));
+	json_field_set(letter, "ref",
+		json_sprintf("%lld:%lld", json_get_number(letter, "partition"), json_get_number(letter, "id")));
 }
 
 /* Returns a dead letter of a stream's answer with its place, and with the group's name as users know it. */
 static json_t *letter_report(const struct station_job *job, unsigned part, json_t *letter)
 {
-	json_t *report = json_pack("{s:s,s:i}", "station", reply_text(job->result, "station"), "partition",
+	json_t *report = json_pack("{s:s,s:i}", "station", json_get_text(job->result, "station"), "partition",
 		(int)stream_partition_number(job->parts[part].stream));
 	struct buf group = { 0 };
 	(void)json_object_update(report, letter);
-	if (*reply_text(letter, "group")) {
-		consumer_group_print_name(&group, slice_of_str(reply_text(letter, "group")));
-		reply_set(report, "group", json_string(buf_str(&group)));
+	if (*json_get_text(letter, "group")) {
+		consumer_group_print_name(&group, slice_of_str(json_get_text(letter, "group")));
+		json_field_set(report, "group", json_string(buf_str(&group)));
 	}
 	letter_set_ref(report);
 	buf_deinit(&group);
@@ -109,7 +109,7 @@ static json_t *letter_report(const struct station_job *job, unsigned part, json_
 /* A partition takes an empty text for no filter, but here it must select nothing. */
 static void filter_set(json_t *filter, const char *key, const char *text /* may be NULL */)
 {
-	if (text) reply_set(filter, key, json_string(*text ? text : " "));
+	if (text) json_field_set(filter, key, json_string(*text ? text : " "));
 }
 
 static void exact_group_counted(struct station_job *job, unsigned part, json_t *page)
@@ -117,19 +117,19 @@ static void exact_group_counted(struct station_job *job, unsigned part, json_t *
 	if (reply_is_error(page, JS_STATION_DENIED) || job_tolerate_outage(job, part, page) ||
 		!job_check(job, page, NULL))
 		return;
-	if (reply_number(page, "total") > 0)
-		filter_set(job->parts[part].config, "group", reply_text(job->request, "group"));
+	if (json_get_number(page, "total") > 0)
+		filter_set(job->parts[part].config, "group", json_get_text(job->request, "group"));
 }
 
 /* A consumer with exactly the group's name, which a NATS client may have made, wins where it has dead letters. */
 static void filter_make(struct station_job *job, unsigned part)
 {
 	struct job_part *p = &job->parts[part];
-	const char *group = json_string_value(reply_field(job->request, "group"));
+	const char *group = json_string_value(json_get_field(job->request, "group"));
 	p->config = json_object();
-	filter_set(p->config, "cause", json_string_value(reply_field(job->request, "cause")));
+	filter_set(p->config, "cause", json_string_value(json_get_field(job->request, "cause")));
 	filter_set(p->config, "group",
-		group ? buf_str(&job->consumer) : json_string_value(reply_field(job->request, "consumer")));
+		group ? buf_str(&job->consumer) : json_string_value(json_get_field(job->request, "consumer")));
 	if (group && !p->is_unavailable && name_is_token(group) && strcmp(group, buf_str(&job->consumer)) != 0)
 		job_call(job, part, json_pack("{s:s,s:i}", "group", group, "limit", 1), exact_group_counted,
 			"DLS.LIST.%s", p->stream);
@@ -139,11 +139,11 @@ static void filters_make(struct station_job *job)
 {
 	static const char *const texts[] = { "group", "consumer", "cause" };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) /* each partition gets a copy */
-		if (strlen(reply_text(job->request, texts[i])) > UINT8_MAX)
+		if (strlen(json_get_text(job->request, texts[i])) > UINT8_MAX)
 			job_fail(job, JS_DEAD_LETTER_REQUEST, "%s is too long", texts[i]);
-	if (reply_field(job->request, "group") && reply_field(job->request, "consumer"))
+	if (json_get_field(job->request, "group") && json_get_field(job->request, "consumer"))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "give either group or consumer");
-	station_name_internal(&job->consumer, slice_of_str(reply_text(job->request, "group")), 0);
+	station_name_internal(&job->consumer, slice_of_str(json_get_text(job->request, "group")), 0);
 	letter_search_open(job);
 	job_each(job, 0, job->part_count, filter_make);
 }
@@ -159,15 +159,15 @@ static void selection_add(struct station_job *job, struct station_ref ref)
 static struct station_ref selection_at(const struct station_job *job, unsigned item)
 {
 	json_t *ref = json_array_get(job->items, item);
-	return (struct station_ref) { (unsigned)reply_number(ref, "part"), (uint64_t)reply_number(ref, "id") };
+	return (struct station_ref) { (unsigned)json_get_number(ref, "part"), (uint64_t)json_get_number(ref, "id") };
 }
 
 /* Checks all ids before anything changes. */
 static void selection_parse(struct station_job *job)
 {
-	json_t *ids = reply_field(job->request, "ids"), *infos = job_part_names_new(job);
+	json_t *ids = json_get_field(job->request, "ids"), *infos = job_part_names_new(job);
 	for (size_t i = 0; i < (ids ? json_array_size(ids) : 1); i++) {
-		json_t *id = ids ? json_array_get(ids, i) : reply_field(job->request, "id");
+		json_t *id = ids ? json_array_get(ids, i) : json_get_field(job->request, "id");
 		json_t *text = json_is_string(id) ? json_incref(id) : json_sprintf("%lld", json_integer_value(id));
 		struct station_ref ref;
 		bool is_valid = station_ref_parse(infos, json_string_value(text), &ref);
@@ -186,7 +186,7 @@ static void selection_parse(struct station_job *job)
 
 static bool part_may_have_letters(const struct job_part *p)
 {
-	return !p->is_unavailable && (!p->info || reply_field(p->info, "state.num_dead_letters"));
+	return !p->is_unavailable && (!p->info || json_get_field(p->info, "state.num_dead_letters"));
 }
 
 static job_answer_fn list_answered;
@@ -203,7 +203,7 @@ static bool list_continue(struct station_job *job, unsigned part)
 	for (; part < job->part_count; part++) {
 		const struct job_part *p = &job->parts[part];
 		if (part_may_have_letters(p) &&
-			(reply_flag(job->request, "total") || page_covers(&job->page, p->stream))) {
+			(json_get_flag(job->request, "total") || page_covers(&job->page, p->stream))) {
 			list_call(job, part);
 			return true;
 		}
@@ -213,17 +213,17 @@ static bool list_continue(struct station_job *job, unsigned part)
 
 static uint64_t list_limit(const struct station_job *job)
 {
-	uint64_t limit = (uint64_t)reply_number(job->request, "limit");
+	uint64_t limit = (uint64_t)json_get_number(job->request, "limit");
 	return limit ? limit : LETTERS_PAGE_DEFAULT;
 }
 
 static void list_take(struct station_job *job, unsigned part, json_t *letter)
 {
-	json_t *reports = reply_field(job->result, "dead_letters");
+	json_t *reports = json_get_field(job->result, "dead_letters");
 	if (reports)
 		(void)json_array_append_new(reports, letter_report(job, part, letter));
 	else
-		selection_add(job, (struct station_ref) { part, (uint64_t)reply_number(letter, "id") });
+		selection_add(job, (struct station_ref) { part, (uint64_t)json_get_number(letter, "id") });
 }
 
 static void list_answered(struct station_job *job, unsigned part, json_t *answer)
@@ -240,20 +240,20 @@ static void list_answered(struct station_job *job, unsigned part, json_t *answer
 	}
 	json_decref(letters);
 	if (list_continue(job, part + 1)) return;
-	if (reply_flag(job->request, "total"))
-		reply_set(job->result, "total", json_integer((json_int_t)job->page.total));
+	if (json_get_flag(job->request, "total"))
+		json_field_set(job->result, "total", json_integer((json_int_t)job->page.total));
 	if (job->search)
 		letter_search_run(job, list_limit(job), list_take);
 	else
-		reply_set(job->result, "next", page_next_new(&job->page));
+		json_field_set(job->result, "next", page_next_new(&job->page));
 }
 
 static void list_begin(struct station_job *job)
 {
-	const char *cursor = job->search ? letter_search_cursor(job->search) : reply_text(job->request, "cursor");
+	const char *cursor = job->search ? letter_search_cursor(job->search) : json_get_text(job->request, "cursor");
 	job->page = (struct station_page) { .key = "dead_letters",
 		.limit = job->search ? SEARCH_LETTERS_MAX : list_limit(job) };
-	if (job->kind == REQUEST_DLS_LIST) reply_set(job->result, "dead_letters", json_array());
+	if (job->kind == REQUEST_DLS_LIST) json_field_set(job->result, "dead_letters", json_array());
 	if (!page_parse_cursor(&job->page, cursor))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
 	else if (!list_continue(job, 0))
@@ -273,9 +273,9 @@ static void letter_loaded(struct station_job *job, unsigned item, json_t *answer
 {
 	unsigned part = selection_at(job, item).part;
 	if (!job_check(job, answer, NULL)) return;
-	reply_set(job->result, "stream", json_string(job->parts[part].stream));
-	reply_set(job->result, "dead_letter", letter_report(job, part, reply_field(answer, "dead_letter")));
-	(void)json_object_set(job->result, "message", reply_field(answer, "message"));
+	json_field_set(job->result, "stream", json_string(job->parts[part].stream));
+	json_field_set(job->result, "dead_letter", letter_report(job, part, json_get_field(answer, "dead_letter")));
+	(void)json_object_set(job->result, "message", json_get_field(answer, "message"));
 }
 
 static void letter_load(struct station_job *job) { letter_get(job, 0, letter_loaded); }
@@ -288,12 +288,12 @@ static void jobs_add_up(json_t *result, json_t *of_part)
 	static const char *const counts[] = { "total", "done", "skipped", NULL };
 	json_t *sum = json_object_get(result, "job");
 	if (!json_is_object(sum)) {
-		reply_set(result, "job", of_part ? json_copy(of_part) : json_null());
+		json_field_set(result, "job", of_part ? json_copy(of_part) : json_null());
 	} else if (of_part) {
 		members_add_up(sum, of_part, counts);
-		if (!reply_is(of_part, "state", "done") && !reply_is(sum, "state", "running"))
+		if (!json_field_is(of_part, "state", "done") && !json_field_is(sum, "state", "running"))
 			(void)json_object_set(sum, "state", json_object_get(of_part, "state"));
-		if (reply_is(sum, "state", "running")) (void)json_object_del(sum, "ended");
+		if (json_field_is(sum, "state", "running")) (void)json_object_del(sum, "ended");
 	}
 }
 
@@ -301,20 +301,20 @@ static void part_answered(struct station_job *job, unsigned part, json_t *answer
 {
 	if (job_tolerate_outage(job, part, answer) || !job_check(job, answer, NULL)) return;
 	(void)json_object_del(answer, "type");
-	partition_entry_append(reply_field(job->result, "partitions"), job->parts[part].stream, answer);
-	jobs_add_up(job->result, reply_field(answer, "job"));
+	partition_entry_append(json_get_field(job->result, "partitions"), job->parts[part].stream, answer);
+	jobs_add_up(job->result, json_get_field(answer, "job"));
 }
 
 static void part_call(struct station_job *job, unsigned part)
 {
 	if (job->parts[part].is_unavailable) return;
-	if (selects_all(job)) reply_set(job->parts[part].config, "all", json_true());
+	if (selects_all(job)) json_field_set(job->parts[part].config, "all", json_true());
 	letters_call(job, part, part, json_incref(job->parts[part].config), part_answered);
 }
 
 static void parts_call(struct station_job *job)
 {
-	reply_set(job->result, "partitions", json_array());
+	json_field_set(job->result, "partitions", json_array());
 	job_each(job, 0, job->part_count, part_call);
 }
 
@@ -323,13 +323,13 @@ static void letters_add_up(struct station_job *job)
 	static const char *const counts[] = { "count", "bytes", "discarded", NULL };
 	static const char *const causes[] = { "max_deliver", "refused", "schema", "expired", NULL };
 	static const char *const settings[] = { "enabled", "max_age", "max_count", "max_bytes", "holds", NULL };
-	json_t *infos = reply_field(job->result, "partitions"), *by_cause = json_object();
+	json_t *infos = json_get_field(job->result, "partitions"), *by_cause = json_object();
 	members_copy(job->result, json_array_get(infos, 0), settings);
 	for (size_t i = 0; i < json_array_size(infos); i++) {
 		members_add_up(job->result, json_array_get(infos, i), counts);
-		members_add_up(by_cause, reply_field(json_array_get(infos, i), "causes"), causes);
+		members_add_up(by_cause, json_get_field(json_array_get(infos, i), "causes"), causes);
 	}
-	reply_set(job->result, "causes", by_cause);
+	json_field_set(job->result, "causes", by_cause);
 }
 
 /* ---- changes of the selected dead letters ---- */
@@ -338,26 +338,27 @@ static void letter_changed(struct station_job *job, unsigned item, json_t *answe
 {
 	struct station_ref ref = selection_at(job, item);
 	bool may_fail =
-		reply_flag(job->request, "keep_going") ||
-		(reply_flag(job->request, "ignore_missing") && reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND));
+		json_get_flag(job->request, "keep_going") ||
+		(json_get_flag(job->request, "ignore_missing") && reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND));
 	if (!may_fail && !job_check(job, answer, NULL)) return;
 	json_t *result = json_pack("{s:i,s:I}", "partition", (int)stream_partition_number(job->parts[ref.part].stream),
 		"id", (json_int_t)ref.id);
 	letter_set_ref(result);
 	(void)json_object_update(result, answer);
 	(void)json_object_del(result, "type");
-	(void)json_array_append_new(reply_field(job->result, "results"), result);
-	if (!job->letters.outage && reply_number(answer, "error.code") > 500) job->letters.outage = json_incref(answer);
+	(void)json_array_append_new(json_get_field(job->result, "results"), result);
+	if (!job->letters.outage && json_get_number(answer, "error.code") > 500)
+		job->letters.outage = json_incref(answer);
 }
 
 /* Deleting the message also removes its dead letters. */
 static void letter_erase(struct station_job *job, unsigned item, json_t *answer)
 {
-	if (reply_field(answer, "error"))
+	if (json_get_field(answer, "error"))
 		letter_changed(job, item, answer);
 	else
-		job_call(job, item, json_pack("{s:I}", "seq", reply_number(answer, "dead_letter.seq")), letter_changed,
-			"STREAM.MSG.DELETE.%s", job->parts[selection_at(job, item).part].stream);
+		job_call(job, item, json_pack("{s:I}", "seq", json_get_number(answer, "dead_letter.seq")),
+			letter_changed, "STREAM.MSG.DELETE.%s", job->parts[selection_at(job, item).part].stream);
 }
 
 /* A copy names the same partition of the target, as far as that has as many. The leader chooses another one for a key. */
@@ -367,8 +368,8 @@ static json_t *change_body_new(const struct station_job *job, struct station_ref
 	size_t count = json_array_size(subjects);
 	if (count == 0) return body;
 	(void)json_object_set(body, "subject", json_array_get(subjects, ref.part % count));
-	reply_set(body, "follow_key", json_true());
-	if (selects_all(job) && !reply_flag(job->request, "again")) reply_set(body, "once", json_true());
+	json_field_set(body, "follow_key", json_true());
+	if (selects_all(job) && !json_get_flag(job->request, "again")) json_field_set(body, "once", json_true());
 	return body;
 }
 
@@ -377,7 +378,7 @@ static void letter_change(struct station_job *job, unsigned item)
 	struct station_ref ref = selection_at(job, item);
 	if (job->letters.outage) /* each further call might take as long */
 		letter_changed(job, item, job->letters.outage);
-	else if (reply_flag(job->request, "erase"))
+	else if (json_get_flag(job->request, "erase"))
 		letter_get(job, item, letter_erase);
 	else
 		letters_call(job, item, ref.part, change_body_new(job, ref), letter_changed);
@@ -397,7 +398,7 @@ static void letters_select(struct station_job *job)
 
 static void letters_change(struct station_job *job)
 {
-	reply_set(job->result, "results", json_array());
+	json_field_set(job->result, "results", json_array());
 	job_each(job, 0, json_array_size(job->items), letter_change);
 }
 
@@ -406,18 +407,18 @@ static void letters_change(struct station_job *job)
 static void target_find_begin(struct station_job *job)
 {
 	json_t *request = job->letters.request = job->request;
-	job->request = json_pack(
-		"{s:s,s:b}", "station", reply_text(request, "target"), "exact", reply_flag(request, "target_exact"));
-	if (!*reply_text(request, "target")) job_fail(job, JS_DEAD_LETTER_REQUEST, "the target is missing");
+	job->request = json_pack("{s:s,s:b}", "station", json_get_text(request, "target"), "exact",
+		json_get_flag(request, "target_exact"));
+	if (!*json_get_text(request, "target")) job_fail(job, JS_DEAD_LETTER_REQUEST, "the target is missing");
 }
 
 static void target_find_end(struct station_job *job)
 {
 	struct buf subject = { 0 };
 	if (stream_keeps_nothing(job->parts[0].info)) {
-		job_fail(job, JS_STATION_NO_GROUP, "%s", reply_text(job->result, "station"));
-		reply_set(reply_field(job->result, "error"), "description",
-			json_sprintf("%s: add a group first", reply_text(job->result, "error.description")));
+		job_fail(job, JS_STATION_NO_GROUP, "%s", json_get_text(job->result, "station"));
+		json_field_set(json_get_field(job->result, "error"), "description",
+			json_sprintf("%s: add a group first", json_get_text(job->result, "error.description")));
 		return;
 	}
 	job->letters.target_subjects = json_array();

@@ -32,11 +32,11 @@ void consumer_group_print_name(struct buf *to, struct slice consumer)
 
 /* ---- the station ---- */
 
-static const char *station_requested(const struct station_job *job) { return reply_text(job->request, "station"); }
+static const char *station_requested(const struct station_job *job) { return json_get_text(job->request, "station"); }
 
 static void stream_find(struct station_job *job, unsigned item, job_answer_fn *done, const char *stream)
 {
-	json_t *body = reply_flag(job->request, "leaderless") ? json_pack("{s:b}", JS_NO_WAIT, true) : NULL;
+	json_t *body = json_get_flag(job->request, "leaderless") ? json_pack("{s:b}", JS_NO_WAIT, true) : NULL;
 	job_call(job, item, body, done, "STREAM.INFO.%s", stream);
 }
 
@@ -53,9 +53,9 @@ static bool stream_found_check(struct station_job *job, json_t *answer, const ch
  * not begin with that form, because an import or a link may lead to a nats-server, which refuses it. */
 static bool lookup_turns_leaderless(struct station_job *job, json_t *answer)
 {
-	if (job->kind != REQUEST_STATION_DELETE || reply_flag(job->request, "leaderless")) return false;
+	if (job->kind != REQUEST_STATION_DELETE || json_get_flag(job->request, "leaderless")) return false;
 	if (!reply_is_error(answer, JS_UNAVAILABLE) && !reply_is_error(answer, JS_STATION_NO_ANSWER)) return false;
-	reply_set(job->request, "leaderless", json_true());
+	json_field_set(job->request, "leaderless", json_true());
 	return true;
 }
 
@@ -74,7 +74,7 @@ static void partition_find(struct station_job *job, unsigned number)
 /* The answer about a missing partition names the next one that exists. */
 static void partition_found(struct station_job *job, unsigned number, json_t *answer)
 {
-	long long later = reply_number(answer, "later_partition");
+	long long later = json_get_number(answer, "later_partition");
 	if (lookup_turns_leaderless(job, answer)) {
 		partition_find(job, number);
 	} else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) {
@@ -86,8 +86,8 @@ static void partition_found(struct station_job *job, unsigned number, json_t *an
 		job_add_partition(job, number, answer);
 		partition_find(job, number + 1);
 	} else if (later > number && later <= STATION_PARTITIONS_MAX) {
-		if (!reply_field(job->result, "missing_partition"))
-			reply_set(job->result, "missing_partition", json_integer(number));
+		if (!json_get_field(job->result, "missing_partition"))
+			json_field_set(job->result, "missing_partition", json_integer(number));
 		partition_find(job, (unsigned)later);
 	}
 }
@@ -95,7 +95,7 @@ static void partition_found(struct station_job *job, unsigned number, json_t *an
 static bool lookup_has_found_leaderless(const struct station_job *job)
 {
 	for (unsigned i = 0; i < job->part_count; i++)
-		if (reply_flag(job->parts[i].info, "no_leader")) return true;
+		if (json_get_flag(job->parts[i].info, "no_leader")) return true;
 	return false;
 }
 
@@ -106,10 +106,10 @@ static bool lookup_has_found_leaderless(const struct station_job *job)
  * the first partition that this node does not have. */
 static void partition_answered(struct station_job *job, unsigned number, json_t *answer)
 {
-	const bool is_outage = reply_flag(job->request, "partial") && answer_is_outage(answer);
+	const bool is_outage = json_get_flag(job->request, "partial") && answer_is_outage(answer);
 	if (is_outage && job->repeated_partition != number) {
 		job->repeated_partition = number;
-		reply_set(job->request, "leaderless", json_true());
+		json_field_set(job->request, "leaderless", json_true());
 		partition_find(job, number);
 	} else if (!is_outage || !reply_is_error(answer, JS_UNAVAILABLE) || !lookup_has_found_leaderless(job)) {
 		partition_found(job, number, answer);
@@ -118,9 +118,9 @@ static void partition_answered(struct station_job *job, unsigned number, json_t 
 
 void station_find_partitions(struct station_job *job)
 {
-	unsigned known = (unsigned)reply_number(job->request, "known_partitions");
+	unsigned known = (unsigned)json_get_number(job->request, "known_partitions");
 	if (!*station_requested(job)) job_fail(job, JS_STATION_NOT_FOUND, "%s", "");
-	if (reply_flag(job->request, "exact") || station_name_problem(slice_of_str(station_requested(job)))) return;
+	if (json_get_flag(job->request, "exact") || station_name_problem(slice_of_str(station_requested(job)))) return;
 	for (unsigned number = 1; number <= known; number++) job_add_partition(job, number, NULL);
 	if (!known) partition_find(job, 1);
 }
@@ -137,10 +137,10 @@ static void plain_stream_found(struct station_job *job, unsigned item, json_t *a
 		stream_find(job, item, plain_stream_found, station_requested(job));
 		return;
 	}
-	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || reply_field(answer, BY_NAME_MARK)) return;
+	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || json_get_field(answer, BY_NAME_MARK)) return;
 	if (!stream_found_check(job, answer, station_requested(job))) return;
 	if (station_is_named_exactly(job)) {
-		reply_set(job->result, "stream", json_string(job->parts[0].stream));
+		json_field_set(job->result, "stream", json_string(job->parts[0].stream));
 		job_fail(job, JS_STATION_AMBIGUOUS, "%s", station_requested(job));
 		return;
 	}
@@ -153,14 +153,14 @@ static void plain_stream_found(struct station_job *job, unsigned item, json_t *a
 void station_find_to_change(struct station_job *job)
 {
 	job->is_station = job->part_count > 0;
-	if (name_is_token(station_requested(job)) && !reply_number(job->request, "known_partitions"))
+	if (name_is_token(station_requested(job)) && !json_get_number(job->request, "known_partitions"))
 		stream_find(job, 0, plain_stream_found, station_requested(job));
 }
 
 void station_find_to_read(struct station_job *job)
 {
 	job->is_station = true;
-	if (!station_is_named_exactly(job) || reply_flag(job->request, "unambiguous")) station_find_to_change(job);
+	if (!station_is_named_exactly(job) || json_get_flag(job->request, "unambiguous")) station_find_to_change(job);
 }
 
 void station_find_end(struct station_job *job)
@@ -174,17 +174,17 @@ void station_find_end(struct station_job *job)
 		station_name_external(&name, slice_of_str(job->parts[0].stream), NULL);
 	else
 		buf_append_str(&name, job->parts[0].stream);
-	reply_set(job->result, "station", json_string(buf_str(&name)));
-	reply_set(job->result, "is_station", json_boolean(job->is_station));
+	json_field_set(job->result, "station", json_string(buf_str(&name)));
+	json_field_set(job->result, "is_station", json_boolean(job->is_station));
 	buf_deinit(&name);
 
-	for (unsigned i = 0; i < job->part_count && reply_flag(job->request, "partial"); i++)
-		if (reply_flag(job->parts[i].info, "no_leader")) job_leave_out(job, i);
+	for (unsigned i = 0; i < job->part_count && json_get_flag(job->request, "partial"); i++)
+		if (json_get_flag(job->parts[i].info, "no_leader")) job_leave_out(job, i);
 }
 
 /* ---- the group ---- */
 
-static const char *group_requested(const struct station_job *job) { return reply_text(job->request, "group"); }
+static const char *group_requested(const struct station_job *job) { return json_get_text(job->request, "group"); }
 
 static bool group_has_known_partitions(const struct station_job *job) { return !job->parts[0].info; }
 
@@ -200,7 +200,7 @@ static void guard_call(struct station_job *job, unsigned part, const char *name,
 
 bool consumer_is_guard(json_t *info)
 {
-	struct slice name = slice_of_str(reply_text(info, "name")), suffix = SLICE(GUARD_SUFFIX);
+	struct slice name = slice_of_str(json_get_text(info, "name")), suffix = SLICE(GUARD_SUFFIX);
 	return name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix);
 }
 
@@ -212,13 +212,13 @@ void group_set_name(struct station_job *job)
 		return;
 	}
 	if (job->consumer.n == 0) station_name_internal(&job->consumer, name, 0);
-	reply_set(job->result, "consumer", json_string(buf_str(&job->consumer)));
+	json_field_set(job->result, "consumer", json_string(buf_str(&job->consumer)));
 }
 
 static void exact_guard_found(struct station_job *job, unsigned part, json_t *answer)
 {
 	(void)part;
-	if (!reply_field(answer, "error")) buf_append_str(&job->consumer, group_requested(job));
+	if (!json_get_field(answer, "error")) buf_append_str(&job->consumer, group_requested(job));
 	group_set_name(job);
 }
 
@@ -289,7 +289,7 @@ void group_demand(struct station_job *job)
 {
 	for (unsigned i = 0; i < job->part_count; i++)
 		if (job->parts[i].group || job->parts[i].guard) return;
-	if (reply_flag(job->result, "partial"))
+	if (json_get_flag(job->result, "partial"))
 		job_fail_unavailable(job); /* the group may be there */
 	else
 		job_fail(job, JS_GROUP_NOT_FOUND, "%s", group_requested(job));
@@ -297,9 +297,9 @@ void group_demand(struct station_job *job)
 
 void job_reset_note(json_t *to, json_t *guard)
 {
-	reply_set(to, "reset",
-		json_pack("{s:b,s:s}", "running", reply_flag(guard, "push_bound"), "position",
-			reply_text(guard, "config.metadata." GUARD_POSITION)));
+	json_field_set(to, "reset",
+		json_pack("{s:b,s:s}", "running", json_get_flag(guard, "push_bound"), "position",
+			json_get_text(guard, "config.metadata." GUARD_POSITION)));
 }
 
 void group_refuse_guard(struct station_job *job)

@@ -14,7 +14,8 @@
 /* A leader of a version without states rules out none. */
 static bool part_may_be(const struct job_part *p, enum group_health state)
 {
-	return !reply_field(p->group, GROUP_STATE_KEY) || reply_is(p->group, GROUP_STATE_KEY, group_state_name(state));
+	return !json_get_field(p->group, GROUP_STATE_KEY) ||
+	       json_field_is(p->group, GROUP_STATE_KEY, group_state_name(state));
 }
 
 /* ---- the unacknowledged messages ---- */
@@ -27,14 +28,14 @@ static void unacknowledged_listed(struct station_job *job, unsigned part, json_t
 
 static void part_list_unacknowledged(struct station_job *job, unsigned part)
 {
-	if (reply_number(job->parts[part].group, "num_ack_pending") > 0)
+	if (json_get_number(job->parts[part].group, "num_ack_pending") > 0)
 		group_call(job, part, json_pack("{s:i}", "limit", GROUP_EXAMINED_MAX), unacknowledged_listed,
 			"THEBES.CONSUMER.UNACKNOWLEDGED");
 }
 
 void group_findings_begin(struct station_job *job)
 {
-	if (reply_flag(job->request, "clients")) job_each(job, 0, job->part_count, part_list_unacknowledged);
+	if (json_get_flag(job->request, "clients")) job_each(job, 0, job->part_count, part_list_unacknowledged);
 }
 
 /* ---- one finding ---- */
@@ -54,7 +55,7 @@ struct diagnosis {
 
 static uint64_t part_age_ns(const struct job_part *p, json_t *of, const char *path)
 {
-	int64_t age_ns = reply_time_ns(p->group, "ts") - reply_time_ns(of, path);
+	int64_t age_ns = json_get_time_ns(p->group, "ts") - json_get_time_ns(of, path);
 	return age_ns > 0 ? (uint64_t)age_ns : 0;
 }
 
@@ -63,7 +64,7 @@ static void diagnosis_add(struct diagnosis *d, const char *check, bool is_critic
 	json_t *finding = json_pack("{s:s,s:s,s:s,s:s}", "check", check, "severity",
 		is_critical ? "critical" : "warning", "summary", buf_str(&d->summary), "remedy", buf_str(&d->remedy));
 	if (s && s->message) {
-		reply_set(finding, "partition", json_integer(stream_partition_number(s->part->stream)));
+		json_field_set(finding, "partition", json_integer(stream_partition_number(s->part->stream)));
 		(void)json_object_update(finding, s->message);
 	}
 	(void)json_array_append_new(d->findings, finding);
@@ -73,7 +74,7 @@ static void diagnosis_add(struct diagnosis *d, const char *check, bool is_critic
 
 static void suspect_print_place(struct diagnosis *d, const struct suspect *s)
 {
-	buf_printf(&d->summary, "message %lld", reply_number(s->message, "seq"));
+	buf_printf(&d->summary, "message %lld", json_get_number(s->message, "seq"));
 	if (d->job->part_count > 1)
 		buf_printf(&d->summary, " of partition %u", stream_partition_number(s->part->stream));
 }
@@ -82,8 +83,9 @@ static void suspect_print_place(struct diagnosis *d, const struct suspect *s)
 static void suspect_print(struct diagnosis *d, const struct suspect *s)
 {
 	struct buf *b = &d->summary;
-	long long count = reply_number(s->message, "deliveries");
-	const char *client = reply_text(s->message, "member.client"), *user = reply_text(s->message, "member.user");
+	long long count = json_get_number(s->message, "deliveries");
+	const char *client = json_get_text(s->message, "member.client"),
+		   *user = json_get_text(s->message, "member.user");
 	suspect_print_place(d, s);
 	if (count > 1)
 		buf_printf(b, " was delivered %lld times in ", count);
@@ -91,11 +93,11 @@ static void suspect_print(struct diagnosis *d, const struct suspect *s)
 		buf_append_str(b, " was delivered ");
 	value_print_duration(b, part_age_ns(s->part, s->message, "first_delivery") / NS_PER_S * NS_PER_S);
 	if (count <= 1) buf_append_str(b, " ago");
-	if (!reply_field(s->message, "member")) return;
+	if (!json_get_field(s->message, "member")) return;
 	buf_printf(b, "%s %s", count > 1 ? ", last to" : " to", *client ? client : "the client");
 	if (*user) buf_printf(b, " of user %s", user);
-	if (*reply_text(s->message, "member.address"))
-		buf_printf(b, " at %s", reply_text(s->message, "member.address"));
+	if (*json_get_text(s->message, "member.address"))
+		buf_printf(b, " at %s", json_get_text(s->message, "member.address"));
 }
 
 /* Returns the message with the highest weight among those that the leaders name as this trouble (thebes/job_state.h). A leader
@@ -124,7 +126,7 @@ static void remedy_give_up(struct diagnosis *d, const struct suspect *s)
 	buf_printf(&d->remedy, ". Raise --ack-wait for slow work, give up this message (`thebes group give-up %s ",
 		buf_str(&d->words));
 	if (d->job->part_count > 1) buf_printf(&d->remedy, "%u:", stream_partition_number(s->part->stream));
-	buf_printf(&d->remedy, "%lld`), or all such: `thebes group set %s %s`", reply_number(s->message, "seq"),
+	buf_printf(&d->remedy, "%lld`), or all such: `thebes group set %s %s`", json_get_number(s->message, "seq"),
 		WORDS_AND(buf_str(&d->words), "--max-deliveries 3"));
 }
 
@@ -132,7 +134,7 @@ static void remedy_give_up(struct diagnosis *d, const struct suspect *s)
 
 static void check_pause(struct diagnosis *d)
 {
-	const char *until = reply_text(d->report, "paused_until");
+	const char *until = json_get_text(d->report, "paused_until");
 	buf_printf(&d->summary, "the group is paused until %s, and gets no messages", *until ? until : "it is resumed");
 	buf_printf(&d->remedy, "`thebes group resume %s` ends the pause", buf_str(&d->words));
 	diagnosis_add(d, "paused", false, NULL);
@@ -140,7 +142,7 @@ static void check_pause(struct diagnosis *d)
 
 static void check_copy(struct diagnosis *d)
 {
-	if (!reply_is(d->report, "state", "stale")) return;
+	if (!json_field_is(d->report, "state", "stale")) return;
 	buf_append_str(&d->summary,
 		"the station is a copy that is behind the writable region, so newer messages may be missing");
 	buf_append_str(&d->remedy, "`thebes region status` shows the lag and its reason");
@@ -150,22 +152,24 @@ static void check_copy(struct diagnosis *d)
 /* A member that is working on a message has no pull request waiting, and one that uses HTTP has no connection. */
 static bool group_has_members(const struct diagnosis *d)
 {
-	json_t *clients = reply_field(d->job->result, "clients.clients");
-	bool has_members = reply_number(d->report, "members") > 0;
+	json_t *clients = json_get_field(d->job->result, "clients.clients");
+	bool has_members = json_get_number(d->report, "members") > 0;
 	for (size_t i = 0; i < json_array_size(clients); i++)
-		has_members |= reply_flag(json_array_get(clients, i), "connected");
+		has_members |= json_get_flag(json_array_get(clients, i), "connected");
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++)
-		has_members |= reply_field(p->group, "delivered.last_active") &&
+		has_members |= json_get_field(p->group, "delivered.last_active") &&
 			       part_age_ns(p, p->group, "delivered.last_active") < GROUP_GRACE_NS;
 	return has_members;
 }
 
 static void check_no_members(struct diagnosis *d)
 {
-	long long count = reply_number(d->report, "lag") + reply_number(d->report, "unacknowledged");
+	long long count = json_get_number(d->report, "lag") + json_get_number(d->report, "unacknowledged");
 	const bool has_members = group_has_members(d);
-	const bool may_lack_members = reply_is(d->report, "state", "stuck") || reply_is(d->report, "state", "unknown");
-	if (!reply_is(d->report, "state", "no_members") && (!may_lack_members || count == 0 || has_members)) return;
+	const bool may_lack_members =
+		json_field_is(d->report, "state", "stuck") || json_field_is(d->report, "state", "unknown");
+	if (!json_field_is(d->report, "state", "no_members") && (!may_lack_members || count == 0 || has_members))
+		return;
 	buf_printf(&d->summary, "%lld message%s, and %s", count, count == 1 ? " waits" : "s wait",
 		has_members ? "no member asks for some of them" : "the group has no member");
 	buf_printf(&d->remedy, "start a member, or remove a group that is no longer used: `thebes group rm %s`",
@@ -176,12 +180,13 @@ static void check_no_members(struct diagnosis *d)
 static void check_limit(struct diagnosis *d)
 {
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
-		long long limit = reply_number(p->group, "config.max_ack_pending"),
-			  lag = reply_number(p->group, "num_pending");
+		long long limit = json_get_number(p->group, "config.max_ack_pending"),
+			  lag = json_get_number(p->group, "num_pending");
 		const struct suspect oldest = { p, json_array_get(json_object_get(p->unacknowledged, "messages"), 0),
 			0 };
-		const char *counted = reply_field(p->group, "thebes_occupied") ? "thebes_occupied" : "num_ack_pending";
-		if (limit <= 0 || reply_number(p->group, counted) < limit || lag == 0) continue;
+		const char *counted =
+			json_get_field(p->group, "thebes_occupied") ? "thebes_occupied" : "num_ack_pending";
+		if (limit <= 0 || json_get_number(p->group, counted) < limit || lag == 0) continue;
 		buf_printf(&d->summary,
 			"the limit of %lld unacknowledged message%s is reached, so %lld more cannot be delivered",
 			limit, limit == 1 ? "" : "s", lag);
@@ -198,7 +203,7 @@ static void check_limit(struct diagnosis *d)
 static void check_memory(struct diagnosis *d)
 {
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
-		if (!reply_flag(p->group, "thebes_awaits_memory")) continue;
+		if (!json_get_flag(p->group, "thebes_awaits_memory")) continue;
 		buf_append_str(&d->summary,
 			"the unacknowledged messages of the account take its whole share of memory, "
 			"so the group gets new messages only as acknowledgements arrive");
@@ -215,8 +220,8 @@ static void check_dead_letters(struct diagnosis *d)
 	long long count = 0;
 	bool is_stopped = false;
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
-		count += reply_number(p->group, "thebes_parked");
-		is_stopped |= reply_flag(p->group, "thebes_stopped");
+		count += json_get_number(p->group, "thebes_parked");
+		is_stopped |= json_get_flag(p->group, "thebes_stopped");
 	}
 	if (count == 0 && !is_stopped) return;
 	buf_append_str(&d->summary, "the dead letters are full");
@@ -225,7 +230,7 @@ static void check_dead_letters(struct diagnosis *d)
 			&d->summary, ", and %lld failed message%s for room", count, count == 1 ? " waits" : "s wait");
 	if (is_stopped) buf_append_str(&d->summary, "; until there is room, the group gets no new messages");
 	buf_append_str(&d->remedy, "resend or remove dead letters, which `thebes dls ls ");
-	words_append_name(&d->remedy, reply_text(d->report, "station"));
+	words_append_name(&d->remedy, json_get_text(d->report, "station"));
 	buf_append_str(&d->remedy, "` lists, or raise --dls-max-count or --dls-max-bytes");
 	diagnosis_add(d, "dead_letters_full", is_stopped, NULL);
 }
@@ -233,10 +238,11 @@ static void check_dead_letters(struct diagnosis *d)
 static void check_tier(struct diagnosis *d)
 {
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
-		const char *trouble = reply_text(p->info, "tier.trouble");
+		const char *trouble = json_get_text(p->info, "tier.trouble");
 		if (!slice_has_prefix(slice_of_str(trouble), SLICE("reading:")) ||
-			reply_number(p->group, "num_pending") + reply_number(p->group, "num_ack_pending") == 0 ||
-			reply_number(p->group, "ack_floor.stream_seq") >= reply_number(p->info, "tier.tiered_seq"))
+			json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending") == 0 ||
+			json_get_number(p->group, "ack_floor.stream_seq") >=
+				json_get_number(p->info, "tier.tiered_seq"))
 			continue;
 		buf_printf(&d->summary, "the group needs messages from the station's tier, which fails at %s", trouble);
 		buf_append_str(&d->remedy, "`thebes tier test` tries the bucket; the group continues when it works");
@@ -248,7 +254,8 @@ static void check_tier(struct diagnosis *d)
 static long long weight_of_failure(const struct job_part *p, json_t *message)
 {
 	(void)p;
-	return reply_number(message, "deliveries") >= JOB_FAILING_DELIVERIES ? reply_number(message, "deliveries") : 0;
+	return json_get_number(message, "deliveries") >= JOB_FAILING_DELIVERIES ? json_get_number(message, "deliveries")
+										: 0;
 }
 
 static long long weight_of_hang(const struct job_part *p, json_t *message)
@@ -259,9 +266,9 @@ static long long weight_of_hang(const struct job_part *p, json_t *message)
 
 static long long weight_of_blockage(const struct job_part *p, json_t *message)
 {
-	bool is_late =
-		reply_number(message, "deliveries") > 1 || part_age_ns(p, message, "first_delivery") >= JOB_BLOCKING_NS;
-	return is_late ? reply_number(message, "blocks") : 0;
+	bool is_late = json_get_number(message, "deliveries") > 1 ||
+		       part_age_ns(p, message, "first_delivery") >= JOB_BLOCKING_NS;
+	return is_late ? json_get_number(message, "blocks") : 0;
 }
 
 static void check_messages(struct diagnosis *d)
@@ -280,7 +287,7 @@ static void check_messages(struct diagnosis *d)
 static void check_keys(struct diagnosis *d)
 {
 	struct suspect s = suspect_find(d->job, "blocking", weight_of_blockage);
-	const long long blocks = reply_number(s.message, "blocks");
+	const long long blocks = json_get_number(s.message, "blocks");
 	if (!s.message) return;
 	suspect_print(d, &s);
 	buf_printf(&d->summary, ", and holds back %lld later message%s with its key", blocks, blocks == 1 ? "" : "s");
@@ -293,7 +300,8 @@ static void check_keys(struct diagnosis *d)
 static void check_flow(struct diagnosis *d, struct slice flow)
 {
 	struct suspect s = suspect_find(d->job, "hanging", weight_of_hang);
-	if (s.message ? reply_is(d->report, "state", "paused") : !reply_is(d->report, "state", "waiting")) return;
+	if (s.message ? json_field_is(d->report, "state", "paused") : !json_field_is(d->report, "state", "waiting"))
+		return;
 	buf_printf(&d->summary, "flow %.*s %s", SLICE_FMT(flow), s.message ? "has not got past " : "waits");
 	if (s.message) suspect_print_place(d, &s);
 	buf_printf(&d->remedy, "`thebes flow info %s%.*s` shows the reason", options_end(flow), SLICE_FMT(flow));
@@ -302,7 +310,7 @@ static void check_flow(struct diagnosis *d, struct slice flow)
 
 static void check_leaders(struct diagnosis *d)
 {
-	if (!reply_flag(d->report, "partial")) return;
+	if (!json_get_flag(d->report, "partial")) return;
 	partial_print(&d->summary, d->report);
 	buf_append_str(&d->summary, ", so the group gets only the messages of the others");
 	buf_append_str(&d->remedy, NO_LEADER_REMEDY);
@@ -311,17 +319,17 @@ static void check_leaders(struct diagnosis *d)
 
 void group_findings_end(struct station_job *job)
 {
-	if (!reply_flag(job->request, "clients")) return;
+	if (!json_get_flag(job->request, "clients")) return;
 	struct diagnosis d = { .job = job, .report = json_object_get(job->result, "group"), .findings = json_array() };
-	reply_set(job->result, "findings", d.findings);
-	words_append_name(&d.words, reply_text(d.report, "station"));
-	words_append_name(&d.words, reply_text(d.report, "group"));
-	const struct slice group = slice_of_str(reply_text(d.report, "group")), flow_prefix = SLICE("flow~");
+	json_field_set(job->result, "findings", d.findings);
+	words_append_name(&d.words, json_get_text(d.report, "station"));
+	words_append_name(&d.words, json_get_text(d.report, "group"));
+	const struct slice group = slice_of_str(json_get_text(d.report, "group")), flow_prefix = SLICE("flow~");
 	check_leaders(&d);
 	check_dead_letters(&d);
 	if (slice_has_prefix(group, flow_prefix)) {
 		check_flow(&d, slice_from(group, flow_prefix.n));
-	} else if (reply_flag(d.report, "paused")) {
+	} else if (json_get_flag(d.report, "paused")) {
 		check_pause(&d);
 	} else {
 		check_copy(&d);

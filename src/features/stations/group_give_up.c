@@ -12,64 +12,65 @@ enum { GIVE_UP_POLLS_MAX = 100 };
 
 static json_t *give_up_body_new(const struct station_job *job, const char *flag)
 {
-	const char *reason = reply_text(job->request, "reason");
-	return json_pack("{s:I,s:s,s:b,s:b}", "seq", reply_number(job->result, "seq"), "reason",
-		*reason ? reason : "given up by a user", "accept_loss", reply_flag(job->request, "accept_loss"), flag,
-		true);
+	const char *reason = json_get_text(job->request, "reason");
+	return json_pack("{s:I,s:s,s:b,s:b}", "seq", json_get_number(job->result, "seq"), "reason",
+		*reason ? reason : "given up by a user", "accept_loss", json_get_flag(job->request, "accept_loss"),
+		flag, true);
 }
 
 /* A leader of an earlier version takes the request for a plain refusal, and reports no state. */
 static const char *give_up_outcome(const struct station_job *job, json_t *answer)
 {
-	if (!reply_field(answer, "state")) return "unconfirmed";
-	if (reply_is(answer, "state", "dead_letter")) return "dead_letter";
-	return reply_flag(job->result, "keeps_dead_letters") ? "finished" : "dropped";
+	if (!json_get_field(answer, "state")) return "unconfirmed";
+	if (json_field_is(answer, "state", "dead_letter")) return "dead_letter";
+	return json_get_flag(job->result, "keeps_dead_letters") ? "finished" : "dropped";
 }
 
 static void give_up_answered(struct station_job *job, unsigned part, json_t *answer)
 {
 	if (!job_check(job, answer, "write")) return;
-	bool is_open = reply_is(answer, "state", "pending") || reply_is(answer, "state", "resent");
+	bool is_open = json_field_is(answer, "state", "pending") || json_field_is(answer, "state", "resent");
 	if (is_open && job->parts[part].conflict_count++ < GIVE_UP_POLLS_MAX) {
 		group_call(job, part, give_up_body_new(job, "poll"), give_up_answered, "DLS.REFUSE");
 		job_delay_last_call(job);
 	} else if (is_open ||
-		   reply_is(answer, "state", "skipped")) { /* skipped: a new leader has not delivered it yet */
+		   json_field_is(answer, "state", "skipped")) { /* skipped: a new leader has not delivered it yet */
 		job_fail(job, JS_STATION_NO_ANSWER, "DLS.REFUSE");
-		reply_set(reply_field(job->result, "error"), "description",
+		json_field_set(json_get_field(job->result, "error"), "description",
 			json_string("the station has not confirmed that the message is given up: try again"));
 	} else {
-		reply_set(job->result, "outcome", json_string(give_up_outcome(job, answer)));
+		json_field_set(job->result, "outcome", json_string(give_up_outcome(job, answer)));
 	}
 }
 
 static void give_up_check_loss(struct station_job *job, unsigned part, json_t *info)
 {
 	if (!job_check(job, info, "load")) return;
-	reply_set(job->result, "keeps_dead_letters", json_boolean(reply_flag(info, "enabled")));
-	if (reply_flag(info, "enabled") || reply_flag(job->request, "accept_loss")) {
+	json_field_set(job->result, "keeps_dead_letters", json_boolean(json_get_flag(info, "enabled")));
+	if (json_get_flag(info, "enabled") || json_get_flag(job->request, "accept_loss")) {
 		group_call(job, part, give_up_body_new(job, "give_up"), give_up_answered, "DLS.REFUSE");
 		return;
 	}
-	job_fail(job, JS_STATION_LOSS, "%s", reply_text(job->result, "station"));
-	reply_set(reply_field(job->result, "error"), "description",
+	job_fail(job, JS_STATION_LOSS, "%s", json_get_text(job->result, "station"));
+	json_field_set(json_get_field(job->result, "error"), "description",
 		json_string("the station keeps no dead letters, so the message could not be resent to the group"));
 }
 
 static void give_up_check_held(struct station_job *job, unsigned part, json_t *page)
 {
 	if (!job_check(job, page, "load")) return;
-	if (reply_number(json_array_get(reply_field(page, "messages"), 0), "seq") == reply_number(job->result, "seq"))
+	if (json_get_number(json_array_get(json_get_field(page, "messages"), 0), "seq") ==
+		json_get_number(job->result, "seq"))
 		job_call(job, part, NULL, give_up_check_loss, "DLS.INFO.%s", job->parts[part].stream);
 	else
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "the group has not received message %s, or has finished it",
-			reply_text(job->request, "message"));
+			json_get_text(job->request, "message"));
 }
 
 static void give_up_begin(struct station_job *job)
 {
 	struct station_ref ref;
-	const char *message = reply_text(job->request, "message");
+	const char *message = json_get_text(job->request, "message");
 	json_t *infos = job_part_names_new(job);
 	bool is_valid = station_ref_parse(infos, message, &ref);
 	json_decref(infos);
@@ -78,12 +79,13 @@ static void give_up_begin(struct station_job *job)
 			"\"%.100s\" is not a sequence; with several partitions give PARTITION:SEQUENCE", message);
 		return;
 	}
-	reply_set(job->result, "partition", json_integer(stream_partition_number(job->parts[ref.part].stream)));
-	reply_set(job->result, "seq", json_integer((json_int_t)ref.id));
+	json_field_set(job->result, "partition", json_integer(stream_partition_number(job->parts[ref.part].stream)));
+	json_field_set(job->result, "seq", json_integer((json_int_t)ref.id));
 	if (slice_has_prefix(buf_slice(&job->consumer), SLICE("flow~"))) {
-		reply_set(job->result, "keeps_dead_letters", json_true());
+		json_field_set(job->result, "keeps_dead_letters", json_true());
 		group_call(job, ref.part,
-			json_pack("{s:I,s:s}", "seq", (json_int_t)ref.id, "reason", reply_text(job->request, "reason")),
+			json_pack("{s:I,s:s}", "seq", (json_int_t)ref.id, "reason",
+				json_get_text(job->request, "reason")),
 			give_up_answered, "THEBES.FLOW.GIVE_UP");
 		return;
 	}

@@ -12,36 +12,36 @@
 static void message_found(struct station_job *job, unsigned item, json_t *answer)
 {
 	json_t *search = json_array_get(job->items, item), *known = json_object_get(search, "found");
-	json_int_t seq = reply_number(answer, "message.seq");
+	json_int_t seq = json_get_number(answer, "message.seq");
 	if (reply_is_error(answer, JS_NO_MESSAGE)) return;
-	if (reply_field(answer, "error"))
-		reply_set(search, "failure", json_incref(answer));
-	else if (!known || seq < reply_number(known, "seq"))
-		reply_set(search, "found",
-			json_pack("{s:I,s:s}", "seq", seq, "time", reply_text(answer, "message.time")));
+	if (json_get_field(answer, "error"))
+		json_field_set(search, "failure", json_incref(answer));
+	else if (!known || seq < json_get_number(known, "seq"))
+		json_field_set(search, "found",
+			json_pack("{s:I,s:s}", "seq", seq, "time", json_get_text(answer, "message.time")));
 }
 
 void message_find(struct station_job *job, unsigned item, uint64_t seq)
 {
-	json_t *search = json_array_get(job->items, item), *filters = reply_field(search, "config.filter_subjects");
+	json_t *search = json_array_get(job->items, item), *filters = json_get_field(search, "config.filter_subjects");
 	for (size_t i = 0; i == 0 || i < json_array_size(filters); i++) {
 		const char *filter = json_array_size(filters) ? json_string_value(json_array_get(filters, i))
-							      : reply_text(search, "config.filter_subject");
+							      : json_get_text(search, "config.filter_subject");
 		json_t *body = json_pack(
 			"{s:I,s:s}", "seq", (json_int_t)seq, "next_by_subj", filter && *filter ? filter : ">");
-		job_call(job, item, body, message_found, "STREAM.MSG.GET.%s", reply_text(search, "stream_name"));
+		job_call(job, item, body, message_found, "STREAM.MSG.GET.%s", json_get_text(search, "stream_name"));
 	}
 }
 
 /* Returns where the search for the oldest unacknowledged message begins; 0 if there is none. */
 static json_int_t oldest_from_seq(json_t *info)
 {
-	bool is_delivered = reply_number(info, "num_ack_pending") > 0;
-	if (consumer_is_guard(info) || (!is_delivered && reply_number(info, "num_pending") == 0)) return 0;
+	bool is_delivered = json_get_number(info, "num_ack_pending") > 0;
+	if (consumer_is_guard(info) || (!is_delivered && json_get_number(info, "num_pending") == 0)) return 0;
 	/* an ordered group has moved past the messages that it holds back, and any group may have overtaken some */
 	bool is_ordered = config_metadata(json_object_get(info, "config"), GROUP_ORDERED_BY_KEY) != NULL ||
-			  reply_field(info, "thebes_position");
-	return reply_number(info, is_delivered || is_ordered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
+			  json_get_field(info, "thebes_position");
+	return json_get_number(info, is_delivered || is_ordered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
 }
 
 static void oldest_find(struct station_job *job, unsigned item)
@@ -57,12 +57,14 @@ static json_t *report_oldest(json_t *info, unsigned partition)
 	json_t *oldest = json_object_get(info, "failure") ? json_pack("{s:I}", "seq", oldest_from_seq(info))
 							  : json_incref(json_object_get(info, "found"));
 	if (!oldest) return json_null();
-	int64_t now_ns = reply_time_ns(info, "ts"), age_ns = now_ns - reply_time_ns(oldest, "time");
-	if (now_ns && json_object_get(oldest, "time")) reply_set(oldest, "age", json_integer(age_ns > 0 ? age_ns : 0));
-	reply_set(oldest, "partition", json_integer(partition));
-	const bool is_overtaken = reply_field(info, "thebes_position") &&
-				  reply_number(oldest, "seq") > reply_number(info, "thebes_position");
-	reply_set(oldest, "delivered", json_boolean(reply_number(info, "num_ack_pending") > 0 && !is_overtaken));
+	int64_t now_ns = json_get_time_ns(info, "ts"), age_ns = now_ns - json_get_time_ns(oldest, "time");
+	if (now_ns && json_object_get(oldest, "time"))
+		json_field_set(oldest, "age", json_integer(age_ns > 0 ? age_ns : 0));
+	json_field_set(oldest, "partition", json_integer(partition));
+	const bool is_overtaken = json_get_field(info, "thebes_position") &&
+				  json_get_number(oldest, "seq") > json_get_number(info, "thebes_position");
+	json_field_set(
+		oldest, "delivered", json_boolean(json_get_number(info, "num_ack_pending") > 0 && !is_overtaken));
 	return oldest;
 }
 
@@ -80,11 +82,11 @@ static json_t *report_new(const char *station, struct slice consumer, unsigned p
 	consumer_group_print_name(&name, consumer);
 	json_t *report = json_pack("{s:s,s:s}", "station", station, "group", buf_str(&name));
 	for (size_t i = 0; i < COUNT_OF(report_counters); i++)
-		reply_set(report, report_counters[i].key, json_integer(0));
-	reply_set(report, "members", json_integer(0));
-	reply_set(report, "oldest_unacknowledged", json_null());
-	reply_set(report, "missing_partitions", json_integer(partition_count));
-	reply_set(report, "partitions", json_array());
+		json_field_set(report, report_counters[i].key, json_integer(0));
+	json_field_set(report, "members", json_integer(0));
+	json_field_set(report, "oldest_unacknowledged", json_null());
+	json_field_set(report, "missing_partitions", json_integer(partition_count));
+	json_field_set(report, "partitions", json_array());
 	buf_deinit(&name);
 	return report;
 }
@@ -92,66 +94,68 @@ static json_t *report_new(const char *station, struct slice consumer, unsigned p
 /* Returns true if a NATS client has made the consumer in a way that the settings of a group cannot describe. */
 static bool consumer_is_custom(json_t *info)
 {
-	struct slice stream = slice_of_str(reply_text(info, "stream_name"));
-	struct slice filter = slice_of_str(reply_text(info, "config.filter_subject"));
+	struct slice stream = slice_of_str(json_get_text(info, "stream_name"));
+	struct slice filter = slice_of_str(json_get_text(info, "config.filter_subject"));
 	bool is_of_sdk = slice_has_prefix(filter, stream) && slice_eq(slice_from(filter, stream.n), SLICE(".final"));
-	return reply_field(info, "config.deliver_subject") || !reply_is(info, "config.ack_policy", "explicit") ||
-	       reply_field(info, "config.filter_subjects") || (filter.n && !is_of_sdk);
+	return json_get_field(info, "config.deliver_subject") ||
+	       !json_field_is(info, "config.ack_policy", "explicit") ||
+	       json_get_field(info, "config.filter_subjects") || (filter.n && !is_of_sdk);
 }
 
 static void report_add_settings(json_t *report, json_t *info)
 {
-	json_t *backoff = reply_field(info, "config.backoff");
-	long long deliveries = reply_number(info, "config.max_deliver");
+	json_t *backoff = json_get_field(info, "config.backoff");
+	long long deliveries = json_get_number(info, "config.max_deliver");
 	settings_read(report, group_settings, json_object_get(info, "config"));
-	reply_set(report, "max_deliveries", json_integer(deliveries > 0 ? deliveries : 0));
-	reply_set(report, "backoff", backoff ? json_incref(backoff) : json_array());
-	if (!reply_field(info, "config.durable_name")) reply_set(report, "temporary", json_true());
-	if (consumer_is_custom(info)) reply_set(report, "custom", json_true());
-	if (json_is_true(json_object_get(info, "paused"))) reply_set(report, "paused", json_true());
-	if (reply_flag(info, "paused") && !reply_is(info, "config.pause_until", GROUP_PAUSED_FOR_EVER))
-		reply_set(report, "paused_until", json_incref(reply_field(info, "config.pause_until")));
-	if (reply_flag(info, "suspended")) reply_set(report, "suspended", json_true());
+	json_field_set(report, "max_deliveries", json_integer(deliveries > 0 ? deliveries : 0));
+	json_field_set(report, "backoff", backoff ? json_incref(backoff) : json_array());
+	if (!json_get_field(info, "config.durable_name")) json_field_set(report, "temporary", json_true());
+	if (consumer_is_custom(info)) json_field_set(report, "custom", json_true());
+	if (json_is_true(json_object_get(info, "paused"))) json_field_set(report, "paused", json_true());
+	if (json_get_flag(info, "paused") && !json_field_is(info, "config.pause_until", GROUP_PAUSED_FOR_EVER))
+		json_field_set(report, "paused_until", json_incref(json_get_field(info, "config.pause_until")));
+	if (json_get_flag(info, "suspended")) json_field_set(report, "suspended", json_true());
 }
 
 static void report_add_partition(json_t *report, json_t *info)
 {
-	const char *stream = reply_text(info, "stream_name");
+	const char *stream = json_get_text(info, "stream_name");
 	unsigned partition = stream_partition_number(stream);
 	json_t *row = json_pack("{s:i,s:s}", "partition", (int)partition, "stream", stream);
 	for (size_t i = 0; i < COUNT_OF(report_counters); i++) {
 		const char *key = report_counters[i].key;
-		long long count = reply_number(info, report_counters[i].source);
-		reply_set(row, key, json_integer(reply_number(row, key) + count));
-		reply_set(report, key, json_integer(reply_number(report, key) + count));
+		long long count = json_get_number(info, report_counters[i].source);
+		json_field_set(row, key, json_integer(json_get_number(row, key) + count));
+		json_field_set(report, key, json_integer(json_get_number(report, key) + count));
 	}
-	reply_set(row, "jobs", job_counts_of_consumer(info));
+	json_field_set(row, "jobs", job_counts_of_consumer(info));
 	job_counts_add(report, "jobs", json_object_get(row, "jobs"));
-	if (reply_field(info, "thebes_waiting_for_key"))
-		reply_set(report, "waiting_for_key",
-			json_integer(reply_number(report, "waiting_for_key") +
-				     reply_number(info, "thebes_waiting_for_key")));
-	if (reply_field(info, "num_unevaluated"))
-		reply_set(report, "unevaluated",
-			json_integer(reply_number(report, "unevaluated") + reply_number(info, "num_unevaluated")));
-	if (reply_flag(info, "thebes_local")) {
-		reply_set(report, "local", json_true());
-		reply_set(report, "missed",
-			json_integer(reply_number(report, "missed") + reply_number(info, "num_missed")));
+	if (json_get_field(info, "thebes_waiting_for_key"))
+		json_field_set(report, "waiting_for_key",
+			json_integer(json_get_number(report, "waiting_for_key") +
+				     json_get_number(info, "thebes_waiting_for_key")));
+	if (json_get_field(info, "num_unevaluated"))
+		json_field_set(report, "unevaluated",
+			json_integer(
+				json_get_number(report, "unevaluated") + json_get_number(info, "num_unevaluated")));
+	if (json_get_flag(info, "thebes_local")) {
+		json_field_set(report, "local", json_true());
+		json_field_set(report, "missed",
+			json_integer(json_get_number(report, "missed") + json_get_number(info, "num_missed")));
 	}
 	/* a member waits on every partition, so members are not added up */
-	long long members = reply_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));
-	reply_set(row, "members", json_integer(members));
-	if (members > reply_number(report, "members")) reply_set(report, "members", json_integer(members));
-	group_state_raise(row, "state", reply_text(info, GROUP_STATE_KEY));
-	group_state_raise(report, "state", reply_text(row, "state"));
-	reply_set(row, "delivered_seq", json_integer(reply_number(info, "delivered.stream_seq")));
+	long long members = json_get_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));
+	json_field_set(row, "members", json_integer(members));
+	if (members > json_get_number(report, "members")) json_field_set(report, "members", json_integer(members));
+	group_state_raise(row, "state", json_get_text(info, GROUP_STATE_KEY));
+	group_state_raise(report, "state", json_get_text(row, "state"));
+	json_field_set(row, "delivered_seq", json_integer(json_get_number(info, "delivered.stream_seq")));
 	json_t *oldest = report_oldest(info, partition), *known = json_object_get(report, "oldest_unacknowledged");
-	reply_set(row, "oldest_unacknowledged", oldest);
+	json_field_set(row, "oldest_unacknowledged", oldest);
 	if (json_is_null(known) ||
-		(reply_field(oldest, "time") && reply_time_ns(oldest, "time") < reply_time_ns(known, "time")))
-		reply_set(report, "oldest_unacknowledged", json_incref(oldest));
-	reply_set(report, "missing_partitions", json_integer(reply_number(report, "missing_partitions") - 1));
+		(json_get_field(oldest, "time") && json_get_time_ns(oldest, "time") < json_get_time_ns(known, "time")))
+		json_field_set(report, "oldest_unacknowledged", json_incref(oldest));
+	json_field_set(report, "missing_partitions", json_integer(json_get_number(report, "missing_partitions") - 1));
 	(void)json_array_append_new(json_object_get(report, "partitions"), row);
 	report_add_settings(report, info);
 }
@@ -163,16 +167,18 @@ static void report_add_unavailable(json_t *report, const char *stream)
 	json_t *rows = json_object_get(report, "partitions");
 	size_t at = 0;
 	partial_mark(report, stream);
-	while (at < json_array_size(rows) && reply_number(json_array_get(rows, at), "partition") < partition) at++;
-	if (reply_is(json_array_get(rows, at), "stream", stream)) return; /* its leader has answered before it failed */
+	while (at < json_array_size(rows) && json_get_number(json_array_get(rows, at), "partition") < partition) at++;
+	if (json_field_is(json_array_get(rows, at), "stream", stream))
+		return; /* its leader has answered before it failed */
 
 	json_t *row = json_pack("{s:i,s:s,s:b,s:s,s:i,s:i,s:n}", "partition", (int)partition, "stream", stream,
 		"no_leader", true, "state", group_state_name(GROUP_UNKNOWN), "members", 0, "delivered_seq", 0,
 		"oldest_unacknowledged");
-	for (size_t i = 0; i < COUNT_OF(report_counters); i++) reply_set(row, report_counters[i].key, json_integer(0));
+	for (size_t i = 0; i < COUNT_OF(report_counters); i++)
+		json_field_set(row, report_counters[i].key, json_integer(0));
 	(void)json_array_insert_new(rows, at, row);
 	group_state_raise(report, "state", group_state_name(GROUP_UNKNOWN));
-	reply_set(report, "missing_partitions", json_integer(reply_number(report, "missing_partitions") - 1));
+	json_field_set(report, "missing_partitions", json_integer(json_get_number(report, "missing_partitions") - 1));
 }
 
 static void report_add(json_t *report, json_t *info)
@@ -201,15 +207,15 @@ void group_channel_print(struct buf *to, const char *stream, const char *consume
 
 void group_report_end(struct station_job *job)
 {
-	json_t *report = report_new(reply_text(job->result, "station"), buf_slice(&job->consumer), job->part_count);
+	json_t *report = report_new(json_get_text(job->result, "station"), buf_slice(&job->consumer), job->part_count);
 	for (size_t i = 0; i < json_array_size(job->items); i++) report_add(report, json_array_get(job->items, i));
 	for (unsigned i = 0; i < job->part_count; i++)
 		if (job->parts[i].is_unavailable) report_add_unavailable(report, job->parts[i].stream);
 	struct buf channel = { 0 };
 	group_channel_print(&channel, job->parts[0].stream, buf_str(&job->consumer));
-	reply_set(report, "channel", json_string(buf_str(&channel)));
+	json_field_set(report, "channel", json_string(buf_str(&channel)));
 	buf_deinit(&channel);
-	reply_set(job->result, "group", report);
+	json_field_set(job->result, "group", report);
 }
 
 job_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show, group_demand,
@@ -229,7 +235,7 @@ void group_reports_begin(struct station_job *job)
 static json_t *parts_by_station(const struct station_job *job)
 {
 	json_t *stations = json_object();
-	bool is_one_stream = reply_field(job->result, "station") && !job->is_station;
+	bool is_one_stream = json_get_field(job->result, "station") && !job->is_station;
 	for (unsigned i = 0; i < job->part_count; i++) {
 		const char *stream = job->parts[i].stream;
 		struct buf key = { 0 };
@@ -239,7 +245,7 @@ static json_t *parts_by_station(const struct station_job *job)
 		} else {
 			buf_printf(&key, "s%s", stream);
 		}
-		if (!json_object_get(stations, buf_str(&key))) reply_set(stations, buf_str(&key), json_array());
+		if (!json_object_get(stations, buf_str(&key))) json_field_set(stations, buf_str(&key), json_array());
 		(void)json_array_append_new(json_object_get(stations, buf_str(&key)), json_integer(i));
 		buf_deinit(&key);
 	}
@@ -253,7 +259,7 @@ static void station_append_reports(const struct station_job *job, const char *st
 		json_t *consumers = job->parts[json_integer_value(json_array_get(parts, i))].consumers;
 		for (size_t k = 0; k < json_array_size(consumers); k++) {
 			json_t *info = json_array_get(consumers, k);
-			struct slice name = slice_of_str(reply_text(info, "name"));
+			struct slice name = slice_of_str(json_get_text(info, "name"));
 			if (consumer_is_guard(info)) name.n -= strlen(GUARD_SUFFIX);
 			json_t *report = json_object_getn(by_name, (const char *)name.p, name.n);
 			if (!report) {
@@ -280,6 +286,6 @@ void group_reports_end(struct station_job *job)
 	json_t *stations = parts_by_station(job), *all = json_array(), *parts;
 	const char *key;
 	json_object_foreach(stations, key, parts) station_append_reports(job, key + 1, parts, all);
-	reply_set(job->result, "groups", all);
+	json_field_set(job->result, "groups", all);
 	json_decref(stations);
 }

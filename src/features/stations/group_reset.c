@@ -9,7 +9,7 @@
  * SDK may have created the missing group with its defaults. */
 static json_t *part_read_settings(const struct job_part *p)
 {
-	json_t *saved = json_loads(reply_text(p->guard, "config.metadata." GUARD_SETTINGS), 0, NULL);
+	json_t *saved = json_loads(json_get_text(p->guard, "config.metadata." GUARD_SETTINGS), 0, NULL);
 	if (json_is_object(saved)) return saved;
 	json_decref(saved);
 	return json_deep_copy(json_object_get(p->group, "config"));
@@ -30,7 +30,7 @@ static void reset_plan(struct station_job *job)
 			job->items, json_pack("{s:s,s:O}", "stream_name", p->stream, "config", p->config));
 	}
 	json_decref(fallback);
-	if (reply_is(job->parts[0].info, "config.retention", "workqueue"))
+	if (json_field_is(job->parts[0].info, "config.retention", "workqueue"))
 		job_fail(job, JS_GROUP_WORK_QUEUE, "%s", job->parts[0].stream);
 	group_check_start(job);
 }
@@ -40,37 +40,39 @@ static void reset_check_request(struct station_job *job)
 	static const char *const policies[] = { "all", "new", "by_start_sequence", "by_start_time" };
 	bool is_valid = false;
 	for (size_t i = 0; i < COUNT_OF(policies); i++)
-		is_valid |= reply_is(job->request, "start.deliver_policy", policies[i]);
+		is_valid |= json_field_is(job->request, "start.deliver_policy", policies[i]);
 	if (!is_valid)
 		job_fail(job, JS_STATION_REQUEST,
 			"\"start\" needs the \"deliver_policy\" all, new, by_start_sequence or by_start_time");
-	if (reply_field(job->request, "known_partitions")) /* the checks need the state of the streams */
+	if (json_get_field(job->request, "known_partitions")) /* the checks need the state of the streams */
 		job_fail(job, JS_STATION_REQUEST, "a reset takes no \"known_partitions\"");
 }
 
 static void reset_refuse_loss(struct station_job *job)
 {
-	job_fail(job, JS_STATION_LOSS, "%s", reply_text(job->result, "station"));
+	job_fail(job, JS_STATION_LOSS, "%s", json_get_text(job->result, "station"));
 }
 
 /* With retention ack, a message that the group skips is removed unless another group needs it. */
 static void part_find_needed(struct station_job *job, unsigned part)
 {
 	const struct job_part *p = &job->parts[part];
-	if (!reply_is(p->info, "config.retention", "interest") || reply_is(p->config, "deliver_policy", "all")) return;
-	bool is_future = reply_time_ns(p->config, "opt_start_time") > reply_time_ns(p->info, "ts");
-	if (is_future || reply_is(p->config, "deliver_policy", "new")) { /* also what is stored during the reset */
+	if (!json_field_is(p->info, "config.retention", "interest") ||
+		json_field_is(p->config, "deliver_policy", "all"))
+		return;
+	bool is_future = json_get_time_ns(p->config, "opt_start_time") > json_get_time_ns(p->info, "ts");
+	if (is_future || json_field_is(p->config, "deliver_policy", "new")) { /* also what is stored during the reset */
 		reset_refuse_loss(job);
 		return;
 	}
 	/* Messages that used up their deliveries are kept, although they are below the floor. */
-	bool has_floor = !p->guard && reply_number(p->config, "max_deliver") <= 0;
-	message_find(job, part, (has_floor ? (uint64_t)reply_number(p->group, "ack_floor.stream_seq") : 0) + 1);
+	bool has_floor = !p->guard && json_get_number(p->config, "max_deliver") <= 0;
+	message_find(job, part, (has_floor ? (uint64_t)json_get_number(p->group, "ack_floor.stream_seq") : 0) + 1);
 }
 
 static void parts_find_needed(struct station_job *job)
 {
-	if (!reply_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, part_find_needed);
+	if (!json_get_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, part_find_needed);
 }
 
 static void reset_check_loss(struct station_job *job)
@@ -79,8 +81,8 @@ static void reset_check_loss(struct station_job *job)
 		json_t *search = json_array_get(job->items, i), *needed = json_object_get(search, "found");
 		json_t *config = job->parts[i].config;
 		if (!job_check(job, json_object_get(search, "failure"), "check") || !needed) continue;
-		if (reply_number(needed, "seq") < reply_number(config, "opt_start_seq") ||
-			reply_time_ns(needed, "time") < reply_time_ns(config, "opt_start_time"))
+		if (json_get_number(needed, "seq") < json_get_number(config, "opt_start_seq") ||
+			json_get_time_ns(needed, "time") < json_get_time_ns(config, "opt_start_time"))
 			reset_refuse_loss(job);
 	}
 }
@@ -88,12 +90,12 @@ static void reset_check_loss(struct station_job *job)
 /* A dry run returns what a reset with guards needs. */
 static void reset_end_dry_run(struct station_job *job)
 {
-	if (!reply_flag(job->request, "dry_run")) return;
+	if (!json_get_flag(job->request, "dry_run")) return;
 	json_t *plan = json_array();
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++)
 		(void)json_array_append_new(plan, json_pack("{s:s,s:O,s:O*,s:O*}", "stream", p->stream, "config",
 							  p->config, "group", p->group, "guard", p->guard));
-	reply_set(job->result, "partitions", plan);
+	json_field_set(job->result, "partitions", plan);
 	job_finish(job);
 }
 

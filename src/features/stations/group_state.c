@@ -33,5 +33,6 @@ void group_state_raise(json_t *object, const char *key, const char *name)
 {
 	const enum group_health state = group_state_of_name(name);
 	const char *known = json_string_value(json_object_get(object, key));
-	if (!known || state > group_state_of_name(known)) reply_set(object, key, json_string(group_state_name(state)));
+	if (!known || state > group_state_of_name(known))
+		json_field_set(object, key, json_string(group_state_name(state)));
 }

@@ -23,9 +23,9 @@ void config_set_start(json_t *config, json_t *start)
 	for (const char *const *key = start_keys; *key; key++) {
 		json_t *value = json_object_get(start, *key);
 		if (value)
-			reply_set(config, *key, json_incref(value));
+			json_field_set(config, *key, json_incref(value));
 		else if (key == start_keys)
-			reply_set(config, *key, json_string("all"));
+			json_field_set(config, *key, json_string("all"));
 		else
 			(void)json_object_del(config, *key);
 	}
@@ -36,11 +36,11 @@ static json_t *config_changed(struct station_job *job, json_t *config)
 {
 	json_t *changed = json_deep_copy(config);
 	config_patch(changed, json_object_get(job->request, "changes"));
-	json_int_t deliveries = reply_number(changed, "max_deliver");
+	json_int_t deliveries = json_get_number(changed, "max_deliver");
 	json_int_t delays = (json_int_t)json_array_size(json_object_get(changed, "backoff"));
 	if (deliveries > 0 && delays > deliveries) {
-		reply_set(job->result, "delays", json_integer(delays));
-		reply_set(job->result, "max_deliveries", json_integer(deliveries));
+		json_field_set(job->result, "delays", json_integer(delays));
+		json_field_set(job->result, "max_deliveries", json_integer(deliveries));
 		job_fail(job, JS_GROUP_BACKOFF, "%lld", (long long)deliveries);
 	}
 	return changed;
@@ -50,7 +50,7 @@ static json_t *config_changed(struct station_job *job, json_t *config)
 static json_t *config_for_creation(struct station_job *job, json_t *config)
 {
 	json_t *changed = config_changed(job, config), *changes = json_object_get(job->request, "changes");
-	const bool has_no_limit = reply_number(changes, "max_deliver") < 0;
+	const bool has_no_limit = json_get_number(changes, "max_deliver") < 0;
 	const bool has_no_delay = json_is_null(json_object_get(json_object_get(changes, "metadata"), RETRY_DELAY_KEY));
 	struct buf keys = { 0 };
 	buf_printf(&keys, "%s%s", has_no_limit ? "max_deliver " : "", has_no_delay ? RETRY_DELAY_KEY : "");
@@ -71,7 +71,7 @@ static bool configs_agree(json_t *a, json_t *b, const char *const *keys)
 void consumer_write(struct station_job *job, unsigned item, const char *stream, const char *name, json_t *config,
 	json_t *expected, job_answer_fn *done)
 {
-	reply_set(config, "durable_name", json_string(name));
+	json_field_set(config, "durable_name", json_string(name));
 	json_t *body = json_pack("{s:s,s:o,s:s,s:O*}", "stream_name", stream, "config", config, "action",
 		expected ? "update" : "create", JS_EXPECTED_CONFIG, expected);
 	job_call(job, item, body, done, "CONSUMER.DURABLE.CREATE.%s.%s", stream, name);
@@ -93,12 +93,12 @@ void group_written(struct station_job *job, unsigned part, json_t *answer)
 /* A start beyond the end of a partition would skip future messages. */
 void group_check_start(struct station_job *job)
 {
-	json_int_t seq = reply_number(job->request, "start.opt_start_seq");
+	json_int_t seq = json_get_number(job->request, "start.opt_start_seq");
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
-		json_int_t last = reply_number(p->info, "state.last_seq");
+		json_int_t last = json_get_number(p->info, "state.last_seq");
 		if (!p->info || seq <= last + 1) continue;
-		reply_set(job->result, "stream", json_string(p->stream));
-		reply_set(job->result, "last_seq", json_integer(last));
+		json_field_set(job->result, "stream", json_string(p->stream));
+		json_field_set(job->result, "last_seq", json_integer(last));
 		job_fail(job, JS_GROUP_START, "%s", p->stream);
 		return;
 	}
@@ -125,10 +125,11 @@ static void group_plan(struct station_job *job)
 		if (!existing) existing = json_object_get(job->parts[i].group, "config");
 		is_new = is_new || !job->parts[i].group;
 	}
-	reply_set(job->result, "created", json_boolean(is_new));
+	json_field_set(job->result, "created", json_boolean(is_new));
 	if (existing) group_compare(job, existing, !is_new);
 	if (!is_new) return;
-	if (!existing && queue_has_group(job->parts[0].info)) reply_set(job->result, "is_further_group", json_true());
+	if (!existing && queue_has_group(job->parts[0].info))
+		json_field_set(job->result, "is_further_group", json_true());
 	group_check_start(job);
 	json_t *config = existing ? json_deep_copy(existing) : consumer_group_defaults();
 	(void)json_object_del(config, "filter_subject"); /* that of an SDK names another partition */
@@ -181,8 +182,8 @@ static void group_extend(struct station_job *job)
 {
 	const bool is_by_name = config_is_by_name(json_object_get(job->parts[0].info, "config"));
 	if (job->is_station && job->parts[0].info && job->parts[0].group &&
-		(is_by_name || reply_flag(job->parts[0].group, "thebes_local")) &&
-		reply_number(job->result, "changed_partitions"))
+		(is_by_name || json_get_flag(job->parts[0].group, "thebes_local")) &&
+		json_get_number(job->result, "changed_partitions"))
 		later_partition_find(job);
 }
 
@@ -215,7 +216,7 @@ static void join_create(struct station_job *job, unsigned part, json_t *start)
 
 static void join_create_near_end(struct station_job *job, unsigned part, json_t *answer)
 {
-	const uint64_t count = reply_count(job->request, "last_messages");
+	const uint64_t count = json_get_count(job->request, "last_messages");
 	json_int_t skipped = (json_int_t)state_json_seq_before_last(json_object_get(answer, "state"), count);
 	if (!job_check(job, answer, "load")) return;
 	json_t *start = json_pack("{s:s,s:I}", "deliver_policy", "by_start_sequence", "opt_start_seq", skipped + 1);
@@ -236,7 +237,7 @@ static void join_found(struct station_job *job, unsigned part, json_t *answer)
 {
 	if (!reply_is_error(answer, JS_CONSUMER_NOT_FOUND)) {
 		if (job_check(job, answer, "load")) join_update(job, part, json_object_get(answer, "config"));
-	} else if (reply_number(job->request, "last_messages") > 0) {
+	} else if (json_get_number(job->request, "last_messages") > 0) {
 		job_call(job, part, NULL, join_create_near_end, "STREAM.INFO.%s", job->parts[part].stream);
 	} else {
 		join_create(job, part, json_object_get(job->request, "start"));
@@ -328,19 +329,20 @@ static void removal_check(struct station_job *job)
 	const struct job_part *first = &job->parts[0];
 	json_t *guard = NULL;
 	for (unsigned i = 0; i < job->part_count && !guard; i++) guard = job->parts[i].guard;
-	if (reply_flag(guard, "push_bound")) group_refuse_guard(job);
-	const long long awaited =
-		reply_number(first->info, "state.consumer_count") - reply_number(first->info, "thebes_local_consumers");
-	bool is_last = awaited <= (first->group && !reply_flag(first->group, "thebes_local")) + (first->guard != NULL);
-	reply_set(job->result, "is_last_group", json_boolean(is_last));
-	if (reply_flag(job->request, "dry_run")) job_finish(job);
+	if (json_get_flag(guard, "push_bound")) group_refuse_guard(job);
+	const long long awaited = json_get_number(first->info, "state.consumer_count") -
+				  json_get_number(first->info, "thebes_local_consumers");
+	bool is_last =
+		awaited <= (first->group && !json_get_flag(first->group, "thebes_local")) + (first->guard != NULL);
+	json_field_set(job->result, "is_last_group", json_boolean(is_last));
+	if (json_get_flag(job->request, "dry_run")) job_finish(job);
 }
 
 /* With known partitions the request needs no other right than that to delete. */
 static void removal_choose(struct station_job *job)
 {
 	static job_step *const unchecked[] = { parts_delete, NULL };
-	if (!job->parts[0].info && !reply_flag(job->request, "dry_run")) job->steps = unchecked;
+	if (!job->parts[0].info && !json_get_flag(job->request, "dry_run")) job->steps = unchecked;
 }
 
 job_step *const group_delete_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, removal_choose, group_load,

@@ -40,8 +40,8 @@ bool job_check(struct station_job *job, json_t *answer, const char *step)
 {
 	json_t *error = json_object_get(answer, "error");
 	if (!error || job_has_failed(job)) return !error;
-	reply_set(job->result, "error", json_incref(error));
-	if (step) reply_set(job->result, "failed_step", json_string(step));
+	json_field_set(job->result, "error", json_incref(error));
+	if (step) json_field_set(job->result, "failed_step", json_string(step));
 	return false;
 }
 
@@ -60,17 +60,18 @@ void job_fail(struct station_job *job, enum js_error_id id, const char *format, 
 
 void job_check_batches(struct station_job *job, json_t *wanted, json_t *answer)
 {
-	if ((reply_flag(wanted, "allow_atomic") && !reply_flag(answer, "config.allow_atomic")) ||
-		(reply_flag(wanted, "allow_batched") && !reply_flag(answer, "config.allow_batched")))
+	if ((json_get_flag(wanted, "allow_atomic") && !json_get_flag(answer, "config.allow_atomic")) ||
+		(json_get_flag(wanted, "allow_batched") && !json_get_flag(answer, "config.allow_batched")))
 		job_fail(job, JS_STATION_REQUEST,
 			"stream %s has the other settings, but no batches: it existed without them, or the server "
 			"needs an upgrade and `thebes cluster finish-upgrade`",
-			reply_text(answer, "config.name"));
+			json_get_text(answer, "config.name"));
 }
 
 void job_count_change(struct station_job *job)
 {
-	reply_set(job->result, "changed_partitions", json_integer(reply_number(job->result, "changed_partitions") + 1));
+	json_field_set(job->result, "changed_partitions",
+		json_integer(json_get_number(job->result, "changed_partitions") + 1));
 }
 
 /* ---- parts ---- */
@@ -85,7 +86,7 @@ struct job_part *job_add_part(struct station_job *job, const char *stream, json_
 
 void job_partition_name(struct buf *b, const struct station_job *job, unsigned number)
 {
-	station_name_internal(b, slice_of_str(reply_text(job->request, "station")), number);
+	station_name_internal(b, slice_of_str(json_get_text(job->request, "station")), number);
 }
 
 void job_add_partition(struct station_job *job, unsigned number, json_t *info)
@@ -182,9 +183,9 @@ static bool call_take_page(struct job_call *c, json_t *answer)
 	json_t *page = json_object_get(answer, c->page_key);
 	(void)json_array_extend(c->pages, page);
 	json_int_t count = (json_int_t)json_array_size(c->pages);
-	bool has_more = json_array_size(page) > 0 && count < reply_number(answer, "total");
-	reply_set(c->call.body, "offset", json_integer(count));
-	reply_set(answer, c->page_key, json_incref(c->pages));
+	bool has_more = json_array_size(page) > 0 && count < json_get_number(answer, "total");
+	json_field_set(c->call.body, "offset", json_integer(count));
+	json_field_set(answer, c->page_key, json_incref(c->pages));
 	return has_more;
 }
 
@@ -320,7 +321,8 @@ struct station_job *station_job_new(enum station_request request, json_t *body)
 	job_check_request(job);
 	bool can_try =
 		request == REQUEST_GROUP_RESET || request == REQUEST_GROUP_DELETE || request == REQUEST_STATION_UPDATE;
-	if (reply_flag(body, "dry_run") && !can_try) job_fail(job, JS_STATION_REQUEST, "this request has no dry run");
+	if (json_get_flag(body, "dry_run") && !can_try)
+		job_fail(job, JS_STATION_REQUEST, "this request has no dry run");
 	return job;
 }
 
@@ -329,7 +331,7 @@ void station_job_set_default_replicas(struct station_job *job, unsigned replicas
 	ASSERT(replicas >= 1);
 	job->default_replicas = replicas;
 	if (job->kind == REQUEST_STATION_LIST && replicas > 1)
-		reply_set(job->result, "default_replicas", json_integer(replicas));
+		json_field_set(job->result, "default_replicas", json_integer(replicas));
 }
 
 void station_job_free(struct station_job *job)

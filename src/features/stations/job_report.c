@@ -17,7 +17,7 @@ void job_counts_put(struct buf *b, const char *key, const uint64_t counts[JOB_GO
 
 static void counts_set(json_t *counts, enum job_state state, long long count)
 {
-	reply_set(counts, job_state_name(state), json_integer(count > 0 ? count : 0));
+	json_field_set(counts, job_state_name(state), json_integer(count > 0 ? count : 0));
 }
 
 json_t *job_counts_of_consumer(json_t *info)
@@ -25,12 +25,12 @@ json_t *job_counts_of_consumer(json_t *info)
 	if (json_is_object(json_object_get(info, JOB_COUNTS_KEY)))
 		return json_copy(json_object_get(info, JOB_COUNTS_KEY));
 	json_t *counts = json_object();
-	counts_set(counts, JOB_WAITING, reply_number(info, "num_pending"));
-	if (reply_number(info, "num_ack_pending") == 0) {
+	counts_set(counts, JOB_WAITING, json_get_number(info, "num_pending"));
+	if (json_get_number(info, "num_ack_pending") == 0) {
 		counts_set(counts, JOB_RUNNING, 0);
 		counts_set(counts, JOB_RETRYING, 0);
 	}
-	counts_set(counts, JOB_DEAD, reply_number(info, "num_dead_letters") - reply_number(info, "num_resent"));
+	counts_set(counts, JOB_DEAD, json_get_number(info, "num_dead_letters") - json_get_number(info, "num_resent"));
 	return counts;
 }
 
@@ -40,7 +40,7 @@ static void counts_add(json_t *sum, json_t *counts, enum job_state first)
 	for (enum job_state state = first; state < JOB_GONE; state++) {
 		const char *key = job_state_name(state);
 		if (json_object_get(sum, key) && json_object_get(counts, key))
-			counts_set(sum, state, reply_number(sum, key) + reply_number(counts, key));
+			counts_set(sum, state, json_get_number(sum, key) + json_get_number(counts, key));
 		else
 			(void)json_object_del(sum, key);
 	}
@@ -51,23 +51,23 @@ void job_counts_add(json_t *object, const char *key, json_t *counts)
 	if (json_object_get(object, key))
 		counts_add(json_object_get(object, key), counts, JOB_DELAYED);
 	else
-		reply_set(object, key, counts ? json_copy(counts) : json_object());
+		json_field_set(object, key, counts ? json_copy(counts) : json_object());
 }
 
 bool consumer_has_jobs_of_station(json_t *info)
 {
 	return !consumer_is_guard(info) &&
-	       (reply_field(info, "config.durable_name") || reply_number(info, "config.inactive_threshold") == 0);
+	       (json_get_field(info, "config.durable_name") || json_get_number(info, "config.inactive_threshold") == 0);
 }
 
 json_t *job_counts_of_stream(json_t *info, json_t *consumers)
 {
 	json_t *counts = json_object();
-	long long other_letters = reply_number(info, "state.num_dead_letters");
+	long long other_letters = json_get_number(info, "state.num_dead_letters");
 	bool has_group = false;
 	for (enum job_state state = 0; state < JOB_GONE; state++) counts_set(counts, state, 0);
-	counts_set(counts, JOB_DELAYED, reply_number(info, "state.delayed"));
-	if (reply_field(info, "state.scheduled") && !reply_field(info, "state.delayed"))
+	counts_set(counts, JOB_DELAYED, json_get_number(info, "state.delayed"));
+	if (json_get_field(info, "state.scheduled") && !json_get_field(info, "state.delayed"))
 		(void)json_object_del(counts, job_state_name(JOB_DELAYED));
 
 	for (size_t i = 0; i < json_array_size(consumers); i++) {
@@ -76,18 +76,20 @@ json_t *job_counts_of_stream(json_t *info, json_t *consumers)
 		json_t *own = job_counts_of_consumer(consumer);
 		counts_add(counts, own, JOB_WAITING);
 		json_decref(own);
-		other_letters -= reply_number(consumer, "num_dead_letters");
+		other_letters -= json_get_number(consumer, "num_dead_letters");
 		has_group = true;
 	}
-	if (!consumers && reply_number(info, "state.consumer_count") > 0) {
+	if (!consumers && json_get_number(info, "state.consumer_count") > 0) {
 		for (enum job_state state = JOB_WAITING; state < JOB_DEAD; state++)
 			(void)json_object_del(counts, job_state_name(state));
 	} else if (!has_group) {
-		const long long schedules = reply_number(info, "state.scheduled") - reply_number(info, "state.delayed");
+		const long long schedules =
+			json_get_number(info, "state.scheduled") - json_get_number(info, "state.delayed");
 		counts_set(counts, JOB_WAITING,
-			reply_number(info, "state.messages") - (reply_field(info, "state.delayed") ? schedules : 0));
+			json_get_number(info, "state.messages") -
+				(json_get_field(info, "state.delayed") ? schedules : 0));
 	}
-	counts_set(counts, JOB_DEAD, reply_number(counts, job_state_name(JOB_DEAD)) + other_letters);
+	counts_set(counts, JOB_DEAD, json_get_number(counts, job_state_name(JOB_DEAD)) + other_letters);
 	return counts;
 }
 
@@ -95,7 +97,7 @@ void job_counts_print(struct buf *to, json_t *counts)
 {
 	const size_t start = to->n;
 	for (enum job_state state = 0; state < JOB_GONE; state++) {
-		const long long count = reply_number(counts, job_state_name(state));
+		const long long count = json_get_number(counts, job_state_name(state));
 		if (count) buf_printf(to, "%s%lld %s", to->n > start ? ", " : "", count, job_state_name(state));
 	}
 }

@@ -6,8 +6,8 @@
 
 void partition_entry_append(json_t *entries, const char *stream, json_t *entry)
 {
-	reply_set(entry, "partition", json_integer(stream_partition_number(stream)));
-	reply_set(entry, "stream", json_string(stream));
+	json_field_set(entry, "partition", json_integer(stream_partition_number(stream)));
+	json_field_set(entry, "stream", json_string(stream));
 	(void)json_array_append(entries, entry);
 }
 
@@ -30,17 +30,17 @@ json_t *page_body_new(const struct station_page *page, const char *stream, json_
 	json_t *body = filter ? json_copy(filter) : json_object();
 	uint64_t room = page_covers(page, stream) ? page->limit - page->count : 0;
 	if (stream_partition_number(stream) == page->partition)
-		reply_set(body, "from", json_integer((json_int_t)page->from));
-	reply_set(body, "limit", json_integer((json_int_t)u64_max(room, 1)));
+		json_field_set(body, "from", json_integer((json_int_t)page->from));
+	json_field_set(body, "limit", json_integer((json_int_t)u64_max(room, 1)));
 	return body;
 }
 
 void page_add_answer(struct station_page *page, const char *stream, json_t *answer, json_t *entries)
 {
 	json_t *list = json_object_get(answer, page->key);
-	page->total += (uint64_t)reply_number(answer, "total");
-	if (!page_covers(page, stream) || reply_number(answer, "total") == 0) return;
-	long long next = page->count < page->limit ? reply_number(answer, "next") : 1;
+	page->total += (uint64_t)json_get_number(answer, "total");
+	if (!page_covers(page, stream) || json_get_number(answer, "total") == 0) return;
+	long long next = page->count < page->limit ? json_get_number(answer, "next") : 1;
 	for (size_t i = 0; i < json_array_size(list) && page->count < page->limit; i++, page->count++)
 		partition_entry_append(entries, stream, json_array_get(list, i));
 	if (next) buf_printf(&page->next, "%u:%lld", stream_partition_number(stream), next);
@@ -59,5 +59,6 @@ void members_copy(json_t *to, json_t *from, const char *const *keys)
 
 void members_add_up(json_t *sum, json_t *part, const char *const *keys)
 {
-	for (; *keys; keys++) reply_set(sum, *keys, json_integer(reply_number(sum, *keys) + reply_number(part, *keys)));
+	for (; *keys; keys++)
+		json_field_set(sum, *keys, json_integer(json_get_number(sum, *keys) + json_get_number(part, *keys)));
 }

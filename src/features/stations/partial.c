@@ -7,9 +7,9 @@
 
 void partial_mark(json_t *result, const char *stream)
 {
-	if (!json_object_get(result, "unavailable")) reply_set(result, "unavailable", json_array());
+	if (!json_object_get(result, "unavailable")) json_field_set(result, "unavailable", json_array());
 	json_t *names = json_object_get(result, "unavailable");
-	reply_set(result, "partial", json_true());
+	json_field_set(result, "partial", json_true());
 	for (size_t i = 0; i < json_array_size(names); i++)
 		if (slice_eq_str(json_slice(json_array_get(names, i)), stream)) return;
 	(void)json_array_append_new(names, json_string(stream));
@@ -51,7 +51,7 @@ void partial_print(struct buf *to, json_t *result)
 json_t *infos_first_led(json_t *infos)
 {
 	for (size_t i = 0; i < json_array_size(infos); i++)
-		if (!reply_flag(json_array_get(infos, i), "no_leader")) return json_array_get(infos, i);
+		if (!json_get_flag(json_array_get(infos, i), "no_leader")) return json_array_get(infos, i);
 	return json_array_get(infos, 0);
 }
 
@@ -59,7 +59,7 @@ json_t *infos_first_led(json_t *infos)
 bool answer_is_outage(json_t *answer)
 {
 	return reply_is_error(answer, JS_UNAVAILABLE) || reply_is_error(answer, JS_STATION_NO_ANSWER) ||
-	       (reply_number(answer, "error.err_code") == 0 && reply_number(answer, "error.code") >= 503);
+	       (json_get_number(answer, "error.err_code") == 0 && json_get_number(answer, "error.code") >= 503);
 }
 
 /* ---- jobs ---- */
@@ -93,16 +93,16 @@ void job_fail_unavailable(struct station_job *job)
 
 void job_leave_out(struct station_job *job, unsigned part)
 {
-	ASSERT(request_may_be_partial(job->kind) && reply_flag(job->request, "partial"));
+	ASSERT(request_may_be_partial(job->kind) && json_get_flag(job->request, "partial"));
 	job->parts[part].is_unavailable = true;
 	partial_mark(job->result, job->parts[part].stream);
-	if (reply_field(job->request, "station") && job_first_available(job) == job->part_count)
+	if (json_get_field(job->request, "station") && job_first_available(job) == job->part_count)
 		job_fail_unavailable(job);
 }
 
 bool job_tolerate_outage(struct station_job *job, unsigned part, json_t *answer)
 {
-	const bool tolerates = reply_flag(job->request, "partial") && answer_is_outage(answer);
+	const bool tolerates = json_get_flag(job->request, "partial") && answer_is_outage(answer);
 	if (tolerates) job_leave_out(job, part);
 	return tolerates;
 }

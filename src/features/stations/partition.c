@@ -42,15 +42,16 @@ bool station_ref_parse(json_t *infos, const char *text, struct station_ref *out)
 		return false;
 	/* Partition n is at index n - 1, or before it if one is missing. */
 	for (out->part = (unsigned)u64_min(u64_max(partition, 1), json_array_size(infos)); out->part-- > 0;)
-		if (colon < 0 || stream_partition_number(reply_text(json_array_get(infos, out->part), "config.name")) ==
-					 partition)
+		if (colon < 0 || stream_partition_number(
+					 json_get_text(json_array_get(infos, out->part), "config.name")) == partition)
 			return true;
 	return false;
 }
 
 void stream_print_subject(struct buf *to, json_t *info)
 {
-	struct slice first = slice_of_str(json_string_value(json_array_get(reply_field(info, "config.subjects"), 0))),
+	struct slice first = slice_of_str(
+			     json_string_value(json_array_get(json_get_field(info, "config.subjects"), 0))),
 		     token;
 	size_t before = to->n;
 	for (size_t at = 0; subject_next(first, &at, &token);) {
@@ -61,6 +62,6 @@ void stream_print_subject(struct buf *to, json_t *info)
 
 bool stream_keeps_nothing(json_t *info)
 {
-	return reply_is(info, "config.retention", "interest") &&
-	       reply_number(info, "state.consumer_count") <= reply_number(info, "thebes_local_consumers");
+	return json_field_is(info, "config.retention", "interest") &&
+	       json_get_number(info, "state.consumer_count") <= json_get_number(info, "thebes_local_consumers");
 }

@@ -7,7 +7,7 @@ json_t *partition_scan_head(const struct partition_scan *p) { return json_array_
 static void partition_scan_update_head(struct partition_scan *p)
 {
 	if (partition_scan_head(p)) {
-		p->head_ns = reply_time_ns(partition_scan_head(p), "time");
+		p->head_ns = json_get_time_ns(partition_scan_head(p), "time");
 		return;
 	}
 	json_decref(p->messages);
@@ -16,8 +16,8 @@ static void partition_scan_update_head(struct partition_scan *p)
 
 void partition_scan_set_from(const struct partition_scan *p, json_t *scan)
 {
-	reply_set(scan, "from", json_integer((json_int_t)p->next));
-	if (p->stamp) reply_set(scan, "stamp", json_integer((json_int_t)p->stamp));
+	json_field_set(scan, "from", json_integer((json_int_t)p->next));
+	if (p->stamp) json_field_set(scan, "stamp", json_integer((json_int_t)p->stamp));
 }
 
 uint64_t partition_scan_stamp(const struct partition_scan *p, uint64_t position)
@@ -28,22 +28,22 @@ uint64_t partition_scan_stamp(const struct partition_scan *p, uint64_t position)
 void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
 {
 	ASSERT(!p->messages);
-	if (!p->has_started) p->start = reply_count(answer, "start");
+	if (!p->has_started) p->start = json_get_count(answer, "start");
 	p->has_started = true;
 	p->is_unavailable = false;
 	p->since_ns = 0;
-	p->next = reply_count(answer, "next");
-	p->remaining = reply_count(answer, "remaining");
-	if (!epochs_parse(reply_slice(answer, "epochs"), &p->epochs)) p->epochs = (struct epochs) { 0 };
+	p->next = json_get_count(answer, "next");
+	p->remaining = json_get_count(answer, "remaining");
+	if (!epochs_parse(json_get_slice(answer, "epochs"), &p->epochs)) p->epochs = (struct epochs) { 0 };
 	p->stamp = epochs_stamp_of(&p->epochs, p->next);
 
 	p->messages = json_incref(json_object_get(answer, "messages"));
 	p->taken_count = 0;
 	partition_scan_update_head(p);
 
-	if (!reply_field(answer, "reached")) return;
+	if (!json_get_field(answer, "reached")) return;
 	p->has_reached = true;
-	p->reached_ns = reply_time_ns(answer, "reached");
+	p->reached_ns = json_get_time_ns(answer, "reached");
 }
 
 void partition_scan_drop_head(struct partition_scan *p)
@@ -60,7 +60,7 @@ bool partition_scan_is_at_end(const struct partition_scan *p)
 
 uint64_t partition_scan_position(const struct partition_scan *p, bool is_backward)
 {
-	return p->messages ? reply_count(partition_scan_head(p), "seq") + is_backward : p->next;
+	return p->messages ? json_get_count(partition_scan_head(p), "seq") + is_backward : p->next;
 }
 
 struct partition_scan *partition_scans_first(struct partition_scan *all, unsigned count, bool is_backward)

@@ -18,17 +18,17 @@ static json_t *queue_settings_new(void)
 
 bool settings_expand_queue(struct settings *s)
 {
-	const bool is_queue = reply_flag(s->given, "queue");
+	const bool is_queue = json_get_flag(s->given, "queue");
 	(void)json_object_del(s->given, "queue");
 	if (!is_queue) return true;
-	if (settings_have(s, "retention") && !reply_is(s->given, "retention", "ack"))
+	if (settings_have(s, "retention") && !json_field_is(s->given, "retention", "ack"))
 		return settings_refuse(s, "a queue keeps each job until it is done, so it takes no other %s than ack",
 			settings_name(s, "retention"));
 
 	json_t *plain = queue_settings_new();
-	if (!reply_is(s->given, "dead_letters", "off")) reply_set(plain, "dls_max_age", json_integer(0));
-	if (!settings_have(s, "dead_letters") || reply_is(s->given, "dead_letters", "failed"))
-		reply_set(plain, "dls_full", json_string("hold"));
+	if (!json_field_is(s->given, "dead_letters", "off")) json_field_set(plain, "dls_max_age", json_integer(0));
+	if (!settings_have(s, "dead_letters") || json_field_is(s->given, "dead_letters", "failed"))
+		json_field_set(plain, "dls_full", json_string("hold"));
 	(void)json_object_update_missing(s->given, plain);
 	json_decref(plain);
 	return true;
@@ -36,8 +36,8 @@ bool settings_expand_queue(struct settings *s)
 
 bool stream_is_queue(json_t *info)
 {
-	return reply_is(info, "config.retention", "interest") &&
-	       slice_eq_str(SLICE("on"), config_metadata(reply_field(info, "config"), NEEDS_GROUP_KEY));
+	return json_field_is(info, "config.retention", "interest") &&
+	       slice_eq_str(SLICE("on"), config_metadata(json_get_field(info, "config"), NEEDS_GROUP_KEY));
 }
 
 bool queue_has_group(json_t *info) { return stream_is_queue(info) && !stream_keeps_nothing(info); }

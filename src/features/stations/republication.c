@@ -38,16 +38,16 @@ static bool republication_set_header(struct republication *r, struct slice origi
 static const char *republication_set_subject(struct republication *r, json_t *config, struct slice stored)
 {
 	const json_t *subjects = json_object_get(config, "subjects");
-	const char *problem = partition_produce_problem(reply_field(config, "mirror"), json_array_size(subjects));
+	const char *problem = partition_produce_problem(json_get_field(config, "mirror"), json_array_size(subjects));
 	if (problem) return problem;
-	if (reply_field(config, "subject_transform"))
+	if (json_get_field(config, "subject_transform"))
 		return "transforms subjects, so the subject of the first publication is not known";
-	if (reply_flag(config, "no_ack")) return "confirms no message (no_ack)";
+	if (json_get_flag(config, "no_ack")) return "confirms no message (no_ack)";
 
 	/* With retention by key the server derives the stored subject from the key. */
 	const bool is_keyed =
 		slice_eq(json_slice(json_object_get(json_object_get(config, "metadata"), RETENTION_KEY)), SLICE("key"));
-	const bool has_subject = is_keyed && partition_subject_print(&r->subject, reply_text(config, "name"),
+	const bool has_subject = is_keyed && partition_subject_print(&r->subject, json_get_text(config, "name"),
 						     json_string_value(json_array_get(subjects, 0)));
 	if (has_subject) return NULL;
 
@@ -59,12 +59,12 @@ static const char *republication_set_subject(struct republication *r, json_t *co
 
 const char *republication_prepare(struct republication *r, json_t *config, json_t *stored, struct slice id)
 {
-	const char *problem = republication_set_subject(r, config, reply_slice(stored, "subject"));
+	const char *problem = republication_set_subject(r, config, json_get_slice(stored, "subject"));
 	if (problem) return problem;
 
 	struct buf original = { 0 };
-	const bool is_valid = base64_decode(&r->payload, reply_slice(stored, "data")) &&
-			      base64_decode(&original, reply_slice(stored, "hdrs")) &&
+	const bool is_valid = base64_decode(&r->payload, json_get_slice(stored, "data")) &&
+			      base64_decode(&original, json_get_slice(stored, "hdrs")) &&
 			      republication_set_header(r, buf_slice(&original), id);
 	buf_deinit(&original);
 	return is_valid ? NULL : "cannot take this message again: one of its headers, or the id, is invalid";

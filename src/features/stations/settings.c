@@ -22,7 +22,7 @@ const char *settings_name(const struct settings *s, const char *key)
 
 uint64_t settings_number(const struct settings *s, const char *key)
 {
-	return settings_have(s, key) ? (uint64_t)reply_number(s->given, key) : setting_default(setting_find(key));
+	return settings_have(s, key) ? (uint64_t)json_get_number(s->given, key) : setting_default(setting_find(key));
 }
 
 bool settings_refuse(struct settings *s, const char *format, ...)
@@ -44,7 +44,8 @@ static bool duration_of(json_t *value, uint64_t *ns)
 bool settings_duration(struct settings *s, const char *key, uint64_t *ns)
 {
 	return duration_of(json_object_get(s->given, key), ns) ||
-	       settings_refuse(s, "%s: \"%s\" is not a duration such as 30s, 5m or 7d", key, reply_text(s->given, key));
+	       settings_refuse(
+		       s, "%s: \"%s\" is not a duration such as 30s, 5m or 7d", key, json_get_text(s->given, key));
 }
 
 /* Replaces the items by nanoseconds. */
@@ -69,7 +70,7 @@ static bool settings_parse_delays(struct settings *s, const struct setting *row)
 				"seconds",
 				name);
 	}
-	reply_set(s->given, row->key, delays);
+	json_field_set(s->given, row->key, delays);
 	json_decref(items);
 	return good;
 }
@@ -86,7 +87,7 @@ bool settings_parse(struct settings *s, const struct setting *table)
 		if (row->type == SETTING_DURATION && !settings_duration(s, row->key, &number)) return false;
 		if (row->type == SETTING_SIZE && !value_parse_size(slice_of_str(text), &number))
 			return settings_refuse(s, "%s: \"%s\" is not a size such as 512, 64KiB or 1G", row->key, text);
-		reply_set(s->given, row->key, json_integer((json_int_t)number));
+		json_field_set(s->given, row->key, json_integer((json_int_t)number));
 	}
 	return true;
 }
@@ -94,8 +95,8 @@ bool settings_parse(struct settings *s, const struct setting *table)
 void changes_remove_unset(json_t *changes, const char *key)
 {
 	if (config_metadata(changes, key)) return;
-	if (!json_object_get(changes, "metadata")) reply_set(changes, "metadata", json_object());
-	reply_set(json_object_get(changes, "metadata"), key, json_null());
+	if (!json_object_get(changes, "metadata")) json_field_set(changes, "metadata", json_object());
+	json_field_set(json_object_get(changes, "metadata"), key, json_null());
 }
 
 /* ---- settings in a configuration ---- */
@@ -130,7 +131,7 @@ void settings_write(const struct settings *s, const struct setting *table, json_
 		json_t *value = json_object_get(s->given, row->key);
 		if (!value || row->has_writer || (is_change && !SETTING_IS_CHANGEABLE(row->change))) continue;
 		if (row->member && (is_change || !json_is_false(value)))
-			reply_set(config, row->member, json_incref(value));
+			json_field_set(config, row->member, json_incref(value));
 		if (row->metadata) setting_write_metadata(row, value, config);
 		if (row->metadata && is_change) changes_remove_unset(config, row->metadata);
 	}
@@ -169,7 +170,7 @@ static json_t *setting_read_member(const struct setting *row, json_t *config)
 
 static bool setting_applies(const struct setting *row, json_t *settings)
 {
-	if (row->needs_word) return reply_is(settings, row->needs, row->needs_word);
+	if (row->needs_word) return json_field_is(settings, row->needs, row->needs_word);
 	return !row->needs || json_object_get(settings, row->needs);
 }
 
@@ -178,7 +179,7 @@ void settings_read(json_t *to, const struct setting *table, json_t *config)
 	for (const struct setting *row = table; row->key; row++) {
 		if ((!row->member && !row->metadata) || !setting_applies(row, to)) continue;
 		json_t *value = row->member ? setting_read_member(row, config) : setting_read_metadata(row, config);
-		if (value) reply_set(to, row->key, value);
+		if (value) json_field_set(to, row->key, value);
 	}
 }
 
@@ -205,9 +206,9 @@ void position_apply(const struct position *p, json_t *config)
 		[POSITION_TIME] = "by_start_time" };
 	(void)json_object_del(config, "opt_start_seq");
 	(void)json_object_del(config, "opt_start_time");
-	reply_set(config, "deliver_policy", json_string(policies[p->kind]));
-	if (p->kind == POSITION_SEQUENCE) reply_set(config, "opt_start_seq", json_integer((json_int_t)p->seq));
-	if (p->kind == POSITION_TIME) reply_set(config, "opt_start_time", reply_time_new(p->time_ns));
+	json_field_set(config, "deliver_policy", json_string(policies[p->kind]));
+	if (p->kind == POSITION_SEQUENCE) json_field_set(config, "opt_start_seq", json_integer((json_int_t)p->seq));
+	if (p->kind == POSITION_TIME) json_field_set(config, "opt_start_time", json_time_new(p->time_ns));
 }
 
 /* ---- the settings of a group ---- */
@@ -226,7 +227,7 @@ static const char *option_word(const struct settings *s) { return s->are_options
 static bool backoff_configure(json_t *config, struct settings *s)
 {
 	json_t *items = json_object_get(s->given, "backoff"), *delays = json_array();
-	reply_set(config, "backoff", delays);
+	json_field_set(config, "backoff", delays);
 	for (size_t i = 0; i < json_array_size(items); i++) {
 		json_t *item = json_array_get(items, i);
 		uint64_t ns;
@@ -240,15 +241,15 @@ static bool backoff_configure(json_t *config, struct settings *s)
 	if (json_array_size(delays))
 		(void)json_object_set(config, "ack_wait", json_array_get(delays, 0));
 	else
-		reply_set(config, "backoff", json_null());
+		json_field_set(config, "backoff", json_null());
 	return true;
 }
 
 /* The server checks the name of a header. */
 static bool ordered_by_configure(json_t *config, struct settings *s)
 {
-	const char *by =
-		reply_is(s->given, "ordered_by", "key") ? "header:" KEY_HEADER : reply_text(s->given, "ordered_by");
+	const char *by = json_field_is(s->given, "ordered_by", "key") ? "header:" KEY_HEADER
+								      : json_get_text(s->given, "ordered_by");
 	bool is_none = strcmp(by, "none") == 0;
 	if (!is_none && strcmp(by, "subject") != 0 && !slice_has_prefix(slice_of_str(by), SLICE("header:")))
 		return settings_refuse(s, "%s%s: \"%s\" is not key, subject, header:NAME or none", option_word(s),
@@ -261,7 +262,7 @@ static bool ordered_by_configure(json_t *config, struct settings *s)
 /* An empty text removes the filter. */
 static bool where_check(struct settings *s)
 {
-	const char *text = reply_text(s->given, "where");
+	const char *text = json_get_text(s->given, "where");
 	struct expr_error error;
 	struct expr *x = expr_compile(slice_of_str(text), EXPR_CONDITION, &error);
 	if (*text && !x)
@@ -280,15 +281,16 @@ static bool changes_configure(json_t *config, struct settings *s)
 	if (deliveries > INT32_MAX)
 		return settings_refuse(s, "%s is too large; 0 means no limit", settings_name(s, "max_deliveries"));
 	settings_write(s, group_settings, config, true);
-	if (settings_have(s, "ack_wait")) reply_set(config, "backoff", json_null()); /* it would override the wait */
+	if (settings_have(s, "ack_wait"))
+		json_field_set(config, "backoff", json_null()); /* it would override the wait */
 	if (settings_have(s, "max_deliveries"))
-		reply_set(config, "max_deliver", json_integer(deliveries ? (json_int_t)deliveries : -1));
+		json_field_set(config, "max_deliver", json_integer(deliveries ? (json_int_t)deliveries : -1));
 	if (settings_have(s, "backoff") && !backoff_configure(config, s)) return false;
-	const char *rate = reply_text(s->given, "rate");
+	const char *rate = json_get_text(s->given, "rate");
 	if (*rate && !group_rate_interval_ns(slice_of_str(rate)))
 		return settings_refuse(s, "%s: \"%s\" is not " GROUP_RATE_FORM, settings_name(s, "rate"), rate);
 	if (settings_number(s, "per_key") && settings_have(s, "ordered_by") &&
-		!reply_is(s->given, "ordered_by", "none"))
+		!json_field_is(s->given, "ordered_by", "none"))
 		return settings_refuse(s, "%s and %s both limit the messages of a key: use one of them",
 			settings_name(s, "per_key"), settings_name(s, "ordered_by"));
 	if (settings_have(s, "where") && !where_check(s)) return false;
@@ -306,5 +308,5 @@ json_t *group_settings_changes(struct settings *s)
 json_t *group_pause_until(int64_t now_ns, uint64_t pause_ns)
 {
 	bool has_end = pause_ns > 0 && pause_ns <= SECONDS(UINT64_C(36500) * 86400);
-	return has_end ? reply_time_new(now_ns + (int64_t)pause_ns) : json_string(GROUP_PAUSED_FOR_EVER);
+	return has_end ? json_time_new(now_ns + (int64_t)pause_ns) : json_string(GROUP_PAUSED_FOR_EVER);
 }

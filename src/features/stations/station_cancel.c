@@ -7,21 +7,21 @@
 
 static void cancel_check_request(struct station_job *job)
 {
-	if (!*reply_text(job->request, "id") == !*reply_text(job->request, "job"))
+	if (!*json_get_text(job->request, "id") == !*json_get_text(job->request, "job"))
 		job_fail(job, JS_STATION_REQUEST, "give either job or id");
 }
 
 static void cancel_answered(struct station_job *job, unsigned part, json_t *answer)
 {
-	if (!job_check(job, answer, "write") || !reply_field(answer, "seq")) return;
-	json_t *jobs = reply_field(job->result, "jobs"), *entry = json_copy(answer);
+	if (!job_check(job, answer, "write") || !json_get_field(answer, "seq")) return;
+	json_t *jobs = json_get_field(job->result, "jobs"), *entry = json_copy(answer);
 	const json_int_t partition = stream_partition_number(job->parts[part].stream);
 	size_t at = json_array_size(jobs);
-	while (at > 0 && reply_number(json_array_get(jobs, at - 1), "partition") > partition) at--;
+	while (at > 0 && json_get_number(json_array_get(jobs, at - 1), "partition") > partition) at--;
 	(void)json_object_del(entry, "type");
-	reply_set(entry, "partition", json_integer(partition));
+	json_field_set(entry, "partition", json_integer(partition));
 	(void)json_array_insert_new(jobs, at, entry);
-	if (reply_flag(answer, "removed")) job_count_change(job);
+	if (json_get_flag(answer, "removed")) job_count_change(job);
 }
 
 static void cancel_call(struct station_job *job, unsigned part, json_t *body)
@@ -31,15 +31,15 @@ static void cancel_call(struct station_job *job, unsigned part, json_t *body)
 
 static void cancel_by_id(struct station_job *job, unsigned part)
 {
-	cancel_call(job, part, json_pack("{s:O}", "id", reply_field(job->request, "id")));
+	cancel_call(job, part, json_pack("{s:O}", "id", json_get_field(job->request, "id")));
 }
 
 static void cancel_begin(struct station_job *job)
 {
-	const char *name = reply_text(job->request, "job");
+	const char *name = json_get_text(job->request, "job");
 	json_t *infos = job_part_names_new(job);
 	struct station_ref ref;
-	reply_set(job->result, "jobs", json_array());
+	json_field_set(job->result, "jobs", json_array());
 	if (!*name)
 		job_each(job, 0, job->part_count, cancel_by_id);
 	else if (station_ref_parse(infos, name, &ref))
@@ -54,13 +54,13 @@ static void cancel_begin(struct station_job *job)
 /* "cancelled" promises that the id is free, so it must hold for each partition that knows the id. */
 static void cancel_set_outcome(struct station_job *job)
 {
-	json_t *jobs = reply_field(job->result, "jobs");
+	json_t *jobs = json_get_field(job->result, "jobs");
 	bool is_delivered = false, is_cancelled = json_array_size(jobs) > 0;
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
-		is_delivered |= reply_is(json_array_get(jobs, i), "outcome", "already_delivered");
-		is_cancelled &= reply_is(json_array_get(jobs, i), "outcome", "cancelled");
+		is_delivered |= json_field_is(json_array_get(jobs, i), "outcome", "already_delivered");
+		is_cancelled &= json_field_is(json_array_get(jobs, i), "outcome", "cancelled");
 	}
-	reply_set(job->result, "outcome",
+	json_field_set(job->result, "outcome",
 		json_string(is_delivered   ? "already_delivered"
 			    : is_cancelled ? "cancelled"
 					   : "unknown"));

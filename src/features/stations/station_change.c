@@ -11,11 +11,11 @@
 /* Replaces the subjects, except the one that `produce` and the Memphis SDKs use. */
 static void config_set_subjects(json_t *config, json_t *others)
 {
-	json_t *own = json_sprintf("%s.>", reply_text(config, "name")), *subjects = json_array();
+	json_t *own = json_sprintf("%s.>", json_get_text(config, "name")), *subjects = json_array();
 	if (json_equal(own, json_array_get(json_object_get(config, "subjects"), 0)))
 		(void)json_array_append(subjects, own);
 	(void)json_array_extend(subjects, others);
-	reply_set(config, "subjects", subjects);
+	json_field_set(config, "subjects", subjects);
 	json_decref(own);
 }
 
@@ -23,7 +23,7 @@ static void config_set_subjects(json_t *config, json_t *others)
 static void config_keep_synced(json_t *config, json_t *changes)
 {
 	const json_t *acks = json_object_get(json_object_get(changes, "metadata"), ACKS_KEY);
-	if (json_is_null(acks) && reply_is(config, "persist_mode", "async"))
+	if (json_is_null(acks) && json_field_is(config, "persist_mode", "async"))
 		config_set_metadata(config, ACKS_KEY, "synced");
 }
 
@@ -33,14 +33,15 @@ static json_t *partition_changed_config(const struct station_job *job, unsigned 
 	json_t *subjects = json_object_get(job->request, "subjects");
 	config_patch(config, json_object_get(job->request, "changes"));
 	config_keep_synced(config, json_object_get(job->request, "changes"));
-	if (reply_flag(job->request, "promote")) config_promote(config, job->is_station);
-	long long age_ns = reply_number(config, "max_age");
-	if (age_ns > 0 && reply_number(config, "duplicate_window") > age_ns) /* ids are kept no longer than messages */
-		reply_set(config, "duplicate_window", json_integer(age_ns));
+	if (json_get_flag(job->request, "promote")) config_promote(config, job->is_station);
+	long long age_ns = json_get_number(config, "max_age");
+	if (age_ns > 0 &&
+		json_get_number(config, "duplicate_window") > age_ns) /* ids are kept no longer than messages */
+		json_field_set(config, "duplicate_window", json_integer(age_ns));
 	const char *mode = config_metadata(config, "thebes.schema_mode");
 	bool is_checking = config_metadata(config, "thebes.schema") && !(mode && strcmp(mode, "observe") == 0);
-	if (is_checking && reply_field(job->request, "schema_mode"))
-		config_set_metadata(config, "thebes.schema_mode", reply_text(job->request, "schema_mode"));
+	if (is_checking && json_get_field(job->request, "schema_mode"))
+		config_set_metadata(config, "thebes.schema_mode", json_get_text(job->request, "schema_mode"));
 	if (subjects && part == 0) config_set_subjects(config, subjects);
 	const bool was_by_name = config_is_by_name(json_object_get(job->parts[part].info, "config"));
 	if (config_is_by_name(config) && !was_by_name)
@@ -52,7 +53,7 @@ static json_t *partition_changed_config(const struct station_job *job, unsigned 
 
 static bool partition_turns_to_ack(json_t *info, json_t *config)
 {
-	return reply_is(config, "retention", "interest") && !reply_is(info, "config.retention", "interest");
+	return json_field_is(config, "retention", "interest") && !json_field_is(info, "config.retention", "interest");
 }
 
 /* Returns true if the stream would remove stored messages as soon as it has this configuration. A server that does not
@@ -60,13 +61,13 @@ static bool partition_turns_to_ack(json_t *info, json_t *config)
 static bool partition_would_remove(json_t *info, json_t *config)
 {
 	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
-	int64_t now_ns = reply_time_ns(info, "ts"), first_ns = reply_time_ns(info, "state.first_ts");
+	int64_t now_ns = json_get_time_ns(info, "ts"), first_ns = json_get_time_ns(info, "state.first_ts");
 	const long long used[] = { now_ns && !time_is_ahead(first_ns, now_ns) ? now_ns - first_ns : INT64_MAX,
-		reply_number(info, "state.messages"), reply_number(info, "state.bytes") };
-	if (reply_number(info, "state.messages") == 0) return false;
+		json_get_number(info, "state.messages"), json_get_number(info, "state.bytes") };
+	if (json_get_number(info, "state.messages") == 0) return false;
 	for (size_t i = 0; i < COUNT_OF(limits); i++) {
-		long long limit = reply_number(config, limits[i]);
-		bool is_changed = limit != reply_number(json_object_get(info, "config"), limits[i]);
+		long long limit = json_get_number(config, limits[i]);
+		bool is_changed = limit != json_get_number(json_object_get(info, "config"), limits[i]);
 		if (is_changed && limit > 0 && used[i] > limit) return true;
 	}
 	return partition_turns_to_ack(info, config);
@@ -76,19 +77,19 @@ static bool partition_would_remove(json_t *info, json_t *config)
 static void partition_plan(struct station_job *job, unsigned part)
 {
 	struct job_part *p = &job->parts[part];
-	const char *station = reply_text(job->result, "station");
+	const char *station = json_get_text(job->result, "station");
 	json_decref(p->config);
 	p->config = partition_changed_config(job, part);
 	if (partition_turns_to_ack(p->info, p->config) &&
-		reply_number(p->info, "state.consumer_count") <= reply_number(p->info, "thebes_local_consumers"))
+		json_get_number(p->info, "state.consumer_count") <= json_get_number(p->info, "thebes_local_consumers"))
 		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
-	else if (!reply_flag(job->request, "accept_loss") && partition_would_remove(p->info, p->config))
+	else if (!json_get_flag(job->request, "accept_loss") && partition_would_remove(p->info, p->config))
 		job_fail(job, JS_STATION_LOSS, "%s", station);
-	else if (!reply_flag(job->request, "accept_loss") && !reply_field(p->config, "mirror") &&
+	else if (!json_get_flag(job->request, "accept_loss") && !json_get_field(p->config, "mirror") &&
 		 mirror_is_behind(p->info))
 		promotion_refuse(job);
-	else if (!reply_flag(job->request, "accept_loss") && !reply_field(p->config, "mirror") &&
-		 reply_number(p->info, "mirror.origin_delayed"))
+	else if (!json_get_flag(job->request, "accept_loss") && !json_get_field(p->config, "mirror") &&
+		 json_get_number(p->info, "mirror.origin_delayed"))
 		job_fail(job, JS_STATION_REQUEST,
 			"the origin of %s has delayed messages that are not due, and so not copied. To promote it all "
 			"the same, accept the loss (-y, or accept_loss)",
@@ -126,7 +127,7 @@ static void partition_updated(struct station_job *job, unsigned part, json_t *an
 		job_call_again(job, part, partition_read_again, "STREAM.INFO.%s", p->stream);
 	} else if (job_check(job, answer, "update")) {
 		job_count_change(job);
-		if (part == 0) reply_set(job->result, "config", json_incref(p->config));
+		if (part == 0) json_field_set(job->result, "config", json_incref(p->config));
 		job_check_batches(job, p->config, answer);
 	}
 }
@@ -135,8 +136,8 @@ static void partition_update(struct station_job *job, unsigned part)
 {
 	const struct job_part *p = &job->parts[part];
 	json_t *body = json_copy(p->config);
-	reply_set(body, JS_EXPECTED_CONFIG, json_incref(json_object_get(p->info, "config")));
-	if (reply_flag(job->request, "take_over")) reply_set(body, SOURCES_TAKE_OVER_KEY, json_true());
+	json_field_set(body, JS_EXPECTED_CONFIG, json_incref(json_object_get(p->info, "config")));
+	if (json_get_flag(job->request, "take_over")) json_field_set(body, SOURCES_TAKE_OVER_KEY, json_true());
 	job_call(job, part, body, partition_updated, "STREAM.UPDATE.%s", p->stream);
 }
 
@@ -160,7 +161,7 @@ static void partition_check_priorities(struct station_job *job, unsigned part)
 {
 	const struct job_part *p = &job->parts[part];
 	if (config_has_priorities(p->config) && !config_has_priorities(json_object_get(p->info, "config")) &&
-		reply_number(p->info, "state.consumer_count"))
+		json_get_number(p->info, "state.consumer_count"))
 		job_call_pages(job, part, "consumers", priority_consumers_listed, "CONSUMER.LIST.%s", p->stream);
 }
 
@@ -171,7 +172,7 @@ static void partitions_check_priorities(struct station_job *job)
 
 static void partitions_update(struct station_job *job)
 {
-	if (!reply_flag(job->request, "dry_run")) job_each(job, 0, job->part_count, partition_update);
+	if (!json_get_flag(job->request, "dry_run")) job_each(job, 0, job->part_count, partition_update);
 }
 
 job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions, mirrors_confirm,
@@ -183,10 +184,10 @@ static void partition_emptied(struct station_job *job, unsigned part, json_t *an
 {
 	if (!job_check(job, answer, "remove")) return;
 	job_count_change(job);
-	if (job->is_station) reply_set(answer, "station", json_incref(json_object_get(job->result, "station")));
-	reply_set(answer, "stream", json_string(job->parts[part].stream));
+	if (job->is_station) json_field_set(answer, "station", json_incref(json_object_get(job->result, "station")));
+	json_field_set(answer, "stream", json_string(job->parts[part].stream));
 	(void)json_array_insert(job->items, 0, answer);
-	reply_set(job->result, "partitions", json_incref(job->items));
+	json_field_set(job->result, "partitions", json_incref(job->items));
 }
 
 static void partition_deleted(struct station_job *job, unsigned part, json_t *answer)

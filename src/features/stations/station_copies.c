@@ -5,15 +5,15 @@
 
 static unsigned copy_partitions_before(const struct station_job *job)
 {
-	return (unsigned)reply_number(job->result, "previous_partitions");
+	return (unsigned)json_get_number(job->result, "previous_partitions");
 }
 
 /* Returns the number of the earlier partition that a mirror or source reads, or 0 for any other origin. */
 static unsigned source_partition(const struct station_job *job, json_t *source)
 {
-	const char *origin = reply_text(source, "name");
+	const char *origin = json_get_text(source, "name");
 	unsigned number = stream_partition_number(origin);
-	if (number == 0 || number > copy_partitions_before(job) || reply_field(source, "external")) return 0;
+	if (number == 0 || number > copy_partitions_before(job) || json_get_field(source, "external")) return 0;
 	return strcmp(origin, job->parts[number - 1].stream) == 0 ? number : 0;
 }
 
@@ -35,7 +35,8 @@ static json_t *copy_entry_of(struct station_job *job, const char *stream)
 	struct buf name = { 0 };
 	size_t at = 0;
 	station_name_external(&name, slice_of_str(stream), NULL);
-	while (at < json_array_size(job->items) && !reply_is(json_array_get(job->items, at), "station", buf_str(&name)))
+	while (at < json_array_size(job->items) &&
+		!json_field_is(json_array_get(job->items, at), "station", buf_str(&name)))
 		at++;
 	if (at == json_array_size(job->items))
 		(void)json_array_append_new(
@@ -46,16 +47,16 @@ static json_t *copy_entry_of(struct station_job *job, const char *stream)
 
 static void copy_note_stream(struct station_job *job, json_t *config)
 {
-	const char *stream = reply_text(config, "name");
+	const char *stream = json_get_text(config, "name");
 	json_t *mirror = json_object_get(config, "mirror"), *sources = json_object_get(config, "sources");
 	json_t *entry = NULL;
 	unsigned number = stream_partition_number(stream);
 	for (size_t i = 0; number > 0 && i < (mirror ? 1 : json_array_size(sources)); i++) {
 		json_t *source = mirror ? mirror : json_array_get(sources, i);
 		unsigned read = source_partition(job, source);
-		if (read == 0 || (mirror && read != number) || reply_field(source, "consumer")) continue;
+		if (read == 0 || (mirror && read != number) || json_get_field(source, "consumer")) continue;
 		if (!entry) entry = copy_entry_of(job, stream);
-		reply_set(json_object_get(entry, "origins"), reply_text(source, "name"), json_true());
+		json_field_set(json_object_get(entry, "origins"), json_get_text(source, "name"), json_true());
 	}
 	if (entry) (void)json_array_append(json_object_get(entry, "streams"), config);
 }
@@ -72,10 +73,10 @@ static void copies_listed(struct station_job *job, unsigned offset, json_t *answ
 {
 	json_t *infos = json_object_get(answer, "streams");
 	unsigned count = (unsigned)json_array_size(infos);
-	if (reply_field(answer, "error") && !reply_is_error(answer, JS_STATION_DENIED))
-		reply_set(job->result, "copies_unknown", json_true());
+	if (json_get_field(answer, "error") && !reply_is_error(answer, JS_STATION_DENIED))
+		json_field_set(job->result, "copies_unknown", json_true());
 	for (unsigned i = 0; i < count; i++) copy_note_stream(job, json_object_get(json_array_get(infos, i), "config"));
-	if (count > 0 && offset + count < reply_number(answer, "total")) copies_list_from(job, offset + count);
+	if (count > 0 && offset + count < json_get_number(answer, "total")) copies_list_from(job, offset + count);
 }
 
 /* With known partitions, a Memphis SDK completes a station that it has just created. */
@@ -93,21 +94,21 @@ static void copy_extended(struct station_job *job, unsigned item, json_t *answer
 {
 	json_t *error = json_object_get(answer, "error"), *further = json_object_get(answer, "lacking_copies");
 	if (!error && !further) return;
-	if (!reply_field(job->result, "lacking_copies")) reply_set(job->result, "lacking_copies", json_array());
-	json_t *lacking = reply_field(job->result, "lacking_copies");
+	if (!json_get_field(job->result, "lacking_copies")) json_field_set(job->result, "lacking_copies", json_array());
+	json_t *lacking = json_get_field(job->result, "lacking_copies");
 	(void)json_array_extend(lacking, further);
 	if (error)
 		(void)json_array_append_new(
 			lacking, json_pack("{s:s,s:O}", "station",
-					 reply_text(json_array_get(job->items, item), "station"), "error", error));
+					 json_get_text(json_array_get(job->items, item), "station"), "error", error));
 }
 
 /* A request of its own gives the mirror's new partitions their groups, and extends the copies of the mirror in turn. */
 static void copy_extend_mirror(struct station_job *job, unsigned item, json_t *mirror)
 {
 	json_t *body = json_pack("{s:s,s:{s:b,s:[s],s:o}}", "station",
-		reply_text(json_array_get(job->items, item), "station"), "origins", "mirror", true, "names",
-		reply_text(job->result, "station"), "source", source_for_new_partition(mirror));
+		json_get_text(json_array_get(job->items, item), "station"), "origins", "mirror", true, "names",
+		json_get_text(job->result, "station"), "source", source_for_new_partition(mirror));
 	(void)json_object_set(body, "timeout", json_object_get(job->request, "timeout"));
 	job_call(job, item, body, copy_extended, "THEBES.STATION.CREATE");
 }
@@ -128,7 +129,7 @@ static void copy_extend_sources(struct station_job *job, unsigned item, json_t *
 		unsigned read = source_partition(job, json_array_get(old, i)), step = copy_partitions_before(job);
 		for (unsigned number = read + step; read > 0 && number <= job->part_count; number += step) {
 			json_t *source = source_for_new_partition(json_array_get(old, i));
-			reply_set(source, "name", json_string(job->parts[number - 1].stream));
+			json_field_set(source, "name", json_string(job->parts[number - 1].stream));
 			if (!sources_have(sources, source)) (void)json_array_append(sources, source);
 			json_decref(source);
 		}
@@ -137,8 +138,8 @@ static void copy_extend_sources(struct station_job *job, unsigned item, json_t *
 		json_decref(body);
 		return;
 	}
-	reply_set(body, JS_EXPECTED_CONFIG, json_incref(config));
-	job_call(job, item, body, copy_extended, "STREAM.UPDATE.%s", reply_text(config, "name"));
+	json_field_set(body, JS_EXPECTED_CONFIG, json_incref(config));
+	job_call(job, item, body, copy_extended, "STREAM.UPDATE.%s", json_get_text(config, "name"));
 }
 
 static void copy_extend(struct station_job *job, unsigned item)
@@ -157,22 +158,23 @@ void copies_extend(struct station_job *job) { job_each(job, 0, json_array_size(j
 
 static void further_origin_found(struct station_job *job, unsigned item, json_t *answer)
 {
-	const char *station = reply_text(job->result, "station");
+	const char *station = json_get_text(job->result, "station");
 	(void)item;
-	if (reply_field(answer, "config"))
+	if (json_get_field(answer, "config"))
 		job_fail(job, JS_STATION_REQUEST,
 			"%s does not mirror the partition %s of its origin. To promote it all the same, accept the "
 			"loss "
 			"(-y, or accept_loss)",
-			station, reply_text(answer, "config.name"));
+			station, json_get_text(answer, "config.name"));
 }
 
 void mirror_check_partitions(struct station_job *job)
 {
-	json_t *mirror = reply_field(job->parts[job->part_count - 1].info, "config.mirror");
-	const char *origin = reply_text(mirror, "name"), *dollar = strrchr(origin, '$');
-	if (!reply_flag(job->request, "promote") || reply_flag(job->request, "accept_loss") || !job->is_station) return;
-	if (dollar && !reply_field(mirror, "external") && stream_partition_number(origin) == job->part_count)
+	json_t *mirror = json_get_field(job->parts[job->part_count - 1].info, "config.mirror");
+	const char *origin = json_get_text(mirror, "name"), *dollar = strrchr(origin, '$');
+	if (!json_get_flag(job->request, "promote") || json_get_flag(job->request, "accept_loss") || !job->is_station)
+		return;
+	if (dollar && !json_get_field(mirror, "external") && stream_partition_number(origin) == job->part_count)
 		job_call(job, 0, NULL, further_origin_found, "STREAM.INFO.%.*s$%u", (int)(dollar - origin), origin,
 			job->part_count + 1);
 }

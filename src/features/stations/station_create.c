@@ -10,12 +10,12 @@
 
 static unsigned partitions_wanted(const struct station_job *job)
 {
-	return (unsigned)u64_max((uint64_t)reply_number(job->request, "partitions"), 1);
+	return (unsigned)u64_max((uint64_t)json_get_number(job->request, "partitions"), 1);
 }
 
 static unsigned partitions_before(const struct station_job *job)
 {
-	return (unsigned)reply_number(job->result, "previous_partitions");
+	return (unsigned)json_get_number(job->result, "previous_partitions");
 }
 
 static bool station_grows(const struct station_job *job)
@@ -50,12 +50,12 @@ static void extent_find(struct station_job *job)
 static void extent_found(struct station_job *job, unsigned item, json_t *answer)
 {
 	(void)item;
-	bool is_found = !reply_field(answer, "error");
+	bool is_found = !json_get_field(answer, "error");
 	if (is_found) job_add_partition(job, job->part_count + 1, answer);
-	if (reply_number(answer, "state.last_seq") || reply_number(answer, "state.consumer_count"))
-		reply_set(job->result, "was_used", json_true());
+	if (json_get_number(answer, "state.last_seq") || json_get_number(answer, "state.consumer_count"))
+		json_field_set(job->result, "was_used", json_true());
 	job->has_last_partition =
-		reply_is_error(answer, JS_STREAM_NOT_FOUND) && !reply_field(answer, "later_partition");
+		reply_is_error(answer, JS_STREAM_NOT_FOUND) && !json_get_field(answer, "later_partition");
 	if (is_found && job->part_count < STATION_PARTITIONS_MAX)
 		extent_find(job);
 	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND) && job->part_count < partitions_wanted(job))
@@ -64,8 +64,8 @@ static void extent_found(struct station_job *job, unsigned item, json_t *answer)
 
 static void extent_begin(struct station_job *job)
 {
-	const char *problem = station_name_problem(slice_of_str(reply_text(job->request, "station")));
-	unsigned known = (unsigned)reply_number(job->request, "known_partitions");
+	const char *problem = station_name_problem(slice_of_str(json_get_text(job->request, "station")));
+	unsigned known = (unsigned)json_get_number(job->request, "known_partitions");
 	if (problem)
 		job_fail(job, JS_STATION_REQUEST, "%s", problem);
 	else if (!known)
@@ -78,9 +78,9 @@ static void extent_end(struct station_job *job)
 	struct buf name = { 0 }, external = { 0 };
 	job_partition_name(&name, job, 0);
 	station_name_external(&external, buf_slice(&name), NULL);
-	reply_set(job->result, "station", json_string(buf_str(&external)));
-	reply_set(job->result, "previous_partitions", json_integer(job->part_count));
-	reply_set(
+	json_field_set(job->result, "station", json_string(buf_str(&external)));
+	json_field_set(job->result, "previous_partitions", json_integer(job->part_count));
+	json_field_set(
 		job->result, "partitions", json_integer((json_int_t)u64_max(job->part_count, partitions_wanted(job))));
 	while (job->part_count < partitions_wanted(job)) job_add_partition(job, job->part_count + 1, NULL);
 	buf_deinit(&name);
@@ -91,7 +91,8 @@ static void extent_end(struct station_job *job)
 
 static json_t *config_default(const struct station_job *job)
 {
-	const struct station_options o = { .name = slice_of_str(reply_text(job->request, "station")), .partition = 1 };
+	const struct station_options o = { .name = slice_of_str(json_get_text(job->request, "station")),
+		.partition = 1 };
 	struct stream_config c;
 	struct js_error e;
 	struct buf text = { 0 };
@@ -110,8 +111,8 @@ static json_t *partition_config(const struct station_job *job, unsigned part, un
 	const char *stream = job->parts[part].stream;
 	json_t *config = json_deep_copy(job->model), *subjects = json_pack("[o]", json_sprintf("%s.>", stream));
 	if (part == with_subjects) (void)json_array_extend(subjects, json_object_get(job->request, "subjects"));
-	reply_set(config, "name", json_string(stream));
-	reply_set(config, "subjects", subjects);
+	json_field_set(config, "name", json_string(stream));
+	json_field_set(config, "subjects", subjects);
 	config_set_origins(config, job, part, partitions_wanted(job));
 	if (config_is_by_name(json_object_get(job->parts[part].info, "config"))) /* kept, so its subject must be too */
 		config_set_metadata(config, BY_NAME_KEY, "on");
@@ -124,14 +125,14 @@ static json_t *partition_config(const struct station_job *job, unsigned part, un
 
 static bool request_has_replicas(const struct station_job *job)
 {
-	return reply_field(job->request, "config.num_replicas") != NULL;
+	return json_get_field(job->request, "config.num_replicas") != NULL;
 }
 
 /* A station that exists keeps its replicas, so that a request can be repeated after the default has changed. */
 static void model_choose_replicas(struct station_job *job)
 {
-	long long present = reply_number(job->parts[0].info, "config.num_replicas");
-	reply_set(job->model, "num_replicas", json_integer(present ? present : job->default_replicas));
+	long long present = json_get_number(job->parts[0].info, "config.num_replicas");
+	json_field_set(job->model, "num_replicas", json_integer(present ? present : job->default_replicas));
 }
 
 static job_item_step partition_create;
@@ -140,17 +141,17 @@ static void partition_compared(struct station_job *job, unsigned part, json_t *a
 {
 	/* A station that its user cannot see may be older than the default. */
 	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS) && part == 0 && !job->parts[0].info &&
-		!request_has_replicas(job) && reply_number(job->model, "num_replicas") > 1) {
-		reply_set(job->model, "num_replicas", json_integer(1));
+		!request_has_replicas(job) && json_get_number(job->model, "num_replicas") > 1) {
+		json_field_set(job->model, "num_replicas", json_integer(1));
 		partition_create(job, part);
 		return;
 	}
 	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
-		reply_set(json_object_get(answer, "error"), "description",
-			json_sprintf(
-				"station %s already exists with other settings", reply_text(job->request, "station")));
+		json_field_set(json_object_get(answer, "error"), "description",
+			json_sprintf("station %s already exists with other settings",
+				json_get_text(job->request, "station")));
 	if (!job_check(job, answer, "create")) return;
-	reply_set(job->result, "last_partition", json_incref(answer));
+	json_field_set(job->result, "last_partition", json_incref(answer));
 	job_check_batches(job, job->model, answer);
 }
 
@@ -182,14 +183,14 @@ static void partitions_create(struct station_job *job)
 	job->model = config ? json_deep_copy(config) : config_default(job);
 	if (!request_has_replicas(job)) model_choose_replicas(job);
 	/* A growth by name can be repeated with the same request, which names no setting. */
-	const bool repeats_growth = partitions_wanted(job) > 1 && !reply_flag(job->request, "compare") &&
-				    config_is_by_name(reply_field(job->parts[0].info, "config"));
+	const bool repeats_growth = partitions_wanted(job) > 1 && !json_get_flag(job->request, "compare") &&
+				    config_is_by_name(json_get_field(job->parts[0].info, "config"));
 	const bool resumes_growth = (ready_count_is_stale(job) || repeats_growth) && job->parts[0].info;
 	if (resumes_growth)
-		reply_set(job->result, "last_partition", json_incref(job->parts[partitions_before(job) - 1].info));
+		json_field_set(job->result, "last_partition", json_incref(job->parts[partitions_before(job) - 1].info));
 	if (!station_grows(job) && !resumes_growth)
 		job_each(job, 0, partitions_wanted(job), partition_create);
-	else if (reply_flag(job->request, "compare"))
+	else if (json_get_flag(job->request, "compare"))
 		job_each(job, 0, partitions_before(job), partition_create);
 }
 
@@ -212,8 +213,9 @@ static bool filter_move(json_t *filter, const char *from, const char *to)
 
 json_t *group_config_for_partition(json_t *consumer, const char *stream)
 {
-	const char *name = reply_text(consumer, "config.durable_name"), *from = reply_text(consumer, "stream_name");
-	if (!*name || strstr(name, GUARD_SUFFIX) || *reply_text(consumer, "config.deliver_subject")) return NULL;
+	const char *name = json_get_text(consumer, "config.durable_name"),
+		   *from = json_get_text(consumer, "stream_name");
+	if (!*name || strstr(name, GUARD_SUFFIX) || *json_get_text(consumer, "config.deliver_subject")) return NULL;
 	if (slice_has_prefix(slice_of_str(name), SLICE("flow~"))) return NULL; /* the flow creates its own */
 	json_t *config = json_deep_copy(json_object_get(consumer, "config"));
 	json_t *filters = json_object_get(config, "filter_subjects");
@@ -234,15 +236,15 @@ static void group_copied(struct station_job *job, unsigned item, json_t *answer)
 	json_t *error = json_object_get(answer, "error"), *copy = json_array_get(job->items, item);
 	if (!error || reply_is_error(answer, JS_CONSUMER_EXISTS) || reply_is_error(answer, JS_CONSUMER_NAME_EXISTS))
 		return;
-	if (!reply_field(job->result, "lacking_groups")) reply_set(job->result, "lacking_groups", json_array());
-	reply_set(copy, "error", json_incref(error));
-	(void)json_array_append(reply_field(job->result, "lacking_groups"), copy);
+	if (!json_get_field(job->result, "lacking_groups")) json_field_set(job->result, "lacking_groups", json_array());
+	json_field_set(copy, "error", json_incref(error));
+	(void)json_array_append(json_get_field(job->result, "lacking_groups"), copy);
 	if (!reply_is_error(answer, JS_STATION_DENIED)) (void)job_check(job, answer, "groups");
 }
 
 static void group_copy(struct station_job *job, const char *stream, json_t *consumer)
 {
-	const char *name = reply_text(consumer, "config.durable_name");
+	const char *name = json_get_text(consumer, "config.durable_name");
 	json_t *config = group_config_for_partition(consumer, stream);
 	if (!config) return;
 	consumer_write(job, (unsigned)json_array_size(job->items), stream, name, config, NULL, group_copied);
@@ -259,14 +261,14 @@ static void partition_complete(struct station_job *job, unsigned part)
 static void groups_listed(struct station_job *job, unsigned part, json_t *answer)
 {
 	if (reply_is_error(answer, JS_STATION_DENIED))
-		reply_set(job->result, "groups_denied", json_true());
+		json_field_set(job->result, "groups_denied", json_true());
 	else if (job_check(job, answer, "list"))
 		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
 }
 
 static void groups_list(struct station_job *job)
 {
-	if ((station_grows(job) || job->only_grows) && reply_number(job->parts[0].info, "state.consumer_count") > 0)
+	if ((station_grows(job) || job->only_grows) && json_get_number(job->parts[0].info, "state.consumer_count") > 0)
 		job_call_pages(job, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", job->parts[0].stream);
 }
 
@@ -277,17 +279,17 @@ static void partition_added(struct station_job *job, unsigned part, json_t *answ
 {
 	if (!job->parts[0].info && reply_is_error(answer, JS_STREAM_NAME_EXISTS)) return;
 	if (!job_check(job, answer, "grow")) {
-		reply_set(job->result, "stream", json_string(job->parts[part].stream));
+		json_field_set(job->result, "stream", json_string(job->parts[part].stream));
 		return;
 	}
 	job_count_change(job);
-	reply_set(job->result, "last_partition", json_incref(answer));
+	json_field_set(job->result, "last_partition", json_incref(answer));
 	const size_t copies_before = json_array_size(job->items);
 	partition_complete(job, part);
 	/* The command line would otherwise advise to create a first group. */
-	if (reply_field(answer, "state"))
-		reply_set(reply_field(answer, "state"), "consumer_count",
-			json_integer(reply_number(answer, "state.consumer_count") +
+	if (json_get_field(answer, "state"))
+		json_field_set(json_get_field(answer, "state"), "consumer_count",
+			json_integer(json_get_number(answer, "state.consumer_count") +
 				     (json_int_t)(json_array_size(job->items) - copies_before)));
 }
 
@@ -307,7 +309,7 @@ static void partitions_add(struct station_job *job)
 		job_fail(job, JS_STATION_REQUEST, "\"known_partitions\" needs \"config\"");
 		return;
 	}
-	if (reply_field(first, "config.mirror") && !reply_flag(job->request, "origins.mirror")) {
+	if (json_get_field(first, "config.mirror") && !json_get_flag(job->request, "origins.mirror")) {
 		job_fail(job, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
 		return;
 	}
@@ -339,7 +341,7 @@ static void ready_groups_list(struct station_job *job)
 
 static void ready_groups_complete(struct station_job *job)
 {
-	if (ready_count_is_stale(job) && !reply_field(job->result, "lacking_groups"))
+	if (ready_count_is_stale(job) && !json_get_field(job->result, "lacking_groups"))
 		job_each(job, config_ready_partitions(first_config(job)), job->part_count, partition_complete);
 }
 
@@ -349,7 +351,7 @@ static void ready_count_write(struct station_job *job, json_t *expected)
 {
 	json_t *body = json_deep_copy(expected);
 	config_set_ready_partitions(body, job->part_count);
-	reply_set(body, JS_EXPECTED_CONFIG, json_incref(expected));
+	json_field_set(body, JS_EXPECTED_CONFIG, json_incref(expected));
 	job_call(job, 0, body, ready_count_written, "STREAM.UPDATE.%s", job->parts[0].stream);
 }
 
@@ -377,9 +379,9 @@ static void ready_count_update(struct station_job *job)
 	if (!ready_count_is_stale(job)) return;
 	const unsigned ready = config_ready_partitions(first_config(job));
 	const bool may_lack_groups =
-		reply_field(job->result, "lacking_groups") || reply_flag(job->result, "groups_denied");
+		json_get_field(job->result, "lacking_groups") || json_get_flag(job->result, "groups_denied");
 	if (ready < job->part_count && may_lack_groups)
-		reply_set(job->result, "by_name_partitions", json_integer(ready));
+		json_field_set(job->result, "by_name_partitions", json_integer(ready));
 	else if (ready > job->part_count && job->has_last_partition)
 		ready_count_write(job, first_config(job));
 	else
@@ -391,7 +393,8 @@ static void ready_count_update(struct station_job *job)
 static void growth_check(struct station_job *job)
 {
 	job->only_grows = true;
-	if (partitions_before(job) == 0) job_fail(job, JS_STATION_NOT_FOUND, "%s", reply_text(job->request, "station"));
+	if (partitions_before(job) == 0)
+		job_fail(job, JS_STATION_NOT_FOUND, "%s", json_get_text(job->request, "station"));
 }
 
 job_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,

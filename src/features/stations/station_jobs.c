@@ -16,7 +16,7 @@ static const enum job_state listed_states[] = { JOB_RUNNING, JOB_RETRYING, JOB_W
 
 static bool state_is_wanted(const struct station_job *job, enum job_state state)
 {
-	return !reply_field(job->request, "state") || reply_is(job->request, "state", job_state_name(state));
+	return !json_get_field(job->request, "state") || json_field_is(job->request, "state", job_state_name(state));
 }
 
 /* ---- the request ---- */
@@ -41,17 +41,19 @@ static bool jobs_parse_cursor(struct station_job *job, const char *text)
 
 static void jobs_check_request(struct station_job *job)
 {
-	const char *cursor = reply_text(job->request, "cursor");
-	if (reply_field(job->request, "state") && job_state_of_name(reply_slice(job->request, "state")) == JOB_GONE)
+	const char *cursor = json_get_text(job->request, "cursor");
+	if (json_get_field(job->request, "state") &&
+		job_state_of_name(json_get_slice(job->request, "state")) == JOB_GONE)
 		job_fail(job, JS_STATION_REQUEST, "state must be delayed, waiting, running, retrying or dead");
 	if (*cursor && !jobs_parse_cursor(job, cursor)) job_fail(job, JS_STATION_REQUEST, PAGE_CURSOR_PROBLEM);
-	job->page.limit = reply_count(job->request, "limit") ? reply_count(job->request, "limit") : JOBS_PAGE_DEFAULT;
+	job->page.limit =
+		json_get_count(job->request, "limit") ? json_get_count(job->request, "limit") : JOBS_PAGE_DEFAULT;
 }
 
 /* A user who may only write to the station can list its delayed jobs. */
 static void jobs_list_groups(struct station_job *job)
 {
-	if (reply_field(job->request, "group") || !reply_is(job->request, "state", job_state_name(JOB_DELAYED)))
+	if (json_get_field(job->request, "group") || !json_field_is(job->request, "state", job_state_name(JOB_DELAYED)))
 		parts_list_groups(job);
 }
 
@@ -59,21 +61,21 @@ static bool parts_have_consumer(const struct station_job *job, const char *name)
 {
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++)
 		for (size_t i = 0; i < json_array_size(p->consumers); i++)
-			if (reply_is(json_array_get(p->consumers, i), "name", name)) return true;
+			if (json_field_is(json_array_get(p->consumers, i), "name", name)) return true;
 	return false;
 }
 
 /* As everywhere, a consumer with exactly the group's name wins. */
 static void jobs_find_group(struct station_job *job)
 {
-	const char *group = reply_text(job->request, "group");
-	if (!reply_field(job->request, "group")) return;
+	const char *group = json_get_text(job->request, "group");
+	if (!json_get_field(job->request, "group")) return;
 	if (parts_have_consumer(job, group))
 		buf_append_str(&job->consumer, group);
 	else if (!station_name_problem(slice_of_str(group)))
 		station_name_internal(&job->consumer, slice_of_str(group), 0);
 	if (job->consumer.n && parts_have_consumer(job, buf_str(&job->consumer))) return;
-	if (reply_flag(job->result, "partial"))
+	if (json_get_flag(job->result, "partial"))
 		job_fail_unavailable(job); /* the group may be there */
 	else
 		job_fail(job, JS_GROUP_NOT_FOUND, "%.150s", group);
@@ -83,10 +85,10 @@ static void jobs_find_group(struct station_job *job)
 
 static int section_compare(json_t *a, json_t *b)
 {
-	const int by_name = strcmp(reply_text(a, "consumer"), reply_text(b, "consumer"));
-	if (reply_number(a, "rank") != reply_number(b, "rank"))
-		return (int)(reply_number(a, "rank") - reply_number(b, "rank"));
-	return by_name ? by_name : (int)(reply_number(a, "partition") - reply_number(b, "partition"));
+	const int by_name = strcmp(json_get_text(a, "consumer"), json_get_text(b, "consumer"));
+	if (json_get_number(a, "rank") != json_get_number(b, "rank"))
+		return (int)(json_get_number(a, "rank") - json_get_number(b, "rank"));
+	return by_name ? by_name : (int)(json_get_number(a, "partition") - json_get_number(b, "partition"));
 }
 
 static int section_compare_at(const void *a, const void *b)
@@ -99,25 +101,26 @@ static void section_add(struct station_job *job, size_t rank, unsigned part, con
 	json_t *section = json_pack("{s:i,s:s,s:i,s:i}", "rank", (int)rank, "consumer", consumer, "partition",
 		(int)stream_partition_number(job->parts[part].stream), "part", (int)part);
 	const int order = job->model ? section_compare(section, job->model) : 1;
-	if (order == 0) reply_set(section, "from", json_integer((json_int_t)job->page.from));
+	if (order == 0) json_field_set(section, "from", json_integer((json_int_t)job->page.from));
 	if (order >= 0) (void)json_array_append(job->items, section);
 	json_decref(section);
 }
 
 static bool counts_may_have(json_t *counts, enum job_state state, long long besides)
 {
-	return !reply_field(counts, job_state_name(state)) || reply_number(counts, job_state_name(state)) > besides;
+	return !json_get_field(counts, job_state_name(state)) ||
+	       json_get_number(counts, job_state_name(state)) > besides;
 }
 
 /* Adds the sections of a consumer. `counts` has its jobs. */
 static void consumer_add_sections(struct station_job *job, unsigned part, json_t *info, json_t *counts)
 {
-	const long long letters = reply_number(info, "num_dead_letters") - reply_number(info, "num_resent");
+	const long long letters = json_get_number(info, "num_dead_letters") - json_get_number(info, "num_resent");
 	for (size_t rank = 0; rank < COUNT_OF(listed_states); rank++) {
 		const enum job_state state = listed_states[rank];
 		if (state != JOB_DELAYED && state_is_wanted(job, state) &&
 			counts_may_have(counts, state, state == JOB_DEAD ? letters : 0))
-			section_add(job, rank, part, reply_text(info, "name"));
+			section_add(job, rank, part, json_get_text(info, "name"));
 	}
 }
 
@@ -129,7 +132,7 @@ static json_t *part_add_sections(struct station_job *job, unsigned part)
 	bool has_group = false;
 	for (size_t i = 0; i < json_array_size(p->consumers); i++) {
 		json_t *info = json_array_get(p->consumers, i);
-		if (job->consumer.n ? !reply_is(info, "name", buf_str(&job->consumer))
+		if (job->consumer.n ? !json_field_is(info, "name", buf_str(&job->consumer))
 				    : !consumer_has_jobs_of_station(info))
 			continue;
 		json_t *own = job_counts_of_consumer(info);
@@ -141,8 +144,8 @@ static json_t *part_add_sections(struct station_job *job, unsigned part)
 
 	for (size_t rank = 0; counts && rank < COUNT_OF(listed_states); rank++) {
 		const enum job_state state = listed_states[rank];
-		const bool is_of_stream = (state == JOB_DELAYED && reply_field(p->info, "state.scheduled")) ||
-					  (state == JOB_DEAD && reply_field(p->info, "state.num_dead_letters")) ||
+		const bool is_of_stream = (state == JOB_DELAYED && json_get_field(p->info, "state.scheduled")) ||
+					  (state == JOB_DEAD && json_get_field(p->info, "state.num_dead_letters")) ||
 					  (state == JOB_WAITING && !has_group);
 		if (is_of_stream && state_is_wanted(job, state) && counts_may_have(counts, state, 0))
 			section_add(job, rank, part, "");
@@ -174,29 +177,29 @@ static void jobs_find_sections(struct station_job *job)
 	sections_sort(job);
 	json_t *counts = json_object_get(sum, "jobs");
 	for (enum job_state state = 0; state < JOB_GONE; state++)
-		if (state_is_wanted(job, state)) job->page.total += reply_count(counts, job_state_name(state));
-	reply_set(job->result, "total", json_integer((json_int_t)job->page.total));
-	reply_set(job->result, "counts", counts ? json_incref(counts) : json_object());
-	reply_set(job->result, "jobs", json_array());
+		if (state_is_wanted(job, state)) job->page.total += json_get_count(counts, job_state_name(state));
+	json_field_set(job->result, "total", json_integer((json_int_t)job->page.total));
+	json_field_set(job->result, "counts", counts ? json_incref(counts) : json_object());
+	json_field_set(job->result, "jobs", json_array());
 	json_decref(sum);
 }
 
 /* ---- the page ---- */
 
-static enum job_state section_state(json_t *section) { return listed_states[reply_number(section, "rank")]; }
+static enum job_state section_state(json_t *section) { return listed_states[json_get_number(section, "rank")]; }
 
 /* Appends a job with its state and place, and returns it. */
 static json_t *section_add_job(struct station_job *job, json_t *section, json_t *entry, const char *consumer)
 {
 	json_t *row = json_pack("{s:s,s:o,s:I}", "state", job_state_name(section_state(section)), "ref",
-		json_sprintf("%lld:%lld", reply_number(section, "partition"), reply_number(entry, "seq")), "seq",
-		(json_int_t)reply_number(entry, "seq"));
+		json_sprintf("%lld:%lld", json_get_number(section, "partition"), json_get_number(entry, "seq")), "seq",
+		(json_int_t)json_get_number(entry, "seq"));
 	struct buf group = { 0 };
 	consumer_group_print_name(&group, slice_of_str(consumer));
-	if (*consumer) reply_set(row, "group", json_string(buf_str(&group)));
+	if (*consumer) json_field_set(row, "group", json_string(buf_str(&group)));
 	buf_deinit(&group);
 	partition_entry_append(
-		json_object_get(job->result, "jobs"), job->parts[reply_number(section, "part")].stream, row);
+		json_object_get(job->result, "jobs"), job->parts[json_get_number(section, "part")].stream, row);
 	json_decref(row);
 	job->page.count++;
 	return row;
@@ -204,10 +207,11 @@ static json_t *section_add_job(struct station_job *job, json_t *section, json_t 
 
 static void section_add_dead_letter(struct station_job *job, json_t *section, json_t *letter)
 {
-	json_t *row = section_add_job(job, section, letter, reply_text(letter, "group"));
+	json_t *row = section_add_job(job, section, letter, json_get_text(letter, "group"));
 	members_copy(row, letter, (const char *const[]) { "deliveries", NULL });
-	if (*reply_text(letter, "reason")) (void)json_object_set(row, "last_error", reply_field(letter, "reason"));
-	reply_set(row, "dead_letter", json_object());
+	if (*json_get_text(letter, "reason"))
+		(void)json_object_set(row, "last_error", json_get_field(letter, "reason"));
+	json_field_set(row, "dead_letter", json_object());
 	members_copy(
 		json_object_get(row, "dead_letter"), letter, (const char *const[]) { "id", "cause", "time", NULL });
 }
@@ -218,14 +222,15 @@ static void section_add_answer(struct station_job *job, json_t *section, json_t 
 	json_t *schedules = json_object_get(answer, "schedules");
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
 		json_t *entry = json_array_get(jobs, i);
-		(void)json_object_update(section_add_job(job, section, entry, reply_text(section, "consumer")), entry);
+		(void)json_object_update(
+			section_add_job(job, section, entry, json_get_text(section, "consumer")), entry);
 	}
 	for (size_t i = 0; i < json_array_size(letters); i++)
-		if (!reply_field(json_array_get(letters, i), "resent"))
+		if (!json_get_field(json_array_get(letters, i), "resent"))
 			section_add_dead_letter(job, section, json_array_get(letters, i));
 	for (size_t i = 0; i < json_array_size(schedules); i++) {
 		json_t *entry = json_array_get(schedules, i);
-		if (reply_is(entry, "kind", "delayed"))
+		if (json_field_is(entry, "kind", "delayed"))
 			members_copy(section_add_job(job, section, entry, ""), entry,
 				(const char *const[]) { "stored", "due", NULL });
 	}
@@ -237,18 +242,18 @@ static void section_call(struct station_job *job, unsigned item)
 {
 	json_t *section = json_array_get(job->items, item);
 	const enum job_state state = section_state(section);
-	const char *stream = job->parts[reply_number(section, "part")].stream;
-	const char *consumer = reply_text(section, "consumer");
-	json_t *body = json_pack("{s:I,s:I}", "from", (json_int_t)reply_number(section, "from"), "limit",
+	const char *stream = job->parts[json_get_number(section, "part")].stream;
+	const char *consumer = json_get_text(section, "consumer");
+	json_t *body = json_pack("{s:I,s:I}", "from", (json_int_t)json_get_number(section, "from"), "limit",
 		(json_int_t)(job->page.limit - job->page.count));
 	if (state == JOB_DELAYED) {
 		job_call(job, item, body, section_answered, "THEBES.SCHEDULE.LIST.%s", stream);
 	} else if (state == JOB_DEAD && !*consumer) {
-		if (job->consumer.n) reply_set(body, "group", json_string(buf_str(&job->consumer)));
+		if (job->consumer.n) json_field_set(body, "group", json_string(buf_str(&job->consumer)));
 		job_call(job, item, body, section_answered, "DLS.LIST.%s", stream);
 	} else {
-		reply_set(body, "state", json_string(job_state_name(state)));
-		reply_set(body, "consumer", json_string(consumer));
+		json_field_set(body, "state", json_string(job_state_name(state)));
+		json_field_set(body, "consumer", json_string(consumer));
 		job_call(job, item, body, section_answered, "THEBES.JOB.LIST.%s", stream);
 	}
 }
@@ -257,7 +262,8 @@ static void section_call(struct station_job *job, unsigned item)
 static void jobs_continue(struct station_job *job, unsigned item)
 {
 	json_t *section;
-	while ((section = json_array_get(job->items, item)) && job->parts[reply_number(section, "part")].is_unavailable)
+	while ((section = json_array_get(job->items, item)) &&
+		job->parts[json_get_number(section, "part")].is_unavailable)
 		item++;
 	if (section && job->page.count < job->page.limit && job->page_call_count++ < JOBS_CALLS_MAX) {
 		section_call(job, item);
@@ -265,17 +271,17 @@ static void jobs_continue(struct station_job *job, unsigned item)
 	}
 	if (section)
 		buf_printf(&job->page.next, "%s:%lld:%lld:%s", job_state_name(section_state(section)),
-			reply_number(section, "partition"), reply_number(section, "from"),
-			reply_text(section, "consumer"));
-	reply_set(job->result, "next", page_next_new(&job->page));
+			json_get_number(section, "partition"), json_get_number(section, "from"),
+			json_get_text(section, "consumer"));
+	json_field_set(job->result, "next", page_next_new(&job->page));
 }
 
 static void section_answered(struct station_job *job, unsigned item, json_t *answer)
 {
 	json_t *section = json_array_get(job->items, item);
-	const unsigned part = (unsigned)reply_number(section, "part");
+	const unsigned part = (unsigned)json_get_number(section, "part");
 	const bool is_gone = reply_is_error(answer, JS_CONSUMER_NOT_FOUND);
-	if (reply_is(answer, "type", "io.nats.jetstream.api.v1.system_response") && !answer_is_outage(answer)) {
+	if (json_field_is(answer, "type", "io.nats.jetstream.api.v1.system_response") && !answer_is_outage(answer)) {
 		job_fail(job, JS_STATION_REQUEST,
 			"the leader of stream %s needs a later version of Thebes to list jobs",
 			job->parts[part].stream);
@@ -283,8 +289,8 @@ static void section_answered(struct station_job *job, unsigned item, json_t *ans
 	}
 	if (!is_gone && !job_tolerate_outage(job, part, answer) && !job_check(job, answer, "jobs")) return;
 	section_add_answer(job, section, answer);
-	reply_set(section, "from", json_integer(reply_number(answer, "next")));
-	jobs_continue(job, reply_number(answer, "next") ? item : item + 1);
+	json_field_set(section, "from", json_integer(json_get_number(answer, "next")));
+	jobs_continue(job, json_get_number(answer, "next") ? item : item + 1);
 }
 
 static void jobs_read_page(struct station_job *job) { jobs_continue(job, 0); }

@@ -43,7 +43,7 @@ void subjects_remove_name(json_t *subjects, const char *stream)
 
 void config_settle_name(json_t *config, bool was_by_name)
 {
-	const char *stream = reply_text(config, "name");
+	const char *stream = json_get_text(config, "name");
 	json_t *subjects = json_object_get(config, "subjects");
 	const bool is_first = stream_partition_number(stream) == 1, has_name = is_first && config_is_by_name(config);
 	if (!has_name) config_set_ready_partitions(config, 0);
@@ -83,7 +83,7 @@ static void name_consumers_listed(struct station_job *job, unsigned part, json_t
 			job_fail(job, JS_BY_NAME,
 				"the consumer %.80s of %.80s filters by the station's name, and would get no further "
 				"message: remove its filter first",
-				reply_text(json_array_get(consumers, i), "name"), job->parts[part].stream);
+				json_get_text(json_array_get(consumers, i), "name"), job->parts[part].stream);
 }
 
 void name_check_consumers(struct station_job *job)

@@ -24,16 +24,16 @@ bool origins_settings_add(struct settings *s, json_t *request)
 			s, "give either %s or %s", settings_name(s, "origin_domain"), settings_name(s, "origin_api"));
 	json_t *source = json_object();
 	json_t *api = settings_have(s, "origin_domain")
-			      ? json_sprintf("$JS.%s.API", reply_text(s->given, "origin_domain"))
+			      ? json_sprintf("$JS.%s.API", json_get_text(s->given, "origin_domain"))
 			      : json_incref(json_object_get(s->given, "origin_api"));
-	if (api) reply_set(source, "external", json_pack("{s:o}", "api", api));
+	if (api) json_field_set(source, "external", json_pack("{s:o}", "api", api));
 	(void)json_object_set(source, "filter_subject", json_object_get(s->given, "origin_filter"));
 	(void)json_object_set(source, "opt_start_seq", json_object_get(s->given, "origin_seq"));
 	json_t *names = is_mirror ? json_pack("[O]", json_object_get(s->given, "mirror"))
 				  : json_incref(json_object_get(s->given, "sources"));
-	reply_set(
+	json_field_set(
 		request, "origins", json_pack("{s:b,s:o,s:o}", "mirror", is_mirror, "names", names, "source", source));
-	return api || !reply_field(s->given, "origin_domain") ||
+	return api || !json_get_field(s->given, "origin_domain") ||
 	       settings_refuse(s, "%s is not UTF-8", settings_name(s, "origin_domain"));
 }
 
@@ -70,7 +70,7 @@ static void origins_listed(struct station_job *job, unsigned item, json_t *answe
 		if (!name || !origin_add_streams(streams, name, existing))
 			job_fail(job, JS_STATION_NOT_FOUND, "%s", name ? name : "");
 	}
-	reply_set(origins, "streams", streams);
+	json_field_set(origins, "streams", streams);
 	json_decref(existing);
 }
 
@@ -78,7 +78,7 @@ static void origins_listed(struct station_job *job, unsigned item, json_t *answe
 void origins_find(struct station_job *job)
 {
 	json_t *origins = json_object_get(job->request, "origins");
-	if (reply_field(origins, "source.external"))
+	if (json_get_field(origins, "source.external"))
 		(void)json_object_set(origins, "streams", json_object_get(origins, "names"));
 	else if (origins)
 		job_call_pages(job, 0, "streams", origins_listed, "STREAM.NAMES");
@@ -86,19 +86,19 @@ void origins_find(struct station_job *job)
 
 void origins_set_partitions(struct station_job *job)
 {
-	json_int_t count = (json_int_t)json_array_size(reply_field(job->request, "origins.streams"));
-	if (!reply_flag(job->request, "origins.mirror")) return;
-	if (count == 0 || count > STATION_PARTITIONS_MAX || reply_number(job->request, "partitions") > count)
+	json_int_t count = (json_int_t)json_array_size(json_get_field(job->request, "origins.streams"));
+	if (!json_get_flag(job->request, "origins.mirror")) return;
+	if (count == 0 || count > STATION_PARTITIONS_MAX || json_get_number(job->request, "partitions") > count)
 		job_fail(job, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
 	else
-		reply_set(job->request, "partitions", json_integer(count));
+		json_field_set(job->request, "partitions", json_integer(count));
 }
 
 /* ---- one partition ---- */
 
 static json_t *origin_source_new(const struct station_job *job, json_t *stream)
 {
-	json_t *given = reply_field(job->request, "origins.source");
+	json_t *given = json_get_field(job->request, "origins.source");
 	json_t *source = json_is_object(given) ? json_deep_copy(given) : json_object();
 	(void)json_object_set(source, "name", stream);
 	return source;
@@ -107,32 +107,32 @@ static json_t *origin_source_new(const struct station_job *job, json_t *stream)
 /* The Memphis SDKs read the subjects of their own partition, so a mirror moves those of the origin's there. */
 static void config_set_mirror(json_t *config, json_t *source)
 {
-	const char *origin = reply_text(source, "name");
+	const char *origin = json_get_text(source, "name");
 	unsigned partition;
 	struct buf name = { 0 };
 	station_name_external(&name, slice_of_str(origin), &partition);
 	if (partition)
-		reply_set(config, "subject_transform",
+		json_field_set(config, "subject_transform",
 			json_pack("{s:o,s:o}", "src", json_sprintf("%s.>", origin), "dest",
-				json_sprintf("%s.>", reply_text(config, "name"))));
-	reply_set(config, "mirror", source);
+				json_sprintf("%s.>", json_get_text(config, "name"))));
+	json_field_set(config, "mirror", source);
 	(void)json_object_del(config, "subjects");
 	buf_deinit(&name);
 }
 
 void config_set_origins(json_t *config, const struct station_job *job, unsigned part, unsigned part_count)
 {
-	json_t *streams = reply_field(job->request, "origins.streams");
-	bool is_added = part >= (unsigned)reply_number(job->result, "previous_partitions") &&
-			reply_number(job->result, "previous_partitions") > 0;
+	json_t *streams = json_get_field(job->request, "origins.streams");
+	bool is_added = part >= (unsigned)json_get_number(job->result, "previous_partitions") &&
+			json_get_number(job->result, "previous_partitions") > 0;
 	if (is_added) (void)json_object_del(config, "sources"); /* the other partitions have them */
-	if (reply_flag(job->request, "origins.mirror")) {
+	if (json_get_flag(job->request, "origins.mirror")) {
 		config_set_mirror(config, origin_source_new(job, json_array_get(streams, part)));
 	} else if (streams && !is_added) {
 		json_t *sources = json_array();
 		for (size_t i = part; i < json_array_size(streams); i += part_count)
 			(void)json_array_append_new(sources, origin_source_new(job, json_array_get(streams, i)));
-		reply_set(config, "sources", sources);
+		json_field_set(config, "sources", sources);
 	}
 }
 
@@ -140,11 +140,11 @@ void config_set_origins(json_t *config, const struct station_job *job, unsigned 
 
 void config_promote(json_t *config, bool is_station)
 {
-	if (!reply_field(config, "mirror")) return;
-	json_t *own = json_sprintf("%s.>", reply_text(config, "name"));
-	if (is_station && json_equal(own, reply_field(config, "subject_transform.dest")))
+	if (!json_get_field(config, "mirror")) return;
+	json_t *own = json_sprintf("%s.>", json_get_text(config, "name"));
+	if (is_station && json_equal(own, json_get_field(config, "subject_transform.dest")))
 		(void)json_object_del(config, "subject_transform");
-	if (is_station) reply_set(config, "subjects", json_pack("[O]", own));
+	if (is_station) json_field_set(config, "subjects", json_pack("[O]", own));
 	(void)json_object_del(config, "mirror");
 	(void)json_object_del(config, "mirror_direct");
 	json_decref(own);

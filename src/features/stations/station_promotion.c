@@ -7,8 +7,9 @@ enum { CONFIRM_READS_MAX = 60 }; /* with their pauses 3 s, in which an idle orig
 
 bool mirror_is_behind(json_t *info)
 {
-	return reply_field(info, "mirror") && (reply_number(info, "mirror.lag") || reply_field(info, "mirror.error") ||
-						      reply_number(info, "mirror.active") < 0);
+	return json_get_field(info, "mirror") &&
+	       (json_get_number(info, "mirror.lag") || json_get_field(info, "mirror.error") ||
+		       json_get_number(info, "mirror.active") < 0);
 }
 
 void promotion_refuse(struct station_job *job)
@@ -16,16 +17,16 @@ void promotion_refuse(struct station_job *job)
 	job_fail(job, JS_STATION_REQUEST,
 		"%s is behind its origin, or does not reach it. To promote it all the same, accept the loss "
 		"(-y, or accept_loss)",
-		reply_text(job->result, "station"));
+		json_get_text(job->result, "station"));
 }
 
 /* A server of an earlier version does not report the age. */
 static bool mirror_is_confirmed(const struct job_part *p)
 {
-	long long age_ns = reply_number(p->info, "mirror.lag_age");
+	long long age_ns = json_get_number(p->info, "mirror.lag_age");
 	return !mirror_is_behind(p->info) &&
-	       (!reply_field(p->info, "mirror.lag_age") ||
-		       (age_ns >= 0 && age_ns < reply_time_ns(p->info, "ts") - p->promotion.began_ns));
+	       (!json_get_field(p->info, "mirror.lag_age") ||
+		       (age_ns >= 0 && age_ns < json_get_time_ns(p->info, "ts") - p->promotion.began_ns));
 }
 
 static void mirror_read(struct station_job *job, unsigned part, json_t *answer)
@@ -35,9 +36,9 @@ static void mirror_read(struct station_job *job, unsigned part, json_t *answer)
 	json_t *earlier = p->info;
 	p->info = json_incref(answer);
 	json_decref(earlier);
-	if (p->promotion.read_count++ == 0) p->promotion.began_ns = reply_time_ns(answer, "ts");
-	if (!reply_field(answer, "mirror") || mirror_is_confirmed(p)) return;
-	if (reply_field(answer, "mirror.error") || p->promotion.read_count > CONFIRM_READS_MAX)
+	if (p->promotion.read_count++ == 0) p->promotion.began_ns = json_get_time_ns(answer, "ts");
+	if (!json_get_field(answer, "mirror") || mirror_is_confirmed(p)) return;
+	if (json_get_field(answer, "mirror.error") || p->promotion.read_count > CONFIRM_READS_MAX)
 		promotion_refuse(job);
 	else
 		job_call_again(job, part, mirror_read, "STREAM.INFO.%s", p->stream);
@@ -54,7 +55,7 @@ static void mirror_confirm(struct station_job *job, unsigned part)
 
 void mirrors_confirm(struct station_job *job)
 {
-	bool promotes = reply_flag(job->request, "promote") ||
+	bool promotes = json_get_flag(job->request, "promote") ||
 			json_is_null(json_object_get(json_object_get(job->request, "changes"), "mirror"));
-	if (promotes && !reply_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, mirror_confirm);
+	if (promotes && !json_get_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, mirror_confirm);
 }

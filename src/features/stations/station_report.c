@@ -10,14 +10,14 @@
 
 static void consumers_listed(struct station_job *job, unsigned part, json_t *answer)
 {
-	if (!job_tolerate_outage(job, part, answer) && !reply_field(answer, "error"))
+	if (!job_tolerate_outage(job, part, answer) && !json_get_field(answer, "error"))
 		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
 }
 
 static void consumers_list(struct station_job *job, unsigned part, job_answer_fn *done)
 {
 	struct job_part *p = &job->parts[part];
-	if (p->info && reply_number(p->info, "state.consumer_count") == 0)
+	if (p->info && json_get_number(p->info, "state.consumer_count") == 0)
 		p->consumers = json_array();
 	else
 		job_call_pages(job, part, "consumers", done, "CONSUMER.LIST.%s", p->stream);
@@ -32,8 +32,8 @@ static void stages_read(struct station_job *job, unsigned part, json_t *answer)
 static void part_add_details(struct station_job *job, unsigned part)
 {
 	if (job->parts[part].is_unavailable) return;
-	if (reply_flag(job->request, "groups")) consumers_list(job, part, consumers_listed);
-	if (reply_flag(job->request, "stages"))
+	if (json_get_flag(job->request, "groups")) consumers_list(job, part, consumers_listed);
+	if (json_get_flag(job->request, "stages"))
 		job_call(job, part, json_pack("{s:b}", "stages", true), stages_read, "STREAM.INFO.%s",
 			job->parts[part].stream);
 }
@@ -43,13 +43,13 @@ static void clients_listed(struct station_job *job, unsigned item, json_t *answe
 {
 	(void)item;
 	(void)json_object_del(answer, "type");
-	if (reply_field(answer, "clients")) reply_set(job->result, "clients", json_incref(answer));
+	if (json_get_field(answer, "clients")) json_field_set(job->result, "clients", json_incref(answer));
 }
 
 void job_add_clients(struct station_job *job)
 {
 	enum { LEFT_SHOWN = 5 }; /* of each node */
-	if (!reply_flag(job->request, "clients")) return;
+	if (!json_get_flag(job->request, "clients")) return;
 	job_call(job, 0,
 		json_pack("{s:s,s:s,s:s,s:i}", "stream", job->parts[0].stream, "group", buf_str(&job->consumer), "role",
 			job->consumer.n ? "member" : "producer", "left", LEFT_SHOWN),
@@ -65,22 +65,22 @@ static void info_set_groups(json_t *info, json_t *consumers)
 	json_int_t lag = 0;
 	for (size_t i = 0; i < json_array_size(consumers); i++) {
 		json_t *consumer = json_array_get(consumers, i);
-		json_int_t pending = reply_number(consumer, "num_pending");
+		json_int_t pending = json_get_number(consumer, "num_pending");
 		struct buf name = { 0 };
 		if (consumer_is_guard(consumer)) continue;
-		consumer_group_print_name(&name, slice_of_str(reply_text(consumer, "name")));
+		consumer_group_print_name(&name, slice_of_str(json_get_text(consumer, "name")));
 		(void)json_array_append_new(
 			groups, json_pack("{s:s,s:I,s:I}", "group", buf_str(&name), "lag", pending, "unacknowledged",
-					(json_int_t)reply_number(consumer, "num_ack_pending")));
-		reply_set(jobs, buf_str(&name), job_counts_of_consumer(consumer));
-		group_state_raise(states, buf_str(&name), reply_text(consumer, GROUP_STATE_KEY));
+					(json_int_t)json_get_number(consumer, "num_ack_pending")));
+		json_field_set(jobs, buf_str(&name), job_counts_of_consumer(consumer));
+		group_state_raise(states, buf_str(&name), json_get_text(consumer, GROUP_STATE_KEY));
 		if (pending > lag) lag = pending;
 		buf_deinit(&name);
 	}
-	reply_set(info, "groups", groups);
-	reply_set(info, "group_states", states);
-	reply_set(info, "group_jobs", jobs);
-	reply_set(info, "lag", json_integer(lag));
+	json_field_set(info, "groups", groups);
+	json_field_set(info, "group_states", states);
+	json_field_set(info, "group_jobs", jobs);
+	json_field_set(info, "lag", json_integer(lag));
 }
 
 static void parts_report(struct station_job *job)
@@ -88,14 +88,14 @@ static void parts_report(struct station_job *job)
 	json_t *infos = json_array();
 	for (struct job_part *p = job->parts; p && p < job->parts + job->part_count; p++) {
 		if (!p->info) continue;
-		if (p->is_unavailable) reply_set(p->info, "no_leader", json_true());
+		if (p->is_unavailable) json_field_set(p->info, "no_leader", json_true());
 		if (p->consumers) info_set_groups(p->info, p->consumers);
-		if (!p->is_unavailable && !reply_flag(p->info, "no_leader"))
-			reply_set(p->info, "jobs", job_counts_of_stream(p->info, p->consumers));
-		if (p->stages) reply_set(p->info, "stages", json_incref(p->stages));
+		if (!p->is_unavailable && !json_get_flag(p->info, "no_leader"))
+			json_field_set(p->info, "jobs", job_counts_of_stream(p->info, p->consumers));
+		if (p->stages) json_field_set(p->info, "stages", json_incref(p->stages));
 		(void)json_array_append(infos, p->info);
 	}
-	reply_set(job->result, "partitions", infos);
+	json_field_set(job->result, "partitions", infos);
 }
 
 job_step *const station_info_steps[] = { STATION_FIND_STEPS(to_read), parts_add_details, parts_report, job_add_clients,
@@ -106,15 +106,16 @@ job_step *const station_info_steps[] = { STATION_FIND_STEPS(to_read), parts_add_
 static void page_note(struct station_job *job, json_t *page)
 {
 	json_int_t count = (json_int_t)json_array_size(json_object_get(page, "streams"));
-	json_int_t next = reply_number(job->request, "offset") + count;
-	if (count > 0 && next < reply_number(page, "total")) reply_set(job->result, "next_offset", json_integer(next));
+	json_int_t next = json_get_number(job->request, "offset") + count;
+	if (count > 0 && next < json_get_number(page, "total"))
+		json_field_set(job->result, "next_offset", json_integer(next));
 	if (json_object_get(page, "doubt"))
-		reply_set(job->result, "doubt", json_incref(json_object_get(page, "doubt")));
+		json_field_set(job->result, "doubt", json_incref(json_object_get(page, "doubt")));
 }
 
 static json_t *page_request(const struct station_job *job)
 {
-	return json_pack("{s:I}", "offset", (json_int_t)reply_number(job->request, "offset"));
+	return json_pack("{s:I}", "offset", (json_int_t)json_get_number(job->request, "offset"));
 }
 
 /* job->model has the refusal of STREAM.LIST, which stays the error if the names are denied too. */
@@ -123,24 +124,24 @@ static void names_listed(struct station_job *job, unsigned item, json_t *answer)
 	(void)item;
 	if (!job_check(job, reply_is_error(answer, JS_STATION_DENIED) ? job->model : answer, "list")) return;
 	page_note(job, answer);
-	reply_set(job->result, "restricted", json_true());
+	json_field_set(job->result, "restricted", json_true());
 	(void)json_array_extend(job->items, json_object_get(answer, "streams"));
 }
 
 static bool info_is_of_internal(const json_t *info)
 {
-	return stream_is_internal(reply_slice(info, "config.name"), reply_slice(info, "config.description"));
+	return stream_is_internal(json_get_slice(info, "config.name"), json_get_slice(info, "config.description"));
 }
 
 /* Without a leader, the information lacks the messages and consumers. */
 static void stream_list_add(struct station_job *job, json_t *info)
 {
 	if (info_is_of_internal(info)) return;
-	struct job_part *part = job_add_part(job, reply_text(info, "config.name"), info);
-	if (!reply_field(info, "cluster") || reply_field(info, "cluster.leader")) return;
+	struct job_part *part = job_add_part(job, json_get_text(info, "config.name"), info);
+	if (!json_get_field(info, "cluster") || json_get_field(info, "cluster.leader")) return;
 	part->is_unavailable = true;
-	if (!reply_field(job->result, "unavailable")) reply_set(job->result, "unavailable", json_array());
-	(void)json_array_append(json_object_get(job->result, "unavailable"), reply_field(info, "config.name"));
+	if (!json_get_field(job->result, "unavailable")) json_field_set(job->result, "unavailable", json_array());
+	(void)json_array_append(json_object_get(job->result, "unavailable"), json_get_field(info, "config.name"));
 }
 
 static void streams_listed(struct station_job *job, unsigned is_all, json_t *answer)
@@ -162,7 +163,7 @@ static void permitted_stream_read(struct station_job *job, unsigned item, json_t
 {
 	if (reply_is_error(answer, JS_STATION_DENIED) || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return;
 	const char *stream = json_string_value(json_array_get(job->items, item));
-	if (reply_flag(job->request, "partial") && reply_is_error(answer, JS_UNAVAILABLE)) {
+	if (json_get_flag(job->request, "partial") && reply_is_error(answer, JS_UNAVAILABLE)) {
 		job_add_part(job, stream, NULL)->info = leaderless_info_new(stream);
 		job_leave_out(job, job->part_count - 1);
 	} else if (job_check(job, answer, "list") && !info_is_of_internal(answer)) {
@@ -193,18 +194,18 @@ job_step *const station_list_steps[] = { streams_list_page, permitted_streams_fi
 
 static void group_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
 {
-	bool is_hidden = reply_is_error(answer, JS_STATION_DENIED) && reply_flag(job->result, "restricted");
+	bool is_hidden = reply_is_error(answer, JS_STATION_DENIED) && json_get_flag(job->result, "restricted");
 	if (is_hidden || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return; /* or removed since it was listed */
 	if (job_tolerate_outage(job, part, answer)) return;
 	if (job_check(job, answer, "groups"))
 		consumers_listed(job, part, answer);
 	else
-		reply_set(job->result, "stream", json_string(job->parts[part].stream));
+		json_field_set(job->result, "stream", json_string(job->parts[part].stream));
 }
 
 static void part_list_groups(struct station_job *job, unsigned part)
 {
-	if (!reply_flag(job->parts[part].info, "no_leader")) consumers_list(job, part, group_consumers_listed);
+	if (!json_get_flag(job->parts[part].info, "no_leader")) consumers_list(job, part, group_consumers_listed);
 }
 void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
 
@@ -219,7 +220,7 @@ static void group_list_choose(struct station_job *job)
 		group_reports_end, NULL };
 	static job_step *const of_all[] = { streams_list_all, permitted_streams_find, parts_list_groups,
 		group_reports_begin, group_reports_end, NULL };
-	job->steps = reply_field(job->request, "station") ? of_one : of_all;
+	job->steps = json_get_field(job->request, "station") ? of_one : of_all;
 }
 
 job_step *const group_list_steps[] = { group_list_choose, NULL };

@@ -30,12 +30,12 @@ static const struct limit {
 static unsigned retention_of(const struct settings *s)
 {
 	for (unsigned i = 0; i < COUNT_OF(limits); i++)
-		if (reply_is(s->given, "retention", limits[i].retention)) return i;
+		if (json_field_is(s->given, "retention", limits[i].retention)) return i;
 	return settings_have(s, "retention") ? STATION_ACK_BASED : STATION_AGE;
 }
 
 /* Like ack, the retentions key and forever have no limit, and retention_of returns STATION_ACK_BASED for them. */
-static bool is_by_key(const struct settings *s) { return reply_is(s->given, "retention", "key"); }
+static bool is_by_key(const struct settings *s) { return json_field_is(s->given, "retention", "key"); }
 
 /* Refuses the settings of the retention key for other stations. */
 static bool key_settings_check(struct settings *s, bool has_keys)
@@ -49,7 +49,7 @@ static bool key_settings_check(struct settings *s, bool has_keys)
 
 static bool needs_group_check(struct settings *s, bool has_acks)
 {
-	return has_acks || !reply_flag(s->given, "needs_group") ||
+	return has_acks || !json_get_flag(s->given, "needs_group") ||
 	       settings_refuse(
 		       s, "%s goes with %s ack", settings_name(s, "needs_group"), settings_name(s, "retention"));
 }
@@ -58,9 +58,9 @@ static void config_set_keys(json_t *config, const struct settings *s)
 {
 	if (!is_by_key(s)) return;
 	config_set_metadata(config, RETENTION_KEY, "key");
-	reply_set(config, "retention", json_string("limits"));
-	reply_set(config, "max_msgs_per_subject", json_integer(1));
-	reply_set(config, "allow_msg_ttl", json_true());
+	json_field_set(config, "retention", json_string("limits"));
+	json_field_set(config, "max_msgs_per_subject", json_integer(1));
+	json_field_set(config, "allow_msg_ttl", json_true());
 }
 
 static bool config_is_by_key(json_t *config)
@@ -84,13 +84,14 @@ static void config_set_limit(json_t *config, unsigned limit, uint64_t value /* 0
 {
 	const json_int_t none = limit == STATION_AGE ? 0 : -1;
 	ASSERT(value <= INT64_MAX);
-	reply_set(config, limits[limit].key, json_integer(value ? (json_int_t)value : none));
+	json_field_set(config, limits[limit].key, json_integer(value ? (json_int_t)value : none));
 }
 
 /* Replaces all limits. */
 static void config_set_retention(json_t *config, const struct settings *s)
 {
-	reply_set(config, "retention", json_string(reply_is(s->given, "retention", "ack") ? "interest" : "limits"));
+	json_field_set(
+		config, "retention", json_string(json_field_is(s->given, "retention", "ack") ? "interest" : "limits"));
 	for (unsigned i = 0; i < COUNT_OF(limits); i++) config_set_limit(config, i, limit_wanted(s, i));
 }
 
@@ -117,7 +118,7 @@ static bool further_limit_check(struct settings *s, unsigned limit)
 	if (retention == STATION_ACK_BASED && settings_number(s, limits[limit].key) == 0) return true;
 	if (retention == STATION_ACK_BASED)
 		return settings_refuse(s, "%s goes with %s %s, and not with %s", name, option, limits[limit].retention,
-			reply_text(s->given, "retention"));
+			json_get_text(s->given, "retention"));
 	if (!settings_have(s, limits[retention].key))
 		return settings_refuse(s, "%s goes with %s %s, or together with %s", name, option,
 			limits[limit].retention, settings_name(s, limits[retention].key));
@@ -183,29 +184,29 @@ static bool bounds_check(struct settings *s)
 static void config_set_schema(json_t *config, const struct settings *s)
 {
 	struct buf token = { 0 }, name = { 0 };
-	station_name_internal(&token, slice_of_str(reply_text(s->given, "schema")), 0);
+	station_name_internal(&token, slice_of_str(json_get_text(s->given, "schema")), 0);
 	station_name_external(&name, buf_slice(&token), NULL);
 	if (settings_have(s, "schema")) config_set_metadata(config, "thebes.schema", buf_str(&name));
 	if (settings_have(s, "schema_mode") && (name.n || !settings_have(s, "schema")))
-		config_set_metadata(config, "thebes.schema_mode", reply_text(s->given, "schema_mode"));
+		config_set_metadata(config, "thebes.schema_mode", json_get_text(s->given, "schema_mode"));
 	buf_deinit(&token);
 	buf_deinit(&name);
 }
 
 static void config_set_batches(json_t *config, const struct settings *s)
 {
-	bool is_all = reply_is(s->given, "batches", "all");
+	bool is_all = json_field_is(s->given, "batches", "all");
 	if (!settings_have(s, "batches")) return;
-	reply_set(config, "allow_atomic", json_boolean(is_all || reply_is(s->given, "batches", "atomic")));
-	reply_set(config, "allow_batched", json_boolean(is_all || reply_is(s->given, "batches", "fast")));
+	json_field_set(config, "allow_atomic", json_boolean(is_all || json_field_is(s->given, "batches", "atomic")));
+	json_field_set(config, "allow_batched", json_boolean(is_all || json_field_is(s->given, "batches", "fast")));
 }
 
 static void config_set_stages(json_t *config, const struct settings *s, bool is_change)
 {
 	settings_write(s, station_settings, config, is_change);
-	if (settings_have(s, "dead_letters") && !reply_is(s->given, "dead_letters", "off"))
+	if (settings_have(s, "dead_letters") && !json_field_is(s->given, "dead_letters", "off"))
 		config_set_metadata(config, DEAD_LETTERS_KEY, "on");
-	if (reply_is(s->given, "dead_letters", "failed")) config_set_metadata(config, EXPIRED_KEY, "off");
+	if (json_field_is(s->given, "dead_letters", "failed")) config_set_metadata(config, EXPIRED_KEY, "off");
 	config_set_schema(config, s);
 	config_set_batches(config, s);
 	config_set_keys(config, s);
@@ -245,7 +246,7 @@ static json_t *station_new_config(struct settings *s, const char *station)
 		.retention = age_ns ? STATION_AGE : STATION_ACK_BASED, /* only to bound the duplicate window */
 		.retention_value = (int64_t)(age_ns / NS_PER_S),
 		.idempotency_window_ms = (int64_t)(settings_number(s, "dedup") / NS_PER_MS),
-		.storage = reply_is(s->given, "storage", "memory") ? STREAM_MEMORY : STREAM_FILE,
+		.storage = json_field_is(s->given, "storage", "memory") ? STREAM_MEMORY : STREAM_FILE,
 		.replicas = (int)u64_min(settings_number(s, "replicas"), REPLICAS_SENT_MAX),
 		.subjects = subjects,
 		.subject_count = json_array_size(given) };
@@ -267,8 +268,9 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	if (!settings_have(s, "replicas")) (void)json_object_del(config, "num_replicas"); /* the server chooses */
 	config_set_retention(config, s);
 	config_set_stages(config, s, false);
-	if (*reply_text(s->given, "tier") && !settings_have(s, "retention") && !settings_have(s, "max_age"))
-		reply_set(config, "max_age", json_integer(0)); /* the default would remove messages before they move */
+	if (*json_get_text(s->given, "tier") && !settings_have(s, "retention") && !settings_have(s, "max_age"))
+		json_field_set(
+			config, "max_age", json_integer(0)); /* the default would remove messages before they move */
 	config_mark_given(config, s);
 	return config;
 }
@@ -277,7 +279,7 @@ json_t *station_settings_to_create(struct settings *s, const char *station)
 {
 	uint64_t partitions = settings_number(s, "partitions");
 	bool good = settings_expand_queue(s) && settings_parse(s, station_settings) && bounds_check(s) &&
-		    retention_check(s) && needs_group_check(s, reply_is(s->given, "retention", "ack")) &&
+		    retention_check(s) && needs_group_check(s, json_field_is(s->given, "retention", "ack")) &&
 		    subjects_check(s) && key_settings_check(s, is_by_key(s));
 	json_t *config = good ? station_new_config(s, station) : NULL,
 	       *subjects = json_object_get(s->given, "subjects");
@@ -308,7 +310,8 @@ bool station_settings_check_change(struct settings *s)
 static bool config_keeps_a_limit(json_t *config, const struct settings *s)
 {
 	for (unsigned i = 0; i < COUNT_OF(limits); i++)
-		if (settings_have(s, limits[i].key) ? limit_value(s, i) > 0 : reply_number(config, limits[i].key) > 0)
+		if (settings_have(s, limits[i].key) ? limit_value(s, i) > 0
+						    : json_get_number(config, limits[i].key) > 0)
 			return true;
 	return false;
 }
@@ -316,9 +319,9 @@ static bool config_keeps_a_limit(json_t *config, const struct settings *s)
 /* A station with retention ack or key has a limit only if a NATS client has set it. */
 static bool partition_check_limit(struct settings *s, unsigned limit, json_t *config, const char *label)
 {
-	const bool takes_limits = reply_is(config, "retention", "limits") && !config_is_by_key(config);
+	const bool takes_limits = json_field_is(config, "retention", "limits") && !config_is_by_key(config);
 	if (!limit_check(s, limit, config_keeps_a_limit(config, s))) return false;
-	if (takes_limits || reply_number(config, limits[limit].key) > 0) return true;
+	if (takes_limits || json_get_number(config, limits[limit].key) > 0) return true;
 	return settings_refuse(s, "%s goes with %s %s, which %s does not have: give both to change it",
 		settings_name(s, limits[limit].key), settings_name(s, "retention"), limits[limit].retention, label);
 }
@@ -330,7 +333,7 @@ static bool changes_set_limits(json_t *changes, struct settings *s, json_t *info
 		if (!settings_have(s, limits[i].key)) continue;
 		if (!limit_check(s, i, true)) return false;
 		for (size_t part = 0; part < json_array_size(infos); part++)
-			if (!partition_check_limit(s, i, reply_field(json_array_get(infos, part), "config"), label))
+			if (!partition_check_limit(s, i, json_get_field(json_array_get(infos, part), "config"), label))
 				return false;
 		config_set_limit(changes, i, limit_value(s, i));
 	}
@@ -340,34 +343,34 @@ static bool changes_set_limits(json_t *changes, struct settings *s, json_t *info
 bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body)
 {
 	json_t *changes = json_pack("{s:{}}", "metadata");
-	reply_set(body, "changes", changes);
-	bool has_keys = config_is_by_key(reply_field(json_array_get(infos, 0), "config"));
+	json_field_set(body, "changes", changes);
+	bool has_keys = config_is_by_key(json_get_field(json_array_get(infos, 0), "config"));
 	if (settings_have(s, "retention") && has_keys != is_by_key(s))
 		return settings_refuse(
 			s, "%s key can be set only for a new station, and not changed", settings_name(s, "retention"));
-	const bool has_acks = settings_have(s, "retention")
-				      ? reply_is(s->given, "retention", "ack")
-				      : !infos || reply_is(json_array_get(infos, 0), "config.retention", "interest");
+	const bool has_acks = settings_have(s, "retention") ? json_field_is(s->given, "retention", "ack")
+							    : !infos || json_field_is(json_array_get(infos, 0),
+										"config.retention", "interest");
 	if (!key_settings_check(s, has_keys) || !needs_group_check(s, has_acks)) return false;
 	if (settings_have(s, "retention"))
 		config_set_retention(changes, s);
 	else if (!changes_set_limits(changes, s, infos, label))
 		return false;
 	if (settings_have(s, "dedup"))
-		reply_set(changes, "duplicate_window",
+		json_field_set(changes, "duplicate_window",
 			json_integer((json_int_t)u64_max(settings_number(s, "dedup"), MILLIS(DEDUP_MS_MIN))));
 	if (settings_have(s, "replicas"))
-		reply_set(changes, "num_replicas",
+		json_field_set(changes, "num_replicas",
 			json_integer((json_int_t)u64_min(settings_number(s, "replicas"), REPLICAS_SENT_MAX)));
 	config_set_stages(changes, s, true);
 	if (settings_have(s, "dead_letters")) {
 		changes_remove_unset(changes, DEAD_LETTERS_KEY);
 		changes_remove_unset(changes, EXPIRED_KEY);
 	}
-	if (reply_flag(s->given, "take_over")) reply_set(body, "take_over", json_true());
-	if (reply_flag(s->given, "promote")) reply_set(body, "promote", json_true());
+	if (json_get_flag(s->given, "take_over")) json_field_set(body, "take_over", json_true());
+	if (json_get_flag(s->given, "promote")) json_field_set(body, "promote", json_true());
 	if (settings_have(s, "subjects"))
-		reply_set(body, "subjects", json_incref(json_object_get(s->given, "subjects")));
+		json_field_set(body, "subjects", json_incref(json_object_get(s->given, "subjects")));
 	return true;
 }
 
@@ -377,33 +380,34 @@ static void settings_add_stages(json_t *settings, json_t *config)
 {
 	bool is_on = slice_eq_str(SLICE("on"), config_metadata(config, DEAD_LETTERS_KEY));
 	bool is_failed = slice_eq_str(SLICE("off"), config_metadata(config, EXPIRED_KEY));
-	reply_set(settings, "dead_letters", json_string(!is_on ? "off" : is_failed ? "failed" : "all"));
+	json_field_set(settings, "dead_letters", json_string(!is_on ? "off" : is_failed ? "failed" : "all"));
 	settings_read(settings, station_settings, config);
-	if (!reply_field(settings, "schema")) reply_set(settings, "schema", json_string(""));
+	if (!json_get_field(settings, "schema")) json_field_set(settings, "schema", json_string(""));
 }
 
 json_t *station_settings_of(json_t *config, bool is_station)
 {
 	json_t *settings = json_pack("{s:[]}", "subjects");
-	json_t *subjects = json_object_get(config, "subjects"), *own = json_sprintf("%s.>", reply_text(config, "name"));
-	const char *retention = config_is_by_key(config)                  ? "key"
-				: reply_is(config, "retention", "limits") ? NULL
-									  : "ack";
+	json_t *subjects = json_object_get(config, "subjects"),
+	       *own = json_sprintf("%s.>", json_get_text(config, "name"));
+	const char *retention = config_is_by_key(config)                       ? "key"
+				: json_field_is(config, "retention", "limits") ? NULL
+									       : "ack";
 	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
-		long long value = reply_number(config, limits[i].key);
-		if (value > 0) reply_set(settings, limits[i].key, json_integer(value));
+		long long value = json_get_number(config, limits[i].key);
+		if (value > 0) json_field_set(settings, limits[i].key, json_integer(value));
 		if (value > 0 && !retention) retention = limits[i].retention;
 	}
-	reply_set(settings, "retention", json_string(retention ? retention : "forever"));
+	json_field_set(settings, "retention", json_string(retention ? retention : "forever"));
 	for (size_t i = 0; i < json_array_size(subjects); i++)
 		if (i > 0 || !is_station || !json_equal(own, json_array_get(subjects, i)))
 			(void)json_array_append(json_object_get(settings, "subjects"), json_array_get(subjects, i));
 	if (config_is_by_name(config))
-		subjects_remove_name(json_object_get(settings, "subjects"), reply_text(config, "name"));
+		subjects_remove_name(json_object_get(settings, "subjects"), json_get_text(config, "name"));
 	settings_add_stages(settings, config);
-	bool is_atomic = reply_flag(config, "allow_atomic"), is_fast = reply_flag(config, "allow_batched");
+	bool is_atomic = json_get_flag(config, "allow_atomic"), is_fast = json_get_flag(config, "allow_batched");
 	if (is_atomic || is_fast)
-		reply_set(settings, "batches", json_string(!is_fast ? "atomic" : is_atomic ? "all" : "fast"));
+		json_field_set(settings, "batches", json_string(!is_fast ? "atomic" : is_atomic ? "all" : "fast"));
 	json_decref(own);
 	return settings;
 }

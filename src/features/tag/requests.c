@@ -40,7 +40,7 @@ static void tag_print(struct buf *b, const struct api_request *r, struct slice n
 {
 	const struct tag_scope scope = request_scope(r);
 	json_put_text(b, "name", name);
-	json_put_str(b, "color", reply_field(fields, "color") ? reply_text(fields, "color") : TAG_DEFAULT_COLOR);
+	json_put_str(b, "color", json_get_field(fields, "color") ? json_get_text(fields, "color") : TAG_DEFAULT_COLOR);
 	for (enum tag_target t = 0; t < TAG_TARGET_COUNT; t++) {
 		const json_t *list = json_object_get(fields, tag_target_lists[t]);
 		json_begin_array(b, tag_target_lists[t]);
@@ -140,7 +140,7 @@ static bool tag_change_list(
 	const struct tag_scope scope = request_scope(r);
 	struct buf name = { 0 };
 	bool is_good = true;
-	if (!json_object_get(fields, tag_target_lists[t])) reply_set(fields, tag_target_lists[t], json_array());
+	if (!json_object_get(fields, tag_target_lists[t])) json_field_set(fields, tag_target_lists[t], json_array());
 	json_t *list = json_object_get(fields, tag_target_lists[t]);
 	for (size_t i = 0; is_good && i < json_array_size(names); i++, buf_clear(&name)) {
 		target_name_print(&name, r, t, json_slice(json_array_get(names, i)));

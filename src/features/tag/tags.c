@@ -138,7 +138,7 @@ static bool tag_sweep(const struct tags *tags, const struct object *o, json_t *f
 			buf_printf(&key, "%llu %u %.*s", (unsigned long long)o->first_revision, (unsigned)t,
 				SLICE_FMT(name));
 			if (!exists && !json_object_get(tags->seen, buf_str(&key))) continue;
-			reply_set(seen, buf_str(&key), json_true());
+			json_field_set(seen, buf_str(&key), json_true());
 			if (!exists) has_changed |= json_array_remove(list, i) == 0;
 		}
 	}

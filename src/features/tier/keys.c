@@ -109,11 +109,11 @@ static void tier_fields_keep_keys(json_t *fields, const struct object *old)
 	(void)json_object_del(fields, "key_rounds");
 	if (old && text && !given) {
 		json_t *stored = json_loadb((const char *)old->json.p, old->json.n, 0, NULL);
-		reply_set(fields, "encryption_key", json_incref(text));
+		json_field_set(fields, "encryption_key", json_incref(text));
 		(void)json_object_set(fields, "key_rounds", json_object_get(stored, "key_rounds"));
 		json_decref(stored);
 	}
-	if (known) reply_set(fields, "known_keys", json_incref(known));
+	if (known) json_field_set(fields, "known_keys", json_incref(known));
 	json_decref(secrets);
 }
 
@@ -125,8 +125,8 @@ static void tier_fields_set_keys(json_t *fields, const struct tier_keys *k)
 	(void)json_object_del(fields, "known_keys");
 	if (k->count == 0) return;
 	base64_encode(&text, buf_slice(&all));
-	reply_set(fields, "known_keys", json_string(buf_str(&text)));
-	if (k->encrypts) reply_set(fields, "encrypted", json_true());
+	json_field_set(fields, "known_keys", json_string(buf_str(&text)));
+	if (k->encrypts) json_field_set(fields, "encrypted", json_true());
 	buf_deinit(&all);
 	buf_deinit(&text);
 }
@@ -148,7 +148,7 @@ bool tier_keys_complete(const struct log *log, json_t *fields, const struct obje
 	const unsigned level = keys.count > TIER_KEYS_MAX / 2 ? CIPHER_ROUNDS_FORMAT_LEVEL : TIER_KEYS_FORMAT_LEVEL;
 	const char *refusal = keys.count ? log_format_level_refusal(log, level) : NULL;
 	tier_fields_set_keys(fields, &keys);
-	if (stretched) reply_set(fields, "key_rounds", json_integer(stretched->rounds));
+	if (stretched) json_field_set(fields, "key_rounds", json_integer(stretched->rounds));
 	tier_keys_deinit(&keys);
 	if (problem) return js_error_set(e, JS_OBJECT_INVALID, "%s", problem);
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);

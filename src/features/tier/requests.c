@@ -115,7 +115,7 @@ static void tier_claim_gathered(struct api_request *r, json_t *nodes, json_t *mi
 {
 	json_int_t count = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		count += reply_number(json_array_get(nodes, i), "data.folders");
+		count += json_get_number(json_array_get(nodes, i), "data.folders");
 	api_change_record(r, SLICE_NULL, false);
 	api_answer_report(r, json_pack("{s:s,s:I,s:O}", "name", r->stream, "folders", count, "missing", missing));
 }

@@ -30,10 +30,10 @@ static void fields_set_limits(json_t *fields, const struct options *o)
 		uint64_t value;
 		if (!option_is_given(o, row->option)) continue;
 		memcpy(&value, (const char *)o + cli_options[row->option].offset, sizeof value);
-		reply_set(fields, row->key, json_integer((json_int_t)u64_min(value, INT64_MAX)));
+		json_field_set(fields, row->key, json_integer((json_int_t)u64_min(value, INT64_MAX)));
 	}
 	if (option_is_given(o, OPTION_jetstream))
-		reply_set(fields, "jetstream", json_boolean(strcmp(o->jetstream, "on") == 0));
+		json_field_set(fields, "jetstream", json_boolean(strcmp(o->jetstream, "on") == 0));
 }
 
 /* Returns false after an error message. */
@@ -63,8 +63,8 @@ static int account_put(struct nats_conn *conn, const struct options *o, json_t *
 	if (!reply && revision == 0 && f.code == js_error_code(JS_OBJECT_REVISION))
 		return cli_fail(o, "account %s exists: `thebes account set` changes it", name);
 	if (!reply) return noun_fail(&account_noun, o, o->args[0], &f);
-	json_t *result =
-		json_pack("{s:s,s:I,s:O}", "name", name, "revision", reply_number(reply, "revision"), "fields", fields);
+	json_t *result = json_pack(
+		"{s:s,s:I,s:O}", "name", name, "revision", json_get_number(reply, "revision"), "fields", fields);
 	if (o->json)
 		(void)output_json(result);
 	else if (revision)
@@ -102,7 +102,7 @@ int cli_account_set(struct nats_conn *conn, const struct options *o)
 		code = cli_fail(o, "the server's answer is invalid");
 	} else if (fields_remove_limits(fields, o)) {
 		fields_set_limits(fields, o);
-		code = account_put(conn, o, fields, reply_number(old, "revision"));
+		code = account_put(conn, o, fields, json_get_number(old, "revision"));
 	}
 	json_decref(old);
 	return code;
@@ -121,7 +121,7 @@ void limit_print_size(struct buf *to, uint64_t bytes)
 /* Prints the titles if `account` is NULL. */
 void account_warn_of_removed(const struct options *o, json_t *answer)
 {
-	const json_t *removed = reply_field(answer, "removed");
+	const json_t *removed = json_get_field(answer, "removed");
 	for (size_t i = 0; i < json_array_size(removed); i++) {
 		const char *name = json_string_value(json_array_get(removed, i));
 		if (!name) continue;
@@ -137,7 +137,7 @@ void account_show(const struct options *o, json_t *account)
 	(void)o;
 	json_t *fields = json_object_get(account, "fields"), *jetstream = json_object_get(fields, "jetstream");
 	struct buf line = { 0 }, cell = { 0 };
-	buf_printf(&line, "%-20s %-9s", account ? reply_text(account, "name") : "ACCOUNT",
+	buf_printf(&line, "%-20s %-9s", account ? json_get_text(account, "name") : "ACCOUNT",
 		!account                   ? "JETSTREAM"
 		: json_is_false(jetstream) ? "off"
 					   : "on");

@@ -36,7 +36,7 @@ static bool fields_read_secret(json_t *fields, const char *key, const struct opt
 	else if (!value || line.n == 0)
 		(void)cli_fail(o, "the first line of %s is empty, or no text", path);
 	is_read = is_read && value && line.n;
-	if (value) reply_set(fields, key, value);
+	if (value) json_field_set(fields, key, value);
 	if (file && file != stdin) (void)fclose(file);
 	buf_deinit(&line);
 	return is_read;
@@ -72,10 +72,10 @@ static void fields_set_conditions(json_t *fields, const struct options *o)
 		{ OPTION_region_lag_ns, "region_lag", NULL, o->region_lag_ns },
 		{ OPTION_backup_age_ns, "backup_age", NULL, o->backup_age_ns },
 		{ OPTION_interval_ns, "interval", NULL, o->interval_ns } };
-	if (option_is_given(o, OPTION_triggers)) reply_set(fields, "triggers", list_new(o->triggers));
+	if (option_is_given(o, OPTION_triggers)) json_field_set(fields, "triggers", list_new(o->triggers));
 	for (size_t i = 0; i < COUNT_OF(rows); i++)
 		if (option_is_given(o, rows[i].option))
-			reply_set(fields, rows[i].key,
+			json_field_set(fields, rows[i].key,
 				rows[i].text ? text_new(slice_of_str(rows[i].text))
 					     : json_integer((json_int_t)u64_min(rows[i].number, INT64_MAX)));
 }
@@ -129,27 +129,27 @@ static bool fields_set_target(json_t *fields, const struct options *o, json_t *k
 		{ OPTION_events_url, "events_url", o->events_url } };
 	const char *value = "", *key = *o->pagerduty ? "routing_key" : "url";
 	const char *target = alert_target(o, &value, &(int) { 0 });
-	if (target) reply_set(fields, "target", json_string(target));
+	if (target) json_field_set(fields, "target", json_string(target));
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
 		if (*texts[i].text || (kept && option_is_given(o, texts[i].option)))
-			reply_set(fields, texts[i].key, text_new(slice_of_str(texts[i].text)));
+			json_field_set(fields, texts[i].key, text_new(slice_of_str(texts[i].text)));
 	if (*o->email)
-		reply_set(fields, "to", list_new(o->email));
+		json_field_set(fields, "to", list_new(o->email));
 	else if (target && *value != '@')
-		reply_set(fields, key, text_new(slice_of_str(value)));
+		json_field_set(fields, key, text_new(slice_of_str(value)));
 	else if (target && !fields_read_secret(fields, key, o, value + 1))
 		return false;
 	if (*o->refresh_token_file && !fields_read_secret(fields, "refresh_token", o, o->refresh_token_file))
 		return false;
-	const bool is_email = reply_is(target ? fields : kept, "target", "email");
-	const bool has_oauth = *reply_text(option_is_given(o, OPTION_token_url) ? fields : kept, "token_url");
+	const bool is_email = json_field_is(target ? fields : kept, "target", "email");
+	const bool has_oauth = *json_get_text(option_is_given(o, OPTION_token_url) ? fields : kept, "token_url");
 	if (*o->secret_file)
 		return fields_read_secret(fields,
 			!is_email   ? "signing_key"
 			: has_oauth ? "client_secret"
 				    : "password",
 			o, o->secret_file);
-	if (*o->webhook) reply_set(fields, "signing_key", signing_key_new());
+	if (*o->webhook) json_field_set(fields, "signing_key", signing_key_new());
 	return true;
 }
 
@@ -158,7 +158,7 @@ static void fields_drop_secrets(json_t *fields, json_t *names)
 {
 	for (size_t i = 0; i < json_array_size(names); i++)
 		if (json_is_string(json_array_get(names, i)))
-			reply_set(fields, json_string_value(json_array_get(names, i)), json_null());
+			json_field_set(fields, json_string_value(json_array_get(names, i)), json_null());
 }
 
 /* The server keeps the secrets while these fields stay the same. */
@@ -168,7 +168,7 @@ static void fields_keep_target(json_t *fields, json_t *old)
 		"events_url" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++)
 		if (json_object_get(old, keys[i]))
-			reply_set(fields, keys[i], json_incref(json_object_get(old, keys[i])));
+			json_field_set(fields, keys[i], json_incref(json_object_get(old, keys[i])));
 }
 
 /* Returns NULL if the options fit together. */
@@ -222,7 +222,7 @@ static json_t *alert_find(struct nats_conn *conn, const struct options *o)
 
 static int alert_show_added(struct nats_conn *conn, const struct options *o, json_t *fields, bool is_new)
 {
-	const char *name = o->args[0], *key = *o->secret_file ? "" : reply_text(fields, "signing_key");
+	const char *name = o->args[0], *key = *o->secret_file ? "" : json_get_text(fields, "signing_key");
 	if (o->json) {
 		json_t *result =
 			json_pack("{s:s,s:b,s:s*}", "name", name, "created", is_new, "signing_key", *key ? key : NULL);
@@ -238,7 +238,7 @@ static int alert_show_added(struct nats_conn *conn, const struct options *o, jso
 	}
 	json_t *reply = api_try(
 		conn, o, json_pack("{s:s}", "name", name), &(struct api_failure) { 0 }, "THEBES.OBJECT.STATUS.alert");
-	const char *trouble = reply_text(json_array_get(json_object_get(reply, "objects"), 0), "trouble");
+	const char *trouble = json_get_text(json_array_get(json_object_get(reply, "objects"), 0), "trouble");
 	if (*trouble) cli_warn(o, "%s", trouble);
 	owner_warn_of_expiry(o, "alert", json_array_get(json_object_get(reply, "objects"), 0));
 	json_decref(reply);
@@ -248,7 +248,7 @@ static int alert_show_added(struct nats_conn *conn, const struct options *o, jso
 static int alert_send(struct nats_conn *conn, const struct options *o, json_t *fields, json_t *old)
 {
 	struct api_failure f;
-	json_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision"));
+	json_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", json_get_number(old, "revision"));
 	json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.alert.%s", o->args[0]);
 	int code = reply ? alert_show_added(conn, o, fields, json_is_null(old))
 			 : noun_fail(&alert_noun, o, o->args[0], &f);
@@ -261,12 +261,12 @@ static int alert_put(struct nats_conn *conn, const struct options *o, json_t *ol
 	json_t *fields = json_object();
 	int code = EXIT_FAILED;
 	bool has_target = alert_target_count(o) > 0;
-	(void)json_object_set(fields, "run_as", reply_field(old, "fields.run_as"));
+	(void)json_object_set(fields, "run_as", json_get_field(old, "fields.run_as"));
 	fields_set_conditions(fields, o);
 	if (option_is_given(o, OPTION_run_as) && !*o->run_as) (void)json_object_del(fields, "run_as");
 	if (!has_target) fields_keep_target(fields, json_object_get(old, "fields"));
-	json_t *events_url = reply_field(old, "fields.events_url"); /* a new key stays in its region */
-	if (*o->pagerduty && events_url) reply_set(fields, "events_url", json_incref(events_url));
+	json_t *events_url = json_get_field(old, "fields.events_url"); /* a new key stays in its region */
+	if (*o->pagerduty && events_url) json_field_set(fields, "events_url", json_incref(events_url));
 	if (has_target) fields_drop_secrets(fields, json_object_get(old, "secrets"));
 	if (!has_target || fields_set_target(fields, o, NULL)) code = alert_send(conn, o, fields, old);
 	json_decref(fields);
@@ -320,8 +320,8 @@ int cli_alert_set(struct nats_conn *conn, const struct options *o)
 
 static void condition_show(json_t *condition)
 {
-	output_line("  since %s: %s (as of %s)", reply_text(condition, "since"), reply_text(condition, "text"),
-		reply_text(condition, reply_field(condition, "checked") ? "checked" : "since"));
+	output_line("  since %s: %s (as of %s)", json_get_text(condition, "since"), json_get_text(condition, "text"),
+		json_get_text(condition, json_get_field(condition, "checked") ? "checked" : "since"));
 }
 
 void alert_show(const struct options *o, json_t *status)
@@ -330,24 +330,26 @@ void alert_show(const struct options *o, json_t *status)
 		output_line("%-20s %-7s %6s  %-32s %s", "ALERT", "STATE", "SENT", "TARGET", "TRIGGERS");
 		return;
 	}
-	json_t *triggers = reply_field(status, "fields.triggers"), *conditions = json_object_get(status, "conditions");
-	const char *station = reply_text(status, "fields.station"), *group = reply_text(status, "fields.group");
+	json_t *triggers = json_get_field(status, "fields.triggers"),
+	       *conditions = json_object_get(status, "conditions");
+	const char *station = json_get_text(status, "fields.station"), *group = json_get_text(status, "fields.group");
 	struct buf target = { 0 }, watched = { 0 };
-	buf_printf(&target, "%s %s:%lld", reply_text(status, "fields.target"), reply_text(status, "host"),
-		reply_number(status, "port"));
+	buf_printf(&target, "%s %s:%lld", json_get_text(status, "fields.target"), json_get_text(status, "host"),
+		json_get_number(status, "port"));
 	for (size_t i = 0; i < json_array_size(triggers); i++)
 		buf_printf(&watched, "%s%.*s", i ? "," : "",
 			SLICE_FMT(slice_of_str(json_string_value(json_array_get(triggers, i)))));
 	if (*group) buf_printf(&watched, " of group %s", group);
 	if (*station) buf_printf(&watched, " of %s", station);
-	output_line("%-20s %-7s %6lld  %-32s %s", reply_text(status, "name"), reply_text(status, "state"),
-		reply_number(status, "sent"), buf_str(&target), buf_str(&watched));
+	output_line("%-20s %-7s %6lld  %-32s %s", json_get_text(status, "name"), json_get_text(status, "state"),
+		json_get_number(status, "sent"), buf_str(&target), buf_str(&watched));
 	for (size_t i = 0; i < json_array_size(conditions); i++) condition_show(json_array_get(conditions, i));
-	if (reply_field(status, "fields.run_as")) output_line("  runs as %s", reply_text(status, "fields.run_as"));
+	if (json_get_field(status, "fields.run_as"))
+		output_line("  runs as %s", json_get_text(status, "fields.run_as"));
 	owner_warn_of_expiry(o, "alert", status);
-	if (reply_field(status, "trouble")) output_line("  trouble: %s", reply_text(status, "trouble"));
-	if (reply_field(status, "trouble") && reply_number(status, "waiting"))
-		output_line("  changes that wait to be sent: %lld", reply_number(status, "waiting"));
+	if (json_get_field(status, "trouble")) output_line("  trouble: %s", json_get_text(status, "trouble"));
+	if (json_get_field(status, "trouble") && json_get_number(status, "waiting"))
+		output_line("  changes that wait to be sent: %lld", json_get_number(status, "waiting"));
 	buf_deinit(&target);
 	buf_deinit(&watched);
 }

@@ -61,7 +61,7 @@ static json_t *call_send(struct nats_conn *conn, const struct options *o, struct
 	if (f.code == API_DENIED || f.code == API_NO_REPLY || f.code == API_INVALID_REPLY) {
 		json_decref(answer);
 		answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
-		reply_set(json_object_get(answer, "error"), "description", json_string_nocheck(f.text));
+		json_field_set(json_object_get(answer, "error"), "description", json_string_nocheck(f.text));
 	}
 	if (f.code == API_DENIED) nats_conn_forget_error(conn);
 	return answer;
@@ -120,14 +120,14 @@ static void texts_show_difference(struct slice before, struct slice after)
 
 static void field_show(json_t *row, bool is_new)
 {
-	const char *key = reply_text(row, "field"), *before = reply_text(row, "before"),
-		   *after = reply_text(row, "after");
+	const char *key = json_get_text(row, "field"), *before = json_get_text(row, "before"),
+		   *after = json_get_text(row, "after");
 	if (strchr(before, '\n') || strchr(after, '\n')) {
 		output_line("    %s:", key);
 		texts_show_difference(slice_of_str(before), slice_of_str(after));
 	} else if (is_new) {
 		output_line("    %s: %s", key, after);
-	} else if (reply_flag(row, "is_secret") && *before && *after) {
+	} else if (json_get_flag(row, "is_secret") && *before && *after) {
 		output_line("    %s: (secret, sent again)", key);
 	} else {
 		output_line("    %s: %s -> %s", key, *before ? before : "(none)", *after ? after : "(none)");
@@ -143,9 +143,9 @@ static void change_show(json_t *change, bool has_fields)
 {
 	json_t *fields = json_object_get(change, "fields");
 	const struct action_words *w = action_words;
-	while (!reply_is(change, "action", w->action)) w++;
-	output_line("%c %s %s%s%s", w->sign, reply_text(change, "kind"), reply_text(change, "name"),
-		reply_field(change, "note") ? ": " : "", reply_text(change, "note"));
+	while (!json_field_is(change, "action", w->action)) w++;
+	output_line("%c %s %s%s%s", w->sign, json_get_text(change, "kind"), json_get_text(change, "name"),
+		json_get_field(change, "note") ? ": " : "", json_get_text(change, "note"));
 	for (size_t i = 0; has_fields && i < json_array_size(fields); i++)
 		field_show(json_array_get(fields, i), w == action_words);
 }
@@ -156,7 +156,7 @@ static size_t changes_count(json_t *result, const char *action, const char *stat
 	size_t count = 0;
 	for (size_t i = 0; i < json_array_size(changes); i++) {
 		json_t *change = json_array_get(changes, i);
-		count += (!action || reply_is(change, "action", action)) && reply_is(change, "state", state);
+		count += (!action || json_field_is(change, "action", action)) && json_field_is(change, "state", state);
 	}
 	return count;
 }
@@ -167,8 +167,8 @@ static void changes_show(const struct options *o, json_t *result, const char *st
 	json_t *changes = json_object_get(result, "changes");
 	for (size_t i = 0; i < json_array_size(changes); i++) {
 		json_t *change = json_array_get(changes, i);
-		if (reply_is(change, "state", state))
-			change_show(change, o->dry_run || !reply_is(change, "action", "create"));
+		if (json_field_is(change, "state", state))
+			change_show(change, o->dry_run || !json_field_is(change, "action", "create"));
 	}
 }
 
@@ -181,7 +181,7 @@ static void summary_show(const struct options *o, json_t *result)
 		if (count) buf_printf(&text, "%zu %s%s, ", count, o->dry_run ? "to be " : "", action_words[i].done);
 	}
 	output_line("%s%lld unchanged%s",
-		text.n ? buf_str(&text) : "the server matches the file: ", reply_number(result, "unchanged"),
+		text.n ? buf_str(&text) : "the server matches the file: ", json_get_number(result, "unchanged"),
 		o->dry_run && text.n ? "; nothing was changed" : "");
 	buf_deinit(&text);
 }
@@ -195,10 +195,10 @@ static bool findings_show(const struct options *o, json_t *result)
 		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	for (size_t i = 0; i < json_array_size(problems); i++) {
 		json_t *p = json_array_get(problems, i);
-		if (reply_field(p, "line"))
-			(void)cli_fail(o, "%s:%lld: %s", file, reply_number(p, "line"), reply_text(p, "message"));
+		if (json_get_field(p, "line"))
+			(void)cli_fail(o, "%s:%lld: %s", file, json_get_number(p, "line"), json_get_text(p, "message"));
 		else
-			(void)cli_fail(o, "%s", reply_text(p, "message"));
+			(void)cli_fail(o, "%s", json_get_text(p, "message"));
 	}
 	return json_array_size(problems) > 0;
 }
@@ -221,7 +221,7 @@ static int removals_confirm(const struct options *o, json_t *plan)
 
 static int outcome_show(const struct options *o, json_t *result)
 {
-	size_t done = changes_count(result, NULL, "done"), all = json_array_size(reply_field(result, "changes"));
+	size_t done = changes_count(result, NULL, "done"), all = json_array_size(json_get_field(result, "changes"));
 	if (o->json)
 		(void)output_json(result);
 	else
@@ -256,7 +256,7 @@ int cli_apply(struct nats_conn *conn, const struct options *given)
 	int code = schema_file_load(o->file, &text, &problem) ? EXIT_DONE : cli_fail(o, "%s", buf_str(&problem));
 	struct apply_job *job = code == EXIT_DONE ? apply_job_new(buf_slice(&text), &options) : NULL;
 	json_t *result = job ? job_run(conn, o, job) : NULL;
-	if (job && !o->dry_run && json_array_size(reply_field(result, "problems")) == 0) {
+	if (job && !o->dry_run && json_array_size(json_get_field(result, "problems")) == 0) {
 		code = removals_confirm(o, result);
 		if (code == EXIT_DONE) apply_job_proceed(job);
 		result = job_run(conn, o, job);
@@ -277,7 +277,7 @@ int cli_export(struct nats_conn *conn, const struct options *o)
 	if (code == EXIT_DONE && o->json)
 		(void)output_json(result);
 	else if (code == EXIT_DONE)
-		(void)fputs(reply_text(result, "text"), stdout);
+		(void)fputs(json_get_text(result, "text"), stdout);
 	apply_job_free(job);
 	return code;
 }

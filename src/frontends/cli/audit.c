@@ -11,7 +11,7 @@ static bool audit_set_time(json_t *body, const struct options *o, unsigned optio
 	if (!value_parse_time(text, reply_now_ns(NULL), &ns))
 		return cli_usage_error(o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'",
 			       cli_options[option].name, text) == EXIT_DONE;
-	reply_set(body, cli_options[option].name, reply_time_new(ns));
+	json_field_set(body, cli_options[option].name, json_time_new(ns));
 	return true;
 }
 
@@ -31,7 +31,7 @@ static json_t *audit_body(const struct options *o)
 		if (is_name ? o->arg_count == 0 : !option_is_given(o, filters[i].option)) continue;
 		json_t *text = json_string(is_name ? o->args[0] : filters[i].text);
 		is_valid = json_string_length(text) > 0;
-		reply_set(body, is_name ? "name" : filters[i].key, text);
+		json_field_set(body, is_name ? "name" : filters[i].key, text);
 		if (!is_valid) (void)cli_usage_error(o, "a filter is empty, or is not UTF-8");
 	}
 	if (is_valid) return body;
@@ -45,14 +45,14 @@ static int audit_fetch(struct nats_conn *conn, const struct options *o, json_t *
 	uint64_t wanted = !option_is_given(o, OPTION_count) ? AUDIT_COUNT_DEFAULT : o->count ? o->count : UINT64_MAX;
 	for (bool has_more = true; has_more && json_array_size(entries) < wanted;) {
 		struct api_failure f;
-		reply_set(body, "limit",
+		json_field_set(body, "limit",
 			json_integer((json_int_t)u64_min(wanted - json_array_size(entries), AUDIT_PAGE_ENTRIES)));
 		json_t *page = api_exchange(conn, o, json_incref(body), &f, "THEBES.AUDIT.LIST");
-		bool is_known = !page || reply_is(page, "type", "io.nats.jetstream.api.v1.audit_list_response");
+		bool is_known = !page || json_field_is(page, "type", "io.nats.jetstream.api.v1.audit_list_response");
 		if (page) api_failure_of(&f, json_object_get(page, "error"));
 		(void)json_array_extend(entries, json_object_get(page, "entries"));
-		has_more = reply_number(page, "next") > 0;
-		reply_set(body, "before", json_integer(reply_number(page, "next")));
+		has_more = json_get_number(page, "next") > 0;
+		json_field_set(body, "before", json_integer(json_get_number(page, "next")));
 		json_decref(page);
 		if (!is_known) return cli_fail(o, "this server has no audit log: it needs a later version of Thebes");
 		if (f.code) return cli_fail(o, "%s", f.text);
@@ -62,24 +62,25 @@ static int audit_fetch(struct nats_conn *conn, const struct options *o, json_t *
 
 static const char *audit_field(json_t *entry, const char *key)
 {
-	return *reply_text(entry, key) ? reply_text(entry, key) : "-";
+	return *json_get_text(entry, key) ? json_get_text(entry, key) : "-";
 }
 
 static void audit_print_row(json_t *entry)
 {
 	struct buf what = { 0 };
-	buf_append_str(&what, reply_text(entry, "kind"));
-	if (reply_field(entry, "group")) buf_printf(&what, " %s", reply_text(entry, "group"));
-	bool is_part = reply_field(entry, "group") || reply_is(entry, "kind", "message") ||
-		       reply_is(entry, "kind", "dead-letter");
-	if (reply_field(entry, "name")) buf_printf(&what, "%s %s", is_part ? " of" : "", reply_text(entry, "name"));
-	if (reply_number(entry, "partition") > 1)
-		buf_printf(&what, ", partition %lld", reply_number(entry, "partition"));
-	if (reply_field(entry, "details")) buf_printf(&what, ": %s", reply_text(entry, "details"));
-	if (reply_number(entry, "count") > 1) buf_printf(&what, " (%lld times)", reply_number(entry, "count"));
-	if (reply_field(entry, "outcome")) buf_printf(&what, " (outcome %s)", reply_text(entry, "outcome"));
-	output_line("%.19sZ %-12s %-21s %-9s %s", reply_text(entry, "time"), audit_field(entry, "user"),
-		audit_field(entry, "address"), reply_text(entry, "action"), buf_str(&what));
+	buf_append_str(&what, json_get_text(entry, "kind"));
+	if (json_get_field(entry, "group")) buf_printf(&what, " %s", json_get_text(entry, "group"));
+	bool is_part = json_get_field(entry, "group") || json_field_is(entry, "kind", "message") ||
+		       json_field_is(entry, "kind", "dead-letter");
+	if (json_get_field(entry, "name"))
+		buf_printf(&what, "%s %s", is_part ? " of" : "", json_get_text(entry, "name"));
+	if (json_get_number(entry, "partition") > 1)
+		buf_printf(&what, ", partition %lld", json_get_number(entry, "partition"));
+	if (json_get_field(entry, "details")) buf_printf(&what, ": %s", json_get_text(entry, "details"));
+	if (json_get_number(entry, "count") > 1) buf_printf(&what, " (%lld times)", json_get_number(entry, "count"));
+	if (json_get_field(entry, "outcome")) buf_printf(&what, " (outcome %s)", json_get_text(entry, "outcome"));
+	output_line("%.19sZ %-12s %-21s %-9s %s", json_get_text(entry, "time"), audit_field(entry, "user"),
+		audit_field(entry, "address"), json_get_text(entry, "action"), buf_str(&what));
 	buf_deinit(&what);
 }
 

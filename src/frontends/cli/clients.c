@@ -4,27 +4,30 @@
 
 enum { LEFT_LISTED = 20, INFO_ROWS_MAX = 10 };
 
-static const char *row_text(json_t *row, const char *key) { return *reply_text(row, key) ? reply_text(row, key) : "-"; }
+static const char *row_text(json_t *row, const char *key)
+{
+	return *json_get_text(row, key) ? json_get_text(row, key) : "-";
+}
 
 static void row_print_age(struct buf *to, json_t *row, const char *key)
 {
-	int64_t age_ns = reply_now_ns(NULL) - reply_time_ns(row, key);
+	int64_t age_ns = reply_now_ns(NULL) - json_get_time_ns(row, key);
 	value_print_duration(to, age_ns > 0 ? (uint64_t)age_ns / NS_PER_S * NS_PER_S : 0);
 }
 
 static void row_print_state(struct buf *to, json_t *row)
 {
-	bool is_connected = reply_flag(row, "connected");
-	if (reply_flag(row, "closed")) {
+	bool is_connected = json_get_flag(row, "connected");
+	if (json_get_flag(row, "closed")) {
 		buf_append_str(to, "closed with waiting messages");
 	} else {
 		buf_append_str(to, is_connected ? "active " : "left ");
 		row_print_age(to, row, is_connected ? "last_active" : "left");
 		buf_append_str(to, " ago");
 	}
-	if (!is_connected) buf_printf(to, " (%s)", reply_text(row, "reason"));
-	if (reply_field(row, "slowed_by"))
-		buf_printf(to, ", slowed by the quota of its %s", reply_text(row, "slowed_by"));
+	if (!is_connected) buf_printf(to, " (%s)", json_get_text(row, "reason"));
+	if (json_get_field(row, "slowed_by"))
+		buf_printf(to, ", slowed by the quota of its %s", json_get_text(row, "slowed_by"));
 }
 
 static void missing_print(struct buf *to, json_t *answer)
@@ -39,11 +42,11 @@ static void missing_print(struct buf *to, json_t *answer)
 static void info_print_row(const struct nats_conn *conn, json_t *row)
 {
 	struct buf text = { 0 };
-	buf_printf(&text, "%s: ", *reply_text(row, "name") ? reply_text(row, "name") : "(no name)");
-	if (*reply_text(row, "user")) buf_printf(&text, "user %s, ", reply_text(row, "user"));
-	buf_append_str(&text, reply_text(row, "address"));
-	if (conn->info.cluster.n) buf_printf(&text, " at %s", reply_text(row, "node"));
-	if (*reply_text(row, "client")) buf_printf(&text, ", %s", reply_text(row, "client"));
+	buf_printf(&text, "%s: ", *json_get_text(row, "name") ? json_get_text(row, "name") : "(no name)");
+	if (*json_get_text(row, "user")) buf_printf(&text, "user %s, ", json_get_text(row, "user"));
+	buf_append_str(&text, json_get_text(row, "address"));
+	if (conn->info.cluster.n) buf_printf(&text, " at %s", json_get_text(row, "node"));
+	if (*json_get_text(row, "client")) buf_printf(&text, ", %s", json_get_text(row, "client"));
 	buf_append_str(&text, ", ");
 	row_print_state(&text, row);
 	output_line("    %s", buf_str(&text));
@@ -56,14 +59,15 @@ void clients_show(const struct nats_conn *conn, const char *label, json_t *list)
 	size_t counts[2] = { 0 }, shown[2] = { 0 };
 	struct buf missing = { 0 };
 	if (!rows) return;
-	for (size_t i = 0; i < json_array_size(rows); i++) counts[reply_flag(json_array_get(rows, i), "connected")]++;
+	for (size_t i = 0; i < json_array_size(rows); i++)
+		counts[json_get_flag(json_array_get(rows, i), "connected")]++;
 	missing_print(&missing, list);
-	output_line("%s%s%zu connected%s%s", label, reply_field(list, "next") ? "more than " : "", counts[true],
+	output_line("%s%s%zu connected%s%s", label, json_get_field(list, "next") ? "more than " : "", counts[true],
 		missing.n ? "; no answer from " : "", buf_str(&missing));
 	for (int is_connected = 1; is_connected >= 0; is_connected--) {
 		for (size_t i = 0; i < json_array_size(rows); i++) {
 			json_t *row = json_array_get(rows, i);
-			if (reply_flag(row, "connected") == is_connected && shown[is_connected]++ < INFO_ROWS_MAX)
+			if (json_get_flag(row, "connected") == is_connected && shown[is_connected]++ < INFO_ROWS_MAX)
 				info_print_row(conn, row);
 		}
 	}
@@ -79,9 +83,10 @@ static json_t *clients_request(struct nats_conn *conn, const struct options *o, 
 {
 	struct api_failure f;
 	json_t *answer = conn->info.thebes.n ? api_exchange(conn, o, json_incref(body), &f, subject) : NULL;
-	bool is_unknown = !conn->info.thebes.n || reply_is(answer, "type", "io.nats.jetstream.api.v1.system_response");
+	bool is_unknown =
+		!conn->info.thebes.n || json_field_is(answer, "type", "io.nats.jetstream.api.v1.system_response");
 	json_decref(body);
-	if (answer && !reply_field(answer, "error")) return answer;
+	if (answer && !json_get_field(answer, "error")) return answer;
 	if (answer) api_failure_of(&f, json_object_get(answer, "error"));
 	json_decref(answer);
 	(void)cli_fail(
@@ -100,7 +105,7 @@ static void list_print_row(const struct nats_conn *conn, json_t *row /* NULL: th
 	struct buf text = { 0 };
 	for (size_t i = conn->info.cluster.n ? 0 : 1; i < COUNT_OF(columns); i++) {
 		if (row && !columns[i].key)
-			buf_printf(&text, "%-*lld ", columns[i].width, reply_number(row, "id"));
+			buf_printf(&text, "%-*lld ", columns[i].width, json_get_number(row, "id"));
 		else
 			buf_printf(&text, "%-*s ", columns[i].width,
 				row ? row_text(row, columns[i].key) : columns[i].heading);
@@ -117,14 +122,14 @@ static bool list_set_filter(struct nats_conn *conn, const struct options *o, jso
 	struct api_failure f = { 0 };
 	if (o->arg_count == 0) return true;
 	bool is_found = consumer_group_init(&g, conn, o, STATION_FIND_TO_READ);
-	if (is_found) reply_set(body, "stream", json_string(g.station.streams[0]));
+	if (is_found) json_field_set(body, "stream", json_string(g.station.streams[0]));
 	if (is_found && o->arg_count > 1) {
 		json_t *result =
 			consumer_group_request(&g, REQUEST_GROUP_INFO, consumer_group_body(&g, o->args[1], NULL), &f);
 		if (f.code)
 			(void)consumer_group_fail(&g, NULL, result, &f);
 		else
-			reply_set(body, "group", json_string(reply_text(result, "consumer")));
+			json_field_set(body, "group", json_string(json_get_text(result, "consumer")));
 		json_decref(result);
 	}
 	consumer_group_deinit(&g);
@@ -149,8 +154,8 @@ int cli_clients_ls(struct nats_conn *conn, const struct options *o)
 				list_print_row(conn, json_array_get(rows, i));
 		}
 		if (missing.n == 0) missing_print(&missing, page);
-		has_more = reply_field(page, "next") != NULL;
-		if (has_more) reply_set(body, "from", json_incref(reply_field(page, "next")));
+		has_more = json_get_field(page, "next") != NULL;
+		if (has_more) json_field_set(body, "from", json_incref(json_get_field(page, "next")));
 	}
 	if (missing.n)
 		cli_warn(o, "the clients of these nodes are missing, because they did not answer: %s",
@@ -174,13 +179,13 @@ int cli_clients_kick(struct nats_conn *conn, const struct options *o)
 		return cli_usage_error(o, "each node numbers its own connections: thebes clients kick ID NODE");
 	json_t *body = json_pack(
 		"{s:I,s:o}", "id", (json_int_t)id, "node", json_string_nocheck(o->arg_count > 1 ? o->args[1] : ""));
-	json_t *answer = clients_request(conn, o, "THEBES.CLIENTS.KICK", body), *row = reply_field(answer, "kicked");
+	json_t *answer = clients_request(conn, o, "THEBES.CLIENTS.KICK", body), *row = json_get_field(answer, "kicked");
 	if (!answer) return EXIT_FAILED;
 	if (o->json)
 		(void)output_json(row);
 	else
 		output_line("closed connection %llu from %s; its client may connect again", (unsigned long long)id,
-			reply_text(row, "address"));
+			json_get_text(row, "address"));
 	json_decref(answer);
 	return EXIT_DONE;
 }

@@ -33,7 +33,7 @@ bool fields_read_file(json_t *fields, const char *key, bool is_line, const struc
 {
 	struct buf text = { 0 };
 	if (!*path && (is_line || strcmp(key, "tls_key") == 0 || strcmp(key, "secret_headers") == 0))
-		reply_set(fields, key, json_null());
+		json_field_set(fields, key, json_null());
 	else if (!*path)
 		(void)json_object_del(fields, key);
 	if (!*path) return true;
@@ -47,7 +47,7 @@ bool fields_read_file(json_t *fields, const char *key, bool is_line, const struc
 		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
 	else if (!is_good)
 		(void)cli_fail(o, "%s%s is empty, or too long", is_line ? "the first line of " : "", path);
-	reply_set(fields, key, connector_text_new(buf_slice(&text)));
+	json_field_set(fields, key, connector_text_new(buf_slice(&text)));
 	if (file && file != stdin) (void)fclose(file);
 	buf_deinit(&text);
 	return is_good;
@@ -58,9 +58,9 @@ static void fields_set_url(json_t *fields, const struct options *o, const char *
 {
 	struct buf rest = { 0 }, password = { 0 };
 	bool has_password = connector_url_split(&rest, &password, url);
-	reply_set(fields, "url", connector_text_new(has_password ? buf_slice(&rest) : slice_of_str(url)));
+	json_field_set(fields, "url", connector_text_new(has_password ? buf_slice(&rest) : slice_of_str(url)));
 	if (has_password) {
-		reply_set(fields, "secret", connector_text_new(buf_slice(&password)));
+		json_field_set(fields, "secret", connector_text_new(buf_slice(&password)));
 		cli_warn(o, "the password is moved from the URL to the secret; --secret-file also hides it from other "
 			    "users of this machine");
 	}
@@ -71,7 +71,7 @@ static void fields_set_url(json_t *fields, const struct options *o, const char *
 static bool fields_set_options(json_t *fields, const struct options *o)
 {
 	if (o->connector_options.count && !json_object_get(fields, "options"))
-		reply_set(fields, "options", json_object());
+		json_field_set(fields, "options", json_object());
 	json_t *options = json_object_get(fields, "options");
 	for (unsigned i = 0; i < o->connector_options.count; i++) {
 		const char *text = o->connector_options.at[i], *equals = strchr(text, '=');
@@ -87,7 +87,7 @@ static bool fields_set_options(json_t *fields, const struct options *o)
 /* A name replaces the same one in another case. */
 static bool fields_set_headers(json_t *fields, const struct options *o)
 {
-	if (!json_object_get(fields, "headers")) reply_set(fields, "headers", json_object());
+	if (!json_object_get(fields, "headers")) json_field_set(fields, "headers", json_object());
 	json_t *headers = json_object_get(fields, "headers"), *old;
 	for (unsigned i = 0; i < o->headers.count; i++) {
 		const char *text = o->headers.at[i], *colon = strchr(text, ':'), *key;
@@ -127,7 +127,7 @@ static int fields_take_options(json_t *fields, const struct options *o)
 		json_t *users = json_array();
 		for (struct slice rest = slice_of_str(o->allow_user), item; value_next_item(&rest, &item);)
 			(void)json_array_append_new(users, connector_text_new(item));
-		reply_set(fields, "users", users);
+		json_field_set(fields, "users", users);
 	}
 	return EXIT_DONE;
 }
@@ -135,19 +135,19 @@ static int fields_take_options(json_t *fields, const struct options *o)
 /* Gives a webhook with a new URL and without a secret a signing key. Returns it, or NULL. */
 static const char *fields_make_signing_key(json_t *fields, json_t *old)
 {
-	const char *url = reply_text(fields, "url");
+	const char *url = json_get_text(fields, "url");
 	uint8_t random[SIGNING_KEY_BYTES];
 	struct buf text = { 0 };
 	if ((strncmp(url, "http://", 7) != 0 && strncmp(url, "https://", 8) != 0) ||
-		json_is_string(json_object_get(fields, "secret")) || reply_is(old, "fields.url", url))
+		json_is_string(json_object_get(fields, "secret")) || json_field_is(old, "fields.url", url))
 		return NULL;
 	bool is_random = RAND_bytes(random, sizeof random) == 1;
 	ASSERT(is_random);
 	buf_append_str(&text, "whsec_");
 	base64_encode(&text, slice_of(random, sizeof random));
-	reply_set(fields, "secret", json_string(buf_str(&text)));
+	json_field_set(fields, "secret", json_string(buf_str(&text)));
 	buf_deinit(&text);
-	return reply_text(fields, "secret");
+	return json_get_text(fields, "secret");
 }
 
 /* ---- add and set ---- */
@@ -155,7 +155,7 @@ static const char *fields_make_signing_key(json_t *fields, json_t *old)
 static void warn_of_cleared_secrets(const struct options *o, json_t *fields, json_t *old)
 {
 	json_t *secrets = json_object_get(old, "secrets");
-	if (reply_is(old, "fields.url", reply_text(fields, "url"))) return;
+	if (json_field_is(old, "fields.url", json_get_text(fields, "url"))) return;
 	for (size_t i = 0; i < json_array_size(secrets); i++) {
 		const char *key = json_string_value(json_array_get(secrets, i));
 		if (!json_object_get(fields, key))
@@ -175,11 +175,12 @@ static int connector_put(struct nats_conn *conn, const struct options *o, json_t
 	const char *key = fields_make_signing_key(fields, old);
 	if (code == EXIT_DONE)
 		reply = noun_request(&connector_noun, conn, o, "THEBES.OBJECT.PUT.connector", name,
-			json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision")));
+			json_pack(
+				"{s:O,s:I}", "fields", fields, "expected_revision", json_get_number(old, "revision")));
 	if (reply) warn_of_cleared_secrets(o, fields, old);
 	if (reply && o->json) {
 		json_t *result = json_pack("{s:s,s:b,s:I,s:s*}", "name", name, "created", !old, "revision",
-			reply_number(reply, "revision"), "signing_key", key);
+			json_get_number(reply, "revision"), "signing_key", key);
 		(void)output_json(result);
 		json_decref(result);
 	} else if (reply) {
@@ -230,31 +231,32 @@ static void connector_show_names(const char *label, json_t *names, const char *f
 void connector_show(const struct options *o, json_t *info)
 {
 	(void)o;
-	const char *name = reply_text(info, "name"), *by = reply_text(info, "changed_by");
+	const char *name = json_get_text(info, "name"), *by = json_get_text(info, "changed_by");
 	json_t *options = json_object_get(info, "kind_options");
 	output_line("connector %s", name);
-	output_line("  kind         %s", reply_text(info, "kind"));
-	output_line("  url          %s", reply_text(info, "fields.url"));
+	output_line("  kind         %s", json_get_text(info, "kind"));
+	output_line("  url          %s", json_get_text(info, "fields.url"));
 	connector_show_names("secrets", json_object_get(info, "secrets"), "", "none");
 	const char *header;
 	json_t *text;
-	json_object_foreach(reply_field(info, "fields.headers"), header, text)
+	json_object_foreach(json_get_field(info, "fields.headers"), header, text)
 		output_line("  header       %s: %s", header, json_string_value(text));
-	if (reply_field(info, "fields.tls_ca")) output_line("  authorities  its own");
-	if (reply_field(info, "fields.tls_cert")) output_line("  certificate  its own");
-	connector_show_names("may use it", reply_field(info, "fields.users"), "management users", "");
+	if (json_get_field(info, "fields.tls_ca")) output_line("  authorities  its own");
+	if (json_get_field(info, "fields.tls_cert")) output_line("  certificate  its own");
+	connector_show_names("may use it", json_get_field(info, "fields.users"), "management users", "");
 	connector_show_names("flows", json_object_get(info, "flows"), "", "none");
-	if (reply_field(info, "source")) output_line("  as a source  --from %s:<%s>", name, reply_text(info, "source"));
-	if (reply_field(info, "sink")) output_line("  as a target  --to %s:<%s>", name, reply_text(info, "sink"));
-	output_line("  changed      %.19sZ%s%s", reply_text(info, "changed"), *by ? " by " : "", by);
+	if (json_get_field(info, "source"))
+		output_line("  as a source  --from %s:<%s>", name, json_get_text(info, "source"));
+	if (json_get_field(info, "sink")) output_line("  as a target  --to %s:<%s>", name, json_get_text(info, "sink"));
+	output_line("  changed      %.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
 	for (size_t i = 0; i < json_array_size(options); i++) {
 		json_t *option = json_array_get(options, i);
-		const char *key = reply_text(option, "name");
-		const char *value = json_string_value(json_object_get(reply_field(info, "fields.options"), key));
-		const char *fallback = reply_text(option, "default");
+		const char *key = json_get_text(option, "name");
+		const char *value = json_string_value(json_object_get(json_get_field(info, "fields.options"), key));
+		const char *fallback = json_get_text(option, "default");
 		if (i == 0) output_line("options, with the defaults in brackets");
 		output_line("  %-18s %s%s%s  %s", key, value ? "" : "[", value ? value : fallback, value ? "" : "]",
-			reply_text(option, "help"));
+			json_get_text(option, "help"));
 	}
 }
 
@@ -263,7 +265,7 @@ void connector_show(const struct options *o, json_t *info)
 static int connector_show_test(const struct options *o, json_t *reply)
 {
 	json_t *log = json_object_get(reply, "log"), *warnings = json_object_get(reply, "warnings");
-	bool has_passed = reply_flag(reply, "success");
+	bool has_passed = json_get_flag(reply, "success");
 	if (o->json) {
 		(void)output_json(reply);
 		return has_passed ? EXIT_DONE : EXIT_FAILED;
@@ -272,8 +274,8 @@ static int connector_show_test(const struct options *o, json_t *reply)
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	if (!has_passed)
-		return cli_fail(o, "connector %s: %s", reply_text(reply, "name"), reply_text(reply, "failure"));
-	output_line("connector %s works", reply_text(reply, "name"));
+		return cli_fail(o, "connector %s: %s", json_get_text(reply, "name"), json_get_text(reply, "failure"));
+	output_line("connector %s works", json_get_text(reply, "name"));
 	return EXIT_DONE;
 }
 

@@ -7,18 +7,18 @@ enum { EXIT_WARNING = 3, EXIT_CRITICAL = 4 };
 
 static bool finding_is_critical(const json_t *finding)
 {
-	return strcmp(reply_text(finding, "severity"), "critical") == 0;
+	return strcmp(json_get_text(finding, "severity"), "critical") == 0;
 }
 
 static void finding_show(const json_t *finding)
 {
-	const char *account = reply_text(finding, "account");
+	const char *account = json_get_text(finding, "account");
 	bool names_account = *account && strcmp(account, "$G") != 0;
-	output_line("%s %s%s%s", finding_is_critical(finding) ? "CRITICAL" : "warning", reply_text(finding, "check"),
+	output_line("%s %s%s%s", finding_is_critical(finding) ? "CRITICAL" : "warning", json_get_text(finding, "check"),
 		names_account ? ", account " : "", names_account ? account : "");
-	output_line("  %s", reply_text(finding, "summary"));
-	if (json_object_get(finding, "since")) output_line("  since: %s", reply_text(finding, "since"));
-	output_line("  to do: %s", reply_text(finding, "remedy"));
+	output_line("  %s", json_get_text(finding, "summary"));
+	if (json_object_get(finding, "since")) output_line("  since: %s", json_get_text(finding, "since"));
+	output_line("  to do: %s", json_get_text(finding, "remedy"));
 	(void)putchar('\n');
 }
 

@@ -24,9 +24,9 @@ static int events_prepare(const struct options *o, json_t *body)
 				o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'", name, text);
 		if (!*text || !utf8_is_valid(slice_of_str(text)))
 			return cli_usage_error(o, "--%s is empty, or is not UTF-8", name);
-		reply_set(body, name, is_time ? reply_time_new(ns) : json_string(text));
+		json_field_set(body, name, is_time ? json_time_new(ns) : json_string(text));
 	}
-	reply_set(body, "join_partitions", json_boolean(!o->json));
+	json_field_set(body, "join_partitions", json_boolean(!o->json));
 	return EXIT_DONE;
 }
 
@@ -34,8 +34,8 @@ const char *history_copied_until(const json_t *answer, const char *node)
 {
 	const json_t *copied = json_object_get(answer, "copied");
 	for (size_t i = 0; i < json_array_size(copied); i++)
-		if (reply_is(json_array_get(copied, i), "node", node))
-			return reply_text(json_array_get(copied, i), "until");
+		if (json_field_is(json_array_get(copied, i), "node", node))
+			return json_get_text(json_array_get(copied, i), "until");
 	return NULL;
 }
 
@@ -45,7 +45,7 @@ static void events_warn_of_nodes(const struct options *o, const json_t *page, js
 	for (size_t i = 0; i < json_array_size(missing); i++) {
 		const char *node = json_string_value(json_array_get(missing, i));
 		if (!node || json_object_get(warned, node)) continue;
-		reply_set(warned, node, json_true());
+		json_field_set(warned, node, json_true());
 		const char *until = history_copied_until(page, node);
 		if (until)
 			cli_warn(o, "the events of node %s are missing after %.19sZ: it is down", node, until);
@@ -64,18 +64,18 @@ static int events_fetch(struct nats_conn *conn, const struct options *o, json_t 
 	int code = EXIT_DONE;
 	for (bool has_more = true; code == EXIT_DONE && has_more && json_array_size(events) < wanted;) {
 		struct api_failure f;
-		reply_set(body, "limit",
+		json_field_set(body, "limit",
 			json_integer((json_int_t)u64_min(wanted - json_array_size(events), EVENTS_PAGE)));
 		json_t *page = api_exchange(conn, o, json_incref(body), &f, "THEBES.HISTORY.EVENTS");
 		if (page) api_failure_of(&f, json_object_get(page, "error"));
-		if (page && !reply_is(page, "type", "io.nats.jetstream.api.v1.history_events_response"))
+		if (page && !json_field_is(page, "type", "io.nats.jetstream.api.v1.history_events_response"))
 			code = cli_fail(o, "this server has no timeline: it needs a later version of Thebes");
 		else if (f.code)
 			code = cli_fail(o, "%s", f.text);
 		(void)json_array_extend(events, json_object_get(page, "events"));
 		events_warn_of_nodes(o, page, warned);
-		has_more = *reply_text(page, "next") != '\0';
-		reply_set(body, "before", json_string(reply_text(page, "next")));
+		has_more = *json_get_text(page, "next") != '\0';
+		json_field_set(body, "before", json_string(json_get_text(page, "next")));
 		json_decref(page);
 	}
 	while (json_array_size(events) > wanted) (void)json_array_remove(events, json_array_size(events) - 1);
@@ -87,7 +87,7 @@ static bool events_span_accounts(const json_t *events)
 {
 	const char *first = "";
 	for (size_t i = 0; i < json_array_size(events); i++) {
-		const char *account = reply_text(json_array_get(events, i), "account");
+		const char *account = json_get_text(json_array_get(events, i), "account");
 		if (!*first) first = account;
 		if (*account && strcmp(account, first) != 0) return true;
 	}
@@ -97,13 +97,13 @@ static bool events_span_accounts(const json_t *events)
 static void events_print_row(const json_t *event, bool with_account)
 {
 	struct buf what = { 0 };
-	if (with_account && reply_field(event, "account"))
-		buf_printf(&what, "account %s: ", reply_text(event, "account"));
-	buf_append_str(&what, reply_text(event, "text"));
-	if (reply_number(event, "count") > 1) buf_printf(&what, " (%lld times)", reply_number(event, "count"));
-	output_line("%.19sZ %-8s %-15s %s", reply_text(event, "time"), reply_text(event, "severity"),
-		reply_text(event, "kind"), buf_str(&what));
-	if (*reply_text(event, "reason")) output_line("%45s %s", "reason:", reply_text(event, "reason"));
+	if (with_account && json_get_field(event, "account"))
+		buf_printf(&what, "account %s: ", json_get_text(event, "account"));
+	buf_append_str(&what, json_get_text(event, "text"));
+	if (json_get_number(event, "count") > 1) buf_printf(&what, " (%lld times)", json_get_number(event, "count"));
+	output_line("%.19sZ %-8s %-15s %s", json_get_text(event, "time"), json_get_text(event, "severity"),
+		json_get_text(event, "kind"), buf_str(&what));
+	if (*json_get_text(event, "reason")) output_line("%45s %s", "reason:", json_get_text(event, "reason"));
 	buf_deinit(&what);
 }
 

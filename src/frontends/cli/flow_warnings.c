@@ -16,10 +16,10 @@ static bool place_is(json_t *place, const struct station_found *f)
 
 static bool flow_reads(json_t *flow, const struct station_found *f)
 {
-	json_t *from = reply_field(flow, "definition.from");
+	json_t *from = json_get_field(flow, "definition.from");
 	for (size_t i = 0; i < json_array_size(from); i++)
 		if (place_is(json_array_get(from, i), f)) return true;
-	return strncmp(f->name, "flow~", 5) == 0 && strcmp(f->name + 5, reply_text(flow, "name")) == 0;
+	return strncmp(f->name, "flow~", 5) == 0 && strcmp(f->name + 5, json_get_text(flow, "name")) == 0;
 }
 
 static bool info_has_keys(json_t *info)
@@ -48,14 +48,14 @@ void flows_warn_of_removal(struct nats_conn *conn, const struct options *o, cons
 	json_t *reply = api_try(conn, o, NULL, &ignored, "THEBES.FLOW.LIST"), *flows = json_object_get(reply, "flows");
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
-		const char *name = reply_text(flow, "name");
+		const char *name = json_get_text(flow, "name");
 		if (flow_reads(flow, f))
 			cli_warn(o,
 				"flow %s reads %s, and loses the messages that it has not handled: see `thebes flow "
 				"info %s%s`",
 				name, f->label, options_end_str(name), name);
-		else if (place_is(reply_field(flow, "definition.to"), f) ||
-			 place_is(reply_field(flow, "definition.else"), f))
+		else if (place_is(json_get_field(flow, "definition.to"), f) ||
+			 place_is(json_get_field(flow, "definition.else"), f))
 			cli_warn(o, "flow %s writes to %s, and waits while that is missing: see `thebes flow info %s`",
 				name, f->label, name);
 	}
@@ -69,12 +69,12 @@ void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const
 	json_t *reply = api_try(conn, o, NULL, &ignored, "THEBES.FLOW.LIST"), *flows = json_object_get(reply, "flows");
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
-		const char *name = reply_text(flow, "name"), *to = reply_text(flow, "definition.to");
+		const char *name = json_get_text(flow, "name"), *to = json_get_text(flow, "definition.to");
 		bool is_selected = !option_is_given(o, OPTION_group) ||
 				   (strncmp(o->group, "flow~", 5) == 0 && strcmp(o->group + 5, name) == 0);
-		if (!is_selected || !flow_reads(flow, f) || !reply_number(flow, "dead_letters")) continue;
+		if (!is_selected || !flow_reads(flow, f) || !json_get_number(flow, "dead_letters")) continue;
 		if (!place_has_keys(conn, o, to, true)) {
-			to = reply_text(flow, "definition.else");
+			to = json_get_text(flow, "definition.else");
 			if (!place_has_keys(conn, o, to, true)) continue;
 		}
 		cli_warn(o,
@@ -88,26 +88,26 @@ void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const
 void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, json_t *definition)
 {
 	json_t *from = json_object_get(definition, "from");
-	bool has_else = reply_field(definition, "else"), has_keys = false;
-	if (reply_field(definition, "select")) return;
-	if (!has_else && !reply_field(definition, "function") && !reply_field(definition, "key") &&
-		!strchr(reply_text(definition, "to"), '{'))
+	bool has_else = json_get_field(definition, "else"), has_keys = false;
+	if (json_get_field(definition, "select")) return;
+	if (!has_else && !json_get_field(definition, "function") && !json_get_field(definition, "key") &&
+		!strchr(json_get_text(definition, "to"), '{'))
 		return;
 	for (size_t i = 0; i < json_array_size(from) && !has_keys; i++)
 		has_keys = place_has_keys(conn, o, json_string_value(json_array_get(from, i)), false);
 	if (!has_keys) return;
 	if (has_else) cli_warn(o, "a tombstone goes to one target only, so a deleted key may stay in the other one");
-	if (reply_field(definition, "function"))
+	if (json_get_field(definition, "function"))
 		cli_warn(o, "the function also gets tombstones, and must return their empty payload to delete the key");
-	if (reply_field(definition, "key") || strchr(reply_text(definition, "to"), '{'))
+	if (json_get_field(definition, "key") || strchr(json_get_text(definition, "to"), '{'))
 		cli_warn(o,
 			"a tombstone has no fields, so a key or a target that is computed from them misses deletions");
 }
 
 void flow_warn_of_literal_braces(const struct options *o, json_t *definition)
 {
-	const char *to = reply_text(definition, "to");
-	if (*o->to && to[strcspn(to, ":{")] == ':' && strchr(to, '{') && !reply_flag(definition, "computed"))
+	const char *to = json_get_text(definition, "to");
+	if (*o->to && to[strcspn(to, ":{")] == ':' && strchr(to, '{') && !json_get_flag(definition, "computed"))
 		cli_warn(o,
 			"the braces in %s are part of the name, as they were before format level 6. To compute the "
 			"name, give a target that differs, for example by a blank inside the braces",
@@ -121,7 +121,7 @@ void flow_warn_of_replaced_lists(const struct options *o, json_t *before, json_t
 	json_t *value;
 	json_object_foreach(json_object_get(before, "inputs"), key, value)
 	{
-		if (reply_field(after, "inputs") && !json_object_get(json_object_get(after, "inputs"), key))
+		if (json_get_field(after, "inputs") && !json_object_get(json_object_get(after, "inputs"), key))
 			cli_warn(o, "--input replaces all inputs, so the flow no longer has the input %s", key);
 	}
 	for (size_t i = 0; i < COUNT_OF(lists); i++) {

@@ -57,7 +57,7 @@ static bool fields_take_edits(json_t *fields, const struct options *o, const cha
 			   expression_refuse(o, option, texts->at[i], &error);
 		(void)json_array_append_new(list, json_string(texts->at[i]));
 	}
-	if (texts->count) reply_set(fields, option, json_incref(list));
+	if (texts->count) json_field_set(fields, option, json_incref(list));
 	json_decref(list);
 	expr_edits_free(edits);
 	return is_valid;
@@ -66,7 +66,7 @@ static bool fields_take_edits(json_t *fields, const struct options *o, const cha
 /* The server checks these, because a select may repeat the group_by of the stored flow. */
 static bool fields_take_list(json_t *fields, const struct options *o, const char *key, const struct texts *texts)
 {
-	if (texts->count) reply_set(fields, key, json_array());
+	if (texts->count) json_field_set(fields, key, json_array());
 	for (unsigned i = 0; i < texts->count; i++) {
 		const char *text = texts->at[i];
 		if (*text && json_array_append_new(json_object_get(fields, key), json_string(text)) != 0) {
@@ -79,7 +79,7 @@ static bool fields_take_list(json_t *fields, const struct options *o, const char
 
 static bool fields_take_inputs(json_t *fields, const struct options *o)
 {
-	if (o->inputs.count) reply_set(fields, "inputs", json_object());
+	if (o->inputs.count) json_field_set(fields, "inputs", json_object());
 	for (unsigned i = 0; i < o->inputs.count; i++) {
 		const char *text = o->inputs.at[i], *equals = strchr(text, '=');
 		if (*text && (!equals || json_object_setn_new(json_object_get(fields, "inputs"), text,
@@ -97,13 +97,13 @@ static bool fields_take_start(json_t *fields, const struct options *o)
 	int64_t time_ns;
 	if (!option_is_given(o, OPTION_start)) return true;
 	if (strcmp(o->start, "first") == 0)
-		reply_set(fields, "start", json_string("all"));
+		json_field_set(fields, "start", json_string("all"));
 	else if (strcmp(o->start, "all") == 0 || strcmp(o->start, "new") == 0)
-		reply_set(fields, "start", json_string(o->start));
+		json_field_set(fields, "start", json_string(o->start));
 	else if (slice_to_u64(slice_of_str(o->start), &seq) == OK && seq > 0 && seq <= INT64_MAX)
-		reply_set(fields, "start", json_integer((json_int_t)seq));
+		json_field_set(fields, "start", json_integer((json_int_t)seq));
 	else if (value_parse_time(o->start, (int64_t)SECONDS((uint64_t)time(NULL)), &time_ns))
-		reply_set(fields, "start", reply_time_new(time_ns));
+		json_field_set(fields, "start", json_time_new(time_ns));
 	else
 		(void)cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", o->start);
 	return json_object_get(fields, "start") != NULL;
@@ -140,15 +140,15 @@ static json_t *fields_of_options(const struct options *o)
 		is_valid = json_object_set_new(fields, texts[i].key, json_string(texts[i].value)) == 0;
 		if (!is_valid) (void)cli_usage_error(o, "--%s is not UTF-8", texts[i].key);
 	}
-	if (option_is_given(o, OPTION_from)) reply_set(fields, "from", json_array());
+	if (option_is_given(o, OPTION_from)) json_field_set(fields, "from", json_array());
 	while (value_next_item(&rest, &source))
 		(void)json_array_append_new(
 			json_object_get(fields, "from"), json_stringn((const char *)source.p, source.n));
 	if (option_is_given(o, OPTION_max_keys))
-		reply_set(fields, "max_keys", json_integer((json_int_t)u64_min(o->max_keys, INT64_MAX)));
+		json_field_set(fields, "max_keys", json_integer((json_int_t)u64_min(o->max_keys, INT64_MAX)));
 	if (option_is_given(o, OPTION_parallel))
-		reply_set(fields, "parallel", json_integer((json_int_t)u64_min(o->parallel, INT32_MAX)));
-	if (o->paused) reply_set(fields, "paused", json_true());
+		json_field_set(fields, "parallel", json_integer((json_int_t)u64_min(o->parallel, INT32_MAX)));
+	if (o->paused) json_field_set(fields, "paused", json_true());
 	if (is_valid) return fields;
 	json_decref(fields);
 	return NULL;
@@ -172,13 +172,13 @@ void flow_show_row(const struct options *o, json_t *f)
 	if (!f)
 		output_line("%-20s %-8s %10s %8s %6s  %s", "FLOW", "STATE", "LAG", "READ/S", "DEAD", "FROM -> TO");
 	else
-		output_line("%-20s %-8s %10lld %8.0f %6lld  %s -> %s%s%s", reply_text(f, "name"),
-			reply_text(f, "state"), reply_number(f, "lag"), flow_rate(f, "read_rate"),
-			reply_number(f, "dead_letters"), list_text(&from, reply_field(f, "definition.from")),
-			reply_text(f, "definition.to"), reply_field(f, "definition.else") ? ", else " : "",
-			reply_text(f, "definition.else"));
-	if (reply_is(f, "state", "waiting"))
-		cli_warn(o, "flow %s waits: %s", reply_text(f, "name"), reply_text(f, "trouble"));
+		output_line("%-20s %-8s %10lld %8.0f %6lld  %s -> %s%s%s", json_get_text(f, "name"),
+			json_get_text(f, "state"), json_get_number(f, "lag"), flow_rate(f, "read_rate"),
+			json_get_number(f, "dead_letters"), list_text(&from, json_get_field(f, "definition.from")),
+			json_get_text(f, "definition.to"), json_get_field(f, "definition.else") ? ", else " : "",
+			json_get_text(f, "definition.else"));
+	if (json_field_is(f, "state", "waiting"))
+		cli_warn(o, "flow %s waits: %s", json_get_text(f, "name"), json_get_text(f, "trouble"));
 	buf_deinit(&from);
 }
 
@@ -203,16 +203,16 @@ static void partition_show(json_t *flow, json_t *p)
 {
 	json_t *ranges = json_object_get(p, "missed_ranges");
 	struct buf word = { 0 };
-	output_line("  %-12s %s: %s, lag %lld, done up to %lld", "partition", reply_text(p, "stream"),
-		reply_text(p, "state"), reply_number(p, "lag"), reply_number(p, "position"));
+	output_line("  %-12s %s: %s, lag %lld, done up to %lld", "partition", json_get_text(p, "stream"),
+		json_get_text(p, "state"), json_get_number(p, "lag"), json_get_number(p, "position"));
 	for (size_t i = 0; i < json_array_size(ranges); i++)
 		output_line("  %-12s missed %lld to %lld, which were removed before the flow had handled them", "",
-			reply_number(json_array_get(ranges, i), "first"),
-			reply_number(json_array_get(ranges, i), "last"));
-	words_append_name(&word, reply_text(p, "stream"));
-	if (reply_number(p, "dead_letters"))
+			json_get_number(json_array_get(ranges, i), "first"),
+			json_get_number(json_array_get(ranges, i), "last"));
+	words_append_name(&word, json_get_text(p, "stream"));
+	if (json_get_number(p, "dead_letters"))
 		output_line("  %-12s %lld dead letters: thebes dls ls --exact --group flow~%s %s", "",
-			reply_number(p, "dead_letters"), reply_text(flow, "name"), buf_str(&word));
+			json_get_number(p, "dead_letters"), json_get_text(flow, "name"), buf_str(&word));
 	buf_deinit(&word);
 }
 
@@ -220,40 +220,41 @@ static void source_show(json_t *source)
 {
 	json_t *gaps = json_object_get(source, "gaps");
 	struct buf figures = { 0 };
-	if (reply_field(source, "source_lag"))
-		buf_printf(&figures, ", lag %lld messages", reply_number(source, "source_lag"));
-	if (reply_field(source, "source_lag_bytes"))
-		buf_printf(&figures, ", lag %lld bytes", reply_number(source, "source_lag_bytes"));
+	if (json_get_field(source, "source_lag"))
+		buf_printf(&figures, ", lag %lld messages", json_get_number(source, "source_lag"));
+	if (json_get_field(source, "source_lag_bytes"))
+		buf_printf(&figures, ", lag %lld bytes", json_get_number(source, "source_lag_bytes"));
 	if (figures.n == 0) buf_append_str(&figures, ", lag unknown");
-	if (reply_field(source, "held_bytes"))
-		buf_printf(&figures, ", its slot holds %lld bytes of WAL", reply_number(source, "held_bytes"));
-	output_line("  %-12s %s:%s", "source", reply_text(source, "source"), buf_str(&figures) + 1);
+	if (json_get_field(source, "held_bytes"))
+		buf_printf(&figures, ", its slot holds %lld bytes of WAL", json_get_number(source, "held_bytes"));
+	output_line("  %-12s %s:%s", "source", json_get_text(source, "source"), buf_str(&figures) + 1);
 	for (size_t i = 0; i < json_array_size(gaps); i++) {
 		json_t *gap = json_array_get(gaps, i);
 		buf_clear(&figures);
-		if (reply_field(gap, "count")) buf_printf(&figures, "%lld", reply_number(gap, "count"));
+		if (json_get_field(gap, "count")) buf_printf(&figures, "%lld", json_get_number(gap, "count"));
 		output_line("  %-12s missed %s at %.19sZ%s%s", "", figures.n ? buf_str(&figures) : "an unknown number",
-			reply_text(gap, "time"), reply_field(gap, "reason") ? ": " : "", reply_text(gap, "reason"));
+			json_get_text(gap, "time"), json_get_field(gap, "reason") ? ": " : "",
+			json_get_text(gap, "reason"));
 	}
 	buf_deinit(&figures);
 }
 
 static void aggregation_show(json_t *flow, json_t *state)
 {
-	output_line("  %-12s %lld open, in %lld bytes of memory", "keys", reply_number(state, "open_keys"),
-		reply_number(state, "state_bytes"));
-	if (reply_field(state, "next_close"))
-		output_line("  %-12s %.19sZ", "next close", reply_text(state, "next_close"));
+	output_line("  %-12s %lld open, in %lld bytes of memory", "keys", json_get_number(state, "open_keys"),
+		json_get_number(state, "state_bytes"));
+	if (json_get_field(state, "next_close"))
+		output_line("  %-12s %.19sZ", "next close", json_get_text(state, "next_close"));
 	/* A quiet partition reports its progress only when a window is due. */
-	const bool is_due = reply_field(state, "waits_for") &&
-			    reply_time_ns(state, "next_close") < (int64_t)SECONDS((uint64_t)time(NULL));
-	if (is_due && reply_field(state, "progress"))
-		output_line("  %-12s %s, read up to %.19sZ", "slowest", reply_text(state, "waits_for"),
-			reply_text(state, "progress"));
+	const bool is_due = json_get_field(state, "waits_for") &&
+			    json_get_time_ns(state, "next_close") < (int64_t)SECONDS((uint64_t)time(NULL));
+	if (is_due && json_get_field(state, "progress"))
+		output_line("  %-12s %s, read up to %.19sZ", "slowest", json_get_text(state, "waits_for"),
+			json_get_text(state, "progress"));
 	else if (is_due)
-		output_line("  %-12s %s, which has reported no progress", "slowest", reply_text(state, "waits_for"));
-	output_line("  %-12s %lld late, %lld over a limit", "refused", reply_number(flow, "late"),
-		reply_number(flow, "over_limit"));
+		output_line("  %-12s %s, which has reported no progress", "slowest", json_get_text(state, "waits_for"));
+	output_line("  %-12s %lld late, %lld over a limit", "refused", json_get_number(flow, "late"),
+		json_get_number(flow, "over_limit"));
 }
 
 static bool sources_have_uncounted_gap(json_t *sources)
@@ -261,7 +262,7 @@ static bool sources_have_uncounted_gap(json_t *sources)
 	for (size_t i = 0; i < json_array_size(sources); i++) {
 		json_t *gaps = json_object_get(json_array_get(sources, i), "gaps");
 		for (size_t k = 0; k < json_array_size(gaps); k++)
-			if (!reply_field(json_array_get(gaps, k), "count")) return true;
+			if (!json_get_field(json_array_get(gaps, k), "count")) return true;
 	}
 	return false;
 }
@@ -271,34 +272,34 @@ void flow_show(const struct options *o, json_t *f)
 	owner_warn_of_expiry(o, "flow", f);
 	json_t *partitions = json_object_get(f, "partitions"), *claims = json_object_get(f, "claims");
 	json_t *sources = json_object_get(f, "sources");
-	output_line("flow %s", reply_text(f, "name"));
-	output_line("  %-12s %s%s%s", "state", reply_text(f, "state"), reply_field(f, "trouble") ? ": " : "",
-		reply_text(f, "trouble"));
+	output_line("flow %s", json_get_text(f, "name"));
+	output_line("  %-12s %s%s%s", "state", json_get_text(f, "state"), json_get_field(f, "trouble") ? ": " : "",
+		json_get_text(f, "trouble"));
 	definition_show(json_object_get(f, "definition"));
-	output_line("  %-12s %.19sZ%s%s", "changed", reply_text(f, "changed"),
-		*reply_text(f, "changed_by") ? ", and runs as " : "", reply_text(f, "changed_by"));
+	output_line("  %-12s %.19sZ%s%s", "changed", json_get_text(f, "changed"),
+		*json_get_text(f, "changed_by") ? ", and runs as " : "", json_get_text(f, "changed_by"));
 	for (size_t i = 0; i < json_array_size(claims); i++)
-		output_line("  %-12s %s", "keeps", reply_text(json_array_get(claims, i), "claim"));
-	output_line("  %-12s %lld", "lag", reply_number(f, "lag"));
+		output_line("  %-12s %s", "keeps", json_get_text(json_array_get(claims, i), "claim"));
+	output_line("  %-12s %lld", "lag", json_get_number(f, "lag"));
 	output_line("  %-12s %.0f read, %.0f written in a second", "rates", flow_rate(f, "read_rate"),
 		flow_rate(f, "write_rate"));
 	output_line("  %-12s %lld read, %lld written, %lld unmatched, %lld dropped, %lld failed, %lld not JSON or of a "
 		    "wrong type",
-		"messages", reply_number(f, "read"), reply_number(f, "written"), reply_number(f, "unmatched"),
-		reply_number(f, "dropped"), reply_number(f, "failed"), reply_number(f, "unreadable"));
-	if (reply_number(f, "calls"))
-		output_line("  %-12s %lld, of which %lld failed; %.1f ms on average", "calls", reply_number(f, "calls"),
-			reply_number(f, "call_errors"),
-			(double)reply_number(f, "call_us") / 1000 / (double)reply_number(f, "calls"));
-	if (reply_field(f, "aggregate")) aggregation_show(f, reply_field(f, "aggregate"));
+		"messages", json_get_number(f, "read"), json_get_number(f, "written"), json_get_number(f, "unmatched"),
+		json_get_number(f, "dropped"), json_get_number(f, "failed"), json_get_number(f, "unreadable"));
+	if (json_get_number(f, "calls"))
+		output_line("  %-12s %lld, of which %lld failed; %.1f ms on average", "calls",
+			json_get_number(f, "calls"), json_get_number(f, "call_errors"),
+			(double)json_get_number(f, "call_us") / 1000 / (double)json_get_number(f, "calls"));
+	if (json_get_field(f, "aggregate")) aggregation_show(f, json_get_field(f, "aggregate"));
 	if (sources_have_uncounted_gap(sources))
 		output_line("  %-12s an unknown number of messages", "missed");
-	else if (reply_number(f, "missed"))
-		output_line("  %-12s %lld message%s", "missed", reply_number(f, "missed"),
-			reply_number(f, "missed") == 1 ? "" : "s");
-	if (reply_field(f, "last_error"))
-		output_line("  %-12s %.19sZ %s", "last error", reply_text(f, "last_error.time"),
-			reply_text(f, "last_error.text"));
+	else if (json_get_number(f, "missed"))
+		output_line("  %-12s %lld message%s", "missed", json_get_number(f, "missed"),
+			json_get_number(f, "missed") == 1 ? "" : "s");
+	if (json_get_field(f, "last_error"))
+		output_line("  %-12s %.19sZ %s", "last error", json_get_text(f, "last_error.time"),
+			json_get_text(f, "last_error.text"));
 	for (size_t i = 0; i < json_array_size(sources); i++) source_show(json_array_get(sources, i));
 	for (size_t i = 0; i < json_array_size(partitions); i++) partition_show(f, json_array_get(partitions, i));
 }
@@ -315,7 +316,7 @@ static json_t *flow_find_quietly(struct nats_conn *conn, const struct options *o
 static void flow_warn_of_start(const struct options *o, json_t *definition, bool is_new)
 {
 	json_t *from = json_object_get(definition, "from");
-	const char *to = reply_text(definition, "to");
+	const char *to = json_get_text(definition, "to");
 	bool has_station = false;
 	for (size_t i = 0; i < json_array_size(from); i++) {
 		const char *source = json_string_value(json_array_get(from, i));
@@ -325,7 +326,7 @@ static void flow_warn_of_start(const struct options *o, json_t *definition, bool
 		else
 			has_station = true;
 	}
-	if (has_station && to[strcspn(to, ":{")] == ':' && !is_new && !reply_field(definition, "select"))
+	if (has_station && to[strcspn(to, ":{")] == ':' && !is_new && !json_get_field(definition, "select"))
 		cli_warn(o, "messages that are read again keep their ids, so %s ignores them if it drops repeats", to);
 }
 
@@ -337,8 +338,8 @@ static void flow_warn_of_outcome(const struct options *o, json_t *reply, const c
 		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	for (size_t i = 0; i < json_array_size(left); i++) {
 		json_t *c = json_array_get(left, i);
-		cli_warn(o, "%s of %s remains: %s", reply_text(c, "claim"), reply_text(c, "source"),
-			reply_text(c, "advice"));
+		cli_warn(o, "%s of %s remains: %s", json_get_text(c, "claim"), json_get_text(c, "source"),
+			json_get_text(c, "advice"));
 	}
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *unready = json_object_get(json_array_get(partitions, i), "unready_sources");
@@ -351,7 +352,8 @@ static void flow_warn_of_outcome(const struct options *o, json_t *reply, const c
 	if (option_is_given(o, OPTION_start))
 		flow_warn_of_start(o, json_object_get(reply, "definition"), strcmp(verb, "ADD") == 0);
 	owner_warn_of_expiry(o, "flow", reply);
-	if (reply_is(reply, "state", "waiting")) cli_warn(o, "the flow waits: %s", reply_text(reply, "trouble"));
+	if (json_field_is(reply, "state", "waiting"))
+		cli_warn(o, "the flow waits: %s", json_get_text(reply, "trouble"));
 }
 
 void flow_warn_of_state(const struct options *o, json_t *answer) { flow_warn_of_outcome(o, answer, "SET"); }
@@ -393,7 +395,7 @@ int cli_flow_add(struct nats_conn *conn, const struct options *o)
 int cli_flow_set(struct nats_conn *conn, const struct options *o)
 {
 	json_t *fields = fields_of_options(o);
-	if (fields && o->accept_loss) reply_set(fields, "accept_loss", json_true());
+	if (fields && o->accept_loss) json_field_set(fields, "accept_loss", json_true());
 	return fields ? flow_change(conn, o, "SET", fields, "changed") : EXIT_USAGE;
 }
 
@@ -403,10 +405,10 @@ static void inbox_print_content(struct buf *to, json_t *flow)
 	json_t *partitions = json_object_get(flow, "partitions");
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *p = json_array_get(partitions, i);
-		if (slice_has_prefix(slice_of_str(reply_text(p, "stream")), SLICE("flow~")) &&
-			(reply_number(p, "lag") || reply_number(p, "dead_letters")))
+		if (slice_has_prefix(slice_of_str(json_get_text(p, "stream")), SLICE("flow~")) &&
+			(json_get_number(p, "lag") || json_get_number(p, "dead_letters")))
 			buf_printf(to, ", and lose the %lld undelivered messages and %lld dead letters of its inbox",
-				reply_number(p, "lag"), reply_number(p, "dead_letters"));
+				json_get_number(p, "lag"), json_get_number(p, "dead_letters"));
 	}
 }
 
@@ -418,7 +420,7 @@ int cli_flow_rm(struct nats_conn *conn, const struct options *o)
 	struct buf loss = { 0 };
 	json_t *flow = o->yes ? NULL : flow_find_quietly(conn, o);
 	inbox_print_content(&loss, flow);
-	const char *state = reply_number(flow, "aggregate.open_keys") ? " and its open windows or totals" : "";
+	const char *state = json_get_number(flow, "aggregate.open_keys") ? " and its open windows or totals" : "";
 	json_decref(flow);
 	bool is_confirmed = cli_confirm(o, "remove flow %s with its progress%s%s?", o->args[0], state, buf_str(&loss));
 	bool accepts_loss = o->accept_loss || loss.n;
@@ -453,35 +455,36 @@ static void content_show(const char *label, json_t *m, bool with_headers)
 			output_line("  %-4s %s: %s", label, name,
 				json_string_value(json_array_get(json_array_get(headers, i), 1)));
 	}
-	if (reply_flag(m, "tombstone"))
+	if (json_get_flag(m, "tombstone"))
 		output_line("  %-4s a tombstone", label);
 	else if (text)
 		output_line("  %-4s %s%s", label, json_string_value(text),
-			(long long)json_string_length(text) < reply_number(m, "size") ? "…" : "");
+			(long long)json_string_length(text) < json_get_number(m, "size") ? "…" : "");
 	else
-		output_line("  %-4s %lld bytes that are not text", label, reply_number(m, "size"));
+		output_line("  %-4s %lld bytes that are not text", label, json_get_number(m, "size"));
 }
 
 static void trial_outcome_show(json_t *m, bool is_result)
 {
 	json_t *outputs = json_object_get(m, "outputs");
 	struct buf line = { 0 };
-	if (reply_is(m, "outcome", "failed"))
-		buf_printf(&line, "dead letter: %s", reply_text(m, "reason"));
-	else if (reply_is(m, "outcome", "aggregated"))
+	if (json_field_is(m, "outcome", "failed"))
+		buf_printf(&line, "dead letter: %s", json_get_text(m, "reason"));
+	else if (json_field_is(m, "outcome", "aggregated"))
 		buf_append_str(&line, "aggregated");
-	else if (reply_is(m, "outcome", "dropped"))
-		buf_append_str(&line, reply_flag(m, "empty_answer") ? "dropped: the answer of the service is empty"
-								    : "dropped by the function");
+	else if (json_field_is(m, "outcome", "dropped"))
+		buf_append_str(&line, json_get_flag(m, "empty_answer") ? "dropped: the answer of the service is empty"
+								       : "dropped by the function");
 	else
-		buf_append_str(&line, reply_is(m, "outcome", "written") ? "match" : "no match");
-	if (reply_field(m, "target") && json_array_size(outputs)) buf_printf(&line, ", to %s", reply_text(m, "target"));
-	if (reply_number(m, "partition")) buf_printf(&line, ", partition %lld", reply_number(m, "partition"));
-	if (reply_flag(m, "unreadable"))
+		buf_append_str(&line, json_field_is(m, "outcome", "written") ? "match" : "no match");
+	if (json_get_field(m, "target") && json_array_size(outputs))
+		buf_printf(&line, ", to %s", json_get_text(m, "target"));
+	if (json_get_number(m, "partition")) buf_printf(&line, ", partition %lld", json_get_number(m, "partition"));
+	if (json_get_flag(m, "unreadable"))
 		buf_append_str(&line, " (the payload is not JSON, or a value has a wrong type)");
-	if (reply_field(m, "waits")) buf_printf(&line, "; the flow would wait: %s", reply_text(m, "waits"));
-	output_line(
-		"%s #%lld: %s", is_result ? "result" : reply_text(m, "stream"), reply_number(m, "seq"), buf_str(&line));
+	if (json_get_field(m, "waits")) buf_printf(&line, "; the flow would wait: %s", json_get_text(m, "waits"));
+	output_line("%s #%lld: %s", is_result ? "result" : json_get_text(m, "stream"), json_get_number(m, "seq"),
+		buf_str(&line));
 	if (!is_result || json_array_size(outputs) == 0) content_show("in", json_object_get(m, "input"), false);
 	for (size_t i = 0; i < json_array_size(outputs); i++) content_show("out", json_array_get(outputs, i), true);
 	buf_deinit(&line);
@@ -504,8 +507,8 @@ int cli_flow_test(struct nats_conn *conn, const struct options *o)
 	json_t *fields = fields_of_options(o);
 	if (!fields) return EXIT_USAGE;
 	json_t *body = json_pack("{s:o,s:s*}", "flow", fields, "name", o->arg_count ? o->args[0] : NULL);
-	if (o->count) reply_set(body, "count", json_integer((json_int_t)u64_min(o->count, INT32_MAX)));
-	if (o->seq) reply_set(body, "seq", json_integer((json_int_t)u64_min(o->seq, INT64_MAX)));
+	if (o->count) json_field_set(body, "count", json_integer((json_int_t)u64_min(o->count, INT32_MAX)));
+	if (o->seq) json_field_set(body, "seq", json_integer((json_int_t)u64_min(o->seq, INT64_MAX)));
 	struct options patient = *o;
 	patient.timeout_ns += TRIAL_WAIT_NS;
 	json_t *reply = noun_request(&flow_noun, conn, &patient, "THEBES.FLOW.TEST", NULL, body),

@@ -6,10 +6,10 @@
 
 static void member_print(struct buf *to, json_t *answer, const char *path)
 {
-	if (json_is_integer(reply_field(answer, path)))
-		buf_printf(to, "%lld", reply_number(answer, path));
+	if (json_is_integer(json_get_field(answer, path)))
+		buf_printf(to, "%lld", json_get_number(answer, path));
 	else
-		buf_append_str(to, reply_text(answer, path));
+		buf_append_str(to, json_get_text(answer, path));
 }
 
 /* Replaces the content of `to`, and returns it. */
@@ -98,9 +98,9 @@ static bool body_take_option(json_t *body, const struct options *o, struct slice
 	(void)snprintf(key, sizeof key, "%s", cli_options[i].name);
 	for (char *dash; (dash = strchr(key, '-')) != NULL;) *dash = '_';
 	if (kind == FLAG) {
-		reply_set(body, key, json_true());
+		json_field_set(body, key, json_true());
 	} else if (kind == NUMBER || kind == SIZE || kind == TIME) {
-		reply_set(body, key, json_integer((json_int_t)u64_min(*(const uint64_t *)value, INT64_MAX)));
+		json_field_set(body, key, json_integer((json_int_t)u64_min(*(const uint64_t *)value, INT64_MAX)));
 	} else {
 		const char *text = *(const char *const *)value;
 		return !*text || json_object_set_new(body, key, json_string(text)) == 0;
@@ -192,7 +192,7 @@ static int forward_list(
 	const struct forward_command *row, struct nats_conn *conn, const struct options *o, json_t *body)
 {
 	for (json_int_t offset = 0, total = 1; offset < total;) {
-		if (row->is_paged) reply_set(body, "offset", json_integer(offset));
+		if (row->is_paged) json_field_set(body, "offset", json_integer(offset));
 		json_t *page = forward_request(row, conn, o, body), *items = json_object_get(page, row->list);
 		size_t count = json_array_size(items);
 		if (!page) return EXIT_FAILED;
@@ -201,7 +201,7 @@ static int forward_list(
 		if (offset == 0 && !o->json && count == 0) output_line("%s", row->empty);
 		for (size_t i = 0; i < count; i++) forward_print(row, o, json_array_get(items, i));
 		offset += (json_int_t)count;
-		total = row->is_paged && count ? reply_number(page, "total") : 0;
+		total = row->is_paged && count ? json_get_number(page, "total") : 0;
 		json_decref(page);
 	}
 	return EXIT_DONE;

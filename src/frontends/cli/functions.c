@@ -65,8 +65,8 @@ static int body_read_source(json_t *body, const struct options *o, const char *p
 		code = cli_fail(o, "%s is not text in UTF-8", path);
 	if (file != stdin) (void)fclose(file);
 	if (code == EXIT_DONE) {
-		reply_set(body, "source", json_string(buf_str(&text)));
-		reply_set(body, "language", json_string(language));
+		json_field_set(body, "source", json_string(buf_str(&text)));
+		json_field_set(body, "language", json_string(language));
 	}
 	buf_deinit(&text);
 	return code;
@@ -75,9 +75,9 @@ static int body_read_source(json_t *body, const struct options *o, const char *p
 void function_show_added(const struct options *o, json_t *reply)
 {
 	(void)o;
-	const char *name = reply_text(reply, "name");
-	long long version = reply_number(reply, "version"), active = reply_number(reply, "active");
-	if (reply_flag(reply, "created"))
+	const char *name = json_get_text(reply, "name");
+	long long version = json_get_number(reply, "version"), active = json_get_number(reply, "active");
+	if (json_get_flag(reply, "created"))
 		output_line("added version %lld of function %s%s", version, name,
 			version == active ? ", which is active" : "");
 	else
@@ -90,7 +90,7 @@ void function_show_added(const struct options *o, json_t *reply)
 
 int function_prepare_add(const struct options *o, json_t *body)
 {
-	reply_set(body, "activate", json_boolean(!o->inactive));
+	json_field_set(body, "activate", json_boolean(!o->inactive));
 	return body_read_source(body, o, o->args[1]);
 }
 
@@ -105,7 +105,7 @@ void function_warn_of_source(const struct options *o, json_t *answer)
 
 void function_warn_of_problem(const struct options *o, json_t *answer)
 {
-	if (reply_field(answer, "problem")) cli_warn(o, "%s", reply_text(answer, "problem"));
+	if (json_get_field(answer, "problem")) cli_warn(o, "%s", json_get_text(answer, "problem"));
 }
 
 void function_show_row(const struct options *o, json_t *f)
@@ -114,13 +114,13 @@ void function_show_row(const struct options *o, json_t *f)
 	if (!f)
 		output_line("%-24s %-10s %6s %8s  %s", "FUNCTION", "LANGUAGE", "ACTIVE", "VERSIONS", "CHANGED");
 	else
-		output_line("%-24s %-10s %6lld %8lld  %.19sZ", reply_text(f, "name"), reply_text(f, "language"),
-			reply_number(f, "active"), reply_number(f, "version_count"), reply_text(f, "changed"));
+		output_line("%-24s %-10s %6lld %8lld  %.19sZ", json_get_text(f, "name"), json_get_text(f, "language"),
+			json_get_number(f, "active"), json_get_number(f, "version_count"), json_get_text(f, "changed"));
 }
 
 static void show_source(json_t *info)
 {
-	struct slice source = reply_slice(info, "source");
+	struct slice source = json_get_slice(info, "source");
 	(void)fwrite(source.p, 1, source.n, stdout);
 }
 
@@ -132,34 +132,34 @@ void function_show(const struct options *o, json_t *info)
 	}
 	json_t *versions = json_object_get(info, "versions"), *flows = json_object_get(info, "flows");
 	json_t *nodes = json_object_get(info, "nodes"), *counts = json_object_get(info, "counts");
-	output_line("function %s", reply_text(info, "name"));
+	output_line("function %s", json_get_text(info, "name"));
 	for (size_t i = 0; i < json_array_size(versions); i++) {
 		json_t *v = json_array_get(versions, i);
-		output_line("  version %-4lld %s, %lld bytes, added %.19sZ%s%s%s", reply_number(v, "version"),
-			reply_text(v, "language"), reply_number(v, "bytes"), reply_text(v, "added"),
-			reply_field(v, "added_by") ? " by " : "", reply_text(v, "added_by"),
-			reply_number(v, "version") == reply_number(info, "active") ? " (active)" : "");
+		output_line("  version %-4lld %s, %lld bytes, added %.19sZ%s%s%s", json_get_number(v, "version"),
+			json_get_text(v, "language"), json_get_number(v, "bytes"), json_get_text(v, "added"),
+			json_get_field(v, "added_by") ? " by " : "", json_get_text(v, "added_by"),
+			json_get_number(v, "version") == json_get_number(info, "active") ? " (active)" : "");
 	}
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
-		if (reply_number(flow, "version"))
-			output_line("  flow         %s, with version %lld", reply_text(flow, "flow"),
-				reply_number(flow, "version"));
+		if (json_get_number(flow, "version"))
+			output_line("  flow         %s, with version %lld", json_get_text(flow, "flow"),
+				json_get_number(flow, "version"));
 		else
-			output_line("  flow         %s", reply_text(flow, "flow"));
+			output_line("  flow         %s", json_get_text(flow, "flow"));
 	}
 	output_line("  messages     %lld since the nodes started: %lld outputs, %lld dropped, %lld failed",
-		reply_number(counts, "messages"), reply_number(counts, "outputs"), reply_number(counts, "dropped"),
-		reply_number(counts, "failed"));
-	output_line("  workers      %lld running, %lld crashes and timeouts", reply_number(counts, "processes"),
-		reply_number(counts, "crashes"));
+		json_get_number(counts, "messages"), json_get_number(counts, "outputs"),
+		json_get_number(counts, "dropped"), json_get_number(counts, "failed"));
+	output_line("  workers      %lld running, %lld crashes and timeouts", json_get_number(counts, "processes"),
+		json_get_number(counts, "crashes"));
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		if (reply_field(json_array_get(nodes, i), "problem"))
-			output_line("  trouble      on node %s, %s", reply_text(json_array_get(nodes, i), "node"),
-				reply_text(json_array_get(nodes, i), "problem"));
-	(void)printf("\nsource of version %lld:\n", reply_number(info, "version"));
+		if (json_get_field(json_array_get(nodes, i), "problem"))
+			output_line("  trouble      on node %s, %s", json_get_text(json_array_get(nodes, i), "node"),
+				json_get_text(json_array_get(nodes, i), "problem"));
+	(void)printf("\nsource of version %lld:\n", json_get_number(info, "version"));
 	show_source(info);
-	struct slice source = reply_slice(info, "source");
+	struct slice source = json_get_slice(info, "source");
 	if (source.n && source.p[source.n - 1] != '\n') (void)putchar('\n');
 }
 
@@ -187,8 +187,8 @@ static int body_take_options(json_t *body, const struct options *o)
 	struct buf block = { 0 };
 	struct slice key, value;
 	bool is_valid = input_header(o, &block, 0);
-	reply_set(body, "headers", headers);
-	reply_set(body, "inputs", inputs);
+	json_field_set(body, "headers", headers);
+	json_field_set(body, "inputs", inputs);
 	for (size_t at = 0; is_valid && header_next(buf_slice(&block), &at, &key, &value);)
 		headers_add(headers, key, value);
 	buf_deinit(&block);
@@ -209,7 +209,7 @@ static int body_read_payload(json_t *body, const struct nats_conn *conn, const s
 	struct buf payload = { 0 }, encoded = { 0 };
 	int code = input_whole(conn, o, true, &payload);
 	base64_encode(&encoded, buf_slice(&payload));
-	reply_set(body, "payload_base64", json_string(buf_str(&encoded)));
+	json_field_set(body, "payload_base64", json_string(buf_str(&encoded)));
 	buf_deinit(&payload);
 	buf_deinit(&encoded);
 	return code;
@@ -226,8 +226,8 @@ static void show_output(json_t *output, bool is_raw)
 		for (size_t i = 0; i < json_array_size(values); i++)
 			output_line("%s: %s", key, json_string_value(json_array_get(values, i)));
 	}
-	buf_append_slice(&payload, reply_slice(output, "payload"));
-	(void)base64_decode(&payload, reply_slice(output, "payload_base64"));
+	buf_append_slice(&payload, json_get_slice(output, "payload"));
+	(void)base64_decode(&payload, json_get_slice(output, "payload_base64"));
 	if (!is_raw) buf_append_byte(&payload, '\n');
 	if (payload.n) (void)fwrite(payload.p, 1, payload.n, stdout);
 	buf_deinit(&payload);
@@ -284,11 +284,11 @@ int cli_function_logs(struct nats_conn *conn, const struct options *o)
 static void function_show_removed(const struct options *o, json_t *reply)
 {
 	(void)o;
-	if (reply_field(reply, "version"))
-		output_line("removed version %lld of function %s", reply_number(reply, "version"),
-			reply_text(reply, "name"));
+	if (json_get_field(reply, "version"))
+		output_line("removed version %lld of function %s", json_get_number(reply, "version"),
+			json_get_text(reply, "name"));
 	else
-		output_line("removed function %s", reply_text(reply, "name"));
+		output_line("removed function %s", json_get_text(reply, "name"));
 }
 
 int cli_function_rm(struct nats_conn *conn, const struct options *o)

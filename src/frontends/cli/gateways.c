@@ -6,7 +6,7 @@
 
 static const char *gateway_cell(json_t *row, const char *key)
 {
-	return *reply_text(row, key) ? reply_text(row, key) : "-";
+	return *json_get_text(row, key) ? json_get_text(row, key) : "-";
 }
 
 void gateway_show_list(const struct options *o, json_t *list)
@@ -22,14 +22,15 @@ void gateway_show_list(const struct options *o, json_t *list)
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
 		output_line(GATEWAY_COLUMNS "%7lld %12lld %12lld", gateway_cell(row, "node"), gateway_cell(row, "name"),
-			reply_flag(row, "connected") ? "connected" : "down", gateway_cell(row, "server"),
-			gateway_cell(row, "domain"), gateway_cell(row, "rtt"), reply_number(row, "inbound_connections"),
-			reply_number(row, "in_msgs"), reply_number(row, "out_msgs"));
+			json_get_flag(row, "connected") ? "connected" : "down", gateway_cell(row, "server"),
+			gateway_cell(row, "domain"), gateway_cell(row, "rtt"),
+			json_get_number(row, "inbound_connections"), json_get_number(row, "in_msgs"),
+			json_get_number(row, "out_msgs"));
 	}
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		if (reply_field(row, "error"))
-			output_line("node %s cannot connect to cluster %s at %s", reply_text(row, "node"),
-				reply_text(row, "name"), reply_text(row, "error"));
+		if (json_get_field(row, "error"))
+			output_line("node %s cannot connect to cluster %s at %s", json_get_text(row, "node"),
+				json_get_text(row, "name"), json_get_text(row, "error"));
 	}
 }

@@ -14,9 +14,9 @@ static bool history_body_set_time(json_t *body, const struct options *o, unsigne
 	int64_t ns;
 	if (!option_is_given(o, option)) return true;
 	if (value_parse_duration(slice_of_str(text), &ago_ns))
-		reply_set(body, name, json_string(text)); /* by the clock of the server */
+		json_field_set(body, name, json_string(text)); /* by the clock of the server */
 	else if (value_parse_time(text, 0, &ns))
-		reply_set(body, name, reply_time_new(ns));
+		json_field_set(body, name, json_time_new(ns));
 	else
 		(void)cli_usage_error(
 			o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'", name, text);
@@ -68,13 +68,14 @@ static bool history_print_step(struct buf *line, json_t *figures, size_t step)
 static void history_print_series(const json_t *answer, const json_t *series)
 {
 	json_t *figures = json_object_get(series, "figures"), *values;
-	uint64_t step_ns = MILLIS(reply_count(answer, "step_ms"));
+	uint64_t step_ns = MILLIS(json_get_count(answer, "step_ms"));
 	struct buf line = { 0 };
 	const char *name;
 	size_t count = 0;
 	bool is_in_gap = false;
 	value_print_duration(&line, step_ns);
-	output_line("%s %s, in steps of %s", reply_text(series, "kind"), reply_text(series, "name"), buf_str(&line));
+	output_line(
+		"%s %s, in steps of %s", json_get_text(series, "kind"), json_get_text(series, "name"), buf_str(&line));
 	buf_clear(&line);
 	json_object_foreach(figures, name, values)
 	{
@@ -84,7 +85,7 @@ static void history_print_series(const json_t *answer, const json_t *series)
 	for (size_t i = 0; i < line.n; i++) line.p[i] = (uint8_t)toupper(line.p[i]);
 	output_line("%-20s%s", "TIME", buf_str(&line));
 	for (size_t i = 0; i < count; i++) {
-		json_t *time = reply_time_new((int64_t)(MILLIS(reply_count(answer, "start_ms")) + i * step_ns));
+		json_t *time = json_time_new((int64_t)(MILLIS(json_get_count(answer, "start_ms")) + i * step_ns));
 		buf_clear(&line);
 		bool is_gap = !history_print_step(&line, figures, i);
 		if (!is_gap || !is_in_gap)
@@ -99,11 +100,12 @@ static int history_print_answer(const struct options *o, const json_t *answer)
 {
 	const json_t *series = json_object_get(answer, "series"), *missing = json_object_get(answer, "missing");
 	struct api_failure f;
-	if (!reply_is(answer, "type", "io.nats.jetstream.api.v1.history_series_response"))
+	if (!json_field_is(answer, "type", "io.nats.jetstream.api.v1.history_series_response"))
 		return cli_fail(o, "this server has no history: it needs a later version of Thebes");
 	api_failure_of(&f, json_object_get(answer, "error"));
 	if (f.code) return cli_fail(o, "%s", f.text);
-	if (!reply_flag(answer, "enabled")) return cli_fail(o, "this server records no history: set history.enabled");
+	if (!json_get_flag(answer, "enabled"))
+		return cli_fail(o, "this server records no history: set history.enabled");
 	if (o->json) return output_json(answer);
 	for (size_t i = 0; i < json_array_size(series); i++) {
 		if (i) output_line("%s", "");
@@ -118,9 +120,9 @@ static int history_print_answer(const struct options *o, const json_t *answer)
 		else if (node)
 			output_line("incomplete: node %s is down, or has no history", node);
 	}
-	if (reply_number(answer, "omitted"))
+	if (json_get_number(answer, "omitted"))
 		output_line("incomplete: history.max_memory leaves out %lld of the partitions",
-			reply_number(answer, "omitted"));
+			json_get_number(answer, "omitted"));
 	return EXIT_DONE;
 }
 

@@ -8,15 +8,15 @@ static void logs_show_new(const struct options *o, const char *origin, json_t *l
 	json_t *before = json_copy(shown);
 	for (size_t i = 0; i < json_array_size(lines); i++) {
 		json_t *line = json_array_get(lines, i);
-		const char *writer = reply_text(line, origin);
-		int64_t ns = reply_time_ns(line, "time");
+		const char *writer = json_get_text(line, origin);
+		int64_t ns = json_get_time_ns(line, "time");
 		if (ns <= json_integer_value(json_object_get(before, writer))) continue;
-		reply_set(shown, writer, json_integer(ns));
+		json_field_set(shown, writer, json_integer(ns));
 		if (i < first) continue;
 		if (o->json)
 			(void)output_json(line);
 		else
-			output_line("%.19sZ %s  %s", reply_text(line, "time"), writer, reply_text(line, "text"));
+			output_line("%.19sZ %s  %s", json_get_text(line, "time"), writer, json_get_text(line, "text"));
 	}
 	(void)fflush(stdout);
 	json_decref(before);

@@ -20,8 +20,8 @@ json_t *mqtt_request_all_filters(struct nats_conn *conn, const struct options *o
 	json_t *session = noun_request(&mqtt_noun, conn, o, subject, NULL, json_incref(body));
 	json_t *filters = json_object_get(session, "filters");
 	for (bool has_more = session != NULL;
-		has_more && (long long)json_array_size(filters) < reply_number(session, "total");) {
-		reply_set(body, "offset", json_integer((json_int_t)json_array_size(filters)));
+		has_more && (long long)json_array_size(filters) < json_get_number(session, "total");) {
+		json_field_set(body, "offset", json_integer((json_int_t)json_array_size(filters)));
 		json_t *page = noun_request(&mqtt_noun, conn, o, subject, NULL, json_incref(body));
 		has_more = json_array_size(json_object_get(page, "filters")) > 0;
 		(void)json_array_extend(filters, json_object_get(page, "filters"));
@@ -40,15 +40,15 @@ json_t *mqtt_request_all_filters(struct nats_conn *conn, const struct options *o
 
 static void mqtt_show_member(json_t *object, const char *label, const char *member)
 {
-	if (reply_text(object, member)[0]) output_line("  %-14s %s", label, reply_text(object, member));
+	if (json_get_text(object, member)[0]) output_line("  %-14s %s", label, json_get_text(object, member));
 }
 
 void mqtt_show_session(const struct options *o, json_t *session)
 {
 	json_t *filters = json_object_get(session, "filters");
-	const bool is_shared = reply_is(session, "state", "shared");
+	const bool is_shared = json_field_is(session, "state", "shared");
 	(void)o;
-	output_line("%s %s", is_shared ? "shared subscription" : "session", reply_text(session, "client_id"));
+	output_line("%s %s", is_shared ? "shared subscription" : "session", json_get_text(session, "client_id"));
 	mqtt_show_member(session, "user", "user");
 	mqtt_show_member(session, "role", "role");
 	if (!is_shared) mqtt_show_member(session, "state", "state");
@@ -56,14 +56,14 @@ void mqtt_show_session(const struct options *o, json_t *session)
 	mqtt_show_member(session, "expires", "expires");
 	mqtt_show_member(session, "will", "will_topic");
 	output_line("  %-14s %lld, %lld of them unacknowledged; `thebes mqtt queue` lists them", "queued",
-		reply_number(session, "queued"), reply_number(session, "unacknowledged"));
-	output_line("  %-14s %lld", is_shared ? "members" : "filters", reply_number(session, "subscriptions"));
+		json_get_number(session, "queued"), json_get_number(session, "unacknowledged"));
+	output_line("  %-14s %lld", is_shared ? "members" : "filters", json_get_number(session, "subscriptions"));
 
 	for (size_t i = 0; i < json_array_size(filters); i++) {
 		json_t *f = json_array_get(filters, i);
-		output_line("    %-40s QoS %lld%s%s", reply_text(f, "filter"), reply_number(f, "qos"),
-			reply_flag(f, "no_local") ? ", no local" : "",
-			reply_flag(f, "retain_as_published") ? ", retain as published" : "");
+		output_line("    %-40s QoS %lld%s%s", json_get_text(f, "filter"), json_get_number(f, "qos"),
+			json_get_flag(f, "no_local") ? ", no local" : "",
+			json_get_flag(f, "retain_as_published") ? ", retain as published" : "");
 	}
 }
 
@@ -71,13 +71,14 @@ void mqtt_show_session(const struct options *o, json_t *session)
 
 static void mqtt_print_preview(struct buf *to, json_t *message)
 {
-	const struct slice payload = reply_slice(message, "payload"), shown = utf8_cut(payload, LISTED_PAYLOAD_BYTES);
-	if (reply_is(message, "encoding", "base64")) {
+	const struct slice payload = json_get_slice(message, "payload"),
+			   shown = utf8_cut(payload, LISTED_PAYLOAD_BYTES);
+	if (json_field_is(message, "encoding", "base64")) {
 		buf_append_str(to, "(binary)");
 		return;
 	}
 	buf_append_slice(to, shown);
-	if (shown.n < payload.n || reply_flag(message, "truncated")) buf_append_str(to, "…");
+	if (shown.n < payload.n || json_get_flag(message, "truncated")) buf_append_str(to, "…");
 }
 
 static void mqtt_show_row(const char *start, json_t *message)
@@ -89,10 +90,10 @@ static void mqtt_show_row(const char *start, json_t *message)
 		return;
 	}
 
-	(void)snprintf(qos, sizeof qos, "%lld", reply_number(message, "qos"));
-	(void)snprintf(size, sizeof size, "%lld", reply_number(message, "size"));
+	(void)snprintf(qos, sizeof qos, "%lld", json_get_number(message, "qos"));
+	(void)snprintf(size, sizeof size, "%lld", json_get_number(message, "size"));
 	mqtt_print_preview(&preview, message);
-	output_line(MQTT_MESSAGE_COLUMNS, start, reply_text(message, "topic"), qos, size, buf_str(&preview));
+	output_line(MQTT_MESSAGE_COLUMNS, start, json_get_text(message, "topic"), qos, size, buf_str(&preview));
 	buf_deinit(&preview);
 }
 
@@ -106,15 +107,15 @@ void mqtt_show_queued_row(const struct options *o, json_t *message)
 {
 	char state[16];
 	(void)o;
-	(void)snprintf(state, sizeof state, "%-9s", message ? reply_text(message, "state") : "STATE");
+	(void)snprintf(state, sizeof state, "%-9s", message ? json_get_text(message, "state") : "STATE");
 	mqtt_show_row(state, message);
 }
 
 static void mqtt_write_payload(json_t *message)
 {
 	struct buf decoded = { 0 };
-	struct slice payload = reply_slice(message, "payload");
-	const bool is_decoded = reply_is(message, "encoding", "base64") && base64_decode(&decoded, payload);
+	struct slice payload = json_get_slice(message, "payload");
+	const bool is_decoded = json_field_is(message, "encoding", "base64") && base64_decode(&decoded, payload);
 	if (is_decoded) payload = buf_slice(&decoded);
 	(void)fwrite(payload.p, 1, payload.n, stdout);
 	buf_deinit(&decoded);
@@ -138,19 +139,19 @@ void mqtt_show_retained(const struct options *o, json_t *message)
 		return;
 	}
 
-	output_line("retained message of %s", reply_text(message, "topic"));
-	output_line("  %-14s %lld", "QoS", reply_number(message, "qos"));
-	output_line("  %-14s %lld bytes", "size", reply_number(message, "size"));
+	output_line("retained message of %s", json_get_text(message, "topic"));
+	output_line("  %-14s %lld", "QoS", json_get_number(message, "qos"));
+	output_line("  %-14s %lld bytes", "size", json_get_number(message, "size"));
 	mqtt_show_member(message, "expires", "expires");
 	for (void *at = json_object_iter(headers); at; at = json_object_iter_next(headers, at))
 		for (size_t i = 0; i < json_array_size(json_object_iter_value(at)); i++)
 			output_line("  %-14s %s: %.*s", "header", json_object_iter_key(at),
 				SLICE_FMT(json_slice(json_array_get(json_object_iter_value(at), i))));
 
-	if (reply_is(message, "encoding", "base64"))
+	if (json_field_is(message, "encoding", "base64"))
 		output_line("the payload is binary: --raw prints it");
 	else
-		mqtt_show_lines(reply_slice(message, "payload"));
+		mqtt_show_lines(json_get_slice(message, "payload"));
 }
 
 /* ---- removals of many sessions or retained messages ---- */
@@ -166,9 +167,10 @@ int mqtt_prepare_removal(const struct options *o, json_t *body)
 /* `verbs` are those for sessions, for their messages, and for retained messages. */
 static void mqtt_print_removal(struct buf *to, json_t *counts, const char *const verbs[3])
 {
-	const long long sessions = reply_number(counts, "sessions"), discarded = reply_number(counts, "discarded");
-	const long long deleted = reply_number(counts, "deleted");
-	if (reply_field(counts, "sessions"))
+	const long long sessions = json_get_number(counts, "sessions"),
+			discarded = json_get_number(counts, "discarded");
+	const long long deleted = json_get_number(counts, "deleted");
+	if (json_get_field(counts, "sessions"))
 		buf_printf(to, "%s %lld session%s, and %s %lld message%s", verbs[0], sessions, mqtt_plural(sessions),
 			verbs[1], discarded, mqtt_plural(discarded));
 	else
@@ -180,7 +182,7 @@ static bool mqtt_confirm_removal(struct nats_conn *conn, const struct options *o
 {
 	json_t *trial = body ? json_copy(body) : json_object();
 	struct buf question = { 0 };
-	reply_set(trial, "dry_run", json_true());
+	json_field_set(trial, "dry_run", json_true());
 	json_t *counts = noun_request(&mqtt_noun, conn, o, subject, NULL, trial);
 	if (!counts) return false;
 

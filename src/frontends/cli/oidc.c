@@ -24,33 +24,35 @@ int oidc_prepare_test(const struct options *o, json_t *body)
 	json_t *token = text.n ? json_text_new(buf_slice(&text)) : NULL;
 	buf_deinit(&text);
 	if (!token) return cli_fail(o, "there is no token in %s", strcmp(path, "-") == 0 ? "standard input" : path);
-	reply_set(body, "token", token);
+	json_field_set(body, "token", token);
 	return EXIT_DONE;
 }
 
 void oidc_show_test(const struct options *o, json_t *answer)
 {
-	const json_t *roles = reply_field(answer, "roles"), *provider = reply_field(answer, "provider");
+	const json_t *roles = json_get_field(answer, "roles"), *provider = json_get_field(answer, "provider");
 	struct buf claims = { 0 };
 	(void)o;
-	if (json_dump_append(&claims, reply_field(answer, "claims"), JSON_ENSURE_ASCII))
+	if (json_dump_append(&claims, json_get_field(answer, "claims"), JSON_ENSURE_ASCII))
 		output_line("claims    %s", buf_str(&claims));
 	buf_deinit(&claims);
 	if (provider)
-		output_line("provider  %s (keys: %lld)", reply_text(provider, "name"), reply_number(provider, "keys"));
-	if (reply_field(provider, "problem")) output_line("problem   %s", reply_text(provider, "problem"));
+		output_line("provider  %s (keys: %lld)", json_get_text(provider, "name"),
+			json_get_number(provider, "keys"));
+	if (json_get_field(provider, "problem")) output_line("problem   %s", json_get_text(provider, "problem"));
 	for (size_t i = 0; i < json_array_size(roles); i++) {
 		const json_t *role = json_array_get(roles, i);
-		output_line("role      %s %s: %s", reply_text(role, "name"),
-			reply_flag(role, "matches") ? "matches" : "does not match", reply_text(role, "when"));
+		output_line("role      %s %s: %s", json_get_text(role, "name"),
+			json_get_flag(role, "matches") ? "matches" : "does not match", json_get_text(role, "when"));
 	}
-	if (reply_flag(answer, "accepted"))
-		output_line("accepted as %s with role %s in account %s, until %s", reply_text(answer, "user"),
-			reply_text(answer, "role"), reply_text(answer, "account"), reply_text(answer, "expires"));
+	if (json_get_flag(answer, "accepted"))
+		output_line("accepted as %s with role %s in account %s, until %s", json_get_text(answer, "user"),
+			json_get_text(answer, "role"), json_get_text(answer, "account"),
+			json_get_text(answer, "expires"));
 }
 
 int oidc_test_verdict(const struct options *o, json_t *answer)
 {
-	if (reply_flag(answer, "accepted")) return EXIT_DONE;
-	return o->json ? EXIT_FAILED : cli_fail(o, "refused: %s", reply_text(answer, "reason"));
+	if (json_get_flag(answer, "accepted")) return EXIT_DONE;
+	return o->json ? EXIT_FAILED : cli_fail(o, "refused: %s", json_get_text(answer, "reason"));
 }

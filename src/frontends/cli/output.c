@@ -91,10 +91,10 @@ static void output_add_delivery(json_t *message, const struct delivery *d)
 {
 	struct buf stream = { 0 };
 	buf_append_slice(&stream, d->stream);
-	reply_set(message, "partition", json_integer(stream_partition_number(buf_str(&stream))));
-	reply_set(message, "seq", json_integer((json_int_t)d->seq));
-	reply_set(message, "time", reply_time_new(d->time_ns));
-	if (d->count) reply_set(message, "delivery", json_integer((json_int_t)d->count));
+	json_field_set(message, "partition", json_integer(stream_partition_number(buf_str(&stream))));
+	json_field_set(message, "seq", json_integer((json_int_t)d->seq));
+	json_field_set(message, "time", json_time_new(d->time_ns));
+	if (d->count) json_field_set(message, "delivery", json_integer((json_int_t)d->count));
 	buf_deinit(&stream);
 }
 
@@ -112,8 +112,8 @@ static void print_json(struct buf *to, const struct wire_op *op, const struct de
 		for (size_t i = 0; i < op->payload.n; i++) buf_printf(&hex, "%02x", op->payload.p[i]);
 		(void)json_object_set_new(v, "data_hex", json_string(buf_str(&hex)));
 		base64_encode(&base64, op->payload);
-		reply_set(v, "payload", json_string(buf_str(&base64)));
-		reply_set(v, "encoding", json_string("base64"));
+		json_field_set(v, "payload", json_string(buf_str(&base64)));
+		json_field_set(v, "encoding", json_string("base64"));
 		buf_deinit(&base64);
 		buf_deinit(&hex);
 	}

@@ -7,12 +7,12 @@
 
 static inline void owner_warn_of_expiry(const struct options *o, const char *work, const json_t *status)
 {
-	if (reply_field(status, "owner_expires"))
+	if (json_get_field(status, "owner_expires"))
 		cli_warn(o,
 			"%s %s stops at %.19sZ, when the login of its user expires, until that user logs in again. A "
 			"management user prevents that with --run-as STORED-USER",
-			work, reply_text(status, reply_field(status, "name") ? "name" : "url"),
-			reply_text(status, "owner_expires"));
+			work, json_get_text(status, json_get_field(status, "name") ? "name" : "url"),
+			json_get_text(status, "owner_expires"));
 }
 
 #endif

@@ -10,8 +10,9 @@ const struct noun quota_noun = {
 int quota_prepare_set(const struct options *o, json_t *body)
 {
 	if (o->refuse && o->no_refuse) return cli_usage_error(o, "give either --refuse or --no-refuse");
-	if (o->no_refuse) reply_set(body, "refuse", json_false());
-	if (reply_field(body, "msgs_per_sec") || reply_field(body, "bytes_per_sec") || reply_field(body, "refuse"))
+	if (o->no_refuse) json_field_set(body, "refuse", json_false());
+	if (json_get_field(body, "msgs_per_sec") || json_get_field(body, "bytes_per_sec") ||
+		json_get_field(body, "refuse"))
 		return EXIT_DONE;
 	return cli_usage_error(o, "give --msgs-per-sec, --bytes-per-sec, --refuse or --no-refuse");
 }
@@ -19,7 +20,7 @@ int quota_prepare_set(const struct options *o, json_t *body)
 /* Appends "500 messages and 1MiB a second", and returns false if there is no rate. */
 static bool quota_print_rates(struct buf *to, json_t *rates)
 {
-	const long long msgs = reply_number(rates, "msgs_per_sec"), bytes = reply_number(rates, "bytes_per_sec");
+	const long long msgs = json_get_number(rates, "msgs_per_sec"), bytes = json_get_number(rates, "bytes_per_sec");
 	if (msgs) buf_printf(to, "%lld message%s%s", msgs, msgs == 1 ? "" : "s", bytes ? " and " : "");
 	if (bytes) limit_print_size(to, (uint64_t)bytes);
 	if (bytes % 1024) buf_append_str(to, " bytes");
@@ -30,19 +31,19 @@ static bool quota_print_rates(struct buf *to, json_t *rates)
 void quota_show_change(const struct options *o, json_t *answer)
 {
 	struct buf who = { 0 }, own = { 0 }, effective = { 0 };
-	if (reply_field(answer, "user")) buf_printf(&who, "user %s of ", reply_text(answer, "user"));
-	buf_printf(&who, "account %s", reply_text(answer, "account"));
+	if (json_get_field(answer, "user")) buf_printf(&who, "user %s of ", json_get_text(answer, "user"));
+	buf_printf(&who, "account %s", json_get_text(answer, "account"));
 	const bool is_set = quota_print_rates(&own, answer);
-	const bool is_limited = quota_print_rates(&effective, reply_field(answer, "effective"));
+	const bool is_limited = quota_print_rates(&effective, json_get_field(answer, "effective"));
 
 	if (is_set)
 		output_line("%s may publish %s to each node%s", buf_str(&who), buf_str(&own),
-			reply_flag(answer, "refuse") ? "; further messages are refused" : "");
+			json_get_flag(answer, "refuse") ? "; further messages are refused" : "");
 	else
 		output_line("removed the quota of %s", buf_str(&who));
 	if (is_limited && !slice_eq(buf_slice(&own), buf_slice(&effective)))
 		cli_warn(o, "another quota limits it to %s: see `thebes quota ls`", buf_str(&effective));
-	if (is_set && !reply_flag(answer, "refuse") && reply_flag(answer, "effective.refuse"))
+	if (is_set && !json_get_flag(answer, "refuse") && json_get_flag(answer, "effective.refuse"))
 		cli_warn(o, "another quota makes it refuse messages: see `thebes quota ls`");
 	buf_deinit(&who);
 	buf_deinit(&own);
@@ -60,12 +61,13 @@ void quota_show_row(const struct options *o, json_t *row)
 		return;
 	}
 
-	if (reply_field(row, "msgs_per_sec")) buf_append_u64(&msgs, (uint64_t)reply_number(row, "msgs_per_sec"));
-	if (reply_field(row, "bytes_per_sec")) limit_print_size(&bytes, (uint64_t)reply_number(row, "bytes_per_sec"));
-	output_line("%-20s %-20s %10s %10s  %-8s %6lld%s", reply_text(row, "account"),
-		reply_field(row, "user") ? reply_text(row, "user") : "(all)", msgs.n ? buf_str(&msgs) : "-",
-		bytes.n ? buf_str(&bytes) : "-", reply_text(row, "source"), reply_number(row, "slowed"),
-		reply_flag(row, "refuse") ? "  refuses" : "");
+	if (json_get_field(row, "msgs_per_sec")) buf_append_u64(&msgs, (uint64_t)json_get_number(row, "msgs_per_sec"));
+	if (json_get_field(row, "bytes_per_sec"))
+		limit_print_size(&bytes, (uint64_t)json_get_number(row, "bytes_per_sec"));
+	output_line("%-20s %-20s %10s %10s  %-8s %6lld%s", json_get_text(row, "account"),
+		json_get_field(row, "user") ? json_get_text(row, "user") : "(all)", msgs.n ? buf_str(&msgs) : "-",
+		bytes.n ? buf_str(&bytes) : "-", json_get_text(row, "source"), json_get_number(row, "slowed"),
+		json_get_flag(row, "refuse") ? "  refuses" : "");
 	buf_deinit(&msgs);
 	buf_deinit(&bytes);
 }

@@ -18,26 +18,26 @@ static json_t *region_ask_status(struct nats_conn *conn, const struct options *o
 
 static void region_print_role(json_t *s)
 {
-	const char *url = reply_text(s, "url");
-	long long epoch = reply_number(s, "epoch");
-	if (reply_is(s, "role", "none")) output_line("this account is in no second region");
-	if (reply_is(s, "role", "primary")) output_line("this region is writable (epoch %lld)", epoch);
-	if (reply_is(s, "role", "following"))
+	const char *url = json_get_text(s, "url");
+	long long epoch = json_get_number(s, "epoch");
+	if (json_field_is(s, "role", "none")) output_line("this account is in no second region");
+	if (json_field_is(s, "role", "primary")) output_line("this region is writable (epoch %lld)", epoch);
+	if (json_field_is(s, "role", "following"))
 		output_line("this region is a read-only copy of %s (epoch %lld)", url, epoch);
-	if (reply_is(s, "role", "promoting"))
+	if (json_field_is(s, "role", "promoting"))
 		output_line("this region takes over from %s, which is %s", url,
-			reply_flag(s, "origin_fenced") ? "fenced" : "not fenced yet");
-	if (reply_is(s, "role", "fenced"))
+			json_get_flag(s, "origin_fenced") ? "fenced" : "not fenced yet");
+	if (json_field_is(s, "role", "fenced"))
 		output_line("this region is read-only, because another has taken over (epoch %lld): see `thebes region "
 			    "follow`",
 			epoch);
-	if (reply_flag(s, "sources_missing"))
+	if (json_get_flag(s, "sources_missing"))
 		output_line("the positions of mirrors and sources are not copied: finish the upgrade of both regions "
 			    "first");
-	if (reply_flag(s, "definitions_missing"))
+	if (json_get_flag(s, "definitions_missing"))
 		output_line("flows, connectors and alerts are not copied: finish the upgrade of both regions first");
-	if (reply_flag(s, "joining")) output_line("it follows %s as soon as that answers", url);
-	if (reply_is(s, "role", "following") && reply_flag(s, "origin_fenced"))
+	if (json_get_flag(s, "joining")) output_line("it follows %s as soon as that answers", url);
+	if (json_field_is(s, "role", "following") && json_get_flag(s, "origin_fenced"))
 		output_line("that region is fenced, so neither is writable: run `thebes region promote`");
 }
 
@@ -45,19 +45,19 @@ static void region_print_copies(json_t *s)
 {
 	json_t *rows = json_object_get(s, "streams");
 	if (!json_object_get(s, "lag_messages")) return;
-	output_line("lag: %lld messages, %.1f seconds%s", reply_number(s, "lag_messages"),
+	output_line("lag: %lld messages, %.1f seconds%s", json_get_number(s, "lag_messages"),
 		json_number_value(json_object_get(s, "lag_seconds")),
-		!reply_flag(s, "connected") ? "; not connected, so more may be missing"
-		: json_is_false(json_object_get(s, "up_to_date")) && !reply_number(s, "lag_messages")
+		!json_get_flag(s, "connected") ? "; not connected, so more may be missing"
+		: json_is_false(json_object_get(s, "up_to_date")) && !json_get_number(s, "lag_messages")
 			? "; not known to be up to date"
 			: "");
 	if (json_array_size(rows)) output_line(COPY_COLUMNS " %10s", "STREAM", "COPIED UP TO", "LAG", "SECONDS");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		output_line("%-32s %14lld %14lld %10.1f%s%s", reply_text(row, "stream"),
-			reply_number(row, "copied_seq"), reply_number(row, "lag_messages"),
-			json_number_value(json_object_get(row, "lag_seconds")), reply_field(row, "trouble") ? "  " : "",
-			reply_text(row, "trouble"));
+		output_line("%-32s %14lld %14lld %10.1f%s%s", json_get_text(row, "stream"),
+			json_get_number(row, "copied_seq"), json_get_number(row, "lag_messages"),
+			json_number_value(json_object_get(row, "lag_seconds")),
+			json_get_field(row, "trouble") ? "  " : "", json_get_text(row, "trouble"));
 	}
 }
 
@@ -66,9 +66,9 @@ static void region_print_local_groups(json_t *s)
 	json_t *rows = json_object_get(s, "streams");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		if (reply_number(row, "local_groups"))
-			output_line("local groups of %s: %lld, with %lld missed messages", reply_text(row, "stream"),
-				reply_number(row, "local_groups"), reply_number(row, "missed"));
+		if (json_get_number(row, "local_groups"))
+			output_line("local groups of %s: %lld, with %lld missed messages", json_get_text(row, "stream"),
+				json_get_number(row, "local_groups"), json_get_number(row, "missed"));
 	}
 }
 
@@ -78,14 +78,14 @@ static void region_print_definitions(json_t *s, bool only_trouble)
 	size_t copied = 0;
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		const char *kind = reply_text(row, "kind"), *name = reply_text(row, "name");
-		copied += reply_is(row, "state", "copied");
-		if (reply_is(row, "state", "missing") || reply_is(row, "state", "outdated"))
-			output_line("%s %s is %s here: %s", kind, name, reply_text(row, "state"),
-				reply_text(row, "trouble"));
-		else if (reply_field(row, "trouble"))
-			output_line("%s %s: %s", kind, name, reply_text(row, "trouble"));
-		else if (reply_is(row, "state", "own") && !only_trouble)
+		const char *kind = json_get_text(row, "kind"), *name = json_get_text(row, "name");
+		copied += json_field_is(row, "state", "copied");
+		if (json_field_is(row, "state", "missing") || json_field_is(row, "state", "outdated"))
+			output_line("%s %s is %s here: %s", kind, name, json_get_text(row, "state"),
+				json_get_text(row, "trouble"));
+		else if (json_get_field(row, "trouble"))
+			output_line("%s %s: %s", kind, name, json_get_text(row, "trouble"));
+		else if (json_field_is(row, "state", "own") && !only_trouble)
 			output_line("%s %s belongs to this region alone", kind, name);
 	}
 	if (copied && !only_trouble)
@@ -97,12 +97,12 @@ static void region_print_peers(json_t *s)
 	json_t *rows = json_object_get(s, "copies");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		const char *name = reply_field(row, "name") ? reply_text(row, "name") : "without a name";
-		if (!reply_flag(row, "connected"))
-			output_line("the copy %s has not called since %s", name, reply_text(row, "last_contact"));
-		else if (reply_field(row, "lag_messages"))
+		const char *name = json_get_field(row, "name") ? json_get_text(row, "name") : "without a name";
+		if (!json_get_flag(row, "connected"))
+			output_line("the copy %s has not called since %s", name, json_get_text(row, "last_contact"));
+		else if (json_get_field(row, "lag_messages"))
 			output_line("the copy %s reports a lag of %lld messages, %.1f seconds", name,
-				reply_number(row, "lag_messages"),
+				json_get_number(row, "lag_messages"),
 				json_number_value(json_object_get(row, "lag_seconds")));
 		else
 			output_line("the copy %s is connected", name);
@@ -114,22 +114,22 @@ static void region_print_former_origins(json_t *s)
 	json_t *rows = json_object_get(s, "former_origins");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		const char *url = reply_text(row, "url");
-		if (reply_is(row, "role", "fenced"))
+		const char *url = json_get_text(row, "url");
+		if (json_field_is(row, "role", "fenced"))
 			output_line(
 				"the old side %s is fenced, and keeps no copy: run `thebes region follow` there", url);
-		else if (reply_is(row, "role", "primary"))
+		else if (json_field_is(row, "role", "primary"))
 			output_line("the old side %s is writable too: let one follow the other", url);
-		else if (reply_field(row, "trouble"))
-			output_line("the old side %s cannot be checked: %s", url, reply_text(row, "trouble"));
+		else if (json_get_field(row, "trouble"))
+			output_line("the old side %s cannot be checked: %s", url, json_get_text(row, "trouble"));
 	}
 }
 
 static void region_print_missing(json_t *s)
 {
 	json_t *rows = json_object_get(s, "streams");
-	const char *contact = reply_text(s, "last_contact");
-	if (!reply_flag(s, "unplanned")) return;
+	const char *contact = json_get_text(s, "last_contact");
+	if (!json_get_flag(s, "unplanned")) return;
 	output_line("the switch was unplanned. These may be missing here:");
 	output_line("  - stations, groups, acks, dead letters, schemas and users that changed there after %s",
 		*contact ? contact : "the last contact");
@@ -137,11 +137,12 @@ static void region_print_missing(json_t *s)
 	if (json_array_size(rows)) output_line("    " COPY_COLUMNS, "STREAM", "COPIED UP TO", "KNOWN MISSING");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		output_line("    %-32s %14lld %14lld%s", reply_text(row, "stream"), reply_number(row, "copied_seq"),
-			reply_number(row, "origin_seq") - reply_number(row, "copied_seq"),
-			reply_flag(row, "mixed") ? "  was being changed: earlier messages may be missing too" : "");
+		output_line("    %-32s %14lld %14lld%s", json_get_text(row, "stream"),
+			json_get_number(row, "copied_seq"),
+			json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq"),
+			json_get_flag(row, "mixed") ? "  was being changed: earlier messages may be missing too" : "");
 	}
-	output_line(reply_flag(s, "fence_pending")
+	output_line(json_get_flag(s, "fence_pending")
 			    ? "the old side takes writes until it is reached: keep clients away from it"
 			    : "the old side takes no writes");
 	output_line("when it follows this region, it saves the messages that only it has");
@@ -150,11 +151,11 @@ static void region_print_missing(json_t *s)
 void region_show(const struct options *o, json_t *s)
 {
 	json_t *saved = json_object_get(s, "saved");
-	long long more = reply_number(s, "stream_count") - (long long)json_array_size(json_object_get(s, "streams"));
+	long long more = json_get_number(s, "stream_count") - (long long)json_array_size(json_object_get(s, "streams"));
 	region_print_role(s);
-	if (*reply_text(s, "url")) owner_warn_of_expiry(o, "the connection to", s);
-	if (reply_field(s, "trouble") && !reply_flag(s, "fence_pending"))
-		output_line("trouble: %s", reply_text(s, "trouble"));
+	if (*json_get_text(s, "url")) owner_warn_of_expiry(o, "the connection to", s);
+	if (json_get_field(s, "trouble") && !json_get_flag(s, "fence_pending"))
+		output_line("trouble: %s", json_get_text(s, "trouble"));
 	region_print_copies(s);
 	region_print_local_groups(s);
 	region_print_definitions(s, false);
@@ -164,8 +165,8 @@ void region_show(const struct options *o, json_t *s)
 	if (more > 0) output_line("and %lld more streams", more);
 	for (size_t i = 0; i < json_array_size(saved); i++) {
 		json_t *row = json_array_get(saved, i);
-		output_line("stream %s %s messages of %s that only this region had", reply_text(row, "stream"),
-			reply_flag(row, "complete") ? "has" : "is being filled with", reply_text(row, "from"));
+		output_line("stream %s %s messages of %s that only this region had", json_get_text(row, "stream"),
+			json_get_flag(row, "complete") ? "has" : "is being filled with", json_get_text(row, "from"));
 	}
 }
 
@@ -185,10 +186,11 @@ static json_t *region_follow_body(const struct options *o)
 		json_decref(body);
 		return NULL;
 	}
-	if (*o->login) reply_set(body, "user", json_string(o->login));
+	if (*o->login) json_field_set(body, "user", json_string(o->login));
 	json_t *owner = *o->run_as ? json_string(o->run_as) : NULL;
-	if (*o->run_as) reply_set(body, "run_as", owner ? owner : json_false()); /* the server refuses false */
-	if (option_is_given(o, OPTION_replicas)) reply_set(body, "replicas", json_integer((json_int_t)o->replicas));
+	if (*o->run_as) json_field_set(body, "run_as", owner ? owner : json_false()); /* the server refuses false */
+	if (option_is_given(o, OPTION_replicas))
+		json_field_set(body, "replicas", json_integer((json_int_t)o->replicas));
 	if ((!*o->secret_file || fields_read_file(body, "password", true, o, o->secret_file)) &&
 		(!*o->region_creds || fields_read_file(body, "credentials", false, o, o->region_creds)) &&
 		(!*o->tls_ca_file || fields_read_file(body, "ca", false, o, o->tls_ca_file)))
@@ -197,12 +199,12 @@ static json_t *region_follow_body(const struct options *o)
 	return NULL;
 }
 
-static bool region_follows(json_t *s) { return reply_is(s, "role", "following") && reply_flag(s, "settled"); }
+static bool region_follows(json_t *s) { return json_field_is(s, "role", "following") && json_get_flag(s, "settled"); }
 
 /* Another node may answer where one was not reached, so only a refusal ends the wait early. */
 static bool region_is_refused(json_t *s)
 {
-	const char *trouble = reply_text(s, "trouble");
+	const char *trouble = json_get_text(s, "trouble");
 	return *trouble &&
 	       (!strstr(trouble, "no connection") || strstr(trouble, "outbound_allow") ||
 		       strstr(trouble, "Violation") || strstr(trouble, "management user") || strstr(trouble, "TLS")) &&
@@ -221,11 +223,11 @@ int cli_region_follow(struct nats_conn *conn, const struct options *o)
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
 	}
-	bool is_following = reply_is(status, "role", "following") && reply_flag(status, "connected");
+	bool is_following = json_field_is(status, "role", "following") && json_get_flag(status, "connected");
 	if (!status || o->no_wait || is_following) return answer_print(o, status, region_show);
 	(void)cli_fail(o,
 		"the other region is not followed yet: %s. The server keeps trying; see `thebes region status`",
-		*reply_text(status, "trouble") ? reply_text(status, "trouble") : "it does not answer");
+		*json_get_text(status, "trouble") ? json_get_text(status, "trouble") : "it does not answer");
 	json_decref(status);
 	return EXIT_FAILED;
 }
@@ -234,10 +236,10 @@ int cli_region_follow(struct nats_conn *conn, const struct options *o)
 
 static void region_note_progress(const struct options *o, json_t *s)
 {
-	const char *trouble = reply_text(s, "trouble");
+	const char *trouble = json_get_text(s, "trouble");
 	json_t *first = json_array_get(json_object_get(s, "streams"), 0);
-	if (!*trouble) trouble = reply_text(first, "trouble");
-	cli_warn(o, "the switch is not complete: %lld messages are left%s%s", reply_number(s, "lag_messages"),
+	if (!*trouble) trouble = json_get_text(first, "trouble");
+	cli_warn(o, "the switch is not complete: %lld messages are left%s%s", json_get_number(s, "lag_messages"),
 		*trouble ? "; " : "", trouble);
 }
 
@@ -245,8 +247,8 @@ static bool region_lacks_definitions(json_t *s)
 {
 	json_t *rows = json_object_get(s, "definitions");
 	for (size_t i = 0; i < json_array_size(rows); i++)
-		if (!reply_is(json_array_get(rows, i), "state", "copied") &&
-			!reply_is(json_array_get(rows, i), "state", "own"))
+		if (!json_field_is(json_array_get(rows, i), "state", "copied") &&
+			!json_field_is(json_array_get(rows, i), "state", "own"))
 			return true;
 	return false;
 }
@@ -255,28 +257,29 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 {
 	json_t *before = region_ask_status(conn, o);
 	if (!before) return EXIT_FAILED;
-	bool lacks_sources = reply_flag(before, "sources_missing");
+	bool lacks_sources = json_get_flag(before, "sources_missing");
 	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->region_force, "planned", o->region_planned, "wait_ms",
 		(json_int_t)u64_max(o->region_wait_ns / NS_PER_MS, 1));
 	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
 	uint64_t note_ns = clock_ns() + NOTE_NS;
 	/* The switch may be complete before its request is answered. */
-	bool was_copy = reply_is(status, "role", "promoting") || reply_is(before, "role", "promoting") ||
-			reply_is(before, "role", "following");
+	bool was_copy = json_field_is(status, "role", "promoting") || json_field_is(before, "role", "promoting") ||
+			json_field_is(before, "role", "following");
 	while (status && !o->no_wait &&
-		(reply_is(status, "role", "promoting") ||
-			(reply_is(status, "role", "primary") && !reply_flag(status, "settled")))) {
+		(json_field_is(status, "role", "promoting") ||
+			(json_field_is(status, "role", "primary") && !json_get_flag(status, "settled")))) {
 		if (clock_ns() > note_ns) {
 			region_note_progress(o, status);
 			note_ns = clock_ns() + NOTE_NS;
 		}
-		lacks_sources |= reply_flag(status, "sources_missing");
+		lacks_sources |= json_get_flag(status, "sources_missing");
 		json_decref(status);
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
 	}
 	const bool lacks_definitions = region_lacks_definitions(before);
-	bool is_done = reply_is(status, "role", "primary"), is_planned = is_done && !reply_flag(status, "unplanned");
+	bool is_done = json_field_is(status, "role", "primary"),
+	     is_planned = is_done && !json_get_flag(status, "unplanned");
 	int code = answer_print(o, status, region_show);
 	if (was_copy && is_planned && !o->json)
 		output_line("the old side is fenced, and %s",

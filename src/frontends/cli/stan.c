@@ -62,7 +62,7 @@ static json_t *stan_fetch(struct nats_conn *conn, const struct options *o)
 			json_t *rows = json_object_get(page, stan_tables[i].list);
 			json_int_t count = (json_int_t)json_array_size(rows);
 			if (all) (void)json_array_extend(json_object_get(all, stan_tables[i].list), rows);
-			if (offset + count >= reply_number(json_object_get(page, "total"), stan_tables[i].list))
+			if (offset + count >= json_get_number(json_object_get(page, "total"), stan_tables[i].list))
 				continue;
 			has_more = true;
 			most = count;
@@ -80,7 +80,7 @@ int cli_stan_ls(struct nats_conn *conn, const struct options *o)
 		return cli_fail(o, "only Thebes has this list: see /streaming on the monitoring port");
 	json_t *all = stan_fetch(conn, o);
 	if (!all) return EXIT_FAILED;
-	bool is_on = *reply_text(all, "cluster_id") != '\0';
+	bool is_on = *json_get_text(all, "cluster_id") != '\0';
 	(void)json_object_del(all, "type");
 	if (is_on && o->json) (void)output_json(all);
 	for (size_t i = 0; is_on && !o->json && i < COUNT_OF(stan_tables); i++) {

@@ -25,7 +25,7 @@ int tag_prepare_change(const struct options *o, json_t *body)
 	const int target = tag_target_of(o, 1);
 	if (target < 0) return EXIT_USAGE;
 	json_t *names = json_array();
-	reply_set(body, targets[target][1], names);
+	json_field_set(body, targets[target][1], names);
 	for (unsigned i = 2; i < o->arg_count; i++)
 		if (json_array_append_new(names, json_string(o->args[i])) != 0)
 			return cli_fail(o, "a name is not UTF-8");
@@ -57,6 +57,7 @@ void tag_show(const struct options *o, json_t *tag)
 		for (size_t k = 0; k < json_array_size(names); k++)
 			buf_printf(&on, "%s %.*s", k ? "," : "", SLICE_FMT(json_slice(json_array_get(names, k))));
 	}
-	output_line(TAG_COLUMNS, reply_text(tag, "name"), reply_text(tag, "color"), on.n ? buf_str(&on) : "nothing");
+	output_line(
+		TAG_COLUMNS, json_get_text(tag, "name"), json_get_text(tag, "color"), on.n ? buf_str(&on) : "nothing");
 	buf_deinit(&on);
 }

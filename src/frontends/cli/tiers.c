@@ -21,7 +21,7 @@ const struct noun tier_noun = {
 static void tier_field_set(json_t *fields, const char *key, const char *text)
 {
 	json_t *value = json_string(text);
-	reply_set(fields, key, value ? value : json_false());
+	json_field_set(fields, key, value ? value : json_false());
 	if (!*text) (void)json_object_del(fields, key);
 }
 
@@ -37,7 +37,7 @@ static bool tier_fields_read_key(json_t *fields, const struct options *o, bool i
 	if (key.n)
 		tier_field_set(fields, "encryption_key", buf_str(&key));
 	else
-		reply_set(fields, "encryption_key", json_null());
+		json_field_set(fields, "encryption_key", json_null());
 	buf_deinit(&key);
 	return is_read;
 }
@@ -64,11 +64,11 @@ static void tier_warn_of_stations(struct nats_conn *conn, const struct options *
 {
 	struct api_failure f;
 	json_t *info = api_try(conn, o, NULL, &f, "THEBES.TIER.INFO.%s", o->args[0]);
-	if (reply_number(info, "stream_count") > 0)
+	if (json_get_number(info, "stream_count") > 0)
 		cli_warn(o,
 			"the stations of tier %s now use the new endpoint, and cannot read their older messages "
 			"unless it has their objects; the former one was %s",
-			o->args[0], reply_text(old, "fields.endpoint"));
+			o->args[0], json_get_text(old, "fields.endpoint"));
 	json_decref(info);
 }
 
@@ -79,18 +79,19 @@ static int tier_put(struct nats_conn *conn, const struct options *o, json_t *old
 	json_t *fields = old ? json_deep_copy(json_object_get(old, "fields")) : json_object(), *reply = NULL;
 	if (tier_fields_take_options(fields, o, !old))
 		reply = noun_request(&tier_noun, conn, o, "THEBES.OBJECT.PUT.tier", o->args[0],
-			json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision")));
+			json_pack(
+				"{s:O,s:I}", "fields", fields, "expected_revision", json_get_number(old, "revision")));
 	if (reply && json_object_get(fields, "access_key") && !json_is_string(json_object_get(fields, "secret")) &&
-		!reply_is(old, "fields.endpoint", reply_text(fields, "endpoint")))
+		!json_field_is(old, "fields.endpoint", json_get_text(fields, "endpoint")))
 		cli_warn(o, "the tier has no secret key for this endpoint: thebes tier set --secret-file FILE %s%s",
 			options_end_str(name), name);
-	if (reply && old && !reply_is(old, "fields.endpoint", reply_text(fields, "endpoint")))
+	if (reply && old && !json_field_is(old, "fields.endpoint", json_get_text(fields, "endpoint")))
 		tier_warn_of_stations(conn, o, old);
 	if (reply && json_is_null(json_object_get(fields, "encryption_key")))
 		cli_warn(o, "new objects of tier %s are not encrypted", name);
 	if (reply && o->json) {
 		json_t *result = json_pack(
-			"{s:s,s:b,s:I}", "name", name, "created", !old, "revision", reply_number(reply, "revision"));
+			"{s:s,s:b,s:I}", "name", name, "created", !old, "revision", json_get_number(reply, "revision"));
 		(void)output_json(result);
 		json_decref(result);
 	} else if (reply) {
@@ -132,13 +133,13 @@ int cli_tier_set(struct nats_conn *conn, const struct options *o)
 void tier_state_show(const char *label, json_t *state)
 {
 	output_line("  %-12s %lld bytes only in the bucket, %lld on the disks; %lld objects with %lld bytes", label,
-		reply_number(state, "tiered_bytes"), reply_number(state, "local_bytes"), reply_number(state, "objects"),
-		reply_number(state, "object_bytes"));
-	if (reply_number(state, "kept_objects"))
+		json_get_number(state, "tiered_bytes"), json_get_number(state, "local_bytes"),
+		json_get_number(state, "objects"), json_get_number(state, "object_bytes"));
+	if (json_get_number(state, "kept_objects"))
 		output_line("  %-12s %lld more objects are kept, because another store may need them: see `thebes tier "
 			    "claim -h`",
-			"", reply_number(state, "kept_objects"));
-	if (reply_field(state, "trouble")) output_line("  %-12s trouble: %s", "", reply_text(state, "trouble"));
+			"", json_get_number(state, "kept_objects"));
+	if (json_get_field(state, "trouble")) output_line("  %-12s trouble: %s", "", json_get_text(state, "trouble"));
 }
 
 static void tier_show_removed(json_t *removed)
@@ -146,10 +147,11 @@ static void tier_show_removed(json_t *removed)
 	if (json_array_size(removed)) output_line("removed streams");
 	for (size_t i = 0; i < json_array_size(removed); i++) {
 		json_t *row = json_array_get(removed, i);
-		output_line("  %-12s %lld objects in s3://%s %s", reply_text(row, "stream"),
-			reply_number(row, "objects"), reply_text(row, "folder"),
-			reply_flag(row, "kept") ? "are kept: see `thebes tier claim -h`" : "are not deleted yet");
-		if (reply_field(row, "trouble")) output_line("  %-12s trouble: %s", "", reply_text(row, "trouble"));
+		output_line("  %-12s %lld objects in s3://%s %s", json_get_text(row, "stream"),
+			json_get_number(row, "objects"), json_get_text(row, "folder"),
+			json_get_flag(row, "kept") ? "are kept: see `thebes tier claim -h`" : "are not deleted yet");
+		if (json_get_field(row, "trouble"))
+			output_line("  %-12s trouble: %s", "", json_get_text(row, "trouble"));
 	}
 }
 
@@ -164,21 +166,22 @@ static bool tier_has_secret_key(json_t *info)
 void tier_show(const struct options *o, json_t *info)
 {
 	(void)o;
-	const char *key = reply_text(info, "fields.access_key"), *by = reply_text(info, "changed_by");
+	const char *key = json_get_text(info, "fields.access_key"), *by = json_get_text(info, "changed_by");
 	json_t *streams = json_object_get(info, "streams");
-	long long hidden = reply_number(info, "stream_count") - (long long)json_array_size(streams);
-	output_line("tier %s", reply_text(info, "name"));
-	output_line("  url          %s", reply_text(info, "fields.url"));
-	output_line("  endpoint     %s", reply_text(info, "fields.endpoint"));
-	if (reply_field(info, "fields.region")) output_line("  region       %s", reply_text(info, "fields.region"));
+	long long hidden = json_get_number(info, "stream_count") - (long long)json_array_size(streams);
+	output_line("tier %s", json_get_text(info, "name"));
+	output_line("  url          %s", json_get_text(info, "fields.url"));
+	output_line("  endpoint     %s", json_get_text(info, "fields.endpoint"));
+	if (json_get_field(info, "fields.region"))
+		output_line("  region       %s", json_get_text(info, "fields.region"));
 	output_line("  access key   %s%s", *key ? key : "that of the server's configuration, if it covers the bucket",
 		*key && !tier_has_secret_key(info) ? ", without its secret key" : "");
-	output_line("  new objects  %s", reply_flag(info, "fields.encrypted") ? "encrypted" : "not encrypted");
-	output_line("  changed      %.19sZ%s%s", reply_text(info, "changed"), *by ? " by " : "", by);
+	output_line("  new objects  %s", json_get_flag(info, "fields.encrypted") ? "encrypted" : "not encrypted");
+	output_line("  changed      %.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
 	output_line(
 		"%s", json_array_size(streams) ? "streams" : "no station uses it: thebes station add NAME --tier TIER");
 	for (size_t i = 0; i < json_array_size(streams); i++)
-		tier_state_show(reply_text(json_array_get(streams, i), "stream"), json_array_get(streams, i));
+		tier_state_show(json_get_text(json_array_get(streams, i), "stream"), json_array_get(streams, i));
 	if (hidden > 0) output_line("  and %lld more", hidden);
 	tier_show_removed(json_object_get(info, "removed_streams"));
 }
@@ -187,14 +190,14 @@ void tier_show(const struct options *o, json_t *info)
 
 void tier_show_test(const struct options *o, json_t *answer)
 {
-	if (reply_flag(answer, "success"))
+	if (json_get_flag(answer, "success"))
 		output_line("tier %s works: an object was written, read, listed and deleted", o->args[0]);
 }
 
 int tier_test_verdict(const struct options *o, json_t *answer)
 {
-	if (reply_flag(answer, "success")) return EXIT_DONE;
-	return o->json ? EXIT_FAILED : cli_fail(o, "tier %s: %s", o->args[0], reply_text(answer, "failure"));
+	if (json_get_flag(answer, "success")) return EXIT_DONE;
+	return o->json ? EXIT_FAILED : cli_fail(o, "tier %s: %s", o->args[0], json_get_text(answer, "failure"));
 }
 
 int tier_claim_verdict(const struct options *o, json_t *answer)

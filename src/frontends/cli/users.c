@@ -75,7 +75,8 @@ static int password_get(const struct options *o, struct buf *to)
 /* Adds --account to the body, and returns it. */
 static json_t *user_body(const struct options *o, json_t *body)
 {
-	if (body && *o->account) reply_set(body, "account", json_string(name_is_token(o->account) ? o->account : ""));
+	if (body && *o->account)
+		json_field_set(body, "account", json_string(name_is_token(o->account) ? o->account : ""));
 	return body;
 }
 
@@ -86,7 +87,7 @@ static bool server_manages_users(struct nats_conn *conn, const struct options *o
 	enum { USER_ERROR_FIRST = 15300, USER_ERROR_LAST = 15399 };
 	struct api_failure f;
 	json_t *reply = api_try(conn, o, user_body(o, json_object()), &f, "USER.LIST");
-	bool does = reply_is(reply, "type", "io.nats.jetstream.api.v1.user_list_response");
+	bool does = json_field_is(reply, "type", "io.nats.jetstream.api.v1.user_list_response");
 	json_decref(reply);
 	if (does) return true;
 	if (f.code == API_DENIED || (f.code >= USER_ERROR_FIRST && f.code <= USER_ERROR_LAST))
@@ -125,7 +126,7 @@ static int user_finish(const struct options *o, json_t *reply, const char *what)
 	if (o->json)
 		(void)output_json(reply);
 	else
-		output_line("%s user %s", what, reply_text(reply, "name"));
+		output_line("%s user %s", what, json_get_text(reply, "name"));
 	json_decref(reply);
 	return EXIT_DONE;
 }
@@ -138,7 +139,7 @@ static void user_set_list(json_t *body, const char *key, bool is_given, const ch
 		json_t *glob = json_stringn((const char *)item.p, item.n);
 		(void)json_array_append_new(globs, glob ? glob : json_null()); /* the server refuses null */
 	}
-	reply_set(body, key, globs);
+	json_field_set(body, key, globs);
 }
 
 static void user_set_lists(json_t *body, const struct options *o)
@@ -148,8 +149,8 @@ static void user_set_lists(json_t *body, const struct options *o)
 	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
 	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
 	user_set_list(body, "view_stations", option_is_given(o, OPTION_view), o->view);
-	if (option_is_given(o, OPTION_view)) reply_set(body, "user_type", json_string("viewer"));
-	if (o->payloads || o->no_payloads) reply_set(body, "view_payloads", json_boolean(o->payloads));
+	if (option_is_given(o, OPTION_view)) json_field_set(body, "user_type", json_string("viewer"));
+	if (o->payloads || o->no_payloads) json_field_set(body, "view_payloads", json_boolean(o->payloads));
 }
 
 /* Returns NULL if the options fit together. */
@@ -168,7 +169,7 @@ int cli_user_add(struct nats_conn *conn, const struct options *o)
 	if (o->payloads && !option_is_given(o, OPTION_view)) return cli_usage_error(o, "--payloads needs --view");
 	json_t *body = user_body_with_password(conn, o);
 	if (!body) return EXIT_FAILED;
-	reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
+	json_field_set(body, "user_type", json_string(o->management ? "management" : "application"));
 	user_set_lists(body, o);
 	return user_finish(o, api_request(conn, o, "USER.ADD", body, 0, NULL), "added");
 }
@@ -196,7 +197,7 @@ int cli_user_passwd(struct nats_conn *conn, const struct options *o)
 	json_t *body = user_body_with_password(conn, o);
 	if (!body) return EXIT_FAILED;
 	json_t *reply = api_try(conn, o, json_incref(body), &failure, "USER.PASSWORD");
-	if (!reply && login_was_ended(conn) && password_logs_in(o, reply_text(body, "password")))
+	if (!reply && login_was_ended(conn) && password_logs_in(o, json_get_text(body, "password")))
 		reply = json_pack("{s:s}", "name", o->args[0]);
 	if (!reply) (void)cli_fail(o, "%s", failure.text);
 	json_decref(body);
@@ -234,8 +235,9 @@ static void user_print_rights(struct buf *to, json_t *user)
 				SLICE_FMT(slice_of_str(json_string_value(json_array_get(globs, k)))));
 	}
 	if (!rights.n) buf_append_str(&rights, json_object_get(user, "read_stations") ? "none" : "all");
-	if (reply_is(user, "user_type", "viewer"))
-		buf_append_str(&rights, reply_flag(user, "view_payloads") ? "; with payloads" : "; without payloads");
+	if (json_field_is(user, "user_type", "viewer"))
+		buf_append_str(
+			&rights, json_get_flag(user, "view_payloads") ? "; with payloads" : "; without payloads");
 	if (json_object_get(user, "is_overridden")) buf_append_str(&rights, " (overridden by the configuration file)");
 	buf_append_slice(to, buf_slice(&rights));
 	buf_deinit(&rights);
@@ -251,8 +253,8 @@ static void user_show_changed(const struct options *o, json_t *user)
 	if (o->json)
 		(void)output_json(user);
 	else
-		output_line("changed %s user %s; stations: %s", reply_text(user, "user_type"), reply_text(user, "name"),
-			buf_str(&rights));
+		output_line("changed %s user %s; stations: %s", json_get_text(user, "user_type"),
+			json_get_text(user, "name"), buf_str(&rights));
 	buf_deinit(&rights);
 }
 
@@ -261,14 +263,14 @@ int cli_user_set(struct nats_conn *conn, const struct options *o)
 	if (user_options_conflict(o)) return cli_usage_error(o, "%s", user_options_conflict(o));
 	json_t *body = json_object();
 	if (o->management || o->application)
-		reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
-	if (o->all_stations) reply_set(body, "all_stations", json_true());
+		json_field_set(body, "user_type", json_string(o->management ? "management" : "application"));
+	if (o->all_stations) json_field_set(body, "all_stations", json_true());
 	user_set_lists(body, o);
 	if (json_object_size(body) == 0) {
 		json_decref(body);
 		return cli_usage_error(o, "nothing to change: `thebes help user set` lists the options");
 	}
-	reply_set(body, "name", json_string(o->args[0]));
+	json_field_set(body, "name", json_string(o->args[0]));
 	json_t *user = api_request(conn, o, "USER.UPDATE", user_body(o, body), 0, NULL);
 	if (!user) return EXIT_FAILED;
 	user_show_changed(o, user);
@@ -285,7 +287,7 @@ void user_show(const struct options *o, json_t *user)
 	}
 	struct buf rights = { 0 };
 	user_print_rights(&rights, user);
-	output_line("%-24s %-12s %-11.10s %s", reply_text(user, "name"), reply_text(user, "user_type"),
-		reply_text(user, "created"), buf_str(&rights));
+	output_line("%-24s %-12s %-11.10s %s", json_get_text(user, "name"), json_get_text(user, "user_type"),
+		json_get_text(user, "created"), buf_str(&rights));
 	buf_deinit(&rights);
 }

@@ -526,9 +526,9 @@ static bool scan_compile_query(struct scan *t, json_t *fields)
 		return false;
 	}
 	if (!t->input) t->input = expr_input_new();
-	t->takes_view = reply_field(fields, "view") != NULL;
-	t->view_id = reply_count(fields, "view");
-	t->view_stop = reply_field(fields, "view_to") ? reply_count(fields, "view_to") : UINT64_MAX;
+	t->takes_view = json_get_field(fields, "view") != NULL;
+	t->view_id = json_get_count(fields, "view");
+	t->view_stop = json_get_field(fields, "view_to") ? json_get_count(fields, "view_to") : UINT64_MAX;
 	return true;
 }
 

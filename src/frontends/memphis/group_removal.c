@@ -101,7 +101,7 @@ static void removal_note_age(struct sdk_request *r, unsigned partition, json_t *
 	int64_t created_ns;
 	(void)partition;
 	if (json_object_get(answer, "created") && js_json_time(json_object_get(answer, "created"), &created_ns))
-		reply_set(r->notes, "created_ns", json_integer(created_ns));
+		json_field_set(r->notes, "created_ns", json_integer(created_ns));
 }
 
 /* A group that was created after the start of a node has lost no member with that node. */
@@ -110,7 +110,7 @@ void sdk_group_remove(struct sdk_request *r)
 	const struct memphis *m = r->tenant->memphis;
 	const char *station = buf_str(&r->station), *group = buf_str(&r->group);
 	uint64_t until_ns = io_now_ns(m->io) + REMOVAL_WAIT_NS;
-	reply_set(r->notes, "until_ns", json_integer((json_int_t)until_ns));
+	json_field_set(r->notes, "until_ns", json_integer((json_int_t)until_ns));
 	if (nodes_recent_start_ns(m) && nodes_are_connected(m) &&
 		sdk_may(r, "$JS.API.CONSUMER.INFO.%s$1.%s", station, group))
 		sdk_call(r, 1, NULL, removal_note_age, "CONSUMER.INFO.%s$1.%s", station, group);

@@ -50,11 +50,11 @@ static void group_join(struct sdk_request *r)
 		(json_int_t)(limits->max_ack_pending > 0 ? limits->max_ack_pending : -1), "changes", "ack_wait",
 		(json_int_t)group_ack_wait_ns(r), "max_deliver", (json_int_t)group_deliveries(r));
 	if (group_last(r) > 0)
-		reply_set(body, "last_messages", json_integer(group_last(r)));
+		json_field_set(body, "last_messages", json_integer(group_last(r)));
 	else if (group_last(r) == 0)
-		reply_set(body, "start", json_pack("{s:s}", "deliver_policy", "new"));
+		json_field_set(body, "start", json_pack("{s:s}", "deliver_policy", "new"));
 	else if (group_start(r) > 1)
-		reply_set(body, "start",
+		json_field_set(body, "start",
 			json_pack("{s:s,s:I}", "deliver_policy", "by_start_sequence", "opt_start_seq",
 				(json_int_t)group_start(r)));
 	sdk_job(r, REQUEST_GROUP_JOIN, body, NULL);

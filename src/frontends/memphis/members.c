@@ -168,7 +168,7 @@ void sdk_member_join(struct sdk_request *r, const char *name)
 	struct attendance *a = v.client ? attendance_get(&v, buf_slice(&subject)) : NULL;
 	if (a && !json_is_true(json_object_get(a->names, name))) {
 		bool has_room = attendance_has_room(a);
-		if (has_room) reply_set(a->names, name, json_true());
+		if (has_room) json_field_set(a->names, name, json_true());
 		*(has_room ? &a->present : &a->unnamed) += 1;
 	}
 	buf_deinit(&subject);
@@ -208,7 +208,7 @@ static struct attendance *member_remove(const struct visit *v, const char *name)
 	if (!is_known) a = attendance_infer(v);
 	if (!a) return NULL;
 	*(is_known ? &a->present : &a->unnamed) -= 1;
-	if (is_known || attendance_has_room(a)) reply_set(a->names, name, json_false());
+	if (is_known || attendance_has_room(a)) json_field_set(a->names, name, json_false());
 	return a;
 }
 

@@ -14,7 +14,7 @@ static json_t *producer_reply_new(json_t *schema, json_t *partitions, bool keeps
 void sdk_error_as_producer(struct buf *out, struct slice error)
 {
 	json_t *reply = producer_reply_new(sdk_schema_none(), json_pack("{s:[]}", "partitions_list"), false);
-	reply_set(reply, "error", sdk_json_text(error));
+	json_field_set(reply, "error", sdk_json_text(error));
 	sdk_json_append(out, reply);
 }
 

@@ -70,7 +70,7 @@ static void call_end(struct sdk_call *c, enum err result, json_t *answer)
 	}
 	if (c->of_job && why.n) {
 		answer = station_error_new(result == ERR_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
-		reply_set(json_object_get(answer, "error"), "description", sdk_json_text(buf_slice(&why)));
+		json_field_set(json_object_get(answer, "error"), "description", sdk_json_text(buf_slice(&why)));
 	}
 	if (c->of_job)
 		station_job_answer(r->job, c->of_job, json_incref(answer));
@@ -153,10 +153,10 @@ static json_t *name_as_external(const struct buf *internal)
 void sdk_job(struct sdk_request *r, enum station_request request, json_t *body, sdk_answer_fn *done)
 {
 	ASSERT(!r->job && r->partitions > 0);
-	reply_set(body, "station", name_as_external(&r->station));
-	if (r->group.n) reply_set(body, "group", name_as_external(&r->group));
+	json_field_set(body, "station", name_as_external(&r->station));
+	if (r->group.n) json_field_set(body, "group", name_as_external(&r->group));
 	if (!json_object_get(body, "known_partitions"))
-		reply_set(body, "known_partitions", json_integer(r->partitions));
+		json_field_set(body, "known_partitions", json_integer(r->partitions));
 	r->job_done = done;
 	if (!sdk_has_failed(r) || r->is_undoing)
 		r->job = station_job_new(request, body);

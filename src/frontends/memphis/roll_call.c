@@ -82,9 +82,9 @@ static bool roll_send(struct tenant *t, struct slice node_id, const char *verb, 
 {
 	struct buf subject = { 0 }, text = { 0 };
 	sdk_roll_subject_print(&subject, node_id);
-	reply_set(body, "verb", json_string(verb));
-	reply_set(body, "from", sdk_json_text(t->memphis->parts.clients->info.server_id));
-	reply_set(body, "number", json_integer((json_int_t)number));
+	json_field_set(body, "verb", json_string(verb));
+	json_field_set(body, "from", sdk_json_text(t->memphis->parts.clients->info.server_id));
+	json_field_set(body, "number", json_integer((json_int_t)number));
 	sdk_json_append(&text, json_incref(body));
 	bool takes_part = router_has_topic(&t->account->router, buf_slice(&subject));
 	if (takes_part) (void)sdk_push(t, buf_slice(&subject), SLICE_NULL, buf_slice(&text));
@@ -96,13 +96,14 @@ static bool roll_send(struct tenant *t, struct slice node_id, const char *verb, 
 static void roll_on_ask(struct tenant *t, const json_t *body, uint64_t number)
 {
 	struct group_hold *h = NEW(struct group_hold);
-	struct slice subject = reply_slice(body, "subject"), from = reply_slice(body, "from");
+	struct slice subject = json_get_slice(body, "subject"), from = json_get_slice(body, "from");
 	*h = (struct group_hold) { .tenant = t, .number = number, .until_ns = io_now_ns(t->memphis->io) + HOLD_NS };
 	buf_append_slice(&h->subject, subject);
 	buf_append_slice(&h->node_id, from);
 	holds_expire(t->memphis);
 	list_push_back(&t->memphis->holds, &h->link);
-	json_t *answer = json_pack("{s:i}", "presence", (int)sdk_presence(t, subject, reply_slice(body, "connection")));
+	json_t *answer =
+		json_pack("{s:i}", "presence", (int)sdk_presence(t, subject, json_get_slice(body, "connection")));
 	(void)roll_send(t, from, "answer", number, answer);
 	json_decref(answer);
 }
@@ -113,7 +114,7 @@ static void roll_on_answer(struct tenant *t, const json_t *body, uint64_t number
 	if (!q) return;
 	struct sdk_request *r = CONTAINER_OF(q, struct sdk_request, roll_call.inquiry);
 	if (r->tenant != t) return;
-	json_int_t presence = reply_number(body, "presence");
+	json_int_t presence = json_get_number(body, "presence");
 	if (presence > (json_int_t)r->roll_call.presence)
 		r->roll_call.presence = presence == SDK_RECONNECTING ? SDK_RECONNECTING : SDK_PRESENT;
 	inquiry_count_answer(q);
@@ -123,7 +124,7 @@ static void roll_on_end(struct tenant *t, const json_t *body, uint64_t number)
 {
 	LIST_EACH_SAFE (at, &t->memphis->holds) {
 		struct group_hold *h = hold_at(at);
-		if (h->number == number && slice_eq(buf_slice(&h->node_id), reply_slice(body, "from"))) hold_free(h);
+		if (h->number == number && slice_eq(buf_slice(&h->node_id), json_get_slice(body, "from"))) hold_free(h);
 	}
 }
 
@@ -133,9 +134,9 @@ static bool roll_deliver(struct sink *sink, struct sub *sub, const struct msg *m
 	(void)sub;
 	if (m->to.n || !(m->flags & MSG_FROM_PEER)) return false;
 	json_t *body = js_json_load(m->payload, &(struct js_error) { 0 });
-	uint64_t number = (uint64_t)reply_number(body, "number");
-	struct slice verb = reply_slice(body, "verb");
-	if (slice_eq(verb, SLICE("ask")) && node_is_connected(t->memphis, reply_slice(body, "from")))
+	uint64_t number = (uint64_t)json_get_number(body, "number");
+	struct slice verb = json_get_slice(body, "verb");
+	if (slice_eq(verb, SLICE("ask")) && node_is_connected(t->memphis, json_get_slice(body, "from")))
 		roll_on_ask(t, body, number);
 	else if (slice_eq(verb, SLICE("answer")))
 		roll_on_answer(t, body, number);

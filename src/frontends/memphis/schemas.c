@@ -206,8 +206,8 @@ bool sdk_schema_name(struct sdk_request *r, const char *key)
 	struct buf internal = { 0 }, external = { 0 };
 	bool is_valid = sdk_name(r, "Schema", sdk_text(r, r->body, key), &internal);
 	station_name_external(&external, buf_slice(&internal), NULL);
-	reply_set(r->notes, "schema", json_string(buf_str(&external)));
-	reply_set(r->notes, "schema_token", json_string(buf_str(&internal)));
+	json_field_set(r->notes, "schema", json_string(buf_str(&external)));
+	json_field_set(r->notes, "schema_token", json_string(buf_str(&internal)));
 	buf_deinit(&internal);
 	buf_deinit(&external);
 	return is_valid;

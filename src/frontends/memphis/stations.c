@@ -180,7 +180,7 @@ static void first_partition_created(struct sdk_request *r, unsigned partition, j
 	partition_created(r, partition, answer);
 	if (state && json_integer_value(json_object_get(state, "last_seq")) == 0 &&
 		json_integer_value(json_object_get(state, "consumer_count")) == 0)
-		reply_set(r->notes, "is_new", json_true());
+		json_field_set(r->notes, "is_new", json_true());
 }
 
 static void station_undo(struct sdk_request *r)
@@ -197,7 +197,7 @@ static void station_create(struct sdk_request *r, struct station_options *o, jso
 	station_name_external(&name, buf_slice(&r->station), NULL);
 	o->name = buf_slice(&name);
 	o->partition = 1;
-	reply_set(metadata, PARTITIONS_KEY, json_sprintf("%u", r->partitions));
+	json_field_set(metadata, PARTITIONS_KEY, json_sprintf("%u", r->partitions));
 	if (!may_for_partitions(r, "STREAM.CREATE")) {
 		sdk_deny(r, "create");
 	} else if (!station_config(&c, o, &why)) {
@@ -205,7 +205,7 @@ static void station_create(struct sdk_request *r, struct station_options *o, jso
 	} else {
 		json_t *config = config_as_json(&c);
 		stream_config_deinit(&c);
-		reply_set(config, "metadata", json_incref(metadata));
+		json_field_set(config, "metadata", json_incref(metadata));
 		sdk_call(r, 1, config, first_partition_created, "STREAM.CREATE.%s$1", buf_str(&r->station));
 		r->next = station_complete;
 		r->undo = station_undo;
@@ -285,8 +285,8 @@ static void partitions_read(struct sdk_request *r)
 static void schema_read(struct sdk_request *r, json_t *metadata, bool keeps_violations)
 {
 	if (!*sdk_text(r, r->body, "schema_name") || !sdk_schema_name(r, "schema_name")) return;
-	reply_set(metadata, "thebes.schema", json_incref(json_object_get(r->notes, "schema")));
-	reply_set(metadata, "thebes.schema_mode", json_string(sdk_schema_mode(keeps_violations)));
+	json_field_set(metadata, "thebes.schema", json_incref(json_object_get(r->notes, "schema")));
+	json_field_set(metadata, "thebes.schema_mode", json_string(sdk_schema_mode(keeps_violations)));
 }
 
 static void dls_station_read(struct sdk_request *r, json_t *metadata)
@@ -296,7 +296,7 @@ static void dls_station_read(struct sdk_request *r, json_t *metadata)
 	if (*name && sdk_name(r, "Station", name, &target)) {
 		if (slice_eq(buf_slice(&target), buf_slice(&r->station)))
 			sdk_fail(r, "a station cannot be its own dls_station");
-		reply_set(metadata, "thebes.dead_letters.copy_to", json_sprintf("%s$1.final", buf_str(&target)));
+		json_field_set(metadata, "thebes.dead_letters.copy_to", json_sprintf("%s$1.final", buf_str(&target)));
 	}
 	buf_deinit(&target);
 }

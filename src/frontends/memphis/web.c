@@ -116,7 +116,7 @@ static void web_query_as_body(struct buf *body, struct slice query)
 		struct buf value = { 0 };
 		int64_t number;
 		if (http_query_find(query, keys[i].key, &value))
-			reply_set(object, keys[i].key,
+			json_field_set(object, keys[i].key,
 				keys[i].is_number && slice_to_i64(buf_slice(&value), &number) == OK
 					? json_integer(number)
 					: sdk_json_text(buf_slice(&value)));

@@ -10,7 +10,7 @@ enum { ID_FACTOR = 100000, LISTED_MAX = 1000 };
 
 static void note_add(struct sdk_request *r, const char *key, json_int_t n)
 {
-	reply_set(r->notes, key, json_integer(reply_number(r->notes, key) + n));
+	json_field_set(r->notes, key, json_integer(json_get_number(r->notes, key) + n));
 }
 
 /* A user without rights learns nothing about the station, not even that it is missing. */
@@ -53,17 +53,19 @@ void web_message_convert(json_t *to, const json_t *stored, size_t data_bytes_max
 	struct buf header = { 0 }, data = { 0 }, name = { 0 };
 	struct slice key, value;
 	json_t *headers = json_object();
-	(void)base64_decode(&header, slice_of_str(reply_text(stored, "hdrs")));
-	(void)base64_decode(&data, slice_of_str(reply_text(stored, "data")));
+	(void)base64_decode(&header, slice_of_str(json_get_text(stored, "hdrs")));
+	(void)base64_decode(&data, slice_of_str(json_get_text(stored, "data")));
 	for (size_t at = 0; header_next(buf_slice(&header), &at, &key, &value);) {
 		buf_clear(&name);
 		buf_append_slice(&name, key);
-		if (!slice_has_prefix(key, SLICE("$memphis"))) reply_set(headers, buf_str(&name), sdk_json_text(value));
+		if (!slice_has_prefix(key, SLICE("$memphis")))
+			json_field_set(headers, buf_str(&name), sdk_json_text(value));
 	}
 	struct slice producer = header_get(buf_slice(&header), SLICE("$memphis_producedBy"));
-	reply_set(to, "producer", json_pack("{s:o}", "name", sdk_json_text(producer.n ? producer : SLICE("unknown"))));
-	reply_set(to, "message",
-		json_pack("{s:s,s:I,s:o,s:o}", "time_sent", reply_text(stored, "time"), "size",
+	json_field_set(
+		to, "producer", json_pack("{s:o}", "name", sdk_json_text(producer.n ? producer : SLICE("unknown"))));
+	json_field_set(to, "message",
+		json_pack("{s:s,s:I,s:o,s:o}", "time_sent", json_get_text(stored, "time"), "size",
 			(json_int_t)header.n + (json_int_t)data.n, "data",
 			hex_of(slice_first(buf_slice(&data), data_bytes_max)), "headers", headers));
 	buf_deinit(&header);
@@ -75,14 +77,14 @@ static json_t *letter_convert(const json_t *letter, unsigned partition)
 {
 	struct buf group = { 0 };
 	json_t *groups = json_array();
-	station_name_external(&group, slice_of_str(reply_text(letter, "group")), NULL);
+	station_name_external(&group, slice_of_str(json_get_text(letter, "group")), NULL);
 	if (group.n)
 		(void)json_array_append_new(groups, json_pack("{s:o}", "cg_name", sdk_json_text(buf_slice(&group))));
 	buf_deinit(&group);
-	return json_pack("{s:I,s:I,s:I,s:o,s:s,s:s,s:s}", "id", reply_number(letter, "id") * ID_FACTOR + partition,
-		"message_seq", reply_number(letter, "seq"), "partition_number", (json_int_t)partition, "poisoned_cgs",
-		groups, "cause", reply_text(letter, "cause"), "validation_error", reply_text(letter, "reason"),
-		"updated_at", reply_text(letter, "time"));
+	return json_pack("{s:I,s:I,s:I,s:o,s:s,s:s,s:s}", "id", json_get_number(letter, "id") * ID_FACTOR + partition,
+		"message_seq", json_get_number(letter, "seq"), "partition_number", (json_int_t)partition,
+		"poisoned_cgs", groups, "cause", json_get_text(letter, "cause"), "validation_error",
+		json_get_text(letter, "reason"), "updated_at", json_get_text(letter, "time"));
 }
 
 static void details_found(struct sdk_request *r, unsigned partition, json_t *answer)
@@ -90,9 +92,9 @@ static void details_found(struct sdk_request *r, unsigned partition, json_t *ans
 	if (!sdk_answer_check(r, answer)) return;
 	const json_t *letter = json_object_get(answer, "dead_letter"), *message = json_object_get(answer, "message");
 	json_t *details = letter ? letter_convert(letter, partition)
-				 : json_pack("{s:I}", "message_seq", reply_number(message, "seq"));
+				 : json_pack("{s:I}", "message_seq", json_get_number(message, "seq"));
 	web_message_convert(details, message, SIZE_MAX);
-	reply_set(details, "station_name", json_string(sdk_text(r, r->body, "station_name")));
+	json_field_set(details, "station_name", json_string(sdk_text(r, r->body, "station_name")));
 	sdk_json_append(&r->answer, details);
 }
 
@@ -117,7 +119,7 @@ static json_t *listed_letters(const struct sdk_request *r) { return json_object_
 static void overview_counted(struct sdk_request *r, unsigned partition, json_t *info)
 {
 	if (!sdk_answer_check(r, info)) return;
-	note_add(r, "messages", reply_number(json_object_get(info, "state"), "messages"));
+	note_add(r, "messages", json_get_number(json_object_get(info, "state"), "messages"));
 	web_overview_note_partition(r, partition, info);
 }
 
@@ -125,14 +127,14 @@ static void overview_job_found(struct sdk_request *r, unsigned partition, json_t
 {
 	(void)partition;
 	if (sdk_answer_check(r, info))
-		note_add(r, "jobs", strcmp(reply_text(json_object_get(info, "job"), "state"), "running") == 0);
+		note_add(r, "jobs", strcmp(json_get_text(json_object_get(info, "job"), "state"), "running") == 0);
 }
 
 static void overview_listed(struct sdk_request *r, unsigned partition, json_t *page)
 {
 	if (!sdk_answer_check(r, page)) return;
 	const json_t *letters = json_object_get(page, "dead_letters");
-	note_add(r, "dead_letters", reply_number(page, "total"));
+	note_add(r, "dead_letters", json_get_number(page, "total"));
 	for (size_t i = 0; i < json_array_size(letters) && json_array_size(listed_letters(r)) < LISTED_MAX; i++)
 		(void)json_array_append_new(listed_letters(r), letter_convert(json_array_get(letters, i), partition));
 }
@@ -156,7 +158,7 @@ static void preview_found(struct sdk_request *r, unsigned item, json_t *answer)
 
 static void preview_ask(struct sdk_request *r, unsigned item)
 {
-	letter_call(r, reply_number(json_array_get(listed_letters(r), item - 1), "id"), item, preview_found);
+	letter_call(r, json_get_number(json_array_get(listed_letters(r), item - 1), "id"), item, preview_found);
 }
 
 static json_t *overview_schema(struct sdk_request *r)
@@ -174,12 +176,13 @@ void web_overview_answer(struct sdk_request *r)
 	for (size_t i = 0; i < json_array_size(listed_letters(r)); i++) {
 		json_t *letter = json_array_get(listed_letters(r), i);
 		if (!json_object_get(letter, "message")) continue; /* it has left meanwhile */
-		(void)json_array_append(strcmp(reply_text(letter, "cause"), "schema") == 0 ? invalid : poison, letter);
+		(void)json_array_append(
+			strcmp(json_get_text(letter, "cause"), "schema") == 0 ? invalid : poison, letter);
 	}
 	json_t *overview =
-		json_pack("{s:I,s:I,s:o,s:o,s:b,s:b,s:b,s:o}", "total_messages", reply_number(r->notes, "messages"),
-			"total_dls_messages", reply_number(r->notes, "dead_letters"), "poison_messages", poison,
-			"schema_failed_messages", invalid, "resend_disabled", reply_number(r->notes, "jobs") > 0,
+		json_pack("{s:I,s:I,s:o,s:o,s:b,s:b,s:b,s:o}", "total_messages", json_get_number(r->notes, "messages"),
+			"total_dls_messages", json_get_number(r->notes, "dead_letters"), "poison_messages", poison,
+			"schema_failed_messages", invalid, "resend_disabled", json_get_number(r->notes, "jobs") > 0,
 			"dls_configuration_poison", first && first->stages.dead_letters.is_on,
 			"dls_configuration_schemaverse", sdk_keeps_violations(r), "schema", overview_schema(r));
 	(void)json_object_update(overview, json_object_get(r->notes, "lists"));
@@ -196,7 +199,7 @@ void web_station_overview(struct sdk_request *r)
 {
 	int64_t partition = sdk_number(r, r->body, "partition_number", -1);
 	if (!web_station_open(r, "DLS.LIST")) return;
-	reply_set(r->notes, "letters", json_array());
+	json_field_set(r->notes, "letters", json_array());
 	if (partition == -1)
 		sdk_each(r, 1, r->partitions, overview_ask);
 	else if (partition >= 1 && partition <= r->partitions)

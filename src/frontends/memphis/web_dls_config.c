@@ -10,7 +10,7 @@ static void dls_config_change(struct sdk_request *r)
 	if (poison) config_set_metadata(changes, "thebes.dead_letters", json_is_true(poison) ? "on" : "off");
 	if (violations) {
 		config_set_metadata(changes, SDK_VIOLATIONS_KEY, json_is_true(violations) ? "on" : "off");
-		reply_set(body, "schema_mode", json_string(sdk_schema_mode(json_is_true(violations))));
+		json_field_set(body, "schema_mode", json_string(sdk_schema_mode(json_is_true(violations))));
 	}
 	sdk_job(r, REQUEST_STATION_UPDATE, body, NULL);
 }

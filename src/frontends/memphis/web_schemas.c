@@ -59,7 +59,7 @@ static void schema_attach_next(struct sdk_request *r)
 {
 	json_t *names = js_json_get(r->body, "station_names");
 	if (json_array_size(names) == 0) return;
-	reply_set(r->body, "station_name", json_incref(json_array_get(names, 0)));
+	json_field_set(r->body, "station_name", json_incref(json_array_get(names, 0)));
 	(void)json_array_remove(names, 0);
 	if (sdk_station_name(r, "station_name")) sdk_schema_attach_to_station(r);
 	r->next = schema_attach_next;

@@ -27,7 +27,7 @@ static void user_add_to(json_t *list, const char *name, const struct conf_permis
 	json_t *user = json_pack("{s:o,s:s}", "username", sdk_json_text(sdk_name_without_tenant(slice_of_str(name))),
 		"user_type", p ? "application" : "management");
 	if (p)
-		reply_set(user, "permissions",
+		json_field_set(user, "permissions",
 			json_pack("{s:o,s:o}", "allow_read_permissions", patterns_as_json(&p->read_stations),
 				"allow_write_permissions", patterns_as_json(&p->write_stations)));
 	(void)json_array_append_new(list, user);
@@ -46,9 +46,9 @@ static json_t *stored_user_as_json(const struct stored_user *stored)
 		json_t *globs = json_array();
 		for (struct slice list = stored->stations[i], glob; stored_user_next_glob(&list, &glob);)
 			(void)json_array_append_new(globs, sdk_json_text(glob));
-		reply_set(permissions, list_keys[i].memphis, globs);
+		json_field_set(permissions, list_keys[i].memphis, globs);
 	}
-	reply_set(user, "permissions", permissions);
+	json_field_set(user, "permissions", permissions);
 	return user;
 }
 
@@ -115,7 +115,7 @@ static json_t *user_call_body(struct sdk_request *r)
 	text_append_lower(&name, sdk_text(r, r->body, "username"));
 	if (slice_find(buf_slice(&name), '$') >= 0) sdk_fail(r, "username must not contain the id of a tenant");
 	buf_append_slice(&name, stored_user_tenant(auth_session_name(&r->client.session)));
-	reply_set(r->notes, "name", sdk_json_text(buf_slice(&name)));
+	json_field_set(r->notes, "name", sdk_json_text(buf_slice(&name)));
 	buf_deinit(&name);
 	const char *password = sdk_text(r, r->body, "password");
 	if (sdk_has_failed(r)) return NULL;
@@ -136,7 +136,7 @@ static void user_added(struct sdk_request *r, unsigned item, json_t *added)
 	json_t *permissions = json_object();
 	for (size_t i = 0; i < STATION_LISTS; i++) {
 		json_t *list = json_object_get(added, list_keys[i].api);
-		reply_set(permissions, list_keys[i].memphis, list ? json_incref(list) : json_array());
+		json_field_set(permissions, list_keys[i].memphis, list ? json_incref(list) : json_array());
 	}
 	struct slice name = sdk_name_without_tenant(slice_of_str(sdk_text(r, added, "name")));
 	sdk_json_append(&r->answer, json_pack("{s:o,s:O?,s:O?,s:b,s:b,s:s,s:o}", "username", sdk_json_text(name),
@@ -151,14 +151,14 @@ void web_user_add(struct sdk_request *r)
 	struct buf type = { 0 };
 	text_append_lower(&type, sdk_text(r, r->body, "user_type"));
 	json_t *body = user_call_body(r);
-	if (body) reply_set(body, "user_type", sdk_json_text(buf_slice(&type)));
+	if (body) json_field_set(body, "user_type", sdk_json_text(buf_slice(&type)));
 	buf_deinit(&type);
 	if (!body) return;
-	reply_set(body, "request_id", json_integer((json_int_t)(io_random_u64(r->tenant->memphis->io) >> 1)));
+	json_field_set(body, "request_id", json_integer((json_int_t)(io_random_u64(r->tenant->memphis->io) >> 1)));
 	for (size_t i = 0; i < STATION_LISTS; i++) {
 		json_t *list = js_json_get(r->body, list_keys[i].memphis);
 		if (list && (!json_is_array(list) || json_array_size(list) > 0))
-			reply_set(body, list_keys[i].api, json_incref(list));
+			json_field_set(body, list_keys[i].api, json_incref(list));
 	}
 	sdk_call(r, 0, body, user_added, "USER.ADD");
 }

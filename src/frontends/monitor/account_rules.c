@@ -43,7 +43,7 @@ static json_t *export_to_json(const struct share_export *e)
 	if (e->kind == SHARE_SERVICE) put_str(o, "response_type", responses[e->response]);
 	if (e->threshold_ns) put_i64(o, "response_threshold", e->threshold_ns);
 	if (e->token_position) put_i64(o, "account_token_position", e->token_position);
-	if (e->account_count) reply_set(o, "approved_accounts", texts_to_json(e->accounts, e->account_count));
+	if (e->account_count) json_field_set(o, "approved_accounts", texts_to_json(e->accounts, e->account_count));
 	return o;
 }
 
@@ -55,9 +55,9 @@ static json_t *import_to_json(const struct share_import *i, const struct share_r
 	json_t *o = shared_subject_new(i->kind, i->subject);
 	put_text(o, "account", i->account);
 	put_text_if_any(o, "local_subject", i->local);
-	reply_set(o, "invalid", json_boolean(!grant));
-	reply_set(o, "share", json_boolean(i->shares_client));
-	reply_set(o, "tracking", json_boolean(grant && grant->latency_subject.n));
+	json_field_set(o, "invalid", json_boolean(!grant));
+	json_field_set(o, "share", json_boolean(i->shares_client));
+	json_field_set(o, "tracking", json_boolean(grant && grant->latency_subject.n));
 	buf_deinit(&why);
 	return o;
 }
@@ -98,14 +98,14 @@ static json_t *mappings_to_json(const struct share_rules *rules)
 static void account_put_claims(json_t *o, const struct jwt *claims, int64_t now_s)
 {
 	json_t *revoked = json_object();
-	reply_set(o, "expired", json_boolean(claims->expires_s && claims->expires_s <= now_s));
+	json_field_set(o, "expired", json_boolean(claims->expires_s && claims->expires_s <= now_s));
 	put_text(o, "issuer_key", claims->issuer);
-	if (claims->tags.count) reply_set(o, "tags", texts_to_json(claims->tags.at, claims->tags.count));
+	if (claims->tags.count) json_field_set(o, "tags", texts_to_json(claims->tags.at, claims->tags.count));
 	for (size_t i = 0; i < claims->account.revocation_count; i++) {
 		const struct jwt_revocation *r = &claims->account.revocations[i];
 		const uint64_t until_s = u64_min(r->until_s > 0 ? (uint64_t)r->until_s : 0, INT64_MAX / NS_PER_S);
 		(void)json_object_setn_new(
-			revoked, (const char *)r->user.p, r->user.n, reply_time_new((int64_t)SECONDS(until_s)));
+			revoked, (const char *)r->user.p, r->user.n, json_time_new((int64_t)SECONDS(until_s)));
 	}
 	if (json_object_size(revoked)) (void)json_object_set(o, "revoked_user", revoked);
 	json_decref(revoked);
@@ -116,9 +116,9 @@ void account_put_definition(json_t *o, const struct monitor *m, const struct acc
 	struct arena arena;
 	arena_init(&arena, 0);
 	const struct share_rules rules = account_rules(m, a->name, &arena);
-	if (rules.mapping_count) reply_set(o, "mappings", mappings_to_json(&rules));
-	if (rules.import_count) reply_set(o, "imports", imports_to_json(m, &rules, a->name));
-	if (rules.export_count) reply_set(o, "exports", json_array());
+	if (rules.mapping_count) json_field_set(o, "mappings", mappings_to_json(&rules));
+	if (rules.import_count) json_field_set(o, "imports", imports_to_json(m, &rules, a->name));
+	if (rules.export_count) json_field_set(o, "exports", json_array());
 	for (size_t i = 0; i < rules.export_count; i++)
 		json_array_append_new(json_object_get(o, "exports"), export_to_json(&rules.exports[i]));
 	if (account_claims(a)) account_put_claims(o, account_claims(a), io_wall_ns(m->io) / (int64_t)NS_PER_S);

@@ -18,7 +18,7 @@ static const struct account *account_find(const struct monitor *m, struct slice 
 
 json_t *report_account_info(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct slice name = reply_slice(params, "acc");
+	struct slice name = json_get_slice(params, "acc");
 	const struct account *a = account_find(m, name);
 	if (!a) {
 		(void)report_refuse(out, 400, "Account %.*s does not exist", SLICE_FMT(name));
@@ -42,7 +42,7 @@ json_t *report_account_info(const struct monitor *m, const json_t *params, struc
 
 json_t *report_accountz(const struct monitor *m, const json_t *params, struct report *out)
 {
-	bool is_for_one = reply_slice(params, "acc").n > 0;
+	bool is_for_one = json_get_slice(params, "acc").n > 0;
 	json_t *list = is_for_one ? report_account_info(m, params, out) : json_array();
 	if (!list) return NULL;
 	json_t *o = report_head(m);
@@ -123,7 +123,7 @@ struct accstatz {
 static bool accstatz_includes(const struct accstatz *z, const struct account *a)
 {
 	const json_t *names = json_object_get(z->params, "accounts");
-	struct slice only = reply_slice(z->params, "acc");
+	struct slice only = json_get_slice(z->params, "acc");
 	if (!a->is_configured || (!z->with_unused && a->connection_count == 0)) return false;
 	if (only.n) return slice_eq(only, a->name);
 	for (size_t i = 0; i < json_array_size(names); i++)

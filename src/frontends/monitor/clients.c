@@ -122,7 +122,7 @@ static void census_count(struct census *c, const struct client_role *r)
 		put_role_names(row, r);
 		if (json_object_set_new(c->groups, json_string_value(key), row) != 0) row = NULL;
 	}
-	if (row) put_i64(row, "members", reply_number(row, "members") + members);
+	if (row) put_i64(row, "members", json_get_number(row, "members") + members);
 	json_decref(key);
 }
 
@@ -188,7 +188,7 @@ static bool census_step(struct report_rest *rest, const struct monitor *m, struc
 	struct auth_session viewer = { 0 };
 	bool has_viewer = json_object_get(c->params, "user") != NULL;
 	if (!m->store.api || (has_viewer && !auth_session_of_user(&viewer, auth_account(m->auth, c->account->name),
-						    reply_slice(c->params, "user"))))
+						    json_get_slice(c->params, "user"))))
 		return report_refuse(out, 503, "this node cannot check the rights of the user");
 	bool has_more = true;
 	for (size_t i = 0, bytes = out->body.n; has_more && i < CONNECTIONS_EACH_STEP && out->body.n == bytes; i++)
@@ -213,7 +213,7 @@ static void census_free(struct report_rest *rest)
 /* `stream` names a stream or any partition of a station; `station` is the name that users see, of either. */
 static void census_set_station(struct census *c, const struct monitor *m)
 {
-	struct slice stream = reply_slice(c->params, "stream"), station = reply_slice(c->params, "station");
+	struct slice stream = json_get_slice(c->params, "stream"), station = json_get_slice(c->params, "station");
 	struct buf first = { 0 };
 	uint64_t partition;
 	if (station.n && !stream.n) {
@@ -264,9 +264,9 @@ static void census_take_ids(struct census *c, const struct monitor *m)
 
 static bool census_parse(struct census *c, const json_t *params, struct report *out)
 {
-	struct slice role = reply_slice(params, "role"), state = reply_slice(params, "state");
+	struct slice role = json_get_slice(params, "role"), state = json_get_slice(params, "state");
 	bool is_count = json_is_true(json_object_get(params, "count"));
-	c->group = reply_slice(params, "group");
+	c->group = json_get_slice(params, "group");
 	c->with_producers = !is_count && c->group.n == 0 && (role.n == 0 || slice_eq(role, SLICE("producer")));
 	c->with_members = role.n == 0 || slice_eq(role, SLICE("member"));
 	c->with_connected = state.n == 0;
@@ -281,7 +281,7 @@ static bool census_parse(struct census *c, const json_t *params, struct report *
 json_t *report_clients(const struct monitor *m, const json_t *params, struct report *out)
 {
 	struct census options = { .rest = { .step = census_step, .free = census_free },
-		.account = auth_account(m->auth, reply_slice(params, "account")),
+		.account = auth_account(m->auth, json_get_slice(params, "account")),
 		.params = params };
 	if (!m->store.api || !options.account) {
 		(void)report_refuse(out, 503, "this node does not serve the account");
@@ -298,19 +298,19 @@ json_t *report_clients(const struct monitor *m, const json_t *params, struct rep
 
 json_t *report_kick(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct slice node = reply_slice(params, "node");
+	struct slice node = json_get_slice(params, "node");
 	struct client_facts f;
 	uint64_t id;
 	if (node.n && !slice_eq_str(node, m->server_name)) return json_object();
 	if (!report_number(params, "id", &id, out)) return NULL;
 	if (!clients_facts(m->clients, id, &f) || f.reason != CLOSE_NONE || !f.account ||
-		!slice_eq(f.account->name, reply_slice(params, "account"))) {
+		!slice_eq(f.account->name, json_get_slice(params, "account"))) {
 		(void)report_refuse(
 			out, 404, "your account has no connection %llu on that node", (unsigned long long)id);
 		return NULL;
 	}
 	json_t *row = client_row(m, &f);
 	json_object_set_new(row, "connected", json_false());
-	clients_kick(m->clients, id, principal_name(reply_slice(params, "user")));
+	clients_kick(m->clients, id, principal_name(json_get_slice(params, "user")));
 	return json_pack("{s:o}", "kicked", row);
 }

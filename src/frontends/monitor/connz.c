@@ -96,7 +96,7 @@ struct connz {
 static bool connz_parse_state(struct connz *z, const json_t *params, struct report *out)
 {
 	static const char *const words[] = { "open", "closed", "all", "any" };
-	struct slice text = reply_slice(params, "state");
+	struct slice text = json_get_slice(params, "state");
 	size_t i = text.n ? 0 : (size_t)json_integer_value(json_object_get(params, "state"));
 	while (text.n && i < COUNT_OF(words) && !slice_eq_nocase(text, slice_of_str(words[i]))) i++;
 	z->state = (enum connz_state)size_min(i, CONNZ_ALL);
@@ -107,7 +107,7 @@ static bool connz_parse_sort(struct connz *z, const json_t *params, struct repor
 {
 	static const char *const words[CONNZ_SORTS] = { "cid", "start", "subs", "pending", "msgs_to", "msgs_from",
 		"bytes_to", "bytes_from", "last", "idle", "uptime", "rtt", "stop", "reason" };
-	struct slice text = reply_slice(params, "sort");
+	struct slice text = json_get_slice(params, "sort");
 	while (text.n && z->sort < CONNZ_SORTS && !slice_eq_str(text, words[z->sort])) z->sort++;
 	if (z->sort == CONNZ_SORTS) return report_refuse(out, 400, "invalid sorting option: %.*s", SLICE_FMT(text));
 	return z->sort < BY_STOP || z->state == CONNZ_CLOSED ||
@@ -116,11 +116,11 @@ static bool connz_parse_sort(struct connz *z, const json_t *params, struct repor
 
 static bool connz_parse(struct connz *z, const json_t *params, struct report *out)
 {
-	z->account = reply_slice(params, "acc");
-	z->user = reply_slice(params, "user");
-	z->mqtt_client = reply_slice(params, "mqtt_client");
-	z->subject = reply_slice(params, "filter_subject");
-	z->shows_details = slice_eq_nocase(reply_slice(params, "subs"), SLICE("detail"));
+	z->account = json_get_slice(params, "acc");
+	z->user = json_get_slice(params, "user");
+	z->mqtt_client = json_get_slice(params, "mqtt_client");
+	z->subject = json_get_slice(params, "filter_subject");
+	z->shows_details = slice_eq_nocase(json_get_slice(params, "subs"), SLICE("detail"));
 	if (slice_eq(z->subject, SLICE(">"))) z->subject = SLICE_NULL;
 	if (z->subject.n && !z->account.n)
 		return report_refuse(out, 400, "filter by subject only valid with account filtering");
@@ -373,8 +373,8 @@ void put_router_stats(json_t *o, const struct monitor *m, struct slice account)
 json_t *report_subsz(const struct monitor *m, const json_t *params, struct report *out)
 {
 	struct subsz options = { .rest = { .step = subsz_step, .free = subsz_free },
-		.account = reply_slice(params, "acc"),
-		.test = reply_slice(params, "test") };
+		.account = json_get_slice(params, "acc"),
+		.test = json_get_slice(params, "test") };
 	bool is_listed;
 	if (!report_flag(params, "subs", &is_listed, out) ||
 		!report_range(params, &options.offset, &options.limit, out))

@@ -7,6 +7,6 @@ json_t *report_functions(const struct monitor *m, const json_t *params, struct r
 {
 	bool has_lines = false;
 	if (!report_flag(params, "lines", &has_lines, out)) return NULL;
-	return functions_report(
-		functions_of_api(m->store.api), reply_slice(params, "account"), reply_slice(params, "name"), has_lines);
+	return functions_report(functions_of_api(m->store.api), json_get_slice(params, "account"),
+		json_get_slice(params, "name"), has_lines);
 }

@@ -100,7 +100,8 @@ static void put_gateway_listener(json_t *o, const struct monitor *m)
 
 static struct slice param_either(const json_t *params, const char *in_query, const char *in_request)
 {
-	return reply_slice(params, in_query).n ? reply_slice(params, in_query) : reply_slice(params, in_request);
+	return json_get_slice(params, in_query).n ? json_get_slice(params, in_query)
+						  : json_get_slice(params, in_request);
 }
 
 json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct report *out)
@@ -111,7 +112,7 @@ json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct re
 	struct gateway_facts f;
 	bool with_accounts = false;
 	if (!report_flag(params, "accs", &with_accounts, out)) return NULL;
-	with_accounts |= accounts.only.n || reply_flag(params, "accounts");
+	with_accounts |= accounts.only.n || json_get_flag(params, "accounts");
 	json_t *o = report_head(m), *outbound = json_object(), *inbound = json_object();
 	if (gateways_addr(m->gateways)) put_gateway_listener(o, m);
 	for (const struct list *at = NULL; gateways_next(m->gateways, &at, &f);) {

@@ -20,9 +20,9 @@ static bool question_parse(const json_t *params, struct health_question *q, stru
 		{ "ready", &q->scope.is_readiness }, { "details", &q->has_details } };
 	for (size_t i = 0; i < COUNT_OF(flags); i++)
 		if (!report_flag(params, flags[i].name, flags[i].to, out)) return false;
-	q->scope.account = reply_slice(params, "account");
-	q->scope.stream = reply_slice(params, "stream");
-	q->scope.consumer = reply_slice(params, "consumer");
+	q->scope.account = json_get_slice(params, "account");
+	q->scope.stream = json_get_slice(params, "stream");
+	q->scope.consumer = json_get_slice(params, "consumer");
 	return true;
 }
 

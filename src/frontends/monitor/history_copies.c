@@ -37,14 +37,14 @@ json_t *report_history_copy(const struct monitor *m, const json_t *params, struc
 {
 	const struct history_copies *c = m->history_copies;
 	(void)out;
-	if (!c || reply_is(params, "reader", m->server_name)) return json_object();
+	if (!c || json_field_is(params, "reader", m->server_name)) return json_object();
 
 	const json_t *position = json_object_get(json_object_get(params, "positions"), m->server_name);
-	const bool continues = reply_count(position, "run") == c->run;
-	uint64_t tick = continues ? reply_count(position, "tick") : 0;
-	uint64_t serial = continues ? reply_count(position, "serial") : 0;
+	const bool continues = json_get_count(position, "run") == c->run;
+	uint64_t tick = continues ? json_get_count(position, "tick") : 0;
+	uint64_t serial = continues ? json_get_count(position, "serial") : 0;
 
-	const struct history *history = history_sampler_history(m, reply_count(params, "interval_ns"));
+	const struct history *history = history_sampler_history(m, json_get_count(params, "interval_ns"));
 	json_t *events = json_array(), *report = json_pack("{s:o}", "events", events);
 	struct buf figures = { 0 }, text = { 0 };
 	if (history) history_node_encode(history, &tick, &figures);
@@ -86,10 +86,10 @@ static void history_copy_free(struct history_copy *copy)
 
 static void history_copy_update(struct history_copy *copy, struct io *io, const json_t *report)
 {
-	if (copy->run != reply_count(report, "run")) {
+	if (copy->run != json_get_count(report, "run")) {
 		if (copy->events) timeline_free(copy->events);
 		copy->events = timeline_new(io_random_u64(io));
-		copy->run = reply_count(report, "run");
+		copy->run = json_get_count(report, "run");
 		copy->copied_ns = 0;
 	}
 	ASSERT(copy->events);
@@ -97,13 +97,13 @@ static void history_copy_update(struct history_copy *copy, struct io *io, const 
 	const json_t *events = json_object_get(report, "events");
 	for (size_t i = 0; i < json_array_size(events); i++)
 		(void)timeline_add(copy->events, json_array_get(events, i), NULL);
-	copy->serial = reply_count(report, "serial");
-	if (!reply_flag(report, "has_more")) copy->copied_ns = reply_number(report, "ns");
+	copy->serial = json_get_count(report, "serial");
+	if (!json_get_flag(report, "has_more")) copy->copied_ns = json_get_number(report, "ns");
 
 	struct buf figures = { 0 };
-	const bool is_valid = base64_decode(&figures, reply_slice(report, "figures")) &&
+	const bool is_valid = base64_decode(&figures, json_get_slice(report, "figures")) &&
 			      recording_decode(&copy->figures, buf_slice(&figures));
-	copy->tick = is_valid ? reply_count(report, "tick") : 0;
+	copy->tick = is_valid ? json_get_count(report, "tick") : 0;
 	buf_deinit(&figures);
 }
 
@@ -114,17 +114,17 @@ static void history_copies_on_reports(struct report_gathering *g, json_t *nodes,
 	json_t *members = json_object();
 	bool has_more = false;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		const char *node = reply_text(json_array_get(nodes, i), "node");
-		const json_t *report = reply_field(json_array_get(nodes, i), "data");
-		if (reply_count(report, "run") == 0) continue;
+		const char *node = json_get_text(json_array_get(nodes, i), "node");
+		const json_t *report = json_get_field(json_array_get(nodes, i), "data");
+		if (json_get_count(report, "run") == 0) continue;
 		history_copy_update(history_copy_get(c, node), io, report);
-		has_more |= reply_flag(report, "has_more");
-		reply_set(members, node, json_true());
+		has_more |= json_get_flag(report, "has_more");
+		json_field_set(members, node, json_true());
 	}
 
 	/* A copy ends when its node is removed, or answers without a history. */
 	for (size_t i = 0; i < json_array_size(missing); i++)
-		reply_set(members, json_string_value(json_array_get(missing, i)), json_true());
+		json_field_set(members, json_string_value(json_array_get(missing, i)), json_true());
 	LIST_EACH_SAFE (at, &c->all) {
 		struct history_copy *copy = CONTAINER_OF(at, struct history_copy, link);
 		if (json_object_get(members, copy->node))
@@ -149,7 +149,7 @@ static void history_copies_on_timer(struct io_timer *t)
 	json_t *positions = json_object();
 	LIST_EACH (at, &c->all) {
 		const struct history_copy *copy = CONTAINER_OF(at, struct history_copy, link);
-		reply_set(positions, copy->node,
+		json_field_set(positions, copy->node,
 			json_pack("{s:I,s:I,s:I}", "run", (json_int_t)copy->run, "tick", (json_int_t)copy->tick,
 				"serial", (json_int_t)copy->serial));
 	}
@@ -206,7 +206,7 @@ json_t *history_copies_figures(const struct monitor *m, const char *node)
 		struct buf figures = { 0 }, text = { 0 };
 		recording_encode(copy->figures, &figures);
 		base64_encode(&text, buf_slice(&figures));
-		reply_set(copies, copy->node,
+		json_field_set(copies, copy->node,
 			json_pack("{s:I,s:s}", "ns", (json_int_t)copy->copied_ns, "figures", buf_str(&text)));
 		buf_deinit(&figures);
 		buf_deinit(&text);
@@ -223,7 +223,7 @@ json_t *history_copies_events(const struct monitor *m, const json_t *query)
 		if (!history_copy_is_needed(m->history_copies, copy)) continue;
 		json_t *page = timeline_page(copy->events, query);
 		put_i64(page, "ns", copy->copied_ns);
-		reply_set(copies, copy->node, page);
+		json_field_set(copies, copy->node, page);
 	}
 	return copies;
 }

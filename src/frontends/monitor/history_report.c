@@ -83,7 +83,7 @@ static bool history_query_step(struct report_rest *rest, const struct monitor *m
 	json_put_u64(&out->body, "omitted", q->omitted_count);
 	history_sum_put(&out->body, &q->sum);
 	if (q->kind == HISTORY_NODE) {
-		json_t *copies = history_copies_figures(m, reply_text(q->question, "node"));
+		json_t *copies = history_copies_figures(m, json_get_text(q->question, "node"));
 		json_key(&out->body, "copies");
 		(void)json_dump_append(&out->body, copies, JSON_COMPACT);
 		json_decref(copies);
@@ -107,7 +107,7 @@ static bool history_query_admit_flow(struct history_query *q, const struct monit
 {
 	struct local_client client = { 0 };
 	struct js_error ignored;
-	q->name = reply_slice(q->question, "flow");
+	q->name = json_get_slice(q->question, "flow");
 	const struct object *flow = object_find(m->store.catalogue, SLICE(FLOW_KIND), q->viewer.account->name, q->name);
 	if (!flow || !flows_of_api(m->store.api)) return report_refuse(out, 404, "%.*s", SLICE_FMT(q->name));
 	local_open(&client, m->store.stations->locals, &q->viewer);
@@ -119,8 +119,8 @@ static bool history_query_admit_flow(struct history_query *q, const struct monit
 /* The name of a station stands for a stream, if only that exists. */
 static bool history_query_admit_stream(struct history_query *q, const struct monitor *m, struct report *out)
 {
-	struct slice account = q->viewer.account->name, station = reply_slice(q->question, "station");
-	struct slice given = station.n ? station : reply_slice(q->question, "stream");
+	struct slice account = q->viewer.account->name, station = json_get_slice(q->question, "station");
+	struct slice given = station.n ? station : json_get_slice(q->question, "stream");
 	if (given.n == 0) return true;
 	station_name_internal(&q->stream, given, 1);
 	q->is_station = station.n && (catalogue_find(m->store.catalogue, account, buf_slice(&q->stream)) ||
@@ -134,7 +134,7 @@ static bool history_query_admit_stream(struct history_query *q, const struct mon
 		return report_refuse(out, 403, "the user may not see this station or stream, or its groups");
 	if (!catalogue_find(m->store.catalogue, account, stream))
 		return report_refuse(out, 404, "%.*s", SLICE_FMT(given));
-	q->name = reply_slice(q->question, "group");
+	q->name = json_get_slice(q->question, "group");
 	struct station *first = stations_find(m->store.stations, account, stream);
 	if (!first || !consumers_find(station_consumers(first), q->name))
 		station_name_internal(&q->internal_name, q->name, 0);
@@ -148,7 +148,7 @@ static bool history_query_admit(struct history_query *q, const struct monitor *m
 	const struct account *account = q->viewer.account;
 	if (!history_sum_init(&q->sum, q->question)) return report_refuse(out, 400, "the range is invalid");
 	q->history = history_sampler_history(
-		m, reply_count(q->question, "step_ns") / history_levels[q->sum.level].step_ticks);
+		m, json_get_count(q->question, "step_ns") / history_levels[q->sum.level].step_ticks);
 	if (!q->history || !m->store.api)
 		return report_refuse(out, 503, "this node records no history with this interval");
 	if (q->kind == HISTORY_FLOW) return history_query_admit_flow(q, m, out);
@@ -160,11 +160,11 @@ static bool history_query_admit(struct history_query *q, const struct monitor *m
 
 json_t *report_history(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct account *account = auth_account(m->auth, reply_slice(params, "account"));
+	struct account *account = auth_account(m->auth, json_get_slice(params, "account"));
 	struct history_query *q = NEW(struct history_query);
 	q->rest = (struct report_rest) { .step = history_query_step, .free = history_query_free };
 	q->question = params;
-	q->kind = reply_count(params, "kind");
+	q->kind = json_get_count(params, "kind");
 	if (!account || !report_question_session(&q->viewer, account, params)) {
 		mem_free(q);
 		(void)report_refuse(out, 503, "this node cannot check the rights of the user");

@@ -191,8 +191,8 @@ json_t *report_inventory(const struct monitor *m, const json_t *params, struct r
 		.on_group = stocktaking_on_group,
 		.only_counts = true };
 	struct stocktaking options = { .rest = { .step = stocktaking_step, .free = stocktaking_free },
-		.is_lister = slice_eq_str(reply_slice(params, "lister"), m->server_name) };
-	struct account *account = auth_account(m->auth, reply_slice(params, "account"));
+		.is_lister = slice_eq_str(json_get_slice(params, "lister"), m->server_name) };
+	struct account *account = auth_account(m->auth, json_get_slice(params, "account"));
 	if (!report_number(params, "bucket", &options.bucket, out) ||
 		!report_number(params, "buckets", &options.bucket_count, out) ||
 		!report_number(params, "groups", &options.groups_wanted, out) ||

@@ -385,7 +385,7 @@ static bool jsz_parse(struct jsz *z, const json_t *params, struct report *out)
 	for (size_t i = 0; i < COUNT_OF(flags); i++)
 		if (!report_flag(params, flags[i].name, flags[i].to, out)) return false;
 	z->with_streams |= z->with_consumers;
-	z->with_accounts |= z->with_streams && reply_slice(params, "acc").n == 0;
+	z->with_accounts |= z->with_streams && json_get_slice(params, "acc").n == 0;
 	return true;
 }
 
@@ -429,7 +429,7 @@ json_t *report_jsz(const struct monitor *m, const json_t *params, struct report 
 	json_object_update_new(o, jetstream_stats(m));
 	put_jetstream_settings(o, m);
 	put_meta_cluster(o, "meta_cluster", m);
-	const struct account *named = auth_account(m->auth, reply_slice(params, "acc"));
+	const struct account *named = auth_account(m->auth, json_get_slice(params, "acc"));
 	if (account_has_jetstream(m, named))
 		name_list_add(&z.accounts, named->name);
 	else if (z.with_accounts)
@@ -442,7 +442,7 @@ json_t *report_jsz(const struct monitor *m, const json_t *params, struct report 
 json_t *report_account_jsz(const struct monitor *m, const json_t *params, struct report *out)
 {
 	struct jsz z;
-	struct slice name = reply_slice(params, "acc");
+	struct slice name = json_get_slice(params, "acc");
 	if (!jsz_parse(&z, params, out)) return NULL;
 	if (!account_has_jetstream(m, auth_account(m->auth, name))) {
 		(void)report_refuse(out, 400, "account \"%.*s\" not jetstream enabled", SLICE_FMT(name));

@@ -82,7 +82,7 @@ static void put_remotes(json_t *o, const struct monitor *m, struct slice account
 
 json_t *report_leafz(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct slice account = reply_slice(params, "acc");
+	struct slice account = json_get_slice(params, "acc");
 	struct report_page page;
 	struct leaf_facts f;
 	bool with_subjects = false;

@@ -5,7 +5,7 @@
 
 json_t *report_quotas(const struct monitor *m, const json_t *params, struct report *out)
 {
-	const struct slice account = reply_slice(params, "account");
+	const struct slice account = json_get_slice(params, "account");
 	json_t *slowed = json_object();
 	(void)out;
 	if (!m->auth->quotas) return json_pack("{s:o}", "slowed", slowed);

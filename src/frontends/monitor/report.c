@@ -126,7 +126,7 @@ bool report_flag(const json_t *params, const char *name, bool *value, struct rep
 {
 	static const char *const yes[] = { "1", "t", "T", "TRUE", "true", "True" };
 	static const char *const no[] = { "", "0", "f", "F", "FALSE", "false", "False" };
-	struct slice text = reply_slice(params, name);
+	struct slice text = json_get_slice(params, name);
 	*value = json_is_true(json_object_get(params, name)) || word_is_one_of(text, yes, COUNT_OF(yes));
 	if (*value || word_is_one_of(text, no, COUNT_OF(no))) return true;
 	out->status = 400;
@@ -138,7 +138,7 @@ bool report_flag(const json_t *params, const char *name, bool *value, struct rep
 bool report_number(const json_t *params, const char *name, uint64_t *value, struct report *out)
 {
 	const json_t *v = json_object_get(params, name);
-	struct slice text = reply_slice(params, name);
+	struct slice text = json_get_slice(params, name);
 	*value = (uint64_t)json_integer_value(v);
 	if (text.n ? slice_to_u64(text, value) == OK : json_integer_value(v) >= 0) return true;
 	out->status = 400;

@@ -30,7 +30,7 @@ static void put_repairs(json_t *o, const struct monitor *m)
 
 json_t *report_scrub(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct slice node = reply_slice(params, "node");
+	struct slice node = json_get_slice(params, "node");
 	bool starts;
 	if (!report_flag(params, "start", &starts, out)) return NULL;
 	if (!m->store.log) {

@@ -23,7 +23,7 @@ json_t *report_effective_settings(const struct monitor *m, const json_t *params,
 
 static void tenant_count(json_t *row, const char *key, uint64_t count)
 {
-	put_u64(row, key, (uint64_t)reply_number(row, key) + count);
+	put_u64(row, key, (uint64_t)json_get_number(row, key) + count);
 }
 
 /* Every node lists all streams. Only the leader counts the content of one, so that the reports can be added up. An
@@ -64,7 +64,7 @@ json_t *report_tenants(const struct monitor *m, const json_t *params, struct rep
 		const char *name = json_string_value(json_array_get(names, i));
 		const struct account *a = name ? auth_account(m->auth, slice_of_str(name)) : NULL;
 		if (!name) continue;
-		reply_set(rows, name,
+		json_field_set(rows, name,
 			json_pack("{s:I,s:b}", "connections", (json_int_t)(a ? a->connection_count : 0), "is_in_file",
 				a && a->is_configured && !a->settings));
 	}

@@ -160,7 +160,7 @@ static json_t *request_reload(const struct monitor *m, const json_t *params, str
 
 static json_t *request_connections(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct served_account *a = map_get(&m->system->accounts, reply_slice(params, "acc"));
+	struct served_account *a = map_get(&m->system->accounts, json_get_slice(params, "acc"));
 	out->is_for_other_node = !a;
 	if (a) accounts_sum_traffic(m);
 	if (!a) (void)report_refuse(out, 404, "there is no such account");
@@ -321,9 +321,9 @@ static bool cluster_has_node(const struct cluster *c, struct slice name)
  * one of this cluster. */
 static struct slice filters_find_other_cluster(const struct monitor *m, const json_t *params)
 {
-	const struct slice cluster = reply_slice(params, "cluster"), name = reply_slice(params, "server_name");
+	const struct slice cluster = json_get_slice(params, "cluster"), name = json_get_slice(params, "server_name");
 	const bool is_elsewhere = !filter_accepts(params, "cluster", conf_cluster_name(m->conf), false);
-	const bool is_unknown = name.n && reply_flag(params, "exact_match") && !slice_eq_str(name, m->server_name) &&
+	const bool is_unknown = name.n && json_get_flag(params, "exact_match") && !slice_eq_str(name, m->server_name) &&
 				!cluster_has_node(m->cluster, name);
 	struct gateway_facts f;
 	for (const struct list *at = NULL; gateways_next(m->gateways, &at, &f);)
@@ -341,7 +341,7 @@ static void options_complete(json_t *params, const struct question *q, const str
 	for (size_t i = 0; i < COUNT_OF(names); i++)
 		if (json_object_get(params, names[i][0]))
 			json_object_set(params, names[i][1], json_object_get(params, names[i][0]));
-	if (reply_flag(params, "subscriptions_detail")) put_str(params, "subs", "detail");
+	if (json_get_flag(params, "subscriptions_detail")) put_str(params, "subs", "detail");
 	if (q->row == &user_row) put_u64(params, "cid", client_of_sink(m->from)->id);
 	if (q->account.n == 0) return;
 	json_object_set_new(params, "acc", json_stringn_nocheck((const char *)q->account.p, q->account.n));

@@ -9,7 +9,7 @@ json_t *report_tier_claim(const struct monitor *m, const json_t *params, struct 
 		(void)report_refuse(out, 503, "the store is not open");
 		return NULL;
 	}
-	unsigned count =
-		tier_claim(tiers_of_api(m->store.api), reply_slice(params, "account"), reply_slice(params, "name"));
+	unsigned count = tier_claim(
+		tiers_of_api(m->store.api), json_get_slice(params, "account"), json_get_slice(params, "name"));
 	return json_pack("{s:I}", "folders", (json_int_t)count);
 }

@@ -242,10 +242,10 @@ static void edge_store_created(struct local_call *call, enum err result, const s
 {
 	struct mqtt_edge *e = CONTAINER_OF(call, struct mqtt_edge, creation);
 	json_t *reply = result == OK && answer->payload.n ? js_json_load_reply(answer->payload) : NULL;
-	const uint64_t code = reply_count(reply, "error.err_code");
+	const uint64_t code = json_get_count(reply, "error.err_code");
 	if (code && code != js_error_code(JS_STREAM_NAME_EXISTS) && code != js_error_code(JS_UNAVAILABLE)) {
 		mqtt_account_warn(e->account, "clients are refused, because the stream %s cannot be created: %.*s",
-			MQTT_STORE_NAME, SLICE_FMT(reply_slice(reply, "error.description")));
+			MQTT_STORE_NAME, SLICE_FMT(json_get_slice(reply, "error.description")));
 		edge_drop_all(e, MQTT_UNAVAILABLE);
 	}
 	json_decref(reply);

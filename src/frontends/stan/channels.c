@@ -150,11 +150,11 @@ static void channel_created(struct local_call *call, enum err result, const stru
 	json_t *reply = stan_call_result(answer);
 	(void)result;
 	channel_refresh(c);
-	if (c->group == 0 && (!reply_field(reply, "error") || reply_is_error(reply, JS_STREAM_NAME_EXISTS))) {
+	if (c->group == 0 && (!json_get_field(reply, "error") || reply_is_error(reply, JS_STREAM_NAME_EXISTS))) {
 		c->created_until_ns = io_now_ns(stan_io(c->account)) + ROW_WAIT_NS;
 	} else if (c->group == 0) {
 		buf_printf(&c->problem, "stan: channel %.*s cannot be created: %s", SLICE_FMT(buf_slice(&c->name)),
-			reply_text(reply, "error.description"));
+			json_get_text(reply, "error.description"));
 	}
 	json_decref(reply);
 }

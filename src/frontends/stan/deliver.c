@@ -189,7 +189,7 @@ static void member_hold(struct stan_member *m, uint64_t seq)
 static void member_extend_ack_wait(struct stan_member *m, uint64_t seq)
 {
 	struct buf nak = { 0 };
-	if (m->feed->queue.n == 0 || reply_number(m->feed->config, "ack_wait") == m->ack_wait_s * (int64_t)NS_PER_S)
+	if (m->feed->queue.n == 0 || json_get_number(m->feed->config, "ack_wait") == m->ack_wait_s * (int64_t)NS_PER_S)
 		return;
 	buf_printf(&nak, "-NAK %llds", (long long)m->ack_wait_s);
 	consumer_send_ack(m->feed, seq, buf_slice(&nak));

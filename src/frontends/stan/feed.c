@@ -70,7 +70,7 @@ static void feed_call(struct stan_feed *f, const char *request, struct slice bod
 /* Takes over the reply. Continues with the next step, after an error a little later. */
 static void feed_end_call(struct stan_feed *f, json_t *reply, bool has_failed)
 {
-	if (has_failed) feed_release_waiters(f, "stan: ", reply_text(reply, "error.description"));
+	if (has_failed) feed_release_waiters(f, "stan: ", json_get_text(reply, "error.description"));
 	if (has_failed)
 		io_timer_start(feed_io(f), &f->timer, RETRY_NS);
 	else
@@ -87,7 +87,7 @@ static void feed_deleted(struct local_call *call, enum err result, const struct 
 {
 	struct stan_feed *f = CONTAINER_OF(call, struct stan_feed, call);
 	json_t *reply = stan_call_result(answer);
-	bool has_failed = reply_field(reply, "error") && !reply_is_gone(reply);
+	bool has_failed = json_get_field(reply, "error") && !reply_is_gone(reply);
 	(void)result;
 	f->must_delete |= has_failed;
 	feed_end_call(f, reply, has_failed);
@@ -103,7 +103,7 @@ static void feed_flushed(struct local_call *call, enum err result, const struct 
 static void feed_configured(struct local_call *call, enum err result, const struct local_msg *answer)
 {
 	struct stan_feed *f = CONTAINER_OF(call, struct stan_feed, call);
-	json_t *reply = stan_call_result(answer), *config = json_incref(reply_field(reply, "config"));
+	json_t *reply = stan_call_result(answer), *config = json_incref(json_get_field(reply, "config"));
 	(void)result;
 	if (config) {
 		json_decref(f->config);
@@ -171,15 +171,16 @@ static void feed_on_stream_info(struct local_call *call, enum err result, const 
 	json_t *reply = stan_call_result(answer);
 	int64_t limit = conf_channel_limits(&a->stan->parts.conf->streaming, buf_slice(&f->channel)).max_subs;
 	(void)result;
-	if (reply_field(reply, "error") || list_is_empty(&f->members) || f->must_delete) {
-		feed_end_call(f, reply, reply_field(reply, "error") != NULL);
-	} else if (limit && reply_number(reply, "state.consumer_count") >= limit && !feed_first_member(f)->is_started) {
+	if (json_get_field(reply, "error") || list_is_empty(&f->members) || f->must_delete) {
+		feed_end_call(f, reply, json_get_field(reply, "error") != NULL);
+	} else if (limit && json_get_number(reply, "state.consumer_count") >= limit &&
+		   !feed_first_member(f)->is_started) {
 		feed_release_waiters(f, "", STAN_TOO_MANY_SUBS);
 		feed_end_call(f, reply, true);
 	} else {
 		if (f->group && f->group != channel_get(a, buf_slice(&f->channel))->group)
 			f->start.position = START_FIRST;
-		feed_create(f, (uint64_t)reply_number(reply, "state.last_seq"));
+		feed_create(f, (uint64_t)json_get_number(reply, "state.last_seq"));
 		json_decref(reply);
 	}
 }
@@ -209,12 +210,12 @@ static bool feed_update(struct stan_feed *f)
 		int64_t own_ns = CONTAINER_OF(at, struct stan_member, link_by_feed)->ack_wait_s * (int64_t)NS_PER_S;
 		if (own_ns < ack_wait_ns) ack_wait_ns = own_ns;
 	}
-	if (reply_number(f->config, "max_ack_pending") == pending_max &&
-		reply_number(f->config, "ack_wait") == ack_wait_ns)
+	if (json_get_number(f->config, "max_ack_pending") == pending_max &&
+		json_get_number(f->config, "ack_wait") == ack_wait_ns)
 		return false;
 	json_t *config = json_copy(f->config);
-	reply_set(config, "max_ack_pending", json_integer(pending_max));
-	reply_set(config, "ack_wait", json_integer(ack_wait_ns));
+	json_field_set(config, "max_ack_pending", json_integer(pending_max));
+	json_field_set(config, "ack_wait", json_integer(ack_wait_ns));
 	json_t *request =
 		json_pack("{s:s,s:s,s:o}", "stream_name", buf_str(&f->stream), "action", "update", "config", config);
 	char *text = json_dumps(request, JSON_COMPACT);
@@ -229,17 +230,17 @@ static bool feed_update(struct stan_feed *f)
 static void feed_on_unacknowledged(struct local_call *call, enum err result, const struct local_msg *answer)
 {
 	struct stan_feed *f = CONTAINER_OF(call, struct stan_feed, call);
-	json_t *reply = stan_call_result(answer), *messages = reply_field(reply, "messages");
+	json_t *reply = stan_call_result(answer), *messages = json_get_field(reply, "messages");
 	bool has_repeated = false;
 	(void)result;
 	for (size_t i = 0; i < json_array_size(messages); i++) {
-		uint64_t seq = (uint64_t)reply_number(json_array_get(messages, i), "seq");
+		uint64_t seq = (uint64_t)json_get_number(json_array_get(messages, i), "seq");
 		if (deliveries_is_held(f, seq)) continue;
 		deliveries_repeat(f, seq);
 		has_repeated = true;
 	}
 	if (!messages) feed_forget_consumer(f);
-	if (f->repeat_from == 0) f->repeat_from = (uint64_t)reply_number(reply, "next");
+	if (f->repeat_from == 0) f->repeat_from = (uint64_t)json_get_number(reply, "next");
 	/* A refused message is due only at the consumer's next reading of the clock. A pull before that gets new ones first. */
 	if (has_repeated) feed_call(f, "CONSUMER.INFO", SLICE_NULL, feed_flushed);
 	feed_end_call(f, reply, !messages);

@@ -41,7 +41,7 @@ static void idle_channel_deleted(struct local_call *call, enum err result, const
 	json_t *reply = stan_call_result(answer);
 	(void)result;
 	c->since_ns = idle_now_ns(c->leader);
-	if (reply_flag(reply, "success"))
+	if (json_get_flag(reply, "success"))
 		diag_line(c->leader->account->stan->diag, DIAG_INFO,
 			"NATS Streaming channel %.*s is deleted, because it was unused for max_inactivity",
 			SLICE_FMT(buf_slice(&c->name)));
@@ -53,13 +53,13 @@ static void idle_channel_on_info(struct local_call *call, enum err result, const
 	struct idle_channel *c = CONTAINER_OF(call, struct idle_channel, call);
 	struct stan_account *a = c->leader->account;
 	json_t *reply = stan_call_result(answer);
-	int64_t last_ns = reply_time_ns(reply, "state.last_ts"), wall_ns = io_wall_ns(stan_io(a));
+	int64_t last_ns = json_get_time_ns(reply, "state.last_ts"), wall_ns = io_wall_ns(stan_io(a));
 	uint64_t now_ns = idle_now_ns(c->leader), quiet_ns = last_ns < wall_ns ? (uint64_t)wall_ns : 0;
 	(void)result;
 	if (quiet_ns && last_ns > 0) quiet_ns -= (uint64_t)last_ns;
 	if (last_ns == c->ahead_ns) quiet_ns = now_ns; /* no message since the previous answer */
 	if (last_ns >= wall_ns) c->ahead_ns = last_ns;
-	if (reply_field(reply, "error")) quiet_ns = 0;
+	if (json_get_field(reply, "error")) quiet_ns = 0;
 	json_decref(reply);
 	idle_channels_note_feeds(c->leader);
 	c->since_ns = u64_max(c->since_ns, now_ns - u64_min(quiet_ns, now_ns));

@@ -28,7 +28,7 @@ struct stan_listing {
 
 static json_t *member_of_type(json_t *object, const char *key, json_t *(*make)(void))
 {
-	if (!json_object_get(object, key)) reply_set(object, key, make());
+	if (!json_object_get(object, key)) json_field_set(object, key, make());
 	return json_object_get(object, key);
 }
 
@@ -36,8 +36,8 @@ static json_t *member_of_type(json_t *object, const char *key, json_t *(*make)(v
 static void listing_add_row(struct stan_listing *l, const char *list, json_t *row)
 {
 	json_t *totals = json_object_get(l->result, "total");
-	uint64_t index = (uint64_t)reply_number(totals, list);
-	reply_set(totals, list, json_integer((json_int_t)index + 1));
+	uint64_t index = (uint64_t)json_get_number(totals, list);
+	json_field_set(totals, list, json_integer((json_int_t)index + 1));
 	if (index >= l->request.offset && index - l->request.offset < l->request.limit)
 		(void)json_array_append(json_object_get(l->result, list), row);
 	json_decref(row);
@@ -57,8 +57,8 @@ static void listing_add_channel(struct stan_listing *l, struct slice name)
 	json_t *row = json_pack("{s:o,s:s,s:o,s:o}", "name", json_text_new(name), "station", buf_str(&station),
 		"stream", json_text_new(buf_slice(&c->stream)), "subject",
 		json_text_new(buf_slice(c->has_subject ? &c->name : &c->final_subject)));
-	reply_set(l->channels, reply_text(row, "name"), row);
-	if (may_read) reply_set(l->subscriptions, reply_text(row, "name"), json_object());
+	json_field_set(l->channels, json_get_text(row, "name"), row);
+	if (may_read) json_field_set(l->subscriptions, json_get_text(row, "name"), json_object());
 	buf_deinit(&station);
 }
 
@@ -81,16 +81,16 @@ static json_t *subscription_row_new(const char *channel, const char *consumer, c
 static void listing_add_subscription(struct stan_listing *l, const struct object *o, json_t *counts)
 {
 	json_t *fields = stan_object_fields(o);
-	const char *client = reply_text(fields, "client"), *channel = reply_text(fields, "channel");
+	const char *client = json_get_text(fields, "client"), *channel = json_get_text(fields, "channel");
 	listing_add_channel(l, slice_of_str(channel)); /* a station that was not made for the channel */
-	reply_set(counts, client, json_integer(reply_number(counts, client) + 1));
+	json_field_set(counts, client, json_integer(json_get_number(counts, client) + 1));
 	json_t *consumers = json_object_get(l->subscriptions, channel);
 	if (consumers) {
-		const char *consumer = reply_text(fields, "consumer");
-		json_t *row = subscription_row_new(
-			channel, consumer, client, reply_text(fields, "queue"), reply_text(fields, "durable"), false);
-		reply_set(row, "max_in_flight", json_integer(reply_number(fields, "max_in_flight")));
-		reply_set(row, "ack_wait", json_integer(reply_number(fields, "ack_wait")));
+		const char *consumer = json_get_text(fields, "consumer");
+		json_t *row = subscription_row_new(channel, consumer, client, json_get_text(fields, "queue"),
+			json_get_text(fields, "durable"), false);
+		json_field_set(row, "max_in_flight", json_integer(json_get_number(fields, "max_in_flight")));
+		json_field_set(row, "ack_wait", json_integer(json_get_number(fields, "ack_wait")));
 		(void)json_array_append_new(member_of_type(consumers, consumer, json_array), row);
 	}
 	json_decref(fields);
@@ -115,8 +115,8 @@ static void listing_read_objects(struct stan_listing *l)
 		json_t *subscriptions = json_object_getn(counts, (const char *)o->name.p, o->name.n);
 		listing_add_row(l, "clients",
 			json_pack("{s:o,s:o?,s:o,s:I}", "id", json_text_new(o->name), "user",
-				json_text_new(principal_name(o->changed_by)), "connected",
-				reply_time_new(o->changed_ns), "subscriptions", json_integer_value(subscriptions)));
+				json_text_new(principal_name(o->changed_by)), "connected", json_time_new(o->changed_ns),
+				"subscriptions", json_integer_value(subscriptions)));
 	}
 	mem_free(all);
 	json_decref(counts);
@@ -135,7 +135,7 @@ static void listing_finish(struct stan_listing *l)
 			for (size_t i = 0; i < json_array_size(rows); i++, count++)
 				listing_add_row(l, "subscriptions", json_incref(json_array_get(rows, i)));
 		}
-		if (consumers) reply_set(channel, "subscriptions", json_integer(count));
+		if (consumers) json_field_set(channel, "subscriptions", json_integer(count));
 		listing_add_row(l, "channels", json_incref(channel));
 	}
 	l->request.done(l->request.arg, json_incref(l->result));
@@ -145,7 +145,7 @@ static void listing_call(struct stan_listing *l, const char *request, struct sli
 	void (*done)(struct local_call *, enum err, const struct local_msg *))
 {
 	struct buf subject = { 0 };
-	buf_printf(&subject, "$JS.API.%s.%s", request, reply_text(json_object_iter_value(l->channel_at), "stream"));
+	buf_printf(&subject, "$JS.API.%s.%s", request, json_get_text(json_object_iter_value(l->channel_at), "stream"));
 	l->call = (struct local_call) { .done = done, .timeout_ns = ANSWER_WAIT_NS };
 	enum err e = local_request(
 		&l->account->server, &l->call, &(struct local_msg) { .subject = buf_slice(&subject), .payload = body });
@@ -162,13 +162,13 @@ static void listing_skip_channel(struct stan_listing *l)
 
 static const char *metadata_text(json_t *info, const char *key)
 {
-	const char *text = config_metadata(reply_field(info, "config"), key);
+	const char *text = config_metadata(json_get_field(info, "config"), key);
 	return text ? text : "";
 }
 
 static void listing_add_consumer(struct stan_listing *l, json_t *info)
 {
-	const char *channel = json_object_iter_key(l->channel_at), *name = reply_text(info, "name");
+	const char *channel = json_object_iter_key(l->channel_at), *name = json_get_text(info, "name");
 	json_t *consumers = json_object_get(l->subscriptions, channel), *rows = json_object_get(consumers, name);
 	if (!rows && *metadata_text(info, "stan.durable")) {
 		rows = member_of_type(consumers, name, json_array);
@@ -178,9 +178,9 @@ static void listing_add_consumer(struct stan_listing *l, json_t *info)
 	}
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		reply_set(row, "last_sent", json_integer(reply_number(info, "delivered.stream_seq")));
-		reply_set(row, "unacknowledged", json_integer(reply_number(info, "num_ack_pending")));
-		reply_set(row, "waiting", json_integer(reply_number(info, "num_pending")));
+		json_field_set(row, "last_sent", json_integer(json_get_number(info, "delivered.stream_seq")));
+		json_field_set(row, "unacknowledged", json_integer(json_get_number(info, "num_ack_pending")));
+		json_field_set(row, "waiting", json_integer(json_get_number(info, "num_pending")));
 	}
 }
 
@@ -189,11 +189,11 @@ static void listing_ask_consumers(struct stan_listing *l);
 static void listing_on_consumers(struct local_call *call, enum err result, const struct local_msg *answer)
 {
 	struct stan_listing *l = CONTAINER_OF(call, struct stan_listing, call);
-	json_t *reply = stan_call_result(answer), *page = reply_field(reply, "consumers");
+	json_t *reply = stan_call_result(answer), *page = json_get_field(reply, "consumers");
 	(void)result;
 	for (size_t i = 0; i < json_array_size(page); i++) listing_add_consumer(l, json_array_get(page, i));
 	l->consumer_offset += json_array_size(page);
-	if (json_array_size(page) && l->consumer_offset < (uint64_t)reply_number(reply, "total"))
+	if (json_array_size(page) && l->consumer_offset < (uint64_t)json_get_number(reply, "total"))
 		listing_ask_consumers(l);
 	else
 		listing_skip_channel(l);
@@ -212,12 +212,12 @@ static void listing_on_stream(struct local_call *call, enum err result, const st
 {
 	static const char *const figures[] = { "messages", "bytes", "first_seq", "last_seq" };
 	struct stan_listing *l = CONTAINER_OF(call, struct stan_listing, call);
-	json_t *reply = stan_call_result(answer), *state = reply_field(reply, "state");
+	json_t *reply = stan_call_result(answer), *state = json_get_field(reply, "state");
 	(void)result;
 	for (size_t i = 0; state && i < COUNT_OF(figures); i++)
-		reply_set(json_object_iter_value(l->channel_at), figures[i],
-			json_integer(reply_number(state, figures[i])));
-	if (reply_number(state, "consumer_count") &&
+		json_field_set(json_object_iter_value(l->channel_at), figures[i],
+			json_integer(json_get_number(state, figures[i])));
+	if (json_get_number(state, "consumer_count") &&
 		json_object_get(l->subscriptions, json_object_iter_key(l->channel_at)))
 		listing_ask_consumers(l);
 	else

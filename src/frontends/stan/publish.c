@@ -149,7 +149,7 @@ static bool sent_deliver(struct sink *sink, struct sub *sub, const struct msg *m
 	} else {
 		json_t *reply = stan_call_result(&(struct local_msg) { .payload = m->payload });
 		struct buf error = { 0 };
-		buf_printf(&error, "stan: %s", reply_text(reply, "error.description"));
+		buf_printf(&error, "stan: %s", json_get_text(reply, "error.description"));
 		stan_publish_end(pub, buf_slice(&error));
 		buf_deinit(&error);
 		json_decref(reply);

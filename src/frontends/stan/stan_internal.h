@@ -61,7 +61,7 @@ struct stan_account {
 static inline struct io *stan_io(const struct stan_account *a) { return a->stan->io; }
 static inline struct slice stan_json_text(json_t *object, const char *path)
 {
-	return slice_of_str(reply_text(object, path));
+	return slice_of_str(json_get_text(object, path));
 }
 
 /* ---- stan.c ---- */

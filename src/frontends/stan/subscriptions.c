@@ -98,8 +98,8 @@ void member_load(struct stan_leader *l, const struct object *o)
 		.queue = stan_json_text(fields, "queue"),
 		.durable = stan_json_text(fields, "durable"),
 		.consumer = stan_json_text(fields, "consumer"),
-		.max_in_flight = reply_number(fields, "max_in_flight"),
-		.ack_wait_s = reply_number(fields, "ack_wait") };
+		.max_in_flight = json_get_number(fields, "max_in_flight"),
+		.ack_wait_s = json_get_number(fields, "ack_wait") };
 	bool is_current = c && slice_eq(buf_slice(&c->request_id), stan_json_text(fields, "connection"));
 	if (is_current && stan_channel_is_valid(spec.channel) && spec.id.n == STAN_ID_BYTES)
 		member_new(c, feed_for(c, &spec, true), &spec)->is_started = true;

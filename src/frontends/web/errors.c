@@ -124,9 +124,9 @@ bool web_fail_answer(struct web_call *c, json_t *answer)
 {
 	json_t *error = json_object_get(answer, "error");
 	if (!json_is_object(error)) return false;
-	unsigned code = (unsigned)reply_number(error, "err_code");
-	struct slice text = slice_of_str(reply_text(error, "description"));
-	error_send(c, web_status_of(code, (unsigned)reply_number(error, "code"), text), code, text);
+	unsigned code = (unsigned)json_get_number(error, "err_code");
+	struct slice text = slice_of_str(json_get_text(error, "description"));
+	error_send(c, web_status_of(code, (unsigned)json_get_number(error, "code"), text), code, text);
 	return true;
 }
 

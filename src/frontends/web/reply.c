@@ -32,9 +32,9 @@ static void reply_send(struct web_call *c, unsigned status, const char *type, st
 void web_warn_of_group(struct web_call *c, json_t *answer)
 {
 	struct buf *warning = &call_of(c)->warning;
-	if (!reply_flag(answer, "is_further_group")) return;
+	if (!json_get_flag(answer, "is_further_group")) return;
 	if (warning->n) buf_append_str(warning, "; ");
-	queue_print_warning(warning, reply_text(answer, "station"), reply_text(answer, "group.group"));
+	queue_print_warning(warning, json_get_text(answer, "station"), json_get_text(answer, "group.group"));
 }
 
 void web_reply_text(struct web_call *c, unsigned status, struct slice json)

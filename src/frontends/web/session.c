@@ -76,7 +76,7 @@ void web_mark_read_only(const struct web_call *c, json_t *answer, const char *st
 {
 	const struct monitor_store *store = &c->parts->monitor->store;
 	if (region_is_read_only(store->stations, store->catalogue, c->client.account->name, slice_of_str(stream)))
-		reply_set(answer, "read_only", json_true());
+		json_field_set(answer, "read_only", json_true());
 }
 
 static void session_reply(struct web_call *c, struct slice token)
@@ -158,8 +158,8 @@ void session_begin(struct web_call *c, bool is_cookie, uint64_t life_ns)
 
 static void login_passed(struct web_call *c)
 {
-	bool is_cookie = reply_flag(c->json, "cookie");
-	uint64_t life_ns = SECONDS(reply_number(c->json, "lifetime_seconds"));
+	bool is_cookie = json_get_flag(c->json, "cookie");
+	uint64_t life_ns = SECONDS(json_get_number(c->json, "lifetime_seconds"));
 	if (life_ns == 0 || (is_cookie && life_ns > c->parts->conf->web.login_lifetime_ns))
 		life_ns = c->parts->conf->web.login_lifetime_ns;
 	session_begin(c, is_cookie, life_ns);
@@ -167,7 +167,7 @@ static void login_passed(struct web_call *c)
 
 void rest_login(struct web_call *c)
 {
-	web_log_in(c, slice_of_str(reply_text(c->json, "user")), slice_of_str(reply_text(c->json, "password")),
+	web_log_in(c, slice_of_str(json_get_text(c->json, "user")), slice_of_str(json_get_text(c->json, "password")),
 		login_passed);
 }
 

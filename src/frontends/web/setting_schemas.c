@@ -61,9 +61,9 @@ static void schema_add_table(json_t *schemas, const char *name, const struct set
 		if (row->type == SETTING_TEXTS || row->type == SETTING_DURATIONS)
 			property = json_pack("{s:s,s:o}", "type", "array", "items", property);
 		if (row->items_max && kind != BODY_OF_ANSWER)
-			reply_set(property, "maxItems", json_integer(row->items_max));
-		reply_set(property, "description", setting_description(row, kind));
-		reply_set(properties, row->key, property);
+			json_field_set(property, "maxItems", json_integer(row->items_max));
+		json_field_set(property, "description", setting_description(row, kind));
+		json_field_set(properties, row->key, property);
 	}
 }
 

@@ -40,8 +40,8 @@ static void sign_in_deinit(void *state)
 
 static void sign_in_derive(struct web_call *c, struct buf *to, const char *purpose, const char *ticket)
 {
-	const char *const parts[] = { purpose, ticket, reply_text(c->json, "provider"),
-		reply_text(c->json, "redirect_uri") };
+	const char *const parts[] = { purpose, ticket, json_get_text(c->json, "provider"),
+		json_get_text(c->json, "redirect_uri") };
 	struct buf input = { 0 };
 	uint8_t mac[SHA256_DIGEST_LENGTH];
 	for (size_t i = 0; i < COUNT_OF(parts); i++) buf_append(&input, parts[i], strlen(parts[i]) + 1);
@@ -65,7 +65,8 @@ static struct sign_in *sign_in_of_ticket(struct web_call *c, const char *ticket)
 /* Returns NULL after it has ended the call. */
 static const struct oidc_provider *sign_in_provider(struct web_call *c)
 {
-	const struct oidc_provider *p = oidc_provider_find(oidc_of(c->parts->auth), reply_slice(c->json, "provider"));
+	const struct oidc_provider *p =
+		oidc_provider_find(oidc_of(c->parts->auth), json_get_slice(c->json, "provider"));
 	if (!p || !p->conf->client_id)
 		web_fail(c, 404, "there is no such provider with a client_id");
 	else if (!p->discovery)
@@ -108,20 +109,20 @@ static void sign_in_print_query(struct buf *query, struct web_call *c, const str
 	base64url_encode(&challenge, slice_of(SHA256(s->verifier.p, s->verifier.n, digest), sizeof digest));
 	http_form_add(query, "response_type", "code");
 	http_form_add(query, "client_id", p->conf->client_id);
-	http_form_add(query, "redirect_uri", reply_text(c->json, "redirect_uri"));
+	http_form_add(query, "redirect_uri", json_get_text(c->json, "redirect_uri"));
 	http_form_add(query, "scope", p->conf->scopes);
 	http_form_add(query, "state", buf_str(&s->state));
 	http_form_add(query, "nonce", buf_str(&s->nonce));
 	http_form_add(query, "code_challenge", buf_str(&challenge));
 	http_form_add(query, "code_challenge_method", "S256");
-	if (reply_flag(c->json, "ask_again")) http_form_add(query, "prompt", "login");
+	if (json_get_flag(c->json, "ask_again")) http_form_add(query, "prompt", "login");
 	buf_deinit(&challenge);
 }
 
 /* Only the browser knows the console's URL behind a proxy. The provider compares it with those of the client. */
 void rest_sign_in_start(struct web_call *c)
 {
-	struct slice origin = web_header(c, "Origin"), redirect = reply_slice(c->json, "redirect_uri");
+	struct slice origin = web_header(c, "Origin"), redirect = json_get_slice(c->json, "redirect_uri");
 	const struct oidc_provider *p = sign_in_provider(c);
 	if (!p) return;
 	if (!origin.n || redirect.n <= origin.n || !slice_has_prefix(redirect, origin) || redirect.p[origin.n] != '/') {
@@ -164,9 +165,9 @@ static const char *id_token_refusal(
 	if (r->verdict != OIDC_ACCEPTED) return r->why;
 	if (!slice_eq_str(r->who.provider, conf->name)) return "the ID token is of another provider";
 	if (!oidc_claims_have_audience(r->claims, conf->client_id) ||
-		(reply_field(r->claims, "azp") && !reply_is(r->claims, "azp", conf->client_id)))
+		(json_get_field(r->claims, "azp") && !json_field_is(r->claims, "azp", conf->client_id)))
 		return "the ID token is for another client";
-	if (!auth_secret_equals(reply_slice(r->claims, "nonce"), buf_slice(&s->nonce)))
+	if (!auth_secret_equals(json_get_slice(r->claims, "nonce"), buf_slice(&s->nonce)))
 		return "the ID token is of another sign-in: its nonce differs";
 	return NULL;
 }
@@ -209,7 +210,7 @@ static void sign_in_fetch_done(void *arg, const struct http_fetch_result *r)
 	s->fetch = NULL;
 	if (web_has_ended(c)) return;
 	json_t *answer = r->error == OK ? json_loadb((const char *)r->body.p, r->body.n, 0, NULL) : NULL;
-	const char *error = reply_text(answer, "error");
+	const char *error = json_get_text(answer, "error");
 	const bool is_refused = oidc_client_is_refused(r->status, answer);
 	if (r->error != OK)
 		web_fail(c, 503, "the server cannot reach the provider: %s", r->why);
@@ -222,11 +223,11 @@ static void sign_in_fetch_done(void *arg, const struct http_fetch_result *r)
 		web_fail(c, 401, "the provider refuses the code (%.60s): sign in again", error);
 	else if (r->status != 200)
 		web_fail(c, 503, "the provider answers with the status %u", r->status);
-	else if (!*reply_text(answer, "id_token"))
+	else if (!*json_get_text(answer, "id_token"))
 		web_fail(c, 401, "the provider sent no ID token: its scopes must include openid");
 	else
 		s->check = oidc_check_start(
-			oidc_of(c->parts->auth), reply_slice(answer, "id_token"), sign_in_check_done, c);
+			oidc_of(c->parts->auth), json_get_slice(answer, "id_token"), sign_in_check_done, c);
 	json_decref(answer);
 }
 
@@ -240,8 +241,8 @@ static void sign_in_redeem(struct web_call *c, const struct oidc_provider *p, st
 		.wall_ns = io_wall_ns(c->parts->io),
 		.random = io_random_u64(c->parts->io) };
 	http_form_add(&form, "grant_type", "authorization_code");
-	http_form_add(&form, "code", reply_text(c->json, "code"));
-	http_form_add(&form, "redirect_uri", reply_text(c->json, "redirect_uri"));
+	http_form_add(&form, "code", json_get_text(c->json, "code"));
+	http_form_add(&form, "redirect_uri", json_get_text(c->json, "redirect_uri"));
 	http_form_add(&form, "code_verifier", buf_str(&s->verifier));
 	(void)oidc_client_authenticate(&client, &headers, &form);
 	s->has_next_method = s->attempt + 1 < oidc_client_method_count(&client);
@@ -272,14 +273,14 @@ void rest_sign_in_finish(struct web_call *c)
 {
 	const struct oidc_provider *p = sign_in_provider(c);
 	if (!p) return;
-	struct sign_in *s = sign_in_of_ticket(c, reply_text(c->json, "ticket"));
-	bool has_issuer = *reply_text(c->json, "iss") ||
-			  reply_flag(p->discovery, "authorization_response_iss_parameter_supported");
-	if (!auth_secret_equals(reply_slice(c->json, "state"), buf_slice(&s->state)))
+	struct sign_in *s = sign_in_of_ticket(c, json_get_text(c->json, "ticket"));
+	bool has_issuer = *json_get_text(c->json, "iss") ||
+			  json_get_flag(p->discovery, "authorization_response_iss_parameter_supported");
+	if (!auth_secret_equals(json_get_slice(c->json, "state"), buf_slice(&s->state)))
 		web_fail(c, 401, "the answer does not belong to the sign-in that this tab began: sign in again");
-	else if (!ticket_is_current(reply_slice(c->json, "ticket"), io_wall_ns(c->parts->io)))
+	else if (!ticket_is_current(json_get_slice(c->json, "ticket"), io_wall_ns(c->parts->io)))
 		web_fail(c, 401, "the sign-in took longer than 15 minutes: sign in again");
-	else if (has_issuer && !reply_is(c->json, "iss", p->conf->issuer)) /* RFC 9207 */
+	else if (has_issuer && !json_field_is(c->json, "iss", p->conf->issuer)) /* RFC 9207 */
 		web_fail(c, 401, "the answer comes from another provider than %s", p->conf->name);
 	else if (s->web->sign_in_count >= SIGN_INS_MAX)
 		web_fail(c, 429, "too many sign-ins wait for their provider: try again");

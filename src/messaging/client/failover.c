@@ -53,9 +53,9 @@ static void fetch_repeat(struct io_timer *t)
 /* fetch asks for 0.1 ms less than its timeout. A program that sends pulls itself also reads their statuses. */
 static bool pull_is_of_fetch(const json_t *pull)
 {
-	return reply_count(pull, "expires") % MILLIS(1) != 0 && !reply_flag(pull, "no_wait") &&
-	       json_object_size(pull) == 2u + (reply_field(pull, "idle_heartbeat") != NULL) &&
-	       reply_count(pull, "batch");
+	return json_get_count(pull, "expires") % MILLIS(1) != 0 && !json_get_flag(pull, "no_wait") &&
+	       json_object_size(pull) == 2u + (json_get_field(pull, "idle_heartbeat") != NULL) &&
+	       json_get_count(pull, "batch");
 }
 
 void client_note_fetch(struct client *c, const struct wire_op *op)
@@ -73,9 +73,9 @@ void client_note_fetch(struct client *c, const struct wire_op *op)
 		struct fetch *f = cs->fetch = mem_alloc(sizeof *f + text_bytes);
 		*f = (struct fetch) { .client = c,
 			.timer.fire = fetch_repeat,
-			.until_ns = io_now_ns(c->clients->io) + reply_count(pull, "expires"),
-			.batch = reply_count(pull, "batch"),
-			.heartbeat_ns = reply_count(pull, "idle_heartbeat"),
+			.until_ns = io_now_ns(c->clients->io) + json_get_count(pull, "expires"),
+			.batch = json_get_count(pull, "batch"),
+			.heartbeat_ns = json_get_count(pull, "idle_heartbeat"),
 			.subject_bytes = op->subject.n,
 			.reply_bytes = op->reply.n };
 		memcpy(f->text, op->subject.p, op->subject.n);

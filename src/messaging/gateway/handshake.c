@@ -93,14 +93,14 @@ static bool handshake_read_other(struct gateway *g, const json_t *info)
 		const char *key;
 	} texts[] = { { &o->server_id, "server_id" }, { &o->server_name, "server_name" }, { &o->domain, "domain" },
 		{ &o->version, "version" } };
-	struct slice cluster = reply_slice(info, "gateway");
-	long long payload_max = reply_number(info, "max_payload");
+	struct slice cluster = json_get_slice(info, "gateway");
+	long long payload_max = json_get_number(info, "max_payload");
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		buf_append_clean(texts[i].to, slice_first(reply_slice(info, texts[i].key), GATEWAY_NAME_BYTES_MAX));
+		buf_append_clean(texts[i].to, slice_first(json_get_slice(info, texts[i].key), GATEWAY_NAME_BYTES_MAX));
 	o->payload_bytes_max = payload_max > 0 && payload_max <= INT32_MAX ? (uint64_t)payload_max : 0;
-	o->has_headers = reply_flag(info, "headers");
-	o->has_queue_lines = reply_flag(info, "thebes_queues");
-	o->is_thebes = reply_slice(info, "thebes").n > 0;
+	o->has_headers = json_get_flag(info, "headers");
+	o->has_queue_lines = json_get_flag(info, "thebes_queues");
+	o->is_thebes = json_get_slice(info, "thebes").n > 0;
 	gateway_hash_print(&o->hash, buf_slice(&o->cluster));
 	buf_printf(&o->ack_prefix, "$JS.ACK._.%s.", buf_str(&o->hash));
 	if (cluster.n == 0)
@@ -108,7 +108,7 @@ static bool handshake_read_other(struct gateway *g, const json_t *info)
 	else if (!slice_eq(cluster, buf_slice(&o->cluster)))
 		gateway_refuse(g, "expected cluster \"%s\", found \"%.*s\"", buf_str(&o->cluster),
 			SLICE_FMT(slice_first(cluster, GATEWAY_NAME_BYTES_MAX)));
-	else if (!reply_flag(info, "gateway_iom") || !reply_flag(info, "gateway_nrp"))
+	else if (!json_get_flag(info, "gateway_iom") || !json_get_flag(info, "gateway_nrp"))
 		gateway_refuse(g, "gateways to Thebes need nats-server 2.9 or later");
 	return g->state != GATEWAY_CLOSED;
 }
@@ -212,12 +212,12 @@ void handshake_on_connect(struct gateway *g, struct slice text)
 {
 	json_t *json = handshake_load(g, text);
 	if (!json) return;
-	const struct auth_credentials who = { .user = reply_slice(json, "user"),
-		.pass = reply_slice(json, "pass"),
+	const struct auth_credentials who = { .user = json_get_slice(json, "user"),
+		.pass = json_get_slice(json, "pass"),
 		.certificate = conn_peer_names(&g->conn),
 		.peer = &g->peer };
-	if (gateway_name_is_word(reply_slice(json, "gateway"))) {
-		buf_append_slice(&g->other.cluster, reply_slice(json, "gateway"));
+	if (gateway_name_is_word(json_get_slice(json, "gateway"))) {
+		buf_append_slice(&g->other.cluster, json_get_slice(json, "gateway"));
 		gateway_enter(g, GATEWAY_CHECKING);
 		g->login.done = accept_check_done;
 		accept_on_verdict(g, auth_login(&g->gateways->users, &g->login, &who, &g->user));
@@ -321,8 +321,8 @@ static void dialer_log_in(struct gateway *g)
 /* Other commands only frame the interest of an account, which is complete here in any case. */
 static void dialer_on_info(struct gateway *g, const json_t *info)
 {
-	struct slice cluster = reply_slice(info, "gateway");
-	long long command = reply_number(info, "gateway_cmd");
+	struct slice cluster = json_get_slice(info, "gateway");
+	long long command = json_get_number(info, "gateway_cmd");
 	bool is_about_itself = slice_eq(cluster, buf_slice(&g->other.cluster));
 	if (command == (is_about_itself ? 0 : COMMAND_GOSSIP))
 		remotes_discover(g->gateways, cluster, json_object_get(info, "gateway_urls"), is_about_itself);

@@ -311,9 +311,9 @@ static bool accept_read_connect(struct leaf *l, struct slice text)
 	json_t *json = greeting_load(text);
 	bool is_valid = json_is_object(json) && wire_connect_parse(&l->opening.connect, text) == WIRE_ERROR_NONE &&
 			greeting_read(&l->other, json, false);
-	l->is_private = reply_flag(json, "thebes_link");
-	l->is_spoke = reply_flag(json, "is_hub");
-	l->is_isolated = leafs_conf(l->leafs)->is_isolated || reply_flag(json, "isolate");
+	l->is_private = json_get_flag(json, "thebes_link");
+	l->is_spoke = json_get_flag(json, "is_hub");
+	l->is_isolated = leafs_conf(l->leafs)->is_isolated || json_get_flag(json, "isolate");
 	greeting_read_rules(&l->sends, false, json_object_get(json, "deny_pub"), DENIED_IMPORTS_MAX);
 	json_decref(json);
 	return is_valid;

@@ -22,13 +22,14 @@ enum { PROTOCOL_WITH_TRACES = 3 }; /* the number with which nats-server announce
 
 bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 {
-	struct slice name = reply_slice(json, is_info ? "server_name" : "name");
+	struct slice name = json_get_slice(json, is_info ? "server_name" : "name");
 	const struct {
 		struct buf *to;
 		struct slice text;
-	} texts[] = { { &o->name, name.n ? name : reply_slice(json, "server_id") },
-		{ &o->cluster, reply_slice(json, "cluster") }, { &o->domain, reply_slice(json, "domain") },
-		{ &o->account, reply_slice(json, "remote_account") }, { &o->version, reply_slice(json, "version") } };
+	} texts[] = { { &o->name, name.n ? name : json_get_slice(json, "server_id") },
+		{ &o->cluster, json_get_slice(json, "cluster") }, { &o->domain, json_get_slice(json, "domain") },
+		{ &o->account, json_get_slice(json, "remote_account") },
+		{ &o->version, json_get_slice(json, "version") } };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) {
 		if (texts[i].text.n > LEAF_NAME_BYTES_MAX) return false;
 		buf_clear(texts[i].to);
@@ -36,13 +37,13 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	}
 	json_int_t payload_max = json_integer_value(json_object_get(json, "max_payload"));
 	o->payload_bytes_max = payload_max > 0 && payload_max <= INT32_MAX ? (uint64_t)payload_max : 0;
-	o->has_headers = reply_flag(json, "headers");
-	o->has_compression = reply_slice(json, is_info ? "compression" : "compress_mode").n > 0;
+	o->has_headers = json_get_flag(json, "headers");
+	o->has_compression = json_get_slice(json, is_info ? "compression" : "compress_mode").n > 0;
 	o->has_traces =
 		json_integer_value(json_object_get(json, is_info ? "proto" : "protocol")) >= PROTOCOL_WITH_TRACES;
-	o->has_queue_lines = reply_flag(json, "thebes_queues");
-	o->is_thebes = reply_slice(json, "thebes").n > 0;
-	o->marks_senders = reply_flag(json, "thebes_senders");
+	o->has_queue_lines = json_get_flag(json, "thebes_queues");
+	o->is_thebes = json_get_slice(json, "thebes").n > 0;
+	o->marks_senders = json_get_flag(json, "thebes_senders");
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
 }
 

@@ -159,27 +159,27 @@ static void solicit_on_first_info(struct leaf *l, const json_t *info)
 {
 	bool is_leaf_port =
 		json_integer_value(json_object_get(info, "client_id")) > 0 &&
-		(json_is_array(json_object_get(info, "leafnode_urls")) || reply_flag(info, "info_on_connect"));
+		(json_is_array(json_object_get(info, "leafnode_urls")) || json_get_flag(info, "info_on_connect"));
 	if (!is_leaf_port || !greeting_read(&l->other, info, true)) {
 		solicit_fail(l, "Incorrect Port", "attempted to connect to wrong port: it is not one for leaf nodes");
 		return;
 	}
-	if (l->is_private && !reply_flag(info, "thebes_links")) {
+	if (l->is_private && !json_get_flag(info, "thebes_links")) {
 		solicit_fail(l, "Incorrect Port",
 			"that server has no regions: it needs this version of Thebes, and a store");
 		return;
 	}
-	if (reply_flag(info, "tls_required") && !l->remote->files->tls) {
+	if (json_get_flag(info, "tls_required") && !l->remote->files->tls) {
 		solicit_fail(l, "TLS Handshake Failure", "that server requires TLS: use a URL with tls://");
 		return;
 	}
 	buf_clear(&l->opening.nonce);
-	struct slice nonce = slice_first(reply_slice(info, "nonce"), LEAF_NAME_BYTES_MAX);
+	struct slice nonce = slice_first(json_get_slice(info, "nonce"), LEAF_NAME_BYTES_MAX);
 	/* A signature of JSON could be taken for that of a JWT's claims. */
 	if (nonce.n && nonce.p[0] != '{') buf_append_slice(&l->opening.nonce, nonce);
 	solicit_derive_rules(l, info);
 	leaf_enter(l, LEAF_ACCEPTANCE_WAIT);
-	bool needs_tls = reply_flag(info, "tls_required") || remote_needs_tls(l->remote);
+	bool needs_tls = json_get_flag(info, "tls_required") || remote_needs_tls(l->remote);
 	if (needs_tls && !l->is_websocket && !conn_is_secure(&l->conn))
 		solicit_start_tls(l);
 	else
@@ -188,7 +188,7 @@ static void solicit_on_first_info(struct leaf *l, const json_t *info)
 
 static void solicit_on_later_info(struct leaf *l, const json_t *info)
 {
-	struct slice account = slice_first(reply_slice(info, "remote_account"), LEAF_NAME_BYTES_MAX);
+	struct slice account = slice_first(json_get_slice(info, "remote_account"), LEAF_NAME_BYTES_MAX);
 	remote_learn_urls(l->remote, json_object_get(info, "leafnode_urls"));
 	bool has_rules = json_object_get(info, "import") || json_object_get(info, "export");
 	if (has_rules) solicit_derive_rules(l, info);

@@ -41,13 +41,13 @@ unsigned oidc_client_method_count(const struct oidc_client *c)
 static void client_add_assertion(const struct oidc_client *c, struct buf *form)
 {
 	const int64_t now_s = c->wall_ns / (int64_t)NS_PER_S;
-	const char *audience = reply_text(c->provider, OIDC_ASSERTION_AUDIENCE_KEY);
+	const char *audience = json_get_text(c->provider, OIDC_ASSERTION_AUDIENCE_KEY);
 	struct buf claims = { 0 }, token = { 0 };
 	uint8_t mac[SHA256_DIGEST_LENGTH];
 	json_begin(&claims);
 	json_put_str(&claims, "iss", c->id);
 	json_put_str(&claims, "sub", c->id);
-	json_put_str(&claims, "aud", *audience ? audience : reply_text(c->provider, "token_endpoint"));
+	json_put_str(&claims, "aud", *audience ? audience : json_get_text(c->provider, "token_endpoint"));
 	json_put_format(
 		&claims, "jti", "%016llx%016llx", (unsigned long long)c->wall_ns, (unsigned long long)c->random);
 	json_put_i64(&claims, "iat", now_s);
@@ -87,6 +87,7 @@ bool oidc_client_authenticate(const struct oidc_client *c, struct buf *headers, 
 /* RFC 6749 §5.2. Keycloak answers with unauthorized_client. */
 bool oidc_client_is_refused(unsigned status, const json_t *answer)
 {
-	return reply_is(answer, "error", "invalid_client") || reply_is(answer, "error", "unauthorized_client") ||
-	       (status == 401 && !reply_field(answer, "error"));
+	return json_field_is(answer, "error", "invalid_client") ||
+	       json_field_is(answer, "error", "unauthorized_client") ||
+	       (status == 401 && !json_get_field(answer, "error"));
 }

@@ -61,10 +61,10 @@ static bool judge_issuer(struct judgement *j)
 
 static bool judge_algorithm(struct judgement *j)
 {
-	if (reply_field(j->token->header, "crit"))
+	if (json_get_field(j->token->header, "crit"))
 		return judge_refuse(j, "the token's header demands an extension (crit)");
 	if (j->token->algorithm) return true;
-	judge_quote(j, "the token's algorithm ", reply_field(j->token->header, "alg"));
+	judge_quote(j, "the token's algorithm ", json_get_field(j->token->header, "alg"));
 	return judge_refuse(j, " is not one of " JWS_ALGORITHMS);
 }
 
@@ -95,8 +95,8 @@ static bool judge_signature(struct judgement *j)
 		return false;
 	}
 	if (proof == JWS_WRONG_SIGNATURE) return judge_refuse(j, "the token's signature is wrong");
-	judge_quote(
-		j, "the provider publishes no usable key with the token's id ", reply_field(j->token->header, "kid"));
+	judge_quote(j, "the provider publishes no usable key with the token's id ",
+		json_get_field(j->token->header, "kid"));
 	return false;
 }
 
@@ -187,7 +187,7 @@ static bool judge_role(struct judgement *j)
 		return true;
 	}
 	buf_printf(j->why, "no role of provider %s matches the claims of %.*s", c->name, SLICE_FMT(j->result.who.name));
-	if (reply_field(j->token->claims, "_claim_names.groups"))
+	if (json_get_field(j->token->claims, "_claim_names.groups"))
 		buf_append_str(j->why, "; the provider has left the groups out, because they are too many");
 	return false;
 }

@@ -68,7 +68,7 @@ const char *jws_parse(struct jws *t, struct slice text)
 	if (!base64url_decode(&t->signature, slice_from(text, t->covered.n + 1)))
 		return "the token's signature is not in base64url";
 	for (size_t i = 0; i < COUNT_OF(jws_algorithms); i++)
-		if (reply_is(t->header, "alg", jws_algorithms[i].name)) t->algorithm = &jws_algorithms[i];
+		if (json_field_is(t->header, "alg", jws_algorithms[i].name)) t->algorithm = &jws_algorithms[i];
 	return NULL;
 }
 
@@ -85,15 +85,15 @@ void jws_deinit(struct jws *t)
 
 static bool jwk_fits(const json_t *jwk, const struct jws_algorithm *a)
 {
-	return reply_is(jwk, "kty", a->key_type) && (!a->curve || reply_is(jwk, "crv", a->curve)) &&
-	       (!reply_field(jwk, "alg") || reply_is(jwk, "alg", a->name)) &&
-	       (!reply_field(jwk, "use") || reply_is(jwk, "use", "sig"));
+	return json_field_is(jwk, "kty", a->key_type) && (!a->curve || json_field_is(jwk, "crv", a->curve)) &&
+	       (!json_get_field(jwk, "alg") || json_field_is(jwk, "alg", a->name)) &&
+	       (!json_get_field(jwk, "use") || json_field_is(jwk, "use", "sig"));
 }
 
 /* Some providers pad these members. */
 static bool jwk_decode(const json_t *jwk, const char *member, struct buf *to)
 {
-	struct slice text = reply_slice(jwk, member);
+	struct slice text = json_get_slice(jwk, member);
 	while (text.n && text.p[text.n - 1] == '=') text.n--;
 	return text.n && base64url_decode(to, text);
 }
@@ -174,7 +174,7 @@ static EVP_PKEY *jwk_load(const json_t *jwk)
 
 static uint32_t jwk_checksum(const json_t *jwk)
 {
-	const struct slice number = reply_slice(jwk, reply_is(jwk, "kty", "RSA") ? "n" : "x");
+	const struct slice number = json_get_slice(jwk, json_field_is(jwk, "kty", "RSA") ? "n" : "x");
 	return crc32c(0, number.p, number.n);
 }
 
@@ -246,12 +246,12 @@ static bool jws_is_signed_by(const struct jws *t, EVP_PKEY *key)
 
 enum jws_proof jws_verify(const struct jws *t, const struct jws_keys *keys, size_t *index)
 {
-	struct slice id = reply_slice(t->header, "kid");
+	struct slice id = json_get_slice(t->header, "kid");
 	size_t tried = 0;
 	ASSERT(t->algorithm);
 	for (size_t i = 0; i < keys->count && tried < KEYS_TRIED_MAX; i++) {
 		const struct jws_key *k = &keys->at[i];
-		if (id.n ? !slice_eq(id, reply_slice(k->jwk, "kid")) : !jwk_fits(k->jwk, t->algorithm)) continue;
+		if (id.n ? !slice_eq(id, json_get_slice(k->jwk, "kid")) : !jwk_fits(k->jwk, t->algorithm)) continue;
 		if (index) *index = i;
 		if (jwk_fits(k->jwk, t->algorithm) && jws_is_signed_by(t, k->key)) return JWS_SIGNED;
 		tried++;

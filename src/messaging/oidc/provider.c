@@ -84,7 +84,7 @@ static bool urls_have_one_origin(struct slice a, const char *b)
 
 struct slice oidc_provider_endpoint(const struct oidc_provider *p, const char *member)
 {
-	struct slice url = reply_slice(p->discovery, member);
+	struct slice url = json_get_slice(p->discovery, member);
 	struct http_origin origin;
 	bool allows_http = p->conf->allow_http || slice_has_prefix(slice_of_str(p->conf->issuer), SLICE("http://")) ||
 			   urls_have_one_origin(url, p->conf->internal_url);
@@ -180,12 +180,12 @@ static struct slice url_start(const char *url)
  * its issuer. */
 static void discovery_move(json_t *document, const char *member, const char *from, const char *to)
 {
-	const char *url = reply_text(document, member);
+	const char *url = json_get_text(document, member);
 	const struct slice base = url_without_last_slash(from);
 	if (!urls_have_one_origin(slice_of_str(url), from)) return;
 	const bool is_below = slice_has_prefix(slice_of_str(url), base) && url[base.n] == '/';
 	const struct slice start = is_below ? url_without_last_slash(to) : url_start(to);
-	reply_set(document, member,
+	json_field_set(document, member,
 		json_sprintf("%.*s%s", SLICE_FMT(start), url + (is_below ? base.n : url_start(url).n)));
 }
 
@@ -202,10 +202,10 @@ static void discovery_use_internal_url(json_t *document, const struct conf_oidc_
 static void provider_take_discovery(struct provider *p, struct slice text)
 {
 	json_t *document = text.n ? json_loadb((const char *)text.p, text.n, 0, NULL) : NULL;
-	struct slice issuer = reply_slice(document, "issuer");
+	struct slice issuer = json_get_slice(document, "issuer");
 	struct buf *problem = &p->files->problem;
 	const struct conf_oidc_provider *c = p->public.conf;
-	const bool is_internal = c->internal_url && slice_eq(url_without_last_slash(reply_text(document, "issuer")),
+	const bool is_internal = c->internal_url && slice_eq(url_without_last_slash(json_get_text(document, "issuer")),
 							    url_without_last_slash(c->internal_url));
 	if (slice_eq_str(issuer, c->issuer) || is_internal) {
 		if (c->internal_url) discovery_use_internal_url(document, c);

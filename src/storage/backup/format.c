@@ -117,15 +117,15 @@ static bool each_is_valid(const json_t *object, const char *key, bool (*is_valid
 
 static bool file_is_valid(const json_t *file)
 {
-	uint64_t bytes = reply_count(file, "bytes");
-	return backup_file_name_is_valid(reply_slice(file, "name")) && bytes > 0 && bytes <= BACKUP_FILE_BYTES_MAX;
+	uint64_t bytes = json_get_count(file, "bytes");
+	return backup_file_name_is_valid(json_get_slice(file, "name")) && bytes > 0 && bytes <= BACKUP_FILE_BYTES_MAX;
 }
 
 /* Sequences are decimal texts, because jansson's integers end at 2^63. */
 static bool file_range(const json_t *file, uint64_t *first, uint64_t *last)
 {
-	return slice_to_u64(reply_slice(file, "first"), first) == OK &&
-	       slice_to_u64(reply_slice(file, "last"), last) == OK;
+	return slice_to_u64(json_get_slice(file, "first"), first) == OK &&
+	       slice_to_u64(json_get_slice(file, "last"), last) == OK;
 }
 
 static bool stream_is_valid(const json_t *stream)
@@ -137,9 +137,9 @@ static bool stream_is_valid(const json_t *stream)
 			return false;
 		previous = last;
 	}
-	return name_is_valid(reply_slice(stream, "name"), ".*>") && json_is_object(json_object_get(stream, "config")) &&
-	       json_is_object(json_object_get(stream, "state")) && each_is_valid(stream, "index", file_is_valid) &&
-	       each_is_valid(stream, "messages", file_is_valid);
+	return name_is_valid(json_get_slice(stream, "name"), ".*>") &&
+	       json_is_object(json_object_get(stream, "config")) && json_is_object(json_object_get(stream, "state")) &&
+	       each_is_valid(stream, "index", file_is_valid) && each_is_valid(stream, "messages", file_is_valid);
 }
 
 static bool text_is_valid(const json_t *text) { return json_is_string(text); }
@@ -149,7 +149,7 @@ void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backu
 	struct buf sealed = { 0 };
 	char *text = json_dumps(manifest, JSON_COMPACT);
 	ASSERT(text);
-	if (key) backup_key_seal(key, reply_count(manifest, "number"), slice_of_str(text), &sealed);
+	if (key) backup_key_seal(key, json_get_count(manifest, "number"), slice_of_str(text), &sealed);
 	struct slice body = key ? buf_slice(&sealed) : slice_of_str(text);
 	const int version = !key                         ? BACKUP_FORMAT_VERSION
 			    : backup_key_has_rounds(key) ? BACKUP_FORMAT_VERSION_STRETCHED
@@ -210,21 +210,22 @@ json_t *backup_manifest_decode(
 	return NULL;
 }
 
-static bool version_is_valid(const json_t *version) { return reply_slice(version, "content").n > 0; }
+static bool version_is_valid(const json_t *version) { return json_get_slice(version, "content").n > 0; }
 
 static bool schema_is_valid(const json_t *schema)
 {
-	uint64_t active = reply_count(schema, "active_version");
-	return name_is_valid(reply_slice(schema, "name"), "*>") &&
+	uint64_t active = json_get_count(schema, "active_version");
+	return name_is_valid(json_get_slice(schema, "name"), "*>") &&
 	       each_is_valid(schema, "versions", version_is_valid) && active > 0 &&
 	       active <= json_array_size(json_object_get(schema, "versions"));
 }
 
-static bool user_is_valid(const json_t *user) { return reply_slice(user, "name").n > 0; }
+static bool user_is_valid(const json_t *user) { return json_get_slice(user, "name").n > 0; }
 
 static bool object_is_valid(const json_t *object)
 {
-	return name_is_valid(reply_slice(object, "kind"), ".*>") && name_is_valid(reply_slice(object, "name"), ".*>") &&
+	return name_is_valid(json_get_slice(object, "kind"), ".*>") &&
+	       name_is_valid(json_get_slice(object, "name"), ".*>") &&
 	       json_is_object(json_object_get(object, "fields"));
 }
 

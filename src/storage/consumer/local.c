@@ -237,12 +237,12 @@ static void local_restored(struct stream_req *r) { mem_free(r); }
 
 enum err consumers_restore_local(struct consumers *consumers, json_t *saved)
 {
-	struct consumer_backup b = { .config = mem_strdup(reply_text(saved, "config")),
-		.created_ns = reply_number(saved, "created_ns"),
+	struct consumer_backup b = { .config = mem_strdup(json_get_text(saved, "config")),
+		.created_ns = json_get_number(saved, "created_ns"),
 		.is_local = true,
-		.missed_count = reply_count(saved, "missed") + reply_count(saved, "dead_letters") };
-	b.delivered_cseq = b.floor_cseq = reply_count(saved, "deliveries");
-	b.delivered_sseq = b.floor_sseq = reply_count(saved, "position");
+		.missed_count = json_get_count(saved, "missed") + json_get_count(saved, "dead_letters") };
+	b.delivered_cseq = b.floor_cseq = json_get_count(saved, "deliveries");
+	b.delivered_sseq = b.floor_sseq = json_get_count(saved, "position");
 	struct stream_req *r = NEW(struct stream_req);
 	r->done = local_restored;
 	const enum err e = *b.config ? consumers_restore_backup(consumers, &b, r) : ERR_INVALID;

@@ -26,7 +26,7 @@ bool level_end_find(const struct catalogue *catalogue, struct level_end *out)
 	const struct object *o = object_find(catalogue, END_KIND, END_ACCOUNT, END_NAME);
 	if (!o) return false;
 	json_t *fields = json_loadb((const char *)o->json.p, o->json.n, 0, NULL);
-	*out = (struct level_end) { o->changed_ns, (uint64_t)reply_number(fields, "next_group") };
+	*out = (struct level_end) { o->changed_ns, (uint64_t)json_get_number(fields, "next_group") };
 	json_decref(fields);
 	return true;
 }

@@ -45,7 +45,7 @@ static struct put_back put_back_of(const struct object *o)
 	const int64_t count = json_integer_value(json_object_get(fields, "skip"));
 	const struct put_back found = { .label = strtoull(name, NULL, 16),
 		.skip_count = skip_count_is_valid(count) ? count : SKIP_BY_AGE,
-		.next_group = reply_count(fields, "next_group") };
+		.next_group = json_get_count(fields, "next_group") };
 	json_decref(fields);
 	return found;
 }

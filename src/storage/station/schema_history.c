@@ -49,7 +49,7 @@ static void periods_append(json_t *periods, int64_t since_ns, const struct catal
 	const struct catalogue_schema_version *version)
 {
 	const json_t *last = json_array_get(periods, json_array_size(periods) - 1);
-	if (last && period_has_version(last, version) && slice_eq(reply_slice(last, "schema"), schema->name)) return;
+	if (last && period_has_version(last, version) && slice_eq(json_get_slice(last, "schema"), schema->name)) return;
 	if (!last || since_ns < period_since_ns(last)) since_ns = period_since_ns(last);
 
 	(void)json_array_append_new(periods,
@@ -214,7 +214,7 @@ static void versions_add_period(struct schema_versions *v, const struct station 
 	const struct catalogue_schema *attached)
 {
 	const struct catalogue_schema *schema = period ? catalogue_schema_find(s->stations->schemas->catalogue,
-								 s->account->name, reply_slice(period, "schema"))
+								 s->account->name, json_get_slice(period, "schema"))
 						       : attached;
 	const struct catalogue_schema_version *version = period ? period_find_version(period, schema) : NULL;
 	struct version_chain *chain = &v->periods[v->period_count++];

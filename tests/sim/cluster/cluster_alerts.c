@@ -31,15 +31,15 @@ struct alert_world {
 
 static void webhook_note_change(struct alert_world *aw, json_t *change)
 {
-	bool is_firing = reply_is(change, "state", "firing"), was_firing = aw->firing_count > aw->resolved_count;
-	if (reply_field(change, "update")) {
+	bool is_firing = json_field_is(change, "state", "firing"), was_firing = aw->firing_count > aw->resolved_count;
+	if (json_get_field(change, "update")) {
 		if (!was_firing && !aw->may_repeat)
 			world_violated(aw->world, "ALERT: a condition grows that is not firing");
 		return;
 	}
 	if (is_firing == was_firing) {
 		if (!aw->may_repeat)
-			world_violated(aw->world, "ALERT: %s is reported twice", reply_text(change, "state"));
+			world_violated(aw->world, "ALERT: %s is reported twice", json_get_text(change, "state"));
 		return;
 	}
 	*(is_firing ? &aw->firing_count : &aw->resolved_count) += 1;
@@ -55,18 +55,18 @@ static void webhook_receive(struct http_exchange *x)
 		http_reply(x, 503, HTTP_TYPE_TEXT, SLICE("later"));
 		return;
 	}
-	json_t *message = js_json_load_reply(x->body), *changes = reply_field(message, "data.changes");
-	json_t *earlier = json_object_get(aw->seen, reply_text(message, "id"));
+	json_t *message = js_json_load_reply(x->body), *changes = json_get_field(message, "data.changes");
+	json_t *earlier = json_object_get(aw->seen, json_get_text(message, "id"));
 	world_trace(aw->world, "webhook: %.*s", SLICE_FMT(x->body));
 	if (!changes || (earlier && !json_equal(earlier, message)))
 		world_violated(aw->world, "ALERT: a message is invalid, or differs from another one with its id");
 	for (size_t i = 0; !earlier && i < json_array_size(changes); i++) {
-		if (reply_is(message, "data.alert", "lag"))
+		if (json_field_is(message, "data.alert", "lag"))
 			webhook_note_change(aw, json_array_get(changes, i));
 		else
 			sim_count(aw->world->sim, "alert about nodes");
 	}
-	(void)json_object_set_new(aw->seen, reply_text(message, "id"), message);
+	(void)json_object_set_new(aw->seen, json_get_text(message, "id"), message);
 	http_reply(x, 200, HTTP_TYPE_TEXT, SLICE("ok"));
 }
 

@@ -195,8 +195,9 @@ static void client_change_key(struct tier_world *tw)
 	json_t *fields = key_fields_new(sim_below(tw->bucket.world->sim, KEY_COUNT + 1));
 	json_t *root = json_pack("{s:o}", "fields", fields);
 	struct buf body = { 0 };
-	reply_set(fields, "url", json_string("s3://lake/t"));
-	reply_set(fields, "endpoint", json_sprintf("http://%s:%d", sim_node_host(tw->bucket.machine), BUCKET_PORT));
+	json_field_set(fields, "url", json_string("s3://lake/t"));
+	json_field_set(
+		fields, "endpoint", json_sprintf("http://%s:%d", sim_node_host(tw->bucket.machine), BUCKET_PORT));
 	(void)json_dump_append(&body, root, JSON_COMPACT);
 	(void)client_call(
 		tw, "$JS.API.THEBES.OBJECT.PUT.tier.cold", SLICE_NULL, buf_slice(&body), client_on_key_changed);

@@ -76,18 +76,18 @@ static void audit_input(struct window_audit *a, struct stream *s, const struct s
 static void audit_result(struct window_audit *a, struct stream *s, const struct stream_msg *m)
 {
 	json_t *result = js_json_load_reply(m->payload);
-	const json_int_t count = reply_number(result, "n");
+	const json_int_t count = json_get_number(result, "n");
 	(void)s;
 	buf_clear(&a->name);
 	if (a->is_totals)
-		buf_printf(&a->name, "total %lld", (long long)reply_number(result, "key"));
+		buf_printf(&a->name, "total %lld", (long long)json_get_number(result, "key"));
 	else
-		buf_printf(&a->name, "%lld %s", (long long)(reply_time_ns(result, "window_start") / STEP_NS),
-			reply_text(result, "key"));
+		buf_printf(&a->name, "%lld %s", (long long)(json_get_time_ns(result, "window_start") / STEP_NS),
+			json_get_text(result, "key"));
 	const char *name = buf_str(&a->name);
 	if (count_of(a->written, name) >= (a->is_totals ? count : 1))
 		world_violated(a->world, "WINDOW REPEATED: %.*s", SLICE_FMT(m->payload));
-	if (a->is_totals && (reply_number(result, "lengths") != 1 || reply_number(result, "wide") != count))
+	if (a->is_totals && (json_get_number(result, "lengths") != 1 || json_get_number(result, "wide") != count))
 		world_violated(a->world, "WINDOW MISCOUNTED: %.*s", SLICE_FMT(m->payload));
 	(void)json_object_set_new(a->written, name, json_integer(count));
 	json_decref(result);

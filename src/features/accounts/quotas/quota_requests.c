@@ -96,7 +96,7 @@ static void quota_row_print(
 	json_int_t slowed = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *of_account = json_object_get(
-			reply_field(json_array_get(nodes, i), "data.slowed"), (const char *)q->account.p);
+			json_get_field(json_array_get(nodes, i), "data.slowed"), (const char *)q->account.p);
 		slowed += json_integer_value(json_object_get(of_account, (const char *)q->user.p));
 	}
 
@@ -236,15 +236,15 @@ static struct quota_change *quota_change_new(struct api_request *r)
 	r->extension = &c->extension;
 	c->fields = js_json_load(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &r->error);
 	if (!c->fields || !quota_fields_check(c->fields, &r->error) ||
-		!quota_request_may_name(r, reply_slice(c->fields, "account"))) {
+		!quota_request_may_name(r, json_get_slice(c->fields, "account"))) {
 		api_fail(r);
 		return NULL;
 	}
 
 	/* An account's own objects do not name it, so that a restore or a region can give them to another one. */
 	if (!r->account->is_system) (void)json_object_del(c->fields, "account");
-	c->account = r->account->is_system ? reply_slice(c->fields, "account") : r->account->name;
-	c->user = reply_slice(c->fields, "user");
+	c->account = r->account->is_system ? json_get_slice(c->fields, "account") : r->account->name;
+	c->user = json_get_slice(c->fields, "user");
 	quota_fields_print_name(&c->name, c->fields);
 	if (c->account.n && !slice_eq(c->account, r->account->auth->system->name)) return c;
 	api_refuse(r, JS_OBJECT_INVALID, "the system account is never slowed: name another one, with --account");
@@ -285,11 +285,11 @@ static void quota_change_merge(struct quota_change *c, const struct object *old)
 	for (const char *const *key = quota_rate_keys; key < quota_rate_keys + QUOTA_UNITS; key++) {
 		if (!json_object_get(c->fields, *key))
 			(void)json_object_set(c->fields, *key, json_object_get(stored, *key));
-		if (reply_number(c->fields, *key) == 0) (void)json_object_del(c->fields, *key);
+		if (json_get_number(c->fields, *key) == 0) (void)json_object_del(c->fields, *key);
 	}
 	if (!json_object_get(c->fields, QUOTA_REFUSE_KEY))
 		(void)json_object_set(c->fields, QUOTA_REFUSE_KEY, json_object_get(stored, QUOTA_REFUSE_KEY));
-	if (!reply_flag(c->fields, QUOTA_REFUSE_KEY)) (void)json_object_del(c->fields, QUOTA_REFUSE_KEY);
+	if (!json_get_flag(c->fields, QUOTA_REFUSE_KEY)) (void)json_object_del(c->fields, QUOTA_REFUSE_KEY);
 	json_decref(stored);
 }
 

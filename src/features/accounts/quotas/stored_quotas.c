@@ -96,7 +96,7 @@ bool stored_quota_may_put(const struct account *owner, struct log *log, struct s
 static void stored_quota_follow(const struct stored_quotas *s, const struct object *o, bool exists)
 {
 	json_t *fields = js_json_load_reply(o->json);
-	const struct slice named = reply_slice(fields, "account"), user = reply_slice(fields, "user");
+	const struct slice named = json_get_slice(fields, "account"), user = json_get_slice(fields, "user");
 	const struct quota_rates rates = exists ? quota_fields_rates(fields) : (struct quota_rates) { 0 };
 	const bool is_by_operator = slice_eq(o->account, s->auth->system->name);
 	if (is_by_operator && named.n) quotas_put(s->auth->quotas, QUOTA_BY_OPERATOR, named, user, rates);

@@ -60,7 +60,7 @@ static struct function_change *change_new(struct api_request *r)
 	r->extension = &c->extension;
 	mem_free(r->audited);
 	r->audited = NULL;
-	reply_set(c->answer, "name", json_string(r->stream));
+	json_field_set(c->answer, "name", json_string(r->stream));
 	return c;
 }
 
@@ -139,7 +139,7 @@ static void change_remove_sources(struct function_change *c)
 
 static void change_store_function(struct function_change *c)
 {
-	if (c->fields) reply_set(c->answer, "active", json_integer(reply_number(c->fields, "active")));
+	if (c->fields) json_field_set(c->answer, "active", json_integer(json_get_number(c->fields, "active")));
 	change_write(c,
 		(struct object_change) {
 			SLICE(FUNCTION_KIND), .name = change_name(c), .expected_revision = c->revision },
@@ -156,9 +156,9 @@ static uint64_t add_find_equal(const struct function_change *c)
 	uint64_t found = 0;
 	for (size_t i = 0; i < json_array_size(versions) && !found; i++) {
 		json_t *version = json_array_get(versions, i);
-		if ((size_t)reply_number(version, "bytes") != c->code->source.n) continue;
+		if ((size_t)json_get_number(version, "bytes") != c->code->source.n) continue;
 		struct function_code *other = function_code_load(r->api->catalogue, r->account->name, change_name(c),
-			reply_number(version, "version"), &(struct js_error) { 0 });
+			json_get_number(version, "version"), &(struct js_error) { 0 });
 		if (other && other->language == c->code->language &&
 			slice_eq(buf_slice(&other->source), buf_slice(&c->code->source)))
 			found = other->version;
@@ -172,10 +172,10 @@ static void add_store_version(struct function_change *c, uint64_t version)
 	struct api_request *r = c->request;
 	const char *language = function_language_name(c->code->language);
 	struct buf name = { 0 };
-	reply_set(c->fields, "last", json_integer((json_int_t)version));
+	json_field_set(c->fields, "last", json_integer((json_int_t)version));
 	(void)json_array_append_new(json_object_get(c->fields, "versions"),
 		json_pack("{s:I,s:s,s:I,s:o,s:o*}", "version", (json_int_t)version, "language", language, "bytes",
-			(json_int_t)c->code->source.n, "added", reply_time_new(io_wall_ns(r->api->io)), "added_by",
+			(json_int_t)c->code->source.n, "added", json_time_new(io_wall_ns(r->api->io)), "added_by",
 			r->sender.n ? json_text_new(principal_name(buf_slice(&r->sender))) : NULL));
 	json_t *source = json_pack(
 		"{s:s,s:s%}", "language", language, "source", (const char *)c->code->source.p, c->code->source.n);
@@ -194,7 +194,7 @@ static void add_store(struct function_change *c)
 	change_load(c);
 	bool is_first = !c->fields;
 	if (is_first) c->fields = json_pack("{s:[]}", "versions");
-	uint64_t equal = add_find_equal(c), version = equal ? equal : (uint64_t)reply_number(c->fields, "last") + 1;
+	uint64_t equal = add_find_equal(c), version = equal ? equal : (uint64_t)json_get_number(c->fields, "last") + 1;
 	if (!equal && json_array_size(json_object_get(c->fields, "versions")) >= FUNCTION_VERSIONS_MAX) {
 		(void)js_error_set(&r->error, JS_OBJECT_LIMIT,
 			"a function has at most %d versions: `thebes function rm %s%s VERSION` removes one",
@@ -202,10 +202,10 @@ static void add_store(struct function_change *c)
 		api_fail(r);
 		return;
 	}
-	if (is_first || c->activates) reply_set(c->fields, "active", json_integer((json_int_t)version));
-	reply_set(c->answer, "version", json_integer((json_int_t)version));
-	reply_set(c->answer, "language", json_string(function_language_name(c->code->language)));
-	reply_set(c->answer, "created", json_boolean(!equal));
+	if (is_first || c->activates) json_field_set(c->fields, "active", json_integer((json_int_t)version));
+	json_field_set(c->answer, "version", json_integer((json_int_t)version));
+	json_field_set(c->answer, "language", json_string(function_language_name(c->code->language)));
+	json_field_set(c->answer, "created", json_boolean(!equal));
 	if (!is_first) r->change.action = "change";
 	if (equal)
 		change_store_function(c);
@@ -243,13 +243,13 @@ static void add_gathered(struct report_gathering *g, json_t *nodes, json_t *miss
 	bool runs_here = true, runs_elsewhere = false;
 	if (!api_function_request_lives(r)) return;
 	json_t *warnings = json_array();
-	reply_set(c->answer, "warnings", warnings);
+	json_field_set(c->answer, "warnings", warnings);
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *problems = reply_field(node, "data.problems");
-		const char *problem = problems ? reply_text(problems, function_language_name(c->code->language))
+		json_t *node = json_array_get(nodes, i), *problems = json_get_field(node, "data.problems");
+		const char *problem = problems ? json_get_text(problems, function_language_name(c->code->language))
 					       : "functions are unknown";
-		if (*problem) add_warn(warnings, reply_text(node, "node"), problem);
-		if (reply_is(node, "node", r->api->server_name))
+		if (*problem) add_warn(warnings, json_get_text(node, "node"), problem);
+		if (json_field_is(node, "node", r->api->server_name))
 			runs_here = !*problem;
 		else
 			runs_elsewhere = runs_elsewhere || !*problem;
@@ -299,7 +299,7 @@ static struct function_change *change_of_version(struct api_request *r, uint64_t
 	bool is_clear = json_object_size(root) == (*version != 0);
 	json_decref(root);
 	change_load(c);
-	if (*version) reply_set(c->answer, "version", json_integer((json_int_t)*version));
+	if (*version) json_field_set(c->answer, "version", json_integer((json_int_t)*version));
 	if (!is_clear)
 		(void)js_error_set(&r->error, JS_FUNCTION_INVALID, "the request has only a version, from 1 on");
 	else if (c->fields && *version && function_version_index(c->fields, *version) < 0)
@@ -320,7 +320,7 @@ void api_function_activate(struct api_request *r)
 		api_refuse(r, JS_FUNCTION_INVALID, "the version is missing");
 		return;
 	}
-	reply_set(c->fields, "active", json_integer((json_int_t)version));
+	json_field_set(c->fields, "active", json_integer((json_int_t)version));
 	change_store_function(c);
 }
 
@@ -328,7 +328,7 @@ void api_function_activate(struct api_request *r)
 static bool delete_is_harmless(const struct function_change *c, uint64_t version)
 {
 	struct api_request *r = c->request;
-	if (version && version == (uint64_t)reply_number(c->fields, "active"))
+	if (version && version == (uint64_t)json_get_number(c->fields, "active"))
 		return js_error_set(&r->error, JS_FUNCTION_IN_USE,
 			"version %llu of function %s is active: activate another one first",
 			(unsigned long long)version, r->stream);
@@ -336,10 +336,10 @@ static bool delete_is_harmless(const struct function_change *c, uint64_t version
 	bool is_harmless = true;
 	for (size_t i = 0; i < json_array_size(flows) && is_harmless; i++) {
 		json_t *flow = json_array_get(flows, i);
-		if (version == 0 || version == (uint64_t)reply_number(flow, "version"))
+		if (version == 0 || version == (uint64_t)json_get_number(flow, "version"))
 			is_harmless = js_error_set(&r->error, JS_FUNCTION_IN_USE,
-				"flow %s uses %sfunction %s: change or remove the flow first", reply_text(flow, "flow"),
-				version ? "this version of " : "", r->stream);
+				"flow %s uses %sfunction %s: change or remove the flow first",
+				json_get_text(flow, "flow"), version ? "this version of " : "", r->stream);
 	}
 	json_decref(flows);
 	return is_harmless;

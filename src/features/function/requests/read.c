@@ -45,10 +45,10 @@ static json_t *function_summary(const struct object *function)
 {
 	json_t *fields = js_json_load_reply(function->json), *versions = json_object_get(fields, "versions");
 	json_t *active =
-		json_array_get(versions, (size_t)function_version_index(fields, reply_number(fields, "active")));
+		json_array_get(versions, (size_t)function_version_index(fields, json_get_number(fields, "active")));
 	json_t *summary = json_pack("{s:s%,s:I,s:s,s:I,s:o}", "name", (const char *)function->name.p, function->name.n,
-		"active", reply_number(fields, "active"), "language", reply_text(active, "language"), "version_count",
-		(json_int_t)json_array_size(versions), "changed", reply_time_new(function->changed_ns));
+		"active", json_get_number(fields, "active"), "language", json_get_text(active, "language"),
+		"version_count", (json_int_t)json_array_size(versions), "changed", json_time_new(function->changed_ns));
 	json_decref(fields);
 	return summary;
 }
@@ -97,21 +97,21 @@ static void info_add_nodes(json_t *info, json_t *nodes, json_t *missing, const c
 		"processes" };
 	json_t *rows = json_array(), *sums = json_object();
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *counts = reply_field(node, "data.counts");
-		json_t *row = json_pack("{s:s,s:O*}", "node", reply_text(node, "node"), "problem",
-			json_object_get(reply_field(node, "data.problems"), language));
+		json_t *node = json_array_get(nodes, i), *counts = json_get_field(node, "data.counts");
+		json_t *row = json_pack("{s:s,s:O*}", "node", json_get_text(node, "node"), "problem",
+			json_object_get(json_get_field(node, "data.problems"), language));
 		for (size_t k = 0; k < COUNT_OF(keys); k++) {
-			reply_set(row, keys[k], json_integer(reply_number(counts, keys[k])));
-			reply_set(sums, keys[k],
-				json_integer(reply_number(sums, keys[k]) + reply_number(counts, keys[k])));
+			json_field_set(row, keys[k], json_integer(json_get_number(counts, keys[k])));
+			json_field_set(sums, keys[k],
+				json_integer(json_get_number(sums, keys[k]) + json_get_number(counts, keys[k])));
 		}
-		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
-		if (!reply_field(node, "error")) (void)json_array_append(rows, row);
+		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
+		if (!json_get_field(node, "error")) (void)json_array_append(rows, row);
 		json_decref(row);
 	}
-	reply_set(info, "counts", sums);
-	reply_set(info, "nodes", rows);
-	reply_set(info, "missing", json_incref(missing));
+	json_field_set(info, "counts", sums);
+	json_field_set(info, "nodes", rows);
+	json_field_set(info, "missing", json_incref(missing));
 }
 
 static void info_gathered(struct api_request *r, json_t *nodes, json_t *missing)
@@ -122,7 +122,7 @@ static void info_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 	const char *language = function_language_name(code->language);
 	json_t *fields = function_fields_load(r->api->catalogue, r->account->name, name, &r->error);
 	json_t *info = json_pack("{s:s,s:I,s:I,s:s,s:s%,s:O,s:o}", "name", r->stream, "active",
-		reply_number(fields, "active"), "version", (json_int_t)code->version, "language", language, "source",
+		json_get_number(fields, "active"), "version", (json_int_t)code->version, "language", language, "source",
 		(const char *)code->source.p, code->source.n, "versions", json_object_get(fields, "versions"), "flows",
 		function_flows(r->api->catalogue, r->account->name, name));
 	info_add_nodes(info, nodes, missing, language);
@@ -158,16 +158,16 @@ static void logs_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 	struct log_line *all = mem_alloc((json_array_size(nodes) * WORKER_LOG_LINES_MAX + 1) * sizeof *all);
 	size_t count = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *lines = reply_field(node, "data.lines");
-		if (reply_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
+		json_t *node = json_array_get(nodes, i), *lines = json_get_field(node, "data.lines");
+		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
 		for (size_t k = 0; k < json_array_size(lines) && k < WORKER_LOG_LINES_MAX; k++, count++)
-			all[count] = (struct log_line) { reply_number(json_array_get(lines, k), "ns"), count,
+			all[count] = (struct log_line) { json_get_number(json_array_get(lines, k), "ns"), count,
 				json_object_get(node, "node"), json_object_get(json_array_get(lines, k), "text") };
 	}
 	qsort(all, count, sizeof *all, log_line_compare);
 	json_t *lines = json_array();
 	for (size_t i = count - size_min(count, WORKER_LOG_LINES_MAX); i < count; i++)
-		(void)json_array_append_new(lines, json_pack("{s:o,s:O,s:O}", "time", reply_time_new(all[i].wall_ns),
+		(void)json_array_append_new(lines, json_pack("{s:o,s:O,s:O}", "time", json_time_new(all[i].wall_ns),
 							   "node", all[i].node, "text", all[i].text));
 	mem_free(all);
 	api_answer_report(r, json_pack("{s:o,s:O}", "lines", lines, "missing", missing));

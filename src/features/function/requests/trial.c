@@ -78,7 +78,7 @@ static void trial_on_output(struct function_job *job, size_t index, const struct
 static void trial_on_failure(struct function_job *job, size_t index, struct slice reason)
 {
 	(void)index;
-	reply_set(trial_of(job)->answer, "failure", json_text_new(reason));
+	json_field_set(trial_of(job)->answer, "failure", json_text_new(reason));
 }
 
 static void trial_on_print(struct function_job *job, struct slice text)
@@ -98,8 +98,8 @@ static void trial_on_end(struct function_job *job, enum function_end how, const 
 	json_t *lines = json_array();
 	for (size_t i = 0; (line = worker_log_at(&t->log, i)) != NULL; i++)
 		(void)json_array_append_new(lines, json_string(line->text));
-	reply_set(t->answer, "log", lines);
-	reply_set(t->answer, "duration_ns", json_integer((json_int_t)job->busy_ns));
+	json_field_set(t->answer, "log", lines);
+	json_field_set(t->answer, "duration_ns", json_integer((json_int_t)job->busy_ns));
 	api_answer_report(t->request, json_incref(t->answer));
 }
 

@@ -27,7 +27,7 @@ static void series_put_sum(struct buf *to, const json_t *question, const char *n
 	json_begin_object(to, NULL);
 	json_put_str(to, "kind", series_subject_kind(question));
 	json_put_str(to, "name", name);
-	history_sum_put_figures(to, sum, (enum history_kind)(reply_count(question, "kind") % HISTORY_KINDS));
+	history_sum_put_figures(to, sum, (enum history_kind)(json_get_count(question, "kind") % HISTORY_KINDS));
 	json_end_object(to);
 }
 
@@ -37,8 +37,8 @@ static void series_put(struct buf *to, const json_t *question, const json_t *nod
 	const json_t *named = json_object_get(question, "node") ? json_array_get(nodes, first) : question;
 	struct history_sum sum;
 	if (!history_sum_init(&sum, question)) return;
-	for (size_t i = first; i < end; i++) history_sum_merge(&sum, reply_field(json_array_get(nodes, i), "data"));
-	series_put_sum(to, question, reply_text(named, series_subject_kind(question)), &sum);
+	for (size_t i = first; i < end; i++) history_sum_merge(&sum, json_get_field(json_array_get(nodes, i), "data"));
+	series_put_sum(to, question, json_get_text(named, series_subject_kind(question)), &sum);
 	history_sum_deinit(&sum);
 }
 
@@ -46,12 +46,12 @@ const json_t *history_copy_choose(const json_t *reports, const char *node, json_
 {
 	const json_t *newest = NULL;
 	for (size_t i = 0; i < json_array_size(reports); i++) {
-		const json_t *copy = json_object_get(reply_field(json_array_get(reports, i), "data.copies"), node);
-		if (reply_number(copy, "ns") > reply_number(newest, "ns")) newest = copy;
+		const json_t *copy = json_object_get(json_get_field(json_array_get(reports, i), "data.copies"), node);
+		if (json_get_number(copy, "ns") > json_get_number(newest, "ns")) newest = copy;
 	}
 	if (newest)
 		(void)json_array_append_new(copied,
-			json_pack("{s:s,s:o}", "node", node, "until", reply_time_new(reply_number(newest, "ns"))));
+			json_pack("{s:s,s:o}", "node", node, "until", json_time_new(json_get_number(newest, "ns"))));
 	return newest;
 }
 
@@ -65,8 +65,8 @@ static void series_put_copy(
 	struct history_sum sum;
 	if (!copy || !history_sum_init(&sum, question)) return;
 
-	const bool is_valid =
-		base64_decode(&bytes, reply_slice(copy, "figures")) && recording_decode(&recording, buf_slice(&bytes));
+	const bool is_valid = base64_decode(&bytes, json_get_slice(copy, "figures")) &&
+			      recording_decode(&recording, buf_slice(&bytes));
 	if (is_valid) history_sum_add_recording(&sum, recording, (1U << HISTORY_FIGURES) - 1);
 	series_put_sum(to, question, node, &sum);
 
@@ -77,8 +77,8 @@ static void series_put_copy(
 
 static bool series_concerns_node(const json_t *question, const char *node)
 {
-	return !json_object_get(question, "node") || reply_is(question, "node", "*") ||
-	       reply_is(question, "node", node);
+	return !json_object_get(question, "node") || json_field_is(question, "node", "*") ||
+	       json_field_is(question, "node", node);
 }
 
 /* Returns their number. */
@@ -88,9 +88,9 @@ static size_t series_put_missing(struct buf *to, const json_t *question, const j
 	json_begin_array(to, "missing");
 	for (size_t i = 0; i < answer_count + json_array_size(silent); i++) {
 		const json_t *node = json_array_get(nodes, i);
-		const char *name =
-			node ? reply_text(node, "node") : json_string_value(json_array_get(silent, i - answer_count));
-		if (reply_field(node, "data") || !series_concerns_node(question, name)) continue;
+		const char *name = node ? json_get_text(node, "node")
+					: json_string_value(json_array_get(silent, i - answer_count));
+		if (json_get_field(node, "data") || !series_concerns_node(question, name)) continue;
 		json_put_str(to, NULL, name);
 		count++;
 	}
@@ -101,19 +101,20 @@ static size_t series_put_missing(struct buf *to, const json_t *question, const j
 static void series_answer(struct api_request *r, const json_t *question, const json_t *nodes, const json_t *silent)
 {
 	struct buf fields = { 0 };
-	uint64_t step_ns = reply_count(question, "step_ns"), omitted = 0;
+	uint64_t step_ns = json_get_count(question, "step_ns"), omitted = 0;
 	bool is_of_nodes = json_object_get(question, "node") != NULL;
 	json_put_bool(&fields, "enabled", nodes != NULL);
-	json_put_u64(&fields, "start_ms", reply_count(question, "first_step") * step_ns / MILLIS(1));
+	json_put_u64(&fields, "start_ms", json_get_count(question, "first_step") * step_ns / MILLIS(1));
 	json_put_u64(&fields, "step_ms", step_ns / MILLIS(1));
-	json_put_u64(&fields, "count", reply_count(question, "count"));
+	json_put_u64(&fields, "count", json_get_count(question, "count"));
 	size_t node_count = series_put_missing(&fields, question, nodes, silent);
 	json_begin_array(&fields, "series");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
-		if (!reply_field(node, "data") || !series_concerns_node(question, reply_text(node, "node"))) continue;
+		if (!json_get_field(node, "data") || !series_concerns_node(question, json_get_text(node, "node")))
+			continue;
 		node_count++;
-		omitted += reply_count(node, "data.omitted");
+		omitted += json_get_count(node, "data.omitted");
 		if (is_of_nodes) series_put(&fields, question, nodes, i, i + 1);
 	}
 	if (nodes && !is_of_nodes) series_put(&fields, question, nodes, 0, json_array_size(nodes));
@@ -138,7 +139,7 @@ static void series_answer(struct api_request *r, const json_t *question, const j
 static void series_refuse_unknown(struct api_request *r, const char *name)
 {
 	json_t *body = json_loadb((const char *)r->body.p, r->body.n, 0, NULL);
-	api_refuse(r, reply_slice(body, "flow").n ? JS_FLOW_NOT_FOUND : JS_STATION_NOT_FOUND, name);
+	api_refuse(r, json_get_slice(body, "flow").n ? JS_FLOW_NOT_FOUND : JS_STATION_NOT_FOUND, name);
 	json_decref(body);
 }
 
@@ -147,13 +148,13 @@ static void series_gathered(struct api_request *r, json_t *nodes, json_t *missin
 	const json_t *own = NULL, *question = NULL;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
-		if (reply_is(node, "node", r->api->server_name)) own = node;
-		if (!question) question = reply_field(node, "data.question");
+		if (json_field_is(node, "node", r->api->server_name)) own = node;
+		if (!question) question = json_get_field(node, "data.question");
 	}
-	const char *why = own ? reply_text(own, "error.description") : "the history is being loaded";
-	if (reply_number(own, "error.code") == 403)
+	const char *why = own ? json_get_text(own, "error.description") : "the history is being loaded";
+	if (json_get_number(own, "error.code") == 403)
 		api_refuse(r, JS_STATION_DENIED, why);
-	else if (reply_number(own, "error.code") == 404)
+	else if (json_get_number(own, "error.code") == 404)
 		series_refuse_unknown(r, why);
 	else if (question)
 		series_answer(r, question, nodes, missing);
@@ -198,11 +199,11 @@ static const char *series_choose_steps(json_t *question, const struct api *a, st
 	uint64_t last_tick = u64_min((until_ns - 1) / interval_ns, (now_ns - interval_ns / 4) / interval_ns - 1);
 	uint64_t step_ns = interval_ns * level->step_ticks, end = last_tick / level->step_ticks + 1;
 	uint64_t count = u64_min(end - u64_min(end, since_ns / step_ns), level->step_count);
-	reply_set(question, "level", json_integer(level - history_levels));
-	reply_set(question, "step_ns", json_integer((json_int_t)step_ns));
-	reply_set(question, "first_step", json_integer((json_int_t)(end - count)));
-	reply_set(question, "last_tick", json_integer((json_int_t)last_tick));
-	reply_set(question, "count", json_integer((json_int_t)count));
+	json_field_set(question, "level", json_integer(level - history_levels));
+	json_field_set(question, "step_ns", json_integer((json_int_t)step_ns));
+	json_field_set(question, "first_step", json_integer((json_int_t)(end - count)));
+	json_field_set(question, "last_tick", json_integer((json_int_t)last_tick));
+	json_field_set(question, "count", json_integer((json_int_t)count));
 	return NULL;
 }
 
@@ -218,17 +219,17 @@ static bool series_parse(struct api_request *r, json_t *question)
 	for (size_t i = 0; i < TEXTS; i++) params[i] = (struct js_param) { names[i], JS_TEXT, &texts[i] };
 	if (!api_body(r, params, TEXTS, &body)) return false;
 	for (size_t i = 0; i < SINCE; i++) {
-		if (texts[i].n) reply_set(question, names[i], json_text_new(texts[i]));
+		if (texts[i].n) json_field_set(question, names[i], json_text_new(texts[i]));
 		subject_count += texts[i].n && i != GROUP;
 	}
-	reply_set(question, "kind",
+	json_field_set(question, "kind",
 		json_integer(texts[NODE].n    ? HISTORY_NODE
 			     : texts[FLOW].n  ? HISTORY_FLOW
 			     : texts[GROUP].n ? HISTORY_GROUP
 					      : HISTORY_STREAM));
-	reply_set(question, "account", json_text_new(r->account->name));
+	json_field_set(question, "account", json_text_new(r->account->name));
 	if (auth_session_name(r->session).n)
-		reply_set(question, "user", json_text_new(auth_session_principal(r->session)));
+		json_field_set(question, "user", json_text_new(auth_session_principal(r->session)));
 	report_question_set_remote(question, r->session);
 	const char *problem = series_choose_steps(question, r->api, texts[SINCE], texts[UNTIL]);
 	if (subject_count > 1) problem = "give only one of station, stream, flow and node";

@@ -39,9 +39,9 @@ static const struct figure_row {
 
 bool history_sum_init(struct history_sum *sum, const json_t *range)
 {
-	*sum = (struct history_sum) { .level = reply_count(range, "level"),
-		.first_step = reply_count(range, "first_step"),
-		.last_tick = reply_count(range, "last_tick") };
+	*sum = (struct history_sum) { .level = json_get_count(range, "level"),
+		.first_step = json_get_count(range, "first_step"),
+		.last_tick = json_get_count(range, "last_tick") };
 	if (sum->level >= HISTORY_LEVELS) return false;
 	uint64_t end = sum->last_tick / history_levels[sum->level].step_ticks + 1;
 	sum->count = end - u64_min(end, sum->first_step);
@@ -112,7 +112,7 @@ void history_sum_put(struct buf *report, const struct history_sum *sum)
 void history_sum_merge(struct history_sum *sum, const json_t *report)
 {
 	const json_t *rows = json_object_get(report, "cells");
-	sum->figures |= (unsigned)reply_count(report, "figures");
+	sum->figures |= (unsigned)json_get_count(report, "figures");
 	for (size_t n = 0; n < json_array_size(rows); n++) {
 		const json_t *row = json_array_get(rows, n);
 		uint64_t at = (uint64_t)json_integer_value(json_array_get(row, COLUMN_INDEX));

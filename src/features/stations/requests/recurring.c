@@ -40,9 +40,9 @@ static void recurring_call_answer(struct stream_req *q)
 		api_refuse_err(r, q->result);
 		return;
 	}
-	json_put_text(&b, "name", reply_slice(c->definition, "name"));
-	json_put_text(&b, "change", reply_slice(c->outcome, "change"));
-	if (reply_field(c->outcome, "due")) json_put_text(&b, "due", reply_slice(c->outcome, "due"));
+	json_put_text(&b, "name", json_get_slice(c->definition, "name"));
+	json_put_text(&b, "change", json_get_slice(c->outcome, "change"));
+	if (json_get_field(c->outcome, "due")) json_put_text(&b, "due", json_get_slice(c->outcome, "due"));
 	api_answer(r, &b);
 }
 
@@ -57,7 +57,7 @@ static void recurring_call_try(struct io_timer *timer)
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->stream_req = (struct stream_req) { .done = recurring_call_answer };
-	const enum err e = c->found ? recurring_find(s, reply_slice(c->definition, "name"), &r->seq)
+	const enum err e = c->found ? recurring_find(s, json_get_slice(c->definition, "name"), &r->seq)
 				    : recurring_set(s, c->definition, buf_slice(&r->sender), &r->stream_req, c->outcome,
 					      &r->error);
 	if (e == ERR_AGAIN && io_now_ns(c->io) < c->deadline_ns)

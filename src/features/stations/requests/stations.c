@@ -114,8 +114,8 @@ static enum station_request request_of_row(const struct api_row *row)
  * gets them only if its user has asked. */
 static const char *batches_refusal(const struct api_request *r, json_t *body)
 {
-	json_t *config = reply_field(body, reply_field(body, "changes") ? "changes" : "config");
-	const bool has_batches = reply_flag(config, "allow_atomic") || reply_flag(config, "allow_batched");
+	json_t *config = json_get_field(body, json_get_field(body, "changes") ? "changes" : "config");
+	const bool has_batches = json_get_flag(config, "allow_atomic") || json_get_flag(config, "allow_batched");
 	return has_batches ? log_format_level_refusal(r->api->upgrade->log, PUBLISHING_FORMAT_LEVEL) : NULL;
 }
 
@@ -160,7 +160,7 @@ void api_station_request(struct api_request *r)
 		api_refuse(r, JS_FORMAT_LEVEL, refusal);
 		return;
 	}
-	long long timeout_ns = reply_number(body, "timeout");
+	long long timeout_ns = json_get_number(body, "timeout");
 	struct station_run *run = NEW(struct station_run);
 	run->extension.free = run_free;
 	run->request = r;

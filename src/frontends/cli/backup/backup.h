@@ -139,7 +139,7 @@ struct stream_job {
 	unsigned failure_count;
 	bool is_given_up;
 };
-static inline const char *stream_job_name(const struct stream_job *j) { return reply_text(j->info, "config.name"); }
+static inline const char *stream_job_name(const struct stream_job *j) { return json_get_text(j->info, "config.name"); }
 
 /* save_cut.c. Failures set t->failure. */
 must_check bool stream_cut(struct transfer *t, struct stream_job *j); /* sets j->snapshot: the server fixes the state */

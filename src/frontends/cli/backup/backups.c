@@ -8,10 +8,10 @@ static void backup_summary_show(json_t *summary)
 {
 	size_t missing = json_array_size(json_object_get(summary, "missing"));
 	size_t omitted = json_array_size(json_object_get(summary, "omitted"));
-	output_line("%6lld  %-19.19sZ  %7lld  %12lld  %10s%s%s", reply_number(summary, "number"),
-		reply_text(summary, "started"), reply_number(summary, "streams"), reply_number(summary, "messages"),
-		size_text_of((uint64_t)reply_number(summary, "bytes")).text, missing ? "  lacks streams" : "",
-		omitted ? "  lacks users or definitions" : "");
+	output_line("%6lld  %-19.19sZ  %7lld  %12lld  %10s%s%s", json_get_number(summary, "number"),
+		json_get_text(summary, "started"), json_get_number(summary, "streams"),
+		json_get_number(summary, "messages"), size_text_of((uint64_t)json_get_number(summary, "bytes")).text,
+		missing ? "  lacks streams" : "", omitted ? "  lacks users or definitions" : "");
 }
 
 int cli_backups_ls(struct nats_conn *conn, const struct options *o)
@@ -52,7 +52,7 @@ static size_t manifest_verify(struct location *l, json_t *manifest, const struct
 	while (progress.stream_number < progress.stream_count) {
 		json_t *stream = json_array_get(streams, progress.stream_number++);
 		if (saved_stream_verify(l, stream, &progress)) continue;
-		cli_warn(o, "stream %s: %s", reply_text(stream, "name"), buf_str(&l->why));
+		cli_warn(o, "stream %s: %s", json_get_text(stream, "name"), buf_str(&l->why));
 		failed++;
 	}
 	return failed;
@@ -63,7 +63,7 @@ int cli_backups_verify(struct nats_conn *conn, const struct options *o)
 	struct location l;
 	json_t *manifest = location_open(&l, o, false) ? manifest_choose(&l, o) : NULL;
 	json_t *summary = manifest ? manifest_summary(manifest) : NULL;
-	long long number = reply_number(manifest, "number");
+	long long number = json_get_number(manifest, "number");
 	int code = EXIT_DONE;
 	(void)conn;
 	if (!manifest)
@@ -76,8 +76,8 @@ int cli_backups_verify(struct nats_conn *conn, const struct options *o)
 		(void)output_json(summary);
 	else
 		output_line("backup %lld is intact: %lld streams, %lld messages, %s", number,
-			reply_number(summary, "streams"), reply_number(summary, "messages"),
-			size_text_of((uint64_t)reply_number(summary, "bytes")).text);
+			json_get_number(summary, "streams"), json_get_number(summary, "messages"),
+			size_text_of((uint64_t)json_get_number(summary, "bytes")).text);
 	json_decref(summary);
 	json_decref(manifest);
 	location_close(&l);
@@ -92,18 +92,18 @@ int cli_backups_status(struct nats_conn *conn, const struct options *o)
 	if (has_none) return cli_fail(o, "this account has no backup yet: `thebes backup DIR` makes one");
 	if (!record) return EXIT_FAILED;
 	json_t *fields = json_object_get(record, "fields");
-	int64_t age_ns = reply_now_ns(NULL) - reply_time_ns(record, "changed");
+	int64_t age_ns = reply_now_ns(NULL) - json_get_time_ns(record, "changed");
 	struct buf age = { 0 };
 	value_print_duration(&age, age_ns > 0 ? (uint64_t)age_ns / NS_PER_S * NS_PER_S : 0);
-	reply_set(fields, "verified", json_string(reply_text(record, "changed")));
-	reply_set(fields, "user", json_string(reply_text(record, "changed_by")));
+	json_field_set(fields, "verified", json_string(json_get_text(record, "changed")));
+	json_field_set(fields, "user", json_string(json_get_text(record, "changed_by")));
 	if (o->json)
 		(void)output_json(fields);
 	else
 		output_line("backup %lld in %s was verified %s ago: %lld streams, %lld messages, %s",
-			reply_number(fields, "number"), reply_text(fields, "location"), buf_str(&age),
-			reply_number(fields, "streams"), reply_number(fields, "messages"),
-			size_text_of((uint64_t)reply_number(fields, "bytes")).text);
+			json_get_number(fields, "number"), json_get_text(fields, "location"), buf_str(&age),
+			json_get_number(fields, "streams"), json_get_number(fields, "messages"),
+			size_text_of((uint64_t)json_get_number(fields, "bytes")).text);
 	buf_deinit(&age);
 	json_decref(record);
 	return EXIT_DONE;

@@ -103,7 +103,7 @@ json_t *manifest_load(struct location *l, uint64_t number)
 	json_t *manifest = is_read ? backup_manifest_decode(buf_slice(&file), number, l->key, &problem) : NULL;
 	l->problem = problem;
 	if (problem.text) (void)location_fail_file(l, MANIFEST_FOLDER, name.text, "cannot be used", problem.text);
-	if (manifest) reply_set(manifest, "number", json_integer((json_int_t)number));
+	if (manifest) json_field_set(manifest, "number", json_integer((json_int_t)number));
 	buf_deinit(&file);
 	return manifest;
 }
@@ -141,7 +141,7 @@ static bool manifest_is_next(struct location *l, uint64_t number)
 
 bool manifest_store(struct location *l, json_t *manifest)
 {
-	uint64_t number = (uint64_t)reply_number(manifest, "number");
+	uint64_t number = (uint64_t)json_get_number(manifest, "number");
 	struct buf file = { 0 };
 	backup_manifest_encode(&file, manifest, l->key);
 	bool is_stored = file.n <= BACKUP_FILE_BYTES_MAX
@@ -160,23 +160,23 @@ bool manifest_store(struct location *l, json_t *manifest)
 static json_int_t files_bytes(json_t *files)
 {
 	json_int_t bytes = 0;
-	for (size_t i = 0; i < json_array_size(files); i++) bytes += reply_number(json_array_get(files, i), "bytes");
+	for (size_t i = 0; i < json_array_size(files); i++) bytes += json_get_number(json_array_get(files, i), "bytes");
 	return bytes;
 }
 
 json_t *manifest_summary(json_t *manifest)
 {
 	json_t *streams = json_object_get(manifest, "streams");
-	json_int_t bytes = reply_number(manifest, "definitions.bytes");
+	json_int_t bytes = json_get_number(manifest, "definitions.bytes");
 	uint64_t messages = 0;
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *stream = json_array_get(streams, i);
-		messages += (uint64_t)reply_number(stream, "state.messages");
+		messages += (uint64_t)json_get_number(stream, "state.messages");
 		bytes += files_bytes(json_object_get(stream, "index")) +
 			 files_bytes(json_object_get(stream, "messages"));
 	}
-	return json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:O,s:O*,s:O*}", "number", reply_number(manifest, "number"),
-		"started", reply_text(manifest, "started"), "account", reply_text(manifest, "account"), "streams",
+	return json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:O,s:O*,s:O*}", "number", json_get_number(manifest, "number"),
+		"started", json_get_text(manifest, "started"), "account", json_get_text(manifest, "account"), "streams",
 		(json_int_t)json_array_size(streams), "messages", (json_int_t)messages, "bytes", bytes, "missing",
 		json_object_get(manifest, "missing"), "omitted", json_object_get(manifest, "omitted"), "encrypted",
 		json_object_get(manifest, "encrypted"));
@@ -205,7 +205,7 @@ json_t *data_store(struct location *l, struct slice content)
 	}
 	json_t *file = backup_file_encode(&bytes, content, l->key);
 	bool is_stored =
-		location_put(l, DATA_FOLDER, data_name_of(l, reply_text(file, "name")).text, buf_slice(&bytes));
+		location_put(l, DATA_FOLDER, data_name_of(l, json_get_text(file, "name")).text, buf_slice(&bytes));
 	buf_deinit(&bytes);
 	if (is_stored) return file;
 	json_decref(file);
@@ -232,7 +232,7 @@ json_t *definitions_load(struct location *l, json_t *manifest)
 	json_t *root = data_load(l, file, &content) ? backup_definitions_decode(buf_slice(&content), &problem) : NULL;
 	if (problem)
 		(void)location_fail_file(
-			l, DATA_FOLDER, data_name_of(l, reply_text(file, "name")).text, "is damaged", problem);
+			l, DATA_FOLDER, data_name_of(l, json_get_text(file, "name")).text, "is damaged", problem);
 	buf_deinit(&content);
 	return root;
 }
@@ -293,13 +293,13 @@ bool saved_stream_verify(struct location *l, json_t *stream, struct progress *p)
 static void files_strike(json_t *unused, json_t *files)
 {
 	for (size_t i = 0; i < json_array_size(files); i++)
-		(void)json_object_del(unused, reply_text(json_array_get(files, i), "name"));
+		(void)json_object_del(unused, json_get_text(json_array_get(files, i), "name"));
 }
 
 static void manifest_strike_files(json_t *unused, json_t *manifest)
 {
 	json_t *streams = json_object_get(manifest, "streams");
-	(void)json_object_del(unused, reply_text(manifest, "definitions.name"));
+	(void)json_object_del(unused, json_get_text(manifest, "definitions.name"));
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		files_strike(unused, json_object_get(json_array_get(streams, i), "index"));
 		files_strike(unused, json_object_get(json_array_get(streams, i), "messages"));
@@ -309,10 +309,10 @@ static void manifest_strike_files(json_t *unused, json_t *manifest)
 /* Returns true if the stream was created again: it has other messages under the old one's sequences. */
 static bool stream_is_replaced(json_t *old, json_t *now)
 {
-	return reply_number(now, "state.messages") > 0 &&
-	       reply_number(now, "state.first_seq") <= reply_number(old, "state.last_seq") &&
-	       reply_time_ns(now, "state.first_ts") > reply_time_ns(old, "state.last_ts") &&
-	       !reply_is(now, "created", reply_text(old, "created"));
+	return json_get_number(now, "state.messages") > 0 &&
+	       json_get_number(now, "state.first_seq") <= json_get_number(old, "state.last_seq") &&
+	       json_get_time_ns(now, "state.first_ts") > json_get_time_ns(old, "state.last_ts") &&
+	       !json_field_is(now, "created", json_get_text(old, "created"));
 }
 
 /* Returns true if the newest backup has a stream of the old one, with its sequences, or the old one has no messages. A
@@ -323,9 +323,9 @@ static bool manifest_is_continued(json_t *old, json_t *newest_streams)
 	bool has_messages = false;
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *stream = json_array_get(streams, i);
-		json_t *now = json_object_get(newest_streams, reply_text(stream, "name"));
-		if (reply_number(stream, "state.messages") == 0) continue;
-		if (reply_number(now, "state.last_seq") >= reply_number(stream, "state.last_seq") &&
+		json_t *now = json_object_get(newest_streams, json_get_text(stream, "name"));
+		if (json_get_number(stream, "state.messages") == 0) continue;
+		if (json_get_number(now, "state.last_seq") >= json_get_number(stream, "state.last_seq") &&
 			!stream_is_replaced(stream, now))
 			return true;
 		has_messages = true;
@@ -357,7 +357,7 @@ json_t *manifest_streams_by_name(json_t *manifest)
 	json_t *streams = json_object_get(manifest, "streams"), *by_name = json_object();
 	for (size_t i = 0; i < json_array_size(streams); i++)
 		(void)json_object_set(
-			by_name, reply_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
+			by_name, json_get_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
 	return by_name;
 }
 
@@ -370,7 +370,7 @@ bool backups_prune(struct location *l, json_t *newest, uint64_t *removed_count)
 	json_t *unused = data_list(l), *numbers = unused ? manifest_numbers_own(l) : NULL;
 	json_t *unnamed = json_copy(unused), *newest_streams = manifest_streams_by_name(newest);
 	uint64_t complete_count = 0; /* of the newer backups */
-	bool is_good = numbers && (numbers_last(numbers) == (uint64_t)reply_number(newest, "number") ||
+	bool is_good = numbers && (numbers_last(numbers) == (uint64_t)json_get_number(newest, "number") ||
 					  location_fail(l, "the list of %s does not end with this backup", l->text));
 	for (size_t i = json_array_size(numbers); is_good && i-- > 0;) {
 		const bool is_old = o->keep && complete_count >= o->keep;
@@ -394,7 +394,7 @@ bool backups_prune(struct location *l, json_t *newest, uint64_t *removed_count)
 	}
 	for (void *at = json_object_iter(unused); is_good && at; at = json_object_iter_next(unused, at)) {
 		const char *name = json_object_iter_key(at);
-		if (!reply_flag(json_object_get(unnamed, name), "is_recent"))
+		if (!json_get_flag(json_object_get(unnamed, name), "is_recent"))
 			is_good = location_remove(l, DATA_FOLDER, data_name_of(l, name).text);
 	}
 	json_decref(unused);

@@ -23,8 +23,8 @@ struct size_text size_text_of(uint64_t bytes)
 
 void progress_begin(struct progress *p, json_t *stream)
 {
-	p->stream = reply_text(stream, "name");
-	p->total = (uint64_t)reply_number(stream, "state.messages");
+	p->stream = json_get_text(stream, "name");
+	p->total = (uint64_t)json_get_number(stream, "state.messages");
 	p->done = 0;
 	p->is_live = !p->options->json && isatty(STDERR_FILENO);
 	if (!p->shown_ns) p->shown_ns = clock_ns();

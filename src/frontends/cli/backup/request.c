@@ -87,17 +87,17 @@ json_t *transfer_list(struct transfer *t, json_t *body, const char *subject, con
 	json_t *items = json_array(), *seen = json_object(), *page = NULL;
 	for (size_t offset = 0;;) {
 		json_decref(page);
-		reply_set(body, "offset", json_integer((json_int_t)offset));
+		json_field_set(body, "offset", json_integer((json_int_t)offset));
 		page = transfer_request(t, json_incref(body), "%s", subject);
 		json_t *list = json_object_get(page, key);
 		size_t count = json_array_size(list);
 		for (size_t i = 0; i < count; i++) {
 			json_t *item = json_array_get(list, i);
-			const char *name = json_is_string(item) ? json_string_value(item) : reply_text(item, "name");
+			const char *name = json_is_string(item) ? json_string_value(item) : json_get_text(item, "name");
 			if (!json_object_get(seen, name)) (void)json_array_append(items, item);
-			reply_set(seen, name, json_true());
+			json_field_set(seen, name, json_true());
 		}
-		if (count == 0 || offset + count >= (size_t)reply_number(page, "total")) break;
+		if (count == 0 || offset + count >= (size_t)json_get_number(page, "total")) break;
 		offset += count - size_min(count / 2, PAGE_OVERLAP);
 	}
 	if (!page) json_decref(items);

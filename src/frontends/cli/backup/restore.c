@@ -67,9 +67,9 @@ static void run_choose_stations(struct restore_run *r)
 	struct buf label = { 0 };
 	for (size_t i = 0; i < json_array_size(streams); i++, buf_clear(&label)) {
 		json_t *stream = json_array_get(streams, i);
-		if (!stream_print_label(&label, reply_text(stream, "name"), o)) continue;
+		if (!stream_print_label(&label, json_get_text(stream, "name"), o)) continue;
 		if (!json_object_get(r->stations, buf_str(&label)))
-			reply_set(r->stations, buf_str(&label), json_array());
+			json_field_set(r->stations, buf_str(&label), json_array());
 		(void)json_array_append(json_object_get(r->stations, buf_str(&label)), stream);
 		r->transfer.progress.stream_count++;
 	}
@@ -101,7 +101,7 @@ static void run_restore_schemas(struct restore_run *r)
 	json_t *schemas = json_object_get(r->definitions, "schemas");
 	for (size_t i = 0; run_goes_on(r) && i < json_array_size(schemas); i++) {
 		json_t *schema = json_array_get(schemas, i);
-		const char *name = reply_text(schema, "name");
+		const char *name = json_get_text(schema, "name");
 		if (run_needs(r, "thebes.schema", name))
 			run_note(r, schema_restore(&r->transfer, schema), "schema", name);
 	}
@@ -109,7 +109,7 @@ static void run_restore_schemas(struct restore_run *r)
 
 static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outcome outcome)
 {
-	const char *kind = reply_text(object, "kind"), *name = reply_text(object, "name");
+	const char *kind = json_get_text(object, "kind"), *name = json_get_text(object, "name");
 	const char *why = json_object_get(object, "sealed_secrets") ? "this server's backup_key does not open them"
 								    : "the server had no backup_key";
 	char *fields = json_dumps(json_object_get(object, "fields"), JSON_COMPACT);
@@ -127,9 +127,9 @@ static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outc
 /* The name of a quota's object is a digest. */
 static const char *saved_object_label(json_t *object)
 {
-	if (!reply_is(object, "kind", "quota")) return reply_text(object, "name");
-	if (reply_field(object, "fields.user")) return reply_text(object, "fields.user");
-	return reply_field(object, "fields.account") ? reply_text(object, "fields.account") : "(whole account)";
+	if (!json_field_is(object, "kind", "quota")) return json_get_text(object, "name");
+	if (json_get_field(object, "fields.user")) return json_get_text(object, "fields.user");
+	return json_get_field(object, "fields.account") ? json_get_text(object, "fields.account") : "(whole account)";
 }
 
 static void run_restore_objects(struct restore_run *r)
@@ -138,16 +138,16 @@ static void run_restore_objects(struct restore_run *r)
 	for (size_t i = 0; run_goes_on(r) && i < json_array_size(objects); i++) {
 		json_t *object = json_array_get(objects, i);
 		bool lacks_secrets = false;
-		bool is_needed =
-			reply_is(object, "kind", "tier") && run_needs(r, "thebes.tier", reply_text(object, "name"));
+		bool is_needed = json_field_is(object, "kind", "tier") &&
+				 run_needs(r, "thebes.tier", json_get_text(object, "name"));
 		if (*r->transfer.options->station && !is_needed) continue;
 		enum outcome outcome =
 			object_restore(&r->transfer, object, json_object_get(r->manifest, "streams"), &lacks_secrets);
-		bool is_part = reply_is(object, "kind", "function_source") && outcome != OUTCOME_FAILED;
+		bool is_part = json_field_is(object, "kind", "function_source") && outcome != OUTCOME_FAILED;
 		if (outcome != OUTCOME_NEEDS_SECRETS && !is_part)
-			run_note(r, outcome, reply_text(object, "kind"), saved_object_label(object));
+			run_note(r, outcome, json_get_text(object, "kind"), saved_object_label(object));
 		if (lacks_secrets && outcome != OUTCOME_FAILED) run_ask_for_secrets(r, object, outcome);
-		r->flow_count += outcome == OUTCOME_RESTORED && reply_is(object, "kind", "flow");
+		r->flow_count += outcome == OUTCOME_RESTORED && json_field_is(object, "kind", "flow");
 	}
 }
 
@@ -157,7 +157,7 @@ static void run_restore_users(struct restore_run *r)
 	json_t *users = json_object_get(r->definitions, "users");
 	for (size_t i = 0; run_goes_on(r) && i < json_array_size(users); i++) {
 		json_t *user = json_array_get(users, i);
-		run_note(r, user_restore(&r->transfer, user), "user", reply_text(user, "name"));
+		run_note(r, user_restore(&r->transfer, user), "user", json_get_text(user, "name"));
 	}
 }
 
@@ -168,18 +168,18 @@ static json_int_t run_count_nodes(struct restore_run *r)
 {
 	json_t *info = transfer_request(&r->transfer, NULL, "THEBES.CLUSTER.INFO");
 	if (!info) return transfer_has_failed_with(&r->transfer, JS_CLUSTER_REQUIRED);
-	json_int_t count = (json_int_t)json_array_size(reply_field(info, "cluster.members"));
+	json_int_t count = (json_int_t)json_array_size(json_get_field(info, "cluster.members"));
 	json_decref(info);
 	return count;
 }
 
 static json_int_t streams_set_replicas(json_t *streams, const struct options *o, json_int_t node_count)
 {
-	json_int_t replicas = reply_number(json_array_get(streams, 0), "config.num_replicas");
+	json_int_t replicas = json_get_number(json_array_get(streams, 0), "config.num_replicas");
 	if (node_count && replicas > node_count) replicas = node_count;
 	if (option_is_given(o, OPTION_replicas)) replicas = (json_int_t)u64_min(o->replicas, INT32_MAX);
 	for (size_t i = 0; i < json_array_size(streams); i++)
-		reply_set(
+		json_field_set(
 			json_object_get(json_array_get(streams, i), "config"), "num_replicas", json_integer(replicas));
 	return replicas;
 }
@@ -189,7 +189,7 @@ static json_int_t streams_set_replicas(json_t *streams, const struct options *o,
 /* Returns the saved stream that a mirror or source of the backup reads, or NULL. */
 static json_t *origin_find(json_t *by_name, json_t *source)
 {
-	return reply_field(source, "external") ? NULL : json_object_get(by_name, reply_text(source, "name"));
+	return json_get_field(source, "external") ? NULL : json_object_get(by_name, json_get_text(source, "name"));
 }
 
 static json_t *run_streams_by_name(const struct restore_run *r)
@@ -197,7 +197,7 @@ static json_t *run_streams_by_name(const struct restore_run *r)
 	json_t *streams = json_object_get(r->manifest, "streams"), *by_name = json_object();
 	for (size_t i = 0; i < json_array_size(streams); i++)
 		(void)json_object_set(
-			by_name, reply_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
+			by_name, json_get_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
 	return by_name;
 }
 
@@ -207,15 +207,15 @@ static void run_match_origins_to_mirrors(const struct restore_run *r)
 	json_t *by_name = run_streams_by_name(r);
 	for (void *at = json_object_iter(by_name); at; at = json_object_iter_next(by_name, at)) {
 		json_t *copy = json_object_iter_value(at),
-		       *origin = origin_find(by_name, reply_field(copy, "config.mirror"));
-		json_int_t last = reply_number(copy, "state.last_seq");
-		bool is_ahead = origin && !reply_is(origin, "config.retention", "limits") &&
-				!reply_field(origin, "config.mirror") &&
-				!reply_field(copy, "config.mirror.opt_start_seq") &&
-				reply_time_ns(copy, "state.last_ts") > reply_time_ns(origin, "state.last_ts") &&
-				last > reply_number(origin, "state.last_seq");
-		if (is_ahead && last > reply_number(origin, "mirrored_seq"))
-			reply_set(origin, "mirrored_seq", json_integer(last));
+		       *origin = origin_find(by_name, json_get_field(copy, "config.mirror"));
+		json_int_t last = json_get_number(copy, "state.last_seq");
+		bool is_ahead = origin && !json_field_is(origin, "config.retention", "limits") &&
+				!json_get_field(origin, "config.mirror") &&
+				!json_get_field(copy, "config.mirror.opt_start_seq") &&
+				json_get_time_ns(copy, "state.last_ts") > json_get_time_ns(origin, "state.last_ts") &&
+				last > json_get_number(origin, "state.last_seq");
+		if (is_ahead && last > json_get_number(origin, "mirrored_seq"))
+			json_field_set(origin, "mirrored_seq", json_integer(last));
 	}
 	json_decref(by_name);
 }
@@ -223,9 +223,9 @@ static void run_match_origins_to_mirrors(const struct restore_run *r)
 static void run_warn_of_missing_copy(struct restore_run *r, json_t *copy, json_t *origin)
 {
 	struct buf label = { 0 };
-	const char *name = reply_text(copy, "name");
-	bool waits = origin && !reply_is(origin, "config.retention", "limits") &&
-		     stream_print_label(&label, reply_text(origin, "name"), r->transfer.options);
+	const char *name = json_get_text(copy, "name");
+	bool waits = origin && !json_field_is(origin, "config.retention", "limits") &&
+		     stream_print_label(&label, json_get_text(origin, "name"), r->transfer.options);
 	json_t *info = waits ? transfer_request(&r->transfer, NULL, "STREAM.INFO.%s", name) : NULL;
 	if (waits && !info && r->transfer.failure.code == API_STREAM_NOT_FOUND)
 		cli_warn(r->transfer.options,
@@ -241,8 +241,8 @@ static void run_warn_of_missing_copies(struct restore_run *r)
 {
 	json_t *by_name = run_streams_by_name(r);
 	for (void *at = json_object_iter(by_name); run_goes_on(r) && at; at = json_object_iter_next(by_name, at)) {
-		json_t *copy = json_object_iter_value(at), *sources = reply_field(copy, "config.sources");
-		run_warn_of_missing_copy(r, copy, origin_find(by_name, reply_field(copy, "config.mirror")));
+		json_t *copy = json_object_iter_value(at), *sources = json_get_field(copy, "config.sources");
+		run_warn_of_missing_copy(r, copy, origin_find(by_name, json_get_field(copy, "config.mirror")));
 		for (size_t i = 0; i < json_array_size(sources); i++)
 			run_warn_of_missing_copy(r, copy, origin_find(by_name, json_array_get(sources, i)));
 	}
@@ -267,14 +267,14 @@ static void run_restore_stations(struct restore_run *r)
 
 static bool stream_has_its_replicas(json_t *info)
 {
-	json_t *replicas = reply_field(info, "cluster.replicas");
+	json_t *replicas = json_get_field(info, "cluster.replicas");
 	long long current = 1;
 	for (size_t i = 0; i < json_array_size(replicas); i++) {
 		json_t *replica = json_array_get(replicas, i);
-		current +=
-			reply_flag(replica, "current") || reply_flag(replica, "offline"); /* that one may take long */
+		current += json_get_flag(replica, "current") ||
+			   json_get_flag(replica, "offline"); /* that one may take long */
 	}
-	return current >= reply_number(info, "config.num_replicas");
+	return current >= json_get_number(info, "config.num_replicas");
 }
 
 /* A stream is filled on one node, and copied to the others afterwards. */
@@ -282,7 +282,7 @@ static void run_wait_for_replicas(struct restore_run *r)
 {
 	uint64_t until_ns = clock_ns() + REPLICAS_WAIT_NS;
 	for (size_t i = 0; run_goes_on(r) && i < json_array_size(r->replicated);) {
-		const char *name = reply_text(json_array_get(r->replicated, i), "name");
+		const char *name = json_get_text(json_array_get(r->replicated, i), "name");
 		json_t *info = transfer_request(&r->transfer, NULL, "STREAM.INFO.%s", name);
 		bool is_copied = info && stream_has_its_replicas(info);
 		if (!is_copied && (!info || clock_ns() > until_ns)) {
@@ -308,7 +308,7 @@ static int run_report(struct restore_run *r)
 		(void)output_json(r->result);
 	else
 		output_line("backup %lld of %s: %zu restored, %zu there already, %zu failed",
-			reply_number(r->manifest, "number"), reply_text(r->manifest, "started"),
+			json_get_number(r->manifest, "number"), json_get_text(r->manifest, "started"),
 			run_count(r, OUTCOME_RESTORED), run_count(r, OUTCOME_PRESENT), failed);
 	if (r->flow_count && !o->json) output_line("the flows are paused: `thebes flow resume NAME` starts one");
 	if (!run_goes_on(r)) return cli_fail(o, "%s: run the command again to continue", r->transfer.conn->why);
@@ -323,12 +323,12 @@ static int run_restore(struct restore_run *r)
 	struct location *l = &r->transfer.location;
 	if (!transfer_open(&r->transfer, false) || !(r->manifest = manifest_choose(l, o)))
 		return cli_fail(o, "%s", buf_str(&l->why));
-	reply_set(r->result, "number", json_integer(reply_number(r->manifest, "number")));
-	reply_set(r->result, "started", json_string(reply_text(r->manifest, "started")));
+	json_field_set(r->result, "number", json_integer(json_get_number(r->manifest, "number")));
+	json_field_set(r->result, "started", json_string(json_get_text(r->manifest, "started")));
 	run_choose_stations(r);
 	if (*o->station && json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) == 0)
-		return cli_fail(
-			o, "backup %lld has no station or stream %s", reply_number(r->manifest, "number"), o->station);
+		return cli_fail(o, "backup %lld has no station or stream %s", json_get_number(r->manifest, "number"),
+			o->station);
 	r->definitions = definitions_load(l, r->manifest);
 	if (!r->definitions && !*o->station)
 		return cli_fail(
@@ -359,7 +359,7 @@ int cli_restore(struct nats_conn *conn, const struct options *o)
 		.stations = json_object(),
 		.replicated = json_array(),
 		.result = json_object() };
-	for (size_t i = 0; i < COUNT_OF(outcome_keys); i++) reply_set(r.result, outcome_keys[i], json_array());
+	for (size_t i = 0; i < COUNT_OF(outcome_keys); i++) json_field_set(r.result, outcome_keys[i], json_array());
 	int code = run_restore(&r);
 	location_close(&r.transfer.location);
 	json_t *owned[] = { r.manifest, r.definitions, r.stations, r.replicated, r.result };

@@ -28,7 +28,7 @@ static enum outcome schema_compare(struct transfer *t, const char *token, json_t
 		json_t *info =
 			transfer_request(t, json_pack("{s:I}", "version", (json_int_t)i + 1), "SCHEMA.INFO.%s", token);
 		if (!info) return OUTCOME_FAILED;
-		bool is_equal = reply_is(info, "content", reply_text(json_array_get(versions, i), "content"));
+		bool is_equal = json_field_is(info, "content", json_get_text(json_array_get(versions, i), "content"));
 		json_decref(info);
 		if (!is_equal) return outcome_differs(t);
 	}
@@ -40,20 +40,20 @@ static enum outcome schema_complete(struct transfer *t, const char *token, json_
 {
 	json_t *versions = json_object_get(schema, "versions");
 	size_t count = json_array_size(versions),
-	       had = size_min((size_t)reply_number(present, "latest_version"), count);
-	long long active = reply_number(schema, "active_version");
+	       had = size_min((size_t)json_get_number(present, "latest_version"), count);
+	long long active = json_get_number(schema, "active_version");
 	enum outcome outcome = schema_compare(t, token, versions, had);
 	for (size_t i = had; outcome != OUTCOME_FAILED && i < count; i++) {
 		json_t *version = json_array_get(versions, i);
-		json_t *body = json_pack("{s:s,s:s,s:s,s:b}", "schema_type", reply_text(schema, "schema_type"),
-			"content", reply_text(version, "content"), "message", reply_text(version, "message"),
+		json_t *body = json_pack("{s:s,s:s,s:s,s:b}", "schema_type", json_get_text(schema, "schema_type"),
+			"content", json_get_text(version, "content"), "message", json_get_text(version, "message"),
 			"skip_compatibility", true);
 		outcome = schema_change(t, "ADD", token, body) ? OUTCOME_RESTORED : OUTCOME_FAILED;
 	}
-	long long active_now = present ? reply_number(present, "active_version") : 1;
+	long long active_now = present ? json_get_number(present, "active_version") : 1;
 	if (outcome == OUTCOME_FAILED || active == active_now) return outcome;
-	if (outcome == OUTCOME_PRESENT || reply_number(present, "stream_count") > 0 || active_now > 1) {
-		const char *name = reply_text(schema, "name");
+	if (outcome == OUTCOME_PRESENT || json_get_number(present, "stream_count") > 0 || active_now > 1) {
+		const char *name = json_get_text(schema, "name");
 		cli_warn(t->options,
 			"schema %s keeps its active version %lld; `thebes schema activate %s %lld` activates the saved "
 			"one",
@@ -67,7 +67,7 @@ static enum outcome schema_complete(struct transfer *t, const char *token, json_
 enum outcome schema_restore(struct transfer *t, json_t *schema)
 {
 	struct buf token = { 0 };
-	station_name_internal(&token, slice_of_str(reply_text(schema, "name")), 0);
+	station_name_internal(&token, slice_of_str(json_get_text(schema, "name")), 0);
 	json_t *present = transfer_request(t, NULL, "SCHEMA.INFO.%s", buf_str(&token));
 	enum outcome outcome = present || transfer_has_failed_with(t, JS_SCHEMA_NOT_FOUND)
 				       ? schema_complete(t, buf_str(&token), schema, present)
@@ -105,7 +105,7 @@ static bool object_send(struct transfer *t, json_t *object, json_t *fields, json
 	json_t *body = json_pack("{s:O,s:i,s:O*,s:s*}", "fields", fields, "expected_revision", 0, "sealed_secrets",
 		sealed_secrets, "restored_owner", *owner ? owner : NULL);
 	json_t *answer = transfer_request(
-		t, body, "THEBES.OBJECT.PUT.%s.%s", reply_text(object, "kind"), reply_text(object, "name"));
+		t, body, "THEBES.OBJECT.PUT.%s.%s", json_get_text(object, "kind"), json_get_text(object, "name"));
 	bool is_created = answer != NULL;
 	json_decref(answer);
 	return is_created;
@@ -114,14 +114,14 @@ static bool object_send(struct transfer *t, json_t *object, json_t *fields, json
 /* A server before 0.3 refuses the request for its owner. */
 static bool object_create(struct transfer *t, json_t *object, json_t *fields, json_t *sealed_secrets)
 {
-	const char *owner = reply_text(object, "changed_by"), *principal = reply_text(object, "principal");
+	const char *owner = json_get_text(object, "changed_by"), *principal = json_get_text(object, "principal");
 	if (object_send(t, object, fields, sealed_secrets, *principal ? principal : owner)) return true;
 	if (!*owner || !transfer_has_failed_with(t, JS_OBJECT_INVALID) ||
 		!strstr(t->failure.text, "only fields and an optional expected_revision") ||
 		!object_send(t, object, fields, sealed_secrets, ""))
 		return false;
 	cli_warn(t->options, "%s %s now runs as you, not as %s: this server's version cannot restore its user",
-		reply_text(object, "kind"), reply_text(object, "name"), owner);
+		json_get_text(object, "kind"), json_get_text(object, "name"), owner);
 	return true;
 }
 
@@ -143,11 +143,11 @@ static uint64_t flow_first_revision(json_t *flow, json_t *streams)
 {
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *stream = json_array_get(streams, i);
-		const struct slice name = slice_of_str(reply_text(stream, "name"));
-		const struct slice description = slice_of_str(reply_text(stream, "config.description"));
+		const struct slice name = slice_of_str(json_get_text(stream, "name"));
+		const struct slice description = slice_of_str(json_get_text(stream, "config.description"));
 		uint64_t revision;
 		if (stream_name_is_of_inbox(name) &&
-			slice_eq_str(slice_from(name, strlen(INBOX_NAME_PREFIX)), reply_text(flow, "name")) &&
+			slice_eq_str(slice_from(name, strlen(INBOX_NAME_PREFIX)), json_get_text(flow, "name")) &&
 			slice_has_prefix(description, SLICE(INBOX_DESCRIPTION)) &&
 			slice_to_u64(slice_from(description, strlen(INBOX_DESCRIPTION)), &revision) == OK)
 			return revision;
@@ -159,7 +159,7 @@ static uint64_t flow_first_revision(json_t *flow, json_t *streams)
  * version 0.2 cannot keep those names. */
 static bool flow_create_with_old_names(struct transfer *t, json_t *flow, json_t *fields, uint64_t first_revision)
 {
-	reply_set(fields, FLOW_NAMING_KEY, json_pack("{s:I}", "old_seed", (json_int_t)first_revision));
+	json_field_set(fields, FLOW_NAMING_KEY, json_pack("{s:I}", "old_seed", (json_int_t)first_revision));
 	bool is_created = object_create(t, flow, fields, NULL);
 	(void)json_object_del(fields, FLOW_NAMING_KEY);
 	return is_created ||
@@ -170,12 +170,12 @@ static bool flow_create_with_old_names(struct transfer *t, json_t *flow, json_t 
 enum outcome object_restore(struct transfer *t, json_t *object, json_t *streams, bool *lacks_secrets)
 {
 	json_t *present = transfer_request(
-		t, NULL, "THEBES.OBJECT.GET.%s.%s", reply_text(object, "kind"), reply_text(object, "name"));
+		t, NULL, "THEBES.OBJECT.GET.%s.%s", json_get_text(object, "kind"), json_get_text(object, "name"));
 	json_t *fields = json_object_get(object, "fields"), *present_fields = json_object_get(present, "fields");
-	const bool is_flow = reply_is(object, "kind", FLOW_KIND);
+	const bool is_flow = json_field_is(object, "kind", FLOW_KIND);
 	if (is_flow) {
-		reply_set(fields, "paused", json_true());
-		if (present_fields) reply_set(present_fields, "paused", json_true());
+		json_field_set(fields, "paused", json_true());
+		if (present_fields) json_field_set(present_fields, "paused", json_true());
 	}
 	if (!present && !transfer_has_failed_with(t, JS_OBJECT_NOT_FOUND)) return OUTCOME_FAILED;
 	if (!present) {
@@ -191,9 +191,9 @@ enum outcome object_restore(struct transfer *t, json_t *object, json_t *streams,
 	bool is_equal = json_equal(fields, present_fields);
 	json_decref(present);
 	if (is_equal) return OUTCOME_PRESENT;
-	if (!reply_is(object, "kind", "tier")) return outcome_differs(t);
+	if (!json_field_is(object, "kind", "tier")) return outcome_differs(t);
 	/* That is how a restore is given another bucket. */
 	cli_warn(t->options, "tier %s differs from the saved one and stays as it is: the restored stations use it",
-		reply_text(object, "name"));
+		json_get_text(object, "name"));
 	return OUTCOME_PRESENT;
 }

@@ -12,14 +12,14 @@
 /* The store's messages cannot be read, and are compacted. So only its description shows from which backup it comes. */
 void mqtt_store_describe(json_t *saved)
 {
-	reply_set(json_object_get(saved, "config"), "description",
-		json_sprintf(RESTORED_WORDS "the store of %s at sequence %lld", reply_text(saved, "created"),
-			reply_number(saved, "state.last_seq")));
+	json_field_set(json_object_get(saved, "config"), "description",
+		json_sprintf(RESTORED_WORDS "the store of %s at sequence %lld", json_get_text(saved, "created"),
+			json_get_number(saved, "state.last_seq")));
 }
 
 bool mqtt_store_is_copy_of(json_t *info, json_t *saved)
 {
-	return reply_is(info, "config.description", reply_text(saved, "config.description"));
+	return json_field_is(info, "config.description", json_get_text(saved, "config.description"));
 }
 
 /* Returns false with t->failure set if the store has anything that its devices do not make again. Otherwise its leader
@@ -31,17 +31,18 @@ static bool mqtt_store_is_expendable(struct transfer *t, json_t *info)
 			"THEBES.MQTT.PRUNE." MQTT_STORE_NAME);
 	if (!away) return false;
 
-	const bool is_restored = slice_has_prefix(reply_slice(info, "config.description"), SLICE(RESTORED_WORDS));
-	const bool may_remove = !is_restored && reply_number(away, "sessions") == 0;
+	const bool is_restored = slice_has_prefix(json_get_slice(info, "config.description"), SLICE(RESTORED_WORDS));
+	const bool may_remove = !is_restored && json_get_number(away, "sessions") == 0;
 	json_t *all = transfer_request(t, json_pack("{s:i,s:b}", "limit", 1, "prepare_removal", may_remove),
 		"THEBES.MQTT.LIST." MQTT_STORE_NAME);
-	const bool is_expendable = reply_flag(all, "expendable");
+	const bool is_expendable = json_get_flag(all, "expendable");
 	if (all && !is_expendable)
 		(void)transfer_fail(t,
 			"the server has another one, with sessions: %lld, queued messages: %lld, retained messages: "
 			"%lld. "
 			"It stays as it is; --replace-mqtt discards it",
-			reply_number(all, "total"), reply_number(all, "queued"), reply_number(all, "retained"));
+			json_get_number(all, "total"), json_get_number(all, "queued"),
+			json_get_number(all, "retained"));
 	json_decref(all);
 	json_decref(away);
 	return is_expendable;

@@ -64,18 +64,18 @@ static void sending_take_answer(struct sending *s, const struct wire_op *op)
 	struct restored_partition *p = &s->partitions[index];
 	json_t *answer = op->payload.n ? js_json_load_reply(op->payload) : NULL;
 	if (rest.p[rest.n - 1] == 'c' && s->awaited) s->awaited--;
-	if (reply_field(answer, "error") && !s->has_reason) {
-		api_failure_of(&s->transfer->failure, reply_field(answer, "error"));
+	if (json_get_field(answer, "error") && !s->has_reason) {
+		api_failure_of(&s->transfer->failure, json_get_field(answer, "error"));
 		s->has_failed = s->has_reason = true;
 	} else if (op->header.n && header_status(op->header, NULL) == 503 && !p->is_shown && !s->has_failed) {
 		s->has_failed = !transfer_fail(s->transfer, "the server has given up; its log has the reason");
 	}
-	if (!p->is_shown && reply_flag(answer, "thebes_keys_changed"))
+	if (!p->is_shown && json_get_flag(answer, "thebes_keys_changed"))
 		cli_warn(s->transfer->options,
 			"the messages of stream %s get new keys against repeats, because a server of version 0.2 has "
 			"saved them: a connector may store again those that a flow wrote after the backup",
-			reply_text(p->stream, "name"));
-	p->is_shown |= reply_field(answer, "config") != NULL;
+			json_get_text(p->stream, "name"));
+	p->is_shown |= json_get_field(answer, "config") != NULL;
 	json_decref(answer);
 }
 
@@ -168,8 +168,8 @@ static bool stream_delete(struct transfer *t, const char *name)
 /* The server makes the inbox of a flow as soon as the flow exists. */
 static bool stream_is_new_inbox(json_t *info, json_t *saved)
 {
-	return slice_has_prefix(slice_of_str(reply_text(saved, "name")), SLICE("flow~")) &&
-	       reply_number(info, "state.last_seq") == 0 && reply_number(saved, "state.last_seq") > 0;
+	return slice_has_prefix(slice_of_str(json_get_text(saved, "name")), SLICE("flow~")) &&
+	       json_get_number(info, "state.last_seq") == 0 && json_get_number(saved, "state.last_seq") > 0;
 }
 
 /* The saved state names the last message that the stream ever had. If that was deleted, only the backup's files name the
@@ -190,8 +190,8 @@ static bool stream_has_last_saved_message(struct transfer *t, json_t *saved)
 	backup_walk_deinit(&walk);
 	if (e != OK || seq == 0) return false;
 	json_t *got =
-		transfer_request(t, json_pack("{s:I}", "seq", seq), "STREAM.MSG.GET.%s", reply_text(saved, "name"));
-	const bool has_it = got && reply_time_ns(got, "message.time") == time_ns;
+		transfer_request(t, json_pack("{s:I}", "seq", seq), "STREAM.MSG.GET.%s", json_get_text(saved, "name"));
+	const bool has_it = got && json_get_time_ns(got, "message.time") == time_ns;
 	json_decref(got);
 	return has_it;
 }
@@ -200,18 +200,18 @@ static bool stream_has_last_saved_message(struct transfer *t, json_t *saved)
  * same sequences, so without the last saved message only the time of its creation is proof. */
 static bool stream_continues_backup(struct transfer *t, json_t *info, json_t *saved)
 {
-	json_int_t last = reply_number(saved, "state.last_seq");
-	if (reply_number(info, "state.last_seq") < last) return false;
+	json_int_t last = json_get_number(saved, "state.last_seq");
+	if (json_get_number(info, "state.last_seq") < last) return false;
 	if (last == 0) return true;
 	json_t *got =
-		transfer_request(t, json_pack("{s:I}", "seq", last), "STREAM.MSG.GET.%s", reply_text(saved, "name"));
-	int64_t saved_ns = reply_time_ns(saved, "state.last_ts");
+		transfer_request(t, json_pack("{s:I}", "seq", last), "STREAM.MSG.GET.%s", json_get_text(saved, "name"));
+	int64_t saved_ns = json_get_time_ns(saved, "state.last_ts");
 	bool is_same =
-		got ? reply_time_ns(got, "message.time") == saved_ns
-		    : reply_number(saved, "state.messages") == 0 ||
-				reply_is(info, "created", reply_text(saved, "created")) ||
+		got ? json_get_time_ns(got, "message.time") == saved_ns
+		    : json_get_number(saved, "state.messages") == 0 ||
+				json_field_is(info, "created", json_get_text(saved, "created")) ||
 				((json_int_t)state_json_seq_before_last(json_object_get(info, "state"), 0) <= last &&
-					reply_time_ns(info, "state.last_ts") == saved_ns) ||
+					json_get_time_ns(info, "state.last_ts") == saved_ns) ||
 				stream_has_last_saved_message(t, saved);
 	json_decref(got);
 	return is_same;
@@ -219,25 +219,27 @@ static bool stream_continues_backup(struct transfer *t, json_t *info, json_t *sa
 
 static void stream_warn_of_removals(const struct transfer *t, json_t *info, json_t *saved)
 {
-	bool lacks_messages = reply_number(saved, "state.messages") > 0 &&
-			      reply_number(info, "state.first_seq") > reply_number(saved, "state.first_seq");
-	if (lacks_messages || reply_number(info, "state.consumer_count") < reply_number(saved, "state.consumer_count"))
+	bool lacks_messages = json_get_number(saved, "state.messages") > 0 &&
+			      json_get_number(info, "state.first_seq") > json_get_number(saved, "state.first_seq");
+	if (lacks_messages ||
+		json_get_number(info, "state.consumer_count") < json_get_number(saved, "state.consumer_count"))
 		cli_warn(t->options,
 			"stream %s stays as it is, although the backup has more %s: to get them back, remove it and "
 			"run the command again",
-			reply_text(saved, "name"), lacks_messages ? "old messages" : "groups");
+			json_get_text(saved, "name"), lacks_messages ? "old messages" : "groups");
 }
 
 static bool partition_is_of_mqtt(const struct restored_partition *p)
 {
-	return stream_name_is_of_mqtt(reply_slice(p->stream, "name"));
+	return stream_name_is_of_mqtt(json_get_slice(p->stream, "name"));
 }
 
 /* Compaction removes old messages all the time, so these cause no warning. */
 static bool partition_look_up_mqtt(struct transfer *t, struct restored_partition *p, json_t *info)
 {
-	const bool is_saved_one = reply_is(info, "created", reply_text(p->stream, "created")) &&
-				  reply_number(info, "state.last_seq") >= reply_number(p->stream, "state.last_seq");
+	const bool is_saved_one =
+		json_field_is(info, "created", json_get_text(p->stream, "created")) &&
+		json_get_number(info, "state.last_seq") >= json_get_number(p->stream, "state.last_seq");
 	p->is_present = !t->options->replace_mqtt && (is_saved_one || mqtt_store_is_copy_of(info, p->stream));
 	return p->is_present || (mqtt_store_may_replace(t, info, p->stream) && stream_delete(t, MQTT_STORE_NAME));
 }
@@ -267,7 +269,7 @@ static bool stream_lacks_leader(struct transfer *t, const char *name)
 
 static bool partition_look_up(struct transfer *t, struct restored_partition *p)
 {
-	const char *name = reply_text(p->stream, "name");
+	const char *name = json_get_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
 	if (!info && stream_lacks_leader(t, name)) return stream_fail_leaderless(t, name);
 	if (!info) return t->failure.code == API_STREAM_NOT_FOUND;
@@ -296,20 +298,20 @@ static bool sending_begin(struct sending *s, size_t index)
 	json_t *body = json_pack("{s:O,s:O,s:b,s:O*,s:O*}", "config", json_object_get(p->stream, "config"), "state",
 		json_object_get(p->stream, "state"), "thebes_resume_flows", true, "thebes_created",
 		json_object_get(p->stream, "created"), "thebes_last_seq", json_object_get(p->stream, "mirrored_seq"));
-	if (t->skip_count) reply_set(body, "thebes_skip_sequences", json_integer(t->skip_count));
+	if (t->skip_count) json_field_set(body, "thebes_skip_sequences", json_integer(t->skip_count));
 	json_t *answer = NULL;
 	bool may_begin = true;
 	for (uint64_t until_ns = clock_ns() + NAME_WAIT_NS; may_begin && !p->is_present;) {
 		sending_keep_alive(s);
-		answer = transfer_request(t, json_incref(body), "STREAM.RESTORE.%s", reply_text(p->stream, "name"));
+		answer = transfer_request(t, json_incref(body), "STREAM.RESTORE.%s", json_get_text(p->stream, "name"));
 		if (answer) break;
 		may_begin = transfer_has_failed_with(t, JS_STREAM_NAME_EXISTS_RESTORE) && clock_ns() < until_ns;
 		if (may_begin) cluster_pause(t->conn);
 		may_begin = may_begin && partition_look_up(t, p);
 	}
-	struct slice subject = slice_of_str(reply_text(answer, "deliver_subject"));
+	struct slice subject = slice_of_str(json_get_text(answer, "deliver_subject"));
 	if (answer && !subject_is_literal(subject)) may_begin = transfer_fail(t, "the server's answer is invalid");
-	if (answer && t->skip_count && !reply_flag(answer, "thebes_skips"))
+	if (answer && t->skip_count && !json_get_flag(answer, "thebes_skips"))
 		may_begin = transfer_fail(t, "the server is too old for --skip-sequences");
 	if (may_begin) buf_append_slice(&p->subject, subject);
 	json_decref(answer);
@@ -330,7 +332,7 @@ static void sending_take_back(struct sending *s)
 	const struct api_failure failure = s->transfer->failure;
 	for (size_t i = 0; i < s->count; i++)
 		if (s->partitions[i].is_shown)
-			(void)stream_delete(s->transfer, reply_text(s->partitions[i].stream, "name"));
+			(void)stream_delete(s->transfer, json_get_text(s->partitions[i].stream, "name"));
 	s->transfer->failure = failure;
 }
 

@@ -42,7 +42,7 @@ static void run_choose_rounds(struct transfer *t)
 {
 	struct api_failure failure = { 0 };
 	json_t *info = api_try(t->conn, t->options, json_pack("{s:b}", "format_level", true), &failure, "INFO");
-	if (!info || reply_count(info, "thebes_format_level") >= CIPHER_ROUNDS_FORMAT_LEVEL)
+	if (!info || json_get_count(info, "thebes_format_level") >= CIPHER_ROUNDS_FORMAT_LEVEL)
 		backup_key_stretch(t->location.key);
 	json_decref(info);
 }
@@ -59,12 +59,12 @@ static bool run_open(struct backup_run *r)
 	if (l->problem.is_of_key)
 		return transfer_fail(&r->transfer, "%s; a new key needs a new location", buf_str(&l->why));
 	if (!is_listed) return run_fail_location(r);
-	r->bases = manifest_streams_by_name(!o->full && reply_number(before, "number") == last ? before : NULL);
-	buf_append_str(&r->account, reply_text(before, "account"));
+	r->bases = manifest_streams_by_name(!o->full && json_get_number(before, "number") == last ? before : NULL);
+	buf_append_str(&r->account, json_get_text(before, "account"));
 	r->manifest = json_pack("{s:I,s:o,s:s,s:s,s:[],s:[],s:[]}", "number", last + 1, "started",
-		reply_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
+		json_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
 		"missing", "omitted");
-	if (l->key) reply_set(r->manifest, "encrypted", json_true());
+	if (l->key) json_field_set(r->manifest, "encrypted", json_true());
 	if (l->key && !before) run_choose_rounds(&r->transfer);
 	json_decref(before);
 	r->present = o->quick ? data_list(l) : NULL;
@@ -77,7 +77,7 @@ static bool run_read_definitions(struct backup_run *r)
 {
 	struct transfer *t = &r->transfer;
 	r->definitions = definitions_read(t, r->manifest);
-	const char *account = reply_text(r->manifest, "account");
+	const char *account = json_get_text(r->manifest, "account");
 	if (!r->definitions) return false;
 	if (!r->account.n || slice_eq_str(buf_slice(&r->account), account)) return true;
 	return transfer_fail(t,
@@ -92,8 +92,8 @@ static bool run_save_definitions(struct backup_run *r)
 	json_t *file = data_store(&t->location, slice_of_str(text));
 	free(text);
 	if (!file) return run_fail_location(r);
-	reply_set(r->manifest, "definitions", file);
-	t->written_bytes += (uint64_t)reply_number(file, "bytes");
+	json_field_set(r->manifest, "definitions", file);
+	t->written_bytes += (uint64_t)json_get_number(file, "bytes");
 	json_t *read = definitions_load(&t->location, r->manifest);
 	bool is_good = read || run_fail_location(r);
 	json_decref(read);
@@ -105,18 +105,18 @@ static bool run_save_definitions(struct backup_run *r)
 /* An inbox cannot be restored without its flow. */
 static bool run_lacks_flow_of(const struct backup_run *r, const json_t *info)
 {
-	const struct slice name = reply_slice(info, "config.name");
+	const struct slice name = json_get_slice(info, "config.name");
 	const json_t *objects = json_object_get(r->definitions, "objects");
-	if (!stream_is_inbox(name, reply_slice(info, "config.description"))) return false;
+	if (!stream_is_inbox(name, json_get_slice(info, "config.description"))) return false;
 	for (size_t i = 0; i < json_array_size(objects); i++)
-		if (reply_is(json_array_get(objects, i), "kind", "flow")) return false;
+		if (json_field_is(json_array_get(objects, i), "kind", "flow")) return false;
 	return json_array_size(json_object_get(r->manifest, "omitted")) > 0;
 }
 
 static bool run_save_streams(struct backup_run *r)
 {
 	struct transfer *t = &r->transfer;
-	if (reply_flag(r->manifest, "is_system")) return true; /* it has none */
+	if (json_get_flag(r->manifest, "is_system")) return true; /* it has none */
 	json_t *names = transfer_list(t, json_object(), "STREAM.NAMES", "streams", NULL), *infos = json_array();
 	bool is_good = names != NULL;
 	for (size_t i = 0; is_good && i < json_array_size(names); i++) {
@@ -161,10 +161,10 @@ static json_t *run_summary(const struct backup_run *r)
 	const struct location *l = &r->transfer.location;
 	char *path = l->bucket ? NULL : realpath(l->text, NULL);
 	json_t *summary = manifest_summary(r->manifest), *location = json_string(path ? path : l->text);
-	reply_set(summary, "location", location ? location : json_string("?"));
-	reply_set(summary, "written_bytes", json_integer((json_int_t)r->transfer.written_bytes));
+	json_field_set(summary, "location", location ? location : json_string("?"));
+	json_field_set(summary, "written_bytes", json_integer((json_int_t)r->transfer.written_bytes));
 	for (void *at = json_object_iter(r->definitions); at; at = json_object_iter_next(r->definitions, at))
-		reply_set(summary, json_object_iter_key(at),
+		json_field_set(summary, json_object_iter_key(at),
 			json_integer((json_int_t)json_array_size(json_object_iter_value(at))));
 	free(path);
 	return summary;
@@ -180,26 +180,27 @@ static int run_finish(struct backup_run *r)
 	for (size_t i = 0; i < json_array_size(omitted); i++)
 		cli_warn(o, "the backup has no %s: they need a management user who logs in with a password",
 			json_string_value(json_array_get(omitted, i)));
-	if (reply_flag(r->manifest, "lacks_secrets"))
+	if (json_get_flag(r->manifest, "lacks_secrets"))
 		cli_warn(o, "the backup has no secrets of connectors, tiers and alerts: set backup_key in the server's "
 			    "configuration");
 	if (t->is_store_encrypted && !t->location.key)
 		cli_warn(o, "the store is encrypted, but this backup is not: use --key-file, with a new location");
-	if (missing_count + json_array_size(omitted) == 0 && *reply_text(r->manifest, "account"))
+	if (missing_count + json_array_size(omitted) == 0 && *json_get_text(r->manifest, "account"))
 		run_record(r, summary);
 	if (missing_count == 0 && !backups_prune(&t->location, r->manifest, &removed_count))
 		cli_warn(o, "old backups stay: %s", buf_str(&t->location.why));
-	reply_set(summary, "removed_backups", json_integer((json_int_t)removed_count));
+	json_field_set(summary, "removed_backups", json_integer((json_int_t)removed_count));
 	if (o->json)
 		(void)output_json(summary);
 	else
 		output_line("backup %lld in %s is %s: %lld streams, %lld messages, %lld schemas, %lld users, %lld "
 			    "objects; %s, of which %s are new%s",
-			reply_number(summary, "number"), t->location.text, missing_count ? "incomplete" : "verified",
-			reply_number(summary, "streams"), reply_number(summary, "messages"),
-			reply_number(summary, "schemas"), reply_number(summary, "users"),
-			reply_number(summary, "objects"), size_text_of((uint64_t)reply_number(summary, "bytes")).text,
-			size_text_of(u64_min(t->written_bytes, (uint64_t)reply_number(summary, "bytes"))).text,
+			json_get_number(summary, "number"), t->location.text, missing_count ? "incomplete" : "verified",
+			json_get_number(summary, "streams"), json_get_number(summary, "messages"),
+			json_get_number(summary, "schemas"), json_get_number(summary, "users"),
+			json_get_number(summary, "objects"),
+			size_text_of((uint64_t)json_get_number(summary, "bytes")).text,
+			size_text_of(u64_min(t->written_bytes, (uint64_t)json_get_number(summary, "bytes"))).text,
 			t->location.key ? "; encrypted" : "");
 	if (removed_count && !o->json)
 		output_line("removed %llu earlier backup%s", (unsigned long long)removed_count,

@@ -15,7 +15,7 @@ static bool control_add(struct transfer *t, const char *subject)
 {
 	if (!*subject) return true;
 	if (!subject_is_literal(slice_of_str(subject))) return transfer_fail(t, "the server's answer is invalid");
-	reply_set(t->controls, subject, json_true());
+	json_field_set(t->controls, subject, json_true());
 	return true;
 }
 
@@ -27,7 +27,7 @@ static void control_release(struct transfer *t, const char *subject)
 void stream_job_release(struct transfer *t, struct stream_job *j)
 {
 	control_release(t, buf_str(&j->hold));
-	control_release(t, reply_text(j->snapshot, BACKUP_CONTROL_KEY));
+	control_release(t, json_get_text(j->snapshot, BACKUP_CONTROL_KEY));
 	(void)nats_conn_write(t->conn); /* the next wait reports a failure */
 	buf_clear(&j->hold);
 	json_decref(j->snapshot);
@@ -43,19 +43,19 @@ bool stream_cut(struct transfer *t, struct stream_job *j)
 		(json_int_t)u64_min(SAVE_CHUNK_BYTES, (uint64_t)t->conn->info.max_payload), "thebes_saved_through",
 		(json_int_t)u64_min(stream_saved_through(j->base), INT64_MAX), "thebes_deferred", true);
 	j->snapshot = api_try(t->conn, t->options, body, &t->failure, "STREAM.SNAPSHOT.%s", stream_job_name(j));
-	if (reply_flag(j->snapshot, "thebes_store_encrypted")) t->is_store_encrypted = true;
-	return j->snapshot && control_add(t, reply_text(j->snapshot, BACKUP_CONTROL_KEY));
+	if (json_get_flag(j->snapshot, "thebes_store_encrypted")) t->is_store_encrypted = true;
+	return j->snapshot && control_add(t, json_get_text(j->snapshot, BACKUP_CONTROL_KEY));
 }
 
 /* ---- holds ---- */
 
 static bool hold_begin(struct transfer *t, struct stream_job *j)
 {
-	if (!reply_flag(j->info, "has_tasks")) return true;
+	if (!json_get_flag(j->info, "has_tasks")) return true;
 	json_t *answer = api_try(t->conn, t->options, json_pack("{s:b}", "thebes_hold", true), &t->failure,
 		"STREAM.SNAPSHOT.%s", stream_job_name(j));
-	bool is_held = answer && control_add(t, reply_text(answer, BACKUP_CONTROL_KEY));
-	if (is_held) buf_append_str(&j->hold, reply_text(answer, BACKUP_CONTROL_KEY));
+	bool is_held = answer && control_add(t, json_get_text(answer, BACKUP_CONTROL_KEY));
+	if (is_held) buf_append_str(&j->hold, json_get_text(answer, BACKUP_CONTROL_KEY));
 	json_decref(answer);
 	return is_held;
 }
@@ -67,7 +67,7 @@ static bool hold_request(struct transfer *t, struct stream_job *j, const char *v
 	struct options patient = *t->options;
 	patient.timeout_ns += SETTLE_WAIT_NS;
 	json_t *answer = api_try(t->conn, &patient, NULL, &t->failure, "%s.%s", buf_str(&j->hold), verb);
-	bool is_intact = reply_flag(answer, "is_intact");
+	bool is_intact = json_get_flag(answer, "is_intact");
 	if (answer && !is_intact) {
 		(void)transfer_fail(t, "its leader has changed");
 		t->failure.code = API_UNAVAILABLE;
@@ -91,7 +91,7 @@ static bool hold_release(struct transfer *t, struct stream_job *j)
 /* A server before 0.3 begins to send at once. It takes a hold for a snapshot without a subject. */
 static bool server_cannot_defer(const struct transfer *t, const struct stream_job *j)
 {
-	return j->snapshot ? !*reply_text(j->snapshot, BACKUP_CONTROL_KEY)
+	return j->snapshot ? !*json_get_text(j->snapshot, BACKUP_CONTROL_KEY)
 			   : transfer_has_failed_with(t, JS_SNAPSHOT_DELIVER_SUBJECT);
 }
 

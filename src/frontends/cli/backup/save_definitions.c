@@ -50,14 +50,14 @@ static bool objects_read(const struct reading *r, const char *kind)
 	if (is_denied && strcmp(kind, "account") != 0) reading_omit(r, "objects");
 	/* A version without objects does not know the request. */
 	if (!objects) return is_denied || reading_finds_none(r) || transfer_has_failed_with(t, JS_BAD_REQUEST);
-	reply_set(r->manifest, "account", json_string(reply_text(page, "account")));
-	if (reply_flag(page, "store_encrypted")) t->is_store_encrypted = true;
-	if (reply_flag(page, "has_users")) t->has_users = true;
-	if (strcmp(kind, "account") == 0) reply_set(r->manifest, "is_system", json_true());
+	json_field_set(r->manifest, "account", json_string(json_get_text(page, "account")));
+	if (json_get_flag(page, "store_encrypted")) t->is_store_encrypted = true;
+	if (json_get_flag(page, "has_users")) t->has_users = true;
+	if (strcmp(kind, "account") == 0) json_field_set(r->manifest, "is_system", json_true());
 	for (size_t i = 0; i < json_array_size(objects); i++) {
 		json_t *object = json_array_get(objects, i);
 		if (json_array_size(json_object_get(object, "secrets")) && !json_object_get(object, "sealed_secrets"))
-			reply_set(r->manifest, "lacks_secrets", json_true());
+			json_field_set(r->manifest, "lacks_secrets", json_true());
 		reading_add(r, "objects", object);
 	}
 	json_decref(objects);
@@ -75,11 +75,12 @@ static bool user_open_hash(json_t *user, const struct hash_keys *keys)
 {
 	struct buf sealed = { 0 };
 	uint8_t hash[128];
-	bool is_open = base64_decode(&sealed, slice_of_str(reply_text(user, "sealed_hash"))) &&
+	bool is_open = base64_decode(&sealed, slice_of_str(json_get_text(user, "sealed_hash"))) &&
 		       sealed.n > crypto_box_SEALBYTES && sealed.n - crypto_box_SEALBYTES <= sizeof hash &&
 		       crypto_box_seal_open(hash, sealed.p, sealed.n, keys->public_key, keys->secret_key) == 0;
 	if (is_open)
-		reply_set(user, "password_hash", json_stringn((const char *)hash, sealed.n - crypto_box_SEALBYTES));
+		json_field_set(
+			user, "password_hash", json_stringn((const char *)hash, sealed.n - crypto_box_SEALBYTES));
 	(void)json_object_del(user, "sealed_hash");
 	buf_deinit(&sealed);
 	return is_open;
@@ -101,7 +102,7 @@ static bool users_read(const struct reading *r, const char *account)
 	if (is_denied && (t->conn->info.auth_required || t->has_users)) reading_omit(r, "users");
 	for (size_t i = 0; is_good && i < json_array_size(users); i++) {
 		json_t *user = json_array_get(users, i);
-		if (account) reply_set(user, "account", json_string(account));
+		if (account) json_field_set(user, "account", json_string(account));
 		is_good = user_open_hash(user, &keys) || transfer_fail(t, "the server's version cannot save users");
 		reading_add(r, "users", user);
 	}
@@ -113,10 +114,11 @@ static bool users_read(const struct reading *r, const char *account)
 static bool users_read_all(const struct reading *r)
 {
 	json_t *objects = json_object_get(r->definitions, "objects");
-	if (!reply_flag(r->manifest, "is_system")) return users_read(r, NULL);
+	if (!json_get_flag(r->manifest, "is_system")) return users_read(r, NULL);
 	for (size_t i = 0; i < json_array_size(objects); i++) {
 		json_t *object = json_array_get(objects, i);
-		if (reply_is(object, "kind", "account") && !users_read(r, reply_text(object, "name"))) return false;
+		if (json_field_is(object, "kind", "account") && !users_read(r, json_get_text(object, "name")))
+			return false;
 	}
 	return true;
 }
@@ -127,20 +129,20 @@ static bool schema_save(const struct reading *r, json_t *listed)
 {
 	struct buf token = { 0 };
 	json_t *versions = json_array();
-	long long count = reply_number(listed, "latest_version");
-	station_name_internal(&token, slice_of_str(reply_text(listed, "name")), 0);
+	long long count = json_get_number(listed, "latest_version");
+	station_name_internal(&token, slice_of_str(json_get_text(listed, "name")), 0);
 	for (json_int_t number = 1; number <= count; number++) {
 		json_t *info = transfer_request(
 			r->transfer, json_pack("{s:I}", "version", number), "SCHEMA.INFO.%s", buf_str(&token));
 		if (!info) break;
-		(void)json_array_append_new(versions, json_pack("{s:s,s:O*}", "content", reply_text(info, "content"),
+		(void)json_array_append_new(versions, json_pack("{s:s,s:O*}", "content", json_get_text(info, "content"),
 							      "message", json_object_get(info, "message")));
 		json_decref(info);
 	}
 	bool is_whole = (long long)json_array_size(versions) == count;
-	json_t *schema = json_pack("{s:s,s:s,s:I,s:o}", "name", reply_text(listed, "name"), "schema_type",
-		reply_text(listed, "schema_type"), "active_version", reply_number(listed, "active_version"), "versions",
-		versions);
+	json_t *schema = json_pack("{s:s,s:s,s:I,s:o}", "name", json_get_text(listed, "name"), "schema_type",
+		json_get_text(listed, "schema_type"), "active_version", json_get_number(listed, "active_version"),
+		"versions", versions);
 	if (is_whole) reading_add(r, "schemas", schema);
 	json_decref(schema);
 	buf_deinit(&token);
@@ -164,7 +166,7 @@ json_t *definitions_read(struct transfer *t, json_t *manifest)
 	const struct reading r = { t, manifest, json_pack("{s:[],s:[],s:[]}", "schemas", "users", "objects") };
 	bool is_good = true;
 	for (size_t i = 0; is_good && i < COUNT_OF(object_kinds); i++) is_good = objects_read(&r, object_kinds[i]);
-	if (is_good && users_read_all(&r) && (reply_flag(manifest, "is_system") || schemas_read(&r)))
+	if (is_good && users_read_all(&r) && (json_get_flag(manifest, "is_system") || schemas_read(&r)))
 		return r.definitions;
 	json_decref(r.definitions);
 	return NULL;

@@ -49,12 +49,12 @@ static bool group_verify_quickly(const struct group_run *g, const struct stream_
 	bool is_good = true;
 	(void)json_array_extend(files, json_object_get(j->saved, "index"));
 	for (size_t i = 0; i < json_array_size(base_files); i++)
-		reply_set(old, reply_text(json_array_get(base_files, i), "name"), json_true());
+		json_field_set(old, json_get_text(json_array_get(base_files, i), "name"), json_true());
 	for (size_t i = 0; is_good && i < json_array_size(files); i++) {
 		json_t *file = json_array_get(files, i);
-		const char *name = reply_text(file, "name");
-		is_good = (json_object_get(old, name) && reply_number(json_object_get(g->present, name), "bytes") ==
-								 reply_number(file, "bytes")) ||
+		const char *name = json_get_text(file, "name");
+		is_good = (json_object_get(old, name) && json_get_number(json_object_get(g->present, name), "bytes") ==
+								 json_get_number(file, "bytes")) ||
 			  data_load(&g->transfer->location, file, &content);
 	}
 	buf_deinit(&content);
@@ -130,7 +130,7 @@ static bool job_prepare_retry(struct transfer *t, struct stream_job *j)
 	const struct api_failure first = t->failure;
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", stream_job_name(j)); /* waits for a leader */
 	if (!info) return false;
-	const char *trouble = reply_text(info, "tier.trouble");
+	const char *trouble = json_get_text(info, "tier.trouble");
 	(void)transfer_fail(
 		t, "its leader does not send it%s%s (%s)", *trouble ? "; its tier fails at " : "", trouble, first.text);
 	json_decref(info);
@@ -165,7 +165,7 @@ static void group_add_to_manifest(const struct group_run *g, const struct stream
 			stream_job_name(j), (unsigned long long)j->erased_count);
 	if (!o->json)
 		output_line("saved %s: %lld messages, %s written", stream_job_name(j),
-			reply_number(j->saved, "state.messages"), size_text_of(j->written_bytes).text);
+			json_get_number(j->saved, "state.messages"), size_text_of(j->written_bytes).text);
 	(void)json_array_append(json_object_get(g->manifest, "streams"), j->saved);
 }
 
@@ -177,7 +177,7 @@ bool group_save(struct transfer *t, json_t *infos, json_t *bases, json_t *presen
 		struct stream_job *j = &g.jobs[i];
 		j->info = json_array_get(infos, i);
 		json_t *base = json_object_get(bases, stream_job_name(j));
-		if (reply_is(base, "created", reply_text(j->info, "created"))) j->base = json_incref(base);
+		if (json_field_is(base, "created", json_get_text(j->info, "created"))) j->base = json_incref(base);
 	}
 	bool is_connected = group_run_attempts(&g);
 	for (struct stream_job *j = g.jobs; j < g.jobs + g.count; j++) {

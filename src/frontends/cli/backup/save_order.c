@@ -49,7 +49,7 @@ static void ordering_join(struct ordering *o, size_t a, size_t b)
 
 static void ordering_mark_tasks(const struct ordering *o, size_t i)
 {
-	reply_set(json_array_get(o->infos, i), "has_tasks", json_true());
+	json_field_set(json_array_get(o->infos, i), "has_tasks", json_true());
 }
 
 /* An expression in braces may give any text. */
@@ -71,13 +71,13 @@ static void place_print_pattern(struct buf *pattern, const char *place)
 static bool ordering_matches(const struct ordering *o, size_t i, const char *pattern)
 {
 	return fnmatch(pattern, buf_str(&o->stations[i]), FNM_CASEFOLD) == 0 ||
-	       fnmatch(pattern, reply_text(ordering_config(o, i), "name"), 0) == 0;
+	       fnmatch(pattern, json_get_text(ordering_config(o, i), "name"), 0) == 0;
 }
 
 static void ordering_follow_flow(struct ordering *o, json_t *flow)
 {
-	json_t *from = reply_field(flow, "fields.from");
-	const char *const targets[] = { reply_text(flow, "fields.to"), reply_text(flow, "fields.else") };
+	json_t *from = json_get_field(flow, "fields.from");
+	const char *const targets[] = { json_get_text(flow, "fields.to"), json_get_text(flow, "fields.else") };
 	bool *is_source = mem_zalloc(o->count + 1);
 	struct buf pattern = { 0 };
 	unsigned rank = 0;
@@ -85,11 +85,11 @@ static void ordering_follow_flow(struct ordering *o, json_t *flow)
 	for (size_t k = 0; k <= json_array_size(from); k++) {
 		const char *source = json_string_value(json_array_get(from, k));
 		place_print_pattern(&pattern, source ? source : "flow~");
-		if (!source) buf_append_str(&pattern, reply_text(flow, "name"));
+		if (!source) buf_append_str(&pattern, json_get_text(flow, "name"));
 		for (size_t i = 0; i < o->count; i++) {
 			if (!ordering_matches(o, i, buf_str(&pattern))) continue;
 			is_source[i] = true;
-			if (!source && reply_field(flow, "fields.select")) ordering_raise(o, i, rank);
+			if (!source && json_get_field(flow, "fields.select")) ordering_raise(o, i, rank);
 			if (o->ranks[i] >= rank) rank = o->ranks[i] + 1;
 		}
 	}
@@ -113,11 +113,11 @@ static void ordering_follow_flow(struct ordering *o, json_t *flow)
 
 static void ordering_follow_origin(struct ordering *o, size_t copy, json_t *origin)
 {
-	for (size_t i = 0; origin && !reply_field(origin, "external") && i < o->count; i++) {
-		if (!reply_is(ordering_config(o, i), "name", reply_text(origin, "name"))) continue;
+	for (size_t i = 0; origin && !json_get_field(origin, "external") && i < o->count; i++) {
+		if (!json_field_is(ordering_config(o, i), "name", json_get_text(origin, "name"))) continue;
 		ordering_mark_tasks(o, copy);
 		ordering_join(o, i, copy);
-		if (reply_is(ordering_config(o, i), "retention", "limits"))
+		if (json_field_is(ordering_config(o, i), "retention", "limits"))
 			ordering_raise(o, i, o->ranks[copy] + 1);
 		else
 			ordering_raise(o, copy, o->ranks[i] + 1);
@@ -151,7 +151,7 @@ static void ordering_pass(struct ordering *o, json_t *objects)
 {
 	o->has_changed = false;
 	for (size_t i = 0; i < json_array_size(objects); i++)
-		if (reply_is(json_array_get(objects, i), "kind", "flow"))
+		if (json_field_is(json_array_get(objects, i), "kind", "flow"))
 			ordering_follow_flow(o, json_array_get(objects, i));
 	for (size_t i = 0; i < o->count; i++) {
 		json_t *sources = json_object_get(ordering_config(o, i), "sources");
@@ -186,7 +186,8 @@ json_t *streams_group(json_t *infos, json_t *definitions)
 	o.links = mem_alloc((o.count + 1) * sizeof *o.links);
 	for (size_t i = 0; i < o.count; i++) o.links[i] = i;
 	for (size_t i = 0; i < o.count; i++)
-		station_name_external(&o.stations[i], slice_of_str(reply_text(ordering_config(&o, i), "name")), NULL);
+		station_name_external(
+			&o.stations[i], slice_of_str(json_get_text(ordering_config(&o, i), "name")), NULL);
 	for (unsigned pass = 0; o.has_changed && pass < CHAIN_STREAMS_MAX; pass++)
 		ordering_pass(&o, json_object_get(definitions, "objects"));
 	json_t *groups = ordering_collect(&o);

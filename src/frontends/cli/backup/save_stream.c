@@ -55,10 +55,10 @@ static bool saving_store(struct saving *s, struct buf *content, const char *list
 	json_t *file = data_store(&s->transfer->location, buf_slice(content));
 	if (!file) return saving_fail_location(s);
 	if (content == &s->messages) {
-		reply_set(file, "first", json_sprintf("%llu", (unsigned long long)s->file_first));
-		reply_set(file, "last", json_sprintf("%llu", (unsigned long long)s->file_last));
+		json_field_set(file, "first", json_sprintf("%llu", (unsigned long long)s->file_first));
+		json_field_set(file, "last", json_sprintf("%llu", (unsigned long long)s->file_last));
 	}
-	s->transfer->written_bytes += (uint64_t)reply_number(file, "bytes");
+	s->transfer->written_bytes += (uint64_t)json_get_number(file, "bytes");
 	(void)json_array_append_new(json_object_get(s->saved, list), file);
 	buf_clear(content);
 	return true;
@@ -197,7 +197,7 @@ static void saving_on_wait(void *arg)
 {
 	struct saving *s = arg;
 	while (!s->has_failed && saving_receive(s, MILLIS(1))) continue;
-	if (s->acks.n && !*reply_text(s->job->snapshot, BACKUP_CONTROL_KEY)) saving_acknowledge_one(s);
+	if (s->acks.n && !*json_get_text(s->job->snapshot, BACKUP_CONTROL_KEY)) saving_acknowledge_one(s);
 	transfer_keep_alive(s->transfer);
 	(void)nats_conn_write(s->transfer->conn); /* the next wait reports a failure */
 }
@@ -222,13 +222,13 @@ static bool saving_run(struct saving *s)
 
 bool stream_save(struct transfer *t, struct stream_job *j)
 {
-	const char *name = stream_job_name(j), *control = reply_text(j->snapshot, BACKUP_CONTROL_KEY);
+	const char *name = stream_job_name(j), *control = json_get_text(j->snapshot, BACKUP_CONTROL_KEY);
 	struct saving s = { .transfer = t,
 		.job = j,
 		.archive = { .stream = name, .entry_bytes_max = BACKUP_FILE_BYTES_MAX },
 		.base = { .load = data_load, .arg = &t->location, .files = json_object_get(j->base, "messages") },
 		.saved_through = stream_saved_through(j->base) };
-	s.saved = json_pack("{s:s,s:s,s:O?,s:O?,s:[],s:[]}", "name", name, "created", reply_text(j->info, "created"),
+	s.saved = json_pack("{s:s,s:s,s:O?,s:O?,s:[],s:[]}", "name", name, "created", json_get_text(j->info, "created"),
 		"config", json_object_get(j->snapshot, "config"), "state", json_object_get(j->snapshot, "state"),
 		"index", "messages");
 	uint64_t sid = nats_conn_subscribe(t->conn, slice_of_str(j->deliver), SLICE_NULL);

@@ -28,7 +28,7 @@ int kv_fail(const struct kv *kv)
 /* Both return the bucket as the REST API describes it, or NULL with kv->failure. */
 static json_t *kv_description_of(json_t *info /* taken */)
 {
-	const bool is_bucket = store_name_of_stream(STORE_BUCKET, reply_text(info, "config.name")) != NULL;
+	const bool is_bucket = store_name_of_stream(STORE_BUCKET, json_get_text(info, "config.name")) != NULL;
 	json_t *bucket = is_bucket ? store_describe(STORE_BUCKET, info) : NULL;
 	json_decref(info);
 	return bucket;
@@ -48,7 +48,7 @@ static unsigned kv_default_replicas(const struct kv *kv)
 	if (!kv->conn->info.thebes.n || !kv->conn->info.cluster.n) return 1;
 	json_t *list = station_request(
 		kv->conn, kv->o, REQUEST_STATION_LIST, json_pack("{s:i}", "offset", INT32_MAX), &ignored);
-	const unsigned replicas = (unsigned)reply_count(list, "default_replicas");
+	const unsigned replicas = (unsigned)json_get_count(list, "default_replicas");
 	json_decref(list);
 	return replicas ? replicas : 1;
 }
@@ -56,7 +56,7 @@ static unsigned kv_default_replicas(const struct kv *kv)
 /* Returns like kv_describe. */
 static json_t *kv_create(struct kv *kv, json_t *settings /* borrowed; may be NULL */)
 {
-	const unsigned replicas = reply_field(settings, "replicas") ? 0 : kv_default_replicas(kv);
+	const unsigned replicas = json_get_field(settings, "replicas") ? 0 : kv_default_replicas(kv);
 	json_t *config = store_config_new(STORE_BUCKET, kv->name, settings, replicas);
 	return kv_description_of(api_try(kv->conn, kv->o, config, &kv->failure, "STREAM.CREATE.%s", kv->stream));
 }
@@ -98,7 +98,7 @@ static bool kv_setting_read(json_t *settings, const struct options *o, const str
 	if (d->kind == TEXT) {
 		json_t *text = json_string(*(const char *const *)field);
 		if (!text) return cli_usage_error(o, "--%s is not UTF-8", d->name) == EXIT_DONE;
-		reply_set(settings, row->member, text);
+		json_field_set(settings, row->member, text);
 		return true;
 	}
 
@@ -106,7 +106,7 @@ static bool kv_setting_read(json_t *settings, const struct options *o, const str
 	if (value < row->least || value > row->most)
 		return cli_usage_error(o, "--%s is %llu to %llu", d->name, (unsigned long long)row->least,
 			       (unsigned long long)row->most) == EXIT_DONE;
-	reply_set(settings, row->member, json_integer((json_int_t)value));
+	json_field_set(settings, row->member, json_integer((json_int_t)value));
 	return true;
 }
 
@@ -174,12 +174,12 @@ int kv_remove_bucket(struct kv *kv)
 static void kv_show_bucket(json_t *bucket, bool is_first)
 {
 	struct buf ttl = { 0 };
-	if (reply_count(bucket, "ttl")) value_print_duration(&ttl, reply_count(bucket, "ttl"));
+	if (json_get_count(bucket, "ttl")) value_print_duration(&ttl, json_get_count(bucket, "ttl"));
 	if (is_first)
 		output_line("%-24s %10s %12s %7s %8s %8s", "BUCKET", "ENTRIES", "BYTES", "HISTORY", "TTL", "REPLICAS");
-	output_line("%-24s %10lld %12lld %7lld %8s %8lld", reply_text(bucket, "name"), reply_number(bucket, "values"),
-		reply_number(bucket, "bytes"), reply_number(bucket, "history"), ttl.n ? buf_str(&ttl) : "-",
-		reply_number(bucket, "replicas"));
+	output_line("%-24s %10lld %12lld %7lld %8s %8lld", json_get_text(bucket, "name"),
+		json_get_number(bucket, "values"), json_get_number(bucket, "bytes"), json_get_number(bucket, "history"),
+		ttl.n ? buf_str(&ttl) : "-", json_get_number(bucket, "replicas"));
 	buf_deinit(&ttl);
 }
 
@@ -197,7 +197,7 @@ static json_t *kv_stream_names(struct nats_conn *conn, const struct options *o)
 
 		json_t *streams = json_object_get(page, "streams");
 		(void)json_array_extend(names, streams);
-		has_more = json_array_size(streams) > 0 && json_array_size(names) < reply_count(page, "total");
+		has_more = json_array_size(streams) > 0 && json_array_size(names) < json_get_count(page, "total");
 		json_decref(page);
 	}
 	return names;

@@ -57,8 +57,8 @@ static void kv_read_from_leader(struct kv *kv, const char *subject, struct kv_en
 	if (kv->failure.code == API_NO_MESSAGE) kv->failure.code = 0;
 
 	api_message_decode(message, &header, &entry->value);
-	entry->revision = reply_count(message, "seq");
-	entry->time_ns = reply_time_ns(message, "time");
+	entry->revision = json_get_count(message, "seq");
+	entry->time_ns = json_get_time_ns(message, "time");
 	entry->has_value = message && !bucket_entry_removal(buf_slice(&header));
 	buf_deinit(&header);
 	json_decref(reply);
@@ -156,7 +156,7 @@ static uint64_t kv_publish(struct kv *kv, struct slice subject, struct slice hea
 	}
 
 	json_t *ack = js_json_load_reply(op.payload);
-	const uint64_t revision = reply_is(ack, "stream", kv->stream) ? reply_count(ack, "seq") : 0;
+	const uint64_t revision = json_field_is(ack, "stream", kv->stream) ? json_get_count(ack, "seq") : 0;
 	api_failure_of(&kv->failure, json_object_get(ack, "error"));
 	json_decref(ack);
 	if (kv->failure.code) return 0;
@@ -229,7 +229,7 @@ int cli_kv_rm(struct nats_conn *conn, const struct options *o)
 static void kv_found_set(json_t *found, const char *subject, const struct kv_entry *entry, uint64_t size)
 {
 	if (entry->has_value)
-		reply_set(found, subject,
+		json_field_set(found, subject,
 			json_pack(
 				"[I,I,I]", (json_int_t)entry->revision, (json_int_t)entry->time_ns, (json_int_t)size));
 	else
@@ -254,10 +254,10 @@ static void kv_find_by_scans(struct kv *kv, const char *pattern, json_t *found)
 			json_t *message = partition_scan_head(&scan);
 			buf_clear(&header);
 			api_message_decode(message, &header, NULL);
-			const struct kv_entry entry = { .revision = reply_count(message, "seq"),
+			const struct kv_entry entry = { .revision = json_get_count(message, "seq"),
 				.time_ns = scan.head_ns,
 				.has_value = !bucket_entry_removal(buf_slice(&header)) };
-			kv_found_set(found, reply_text(message, "subject"), &entry, reply_count(message, "size"));
+			kv_found_set(found, json_get_text(message, "subject"), &entry, json_get_count(message, "size"));
 		}
 	}
 	buf_deinit(&header);
@@ -284,10 +284,10 @@ static void kv_find_by_gets(struct kv *kv, const char *pattern, json_t *found)
 	for (bool has_more = true; has_more;) {
 		json_t *body = json_pack("{s:s,s:I}", "subjects_filter", pattern, "offset", (json_int_t)offset);
 		json_t *info = api_try(kv->conn, kv->o, body, &kv->failure, "STREAM.INFO.%s", kv->stream);
-		json_t *subjects = reply_field(info, "state.subjects");
+		json_t *subjects = json_get_field(info, "state.subjects");
 		const bool is_read = info && kv_read_each(kv, subjects, found, &denied_count);
 		offset += json_object_size(subjects);
-		has_more = json_object_size(subjects) > 0 && offset < reply_count(info, "total");
+		has_more = json_object_size(subjects) > 0 && offset < json_get_count(info, "total");
 		json_decref(info);
 		if (!is_read) return;
 	}
@@ -307,7 +307,7 @@ static void kv_print_key(const struct options *o, const char *key, json_t *facts
 		return;
 	}
 	json_t *line = json_pack("{s:s,s:O,s:o,s:O}", "key", key, "revision", json_array_get(facts, 0), "time",
-		reply_time_new(json_integer_value(json_array_get(facts, 1))), "size", json_array_get(facts, 2));
+		json_time_new(json_integer_value(json_array_get(facts, 1))), "size", json_array_get(facts, 2));
 	(void)output_json(line);
 	json_decref(line);
 }

@@ -16,7 +16,7 @@ struct figure {
 static struct figure figure_of_count(json_t *row, const char *key)
 {
 	struct figure f;
-	(void)snprintf(f.text, sizeof f.text, "%lld", reply_number(row, key));
+	(void)snprintf(f.text, sizeof f.text, "%lld", json_get_number(row, key));
 	return f;
 }
 
@@ -24,10 +24,10 @@ static struct figure figure_of_bytes(json_t *row, const char *key)
 {
 	static const char *const units[] = { "B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB" };
 	struct figure f = { "-" };
-	double size = (double)reply_number(row, key);
+	double size = (double)json_get_number(row, key);
 	size_t unit = 0;
 	for (; size >= 1024; unit++) size /= 1024;
-	if (reply_field(row, key)) (void)snprintf(f.text, sizeof f.text, "%.*f %s", unit > 0, size, units[unit]);
+	if (json_get_field(row, key)) (void)snprintf(f.text, sizeof f.text, "%.*f %s", unit > 0, size, units[unit]);
 	return f;
 }
 
@@ -37,14 +37,15 @@ static void balance_print_nodes(json_t *nodes)
 	if (json_array_size(nodes))
 		output_line(NODE_COLUMNS, "NODE", "STATE", "REPLICAS", "LEADERS", "FREE", "RESERVED", "TAGS");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *list = reply_field(node, "tags");
+		json_t *node = json_array_get(nodes, i), *list = json_get_field(node, "tags");
 		buf_clear(&tags);
 		buf_clear(&state);
 		for (size_t k = 0; k < json_array_size(list); k++)
 			if (json_is_string(json_array_get(list, k)))
 				buf_printf(&tags, "%s%s", k ? ", " : "", json_string_value(json_array_get(list, k)));
-		buf_printf(&state, "%s%s", reply_text(node, "state"), reply_flag(node, "drained") ? ", drained" : "");
-		output_line(NODE_COLUMNS, reply_text(node, "name"), buf_str(&state),
+		buf_printf(&state, "%s%s", json_get_text(node, "state"),
+			json_get_flag(node, "drained") ? ", drained" : "");
+		output_line(NODE_COLUMNS, json_get_text(node, "name"), buf_str(&state),
 			figure_of_count(node, "replicas").text, figure_of_count(node, "leaders").text,
 			figure_of_bytes(node, "free_bytes").text, figure_of_bytes(node, "reserved_bytes").text,
 			tags.n ? buf_str(&tags) : "-");
@@ -58,47 +59,47 @@ static void balance_print_settings(json_t *settings)
 {
 	static const char *const switches[] = { "balance_leaders", "balance_replicas", "follow_tags" };
 	for (size_t i = 0; i < COUNT_OF(switches); i++)
-		if (!reply_flag(settings, switches[i])) output_line("healing.%s is off", switches[i]);
-	if (reply_number(settings, "rebuild_after") == 0) output_line("healing.rebuild_after is off");
+		if (!json_get_flag(settings, switches[i])) output_line("healing.%s is off", switches[i]);
+	if (json_get_number(settings, "rebuild_after") == 0) output_line("healing.rebuild_after is off");
 }
 
 static void balance_print_streams(json_t *answer)
 {
-	json_t *moving = reply_field(answer, "moving"), *unplaced = reply_field(answer, "unplaced");
-	json_t *recent = reply_field(answer, "recent");
-	output_line("replicas that are moving: %lld", reply_number(answer, "moving_count"));
+	json_t *moving = json_get_field(answer, "moving"), *unplaced = json_get_field(answer, "unplaced");
+	json_t *recent = json_get_field(answer, "recent");
+	output_line("replicas that are moving: %lld", json_get_number(answer, "moving_count"));
 	for (size_t i = 0; i < json_array_size(moving); i++) {
 		json_t *row = json_array_get(moving, i);
-		output_line("  %s/%s (%s)%s%s%s%s", reply_text(row, "account"), reply_text(row, "stream"),
-			figure_of_bytes(row, "bytes").text, reply_field(row, "from") ? " from " : "",
-			reply_text(row, "from"), reply_field(row, "to") ? " to " : "", reply_text(row, "to"));
+		output_line("  %s/%s (%s)%s%s%s%s", json_get_text(row, "account"), json_get_text(row, "stream"),
+			figure_of_bytes(row, "bytes").text, json_get_field(row, "from") ? " from " : "",
+			json_get_text(row, "from"), json_get_field(row, "to") ? " to " : "", json_get_text(row, "to"));
 	}
-	output_line("replicas without a place: %lld", reply_number(answer, "unplaced_count"));
+	output_line("replicas without a place: %lld", json_get_number(answer, "unplaced_count"));
 	for (size_t i = 0; i < json_array_size(unplaced); i++) {
 		json_t *row = json_array_get(unplaced, i);
-		output_line("  %s/%s: %s, and %s", reply_text(row, "account"), reply_text(row, "stream"),
-			reply_text(row, "reason"), reply_text(row, "obstacle"));
+		output_line("  %s/%s: %s, and %s", json_get_text(row, "account"), json_get_text(row, "stream"),
+			json_get_text(row, "reason"), json_get_text(row, "obstacle"));
 	}
 	if (json_array_size(recent)) output_line("last moves:");
 	for (size_t i = 0; i < size_min(json_array_size(recent), RECENT_LINES_MAX); i++) {
 		json_t *row = json_array_get(recent, i);
-		output_line("  %.19sZ the %s of %s/%s from %s to %s: %s", reply_text(row, "time"),
-			reply_text(row, "moved"), reply_text(row, "account"), reply_text(row, "stream"),
-			reply_text(row, "from"), reply_text(row, "to"), reply_text(row, "reason"));
+		output_line("  %.19sZ the %s of %s/%s from %s to %s: %s", json_get_text(row, "time"),
+			json_get_text(row, "moved"), json_get_text(row, "account"), json_get_text(row, "stream"),
+			json_get_text(row, "from"), json_get_text(row, "to"), json_get_text(row, "reason"));
 	}
 }
 
 void balance_show(const struct options *o, json_t *answer)
 {
 	(void)o;
-	balance_print_nodes(reply_field(answer, "nodes"));
-	balance_print_settings(reply_field(answer, "settings"));
+	balance_print_nodes(json_get_field(answer, "nodes"));
+	balance_print_settings(json_get_field(answer, "settings"));
 	balance_print_streams(answer);
 }
 
 int balance_verdict(const struct options *o, json_t *answer)
 {
-	if (reply_count(answer, "unplaced_count") == 0) return EXIT_DONE;
+	if (json_get_count(answer, "unplaced_count") == 0) return EXIT_DONE;
 	return cli_fail(o,
 		"not every replica has a place: remove its obstacle, add a node that suits it, or lower the replicas");
 }
@@ -109,17 +110,17 @@ int balance_verdict(const struct options *o, json_t *answer)
 static int drain_end(const struct options *o, json_t *answer)
 {
 	const char *node = o->args[0];
-	long long remaining = reply_number(answer, "remaining");
+	long long remaining = json_get_number(answer, "remaining");
 	int status = EXIT_DONE;
 	(void)json_object_del(answer, "type");
 	if (o->json) (void)output_json(answer);
-	if (!reply_flag(answer, "drained"))
+	if (!json_get_flag(answer, "drained"))
 		status = cli_fail(o, "the drain of node %s was undone", node);
 	else if (remaining && !o->no_wait)
 		status = cli_fail(o,
 			"replicas on node %s that cannot move: %lld, among them that of %s. They move when that has "
 			"ended; `thebes cluster undrain %s` ends the drain",
-			node, remaining, reply_text(answer, "blocked_because"), node);
+			node, remaining, json_get_text(answer, "blocked_because"), node);
 	else if (!o->json && remaining)
 		output_line("node %s is being drained; replicas that still have to move: %lld", node, remaining);
 	else if (!o->json)
@@ -138,11 +139,12 @@ int cli_cluster_drain(struct nats_conn *conn, const struct options *o)
 		json_t *answer = cluster_request(
 			conn, o, "THEBES.CLUSTER.DRAIN", json_pack("{s:s,s:b}", "peer", o->args[0], "poll", polls > 0));
 		if (!answer) return EXIT_FAILED;
-		long long remaining = reply_number(answer, "remaining"), leaders = reply_number(answer, "leaders");
-		bool is_blocked = remaining == reply_number(answer, "blocked") && leaders == leaders_before;
+		long long remaining = json_get_number(answer, "remaining"),
+			  leaders = json_get_number(answer, "leaders");
+		bool is_blocked = remaining == json_get_number(answer, "blocked") && leaders == leaders_before;
 		blocked_polls = is_blocked ? blocked_polls + 1 : 0;
 		leaders_before = leaders;
-		if (o->no_wait || remaining == 0 || !reply_flag(answer, "drained") ||
+		if (o->no_wait || remaining == 0 || !json_get_flag(answer, "drained") ||
 			blocked_polls >= (leaders ? LEADER_POLLS_MAX : BLOCKED_POLLS_MIN))
 			return drain_end(o, answer);
 		if (!o->json && remaining != shown && polls % BALANCE_POLLS_PER_LINE == 0) {

@@ -22,28 +22,29 @@ static void broken_links_show(const json_t *cluster)
 /* Returns true if all members are ready. */
 static bool nodes_show(const struct options *o, const json_t *cluster)
 {
-	const char *trouble = reply_text(cluster, "trouble");
+	const char *trouble = json_get_text(cluster, "trouble");
 	bool is_healthy = *trouble == '\0';
 	json_t *node;
 	size_t i;
 	if (o->json) {
 		(void)output_json(cluster);
 	} else {
-		(void)printf(
-			"cluster %s, as node %s sees it\n", reply_text(cluster, "name"), reply_text(cluster, "node"));
+		(void)printf("cluster %s, as node %s sees it\n", json_get_text(cluster, "name"),
+			json_get_text(cluster, "node"));
 		if (*trouble) (void)printf("%s\n", trouble);
 		broken_links_show(cluster);
 		(void)printf("\n%-32s %-10s %s\n", "NODE", "STATE", "CATALOGUE");
 	}
 	json_array_foreach(json_object_get(cluster, "members"), i, node)
 	{
-		const char *name = reply_text(node, "name");
-		const char *state = reply_flag(node, "online") ? "not ready" : "offline";
-		if (reply_flag(node, "disk_hangs")) state = "disk hangs";
-		const char *role = reply_flag(node, "voter") ? "voter" : "learner";
-		if (strcmp(name, reply_text(cluster, "leader")) == 0) role = "leader";
-		is_healthy &= reply_flag(node, "ready");
-		if (!o->json) (void)printf("%-32s %-10s %s\n", name, reply_flag(node, "ready") ? "ready" : state, role);
+		const char *name = json_get_text(node, "name");
+		const char *state = json_get_flag(node, "online") ? "not ready" : "offline";
+		if (json_get_flag(node, "disk_hangs")) state = "disk hangs";
+		const char *role = json_get_flag(node, "voter") ? "voter" : "learner";
+		if (strcmp(name, json_get_text(cluster, "leader")) == 0) role = "leader";
+		is_healthy &= json_get_flag(node, "ready");
+		if (!o->json)
+			(void)printf("%-32s %-10s %s\n", name, json_get_flag(node, "ready") ? "ready" : state, role);
 	}
 	return is_healthy;
 }
@@ -52,7 +53,7 @@ static void upgrade_show(const json_t *format)
 {
 	long long level = json_integer_value(json_object_get(format, "level")),
 		  level_max = json_integer_value(json_object_get(format, "level_max"));
-	const char *why = reply_text(format, "waits_because");
+	const char *why = json_get_text(format, "waits_because");
 	if (level < level_max)
 		(void)printf("\nthe upgrade from format level %lld to %lld is not finished: %s\n", level, level_max,
 			*why ? why : "run `thebes cluster finish-upgrade`, or wait 24 hours");
@@ -62,16 +63,17 @@ static void upgrade_show(const json_t *format)
 static bool replicas_show(const struct options *o, const json_t *info)
 {
 	json_t *cluster = json_object_get(info, "cluster"), *replica;
-	const char *name = reply_text(json_object_get(info, "config"), "name"), *leader = reply_text(cluster, "leader");
+	const char *name = json_get_text(json_object_get(info, "config"), "name"),
+		   *leader = json_get_text(cluster, "leader");
 	struct buf others = { 0 };
 	bool is_healthy = *leader != '\0';
 	size_t i;
 	json_array_foreach(json_object_get(cluster, "replicas"), i, replica)
 	{
 		long long lag = json_integer_value(json_object_get(replica, "lag"));
-		buf_printf(&others, "%s%s", i ? ", " : "", reply_text(replica, "name"));
-		is_healthy &= !reply_flag(replica, "offline");
-		if (reply_flag(replica, "offline"))
+		buf_printf(&others, "%s%s", i ? ", " : "", json_get_text(replica, "name"));
+		is_healthy &= !json_get_flag(replica, "offline");
+		if (json_get_flag(replica, "offline"))
 			buf_append_str(&others, " (offline)");
 		else if (lag)
 			buf_printf(&others, " (%lld entries behind)", lag);
@@ -110,8 +112,8 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 	json_t *answer = api_request(conn, o, "THEBES.CLUSTER.INFO", NULL, 0, NULL);
 	if (!answer) return EXIT_FAILED;
 	const json_t *cluster = json_object_get(answer, "cluster");
-	bool is_healthy = nodes_show(o, cluster), has_leader = *reply_text(cluster, "leader") != '\0';
-	bool is_system = reply_flag(answer, "system_account");
+	bool is_healthy = nodes_show(o, cluster), has_leader = *json_get_text(cluster, "leader") != '\0';
+	bool is_system = json_get_flag(answer, "system_account");
 	if (!o->json) upgrade_show(json_object_get(answer, "format"));
 	json_decref(answer);
 	if (is_system && !o->json)

@@ -32,12 +32,12 @@ void cluster_pause(struct nats_conn *conn)
 
 static void removal_progress_print(const struct options *o, json_t *answer)
 {
-	const char *stream = reply_text(answer, "waits_for");
-	const long long remaining = reply_number(answer, "remaining");
+	const char *stream = json_get_text(answer, "waits_for");
+	const long long remaining = json_get_number(answer, "remaining");
 	if (o->json) return;
-	if (reply_number(answer, "blocked"))
+	if (json_get_number(answer, "blocked"))
 		output_line("replicas that still have to move: %lld, among them that of %s", remaining,
-			reply_text(answer, "blocked_because"));
+			json_get_text(answer, "blocked_because"));
 	else
 		output_line("replicas that still have to move: %lld%s%s", remaining,
 			*stream ? ", among them that of stream " : "", stream);
@@ -47,14 +47,14 @@ static void removal_progress_print(const struct options *o, json_t *answer)
 /* Takes the answer. */
 static int removal_end(const struct options *o, json_t *answer)
 {
-	const long long remaining = reply_number(answer, "remaining");
+	const long long remaining = json_get_number(answer, "remaining");
 	int code = EXIT_DONE;
 	if (o->json) (void)output_json(answer);
 	if (remaining)
 		code = cli_fail(o,
 			"replicas of node %s that cannot move: %lld, among them that of %s. The removal continues when "
 			"that has ended; run the command again to wait for it",
-			o->args[0], remaining, reply_text(answer, "blocked_because"));
+			o->args[0], remaining, json_get_text(answer, "blocked_because"));
 	else if (!o->json)
 		(void)printf("node %s is removed, and no stream needs it: stop it, and delete its store\n", o->args[0]);
 	json_decref(answer);
@@ -69,8 +69,8 @@ int cli_cluster_remove(struct nats_conn *conn, const struct options *o)
 	for (unsigned polls = 1, blocked_polls = 0;; polls++) {
 		json_t *answer = cluster_request(conn, o, "SERVER.REMOVE", json_pack("{s:s}", "peer", node));
 		if (!answer) return EXIT_FAILED;
-		const long long remaining = reply_number(answer, "remaining");
-		blocked_polls = remaining == reply_number(answer, "blocked") ? blocked_polls + 1 : 0;
+		const long long remaining = json_get_number(answer, "remaining");
+		blocked_polls = remaining == json_get_number(answer, "blocked") ? blocked_polls + 1 : 0;
 		if (remaining == 0 || blocked_polls == REMOVAL_BLOCKED_POLLS_MAX) return removal_end(o, answer);
 		if (polls % POLLS_PER_LINE == 0) removal_progress_print(o, answer);
 		json_decref(answer);
@@ -83,12 +83,12 @@ static int founding_await(struct nats_conn *conn, const struct options *o)
 	for (unsigned polls = 0; polls < FOUNDING_POLLS_MAX; polls++) {
 		json_t *answer = cluster_request(conn, o, "THEBES.CLUSTER.INFO", NULL);
 		if (!answer) return EXIT_FAILED;
-		bool is_done = *reply_text(answer, "cluster.leader") != '\0';
+		bool is_done = *json_get_text(answer, "cluster.leader") != '\0';
 		if (is_done && o->json)
-			(void)output_json(reply_field(answer, "cluster"));
+			(void)output_json(json_get_field(answer, "cluster"));
 		else if (is_done)
 			(void)printf("cluster %s is founded; the other nodes join when they start\n",
-				reply_text(answer, "cluster.name"));
+				json_get_text(answer, "cluster.name"));
 		json_decref(answer);
 		if (is_done) return EXIT_DONE;
 		cluster_pause(conn);

@@ -13,9 +13,9 @@ enum { NOTICE_POLLS = 20 };
 static json_t *groups_request(struct nats_conn *conn, const struct options *o, bool accepts_loss, int64_t skip_count)
 {
 	json_t *body = json_pack("{s:b}", "accept_loss", accepts_loss);
-	if (skip_count) reply_set(body, "skip_sequences", json_integer(skip_count));
+	if (skip_count) json_field_set(body, "skip_sequences", json_integer(skip_count));
 	json_t *answer = cluster_request(conn, o, "THEBES.CLUSTER.RECOVER", body);
-	const bool is_too_old = answer && skip_count && !reply_flag(answer, "skips");
+	const bool is_too_old = answer && skip_count && !json_get_flag(answer, "skips");
 	if (is_too_old) (void)cli_fail(o, "the server is too old for --skip-sequences");
 	json_t *groups = is_too_old ? NULL : json_incref(json_object_get(answer, "groups"));
 	json_decref(answer);
@@ -26,7 +26,7 @@ static size_t groups_count(json_t *groups, const char *state)
 {
 	json_t *group;
 	size_t i, count = 0;
-	json_array_foreach(groups, i, group) count += reply_is(group, "state", state);
+	json_array_foreach(groups, i, group) count += json_field_is(group, "state", state);
 	return count;
 }
 
@@ -35,7 +35,7 @@ static bool groups_are_being_checked(json_t *groups)
 {
 	json_t *group;
 	size_t i;
-	json_array_foreach(groups, i, group) if (reply_field(group, "checking")) return true;
+	json_array_foreach(groups, i, group) if (json_get_field(group, "checking")) return true;
 	return false;
 }
 
@@ -43,35 +43,35 @@ static void damage_print(json_t *group)
 {
 	json_t *range;
 	size_t i;
-	if (reply_number(group, "lost") == 0) {
-		if (reply_field(group, "damaged"))
-			(void)printf(reply_field(group, "lost")
+	if (json_get_number(group, "lost") == 0) {
+		if (json_get_field(group, "damaged"))
+			(void)printf(json_get_field(group, "lost")
 					     ? "  That replica is damaged, and the other replicas have the messages "
 					       "that it lacks.\n"
 					     : "  That replica is damaged: what cannot be read from it is lost too.\n");
 		return;
 	}
 	(void)printf("  Lost, because they are damaged on every replica: %lld message%s, sequence",
-		reply_number(group, "lost"), reply_number(group, "lost") == 1 ? "" : "s");
+		json_get_number(group, "lost"), json_get_number(group, "lost") == 1 ? "" : "s");
 	json_array_foreach(json_object_get(group, "lost_ranges"), i, range)
 	{
-		(void)printf("%s %lld", i ? "," : "", reply_number(range, "first"));
-		if (reply_number(range, "last") > reply_number(range, "first"))
-			(void)printf(" to %lld", reply_number(range, "last"));
+		(void)printf("%s %lld", i ? "," : "", json_get_number(range, "first"));
+		if (json_get_number(range, "last") > json_get_number(range, "first"))
+			(void)printf(" to %lld", json_get_number(range, "last"));
 	}
 	(void)printf(".\n");
 }
 
 static void loss_print(const struct options *o, json_t *group)
 {
-	(void)printf("can continue from its replica on node %s.\n", reply_text(group, "node"));
-	if (reply_field(group, "catalogue"))
+	(void)printf("can continue from its replica on node %s.\n", json_get_text(group, "node"));
+	if (json_get_field(group, "catalogue"))
 		(void)printf("  Streams that were created, changed or deleted while that node was behind may be as "
 			     "before.\n");
 	else
 		(void)printf("  Messages after sequence %lld may be missing, and their sequences are %s. "
 			     "Consumers may get messages again.\n",
-			reply_number(group, "last_seq"),
+			json_get_number(group, "last_seq"),
 			*o->skip_sequences && strcmp(o->skip_sequences, "0") != 0 ? "skipped" : "used again");
 	damage_print(group);
 	json_t *name;
@@ -91,8 +91,8 @@ static void lost_group_print(json_t *group)
 {
 	struct buf words = { 0 };
 	(void)printf("has no replica with data: bring a store back, or delete it.\n");
-	if (reply_field(group, "catalogue")) return;
-	words_append_name(&words, reply_text(group, "stream"));
+	if (json_get_field(group, "catalogue")) return;
+	words_append_name(&words, json_get_text(group, "stream"));
 	output_line("  A user of its account deletes it with `thebes station rm --exact %s`.", buf_str(&words));
 	buf_deinit(&words);
 }
@@ -110,16 +110,17 @@ static void stuck_group_print(const struct options *o, json_t *group)
 		(void)output_json(group);
 		return;
 	}
-	if (reply_field(group, "catalogue"))
+	if (json_get_field(group, "catalogue"))
 		(void)printf("The catalogue of streams ");
-	else if (reply_is(group, "account", "$G"))
-		(void)printf("Stream %s ", reply_text(group, "stream"));
+	else if (json_field_is(group, "account", "$G"))
+		(void)printf("Stream %s ", json_get_text(group, "stream"));
 	else
-		(void)printf("Stream %s of account %s ", reply_text(group, "stream"), reply_text(group, "account"));
-	if (reply_is(group, "state", "no_majority")) loss_print(o, group);
-	if (reply_is(group, "state", "lost")) lost_group_print(group);
+		(void)printf(
+			"Stream %s of account %s ", json_get_text(group, "stream"), json_get_text(group, "account"));
+	if (json_field_is(group, "state", "no_majority")) loss_print(o, group);
+	if (json_field_is(group, "state", "lost")) lost_group_print(group);
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		if (reply_is(group, "state", texts[i].state)) (void)printf("%s\n", texts[i].text);
+		if (json_field_is(group, "state", texts[i].state)) (void)printf("%s\n", texts[i].text);
 }
 
 /* Prints the groups that are not in `shown` yet, and adds them. */
@@ -130,11 +131,11 @@ static void groups_print(const struct options *o, json_t *groups, json_t *shown)
 	size_t i;
 	json_array_foreach(groups, i, group)
 	{
-		bool is_passing = reply_is(group, "state", "recovering") || reply_is(group, "state", "starting") ||
-				  reply_field(group, "checking");
+		bool is_passing = json_field_is(group, "state", "recovering") ||
+				  json_field_is(group, "state", "starting") || json_get_field(group, "checking");
 		buf_clear(&key);
-		buf_printf(&key, "%s %s %s", reply_text(group, "state"), reply_text(group, "account"),
-			reply_text(group, "stream"));
+		buf_printf(&key, "%s %s %s", json_get_text(group, "state"), json_get_text(group, "account"),
+			json_get_text(group, "stream"));
 		if ((o->accept_loss && is_passing) || json_object_get(shown, buf_str(&key))) continue;
 		(void)json_object_set_new(shown, buf_str(&key), json_true());
 		stuck_group_print(o, group);

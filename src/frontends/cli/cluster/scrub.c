@@ -12,14 +12,14 @@ static void seconds_print(struct buf *to, int64_t ns)
 
 static void node_print_state(struct buf *to, json_t *node)
 {
-	if (reply_field(node, "current")) {
+	if (json_get_field(node, "current")) {
 		buf_printf(to, "verifying, %.0f %% of %s",
-			100 * (double)reply_number(node, "current.bytes") /
-				(double)u64_max((uint64_t)reply_number(node, "current.bytes_total"), 1),
-			size_text_of((uint64_t)reply_number(node, "current.bytes_total")).text);
-	} else if (reply_field(node, "next")) {
+			100 * (double)json_get_number(node, "current.bytes") /
+				(double)u64_max((uint64_t)json_get_number(node, "current.bytes_total"), 1),
+			size_text_of((uint64_t)json_get_number(node, "current.bytes_total")).text);
+	} else if (json_get_field(node, "next")) {
 		buf_append_str(to, "next pass in ");
-		seconds_print(to, reply_time_ns(node, "next") - reply_now_ns(NULL));
+		seconds_print(to, json_get_time_ns(node, "next") - reply_now_ns(NULL));
 	} else {
 		buf_append_str(to, "off");
 	}
@@ -29,30 +29,30 @@ static void node_print(json_t *node, int name_width)
 {
 	struct buf state = { 0 }, last = { 0 };
 	node_print_state(&state, node);
-	if (reply_field(node, "last")) {
-		seconds_print(&last, reply_now_ns(NULL) - reply_time_ns(node, "last.ended"));
-		buf_printf(&last, " ago, %s", size_text_of((uint64_t)reply_number(node, "last.bytes")).text);
+	if (json_get_field(node, "last")) {
+		seconds_print(&last, reply_now_ns(NULL) - json_get_time_ns(node, "last.ended"));
+		buf_printf(&last, " ago, %s", size_text_of((uint64_t)json_get_number(node, "last.bytes")).text);
 	}
-	output_line(SCRUB_COLUMNS "%8lld %9lld", name_width, reply_text(node, "node"), buf_str(&state),
-		last.n ? buf_str(&last) : "none since its start", reply_number(node, "findings"),
-		reply_number(node, "replicas_repaired"));
+	output_line(SCRUB_COLUMNS "%8lld %9lld", name_width, json_get_text(node, "node"), buf_str(&state),
+		last.n ? buf_str(&last) : "none since its start", json_get_number(node, "findings"),
+		json_get_number(node, "replicas_repaired"));
 	buf_deinit(&state);
 	buf_deinit(&last);
 }
 
 static void node_print_damage(json_t *node)
 {
-	const char *name = reply_text(node, "node");
-	if (reply_field(node, "last_finding"))
-		output_line("last finding on %s: %s", name, reply_text(node, "last_finding"));
-	if (reply_number(node, "replicas_repairing"))
-		output_line(
-			"replicas that are being repaired on %s: %lld", name, reply_number(node, "replicas_repairing"));
+	const char *name = json_get_text(node, "node");
+	if (json_get_field(node, "last_finding"))
+		output_line("last finding on %s: %s", name, json_get_text(node, "last_finding"));
+	if (json_get_number(node, "replicas_repairing"))
+		output_line("replicas that are being repaired on %s: %lld", name,
+			json_get_number(node, "replicas_repairing"));
 	bool is_unrepaired =
-		reply_field(node, "unrepaired") /* version 0.2 has only those of its passes */
-			? reply_number(node, "unrepaired")
-			: reply_number(node, "last.unrepaired") || reply_number(node, "current.unrepaired");
-	if (reply_number(node, "replicas_unrepairable") || is_unrepaired)
+		json_get_field(node, "unrepaired") /* version 0.2 has only those of its passes */
+			? json_get_number(node, "unrepaired")
+			: json_get_number(node, "last.unrepaired") || json_get_number(node, "current.unrepaired");
+	if (json_get_number(node, "replicas_unrepairable") || is_unrepaired)
 		output_line("%s has damage that is not repaired: see `thebes doctor`", name);
 }
 
@@ -62,7 +62,7 @@ void scrub_show_status(const struct options *o, json_t *answer)
 	json_t *nodes = json_object_get(answer, "nodes");
 	size_t name_width = 16; /* a server without a server_name has one of 56 characters */
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		name_width = u64_max(name_width, strlen(reply_text(json_array_get(nodes, i), "node")));
+		name_width = u64_max(name_width, strlen(json_get_text(json_array_get(nodes, i), "node")));
 	output_line(SCRUB_COLUMNS "%8s %9s", (int)name_width, "NODE", "STATE", "LAST PASS", "FINDINGS", "REPAIRED");
 	for (size_t i = 0; i < json_array_size(nodes); i++) node_print(json_array_get(nodes, i), (int)name_width);
 	for (size_t i = 0; i < json_array_size(nodes); i++) node_print_damage(json_array_get(nodes, i));
@@ -73,11 +73,11 @@ void scrub_show_start(const struct options *o, json_t *answer)
 	json_t *nodes = json_object_get(answer, "nodes");
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		if (o->arg_count && !reply_is(node, "node", o->args[0])) continue;
-		output_line("%s %s %s at up to %s/s", reply_text(node, "node"),
-			reply_flag(node, "started") ? "verifies" : "is already verifying",
-			size_text_of((uint64_t)reply_number(node, "current.bytes_total")).text,
-			size_text_of((uint64_t)reply_number(node, "rate")).text);
+		if (o->arg_count && !json_field_is(node, "node", o->args[0])) continue;
+		output_line("%s %s %s at up to %s/s", json_get_text(node, "node"),
+			json_get_flag(node, "started") ? "verifies" : "is already verifying",
+			size_text_of((uint64_t)json_get_number(node, "current.bytes_total")).text,
+			size_text_of((uint64_t)json_get_number(node, "rate")).text);
 	}
 }
 

@@ -4,7 +4,7 @@
 
 void system_warn_of_missing(const struct options *o, json_t *answer)
 {
-	json_t *missing = reply_field(answer, "missing");
+	json_t *missing = json_get_field(answer, "missing");
 	for (size_t i = 0; i < json_array_size(missing); i++)
 		cli_warn(o, "node %s is left out: it is down, or runs an earlier version",
 			json_string_value(json_array_get(missing, i)));
@@ -18,21 +18,21 @@ void system_show_account(const struct options *o, json_t *row)
 			"MESSAGES", "BYTES", "DEAD LETTERS");
 		return;
 	}
-	const long long reserved = reply_number(row, "reserved_bytes");
+	const long long reserved = json_get_number(row, "reserved_bytes");
 	char removed[64] = "  (removed)";
 	if (reserved) (void)snprintf(removed, sizeof removed, "  (removed; reserves %lld bytes)", reserved);
 	output_line("%-24s %11lld %8lld %9lld %12lld %14lld %12lld%s%s",
-		reply_text(row, reply_field(row, "title") ? "title" : "name"), reply_number(row, "connections"),
-		reply_number(row, "streams"), reply_number(row, "consumers"), reply_number(row, "messages"),
-		reply_number(row, "bytes"), reply_number(row, "dead_letters"),
-		reply_number(row, "measured_streams") < reply_number(row, "streams") ? "  (incomplete)" : "",
-		reply_flag(row, "is_removed") ? removed : "");
+		json_get_text(row, json_get_field(row, "title") ? "title" : "name"),
+		json_get_number(row, "connections"), json_get_number(row, "streams"), json_get_number(row, "consumers"),
+		json_get_number(row, "messages"), json_get_number(row, "bytes"), json_get_number(row, "dead_letters"),
+		json_get_number(row, "measured_streams") < json_get_number(row, "streams") ? "  (incomplete)" : "",
+		json_get_flag(row, "is_removed") ? removed : "");
 }
 
 static const char *system_setting_of(json_t *nodes, size_t node, const char *key)
 {
 	const char *value =
-		json_string_value(json_object_get(reply_field(json_array_get(nodes, node), "settings"), key));
+		json_string_value(json_object_get(json_get_field(json_array_get(nodes, node), "settings"), key));
 	return value ? value : "(unknown key)";
 }
 
@@ -45,15 +45,15 @@ static void system_show_setting(json_t *nodes, const char *key)
 	if (!differs) output_line("%-44s %s", key, system_setting_of(nodes, 0, key));
 	for (size_t i = 0; differs && i < json_array_size(nodes); i++)
 		output_line("%-44s %s  (on %s)", key, system_setting_of(nodes, i, key),
-			reply_text(json_array_get(nodes, i), "node"));
+			json_get_text(json_array_get(nodes, i), "node"));
 }
 
 void system_show_settings(const struct options *o, json_t *answer)
 {
-	json_t *nodes = reply_field(answer, "nodes"), *keys = json_object();
+	json_t *nodes = json_get_field(answer, "nodes"), *keys = json_object();
 	(void)o;
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		(void)json_object_update(keys, reply_field(json_array_get(nodes, i), "settings"));
+		(void)json_object_update(keys, json_get_field(json_array_get(nodes, i), "settings"));
 	for (void *at = json_object_iter(keys); at; at = json_object_iter_next(keys, at))
 		system_show_setting(nodes, json_object_iter_key(at));
 	json_decref(keys);

@@ -13,8 +13,8 @@ int cli_cluster_finish_upgrade(struct nats_conn *conn, const struct options *o)
 	for (unsigned i = 0; i < ASK_COUNT_MAX; i++) {
 		json_t *answer = api_request(conn, o, "THEBES.CLUSTER.FINISH_UPGRADE", NULL, 0, NULL);
 		if (!answer) return EXIT_FAILED;
-		long long level = reply_number(answer, "format.level");
-		bool is_finished = level == reply_number(answer, "format.level_max");
+		long long level = json_get_number(answer, "format.level");
+		bool is_finished = level == json_get_number(answer, "format.level_max");
 		if (is_finished && o->json)
 			(void)output_json(json_object_get(answer, "format"));
 		else if (is_finished)

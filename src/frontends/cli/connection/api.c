@@ -19,7 +19,7 @@ static const struct {
 int64_t reply_now_ns(json_t *info)
 {
 	struct timespec t;
-	int64_t ns = reply_time_ns(info, "ts");
+	int64_t ns = json_get_time_ns(info, "ts");
 	if (ns) return ns;
 	(void)clock_gettime(CLOCK_REALTIME, &t);
 	return (int64_t)t.tv_sec * (int64_t)NS_PER_S + t.tv_nsec;
@@ -27,8 +27,8 @@ int64_t reply_now_ns(json_t *info)
 
 void api_message_decode(json_t *message, struct buf *header, struct buf *payload)
 {
-	(void)base64_decode(header, reply_slice(message, "hdrs"));
-	if (payload) (void)base64_decode(payload, reply_slice(message, "data"));
+	(void)base64_decode(header, json_get_slice(message, "hdrs"));
+	if (payload) (void)base64_decode(payload, json_get_slice(message, "data"));
 }
 
 /* ---- requests ---- */
@@ -41,7 +41,7 @@ bool api_failure_is_lack_of_scans(const struct api_failure *failure)
 void api_reason(struct buf *to, json_t *error)
 {
 	const char *text = json_string_value(json_object_get(error, "description"));
-	long long code = reply_number(error, "err_code");
+	long long code = json_get_number(error, "err_code");
 	buf_printf(to, "%s (%lld)", text ? text : "no reason given", code);
 	for (size_t i = 0; i < COUNT_OF(hints); i++)
 		if (hints[i].code == code) buf_printf(to, ": %s", hints[i].text);
@@ -53,7 +53,7 @@ void api_failure_of(struct api_failure *failure, json_t *error)
 	*failure = (struct api_failure) { 0 };
 	if (!error) return;
 	api_reason(&reason, error);
-	failure->code = (unsigned)reply_number(error, "err_code");
+	failure->code = (unsigned)json_get_number(error, "err_code");
 	if (failure->code == 0) failure->code = API_INVALID_REPLY;
 	(void)snprintf(failure->text, sizeof failure->text, "the server refuses: %s", buf_str(&reason));
 	buf_deinit(&reason);
@@ -99,7 +99,7 @@ static void failure_explain_unknown_request(struct api_failure *failure, json_t 
 {
 	const size_t bytes = strlen(failure->text);
 	if (failure->code != js_error_code(JS_BAD_REQUEST) ||
-		!reply_is(reply, "type", "io.nats.jetstream.api.v1.system_response"))
+		!json_field_is(reply, "type", "io.nats.jetstream.api.v1.system_response"))
 		return;
 	(void)snprintf(failure->text + bytes, sizeof failure->text - bytes,
 		": the node that answers does not know this request. If it runs an older version, upgrade it");

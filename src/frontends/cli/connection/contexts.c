@@ -147,7 +147,7 @@ static const char *context_unsupported_key(const json_t *context)
 {
 	static const char *const keys[] = { "nsc", "socks_proxy", "jetstream_domain", "jetstream_api_prefix" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++)
-		if (*reply_text(context, keys[i])) return keys[i];
+		if (*json_get_text(context, keys[i])) return keys[i];
 	return NULL;
 }
 
@@ -159,15 +159,15 @@ void context_fill_options(struct options *o)
 	for (size_t i = 0; i < COUNT_OF(context_fields); i++)
 		has_login |= field_is_login(&context_fields[i]) && option_is_given(o, context_fields[i].option) &&
 			     context_fields[i].option != OPTION_password;
-	if (*reply_text(o->saved, "user_seed"))
+	if (*json_get_text(o->saved, "user_seed"))
 		json_object_set(o->saved, "nkey", json_object_get(o->saved, "user_seed"));
 	for (size_t i = 0; i < COUNT_OF(context_fields); i++) {
 		const struct context_field *f = &context_fields[i];
-		const char *text = reply_text(o->saved, f->key);
+		const char *text = json_get_text(o->saved, f->key);
 		if (field_is_path(f) && home && strncmp(text, "~/", 2) == 0)
 			json_object_set_new(o->saved, f->key, json_sprintf("%s%s", home, text + 1));
-		text = reply_text(o->saved, f->key);
-		bool completes_user = f->option == OPTION_password && *reply_text(o->saved, "user");
+		text = json_get_text(o->saved, f->key);
+		bool completes_user = f->option == OPTION_password && *json_get_text(o->saved, "user");
 		bool is_taken = field_is_login(f) ? !has_login && (*text || !completes_user) : *text != '\0';
 		if (is_taken && !option_is_given(o, f->option))
 			*(const char **)((char *)o + cli_options[f->option].offset) = text;
@@ -288,10 +288,10 @@ static void context_show(const struct options *o, const char *name, const char *
 	struct buf urls = { 0 };
 	json_t *context = context_load(name, &found);
 	for (size_t i = 0; i < COUNT_OF(context_fields); i++)
-		if (field_is_login(&context_fields[i]) && *reply_text(context, context_fields[i].key))
+		if (field_is_login(&context_fields[i]) && *json_get_text(context, context_fields[i].key))
 			login = context_fields[i].key;
-	if (reply_field(context, "oidc")) login = "oidc";
-	urls_print_public(&urls, reply_text(context, "url"));
+	if (json_get_field(context, "oidc")) login = "oidc";
+	urls_print_public(&urls, json_get_text(context, "url"));
 	json_t *row = json_pack("{s:s,s:s,s:s,s:s,s:b}", "context", name, "server", buf_str(&urls), "login", login,
 		"source", owner, "selected", is_selected);
 	bool is_shown = row && context && strcmp(found, owner) == 0; /* ours hides that of nats */

@@ -50,8 +50,8 @@ static json_t *device_get(struct device_login *d, const char *base, const char *
 		.headers = buf_slice(&headers),
 		.timeout_ns = d->options->timeout_ns };
 	json_t *answer = cli_fetch_json(&f, d->why);
-	if (*reply_text(answer, "error.message"))
-		(void)device_fail(d, "the server refuses: %s", reply_text(answer, "error.message"));
+	if (*json_get_text(answer, "error.message"))
+		(void)device_fail(d, "the server refuses: %s", json_get_text(answer, "error.message"));
 	if (f.status != 200) json_decref(answer);
 	buf_deinit(&url);
 	buf_deinit(&headers);
@@ -68,19 +68,19 @@ static void device_set(struct device_login *d, const char *key, const char *text
 static bool device_choose_provider(struct device_login *d, const char *console)
 {
 	const char *wanted = d->options->provider;
-	json_t *state = device_get(d, console, "/api/v1/login", reply_text(d->context, "ca"), "");
-	const json_t *providers = reply_field(state, "providers");
+	json_t *state = device_get(d, console, "/api/v1/login", json_get_text(d->context, "ca"), "");
+	const json_t *providers = json_get_field(state, "providers");
 	struct buf names = { 0 };
 	size_t count = 0;
 	if (!state) return false;
 	for (size_t i = 0; i < json_array_size(providers); i++) {
 		const json_t *p = json_array_get(providers, i);
-		buf_printf(&names, "%s%s", i ? ", " : "", reply_text(p, "name"));
-		if (*wanted && !reply_is(p, "name", wanted)) continue;
+		buf_printf(&names, "%s%s", i ? ", " : "", json_get_text(p, "name"));
+		if (*wanted && !json_field_is(p, "name", wanted)) continue;
 		count++;
-		device_set(d, "issuer", reply_text(p, "issuer"));
-		device_set(d, "client_id", reply_text(p, "cli_client_id"));
-		device_set(d, "scopes", reply_text(p, "scopes"));
+		device_set(d, "issuer", json_get_text(p, "issuer"));
+		device_set(d, "client_id", json_get_text(p, "cli_client_id"));
+		device_set(d, "scopes", json_get_text(p, "scopes"));
 	}
 	device_set(d, "console", console);
 	if (names.n == 0)
@@ -96,12 +96,13 @@ static bool device_choose_provider(struct device_login *d, const char *console)
 /* Most providers give a refresh token only for the scope offline_access, and some refuse that scope. */
 static void device_choose_scopes(struct device_login *d, const json_t *supported)
 {
-	const char *scopes = *reply_text(d->oidc, "scopes") ? reply_text(d->oidc, "scopes") : "openid profile email";
+	const char *scopes =
+		*json_get_text(d->oidc, "scopes") ? json_get_text(d->oidc, "scopes") : "openid profile email";
 	bool adds_offline = false;
 	for (size_t i = 0; i < json_array_size(supported); i++)
 		adds_offline |= slice_eq(json_slice(json_array_get(supported, i)), SLICE("offline_access"));
-	adds_offline = adds_offline && !strstr(scopes, "offline_access") && !reply_field(d->oidc, "token_endpoint");
-	reply_set(d->oidc, "scopes", json_sprintf("%s%s", scopes, adds_offline ? " offline_access" : ""));
+	adds_offline = adds_offline && !strstr(scopes, "offline_access") && !json_get_field(d->oidc, "token_endpoint");
+	json_field_set(d->oidc, "scopes", json_sprintf("%s%s", scopes, adds_offline ? " offline_access" : ""));
 	device_set(d, "scopes", d->options->oauth_scope);
 }
 
@@ -111,17 +112,18 @@ static bool device_discover(struct device_login *d)
 		"revocation_endpoint" };
 	device_set(d, "issuer", d->options->issuer);
 	device_set(d, "client_id", d->options->client_id);
-	const char *issuer = reply_text(d->oidc, "issuer");
-	json_t *found = device_get(d, issuer, "/.well-known/openid-configuration", reply_text(d->oidc, "ca"), "");
+	const char *issuer = json_get_text(d->oidc, "issuer");
+	json_t *found = device_get(d, issuer, "/.well-known/openid-configuration", json_get_text(d->oidc, "ca"), "");
 	if (!found) return false;
-	device_choose_scopes(d, reply_field(found, "scopes_supported"));
-	for (size_t i = 0; i < COUNT_OF(endpoints); i++) device_set(d, endpoints[i], reply_text(found, endpoints[i]));
+	device_choose_scopes(d, json_get_field(found, "scopes_supported"));
+	for (size_t i = 0; i < COUNT_OF(endpoints); i++)
+		device_set(d, endpoints[i], json_get_text(found, endpoints[i]));
 	(void)json_object_del(d->oidc, OIDC_METHODS_KEY);
 	(void)json_object_set(d->oidc, OIDC_METHODS_KEY, json_object_get(found, OIDC_METHODS_KEY));
 	bool is_good =
-		(reply_is(found, "issuer", issuer) || device_fail(d, "the provider's issuer is \"%s\", not \"%s\"",
-							      reply_text(found, "issuer"), issuer)) &&
-		(*reply_text(found, endpoints[0]) ||
+		(json_field_is(found, "issuer", issuer) || device_fail(d, "the provider's issuer is \"%s\", not \"%s\"",
+								   json_get_text(found, "issuer"), issuer)) &&
+		(*json_get_text(found, endpoints[0]) ||
 			device_fail(d, "%s does not offer the device flow: pass a token with --token-file", issuer));
 	json_decref(found);
 	return is_good;
@@ -145,15 +147,15 @@ static void device_add_challenge(struct device_login *d, struct buf *form)
 
 static void device_show_code(const struct options *o, const json_t *code)
 {
-	const char *url = reply_text(code, "verification_uri_complete");
-	if (!*url) url = reply_text(code, "verification_uri");
-	if (!*url) url = reply_text(code, "verification_url"); /* Google */
-	json_t *line = json_pack("{s:s,s:s}", "url", url, "code", reply_text(code, "user_code"));
+	const char *url = json_get_text(code, "verification_uri_complete");
+	if (!*url) url = json_get_text(code, "verification_uri");
+	if (!*url) url = json_get_text(code, "verification_url"); /* Google */
+	json_t *line = json_pack("{s:s,s:s}", "url", url, "code", json_get_text(code, "user_code"));
 	if (o->json) {
 		(void)output_json(line);
 	} else {
 		output_line("open %s", url);
-		output_line("and sign in with the code %s", reply_text(code, "user_code"));
+		output_line("and sign in with the code %s", json_get_text(code, "user_code"));
 	}
 	(void)fflush(stdout);
 	json_decref(line);
@@ -161,7 +163,7 @@ static void device_show_code(const struct options *o, const json_t *code)
 
 static bool device_poll(struct device_login *d, const json_t *code)
 {
-	uint64_t interval_s = reply_count(code, "interval"), life_s = reply_count(code, "expires_in");
+	uint64_t interval_s = json_get_count(code, "interval"), life_s = json_get_count(code, "expires_in");
 	uint64_t until_ns = clock_ns() + SECONDS(life_s ? u64_min(life_s, DEVICE_CODE_S_MAX) : DEVICE_CODE_S_MAX);
 	if (interval_s == 0) interval_s = POLL_INTERVAL_S;
 	for (unsigned failures = 0; clock_ns() < until_ns;) {
@@ -169,12 +171,13 @@ static bool device_poll(struct device_login *d, const json_t *code)
 		unsigned status;
 		(void)poll(NULL, 0, (int)u64_min(interval_s, POLL_INTERVAL_S_MAX) * 1000);
 		http_form_add(&form, "grant_type", "urn:ietf:params:oauth:grant-type:device_code");
-		http_form_add(&form, "device_code", reply_text(code, "device_code"));
+		http_form_add(&form, "device_code", json_get_text(code, "device_code"));
 		http_form_add(&form, "code_verifier", buf_str(&d->verifier));
 		json_t *answer = provider_post(d->options, d->oidc, "token_endpoint", &form, &status, d->why);
 		failures = status == 0 || status >= 500 ? failures + 1 : 0;
-		bool is_slowed = reply_is(answer, "error", "slow_down") || (failures && failures < POLL_FAILURES_MAX);
-		bool is_pending = is_slowed || reply_is(answer, "error", "authorization_pending");
+		bool is_slowed =
+			json_field_is(answer, "error", "slow_down") || (failures && failures < POLL_FAILURES_MAX);
+		bool is_pending = is_slowed || json_field_is(answer, "error", "authorization_pending");
 		bool has_tokens = !is_pending && status == 200 && tokens_take(d->oidc, answer, d->why);
 		json_decref(answer);
 		if (!is_pending) return has_tokens;
@@ -187,10 +190,10 @@ static bool device_authorize(struct device_login *d)
 {
 	struct buf form = { 0 };
 	unsigned status;
-	http_form_add(&form, "scope", reply_text(d->oidc, "scopes"));
+	http_form_add(&form, "scope", json_get_text(d->oidc, "scopes"));
 	device_add_challenge(d, &form);
 	json_t *code = provider_post(d->options, d->oidc, "device_authorization_endpoint", &form, &status, d->why);
-	bool has_code = status == 200 && *reply_text(code, "device_code");
+	bool has_code = status == 200 && *json_get_text(code, "device_code");
 	if (has_code) device_show_code(d->options, code);
 	bool has_tokens = has_code && device_poll(d, code);
 	json_decref(code);
@@ -202,16 +205,16 @@ static bool device_authorize(struct device_login *d)
 /* The web port explains a refusal, and knows the address for NATS clients. */
 static bool device_read_session(struct device_login *d)
 {
-	const char *console = reply_text(d->oidc, "console");
+	const char *console = json_get_text(d->oidc, "console");
 	if (!*console) return true;
 	d->session = device_get(
-		d, console, "/api/v1/session", reply_text(d->context, "ca"), reply_text(d->oidc, "id_token"));
+		d, console, "/api/v1/session", json_get_text(d->context, "ca"), json_get_text(d->oidc, "id_token"));
 	if (!d->session || d->options->is_server_named || d->options->arg_count == 0) return d->session != NULL;
-	const json_t *urls = reply_field(d->session, "client_urls");
+	const json_t *urls = json_get_field(d->session, "client_urls");
 	struct buf list = { 0 };
 	for (size_t i = 0; i < json_array_size(urls); i++)
 		buf_printf(&list, "%s%.*s", i ? "," : "", SLICE_FMT(json_slice(json_array_get(urls, i))));
-	reply_set(d->context, "url", json_string(buf_str(&list)));
+	json_field_set(d->context, "url", json_string(buf_str(&list)));
 	buf_deinit(&list);
 	return true;
 }
@@ -223,7 +226,7 @@ static bool device_try_server(struct device_login *d)
 	memset(trial.given, 0, sizeof trial.given);
 	trial.saved = d->context;
 	context_fill_options(&trial);
-	trial.token = reply_text(d->oidc, "id_token");
+	trial.token = json_get_text(d->oidc, "id_token");
 	trial.given[OPTION_token] = true;
 	bool is_open = nats_conn_open(&conn, &trial);
 	if (!is_open && conn.is_denied)
@@ -255,7 +258,7 @@ static int device_prepare(struct device_login *d)
 	bool is_new = o->arg_count || *o->issuer;
 	context_name_choose(o, d->name);
 	d->context = context_load(d->name, &owner);
-	bool has_oidc = json_is_object(reply_field(d->context, "oidc"));
+	bool has_oidc = json_is_object(json_get_field(d->context, "oidc"));
 	if (is_new ? !o->arg_count && !*o->client_id : !has_oidc)
 		return cli_usage_error(o, "give the URL of the console, or --issuer and --client-id");
 	if (!context_name_is_valid(d->name))
@@ -267,7 +270,7 @@ static int device_prepare(struct device_login *d)
 	if (is_new) {
 		json_decref(d->context);
 		d->context = context_of_options(o);
-		reply_set(d->context, "oidc", json_object());
+		json_field_set(d->context, "oidc", json_object());
 	}
 	if (option_is_given(o, OPTION_server)) json_object_set_new(d->context, "url", json_string(o->server));
 	d->oidc = json_object_get(d->context, "oidc");
@@ -290,11 +293,11 @@ static int device_prepare(struct device_login *d)
 static int device_save(struct device_login *d)
 {
 	const struct options *o = d->options;
-	const char *user = reply_text(d->session, "user");
+	const char *user = json_get_text(d->session, "user");
 	int lock = contexts_lock(), code = context_save(o, d->name, d->context);
 	if (lock >= 0) (void)close(lock);
 	if (code != EXIT_DONE || (code = context_select(o, d->name)) != EXIT_DONE) return code;
-	if (!*reply_text(d->oidc, "refresh_token"))
+	if (!*json_get_text(d->oidc, "refresh_token"))
 		cli_warn(o, "the provider gave no refresh token, so this login ends with its first token");
 	if (o->is_server_named && !option_is_given(o, OPTION_server))
 		cli_warn(o, "while the environment names a server, commands need --context %s", d->name);
@@ -329,10 +332,10 @@ static bool refresh_token_revoke(const struct options *o, json_t *oidc)
 {
 	char why[WHY_BYTES] = "it has no endpoint for that";
 	unsigned status = 0;
-	if (!*reply_text(oidc, "refresh_token")) return false;
-	if (*reply_text(oidc, "revocation_endpoint")) {
+	if (!*json_get_text(oidc, "refresh_token")) return false;
+	if (*json_get_text(oidc, "revocation_endpoint")) {
 		struct buf form = { 0 };
-		http_form_add(&form, "token", reply_text(oidc, "refresh_token"));
+		http_form_add(&form, "token", json_get_text(oidc, "refresh_token"));
 		http_form_add(&form, "token_type_hint", "refresh_token");
 		json_decref(provider_post(o, oidc, "revocation_endpoint", &form, &status, why));
 	}

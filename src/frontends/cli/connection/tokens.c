@@ -43,7 +43,7 @@ static json_t *provider_post_by_method(
 	bool is_named;
 	json_t *answer = provider_post_once(&client, f, fields, &is_named, why);
 	const bool may_lack_id =
-		oidc_client_is_refused(f->status, answer) || reply_is(answer, "error", "invalid_request");
+		oidc_client_is_refused(f->status, answer) || json_field_is(answer, "error", "invalid_request");
 	if (is_named || !may_lack_id || strcmp(endpoint, "device_authorization_endpoint") != 0) return answer;
 	json_decref(answer);
 	client.repeats_id = true;
@@ -53,12 +53,12 @@ static json_t *provider_post_by_method(
 json_t *provider_post(
 	const struct options *o, json_t *oidc, const char *endpoint, struct buf *form, unsigned *status, char *why)
 {
-	struct oidc_client client = { .id = reply_text(oidc, "client_id"),
-		.secret = reply_text(oidc, "client_secret"),
+	struct oidc_client client = { .id = json_get_text(oidc, "client_id"),
+		.secret = json_get_text(oidc, "client_secret"),
 		.provider = oidc,
-		.attempt = (unsigned)reply_count(oidc, "auth_attempt") };
+		.attempt = (unsigned)json_get_count(oidc, "auth_attempt") };
 	struct cli_fetch f = {
-		.url = reply_text(oidc, endpoint), .ca_file = reply_text(oidc, "ca"), .timeout_ns = o->timeout_ns
+		.url = json_get_text(oidc, endpoint), .ca_file = json_get_text(oidc, "ca"), .timeout_ns = o->timeout_ns
 	};
 	const unsigned count = oidc_client_method_count(&client);
 	json_t *answer = provider_post_by_method(client, &f, endpoint, buf_slice(form), why);
@@ -67,9 +67,9 @@ json_t *provider_post(
 		client.attempt = (client.attempt + 1) % count;
 		answer = provider_post_by_method(client, &f, endpoint, buf_slice(form), why);
 		if (!oidc_client_is_refused(f.status, answer))
-			reply_set(oidc, "auth_attempt", json_integer(client.attempt));
+			json_field_set(oidc, "auth_attempt", json_integer(client.attempt));
 	}
-	const char *error = reply_text(answer, "error"), *description = reply_text(answer, "error_description");
+	const char *error = json_get_text(answer, "error"), *description = json_get_text(answer, "error_description");
 	if (*error)
 		(void)snprintf(why, WHY_BYTES, "the provider refuses: %.60s%s%.300s", error, *description ? ": " : "",
 			description);
@@ -85,8 +85,8 @@ static long long id_token_life_s(const char *token)
 	const char *dot = strchr(token, '.');
 	bool is_decoded = dot && base64url_decode(&text, slice_of(dot + 1, strcspn(dot + 1, ".")));
 	json_t *claims = is_decoded ? json_loadb((const char *)text.p, text.n, 0, NULL) : NULL;
-	double issued = json_number_value(reply_field(claims, "iat"));
-	double life = json_number_value(reply_field(claims, "exp")) - issued;
+	double issued = json_number_value(json_get_field(claims, "iat"));
+	double life = json_number_value(json_get_field(claims, "exp")) - issued;
 	json_decref(claims);
 	buf_deinit(&text);
 	return issued > 0 && life > 0 && life < INT32_MAX ? (long long)life : 0;
@@ -95,19 +95,19 @@ static long long id_token_life_s(const char *token)
 /* A connection ends with its token, so it is renewed long before that. The times are those of this machine's clock. */
 bool tokens_take(json_t *oidc, const json_t *answer, char *why)
 {
-	long long life_s = id_token_life_s(reply_text(answer, "id_token")), expires_s = time(NULL) + life_s;
-	if (*reply_text(answer, "refresh_token"))
-		reply_set(oidc, "refresh_token", json_string(reply_text(answer, "refresh_token")));
+	long long life_s = id_token_life_s(json_get_text(answer, "id_token")), expires_s = time(NULL) + life_s;
+	if (*json_get_text(answer, "refresh_token"))
+		json_field_set(oidc, "refresh_token", json_string(json_get_text(answer, "refresh_token")));
 	if (life_s == 0) {
 		(void)snprintf(why, WHY_BYTES, "%s",
-			*reply_text(answer, "id_token")
+			*json_get_text(answer, "id_token")
 				? "the provider's ID token has no valid iat and exp"
 				: "the provider sent no ID token: the client needs the scope openid");
 		return false;
 	}
-	reply_set(oidc, "id_token", json_string(reply_text(answer, "id_token")));
-	reply_set(oidc, "expires_at", json_integer(expires_s));
-	reply_set(oidc, "renew_at",
+	json_field_set(oidc, "id_token", json_string(json_get_text(answer, "id_token")));
+	json_field_set(oidc, "expires_at", json_integer(expires_s));
+	json_field_set(oidc, "renew_at",
 		json_integer(expires_s - (long long)u64_min((uint64_t)life_s / 2, RENEW_EARLY_S_MAX)));
 	return true;
 }
@@ -124,9 +124,9 @@ static void tokens_renew(const struct options *o, const char *name, json_t *cont
 	struct buf form = { 0 };
 	unsigned status;
 	http_form_add(&form, "grant_type", "refresh_token");
-	http_form_add(&form, "refresh_token", reply_text(oidc, "refresh_token"));
+	http_form_add(&form, "refresh_token", json_get_text(oidc, "refresh_token"));
 	json_t *answer = provider_post(o, oidc, "token_endpoint", &form, &status, why);
-	if (status == 200 && (tokens_take(oidc, answer, why) || *reply_text(answer, "refresh_token")))
+	if (status == 200 && (tokens_take(oidc, answer, why) || *json_get_text(answer, "refresh_token")))
 		(void)context_save(o, name, context);
 	json_decref(answer);
 }
@@ -140,18 +140,18 @@ static bool token_of_context(const struct options *o, const char *name, struct b
 	int lock = contexts_lock();
 	json_t *context = context_load(name, &owner);
 	/* Since the command began, the name may have been given to another server. */
-	bool is_same = reply_is(context, "url", reply_text(o->saved, "url"));
+	bool is_same = json_field_is(context, "url", json_get_text(o->saved, "url"));
 	const json_t *oidc = is_same ? json_object_get(context, "oidc") : NULL;
-	if (time(NULL) >= reply_number(oidc, "renew_at") && *reply_text(oidc, "refresh_token"))
+	if (time(NULL) >= json_get_number(oidc, "renew_at") && *json_get_text(oidc, "refresh_token"))
 		tokens_renew(o, name, context, reason);
 	if (lock >= 0) (void)close(lock);
-	if (!*reply_text(oidc, "id_token"))
+	if (!*json_get_text(oidc, "id_token"))
 		(void)snprintf(why, WHY_BYTES, "you are signed out: run thebes login --context %s", name);
-	else if (time(NULL) >= reply_number(oidc, "expires_at"))
+	else if (time(NULL) >= json_get_number(oidc, "expires_at"))
 		(void)snprintf(
 			why, WHY_BYTES, "your login has expired (%.380s): run thebes login --context %s", reason, name);
 	else
-		buf_append_str(token, reply_text(oidc, "id_token"));
+		buf_append_str(token, json_get_text(oidc, "id_token"));
 	json_decref(context);
 	return token->n > 0;
 }
@@ -182,5 +182,5 @@ bool token_for_connect(const struct options *o, struct buf *token, char *why)
 	for (size_t i = 0; i < COUNT_OF(other_logins); i++)
 		if (option_is_given(o, other_logins[i]) && !option_is_given(o, OPTION_login_token_file)) return true;
 	if (*o->login_token_file) return token_of_file(o->login_token_file, token, why);
-	return !reply_field(o->saved, "oidc") || token_of_context(o, reply_text(o->saved, "name"), token, why);
+	return !json_get_field(o->saved, "oidc") || token_of_context(o, json_get_text(o->saved, "name"), token, why);
 }

@@ -33,27 +33,27 @@ static json_t *dls_selection_body(const struct dls_run *t, unsigned first)
 	for (unsigned i = first; i < o->arg_count; i++)
 		if (!dls_id_check(t, o->args[i])) return NULL;
 	json_t *body = dls_body(t);
-	reply_set(body, o->all ? "all" : "ids", o->all ? json_true() : json_array());
+	json_field_set(body, o->all ? "all" : "ids", o->all ? json_true() : json_array());
 	for (unsigned i = first; i < o->arg_count; i++)
 		(void)json_array_append_new(json_object_get(body, "ids"), json_string(o->args[i]));
-	if (o->to_station) reply_set(body, "to", json_string("station"));
-	if (o->erase) reply_set(body, "erase", json_true());
+	if (o->to_station) json_field_set(body, "to", json_string("station"));
+	if (o->erase) json_field_set(body, "erase", json_true());
 	return body;
 }
 
 static void dls_print_change(struct dls_run *t, json_t *change)
 {
-	const char *outcome = reply_flag(change, "duplicate") ? "was copied before" : t->outcome;
-	t->duplicate_count += reply_flag(change, "duplicate");
+	const char *outcome = json_get_flag(change, "duplicate") ? "was copied before" : t->outcome;
+	t->duplicate_count += json_get_flag(change, "duplicate");
 	t->printed_count++;
-	t->failed_count += reply_field(change, "error") != NULL;
+	t->failed_count += json_get_field(change, "error") != NULL;
 	if (t->o->json)
 		dls_print_json(t, change, change);
-	else if (reply_field(change, "error"))
-		output_line("dead letter %s: %s", dls_id_of(t, change), reply_text(change, "error.description"));
-	else if (reply_number(change, "seq"))
+	else if (json_get_field(change, "error"))
+		output_line("dead letter %s: %s", dls_id_of(t, change), json_get_text(change, "error.description"));
+	else if (json_get_number(change, "seq"))
 		output_line("dead letter %s %s as sequence %lld", dls_id_of(t, change), outcome,
-			reply_number(change, "seq"));
+			json_get_number(change, "seq"));
 	else
 		output_line("dead letter %s %s", dls_id_of(t, change), outcome);
 }
@@ -63,11 +63,11 @@ static void dls_print_change(struct dls_run *t, json_t *change)
 static void dls_job_report(struct dls_run *t, json_t *partition)
 {
 	struct buf text = { 0 };
-	station_found_print(&text, &t->station, reply_text(partition, "stream"));
+	station_found_print(&text, &t->station, json_get_text(partition, "stream"));
 	buf_append_str(&text, ": ");
-	dls_job_print(&text, reply_field(partition, "job"));
+	dls_job_print(&text, json_get_field(partition, "job"));
 	if (t->o->json)
-		dls_print_json(t, partition, reply_field(partition, "job"));
+		dls_print_json(t, partition, json_get_field(partition, "job"));
 	else
 		output_line("%s", buf_str(&text));
 	t->printed_count++;
@@ -88,7 +88,7 @@ static bool dls_job_wait(const struct dls_run *t, const char *stream, json_t *jo
 {
 	uint64_t until_ns = clock_ns() + SECONDS(DLS_OUTAGE_S);
 	struct api_failure f = { 0 };
-	while (reply_is(job, "state", "running")) {
+	while (json_field_is(job, "state", "running")) {
 		dls_job_show_progress(t->o, job);
 		(void)poll(NULL, 0, DLS_POLL_MS);
 		json_t *info = api_try(t->conn, t->o, NULL, &f, "DLS.INFO.%s", stream);
@@ -96,10 +96,10 @@ static bool dls_job_wait(const struct dls_run *t, const char *stream, json_t *jo
 		if (!info && may_return && clock_ns() < until_ns) continue;
 		if (!info) break;
 		until_ns = clock_ns() + SECONDS(DLS_OUTAGE_S);
-		if (reply_number(info, "job.number") == reply_number(job, "number"))
+		if (json_get_number(info, "job.number") == json_get_number(job, "number"))
 			(void)json_object_update(job, json_object_get(info, "job"));
 		else
-			reply_set(job, "state", json_string("ended; another job has begun"));
+			json_field_set(job, "state", json_string("ended; another job has begun"));
 		json_decref(info);
 	}
 	dls_job_show_progress(t->o, NULL);
@@ -110,15 +110,15 @@ static bool dls_job_wait(const struct dls_run *t, const char *stream, json_t *jo
 
 static int dls_jobs_run(struct dls_run *t, enum station_request request, json_t *body /* taken */)
 {
-	json_t *result = dls_request(t, request, body), *partitions = reply_field(result, "partitions");
+	json_t *result = dls_request(t, request, body), *partitions = json_get_field(result, "partitions");
 	long long skipped = 0;
 	int code = dls_exit_code(t);
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
-		json_t *partition = json_array_get(partitions, i), *job = reply_field(partition, "job");
-		if (code == EXIT_DONE && !t->o->no_wait && !dls_job_wait(t, reply_text(partition, "stream"), job))
+		json_t *partition = json_array_get(partitions, i), *job = json_get_field(partition, "job");
+		if (code == EXIT_DONE && !t->o->no_wait && !dls_job_wait(t, json_get_text(partition, "stream"), job))
 			code = EXIT_FAILED;
 		dls_job_report(t, partition);
-		skipped += reply_number(job, "skipped");
+		skipped += json_get_number(job, "skipped");
 	}
 	json_decref(result);
 	if (code != EXIT_DONE || skipped == 0) return code;
@@ -129,7 +129,7 @@ static int dls_jobs_run(struct dls_run *t, enum station_request request, json_t 
 /* The text leaves out a job that had ended before. */
 static void dls_print_cancelled(struct dls_run *t, json_t *partition)
 {
-	if (reply_field(partition, "job") && (t->o->json || !reply_is(partition, "job.state", "done")))
+	if (json_get_field(partition, "job") && (t->o->json || !json_field_is(partition, "job.state", "done")))
 		dls_job_report(t, partition);
 }
 
@@ -153,7 +153,7 @@ static int dls_change(struct dls_run *t, enum station_request request, const cha
 	json_t *body = dls_selection_body(t, 1);
 	if (!body) return EXIT_USAGE;
 	if (t->o->all && !dls_has_search(t->o)) return dls_jobs_run(t, request, body);
-	if (t->o->all) reply_set(body, "keep_going", json_true());
+	if (t->o->all) json_field_set(body, "keep_going", json_true());
 	t->outcome = outcome;
 	if (!dls_print_all(t, request, body, "results", dls_print_change)) return dls_exit_code(t);
 	if (t->printed_count == 0 && !t->o->json) output_line("%s has no such dead letters", t->station.label);

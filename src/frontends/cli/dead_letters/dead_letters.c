@@ -51,7 +51,7 @@ bool dls_id_check(const struct dls_run *t, const char *text)
 
 const char *dls_id_of(const struct dls_run *t, json_t *letter)
 {
-	const char *ref = reply_text(letter, "ref"), *colon = strchr(ref, ':');
+	const char *ref = json_get_text(letter, "ref"), *colon = strchr(ref, ':');
 	return t->station.count == 1 && colon ? colon + 1 : ref;
 }
 
@@ -65,7 +65,7 @@ static json_t *dls_filter_text(const char *text)
 static json_t *dls_filter_time(const struct dls_run *t, const char *text)
 {
 	int64_t ns;
-	return value_parse_time(text, t->now_ns, &ns) ? reply_time_new(ns) : json_string("");
+	return value_parse_time(text, t->now_ns, &ns) ? json_time_new(ns) : json_string("");
 }
 
 json_t *dls_body(const struct dls_run *t)
@@ -73,15 +73,15 @@ json_t *dls_body(const struct dls_run *t)
 	const struct station_found *f = &t->station;
 	json_t *body = json_pack("{s:s,s:b}", "station", f->name, "exact", !f->is_station);
 	bool needs_clocks = t->o->to_station && dls_has_search(t->o); /* of the partitions, which the lookup reads */
-	const bool is_partial = reply_flag(f->lack, "partial");       /* only after a lookup to read */
-	if (is_partial) reply_set(body, "partial", json_true());
+	const bool is_partial = json_get_flag(f->lack, "partial");    /* only after a lookup to read */
+	if (is_partial) json_field_set(body, "partial", json_true());
 	if (f->is_station && !f->missing && !needs_clocks && !is_partial)
-		reply_set(body, "known_partitions", json_integer(f->count));
-	if (option_is_given(t->o, OPTION_cause)) reply_set(body, "cause", dls_filter_text(t->o->cause));
-	if (option_is_given(t->o, OPTION_group)) reply_set(body, "group", dls_filter_text(t->o->group));
-	if (option_is_given(t->o, OPTION_where)) reply_set(body, "where", dls_filter_text(t->o->where));
-	if (option_is_given(t->o, OPTION_since)) reply_set(body, "since", dls_filter_time(t, t->o->since));
-	if (option_is_given(t->o, OPTION_until)) reply_set(body, "until", dls_filter_time(t, t->o->until));
+		json_field_set(body, "known_partitions", json_integer(f->count));
+	if (option_is_given(t->o, OPTION_cause)) json_field_set(body, "cause", dls_filter_text(t->o->cause));
+	if (option_is_given(t->o, OPTION_group)) json_field_set(body, "group", dls_filter_text(t->o->group));
+	if (option_is_given(t->o, OPTION_where)) json_field_set(body, "where", dls_filter_text(t->o->where));
+	if (option_is_given(t->o, OPTION_since)) json_field_set(body, "since", dls_filter_time(t, t->o->since));
+	if (option_is_given(t->o, OPTION_until)) json_field_set(body, "until", dls_filter_time(t, t->o->until));
 	return body;
 }
 
@@ -101,15 +101,15 @@ bool dls_print_all(struct dls_run *t, enum station_request request, json_t *body
 	uint64_t left = t->o->count ? t->o->count : UINT64_MAX, unevaluated_count = 0;
 	do {
 		if (request == REQUEST_DLS_LIST)
-			reply_set(body, "limit", json_integer((json_int_t)u64_min(left, DLS_PAGE_LETTERS)));
+			json_field_set(body, "limit", json_integer((json_int_t)u64_min(left, DLS_PAGE_LETTERS)));
 		json_t *page = dls_request(t, request, json_incref(body)), *entries = json_object_get(page, key);
 		partial_copy(t->station.lack, page);
-		unevaluated_count += reply_count(page, "unevaluated");
+		unevaluated_count += json_get_count(page, "unevaluated");
 		for (size_t i = 0; i < json_array_size(entries) && left; i++, left--)
 			print(t, json_array_get(entries, i));
-		reply_set(body, "cursor", json_string(reply_text(page, "next")));
+		json_field_set(body, "cursor", json_string(json_get_text(page, "next")));
 		json_decref(page);
-	} while (!t->failure.code && left && *reply_text(body, "cursor"));
+	} while (!t->failure.code && left && *json_get_text(body, "cursor"));
 	json_decref(body);
 	if (unevaluated_count)
 		cli_warn(t->o,
@@ -122,7 +122,7 @@ bool dls_print_all(struct dls_run *t, enum station_request request, json_t *body
 void dls_print_json(const struct dls_run *t, json_t *entry, json_t *members)
 {
 	json_t *line =
-		json_pack("{s:s,s:I}", "station", t->station.name, "partition", reply_number(entry, "partition"));
+		json_pack("{s:s,s:I}", "station", t->station.name, "partition", json_get_number(entry, "partition"));
 	(void)json_object_update(line, members);
 	(void)json_object_del(line, "ref");
 	(void)output_json(line);
@@ -141,10 +141,10 @@ static void dls_print_row(struct dls_run *t, json_t *row)
 		dls_print_json(t, row, row);
 	else
 		output_line("%-10s %.19sZ %-11s %-16s %10lld %10lld %-6s %s", dls_id_of(t, row),
-			reply_text(row, "time"), reply_text(row, "cause"),
-			*reply_text(row, "group") ? reply_text(row, "group") : "-", reply_number(row, "seq"),
-			reply_number(row, "deliveries"), json_object_get(row, "resent") ? "resent" : "dead",
-			*reply_text(row, "reason") ? reply_text(row, "reason") : "-");
+			json_get_text(row, "time"), json_get_text(row, "cause"),
+			*json_get_text(row, "group") ? json_get_text(row, "group") : "-", json_get_number(row, "seq"),
+			json_get_number(row, "deliveries"), json_object_get(row, "resent") ? "resent" : "dead",
+			*json_get_text(row, "reason") ? json_get_text(row, "reason") : "-");
 }
 
 int cli_dls_ls(struct nats_conn *conn, const struct options *o)
@@ -170,9 +170,9 @@ static void dls_show_text(const struct dls_run *t, json_t *row, const struct wir
 	struct slice key, value;
 	output_line("dead letter %s of %s", t->o->args[1], t->station.label);
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		if (*reply_text(row, texts[i])) output_line("  %-11s %s", texts[i], reply_text(row, texts[i]));
+		if (*json_get_text(row, texts[i])) output_line("  %-11s %s", texts[i], json_get_text(row, texts[i]));
 	for (size_t i = 0; i < COUNT_OF(numbers); i++)
-		output_line("  %-11s %lld", numbers[i], reply_number(row, numbers[i]));
+		output_line("  %-11s %lld", numbers[i], json_get_number(row, numbers[i]));
 	for (size_t at = 0; header_next(m->header, &at, &key, &value);)
 		output_line("  header      %.*s: %.*s", SLICE_FMT(key), SLICE_FMT(value));
 	struct buf payload = { 0 };
@@ -196,7 +196,7 @@ static void dls_show_json(const struct dls_run *t, json_t *row, const struct wir
 static int dls_show(struct dls_run *t)
 {
 	json_t *body = dls_body(t);
-	reply_set(body, "id", json_string(t->o->args[1]));
+	json_field_set(body, "id", json_string(t->o->args[1]));
 	json_t *reply = dls_request(t, REQUEST_DLS_GET, body), *row = json_object_get(reply, "dead_letter");
 	if (t->failure.code) {
 		json_decref(reply);
@@ -204,10 +204,10 @@ static int dls_show(struct dls_run *t)
 	}
 	struct buf header = { 0 }, payload = { 0 };
 	int code = EXIT_DONE;
-	(void)base64_decode(&header, slice_of_str(reply_text(reply, "message.hdrs")));
-	(void)base64_decode(&payload, slice_of_str(reply_text(reply, "message.data")));
-	reply_set(row, "stored", json_string(reply_text(reply, "message.time")));
-	const struct wire_op m = { .subject = slice_of_str(reply_text(reply, "message.subject")),
+	(void)base64_decode(&header, slice_of_str(json_get_text(reply, "message.hdrs")));
+	(void)base64_decode(&payload, slice_of_str(json_get_text(reply, "message.data")));
+	json_field_set(row, "stored", json_string(json_get_text(reply, "message.time")));
+	const struct wire_op m = { .subject = slice_of_str(json_get_text(reply, "message.subject")),
 		.header = buf_slice(&header),
 		.payload = buf_slice(&payload) };
 	if (t->o->json) {
@@ -238,12 +238,13 @@ int cli_dls_show(struct nats_conn *conn, const struct options *o)
 
 void dls_job_print(struct buf *to, json_t *job)
 {
-	const char *action = reply_is(job, "action", "drop")              ? "removed"
-			     : reply_is(job, "action", "resend_to_group") ? "resent to their groups"
-									  : "resent to the station";
-	buf_printf(to, "%lld of %lld dead letters %s", reply_number(job, "done"), reply_number(job, "total"), action);
-	if (reply_number(job, "skipped")) buf_printf(to, ", %lld skipped", reply_number(job, "skipped"));
-	if (!reply_is(job, "state", "done")) buf_printf(to, " (%s)", reply_text(job, "state"));
+	const char *action = json_field_is(job, "action", "drop")              ? "removed"
+			     : json_field_is(job, "action", "resend_to_group") ? "resent to their groups"
+									       : "resent to the station";
+	buf_printf(to, "%lld of %lld dead letters %s", json_get_number(job, "done"), json_get_number(job, "total"),
+		action);
+	if (json_get_number(job, "skipped")) buf_printf(to, ", %lld skipped", json_get_number(job, "skipped"));
+	if (!json_field_is(job, "state", "done")) buf_printf(to, " (%s)", json_get_text(job, "state"));
 }
 
 static void dls_info_print(struct dls_run *t, json_t *info)
@@ -256,23 +257,23 @@ static void dls_info_print(struct dls_run *t, json_t *info)
 		dls_print_json(t, info, info);
 		return;
 	}
-	station_found_print(&text, &t->station, reply_text(info, "stream"));
+	station_found_print(&text, &t->station, json_get_text(info, "stream"));
 	output_line("dead letters of %s: %s", buf_str(&text),
 		json_is_true(json_object_get(info, "enabled")) ? "on" : "off");
-	output_line("  count        %lld, %lld bytes", reply_number(info, "count"), reply_number(info, "bytes"));
+	output_line("  count        %lld, %lld bytes", json_get_number(info, "count"), json_get_number(info, "bytes"));
 	json_object_foreach(json_object_get(info, "causes"), cause, count)
 	{
 		if (json_integer_value(count)) output_line("    %s: %lld", cause, (long long)json_integer_value(count));
 	}
 	buf_clear(&text);
-	if (reply_number(info, "max_age"))
-		value_print_duration(&text, (uint64_t)reply_number(info, "max_age"));
+	if (json_get_number(info, "max_age"))
+		value_print_duration(&text, (uint64_t)json_get_number(info, "max_age"));
 	else
 		buf_append_str(&text, "ever");
-	output_line("  kept for     %s, at most %lld and %lld bytes", buf_str(&text), reply_number(info, "max_count"),
-		reply_number(info, "max_bytes"));
-	if (reply_flag(info, "holds")) output_line("  when full    failed messages are held in their group");
-	output_line("  discarded    %lld by these limits", reply_number(info, "discarded"));
+	output_line("  kept for     %s, at most %lld and %lld bytes", buf_str(&text),
+		json_get_number(info, "max_count"), json_get_number(info, "max_bytes"));
+	if (json_get_flag(info, "holds")) output_line("  when full    failed messages are held in their group");
+	output_line("  discarded    %lld by these limits", json_get_number(info, "discarded"));
 	buf_clear(&text);
 	dls_job_print(&text, json_object_get(info, "job"));
 	if (json_object_get(info, "job")) output_line("  last job     %s", buf_str(&text));
@@ -295,7 +296,7 @@ void dls_settings_show(json_t *stream_info)
 	json_t *config = json_object_get(stream_info, "config");
 	const char *on = config_metadata(config, "thebes.dead_letters");
 	const char *expired = config_metadata(config, "thebes.dead_letters.expired");
-	long long count = reply_number(stream_info, "state.num_dead_letters");
+	long long count = json_get_number(stream_info, "state.num_dead_letters");
 	bool is_on = on && strcmp(on, "on") == 0;
 	if (!is_on && count == 0) return;
 	const char *which = expired && strcmp(expired, "off") == 0 ? "failed" : "failed and expired";

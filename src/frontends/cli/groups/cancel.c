@@ -4,14 +4,14 @@
 
 static const char *cancel_explanation(json_t *job)
 {
-	if (reply_flag(job, "earlier_leader"))
+	if (json_get_flag(job, "earlier_leader"))
 		return "will not be delivered. A delivery just before a crash or a change of leader would not be known";
-	if (reply_is(job, "outcome", "cancelled")) return "was not delivered, and will not be";
-	if (reply_is(job, "outcome", "unknown"))
+	if (json_field_is(job, "outcome", "cancelled")) return "was not delivered, and will not be";
+	if (json_field_is(job, "outcome", "unknown"))
 		return "is not waiting or running: it has finished, was removed, or got a new sequence when its delay "
 		       "ended";
-	return reply_flag(job, "removed") ? "will not be delivered again, but a worker that has it goes on"
-					  : "has finished or is dead, so nothing was changed";
+	return json_get_flag(job, "removed") ? "will not be delivered again, but a worker that has it goes on"
+					     : "has finished or is dead, so nothing was changed";
 }
 
 static void cancel_print(const struct options *o, const struct station_found *station, json_t *result)
@@ -20,13 +20,13 @@ static void cancel_print(const struct options *o, const struct station_found *st
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
 		json_t *job = json_array_get(jobs, i);
 		struct buf ref = { 0 };
-		if (station->count > 1) buf_printf(&ref, "%lld:", (long long)reply_number(job, "partition"));
-		buf_printf(&ref, "%lld", (long long)reply_number(job, "seq"));
-		output_line("%s: job %s of %s %s", reply_text(job, "outcome"), buf_str(&ref), station->label,
+		if (station->count > 1) buf_printf(&ref, "%lld:", (long long)json_get_number(job, "partition"));
+		buf_printf(&ref, "%lld", (long long)json_get_number(job, "seq"));
+		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), buf_str(&ref), station->label,
 			cancel_explanation(job));
 		buf_deinit(&ref);
 	}
-	if (json_array_size(jobs) == 0 && reply_is(result, "outcome", "unknown"))
+	if (json_array_size(jobs) == 0 && json_field_is(result, "outcome", "unknown"))
 		output_line("unknown: %s does not remember the id %s. Ids work only within --dedup; `thebes job ls %s` "
 			    "shows the sequences",
 			station->label, o->id, station->word);
@@ -38,16 +38,16 @@ static int cancel_run(struct nats_conn *conn, const struct options *o, const str
 	json_t *name = json_string(*o->id ? o->id : o->args[1]);
 	if (!name) return cli_usage_error(o, "the sequence and --id must be UTF-8");
 	json_t *body = station_body(o);
-	reply_set(body, *o->id ? "id" : "job", name);
+	json_field_set(body, *o->id ? "id" : "job", name);
 	json_t *result = station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
 	(void)json_object_del(result, "type");
 	if (!o->json)
 		cancel_print(o, station, result); /* also those before an error */
-	else if (!f.code || reply_number(result, "changed_partitions"))
+	else if (!f.code || json_get_number(result, "changed_partitions"))
 		(void)output_json(result);
-	const int code = f.code                                     ? cli_fail(o, "%s", f.text)
-			 : reply_is(result, "outcome", "cancelled") ? EXIT_DONE
-								    : EXIT_FAILED;
+	const int code = f.code                                          ? cli_fail(o, "%s", f.text)
+			 : json_field_is(result, "outcome", "cancelled") ? EXIT_DONE
+									 : EXIT_FAILED;
 	json_decref(result);
 	return code;
 }

@@ -61,8 +61,8 @@ json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const 
 {
 	const char *stream = g->parts[part].stream;
 	json_t *named = json_copy(config), *body = json_pack("{s:s,s:o}", "stream_name", stream, "config", named);
-	reply_set(named, "durable_name", json_string(consumer));
-	if (*action) reply_set(body, "action", json_string(action));
+	json_field_set(named, "durable_name", json_string(consumer));
+	if (*action) json_field_set(body, "action", json_string(action));
 	return api_try(g->conn, g->o, body, f, "CONSUMER.DURABLE.CREATE.%s.%s", stream, consumer);
 }
 
@@ -111,8 +111,8 @@ void consumer_group_deinit(struct consumer_group *g)
 json_t *consumer_group_body(const struct consumer_group *g, const char *name, const struct position *position)
 {
 	json_t *body = station_body(g->o);
-	reply_set(body, "group", json_string(name));
-	if (position) reply_set(body, "start", json_object());
+	json_field_set(body, "group", json_string(name));
+	if (position) json_field_set(body, "start", json_object());
 	if (position) position_apply(position, json_object_get(body, "start"));
 	return body;
 }
@@ -121,7 +121,7 @@ json_t *consumer_group_request(
 	struct consumer_group *g, enum station_request request, json_t *body, struct api_failure *f)
 {
 	json_t *result = station_request(g->conn, g->o, request, body, f);
-	if (reply_field(result, "consumer")) consumer_group_set_consumer(g, reply_text(result, "consumer"));
+	if (json_get_field(result, "consumer")) consumer_group_set_consumer(g, json_get_text(result, "consumer"));
 	return result;
 }
 
@@ -144,8 +144,8 @@ static int consumer_group_fail_start(const struct consumer_group *g, const char 
 bool consumer_group_check_position(const struct consumer_group *g, const struct position *p)
 {
 	for (unsigned i = 0; i < g->station.count && p->kind == POSITION_SEQUENCE; i++) {
-		long long last = reply_number(g->parts[i].stream_info, "state.last_seq");
-		if (p->seq > (uint64_t)last + 1 && !reply_flag(g->parts[i].stream_info, "no_leader"))
+		long long last = json_get_number(g->parts[i].stream_info, "state.last_seq");
+		if (p->seq > (uint64_t)last + 1 && !json_get_flag(g->parts[i].stream_info, "no_leader"))
 			return consumer_group_fail_start(g, g->parts[i].stream, last) == EXIT_DONE;
 	}
 	return true;
@@ -173,7 +173,7 @@ static int consumer_group_fail_guarded(const struct consumer_group *g, bool is_r
 int consumer_group_fail_reset(const struct consumer_group *g, json_t *guard)
 {
 	return consumer_group_fail_guarded(
-		g, reply_flag(guard, "push_bound"), reply_text(guard, "config.metadata." GUARD_POSITION));
+		g, json_get_flag(guard, "push_bound"), json_get_text(guard, "config.metadata." GUARD_POSITION));
 }
 
 static int consumer_group_fail_call(
@@ -185,9 +185,9 @@ static int consumer_group_fail_call(
 			"group add "
 			"%s` as a user who has it: %s",
 			g->station.label, g->words, f->text);
-	if (!verb || reply_is(result, "failed_step", "load")) return cli_fail(g->o, "%s: %s", g->label, f->text);
+	if (!verb || json_field_is(result, "failed_step", "load")) return cli_fail(g->o, "%s: %s", g->label, f->text);
 	const char *where = strcmp(verb, "removed") == 0 ? " from" : " on";
-	if (reply_number(result, "changed_partitions"))
+	if (json_get_number(result, "changed_partitions"))
 		return cli_fail(g->o, "%s was not %s%s every partition (repeat the command): %s", g->label, verb, where,
 			f->text);
 	return cli_fail(g->o, "%s was not %s: %s", g->label, verb, f->text);
@@ -212,11 +212,12 @@ int consumer_group_fail(const struct consumer_group *g, const char *verb, json_t
 		return cli_fail(o, "%s already exists with another start: `thebes group reset %s` moves it", g->label,
 			g->words);
 	if (reply_is_error(result, JS_GROUP_START))
-		return consumer_group_fail_start(g, reply_text(result, "stream"), reply_number(result, "last_seq"));
+		return consumer_group_fail_start(
+			g, json_get_text(result, "stream"), json_get_number(result, "last_seq"));
 	if (reply_is_error(result, JS_GROUP_BACKOFF))
 		return cli_usage_error(o,
 			"--backoff has %lld delays, more than the %lld deliveries of --max-deliveries",
-			reply_number(result, "delays"), reply_number(result, "max_deliveries"));
+			json_get_number(result, "delays"), json_get_number(result, "max_deliveries"));
 	if (reply_is_error(result, JS_GROUP_TEMPORARY))
 		return cli_fail(o,
 			"%s is a temporary consumer, which belongs to its client: `thebes group add %s NAME` creates a "
@@ -230,6 +231,6 @@ int consumer_group_fail(const struct consumer_group *g, const char *verb, json_t
 			g->label, g->station.word);
 	if (reply_is_error(result, JS_GROUP_GUARDED))
 		return consumer_group_fail_guarded(
-			g, reply_flag(result, "reset.running"), reply_text(result, "reset.position"));
+			g, json_get_flag(result, "reset.running"), json_get_text(result, "reset.position"));
 	return consumer_group_fail_call(g, verb, result, f);
 }

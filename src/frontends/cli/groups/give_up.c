@@ -10,12 +10,12 @@ static void give_up_print(const struct consumer_group *g, json_t *result)
 	(void)json_object_del(result, "type");
 	if (g->o->json)
 		(void)output_json(result);
-	else if (reply_is(result, "outcome", "dead_letter"))
+	else if (json_field_is(result, "outcome", "dead_letter"))
 		output_line("message %s is a dead letter of %s: see `thebes dls ls %s`", message, g->label,
 			g->station.word);
-	else if (reply_is(result, "outcome", "dropped"))
+	else if (json_field_is(result, "outcome", "dropped"))
 		output_line("%s has given up message %s, without a dead letter", g->label, message);
-	else if (reply_is(result, "outcome", "finished"))
+	else if (json_field_is(result, "outcome", "finished"))
 		output_line("message %s was acknowledged or removed meanwhile, and has no dead letter", message);
 	else
 		output_line(
@@ -36,7 +36,8 @@ static int give_up_run(struct consumer_group *g)
 	int code = EXIT_DONE;
 	if (reply_is_error(result, JS_STATION_LOSS))
 		code = cli_fail(o, "%s. Run `thebes station set %s %s` first, or add --accept-loss",
-			reply_text(result, "error.description"), WORDS_AND(g->station.word, "--dead-letters failed"));
+			json_get_text(result, "error.description"),
+			WORDS_AND(g->station.word, "--dead-letters failed"));
 	else if (f.code)
 		code = cli_fail(o, "%s", f.text);
 	else

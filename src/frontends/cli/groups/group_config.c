@@ -81,5 +81,6 @@ uint64_t consumer_group_wait_ns(json_t *config, uint64_t count)
 {
 	json_t *delays = json_object_get(config, "backoff");
 	size_t at = (size_t)u64_min(u64_max(count, 1), json_array_size(delays));
-	return (uint64_t)(at ? json_integer_value(json_array_get(delays, at - 1)) : reply_number(config, "ack_wait"));
+	return (uint64_t)(at ? json_integer_value(json_array_get(delays, at - 1))
+			     : json_get_number(config, "ack_wait"));
 }

@@ -43,7 +43,8 @@ static bool guard_acquire(struct guarded_reset *r, unsigned part)
 	if (r->failure.code) return false;
 	/* Two takeovers in flight both succeed. The later one has the lock. */
 	json_t *info = consumer_group_get(g, part, g->guard, &r->failure);
-	if (info && !reply_is(info, "config.deliver_subject", r->inbox)) r->failure.code = API_CONSUMER_NAME_IN_USE;
+	if (info && !json_field_is(info, "config.deliver_subject", r->inbox))
+		r->failure.code = API_CONSUMER_NAME_IN_USE;
 	json_decref(info);
 	return r->failure.code == 0;
 }
@@ -104,7 +105,7 @@ static int reset_check_unchanged(struct guarded_reset *r)
 		if (g->parts[i].guard || !g->parts[i].info) continue;
 		json_t *info = consumer_group_get(g, i, g->consumer, &r->failure);
 		bool is_changed =
-			info && !json_equal(reply_field(info, "config"), reply_field(g->parts[i].info, "config"));
+			info && !json_equal(json_get_field(info, "config"), json_get_field(g->parts[i].info, "config"));
 		json_decref(info);
 		if (!is_changed) continue; /* the next request reports a failure */
 		guards_roll_back(g, g->station.count);
@@ -141,7 +142,7 @@ int consumer_group_reset_with_guards(struct consumer_group *g, json_t *plan, con
 	bool is_same = json_array_size(parts) == g->station.count;
 	for (unsigned i = 0; i < g->station.count && is_same; i++) {
 		json_t *part = json_array_get(parts, i);
-		is_same = reply_is(part, "stream", g->parts[i].stream);
+		is_same = json_field_is(part, "stream", g->parts[i].stream);
 		g->parts[i].info = json_incref(json_object_get(part, "group"));
 		g->parts[i].guard = json_incref(json_object_get(part, "guard"));
 		(void)json_array_append(r.configs, json_object_get(part, "config"));

@@ -30,10 +30,11 @@ int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t 
 		buf_append_slice(&name, item);
 		consumer_group_set_name(&g, buf_str(&name));
 		json_t *body = consumer_group_body(&g, g.name, NULL);
-		if (json_object_size(changes)) reply_set(body, "changes", json_incref(changes));
+		if (json_object_size(changes)) json_field_set(body, "changes", json_incref(changes));
 		json_t *result = consumer_group_request(&g, REQUEST_GROUP_CREATE, body, &f);
 		if (f.code) code = consumer_group_fail(&g, "created", result, &f);
-		if (!f.code && had_group && reply_flag(result, "is_further_group")) consumer_group_warn_of_further(&g);
+		if (!f.code && had_group && json_get_flag(result, "is_further_group"))
+			consumer_group_warn_of_further(&g);
 		json_decref(result);
 		(void)json_array_append_new(names, json_string(g.name));
 	}
@@ -45,15 +46,15 @@ int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t 
 static int group_print_added(const struct consumer_group *g, json_t *result)
 {
 	json_t *report = consumer_group_report(result);
-	bool is_new = reply_flag(result, "created");
-	reply_set(report, "created", json_boolean(is_new));
-	if (reply_flag(result, "is_further_group")) consumer_group_warn_of_further(g);
+	bool is_new = json_get_flag(result, "created");
+	json_field_set(report, "created", json_boolean(is_new));
+	if (json_get_flag(result, "is_further_group")) consumer_group_warn_of_further(g);
 	if (g->o->json) return output_json(report);
 	struct buf option = { 0 };
 	buf_append_str(&option, "--group ");
 	buf_append_shell_word(&option, g->name);
 	output_line("%s %s, lag %lld: thebes consume %s %s", g->label, is_new ? "is ready" : "exists already",
-		reply_number(report, "lag"), WORDS_AND(g->station.word, buf_str(&option)));
+		json_get_number(report, "lag"), WORDS_AND(g->station.word, buf_str(&option)));
 	buf_deinit(&option);
 	return EXIT_DONE;
 }
@@ -65,7 +66,7 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 	json_t *changes = where_option_check(g->conn, g->o) ? consumer_group_changes(g->o) : NULL;
 	if (!changes) return EXIT_USAGE;
 	json_t *body = consumer_group_body(g, g->o->args[1], position);
-	reply_set(body, "changes", changes);
+	json_field_set(body, "changes", changes);
 	json_t *result = consumer_group_request(g, request, body, &f);
 	int code = EXIT_DONE;
 	if (f.code)
@@ -112,11 +113,11 @@ int cli_group_set(struct nats_conn *conn, const struct options *o)
 
 static void group_print_paused(const struct consumer_group *g, json_t *report)
 {
-	const char *until = reply_text(report, "paused_until");
+	const char *until = json_get_text(report, "paused_until");
 	if (g->o->json)
 		(void)output_json(report);
-	else if (!reply_flag(report, "paused"))
-		output_line("%s gets messages, lag %lld", g->label, reply_number(report, "lag"));
+	else if (!json_get_flag(report, "paused"))
+		output_line("%s gets messages, lag %lld", g->label, json_get_number(report, "lag"));
 	else if (*until)
 		output_line("%s is paused until %s", g->label, until);
 	else
@@ -132,7 +133,8 @@ static int group_pause(struct nats_conn *conn, const struct options *o, bool pau
 	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE)) {
 		json_t *body = consumer_group_body(&g, o->args[1], NULL);
 		if (pauses)
-			reply_set(body, "until", group_pause_until(reply_now_ns(g.parts[0].stream_info), o->for_ns));
+			json_field_set(
+				body, "until", group_pause_until(reply_now_ns(g.parts[0].stream_info), o->for_ns));
 		json_t *result = consumer_group_request(&g, REQUEST_GROUP_PAUSE, body, &f);
 		code = f.code ? consumer_group_fail(&g, pauses ? "paused" : "resumed", result, &f) : EXIT_DONE;
 		if (code == EXIT_DONE) group_print_paused(&g, consumer_group_report(result));
@@ -149,7 +151,7 @@ int cli_group_resume(struct nats_conn *conn, const struct options *o) { return g
 
 static bool group_keeps_messages(const struct consumer_group *g)
 {
-	return reply_is(g->parts[0].stream_info, "config.retention", "interest");
+	return json_field_is(g->parts[0].stream_info, "config.retention", "interest");
 }
 
 static void group_print_removed(const struct consumer_group *g, bool is_last)
@@ -174,10 +176,10 @@ static int group_remove(struct consumer_group *g, bool is_dry_run)
 {
 	struct api_failure f;
 	json_t *body = consumer_group_body(g, g->o->args[1], NULL);
-	reply_set(body, "dry_run", json_boolean(is_dry_run));
+	json_field_set(body, "dry_run", json_boolean(is_dry_run));
 	json_t *result = consumer_group_request(g, REQUEST_GROUP_DELETE, body, &f);
 	int code = f.code ? consumer_group_fail(g, "removed", result, &f) : EXIT_DONE;
-	if (code == EXIT_DONE && !is_dry_run) group_print_removed(g, reply_flag(result, "is_last_group"));
+	if (code == EXIT_DONE && !is_dry_run) group_print_removed(g, json_get_flag(result, "is_last_group"));
 	json_decref(result);
 	return code;
 }
@@ -214,8 +216,8 @@ static json_t *reset_request(struct reset *r, bool is_dry_run)
 {
 	const struct options *o = r->group.o;
 	json_t *body = consumer_group_body(&r->group, o->args[1], &r->position);
-	reply_set(body, "accept_loss", json_boolean(o->accept_loss));
-	reply_set(body, "dry_run", json_boolean(is_dry_run));
+	json_field_set(body, "accept_loss", json_boolean(o->accept_loss));
+	json_field_set(body, "dry_run", json_boolean(is_dry_run));
 	return consumer_group_request(&r->group, REQUEST_GROUP_RESET, body, &r->failure);
 }
 
@@ -255,10 +257,12 @@ static int reset_run(struct reset *r)
 	if (g->conn->info.thebes.n) {
 		r->result = reset_request(r, false);
 		if (!r->failure.code) return EXIT_DONE;
-		if (!reply_is_error(r->result, JS_GROUP_GUARDED) && !reply_is(r->result, "failed_step", "unsupported"))
+		if (!reply_is_error(r->result, JS_GROUP_GUARDED) &&
+			!json_field_is(r->result, "failed_step", "unsupported"))
 			return reset_fail(r, r->result);
 	}
-	if (reply_number(r->result, "changed_partitions")) { /* the plan describes the consumers that were replaced */
+	if (json_get_number(
+		    r->result, "changed_partitions")) { /* the plan describes the consumers that were replaced */
 		json_decref(r->plan);
 		r->plan = reset_request(r, true);
 		if (r->failure.code) return reset_fail(r, r->plan);
@@ -279,8 +283,8 @@ static void reset_print(struct reset *r)
 	if (r->group.o->json)
 		(void)output_json(report);
 	else
-		output_line(
-			"%s is reset (%s), lag %lld", r->group.label, buf_str(&position), reply_number(report, "lag"));
+		output_line("%s is reset (%s), lag %lld", r->group.label, buf_str(&position),
+			json_get_number(report, "lag"));
 	buf_deinit(&position);
 }
 

@@ -16,20 +16,21 @@ static void job_print_span(struct buf *to, int64_t span_ns)
 
 static void job_print_time(struct buf *to, json_t *job, enum job_state state)
 {
-	const int64_t now_ns = reply_now_ns(job), due_ns = reply_time_ns(job, "due");
+	const int64_t now_ns = reply_now_ns(job), due_ns = json_get_time_ns(job, "due");
 	if (state == JOB_RUNNING) {
-		buf_printf(to, "since %.19sZ (", reply_text(job, "last_delivery"));
-		job_print_span(to, now_ns - reply_time_ns(job, "last_delivery"));
+		buf_printf(to, "since %.19sZ (", json_get_text(job, "last_delivery"));
+		job_print_span(to, now_ns - json_get_time_ns(job, "last_delivery"));
 		buf_append_byte(to, ')');
 	} else if (due_ns) {
-		buf_printf(to, "due %.19sZ (%s", reply_text(job, "due"), due_ns > now_ns ? "in " : "");
+		buf_printf(to, "due %.19sZ (%s", json_get_text(job, "due"), due_ns > now_ns ? "in " : "");
 		job_print_span(to, due_ns > now_ns ? due_ns - now_ns : now_ns - due_ns);
 		buf_append_str(to, due_ns > now_ns ? ")" : " ago)");
-	} else if (reply_field(job, "dead_letter")) {
-		buf_printf(to, "since %.19sZ", reply_text(job, "dead_letter.time"));
-	} else if (reply_field(job, "stored")) {
-		buf_printf(to, "since %.19sZ", reply_text(job, "stored"));
-		if (reply_field(job, "priority")) buf_printf(to, ", priority %lld", reply_number(job, "priority"));
+	} else if (json_get_field(job, "dead_letter")) {
+		buf_printf(to, "since %.19sZ", json_get_text(job, "dead_letter.time"));
+	} else if (json_get_field(job, "stored")) {
+		buf_printf(to, "since %.19sZ", json_get_text(job, "stored"));
+		if (json_get_field(job, "priority"))
+			buf_printf(to, ", priority %lld", json_get_number(job, "priority"));
 	} else {
 		buf_append_byte(to, '-');
 	}
@@ -37,11 +38,11 @@ static void job_print_time(struct buf *to, json_t *job, enum job_state state)
 
 static void job_print_worker(struct buf *to, json_t *job)
 {
-	const char *client = reply_text(job, "member.client"), *user = reply_text(job, "member.user");
-	if (!reply_field(job, "member")) return;
+	const char *client = json_get_text(job, "member.client"), *user = json_get_text(job, "member.user");
+	if (!json_get_field(job, "member")) return;
 	buf_append_str(to, *client ? client : "a client");
 	if (*user) buf_printf(to, " of user %s", user);
-	if (*reply_text(job, "member.address")) buf_printf(to, " at %s", reply_text(job, "member.address"));
+	if (*json_get_text(job, "member.address")) buf_printf(to, " at %s", json_get_text(job, "member.address"));
 }
 
 /* Appends the worker of a running job, and the error of any. */
@@ -49,30 +50,31 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 {
 	const size_t start = to->n;
 	if (state == JOB_RUNNING) job_print_worker(to, job);
-	if (reply_field(job, "id")) buf_printf(to, "id %s", reply_text(job, "id"));
-	if (reply_field(job, "key")) buf_printf(to, "%skey %s", to->n > start ? ", " : "", reply_text(job, "key"));
-	if (reply_field(job, "dead_letter"))
-		buf_printf(to, "dead letter %lld (%s)", reply_number(job, "dead_letter.id"),
-			reply_text(job, "dead_letter.cause"));
-	if (reply_field(job, "last_error"))
-		buf_printf(to, "%slast error: %s", to->n > start ? "; " : "", reply_text(job, "last_error"));
+	if (json_get_field(job, "id")) buf_printf(to, "id %s", json_get_text(job, "id"));
+	if (json_get_field(job, "key"))
+		buf_printf(to, "%skey %s", to->n > start ? ", " : "", json_get_text(job, "key"));
+	if (json_get_field(job, "dead_letter"))
+		buf_printf(to, "dead letter %lld (%s)", json_get_number(job, "dead_letter.id"),
+			json_get_text(job, "dead_letter.cause"));
+	if (json_get_field(job, "last_error"))
+		buf_printf(to, "%slast error: %s", to->n > start ? "; " : "", json_get_text(job, "last_error"));
 }
 
 static void job_print_id(struct buf *to, json_t *job, bool has_partitions)
 {
-	if (has_partitions) buf_printf(to, "%lld:", reply_number(job, "partition"));
-	buf_printf(to, "%lld", reply_number(job, "seq"));
+	if (has_partitions) buf_printf(to, "%lld:", json_get_number(job, "partition"));
+	buf_printf(to, "%lld", json_get_number(job, "seq"));
 }
 
 static void job_print_row(json_t *job, bool has_partitions)
 {
-	const enum job_state state = job_state_of_name(reply_slice(job, "state"));
+	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
 	struct buf id = { 0 }, when = { 0 }, details = { 0 };
 	job_print_id(&id, job, has_partitions);
 	job_print_time(&when, job, state);
 	job_print_details(&details, job, state);
-	output_line("%-10s %-9s %-20s %8lld  %-*s%s", buf_str(&id), reply_text(job, "state"),
-		reply_field(job, "group") ? reply_text(job, "group") : "-", reply_number(job, "deliveries"),
+	output_line("%-10s %-9s %-20s %8lld  %-*s%s", buf_str(&id), json_get_text(job, "state"),
+		json_get_field(job, "group") ? json_get_text(job, "group") : "-", json_get_number(job, "deliveries"),
 		details.n ? 42 : 0, buf_str(&when), buf_str(&details));
 	buf_deinit(&id);
 	buf_deinit(&when);
@@ -82,10 +84,10 @@ static void job_print_row(json_t *job, bool has_partitions)
 static json_t *jobs_body(const struct options *o, const char *state, const char *group, uint64_t limit)
 {
 	json_t *body = station_body(o);
-	if (state) reply_set(body, "state", json_string(state));
-	if (group) reply_set(body, "group", json_string_nocheck(group));
-	reply_set(body, "limit", json_integer((json_int_t)limit));
-	reply_set(body, "partial", json_true());
+	if (state) json_field_set(body, "state", json_string(state));
+	if (group) json_field_set(body, "group", json_string_nocheck(group));
+	json_field_set(body, "limit", json_integer((json_int_t)limit));
+	json_field_set(body, "partial", json_true());
 	return body;
 }
 
@@ -95,8 +97,9 @@ static void job_show_line(json_t *job, enum job_state state, int width, bool has
 {
 	struct buf text = { 0 }, details = { 0 };
 	job_print_id(&text, job, has_partitions);
-	if (has_group) buf_printf(&text, " in group %s", reply_text(job, "group"));
-	buf_printf(&text, ", attempt %lld%s, ", reply_number(job, "deliveries"), state == JOB_RUNNING ? "" : " failed");
+	if (has_group) buf_printf(&text, " in group %s", json_get_text(job, "group"));
+	buf_printf(
+		&text, ", attempt %lld%s, ", json_get_number(job, "deliveries"), state == JOB_RUNNING ? "" : " failed");
 	job_print_time(&text, job, state);
 	job_print_details(&details, job, state);
 	output_line("    %-*s %s%s%s", width - 2, job_state_name(state), buf_str(&text), details.n ? ": " : "",
@@ -109,7 +112,7 @@ void jobs_print_remark(struct buf *row, json_t *counts)
 {
 	bool has_others = false;
 	for (enum job_state state = 0; state < JOB_GONE; state++)
-		has_others |= state != JOB_WAITING && reply_number(counts, job_state_name(state)) > 0;
+		has_others |= state != JOB_WAITING && json_get_number(counts, job_state_name(state)) > 0;
 	if (!has_others) return;
 	buf_append_str(row, "  ");
 	job_counts_print(row, counts);
@@ -132,11 +135,11 @@ void jobs_show_active(struct nats_conn *conn, const struct options *o, const cha
 {
 	for (enum job_state state = JOB_RUNNING; state <= JOB_RETRYING; state++) {
 		struct api_failure f;
-		if (reply_number(counts, job_state_name(state)) == 0) continue;
+		if (json_get_number(counts, job_state_name(state)) == 0) continue;
 		json_t *body = jobs_body(o, job_state_name(state), group, JOBS_SHOWN);
 		json_t *page = station_request(conn, o, REQUEST_STATION_JOBS, body, &f);
 		json_t *jobs = json_object_get(page, "jobs");
-		const long long more = reply_number(page, "total") - (long long)json_array_size(jobs);
+		const long long more = json_get_number(page, "total") - (long long)json_array_size(jobs);
 		for (size_t i = 0; i < json_array_size(jobs); i++)
 			job_show_line(json_array_get(jobs, i), state, width, has_partitions, !group);
 		if (!f.code && more > 0)
@@ -165,7 +168,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 		json_t *jobs = json_object_get(page, "jobs");
 		for (size_t i = 0; i < json_array_size(jobs); i++, count++) {
 			json_t *job = json_array_get(jobs, i);
-			reply_set(job, "station", json_string(station->name));
+			json_field_set(job, "station", json_string(station->name));
 			if (count == 0 && !o->json)
 				output_line("%-10s %-9s %-20s %8s  %-42s%s", "ID", "STATE", "GROUP", "ATTEMPTS", "TIME",
 					"WORKER, ERROR");
@@ -174,7 +177,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 			else
 				job_print_row(job, station->count > 1);
 		}
-	} while (!f.code && count < most && *reply_text(page, "next"));
+	} while (!f.code && count < most && *json_get_text(page, "next"));
 	const int code = f.code ? cli_fail(o, "%s", f.text) : cli_warn_partial(o, lack);
 	if (code == EXIT_DONE && count == 0 && !o->json)
 		output_line("%s has no %s%sjobs%s%s", station->label, state ? state : "", state ? " " : "",

@@ -89,7 +89,7 @@ static void inboxes_open(struct consume_run *t)
 	for (unsigned i = 0; i < t->count; i++) t->parts[i].full_ns = 0;
 	/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
 	t->is_serial = *t->o->exec || (t->o->count && t->source_count > 1 &&
-					      reply_number(consume_first_info(t), "config.max_deliver") > 0);
+					      json_get_number(consume_first_info(t), "config.max_deliver") > 0);
 	for (unsigned i = 0; i < t->source_count; i++) {
 		struct partition *p = &t->sources[i];
 		*p = (struct partition) { .sid = inbox_subscribe(t),
@@ -130,7 +130,7 @@ static void on_leader_answer(struct consume_run *t, unsigned part, struct slice 
 {
 	json_t *answer = js_json_load_reply(payload);
 	if (json_is_object(answer) && !answer_is_outage(answer)) t->parts[part].leader = PARTITION_BACK;
-	if (reply_field(answer, "state")) {
+	if (json_get_field(answer, "state")) {
 		(void)json_object_clear(t->group.parts[part].stream_info);
 		(void)json_object_update(t->group.parts[part].stream_info, answer);
 	}
@@ -157,8 +157,8 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true%s}", (unsigned long long)batch,
 				ends_if_full ? ",\"thebes_end_if_full\":true" : "");
 	const struct slice stream = pulls_by_name(t) ? consume_station_stream(t) : slice_of_str(consumer->stream);
-	buf_printf(
-		&subject, "$JS.API.CONSUMER.MSG.NEXT.%.*s.%s", SLICE_FMT(stream), reply_text(consumer->info, "name"));
+	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%.*s.%s", SLICE_FMT(stream),
+		json_get_text(consumer->info, "name"));
 	p->pull = ++t->pulls;
 	nats_conn_publish(t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, p->pull), SLICE_NULL,
 		slice_of(body, (size_t)n));
@@ -338,7 +338,7 @@ void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const
 		p->resume_ns = d->time_ns;
 	}
 	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
-	if (t->is_temporary && reply_is(t->group.parts[part].info, "config.ack_policy", "none")) return;
+	if (t->is_temporary && json_field_is(t->group.parts[part].info, "config.ack_policy", "none")) return;
 	if (p->leader != PARTITION_UP) { /* the message comes again, unless a leader is elected in time */
 		consume_reply(t, reply, "+ACK");
 		return;
@@ -477,7 +477,7 @@ static void on_pull_late(struct consume_run *t)
 	const struct station_found *station = &t->group.station;
 	struct buf reason = { 0 };
 	buf_append_str(&reason, "timeout: no reply to a pull request (--timeout)");
-	if (reply_field(infos_first_led(station->infos), "tier"))
+	if (json_get_field(infos_first_led(station->infos), "tier"))
 		buf_printf(&reason, "; its tier may not answer: see `thebes station info %s`", station->word);
 	if (t->count > 1 && !t->o->follow)
 		rejoin_request(t, REJOIN_IF_CHANGED, buf_str(&reason)); /* the request may be lost with its leader */
@@ -620,7 +620,8 @@ int cli_consume(struct nats_conn *conn, const struct options *o)
 		t.count = t.group.station.count;
 		t.parts = mem_zalloc(t.count * sizeof *t.parts);
 		for (unsigned i = 0; i < t.count; i++)
-			if (reply_flag(t.group.parts[i].stream_info, "no_leader")) t.parts[i].leader = PARTITION_DOWN;
+			if (json_get_flag(t.group.parts[i].stream_info, "no_leader"))
+				t.parts[i].leader = PARTITION_DOWN;
 		code = consume_run(&t);
 	}
 	if (code == EXIT_DONE && t.group.station.missing)

@@ -265,7 +265,7 @@ static uint64_t exec_retry_delay_ns(json_t *config, uint64_t count)
 static void exec_retry(struct consume_run *t, const struct held_message *m, int status, bool at_once, struct buf *text)
 {
 	json_t *config = held_config(t, m);
-	long long limit = reply_number(config, "max_deliver");
+	long long limit = json_get_number(config, "max_deliver");
 	uint64_t delay_ns = exec_retry_delay_ns(config, m->delivery.count);
 	const bool has_delays = config_metadata(config, RETRY_DELAY_KEY) != NULL;
 	struct buf header = { 0 };
@@ -321,7 +321,7 @@ static void exec_done(struct consume_run *t, int status)
 	} else {
 		/* Without --follow, retries alone must not keep the run alive. */
 		if (!t->o->follow && m->delivery.pending == 0 && json_object_get(t->exec.failed, key)) p->is_dry = true;
-		if (t->exec.failed) reply_set(t->exec.failed, key, json_true());
+		if (t->exec.failed) json_field_set(t->exec.failed, key, json_true());
 		p->has_gap = true;
 		exec_failed(t, m, status);
 	}
@@ -358,7 +358,7 @@ bool exec_open(struct consume_run *t)
 		consume_fail(t, "--exec cannot read the errors of commands (%s)", strerror(errno));
 	if (!t->o->follow || t->o->count) t->exec.failed = json_object();
 	for (unsigned i = 0; i < t->count; i++)
-		if (t->group.parts[i].info && !reply_is(t->group.parts[i].info, "config.ack_policy", "explicit"))
+		if (t->group.parts[i].info && !json_field_is(t->group.parts[i].info, "config.ack_policy", "explicit"))
 			consume_fail(t,
 				"%s does not acknowledge each message by itself (ack policy), which --exec needs: "
 				"create another one with `thebes group add %s NAME`",

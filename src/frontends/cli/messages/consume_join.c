@@ -65,7 +65,7 @@ static bool join_pause(struct consume_run *t, uint64_t ms)
 static bool temporary_check(struct consume_run *t, json_t *stream)
 {
 	const struct station_found *s = &t->group.station;
-	bool is_queue = reply_is(stream, "config.retention", "workqueue");
+	bool is_queue = json_field_is(stream, "config.retention", "workqueue");
 	if (!is_queue && !stream_keeps_nothing(stream)) return true;
 	consume_fail(t, "%s %s, so reading would remove its messages: use `thebes consume %s %s`", s->label,
 		is_queue ? "is a work queue" : "has retention ack and no group", WORDS_AND(s->word, "--group NAME"));
@@ -81,14 +81,14 @@ static json_t *temporary_request(struct join *j, unsigned part, const struct pos
 	(void)snprintf(name, sizeof name, "_reader-%s-%llu", t->conn->id, (unsigned long long)t->conn->request_next);
 	json_t *config = consumer_group_defaults();
 	position_apply(start, config);
-	reply_set(config, "name", json_string(name));
+	json_field_set(config, "name", json_string(name));
 	if (*t->o->where) config_set_metadata(config, GROUP_WHERE_KEY, t->o->where);
-	if (!reply_number(p->stream_info, "config.consumer_limits.inactive_threshold"))
-		reply_set(config, "inactive_threshold", json_integer((json_int_t)SECONDS(TEMPORARY_IDLE_S)));
+	if (!json_get_number(p->stream_info, "config.consumer_limits.inactive_threshold"))
+		json_field_set(config, "inactive_threshold", json_integer((json_int_t)SECONDS(TEMPORARY_IDLE_S)));
 	json_t *body = json_pack("{s:s,s:o}", "stream_name", p->stream, "config", config);
 	json_t *info = api_try(t->conn, t->o, json_incref(body), &j->failure, "CONSUMER.CREATE.%s.%s", p->stream, name);
 	if (!info && j->failure.code == API_REGION_READ_ONLY && !*t->o->exec) { /* a copy serves readers without acks */
-		reply_set(config, "ack_policy", json_string("none"));
+		json_field_set(config, "ack_policy", json_string("none"));
 		(void)json_object_del(config, "max_ack_pending");
 		info = api_try(t->conn, t->o, json_incref(body), &j->failure, "CONSUMER.CREATE.%s.%s", p->stream, name);
 	}
@@ -106,13 +106,13 @@ static bool temporary_follow_setback(struct join *j, unsigned part)
 	json_t *probe =
 		temporary_request(j, part, &(struct position) { .kind = POSITION_TIME, .time_ns = p->resume_ns + 1 });
 	if (!probe) return false;
-	const uint64_t next_seq = (uint64_t)reply_number(probe, "delivered.stream_seq") + 1;
+	const uint64_t next_seq = (uint64_t)json_get_number(probe, "delivered.stream_seq") + 1;
 	if (next_seq < p->resume_seq) {
 		cli_warn(t->o, "%s has gone back; continuing at sequence %llu", t->group.station.label,
 			(unsigned long long)next_seq);
 		p->resume_seq = next_seq;
 	}
-	(void)!consumer_group_delete(&t->group, part, reply_text(probe, "name"), &ignored);
+	(void)!consumer_group_delete(&t->group, part, json_get_text(probe, "name"), &ignored);
 	json_decref(probe);
 	return true;
 }
@@ -128,9 +128,9 @@ static json_t *temporary_create(struct join *j, unsigned part)
 	const struct position first = join_position(j, j->is_first ? 0 : t->began_ns);
 	json_t *info = temporary_request(j, part, p->info ? &resume : &first);
 	if (!info) return NULL;
-	if (!p->info) t->parts[part].resume_seq = (uint64_t)reply_number(info, "delivered.stream_seq") + 1;
+	if (!p->info) t->parts[part].resume_seq = (uint64_t)json_get_number(info, "delivered.stream_seq") + 1;
 	t->parts[part].has_gap = false;
-	if (p->info) (void)!consumer_group_delete(&t->group, part, reply_text(p->info, "name"), &ignored);
+	if (p->info) (void)!consumer_group_delete(&t->group, part, json_get_text(p->info, "name"), &ignored);
 	return info;
 }
 
@@ -142,9 +142,9 @@ static void consume_warn_of_unevaluated(const struct consume_run *t)
 		struct api_failure f;
 		const json_t *created = t->parts[i].leader == PARTITION_UP ? t->group.parts[i].info : NULL;
 		json_t *info =
-			created ? consumer_group_get(&t->group, i, reply_text(t->group.parts[i].info, "name"), &f)
+			created ? consumer_group_get(&t->group, i, json_get_text(t->group.parts[i].info, "name"), &f)
 				: NULL;
-		count += reply_number(info, "num_unevaluated");
+		count += json_get_number(info, "num_unevaluated");
 		json_decref(info);
 	}
 	if (count)
@@ -161,7 +161,7 @@ void consume_leave(struct consume_run *t)
 		consume_warn_of_unevaluated(t);
 	for (unsigned i = 0; i < t->count && t->is_temporary && t->rejoin != REJOIN_CONNECT; i++) {
 		json_t *info = t->parts[i].leader == PARTITION_UP ? t->group.parts[i].info : NULL;
-		if (info && !consumer_group_delete(&t->group, i, reply_text(info, "name"), &f)) return;
+		if (info && !consumer_group_delete(&t->group, i, json_get_text(info, "name"), &f)) return;
 	}
 }
 
@@ -212,7 +212,7 @@ static json_t *join_create(struct join *j, unsigned part)
 	/* The server's limit ends a run whose messages would otherwise come again and again. */
 	if (t->o->no_ack && !model) (void)json_object_del(config, "max_ack_pending");
 	const struct position first =
-		join_position(j, j->is_first && j->is_founding ? 0 : reply_time_ns(known, "created"));
+		join_position(j, j->is_first && j->is_founding ? 0 : json_get_time_ns(known, "created"));
 	position_apply(is_new ? &first : &(struct position) { .kind = POSITION_FIRST }, config);
 	json_t *info = consumer_group_create(g, part, config, &j->failure);
 	json_decref(config);
@@ -226,7 +226,7 @@ static json_t *join_group(struct join *j, unsigned part)
 	json_t *info = join_await(j, part);
 	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || stop_signal()) return info;
 	/* a station in memory loses its groups in a restart */
-	bool was_in_memory = reply_is(t->group.parts[part].stream_info, "config.storage", "memory");
+	bool was_in_memory = json_field_is(t->group.parts[part].stream_info, "config.storage", "memory");
 	return j->may_create && (!t->group.parts[part].info || (j->has_lost_memory && was_in_memory))
 		       ? join_create(j, part)
 		       : NULL;
@@ -289,7 +289,7 @@ static bool join_partition(struct join *j, unsigned part)
 	struct group_partition *p = &t->group.parts[part];
 	json_t *info = t->is_temporary ? temporary_create(j, part) : join_group(j, part);
 	if (!info) return join_leave_out(j, part);
-	if (p->info && (t->is_temporary || !reply_is(info, "created", reply_text(p->info, "created")))) {
+	if (p->info && (t->is_temporary || !json_field_is(info, "created", json_get_text(p->info, "created")))) {
 		j->is_replaced = true;
 		exec_forget(t, part);
 	}
@@ -331,10 +331,10 @@ static void consume_warn_of_default_group(const struct consume_run *t)
 	const struct consumer_group *g = &t->group;
 	struct buf effect = { 0 };
 	json_t *stream = infos_first_led(g->station.infos);
-	if (reply_is(stream, "config.retention", "interest"))
+	if (json_field_is(stream, "config.retention", "interest"))
 		buf_printf(&effect, ", which holds every later message in %s until you run `thebes group rm %s`",
 			g->station.label, g->words);
-	else if (reply_is(stream, "config.retention", "workqueue"))
+	else if (json_field_is(stream, "config.retention", "workqueue"))
 		buf_printf(&effect, ", and acknowledged messages are removed from %s, a work queue", g->station.label);
 
 	cli_warn(t->o,
@@ -404,7 +404,7 @@ bool consume_can_pull_by_name(struct consume_run *t)
 	struct buf subject = { 0 };
 	struct wire_op op;
 	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%.*s.%s", SLICE_FMT(consume_station_stream(t)),
-		reply_text(g->parts[0].info, "name"));
+		json_get_text(g->parts[0].info, "name"));
 	can = nats_conn_request(t->conn, buf_slice(&subject), SLICE_NULL,
 		      SLICE("{\"thebes_probe\":true,\"thebes_now\":true}"), t->o->timeout_ns, &op) == NATS_MSG &&
 	      header_status(op.header, NULL) > 403;
@@ -424,7 +424,7 @@ static enum join_result join_grown_station(struct join *j)
 		const unsigned added = t->count;
 		s->count = ++t->count;
 		s->streams = mem_realloc(s->streams, s->count * sizeof *s->streams);
-		s->streams[added] = mem_strdup(reply_text(info, "config.name"));
+		s->streams[added] = mem_strdup(json_get_text(info, "config.name"));
 		(void)json_array_append_new(s->infos, info);
 		t->group.parts = mem_realloc(t->group.parts, s->count * sizeof *t->group.parts);
 		t->group.parts[added] = (struct group_partition) { .stream = s->streams[added], .stream_info = info };

@@ -60,9 +60,9 @@ struct producer {
 
 static bool data_subject(const struct options *o, const char *stream, json_t *info, struct buf *out)
 {
-	const char *first = json_string_value(json_array_get(reply_field(info, "config.subjects"), 0));
+	const char *first = json_string_value(json_array_get(json_get_field(info, "config.subjects"), 0));
 	if (first && partition_subject_print(out, stream, first)) return true;
-	const char *problem = partition_produce_problem(reply_field(info, "config.mirror") != NULL, first ? 1 : 0);
+	const char *problem = partition_produce_problem(json_get_field(info, "config.mirror") != NULL, first ? 1 : 0);
 	if (problem)
 		(void)cli_fail(o, "%s %s", o->args[0], problem);
 	else
@@ -83,8 +83,8 @@ static bool leader_knows_delays(const struct producer *p, json_t *info)
 	if (mark.n == 0 || slice_has_prefix(mark, SLICE("thebes."))) return mark.n > 0;
 	if (slice_eq(mark, p->conn->info.version)) return is_thebes;
 	json_t *page = api_try(p->conn, p->o, json_pack("{s:i}", "limit", 1), &failure, "THEBES.SCHEDULE.LIST.%s",
-		reply_text(info, "config.name"));
-	const bool knows = reply_field(page, "total") != NULL;
+		json_get_text(info, "config.name"));
+	const bool knows = json_get_field(page, "total") != NULL;
 	json_decref(page);
 	return knows;
 }
@@ -117,7 +117,7 @@ static bool find_subjects(struct producer *p)
 		p->dedups_content = config_metadata(json_object_get(info, "config"), "thebes.dedup_content") != NULL;
 		good = data_subject(p->o, f.streams[i], info, &p->subjects[i]) &&
 		       (!header_has_delay(buf_slice(&p->header)) || stream_can_delay(p, info));
-		if (good && p->o->atomic && !reply_flag(info, "config.allow_atomic")) {
+		if (good && p->o->atomic && !json_get_flag(info, "config.allow_atomic")) {
 			good = false;
 			(void)cli_fail(p->o,
 				"nothing was stored: %s does not accept atomic batches: run `thebes station set %s %s` "
@@ -130,7 +130,7 @@ static bool find_subjects(struct producer *p)
 			"nothing was stored: %s keeps messages only for its groups (retention ack), and has no group "
 			"yet%s%s: run `thebes group add %s NAME` first",
 			f.label, i ? " on some partitions" : "",
-			reply_number(info, "thebes_local_consumers") ? " (it does not wait for local groups)" : "",
+			json_get_number(info, "thebes_local_consumers") ? " (it does not wait for local groups)" : "",
 			f.word);
 	}
 	station_found_deinit(&f);
@@ -283,7 +283,7 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 	}
 	json_t *ack = json_loadb((const char *)op->payload.p, op->payload.n, 0, NULL);
 	json_t *error = json_object_get(ack, "error"), *seq = json_object_get(ack, "seq");
-	if (p->source == FROM_LINES && reply_number(error, "err_code") == js_error_code(JS_SCHEMA_VIOLATION)) {
+	if (p->source == FROM_LINES && json_get_number(error, "err_code") == js_error_code(JS_SCHEMA_VIOLATION)) {
 		f->state = INVALID;
 		f->ack = json_incref(ack);
 	} else if (error) {
@@ -306,10 +306,10 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 static void report_invalid(struct producer *p, json_t *ack)
 {
 	p->invalid_count++;
-	reply_set(ack, "line", json_integer((json_int_t)p->answered_to));
+	json_field_set(ack, "line", json_integer((json_int_t)p->answered_to));
 	if (!p->o->json)
 		cli_warn(p->o, "line %llu is not stored: %s", (unsigned long long)p->answered_to,
-			reply_text(ack, "error.description"));
+			json_get_text(ack, "error.description"));
 }
 
 /* Advances answered_to in order, and prints PubAcks with --json. */
@@ -519,8 +519,8 @@ static int atomic_report(struct producer *p, const struct wire_op *op)
 	struct buf reason = { 0 };
 	int code = EXIT_DONE;
 	if (json_object_get(ack, "error")) api_reason(&reason, json_object_get(ack, "error"));
-	p->stored = (uint64_t)reply_number(ack, "count");
-	p->seq_last = (uint64_t)reply_number(ack, "seq");
+	p->stored = (uint64_t)json_get_number(ack, "count");
+	p->seq_last = (uint64_t)json_get_number(ack, "seq");
 	if (p->stored != p->sent)
 		code = cli_fail(
 			p->o, "nothing was stored: %s", reason.n ? buf_str(&reason) : "the station does not answer");

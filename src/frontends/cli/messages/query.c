@@ -17,7 +17,7 @@ static void query_request_add_list(json_t *request, const char *key, const struc
 	json_t *list = json_array();
 	for (unsigned i = 0; i < texts->count; i++)
 		(void)json_array_append_new(list, json_string_nocheck(texts->at[i]));
-	reply_set(request, key, list);
+	json_field_set(request, key, list);
 }
 
 static bool query_request_add_time(json_t *request, const struct options *o, const char *key, const char *text)
@@ -29,7 +29,7 @@ static bool query_request_add_time(json_t *request, const struct options *o, con
 			o, "--%s takes a time such as 24h, '2026-03-01 14:30' or 2026-03-01T14:30:00Z", key);
 		return false;
 	}
-	reply_set(request, key, reply_time_new(time_ns));
+	json_field_set(request, key, json_time_new(time_ns));
 	return true;
 }
 
@@ -45,7 +45,8 @@ static json_t *query_request_new(const struct options *o)
 	for (unsigned i = 0; i < o->arg_count; i++)
 		for (struct slice list = slice_of_str(o->args[i]), item; value_next_item(&list, &item);)
 			(void)json_array_append_new(from, json_stringn_nocheck((const char *)item.p, item.n));
-	for (size_t i = 0; i < COUNT_OF(texts); i++) reply_set(request, texts[i][0], json_string_nocheck(texts[i][1]));
+	for (size_t i = 0; i < COUNT_OF(texts); i++)
+		json_field_set(request, texts[i][0], json_string_nocheck(texts[i][1]));
 	query_request_add_list(request, "select", &o->selects);
 	query_request_add_list(request, "group_by", &o->group_by);
 	query_request_add_list(request, "order_by", &o->order_by);
@@ -83,7 +84,8 @@ static int query_run_here(struct query *q, struct nats_conn *conn, const struct 
 	if (!query_progress(q).has_ended) return cli_fail_conn(o, conn);
 	json_t *error = query_error(q);
 	if (!error) return EXIT_DONE;
-	if (!reply_field(error, "error.err_code")) return cli_fail(o, "%s", reply_text(error, "error.description"));
+	if (!json_get_field(error, "error.err_code"))
+		return cli_fail(o, "%s", json_get_text(error, "error.description"));
 	station_failure_of(conn, error, &failure);
 	return cli_fail(o, "%s", failure.text);
 }
@@ -247,7 +249,7 @@ int cli_query(struct nats_conn *conn, const struct options *o)
 	json_t *request = query_request_new(o);
 	if (!request) return EXIT_USAGE;
 	struct query *q = query_new(request, QUERY_CLI_MEMORY_BYTES, hash_bytes(conn->id, sizeof conn->id, 0));
-	int status = query_error(q) ? cli_usage_error(o, "%s", reply_text(query_error(q), "error.description"))
+	int status = query_error(q) ? cli_usage_error(o, "%s", json_get_text(query_error(q), "error.description"))
 				    : query_run_here(q, conn, o);
 	if (status == EXIT_DONE) status = query_print(q, o);
 	struct query_progress p = query_progress(q);

@@ -6,17 +6,17 @@
 static int republish_print(const struct options *o, const struct station_found *f, const char *stream, json_t *ack)
 {
 	const unsigned partition = f->is_station ? stream_partition_number(stream) : 0;
-	const bool is_duplicate = reply_flag(ack, "duplicate");
+	const bool is_duplicate = json_get_flag(ack, "duplicate");
 	const char *outcome = is_duplicate ? "not stored: it is a duplicate of" : "stored as";
 	if (o->json) {
 		json_t *result = json_pack("{s:i,s:I,s:b}", "partition", (int)partition, "seq",
-			reply_number(ack, "seq"), "duplicate", is_duplicate);
+			json_get_number(ack, "seq"), "duplicate", is_duplicate);
 		(void)output_json(result);
 		json_decref(result);
 	} else if (f->count > 1) {
-		output_line("%s message %u:%lld", outcome, partition, reply_number(ack, "seq"));
+		output_line("%s message %u:%lld", outcome, partition, json_get_number(ack, "seq"));
 	} else {
-		output_line("%s message %lld", outcome, reply_number(ack, "seq"));
+		output_line("%s message %lld", outcome, json_get_number(ack, "seq"));
 	}
 	return EXIT_DONE;
 }
@@ -38,7 +38,7 @@ static int republish_send(struct nats_conn *conn, const struct options *o, const
 	api_failure_of(&failure, json_object_get(ack, "error"));
 	if (failure.code)
 		code = cli_fail(o, "nothing was stored: %s", failure.text);
-	else if (!reply_field(ack, "seq"))
+	else if (!json_get_field(ack, "seq"))
 		code = cli_fail(o, "the answer is no PubAck: the message may be stored or not");
 	else
 		code = republish_print(o, f, stream, ack);
@@ -54,7 +54,7 @@ static int republish_run(struct nats_conn *conn, const struct options *o, const 
 		return cli_usage_error(o, "\"%s\" is no message of %s: give %s", o->args[1], f->label,
 			f->count > 1 ? "PARTITION:SEQ, such as 2:1700" : "a sequence, such as 1700");
 	json_t *info = json_array_get(f->infos, ref.part);
-	const char *stream = reply_text(info, "config.name");
+	const char *stream = json_get_text(info, "config.name");
 	if (stream_keeps_nothing(info))
 		return cli_fail(o, "nothing was stored: %s keeps messages only for its groups, and has none", f->label);
 

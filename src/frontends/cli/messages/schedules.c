@@ -55,7 +55,7 @@ typedef int schedule_each_fn(struct schedule_run *t, struct station_ref id, json
 
 static void schedule_id_print(struct buf *to, const struct schedule_run *t, struct station_ref id, json_t *entry)
 {
-	buf_append_str(to, reply_text(entry, "name"));
+	buf_append_str(to, json_get_text(entry, "name"));
 	if (to->n) return;
 	if (t->station.count > 1) buf_printf(to, "%u:", stream_partition_number(t->station.streams[id.part]));
 	buf_append_u64(to, id.id);
@@ -68,18 +68,19 @@ static int schedules_of_partition(struct schedule_run *t, unsigned part, bool is
 	for (long long from = 1; from && t->count < most && code == EXIT_DONE;) {
 		struct api_failure f;
 		json_t *body = json_pack("{s:I,s:i}", "from", from, "limit", PAGE_ENTRIES);
-		if (is_recurring) reply_set(body, "recurring", json_true());
+		if (is_recurring) json_field_set(body, "recurring", json_true());
 		json_t *page = api_try(t->conn, t->o, body, &f, "THEBES.SCHEDULE.LIST.%s", t->station.streams[part]);
 		if (!page) return cli_fail(t->o, "%s", f.text);
 		json_t *entries = json_object_get(page, "schedules");
 		for (size_t i = 0; i < json_array_size(entries) && t->count < most && code == EXIT_DONE; i++) {
 			json_t *entry = json_array_get(entries, i);
-			if (reply_is(entry, "kind", "recurring") != is_recurring) continue;
-			code = each(t, (struct station_ref) { part, (uint64_t)reply_number(entry, "seq") }, entry);
+			if (json_field_is(entry, "kind", "recurring") != is_recurring) continue;
+			code = each(t, (struct station_ref) { part, (uint64_t)json_get_number(entry, "seq") }, entry);
 		}
 		/* An earlier version lists the others instead. */
-		const bool is_other_kind = is_recurring && !reply_is(json_array_get(entries, 0), "kind", "recurring");
-		from = is_other_kind ? 0 : reply_number(page, "next");
+		const bool is_other_kind =
+			is_recurring && !json_field_is(json_array_get(entries, 0), "kind", "recurring");
+		from = is_other_kind ? 0 : json_get_number(page, "next");
 		json_decref(page);
 	}
 	return code;
@@ -95,8 +96,8 @@ static int schedules_each(struct schedule_run *t, schedule_each_fn *each)
 
 static void schedule_print_json(const struct schedule_run *t, struct station_ref id, json_t *entry)
 {
-	reply_set(entry, "station", json_string(t->station.name));
-	reply_set(entry, "partition", json_integer(stream_partition_number(t->station.streams[id.part])));
+	json_field_set(entry, "station", json_string(t->station.name));
+	json_field_set(entry, "partition", json_integer(stream_partition_number(t->station.streams[id.part])));
 	(void)output_json(entry);
 }
 
@@ -119,7 +120,7 @@ static json_t *schedule_headers_new(const struct options *o)
 		json_decref(headers);
 		return NULL;
 	}
-	if (option_is_given(o, OPTION_priority)) reply_set(headers, PRIORITY_HEADER, json_string(o->priority));
+	if (option_is_given(o, OPTION_priority)) json_field_set(headers, PRIORITY_HEADER, json_string(o->priority));
 	return headers;
 }
 
@@ -154,12 +155,12 @@ static int schedule_set(const struct schedule_run *t, json_t *definition)
 		return cli_fail(t->o, "the server has no recurring jobs: they need a later version of Thebes");
 	if (!reply) return cli_fail(t->o, "%s", f.text);
 	(void)json_object_del(reply, "type");
-	reply_set(reply, "station", json_string(t->station.name));
+	json_field_set(reply, "station", json_string(t->station.name));
 	if (t->o->json)
 		(void)output_json(reply);
 	else
-		output_line("recurring job %s of %s is %s; it is due at %.19sZ", reply_text(reply, "name"),
-			t->station.label, reply_text(reply, "change"), reply_text(reply, "due"));
+		output_line("recurring job %s of %s is %s; it is due at %.19sZ", json_get_text(reply, "name"),
+			t->station.label, json_get_text(reply, "change"), json_get_text(reply, "due"));
 	json_decref(reply);
 	return EXIT_DONE;
 }
@@ -185,16 +186,16 @@ static int schedule_print_row(struct schedule_run *t, struct station_ref id, jso
 	if (t->count++ == 0 && !t->o->json)
 		output_line("%-10s %-20s %8s %-24s %s", "ID", "DUE", "BYTES", "SUBJECT", "SCHEDULE");
 	schedule_id_print(&name, t, id, entry);
-	if (*reply_text(entry, "due")) buf_printf(&due, "%.19sZ", reply_text(entry, "due"));
-	buf_append_str(&pattern, reply_text(entry, "schedule"));
-	if (*reply_text(entry, "time_zone")) buf_printf(&pattern, " in %s", reply_text(entry, "time_zone"));
-	if (*reply_text(entry, "target")) buf_printf(&pattern, " to %s", reply_text(entry, "target"));
-	if (*reply_text(entry, "problem")) buf_printf(&pattern, "; REFUSED: %s", reply_text(entry, "problem"));
+	if (*json_get_text(entry, "due")) buf_printf(&due, "%.19sZ", json_get_text(entry, "due"));
+	buf_append_str(&pattern, json_get_text(entry, "schedule"));
+	if (*json_get_text(entry, "time_zone")) buf_printf(&pattern, " in %s", json_get_text(entry, "time_zone"));
+	if (*json_get_text(entry, "target")) buf_printf(&pattern, " to %s", json_get_text(entry, "target"));
+	if (*json_get_text(entry, "problem")) buf_printf(&pattern, "; REFUSED: %s", json_get_text(entry, "problem"));
 	if (t->o->json)
 		schedule_print_json(t, id, entry);
 	else
 		output_line("%-10s %-20s %8lld %-24s %s", buf_str(&name), due.n ? buf_str(&due) : "-",
-			reply_number(entry, "bytes"), reply_text(entry, "subject"),
+			json_get_number(entry, "bytes"), json_get_text(entry, "subject"),
 			pattern.n ? buf_str(&pattern) : "once");
 	buf_deinit(&name);
 	buf_deinit(&due);
@@ -220,8 +221,8 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 {
 	struct api_failure f;
 	struct buf name = { 0 };
-	json_t *body = *reply_text(entry, "name") ? json_pack("{s:s}", "name", reply_text(entry, "name"))
-						  : json_pack("{s:I}", "seq", (json_int_t)id.id);
+	json_t *body = *json_get_text(entry, "name") ? json_pack("{s:s}", "name", json_get_text(entry, "name"))
+						     : json_pack("{s:I}", "seq", (json_int_t)id.id);
 	json_t *reply =
 		api_try(t->conn, t->o, json_incref(body), &f, "THEBES.SCHEDULE.CANCEL.%s", t->station.streams[id.part]);
 	bool is_done = reply || (t->o->all && f.code == js_error_code(JS_SCHEDULE_NOT_FOUND));

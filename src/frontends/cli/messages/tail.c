@@ -103,11 +103,11 @@ static void tail_format_head(const struct tail *t, const struct partition_scan *
 	struct buf header = { 0 }, payload = { 0 };
 	api_message_decode(message, &header, &payload);
 
-	const struct wire_op op = {
-		.subject = reply_slice(message, "subject"), .header = buf_slice(&header), .payload = buf_slice(&payload)
-	};
+	const struct wire_op op = { .subject = json_get_slice(message, "subject"),
+		.header = buf_slice(&header),
+		.payload = buf_slice(&payload) };
 	const struct delivery place = { .stream = slice_of_str(t->partitions[p->index].stream),
-		.seq = reply_count(message, "seq"),
+		.seq = json_get_count(message, "seq"),
 		.time_ns = p->head_ns };
 	output_message(to, t->o, &op, false, &place);
 	buf_deinit(&header);
@@ -220,18 +220,18 @@ static json_t *tail_scan_request(const struct tail *t, const struct partition_sc
 	const struct tail_partition *part = &t->partitions[p->index];
 	json_t *scan = json_pack("{s:i}", "max_bytes", TAIL_SCANS_BYTES / t->count);
 	partition_scan_set_from(p, scan);
-	if (part->seeks_by_time) reply_set(scan, "time", reply_time_new(part->newest_ns + 1));
+	if (part->seeks_by_time) json_field_set(scan, "time", json_time_new(part->newest_ns + 1));
 	if (p->since_ns) {
-		reply_set(scan, "time", reply_time_new(p->since_ns));
-		reply_set(scan, "to", json_integer(0)); /* only finds the position */
+		json_field_set(scan, "time", json_time_new(p->since_ns));
+		json_field_set(scan, "to", json_integer(0)); /* only finds the position */
 	}
-	if (t->phase == TAIL_REREAD) reply_set(scan, "to", json_integer((json_int_t)part->held_from));
+	if (t->phase == TAIL_REREAD) json_field_set(scan, "to", json_integer((json_int_t)part->held_from));
 	if (t->phase == TAIL_COLLECT) {
 		const uint64_t wanted = u64_max(u64_min(t->wanted, TAIL_SCAN_MSGS), 1);
 		const bool needs_payloads = t->wanted > 0 && t->held.n < TAIL_HELD_BYTES;
-		reply_set(scan, "backward", json_true());
-		reply_set(scan, "limit", json_integer((json_int_t)partition_scan_limit(p, t->count, wanted)));
-		if (!needs_payloads) reply_set(scan, "payload_bytes", json_integer(0));
+		json_field_set(scan, "backward", json_true());
+		json_field_set(scan, "limit", json_integer((json_int_t)partition_scan_limit(p, t->count, wanted)));
+		if (!needs_payloads) json_field_set(scan, "payload_bytes", json_integer(0));
 	}
 	return json_pack("{s:o}", "thebes_scan", scan);
 }
@@ -257,7 +257,7 @@ static void tail_take_up(struct tail *t, struct partition_scan *p, uint64_t star
 static void tail_on_answer(struct tail *t, struct partition_scan *p, json_t *answer)
 {
 	struct tail_partition *part = &t->partitions[p->index];
-	const uint64_t start = reply_count(answer, "start");
+	const uint64_t start = json_get_count(answer, "start");
 	const bool continues = t->phase != TAIL_COLLECT && !part->seeks_by_time;
 	if (part->failed_ns && t->o->follow && t->count > 1) cli_warn(t->o, "stream %s answers again", part->stream);
 	part->failed_ns = 0;
@@ -448,7 +448,7 @@ static void tail_run(struct tail *t)
 		tail_add_partition(t, s->streams[i], (struct partition_scan) { .next = INT64_MAX });
 	t->began_ns = reply_now_ns(infos_first_led(s->infos));
 	for (unsigned i = 0; i < s->count; i++)
-		if (reply_flag(json_array_get(s->infos, i), "no_leader")) (void)tail_leave_out(t, &t->partitions[i]);
+		if (json_get_flag(json_array_get(s->infos, i), "no_leader")) (void)tail_leave_out(t, &t->partitions[i]);
 	stop_catch_signals();
 
 	tail_collect(t);

@@ -6,30 +6,30 @@
 
 static void trace_place_print(struct buf *to, json_t *place)
 {
-	long long partition = reply_number(place, "partition");
-	buf_printf(to, "%s %s", partition ? "station" : "stream", reply_text(place, "station"));
+	long long partition = json_get_number(place, "partition");
+	buf_printf(to, "%s %s", partition ? "station" : "stream", json_get_text(place, "station"));
 	if (partition > 1) buf_printf(to, ", partition %lld", partition);
 }
 
 static void trace_print_link(const char *label, json_t *link)
 {
 	struct buf text = { 0 };
-	if (reply_flag(link, "hidden")) {
+	if (json_get_flag(link, "hidden")) {
 		buf_append_str(&text, "a station that you may not read");
-	} else if (reply_flag(link, "removed")) {
+	} else if (json_get_flag(link, "removed")) {
 		buf_append_str(&text, "a station that no longer exists");
 	} else {
-		buf_printf(&text, "message %lld of ", reply_number(link, "seq"));
+		buf_printf(&text, "message %lld of ", json_get_number(link, "seq"));
 		trace_place_print(&text, link);
 	}
-	output_line("  %-12s %s (%s)", label, buf_str(&text), reply_text(link, "via"));
+	output_line("  %-12s %s (%s)", label, buf_str(&text), json_get_text(link, "via"));
 	buf_deinit(&text);
 }
 
 static void trace_dead_letter_print(struct buf *to, json_t *letter)
 {
-	buf_printf(to, "dead letter %lld (%s%s%s)", reply_number(letter, "id"), reply_text(letter, "cause"),
-		*reply_text(letter, "reason") ? ": " : "", reply_text(letter, "reason"));
+	buf_printf(to, "dead letter %lld (%s%s%s)", json_get_number(letter, "id"), json_get_text(letter, "cause"),
+		*json_get_text(letter, "reason") ? ": " : "", json_get_text(letter, "reason"));
 }
 
 static void trace_client_print(struct buf *to, json_t *client)
@@ -37,36 +37,38 @@ static void trace_client_print(struct buf *to, json_t *client)
 	static const char *const parts[] = { "user", "client", "address" };
 	size_t start = to->n;
 	for (size_t i = 0; i < COUNT_OF(parts); i++)
-		if (reply_field(client, parts[i]))
-			buf_printf(to, "%s%s %s", to->n > start ? ", " : "", parts[i], reply_text(client, parts[i]));
+		if (json_get_field(client, parts[i]))
+			buf_printf(to, "%s%s %s", to->n > start ? ", " : "", parts[i], json_get_text(client, parts[i]));
 }
 
 static void trace_print_group(json_t *group)
 {
 	struct buf text = { 0 };
 	json_t *letter = json_object_get(group, "dead_letter");
-	long long deliveries = reply_number(group, "deliveries");
-	const bool is_active = reply_is(group, "job_state", "running") || reply_is(group, "job_state", "retrying");
-	if (!reply_is(group, "state", "dead_letter"))
+	long long deliveries = json_get_number(group, "deliveries");
+	const bool is_active =
+		json_field_is(group, "job_state", "running") || json_field_is(group, "job_state", "retrying");
+	if (!json_field_is(group, "state", "dead_letter"))
 		buf_printf(&text, "%s%s",
-			reply_is(group, "state", "given_up") ? "given up" : reply_text(group, "state"),
+			json_field_is(group, "state", "given_up") ? "given up" : json_get_text(group, "state"),
 			letter ? ", " : "");
 	if (letter) trace_dead_letter_print(&text, letter);
 	if (deliveries) buf_printf(&text, ", %lld deliver%s", deliveries, deliveries == 1 ? "y" : "ies");
-	if (reply_field(group, "last_delivery"))
-		buf_printf(&text, ", the last at %.19sZ", reply_text(group, "last_delivery"));
-	if (reply_field(group, "member")) buf_append_str(&text, " to ");
+	if (json_get_field(group, "last_delivery"))
+		buf_printf(&text, ", the last at %.19sZ", json_get_text(group, "last_delivery"));
+	if (json_get_field(group, "member")) buf_append_str(&text, " to ");
 	trace_client_print(&text, json_object_get(group, "member"));
-	if (is_active) buf_printf(&text, "; %s", reply_text(group, "job_state"));
-	if (is_active && reply_field(group, "due")) buf_printf(&text, " at %.19sZ", reply_text(group, "due"));
-	if (reply_field(group, "last_progress"))
-		buf_printf(&text, ", last progress at %.19sZ", reply_text(group, "last_progress"));
-	if (reply_field(group, "last_error") && !letter)
-		buf_printf(&text, "; last error: %s", reply_text(group, "last_error"));
-	if (reply_field(group, "flow")) buf_printf(&text, "; the flow writes to %s", reply_text(group, "flow.to"));
-	if (reply_field(group, "flow.else")) buf_printf(&text, ", else %s", reply_text(group, "flow.else"));
-	output_line("  %-12s %s: %s", reply_flag(group, "temporary") ? "consumer" : "group", reply_text(group, "group"),
-		buf_str(&text));
+	if (is_active) buf_printf(&text, "; %s", json_get_text(group, "job_state"));
+	if (is_active && json_get_field(group, "due")) buf_printf(&text, " at %.19sZ", json_get_text(group, "due"));
+	if (json_get_field(group, "last_progress"))
+		buf_printf(&text, ", last progress at %.19sZ", json_get_text(group, "last_progress"));
+	if (json_get_field(group, "last_error") && !letter)
+		buf_printf(&text, "; last error: %s", json_get_text(group, "last_error"));
+	if (json_get_field(group, "flow"))
+		buf_printf(&text, "; the flow writes to %s", json_get_text(group, "flow.to"));
+	if (json_get_field(group, "flow.else")) buf_printf(&text, ", else %s", json_get_text(group, "flow.else"));
+	output_line("  %-12s %s: %s", json_get_flag(group, "temporary") ? "consumer" : "group",
+		json_get_text(group, "group"), buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -75,13 +77,13 @@ static void trace_print_origin(json_t *message)
 	json_t *producer = json_object_get(message, "producer");
 	struct buf text = { 0 };
 	trace_client_print(&text, producer);
-	if (reply_field(message, "came_from")) trace_print_link("came from", json_object_get(message, "came_from"));
+	if (json_get_field(message, "came_from")) trace_print_link("came from", json_object_get(message, "came_from"));
 	if (producer)
 		output_line("  producer     %s", buf_str(&text));
-	else if (!reply_field(message, "came_from") && !reply_field(message, "from_connectors"))
+	else if (!json_get_field(message, "came_from") && !json_get_field(message, "from_connectors"))
 		output_line("  producer     not recorded%s",
-			reply_flag(message, "lineage") ? ""
-						       : ": `thebes station set` with --lineage records later ones");
+			json_get_flag(message, "lineage") ? ""
+							  : ": `thebes station set` with --lineage records later ones");
 	buf_deinit(&text);
 }
 
@@ -89,11 +91,11 @@ static void trace_print_unsearched(json_t *rest)
 {
 	struct buf text = { 0 };
 	trace_place_print(&text, rest);
-	if (reply_field(rest, "error"))
-		buf_printf(&text, " (%s): %s", reply_text(rest, "via"), reply_text(rest, "error.description"));
+	if (json_get_field(rest, "error"))
+		buf_printf(&text, " (%s): %s", json_get_text(rest, "via"), json_get_text(rest, "error.description"));
 	else
-		buf_printf(&text, " from message %lld on (%s): raise --search", reply_number(rest, "from"),
-			reply_text(rest, "via"));
+		buf_printf(&text, " from message %lld on (%s): raise --search", json_get_number(rest, "from"),
+			json_get_text(rest, "via"));
 	output_line("  not searched %s", buf_str(&text));
 	buf_deinit(&text);
 }
@@ -105,30 +107,32 @@ static void trace_print_message(json_t *message)
 	json_t *connectors = json_object_get(message, "from_connectors");
 	struct buf text = { 0 };
 	trace_place_print(&text, message);
-	output_line("message %lld of %s", reply_number(message, "seq"), buf_str(&text));
-	if (reply_field(message, "error")) output_line("  unknown      %s", reply_text(message, "error.description"));
-	if (reply_is(message, "state", "removed")) output_line("  removed      it is no longer stored");
-	if (reply_field(message, "time")) {
-		output_line("  stored       %s, %lld bytes on %s%s", reply_text(message, "time"),
-			reply_number(message, "payload_bytes"), reply_text(message, "subject"),
-			reply_is(message, "state", "dead_letter") ? "; kept only as a dead letter" : "");
-		if (reply_field(message, "due")) output_line("  delayed      until %s", reply_text(message, "due"));
+	output_line("message %lld of %s", json_get_number(message, "seq"), buf_str(&text));
+	if (json_get_field(message, "error"))
+		output_line("  unknown      %s", json_get_text(message, "error.description"));
+	if (json_field_is(message, "state", "removed")) output_line("  removed      it is no longer stored");
+	if (json_get_field(message, "time")) {
+		output_line("  stored       %s, %lld bytes on %s%s", json_get_text(message, "time"),
+			json_get_number(message, "payload_bytes"), json_get_text(message, "subject"),
+			json_field_is(message, "state", "dead_letter") ? "; kept only as a dead letter" : "");
+		if (json_get_field(message, "due"))
+			output_line("  delayed      until %s", json_get_text(message, "due"));
 		trace_print_origin(message);
 	}
 	for (size_t i = 0; i < json_array_size(connectors); i++)
 		output_line("  %-12s connector %s", i ? "or from" : "came from",
 			json_string_value(json_array_get(connectors, i)));
-	if (reply_field(message, "trace_id"))
-		output_line("  trace id     %s%s", reply_text(message, "trace_id"),
-			reply_flag(message, "sampled") ? "" : " (not sampled)");
-	if (reply_field(message, "dead_letter")) {
+	if (json_get_field(message, "trace_id"))
+		output_line("  trace id     %s%s", json_get_text(message, "trace_id"),
+			json_get_flag(message, "sampled") ? "" : " (not sampled)");
+	if (json_get_field(message, "dead_letter")) {
 		buf_clear(&text);
 		trace_dead_letter_print(&text, json_object_get(message, "dead_letter"));
 		output_line("  rejected     %s", buf_str(&text));
 	}
 	for (size_t i = 0; i < json_array_size(groups); i++) trace_print_group(json_array_get(groups, i));
-	if (reply_number(message, "more_groups"))
-		output_line("  and %lld more groups", reply_number(message, "more_groups"));
+	if (json_get_number(message, "more_groups"))
+		output_line("  and %lld more groups", json_get_number(message, "more_groups"));
 	for (size_t i = 0; i < json_array_size(led_to); i++) trace_print_link("led to", json_array_get(led_to, i));
 	for (size_t i = 0; i < json_array_size(unsearched); i++) trace_print_unsearched(json_array_get(unsearched, i));
 	buf_deinit(&text);
@@ -167,7 +171,7 @@ static int trace_run(struct nats_conn *conn, const struct options *o, const stru
 	json_t *messages = json_object_get(reply, "messages");
 	int code = EXIT_DONE;
 	if (reply) api_failure_of(&failure, json_object_get(reply, "error"));
-	if (reply && !reply_is(reply, "type", "io.nats.jetstream.api.v1.trace_journey_response"))
+	if (reply && !json_field_is(reply, "type", "io.nats.jetstream.api.v1.trace_journey_response"))
 		code = cli_fail(o, "this server cannot trace messages: it needs a later version of Thebes");
 	else if (reply_is_error(reply, JS_NO_MESSAGE))
 		code = cli_fail(o, "%s has not had a message %s yet", f->label, o->args[1]);

@@ -14,11 +14,11 @@ static void config_remove(json_t *config, const char *const *keys, size_t count)
 	for (size_t i = 0; i < count; i++) (void)json_object_del(config, keys[i]);
 }
 
-static bool info_is_fenced(json_t *info) { return config_metadata(reply_field(info, "config"), SAVED_KEY) != NULL; }
+static bool info_is_fenced(json_t *info) { return config_metadata(json_get_field(info, "config"), SAVED_KEY) != NULL; }
 
 static bool info_is_moving(json_t *info)
 {
-	return reply_field(info, "config.mirror") && config_metadata(reply_field(info, "config"), MOVING_KEY);
+	return json_get_field(info, "config.mirror") && config_metadata(json_get_field(info, "config"), MOVING_KEY);
 }
 
 static bool move_is_done(const struct move *m) { return m->here && !info_is_moving(m->here); }
@@ -31,15 +31,15 @@ static bool move_update(struct move *m, const char *api, json_t *config /* taken
 static bool move_load(struct move *m)
 {
 	if (!move_read(m)) return false;
-	const char *saved = config_metadata(reply_field(m->old, "config"), SAVED_KEY);
-	m->config = saved ? json_loads(saved, 0, NULL) : json_deep_copy(reply_field(m->old, "config"));
+	const char *saved = config_metadata(json_get_field(m->old, "config"), SAVED_KEY);
+	m->config = saved ? json_loads(saved, 0, NULL) : json_deep_copy(json_get_field(m->old, "config"));
 	if (!json_is_object(m->config)) return move_fail(m, "its metadata " SAVED_KEY " is no configuration");
 	(void)json_object_del(m->config, "placement"); /* it names the old servers */
 	if (option_is_given(m->o, OPTION_replicas))
-		reply_set(m->config, "num_replicas", json_integer((json_int_t)u64_min(m->o->replicas, INT32_MAX)));
+		json_field_set(m->config, "num_replicas", json_integer((json_int_t)u64_min(m->o->replicas, INT32_MAX)));
 	bool is_copy = saved &&
-		       reply_number(m->here, "state.last_seq") >= reply_number(m->old, "state.first_seq") - 1 &&
-		       (reply_number(m->here, "state.last_seq") || !reply_number(m->old, "state.last_seq"));
+		       json_get_number(m->here, "state.last_seq") >= json_get_number(m->old, "state.first_seq") - 1 &&
+		       (json_get_number(m->here, "state.last_seq") || !json_get_number(m->old, "state.last_seq"));
 	return !move_is_done(m) || is_copy ||
 	       move_fail(m, "Thebes has another stream with this name: remove that, or name only the other streams");
 }
@@ -66,8 +66,8 @@ static bool move_add_mirror(struct move *m)
 	if (m->here) return true;
 	json_t *config = json_deep_copy(m->config);
 	config_remove(config, of_final_stream, COUNT_OF(of_final_stream));
-	if (move_retains(m, "interest")) reply_set(config, "retention", json_string("limits"));
-	reply_set(config, "mirror", json_pack("{s:s,s:{s:s}}", "name", m->name, "external", "api", m->old_api));
+	if (move_retains(m, "interest")) json_field_set(config, "retention", json_string("limits"));
+	json_field_set(config, "mirror", json_pack("{s:s,s:{s:s}}", "name", m->name, "external", "api", m->old_api));
 	config_set_metadata(config, MOVING_KEY, m->o->origin_domain);
 	return move_succeeded(move_request(m, MOVE_API_HERE, config, 0, "STREAM.CREATE.%s", m->name));
 }
@@ -93,11 +93,11 @@ static bool move_mirror(struct move *m)
 static json_t *local_origins_new(json_t *object)
 {
 	json_t *all = json_array(), *local = json_array();
-	(void)json_array_append(all, reply_field(object, "mirror"));
-	(void)json_array_extend(all, reply_field(object, "sources"));
+	(void)json_array_append(all, json_get_field(object, "mirror"));
+	(void)json_array_extend(all, json_get_field(object, "sources"));
 	for (size_t i = 0; i < json_array_size(all); i++) {
 		json_t *origin = json_array_get(all, i);
-		if (json_is_object(origin) && !*reply_text(origin, "external.api"))
+		if (json_is_object(origin) && !*json_get_text(origin, "external.api"))
 			(void)json_array_append(local, origin);
 	}
 	json_decref(all);
@@ -113,8 +113,8 @@ static bool move_check_origin(struct move *m, const char *name, json_t *ends)
 	bool good = here || m->failure.code == API_STREAM_NOT_FOUND;
 	if (good && (!here || info_is_moving(here) || !info_is_fenced(old)))
 		good = move_fail(m, "it copies %s: switch that first", name);
-	if (!*reply_text(old, "config.mirror.external.api"))
-		(void)json_object_set(ends, name, reply_field(old, "state.last_seq"));
+	if (!*json_get_text(old, "config.mirror.external.api"))
+		(void)json_object_set(ends, name, json_get_field(old, "state.last_seq"));
 	json_decref(old);
 	json_decref(here);
 	return good;
@@ -125,7 +125,7 @@ static bool move_check_origins(struct move *m, json_t *ends)
 	json_t *origins = local_origins_new(m->config);
 	bool good = true;
 	for (size_t i = 0; good && i < json_array_size(origins); i++)
-		good = move_check_origin(m, reply_text(json_array_get(origins, i), "name"), ends);
+		good = move_check_origin(m, json_get_text(json_array_get(origins, i), "name"), ends);
 	json_decref(origins);
 	return good;
 }
@@ -140,13 +140,14 @@ static bool move_await_origins(struct move *m, bool is_old, json_t *ends)
 		json_t *origins = local_origins_new(is_old ? m->old : m->here);
 		for (size_t i = 0; i < json_array_size(origins); i++) {
 			json_t *origin = json_array_get(origins, i);
-			long long active = reply_number(origin, "active");
-			bool is_current = active >= 0 &&
-					  (!is_old || ((uint64_t)active < waited_ns && !reply_number(origin, "lag") &&
-							      !reply_field(origin, "error") &&
-							      !json_is_false(reply_field(origin, "up_to_date"))));
-			if (!is_current && json_object_get(ends, reply_text(origin, "name")))
-				behind = reply_text(origin, "name");
+			long long active = json_get_number(origin, "active");
+			bool is_current =
+				active >= 0 &&
+				(!is_old || ((uint64_t)active < waited_ns && !json_get_number(origin, "lag") &&
+						    !json_get_field(origin, "error") &&
+						    !json_is_false(json_get_field(origin, "up_to_date"))));
+			if (!is_current && json_object_get(ends, json_get_text(origin, "name")))
+				behind = json_get_text(origin, "name");
 		}
 		json_decref(origins); /* the information still has the names */
 		if (!behind) return true;
@@ -164,15 +165,15 @@ static bool move_fence(struct move *m, json_t *ends)
 	static const char *const of_inputs[] = { "sources", "republish", "subject_transform" };
 	if (info_is_fenced(m->old)) return true;
 	if (!move_await_origins(m, true, ends)) return false;
-	json_t *config = json_deep_copy(reply_field(m->old, "config"));
+	json_t *config = json_deep_copy(json_get_field(m->old, "config"));
 	char *saved = json_dumps(config, JSON_COMPACT);
 	config_set_metadata(config, SAVED_KEY, saved);
 	free(saved);
-	if (!reply_field(config, "mirror")) {
+	if (!json_get_field(config, "mirror")) {
 		config_remove(config, of_inputs, COUNT_OF(of_inputs));
-		reply_set(config, "subjects", json_pack("[o]", json_sprintf("moved.%s", m->name)));
+		json_field_set(config, "subjects", json_pack("[o]", json_sprintf("moved.%s", m->name)));
 	}
-	if (reply_flag(config, "allow_msg_schedules")) reply_set(config, "sealed", json_true());
+	if (json_get_flag(config, "allow_msg_schedules")) json_field_set(config, "sealed", json_true());
 	return move_update(m, m->old_api, config);
 }
 
@@ -180,15 +181,15 @@ static bool move_fence(struct move *m, json_t *ends)
  * end of its origin, and gets its own settings back when it has stored that position. */
 static bool move_promote(struct move *m, json_t *ends)
 {
-	json_t *first = json_deep_copy(m->config), *sources = reply_field(first, "sources");
-	for (size_t i = 0; i < json_array_size(sources) && !reply_flag(first, "sealed"); i++) {
+	json_t *first = json_deep_copy(m->config), *sources = json_get_field(first, "sources");
+	for (size_t i = 0; i < json_array_size(sources) && !json_get_flag(first, "sealed"); i++) {
 		json_t *source = json_array_get(sources, i);
-		json_int_t end = json_integer_value(json_object_get(ends, reply_text(source, "name")));
-		if (reply_field(source, "external") || reply_field(source, "consumer") || end == 0 ||
-			end < reply_number(source, "opt_start_seq"))
+		json_int_t end = json_integer_value(json_object_get(ends, json_get_text(source, "name")));
+		if (json_get_field(source, "external") || json_get_field(source, "consumer") || end == 0 ||
+			end < json_get_number(source, "opt_start_seq"))
 			continue;
 		(void)json_object_del(source, "opt_start_time");
-		reply_set(source, "opt_start_seq", json_integer(end + 1));
+		json_field_set(source, "opt_start_seq", json_integer(end + 1));
 	}
 	bool is_final = json_equal(first, m->config);
 	if (!move_update(m, MOVE_API_HERE, first)) return false;
@@ -212,7 +213,7 @@ static bool move_switch(struct move *m)
 	json_decref(ends);
 	if (!good) return false;
 	struct buf text = { 0 };
-	long long count = reply_number(m->here, "state.messages");
+	long long count = json_get_number(m->here, "state.messages");
 	buf_printf(&text, "has moved with %lld message%s and %llu consumer%s", count, count == 1 ? "" : "s",
 		(unsigned long long)m->consumer_count, m->consumer_count == 1 ? "" : "s");
 	move_report(m, "moved", buf_str(&text));
@@ -232,14 +233,14 @@ static bool streams_find(struct move *all, json_t *waiting)
 	}
 	for (json_int_t offset = 0, total = 1; all->o->arg_count == 0 && offset < total;) {
 		json_t *page = move_request(all, all->old_api, json_pack("{s:I}", "offset", offset), 0, "STREAM.NAMES");
-		json_t *names = reply_field(page, "streams");
+		json_t *names = json_get_field(page, "streams");
 		if (!page) return false;
 		for (size_t i = 0; i < json_array_size(names); i++)
 			if (!stream_name_is_reserved(json_slice(json_array_get(names, i))))
 				(void)json_object_set_new(
 					waiting, json_string_value(json_array_get(names, i)), json_true());
 		offset += (json_int_t)json_array_size(names);
-		total = json_array_size(names) ? reply_number(page, "total") : 0;
+		total = json_array_size(names) ? json_get_number(page, "total") : 0;
 		json_decref(page);
 	}
 	return true;
@@ -256,7 +257,7 @@ static bool stream_move(const struct move *all, json_t *waiting, const char *key
 	bool good = move_load(m);
 	json_t *origins = local_origins_new(m->config);
 	for (size_t i = 0; good && i < json_array_size(origins); i++) {
-		const char *origin = reply_text(json_array_get(origins, i), "name");
+		const char *origin = json_get_text(json_array_get(origins, i), "name");
 		if (json_object_get(waiting, origin)) good = stream_move(all, waiting, origin, step);
 	}
 	good = good && step(m);

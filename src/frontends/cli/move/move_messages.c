@@ -11,7 +11,7 @@ enum { LIST_BATCH = 1024 };
 
 static uint64_t state_number(json_t *info, const char *key)
 {
-	return (uint64_t)reply_number(reply_field(info, "state"), key);
+	return (uint64_t)json_get_number(json_get_field(info, "state"), key);
 }
 
 /* Sets *message (owned) to the message of one side with this sequence, or to the first one from there on; NULL: there is
@@ -28,16 +28,16 @@ static bool message_get(struct move *m, const char *api, uint64_t seq, bool is_e
 /* A server of an earlier version lacks the member up_to_date. */
 static bool mirror_is_idle(json_t *info)
 {
-	long long active = reply_number(info, "mirror.active");
-	return !reply_field(info, "mirror.error") && reply_number(info, "mirror.lag") == 0 && active >= 0 &&
-	       (uint64_t)active < QUIET_NS && !json_is_false(reply_field(info, "mirror.up_to_date"));
+	long long active = json_get_number(info, "mirror.active");
+	return !json_get_field(info, "mirror.error") && json_get_number(info, "mirror.lag") == 0 && active >= 0 &&
+	       (uint64_t)active < QUIET_NS && !json_is_false(json_get_field(info, "mirror.up_to_date"));
 }
 
 /* The mirror of a work queue has the only copy of its messages, so it must not be removed. */
 static bool mirror_fail_stalled(const struct move *m)
 {
-	json_t *mirror = reply_field(m->here, "mirror");
-	const char *why = reply_text(mirror, "error.description");
+	json_t *mirror = json_get_field(m->here, "mirror");
+	const char *why = json_get_text(mirror, "error.description");
 	bool is_spoilt = reply_is_error(mirror, JS_MIRROR_DIVERGED) || reply_is_error(mirror, JS_STORE_FAILED);
 	if (reply_is_error(mirror, JS_CONSUMERS_MAX)) return move_fail(m, CONSUMERS_MAX_ADVICE);
 	return move_fail(m, "its mirror does not advance: %s%s", *why ? why : "no message arrives",
@@ -47,8 +47,8 @@ static bool mirror_fail_stalled(const struct move *m)
 /* Returns true if the mirror has an error that waiting does not end: any but a silent or absent origin. */
 static bool mirror_is_refused(json_t *info)
 {
-	json_t *mirror = reply_field(info, "mirror");
-	return reply_field(mirror, "error") && !reply_is_error(mirror, JS_MIRROR_SETUP) &&
+	json_t *mirror = json_get_field(info, "mirror");
+	return json_get_field(mirror, "error") && !reply_is_error(mirror, JS_MIRROR_SETUP) &&
 	       !reply_is_error(mirror, JS_UNAVAILABLE);
 }
 
@@ -59,7 +59,7 @@ bool move_await_copying(struct move *m)
 	for (;; cluster_pause(m->conn)) {
 		if (!move_read(m)) return false;
 		if (!m->here) return move_fail(m, "its mirror was removed");
-		bool advances = !reply_field(m->here, "mirror.error") && state_number(m->here, "last_seq") > before;
+		bool advances = !json_get_field(m->here, "mirror.error") && state_number(m->here, "last_seq") > before;
 		if (advances || mirror_is_idle(m->here)) return true;
 		if (clock_ns() - began_ns > QUIET_NS + (mirror_is_refused(m->here) ? 0 : move_patience_ns(m)))
 			return mirror_fail_stalled(m);
@@ -74,7 +74,8 @@ bool move_catch_up(struct move *m)
 	for (;;) {
 		uint64_t last = state_number(m->here, "last_seq");
 		if (!m->here) return move_fail(m, "its mirror was removed");
-		if (reply_is_error(reply_field(m->here, "mirror"), JS_MIRROR_DIVERGED)) return mirror_fail_stalled(m);
+		if (reply_is_error(json_get_field(m->here, "mirror"), JS_MIRROR_DIVERGED))
+			return mirror_fail_stalled(m);
 		if (last >= goal) return true;
 		if (last != reached) advanced_ns = clock_ns();
 		reached = last;
@@ -103,13 +104,13 @@ struct seq_list {
 
 static void seq_list_open(struct seq_list *l, struct move *m, const char *api)
 {
-	const long long limit_ns = reply_number(m->config, "consumer_limits.inactive_threshold");
+	const long long limit_ns = json_get_number(m->config, "consumer_limits.inactive_threshold");
 	const uint64_t idle_ns = limit_ns > 0 ? u64_min((uint64_t)limit_ns, LIST_IDLE_NS) : LIST_IDLE_NS;
 	json_t *body = json_pack("{s:s,s:{s:s,s:b,s:b,s:I}}", "stream_name", m->name, "config", "ack_policy", "none",
 		"headers_only", true, "mem_storage", true, "inactive_threshold", (json_int_t)idle_ns);
 	l->api = api;
 	l->consumer = api_try(m->conn, m->o, body, &m->failure, "%s.CONSUMER.CREATE.%s", api, m->name);
-	l->pending = (uint64_t)reply_number(l->consumer, "num_pending");
+	l->pending = (uint64_t)json_get_number(l->consumer, "num_pending");
 	l->uses_gets = !l->consumer;
 }
 
@@ -117,7 +118,7 @@ static void seq_list_close(struct seq_list *l, struct move *m)
 {
 	if (!l->consumer) return;
 	json_decref(api_try(m->conn, m->o, NULL, &m->failure, "%s.CONSUMER.DELETE.%s.%s", l->api, m->name,
-		reply_text(l->consumer, "name")));
+		json_get_text(l->consumer, "name")));
 	json_decref(l->consumer);
 }
 
@@ -126,11 +127,11 @@ static bool seq_list_fill(struct seq_list *l, struct move *m)
 	struct buf subject = { 0 }, inbox = { 0 }, body = { 0 };
 	struct wire_op op;
 	struct delivery d;
-	const long long batch_max = reply_number(l->consumer, "config.max_batch");
+	const long long batch_max = json_get_number(l->consumer, "config.max_batch");
 	const uint64_t wanted =
 		u64_min(u64_min(l->pending, LIST_BATCH), batch_max > 0 ? (uint64_t)batch_max : LIST_BATCH);
 	bool good = true;
-	buf_printf(&subject, "%s.CONSUMER.MSG.NEXT.%s.%s", l->api, m->name, reply_text(l->consumer, "name"));
+	buf_printf(&subject, "%s.CONSUMER.MSG.NEXT.%s.%s", l->api, m->name, json_get_text(l->consumer, "name"));
 	buf_printf(&inbox, "%s.list.%llu", m->conn->inbox, (unsigned long long)++m->conn->request_next);
 	buf_printf(&body, "{\"batch\":%llu,\"no_wait\":true}", (unsigned long long)wanted);
 	uint64_t sid = nats_conn_subscribe(m->conn, buf_slice(&inbox), SLICE_NULL);
@@ -161,7 +162,7 @@ static bool seq_list_next(struct seq_list *l, struct move *m, uint64_t *seq)
 	if (l->uses_gets) {
 		json_t *message;
 		if (!message_get(m, l->api, l->last + 1, false, &message)) return false;
-		*seq = message ? (uint64_t)reply_number(message, "message.seq") : UINT64_MAX;
+		*seq = message ? (uint64_t)json_get_number(message, "message.seq") : UINT64_MAX;
 		json_decref(message);
 	} else {
 		*seq = l->at < l->count ? l->seqs[l->at++] : UINT64_MAX;
@@ -189,11 +190,11 @@ static bool surplus_delete(struct move *m, uint64_t seq)
 /* Fails unless the message has expired. */
 static bool missing_check(struct move *m, uint64_t seq)
 {
-	const int64_t max_age_ns = reply_number(m->config, "max_age");
+	const int64_t max_age_ns = json_get_number(m->config, "max_age");
 	for (uint64_t until_ns = clock_ns() + EXPIRY_NS; clock_ns() < until_ns; cluster_pause(m->conn)) {
 		json_t *message;
 		if (!message_get(m, m->old_api, seq, true, &message)) return false;
-		int64_t age_ns = reply_now_ns(NULL) - reply_time_ns(message, "message.time");
+		int64_t age_ns = reply_now_ns(NULL) - json_get_time_ns(message, "message.time");
 		if (!move_succeeded(message) || (max_age_ns > 0 && age_ns >= max_age_ns)) return true;
 	}
 	return move_fail(m, "its mirror lacks message %llu, probably because of a limit of the stream: " COPY_AGAIN,

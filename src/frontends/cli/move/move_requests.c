@@ -57,4 +57,7 @@ bool move_read(struct move *m)
 
 uint64_t move_patience_ns(const struct move *m) { return PATIENCE_TIMEOUTS * u64_min(m->o->timeout_ns, SECONDS(3600)); }
 
-bool move_retains(const struct move *m, const char *retention) { return reply_is(m->config, "retention", retention); }
+bool move_retains(const struct move *m, const char *retention)
+{
+	return json_field_is(m->config, "retention", retention);
+}

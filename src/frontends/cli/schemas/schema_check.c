@@ -82,8 +82,8 @@ static int checker_read_whole(struct checker *c, const struct nats_conn *conn)
 
 static int checker_finish(const struct checker *c)
 {
-	const char *name = reply_text(c->info, "name");
-	long long version = reply_number(c->info, "version");
+	const char *name = json_get_text(c->info, "name");
+	long long version = json_get_number(c->info, "version");
 	if (c->invalid_count && c->o->arg_count > 1 && access(c->o->args[1], F_OK) == 0)
 		return cli_fail(c->o,
 			"the text \"%s\" does not match schema %s version %lld: --file checks the file of that name",
@@ -104,9 +104,9 @@ static bool checker_compile(struct checker *c)
 {
 	struct schema_error error = { .reason = "its type is unknown" };
 	enum schema_type type;
-	if (schema_type_parse(slice_of_str(reply_text(c->info, "schema_type")), &type))
-		c->schema = schema_compile(type, slice_of_str(reply_text(c->info, "content")),
-			slice_of_str(reply_text(c->info, "message")), &error);
+	if (schema_type_parse(slice_of_str(json_get_text(c->info, "schema_type")), &type))
+		c->schema = schema_compile(type, slice_of_str(json_get_text(c->info, "content")),
+			slice_of_str(json_get_text(c->info, "message")), &error);
 	if (!c->schema)
 		(void)cli_fail(
 			c->o, "this version of thebes cannot compile the schema (%s): use the server's", error.reason);
@@ -117,10 +117,10 @@ static bool checker_compile(struct checker *c)
 static bool checker_fetch_earlier(struct checker *c, struct nats_conn *conn)
 {
 	bool needs_more = schema_type_accepts_earlier(schema_type_of(c->schema));
-	for (long long version = reply_number(c->info, "version") - 1; needs_more && version > 0; version--) {
+	for (long long version = json_get_number(c->info, "version") - 1; needs_more && version > 0; version--) {
 		json_t *info = schema_fetch(conn, c->o, c->o->args[0], (uint64_t)version);
 		if (!info) return false;
-		needs_more = schema_accept_earlier(c->schema, slice_of_str(reply_text(info, "content")));
+		needs_more = schema_accept_earlier(c->schema, slice_of_str(json_get_text(info, "content")));
 		json_decref(info);
 	}
 	return true;

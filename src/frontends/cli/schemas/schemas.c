@@ -86,16 +86,16 @@ static bool version_parse(const struct options *o, const char *text, uint64_t *v
 
 static void show_added(json_t *reply)
 {
-	const char *name = reply_text(reply, "name");
-	long long version = reply_number(reply, "version"), active = reply_number(reply, "active_version");
+	const char *name = json_get_text(reply, "name");
+	long long version = json_get_number(reply, "version"), active = json_get_number(reply, "active_version");
 	bool is_new = json_is_true(json_object_get(reply, "did_create"));
 	if (is_new && json_object_get(reply, "dry_run")) {
 		output_line("would add schema %s version %lld (%s); nothing was changed", name, version,
-			reply_text(reply, "schema_type"));
+			json_get_text(reply, "schema_type"));
 		return;
 	}
 	if (is_new)
-		(void)printf("added schema %s version %lld (%s)", name, version, reply_text(reply, "schema_type"));
+		(void)printf("added schema %s version %lld (%s)", name, version, json_get_text(reply, "schema_type"));
 	else
 		(void)printf("schema %s has this content already, as version %lld", name, version);
 	if (version == active)
@@ -159,14 +159,14 @@ static int addition_send(struct nats_conn *conn, const struct options *o, const 
 	json_t *reply = schema_try(conn, o, "ADD", token, json_incref(body), &failure);
 	/* Avro schemas are often saved with the ending .json. */
 	if (failure.code == js_error_code(JS_SCHEMA_TYPE_DIFFERS) && !option_is_given(o, OPTION_schema_type) &&
-		reply_is(body, "schema_type", "json")) {
-		reply_set(body, "schema_type", json_string("avro"));
+		json_field_is(body, "schema_type", "json")) {
+		json_field_set(body, "schema_type", json_string("avro"));
 		struct api_failure second;
 		reply = schema_try(conn, o, "ADD", token, json_incref(body), &second);
 		if (second.code != failure.code) failure = second;
 	}
-	if (json_object_get(reply, "warning")) cli_warn(o, "%s", reply_text(reply, "warning"));
-	return reply ? schema_finish(o, reply, show_added) : addition_fail(o, &failure, reply_text(body, "content"));
+	if (json_object_get(reply, "warning")) cli_warn(o, "%s", json_get_text(reply, "warning"));
+	return reply ? schema_finish(o, reply, show_added) : addition_fail(o, &failure, json_get_text(body, "content"));
 }
 
 int cli_schema_add(struct nats_conn *conn, const struct options *o)
@@ -192,27 +192,27 @@ static void show_versions(json_t *reply)
 	json_t *versions = json_object_get(reply, "versions");
 	for (size_t i = 0; i < json_array_size(versions); i++) {
 		json_t *v = json_array_get(versions, i);
-		output_line("  version %-4lld %.19sZ, %lld bytes%s", reply_number(v, "version"),
-			reply_text(v, "created"), reply_number(v, "bytes"),
-			reply_number(v, "version") == reply_number(reply, "active_version") ? ", active" : "");
+		output_line("  version %-4lld %.19sZ, %lld bytes%s", json_get_number(v, "version"),
+			json_get_text(v, "created"), json_get_number(v, "bytes"),
+			json_get_number(v, "version") == json_get_number(reply, "active_version") ? ", active" : "");
 	}
 }
 
 static void show_streams(json_t *reply)
 {
 	json_t *streams = json_object_get(reply, "streams");
-	long long hidden = reply_number(reply, "stream_count") - (long long)json_array_size(streams);
+	long long hidden = json_get_number(reply, "stream_count") - (long long)json_array_size(streams);
 	if (json_array_size(streams) == 0) output_line("  attached to  no station");
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *stream = json_array_get(streams, i);
 		struct buf text = { 0 };
 		unsigned partition;
-		station_name_external(&text, slice_of_str(reply_text(stream, "name")), &partition);
+		station_name_external(&text, slice_of_str(json_get_text(stream, "name")), &partition);
 		if (partition) buf_printf(&text, ", partition %u", partition);
-		buf_printf(&text, " (%s)", reply_text(stream, "mode"));
-		if (reply_number(stream, "version") != reply_number(reply, "active_version"))
+		buf_printf(&text, " (%s)", json_get_text(stream, "mode"));
+		if (json_get_number(stream, "version") != json_get_number(reply, "active_version"))
 			buf_printf(&text, ", still at version %lld: repeat thebes schema activate",
-				reply_number(stream, "version"));
+				json_get_number(stream, "version"));
 		output_line("  %-12s %s", i ? "" : "attached to", buf_str(&text));
 		buf_deinit(&text);
 	}
@@ -235,19 +235,20 @@ static void show_content(struct slice text)
 
 static void show_schema(json_t *reply)
 {
-	output_line("schema %s", reply_text(reply, "name"));
-	output_line("  type         %s", reply_text(reply, "schema_type"));
+	output_line("schema %s", json_get_text(reply, "name"));
+	output_line("  type         %s", json_get_text(reply, "schema_type"));
 	show_versions(reply);
 	show_streams(reply);
 	(void)putchar('\n');
-	if (*reply_text(reply, "message"))
-		output_line("version %lld, message %s:", reply_number(reply, "version"), reply_text(reply, "message"));
+	if (*json_get_text(reply, "message"))
+		output_line("version %lld, message %s:", json_get_number(reply, "version"),
+			json_get_text(reply, "message"));
 	else
-		output_line("version %lld:", reply_number(reply, "version"));
-	show_content(slice_of_str(reply_text(reply, "content")));
+		output_line("version %lld:", json_get_number(reply, "version"));
+	show_content(slice_of_str(json_get_text(reply, "content")));
 }
 
-static void show_raw(json_t *reply) { (void)fputs(reply_text(reply, "content"), stdout); }
+static void show_raw(json_t *reply) { (void)fputs(json_get_text(reply, "content"), stdout); }
 
 int cli_schema_info(struct nats_conn *conn, const struct options *o)
 {
@@ -260,30 +261,32 @@ void schema_show_attachment(json_t *info)
 {
 	json_t *schema = json_object_get(info, "attached_schema");
 	if (!schema) return;
-	output_line("  schema       %s version %lld (%s), mode %s", reply_text(schema, "name"),
-		reply_number(schema, "version"),
-		json_object_get(schema, "type") ? reply_text(schema, "type") : "missing", reply_text(schema, "mode"));
-	output_line("    checked: %lld valid, %lld invalid", reply_number(schema, "valid"),
-		reply_number(schema, "invalid"));
-	if (*reply_text(schema, "last_violation")) output_line("    last: %s", reply_text(schema, "last_violation"));
+	output_line("  schema       %s version %lld (%s), mode %s", json_get_text(schema, "name"),
+		json_get_number(schema, "version"),
+		json_object_get(schema, "type") ? json_get_text(schema, "type") : "missing",
+		json_get_text(schema, "mode"));
+	output_line("    checked: %lld valid, %lld invalid", json_get_number(schema, "valid"),
+		json_get_number(schema, "invalid"));
+	if (*json_get_text(schema, "last_violation"))
+		output_line("    last: %s", json_get_text(schema, "last_violation"));
 }
 
 /* ---- activate and rm ---- */
 
 static void show_activated(json_t *reply)
 {
-	long long streams = reply_number(reply, "stream_count");
-	output_line("schema %s version %lld is active, in %lld stream%s", reply_text(reply, "name"),
-		reply_number(reply, "version"), streams, streams == 1 ? "" : "s");
+	long long streams = json_get_number(reply, "stream_count");
+	output_line("schema %s version %lld is active, in %lld stream%s", json_get_text(reply, "name"),
+		json_get_number(reply, "version"), streams, streams == 1 ? "" : "s");
 }
 
 /* Returns NULL unless the reply is a version of a schema whose producers may go on with an earlier one. */
 static struct schema *version_compile(json_t *info)
 {
 	enum schema_type type;
-	if (!schema_type_parse(reply_slice(info, "schema_type"), &type) || !schema_type_accepts_earlier(type))
+	if (!schema_type_parse(json_get_slice(info, "schema_type"), &type) || !schema_type_accepts_earlier(type))
 		return NULL;
-	return schema_compile(type, reply_slice(info, "content"), SLICE_NULL, &(struct schema_error) { 0 });
+	return schema_compile(type, json_get_slice(info, "content"), SLICE_NULL, &(struct schema_error) { 0 });
 }
 
 /* Prints no error, because the request to activate reports the same. */
@@ -300,8 +303,8 @@ static void activation_warn(struct nats_conn *conn, const struct options *o, con
 	json_t *wanted = older ? version_try_fetch(conn, o, token, version) : NULL;
 	struct schema *newer = version_compile(wanted);
 
-	const unsigned number = (unsigned)reply_count(active, "version");
-	if (newer && reply_count(active, "stream_count") && schema_may_misread(older, newer))
+	const unsigned number = (unsigned)json_get_count(active, "version");
+	if (newer && json_get_count(active, "stream_count") && schema_may_misread(older, newer))
 		cli_warn(o, SCHEMA_MISREAD_FORMAT, number, number);
 
 	schema_free(older);
@@ -323,7 +326,7 @@ int cli_schema_activate(struct nats_conn *conn, const struct options *o)
 	return schema_finish(o, schema_request(conn, o, "ACTIVATE", o->args[0], body), show_activated);
 }
 
-static void show_deleted(json_t *reply) { output_line("removed schema %s", reply_text(reply, "name")); }
+static void show_deleted(json_t *reply) { output_line("removed schema %s", json_get_text(reply, "name")); }
 
 int cli_schema_rm(struct nats_conn *conn, const struct options *o)
 {
@@ -332,7 +335,7 @@ int cli_schema_rm(struct nats_conn *conn, const struct options *o)
 			o, "to remove schema %s for good, give -y: standard input is not a terminal", o->args[0]);
 	if (!cli_confirm(o, "remove schema %s with all its versions for good?", o->args[0])) return EXIT_FAILED;
 	json_t *reply = schema_request(conn, o, "DELETE", o->args[0], NULL);
-	if (reply) reply_set(reply, "name", json_string(o->args[0]));
+	if (reply) json_field_set(reply, "name", json_string(o->args[0]));
 	return schema_finish(o, reply, show_deleted);
 }
 
@@ -350,7 +353,7 @@ static json_t *attachment_request(struct nats_conn *conn, const struct options *
 		buf_append_str(&token, f->name);
 	json_t *reply = schema_try(conn, o, verb, buf_str(&token), body, &failure);
 	if (reply)
-		reply_set(reply, f->is_station ? "station" : "stream", json_string(f->name));
+		json_field_set(reply, f->is_station ? "station" : "stream", json_string(f->name));
 	else
 		(void)cli_fail(o, "%s", failure.text);
 	buf_deinit(&token);
@@ -365,10 +368,10 @@ static void show_attached(json_t *reply)
 		[STREAM_SCHEMA_DEAD_LETTER] = "rejected and kept as dead letters",
 		[STREAM_SCHEMA_OBSERVE] = "stored and counted" };
 	enum stream_schema_mode mode;
-	if (!stream_schema_mode_parse(slice_of_str(reply_text(reply, "mode")), &mode)) mode = STREAM_SCHEMA_ENFORCE;
+	if (!stream_schema_mode_parse(slice_of_str(json_get_text(reply, "mode")), &mode)) mode = STREAM_SCHEMA_ENFORCE;
 	output_line("attached schema %s version %lld to %s %s: messages that do not match are %s",
-		reply_text(reply, "name"), reply_number(reply, "version"), attachment_noun(reply),
-		reply_text(reply, attachment_noun(reply)), effects[mode]);
+		json_get_text(reply, "name"), json_get_number(reply, "version"), attachment_noun(reply),
+		json_get_text(reply, attachment_noun(reply)), effects[mode]);
 }
 
 int cli_schema_attach(struct nats_conn *conn, const struct options *o)
@@ -392,10 +395,11 @@ int cli_schema_attach(struct nats_conn *conn, const struct options *o)
 static void show_detached(json_t *reply)
 {
 	const char *noun = attachment_noun(reply);
-	if (*reply_text(reply, "name"))
-		output_line("detached schema %s from %s %s", reply_text(reply, "name"), noun, reply_text(reply, noun));
+	if (*json_get_text(reply, "name"))
+		output_line("detached schema %s from %s %s", json_get_text(reply, "name"), noun,
+			json_get_text(reply, noun));
 	else
-		output_line("%s %s has no schema", noun, reply_text(reply, noun));
+		output_line("%s %s has no schema", noun, json_get_text(reply, noun));
 }
 
 int cli_schema_detach(struct nats_conn *conn, const struct options *o)
@@ -404,8 +408,8 @@ int cli_schema_detach(struct nats_conn *conn, const struct options *o)
 	json_t *reply = NULL;
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE)) reply = attachment_request(conn, o, &f, "DETACH", NULL);
 	for (unsigned i = 0; reply && i < f.count; i++) {
-		json_t *name = reply_field(json_array_get(f.infos, i), "attached_schema.name");
-		if (name) reply_set(reply, "name", json_incref(name));
+		json_t *name = json_get_field(json_array_get(f.infos, i), "attached_schema.name");
+		if (name) json_field_set(reply, "name", json_incref(name));
 	}
 	station_found_deinit(&f);
 	return schema_finish(o, reply, show_detached);

@@ -7,7 +7,7 @@
 
 static void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
 {
-	const char *name = o->args[0], *stream = reply_text(result, "stream");
+	const char *name = o->args[0], *stream = json_get_text(result, "stream");
 	if (reply_is_error(result, JS_STATION_AMBIGUOUS))
 		(void)cli_fail(o,
 			"%s is both a station (stream %s) and a stream that a NATS client created; nothing was "
@@ -28,12 +28,12 @@ static void station_found_take(struct station_found *f, json_t *result)
 	f->count = (unsigned)json_array_size(f->infos);
 	f->streams = mem_alloc(f->count * sizeof *f->streams);
 	for (unsigned i = 0; i < f->count; i++)
-		f->streams[i] = mem_strdup(reply_text(json_array_get(f->infos, i), "config.name"));
-	f->missing = (unsigned)reply_number(result, "missing_partition");
+		f->streams[i] = mem_strdup(json_get_text(json_array_get(f->infos, i), "config.name"));
+	f->missing = (unsigned)json_get_number(result, "missing_partition");
 	f->lack = json_object();
 	partial_copy(f->lack, result);
-	f->is_station = reply_flag(result, "is_station");
-	f->name = mem_strdup(reply_text(result, "station"));
+	f->is_station = json_get_flag(result, "is_station");
+	f->name = mem_strdup(json_get_text(result, "station"));
 }
 
 static void station_found_describe(struct station_found *f, const struct options *o)
@@ -89,9 +89,9 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 	struct api_failure failure;
 	json_t *body = station_body(o);
 	const bool is_change = to == STATION_FIND_TO_CHANGE || to == STATION_FIND_TO_RECOVER;
-	reply_set(body, "unambiguous", json_boolean(is_change));
-	if (to == STATION_FIND_TO_RECOVER && conn->info.thebes.n) reply_set(body, "leaderless", json_true());
-	if (to == STATION_FIND_TO_READ_PART) reply_set(body, "partial", json_true());
+	json_field_set(body, "unambiguous", json_boolean(is_change));
+	if (to == STATION_FIND_TO_RECOVER && conn->info.thebes.n) json_field_set(body, "leaderless", json_true());
+	if (to == STATION_FIND_TO_READ_PART) json_field_set(body, "partial", json_true());
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
 	if (failure.code && !is_change)
 		station_find_narrow_right(&failure, to == STATION_FIND_TO_WRITE ? "write" : "read");

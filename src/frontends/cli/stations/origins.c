@@ -4,10 +4,10 @@
 
 static void origin_print_state(struct buf *line, json_t *source)
 {
-	long long lag = reply_number(source, "lag"), missed = reply_number(source, "missed");
-	if (reply_field(source, "error"))
-		buf_printf(line, ": not copying: %s", reply_text(source, "error.description"));
-	else if (reply_number(source, "active") < 0)
+	long long lag = json_get_number(source, "lag"), missed = json_get_number(source, "missed");
+	if (json_get_field(source, "error"))
+		buf_printf(line, ": not copying: %s", json_get_text(source, "error.description"));
+	else if (json_get_number(source, "active") < 0)
 		buf_append_str(line, ": connecting");
 	else if (lag)
 		buf_printf(line, ": %lld message%s behind", lag, lag == 1 ? "" : "s");
@@ -15,24 +15,26 @@ static void origin_print_state(struct buf *line, json_t *source)
 		buf_append_str(line, ": waiting for the origin to confirm that nothing is missing");
 	else
 		buf_append_str(line, ": up to date");
-	if (reply_number(source, "origin_delayed"))
+	if (json_get_number(source, "origin_delayed"))
 		buf_printf(line, "; delayed messages that wait in the origin: %lld",
-			reply_number(source, "origin_delayed"));
+			json_get_number(source, "origin_delayed"));
 	if (missed)
 		buf_printf(line, "; the origin removed %lld before they were copied, last sequences %lld to %lld",
-			missed, reply_number(source, "last_gap.first_seq"), reply_number(source, "last_gap.last_seq"));
-	if (reply_flag(source, "needs_login"))
+			missed, json_get_number(source, "last_gap.first_seq"),
+			json_get_number(source, "last_gap.last_seq"));
+	if (json_get_flag(source, "needs_login"))
 		buf_append_str(line, "; it stops whenever the login of its user expires");
-	if (reply_field(source, "recreated"))
-		buf_printf(line, "; the origin was found recreated at %s", reply_text(source, "recreated"));
+	if (json_get_field(source, "recreated"))
+		buf_printf(line, "; the origin was found recreated at %s", json_get_text(source, "recreated"));
 }
 
 static void origin_show(const char *label, json_t *source)
 {
 	struct buf line = { 0 }, clean = { 0 };
-	buf_append_str(&line, reply_text(source, "name"));
-	if (*reply_text(source, "external.api")) buf_printf(&line, " at %s", reply_text(source, "external.api"));
-	if (*reply_text(source, "filter_subject")) buf_printf(&line, " (%s)", reply_text(source, "filter_subject"));
+	buf_append_str(&line, json_get_text(source, "name"));
+	if (*json_get_text(source, "external.api")) buf_printf(&line, " at %s", json_get_text(source, "external.api"));
+	if (*json_get_text(source, "filter_subject"))
+		buf_printf(&line, " (%s)", json_get_text(source, "filter_subject"));
 	origin_print_state(&line, source);
 	buf_append_clean(&clean, buf_slice(&line));
 	(void)printf("  %-12s %s\n", label, buf_str(&clean));
@@ -43,6 +45,6 @@ static void origin_show(const char *label, json_t *source)
 void origins_show(json_t *info)
 {
 	json_t *sources = json_object_get(info, "sources");
-	if (reply_field(info, "mirror")) origin_show("mirror of", json_object_get(info, "mirror"));
+	if (json_get_field(info, "mirror")) origin_show("mirror of", json_object_get(info, "mirror"));
 	for (size_t i = 0; i < json_array_size(sources); i++) origin_show("source", json_array_get(sources, i));
 }

@@ -46,17 +46,17 @@ static void recover_print_lost(json_t *loss)
 	struct buf b = { 0 };
 	json_t *ranges = json_object_get(loss, "lost_ranges"), *range;
 	size_t i;
-	long long lost = reply_number(loss, "lost");
+	long long lost = json_get_number(loss, "lost");
 	json_array_foreach(ranges, i, range)
 	{
 		buf_append_str(&b, i ? ", " : lost == 1 ? ": sequence " : ": sequences ");
-		print_span(&b, reply_number(range, "first"), reply_number(range, "last"));
+		print_span(&b, json_get_number(range, "first"), json_get_number(range, "last"));
 	}
 	(void)printf("  lost         %lld message%s%s\n", lost, plural(lost), buf_str(&b));
 	buf_deinit(&b);
 	if (json_object_get(loss, "unknown_after"))
 		(void)printf("               and an unknown number of messages after sequence %lld\n",
-			reply_number(loss, "unknown_after"));
+			json_get_number(loss, "unknown_after"));
 }
 
 /* `loss` is the reply of SURVEY or RECOVER. */
@@ -66,13 +66,14 @@ static void print_loss(json_t *loss)
 	recover_print_lost(loss);
 	if (again) {
 		struct buf b = { 0 };
-		long long n = reply_number(again, "messages");
-		print_span(&b, reply_number(again, "first"), reply_number(again, "last"));
+		long long n = json_get_number(again, "messages");
+		print_span(&b, json_get_number(again, "first"), json_get_number(again, "last"));
 		(void)printf("  redelivered  up to %lld message%s that may have been acknowledged: sequence%s %s\n", n,
 			plural(n), plural(n), buf_str(&b));
 		buf_deinit(&b);
 	}
-	(void)printf("  kept         %lld message%s\n", reply_number(loss, "kept"), plural(reply_number(loss, "kept")));
+	(void)printf("  kept         %lld message%s\n", json_get_number(loss, "kept"),
+		plural(json_get_number(loss, "kept")));
 	if (json_is_true(json_object_get(loss, "deletions_lost")))
 		(void)printf("               and deleted messages, if their deletion was recorded only in the damaged "
 			     "place\n");
@@ -95,8 +96,8 @@ static void recover_answer_print(const struct options *o, const char *what, bool
 		(void)output_json(answer);
 	} else if (o->accept_loss) {
 		print_loss(answer);
-		(void)printf(
-			"%s is in service again, the next sequence is %lld\n", what, reply_number(answer, "next_seq"));
+		(void)printf("%s is in service again, the next sequence is %lld\n", what,
+			json_get_number(answer, "next_seq"));
 	} else {
 		(void)printf("%s is damaged and %s. A recovery puts it back into service without the lost messages:\n",
 			what, has_leader ? "can only be read" : "has no leader");
@@ -112,7 +113,7 @@ static void recover_stream(struct recovery *r, struct nats_conn *conn, const str
 	const struct station_found *f, unsigned part)
 {
 	json_t *info = json_array_get(f->infos, part), *doubt = json_object_get(info, "doubt");
-	const bool has_leader = !reply_flag(info, "no_leader");
+	const bool has_leader = !json_get_flag(info, "no_leader");
 	if (has_leader && !doubt) return;
 	if (is_stopped(o, doubt)) {
 		r->failed++;
@@ -142,14 +143,14 @@ static void recover_check_replicas(struct recovery *r, struct nats_conn *conn, c
 {
 	struct api_failure failure = { 0 };
 	json_t *info = json_array_get(f->infos, part);
-	if (!conn->info.thebes.n || reply_number(info, "config.num_replicas") == 1) return;
+	if (!conn->info.thebes.n || json_get_number(info, "config.num_replicas") == 1) return;
 	json_t *loss = stream_recover_try(conn, o, false, f->streams[part], &failure);
 	const char *state = loss ? NULL : strstr(failure.text, "it is in service");
 	if (state) {
 		r->failed++;
 		(void)cli_fail(o, "stream %s was not recovered: %s", f->streams[part], state);
 	} else if (loss || failure.code == js_error_code(JS_STORE_FAILED)) {
-		reply_set(info, "no_leader", json_true());
+		json_field_set(info, "no_leader", json_true());
 		recover_stream(r, conn, o, f, part);
 	}
 	json_decref(loss);

@@ -46,7 +46,7 @@ static void settings_add_options(struct settings *s, const struct setting *table
 {
 	for (const struct setting *row = table; row->key; row++) {
 		const struct option *on = option_of_setting(o, "", row), *off = option_of_setting(o, "no-", row);
-		if (on || off) reply_set(s->given, row->key, on ? value_of_option(o, on) : json_false());
+		if (on || off) json_field_set(s->given, row->key, on ? value_of_option(o, on) : json_false());
 		if (on && off && !s->problem.n)
 			buf_printf(&s->problem, "give either --%s or --%s", on->name, off->name);
 	}
@@ -57,9 +57,9 @@ struct settings settings_of_options(const struct options *o)
 	struct settings s = { .given = json_object(), .are_options = true };
 	settings_add_options(&s, station_settings, o);
 	settings_add_options(&s, group_settings, o);
-	if (o->take_over) reply_set(s.given, "take_over", json_true());
-	if (o->is_queue) reply_set(s.given, "queue", json_true());
-	if (o->promote) reply_set(s.given, "promote", json_true());
+	if (o->take_over) json_field_set(s.given, "take_over", json_true());
+	if (o->is_queue) json_field_set(s.given, "queue", json_true());
+	if (o->promote) json_field_set(s.given, "promote", json_true());
 	return s;
 }
 
@@ -71,7 +71,7 @@ json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct st
 	json_t *answer = api_exchange(conn, o, json_incref(call->body), &f, buf_str(&call->subject));
 	if (answer) return answer;
 	answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
-	reply_set(json_object_get(answer, "error"), "text", json_string_nocheck(f.text));
+	json_field_set(json_object_get(answer, "error"), "text", json_string_nocheck(f.text));
 	return answer;
 }
 
@@ -81,8 +81,8 @@ static void answer_add_time(json_t *answer)
 	json_t *consumers = json_object_get(answer, "consumers");
 	for (size_t i = 0; i <= json_array_size(consumers); i++) {
 		json_t *info = i ? json_array_get(consumers, i - 1) : answer;
-		if (reply_field(info, "config") && !reply_field(info, "ts"))
-			reply_set(info, "ts", reply_time_new(reply_now_ns(info)));
+		if (json_get_field(info, "config") && !json_get_field(info, "ts"))
+			json_field_set(info, "ts", json_time_new(reply_now_ns(info)));
 	}
 }
 
@@ -93,10 +93,10 @@ void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failu
 	api_failure_of(f, error);
 	if (is_denied) f->code = API_DENIED;
 	if (reply_is_error(result, JS_STATION_NO_ANSWER)) f->code = API_NO_REPLY;
-	if (reply_field(error, "text")) {
-		(void)snprintf(f->text, sizeof f->text, "%s", reply_text(error, "text"));
+	if (json_get_field(error, "text")) {
+		(void)snprintf(f->text, sizeof f->text, "%s", json_get_text(error, "text"));
 	} else if (is_denied) {
-		nats_conn_explain_refusal(conn, slice_of_str(reply_text(error, "description")));
+		nats_conn_explain_refusal(conn, slice_of_str(json_get_text(error, "description")));
 		(void)snprintf(f->text, sizeof f->text, "%s", conn->why);
 		nats_conn_forget_error(conn);
 	}
@@ -126,16 +126,16 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 	char subject[64];
 	if (!conn->info.thebes.n) return station_request_here(conn, o, request, body, failure);
 	(void)snprintf(subject, sizeof subject, "THEBES.%s", station_request_subject(request));
-	reply_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
+	json_field_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
 	conn->is_patient = true; /* the server limits the time of each call, not that of the request */
 	json_t *result = api_exchange(conn, o, json_incref(body), failure, subject);
-	if (reply_field(body, "partial") && reply_is_error(result, JS_STATION_REQUEST)) { /* an earlier version */
+	if (json_get_field(body, "partial") && reply_is_error(result, JS_STATION_REQUEST)) { /* an earlier version */
 		json_decref(result);
 		(void)json_object_del(body, "partial");
 		result = api_exchange(conn, o, json_incref(body), failure, subject);
 	}
 	conn->is_patient = false;
-	if (failure->code == API_DENIED || reply_is(result, "type", "io.nats.jetstream.api.v1.system_response")) {
+	if (failure->code == API_DENIED || json_field_is(result, "type", "io.nats.jetstream.api.v1.system_response")) {
 		json_decref(result);
 		return station_request_here(conn, o, request, body, failure);
 	}

@@ -11,16 +11,16 @@
 bool config_keeps_for_ever(json_t *config)
 {
 	json_t *settings = station_settings_of(config, true);
-	const bool has_no_limit = reply_is(settings, "retention", "forever");
+	const bool has_no_limit = json_field_is(settings, "retention", "forever");
 	json_decref(settings);
-	return has_no_limit && reply_number(config, "max_msgs_per_subject") <= 0;
+	return has_no_limit && json_get_number(config, "max_msgs_per_subject") <= 0;
 }
 
 /* Appends how long a stream keeps messages, such as "messages for 1h". */
 static void retention_print(struct buf *to, json_t *config, uint64_t partition_count)
 {
-	long long msgs = reply_number(config, "max_msgs"), bytes = reply_number(config, "max_bytes");
-	long long age_ns = reply_number(config, "max_age");
+	long long msgs = json_get_number(config, "max_msgs"), bytes = json_get_number(config, "max_bytes");
+	long long age_ns = json_get_number(config, "max_age");
 	const char *each = partition_count > 1 ? " of each partition" : "";
 	if (msgs > 0 && bytes > 0)
 		buf_printf(to, "the newest %lld messages%s, up to %lld bytes,", msgs, each, bytes);
@@ -30,14 +30,14 @@ static void retention_print(struct buf *to, json_t *config, uint64_t partition_c
 		buf_printf(to, "the newest %lld bytes of messages%s", bytes, each);
 	else
 		buf_append_str(to, "messages");
-	if (reply_is(config, "retention", "interest"))
+	if (json_field_is(config, "retention", "interest"))
 		buf_append_str(to, " until every group has acknowledged them");
-	else if (reply_is(config, "retention", "workqueue"))
+	else if (json_field_is(config, "retention", "workqueue"))
 		buf_append_str(to, " until they are acknowledged");
 	else if (age_ns <= 0)
 		buf_append_str(to, config_keeps_for_ever(config) ? " for ever" : " without an age limit");
 	if (age_ns <= 0) return;
-	buf_append_str(to, reply_is(config, "retention", "limits") ? " for " : ", at most for ");
+	buf_append_str(to, json_field_is(config, "retention", "limits") ? " for " : ", at most for ");
 	value_print_duration(to, (uint64_t)age_ns);
 }
 
@@ -48,11 +48,11 @@ static json_t *station_result(const char *name, uint64_t partition_count, json_t
 	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
 	json_t *settings = station_settings_of(config, true), *retention = json_object_get(settings, "retention");
 	for (size_t i = 0; i < COUNT_OF(limits); i++)
-		if (reply_field(settings, limits[i]))
-			(void)json_object_set(result, limits[i], reply_field(settings, limits[i]));
+		if (json_get_field(settings, limits[i]))
+			(void)json_object_set(result, limits[i], json_get_field(settings, limits[i]));
 	/* Scripts of version 0.3 expect null for no limit. */
-	reply_set(
-		result, "retention", reply_is(settings, "retention", "forever") ? json_null() : json_incref(retention));
+	json_field_set(result, "retention",
+		json_field_is(settings, "retention", "forever") ? json_null() : json_incref(retention));
 	json_decref(settings);
 	return result;
 }
@@ -91,7 +91,7 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 	struct buf text = { 0 };
 	if (o->json) {
 		json_t *result = station_result(name, o->partitions, config);
-		reply_set(result, "groups", json_incref(groups));
+		json_field_set(result, "groups", json_incref(groups));
 		(void)output_json(result);
 		json_decref(result);
 		return;
@@ -107,7 +107,7 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 	retention_print(&text, config, o->partitions);
 	if (json_array_size(groups) == 0 && stream_keeps_nothing(info))
 		output_line("%s, so create one first: thebes group add %s NAME", buf_str(&text), name);
-	else if (reply_field(config, "mirror") || reply_field(config, "sources"))
+	else if (json_get_field(config, "mirror") || json_get_field(config, "sources"))
 		output_line("%s: thebes station info %s", buf_str(&text), name);
 	else if (slice_eq_str(SLICE("key"), config_metadata(config, RETENTION_KEY)))
 		output_line("%s: thebes produce %s hello --key greeting", buf_str(&text), name);
@@ -116,7 +116,7 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 	if (slice_eq_str(SLICE("on"), config_metadata(config, BY_NAME_KEY)) &&
 		strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 		cli_warn(o, "NATS clients must write the name %s in lower case", name);
-	if (*reply_text(info, "cluster.name") && reply_number(config, "num_replicas") == 1 &&
+	if (*json_get_text(info, "cluster.name") && json_get_number(config, "num_replicas") == 1 &&
 		!option_is_given(o, OPTION_replicas))
 		output_line(
 			"it is not replicated, so it fails with its node: thebes station set %s --replicas 3", name);
@@ -132,8 +132,8 @@ static void station_print_lacking(struct nats_conn *conn, const struct options *
 		struct buf text = { 0 };
 		station_failure_of(conn, one, &f);
 		buf_printf(&text, "the partition %s lacks a group, which `thebes group add %s ",
-			reply_text(one, "stream"), o->args[0]);
-		consumer_group_print_name(&text, slice_of_str(reply_text(one, "consumer")));
+			json_get_text(one, "stream"), o->args[0]);
+		consumer_group_print_name(&text, slice_of_str(json_get_text(one, "consumer")));
 		buf_printf(&text, "` completes: %s", f.text);
 		if (f.code == API_DENIED)
 			cli_warn(o, "%s", buf_str(&text));
@@ -146,10 +146,10 @@ static void station_print_lacking(struct nats_conn *conn, const struct options *
 static int station_add_fail(const struct options *o, json_t *result, const struct api_failure *f)
 {
 	const char *name = o->args[0];
-	if (reply_is(result, "failed_step", "groups")) return EXIT_FAILED; /* station_print_lacking */
-	if (reply_is(result, "failed_step", "list")) return cli_fail(o, "%s was not changed: %s", name, f->text);
-	if (reply_is(result, "failed_step", "grow"))
-		return cli_fail(o, "the partition %s was not added: %s", reply_text(result, "stream"), f->text);
+	if (json_field_is(result, "failed_step", "groups")) return EXIT_FAILED; /* station_print_lacking */
+	if (json_field_is(result, "failed_step", "list")) return cli_fail(o, "%s was not changed: %s", name, f->text);
+	if (json_field_is(result, "failed_step", "grow"))
+		return cli_fail(o, "the partition %s was not added: %s", json_get_text(result, "stream"), f->text);
 	if (!reply_is_error(result, JS_STREAM_NAME_EXISTS)) return cli_fail(o, "%s", f->text);
 	return cli_fail(o,
 		"%s already exists with other settings: `thebes station info %s` shows them, `thebes station set %s` "
@@ -160,9 +160,9 @@ static int station_add_fail(const struct options *o, json_t *result, const struc
 static void station_warn_of_login(const struct options *o, json_t *info)
 {
 	json_t *sources = json_object_get(info, "sources");
-	bool needs_login = reply_flag(info, "mirror.needs_login");
+	bool needs_login = json_get_flag(info, "mirror.needs_login");
 	for (size_t i = 0; i < json_array_size(sources); i++)
-		needs_login |= reply_flag(json_array_get(sources, i), "needs_login");
+		needs_login |= json_get_flag(json_array_get(sources, i), "needs_login");
 	if (needs_login)
 		cli_warn(o,
 			"the copying stops whenever the login of its user expires. A management user prevents that "
@@ -173,30 +173,31 @@ static void station_warn_of_login(const struct options *o, json_t *info)
 static void station_add_warn(const struct options *o, json_t *result)
 {
 	const char *name = o->args[0];
-	unsigned long long before = (unsigned long long)reply_number(result, "previous_partitions");
+	unsigned long long before = (unsigned long long)json_get_number(result, "previous_partitions");
 	json_t *copies = json_object_get(result, "lacking_copies");
 	station_warn_of_login(o, json_object_get(result, "last_partition"));
-	if (reply_flag(result, "groups_denied"))
+	if (json_get_flag(result, "groups_denied"))
 		cli_warn(o,
 			"the new partitions lack the groups of %s, which this user may not list: `thebes group add %s "
 			"NAME` completes a group",
 			name, name);
-	if (reply_flag(result, "copies_unknown"))
+	if (json_get_flag(result, "copies_unknown"))
 		cli_warn(o,
 			"the streams could not be listed, so stations that mirror or source %s lack its new partitions",
 			name);
 	for (size_t i = 0; i < json_array_size(copies); i++)
-		cli_warn(o, "%s does not copy the new partitions: %s", reply_text(json_array_get(copies, i), "station"),
-			reply_text(json_array_get(copies, i), "error.description"));
-	if (reply_field(result, "by_name_partitions"))
+		cli_warn(o, "%s does not copy the new partitions: %s",
+			json_get_text(json_array_get(copies, i), "station"),
+			json_get_text(json_array_get(copies, i), "error.description"));
+	if (json_get_field(result, "by_name_partitions"))
 		cli_warn(o,
 			"clients that use %s by name stay with %lld of its partitions, until a user who may also read "
 			"it "
 			"repeats this command",
-			name, reply_number(result, "by_name_partitions"));
-	const bool has_moved_keys = before > 0 && before < o->partitions && reply_flag(result, "was_used");
-	if (has_moved_keys &&
-		slice_eq_str(SLICE("on"), config_metadata(reply_field(result, "last_partition.config"), BY_NAME_KEY)))
+			name, json_get_number(result, "by_name_partitions"));
+	const bool has_moved_keys = before > 0 && before < o->partitions && json_get_flag(result, "was_used");
+	if (has_moved_keys && slice_eq_str(SLICE("on"),
+				      config_metadata(json_get_field(result, "last_partition.config"), BY_NAME_KEY)))
 		cli_warn(o,
 			"%s has %llu partitions instead of %llu, so keys and message ids map to other partitions now: "
 			"a "
@@ -220,7 +221,7 @@ static int station_provide(struct nats_conn *conn, struct options *o, json_t *bo
 	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
 	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;
 	if (code == EXIT_DONE) station_add_warn(o, result);
-	o->partitions = (uint64_t)reply_number(result, "partitions");
+	o->partitions = (uint64_t)json_get_number(result, "partitions");
 	*info = json_incref(json_object_get(result, "last_partition"));
 	json_decref(result);
 	return code;
@@ -274,7 +275,7 @@ static int station_set_print(
 			f->label, f->word);
 	if (failure->code)
 		return cli_fail(o, "%s was not changed%s: %s", f->label,
-			reply_number(answer, "changed_partitions") ? " on every partition (repeat the command)" : "",
+			json_get_number(answer, "changed_partitions") ? " on every partition (repeat the command)" : "",
 			failure->text);
 	json_t *first = json_object_get(answer, "config"), *result = station_result(f->name, f->count, first);
 	struct buf kept = { 0 };
@@ -298,7 +299,7 @@ static int station_set_run(struct nats_conn *conn, const struct options *o, cons
 	if (removes) code = station_set_confirm(o, f);
 	if (removes && code == EXIT_DONE) {
 		json_decref(answer);
-		reply_set(body, "accept_loss", json_true());
+		json_field_set(body, "accept_loss", json_true());
 		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
 	}
 	if (code == EXIT_DONE) code = station_set_print(o, f, answer, &failure);
@@ -314,7 +315,7 @@ static int station_set(struct nats_conn *conn, const struct options *o, struct s
 	if (s->problem.n || !station_settings_check_change(s)) return cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_t *body = station_body(o);
 	int code = EXIT_FAILED;
-	if (o->promote && o->yes) reply_set(body, "accept_loss", json_true());
+	if (o->promote && o->yes) json_field_set(body, "accept_loss", json_true());
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE))
 		code = station_settings_to_update(s, f.is_station ? f.infos : NULL, f.label, body)
 			       ? station_set_run(conn, o, &f, body)

@@ -12,7 +12,7 @@
 
 /* ---- ls ---- */
 
-static bool info_has_early_acks(json_t *info) { return reply_is(info, "thebes_acks", "early"); }
+static bool info_has_early_acks(json_t *info) { return json_field_is(info, "thebes_acks", "early"); }
 
 static bool info_asks_for_early_acks(json_t *info)
 {
@@ -31,7 +31,7 @@ static void print_stream_json(json_t *info)
 	(void)json_object_set_new(all, "partition", json_integer(partition));
 	(void)json_object_set_new(all, "acks", json_string(info_has_early_acks(info) ? "early" : "synced"));
 	(void)json_object_update(all, info);
-	if (reply_flag(info, "no_leader")) partial_mark(all, reply_text(info, "config.name"));
+	if (json_get_flag(info, "no_leader")) partial_mark(all, json_get_text(info, "config.name"));
 	static const char *const of_the_answer[] = { "type", "total", "offset", "limit", "thebes_acks" };
 	for (size_t i = 0; i < COUNT_OF(of_the_answer); i++) (void)json_object_del(all, of_the_answer[i]);
 	(void)output_json(all);
@@ -55,11 +55,11 @@ static void row_print_wide(struct buf *row, json_t *info)
 	struct buf names = { 0 };
 	if (json_object_get(info, "groups")) {
 		column_print_list(&names, json_object_get(info, "groups"), "group");
-		buf_printf(row, " %10lld  %-24s ", reply_number(info, "lag"), buf_str(&names));
+		buf_printf(row, " %10lld  %-24s ", json_get_number(info, "lag"), buf_str(&names));
 	} else {
 		buf_printf(row, " %10s  %-24s ", "?", "?");
 	}
-	column_print_list(row, reply_field(info, "config.subjects"), NULL);
+	column_print_list(row, json_get_field(info, "config.subjects"), NULL);
 	buf_deinit(&names);
 }
 
@@ -67,19 +67,19 @@ static void print_row(json_t *info, bool is_wide)
 {
 	struct buf name = { 0 }, row = { 0 };
 	unsigned partition;
-	station_name_external(&name, slice_of_str(reply_text(info, "config.name")), &partition);
+	station_name_external(&name, slice_of_str(json_get_text(info, "config.name")), &partition);
 	buf_printf(&row, "%-32s %9u %12lld %14lld %9lld", buf_str(&name), partition,
-		reply_number(info, "state.messages"), reply_number(info, "state.bytes"),
-		reply_number(info, "state.consumer_count"));
+		json_get_number(info, "state.messages"), json_get_number(info, "state.bytes"),
+		json_get_number(info, "state.consumer_count"));
 	if (is_wide) row_print_wide(&row, info);
 	if (is_wide)
 		jobs_print_remark(&row, json_object_get(info, "jobs"));
-	else if (reply_number(info, "jobs.delayed"))
-		buf_printf(&row, "  %lld delayed", reply_number(info, "jobs.delayed"));
+	else if (json_get_number(info, "jobs.delayed"))
+		buf_printf(&row, "  %lld delayed", json_get_number(info, "jobs.delayed"));
 	/* A stream in memory has them unasked, and scripts rely on its five columns. */
-	bool is_unasked = reply_is(info, "config.storage", "memory") && !info_asks_for_early_acks(info);
+	bool is_unasked = json_field_is(info, "config.storage", "memory") && !info_asks_for_early_acks(info);
 	if (info_has_early_acks(info) && (is_wide || !is_unasked)) buf_append_str(&row, "  early acks");
-	if (reply_flag(info, "no_leader")) buf_append_str(&row, "  no leader");
+	if (json_get_flag(info, "no_leader")) buf_append_str(&row, "  no leader");
 	output_line("%s%s", buf_str(&row), json_object_get(info, "doubt") ? "  damaged, read-only" : "");
 	buf_deinit(&name);
 	buf_deinit(&row);
@@ -91,16 +91,16 @@ static json_t *stations_list(struct nats_conn *conn, const struct options *o, bo
 	json_t *all = json_array(), *page = NULL;
 	bool is_partial = false;
 	do {
-		json_t *body = json_pack("{s:I,s:b,s:b}", "offset", reply_number(page, "next_offset"), "groups",
+		json_t *body = json_pack("{s:I,s:b,s:b}", "offset", json_get_number(page, "next_offset"), "groups",
 			with_groups, "partial", true);
 		json_decref(page);
 		page = station_request(conn, o, REQUEST_STATION_LIST, body, f);
 		(void)json_array_extend(all, json_object_get(page, "partitions"));
 		station_warn_unavailable(o, page);
-		is_partial |= reply_flag(page, "partial") && reply_flag(page, "restricted");
-	} while (!f->code && reply_number(page, "next_offset") > 0);
-	reply_set(page, "partitions", all);
-	reply_set(page, "partial", json_boolean(is_partial));
+		is_partial |= json_get_flag(page, "partial") && json_get_flag(page, "restricted");
+	} while (!f->code && json_get_number(page, "next_offset") > 0);
+	json_field_set(page, "partitions", all);
+	json_field_set(page, "partial", json_boolean(is_partial));
 	if (!f->code) return page;
 	json_decref(page);
 	return NULL;
@@ -122,10 +122,10 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 		else
 			print_row(info, is_wide);
 	}
-	int code = reply_flag(list, "partial") ? EXIT_PARTIAL : EXIT_DONE;
-	if (reply_field(list, "doubt.reason"))
-		code = cli_fail(o, "stations may be missing here: %s", reply_text(list, "doubt.reason"));
-	else if (json_array_size(streams) == 0 && !o->json && reply_flag(list, "restricted"))
+	int code = json_get_flag(list, "partial") ? EXIT_PARTIAL : EXIT_DONE;
+	if (json_get_field(list, "doubt.reason"))
+		code = cli_fail(o, "stations may be missing here: %s", json_get_text(list, "doubt.reason"));
+	else if (json_array_size(streams) == 0 && !o->json && json_get_flag(list, "restricted"))
 		output_line("no stations on which this user has a right");
 	else if (json_array_size(streams) == 0 && !o->json)
 		output_line("no stations yet: thebes station add NAME");
@@ -144,10 +144,11 @@ static void show_limits(json_t *config)
 		{ "max_msgs_per_subject", "messages per subject" }, { "max_msg_size", "bytes per message" } };
 	struct buf text = { 0 };
 	for (size_t i = 0; i < COUNT_OF(limits); i++)
-		if (reply_number(config, limits[i].key) > 0)
-			(void)printf("  at most      %lld %s\n", reply_number(config, limits[i].key), limits[i].words);
-	if (reply_number(config, "max_age") > 0) {
-		duration_print(&text, reply_number(config, "max_age"));
+		if (json_get_number(config, limits[i].key) > 0)
+			(void)printf(
+				"  at most      %lld %s\n", json_get_number(config, limits[i].key), limits[i].words);
+	if (json_get_number(config, "max_age") > 0) {
+		duration_print(&text, json_get_number(config, "max_age"));
 		(void)printf("  kept for     %s\n", buf_str(&text));
 	}
 	if (config_keeps_for_ever(config)) (void)printf("  kept         for ever\n");
@@ -202,11 +203,12 @@ static void show_settings(json_t *config, bool of_retention)
 		if (!value || slice_eq(slice_of_str(row->needs), SLICE("retention")) != of_retention) continue;
 		if (row->info.label) show_setting(row, value, config);
 		if (strcmp(row->key, "tier") == 0) show_tier(config);
-		if (strcmp(row->key, "compression") == 0 && reply_is(settings, row->key, "s2"))
+		if (strcmp(row->key, "compression") == 0 && json_field_is(settings, row->key, "s2"))
 			output_line("  compression  s2");
 		if (strcmp(row->key, "batches") == 0)
-			output_line("  batches      %s",
-				reply_is(settings, row->key, "all") ? "atomic and fast" : json_string_value(value));
+			output_line("  batches      %s", json_field_is(settings, row->key, "all")
+								 ? "atomic and fast"
+								 : json_string_value(value));
 	}
 	json_decref(settings);
 }
@@ -218,8 +220,8 @@ static void show_stages(json_t *stages)
 	json_t *stage;
 	json_object_foreach(stages, name, stage)
 	{
-		long long stopped = reply_number(stage, "duplicate") + reply_number(stage, "rejected") +
-				    reply_number(stage, "dead_letter");
+		long long stopped = json_get_number(stage, "duplicate") + json_get_number(stage, "rejected") +
+				    json_get_number(stage, "dead_letter");
 		if (stopped)
 			output_line(
 				"  not stored   %lld by the stage %s, as counted by the present leader", stopped, name);
@@ -232,9 +234,9 @@ static void show_groups(json_t *groups, json_t *group_jobs)
 		json_t *group = json_array_get(groups, i);
 		struct buf jobs = { 0 };
 		if (json_array_size(groups) > 1)
-			job_counts_print(&jobs, json_object_get(group_jobs, reply_text(group, "group")));
-		output_line("    %s: lag %lld, %lld unacknowledged%s%s", reply_text(group, "group"),
-			reply_number(group, "lag"), reply_number(group, "unacknowledged"), jobs.n ? "; " : "",
+			job_counts_print(&jobs, json_object_get(group_jobs, json_get_text(group, "group")));
+		output_line("    %s: lag %lld, %lld unacknowledged%s%s", json_get_text(group, "group"),
+			json_get_number(group, "lag"), json_get_number(group, "unacknowledged"), jobs.n ? "; " : "",
 			buf_str(&jobs));
 		buf_deinit(&jobs);
 	}
@@ -256,7 +258,7 @@ static void show_info(const struct options *o, json_t *info)
 	(void)printf("station %s", buf_str(&name));
 	if (partition) (void)printf(", partition %u", partition);
 	(void)printf("\n  stream       %s\n", json_string_value(json_object_get(config, "name")));
-	if (reply_flag(info, "no_leader")) {
+	if (json_get_flag(info, "no_leader")) {
 		output_line("  no leader    its messages and groups are not known");
 		buf_deinit(&name);
 		return;
@@ -265,7 +267,7 @@ static void show_info(const struct options *o, json_t *info)
 	json_array_foreach(json_object_get(config, "subjects"), i, subject)(void)
 		printf("%s%s", i ? ", " : "", json_string_value(subject));
 	(void)printf("\n  storage      %s\n  replicas     %lld\n",
-		json_string_value(json_object_get(config, "storage")), reply_number(config, "num_replicas"));
+		json_string_value(json_object_get(config, "storage")), json_get_number(config, "num_replicas"));
 	show_acks(info);
 	if (retention && strcmp(retention, "limits") != 0)
 		(void)printf("  kept until   %s\n",
@@ -276,18 +278,18 @@ static void show_info(const struct options *o, json_t *info)
 	show_settings(config, false);
 	schema_show_attachment(info);
 	show_stages(json_object_get(info, "stages"));
-	(void)printf("  messages     %lld", reply_number(state, "messages"));
-	if (reply_number(state, "messages") > 0)
-		(void)printf(
-			", sequences %lld to %lld", reply_number(state, "first_seq"), reply_number(state, "last_seq"));
-	else if (reply_number(state, "last_seq") > 0)
-		(void)printf(", the last had sequence %lld", reply_number(state, "last_seq"));
+	(void)printf("  messages     %lld", json_get_number(state, "messages"));
+	if (json_get_number(state, "messages") > 0)
+		(void)printf(", sequences %lld to %lld", json_get_number(state, "first_seq"),
+			json_get_number(state, "last_seq"));
+	else if (json_get_number(state, "last_seq") > 0)
+		(void)printf(", the last had sequence %lld", json_get_number(state, "last_seq"));
 	if (state_json_skipped_count(state))
 		(void)printf(", %llu skipped after a put-back", (unsigned long long)state_json_skipped_count(state));
-	(void)printf("\n  bytes        %lld\n  groups       %lld\n", reply_number(state, "bytes"),
-		reply_number(state, "consumer_count"));
+	(void)printf("\n  bytes        %lld\n  groups       %lld\n", json_get_number(state, "bytes"),
+		json_get_number(state, "consumer_count"));
 	show_groups(json_object_get(info, "groups"), json_object_get(info, "group_jobs"));
-	if (reply_field(info, "tier")) tier_state_show("tier", reply_field(info, "tier"));
+	if (json_get_field(info, "tier")) tier_state_show("tier", json_get_field(info, "tier"));
 	dls_settings_show(info);
 	if (doubt) (void)printf("  damaged      %s\n", json_string_value(json_object_get(doubt, "reason")));
 	jobs_show_counts(json_object_get(info, "jobs"), 12);
@@ -299,7 +301,7 @@ static int show_purged(const struct options *o, const struct station_found *f, c
 	if (o->json) return output_json(answer);
 	struct buf what = { 0 };
 	station_found_print(&what, f, stream);
-	(void)printf("%lld messages removed from %s\n", reply_number(answer, "purged"), buf_str(&what));
+	(void)printf("%lld messages removed from %s\n", json_get_number(answer, "purged"), buf_str(&what));
 	buf_deinit(&what);
 	return EXIT_DONE;
 }
@@ -319,7 +321,7 @@ static json_t *infos_count_jobs(json_t *infos)
 {
 	json_t *sum = json_object();
 	for (size_t i = 0; i < json_array_size(infos); i++)
-		if (!reply_flag(json_array_get(infos, i), "no_leader"))
+		if (!json_get_flag(json_array_get(infos, i), "no_leader"))
 			job_counts_add(sum, "jobs", json_object_get(json_array_get(infos, i), "jobs"));
 	json_t *counts = json_incref(json_object_get(sum, "jobs"));
 	json_decref(sum);
@@ -343,14 +345,14 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 	struct station_found f;
 	struct api_failure failure;
 	json_t *body = station_body(o);
-	reply_set(body, "groups", json_true());
-	reply_set(body, "stages", json_true());
-	reply_set(body, "clients", json_true());
-	reply_set(body, "partial", json_true());
+	json_field_set(body, "groups", json_true());
+	json_field_set(body, "stages", json_true());
+	json_field_set(body, "clients", json_true());
+	json_field_set(body, "partial", json_true());
 	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
 	json_t *producers = json_incref(json_object_get(result, "clients"));
 	bool good = station_found_init(&f, o, result, &failure);
-	if (f.count && producers) reply_set(json_array_get(f.infos, 0), "producers", json_incref(producers));
+	if (f.count && producers) json_field_set(json_array_get(f.infos, 0), "producers", json_incref(producers));
 	for (unsigned i = 0; i < f.count; i++) {
 		partial_copy(json_array_get(f.infos, i), f.lack);
 		show_info(o, json_array_get(f.infos, i));
@@ -373,7 +375,7 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	json_t *result = station_request(conn, o, request, station_body(o), &failure);
 	json_t *answers = json_object_get(result, "partitions");
 	for (size_t i = 0; i < json_array_size(answers); i++)
-		(void)show(o, f, reply_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
+		(void)show(o, f, json_get_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
 	json_decref(result);
 	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
 }
@@ -382,7 +384,7 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 static void station_warn_of_leaderless(const struct options *o, const struct station_found *f)
 {
 	for (unsigned i = 0; i < f->count; i++) {
-		if (!reply_flag(json_array_get(f->infos, i), "no_leader")) continue;
+		if (!json_get_flag(json_array_get(f->infos, i), "no_leader")) continue;
 		struct buf words = { 0 };
 		words_append_name(&words, f->streams[i]);
 		cli_warn(o, "stream %s has no leader: a node that returns with its messages deletes them%s%s%s",
@@ -404,7 +406,7 @@ static unsigned last_partition_find(
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
 	json_t *infos = json_object_get(result, "partitions");
 	const size_t count = json_array_size(infos);
-	const bool is_last = count > 1 && reply_is(json_array_get(infos, count - 1), "config.name", f->streams[0]);
+	const bool is_last = count > 1 && json_field_is(json_array_get(infos, count - 1), "config.name", f->streams[0]);
 	json_decref(result);
 	return is_last ? number : 0;
 }
@@ -438,24 +440,24 @@ static void station_print_content(
 	struct api_failure failure;
 	struct buf jobs = { 0 };
 	json_t *body = station_body(o);
-	reply_set(body, "groups", json_true());
-	reply_set(body, "partial", json_true());
+	json_field_set(body, "groups", json_true());
+	json_field_set(body, "partial", json_true());
 	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
 	json_t *infos = failure.code ? f->infos : json_object_get(result, "partitions"),
 	       *counts = infos_count_jobs(infos);
 	long long messages = 0;
 	bool is_partial = false;
 	for (size_t i = 0; i < json_array_size(infos); i++) {
-		messages += reply_number(json_array_get(infos, i), "state.messages");
-		is_partial |= reply_flag(json_array_get(infos, i), "no_leader");
+		messages += json_get_number(json_array_get(infos, i), "state.messages");
+		is_partial |= json_get_flag(json_array_get(infos, i), "no_leader");
 	}
 	job_counts_print(&jobs, counts);
 	if (messages || jobs.n) buf_printf(to, "%s has %s", f->label, is_partial ? "at least " : "");
 	if (messages) buf_printf(to, "%lld message%s%s", messages, messages == 1 ? "" : "s", jobs.n ? ", and " : "");
 	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
-	if (!removes && (reply_number(counts, "delayed") || reply_number(counts, "dead")))
+	if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
 		buf_append_str(to, ". Delayed jobs and dead letters stay");
-	const long long recurring = removes ? reply_number(json_array_get(infos, 0), "state.recurring") : 0;
+	const long long recurring = removes ? json_get_number(json_array_get(infos, 0), "state.recurring") : 0;
 	if (recurring)
 		buf_printf(to, "%s%s has %lld recurring job%s", to->n ? ". " : "", to->n ? "It" : f->label, recurring,
 			recurring == 1 ? "" : "s");

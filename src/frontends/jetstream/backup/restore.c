@@ -408,7 +408,7 @@ static void restore_skip(struct restore *w, struct station *s)
 		restore_next_stage(w);
 		return;
 	}
-	const int64_t last_ns = reply_time_ns(w->state, "last_ts");
+	const int64_t last_ns = json_get_time_ns(w->state, "last_ts");
 	w->in_progress = true;
 	w->stream_req = (struct stream_req) { .done = restore_stage_done };
 	enum err e = stream_restore_skip_ahead(

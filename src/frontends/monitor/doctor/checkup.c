@@ -279,8 +279,8 @@ static bool checkup_parse(struct checkup *k, const json_t *params, struct report
 {
 	k->has_findings = true;
 	k->lag_min = 1;
-	buf_append_slice(&k->account, reply_slice(params, "account"));
-	buf_append_slice(&k->station, reply_slice(params, "station"));
+	buf_append_slice(&k->account, json_get_slice(params, "account"));
+	buf_append_slice(&k->station, json_get_slice(params, "station"));
 	return report_flag(params, "values", &k->has_values, out) &&
 	       report_number(params, "stuck_after", &k->stuck_after_ns, out) &&
 	       (!json_object_get(params, "findings") || report_flag(params, "findings", &k->has_findings, out)) &&

@@ -276,12 +276,12 @@ json_t *report_metrics(const struct monitor *m, const json_t *params, struct rep
 	static const struct station_walk_ops ops = {
 		.on_station = scrape_on_station, .takes_group = scrape_takes_group, .on_group = scrape_on_group
 	};
-	struct slice prefix = reply_slice(params, "prefix"), limit_text = reply_slice(params, "limit");
+	struct slice prefix = json_get_slice(params, "prefix"), limit_text = json_get_slice(params, "limit");
 	uint64_t limit = SCRAPE_LIMIT_DEFAULT;
 	bool has_exporter_names = true, has_groups = true;
-	if (reply_slice(params, "exporter").n && !report_flag(params, "exporter", &has_exporter_names, out))
+	if (json_get_slice(params, "exporter").n && !report_flag(params, "exporter", &has_exporter_names, out))
 		return NULL;
-	if (reply_slice(params, "groups").n && !report_flag(params, "groups", &has_groups, out)) return NULL;
+	if (json_get_slice(params, "groups").n && !report_flag(params, "groups", &has_groups, out)) return NULL;
 	if (limit_text.n && (slice_to_u64(limit_text, &limit) != OK || limit > SCRAPE_LIMIT_MAX))
 		buf_printf(&out->body, "'limit' must be a number from 0 to %d", SCRAPE_LIMIT_MAX);
 	else if (!prefix_is_valid(prefix))

@@ -27,7 +27,7 @@ struct open_condition {
 
 static struct slice condition_key(const void *item)
 {
-	return reply_slice(((const struct open_condition *)item)->beginning, "key");
+	return json_get_slice(((const struct open_condition *)item)->beginning, "key");
 }
 
 static struct open_condition *condition_open(struct recorder *r, json_t *beginning)
@@ -65,10 +65,10 @@ void conditions_deinit(struct recorder *r)
 
 void conditions_restore(struct recorder *r, json_t *last_event)
 {
-	if (timeline_kind_find(reply_slice(last_event, "kind"))->phase != EVENT_BEGINS) return;
+	if (timeline_kind_find(json_get_slice(last_event, "kind"))->phase != EVENT_BEGINS) return;
 	struct open_condition *c = condition_open(r, last_event);
 	c->is_recorded = true;
-	c->is_unsure = reply_field(last_event, "stream") != NULL;
+	c->is_unsure = json_get_field(last_event, "stream") != NULL;
 }
 
 /* ---- beginnings ---- */
@@ -77,7 +77,7 @@ static json_int_t conditions_count_one(struct recorder *r, struct slice account,
 {
 	json_t *key = event_key_new(check, account, SLICE_NULL, SLICE_NULL);
 	const json_int_t count = json_integer_value(json_object_get(r->counts, json_string_value(key))) + 1;
-	reply_set(r->counts, json_string_value(key), json_integer(count));
+	json_field_set(r->counts, json_string_value(key), json_integer(count));
 	json_decref(key);
 	return count;
 }
@@ -89,7 +89,7 @@ void conditions_begin_round(struct recorder *r)
 	(void)json_object_clear(r->counts);
 	LIST_EACH (at, &r->conditions) {
 		const json_t *event = CONTAINER_OF(at, struct open_condition, link)->beginning;
-		(void)conditions_count_one(r, reply_slice(event, "account"), reply_text(event, "check"));
+		(void)conditions_count_one(r, json_get_slice(event, "account"), json_get_text(event, "check"));
 	}
 }
 
@@ -149,22 +149,23 @@ void conditions_touch_alerts(struct recorder *r)
 {
 	LIST_EACH (at, &r->conditions) {
 		struct open_condition *c = CONTAINER_OF(at, struct open_condition, link);
-		if (c->absent_rounds == 0 && reply_field(c->beginning, "alert")) c->seen_round = r->round;
+		if (c->absent_rounds == 0 && json_get_field(c->beginning, "alert")) c->seen_round = r->round;
 	}
 }
 
 void conditions_observe(struct recorder *r, json_t *beginning)
 {
-	const struct slice key = reply_slice(beginning, "key");
+	const struct slice key = json_get_slice(beginning, "key");
 	struct open_condition *c = conditions_touch(r, key) ? map_get(&r->conditions_by_key, key) : NULL;
-	const bool is_worse =
-		c && reply_is(beginning, "severity", "critical") && !reply_is(c->beginning, "severity", "critical");
+	const bool is_worse = c && json_field_is(beginning, "severity", "critical") &&
+			      !json_field_is(c->beginning, "severity", "critical");
 	if (is_worse) condition_close(r, c);
 	if (is_worse || !c) {
 		put_i64(beginning, "ns", recorder_stamp(r));
 		c = condition_open(r, beginning);
 		/* An alert has waited for its own delay, and a rejected reload does not pass by itself. */
-		if (is_worse || reply_field(beginning, "alert") || reply_is(beginning, "check", "reload_rejected"))
+		if (is_worse || json_get_field(beginning, "alert") ||
+			json_field_is(beginning, "check", "reload_rejected"))
 			condition_record(r, c);
 	}
 	json_decref(beginning);
@@ -174,14 +175,14 @@ void conditions_observe(struct recorder *r, json_t *beginning)
 
 static struct station *condition_station(const struct recorder *r, const struct open_condition *c)
 {
-	const struct slice stream = reply_slice(c->beginning, "stream");
-	return stream.n ? stations_find(r->api->stations, reply_slice(c->beginning, "account"), stream) : NULL;
+	const struct slice stream = json_get_slice(c->beginning, "stream");
+	return stream.n ? stations_find(r->api->stations, json_get_slice(c->beginning, "account"), stream) : NULL;
 }
 
 static struct consumer *condition_consumer(const struct recorder *r, const struct open_condition *c)
 {
-	struct station *s = reply_field(c->beginning, "consumer") ? condition_station(r, c) : NULL;
-	return s ? consumers_find(station_consumers(s), reply_slice(c->beginning, "consumer")) : NULL;
+	struct station *s = json_get_field(c->beginning, "consumer") ? condition_station(r, c) : NULL;
+	return s ? consumers_find(station_consumers(s), json_get_slice(c->beginning, "consumer")) : NULL;
 }
 
 /* Returns NULL if this node can check the condition, else the name of the leader, which is "" if there is none. */
@@ -189,8 +190,8 @@ static const char *condition_other_checker(const struct recorder *r, const struc
 {
 	const struct station *s = condition_station(r, c);
 	struct station_status status;
-	if (!s || reply_is(c->beginning, "check", "stream_unavailable") ||
-		reply_is(c->beginning, "check", "stream_damaged"))
+	if (!s || json_field_is(c->beginning, "check", "stream_unavailable") ||
+		json_field_is(c->beginning, "check", "stream_damaged"))
 		return NULL;
 	station_status(s, &status);
 	return status.is_leader ? NULL : status.leader;
@@ -204,7 +205,7 @@ json_t *conditions_led_elsewhere(const struct recorder *r)
 		const struct open_condition *c = CONTAINER_OF(at, struct open_condition, link);
 		const char *leader = c->seen_round == r->round ? NULL : condition_other_checker(r, c);
 		if (!leader || !*leader || bytes >= TIMELINE_PAGE_BYTES / 4) continue;
-		(void)json_array_append(keys, reply_field(c->beginning, "key"));
+		(void)json_array_append(keys, json_get_field(c->beginning, "key"));
 		bytes += condition_key(c).n;
 	}
 	return keys;
@@ -216,7 +217,7 @@ json_t *conditions_state_of(const struct recorder *r, const json_t *keys)
 	for (size_t i = 0; i < json_array_size(keys); i++) {
 		const char *key = json_string_value(json_array_get(keys, i));
 		const struct open_condition *c = map_get(&r->conditions_by_key, slice_of_str(key));
-		if (key && (!c || c->is_recorded)) reply_set(states, key, json_boolean(c));
+		if (key && (!c || c->is_recorded)) json_field_set(states, key, json_boolean(c));
 	}
 	return states;
 }
@@ -225,9 +226,9 @@ json_t *conditions_state_of(const struct recorder *r, const json_t *keys)
 static const json_t *condition_state_at(const struct open_condition *c, const json_t *nodes, const char *leader)
 {
 	for (size_t i = 0; i < json_array_size(nodes); i++)
-		if (reply_is(json_array_get(nodes, i), "node", leader))
+		if (json_field_is(json_array_get(nodes, i), "node", leader))
 			return json_object_get(
-				reply_field(json_array_get(nodes, i), "data"), reply_text(c->beginning, "key"));
+				json_get_field(json_array_get(nodes, i), "data"), json_get_text(c->beginning, "key"));
 	return NULL;
 }
 
@@ -242,9 +243,9 @@ static bool recorder_has_member(const struct recorder *r, const char *name)
 /* Returns true if the group of the condition is stalled for the other reason now. */
 static bool condition_has_successor(const struct recorder *r, const json_t *event)
 {
-	if (!reply_is(event, "kind", "group_stalled")) return false;
-	json_t *key = event_key_new(reply_is(event, "check", "group_stuck") ? "group_unread" : "group_stuck",
-		reply_slice(event, "account"), reply_slice(event, "stream"), reply_slice(event, "consumer"));
+	if (!json_field_is(event, "kind", "group_stalled")) return false;
+	json_t *key = event_key_new(json_field_is(event, "check", "group_stuck") ? "group_unread" : "group_stuck",
+		json_get_slice(event, "account"), json_get_slice(event, "stream"), json_get_slice(event, "consumer"));
 	const struct open_condition *other = map_get(&r->conditions_by_key, json_slice(key));
 	json_decref(key);
 	return other && other->is_recorded;
@@ -255,11 +256,11 @@ static const char *condition_outcome(const struct recorder *r, const struct open
 {
 	static const char removed[] = "was removed";
 	const json_t *event = c->beginning;
-	const struct slice alert = reply_slice(event, "alert"), name = reply_slice(event, "consumer");
-	if (reply_is(event, "kind", "node_down"))
-		return recorder_has_member(r, reply_text(event, "node")) ? NULL : removed;
+	const struct slice alert = json_get_slice(event, "alert"), name = json_get_slice(event, "consumer");
+	if (json_field_is(event, "kind", "node_down"))
+		return recorder_has_member(r, json_get_text(event, "node")) ? NULL : removed;
 	if (alert.n)
-		return object_find(r->api->catalogue, SLICE(ALERT_KIND), reply_slice(event, "account"), alert)
+		return object_find(r->api->catalogue, SLICE(ALERT_KIND), json_get_slice(event, "account"), alert)
 			       ? NULL
 			       : removed;
 	if (!name.n || condition_other_checker(r, c)) return NULL;

@@ -68,7 +68,7 @@ static void recorder_write_done(struct io_job *job)
 static void recorder_restore_event(void *arg, json_t *event)
 {
 	struct recorder *r = arg;
-	r->was_running |= reply_is(event, "kind", "node_started");
+	r->was_running |= json_field_is(event, "kind", "node_started");
 	conditions_restore(r, event);
 }
 
@@ -157,7 +157,7 @@ json_t *report_timeline(const struct monitor *m, const json_t *params, struct re
 	if (keys) return conditions_state_of(m->recorder, keys);
 
 	json_t *page = timeline_page(m->recorder->timeline, params);
-	reply_set(page, "copies", history_copies_events(m, params));
+	json_field_set(page, "copies", history_copies_events(m, params));
 	return page;
 }
 

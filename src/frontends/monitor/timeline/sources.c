@@ -35,7 +35,7 @@ static void recorder_add_leader(struct recorder *r, const struct station *s, jso
 	if (partition) put_u64(event, "partition", partition);
 	if (partition > 1) buf_printf(&suffix, " (partition %u)", partition);
 	event_set_line(event, "text", "node %s now leads %s %s%s", r->monitor->server_name,
-		partition ? "station" : "stream", reply_text(event, "station"), buf_str(&suffix));
+		partition ? "station" : "stream", json_get_text(event, "station"), buf_str(&suffix));
 	recorder_add_now(r, event);
 	buf_deinit(&station);
 	buf_deinit(&suffix);
@@ -89,13 +89,14 @@ const struct checkup_observer recorder_observer = { recorder_on_station, recorde
 static json_t *event_of_alert(const struct object *state, const json_t *condition, json_t *key)
 {
 	static const char *const names[] = { "station", "group", "node", "since" };
-	json_t *event = event_of_kind(
-		"alert_fired", reply_is(condition, "severity", "critical") ? "critical" : "warning", json_incref(key));
+	json_t *event = event_of_kind("alert_fired",
+		json_field_is(condition, "severity", "critical") ? "critical" : "warning", json_incref(key));
 	put_text(event, "account", state->account);
 	put_text(event, "alert", state->name);
-	for (size_t i = 0; i < COUNT_OF(names); i++) put_text_if_any(event, names[i], reply_slice(condition, names[i]));
+	for (size_t i = 0; i < COUNT_OF(names); i++)
+		put_text_if_any(event, names[i], json_get_slice(condition, names[i]));
 	event_set_line(event, "text", "alert %.*s has fired", SLICE_FMT(state->name));
-	event_set_line(event, "reason", "%s", reply_text(condition, "text"));
+	event_set_line(event, "reason", "%s", json_get_text(condition, "text"));
 	return event;
 }
 

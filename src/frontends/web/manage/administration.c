@@ -16,7 +16,7 @@ void schemas_show_page(struct web_call *c, json_t *answer)
 {
 	json_t *all = json_object_get(answer, "schemas"), *found = json_array();
 	for (size_t i = 0; i < json_array_size(all); i++)
-		if (strcasestr(reply_text(json_array_get(all, i), "name"), web_text(c, "search")))
+		if (strcasestr(json_get_text(json_array_get(all, i), "name"), web_text(c, "search")))
 			(void)json_array_append(found, json_array_get(all, i));
 	call_reply_page(c, "schemas", found);
 	json_decref(found);
@@ -30,8 +30,9 @@ void schema_show(struct web_call *c, json_t *answer)
 		json_t *stream = json_array_get(streams, i);
 		unsigned partition;
 		buf_clear(&station);
-		station_name_external(&station, slice_of_str(reply_text(stream, "name")), &partition);
-		reply_set(stream, "station", json_string(partition ? buf_str(&station) : reply_text(stream, "name")));
+		station_name_external(&station, slice_of_str(json_get_text(stream, "name")), &partition);
+		json_field_set(
+			stream, "station", json_string(partition ? buf_str(&station) : json_get_text(stream, "name")));
 	}
 	buf_deinit(&station);
 	web_reply(c, json_incref(answer));
@@ -43,7 +44,7 @@ void schema_show(struct web_call *c, json_t *answer)
 static void clients_show_page(struct web_call *c, json_t *answer)
 {
 	char *next = json_dumps(json_object_get(answer, "next"), JSON_COMPACT);
-	reply_set(answer, "next", next ? json_string(next) : json_null());
+	json_field_set(answer, "next", next ? json_string(next) : json_null());
 	free(next);
 	web_reply(c, json_incref(answer));
 }
@@ -59,8 +60,8 @@ void rest_clients_list(struct web_call *c)
 	}
 	json_t *body = call_members(c);
 	(void)json_object_del(body, "cursor");
-	if (from) reply_set(body, "from", from);
-	if (*web_text(c, "group")) reply_set(body, "group", consumer_name_new(web_text(c, "group")));
+	if (from) json_field_set(body, "from", from);
+	if (*web_text(c, "group")) json_field_set(body, "group", consumer_name_new(web_text(c, "group")));
 	web_api(c, clients_show_page, body, "THEBES.CLIENTS.LIST");
 }
 
@@ -68,8 +69,8 @@ void rest_clients_list(struct web_call *c)
 
 void accounts_show_page(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:I,s:I,s:I,s:O,s:O*}", "total", reply_number(answer, "total"), "offset",
-			     reply_number(answer, "offset"), "limit", reply_number(answer, "limit"), "accounts",
+	web_reply(c, json_pack("{s:I,s:I,s:I,s:O,s:O*}", "total", json_get_number(answer, "total"), "offset",
+			     json_get_number(answer, "offset"), "limit", json_get_number(answer, "limit"), "accounts",
 			     json_object_get(answer, "objects"), "removed", json_object_get(answer, "removed")));
 }
 
@@ -77,7 +78,7 @@ void accounts_show_page(struct web_call *c, json_t *answer)
 
 void alerts_show_page(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:I,s:I,s:O}", "total", reply_number(answer, "total"), "offset",
+	web_reply(c, json_pack("{s:I,s:I,s:O}", "total", json_get_number(answer, "total"), "offset",
 			     (json_int_t)web_number(c, "offset"), "alerts", json_object_get(answer, "objects")));
 }
 
@@ -96,8 +97,8 @@ static void alert_show_stored(struct web_call *c, json_t *answer)
 	json_t *key = json_object_get(work_of(c)->settings.given, "signing_key");
 	bool is_made = json_is_string(key) && !json_object_get(c->json, "signing_key");
 	web_reply(c, json_pack("{s:s,s:I,s:O*,s:O*}", "name", web_text(c, "alert"), "revision",
-			     reply_number(answer, "revision"), "signing_key", is_made ? key : NULL, "owner_expires",
-			     reply_field(answer, "owner_expires")));
+			     json_get_number(answer, "revision"), "signing_key", is_made ? key : NULL, "owner_expires",
+			     json_get_field(answer, "owner_expires")));
 }
 
 static json_t *signing_key_new(void)
@@ -116,14 +117,16 @@ static json_t *signing_key_new(void)
 /* The server keeps the secrets that a put leaves out, so those of other targets are removed. */
 static void fields_settle_secrets(json_t *fields)
 {
-	bool is_email = reply_is(fields, "target", "email"), is_webhook = reply_is(fields, "target", "webhook");
-	bool is_pagerduty = reply_is(fields, "target", "pagerduty"), has_oauth = *reply_text(fields, "token_url");
+	bool is_email = json_field_is(fields, "target", "email"),
+	     is_webhook = json_field_is(fields, "target", "webhook");
+	bool is_pagerduty = json_field_is(fields, "target", "pagerduty"),
+	     has_oauth = *json_get_text(fields, "token_url");
 	const char *const foreign[] = { is_email || is_pagerduty ? "url" : NULL,
 		is_email && !has_oauth ? NULL : "password", is_webhook ? NULL : "signing_key" };
 	for (size_t i = 0; i < COUNT_OF(foreign); i++)
-		if (foreign[i] && !json_object_get(fields, foreign[i])) reply_set(fields, foreign[i], json_null());
-	if (is_webhook && *reply_text(fields, "url") && !json_object_get(fields, "signing_key"))
-		reply_set(fields, "signing_key", signing_key_new());
+		if (foreign[i] && !json_object_get(fields, foreign[i])) json_field_set(fields, foreign[i], json_null());
+	if (is_webhook && *json_get_text(fields, "url") && !json_object_get(fields, "signing_key"))
+		json_field_set(fields, "signing_key", signing_key_new());
 }
 
 static void alert_store(struct web_call *c, json_t *expected_revision)
@@ -137,7 +140,7 @@ static void alert_store(struct web_call *c, json_t *expected_revision)
 			web_fail(c, 400, "%s", buf_str(&s->problem));
 			return;
 		}
-		reply_set(s->given, durations[i], json_integer((json_int_t)ns));
+		json_field_set(s->given, durations[i], json_integer((json_int_t)ns));
 	}
 	(void)json_object_del(s->given, "expected_revision");
 	fields_settle_secrets(s->given);
@@ -173,8 +176,8 @@ void rest_alert_change(struct web_call *c)
 void backup_show_last(struct web_call *c, json_t *list)
 {
 	json_t *record = json_array_get(json_object_get(list, "objects"), 0), *last = json_object_get(record, "fields");
-	if (last) reply_set(last, "verified", json_string(reply_text(record, "changed")));
-	if (last) reply_set(last, "user", json_string(reply_text(record, "changed_by")));
+	if (last) json_field_set(last, "verified", json_string(json_get_text(record, "changed")));
+	if (last) json_field_set(last, "user", json_string(json_get_text(record, "changed_by")));
 	web_reply(c, json_pack("{s:O*}", "last", last));
 }
 
@@ -188,7 +191,7 @@ static void call_forward_with_range(struct web_call *c, const char *request)
 		int64_t ns;
 		(void)json_object_del(body, bounds[i]);
 		if (*web_text(c, bounds[i]) && call_parse_time(c, bounds[i], web_text(c, bounds[i]), &ns))
-			reply_set(body, bounds[i], reply_time_new(ns));
+			json_field_set(body, bounds[i], json_time_new(ns));
 	}
 	if (!web_has_ended(c)) web_api(c, NULL, json_incref(body), "%s", request);
 	json_decref(body);

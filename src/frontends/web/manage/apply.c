@@ -28,35 +28,36 @@ static void result_refuse(struct web_call *c, json_t *result, unsigned status, j
 {
 	json_t *answer = json_copy(result);
 	(void)json_object_del(answer, "cause");
-	reply_set(answer, "error", json_pack("{s:i,s:o}", "status", (int)status, "message", message));
+	json_field_set(answer, "error", json_pack("{s:i,s:o}", "status", (int)status, "message", message));
 	web_reply_status(c, status, answer);
 }
 
 static void problems_reply(struct web_call *c, json_t *result)
 {
-	json_t *first = json_array_get(reply_field(result, "problems"), 0), *cause = reply_field(result, "cause");
-	const char *message = reply_text(first, "message");
-	unsigned status =
-		cause ? web_status_of((unsigned)reply_number(cause, "err_code"), (unsigned)reply_number(cause, "code"),
-				slice_of_str(reply_text(cause, "description")))
-		      : 400;
+	json_t *first = json_array_get(json_get_field(result, "problems"), 0), *cause = json_get_field(result, "cause");
+	const char *message = json_get_text(first, "message");
+	unsigned status = cause ? web_status_of((unsigned)json_get_number(cause, "err_code"),
+					  (unsigned)json_get_number(cause, "code"),
+					  slice_of_str(json_get_text(cause, "description")))
+				: 400;
 	result_refuse(c, result, status,
-		reply_field(first, "line") ? json_sprintf("line %lld: %s", reply_number(first, "line"), message)
-					   : json_string(message));
+		json_get_field(first, "line") ? json_sprintf("line %lld: %s", json_get_number(first, "line"), message)
+					      : json_string(message));
 }
 
 /* Returns true unless the plan removes something that the caller has not seen and accepted. */
 static bool removals_are_confirmed(struct web_call *c, json_t *plan)
 {
-	json_t *changes = reply_field(plan, "changes"), *only = reply_field(c->json, "only_remove"),
+	json_t *changes = json_get_field(plan, "changes"), *only = json_get_field(c->json, "only_remove"),
 	       *names = json_object();
 	bool is_confirmed = true;
 	for (size_t i = 0; i < json_array_size(only); i++)
-		reply_set(names, json_string_value(json_array_get(only, i)), json_true());
+		json_field_set(names, json_string_value(json_array_get(only, i)), json_true());
 	for (size_t i = 0; only && is_confirmed && i < json_array_size(changes); i++) {
 		json_t *change = json_array_get(changes, i);
-		json_t *name = json_sprintf("%s %s", reply_text(change, "kind"), reply_text(change, "name"));
-		is_confirmed = !reply_is(change, "action", "remove") || json_object_get(names, json_string_value(name));
+		json_t *name = json_sprintf("%s %s", json_get_text(change, "kind"), json_get_text(change, "name"));
+		is_confirmed =
+			!json_field_is(change, "action", "remove") || json_object_get(names, json_string_value(name));
 		if (!is_confirmed)
 			result_refuse(c, plan, 409,
 				json_sprintf("%s would be removed too: nothing was changed", json_string_value(name)));
@@ -70,12 +71,12 @@ static web_handler_fn job_continue;
 
 static void job_finish(struct web_call *c, json_t *result)
 {
-	if (json_array_size(reply_field(result, "problems"))) {
+	if (json_array_size(json_get_field(result, "problems"))) {
 		problems_reply(c, result);
-	} else if (reply_field(result, "text")) {
-		web_reply(c, json_pack("{s:O,s:O}", "text", reply_field(result, "text"), "warnings",
-				     reply_field(result, "warnings")));
-	} else if (reply_flag(c->json, "dry_run") || reply_flag(result, "applied")) {
+	} else if (json_get_field(result, "text")) {
+		web_reply(c, json_pack("{s:O,s:O}", "text", json_get_field(result, "text"), "warnings",
+				     json_get_field(result, "warnings")));
+	} else if (json_get_flag(c->json, "dry_run") || json_get_flag(result, "applied")) {
 		web_reply(c, json_incref(result));
 	} else if (removals_are_confirmed(c, result)) {
 		apply_job_proceed(job_of(c));
@@ -112,12 +113,12 @@ static void job_begin(struct web_call *c, struct apply_job *job)
 
 void rest_apply(struct web_call *c)
 {
-	const struct apply_options options = { .prunes = reply_flag(c->json, "prune"),
-		.updates_secrets = reply_flag(c->json, "update_secrets"),
+	const struct apply_options options = { .prunes = json_get_flag(c->json, "prune"),
+		.updates_secrets = json_get_flag(c->json, "update_secrets"),
 		.caller = auth_session_name(&c->client.session),
 		.read = reference_read,
 		.owner = c };
-	job_begin(c, apply_job_new(slice_of_str(reply_text(c->json, "text")), &options));
+	job_begin(c, apply_job_new(slice_of_str(json_get_text(c->json, "text")), &options));
 }
 
 void rest_export(struct web_call *c)

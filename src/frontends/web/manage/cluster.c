@@ -13,7 +13,7 @@ static void cluster_add_members(json_t *nodes, json_t *members)
 		json_t *member = json_array_get(members, i);
 		size_t at = 0;
 		while (at < json_array_size(nodes) &&
-			!reply_is(json_array_get(nodes, at), "name", reply_text(member, "name")))
+			!json_field_is(json_array_get(nodes, at), "name", json_get_text(member, "name")))
 			at++;
 		if (at < json_array_size(nodes))
 			members_copy(json_array_get(nodes, at), member, facts);
@@ -36,7 +36,7 @@ static void cluster_show(struct web_call *c, json_t *answer, size_t tag)
 	members_copy(report, cluster, of_cluster);
 	members_copy(report, answer, of_answer);
 	cluster_add_members(json_object_get(report, "nodes"), json_object_get(cluster, "members"));
-	if (reply_field(cluster, "trouble")) reply_set(report, "degraded", json_true());
+	if (json_get_field(cluster, "trouble")) json_field_set(report, "degraded", json_true());
 	web_reply(c, report);
 }
 
@@ -61,20 +61,20 @@ void rest_cluster_status(struct web_call *c)
 static void map_add_producer(struct station_work *w, json_t *client)
 {
 	static const char *const names[] = { "station", "name", "user", NULL };
-	json_t *producers = json_object_get(w->target, reply_text(client, "station"));
+	json_t *producers = json_object_get(w->target, json_get_text(client, "station"));
 	struct buf key = { 0 };
 	if (!producers) return;
-	buf_printf(&key, "%s %s", reply_text(client, "user"), reply_text(client, "name"));
+	buf_printf(&key, "%s %s", json_get_text(client, "user"), json_get_text(client, "name"));
 	json_t *producer = json_object_get(producers, buf_str(&key));
 	if (!producer) {
 		producer = json_object();
 		members_copy(producer, client, names);
-		reply_set(producers, buf_str(&key), json_incref(producer));
+		json_field_set(producers, buf_str(&key), json_incref(producer));
 		(void)json_array_append_new(w->results, producer);
 	}
-	json_int_t count = reply_number(producer, "connections") + reply_flag(client, "connected");
-	reply_set(producer, "connections", json_integer(count));
-	reply_set(producer, "connected", json_boolean(count > 0));
+	json_int_t count = json_get_number(producer, "connections") + json_get_flag(client, "connected");
+	json_field_set(producer, "connections", json_integer(count));
+	json_field_set(producer, "connected", json_boolean(count > 0));
 	buf_deinit(&key);
 }
 
@@ -96,7 +96,7 @@ static void map_add_producers(struct web_call *c, json_t *answer, size_t page)
 		map_list_producers(c, next, page + 1);
 		return;
 	}
-	if (next || !clients) reply_set(w->found, "is_complete", json_false());
+	if (next || !clients) json_field_set(w->found, "is_complete", json_false());
 	(void)json_object_set(w->found, "producers", w->results);
 	web_reply(c, json_incref(w->found));
 }
@@ -108,7 +108,7 @@ static void map_surveyed(struct web_call *c, json_t *map)
 	w->found = json_incref(map);
 	w->target = json_object();
 	for (size_t i = 0; i < json_array_size(stations); i++)
-		reply_set(w->target, reply_text(json_array_get(stations, i), "station"), json_object());
+		json_field_set(w->target, json_get_text(json_array_get(stations, i), "station"), json_object());
 	c->timeout_ns = WEB_TIMEOUT_NS;
 	map_list_producers(c, NULL, 1);
 }
@@ -116,6 +116,6 @@ static void map_surveyed(struct web_call *c, json_t *map)
 void rest_map(struct web_call *c)
 {
 	json_t *body = call_members(c);
-	reply_set(body, "view", json_string("map"));
+	json_field_set(body, "view", json_string("map"));
 	web_api(c, map_surveyed, body, "THEBES.CLUSTER.INVENTORY");
 }

@@ -10,7 +10,8 @@ enum { COPIES_PER_REQUEST = 250 };
 static json_t *letters_body(const struct web_call *c)
 {
 	json_t *body = call_members(c);
-	if (*reply_text(body, "group")) reply_set(body, "consumer", consumer_name_new(reply_text(body, "group")));
+	if (*json_get_text(body, "group"))
+		json_field_set(body, "consumer", consumer_name_new(json_get_text(body, "group")));
 	(void)json_object_del(body, "group");
 	(void)json_object_del(body, "payload_bytes");
 	return body;
@@ -19,7 +20,7 @@ static json_t *letters_body(const struct web_call *c)
 static json_t *letters_body_to_read(const struct web_call *c)
 {
 	json_t *body = letters_body(c);
-	reply_set(body, "partial", json_true());
+	json_field_set(body, "partial", json_true());
 	return body;
 }
 
@@ -29,12 +30,12 @@ static void letters_run(struct web_call *c, enum station_request request, json_t
 	static const char *const times[] = { "since", "until" };
 	for (size_t i = 0; i < COUNT_OF(times); i++) {
 		int64_t ns;
-		if (!reply_field(body, times[i])) continue;
-		if (!call_parse_time(c, times[i], reply_text(body, times[i]), &ns)) {
+		if (!json_get_field(body, times[i])) continue;
+		if (!call_parse_time(c, times[i], json_get_text(body, times[i]), &ns)) {
 			json_decref(body);
 			return;
 		}
-		reply_set(body, times[i], reply_time_new(ns));
+		json_field_set(body, times[i], json_time_new(ns));
 	}
 	work_run(c, request, body, then);
 }
@@ -51,7 +52,7 @@ static void letters_show(struct web_call *c, json_t *result)
 void rest_dead_letters_list(struct web_call *c)
 {
 	json_t *body = letters_body_to_read(c);
-	reply_set(body, "total", json_true());
+	json_field_set(body, "total", json_true());
 	letters_run(c, REQUEST_DLS_LIST, body, letters_show);
 }
 
@@ -71,8 +72,8 @@ void rest_dead_letters_info(struct web_call *c)
 
 static void job_show(struct web_call *c, json_t *result)
 {
-	web_reply_status(
-		c, reply_flag(c->json, "all") ? 202 : 200, json_pack("{s:O}", "job", json_object_get(result, "job")));
+	web_reply_status(c, json_get_flag(c->json, "all") ? 202 : 200,
+		json_pack("{s:O}", "job", json_object_get(result, "job")));
 }
 
 void rest_dead_letters_cancel(struct web_call *c) { work_run(c, REQUEST_DLS_CANCEL, letters_body(c), job_show); }
@@ -81,12 +82,12 @@ static json_t *change_report(json_t *change)
 {
 	static const char *const place[] = { "ref", "partition", "id", NULL }, *const ack[] = { "seq", "duplicate",
 		NULL };
-	json_t *report = json_object(), *error = reply_field(change, "error");
+	json_t *report = json_object(), *error = json_get_field(change, "error");
 	members_copy(report, change, place);
 	if (error)
-		reply_set(report, "error",
-			json_pack("{s:I,s:I,s:s}", "status", reply_number(error, "code"), "code",
-				reply_number(error, "err_code"), "message", reply_text(error, "description")));
+		json_field_set(report, "error",
+			json_pack("{s:I,s:I,s:s}", "status", json_get_number(error, "code"), "code",
+				json_get_number(error, "err_code"), "message", json_get_text(error, "description")));
 	else
 		members_copy(report, change, ack);
 	return report;
@@ -94,24 +95,24 @@ static json_t *change_report(json_t *change)
 
 static void changes_show(struct web_call *c, json_t *result)
 {
-	json_t *changes = reply_field(result, "results"), *reports = work_of(c)->results;
+	json_t *changes = json_get_field(result, "results"), *reports = work_of(c)->results;
 	json_int_t failed = 0, count = (json_int_t)json_array_size(changes);
 	for (size_t i = 0; i < json_array_size(changes); i++) {
-		failed += reply_field(json_array_get(changes, i), "error") != NULL;
+		failed += json_get_field(json_array_get(changes, i), "error") != NULL;
 		(void)json_array_append_new(reports, change_report(json_array_get(changes, i)));
 	}
 	if (!changes)
 		job_show(c, result);
-	else if (count && failed == count && !reply_field(result, "examined"))
+	else if (count && failed == count && !json_get_field(result, "examined"))
 		web_fail_answer(c, json_array_get(changes, 0));
 	else
 		web_reply(c, json_pack("{s:I,s:I,s:O?,s:O}", "done", count - failed, "failed", failed, "next",
-				     reply_field(result, "next"), "results", reports));
+				     json_get_field(result, "next"), "results", reports));
 }
 
 static void changes_run(struct web_call *c, enum station_request request, json_t *body)
 {
-	reply_set(body, "keep_going", json_true());
+	json_field_set(body, "keep_going", json_true());
 	letters_run(c, request, body, changes_show);
 }
 
@@ -121,14 +122,14 @@ void rest_dead_letters_drop(struct web_call *c) { changes_run(c, REQUEST_DLS_DRO
 void rest_dead_letter_drop(struct web_call *c)
 {
 	json_t *body = work_station_body(c);
-	reply_set(body, "ids", json_pack("[s]", web_text(c, "id")));
+	json_field_set(body, "ids", json_pack("[s]", web_text(c, "id")));
 	changes_run(c, REQUEST_DLS_DROP, body);
 }
 
 void rest_dead_letters_copy(struct web_call *c)
 {
 	json_t *body = letters_body(c);
-	if (reply_flag(body, "all")) reply_set(body, "limit", json_integer(COPIES_PER_REQUEST));
+	if (json_get_flag(body, "all")) json_field_set(body, "limit", json_integer(COPIES_PER_REQUEST));
 	changes_run(c, REQUEST_DLS_COPY, body);
 }
 
@@ -137,9 +138,9 @@ void rest_dead_letters_copy(struct web_call *c)
 static void letter_download(struct web_call *c, json_t *answer)
 {
 	struct buf name = { 0 }, payload = { 0 };
-	buf_printf(&name, "%s-dead-letter-%lld.bin", reply_text(answer, "station"),
-		reply_number(answer, "dead_letter.id"));
-	(void)base64_decode(&payload, slice_of_str(reply_text(answer, "message.data")));
+	buf_printf(&name, "%s-dead-letter-%lld.bin", json_get_text(answer, "station"),
+		json_get_number(answer, "dead_letter.id"));
+	(void)base64_decode(&payload, slice_of_str(json_get_text(answer, "message.data")));
 	web_reply_download(c, buf_slice(&name), buf_slice(&payload));
 	buf_deinit(&name);
 	buf_deinit(&payload);
@@ -171,7 +172,7 @@ static void letter_show(struct web_call *c)
 	struct buf text = { 0 };
 	json_t *report = json_object_get(w->body, "dead_letter");
 	web_message_read(&m, json_object_get(w->body, "message"));
-	reply_set(report, "headers", headers_new(buf_slice(&m.header)));
+	json_field_set(report, "headers", headers_new(buf_slice(&m.header)));
 	char *members = json_dumps(report, JSON_COMPACT | JSON_EMBED);
 	json_begin(&text);
 	buf_append_str(&text, members ? members : "");
@@ -190,9 +191,9 @@ static void letter_decode(struct web_call *c, json_t *answer)
 	struct station_work *w = c->state;
 	struct buf payload = { 0 };
 	w->body = json_incref(answer);
-	if (web_decoder_open(&w->decoder, c, reply_text(answer, "stream"))) {
-		(void)base64_decode(&payload, slice_of_str(reply_text(answer, "message.data")));
-		web_decoder_add(&w->decoder, buf_slice(&payload), payload.n, reply_time_ns(answer, "message.time"));
+	if (web_decoder_open(&w->decoder, c, json_get_text(answer, "stream"))) {
+		(void)base64_decode(&payload, slice_of_str(json_get_text(answer, "message.data")));
+		web_decoder_add(&w->decoder, buf_slice(&payload), payload.n, json_get_time_ns(answer, "message.time"));
 	}
 	web_decoder_run(&w->decoder, c, web_number(c, "payload_bytes"), letter_show);
 	buf_deinit(&payload);

@@ -26,7 +26,7 @@ json_t *call_members(const struct web_call *c)
 {
 	json_t *members = c->json ? json_copy(c->json) : json_object();
 	for (const struct web_param *p = c->route->params; p && p->name; p++)
-		if (web_has(c, p->name) || p->fallback) reply_set(members, p->name, param_value(c, p));
+		if (web_has(c, p->name) || p->fallback) json_field_set(members, p->name, param_value(c, p));
 	return members;
 }
 

@@ -7,12 +7,12 @@
 static json_t *group_report_of(const struct web_call *c, json_t *answer)
 {
 	json_t *report = json_incref(json_object_get(answer, "group")), *findings = group_findings_of(answer);
-	if (reply_field(answer, "clients"))
-		(void)json_object_set(report, "connections", reply_field(answer, "clients"));
-	if (findings) reply_set(report, "findings", findings);
-	if (!reply_flag(report, "local"))
+	if (json_get_field(answer, "clients"))
+		(void)json_object_set(report, "connections", json_get_field(answer, "clients"));
+	if (findings) json_field_set(report, "findings", findings);
+	if (!json_get_flag(report, "local"))
 		web_mark_read_only(
-			c, report, reply_text(json_array_get(reply_field(report, "partitions"), 0), "stream"));
+			c, report, json_get_text(json_array_get(json_get_field(report, "partitions"), 0), "stream"));
 	return report;
 }
 
@@ -26,14 +26,14 @@ void group_show_page(struct web_call *c, json_t *answer)
 
 void group_show_removed(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:s,s:s,s:b}", "station", reply_text(answer, "station"), "group", web_text(c, "group"),
-			     "success", true));
+	web_reply(c, json_pack("{s:s,s:s,s:b}", "station", json_get_text(answer, "station"), "group",
+			     web_text(c, "group"), "success", true));
 }
 
 static void group_show_added(struct web_call *c, json_t *answer)
 {
 	web_warn_of_group(c, answer);
-	web_reply_status(c, reply_flag(answer, "created") ? 201 : 200, group_report_of(c, answer));
+	web_reply_status(c, json_get_flag(answer, "created") ? 201 : 200, group_report_of(c, answer));
 }
 
 /* ---- bodies. A function that returns false has ended the call ---- */
@@ -42,7 +42,7 @@ static json_t *group_body(struct web_call *c, const char *group)
 {
 	struct station_work *w = work_of(c);
 	w->body = work_station_body(c);
-	reply_set(w->body, "group", json_string(group));
+	json_field_set(w->body, "group", json_string(group));
 	return w->body;
 }
 
@@ -55,7 +55,7 @@ static bool group_refuse_settings(struct web_call *c)
 static bool body_add_changes(struct web_call *c, json_t *body)
 {
 	json_t *changes = group_settings_changes(&work_of(c)->settings);
-	if (changes) reply_set(body, "changes", changes);
+	if (changes) json_field_set(body, "changes", changes);
 	return changes || group_refuse_settings(c);
 }
 
@@ -70,7 +70,7 @@ static bool body_add_start(struct web_call *c, json_t *body)
 		web_fail(c, 400, "from: \"%s\" is not a sequence (from 1), first or new", json_string_value(from));
 	} else if (!since || call_parse_time(c, "since", json_string_value(since), &p.time_ns)) {
 		if (since) p = position_at_time(p.time_ns);
-		reply_set(body, "start", json_object());
+		json_field_set(body, "start", json_object());
 		position_apply(&p, json_object_get(body, "start"));
 	}
 	return !web_has_ended(c);
@@ -80,8 +80,8 @@ static bool body_add_start(struct web_call *c, json_t *body)
 
 void rest_group_add(struct web_call *c)
 {
-	json_t *body = group_body(c, reply_text(c->json, "name"));
-	if (!group_settings_check_name(&work_of(c)->settings, "name: ", reply_text(c->json, "name")))
+	json_t *body = group_body(c, json_get_text(c->json, "name"));
+	if (!group_settings_check_name(&work_of(c)->settings, "name: ", json_get_text(c->json, "name")))
 		(void)group_refuse_settings(c);
 	else if (body_add_changes(c, body) && body_add_start(c, body))
 		web_api(c, group_show_added, json_incref(body), "THEBES.GROUP.CREATE");
@@ -99,7 +99,7 @@ void rest_group_change(struct web_call *c)
 void rest_group_reset(struct web_call *c)
 {
 	json_t *body = group_body(c, web_text(c, "group"));
-	reply_set(body, "accept_loss", json_boolean(reply_flag(c->json, "accept_loss")));
+	json_field_set(body, "accept_loss", json_boolean(json_get_flag(c->json, "accept_loss")));
 	if (!body_add_start(c, body)) return;
 	if (json_object_get(body, "start"))
 		web_api(c, group_show, json_incref(body), "THEBES.GROUP.RESET");
@@ -115,7 +115,7 @@ void rest_group_pause(struct web_call *c)
 		(void)group_refuse_settings(c);
 		return;
 	}
-	reply_set(body, "until", group_pause_until(io_wall_ns(c->parts->io), pause_ns));
+	json_field_set(body, "until", group_pause_until(io_wall_ns(c->parts->io), pause_ns));
 	web_api(c, group_show, json_incref(body), "THEBES.GROUP.PAUSE");
 }
 
@@ -132,7 +132,7 @@ static void findings_show(struct web_call *c, json_t *answer, size_t tag)
 void rest_group_findings(struct web_call *c)
 {
 	json_t *body = group_body(c, web_text(c, "group"));
-	reply_set(body, "clients", json_true());
+	json_field_set(body, "clients", json_true());
 	web_api_try(c, findings_show, 0, json_incref(body), "THEBES.GROUP.INFO");
 }
 
@@ -148,12 +148,12 @@ static void unacknowledged_show(struct web_call *c)
 static void unacknowledged_read(struct web_call *c, json_t *answer)
 {
 	struct station_work *w = c->state;
-	json_t *rows = reply_field(answer, "group.partitions");
+	json_t *rows = json_get_field(answer, "group.partitions");
 	w->found = json_incref(answer);
 	for (size_t i = 0; i < json_array_size(rows); i++)
-		if (reply_number(json_array_get(rows, i), "unacknowledged") > 0)
+		if (json_get_number(json_array_get(rows, i), "unacknowledged") > 0)
 			(void)json_array_append(w->items, json_object_get(json_array_get(rows, i), "stream"));
-	buf_append_str(&w->consumer, reply_text(answer, "consumer"));
+	buf_append_str(&w->consumer, json_get_text(answer, "consumer"));
 	w->page.key = "messages";
 	w->page.limit = web_number(c, "limit");
 	c->timeout_ns = WEB_TIMEOUT_NS;
@@ -164,7 +164,7 @@ void rest_group_unacknowledged(struct web_call *c)
 {
 	json_t *body = work_station_body(c);
 	(void)work_of(c);
-	reply_set(body, "group", json_string(web_text(c, "group")));
-	reply_set(body, "partial", json_true());
+	json_field_set(body, "group", json_string(web_text(c, "group")));
+	json_field_set(body, "partial", json_true());
 	web_api(c, unacknowledged_read, body, "THEBES.GROUP.INFO");
 }

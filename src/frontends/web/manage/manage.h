@@ -52,7 +52,7 @@ struct station_work *work_of(struct web_call *c); /* creates it at the first cal
 static inline json_t *work_infos(const struct station_work *w) { return json_object_get(w->found, "partitions"); }
 static inline const char *work_stream(const struct station_work *w, size_t part)
 {
-	return reply_text(json_array_get(work_infos(w), part), "config.name");
+	return json_get_text(json_array_get(work_infos(w), part), "config.name");
 }
 json_t *work_station_body(const struct web_call *c); /* returns a body that names the station */
 /* Sets `found`, and calls `then`. A change refuses a name that is both a station and a stream; for a read,

@@ -6,8 +6,8 @@
 
 static void schedule_show_set(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:s,s:s,s:O*}", "name", reply_text(answer, "name"), "change",
-			     reply_text(answer, "change"), "due", reply_field(answer, "due")));
+	web_reply(c, json_pack("{s:s,s:s,s:O*}", "name", json_get_text(answer, "name"), "change",
+			     json_get_text(answer, "change"), "due", json_get_field(answer, "due")));
 }
 
 static void schedule_add_found(struct web_call *c)
@@ -22,10 +22,10 @@ static void schedules_show(struct web_call *c)
 	struct station_work *w = c->state;
 	for (size_t i = 0; i < json_array_size(w->results); i++) {
 		json_t *entry = json_array_get(w->results, i);
-		reply_set(entry, "ref",
-			*reply_text(entry, "name") ? json_string(reply_text(entry, "name"))
-						   : json_sprintf("%lld:%lld", reply_number(entry, "partition"),
-							     reply_number(entry, "seq")));
+		json_field_set(entry, "ref",
+			*json_get_text(entry, "name") ? json_string(json_get_text(entry, "name"))
+						      : json_sprintf("%lld:%lld", json_get_number(entry, "partition"),
+								json_get_number(entry, "seq")));
 	}
 	work_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", page_next_new(&w->page),
 			      "schedules", w->results));
@@ -39,8 +39,8 @@ static void schedules_list_found(struct web_call *c)
 	if (web_flag(c, "recurring")) w->body = json_pack("{s:b}", "recurring", true);
 	work_choose(w, web_flag(c, "recurring") ? "state.recurring" : "state.scheduled");
 	json_t *first = json_array_get(work_infos(w), 0);
-	if (!web_flag(c, "recurring") && reply_field(first, "state.recurring") &&
-		!reply_field(first, "state.scheduled"))
+	if (!web_flag(c, "recurring") && json_get_field(first, "state.recurring") &&
+		!json_get_field(first, "state.scheduled"))
 		(void)json_array_insert_new(w->items, 0, json_string(work_stream(w, 0)));
 	work_read_page(c, "THEBES.SCHEDULE.LIST", web_text(c, "cursor"), schedules_show);
 }
@@ -49,7 +49,7 @@ void rest_schedules_list(struct web_call *c) { work_find(c, false, schedules_lis
 
 static void schedule_show_cancelled(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:b}", "success", reply_flag(answer, "success")));
+	web_reply(c, json_pack("{s:b}", "success", json_get_flag(answer, "success")));
 }
 
 static void schedule_cancel_found(struct web_call *c)

@@ -17,7 +17,7 @@ static bool call_may(struct web_call *c, const char *prefix, const char *name)
 /* Only a hint for a page: each request is checked when it is made. */
 static json_t *report_rights(struct web_call *c, json_t *info)
 {
-	const char *stream = reply_text(info, "config.name");
+	const char *stream = json_get_text(info, "config.name");
 	struct buf subject = { 0 };
 	stream_print_subject(&subject, info);
 	json_t *rights = json_pack("{s:b,s:b,s:b}", "read", call_may(c, "$JS.API.STREAM.MSG.GET.", stream), "write",
@@ -31,16 +31,16 @@ static json_t *partition_row(json_t *info)
 {
 	static const char *const of_state[] = { "messages", "bytes", "first_seq", "last_seq", NULL };
 	static const char *const of_cluster[] = { "leader", "replicas", NULL };
-	const char *stream = reply_text(info, "config.name");
-	json_t *subjects = reply_field(info, "config.subjects");
+	const char *stream = json_get_text(info, "config.name");
+	json_t *subjects = json_get_field(info, "config.subjects");
 	json_t *row = json_pack("{s:i,s:s,s:o,s:I,s:I,s:O*,s:O}", "partition", (int)stream_partition_number(stream),
 		"stream", stream, "subjects", subjects ? json_incref(subjects) : json_array(), "lag",
-		reply_number(info, "lag"), "dead_letters", reply_number(info, "state.num_dead_letters"), "damage",
-		reply_field(info, "doubt.reason"), "config", json_object_get(info, "config"));
+		json_get_number(info, "lag"), "dead_letters", json_get_number(info, "state.num_dead_letters"), "damage",
+		json_get_field(info, "doubt.reason"), "config", json_object_get(info, "config"));
 	members_copy(row, info, (const char *const[]) { "mirror", "sources", "jobs", NULL });
 	members_copy(row, json_object_get(info, "state"), of_state);
-	if (reply_flag(info, "no_leader")) {
-		reply_set(row, "no_leader", json_true());
+	if (json_get_flag(info, "no_leader")) {
+		json_field_set(row, "no_leader", json_true());
 		members_add_up(row, NULL, of_state); /* sets the numbers that it lacks to 0 */
 	}
 	members_copy(row, json_object_get(info, "cluster"), of_cluster);
@@ -52,11 +52,12 @@ static void report_add_groups(json_t *report, json_t *by_name, json_t *groups)
 {
 	static const char *const counts[] = { "lag", "unacknowledged", NULL };
 	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *group = json_array_get(groups, i), *sum = json_object_get(by_name, reply_text(group, "group"));
+		json_t *group = json_array_get(groups, i),
+		       *sum = json_object_get(by_name, json_get_text(group, "group"));
 		if (sum) {
 			members_add_up(sum, group, counts);
 		} else {
-			(void)json_object_set(by_name, reply_text(group, "group"), group);
+			(void)json_object_set(by_name, json_get_text(group, "group"), group);
 			(void)json_array_append(json_object_get(report, "groups"), group);
 		}
 	}
@@ -66,7 +67,7 @@ static void report_add_group_states(json_t *report, json_t *states)
 {
 	const char *group;
 	json_t *state;
-	if (!json_object_get(report, "group_states")) reply_set(report, "group_states", json_object());
+	if (!json_object_get(report, "group_states")) json_field_set(report, "group_states", json_object());
 	json_object_foreach(states, group, state)
 	{
 		if (json_is_string(state))
@@ -78,7 +79,7 @@ static void report_add_group_jobs(json_t *report, json_t *jobs)
 {
 	const char *group;
 	json_t *counts;
-	if (!json_object_get(report, "group_jobs")) reply_set(report, "group_jobs", json_object());
+	if (!json_object_get(report, "group_jobs")) json_field_set(report, "group_jobs", json_object());
 	json_object_foreach(jobs, group, counts) job_counts_add(json_object_get(report, "group_jobs"), group, counts);
 }
 
@@ -99,14 +100,14 @@ static void report_add_partition(json_t *report, json_t *info)
 	static const char *const counts[] = { "messages", "bytes", "lag", "dead_letters", NULL };
 	json_t *row = partition_row(info);
 	members_add_up(report, row, counts);
-	if (!reply_flag(info, "no_leader")) job_counts_add(report, "jobs", json_object_get(info, "jobs"));
+	if (!json_get_flag(info, "no_leader")) job_counts_add(report, "jobs", json_object_get(info, "jobs"));
 	const json_int_t stored =
-		reply_number(row, "last_seq") - (json_int_t)state_json_skipped_count(json_object_get(info, "state"));
-	reply_set(report, "stored", json_integer(reply_number(report, "stored") + stored));
-	if (reply_time_ns(info, "state.last_ts") > reply_time_ns(report, "last_message"))
-		(void)json_object_set(report, "last_message", reply_field(info, "state.last_ts"));
-	if (reply_field(info, "doubt")) reply_set(report, "status", json_string("damaged"));
-	if (reply_is(info, "thebes_acks", "early")) reply_set(report, "acks", json_string("early"));
+		json_get_number(row, "last_seq") - (json_int_t)state_json_skipped_count(json_object_get(info, "state"));
+	json_field_set(report, "stored", json_integer(json_get_number(report, "stored") + stored));
+	if (json_get_time_ns(info, "state.last_ts") > json_get_time_ns(report, "last_message"))
+		(void)json_object_set(report, "last_message", json_get_field(info, "state.last_ts"));
+	if (json_get_field(info, "doubt")) json_field_set(report, "status", json_string("damaged"));
+	if (json_field_is(info, "thebes_acks", "early")) json_field_set(report, "acks", json_string("early"));
 	report_add_schema(report, json_object_get(info, "attached_schema"));
 	(void)json_array_append_new(json_object_get(report, "partitions"), row);
 }
@@ -115,15 +116,15 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 {
 	static const char *const names[] = { "station", "is_station", "missing_partition", NULL };
 	json_t *infos = json_object_get(found, "partitions"), *first = infos_first_led(infos);
-	json_t *settings = station_settings_of(json_object_get(first, "config"), reply_flag(found, "is_station"));
-	json_t *producers = reply_field(found, "clients.clients"), *report = json_object(), *groups = json_object();
-	reply_set(settings, "partitions", json_integer((json_int_t)json_array_size(infos)));
+	json_t *settings = station_settings_of(json_object_get(first, "config"), json_get_flag(found, "is_station"));
+	json_t *producers = json_get_field(found, "clients.clients"), *report = json_object(), *groups = json_object();
+	json_field_set(settings, "partitions", json_integer((json_int_t)json_array_size(infos)));
 	members_copy(report, found, names);
-	reply_set(report, "acks", json_string("synced"));
-	(void)json_object_update_new(report,
-		json_pack("{s:s,s:s,s:o,s:n,s:o,s:[],s:o,s:[]}", "status", "ok", "created",
-			reply_text(first, "created"), "settings", settings, "schema", "rights", report_rights(c, first),
-			"groups", "producers", producers ? json_incref(producers) : json_array(), "partitions"));
+	json_field_set(report, "acks", json_string("synced"));
+	(void)json_object_update_new(report, json_pack("{s:s,s:s,s:o,s:n,s:o,s:[],s:o,s:[]}", "status", "ok", "created",
+						     json_get_text(first, "created"), "settings", settings, "schema",
+						     "rights", report_rights(c, first), "groups", "producers",
+						     producers ? json_incref(producers) : json_array(), "partitions"));
 	for (size_t i = 0; i < json_array_size(infos); i++) {
 		report_add_partition(report, json_array_get(infos, i));
 		report_add_groups(report, groups, json_object_get(json_array_get(infos, i), "groups"));
@@ -132,8 +133,8 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 	}
 	json_decref(groups);
 	partial_copy(report, found);
-	if (reply_flag(report, "partial") && reply_is(report, "status", "ok"))
-		reply_set(report, "status", json_string("no_leader"));
-	web_mark_read_only(c, report, reply_text(first, "config.name"));
+	if (json_get_flag(report, "partial") && json_field_is(report, "status", "ok"))
+		json_field_set(report, "status", json_string("no_leader"));
+	web_mark_read_only(c, report, json_get_text(first, "config.name"));
 	return report;
 }

@@ -14,7 +14,7 @@ static void station_refuse_settings(struct web_call *c)
 
 void station_show_success(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:s,s:b}", "station", reply_text(answer, "station"), "success", true));
+	web_reply(c, json_pack("{s:s,s:b}", "station", json_get_text(answer, "station"), "success", true));
 }
 
 void station_show_purged(struct web_call *c, json_t *answer)
@@ -22,17 +22,17 @@ void station_show_purged(struct web_call *c, json_t *answer)
 	json_t *partitions = json_object_get(answer, "partitions");
 	json_int_t count = 0;
 	for (size_t i = 0; i < json_array_size(partitions); i++)
-		count += reply_number(json_array_get(partitions, i), "purged");
-	web_reply(c, json_pack("{s:s,s:I}", "station", reply_text(answer, "station"), "purged", count));
+		count += json_get_number(json_array_get(partitions, i), "purged");
+	web_reply(c, json_pack("{s:s,s:I}", "station", json_get_text(answer, "station"), "purged", count));
 }
 
 /* ---- info ---- */
 
 static void station_read(struct web_call *c, json_t *body, web_answer_fn *then)
 {
-	reply_set(body, "groups", json_true());
-	reply_set(body, "clients", json_true());
-	reply_set(body, "partial", json_true());
+	json_field_set(body, "groups", json_true());
+	json_field_set(body, "clients", json_true());
+	json_field_set(body, "partial", json_true());
 	c->timeout_ns = MANAGE_PATIENCE_NS;
 	web_api(c, then, body, "THEBES.STATION.INFO");
 }
@@ -45,7 +45,7 @@ void rest_station_info(struct web_call *c) { station_read(c, work_station_body(c
 static void station_show_created(struct web_call *c, json_t *found)
 {
 	web_reply_status(
-		c, reply_number(work_of(c)->found, "previous_partitions") ? 200 : 201, station_report_new(c, found));
+		c, json_get_number(work_of(c)->found, "previous_partitions") ? 200 : 201, station_report_new(c, found));
 }
 
 /* The first answer is that to STATION.CREATE, the others are those for the groups. */
@@ -54,7 +54,7 @@ static void station_add_next_group(struct web_call *c, json_t *answer)
 	struct station_work *w = c->state;
 	if (!w->found) w->found = json_incref(answer);
 	json_t *group = json_array_get(json_object_get(c->json, "groups"), w->at++);
-	json_t *body = json_pack("{s:s,s:O*}", "station", reply_text(w->found, "station"), "group", group);
+	json_t *body = json_pack("{s:s,s:O*}", "station", json_get_text(w->found, "station"), "group", group);
 	if (group)
 		web_api(c, station_add_next_group, body, "THEBES.GROUP.CREATE");
 	else
@@ -64,13 +64,13 @@ static void station_add_next_group(struct web_call *c, json_t *answer)
 void rest_station_add(struct web_call *c)
 {
 	struct settings *s = &work_of(c)->settings;
-	if (reply_flag(c->json, "queue") && !json_array_size(json_object_get(c->json, "groups")))
-		reply_set(c->json, "groups", json_pack("[s]", QUEUE_GROUP));
+	if (json_get_flag(c->json, "queue") && !json_array_size(json_object_get(c->json, "groups")))
+		json_field_set(c->json, "groups", json_pack("[s]", QUEUE_GROUP));
 	json_t *groups = json_object_get(c->json, "groups");
 	bool good = true;
 	for (size_t i = 0; good && i < json_array_size(groups); i++)
 		good = group_settings_check_name(s, "groups: ", json_string_value(json_array_get(groups, i)));
-	json_t *body = good ? station_settings_to_create(s, reply_text(c->json, "name")) : NULL;
+	json_t *body = good ? station_settings_to_create(s, json_get_text(c->json, "name")) : NULL;
 	if (body)
 		web_api(c, station_add_next_group, body, "THEBES.STATION.CREATE");
 	else
@@ -88,9 +88,9 @@ static void station_changed(struct web_call *c, json_t *answer)
 static void station_change_found(struct web_call *c)
 {
 	struct station_work *w = c->state;
-	bool is_station = reply_flag(w->found, "is_station");
+	bool is_station = json_get_flag(w->found, "is_station");
 	w->body = work_station_body(c);
-	reply_set(w->body, "accept_loss", json_boolean(reply_flag(c->json, "accept_loss")));
+	json_field_set(w->body, "accept_loss", json_boolean(json_get_flag(c->json, "accept_loss")));
 	c->timeout_ns = MANAGE_PATIENCE_NS;
 	if (station_settings_to_update(&w->settings, is_station ? work_infos(w) : NULL, "the station", w->body))
 		web_api(c, station_changed, json_incref(w->body), "THEBES.STATION.UPDATE");
@@ -114,7 +114,7 @@ void rest_station_change(struct web_call *c)
 static void station_show_loss(struct web_call *c)
 {
 	struct station_work *w = c->state;
-	web_reply(c, json_pack("{s:s,s:O}", "station", reply_text(w->found, "station"), "partitions", w->results));
+	web_reply(c, json_pack("{s:s,s:O}", "station", json_get_text(w->found, "station"), "partitions", w->results));
 }
 
 static web_outcome_fn station_recover_answered;
@@ -123,10 +123,10 @@ static void station_recover_from(struct web_call *c, size_t part)
 {
 	struct station_work *w = c->state;
 	for (json_t *info; (info = json_array_get(work_infos(w), part)) != NULL; part++) {
-		if (!reply_field(info, "doubt") && !reply_flag(info, "no_leader")) continue;
+		if (!json_get_field(info, "doubt") && !json_get_flag(info, "no_leader")) continue;
 		c->timeout_ns = RECOVERY_NS;
 		web_api_try(c, station_recover_answered, part, json_incref(c->json), "THEBES.STREAM.%s.%s",
-			reply_flag(c->json, "accept_loss") ? "RECOVER" : "SURVEY", work_stream(w, part));
+			json_get_flag(c->json, "accept_loss") ? "RECOVER" : "SURVEY", work_stream(w, part));
 		return;
 	}
 	station_show_loss(c);
@@ -135,8 +135,8 @@ static void station_recover_from(struct web_call *c, size_t part)
 static void station_recover_answered(struct web_call *c, json_t *answer, size_t part)
 {
 	struct station_work *w = c->state;
-	bool has_elected =
-		reply_flag(json_array_get(work_infos(w), part), "no_leader") && reply_is_error(answer, JS_BAD_REQUEST);
+	bool has_elected = json_get_flag(json_array_get(work_infos(w), part), "no_leader") &&
+			   reply_is_error(answer, JS_BAD_REQUEST);
 	if (!has_elected && web_fail_answer(c, answer)) return;
 	if (!has_elected) partition_entry_append(w->results, work_stream(w, part), answer);
 	station_recover_from(c, part + 1);
@@ -151,8 +151,8 @@ static void station_recover_found(struct web_call *c, json_t *answer)
 void rest_station_recover(struct web_call *c)
 {
 	json_t *body = work_station_body(c);
-	reply_set(body, "unambiguous", json_true());
-	reply_set(body, "leaderless", json_true());
+	json_field_set(body, "unambiguous", json_true());
+	json_field_set(body, "leaderless", json_true());
 	c->timeout_ns = MANAGE_PATIENCE_NS;
 	web_api(c, station_recover_found, body, "THEBES.STATION.INFO");
 }
@@ -163,9 +163,9 @@ static void station_stepped_down(struct web_call *c) { station_show_success(c, w
 static void station_step_down_found(struct web_call *c)
 {
 	struct station_work *w = c->state;
-	const char *node = reply_text(c->json, "node");
+	const char *node = json_get_text(c->json, "node");
 	for (size_t i = 0; i < json_array_size(work_infos(w)); i++)
-		if (!*node || !reply_is(json_array_get(work_infos(w), i), "cluster.leader", node))
+		if (!*node || !json_field_is(json_array_get(work_infos(w), i), "cluster.leader", node))
 			(void)json_array_append_new(w->items, json_string(work_stream(w, i)));
 	if (*node) w->body = json_pack("{s:{s:s}}", "placement", "preferred", node);
 	work_on_each(c, "STREAM.LEADER.STEPDOWN", station_stepped_down);
@@ -179,8 +179,8 @@ void rest_station_step_down(struct web_call *c) { work_find(c, true, station_ste
 static void station_change_schema(struct web_call *c)
 {
 	struct station_work *w = c->state;
-	const char *name = reply_text(w->found, "station");
-	if (reply_flag(w->found, "is_station"))
+	const char *name = json_get_text(w->found, "station");
+	if (json_get_flag(w->found, "is_station"))
 		station_name_internal(&w->request, slice_of_str(name), 0);
 	else
 		buf_append_str(&w->request, name);
@@ -191,7 +191,7 @@ static void station_change_schema(struct web_call *c)
 void rest_station_attach_schema(struct web_call *c)
 {
 	struct buf token = { 0 }, name = { 0 };
-	if (!schema_token_print(c, &token, reply_text(c->json, "schema"))) return;
+	if (!schema_token_print(c, &token, json_get_text(c->json, "schema"))) return;
 	station_name_external(&name, buf_slice(&token), NULL);
 	work_of(c)->body = json_pack("{s:s,s:O*}", "schema", buf_str(&name), "mode", json_object_get(c->json, "mode"));
 	work_find(c, true, station_change_schema);

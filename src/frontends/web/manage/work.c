@@ -43,8 +43,8 @@ void work_find(struct web_call *c, bool is_change, web_handler_fn *then)
 {
 	json_t *body = work_station_body(c);
 	work_of(c)->then = then;
-	reply_set(body, "unambiguous", json_boolean(is_change));
-	if (!is_change) reply_set(body, "partial", json_true());
+	json_field_set(body, "unambiguous", json_boolean(is_change));
+	if (!is_change) json_field_set(body, "partial", json_true());
 	web_api(c, work_found, body, "THEBES.STATION.INFO");
 }
 
@@ -57,7 +57,7 @@ void work_reply(struct web_call *c, json_t *answer)
 void work_choose(struct station_work *w, const char *member)
 {
 	for (size_t i = 0; i < json_array_size(work_infos(w)); i++)
-		if (!member || reply_field(json_array_get(work_infos(w), i), member))
+		if (!member || json_get_field(json_array_get(work_infos(w), i), member))
 			(void)json_array_append_new(w->items, json_string(work_stream(w, i)));
 }
 
@@ -157,16 +157,16 @@ static void work_run_continue(struct web_call *c)
 static void work_run_answered(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct work_run *run = &work_of(c)->run;
-	json_t *error = reply_field(answer, "error");
+	json_t *error = json_get_field(answer, "error");
 	(void)tag;
 	if (error) {
-		unsigned code = (unsigned)reply_number(error, "err_code");
-		unsigned status = web_status_of(
-			code, (unsigned)reply_number(error, "code"), slice_of_str(reply_text(error, "description")));
-		reply_set(error, "code", json_integer(status));
+		unsigned code = (unsigned)json_get_number(error, "err_code");
+		unsigned status = web_status_of(code, (unsigned)json_get_number(error, "code"),
+			slice_of_str(json_get_text(error, "description")));
+		json_field_set(error, "code", json_integer(status));
 		bool is_lookup = slice_has_prefix(buf_slice(&run->call->subject), SLICE("STREAM.INFO."));
 		if (is_lookup && !code && (status == 403 || status == 504)) /* as from work_find */
-			reply_set(error, "err_code",
+			json_field_set(error, "err_code",
 				json_integer(js_error_code(status == 403 ? JS_STATION_DENIED : JS_STATION_NO_ANSWER)));
 	}
 	station_job_answer(run->job, run->call, json_incref(answer));

@@ -92,7 +92,7 @@ static void acks_group_known(struct web_call *c, json_t *info, size_t index)
 	for (struct ack *k = a->at; k < a->at + a->count; k++) {
 		if (!ack_is_open(k) || !slice_eq(ack_names(k), names)) continue;
 		if (is_gone) k->status = 404;
-		if (reply_is(info, "config.ack_policy", "none")) k->status = 200;
+		if (json_field_is(info, "config.ack_policy", "none")) k->status = 200;
 	}
 	if (--a->pending_count == 0) acks_attempt(a);
 }
@@ -252,13 +252,13 @@ static void acks_run(struct web_call *c, const char *word, const char *argument,
 
 void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", "", ""); }
 void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", "", ""); }
-void rest_messages_refuse(struct web_call *c) { acks_run(c, "+TERM", reply_text(c->json, "reason"), ""); }
+void rest_messages_refuse(struct web_call *c) { acks_run(c, "+TERM", json_get_text(c->json, "reason"), ""); }
 
 void rest_messages_nak(struct web_call *c)
 {
 	uint64_t delay_ns = member_duration_ns(c, "delay", SECONDS(30 * 24 * 3600));
 	struct buf delay = { 0 };
 	if (json_object_get(c->json, "delay")) duration_print(&delay, (int64_t)delay_ns);
-	if (!web_has_ended(c)) acks_run(c, "-NAK", buf_str(&delay), reply_text(c->json, "reason"));
+	if (!web_has_ended(c)) acks_run(c, "-NAK", buf_str(&delay), json_get_text(c->json, "reason"));
 	buf_deinit(&delay);
 }

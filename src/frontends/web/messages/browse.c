@@ -115,7 +115,7 @@ static void single_answer(struct web_call *c)
 static void single_decode(struct web_call *c, json_t *answer)
 {
 	struct single *s = c->state;
-	web_message_read(&s->message, reply_field(answer, "message"));
+	web_message_read(&s->message, json_get_field(answer, "message"));
 	if (strcmp(web_text(c, "decode"), "true") == 0)
 		(void)web_decoder_open(&s->decoder, c, partitions_stream(&s->station, s->index));
 	web_decoder_add(&s->decoder, buf_slice(&s->message.payload), s->message.size, s->message.time_ns);
@@ -128,7 +128,7 @@ static void single_download(struct web_call *c, json_t *answer)
 {
 	struct single *s = c->state;
 	struct buf name = { 0 };
-	web_message_read(&s->message, reply_field(answer, "message"));
+	web_message_read(&s->message, json_get_field(answer, "message"));
 	buf_printf(&name, "%s-%u-%llu.bin", web_text(c, "station"), s->message.partition,
 		(unsigned long long)s->message.seq);
 	web_reply_download(c, buf_slice(&name), buf_slice(&s->message.payload));
@@ -179,10 +179,10 @@ static void trial_answer(struct web_call *c)
 /* A text without a type has that of the stored schema. */
 static bool trial_open_schema(struct reader *r, struct web_call *c)
 {
-	const char *type_name = reply_text(c->json, "schema_type");
-	uint64_t version = (uint64_t)reply_number(c->json, "version");
+	const char *type_name = json_get_text(c->json, "schema_type");
+	uint64_t version = (uint64_t)json_get_number(c->json, "version");
 	enum schema_type type;
-	if (!reply_field(c->json, "content"))
+	if (!json_get_field(c->json, "content"))
 		return web_decoder_open_version(&r->decoder, c, web_text(c, "schema"), version);
 	if (version) {
 		web_fail(c, 400, "version and content both give the schema: use one of them");
@@ -192,20 +192,21 @@ static bool trial_open_schema(struct reader *r, struct web_call *c)
 		if (!web_decoder_open_version(&r->decoder, c, web_text(c, "schema"), 0)) return false;
 		type = web_decoder_type(&r->decoder);
 	}
-	web_decoder_open_text(&r->decoder, type, slice_of_str(reply_text(c->json, "content")),
-		slice_of_str(reply_text(c->json, "message")));
+	web_decoder_open_text(&r->decoder, type, slice_of_str(json_get_text(c->json, "content")),
+		slice_of_str(json_get_text(c->json, "message")));
 	return true;
 }
 
 void rest_schema_trial(struct web_call *c)
 {
 	struct reader *r = web_state(c, sizeof *r, browse_deinit);
-	const struct reader_start start = { .cursor = slice_of_str(reply_text(c->json, "cursor")) };
+	const struct reader_start start = { .cursor = slice_of_str(json_get_text(c->json, "cursor")) };
 	r->is_backward = r->marks_places = true;
-	r->msgs_max = reply_field(c->json, "limit") ? (uint64_t)reply_number(c->json, "limit") : TRIAL_MSGS;
+	r->msgs_max = json_get_field(c->json, "limit") ? (uint64_t)json_get_number(c->json, "limit") : TRIAL_MSGS;
 	r->payload_bytes_max = TRIAL_PAYLOAD_BYTES;
 	r->on_page = trial_answer;
-	if (reader_open(r, c, reply_text(c->json, "station"), (uint64_t)reply_number(c->json, "partition"), start) &&
+	if (reader_open(
+		    r, c, json_get_text(c->json, "station"), (uint64_t)json_get_number(c->json, "partition"), start) &&
 		trial_open_schema(r, c))
 		reader_next_page(r);
 }

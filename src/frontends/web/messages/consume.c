@@ -180,7 +180,7 @@ static void consume_continue(struct consume *k)
 		k->until_ns = u64_max(k->until_ns, k->started_ns + SECONDS(LEADER_WAIT_S));
 	if (k->messages.count == 0 && consume_time_left_ns(k) > 0)
 		web_after(k->call, MILLIS(PAUSE_MS), consume_pull);
-	else if (k->messages.count == 0 && reply_flag(k->lack, "partial"))
+	else if (k->messages.count == 0 && json_get_flag(k->lack, "partial"))
 		partitions_fail_lack(k->call, k->lack); /* an empty list would claim that there is no message */
 	else if (k->messages.count || !web_fail_expired(k->call))
 		consume_finish(k);
@@ -206,7 +206,7 @@ static void group_created(struct web_call *c, json_t *answer, size_t is_alone)
 static void group_create(struct consume *k)
 {
 	struct consume_part *p = &k->parts[k->at];
-	const bool is_alone = !reply_field(k->creation, "start") && consume_note_lack(k);
+	const bool is_alone = !json_get_field(k->creation, "start") && consume_note_lack(k);
 	const char *station = is_alone ? partitions_stream(&k->station, p->index) : web_text(k->call, "station");
 	json_t *body = json_pack("{s:s,s:s}", "station", station, "group", buf_str(&k->group));
 	if (k->creation) (void)json_object_update(body, k->creation);
@@ -219,7 +219,7 @@ static void group_create(struct consume *k)
 
 static void limit_lower(uint64_t *limit, json_t *info, const char *path)
 {
-	const uint64_t value = (uint64_t)reply_number(info, path);
+	const uint64_t value = (uint64_t)json_get_number(info, path);
 	if (value) *limit = limited(value, *limit);
 }
 
@@ -227,7 +227,7 @@ static void consumer_known(struct web_call *c, json_t *info, size_t tag)
 {
 	struct consume *k = c->state;
 	const struct consume_part *p = &k->parts[k->at];
-	long long status = reply_number(info, "error.code");
+	long long status = json_get_number(info, "error.code");
 	(void)tag;
 	limit_lower(&k->allowed.msgs, info, "config.max_batch");
 	limit_lower(&k->allowed.bytes, info, "config.max_bytes");
@@ -242,9 +242,9 @@ static void consumer_known(struct web_call *c, json_t *info, size_t tag)
 	} else if (web_fail_answer(c, info)) {
 		return;
 	}
-	if (reply_field(info, "config.deliver_subject")) {
+	if (json_get_field(info, "config.deliver_subject")) {
 		web_fail(c, 409, "%s is a push consumer, which cannot be polled", buf_str(&k->group));
-	} else if (reply_field(info, "config") &&
+	} else if (json_get_field(info, "config") &&
 		   slice_has_prefix(
 			   buf_slice(&k->group), SLICE(INBOX_NAME_PREFIX))) { /* a flow names its groups alike */
 		web_fail(c, 409, "the group %s belongs to a flow, so clients cannot read from it", buf_str(&k->group));
@@ -319,7 +319,7 @@ static void consume_use_internal_name(struct consume *k)
 static void exact_name_known(struct web_call *c, json_t *info, size_t tag)
 {
 	(void)tag;
-	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) || reply_number(info, "error.code") == 403)
+	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) || json_get_number(info, "error.code") == 403)
 		consume_use_internal_name(c->state);
 	else if (!web_fail_answer(c, info))
 		consume_pull(c);
@@ -415,11 +415,12 @@ void rest_messages_consume(struct web_call *c)
 {
 	struct consume *k = consume_new(c);
 	buf_append_str(&k->group, web_text(c, "group"));
-	k->partition = (uint64_t)reply_number(c->json, "partition");
-	k->msgs_max = reply_field(c->json, "limit") ? (uint64_t)reply_number(c->json, "limit") : CONSUME_MSGS;
+	k->partition = (uint64_t)json_get_number(c->json, "partition");
+	k->msgs_max = json_get_field(c->json, "limit") ? (uint64_t)json_get_number(c->json, "limit") : CONSUME_MSGS;
 	k->wait_ns = member_duration_ns(c, "wait", CONSUME_WAIT_NS_MAX);
-	k->acks_at_once = reply_flag(c->json, "ack");
-	k->decodes = reply_flag(c->json, "decode");
-	if (reply_is(c->json, "start", "new")) k->creation = json_pack("{s:{s:s}}", "start", "deliver_policy", "new");
+	k->acks_at_once = json_get_flag(c->json, "ack");
+	k->decodes = json_get_flag(c->json, "decode");
+	if (json_field_is(c->json, "start", "new"))
+		k->creation = json_pack("{s:{s:s}}", "start", "deliver_policy", "new");
 	if (!web_has_ended(c)) consume_start(k, consume_answer);
 }

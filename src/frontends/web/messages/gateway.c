@@ -104,8 +104,8 @@ static void station_ensure(struct web_call *c, web_outcome_fn *then)
 /* A denial is left to the lookup, whose answer does not show whether the station exists. */
 static bool station_creation_has_failed(struct web_call *c, json_t *answer)
 {
-	return answer && reply_number(answer, "error.code") != 403 && !reply_is_error(answer, JS_STREAM_NAME_EXISTS) &&
-	       web_fail_answer(c, answer);
+	return answer && json_get_number(answer, "error.code") != 403 &&
+	       !reply_is_error(answer, JS_STREAM_NAME_EXISTS) && web_fail_answer(c, answer);
 }
 
 /* ---- headers ---- */

@@ -32,12 +32,12 @@ void web_headers_print(struct buf *to, struct slice block)
 
 void web_message_read(struct web_message *m, json_t *stored)
 {
-	m->seq = (uint64_t)reply_number(stored, "seq");
-	m->time_ns = reply_time_ns(stored, "time");
-	buf_append_str(&m->subject, reply_text(stored, "subject"));
-	(void)base64_decode(&m->header, slice_of_str(reply_text(stored, "hdrs")));
-	(void)base64_decode(&m->payload, slice_of_str(reply_text(stored, "data")));
-	m->size = u64_max((uint64_t)reply_number(stored, "size"), m->payload.n);
+	m->seq = (uint64_t)json_get_number(stored, "seq");
+	m->time_ns = json_get_time_ns(stored, "time");
+	buf_append_str(&m->subject, json_get_text(stored, "subject"));
+	(void)base64_decode(&m->header, slice_of_str(json_get_text(stored, "hdrs")));
+	(void)base64_decode(&m->payload, slice_of_str(json_get_text(stored, "data")));
+	m->size = u64_max((uint64_t)json_get_number(stored, "size"), m->payload.n);
 }
 
 void web_message_print(struct buf *to, const struct web_message *m, size_t payload_bytes_max)

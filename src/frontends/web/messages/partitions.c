@@ -45,7 +45,7 @@ bool partitions_lack_leader(struct partitions *p, const struct web_call *c, unsi
 
 void partitions_print_lack(struct buf *to, json_t *lack)
 {
-	if (!reply_flag(lack, "partial")) return;
+	if (!json_get_flag(lack, "partial")) return;
 	json_put_bool(to, "partial", true);
 	json_key(to, "unavailable");
 	web_json_append(to, json_incref(json_object_get(lack, "unavailable")));

@@ -76,16 +76,16 @@ static bool outcome_read_quickly(struct produce_outcome *o, struct slice ack)
 
 static void outcome_read(struct produce_outcome *o, struct slice text)
 {
-	json_t *ack = js_json_load_reply(text), *error = reply_field(ack, "error");
-	const char *description = reply_text(error, "description");
-	o->code = (unsigned)reply_number(error, "err_code");
-	o->is_duplicate = reply_flag(ack, "duplicate");
-	if (*reply_text(ack, "val")) o->value = mem_strdup(reply_text(ack, "val"));
+	json_t *ack = js_json_load_reply(text), *error = json_get_field(ack, "error");
+	const char *description = json_get_text(error, "description");
+	o->code = (unsigned)json_get_number(error, "err_code");
+	o->is_duplicate = json_get_flag(ack, "duplicate");
+	if (*json_get_text(ack, "val")) o->value = mem_strdup(json_get_text(ack, "val"));
 	if (error)
 		outcome_fail(o,
-			web_status_of(o->code, (unsigned)reply_number(error, "code"), slice_of_str(description)),
+			web_status_of(o->code, (unsigned)json_get_number(error, "code"), slice_of_str(description)),
 			description);
-	else if (!reply_field(ack, "seq") || !js_json_u64(reply_field(ack, "seq"), &o->seq))
+	else if (!json_get_field(ack, "seq") || !js_json_u64(json_get_field(ack, "seq"), &o->seq))
 		outcome_fail(o, 504, "the answer is no PubAck: the message may be stored or not");
 	json_decref(ack);
 }
@@ -288,7 +288,7 @@ static void produce_interest_known(struct web_call *c, json_t *info, size_t inde
 		web_fail(c, 409,
 			"nothing was stored: the station keeps messages only for its groups, and has no group yet%s",
 			index ? " on some partitions" : "");
-	else if (reply_number(info, "error.code") > 500) /* each further check might take as long */
+	else if (json_get_number(info, "error.code") > 500) /* each further check might take as long */
 		produce_continue(c);
 	else
 		produce_check_interest(c->state, (unsigned)index + 1);

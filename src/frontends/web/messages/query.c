@@ -60,7 +60,7 @@ static void web_query_print_result(struct web_query *w, bool as_text)
 	json_end_array(to);
 	/* Clients that do not know "partial" must not take the rows for all. */
 	json_put_bool(to, "has_more",
-		progress.has_more || count < progress.row_count || reply_flag(progress.lack, "partial"));
+		progress.has_more || count < progress.row_count || json_get_flag(progress.lack, "partial"));
 	partitions_print_lack(to, progress.lack);
 	json_end_object(to);
 }
@@ -118,7 +118,7 @@ static void web_query_continue(struct web_call *c)
 	w->held_bytes = u64_max(w->held_bytes, progress.memory_bytes);
 	if (web_query_has_events(c)) web_query_report(c, &progress);
 	if (progress.has_ended) {
-		web_query_print_result(w, reply_flag(c->json, "as_text"));
+		web_query_print_result(w, json_get_flag(c->json, "as_text"));
 		web_query_reply(c);
 	} else if (w->call) {
 		web_after(c, w->call->delay_ns, web_query_send);
@@ -131,7 +131,7 @@ void rest_query_run(struct web_call *c)
 {
 	struct web_query *w = web_state(c, sizeof *w, web_query_deinit);
 	uint64_t share = web_memory_share(c);
-	if (!reply_field(c->json, "limit")) reply_set(c->json, "limit", json_integer(QUERY_REST_ROWS_DEFAULT));
+	if (!json_get_field(c->json, "limit")) json_field_set(c->json, "limit", json_integer(QUERY_REST_ROWS_DEFAULT));
 	w->query =
 		query_new(json_incref(c->json), u64_min(share, QUERY_REST_MEMORY_BYTES), io_random_u64(c->parts->io));
 	web_query_continue(c);

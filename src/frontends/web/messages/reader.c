@@ -176,7 +176,7 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct reader *r = reader_of(c);
 	struct partition_scan *p = &r->parts[tag];
-	long long status = reply_number(answer, "error.code");
+	long long status = json_get_number(answer, "error.code");
 	p->is_pending = false;
 	r->pending_count--;
 	const bool is_outage = status == 503 || status == 504;
@@ -195,8 +195,8 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 		r->has_other_lack |= p->is_unavailable;
 		if (r->unevaluated_count == 0)
 			(void)snprintf(r->unevaluated_reason, sizeof r->unevaluated_reason, "%s",
-				reply_text(answer, "unevaluated_reason"));
-		r->unevaluated_count += reply_count(answer, "unevaluated");
+				json_get_text(answer, "unevaluated_reason"));
+		r->unevaluated_count += json_get_count(answer, "unevaluated");
 		partition_scan_add_answer(p, answer);
 		reader_advance(r);
 	}
@@ -219,16 +219,16 @@ static void part_scan(struct reader *r, struct partition_scan *p)
 	if (p->since_ns || (!p->has_started && r->start.has_time)) {
 		struct buf time = { 0 };
 		time_print(&time, p->since_ns ? p->since_ns : r->start.time_ns);
-		reply_set(scan, "time", json_string(buf_str(&time)));
+		json_field_set(scan, "time", json_string(buf_str(&time)));
 		buf_deinit(&time);
 	}
 	partition_scan_set_from(p, scan);
-	reply_set(scan, "backward", json_boolean(r->is_backward));
-	reply_set(scan, "limit", json_integer((json_int_t)share));
-	reply_set(scan, "max_bytes", json_integer(2 * PAGE_BYTES / r->part_count));
-	reply_set(scan, "payload_bytes",
+	json_field_set(scan, "backward", json_boolean(r->is_backward));
+	json_field_set(scan, "limit", json_integer((json_int_t)share));
+	json_field_set(scan, "max_bytes", json_integer(2 * PAGE_BYTES / r->part_count));
+	json_field_set(scan, "payload_bytes",
 		json_integer((json_int_t)u64_max(r->payload_bytes_max + UTF8_BYTES_MAX, whole_bytes)));
-	if (partition_scan_is_at_end(p)) reply_set(scan, "wait", json_integer((json_int_t)SECONDS(FOLLOW_WAIT_S)));
+	if (partition_scan_is_at_end(p)) json_field_set(scan, "wait", json_integer((json_int_t)SECONDS(FOLLOW_WAIT_S)));
 	p->is_pending = true;
 	r->pending_count++;
 	r->scan_count++;
@@ -340,7 +340,7 @@ void reader_next_page(struct reader *r)
 
 static void filter_set(struct reader *r, const char *member, struct slice text)
 {
-	if (text.n) reply_set(r->filter, member, json_stringn((const char *)text.p, text.n));
+	if (text.n) json_field_set(r->filter, member, json_stringn((const char *)text.p, text.n));
 }
 
 /* Ends the call if the expression is invalid. */

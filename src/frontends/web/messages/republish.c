@@ -28,7 +28,7 @@ static void republish_on_message(struct web_call *c, json_t *answer)
 	struct produce *p = c->state;
 	struct republication r = { 0 };
 	json_t *config = republish_config_new(p);
-	const char *problem = config ? republication_prepare(&r, config, reply_field(answer, "message"),
+	const char *problem = config ? republication_prepare(&r, config, json_get_field(answer, "message"),
 					       slice_of_str(web_text(c, "id")))
 				     : "was removed";
 	if (problem) {

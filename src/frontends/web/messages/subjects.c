@@ -177,13 +177,13 @@ static void channel_find(struct web_call *c, web_answer_fn *then)
 
 static void channel_send(struct web_call *c, json_t *answer)
 {
-	if (subject_send(c, reply_text(answer, "group.channel"), SLICE_NULL, false))
+	if (subject_send(c, json_get_text(answer, "group.channel"), SLICE_NULL, false))
 		web_reply_text(c, 202, SLICE("{\"success\":true}"));
 }
 
 static void channel_listen(struct web_call *c, json_t *answer)
 {
-	subscription_start(c, reply_text(answer, "group.channel"), "");
+	subscription_start(c, json_get_text(answer, "group.channel"), "");
 }
 
 void rest_group_send(struct web_call *c) { channel_find(c, channel_send); }

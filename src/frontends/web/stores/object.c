@@ -63,7 +63,7 @@ static json_t *description_load(const struct store_msg *m)
 {
 	struct js_error why;
 	json_t *description = m ? js_json_load_with_text(m->payload, &why) : NULL;
-	if (!reply_flag(description, "deleted")) return description;
+	if (!json_get_flag(description, "deleted")) return description;
 	json_decref(description);
 	return NULL;
 }
@@ -115,7 +115,7 @@ void object_write_description(struct object_call *o, json_t *description, store_
 bool object_chunk_subject(struct object_call *o, json_t *description)
 {
 	store_subject_begin(&o->store, ".C.");
-	buf_append_str(&o->store.subject, reply_text(description, "nuid"));
+	buf_append_str(&o->store.subject, json_get_text(description, "nuid"));
 	return subject_is_literal(buf_slice(&o->store.subject));
 }
 
@@ -141,18 +141,18 @@ void object_purge_chunks(struct object_call *o, web_handler_fn *then)
 static void description_print(struct buf *to, struct slice name, json_t *description, int64_t time_ns)
 {
 	json_put_text(to, "name", name);
-	json_put_str(to, "description", reply_text(description, "description"));
-	json_put_i64(to, "size", reply_number(description, "size"));
-	json_put_i64(to, "chunks", reply_number(description, "chunks"));
-	json_put_str(to, "digest", reply_text(description, "digest"));
+	json_put_str(to, "description", json_get_text(description, "description"));
+	json_put_i64(to, "size", json_get_number(description, "size"));
+	json_put_i64(to, "chunks", json_get_number(description, "chunks"));
+	json_put_str(to, "digest", json_get_text(description, "digest"));
 	json_put_time(to, "time", time_ns);
-	if (!reply_text(description, "options.link.bucket")[0]) {
+	if (!json_get_text(description, "options.link.bucket")[0]) {
 		json_put_raw(to, "link", SLICE("null"));
 		return;
 	}
 	json_begin_object(to, "link");
-	json_put_str(to, "bucket", reply_text(description, "options.link.bucket"));
-	json_put_str(to, "name", reply_text(description, "options.link.name"));
+	json_put_str(to, "bucket", json_get_text(description, "options.link.bucket"));
+	json_put_str(to, "name", json_get_text(description, "options.link.name"));
 	json_end_object(to);
 }
 
@@ -219,9 +219,9 @@ static void remove_found(struct web_call *c)
 {
 	struct object_call *o = c->state;
 	if (object_fail_missing(o)) return;
-	reply_set(o->description, "deleted", json_true());
-	reply_set(o->description, "size", json_integer(0));
-	reply_set(o->description, "chunks", json_integer(0));
+	json_field_set(o->description, "deleted", json_true());
+	json_field_set(o->description, "size", json_integer(0));
+	json_field_set(o->description, "chunks", json_integer(0));
 	(void)json_object_del(o->description, "digest");
 	object_write_description(o, o->description, remove_written);
 }

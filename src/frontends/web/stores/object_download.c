@@ -19,14 +19,14 @@ static void download_deinit(void *state)
 
 static uint64_t download_size(const struct download *d)
 {
-	return (uint64_t)reply_number(d->object.description, "size");
+	return (uint64_t)json_get_number(d->object.description, "size");
 }
 
 static bool download_is_intact(struct download *d)
 {
 	struct buf digest = { 0 };
 	object_digest_print(&d->object, &digest);
-	struct slice stored = slice_of_str(reply_text(d->object.description, "digest"));
+	struct slice stored = slice_of_str(json_get_text(d->object.description, "digest"));
 	/* Some clients leave out the padding. */
 	bool is_same = slice_has_prefix(buf_slice(&digest), stored) && stored.n + 1 >= digest.n;
 	buf_deinit(&digest);
@@ -73,8 +73,8 @@ static void download_found(struct web_call *c);
 static void download_follow_link(struct download *d)
 {
 	struct object_call *o = &d->object;
-	const char *name = reply_text(o->description, "options.link.name");
-	struct slice store = slice_of_str(reply_text(o->description, "options.link.bucket"));
+	const char *name = json_get_text(o->description, "options.link.name");
+	struct slice store = slice_of_str(json_get_text(o->description, "options.link.bucket"));
 	if (d->has_followed_link || !name[0] || !store_set_name(&o->store, store)) {
 		web_fail(o->store.call, 409, "%s is a link that leads to no object", buf_str(&o->name));
 		return;
@@ -90,7 +90,7 @@ static void download_found(struct web_call *c)
 	struct download *d = c->state;
 	struct object_call *o = &d->object;
 	if (object_fail_missing(o)) return;
-	if (reply_text(o->description, "options.link.bucket")[0])
+	if (json_get_text(o->description, "options.link.bucket")[0])
 		download_follow_link(d);
 	else if (download_size(d) == 0)
 		download_write(c);

@@ -99,9 +99,9 @@ static void upload_finish(struct upload *u)
 {
 	struct buf digest = { 0 };
 	object_digest_print(&u->object, &digest);
-	reply_set(u->description, "digest", json_string(buf_str(&digest)));
-	reply_set(u->description, "size", json_integer((json_int_t)u->bytes));
-	reply_set(u->description, "chunks", json_integer((json_int_t)u->chunks));
+	json_field_set(u->description, "digest", json_string(buf_str(&digest)));
+	json_field_set(u->description, "size", json_integer((json_int_t)u->bytes));
+	json_field_set(u->description, "chunks", json_integer((json_int_t)u->chunks));
 	buf_deinit(&digest);
 	object_find_description(&u->object, upload_describe);
 }
@@ -187,10 +187,10 @@ static void upload_store_found(struct web_call *c, json_t *info, size_t tag)
 	struct upload *u = c->state;
 	(void)tag;
 	if (store_fail_answer(&u->object.store, info)) return;
-	long long bytes_max = reply_number(info, "config.max_msg_size");
+	long long bytes_max = json_get_number(info, "config.max_msg_size");
 	u->chunk_bytes = size_min(CHUNK_BYTES, web_payload_bytes_max(c));
 	if (bytes_max > 0) u->chunk_bytes = size_min(u->chunk_bytes, (size_t)bytes_max);
-	reply_set(u->description, "options", json_pack("{s:I}", "max_chunk_size", (json_int_t)u->chunk_bytes));
+	json_field_set(u->description, "options", json_pack("{s:I}", "max_chunk_size", (json_int_t)u->chunk_bytes));
 	bool has_subject = object_chunk_subject(&u->object, u->description);
 	ASSERT(has_subject);
 	upload_continue(u);

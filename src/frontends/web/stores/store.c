@@ -68,7 +68,7 @@ bool store_fail_answer(struct store *s, json_t *answer)
 static json_t *store_report_new(const struct web_call *c, enum store_kind kind, json_t *info)
 {
 	json_t *store = store_describe(kind, info);
-	web_mark_read_only(c, store, reply_text(info, "config.name"));
+	web_mark_read_only(c, store, json_get_text(info, "config.name"));
 	return store;
 }
 
@@ -77,7 +77,7 @@ static void store_answered(struct web_call *c, json_t *answer, size_t tag)
 	struct store *s = c->state;
 	(void)tag;
 	if (store_fail_answer(s, answer)) return;
-	bool has_info = reply_field(answer, "config") != NULL;
+	bool has_info = json_get_field(answer, "config") != NULL;
 	web_reply(c, has_info ? store_report_new(c, s->kind, answer) : json_pack("{s:b}", "success", true));
 }
 
@@ -104,7 +104,7 @@ static unsigned store_default_replicas(const struct web_call *c, const struct st
 
 static void store_add(struct web_call *c, enum store_kind kind)
 {
-	struct store *s = store_open_named(c, kind, reply_text(c->json, "name"), sizeof *s, store_deinit);
+	struct store *s = store_open_named(c, kind, json_get_text(c->json, "name"), sizeof *s, store_deinit);
 	if (!s) return;
 	json_t *config = store_config_new(kind, buf_str(&s->name), c->json, store_default_replicas(c, s));
 	web_api_try(c, store_answered, 0, config, "STREAM.CREATE.%s", buf_str(&s->stream));
@@ -145,8 +145,8 @@ static void list_info_answered(struct web_call *c, json_t *info, size_t index)
 	json_t *row = json_array_get(l->page, index);
 	if (reply_is_error(info, JS_STREAM_NOT_FOUND))
 		(void)json_array_set_new(l->page, index, json_null());
-	else if (reply_field(info, "error"))
-		reply_set(row, "error", json_string(reply_text(info, "error.description")));
+	else if (json_get_field(info, "error"))
+		json_field_set(row, "error", json_string(json_get_text(info, "error.description")));
 	else
 		(void)json_array_set_new(l->page, index, store_report_new(c, l->kind, info));
 	list_end_request(c);
@@ -176,7 +176,7 @@ static void list_names_answered(struct web_call *c, json_t *answer)
 	for (size_t i = 0; i < json_array_size(names); i++)
 		list_consider(c, json_string_value(json_array_get(names, i)));
 	l->names_seen += json_array_size(names);
-	if (json_array_size(names) && l->names_seen < (uint64_t)reply_number(answer, "total"))
+	if (json_array_size(names) && l->names_seen < (uint64_t)json_get_number(answer, "total"))
 		web_api(c, list_names_answered, json_pack("{s:I}", "offset", (json_int_t)l->names_seen),
 			"STREAM.NAMES");
 	else

@@ -17,17 +17,18 @@ static void read_answered_by_leader(struct web_call *c, json_t *answer, size_t t
 {
 	struct store *s = c->state;
 	(void)tag;
-	if (reply_is_error(answer, JS_NO_MESSAGE) || (s->skips_denied && reply_number(answer, "error.code") == 403)) {
+	if (reply_is_error(answer, JS_NO_MESSAGE) ||
+		(s->skips_denied && json_get_number(answer, "error.code") == 403)) {
 		s->on_read(c, NULL);
 		return;
 	}
 	if (store_fail_answer(s, answer)) return;
 	struct buf header = { 0 }, payload = { 0 };
-	(void)base64_decode(&header, slice_of_str(reply_text(answer, "message.hdrs")));
-	(void)base64_decode(&payload, slice_of_str(reply_text(answer, "message.data")));
-	struct store_msg m = { .seq = (uint64_t)reply_number(answer, "message.seq"),
-		.time_ns = reply_time_ns(answer, "message.time"),
-		.subject = slice_of_str(reply_text(answer, "message.subject")),
+	(void)base64_decode(&header, slice_of_str(json_get_text(answer, "message.hdrs")));
+	(void)base64_decode(&payload, slice_of_str(json_get_text(answer, "message.data")));
+	struct store_msg m = { .seq = (uint64_t)json_get_number(answer, "message.seq"),
+		.time_ns = json_get_time_ns(answer, "message.time"),
+		.subject = slice_of_str(json_get_text(answer, "message.subject")),
 		.header = buf_slice(&header),
 		.payload = buf_slice(&payload) };
 	s->on_read(c, &m);
@@ -107,8 +108,8 @@ static void write_explained(struct web_call *c, json_t *info, size_t tag)
 static uint64_t write_outcome(struct store *s, json_t *ack)
 {
 	if (store_fail_answer(s, ack)) return 0;
-	long long seq = reply_number(ack, "seq");
-	if (seq > 0 && reply_is(ack, "stream", buf_str(&s->stream))) return (uint64_t)seq;
+	long long seq = json_get_number(ack, "seq");
+	if (seq > 0 && json_field_is(ack, "stream", buf_str(&s->stream))) return (uint64_t)seq;
 	web_fail(s->call, 409, "the message for the %s %s was answered by something else that listens on its subject",
 		store_noun(s->kind), buf_str(&s->name));
 	return 0;

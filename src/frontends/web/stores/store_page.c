@@ -90,9 +90,9 @@ static void page_subjects_answered(struct web_call *c, json_t *info, size_t tag)
 	struct page *p = c->state;
 	(void)tag;
 	if (store_fail_answer(&p->store, info)) return;
-	p->subjects = json_incref(reply_field(info, "state.subjects"));
+	p->subjects = json_incref(json_get_field(info, "state.subjects"));
 	size_t count = json_object_size(p->subjects);
-	p->is_complete = (uint64_t)reply_number(info, "total") <= count;
+	p->is_complete = (uint64_t)json_get_number(info, "total") <= count;
 	p->names = mem_alloc((count + 1) * sizeof *p->names);
 	const char *search = web_text(c, "search");
 	struct slice after = slice_of_str(web_text(c, "after"));

@@ -17,8 +17,8 @@ const char *recurring_name_problem(const char *name)
 
 bool recurring_timing_read(const json_t *definition, struct schedule_timing *out, struct js_error *e)
 {
-	const struct slice zone = reply_slice(definition, "time_zone");
-	const char *problem = crontab_parse(&out->pattern, reply_slice(definition, "cron"));
+	const struct slice zone = json_get_slice(definition, "time_zone");
+	const char *problem = crontab_parse(&out->pattern, json_get_slice(definition, "cron"));
 	out->zone = (struct time_zone) { 0 };
 	if (problem) return js_error_set(e, JS_RECURRING_INVALID, "cron %s", problem);
 	if (zone.n && !expr_zone_init(&out->zone, zone))
@@ -36,17 +36,18 @@ void recurring_payload_set(json_t *definition, struct slice payload)
 		buf_append_slice(&text, payload);
 	} else {
 		base64_encode(&text, payload);
-		reply_set(definition, "encoding", json_string("base64"));
+		json_field_set(definition, "encoding", json_string("base64"));
 	}
-	reply_set(definition, "payload", json_string(buf_str(&text)));
+	json_field_set(definition, "payload", json_string(buf_str(&text)));
 	buf_deinit(&text);
 }
 
 static bool recurring_payload_print(struct buf *to, const json_t *definition)
 {
-	if (reply_is(definition, "encoding", "base64")) return base64_decode(to, reply_slice(definition, "payload"));
-	buf_append_slice(to, reply_slice(definition, "payload"));
-	return !reply_field(definition, "encoding") || reply_is(definition, "encoding", "utf8");
+	if (json_field_is(definition, "encoding", "base64"))
+		return base64_decode(to, json_get_slice(definition, "payload"));
+	buf_append_slice(to, json_get_slice(definition, "payload"));
+	return !json_get_field(definition, "encoding") || json_field_is(definition, "encoding", "utf8");
 }
 
 /* The server sets some of these. The others would refuse every firing but one, or put it off. */
@@ -72,7 +73,7 @@ static bool recurring_header_append(struct buf *to, struct slice key, const json
 static bool recurring_headers_print(struct buf *to, const json_t *definition, struct js_error *e)
 {
 	json_t *headers = json_object_get(definition, "headers"), *value;
-	const struct slice key = reply_slice(definition, "key");
+	const struct slice key = json_get_slice(definition, "key");
 	const char *name;
 	json_object_foreach(headers, name, value)
 	{
@@ -97,10 +98,10 @@ void recurring_message_print(const json_t *definition, int64_t due_ns, struct bu
 {
 	struct buf due = { 0 }, id = { 0 };
 	time_print(&due, due_ns);
-	buf_printf(&id, "schedule:%s:%s", reply_text(definition, "name"), buf_str(&due));
+	buf_printf(&id, "schedule:%s:%s", json_get_text(definition, "name"), buf_str(&due));
 	(void)recurring_payload_print(payload, definition);
 	(void)recurring_headers_print(header, definition, &(struct js_error) { 0 });
-	(void)header_append(header, SLICE(RECURRING_NAME_HEADER), reply_slice(definition, "name"));
+	(void)header_append(header, SLICE(RECURRING_NAME_HEADER), json_get_slice(definition, "name"));
 	(void)header_append(header, SLICE(RECURRING_DUE_HEADER), buf_slice(&due));
 	(void)header_append(header, SLICE("Nats-Msg-Id"), buf_slice(&id));
 	buf_deinit(&due);
@@ -125,7 +126,7 @@ static bool recurring_members_check(const json_t *given, struct js_error *e)
 	if (known != json_object_size(given))
 		return js_error_set(e, JS_RECURRING_INVALID,
 			"it has only name, cron, time_zone, payload, encoding, headers and key");
-	const char *problem = recurring_name_problem(reply_text(given, "name"));
+	const char *problem = recurring_name_problem(json_get_text(given, "name"));
 	return !problem || js_error_set(e, JS_RECURRING_INVALID, "%s", problem);
 }
 
@@ -142,13 +143,15 @@ json_t *recurring_definition_new(const json_t *given, struct js_error *e)
 		(header.n + payload.n <= RECURRING_BYTES_MAX ||
 			js_error_set(e, JS_RECURRING_INVALID, "payload and headers have at most %d bytes",
 				RECURRING_BYTES_MAX))) {
-		definition =
-			json_pack("{s:s,s:s}", "name", reply_text(given, "name"), "cron", reply_text(given, "cron"));
-		if (*reply_text(given, "time_zone") && !slice_eq_nocase(reply_slice(given, "time_zone"), SLICE("UTC")))
-			reply_set(definition, "time_zone", json_string(reply_text(given, "time_zone")));
-		if (*reply_text(given, "key")) reply_set(definition, "key", json_string(reply_text(given, "key")));
-		if (json_object_size(reply_field(given, "headers")))
-			reply_set(definition, "headers", json_deep_copy(reply_field(given, "headers")));
+		definition = json_pack(
+			"{s:s,s:s}", "name", json_get_text(given, "name"), "cron", json_get_text(given, "cron"));
+		if (*json_get_text(given, "time_zone") &&
+			!slice_eq_nocase(json_get_slice(given, "time_zone"), SLICE("UTC")))
+			json_field_set(definition, "time_zone", json_string(json_get_text(given, "time_zone")));
+		if (*json_get_text(given, "key"))
+			json_field_set(definition, "key", json_string(json_get_text(given, "key")));
+		if (json_object_size(json_get_field(given, "headers")))
+			json_field_set(definition, "headers", json_deep_copy(json_get_field(given, "headers")));
 		recurring_payload_set(definition, buf_slice(&payload));
 	}
 	time_zone_deinit(&timing.zone);
@@ -166,14 +169,15 @@ void recurring_record_print(struct buf *b, struct slice text, bool with_content)
 	const json_t *definition = json_object_get(record, "definition");
 	struct buf payload = { 0 };
 	(void)recurring_payload_print(&payload, definition);
-	json_put_text(b, "name", reply_slice(definition, "name"));
-	json_put_text(b, "schedule", reply_slice(definition, "cron"));
-	if (reply_field(definition, "time_zone")) json_put_text(b, "time_zone", reply_slice(definition, "time_zone"));
+	json_put_text(b, "name", json_get_slice(definition, "name"));
+	json_put_text(b, "schedule", json_get_slice(definition, "cron"));
+	if (json_get_field(definition, "time_zone"))
+		json_put_text(b, "time_zone", json_get_slice(definition, "time_zone"));
 	json_put_u64(b, "bytes", payload.n);
 	for (size_t i = 0; i < COUNT_OF(times); i++) {
-		if (reply_number(record, times[i]) <= 0) continue;
+		if (json_get_number(record, times[i]) <= 0) continue;
 		json_key(b, times[i]);
-		js_json_time_print(b, reply_number(record, times[i]));
+		js_json_time_print(b, json_get_number(record, times[i]));
 	}
 	if (with_content && json_is_object(definition)) {
 		json_key(b, "definition");

@@ -65,8 +65,8 @@ static void recurring_job_refuse_with(struct recurring_job *j, const struct js_e
 
 void recurring_record_plan(json_t *record, int64_t due_ns, int64_t now_ns)
 {
-	reply_set(record, "due", json_integer(due_ns));
-	reply_set(record, "planned", json_integer(now_ns));
+	json_field_set(record, "due", json_integer(due_ns));
+	json_field_set(record, "planned", json_integer(now_ns));
 	(void)json_object_del(record, "firing");
 	(void)json_object_del(record, "partition");
 }
@@ -91,20 +91,20 @@ static int64_t recurring_job_next(const struct recurring_job *j, int64_t after_n
 static void recurring_job_advance(struct recurring_job *j, int64_t now_ns)
 {
 	json_t *record = json_copy(j->record);
-	const int64_t due_ns = reply_number(record, "due");
+	const int64_t due_ns = json_get_number(record, "due");
 	int64_t next_ns = recurring_job_next(j, due_ns);
 	if (next_ns && next_ns <= now_ns && j->outcome == FIRING_STORED_NOW) next_ns = recurring_job_next(j, now_ns);
 	recurring_record_plan(record, next_ns, now_ns);
-	reply_set(record, "last", json_integer(j->outcome == FIRING_STORED_NOW ? now_ns : due_ns));
+	json_field_set(record, "last", json_integer(j->outcome == FIRING_STORED_NOW ? now_ns : due_ns));
 	recurring_job_replace(j, record);
 }
 
 /* A job keeps its time if a clock that was ahead has fired it only once too early: that firing must not repeat. */
 static void recurring_job_review(struct recurring_job *j, int64_t now_ns)
 {
-	if (!time_is_ahead(reply_number(j->record, "planned"), now_ns)) return;
+	if (!time_is_ahead(json_get_number(j->record, "planned"), now_ns)) return;
 	const int64_t next_ns = recurring_job_next(j, now_ns), second_ns = next_ns ? recurring_job_next(j, next_ns) : 0;
-	if (!second_ns || !time_is_ahead(reply_number(j->record, "due"), second_ns)) return;
+	if (!second_ns || !time_is_ahead(json_get_number(j->record, "due"), second_ns)) return;
 	json_t *record = json_copy(j->record);
 	recurring_record_plan(record, next_ns, now_ns);
 	recurring_job_replace(j, record);
@@ -138,8 +138,8 @@ static void recurring_job_choose_partition(struct recurring_job *j)
 {
 	const struct partition_choice choice = { .partition_count = recurring_partition_count(j->table->station) };
 	json_t *record = json_copy(j->record);
-	const struct partition_msg m = { .key = reply_slice(record, "definition.key") };
-	reply_set(record, "partition", json_integer(partition_choose(choice, m, 0) + 1));
+	const struct partition_msg m = { .key = json_get_slice(record, "definition.key") };
+	json_field_set(record, "partition", json_integer(partition_choose(choice, m, 0) + 1));
 	(void)json_object_del(record, "firing");
 	recurring_job_replace(j, record);
 }
@@ -148,7 +148,7 @@ static void recurring_job_choose_partition(struct recurring_job *j)
 
 static uint64_t recurring_job_position(const struct recurring_job *j)
 {
-	const uint64_t firing = reply_count(j->record, "firing");
+	const uint64_t firing = json_get_count(j->record, "firing");
 	return firing && firing < j->seq ? firing : j->seq;
 }
 
@@ -186,7 +186,7 @@ static void recurring_job_send(struct recurring_job *j, struct station *target, 
 	struct station *s = j->table->station;
 	struct buf name = { 0 };
 	struct js_error e;
-	buf_printf(&name, RECURRING_ORIGIN_PREFIX "%llu", (unsigned long long)reply_count(j->record, "slot"));
+	buf_printf(&name, RECURRING_ORIGIN_PREFIX "%llu", (unsigned long long)json_get_count(j->record, "slot"));
 	if (diag_fault(s->stations->diag, FAULT_bug_recurring_position_of_term))
 		buf_append_u64(&name, stream_leader_term(s->stream));
 	const struct origin origin = { buf_slice(&name), s->group };
@@ -209,7 +209,7 @@ static void recurring_job_send(struct recurring_job *j, struct station *target, 
 /* The first write of a firing usually only learns the predecessor, so a firing pays once. */
 static bool recurring_job_pay(struct recurring_job *j, uint64_t bytes)
 {
-	const struct slice user = principal_name(reply_slice(j->record, "owner"));
+	const struct slice user = principal_name(json_get_slice(j->record, "owner"));
 	j->has_paid = j->has_paid || !quota_admit_firing(j->table->station->account, user, bytes).by;
 	return j->has_paid;
 }
@@ -218,16 +218,17 @@ static void recurring_job_write(struct recurring_job *j)
 {
 	struct station *s = j->table->station;
 	struct buf subject = { 0 }, header = { 0 }, payload = { 0 };
-	struct station *target = recurring_partition(s, u64_max(reply_count(j->record, "partition"), 1), &subject);
+	struct station *target = recurring_partition(s, u64_max(json_get_count(j->record, "partition"), 1), &subject);
 	recurring_message_print(
-		json_object_get(j->record, "definition"), reply_number(j->record, "due"), &header, &payload);
+		json_object_get(j->record, "definition"), json_get_number(j->record, "due"), &header, &payload);
 	if (!target) {
 		recurring_job_refuse(j, "the partition of its key is missing");
 	} else if (s->store_account->is_disabled || !s->account->is_configured) {
 		recurring_job_refuse(j, "its account is removed");
 	} else if (!recurring_job_pay(j, subject.n + header.n + payload.n)) {
 		recurring_job_refuse(j, "its account or user has reached a quota (`thebes quota ls`)");
-	} else if (!local_open_as_owner(&j->client, s->stations->locals, s->account, reply_slice(j->record, "owner"))) {
+	} else if (!local_open_as_owner(
+			   &j->client, s->stations->locals, s->account, json_get_slice(j->record, "owner"))) {
 		recurring_job_refuse(j, "the user who added it can no longer log in: add it again as another user");
 	} else {
 		j->table->writing_count++;
@@ -243,7 +244,7 @@ static void recurring_job_write(struct recurring_job *j)
 
 void recurring_job_visit(struct recurring_job *j, int64_t now_ns)
 {
-	const int64_t due_ns = reply_number(j->record, "due");
+	const int64_t due_ns = json_get_number(j->record, "due");
 	if (local_call_is_pending(&j->call) || stream_schedule_is_ending(j->table->station->stream, j->seq)) return;
 	if (j->is_superseded)
 		recurring_job_replace(j, NULL);
@@ -253,7 +254,7 @@ void recurring_job_visit(struct recurring_job *j, int64_t now_ns)
 		recurring_job_advance(j, now_ns);
 	else if (due_ns > now_ns)
 		recurring_job_review(j, now_ns);
-	else if (reply_field(j->record, "definition.key") && !reply_field(j->record, "partition"))
+	else if (json_get_field(j->record, "definition.key") && !json_get_field(j->record, "partition"))
 		recurring_job_choose_partition(j);
 	else if (j->table->writing_count < RECURRING_WRITES_MAX)
 		recurring_job_write(j);

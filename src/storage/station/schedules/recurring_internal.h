@@ -49,7 +49,7 @@ struct recurring_table {
 
 static inline const char *recurring_job_name(const struct recurring_job *j)
 {
-	return reply_text(j->record, "definition.name");
+	return json_get_text(j->record, "definition.name");
 }
 
 /* recurring_definition.c */

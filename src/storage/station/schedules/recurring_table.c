@@ -61,7 +61,7 @@ static void recurring_job_load(struct recurring_table *k, const struct stream_ms
 	json_t *definition = recurring_definition_new(json_object_get(record, "definition"), &e);
 	*j = (struct recurring_job) { .table = k, .seq = m->seq, .bytes = m->payload.n };
 	const bool is_valid = definition && recurring_timing_read(definition, &j->timing, &e);
-	struct recurring_job *older = recurring_job_named(k, reply_slice(record, "definition.name"));
+	struct recurring_job *older = recurring_job_named(k, json_get_slice(record, "definition.name"));
 	if (older) older->is_superseded = true;
 	j->record = record;
 	j->is_invalid = !is_valid;
@@ -161,7 +161,7 @@ static void recurring_table_visit(struct recurring_table *k)
 	k->next_due_ns = SCHEDULE_NEVER;
 	LIST_EACH (node, &k->jobs) {
 		struct recurring_job *j = recurring_job_at(node);
-		const int64_t due_ns = reply_number(j->record, "due");
+		const int64_t due_ns = json_get_number(j->record, "due");
 		if (j->retry_at_ns <= steady_ns) recurring_job_visit(j, now);
 		if (j->retry_at_ns > steady_ns) wait_ns = u64_min(wait_ns, j->retry_at_ns - steady_ns);
 		if (due_ns > now && due_ns < k->next_due_ns) k->next_due_ns = due_ns;
@@ -243,7 +243,7 @@ static json_int_t recurring_free_slot(const struct recurring_table *k)
 	bool is_taken[STATION_RECURRING_MAX + 1] = { 0 };
 	json_int_t slot = 0;
 	LIST_EACH (node, &k->jobs)
-		is_taken[u64_min(reply_count(recurring_job_at(node)->record, "slot"), STATION_RECURRING_MAX)] = true;
+		is_taken[u64_min(json_get_count(recurring_job_at(node)->record, "slot"), STATION_RECURRING_MAX)] = true;
 	while (slot < STATION_RECURRING_MAX && is_taken[slot]) slot++;
 	return slot;
 }
@@ -282,7 +282,7 @@ static bool recurring_is_admissible(struct station *s, const json_t *definition,
 	const enum admit_verdict verdict = station_readmit(s, &prepared.msg, &a, &why);
 	const bool is_refused = (verdict == ADMIT_REJECT || verdict == ADMIT_DEAD_LETTER) &&
 				js_code_refuses_message(js_error_code(why.id)) &&
-				(why.id != JS_STATION_REQUEST || !reply_field(definition, "key"));
+				(why.id != JS_STATION_REQUEST || !json_get_field(definition, "key"));
 	if (is_refused) *e = why;
 	prepared_msg_deinit(&prepared);
 	buf_deinit(&subject);
@@ -293,7 +293,7 @@ static bool recurring_is_admissible(struct station *s, const json_t *definition,
 
 static bool recurring_members_equal(const json_t *a, const json_t *b, const char *key)
 {
-	return slice_eq(reply_slice(a, key), reply_slice(b, key));
+	return slice_eq(json_get_slice(a, key), json_get_slice(b, key));
 }
 
 /* Returns NULL with *e set. With the same times and key, the job keeps its next firing, which may be stored already. */
@@ -314,12 +314,12 @@ static json_t *recurring_record_new(
 	json_t *record = was ? json_copy(old->record) : json_pack("{s:I}", "slot", recurring_free_slot(k));
 	const bool keeps_times = was && recurring_members_equal(was, definition, "cron") &&
 				 recurring_members_equal(was, definition, "time_zone");
-	if (keeps_times) due_ns = reply_number(record, "due");
+	if (keeps_times) due_ns = json_get_number(record, "due");
 	if (!keeps_times || !recurring_members_equal(was, definition, "key"))
 		recurring_record_plan(record, due_ns, now);
-	else if (!reply_field(record, "firing"))
-		reply_set(record, "firing", json_integer((json_int_t)old->seq));
-	reply_set(record, "definition", json_deep_copy(definition));
+	else if (!json_get_field(record, "firing"))
+		json_field_set(record, "firing", json_integer((json_int_t)old->seq));
+	json_field_set(record, "definition", json_deep_copy(definition));
 	return record;
 }
 
@@ -345,14 +345,15 @@ enum err recurring_set(struct station *s, const json_t *definition, struct slice
 	struct recurring_job *old = NULL;
 	if (!station_takes_recurring(s, e)) return ERR_INVALID;
 	if (!stream_is_leader(s->stream)) return ERR_NOT_LEADER;
-	if (recurring_job_take(s, reply_slice(definition, "name"), &old) == ERR_AGAIN) return ERR_AGAIN;
+	if (recurring_job_take(s, json_get_slice(definition, "name"), &old) == ERR_AGAIN) return ERR_AGAIN;
 	json_t *record = recurring_record_new(s->recurring, definition, old, e);
 	if (!record) return ERR_INVALID;
-	reply_set(record, "owner", json_text_new(owner));
+	json_field_set(record, "owner", json_text_new(owner));
 	const bool is_same = old && json_equal(definition, json_object_get(old->record, "definition")) &&
 			     recurring_members_equal(record, old->record, "owner");
-	reply_set(outcome, "change", json_string(is_same ? "unchanged" : old ? "changed" : "created"));
-	if (reply_number(record, "due") > 0) reply_set(outcome, "due", reply_time_new(reply_number(record, "due")));
+	json_field_set(outcome, "change", json_string(is_same ? "unchanged" : old ? "changed" : "created"));
+	if (json_get_number(record, "due") > 0)
+		json_field_set(outcome, "due", json_time_new(json_get_number(record, "due")));
 	enum err result = OK;
 	if (is_same)
 		stream_sync_confirmed(s->stream, r);

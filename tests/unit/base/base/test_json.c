@@ -6,13 +6,13 @@ static void fields_are_found_by_their_path(void **state)
 {
 	(void)state;
 	json_t *o = json_pack("{s:{s:i,s:i,s:b,s:s,s:o}}", "a", "up", 7, "down", -7, "flag", 1, "text", "x", "time",
-		reply_time_new(1500));
-	assert_int_equal(reply_count(o, "a.up"), 7);
-	assert_int_equal(reply_count(o, "a.down"), 0);
-	assert_int_equal(reply_number(o, "a.down"), -7);
-	assert_true(reply_flag(o, "a.flag"));
-	assert_true(reply_is(o, "a.text", "x"));
-	assert_int_equal(reply_time_ns(o, "a.time"), 1500);
+		json_time_new(1500));
+	assert_int_equal(json_get_count(o, "a.up"), 7);
+	assert_int_equal(json_get_count(o, "a.down"), 0);
+	assert_int_equal(json_get_number(o, "a.down"), -7);
+	assert_true(json_get_flag(o, "a.flag"));
+	assert_true(json_field_is(o, "a.text", "x"));
+	assert_int_equal(json_get_time_ns(o, "a.time"), 1500);
 	json_decref(o);
 }
 
@@ -22,13 +22,13 @@ static void missing_fields_and_other_types_are_empty(void **state)
 	static const char *const paths[] = { "missing", "null", "real", "TEXT", "text.below", "with.dot", "" };
 	json_t *o = json_pack("{s:n,s:f,s:s,s:i}", "null", "real", 1.5, "text", "x", "with.dot", 1);
 	for (size_t i = 0; i < COUNT_OF(paths); i++) {
-		assert_int_equal(reply_number(o, paths[i]), 0);
-		assert_string_equal(reply_text(o, paths[i]), "");
-		assert_null(reply_slice(o, paths[i]).p);
-		assert_false(reply_flag(o, paths[i]));
-		assert_null(reply_field(NULL, paths[i]));
+		assert_int_equal(json_get_number(o, paths[i]), 0);
+		assert_string_equal(json_get_text(o, paths[i]), "");
+		assert_null(json_get_slice(o, paths[i]).p);
+		assert_false(json_get_flag(o, paths[i]));
+		assert_null(json_get_field(NULL, paths[i]));
 	}
-	assert_true(json_is_null(reply_field(o, "null")));
+	assert_true(json_is_null(json_get_field(o, "null")));
 	json_decref(o);
 }
 
@@ -36,9 +36,9 @@ static void a_slice_includes_nul_and_a_text_ends_there(void **state)
 {
 	(void)state;
 	json_t *o = json_object();
-	reply_set(o, "text", json_text_new(SLICE("a\0b")));
-	assert_true(slice_eq(reply_slice(o, "text"), slice_of("a\0b", 3)));
-	assert_string_equal(reply_text(o, "text"), "a");
+	json_field_set(o, "text", json_text_new(SLICE("a\0b")));
+	assert_true(slice_eq(json_get_slice(o, "text"), slice_of("a\0b", 3)));
+	assert_string_equal(json_get_text(o, "text"), "a");
 	json_decref(o);
 }
 

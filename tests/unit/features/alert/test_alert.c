@@ -87,7 +87,7 @@ static void mail_servers_have_the_port_of_their_scheme(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct alert_definition d;
 		json_t *fields = json_of(MAIL);
-		reply_set(fields, "smtp", json_string(cases[i].url));
+		json_field_set(fields, "smtp", json_string(cases[i].url));
 		assert_true(alert_definition_parse(&d, fields, &(struct js_error) { 0 }));
 		assert_string_equal(d.origin.host, cases[i].host);
 		assert_int_equal(d.origin.port, cases[i].port);
@@ -202,7 +202,7 @@ static const char *bed_compose(struct bed *b, size_t allowed_count)
 {
 	if (ledger_message(&b->ledger)) ledger_finish(&b->ledger, true, "", 0);
 	ledger_compose(&b->ledger, json_of("{'id':'1','data':{}}"), allowed_count);
-	return reply_text(ledger_message(&b->ledger), "type");
+	return json_get_text(ledger_message(&b->ledger), "type");
 }
 
 /* Finds the condition in so many checks, and returns the number of all changes so far. */
@@ -293,7 +293,7 @@ static void changes_beyond_the_rate_become_a_summary(void **state)
 	bed_see_lag(b, "payments");
 	bed_expect(b, 2, 0);
 	assert_string_equal(bed_compose(b, 1), "alert.summary");
-	assert_int_equal(json_array_size(reply_field(ledger_message(&b->ledger), "data.changes")), 2);
+	assert_int_equal(json_array_size(json_get_field(ledger_message(&b->ledger), "data.changes")), 2);
 	assert_int_equal(ledger_change_count(&b->ledger), 0);
 }
 
@@ -307,7 +307,7 @@ static void one_condition_stands_for_those_without_a_place(void **state)
 	}
 	bed_expect(b, LEDGER_CONDITIONS_MAX + 1, 0);
 	assert_string_equal(bed_compose(b, 10), "alert.summary");
-	assert_int_equal(reply_number(ledger_message(&b->ledger), "data.more_firing"),
+	assert_int_equal(json_get_number(ledger_message(&b->ledger), "data.more_firing"),
 		LEDGER_CONDITIONS_MAX + 1 - LEDGER_CHANGES_MAX);
 	bed_expect(b, 0, 0);
 	bed_expect(b, 0, LEDGER_CONDITIONS_MAX + 1);
@@ -378,13 +378,13 @@ static void waiting_mails_follow_their_address_to_a_replaced_alert(void **state)
 	bed_queue_mails(b, "alert.firing", MAIL_QUEUE_MAILS_MAX - 1, 1, 2);
 	mail_queue_trim(&b->ledger, drop_note, &dropped);
 	assert_string_equal(buf_str(&dropped), "b");
-	reply_set(b->ledger.state, "has_gap", json_true());
+	json_field_set(b->ledger.state, "has_gap", json_true());
 	b->alert.revision++;
 	bed_change_leader(b);
 	mail_queue_readdress(&b->ledger, to, drop_note, &dropped);
 	assert_string_equal(buf_str(&dropped), "baa");
 	assert_int_equal(mail_queue_recipients(&b->ledger), 1);
-	assert_int_equal(reply_number(mail_queue_first(&b->ledger, 0), "id"), 1);
+	assert_int_equal(json_get_number(mail_queue_first(&b->ledger, 0), "id"), 1);
 	mail_queue_readdress(&b->ledger, NULL, drop_note, &dropped);
 	assert_int_equal(dropped.n, 3 + MAIL_QUEUE_MAILS_MAX);
 	assert_null(json_object_get(b->ledger.state, "mail_queue"));
@@ -400,7 +400,7 @@ static void waiting_summaries_are_shortened_before_a_mail_is_dropped(void **stat
 	mail_queue_trim(&b->ledger, drop_note, &dropped);
 	bed_change_leader(b);
 	assert_int_equal(dropped.n, 0);
-	assert_int_equal(reply_number(mail_queue_first(&b->ledger, 0), "data.more_firing"), 1);
+	assert_int_equal(json_get_number(mail_queue_first(&b->ledger, 0), "data.more_firing"), 1);
 	bed_queue_mails(b, "alert.firing", 6, 12000, 2);
 	mail_queue_trim(&b->ledger, drop_note, &dropped);
 	bed_change_leader(b);

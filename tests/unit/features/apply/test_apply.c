@@ -27,7 +27,7 @@ static json_t *job_run(struct apply_job *job, const char *refused, struct buf *s
 	while (!apply_job_result(job)) {
 		struct apply_call *call = apply_job_next(job);
 		if (!call) continue;
-		if (sent) buf_printf(sent, "%s %s\n", buf_str(&call->subject), reply_text(call->body, "station"));
+		if (sent) buf_printf(sent, "%s %s\n", buf_str(&call->subject), json_get_text(call->body, "station"));
 		apply_job_answer(job, slice_eq_str(buf_slice(&call->subject), refused) ? refusal : nothing);
 	}
 	json_decref(nothing);
@@ -43,10 +43,10 @@ static struct apply_job *job_new(const char *text)
 static void assert_refused(const char *text, long long line, const char *part)
 {
 	struct apply_job *job = job_new(text);
-	json_t *first = json_array_get(reply_field(job_run(job, NULL, NULL), "problems"), 0);
-	const char *message = reply_text(first, "message");
-	if (!strstr(message, part) || strstr(message, "geheim") || reply_number(first, "line") != line)
-		fail_msg("%.200s\ngives %lld: %s", text, reply_number(first, "line"), message);
+	json_t *first = json_array_get(json_get_field(job_run(job, NULL, NULL), "problems"), 0);
+	const char *message = json_get_text(first, "message");
+	if (!strstr(message, part) || strstr(message, "geheim") || json_get_number(first, "line") != line)
+		fail_msg("%.200s\ngives %lld: %s", text, json_get_number(first, "line"), message);
 	apply_job_free(job);
 }
 
@@ -124,18 +124,18 @@ static void changes_follow_their_dependencies_and_end_at_a_failure(void **state)
 			"schemas: {s: {content: '{}'}}\n");
 	struct buf sent = { 0 };
 	(void)state;
-	json_t *changes = reply_field(job_run(job, NULL, NULL), "changes");
+	json_t *changes = json_get_field(job_run(job, NULL, NULL), "changes");
 	assert_int_equal(json_array_size(changes), 8);
 	assert_string_equal(
-		reply_text(json_array_get(reply_field(json_array_get(changes, 1), "fields"), 0), "after"), "7d");
+		json_get_text(json_array_get(json_get_field(json_array_get(changes, 1), "fields"), 0), "after"), "7d");
 	apply_job_proceed(job);
-	assert_false(reply_flag(job_run(job, "THEBES.FLOW.ADD.f", &sent), "applied"));
+	assert_false(json_get_flag(job_run(job, "THEBES.FLOW.ADD.f", &sent), "applied"));
 	assert_string_equal(buf_str(&sent),
 		"SCHEMA.ADD.s \nTHEBES.STATION.CREATE c\nTHEBES.STATION.CREATE b\n"
 		"THEBES.STATION.CREATE a\nTHEBES.GROUP.CREATE c\nTHEBES.FUNCTION.ADD.fn \nTHEBES.FLOW.ADD.f \n");
-	assert_string_equal(reply_text(json_array_get(changes, 5), "state"), "done");
-	assert_string_equal(reply_text(json_array_get(changes, 6), "state"), "failed");
-	assert_string_equal(reply_text(json_array_get(changes, 7), "state"), "planned");
+	assert_string_equal(json_get_text(json_array_get(changes, 5), "state"), "done");
+	assert_string_equal(json_get_text(json_array_get(changes, 6), "state"), "failed");
+	assert_string_equal(json_get_text(json_array_get(changes, 7), "state"), "planned");
 	apply_job_free(job);
 	buf_deinit(&sent);
 }

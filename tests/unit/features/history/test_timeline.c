@@ -24,8 +24,8 @@ static size_t count_before(const struct timeline *t, json_int_t until_ns, const 
 	while (until_ns) {
 		json_t *query = json_pack("{s:I,s:i,s:s}", "until", until_ns, "topics", 0xffff, "account", account);
 		json_t *page = timeline_page(t, query);
-		count += json_array_size(reply_field(page, "events"));
-		until_ns = reply_number(page, "horizon");
+		count += json_array_size(json_get_field(page, "events"));
+		until_ns = json_get_number(page, "horizon");
 		json_decref(page);
 		json_decref(query);
 	}
@@ -91,7 +91,7 @@ static void outage_seen_by_two_nodes_is_one_and_the_next_is_another(void **state
 	json_t *merged = timeline_merge(events);
 	assert_int_equal(json_array_size(merged), COUNT_OF(kept));
 	for (size_t i = 0; i < COUNT_OF(kept); i++)
-		assert_int_equal(reply_number(json_array_get(merged, i), "ns"), kept[i]);
+		assert_int_equal(json_get_number(json_array_get(merged, i), "ns"), kept[i]);
 	json_decref(merged);
 	json_decref(events);
 }
@@ -131,10 +131,10 @@ static void partitions_are_joined_until_one_repeats_or_time_passes(void **state)
 	json_t *folded = timeline_fold(events), *first = json_array_get(folded, 0);
 	assert_int_equal(json_array_size(folded), COUNT_OF(part_counts));
 	for (size_t i = 0; i < COUNT_OF(part_counts); i++)
-		assert_int_equal(json_array_size(reply_field(json_array_get(folded, i), "parts")), part_counts[i]);
-	assert_int_equal(reply_number(first, "partition"), 1);
-	assert_int_equal(reply_number(first, "ns"), SECONDS(50));
-	assert_int_equal(reply_number(first, "first_ns"), SECONDS(47));
+		assert_int_equal(json_array_size(json_get_field(json_array_get(folded, i), "parts")), part_counts[i]);
+	assert_int_equal(json_get_number(first, "partition"), 1);
+	assert_int_equal(json_get_number(first, "ns"), SECONDS(50));
+	assert_int_equal(json_get_number(first, "first_ns"), SECONDS(47));
 	json_decref(folded);
 	json_decref(events);
 }

@@ -313,7 +313,7 @@ static const struct auth_permissions_conf *auth_permissions(struct arena *a, con
 		.write_station_count = p->write_stations.count,
 		.has_station_rights = read->at || p->write_stations.at,
 	};
-	if (p->view_stations.at) out->view = p->view_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES;
+	if (p->view_stations.at) out->view = p->view_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_METRICS;
 	return out;
 }
 

@@ -12,7 +12,7 @@ static void recording_use(struct recording *r)
 		struct history_cell cells[4] = { 0 };
 		struct history_sum sum = { .level = level, .last_tick = 359, .count = COUNT_OF(cells), .cells = cells };
 		history_sum_add_recording(&sum, r, ~0U);
-		history_sum_put_figures(&text, &sum, HISTORY_STREAM);
+		history_sum_put_metrics(&text, &sum, HISTORY_STREAM);
 	}
 	buf_deinit(&text);
 }

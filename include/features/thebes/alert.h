@@ -44,13 +44,13 @@ void alerts_close(struct alerts *all);
 bool alerts_are_closed(const struct alerts *all);
 void alerts_free(struct alerts *all); /* after the catalogue and the API */
 
-/* Returns an alert's settings without secrets, its conditions and its trouble. The caller releases it. It is current only on
+/* Returns an alert's settings without secrets, its conditions and its problem. The caller releases it. It is current only on
  * the catalogue's leader. */
 struct json_t *alert_status(const struct alerts *all, const struct object *alert);
 
 /* Of the alerts that run on this node. */
 struct alert_totals {
-	uint64_t running, conditions, in_trouble;
+	uint64_t running, conditions, with_problem;
 	uint64_t states_unsaved; /* since the start */
 };
 struct alert_totals alerts_totals(const struct alerts *all); /* accepts NULL */

@@ -93,7 +93,7 @@ struct json_t *function_flows(const struct catalogue *catalogue, struct slice ac
 enum function_end {
 	FUNCTION_DONE,       /* the first `done_count` messages have their results: at least one, if there is one */
 	FUNCTION_NOT_LOADED, /* the source has an error */
-	FUNCTION_BLOCKED,    /* trouble of the node or the bucket; no message has a result */
+	FUNCTION_BLOCKED,    /* a problem of the node or the bucket; no message has a result */
 };
 struct function_job;
 /* Results come in order of their inputs, and are borrowed for the call. Only on_end may cancel or free the job. */

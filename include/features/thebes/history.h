@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* history — operators need last night's figures without a monitoring system. Each node keeps its samples at three
+/* history — operators need last night's metrics without a monitoring system. Each node keeps its samples at three
  * resolutions, in memory and in a file (docs/internals/HISTORY.md).
  * A tick is the wall time divided by the interval of the samples. Loop thread only.
  *
@@ -13,7 +13,7 @@
 /* ---- what is recorded; the numbers are part of the file ---- */
 
 enum history_kind { HISTORY_NODE, HISTORY_STREAM, HISTORY_GROUP, HISTORY_FLOW, HISTORY_KINDS };
-enum history_figure {
+enum history_metric {
 	/* Sampled as counters, and kept as rates in thousandths. */
 	HISTORY_IN,
 	HISTORY_OUT,
@@ -25,8 +25,8 @@ enum history_figure {
 	HISTORY_MESSAGES,
 	HISTORY_BYTES,
 	HISTORY_DEAD_LETTERS,
-	HISTORY_FIGURES,
-	/* Groups and nodes use the places of figures that they lack. */
+	HISTORY_METRICS,
+	/* Groups and nodes use the places of metrics that they lack. */
 	HISTORY_UNACKNOWLEDGED = HISTORY_MESSAGES,
 	HISTORY_REDELIVERED = HISTORY_BYTES,
 	HISTORY_CLIENTS = HISTORY_LAG,
@@ -71,7 +71,7 @@ struct history_sample {
 	uint64_t tick;
 	uint64_t at_ns;   /* monotonic */
 	uint64_t zero_ns; /* when the counters of a new object were 0; else 0 */
-	uint64_t values[HISTORY_FIGURES];
+	uint64_t values[HISTORY_METRICS];
 };
 /* A rate needs a sample of the previous pass, or zero_ns. Without them, the sample only prepares the next one. */
 void history_record(struct history *h, struct slice key, const struct history_sample *sample);
@@ -94,19 +94,19 @@ struct history_ticks {
 /* The sum of several series over a range of steps, also from several nodes. */
 struct history_sum {
 	uint64_t level, first_step, last_tick;
-	unsigned figures; /* a bit for each that was added */
+	unsigned metrics; /* a bit for each that was added */
 	size_t count;
 	struct history_cell {
 		struct history_ticks ticks;
-		double sample_count, totals[HISTORY_FIGURES];
+		double sample_count, totals[HISTORY_METRICS];
 	} * cells; /* owned */
 };
 struct json_t;
 /* `range` has level, first_step and last_tick. Returns false if it is invalid; then there is nothing to free. */
 must_check bool history_sum_init(struct history_sum *sum, const struct json_t *range);
 void history_sum_deinit(struct history_sum *sum);
-/* Adds the figures that have a bit in `figures`. Returns false if the limit of memory leaves the series out. */
-bool history_sum_add(struct history_sum *sum, const struct history *h, struct slice key, unsigned figures);
+/* Adds the metrics that have a bit in `metrics`. Returns false if the limit of memory leaves the series out. */
+bool history_sum_add(struct history_sum *sum, const struct history *h, struct slice key, unsigned metrics);
 void history_sum_put(struct buf *report, const struct history_sum *sum); /* appends members for another node */
 
 /* ---- the series of a node, in the memory of another one ---- */

@@ -1,39 +1,39 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* inventory — the figures of all streams and groups of an account, as one user may see them (docs/reference/api.md).
+/* inventory — the metrics of all streams and groups of an account, as one user may see them (docs/reference/api.md).
  *
  *   THEBES.CLUSTER.INVENTORY ──for each bucket──> the report "inventory" of each node ──rows──> added up, sorted, paged
  *
  * The hash of its name puts a stream into a bucket, so no report is large, and none depends on a cursor. This header has
  * the layout of the report's rows, which are JSON arrays: the name of the stream, for a group also that of the
- * consumer, then the figures. Zeros at the end are left out. Nodes of different versions exchange them: only append. */
+ * consumer, then the metrics. Zeros at the end are left out. Nodes of different versions exchange them: only append. */
 #ifndef THEBES_INVENTORY_H
 #define THEBES_INVENTORY_H
 
 #include "thebes/job_state.h"
 
-enum inventory_figure {
-	FIGURE_FLAGS,
-	FIGURE_GROUPS, /* durable consumers */
-	FIGURE_MESSAGES,
-	FIGURE_BYTES,
-	FIGURE_STORED, /* ever */
-	FIGURE_LAST_MESSAGE_NS,
-	FIGURE_DELIVERED,
-	FIGURE_LAG, /* of a stream: that of its slowest group */
-	FIGURE_UNACKNOWLEDGED,
-	FIGURE_RATE, /* messages in 1,000 seconds */
-	FIGURE_DEAD_LETTERS,
-	FIGURE_DEAD_LETTERS_TOTAL,
-	FIGURE_REDELIVERED, /* this and the next two: only of a group */
-	FIGURE_MEMBERS,
-	FIGURE_STATE, /* enum group_health */
-	FIGURE_JOBS,  /* one for each enum job_state but the last. Of a stream: the sums of its groups */
-	FIGURE_COUNT = FIGURE_JOBS + JOB_GONE
+enum inventory_metric {
+	METRIC_FLAGS,
+	METRIC_GROUPS, /* durable consumers */
+	METRIC_MESSAGES,
+	METRIC_BYTES,
+	METRIC_STORED, /* ever */
+	METRIC_LAST_MESSAGE_NS,
+	METRIC_DELIVERED,
+	METRIC_LAG, /* of a stream: that of its slowest group */
+	METRIC_UNACKNOWLEDGED,
+	METRIC_RATE, /* messages in 1,000 seconds */
+	METRIC_DEAD_LETTERS,
+	METRIC_DEAD_LETTERS_TOTAL,
+	METRIC_REDELIVERED, /* this and the next two: only of a group */
+	METRIC_MEMBERS,
+	METRIC_STATE, /* enum group_health */
+	METRIC_JOBS,  /* one for each enum job_state but the last. Of a stream: the sums of its groups */
+	METRIC_COUNT = METRIC_JOBS + JOB_GONE
 };
 
 enum inventory_flag {
 	INVENTORY_LISTED = 1, /* the row is from the node that asks, which lists the streams that others lead too */
-	INVENTORY_LEADS = 2,  /* the row is from the leader, and has the figures */
+	INVENTORY_LEADS = 2,  /* the row is from the leader, and has the metrics */
 	INVENTORY_DAMAGED = 4,
 	INVENTORY_PAUSED = 8,
 	INVENTORY_TEMPORARY = 16,

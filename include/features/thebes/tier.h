@@ -59,7 +59,7 @@ struct tier_leftover { /* the folder of a removed stream; borrowed for the call 
 	struct slice account, tier, stream, folder;
 	uint64_t object_count; /* at the last listing */
 	bool is_kept;          /* no node deletes them */
-	const char *trouble;   /* NULL: the bucket answers */
+	const char *problem;   /* NULL: the bucket answers */
 };
 /* Only the catalogue's leader has any. */
 void tier_leftovers_each(const struct tiers *t, void (*each)(void *arg, const struct tier_leftover *l), void *arg);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* history_sampler — records the figures of a node, and of the streams, groups and flows that it leads. Part of the module
+/* history_sampler — records the metrics of a node, and of the streams, groups and flows that it leads. Part of the module
  * monitor. All functions accept a monitor without a sampler. */
 #ifndef THEBES_HISTORY_SAMPLER_H
 #define THEBES_HISTORY_SAMPLER_H

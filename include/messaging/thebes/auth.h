@@ -23,7 +23,7 @@ struct auth_subjects_conf {
 	bool allow_is_set; /* an empty allow list was configured: nothing is allowed */
 };
 /* What a viewer sees (auth_viewer.h). The values are stored in the catalogue. */
-enum auth_view { AUTH_NO_VIEWER, AUTH_VIEW_FIGURES, AUTH_VIEW_PAYLOADS };
+enum auth_view { AUTH_NO_VIEWER, AUTH_VIEW_METRICS, AUTH_VIEW_PAYLOADS };
 struct auth_permissions_conf {
 	struct auth_subjects_conf publish, subscribe;
 	bool allow_responses;

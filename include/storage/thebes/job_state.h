@@ -24,7 +24,7 @@ struct job_status {
 	int64_t first_delivery_ns, last_delivery_ns;
 	int64_t progress_ns;      /* running: the last report of its worker */
 	int64_t due_ns;           /* delayed, retrying; it has passed if no worker has been free since */
-	int64_t trouble_since_ns; /* of a job in job_troubles */
+	int64_t problem_since_ns; /* of a job in job_problems */
 	struct slice member;      /* that got it last, as lineage.h encodes a client; empty: not known */
 	struct slice last_error;  /* may quote the message */
 	uint64_t held_count;      /* later jobs with its key, which wait for its end */
@@ -51,13 +51,13 @@ enum { JOB_FAILING_DELIVERIES = 3 };
 #define JOB_PATIENCE_NS SECONDS(60)
 #define JOB_BLOCKING_NS SECONDS(10)
 /* A job that reports progress, or waits for its retry, is none of these. Each has the sequence 0 if there is none. */
-struct job_troubles {
+struct job_problems {
 	struct job_status
 		failing; /* delivered JOB_FAILING_DELIVERIES times, and no worker has asked for a pause between */
 	struct job_status hanging;  /* no worker has answered for the patience */
 	struct job_status blocking; /* holds back its key, and has failed or been silent for JOB_BLOCKING_NS */
 };
 /* `patience_ns` 0: JOB_PATIENCE_NS, or the ack wait if that is longer. Examines only the jobs that are silent longest. */
-void consumer_find_troubles(struct consumer *c, uint64_t patience_ns, struct job_troubles *out);
+void consumer_find_problems(struct consumer *c, uint64_t patience_ns, struct job_problems *out);
 
 #endif

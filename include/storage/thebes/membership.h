@@ -78,10 +78,10 @@ unsigned membership_set_aside_count(const struct membership *m);
 
 /* Return the reason why the node, or its replica of a stream, is not ready; NULL if it is. Borrowed until the next
  * call. */
-const char *membership_trouble(struct membership *m);
-const char *membership_stream_trouble(struct membership *m, const struct catalogue_stream *row);
+const char *membership_problem(struct membership *m);
+const char *membership_stream_problem(struct membership *m, const struct catalogue_stream *row);
 /* Returns true if this node's replica of the stream is behind, and will catch up without an operator or another node's
- * return. membership_stream_trouble describes it then. */
+ * return. membership_stream_problem describes it then. */
 bool membership_stream_is_catching_up(const struct membership *m, const struct catalogue_stream *row);
 /* Appends `,"cluster":{…}` with the members as this node sees them. */
 void membership_print(struct buf *b, struct membership *m);

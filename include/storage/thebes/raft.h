@@ -398,7 +398,7 @@ enum group_state {
 	GROUP_OPENING, /* the MAKE record is not durable, or the state is being loaded */
 	GROUP_RUNNING,
 	GROUP_QUARANTINED, /* S11: stopped before the entry `stuck_at` */
-	GROUP_BROKEN,      /* the owner's state could not be loaded; group_trouble has the reason */
+	GROUP_BROKEN,      /* the owner's state could not be loaded; group_problem has the reason */
 	/* a sole voter is in doubt (S7): intact data is applied and readable, nothing can be proposed */
 	GROUP_READ_ONLY,
 	GROUP_CLOSING,
@@ -441,6 +441,6 @@ void group_status(const struct group *g, struct group_status *out);
  * GROUP_QUARANTINED. Cheaper than group_status. */
 bool group_is_read_only(const struct group *g);
 /* Returns the reason why the group does not take part, one sentence with group and range; "" if it does. */
-const char *group_trouble(const struct group *g);
+const char *group_problem(const struct group *g);
 
 #endif

@@ -281,7 +281,7 @@ static bool change_parse_viewer(struct user_change *c, json_t *root, const struc
 	if (!change_fits_limits(json_array_size(list), c->view_stations.n - json_array_size(list), e)) return false;
 	if (!list) buf_append_slice(&c->view_stations, kept->view_stations);
 	c->user.is_application = c->user.is_restricted = true;
-	c->user.view = has_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES;
+	c->user.view = has_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_METRICS;
 	c->user.view_stations = buf_slice(&c->view_stations);
 	return true;
 }

@@ -120,14 +120,14 @@ static struct inventory_row *run_row(struct inventory_run *run, struct slice str
 /* Every partition has the same groups, and a member waits on each. */
 static void row_add(struct inventory_row *row, json_t *columns, size_t first)
 {
-	for (enum inventory_figure i = 0; i < FIGURE_COUNT; i++) {
+	for (enum inventory_metric i = 0; i < METRIC_COUNT; i++) {
 		uint64_t value = (uint64_t)json_integer_value(json_array_get(columns, first + i)),
-			 *sum = &row->figures[i];
-		if (i == FIGURE_STATE && (value == 0 || value >= GROUP_STATE_END)) value = GROUP_UNKNOWN;
+			 *sum = &row->metrics[i];
+		if (i == METRIC_STATE && (value == 0 || value >= GROUP_STATE_END)) value = GROUP_UNKNOWN;
 		bool is_maximum =
-			i == FIGURE_STATE || i == FIGURE_GROUPS || i == FIGURE_MEMBERS || i == FIGURE_LAST_MESSAGE_NS;
-		*sum = i == FIGURE_FLAGS ? *sum | value : is_maximum ? u64_max(*sum, value) : *sum + value;
-		if (i != FIGURE_FLAGS) continue;
+			i == METRIC_STATE || i == METRIC_GROUPS || i == METRIC_MEMBERS || i == METRIC_LAST_MESSAGE_NS;
+		*sum = i == METRIC_FLAGS ? *sum | value : is_maximum ? u64_max(*sum, value) : *sum + value;
+		if (i != METRIC_FLAGS) continue;
 		row->listed_count += (value & INVENTORY_LISTED) != 0;
 		row->led_count += (value & INVENTORY_LEADS) != 0;
 	}
@@ -184,10 +184,10 @@ static void gatherer_gathered(struct report_gathering *g, json_t *nodes, json_t 
 		return;
 	}
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *figures = json_get_field(node, "data.node");
+		json_t *node = json_array_get(nodes, i), *metrics = json_get_field(node, "data.node");
 		const char *name = json_get_text(node, "node");
-		if (!figures || !json_object_get(v->nodes, name))
-			json_field_set(v->nodes, name, figures ? json_incref(figures) : json_null());
+		if (!metrics || !json_object_get(v->nodes, name))
+			json_field_set(v->nodes, name, metrics ? json_incref(metrics) : json_null());
 		run_add_report(run, name, json_object_get(node, "data"));
 	}
 	for (size_t i = 0; i < json_array_size(missing); i++)

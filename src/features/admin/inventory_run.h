@@ -8,9 +8,9 @@
 #include "thebes/inventory.h"
 #include "thebes/js_reply.h"
 
-/* A station, a group or a stream, with the figures of its partitions added up. */
+/* A station, a group or a stream, with the metrics of its partitions added up. */
 struct inventory_row {
-	uint64_t figures[FIGURE_COUNT];
+	uint64_t metrics[METRIC_COUNT];
 	unsigned listed_count, led_count; /* of its partitions */
 	unsigned first_partition;         /* 0: a plain stream */
 	bool is_internal;                 /* of its stream */
@@ -33,14 +33,14 @@ struct inventory {
 	struct api_request *request; /* borrowed */
 	const struct inventory_view *view;
 	struct slice search, kind;  /* borrowed from the body; empty: all */
-	enum inventory_figure sort; /* FIGURE_FLAGS: by name */
+	enum inventory_metric sort; /* METRIC_FLAGS: by name */
 	bool is_descending;
 	uint64_t offset, limit;
 	struct map stations, groups; /* of struct inventory_row (owned) */
-	json_t *nodes;               /* owned: the figures of each node by its name; null if it has not answered */
+	json_t *nodes;               /* owned: the metrics of each node by its name; null if it has not answered */
 	bool is_cut;                 /* rows are missing */
 };
-/* Returns false unless it is the key of a figure, "name" or empty. */
-bool inventory_sort_parse(struct slice key, enum inventory_figure *sort);
+/* Returns false unless it is the key of a metric, "name" or empty. */
+bool inventory_sort_parse(struct slice key, enum inventory_metric *sort);
 
 #endif

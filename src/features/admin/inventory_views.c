@@ -11,50 +11,50 @@
 
 enum { OVERVIEW_ROWS = 5, MAP_STATIONS_MAX = 500, MAP_GROUPS_MAX = 2000, MAP_EDGES_MAX = 2000 };
 
-static const char *const figure_keys[FIGURE_COUNT] = { [FIGURE_FLAGS] = "name",
-	[FIGURE_GROUPS] = "groups",
-	[FIGURE_MESSAGES] = "messages",
-	[FIGURE_BYTES] = "bytes",
-	[FIGURE_STORED] = "stored",
-	[FIGURE_LAST_MESSAGE_NS] = "last_message",
-	[FIGURE_DELIVERED] = "delivered",
-	[FIGURE_LAG] = "lag",
-	[FIGURE_UNACKNOWLEDGED] = "unacknowledged",
-	[FIGURE_RATE] = "rate",
-	[FIGURE_DEAD_LETTERS] = "dead_letters",
-	[FIGURE_DEAD_LETTERS_TOTAL] = "dead_letters_total",
-	[FIGURE_REDELIVERED] = "redelivered",
-	[FIGURE_MEMBERS] = "members",
-	[FIGURE_STATE] = "state" };
+static const char *const metric_keys[METRIC_COUNT] = { [METRIC_FLAGS] = "name",
+	[METRIC_GROUPS] = "groups",
+	[METRIC_MESSAGES] = "messages",
+	[METRIC_BYTES] = "bytes",
+	[METRIC_STORED] = "stored",
+	[METRIC_LAST_MESSAGE_NS] = "last_message",
+	[METRIC_DELIVERED] = "delivered",
+	[METRIC_LAG] = "lag",
+	[METRIC_UNACKNOWLEDGED] = "unacknowledged",
+	[METRIC_RATE] = "rate",
+	[METRIC_DEAD_LETTERS] = "dead_letters",
+	[METRIC_DEAD_LETTERS_TOTAL] = "dead_letters_total",
+	[METRIC_REDELIVERED] = "redelivered",
+	[METRIC_MEMBERS] = "members",
+	[METRIC_STATE] = "state" };
 
-/* The figures that a station and the totals have in common. */
-static const enum inventory_figure station_figures[] = { FIGURE_MESSAGES, FIGURE_BYTES, FIGURE_GROUPS, FIGURE_LAG,
-	FIGURE_UNACKNOWLEDGED, FIGURE_DEAD_LETTERS, FIGURE_STORED, FIGURE_DELIVERED, FIGURE_DEAD_LETTERS_TOTAL };
+/* The metrics that a station and the totals have in common. */
+static const enum inventory_metric station_metrics[] = { METRIC_MESSAGES, METRIC_BYTES, METRIC_GROUPS, METRIC_LAG,
+	METRIC_UNACKNOWLEDGED, METRIC_DEAD_LETTERS, METRIC_STORED, METRIC_DELIVERED, METRIC_DEAD_LETTERS_TOTAL };
 
-bool inventory_sort_parse(struct slice key, enum inventory_figure *sort)
+bool inventory_sort_parse(struct slice key, enum inventory_metric *sort)
 {
-	for (*sort = 0; *sort < FIGURE_JOBS; (*sort)++)
-		if (key.n == 0 || slice_eq_str(key, figure_keys[*sort])) return true;
+	for (*sort = 0; *sort < METRIC_JOBS; (*sort)++)
+		if (key.n == 0 || slice_eq_str(key, metric_keys[*sort])) return true;
 	return false;
 }
 
 /* ---- order ---- */
 
 struct row_order {
-	enum inventory_figure by, then_by; /* FIGURE_FLAGS: no figure. The name decides last */
-	bool is_descending, is_troubled_first;
+	enum inventory_metric by, then_by; /* METRIC_FLAGS: no metric. The name decides last */
+	bool is_descending, lists_problems_first;
 };
 
 static bool row_lacks_leader(const struct inventory_row *row) { return row->led_count < row->listed_count; }
 
-static bool row_is_troubled(const struct inventory_row *row)
+static bool row_has_problem(const struct inventory_row *row)
 {
-	return row_lacks_leader(row) || row->figures[FIGURE_FLAGS] & (INVENTORY_DAMAGED | INVENTORY_REPLICA_DOWN);
+	return row_lacks_leader(row) || row->metrics[METRIC_FLAGS] & (INVENTORY_DAMAGED | INVENTORY_REPLICA_DOWN);
 }
 
-static int figure_compare(const struct inventory_row *a, const struct inventory_row *b, enum inventory_figure by)
+static int metric_compare(const struct inventory_row *a, const struct inventory_row *b, enum inventory_metric by)
 {
-	return by == FIGURE_FLAGS ? 0 : (a->figures[by] > b->figures[by]) - (a->figures[by] < b->figures[by]);
+	return by == METRIC_FLAGS ? 0 : (a->metrics[by] > b->metrics[by]) - (a->metrics[by] < b->metrics[by]);
 }
 
 static int row_compare(const void *left, const void *right, void *arg)
@@ -63,13 +63,13 @@ static int row_compare(const void *left, const void *right, void *arg)
 				   *b = *(struct inventory_row *const *)right;
 	const struct row_order *order = arg;
 	int sign = order->is_descending ? -1 : 1, result = 0;
-	if (order->is_troubled_first) result = row_is_troubled(b) - row_is_troubled(a);
-	if (!result) result = sign * figure_compare(a, b, order->by);
-	if (!result) result = sign * figure_compare(a, b, order->then_by);
+	if (order->lists_problems_first) result = row_has_problem(b) - row_has_problem(a);
+	if (!result) result = sign * metric_compare(a, b, order->by);
+	if (!result) result = sign * metric_compare(a, b, order->then_by);
 	if (result) return result;
 	result = memcmp(a->key, b->key, size_min(a->key_bytes, b->key_bytes));
 	if (!result) result = (a->key_bytes > b->key_bytes) - (a->key_bytes < b->key_bytes);
-	return order->by == FIGURE_FLAGS && order->is_descending ? (result < 0) - (result > 0) : result;
+	return order->by == METRIC_FLAGS && order->is_descending ? (result < 0) - (result > 0) : result;
 }
 
 struct row_list {
@@ -81,17 +81,17 @@ struct row_list {
 static bool row_is_listed(const struct inventory *v, const struct inventory_row *row, struct row_order order)
 {
 	return !row->is_internal || v->kind.n || v->view->is_of_streams ||
-	       (order.by == FIGURE_DEAD_LETTERS && row->figures[FIGURE_DEAD_LETTERS]);
+	       (order.by == METRIC_DEAD_LETTERS && row->metrics[METRIC_DEAD_LETTERS]);
 }
 
-/* Returns the rows in order, without those in which the figure `needed` is 0, unless that is FIGURE_FLAGS. */
+/* Returns the rows in order, without those in which the metric `needed` is 0, unless that is METRIC_FLAGS. */
 static struct row_list rows_sorted(
-	const struct inventory *v, const struct map *rows, struct row_order order, enum inventory_figure needed)
+	const struct inventory *v, const struct map *rows, struct row_order order, enum inventory_metric needed)
 {
 	struct row_list list = { .at = mem_alloc((rows->count + 1) * sizeof(struct inventory_row *)) };
 	struct inventory_row *row;
 	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;)
-		if ((needed == FIGURE_FLAGS || row->figures[needed]) && row_is_listed(v, row, order))
+		if ((needed == METRIC_FLAGS || row->metrics[needed]) && row_is_listed(v, row, order))
 			list.at[list.count++] = row;
 	qsort_r(list.at, list.count, sizeof(struct inventory_row *), row_compare, &order);
 	return list;
@@ -125,7 +125,7 @@ static const struct stream_config *row_config(
 
 static void put_status(struct buf *b, const struct inventory_row *row)
 {
-	bool is_damaged = row->figures[FIGURE_FLAGS] & INVENTORY_DAMAGED;
+	bool is_damaged = row->metrics[METRIC_FLAGS] & INVENTORY_DAMAGED;
 	json_put_str(b, "status", is_damaged ? "damaged" : row_lacks_leader(row) ? "no_leader" : "ok");
 }
 
@@ -154,12 +154,12 @@ static void station_row_print(struct buf *b, const struct inventory *v, const st
 	if (row->is_internal) json_put_bool(b, "is_internal", true);
 	put_status(b, row);
 	json_put_u64(b, "partitions", row->listed_count ? row->listed_count : row->led_count);
-	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
-		json_put_u64(b, figure_keys[station_figures[i]], row->figures[station_figures[i]]);
-	job_counts_put(b, "jobs", row->figures + FIGURE_JOBS);
-	json_put_double(b, "rate", (double)row->figures[FIGURE_RATE] / 1000);
-	if (row->figures[FIGURE_LAST_MESSAGE_NS])
-		json_put_time(b, "last_message", (int64_t)row->figures[FIGURE_LAST_MESSAGE_NS]);
+	for (size_t i = 0; i < COUNT_OF(station_metrics); i++)
+		json_put_u64(b, metric_keys[station_metrics[i]], row->metrics[station_metrics[i]]);
+	job_counts_put(b, "jobs", row->metrics + METRIC_JOBS);
+	json_put_double(b, "rate", (double)row->metrics[METRIC_RATE] / 1000);
+	if (row->metrics[METRIC_LAST_MESSAGE_NS])
+		json_put_time(b, "last_message", (int64_t)row->metrics[METRIC_LAST_MESSAGE_NS]);
 	if (config) put_settings(b, config);
 	if (config) json_put_str(b, "acks", station_acks_early(row_first_partition(v, row)) ? "early" : "synced");
 	stream_config_deinit(&thawed);
@@ -172,23 +172,23 @@ static enum group_health row_group_state(const struct inventory *v, const struct
 	const struct inventory_row *station = map_get(&v->stations, buf_slice(&key));
 	buf_deinit(&key);
 	return (enum group_health)u64_max(
-		row->figures[FIGURE_STATE], station && row_lacks_leader(station) ? GROUP_UNKNOWN : 0);
+		row->metrics[METRIC_STATE], station && row_lacks_leader(station) ? GROUP_UNKNOWN : 0);
 }
 
 static void group_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)
 {
-	static const enum inventory_figure figures[] = { FIGURE_LAG, FIGURE_UNACKNOWLEDGED, FIGURE_REDELIVERED,
-		FIGURE_DEAD_LETTERS, FIGURE_MEMBERS };
+	static const enum inventory_metric metrics[] = { METRIC_LAG, METRIC_UNACKNOWLEDGED, METRIC_REDELIVERED,
+		METRIC_DEAD_LETTERS, METRIC_MEMBERS };
 	json_put_text(b, "station", row->name);
 	json_put_text(b, "group", row->group);
 	json_put_str(b, "state", group_state_name(row_group_state(v, row)));
-	for (size_t i = 0; i < COUNT_OF(figures); i++)
-		json_put_u64(b, figure_keys[figures[i]], row->figures[figures[i]]);
-	json_put_u64(b, "backlog", row->figures[FIGURE_LAG] + row->figures[FIGURE_UNACKNOWLEDGED]);
-	job_counts_put(b, "jobs", row->figures + FIGURE_JOBS);
-	json_put_u64(b, "deliveries", row->figures[FIGURE_DELIVERED]);
-	if (row->figures[FIGURE_FLAGS] & INVENTORY_PAUSED) json_put_bool(b, "paused", true);
-	if (row->figures[FIGURE_FLAGS] & INVENTORY_TEMPORARY) json_put_bool(b, "temporary", true);
+	for (size_t i = 0; i < COUNT_OF(metrics); i++)
+		json_put_u64(b, metric_keys[metrics[i]], row->metrics[metrics[i]]);
+	json_put_u64(b, "backlog", row->metrics[METRIC_LAG] + row->metrics[METRIC_UNACKNOWLEDGED]);
+	job_counts_put(b, "jobs", row->metrics + METRIC_JOBS);
+	json_put_u64(b, "deliveries", row->metrics[METRIC_DELIVERED]);
+	if (row->metrics[METRIC_FLAGS] & INVENTORY_PAUSED) json_put_bool(b, "paused", true);
+	if (row->metrics[METRIC_FLAGS] & INVENTORY_TEMPORARY) json_put_bool(b, "temporary", true);
 }
 
 static void put_members(struct buf *b, const json_t *object)
@@ -243,9 +243,9 @@ static bool inventory_is_complete(const struct inventory *v)
 static void put_page(struct buf *b, const struct inventory *v, const struct map *rows, row_print_fn *print)
 {
 	const struct row_order order = {
-		.by = v->sort, .is_descending = v->is_descending, .is_troubled_first = v->view->is_of_streams
+		.by = v->sort, .is_descending = v->is_descending, .lists_problems_first = v->view->is_of_streams
 	};
-	struct row_list all = rows_sorted(v, rows, order, FIGURE_FLAGS);
+	struct row_list all = rows_sorted(v, rows, order, METRIC_FLAGS);
 	size_t first = (size_t)u64_min(v->offset, all.count);
 	json_put_u64(b, "total", all.count);
 	json_put_u64(b, "offset", first);
@@ -262,31 +262,31 @@ static void streams_page_print(struct buf *b, struct inventory *v) { put_page(b,
 
 /* ---- the overview ---- */
 
-/* An internal stream counts only with its trouble: dead letters, damage and a missing leader. */
+/* An internal stream counts only with its problems: dead letters, damage and a missing leader. */
 static void put_totals(struct buf *b, const struct inventory *v, uint64_t *unavailable_count)
 {
-	uint64_t totals[FIGURE_COUNT] = { 0 }, station_count = 0, damaged_count = 0, uncounted_count = 0;
+	uint64_t totals[METRIC_COUNT] = { 0 }, station_count = 0, damaged_count = 0, uncounted_count = 0;
 	const struct inventory_row *row;
 	for (size_t at = 0; (row = map_next(&v->stations, &at)) != NULL;) {
-		for (size_t i = 0; i < FIGURE_COUNT; i++)
-			if (!row->is_internal || i == FIGURE_DEAD_LETTERS || i == FIGURE_DEAD_LETTERS_TOTAL)
-				totals[i] += row->figures[i];
+		for (size_t i = 0; i < METRIC_COUNT; i++)
+			if (!row->is_internal || i == METRIC_DEAD_LETTERS || i == METRIC_DEAD_LETTERS_TOTAL)
+				totals[i] += row->metrics[i];
 		station_count += !row->is_internal;
 		*unavailable_count += row_lacks_leader(row);
 		if (row_lacks_leader(row)) uncounted_count += row->listed_count - row->led_count;
-		damaged_count += (row->figures[FIGURE_FLAGS] & INVENTORY_DAMAGED) != 0;
+		damaged_count += (row->metrics[METRIC_FLAGS] & INVENTORY_DAMAGED) != 0;
 	}
 	json_begin_object(b, "totals");
 	json_put_u64(b, "stations", station_count);
-	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
-		json_put_u64(b, figure_keys[station_figures[i]], totals[station_figures[i]]);
+	for (size_t i = 0; i < COUNT_OF(station_metrics); i++)
+		json_put_u64(b, metric_keys[station_metrics[i]], totals[station_metrics[i]]);
 	json_put_u64(b, "unavailable", *unavailable_count);
 	json_put_u64(b, "uncounted_partitions", uncounted_count);
 	json_put_u64(b, "damaged", damaged_count);
 	json_end_object(b);
 }
 
-/* Prints the first rows by `order`, of those in which its second figure is not 0. */
+/* Prints the first rows by `order`, of those in which its second metric is not 0. */
 static void put_highest(
 	struct buf *b, const struct inventory *v, const char *key, bool of_groups, struct row_order order)
 {
@@ -301,17 +301,17 @@ static void put_inventory_nodes(struct buf *b, const struct inventory *v, bool i
 {
 	bool is_disk_full = false;
 	const char *name;
-	json_t *figures;
+	json_t *metrics;
 	json_begin_array(b, "nodes");
-	json_object_foreach(v->nodes, name, figures)
+	json_object_foreach(v->nodes, name, metrics)
 	{
 		json_begin_object(b, NULL);
 		json_put_str(b, "name", name);
-		json_put_bool(b, "online", json_is_object(figures));
-		put_members(b, figures);
+		json_put_bool(b, "online", json_is_object(metrics));
+		put_members(b, metrics);
 		json_end_object(b);
-		is_degraded |= !json_is_object(figures);
-		is_disk_full |= json_get_flag(figures, "disk_full");
+		is_degraded |= !json_is_object(metrics);
+		is_disk_full |= json_get_flag(metrics, "disk_full");
 	}
 	json_end_array(b);
 	json_put_str(b, "node", v->request->api->server_name);
@@ -327,11 +327,11 @@ static void overview_print(struct buf *b, struct inventory *v)
 	json_put_bool(b, "is_complete", inventory_is_complete(v));
 	put_totals(b, v, &unavailable_count);
 	put_highest(
-		b, v, "busiest", false, (struct row_order) { .by = FIGURE_RATE, .then_by = FIGURE_LAST_MESSAGE_NS });
-	put_highest(b, v, "lagging", false, (struct row_order) { .by = FIGURE_LAG, .then_by = FIGURE_LAG });
+		b, v, "busiest", false, (struct row_order) { .by = METRIC_RATE, .then_by = METRIC_LAST_MESSAGE_NS });
+	put_highest(b, v, "lagging", false, (struct row_order) { .by = METRIC_LAG, .then_by = METRIC_LAG });
 	put_highest(b, v, "with_dead_letters", false,
-		(struct row_order) { .by = FIGURE_DEAD_LETTERS, .then_by = FIGURE_DEAD_LETTERS });
-	put_highest(b, v, "lagging_groups", true, (struct row_order) { .by = FIGURE_LAG, .then_by = FIGURE_LAG });
+		(struct row_order) { .by = METRIC_DEAD_LETTERS, .then_by = METRIC_DEAD_LETTERS });
+	put_highest(b, v, "lagging_groups", true, (struct row_order) { .by = METRIC_LAG, .then_by = METRIC_LAG });
 	put_inventory_nodes(b, v, unavailable_count > 0);
 }
 
@@ -386,7 +386,7 @@ static bool put_edges(struct buf *b, const struct inventory *v, struct row_list 
 /* Returns the groups of the stations, by name. */
 static struct row_list groups_of_stations(const struct inventory *v, struct row_list stations)
 {
-	struct row_list groups = rows_sorted(v, &v->groups, (struct row_order) { 0 }, FIGURE_FLAGS);
+	struct row_list groups = rows_sorted(v, &v->groups, (struct row_order) { 0 }, METRIC_FLAGS);
 	json_t *names = json_object();
 	size_t kept = 0;
 	for (size_t i = 0; i < stations.count; i++)
@@ -402,8 +402,8 @@ static struct row_list groups_of_stations(const struct inventory *v, struct row_
 
 static void map_print(struct buf *b, struct inventory *v)
 {
-	const struct row_order order = { .by = FIGURE_RATE, .then_by = FIGURE_LAST_MESSAGE_NS, .is_descending = true };
-	struct row_list stations = rows_sorted(v, &v->stations, order, FIGURE_FLAGS);
+	const struct row_order order = { .by = METRIC_RATE, .then_by = METRIC_LAST_MESSAGE_NS, .is_descending = true };
+	struct row_list stations = rows_sorted(v, &v->stations, order, METRIC_FLAGS);
 	const size_t total = stations.count;
 	stations.count = (size_t)u64_min(stations.count, u64_min(v->limit, MAP_STATIONS_MAX));
 	struct row_list groups = groups_of_stations(v, stations);

@@ -24,7 +24,7 @@ struct alerts {
 	struct {
 		struct list alarms;           /* of struct alarm (owned) */
 		uint64_t led_ns, majority_ns; /* when this node last had a leader, and a majority, in reach */
-		bool was_led, has_trouble;
+		bool was_led, has_problem;
 	} isolation;
 	/* Loading the system's authorities takes tens of milliseconds, so a worker does it, at the first use. */
 	struct {
@@ -64,7 +64,7 @@ struct courier {
 	struct io_timer timer;           /* ends the pause before a retry, or for the rate limit */
 	uint64_t paid_until_ns;          /* of the rate limit */
 	unsigned failed_count;           /* attempts with this message */
-	struct buf trouble;              /* of the last one */
+	struct buf problem;              /* of the last one */
 	bool is_saving;
 	struct list deferrals; /* of struct deferral (owned) */
 	recipient_set skipped; /* by `delivery`, because their earlier mails wait */
@@ -119,7 +119,7 @@ struct watch {
 	unsigned awaited_count; /* of the requests */
 	uint64_t check_start_ns, last_check_start_ns, state_revision;
 	bool is_unsaved;
-	struct buf request_trouble, check_trouble, save_trouble; /* of this check, the last one, the last write */
+	struct buf request_problem, check_problem, save_problem; /* of this check, the last one, the last write */
 };
 extern const struct task_kind watch_task_kind;
 void watch_writes_free(struct alerts *all);

@@ -101,17 +101,17 @@ static const struct task *alert_task(const struct alerts *all, const struct obje
 	return t && t->revision == alert->revision ? t : NULL;
 }
 
-/* Returns the trouble of a running alert; empty if it has none. */
-static struct slice watch_trouble(const struct watch *w)
+/* Returns the problem of a running alert; empty if it has none. */
+static struct slice watch_problem(const struct watch *w)
 {
-	const struct slice troubles[] = { buf_slice(&w->courier.trouble), buf_slice(&w->check_trouble),
-		buf_slice(&w->save_trouble), slice_of_str(json_get_text(w->courier.ledger.state, "failure")) };
-	for (size_t i = 0; i < COUNT_OF(troubles); i++)
-		if (troubles[i].n) return troubles[i];
+	const struct slice problems[] = { buf_slice(&w->courier.problem), buf_slice(&w->check_problem),
+		buf_slice(&w->save_problem), slice_of_str(json_get_text(w->courier.ledger.state, "failure")) };
+	for (size_t i = 0; i < COUNT_OF(problems); i++)
+		if (problems[i].n) return problems[i];
 	return SLICE_NULL;
 }
 
-/* Returns the trouble that shows before the first message; NULL if there is none. */
+/* Returns the problem that shows before the first message; NULL if there is none. */
 static const char *alert_obstacle(
 	const struct alerts *all, const struct object *alert, const struct alert_definition *d)
 {
@@ -126,13 +126,13 @@ static const char *alert_obstacle(
 	return NULL;
 }
 
-static void status_set_trouble(json_t *status, struct slice trouble)
+static void status_set_problem(json_t *status, struct slice problem)
 {
-	enum { TROUBLE_BYTES_MAX = 600 };
+	enum { PROBLEM_BYTES_MAX = 600 };
 	struct buf text = { 0 };
-	buf_append_slice(&text, trouble);
+	buf_append_slice(&text, problem);
 	if (text.n && !json_object_get(status, "trouble"))
-		json_field_set(status, "trouble", alert_text_new(buf_str(&text), TROUBLE_BYTES_MAX));
+		json_field_set(status, "trouble", alert_text_new(buf_str(&text), PROBLEM_BYTES_MAX));
 	buf_deinit(&text);
 }
 
@@ -148,7 +148,7 @@ static void status_add_ledger(json_t *status, const struct ledger *l)
 	json_field_set(status, "sent", json_integer(json_get_number(l->state, "sent")));
 	if (json_get_field(l->state, "last_sent"))
 		json_field_set(status, "last_sent", json_incref(json_get_field(l->state, "last_sent")));
-	status_set_trouble(status, slice_of_str(json_get_text(l->state, "failure")));
+	status_set_problem(status, slice_of_str(json_get_text(l->state, "failure")));
 }
 
 static void status_add_definition(json_t *status, const struct alerts *all, const struct object *alert)
@@ -158,7 +158,7 @@ static void status_add_definition(json_t *status, const struct alerts *all, cons
 	if (alert_definition_load(&d, alert, &e)) {
 		json_field_set(status, "host", json_string(d.origin.host));
 		json_field_set(status, "port", json_integer(d.origin.port));
-		status_set_trouble(status, slice_of_str(alert_obstacle(all, alert, &d)));
+		status_set_problem(status, slice_of_str(alert_obstacle(all, alert, &d)));
 	}
 	alert_definition_deinit(&d);
 }
@@ -176,16 +176,16 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	json_t *status = js_json_load_reply(buf_slice(&text));
 	buf_deinit(&text);
 	bool is_paused = t && t->phase == TASK_PAUSED;
-	if (is_paused) status_set_trouble(status, buf_slice(&t->problem));
+	if (is_paused) status_set_problem(status, buf_slice(&t->problem));
 	if (object_is_on_standby(all->parts.tasks, alert)) {
 		is_paused = true;
 		json_field_set(status, "standby", json_true());
-		status_set_trouble(status, SLICE(STANDBY_TEXT));
+		status_set_problem(status, SLICE(STANDBY_TEXT));
 	}
 	status_add_definition(status, all, alert);
 	api_owner_expiry_set(status, all->parts.stations->auth, alert);
 	if (w && w->courier.ledger.state) {
-		status_set_trouble(status, watch_trouble(w));
+		status_set_problem(status, watch_problem(w));
 		status_add_ledger(status, &w->courier.ledger);
 	} else {
 		struct ledger stored;
@@ -212,7 +212,7 @@ struct alert_totals alerts_totals(const struct alerts *all)
 		const struct watch *w = t->phase == TASK_RUNNING ? t->state : NULL;
 		totals.running++;
 		totals.conditions += w ? json_object_size(ledger_conditions(&w->courier.ledger)) : 0;
-		totals.in_trouble += !w || watch_trouble(w).n > 0;
+		totals.with_problem += !w || watch_problem(w).n > 0;
 	}
 	mem_free(alerts);
 	return totals;

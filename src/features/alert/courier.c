@@ -64,10 +64,10 @@ static void courier_retry_later(struct courier *c, const struct attempt *a)
 	uint64_t pause_ns = backoff_delay(c->failed_count++, RETRY_FIRST_NS, RETRY_MAX_NS);
 	pause_ns = u64_max(pause_ns, u64_min(a->retry_after_ns, RETRY_AFTER_NS_MAX));
 	io_timer_start(c->alerts->io, &c->timer, pause_ns + io_random_u64(c->alerts->io) % (pause_ns / 8));
-	if (!slice_eq_str(buf_slice(&c->trouble), a->why))
+	if (!slice_eq_str(buf_slice(&c->problem), a->why))
 		courier_log(c, DIAG_WARN, "cannot send a message, and keeps trying: ", a->why);
-	buf_clear(&c->trouble);
-	buf_append_str(&c->trouble, a->why);
+	buf_clear(&c->problem);
+	buf_append_str(&c->problem, a->why);
 }
 
 static void courier_attempt_done(void *arg, const struct attempt *a)
@@ -88,7 +88,7 @@ static void courier_attempt_done(void *arg, const struct attempt *a)
 		courier_log(c, DIAG_INFO, "reaches its target again", "");
 	}
 	c->failed_count = 0;
-	buf_clear(&c->trouble);
+	buf_clear(&c->problem);
 	mail_queue_add(&c->ledger, c->definition.to, ledger_message(&c->ledger), c->skipped | a->deferred);
 	struct buf failure = { 0 }; /* while mails wait, their reason stays */
 	buf_append_str(&failure, *a->why || !c->skipped ? a->why : json_get_text(c->ledger.state, "failure"));
@@ -139,5 +139,5 @@ void courier_deinit(struct courier *c)
 	alert_definition_deinit(&c->definition);
 	buf_deinit(&c->account);
 	buf_deinit(&c->name);
-	buf_deinit(&c->trouble);
+	buf_deinit(&c->problem);
 }

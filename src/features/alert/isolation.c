@@ -125,9 +125,9 @@ void isolation_check(struct alerts *all)
 {
 	struct isolation now = { 0 };
 	isolation_describe(&now, all);
-	bool has_trouble = now.majority.n || now.damage.n;
-	if (has_trouble && !all->isolation.has_trouble) alarms_add(all);
-	all->isolation.has_trouble = has_trouble;
+	bool has_problem = now.majority.n || now.damage.n;
+	if (has_problem && !all->isolation.has_problem) alarms_add(all);
+	all->isolation.has_problem = has_problem;
 	LIST_EACH_SAFE (at, &all->isolation.alarms) {
 		struct alarm *a = CONTAINER_OF(at, struct alarm, link);
 		const struct ledger *l = &a->courier.ledger;
@@ -137,7 +137,7 @@ void isolation_check(struct alerts *all)
 		if (is_current) alarm_observe(a, alert, &now);
 		bool is_idle = !json_object_size(ledger_conditions(l)) && !ledger_change_count(l) &&
 			       !ledger_message(l) && !mail_queue_recipients(l);
-		if (!is_current || (is_idle && !has_trouble)) alarm_free(a);
+		if (!is_current || (is_idle && !has_problem)) alarm_free(a);
 	}
 	buf_deinit(&now.majority);
 	buf_deinit(&now.damage);
@@ -147,5 +147,5 @@ void isolation_end(struct alerts *all)
 {
 	LIST_EACH_SAFE (at, &all->isolation.alarms) alarm_free(CONTAINER_OF(at, struct alarm, link));
 	all->isolation.led_ns = 0;
-	all->isolation.was_led = all->isolation.has_trouble = false;
+	all->isolation.was_led = all->isolation.has_problem = false;
 }

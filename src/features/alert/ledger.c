@@ -110,7 +110,7 @@ static json_t *condition_new(const struct condition *c)
 		if (members[i].text && *members[i].text)
 			json_field_set(
 				condition, members[i].key, alert_text_new(members[i].text, members[i].bytes_max));
-	if (c->figure) json_field_set(condition, "figure", json_integer(c->figure));
+	if (c->metric) json_field_set(condition, "figure", json_integer(c->metric));
 	return condition;
 }
 
@@ -330,7 +330,7 @@ static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is
 	p->ledger->is_dirty = true;
 }
 
-/* Records the reported figures, and their time. */
+/* Records the reported metrics, and their time. */
 static void condition_set_reported(json_t *condition, json_t *found, int64_t wall_ns)
 {
 	json_field_set(condition, "reported",
@@ -403,27 +403,27 @@ static void ledger_end_conditions(struct ledger_pass *p)
 /* Returns how the condition has worsened since its last report; NULL if it has not, or if the report must wait. */
 static const char *condition_worsening(json_t *condition, json_t *found, bool is_due)
 {
-	const json_int_t figure = json_get_number(found, "figure"),
+	const json_int_t metric = json_get_number(found, "figure"),
 			 reported = json_get_number(condition, "reported.figure");
 	if (json_field_is(found, "severity", "critical") && !json_field_is(condition, "reported.severity", "critical"))
 		return "critical";
-	if (!is_due || figure <= reported) return NULL;
-	return condition_trigger(found) == TRIGGER_dead_letters || figure / 2 >= reported ? "grown" : NULL;
+	if (!is_due || metric <= reported) return NULL;
+	return condition_trigger(found) == TRIGGER_dead_letters || metric / 2 >= reported ? "grown" : NULL;
 }
 
-/* An improvement is not reported, but the next worsening counts from it. A figure must be lower twice, as for ABSENT_NS_MIN. */
+/* An improvement is not reported, but the next worsening counts from it. A metric must be lower twice, as for ABSENT_NS_MIN. */
 static void condition_note_improvement(json_t *condition, json_t *found, bool is_due)
 {
 	json_t *reported = json_object_get(condition, "reported");
 	const json_int_t now = json_get_number(found, "figure"), before = json_get_number(condition, "figure");
-	const json_int_t figure = now > before ? now : before;
-	if (condition_trigger(found) == TRIGGER_dead_letters && figure < json_get_number(reported, "figure"))
-		json_field_set(reported, "figure", json_integer(figure));
+	const json_int_t metric = now > before ? now : before;
+	if (condition_trigger(found) == TRIGGER_dead_letters && metric < json_get_number(reported, "figure"))
+		json_field_set(reported, "figure", json_integer(metric));
 	if (is_due && json_field_is(found, "severity", "warning"))
 		json_field_set(reported, "severity", json_string("warning"));
 }
 
-/* New figures alone are not stored: a new leader has them after its first check. A text without room keeps its "checked". */
+/* New metrics alone are not stored: a new leader has them after its first check. A text without room keeps its "checked". */
 static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *found)
 {
 	if (json_get_number(found, "figure") < json_get_number(condition, "figure") &&

@@ -31,7 +31,7 @@ struct condition {
 	const char *account, *station, *group, *node;
 	const char *check, *text, *remedy; /* check: of the doctor */
 	const char *severity;              /* of the doctor's finding */
-	json_int_t figure;                 /* whose growth is reported; 0: there is none */
+	json_int_t metric;                 /* whose growth is reported; 0: there is none */
 };
 void observation_add(struct observation *o, const struct condition *c);
 /* The event happened, and its condition ends after so long; with 0 it is over. */

@@ -147,14 +147,14 @@ static struct condition search_take_condition(struct search *s, json_t *row, con
 	return c;
 }
 
-static void search_add_figure(struct search *s, json_t *row, json_int_t figure)
+static void search_add_metric(struct search *s, json_t *row, json_int_t metric)
 {
 	struct condition c = search_take_condition(s, row, "name");
-	c.figure = figure;
+	c.metric = metric;
 	observation_add(s->observation, &c);
 }
 
-static void search_add(struct search *s, json_t *row) { search_add_figure(s, row, 0); }
+static void search_add(struct search *s, json_t *row) { search_add_metric(s, row, 0); }
 
 /* Returns the key of a group, or of a station. */
 static json_t *row_key_new(json_t *row, const char *group)
@@ -186,7 +186,7 @@ static const char *plural(long long count) { return count == 1 ? "" : "s"; }
 
 /* ---- stations and groups ---- */
 
-/* The row is that of a flow's group on its inbox, with the figures of its sources outside. */
+/* The row is that of a flow's group on its inbox, with the metrics of its sources outside. */
 static void search_add_source_lag(struct search *s, json_t *row)
 {
 	const char *flow =
@@ -204,7 +204,7 @@ static void search_add_source_lag(struct search *s, json_t *row)
 	if (held) buf_printf(&s->text, ", and its replication slot holds %lld bytes of WAL", held);
 	buf_printf(&s->remedy, "`thebes flow info %s%s` shows whether it is paused, waits or catches up",
 		options_end_str(flow), flow);
-	search_add_figure(s, row, json_get_field(row, "source_lag") ? lag : bytes > held ? bytes : held);
+	search_add_metric(s, row, json_get_field(row, "source_lag") ? lag : bytes > held ? bytes : held);
 }
 
 static void triggers_find_lag(struct search *s)
@@ -222,7 +222,7 @@ static void triggers_find_lag(struct search *s)
 		buf_printf(&s->text, " is %lld message%s behind (the alert begins at %llu)", lag, plural(lag),
 			(unsigned long long)s->definition->lag);
 		search_print_command(s, "group info", row, "shows its members and its oldest message");
-		search_add_figure(s, row, lag);
+		search_add_metric(s, row, lag);
 	}
 	json_decref(groups);
 }
@@ -234,7 +234,7 @@ static void triggers_find_dead_letters(struct search *s)
 {
 	const char *growing = *s->definition->group ? "dead_letters" : "dead_letters_total";
 	json_t *partitions = search_rows(s, SOURCE_DOCTOR, *s->definition->group ? "groups" : "streams");
-	json_t *rows = rows_add_up(partitions, "dead_letters"), *figures = rows_add_up(partitions, growing);
+	json_t *rows = rows_add_up(partitions, "dead_letters"), *metrics = rows_add_up(partitions, growing);
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
 		long long count = json_get_number(row, "dead_letters");
@@ -244,9 +244,9 @@ static void triggers_find_dead_letters(struct search *s)
 		buf_append_str(&s->remedy, "`thebes dls ls ");
 		words_append_name(&s->remedy, json_get_text(row, "station"));
 		buf_append_str(&s->remedy, "` lists them; resend or remove them");
-		search_add_figure(s, row, json_get_number(json_array_get(figures, i), growing));
+		search_add_metric(s, row, json_get_number(json_array_get(metrics, i), growing));
 	}
-	json_decref(figures);
+	json_decref(metrics);
 	json_decref(rows);
 	search_add_findings(s, false);
 }
@@ -383,15 +383,15 @@ static void triggers_find_region(struct search *s)
 {
 	json_t *status = s->answers->of[SOURCE_REGION];
 	double seconds = json_number_value(json_object_get(status, "lag_seconds"));
-	const char *trouble = json_get_text(status, "trouble");
+	const char *problem = json_get_text(status, "trouble");
 	bool is_paused =
-		*trouble && json_field_is(status, "role", "following") && !json_object_get(status, "lag_seconds");
+		*problem && json_field_is(status, "role", "following") && !json_object_get(status, "lag_seconds");
 	if (!is_paused && seconds * NS_PER_S < (double)s->definition->region_lag_ns) return;
 	buf_printf(&s->text, "the copy of account %.*s is ", SLICE_FMT(s->answers->account));
 	if (!is_paused)
 		buf_printf(&s->text, "%.0f seconds and at least %lld messages ", seconds,
 			json_get_number(status, "lag_messages"));
-	buf_printf(&s->text, "behind its origin%s%s", *trouble ? ": " : "", trouble);
+	buf_printf(&s->text, "behind its origin%s%s", *problem ? ": " : "", problem);
 	const struct condition c = { .trigger = s->trigger,
 		.text = buf_str(&s->text),
 		.remedy = "`thebes region status` shows each station; a promotion now would lose what is missing" };

@@ -55,13 +55,13 @@ static void watch_on_written(struct watch *w, const struct object_req *r)
 		task_pause(w->task, "the leader of the catalogue changes");
 		return;
 	}
-	buf_clear(&w->save_trouble);
+	buf_clear(&w->save_problem);
 	if (r->result == OK) {
 		w->state_revision = r->revision;
 	} else {
 		w->is_unsaved = true;
 		w->courier.alerts->unsaved_count++;
-		buf_printf(&w->save_trouble, "its state cannot be stored, so a restart may repeat messages: %s",
+		buf_printf(&w->save_problem, "its state cannot be stored, so a restart may repeat messages: %s",
 			r->result == ERR_INVALID ? r->error.text : err_text(r->result));
 	}
 	courier_saved(&w->courier);
@@ -155,11 +155,11 @@ static void watch_end_check(struct watch *w)
 	all->check_count--;
 	io_timer_start(all->io, &w->timer, u64_max(w->courier.definition.interval_ns, CHECK_PAUSE_FACTOR * check_ns));
 	observation_init(&o);
-	const char *trouble = triggers_find(&o, &w->courier.definition, &w->answers);
-	buf_clear(&w->check_trouble);
+	const char *problem = triggers_find(&o, &w->courier.definition, &w->answers);
+	buf_clear(&w->check_problem);
 	buf_append_slice(
-		&w->check_trouble, w->request_trouble.n ? buf_slice(&w->request_trouble) : slice_of_str(trouble));
-	buf_clear(&w->request_trouble);
+		&w->check_problem, w->request_problem.n ? buf_slice(&w->request_problem) : slice_of_str(problem));
+	buf_clear(&w->request_problem);
 	watch_drop_answers(w);
 	task_note_progress(w->task);
 	w->courier.ledger.is_dirty |= w->is_unsaved;
@@ -177,8 +177,8 @@ static void watch_request_fail(struct watch_request *q, struct buf *why)
 	diag_count(w->courier.alerts->diag, COUNTER_alert_checks_failed);
 	json_decref(w->answers.of[q->source]);
 	w->answers.of[q->source] = NULL;
-	buf_deinit(&w->request_trouble);
-	w->request_trouble = *why;
+	buf_deinit(&w->request_problem);
+	w->request_problem = *why;
 }
 
 /* Returns false if no request is in flight, because the answer is complete or the owner lacks the right. */
@@ -299,9 +299,9 @@ static void watch_stop(struct task *t)
 	courier_deinit(&w->courier);
 	watch_drop_answers(w);
 	json_decref(w->answers.had_members);
-	buf_deinit(&w->request_trouble);
-	buf_deinit(&w->check_trouble);
-	buf_deinit(&w->save_trouble);
+	buf_deinit(&w->request_problem);
+	buf_deinit(&w->check_problem);
+	buf_deinit(&w->save_problem);
 }
 
 const struct task_kind watch_task_kind = {

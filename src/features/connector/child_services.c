@@ -108,9 +108,9 @@ void driver_missed(struct driver *d, uint64_t count, const char *format, ...)
 
 void driver_set_lag(struct driver *d, struct source_lag lag)
 {
-	const int64_t figures[] = { lag.msgs, lag.bytes, lag.held_bytes };
-	uint8_t body[sizeof figures];
-	for (size_t i = 0; i < COUNT_OF(figures); i++) le64_put(body + i * sizeof *figures, (uint64_t)figures[i]);
+	const int64_t metrics[] = { lag.msgs, lag.bytes, lag.held_bytes };
+	uint8_t body[sizeof metrics];
+	for (size_t i = 0; i < COUNT_OF(metrics); i++) le64_put(body + i * sizeof *metrics, (uint64_t)metrics[i]);
 	worker_child_write(driver_child_of(d)->worker, CONNECTOR_LAG, slice_of(body, sizeof body));
 }
 

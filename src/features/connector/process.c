@@ -87,10 +87,10 @@ static bool process_take_gap(struct process *p, struct slice body)
 
 static bool process_take_lag(struct process *p, struct slice body)
 {
-	int64_t figures[3];
-	if (body.n != sizeof figures) return false;
-	for (size_t i = 0; i < COUNT_OF(figures); i++) figures[i] = (int64_t)le64_get(body.p + i * sizeof *figures);
-	link_set_lag(p->link, (struct source_lag) { figures[0], figures[1], figures[2] });
+	int64_t metrics[3];
+	if (body.n != sizeof metrics) return false;
+	for (size_t i = 0; i < COUNT_OF(metrics); i++) metrics[i] = (int64_t)le64_get(body.p + i * sizeof *metrics);
+	link_set_lag(p->link, (struct source_lag) { metrics[0], metrics[1], metrics[2] });
 	return true;
 }
 

@@ -26,7 +26,7 @@ static void hook_take_answer(struct hook *h, struct flow_request *q, const struc
 		hook_print_refusal(&reason, h, r);
 		flow_request_refuse(q, "%s", buf_str(&reason));
 	} else {
-		hook_note_trouble(h, r);
+		hook_note_problem(h, r);
 		flow_request_postpone(q);
 	}
 	buf_deinit(&reason);
@@ -71,8 +71,8 @@ void hook_ask(struct link *l)
 	}
 	buf_deinit(&headers);
 	if (!list_is_empty(&h->calls)) return;
-	if (h->trouble.n)
-		link_fail(l, "%s", buf_str(&h->trouble));
+	if (h->problem.n)
+		link_fail(l, "%s", buf_str(&h->problem));
 	else
 		link_passed(l);
 }

@@ -163,16 +163,16 @@ void hook_print_refusal(struct buf *to, const struct hook *h, const struct http_
 		SLICE_FMT(answer_text(slice_first(r->body, ANSWER_BYTES_MAX))));
 }
 
-void hook_note_trouble(struct hook *h, const struct http_fetch_result *r)
+void hook_note_problem(struct hook *h, const struct http_fetch_result *r)
 {
 	struct link *l = h->link;
 	if (r->error != OK) {
-		if (h->trouble.n == 0) buf_append_str(&h->trouble, *r->why ? r->why : "no answer");
+		if (h->problem.n == 0) buf_append_str(&h->problem, *r->why ? r->why : "no answer");
 		return;
 	}
 	const uint64_t pause_ns = u64_min(http_fetch_retry_after_ns(r, io_wall_ns(l->io)), RETRY_AFTER_NS_MAX);
 	l->closed_until_ns = u64_max(l->closed_until_ns, io_now_ns(l->io) + pause_ns);
-	if (h->trouble.n == 0) buf_printf(&h->trouble, "HTTP status %u%s", r->status, status_hint(r->status));
+	if (h->problem.n == 0) buf_printf(&h->problem, "HTTP status %u%s", r->status, status_hint(r->status));
 }
 
 static void hook_write_done(void *arg, const struct http_fetch_result *r)
@@ -186,8 +186,8 @@ static void hook_write_done(void *arg, const struct http_fetch_result *r)
 			"the receiver closed a connection without an answer, so it may have got the message %.*s twice",
 			SLICE_FMT(h->msgs[l->done_count].key));
 	if (r->error != OK || (class != 2 && !flow_status_refuses_message(r->status, l->definition.is_computed))) {
-		hook_note_trouble(h, r);
-		link_fail(l, "%s", buf_str(&h->trouble));
+		hook_note_problem(h, r);
+		link_fail(l, "%s", buf_str(&h->problem));
 		return;
 	}
 	if (class == 4) {
@@ -275,7 +275,7 @@ static void hook_close(struct link *l)
 	struct hook *h = l->state;
 	if (h->fetch) http_fetch_cancel(h->fetch);
 	hook_cancel_calls(h);
-	buf_deinit(&h->trouble);
+	buf_deinit(&h->problem);
 	buf_deinit(&h->url);
 	buf_deinit(&h->key);
 	mem_free(h);

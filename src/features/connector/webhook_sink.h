@@ -17,7 +17,7 @@ struct hook {
 	size_t count;
 	uint64_t began_ns;
 	struct list calls;  /* of struct hook_call (owned): in flight */
-	struct buf trouble; /* the first; the link fails with it when nothing is in flight */
+	struct buf problem; /* the first; the link fails with it when nothing is in flight */
 };
 
 void hook_set_url(struct hook *h, struct slice path);
@@ -26,8 +26,8 @@ void hook_print_headers(struct buf *headers, const struct hook *h, const struct 
 struct http_fetch_request hook_request_of(
 	const struct hook *h, const char *method, struct slice headers, struct slice body);
 void hook_print_refusal(struct buf *to, const struct hook *h, const struct http_fetch_result *r); /* without secrets */
-/* For a result that neither accepts nor refuses its message: sets h->trouble, and obeys Retry-After. */
-void hook_note_trouble(struct hook *h, const struct http_fetch_result *r);
+/* For a result that neither accepts nor refuses its message: sets h->problem, and obeys Retry-After. */
+void hook_note_problem(struct hook *h, const struct http_fetch_result *r);
 
 void hook_ask(struct link *l);
 void hook_cancel_calls(struct hook *h);

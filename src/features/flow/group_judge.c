@@ -25,10 +25,10 @@ static bool judgement_is_after(const struct judgement *j, int64_t since_ns, uint
 
 static void judgement_examine(struct judgement *j, struct consumer *c, uint64_t patience_ns)
 {
-	struct job_troubles t;
-	consumer_find_troubles(c, patience_ns, &t);
+	struct job_problems t;
+	consumer_find_problems(c, patience_ns, &t);
 	const struct job_status *job = t.failing.seq ? &t.failing : &t.hanging;
-	if (job->seq) j->verdict = (struct group_verdict) { GROUP_STUCK, true, job->trouble_since_ns, *job };
+	if (job->seq) j->verdict = (struct group_verdict) { GROUP_STUCK, true, job->problem_since_ns, *job };
 	j->has_blocked_key = t.blocking.seq != 0;
 }
 
@@ -103,7 +103,7 @@ static bool group_needs_failing_tier(const struct consumer_status *g, const stru
 {
 	struct tier_state tier;
 	stream_tier_state(stream, &tier);
-	return slice_has_prefix(slice_of_str(tier.trouble), SLICE("reading:")) && consumer_status_lag(g) &&
+	return slice_has_prefix(slice_of_str(tier.problem), SLICE("reading:")) && consumer_status_lag(g) &&
 	       g->floor_sseq < tier.released_to;
 }
 

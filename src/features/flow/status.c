@@ -160,7 +160,7 @@ static void status_check_tier(struct flow_status *status, const struct stream *s
 	stream_tier_state(stream, &tier);
 	buf_printf(text, "it cannot read message %llu of stream %s from the tier",
 		(unsigned long long)status->group.unreadable_seq, config->name);
-	if (tier.trouble) buf_printf(text, " (%s)", tier.trouble);
+	if (tier.problem) buf_printf(text, " (%s)", tier.problem);
 	buf_append_str(text, ". `thebes tier test ");
 	struct buf word = { 0 };
 	words_append_name(&word, config->stages.tier.name);

@@ -113,7 +113,7 @@ static void process_end_job(struct function_process *p)
 	job->ops->on_end(job, FUNCTION_DONE, "");
 }
 
-/* Frees the process. A job that has results is done, and meets the trouble again with its next message. */
+/* Frees the process. A job that has results is done, and meets the problem again with its next message. */
 static printf_like(3, 4) void process_abort(struct function_process *p, enum function_end how, const char *format, ...)
 {
 	struct function_job *job = p->job;
@@ -211,12 +211,12 @@ static bool process_take_results(struct function_process *p, struct slice body, 
 
 /* ---- lookups: the deadline stands still meanwhile ---- */
 
-static void process_lookup_done(struct bucket_lookup *l, const struct slice *value, const char *trouble)
+static void process_lookup_done(struct bucket_lookup *l, const struct slice *value, const char *problem)
 {
 	struct function_process *p = CONTAINER_OF(l, struct function_process, lookup);
 	ASSERT(p->phase == PROCESS_LOOKING_UP);
-	if (trouble) {
-		process_abort(p, FUNCTION_BLOCKED, "%s", trouble);
+	if (problem) {
+		process_abort(p, FUNCTION_BLOCKED, "%s", problem);
 		return;
 	}
 	p->phase = PROCESS_BUSY;

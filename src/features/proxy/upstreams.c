@@ -11,7 +11,7 @@
 #define HELD_BYTES_SLOW (1 * MIB)
 enum {
 	LATE_TICKS_MAX = 2,     /* no message waits for an upstream that is later */
-	TROUBLE_TICKS_MAX = 10, /* longer than an election: an upstream that is late or not ready is replaced then */
+	PROBLEM_TICKS_MAX = 10, /* longer than an election: an upstream that is late or not ready is replaced then */
 };
 
 struct upstream {
@@ -38,9 +38,9 @@ struct held_frame {
 static unsigned upstream_rank(const struct upstream *u)
 {
 	if (u->is_closed || u->answered == 0) return 0;
-	if (u->late_ticks >= TROUBLE_TICKS_MAX) return 1;
+	if (u->late_ticks >= PROBLEM_TICKS_MAX) return 1;
 	if (u->readiness == PROXY_LEAVING) return 2;
-	return u->unready_ticks >= TROUBLE_TICKS_MAX ? 3 : 4;
+	return u->unready_ticks >= PROBLEM_TICKS_MAX ? 3 : 4;
 }
 
 /* Keeps the upstream unless another is better. Nodes choose different ones among equals. */
@@ -142,7 +142,7 @@ static bool upstreams_can_serve(struct pull_ledger *l, uint64_t group, struct ro
 	(void)group;
 	(void)router;
 	(void)subject;
-	return chosen && chosen->late_ticks < TROUBLE_TICKS_MAX && chosen->readiness == PROXY_READY;
+	return chosen && chosen->late_ticks < PROBLEM_TICKS_MAX && chosen->readiness == PROXY_READY;
 }
 
 /* ---- upstreams come and go ---- */
@@ -166,7 +166,7 @@ static struct upstream *upstream_new(struct proxy *p, struct slice node_id)
 {
 	struct upstream *u = NEW(struct upstream);
 	u->id = ++p->upstream_count;
-	u->unready_ticks = TROUBLE_TICKS_MAX;
+	u->unready_ticks = PROBLEM_TICKS_MAX;
 	buf_append_slice(&u->node_id, node_id);
 	map_init(&u->offers, p->auth->seed, upstream_offer_key);
 	list_push_back(&p->upstreams, &u->link);
@@ -203,11 +203,11 @@ static void upstreams_tick(struct io_timer *t)
 	LIST_EACH (at, &p->upstreams) {
 		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
 		bool is_late = u->answered < u->awaited;
-		u->late_ticks = is_late ? u->late_ticks + (u->late_ticks < TROUBLE_TICKS_MAX) : 0;
-		if (u->late_ticks == TROUBLE_TICKS_MAX)
+		u->late_ticks = is_late ? u->late_ticks + (u->late_ticks < PROBLEM_TICKS_MAX) : 0;
+		if (u->late_ticks == PROBLEM_TICKS_MAX)
 			pull_ledger_lose(&p->pulls, (struct pull_way) { .link = u->id });
 		if (!is_late) u->awaited = p->ping_number;
-		if (u->readiness != PROXY_READY && u->unready_ticks < TROUBLE_TICKS_MAX) u->unready_ticks++;
+		if (u->readiness != PROXY_READY && u->unready_ticks < PROBLEM_TICKS_MAX) u->unready_ticks++;
 	}
 	upstreams_choose(p);
 	upstreams_release(p);

@@ -63,7 +63,7 @@ static bool user_parse_viewer(struct stored_user *user, struct controller *ctl, 
 		.hash = json_get_slice(viewer, "hash"),
 		.is_restricted = true,
 		.is_application = true,
-		.view = json_get_flag(viewer, "payloads") ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES,
+		.view = json_get_flag(viewer, "payloads") ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_METRICS,
 		.view_stations = json_get_slice(viewer, "stations") };
 	return stored_user_hash_is_valid(user->hash) &&
 	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX && globs_are_valid(user->view_stations);

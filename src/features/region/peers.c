@@ -36,7 +36,7 @@ static void peers_drop_oldest(json_t *peers)
 
 void peers_note_call(struct regions *all, const struct region_request *q)
 {
-	static const char *const figures[] = { "id", "side", "epoch", "confirmed", "lag_messages", "lag_ms",
+	static const char *const metrics[] = { "id", "side", "epoch", "confirmed", "lag_messages", "lag_ms",
 		"local_groups" };
 	const struct slice name = json_get_slice(q->body, "name");
 	char side[U64_TEXT_MAX + 1] = { 0 };
@@ -48,9 +48,9 @@ void peers_note_call(struct regions *all, const struct region_request *q)
 	if (!json_object_get(peers, side) && json_object_size(peers) == REGION_PEERS_MAX) peers_drop_oldest(peers);
 	if (name.n && name.n <= PEER_NAME_BYTES_MAX)
 		(void)json_object_set(peer, "name", json_object_get(q->body, "name"));
-	for (size_t i = 0; i < COUNT_OF(figures); i++)
-		if (json_is_integer(json_object_get(q->body, figures[i])))
-			json_field_set(peer, figures[i], json_integer((json_int_t)json_get_count(q->body, figures[i])));
+	for (size_t i = 0; i < COUNT_OF(metrics); i++)
+		if (json_is_integer(json_object_get(q->body, metrics[i])))
+			json_field_set(peer, metrics[i], json_integer((json_int_t)json_get_count(q->body, metrics[i])));
 	json_field_set(peer, "writable", json_boolean(json_get_flag(q->body, "writable")));
 	json_field_set(peer, "seen_ns", json_integer((json_int_t)io_now_ns(all->stations->io)));
 	json_field_set(peers, side, peer);

@@ -172,12 +172,12 @@ static void letter_search_read_done(struct station_job *job, unsigned part, json
 {
 	bool is_gone = reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND);
 	if (!is_gone && !job_check(job, answer, NULL)) return;
-	const char *trouble = json_string_value(json_get_field(answer, "undecided"));
-	if (trouble && ++job->search->schema_wait_count > SEARCH_SCHEMA_WAITS_MAX) {
-		job_fail(job, JS_STORE_FAILED, "%s", trouble);
+	const char *problem = json_string_value(json_get_field(answer, "undecided"));
+	if (problem && ++job->search->schema_wait_count > SEARCH_SCHEMA_WAITS_MAX) {
+		job_fail(job, JS_STORE_FAILED, "%s", problem);
 		return;
 	}
-	if (trouble) {
+	if (problem) {
 		letter_search_continue(job); /* reads the same letter again */
 		job_delay_last_call(job);
 		return;

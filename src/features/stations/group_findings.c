@@ -100,16 +100,16 @@ static void suspect_print(struct diagnosis *d, const struct suspect *s)
 		buf_printf(b, " at %s", json_get_text(s->message, "member.address"));
 }
 
-/* Returns the message with the highest weight among those that the leaders name as this trouble (thebes/job_state.h). A leader
+/* Returns the message with the highest weight among those that the leaders name as this problem (thebes/job_state.h). A leader
  * of an earlier version names none, so all of its messages with a weight count. */
 static struct suspect suspect_find(
-	const struct station_job *job, const char *trouble, long long (*weigh)(const struct job_part *, json_t *))
+	const struct station_job *job, const char *problem, long long (*weigh)(const struct job_part *, json_t *))
 {
 	struct suspect worst = { 0 };
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
-		json_t *troubles = json_object_get(p->unacknowledged, "troubles"),
-		       *named = json_object_get(troubles, trouble);
-		json_t *messages = troubles ? NULL : json_object_get(p->unacknowledged, "messages");
+		json_t *problems = json_object_get(p->unacknowledged, "troubles"),
+		       *named = json_object_get(problems, problem);
+		json_t *messages = problems ? NULL : json_object_get(p->unacknowledged, "messages");
 		if (named && (!worst.message || weigh(p, named) > worst.weight))
 			worst = (struct suspect) { p, named, weigh(p, named) };
 		for (size_t i = 0; i < json_array_size(messages); i++) {
@@ -238,13 +238,13 @@ static void check_dead_letters(struct diagnosis *d)
 static void check_tier(struct diagnosis *d)
 {
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
-		const char *trouble = json_get_text(p->info, "tier.trouble");
-		if (!slice_has_prefix(slice_of_str(trouble), SLICE("reading:")) ||
+		const char *problem = json_get_text(p->info, "tier.trouble");
+		if (!slice_has_prefix(slice_of_str(problem), SLICE("reading:")) ||
 			json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending") == 0 ||
 			json_get_number(p->group, "ack_floor.stream_seq") >=
 				json_get_number(p->info, "tier.tiered_seq"))
 			continue;
-		buf_printf(&d->summary, "the group needs messages from the station's tier, which fails at %s", trouble);
+		buf_printf(&d->summary, "the group needs messages from the station's tier, which fails at %s", problem);
 		buf_append_str(&d->remedy, "`thebes tier test` tries the bucket; the group continues when it works");
 		diagnosis_add(d, "tier_unreadable", true, NULL);
 		return;

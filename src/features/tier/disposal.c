@@ -161,7 +161,7 @@ static void disposal_on_deleted(struct cleaner *c, const struct tier_object *o)
 
 static void disposal_on_answered(struct cleaner *c, const char *why)
 {
-	mover_set_trouble(cleaner_mover(c), DUTY_DELETE, "listing or deleting", why);
+	mover_set_problem(cleaner_mover(c), DUTY_DELETE, "listing or deleting", why);
 }
 
 /* ---- a claim ---- */

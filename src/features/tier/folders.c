@@ -22,11 +22,11 @@ struct folder { /* the fields of the object; the texts are borrowed from `root` 
 
 struct emptying { /* of the folder of a removed stream */
 	struct list link;
-	struct buf name, stream, trouble;
+	struct buf name, stream, problem;
 	struct tier_place place;
 	struct cleaner cleaner;
 	uint64_t settled_ns; /* a listing that begins from then on finds every object */
-	uint64_t trouble_since_ns, progress_ns, list_at_ns;
+	uint64_t problem_since_ns, progress_ns, list_at_ns;
 	uint64_t listing_begun_ns, listed_count; /* of the current listing */
 	uint64_t object_count;                   /* of the last one */
 	bool is_empty, is_kept, is_claimed;
@@ -136,11 +136,11 @@ static void emptying_expect_progress(struct emptying *x)
 static void emptying_on_answered(struct cleaner *c, const char *why)
 {
 	struct emptying *x = cleaner_emptying(c);
-	if (x->trouble.n == 0) x->trouble_since_ns = io_now_ns(c->tiers->io);
-	if (why && x->trouble.n == 0) tier_log_undeleted(c->tiers, &x->place, why);
+	if (x->problem.n == 0) x->problem_since_ns = io_now_ns(c->tiers->io);
+	if (why && x->problem.n == 0) tier_log_undeleted(c->tiers, &x->place, why);
 	if (why && !x->is_kept) emptying_expect_progress(x);
-	buf_clear(&x->trouble);
-	if (why) buf_append_str(&x->trouble, why);
+	buf_clear(&x->problem);
+	if (why) buf_append_str(&x->problem, why);
 }
 
 static bool emptying_on_listed(struct cleaner *c, const struct tier_object *o)
@@ -180,7 +180,7 @@ static void emptying_free(struct emptying *x)
 	tier_place_deinit(&x->place);
 	buf_deinit(&x->name);
 	buf_deinit(&x->stream);
-	buf_deinit(&x->trouble);
+	buf_deinit(&x->problem);
 	mem_free(x);
 }
 
@@ -285,14 +285,14 @@ void tier_leftovers_each(const struct tiers *t, void (*each)(void *arg, const st
 	if (!t || !t->folders) return;
 	LIST_EACH (at, &t->folders->emptyings) {
 		struct emptying *x = CONTAINER_OF(at, struct emptying, link);
-		if (x->object_count == 0 && x->trouble.n == 0) continue;
+		if (x->object_count == 0 && x->problem.n == 0) continue;
 		each(arg, &(struct tier_leftover) { .account = buf_slice(&x->place.account),
 				  .tier = buf_slice(&x->place.tier),
 				  .stream = buf_slice(&x->stream),
 				  .folder = buf_slice(&x->place.folder),
 				  .object_count = x->object_count,
 				  .is_kept = x->is_kept,
-				  .trouble = x->trouble.n ? buf_str(&x->trouble) : NULL });
+				  .problem = x->problem.n ? buf_str(&x->problem) : NULL });
 	}
 }
 
@@ -330,7 +330,7 @@ bool tier_may_go(const struct tiers *t, struct slice account, struct slice name,
 		const struct emptying *x = emptying_find(t, all[i]->name);
 		if (folder_parse(&f, all[i]) && slice_eq_str(name, f.tier)) {
 			is_emptying |= !x || !x->is_kept;
-			is_failing |= x && x->trouble.n && io_now_ns(t->io) - x->trouble_since_ns >= PATIENCE_NS;
+			is_failing |= x && x->problem.n && io_now_ns(t->io) - x->problem_since_ns >= PATIENCE_NS;
 		}
 		json_decref(f.root);
 	}

@@ -12,7 +12,7 @@
 #define RETRY_NS_MIN MILLIS(200)
 #define RETRY_NS_MAX SECONDS(5)
 #define YIELD_NS MILLIS(150) /* longer than a step, in which a mover that waits takes the upload's place */
-#define READ_TROUBLE_NS SECONDS(60)
+#define READ_PROBLEM_NS SECONDS(60)
 enum { UPLOADS_MAX = 4 };                       /* to one tier, on one node */
 enum { EXAMINED_MAX = 256, REMOVED_MAX = 256 }; /* objects in one step */
 enum { OBJECT_SEQS = 256 * 1024 };              /* so many sequences are worth an object, whatever their size */
@@ -32,49 +32,49 @@ struct stream *mover_stream(struct mover *m)
 	return leads && m->phase != MOVER_OVER ? station_stream(s) : NULL;
 }
 
-/* ---- trouble ---- */
+/* ---- problems ---- */
 
-void mover_set_trouble(struct mover *m, enum mover_duty duty, const char *doing, const char *why)
+void mover_set_problem(struct mover *m, enum mover_duty duty, const char *doing, const char *why)
 {
 	static const char *const consequences[DUTY_COUNT] = { [DUTY_UPLOAD] = "its messages stay on the disks",
 		[DUTY_DELETE] = "removed messages stay in the bucket",
 		[DUTY_READ] = "readers of its older messages wait" };
-	struct buf *trouble = &m->troubles[duty];
+	struct buf *problem = &m->problems[duty];
 	struct stream *s = mover_stream(m);
-	bool had_trouble = trouble->n > 0;
-	if (!s || (!why && !had_trouble)) return;
-	buf_clear(trouble);
-	if (why) buf_printf(trouble, "%s: %s", doing, why);
-	if (why && !had_trouble)
+	bool had_problem = problem->n > 0;
+	if (!s || (!why && !had_problem)) return;
+	buf_clear(problem);
+	if (why) buf_printf(problem, "%s: %s", doing, why);
+	if (why && !had_problem)
 		diag_line(m->tiers->diag, DIAG_WARN,
 			"stream %s cannot use tier %s (%s), so %s; see `thebes tier test %s`", buf_str(&m->stream),
-			buf_str(&m->place.tier), buf_str(trouble), consequences[duty], buf_str(&m->place.tier));
+			buf_str(&m->place.tier), buf_str(problem), consequences[duty], buf_str(&m->place.tier));
 	const char *first = NULL;
 	for (int i = DUTY_COUNT; i-- > 0;)
-		if (m->troubles[i].n) first = buf_str(&m->troubles[i]);
-	stream_tier_set_trouble(s, first);
+		if (m->problems[i].n) first = buf_str(&m->problems[i]);
+	stream_tier_set_problem(s, first);
 	if (!first)
 		diag_line(m->tiers->diag, DIAG_INFO, "stream %s has no trouble with tier %s any more",
 			buf_str(&m->stream), buf_str(&m->place.tier));
 }
 
-/* That other objects can be read does not end the trouble: this one may be damaged. */
+/* That other objects can be read does not end the problem: this one may be damaged. */
 void movers_note_read(struct tiers *t, uint64_t group, const struct tier_object *o, const char *why)
 {
 	struct mover *m = map_get(&t->movers, map_key_u64(&group));
 	if (!m || (!why && o->first != m->unreadable_first)) return;
 	m->unreadable_first = o->first;
 	m->read_failed_ns = io_now_ns(t->io);
-	mover_set_trouble(m, DUTY_READ, "reading", why);
+	mover_set_problem(m, DUTY_READ, "reading", why);
 }
 
-/* The trouble ends when no read has failed for a while, or the object has left the manifest, as after a purge. */
-static void mover_expire_read_trouble(struct mover *m, const struct stream *s)
+/* The problem ends when no read has failed for a while, or the object has left the manifest, as after a purge. */
+static void mover_expire_read_problem(struct mover *m, const struct stream *s)
 {
-	if (m->troubles[DUTY_READ].n == 0) return;
+	if (m->problems[DUTY_READ].n == 0) return;
 	const struct tier_object *o = stream_tier_object_from(s, m->unreadable_first);
-	if (!o || o->first != m->unreadable_first || io_now_ns(m->tiers->io) - m->read_failed_ns > READ_TROUBLE_NS)
-		mover_set_trouble(m, DUTY_READ, NULL, NULL);
+	if (!o || o->first != m->unreadable_first || io_now_ns(m->tiers->io) - m->read_failed_ns > READ_PROBLEM_NS)
+		mover_set_problem(m, DUTY_READ, NULL, NULL);
 }
 
 /* ---- changes of the manifest ---- */
@@ -123,7 +123,7 @@ static void mover_count_upload(struct mover *m)
 	if (m->upload.op == TIER_ADD) m->oldest_ns = 0;
 	m->retry_ns = 0;
 	if (*m->upload.count >= UPLOADS_MAX) m->retry_at_ns = io_now_ns(m->tiers->io) + YIELD_NS;
-	mover_set_trouble(m, DUTY_UPLOAD, NULL, NULL);
+	mover_set_problem(m, DUTY_UPLOAD, NULL, NULL);
 }
 
 static void mover_committed(struct stream_req *r)
@@ -215,7 +215,7 @@ void mover_upload_failed(struct mover *m, const char *doing, const char *why)
 {
 	if (m->phase == MOVER_PUTTING || m->phase == MOVER_VERIFYING)
 		diag_add(m->tiers->diag, COUNTER_tier_failures, 1);
-	mover_set_trouble(m, DUTY_UPLOAD, doing, why);
+	mover_set_problem(m, DUTY_UPLOAD, doing, why);
 	m->retry_ns = backoff_next(m->retry_ns, RETRY_NS_MIN, RETRY_NS_MAX);
 	m->retry_at_ns = io_now_ns(m->tiers->io) + m->retry_ns;
 	mover_abandon_upload(m);
@@ -230,7 +230,7 @@ static void mover_begin_manifest(struct mover *m, struct stream *s)
 		mover_propose(m, s, TIER_BEGIN, &(struct tier_object) { 0 }, buf_slice(&folder));
 	} else if (!object_find(m->tiers->parts.catalogue, SLICE(TIER_KIND), buf_slice(&m->place.account),
 			   buf_slice(&m->place.tier))) {
-		mover_set_trouble(m, DUTY_UPLOAD, "writing", "the tier does not exist: `thebes tier add` creates it");
+		mover_set_problem(m, DUTY_UPLOAD, "writing", "the tier does not exist: `thebes tier add` creates it");
 	}
 	buf_deinit(&folder);
 }
@@ -428,13 +428,13 @@ static void mover_step(struct mover *m)
 	}
 	if (m->place.folder.n == 0) buf_append_slice(&m->place.folder, state.folder);
 	uint64_t now = io_now_ns(m->tiers->io);
-	mover_expire_read_trouble(m, s);
+	mover_expire_read_problem(m, s);
 	upload_step(m, s);
 	if (m->phase == MOVER_IDLE) mover_choose(m, s, &state);
 	bool is_held_up = !disposal_takes_uploads(&m->disposal);
 	if (m->phase == MOVER_IDLE && m->retry_at_ns + RETRY_NS_MAX < now &&
 		!is_held_up) /* nothing is left to upload */
-		mover_set_trouble(m, DUTY_UPLOAD, NULL, NULL);
+		mover_set_problem(m, DUTY_UPLOAD, NULL, NULL);
 	disposal_step(m, s);
 }
 
@@ -454,7 +454,7 @@ static struct mover *mover_new(struct tiers *t, const struct station *s)
 		slice_of_str(stream_config(station_stream(s))->stages.tier.name), SLICE_NULL);
 	disposal_init(m);
 	stream_tier_set_kept(station_stream(s), 0);
-	stream_tier_set_trouble(station_stream(s), NULL);
+	stream_tier_set_problem(station_stream(s), NULL);
 	(void)map_put(&t->movers, m);
 	return m;
 }
@@ -469,7 +469,7 @@ static void mover_free(struct mover *m)
 	tier_place_deinit(&m->place);
 	buf_deinit(&m->stream);
 	buf_deinit(&m->leaving);
-	for (int i = 0; i < DUTY_COUNT; i++) buf_deinit(&m->troubles[i]);
+	for (int i = 0; i < DUTY_COUNT; i++) buf_deinit(&m->problems[i]);
 	mem_free(m);
 }
 

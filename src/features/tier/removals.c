@@ -22,7 +22,7 @@ struct removal {
 	struct cleaner cleaner;
 	unsigned listings; /* that have ended */
 	uint64_t list_at_ns;
-	bool has_file, has_trouble;
+	bool has_file, has_problem;
 	struct tier_job *write; /* borrowed */
 };
 
@@ -104,8 +104,8 @@ static void removal_on_listing_ended(struct cleaner *c)
 static void removal_on_answered(struct cleaner *c, const char *why)
 {
 	struct removal *r = cleaner_removal(c);
-	if (why && !r->has_trouble) tier_log_undeleted(c->tiers, &r->place, why);
-	r->has_trouble = why != NULL;
+	if (why && !r->has_problem) tier_log_undeleted(c->tiers, &r->place, why);
+	r->has_problem = why != NULL;
 }
 
 /* Takes the bytes. Returns NULL if they are damaged. */

@@ -64,7 +64,7 @@ static void tier_leftovers_add(void *arg, const struct tier_leftover *l)
 	(void)json_array_append_new(
 		all->rows, json_pack("{s:s%,s:s%,s:I,s:b,s:s*}", "stream", l->stream.p, l->stream.n, "folder",
 				   l->folder.p, l->folder.n, "objects", (json_int_t)l->object_count, "kept", l->is_kept,
-				   "trouble", l->trouble));
+				   "trouble", l->problem));
 }
 
 /* `g` is NULL on a single node. */

@@ -137,7 +137,7 @@ enum mover_phase {
 	MOVER_COMMITTING,
 	MOVER_OVER
 };
-/* Of several troubles, a stream reports that of the first duty. */
+/* Of several problems, a stream reports that of the first duty. */
 enum mover_duty { DUTY_READ, DUTY_UPLOAD, DUTY_DELETE, DUTY_COUNT };
 
 struct upload {
@@ -192,7 +192,7 @@ struct mover {
 	bool is_claim_requested;
 	bool is_announced_missing; /* the object that an earlier leader has announced */
 	struct disposal disposal;
-	struct buf troubles[DUTY_COUNT];
+	struct buf problems[DUTY_COUNT];
 };
 void movers_step(struct tiers *t);
 void movers_close(struct tiers *t);
@@ -201,7 +201,7 @@ void movers_note_read(
 	struct tiers *t, uint64_t group, const struct tier_object *o, const char *why /* NULL: it has succeeded */);
 struct stream *mover_stream(struct mover *m); /* NULL: the term is over */
 void mover_enter(struct mover *m, enum mover_phase to);
-void mover_set_trouble(struct mover *m, enum mover_duty duty, const char *doing, const char *why /* NULL: none */);
+void mover_set_problem(struct mover *m, enum mover_duty duty, const char *doing, const char *why /* NULL: none */);
 void mover_announce(struct mover *m, struct stream *s); /* m->upload.object */
 void mover_commit(struct mover *m, enum tier_op op, const struct tier_object *o);
 void mover_abandon_upload(struct mover *m);

@@ -238,8 +238,8 @@ static int alert_show_added(struct nats_conn *conn, const struct options *o, jso
 	}
 	json_t *reply = api_try(
 		conn, o, json_pack("{s:s}", "name", name), &(struct api_failure) { 0 }, "THEBES.OBJECT.STATUS.alert");
-	const char *trouble = json_get_text(json_array_get(json_object_get(reply, "objects"), 0), "trouble");
-	if (*trouble) cli_warn(o, "%s", trouble);
+	const char *problem = json_get_text(json_array_get(json_object_get(reply, "objects"), 0), "trouble");
+	if (*problem) cli_warn(o, "%s", problem);
 	owner_warn_of_expiry(o, "alert", json_array_get(json_object_get(reply, "objects"), 0));
 	json_decref(reply);
 	return EXIT_DONE;

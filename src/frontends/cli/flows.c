@@ -219,24 +219,24 @@ static void partition_show(json_t *flow, json_t *p)
 static void source_show(json_t *source)
 {
 	json_t *gaps = json_object_get(source, "gaps");
-	struct buf figures = { 0 };
+	struct buf metrics = { 0 };
 	if (json_get_field(source, "source_lag"))
-		buf_printf(&figures, ", lag %lld messages", json_get_number(source, "source_lag"));
+		buf_printf(&metrics, ", lag %lld messages", json_get_number(source, "source_lag"));
 	if (json_get_field(source, "source_lag_bytes"))
-		buf_printf(&figures, ", lag %lld bytes", json_get_number(source, "source_lag_bytes"));
-	if (figures.n == 0) buf_append_str(&figures, ", lag unknown");
+		buf_printf(&metrics, ", lag %lld bytes", json_get_number(source, "source_lag_bytes"));
+	if (metrics.n == 0) buf_append_str(&metrics, ", lag unknown");
 	if (json_get_field(source, "held_bytes"))
-		buf_printf(&figures, ", its slot holds %lld bytes of WAL", json_get_number(source, "held_bytes"));
-	output_line("  %-12s %s:%s", "source", json_get_text(source, "source"), buf_str(&figures) + 1);
+		buf_printf(&metrics, ", its slot holds %lld bytes of WAL", json_get_number(source, "held_bytes"));
+	output_line("  %-12s %s:%s", "source", json_get_text(source, "source"), buf_str(&metrics) + 1);
 	for (size_t i = 0; i < json_array_size(gaps); i++) {
 		json_t *gap = json_array_get(gaps, i);
-		buf_clear(&figures);
-		if (json_get_field(gap, "count")) buf_printf(&figures, "%lld", json_get_number(gap, "count"));
-		output_line("  %-12s missed %s at %.19sZ%s%s", "", figures.n ? buf_str(&figures) : "an unknown number",
+		buf_clear(&metrics);
+		if (json_get_field(gap, "count")) buf_printf(&metrics, "%lld", json_get_number(gap, "count"));
+		output_line("  %-12s missed %s at %.19sZ%s%s", "", metrics.n ? buf_str(&metrics) : "an unknown number",
 			json_get_text(gap, "time"), json_get_field(gap, "reason") ? ": " : "",
 			json_get_text(gap, "reason"));
 	}
-	buf_deinit(&figures);
+	buf_deinit(&metrics);
 }
 
 static void aggregation_show(json_t *flow, json_t *state)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A terminal has no charts, so `thebes history` prints the recorded figures of an object as a table, the oldest step first. */
+/* A terminal has no charts, so `thebes history` prints the recorded metrics of an object as a table, the oldest step first. */
 #include <ctype.h>
 
 #include "backup/backup.h"
@@ -40,13 +40,13 @@ static json_t *history_body_new(const struct options *o)
 static int history_column_width(const char *name) { return (int)size_max(strlen(name), HISTORY_COLUMN_WIDTH_MIN); }
 
 /* Appends the columns of a step. Returns false if it is a gap. */
-static bool history_print_step(struct buf *line, json_t *figures, size_t step)
+static bool history_print_step(struct buf *line, json_t *metrics, size_t step)
 {
 	struct buf text = { 0 };
 	const char *name;
 	json_t *values;
 	bool has_value = false;
-	json_object_foreach(figures, name, values)
+	json_object_foreach(metrics, name, values)
 	{
 		const json_t *value = json_array_get(values, step);
 		double number = json_number_value(value);
@@ -67,7 +67,7 @@ static bool history_print_step(struct buf *line, json_t *figures, size_t step)
 /* Prints one line for a run of gaps. */
 static void history_print_series(const json_t *answer, const json_t *series)
 {
-	json_t *figures = json_object_get(series, "figures"), *values;
+	json_t *metrics = json_object_get(series, "figures"), *values;
 	uint64_t step_ns = MILLIS(json_get_count(answer, "step_ms"));
 	struct buf line = { 0 };
 	const char *name;
@@ -77,7 +77,7 @@ static void history_print_series(const json_t *answer, const json_t *series)
 	output_line(
 		"%s %s, in steps of %s", json_get_text(series, "kind"), json_get_text(series, "name"), buf_str(&line));
 	buf_clear(&line);
-	json_object_foreach(figures, name, values)
+	json_object_foreach(metrics, name, values)
 	{
 		buf_printf(&line, "  %*s", history_column_width(name), name);
 		count = size_max(count, json_array_size(values));
@@ -87,7 +87,7 @@ static void history_print_series(const json_t *answer, const json_t *series)
 	for (size_t i = 0; i < count; i++) {
 		json_t *time = json_time_new((int64_t)(MILLIS(json_get_count(answer, "start_ms")) + i * step_ns));
 		buf_clear(&line);
-		bool is_gap = !history_print_step(&line, figures, i);
+		bool is_gap = !history_print_step(&line, metrics, i);
 		if (!is_gap || !is_in_gap)
 			output_line("%.19sZ%s", json_string_value(time), is_gap ? "  no figures" : buf_str(&line));
 		is_in_gap = is_gap;
@@ -126,11 +126,11 @@ static int history_print_answer(const struct options *o, const json_t *answer)
 	return EXIT_DONE;
 }
 
-static bool history_has_figures(const json_t *answer)
+static bool history_has_metrics(const json_t *answer)
 {
-	json_t *figures = json_object_get(json_array_get(json_object_get(answer, "series"), 0), "figures"), *values;
+	json_t *metrics = json_object_get(json_array_get(json_object_get(answer, "series"), 0), "figures"), *values;
 	const char *name;
-	json_object_foreach(figures, name, values)
+	json_object_foreach(metrics, name, values)
 	{
 		for (size_t i = 0; i < json_array_size(values); i++)
 			if (json_is_number(json_array_get(values, i))) return true;
@@ -163,7 +163,7 @@ int cli_history_series(struct nats_conn *conn, const struct options *o)
 	}
 	json_t *answer = api_exchange(conn, o, body, &f, "THEBES.HISTORY.SERIES");
 	int code = answer ? history_print_answer(o, answer) : cli_fail(o, "%s", f.text);
-	if (code == EXIT_DONE && o->arg_count == 3 && !history_has_figures(answer))
+	if (code == EXIT_DONE && o->arg_count == 3 && !history_has_metrics(answer))
 		history_warn_of_missing_group(conn, o);
 	json_decref(answer);
 	return code;

@@ -72,7 +72,7 @@ static void region_print_local_groups(json_t *s)
 	}
 }
 
-static void region_print_definitions(json_t *s, bool only_trouble)
+static void region_print_definitions(json_t *s, bool only_problems)
 {
 	json_t *rows = json_object_get(s, "definitions");
 	size_t copied = 0;
@@ -85,10 +85,10 @@ static void region_print_definitions(json_t *s, bool only_trouble)
 				json_get_text(row, "trouble"));
 		else if (json_get_field(row, "trouble"))
 			output_line("%s %s: %s", kind, name, json_get_text(row, "trouble"));
-		else if (json_field_is(row, "state", "own") && !only_trouble)
+		else if (json_field_is(row, "state", "own") && !only_problems)
 			output_line("%s %s belongs to this region alone", kind, name);
 	}
-	if (copied && !only_trouble)
+	if (copied && !only_problems)
 		output_line("copied definitions: %zu; flows and alerts among them wait for a promotion", copied);
 }
 
@@ -204,11 +204,11 @@ static bool region_follows(json_t *s) { return json_field_is(s, "role", "followi
 /* Another node may answer where one was not reached, so only a refusal ends the wait early. */
 static bool region_is_refused(json_t *s)
 {
-	const char *trouble = json_get_text(s, "trouble");
-	return *trouble &&
-	       (!strstr(trouble, "no connection") || strstr(trouble, "outbound_allow") ||
-		       strstr(trouble, "Violation") || strstr(trouble, "management user") || strstr(trouble, "TLS")) &&
-	       !strstr(trouble, "no leader");
+	const char *problem = json_get_text(s, "trouble");
+	return *problem &&
+	       (!strstr(problem, "no connection") || strstr(problem, "outbound_allow") ||
+		       strstr(problem, "Violation") || strstr(problem, "management user") || strstr(problem, "TLS")) &&
+	       !strstr(problem, "no leader");
 }
 
 int cli_region_follow(struct nats_conn *conn, const struct options *o)
@@ -236,11 +236,11 @@ int cli_region_follow(struct nats_conn *conn, const struct options *o)
 
 static void region_note_progress(const struct options *o, json_t *s)
 {
-	const char *trouble = json_get_text(s, "trouble");
+	const char *problem = json_get_text(s, "trouble");
 	json_t *first = json_array_get(json_object_get(s, "streams"), 0);
-	if (!*trouble) trouble = json_get_text(first, "trouble");
+	if (!*problem) problem = json_get_text(first, "trouble");
 	cli_warn(o, "the switch is not complete: %lld messages are left%s%s", json_get_number(s, "lag_messages"),
-		*trouble ? "; " : "", trouble);
+		*problem ? "; " : "", problem);
 }
 
 static bool region_lacks_definitions(json_t *s)

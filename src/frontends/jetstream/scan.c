@@ -290,13 +290,13 @@ static bool scan_bind_input(struct scan *t, struct stream_read *q)
 {
 	struct api_request *r = t->request;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	const char *trouble = s ? station_bind_input(s, t->input) : "the station is gone";
-	if (!trouble) return true;
+	const char *problem = s ? station_bind_input(s, t->input) : "the station is gone";
+	if (!problem) return true;
 	t->rest_from = u64_min(q->from, t->window_end);
 	stream_read_release(q);
 	t->timer.fire = scan_on_rested;
 	if (++t->schema_wait_count * SCAN_WAIT_STEP_MS > SCAN_SCHEMA_WAIT_MS)
-		api_refuse(r, JS_STORE_FAILED, trouble);
+		api_refuse(r, JS_STORE_FAILED, problem);
 	else
 		io_timer_start(r->api->io, &t->timer, MILLIS(SCAN_WAIT_STEP_MS));
 	return false;

@@ -10,7 +10,7 @@
 struct history_copy {
 	struct list link;
 	char *node;                /* owned, like the next two */
-	struct recording *figures; /* NULL: none yet */
+	struct recording *metrics; /* NULL: none yet */
 	struct timeline *events;
 	uint64_t run, tick, serial; /* the position */
 	int64_t copied_ns;          /* by that node's clock; 0: the events are incomplete */
@@ -46,9 +46,9 @@ json_t *report_history_copy(const struct monitor *m, const json_t *params, struc
 
 	const struct history *history = history_sampler_history(m, json_get_count(params, "interval_ns"));
 	json_t *events = json_array(), *report = json_pack("{s:o}", "events", events);
-	struct buf figures = { 0 }, text = { 0 };
-	if (history) history_node_encode(history, &tick, &figures);
-	base64_encode(&text, buf_slice(&figures));
+	struct buf metrics = { 0 }, text = { 0 };
+	if (history) history_node_encode(history, &tick, &metrics);
+	base64_encode(&text, buf_slice(&metrics));
 	put_text_if_any(report, "figures", buf_slice(&text));
 	put_true(report, "has_more", timeline_read_after(c->own, &serial, events));
 
@@ -56,7 +56,7 @@ json_t *report_history_copy(const struct monitor *m, const json_t *params, struc
 	put_u64(report, "tick", tick);
 	put_u64(report, "serial", serial);
 	put_i64(report, "ns", io_wall_ns(m->io));
-	buf_deinit(&figures);
+	buf_deinit(&metrics);
 	buf_deinit(&text);
 	return report;
 }
@@ -79,7 +79,7 @@ static void history_copy_free(struct history_copy *copy)
 {
 	list_remove(&copy->link);
 	timeline_free(copy->events);
-	recording_free(copy->figures);
+	recording_free(copy->metrics);
 	mem_free(copy->node);
 	mem_free(copy);
 }
@@ -100,11 +100,11 @@ static void history_copy_update(struct history_copy *copy, struct io *io, const 
 	copy->serial = json_get_count(report, "serial");
 	if (!json_get_flag(report, "has_more")) copy->copied_ns = json_get_number(report, "ns");
 
-	struct buf figures = { 0 };
-	const bool is_valid = base64_decode(&figures, json_get_slice(report, "figures")) &&
-			      recording_decode(&copy->figures, buf_slice(&figures));
+	struct buf metrics = { 0 };
+	const bool is_valid = base64_decode(&metrics, json_get_slice(report, "figures")) &&
+			      recording_decode(&copy->metrics, buf_slice(&metrics));
 	copy->tick = is_valid ? json_get_count(report, "tick") : 0;
-	buf_deinit(&figures);
+	buf_deinit(&metrics);
 }
 
 static void history_copies_on_reports(struct report_gathering *g, json_t *nodes, json_t *missing)
@@ -194,21 +194,21 @@ static bool history_copy_is_needed(const struct history_copies *c, const struct 
 	return copy->copied_ns > 0;
 }
 
-json_t *history_copies_figures(const struct monitor *m, const char *node)
+json_t *history_copies_metrics(const struct monitor *m, const char *node)
 {
 	json_t *copies = json_object();
 	if (!m->history_copies) return copies;
 	LIST_EACH (at, &m->history_copies->all) {
 		const struct history_copy *copy = CONTAINER_OF(at, struct history_copy, link);
 		const bool is_named = strcmp(node, "*") == 0 || strcmp(node, copy->node) == 0;
-		if (!is_named || !copy->figures || !history_copy_is_needed(m->history_copies, copy)) continue;
+		if (!is_named || !copy->metrics || !history_copy_is_needed(m->history_copies, copy)) continue;
 
-		struct buf figures = { 0 }, text = { 0 };
-		recording_encode(copy->figures, &figures);
-		base64_encode(&text, buf_slice(&figures));
+		struct buf metrics = { 0 }, text = { 0 };
+		recording_encode(copy->metrics, &metrics);
+		base64_encode(&text, buf_slice(&metrics));
 		json_field_set(copies, copy->node,
 			json_pack("{s:I,s:s}", "ns", (json_int_t)copy->copied_ns, "figures", buf_str(&text)));
-		buf_deinit(&figures);
+		buf_deinit(&metrics);
 		buf_deinit(&text);
 	}
 	return copies;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* history_copies — a node that is down cannot show its history, which is when operators need it. So each node keeps a copy
- * of the figures and the events of every other member, in memory only (docs/internals/HISTORY.md).
+ * of the metrics and the events of every other member, in memory only (docs/internals/HISTORY.md).
  *
  *   each interval ──positions──> report "history_copy" of the others ──new samples and events──> copies
  *   reports "history" and "timeline" <──the copies of members that are down──────────────────────┘
@@ -17,7 +17,7 @@ void history_copies_open(struct monitor *m, struct api *api, const struct timeli
 void history_copies_free(struct monitor *m); /* before JetStream closes. Idempotent */
 
 /* Both return the member "copies" of a report: for each node that is down, the time of its copy as "ns", and… */
-json_t *history_copies_figures(const struct monitor *m, const char *node /* or "*" */); /* …its series as "figures" */
+json_t *history_copies_metrics(const struct monitor *m, const char *node /* or "*" */); /* …its series as "figures" */
 json_t *history_copies_events(const struct monitor *m, const json_t *query);            /* …a timeline_page */
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A node must show only the figures that a user may see now. The report "history" checks the rights, and adds up the
+/* A node must show only the metrics that a user may see now. The report "history" checks the rights, and adds up the
  * series on this node that a question of THEBES.HISTORY.SERIES names. */
 #include "history_copies.h"
 #include "report.h"
@@ -11,8 +11,8 @@
 #include "thebes/stored_user.h"
 
 enum {
-	FIGURES_ALL = (1 << HISTORY_FIGURES) - 1,
-	FIGURES_OF_GROUPS = 1 << HISTORY_OUT | 1 << HISTORY_LAG | 1 << HISTORY_LATENCY,
+	HISTORY_METRICS_ALL = (1 << HISTORY_METRICS) - 1,
+	HISTORY_METRICS_OF_GROUPS = 1 << HISTORY_OUT | 1 << HISTORY_LAG | 1 << HISTORY_LATENCY,
 };
 
 struct history_query {
@@ -45,17 +45,18 @@ static bool history_query_matches(const void *query, const struct history_key *k
 	       key->stream.p[q->stream.n] != '0';
 }
 
-/* Returns a bit for each figure of a stream, or of its groups, that the user may see. */
-static unsigned history_query_figures(const struct history_query *q, const struct monitor *m, struct slice stream)
+/* Returns a bit for each metric of a stream, or of its groups, that the user may see. */
+static unsigned history_query_metrics(const struct history_query *q, const struct monitor *m, struct slice stream)
 {
-	if (q->kind == HISTORY_NODE || q->kind == HISTORY_FLOW) return FIGURES_ALL; /* see history_query_admit */
+	if (q->kind == HISTORY_NODE || q->kind == HISTORY_FLOW)
+		return HISTORY_METRICS_ALL; /* see history_query_admit */
 	const struct station *s = stations_find(m->store.stations, q->viewer.account->name, stream);
 	if (!auth_may_see_stream(&q->viewer, stream) ||
 		(s && flow_inbox_is_hidden(flows_of_api(m->store.api), &q->viewer, s)))
 		return 0;
 	if (s && q->stream.n == 0 && station_is_internal(s)) return 0; /* the total of the account */
-	if (auth_may_list_groups(&q->viewer, stream)) return FIGURES_ALL;
-	return q->kind == HISTORY_GROUP ? 0 : FIGURES_ALL & ~FIGURES_OF_GROUPS;
+	if (auth_may_list_groups(&q->viewer, stream)) return HISTORY_METRICS_ALL;
+	return q->kind == HISTORY_GROUP ? 0 : HISTORY_METRICS_ALL & ~HISTORY_METRICS_OF_GROUPS;
 }
 
 static bool history_query_step(struct report_rest *rest, const struct monitor *m, struct report *out)
@@ -72,9 +73,9 @@ static bool history_query_step(struct report_rest *rest, const struct monitor *m
 	}
 	struct slice bytes = q->unread;
 	if (history_key_take(&q->unread, &key)) {
-		unsigned figures = history_key_is_current(m, &key) ? history_query_figures(q, m, key.stream) : 0;
+		unsigned metrics = history_key_is_current(m, &key) ? history_query_metrics(q, m, key.stream) : 0;
 		bytes.n -= q->unread.n;
-		q->omitted_count += figures && !history_sum_add(&q->sum, q->history, bytes, figures);
+		q->omitted_count += metrics && !history_sum_add(&q->sum, q->history, bytes, metrics);
 		return true;
 	}
 	json_begin(&out->body);
@@ -83,7 +84,7 @@ static bool history_query_step(struct report_rest *rest, const struct monitor *m
 	json_put_u64(&out->body, "omitted", q->omitted_count);
 	history_sum_put(&out->body, &q->sum);
 	if (q->kind == HISTORY_NODE) {
-		json_t *copies = history_copies_figures(m, json_get_text(q->question, "node"));
+		json_t *copies = history_copies_metrics(m, json_get_text(q->question, "node"));
 		json_key(&out->body, "copies");
 		(void)json_dump_append(&out->body, copies, JSON_COMPACT);
 		json_decref(copies);
@@ -130,7 +131,7 @@ static bool history_query_admit_stream(struct history_query *q, const struct mon
 		buf_append_slice(&q->stream, given);
 	}
 	struct slice stream = buf_slice(&q->stream);
-	if (subject_is_valid(stream) && !history_query_figures(q, m, stream))
+	if (subject_is_valid(stream) && !history_query_metrics(q, m, stream))
 		return report_refuse(out, 403, "the user may not see this station or stream, or its groups");
 	if (!catalogue_find(m->store.catalogue, account, stream))
 		return report_refuse(out, 404, "%.*s", SLICE_FMT(given));

@@ -3,7 +3,7 @@
  *
  *   IDLE ──the tick ends──> WALKING: streams and groups ──> RECORDING: streams ──> flows, the node, a save ──> IDLE
  *
- * A stream has figures of its groups, which may wait for the disk, so it is recorded after the walk. */
+ * A stream has metrics of its groups, which may wait for the disk, so it is recorded after the walk. */
 #include "thebes/history_sampler.h"
 
 #include "station_walk.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The report "inventory" (thebes/inventory.h): the figures of this node, and of one bucket of an account's streams. It leaves
+/* The report "inventory" (thebes/inventory.h): the metrics of this node, and of one bucket of an account's streams. It leaves
  * out the streams whose information the user may not request, and the groups that the user may not list. */
 #include "thebes/inventory.h"
 
@@ -22,27 +22,27 @@ struct stocktaking {
 	uint64_t bucket, bucket_count, groups_wanted; /* groups_wanted: enum inventory_groups */
 	bool is_lister, has_replicas;
 	struct buf stream;                    /* whose groups are being visited; empty: none */
-	uint64_t figures[FIGURE_COUNT];       /* of that stream */
+	uint64_t metrics[METRIC_COUNT];       /* of that stream */
 	struct buf streams, groups, replicas; /* the beginnings of two JSON arrays, and of an object */
 	uint64_t group_count;
 };
 
-static void row_append(struct buf *b, struct slice stream, struct slice group, const uint64_t *figures)
+static void row_append(struct buf *b, struct slice stream, struct slice group, const uint64_t *metrics)
 {
-	size_t count = FIGURE_COUNT;
-	while (count > 0 && figures[count - 1] == 0) count--;
+	size_t count = METRIC_COUNT;
+	while (count > 0 && metrics[count - 1] == 0) count--;
 	json_begin_array(b, NULL);
 	json_put_text(b, NULL, stream);
 	if (group.n) json_put_text(b, NULL, group);
-	for (size_t i = 0; i < count; i++) json_put_u64(b, NULL, u64_min(figures[i], INT64_MAX));
+	for (size_t i = 0; i < count; i++) json_put_u64(b, NULL, u64_min(metrics[i], INT64_MAX));
 	json_end_array(b);
 }
 
 static void stocktaking_end_stream(struct stocktaking *t)
 {
-	if (t->stream.n) row_append(&t->streams, buf_slice(&t->stream), SLICE_NULL, t->figures);
+	if (t->stream.n) row_append(&t->streams, buf_slice(&t->stream), SLICE_NULL, t->metrics);
 	buf_clear(&t->stream);
-	memset(t->figures, 0, sizeof t->figures);
+	memset(t->metrics, 0, sizeof t->metrics);
 }
 
 static bool stocktaking_takes_station(struct station_walk *w, const struct station *s)
@@ -71,30 +71,30 @@ static bool stocktaking_on_station(struct station_walk *w, const struct walk_ite
 	struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
 	const struct station_status *s = item->stream;
 	struct slice name = station_stream_name(item->station);
-	uint64_t *figures = t->figures;
+	uint64_t *metrics = t->metrics;
 	stocktaking_end_stream(t);
 	if (!(s->is_leader || t->is_lister) || !auth_may_see_stream(&t->viewer, name)) return false;
 	if (flow_inbox_is_hidden(flows_of_api(w->monitor->store.api), &t->viewer, item->station)) return false;
 	buf_append_slice(&t->stream, name);
-	figures[FIGURE_FLAGS] = (t->is_lister ? INVENTORY_LISTED : 0) | (s->doubt ? INVENTORY_DAMAGED : 0);
+	metrics[METRIC_FLAGS] = (t->is_lister ? INVENTORY_LISTED : 0) | (s->doubt ? INVENTORY_DAMAGED : 0);
 	if (!s->is_leader) return false;
-	figures[FIGURE_FLAGS] |= INVENTORY_LEADS;
+	metrics[METRIC_FLAGS] |= INVENTORY_LEADS;
 	for (unsigned i = 0; i < s->follower_count; i++)
-		if (!s->followers[i].is_up) figures[FIGURE_FLAGS] |= INVENTORY_REPLICA_DOWN;
-	figures[FIGURE_MESSAGES] = s->state.msgs;
-	figures[FIGURE_BYTES] = s->state.bytes;
-	figures[FIGURE_STORED] = s->state.last_seq - s->state.skipped_count;
-	figures[FIGURE_LAST_MESSAGE_NS] = s->state.last_time_ns > 0 ? (uint64_t)s->state.last_time_ns : 0;
-	figures[FIGURE_RATE] = station_sample_rate(item->station, figures[FIGURE_STORED]);
-	figures[FIGURE_DEAD_LETTERS] = s->dead_letters->count;
-	figures[FIGURE_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
-	figures[FIGURE_JOBS + JOB_DELAYED] = s->state.delayed_count;
-	figures[FIGURE_JOBS + JOB_DEAD] = s->dead_letters->count;
+		if (!s->followers[i].is_up) metrics[METRIC_FLAGS] |= INVENTORY_REPLICA_DOWN;
+	metrics[METRIC_MESSAGES] = s->state.msgs;
+	metrics[METRIC_BYTES] = s->state.bytes;
+	metrics[METRIC_STORED] = s->state.last_seq - s->state.skipped_count;
+	metrics[METRIC_LAST_MESSAGE_NS] = s->state.last_time_ns > 0 ? (uint64_t)s->state.last_time_ns : 0;
+	metrics[METRIC_RATE] = station_sample_rate(item->station, metrics[METRIC_STORED]);
+	metrics[METRIC_DEAD_LETTERS] = s->dead_letters->count;
+	metrics[METRIC_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
+	metrics[METRIC_JOBS + JOB_DELAYED] = s->state.delayed_count;
+	metrics[METRIC_JOBS + JOB_DEAD] = s->dead_letters->count;
 	if (t->has_replicas) stocktaking_add_replicas(t, s);
 	const bool sees_groups = auth_may_list_groups(&t->viewer, name);
 	const uint64_t schedule_count = s->state.scheduled_count - s->state.delayed_count;
 	if (sees_groups || s->state.consumer_count == 0) /* unless it has a group */
-		figures[FIGURE_JOBS + JOB_WAITING] = s->state.msgs - u64_min(s->state.msgs, schedule_count);
+		metrics[METRIC_JOBS + JOB_WAITING] = s->state.msgs - u64_min(s->state.msgs, schedule_count);
 	return sees_groups;
 }
 
@@ -105,29 +105,29 @@ static void stocktaking_on_group(struct station_walk *w, const struct walk_item 
 	struct slice name = consumer_name(item->consumer), suffix = SLICE(GUARD_SUFFIX);
 	if (name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix)) return;
 	if (g->is_durable) {
-		uint64_t *jobs = t->figures + FIGURE_JOBS;
-		if (t->figures[FIGURE_GROUPS]++ == 0) jobs[JOB_WAITING] = 0;
+		uint64_t *jobs = t->metrics + METRIC_JOBS;
+		if (t->metrics[METRIC_GROUPS]++ == 0) jobs[JOB_WAITING] = 0;
 		jobs[JOB_DEAD] -= u64_min(jobs[JOB_DEAD], g->dead_letters);
 		for (enum job_state state = JOB_WAITING; state < JOB_GONE; state++) jobs[state] += g->jobs[state];
-		t->figures[FIGURE_DELIVERED] += g->delivered_cseq;
-		t->figures[FIGURE_UNACKNOWLEDGED] += g->unacknowledged;
-		t->figures[FIGURE_LAG] = u64_max(t->figures[FIGURE_LAG], g->unread);
+		t->metrics[METRIC_DELIVERED] += g->delivered_cseq;
+		t->metrics[METRIC_UNACKNOWLEDGED] += g->unacknowledged;
+		t->metrics[METRIC_LAG] = u64_max(t->metrics[METRIC_LAG], g->unread);
 	}
 	bool is_wanted = t->groups_wanted == INVENTORY_ALL_GROUPS ||
 			 (t->groups_wanted == INVENTORY_LAGGING_GROUPS && g->is_durable && consumer_status_lag(g));
 	if (!is_wanted || t->group_count++ >= GROUP_ROWS_MAX) return;
-	uint64_t figures[FIGURE_COUNT] = {
-		[FIGURE_FLAGS] = (g->is_paused ? INVENTORY_PAUSED : 0) | (g->is_durable ? 0 : INVENTORY_TEMPORARY),
-		[FIGURE_DELIVERED] = g->delivered_cseq,
-		[FIGURE_LAG] = g->unread,
-		[FIGURE_UNACKNOWLEDGED] = g->unacknowledged,
-		[FIGURE_DEAD_LETTERS] = g->dead_letters,
-		[FIGURE_REDELIVERED] = g->redelivered,
-		[FIGURE_MEMBERS] = g->waiting ? g->waiting : g->has_receiver,
-		[FIGURE_STATE] = group_judge(w->monitor->store.api, item->station, item->consumer, g, 0).state,
+	uint64_t metrics[METRIC_COUNT] = {
+		[METRIC_FLAGS] = (g->is_paused ? INVENTORY_PAUSED : 0) | (g->is_durable ? 0 : INVENTORY_TEMPORARY),
+		[METRIC_DELIVERED] = g->delivered_cseq,
+		[METRIC_LAG] = g->unread,
+		[METRIC_UNACKNOWLEDGED] = g->unacknowledged,
+		[METRIC_DEAD_LETTERS] = g->dead_letters,
+		[METRIC_REDELIVERED] = g->redelivered,
+		[METRIC_MEMBERS] = g->waiting ? g->waiting : g->has_receiver,
+		[METRIC_STATE] = group_judge(w->monitor->store.api, item->station, item->consumer, g, 0).state,
 	};
-	memcpy(figures + FIGURE_JOBS, g->jobs, sizeof g->jobs);
-	row_append(&t->groups, buf_slice(&t->stream), name, figures);
+	memcpy(metrics + METRIC_JOBS, g->jobs, sizeof g->jobs);
+	row_append(&t->groups, buf_slice(&t->stream), name, metrics);
 }
 
 /* The machine is shown to operators, and to the management users of a server whose clients have no accounts of their own. */

@@ -202,19 +202,19 @@ static void metric_shares(const struct monitor *m, struct metric_reading *r, boo
 static void metric_account_memory(const struct monitor *m, struct metric_reading *r) { metric_shares(m, r, false); }
 static void metric_account_deliveries(const struct monitor *m, struct metric_reading *r) { metric_shares(m, r, true); }
 
-enum quota_figure { QUOTA_SLOWED, QUOTA_PAUSES, QUOTA_REFUSALS, QUOTA_DISCONNECTS };
+enum quota_metric { QUOTA_SLOWED, QUOTA_PAUSES, QUOTA_REFUSALS, QUOTA_DISCONNECTS };
 
-static void metric_quotas(const struct monitor *m, struct metric_reading *r, enum quota_figure figure)
+static void metric_quotas(const struct monitor *m, struct metric_reading *r, enum quota_metric metric)
 {
 	if (!m->auth->quotas) return;
-	if (figure == QUOTA_SLOWED) quotas_count_slowed(m->auth->quotas);
+	if (metric == QUOTA_SLOWED) quotas_count_slowed(m->auth->quotas);
 	LIST_EACH (at, &m->auth->quotas->all) {
 		const struct quota *q = CONTAINER_OF(at, struct quota, link);
 		const uint64_t values[] = { q->slowed_count, q->pause_count, q->refusal_count, q->disconnects.count };
 		if (!quota_rates_are_set(quota_effective_rates(q))) continue;
 		r->sample.labels[0] = (const char *)q->account.p;
 		r->sample.labels[1] = (const char *)q->user.p;
-		metric_emit(r, values[figure], NULL);
+		metric_emit(r, values[metric], NULL);
 	}
 }
 
@@ -235,9 +235,9 @@ static void metric_quota_disconnects(const struct monitor *m, struct metric_read
 	metric_quotas(m, r, QUOTA_DISCONNECTS);
 }
 
-enum region_figure { REGION_EPOCH, REGION_CONNECTED, REGION_LAG_MESSAGES, REGION_LAG_SECONDS };
+enum region_metric { REGION_EPOCH, REGION_CONNECTED, REGION_LAG_MESSAGES, REGION_LAG_SECONDS };
 
-static void metric_regions(const struct monitor *m, struct metric_reading *r, enum region_figure figure)
+static void metric_regions(const struct monitor *m, struct metric_reading *r, enum region_metric metric)
 {
 	struct buf account = { 0 };
 	struct region_lag lag;
@@ -246,13 +246,13 @@ static void metric_regions(const struct monitor *m, struct metric_reading *r, en
 	const struct object **all = objects_list(m->store.catalogue, SLICE(REGION_KIND), SLICE_NULL, &count);
 	for (size_t i = 0; i < count; i++, buf_clear(&account)) {
 		if (!region_lag_get(m->store.stations, all[i]->account, &lag) ||
-			(figure != REGION_EPOCH && !lag.is_copy))
+			(metric != REGION_EPOCH && !lag.is_copy))
 			continue;
 		const uint64_t values[] = { lag.epoch, lag.is_connected, lag.msgs, lag.ns / NS_PER_S };
 		buf_append_slice(&account, all[i]->account);
 		r->sample.labels[0] = buf_str(&account);
-		if (figure == REGION_EPOCH) r->sample.labels[1] = lag.role;
-		metric_emit(r, values[figure], NULL);
+		if (metric == REGION_EPOCH) r->sample.labels[1] = lag.role;
+		metric_emit(r, values[metric], NULL);
 	}
 	buf_deinit(&account);
 	mem_free(all);
@@ -319,7 +319,7 @@ static void metric_stage_times(const struct monitor *m, struct metric_reading *r
 	}
 }
 
-/* `figure` is a value of enum flow_count, or one of these. */
+/* `metric` is a value of enum flow_count, or one of these. */
 enum {
 	FLOW_LAG = FLOW_COUNT_KINDS,
 	FLOW_MISSED,
@@ -333,7 +333,7 @@ enum {
 };
 struct flow_reading {
 	struct metric_reading *reading;
-	unsigned figure;
+	unsigned metric;
 };
 
 static void metric_emit_flow(void *arg, const struct flow_stats *f)
@@ -344,21 +344,21 @@ static void metric_emit_flow(void *arg, const struct flow_stats *f)
 	const uint64_t others[] = { f->lag, f->missed, f->is_waiting, (uint64_t)f->backlog.msgs,
 		(uint64_t)f->backlog.bytes, (uint64_t)f->backlog.held_bytes, f->open_keys, f->state_bytes,
 		f->overdue_ns / SECONDS(1) };
-	const uint64_t value = w->figure < FLOW_LAG ? f->counts[w->figure] : others[w->figure - FLOW_LAG];
+	const uint64_t value = w->metric < FLOW_LAG ? f->counts[w->metric] : others[w->metric - FLOW_LAG];
 	struct buf labels[COUNT_OF(names)] = { 0 };
-	if (value == unknown || (w->figure >= FLOW_KEYS && !f->has_state)) return;
+	if (value == unknown || (w->metric >= FLOW_KEYS && !f->has_state)) return;
 	for (size_t i = 0; i < COUNT_OF(names); i++) {
 		buf_append_slice(&labels[i], names[i]);
 		w->reading->sample.labels[i] = buf_str(&labels[i]);
 	}
-	metric_emit(w->reading, w->figure == FLOW_COUNT_call_us ? value / 1000000 : value, NULL);
+	metric_emit(w->reading, w->metric == FLOW_COUNT_call_us ? value / 1000000 : value, NULL);
 	for (size_t i = 0; i < COUNT_OF(names); i++) {
 		w->reading->sample.labels[i] = NULL;
 		buf_deinit(&labels[i]);
 	}
 }
 
-#define FLOWS(figure) flows_each(flows_of_api(m->store.api), metric_emit_flow, &(struct flow_reading) { r, (figure) })
+#define FLOWS(metric) flows_each(flows_of_api(m->store.api), metric_emit_flow, &(struct flow_reading) { r, (metric) })
 #define VALUE(expression) metric_emit(r, (expression), NULL)
 #define DISTRIBUTION(histogram) metric_emit(r, 0, (histogram))
 #define EACH(function) function(m, r)
@@ -375,7 +375,7 @@ static const struct metric {
 	enum metric_type type;
 	enum metric_group group;
 	void (*read)(const struct monitor *m, struct metric_reading *r);
-} metrics[] = {
+} metric_table[] = {
 #define METRIC(name, type, labels, group, reader, help)                                                                \
 	{ #name, labels, help, METRIC_##type, METRICS_##group, metric_read_##name },
 #include "thebes/metrics.def"
@@ -396,7 +396,7 @@ void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *e
 		api_usage(m->store.api, SLICE_NULL, &r.usage);
 	if ((group == METRICS_ALL || group == METRICS_STORE) && m->store.api)
 		stations_each_by_age(m->store.stations, metric_count_station, &r);
-	for (const struct metric *row = metrics; row < metrics + COUNT_OF(metrics); row++) {
+	for (const struct metric *row = metric_table; row < metric_table + COUNT_OF(metric_table); row++) {
 		if ((group != METRICS_ALL && row->group != group) || (group_needs_store(row->group) && !m->store.api))
 			continue;
 		r.sample = (struct metric_sample) {

@@ -39,7 +39,7 @@ static bool row_is_suspect(void *arg, const struct catalogue_stream *row)
 	if (!is_in_scope(search, row->account, row->name)) return false;
 	const struct station *s = stations_find_any(search->store->stations, row->account, row->name);
 	return !s || search->scope->consumer.n || stream_doubt(station_stream(s)) ||
-	       (search->store->membership && membership_stream_trouble(search->store->membership, row));
+	       (search->store->membership && membership_stream_problem(search->store->membership, row));
 }
 
 static bool search_row(void *arg, const struct catalogue_stream *row)
@@ -49,7 +49,7 @@ static bool search_row(void *arg, const struct catalogue_stream *row)
 	const struct station *s = stations_find_any(search->store->stations, row->account, row->name);
 	const char *doubt = s ? stream_doubt(station_stream(s)) : NULL;
 	struct membership *cluster = search->store->membership;
-	if (cluster && !doubt) doubt = membership_stream_trouble(cluster, row);
+	if (cluster && !doubt) doubt = membership_stream_problem(cluster, row);
 	if (s && search->scope->consumer.n)
 		search->has_consumer = consumers_find(station_consumers(s), search->scope->consumer) != NULL;
 	if (doubt) {
@@ -77,7 +77,7 @@ static bool row_is_catching_up(void *arg, const struct catalogue_stream *row)
 static bool report_catching_up(void *arg, const struct catalogue_stream *row)
 {
 	struct problem_search *search = arg;
-	report_stream(search, row, membership_stream_trouble(search->store->membership, row));
+	report_stream(search, row, membership_stream_problem(search->store->membership, row));
 	return true;
 }
 
@@ -86,8 +86,8 @@ static void report_readiness(struct problem_search *search)
 {
 	struct membership *cluster = search->store->membership;
 	if (!cluster) return;
-	const char *trouble = membership_trouble(cluster);
-	if (trouble) search->each(search->to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = trouble });
+	const char *problem = membership_problem(cluster);
+	if (problem) search->each(search->to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = problem });
 	if (!search->scope->is_meta_only)
 		catalogue_search(search->store->catalogue, row_is_catching_up, report_catching_up, search);
 }
@@ -131,7 +131,7 @@ void problems_each(const struct monitor *m, const struct problem_scope *scope, p
 		return;
 	}
 	const char *doubt = catalogue_doubt(m->store.catalogue);
-	if (!doubt && m->store.membership) doubt = membership_trouble(m->store.membership);
+	if (!doubt && m->store.membership) doubt = membership_problem(m->store.membership);
 	if (doubt) each(to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = doubt });
 	if (log_state_files(m->store.log) == 0)
 		each(to, &(struct problem) { .kind = PROBLEM_JETSTREAM,

@@ -34,7 +34,7 @@ static void run_advance(struct report_run *run, struct report_budget *budget)
 	}
 }
 
-/* The figures of a single node include every acknowledged message, so a report begins when the early acknowledgements
+/* The metrics of a single node include every acknowledged message, so a report begins when the early acknowledgements
  * from before its request are applied. A probe of health does not wait. */
 static bool run_awaits_early_acks(const struct report_run *run)
 {

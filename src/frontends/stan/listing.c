@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lists clients, channels and subscriptions on any node: from the objects, and from the leaders of the channels, which are
- * asked one after the other. A channel without a leader is listed without its figures. Inboxes are never listed. */
+ * asked one after the other. A channel without a leader is listed without its metrics. Inboxes are never listed. */
 #include "stan_internal.h"
 
 #include "thebes/auth_principal.h"
@@ -8,7 +8,7 @@
 #include "thebes/stored_user.h"
 
 #define ANSWER_WAIT_NS MILLIS(500)
-#define LISTING_NS SECONDS(3) /* later channels get no figures */
+#define LISTING_NS SECONDS(3) /* later channels get no metrics */
 
 struct stan_listing {
 	struct list link;
@@ -122,7 +122,7 @@ static void listing_read_objects(struct stan_listing *l)
 	json_decref(counts);
 }
 
-/* ---- the figures of the leaders ---- */
+/* ---- the metrics of the leaders ---- */
 
 static void listing_finish(struct stan_listing *l)
 {
@@ -210,13 +210,13 @@ static void listing_ask_consumers(struct stan_listing *l)
 
 static void listing_on_stream(struct local_call *call, enum err result, const struct local_msg *answer)
 {
-	static const char *const figures[] = { "messages", "bytes", "first_seq", "last_seq" };
+	static const char *const metrics[] = { "messages", "bytes", "first_seq", "last_seq" };
 	struct stan_listing *l = CONTAINER_OF(call, struct stan_listing, call);
 	json_t *reply = stan_call_result(answer), *state = json_get_field(reply, "state");
 	(void)result;
-	for (size_t i = 0; state && i < COUNT_OF(figures); i++)
-		json_field_set(json_object_iter_value(l->channel_at), figures[i],
-			json_integer(json_get_number(state, figures[i])));
+	for (size_t i = 0; state && i < COUNT_OF(metrics); i++)
+		json_field_set(json_object_iter_value(l->channel_at), metrics[i],
+			json_integer(json_get_number(state, metrics[i])));
 	if (json_get_number(state, "consumer_count") &&
 		json_object_get(l->subscriptions, json_object_iter_key(l->channel_at)))
 		listing_ask_consumers(l);

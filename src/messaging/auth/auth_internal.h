@@ -155,7 +155,7 @@ bool station_rights_print_missing(const struct permissions *p, struct slice subj
 /* Returns the last token of `SCHEMA.INFO.<schema>`; empty for other subjects, and without rights on stations. */
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject);
 /* Returns true if viewers without payloads have the request, which is a subject without its names. */
-bool station_rights_show_figures(struct slice request);
+bool station_rights_show_metrics(struct slice request);
 
 /* Appends the line of auth_guard_print. */
 void station_rights_print_guard(const struct permissions *p, struct buf *to);

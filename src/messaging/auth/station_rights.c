@@ -220,12 +220,12 @@ static bool viewer_rules_cover(const struct permissions *p, struct slice subject
 	return row && row->view <= p->view && (row->rule.right == EVERYBODY || has_right(p, READ, name));
 }
 
-bool station_rights_show_figures(struct slice request)
+bool station_rights_show_metrics(struct slice request)
 {
 	for (size_t i = 0; i < COUNT_OF(viewer_rules); i++) {
 		struct slice form = slice_of_str(viewer_rules[i].rule.form);
 		if (slice_has_prefix(form, request) && (form.n == request.n || form.p[request.n] == '.'))
-			return viewer_rules[i].view == AUTH_VIEW_FIGURES;
+			return viewer_rules[i].view == AUTH_VIEW_METRICS;
 	}
 	return false;
 }

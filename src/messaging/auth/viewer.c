@@ -13,12 +13,12 @@ static enum auth_view session_view(const struct auth_session *s)
 }
 
 bool auth_is_viewer(const struct auth_session *s) { return session_view(s) != AUTH_NO_VIEWER; }
-bool auth_hides_payloads(const struct auth_session *s) { return session_view(s) == AUTH_VIEW_FIGURES; }
+bool auth_hides_payloads(const struct auth_session *s) { return session_view(s) == AUTH_VIEW_METRICS; }
 
 /* ---- which messages ---- */
 
 /* Returns true if a viewer without payloads can have requested this answer. */
-static bool answer_has_only_figures(struct slice answer)
+static bool answer_has_only_metrics(struct slice answer)
 {
 	static const struct {
 		const char *subject, *type;
@@ -31,7 +31,7 @@ static bool answer_has_only_figures(struct slice answer)
 	if (slice_has_prefix(type, SLICE("system_response\""))) return true; /* the refusal of an import */
 	for (size_t i = 0; i < COUNT_OF(requests); i++)
 		if (slice_has_prefix(type, slice_of_str(requests[i].type)) &&
-			station_rights_show_figures(slice_of_str(requests[i].subject)))
+			station_rights_show_metrics(slice_of_str(requests[i].subject)))
 			return true;
 	return false;
 }
@@ -42,7 +42,7 @@ bool viewer_accepts(const struct permissions *p, const struct msg *m)
 	ASSERT(p->view != AUTH_NO_VIEWER);
 	if (m->reply.n) return false;
 	if (p->view == AUTH_VIEW_PAYLOADS) return true;
-	return m->payload.n ? answer_has_only_figures(m->payload) : m->header.n && header_has_status(m->header);
+	return m->payload.n ? answer_has_only_metrics(m->payload) : m->header.n && header_has_status(m->header);
 }
 
 /* ---- which values ---- */
@@ -71,7 +71,7 @@ static const struct mask {
 static const struct mask *mask_at(struct slice answer, size_t at, enum auth_view view)
 {
 	for (const struct mask *mask = masks; mask < masks + COUNT_OF(masks); mask++)
-		if ((!mask->quotes_payloads || view == AUTH_VIEW_FIGURES) &&
+		if ((!mask->quotes_payloads || view == AUTH_VIEW_METRICS) &&
 			slice_has_prefix(slice_from(answer, at), mask->key) &&
 			slice_has_prefix(slice_from(answer, ANSWER_PREFIX.n), slice_of_str(mask->type)))
 			return mask;

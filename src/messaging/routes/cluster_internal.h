@@ -81,7 +81,7 @@ struct bridge {
 /* A node that the other side of a route reaches directly. */
 struct far_link {
 	char node_id[NODE_ID_BYTES_MAX + 1];
-	unsigned trouble_ticks; /* for how long this node has not reached it directly */
+	unsigned problem_ticks; /* for how long this node has not reached it directly */
 };
 struct route {
 	struct cluster *cluster;

@@ -11,7 +11,7 @@ enum {
 	LATE_TICKS = 3, /* without input: a heartbeat is missing */
 	SILENT_TICKS =
 		6, /* the link is announced no longer. Earlier than a bridge, so none is tried to a stopped node */
-	TROUBLE_TICKS = 7, /* late or unconnected for so long: the link is bridged */
+	PROBLEM_TICKS = 7, /* late or unconnected for so long: the link is bridged */
 	RETRY_TICKS = 4,
 };
 
@@ -82,7 +82,7 @@ void links_on_frame(struct route *r, struct slice body)
 	for (size_t i = 0; i < count; i++) {
 		const struct far_link *known = far_link_find(r, node_ids[i]);
 		memcpy(links[i].node_id, node_ids[i].p, node_ids[i].n);
-		if (known) links[i].trouble_ticks = known->trouble_ticks;
+		if (known) links[i].problem_ticks = known->problem_ticks;
 	}
 	mem_free(r->links);
 	r->links = links;
@@ -96,7 +96,7 @@ void links_route_opened(struct route *r)
 	if (route_is_bridged(r)) return;
 	LIST_EACH (at, &r->cluster->routes) { /* the other channels get time to follow */
 		struct far_link *l = far_link_find(CONTAINER_OF(at, struct route, link), slice_of_str(r->node_id));
-		if (l) l->trouble_ticks = 0;
+		if (l) l->problem_ticks = 0;
 	}
 }
 
@@ -136,9 +136,9 @@ static void far_link_tick(struct cluster *c, struct slice carrier_id, struct far
 {
 	struct slice node_id = slice_of_str(l->node_id);
 	if (slice_eq(node_id, c->host.info.server_id)) return;
-	l->trouble_ticks = link_works(c, node_id, LATE_TICKS) ? 0 : l->trouble_ticks + 1;
-	if (l->trouble_ticks < TROUBLE_TICKS || !node_can_carry(c, carrier_id, node_id)) return;
-	l->trouble_ticks = TROUBLE_TICKS - RETRY_TICKS;
+	l->problem_ticks = link_works(c, node_id, LATE_TICKS) ? 0 : l->problem_ticks + 1;
+	if (l->problem_ticks < PROBLEM_TICKS || !node_can_carry(c, carrier_id, node_id)) return;
+	l->problem_ticks = PROBLEM_TICKS - RETRY_TICKS;
 	for (unsigned i = 0; i < CLUSTER_CHANNELS; i++) {
 		enum cluster_channel channel = (enum cluster_channel)i;
 		bool is_direct = route_find_direct(c, node_id, channel) && links_is_heard(c, node_id);

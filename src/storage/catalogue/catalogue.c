@@ -605,7 +605,7 @@ bool catalogue_row_may_be_old(const struct catalogue *catalogue, const struct ca
 
 const char *catalogue_doubt(const struct catalogue *catalogue)
 {
-	return catalogue->group && group_is_read_only(catalogue->group) ? group_trouble(catalogue->group) : NULL;
+	return catalogue->group && group_is_read_only(catalogue->group) ? group_problem(catalogue->group) : NULL;
 }
 
 bool catalogue_is_stopped(const struct catalogue *catalogue)

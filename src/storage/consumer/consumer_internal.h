@@ -462,7 +462,7 @@ void pending_recount(struct pending *p); /* call it after each change of its cou
 struct job_status pending_job(const struct pending *p);
 int64_t pending_progress_ns(const struct pending *p); /* of the last report in this delivery; 0: none, or not running */
 void consumer_count_jobs(const struct consumer *c, struct consumer_status *s); /* needs `unread` and `dead_letters` */
-/* job_troubles.c */
+/* job_problems.c */
 void pending_await_answer(struct pending *p, int64_t since_ns); /* it was delivered */
 void pending_on_progress(struct pending *p);
 void pending_on_nak(struct pending *p, bool has_delay);

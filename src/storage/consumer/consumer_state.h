@@ -70,7 +70,7 @@ struct pending {
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	enum job_state state;         /* job_state.c: as it is counted */
-	/* job_troubles.c */
+	/* job_problems.c */
 	uint32_t excused_count;      /* `count` at the last nak with a delay */
 	struct list link_by_silence; /* leader */
 	int64_t silent_since_ns;
@@ -206,7 +206,7 @@ struct consumer_leader {
 	unsigned priority_max;              /* the heaps above it are empty */
 	struct heap deadlines;              /* running ones and last deliveries: they fail without a request */
 	struct heap parked;                 /* failed for good: wait for room among the dead letters */
-	struct list silent;                 /* job_troubles.c */
+	struct list silent;                 /* job_problems.c */
 	uint64_t resent_from;               /* failures.c: resent dead letters below this sequence are pending */
 	struct io_timer due_timer, idle_timer, pause_timer;
 	bool deleting;

@@ -386,6 +386,6 @@ void membership_free(struct membership *m)
 	other_history_free(m);
 	buf_deinit(&m->birth.waits);
 	buf_deinit(&m->birth.logged);
-	buf_deinit(&m->trouble);
+	buf_deinit(&m->problem);
 	mem_free(m);
 }

@@ -93,7 +93,7 @@ struct membership {
 	uint64_t leave_until_ns;
 	bool is_full;    /* the disk has no space for new messages */
 	bool is_hanging; /* the disk does not answer */
-	struct buf trouble;
+	struct buf problem;
 
 	struct list ops;        /* of struct member_op (owned) */
 	struct list surveys;    /* of struct survey (owned) */

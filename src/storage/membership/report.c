@@ -16,7 +16,7 @@ static bool status_has_voter(const struct group_status *s, uint64_t id)
 }
 
 /* Returns the end of a sentence about a replica of this node, NULL if it is ready. */
-static const char *replica_trouble(const struct membership *m, uint64_t group, bool should_vote)
+static const char *replica_problem(const struct membership *m, uint64_t group, bool should_vote)
 {
 	const struct group *g = raft_group_find(m->groups, group);
 	struct group_status s;
@@ -40,41 +40,41 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 	return should_vote && !status_has_voter(&s, m->self) ? "is being refilled on this node" : NULL;
 }
 
-const char *membership_trouble(struct membership *m)
+const char *membership_problem(struct membership *m)
 {
 	int number = member_by_id(m, m->self);
 	bool should_vote = number < 0 || members_voting(m) >> number & 1;
-	const char *trouble = replica_trouble(m, CATALOGUE_GROUP, should_vote);
-	buf_clear(&m->trouble);
+	const char *problem = replica_problem(m, CATALOGUE_GROUP, should_vote);
+	buf_clear(&m->problem);
 	if (!birth_is_over(m))
-		buf_printf(&m->trouble, "this node belongs to no cluster yet%s%s", m->birth.waits.n ? ": " : "",
+		buf_printf(&m->problem, "this node belongs to no cluster yet%s%s", m->birth.waits.n ? ": " : "",
 			buf_str(&m->birth.waits));
 	else if (membership_is_removed(m))
-		buf_append_str(&m->trouble, "this node was removed from the cluster");
-	else if (trouble)
-		buf_printf(&m->trouble, "the catalogue of streams %s", trouble);
+		buf_append_str(&m->problem, "this node was removed from the cluster");
+	else if (problem)
+		buf_printf(&m->problem, "the catalogue of streams %s", problem);
 	else if (m->may_vote && log_may_miss_groups(m->log))
-		buf_append_str(&m->trouble,
+		buf_append_str(&m->problem,
 			"the store of this node is an older copy or damaged, and waits for the leaders of its streams");
 	else if (!membership_is_ready(m))
-		buf_append_str(&m->trouble, "this node does not vote yet: it waits for all members to answer");
-	return m->trouble.n ? buf_str(&m->trouble) : NULL;
+		buf_append_str(&m->problem, "this node does not vote yet: it waits for all members to answer");
+	return m->problem.n ? buf_str(&m->problem) : NULL;
 }
 
-const char *membership_stream_trouble(struct membership *m, const struct catalogue_stream *row)
+const char *membership_stream_problem(struct membership *m, const struct catalogue_stream *row)
 {
-	const char *trouble = membership_is_placed_here(m, row) ? replica_trouble(m, row->group, true) : NULL;
+	const char *problem = membership_is_placed_here(m, row) ? replica_problem(m, row->group, true) : NULL;
 	const struct group *g = raft_group_find(m->groups, row->group);
 	struct group_status s = { 0 };
-	if (!trouble) return NULL;
+	if (!problem) return NULL;
 	if (g) group_status(g, &s);
 	bool is_only_replica = __builtin_popcount(catalogue_placed_on(&row->placement)) == 1;
 	if (is_only_replica && s.state == GROUP_RUNNING && s.member_count == 0 && !relay_leader(m->relay, row->group))
-		trouble = "had its only replica on an earlier store of this node: bring that store back, or delete the "
+		problem = "had its only replica on an earlier store of this node: bring that store back, or delete the "
 			  "stream";
-	buf_clear(&m->trouble);
-	buf_printf(&m->trouble, "stream %.*s %s", SLICE_FMT(row->name), trouble);
-	return buf_str(&m->trouble);
+	buf_clear(&m->problem);
+	buf_printf(&m->problem, "stream %.*s %s", SLICE_FMT(row->name), problem);
+	return buf_str(&m->problem);
 }
 
 /* Returns true while a stream without a leader may be about to elect one, after this node has started. */
@@ -89,7 +89,7 @@ static bool stream_awaits_election(const struct membership *m, const struct cata
 
 bool membership_stream_is_catching_up(const struct membership *m, const struct catalogue_stream *row)
 {
-	if (!membership_is_placed_here(m, row) || !replica_trouble(m, row->group, true)) return false;
+	if (!membership_is_placed_here(m, row) || !replica_problem(m, row->group, true)) return false;
 	const struct group *g = raft_group_find(m->groups, row->group);
 	struct group_status s = { 0 };
 	if (g) group_status(g, &s);
@@ -152,7 +152,7 @@ static void broken_links_print(struct buf *b, const struct membership *m)
 void membership_print(struct buf *b, struct membership *m)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
-	const char *trouble = membership_trouble(m);
+	const char *problem = membership_problem(m);
 	int leader = member_by_id(m, relay_leader(m->relay, CATALOGUE_GROUP));
 	struct group_status s;
 	(void)membership_catalogue_status(m, &s);
@@ -160,7 +160,7 @@ void membership_print(struct buf *b, struct membership *m)
 	json_put_str(b, "name", m->conf->cluster.name);
 	json_put_str(b, "node", m->conf->server_name);
 	if (leader >= 0) json_put_str(b, "leader", members->at[leader].name);
-	if (trouble) json_put_str(b, "trouble", trouble);
+	if (problem) json_put_str(b, "trouble", problem);
 	broken_links_print(b, m);
 	json_begin_array(b, "members");
 	for (unsigned i = 0, shown = 0; i < members->count; i++) {

@@ -268,7 +268,7 @@ static void accept_loss_committed(struct log_install_req *put)
 	g->repair.unchecked_from = 0;
 	buf_deinit(&g->tail);
 	g->state = GROUP_OPENING;
-	g->trouble[0] = '\0';
+	g->problem[0] = '\0';
 	g->term = u64_max(g->term + 1, a->alone_term);
 	g->is_recovered |= a->alone_term != 0;
 	struct log_write *w = log_write_new(g, WRITE_DOUBT_END);

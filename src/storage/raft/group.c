@@ -330,9 +330,9 @@ void group_stop(struct group *g, enum group_state state, const char *fmt, ...)
 {
 	va_list ap;
 	va_start(ap, fmt);
-	(void)vsnprintf(g->trouble, sizeof g->trouble, fmt, ap);
+	(void)vsnprintf(g->problem, sizeof g->problem, fmt, ap);
 	va_end(ap);
-	diag_line(g->set->diag, DIAG_ERROR, "%s", g->trouble);
+	diag_line(g->set->diag, DIAG_ERROR, "%s", g->problem);
 	g->state = state;
 	repair_stop(g);
 	instance_stop(g);

@@ -258,7 +258,7 @@ struct group {
 	const struct group_ops *ops;
 	void *owner;
 	enum group_state state;
-	char trouble[400];
+	char problem[400];
 	struct list link_all, link_awake, link_dirty;
 	struct list ops_in_progress; /* of struct group_op */
 

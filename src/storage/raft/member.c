@@ -389,8 +389,8 @@ bool group_is_read_only(const struct group *g)
 	return g->state == GROUP_READ_ONLY || (g->state == GROUP_QUARANTINED && group_is_sole_voter(g));
 }
 
-const char *group_trouble(const struct group *g)
+const char *group_problem(const struct group *g)
 {
-	if (g->state == GROUP_QUARANTINED || g->state == GROUP_BROKEN || g->state == GROUP_READ_ONLY) return g->trouble;
+	if (g->state == GROUP_QUARANTINED || g->state == GROUP_BROKEN || g->state == GROUP_READ_ONLY) return g->problem;
 	return g->in_doubt ? log_group_doubt(g->log) : "";
 }

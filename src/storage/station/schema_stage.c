@@ -167,10 +167,10 @@ const char *station_bind_input(struct station *s, struct expr_input *in)
 {
 	struct buf name = { 0 };
 	struct expr_source source;
-	const char *trouble = station_input_source(s, &name, &source);
+	const char *problem = station_input_source(s, &name, &source);
 	expr_input_set_source(in, &source);
 	buf_deinit(&name);
-	return trouble;
+	return problem;
 }
 
 /* ---- the stage ---- */

@@ -526,7 +526,7 @@ void stream_free(struct stream *s)
 	payload_hasher_deinit(&s->hasher);
 	buf_deinit(&s->inflight.last_id);
 	buf_deinit(&s->compressed);
-	mem_free(s->tier_trouble);
+	mem_free(s->tier_problem);
 	machine_deinit(&s->machine);
 	erasures_deinit(&s->erasing);
 	stream_config_deinit(&s->catalogue_config);
@@ -552,7 +552,7 @@ uint64_t stream_leader_term(const struct stream *s) { return s->leading ? s->ter
 
 const char *stream_doubt(const struct stream *s)
 {
-	return s->group && !s->closing && group_is_read_only(s->group) ? group_trouble(s->group) : NULL;
+	return s->group && !s->closing && group_is_read_only(s->group) ? group_problem(s->group) : NULL;
 }
 
 /* Entries behind a gap are not applied, so the newest message is unknown. */

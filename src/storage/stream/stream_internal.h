@@ -217,8 +217,8 @@ struct stream {
 	struct list subject_scans; /* of struct stream_subject_scan */
 	struct list views, holds;  /* of struct stream_view; of struct stream_hold */
 	int64_t complete_ns;       /* stream_note_complete */
-	char *tier_trouble;        /* owned; NULL: none */
-	int64_t tier_trouble_since_ns;
+	char *tier_problem;        /* owned; NULL: none */
+	int64_t tier_problem_since_ns;
 	uint64_t tier_kept_count;
 	struct fair_step free_step;  /* queued while removed subjects have to be freed */
 	struct io_timer close_timer; /* for a stream without a group */

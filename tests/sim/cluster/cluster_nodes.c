@@ -116,7 +116,7 @@ struct trouble_search {
 static bool row_has_no_trouble(void *arg, const struct catalogue_stream *row)
 {
 	struct trouble_search *search = arg;
-	search->trouble = membership_stream_trouble(search->membership, row);
+	search->trouble = membership_stream_problem(search->membership, row);
 	return !search->trouble;
 }
 
@@ -124,7 +124,7 @@ const char *machine_trouble(const struct machine *m)
 {
 	const struct node *n = machine_node(m);
 	if (!n) return "it does not serve";
-	struct trouble_search search = { n->jetstream.membership, membership_trouble(n->jetstream.membership) };
+	struct trouble_search search = { n->jetstream.membership, membership_problem(n->jetstream.membership) };
 	if (!search.trouble) catalogue_each(n->jetstream.catalogue, row_has_no_trouble, &search);
 	return search.trouble;
 }

@@ -429,7 +429,7 @@ static void describe(struct run *r)
 				s.in_doubt ? " doubt" : "", s.installing ? " installing" : "",
 				(unsigned long long)s.term, (unsigned long long)s.leader, (unsigned long long)s.commit,
 				(unsigned long long)s.applied, (unsigned long long)s.last,
-				(unsigned long long)s.durable, group_trouble(c->group));
+				(unsigned long long)s.durable, group_problem(c->group));
 			for (unsigned k = 0; k < s.member_count; k++)
 				(void)printf(" %llx:%s:%llu%s%s", (unsigned long long)s.member[k].id,
 					s.member[k].role == GROUP_VOTER ? "V" : "L",

@@ -32,10 +32,10 @@ static void kafka_on_error(rd_kafka_t *client, int error, const char *text, void
 	struct driver *d = context;
 	struct kafka *k = d->state;
 	(void)client;
-	k->has_trouble = true;
-	if (error == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN || strncmp(k->trouble, text, sizeof k->trouble - 1) == 0)
+	k->has_problem = true;
+	if (error == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN || strncmp(k->problem, text, sizeof k->problem - 1) == 0)
 		return;
-	(void)snprintf(k->trouble, sizeof k->trouble, "%s", text);
+	(void)snprintf(k->problem, sizeof k->problem, "%s", text);
 	if (error == RD_KAFKA_RESP_ERR__AUTHENTICATION || error == RD_KAFKA_RESP_ERR__SSL) k->is_refused = true;
 	if (d->definition->role != CONNECTOR_TEST) driver_log(d, "%s", text);
 	if (error == RD_KAFKA_RESP_ERR__AUTHENTICATION && k->lib.rd_kafka_version() < SCRAM_VERSION_MIN &&
@@ -62,7 +62,7 @@ bool kafka_fail(struct driver *d, const char *what, rd_kafka_resp_err_t error)
 	struct kafka *k = d->state;
 	(void)k->lib.rd_kafka_poll(k->client, 0);
 	return driver_fail(
-		d, "%s: %s%s%s", what, k->lib.rd_kafka_err2str(error), k->trouble[0] ? "; " : "", k->trouble);
+		d, "%s: %s%s%s", what, k->lib.rd_kafka_err2str(error), k->problem[0] ? "; " : "", k->problem);
 }
 
 /* ---- connecting ---- */
@@ -175,7 +175,7 @@ bool kafka_ask_metadata(struct driver *d, bool is_of_all, const struct rd_kafka_
 		if (k->is_refused || driver_clock_ms() >= deadline_ms)
 			return kafka_fail(d, k->is_refused ? "the connection failed" : "no broker answers", error);
 	}
-	k->trouble[0] = 0;
+	k->problem[0] = 0;
 	return true;
 }
 

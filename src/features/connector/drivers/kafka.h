@@ -65,8 +65,8 @@ struct kafka {
 	struct rdkafka lib;
 	rd_kafka_t *client;      /* NULL while a source is disconnected */
 	rd_kafka_topic_t *topic; /* NULL without a topic, as in a sink whose topics are computed */
-	char trouble[512];       /* the library's last report about a connection */
-	bool has_trouble;        /* there was a report since a source last reached all leaders */
+	char problem[512];       /* the library's last report about a connection */
+	bool has_problem;        /* there was a report since a source last reached all leaders */
 	bool is_refused;         /* by a broker, or its certificate by us: trying longer will not help */
 
 	/* a sink */

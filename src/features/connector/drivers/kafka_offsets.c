@@ -41,7 +41,7 @@ static bool partitions_ask(struct driver *d)
 	if (count > KAFKA_PARTITIONS_MAX)
 		return driver_fail(
 			d, "the topic has %zu partitions; a source reads at most %d", count, KAFKA_PARTITIONS_MAX);
-	k->has_trouble = false;
+	k->has_problem = false;
 	if (!kafka_ask_leaders(d, count, RD_KAFKA_OFFSET_BEGINNING, firsts) ||
 		!kafka_ask_leaders(d, count, RD_KAFKA_OFFSET_END, ends))
 		return false;

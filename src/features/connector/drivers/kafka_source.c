@@ -216,12 +216,12 @@ static void offsets_commit(struct driver *d)
 static bool source_refresh(struct driver *d)
 {
 	struct kafka *k = d->state;
-	const bool has_trouble = k->has_trouble;
+	const bool has_problem = k->has_problem;
 	size_t count = 0;
 	if (!kafka_count_partitions(d, &count)) return false;
-	k->has_trouble = false;
+	k->has_problem = false;
 	k->needs_reconnect = count != k->partition_count;
-	if (has_trouble && !k->needs_reconnect && !kafka_ask_leaders(d, count, RD_KAFKA_OFFSET_END, NULL)) return false;
+	if (has_problem && !k->needs_reconnect && !kafka_ask_leaders(d, count, RD_KAFKA_OFFSET_END, NULL)) return false;
 	if (k->needs_commit) offsets_commit(d);
 	k->refresh_at_ms = driver_deadline_ms(REFRESH_S);
 	return true;

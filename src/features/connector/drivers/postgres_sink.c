@@ -122,7 +122,7 @@ static bool row_wait(struct sink_write *w, size_t at, const char *reason)
 	const bool is_not_found = reason == row_is_missing || reason == row_is_ambiguous;
 	struct buf text = { 0 };
 	if (table->policy_advice && (is_not_found || strstr(reason, "row-level security")))
-		buf_printf(&text, SINK_POLICY_TROUBLE, table->quoted, table->policy_advice);
+		buf_printf(&text, SINK_POLICY_PROBLEM, table->quoted, table->policy_advice);
 	else if (reason == row_is_missing && shape->hides_old_key)
 		buf_printf(&text,
 			"the key of table %s has a column outside the origin's replica identity, and no row has the "

@@ -25,7 +25,7 @@
 	"To skip the foreign keys of the copy, run ALTER ROLE ... SET session_replication_role = replica there"
 
 #define SINK_STATEMENT_LEAD "Run in the copy: "
-#define SINK_POLICY_TROUBLE                                                                                            \
+#define SINK_POLICY_PROBLEM                                                                                            \
 	"table %s has row security, whose policies may hide the rows of a change. Run in the copy: %s"
 /* An expression on a table t.oid: the statement that lets the role reach all its rows, or NULL if it does. PostgreSQL hides
  * rows from an update or delete without an error. */

@@ -285,7 +285,7 @@ static bool target_admit_change(const struct sink_write *w, const struct target 
 	const struct sink_row *row = &w->rows[at];
 	if (!row->plan.statement || !w->planner.origin_table.n) return true;
 	if (row->plan.statement->is_swallowed)
-		buf_printf(why, SINK_POLICY_TROUBLE, target->table.quoted, target->table.policy_advice);
+		buf_printf(why, SINK_POLICY_PROBLEM, target->table.quoted, target->table.policy_advice);
 	else if (row->is_forked && row->plan.is_read)
 		buf_printf(why,
 			"the snapshot continues after a restore, so table %s may get rows twice or keep deleted ones. "

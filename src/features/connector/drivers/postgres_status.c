@@ -10,7 +10,7 @@
 
 enum {
 	STATUS_S = 5, /* between status updates, without which the server ends the connection */
-	DELAY_S = 5,  /* of a confirmation under `*`; STANDBY_WILDCARD_WARNING has the figure */
+	DELAY_S = 5,  /* of a confirmation under `*`; STANDBY_WILDCARD_WARNING repeats the number */
 };
 
 void status_watch_listing(struct driver *d, PGconn *connection)

@@ -20,8 +20,8 @@ static void recording_accumulate(struct recording *r, unsigned level, const stru
 	const double unknown = (double)HISTORY_UNKNOWN;
 	struct history_cell *cell = &r->open[level - 1];
 	uint64_t tick = sample->step % history_levels[level].step_ticks;
-	for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
-		double value = figure_decode(sample->codes[i]), *total = &cell->totals[i];
+	for (unsigned i = 0; i < HISTORY_METRICS; i++) {
+		double value = metric_decode(sample->codes[i]), *total = &cell->totals[i];
 		if (i != HISTORY_LATENCY)
 			*total += value;
 		else if (cell->sample_count < 1 || *total >= unknown || (value > *total && value < unknown))
@@ -36,8 +36,8 @@ bool recording_open_point(const struct recording *r, unsigned level, struct trac
 	if (level == 0 || r->open[level - 1].sample_count < 1) return false;
 	const struct history_cell *cell = &r->open[level - 1];
 	*out = (struct track_point) { .step = recording_open_step(r, level), .ticks = cell->ticks };
-	for (unsigned i = 0; i < HISTORY_FIGURES; i++)
-		out->codes[i] = figure_encode(cell->totals[i] / (i == HISTORY_LATENCY ? 1 : cell->sample_count));
+	for (unsigned i = 0; i < HISTORY_METRICS; i++)
+		out->codes[i] = metric_encode(cell->totals[i] / (i == HISTORY_LATENCY ? 1 : cell->sample_count));
 	return out->step > r->tracks[level].last.step;
 }
 

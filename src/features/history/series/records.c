@@ -74,7 +74,7 @@ void series_record_append(struct buf *to, struct history_series *s, bool is_whol
 	struct buf body = { 0 };
 	if (!r || (is_whole ? r->tracks[0].count : r->unsaved_count) == 0) return;
 	buf_append(&body, s->key, s->key_bytes);
-	uvarint_append(&body, figure_encode(s->activity));
+	uvarint_append(&body, metric_encode(s->activity));
 	if (is_whole)
 		recording_encode(r, &body);
 	else
@@ -129,7 +129,7 @@ bool series_record_load(struct history_table *t, struct slice body)
 	struct history_series *s = history_table_get(t, key_bytes);
 	if (!s) return true;
 
-	s->activity = figure_decode((uint16_t)activity);
+	s->activity = metric_decode((uint16_t)activity);
 	t->recording_bytes -= recording_bytes(s->recording);
 	const bool is_valid = recording_decode(&s->recording, in);
 	t->recording_bytes += recording_bytes(s->recording);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* No node has all figures of an object, so THEBES.HISTORY.SERIES chooses the steps, gets the report "history" from all
+/* No node has all metrics of an object, so THEBES.HISTORY.SERIES chooses the steps, gets the report "history" from all
  * nodes, and adds their sums. Each node checks the rights of the user, and repeats the question in its report. */
 #include "series.h"
 #include "thebes/api_handlers.h"
@@ -27,7 +27,7 @@ static void series_put_sum(struct buf *to, const json_t *question, const char *n
 	json_begin_object(to, NULL);
 	json_put_str(to, "kind", series_subject_kind(question));
 	json_put_str(to, "name", name);
-	history_sum_put_figures(to, sum, (enum history_kind)(json_get_count(question, "kind") % HISTORY_KINDS));
+	history_sum_put_metrics(to, sum, (enum history_kind)(json_get_count(question, "kind") % HISTORY_KINDS));
 	json_end_object(to);
 }
 
@@ -67,7 +67,7 @@ static void series_put_copy(
 
 	const bool is_valid = base64_decode(&bytes, json_get_slice(copy, "figures")) &&
 			      recording_decode(&recording, buf_slice(&bytes));
-	if (is_valid) history_sum_add_recording(&sum, recording, (1U << HISTORY_FIGURES) - 1);
+	if (is_valid) history_sum_add_recording(&sum, recording, (1U << HISTORY_METRICS) - 1);
 	series_put_sum(to, question, node, &sum);
 
 	history_sum_deinit(&sum);

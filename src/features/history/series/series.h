@@ -8,13 +8,13 @@
 
 /* ---- track.c ---- */
 
-uint16_t figure_encode(double value); /* rounds to three significant digits */
-double figure_decode(uint16_t code);
+uint16_t metric_encode(double value); /* rounds to three significant digits */
+double metric_decode(uint16_t code);
 
 struct track_point {
 	uint64_t step;
 	struct history_ticks ticks;
-	uint16_t codes[HISTORY_FIGURES];
+	uint16_t codes[HISTORY_METRICS];
 };
 void track_point_append(struct buf *to, const struct track_point *previous, const struct track_point *p);
 /* Changes *p into its successor. Returns false at the end, and for invalid bytes. */
@@ -79,9 +79,9 @@ void recording_encode_after(const struct recording *r, uint64_t tick, struct buf
 
 /* ---- sum.c ---- */
 
-void history_sum_add_recording(struct history_sum *sum, const struct recording *r, unsigned figures);
+void history_sum_add_recording(struct history_sum *sum, const struct recording *r, unsigned metrics);
 void history_sum_merge(struct history_sum *sum, const struct json_t *report);
 /* Appends the member "figures" of an answer. */
-void history_sum_put_figures(struct buf *to, const struct history_sum *sum, enum history_kind kind);
+void history_sum_put_metrics(struct buf *to, const struct history_sum *sum, enum history_kind kind);
 
 #endif

@@ -213,10 +213,10 @@ void history_select(const struct history *h, history_key_fn *matches, const void
 	}
 }
 
-bool history_sum_add(struct history_sum *sum, const struct history *h, struct slice key, unsigned figures)
+bool history_sum_add(struct history_sum *sum, const struct history *h, struct slice key, unsigned metrics)
 {
 	const struct history_series *s = map_get(&h->table.by_key, key);
-	if (s && s->recording) history_sum_add_recording(sum, s->recording, figures);
+	if (s && s->recording) history_sum_add_recording(sum, s->recording, metrics);
 	return !s || s->recording;
 }
 

@@ -15,12 +15,12 @@ enum {
 	OF_FLOW = 1 << HISTORY_FLOW
 };
 
-static const struct figure_row {
+static const struct metric_row {
 	const char *name;
 	unsigned kinds;
-	enum history_figure figure;
+	enum history_metric metric;
 	double divisor;
-} figure_rows[] = {
+} metric_rows[] = {
 	{ "in_rate", OF_NODE | OF_STREAM | OF_FLOW, HISTORY_IN, 1e3 },
 	{ "out_rate", OF_NODE | OF_STREAM | OF_GROUP | OF_FLOW, HISTORY_OUT, 1e3 },
 	{ "lag", OF_STREAM | OF_GROUP | OF_FLOW, HISTORY_LAG, 1 },
@@ -56,7 +56,7 @@ static void history_cell_add(struct history_cell *to, const struct history_cell 
 {
 	for (size_t i = 0; i < COUNT_OF(to->ticks.halves); i++) to->ticks.halves[i] |= cell->ticks.halves[i];
 	to->sample_count += cell->sample_count;
-	for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+	for (unsigned i = 0; i < HISTORY_METRICS; i++) {
 		if (i != HISTORY_LATENCY)
 			to->totals[i] += cell->totals[i];
 		else if (cell->totals[i] > to->totals[i])
@@ -64,7 +64,7 @@ static void history_cell_add(struct history_cell *to, const struct history_cell 
 	}
 }
 
-static void history_sum_add_point(struct history_sum *sum, const struct track_point *p, unsigned figures)
+static void history_sum_add_point(struct history_sum *sum, const struct track_point *p, unsigned metrics)
 {
 	if (p->step < sum->first_step || p->step - sum->first_step >= sum->count) return;
 	struct history_cell cell = { .ticks = p->ticks };
@@ -76,24 +76,24 @@ static void history_sum_add_point(struct history_sum *sum, const struct track_po
 		wanted -= bits;
 	}
 	cell.sample_count = history_ticks_count(cell.ticks);
-	for (unsigned i = 0; i < HISTORY_FIGURES; i++)
-		if (figures >> i & 1)
-			cell.totals[i] = figure_decode(p->codes[i]) * (i == HISTORY_LATENCY ? 1 : cell.sample_count);
+	for (unsigned i = 0; i < HISTORY_METRICS; i++)
+		if (metrics >> i & 1)
+			cell.totals[i] = metric_decode(p->codes[i]) * (i == HISTORY_LATENCY ? 1 : cell.sample_count);
 	history_cell_add(&sum->cells[p->step - sum->first_step], &cell);
 }
 
-void history_sum_add_recording(struct history_sum *sum, const struct recording *r, unsigned figures)
+void history_sum_add_recording(struct history_sum *sum, const struct recording *r, unsigned metrics)
 {
 	struct slice rest = buf_slice(&r->tracks[sum->level].bytes);
 	struct track_point p = r->tracks[sum->level].base;
-	sum->figures |= figures;
-	while (track_point_take(&rest, &p)) history_sum_add_point(sum, &p, figures);
-	if (recording_open_point(r, (unsigned)sum->level, &p)) history_sum_add_point(sum, &p, figures);
+	sum->metrics |= metrics;
+	while (track_point_take(&rest, &p)) history_sum_add_point(sum, &p, metrics);
+	if (recording_open_point(r, (unsigned)sum->level, &p)) history_sum_add_point(sum, &p, metrics);
 }
 
 void history_sum_put(struct buf *report, const struct history_sum *sum)
 {
-	json_put_u64(report, "figures", sum->figures);
+	json_put_u64(report, "figures", sum->metrics);
 	json_begin_array(report, "cells");
 	for (size_t at = 0; at < sum->count; at++) {
 		const struct history_cell *cell = &sum->cells[at];
@@ -103,7 +103,7 @@ void history_sum_put(struct buf *report, const struct history_sum *sum)
 		json_put_u64(report, NULL, cell->ticks.halves[0]);
 		json_put_u64(report, NULL, cell->ticks.halves[1]);
 		json_put_double(report, NULL, cell->sample_count);
-		for (unsigned i = 0; i < HISTORY_FIGURES; i++) json_put_double(report, NULL, cell->totals[i]);
+		for (unsigned i = 0; i < HISTORY_METRICS; i++) json_put_double(report, NULL, cell->totals[i]);
 		json_end_array(report);
 	}
 	json_end_array(report);
@@ -112,49 +112,49 @@ void history_sum_put(struct buf *report, const struct history_sum *sum)
 void history_sum_merge(struct history_sum *sum, const json_t *report)
 {
 	const json_t *rows = json_object_get(report, "cells");
-	sum->figures |= (unsigned)json_get_count(report, "figures");
+	sum->metrics |= (unsigned)json_get_count(report, "figures");
 	for (size_t n = 0; n < json_array_size(rows); n++) {
 		const json_t *row = json_array_get(rows, n);
 		uint64_t at = (uint64_t)json_integer_value(json_array_get(row, COLUMN_INDEX));
 		struct history_cell cell = { .sample_count = json_number_value(json_array_get(row, COLUMN_SAMPLES)) };
 		for (size_t i = 0; i < COUNT_OF(cell.ticks.halves); i++)
 			cell.ticks.halves[i] = (uint64_t)json_integer_value(json_array_get(row, COLUMN_TICKS + i));
-		for (size_t i = 0; i < HISTORY_FIGURES; i++)
+		for (size_t i = 0; i < HISTORY_METRICS; i++)
 			cell.totals[i] = json_number_value(json_array_get(row, COLUMN_TOTALS + i));
 		if (at < sum->count) history_cell_add(&sum->cells[at], &cell);
 	}
 }
 
 /* Returns NAN, which is written as null, for a gap. */
-static double history_cell_value(const struct history_cell *cell, const struct figure_row *row)
+static double history_cell_value(const struct history_cell *cell, const struct metric_row *row)
 {
 	unsigned ticks = history_ticks_count(cell->ticks);
-	double total = cell->totals[row->figure];
+	double total = cell->totals[row->metric];
 	if (ticks == 0 || !(total >= 0)) return (double)NAN;
-	double value = figure_decode(figure_encode(row->figure == HISTORY_LATENCY ? total : total / ticks));
+	double value = metric_decode(metric_encode(row->metric == HISTORY_LATENCY ? total : total / ticks));
 	return value < (double)HISTORY_UNKNOWN ? value / row->divisor : (double)NAN;
 }
 
 static void history_sum_put_backlog(struct buf *to, const struct history_sum *sum)
 {
-	static const struct figure_row row = { "backlog", OF_GROUP, HISTORY_LAG, 1 };
+	static const struct metric_row row = { "backlog", OF_GROUP, HISTORY_LAG, 1 };
 	const unsigned needed = 1U << HISTORY_LAG | 1U << HISTORY_UNACKNOWLEDGED;
 	json_begin_array(to, row.name);
 	for (size_t i = 0; i < sum->count; i++) {
 		struct history_cell cell = sum->cells[i];
 		cell.totals[HISTORY_LAG] += cell.totals[HISTORY_UNACKNOWLEDGED];
 		json_put_double(
-			to, NULL, (sum->figures & needed) == needed ? history_cell_value(&cell, &row) : (double)NAN);
+			to, NULL, (sum->metrics & needed) == needed ? history_cell_value(&cell, &row) : (double)NAN);
 	}
 	json_end_array(to);
 }
 
-void history_sum_put_figures(struct buf *to, const struct history_sum *sum, enum history_kind kind)
+void history_sum_put_metrics(struct buf *to, const struct history_sum *sum, enum history_kind kind)
 {
 	json_begin_object(to, "figures");
-	for (const struct figure_row *row = figure_rows; row < figure_rows + COUNT_OF(figure_rows); row++) {
+	for (const struct metric_row *row = metric_rows; row < metric_rows + COUNT_OF(metric_rows); row++) {
 		if (!(row->kinds >> kind & 1)) continue;
-		bool is_known = sum->figures >> row->figure & 1;
+		bool is_known = sum->metrics >> row->metric & 1;
 		json_begin_array(to, row->name);
 		for (size_t i = 0; i < sum->count; i++)
 			json_put_double(to, NULL, is_known ? history_cell_value(&sum->cells[i], row) : (double)NAN);

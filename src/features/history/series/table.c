@@ -92,11 +92,11 @@ static void series_add_sample(struct history_table *t, struct history_series *s,
 	double seconds = (double)(sample->at_ns - s->sampled_ns) / 1e9;
 	for (unsigned i = 0; i < HISTORY_RATES; i++) {
 		double rate = (double)(sample->values[i] - u64_min(sample->values[i], s->counters[i])) / seconds;
-		p.codes[i] = figure_encode(1000 * rate);
+		p.codes[i] = metric_encode(1000 * rate);
 		s->activity += rate;
 	}
-	for (unsigned i = HISTORY_RATES; i < HISTORY_FIGURES; i++)
-		p.codes[i] = figure_encode((double)sample->values[i]);
+	for (unsigned i = HISTORY_RATES; i < HISTORY_METRICS; i++)
+		p.codes[i] = metric_encode((double)sample->values[i]);
 	s->activity += sample->values[HISTORY_LATENCY] > 0; /* a stalled group goes before an idle one */
 	if (!s->recording) return;
 	t->recording_bytes -= recording_bytes(s->recording);

@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The encoding of points, all in variable-length integers:
  *
- *   a bit for each figure that has changed, and POINT_IRREGULAR
+ *   a bit for each metric that has changed, and POINT_IRREGULAR
  *   with POINT_IRREGULAR: the number of skipped steps, and both halves of the ticks
- *   for each changed figure: the difference of its code, with the sign in the lowest bit */
+ *   for each changed metric: the difference of its code, with the sign in the lowest bit */
 #include "series.h"
 #include "thebes/base/varint.h"
 
 enum {
 	CODES_PER_DECADE = 900,
 	CODE_MAX = 16 * CODES_PER_DECADE + 100, /* HISTORY_UNKNOWN */
-	POINT_IRREGULAR = 1 << HISTORY_FIGURES,
-	POINT_BYTES_MAX = 2 + 3 * 7 + 3 * HISTORY_FIGURES,
+	POINT_IRREGULAR = 1 << HISTORY_METRICS,
+	POINT_BYTES_MAX = 2 + 3 * 7 + 3 * HISTORY_METRICS,
 };
 #define STEP_MAX (UINT64_C(1) << 40)
 
-uint16_t figure_encode(double value)
+uint16_t metric_encode(double value)
 {
 	unsigned decade = 0;
 	if (value >= (double)HISTORY_UNKNOWN) return CODE_MAX;
@@ -25,7 +25,7 @@ uint16_t figure_encode(double value)
 	return (uint16_t)(decade * CODES_PER_DECADE + digits);
 }
 
-double figure_decode(uint16_t code)
+double metric_decode(uint16_t code)
 {
 	double unit = 1;
 	for (; code >= 1000; code -= CODES_PER_DECADE) unit *= 10;
@@ -37,14 +37,14 @@ void track_point_append(struct buf *to, const struct track_point *previous, cons
 	ASSERT(previous->step < p->step && p->step <= STEP_MAX);
 	bool is_regular = p->step == previous->step + 1 && memcmp(&p->ticks, &previous->ticks, sizeof p->ticks) == 0;
 	unsigned changes = is_regular ? 0 : POINT_IRREGULAR;
-	for (unsigned i = 0; i < HISTORY_FIGURES; i++) changes |= (unsigned)(p->codes[i] != previous->codes[i]) << i;
+	for (unsigned i = 0; i < HISTORY_METRICS; i++) changes |= (unsigned)(p->codes[i] != previous->codes[i]) << i;
 	uvarint_append(to, changes);
 	if (!is_regular) {
 		uvarint_append(to, p->step - previous->step - 1);
 		uvarint_append(to, p->ticks.halves[0]);
 		uvarint_append(to, p->ticks.halves[1]);
 	}
-	for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+	for (unsigned i = 0; i < HISTORY_METRICS; i++) {
 		uint64_t from = previous->codes[i], code = p->codes[i];
 		if (code != from) uvarint_append(to, code > from ? 2 * (code - from) : 2 * (from - code) + 1);
 	}

@@ -270,10 +270,10 @@ static void dls_print_match(struct buf *b, struct station *s, struct slice where
 {
 	struct buf name = { 0 };
 	struct expr_source source;
-	const char *trouble = station_input_source(s, &name, &source);
+	const char *problem = station_input_source(s, &name, &source);
 	struct expr *x = source.schema ? expr_compile(where, EXPR_CONDITION, &(struct expr_error) { 0 }) : NULL;
-	if (source.schema && !x) trouble = "the leader cannot compile the condition";
-	if (trouble) json_put_str(b, "undecided", trouble);
+	if (source.schema && !x) problem = "the leader cannot compile the condition";
+	if (problem) json_put_str(b, "undecided", problem);
 	if (x) {
 		struct expr_input *in = expr_input_new();
 		expr_input_set_source(in, &source);

@@ -36,10 +36,10 @@ static bool page_add(void *arg, const struct job_status *job)
 	return true;
 }
 
-static void unacknowledged_put_troubles(struct buf *b, struct consumer *c)
+static void unacknowledged_put_problems(struct buf *b, struct consumer *c)
 {
-	struct job_troubles t;
-	consumer_find_troubles(c, 0, &t);
+	struct job_problems t;
+	consumer_find_problems(c, 0, &t);
 	json_begin_object(b, "troubles");
 	if (t.failing.seq) unacknowledged_put(b, "failing", &t.failing);
 	if (t.hanging.seq) unacknowledged_put(b, "hanging", &t.hanging);
@@ -62,7 +62,7 @@ static void unacknowledged_synced(struct stream_req *q)
 	consumer_each_unacknowledged(c, r->seq, page_add, &page);
 	json_end_array(&b);
 	if (page.next) json_put_u64(&b, "next", page.next);
-	if (r->seq == 0) unacknowledged_put_troubles(&b, c);
+	if (r->seq == 0) unacknowledged_put_problems(&b, c);
 	api_answer_message(r, &b); /* an audit advisory would show the members to other users */
 }
 

@@ -130,9 +130,9 @@ static bool job_prepare_retry(struct transfer *t, struct stream_job *j)
 	const struct api_failure first = t->failure;
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", stream_job_name(j)); /* waits for a leader */
 	if (!info) return false;
-	const char *trouble = json_get_text(info, "tier.trouble");
+	const char *problem = json_get_text(info, "tier.trouble");
 	(void)transfer_fail(
-		t, "its leader does not send it%s%s (%s)", *trouble ? "; its tier fails at " : "", trouble, first.text);
+		t, "its leader does not send it%s%s (%s)", *problem ? "; its tier fails at " : "", problem, first.text);
 	json_decref(info);
 	return has_attempts;
 }

@@ -9,21 +9,21 @@ enum { RECENT_LINES_MAX = 10, BALANCE_POLLS_PER_LINE = 10, BLOCKED_POLLS_MIN = 5
 
 /* ---- balance ---- */
 
-struct figure {
+struct metric {
 	char text[24];
 };
 
-static struct figure figure_of_count(json_t *row, const char *key)
+static struct metric metric_of_count(json_t *row, const char *key)
 {
-	struct figure f;
+	struct metric f;
 	(void)snprintf(f.text, sizeof f.text, "%lld", json_get_number(row, key));
 	return f;
 }
 
-static struct figure figure_of_bytes(json_t *row, const char *key)
+static struct metric metric_of_bytes(json_t *row, const char *key)
 {
 	static const char *const units[] = { "B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB" };
-	struct figure f = { "-" };
+	struct metric f = { "-" };
 	double size = (double)json_get_number(row, key);
 	size_t unit = 0;
 	for (; size >= 1024; unit++) size /= 1024;
@@ -46,8 +46,8 @@ static void balance_print_nodes(json_t *nodes)
 		buf_printf(&state, "%s%s", json_get_text(node, "state"),
 			json_get_flag(node, "drained") ? ", drained" : "");
 		output_line(NODE_COLUMNS, json_get_text(node, "name"), buf_str(&state),
-			figure_of_count(node, "replicas").text, figure_of_count(node, "leaders").text,
-			figure_of_bytes(node, "free_bytes").text, figure_of_bytes(node, "reserved_bytes").text,
+			metric_of_count(node, "replicas").text, metric_of_count(node, "leaders").text,
+			metric_of_bytes(node, "free_bytes").text, metric_of_bytes(node, "reserved_bytes").text,
 			tags.n ? buf_str(&tags) : "-");
 	}
 	if (json_array_size(nodes)) (void)putchar('\n');
@@ -71,7 +71,7 @@ static void balance_print_streams(json_t *answer)
 	for (size_t i = 0; i < json_array_size(moving); i++) {
 		json_t *row = json_array_get(moving, i);
 		output_line("  %s/%s (%s)%s%s%s%s", json_get_text(row, "account"), json_get_text(row, "stream"),
-			figure_of_bytes(row, "bytes").text, json_get_field(row, "from") ? " from " : "",
+			metric_of_bytes(row, "bytes").text, json_get_field(row, "from") ? " from " : "",
 			json_get_text(row, "from"), json_get_field(row, "to") ? " to " : "", json_get_text(row, "to"));
 	}
 	output_line("replicas without a place: %lld", json_get_number(answer, "unplaced_count"));

@@ -22,8 +22,8 @@ static void broken_links_show(const json_t *cluster)
 /* Returns true if all members are ready. */
 static bool nodes_show(const struct options *o, const json_t *cluster)
 {
-	const char *trouble = json_get_text(cluster, "trouble");
-	bool is_healthy = *trouble == '\0';
+	const char *problem = json_get_text(cluster, "trouble");
+	bool is_healthy = *problem == '\0';
 	json_t *node;
 	size_t i;
 	if (o->json) {
@@ -31,7 +31,7 @@ static bool nodes_show(const struct options *o, const json_t *cluster)
 	} else {
 		(void)printf("cluster %s, as node %s sees it\n", json_get_text(cluster, "name"),
 			json_get_text(cluster, "node"));
-		if (*trouble) (void)printf("%s\n", trouble);
+		if (*problem) (void)printf("%s\n", problem);
 		broken_links_show(cluster);
 		(void)printf("\n%-32s %-10s %s\n", "NODE", "STATE", "CATALOGUE");
 	}

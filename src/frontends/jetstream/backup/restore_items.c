@@ -64,7 +64,7 @@ static bool restore_is_ahead_of_tier(const struct restore *w, const struct strea
 	struct tier_state tier;
 	uint64_t bytes;
 	stream_tier_state(stream, &tier);
-	if (!stream_config_is_tiered(&w->config) || tier.trouble) return false;
+	if (!stream_config_is_tiered(&w->config) || tier.problem) return false;
 	(void)stream_live_in(stream, tier.uploaded_to + 1, w->last_seq, &bytes);
 	return bytes > TIER_BACKLOG_BYTES_MAX;
 }

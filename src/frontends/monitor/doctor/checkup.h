@@ -77,7 +77,7 @@ void finding_print_bytes(struct buf *b, uint64_t bytes);
 void checkup_check_stream(struct checkup *k, const struct walk_item *item);
 void checkup_check_group(struct checkup *k, const struct walk_item *item);
 struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item); /* of any group */
-void backlog_put_figures(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
+void backlog_put_metrics(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
 void finding_print_place(struct buf *b, const struct finding *f);            /* its station or stream */
 /* Appends a command for its station to the remedy. `rest` is options, or an argument. */
 void finding_print_command(struct finding *f, const char *words, const char *rest);

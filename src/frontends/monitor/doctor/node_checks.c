@@ -144,11 +144,11 @@ static void check_set_aside(struct checkup *k, const struct monitor *m)
 
 static void check_readiness(struct checkup *k, const struct monitor *m)
 {
-	const char *trouble = membership_trouble(m->store.membership);
+	const char *problem = membership_problem(m->store.membership);
 	struct finding f;
-	if (!trouble || !finding_init(&f, k, CHECK_node_not_ready, NULL)) return;
+	if (!problem || !finding_init(&f, k, CHECK_node_not_ready, NULL)) return;
 	f.is_critical = !relay_leader(m->store.stations->relay, CATALOGUE_GROUP);
-	buf_printf(&f.summary, "node %s is not ready: %s", m->server_name, trouble);
+	buf_printf(&f.summary, "node %s is not ready: %s", m->server_name, problem);
 	buf_append_str(&f.remedy,
 		"after a start this ends by itself. Otherwise `thebes cluster status` and the log of the "
 		"node name what it waits for");

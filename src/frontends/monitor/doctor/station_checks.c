@@ -356,14 +356,14 @@ static void check_tier(struct checkup *k, const struct walk_item *item)
 	const char *name = item->stream->config->stages.tier.name;
 	const struct tier_state *tier = &item->stream->tier;
 	struct finding f;
-	if (!tier->trouble || checkup_age_ns(k, tier->trouble_since_ns) < TIER_PATIENCE_NS ||
+	if (!tier->problem || checkup_age_ns(k, tier->problem_since_ns) < TIER_PATIENCE_NS ||
 		!finding_init(&f, k, CHECK_tier_failing, item))
 		return;
 	f.is_about_station = true;
-	f.since_ns = tier->trouble_since_ns;
+	f.since_ns = tier->problem_since_ns;
 	f.is_critical = checkup_age_ns(k, f.since_ns) >= TIER_CRITICAL_NS;
 	finding_print_place(&f.summary, &f);
-	buf_printf(&f.summary, " cannot use tier %s: %s", name, tier->trouble);
+	buf_printf(&f.summary, " cannot use tier %s: %s", name, tier->problem);
 	buf_printf(&f.remedy, "`thebes tier test %s%s` tries the bucket; new messages stay on the disks until it works",
 		options_end_str(name), name);
 	json_put_str(&f.details, "tier", name);
@@ -628,7 +628,7 @@ static void report_stuck_group(struct checkup *k, const struct walk_item *item, 
 	struct finding f;
 	if (!finding_init(&f, k, CHECK_group_stuck, item)) return;
 	f.is_critical = g->is_full && g->unread;
-	f.since_ns = m->trouble_since_ns;
+	f.since_ns = m->problem_since_ns;
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)m->seq);
 	finding_print_duration(&f.summary, checkup_age_ns(k, f.since_ns));
@@ -679,7 +679,7 @@ struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_i
 					   : FLOW_BACKLOG_UNKNOWN;
 }
 
-void backlog_put_figures(struct buf *b, const struct flow_backlog *backlog)
+void backlog_put_metrics(struct buf *b, const struct flow_backlog *backlog)
 {
 	if (backlog->msgs >= 0) json_put_i64(b, "source_lag", backlog->msgs);
 	if (backlog->bytes >= 0) json_put_i64(b, "source_lag_bytes", backlog->bytes);
@@ -701,7 +701,7 @@ static void finding_add_backlog(struct finding *f, const struct flow_backlog *ba
 		finding_print_bytes(b, (uint64_t)backlog->held_bytes);
 		buf_append_str(b, " of WAL");
 	}
-	backlog_put_figures(&f->details, backlog);
+	backlog_put_metrics(&f->details, backlog);
 }
 
 /* Also of a paused flow: the other system goes on removing messages, or filling its disk. */

@@ -163,13 +163,13 @@ json_t *report_timeline(const struct monitor *m, const json_t *params, struct re
 
 /* ---- life ---- */
 
-static void recorder_add_run(struct recorder *r, const char *kind, const char *verb, const char *trouble)
+static void recorder_add_run(struct recorder *r, const char *kind, const char *verb, const char *problem)
 {
-	json_t *event = event_of_kind(kind, trouble ? "warning" : "info", json_string(RUN_KEY));
+	json_t *event = event_of_kind(kind, problem ? "warning" : "info", json_string(RUN_KEY));
 	put_i64(event, "ns", recorder_stamp(r));
 	put_str(event, "node", r->monitor->server_name);
 	event_set_line(event, "text", "node %s %s", r->monitor->server_name, verb);
-	if (trouble) put_str(event, "reason", trouble);
+	if (problem) put_str(event, "reason", problem);
 	recorder_add(r, event);
 	json_decref(event);
 }

@@ -50,11 +50,10 @@ static void reason_print(struct buf *b, const struct membership *m, const struct
 		[REASON_ZONE] = "is in the zone of another replica" };
 	buf_printf(b, "%s ", member_name(m, a->from));
 	if (a->reason == REASON_SPACE)
-		buf_printf(b, "is %u %% full, and %s %u %%", a->from_figure / 10, member_name(m, a->to),
-			a->to_figure / 10);
+		buf_printf(b, "is %u %% full, and %s %u %%", a->from_load / 10, member_name(m, a->to), a->to_load / 10);
 	else if (a->reason == REASON_COUNT)
-		buf_printf(b, "has %u %s, and %s has %u", a->from_figure, a->is_leader ? "leaders" : "replicas",
-			member_name(m, a->to), a->to_figure);
+		buf_printf(b, "has %u %s, and %s has %u", a->from_load, a->is_leader ? "leaders" : "replicas",
+			member_name(m, a->to), a->to_load);
 	else
 		buf_append_str(b, about_source[a->reason]);
 }
@@ -98,11 +97,11 @@ void status_set_round(struct membership *m, const struct plan_stream *streams, s
 	b->totals = (struct balance_totals) { 0 };
 	for (size_t i = 0; i < count; i++) {
 		const struct plan_stream *s = &streams[i];
-		if (s->trouble.reason != REASON_NONE) {
+		if (s->problem.reason != REASON_NONE) {
 			struct balance_note note = balance_note_of(m, s->row,
 				(struct plan_action) {
-					.reason = s->trouble.reason, .from = s->trouble.node, .to = PLAN_NO_NODE });
-			note.obstacle = s->trouble.obstacle;
+					.reason = s->problem.reason, .from = s->problem.node, .to = PLAN_NO_NODE });
+			note.obstacle = s->problem.obstacle;
 			buf_append(&b->unplaced, &note, sizeof note);
 			b->totals.unplaced_count++;
 		}
@@ -137,8 +136,8 @@ static bool note_is_of(const struct balance_note *note, struct slice account)
 	return note->account && (account.n == 0 || slice_eq_str(account, note->account));
 }
 
-/* The figures of a reason count the streams of all accounts, so only an operator gets them. */
-static void note_print(struct buf *b, const struct membership *m, const struct balance_note *note, bool has_figures)
+/* The loads of a reason count the streams of all accounts, so only an operator gets them. */
+static void note_print(struct buf *b, const struct membership *m, const struct balance_note *note, bool has_loads)
 {
 	const struct plan_action *a = &note->action;
 	struct buf reason = { 0 };
@@ -147,7 +146,7 @@ static void note_print(struct buf *b, const struct membership *m, const struct b
 	json_put_str(b, "stream", note->stream);
 	if (a->from != PLAN_NO_NODE) json_put_str(b, "from", member_name(m, a->from));
 	if (a->to != PLAN_NO_NODE) json_put_str(b, "to", member_name(m, a->to));
-	if (a->reason >= REASON_SPACE && !has_figures)
+	if (a->reason >= REASON_SPACE && !has_loads)
 		buf_append_str(&reason, "the nodes are balanced");
 	else if (a->reason != REASON_NONE)
 		reason_print(&reason, m, a);

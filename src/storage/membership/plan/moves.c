@@ -89,8 +89,8 @@ static void replica_move(struct planning *p, struct plan_stream *s, enum plan_re
 		.reason = reason,
 		.from = from,
 		.to = to,
-		.from_figure = reason == REASON_SPACE ? plan_fill(source, 0) : source->replica_count,
-		.to_figure = reason == REASON_SPACE ? plan_fill(target, 0) : target->replica_count };
+		.from_load = reason == REASON_SPACE ? plan_fill(source, 0) : source->replica_count,
+		.to_load = reason == REASON_SPACE ? plan_fill(target, 0) : target->replica_count };
 	p->plan->copying_count++;
 	s->has_action = true;
 	source->replica_count--;
@@ -109,8 +109,8 @@ static void leader_move(struct planning *p, struct plan_stream *s, enum plan_rea
 		.reason = reason,
 		.from = s->leader,
 		.to = to,
-		.from_figure = p->cluster->nodes[s->leader].leader_count--,
-		.to_figure = p->cluster->nodes[to].leader_count++ };
+		.from_load = p->cluster->nodes[s->leader].leader_count--,
+		.to_load = p->cluster->nodes[to].leader_count++ };
 	p->leader_move_count++;
 	s->has_action = true;
 }
@@ -158,7 +158,7 @@ static bool replica_can_leave(const struct planning *p, const struct plan_stream
 
 static void stream_evict(struct planning *p, struct plan_stream *s, enum plan_reason reason, uint16_t leavers)
 {
-	struct plan_trouble trouble = { .reason = reason, .node = nodes_first(leavers) };
+	struct plan_problem problem = { .reason = reason, .node = nodes_first(leavers) };
 	bool may_start = p->options->is_calm || reason == REASON_ABSENT || reason == REASON_DRAINED;
 	/* The leader's replica goes last, which saves a hand-over if only one of two has to go. */
 	for (uint16_t rest = leavers; rest;) {
@@ -167,19 +167,19 @@ static void stream_evict(struct planning *p, struct plan_stream *s, enum plan_re
 		struct plan_choice choice = choice_without(p, s, from);
 		choice.preferred = stream_outgoing(s);
 		uint16_t chosen =
-			plan_choose(p->cluster, &s->need, choice, nodes_count(choice.kept) + 1, &trouble.obstacle);
+			plan_choose(p->cluster, &s->need, choice, nodes_count(choice.kept) + 1, &problem.obstacle);
 		rest &= (uint16_t)~node_bit(from);
-		trouble.node = from;
+		problem.node = from;
 		if (!chosen) continue;
 		if (may_start && can_move_replica(p) && replica_can_leave(p, s, from))
 			replica_move(p, s, reason, from, nodes_first(chosen & ~choice.kept));
 		break;
 	}
 	if (2 * nodes_count(s->placed & ~p->down) <= nodes_count(s->placed) && !stream_has_majority(p, s))
-		trouble.obstacle = OBSTACLE_NO_LEADER;
+		problem.obstacle = OBSTACLE_NO_LEADER;
 	if (s->leader != PLAN_NO_NODE && s->placed == node_bit(s->leader) && s->voters == s->placed && !s->sound)
-		trouble.obstacle = OBSTACLE_DAMAGED;
-	if (trouble.obstacle != OBSTACLE_NONE && s->trouble.reason == REASON_NONE) s->trouble = trouble;
+		problem.obstacle = OBSTACLE_DAMAGED;
+	if (problem.obstacle != OBSTACLE_NONE && s->problem.reason == REASON_NONE) s->problem = problem;
 }
 
 static void replicas_evict(struct planning *p)
@@ -319,7 +319,7 @@ static bool planning_read_streams(struct planning *p)
 	bool has_moves = false;
 	for (struct plan_stream *s = p->streams; s < p->streams + p->stream_count; s++) {
 		s->has_action = false;
-		s->trouble = (struct plan_trouble) { .node = PLAN_NO_NODE };
+		s->problem = (struct plan_problem) { .node = PLAN_NO_NODE };
 		if (s->leader == PLAN_NO_NODE) continue;
 		uint16_t filling = stream_incoming(s) & (uint16_t) ~(p->down | p->full);
 		p->plan->copying_count += nodes_count(filling);

@@ -115,11 +115,11 @@ struct plan_stream {
 	int leader;                      /* PLAN_NO_NODE: none has reported, and the next three are 0 */
 	uint16_t members, voters, sound; /* of its group; sound: up, undamaged and close behind the leader */
 	/* Set by plan_moves if a replica has to leave its node, and cannot. */
-	struct plan_trouble {
+	struct plan_problem {
 		enum plan_reason reason;
 		enum plan_obstacle obstacle;
 		int node;
-	} trouble;
+	} problem;
 	bool has_action; /* private */
 };
 
@@ -128,7 +128,7 @@ struct plan_action {
 	bool is_leader; /* else a replica */
 	enum plan_reason reason;
 	int from, to;
-	unsigned from_figure, to_figure; /* before the move: counts, or with REASON_SPACE thousandths of the space */
+	unsigned from_load, to_load; /* before the move: counts, or with REASON_SPACE thousandths of the space */
 };
 
 struct plan_options {

@@ -26,8 +26,8 @@ void stream_tier_state(const struct stream *s, struct tier_state *out)
 		.retired = t->retired,
 		.retired_count = t->retired_count,
 		.kept_count = s->leading ? s->tier_kept_count : 0,
-		.trouble = s->leading ? s->tier_trouble : NULL,
-		.trouble_since_ns = s->tier_trouble_since_ns };
+		.problem = s->leading ? s->tier_problem : NULL,
+		.problem_since_ns = s->tier_problem_since_ns };
 }
 
 const struct tier_object *stream_tier_object_from(const struct stream *s, uint64_t seq)
@@ -50,11 +50,11 @@ uint64_t stream_stored_bound_in(const struct stream *s, uint64_t first, uint64_t
 	return count + sorted_map_count_in(&m->dead_letters.by_seq, first, last);
 }
 
-void stream_tier_set_trouble(struct stream *s, const char *why)
+void stream_tier_set_problem(struct stream *s, const char *why)
 {
-	if (!s->tier_trouble) s->tier_trouble_since_ns = io_wall_ns(s->options.io);
-	mem_free(s->tier_trouble);
-	s->tier_trouble = why ? mem_strdup(why) : NULL;
+	if (!s->tier_problem) s->tier_problem_since_ns = io_wall_ns(s->options.io);
+	mem_free(s->tier_problem);
+	s->tier_problem = why ? mem_strdup(why) : NULL;
 }
 
 void stream_tier_set_kept(struct stream *s, uint64_t count) { s->tier_kept_count = count; }
@@ -73,7 +73,7 @@ void stream_tier_print(struct buf *b, const struct stream *s)
 	json_put_u64(b, "uploaded_seq", t.uploaded_to);
 	json_put_u64(b, "tiered_seq", t.released_to);
 	if (t.kept_count) json_put_u64(b, "kept_objects", t.kept_count);
-	if (t.trouble) json_put_str(b, "trouble", t.trouble);
+	if (t.problem) json_put_str(b, "trouble", t.problem);
 	json_end_object(b);
 }
 

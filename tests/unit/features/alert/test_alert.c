@@ -206,11 +206,11 @@ static const char *bed_compose(struct bed *b, size_t allowed_count)
 }
 
 /* Finds the condition in so many checks, and returns the number of all changes so far. */
-static size_t bed_hold(struct bed *b, enum trigger t, json_int_t figure, const char *severity, unsigned seconds)
+static size_t bed_hold(struct bed *b, enum trigger t, json_int_t metric, const char *severity, unsigned seconds)
 {
 	while (seconds--) {
 		observation_add(&b->seen,
-			&(struct condition) { .trigger = t, .text = "t", .figure = figure, .severity = severity });
+			&(struct condition) { .trigger = t, .text = "t", .metric = metric, .severity = severity });
 		bed_expect(b, json_object_size(ledger_conditions(&b->ledger)) == 0, 0);
 	}
 	return ledger_change_count(&b->ledger);

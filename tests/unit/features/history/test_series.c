@@ -40,7 +40,7 @@ static void expect_minutes(const struct history_table *tables, size_t count, con
 	for (size_t i = 0; i < count; i++)
 		LIST_EACH (at, &tables[i].all)
 			history_sum_add_recording(&sum, CONTAINER_OF(at, struct history_series, link)->recording, ~0U);
-	history_sum_put_figures(&text, &sum, HISTORY_STREAM);
+	history_sum_put_metrics(&text, &sum, HISTORY_STREAM);
 	if (!strstr(buf_str(&text), part)) fail_msg("%s lacks %s", buf_str(&text), part);
 	history_sum_deinit(&sum);
 	buf_deinit(&text);
@@ -53,7 +53,7 @@ static void figures_keep_three_digits(void **state)
 		{ 1236000, 1240000 }, { UINT64_MAX, HISTORY_UNKNOWN } };
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++)
-		assert_int_equal((uint64_t)figure_decode(figure_encode((double)cases[i][0])), cases[i][1]);
+		assert_int_equal((uint64_t)metric_decode(metric_encode((double)cases[i][0])), cases[i][1]);
 }
 
 static void leaders_within_a_step_give_a_mean_and_partitions_a_sum(void **state)

@@ -277,10 +277,10 @@ static void only_streams_with_a_majority_are_rebuilt(void **state)
 	b->cluster.nodes[0].state = PLAN_ABSENT;
 	b->options.is_calm = false;
 	bench_settle(b);
-	assert_true(three->placed == 14 && three->trouble.reason == REASON_NONE && b->last_reason == REASON_ABSENT);
-	assert_true(two->placed == 3 && two->trouble.obstacle == OBSTACLE_NO_LEADER);
-	assert_true(only->placed == 1 && only->trouble.obstacle == OBSTACLE_NO_LEADER);
-	assert_true(four->placed == 15 && four->trouble.obstacle == OBSTACLE_NODES && four->trouble.node == 0);
+	assert_true(three->placed == 14 && three->problem.reason == REASON_NONE && b->last_reason == REASON_ABSENT);
+	assert_true(two->placed == 3 && two->problem.obstacle == OBSTACLE_NO_LEADER);
+	assert_true(only->placed == 1 && only->problem.obstacle == OBSTACLE_NO_LEADER);
+	assert_true(four->placed == 15 && four->problem.obstacle == OBSTACLE_NODES && four->problem.node == 0);
 	mem_free(b);
 }
 
@@ -295,7 +295,7 @@ static void a_drain_overrides_holds_and_switches(void **state)
 	b->cluster.nodes[0].is_drained = true;
 	bench_settle(b);
 	assert_true(b->cluster.nodes[0].replica_count == 1 && b->cluster.nodes[0].leader_count == 0);
-	assert_int_equal(four->trouble.reason, REASON_DRAINED);
+	assert_int_equal(four->problem.reason, REASON_DRAINED);
 	mem_free(b);
 }
 
@@ -347,7 +347,7 @@ static void every_cluster_comes_to_rest(void **state)
 			for (int i = 0; i < (int)node_count; i++)
 				if (nodes_have(s->placed, i) &&
 					(b->cluster.nodes[i].is_drained || b->cluster.nodes[i].zone & s->placed))
-					assert_int_not_equal(s->trouble.obstacle, OBSTACLE_NONE);
+					assert_int_not_equal(s->problem.obstacle, OBSTACLE_NONE);
 		mem_free(b);
 	}
 #undef BELOW

@@ -201,7 +201,7 @@ static void test_poison(void **state)
 	assert_int_equal(s.state, GROUP_QUARANTINED);
 	assert_int_equal(s.stuck_at, poison.index);
 	assert_int_equal(victim->chain.index, poison.index - 1);
-	assert_string_not_equal(group_trouble(victim->chain.group), "");
+	assert_string_not_equal(group_problem(victim->chain.group), "");
 	fixture_fill(&f, fixture_leader(&f), 3); /* the other replicas continue */
 	assert_string_equal(f.oracle.violation, "");
 	fixture_close(&f);

@@ -184,7 +184,7 @@ static void test_alone_in_doubt(void **state)
 	assert_int_equal(s.state, GROUP_READ_ONLY);
 	assert_true(s.in_doubt && group_is_read_only(l->chain.group));
 	assert_int_equal(s.applied, 8);
-	assert_non_null(strstr(group_trouble(l->chain.group), "group 1 is damaged and can only be read"));
+	assert_non_null(strstr(group_problem(l->chain.group), "group 1 is damaged and can only be read"));
 	fixture_run(&f, 10000);
 	assert_int_equal(fixture_propose(&f, l, &a), ERR_DOUBT);
 	assert_int_equal(fixture_status(l).applied, 8);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the jobs that keep failing or hang, among any number of healthy ones. The leader keeps the list `silent`: jobs for
  * which it awaits an answer, the longest wait first. A report of progress moves a job to the back, and a job that waits for
- * a delayed retry is not in the list. So a few at the front show whether any job is in trouble. */
+ * a delayed retry is not in the list. So a few at the front show whether any job has a problem. */
 #include "consumer_internal.h"
 
 enum { SILENT_EXAMINED_MAX = 100, LONG_EXAMINED_MAX = 1000 };
@@ -57,11 +57,11 @@ void consumer_await_answers(struct consumer *c)
 
 /* ---- the search ---- */
 
-static void trouble_set(struct job_status *trouble, const struct pending *p, int64_t since_ns)
+static void problem_set(struct job_status *problem, const struct pending *p, int64_t since_ns)
 {
-	if (trouble->seq) return;
-	*trouble = pending_job(p);
-	trouble->trouble_since_ns = since_ns;
+	if (problem->seq) return;
+	*problem = pending_job(p);
+	problem->problem_since_ns = since_ns;
 }
 
 static bool is_silent_for(const struct consumer *c, int64_t since_ns, uint64_t span_ns)
@@ -77,39 +77,39 @@ static uint64_t pending_patience_ns(const struct pending *p)
 	return c->config.memo ? JOB_PATIENCE_NS : u64_max(JOB_PATIENCE_NS, consumer_ack_wait_ns(c, p->count));
 }
 
-static void troubles_examine(struct job_troubles *t, const struct pending *p, uint64_t patience_ns)
+static void problems_examine(struct job_problems *t, const struct pending *p, uint64_t patience_ns)
 {
 	const struct consumer *c = p->consumer;
 	const int64_t since_ns = p->silent_since_ns;
 	if (p->phase != PENDING_FAILED &&
 		is_silent_for(c, since_ns, patience_ns ? patience_ns : pending_patience_ns(p)))
-		trouble_set(&t->hanging, p, since_ns);
+		problem_set(&t->hanging, p, since_ns);
 	if (pending_progress_ns(p)) return;
 	if (pending_keeps_failing(p))
-		trouble_set(&t->failing, p, p->excused_count || !p->first_time_ns ? since_ns : p->first_time_ns);
+		problem_set(&t->failing, p, p->excused_count || !p->first_time_ns ? since_ns : p->first_time_ns);
 	const bool is_late = pending_unexcused_count(p) > 1 || is_silent_for(c, since_ns, JOB_BLOCKING_NS);
-	if (is_late && !t->blocking.seq && order_count_behind(p)) trouble_set(&t->blocking, p, since_ns);
+	if (is_late && !t->blocking.seq && order_count_behind(p)) problem_set(&t->blocking, p, since_ns);
 }
 
 /* A worker that hangs has let the ack wait end. If it was the only one, nobody takes the retry after its delay. */
-static void troubles_examine_first_retry(struct job_troubles *t, const struct consumer *c, uint64_t patience_ns)
+static void problems_examine_first_retry(struct job_problems *t, const struct consumer *c, uint64_t patience_ns)
 {
 	const struct pending *p = consumer_first_retry(c);
 	if (!c->retry_delays || !p || c->pending.by_state[JOB_RUNNING]) return;
 	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
 		is_silent_for(c, p->due_ns, patience_ns ? patience_ns : JOB_PATIENCE_NS))
-		trouble_set(&t->hanging, p, p->time_ns);
+		problem_set(&t->hanging, p, p->time_ns);
 }
 
-void consumer_find_troubles(struct consumer *c, uint64_t patience_ns, struct job_troubles *out)
+void consumer_find_problems(struct consumer *c, uint64_t patience_ns, struct job_problems *out)
 {
 	size_t examined = 0;
-	*out = (struct job_troubles) { 0 };
+	*out = (struct job_problems) { 0 };
 	LIST_EACH (node, &c->leader.silent) {
 		if (examined++ == SILENT_EXAMINED_MAX) break;
-		troubles_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), patience_ns);
+		problems_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), patience_ns);
 	}
-	troubles_examine_first_retry(out, c, patience_ns);
+	problems_examine_first_retry(out, c, patience_ns);
 }
 
 /* ---- long jobs ---- */

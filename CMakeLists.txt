@@ -17,7 +17,7 @@ option(THEBES_WERROR "Warnings are errors" ON)
 set(THEBES_COLD_FLAGS "" CACHE STRING "Further flags for the modules that are not in THEBES_HOT_MODULES")
 
 # The modules on the path of a message (docs/internals/ARCHITECTURE.md).
-set(THEBES_HOT_MODULES base io cipher diag wire net router quota auth pull_ledger client routes log raft peer relay stream consumer station api jetstream)
+set(THEBES_HOT_MODULES base io cipher diag wire net router quota auth pull_tracker client routes log raft peer relay stream consumer station api jetstream)
 
 include(cmake/modules.cmake)
 
@@ -38,7 +38,7 @@ find_library(CMOCKA_LIBRARY cmocka REQUIRED)
 
 # A module may depend only on those before it (docs/internals/ARCHITECTURE.md).
 thebes_layer(base base jwt schema io cipher diag wire share expr conf worker net http s3 tracing)
-thebes_layer(messaging router auth pull_ledger quota event local routes leaf gateway callout oidc client websocket)
+thebes_layer(messaging router auth pull_tracker quota event local routes leaf gateway callout oidc client websocket)
 thebes_layer(storage log raft peer relay stream consumer backup catalogue station membership)
 thebes_layer(features api proxy stations audit registry tier task aggregate flow mirror region mqtt_store accounts function connector alert tag apply query journey history admin)
 thebes_layer(frontends stan mqtt jetstream monitor web memphis cli)

@@ -258,7 +258,7 @@ struct router {
 	size_t event_pattern_count; /* subscribed patterns that match any subject below $JS.EVENT */
 	struct buf
 		*served_groups; /* borrowed, or NULL: gets the queue groups that accept a message with MSG_BY_STREAM */
-	struct router_tap *tap; /* borrowed, or NULL (thebes/pull_ledger.h) */
+	struct router_tap *tap; /* borrowed, or NULL (thebes/pull_tracker.h) */
 	/* private from here on */
 	uint64_t seed;
 	struct prng prng;

@@ -13,7 +13,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/peer.h"
-#include "thebes/pull_ledger.h"
+#include "thebes/pull_tracker.h"
 #include "thebes/router.h"
 
 enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_AUDIT, RELAY_MQTT, RELAY_KINDS };
@@ -69,7 +69,7 @@ struct relay {
 	struct map groups;   /* of struct relay_group (owned) */
 	struct list holding; /* groups with held messages */
 	size_t held_bytes;
-	struct pull_ledger pulls;           /* those sent to other nodes, by raft id and group */
+	struct pull_tracker pulls;          /* those sent to other nodes, by raft id and group */
 	const struct relay_msg *delivering; /* borrowed */
 	struct io_timer timer;
 	bool is_closing;

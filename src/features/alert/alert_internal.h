@@ -3,7 +3,7 @@
 #ifndef THEBES_ALERT_INTERNAL_H
 #define THEBES_ALERT_INTERNAL_H
 
-#include "ledger.h"
+#include "alert_state.h"
 #include "smtp.h"
 #include "mail_queue.h"
 #include "thebes/alert.h"
@@ -34,9 +34,9 @@ struct alerts {
 	} tls;
 };
 
-static inline struct ledger_clock alerts_clock(const struct alerts *all)
+static inline struct alert_state_clock alerts_clock(const struct alerts *all)
 {
-	return (struct ledger_clock) { io_now_ns(all->io), io_wall_ns(all->io) };
+	return (struct alert_state_clock) { io_now_ns(all->io), io_wall_ns(all->io) };
 }
 
 /* ---- delivery.c: one attempt ---- */
@@ -49,17 +49,17 @@ struct alert_delivery *delivery_start(struct alerts *all, const struct alert_def
 void delivery_cancel(struct alert_delivery *v);
 void deliveries_fail(struct alerts *all); /* completes all, because the node stops */
 
-/* ---- courier.c: sends the ledger's changes to the target ---- */
+/* ---- alert_sender.c: sends the alert's changes to the target ---- */
 
 #define ATTEMPT_TIMEOUT_NS SECONDS(30)
 
-struct courier {
-	/* Starts to store the ledger's state, and calls courier_saved later. Returns false if it cannot. May be NULL. */
-	bool (*save)(struct courier *c);
+struct alert_sender {
+	/* Starts to store the alert's state, and calls alert_sender_saved later. Returns false if it cannot. May be NULL. */
+	bool (*save)(struct alert_sender *sender);
 	struct alerts *alerts; /* borrowed */
 	struct buf account, name;
 	struct alert_definition definition;
-	struct ledger ledger;
+	struct alert_state state;
 	struct alert_delivery *delivery; /* borrowed while it runs */
 	struct io_timer timer;           /* ends the pause before a retry, or for the rate limit */
 	uint64_t paid_until_ns;          /* of the rate limit */
@@ -69,18 +69,19 @@ struct courier {
 	struct list deferrals; /* of struct deferral (owned) */
 	recipient_set skipped; /* by `delivery`, because their earlier mails wait */
 };
-/* The ledger stays zeroed. Returns false with *e set; call courier_deinit in both cases. */
-must_check bool courier_init(struct courier *c, struct alerts *all, const struct object *alert, struct js_error *e);
-void courier_deinit(struct courier *c);
-void courier_observe(struct courier *c, const struct observation *o);
-void courier_saved(struct courier *c);
-void courier_deferral_done(struct courier *c); /* an attempt with a mail of the mail queue has ended */
+/* The state stays zeroed. Returns false with *e set; call alert_sender_deinit in both cases. */
+must_check bool alert_sender_init(
+	struct alert_sender *sender, struct alerts *all, const struct object *alert, struct js_error *e);
+void alert_sender_deinit(struct alert_sender *sender);
+void alert_sender_observe(struct alert_sender *sender, const struct observation *o);
+void alert_sender_saved(struct alert_sender *sender);
+void alert_sender_deferral_done(struct alert_sender *sender); /* an attempt with a mail of the mail queue has ended */
 
 /* ---- deferral.c: mails that wait for one recipient ---- */
 
-/* Trims the mail queue, and starts or ends the attempts for its recipients. Call it after each change of the ledger. */
-void deferrals_update(struct courier *c);
-void deferrals_free(struct courier *c);
+/* Trims the mail queue, and starts or ends the attempts for its recipients. Call it after each change of the state. */
+void deferrals_update(struct alert_sender *sender);
+void deferrals_free(struct alert_sender *sender);
 
 /* ---- triggers.c: from answers to conditions ---- */
 
@@ -112,7 +113,7 @@ struct watch_request {
 
 struct watch {
 	struct task *task; /* borrowed */
-	struct courier courier;
+	struct alert_sender sender;
 	struct io_timer timer;
 	struct watch_request requests[SOURCE_COUNT];
 	struct answers answers;

@@ -104,8 +104,8 @@ static const struct task *alert_task(const struct alerts *all, const struct obje
 /* Returns the problem of a running alert; empty if it has none. */
 static struct slice watch_problem(const struct watch *w)
 {
-	const struct slice problems[] = { buf_slice(&w->courier.problem), buf_slice(&w->check_problem),
-		buf_slice(&w->save_problem), slice_of_str(json_get_text(w->courier.ledger.state, "failure")) };
+	const struct slice problems[] = { buf_slice(&w->sender.problem), buf_slice(&w->check_problem),
+		buf_slice(&w->save_problem), slice_of_str(json_get_text(w->sender.state.fields, "failure")) };
 	for (size_t i = 0; i < COUNT_OF(problems); i++)
 		if (problems[i].n) return problems[i];
 	return SLICE_NULL;
@@ -136,19 +136,19 @@ static void status_set_problem(json_t *status, struct slice problem)
 	buf_deinit(&text);
 }
 
-static void status_add_ledger(json_t *status, const struct ledger *l)
+static void status_add_state(json_t *status, const struct alert_state *state)
 {
 	json_t *conditions = json_array(), *condition;
 	const char *id;
-	json_object_foreach(ledger_conditions(l), id, condition)(void)
-		json_array_append_new(conditions, ledger_condition_copy(condition));
+	json_object_foreach(alert_state_conditions(state), id, condition)(void)
+		json_array_append_new(conditions, alert_state_condition_copy(condition));
 	json_field_set(status, "conditions", conditions);
-	json_field_set(
-		status, "waiting", json_integer((json_int_t)ledger_change_count(l) + (ledger_message(l) != NULL)));
-	json_field_set(status, "sent", json_integer(json_get_number(l->state, "sent")));
-	if (json_get_field(l->state, "last_sent"))
-		json_field_set(status, "last_sent", json_incref(json_get_field(l->state, "last_sent")));
-	status_set_problem(status, slice_of_str(json_get_text(l->state, "failure")));
+	json_field_set(status, "waiting",
+		json_integer((json_int_t)alert_state_change_count(state) + (alert_state_message(state) != NULL)));
+	json_field_set(status, "sent", json_integer(json_get_number(state->fields, "sent")));
+	if (json_get_field(state->fields, "last_sent"))
+		json_field_set(status, "last_sent", json_incref(json_get_field(state->fields, "last_sent")));
+	status_set_problem(status, slice_of_str(json_get_text(state->fields, "failure")));
 }
 
 static void status_add_definition(json_t *status, const struct alerts *all, const struct object *alert)
@@ -184,14 +184,14 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	}
 	status_add_definition(status, all, alert);
 	api_owner_expiry_set(status, all->parts.stations->auth, alert);
-	if (w && w->courier.ledger.state) {
+	if (w && w->sender.state.fields) {
 		status_set_problem(status, watch_problem(w));
-		status_add_ledger(status, &w->courier.ledger);
+		status_add_state(status, &w->sender.state);
 	} else {
-		struct ledger stored;
-		ledger_init(&stored, alert, state ? state->json : SLICE_NULL);
-		status_add_ledger(status, &stored);
-		ledger_deinit(&stored);
+		struct alert_state stored;
+		alert_state_init(&stored, alert, state ? state->json : SLICE_NULL);
+		status_add_state(status, &stored);
+		alert_state_deinit(&stored);
 	}
 	bool is_firing = json_array_size(json_object_get(status, "conditions")) > 0;
 	json_field_set(status, "state", json_string(is_paused ? "paused" : is_firing ? "firing" : "ok"));
@@ -211,7 +211,7 @@ struct alert_totals alerts_totals(const struct alerts *all)
 		if (!t || t->phase == TASK_IDLE) continue;
 		const struct watch *w = t->phase == TASK_RUNNING ? t->state : NULL;
 		totals.running++;
-		totals.conditions += w ? json_object_size(ledger_conditions(&w->courier.ledger)) : 0;
+		totals.conditions += w ? json_object_size(alert_state_conditions(&w->sender.state)) : 0;
 		totals.with_problem += !w || watch_problem(w).n > 0;
 	}
 	mem_free(alerts);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* No task runs while the catalogue has no leader. So each node reports that by itself, to the alerts that its replica of the
- * catalogue has, and keeps these ledgers in memory. */
+ * catalogue has, and keeps these states in memory. */
 #include "alert_internal.h"
 
 #include "thebes/auth_accounts.h"
@@ -12,7 +12,7 @@
 
 struct alarm {
 	struct list link; /* in alerts.isolation.alarms */
-	struct courier courier;
+	struct alert_sender sender;
 	uint64_t revision; /* of the alert */
 };
 
@@ -62,8 +62,8 @@ static bool alert_owner_may(const struct alerts *all, const struct object *alert
  * not recovered. */
 static void alarm_observe(struct alarm *a, const struct object *alert, struct isolation *now)
 {
-	struct alerts *all = a->courier.alerts;
-	unsigned triggers = a->courier.definition.triggers;
+	struct alerts *all = a->sender.alerts;
+	unsigned triggers = a->sender.definition.triggers;
 	const struct {
 		enum trigger trigger;
 		struct buf *text;
@@ -89,14 +89,14 @@ static void alarm_observe(struct alarm *a, const struct object *alert, struct is
 						    .text = buf_str(kinds[i].text),
 						    .remedy = kinds[i].remedy });
 	}
-	courier_observe(&a->courier, &o);
+	alert_sender_observe(&a->sender, &o);
 	observation_deinit(&o);
 }
 
 static void alarm_free(struct alarm *a)
 {
 	list_remove(&a->link);
-	courier_deinit(&a->courier);
+	alert_sender_deinit(&a->sender);
 	mem_free(a);
 }
 
@@ -113,8 +113,8 @@ static void alarms_add(struct alerts *all)
 		struct alarm *a = NEW(struct alarm);
 		a->revision = alerts[i]->revision;
 		list_push_back(&all->isolation.alarms, &a->link);
-		if (courier_init(&a->courier, all, alerts[i], &e))
-			ledger_init(&a->courier.ledger, alerts[i], SLICE_NULL);
+		if (alert_sender_init(&a->sender, all, alerts[i], &e))
+			alert_state_init(&a->sender.state, alerts[i], SLICE_NULL);
 		else
 			alarm_free(a);
 	}
@@ -130,13 +130,13 @@ void isolation_check(struct alerts *all)
 	all->isolation.has_problem = has_problem;
 	LIST_EACH_SAFE (at, &all->isolation.alarms) {
 		struct alarm *a = CONTAINER_OF(at, struct alarm, link);
-		const struct ledger *l = &a->courier.ledger;
+		const struct alert_state *state = &a->sender.state;
 		const struct object *alert = object_find(all->parts.catalogue, SLICE(ALERT_KIND),
-			buf_slice(&a->courier.account), buf_slice(&a->courier.name));
+			buf_slice(&a->sender.account), buf_slice(&a->sender.name));
 		bool is_current = alert && alert->revision == a->revision;
 		if (is_current) alarm_observe(a, alert, &now);
-		bool is_idle = !json_object_size(ledger_conditions(l)) && !ledger_change_count(l) &&
-			       !ledger_message(l) && !mail_queue_recipients(l);
+		bool is_idle = !json_object_size(alert_state_conditions(state)) && !alert_state_change_count(state) &&
+			       !alert_state_message(state) && !mail_queue_recipients(state);
 		if (!is_current || (is_idle && !has_problem)) alarm_free(a);
 	}
 	buf_deinit(&now.majority);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Users choose the names in a message. The ledger has removed control characters; each form escapes its own markup. */
+/* Users choose the names in a message. alert_state.c has removed control characters; each form escapes its own markup. */
 #include "message.h"
 
 #include <time.h>

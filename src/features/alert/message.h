@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* message — a message of the ledger in the form of each target. The message itself is the body of a webhook. All of these
+/* message — a message of an alert in the form of each target. The message itself is the body of a webhook. All of these
  * append to their buffers. */
 #ifndef THEBES_ALERT_MESSAGE_H
 #define THEBES_ALERT_MESSAGE_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The task of an alert. It checks with the requests that its owner could send, so it sees no more than the owner. It
- * stores its ledger with an expected revision, which fences a former leader. */
+ * stores its state with an expected revision, which fences a former leader. */
 #include "alert_internal.h"
 
 #include <stdlib.h>
@@ -60,11 +60,11 @@ static void watch_on_written(struct watch *w, const struct object_req *r)
 		w->state_revision = r->revision;
 	} else {
 		w->is_unsaved = true;
-		w->courier.alerts->unsaved_count++;
+		w->sender.alerts->unsaved_count++;
 		buf_printf(&w->save_problem, "its state cannot be stored, so a restart may repeat messages: %s",
 			r->result == ERR_INVALID ? r->error.text : err_text(r->result));
 	}
-	courier_saved(&w->courier);
+	alert_sender_saved(&w->sender);
 }
 
 static void state_write_done(struct object_req *r)
@@ -86,18 +86,18 @@ static struct object_req *state_write_new(struct alerts *all, struct watch *w, c
 	return &x->req;
 }
 
-static bool watch_save(struct courier *c)
+static bool watch_save(struct alert_sender *sender)
 {
-	struct watch *w = CONTAINER_OF(c, struct watch, courier);
-	w->is_unsaved = state_write_find(c->alerts, w->task->account, w->task->name) != NULL; /* the disk hangs */
-	if (w->is_unsaved || diag_fault(c->alerts->diag, FAULT_bug_alert_state_unsaved)) return false;
-	char *text = json_dumps(c->ledger.state, JSON_COMPACT);
+	struct watch *w = CONTAINER_OF(sender, struct watch, sender);
+	w->is_unsaved = state_write_find(sender->alerts, w->task->account, w->task->name) != NULL; /* the disk hangs */
+	if (w->is_unsaved || diag_fault(sender->alerts->diag, FAULT_bug_alert_state_unsaved)) return false;
+	char *text = json_dumps(sender->state.fields, JSON_COMPACT);
 	const struct object_change change = { .kind = SLICE(ALERT_STATE_KIND),
 		.account = w->task->account,
 		.name = w->task->name,
 		.json = slice_of_str(text),
 		.expected_revision = w->state_revision };
-	object_put(c->alerts->parts.catalogue, &change, state_write_new(c->alerts, w, &change));
+	object_put(sender->alerts->parts.catalogue, &change, state_write_new(sender->alerts, w, &change));
 	free(text);
 	return true;
 }
@@ -105,16 +105,16 @@ static bool watch_save(struct courier *c)
 /* Returns false while a write of an earlier task is in flight, or this task is about to stop. */
 static bool watch_load(struct watch *w)
 {
-	const struct alerts *all = w->courier.alerts;
+	const struct alerts *all = w->sender.alerts;
 	const struct task *t = w->task;
 	const struct object *alert = object_find(all->parts.catalogue, SLICE(ALERT_KIND), t->account, t->name);
 	const struct object *state = object_find(all->parts.catalogue, SLICE(ALERT_STATE_KIND), t->account, t->name);
 	if (!alert || alert->revision != t->revision || state_write_find(all, t->account, t->name)) return false;
 	w->state_revision = state ? state->revision : 0;
-	ledger_init(&w->courier.ledger, alert, state ? state->json : SLICE_NULL);
+	alert_state_init(&w->sender.state, alert, state ? state->json : SLICE_NULL);
 	bool is_shared;
 	const uint64_t epoch = region_epoch_of_object(all->parts.catalogue, alert, &is_shared);
-	ledger_set_epoch(&w->courier.ledger, epoch, is_shared);
+	alert_state_set_epoch(&w->sender.state, epoch, is_shared);
 	return true;
 }
 
@@ -149,32 +149,32 @@ static void watch_drop_answers(struct watch *w)
 
 static void watch_end_check(struct watch *w)
 {
-	struct alerts *all = w->courier.alerts;
+	struct alerts *all = w->sender.alerts;
 	struct observation o;
 	uint64_t check_ns = io_now_ns(all->io) - w->check_start_ns;
 	all->check_count--;
-	io_timer_start(all->io, &w->timer, u64_max(w->courier.definition.interval_ns, CHECK_PAUSE_FACTOR * check_ns));
+	io_timer_start(all->io, &w->timer, u64_max(w->sender.definition.interval_ns, CHECK_PAUSE_FACTOR * check_ns));
 	observation_init(&o);
-	const char *problem = triggers_find(&o, &w->courier.definition, &w->answers);
+	const char *problem = triggers_find(&o, &w->sender.definition, &w->answers);
 	buf_clear(&w->check_problem);
 	buf_append_slice(
 		&w->check_problem, w->request_problem.n ? buf_slice(&w->request_problem) : slice_of_str(problem));
 	buf_clear(&w->request_problem);
 	watch_drop_answers(w);
 	task_note_progress(w->task);
-	w->courier.ledger.is_dirty |= w->is_unsaved;
-	if (w->courier.is_saving && log_disk_hang(all->parts.stations->groups->log)) {
-		w->courier.is_saving = false;
+	w->sender.state.is_dirty |= w->is_unsaved;
+	if (w->sender.is_saving && log_disk_hang(all->parts.stations->groups->log)) {
+		w->sender.is_saving = false;
 		all->unsaved_count++;
 	}
-	courier_observe(&w->courier, &o);
+	alert_sender_observe(&w->sender, &o);
 	observation_deinit(&o);
 }
 
 static void watch_request_fail(struct watch_request *q, struct buf *why)
 {
 	struct watch *w = q->watch;
-	diag_count(w->courier.alerts->diag, COUNTER_alert_checks_failed);
+	diag_count(w->sender.alerts->diag, COUNTER_alert_checks_failed);
 	json_decref(w->answers.of[q->source]);
 	w->answers.of[q->source] = NULL;
 	buf_deinit(&w->request_problem);
@@ -186,7 +186,7 @@ static bool watch_request_send(struct watch_request *q, json_t *previous)
 {
 	struct watch *w = q->watch;
 	json_t *body = NULL;
-	const char *subject = source_request(q->source, &w->courier.definition, &w->answers, previous, &body);
+	const char *subject = source_request(q->source, &w->sender.definition, &w->answers, previous, &body);
 	if (!subject) return false;
 	char *text = json_dumps(body, JSON_COMPACT);
 	const struct local_msg m = { .subject = slice_of_str(subject), .payload = slice_of_str(text) };
@@ -223,8 +223,8 @@ static void watch_request_done(struct local_call *call, enum err result, const s
 	struct watch *w = q->watch;
 	json_t *page = m ? js_json_load_reply(m->payload) : NULL;
 	bool has_more = false;
-	w->answers.wall_ns = io_wall_ns(w->courier.alerts->io);
-	if (w->last_check_start_ns) w->answers.unchecked_ns = io_now_ns(w->courier.alerts->io) - w->last_check_start_ns;
+	w->answers.wall_ns = io_wall_ns(w->sender.alerts->io);
+	if (w->last_check_start_ns) w->answers.unchecked_ns = io_now_ns(w->sender.alerts->io) - w->last_check_start_ns;
 	if (page && (!json_get_field(page, "error") || source_error_is_empty(page))) {
 		answer_add_page(&w->answers.of[q->source], page);
 		has_more = watch_request_send(q, page);
@@ -242,9 +242,9 @@ static void watch_request_done(struct local_call *call, enum err result, const s
 static void watch_on_timer(struct io_timer *timer)
 {
 	struct watch *w = CONTAINER_OF(timer, struct watch, timer);
-	struct alerts *all = w->courier.alerts;
+	struct alerts *all = w->sender.alerts;
 	unsigned sources = 0;
-	if (all->check_count >= CHECKS_MAX || (!w->courier.ledger.state && !watch_load(w))) {
+	if (all->check_count >= CHECKS_MAX || (!w->sender.state.fields && !watch_load(w))) {
 		io_timer_start(all->io, timer, BUSY_PAUSE_NS + io_random_u64(all->io) % BUSY_PAUSE_NS);
 		return;
 	}
@@ -252,7 +252,7 @@ static void watch_on_timer(struct io_timer *timer)
 	w->last_check_start_ns = w->check_start_ns;
 	w->check_start_ns = io_now_ns(all->io);
 	for (enum trigger t = 0; t < TRIGGER_COUNT; t++)
-		if (w->courier.definition.triggers >> t & 1) sources |= trigger_rows[t].sources;
+		if (w->sender.definition.triggers >> t & 1) sources |= trigger_rows[t].sources;
 	for (enum source s = 0; s < SOURCE_COUNT; s++)
 		if (sources >> s & 1) w->awaited_count += watch_request_send(&w->requests[s], NULL);
 	if (w->awaited_count == 0) watch_end_check(w);
@@ -280,11 +280,11 @@ static void watch_start(struct task *t, const struct object *alert)
 								  .timeout_ns = REQUEST_TIMEOUT_NS },
 			.watch = w,
 			.source = s };
-	if (!courier_init(&w->courier, all, alert, &e)) {
+	if (!alert_sender_init(&w->sender, all, alert, &e)) {
 		task_pause(t, "this version cannot run it: %s", e.text);
 		return;
 	}
-	w->courier.save = watch_save;
+	w->sender.save = watch_save;
 	io_timer_start(all->io, &w->timer, 0);
 }
 
@@ -296,7 +296,7 @@ static void watch_stop(struct task *t)
 	if (x) x->watch = NULL;
 	if (w->awaited_count) all->check_count--;
 	io_timer_stop(all->io, &w->timer);
-	courier_deinit(&w->courier);
+	alert_sender_deinit(&w->sender);
 	watch_drop_answers(w);
 	json_decref(w->answers.had_members);
 	buf_deinit(&w->request_problem);

@@ -6,7 +6,7 @@
 #include "frame.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/proxy.h"
-#include "thebes/pull_ledger.h"
+#include "thebes/pull_tracker.h"
 
 struct proxy_account {
 	struct proxy *proxy;     /* borrowed */
@@ -39,7 +39,7 @@ struct proxy {
 	struct list held; /* of struct held_frame (owned), oldest first */
 	size_t held_bytes;
 	struct io_timer tick, reap;
-	struct pull_ledger pulls; /* by upstream */
+	struct pull_tracker pulls; /* by upstream */
 	/* PROXY_SERVES */
 	struct map grants; /* of struct granted_session (owned) */
 };

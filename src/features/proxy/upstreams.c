@@ -133,10 +133,10 @@ bool upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_syn
 
 void upstreams_record_pull(struct proxy *p, const struct msg *m)
 {
-	if (p->chosen) pull_ledger_add(&p->pulls, (struct pull_way) { .link = p->chosen->id }, m);
+	if (p->chosen) pull_tracker_add(&p->pulls, (struct pull_way) { .link = p->chosen->id }, m);
 }
 
-static bool upstreams_can_serve(struct pull_ledger *l, uint64_t group, struct router *router, struct slice subject)
+static bool upstreams_can_serve(struct pull_tracker *l, uint64_t group, struct router *router, struct slice subject)
 {
 	const struct upstream *chosen = CONTAINER_OF(l, struct proxy, pulls)->chosen;
 	(void)group;
@@ -205,7 +205,7 @@ static void upstreams_tick(struct io_timer *t)
 		bool is_late = u->answered < u->awaited;
 		u->late_ticks = is_late ? u->late_ticks + (u->late_ticks < PROBLEM_TICKS_MAX) : 0;
 		if (u->late_ticks == PROBLEM_TICKS_MAX)
-			pull_ledger_lose(&p->pulls, (struct pull_way) { .link = u->id });
+			pull_tracker_lose(&p->pulls, (struct pull_way) { .link = u->id });
 		if (!is_late) u->awaited = p->ping_number;
 		if (u->readiness != PROXY_READY && u->unready_ticks < PROBLEM_TICKS_MAX) u->unready_ticks++;
 	}
@@ -223,7 +223,7 @@ void upstreams_on_route(struct proxy *p, struct slice node_id, bool is_open)
 		(void)proxy_send(p, node_id, &ping, SIZE_MAX);
 	} else if (u) {
 		u->is_closed = true;
-		pull_ledger_lose(&p->pulls, (struct pull_way) { .link = u->id });
+		pull_tracker_lose(&p->pulls, (struct pull_way) { .link = u->id });
 		upstreams_choose(p);
 		io_timer_start(p->io, &p->reap, 0);
 	}
@@ -264,7 +264,7 @@ void upstreams_open(struct proxy *p)
 	list_init(&p->held);
 	p->tick.fire = upstreams_tick;
 	p->reap.fire = upstreams_reap;
-	pull_ledger_init(&p->pulls, p->io, p->auth->seed, upstreams_can_serve);
+	pull_tracker_init(&p->pulls, p->io, p->auth->seed, upstreams_can_serve);
 }
 
 void upstreams_close(struct proxy *p)
@@ -275,5 +275,5 @@ void upstreams_close(struct proxy *p)
 	LIST_EACH_SAFE (at, &p->upstreams) upstream_free(CONTAINER_OF(at, struct upstream, link));
 	io_timer_stop(p->io, &p->tick);
 	io_timer_stop(p->io, &p->reap);
-	pull_ledger_deinit(&p->pulls);
+	pull_tracker_deinit(&p->pulls);
 }

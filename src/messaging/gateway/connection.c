@@ -94,7 +94,7 @@ static void gateway_detach(struct gateway *g, const char *reason)
 	gateway_line(g, was_open ? DIAG_INFO : DIAG_DEBUG, "Gateway connection %s cluster %s closed: %s",
 		g->is_outbound ? "to" : "from", buf_str(&g->other.cluster), reason);
 	list_remove_if_linked(&g->link_by_inbound);
-	pull_ledger_lose(&s->pulls, (struct pull_way) { .link = g->id });
+	pull_tracker_lose(&s->pulls, (struct pull_way) { .link = g->id });
 	auth_login_cancel(&g->login);
 	auth_session_close(&g->user);
 	io_timer_stop(s->io, &g->expiry_timer);

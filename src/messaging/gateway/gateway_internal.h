@@ -14,7 +14,7 @@
 #include "thebes/leaf_queues.h"
 #include "thebes/leaf_rules.h"
 #include "thebes/notices.h"
-#include "thebes/pull_ledger.h"
+#include "thebes/pull_tracker.h"
 #include "thebes/redial.h"
 
 enum {
@@ -51,7 +51,7 @@ struct gateways {
 	struct io_timer timer;
 	uint64_t gossip_due_ns;
 	struct gateway_stats stats; /* the traffic of ended connections only */
-	struct pull_ledger pulls;   /* by gateway.id */
+	struct pull_tracker pulls;  /* by gateway.id */
 	bool is_closed;
 	/* between the nodes of this cluster */
 	struct notices urls, clusters; /* their listeners; the clusters that they are connected to */

@@ -105,7 +105,7 @@ struct gateways *gateways_new(const struct gateway_host *host, struct gateway_fi
 	list_init(&s->all);
 	list_init(&s->inbound);
 	list_init(&s->remotes);
-	pull_ledger_init(&s->pulls, s->io, host->auth->seed, pull_can_serve_outside);
+	pull_tracker_init(&s->pulls, s->io, host->auth->seed, pull_can_serve_outside);
 	map_init(&s->accounts, host->auth->seed, gateway_account_key);
 	gateways_make_prefixes(s);
 	auth_init(&s->users, s->io, host->auth->seed);
@@ -190,7 +190,7 @@ void gateways_free(struct gateways *s)
 	ASSERT(gateways_are_closed(s));
 	ASSERT(s->remote_count == 0 && s->opening_count == 0 && s->pick_count == 0 && list_is_empty(&s->inbound));
 	auth_watch_remove(&s->watch);
-	pull_ledger_deinit(&s->pulls);
+	pull_tracker_deinit(&s->pulls);
 	announce_free_accounts(s);
 	auth_deinit(&s->users);
 	gateway_files_deinit(&s->files);

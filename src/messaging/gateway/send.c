@@ -71,7 +71,7 @@ static bool gateway_deliver(struct sink *sink, struct sub *sub, const struct msg
 		s->picks = mem_realloc(s->picks, s->pick_cap * sizeof *s->picks);
 	}
 	s->picks[s->pick_count++] = (struct gateway_pick) { m, CONTAINER_OF(sub, struct gateway_sub, sub) };
-	if (m->reply.n && sub->subject.p[0] == '$') pull_ledger_add(&s->pulls, (struct pull_way) { .link = g->id }, m);
+	if (m->reply.n && sub->subject.p[0] == '$') pull_tracker_add(&s->pulls, (struct pull_way) { .link = g->id }, m);
 	return true;
 }
 

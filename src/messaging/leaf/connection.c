@@ -121,7 +121,7 @@ static void leaf_leave_account(struct leaf *l)
 	leaf_line(l, DIAG_INFO, "Leafnode connection closed: %s - Remote: %s - Account: %.*s", l->reason,
 		buf_str(&l->other.name), SLICE_FMT(account ? account->name : SLICE("-")));
 	announce_end(l);
-	pull_ledger_lose(&l->leafs->waiting_pulls, (struct pull_way) { .link = l->id });
+	pull_tracker_lose(&l->leafs->waiting_pulls, (struct pull_way) { .link = l->id });
 	if (account) leaf_report(l, LEAF_EVENT_DISCONNECTED);
 	if (l->link_ops) l->link_ops->on_close(l->link_arg);
 	l->link_ops = NULL;

@@ -14,7 +14,7 @@
 #include "thebes/leaf_rules.h"
 #include "thebes/notices.h"
 #include "thebes/object_routes.h"
-#include "thebes/pull_ledger.h"
+#include "thebes/pull_tracker.h"
 #include "thebes/quota_gate.h"
 #include "thebes/redial.h"
 #include "thebes/router_guards.h"
@@ -83,9 +83,9 @@ struct leafs {
 	size_t reread_count; /* jobs in flight */
 	struct ack_routes acks;
 	struct sent_pulls pulls;
-	struct pull_ledger waiting_pulls; /* by leaf.id */
-	size_t opening_count;             /* accepted connections that have not logged in */
-	struct notices urls;              /* the listeners of the cluster */
+	struct pull_tracker waiting_pulls; /* by leaf.id */
+	size_t opening_count;              /* accepted connections that have not logged in */
+	struct notices urls;               /* the listeners of the cluster */
 	struct sub own_url;
 	struct io_timer timer;   /* looks for this node's address; in lame duck mode the end of the grace period */
 	struct leaf_stats stats; /* the traffic of ended connections only */

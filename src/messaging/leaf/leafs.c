@@ -121,7 +121,7 @@ struct leafs *leafs_new(const struct leaf_host *host, struct leaf_files *files)
 		buf_printf(&s->domain_prefix, "$JS.%s.API.", conf->jetstream.domain);
 	buf_printf(&s->stream_queue, STREAM_QUEUE_PREFIX "%s", conf->cluster.name);
 	ack_routes_open(s);
-	pull_ledger_init(&s->waiting_pulls, s->io, host->auth->seed, pull_can_serve_outside);
+	pull_tracker_init(&s->waiting_pulls, s->io, host->auth->seed, pull_can_serve_outside);
 	sent_pulls_init(&s->pulls, host->auth->seed);
 	leafs_configure(s, files);
 	return s;
@@ -185,7 +185,7 @@ void leafs_free(struct leafs *s)
 	leaf_files_deinit(&s->files);
 	map_deinit(&s->accounts);
 	ack_routes_deinit(&s->acks);
-	pull_ledger_deinit(&s->waiting_pulls);
+	pull_tracker_deinit(&s->waiting_pulls);
 	sent_pulls_deinit(&s->pulls);
 	struct buf *buffers[] = { &s->domain_prefix, &s->stream_queue, &s->line, &s->queues, &s->pick_queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);

@@ -145,7 +145,7 @@ static bool leaf_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 		return false;
 	leaf_pick_add(l, m, s->queue);
 	if (m->reply.n && s->subject.p[0] == '$')
-		pull_ledger_add(&l->leafs->waiting_pulls, (struct pull_way) { .link = l->id }, m);
+		pull_tracker_add(&l->leafs->waiting_pulls, (struct pull_way) { .link = l->id }, m);
 	return true;
 }
 

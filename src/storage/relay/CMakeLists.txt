@@ -1,1 +1,1 @@
-thebes_module(relay SOURCES relay.c envelope.c DEPS base io diag auth router pull_ledger raft peer)
+thebes_module(relay SOURCES relay.c envelope.c DEPS base io diag auth router pull_tracker raft peer)

@@ -101,7 +101,7 @@ static void relay_announce(struct relay *relay, const struct peer_node *p, const
 /* A leader that steps down ends its pulls itself. One that is replaced without having said so is paused or cut off. */
 static void relay_on_replaced(struct relay *relay, const struct relay_group *g)
 {
-	if (g->leader) pull_ledger_lose(&relay->pulls, (struct pull_way) { g->leader, g->id });
+	if (g->leader) pull_tracker_lose(&relay->pulls, (struct pull_way) { g->leader, g->id });
 }
 
 void relay_lead(struct relay *relay, uint64_t group, uint64_t term)
@@ -154,10 +154,10 @@ static void relay_on_leader(struct relay *relay, uint64_t from, uint64_t group, 
 
 static void relay_on_interrupted(void *arg, const struct peer_node *p)
 {
-	pull_ledger_lose_link(&((struct relay *)arg)->pulls, p->id);
+	pull_tracker_lose_link(&((struct relay *)arg)->pulls, p->id);
 }
 
-static bool relay_can_serve(struct pull_ledger *l, uint64_t group, struct router *router, struct slice subject)
+static bool relay_can_serve(struct pull_tracker *l, uint64_t group, struct router *router, struct slice subject)
 {
 	(void)router;
 	(void)subject;
@@ -246,7 +246,7 @@ static void relay_record_pull(struct relay *relay, uint64_t leader, const struct
 		.reply = m->reply,
 		.payload = m->payload,
 		.account = auth_account(relay->auth, m->account) };
-	if (pull.account) pull_ledger_add(&relay->pulls, (struct pull_way) { leader, m->group }, &pull);
+	if (pull.account) pull_tracker_add(&relay->pulls, (struct pull_way) { leader, m->group }, &pull);
 }
 
 /* Returns true if another node leads, and the message is on its way there. */
@@ -403,7 +403,7 @@ void relay_init(struct relay *relay, struct peers *peers, struct auth *auth)
 		(struct relay) { .peers = peers, .auth = auth, .sink = { &sink_ops }, .timer.fire = relay_timer_fired };
 	map_init(&relay->groups, io_random_u64(peers->io), relay_group_key);
 	list_init(&relay->holding);
-	pull_ledger_init(&relay->pulls, peers->io, relay->groups.seed, relay_can_serve);
+	pull_tracker_init(&relay->pulls, peers->io, relay->groups.seed, relay_can_serve);
 	peers->listener = (struct peers_listener) { .greeted = relay_on_greeted,
 		.closed = relay_on_closed,
 		.interrupted = relay_on_interrupted,
@@ -428,7 +428,7 @@ void relay_deinit(struct relay *relay)
 	struct relay_group *g;
 	if (!relay->peers) return;
 	relay_close(relay);
-	pull_ledger_deinit(&relay->pulls);
+	pull_tracker_deinit(&relay->pulls);
 	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;) mem_free(g);
 	map_deinit(&relay->groups);
 	*relay = (struct relay) { 0 };

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "ledger.h"
+#include "alert_state.h"
 #include "smtp.h"
 #include "mail_queue.h"
 #include "thebes/alert.h"
@@ -145,7 +145,7 @@ static void retry_after_is_seconds_or_a_date(void **state)
 struct bed {
 	struct alert_definition definition;
 	struct object alert;
-	struct ledger ledger;
+	struct alert_state state;
 	struct observation seen;
 	uint64_t now_ns;
 };
@@ -155,7 +155,7 @@ static int bed_open(void **state)
 	struct bed *b = *state = NEW(struct bed);
 	b->definition = (struct alert_definition) { .triggers = (1U << TRIGGER_COUNT) - 1, .quiet_ns = SECONDS(10) };
 	b->alert = (struct object) { .revision = 7, .first_revision = 7 };
-	ledger_init(&b->ledger, &b->alert, SLICE_NULL);
+	alert_state_init(&b->state, &b->alert, SLICE_NULL);
 	observation_init(&b->seen);
 	b->seen.covered = b->definition.triggers;
 	return 0;
@@ -164,7 +164,7 @@ static int bed_open(void **state)
 static int bed_close(void **state)
 {
 	struct bed *b = *state;
-	ledger_deinit(&b->ledger);
+	alert_state_deinit(&b->state);
 	observation_deinit(&b->seen);
 	mem_free(b);
 	return 0;
@@ -180,8 +180,8 @@ static void bed_see_lag(struct bed *b, const char *station)
 static void bed_expect(struct bed *b, unsigned begun, unsigned ended)
 {
 	b->now_ns += SECONDS(1);
-	struct ledger_moves moves = ledger_observe(
-		&b->ledger, &b->definition, &b->seen, (struct ledger_clock) { b->now_ns, (int64_t)b->now_ns });
+	struct alert_state_moves moves = alert_state_observe(
+		&b->state, &b->definition, &b->seen, (struct alert_state_clock) { b->now_ns, (int64_t)b->now_ns });
 	observation_deinit(&b->seen);
 	observation_init(&b->seen);
 	b->seen.covered = b->definition.triggers;
@@ -191,18 +191,18 @@ static void bed_expect(struct bed *b, unsigned begun, unsigned ended)
 
 static void bed_change_leader(struct bed *b)
 {
-	char *stored = json_dumps(b->ledger.state, JSON_COMPACT);
+	char *stored = json_dumps(b->state.fields, JSON_COMPACT);
 	assert_true(strlen(stored) <= OBJECT_JSON_BYTES_MAX);
-	ledger_deinit(&b->ledger);
-	ledger_init(&b->ledger, &b->alert, slice_of_str(stored));
+	alert_state_deinit(&b->state);
+	alert_state_init(&b->state, &b->alert, slice_of_str(stored));
 	free(stored);
 }
 
 static const char *bed_compose(struct bed *b, size_t allowed_count)
 {
-	if (ledger_message(&b->ledger)) ledger_finish(&b->ledger, true, "", 0);
-	ledger_compose(&b->ledger, json_of("{'id':'1','data':{}}"), allowed_count);
-	return json_get_text(ledger_message(&b->ledger), "type");
+	if (alert_state_message(&b->state)) alert_state_finish(&b->state, true, "", 0);
+	alert_state_compose(&b->state, json_of("{'id':'1','data':{}}"), allowed_count);
+	return json_get_text(alert_state_message(&b->state), "type");
 }
 
 /* Finds the condition in so many checks, and returns the number of all changes so far. */
@@ -211,9 +211,9 @@ static size_t bed_hold(struct bed *b, enum trigger t, json_int_t metric, const c
 	while (seconds--) {
 		observation_add(&b->seen,
 			&(struct condition) { .trigger = t, .text = "t", .metric = metric, .severity = severity });
-		bed_expect(b, json_object_size(ledger_conditions(&b->ledger)) == 0, 0);
+		bed_expect(b, json_object_size(alert_state_conditions(&b->state)) == 0, 0);
 	}
-	return ledger_change_count(&b->ledger);
+	return alert_state_change_count(&b->state);
 }
 
 static void new_dead_letters_are_reported_once_in_the_quiet_time(void **state)
@@ -293,8 +293,8 @@ static void changes_beyond_the_rate_become_a_summary(void **state)
 	bed_see_lag(b, "payments");
 	bed_expect(b, 2, 0);
 	assert_string_equal(bed_compose(b, 1), "alert.summary");
-	assert_int_equal(json_array_size(json_get_field(ledger_message(&b->ledger), "data.changes")), 2);
-	assert_int_equal(ledger_change_count(&b->ledger), 0);
+	assert_int_equal(json_array_size(json_get_field(alert_state_message(&b->state), "data.changes")), 2);
+	assert_int_equal(alert_state_change_count(&b->state), 0);
 }
 
 static void one_condition_stands_for_those_without_a_place(void **state)
@@ -305,12 +305,12 @@ static void one_condition_stands_for_those_without_a_place(void **state)
 		(void)snprintf(name, sizeof name, "s%d", i);
 		bed_see_lag(b, name);
 	}
-	bed_expect(b, LEDGER_CONDITIONS_MAX + 1, 0);
+	bed_expect(b, ALERT_STATE_CONDITIONS_MAX + 1, 0);
 	assert_string_equal(bed_compose(b, 10), "alert.summary");
-	assert_int_equal(json_get_number(ledger_message(&b->ledger), "data.more_firing"),
-		LEDGER_CONDITIONS_MAX + 1 - LEDGER_CHANGES_MAX);
+	assert_int_equal(json_get_number(alert_state_message(&b->state), "data.more_firing"),
+		ALERT_STATE_CONDITIONS_MAX + 1 - ALERT_STATE_CHANGES_MAX);
 	bed_expect(b, 0, 0);
-	bed_expect(b, 0, LEDGER_CONDITIONS_MAX + 1);
+	bed_expect(b, 0, ALERT_STATE_CONDITIONS_MAX + 1);
 }
 
 static void state_fits_an_object_with_the_longest_texts(void **state)
@@ -325,11 +325,12 @@ static void state_fits_an_object_with_the_longest_texts(void **state)
 							  text, text, text, "critical", INT64_MAX });
 		}
 		b->now_ns += SECONDS(5);
-		(void)ledger_observe(&b->ledger, &b->definition, &b->seen, (struct ledger_clock) { b->now_ns, 0 });
+		(void)alert_state_observe(
+			&b->state, &b->definition, &b->seen, (struct alert_state_clock) { b->now_ns, 0 });
 		if (round == 1) assert_string_equal(bed_compose(b, 1), "alert.summary");
 		(void)json_object_clear(b->seen.found);
 	}
-	assert_true(ledger_change_count(&b->ledger) > 0);
+	assert_true(alert_state_change_count(&b->state) > 0);
 	bed_change_leader(b);
 }
 
@@ -339,13 +340,13 @@ static void new_target_is_told_what_the_former_one_refused(void **state)
 	bed_see_lag(b, "orders");
 	bed_expect(b, 1, 0);
 	(void)bed_compose(b, 1);
-	ledger_finish(&b->ledger, false, "404", 0);
+	alert_state_finish(&b->state, false, "404", 0);
 	for (unsigned is_changed = 0; is_changed < 2; is_changed++) {
 		b->alert.revision += is_changed;
 		bed_change_leader(b);
 		bed_see_lag(b, "orders");
 		bed_expect(b, 0, 0);
-		assert_int_equal(ledger_change_count(&b->ledger), is_changed);
+		assert_int_equal(alert_state_change_count(&b->state), is_changed);
 	}
 }
 
@@ -363,7 +364,7 @@ static void bed_queue_mails(struct bed *b, const char *type, int count, int text
 	for (int id = 0; id < count; id++) {
 		json_t *message = json_pack("{s:i,s:s,s:{s:[{s:s,s:o}]}}", "id", id, "type", type, "data", "changes",
 			"state", "firing", "text", json_sprintf("%*s", text_bytes, ""));
-		mail_queue_add(&b->ledger, to, message, waiting);
+		mail_queue_add(&b->state, to, message, waiting);
 		json_decref(message);
 	}
 	json_decref(to);
@@ -376,18 +377,18 @@ static void waiting_mails_follow_their_address_to_a_replaced_alert(void **state)
 	json_t *to = json_of("['b','c']");
 	bed_queue_mails(b, "alert.firing", 2, 1, 3);
 	bed_queue_mails(b, "alert.firing", MAIL_QUEUE_MAILS_MAX - 1, 1, 2);
-	mail_queue_trim(&b->ledger, drop_note, &dropped);
+	mail_queue_trim(&b->state, drop_note, &dropped);
 	assert_string_equal(buf_str(&dropped), "b");
-	json_field_set(b->ledger.state, "has_gap", json_true());
+	json_field_set(b->state.fields, "has_gap", json_true());
 	b->alert.revision++;
 	bed_change_leader(b);
-	mail_queue_readdress(&b->ledger, to, drop_note, &dropped);
+	mail_queue_readdress(&b->state, to, drop_note, &dropped);
 	assert_string_equal(buf_str(&dropped), "baa");
-	assert_int_equal(mail_queue_recipients(&b->ledger), 1);
-	assert_int_equal(json_get_number(mail_queue_first(&b->ledger, 0), "id"), 1);
-	mail_queue_readdress(&b->ledger, NULL, drop_note, &dropped);
+	assert_int_equal(mail_queue_recipients(&b->state), 1);
+	assert_int_equal(json_get_number(mail_queue_first(&b->state, 0), "id"), 1);
+	mail_queue_readdress(&b->state, NULL, drop_note, &dropped);
 	assert_int_equal(dropped.n, 3 + MAIL_QUEUE_MAILS_MAX);
-	assert_null(json_object_get(b->ledger.state, "mail_queue"));
+	assert_null(json_object_get(b->state.fields, "mail_queue"));
 	json_decref(to);
 	buf_deinit(&dropped);
 }
@@ -397,12 +398,12 @@ static void waiting_summaries_are_shortened_before_a_mail_is_dropped(void **stat
 	struct bed *b = *state;
 	struct buf dropped = { 0 };
 	bed_queue_mails(b, "alert.summary", 10, 12000, 1);
-	mail_queue_trim(&b->ledger, drop_note, &dropped);
+	mail_queue_trim(&b->state, drop_note, &dropped);
 	bed_change_leader(b);
 	assert_int_equal(dropped.n, 0);
-	assert_int_equal(json_get_number(mail_queue_first(&b->ledger, 0), "data.more_firing"), 1);
+	assert_int_equal(json_get_number(mail_queue_first(&b->state, 0), "data.more_firing"), 1);
 	bed_queue_mails(b, "alert.firing", 6, 12000, 2);
-	mail_queue_trim(&b->ledger, drop_note, &dropped);
+	mail_queue_trim(&b->state, drop_note, &dropped);
 	bed_change_leader(b);
 	assert_string_equal(buf_str(&dropped), "aaaaaaaaaab");
 	buf_deinit(&dropped);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The entries of pulls that wait at other servers: by inbox for the messages that answer them, and by way for a loss. */
-#include "thebes/pull_ledger.h"
+#include "thebes/pull_tracker.h"
 
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_delegation.h"
@@ -20,9 +20,9 @@ struct pull_amount {
 };
 
 struct pull_entry {
-	struct list link, link_by_way; /* `link`: in `waiting` or `lost` of the ledger */
+	struct list link, link_by_way; /* `link`: in `waiting` or `lost` of the tracker */
 	struct pull_entry *next;       /* borrowed: the same inbox on another way */
-	struct pull_ledger *ledger;    /* borrowed */
+	struct pull_tracker *tracker;  /* borrowed */
 	struct account *account;       /* borrowed */
 	struct way_entries *way;       /* borrowed; NULL: it is lost */
 	uint64_t group, expiry_ns, checked_ns;
@@ -37,7 +37,7 @@ struct way_entries {
 	struct list entries;
 };
 
-/* The entries of all ledgers in one account. It is the tap of the router while it has any. */
+/* The entries of all trackers in one account. It is the tap of the router while it has any. */
 struct inbox_entries {
 	struct router_tap tap;
 	struct map by_inbox; /* of the first struct pull_entry */
@@ -69,14 +69,14 @@ static void entry_leave_way(struct pull_entry *e)
 	if (!w) return;
 	e->way = NULL;
 	list_remove(&e->link_by_way);
-	if (list_is_empty(&w->entries)) mem_free(map_del(&e->ledger->ways, way_key(w)));
+	if (list_is_empty(&w->entries)) mem_free(map_del(&e->tracker->ways, way_key(w)));
 }
 
 static void entry_free(struct pull_entry *e)
 {
 	struct inbox_entries *all = inboxes_of(e->account);
 	const size_t bytes = sizeof *e + e->inbox_bytes + e->subject_bytes;
-	ASSERT(all && all->bytes >= bytes && e->ledger->bytes >= bytes);
+	ASSERT(all && all->bytes >= bytes && e->tracker->bytes >= bytes);
 	struct pull_entry *before = map_get(&all->by_inbox, entry_inbox(e));
 	if (before == e) {
 		(void)map_del(&all->by_inbox, entry_inbox(e));
@@ -87,7 +87,7 @@ static void entry_free(struct pull_entry *e)
 	}
 	entry_leave_way(e);
 	list_remove(&e->link);
-	e->ledger->bytes -= bytes;
+	e->tracker->bytes -= bytes;
 	all->bytes -= bytes;
 	if (all->bytes == 0) {
 		e->account->router.tap = NULL;
@@ -187,24 +187,24 @@ static bool pull_terms_parse(struct slice body, struct pull_terms *t)
 }
 
 /* Each new entry pays for a look at two old ones, so no timer is needed. */
-static void ledger_sweep(struct pull_ledger *l, uint64_t now)
+static void tracker_sweep(struct pull_tracker *tracker, uint64_t now)
 {
-	for (unsigned i = 0; i < SWEPT_EACH_ENTRY && !list_is_empty(&l->waiting); i++) {
-		struct list *first = list_pop_front(&l->waiting);
+	for (unsigned i = 0; i < SWEPT_EACH_ENTRY && !list_is_empty(&tracker->waiting); i++) {
+		struct list *first = list_pop_front(&tracker->waiting);
 		struct pull_entry *e = CONTAINER_OF(first, struct pull_entry, link);
-		list_push_back(&l->waiting, first);
+		list_push_back(&tracker->waiting, first);
 		if (now > e->expiry_ns || entry_is_abandoned(e, now)) entry_free(e);
 	}
 }
 
 static void entry_join_way(struct pull_entry *e, struct pull_way way)
 {
-	struct way_entries *w = map_get(&e->ledger->ways, slice_of(&way, sizeof way));
+	struct way_entries *w = map_get(&e->tracker->ways, slice_of(&way, sizeof way));
 	if (!w) {
 		w = NEW(struct way_entries);
 		w->way = way;
 		list_init(&w->entries);
-		map_put(&e->ledger->ways, w);
+		map_put(&e->tracker->ways, w);
 	}
 	e->way = w;
 	e->group = way.group;
@@ -212,20 +212,21 @@ static void entry_join_way(struct pull_entry *e, struct pull_way way)
 }
 
 /* Returns NULL at a limit. */
-static struct pull_entry *entry_new(struct pull_ledger *l, struct pull_way way, const struct msg *m)
+static struct pull_entry *entry_new(struct pull_tracker *tracker, struct pull_way way, const struct msg *m)
 {
 	const size_t bytes = sizeof(struct pull_entry) + m->reply.n + m->subject.n;
 	struct inbox_entries *all = inboxes_of(m->account);
-	if (l->bytes + bytes > PULL_LEDGER_BYTES_MAX || (all ? all->bytes : 0) + bytes > PULL_LEDGER_ACCOUNT_BYTES_MAX)
+	if (tracker->bytes + bytes > PULL_TRACKER_BYTES_MAX ||
+		(all ? all->bytes : 0) + bytes > PULL_TRACKER_ACCOUNT_BYTES_MAX)
 		return NULL;
 	if (!all) {
 		all = NEW(struct inbox_entries);
 		all->tap.on_answer = inboxes_on_answer;
-		map_init(&all->by_inbox, l->ways.seed, entry_inbox);
+		map_init(&all->by_inbox, tracker->ways.seed, entry_inbox);
 		m->account->router.tap = &all->tap;
 	}
 	struct pull_entry *e = mem_alloc(bytes);
-	*e = (struct pull_entry) { .ledger = l,
+	*e = (struct pull_entry) { .tracker = tracker,
 		.account = m->account,
 		.inbox_bytes = (uint32_t)m->reply.n,
 		.subject_bytes = (uint32_t)m->subject.n };
@@ -233,26 +234,27 @@ static struct pull_entry *entry_new(struct pull_ledger *l, struct pull_way way, 
 	memcpy(e->text + m->reply.n, m->subject.p, m->subject.n);
 	e->next = map_put(&all->by_inbox, e);
 	entry_join_way(e, way);
-	list_push_back(&l->waiting, &e->link);
-	l->bytes += bytes;
+	list_push_back(&tracker->waiting, &e->link);
+	tracker->bytes += bytes;
 	all->bytes += bytes;
 	return e;
 }
 
 /* Returns NULL at a limit. An entry of the group's former leader is replaced: that leader has ended its pulls. */
-static struct pull_entry *entry_get(struct pull_ledger *l, struct pull_way way, const struct msg *m, uint64_t now)
+static struct pull_entry *entry_get(
+	struct pull_tracker *tracker, struct pull_way way, const struct msg *m, uint64_t now)
 {
 	const struct inbox_entries *all = inboxes_of(m->account);
 	unsigned count = 0;
 	for (struct pull_entry *e = all ? map_get(&all->by_inbox, m->reply) : NULL; e; e = e->next, count++) {
-		if (e->ledger != l || !e->way || e->group != way.group) continue;
+		if (e->tracker != tracker || !e->way || e->group != way.group) continue;
 		if (e->way->way.link == way.link && now <= e->expiry_ns) return e;
 		if (e->way->way.link != way.link && way.group == 0) continue;
 		entry_free(e);
 		break;
 	}
-	ledger_sweep(l, now);
-	return count < WAYS_EACH_INBOX_MAX ? entry_new(l, way, m) : NULL;
+	tracker_sweep(tracker, now);
+	return count < WAYS_EACH_INBOX_MAX ? entry_new(tracker, way, m) : NULL;
 }
 
 static void amount_add(struct pull_amount *a, uint64_t n)
@@ -260,15 +262,15 @@ static void amount_add(struct pull_amount *a, uint64_t n)
 	*a = (struct pull_amount) { u64_min(a->left + n, AMOUNT_MAX), n, u64_max(a->largest, n) };
 }
 
-void pull_ledger_add(struct pull_ledger *l, struct pull_way way, const struct msg *m)
+void pull_tracker_add(struct pull_tracker *tracker, struct pull_way way, const struct msg *m)
 {
 	struct slice body;
 	struct pull_terms t;
 	if (!pull_find_body(m, &body) || sink_audience(m->from, m->reply) == MSG_FOR_NOBODY ||
 		!pull_terms_parse(body, &t))
 		return;
-	const uint64_t now = io_now_ns(l->io);
-	struct pull_entry *e = entry_get(l, way, m, now);
+	const uint64_t now = io_now_ns(tracker->io);
+	struct pull_entry *e = entry_get(tracker, way, m, now);
 	if (!e) return;
 	amount_add(&e->msgs, u64_max(t.msgs, 1));
 	amount_add(&e->bytes, t.bytes);
@@ -305,77 +307,78 @@ static void entry_end(struct pull_entry *e)
 }
 
 /* A status without a leader would be answered by a pull that gets "no responders", after which clients wait long. */
-static void ledger_check_lost(struct io_timer *t)
+static void tracker_check_lost(struct io_timer *t)
 {
-	struct pull_ledger *l = CONTAINER_OF(t, struct pull_ledger, timer);
-	const uint64_t now = io_now_ns(l->io);
+	struct pull_tracker *tracker = CONTAINER_OF(t, struct pull_tracker, timer);
+	const uint64_t now = io_now_ns(tracker->io);
 	struct list unchecked; /* apart, because a status may free or lose any entry */
 	list_init(&unchecked);
-	list_splice_back(&unchecked, &l->lost);
+	list_splice_back(&unchecked, &tracker->lost);
 	for (struct list *at; (at = list_pop_front(&unchecked)) != NULL;) {
 		struct pull_entry *e = CONTAINER_OF(at, struct pull_entry, link);
-		list_push_back(&l->lost, at);
-		if (l->can_serve(
-			    l, e->group, &e->account->router, slice_of(e->text + e->inbox_bytes, e->subject_bytes)))
+		list_push_back(&tracker->lost, at);
+		if (tracker->can_serve(tracker, e->group, &e->account->router,
+			    slice_of(e->text + e->inbox_bytes, e->subject_bytes)))
 			entry_end(e);
 		else if (entry_is_abandoned(e, now))
 			entry_free(e);
 	}
-	if (!list_is_empty(&l->lost))
-		io_timer_start(l->io, t, u64_min(LOST_CHECK_MIN_NS + (now - l->lost_ns) / 16, LOST_CHECK_MAX_NS));
+	if (!list_is_empty(&tracker->lost))
+		io_timer_start(
+			tracker->io, t, u64_min(LOST_CHECK_MIN_NS + (now - tracker->lost_ns) / 16, LOST_CHECK_MAX_NS));
 }
 
-void pull_ledger_lose(struct pull_ledger *l, struct pull_way way)
+void pull_tracker_lose(struct pull_tracker *tracker, struct pull_way way)
 {
-	struct way_entries *w = map_del(&l->ways, slice_of(&way, sizeof way));
+	struct way_entries *w = map_del(&tracker->ways, slice_of(&way, sizeof way));
 	if (!w) return;
-	l->lost_ns = io_now_ns(l->io);
+	tracker->lost_ns = io_now_ns(tracker->io);
 	for (struct list *at; (at = list_pop_front(&w->entries)) != NULL;) {
 		struct pull_entry *e = CONTAINER_OF(at, struct pull_entry, link_by_way);
 		e->way = NULL;
 		list_remove(&e->link);
-		list_push_back(&l->lost, &e->link);
-		if (l->lost_ns > e->expiry_ns) entry_free(e);
+		list_push_back(&tracker->lost, &e->link);
+		if (tracker->lost_ns > e->expiry_ns) entry_free(e);
 	}
 	mem_free(w);
-	io_timer_start(l->io, &l->timer, LOST_CHECK_MIN_NS);
+	io_timer_start(tracker->io, &tracker->timer, LOST_CHECK_MIN_NS);
 }
 
-void pull_ledger_lose_link(struct pull_ledger *l, uint64_t link)
+void pull_tracker_lose_link(struct pull_tracker *tracker, uint64_t link)
 {
 	const struct way_entries *w;
 	struct buf groups = { 0 };
-	for (size_t at = 0; (w = map_next(&l->ways, &at)) != NULL;)
+	for (size_t at = 0; (w = map_next(&tracker->ways, &at)) != NULL;)
 		if (w->way.link == link) buf_append_le64(&groups, w->way.group);
 	for (size_t at = 0; at < groups.n; at += 8)
-		pull_ledger_lose(l, (struct pull_way) { link, le64_get(groups.p + at) });
+		pull_tracker_lose(tracker, (struct pull_way) { link, le64_get(groups.p + at) });
 	buf_deinit(&groups);
 }
 
-bool pull_can_serve_outside(struct pull_ledger *l, uint64_t group, struct router *router, struct slice subject)
+bool pull_can_serve_outside(struct pull_tracker *tracker, uint64_t group, struct router *router, struct slice subject)
 {
-	(void)l;
+	(void)tracker;
 	(void)group;
 	return router_has_outside_api(router, subject);
 }
 
 /* ---- life ---- */
 
-void pull_ledger_init(struct pull_ledger *l, struct io *io, uint64_t seed, pull_can_serve_fn *can_serve)
+void pull_tracker_init(struct pull_tracker *tracker, struct io *io, uint64_t seed, pull_can_serve_fn *can_serve)
 {
-	*l = (struct pull_ledger) { .io = io, .can_serve = can_serve, .timer.fire = ledger_check_lost };
-	map_init(&l->ways, seed, way_key);
-	list_init(&l->waiting);
-	list_init(&l->lost);
+	*tracker = (struct pull_tracker) { .io = io, .can_serve = can_serve, .timer.fire = tracker_check_lost };
+	map_init(&tracker->ways, seed, way_key);
+	list_init(&tracker->waiting);
+	list_init(&tracker->lost);
 }
 
-void pull_ledger_deinit(struct pull_ledger *l)
+void pull_tracker_deinit(struct pull_tracker *tracker)
 {
-	if (!l->io) return;
-	io_timer_stop(l->io, &l->timer);
-	list_splice_back(&l->waiting, &l->lost);
-	LIST_EACH_SAFE (at, &l->waiting) entry_free(CONTAINER_OF(at, struct pull_entry, link));
-	ASSERT(l->bytes == 0 && l->ways.count == 0);
-	map_deinit(&l->ways);
-	*l = (struct pull_ledger) { 0 };
+	if (!tracker->io) return;
+	io_timer_stop(tracker->io, &tracker->timer);
+	list_splice_back(&tracker->waiting, &tracker->lost);
+	LIST_EACH_SAFE (at, &tracker->waiting) entry_free(CONTAINER_OF(at, struct pull_entry, link));
+	ASSERT(tracker->bytes == 0 && tracker->ways.count == 0);
+	map_deinit(&tracker->ways);
+	*tracker = (struct pull_tracker) { 0 };
 }

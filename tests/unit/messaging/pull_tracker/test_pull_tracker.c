@@ -3,7 +3,7 @@
 #include "check.h"
 #include "sim/sim.h"
 #include "thebes/auth_accounts.h"
-#include "thebes/pull_ledger.h"
+#include "thebes/pull_tracker.h"
 
 #define WAY ((struct pull_way) { 1, 7 })
 #define STATUS(msgs, bytes)                                                                                            \
@@ -12,7 +12,7 @@
 struct bed {
 	struct sim *sim;
 	struct account *account;
-	struct pull_ledger ledger;
+	struct pull_tracker ledger;
 	struct sink sink;
 	struct sub sub; /* to `in.*` */
 	struct buf statuses;
@@ -26,7 +26,7 @@ static bool bed_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 	return true;
 }
 
-static bool bed_can_serve(struct pull_ledger *l, uint64_t group, struct router *router, struct slice subject)
+static bool bed_can_serve(struct pull_tracker *l, uint64_t group, struct router *router, struct slice subject)
 {
 	(void)group;
 	(void)router;
@@ -46,14 +46,14 @@ static int setup(void **state)
 	b->sink.ops = &ops;
 	b->sub.sink = &b->sink;
 	b->has_leader = true;
-	pull_ledger_init(&b->ledger, sim_node_io(node), 1, bed_can_serve);
+	pull_tracker_init(&b->ledger, sim_node_io(node), 1, bed_can_serve);
 	return router_subscribe(&b->account->router, &b->sub, SLICE("in.*"), SLICE_NULL) != OK;
 }
 
 static int teardown(void **state)
 {
 	struct bed *b = *state;
-	pull_ledger_deinit(&b->ledger);
+	pull_tracker_deinit(&b->ledger);
 	router_unsubscribe(&b->sub);
 	router_deinit(&b->account->router);
 	buf_deinit(&b->statuses);
@@ -65,7 +65,7 @@ static int teardown(void **state)
 
 static void pull(struct bed *b, struct pull_way way, const char *inbox, const char *body)
 {
-	pull_ledger_add(&b->ledger, way,
+	pull_tracker_add(&b->ledger, way,
 		&(struct msg) {
 			.subject = body[0] == '+' ? SLICE("$JS.ACK.S.C.1") : SLICE("$JS.API.CONSUMER.MSG.NEXT.S.C"),
 			.reply = slice_of_str(inbox),
@@ -84,7 +84,7 @@ static void answer(struct bed *b, const char *header)
 
 static void lose(struct bed *b)
 {
-	pull_ledger_lose_link(&b->ledger, WAY.link);
+	pull_tracker_lose_link(&b->ledger, WAY.link);
 	sim_run_for(b->sim, SECONDS(1));
 }
 
@@ -149,7 +149,7 @@ static void memory_is_bounded_and_abandoned_pulls_make_room(void **state)
 		(void)snprintf(inbox, sizeof inbox, "gone.%u", i);
 		pull(b, WAY, inbox, "1");
 	}
-	assert_in_range(b->ledger.bytes, PULL_LEDGER_ACCOUNT_BYTES_MAX - KIB, PULL_LEDGER_ACCOUNT_BYTES_MAX);
+	assert_in_range(b->ledger.bytes, PULL_TRACKER_ACCOUNT_BYTES_MAX - KIB, PULL_TRACKER_ACCOUNT_BYTES_MAX);
 	sim_run_for(b->sim, SECONDS(10));
 	pull(b, WAY, "in.b", "2");
 	pull(b, WAY, "in.c", "3");

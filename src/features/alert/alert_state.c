@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The state fits one object with any names of stations and clients: texts are cut, and the conditions, the changes
  * and the message each have a budget of bytes. */
-#include "ledger.h"
+#include "alert_state.h"
 
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -114,7 +114,7 @@ static json_t *condition_new(const struct condition *c)
 	return condition;
 }
 
-json_t *ledger_condition_copy(json_t *condition)
+json_t *alert_state_condition_copy(json_t *condition)
 {
 	json_t *copy = json_copy(condition);
 	(void)json_object_del(copy, "figure");
@@ -211,123 +211,124 @@ static bool changes_have_condition(json_t *changes, const char *id)
 }
 
 /* Returns true if the beginning of a current condition still waits to be sent, outside a summary. */
-static bool ledger_is_queued(const struct ledger *l, const char *id)
+static bool alert_state_is_queued(const struct alert_state *state, const char *id)
 {
-	json_t *changes = json_object_get(l->state, "changes"), *message = ledger_message(l);
-	if (ledger_change_count(l) > json_array_size(changes)) return false;
+	json_t *changes = json_object_get(state->fields, "changes"), *message = alert_state_message(state);
+	if (alert_state_change_count(state) > json_array_size(changes)) return false;
 	return changes_have_condition(changes, id) ||
 	       (json_field_is(message, "type", "alert.firing") &&
 		       changes_have_condition(json_get_field(message, "data.changes"), id));
 }
 
 /* Lists the conditions to queue again. They keep their "since", which is part of the key of an incident. */
-static void ledger_plan_repeats(struct ledger *l)
+static void alert_state_plan_repeats(struct alert_state *state)
 {
 	json_t *ids = json_array(), *condition;
 	const char *id;
-	json_object_foreach(ledger_conditions(l), id, condition)
+	json_object_foreach(alert_state_conditions(state), id, condition)
 	{
-		if (!ledger_is_queued(l, id)) (void)json_array_append_new(ids, json_string(id));
+		if (!alert_state_is_queued(state, id)) (void)json_array_append_new(ids, json_string(id));
 	}
-	json_field_set(l->state, "repeats", ids);
-	json_field_set(l->state, "refused_due",
-		json_integer((json_int_t)json_array_size(json_object_get(l->state, "refused"))));
-	(void)json_object_del(l->state, "has_gap");
-	l->is_dirty = true;
+	json_field_set(state->fields, "repeats", ids);
+	json_field_set(state->fields, "refused_due",
+		json_integer((json_int_t)json_array_size(json_object_get(state->fields, "refused"))));
+	(void)json_object_del(state->fields, "has_gap");
+	state->is_dirty = true;
 }
 
-void ledger_init(struct ledger *l, const struct object *alert, struct slice stored)
+void alert_state_init(struct alert_state *state, const struct object *alert, struct slice stored)
 {
-	json_t *state = stored.n ? json_loadb((const char *)stored.p, stored.n, 0, NULL) : NULL;
-	bool is_usable = (uint64_t)json_get_number(state, "alert") == alert->first_revision &&
-			 json_is_object(json_object_get(state, "conditions")) &&
-			 json_is_array(json_object_get(state, "changes"));
+	json_t *fields = stored.n ? json_loadb((const char *)stored.p, stored.n, 0, NULL) : NULL;
+	bool is_usable = (uint64_t)json_get_number(fields, "alert") == alert->first_revision &&
+			 json_is_object(json_object_get(fields, "conditions")) &&
+			 json_is_array(json_object_get(fields, "changes"));
 	if (!is_usable) {
-		json_decref(state);
-		state = json_pack(
+		json_decref(fields);
+		fields = json_pack(
 			"{s:I,s:{},s:[]}", "alert", (json_int_t)alert->first_revision, "conditions", "changes");
 	}
 	json_t *receiver = receiver_digest_new(alert);
-	bool is_new_receiver = !json_equal(receiver, json_object_get(state, "receiver"));
-	*l = (struct ledger) { .state = state,
+	bool is_new_receiver = !json_equal(receiver, json_object_get(fields, "receiver"));
+	*state = (struct alert_state) { .fields = fields,
 		.is_dirty = is_usable && is_new_receiver,
 		.first_found = json_object(),
 		.ends_at = json_object() };
-	if (is_usable && (uint64_t)json_get_number(state, "revision") != alert->revision) {
-		state_forget_failure(state);
-		if (is_new_receiver || json_get_flag(state, "has_gap")) ledger_plan_repeats(l);
+	if (is_usable && (uint64_t)json_get_number(fields, "revision") != alert->revision) {
+		state_forget_failure(fields);
+		if (is_new_receiver || json_get_flag(fields, "has_gap")) alert_state_plan_repeats(state);
 	}
-	json_field_set(state, "receiver", receiver);
-	json_field_set(state, "revision", json_integer((json_int_t)alert->revision));
+	json_field_set(fields, "receiver", receiver);
+	json_field_set(fields, "revision", json_integer((json_int_t)alert->revision));
 }
 
-void ledger_set_epoch(struct ledger *l, uint64_t epoch, bool is_shared)
+void alert_state_set_epoch(struct alert_state *state, uint64_t epoch, bool is_shared)
 {
-	const uint64_t stored = u64_max(json_get_count(l->state, "epoch"), 1);
+	const uint64_t stored = u64_max(json_get_count(state->fields, "epoch"), 1);
 	const char *id;
 	json_t *condition;
 	if (epoch == stored) return;
-	json_field_set(l->state, "epoch", json_integer((json_int_t)epoch));
-	l->is_dirty = true;
+	json_field_set(state->fields, "epoch", json_integer((json_int_t)epoch));
+	state->is_dirty = true;
 	if (!is_shared) return;
-	ledger_plan_repeats(l);
-	json_object_foreach(ledger_conditions(l), id, condition)
+	alert_state_plan_repeats(state);
+	json_object_foreach(alert_state_conditions(state), id, condition)
 	{
 		/* An old event ends with the first check, unless it has happened again. */
 		if (trigger_rows[condition_trigger(condition)].is_event)
-			json_field_set(l->ends_at, id, json_integer(0));
+			json_field_set(state->ends_at, id, json_integer(0));
 	}
 }
 
-void ledger_deinit(struct ledger *l)
+void alert_state_deinit(struct alert_state *state)
 {
-	json_decref(l->state);
-	json_decref(l->first_found);
-	json_decref(l->ends_at);
-	*l = (struct ledger) { 0 };
+	json_decref(state->fields);
+	json_decref(state->first_found);
+	json_decref(state->ends_at);
+	*state = (struct alert_state) { 0 };
 }
 
 /* ---- conditions begin and end ---- */
 
-struct ledger_pass {
-	struct ledger *ledger;
+struct alert_state_pass {
+	struct alert_state *state;
 	const struct alert_definition *definition;
 	const struct observation *observation;
-	struct ledger_clock clock;
-	struct ledger_moves moves;
+	struct alert_state_clock clock;
+	struct alert_state_moves moves;
 	size_t bytes;                                        /* of the conditions */
 	size_t counts[TRIGGER_COUNT], excess[TRIGGER_COUNT]; /* of those with a place, and without */
 };
 
-static bool ledger_has_room_for_change(const struct ledger *l)
+static bool alert_state_has_room_for_change(const struct alert_state *state)
 {
-	json_t *changes = json_object_get(l->state, "changes");
-	return json_array_size(changes) == ledger_change_count(l) && json_array_size(changes) < LEDGER_CHANGES_MAX &&
+	json_t *changes = json_object_get(state->fields, "changes");
+	return json_array_size(changes) == alert_state_change_count(state) &&
+	       json_array_size(changes) < ALERT_STATE_CHANGES_MAX &&
 	       json_bytes(changes) + CHANGE_BYTES_MAX <= CHANGES_BYTES_MAX;
 }
 
 /* A change that is only counted would leave an incident open, or open none. So such a target's conditions wait for room. */
-static bool ledger_can_change(const struct ledger_pass *p)
+static bool alert_state_can_change(const struct alert_state_pass *p)
 {
-	return !alert_tracks_incidents(p->definition) || ledger_has_room_for_change(p->ledger);
+	return !alert_tracks_incidents(p->definition) || alert_state_has_room_for_change(p->state);
 }
 
-static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is_firing)
+static void alert_state_note_change(struct alert_state_pass *p, json_t *condition, bool is_firing)
 {
-	json_t *state = p->ledger->state, *changes = json_object_get(state, "changes"),
-	       *change = ledger_condition_copy(condition);
+	json_t *state = p->state->fields, *changes = json_object_get(state, "changes"),
+	       *change = alert_state_condition_copy(condition);
 	(void)json_object_del(change, "checked");
 	json_field_set(change, "state", json_string(is_firing ? "firing" : "resolved"));
 	if (!is_firing) json_field_set(change, "until", alert_time_new(p->clock.wall_ns));
-	bool has_room = json_array_size(changes) == ledger_change_count(p->ledger) &&
-			json_array_size(changes) < LEDGER_CHANGES_MAX &&
+	bool has_room = json_array_size(changes) == alert_state_change_count(p->state) &&
+			json_array_size(changes) < ALERT_STATE_CHANGES_MAX &&
 			json_bytes(changes) + json_bytes(change) <= CHANGES_BYTES_MAX;
 	if (has_room)
 		(void)json_array_append(changes, change);
 	else
 		json_add(state, is_firing ? "more_firing" : "more_resolved", 1);
 	json_decref(change);
-	p->ledger->is_dirty = true;
+	p->state->is_dirty = true;
 }
 
 /* Records the reported metrics, and their time. */
@@ -338,63 +339,63 @@ static void condition_set_reported(json_t *condition, json_t *found, int64_t wal
 			"severity", json_object_get(found, "severity")));
 }
 
-static void ledger_begin(struct ledger_pass *p, json_t *found)
+static void alert_state_begin(struct alert_state_pass *p, json_t *found)
 {
 	json_t *condition = json_copy(found);
 	json_field_set(condition, "since", alert_time_new(p->clock.wall_ns));
 	json_field_set(condition, "checked", alert_time_new(p->clock.wall_ns));
 	condition_set_reported(condition, found, p->clock.wall_ns);
-	json_field_set(ledger_conditions(p->ledger), json_get_text(found, "id"), condition);
+	json_field_set(alert_state_conditions(p->state), json_get_text(found, "id"), condition);
 	p->bytes += json_bytes(condition) + ID_BYTES + 3;
-	ledger_note_change(p, condition, true);
+	alert_state_note_change(p, condition, true);
 	p->moves.begun++;
 }
 
-static void ledger_end(struct ledger_pass *p, const char *id)
+static void alert_state_end(struct alert_state_pass *p, const char *id)
 {
-	ledger_note_change(p, json_object_get(ledger_conditions(p->ledger), id), false);
+	alert_state_note_change(p, json_object_get(alert_state_conditions(p->state), id), false);
 	p->moves.ended++;
-	(void)json_object_del(p->ledger->ends_at, id);
-	(void)json_object_del(ledger_conditions(p->ledger), id); /* frees the id */
+	(void)json_object_del(p->state->ends_at, id);
+	(void)json_object_del(alert_state_conditions(p->state), id); /* frees the id */
 }
 
-static void ledger_set_end(struct ledger_pass *p, const char *id, uint64_t after_ns)
+static void alert_state_set_end(struct alert_state_pass *p, const char *id, uint64_t after_ns)
 {
 	uint64_t at_ns = p->clock.now_ns + after_ns;
-	json_field_set(p->ledger->ends_at, id, json_integer((json_int_t)at_ns));
+	json_field_set(p->state->ends_at, id, json_integer((json_int_t)at_ns));
 }
 
-static bool ledger_condition_is_over(struct ledger_pass *p, const char *id, json_t *condition)
+static bool alert_state_condition_is_over(struct alert_state_pass *p, const char *id, json_t *condition)
 {
 	const struct observation *o = p->observation;
-	json_t *ends_at = p->ledger->ends_at;
+	json_t *ends_at = p->state->ends_at;
 	enum trigger t = condition_trigger(condition);
 	if (!(p->definition->triggers >> t & 1)) return true;
 	if (trigger_rows[t].is_event) {
 		if (json_object_get(o->ends, id))
-			ledger_set_end(p, id, (uint64_t)json_get_number(o->ends, id));
+			alert_state_set_end(p, id, (uint64_t)json_get_number(o->ends, id));
 		else if (!json_object_get(ends_at, id))
-			ledger_set_end(p, id, p->definition->quiet_ns);
+			alert_state_set_end(p, id, p->definition->quiet_ns);
 	} else if (json_object_get(o->found, id) || !observation_covers(o, condition)) {
 		(void)json_object_del(ends_at, id);
 		return false;
 	} else if (!json_object_get(ends_at, id)) {
-		ledger_set_end(p, id, ABSENT_NS_MIN);
+		alert_state_set_end(p, id, ABSENT_NS_MIN);
 	}
 	return p->clock.now_ns >= (uint64_t)json_get_number(ends_at, id);
 }
 
-static void ledger_end_conditions(struct ledger_pass *p)
+static void alert_state_end_conditions(struct alert_state_pass *p)
 {
 	const char *id;
 	json_t *condition;
 	void *next;
-	json_object_foreach_safe(ledger_conditions(p->ledger), next, id, condition)
+	json_object_foreach_safe(alert_state_conditions(p->state), next, id, condition)
 	{
 		bool is_excess = json_get_flag(condition, "stands_for_more");
 		if (is_excess && p->definition->triggers >> condition_trigger(condition) & 1) continue;
-		if (ledger_condition_is_over(p, id, condition) && ledger_can_change(p))
-			ledger_end(p, id);
+		if (alert_state_condition_is_over(p, id, condition) && alert_state_can_change(p))
+			alert_state_end(p, id);
 		else
 			p->counts[condition_trigger(condition)]++;
 	}
@@ -424,7 +425,7 @@ static void condition_note_improvement(json_t *condition, json_t *found, bool is
 }
 
 /* New metrics alone are not stored: a new leader has them after its first check. A text without room keeps its "checked". */
-static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *found)
+static void alert_state_refresh(struct alert_state_pass *p, json_t *condition, json_t *found)
 {
 	if (json_get_number(found, "figure") < json_get_number(condition, "figure") &&
 		!observation_covers(p->observation, found))
@@ -435,7 +436,7 @@ static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *fou
 	const bool is_due = (uint64_t)p->clock.wall_ns - (uint64_t)json_get_number(condition, "reported.at") >=
 			    p->definition->quiet_ns;
 	const char *worsening =
-		ledger_has_room_for_change(p->ledger) ? condition_worsening(condition, found, is_due) : NULL;
+		alert_state_has_room_for_change(p->state) ? condition_worsening(condition, found, is_due) : NULL;
 	if (worsening) condition_set_reported(condition, found, p->clock.wall_ns);
 	condition_note_improvement(condition, found, is_due && !worsening);
 	json_t *fresh = json_copy(condition);
@@ -446,24 +447,24 @@ static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *fou
 	p->bytes = other_bytes + json_bytes(condition);
 	if (worsening) {
 		json_field_set(fresh, "update", json_string(worsening));
-		ledger_note_change(p, fresh, true);
+		alert_state_note_change(p, fresh, true);
 	}
 	json_decref(fresh);
 }
 
-static void ledger_refresh_conditions(struct ledger_pass *p)
+static void alert_state_refresh_conditions(struct alert_state_pass *p)
 {
 	const char *id;
 	json_t *condition;
-	p->bytes = json_bytes(ledger_conditions(p->ledger));
-	json_object_foreach(ledger_conditions(p->ledger), id, condition)
+	p->bytes = json_bytes(alert_state_conditions(p->state));
+	json_object_foreach(alert_state_conditions(p->state), id, condition)
 	{
 		json_t *found = json_object_get(p->observation->found, id);
-		if (found) ledger_refresh(p, condition, found);
+		if (found) alert_state_refresh(p, condition, found);
 	}
 }
 
-static void ledger_begin_conditions(struct ledger_pass *p)
+static void alert_state_begin_conditions(struct alert_state_pass *p)
 {
 	json_t *first_found = json_object(), *found;
 	const char *id;
@@ -471,156 +472,160 @@ static void ledger_begin_conditions(struct ledger_pass *p)
 	{
 		enum trigger t = condition_trigger(found);
 		const struct trigger_row *row = &trigger_rows[t];
-		json_t *known = json_object_get(p->ledger->first_found, id);
+		json_t *known = json_object_get(p->state->first_found, id);
 		uint64_t first_ns = known ? (uint64_t)json_integer_value(known) : p->clock.now_ns;
-		if (json_object_get(ledger_conditions(p->ledger), id)) continue;
+		if (json_object_get(alert_state_conditions(p->state), id)) continue;
 		json_field_set(first_found, id, json_integer((json_int_t)first_ns));
 		if (!row->is_event && p->clock.now_ns - first_ns < u64_max(p->definition->for_ns, row->lasts_ns_min))
 			continue;
-		if (p->counts[t] >= LEDGER_CONDITIONS_MAX || p->bytes >= CONDITIONS_BYTES_MAX) {
+		if (p->counts[t] >= ALERT_STATE_CONDITIONS_MAX || p->bytes >= CONDITIONS_BYTES_MAX) {
 			p->excess[t]++;
 			continue;
 		}
 		p->counts[t]++;
-		if (!ledger_can_change(p)) continue;
-		ledger_begin(p, found);
-		if (row->is_event) ledger_set_end(p, id, (uint64_t)json_get_number(p->observation->ends, id));
+		if (!alert_state_can_change(p)) continue;
+		alert_state_begin(p, found);
+		if (row->is_event) alert_state_set_end(p, id, (uint64_t)json_get_number(p->observation->ends, id));
 	}
-	json_decref(p->ledger->first_found);
-	p->ledger->first_found = first_found;
+	json_decref(p->state->first_found);
+	p->state->first_found = first_found;
 }
 
 /* One condition stands for all those of a trigger that have no place. It ends when a place is free. */
-static void ledger_follow_excess(struct ledger_pass *p, enum trigger t)
+static void alert_state_follow_excess(struct alert_state_pass *p, enum trigger t)
 {
 	char text[100];
 	(void)snprintf(text, sizeof text, "%zu more conditions of the trigger %s are not reported one by one",
 		p->excess[t], trigger_rows[t].word);
 	json_t *excess = condition_new(&(struct condition) { .trigger = t, .identity = "excess", .text = text });
 	const char *id = json_get_text(excess, "id");
-	bool is_firing = json_object_get(ledger_conditions(p->ledger), id) != NULL;
-	bool has_place = p->counts[t] < LEDGER_CONDITIONS_MAX && p->bytes < CONDITIONS_BYTES_MAX;
+	bool is_firing = json_object_get(alert_state_conditions(p->state), id) != NULL;
+	bool has_place = p->counts[t] < ALERT_STATE_CONDITIONS_MAX && p->bytes < CONDITIONS_BYTES_MAX;
 	json_field_set(excess, "stands_for_more", json_true());
-	if (p->excess[t] && !is_firing) ledger_begin(p, excess);
-	if (p->excess[t] && is_firing) ledger_refresh(p, json_object_get(ledger_conditions(p->ledger), id), excess);
-	if (!p->excess[t] && is_firing && has_place && p->observation->covered >> t & 1) ledger_end(p, id);
+	if (p->excess[t] && !is_firing) alert_state_begin(p, excess);
+	if (p->excess[t] && is_firing)
+		alert_state_refresh(p, json_object_get(alert_state_conditions(p->state), id), excess);
+	if (!p->excess[t] && is_firing && has_place && p->observation->covered >> t & 1) alert_state_end(p, id);
 	json_decref(excess);
 }
 
-static void ledger_repeat_resolves(struct ledger_pass *p)
+static void alert_state_repeat_resolves(struct alert_state_pass *p)
 {
-	json_t *state = p->ledger->state;
+	json_t *state = p->state->fields;
 	if (!alert_tracks_incidents(p->definition)) (void)json_object_del(state, "refused");
 	json_t *refused = json_object_get(state, "refused");
-	while (json_array_size(refused) && json_get_number(state, "refused_due") > 0 && ledger_can_change(p)) {
+	while (json_array_size(refused) && json_get_number(state, "refused_due") > 0 && alert_state_can_change(p)) {
 		(void)json_array_append(json_object_get(state, "changes"), json_array_get(refused, 0));
 		(void)json_array_remove(refused, 0);
 		json_add(state, "refused_due", -1);
-		p->ledger->is_dirty = true;
+		p->state->is_dirty = true;
 	}
 }
 
 /* A condition that the last check did not find is about to end, and pages nobody unless it is found again. */
-static void ledger_repeat_conditions(struct ledger_pass *p)
+static void alert_state_repeat_conditions(struct alert_state_pass *p)
 {
-	json_t *ids = json_object_get(p->ledger->state, "repeats");
-	for (size_t i = 0; i < json_array_size(ids) && ledger_can_change(p);) {
+	json_t *ids = json_object_get(p->state->fields, "repeats");
+	for (size_t i = 0; i < json_array_size(ids) && alert_state_can_change(p);) {
 		const char *id = json_string_value(json_array_get(ids, i));
-		json_t *condition = json_object_get(ledger_conditions(p->ledger), id);
-		if (condition && json_object_get(p->ledger->ends_at, id) &&
+		json_t *condition = json_object_get(alert_state_conditions(p->state), id);
+		if (condition && json_object_get(p->state->ends_at, id) &&
 			!trigger_rows[condition_trigger(condition)].is_event) {
 			i++;
 			continue;
 		}
-		if (condition) ledger_note_change(p, condition, true);
+		if (condition) alert_state_note_change(p, condition, true);
 		(void)json_array_remove(ids, i);
 	}
 }
 
-struct ledger_moves ledger_observe(
-	struct ledger *l, const struct alert_definition *d, const struct observation *o, struct ledger_clock clock)
+struct alert_state_moves alert_state_observe(struct alert_state *state, const struct alert_definition *d,
+	const struct observation *o, struct alert_state_clock clock)
 {
-	struct ledger_pass p = { .ledger = l, .definition = d, .observation = o, .clock = clock };
-	ledger_repeat_resolves(&p);
-	ledger_end_conditions(&p);
-	ledger_refresh_conditions(&p);
-	ledger_repeat_conditions(&p);
-	ledger_begin_conditions(&p);
+	struct alert_state_pass p = { .state = state, .definition = d, .observation = o, .clock = clock };
+	alert_state_repeat_resolves(&p);
+	alert_state_end_conditions(&p);
+	alert_state_refresh_conditions(&p);
+	alert_state_repeat_conditions(&p);
+	alert_state_begin_conditions(&p);
 	for (enum trigger t = 0; t < TRIGGER_COUNT; t++)
-		if (d->triggers >> t & 1 && ledger_can_change(&p)) ledger_follow_excess(&p, t);
+		if (d->triggers >> t & 1 && alert_state_can_change(&p)) alert_state_follow_excess(&p, t);
 	return p.moves;
 }
 
 /* ---- messages ---- */
 
-size_t ledger_change_count(const struct ledger *l)
+size_t alert_state_change_count(const struct alert_state *state)
 {
-	return json_array_size(json_object_get(l->state, "changes")) +
-	       (size_t)json_get_number(l->state, "more_firing") + (size_t)json_get_number(l->state, "more_resolved");
+	return json_array_size(json_object_get(state->fields, "changes")) +
+	       (size_t)json_get_number(state->fields, "more_firing") +
+	       (size_t)json_get_number(state->fields, "more_resolved");
 }
 
-void ledger_compose(struct ledger *l, json_t *message, size_t allowed_count)
+void alert_state_compose(struct alert_state *state, json_t *message, size_t allowed_count)
 {
 	static const char *const counts[] = { "more_firing", "more_resolved" };
-	json_t *changes = json_object_get(l->state, "changes"), *data = json_object_get(message, "data");
-	size_t count = ledger_change_count(l);
-	ASSERT(count > 0 && allowed_count > 0 && !ledger_message(l));
+	json_t *changes = json_object_get(state->fields, "changes"), *data = json_object_get(message, "data");
+	size_t count = alert_state_change_count(state);
+	ASSERT(count > 0 && allowed_count > 0 && !alert_state_message(state));
 	if (count > json_array_size(changes) ||
-		(allowed_count != LEDGER_NO_SUMMARY && count > size_min(allowed_count, LEDGER_SINGLES_MAX))) {
+		(allowed_count != ALERT_STATE_NO_SUMMARY && count > size_min(allowed_count, ALERT_STATE_SINGLES_MAX))) {
 		json_field_set(message, "type", json_string("alert.summary"));
 		json_field_set(data, "changes", json_copy(changes));
 		(void)json_array_clear(changes);
 		for (size_t i = 0; i < COUNT_OF(counts); i++) {
-			json_field_set(data, counts[i], json_integer(json_get_number(l->state, counts[i])));
-			(void)json_object_del(l->state, counts[i]);
+			json_field_set(data, counts[i], json_integer(json_get_number(state->fields, counts[i])));
+			(void)json_object_del(state->fields, counts[i]);
 		}
-		json_field_set(data, "firing", json_integer((json_int_t)json_object_size(ledger_conditions(l))));
+		json_field_set(
+			data, "firing", json_integer((json_int_t)json_object_size(alert_state_conditions(state))));
 	} else {
 		json_t *change = json_array_get(changes, 0);
 		json_field_set(message, "type", json_sprintf("alert.%s", json_get_text(change, "state")));
 		json_field_set(data, "changes", json_pack("[O]", change));
 		(void)json_array_remove(changes, 0);
 	}
-	json_field_set(l->state, "message", message);
-	l->is_dirty = true;
+	json_field_set(state->fields, "message", message);
+	state->is_dirty = true;
 }
 
-void ledger_note_failure(struct ledger *l, const char *failure, bool is_final)
+void alert_state_note_failure(struct alert_state *state, const char *failure, bool is_final)
 {
-	if (!is_final && json_object_get(l->state, "failure")) return;
-	json_field_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
-	json_field_set(l->state, "is_failure_final", json_boolean(is_final));
-	l->is_dirty = true;
+	if (!is_final && json_object_get(state->fields, "failure")) return;
+	json_field_set(state->fields, "failure", alert_text_new(failure, TEXT_BYTES));
+	json_field_set(state->fields, "is_failure_final", json_boolean(is_final));
+	state->is_dirty = true;
 }
 
-bool ledger_clear_failure(struct ledger *l)
+bool alert_state_clear_failure(struct alert_state *state)
 {
-	if (!json_object_get(l->state, "failure") || json_get_flag(l->state, "is_failure_final")) return false;
-	state_forget_failure(l->state);
-	l->is_dirty = true;
+	if (!json_object_get(state->fields, "failure") || json_get_flag(state->fields, "is_failure_final"))
+		return false;
+	state_forget_failure(state->fields);
+	state->is_dirty = true;
 	return true;
 }
 
-void ledger_keep_refused(struct ledger *l)
+void alert_state_keep_refused(struct alert_state *state)
 {
-	if (!json_field_is(ledger_message(l), "type", "alert.resolved")) return;
-	if (!json_object_get(l->state, "refused")) json_field_set(l->state, "refused", json_array());
-	json_t *refused = json_object_get(l->state, "refused"),
-	       *changes = json_get_field(ledger_message(l), "data.changes");
+	if (!json_field_is(alert_state_message(state), "type", "alert.resolved")) return;
+	if (!json_object_get(state->fields, "refused")) json_field_set(state->fields, "refused", json_array());
+	json_t *refused = json_object_get(state->fields, "refused"),
+	       *changes = json_get_field(alert_state_message(state), "data.changes");
 	if (json_bytes(refused) + json_bytes(changes) <= REFUSED_BYTES_MAX) (void)json_array_extend(refused, changes);
 }
 
-void ledger_finish(struct ledger *l, bool is_accepted, const char *failure, int64_t wall_ns)
+void alert_state_finish(struct alert_state *state, bool is_accepted, const char *failure, int64_t wall_ns)
 {
-	ASSERT(ledger_message(l));
-	(void)json_object_del(l->state, "message");
-	state_forget_failure(l->state);
-	if (*failure) json_field_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
+	ASSERT(alert_state_message(state));
+	(void)json_object_del(state->fields, "message");
+	state_forget_failure(state->fields);
+	if (*failure) json_field_set(state->fields, "failure", alert_text_new(failure, TEXT_BYTES));
 	if (is_accepted) {
-		json_add(l->state, "sent", 1);
-		json_field_set(l->state, "last_sent", alert_time_new(wall_ns));
+		json_add(state->fields, "sent", 1);
+		json_field_set(state->fields, "last_sent", alert_time_new(wall_ns));
 	} else {
-		json_field_set(l->state, "has_gap", json_true());
+		json_field_set(state->fields, "has_gap", json_true());
 	}
-	l->is_dirty = true;
+	state->is_dirty = true;
 }

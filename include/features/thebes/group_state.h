@@ -33,19 +33,19 @@ void group_state_raise(struct json_t *object, const char *key, const char *name)
 
 enum { GROUP_EXAMINED_MAX = 100 /* of the oldest unacknowledged messages */ };
 #define GROUP_GRACE_NS SECONDS(10) /* for the next pull of a member */
-#define GROUP_PATIENCE_NS JOB_PATIENCE_NS
+#define GROUP_STALL_TIMEOUT_NS JOB_STALL_TIMEOUT_NS
 
 struct group_verdict {
 	enum group_health state;
-	bool is_stalled;           /* it is stuck, or has been waiting or without members beyond the patience */
+	bool is_stalled;           /* it is stuck, or has been waiting or without members beyond the stall time-out */
 	int64_t since_ns;          /* of these three states; 0: not known */
 	struct job_status message; /* at which it is stuck; borrowed until the turn ends */
 };
 /* Judges a group on a partition that this node leads, and reads no message. `status` is from consumer_status; with that of
- * consumer_counts, a group without members never counts as stalled. `patience_ns` is 0 for the default. Part of the flow
+ * consumer_counts, a group without members never counts as stalled. `stall_timeout_ns` is 0 for the default. Part of the flow
  * module, because the group of a flow has the state of that flow. */
 struct group_verdict group_judge(const struct api *api, struct station *s, struct consumer *c,
-	const struct consumer_status *status, uint64_t patience_ns);
+	const struct consumer_status *status, uint64_t stall_timeout_ns);
 /* Returns a fixed sentence for the kind of error on which a flow waits. Unlike the error, it may be stored and shown. */
 const char *flow_wait_cause(const struct api *api, struct slice flow, const struct station *s);
 struct slice group_flow_name(const struct consumer *c); /* empty unless a flow owns the group */

@@ -48,16 +48,16 @@ void consumer_aim_at_unread(const struct consumer *c, struct stream_read *r);
 bool consumer_has_long_job(const struct consumer *c, uint64_t span_ns);
 
 enum { JOB_FAILING_DELIVERIES = 3 };
-#define JOB_PATIENCE_NS SECONDS(60)
+#define JOB_STALL_TIMEOUT_NS SECONDS(60)
 #define JOB_BLOCKING_NS SECONDS(10)
 /* A job that reports progress, or waits for its retry, is none of these. Each has the sequence 0 if there is none. */
 struct job_problems {
 	struct job_status
 		failing; /* delivered JOB_FAILING_DELIVERIES times, and no worker has asked for a pause between */
-	struct job_status hanging;  /* no worker has answered for the patience */
+	struct job_status hanging;  /* no worker has answered for the stall time-out */
 	struct job_status blocking; /* holds back its key, and has failed or been silent for JOB_BLOCKING_NS */
 };
-/* `patience_ns` 0: JOB_PATIENCE_NS, or the ack wait if that is longer. Examines only the jobs that are silent longest. */
-void consumer_find_problems(struct consumer *c, uint64_t patience_ns, struct job_problems *out);
+/* `stall_timeout_ns` 0: JOB_STALL_TIMEOUT_NS, or the ack wait if that is longer. Examines only the jobs that are silent longest. */
+void consumer_find_problems(struct consumer *c, uint64_t stall_timeout_ns, struct job_problems *out);
 
 #endif

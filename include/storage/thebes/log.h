@@ -121,14 +121,14 @@ void log_turn_end(struct log *l);
 
 /* ---- requests ---- */
 
-enum { LOG_PATIENCE_MS = 2 };
+enum { LOG_LINGER_MS = 2 };
 /* The caller's memory, zeroed before first use, in use until `done`. Requests complete in the order of submission,
  * on the loop, never from inside the call, and only when durable. There is no error: a log that cannot make a
  * request durable ends the process. */
 struct log_req {
 	struct list link;
 	void (*done)(struct log_req *req); /* may be NULL */
-	bool is_patient; /* no reply waits for it, so its block may wait LOG_PATIENCE_MS for further entries */
+	bool is_patient; /* no reply waits for it, so its block may wait LOG_LINGER_MS for further entries */
 };
 
 /* ---- groups (S18) ---- */

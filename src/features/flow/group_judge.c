@@ -13,7 +13,7 @@ enum { SIBLINGS_EXAMINED_MAX = 64 };
 struct judgement {
 	const struct consumer_status *group;
 	int64_t now_ns;
-	uint64_t patience_ns;
+	uint64_t stall_timeout_ns;
 	bool has_blocked_key;
 	struct group_verdict verdict;
 };
@@ -23,10 +23,10 @@ static bool judgement_is_after(const struct judgement *j, int64_t since_ns, uint
 	return j->now_ns > since_ns && (uint64_t)(j->now_ns - since_ns) >= span_ns;
 }
 
-static void judgement_examine(struct judgement *j, struct consumer *c, uint64_t patience_ns)
+static void judgement_examine(struct judgement *j, struct consumer *c, uint64_t stall_timeout_ns)
 {
 	struct job_problems t;
-	consumer_find_problems(c, patience_ns, &t);
+	consumer_find_problems(c, stall_timeout_ns, &t);
 	const struct job_status *job = t.failing.seq ? &t.failing : &t.hanging;
 	if (job->seq) j->verdict = (struct group_verdict) { GROUP_STUCK, true, job->problem_since_ns, *job };
 	j->has_blocked_key = t.blocking.seq != 0;
@@ -48,12 +48,12 @@ static struct group_verdict judgement_of_flow(
 	if (state == FLOW_STATE_PAUSED) return (struct group_verdict) { .state = GROUP_PAUSED };
 	/* Without an error it may be slow, or collect a batch, so this is no stall. */
 	if (state == FLOW_STATE_RUNNING && j->verdict.is_stalled &&
-		judgement_is_after(j, j->verdict.since_ns, j->patience_ns))
+		judgement_is_after(j, j->verdict.since_ns, j->stall_timeout_ns))
 		return (struct group_verdict) { .state = GROUP_BLOCKED };
 	if (state == FLOW_STATE_RUNNING) return (struct group_verdict) { .state = state_of_counts(j->group) };
 	if (oldest->deliveries && oldest->first_delivery_ns < since_ns) since_ns = oldest->first_delivery_ns;
 	return (struct group_verdict) { .state = GROUP_WAITING,
-		.is_stalled = !since_ns || judgement_is_after(j, since_ns, j->patience_ns),
+		.is_stalled = !since_ns || judgement_is_after(j, since_ns, j->stall_timeout_ns),
 		.since_ns = since_ns };
 }
 
@@ -88,13 +88,13 @@ static bool judgement_find_no_members(struct judgement *j)
 	int64_t since_ns = g->delivered_ns > g->acked_ns ? g->delivered_ns : g->acked_ns;
 	if (g->refused_ns > since_ns) since_ns = g->refused_ns;
 	if ((!g->jobs[JOB_WAITING] && !g->has_due_retry) || g->has_receiver || g->jobs[JOB_RUNNING] ||
-		(since_ns && !judgement_is_after(j, since_ns, u64_min(GROUP_GRACE_NS, j->patience_ns))))
+		(since_ns && !judgement_is_after(j, since_ns, u64_min(GROUP_GRACE_NS, j->stall_timeout_ns))))
 		return false;
 	if (g->created_ns > since_ns) since_ns = g->created_ns;
 	if (g->oldest.time_ns > since_ns) since_ns = g->oldest.time_ns;
 	j->verdict = (struct group_verdict) { .state = GROUP_NO_MEMBERS,
 		.is_stalled = g->is_durable && g->unread && g->oldest.time_ns &&
-			      judgement_is_after(j, since_ns, j->patience_ns),
+			      judgement_is_after(j, since_ns, j->stall_timeout_ns),
 		.since_ns = g->oldest.time_ns ? since_ns : 0 };
 	return true;
 }
@@ -116,11 +116,11 @@ struct slice group_flow_name(const struct consumer *c)
 }
 
 struct group_verdict group_judge(const struct api *api, struct station *s, struct consumer *c,
-	const struct consumer_status *status, uint64_t patience_ns)
+	const struct consumer_status *status, uint64_t stall_timeout_ns)
 {
 	struct judgement j = { .group = status,
 		.now_ns = io_wall_ns(api->io),
-		.patience_ns = patience_ns ? patience_ns : GROUP_PATIENCE_NS };
+		.stall_timeout_ns = stall_timeout_ns ? stall_timeout_ns : GROUP_STALL_TIMEOUT_NS };
 	const struct stream *stream = station_stream(s);
 	if (!stream_is_leader(stream)) return (struct group_verdict) { .state = GROUP_UNKNOWN };
 	if (stream_config(stream)->frozen_settings && !consumer_is_local(c))
@@ -128,12 +128,12 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	struct flows *flows = flows_of_api(api);
 	const bool is_stale = stream_config(stream)->frozen_settings && flows && flows->copy_is_stale &&
 			      flows->copy_is_stale(api->stations, s);
-	judgement_examine(&j, c, patience_ns);
+	judgement_examine(&j, c, stall_timeout_ns);
 	if (group_flow_name(c).n) return judgement_of_flow(&j, flows, group_flow_name(c), s);
 	if (status->is_paused) return (struct group_verdict) { .state = GROUP_PAUSED };
 	if (j.verdict.is_stalled) return j.verdict;
 	if (judgement_find_no_members(&j) &&
-		!group_is_busy_elsewhere(api, s, c, u64_min(GROUP_GRACE_NS, j.patience_ns)))
+		!group_is_busy_elsewhere(api, s, c, u64_min(GROUP_GRACE_NS, j.stall_timeout_ns)))
 		return j.verdict;
 	const bool is_blocked = j.has_blocked_key || (status->is_full && status->unread) || status->awaits_memory ||
 				status->is_stopped || group_needs_failing_tier(status, stream);

@@ -6,7 +6,7 @@
 #include <inttypes.h>
 
 #define QUERY_REPEAT_NS MILLIS(250)
-#define QUERY_PATIENCE_NS SECONDS(20) /* for a partition without a leader */
+#define QUERY_STALL_TIMEOUT_NS SECONDS(20) /* for a partition without a leader */
 enum { QUERY_RESTARTS_MAX = 3 };
 
 /* ---- finding ---- */
@@ -218,7 +218,7 @@ static void query_on_lost_view(struct query *q)
 /* Some rows of the partition may be in the table already. So the query starts again, and the lookup leaves it out. */
 static void query_on_failed_scan(struct query *q, json_t *answer, uint64_t now_ns)
 {
-	if (!q->give_up_ns) q->give_up_ns = now_ns + QUERY_PATIENCE_NS;
+	if (!q->give_up_ns) q->give_up_ns = now_ns + QUERY_STALL_TIMEOUT_NS;
 	if (answer_is_outage(answer) && now_ns < q->give_up_ns) return;
 	if (!answer_is_outage(answer) || q->partition_count == 1 || q->has_restarted_for_outage) {
 		query_fail_with(q, json_incref(answer));

@@ -4,7 +4,12 @@
 
 #include "thebes/nkey.h"
 
-enum { LOGIN_BYTES_MAX = 1024, CA_BYTES_MAX = 32 * 1024, PATIENCE_MS = 10 * 1000, PATIENCE_MAX_MS = 86400 * 1000 };
+enum {
+	LOGIN_BYTES_MAX = 1024,
+	CA_BYTES_MAX = 32 * 1024,
+	PROMOTION_WAIT_MS = 10 * 1000,
+	PROMOTION_WAIT_MAX_MS = 86400 * 1000
+};
 enum { CREDENTIALS_BYTES_MAX = 16 * 1024 };
 #define EPOCH_MAX ((uint64_t)1 << 52)
 
@@ -111,7 +116,7 @@ bool region_promote(const struct region_request *q, struct region_state *s, stru
 	static const char *const keys[] = { "force", "planned", "wait_ms" };
 	const struct controller *ctl = region_task_state(q->regions->stations, q->account, SLICE_NULL);
 	bool is_forced = json_get_flag(q->body, "force"), is_planned = json_get_flag(q->body, "planned");
-	uint64_t wait_ms = u64_min(json_get_count(q->body, "wait_ms"), PATIENCE_MAX_MS);
+	uint64_t wait_ms = u64_min(json_get_count(q->body, "wait_ms"), PROMOTION_WAIT_MAX_MS);
 	if (!body_check(q->body, keys, "bbi", e)) return false;
 	if (is_forced && is_planned) return js_error_set(e, JS_REGION_REFUSED, "force and planned exclude each other");
 	if (s->role == REGION_NONE)
@@ -126,7 +131,7 @@ bool region_promote(const struct region_request *q, struct region_state *s, stru
 		region_take_over(s, true, ctl ? ctl->contact_wall_ns : 0);
 	} else {
 		s->role = REGION_PROMOTING;
-		s->patience_ms = is_planned ? 0 : wait_ms ? wait_ms : PATIENCE_MS;
+		s->patience_ms = is_planned ? 0 : wait_ms ? wait_ms : PROMOTION_WAIT_MS;
 		if (ctl && ctl->contact_wall_ns) s->contact_ns = (uint64_t)ctl->contact_wall_ns;
 	}
 	return true;

@@ -4,7 +4,7 @@
  * it otherwise could not, and the position records them. */
 #include "copier.h"
 
-#define OLD_ORIGIN_PATIENCE_NS SECONDS(2)
+#define OLD_ORIGIN_WAIT_NS SECONDS(2)
 
 /* After one pass the copy's sets are known to include the origin's, so equal counts show equal sets. Returns true if all are. */
 static bool copier_note_sets(struct copier *c, struct stream *s)
@@ -42,7 +42,7 @@ static bool copier_gives_up_waiting(const struct copier *c)
 		c->position.current_ns == 0 && (!c->position.is_whole || u->bytes > REGION_UPDATE_BYTES_LARGE);
 	/* Under steady writes, a chunk of version 0.2 may never end with the origin's last message. */
 	bool has_old_origin = !c->cursor.term && c->near_end_since_ns &&
-			      io_now_ns(c->task->stations->io) - c->near_end_since_ns > OLD_ORIGIN_PATIENCE_NS;
+			      io_now_ns(c->task->stations->io) - c->near_end_since_ns > OLD_ORIGIN_WAIT_NS;
 	return is_large_first_copy || has_old_origin || diag_fault(diag, FAULT_bug_region_floor_unbounded);
 }
 

@@ -261,7 +261,7 @@ static long long weight_of_failure(const struct job_part *p, json_t *message)
 static long long weight_of_hang(const struct job_part *p, json_t *message)
 {
 	uint64_t age_ns = part_age_ns(p, message, "first_delivery");
-	return age_ns >= GROUP_PATIENCE_NS ? (long long)(age_ns / NS_PER_S) : 0;
+	return age_ns >= GROUP_STALL_TIMEOUT_NS ? (long long)(age_ns / NS_PER_S) : 0;
 }
 
 static long long weight_of_blockage(const struct job_part *p, json_t *message)

@@ -11,7 +11,7 @@
 /* A former leader of the stream may still upload for a moment. */
 #define GRACE_NS SECONDS(5)
 /* Objects count as kept, and the removal of a tier abandons them, only after so long: one SlowDown of S3 is no outage. */
-#define PATIENCE_NS SECONDS(20)
+#define STALL_TIMEOUT_NS SECONDS(20)
 #define WATCH_NS SECONDS(1)
 #define WATCH_NS_MAX SECONDS(600)
 
@@ -159,7 +159,7 @@ static void emptying_on_listing_ended(struct cleaner *c)
 	if (x->listed_count < x->object_count || x->is_claimed) emptying_expect_progress(x);
 	x->object_count = x->listed_count;
 	x->is_empty = x->object_count == 0 && x->listing_begun_ns >= x->settled_ns;
-	if (!x->is_kept && x->object_count && x->listing_begun_ns >= x->progress_ns + PATIENCE_NS) {
+	if (!x->is_kept && x->object_count && x->listing_begun_ns >= x->progress_ns + STALL_TIMEOUT_NS) {
 		x->is_kept = true;
 		diag_line(c->tiers->diag, DIAG_WARN,
 			"%llu objects of the removed stream %s are kept in s3://%s, because another store may need "
@@ -330,7 +330,7 @@ bool tier_may_go(const struct tiers *t, struct slice account, struct slice name,
 		const struct emptying *x = emptying_find(t, all[i]->name);
 		if (folder_parse(&f, all[i]) && slice_eq_str(name, f.tier)) {
 			is_emptying |= !x || !x->is_kept;
-			is_failing |= x && x->problem.n && io_now_ns(t->io) - x->problem_since_ns >= PATIENCE_NS;
+			is_failing |= x && x->problem.n && io_now_ns(t->io) - x->problem_since_ns >= STALL_TIMEOUT_NS;
 		}
 		json_decref(f.root);
 	}

@@ -12,7 +12,7 @@
 #define LEFT_WITHIN_NS SECONDS(24 * 3600)
 enum { PAGE_ROWS = 256, LEFT_MAX = 256, GROUPS_COUNTED_MAX = 4096, CLIENT_TEXT_BYTES_MAX = 256 };
 
-struct census {
+struct client_list {
 	struct report_rest rest;
 	const struct account *account; /* borrowed */
 	const json_t *params;          /* borrowed: "user" is the viewer; without it, all stations are shown */
@@ -27,7 +27,7 @@ struct census {
 
 /* ---- rows ---- */
 
-static int64_t census_wall_ns(const struct monitor *m, uint64_t at_ns)
+static int64_t client_list_wall_ns(const struct monitor *m, uint64_t at_ns)
 {
 	return io_wall_ns(m->io) - (int64_t)(io_now_ns(m->io) - at_ns);
 }
@@ -49,7 +49,7 @@ static json_t *client_row(const struct monitor *m, const struct client_facts *f)
 	put_text(o, "client", slice_first(buf_slice(&text), CLIENT_TEXT_BYTES_MAX));
 	json_object_set_new(o, "connected", json_boolean(f->reason == CLOSE_NONE));
 	put_time(o, "since", f->start_wall_ns);
-	put_time(o, "last_active", census_wall_ns(m, f->last_in_ns));
+	put_time(o, "last_active", client_list_wall_ns(m, f->last_in_ns));
 	if (f->stop_wall_ns) put_time(o, "left", f->stop_wall_ns);
 	put_text_if_any(o, "reason", slice_of_str(close_reason_text(f->reason)));
 	put_true(o, "closed", f->has_hung_up);
@@ -84,11 +84,11 @@ static json_t *role_row(const struct monitor *m, const struct client_facts *f, c
 	json_t *o = client_row(m, f);
 	put_str(o, "role", r->group.n ? "member" : "producer");
 	put_role_names(o, r);
-	if (r->stream_id) put_time(o, "last_active", census_wall_ns(m, r->active_ns));
+	if (r->stream_id) put_time(o, "last_active", client_list_wall_ns(m, r->active_ns));
 	if (name) put_text(o, "name", name->name);
 	if (!name || !name->left_ns) return o;
 	json_object_set_new(o, "connected", json_false());
-	put_time(o, "left", census_wall_ns(m, name->left_ns));
+	put_time(o, "left", client_list_wall_ns(m, name->left_ns));
 	put_str(o, "reason", "Destroyed");
 	return o;
 }
@@ -96,8 +96,8 @@ static json_t *role_row(const struct monitor *m, const struct client_facts *f, c
 /* ---- one connection ---- */
 
 /* `viewer` is NULL if there is no restriction. A role ends with its stream, also if another one has the name now. */
-static bool census_includes(
-	const struct census *c, const struct monitor *m, const struct auth_session *viewer, const struct client_role *r)
+static bool client_list_includes(const struct client_list *c, const struct monitor *m,
+	const struct auth_session *viewer, const struct client_role *r)
 {
 	if (!(r->group.n ? c->with_members : c->with_producers) || (c->group.n && !slice_eq(r->group, c->group)) ||
 		(c->station.n && !slice_eq(r->station, buf_slice(&c->station))))
@@ -111,7 +111,7 @@ static bool census_includes(
 	return is_included;
 }
 
-static void census_count(struct census *c, const struct client_role *r)
+static void client_list_count(struct client_list *c, const struct client_role *r)
 {
 	json_int_t members = r->name_count == 0;
 	LIST_EACH (at, &r->names) members += CONTAINER_OF(at, struct role_name, link)->left_ns == 0;
@@ -127,8 +127,8 @@ static void census_count(struct census *c, const struct client_role *r)
 }
 
 /* Returns the number of rows. */
-static unsigned census_print_role(const struct census *c, const struct monitor *m, const struct client_facts *f,
-	const struct client_role *r, struct report *out)
+static unsigned client_list_print_role(const struct client_list *c, const struct monitor *m,
+	const struct client_facts *f, const struct client_role *r, struct report *out)
 {
 	bool is_open = f->reason == CLOSE_NONE;
 	unsigned count = r->name_count == 0 && (c->with_connected || !is_open);
@@ -142,17 +142,17 @@ static unsigned census_print_role(const struct census *c, const struct monitor *
 	return count;
 }
 
-static unsigned census_visit(struct census *c, const struct monitor *m, const struct auth_session *viewer,
+static unsigned client_list_visit(struct client_list *c, const struct monitor *m, const struct auth_session *viewer,
 	const struct client_facts *f, struct report *out)
 {
 	unsigned count = 0;
 	LIST_EACH (at, &f->roles->by_age) {
 		const struct client_role *r = CONTAINER_OF(at, struct client_role, link);
-		if (count >= PAGE_ROWS || !census_includes(c, m, viewer, r)) continue;
+		if (count >= PAGE_ROWS || !client_list_includes(c, m, viewer, r)) continue;
 		if (c->groups)
-			census_count(c, r);
+			client_list_count(c, r);
 		else
-			count += census_print_role(c, m, f, r, out);
+			count += client_list_print_role(c, m, f, r, out);
 	}
 	bool is_unfiltered = !viewer && c->station.n == 0 && c->with_members && c->with_producers;
 	if (count || !is_unfiltered || (f->reason == CLOSE_NONE ? !c->with_connected : f->reason == CLOSE_CLIENT))
@@ -164,8 +164,8 @@ static unsigned census_visit(struct census *c, const struct monitor *m, const st
 /* ---- the report ---- */
 
 /* Visits the next connection. Returns false after the last one that is needed. */
-static bool census_next(
-	struct census *c, const struct monitor *m, const struct auth_session *viewer, struct report *out)
+static bool client_list_next(
+	struct client_list *c, const struct monitor *m, const struct auth_session *viewer, struct report *out)
 {
 	struct client_facts f;
 	if (c->next < c->open_count && c->row_count >= PAGE_ROWS) {
@@ -175,16 +175,16 @@ static bool census_next(
 	bool was_open = c->next < c->open_count;
 	if (c->next == c->count || (!was_open && c->left_wanted == 0)) return false;
 	if (!clients_facts(m->clients, c->ids[c->next++], &f) || f.account != c->account) return true;
-	if (was_open && f.reason == CLOSE_NONE) c->row_count += census_visit(c, m, viewer, &f, out);
+	if (was_open && f.reason == CLOSE_NONE) c->row_count += client_list_visit(c, m, viewer, &f, out);
 	if (!was_open && io_wall_ns(m->io) - f.stop_wall_ns < (int64_t)LEFT_WITHIN_NS)
-		c->left_wanted -= u64_min(c->left_wanted, census_visit(c, m, viewer, &f, out));
+		c->left_wanted -= u64_min(c->left_wanted, client_list_visit(c, m, viewer, &f, out));
 	return true;
 }
 
-static bool census_step(struct report_rest *rest, const struct monitor *m, struct report *out)
+static bool client_list_step(struct report_rest *rest, const struct monitor *m, struct report *out)
 {
 	enum { CONNECTIONS_EACH_STEP = 32 };
-	struct census *c = CONTAINER_OF(rest, struct census, rest);
+	struct client_list *c = CONTAINER_OF(rest, struct client_list, rest);
 	struct auth_session viewer = { 0 };
 	bool has_viewer = json_object_get(c->params, "user") != NULL;
 	if (!m->store.api || (has_viewer && !auth_session_of_user(&viewer, auth_account(m->auth, c->account->name),
@@ -192,7 +192,7 @@ static bool census_step(struct report_rest *rest, const struct monitor *m, struc
 		return report_refuse(out, 503, "this node cannot check the rights of the user");
 	bool has_more = true;
 	for (size_t i = 0, bytes = out->body.n; has_more && i < CONNECTIONS_EACH_STEP && out->body.n == bytes; i++)
-		has_more = census_next(c, m, viewer.permissions ? &viewer : NULL, out);
+		has_more = client_list_next(c, m, viewer.permissions ? &viewer : NULL, out);
 	if (has_viewer) auth_session_release(&viewer);
 	if (has_more) return true;
 	json_t *tail = json_pack("{s:O*}", "groups", c->groups);
@@ -201,9 +201,9 @@ static bool census_step(struct report_rest *rest, const struct monitor *m, struc
 	return false;
 }
 
-static void census_free(struct report_rest *rest)
+static void client_list_free(struct report_rest *rest)
 {
-	struct census *c = CONTAINER_OF(rest, struct census, rest);
+	struct client_list *c = CONTAINER_OF(rest, struct client_list, rest);
 	buf_deinit(&c->station);
 	json_decref(c->groups);
 	mem_free(c->ids);
@@ -211,7 +211,7 @@ static void census_free(struct report_rest *rest)
 }
 
 /* `stream` names a stream or any partition of a station; `station` is the name that users see, of either. */
-static void census_set_station(struct census *c, const struct monitor *m)
+static void client_list_set_station(struct client_list *c, const struct monitor *m)
 {
 	struct slice stream = json_get_slice(c->params, "stream"), station = json_get_slice(c->params, "station");
 	struct buf first = { 0 };
@@ -226,14 +226,14 @@ static void census_set_station(struct census *c, const struct monitor *m)
 	buf_deinit(&first);
 }
 
-static int census_compare_ids(const void *a, const void *b)
+static int client_list_compare_ids(const void *a, const void *b)
 {
 	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
 	return (x > y) - (x < y);
 }
 
 /* Walks the lists, because a lookup of each id would cost much more on a node with large accounts. */
-static void census_take_open_ids(struct census *c, const struct clients *s, uint64_t id_min)
+static void client_list_take_open_ids(struct client_list *c, const struct clients *s, uint64_t id_min)
 {
 	LIST_EACH (at, &s->open) {
 		const struct client *client = CONTAINER_OF(at, struct client, link);
@@ -247,22 +247,22 @@ static void census_take_open_ids(struct census *c, const struct clients *s, uint
 		e->ops->describe(e, &f);
 		if (f.account == c->account) c->ids[c->count++] = e->id;
 	}
-	if (nats_count && c->count > nats_count) qsort(c->ids, c->count, sizeof *c->ids, census_compare_ids);
+	if (nats_count && c->count > nats_count) qsort(c->ids, c->count, sizeof *c->ids, client_list_compare_ids);
 }
 
-static void census_take_ids(struct census *c, const struct monitor *m)
+static void client_list_take_ids(struct client_list *c, const struct monitor *m)
 {
 	const struct clients *s = m->clients;
 	const json_t *from = json_object_get(c->params, "from"), *first = json_object_get(from, m->server_name);
 	c->ids = mem_alloc((clients_connection_count(s) + s->closed_count + 1) * sizeof *c->ids);
 	if (from && !first) return; /* this node has sent its last page */
-	census_take_open_ids(c, s, (uint64_t)json_integer_value(first));
+	client_list_take_open_ids(c, s, (uint64_t)json_integer_value(first));
 	c->open_count = c->count;
 	for (struct list *at = s->closed.next; !from && c->left_wanted && at != &s->closed; at = at->next)
 		c->ids[c->count++] = CONTAINER_OF(at, struct client_closed, link)->facts.id;
 }
 
-static bool census_parse(struct census *c, const json_t *params, struct report *out)
+static bool client_list_parse(struct client_list *c, const json_t *params, struct report *out)
 {
 	struct slice role = json_get_slice(params, "role"), state = json_get_slice(params, "state");
 	bool is_count = json_is_true(json_object_get(params, "count"));
@@ -280,17 +280,17 @@ static bool census_parse(struct census *c, const json_t *params, struct report *
 
 json_t *report_clients(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct census options = { .rest = { .step = census_step, .free = census_free },
+	struct client_list options = { .rest = { .step = client_list_step, .free = client_list_free },
 		.account = auth_account(m->auth, json_get_slice(params, "account")),
 		.params = params };
 	if (!m->store.api || !options.account) {
 		(void)report_refuse(out, 503, "this node does not serve the account");
 		return NULL;
 	}
-	if (!census_parse(&options, params, out)) return NULL;
-	struct census *c = mem_dup(&options, sizeof options);
-	census_set_station(c, m);
-	census_take_ids(c, m);
+	if (!client_list_parse(&options, params, out)) return NULL;
+	struct client_list *c = mem_dup(&options, sizeof options);
+	client_list_set_station(c, m);
+	client_list_take_ids(c, m);
 	report_open(out, json_object(), "clients");
 	out->rest = &c->rest;
 	return NULL;

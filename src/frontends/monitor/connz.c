@@ -14,15 +14,15 @@ struct ranked_client {
 	uint64_t id;
 };
 
-struct client_list {
+struct connection_list {
 	struct ranked_client *at; /* owned */
 	size_t count;
 };
 
-static struct client_list client_list_new(const struct clients *s, bool with_open, bool with_closed)
+static struct connection_list connection_list_new(const struct clients *s, bool with_open, bool with_closed)
 {
 	const size_t open_count = clients_connection_count(s);
-	struct client_list l = { mem_alloc((open_count + s->closed_count + 1) * sizeof *l.at), 0 };
+	struct connection_list l = { mem_alloc((open_count + s->closed_count + 1) * sizeof *l.at), 0 };
 	uint64_t *ids = mem_alloc((open_count + 1) * sizeof *ids);
 	for (size_t count = with_open ? clients_open_ids(s, ids) : 0; l.count < count; l.count++)
 		l.at[l.count] = (struct ranked_client) { 0, ids[l.count] };
@@ -88,7 +88,7 @@ struct connz {
 	enum connz_state state;
 	enum connz_sort sort;
 	bool shows_users, shows_subs, shows_details;
-	struct client_list list;
+	struct connection_list list;
 	size_t next, selected_count, printed_count, sub_at;
 	int64_t now_wall_ns;
 };
@@ -302,7 +302,7 @@ json_t *report_connz(const struct monitor *m, const json_t *params, struct repor
 	struct connz options = { .rest = { .step = connz_step, .free = connz_free }, .now_wall_ns = io_wall_ns(m->io) };
 	if (!connz_parse(&options, params, out)) return NULL;
 	struct connz *z = mem_dup(&options, sizeof options);
-	z->list = client_list_new(m->clients, z->state != CONNZ_CLOSED, z->state != CONNZ_OPEN);
+	z->list = connection_list_new(m->clients, z->state != CONNZ_CLOSED, z->state != CONNZ_OPEN);
 	out->rest = &z->rest;
 	return NULL;
 }
@@ -313,7 +313,7 @@ struct subsz {
 	struct report_rest rest;
 	struct slice account, test; /* borrowed from the parameters */
 	uint64_t offset, limit, total;
-	struct client_list list;
+	struct connection_list list;
 	size_t next, sub_at;
 };
 
@@ -393,7 +393,7 @@ json_t *report_subsz(const struct monitor *m, const json_t *params, struct repor
 		return head;
 	}
 	struct subsz *z = mem_dup(&options, sizeof options);
-	z->list = client_list_new(m->clients, true, false);
+	z->list = connection_list_new(m->clients, true, false);
 	report_open(out, head, "subscriptions_list");
 	out->rest = &z->rest;
 	return NULL;

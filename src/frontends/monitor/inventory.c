@@ -15,7 +15,7 @@
 
 enum { GROUP_ROWS_MAX = 4000 }; /* the node that asks parses the report in one turn */
 
-struct stocktaking {
+struct inventory_scan {
 	struct report_rest rest;
 	struct station_walk walk;
 	struct auth_session viewer;
@@ -38,22 +38,22 @@ static void row_append(struct buf *b, struct slice stream, struct slice group, c
 	json_end_array(b);
 }
 
-static void stocktaking_end_stream(struct stocktaking *t)
+static void inventory_scan_end_stream(struct inventory_scan *t)
 {
 	if (t->stream.n) row_append(&t->streams, buf_slice(&t->stream), SLICE_NULL, t->metrics);
 	buf_clear(&t->stream);
 	memset(t->metrics, 0, sizeof t->metrics);
 }
 
-static bool stocktaking_takes_station(struct station_walk *w, const struct station *s)
+static bool inventory_scan_takes_station(struct station_walk *w, const struct station *s)
 {
-	const struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
+	const struct inventory_scan *t = CONTAINER_OF(w, struct inventory_scan, walk);
 	if (station_account(s) != t->viewer.account || station_is_restoring(s)) return false;
 	struct slice name = station_stream_name(s);
 	return hash_bytes(name.p, name.n, 0) % t->bucket_count == t->bucket;
 }
 
-static void stocktaking_add_replicas(struct stocktaking *t, const struct station_status *s)
+static void inventory_scan_add_replicas(struct inventory_scan *t, const struct station_status *s)
 {
 	json_begin_array(&t->replicas, s->config->name);
 	for (const struct station_follower *f = s->followers; f < s->followers + s->follower_count; f++) {
@@ -66,13 +66,13 @@ static void stocktaking_add_replicas(struct stocktaking *t, const struct station
 	json_end_array(&t->replicas);
 }
 
-static bool stocktaking_on_station(struct station_walk *w, const struct walk_item *item)
+static bool inventory_scan_on_station(struct station_walk *w, const struct walk_item *item)
 {
-	struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
+	struct inventory_scan *t = CONTAINER_OF(w, struct inventory_scan, walk);
 	const struct station_status *s = item->stream;
 	struct slice name = station_stream_name(item->station);
 	uint64_t *metrics = t->metrics;
-	stocktaking_end_stream(t);
+	inventory_scan_end_stream(t);
 	if (!(s->is_leader || t->is_lister) || !auth_may_see_stream(&t->viewer, name)) return false;
 	if (flow_inbox_is_hidden(flows_of_api(w->monitor->store.api), &t->viewer, item->station)) return false;
 	buf_append_slice(&t->stream, name);
@@ -90,7 +90,7 @@ static bool stocktaking_on_station(struct station_walk *w, const struct walk_ite
 	metrics[METRIC_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
 	metrics[METRIC_JOBS + JOB_DELAYED] = s->state.delayed_count;
 	metrics[METRIC_JOBS + JOB_DEAD] = s->dead_letters->count;
-	if (t->has_replicas) stocktaking_add_replicas(t, s);
+	if (t->has_replicas) inventory_scan_add_replicas(t, s);
 	const bool sees_groups = auth_may_list_groups(&t->viewer, name);
 	const uint64_t schedule_count = s->state.scheduled_count - s->state.delayed_count;
 	if (sees_groups || s->state.consumer_count == 0) /* unless it has a group */
@@ -98,9 +98,9 @@ static bool stocktaking_on_station(struct station_walk *w, const struct walk_ite
 	return sees_groups;
 }
 
-static void stocktaking_on_group(struct station_walk *w, const struct walk_item *item)
+static void inventory_scan_on_group(struct station_walk *w, const struct walk_item *item)
 {
-	struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
+	struct inventory_scan *t = CONTAINER_OF(w, struct inventory_scan, walk);
 	const struct consumer_status *g = item->group;
 	struct slice name = consumer_name(item->consumer), suffix = SLICE(GUARD_SUFFIX);
 	if (name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix)) return;
@@ -131,7 +131,7 @@ static void stocktaking_on_group(struct station_walk *w, const struct walk_item 
 }
 
 /* The machine is shown to operators, and to the management users of a server whose clients have no accounts of their own. */
-static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, const struct monitor *m)
+static void inventory_scan_put_node(struct buf *b, const struct inventory_scan *t, const struct monitor *m)
 {
 	const struct account *account = t->viewer.account;
 	struct log_space space = m->store.log ? log_space(m->store.log) : (struct log_space) { 0 };
@@ -153,19 +153,19 @@ static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, con
 	json_end_object(b);
 }
 
-static bool stocktaking_step(struct report_rest *rest, const struct monitor *m, struct report *out)
+static bool inventory_scan_step(struct report_rest *rest, const struct monitor *m, struct report *out)
 {
-	struct stocktaking *t = CONTAINER_OF(rest, struct stocktaking, rest);
+	struct inventory_scan *t = CONTAINER_OF(rest, struct inventory_scan, rest);
 	enum walk_progress progress = station_walk_step(&t->walk);
 	struct buf *b = &out->body;
 	rest->is_waiting = progress == WALK_WAITS;
 	if (progress != WALK_DONE) return true;
-	stocktaking_end_stream(t);
+	inventory_scan_end_stream(t);
 	json_end_array(&t->streams);
 	json_end_array(&t->groups);
 	json_end_object(&t->replicas);
 	json_begin(b);
-	stocktaking_put_node(b, t, m);
+	inventory_scan_put_node(b, t, m);
 	json_put_bool(b, "groups_cut", t->group_count > GROUP_ROWS_MAX);
 	json_put_raw(b, "streams", buf_slice(&t->streams));
 	json_put_raw(b, "groups", buf_slice(&t->groups));
@@ -174,9 +174,9 @@ static bool stocktaking_step(struct report_rest *rest, const struct monitor *m, 
 	return false;
 }
 
-static void stocktaking_free(struct report_rest *rest)
+static void inventory_scan_free(struct report_rest *rest)
 {
-	struct stocktaking *t = CONTAINER_OF(rest, struct stocktaking, rest);
+	struct inventory_scan *t = CONTAINER_OF(rest, struct inventory_scan, rest);
 	struct buf *const owned[] = { &t->stream, &t->streams, &t->groups, &t->replicas };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) buf_deinit(owned[i]);
 	station_walk_deinit(&t->walk);
@@ -186,11 +186,11 @@ static void stocktaking_free(struct report_rest *rest)
 
 json_t *report_inventory(const struct monitor *m, const json_t *params, struct report *out)
 {
-	static const struct station_walk_ops ops = { .takes_station = stocktaking_takes_station,
-		.on_station = stocktaking_on_station,
-		.on_group = stocktaking_on_group,
+	static const struct station_walk_ops ops = { .takes_station = inventory_scan_takes_station,
+		.on_station = inventory_scan_on_station,
+		.on_group = inventory_scan_on_group,
 		.only_counts = true };
-	struct stocktaking options = { .rest = { .step = stocktaking_step, .free = stocktaking_free },
+	struct inventory_scan options = { .rest = { .step = inventory_scan_step, .free = inventory_scan_free },
 		.is_lister = slice_eq_str(json_get_slice(params, "lister"), m->server_name) };
 	struct account *account = auth_account(m->auth, json_get_slice(params, "account"));
 	if (!report_number(params, "bucket", &options.bucket, out) ||
@@ -198,7 +198,7 @@ json_t *report_inventory(const struct monitor *m, const json_t *params, struct r
 		!report_number(params, "groups", &options.groups_wanted, out) ||
 		!report_flag(params, "replicas", &options.has_replicas, out))
 		return NULL;
-	struct stocktaking *t = mem_dup(&options, sizeof options);
+	struct inventory_scan *t = mem_dup(&options, sizeof options);
 	if (!account || !report_question_session(&t->viewer, account, params)) {
 		mem_free(t);
 		(void)report_refuse(out, 503, "this node cannot check the rights of the user");

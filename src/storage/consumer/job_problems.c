@@ -71,18 +71,18 @@ static bool is_silent_for(const struct consumer *c, int64_t since_ns, uint64_t s
 }
 
 /* A pump has no ack wait that a user has chosen. */
-static uint64_t pending_patience_ns(const struct pending *p)
+static uint64_t pending_stall_timeout_ns(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
-	return c->config.memo ? JOB_PATIENCE_NS : u64_max(JOB_PATIENCE_NS, consumer_ack_wait_ns(c, p->count));
+	return c->config.memo ? JOB_STALL_TIMEOUT_NS : u64_max(JOB_STALL_TIMEOUT_NS, consumer_ack_wait_ns(c, p->count));
 }
 
-static void problems_examine(struct job_problems *t, const struct pending *p, uint64_t patience_ns)
+static void problems_examine(struct job_problems *t, const struct pending *p, uint64_t stall_timeout_ns)
 {
 	const struct consumer *c = p->consumer;
 	const int64_t since_ns = p->silent_since_ns;
 	if (p->phase != PENDING_FAILED &&
-		is_silent_for(c, since_ns, patience_ns ? patience_ns : pending_patience_ns(p)))
+		is_silent_for(c, since_ns, stall_timeout_ns ? stall_timeout_ns : pending_stall_timeout_ns(p)))
 		problem_set(&t->hanging, p, since_ns);
 	if (pending_progress_ns(p)) return;
 	if (pending_keeps_failing(p))
@@ -92,24 +92,24 @@ static void problems_examine(struct job_problems *t, const struct pending *p, ui
 }
 
 /* A worker that hangs has let the ack wait end. If it was the only one, nobody takes the retry after its delay. */
-static void problems_examine_first_retry(struct job_problems *t, const struct consumer *c, uint64_t patience_ns)
+static void problems_examine_first_retry(struct job_problems *t, const struct consumer *c, uint64_t stall_timeout_ns)
 {
 	const struct pending *p = consumer_first_retry(c);
 	if (!c->retry_delays || !p || c->pending.by_state[JOB_RUNNING]) return;
 	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
-		is_silent_for(c, p->due_ns, patience_ns ? patience_ns : JOB_PATIENCE_NS))
+		is_silent_for(c, p->due_ns, stall_timeout_ns ? stall_timeout_ns : JOB_STALL_TIMEOUT_NS))
 		problem_set(&t->hanging, p, p->time_ns);
 }
 
-void consumer_find_problems(struct consumer *c, uint64_t patience_ns, struct job_problems *out)
+void consumer_find_problems(struct consumer *c, uint64_t stall_timeout_ns, struct job_problems *out)
 {
 	size_t examined = 0;
 	*out = (struct job_problems) { 0 };
 	LIST_EACH (node, &c->leader.silent) {
 		if (examined++ == SILENT_EXAMINED_MAX) break;
-		problems_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), patience_ns);
+		problems_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), stall_timeout_ns);
 	}
-	problems_examine_first_retry(out, c, patience_ns);
+	problems_examine_first_retry(out, c, stall_timeout_ns);
 }
 
 /* ---- long jobs ---- */

@@ -9,8 +9,8 @@ enum {
 	CAREFUL_MS = 10000,      /* after a refusal messages are sent one by one, which keeps their order */
 	RETRY_MS_MIN = 10,
 	RETRY_MS_MAX = 60000,
-	PATIENCE_MS = 2000, /* of refusals, until the flow shows that it waits */
-	TAKEN_MS = 60000,   /* after the last unfinished write; the flow has repeated it by then */
+	STALL_TIMEOUT_MS = 2000, /* of refusals, until the flow shows that it waits */
+	TAKEN_MS = 60000,        /* after the last unfinished write; the flow has repeated it by then */
 	TAKEN_COUNT_MAX = 8 * WINDOW_MAX,
 };
 
@@ -218,7 +218,7 @@ static bool outbox_run(struct outbox *o, struct outbox_call *c)
 		const uint64_t retry_ms = outbox_retry_ms(o);
 		if (now_ms >= retry_ms) {
 			if (!outbox_send_window(o, c)) return false;
-		} else if (retry_ms - o->progress_ms >= PATIENCE_MS) {
+		} else if (retry_ms - o->progress_ms >= STALL_TIMEOUT_MS) {
 			return outbox_stall(o, c, buf_slice(&o->refusal));
 		} else if (!o->ops->receive(c->driver, (int)(retry_ms - now_ms))) {
 			return false;

@@ -10,7 +10,7 @@
 #include "thebes/stream/schedules.h"
 
 #define RECURRING_POLL_NS MILLIS(5)
-#define RECURRING_PATIENCE_NS SECONDS(10)
+#define RECURRING_TIMEOUT_NS SECONDS(10)
 
 struct recurring_call {
 	struct api_extension extension; /* of its request, which owns it */
@@ -81,7 +81,7 @@ static void recurring_call_start(
 		.request = r,
 		.io = io,
 		.timer.fire = recurring_call_try,
-		.deadline_ns = io_now_ns(io) + RECURRING_PATIENCE_NS,
+		.deadline_ns = io_now_ns(io) + RECURRING_TIMEOUT_NS,
 		.definition = definition,
 		.outcome = json_object(),
 		.found = found };

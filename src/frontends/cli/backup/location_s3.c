@@ -17,7 +17,7 @@
 #define RETRY_NS MILLIS(200) /* doubled after each failure */
 #define RETRY_MAX_NS SECONDS(5)
 #define RETRY_AFTER_MAX_NS SECONDS(60)
-#define PATIENCE_S 600
+#define STALL_TIMEOUT_S 600
 #define REMINDER_NS SECONDS(60)
 #define RECENT_NS ((int64_t)SECONDS(24 * 3600))
 #define WORD_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.+=@/"
@@ -78,7 +78,7 @@ static void bucket_warn_of_failure(struct location_bucket *b, const char *why, u
 	if (b->attempts <= QUIET_ATTEMPTS || (b->warned_ns && now_ns - b->warned_ns < REMINDER_NS)) return;
 	b->warned_ns = now_ns;
 	cli_warn(b->location->options, "%s is busy or cannot be reached (%s); trying again for up to %d minutes",
-		b->location->text, why, PATIENCE_S / 60);
+		b->location->text, why, STALL_TIMEOUT_S / 60);
 }
 
 /* Returns false if the request has failed for good. An address that has never answered is probably wrong. */
@@ -86,7 +86,8 @@ static bool bucket_retry(struct location_bucket *b, const struct s3_result *r)
 {
 	uint64_t now_ns = io_now_ns(b->io);
 	if (b->attempts++ == 0) b->failing_since_ns = now_ns;
-	if (b->has_answered ? now_ns - b->failing_since_ns >= SECONDS(PATIENCE_S) : b->attempts >= FIRST_ATTEMPTS_MAX)
+	if (b->has_answered ? now_ns - b->failing_since_ns >= SECONDS(STALL_TIMEOUT_S)
+			    : b->attempts >= FIRST_ATTEMPTS_MAX)
 		return false;
 	if (b->has_answered) bucket_warn_of_failure(b, r->why, now_ns);
 	uint64_t delay_ns = backoff_delay(b->attempts, RETRY_NS, RETRY_MAX_NS);

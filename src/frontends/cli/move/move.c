@@ -151,7 +151,7 @@ static bool move_await_origins(struct move *m, bool is_old, json_t *ends)
 		}
 		json_decref(origins); /* the information still has the names */
 		if (!behind) return true;
-		if (waited_ns > move_patience_ns(m))
+		if (waited_ns > move_stall_timeout_ns(m))
 			return move_fail(
 				m, "%s it is behind its origin %s", is_old ? "on the old side" : "in Thebes", behind);
 	}

@@ -34,8 +34,8 @@ bool move_fail(const struct move *m, const char *fmt, ...) printf_like(2, 3);
 json_t *move_request(struct move *m, const char *api, json_t *body /* taken */, unsigned tolerated,
 	const char *subject_fmt, ...) printf_like(5, 6);
 must_check bool move_succeeded(json_t *reply /* taken */);
-must_check bool move_read(struct move *m);       /* sets `old` and `here` */
-uint64_t move_patience_ns(const struct move *m); /* how long a wait may be without progress */
+must_check bool move_read(struct move *m);            /* sets `old` and `here` */
+uint64_t move_stall_timeout_ns(const struct move *m); /* how long a wait may be without progress */
 bool move_retains(const struct move *m, const char *retention);
 
 /* ---- move_messages.c ---- */

@@ -61,7 +61,7 @@ bool move_await_copying(struct move *m)
 		if (!m->here) return move_fail(m, "its mirror was removed");
 		bool advances = !json_get_field(m->here, "mirror.error") && state_number(m->here, "last_seq") > before;
 		if (advances || mirror_is_idle(m->here)) return true;
-		if (clock_ns() - began_ns > QUIET_NS + (mirror_is_refused(m->here) ? 0 : move_patience_ns(m)))
+		if (clock_ns() - began_ns > QUIET_NS + (mirror_is_refused(m->here) ? 0 : move_stall_timeout_ns(m)))
 			return mirror_fail_stalled(m);
 	}
 }
@@ -84,7 +84,7 @@ bool move_catch_up(struct move *m)
 			if (!message_get(m, m->old_api, last + 1, false, &next)) return false;
 			if (!move_succeeded(next)) return true;
 		}
-		if (clock_ns() - advanced_ns > move_patience_ns(m) + QUIET_NS) return mirror_fail_stalled(m);
+		if (clock_ns() - advanced_ns > move_stall_timeout_ns(m) + QUIET_NS) return mirror_fail_stalled(m);
 		cluster_pause(m->conn);
 		if (!move_read(m)) return false;
 	}

@@ -2,7 +2,7 @@
 /* Requests to both sides of a move, and its error messages. */
 #include "move/move.h"
 
-enum { PATIENCE_TIMEOUTS = 6 };
+enum { STALL_TIMEOUT_FACTOR = 6 };
 
 bool move_fail(const struct move *m, const char *fmt, ...)
 {
@@ -55,7 +55,10 @@ bool move_read(struct move *m)
 	return m->here || m->failure.code == API_STREAM_NOT_FOUND;
 }
 
-uint64_t move_patience_ns(const struct move *m) { return PATIENCE_TIMEOUTS * u64_min(m->o->timeout_ns, SECONDS(3600)); }
+uint64_t move_stall_timeout_ns(const struct move *m)
+{
+	return STALL_TIMEOUT_FACTOR * u64_min(m->o->timeout_ns, SECONDS(3600));
+}
 
 bool move_retains(const struct move *m, const char *retention)
 {

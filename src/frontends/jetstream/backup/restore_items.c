@@ -6,7 +6,7 @@
 
 #include <jansson.h>
 
-enum { TIER_PATIENCE_S = 60, TIER_BACKLOG_BYTES_MAX = 64 * 1024 * 1024 };
+enum { TIER_STALL_TIMEOUT_S = 60, TIER_BACKLOG_BYTES_MAX = 64 * 1024 * 1024 };
 
 static struct consumer_backup *consumer_of(struct restore *w, struct slice name)
 {
@@ -56,7 +56,7 @@ static bool restore_waits_for_tier(struct restore *w, const struct stream *strea
 	stream_tier_state(stream, &tier);
 	if (w->tier_moved_ns == 0 || w->tier_progress != tier.uploaded_to + tier.released_to) w->tier_moved_ns = now_ns;
 	w->tier_progress = tier.uploaded_to + tier.released_to;
-	return now_ns - w->tier_moved_ns < SECONDS(TIER_PATIENCE_S);
+	return now_ns - w->tier_moved_ns < SECONDS(TIER_STALL_TIMEOUT_S);
 }
 
 static bool restore_is_ahead_of_tier(const struct restore *w, const struct stream *stream)

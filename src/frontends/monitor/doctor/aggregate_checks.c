@@ -11,10 +11,10 @@ enum { KEYS_WARNING_PERCENT = 80 };
 static void check_open_window(
 	struct checkup *k, const struct walk_item *item, struct slice flow, const struct flow_window_stats *w)
 {
-	const uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_PATIENCE_NS;
+	const uint64_t stall_timeout_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_STALL_TIMEOUT_NS;
 	const uint64_t overdue_ns = w->next_close_ns ? checkup_age_ns(k, w->next_close_ns) : 0;
 	struct finding f;
-	if (overdue_ns < patience_ns || !finding_init(&f, k, CHECK_flow_window_open, item)) return;
+	if (overdue_ns < stall_timeout_ns || !finding_init(&f, k, CHECK_flow_window_open, item)) return;
 	f.since_ns = w->next_close_ns;
 	buf_printf(&f.summary, "flow %.*s has a window that was due ", SLICE_FMT(flow));
 	finding_print_duration(&f.summary, overdue_ns);

@@ -4,7 +4,7 @@
 
 #include "thebes/region_health.h"
 
-#define COPY_PATIENCE_NS SECONDS(10)
+#define COPY_STALL_TIMEOUT_NS SECONDS(10)
 #define COPY_CRITICAL_NS SECONDS(60)
 #define FOLLOW_COMMAND "`thebes region follow URL --login USER --secret-file FILE`"
 
@@ -28,7 +28,7 @@ static bool finding_init_of_account(struct finding *f, struct checkup *k, enum c
 static void check_role(struct checkup *k, struct slice account)
 {
 	const struct role_health health = role_health_get(k->walk.monitor->store.stations, account);
-	const bool is_unfollowed = health.has_fenced_origin || health.unfollowed_ns >= COPY_PATIENCE_NS;
+	const bool is_unfollowed = health.has_fenced_origin || health.unfollowed_ns >= COPY_STALL_TIMEOUT_NS;
 	struct finding f;
 	if (health.is_fenced && finding_init_of_account(&f, k, CHECK_region_fenced, account)) {
 		buf_append_str(&f.summary, "is read-only, because another region has taken over, and is no copy of it");
@@ -67,7 +67,7 @@ void checkup_check_regions(struct checkup *k)
 	for (size_t i = 0; i < count; i++) {
 		check_role(k, all[i]->account);
 		const uint64_t ns = region_cut_off_ns(m->store.stations, m->store.catalogue, all[i]->account);
-		if (ns < COPY_PATIENCE_NS || !finding_init(&f, k, CHECK_region_cut_off, NULL)) continue;
+		if (ns < COPY_STALL_TIMEOUT_NS || !finding_init(&f, k, CHECK_region_cut_off, NULL)) continue;
 		f.account = all[i]->account;
 		buf_printf(&f.summary,
 			"the copy of account %.*s is cut off from the writable region, and lacks all that is new there",
@@ -83,7 +83,8 @@ void checkup_check_copy(struct checkup *k, const struct walk_item *item)
 	const struct copy_health health = copy_health_get(k->walk.monitor->store.stations, item->station);
 	const bool is_stopped = health.is_linked ? health.has_problem : health.is_copied && k->station.n;
 	struct finding f;
-	if (!is_stopped || health.stale_ns < COPY_PATIENCE_NS || !finding_init(&f, k, CHECK_copy_stopped, item)) return;
+	if (!is_stopped || health.stale_ns < COPY_STALL_TIMEOUT_NS || !finding_init(&f, k, CHECK_copy_stopped, item))
+		return;
 	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " is not being copied from the writable region, and lacks all that is new there");
 	finding_end_with_age(&f, k, health.stale_ns);

@@ -120,50 +120,55 @@ static void finding_put_backlog(struct finding *f, uint64_t count)
 /* ---- retention ---- */
 
 /* The limit of a stream that is nearest to removing a message. */
-struct threat {
+struct nearest_limit {
 	double percent; /* of the limit that the message has used up */
 	enum { BY_AGE, BY_COUNT, BY_BYTES } limit;
 	uint64_t left; /* nanoseconds, messages or bytes */
 };
 
-static void threat_consider(struct threat *t, struct threat other, double used, int64_t limit)
+static void nearest_limit_consider(
+	struct nearest_limit *nearest, struct nearest_limit other, double used, int64_t limit)
 {
 	if (limit <= 0) return;
 	other.percent = 100 * used / (double)limit;
 	other.left = used < (double)limit ? (uint64_t)((double)limit - used) : 0;
-	if (other.percent > t->percent) *t = other;
+	if (other.percent > nearest->percent) *nearest = other;
 }
 
 /* Count and bytes from the message on are estimates: it takes no read to find out that a message is not at risk. */
-static struct threat threat_to(const struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns)
+static struct nearest_limit nearest_limit_find(
+	const struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns)
 {
 	const struct station_status *s = item->stream;
 	const struct stream_state *state = &s->state;
-	struct threat t = { 0 };
-	if (state->msgs == 0 || seq < state->first_seq || seq > state->last_seq) return t;
+	struct nearest_limit nearest = { 0 };
+	if (state->msgs == 0 || seq < state->first_seq || seq > state->last_seq) return nearest;
 	const uint64_t span =
 		state->last_seq - seq + 1 - stream_skipped_in(station_stream(item->station), seq, state->last_seq);
 	double part = (double)span / (double)(state->msgs + state->deleted_count);
-	threat_consider(
-		&t, (struct threat) { .limit = BY_AGE }, (double)checkup_age_ns(k, time_ns), s->config->max_age_ns);
-	if (s->config->discard == STREAM_DISCARD_NEW) return t;
-	threat_consider(&t, (struct threat) { .limit = BY_COUNT }, part * (double)state->msgs, s->config->max_msgs);
-	threat_consider(&t, (struct threat) { .limit = BY_BYTES }, part * (double)state->bytes, s->config->max_bytes);
-	return t;
+	nearest_limit_consider(&nearest, (struct nearest_limit) { .limit = BY_AGE }, (double)checkup_age_ns(k, time_ns),
+		s->config->max_age_ns);
+	if (s->config->discard == STREAM_DISCARD_NEW) return nearest;
+	nearest_limit_consider(&nearest, (struct nearest_limit) { .limit = BY_COUNT }, part * (double)state->msgs,
+		s->config->max_msgs);
+	nearest_limit_consider(&nearest, (struct nearest_limit) { .limit = BY_BYTES }, part * (double)state->bytes,
+		s->config->max_bytes);
+	return nearest;
 }
 
-static void threat_print(struct buf *b, const struct threat *t)
+static void nearest_limit_print(struct buf *b, const struct nearest_limit *nearest)
 {
-	if (t->left == 0) {
-		buf_append_str(b, t->limit == BY_AGE ? "now" : "at the next publish");
-	} else if (t->limit == BY_AGE) {
+	if (nearest->left == 0) {
+		buf_append_str(b, nearest->limit == BY_AGE ? "now" : "at the next publish");
+	} else if (nearest->limit == BY_AGE) {
 		buf_append_str(b, "in ");
-		finding_print_duration(b, t->left);
-	} else if (t->limit == BY_COUNT) {
-		buf_printf(b, "after about %llu more message%s", (unsigned long long)t->left, plural(t->left));
+		finding_print_duration(b, nearest->left);
+	} else if (nearest->limit == BY_COUNT) {
+		buf_printf(
+			b, "after about %llu more message%s", (unsigned long long)nearest->left, plural(nearest->left));
 	} else {
 		buf_append_str(b, "after about ");
-		finding_print_bytes(b, t->left);
+		finding_print_bytes(b, nearest->left);
 		buf_append_str(b, " more");
 	}
 }
@@ -173,26 +178,26 @@ static void check_retention(
 {
 	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
 	static const char *const options[] = { "--max-age TIME", "--max-msgs N", "--max-bytes SIZE" };
-	struct threat t = threat_to(k, item, seq, time_ns);
+	struct nearest_limit nearest = nearest_limit_find(k, item, seq, time_ns);
 	struct finding f;
-	if (t.percent < RETENTION_WARNING_PERCENT || !finding_init(&f, k, CHECK_retention_unread, item)) return;
-	f.is_critical = item->consumer && t.percent >= RETENTION_CRITICAL_PERCENT;
+	if (nearest.percent < RETENTION_WARNING_PERCENT || !finding_init(&f, k, CHECK_retention_unread, item)) return;
+	f.is_critical = item->consumer && nearest.percent >= RETENTION_CRITICAL_PERCENT;
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, item->consumer ? " is %llu message%s behind" : " has %llu message%s and no group",
 		(unsigned long long)unread, plural(unread));
 	buf_printf(&f.summary, ", and retention removes the oldest (sequence %llu) ", (unsigned long long)seq);
-	threat_print(&f.summary, &t);
+	nearest_limit_print(&f.summary, &nearest);
 	if (item_flow(item).n)
 		buf_printf(&f.remedy, "find out why the flow is behind (`thebes flow info %s%.*s`)",
 			options_end(item_flow(item)), SLICE_FMT(item_flow(item)));
 	else
 		buf_append_str(&f.remedy, item->consumer ? "start more members of the group" : "start a consumer");
 	buf_append_str(&f.remedy, ", or keep messages longer: ");
-	print_command(&f, "station set", options[t.limit]);
+	print_command(&f, "station set", options[nearest.limit]);
 	json_put_u64(&f.details, "seq", seq);
 	finding_put_backlog(&f, unread);
-	json_put_str(&f.details, "limit", limits[t.limit]);
-	json_put_u64(&f.details, "left", t.left);
+	json_put_str(&f.details, "limit", limits[nearest.limit]);
+	json_put_u64(&f.details, "left", nearest.left);
 	checkup_add(k, &f);
 }
 
@@ -348,7 +353,7 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 
 /* ---- tiers ---- */
 
-#define TIER_PATIENCE_NS SECONDS(10)
+#define TIER_STALL_TIMEOUT_NS SECONDS(10)
 #define TIER_CRITICAL_NS SECONDS(600)
 
 static void check_tier(struct checkup *k, const struct walk_item *item)
@@ -356,7 +361,7 @@ static void check_tier(struct checkup *k, const struct walk_item *item)
 	const char *name = item->stream->config->stages.tier.name;
 	const struct tier_state *tier = &item->stream->tier;
 	struct finding f;
-	if (!tier->problem || checkup_age_ns(k, tier->problem_since_ns) < TIER_PATIENCE_NS ||
+	if (!tier->problem || checkup_age_ns(k, tier->problem_since_ns) < TIER_STALL_TIMEOUT_NS ||
 		!finding_init(&f, k, CHECK_tier_failing, item))
 		return;
 	f.is_about_station = true;
@@ -394,7 +399,7 @@ static void check_kept_objects(struct checkup *k, const struct walk_item *item)
 
 /* ---- mirrors and sources ---- */
 
-#define SOURCE_PATIENCE_NS SECONDS(10)
+#define SOURCE_STALL_TIMEOUT_NS SECONDS(10)
 #define SOURCE_GAP_SHOWN_NS SECONDS(86400)
 
 static void report_stopped_source(
@@ -452,7 +457,7 @@ static void check_sources(struct checkup *k, const struct walk_item *item)
 		if (source_has_setback(item->station, c->sources[i].name))
 			s.recreated_ns = 0; /* it has its own finding */
 		int64_t found_ns = c->is_mirror || s.gap_ns > s.recreated_ns ? s.gap_ns : s.recreated_ns;
-		if (s.error.id == JS_MIRROR_DIVERGED || s.failing_ns >= SOURCE_PATIENCE_NS)
+		if (s.error.id == JS_MIRROR_DIVERGED || s.failing_ns >= SOURCE_STALL_TIMEOUT_NS)
 			report_stopped_source(k, item, c->sources[i].name, &s.error);
 		else if (found_ns && checkup_age_ns(k, found_ns) < SOURCE_GAP_SHOWN_NS)
 			report_source_gap(k, item, c->sources[i].name, &s);
@@ -708,8 +713,8 @@ static void finding_add_backlog(struct finding *f, const struct flow_backlog *ba
 static void check_flow_sources(struct checkup *k, const struct walk_item *item, struct slice name)
 {
 	const struct flow_backlog backlog = checkup_backlog(k, item);
-	const uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_PATIENCE_NS;
-	const bool is_behind = backlog.large_since_ns && checkup_age_ns(k, backlog.large_since_ns) >= patience_ns;
+	const uint64_t stall_timeout_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_STALL_TIMEOUT_NS;
+	const bool is_behind = backlog.large_since_ns && checkup_age_ns(k, backlog.large_since_ns) >= stall_timeout_ns;
 	struct finding f;
 	if ((!is_behind && backlog.held_bytes < HELD_WARNING_BYTES) ||
 		!finding_init(&f, k, CHECK_flow_source_lags, item))

@@ -96,7 +96,7 @@ static void job_continue(struct web_call *c)
 	struct apply_job *job = job_of(c);
 	struct apply_call *call = apply_job_next(job);
 	if (call) {
-		c->timeout_ns = MANAGE_PATIENCE_NS + call->wait_ns;
+		c->timeout_ns = MANAGE_TIMEOUT_NS + call->wait_ns;
 		web_api_try(c, job_answered, 0, json_incref(call->body), "%s", buf_str(&call->subject));
 	} else if (apply_job_result(job)) {
 		job_finish(c, apply_job_result(job));

@@ -93,7 +93,7 @@ static void forward_send(struct web_call *c, const struct forward *row)
 }
 
 #define TO(...) .subject = __VA_ARGS__
-#define PATIENT .timeout_ns = MANAGE_PATIENCE_NS
+#define PATIENT .timeout_ns = MANAGE_TIMEOUT_NS
 #define FORWARD_ROUTE(name, tag, method, pattern, summary, to, ...)                                                    \
 	static const struct forward forward_##name = { to };                                                           \
 	void rest_##name(struct web_call *c) { forward_send(c, &forward_##name); }

@@ -12,7 +12,7 @@
 #include "web_call.h"
 
 /* The server limits each call of a request about a station, but a station may have thousands of partitions. */
-#define MANAGE_PATIENCE_NS SECONDS(300)
+#define MANAGE_TIMEOUT_NS SECONDS(300)
 
 /* ---- forward.c ---- */
 

@@ -33,7 +33,7 @@ static void station_read(struct web_call *c, json_t *body, web_answer_fn *then)
 	json_field_set(body, "groups", json_true());
 	json_field_set(body, "clients", json_true());
 	json_field_set(body, "partial", json_true());
-	c->timeout_ns = MANAGE_PATIENCE_NS;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	web_api(c, then, body, "THEBES.STATION.INFO");
 }
 
@@ -91,7 +91,7 @@ static void station_change_found(struct web_call *c)
 	bool is_station = json_get_flag(w->found, "is_station");
 	w->body = work_station_body(c);
 	json_field_set(w->body, "accept_loss", json_boolean(json_get_flag(c->json, "accept_loss")));
-	c->timeout_ns = MANAGE_PATIENCE_NS;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	if (station_settings_to_update(&w->settings, is_station ? work_infos(w) : NULL, "the station", w->body))
 		web_api(c, station_changed, json_incref(w->body), "THEBES.STATION.UPDATE");
 	else
@@ -153,7 +153,7 @@ void rest_station_recover(struct web_call *c)
 	json_t *body = work_station_body(c);
 	json_field_set(body, "unambiguous", json_true());
 	json_field_set(body, "leaderless", json_true());
-	c->timeout_ns = MANAGE_PATIENCE_NS;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	web_api(c, station_recover_found, body, "THEBES.STATION.INFO");
 }
 
@@ -184,7 +184,7 @@ static void station_change_schema(struct web_call *c)
 		station_name_internal(&w->request, slice_of_str(name), 0);
 	else
 		buf_append_str(&w->request, name);
-	c->timeout_ns = MANAGE_PATIENCE_NS;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	web_api(c, NULL, json_incref(w->body), "SCHEMA.%s.%s", w->body ? "ATTACH" : "DETACH", buf_str(&w->request));
 }
 
@@ -214,7 +214,7 @@ static void journey_found(struct web_call *c)
 			buf_str(&w->request));
 		return;
 	}
-	c->timeout_ns = MANAGE_PATIENCE_NS;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	web_api(c, NULL,
 		json_pack("{s:I,s:I}", "seq", (json_int_t)ref.id, "search", (json_int_t)web_number(c, "search")),
 		"THEBES.TRACE.JOURNEY.%s", work_stream(w, ref.part));

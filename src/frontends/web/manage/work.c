@@ -22,7 +22,7 @@ struct station_work *work_of(struct web_call *c)
 	w->results = json_array();
 	w->items = json_array();
 	w->settings.given = json_copy(c->json);
-	c->timeout_ns = MANAGE_PATIENCE_NS;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	return w;
 }
 

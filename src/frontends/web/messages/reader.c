@@ -203,7 +203,7 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 }
 
 /* Returns for how long a scan is repeated. The other partitions wait for an election, but not for the only replica's node. */
-static uint64_t part_patience_ns(struct reader *r, const struct partition_scan *p)
+static uint64_t part_timeout_ns(struct reader *r, const struct partition_scan *p)
 {
 	if (r->has_started && r->follows) return 0;
 	if (r->part_count == 1 || !partitions_lack_leader(&r->station, r->call, p->index)) return WEB_TIMEOUT_NS;
@@ -233,7 +233,7 @@ static void part_scan(struct reader *r, struct partition_scan *p)
 	r->pending_count++;
 	r->scan_count++;
 	r->call->timeout_ns = SECONDS(FOLLOW_WAIT_S + 3);
-	r->call->repeat_for_ns = part_patience_ns(r, p);
+	r->call->repeat_for_ns = part_timeout_ns(r, p);
 	web_api_try(r->call, part_scanned, (size_t)(p - r->parts), json_pack("{s:o}", "thebes_scan", scan),
 		"STREAM.MSG.GET.%s", partitions_stream(&r->station, p->index));
 }

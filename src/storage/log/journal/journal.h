@@ -110,10 +110,10 @@ struct journal {
 	struct block *in_flight;  /* or NULL (S1) */
 	struct block *unsynced;   /* planted bug S1: written, waits for the sync of the next */
 	struct journal_job job;
-	bool is_stalled;          /* the disk has no space for the block in flight … */
-	struct io_timer retry;    /* … which is written again when this fires */
-	uint64_t submitted_ns;    /* of the last block */
-	struct io_timer patience; /* submits an open block whose requests are all patient */
+	bool is_stalled;              /* the disk has no space for the block in flight … */
+	struct io_timer retry;        /* … which is written again when this fires */
+	uint64_t submitted_ns;        /* of the last block */
+	struct io_timer linger_timer; /* submits an open block whose requests are all patient */
 	struct zero_job zero;
 	/* in the first pass through the slots: zeros are written ahead of the blocks up to here */
 	uint64_t zeroed_pos;

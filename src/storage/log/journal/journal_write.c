@@ -4,7 +4,7 @@
  * Only one block is in flight at a time (S1), so a readable block proves that all earlier blocks were durable.
  *
  * No timer delays a commit for which a reply waits. But entries that are acknowledged early would keep the disk syncing
- * without a pause, and its thread would compete with the loop. So their blocks begin LOG_PATIENCE_MS apart, and after the
+ * without a pause, and its thread would compete with the loop. So their blocks begin LOG_LINGER_MS apart, and after the
  * turn that sends the replies. Another timer writes the closing block when the journal has been idle for a while. */
 #include "log_internal.h"
 
@@ -200,7 +200,7 @@ static void block_submit(struct log *l, struct block *b)
 	slot_note_written(l, b);
 	j->submitted_ns = io_now_ns(l->io);
 	io_timer_stop(l->io, &j->idle);
-	io_timer_stop(l->io, &j->patience);
+	io_timer_stop(l->io, &j->linger_timer);
 	block_write(l, b);
 }
 
@@ -248,9 +248,9 @@ static void journal_submit_now(struct log *l)
 	if (!journal_is_zeroing(l, b)) block_submit(l, b);
 }
 
-static void journal_patience_ended(struct io_timer *t)
+static void journal_linger_ended(struct io_timer *t)
 {
-	journal_submit_now(CONTAINER_OF(t, struct log, journal.patience));
+	journal_submit_now(CONTAINER_OF(t, struct log, journal.linger_timer));
 }
 
 void journal_submit(struct log *l)
@@ -263,9 +263,9 @@ void journal_submit(struct log *l)
 		return;
 	}
 
-	const uint64_t due_ns = j->submitted_ns + MILLIS(LOG_PATIENCE_MS), now_ns = io_now_ns(l->io);
-	if (!io_timer_is_armed(&j->patience))
-		io_timer_start(l->io, &j->patience, due_ns > now_ns ? due_ns - now_ns : 0);
+	const uint64_t due_ns = j->submitted_ns + MILLIS(LOG_LINGER_MS), now_ns = io_now_ns(l->io);
+	if (!io_timer_is_armed(&j->linger_timer))
+		io_timer_start(l->io, &j->linger_timer, due_ns > now_ns ? due_ns - now_ns : 0);
 }
 
 /* Advances durable_index over the entries that lie before the end of the durable journal. Entries that were moved were
@@ -397,12 +397,12 @@ void journal_write_init(struct journal *j)
 	j->ready_task.run = journal_ready;
 	j->idle.fire = journal_idle;
 	j->retry.fire = journal_write_again;
-	j->patience.fire = journal_patience_ended;
+	j->linger_timer.fire = journal_linger_ended;
 }
 
 void journal_write_deinit(struct log *l)
 {
 	io_timer_stop(l->io, &l->journal.idle);
 	io_timer_stop(l->io, &l->journal.retry);
-	io_timer_stop(l->io, &l->journal.patience);
+	io_timer_stop(l->io, &l->journal.linger_timer);
 }

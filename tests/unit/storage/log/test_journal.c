@@ -436,7 +436,7 @@ static void a_patient_block_waits_for_its_timer_or_an_urgent_request(void **stat
 	append_waiting(&o, wait_on(&urgent, &f), 3);
 	assert_non_null(f.log->journal.in_flight);
 	assert_null(f.log->journal.open_block);
-	assert_false(io_timer_is_armed(&f.log->journal.patience));
+	assert_false(io_timer_is_armed(&f.log->journal.linger_timer));
 	run(&f);
 	fixture_end(&f);
 }

@@ -10,7 +10,7 @@ static void fuzz_consumer(const struct item *item)
 {
 	struct consumer_backup b = { 0 };
 	const struct stream_config config = { .num_replicas = 1 };
-	if (consumer_copy_decode(&b, item->name, item->bytes, &config, flow_memo_print_missed)) {
+	if (consumer_copy_decode(&b, item->name, item->bytes, &config, flow_annotation_print_missed)) {
 		consumer_copy_limit(&b, item->digest);
 		ASSERT(b.floor_sseq <= b.delivered_sseq && b.delivered_sseq <= item->digest);
 		ASSERT(b.msg_count == 0 || b.msgs[b.msg_count - 1].sseq <= b.delivered_sseq);

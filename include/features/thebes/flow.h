@@ -44,13 +44,13 @@ void flows_free(struct flows *flows);
 
 /* ---- backups and regions ---- */
 
-/* Appends a memo that has only the missed messages of `memo`, which may be any text; nothing if there are none. */
-void flow_memo_print_missed(struct buf *b, struct slice memo);
+/* Appends an annotation that has only the missed messages of `annotation`, which may be any text; nothing if there are none. */
+void flow_annotation_print_missed(struct buf *b, struct slice annotation);
 /* Adds the missed messages of a flow to the JSON object in `b`, which is the backup of its group. */
 void flow_group_save_missed(struct buf *b, const struct consumer *group);
-/* Appends the memo with which a flow continues from a restored group, if the group is named after a flow. `saved` is the
+/* Appends the annotation with which a flow continues from a restored group, if the group is named after a flow. `saved` is the
  * backup of the group. */
-void flow_restored_memo_print(struct buf *b, const struct catalogue *catalogue, struct slice account,
+void flow_restored_annotation_print(struct buf *b, const struct catalogue *catalogue, struct slice account,
 	struct slice stream, struct slice group, struct slice saved);
 /* Returns true if the group is named after a flow that writes to a connector. */
 bool flow_restored_has_sink(const struct catalogue *catalogue, struct slice account, struct slice group);
@@ -197,7 +197,7 @@ struct flow_query {
 	struct json_t *result; /* owned; NULL with an error */
 	/* private */
 	struct list link;
-	struct flow_survey *survey;
+	struct flow_status_poll *status_poll;
 	struct flow_trial *trial;
 };
 /* Returns false with q->error set if it has failed at once. `body` is that of a test, and borrowed for the call. */

@@ -58,16 +58,17 @@ must_check bool pump_may_read(struct local_client *c, struct slice stream, struc
 
 /* Acknowledges a message. With a `refusal` it becomes a dead letter with that reason. */
 void pump_end(struct pump *p, size_t index, struct slice refusal);
-/* Calls `then` in a later turn, when the ends so far and the memo are durable. The batch stays as it is. */
+/* Calls `then` in a later turn, when the ends so far and the annotation are durable. The batch stays as it is. */
 void pump_commit(struct pump *p, void (*then)(struct task *t));
 /* Goes on. Messages that have not ended are handled again. */
 void pump_next(struct pump *p);
 
 /* Text that is stored with the consumer; empty at first. It is there once pump_consumer has returned a consumer. */
-struct slice pump_memo(const struct pump *p);
-struct slice pump_memo_of(const struct consumer *c); /* as it is stored; empty for other consumers */
+struct slice pump_annotation(const struct pump *p);
+struct slice pump_annotation_of(const struct consumer *c); /* as it is stored; empty for other consumers */
 /* Appends what a restored consumer stores, so that a pump of the object with this epoch continues with it. */
-void pump_memo_print_first(struct buf *b, const struct object *o, uint64_t epoch);
-void pump_set_memo(struct pump *p, struct slice memo); /* stored by pump_commit or pump_next, after the ends */
+void pump_annotation_print_first(struct buf *b, const struct object *o, uint64_t epoch);
+void pump_set_annotation(
+	struct pump *p, struct slice annotation); /* stored by pump_commit or pump_next, after the ends */
 
 #endif

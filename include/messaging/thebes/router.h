@@ -273,10 +273,11 @@ struct router {
 	struct router_cache_entry *cache;      /* owned: cache_sets * ROUTER_CACHE_WAYS */
 	struct router_cache_entry *cache_last; /* borrowed from cache: the last hit; NULL after a resize */
 	size_t cache_sets;
-	size_t cache_evicted;       /* since the cache grew */
-	size_t cache_slots;         /* in all cached matches */
-	uint64_t gen_all, *gens;    /* gens owned: count changes to wildcard patterns, by literal prefix (cache.c) */
-	uint32_t *literal_counts;   /* owned: the literal topics by their stem; NULL until the first family (cache.c) */
+	size_t cache_evicted;    /* since the cache grew */
+	size_t cache_slots;      /* in all cached matches */
+	uint64_t gen_all, *gens; /* gens owned: count changes to wildcard patterns, by literal prefix (cache.c) */
+	uint32_t *
+		literal_counts; /* owned: the literal topics by their first two tokens; NULL until the first family (cache.c) */
 	struct match *matches_free; /* owned */
 	size_t matches_free_count;
 	uint32_t depth;

@@ -55,10 +55,10 @@ struct consumer_req {
 	enum err result;
 	struct js_error error;
 	struct consumer *consumer;
-	struct slice owner; /* of a create, borrowed for the call: the user whose rights a push consumer needs */
-	struct slice memo;  /* likewise: makes it the consumer of a pump (thebes/consumer_owned.h) */
-	bool deleted;       /* of a delete: the consumer existed */
-	uint64_t reset_seq; /* of consumers_rewind: the first sequence that may be delivered */
+	struct slice owner;      /* of a create, borrowed for the call: the user whose rights a push consumer needs */
+	struct slice annotation; /* likewise: makes it the consumer of a pump (thebes/consumer_owned.h) */
+	bool deleted;            /* of a delete: the consumer existed */
+	uint64_t reset_seq;      /* of consumers_rewind: the first sequence that may be delivered */
 	struct list link;
 	void *work; /* private to src/storage/consumer */
 };
@@ -149,7 +149,7 @@ void consumer_backup_deinit(struct consumer_backup *b);
 must_check bool consumer_backup_set_config(struct consumer_backup *b, struct slice name, struct slice json,
 	const struct stream_config *s, struct js_error *e);
 /* Makes it the consumer of a pump (consumer_owned.h). Call it after `config` is set. */
-void consumer_backup_set_memo(struct consumer_backup *b, const char *memo);
+void consumer_backup_set_annotation(struct consumer_backup *b, const char *annotation);
 /* Adds a pending message with cseq and time, or only its redeliveries; both in any order. */
 void consumer_backup_add(struct consumer_backup *b, const struct consumer_backup_msg *m);
 /* Sorts the messages, and joins the entries of each. Call it after the last consumer_backup_add. */

@@ -10,7 +10,7 @@
 bool consumer_is_copied(const struct consumer *c);
 bool consumer_belongs_to_source(const struct consumer *c); /* or to a mirror */
 bool consumer_has_acks_in_flight(const struct consumer *c);
-/* Appends its settings and its applied state. The copy of an owned consumer gets `note` in place of the memo: one
+/* Appends its settings and its applied state. The copy of an owned consumer gets `note` in place of the annotation: one
  * line, and empty for a copy below format level 6. */
 void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note, bool with_failures);
 struct slice consumer_copy_note(const struct consumer *c); /* empty unless consumer_awaits_pump */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* consumer_owned — a consumer that belongs to a pump. It is listed, counted and kept like any other, but clients can
- * neither pull, acknowledge, change, pause, reset nor delete it. Its memo is text that the pump stores with it. A failure
+ * neither pull, acknowledge, change, pause, reset nor delete it. Its annotation is text that the pump stores with it. A failure
  * always becomes a dead letter. Part of the consumer module; needs ORIGINS_FORMAT_LEVEL. Changes are for the leader only,
  * and have no completion: the pump waits with stream_sync, and looks at the result. */
 #ifndef THEBES_CONSUMER_OWNED_H
@@ -10,14 +10,14 @@
 
 enum { OWNED_PENDING_MAX = 4096 }; /* or the lower limit of the stream or its account */
 
-/* consumer_req.memo creates such a consumer. Empty: it is not owned. Borrowed until a record is applied. */
-struct slice consumer_memo(const struct consumer *c);
-/* Returns true if it was copied from another region, and no pump here has stored a memo since. Clients may delete it. */
+/* consumer_req.annotation creates such a consumer. Empty: it is not owned. Borrowed until a record is applied. */
+struct slice consumer_annotation(const struct consumer *c);
+/* Returns true if it was copied from another region, and no pump here has stored an annotation since. Clients may delete it. */
 bool consumer_awaits_pump(const struct consumer *c);
 /* Returns false with *e set if consumers_create would refuse the request, once a consumer of that name is removed. */
 must_check bool consumers_could_own(
 	struct consumers *consumers, struct slice name, struct slice json, struct js_error *e);
-must_check enum err consumer_propose_memo(struct consumer *c, struct slice memo);
+must_check enum err consumer_propose_annotation(struct consumer *c, struct slice annotation);
 void consumer_propose_removal(struct consumer *c);
 uint64_t consumers_owned_count(const struct consumers *consumers);
 

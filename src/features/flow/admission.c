@@ -26,7 +26,7 @@ static bool inbox_config_fits(
 	       (!flows->membership || membership_place(flows->membership, &place, e));
 }
 
-/* The sweep is about to remove it, which may make room. */
+/* The reconciler is about to remove it, which may make room. */
 static bool account_has_orphaned_inbox(const struct flows *flows, const struct account *account)
 {
 	const struct station *s;

@@ -24,7 +24,7 @@ struct flows {
 	flow_stale_fn *copy_is_stale; /* may be NULL */
 	const struct conf *conf;      /* borrowed */
 	void *step_context, *connector_context;
-	struct flow_sweep *sweep;                  /* owned */
+	struct flow_reconciler *reconciler;        /* owned */
 	uint64_t state_bytes, charged_state_bytes; /* of all aggregators; the part in the memory budget */
 	struct list stopped_aggregators;
 	unsigned probe_count; /* in progress */
@@ -35,9 +35,9 @@ static inline struct flows *flows_of(const struct task_kind *kind)
 	return CONTAINER_OF((void *)(uintptr_t)kind, struct flows, kind);
 }
 
-/* sweep.c: creates inboxes, and removes the inboxes, origins and activities of flows that are gone. */
-struct flow_sweep *flow_sweep_new(struct flows *flows);
-void flow_sweep_free(struct flow_sweep *w);
+/* reconciler.c: creates inboxes, and removes the inboxes, origins and activities of flows that are gone. */
+struct flow_reconciler *flow_reconciler_new(struct flows *flows);
+void flow_reconciler_free(struct flow_reconciler *w);
 bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s);
 bool flow_needs_inbox(const struct flows *flows, struct slice account, const json_t *fields);
 int inbox_first_replicas(const struct flows *flows, const struct account *account, const json_t *fields);
@@ -129,7 +129,7 @@ struct consumer_status;
 bool group_awaits_tier(const struct consumer_status *group, const struct stream *stream);
 void flow_activity_print(struct buf *b, struct flow_activity *activity, enum flow_detail detail);
 
-/* ---- plan.c: what must be the same in a retry. It is the memo of the pump ---- */
+/* ---- plan.c: what must be the same in a retry. It is the annotation of the pump ---- */
 
 enum { PLAN_TOTALS_FORMAT_LEVEL = 7 };
 enum { PLAN_TARGETS_MAX = 128, PLAN_RESENT_MAX = 128, PLAN_RANGES_MAX = 8 };
@@ -149,7 +149,7 @@ struct flow_plan {
 	enum expr_dialect dialect; /* in which its route is evaluated */
 	bool is_changed;
 };
-void plan_init(struct flow_plan *p, struct slice memo);
+void plan_init(struct flow_plan *p, struct slice annotation);
 void plan_deinit(struct flow_plan *p);
 void plan_print(struct buf *b, const struct flow_plan *p);
 bool plan_has_route(const struct flow_plan *p, const struct flow_definition *d);
@@ -280,10 +280,10 @@ void source_facts_deinit(struct flow_source_facts *facts);
 must_check bool source_claim_check(const struct flows *flows, struct slice account, struct slice flow,
 	const json_t *fields, const struct flow_place *p, bool is_saved, struct js_error *e);
 
-/* survey.c and trial.c: the kinds of queries. Their clients are closed before they are freed. */
-must_check bool flow_survey_start(
+/* status_poll.c and trial.c: the kinds of queries. Their clients are closed before they are freed. */
+must_check bool flow_status_poll_start(
 	struct flow_query *q, struct flows *flows, enum flow_query_kind kind, struct slice name);
-void flow_survey_free(struct flow_survey *v);
+void flow_status_poll_free(struct flow_status_poll *v);
 must_check bool flow_trial_start(struct flow_query *q, struct flows *flows, struct slice name, const json_t *body);
 void flow_trial_free(struct flow_trial *t);
 

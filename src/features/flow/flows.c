@@ -30,7 +30,7 @@ struct flows *flows_new(
 	list_init(&flows->queries);
 	list_init(&flows->stopped_aggregators);
 	tasks_add_kind(tasks, &flows->kind);
-	flows->sweep = flow_sweep_new(flows);
+	flows->reconciler = flow_reconciler_new(flows);
 	return flows;
 }
 
@@ -46,7 +46,7 @@ void flows_free(struct flows *flows)
 		q->done(q);
 	}
 	aggregators_free_stopped(flows);
-	flow_sweep_free(flows->sweep);
+	flow_reconciler_free(flows->reconciler);
 	for (size_t at = 0; (activity = map_next(&flows->activities, &at)) != NULL;) flow_activity_free(activity);
 	map_deinit(&flows->activities);
 	mem_free(flows);
@@ -55,17 +55,17 @@ void flows_free(struct flows *flows)
 bool flow_query_start(
 	struct flow_query *q, struct flows *flows, enum flow_query_kind kind, struct slice name, const json_t *body)
 {
-	ASSERT(q->done && !q->survey && !q->trial);
+	ASSERT(q->done && !q->status_poll && !q->trial);
 	list_push_back(&flows->queries, &q->link);
 	return kind == FLOW_QUERY_TEST ? flow_trial_start(q, flows, name, body)
-				       : flow_survey_start(q, flows, kind, name);
+				       : flow_status_poll_start(q, flows, kind, name);
 }
 
 void flow_query_deinit(struct flow_query *q)
 {
 	list_remove_if_linked(&q->link);
 	local_close(&q->client);
-	if (q->survey) flow_survey_free(q->survey);
+	if (q->status_poll) flow_status_poll_free(q->status_poll);
 	if (q->trial) flow_trial_free(q->trial);
 	json_decref(q->result);
 	*q = (struct flow_query) { 0 };

@@ -111,7 +111,7 @@ struct slice group_flow_name(const struct consumer *c)
 {
 	const struct slice group = consumer_name(c);
 	const bool is_of_flow =
-		consumer_memo(c).n && !consumer_awaits_pump(c) && slice_has_prefix(group, SLICE(FLOW_PREFIX));
+		consumer_annotation(c).n && !consumer_awaits_pump(c) && slice_has_prefix(group, SLICE(FLOW_PREFIX));
 	return is_of_flow ? slice_from(group, strlen(FLOW_PREFIX)) : SLICE_NULL;
 }
 

@@ -104,7 +104,7 @@ size_t flow_names_count(struct slice names)
 	return count;
 }
 
-/* With a new start an aggregate has another description, so the sweep replaces its inbox. */
+/* With a new start an aggregate has another description, so the reconciler replaces its inbox. */
 void flow_inbox_describe(struct buf *b, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A position in a target shows which messages are stored only if a retry chooses the same targets. So a flow keeps a
- * plan for each partition, with all that this choice depends on. The plan is stored as JSON in the memo of its pump
+ * plan for each partition, with all that this choice depends on. The plan is stored as JSON in the annotation of its pump
  * (docs/internals/FLOWS.md#the-plan). */
 #include "flow_internal.h"
 
@@ -20,9 +20,9 @@ static json_t *member_or(const json_t *object, const char *key, json_t *empty)
 	return json_incref(value);
 }
 
-void plan_init(struct flow_plan *p, struct slice memo)
+void plan_init(struct flow_plan *p, struct slice annotation)
 {
-	json_t *root = memo.n ? json_loadb((const char *)memo.p, memo.n, 0, NULL) : NULL;
+	json_t *root = annotation.n ? json_loadb((const char *)annotation.p, annotation.n, 0, NULL) : NULL;
 	*p = (struct flow_plan) { .generation = json_count(json_object_get(root, "generation")),
 		.route = member_or(root, "route", json_object()),
 		.targets = member_or(root, "targets", json_object()),

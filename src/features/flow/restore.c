@@ -25,12 +25,12 @@ static void plan_print_missed(struct buf *b, struct slice json, const char *key)
 	json_decref(root);
 }
 
-void flow_memo_print_missed(struct buf *b, struct slice memo) { plan_print_missed(b, memo, NULL); }
+void flow_annotation_print_missed(struct buf *b, struct slice annotation) { plan_print_missed(b, annotation, NULL); }
 
 void flow_group_save_missed(struct buf *b, const struct consumer *group)
 {
 	struct buf plan = { 0 };
-	flow_memo_print_missed(&plan, pump_memo_of(group));
+	flow_annotation_print_missed(&plan, pump_annotation_of(group));
 	if (plan.n) {
 		b->n--; /* the closing brace */
 		json_put_raw(b, SAVED_PLAN_KEY, buf_slice(&plan));
@@ -39,7 +39,7 @@ void flow_group_save_missed(struct buf *b, const struct consumer *group)
 	buf_deinit(&plan);
 }
 
-void flow_restored_memo_print(struct buf *b, const struct catalogue *catalogue, struct slice account,
+void flow_restored_annotation_print(struct buf *b, const struct catalogue *catalogue, struct slice account,
 	struct slice stream, struct slice group, struct slice saved)
 {
 	const struct object *o = flow_of_name(catalogue, account, group);
@@ -48,7 +48,7 @@ void flow_restored_memo_print(struct buf *b, const struct catalogue *catalogue, 
 	if (!o) return;
 	json_t *fields = flow_object_fields(o);
 	if (flow_definition_init(&d, fields, &ignored)) {
-		pump_memo_print_first(b, o, flow_epoch(o, &d, slice_eq(stream, group)));
+		pump_annotation_print_first(b, o, flow_epoch(o, &d, slice_eq(stream, group)));
 		plan_print_missed(b, saved, SAVED_PLAN_KEY);
 	}
 	flow_definition_deinit(&d);

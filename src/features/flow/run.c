@@ -84,22 +84,22 @@ static void run_on_committed(struct task *t)
 }
 
 /* Gives the pump the plan, with the present counts. */
-static void run_set_memo(struct flow_run *r)
+static void run_set_annotation(struct flow_run *r)
 {
 	const bool has_totals = !log_format_level_refusal(r->task->stations->groups->log, PLAN_TOTALS_FORMAT_LEVEL);
-	struct buf memo = { 0 };
+	struct buf annotation = { 0 };
 	if (!has_totals && !r->plan.is_changed) return;
 	json_decref(r->plan.totals);
 	r->plan.totals = has_totals ? flow_activity_totals_new(r->activity) : NULL;
-	plan_print(&memo, &r->plan);
-	pump_set_memo(r->pump, buf_slice(&memo));
-	buf_deinit(&memo);
+	plan_print(&annotation, &r->plan);
+	pump_set_annotation(r->pump, buf_slice(&annotation));
+	buf_deinit(&annotation);
 }
 
 /* The phase continues when the failures and the plan are durable. */
 static void run_commit(struct flow_run *r)
 {
-	run_set_memo(r);
+	run_set_annotation(r);
 	r->plan.is_changed = false;
 	r->is_committing = true;
 	io_timer_stop(r->task->stations->io, &r->timer);
@@ -247,7 +247,7 @@ static void run_finish(struct flow_run *r)
 	run_enter(r, RUN_IDLE);
 	io_timer_stop(r->task->stations->io, &r->timer);
 	flow_batch_reset(&r->batch);
-	if (!r->plan.is_changed) run_set_memo(r); /* a changed plan needs a commit */
+	if (!r->plan.is_changed) run_set_annotation(r); /* a changed plan needs a commit */
 	pump_next(r->pump);
 }
 
@@ -565,7 +565,7 @@ static void run_handle(struct task *t, struct pump *p, const struct pump_msg *ms
 {
 	struct flow_run *r = run_of(t);
 	if (!r->plan.route) {
-		plan_init(&r->plan, pump_memo(p));
+		plan_init(&r->plan, pump_annotation(p));
 		flow_activity_resume(r->activity, r->plan.totals);
 		r->needs_settling = !r->feeder && !plan_has_route(&r->plan, &r->definition);
 	}

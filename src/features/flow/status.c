@@ -195,10 +195,10 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	if (c) consumer_counts(c, &status->group);
 	if (is_open && !status->problem.n && !r->definition.is_paused) status_check_tier(status, station_stream(s));
 	status->state = t && t->is_on_standby ? FLOW_STATE_PAUSED : status_judge(status, flow, is_open);
-	plan_init(&status->plan, c ? pump_memo_of(c) : SLICE_NULL);
+	plan_init(&status->plan, c ? pump_annotation_of(c) : SLICE_NULL);
 	flow_activity_resume(activity, status->plan.totals);
 	const bool is_inbox = slice_eq(stream, buf_slice(&group));
-	if (c && consumer_memo(c).n && !is_inbox) status_add_missed(status, s, c, activity);
+	if (c && consumer_annotation(c).n && !is_inbox) status_add_missed(status, s, c, activity);
 	status->missed_count = is_inbox ? activity->source_missed_count : status->plan.missed_count;
 	status->missed_ns = is_inbox ? activity->missed_ns : status->plan.missed_ns;
 	buf_deinit(&group);

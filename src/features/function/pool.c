@@ -23,7 +23,7 @@ static bool process_fits(const struct function_process *p, const struct function
 	       p->code->revision == job->code->revision;
 }
 
-struct pool_survey {
+struct pool_usage {
 	struct function_process *fitting, *idle, *idle_sibling; /* all idle; NULL: none */
 	size_t sibling_count;
 	uint64_t sibling_bytes; /* of the largest */
@@ -31,9 +31,9 @@ struct pool_survey {
 	bool can_get_room;      /* a process exists that the job may replace when it is idle */
 };
 
-static struct pool_survey pool_survey(const struct functions *all, const struct function_job *job)
+static struct pool_usage pool_usage(const struct functions *all, const struct function_job *job)
 {
-	struct pool_survey s = { 0 };
+	struct pool_usage s = { 0 };
 	const struct workers *workers = all->parts.workers;
 	struct slice account = buf_slice(&job->code->account);
 	uint64_t waiting = 0, own_waiting = 0;
@@ -59,7 +59,7 @@ static struct pool_survey pool_survey(const struct functions *all, const struct 
 
 static void job_dispatch(struct functions *all, struct function_job *job)
 {
-	const struct pool_survey s = pool_survey(all, job);
+	const struct pool_usage s = pool_usage(all, job);
 	if (s.fitting) {
 		list_remove(&job->link);
 		function_process_run(s.fitting, job);
@@ -100,7 +100,7 @@ void functions_retire(struct functions *all, struct slice account, struct slice 
 
 static size_t trials_count(const struct functions *all, const struct function_job *trial)
 {
-	size_t count = pool_survey(all, trial).sibling_count;
+	size_t count = pool_usage(all, trial).sibling_count;
 	LIST_EACH (at, &all->jobs) {
 		const struct function_job *job = CONTAINER_OF(at, struct function_job, link);
 		count += job->flow.n == 0 && slice_eq(buf_slice(&job->code->account), buf_slice(&trial->code->account));

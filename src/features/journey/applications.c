@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Continues a journey through applications: by the header that names a cause, and by the trace id. No configuration shows
- * where an application writes, so a sweep searches each stream around the time of the message. */
+ * where an application writes, so a scan searches each stream around the time of the message. */
 #include "journey.h"
 
 #include "thebes/flow.h"
@@ -8,9 +8,9 @@
 #include "thebes/station_requests.h"
 
 /* These bounds, and the reaches, grow with a search limit above the default. */
-#define SWEEPS_NS SECONDS(5)
+#define SCANS_NS SECONDS(5)
 enum { SCALE_MAX = 1000, TIME_SCALE_MAX = 10 };
-enum { REQUEST_COST = 50, SWEEP_FORMAT_LEVEL = 6 };
+enum { REQUEST_COST = 50, SCAN_FORMAT_LEVEL = 6 };
 
 static struct stations *journey_stations(const struct journey *j) { return j->request->api->stations; }
 static int64_t journey_skew_ns(const struct journey *j)
@@ -68,20 +68,20 @@ bool applications_confirm_cause(struct journey *j, json_t *step, json_t *answer)
 	return false;
 }
 
-/* ---- planning sweeps ---- */
+/* ---- planning scans ---- */
 
-static void sweep_add(struct journey *j, json_t *message, json_t *body /* taken */, int before, int reach)
+static void scan_add(struct journey *j, json_t *message, json_t *body /* taken */, int before, int reach)
 {
 	if (json_get_field(message, "time"))
 		json_field_set(body, "since", json_incref(json_get_field(message, "time")));
 	json_field_set(body, "before", json_integer(before * (json_int_t)journey_scale(j)));
 	json_field_set(body, "reach", json_integer(reach * (json_int_t)journey_scale(j)));
-	(void)json_array_append_new(j->sweeps.queue,
+	(void)json_array_append_new(j->scans.queue,
 		json_pack("{s:s,s:b,s:o,s:O}", "verb", "SEARCH", "is_sweep", true, "body", body, "message", message));
 }
 
 /* Without the time of the message, the newest messages are searched. */
-static void sweep_add_effects(struct journey *j, json_t *message)
+static void scan_add_effects(struct journey *j, json_t *message)
 {
 	const struct station *s = stations_find(
 		journey_stations(j), j->request->account->name, slice_of_str(json_get_text(message, "stream")));
@@ -89,11 +89,11 @@ static void sweep_add_effects(struct journey *j, json_t *message)
 	json_t *body = json_pack("{s:s,s:I,s:I}", "via", TRACE_VIA_CAUSE, "source_id", (json_int_t)station_group(s),
 		"source_seq", json_get_number(message, "seq"));
 	if (!json_get_field(message, "time")) {
-		sweep_add(j, message, body, TRACE_CONTEXT_REACH, TRACE_CAUSE_REACH);
+		scan_add(j, message, body, TRACE_CONTEXT_REACH, TRACE_CAUSE_REACH);
 		return;
 	}
 	json_field_set(body, "earliest", json_time_new(json_get_time_ns(message, "time") - journey_skew_ns(j)));
-	sweep_add(j, message, body, journey_skew_ns(j) ? TRACE_CAUSE_REACH : 0, TRACE_CAUSE_REACH);
+	scan_add(j, message, body, journey_skew_ns(j) ? TRACE_CAUSE_REACH : 0, TRACE_CAUSE_REACH);
 }
 
 static bool messages_share_trace(json_t *a, json_t *b)
@@ -117,25 +117,25 @@ void applications_follow(struct journey *j, json_t *step)
 	if (json_get_field(message, "cause")) cause_follow(j, message, json_get_flag(step, "goes_back"));
 	(void)json_object_del(message, "cause");
 	if (json_get_field(message, "error") ||
-		(a->membership && log_format_level_refusal(a->upgrade->log, SWEEP_FORMAT_LEVEL)))
+		(a->membership && log_format_level_refusal(a->upgrade->log, SCAN_FORMAT_LEVEL)))
 		return;
-	if (json_get_flag(step, "goes_forward")) sweep_add_effects(j, message);
+	if (json_get_flag(step, "goes_forward")) scan_add_effects(j, message);
 	if (message_begins_trace(j, message))
-		sweep_add(j, message,
+		scan_add(j, message,
 			json_pack(
 				"{s:s,s:O}", "via", TRACE_VIA_CONTEXT, "trace_id", json_get_field(message, "trace_id")),
 			TRACE_CONTEXT_REACH, TRACE_CONTEXT_REACH);
 }
 
-/* ---- running sweeps ---- */
+/* ---- running scans ---- */
 
 /* Applications do not publish to a mirror, or to a stream of a flow. Streams with --lineage come first. */
-static void sweeps_begin(struct journey *j)
+static void scans_begin(struct journey *j)
 {
 	json_t *others = json_array();
 	const struct station *s;
-	j->sweeps.streams = json_array();
-	j->sweeps.began_ns = io_now_ns(journey_stations(j)->io);
+	j->scans.streams = json_array();
+	j->scans.began_ns = io_now_ns(journey_stations(j)->io);
 	for (size_t at = 0; (s = map_next(&journey_stations(j)->by_name, &at)) != NULL;) {
 		const struct stream_config *c = station_listed_config(s);
 		if (station_account(s) != j->request->account || c->subject_count == 0 ||
@@ -143,21 +143,21 @@ static void sweeps_begin(struct journey *j)
 			slice_has_prefix(station_stream_name(s), SLICE("OBJ_")))
 			continue;
 		(void)json_array_append_new(
-			c->stages.has_lineage ? j->sweeps.streams : others, json_integer((json_int_t)station_group(s)));
+			c->stages.has_lineage ? j->scans.streams : others, json_integer((json_int_t)station_group(s)));
 	}
-	(void)json_array_extend(j->sweeps.streams, others);
+	(void)json_array_extend(j->scans.streams, others);
 	json_decref(others);
 }
 
-static bool sweeps_are_spent(const struct journey *j)
+static bool scans_are_spent(const struct journey *j)
 {
-	return j->sweeps.cost >= TRACE_SWEEPS_COST_MAX * journey_scale(j) ||
-	       io_now_ns(journey_stations(j)->io) - j->sweeps.began_ns >=
-		       SWEEPS_NS * u64_min(journey_scale(j), TIME_SCALE_MAX);
+	return j->scans.cost >= TRACE_SCANS_COST_MAX * journey_scale(j) ||
+	       io_now_ns(journey_stations(j)->io) - j->scans.began_ns >=
+		       SCANS_NS * u64_min(journey_scale(j), TIME_SCALE_MAX);
 }
 
 /* Returns false if the message has no room for more gaps. */
-static bool sweep_note_gap(json_t *step, const char *key, json_t *value /* taken */)
+static bool scan_note_gap(json_t *step, const char *key, json_t *value /* taken */)
 {
 	json_t *message = json_object_get(step, "message");
 	const bool has_room = json_array_size(json_object_get(message, "not_searched")) < TRACE_TARGETS_MAX;
@@ -169,11 +169,11 @@ static bool sweep_note_gap(json_t *step, const char *key, json_t *value /* taken
 }
 
 /* Returns true if the journey has a message of this trace and station. Others there are its siblings, such as a batch. */
-static bool sweep_has_station(const struct journey *j, json_t *sweep, json_t *place)
+static bool scan_has_station(const struct journey *j, json_t *scan, json_t *place)
 {
-	for (size_t i = 0; i < (size_t)json_get_number(sweep, "known_count"); i++) {
+	for (size_t i = 0; i < (size_t)json_get_number(scan, "known_count"); i++) {
 		json_t *known = json_array_get(j->messages, i);
-		if (messages_share_trace(json_object_get(sweep, "body"), known) &&
+		if (messages_share_trace(json_object_get(scan, "body"), known) &&
 			json_field_is(known, "station", json_get_text(place, "station")))
 			return true;
 	}
@@ -181,38 +181,38 @@ static bool sweep_has_station(const struct journey *j, json_t *sweep, json_t *pl
 }
 
 /* Returns the step for the next stream; NULL if that one is not searched. */
-static json_t *sweep_step_new(struct journey *j, json_t *sweep)
+static json_t *scan_step_new(struct journey *j, json_t *scan)
 {
-	const json_t *id = json_array_get(j->sweeps.streams, j->sweeps.next);
+	const json_t *id = json_array_get(j->scans.streams, j->scans.next);
 	const struct station *s = stations_find_group(journey_stations(j), (uint64_t)json_integer_value(id));
-	if (j->sweeps.next == 0)
-		json_field_set(sweep, "known_count", json_integer((json_int_t)json_array_size(j->messages)));
+	if (j->scans.next == 0)
+		json_field_set(scan, "known_count", json_integer((json_int_t)json_array_size(j->messages)));
 	if (!s || !journey_may_read(j, s)) {
-		/* Later sweeps do not check it again. */
-		(void)json_array_set_new(j->sweeps.streams, j->sweeps.next, json_integer(0));
+		/* Later scans do not check it again. */
+		(void)json_array_set_new(j->scans.streams, j->scans.next, json_integer(0));
 		return NULL;
 	}
 	json_t *step = journey_link_new(station_stream_name(s), "");
-	(void)json_object_update(step, sweep);
-	json_field_set(step, "body", json_copy(json_object_get(sweep, "body")));
-	if (!sweep_has_station(j, sweep, step)) return step;
+	(void)json_object_update(step, scan);
+	json_field_set(step, "body", json_copy(json_object_get(scan, "body")));
+	if (!scan_has_station(j, scan, step)) return step;
 	json_decref(step);
 	return NULL;
 }
 
 bool applications_add_step(struct journey *j)
 {
-	struct journey_sweeps *all = &j->sweeps;
-	for (json_t *sweep; (sweep = json_array_get(all->queue, 0)) != NULL; all->next = 0) {
-		if (!all->streams) sweeps_begin(j);
+	struct journey_scans *all = &j->scans;
+	for (json_t *scan; (scan = json_array_get(all->queue, 0)) != NULL; all->next = 0) {
+		if (!all->streams) scans_begin(j);
 		for (bool goes_on = true; goes_on && all->next < json_array_size(all->streams);) {
-			json_t *step = sweep_step_new(j, sweep);
+			json_t *step = scan_step_new(j, scan);
 			all->next++;
-			if (step && !sweeps_are_spent(j)) {
+			if (step && !scans_are_spent(j)) {
 				(void)json_array_append_new(j->steps, step);
 				return true;
 			}
-			goes_on = !step || sweep_note_gap(step, "from", json_integer(1));
+			goes_on = !step || scan_note_gap(step, "from", json_integer(1));
 			json_decref(step);
 		}
 		(void)json_array_remove(all->queue, 0);
@@ -221,7 +221,7 @@ bool applications_add_step(struct journey *j)
 }
 
 /* Returns false if there is no room for the message. */
-static bool sweep_take_found(struct journey *j, json_t *step, json_t *seq)
+static bool scan_take_found(struct journey *j, json_t *step, json_t *seq)
 {
 	json_t *message = json_object_get(step, "message");
 	if (json_field_is(step, "body.via", TRACE_VIA_CONTEXT)) {
@@ -239,21 +239,21 @@ void applications_take_search(struct journey *j, json_t *step, json_t *answer)
 	json_t *body = json_object_get(step, "body"), *found = json_object_get(answer, "found");
 	json_t *next = json_object_get(answer, "next"), *error = json_object_get(answer, "error");
 	const json_int_t cost = json_get_number(step, "cost") + json_get_number(answer, "cost");
-	j->sweeps.cost += REQUEST_COST + (uint64_t)json_get_number(answer, "cost");
+	j->scans.cost += REQUEST_COST + (uint64_t)json_get_number(answer, "cost");
 	for (size_t i = 0; i < json_array_size(found); i++) {
-		if (sweep_take_found(j, step, json_array_get(found, i))) continue;
-		(void)sweep_note_gap(step, "error",
+		if (scan_take_found(j, step, json_array_get(found, i))) continue;
+		(void)scan_note_gap(step, "error",
 			json_pack(
 				"{s:i,s:s}", "code", 400, "description", "the journey has no room for more messages"));
 		return;
 	}
-	if (next && !sweeps_are_spent(j) && (uint64_t)cost < TRACE_SEARCH_DEFAULT * journey_scale(j)) {
+	if (next && !scans_are_spent(j) && (uint64_t)cost < TRACE_SEARCH_DEFAULT * journey_scale(j)) {
 		json_field_set(step, "cost", json_integer(cost));
 		json_field_set(body, "from", json_incref(next));
 		json_field_set(body, "end", json_integer(json_get_number(answer, "end")));
 		(void)json_array_append(j->steps, step);
 	} else if (next || error) {
-		(void)sweep_note_gap(step, next ? "from" : "error", json_incref(next ? next : error));
+		(void)scan_note_gap(step, next ? "from" : "error", json_incref(next ? next : error));
 	}
 }
 

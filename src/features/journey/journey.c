@@ -22,8 +22,8 @@ static void journey_free(struct api_extension *x)
 	local_close(&j->client);
 	json_decref(j->messages);
 	json_decref(j->steps);
-	json_decref(j->sweeps.queue);
-	json_decref(j->sweeps.streams);
+	json_decref(j->scans.queue);
+	json_decref(j->scans.streams);
 	mem_free(j);
 }
 
@@ -327,7 +327,7 @@ void api_trace_journey(struct api_request *r)
 		.call = { .done = journey_call_done, .timeout_ns = CALL_NS },
 		.messages = json_array(),
 		.steps = json_array(),
-		.sweeps.queue = json_array(),
+		.scans.queue = json_array(),
 		.search_limit = search_limit ? u64_min(search_limit, INT64_MAX) : TRACE_SEARCH_DEFAULT };
 	r->extension = &j->extension;
 	local_open(&j->client, r->api->stations->locals, r->session);

@@ -11,9 +11,9 @@
 #define CLOCKS_DIFFER_NS SECONDS(5) /* between two nodes, at most */
 
 /* Searches that visit every stream of the account, one after the other. */
-struct journey_sweeps {
+struct journey_scans {
 	json_t *queue;   /* owned, like the next: steps without a stream; the first is in progress */
-	json_t *streams; /* their ids; NULL before the first sweep */
+	json_t *streams; /* their ids; NULL before the first scan */
 	size_t next;     /* in `streams` */
 	uint64_t cost, began_ns;
 };
@@ -26,7 +26,7 @@ struct journey {
 	json_t *messages, *steps; /* owned; the first step is in flight */
 	uint64_t search_limit;
 	size_t bytes; /* of the answers about messages */
-	struct journey_sweeps sweeps;
+	struct journey_scans scans;
 };
 
 /* journey.c */
@@ -41,7 +41,7 @@ void journey_add_result(struct journey *j, json_t *message, struct slice stream,
 /* Returns false, and takes the message of a MESSAGE step out of the journey, if it cannot be the cause that it is named as. */
 bool applications_confirm_cause(struct journey *j, json_t *step, json_t *answer);
 void applications_follow(struct journey *j, json_t *step); /* a MESSAGE step that is answered */
-bool applications_add_step(struct journey *j);             /* false: all sweeps have ended */
+bool applications_add_step(struct journey *j);             /* false: all scans have ended */
 void applications_take_search(struct journey *j, json_t *step, json_t *answer);
 void applications_link_traces(struct journey *j); /* at the end */
 

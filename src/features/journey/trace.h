@@ -21,7 +21,7 @@ enum {
 	/* A search for the messages of applications ends after so many that are unrelated. */
 	TRACE_CAUSE_REACH = 1000,
 	TRACE_CONTEXT_REACH = 10000,
-	TRACE_SWEEPS_COST_MAX = 500000, /* of all such searches of a journey */
+	TRACE_SCANS_COST_MAX = 500000, /* of all such searches of a journey */
 };
 
 /* The ways through applications; the others are the names of enum lineage_kind. */

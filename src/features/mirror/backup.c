@@ -2,7 +2,7 @@
 /* Saves and restores the state of sources.
  *
  * The name of a source's durable consumer is made from the account, the name and the time of creation of its stream. A
- * restore changes that time, so it stores the founder as an origin of its own: the account is in the origin's name, and
+ * restore changes that time, so it stores the name seed as an origin of its own: the account is in the origin's name, and
  * the time is its position. The name of the stream is never taken from a backup, so no backup can claim the consumer of
  * another stream. */
 #include "thebes/mirror_backup.h"
@@ -14,25 +14,25 @@
 #include "thebes/json_writer.h"
 
 #define SOURCES_KEY "thebes_sources"
-#define FOUNDER_PREFIX ".founder "
+#define NAME_SEED_PREFIX ".founder "
 
 struct saved_source {
 	uint64_t id;
 	struct slice owner;
-	struct feed_founder founder;
+	struct feed_name_seed name_seed;
 	struct feed_origin origin;
 	struct feed_place place;
 };
 
-struct feed_founder feed_founder_get(const struct station *s, uint64_t source_id)
+struct feed_name_seed feed_name_seed_get(const struct station *s, uint64_t source_id)
 {
 	const struct stream *stream = station_stream(s);
 	struct origin origin;
 	for (size_t i = 0; stream_origin_at(stream, i, &origin); i++)
-		if (origin.source == source_id && slice_has_prefix(origin.name, SLICE(FOUNDER_PREFIX)))
-			return (struct feed_founder) { slice_from(origin.name, strlen(FOUNDER_PREFIX)),
+		if (origin.source == source_id && slice_has_prefix(origin.name, SLICE(NAME_SEED_PREFIX)))
+			return (struct feed_name_seed) { slice_from(origin.name, strlen(NAME_SEED_PREFIX)),
 				(int64_t)stream_origin(stream, origin).position };
-	return (struct feed_founder) { station_account(s)->name, stream_created_ns(stream) };
+	return (struct feed_name_seed) { station_account(s)->name, stream_created_ns(stream) };
 }
 
 /* ---- the members of a source ---- */
@@ -43,13 +43,13 @@ enum { SOURCE_MEMBER_COUNT = 14 };
 static void saved_source_members(struct saved_source *v, struct js_param members[SOURCE_MEMBER_COUNT])
 {
 	const struct js_param all[SOURCE_MEMBER_COUNT] = { { "id", JS_U64, &v->id }, { "owner", JS_TEXT, &v->owner },
-		{ "founder_account", JS_TEXT, &v->founder.account },
-		{ "founder_created", JS_TIME, &v->founder.created_ns }, { "generation", JS_U64, &v->origin.generation },
-		{ "began", JS_TIME, &v->origin.began_ns }, { "recreated", JS_TIME, &v->origin.recreated_ns },
-		{ "position", JS_U64, &v->place.position }, { "last_seq", JS_U64, &v->place.last_seq },
-		{ "last_ts", JS_TIME, &v->place.last_ns }, { "missed", JS_U64, &v->place.missed },
-		{ "gap_first", JS_U64, &v->place.gap_first }, { "gap_last", JS_U64, &v->place.gap_last },
-		{ "gap_found", JS_TIME, &v->place.gap_ns } };
+		{ "founder_account", JS_TEXT, &v->name_seed.account },
+		{ "founder_created", JS_TIME, &v->name_seed.created_ns },
+		{ "generation", JS_U64, &v->origin.generation }, { "began", JS_TIME, &v->origin.began_ns },
+		{ "recreated", JS_TIME, &v->origin.recreated_ns }, { "position", JS_U64, &v->place.position },
+		{ "last_seq", JS_U64, &v->place.last_seq }, { "last_ts", JS_TIME, &v->place.last_ns },
+		{ "missed", JS_U64, &v->place.missed }, { "gap_first", JS_U64, &v->place.gap_first },
+		{ "gap_last", JS_U64, &v->place.gap_last }, { "gap_found", JS_TIME, &v->place.gap_ns } };
 	memcpy(members, all, sizeof all);
 }
 
@@ -104,7 +104,7 @@ static void sources_print(struct buf *b, const struct station *s, const struct s
 	for (const struct stream_source *source = c->sources; source < c->sources + c->source_count; source++) {
 		struct saved_source v = { .id = source->id,
 			.owner = slice_of_str(source->owner),
-			.founder = feed_founder_get(s, source->id) };
+			.name_seed = feed_name_seed_get(s, source->id) };
 		feed_stored_get(station_stream(s), source, &v.origin, &v.place);
 		saved_source_print(b, &v);
 	}
@@ -166,14 +166,14 @@ static enum err origin_restore(
 	return e;
 }
 
-static enum err founder_restore(struct stream *s, uint64_t source_id, struct feed_founder founder)
+static enum err name_seed_restore(struct stream *s, uint64_t source_id, struct feed_name_seed name_seed)
 {
 	struct buf name = { 0 };
 	enum err e = OK;
-	buf_printf(&name, FOUNDER_PREFIX "%.*s", SLICE_FMT(founder.account));
-	if (founder.created_ns > 0 && name.n <= ORIGIN_NAME_BYTES_MAX)
+	buf_printf(&name, NAME_SEED_PREFIX "%.*s", SLICE_FMT(name_seed.account));
+	if (name_seed.created_ns > 0 && name.n <= ORIGIN_NAME_BYTES_MAX)
 		e = origin_restore(s, (struct origin) { buf_slice(&name), source_id },
-			(struct origin_position) { 1, (uint64_t)founder.created_ns }, (struct origin_note) { 0 });
+			(struct origin_position) { 1, (uint64_t)name_seed.created_ns }, (struct origin_note) { 0 });
 	buf_deinit(&name);
 	return e;
 }
@@ -220,8 +220,8 @@ enum err mirror_backup_restore(const struct stations *t, struct station *s, cons
 		const struct stream_source *source = &c->sources[i];
 		struct saved_source v;
 		if (!saved_source_find(&v, state, source->id)) return ERR_CORRUPT;
-		if (v.id == 0) v.founder = (struct feed_founder) { station_account(s)->name, created_ns };
-		if (!source->is_external || is_same_site) e = founder_restore(stream, source->id, v.founder);
+		if (v.id == 0) v.name_seed = (struct feed_name_seed) { station_account(s)->name, created_ns };
+		if (!source->is_external || is_same_site) e = name_seed_restore(stream, source->id, v.name_seed);
 		if (e == OK) e = position_restore(stream, SOURCE_ORIGIN_NAME, &v);
 	}
 	return e;
@@ -232,7 +232,7 @@ enum err mirror_backup_restore(const struct stations *t, struct station *s, cons
 bool origin_is_of_mirror(struct origin origin)
 {
 	return slice_eq(origin.name, SOURCE_ORIGIN_NAME) || slice_eq(origin.name, FORMER_SOURCE_ORIGIN_NAME) ||
-	       slice_has_prefix(origin.name, SLICE(FOUNDER_PREFIX));
+	       slice_has_prefix(origin.name, SLICE(NAME_SEED_PREFIX));
 }
 
 /* The identity of the origin is left out, as in a backup. */
@@ -242,11 +242,11 @@ void mirror_rows_each(const struct station *s, const struct stream_config *c,
 	struct buf name = { 0 };
 	for (size_t i = 0; i < c->source_count; i++, buf_clear(&name)) {
 		const struct stream_source *source = &c->sources[i];
-		struct saved_source v = { .founder = feed_founder_get(s, source->id) };
-		buf_printf(&name, FOUNDER_PREFIX "%.*s", SLICE_FMT(v.founder.account));
+		struct saved_source v = { .name_seed = feed_name_seed_get(s, source->id) };
+		buf_printf(&name, NAME_SEED_PREFIX "%.*s", SLICE_FMT(v.name_seed.account));
 		if (name.n <= ORIGIN_NAME_BYTES_MAX)
 			each(arg, &(struct mirror_row) { .origin = { buf_slice(&name), source->id },
-					  .at = { 1, (uint64_t)v.founder.created_ns } });
+					  .at = { 1, (uint64_t)v.name_seed.created_ns } });
 		feed_stored_get(station_stream(s), source, &v.origin, &v.place);
 		v.origin.identity = 0;
 		if (v.origin.generation)

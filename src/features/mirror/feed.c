@@ -209,9 +209,9 @@ static void feed_print_inbox(struct buf *b, const struct feed *f, const char *pr
 
 void source_consumer_key_print(struct buf *b, const struct station *s, uint64_t source_id)
 {
-	const struct feed_founder founder = feed_founder_get(s, source_id);
-	buf_printf(b, "%.*s %.*s %lld %llu", SLICE_FMT(founder.account), SLICE_FMT(station_stream_name(s)),
-		(long long)founder.created_ns, (unsigned long long)source_id);
+	const struct feed_name_seed name_seed = feed_name_seed_get(s, source_id);
+	buf_printf(b, "%.*s %.*s %lld %llu", SLICE_FMT(name_seed.account), SLICE_FMT(station_stream_name(s)),
+		(long long)name_seed.created_ns, (unsigned long long)source_id);
 }
 
 void source_consumer_name_print(struct buf *b, struct slice key, bool is_mirror, uint64_t generation)

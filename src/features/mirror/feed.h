@@ -192,11 +192,11 @@ void feed_former_get(const struct stream *s, const struct stream_source *source,
 
 /* backup.c */
 /* The stream that a source was first made for. A restored stream keeps it, and so the name of its durable consumer. */
-struct feed_founder {
+struct feed_name_seed {
 	struct slice account; /* borrowed until a record is applied */
 	int64_t created_ns;
 };
-struct feed_founder feed_founder_get(const struct station *s, uint64_t source_id);
+struct feed_name_seed feed_name_seed_get(const struct station *s, uint64_t source_id);
 
 /* recall.c */
 void feeds_recall(struct feeds *feeds); /* starts the search unless it runs, or a feed is still READING */

@@ -7,7 +7,7 @@
 #include "thebes/mqtt_store_name.h"
 #include "thebes/setbacks.h"
 
-enum { SAVED_STEM_BYTES_MAX = 100 };
+enum { SAVED_PREFIX_BYTES_MAX = 100 };
 
 /* `c` is taken. */
 static void controller_update_stream(struct controller *ctl, struct stream_config *c, const char *event)
@@ -92,9 +92,9 @@ static void controller_create_stream(struct controller *ctl, struct stream_confi
 static void saved_name_print(struct buf *b, const struct controller *ctl, const struct station *s, uint64_t common)
 {
 	const uint64_t identity[] = { (uint64_t)stream_created_ns(station_stream(s)), common, ctl->state.epoch };
-	struct slice stem = slice_first(station_stream_name(s), SAVED_STEM_BYTES_MAX);
-	for (size_t i = 0; i < stem.n; i++) {
-		uint8_t c = stem.p[i] >= 'A' && stem.p[i] <= 'Z' ? (uint8_t)(stem.p[i] + 32) : stem.p[i];
+	struct slice prefix = slice_first(station_stream_name(s), SAVED_PREFIX_BYTES_MAX);
+	for (size_t i = 0; i < prefix.n; i++) {
+		uint8_t c = prefix.p[i] >= 'A' && prefix.p[i] <= 'Z' ? (uint8_t)(prefix.p[i] + 32) : prefix.p[i];
 		buf_append_byte(b, (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ? c : '-');
 	}
 	buf_printf(b, "-unmerged-%08x", (unsigned)hash_bytes(identity, sizeof identity, 0));

@@ -130,8 +130,9 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 	if (consumer_has_acks_in_flight(c)) part->reading->head.flags &= ~(uint64_t)CHUNK_IS_FINAL;
 	if (part->bytes < CONSUMERS_BYTES_MAX) {
 		struct buf missed = { 0 };
-		const struct slice memo = pump_memo_of(c);
-		if (memo.n && (part->reading->asked.flags & READ_TAKES_MISSED)) flow_memo_print_missed(&missed, memo);
+		const struct slice annotation = pump_annotation_of(c);
+		if (annotation.n && (part->reading->asked.flags & READ_TAKES_MISSED))
+			flow_annotation_print_missed(&missed, annotation);
 		consumer_copy_encode(&bytes, c, buf_slice(&missed), part->reading->asked.flags & READ_TAKES_FAILURES);
 		buf_deinit(&missed);
 		item.digest = hash_bytes(bytes.p, bytes.n, 0) | 1;

@@ -327,7 +327,8 @@ static bool store_consumer(struct update *u, struct station *station, const stru
 	struct consumer_backup b = { 0 };
 	size_t count = 0;
 	uint64_t bytes = 0;
-	bool is_valid = consumer_copy_decode(&b, item->name, item->bytes, stream_config(s), flow_memo_print_missed);
+	bool is_valid =
+		consumer_copy_decode(&b, item->name, item->bytes, stream_config(s), flow_annotation_print_missed);
 	const uint64_t highest = consumer_copy_highest_seq(&b);
 	bool is_ahead = highest > u->head.through && highest <= u->head.end_seq;
 	if (is_ahead && !diag_fault(u->regions->stations->diag, FAULT_bug_region_floor_unbounded))

@@ -38,8 +38,8 @@ struct pump {
 	struct arena texts; /* of these messages */
 	size_t charged_bytes;
 	bool has_news; /* the pull has added a message */
-	struct buf memo;
-	bool is_memo_new;                  /* it has not been proposed */
+	struct buf annotation;
+	bool is_annotation_new;            /* it has not been proposed */
 	unsigned syncs;                    /* of the commit in progress */
 	void (*committed)(struct task *t); /* NULL: the commit is that before a batch */
 	struct local_client *reader;       /* borrowed: the task's client, or `server` */
@@ -70,7 +70,7 @@ struct consumer *pump_consumer(const struct pump *p)
 {
 	const struct station *s = p->state == PUMP_OPENING ? NULL : task_station(p->task);
 	struct consumer *c = s ? consumers_find(station_consumers(s), p->options.consumer) : NULL;
-	return c && consumer_memo(c).n ? c : NULL;
+	return c && consumer_annotation(c).n ? c : NULL;
 }
 
 bool pump_may_read(struct local_client *c, struct slice stream, struct slice consumer, struct buf *denied)
@@ -243,21 +243,21 @@ static void pump_print_record(const struct pump *p, struct buf *b)
 {
 	const struct task *t = p->task;
 	const struct pump_record r = { slice_of_str(t->kind->object_kind), t->name, p->options.epoch,
-		tasks_catalogue_index(t->tasks), buf_slice(&p->memo) };
+		tasks_catalogue_index(t->tasks), buf_slice(&p->annotation) };
 	pump_record_print(b, &r);
 }
 
-static enum err pump_propose_memo(struct pump *p, struct consumer *c)
+static enum err pump_propose_annotation(struct pump *p, struct consumer *c)
 {
 	struct buf record = { 0 };
 	pump_print_record(p, &record);
-	enum err e = consumer_propose_memo(c, buf_slice(&record));
+	enum err e = consumer_propose_annotation(c, buf_slice(&record));
 	buf_deinit(&record);
-	p->is_memo_new = e != OK;
+	p->is_annotation_new = e != OK;
 	return e;
 }
 
-/* Returns true if all deliveries and ends, and the memo, are durable. Else it proposes the missing ones, and waits. */
+/* Returns true if all deliveries and ends, and the annotation, are durable. Else it proposes the missing ones, and waits. */
 static bool pump_is_committed(struct pump *p, struct consumer *c)
 {
 	struct pump_record stored;
@@ -266,8 +266,10 @@ static bool pump_is_committed(struct pump *p, struct consumer *c)
 		pump_sync(p);
 		return false;
 	}
-	if (pump_record_parse(consumer_memo(c), &stored) && slice_eq(stored.memo, buf_slice(&p->memo))) return true;
-	enum err e = pump_propose_memo(p, c);
+	if (pump_record_parse(consumer_annotation(c), &stored) &&
+		slice_eq(stored.annotation, buf_slice(&p->annotation)))
+		return true;
+	enum err e = pump_propose_annotation(p, c);
 	if (e == OK)
 		pump_sync(p);
 	else
@@ -379,18 +381,18 @@ void pump_next(struct pump *p)
 	}
 	batch_release(p);
 	consumer_log_now(c);
-	if (p->is_memo_new) (void)!pump_propose_memo(p, c); /* else the next commit tries again */
+	if (p->is_annotation_new) (void)!pump_propose_annotation(p, c); /* else the next commit tries again */
 	task_set_in_batch(p->task, false);
 	pump_pull(p, c, 0);
 }
 
-struct slice pump_memo(const struct pump *p) { return buf_slice(&p->memo); }
+struct slice pump_annotation(const struct pump *p) { return buf_slice(&p->annotation); }
 
-void pump_set_memo(struct pump *p, struct slice memo)
+void pump_set_annotation(struct pump *p, struct slice annotation)
 {
-	p->is_memo_new |= !slice_eq(buf_slice(&p->memo), memo);
-	buf_clear(&p->memo);
-	buf_append_slice(&p->memo, memo);
+	p->is_annotation_new |= !slice_eq(buf_slice(&p->annotation), annotation);
+	buf_clear(&p->annotation);
+	buf_append_slice(&p->annotation, annotation);
 }
 
 /* ---- life ---- */
@@ -432,7 +434,7 @@ static void pump_create(struct pump *p, struct station *s)
 	buf_deinit(&description);
 	pump_print_record(p, &record);
 	struct pump_wait *w = pump_wait_new(p);
-	w->create.memo = buf_slice(&record);
+	w->create.annotation = buf_slice(&record);
 	consumers_create(
 		station_consumers(s), CONSUMER_VIA_NAMED, o->consumer, SLICE_NULL, buf_slice(&body), &w->create);
 	station_mark_dirty(s);
@@ -446,15 +448,15 @@ static void pump_open(struct pump *p, struct station *s)
 	struct consumer *c = consumers_find(station_consumers(s), p->options.consumer);
 	const char *refusal = log_format_level_refusal(p->task->stations->groups->log, ORIGINS_FORMAT_LEVEL);
 	struct pump_record stored;
-	bool is_owned = c && pump_record_parse(consumer_memo(c), &stored);
+	bool is_owned = c && pump_record_parse(consumer_annotation(c), &stored);
 	if (!pump_check_rights(p)) return;
 	if (refusal) {
 		task_pause(p->task, "%s", refusal);
 	} else if (is_owned && tasks_are_behind(p->task->tasks, stored.catalogue_index)) {
 		pump_resume(p, RETRY_NS);
 	} else if (is_owned ? stored.epoch == p->options.epoch : c && consumer_awaits_pump(c)) {
-		pump_set_memo(p, pump_memo_of(c));
-		p->is_memo_new = false;
+		pump_set_annotation(p, pump_annotation_of(c));
+		p->is_annotation_new = false;
 		consumer_claim(c, &p->reader->sink);
 		pump_enter(p, PUMP_PULLING);
 		pump_commit(p, NULL);
@@ -518,7 +520,7 @@ void pump_free(struct pump *p)
 	arena_deinit(&p->texts);
 	buf_deinit(&p->consumer);
 	buf_deinit(&p->filter);
-	buf_deinit(&p->memo);
+	buf_deinit(&p->annotation);
 	mem_free(p->msgs);
 	mem_free(p);
 }

@@ -5,12 +5,12 @@
 
 #include "thebes/pump.h"
 
-/* The memo of the consumer: these members, each followed by a newline. The last one has none. */
+/* The annotation of the consumer: these members, each followed by a newline. The last one has none. */
 struct pump_record {
 	struct slice kind, name; /* of the task's object */
 	uint64_t epoch;
 	uint64_t catalogue_index; /* when it was written: a node that is behind must not act on the consumer */
-	struct slice memo;        /* of the task */
+	struct slice annotation;  /* of the task */
 };
 void pump_record_print(struct buf *b, const struct pump_record *r);
 must_check bool pump_record_parse(struct slice text, struct pump_record *out); /* borrows from the text */

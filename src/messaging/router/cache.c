@@ -23,7 +23,7 @@ struct router_cache_entry {
 	struct match *match; /* shared with running publishes; NULL: the entry is free */
 	uint8_t *name;       /* owned; reused and enlarged */
 	uint16_t name_bytes, name_cap;
-	uint16_t gen_token, gen_stem; /* indices into gens */
+	uint16_t gen_token, gen_head; /* indices into gens */
 	uint16_t rest_count;          /* of a family: the tokens behind `name`, which ends with a dot; else 0 */
 };
 
@@ -175,7 +175,7 @@ static struct match *match_make(struct router *r, struct slice subject, size_t *
 /* ---- changes ---- */
 
 /* Returns the subject up to its second dot, which distinguishes it from most others. */
-static struct slice subject_stem(struct slice s)
+static struct slice subject_head(struct slice s)
 {
 	ptrdiff_t first = slice_find(s, '.');
 	if (first < 0) return s;
@@ -206,13 +206,13 @@ static uint16_t gen_index_token(const struct router *r, struct slice subject)
 
 static uint64_t gen_sum(const struct router *r, const struct router_cache_entry *e)
 {
-	return r->gens ? r->gen_all + r->gens[e->gen_token] + r->gens[e->gen_stem] : r->gen_all;
+	return r->gens ? r->gen_all + r->gens[e->gen_token] + r->gens[e->gen_head] : r->gen_all;
 }
 
 void cache_count_literal(struct router *r, struct slice pattern, int change)
 {
 	if (!r->literal_counts) return;
-	uint32_t *count = &r->literal_counts[gen_index(r, subject_stem(pattern))];
+	uint32_t *count = &r->literal_counts[gen_index(r, subject_head(pattern))];
 	ASSERT(change > 0 || *count > 0);
 	*count += (uint32_t)change;
 }
@@ -238,7 +238,7 @@ static inline bool family_has(const struct router *r, const struct router_cache_
 {
 	return subject.n > e->name_bytes && memcmp(e->name, subject.p, e->name_bytes) == 0 &&
 	       token_count(slice_from(subject, e->name_bytes)) == e->rest_count &&
-	       (r->literal_counts[e->gen_stem] == 0 || !map_get(&r->topics, subject));
+	       (r->literal_counts[e->gen_head] == 0 || !map_get(&r->topics, subject));
 }
 
 /* Returns the last hit if the subject is the same, or of that family: messages often come in runs, and this saves the
@@ -271,11 +271,11 @@ static void entry_clear(struct router *r, struct router_cache_entry *e)
 }
 
 /* Returns the current entry of the subject's family, or NULL. */
-static struct router_cache_entry *family_find(struct router *r, uint64_t stem_hash, struct slice subject)
+static struct router_cache_entry *family_find(struct router *r, uint64_t head_hash, struct slice subject)
 {
-	struct router_cache_entry *set = &r->cache[(stem_hash & (r->cache_sets - 1)) * ROUTER_CACHE_WAYS];
+	struct router_cache_entry *set = &r->cache[(head_hash & (r->cache_sets - 1)) * ROUTER_CACHE_WAYS];
 	for (struct router_cache_entry *e = set; e < set + ROUTER_CACHE_WAYS; e++) {
-		if (e->hash != stem_hash || !e->match || e->rest_count == 0) continue;
+		if (e->hash != head_hash || !e->match || e->rest_count == 0) continue;
 		if (e->gen_sum != gen_sum(r, e))
 			entry_clear(r, e);
 		else if (family_has(r, e, subject))
@@ -329,7 +329,7 @@ static void entry_set(
 	e->name_bytes = (uint16_t)subject.n;
 	e->hash = hash;
 	e->gen_token = gen_index_token(r, subject);
-	e->gen_stem = gen_index(r, subject_stem(subject));
+	e->gen_head = gen_index(r, subject_head(subject));
 	e->gen_sum = gen_sum(r, e);
 	e->match = m;
 	e->rest_count = 0;
@@ -371,9 +371,9 @@ static __attribute__((noinline)) struct match *match_pin_other(struct router *r,
 	if (e && e->gen_sum == gen_sum(r, e)) return entry_pin(r, e);
 	if (e) entry_clear(r, e);
 	/* While all subjects fit, their own entries are faster. */
-	struct slice stem = r->stats.cache_evictions ? subject_stem(subject) : subject;
-	uint64_t stem_hash = stem.n < subject.n ? hash_bytes(stem.p, stem.n, r->seed) : 0;
-	if (stem.n < subject.n && (e = family_find(r, stem_hash, subject)) != NULL) return entry_pin(r, e);
+	struct slice head = r->stats.cache_evictions ? subject_head(subject) : subject;
+	uint64_t head_hash = head.n < subject.n ? hash_bytes(head.p, head.n, r->seed) : 0;
+	if (head.n < subject.n && (e = family_find(r, head_hash, subject)) != NULL) return entry_pin(r, e);
 
 	size_t prefix_bytes;
 	struct match *m = match_make(r, subject, &prefix_bytes);
@@ -381,9 +381,9 @@ static __attribute__((noinline)) struct match *match_pin_other(struct router *r,
 	m->pins++;
 	if (subject.n == 0 || subject.n > NAME_BYTES_MAX || m->slot_count > SLOTS_ONE_MAX) return m;
 	(void)entry_add(r, hash, subject, m);
-	if (stem.n < prefix_bytes && prefix_bytes < subject.n) {
+	if (head.n < prefix_bytes && prefix_bytes < subject.n) {
 		if (!r->literal_counts) cache_count_literals(r);
-		e = entry_add(r, stem_hash, slice_first(subject, prefix_bytes), m);
+		e = entry_add(r, head_hash, slice_first(subject, prefix_bytes), m);
 		e->rest_count = (uint16_t)token_count(slice_from(subject, prefix_bytes));
 		ASSERT(e->rest_count > 0);
 	}
@@ -407,7 +407,7 @@ void cache_invalidate(struct router *r, struct slice pattern, bool is_wildcard)
 	switch (pattern_literal_tokens(pattern)) {
 	case 0: r->gen_all++; break;
 	case 1: r->gens[gen_index_token(r, pattern)]++; break;
-	default: r->gens[gen_index(r, subject_stem(pattern))]++; break;
+	default: r->gens[gen_index(r, subject_head(pattern))]++; break;
 	}
 }
 

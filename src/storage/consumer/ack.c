@@ -517,7 +517,7 @@ bool consumers_ack_with_reason(struct consumers *consumers, struct slice consume
 	struct consumer *c = consumers_find(consumers, consumer);
 	struct delivery d;
 	uint64_t stored_ns;
-	if (!c || c->config.ack_policy == ACK_NONE || c->config.memo || !is_ack_tail(tokens)) return false;
+	if (!c || c->config.ack_policy == ACK_NONE || c->config.annotation || !is_ack_tail(tokens)) return false;
 	if (consumer_is_frozen(c)) return false;
 	if (!consumers->leading || c->leader.deleting) return true;
 	if (!next_number(&tokens, &d.count) || !next_number(&tokens, &d.sseq) || !next_number(&tokens, &d.cseq))

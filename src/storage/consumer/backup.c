@@ -65,7 +65,7 @@ void consumer_backup_print(struct buf *b, const struct consumer *c)
 {
 	uint64_t cseq, sseq;
 	consumer_ack_floor(c, &cseq, &sseq);
-	if (c->config.memo) sseq = u64_min(sseq, c->applied.ended_sseq); /* as in consumer_copy_encode */
+	if (c->config.annotation) sseq = u64_min(sseq, c->applied.ended_sseq); /* as in consumer_copy_encode */
 	json_begin(b);
 	json_key(b, "config");
 	const struct consumer_config config = consumer_config_in_effect(c);

@@ -6,7 +6,7 @@
  *   chunk 0        i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 bound | u32 config n |
  *                  u32 rows of pending | u64 extra | config JSON | pending … | last word
  *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none
- *     extra        with a memo the ended sseq; else the number of messages that the filter could not evaluate
+ *     extra        with an annotation the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
  *   from AHEAD on  the parts of ahead.h (format level 8)
@@ -109,7 +109,7 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	buf_append_le32(&b, (uint32_t)json.n);
 	const size_t rows_at = b.n;
 	buf_append_le32(&b, 0);
-	buf_append_le64(&b, c->config.memo ? c->applied.ended_sseq : c->where.logged_unevaluated_count);
+	buf_append_le64(&b, c->config.annotation ? c->applied.ended_sseq : c->where.logged_unevaluated_count);
 	buf_append_slice(&b, buf_slice(&json));
 	const uint32_t rows = append_pendings(&b, &at, &c->pending.by_seq);
 	le32_put(b.p + rows_at, rows);
@@ -241,7 +241,7 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 	if (config.is_local) c->applied.missed_count = le64_get(v.p + end);
 	c->applied.covered_from_sseq =
 		has_last_word && !config.is_local ? le64_get(v.p + end) : c->applied.delivered_sseq + 1;
-	if (config.memo)
+	if (config.annotation)
 		c->applied.ended_sseq = le64_get(v.p + 56);
 	else
 		c->where.unevaluated_count = c->where.logged_unevaluated_count = le64_get(v.p + 56);

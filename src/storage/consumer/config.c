@@ -9,7 +9,7 @@
 #include "thebes/setting_table.h"
 
 #define OWNER_KEY "thebes_owner"
-#define MEMO_KEY "thebes_memo"
+#define ANNOTATION_KEY "thebes_memo"
 
 /* ---- members with a type of their own ---- */
 
@@ -194,7 +194,7 @@ void consumer_config_deinit(struct consumer_config *c)
 	mem_free(c->deliver_subject);
 	mem_free(c->deliver_group);
 	mem_free(c->owner);
-	mem_free(c->memo);
+	mem_free(c->annotation);
 	for (size_t i = 0; i < c->filter_count; i++) mem_free(c->filters[i]);
 	mem_free(c->filters);
 	mem_free(c->backoff_ns);
@@ -217,7 +217,7 @@ void consumer_config_copy(struct consumer_config *to, const struct consumer_conf
 	to->deliver_subject = consumer_strdup(from->deliver_subject);
 	to->deliver_group = consumer_strdup(from->deliver_group);
 	to->owner = consumer_strdup(from->owner);
-	to->memo = consumer_strdup(from->memo);
+	to->annotation = consumer_strdup(from->annotation);
 	to->filters = mem_zalloc((from->filter_count + 1) * sizeof *to->filters);
 	for (size_t i = 0; i < from->filter_count; i++) to->filters[i] = mem_strdup(from->filters[i]);
 	to->backoff_ns = mem_alloc((from->backoff_count + 1) * sizeof *to->backoff_ns);
@@ -283,7 +283,7 @@ bool consumer_config_parse_stored(struct consumer_config *c, struct slice json)
 	json_t *root = js_json_load(json, &e);
 	bool good = root && parse_config(c, root, &e);
 	if (good) c->owner = consumer_strdup(json_string_value(json_object_get(root, OWNER_KEY)));
-	if (good) c->memo = consumer_strdup(json_string_value(json_object_get(root, MEMO_KEY)));
+	if (good) c->annotation = consumer_strdup(json_string_value(json_object_get(root, ANNOTATION_KEY)));
 	if (good) c->is_local = json_is_true(json_object_get(root, LOCAL_KEY));
 	json_decref(root);
 	if (!good) consumer_config_deinit(c);
@@ -588,17 +588,17 @@ void consumer_config_print_stored(struct buf *b, const struct consumer_config *c
 	consumer_config_print(b, c);
 	b->n--; /* the closing brace */
 	if (c->owner) json_put_str(b, OWNER_KEY, c->owner);
-	if (c->memo) json_put_str(b, MEMO_KEY, c->memo);
+	if (c->annotation) json_put_str(b, ANNOTATION_KEY, c->annotation);
 	if (c->is_local) json_put_bool(b, LOCAL_KEY, true);
 	buf_append_byte(b, '}');
 }
 
-void consumer_backup_set_memo(struct consumer_backup *b, const char *memo)
+void consumer_backup_set_annotation(struct consumer_backup *b, const char *annotation)
 {
 	struct buf text = { 0 };
-	ASSERT(b->config && *memo);
+	ASSERT(b->config && *annotation);
 	buf_append(&text, b->config, strlen(b->config) - 1); /* without the closing brace */
-	json_put_str(&text, MEMO_KEY, memo);
+	json_put_str(&text, ANNOTATION_KEY, annotation);
 	json_end_object(&text);
 	mem_free(b->config);
 	b->config = mem_strdup(buf_str(&text));

@@ -41,7 +41,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	if (c->name.n) (void)map_del(&c->set->by_name, c->name);
 	c->set->direct_count += (uint64_t)taken->direct - c->config.direct;
 	c->set->source_count += (uint64_t)consumer_serves_source(taken) - consumer_serves_source(&c->config);
-	c->set->owned_count += (uint64_t)(taken->memo != NULL) - (c->config.memo != NULL);
+	c->set->owned_count += (uint64_t)(taken->annotation != NULL) - (c->config.annotation != NULL);
 	c->set->local_count += (uint64_t)taken->is_local - c->config.is_local;
 	consumer_stop_reading(c); /* the read borrows the filters */
 	consumer_forget_oldest(c);
@@ -88,7 +88,7 @@ void consumer_free(struct consumer *c)
 	c->set->source_count -= consumer_serves_source(&c->config);
 	ASSERT(c->set->local_count >= c->config.is_local);
 	c->set->local_count -= c->config.is_local;
-	c->set->owned_count -= c->config.memo != NULL;
+	c->set->owned_count -= c->config.annotation != NULL;
 	if (c->name.n && map_get(&c->set->by_name, c->name) == c) (void)map_del(&c->set->by_name, c->name);
 	list_remove(&c->link_by_id);
 	(void)map_del(&c->set->by_number, slice_of(&c->id, sizeof c->id));

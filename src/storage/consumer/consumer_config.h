@@ -20,9 +20,9 @@ enum priority_policy { PRIORITY_NONE, PRIORITY_OVERFLOW, PRIORITY_PINNED, PRIORI
 struct consumer_config {
 	char *name, *durable, *description, *sample_freq, *metadata; /* owned, NULL when absent */
 	char *deliver_subject, *deliver_group;                       /* owned; a push consumer has a deliver subject */
-	char *owner;    /* owned: the user of a push consumer, or NULL. Stored, but neither shown nor compared */
-	char *memo;     /* owned: that of a pump (owned.c), or NULL. Stored in the same way */
-	char **filters; /* owned */
+	char *owner;      /* owned: the user of a push consumer, or NULL. Stored, but neither shown nor compared */
+	char *annotation; /* owned: that of a pump (owned.c), or NULL. Stored in the same way */
+	char **filters;   /* owned */
 	size_t filter_count;
 	bool filters_is_list; /* written as filter_subjects */
 	enum deliver_policy deliver_policy;

@@ -45,9 +45,9 @@ void local_on_created(struct consumer *c /* may be NULL */, uint64_t index);
 void locals_vacate(void *arg, struct slice name);
 
 /* owned.c */
-#define OWNED_COPY_MEMO "copied" /* replaces the memo, which has meaning only in its own region */
+#define OWNED_COPY_ANNOTATION "copied" /* replaces the annotation, which has meaning only in its own region */
 bool owned_refuses(const struct consumer *c, struct js_error *e); /* for a pump's, or a frozen one; NULL allowed */
-void owned_config_adapt(struct consumer_config *c, const struct consumers *consumers, struct slice memo);
+void owned_config_adapt(struct consumer_config *c, const struct consumers *consumers, struct slice annotation);
 
 /* Returns true if only a region changes the consumer: it delivers nothing, and takes no acks. That begins when the
  * catalogue freezes the stream: an ack behind that record would not remove its job. */

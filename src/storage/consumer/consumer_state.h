@@ -162,7 +162,7 @@ struct consumer_applied {
 	uint64_t delivered_cseq, delivered_sseq;
 	struct ahead ahead; /* of delivered_sseq */
 	uint64_t floor_cseq, floor_sseq;
-	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without a memo */
+	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without an annotation */
 	uint64_t missed_count; /* of a local group */
 	/* Its start or an earlier filter may have left out the messages before this one. Replicas may differ, but none has
 	 * too low a value (queue_groups.c). */
@@ -200,7 +200,7 @@ struct consumer_leader {
 	uint64_t work;                           /* cost that is left in this turn */
 	struct list waiting;                     /* of struct request */
 	size_t waiting_count;
-	const struct sink *claimed_by; /* with a memo: the only one that may pull; compared only */
+	const struct sink *claimed_by; /* with an annotation: the only one that may pull; compared only */
 	struct pin pin;
 	struct heap due[PRIORITY_LAST + 1]; /* to deliver again, by their `priority` */
 	unsigned priority_max;              /* the heaps above it are empty */

@@ -28,24 +28,27 @@ static void copy_append_words(struct buf *b, const uint64_t *words, size_t count
 	for (size_t i = 0; i < count; i++) buf_append_le64(b, words[i]);
 }
 
-static bool memo_is_of_copy(struct slice memo) { return slice_has_prefix(memo, SLICE(OWNED_COPY_MEMO)); }
-bool consumer_awaits_pump(const struct consumer *c) { return memo_is_of_copy(consumer_memo(c)); }
+static bool annotation_is_of_copy(struct slice annotation)
+{
+	return slice_has_prefix(annotation, SLICE(OWNED_COPY_ANNOTATION));
+}
+bool consumer_awaits_pump(const struct consumer *c) { return annotation_is_of_copy(consumer_annotation(c)); }
 
 struct slice consumer_copy_note(const struct consumer *c)
 {
-	return consumer_awaits_pump(c) ? slice_from(consumer_memo(c), strlen(OWNED_COPY_MEMO)) : SLICE_NULL;
+	return consumer_awaits_pump(c) ? slice_from(consumer_annotation(c), strlen(OWNED_COPY_ANNOTATION)) : SLICE_NULL;
 }
 
 static void copy_print_config(struct buf *b, const struct consumer_config *config, struct slice note)
 {
 	struct consumer_config borrowed = *config;
-	struct buf memo = { 0 };
-	buf_append_str(&memo, OWNED_COPY_MEMO);
-	buf_append_slice(&memo, note);
-	if (config->memo) borrowed.memo = consumer_text(buf_slice(&memo));
+	struct buf annotation = { 0 };
+	buf_append_str(&annotation, OWNED_COPY_ANNOTATION);
+	buf_append_slice(&annotation, note);
+	if (config->annotation) borrowed.annotation = consumer_text(buf_slice(&annotation));
 	consumer_config_print_stored(b, &borrowed);
-	mem_free(borrowed.memo);
-	buf_deinit(&memo);
+	mem_free(borrowed.annotation);
+	buf_deinit(&annotation);
 }
 
 static void copy_append_ahead(struct buf *b, const struct ahead *a)
@@ -63,7 +66,7 @@ void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice 
 	copy_print_config(&json, &c->config, note);
 	/* The floor becomes the copy's consumer_ended_seq, so it must not pass messages that were only removed. */
 	const uint64_t floor_sseq =
-		c->config.memo ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
+		c->config.annotation ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
 	const uint64_t head[] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, c->applied.delivered_sseq,
 		c->applied.floor_cseq, floor_sseq, json.n };
 	copy_append_words(b, head, COUNT_OF(head));
@@ -92,12 +95,14 @@ static bool copy_decode_config(struct consumer_backup *out, struct slice name, s
 	if (!consumer_config_parse_stored(&config, json)) return false;
 	if (config.num_replicas > s->num_replicas) config.num_replicas = s->num_replicas;
 	bool is_valid = name.n && slice_eq_str(name, config.name) && consumer_config_is_copied(&config) &&
-			(!config.memo || memo_is_of_copy(slice_of_str(config.memo))) && subject_is_literal(name) &&
-			slice_find(name, '.') < 0 && consumer_config_check(&config, s, &(struct js_error) { 0 });
-	if (is_valid && config.memo) filter(&note, slice_of_str(config.memo + strlen(OWNED_COPY_MEMO)));
+			(!config.annotation || annotation_is_of_copy(slice_of_str(config.annotation))) &&
+			subject_is_literal(name) && slice_find(name, '.') < 0 &&
+			consumer_config_check(&config, s, &(struct js_error) { 0 });
+	if (is_valid && config.annotation)
+		filter(&note, slice_of_str(config.annotation + strlen(OWNED_COPY_ANNOTATION)));
 	if (is_valid) copy_print_config(&text, &config, buf_slice(&note));
 	out->config = mem_strdup(buf_str(&text));
-	out->is_owned = config.memo != NULL;
+	out->is_owned = config.annotation != NULL;
 	consumer_config_deinit(&config);
 	buf_deinit(&text);
 	buf_deinit(&note);

@@ -586,16 +586,16 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		good = js_error_set(e, JS_CONFIG_CHANGED, NULL);
 	if (old && old->leader.deleting) old = NULL; /* its deletion is applied before the record of this request */
 	good = good && !owned_refuses(old, e);
-	good = good && local_config_adapt(config, consumers, old, r->memo.n > 0, e);
+	good = good && local_config_adapt(config, consumers, old, r->annotation.n > 0, e);
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
-	if (good && r->memo.n == 0) retry_config_adapt(config, consumers, old, json);
+	if (good && r->annotation.n == 0) retry_config_adapt(config, consumers, old, json);
 	good = good && where_level_check(config, consumers->stream, e);
 	good = good && consumer_settings_check_stream(config, consumers->stream, old, e);
 	good = good && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&
 	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e) &&
 	       local_config_check(config, e);
-	if (good && r->memo.n) owned_config_adapt(config, consumers, r->memo);
+	if (good && r->annotation.n) owned_config_adapt(config, consumers, r->annotation);
 	bool rewinds = good && old && config->sourcing && config->durable;
 	uint64_t asked_seq = config->opt_start_seq;
 	if (rewinds) config_copy_start(config, &old->config);

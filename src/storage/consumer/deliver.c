@@ -172,7 +172,7 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 	if (stop != STOP_RATE) order_end_blocked_requests(c);
 	if (stop == STOP_EMPTY) end_no_wait_requests(c);
 	if (stop == STOP_RATE) rate_end_requests(c);
-	if (stop == STOP_WITHHELD && c->config.memo && !consumer_has_place(c)) end_requests_of_full_pump(c);
+	if (stop == STOP_WITHHELD && c->config.annotation && !consumer_has_place(c)) end_requests_of_full_pump(c);
 	if (stop == STOP_WITHHELD || stop == STOP_RATE) end_requests_of_withholding_consumer(c);
 }
 

@@ -52,7 +52,7 @@ void pending_set_reason(struct pending *p, struct slice reason)
 bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
 {
 	const struct consumer *c = p->consumer;
-	bool is_on = stream_config(c->set->stream)->stages.dead_letters.is_on || c->config.memo;
+	bool is_on = stream_config(c->set->stream)->stages.dead_letters.is_on || c->config.annotation;
 	ASSERT(cause != DEAD_NONE && !p->acking);
 	if (!is_on && !consumer_dead_letter(c, p->sseq)) return false;
 	p->failure = cause;
@@ -129,7 +129,7 @@ void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcom
 bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice reason)
 {
 	struct pending *p = pending_find(c, sseq);
-	if (!c->set->leading || c->leader.deleting || c->config.memo) return false;
+	if (!c->set->leading || c->leader.deleting || c->config.annotation) return false;
 	if (p && !p->acking) {
 		if (pending_park_refused(p, reason)) return true;
 		if (!pending_fail(p, DEAD_REFUSED, reason)) return false;
@@ -147,7 +147,8 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct slice reason, bool accepts_loss)
 {
 	struct pending *p = pending_find(c, seq);
-	if (c->config.memo) return "the server reads this group itself, as for a flow: use `thebes group give-up`";
+	if (c->config.annotation)
+		return "the server reads this group itself, as for a flow: use `thebes group give-up`";
 	if (!c->set->leading || c->leader.deleting || !p || p->acking) return "the group does not hold this message";
 	struct buf both = { 0 };
 	buf_append_slice(&both, reason);

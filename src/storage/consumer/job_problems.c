@@ -74,7 +74,8 @@ static bool is_silent_for(const struct consumer *c, int64_t since_ns, uint64_t s
 static uint64_t pending_stall_timeout_ns(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
-	return c->config.memo ? JOB_STALL_TIMEOUT_NS : u64_max(JOB_STALL_TIMEOUT_NS, consumer_ack_wait_ns(c, p->count));
+	return c->config.annotation ? JOB_STALL_TIMEOUT_NS
+				    : u64_max(JOB_STALL_TIMEOUT_NS, consumer_ack_wait_ns(c, p->count));
 }
 
 static void problems_examine(struct job_problems *t, const struct pending *p, uint64_t stall_timeout_ns)

@@ -24,7 +24,7 @@ static bool consumer_may_take_ahead(const struct consumer *c)
 {
 	const struct consumer_config *config = &c->config;
 	if (config->ack_policy != ACK_EXPLICIT || config->replay_policy || consumer_serves_source(config)) return false;
-	if (config->memo && !diag_fault(c->set->diag, FAULT_bug_pump_uses_lanes)) return false;
+	if (config->annotation && !diag_fault(c->set->diag, FAULT_bug_pump_uses_lanes)) return false;
 	return !seq_set_next(&c->applied.last_per_subject, c->applied.delivered_sseq + 1) &&
 	       !stream_level_refusal(c->set->stream, AHEAD_FORMAT_LEVEL);
 }
@@ -32,9 +32,9 @@ static bool consumer_may_take_ahead(const struct consumer *c)
 static bool consumer_follows_priorities(const struct consumer *c)
 {
 	const struct stream_config *stream = stream_config(c->set->stream);
-	return stream->stages.has_priorities && !c->config.deliver_subject && (c->config.durable || c->config.memo) &&
-	       (!c->order || c->order->slots) && filters_cover_lanes(&c->config, stream->name) &&
-	       !diag_fault(c->set->diag, FAULT_bug_lanes_ignored);
+	return stream->stages.has_priorities && !c->config.deliver_subject &&
+	       (c->config.durable || c->config.annotation) && (!c->order || c->order->slots) &&
+	       filters_cover_lanes(&c->config, stream->name) && !diag_fault(c->set->diag, FAULT_bug_lanes_ignored);
 }
 
 void lanes_restart(struct consumer *c)

@@ -9,7 +9,7 @@
 
 #define CLOSED_NS SECONDS(10)
 #define DISPLACED_SUFFIX "-local"
-enum { DISPLACED_STEM_BYTES_MAX = 230 };
+enum { DISPLACED_PREFIX_BYTES_MAX = 230 };
 
 bool consumer_is_local(const struct consumer *c) { return c && c->config.is_local; }
 
@@ -154,11 +154,12 @@ void local_on_created(struct consumer *c, uint64_t index)
 
 static void displaced_name_print(struct buf *b, const struct consumers *consumers, struct slice name)
 {
-	size_t stem = size_min(name.n, DISPLACED_STEM_BYTES_MAX);
-	while (stem > 0 && stem < name.n && (name.p[stem] & 0xc0) == 0x80) stem--; /* not inside a character of UTF-8 */
+	size_t prefix = size_min(name.n, DISPLACED_PREFIX_BYTES_MAX);
+	while (prefix > 0 && prefix < name.n && (name.p[prefix] & 0xc0) == 0x80)
+		prefix--; /* not inside a character of UTF-8 */
 	for (unsigned number = 1;; number++) {
 		buf_clear(b);
-		buf_printf(b, "%.*s" DISPLACED_SUFFIX, SLICE_FMT(slice_first(name, stem)));
+		buf_printf(b, "%.*s" DISPLACED_SUFFIX, SLICE_FMT(slice_first(name, prefix)));
 		if (number > 1) buf_append_u64(b, number);
 		const struct dead_letter_filter letters = { .group = buf_slice(b) };
 		if (!consumers_find(consumers, buf_slice(b)) &&

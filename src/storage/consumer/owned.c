@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Consumers that belong to a pump. The memo is a member of the stored configuration. */
+/* Consumers that belong to a pump. The annotation is a member of the stored configuration. */
 #include "thebes/consumer_owned.h"
 
 #include "consumer_internal.h"
@@ -9,17 +9,17 @@
 bool owned_refuses(const struct consumer *c, struct js_error *e)
 {
 	if (c && consumer_is_frozen(c)) return !js_error_set(e, JS_REGION_READ_ONLY, NULL);
-	if (!c || !c->config.memo) return false;
+	if (!c || !c->config.annotation) return false;
 	(void)js_error_set(e, JS_CONSUMER_OWNED, "%s", c->config.name);
 	return true;
 }
 
 /* An inactive threshold of the stream would delete the progress of a paused flow. */
-void owned_config_adapt(struct consumer_config *c, const struct consumers *consumers, struct slice memo)
+void owned_config_adapt(struct consumer_config *c, const struct consumers *consumers, struct slice annotation)
 {
 	const int64_t limits[] = { consumers->max_ack_pending,
 		stream_config(consumers->stream)->consumer_max_ack_pending };
-	c->memo = consumer_text(memo);
+	c->annotation = consumer_text(annotation);
 	c->ack_wait_ns = OWNED_ACK_WAIT_NS;
 	c->inactive_threshold_ns = c->max_batch = 0;
 	c->max_ack_pending = OWNED_PENDING_MAX;
@@ -27,20 +27,20 @@ void owned_config_adapt(struct consumer_config *c, const struct consumers *consu
 		if (limits[i] > 0 && limits[i] < c->max_ack_pending) c->max_ack_pending = limits[i];
 }
 
-struct slice consumer_memo(const struct consumer *c) { return slice_of_str(c->config.memo); }
+struct slice consumer_annotation(const struct consumer *c) { return slice_of_str(c->config.annotation); }
 uint64_t consumers_owned_count(const struct consumers *consumers) { return consumers->owned_count; }
 uint64_t consumer_ended_seq(const struct consumer *c) { return c->applied.ended_sseq; }
 
-enum err consumer_propose_memo(struct consumer *c, struct slice memo)
+enum err consumer_propose_annotation(struct consumer *c, struct slice annotation)
 {
-	ASSERT(c->config.memo && memo.n > 0);
+	ASSERT(c->config.annotation && annotation.n > 0);
 	struct consumer_config next = c->config;
 	struct buf record = { 0 };
-	next.memo = consumer_text(memo);
+	next.annotation = consumer_text(annotation);
 	record_update(&record, c->id, &next);
 	enum err e = stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
 	buf_deinit(&record);
-	mem_free(next.memo);
+	mem_free(next.annotation);
 	consumer_wake(c);
 	return e;
 }
@@ -53,7 +53,7 @@ void consumer_propose_removal(struct consumer *c)
 
 void consumer_claim(struct consumer *c, const struct sink *from)
 {
-	ASSERT(c->config.memo);
+	ASSERT(c->config.annotation);
 	c->leader.claimed_by = from;
 	while (!list_is_empty(&c->leader.waiting))
 		request_free(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn));
@@ -62,7 +62,7 @@ void consumer_claim(struct consumer *c, const struct sink *from)
 void consumer_end_owned(struct consumer *c, uint64_t seq, struct slice refusal)
 {
 	struct pending *p = pending_find(c, seq);
-	ASSERT(c->config.memo);
+	ASSERT(c->config.annotation);
 	if (!p || p->acking || !c->set->leading || c->leader.deleting) return;
 	if (refusal.n && p->trace) pending_end_span(p, "term", "the flow has refused it");
 	if (refusal.n) (void)pending_fail(p, DEAD_REFUSED, refusal);

@@ -12,7 +12,7 @@ static bool consumer_lacks_room(const struct consumer *c)
 {
 	const struct consumers *all = c->set;
 	if (!all->dead_letters || !dead_letters_are_full(all->stream, all->failing_count)) return false;
-	return !c->config.is_local && (stream_config(all->stream)->stages.dead_letters.is_on || c->config.memo);
+	return !c->config.is_local && (stream_config(all->stream)->stages.dead_letters.is_on || c->config.annotation);
 }
 
 bool pending_lacks_room(const struct pending *p)
@@ -75,7 +75,7 @@ struct pending *consumer_next_parked(struct consumer *c)
 /* A pump ends its messages in order, so it cannot park one. It may pass the limit by the messages that it has. */
 bool consumer_is_stopped_by_failures(const struct consumer *c)
 {
-	return c->leader.parked.count >= PARKED_MAX || (c->config.memo && consumer_lacks_room(c));
+	return c->leader.parked.count >= PARKED_MAX || (c->config.annotation && consumer_lacks_room(c));
 }
 
 void consumers_check_room(struct consumers *consumers)

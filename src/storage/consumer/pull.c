@@ -389,7 +389,7 @@ static void consumer_accept_pull(
 	const char *refused = c->leader.deleting && !c->leader.is_rewinding ? "409 Consumer Deleted"
 			      : c->config.deliver_subject                   ? "409 Consumer is push based"
 									    : pull_check(c, body, &p, text);
-	if (!refused && c->config.memo && (!from || from != c->leader.claimed_by))
+	if (!refused && c->config.annotation && (!from || from != c->leader.claimed_by))
 		refused = "409 Consumer belongs to a flow";
 	if (!refused && consumer_is_frozen(c)) refused = CONSUMER_FROZEN_STATUS;
 	if (!refused) refused = check_waiting(c, &p);

@@ -58,7 +58,7 @@ void retry_configure(struct consumer *c)
 	struct retry_delays delays;
 	const bool has_delays = retry_read(&c->config, &delays) && delays.count > 0;
 	mem_free(c->retry_delays);
-	c->retry_delays = has_delays && !c->config.memo ? mem_dup(&delays, sizeof delays) : NULL;
+	c->retry_delays = has_delays && !c->config.annotation ? mem_dup(&delays, sizeof delays) : NULL;
 }
 
 /* Clients send max_deliver -1 if their program sets none, and send their request again at each start. So an existing

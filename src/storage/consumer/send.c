@@ -111,7 +111,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
 	if (c->config.ack_policy == ACK_NONE) {
 		consumer_end_pending(p);
-	} else if (c->config.memo) {
+	} else if (c->config.annotation) {
 		consumer_unschedule(p); /* a pump asks for redeliveries itself */
 	} else {
 		(void)pending_set_due(p, 0, true); /* the timer is set once, after all messages of a read */

@@ -238,7 +238,7 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 	c->applied.delivered_sseq = c->applied.floor_sseq = start ? start - 1 : 0;
 	c->leader.sent_sseq = c->applied.delivered_sseq;
 	c->applied.covered_from_sseq = u64_max(start, le64_get(in.p + 16));
-	if (config.memo) c->applied.ended_sseq = c->applied.delivered_sseq;
+	if (config.annotation) c->applied.ended_sseq = c->applied.delivered_sseq;
 	c->applied.last_per_subject_bound = le64_get(in.p + 16);
 	if (last_per_subject.n && seq_set_decode(&c->applied.last_per_subject, last_per_subject) == OK)
 		seq_set_keep(&c->applied.last_per_subject, live_mask_of,
@@ -288,9 +288,10 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 		consumer_config_deinit(&config);
 		return;
 	}
-	if (c->config.memo && config.memo) { /* only the memo changes, and deliveries go on undisturbed */
-		mem_free(c->config.memo);
-		c->config.memo = mem_strdup(config.memo);
+	if (c->config.annotation &&
+		config.annotation) { /* only the annotation changes, and deliveries go on undisturbed */
+		mem_free(c->config.annotation);
+		c->config.annotation = mem_strdup(config.annotation);
 		consumer_config_deinit(&config);
 		consumer_mark_changed(c);
 		return;
@@ -447,7 +448,7 @@ static void consumer_apply_state(struct consumer *c, struct slice in, int64_t ti
 		end.group = c->name;
 		end.time_ns = time_ns;
 		if (ending == ENDING_ACKED) consumer_apply_outcome(c, &end);
-		if (c->config.memo)
+		if (c->config.annotation)
 			c->applied.ended_sseq =
 				u64_max(c->applied.ended_sseq, u64_min(end.seq, c->applied.delivered_sseq));
 		consumer_apply_end(c, end.seq, end.bytes, removable, ending);

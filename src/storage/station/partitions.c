@@ -48,29 +48,29 @@ unsigned partition_choose(struct partition_choice station, struct partition_msg 
 #define FINAL_SUFFIX SLICE(".final")
 
 /* Returns the name of the stream without its number, and sets that; empty: it is no partition. */
-static struct slice partition_stem(struct slice stream, unsigned *number)
+static struct slice partition_prefix(struct slice stream, unsigned *number)
 {
 	struct buf name = { 0 };
 	station_name_external(&name, stream, number);
-	const struct slice stem = slice_first(stream, *number ? name.n + 1 : 0);
+	const struct slice prefix = slice_first(stream, *number ? name.n + 1 : 0);
 	buf_deinit(&name);
-	return stem;
+	return prefix;
 }
 
 /* The same for the stream in a subject `<partition>.final`. */
-static struct slice subject_partition_stem(struct slice subject, unsigned *number)
+static struct slice subject_partition_prefix(struct slice subject, unsigned *number)
 {
 	const ptrdiff_t dot = slice_find(subject, '.');
 	const bool is_final = dot > 0 && slice_eq(slice_from(subject, (size_t)dot), FINAL_SUFFIX);
-	return is_final ? partition_stem(slice_first(subject, (size_t)dot), number) : SLICE_NULL;
+	return is_final ? partition_prefix(slice_first(subject, (size_t)dot), number) : SLICE_NULL;
 }
 
 /* Replaces the content of `subject` by that of the partition. Returns NULL if the partition does not exist. */
 static struct station *partition_by_number(
-	const struct stations *t, struct slice account, struct slice stem, unsigned number, struct buf *subject)
+	const struct stations *t, struct slice account, struct slice prefix, unsigned number, struct buf *subject)
 {
 	buf_clear(subject);
-	buf_printf(subject, "%.*s%u", SLICE_FMT(stem), number);
+	buf_printf(subject, "%.*s%u", SLICE_FMT(prefix), number);
 	struct station *s = stations_find(t, account, buf_slice(subject));
 	buf_append_slice(subject, FINAL_SUFFIX);
 	return s && stream_config_overlaps(station_listed_config(s), buf_slice(subject)) ? s : NULL;
@@ -83,13 +83,13 @@ struct station *station_choose_for_copy(
 	struct partition_choice choice = { 0, station_listed_config(named)->stages.dedup_content_ns > 0 };
 	const struct partition_msg m = { .key = partition_msg_of(header, payload).key, .payload = payload };
 	unsigned number = 0;
-	const struct slice stem = subject_partition_stem(subject, &number);
-	while (stem.n && (m.key.n || choice.dedups_content) &&
-		partition_by_number(named->stations, account, stem, choice.partition_count + 1, subject_out))
+	const struct slice prefix = subject_partition_prefix(subject, &number);
+	while (prefix.n && (m.key.n || choice.dedups_content) &&
+		partition_by_number(named->stations, account, prefix, choice.partition_count + 1, subject_out))
 		choice.partition_count++;
 	if (number && number <= choice.partition_count)
 		return partition_by_number(
-			named->stations, account, stem, partition_choose(choice, m, number - 1) + 1, subject_out);
+			named->stations, account, prefix, partition_choose(choice, m, number - 1) + 1, subject_out);
 	buf_clear(subject_out);
 	buf_append_slice(subject_out, subject);
 	return named;
@@ -99,9 +99,9 @@ unsigned station_count_partitions(void *station, unsigned guess)
 {
 	const struct station *s = station;
 	unsigned own;
-	const struct slice stem = partition_stem(station_stream_name(s), &own);
-	if (stem.n == 0) return 1;
-	const struct slice name = slice_first(stem, stem.n - 1);
+	const struct slice prefix = partition_prefix(station_stream_name(s), &own);
+	if (prefix.n == 0) return 1;
+	const struct slice name = slice_first(prefix, prefix.n - 1);
 	unsigned count = guess > own ? guess : own;
 	while (count > own && !stations_find_partition(s->stations, s->account->name, name, count)) count--;
 	while (stations_find_partition(s->stations, s->account->name, name, count + 1)) count++;
@@ -113,18 +113,18 @@ bool station_has_partition_group(const struct station *s, uint64_t group)
 	if (group == 0 || group == s->group) return group != 0;
 	const struct station *other = stations_find_group(s->stations, group);
 	unsigned number;
-	const struct slice stem = partition_stem(station_stream_name(s), &number);
-	return other && other->account == s->account && stem.n &&
-	       slice_eq(stem, partition_stem(station_stream_name(other), &number));
+	const struct slice prefix = partition_prefix(station_stream_name(s), &number);
+	return other && other->account == s->account && prefix.n &&
+	       slice_eq(prefix, partition_prefix(station_stream_name(other), &number));
 }
 
 bool stations_may_copy_to(const struct stations *t, struct slice account, struct slice subject, struct sink *from)
 {
 	struct buf other = { 0 };
 	unsigned number;
-	const struct slice stem = subject_partition_stem(subject, &number);
+	const struct slice prefix = subject_partition_prefix(subject, &number);
 	bool may = sink_audience(from, subject) == MSG_FOR_ALL;
-	for (number = 1; may && stem.n && partition_by_number(t, account, stem, number, &other); number++)
+	for (number = 1; may && prefix.n && partition_by_number(t, account, prefix, number, &other); number++)
 		may = sink_audience(from, buf_slice(&other)) == MSG_FOR_ALL;
 	buf_deinit(&other);
 	return may;

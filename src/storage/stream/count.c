@@ -10,19 +10,19 @@
 #include "selection.h"
 #include "stream_internal.h"
 
-enum { MEMO_WORK = 2 }; /* as LOOK_WORK: a look into the memo */
+enum { MATCH_CACHE_WORK = 2 }; /* as LOOK_WORK: a look into the match cache */
 
 static uint64_t counter_block(uint64_t seq) { return seq >> SEQ_BLOCK_SHIFT; }
 
 static bool counter_matches(const struct stream *s, struct stream_counter *c, uint32_t id, uint64_t *work)
 {
 	const struct subject_entry *e = subjects_by_id(&s->machine.subjects, id);
-	/* the id may belong to another subject than when the memo was begun */
-	bool remembers = c->memo && e && id < c->memo_ids && e->incarnation <= c->incarnation_next;
-	if (remembers && c->memo[id]) return c->memo[id] == 2;
+	/* the id may belong to another subject than when the match cache was begun */
+	bool remembers = c->match_cache && e && id < c->match_cache_ids && e->incarnation <= c->incarnation_next;
+	if (remembers && c->match_cache[id]) return c->match_cache[id] == 2;
 	spend(work, LOOK_WORK + c->filter_count * PATTERN_WORK);
 	bool matches = e && filters_match(c->filters, c->filter_count, subjects_name(&s->machine.subjects, e));
-	if (remembers) c->memo[id] = matches ? 2 : 1;
+	if (remembers) c->match_cache[id] = matches ? 2 : 1;
 	return matches;
 }
 
@@ -33,7 +33,7 @@ static uint64_t count_block(const struct stream *s, struct stream_counter *c, co
 	if (c->filter_count == 0) return k->live;
 	if (!selection_may_have_block(x, k)) return 0;
 	const struct seq_block_subject *subjects = seq_block_subjects(k);
-	spend(work, (uint64_t)k->subject_count * MEMO_WORK);
+	spend(work, (uint64_t)k->subject_count * MATCH_CACHE_WORK);
 	for (uint32_t i = 0; i < k->subject_count; i++)
 		if (selection_may_have_subject(x, k, subjects[i].id) && counter_matches(s, c, subjects[i].id, work))
 			n += subjects[i].count;
@@ -86,8 +86,8 @@ enum err stream_count_begin(const struct stream *s, struct stream_counter *c, co
 	c->next = counter_block(from + SEQ_BLOCK_SEQS - 1);
 	c->from = c->next << SEQ_BLOCK_SHIFT;
 	if (filter_count && counter_block(ix->last_seq) >= c->next) {
-		c->memo_ids = s->machine.subjects.table.id_next;
-		c->memo = mem_zalloc(c->memo_ids);
+		c->match_cache_ids = s->machine.subjects.table.id_next;
+		c->match_cache = mem_zalloc(c->match_cache_ids);
 	}
 	return c->from == from ? OK : count_rest_of_block(s, c, from);
 }
@@ -134,6 +134,6 @@ bool stream_count_is_past(const struct stream *s, const struct stream_counter *c
 
 void stream_count_end(struct stream_counter *c)
 {
-	mem_free(c->memo);
-	c->memo = NULL;
+	mem_free(c->match_cache);
+	c->match_cache = NULL;
 }

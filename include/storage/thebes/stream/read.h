@@ -17,9 +17,9 @@ struct stream_counter {
 	size_t filter_count;
 	bool by_subject, is_done;
 	uint64_t from, next;       /* next: id of a subject, or number of a block */
-	uint64_t incarnation_next; /* subjects with a lower incarnation are in the memo */
-	uint8_t *memo;             /* owned: per subject id 0, or 1 + whether it matches; NULL: not remembered */
-	uint32_t memo_ids;
+	uint64_t incarnation_next; /* subjects with a lower incarnation are in the match cache */
+	uint8_t *match_cache;      /* owned: per subject id 0, or 1 + whether it matches; NULL: not remembered */
+	uint32_t match_cache_ids;
 };
 /* ERR_AGAIN: an exact count needs a read of the block with `from`: that block is not counted, the others are. */
 must_check enum err stream_count_begin(const struct stream *s, struct stream_counter *c, const struct slice *filters,

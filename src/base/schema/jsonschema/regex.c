@@ -61,7 +61,7 @@ static uint16_t regex_repeat_min(struct slice item)
 	return (uint16_t)n;
 }
 
-struct regex_survey {
+struct regex_scan {
 	struct regex *regex;
 	struct slice pattern;
 	size_t bar_count;
@@ -69,17 +69,17 @@ struct regex_survey {
 
 static int regex_on_item(pcre2_callout_enumerate_block *block, void *arg)
 {
-	struct regex_survey *survey = arg;
-	struct regex_item *item = &survey->regex->items[block->pattern_position];
+	struct regex_scan *scan = arg;
+	struct regex_item *item = &scan->regex->items[block->pattern_position];
 	if (item->byte_cost[0]) return 0; /* a copy, in a group with a count */
-	struct slice text = slice_first(slice_from(survey->pattern, block->pattern_position), block->next_item_length);
+	struct slice text = slice_first(slice_from(scan->pattern, block->pattern_position), block->next_item_length);
 	item->byte_cost[0] = item->byte_cost[1] = COST_REGEX_BYTE;
 	if (text.n == 0) return 0;
 	/* A class has a bitmap for ASCII. Other characters and properties are searched in a list. */
 	item->byte_cost[0] = (uint16_t)u64_min(COST_REGEX_BYTE + text.n / 2, UINT16_MAX);
 	if (regex_text_contains(text, "\\p") || regex_text_contains(text, "\\P"))
 		item->byte_cost[0] = item->byte_cost[1] = (uint16_t)u64_min(COST_REGEX_BYTE + 2 * text.n, UINT16_MAX);
-	if (text.p[0] == '(' || text.p[0] == '|') item->skip_cost = (uint16_t)(2 * survey->bar_count);
+	if (text.p[0] == '(' || text.p[0] == '|') item->skip_cost = (uint16_t)(2 * scan->bar_count);
 	item->repeat_min = text.p[0] == ')' ? 0 : regex_repeat_min(text);
 	item->is_repeated = text.n > 1 && slice_find(SLICE("*+?}"), text.p[text.n - 1]) >= 0;
 	item->is_backreference = slice_has_prefix(text, SLICE("(?P=")) ||
@@ -134,9 +134,9 @@ static struct regex *regex_of_code(pcre2_code *code, struct slice pattern, struc
 	regex->code = code;
 	regex->items = mem_zalloc((pattern.n + 1) * sizeof *regex->items);
 	regex->step_cost = COST_REGEX_STEP + frame_bytes / 16 + 2 * (uint64_t)lookbehind;
-	struct regex_survey survey = { regex, pattern, 0 };
-	for (size_t i = 0; i < pattern.n; i++) survey.bar_count += pattern.p[i] == '|';
-	pcre2_callout_enumerate(code, regex_on_item, &survey);
+	struct regex_scan scan = { regex, pattern, 0 };
+	for (size_t i = 0; i < pattern.n; i++) scan.bar_count += pattern.p[i] == '|';
+	pcre2_callout_enumerate(code, regex_on_item, &scan);
 	if (schema_budget_spend(budget, COST_CODE_BYTE * (uint64_t)code_bytes)) return regex;
 	regex_free(regex);
 	return NULL;

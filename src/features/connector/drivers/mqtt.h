@@ -5,7 +5,7 @@
 #define THEBES_CONNECTOR_MQTT_H
 
 #include "mqtt_packet.h"
-#include "outbox.h"
+#include "publisher.h"
 #include "peer_socket.h"
 
 /* A source without a position begins at SUBSCRIBED, and one with a marked position at ACCEPTED.
@@ -35,7 +35,7 @@ struct mqtt_source {
 };
 
 struct mqtt_sink {
-	struct outbox outbox;
+	struct publisher publisher;
 	uint16_t last_id;
 	size_t last_bytes, taken_bytes_max; /* of packets: the last one, and the largest that was confirmed */
 	size_t window_bytes_max;            /* of the largest packet that may still be confirmed */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publishes with QoS 1, and waits for the broker's acknowledgements. Many brokers refuse a message by closing the connection.
- * The sink then connects again, and the outbox sends the open messages one by one, until the cause is alone. */
+ * The sink then connects again, and the publisher sends the open messages one by one, until the cause is alone. */
 #include "mqtt.h"
 
 enum {
@@ -17,7 +17,7 @@ static bool sink_connect(struct driver *d)
 {
 	struct mqtt *m = d->state;
 	if (!mqtt_connect(d)) return false;
-	m->sink.outbox.window_max = m->terms.window_max;
+	m->sink.publisher.window_max = m->terms.window_max;
 	if (m->terms.qos_max == 0) return driver_fail(d, "the broker does not support QoS 1");
 	return m->terms.can_retain || !sink_retains(d) || driver_fail(d, "the broker does not retain messages");
 }
@@ -42,7 +42,7 @@ static bool sink_send(struct driver *d, const struct flow_msg *msg, uint64_t *id
 		buf_append_str(why, "MQTT cannot carry the message: it is too large for the broker");
 	else
 		s->last_bytes = m->out.n - bytes_before;
-	if (!outbox_has_open(&s->outbox)) s->window_bytes_max = 0;
+	if (!publisher_has_open(&s->publisher)) s->window_bytes_max = 0;
 	if (why->n == 0) s->window_bytes_max = size_max(s->window_bytes_max, s->last_bytes);
 	buf_deinit(&properties);
 	return true;
@@ -63,15 +63,15 @@ static bool sink_on_puback(struct driver *d, const struct mqtt_packet *packet)
 	struct mqtt_sink *s = &m->sink;
 	struct mqtt_answer answer;
 	struct buf text = { 0 };
-	enum outbox_answer outcome = OUTBOX_TAKEN;
+	enum publisher_answer outcome = PUBLISHER_TAKEN;
 	if (!mqtt_answer_parse(packet, m->is_v5, &answer)) return mqtt_refuse_packet(d);
 	if (answer.reason >= MQTT_FAILED) {
-		outcome = reason_blames_message(d, answer.reason) ? OUTBOX_REJECTED : OUTBOX_REFUSED;
-		buf_printf(&text, "the broker refused %s message: ", outcome == OUTBOX_REJECTED ? "the" : "a");
+		outcome = reason_blames_message(d, answer.reason) ? PUBLISHER_REJECTED : PUBLISHER_REFUSED;
+		buf_printf(&text, "the broker refused %s message: ", outcome == PUBLISHER_REJECTED ? "the" : "a");
 		mqtt_reason_print(&text, answer.reason);
 	}
-	outbox_answer(&s->outbox, answer.id, outcome, buf_slice(&text));
-	if (!outbox_has_open(&s->outbox)) s->taken_bytes_max = size_max(s->taken_bytes_max, s->window_bytes_max);
+	publisher_answer(&s->publisher, answer.id, outcome, buf_slice(&text));
+	if (!publisher_has_open(&s->publisher)) s->taken_bytes_max = size_max(s->taken_bytes_max, s->window_bytes_max);
 	s->closing_count = 0;
 	buf_deinit(&text);
 	return true;
@@ -93,14 +93,15 @@ static bool sink_on_end(struct driver *d)
 	struct mqtt_sink *s = &m->sink;
 	struct buf text = { 0 };
 	const uint8_t reason = mqtt_end_print(&text, m);
-	const bool is_lone = outbox_has_lone_message(&s->outbox);
+	const bool is_lone = publisher_has_lone_message(&s->publisher);
 	s->closing_count = is_lone && sink_suspects_message(d, reason) ? s->closing_count + 1 : 0;
 	const bool is_rejected = (is_lone && reason_blames_message(d, reason)) || s->closing_count == CLOSINGS_MAX;
 	if (s->closing_count == CLOSINGS_MAX)
 		buf_printf(
 			&text, ", at each of %d attempts with this message of %zu bytes", CLOSINGS_MAX, s->last_bytes);
 	if (is_rejected) s->closing_count = 0;
-	outbox_answer_until(&s->outbox, UINT64_MAX, is_rejected ? OUTBOX_REJECTED : OUTBOX_REFUSED, buf_slice(&text));
+	publisher_answer_until(
+		&s->publisher, UINT64_MAX, is_rejected ? PUBLISHER_REJECTED : PUBLISHER_REFUSED, buf_slice(&text));
 	buf_deinit(&text);
 	peer_socket_close(&m->socket);
 	return sink_connect(d);
@@ -123,14 +124,14 @@ bool mqtt_sink_receive(struct driver *d, int wait_ms)
 
 bool mqtt_sink_open(struct driver *d)
 {
-	static const struct outbox_ops ops = { sink_send, mqtt_sink_receive };
+	static const struct publisher_ops ops = { sink_send, mqtt_sink_receive };
 	struct mqtt *m = d->state;
-	outbox_init(&m->sink.outbox, &ops);
+	publisher_init(&m->sink.publisher, &ops);
 	return sink_connect(d);
 }
 
 bool mqtt_write(struct driver *d, const struct flow_msg *msgs, size_t count)
 {
 	struct mqtt *m = d->state;
-	return outbox_write(&m->sink.outbox, d, msgs, count);
+	return publisher_write(&m->sink.publisher, d, msgs, count);
 }

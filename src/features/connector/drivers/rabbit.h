@@ -15,7 +15,7 @@
 #endif
 #include <sys/time.h>
 
-#include "outbox.h"
+#include "publisher.h"
 
 /* clang-format off */
 #define RABBITMQ_FUNCTIONS(X)                                                                                          \

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publishes persistent messages, and waits for the broker's confirms. A broker that cannot take a message closes the channel
- * without naming it; the outbox then sends the open messages one by one, until the cause is alone. */
+ * without naming it; the publisher then sends the open messages one by one, until the cause is alone. */
 #include "rabbit.h"
 #include "thebes/base/utf8.h"
 
 enum { CRASHES_MAX = 3 };
 
 struct rabbit_sink {
-	struct outbox outbox;
+	struct publisher publisher;
 	uint64_t published_count; /* in this channel: the delivery tag of its last message */
 	/* of the last message */
 	bool has_own_key, is_unusual;
@@ -64,23 +64,23 @@ static bool sink_publish(struct driver *d, const struct flow_msg *msg, uint64_t 
 
 /* ---- answers ---- */
 
-static void sink_on_confirm(struct driver *d, uint64_t tag, bool is_multiple, enum outbox_answer answer)
+static void sink_on_confirm(struct driver *d, uint64_t tag, bool is_multiple, enum publisher_answer answer)
 {
 	struct rabbit_sink *s = rabbit_sink_of(d);
-	const struct slice reason = answer == OUTBOX_TAKEN
+	const struct slice reason = answer == PUBLISHER_TAKEN
 					    ? SLICE_NULL
 					    : SLICE("the broker has refused a message: a queue is full or unavailable");
 	s->crash_count = 0;
 	if (is_multiple)
-		outbox_answer_until(&s->outbox, tag ? tag : UINT64_MAX, answer, reason);
+		publisher_answer_until(&s->publisher, tag ? tag : UINT64_MAX, answer, reason);
 	else
-		outbox_answer(&s->outbox, tag, answer, reason);
+		publisher_answer(&s->publisher, tag, answer, reason);
 }
 
 /* A message that reaches no queue comes back before its confirm. */
 static bool sink_on_return(struct driver *d, const amqp_basic_return_t *returned)
 {
-	struct outbox *outbox = &rabbit_sink_of(d)->outbox;
+	struct publisher *publisher = &rabbit_sink_of(d)->publisher;
 	const amqp_basic_properties_t *properties;
 	struct buf reason = { 0 };
 	uint64_t body_bytes, id = 0;
@@ -89,8 +89,8 @@ static bool sink_on_return(struct driver *d, const amqp_basic_return_t *returned
 		SLICE_FMT(rabbit_slice(returned->routing_key)), SLICE_FMT(rabbit_slice(returned->reply_text)));
 	bool is_fine = rabbit_receive_properties(d, &properties, &body_bytes);
 	if (is_fine && (properties->_flags & AMQP_BASIC_MESSAGE_ID_FLAG))
-		id = outbox_id_of(outbox, rabbit_slice(properties->message_id));
-	if (id) outbox_answer(outbox, id, OUTBOX_REJECTED, buf_slice(&reason));
+		id = publisher_id_of(publisher, rabbit_slice(properties->message_id));
+	if (id) publisher_answer(publisher, id, PUBLISHER_REJECTED, buf_slice(&reason));
 	buf_deinit(&reason);
 	return is_fine && rabbit_receive_body(d, body_bytes, NULL, 0) &&
 	       (id || driver_fail(d, "the broker has returned a message that was not sent"));
@@ -123,24 +123,25 @@ static bool sink_on_close(struct driver *d, const amqp_method_t *method)
 	const bool is_channel = method->id == AMQP_CHANNEL_CLOSE_METHOD;
 	if (!is_channel && code != AMQP_INTERNAL_ERROR)
 		return driver_fail(d, "the broker has closed the connection: %.*s", SLICE_FMT(text));
-	const bool is_rejected = outbox_has_lone_message(&s->outbox) && sink_blames_message(d, code, text);
+	const bool is_rejected = publisher_has_lone_message(&s->publisher) && sink_blames_message(d, code, text);
 	buf_printf(&reason, "%s: %.*s",
 		is_rejected ? "the broker refused the message" : "the broker has closed the channel", SLICE_FMT(text));
-	outbox_answer_until(&s->outbox, UINT64_MAX, is_rejected ? OUTBOX_REJECTED : OUTBOX_REFUSED, buf_slice(&reason));
+	publisher_answer_until(
+		&s->publisher, UINT64_MAX, is_rejected ? PUBLISHER_REJECTED : PUBLISHER_REFUSED, buf_slice(&reason));
 	buf_deinit(&reason);
 	if (is_rejected) s->crash_count = 0;
-	if (!is_channel) buf_clear(&s->outbox.obstacle);
+	if (!is_channel) buf_clear(&s->publisher.obstacle);
 	return (is_channel ? rabbit_reopen_channel(d) : rabbit_reconnect(d)) && sink_start_confirms(d);
 }
 
 static bool sink_on_method(struct driver *d, const amqp_method_t *method)
 {
-	struct buf *obstacle = &rabbit_sink_of(d)->outbox.obstacle;
+	struct buf *obstacle = &rabbit_sink_of(d)->publisher.obstacle;
 	const amqp_basic_ack_t *ack = method->decoded;
 	const amqp_basic_nack_t *nack = method->decoded;
 	switch (method->id) {
-	case AMQP_BASIC_ACK_METHOD: sink_on_confirm(d, ack->delivery_tag, ack->multiple, OUTBOX_TAKEN); break;
-	case AMQP_BASIC_NACK_METHOD: sink_on_confirm(d, nack->delivery_tag, nack->multiple, OUTBOX_REFUSED); break;
+	case AMQP_BASIC_ACK_METHOD: sink_on_confirm(d, ack->delivery_tag, ack->multiple, PUBLISHER_TAKEN); break;
+	case AMQP_BASIC_NACK_METHOD: sink_on_confirm(d, nack->delivery_tag, nack->multiple, PUBLISHER_REFUSED); break;
 	case AMQP_BASIC_RETURN_METHOD: return sink_on_return(d, method->decoded);
 	case AMQP_CHANNEL_CLOSE_METHOD:
 	case AMQP_CONNECTION_CLOSE_METHOD: return sink_on_close(d, method);
@@ -168,16 +169,16 @@ static bool sink_receive(struct driver *d, int wait_ms)
 
 bool rabbit_sink_open(struct driver *d)
 {
-	static const struct outbox_ops ops = { sink_publish, sink_receive };
+	static const struct publisher_ops ops = { sink_publish, sink_receive };
 	struct rabbit *r = d->state;
 	r->sink = NEW(struct rabbit_sink);
-	outbox_init(&r->sink->outbox, &ops);
+	publisher_init(&r->sink->publisher, &ops);
 	return sink_start_confirms(d);
 }
 
 bool rabbit_write(struct driver *d, const struct flow_msg *msgs, size_t count)
 {
-	return outbox_write(&rabbit_sink_of(d)->outbox, d, msgs, count);
+	return publisher_write(&rabbit_sink_of(d)->publisher, d, msgs, count);
 }
 
 bool rabbit_sink_idle(struct driver *d) { return sink_receive(d, 0); }

@@ -25,12 +25,12 @@ static struct consumer_backup *consumer_of(struct restore *w, struct slice name)
 
 static void restore_give_to_flow(struct restore *w, struct consumer_backup *b, const struct archive_item *item)
 {
-	struct buf memo = { 0 };
-	flow_restored_memo_print(
-		&memo, w->api->catalogue, w->account->name, slice_of_str(w->stream), item->name, item->text);
-	if (memo.n) consumer_backup_set_memo(b, buf_str(&memo));
+	struct buf annotation = { 0 };
+	flow_restored_annotation_print(
+		&annotation, w->api->catalogue, w->account->name, slice_of_str(w->stream), item->name, item->text);
+	if (annotation.n) consumer_backup_set_annotation(b, buf_str(&annotation));
 	w->has_sink |= flow_restored_has_sink(w->api->catalogue, w->account->name, item->name);
-	buf_deinit(&memo);
+	buf_deinit(&annotation);
 }
 
 /* Reads the last sequence of a StreamState, which removed messages may have. The state of the sources is used later. */

@@ -60,7 +60,7 @@ static struct parts_summary parts_summarize(const struct dispatcher *d)
 	return sum;
 }
 
-/* Surveys the partitions whose state a pull needs afresh, and keeps a watch on each that is not ready. The relay holds the
+/* Polls the partitions whose state a pull needs afresh, and keeps a watch on each that is not ready. The relay holds the
  * watch of a partition without a leader until it has one. */
 static void parts_probe(struct dispatcher *d)
 {
@@ -77,13 +77,13 @@ static void parts_probe(struct dispatcher *d)
 	for (unsigned i = 0; i < d->part_count && d->pull_count; i++) {
 		const struct dispatcher_part *part = &d->parts[i];
 		const bool is_dry = part->ready == 0 && part->lent == 0;
-		bool needs_survey = part->state == PART_UNKNOWN;
+		bool needs_poll = part->state == PART_UNKNOWN;
 		if (part_has_failed(part))
-			needs_survey = part->settled < latest || now >= part->retry_ns;
+			needs_poll = part->settled < latest || now >= part->retry_ns;
 		else if (part->state == PART_SERVING)
-			needs_survey = (is_awaited && !d->limits_number) || (is_dry && part->settled < latest_asking);
-		if (part->has_leader && needs_survey && !part->survey) sub_pull_probe(d, i, SUB_PULL_SURVEY);
-		const bool needs_watch = part->has_leader ? part->state == PART_SERVING && is_dry && !part->survey
+			needs_poll = (is_awaited && !d->limits_number) || (is_dry && part->settled < latest_asking);
+		if (part->has_leader && needs_poll && !part->poll) sub_pull_probe(d, i, SUB_PULL_POLL);
+		const bool needs_watch = part->has_leader ? part->state == PART_SERVING && is_dry && !part->poll
 							  : part->exists && now >= part->retry_ns;
 		if (needs_watch && !part->watch) sub_pull_probe(d, i, SUB_PULL_WATCH);
 	}

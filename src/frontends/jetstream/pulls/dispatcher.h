@@ -42,9 +42,9 @@ struct client_pull {
 };
 
 enum sub_pull_kind {
-	SUB_PULL_TAKE,   /* thebes_now: delivers messages for one client_pull */
-	SUB_PULL_SURVEY, /* thebes_probe and thebes_now: reports at once whether the partition is ready */
-	SUB_PULL_WATCH,  /* thebes_probe: reports when it becomes ready */
+	SUB_PULL_TAKE,  /* thebes_now: delivers messages for one client_pull */
+	SUB_PULL_POLL,  /* thebes_probe and thebes_now: reports at once whether the partition is ready */
+	SUB_PULL_WATCH, /* thebes_probe: reports when it becomes ready */
 };
 
 struct sub_pull {
@@ -73,7 +73,7 @@ struct dispatcher_part {
 	bool exists, has_leader;      /* as of this run */
 	uint64_t ready;               /* estimate of the messages for which no sub-pull has asked yet */
 	uint64_t lent;                /* credit of the open sub-pulls */
-	uint64_t survey, watch;       /* numbers of the open probes; 0: none */
+	uint64_t poll, watch;         /* numbers of the open probes; 0: none */
 	uint64_t settled;             /* number of the last request that found nothing more to deliver, or failed */
 	uint64_t retry_ns;            /* after a failure */
 };

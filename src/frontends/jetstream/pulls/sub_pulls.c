@@ -27,7 +27,7 @@ static struct slice sub_pull_key(const void *item) { return map_key_u64(&((const
 static void sub_pull_release(struct dispatcher *d, struct sub_pull *s, uint64_t credit)
 {
 	struct dispatcher_part *part = &d->parts[s->index];
-	if (part->survey == s->number) part->survey = 0;
+	if (part->poll == s->number) part->poll = 0;
 	if (part->watch == s->number) part->watch = 0;
 	if (s->has_lapsed) return;
 	ASSERT(part->lent >= credit && (!s->pull || s->pull->lent >= credit));
@@ -322,7 +322,7 @@ void sub_pull_probe(struct dispatcher *d, unsigned index, enum sub_pull_kind kin
 {
 	char body[160];
 	struct sub_pull *s = sub_pull_new(d, index, kind);
-	*(kind == SUB_PULL_WATCH ? &d->parts[index].watch : &d->parts[index].survey) = s->number;
+	*(kind == SUB_PULL_WATCH ? &d->parts[index].watch : &d->parts[index].poll) = s->number;
 	(void)snprintf(body, sizeof body, "{" PROBE ",\"expires\":%llu}", (unsigned long long)watch_wait_ns(d));
 	diag_count(dispatcher_diag(d), COUNTER_dispatcher_probes);
 	sub_pull_send(d, s, kind == SUB_PULL_WATCH ? body : "{" PROBE "," AT_ONCE "}");

@@ -41,7 +41,7 @@ static void cluster_show(struct web_call *c, json_t *answer, size_t tag)
 }
 
 /* A node that has not joined a cluster yet has no inventory, but it can name what it waits for. */
-static void cluster_surveyed(struct web_call *c, json_t *overview, size_t tag)
+static void cluster_inventory_done(struct web_call *c, json_t *overview, size_t tag)
 {
 	work_of(c)->found = json_incref(overview);
 	c->timeout_ns = WEB_TIMEOUT_NS;
@@ -53,7 +53,7 @@ static void cluster_surveyed(struct web_call *c, json_t *overview, size_t tag)
 
 void rest_cluster_status(struct web_call *c)
 {
-	web_api_try(c, cluster_surveyed, 0, json_pack("{s:s}", "view", "overview"), "THEBES.CLUSTER.INVENTORY");
+	web_api_try(c, cluster_inventory_done, 0, json_pack("{s:s}", "view", "overview"), "THEBES.CLUSTER.INVENTORY");
 }
 
 /* ---- the map: `target` has an object for each of its stations, with the producers by user and name ---- */
@@ -101,7 +101,7 @@ static void map_add_producers(struct web_call *c, json_t *answer, size_t page)
 	web_reply(c, json_incref(w->found));
 }
 
-static void map_surveyed(struct web_call *c, json_t *map)
+static void map_inventory_done(struct web_call *c, json_t *map)
 {
 	struct station_work *w = work_of(c);
 	json_t *stations = json_object_get(map, "stations");
@@ -117,5 +117,5 @@ void rest_map(struct web_call *c)
 {
 	json_t *body = call_members(c);
 	json_field_set(body, "view", json_string("map"));
-	web_api(c, map_surveyed, body, "THEBES.CLUSTER.INVENTORY");
+	web_api(c, map_inventory_done, body, "THEBES.CLUSTER.INVENTORY");
 }

@@ -404,7 +404,7 @@ static void report_state(struct check *c, unsigned chosen)
 static enum err check_journal(struct check *c)
 {
 	struct replay *r = &c->replay;
-	enum err e = replay_survey(r);
+	enum err e = replay_scan(r);
 	if (e != OK)
 		return check_fail(
 			c, e, "the journal of %s cannot be read: %s", c->dir, r->why[0] ? r->why : err_text(e));

@@ -58,7 +58,7 @@ struct recovery {
 	struct recovery_place place;
 	struct replay replay;
 	struct state_head head;
-	bool is_surveyed;   /* replay_survey has run */
+	bool is_scanned;    /* replay_scan has run */
 	bool state_is_lost; /* both files of the state store are lost */
 };
 

@@ -151,7 +151,7 @@ static enum err probe_open(struct recovery *s, struct probe *p)
 	if (e == OK && io_file_open(s->io, recovery_journal_path(s, "current"), IO_OPEN_READ, &mark) == OK)
 		e = mark_read(&p->log.key, mark, &p->replay.mark);
 	io_file_close(mark);
-	return e == OK ? replay_survey(&p->replay) : e;
+	return e == OK ? replay_scan(&p->replay) : e;
 }
 
 static enum err probe_judge(struct recovery *s, struct probe *p)

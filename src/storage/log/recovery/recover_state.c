@@ -80,18 +80,18 @@ static void recover_clear_groups(struct log *l)
 	checkpoints_forget_unlinks(l);
 }
 
-static enum err recover_survey(struct recovery *s)
+static enum err recover_scan(struct recovery *s)
 {
 	struct replay *r = &s->replay;
-	enum err e = s->is_surveyed ? OK : replay_survey(r);
-	s->is_surveyed = true;
+	enum err e = s->is_scanned ? OK : replay_scan(r);
+	s->is_scanned = true;
 	return recovery_fail(s, e, "%s", r->why[0] ? r->why : err_text(e));
 }
 
 static enum err recover_journal(struct recovery *s)
 {
 	struct replay *r = &s->replay;
-	enum err e = recover_survey(s);
+	enum err e = recover_scan(s);
 	if (e == OK) {
 		replay_pass_checkpointed(r, &s->head);
 		e = replay_run(r);
@@ -259,7 +259,7 @@ enum err recover_state(struct recovery *s)
 		const struct candidate *c = &candidates[i];
 		if (!candidate_is_possible(s, c, &verdicts[c->which])) continue;
 		bool fits = false;
-		enum err e = c->kind == CANDIDATE_REPAIRED ? recover_survey(s) : OK;
+		enum err e = c->kind == CANDIDATE_REPAIRED ? recover_scan(s) : OK;
 		if (e == OK) e = candidate_try(s, c, &verdicts[c->which], &fits);
 		if (e != OK) return e;
 		if (!fits) continue;

@@ -2,7 +2,7 @@
 /* replay — reads the needed slots, block by block in the order in which they were written, and distinguishes torn
  * blocks from damaged ones (S6).
  *
- *   survey: head of every slot -> newest use; its table and last CHECKPOINT -> oldest use that is needed
+ *   scan: head of every slot -> newest use; its table and last CHECKPOINT -> oldest use that is needed
  *   run:    use by use, block by block: good -> its frames are applied (replay_entries.c)
  *                                       bad, nothing valid after it -> torn: the journal ends there
  *                                       bad, something valid after it -> damage: groups doubted, readable entries kept
@@ -123,9 +123,9 @@ static bool head_search(
 	return false;
 }
 
-/* ---- survey ---- */
+/* ---- scan ---- */
 
-static enum err survey_slots(struct replay *r)
+static enum err scan_slots(struct replay *r)
 {
 	const struct journal *j = &r->log->journal;
 	for (uint32_t k = 0; k < j->slot_count; k++) {
@@ -141,7 +141,7 @@ static enum err survey_slots(struct replay *r)
 
 /* Finds uses that are newer than the newest valid first block. A use whose first block is bad has begun if a later
  * block of it exists. */
-static enum err survey_newer(struct replay *r)
+static enum err scan_newer(struct replay *r)
 {
 	if (r->log->key.is_unseeded) return r->error; /* without a seed, a block is valid in any use */
 	for (;;) {
@@ -170,7 +170,7 @@ static bool block_is_good(struct replay *r, const struct block_head *h, struct s
 	return crc32c(seed, body->p, body->n) == h->crc_body && lists_ok;
 }
 
-static void survey_block(struct replay *r, const struct block_head *h)
+static void scan_block(struct replay *r, const struct block_head *h)
 {
 	struct slice body, lists;
 	if (!block_is_good(r, h, &body, &lists)) return;
@@ -193,41 +193,41 @@ static void survey_block(struct replay *r, const struct block_head *h)
 }
 
 /* Reads the table and the CHECKPOINT records of one use. Skips the bodies of all other blocks. */
-static void survey_use(struct replay *r, uint64_t use)
+static void scan_use(struct replay *r, uint64_t use)
 {
 	struct block_head h;
 	uint64_t at = 0;
 	while (head_at(r, use, at, &h) == OK) {
-		if (h.flags & (BLOCK_TABLE | BLOCK_CHECKPOINT)) survey_block(r, &h);
+		if (h.flags & (BLOCK_TABLE | BLOCK_CHECKPOINT)) scan_block(r, &h);
 		at += block_bytes(&h);
 	}
 }
 
-static bool survey_has_table(struct replay *r, uint64_t use)
+static bool scan_has_table(struct replay *r, uint64_t use)
 {
 	struct block_head h;
 	struct slice body, lists;
 	return head_at(r, use, 0, &h) == OK && (h.flags & BLOCK_TABLE) && block_is_good(r, &h, &body, &lists);
 }
 
-enum err replay_survey(struct replay *r)
+enum err replay_scan(struct replay *r)
 {
-	enum err e = survey_slots(r);
-	if (e == OK) e = survey_newer(r);
+	enum err e = scan_slots(r);
+	if (e == OK) e = scan_newer(r);
 	if (e != OK) return e;
 	uint64_t count = r->log->journal.slot_count;
-	if (r->newest) survey_use(r, r->newest);
+	if (r->newest) scan_use(r, r->newest);
 	if (!r->has_base && r->newest > 1) {
 		/* The table of the newest use is damaged. The table of the use before is the spare (S4). */
-		survey_use(r, r->newest - 1);
-		survey_use(r, r->newest);
+		scan_use(r, r->newest - 1);
+		scan_use(r, r->newest);
 	}
 	r->has_base = false;
 	uint64_t lowest = r->newest >= count ? r->newest - count + 1 : 1;
 	r->oldest = u64_max(r->checkpoint_record.use_before + 1, lowest);
 	if (r->oldest > r->newest) r->oldest = u64_max(r->newest, 1);
 	/* Begin with a table if possible: if this use has no readable table, begin with the use before. */
-	if (!survey_has_table(r, r->oldest) && r->oldest > lowest && survey_has_table(r, r->oldest - 1)) r->oldest--;
+	if (!scan_has_table(r, r->oldest) && r->oldest > lowest && scan_has_table(r, r->oldest - 1)) r->oldest--;
 	r->from = r->oldest;
 	return r->error;
 }
@@ -516,7 +516,7 @@ bool replay_has_block(struct replay *r, uint64_t number)
 {
 	struct block_head h;
 	uint64_t at;
-	/* After a failed sync, the survey may have seen a first block that was only in the cache, and is gone now. */
+	/* After a failed sync, the scan may have seen a first block that was only in the cache, and is gone now. */
 	return (r->newest && head_search(r, r->newest, 0, number, &at, &h)) ||
 	       (r->newest > 1 && head_search(r, r->newest - 1, 0, number, &at, &h));
 }
@@ -533,7 +533,7 @@ void replay_pass_checkpointed(struct replay *r, const struct state_head *h)
 	     is_there = (h->checkpoint == t->checkpoint && h->sum == t->sum) || h->checkpoint == t->checkpoint + 1;
 	for (uint64_t use = r->oldest; use <= t->use; use++) is_cut |= slot_is_cut(r, use);
 	/* The skipped uses are needed only by a state store that is one checkpoint back. */
-	bool passes = is_cut && is_there && t->use < r->newest && survey_has_table(r, t->use + 1);
+	bool passes = is_cut && is_there && t->use < r->newest && scan_has_table(r, t->use + 1);
 	r->from = passes ? t->use + 1 : r->oldest;
 }
 

@@ -49,13 +49,13 @@ struct replay {
 };
 /* Reads the heads of all slots and determines the newest and the oldest use. Returns ERR_FORMAT (S20) or errors of
  * io. */
-must_check enum err replay_survey(struct replay *r);
-/* Returns true if the journal has a block with this number or a higher one. Called after replay_survey. */
+must_check enum err replay_scan(struct replay *r);
+/* Returns true if the journal has a block with this number or a higher one. Called after replay_scan. */
 must_check bool replay_has_block(struct replay *r, uint64_t number);
 /* Returns true if the end of the journal is missing or unreadable, which replay_run treats as damage. */
 must_check bool replay_end_is_damaged(struct replay *r);
 /* Skips the checkpointed uses if one of their slots is missing or short and the state store holds all their content.
- * Called between replay_survey and replay_run. */
+ * Called between replay_scan and replay_run. */
 void replay_pass_checkpointed(struct replay *r, const struct state_head *h);
 /* Replays the needed uses into the groups of the log. */
 must_check enum err replay_run(struct replay *r);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A flow is one object, but has state in streams: its inbox, and its origins in the targets. A periodic sweep makes
+/* A flow is one object, but has state in streams: its inbox, and its origins in the targets. The reconciler periodically makes
  * these follow the objects. The leader of the catalogue creates and deletes inboxes; the leader of a target forgets
  * the origins of flows that are gone. The timer slows down and ends on a node without flows. */
 #include "flow_internal.h"
@@ -14,18 +14,18 @@
 
 #define CHECK_NS SECONDS(1)
 #define IDLE_MAX_NS SECONDS(600)
-#define SWEEP_CALL_NS SECONDS(5)
-#define ORIGINS_NS SECONDS(60) /* an origin is forgotten when two sweeps so far apart find it without its flow */
+#define RECONCILER_CALL_NS SECONDS(5)
+#define ORIGINS_NS SECONDS(60) /* an origin is forgotten when two passes so far apart find it without its flow */
 enum { SOURCE_CHECKS_MAX = 64 };
 
-struct flow_sweep {
+struct flow_reconciler {
 	struct flows *flows; /* borrowed */
 	struct object_watch watch;
 	struct io_timer timer;
 	uint64_t delay_ns;
 	uint64_t checked_index; /* of the catalogue, when all inboxes were as they should be */
 	uint64_t origins_at_ns;
-	struct buf orphaned; /* a u64 hash for each origin that the last sweep found without its flow */
+	struct buf orphaned; /* a u64 hash for each origin that the last pass found without its flow */
 	/* Inboxes from before a loss in the catalogue, each as the u64 of its group: */
 	struct buf released; /* this leader has applied the change by which the flow gave it up */
 	struct buf reported; /* a log line has reported that it is kept */
@@ -35,13 +35,13 @@ struct flow_sweep {
 	size_t turn;                 /* moves past a request that fails */
 };
 
-static struct io *sweep_io(const struct flow_sweep *w) { return w->flows->stations->io; }
+static struct io *reconciler_io(const struct flow_reconciler *w) { return w->flows->stations->io; }
 
 /* ---- inboxes ---- */
 
-static void sweep_on_answer(struct local_call *call, enum err result, const struct local_msg *answer)
+static void reconciler_on_answer(struct local_call *call, enum err result, const struct local_msg *answer)
 {
-	struct flow_sweep *w = CONTAINER_OF(call, struct flow_sweep, call);
+	struct flow_reconciler *w = CONTAINER_OF(call, struct flow_reconciler, call);
 	json_t *root = result == OK ? js_json_load_reply(answer->payload) : NULL;
 	const char *error = json_get_text(root, "error.description");
 	if (*error && !slice_eq_str(buf_slice(&w->refusal), error))
@@ -50,18 +50,18 @@ static void sweep_on_answer(struct local_call *call, enum err result, const stru
 	if (*error) buf_clear(&w->refusal);
 	buf_append_str(&w->refusal, error);
 	w->turn += !root || *error;
-	io_timer_start(sweep_io(w), &w->timer, root && !*error ? 0 : CHECK_NS);
+	io_timer_start(reconciler_io(w), &w->timer, root && !*error ? 0 : CHECK_NS);
 	json_decref(root);
 	local_close(&w->client);
 }
 
-static void sweep_request(
-	struct flow_sweep *w, struct account *account, const char *verb, struct slice inbox, struct slice body)
+static void reconciler_request(
+	struct flow_reconciler *w, struct account *account, const char *verb, struct slice inbox, struct slice body)
 {
 	buf_clear(&w->subject);
 	buf_printf(&w->subject, "$JS.API.STREAM.%s.%.*s", verb, SLICE_FMT(inbox));
 	local_open_as_server(&w->client, w->flows->stations->locals, account);
-	w->call = (struct local_call) { .done = sweep_on_answer, .timeout_ns = SWEEP_CALL_NS };
+	w->call = (struct local_call) { .done = reconciler_on_answer, .timeout_ns = RECONCILER_CALL_NS };
 	const struct local_msg m = { .subject = buf_slice(&w->subject), .payload = body };
 	if (local_request(&w->client, &w->call, &m) != OK) local_close(&w->client);
 }
@@ -125,7 +125,7 @@ bool flow_needs_inbox(const struct flows *flows, struct slice account, const jso
 }
 
 /* Creates the inbox, or claims one that another region has left. Returns false if there is nothing to do. */
-static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
+static bool reconciler_create_inbox(struct flow_reconciler *w, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o);
 	struct account *account = auth_account_load(w->flows->stations->auth, o->account);
@@ -139,7 +139,7 @@ static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
 		flow_inbox_describe(&description, o);
 		inbox_config_print(&body, buf_slice(&name), buf_slice(&description),
 			s ? station_listed_config(s)->num_replicas : inbox_first_replicas(w->flows, account, fields));
-		sweep_request(w, account, s ? "UPDATE" : "CREATE", buf_slice(&name), buf_slice(&body));
+		reconciler_request(w, account, s ? "UPDATE" : "CREATE", buf_slice(&name), buf_slice(&body));
 	}
 	buf_deinit(&name);
 	buf_deinit(&description);
@@ -149,7 +149,7 @@ static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
 }
 
 /* Adds replicas to the state of an aggregate whose stations have got more. Returns false if there is nothing to do. */
-static bool sweep_replicate_inbox(struct flow_sweep *w, const struct object *o)
+static bool reconciler_replicate_inbox(struct flow_reconciler *w, const struct object *o)
 {
 	struct buf text = { 0 };
 	buf_printf(&text, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
@@ -162,7 +162,7 @@ static bool sweep_replicate_inbox(struct flow_sweep *w, const struct object *o)
 	json_decref(fields);
 	if (wanted.num_replicas <= station_listed_config(s)->num_replicas) return false;
 	stream_config_print(&text, &wanted);
-	sweep_request(w, station_account(s), "UPDATE", station_stream_name(s), buf_slice(&text));
+	reconciler_request(w, station_account(s), "UPDATE", station_stream_name(s), buf_slice(&text));
 	buf_deinit(&text);
 	return true;
 }
@@ -196,11 +196,11 @@ static bool inbox_is_in(const struct buf *groups, const struct station *s)
 bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
 {
 	return inbox_lacks_flow(flows, s) &&
-	       (!inbox_predates_loss(flows, s) || inbox_is_in(&flows->sweep->released, s));
+	       (!inbox_predates_loss(flows, s) || inbox_is_in(&flows->reconciler->released, s));
 }
 
 /* Only a leader is sure to see a user's change: other nodes may install a catalogue that has lost the flow. */
-static void sweep_note_release(struct flow_sweep *w, const struct object *before, const struct object *after)
+static void reconciler_note_release(struct flow_reconciler *w, const struct object *before, const struct object *after)
 {
 	struct buf name = { 0 };
 	if (!before || !catalogue_lost_rows(w->flows->catalogue) || !catalogue_is_leader(w->flows->catalogue)) return;
@@ -212,7 +212,7 @@ static void sweep_note_release(struct flow_sweep *w, const struct object *before
 		buf_append_le64(&w->released, station_group(s));
 }
 
-static void sweep_report_kept(struct flow_sweep *w, const struct station *s)
+static void reconciler_report_kept(struct flow_reconciler *w, const struct station *s)
 {
 	struct buf word = { 0 };
 	if (inbox_is_in(&w->reported, s)) return;
@@ -226,7 +226,7 @@ static void sweep_report_kept(struct flow_sweep *w, const struct station *s)
 }
 
 /* Makes one request at a time. */
-static void sweep_inboxes(struct flow_sweep *w, const struct object **objects, size_t count)
+static void reconcile_inboxes(struct flow_reconciler *w, const struct object **objects, size_t count)
 {
 	struct flows *flows = w->flows;
 	const struct station *s;
@@ -235,15 +235,15 @@ static void sweep_inboxes(struct flow_sweep *w, const struct object **objects, s
 		return;
 	for (size_t at = 0; (s = map_next(&flows->stations->by_name, &at)) != NULL;) {
 		if (station_is_orphaned_inbox(flows, s)) {
-			sweep_request(w, station_account(s), "DELETE", station_stream_name(s), SLICE_NULL);
+			reconciler_request(w, station_account(s), "DELETE", station_stream_name(s), SLICE_NULL);
 			return;
 		}
-		if (inbox_lacks_flow(flows, s)) sweep_report_kept(w, s);
+		if (inbox_lacks_flow(flows, s)) reconciler_report_kept(w, s);
 	}
 	for (size_t i = 0; i < count; i++) {
 		const struct object *o = objects[(w->turn + i) % count];
 		if (object_is_on_standby(flows->tasks, o)) continue; /* its inbox is copied */
-		if (sweep_create_inbox(w, o) || sweep_replicate_inbox(w, o)) return;
+		if (reconciler_create_inbox(w, o) || reconciler_replicate_inbox(w, o)) return;
 	}
 	w->checked_index = catalogue_index(flows->catalogue);
 }
@@ -264,8 +264,8 @@ static bool origin_is_orphaned(
 static void origin_forget(struct flows *flows, struct station *s, struct origin origin)
 {
 	struct local_client client = { 0 };
-	struct local_call call = { .done = sweep_on_answer, .timeout_ns = SWEEP_CALL_NS };
-	struct js_error ignored; /* the next sweep tries again */
+	struct local_call call = { .done = reconciler_on_answer, .timeout_ns = RECONCILER_CALL_NS };
+	struct js_error ignored; /* the next pass tries again */
 	const struct origin_request request = { .op = ORIGIN_FORGET,
 		.origin = origin,
 		.to.generation = stream_origin(station_stream(s), origin).generation };
@@ -274,7 +274,7 @@ static void origin_forget(struct flows *flows, struct station *s, struct origin 
 	local_close(&client);
 }
 
-static void sweep_origins_of(struct flow_sweep *w, struct station *s, struct buf *orphaned)
+static void reconcile_origins_of(struct flow_reconciler *w, struct station *s, struct buf *orphaned)
 {
 	struct origin origin;
 	unsigned checks = 0; /* of sources, which cost a search each; the oldest come first */
@@ -290,16 +290,16 @@ static void sweep_origins_of(struct flow_sweep *w, struct station *s, struct buf
 	}
 }
 
-static void sweep_origins(struct flow_sweep *w)
+static void reconcile_origins(struct flow_reconciler *w)
 {
 	struct flows *flows = w->flows;
 	struct buf orphaned = { 0 };
 	struct station *s;
-	if (io_now_ns(sweep_io(w)) < w->origins_at_ns) return;
-	w->origins_at_ns = io_now_ns(sweep_io(w)) + ORIGINS_NS;
+	if (io_now_ns(reconciler_io(w)) < w->origins_at_ns) return;
+	w->origins_at_ns = io_now_ns(reconciler_io(w)) + ORIGINS_NS;
 	bool is_current = !flows->membership || membership_is_current(flows->membership);
 	for (size_t at = 0; is_current && (s = map_next(&flows->stations->by_name, &at)) != NULL;)
-		if (stream_is_leader(station_stream(s))) sweep_origins_of(w, s, &orphaned);
+		if (stream_is_leader(station_stream(s))) reconcile_origins_of(w, s, &orphaned);
 	buf_deinit(&w->orphaned);
 	w->orphaned = orphaned;
 }
@@ -307,7 +307,7 @@ static void sweep_origins(struct flow_sweep *w)
 /* ---- the timer ---- */
 
 /* A task of an earlier flow with the same name may still use its activity, so only those without a task go. */
-static void sweep_activities(struct flows *flows)
+static void reconcile_activities(struct flows *flows)
 {
 	struct flow_activity *activity,
 		**gone = mem_alloc((flows->activities.count + 1) * sizeof(struct flow_activity *));
@@ -322,42 +322,42 @@ static void sweep_activities(struct flows *flows)
 	mem_free(gone);
 }
 
-static void sweep_on_timer(struct io_timer *timer)
+static void reconciler_on_timer(struct io_timer *timer)
 {
-	struct flow_sweep *w = CONTAINER_OF(timer, struct flow_sweep, timer);
+	struct flow_reconciler *w = CONTAINER_OF(timer, struct flow_reconciler, timer);
 	size_t count;
 	const struct object **objects = objects_list(w->flows->catalogue, SLICE(FLOW_KIND), SLICE_NULL, &count);
 	w->delay_ns = count || !w->delay_ns ? CHECK_NS : 2 * w->delay_ns;
-	if (w->delay_ns < IDLE_MAX_NS) io_timer_start(sweep_io(w), timer, w->delay_ns);
-	sweep_inboxes(w, objects, count);
+	if (w->delay_ns < IDLE_MAX_NS) io_timer_start(reconciler_io(w), timer, w->delay_ns);
+	reconcile_inboxes(w, objects, count);
 	mem_free(objects);
-	sweep_origins(w);
-	sweep_activities(w->flows);
+	reconcile_origins(w);
+	reconcile_activities(w->flows);
 }
 
-static void sweep_on_change(struct object_watch *watch, const struct object *before, const struct object *after)
+static void reconciler_on_change(struct object_watch *watch, const struct object *before, const struct object *after)
 {
-	struct flow_sweep *w = CONTAINER_OF(watch, struct flow_sweep, watch);
-	sweep_note_release(w, before, after);
+	struct flow_reconciler *w = CONTAINER_OF(watch, struct flow_reconciler, watch);
+	reconciler_note_release(w, before, after);
 	w->delay_ns = 0;
-	io_timer_start(sweep_io(w), &w->timer, 0);
+	io_timer_start(reconciler_io(w), &w->timer, 0);
 }
 
-struct flow_sweep *flow_sweep_new(struct flows *flows)
+struct flow_reconciler *flow_reconciler_new(struct flows *flows)
 {
-	struct flow_sweep *w = NEW(struct flow_sweep);
+	struct flow_reconciler *w = NEW(struct flow_reconciler);
 	w->flows = flows;
-	w->watch = (struct object_watch) { .kind = FLOW_KIND, .changed = sweep_on_change };
-	w->timer.fire = sweep_on_timer;
+	w->watch = (struct object_watch) { .kind = FLOW_KIND, .changed = reconciler_on_change };
+	w->timer.fire = reconciler_on_timer;
 	object_watch(flows->catalogue, &w->watch);
-	io_timer_start(sweep_io(w), &w->timer, CHECK_NS);
+	io_timer_start(reconciler_io(w), &w->timer, CHECK_NS);
 	return w;
 }
 
-void flow_sweep_free(struct flow_sweep *w)
+void flow_reconciler_free(struct flow_reconciler *w)
 {
 	object_unwatch(&w->watch);
-	io_timer_stop(sweep_io(w), &w->timer);
+	io_timer_stop(reconciler_io(w), &w->timer);
 	local_close(&w->client);
 	buf_deinit(&w->orphaned);
 	buf_deinit(&w->released);

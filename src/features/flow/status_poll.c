@@ -10,18 +10,18 @@
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
 
-#define SURVEY_CALL_NS MILLIS(1500)
-#define SURVEY_NS SECONDS(3)
-#define SURVEY_POLL_NS MILLIS(10)
+#define STATUS_POLL_CALL_NS MILLIS(1500)
+#define STATUS_POLL_NS SECONDS(3)
+#define STATUS_POLL_INTERVAL_NS MILLIS(10)
 enum { CALLS_MAX = 32, LOG_LINES_MAX = 500 };
 
-struct survey_call {
+struct status_poll_call {
 	struct local_call call;
-	struct flow_survey *survey; /* borrowed */
-	json_t *partition;          /* borrowed from `flows` */
+	struct flow_status_poll *status_poll; /* borrowed */
+	json_t *partition;                    /* borrowed from `flows` */
 };
 
-struct flow_survey {
+struct flow_status_poll {
 	struct flow_query *query; /* borrowed, like the next */
 	struct io *io;
 	struct flows *all;
@@ -31,7 +31,7 @@ struct flow_survey {
 	size_t next_flow, next_partition; /* to ask about */
 	unsigned in_flight;
 	uint64_t deadline_ns;
-	struct survey_call calls[CALLS_MAX];
+	struct status_poll_call calls[CALLS_MAX];
 	struct io_timer timer;
 };
 
@@ -79,7 +79,7 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 	return flow;
 }
 
-static bool survey_outline(struct flow_survey *v)
+static bool status_poll_outline(struct flow_status_poll *v)
 {
 	struct flow_query *q = v->query;
 	struct slice account = q->client.account->name;
@@ -225,14 +225,14 @@ static json_t *flow_log_new(json_t *flow)
 	return json_pack("{s:O,s:o,s:o}", "name", json_object_get(flow, "name"), "lines", lines, "unanswered", silent);
 }
 
-static void survey_finish(struct flow_survey *v)
+static void status_poll_finish(struct flow_status_poll *v)
 {
 	struct flow_query *q = v->query;
 	json_t *first = json_array_get(v->flows, 0);
 	if (v->kind == FLOW_QUERY_STARTED && !flow_has_started(first) &&
-		io_now_ns(v->io) + SURVEY_POLL_NS < v->deadline_ns) {
-		if (survey_outline(v))
-			io_timer_start(v->io, &v->timer, SURVEY_POLL_NS);
+		io_now_ns(v->io) + STATUS_POLL_INTERVAL_NS < v->deadline_ns) {
+		if (status_poll_outline(v))
+			io_timer_start(v->io, &v->timer, STATUS_POLL_INTERVAL_NS);
 		else
 			q->done(q);
 		return;
@@ -250,9 +250,9 @@ static void survey_finish(struct flow_survey *v)
 
 /* ---- the calls ---- */
 
-static void survey_on_answer(struct local_call *call, enum err result, const struct local_msg *answer)
+static void status_poll_on_answer(struct local_call *call, enum err result, const struct local_msg *answer)
 {
-	struct survey_call *c = CONTAINER_OF(call, struct survey_call, call);
+	struct status_poll_call *c = CONTAINER_OF(call, struct status_poll_call, call);
 	json_t *status = result == OK ? js_json_load_reply(answer->payload) : NULL;
 	(void)json_object_del(status, "type");
 	if (json_get_field(status, "state"))
@@ -265,16 +265,17 @@ static void survey_on_answer(struct local_call *call, enum err result, const str
 				json_get_field(status, "error") ? json_get_text(status, "error.description")
 								: "no leader answers"));
 	json_decref(status);
-	c->survey->in_flight--;
-	io_timer_start(c->survey->io, &c->survey->timer, 0);
+	c->status_poll->in_flight--;
+	io_timer_start(c->status_poll->io, &c->status_poll->timer, 0);
 }
 
-static void survey_ask(struct flow_survey *v, json_t *flow, json_t *partition)
+static void status_poll_ask(struct flow_status_poll *v, json_t *flow, json_t *partition)
 {
-	struct survey_call *c = v->calls;
+	struct status_poll_call *c = v->calls;
 	struct buf subject = { 0 };
 	while (local_call_is_pending(&c->call)) c++;
-	*c = (struct survey_call) { { .done = survey_on_answer, .timeout_ns = SURVEY_CALL_NS }, v, partition };
+	*c = (struct status_poll_call) { { .done = status_poll_on_answer, .timeout_ns = STATUS_POLL_CALL_NS }, v,
+		partition };
 	buf_printf(&subject, "$JS.API.THEBES.FLOW.STATUS.%s.%s", json_get_text(partition, "stream"),
 		json_get_text(flow, "name"));
 	const struct local_msg m = { .subject = buf_slice(&subject),
@@ -288,39 +289,39 @@ static void survey_ask(struct flow_survey *v, json_t *flow, json_t *partition)
 	buf_deinit(&subject);
 }
 
-static void survey_continue(struct io_timer *timer)
+static void status_poll_continue(struct io_timer *timer)
 {
-	struct flow_survey *v = CONTAINER_OF(timer, struct flow_survey, timer);
-	bool is_late = io_now_ns(v->io) >= v->deadline_ns + SURVEY_POLL_NS;
+	struct flow_status_poll *v = CONTAINER_OF(timer, struct flow_status_poll, timer);
+	bool is_late = io_now_ns(v->io) >= v->deadline_ns + STATUS_POLL_INTERVAL_NS;
 	while (!is_late && v->in_flight < CALLS_MAX && v->next_flow < json_array_size(v->flows)) {
 		json_t *flow = json_array_get(v->flows, v->next_flow);
 		json_t *partition = json_array_get(json_object_get(flow, "partitions"), v->next_partition++);
 		if (partition) {
-			survey_ask(v, flow, partition);
+			status_poll_ask(v, flow, partition);
 		} else {
 			v->next_flow++;
 			v->next_partition = 0;
 		}
 	}
-	if (v->in_flight == 0) survey_finish(v);
+	if (v->in_flight == 0) status_poll_finish(v);
 }
 
-bool flow_survey_start(struct flow_query *q, struct flows *flows, enum flow_query_kind kind, struct slice name)
+bool flow_status_poll_start(struct flow_query *q, struct flows *flows, enum flow_query_kind kind, struct slice name)
 {
-	struct flow_survey *v = q->survey = NEW(struct flow_survey);
+	struct flow_status_poll *v = q->status_poll = NEW(struct flow_status_poll);
 	v->query = q;
 	v->all = flows;
 	v->io = flows->stations->io;
 	v->kind = kind;
-	v->deadline_ns = io_now_ns(v->io) + SURVEY_NS;
-	v->timer.fire = survey_continue;
+	v->deadline_ns = io_now_ns(v->io) + STATUS_POLL_NS;
+	v->timer.fire = status_poll_continue;
 	buf_append_slice(&v->name, name);
-	if (!survey_outline(v)) return false;
+	if (!status_poll_outline(v)) return false;
 	io_timer_start(v->io, &v->timer, 0);
 	return true;
 }
 
-void flow_survey_free(struct flow_survey *v)
+void flow_status_poll_free(struct flow_status_poll *v)
 {
 	io_timer_stop(v->io, &v->timer);
 	buf_deinit(&v->name);

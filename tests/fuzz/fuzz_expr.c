@@ -53,7 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf out = { 0 };
 	expr_input_set(in, SLICE("orders.eu.42"), header, payload);
 	expr_input_set_time(in, 1700000000123456789);
-	expr_input_set_marks(in, header); /* any bytes are marks */
+	expr_input_set_hints(in, header); /* any bytes are marks */
 	expr_input_set_lookup(in, look_up, &payload);
 	struct expr *x = expr_compile(text, EXPR_VALUE | EXPR_WITH_LOOKUPS, &error);
 	if (x) {

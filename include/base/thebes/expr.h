@@ -73,13 +73,13 @@ void expr_input_free(struct expr_input *in); /* accepts NULL */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
 void expr_input_take_texts_as_arrays(struct expr_input *in); /* from now on ANY and ALL take a text as one item */
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
-/* After expr_input_set: copies the marks of a payload that is JSON (thebes/json_marks.h). */
-void expr_input_set_marks(struct expr_input *in, struct slice marks);
+/* After expr_input_set: copies the hints of a payload that is JSON (thebes/json_hints.h). */
+void expr_input_set_hints(struct expr_input *in, struct slice hints);
 
 /* A retry must not choose another target than an attempt on a node of an earlier format level. */
 enum expr_dialect {
 	EXPR_DIALECT_TYPED,   /* the default */
-	EXPR_DIALECT_DOUBLES, /* level 7: no value has a mark, so a time is a plain number or text */
+	EXPR_DIALECT_DOUBLES, /* level 7: no value has a hint, so a time is a plain number or text */
 	EXPR_DIALECT_EXACT,   /* level 6: what needs doubles or a named time zone is a failure */
 	EXPR_DIALECT_LENIENT, /* it is NULL, as on such a node: only the end of the budget is a failure */
 };
@@ -135,7 +135,7 @@ const struct expr *expr_edits_at(const struct expr_edits *edits, size_t index);
 
 struct expr_edited {
 	struct slice header, payload; /* borrowed from the message or the input, until the input is used again */
-	struct slice marks;           /* of the payload; borrowed like it */
+	struct slice hints;           /* of the payload; borrowed like it */
 	const char *problem;          /* why the edits failed; static memory */
 };
 /* Bytes that no edit names stay as they are. Returns false if a value fails, or if an edit is impossible, such as a field

@@ -4,7 +4,7 @@
 #define THEBES_EXPR_VALUE_H
 
 #include "thebes/expr.h"
-#include "thebes/json_marks.h"
+#include "thebes/json_hints.h"
 
 /* Stored in the rows of aggregates, and in the order in which min and max compare them. */
 enum expr_kind {
@@ -17,15 +17,15 @@ enum expr_kind {
 
 struct expr_typing {
 	enum expr_kind kind;
-	enum json_mark mark;
+	enum json_hint hint;
 };
 
 /* Appends a text as it is, nothing for NULL, and any other value as JSON without spaces. The whole `payload` is its
  * JSON value if it has one. With `wants_number`, text without a type is converted, and any other type is NULL. */
 must_check const char *expr_value_append(
 	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, struct expr_typing *typing);
-/* Returns the mark of all its values in EXPR_DIALECT_TYPED; MARK_NONE if that depends on the message. */
-enum json_mark expr_mark(const struct expr *x);
+/* Returns the hint of all its values in EXPR_DIALECT_TYPED; HINT_NONE if that depends on the message. */
+enum json_hint expr_hint(const struct expr *x);
 bool expr_is_number(struct slice text); /* in the syntax of JSON */
 
 #endif

@@ -22,9 +22,9 @@ must_check enum schema_result schema_decode_stored(const struct schema *schema, 
  *             a wrapper is its value, and a key of a map has only its last entry
  *   Avro      a datum of another version has the field names and the defaults of this one; a datum in JSON is printed
  *             like a binary one
- * `marks` is empty or NULL. It gets those of times and of unnamed values of enums (thebes/json_marks.h). */
+ * `hints` is empty or NULL. It gets those of times and of unnamed values of enums (thebes/json_hints.h). */
 must_check enum schema_result schema_read(const struct schema *schema, struct schema_scratch *scratch,
-	struct slice document, int64_t stored_ns, uint64_t budget, struct buf *out, struct buf *marks,
+	struct slice document, int64_t stored_ns, uint64_t budget, struct buf *out, struct buf *hints,
 	struct schema_error *error);
 
 /* Returns true if `newer` may accept a binary document of `older`, and read other values from it. Only for Avro, whose

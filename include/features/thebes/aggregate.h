@@ -108,11 +108,11 @@ must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row
 /* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);
-/* Also of the last result: why an operand of the wrong type has counted as NULL, or NULL; and its marks
- * (thebes/json_marks.h), borrowed until the next one. */
+/* Also of the last result: why an operand of the wrong type has counted as NULL, or NULL; and its hints
+ * (thebes/json_hints.h), borrowed until the next one. */
 const char *aggregate_result_warning(const struct aggregate *a);
-struct slice aggregate_result_marks(const struct aggregate *a);
-/* From now on rows and results have marks, which a node or a caller of format level 7 cannot read; or have none. */
+struct slice aggregate_result_hints(const struct aggregate *a);
+/* From now on rows and results have hints, which a node or a caller of format level 7 cannot read; or have none. */
 void aggregate_set_typed(struct aggregate *a, bool is_typed);
 
 /* ---- the table: an entry for each window and key ----
@@ -145,7 +145,7 @@ must_check bool aggregate_table_find(
 	struct aggregate_table *t, int64_t start_ns, struct slice key, struct aggregate_row *out);
 /* The oldest entry of the earliest window. It stays until it is removed. */
 must_check bool aggregate_table_first(const struct aggregate_table *t, struct aggregate_row *out);
-/* The entry that has been marked as changed for the longest time; clears its mark. */
+/* The entry that has been marked as changed for the longest time; it then counts as unchanged. */
 must_check bool aggregate_table_take_changed(struct aggregate_table *t, struct aggregate_row *out);
 /* A walk returns each entry that exists from its start to its end once, and perhaps newer ones. The table may change
  * between the steps. There is one walk at a time. Rows with the distinct values of an entry follow it, and are complete

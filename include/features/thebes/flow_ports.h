@@ -37,7 +37,7 @@ struct flow_msg {
 	/* For a sink: the resource, and the value of the option, that the flow has computed for this message. Empty: the
 	 * flow's own applies. Neither has a control character. */
 	struct slice resource, option;
-	struct slice marks; /* for a sink: which values of the payload are times (thebes/json_marks.h) */
+	struct slice hints; /* for a sink: which values of the payload are times (thebes/json_hints.h) */
 	uint32_t epoch;     /* for a sink: changes when `flow set --start` asks for the same keys again */
 	bool is_tombstone;  /* for a sink: it has no payload, as opposed to an empty one, and deletes its key */
 	bool is_resent;     /* for a sink: it is a resent dead letter, so it comes behind later messages */

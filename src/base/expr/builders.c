@@ -20,13 +20,13 @@ bool builder_add(struct expr_builder *b, struct expr_value v, struct expr_input 
 	const size_t start = b->json.n;
 	if (value_is_text(v) && !input_spend(in, BUILD_BYTE_WORK * (uint64_t)v.text.n)) return false;
 	if (v.type == TYPE_CONTAINER) {
-		export_print_marked(in, v.json, &b->json, &b->marks);
+		export_print_marked(in, v.json, &b->json, &b->hints);
 	} else if (value_is_text(v)) {
 		json_string_print(&b->json, v.text);
 	} else {
 		buf_append_slice(&b->json, v.type == TYPE_NULL ? SLICE("null") : value_to_string(v).text);
 	}
-	json_marks_add(&b->marks, start, v.mark);
+	json_hints_add(&b->hints, start, v.hint);
 	return input_spend(in, b->json.n - start);
 }
 
@@ -36,13 +36,13 @@ const struct json_value *builder_finish(struct expr_builder *b, bool is_whole, s
 	if (b->count == 0) buf_append_byte(&b->json, "[{"[b->is_object]);
 	buf_append_byte(&b->json, "]}"[b->is_object]);
 	const struct slice json = input_copy(in, TYPE_STRING, buf_slice(&b->json)).text;
-	const struct slice marks = input_copy(in, TYPE_STRING, buf_slice(&b->marks)).text;
+	const struct slice hints = input_copy(in, TYPE_STRING, buf_slice(&b->hints)).text;
 	buf_deinit(&b->json);
-	buf_deinit(&b->marks);
+	buf_deinit(&b->hints);
 	if (!is_whole || !input_spend(in, BUILD_WORK)) return NULL;
 
 	struct expr_found *built = arena_alloc(&in->arena, sizeof *built);
-	*built = (struct expr_found) { .next = in->built, .value = json, .marks = marks };
+	*built = (struct expr_found) { .next = in->built, .value = json, .hints = hints };
 	in->built = built;
 	if (json_tape_parse(&built->tape, json, &in->budget, &error)) return built->tape.values;
 	(void)input_fail(in, "an object or array is no valid JSON: it has a key twice, or is nested too deeply");
@@ -65,13 +65,13 @@ struct expr_document input_document_of(struct expr_input *in, const struct json_
 		found = documents_find(in->lookups.found, v, in);
 		if (!found) found = documents_find(in->built, v, in);
 	}
-	if (found) return (struct expr_document) { found->value, found->marks, found->tape.values };
-	return (struct expr_document) { in->json, buf_slice(&in->marks), in->tape.values };
+	if (found) return (struct expr_document) { found->value, found->hints, found->tape.values };
+	return (struct expr_document) { in->json, buf_slice(&in->hints), in->tape.values };
 }
 
-enum json_mark document_mark_of(const struct expr_document *d, const struct json_value *v)
+enum json_hint document_hint_of(const struct expr_document *d, const struct json_value *v)
 {
-	if (!json_value_is(v, KINDS_NUMBER | KINDS_STRING)) return MARK_NONE;
-	const enum json_mark mark = json_marks_find(d->marks, (uintptr_t)v->text - (uintptr_t)d->json.p);
-	return mark_is_of_text(mark) == (v->kind == KIND_STRING) ? mark : MARK_NONE;
+	if (!json_value_is(v, KINDS_NUMBER | KINDS_STRING)) return HINT_NONE;
+	const enum json_hint hint = json_hints_find(d->hints, (uintptr_t)v->text - (uintptr_t)d->json.p);
+	return hint_is_of_text(hint) == (v->kind == KIND_STRING) ? hint : HINT_NONE;
 }

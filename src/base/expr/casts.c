@@ -11,7 +11,7 @@ struct cast_type {
 	const char *failure;
 	unsigned parameter_count; /* at most, in parentheses */
 	const char *least, *most; /* of an integer */
-	enum json_mark mark;      /* of its values */
+	enum json_hint hint;      /* of its values */
 	unsigned needs;
 };
 
@@ -132,24 +132,24 @@ static struct expr_value cast_to_interval(const struct expr_cast *c, struct expr
 		name, more, types, convert, "a value cannot be cast to " name, __VA_ARGS__                             \
 	}
 static const struct cast_type cast_types[] = {
-	CAST_TYPE("SMALLINT", "", TYPES_NUMBER, cast_to_integer, 0, "-32768", "32767", MARK_NONE, 0),
-	CAST_TYPE("INT", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", MARK_NONE, 0),
-	CAST_TYPE("INTEGER", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", MARK_NONE, 0),
+	CAST_TYPE("SMALLINT", "", TYPES_NUMBER, cast_to_integer, 0, "-32768", "32767", HINT_NONE, 0),
+	CAST_TYPE("INT", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", HINT_NONE, 0),
+	CAST_TYPE("INTEGER", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", HINT_NONE, 0),
 	CAST_TYPE("BIGINT", "", TYPES_NUMBER, cast_to_integer, 0, "-9223372036854775808", "9223372036854775807",
-		MARK_NONE, 0),
-	CAST_TYPE("DECIMAL", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("NUMERIC", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("DOUBLE", "PRECISION", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("FLOAT", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("REAL", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("TEXT", "", TYPES_STRING, cast_to_text, 0, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("VARCHAR", "", TYPES_STRING, cast_to_text, 1, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("BOOLEAN", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("BOOL", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, MARK_NONE, 0),
-	CAST_TYPE("TIMESTAMP", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, MARK_TIME_S, 0),
-	CAST_TYPE("TIMESTAMPTZ", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, MARK_TIME_S, 0),
-	CAST_TYPE("DATE", "", TYPES_STRING, cast_to_date, 0, NULL, NULL, MARK_DATE_TEXT, 0),
-	CAST_TYPE("INTERVAL", "", TYPES_NUMBER, cast_to_interval, 0, NULL, NULL, MARK_INTERVAL, EXPR_NEEDS_LEVEL_8),
+		HINT_NONE, 0),
+	CAST_TYPE("DECIMAL", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("NUMERIC", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("DOUBLE", "PRECISION", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("FLOAT", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("REAL", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("TEXT", "", TYPES_STRING, cast_to_text, 0, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("VARCHAR", "", TYPES_STRING, cast_to_text, 1, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("BOOLEAN", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("BOOL", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, HINT_NONE, 0),
+	CAST_TYPE("TIMESTAMP", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, HINT_TIME_S, 0),
+	CAST_TYPE("TIMESTAMPTZ", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, HINT_TIME_S, 0),
+	CAST_TYPE("DATE", "", TYPES_STRING, cast_to_date, 0, NULL, NULL, HINT_DATE_TEXT, 0),
+	CAST_TYPE("INTERVAL", "", TYPES_NUMBER, cast_to_interval, 0, NULL, NULL, HINT_INTERVAL, EXPR_NEEDS_LEVEL_8),
 };
 
 static int32_t cast_parse_parameter(struct expr_lexer *l, int32_t least, int32_t most)
@@ -191,11 +191,11 @@ void cast_parse_type(struct expr_lexer *l, struct expr_node *n)
 		return;
 	}
 	n->types = out->type->types;
-	n->mark = out->type->mark;
-	n->is_time = mark_is_time(n->mark);
+	n->hint = out->type->hint;
+	n->is_time = hint_is_time(n->hint);
 	l->x->needs |= out->type->needs;
 
-	if (n->mark == MARK_TIME_S && (lexer_take(l, "WITH") || lexer_take(l, "WITHOUT"))) {
+	if (n->hint == HINT_TIME_S && (lexer_take(l, "WITH") || lexer_take(l, "WITHOUT"))) {
 		lexer_expect(l, "TIME");
 		lexer_expect(l, "ZONE");
 		l->x->needs |= EXPR_NEEDS_LEVEL_8;
@@ -216,7 +216,7 @@ struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, str
 
 	const char *earlier_failure = in->failure;
 	v = c->type->convert(c, v, in);
-	if (v.type != TYPE_NULL) return value_marked(v, c->type->mark, in);
+	if (v.type != TYPE_NULL) return value_marked(v, c->type->hint, in);
 	in->failure = earlier_failure; /* a number beyond the range of doubles does not fit either */
 	return c->is_attempt ? VALUE_NULL : input_fail(in, c->type->failure);
 }

@@ -146,16 +146,16 @@ static struct buf *spare_of(struct buf pair[2], struct slice current)
 	return spare;
 }
 
-/* The marks of the text are in the input's text_marks. */
+/* The hints of the text are in the input's text_hints. */
 static void editor_splice(struct editor *ed, size_t from, size_t to, struct slice text)
 {
 	struct slice payload = ed->out->payload;
 	ASSERT(from <= to && to <= payload.n);
-	struct buf *marks = spare_of(ed->in->payload_marks, ed->out->marks);
-	json_marks_copy(marks, ed->out->marks, 0, from, 0);
-	json_marks_copy(marks, buf_slice(&ed->in->text_marks), 0, text.n, from);
-	json_marks_copy(marks, ed->out->marks, to, payload.n, from + text.n);
-	ed->out->marks = marks->n ? buf_slice(marks) : SLICE_NULL;
+	struct buf *hints = spare_of(ed->in->payload_hints, ed->out->hints);
+	json_hints_copy(hints, ed->out->hints, 0, from, 0);
+	json_hints_copy(hints, buf_slice(&ed->in->text_hints), 0, text.n, from);
+	json_hints_copy(hints, ed->out->hints, to, payload.n, from + text.n);
+	ed->out->hints = hints->n ? buf_slice(hints) : SLICE_NULL;
 
 	struct buf *next = spare_of(ed->in->payloads, payload);
 	buf_append_slice(next, slice_first(payload, from));
@@ -166,14 +166,14 @@ static void editor_splice(struct editor *ed, size_t from, size_t to, struct slic
 
 static void editor_print(struct editor *ed, struct expr_value v, struct buf *to)
 {
-	json_marks_add(&ed->in->text_marks, to->n, v.mark);
+	json_hints_add(&ed->in->text_hints, to->n, v.hint);
 	if (v.type == TYPE_NULL) {
 		buf_append_slice(to, ed->document.n ? ed->document : SLICE("null"));
 	} else if (v.type == TYPE_CONTAINER) {
 		const struct expr_document d = input_document_of(ed->in, v.json);
 		const struct slice text = scan_to_container(ed->in, &d, v.json);
 		const size_t from = text.n ? (size_t)(text.p - d.json.p) : 0;
-		json_marks_copy(&ed->in->text_marks, d.marks, from, from + text.n, to->n);
+		json_hints_copy(&ed->in->text_hints, d.hints, from, from + text.n, to->n);
 		buf_append_slice(to, text);
 	} else if (!value_is_text(v)) {
 		buf_append_slice(to, value_to_string(v).text);
@@ -213,7 +213,7 @@ static bool editor_edit_field(struct editor *ed, const struct expr_step *step, c
 	if (!input_root(ed->in)) return editor_fail(ed, "the payload is not JSON");
 	if (ed->out->payload.p == ed->in->payload.p) {
 		ed->out->payload = ed->in->json;
-		ed->out->marks = buf_slice(&ed->in->marks);
+		ed->out->hints = buf_slice(&ed->in->hints);
 	}
 	struct slice json = ed->out->payload;
 	struct buf *text = &ed->in->text;
@@ -278,7 +278,7 @@ static bool editor_apply(struct editor *ed, const struct expr_node *target)
 	if (failure) return editor_fail(ed, failure);
 
 	buf_clear(&ed->in->text);
-	buf_clear(&ed->in->text_marks);
+	buf_clear(&ed->in->text_hints);
 	if (target->op == OP_HEADER) return editor_edit_header(ed, target->value.text, v);
 	if (target->op == OP_FIELD) return editor_edit_field(ed, target->steps, target->next ? &v : NULL);
 	ASSERT(target->op == OP_PAYLOAD);
@@ -292,7 +292,7 @@ static bool edits_apply(
 	const struct expr_edits *edits, bool keeps_payload, struct expr_input *in, struct expr_edited *out)
 {
 	*out = (struct expr_edited) { .header = in->header, .payload = in->payload };
-	if (!in->source.schema) out->marks = buf_slice(&in->marks);
+	if (!in->source.schema) out->hints = buf_slice(&in->hints);
 	struct editor ed = { .in = in, .out = out };
 	bool is_done = true;
 	for (size_t i = 0; is_done && i < edits->count; i++) {
@@ -345,7 +345,7 @@ bool expr_field_put(const struct expr *field, struct expr_input *in, struct slic
 		out->problem = NULL;
 		expr_input_set(in, SLICE_NULL, SLICE_NULL, payload);
 		buf_clear(&in->text);
-		buf_clear(&in->text_marks);
+		buf_clear(&in->text_hints);
 		(void)editor_edit_field(&ed, field->root->steps, &null);
 	}
 	if (schema_budget_is_spent(&in->budget)) out->problem = input_failure(in);

@@ -21,9 +21,9 @@ static struct expr_value value_of_json(const struct json_value *json, struct exp
 
 	const struct expr_value v =
 		value_of_text(json->kind == KIND_STRING ? TYPE_STRING : TYPE_NUMBER, json_value_text(json));
-	if (in->marks.n == 0 && !in->built) return v;
+	if (in->hints.n == 0 && !in->built) return v;
 	const struct expr_document d = input_document_of(in, json);
-	return value_marked(v, document_mark_of(&d, json), in);
+	return value_marked(v, document_hint_of(&d, json), in);
 }
 
 static struct expr_value value_of_truth(enum expr_truth truth)
@@ -45,7 +45,7 @@ struct expr_value value_to_number(struct expr_value v, struct expr_input *in)
 {
 	if (v.type == TYPE_UNTYPED) return number_from_text(v.text, in);
 	__int128 ns;
-	if (v.mark == MARK_TIME_TEXT) return value_to_ns(v, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
+	if (v.hint == HINT_TIME_TEXT) return value_to_ns(v, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
 	return v.type == TYPE_NUMBER ? v : VALUE_NULL;
 }
 
@@ -62,7 +62,7 @@ struct expr_value operand_to_number(struct expr_value v, struct expr_input *in)
 static struct expr_value operand_to_text(struct expr_value v, struct expr_input *in)
 {
 	if (value_is_text(v) || v.type == TYPE_NULL) return v;
-	if (v.mark == MARK_UNNAMED) return value_to_string(v);
+	if (v.hint == HINT_UNNAMED) return value_to_string(v);
 	return input_mismatch(in, "a value of another type is used as a text: convert it with CAST");
 }
 
@@ -168,13 +168,13 @@ static bool truth_combine(enum expr_truth *result, enum expr_truth operand, enum
 	return operand == decisive;
 }
 
-static bool value_has_unit(struct expr_value v) { return mark_is_time(v.mark) || mark_is_span(v.mark); }
+static bool value_has_unit(struct expr_value v) { return hint_is_time(v.hint) || hint_is_span(v.hint); }
 
 /* Returns true if they stand for times or spans, and their numbers or bytes would give another order. */
 static bool values_need_unit(struct expr_value a, struct expr_value b)
 {
-	if (value_has_unit(a) && value_has_unit(b)) return a.mark != b.mark || a.mark == MARK_TIME_TEXT;
-	return (mark_is_time(a.mark) && b.is_constant_time) || (mark_is_time(b.mark) && a.is_constant_time);
+	if (value_has_unit(a) && value_has_unit(b)) return a.hint != b.hint || a.hint == HINT_TIME_TEXT;
+	return (hint_is_time(a.hint) && b.is_constant_time) || (hint_is_time(b.hint) && a.is_constant_time);
 }
 
 static unsigned values_mismatch(struct expr_value a, struct expr_value b, struct expr_input *in)
@@ -185,7 +185,7 @@ static unsigned values_mismatch(struct expr_value a, struct expr_value b, struct
 		reason = "an array or an object cannot be compared";
 	else if (a.type == TYPE_BOOLEAN || b.type == TYPE_BOOLEAN)
 		reason = "a boolean is compared with a value of another type: convert one with CAST";
-	else if (mark_is_time(a.mark) || mark_is_time(b.mark))
+	else if (hint_is_time(a.hint) || hint_is_time(b.hint))
 		reason = "a time is compared with a value of another type: convert it with CAST or parse_time()";
 	(void)input_mismatch(in, reason);
 	return 0;
@@ -197,7 +197,7 @@ static unsigned values_order(
 {
 	__int128 a_ns, b_ns;
 	int order;
-	if ((a.mark || b.mark) && values_need_unit(a, b) && value_to_ns(a, in, &a_ns) && value_to_ns(b, in, &b_ns)) {
+	if ((a.hint || b.hint) && values_need_unit(a, b) && value_to_ns(a, in, &a_ns) && value_to_ns(b, in, &b_ns)) {
 		order = (a_ns > b_ns) - (a_ns < b_ns);
 	} else if (value_is_text(a) && value_is_text(b)) {
 		if (!input_spend(in, size_min(a.text.n, b.text.n) / 8)) return 0;
@@ -206,8 +206,8 @@ static unsigned values_order(
 		const struct expr_value m = value_to_number(a, in), n = value_to_number(b, in);
 		if (m.type == TYPE_NULL || n.type == TYPE_NULL) {
 			const bool has_name = value_is_text(a) || value_is_text(b);
-			if (has_name && a.mark == MARK_UNNAMED) return ORDER_LESS;
-			return has_name && b.mark == MARK_UNNAMED ? ORDER_GREATER : values_mismatch(a, b, in);
+			if (has_name && a.hint == HINT_UNNAMED) return ORDER_LESS;
+			return has_name && b.hint == HINT_UNNAMED ? ORDER_GREATER : values_mismatch(a, b, in);
 		}
 		if (!input_spend(in, NODE_WORK + 3 * (uint64_t)(m.text.n + n.text.n))) return 0;
 		struct json_decimal x = json_decimal_of(m.text);
@@ -358,14 +358,14 @@ static struct expr_value eval_extreme(const struct expr_node *n, struct expr_inp
 	for (const struct expr_node *operand = n->first; operand; operand = operand->next) {
 		struct expr_value v = node_eval(operand, in);
 		if (v.type == TYPE_NULL) continue;
-		if (n->types == TYPES_NUMBER && !mark_is_time(v.mark)) v = operand_to_number(v, in);
+		if (n->types == TYPES_NUMBER && !hint_is_time(v.hint)) v = operand_to_number(v, in);
 		const unsigned order = best.type == TYPE_NULL ? n->orders : values_order(best, v, operand, in);
 		if (order == 0 || v.type == TYPE_NULL || v.type == TYPE_CONTAINER) return VALUE_NULL;
 
 		const bool has_number = best.type == TYPE_NUMBER || v.type == TYPE_NUMBER;
 		if (best.type == TYPE_NULL || order != n->orders) best = v;
 		if (has_number)
-			best = value_is_text(best) && (best.mark || best.is_constant_time) ? value_read_time(best, in)
+			best = value_is_text(best) && (best.hint || best.is_constant_time) ? value_read_time(best, in)
 											   : value_to_number(best, in);
 	}
 	return best;
@@ -389,9 +389,9 @@ struct expr_value numbers_calculate(struct expr_value a, uint8_t symbol, struct 
 static struct expr_value eval_arithmetic(const struct expr_node *n, struct expr_input *in)
 {
 	const struct expr_value a = node_eval(n->first, in), b = node_eval(n->first->next, in);
-	if (a.mark == MARK_NONE && b.mark == MARK_NONE) return numbers_calculate(a, n->symbol, b, in);
+	if (a.hint == HINT_NONE && b.hint == HINT_NONE) return numbers_calculate(a, n->symbol, b, in);
 	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return VALUE_NULL;
-	return n->is_negation && mark_is_span(b.mark) ? span_negate(b, in) : marked_calculate(a, n->symbol, b, in);
+	return n->is_negation && hint_is_span(b.hint) ? span_negate(b, in) : marked_calculate(a, n->symbol, b, in);
 }
 
 static struct expr_value eval_concat(const struct expr_node *n, struct expr_input *in)
@@ -416,7 +416,7 @@ static struct expr_value eval_call(const struct expr_node *n, struct expr_input 
 		struct expr_value v = node_eval(argument, in);
 		if (kind == 'n')
 			v = operand_to_number(v, in);
-		else if (kind == 's' && !mark_is_time(v.mark)) /* a time has its text, and keeps its mark */
+		else if (kind == 's' && !hint_is_time(v.hint)) /* a time has its text, and keeps its hint */
 			v = value_to_string(v);
 		else if (kind != 's' && kind != 'v')
 			v = operand_to_text(v, in);

@@ -9,9 +9,9 @@ enum { PRINT_WORK = 2 }; /* for a byte */
 
 /* NOLINTNEXTLINE(misc-no-recursion): JSON_DEPTH_MAX bounds the depth */
 static void export_print_of(
-	const struct expr_document *d, const struct json_value *v, struct buf *to, struct buf *marks)
+	const struct expr_document *d, const struct json_value *v, struct buf *to, struct buf *hints)
 {
-	if (d->marks.n) json_marks_add(marks, to->n, document_mark_of(d, v));
+	if (d->hints.n) json_hints_add(hints, to->n, document_hint_of(d, v));
 	if (v->kind == KIND_STRING) {
 		json_string_print(to, json_value_text(v));
 	} else if (json_value_is(v, KINDS_NUMBER)) {
@@ -23,7 +23,7 @@ static void export_print_of(
 		buf_append_byte(to, v->kind == KIND_ARRAY ? '[' : '{');
 		JSON_EACH_ITEM (item, v) {
 			if (position) buf_append_byte(to, v->kind == KIND_OBJECT && position % 2 ? ':' : ',');
-			export_print_of(d, item, to, marks);
+			export_print_of(d, item, to, hints);
 			position++;
 		}
 		buf_append_byte(to, v->kind == KIND_ARRAY ? ']' : '}');
@@ -35,10 +35,10 @@ void export_print(const struct json_value *v, struct buf *to)
 	export_print_of(&(struct expr_document) { 0 }, v, to, NULL);
 }
 
-void export_print_marked(struct expr_input *in, const struct json_value *v, struct buf *to, struct buf *marks)
+void export_print_marked(struct expr_input *in, const struct json_value *v, struct buf *to, struct buf *hints)
 {
 	const struct expr_document d = input_document_of(in, v);
-	export_print_of(&d, v, to, marks);
+	export_print_of(&d, v, to, hints);
 }
 
 /* A payload that is not JSON is text here, which is no problem. */
@@ -76,12 +76,12 @@ const char *expr_value_append(
 		buf_append_slice(to, value_to_string(v).text);
 
 	if (input_spend(in, PRINT_WORK * (uint64_t)(to->n - start)))
-		*typing = (struct expr_typing) { kinds[v.type], v.mark };
+		*typing = (struct expr_typing) { kinds[v.type], v.hint };
 	else
 		to->n = start;
 	return input_failure(in);
 }
 
-enum json_mark expr_mark(const struct expr *x) { return x->root->mark; }
+enum json_hint expr_hint(const struct expr *x) { return x->root->hint; }
 
 bool expr_is_number(struct slice text) { return text.n > 0 && number_scan(text) == text.n; }

@@ -5,7 +5,7 @@
 
 #include "thebes/expr.h"
 #include "thebes/expr_time.h"
-#include "thebes/json_marks.h"
+#include "thebes/json_hints.h"
 #include "thebes/json_tape.h"
 #include "thebes/regex.h"
 
@@ -32,8 +32,8 @@ struct expr_value {
 	bool is_true;
 	bool is_double;        /* a number that is rounded already, so arithmetic with it continues in doubles */
 	bool is_constant_time; /* a literal text that is a time if it meets one */
-	enum json_mark mark;   /* only of a string with mark_is_of_text, or else of a number */
-	int32_t months;        /* MARK_INTERVAL: those that its seconds include, with 30 days each */
+	enum json_hint hint;   /* only of a string with hint_is_of_text, or else of a number */
+	int32_t months;        /* HINT_INTERVAL: those that its seconds include, with 30 days each */
 	union {
 		struct slice text;             /* borrowed from the message, the tree or the input's arena */
 		const struct json_value *json; /* TYPE_CONTAINER: on a tape of the input */
@@ -105,8 +105,8 @@ struct expr_node {
 	unsigned types;                 /* that its value may have; 0: it is always NULL */
 	uint32_t offset, height;        /* offset: in the text */
 	struct expr_node *first, *next; /* the first operand; the next operand of the parent */
-	enum json_mark mark;            /* that its value has for certain */
-	bool is_time;                   /* its value is one, with whatever mark */
+	enum json_hint hint;            /* that its value has for certain */
+	bool is_time;                   /* its value is one, with whatever hint */
 	struct expr_value value;
 	struct json_decimal decimal; /* of a literal number */
 	struct expr_step *steps;
@@ -169,7 +169,7 @@ struct expr *expr_compile_edit(struct slice text, enum expr_edit_kind kind, stru
 struct expr_found {
 	struct expr_found *next;
 	struct slice bucket, key, value; /* in the arena, except for the value */
-	struct slice marks;              /* of a built value; in the arena */
+	struct slice hints;              /* of a built value; in the arena */
 	bool exists, is_json;
 	struct json_tape tape;
 };
@@ -186,7 +186,7 @@ struct expr_input {
 	struct buf source_name;
 	struct slice json; /* the text of `tape`: the payload, or `decoded` */
 	struct buf decoded;
-	struct buf marks;               /* of `json` */
+	struct buf hints;               /* of `json` */
 	struct expr_found *built;       /* in the arena; the tapes are owned */
 	struct schema_scratch *scratch; /* owned, like `matcher`; NULL before the first use */
 	struct regex_matcher *matcher;
@@ -211,13 +211,13 @@ struct expr_input {
 	struct arena arena;                                 /* computed texts of this message */
 	const struct json_value *items[EXPR_DEPTH_MAX + 2]; /* the current ones of ANY and ALL */
 	struct buf payloads[2], headers[2], text;           /* edit.c: an edit reads one version and writes the other */
-	struct buf payload_marks[2], text_marks;
+	struct buf payload_hints[2], text_hints;
 };
-/* Gives a value its mark, unless it is NULL or the dialect has none. */
-static inline struct expr_value value_marked(struct expr_value v, enum json_mark mark, const struct expr_input *in)
+/* Gives a value its hint, unless it is NULL or the dialect has none. */
+static inline struct expr_value value_marked(struct expr_value v, enum json_hint hint, const struct expr_input *in)
 {
-	v.mark = v.type != TYPE_NULL && in->dialect == EXPR_DIALECT_TYPED ? mark : MARK_NONE;
-	if (v.mark != MARK_INTERVAL) v.months = 0;
+	v.hint = v.type != TYPE_NULL && in->dialect == EXPR_DIALECT_TYPED ? hint : HINT_NONE;
+	if (v.hint != HINT_INTERVAL) v.months = 0;
 	return v;
 }
 static inline bool input_spend(struct expr_input *in, uint64_t work) { return schema_budget_spend(&in->budget, work); }
@@ -243,7 +243,7 @@ void input_forget_lookups(struct expr_input *in);
 struct expr_builder {
 	bool is_object; /* the rest begins zeroed */
 	size_t count;
-	struct buf json, marks;
+	struct buf json, hints;
 };
 must_check bool builder_add(struct expr_builder *b, struct expr_value v, struct expr_input *in); /* a key, too */
 /* Frees the builder. Returns NULL after a failure, which `is_whole` passes on from builder_add. */
@@ -251,11 +251,11 @@ const struct json_value *builder_finish(struct expr_builder *b, bool is_whole, s
 
 /* The payload, the value of a key, or a built value. All is borrowed from the input. */
 struct expr_document {
-	struct slice json, marks;
+	struct slice json, hints;
 	const struct json_value *root;
 };
 struct expr_document input_document_of(struct expr_input *in, const struct json_value *v);
-enum json_mark document_mark_of(const struct expr_document *d, const struct json_value *v);
+enum json_hint document_hint_of(const struct expr_document *d, const struct json_value *v);
 
 /* ---- eval.c ---- */
 
@@ -271,13 +271,13 @@ struct expr_value numbers_calculate(struct expr_value a, uint8_t symbol, struct 
 /* ---- exports.c ---- */
 
 void export_print(const struct json_value *v, struct buf *to); /* as JSON without spaces */
-void export_print_marked(struct expr_input *in, const struct json_value *v, struct buf *to, struct buf *marks);
+void export_print_marked(struct expr_input *in, const struct json_value *v, struct buf *to, struct buf *hints);
 /* Returns the node that reads the whole payload as JSON if it is that, and otherwise `bytes`. */
 const struct expr_node *export_payload_node(const struct expr_node *bytes, struct expr_input *in);
 
 /* ---- casts.c ---- */
 
-/* Reads the type after AS, and sets the cast, the types and the mark of the node. */
+/* Reads the type after AS, and sets the cast, the types and the hint of the node. */
 void cast_parse_type(struct expr_lexer *l, struct expr_node *n);
 struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, struct expr_input *in);
 
@@ -358,8 +358,8 @@ struct interval {
 };
 const struct interval *interval_unit_find(struct slice word); /* NULL */
 must_check bool interval_parse(struct slice text, struct interval *out);
-struct expr_value value_of_ns(__int128 ns, enum json_mark mark, struct expr_input *in); /* a number in that unit */
-/* Converts a number by its mark, and a text as RFC 3339. */
+struct expr_value value_of_ns(__int128 ns, enum json_hint hint, struct expr_input *in); /* a number in that unit */
+/* Converts a number by its hint, and a text as RFC 3339. */
 must_check bool value_to_ns(struct expr_value v, struct expr_input *in, __int128 *ns);
 struct expr_value value_to_interval(struct expr_value v, struct expr_input *in);
 /* Neither operand is NULL. */

@@ -151,7 +151,7 @@ static struct expr_value call_matches(const struct expr_value *a, struct expr_in
 static struct expr_value call_abs(const struct expr_value *a, struct expr_input *in)
 {
 	struct expr_value magnitude = a[0];
-	if (magnitude.mark == MARK_INTERVAL && magnitude.text.p[0] == '-') return span_negate(magnitude, in);
+	if (magnitude.hint == HINT_INTERVAL && magnitude.text.p[0] == '-') return span_negate(magnitude, in);
 	magnitude.text = slice_from(magnitude.text, magnitude.text.p[0] == '-');
 	return magnitude;
 }
@@ -160,7 +160,7 @@ static struct expr_value call_abs(const struct expr_value *a, struct expr_input 
 static struct expr_value value_round(
 	struct expr_value v, int32_t places, enum number_rounding how, struct expr_input *in)
 {
-	return value_marked(number_round(v.text, places, how, in), v.mark, in);
+	return value_marked(number_round(v.text, places, how, in), v.hint, in);
 }
 
 static struct expr_value call_round(const struct expr_value *a, struct expr_input *in)
@@ -183,7 +183,7 @@ static struct expr_value call_ceil(const struct expr_value *a, struct expr_input
 static struct expr_value call_number(const struct expr_value *a, struct expr_input *in)
 {
 	return value_is_text(a[0]) ? number_from_text(a[0].text, in)
-				   : value_marked(value_to_number(a[0], in), MARK_NONE, in);
+				   : value_marked(value_to_number(a[0], in), HINT_NONE, in);
 }
 
 static struct expr_value call_text(const struct expr_value *a, struct expr_input *in)

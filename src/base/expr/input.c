@@ -19,12 +19,12 @@ static void input_free_edited(struct expr_input *in)
 	for (size_t i = 0; i < 2; i++) {
 		buf_deinit(&in->payloads[i]);
 		buf_deinit(&in->headers[i]);
-		buf_deinit(&in->payload_marks[i]);
+		buf_deinit(&in->payload_hints[i]);
 	}
 	buf_deinit(&in->text);
-	buf_deinit(&in->text_marks);
+	buf_deinit(&in->text_hints);
 	buf_deinit(&in->decoded);
-	buf_deinit(&in->marks);
+	buf_deinit(&in->hints);
 }
 
 void expr_input_free(struct expr_input *in)
@@ -54,7 +54,7 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->payload = payload;
 	in->budget.left = EXPR_WORK_MAX;
 	in->problem = in->failure = in->mismatch = NULL;
-	buf_clear(&in->marks);
+	buf_clear(&in->hints);
 	in->stored_ns = 0;
 	input_forget_lookups(in);
 	in->payload_state = PAYLOAD_UNREAD;
@@ -68,10 +68,10 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns) { in->stored_ns = stored_ns; }
 
-void expr_input_set_marks(struct expr_input *in, struct slice marks)
+void expr_input_set_hints(struct expr_input *in, struct slice hints)
 {
-	buf_clear(&in->marks);
-	if (in->dialect == EXPR_DIALECT_TYPED) buf_append_slice(&in->marks, marks);
+	buf_clear(&in->hints);
+	if (in->dialect == EXPR_DIALECT_TYPED) buf_append_slice(&in->hints, hints);
 }
 
 void expr_input_set_source(struct expr_input *in, const struct expr_source *source)
@@ -149,9 +149,9 @@ static bool input_decode(struct expr_input *in)
 	if (!input_spend(in, in->payload.n)) return false;
 	if (!in->scratch) in->scratch = schema_scratch_new();
 	buf_clear(&in->decoded);
-	buf_clear(&in->marks);
+	buf_clear(&in->hints);
 	const enum schema_result result = schema_read(in->source.schema, in->scratch, in->payload, in->stored_ns,
-		(uint64_t)in->budget.left, &in->decoded, in->dialect == EXPR_DIALECT_TYPED ? &in->marks : NULL, &error);
+		(uint64_t)in->budget.left, &in->decoded, in->dialect == EXPR_DIALECT_TYPED ? &in->hints : NULL, &error);
 	if (!input_spend(in, schema_work_used(in->scratch) + (result == SCHEMA_OUT_OF_BUDGET))) return false;
 
 	if (result == SCHEMA_VALID) return input_parse_json(in, buf_slice(&in->decoded));

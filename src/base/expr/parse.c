@@ -75,7 +75,7 @@ static struct expr_node *node_add_choice(
 	struct expr_parser *p, struct expr_node *parent, struct expr_node *value, unsigned types, bool *has_choice)
 {
 	if (value->types) {
-		parent->mark = !*has_choice || parent->mark == value->mark ? value->mark : MARK_NONE;
+		parent->hint = !*has_choice || parent->hint == value->hint ? value->hint : HINT_NONE;
 		parent->is_time = value->is_time && (!*has_choice || parent->is_time);
 		*has_choice = true;
 	}
@@ -100,7 +100,7 @@ static struct expr_node *node_make_literal(struct expr_parser *p, struct expr_va
 	__int128 ns;
 	v.is_constant_time = v.type == TYPE_STRING && expr_time_parse(v.text, &(struct time_zone) { 0 }, &ns);
 	n->value = v;
-	n->mark = v.mark;
+	n->hint = v.hint;
 	if (v.type == TYPE_NUMBER) n->decimal = json_decimal_of(v.text);
 	return n;
 }
@@ -242,7 +242,7 @@ static struct expr_node *parse_nullif(struct expr_parser *p, uint32_t offset)
 	struct expr_node *n = node_add(p, node_make(p, OP_NULLIF, value->types, offset), value, TYPES_ALL);
 	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	if (!lexer_take(&p->lexer, ",")) lexer_fail_expected(&p->lexer, "a comma and another argument");
-	n->mark = value->mark;
+	n->hint = value->hint;
 	n->is_time = value->is_time;
 	return node_add_compared(p, n, value, parse_nested(p, parse_or));
 }
@@ -417,7 +417,7 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 	n->function = f;
 	l->x->needs |= f->needs;
 	n->is_time = strcmp(f->name, "parse_time") == 0 || strcmp(f->name, "truncate_time") == 0;
-	if (n->is_time) n->mark = MARK_TIME_S;
+	if (n->is_time) n->hint = HINT_TIME_S;
 	for (const char *kind = f->parameters; *kind; kind++) {
 		if (*kind < 'a' && !lexer_is(l, ",")) break;
 		if (kind > f->parameters && !lexer_take(l, ",")) lexer_fail_expected(l, "a comma and another argument");
@@ -495,11 +495,11 @@ static struct expr_node *parse_primary(struct expr_parser *p);
 static struct expr_node *node_make_interval(struct expr_parser *p, struct interval length, uint32_t offset)
 {
 	struct buf text = { 0 };
-	mark_number_print(&text, MARK_INTERVAL, length.ns);
+	hint_number_print(&text, HINT_INTERVAL, length.ns);
 	struct expr_value v =
 		value_of_text(TYPE_NUMBER, slice_of(arena_strndup(&p->lexer.x->arena, text.p, text.n), text.n));
 	buf_deinit(&text);
-	v.mark = MARK_INTERVAL;
+	v.hint = HINT_INTERVAL;
 	v.months = length.months;
 	return node_make_literal(p, v, offset);
 }
@@ -597,7 +597,7 @@ static struct expr_node *parse_word(struct expr_parser *p)
 		l->x->needs |= EXPR_NEEDS_LEVEL_6;
 		if (is_source) return node_make(p, OP_SOURCE, TYPES_STRING, offset);
 		struct expr_node *n = node_make(p, OP_STORED_TIME, TYPES_NUMBER, offset);
-		n->mark = MARK_TIME_S;
+		n->hint = HINT_TIME_S;
 		n->is_time = true;
 		return n;
 	}
@@ -648,16 +648,16 @@ static struct expr_node *parse_postfix(struct expr_parser *p)
 /* Sets what is known of a sum or difference with a time (intervals.c). A date that moves by days stays a text. */
 static void node_infer_sum(struct expr_node *n, const struct expr_node *left, const struct expr_node *right)
 {
-	const bool is_swapped = n->symbol == '+' && (right->is_time || left->mark == MARK_INTERVAL);
+	const bool is_swapped = n->symbol == '+' && (right->is_time || left->hint == HINT_INTERVAL);
 	const struct expr_node *time = is_swapped ? right : left, *step = is_swapped ? left : right;
-	if (step->mark == MARK_INTERVAL) {
-		n->is_time = time->mark != MARK_INTERVAL && (time->is_time || time->op != OP_ARITHMETIC);
-		n->mark = time->mark == MARK_DATE_TEXT ? MARK_TIME_S : time->mark;
+	if (step->hint == HINT_INTERVAL) {
+		n->is_time = time->hint != HINT_INTERVAL && (time->is_time || time->op != OP_ARITHMETIC);
+		n->hint = time->hint == HINT_DATE_TEXT ? HINT_TIME_S : time->hint;
 	} else if (time->is_time && !step->is_time) {
 		n->is_time = true;
-		if (step->op == OP_LITERAL) n->mark = time->mark;
+		if (step->op == OP_LITERAL) n->hint = time->hint;
 		if (time->types & TYPES_STRING)
-			n->types = n->mark == MARK_DATE_TEXT ? TYPES_STRING : TYPES_STRING | TYPES_NUMBER;
+			n->types = n->hint == HINT_DATE_TEXT ? TYPES_STRING : TYPES_STRING | TYPES_NUMBER;
 	}
 }
 
@@ -677,8 +677,8 @@ static struct expr_node *node_make_arithmetic(
 	n->symbol = symbol;
 	if (is_sum)
 		node_infer_sum(n, left, right);
-	else if (symbol == '*' && (left->mark == MARK_INTERVAL || right->mark == MARK_INTERVAL))
-		n->mark = MARK_INTERVAL;
+	else if (symbol == '*' && (left->hint == HINT_INTERVAL || right->hint == HINT_INTERVAL))
+		n->hint = HINT_INTERVAL;
 	return node_add(p, n, right, node_operand_types(p, right, is_sum));
 }
 
@@ -696,7 +696,7 @@ static struct expr_node *parse_sign(struct expr_parser *p)
 	struct expr_node *operand = parse_nested(p, parse_sign), *n = node_make_arithmetic(p, zero, '-', operand);
 	n->is_negation = true;
 	n->is_time = false;
-	n->mark = operand->mark == MARK_INTERVAL ? MARK_INTERVAL : MARK_NONE;
+	n->hint = operand->hint == HINT_INTERVAL ? HINT_INTERVAL : HINT_NONE;
 	return n;
 }
 

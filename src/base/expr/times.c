@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The functions for times. They return a number of seconds since 1970 with up to nine decimal places, in the years 1 to
- * 9999, and with a mark, so that its unit is never guessed again. Nothing depends on the node's clock, locale or files. */
+ * 9999, and with a hint, so that its unit is never guessed again. Nothing depends on the node's clock, locale or files. */
 #include "expr_internal.h"
 
 enum { TIME_WORK = 400, FORMAT_BYTE_WORK = 100, BILLION = 1000 * 1000 * 1000, DAYS_IN_2000_YEARS = 5 * 146097 };
@@ -233,17 +233,17 @@ bool expr_time_parse(struct slice text, const struct time_zone *z, __int128 *ns)
 }
 
 /* Up to 11 digits are seconds, 12 to 14 milliseconds, 15 to 17 microseconds, and more are nanoseconds. */
-bool expr_time_of_number(struct slice number, enum json_mark mark, __int128 *ns)
+bool expr_time_of_number(struct slice number, enum json_hint hint, __int128 *ns)
 {
-	if (!mark_is_time(mark)) {
+	if (!hint_is_time(hint)) {
 		const struct json_decimal d = json_decimal_of(number);
 		const int digits = d.sign ? d.exponent : 0;
-		mark = digits <= 11   ? MARK_TIME_S
-		       : digits <= 14 ? MARK_TIME_MS
-		       : digits <= 17 ? MARK_TIME_US
-				      : MARK_TIME_NS;
+		hint = digits <= 11   ? HINT_TIME_S
+		       : digits <= 14 ? HINT_TIME_MS
+		       : digits <= 17 ? HINT_TIME_US
+				      : HINT_TIME_NS;
 	}
-	return mark_number_to_ns(mark, number, ns) && time_is_in_range(*ns);
+	return hint_number_to_ns(hint, number, ns) && time_is_in_range(*ns);
 }
 
 static bool time_from_value(
@@ -253,7 +253,7 @@ static bool time_from_value(
 	if (!input_spend(in, TIME_WORK)) return false;
 	if (number.type == TYPE_NUMBER)
 		return expr_time_of_number(
-			number.text, guesses_unit || mark_is_time(number.mark) ? number.mark : MARK_TIME_S, ns);
+			number.text, guesses_unit || hint_is_time(number.hint) ? number.hint : HINT_TIME_S, ns);
 	return value_is_text(v) && time_from_text(v.text, NULL, z, ns);
 }
 
@@ -306,7 +306,7 @@ void expr_time_print(struct buf *to, __int128 ns, const struct time_zone *z)
 
 struct expr_value value_of_time(__int128 ns, struct expr_input *in)
 {
-	return input_spend(in, TIME_WORK) && time_is_in_range(ns) ? value_of_ns(ns, MARK_TIME_S, in) : VALUE_NULL;
+	return input_spend(in, TIME_WORK) && time_is_in_range(ns) ? value_of_ns(ns, HINT_TIME_S, in) : VALUE_NULL;
 }
 
 /* ---- the functions ---- */
@@ -388,7 +388,7 @@ static struct expr_value time_format(
 /* A text of digits is a number here. */
 static bool time_from_scalar(struct expr_value v, const struct time_zone *z, struct expr_input *in, __int128 *ns)
 {
-	if (mark_is_time(v.mark)) return time_from_value(v, true, z, in, ns);
+	if (hint_is_time(v.hint)) return time_from_value(v, true, z, in, ns);
 	v = value_to_string(v);
 	return v.type != TYPE_NULL && time_from_value(value_of_text(TYPE_UNTYPED, v.text), true, z, in, ns);
 }
@@ -397,7 +397,7 @@ static bool time_from_scalar(struct expr_value v, const struct time_zone *z, str
 static bool time_from_cast(struct expr_value v, struct expr_input *in, __int128 *ns)
 {
 	const struct slice format = SLICE("%Y%m%d");
-	bool is_date = (v.type == TYPE_NUMBER || value_is_text(v)) && !mark_is_time(v.mark) && v.text.n == 8;
+	bool is_date = (v.type == TYPE_NUMBER || value_is_text(v)) && !hint_is_time(v.hint) && v.text.n == 8;
 	for (size_t at = 0; is_date && at < v.text.n; at++) is_date = v.text.p[at] >= '0' && v.text.p[at] <= '9';
 	return is_date ? time_from_text(v.text, &format, &utc_zone, ns) : time_from_scalar(v, &utc_zone, in, ns);
 }
@@ -417,7 +417,7 @@ struct expr_value value_to_time(struct expr_value v, struct expr_input *in)
 struct expr_value value_of_date(__int128 ns, struct expr_input *in)
 {
 	const struct slice format = SLICE("%Y-%m-%d");
-	return value_marked(value_to_string(time_format(ns, &format, &utc_zone, in)), MARK_DATE_TEXT, in);
+	return value_marked(value_to_string(time_format(ns, &format, &utc_zone, in)), HINT_DATE_TEXT, in);
 }
 
 struct expr_value value_to_date(struct expr_value v, struct expr_input *in)

@@ -1,6 +1,6 @@
 thebes_module(schema
 	SOURCES schema.c error.c pair_set.c
-		json/json_parse.c json/json_value.c json/json_decimal.c json/json_print.c json/json_marks.c
+		json/json_parse.c json/json_value.c json/json_decimal.c json/json_print.c json/json_hints.c
 		jsonschema/keyword.c jsonschema/compile.c jsonschema/rules.c jsonschema/graph.c jsonschema/uri.c
 		jsonschema/regex.c jsonschema/regex_translate.c
 		jsonschema/validate.c jsonschema/check_value.c jsonschema/check_container.c jsonschema/compatible.c

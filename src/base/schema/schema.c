@@ -196,7 +196,7 @@ static enum schema_result schema_print(const struct schema *schema, struct schem
 		result = schema_check(writers[i], scratch, document, budget - used, &output, i ? &later_error : error);
 		used += scratch->work_used;
 		if (result != SCHEMA_VALID) output.out->n = before;
-		if (result != SCHEMA_VALID && output.marks) buf_clear(output.marks);
+		if (result != SCHEMA_VALID && output.hints) buf_clear(output.hints);
 	}
 	scratch->work_used = used;
 	return result;
@@ -217,12 +217,12 @@ enum schema_result schema_decode(const struct schema *schema, struct schema_scra
 }
 
 enum schema_result schema_read(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
-	int64_t stored_ns, uint64_t budget, struct buf *out, struct buf *marks, struct schema_error *error)
+	int64_t stored_ns, uint64_t budget, struct buf *out, struct buf *hints, struct schema_error *error)
 {
 	/* The budget is used up before the output is full. */
 	const struct json_printer output = { .out = out,
 		.end = out->n + u64_min(budget, SIZE_MAX / 2) / PRINTER_BYTE_COST,
-		.marks = marks,
+		.hints = hints,
 		.is_for_program = true };
 	return schema_print(schema, scratch, document, stored_ns, budget, output, error);
 }

@@ -6,8 +6,8 @@
 
 #include "thebes/base/varint.h"
 
-enum { KINDS_OF_A_MARK = 8, COUNT_MARK_SHIFT = 58 };
-#define COUNT_MAX (((uint64_t)1 << COUNT_MARK_SHIFT) - 1) /* of a sum */
+enum { KINDS_OF_A_HINT = 8, COUNT_HINT_SHIFT = 58 };
+#define COUNT_MAX (((uint64_t)1 << COUNT_HINT_SHIFT) - 1) /* of a sum */
 #define COUNT_HAS_WIDE ((uint64_t)1 << 63)
 
 /* Refuses a number with more bytes than it needs, so that a row has one encoding. */
@@ -40,7 +40,7 @@ struct slice row_read_text(struct row_reader *r)
 
 static void sum_write(const struct accumulator *c, struct buf *to)
 {
-	uvarint_append(to, c->count | (uint64_t)c->mark << COUNT_MARK_SHIFT | (c->wide.n ? COUNT_HAS_WIDE : 0));
+	uvarint_append(to, c->count | (uint64_t)c->hint << COUNT_HINT_SHIFT | (c->wide.n ? COUNT_HAS_WIDE : 0));
 	for (size_t i = 0; c->count && i < SUM_LIMBS; i++) {
 		int64_t limb = c->sum.limbs[i];
 		uvarint_append(to, (uint64_t)(limb < 0 ? -2 * limb - 1 : 2 * limb));
@@ -51,13 +51,13 @@ static void sum_write(const struct accumulator *c, struct buf *to)
 static void sum_read(struct row_reader *r, struct accumulator *out)
 {
 	const uint64_t head = row_read_u64(r, UINT64_MAX);
-	const uint64_t mark = (head & ~COUNT_HAS_WIDE) >> COUNT_MARK_SHIFT;
+	const uint64_t hint = (head & ~COUNT_HAS_WIDE) >> COUNT_HINT_SHIFT;
 	out->count = head & COUNT_MAX;
-	if (mark >= MARK_COUNT || (mark && out->count == 0)) {
+	if (hint >= HINT_COUNT || (hint && out->count == 0)) {
 		*r = (struct row_reader) { .has_failed = true };
 		return;
 	}
-	out->mark = (enum json_mark)mark;
+	out->hint = (enum json_hint)hint;
 	for (size_t i = 0; out->count && i < SUM_LIMBS; i++) {
 		int64_t code = (int64_t)row_read_u64(r, SUM_BASE - 1);
 		out->sum.limbs[i] = code % 2 ? -(code + 1) / 2 : code / 2;
@@ -96,7 +96,7 @@ static void distinct_read(struct row_reader *r, struct accumulator *out)
 
 static void chosen_write(enum fold_function function, const struct accumulator *c, struct buf *to)
 {
-	uvarint_append(to, c->kind + (uint64_t)KINDS_OF_A_MARK * c->mark);
+	uvarint_append(to, c->kind + (uint64_t)KINDS_OF_A_HINT * c->hint);
 	if (c->kind == EXPR_KIND_NULL) return;
 	row_write_text(to, c->text);
 	if (function < FOLD_FIRST) return;
@@ -108,15 +108,15 @@ static void chosen_write(enum fold_function function, const struct accumulator *
 
 static void chosen_read(enum fold_function function, struct row_reader *r, struct accumulator *out)
 {
-	const uint64_t head = row_read_u64(r, KINDS_OF_A_MARK * MARK_COUNT - 1), kind = head % KINDS_OF_A_MARK;
-	const enum json_mark mark = (enum json_mark)(head / KINDS_OF_A_MARK);
+	const uint64_t head = row_read_u64(r, KINDS_OF_A_HINT * HINT_COUNT - 1), kind = head % KINDS_OF_A_HINT;
+	const enum json_hint hint = (enum json_hint)(head / KINDS_OF_A_HINT);
 	if (kind > (function < FOLD_FIRST ? EXPR_KIND_TEXT : EXPR_KIND_CONTAINER) ||
-		(mark != MARK_NONE && kind != (mark_is_of_text(mark) ? EXPR_KIND_TEXT : EXPR_KIND_NUMBER))) {
+		(hint != HINT_NONE && kind != (hint_is_of_text(hint) ? EXPR_KIND_TEXT : EXPR_KIND_NUMBER))) {
 		*r = (struct row_reader) { .has_failed = true };
 		return;
 	}
 	out->kind = (enum expr_kind)kind;
-	out->mark = mark;
+	out->hint = hint;
 	if (out->kind == EXPR_KIND_NULL) return;
 	out->text = row_read_text(r);
 	if (function < FOLD_FIRST) return;
@@ -154,7 +154,7 @@ void accumulator_read(enum fold_function function, struct row_reader *r, struct 
 /* Without its Z, a time with whole seconds sorts before those with a fraction. */
 static struct slice accumulator_sorted_text(const struct accumulator *c)
 {
-	return c->mark == MARK_TIME_TEXT && c->text.n ? slice_first(c->text, c->text.n - 1) : c->text;
+	return c->hint == HINT_TIME_TEXT && c->text.n ? slice_first(c->text, c->text.n - 1) : c->text;
 }
 
 /* A total order: by the place of the message, which min and max do not have, then by value, then by spelling. */
@@ -167,8 +167,8 @@ static int accumulator_compare(const struct accumulator *a, const struct accumul
 	if (x->seq != y->seq) return x->seq < y->seq ? -1 : 1;
 	if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
 	__int128 a_ns, b_ns;
-	if (a->kind == EXPR_KIND_NUMBER && a->mark != b->mark && mark_number_to_ns(a->mark, a->text, &a_ns) &&
-		mark_number_to_ns(b->mark, b->text, &b_ns)) {
+	if (a->kind == EXPR_KIND_NUMBER && a->hint != b->hint && hint_number_to_ns(a->hint, a->text, &a_ns) &&
+		hint_number_to_ns(b->hint, b->text, &b_ns)) {
 		if (a_ns != b_ns) return a_ns < b_ns ? -1 : 1;
 	} else if (a->kind == EXPR_KIND_NUMBER) {
 		struct json_decimal left = json_decimal_of(a->text), right = json_decimal_of(b->text);
@@ -176,7 +176,7 @@ static int accumulator_compare(const struct accumulator *a, const struct accumul
 		if (order) return order;
 	}
 	const int order = slice_cmp(accumulator_sorted_text(a), accumulator_sorted_text(b));
-	return order ? order : (int)b->mark - (int)a->mark;
+	return order ? order : (int)b->hint - (int)a->hint;
 }
 
 /* The wide sums of the result may point into `spaces`. Distinct values have become counts by now. */
@@ -185,7 +185,7 @@ static void accumulator_merge(enum fold_function function, struct accumulator *t
 {
 	if (function < FOLD_MIN) {
 		const bool has_sum = function == FOLD_SUM || function == FOLD_AVG;
-		if (other->count && to->mark != other->mark) to->mark = to->count ? MARK_NONE : other->mark;
+		if (other->count && to->hint != other->hint) to->hint = to->count ? HINT_NONE : other->hint;
 		to->count = u64_min(to->count + other->count, has_sum ? COUNT_MAX : INT64_MAX);
 		if (has_sum) sum_add(&to->sum, &other->sum);
 		if (other->wide.n) to->wide = wide_merge(to->wide, other->wide, WIDE_SUM_REACH, &spaces[0]);

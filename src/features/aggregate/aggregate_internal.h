@@ -4,10 +4,10 @@
  *
  *   count         count
  *   sum, avg      count; unless it is 0, the limbs of the sum. With bit 63 of the count, a wide sum follows.
- *                 Its bits from 58 on have the mark that all terms share
+ *                 Its bits from 58 on have the hint that all terms share
  *   stddev        count; unless it is 0, the wide sums of the numbers and of their squares
  *   distinct      twice the count of an entry; with 1 added, the length and the fingerprints of values follow
- *   min, max      kind + 8 × mark; unless it is NULL, length and text
+ *   min, max      kind + 8 × hint; unless it is NULL, length and text
  *   first, last   the same, and then stored time, source, partition and sequence */
 #ifndef THEBES_AGGREGATE_INTERNAL_H
 #define THEBES_AGGREGATE_INTERNAL_H
@@ -59,10 +59,10 @@ struct aggregate {
 	struct slice key_texts[AGGREGATE_KEY_PARTS_MAX]; /* borrowed from the spec, while it is compiled */
 	uint64_t result_work;
 	const char *result_problem, *result_warning; /* static */
-	struct buf result_marks;
+	struct buf result_hints;
 	/* Scratch memory. */
 	struct expr_input *input; /* owned */
-	struct buf text, key, values, value_marks, canonical;
+	struct buf text, key, values, value_hints, canonical;
 	struct json_tape tape;
 };
 
@@ -133,7 +133,7 @@ struct accumulator {
 	struct sum sum;
 	struct slice wide, squares; /* borrowed. For sum and avg, `wide` has the terms that do not fit `sum` */
 	enum expr_kind kind;
-	enum json_mark mark;
+	enum json_hint hint;
 	struct slice text; /* borrowed: as from expr_value_append, or the fingerprints of distinct values */
 	struct aggregate_order order;
 };

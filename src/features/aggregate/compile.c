@@ -163,8 +163,8 @@ void aggregate_free(struct aggregate *a)
 	buf_deinit(&a->text);
 	buf_deinit(&a->key);
 	buf_deinit(&a->values);
-	buf_deinit(&a->value_marks);
-	buf_deinit(&a->result_marks);
+	buf_deinit(&a->value_hints);
+	buf_deinit(&a->result_hints);
 	buf_deinit(&a->canonical);
 	time_zone_deinit(&a->zone);
 	json_tape_deinit(&a->tape);

@@ -24,7 +24,7 @@ must_check static const char *result_put_value(
 	buf_clear(&a->text);
 	const char *failure = expr_value_append(s->value, in, false, &a->text, &typing);
 	json_key(to, s->name);
-	json_marks_add(&a->result_marks, to->n - start, typing.mark);
+	json_hints_add(&a->result_hints, to->n - start, typing.hint);
 	aggregate_value_print(typing.kind, buf_slice(&a->text), to);
 	return failure;
 }
@@ -34,7 +34,7 @@ const char *aggregate_plain_result(struct aggregate *a, struct expr_input *in, s
 	const size_t start = to->n;
 	const char *failure = NULL;
 	ASSERT(a->is_plain);
-	buf_clear(&a->result_marks);
+	buf_clear(&a->result_hints);
 	json_begin(to);
 	for (size_t i = 0; i < a->select_count && !failure; i++)
 		failure = result_put_value(a, &a->selects[i], in, to, start);
@@ -58,23 +58,23 @@ static void result_print_call(enum fold_function function, const struct accumula
 		sum_print_quotient(&c->sum, divisor, to);
 }
 
-/* Adds the marks of a key that begins at `start`. A row has none for its key, so these are the ones that its expressions
+/* Adds the hints of a key that begins at `start`. A row has none for its key, so these are the ones that its expressions
  * always give. */
-static void result_mark_key(struct aggregate *a, struct slice key, size_t start, struct buf *marks)
+static void result_hint_key(struct aggregate *a, struct slice key, size_t start, struct buf *hints)
 {
 	struct schema_error error;
-	bool has_marks = false;
+	bool has_hints = false;
 	for (size_t i = 0; a->is_typed && i < a->key_part_count; i++)
-		has_marks |= expr_mark(a->key_parts[i]) != MARK_NONE;
-	if (!has_marks || !json_tape_parse(&a->tape, key, &(struct schema_budget) { INT64_MAX }, &error)) return;
+		has_hints |= expr_hint(a->key_parts[i]) != HINT_NONE;
+	if (!has_hints || !json_tape_parse(&a->tape, key, &(struct schema_budget) { INT64_MAX }, &error)) return;
 
 	const size_t first = a->key_part_count > 1;
 	for (size_t i = 0; i < a->key_part_count && first + i < a->tape.count; i++) {
 		const struct json_value *part = &a->tape.values[first + i];
-		const enum json_mark mark = expr_mark(a->key_parts[i]);
-		if (!json_value_is(part, mark_is_of_text(mark) ? KINDS_STRING : KINDS_NUMBER)) continue;
-		const size_t offset = (uintptr_t)part->text - (uintptr_t)key.p - mark_is_of_text(mark);
-		if (offset < key.n) json_marks_add(marks, start + offset, mark);
+		const enum json_hint hint = expr_hint(a->key_parts[i]);
+		if (!json_value_is(part, hint_is_of_text(hint) ? KINDS_STRING : KINDS_NUMBER)) continue;
+		const size_t offset = (uintptr_t)part->text - (uintptr_t)key.p - hint_is_of_text(hint);
+		if (offset < key.n) json_hints_add(hints, start + offset, hint);
 	}
 }
 
@@ -84,9 +84,9 @@ static void result_print_calls(struct aggregate *a, const struct aggregate_row *
 	struct row_reader r = { .rest = row->accumulators };
 	struct buf *to = &a->values;
 	buf_clear(to);
-	buf_clear(&a->value_marks);
+	buf_clear(&a->value_hints);
 	buf_append_byte(to, '[');
-	result_mark_key(a, row->key, to->n, &a->value_marks);
+	result_hint_key(a, row->key, to->n, &a->value_hints);
 	buf_append_slice(to, row->key);
 	for (size_t i = 0; i < a->call_count; i++) {
 		enum fold_function function = a->calls[i].function;
@@ -94,7 +94,7 @@ static void result_print_calls(struct aggregate *a, const struct aggregate_row *
 		accumulator_read(function, &r, &c);
 		bounds[i] = to->n;
 		buf_append_byte(to, ',');
-		if (a->is_typed) json_marks_add(&a->value_marks, to->n, c.mark);
+		if (a->is_typed) json_hints_add(&a->value_hints, to->n, c.hint);
 		result_print_call(function, &c, to);
 	}
 	ASSERT(!r.has_failed);
@@ -121,7 +121,7 @@ static void result_note_evaluation(struct aggregate *a, const char *failure, str
 	if (!failure || expr_input_work(a->input) >= EXPR_WORK_MAX || a->result_work >= EXPR_WORK_MAX) return;
 	a->result_work += expr_input_work(a->input);
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, payload);
-	expr_input_set_marks(a->input, buf_slice(&a->value_marks));
+	expr_input_set_hints(a->input, buf_slice(&a->value_hints));
 }
 
 static void result_put_selects(struct aggregate *a, const struct aggregate_row *row, struct buf *to, size_t start)
@@ -133,7 +133,7 @@ static void result_put_selects(struct aggregate *a, const struct aggregate_row *
 	a->result_problem = a->result_warning = NULL;
 
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, values);
-	expr_input_set_marks(a->input, buf_slice(&a->value_marks));
+	expr_input_set_hints(a->input, buf_slice(&a->value_hints));
 	for (const struct aggregate_select *s = a->selects; s < a->selects + a->select_count; s++) {
 		if (s->value) {
 			result_note_evaluation(a, result_put_value(a, s, a->input, to, start), values);
@@ -141,7 +141,7 @@ static void result_put_selects(struct aggregate *a, const struct aggregate_row *
 		}
 		const size_t from = bounds[s->call] + 1, end = bounds[s->call + 1];
 		json_key(to, s->name);
-		json_marks_copy(&a->result_marks, buf_slice(&a->value_marks), from, end, to->n - start);
+		json_hints_copy(&a->result_hints, buf_slice(&a->value_hints), from, end, to->n - start);
 		buf_append_slice(to, slice_from(slice_first(values, end), from));
 	}
 	a->result_work += expr_input_work(a->input);
@@ -152,10 +152,10 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 	const size_t start = to->n;
 	ASSERT(!a->is_plain);
 	json_begin(to);
-	buf_clear(&a->result_marks);
+	buf_clear(&a->result_hints);
 	if (a->key_part_count) {
 		json_put_raw(to, "key", row->key);
-		result_mark_key(a, row->key, to->n - row->key.n - start, &a->result_marks);
+		result_hint_key(a, row->key, to->n - row->key.n - start, &a->result_hints);
 	}
 	if (a->window_ns) {
 		result_put_bound(a, "window_start", row->time_ns, to);
@@ -167,7 +167,7 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 
 	enum expr_truth truth;
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, slice_from(buf_slice(to), start));
-	expr_input_set_marks(a->input, buf_slice(&a->result_marks));
+	expr_input_set_hints(a->input, buf_slice(&a->result_hints));
 	result_note_evaluation(a, expr_test(a->having, a->input, &truth), SLICE_NULL);
 	a->result_work += expr_input_work(a->input);
 	if (truth == EXPR_TRUE || a->result_problem) return true;
@@ -178,4 +178,4 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 uint64_t aggregate_result_work(const struct aggregate *a) { return a->result_work; }
 const char *aggregate_result_problem(const struct aggregate *a) { return a->result_problem; }
 const char *aggregate_result_warning(const struct aggregate *a) { return a->result_warning; }
-struct slice aggregate_result_marks(const struct aggregate *a) { return buf_slice(&a->result_marks); }
+struct slice aggregate_result_hints(const struct aggregate *a) { return buf_slice(&a->result_hints); }

@@ -39,8 +39,8 @@ static const char *row_read_time(struct aggregate *a, struct expr_input *in, __i
 	const struct slice text = buf_slice(&a->text);
 	int64_t ns = 0;
 	const bool is_number = expr_is_number(text);
-	if (is_number && mark_is_time(typing.mark) && expr_time_of_number(text, typing.mark, time_ns)) return NULL;
-	if (is_number ? mark_is_time(typing.mark) || !row_time_of_number(text, &ns)
+	if (is_number && hint_is_time(typing.hint) && expr_time_of_number(text, typing.hint, time_ns)) return NULL;
+	if (is_number ? hint_is_time(typing.hint) || !row_time_of_number(text, &ns)
 		      : !expr_time_parse(text, &a->zone, time_ns))
 		return "the time of the message is not a valid time, such as 2026-03-01T14:30:00Z or a number since "
 		       "1970";
@@ -123,7 +123,7 @@ static const char *row_make_accumulator(
 	const struct aggregate_call *call = &a->calls[index];
 	const bool is_sum = call->function >= FOLD_SUM && call->function < FOLD_MIN;
 	enum expr_truth truth = EXPR_TRUE;
-	struct expr_typing typing = { EXPR_KIND_BOOLEAN, MARK_NONE };
+	struct expr_typing typing = { EXPR_KIND_BOOLEAN, HINT_NONE };
 	const char *failure = call->filter ? expr_test(call->filter, in, &truth) : NULL;
 	if (truth == EXPR_TRUE && call->argument) failure = row_evaluate(a, call->argument, in, is_sum, &typing);
 	const enum expr_kind kind = typing.kind;
@@ -132,15 +132,15 @@ static const char *row_make_accumulator(
 
 	c->count = 1;
 	c->text = buf_slice(&a->text);
-	const bool keeps_unit = call->function == FOLD_AVG ? mark_is_span(typing.mark) || mark_is_time(typing.mark)
-							   : call->function == FOLD_SUM && mark_is_span(typing.mark);
-	if (keeps_unit && a->is_typed) c->mark = typing.mark;
+	const bool keeps_unit = call->function == FOLD_AVG ? hint_is_span(typing.hint) || hint_is_time(typing.hint)
+							   : call->function == FOLD_SUM && hint_is_span(typing.hint);
+	if (keeps_unit && a->is_typed) c->hint = typing.hint;
 	if (is_sum) return row_make_term(call->function, in, c, space);
 	if (call->function == FOLD_DISTINCT) row_make_fingerprint(a, index, kind, c, space);
 	if (call->function < FOLD_MIN || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;
 
 	c->kind = kind;
-	c->mark = a->is_typed ? typing.mark : MARK_NONE;
+	c->hint = a->is_typed ? typing.hint : HINT_NONE;
 	return c->text.n > a->value_bytes_max ? "a value of min, max, first or last exceeds its share of 256 KiB"
 					      : NULL;
 }

@@ -30,15 +30,15 @@ void flow_batch_deinit(struct flow_batch *b)
 	mem_free(b->outputs);
 }
 
-/* Moves the marks of an aggregate's result out of its header, so that no target gets them. */
-static void msg_take_marks(struct flow_batch *b, struct flow_msg *m)
+/* Moves the hints of an aggregate's result out of its header, so that no target gets them. */
+static void msg_take_hints(struct flow_batch *b, struct flow_msg *m)
 {
 	struct buf *text = &b->scratch[0];
 	struct slice name, value;
 	for (size_t at = 0; header_next(m->header, &at, &name, &value);) {
-		if (!slice_eq(name, SLICE(FLOW_MARKS_HEADER))) continue;
+		if (!slice_eq(name, SLICE(FLOW_HINTS_HEADER))) continue;
 		buf_clear(text);
-		if (base64_decode(text, value)) m->marks = flow_batch_copy(b, buf_slice(text));
+		if (base64_decode(text, value)) m->hints = flow_batch_copy(b, buf_slice(text));
 		buf_clear(text);
 		buf_append(text, m->header.p, (size_t)(name.p - m->header.p));
 		buf_append_slice(text, slice_from(m->header, at));
@@ -53,7 +53,7 @@ struct flow_item *flow_batch_add(struct flow_batch *b, uint64_t seq, struct flow
 		b->capacity = u64_max(16, 2 * b->capacity);
 		b->items = mem_realloc(b->items, b->capacity * sizeof *b->items);
 	}
-	if (in.header.n && slice_has_prefix(in.subject, SLICE(FLOW_PREFIX))) msg_take_marks(b, &in);
+	if (in.header.n && slice_has_prefix(in.subject, SLICE(FLOW_PREFIX))) msg_take_hints(b, &in);
 	b->items[b->count] = (struct flow_item) { .in = in, .edited = in, .seq = seq };
 	return &b->items[b->count++];
 }
@@ -126,9 +126,9 @@ void flow_result_describe(struct buf *header, const struct aggregate *a)
 	if (aggregate_result_problem(a)) {
 		buf_printf(&text, "its selects or having cannot be computed: %s", aggregate_result_problem(a));
 		(void)header_append(header, SLICE(FLOW_ERROR_HEADER), buf_slice(&text));
-	} else if (aggregate_result_marks(a).n) {
-		base64_encode(&text, aggregate_result_marks(a));
-		(void)header_append(header, SLICE(FLOW_MARKS_HEADER), buf_slice(&text));
+	} else if (aggregate_result_hints(a).n) {
+		base64_encode(&text, aggregate_result_hints(a));
+		(void)header_append(header, SLICE(FLOW_HINTS_HEADER), buf_slice(&text));
 	}
 	buf_deinit(&text);
 }
@@ -283,7 +283,7 @@ static void item_edit(struct flow_batch *b, struct flow_item *item, const struct
 	item->edited.header = edited.header.p == item->in.header.p ? edited.header : flow_batch_copy(b, edited.header);
 	item->edited.payload =
 		edited.payload.p == item->in.payload.p ? edited.payload : flow_batch_copy(b, edited.payload);
-	item->edited.marks = flow_batch_copy(b, edited.marks);
+	item->edited.hints = flow_batch_copy(b, edited.hints);
 }
 
 /* A tombstone has no fields, and takes nothing back from an aggregate. */
@@ -328,8 +328,8 @@ bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d)
 
 /* ---- outputs ---- */
 
-/* Returns true if the mark of a key in base64 was meant for a key that the output no longer has. */
-static bool output_has_stale_mark(const struct flow_item *item, struct slice given)
+/* Returns true if the header for a key in base64 was meant for a key that the output no longer has. */
+static bool output_has_stale_header(const struct flow_item *item, struct slice given)
 {
 	return header_get(item->in.header, SLICE(FLOW_BINARY_KEY_HEADER)).p &&
 	       !slice_eq(header_get(given, SLICE(KEY_HEADER)), header_get(item->in.header, SLICE(KEY_HEADER)));
@@ -337,13 +337,13 @@ static bool output_has_stale_mark(const struct flow_item *item, struct slice giv
 
 /* Instructions for the source are left out or renamed. A message id that the flow has set itself is for the target. */
 static struct slice output_header(
-	struct flow_batch *b, const struct flow_item *item, struct slice given, bool needs_mark)
+	struct flow_batch *b, const struct flow_item *item, struct slice given, bool needs_tombstone_header)
 {
 	struct buf *kept = &b->scratch[0], *out = &b->scratch[1];
 	struct slice name, value, own_id = SLICE_NULL;
 	bool has_own_key = item->key.n && !slice_eq(item->key, header_get(item->in.header, SLICE(KEY_HEADER)));
 	char hops[U64_TEXT_MAX];
-	if (given.n == 0 && item->hops == 0 && !has_own_key && !needs_mark)
+	if (given.n == 0 && item->hops == 0 && !has_own_key && !needs_tombstone_header)
 		return SLICE("NATS/1.0\r\n" FLOW_HOPS_HEADER ": 1\r\n\r\n");
 	buf_clear(kept);
 	buf_clear(out);
@@ -351,7 +351,7 @@ static struct slice output_header(
 		if (slice_eq(name, SLICE(FLOW_HOPS_HEADER)) || (has_own_key && slice_eq(name, SLICE(KEY_HEADER))))
 			continue;
 		if (slice_eq(name, SLICE(FLOW_BINARY_KEY_HEADER)) &&
-			(has_own_key || output_has_stale_mark(item, given)))
+			(has_own_key || output_has_stale_header(item, given)))
 			continue;
 		if (slice_eq(name, SLICE("Nats-Msg-Id")) && !slice_eq(value, stream_msg_id(item->in.header)))
 			own_id = value;
@@ -361,7 +361,7 @@ static struct slice output_header(
 	dead_letter_header(out, buf_slice(kept));
 	if (own_id.n) (void)header_append(out, SLICE("Nats-Msg-Id"), own_id);
 	if (has_own_key) (void)header_append(out, SLICE(KEY_HEADER), item->key);
-	if (needs_mark) (void)header_append(out, SLICE(FLOW_TOMBSTONE_HEADER), SLICE("true"));
+	if (needs_tombstone_header) (void)header_append(out, SLICE(FLOW_TOMBSTONE_HEADER), SLICE("true"));
 	(void)header_append(out, SLICE(FLOW_HOPS_HEADER), slice_of(hops, u64_text(hops, item->hops + 1)));
 	return flow_batch_copy(b, buf_slice(out));
 }
@@ -379,11 +379,11 @@ void flow_batch_output(struct flow_batch *b, struct flow_item *item, struct flow
 	}
 	/* A function passes a tombstone on by its empty payload, whatever headers it returns. */
 	const bool is_empty = output.payload.n == 0, has_mark = is_empty && header_marks_tombstone(output.header);
-	const bool needs_mark =
+	const bool needs_tombstone_header =
 		is_empty && !has_mark && item->is_tombstone && header_marks_tombstone(item->edited.header);
 	b->outputs[b->output_count++] = (struct flow_msg) { .subject = item->in.subject,
-		.header = output_header(b, item, output.header, needs_mark),
-		.is_tombstone = has_mark || needs_mark || (is_empty && item->is_null),
-		.marks = is_borrowed ? output.marks : SLICE_NULL,
+		.header = output_header(b, item, output.header, needs_tombstone_header),
+		.is_tombstone = has_mark || needs_tombstone_header || (is_empty && item->is_null),
+		.hints = is_borrowed ? output.hints : SLICE_NULL,
 		.payload = is_borrowed ? output.payload : flow_batch_copy(b, output.payload) };
 }

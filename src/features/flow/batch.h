@@ -8,7 +8,7 @@
 #include "thebes/old_keys.h"
 
 #define FLOW_ERROR_HEADER "Thebes-Flow-Error" /* in the inbox: why the message becomes a dead letter */
-#define FLOW_MARKS_HEADER "Thebes-Flow-Marks" /* in the inbox: the marks of a result, in base64 */
+#define FLOW_HINTS_HEADER "Thebes-Flow-Marks" /* in the inbox: the hints of a result, in base64 */
 
 enum flow_way { WAY_NONE, WAY_TO, WAY_ELSE };
 
@@ -67,7 +67,7 @@ void flow_item_fail(struct flow_batch *b, struct flow_item *item, const char *fo
  * quotes nothing that may come from the inputs or the bucket. */
 struct slice flow_item_reason(
 	struct flow_batch *b, const struct flow_item *item, const struct flow_definition *d, struct slice flow);
-/* Adds FLOW_ERROR_HEADER to the header of the aggregate's last result if that is incomplete, and FLOW_MARKS_HEADER. */
+/* Adds FLOW_ERROR_HEADER to the header of the aggregate's last result if that is incomplete, and FLOW_HINTS_HEADER. */
 void flow_result_describe(struct buf *header, const struct aggregate *a);
 /* Chooses the ways and makes the edits, for about half a millisecond. Returns true when all items have theirs. The way,
  * the target and the key depend only on the message, the context and flow_definition_route. After false, the context

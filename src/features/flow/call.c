@@ -267,7 +267,7 @@ static bool call_apply(struct call_step *c)
 		} else {
 			item->edited.header = flow_batch_copy(b, slice_first(result, q->header_bytes));
 			item->edited.payload = flow_batch_copy(b, slice_from(result, q->header_bytes));
-			item->edited.marks = SLICE_NULL;
+			item->edited.hints = SLICE_NULL;
 		}
 	}
 	return true;

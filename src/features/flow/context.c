@@ -67,7 +67,7 @@ static const char *context_set_input(struct flow_batch *b, const struct flow_ite
 	}
 	expr_input_set(b->input, item->in.subject, item->in.header, item->in.payload);
 	expr_input_set_time(b->input, item->time_ns);
-	expr_input_set_marks(b->input, item->in.marks);
+	expr_input_set_hints(b->input, item->in.hints);
 	return NULL;
 }
 

@@ -38,7 +38,7 @@ struct intake_entry {
 	struct flow_intake *intake;    /* borrowed */
 	struct origin_output *outputs; /* owned, with their headers and payloads; NULL: the entry is not in use */
 	size_t count, bytes;
-	struct slice mark; /* the payload of the last output: the position of a batch, or the gaps. May be empty */
+	struct slice hint; /* the payload of the last output: the position of a batch, or the gaps. May be empty */
 	bool is_batch;
 };
 
@@ -274,7 +274,7 @@ static void intake_note_stored(struct flow_intake *in, uint64_t number)
 	for (; q->stored < number; q->stored++) {
 		struct intake_entry *entry = &q->entries[q->stored % WINDOW];
 		local_call_cancel(&entry->call);
-		if (!entry->is_batch) source_watch_set_gaps(in->watch, entry->mark);
+		if (!entry->is_batch) source_watch_set_gaps(in->watch, entry->hint);
 	}
 	q->sent = u64_max(q->sent, q->stored);
 	q->retry_ns = 0;
@@ -326,7 +326,7 @@ static void intake_queue(
 			parts[k]->p = at;
 		}
 	}
-	if (has_mark) entry->mark = entry->outputs[count - 1].payload;
+	if (has_mark) entry->hint = entry->outputs[count - 1].payload;
 	q->bytes += entry->bytes;
 }
 
@@ -441,8 +441,8 @@ static void intake_report_stored(struct flow_intake *in)
 	struct intake_queue *q = &in->queue;
 	while (q->synced < q->stored) {
 		struct intake_entry *entry = &q->entries[q->synced++ % WINDOW];
-		if (entry->is_batch && entry->mark.n) in->beginning = INTAKE_BEGUN;
-		if (entry->is_batch) intake_ops(in)->synced(&in->source.port, entry->mark);
+		if (entry->is_batch && entry->hint.n) in->beginning = INTAKE_BEGUN;
+		if (entry->is_batch) intake_ops(in)->synced(&in->source.port, entry->hint);
 		entry_release(entry);
 	}
 	intake_write(in);

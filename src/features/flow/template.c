@@ -133,7 +133,7 @@ static bool part_compile(struct flow_place *p, struct flow_template *t, const ch
 	return true;
 }
 
-static void part_take_mark(struct flow_place *p, struct slice *rest)
+static void part_take_separator(struct flow_place *p, struct slice *rest)
 {
 	buf_append_slice(&p->sample, slice_first(*rest, 1));
 	*rest = slice_from(*rest, 1);
@@ -146,11 +146,11 @@ bool flow_resource_compile(struct flow_place *p, const char *key, struct js_erro
 	if (!part_compile(p, &p->name, key, &rest, '?', e)) return false;
 	while (rest.n) {
 		struct flow_template *t = p->option.value_count ? NULL : &p->option;
-		part_take_mark(p, &rest);
+		part_take_separator(p, &rest);
 		const size_t start = p->sample.n;
 		if (!part_compile(p, NULL, key, &rest, '=', e)) return false;
 		const struct slice name = slice_from(buf_slice(&p->sample), start);
-		part_take_mark(p, &rest);
+		part_take_separator(p, &rest);
 		if (!part_compile(p, t, key, &rest, '&', e)) return false;
 		if (t && t->value_count) p->option_name = name;
 	}

@@ -6,8 +6,8 @@
 #include "thebes/wire.h"
 
 enum {
-	READ_MARK = 'Q',
-	CHUNK_MARK = 'C',
+	READ_MAGIC = 'Q',
+	CHUNK_MAGIC = 'C',
 	ITEM_HEAD_BYTES = 5,
 	LETTER_MORE_BYTES = 128,
 	READ_ITEMS_MAX = SET_COUNT + 3
@@ -26,13 +26,13 @@ static void words_append(struct buf *b, const void *words, size_t bytes)
 
 void read_head_append(struct buf *b, const struct read_head *h)
 {
-	buf_append_byte(b, READ_MARK);
+	buf_append_byte(b, READ_MAGIC);
 	words_append(b, h, sizeof *h);
 }
 
 void chunk_head_append(struct buf *b, const struct chunk_head *h)
 {
-	buf_append_byte(b, CHUNK_MARK);
+	buf_append_byte(b, CHUNK_MAGIC);
 	words_append(b, h, sizeof *h);
 }
 
@@ -281,9 +281,9 @@ bool header_leaves_batch_open(struct slice header)
 
 static bool item_is_only_of_request(const struct item *t) { return t->kind == ITEM_WINDOW || t->kind == ITEM_KNOWN; }
 
-static bool head_take(struct slice *in, uint8_t mark, void *head, size_t bytes)
+static bool head_take(struct slice *in, uint8_t magic, void *head, size_t bytes)
 {
-	if (in->n == 0 || in->p[0] != mark) return false;
+	if (in->n == 0 || in->p[0] != magic) return false;
 	*in = slice_from(*in, 1);
 	return words_take(in, head, bytes);
 }
@@ -291,7 +291,7 @@ static bool head_take(struct slice *in, uint8_t mark, void *head, size_t bytes)
 bool read_open(struct slice *in, struct read_head *out)
 {
 	struct item item;
-	if (!head_take(in, READ_MARK, out, sizeof *out) || out->after > ORIGIN_SEQ_MAX) return false;
+	if (!head_take(in, READ_MAGIC, out, sizeof *out) || out->after > ORIGIN_SEQ_MAX) return false;
 	struct slice rest = *in;
 	for (unsigned count = 0; item_next(&rest, &item); count++)
 		if ((!item_is_only_of_request(&item) && item.kind != ITEM_CURSOR && item.kind != ITEM_HISTORY) ||
@@ -303,7 +303,7 @@ bool read_open(struct slice *in, struct read_head *out)
 bool chunk_open(struct slice *in, struct chunk_head *out)
 {
 	struct item item;
-	if (!head_take(in, CHUNK_MARK, out, sizeof *out)) return false;
+	if (!head_take(in, CHUNK_MAGIC, out, sizeof *out)) return false;
 	if (out->after > out->through || out->through > ORIGIN_SEQ_MAX || out->history.own == 0) return false;
 	struct slice rest = *in;
 	size_t sources = 0;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* chunk — the request READ and its answer. Pure functions; the other side's bytes are not trusted.
  *
- *   both     u8 mark | u64 × the fields of its head | item …
+ *   both     u8 magic | u64 × the fields of its head | item …
  *   item     u8 kind | u32 n | n bytes
  *
  * docs/internals/REGIONS.md lists the items. */

@@ -3,7 +3,7 @@
  * and must not run in both. So the controller copies these definitions from the origin, and marks each on both sides.
  * It takes one at a time, and each step is a pass:
  *
- *   fetch ─> check ─> the origin marks it ─> this side marks it ─> put ─> the mark gets its version
+ *   fetch ─> check ─> the origin marks it ─> this side marks it ─> put ─> the sharing record gets its version
  *
  * A definition that cannot be stored here is not marked, and keeps running in the other region after a switch. It does not
  * hold a switch up; the status names it. */
@@ -145,35 +145,36 @@ static void controller_put_object(
 	json_decref(fields);
 }
 
-static void controller_put_mark(struct controller *ctl, const struct object *o, struct mark mark)
+static void controller_put_sharing_record(struct controller *ctl, const struct object *o, struct sharing_record record)
 {
-	mark_put(ctl->regions->catalogue, ctl->state.side, o, mark,
+	sharing_record_put(ctl->regions->catalogue, ctl->state.side, o, record,
 		controller_object_change(controller_change(ctl, "%s", "")));
 }
 
 /* Takes the next step with a fetched definition. */
-static void controller_store_object(struct controller *ctl, json_t *entry, const struct object *id, struct mark mark)
+static void controller_store_object(
+	struct controller *ctl, json_t *entry, const struct object *id, struct sharing_record record)
 {
 	const struct object *own = object_find(ctl->regions->catalogue, id->kind, id->account, id->name);
 	json_t *answer = json_object_get(entry, "answer");
 	struct fetched f = fetched_open(ctl, id, answer);
-	const struct mark last = { SHARING_SHARED, json_get_count(entry, "version"), f.lacks_secrets };
+	const struct sharing_record last = { SHARING_SHARED, json_get_count(entry, "version"), f.lacks_secrets };
 	const bool is_put =
 		own && json_get_field(entry, "replaces") && own->revision != json_get_count(entry, "replaces");
 	struct js_error e;
 	if (f.owner.n > PRINCIPAL_BYTES_MAX) {
 		progress_end(entry, "the name of its owner is too long");
-	} else if (!own && mark.sharing != SHARING_SHARED && !fetched_check(ctl, &f, id, &e)) {
+	} else if (!own && record.sharing != SHARING_SHARED && !fetched_check(ctl, &f, id, &e)) {
 		progress_end(entry,
 			f.lacks_secrets ? "it needs its secrets: give both regions the same backup_key" : e.text);
 	} else if (!json_get_flag(answer, "shared")) {
 		controller_fetch_object(ctl, id, true);
-	} else if (mark.sharing != SHARING_SHARED) {
-		controller_put_mark(ctl, id, (struct mark) { .sharing = SHARING_SHARED });
+	} else if (record.sharing != SHARING_SHARED) {
+		controller_put_sharing_record(ctl, id, (struct sharing_record) { .sharing = SHARING_SHARED });
 	} else if (!is_put && (!own || !fetched_equals(&f, own))) {
 		controller_put_object(ctl, &f, id, own);
-	} else if (mark.version != last.version || mark.lacks_secrets != last.lacks_secrets) {
-		controller_put_mark(ctl, id, last);
+	} else if (record.version != last.version || record.lacks_secrets != last.lacks_secrets) {
+		controller_put_sharing_record(ctl, id, last);
 	} else {
 		progress_end(entry, NULL);
 	}
@@ -185,13 +186,13 @@ static bool controller_has_own(const struct controller *ctl, struct object id)
 {
 	const struct catalogue *catalogue = ctl->regions->catalogue;
 	if (object_find(catalogue, id.kind, id.account, id.name) &&
-		mark_get(catalogue, ctl->state.side, &id).sharing != SHARING_SHARED)
+		sharing_record_get(catalogue, ctl->state.side, &id).sharing != SHARING_SHARED)
 		return true;
 	if (!slice_eq(id.kind, SLICE("function_source"))) return false;
 	while (id.name.n && id.name.p[--id.name.n] != '-') continue;
 	id.kind = SLICE("function");
 	return object_find(catalogue, id.kind, id.account, id.name) &&
-	       mark_get(catalogue, ctl->state.side, &id).sharing != SHARING_SHARED;
+	       sharing_record_get(catalogue, ctl->state.side, &id).sharing != SHARING_SHARED;
 }
 
 /* Returns false while it is being worked on. */
@@ -202,10 +203,10 @@ static bool controller_follow_object(struct controller *ctl, const struct object
 	if (entry && json_get_count(entry, "version") != version) entry = NULL;
 	if (!json_get_flag(entry, "done")) {
 		if (controller_has_own(ctl, *id)) return true;
-		const struct mark mark = mark_get(ctl->regions->catalogue, ctl->state.side, id);
+		const struct sharing_record record = sharing_record_get(ctl->regions->catalogue, ctl->state.side, id);
 		if (entry) {
-			controller_store_object(ctl, entry, id, mark);
-		} else if (mark.version == version && !mark.lacks_secrets && json_get_flag(listed, "shared")) {
+			controller_store_object(ctl, entry, id, record);
+		} else if (record.version == version && !record.lacks_secrets && json_get_flag(listed, "shared")) {
 			entry = json_pack("{s:I,s:b}", "version", (json_int_t)version, "done", true);
 			json_field_set(ctl->objects.progress, buf_str(key), entry);
 		} else {
@@ -247,10 +248,11 @@ static void controller_review_kind(struct controller *ctl, const char *kind)
 	const struct object **all =
 		objects_list(ctl->regions->catalogue, slice_of_str(kind), ctl->task->account, &count);
 	for (const struct object **o = all; o < all + count; o++) {
-		const enum mark_sharing sharing = mark_get(ctl->regions->catalogue, ctl->state.side, *o).sharing;
+		const enum definition_sharing sharing =
+			sharing_record_get(ctl->regions->catalogue, ctl->state.side, *o).sharing;
 		const bool is_listed = controller_listed(ctl, (*o)->kind, (*o)->name) != NULL;
 		if (sharing == SHARING_NONE && controller_may_change(ctl))
-			controller_put_mark(ctl, *o, (struct mark) { .sharing = SHARING_OWN });
+			controller_put_sharing_record(ctl, *o, (struct sharing_record) { .sharing = SHARING_OWN });
 		else if (sharing == SHARING_SHARED && !is_listed &&
 			 definition_is_copied(*o, buf_slice(&ctl->state.stations)) && controller_may_change(ctl))
 			controller_delete_object(
@@ -259,20 +261,20 @@ static void controller_review_kind(struct controller *ctl, const char *kind)
 	mem_free(all);
 }
 
-static void controller_remove_stale_marks(struct controller *ctl)
+static void controller_remove_stale_sharing_records(struct controller *ctl)
 {
 	size_t count;
-	const struct object **marks =
-		objects_list(ctl->regions->catalogue, SLICE(MARK_KIND), ctl->task->account, &count);
+	const struct object **records =
+		objects_list(ctl->regions->catalogue, SLICE(SHARING_RECORD_KIND), ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
-		json_t *fields = region_json_load(marks[i]->json);
+		json_t *fields = region_json_load(records[i]->json);
 		const struct slice kind = json_get_slice(fields, "kind"), name = json_get_slice(fields, "name");
 		if (!object_find(ctl->regions->catalogue, kind, ctl->task->account, name) &&
 			!controller_listed(ctl, kind, name) && controller_may_change(ctl))
-			controller_delete_object(ctl, marks[i], controller_change(ctl, "%s", ""));
+			controller_delete_object(ctl, records[i], controller_change(ctl, "%s", ""));
 		json_decref(fields);
 	}
-	mem_free(marks);
+	mem_free(records);
 }
 
 static void controller_forget_unlisted(struct controller *ctl)
@@ -307,7 +309,7 @@ void controller_adjust_objects(struct controller *ctl)
 		return;
 	}
 	for (const char *const *kind = copied_kinds; copies && *kind; kind++) controller_review_kind(ctl, *kind);
-	if (copies || ctl->state.role == REGION_PRIMARY) controller_remove_stale_marks(ctl);
+	if (copies || ctl->state.role == REGION_PRIMARY) controller_remove_stale_sharing_records(ctl);
 	ctl->objects.equal_index = ctl->is_equal ? index : 0;
 	ctl->objects.equal_digest = digest;
 	ctl->is_equal &= was_equal;

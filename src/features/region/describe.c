@@ -110,7 +110,7 @@ static void users_describe(struct buf *b, const struct region_request *q)
 static bool object_is_offered(const struct regions *all, const struct object *o, const struct region_state *view)
 {
 	return definition_is_copied(o, buf_slice(&view->stations)) &&
-	       mark_get(all->catalogue, view->side, o).sharing != SHARING_OWN;
+	       sharing_record_get(all->catalogue, view->side, o).sharing != SHARING_OWN;
 }
 
 /* No digest of the secrets leaves the server. With a new backup_key a copy fetches them again. */
@@ -119,7 +119,7 @@ static void object_version_print(struct buf *b, const struct regions *all, const
 	const bool is_sealed = o->secrets.n && all->api->conf && all->api->conf->backup_key;
 	const uint64_t words[] = { side, o->revision, (uint64_t)o->changed_ns, is_sealed };
 	json_put_u64(b, "version", region_json_digest(hash_bytes(words, sizeof words, 0)));
-	json_put_bool(b, "shared", mark_get(all->catalogue, side, o).sharing == SHARING_SHARED);
+	json_put_bool(b, "shared", sharing_record_get(all->catalogue, side, o).sharing == SHARING_SHARED);
 }
 
 static void objects_describe(struct buf *b, const struct region_request *q, const struct region_state *view)

@@ -57,22 +57,22 @@ void region_wipe_login(struct region_state *s);
 /* Appends the name of an object of the server that belongs to a pair of names. */
 void region_record_name_print(struct buf *b, struct slice first, struct slice second);
 
-/* ---- marks.c: which definitions, such as flows and alerts, the regions share ---- */
+/* ---- sharing_records.c: which definitions, such as flows and alerts, the regions share ---- */
 
-#define MARK_KIND "region_mark"
+#define SHARING_RECORD_KIND "region_mark"
 extern const char *const copied_kinds[]; /* each follows those that it names; ends with NULL */
 
-enum mark_sharing { SHARING_NONE, SHARING_OWN, SHARING_SHARED };
-struct mark {
-	enum mark_sharing sharing;
+enum definition_sharing { SHARING_NONE, SHARING_OWN, SHARING_SHARED };
+struct sharing_record {
+	enum definition_sharing sharing;
 	uint64_t version;   /* SHARED: that of the origin's object which the copy has stored; 0: none */
 	bool lacks_secrets; /* that version had secrets that could not be opened */
 };
 /* `o` needs only its kind, account and name. */
-struct mark mark_get(const struct catalogue *catalogue, uint64_t side, const struct object *o);
+struct sharing_record sharing_record_get(const struct catalogue *catalogue, uint64_t side, const struct object *o);
 /* The same, and the first revision for SHARING_OWN. */
-void mark_put(
-	struct catalogue *catalogue, uint64_t side, const struct object *o, struct mark mark, struct object_req *r);
+void sharing_record_put(struct catalogue *catalogue, uint64_t side, const struct object *o,
+	struct sharing_record record, struct object_req *r);
 /* Returns true if a copy of these stations gets the definition, unless it is a region's own. */
 bool definition_is_copied(const struct object *o, struct slice globs);
 standby_fn definition_is_on_standby;

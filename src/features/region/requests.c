@@ -267,8 +267,9 @@ void api_region_object(struct api_request *r)
 	c->answer = region_answer_object;
 	c->req.done = region_change_done;
 	if (o && json_get_flag(c->parsed.body, "share") &&
-		mark_get(r->api->catalogue, side, o).sharing != SHARING_SHARED)
-		mark_put(r->api->catalogue, side, o, (struct mark) { .sharing = SHARING_SHARED }, &c->req);
+		sharing_record_get(r->api->catalogue, side, o).sharing != SHARING_SHARED)
+		sharing_record_put(
+			r->api->catalogue, side, o, (struct sharing_record) { .sharing = SHARING_SHARED }, &c->req);
 	else
 		region_answer_object(r);
 }

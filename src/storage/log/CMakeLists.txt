@@ -1,6 +1,6 @@
 thebes_module(log
 	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c loss.c install.c kept_segments.c disk_watch.c space_trend.c store_file.c other_history.c
-		journal/journal.c journal/block.c journal/mark.c journal/ring.c journal/zero.c journal/journal_read.c
+		journal/journal.c journal/block.c journal/slot_summary.c journal/ring.c journal/zero.c journal/journal_read.c
 		journal/journal_capacity.c journal/journal_write.c journal/block_cache.c journal/place.c
 		checkpoint/checkpoints.c checkpoint/examine.c checkpoint/checkpoint.c checkpoint/compact.c checkpoint/rewrite.c
 		checkpoint/repair.c checkpoint/relocation.c checkpoint/secure_erase.c checkpoint/abandoned_data.c checkpoint/unlink_queue.c

@@ -55,7 +55,7 @@ struct log_group {
 	uint64_t last_index, last_term, last_seq;
 	uint64_t durable_index;
 	uint64_t touched_block; /* the last block with a record of the group */
-	uint64_t marked_use;    /* the last use of the journal whose mark contains the group */
+	uint64_t marked_use;    /* the last use of the journal whose slot summary contains the group */
 
 	/* the index of the owner's state, from log_applied */
 	uint64_t applied_index, applied_term, applied_conf_index;

@@ -230,7 +230,8 @@ static void peers_doubt_recorded(struct log_req *req)
 }
 
 /* S22 */
-static void peers_check_own_store(struct peers *peers, const struct peer_node *p, const struct store_mark *remembered)
+static void peers_check_own_store(
+	struct peers *peers, const struct peer_node *p, const struct durable_position *remembered)
 {
 	if (peers->is_restored || remembered->run == peers->run || remembered->block <= peers->start_block) return;
 	if (diag_fault(peers->diag, FAULT_bug_s22_restored_votes)) return;

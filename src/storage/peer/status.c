@@ -6,16 +6,16 @@ enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
-static void store_mark_put(uint8_t *to, const struct store_mark *m)
+static void durable_position_put(uint8_t *to, const struct durable_position *m)
 {
 	le64_put(to, m->id);
 	le64_put(to + 8, m->run);
 	le64_put(to + 16, m->block);
 }
 
-static struct store_mark store_mark_get(const uint8_t *from)
+static struct durable_position durable_position_get(const uint8_t *from)
 {
-	return (struct store_mark) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
+	return (struct durable_position) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
 }
 
 void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
@@ -31,18 +31,18 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	if (c->is_full) out[AT_FLAGS] |= FLAG_FULL;
 	if (c->is_hanging) out[AT_FLAGS] |= FLAG_HANGING;
 	if (c->is_stuck) out[AT_FLAGS] |= FLAG_STUCK;
-	store_mark_put(out + AT_OWN, &s->own);
+	durable_position_put(out + AT_OWN, &s->own);
 	memcpy(out + AT_CLUSTER, s->cluster, sizeof s->cluster);
 	le64_put(out + AT_FOUNDERS, c->founders);
 	le64_put(out + AT_INDEX, c->catalogue_index);
-	store_mark_put(out + AT_REMEMBERED, &s->remembered);
+	durable_position_put(out + AT_REMEMBERED, &s->remembered);
 }
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
 {
 	if (in.n < STATUS_BYTES || in.p[0] != PEER_STATUS) return false;
 	*out = (struct peer_status) {
-		.own = store_mark_get(in.p + AT_OWN),
+		.own = durable_position_get(in.p + AT_OWN),
 		.claims = { .has_catalogue = in.p[AT_FLAGS] & FLAG_CATALOGUE,
 			.is_ready = in.p[AT_FLAGS] & FLAG_READY,
 			.is_leaving = in.p[AT_FLAGS] & FLAG_LEAVING,
@@ -53,7 +53,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
 		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
 		.label_digest = le32_get(in.p + AT_PURPOSE) >> 8,
-		.remembered = store_mark_get(in.p + AT_REMEMBERED),
+		.remembered = durable_position_get(in.p + AT_REMEMBERED),
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);

@@ -14,18 +14,18 @@
 enum { STATUS_BYTES = 88, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
-struct store_mark {
+struct durable_position {
 	uint64_t id, run;
 	uint64_t block; /* 0: unknown */
 };
 
 struct peer_status {
-	struct store_mark own;
+	struct durable_position own;
 	uint8_t cluster[16];
 	struct peer_claims claims;
 	struct peer_levels levels;
-	uint32_t label_digest;        /* the low bits of the label of its put-back; 0: none */
-	struct store_mark remembered; /* of the receiver; id 0: the sender does not know the receiver's id yet */
+	uint32_t label_digest;              /* the low bits of the label of its put-back; 0: none */
+	struct durable_position remembered; /* of the receiver; id 0: the sender does not know the receiver's id yet */
 };
 
 void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s);

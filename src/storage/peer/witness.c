@@ -2,7 +2,7 @@
 #include "witness.h"
 
 #define WRITE_INTERVAL_NS SECONDS(1)
-enum { TABLE_HEAD_BYTES = 16, MARK_BYTES = 24, COPIES = 2, AT_LABEL = WITNESS_COPY_BYTES - 8 };
+enum { TABLE_HEAD_BYTES = 16, POSITION_BYTES = 24, COPIES = 2, AT_LABEL = WITNESS_COPY_BYTES - 8 };
 
 struct witness {
 	struct io *io;     /* borrowed */
@@ -25,16 +25,16 @@ struct witness {
 
 void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_table *t)
 {
-	ASSERT(t->count <= WITNESS_MARKS_MAX);
+	ASSERT(t->count <= WITNESS_POSITIONS_MAX);
 	memset(out, 0, WITNESS_COPY_BYTES);
 	le32_put(out + 4, t->count);
 	le64_put(out + 8, t->number);
 	le64_put(out + AT_LABEL, t->label);
 	for (size_t i = 0; i < t->count; i++) {
-		uint8_t *to = out + TABLE_HEAD_BYTES + i * MARK_BYTES;
-		le64_put(to, t->marks[i].id);
-		le64_put(to + 8, t->marks[i].run);
-		le64_put(to + 16, t->marks[i].block);
+		uint8_t *to = out + TABLE_HEAD_BYTES + i * POSITION_BYTES;
+		le64_put(to, t->positions[i].id);
+		le64_put(to + 8, t->positions[i].run);
+		le64_put(to + 16, t->positions[i].block);
 	}
 	le32_put(out, crc32c(0, out + 4, WITNESS_COPY_BYTES - 4));
 }
@@ -42,12 +42,13 @@ void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_
 bool witness_table_decode(struct slice in, struct witness_table *out)
 {
 	if (in.n != WITNESS_COPY_BYTES || le32_get(in.p) != crc32c(0, in.p + 4, in.n - 4)) return false;
-	if (le32_get(in.p + 4) > WITNESS_MARKS_MAX) return false;
+	if (le32_get(in.p + 4) > WITNESS_POSITIONS_MAX) return false;
 	*out = (struct witness_table) { .count = le32_get(in.p + 4), .number = le64_get(in.p + 8) };
 	out->label = le64_get(in.p + AT_LABEL);
 	for (size_t i = 0; i < out->count; i++) {
-		const uint8_t *from = in.p + TABLE_HEAD_BYTES + i * MARK_BYTES;
-		out->marks[i] = (struct store_mark) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
+		const uint8_t *from = in.p + TABLE_HEAD_BYTES + i * POSITION_BYTES;
+		out->positions[i] =
+			(struct durable_position) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
 	}
 	return true;
 }
@@ -146,30 +147,30 @@ void witness_free(struct witness *w)
 	mem_free(w);
 }
 
-/* ---- marks ---- */
+/* ---- positions ---- */
 
 static unsigned witness_find(const struct witness_table *t, uint64_t id)
 {
 	unsigned at = 0;
-	while (at < t->count && t->marks[at].id != id) at++;
+	while (at < t->count && t->positions[at].id != id) at++;
 	return at;
 }
 
-struct store_mark witness_recall(const struct witness *w, uint64_t id)
+struct durable_position witness_recall(const struct witness *w, uint64_t id)
 {
 	unsigned at = witness_find(&w->table, id);
-	return at < w->table.count ? w->table.marks[at] : (struct store_mark) { .id = id };
+	return at < w->table.count ? w->table.positions[at] : (struct durable_position) { .id = id };
 }
 
-void witness_note(struct witness *w, const struct store_mark *mark)
+void witness_note(struct witness *w, const struct durable_position *position)
 {
 	struct witness_table *t = &w->table;
-	unsigned at = witness_find(t, mark->id);
-	if (at < t->count && t->marks[at].run == mark->run && t->marks[at].block >= mark->block) return;
-	if (at == WITNESS_MARKS_MAX) at = 0; /* the table is full: forgets the peer that was met longest ago */
-	if (at < t->count) memmove(&t->marks[at], &t->marks[at + 1], (--t->count - at) * sizeof *t->marks);
-	ASSERT(t->count < WITNESS_MARKS_MAX);
-	t->marks[t->count++] = *mark;
+	unsigned at = witness_find(t, position->id);
+	if (at < t->count && t->positions[at].run == position->run && t->positions[at].block >= position->block) return;
+	if (at == WITNESS_POSITIONS_MAX) at = 0; /* the table is full: forgets the peer that was met longest ago */
+	if (at < t->count) memmove(&t->positions[at], &t->positions[at + 1], (--t->count - at) * sizeof *t->positions);
+	ASSERT(t->count < WITNESS_POSITIONS_MAX);
+	t->positions[t->count++] = *position;
 	w->has_changed = true;
 	if (!w->is_writing && !io_timer_is_armed(&w->timer)) io_timer_start(w->io, &w->timer, WRITE_INTERVAL_NS);
 }

@@ -11,23 +11,23 @@
 
 #include "status.h"
 
-enum { WITNESS_MARKS_MAX = 64, WITNESS_COPY_BYTES = 4096 };
+enum { WITNESS_POSITIONS_MAX = 64, WITNESS_COPY_BYTES = 4096 };
 
 struct witness_table {
 	uint64_t number, label;
 	unsigned count;
-	struct store_mark marks[WITNESS_MARKS_MAX]; /* the peer that was met last comes last */
+	struct durable_position positions[WITNESS_POSITIONS_MAX]; /* the peer that was met last comes last */
 };
 
 void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_table *t);
 must_check bool witness_table_decode(struct slice in, struct witness_table *out);
 
-/* Blocking. Forgets the marks from before `label`, unless that is 0. */
+/* Blocking. Forgets the positions from before `label`, unless that is 0. */
 struct witness *witness_open(struct io *io, struct diag *diag, const char *dir, uint64_t label);
 /* Writes what has changed, then calls closed(arg). */
 void witness_close(struct witness *w, void (*closed)(void *arg), void *arg);
 void witness_free(struct witness *w);
-struct store_mark witness_recall(const struct witness *w, uint64_t id); /* block 0: nothing is remembered */
-void witness_note(struct witness *w, const struct store_mark *mark);
+struct durable_position witness_recall(const struct witness *w, uint64_t id); /* block 0: nothing is remembered */
+void witness_note(struct witness *w, const struct durable_position *position);
 
 #endif

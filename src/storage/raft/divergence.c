@@ -29,60 +29,60 @@ uint64_t history_term_id(const struct group *g, uint64_t term)
 	return g->set->options.compares_histories ? hash_bytes(names, sizeof names, g->set->history_seed) | 1 : 0;
 }
 
-static struct history_mark entry_mark(uint64_t index, uint64_t term, enum entry_kind kind, struct slice body)
+static struct term_start entry_term_start(uint64_t index, uint64_t term, enum entry_kind kind, struct slice body)
 {
-	return (struct history_mark) { index, term, kind == ENTRY_BARRIER && body.n >= 8 ? le64_get(body.p) : 0 };
+	return (struct term_start) { index, term, kind == ENTRY_BARRIER && body.n >= 8 ? le64_get(body.p) : 0 };
 }
 
-/* Begins the marks again at the applied entry, unless they reach it. A state may come without them: from an earlier format
+/* Begins the list of terms again at the applied entry, unless they reach it. A state may come without them: from an earlier format
  * level, a single node, an accepted loss, or a vacant replica. */
 static void history_reach_applied(struct group *g)
 {
-	struct buf *marks = &g->history.marks;
-	if (history_last_mark(buf_slice(marks)).term == g->applied_term) return;
-	buf_clear(marks);
+	struct buf *term_starts = &g->history.term_starts;
+	if (history_last_term_start(buf_slice(term_starts)).term == g->applied_term) return;
+	buf_clear(term_starts);
 	if (g->applied && g->applied_term)
-		history_mark_add(marks, (struct history_mark) { g->applied, g->applied_term, 0 });
+		term_start_add(term_starts, (struct term_start) { g->applied, g->applied_term, 0 });
 }
 
 void history_on_apply(struct group *g, uint64_t index, uint64_t term, enum entry_kind kind, struct slice body)
 {
-	struct buf *marks = &g->history.marks;
-	if (g->accept) buf_clear(marks); /* entries may be missing */
+	struct buf *term_starts = &g->history.term_starts;
+	if (g->accept) buf_clear(term_starts); /* entries may be missing */
 	if (term <= g->applied_term || g->accept || !g->set->options.compares_histories) return;
 	history_reach_applied(g);
-	if (history_mark_count(buf_slice(marks)) >= HISTORY_MARKS_MAX) {
-		marks->n -= HISTORY_MARK_BYTES;
-		memmove(marks->p, marks->p + HISTORY_MARK_BYTES, marks->n);
+	if (term_start_count(buf_slice(term_starts)) >= HISTORY_TERM_STARTS_MAX) {
+		term_starts->n -= HISTORY_TERM_START_BYTES;
+		memmove(term_starts->p, term_starts->p + HISTORY_TERM_START_BYTES, term_starts->n);
 	}
-	history_mark_add(marks, entry_mark(index, term, kind, body));
+	term_start_add(term_starts, entry_term_start(index, term, kind, body));
 }
 
 void history_capture(struct group *g, struct state_batch *batch)
 {
 	if (!group_compares_histories(g)) return;
 	history_reach_applied(g);
-	if (g->history.marks.n) state_batch_put(batch, history_key, buf_slice(&g->history.marks));
+	if (g->history.term_starts.n) state_batch_put(batch, history_key, buf_slice(&g->history.term_starts));
 }
 
-void history_load(const struct group_load *l, struct buf *marks)
+void history_load(const struct group_load *l, struct buf *term_starts)
 {
-	if (l->index == 0 || state_get(l->state, l->group, history_key, marks) != OK ||
-		!history_is_valid(&(struct history) { buf_slice(marks), l->index }))
-		buf_clear(marks);
+	if (l->index == 0 || state_get(l->state, l->group, history_key, term_starts) != OK ||
+		!history_is_valid(&(struct history) { buf_slice(term_starts), l->index }))
+		buf_clear(term_starts);
 }
 
-void history_replace(struct group *g, struct buf *marks)
+void history_replace(struct group *g, struct buf *term_starts)
 {
-	buf_deinit(&g->history.marks);
-	g->history.marks = *marks;
-	*marks = (struct buf) { 0 };
+	buf_deinit(&g->history.term_starts);
+	g->history.term_starts = *term_starts;
+	*term_starts = (struct buf) { 0 };
 	divergence_set(g, DIVERGENCE_NONE);
 }
 
 /* The whole log of a running replica, with the entries that are not applied. */
 struct own_history {
-	struct buf marks; /* owned */
+	struct buf term_starts; /* owned */
 	struct history log;
 	uint64_t committed;
 };
@@ -93,19 +93,19 @@ static void own_history_init(struct own_history *h, struct group *g)
 {
 	history_reach_applied(g);
 	*h = (struct own_history) { .log.last = g->applied, .committed = u64_max(g->applied, g->committed) };
-	buf_append_slice(&h->marks, buf_slice(&g->history.marks));
-	struct history_mark mark = history_last_mark(buf_slice(&h->marks));
+	buf_append_slice(&h->term_starts, buf_slice(&g->history.term_starts));
+	struct term_start term_start = history_last_term_start(buf_slice(&h->term_starts));
 	for (const struct raft_entry *e; h->log.last < g->last && (e = libraft_io_entry(g, h->log.last + 1)) != NULL;) {
 		h->log.last++;
-		if (e->term > mark.term) {
-			mark = entry_mark(
+		if (e->term > term_start.term) {
+			term_start = entry_term_start(
 				h->log.last, e->term, (enum entry_kind)e->type, slice_of(e->buf.base, e->buf.len));
-			history_mark_add(&h->marks, mark);
+			term_start_add(&h->term_starts, term_start);
 		} else if (e->type == RAFT_COMMAND) {
-			h->committed = u64_max(h->committed, mark.index);
+			h->committed = u64_max(h->committed, term_start.index);
 		}
 	}
-	h->log.marks = buf_slice(&h->marks);
+	h->log.term_starts = buf_slice(&h->term_starts);
 }
 
 /* ---- elections ---- */
@@ -114,20 +114,22 @@ void history_put_in_vote(struct group *g, struct frame_out *f, uint64_t last_ind
 {
 	struct own_history own = { 0 };
 	if (group_compares_histories(g)) own_history_init(&own, g);
-	const bool has_history = own.marks.n && own.log.last == last_index;
+	const bool has_history = own.term_starts.n && own.log.last == last_index;
 	frame_u64(f, flags | (has_history ? FRAME_VOTE_HAS_HISTORY : 0));
-	if (has_history) buf_append_slice(&f->head, own.log.marks);
-	buf_deinit(&own.marks);
+	if (has_history) buf_append_slice(&f->head, own.log.term_starts);
+	buf_deinit(&own.term_starts);
 }
 
 bool history_refuses_vote(struct group *g, const struct frame_vote *v)
 {
 	struct own_history own;
-	if (v->marks.n == 0 || !group_compares_histories(g) || group_has_bug(g, FAULT_bug_s31_any_history_elected))
+	if (v->term_starts.n == 0 || !group_compares_histories(g) ||
+		group_has_bug(g, FAULT_bug_s31_any_history_elected))
 		return false;
 	own_history_init(&own, g);
-	const bool differs = histories_differ(&own.log, &(struct history) { v->marks, v->last_index }, own.committed);
-	buf_deinit(&own.marks);
+	const bool differs =
+		histories_differ(&own.log, &(struct history) { v->term_starts, v->last_index }, own.committed);
+	buf_deinit(&own.term_starts);
 	return differs;
 }
 
@@ -143,10 +145,10 @@ static void history_send(struct group *g, uint64_t to)
 	frame_u64(f, g->raft.current_term);
 	frame_u64(f, u64_min(g->raft.commit_index, own.log.last));
 	frame_u64(f, own.log.last);
-	buf_append_slice(&f->head, own.log.marks);
+	buf_append_slice(&f->head, own.log.term_starts);
 	frame_end(f);
 	(void)group_send(g, to, RAFT_TRAFFIC_FRAMES);
-	buf_deinit(&own.marks);
+	buf_deinit(&own.term_starts);
 }
 
 void history_precede_append(struct group *g, uint64_t to)
@@ -215,7 +217,7 @@ void history_on_frame(struct group *g, struct frame *f)
 		g->history.compared_term = f->term;
 		g->history.compared_leader = f->from;
 	}
-	buf_deinit(&own.marks);
+	buf_deinit(&own.term_starts);
 }
 
 bool history_admits_append(struct group *g, const struct frame *f)

@@ -138,9 +138,9 @@ static const char *vote_decode(struct reader *r, struct frame *f)
 	uint64_t flags = decode_u64(r);
 	v->disrupt = flags & 1;
 	v->pre_vote = flags & 2;
-	if (flags & FRAME_VOTE_HAS_HISTORY) v->marks = decode_bytes(r, r->rest.n);
+	if (flags & FRAME_VOTE_HAS_HISTORY) v->term_starts = decode_bytes(r, r->rest.n);
 	if (flags > 7) return "unknown flags";
-	if (!history_is_valid(&(struct history) { v->marks, v->last_index })) return history_broken;
+	if (!history_is_valid(&(struct history) { v->term_starts, v->last_index })) return history_broken;
 	if (!is_position(v->last_index, v->last_term)) return "the last entry has an index or a term, but not both";
 	if (v->last_term > v->term) return "the last entry is of a later term than the message";
 	return NULL;
@@ -152,10 +152,12 @@ static const char *history_decode(struct reader *r, struct frame *f)
 	f->term = decode_u64(r);
 	h->commit = decode_u64(r);
 	h->log.last = decode_u64(r);
-	h->log.marks = decode_bytes(r, r->rest.n);
+	h->log.term_starts = decode_bytes(r, r->rest.n);
 	if (!is_number(h->log.last) || h->commit > h->log.last) return "an index is absurd";
 	if (!history_is_valid(&h->log)) return history_broken;
-	return history_last_mark(h->log.marks).term > f->term ? "an entry is of a later term than the message" : NULL;
+	return history_last_term_start(h->log.term_starts).term > f->term
+		       ? "an entry is of a later term than the message"
+		       : NULL;
 }
 
 static const char *history_question_decode(struct reader *r, struct frame *f)

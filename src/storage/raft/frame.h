@@ -36,7 +36,7 @@ enum frame_kind {
 };
 
 enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16, FRAME_FORMAT_LEVEL = 5 };
-enum { FRAME_EARLY_FORMAT_LEVEL = 7 }; /* of FRAME_RECEIVED, and of the mark that asks for it */
+enum { FRAME_EARLY_FORMAT_LEVEL = 7 }; /* of FRAME_RECEIVED, and of the flag that asks for it */
 #define FRAME_BYTES_MAX (64 * MIB)
 /* No index or term comes near this; above it, arithmetic on them could wrap. */
 #define FRAME_NUMBER_MAX ((uint64_t)1 << 62)
@@ -44,8 +44,8 @@ enum { FRAME_EARLY_FORMAT_LEVEL = 7 }; /* of FRAME_RECEIVED, and of the mark tha
 struct frame_append {
 	uint64_t term, prev_index, prev_term, commit;
 	uint32_t count;
-	bool needs_received; /* the mark: early acknowledgements wait for FRAME_RECEIVED */
-	bool is_patient;     /* only with the mark: no reply waits for the sync of these entries */
+	bool needs_received; /* the flag: early acknowledgements wait for FRAME_RECEIVED */
+	bool is_patient;     /* only with the flag: no reply waits for the sync of these entries */
 	struct slice heads;  /* count × { u64 term, u32 body bytes, u32 kind } */
 	struct slice bodies; /* concatenated */
 };
@@ -62,11 +62,11 @@ struct frame_history {
 	uint64_t commit;
 	struct history log;
 };
-enum { FRAME_VOTE_HAS_HISTORY = 4 }; /* a flag, from format level 8 on: marks follow */
+enum { FRAME_VOTE_HAS_HISTORY = 4 }; /* a flag, from format level 8 on: term starts follow */
 struct frame_vote {
 	uint64_t term, last_index, last_term;
 	bool disrupt, pre_vote;
-	struct slice marks; /* history.h; may be empty */
+	struct slice term_starts; /* history.h; may be empty */
 };
 struct frame_vote_result {
 	uint64_t term;

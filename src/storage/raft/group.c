@@ -678,7 +678,7 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	if (e != OK) return e;
 	struct group *g = group_restore(r, lg, ops, owner);
 	const struct group_load stored = { .state = log_state(r->log), .group = id, .index = info.state_index };
-	if (r->options.compares_histories) history_load(&stored, &g->history.marks);
+	if (r->options.compares_histories) history_load(&stored, &g->history.term_starts);
 	e = log_tail_read_now(g, &info);
 	if (e != OK) return group_release(g), e;
 	group_log_attach(g);

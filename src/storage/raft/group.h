@@ -245,7 +245,7 @@ struct group_progress {
 /* S31 */
 enum divergence { DIVERGENCE_NONE, DIVERGENCE_FOUND, DIVERGENCE_SET_ASIDE };
 struct group_history {
-	struct buf marks;                        /* owned: of the applied entries (history.h) */
+	struct buf term_starts;                  /* owned: of the applied entries (history.h) */
 	uint64_t compared_term, compared_leader; /* whose appends may pass */
 	enum divergence divergence;              /* changed by divergence_set only */
 	uint64_t shared_index;
@@ -496,8 +496,8 @@ void compare_step(struct group *g);
 uint64_t history_term_id(const struct group *g, uint64_t term); /* for a term that this replica leads */
 void history_on_apply(struct group *g, uint64_t index, uint64_t term, enum entry_kind kind, struct slice body);
 void history_capture(struct group *g, struct state_batch *batch);
-void history_load(const struct group_load *l, struct buf *marks); /* blocks; empty if the state has none */
-void history_replace(struct group *g, struct buf *marks);         /* together with the state; takes their memory */
+void history_load(const struct group_load *l, struct buf *term_starts); /* blocks; empty if the state has none */
+void history_replace(struct group *g, struct buf *term_starts); /* together with the state; takes their memory */
 /* Ends a request for a vote: its flags, and the history. */
 void history_put_in_vote(struct group *g, struct frame_out *f, uint64_t last_index, uint64_t flags);
 bool history_refuses_vote(struct group *g, const struct frame_vote *v);

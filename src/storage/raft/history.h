@@ -5,32 +5,32 @@
  * then used a second time. So a leader puts a random id into the first entry of its term, and two logs are equal up to
  * an index if the term, and its id, are equal there.
  *
- *   marks: { u64 index, u64 term, u64 id } with rising indexes and terms */
-#ifndef THEBES_RAFT_HISTORY_MARKS_H
-#define THEBES_RAFT_HISTORY_MARKS_H
+ *   term starts: { u64 index, u64 term, u64 id } with rising indexes and terms */
+#ifndef THEBES_RAFT_HISTORY_TERM_STARTS_H
+#define THEBES_RAFT_HISTORY_TERM_STARTS_H
 
 #include "thebes/base.h"
 
-enum { HISTORY_MARK_BYTES = 24, HISTORY_MARKS_MAX = 32 };
+enum { HISTORY_TERM_START_BYTES = 24, HISTORY_TERM_STARTS_MAX = 32 };
 
-struct history_mark {
+struct term_start {
 	uint64_t index, term;
 	uint64_t id; /* 0: not known. The term may then begin before `index` */
 };
 
-/* One log. The terms of entries before the first mark are not known. */
+/* One log. The terms of entries before the first term start are not known. */
 struct history {
-	struct slice marks;
+	struct slice term_starts;
 	uint64_t last; /* index of its last entry */
 };
 
-static inline size_t history_mark_count(struct slice marks) { return marks.n / HISTORY_MARK_BYTES; }
-struct history_mark history_mark_at(struct slice marks, size_t position);
-struct history_mark history_last_mark(struct slice marks); /* zeroed if there is none */
-void history_mark_add(struct buf *marks, struct history_mark mark);
+static inline size_t term_start_count(struct slice term_starts) { return term_starts.n / HISTORY_TERM_START_BYTES; }
+struct term_start term_start_at(struct slice term_starts, size_t position);
+struct term_start history_last_term_start(struct slice term_starts); /* zeroed if there is none */
+void term_start_add(struct buf *term_starts, struct term_start term_start);
 bool history_is_valid(const struct history *h);
-/* Returns the mark of the term that the entry has; zeroed if that is not known. */
-struct history_mark history_find(const struct history *h, uint64_t index);
+/* Returns the start of the term that the entry has; zeroed if that is not known. */
+struct term_start history_find(const struct history *h, uint64_t index);
 /* Returns true if the logs are proven to differ in an entry up to `index`. */
 bool histories_differ(const struct history *a, const struct history *b, uint64_t index);
 /* Returns the index up to which the logs are proven to be equal. */

@@ -10,7 +10,7 @@ struct late_open {
 	struct io_job job;
 	const struct group_ops *ops;
 	struct group_load load;
-	struct buf marks; /* owned: the history of that state */
+	struct buf term_starts; /* owned: the history of that state */
 	enum err result;
 };
 
@@ -18,7 +18,7 @@ static void late_open_destroy(struct group_op *a)
 {
 	struct late_open *o = CONTAINER_OF(a, struct late_open, op);
 	o->ops->drop(&o->load);
-	buf_deinit(&o->marks);
+	buf_deinit(&o->term_starts);
 	mem_free(o);
 }
 
@@ -26,7 +26,7 @@ static void late_open_run(struct io_job *job)
 {
 	struct late_open *o = CONTAINER_OF(job, struct late_open, job);
 	o->result = o->ops->load(&o->load);
-	history_load(&o->load, &o->marks);
+	history_load(&o->load, &o->term_starts);
 }
 
 static void late_open_start(struct group *g)
@@ -52,7 +52,7 @@ static void late_open_done(struct io_job *job)
 	struct group *g = o->op.g;
 	bool is_needed = g->state != GROUP_CLOSING;
 	enum err e = is_needed && o->result == OK ? g->ops->take(g->owner, &o->load) : o->result;
-	history_replace(g, &o->marks);
+	history_replace(g, &o->term_starts);
 	group_op_remove(&o->op);
 	late_open_destroy(&o->op);
 	if (is_needed && e == OK)

@@ -40,7 +40,7 @@ struct snapshot_receive {
 	struct io_job job;
 	const struct group_ops *ops; /* the owner's: `load` does not get the owner */
 	struct group_load load;
-	struct buf marks; /* owned: the history of the loaded state */
+	struct buf term_starts; /* owned: the history of the loaded state */
 	enum err job_result;
 };
 
@@ -64,7 +64,7 @@ static void snapshot_receive_destroy(struct group_op *a)
 	chunks_free(i);
 	if (i->ops) i->ops->drop(&i->load);
 	buf_deinit(&i->conf);
-	buf_deinit(&i->marks);
+	buf_deinit(&i->term_starts);
 	state_batch_deinit(&i->changes);
 	mem_free(i);
 }
@@ -250,7 +250,7 @@ static void load_run(struct io_job *job)
 {
 	struct snapshot_receive *i = CONTAINER_OF(job, struct snapshot_receive, job);
 	i->job_result = i->ops->load(&i->load);
-	history_load(&i->load, &i->marks);
+	history_load(&i->load, &i->term_starts);
 }
 
 static void load_done(struct io_job *job)
@@ -266,7 +266,7 @@ static void load_done(struct io_job *job)
 	g->applied_term = i->index_term;
 	g->last = i->index;
 	g->committed = group_is_diverged(g) ? i->index : u64_max(g->committed, i->index);
-	history_replace(g, &i->marks);
+	history_replace(g, &i->term_starts);
 	group_set_conf(g, buf_slice(&i->conf), i->conf_index);
 	buf_deinit(&g->tail);
 	uint64_t from = i->from, term = i->term, id = i->id, index = i->index;

@@ -10,7 +10,7 @@
 enum { ATOMIC_MSGS_DEFAULT = 1000 };
 
 /* What the headers of a message say about its batch. */
-struct batch_mark {
+struct batch_headers {
 	struct slice id;
 	uint64_t seq;
 	enum { COMMIT_NONE, COMMIT_WITH_MESSAGE, COMMIT_EMPTY, COMMIT_INVALID } commit;
@@ -53,11 +53,12 @@ void atomic_batch_end(struct atomic_batch *b, const char *reason)
 
 /* ---- checks ---- */
 
-static bool batch_mark_parse(const struct station *s, const struct msg *m, struct batch_mark *out, struct js_error *e)
+static bool batch_headers_parse(
+	const struct station *s, const struct msg *m, struct batch_headers *out, struct js_error *e)
 {
 	const struct stream_config *c = stream_config(s->stream);
 	struct slice commit = header_get(m->header, SLICE("Nats-Batch-Commit"));
-	*out = (struct batch_mark) { .id = header_get(m->header, SLICE("Nats-Batch-Id")) };
+	*out = (struct batch_headers) { .id = header_get(m->header, SLICE("Nats-Batch-Id")) };
 	if (commit.p)
 		out->commit = slice_eq(commit, SLICE("1"))     ? COMMIT_WITH_MESSAGE
 			      : slice_eq(commit, SLICE("eob")) ? COMMIT_EMPTY
@@ -71,19 +72,19 @@ static bool batch_mark_parse(const struct station *s, const struct msg *m, struc
 	       js_error_set(e, JS_ATOMIC_SEQUENCE_MISSING, NULL);
 }
 
-static bool batch_mark_fits(const struct station *s, const struct batch_mark *mark, struct js_error *e)
+static bool batch_headers_fit(const struct station *s, const struct batch_headers *headers, struct js_error *e)
 {
-	return mark->seq <= atomic_msgs_max(s) + (mark->commit == COMMIT_EMPTY) ||
+	return headers->seq <= atomic_msgs_max(s) + (headers->commit == COMMIT_EMPTY) ||
 	       js_error_set(e, JS_ATOMIC_TOO_LARGE, "%llu", (unsigned long long)atomic_msgs_max(s));
 }
 
 /* Returns the batch of the message, a new one for its first message. NULL: *e is set. */
-static struct atomic_batch *atomic_batch_get(struct station *s, const struct batch_mark *mark, struct js_error *e)
+static struct atomic_batch *atomic_batch_get(struct station *s, const struct batch_headers *headers, struct js_error *e)
 {
-	struct open_batch *open = open_batch_find(s, BATCH_ATOMIC, mark->id);
+	struct open_batch *open = open_batch_find(s, BATCH_ATOMIC, headers->id);
 	if (open) return CONTAINER_OF(open, struct atomic_batch, open);
-	if (mark->seq != 1) {
-		if (batch_mark_fits(s, mark, e)) (void)js_error_set(e, JS_ATOMIC_INCOMPLETE, NULL);
+	if (headers->seq != 1) {
+		if (batch_headers_fit(s, headers, e)) (void)js_error_set(e, JS_ATOMIC_INCOMPLETE, NULL);
 		return NULL;
 	}
 	if (!open_batch_has_room(s, BATCH_ATOMIC)) {
@@ -91,7 +92,7 @@ static struct atomic_batch *atomic_batch_get(struct station *s, const struct bat
 		return NULL;
 	}
 	struct atomic_batch *b = NEW(struct atomic_batch);
-	open_batch_list(&b->open, s, BATCH_ATOMIC, mark->id);
+	open_batch_list(&b->open, s, BATCH_ATOMIC, headers->id);
 	return b;
 }
 
@@ -101,20 +102,20 @@ static uint64_t staged_bytes(const struct msg *m)
 }
 
 /* Returns false if the message ends the batch. *reason is then that of the advisory, if there is one. */
-static bool atomic_batch_takes(const struct atomic_batch *b, const struct batch_mark *mark, struct prepared_msg *p,
-	const char **reason, struct js_error *e)
+static bool atomic_batch_takes(const struct atomic_batch *b, const struct batch_headers *headers,
+	struct prepared_msg *p, const char **reason, struct js_error *e)
 {
 	const struct station *s = b->open.station;
 	uint64_t bytes_max = stream_entry_bytes_max(s->stream, b->count + 1);
-	if (mark->commit == COMMIT_INVALID) return js_error_set(e, JS_ATOMIC_COMMIT, NULL);
+	if (headers->commit == COMMIT_INVALID) return js_error_set(e, JS_ATOMIC_COMMIT, NULL);
 	*reason = "unsupported";
 	if (!batch_meets_api_level(p)) return js_error_set(e, JS_REQUIRED_API_LEVEL, NULL);
 	*reason = "incomplete";
-	if (mark->seq != b->count + 1 || (mark->commit == COMMIT_EMPTY && b->count == 0))
+	if (headers->seq != b->count + 1 || (headers->commit == COMMIT_EMPTY && b->count == 0))
 		return js_error_set(e, JS_ATOMIC_INCOMPLETE, NULL);
 	*reason = "large";
-	if (!batch_mark_fits(s, mark, e)) return false;
-	if (mark->commit != COMMIT_EMPTY && b->bytes + staged_bytes(&p->msg) > bytes_max)
+	if (!batch_headers_fit(s, headers, e)) return false;
+	if (headers->commit != COMMIT_EMPTY && b->bytes + staged_bytes(&p->msg) > bytes_max)
 		return js_error_set(e, JS_ATOMIC_TOO_LARGE, "more than %llu bytes", (unsigned long long)bytes_max);
 	*reason = NULL;
 	return true;
@@ -177,7 +178,7 @@ static bool atomic_batch_stage(struct atomic_batch *b, const struct msg *m, stru
 }
 
 /* Ends the batch, unless the commit has to wait; it returns false then. */
-static bool atomic_batch_finish(struct atomic_batch *b, const struct batch_mark *mark, struct reply_to to)
+static bool atomic_batch_finish(struct atomic_batch *b, const struct batch_headers *headers, struct reply_to to)
 {
 	struct station *s = b->open.station;
 	struct js_error e = { 0 };
@@ -185,7 +186,7 @@ static bool atomic_batch_finish(struct atomic_batch *b, const struct batch_mark 
 	if (b->refusal)
 		e = *b->refusal;
 	else if (schema_is_unchanged(b, &e))
-		result = atomic_commit(b, to, mark->commit == COMMIT_EMPTY, &e);
+		result = atomic_commit(b, to, headers->commit == COMMIT_EMPTY, &e);
 	b->awaits_commit = result == ERR_BUSY;
 	if (b->awaits_commit) return false;
 	atomic_batch_end(b, NULL);
@@ -199,13 +200,13 @@ static bool atomic_batch_finish(struct atomic_batch *b, const struct batch_mark 
 
 /* Returns false if the message has to wait. */
 static bool atomic_batch_add(
-	struct atomic_batch *b, const struct batch_mark *mark, struct prepared_msg *p, struct reply_to to)
+	struct atomic_batch *b, const struct batch_headers *headers, struct prepared_msg *p, struct reply_to to)
 {
 	struct station *s = b->open.station;
 	struct js_error e;
 	const char *reason = NULL;
-	bool is_taken = atomic_batch_takes(b, mark, p, &reason, &e);
-	if (is_taken && mark->commit != COMMIT_EMPTY) {
+	bool is_taken = atomic_batch_takes(b, headers, p, &reason, &e);
+	if (is_taken && headers->commit != COMMIT_EMPTY) {
 		if (!atomic_batch_check_schema(b, &p->msg)) return false;
 		is_taken = atomic_batch_stage(b, &p->msg, &e);
 	}
@@ -214,28 +215,28 @@ static bool atomic_batch_add(
 		station_reject(s, to, &e);
 		return true;
 	}
-	if (mark->commit != COMMIT_NONE) return atomic_batch_finish(b, mark, to);
+	if (headers->commit != COMMIT_NONE) return atomic_batch_finish(b, headers, to);
 	station_reply(s, to, SLICE_NULL);
 	return true;
 }
 
 bool atomic_batch_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
-	struct batch_mark mark;
+	struct batch_headers headers;
 	struct prepared_msg p;
 	struct js_error e;
-	struct atomic_batch *b = batch_mark_parse(s, m, &mark, &e) ? atomic_batch_get(s, &mark, &e) : NULL;
+	struct atomic_batch *b = batch_headers_parse(s, m, &headers, &e) ? atomic_batch_get(s, &headers, &e) : NULL;
 	if (!b) {
 		station_reject(s, to, &e);
 		return true;
 	}
 	/* A commit that has waited comes again. If the backlog has refused it, any other message meets a gap. */
-	if (b->awaits_commit && station_is_releasing(s) && mark.commit != COMMIT_NONE &&
-		mark.seq == b->count + (mark.commit == COMMIT_EMPTY))
-		return atomic_batch_finish(b, &mark, to);
-	if (b->awaits_commit) mark.seq = 0;
+	if (b->awaits_commit && station_is_releasing(s) && headers.commit != COMMIT_NONE &&
+		headers.seq == b->count + (headers.commit == COMMIT_EMPTY))
+		return atomic_batch_finish(b, &headers, to);
+	if (b->awaits_commit) headers.seq = 0;
 	prepared_msg_init(&p, s, m);
-	bool is_decided = atomic_batch_add(b, &mark, &p, to);
+	bool is_decided = atomic_batch_add(b, &headers, &p, to);
 	prepared_msg_deinit(&p);
 	return is_decided;
 }

@@ -5,7 +5,7 @@
 #define THEBES_SCHEMA_AVRO_H
 
 #include "schema_impl.h"
-#include "thebes/json_marks.h"
+#include "thebes/json_hints.h"
 
 enum avro_kind {
 	AVRO_NULL,
@@ -38,7 +38,7 @@ struct avro_field {
 struct avro_type {
 	enum avro_kind kind;
 	enum avro_logical logical;
-	enum json_mark mark; /* the unit of a date or a time */
+	enum json_hint hint; /* the unit of a date or a time */
 	struct slice name;   /* the full name; for types without one, the name of the kind */
 	const struct json_value *source;
 	const struct json_value *aliases;  /* or NULL */
@@ -69,9 +69,9 @@ static inline bool avro_type_is_named(const struct avro_type *type)
 	return type->kind >= AVRO_RECORD && type->kind <= AVRO_FIXED;
 }
 /* A number has the unit that it was written with, or else the one that a later version has added. */
-static inline enum json_mark avro_mark_of(const struct avro_type *type, const struct avro_type *wanted /* or NULL */)
+static inline enum json_hint avro_hint_of(const struct avro_type *type, const struct avro_type *wanted /* or NULL */)
 {
-	return type->mark == MARK_NONE && wanted ? wanted->mark : type->mark;
+	return type->hint == HINT_NONE && wanted ? wanted->hint : type->hint;
 }
 /* For "%.*s". */
 #define AVRO_NAME_FMT(type) SLICE_FMT(slice_first((type)->name, 80))

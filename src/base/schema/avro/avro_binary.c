@@ -274,7 +274,7 @@ static bool avro_print_value(struct avro_reader *reader, const struct avro_type 
 		       printer_raw(p, bytes.p[0] ? SLICE("true") : SLICE("false"));
 	case AVRO_INT:
 	case AVRO_LONG:
-		printer_mark(p, avro_mark_of(type, wanted));
+		printer_hint(p, avro_hint_of(type, wanted));
 		return avro_read_integer(reader, 64, &integer) && printer_integer(p, (uint64_t)integer, true);
 	case AVRO_FLOAT: return avro_read_bytes(reader, 4, &bytes) && printer_real(p, bytes);
 	case AVRO_DOUBLE: return avro_read_bytes(reader, 8, &bytes) && printer_real(p, bytes);

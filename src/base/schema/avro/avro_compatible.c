@@ -93,7 +93,7 @@ static const struct avro_type *avro_select_branch(
 
 static bool avro_unit_changes(const struct avro_type *writer, const struct avro_type *reader)
 {
-	return writer->mark != MARK_NONE && reader->mark != MARK_NONE && writer->mark != reader->mark;
+	return writer->hint != HINT_NONE && reader->hint != HINT_NONE && writer->hint != reader->hint;
 }
 
 static bool avro_resolve_content(

@@ -236,19 +236,19 @@ static bool avro_parse_union(struct avro_compiler *compiler, struct avro_type *t
 	return true;
 }
 
-static enum json_mark avro_logical_mark(enum avro_kind kind, struct slice name)
+static enum json_hint avro_logical_hint(enum avro_kind kind, struct slice name)
 {
 	static const struct {
 		const char *name;
 		enum avro_kind kind;
-		enum json_mark mark;
-	} units[] = { { "date", AVRO_INT, MARK_TIME_DAYS }, { "time-millis", AVRO_INT, MARK_SPAN_MS },
-		{ "time-micros", AVRO_LONG, MARK_SPAN_US }, { "timestamp-millis", AVRO_LONG, MARK_TIME_MS },
-		{ "timestamp-micros", AVRO_LONG, MARK_TIME_US }, { "timestamp-nanos", AVRO_LONG, MARK_TIME_NS } };
+		enum json_hint hint;
+	} units[] = { { "date", AVRO_INT, HINT_TIME_DAYS }, { "time-millis", AVRO_INT, HINT_SPAN_MS },
+		{ "time-micros", AVRO_LONG, HINT_SPAN_US }, { "timestamp-millis", AVRO_LONG, HINT_TIME_MS },
+		{ "timestamp-micros", AVRO_LONG, HINT_TIME_US }, { "timestamp-nanos", AVRO_LONG, HINT_TIME_NS } };
 	if (slice_has_prefix(name, SLICE("local-timestamp-"))) name = slice_from(name, strlen("local-"));
 	for (size_t i = 0; i < COUNT_OF(units); i++)
-		if (kind == units[i].kind && slice_eq_str(name, units[i].name)) return units[i].mark;
-	return MARK_NONE;
+		if (kind == units[i].kind && slice_eq_str(name, units[i].name)) return units[i].hint;
+	return HINT_NONE;
 }
 
 /* The specification demands that an unknown or invalid logical type is ignored. */
@@ -258,7 +258,7 @@ static void avro_parse_logical(struct avro_compiler *compiler, struct avro_type 
 	if (!json_value_is(attribute, KINDS_STRING)) return;
 	struct slice name = json_value_text(attribute);
 	if (type->kind == AVRO_INT || type->kind == AVRO_LONG) {
-		type->mark = avro_logical_mark(type->kind, name);
+		type->hint = avro_logical_hint(type->kind, name);
 		if (slice_has_prefix(name, SLICE("time-"))) type->logical = AVRO_TIME_OF_DAY;
 		if (slice_eq(name, SLICE("date")) || slice_has_prefix(name, SLICE("timestamp-")) ||
 			slice_has_prefix(name, SLICE("local-timestamp-")))

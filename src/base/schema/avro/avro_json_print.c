@@ -172,7 +172,7 @@ bool avro_print_json(const struct avro_type *type, const struct avro_type *wante
 	case AVRO_MAP:
 	case AVRO_RECORD: return avro_print_json_nested(type, wanted, value, p);
 	default:
-		if (json_value_is(value, KINDS_NUMBER)) printer_mark(p, avro_mark_of(type, wanted));
+		if (json_value_is(value, KINDS_NUMBER)) printer_hint(p, avro_hint_of(type, wanted));
 		return printer_value(p, value);
 	}
 }

@@ -4,7 +4,7 @@
 #define THEBES_SCHEMA_JSON_PRINT_H
 
 #include "schema_impl.h"
-#include "thebes/json_marks.h"
+#include "thebes/json_hints.h"
 
 enum { PRINTER_BYTE_COST = 6 };
 
@@ -12,17 +12,17 @@ struct json_printer {
 	struct buf *out;              /* borrowed */
 	size_t end;                   /* the output is full when it is longer; bytes from here on may be wrong */
 	struct schema_budget *budget; /* borrowed */
-	struct buf *marks;            /* borrowed; NULL: none are wanted */
+	struct buf *hints;            /* borrowed; NULL: none are wanted */
 	bool is_for_program;          /* schema_read */
 	const void *reader;           /* borrowed: another version's program, whose fields are wanted; or NULL */
 	unsigned depth;               /* of values that no validation has bounded */
 };
 static inline bool printer_is_full(const struct json_printer *p) { return p->out->n > p->end; }
 
-/* Marks the value that is printed next. */
-static inline void printer_mark(struct json_printer *p, enum json_mark mark)
+/* Gives a hint to the value that is printed next. */
+static inline void printer_hint(struct json_printer *p, enum json_hint hint)
 {
-	if (p->marks) json_marks_add(p->marks, p->out->n, mark);
+	if (p->hints) json_hints_add(p->hints, p->out->n, hint);
 }
 bool printer_raw(struct json_printer *p, struct slice json);
 bool printer_separate(struct json_printer *p);               /* a comma, unless an array or object has just begun */

@@ -89,7 +89,7 @@ static uint64_t number_take(enum proto_type type, struct slice *content)
 static bool enum_print(struct json_printer *p, const struct proto_decl *type, uint64_t bits)
 {
 	const struct proto_decl *value = proto_field_find(type, (int64_t)bits);
-	if (!value) printer_mark(p, MARK_UNNAMED);
+	if (!value) printer_hint(p, HINT_UNNAMED);
 	return value ? printer_text(p, value->name) : printer_integer(p, bits, true);
 }
 
@@ -253,7 +253,7 @@ static bool timestamp_print(struct proto_decoder *d, size_t base)
 	while (text[n - 1] == '0') n--;
 	n -= nanos == 0;
 	text[n++] = 'Z';
-	printer_mark(d->printer, MARK_TIME_TEXT);
+	printer_hint(d->printer, HINT_TIME_TEXT);
 	return schema_budget_spend(d->printer->budget, COST_TIMESTAMP) && printer_text(d->printer, slice_of(text, n));
 }
 

@@ -27,20 +27,20 @@ struct rdkafka {
 	RDKAFKA_FUNCTIONS(LIBRARY_POINTER)
 };
 
-enum { KAFKA_PARTITIONS_MAX = 2000, KAFKA_DELIVERY_S = 30, KAFKA_MARKS_FORMAT_LEVEL = 6 };
+enum { KAFKA_PARTITIONS_MAX = 2000, KAFKA_DELIVERY_S = 30, KAFKA_FINGERPRINTS_FORMAT_LEVEL = 6 };
 
 /* The last record that was read from a partition. A topic that is created again has the same offsets, but another record. */
-struct kafka_mark {
-	int64_t end; /* its offset + 1; 0: there is no mark */
+struct kafka_fingerprint {
+	int64_t end; /* its offset + 1; 0: there is no fingerprint */
 	uint32_t digest;
 };
 /* For each partition, the offset of the next record. */
 struct kafka_position {
 	uint32_t cluster; /* a checksum of the cluster's id */
 	size_t count;
-	bool stores_marks; /* of as many partitions as fit */
+	bool stores_fingerprints; /* of as many partitions as fit */
 	int64_t offsets[KAFKA_PARTITIONS_MAX];
-	struct kafka_mark marks[KAFKA_PARTITIONS_MAX];
+	struct kafka_fingerprint fingerprints[KAFKA_PARTITIONS_MAX];
 };
 
 /* How far the library reads ahead. It takes these only when it connects. */

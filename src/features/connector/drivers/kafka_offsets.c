@@ -17,7 +17,7 @@ static bool position_take(struct driver *d, struct slice stored, bool *is_foreig
 	*is_foreign = stored.n && k->position.cluster != cluster;
 	if (*is_foreign) k->position.count = 0;
 	k->position.cluster = cluster;
-	k->position.stores_marks = d->format_level >= KAFKA_MARKS_FORMAT_LEVEL;
+	k->position.stores_fingerprints = d->format_level >= KAFKA_FINGERPRINTS_FORMAT_LEVEL;
 	return true;
 }
 
@@ -53,7 +53,7 @@ static bool partitions_ask(struct driver *d)
 static void position_move(struct kafka *k, size_t partition, int64_t offset)
 {
 	k->position.offsets[partition] = offset;
-	k->position.marks[partition] = (struct kafka_mark) { 0 };
+	k->position.fingerprints[partition] = (struct kafka_fingerprint) { 0 };
 	k->has_moved = true;
 }
 
@@ -89,8 +89,8 @@ static void partition_check(struct driver *d, size_t partition, bool was_refused
 		buf_printf(&finding, "it ends at offset %" PRId64, p->end);
 		kafka_offsets_rewind(d, partition, buf_str(&finding));
 		buf_deinit(&finding);
-	} else if (k->position.marks[partition].end <= p->first) {
-		k->position.marks[partition] = (struct kafka_mark) { 0 };
+	} else if (k->position.fingerprints[partition].end <= p->first) {
+		k->position.fingerprints[partition] = (struct kafka_fingerprint) { 0 };
 	}
 }
 

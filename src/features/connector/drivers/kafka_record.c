@@ -8,53 +8,61 @@
 
 /* Version 1: the version, the cluster's checksum, and an offset for each partition.
  * Version 2: the number of partitions comes before the offsets. Behind them, each of the first partitions has the distance
- * from its mark's record to its offset (0: no mark), and the mark's digest. */
-enum { PLAIN_VERSION = 1, MARKED_VERSION = 2, HEAD_BYTES = 5, COUNT_BYTES = 4, OFFSET_BYTES = 8, MARK_BYTES = 8 };
+ * from its fingerprint's record to its offset (0: no fingerprint), and the fingerprint's digest. */
+enum {
+	PLAIN_VERSION = 1,
+	FINGERPRINTS_VERSION = 2,
+	HEAD_BYTES = 5,
+	COUNT_BYTES = 4,
+	OFFSET_BYTES = 8,
+	FINGERPRINT_BYTES = 8
+};
 _Static_assert(HEAD_BYTES + COUNT_BYTES + OFFSET_BYTES * KAFKA_PARTITIONS_MAX <= FLOW_POSITION_BYTES_MAX,
 	"a position must fit");
 
-static size_t position_mark_count(const struct kafka_position *position)
+static size_t position_fingerprint_count(const struct kafka_position *position)
 {
 	const size_t room = FLOW_POSITION_BYTES_MAX - HEAD_BYTES - COUNT_BYTES - OFFSET_BYTES * position->count;
-	return position->stores_marks ? size_min(position->count, room / MARK_BYTES) : 0;
+	return position->stores_fingerprints ? size_min(position->count, room / FINGERPRINT_BYTES) : 0;
 }
 
 void kafka_position_encode(struct buf *to, const struct kafka_position *position)
 {
-	buf_append_byte(to, position->stores_marks ? MARKED_VERSION : PLAIN_VERSION);
+	buf_append_byte(to, position->stores_fingerprints ? FINGERPRINTS_VERSION : PLAIN_VERSION);
 	buf_append_le32(to, position->cluster);
-	if (position->stores_marks) buf_append_le32(to, (uint32_t)position->count);
+	if (position->stores_fingerprints) buf_append_le32(to, (uint32_t)position->count);
 	for (size_t i = 0; i < position->count; i++) buf_append_le64(to, (uint64_t)position->offsets[i]);
-	for (size_t i = 0; i < position_mark_count(position); i++) {
-		const struct kafka_mark *mark = &position->marks[i];
-		ASSERT(mark->end <= position->offsets[i]);
-		const bool fits = mark->end && position->offsets[i] - mark->end < UINT32_MAX;
-		buf_append_le32(to, fits ? (uint32_t)(position->offsets[i] - mark->end + 1) : 0);
-		buf_append_le32(to, fits ? mark->digest : 0);
+	for (size_t i = 0; i < position_fingerprint_count(position); i++) {
+		const struct kafka_fingerprint *fingerprint = &position->fingerprints[i];
+		ASSERT(fingerprint->end <= position->offsets[i]);
+		const bool fits = fingerprint->end && position->offsets[i] - fingerprint->end < UINT32_MAX;
+		buf_append_le32(to, fits ? (uint32_t)(position->offsets[i] - fingerprint->end + 1) : 0);
+		buf_append_le32(to, fits ? fingerprint->digest : 0);
 	}
 }
 
 bool kafka_position_decode(struct kafka_position *position, struct slice bytes)
 {
-	if (bytes.n < HEAD_BYTES || (bytes.p[0] != PLAIN_VERSION && bytes.p[0] != MARKED_VERSION)) return false;
-	position->stores_marks = bytes.p[0] == MARKED_VERSION;
-	const size_t head_bytes = HEAD_BYTES + (position->stores_marks ? COUNT_BYTES : 0);
+	if (bytes.n < HEAD_BYTES || (bytes.p[0] != PLAIN_VERSION && bytes.p[0] != FINGERPRINTS_VERSION)) return false;
+	position->stores_fingerprints = bytes.p[0] == FINGERPRINTS_VERSION;
+	const size_t head_bytes = HEAD_BYTES + (position->stores_fingerprints ? COUNT_BYTES : 0);
 	if (bytes.n < head_bytes) return false;
 	const struct slice rest = slice_from(bytes, head_bytes);
-	const size_t count = position->stores_marks ? le32_get(bytes.p + HEAD_BYTES) : rest.n / OFFSET_BYTES;
+	const size_t count = position->stores_fingerprints ? le32_get(bytes.p + HEAD_BYTES) : rest.n / OFFSET_BYTES;
 	if (count > KAFKA_PARTITIONS_MAX) return false;
 	position->cluster = le32_get(bytes.p + 1);
 	position->count = count;
-	const size_t mark_count = position_mark_count(position);
-	if (rest.n != OFFSET_BYTES * count + MARK_BYTES * mark_count) return false;
+	const size_t fingerprint_count = position_fingerprint_count(position);
+	if (rest.n != OFFSET_BYTES * count + FINGERPRINT_BYTES * fingerprint_count) return false;
 	for (size_t i = 0; i < count; i++) {
 		const int64_t offset = (int64_t)le64_get(rest.p + OFFSET_BYTES * i);
-		const uint64_t mark = i < mark_count ? le64_get(rest.p + OFFSET_BYTES * count + MARK_BYTES * i) : 0;
-		const uint32_t distance = (uint32_t)mark;
-		if (offset < distance || (mark && !distance)) return false;
+		const uint64_t fingerprint =
+			i < fingerprint_count ? le64_get(rest.p + OFFSET_BYTES * count + FINGERPRINT_BYTES * i) : 0;
+		const uint32_t distance = (uint32_t)fingerprint;
+		if (offset < distance || (fingerprint && !distance)) return false;
 		position->offsets[i] = offset;
-		position->marks[i] =
-			(struct kafka_mark) { distance ? offset - distance + 1 : 0, (uint32_t)(mark >> 32) };
+		position->fingerprints[i] = (struct kafka_fingerprint) { distance ? offset - distance + 1 : 0,
+			(uint32_t)(fingerprint >> 32) };
 	}
 	return true;
 }

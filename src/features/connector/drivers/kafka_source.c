@@ -3,7 +3,7 @@
  * move or repeat a partition.
  *
  * Each connection begins with kafka_offsets_check, and reads the last record of each partition once more, to compare it with
- * its mark. So the source connects again whenever it doubts its offsets, and also for a new pace. */
+ * its fingerprint. So the source connects again whenever it doubts its offsets, and also for a new pace. */
 #include <inttypes.h>
 
 #include "kafka.h"
@@ -19,8 +19,8 @@ enum {
 static bool partition_start(struct driver *d, size_t partition)
 {
 	struct kafka *k = d->state;
-	const int64_t mark_end = k->position.marks[partition].end;
-	int64_t offset = mark_end ? mark_end : k->position.offsets[partition];
+	const int64_t fingerprint_end = k->position.fingerprints[partition].end;
+	int64_t offset = fingerprint_end ? fingerprint_end : k->position.offsets[partition];
 	if (offset > k->partitions[partition].first) offset--;
 	if (k->lib.rd_kafka_consume_start_queue(k->topic, (int32_t)partition, offset, k->queue) == 0) return true;
 	return kafka_fail(d, "a partition cannot be read", k->lib.rd_kafka_last_error());
@@ -105,27 +105,28 @@ static void record_describe(struct driver *d, const rd_kafka_message_t *record, 
 		header_add_foreign(block, name, value, bytes);
 }
 
-static struct kafka_mark record_mark(const struct kafka *k, const rd_kafka_message_t *record)
+static struct kafka_fingerprint record_fingerprint(const struct kafka *k, const rd_kafka_message_t *record)
 {
 	uint8_t time[sizeof(uint64_t)];
 	le64_put(time, (uint64_t)k->lib.rd_kafka_message_timestamp(record, NULL));
 	uint32_t digest = crc32c(0, time, sizeof time);
 	if (record->key) digest = crc32c(digest, record->key, record->key_len);
 	if (record->payload) digest = crc32c(digest, record->payload, record->len);
-	return (struct kafka_mark) { record->offset + 1, digest };
+	return (struct kafka_fingerprint) { record->offset + 1, digest };
 }
 
-/* The held record is before the position. Without a mark, as with `start=latest`, it becomes the mark. */
+/* The held record is before the position. Without a fingerprint, as with `start=latest`, it becomes the fingerprint. */
 static bool record_compare(struct driver *d, size_t partition)
 {
 	struct kafka *k = d->state;
-	const struct kafka_mark found = record_mark(k, k->held);
-	struct kafka_mark *mark = &k->position.marks[partition];
-	if (mark->end == 0) {
-		*mark = found;
-		k->has_moved |= k->position.stores_marks;
+	const struct kafka_fingerprint found = record_fingerprint(k, k->held);
+	struct kafka_fingerprint *fingerprint = &k->position.fingerprints[partition];
+	if (fingerprint->end == 0) {
+		*fingerprint = found;
+		k->has_moved |= k->position.stores_fingerprints;
 	}
-	if (found.end < mark->end || (found.end == mark->end && found.digest == mark->digest)) return true;
+	if (found.end < fingerprint->end || (found.end == fingerprint->end && found.digest == fingerprint->digest))
+		return true;
 	kafka_offsets_rewind(d, partition, "it has other records now");
 	(void)k->lib.rd_kafka_consume_stop(k->topic, (int32_t)partition);
 	return partition_start(d, partition);
@@ -140,7 +141,7 @@ static bool record_emit(struct driver *d, size_t partition, struct buf *block)
 	record_describe(d, record, block);
 	if (!driver_emit(d, buf_slice(block), slice_of(record->payload, record->len))) return false;
 	k->position.offsets[partition] = record->offset + 1;
-	k->position.marks[partition] = record_mark(k, record);
+	k->position.fingerprints[partition] = record_fingerprint(k, record);
 	k->partitions[partition].is_at_end = false;
 	k->has_moved = true;
 	k->load.record_count++;

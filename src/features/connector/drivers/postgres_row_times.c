@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A time is a number in JSON, and PostgreSQL reads the digits 1772330101 as a day of the year 177233. So a number for a
- * column of times is written as a text, by the mark that the flow has given it. */
+ * column of times is written as a text, by the hint that the flow has given it. */
 #include "postgres_row.h"
 
 #include "thebes/expr_time.h"
@@ -23,7 +23,7 @@ enum postgres_time_type postgres_time_type_of(const char *type, const char *outp
 	return TIME_TYPE_NONE;
 }
 
-/* A number that has passed a station or a function has no mark, so its digits decide, as in parse_time(). Two kinds are left
+/* A number that has passed a station or a function has no hint, so its digits decide, as in parse_time(). Two kinds are left
  * to PostgreSQL: it reads a short one as a date such as 20260301, and refuses one that may be seconds or milliseconds. */
 static bool number_shows_unit(struct slice number)
 {
@@ -31,7 +31,7 @@ static bool number_shows_unit(struct slice number)
 	const struct json_decimal d = json_decimal_of(number);
 	__int128 ns;
 	if (d.sign == 0 || d.exponent <= DATE_DIGITS_MAX) return false;
-	return d.exponent != AMBIGUOUS_DIGITS || !expr_time_of_number(number, MARK_TIME_S, &ns);
+	return d.exponent != AMBIGUOUS_DIGITS || !expr_time_of_number(number, HINT_TIME_S, &ns);
 }
 
 /* PostgreSQL has microseconds, and would round the last moment of a day into the next one. */
@@ -52,13 +52,13 @@ static bool span_print(struct buf *to, __int128 ns)
 	return true;
 }
 
-static void time_number_print(struct buf *to, enum postgres_time_type type, struct slice number, enum json_mark mark)
+static void time_number_print(struct buf *to, enum postgres_time_type type, struct slice number, enum json_hint hint)
 {
 	__int128 ns;
-	const bool is_point = mark_is_time(mark) || number_shows_unit(number);
-	if (type == TIME_TYPE_POINT && is_point && expr_time_of_number(number, mark, &ns))
+	const bool is_point = hint_is_time(hint) || number_shows_unit(number);
+	if (type == TIME_TYPE_POINT && is_point && expr_time_of_number(number, hint, &ns))
 		point_print(to, ns);
-	else if (type != TIME_TYPE_SPAN || !mark_is_span(mark) || !mark_number_to_ns(mark, number, &ns) ||
+	else if (type != TIME_TYPE_SPAN || !hint_is_span(hint) || !hint_number_to_ns(hint, number, &ns) ||
 		 !span_print(to, ns))
 		buf_append_slice(to, number);
 }
@@ -69,7 +69,7 @@ void postgres_times_print(
 {
 	if (json_value_is(value, KINDS_NUMBER)) {
 		time_number_print(to, type, json_value_text(value),
-			json_marks_find(msg->marks, (uintptr_t)value->text - (uintptr_t)msg->payload.p));
+			json_hints_find(msg->hints, (uintptr_t)value->text - (uintptr_t)msg->payload.p));
 	} else if (value->kind == KIND_ARRAY) {
 		buf_append_byte(to, '[');
 		JSON_EACH_ITEM (item, value) {

@@ -82,16 +82,16 @@ static inline bool sink_row_is_truncate(const struct sink_row *row)
 }
 
 /* The place of a message in its partition. */
-struct sink_mark {
+struct sink_position {
 	uint64_t epoch, seq, time_ns, output;
 };
 
 struct sink_progress {
 	bool is_kept;
 	struct buf id, entries;
-	struct sink_mark last; /* of the handled messages; zeroes: there is none */
-	bool is_forked;        /* as in struct sink_row, for that message */
-	struct stamps stamps;  /* before this write */
+	struct sink_position last; /* of the handled messages; zeroes: there is none */
+	bool is_forked;            /* as in struct sink_row, for that message */
+	struct stamps stamps;      /* before this write */
 	struct table_copies copies;
 	uint64_t version;   /* of the committed record; 0: there is none */
 	size_t first_entry; /* that of the write's first message */

@@ -61,7 +61,7 @@ static bool progress_take_head(struct sink_progress *progress)
 	if (!stamps_decode(&progress->stamps, &rest) || !table_copies_decode(&progress->copies, &rest) ||
 		rest.n % PROGRESS_ENTRY_BYTES)
 		return false;
-	progress->last = (struct sink_mark) { le64_get(record.p), le64_get(record.p + 8), le64_get(record.p + 16),
+	progress->last = (struct sink_position) { le64_get(record.p), le64_get(record.p + 8), le64_get(record.p + 16),
 		le64_get(record.p + 24) };
 	progress->is_forked = le64_get(record.p + 32) != 0;
 	buf_consume(&progress->entries, record.n - rest.n);
@@ -88,23 +88,23 @@ static bool progress_read(struct sink_write *w)
 				   buf_str(&progress->id));
 }
 
-/* ---- marks ---- */
+/* ---- positions ---- */
 
 /* Returns false if the message comes out of order, or if its key is not FLOW:SOURCE:SEQUENCE:TIME:OUTPUT. */
-static bool mark_parse(const struct flow_msg *msg, struct sink_mark *mark)
+static bool sink_position_parse(const struct flow_msg *msg, struct sink_position *position)
 {
 	uint64_t source;
-	uint64_t *const numbers[] = { &source, &mark->seq, &mark->time_ns, &mark->output };
+	uint64_t *const numbers[] = { &source, &position->seq, &position->time_ns, &position->output };
 	struct slice rest = slice_from(msg->key, (size_t)(slice_find(msg->key, ':') + 1));
-	mark->epoch = msg->epoch;
+	position->epoch = msg->epoch;
 	return stamp_parse_numbers(rest, numbers, COUNT_OF(numbers)) && !msg->is_resent;
 }
 
-static bool mark_covers(const struct sink_mark *last, const struct sink_mark *mark)
+static bool sink_position_covers(const struct sink_position *last, const struct sink_position *position)
 {
-	return mark->epoch == last->epoch && mark->time_ns <= last->time_ns &&
-	       (mark->seq < last->seq ||
-		       (mark->seq == last->seq && mark->time_ns == last->time_ns && mark->output <= last->output));
+	return position->epoch == last->epoch && position->time_ns <= last->time_ns &&
+	       (position->seq < last->seq || (position->seq == last->seq && position->time_ns == last->time_ns &&
+						     position->output <= last->output));
 }
 
 /* Sets `stamp`, `order` and `is_handled` of each row. A new epoch requests all changes again. */
@@ -113,29 +113,29 @@ static void progress_order_rows(struct sink_write *w)
 	struct stamps stamps = w->progress.stamps;
 	for (size_t at = 0; at < w->count; at++) {
 		struct sink_row *row = &w->rows[at];
-		struct sink_mark mark;
-		if (!mark_parse(&w->msgs[at], &mark)) continue;
+		struct sink_position position;
+		if (!sink_position_parse(&w->msgs[at], &position)) continue;
 		if (stamp_parse(connector_header_find(w->msgs[at].header, POSTGRES_STAMP_HEADER), &row->stamp)) {
-			row->stamp.source ^= mark.epoch << 32;
-			row->stamp.seq = mark.seq;
-			row->stamp.output = mark.output;
+			row->stamp.source ^= position.epoch << 32;
+			row->stamp.seq = position.seq;
+			row->stamp.output = position.output;
 			row->order = stamps_add(&stamps, row->stamp);
 		}
-		row->is_handled =
-			row->order == STAMP_NONE ? mark_covers(&w->progress.last, &mark) : row->order == STAMP_REPEAT;
+		row->is_handled = row->order == STAMP_NONE ? sink_position_covers(&w->progress.last, &position)
+							   : row->order == STAMP_REPEAT;
 	}
 }
 
 /* Marks the first new message if it has the sequence of a handled one. */
 static void progress_mark_fork(struct sink_write *w)
 {
-	const struct sink_mark *last = &w->progress.last;
-	struct sink_mark mark;
+	const struct sink_position *last = &w->progress.last;
+	struct sink_position position;
 	w->rows[0].is_forked = w->progress.is_forked;
 	for (size_t at = 0; at < w->count; at++) {
-		if (!mark_parse(&w->msgs[at], &mark) || w->rows[at].is_handled) continue;
+		if (!sink_position_parse(&w->msgs[at], &position) || w->rows[at].is_handled) continue;
 		if (w->rows[at].is_applied || w->rows[at].failure) continue;
-		if (mark.epoch == last->epoch && mark.seq <= last->seq && mark.time_ns != last->time_ns)
+		if (position.epoch == last->epoch && position.seq <= last->seq && position.time_ns != last->time_ns)
 			w->rows[at].is_forked = true;
 		return;
 	}
@@ -143,13 +143,13 @@ static void progress_mark_fork(struct sink_write *w)
 
 static void progress_print_head(const struct sink_write *w, size_t end, struct buf *record)
 {
-	struct sink_mark last = w->progress.last, mark;
+	struct sink_position last = w->progress.last, position;
 	const bool is_forked = w->rows[end - 1].is_forked;
 	struct stamps stamps = w->progress.stamps;
 	for (size_t at = 0; at < end; at++)
 		if (w->rows[at].order == STAMP_NEW) (void)stamps_add(&stamps, w->rows[at].stamp);
-	while (end > 0 && (w->rows[end - 1].is_handled || !mark_parse(&w->msgs[end - 1], &mark))) end--;
-	if (end > 0) last = mark;
+	while (end > 0 && (w->rows[end - 1].is_handled || !sink_position_parse(&w->msgs[end - 1], &position))) end--;
+	if (end > 0) last = position;
 	const uint64_t numbers[] = { last.epoch, last.seq, last.time_ns, last.output, is_forked };
 	for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_append_le64(record, numbers[i]);
 	stamps_encode(&stamps, record);

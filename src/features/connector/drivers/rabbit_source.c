@@ -13,7 +13,7 @@
 #include "rabbit.h"
 
 enum {
-	RABBIT_POSITION_MARK = 0x31514d41,
+	RABBIT_POSITION_MAGIC = 0x31514d41,
 	POSITION_BYTES = 48,
 	HOLD_S = 10,          /* without a read. The broker ends a connection that takes no data for 30 s */
 	CLASSIC_HOLD_S = 600, /* such a queue counts no deliveries, and may be deleted with its last consumer */
@@ -88,7 +88,7 @@ static void source_move(struct driver *d)
 	const struct rabbit_position *p = &s->position;
 	const uint64_t fields[] = { p->tag, p->next_offset, p->digest, p->begun_s, p->blocked_bytes };
 	uint8_t bytes[POSITION_BYTES];
-	le32_put(bytes, RABBIT_POSITION_MARK);
+	le32_put(bytes, RABBIT_POSITION_MAGIC);
 	le32_put(bytes + 4, p->blocked_count);
 	for (size_t i = 0; i < COUNT_OF(fields); i++) le64_put(bytes + 8 + 8 * i, fields[i]);
 	driver_set_position(d, slice_of(bytes, sizeof bytes));
@@ -99,7 +99,8 @@ static void source_move(struct driver *d)
 /* The position of another kind of connector counts as none. */
 static struct rabbit_position position_parse(struct slice text)
 {
-	if (text.n != POSITION_BYTES || le32_get(text.p) != RABBIT_POSITION_MARK) return (struct rabbit_position) { 0 };
+	if (text.n != POSITION_BYTES || le32_get(text.p) != RABBIT_POSITION_MAGIC)
+		return (struct rabbit_position) { 0 };
 	return (struct rabbit_position) { le64_get(text.p + 8), le64_get(text.p + 16), le64_get(text.p + 24),
 		le64_get(text.p + 32), le64_get(text.p + 40), le32_get(text.p + 4) };
 }

@@ -30,7 +30,7 @@ struct redis {
 	size_t entry_count;             /* in `unread` */
 	struct redis_position position; /* behind the last entry that was emitted */
 	bool has_position;
-	bool compares_mark;            /* the entry at the position follows the new ones in the replies */
+	bool compares_checksum;        /* the entry at the position follows the new ones in the replies */
 	struct redis_stream_info info; /* of the last inspection, if `has_info` */
 	bool has_info, has_logged_no_info;
 	uint64_t inspect_at_ns; /* when the stream is next compared with the position */

@@ -27,19 +27,20 @@ bool redis_position_parse(struct slice text, struct redis_position *out)
 	if (text.n == 0) return true;
 	if (!redis_id_parse(http_split(&text, ' '), &out->id)) return false;
 	const struct slice count = http_split(&text, ' ');
-	uint64_t mark = 0;
+	uint64_t checksum = 0;
 	out->has_count = count.n > 0 && !slice_eq(count, SLICE("-"));
-	out->has_mark = text.n > 0;
-	if (out->has_mark && (slice_to_u64(text, &mark) != OK || mark > UINT32_MAX)) return false;
-	out->mark = (uint32_t)mark;
+	out->has_checksum = text.n > 0;
+	if (out->has_checksum && (slice_to_u64(text, &checksum) != OK || checksum > UINT32_MAX)) return false;
+	out->checksum = (uint32_t)checksum;
 	return !out->has_count || slice_to_u64(count, &out->count) == OK;
 }
 
-void redis_position_print(struct buf *to, const struct redis_position *p, bool with_mark)
+void redis_position_print(struct buf *to, const struct redis_position *p, bool with_checksum)
 {
 	redis_id_print(to, p->id);
 	if (p->has_count) buf_printf(to, " %llu", (unsigned long long)p->count);
-	if (p->has_mark && with_mark) buf_printf(to, "%s %lu", p->has_count ? "" : " -", (unsigned long)p->mark);
+	if (p->has_checksum && with_checksum)
+		buf_printf(to, "%s %lu", p->has_count ? "" : " -", (unsigned long)p->checksum);
 }
 
 /* ---- XINFO STREAM ---- */
@@ -143,14 +144,14 @@ void redis_position_check(struct redis_position *p, const struct redis_stream_in
 	p->checkpoint_count = info->added;
 }
 
-void redis_position_advance(struct redis_position *p, struct redis_id id, uint32_t mark, struct redis_gap *gap)
+void redis_position_advance(struct redis_position *p, struct redis_id id, uint32_t checksum, struct redis_gap *gap)
 {
 	if (p->has_checkpoint && redis_id_is_before(p->checkpoint, id))
 		position_raise_count(p, p->checkpoint_count, gap);
 	p->id = id;
 	p->count++;
-	p->mark = mark;
-	p->has_mark = id.ms < CLOCK_MS_MIN;
+	p->checksum = checksum;
+	p->has_checksum = id.ms < CLOCK_MS_MIN;
 }
 
 int64_t redis_position_lag(const struct redis_position *p, const struct redis_stream_info *info)

@@ -11,21 +11,21 @@ struct redis_id {
 must_check bool redis_id_parse(struct slice text, struct redis_id *out);
 void redis_id_print(struct buf *to, struct redis_id id);
 
-enum { REDIS_MARK_FORMAT_LEVEL = 6 };
+enum { REDIS_CHECKSUM_FORMAT_LEVEL = 6 };
 
-/* As text: `ID`, `ID COUNT` or `ID COUNT MARK`; in the last, a count that is not known is `-`. */
+/* As text: `ID`, `ID COUNT` or `ID COUNT CHECKSUM`; in the last, a count that is not known is `-`. */
 struct redis_position {
 	struct redis_id id;
-	uint64_t count; /* of the entries ever added to the stream, those that are read or known to be gone */
-	uint32_t mark;  /* a checksum of the entry; only for an id that another stream is likely to have too */
-	bool has_count, has_mark;
+	uint64_t count;    /* of the entries ever added to the stream, those that are read or known to be gone */
+	uint32_t checksum; /* a checksum of the entry; only for an id that another stream is likely to have too */
+	bool has_count, has_checksum;
 	/* Not stored: an earlier end of the stream, and the count that the position must have when it passes that id. */
 	bool has_checkpoint;
 	struct redis_id checkpoint;
 	uint64_t checkpoint_count;
 };
 must_check bool redis_position_parse(struct slice text, struct redis_position *out); /* empty: the beginning */
-void redis_position_print(struct buf *to, const struct redis_position *p, bool with_mark);
+void redis_position_print(struct buf *to, const struct redis_position *p, bool with_checksum);
 
 struct redis_stream_info {
 	bool exists, has_added; /* `added` needs Redis 7 */
@@ -43,7 +43,7 @@ struct redis_gap {
 };
 /* These three correct the position, and describe a gap if entries are missed or will be repeated. */
 void redis_position_check(struct redis_position *p, const struct redis_stream_info *info, struct redis_gap *gap);
-void redis_position_advance(struct redis_position *p, struct redis_id id, uint32_t mark, struct redis_gap *gap);
+void redis_position_advance(struct redis_position *p, struct redis_id id, uint32_t checksum, struct redis_gap *gap);
 void redis_position_rewind(struct redis_position *p, struct redis_gap *gap); /* the stream is another one */
 /* Returns the number of entries behind a position that was checked with `info`; -1: unknown. */
 int64_t redis_position_lag(const struct redis_position *p, const struct redis_stream_info *info);

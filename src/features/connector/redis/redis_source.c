@@ -61,7 +61,7 @@ static enum link_emitted redis_emit_entry(struct link *l, const struct redis_ent
 	return emitted;
 }
 
-static uint32_t entry_mark(const struct redis_entry *entry) { return crc32c(0, entry->fields.p, entry->fields.n); }
+static uint32_t entry_checksum(const struct redis_entry *entry) { return crc32c(0, entry->fields.p, entry->fields.n); }
 
 /* ---- batches ---- */
 
@@ -86,7 +86,7 @@ static void source_end_batch(struct redis *r)
 {
 	struct buf text = { 0 };
 	source_report_lag(r);
-	redis_position_print(&text, &r->position, link_format_level(r->link) >= REDIS_MARK_FORMAT_LEVEL);
+	redis_position_print(&text, &r->position, link_format_level(r->link) >= REDIS_CHECKSUM_FORMAT_LEVEL);
 	link_batch_done(r->link, buf_slice(&text));
 	buf_deinit(&text);
 }
@@ -107,7 +107,7 @@ static void source_emit_entries(struct redis *r)
 			r->unread = before;
 			break;
 		}
-		redis_position_advance(&r->position, entry.number, entry_mark(&entry), &gap);
+		redis_position_advance(&r->position, entry.number, entry_checksum(&entry), &gap);
 		(void)source_report_gap(r, &gap);
 	}
 	source_end_batch(r);
@@ -120,9 +120,9 @@ static bool source_is_replaced(struct redis *r)
 	struct resp_value entries;
 	struct redis_entry entry;
 	struct slice ignored;
-	const bool is_replaced = r->compares_mark && resp_take_whole(&r->unread, &ignored) &&
+	const bool is_replaced = r->compares_checksum && resp_take_whole(&r->unread, &ignored) &&
 				 redis_take(r, RESP_ARRAY, &entries) && entries.count == 1 &&
-				 redis_take_entry(r, &entry) && entry_mark(&entry) != r->position.mark;
+				 redis_take_entry(r, &entry) && entry_checksum(&entry) != r->position.checksum;
 	r->unread = replies;
 	return is_replaced;
 }
@@ -170,10 +170,11 @@ static void source_ask_for_entries(struct redis *r)
 	(void)u64_text(block, l->failure.n ? 1 : REDIS_BLOCK_MS);
 	redis_put_command(&r->commands,
 		(const char *const[]) { "XREAD", "COUNT", count, "BLOCK", block, "STREAMS", key, id, NULL });
-	r->compares_mark = r->accepts_error = r->position.has_mark && l->failed_count < 3;
-	if (r->compares_mark) redis_put_command(&r->commands, (const char *const[]) { "XRANGE", key, id, id, NULL });
+	r->compares_checksum = r->accepts_error = r->position.has_checksum && l->failed_count < 3;
+	if (r->compares_checksum)
+		redis_put_command(&r->commands, (const char *const[]) { "XRANGE", key, id, id, NULL });
 	buf_deinit(&text);
-	redis_send(r, 1 + (size_t)r->compares_mark, source_read_done);
+	redis_send(r, 1 + (size_t)r->compares_checksum, source_read_done);
 }
 
 /* ---- inspections ---- */
@@ -233,7 +234,7 @@ static void source_find_end_done(struct redis *r)
 		return;
 	}
 	r->position = (struct redis_position) { 0 };
-	if (entries.count) redis_position_advance(&r->position, last.number, entry_mark(&last), &none);
+	if (entries.count) redis_position_advance(&r->position, last.number, entry_checksum(&last), &none);
 	if (r->unread.n) (void)source_take_inspection(r);
 	source_end_batch(r);
 }

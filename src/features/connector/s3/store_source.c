@@ -20,7 +20,7 @@
 #define LAG_REPORTS_APART_NS SECONDS(2)
 #define LAG_AGE_NS_MAX SECONDS(10) /* beyond the interval between listings; then a probe measures it */
 enum { RANGE_BYTES = 1024 * 1024, QUEUE_MAX = 4096 };
-enum { POSITION_MARK = 0x31335323, READ_SET_POSITION_MARK = 0x32335323, READ_SET_FORMAT_LEVEL = 6 };
+enum { POSITION_MAGIC = 0x31335323, READ_SET_POSITION_MAGIC = 0x32335323, READ_SET_FORMAT_LEVEL = 6 };
 
 struct listed {
 	struct s3_object object;
@@ -89,7 +89,7 @@ static bool reader_is_past(const struct store_reader *r, const struct s3_object 
 	return (r->is_by_time ? object_compare(o, &r->newest->object) : slice_cmp(o->key, r->newest->object.key)) <= 0;
 }
 
-/* ---- the position: mark, time, offset, tag and key; with the second mark also the newest's time and key, and the read set ---- */
+/* ---- the position: magic, time, offset, tag and key; with the second magic also the newest's time and key, and the read set ---- */
 
 static bool reader_can_store_read_set(const struct store *s)
 {
@@ -101,7 +101,7 @@ static void reader_end_batch(struct store *s)
 	const struct store_reader *r = s->reader;
 	const bool has_read_set = reader_can_store_read_set(s);
 	struct buf position = { 0 };
-	buf_append_le32(&position, has_read_set ? READ_SET_POSITION_MARK : POSITION_MARK);
+	buf_append_le32(&position, has_read_set ? READ_SET_POSITION_MAGIC : POSITION_MAGIC);
 	buf_append_le64(&position, (uint64_t)r->current->object.changed_ns);
 	buf_append_le64(&position, r->offset);
 	frame_put_text(&position, r->current->object.etag);
@@ -129,12 +129,12 @@ static bool reader_seek(struct store_reader *r, struct slice position)
 	o.changed_ns = (int64_t)le64_get(position.p + 4);
 	o.key = left;
 	struct s3_object newest = o;
-	if (le32_get(position.p) == READ_SET_POSITION_MARK) {
+	if (le32_get(position.p) == READ_SET_POSITION_MAGIC) {
 		if (!frame_take_text(&left, &o.key) || !frame_take_text(&left, &newest.key) || left.n < TIME_BYTES ||
 			!read_set_decode(&r->read_set, slice_from(left, TIME_BYTES)))
 			return false;
 		newest.changed_ns = (int64_t)le64_get(left.p);
-	} else if (le32_get(position.p) != POSITION_MARK) {
+	} else if (le32_get(position.p) != POSITION_MAGIC) {
 		return false;
 	}
 	if (!key_is_valid(o.key) || !key_is_valid(newest.key)) return false;

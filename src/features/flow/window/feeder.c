@@ -19,7 +19,7 @@ enum { REQUEST_BYTES = 512 * 1024 }; /* and one row */
 
 /* An empty record in the source's log. Messages behind it have later times, also under the next leader. It cannot be
  * cancelled, so it may outlive its feeder. */
-struct feeder_mark {
+struct feeder_heartbeat {
 	struct flow_feeder *feeder; /* borrowed; NULL: it is freed */
 	struct stream_req req;
 	int64_t time_ns;
@@ -36,8 +36,8 @@ struct flow_feeder {
 	struct local_call call, report;
 	uint64_t retry_ns, failing_since_ns;
 	int64_t progress_ns, wanted_ns;
-	bool has_worked;          /* since the timer has last fired */
-	struct feeder_mark *mark; /* owned by its request; may be NULL */
+	bool has_worked;                    /* since the timer has last fired */
+	struct feeder_heartbeat *heartbeat; /* owned by its request; may be NULL */
 	struct io_timer timer;
 };
 
@@ -226,35 +226,36 @@ static void feeder_report(struct flow_feeder *f)
 	feeder_send(f, &f->report, &body);
 }
 
-/* Everything before the mark is applied by now, and counts as lag unless it has a verdict. */
-static void feeder_mark_done(struct stream_req *req)
+/* Everything before the heartbeat is applied by now, and counts as lag unless it has a verdict. */
+static void feeder_heartbeat_done(struct stream_req *req)
 {
-	struct feeder_mark *mark = CONTAINER_OF(req, struct feeder_mark, req);
-	struct flow_feeder *f = mark->feeder;
-	if (f) f->mark = NULL;
+	struct feeder_heartbeat *heartbeat = CONTAINER_OF(req, struct feeder_heartbeat, req);
+	struct flow_feeder *f = heartbeat->feeder;
+	if (f) f->heartbeat = NULL;
 	if (f && req->result == OK && feeder_is_idle(f)) {
-		f->progress_ns = mark->time_ns;
+		f->progress_ns = heartbeat->time_ns;
 		feeder_report(f);
 	}
-	mem_free(mark);
+	mem_free(heartbeat);
 }
 
-/* A mark costs a commit, so it is made only when the aggregator waits for one. A mirror that has nothing to read may still
+/* A heartbeat costs a commit, so it is made only when the aggregator waits for one. A mirror that has nothing to read may still
  * get messages with old times. */
 static void feeder_report_done(struct local_call *call, enum err result, const struct local_msg *m)
 {
 	struct flow_feeder *f = CONTAINER_OF(call, struct flow_feeder, report);
 	struct slice answer = result == OK ? m->payload : SLICE_NULL;
-	if (!feeder_take_answer(f, &answer) || f->wanted_ns <= f->progress_ns || f->mark || !feeder_is_idle(f)) return;
+	if (!feeder_take_answer(f, &answer) || f->wanted_ns <= f->progress_ns || f->heartbeat || !feeder_is_idle(f))
+		return;
 	struct station *s = task_station(f->run->task);
 	const int64_t complete_ns = stream_complete_ns(station_stream(s), io_wall_ns(f->io));
 	if (f->wanted_ns > complete_ns) return;
 
-	f->mark = NEW(struct feeder_mark);
-	*f->mark = (struct feeder_mark) { f, { .done = feeder_mark_done }, complete_ns };
-	if (stream_propose_consumer(station_stream(s), SLICE_NULL, &f->mark->req) != OK) {
-		mem_free(f->mark);
-		f->mark = NULL;
+	f->heartbeat = NEW(struct feeder_heartbeat);
+	*f->heartbeat = (struct feeder_heartbeat) { f, { .done = feeder_heartbeat_done }, complete_ns };
+	if (stream_propose_consumer(station_stream(s), SLICE_NULL, &f->heartbeat->req) != OK) {
+		mem_free(f->heartbeat);
+		f->heartbeat = NULL;
 	}
 	station_mark_dirty(s);
 }
@@ -263,7 +264,7 @@ static void feeder_on_timer(struct io_timer *timer)
 {
 	struct flow_feeder *f = CONTAINER_OF(timer, struct flow_feeder, timer);
 	io_timer_start(f->io, timer, f->run->definition.aggregation.window_ns ? REPORT_NS : TOTALS_REPORT_NS);
-	if (f->progress_ns > io_wall_ns(f->io)) f->progress_ns = 0; /* it would follow the clock without marks */
+	if (f->progress_ns > io_wall_ns(f->io)) f->progress_ns = 0; /* it would follow the clock without heartbeats */
 	if (!f->has_worked && !local_call_is_pending(&f->report) && feeder_is_idle(f)) feeder_report(f);
 	f->has_worked = false;
 }
@@ -301,7 +302,7 @@ struct flow_feeder *feeder_new(struct flow_run *r, const struct object *o)
 void feeder_free(struct flow_feeder *f)
 {
 	if (!f) return;
-	if (f->mark) f->mark->feeder = NULL;
+	if (f->heartbeat) f->heartbeat->feeder = NULL;
 	io_timer_stop(f->io, &f->timer);
 	local_close(&f->server);
 	mem_free(f);

@@ -153,7 +153,7 @@ struct erase {
 	struct io_timer begin;          /* erasing was requested, and begins when this fires */
 	struct io_timer retry;          /* during erasing: tries again after a step that could not continue */
 	bool sweeps;                    /* requested by erase_sweep: no owner is notified when it is done */
-	uint64_t mark_use;              /* all journal records to erase are in uses up to this one */
+	uint64_t last_use;              /* all journal records to erase are in uses up to this one */
 	uint64_t group, seq;            /* current position in the segments */
 	uint64_t seq_next;              /* where to continue after the segment that is being examined */
 	bool is_passed;                 /* that segment contains no more records to erase */

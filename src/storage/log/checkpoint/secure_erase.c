@@ -93,14 +93,14 @@ static void erase_begin(struct io_timer *timer)
 	}
 	if (!any || l->is_closing || l->is_dead) return;
 	e->phase = ERASE_ENTRIES;
-	e->mark_use = journal_last_use(l);
+	e->last_use = journal_last_use(l);
 	e->begun_ns = io_now_ns(l->io);
 	e->group = e->seq = e->seq_next = 0;
 	e->checkpoints_requested = 0;
 	e->slots_zeroed = e->segments_written = 0;
 	journal_mark_for_zeroing(l);
 	diag_count(l->diag, COUNTER_log_erasing_begun);
-	diag_trace(l->diag, "log erasing", e->mark_use, l->checkpoints.checkpointed_use, l->journal.oldest_use);
+	diag_trace(l->diag, "log erasing", e->last_use, l->checkpoints.checkpointed_use, l->journal.oldest_use);
 	checkpoints_step(l);
 }
 
@@ -153,7 +153,7 @@ static void step_entries(struct log *l)
 	const struct checkpoints *t = &l->checkpoints;
 	/* Free slots are zeroed before the journal continues in them, if it can wait for that. */
 	if (waits_for_zeroes(l)) return;
-	if (t->phase == CHECKPOINT_IDLE && t->checkpointed_use >= e->mark_use &&
+	if (t->phase == CHECKPOINT_IDLE && t->checkpointed_use >= e->last_use &&
 		(t->is_recorded_durable || !t->recorded.checkpoint)) {
 		e->phase = ERASE_SEGMENTS;
 		return;
@@ -240,7 +240,7 @@ static void erase_end(struct log *l)
 	e->phase = ERASE_IDLE;
 	e->ended_ns = now;
 	e->lasted_ns = now - e->begun_ns;
-	l->journal.forget_use = e->mark_use;
+	l->journal.forget_use = e->last_use;
 	diag_line(l->diag, DIAG_DEBUG, "log erased deleted messages: %u slots zeroed, %u segments rewritten, %llu ms",
 		e->slots_zeroed, e->segments_written, (unsigned long long)(e->lasted_ns / MILLIS(1)));
 	uint64_t id = 0;

@@ -25,7 +25,7 @@ static void block_free(struct block *b)
 	mem_free(b->p);
 	mem_free(b->touched);
 	mem_free(b->touched_ids);
-	mem_free(b->mark);
+	mem_free(b->summary);
 	mem_free(b);
 }
 

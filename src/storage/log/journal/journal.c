@@ -163,9 +163,9 @@ void journal_seal(struct log *l)
 	memset(at, 0, (size_t)(bytes - end));
 	b->bytes = (uint32_t)bytes;
 
-	if (mark_take(&j->mark, b)) {
-		b->mark = mem_alloc(MARK_BYTES);
-		mark_encode(&l->key, &j->mark, b->mark);
+	if (summary_take(&j->summary, b)) {
+		b->summary = mem_alloc(SUMMARY_BYTES);
+		summary_encode(&l->key, &j->summary, b->summary);
 	}
 	mem_free(j->previous_ids);
 	j->previous_ids = b->touched_ids;
@@ -274,5 +274,5 @@ void journal_deinit(struct log *l)
 		io_file_close(j->slots[i].old_file);
 	}
 	mem_free(j->slots);
-	io_file_close(j->mark_file);
+	io_file_close(j->summary_file);
 }

@@ -7,26 +7,26 @@
 #include "log_group.h"
 #include "pacer/pacer.h"
 
-/* ---- the current use of the journal, and the groups with records in it (mark.c) ---- */
+/* ---- the current use of the journal, and the groups with records in it (slot_summary.c) ---- */
 
-enum { MARK_BYTES = 4096, MARK_GROUPS_MAX = 500 };
-struct mark {
-	uint64_t use; /* 0: no mark could be read */
+enum { SUMMARY_BYTES = 4096, SUMMARY_GROUPS_MAX = 500 };
+struct summary {
+	uint64_t use; /* 0: no slot summary could be read */
 	uint32_t count;
 	bool is_all;   /* covers all groups: they are too many to list, or not known */
 	bool is_stale; /* the file has other content: written with the next block */
-	uint64_t ids[MARK_GROUPS_MAX];
+	uint64_t ids[SUMMARY_GROUPS_MAX];
 };
 struct block;
-void mark_encode(const struct block_key *key, const struct mark *m, uint8_t out[MARK_BYTES]);
-/* Reads the mark. Returns OK with use 0 if it cannot be read. ERR_CRASHED. */
-must_check enum err mark_read(const struct block_key *key, struct io_file *f, struct mark *out);
-/* Adds the groups of a sealed block. Returns true if the mark changed: it must then be durable before the block is
+void summary_encode(const struct block_key *key, const struct summary *m, uint8_t out[SUMMARY_BYTES]);
+/* Reads the slot summary. Returns OK with use 0 if it cannot be read. ERR_CRASHED. */
+must_check enum err summary_read(const struct block_key *key, struct io_file *f, struct summary *out);
+/* Adds the groups of a sealed block. Returns true if the slot summary changed: it must then be durable before the block is
  * acknowledged. */
-must_check bool mark_take(struct mark *m, const struct block *b);
+must_check bool summary_take(struct summary *m, const struct block *b);
 struct journal;
-/* Sets the mark after a start, when the journal continues in its last use or begins a new one. */
-void mark_resume(struct mark *m, const struct mark *found, const struct journal *j);
+/* Sets the slot summary after a start, when the journal continues in its last use or begins a new one. */
+void summary_resume(struct summary *m, const struct summary *found, const struct journal *j);
 
 /* ---- the journal (journal.c) ---- */
 
@@ -54,7 +54,7 @@ struct block {
 	uint32_t touched_count, touched_cap;
 	bool touches_store, is_durable;
 	bool has_patient_req, has_urgent_req;
-	uint8_t *mark;    /* owned, or NULL: made durable before the block */
+	uint8_t *summary; /* owned, or NULL: made durable before the block */
 	struct list reqs; /* of log_req.link */
 };
 
@@ -62,11 +62,11 @@ struct journal_job {
 	struct io_job job;
 	struct log *log;
 	struct block_key key;
-	struct io_file *file, *mark_file; /* borrowed */
-	bool begins;                      /* the block begins a use of the slot */
-	bool is_short;                    /* the slot's file may be; updated by the worker */
-	struct io_file *new_file;         /* or NULL: replaces the slot's file, which was unlinked */
-	struct block *block;              /* used by the worker until done */
+	struct io_file *file, *summary_file; /* borrowed */
+	bool begins;                         /* the block begins a use of the slot */
+	bool is_short;                       /* the slot's file may be; updated by the worker */
+	struct io_file *new_file;            /* or NULL: replaces the slot's file, which was unlinked */
+	struct block *block;                 /* used by the worker until done */
 	uint64_t chain_before, chain;
 	uint64_t started_ns;
 	struct block_times times;
@@ -100,8 +100,8 @@ struct journal {
 	uint64_t next_number;
 	uint64_t durable_number, durable_pos; /* the last durable block, and its end (journal_pos) */
 	uint64_t chain;                       /* of the last block that was written */
-	struct mark mark;                     /* of the last block that was sealed */
-	struct io_file *mark_file;            /* owned */
+	struct summary summary;               /* of the last block that was sealed */
+	struct io_file *summary_file;         /* owned */
 	uint64_t *previous_ids;               /* owned: groups of the block sealed last */
 	uint32_t previous_count;              /* or BLOCK_GROUPS_ALL */
 

@@ -90,7 +90,7 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 	return e == ERR_CRASHED ? e : OK; /* after other errors the open file is used */
 }
 
-/* Makes a short slot reach beyond the block, before the block or its mark is written. A start takes a file that ends
+/* Makes a short slot reach beyond the block, before the block or its slot summary is written. A start takes a file that ends
  * at or in its last block for one that has lost data (S4), and a full disk must not look like that. */
 static enum err slot_extend(struct journal_job *w)
 {
@@ -117,7 +117,7 @@ static void slot_replace_file(struct log *l, struct journal_job *w)
 	w->new_file = NULL;
 }
 
-/* Computes the checksums of a block, writes and syncs it. Its mark, if any, is made durable first. Runs on a worker. */
+/* Computes the checksums of a block, writes and syncs it. Its slot summary, if any, is made durable first. Runs on a worker. */
 static void journal_run(struct io_job *job)
 {
 	struct journal_job *w = CONTAINER_OF(job, struct journal_job, job);
@@ -139,12 +139,12 @@ static void journal_run(struct io_job *job)
 	};
 	block_head_encode(&w->key, &h, b->p);
 	w->chain = block_chain(&h);
-	struct slice v = slice_of(b->p, b->bytes), mark = slice_of(b->mark, MARK_BYTES);
+	struct slice v = slice_of(b->p, b->bytes), summary = slice_of(b->summary, SUMMARY_BYTES);
 	uint64_t begun_ns = io_now_precise_ns(job->io);
 	w->result = w->begins ? slot_restore_file(job->io, w) : OK;
 	if (w->result == OK && w->is_short) w->result = slot_extend(w);
-	if (w->result == OK && b->mark) w->result = io_file_write(w->mark_file, 0, &mark, 1);
-	if (w->result == OK && b->mark) w->result = io_file_sync(w->mark_file);
+	if (w->result == OK && b->summary) w->result = io_file_write(w->summary_file, 0, &summary, 1);
+	if (w->result == OK && b->summary) w->result = io_file_sync(w->summary_file);
 	if (w->result == OK) w->result = io_file_write(w->file, b->offset, &v, 1);
 	uint64_t written_ns = io_now_precise_ns(job->io);
 	if (w->result == OK && !w->is_unsynced) w->result = io_file_sync(w->file);
@@ -177,7 +177,7 @@ static void block_write(struct log *l, struct block *b)
 		.log = l,
 		.key = journal_key(l, b->use),
 		.file = journal_slot(l, b->use)->file,
-		.mark_file = j->mark_file,
+		.summary_file = j->summary_file,
 		.begins = b->offset == 0,
 		.is_short = journal_slot(l, b->use)->is_short,
 		.level = (uint16_t)l->identity.id.format_level,
@@ -219,7 +219,7 @@ enum err journal_write_now(struct log *l)
 			.is_short = journal_slot(l, b->use)->is_short,
 			.key = journal_key(l, b->use),
 			.file = journal_slot(l, b->use)->file,
-			.mark_file = j->mark_file,
+			.summary_file = j->summary_file,
 			.block = b,
 			.chain_before = j->chain,
 		};

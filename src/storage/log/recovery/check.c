@@ -219,11 +219,11 @@ static enum err check_slot(struct check *c, uint32_t k)
 	return check_fail(c, e, "%s cannot be read: %s", path, err_text(e));
 }
 
-static enum err check_mark(struct check *c)
+static enum err check_summary(struct check *c)
 {
 	struct io_file *f = NULL;
 	enum err e = io_file_open(c->io, journal_file_path(c->log, "current", &c->path), IO_OPEN_READ, &f);
-	if (e == OK) e = mark_read(&c->log->key, f, &c->replay.mark);
+	if (e == OK) e = summary_read(&c->log->key, f, &c->replay.summary);
 	io_file_close(f);
 	return segment_is_lost(e) ? OK : e;
 }
@@ -234,7 +234,7 @@ static enum err check_slots(struct check *c)
 	journal_init(c->log);
 	c->replay.log = c->log;
 	c->replay.slots = mem_zalloc(c->log->journal.slot_count * sizeof *c->replay.slots);
-	enum err e = check_mark(c);
+	enum err e = check_summary(c);
 	if (e == OK) e = ring_plan(c->log, &c->moves);
 	if (c->moves.count)
 		report_file(c, false, "journal", 0,

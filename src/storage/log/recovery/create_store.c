@@ -28,7 +28,7 @@ static void create_note_group(void *arg, const char *name, bool is_dir)
 	f->groups++;
 }
 
-static enum err create_mark(struct recovery *s)
+static enum err create_birth_file(struct recovery *s)
 {
 	struct io_file *f = NULL;
 	enum err e = io_file_open(s->io, recovery_path(s, "birth"), IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
@@ -76,7 +76,7 @@ static enum err create_slots(struct recovery *s)
 			&j->slots[k].file);
 		if (e == OK) e = io_file_allocate(j->slots[k].file, 0, j->slot_bytes);
 	}
-	if (e == OK) e = recover_mark_open(s);
+	if (e == OK) e = recover_summary_open(s);
 	/* Sync after all slots have been created: then only the first sync has much to write. */
 	for (uint32_t k = 0; e == OK && k < j->slot_count; k++) e = io_file_sync(j->slots[k].file);
 	if (e == OK) e = io_dir_sync(s->io, s->log->place.dir);
@@ -120,7 +120,7 @@ static enum err create_store(struct recovery *s)
 	struct log *l = s->log;
 	enum err e = recover_place_create(s);
 	if (e == OK) e = create_sync_parent(s);
-	if (e == OK) e = create_mark(s);
+	if (e == OK) e = create_birth_file(s);
 	if (e == OK) e = create_remove_old(s);
 	if (e != OK) return recovery_fail(s, e, "cannot be made: %s", err_text(e));
 	create_identity(l);

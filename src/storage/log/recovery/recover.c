@@ -144,7 +144,7 @@ static enum err recover_position(struct recovery *s)
 		j->previous_count = BLOCK_GROUPS_ALL;
 	}
 	j->is_closing_last = (r->last_flags & BLOCK_CLOSING) != 0;
-	mark_resume(&j->mark, &r->mark, j);
+	summary_resume(&j->summary, &r->summary, j);
 	for (uint32_t k = 0; k < j->slot_count; k++)
 		j->slots[k].written_to = u64_min(round_up(r->slots[k].data_end, BLOCK_ALIGN), j->slot_bytes);
 	return OK;

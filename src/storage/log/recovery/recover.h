@@ -96,7 +96,7 @@ must_check enum err recover_ring(struct recovery *s);
 must_check enum err recover_slots(struct recovery *s);
 must_check enum err recover_slot_sizes(struct recovery *s);
 /* Opens journal/current, or creates it. A new file is durable after the next sync of the directory. */
-must_check enum err recover_mark_open(struct recovery *s);
+must_check enum err recover_summary_open(struct recovery *s);
 /* recover_state.c: opens the state store and replays the journal (S10, S13). */
 must_check enum err recover_state(struct recovery *s);
 /* partial.c: copies damaged entries of the journal to files before their slots are reused. */

@@ -136,7 +136,7 @@ static enum err probe_open(struct recovery *s, struct probe *p)
 {
 	const struct log *l = s->log;
 	struct ring_moves moves;
-	struct io_file *mark = NULL;
+	struct io_file *summary = NULL;
 	p->log.io = l->io;
 	p->log.diag = l->diag;
 	p->log.identity = l->identity;
@@ -148,9 +148,9 @@ static enum err probe_open(struct recovery *s, struct probe *p)
 	enum err e = ring_plan(l, &moves);
 	for (uint32_t k = 0; e == OK && k < l->identity.slot_count; k++) e = probe_open_slot(s, p, &moves, k);
 	mem_free(moves.p);
-	if (e == OK && io_file_open(s->io, recovery_journal_path(s, "current"), IO_OPEN_READ, &mark) == OK)
-		e = mark_read(&p->log.key, mark, &p->replay.mark);
-	io_file_close(mark);
+	if (e == OK && io_file_open(s->io, recovery_journal_path(s, "current"), IO_OPEN_READ, &summary) == OK)
+		e = summary_read(&p->log.key, summary, &p->replay.summary);
+	io_file_close(summary);
 	return e == OK ? replay_scan(&p->replay) : e;
 }
 
@@ -158,8 +158,8 @@ static enum err probe_judge(struct recovery *s, struct probe *p)
 {
 	const char *dir = s->log->place.dir;
 	struct replay *r = &p->replay;
-	/* The checksums of blocks and of the mark are seeded with the store's secret (S3). */
-	if (!r->newest && !r->mark.use)
+	/* The checksums of blocks and of the slot summary are seeded with the store's secret (S3). */
+	if (!r->newest && !r->summary.use)
 		return recovery_fail(s, ERR_INVALID,
 			"the journal in %s belongs to another store, or cannot be read at all" UNCHANGED
 			"Correct journal.dir or store_dir. If this store's journal is lost, see " SEE_LOST,

@@ -3,9 +3,9 @@
 #include "recovery/recover.h"
 #include "segments/segment_file.h"
 
-enum err recover_mark_open(struct recovery *s)
+enum err recover_summary_open(struct recovery *s)
 {
-	struct io_file **file = &s->log->journal.mark_file;
+	struct io_file **file = &s->log->journal.summary_file;
 	const unsigned flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
 	uint64_t bytes = 0;
 	enum err e = io_file_open(s->io, recovery_journal_path(s, "current"), flags, file);
@@ -15,18 +15,18 @@ enum err recover_mark_open(struct recovery *s)
 	}
 	if (e == OK) e = io_file_size(*file, &bytes);
 	/* Allocate the block of a new file now, so that it can be written when the disk is full. */
-	if (e == OK && bytes == 0) e = ok_if(io_file_allocate(*file, 0, MARK_BYTES), ERR_NO_SPACE);
+	if (e == OK && bytes == 0) e = ok_if(io_file_allocate(*file, 0, SUMMARY_BYTES), ERR_NO_SPACE);
 	return e;
 }
 
 /* Reads journal/current from the disk, after a sync and without the cache (S5). */
-static enum err mark_load(struct recovery *s)
+static enum err summary_load(struct recovery *s)
 {
 	struct log *l = s->log;
-	enum err e = recover_mark_open(s);
-	if (e == OK) e = io_file_sync(l->journal.mark_file);
-	if (e == OK) e = io_file_drop_cache(l->journal.mark_file);
-	return e == OK ? mark_read(&l->key, l->journal.mark_file, &s->replay.mark) : e;
+	enum err e = recover_summary_open(s);
+	if (e == OK) e = io_file_sync(l->journal.summary_file);
+	if (e == OK) e = io_file_drop_cache(l->journal.summary_file);
+	return e == OK ? summary_read(&l->key, l->journal.summary_file, &s->replay.summary) : e;
 }
 
 static enum err slot_open(struct recovery *s, uint32_t k)
@@ -53,7 +53,7 @@ enum err recover_slots(struct recovery *s)
 {
 	struct log *l = s->log;
 	enum err e = ok_if(io_dir_make(s->io, recovery_path(s, "groups")), ERR_EXISTS);
-	if (e == OK) e = mark_load(s);
+	if (e == OK) e = summary_load(s);
 	/* S5 applies to names too: files that an earlier process created and did not sync are durable only now. */
 	if (e == OK) e = io_dir_sync(s->io, s->log->place.dir);
 	if (e == OK) e = io_dir_sync(s->io, s->dir);

@@ -476,17 +476,17 @@ static const char *slot_fault(const struct replay *r, uint64_t use)
 						    : "a slot of the journal is too short";
 }
 
-/* Puts groups in doubt because the newest use has lost its end or all of its content. The mark (journal/current)
+/* Puts groups in doubt because the newest use has lost its end or all of its content. The slot summary (journal/current)
  * lists the groups concerned. */
 static void doubt_newest(struct replay *r, uint64_t use)
 {
-	const struct mark *m = &r->mark;
+	const struct summary *m = &r->summary;
 	const char *what = slot_fault(r, use);
 	r->slots[slot_of(r, use)].is_needed = true;
 	bool is_known = m->use == use && !m->is_all;
 	for (uint32_t i = 0; i < m->count; i++) is_known &= m->ids[i] == 0 || log_group_find(r->log, m->ids[i]);
 	/* A group that is unknown here may have been created in the lost part. The catalogue may then have lost its
-	 * entry too, and more is missing than the mark lists. */
+	 * entry too, and more is missing than the slot summary lists. */
 	if (!is_known) replay_set_all_in_doubt(r, what);
 	for (uint32_t i = 0; is_known && i < m->count; i++) replay_set_in_doubt(r, m->ids[i], what);
 }
@@ -509,7 +509,7 @@ static bool is_next_lost(struct replay *r)
 {
 	uint64_t next = r->newest + 1;
 	if (!slot_is_cut(r, next) || r->slots[slot_of(r, next)].bytes >= BLOCK_HEAD_BYTES) return false;
-	return r->mark.use != r->newest || r->newest == 0;
+	return r->summary.use != r->newest || r->newest == 0;
 }
 
 bool replay_has_block(struct replay *r, uint64_t number)

@@ -19,7 +19,7 @@ struct replay {
 	struct log *log;
 	struct slot_state *slots;                   /* owned, slot_count */
 	struct checkpoint_record checkpoint_record; /* the last CHECKPOINT that was read */
-	struct mark mark;                           /* content of journal/current: the use that was begun last */
+	struct summary summary;                     /* content of journal/current: the use that was begun last */
 	uint64_t oldest, newest;                    /* the range of uses that are needed */
 	uint64_t from;                              /* the first use that replay_run reads */
 	bool has_base;                              /* a table was read: groups that are not in it do not exist */

@@ -352,7 +352,7 @@ void scrub_free(struct log *l)
 	pass_clear(l->scrub);
 	findings_deinit(&l->scrub->findings);
 	buf_deinit(&l->scrub->file.bytes);
-	io_file_close(l->scrub->old_mark_file);
+	io_file_close(l->scrub->old_summary_file);
 	buf_deinit(&l->scrub->finding);
 	mem_free(l->scrub);
 }

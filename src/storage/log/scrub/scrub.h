@@ -30,8 +30,8 @@ struct scrub_files {
 	/* SCRUB_NAMES */
 	uint64_t first_use, last_use; /* of the slots that a start would read */
 	uint64_t missing_use;         /* the last of them without a file; 0: none */
-	bool lacks_mark, creates_mark;
-	struct io_file *new_mark_file; /* owned, or NULL */
+	bool lacks_summary, creates_summary;
+	struct io_file *new_summary_file; /* owned, or NULL */
 };
 
 struct scrub_journal {
@@ -93,7 +93,7 @@ struct scrub {
 	} file;
 	struct buf finding; /* owned */
 	int64_t finding_wall_ns;
-	struct io_file *old_mark_file; /* owned, or NULL: was unlinked. The block in flight may still use it */
+	struct io_file *old_summary_file; /* owned, or NULL: was unlinked. The block in flight may still use it */
 
 	/* While is_reading, the worker owns the parts below. */
 	bool is_reading, is_cancelled, is_requested;

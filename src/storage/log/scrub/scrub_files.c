@@ -76,13 +76,13 @@ static bool file_is_missing(struct io *io, const char *path)
 }
 
 /* Returns NULL after an error, and leaves no file then, so that the next pass tries again. */
-static struct io_file *mark_file_create(struct io *io, const struct journal_place *place, const char *path)
+static struct io_file *summary_file_create(struct io *io, const struct journal_place *place, const char *path)
 {
 	struct io_file *f = NULL;
 	enum err e = io_dir_make(io, place->dir);
 	if (e == OK || e == ERR_EXISTS) e = io_dir_sync(io, place->root);
 	if (e == OK) e = io_file_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
-	if (e == OK) e = io_file_allocate(f, 0, MARK_BYTES);
+	if (e == OK) e = io_file_allocate(f, 0, SUMMARY_BYTES);
 	if (e == OK) e = io_dir_sync(io, place->dir);
 	if (e == OK) return f;
 	io_file_close(f);
@@ -100,8 +100,9 @@ static void names_verify_run(struct io_job *job)
 		uint32_t slot = (uint32_t)((use - 1) % l->journal.slot_count);
 		if (file_is_missing(job->io, journal_slot_path(l, slot, &path))) w->missing_use = use;
 	}
-	w->lacks_mark = file_is_missing(job->io, journal_file_path(l, "current", &path));
-	if (w->lacks_mark && w->creates_mark) w->new_mark_file = mark_file_create(job->io, &l->place, buf_str(&path));
+	w->lacks_summary = file_is_missing(job->io, journal_file_path(l, "current", &path));
+	if (w->lacks_summary && w->creates_summary)
+		w->new_summary_file = summary_file_create(job->io, &l->place, buf_str(&path));
 	buf_deinit(&path);
 }
 
@@ -109,9 +110,9 @@ static void names_verify_run(struct io_job *job)
 static void names_verify_take(struct scrub *s)
 {
 	s->journal.damaged_use = s->files.missing_use;
-	if (s->files.lacks_mark &&
+	if (s->files.lacks_summary &&
 		scrub_report(s, "It is written again, nothing is lost", "the file journal/current is missing"))
-		log_checkpoint_now(s->log, NULL); /* its block writes the mark */
+		log_checkpoint_now(s->log, NULL); /* its block writes the slot summary */
 }
 
 /* The journal takes the new file also if the pass has ended: no later pass would miss the name. */
@@ -119,12 +120,12 @@ static void names_verify_done(struct io_job *job)
 {
 	struct scrub *s = CONTAINER_OF(job, struct scrub, job);
 	struct journal *j = &s->log->journal;
-	if (s->files.new_mark_file) {
-		io_file_close(s->old_mark_file);
-		s->old_mark_file = j->mark_file;
-		j->mark_file = s->files.new_mark_file;
-		j->mark.is_stale = true;
-		s->files.new_mark_file = NULL;
+	if (s->files.new_summary_file) {
+		io_file_close(s->old_summary_file);
+		s->old_summary_file = j->summary_file;
+		j->summary_file = s->files.new_summary_file;
+		j->summary.is_stale = true;
+		s->files.new_summary_file = NULL;
 	}
 	scrub_job_done(s);
 	log_job_done(s->log);
@@ -135,11 +136,11 @@ enum scrub_step scrub_names_step(struct scrub *s)
 	struct scrub_files *w = &s->files;
 	const struct journal *j = &s->log->journal;
 	if (w->has_read || !j->durable_pos) return SCRUB_PHASE_ENDS;
-	if (j->in_flight && j->job.mark_file == s->old_mark_file) return SCRUB_WAITS;
+	if (j->in_flight && j->job.summary_file == s->old_summary_file) return SCRUB_WAITS;
 	w->has_read = true;
 	w->first_use = u64_max(j->oldest_use, 1);
 	w->last_use = (j->durable_pos - 1) / j->slot_bytes;
-	w->creates_mark = s->options.repairs;
+	w->creates_summary = s->options.repairs;
 	scrub_job_begin(s, names_verify_take);
 	s->job = (struct io_job) { .run = names_verify_run, .done = names_verify_done };
 	log_job(s->log, IO_LANE_DISK, &s->job);

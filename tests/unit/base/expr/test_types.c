@@ -6,20 +6,20 @@
 /* All times are 2026-03-01T12:00:00Z, except for `later`, which is half a second after it. */
 static const struct {
 	const char *name, *json;
-	enum json_mark mark;
+	enum json_hint mark;
 } fields[] = {
-	{ "day", "20513", MARK_TIME_DAYS },
-	{ "ms", "1772366400000", MARK_TIME_MS },
-	{ "us", "1772366400000000", MARK_TIME_US },
-	{ "early_ms", "86400000", MARK_TIME_MS },
-	{ "at", "\"2026-03-01T12:00:00Z\"", MARK_TIME_TEXT },
-	{ "later", "\"2026-03-01T12:00:00.5Z\"", MARK_TIME_TEXT },
-	{ "state", "7", MARK_UNNAMED },
-	{ "placed", "\"2026-03-01T12:00:00Z\"", MARK_NONE },
-	{ "price", "\"19.90\"", MARK_NONE },
-	{ "n", "3", MARK_NONE },
-	{ "nothing", "null", MARK_NONE },
-	{ "list", "[1, \"a\"]", MARK_NONE },
+	{ "day", "20513", HINT_TIME_DAYS },
+	{ "ms", "1772366400000", HINT_TIME_MS },
+	{ "us", "1772366400000000", HINT_TIME_US },
+	{ "early_ms", "86400000", HINT_TIME_MS },
+	{ "at", "\"2026-03-01T12:00:00Z\"", HINT_TIME_TEXT },
+	{ "later", "\"2026-03-01T12:00:00.5Z\"", HINT_TIME_TEXT },
+	{ "state", "7", HINT_UNNAMED },
+	{ "placed", "\"2026-03-01T12:00:00Z\"", HINT_NONE },
+	{ "price", "\"19.90\"", HINT_NONE },
+	{ "n", "3", HINT_NONE },
+	{ "nothing", "null", HINT_NONE },
+	{ "list", "[1, \"a\"]", HINT_NONE },
 };
 
 struct message {
@@ -32,13 +32,13 @@ static void message_init(struct message *m, enum expr_dialect dialect)
 	*m = (struct message) { .in = expr_input_new() };
 	for (size_t i = 0; i < COUNT_OF(fields); i++) {
 		buf_printf(&m->payload, "%c\"%s\":", i ? ',' : '{', fields[i].name);
-		json_marks_add(&m->marks, m->payload.n, fields[i].mark);
+		json_hints_add(&m->marks, m->payload.n, fields[i].mark);
 		buf_append_str(&m->payload, fields[i].json);
 	}
 	buf_append_byte(&m->payload, '}');
 	expr_input_set_dialect(m->in, dialect);
 	expr_input_set(m->in, SLICE("s"), SLICE_NULL, buf_slice(&m->payload));
-	expr_input_set_marks(m->in, buf_slice(&m->marks));
+	expr_input_set_hints(m->in, buf_slice(&m->marks));
 	expr_input_set_time(m->in, (int64_t)SECONDS(1772366400));
 }
 
@@ -203,11 +203,11 @@ static void the_new_forms_need_format_level_8(void **state)
 	}
 }
 
-static enum json_mark mark_after(const struct expr_edited *edited, const char *text)
+static enum json_hint mark_after(const struct expr_edited *edited, const char *text)
 {
 	const uint8_t *found = memmem(edited->payload.p, edited->payload.n, text, strlen(text));
 	assert_non_null(found);
-	return json_marks_find(edited->marks, (size_t)(found - edited->payload.p) + strlen(text));
+	return json_hints_find(edited->hints, (size_t)(found - edited->payload.p) + strlen(text));
 }
 
 static void edits_keep_the_marks_at_their_values(void **state)
@@ -224,10 +224,10 @@ static void edits_keep_the_marks_at_their_values(void **state)
 	assert_true(expr_edits_add(edits, EXPR_SET, SLICE("payload.n = stored_time"), &error));
 	assert_true(expr_edits_apply(edits, m.in, &edited));
 
-	assert_int_equal(mark_after(&edited, "\"ms\":"), MARK_NONE);
-	assert_int_equal(mark_after(&edited, "\"us\":"), MARK_TIME_US);
-	assert_int_equal(mark_after(&edited, "\"n\":"), MARK_TIME_S);
-	assert_int_equal(mark_after(&edited, "\"d\":["), MARK_TIME_DAYS);
+	assert_int_equal(mark_after(&edited, "\"ms\":"), HINT_NONE);
+	assert_int_equal(mark_after(&edited, "\"us\":"), HINT_TIME_US);
+	assert_int_equal(mark_after(&edited, "\"n\":"), HINT_TIME_S);
+	assert_int_equal(mark_after(&edited, "\"d\":["), HINT_TIME_DAYS);
 	expr_edits_free(edits);
 	message_deinit(&m);
 }

@@ -90,7 +90,7 @@ static void control_characters_of_mqtt_keep_their_bytes_in_headers(void **state)
 static void a_kafka_position_keeps_as_many_marks_as_fit(void **state)
 {
 	struct kafka_position position = {
-		.count = 2, .stores_marks = true, .offsets = { 9, 3 }, .marks = { { 7, 42 } }
+		.count = 2, .stores_fingerprints = true, .offsets = { 9, 3 }, .fingerprints = { { 7, 42 } }
 	};
 	struct kafka_position read = { 0 };
 	struct buf stored = { 0 };
@@ -101,7 +101,8 @@ static void a_kafka_position_keeps_as_many_marks_as_fit(void **state)
 		kafka_position_encode(&stored, &position);
 		assert_true(stored.n <= FLOW_POSITION_BYTES_MAX && kafka_position_decode(&read, buf_slice(&stored)));
 		assert_true(read.count == count && read.offsets[0] == 9 && read.offsets[1] == 3);
-		assert_true(read.marks[0].end == 7 && read.marks[0].digest == 42 && read.marks[1].end == 0);
+		assert_true(read.fingerprints[0].end == 7 && read.fingerprints[0].digest == 42 &&
+			    read.fingerprints[1].end == 0);
 	}
 	buf_deinit(&stored);
 }

@@ -5,12 +5,12 @@
 
 struct sample {
 	uint64_t last;
-	struct history_mark marks[3]; /* up to the first zeroed one */
+	struct term_start marks[3]; /* up to the first zeroed one */
 };
 
 static struct history history_of(const struct sample *s, struct buf *marks)
 {
-	for (size_t i = 0; i < COUNT_OF(s->marks) && s->marks[i].index; i++) history_mark_add(marks, s->marks[i]);
+	for (size_t i = 0; i < COUNT_OF(s->marks) && s->marks[i].index; i++) term_start_add(marks, s->marks[i]);
 	return (struct history) { buf_slice(marks), s->last };
 }
 

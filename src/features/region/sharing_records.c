@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A mark records whether a definition exists in both regions. Each side writes its own before the copy stores the
+/* A sharing record states whether a definition exists in both regions. Each side writes its own before the copy stores the
  * definition, so the side that is read-only later keeps it on standby.
  *
  *   NONE ──a copy fetches it──> SHARED        NONE ──found in a region that follows──> OWN: never copied
  *
- * A mark counts only with the side that wrote it, so `region forget` ends all of them. */
+ * A sharing record counts only with the side that wrote it, so `region forget` ends all of them. */
 #include "region_internal.h"
 
 #include "thebes/flow.h"
@@ -14,41 +14,41 @@
 const char *const copied_kinds[] = { "function_source", "function", "connector", FLOW_KIND, "alert", "tag", QUOTA_KIND,
 	NULL };
 
-struct mark mark_get(const struct catalogue *catalogue, uint64_t side, const struct object *o)
+struct sharing_record sharing_record_get(const struct catalogue *catalogue, uint64_t side, const struct object *o)
 {
 	struct buf name = { 0 };
-	struct mark mark = { SHARING_NONE, 0, false };
+	struct sharing_record record = { SHARING_NONE, 0, false };
 	region_record_name_print(&name, o->kind, o->name);
-	const struct object *record = object_find(catalogue, SLICE(MARK_KIND), o->account, buf_slice(&name));
+	const struct object *stored = object_find(catalogue, SLICE(SHARING_RECORD_KIND), o->account, buf_slice(&name));
 	buf_deinit(&name);
-	if (!record) return mark;
-	json_t *fields = region_json_load(record->json);
+	if (!stored) return record;
+	json_t *fields = region_json_load(stored->json);
 	const struct object *now = object_find(catalogue, o->kind, o->account, o->name);
 	const uint64_t own = json_get_count(fields, "own");
 	if (json_get_count(fields, "side") == side && own == 0)
-		mark = (struct mark) { SHARING_SHARED, json_get_count(fields, "version"),
+		record = (struct sharing_record) { SHARING_SHARED, json_get_count(fields, "version"),
 			json_get_flag(fields, "lacks_secrets") };
 	else if (json_get_count(fields, "side") == side && now && now->first_revision == own)
-		mark.sharing = SHARING_OWN;
+		record.sharing = SHARING_OWN;
 	json_decref(fields);
-	return mark;
+	return record;
 }
 
-void mark_put(
-	struct catalogue *catalogue, uint64_t side, const struct object *o, struct mark mark, struct object_req *r)
+void sharing_record_put(struct catalogue *catalogue, uint64_t side, const struct object *o,
+	struct sharing_record record, struct object_req *r)
 {
 	struct buf name = { 0 }, json = { 0 };
-	ASSERT(mark.sharing == SHARING_SHARED || (mark.sharing == SHARING_OWN && o->first_revision));
+	ASSERT(record.sharing == SHARING_SHARED || (record.sharing == SHARING_OWN && o->first_revision));
 	region_record_name_print(&name, o->kind, o->name);
 	json_begin(&json);
 	json_put_u64(&json, "side", side);
 	json_put_text(&json, "kind", o->kind);
 	json_put_text(&json, "name", o->name);
-	json_put_u64(&json, "own", mark.sharing == SHARING_OWN ? o->first_revision : 0);
-	json_put_u64(&json, "version", mark.version);
-	json_put_bool(&json, "lacks_secrets", mark.lacks_secrets);
+	json_put_u64(&json, "own", record.sharing == SHARING_OWN ? o->first_revision : 0);
+	json_put_u64(&json, "version", record.version);
+	json_put_bool(&json, "lacks_secrets", record.lacks_secrets);
 	json_end_object(&json);
-	const struct object_change change = { .kind = SLICE(MARK_KIND),
+	const struct object_change change = { .kind = SLICE(SHARING_RECORD_KIND),
 		.account = o->account,
 		.name = buf_slice(&name),
 		.json = buf_slice(&json),
@@ -97,7 +97,7 @@ bool definition_is_copied(const struct object *o, struct slice globs)
 static bool definition_is_shared(
 	const struct catalogue *catalogue, const struct region_state *s, const struct object *o)
 {
-	return mark_get(catalogue, s->side, o).sharing == SHARING_SHARED &&
+	return sharing_record_get(catalogue, s->side, o).sharing == SHARING_SHARED &&
 	       (o->json.n == 0 || definition_is_copied(o, buf_slice(&s->stations)));
 }
 
@@ -125,6 +125,6 @@ bool inbox_is_shared(const struct regions *all, struct slice account, struct sli
 {
 	const struct object *flow =
 		object_find(all->catalogue, SLICE(FLOW_KIND), account, slice_from(stream, strlen(INBOX_NAME_PREFIX)));
-	return flow && mark_get(all->catalogue, s->side, flow).sharing == SHARING_SHARED &&
+	return flow && sharing_record_get(all->catalogue, s->side, flow).sharing == SHARING_SHARED &&
 	       flow_is_copied(flow, buf_slice(&s->stations));
 }

@@ -183,7 +183,7 @@ void log_sink_turn_end(struct log_sink *s)
 	}
 	s->now_wall_ns = io_wall_ns(s->io);
 	s->is_running = true;
-	io_job_submit(s->io, IO_LANE_DISK, &s->job);
+	io_job_submit(s->io, IO_POOL_DISK, &s->job);
 }
 
 static void log_sink_gather(struct log_sink *s, enum diag_level level, struct slice line)

@@ -48,7 +48,7 @@ static void malloc_trim_fired(struct io_timer *t)
 	n->malloc_trim.work_trimmed = work;
 	n->malloc_trim.is_running = true;
 	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
-	io_job_submit(n->io, IO_LANE_CPU, &n->malloc_trim.job);
+	io_job_submit(n->io, IO_POOL_CPU, &n->malloc_trim.job);
 }
 
 void malloc_trim_begin(struct node *n)

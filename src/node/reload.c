@@ -322,7 +322,7 @@ static void reload_finish(struct node *n, struct node_reload *r)
 	r->job.run = reload_write_files;
 	r->job.done = reload_files_written;
 	if (r->ports_old || r->pid.path.n || r->ports.path.n)
-		io_job_submit(n->io, IO_LANE_CPU, &r->job);
+		io_job_submit(n->io, IO_POOL_CPU, &r->job);
 	else
 		reload_files_written(&r->job);
 }
@@ -377,5 +377,5 @@ void node_reload(struct node *n)
 	r->log_file = n->conf.log_file;
 	r->job.run = reload_run;
 	r->job.done = reload_done;
-	io_job_submit(n->io, IO_LANE_CPU, &r->job);
+	io_job_submit(n->io, IO_POOL_CPU, &r->job);
 }

@@ -45,7 +45,7 @@ static void system_zones_fired(struct io_timer *t)
 	if (n->state >= NODE_STOPPING) return;
 	n->system_zones.is_reading = true;
 	n->system_zones.job = (struct io_job) { .run = system_zones_run, .done = system_zones_done };
-	io_job_submit(n->io, IO_LANE_CPU, &n->system_zones.job);
+	io_job_submit(n->io, IO_POOL_CPU, &n->system_zones.job);
 }
 
 void system_zones_begin(struct node *n)

@@ -170,7 +170,7 @@ static void bare_submit(struct bare *a)
 	a->open_first = a->open_last = NULL;
 	a->is_flying = true;
 	a->job = (struct io_job) { .run = bare_run, .done = bare_done };
-	io_job_submit(a->b->io, IO_LANE_JOURNAL, &a->job);
+	io_job_submit(a->b->io, IO_POOL_JOURNAL, &a->job);
 }
 
 static void bare_done(struct io_job *j)

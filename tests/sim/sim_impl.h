@@ -111,7 +111,7 @@ struct sim_fiber {
 	struct io_job *job; /* NULL: the start of the process */
 	struct sim_ready done, paused;
 	struct io_pause *pause; /* borrowed while the job pauses */
-	enum io_lane lane;
+	enum io_pool lane;
 };
 /* Runs the fiber until it waits or ends. Call it on the scheduler's stack. */
 void sim_fiber_enter(struct sim_fiber *f);
@@ -138,7 +138,7 @@ struct sim_io {
 	struct sim_fiber *boot; /* owned */
 	struct list fibers;     /* of sim_fiber.link: not finished */
 	struct list finished;   /* of sim_fiber.link: `done` not delivered */
-	struct sim_lane lanes[IO_LANE_COUNT];
+	struct sim_lane lanes[IO_POOL_COUNT];
 	struct list streams, listeners, files, children; /* of their link */
 	uint64_t calls_dead;                             /* number of file calls since it died */
 };
@@ -183,7 +183,7 @@ void sim_process_wake(struct sim_io *p);
 void sim_process_ready(struct sim_io *p, struct sim_ready *r); /* harmless if it is scheduled already */
 /* Lets time pass for the running fiber. Returns at once if the test itself is the software. */
 void sim_process_wait(struct sim_io *p, uint64_t ns);
-void sim_job_submit(struct io *io, enum io_lane lane, struct io_job *j);
+void sim_job_submit(struct io *io, enum io_pool lane, struct io_job *j);
 /* Finishes the crashes that sim_node_crash could not finish while the software was running. */
 void sim_crashes_finish(struct sim *s);
 struct sim_node *sim_node_make(struct sim *s, unsigned index);

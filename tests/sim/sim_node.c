@@ -20,12 +20,12 @@ enum {
 #define BOOT_MAX_NS MILLIS(2)
 #define TURN_DELAY_MAX_NS (20 * NS_PER_US)
 
-static const unsigned lane_width[IO_LANE_COUNT] = {
-	[IO_LANE_JOURNAL] = 1,
-	[IO_LANE_CHECKPOINT] = 1,
-	[IO_LANE_DISK] = 2,
-	[IO_LANE_CPU] = 2,
-	[IO_LANE_NAMES] = 32,
+static const unsigned lane_width[IO_POOL_COUNT] = {
+	[IO_POOL_JOURNAL] = 1,
+	[IO_POOL_CHECKPOINT] = 1,
+	[IO_POOL_DISK] = 2,
+	[IO_POOL_CPU] = 2,
+	[IO_POOL_NAMES] = 32,
 };
 
 /* ---- clock and random numbers ---- */
@@ -168,7 +168,7 @@ void sim_process_wait(struct sim_io *p, uint64_t ns)
 	sim_fiber_leave(f);
 }
 
-static void lane_pump(struct sim_io *p, enum io_lane lane);
+static void lane_pump(struct sim_io *p, enum io_pool lane);
 
 static void job_done_run(struct sim_ready *r)
 {
@@ -205,13 +205,13 @@ static void fiber_run_on(struct sim_fiber *f)
 
 static void job_run(struct sim_fiber *f) { f->job->run(f->job); }
 
-static void lane_pump(struct sim_io *p, enum io_lane lane_id)
+static void lane_pump(struct sim_io *p, enum io_pool lane_id)
 {
 	struct sim *s = p->node->s;
 	struct sim_lane *lane = &p->lanes[lane_id];
 	while (lane->busy_count < lane_width[lane_id] && !list_is_empty(&lane->queue)) {
 		struct io_job *j = CONTAINER_OF(list_pop_front(&lane->queue), struct io_job, link);
-		const uint64_t delay = sim_draw(s, lane_id == IO_LANE_CPU ? JOB_CPU_MAX_NS : JOB_START_MAX_NS);
+		const uint64_t delay = sim_draw(s, lane_id == IO_POOL_CPU ? JOB_CPU_MAX_NS : JOB_START_MAX_NS);
 		lane->busy_count++;
 		struct sim_fiber *f = fiber_new(p, job_run, delay);
 		f->job = j;
@@ -220,7 +220,7 @@ static void lane_pump(struct sim_io *p, enum io_lane lane_id)
 	}
 }
 
-void sim_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
+void sim_job_submit(struct io *io, enum io_pool lane, struct io_job *j)
 {
 	struct sim_io *p = sim_io_of(io);
 	/* Only the loop submits jobs. The job of a dead process is dropped: teardown frees its memory. */
@@ -313,7 +313,7 @@ static struct sim_io *process_new(struct sim_node *n, const struct sim_program *
 	list_init(&p->children);
 	list_init(&p->listeners);
 	list_init(&p->files);
-	for (unsigned i = 0; i < IO_LANE_COUNT; i++) list_init(&p->lanes[i].queue);
+	for (unsigned i = 0; i < IO_POOL_COUNT; i++) list_init(&p->lanes[i].queue);
 	return p;
 }
 
@@ -381,7 +381,7 @@ static void process_end(struct sim_io *p, enum sim_crash how)
 	s->node_current = n;
 	sim_event_cancel(s, &p->turn);
 	while (list_pop_front(&p->ready)) {}
-	for (unsigned i = 0; i < IO_LANE_COUNT; i++)
+	for (unsigned i = 0; i < IO_POOL_COUNT; i++)
 		while (list_pop_front(&p->lanes[i].queue)) {}
 	/* A fiber that has started runs to its end; one that has not started never runs. */
 	while ((node = list_first(&p->fibers)) != NULL) {

@@ -49,7 +49,7 @@ static void journal_next(struct io_timer *t)
 	struct journal *j = CONTAINER_OF(t, struct journal, timer);
 	ASSERT(!j->is_busy);
 	j->is_busy = true;
-	io_job_submit(j->io, IO_LANE_JOURNAL, &j->job);
+	io_job_submit(j->io, IO_POOL_JOURNAL, &j->job);
 }
 
 static void journal_done(struct io_job *job)
@@ -211,11 +211,11 @@ struct lane_job {
 	struct io_job job;
 	struct lane_test *test;
 	unsigned number, running_before, run_order, done_order;
-	enum io_lane lane;
+	enum io_pool lane;
 };
 struct lane_test {
-	unsigned running[IO_LANE_COUNT], most[IO_LANE_COUNT], started[IO_LANE_COUNT], done[IO_LANE_COUNT], total;
-	struct lane_job jobs[IO_LANE_COUNT][JOBS];
+	unsigned running[IO_POOL_COUNT], most[IO_POOL_COUNT], started[IO_POOL_COUNT], done[IO_POOL_COUNT], total;
+	struct lane_job jobs[IO_POOL_COUNT][JOBS];
 };
 
 static void lane_job_run(struct io_job *job)
@@ -237,7 +237,7 @@ static void lane_job_done(struct io_job *job)
 	j->test->total++;
 }
 
-static bool lanes_are_empty(void *arg) { return ((const struct lane_test *)arg)->total == IO_LANE_COUNT * JOBS; }
+static bool lanes_are_empty(void *arg) { return ((const struct lane_test *)arg)->total == IO_POOL_COUNT * JOBS; }
 
 static void lanes_keep_their_width_and_order(void **state)
 {
@@ -249,7 +249,7 @@ static void lanes_keep_their_width_and_order(void **state)
 		struct lane_test t = { 0 };
 		sim_node_boot(n, NULL, NULL);
 		for (unsigned i = 0; i < JOBS; i++) {
-			for (unsigned lane = 0; lane < IO_LANE_COUNT; lane++) {
+			for (unsigned lane = 0; lane < IO_POOL_COUNT; lane++) {
 				struct lane_job *j = &t.jobs[lane][i];
 				*j = (struct lane_job) { .test = &t, .number = i, .lane = lane };
 				j->job.run = lane_job_run;
@@ -260,16 +260,16 @@ static void lanes_keep_their_width_and_order(void **state)
 		}
 		assert_true(sim_run_until(s, lanes_are_empty, &t, SECONDS(10)));
 		for (unsigned i = 0; i < JOBS; i++) {
-			assert_int_equal(t.jobs[IO_LANE_JOURNAL][i].run_order, i);
-			assert_int_equal(t.jobs[IO_LANE_JOURNAL][i].done_order, i);
-			assert_int_equal(t.jobs[IO_LANE_CHECKPOINT][i].run_order, i);
-			assert_int_equal(t.jobs[IO_LANE_CHECKPOINT][i].done_order, i);
-			overtaken += t.jobs[IO_LANE_DISK][i].done_order != i;
+			assert_int_equal(t.jobs[IO_POOL_JOURNAL][i].run_order, i);
+			assert_int_equal(t.jobs[IO_POOL_JOURNAL][i].done_order, i);
+			assert_int_equal(t.jobs[IO_POOL_CHECKPOINT][i].run_order, i);
+			assert_int_equal(t.jobs[IO_POOL_CHECKPOINT][i].done_order, i);
+			overtaken += t.jobs[IO_POOL_DISK][i].done_order != i;
 		}
-		assert_int_equal(t.most[IO_LANE_JOURNAL], 1);
-		assert_int_equal(t.most[IO_LANE_CHECKPOINT], 1);
-		if (t.most[IO_LANE_DISK] > most_disk) most_disk = t.most[IO_LANE_DISK];
-		if (t.most[IO_LANE_CPU] > most_cpu) most_cpu = t.most[IO_LANE_CPU];
+		assert_int_equal(t.most[IO_POOL_JOURNAL], 1);
+		assert_int_equal(t.most[IO_POOL_CHECKPOINT], 1);
+		if (t.most[IO_POOL_DISK] > most_disk) most_disk = t.most[IO_POOL_DISK];
+		if (t.most[IO_POOL_CPU] > most_cpu) most_cpu = t.most[IO_POOL_CPU];
 		sim_free(s);
 	}
 	assert_int_equal(most_disk, 2);

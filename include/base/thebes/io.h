@@ -163,13 +163,13 @@ void io_child_close(struct io_child *c);
 
 /* ---- workers ---- */
 
-enum io_lane {
-	IO_LANE_JOURNAL,    /* one thread, first in first out: the journal's writes and syncs, nothing else */
-	IO_LANE_CHECKPOINT, /* one thread, first in first out: checkpoints and the state store */
-	IO_LANE_DISK,       /* two threads: cold reads, opens, unlinks, preallocation */
-	IO_LANE_CPU,        /* two threads: bcrypt, and other slow work without our disk */
-	IO_LANE_NAMES,      /* up to 32 threads: name resolution, which waits for seconds if a name server is silent */
-	IO_LANE_COUNT
+enum io_pool {
+	IO_POOL_JOURNAL,    /* one thread, first in first out: the journal's writes and syncs, nothing else */
+	IO_POOL_CHECKPOINT, /* one thread, first in first out: checkpoints and the state store */
+	IO_POOL_DISK,       /* two threads: cold reads, opens, unlinks, preallocation */
+	IO_POOL_CPU,        /* two threads: bcrypt, and other slow work without our disk */
+	IO_POOL_NAMES,      /* up to 32 threads: name resolution, which waits for seconds if a name server is silent */
+	IO_POOL_COUNT
 };
 struct io_job {
 	struct list link;
@@ -178,7 +178,7 @@ struct io_job {
 	struct io *io;                  /* set by io_job_submit */
 };
 /* Submits a job, which is the caller's memory until `done`. Loop thread only. */
-void io_job_submit(struct io *io, enum io_lane lane, struct io_job *j);
+void io_job_submit(struct io *io, enum io_pool pool, struct io_job *j);
 
 /* ---- files: blocking; in io_job.run or before the loop runs ---- */
 

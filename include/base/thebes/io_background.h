@@ -14,7 +14,7 @@ struct io_pause {
 	struct io_job notice; /* the owner sets `done`, and leaves `run` NULL */
 	void *waiter;         /* private to io; NULL unless the worker is blocked */
 };
-/* Blocks the calling job, which keeps its thread and its place in the lane. Returns at once in a simulated process that
+/* Blocks the calling job, which keeps its thread and its place in the pool. Returns at once in a simulated process that
  * has died. */
 void io_job_pause(struct io *io, struct io_pause *p);
 /* Loop thread only, exactly once for each notice. */

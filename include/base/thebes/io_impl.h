@@ -46,7 +46,7 @@ struct io_ops {
 	enum err (*spawn)(struct io *io, const char *const *argv, struct io_spawned *out);
 	void (*child_close)(struct io_child *c);
 
-	void (*job_submit)(struct io *io, enum io_lane lane, struct io_job *j);
+	void (*job_submit)(struct io *io, enum io_pool pool, struct io_job *j);
 	/* NULL: jobs never pause. */
 	void (*job_pause)(struct io *io, struct io_pause *p);
 	void (*job_resume)(struct io *io, struct io_pause *p);

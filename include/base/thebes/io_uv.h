@@ -5,7 +5,7 @@
 
 #include "thebes/io.h"
 
-/* Creates a loop. The threads of a lane start with its first job. ERR_NO_MEMORY, ERR_FILES. Free with io_uv_free. */
+/* Creates a loop. The threads of a pool start with its first job. ERR_NO_MEMORY, ERR_FILES. Free with io_uv_free. */
 must_check enum err io_uv_new(struct io **out);
 /* Runs until io_uv_stop, or until no event can occur any more. */
 void io_uv_run(struct io *io);
@@ -22,7 +22,7 @@ void io_uv_free(struct io *io);
 /* Calls `on_signal` on the loop. At most one handler for each signal; ERR_EXISTS. */
 typedef void io_uv_signal_fn(void *arg, int signum);
 must_check enum err io_uv_on_signal(struct io *io, int signum, io_uv_signal_fn *on_signal, void *arg);
-/* Resolves a name to numeric addresses; blocking: before the loop runs, or in a job of IO_LANE_CPU. Fills up to
+/* Resolves a name to numeric addresses; blocking: before the loop runs, or in a job of IO_POOL_CPU. Fills up to
  * `max` addresses and sets *count. */
 must_check enum err io_uv_resolve(const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count);
 

@@ -16,7 +16,7 @@ bool history_block_next(struct slice *rest, struct slice *body);
 /* Returns "STORE_DIR/history/NAME", which the caller frees with mem_free. */
 char *history_file_path(const char *store_dir, const char *name);
 
-/* ---- blocking: for a job of IO_LANE_DISK ---- */
+/* ---- blocking: for a job of IO_POOL_DISK ---- */
 
 /* Appends up to bytes_max bytes from offset `at`. ERR_NOT_FOUND, ERR_IO. */
 must_check enum err history_file_read(struct io *io, const char *path, uint64_t at, size_t bytes_max, struct buf *out);

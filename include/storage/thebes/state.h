@@ -68,7 +68,7 @@ struct state_verdict {
 	char why[96];
 };
 
-/* All functions block: call them before the loop runs, or in a job of IO_LANE_CHECKPOINT. Errors: ERR_IO, ERR_NO_SPACE
+/* All functions block: call them before the loop runs, or in a job of IO_POOL_CHECKPOINT. Errors: ERR_IO, ERR_NO_SPACE
  * (also when the map is full: the commit had no effect and may be tried again), ERR_CORRUPT, ERR_NOT_FOUND, ERR_CRASHED
  * (simulated). */
 struct state_ops {

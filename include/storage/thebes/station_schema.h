@@ -59,7 +59,7 @@ enum schema_text_user { SCHEMA_TEXT_API, SCHEMA_TEXT_SDK };
 bool schema_texts_have_room(struct stations *t, enum schema_text_user user);
 void schema_texts_charge(struct stations *t, enum schema_text_user user, size_t bytes);
 
-/* Work with schemas or passwords on the cpu lane. The stations close only when all jobs are done. */
+/* Work with schemas or passwords on the cpu pool. The stations close only when all jobs are done. */
 struct schema_job {
 	void (*run)(struct schema_job *job);  /* on a worker */
 	void (*done)(struct schema_job *job); /* on the loop; may be NULL */

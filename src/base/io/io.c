@@ -220,12 +220,12 @@ void io_child_close(struct io_child *c) { c->io->ops->child_close(c); }
 
 /* ---- workers and files ---- */
 
-void io_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
+void io_job_submit(struct io *io, enum io_pool pool, struct io_job *j)
 {
 	ASSERT(j->run && j->done);
-	ASSERT(lane < IO_LANE_COUNT);
+	ASSERT(pool < IO_POOL_COUNT);
 	j->io = io;
-	io->ops->job_submit(io, lane, j);
+	io->ops->job_submit(io, pool, j);
 }
 
 void io_job_pause(struct io *io, struct io_pause *p)

@@ -2,7 +2,7 @@
 /* uv_io — private to src/base/io: struct io on libuv, and declarations shared by its files.
  *
  *   uv_loop.c  the loop, turns, timers, randomness, signals    uv_net.c   streams and listeners
- *   uv_work.c  lanes of worker threads                          uv_disk.c  files: blocking calls, no loop
+ *   uv_work.c  pools of worker threads                          uv_disk.c  files: blocking calls, no loop
  *   uv_child.c child processes                                  uv_load.c  the load of the loop
  *   uv_threads.h  I/O threads */
 #ifndef THEBES_SRC_IO_UV_IO_H
@@ -17,18 +17,18 @@
 enum {
 	UV_IO_SCRATCH_BYTES = 256 * 1024, /* one read of any stream without its own buffer */
 	UV_IO_RANDOM_BYTES = 256,         /* random bytes fetched from the kernel at once, for small requests */
-	UV_IO_LANE_THREADS_MAX = 32,
+	UV_IO_POOL_THREADS_MAX = 32,
 	/* Multiples of the loop's window for polling: the journal's worker waits for a reply and the next request, and
 	 * the loop for a sync. */
 	UV_IO_WORKER_WINDOWS = 4,
 	UV_IO_SYNC_WINDOWS = 10,
 };
 
-/* A lane of workers. The fields above the line belong to the loop thread, those below are guarded by the mutex. */
-struct uv_lane {
+/* A pool of workers. The fields above the line belong to the loop thread, those below are guarded by the mutex. */
+struct uv_pool {
 	struct uv_io *u;
 	unsigned thread_count, thread_max;
-	pthread_t threads[UV_IO_LANE_THREADS_MAX];
+	pthread_t threads[UV_IO_POOL_THREADS_MAX];
 	/* ---- */
 	pthread_mutex_t mutex;
 	pthread_cond_t has_work;
@@ -84,10 +84,10 @@ struct uv_io {
 	struct uv_load load;
 	struct uv_threads *threads; /* owned; NULL: none */
 
-	struct uv_lane lanes[IO_LANE_COUNT];
+	struct uv_pool pools[IO_POOL_COUNT];
 	struct uv_journal_poll journal_poll;
 	size_t job_count;             /* submitted and not done */
-	struct io_timer thread_retry; /* retries after a lane could not start its first thread */
+	struct io_timer thread_retry; /* retries after a pool could not start its first thread */
 	pthread_mutex_t done_mutex;
 	struct list done;       /* of io_job.link; guarded by done_mutex, like io_pause.waiter */
 	pthread_cond_t resumed; /* a paused job may continue */
@@ -127,7 +127,7 @@ uint64_t uv_work_poll_deadline(const struct uv_io *u);
 void uv_work_done(uv_async_t *async);
 void uv_work_pause(struct io *io, struct io_pause *p);
 void uv_work_resume(struct io *io, struct io_pause *p);
-void uv_work_submit(struct io *io, enum io_lane lane, struct io_job *j);
+void uv_work_submit(struct io *io, enum io_pool pool, struct io_job *j);
 
 enum err uv_net_connect(struct io *io, const char *host, uint16_t port, const struct io_stream_ops *ops, void *owner,
 	struct io_stream **out);

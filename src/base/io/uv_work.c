@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Workers: lanes with their own threads beside libuv's pool, so that a cold read never waits for bcrypt, and a journal
+/* Workers: pools with their own threads beside libuv's pool, so that a cold read never waits for bcrypt, and a journal
  * sync waits for neither.
  *
  *   loop: io_job_submit ─> lane.queue ─> thread: job.run ─> u.done + async ─> loop: job.done
  *
- * A thread starts when a job finds no idle one. Locks: lane.mutex guards a lane's queue, done_mutex the finished
+ * A thread starts when a job finds no idle one. Locks: lane.mutex guards a pool's queue, done_mutex the finished
  * jobs; never both at once. Only these two mutexes synchronise the memory of a job. */
 #include <errno.h>
 #include <limits.h>
@@ -50,39 +50,39 @@ uint64_t uv_work_poll_deadline(const struct uv_io *u)
 	return p->job && p->spin.is_on ? p->submitted_ns + p->spin.window_ns * UV_IO_SYNC_WINDOWS : 0;
 }
 
-static void lane_poll(const struct uv_lane *lane, uint64_t ns)
+static void pool_poll(const struct uv_pool *pool, uint64_t ns)
 {
-	for (const uint64_t end = ns ? uv_hrtime() + ns : 0; end && lane->queue_count == 0 && uv_hrtime() < end;)
+	for (const uint64_t end = ns ? uv_hrtime() + ns : 0; end && pool->queue_count == 0 && uv_hrtime() < end;)
 		(void)sched_yield();
 }
 
 /* ---- threads ---- */
 
-static struct io_job *lane_next_job(struct uv_lane *lane)
+static struct io_job *pool_next_job(struct uv_pool *pool)
 {
 	struct list *node = NULL;
-	pthread_mutex_lock(&lane->mutex);
-	lane->idle_count++;
-	while (list_is_empty(&lane->queue) && !lane->is_stopping) pthread_cond_wait(&lane->has_work, &lane->mutex);
-	lane->idle_count--;
-	node = list_pop_front(&lane->queue);
-	if (node) lane->queue_count--;
-	pthread_mutex_unlock(&lane->mutex);
+	pthread_mutex_lock(&pool->mutex);
+	pool->idle_count++;
+	while (list_is_empty(&pool->queue) && !pool->is_stopping) pthread_cond_wait(&pool->has_work, &pool->mutex);
+	pool->idle_count--;
+	node = list_pop_front(&pool->queue);
+	if (node) pool->queue_count--;
+	pthread_mutex_unlock(&pool->mutex);
 	return node ? CONTAINER_OF(node, struct io_job, link) : NULL;
 }
 
-static void *lane_run(void *arg)
+static void *pool_run(void *arg)
 {
-	struct uv_lane *lane = arg;
-	struct uv_io *u = lane->u;
+	struct uv_pool *pool = arg;
+	struct uv_io *u = pool->u;
 	struct io_job *j;
-	while ((j = lane_next_job(lane)) != NULL) {
+	while ((j = pool_next_job(pool)) != NULL) {
 		j->run(j);
 		pthread_mutex_lock(&u->done_mutex);
 		list_push_back(&u->done, &j->link);
 		pthread_mutex_unlock(&u->done_mutex);
 		ASSERT(uv_async_send(&u->async) == 0);
-		if (lane == &u->lanes[IO_LANE_JOURNAL]) lane_poll(lane, u->journal_poll.worker_ns);
+		if (pool == &u->pools[IO_POOL_JOURNAL]) pool_poll(pool, u->journal_poll.worker_ns);
 	}
 	return NULL;
 }
@@ -105,42 +105,42 @@ int uv_work_start_thread(pthread_t *id, void *(*run)(void *arg), void *arg)
 	return r;
 }
 
-/* Starts one more thread of the lane. Returns false if the system refuses. */
-static bool lane_grow(struct uv_lane *lane)
+/* Starts one more thread of the pool. Returns false if the system refuses. */
+static bool pool_grow(struct uv_pool *pool)
 {
-	int r = uv_work_start_thread(&lane->threads[lane->thread_count], lane_run, lane);
-	if (r == 0) lane->thread_count++;
+	int r = uv_work_start_thread(&pool->threads[pool->thread_count], pool_run, pool);
+	if (r == 0) pool->thread_count++;
 	return r == 0;
 }
 
-/* Retries for a lane with jobs but no thread, after the system ran out of threads or memory. */
+/* Retries for a pool with jobs but no thread, after the system ran out of threads or memory. */
 static void thread_retry_fired(struct io_timer *t)
 {
 	struct uv_io *u = CONTAINER_OF(t, struct uv_io, thread_retry);
-	for (unsigned i = 0; i < IO_LANE_COUNT; i++) {
-		struct uv_lane *lane = &u->lanes[i];
-		pthread_mutex_lock(&lane->mutex);
-		const bool has_work = !list_is_empty(&lane->queue);
-		pthread_mutex_unlock(&lane->mutex);
-		if (has_work && lane->thread_count == 0 && !lane_grow(lane)) io_timer_start(&u->io, t, MILLIS(100));
+	for (unsigned i = 0; i < IO_POOL_COUNT; i++) {
+		struct uv_pool *pool = &u->pools[i];
+		pthread_mutex_lock(&pool->mutex);
+		const bool has_work = !list_is_empty(&pool->queue);
+		pthread_mutex_unlock(&pool->mutex);
+		if (has_work && pool->thread_count == 0 && !pool_grow(pool)) io_timer_start(&u->io, t, MILLIS(100));
 	}
 }
 
-void uv_work_submit(struct io *io, enum io_lane lane_id, struct io_job *j)
+void uv_work_submit(struct io *io, enum io_pool pool_id, struct io_job *j)
 {
 	struct uv_io *u = uv_io_of(io);
-	struct uv_lane *lane = &u->lanes[lane_id];
+	struct uv_pool *pool = &u->pools[pool_id];
 	if (u->job_count++ == 0) uv_ref((uv_handle_t *)&u->async);
-	if (lane_id == IO_LANE_JOURNAL) journal_poll_submitted(&u->journal_poll, j);
-	pthread_mutex_lock(&lane->mutex);
-	list_push_back(&lane->queue, &j->link);
+	if (pool_id == IO_POOL_JOURNAL) journal_poll_submitted(&u->journal_poll, j);
+	pthread_mutex_lock(&pool->mutex);
+	list_push_back(&pool->queue, &j->link);
 	/* A thread that was signalled for an earlier job counts as idle until it has taken that job. */
-	const bool needs_thread = ++lane->queue_count > lane->idle_count;
-	pthread_mutex_unlock(&lane->mutex);
+	const bool needs_thread = ++pool->queue_count > pool->idle_count;
+	pthread_mutex_unlock(&pool->mutex);
 	pthread_cond_signal(
-		&lane->has_work); /* after the unlock, or the thread would wake only to wait for the mutex */
-	if (!needs_thread || lane->thread_count == lane->thread_max) return;
-	if (!lane_grow(lane) && lane->thread_count == 0) io_timer_start(io, &u->thread_retry, MILLIS(100));
+		&pool->has_work); /* after the unlock, or the thread would wake only to wait for the mutex */
+	if (!needs_thread || pool->thread_count == pool->thread_max) return;
+	if (!pool_grow(pool) && pool->thread_count == 0) io_timer_start(io, &u->thread_retry, MILLIS(100));
 }
 
 void uv_work_pause(struct io *io, struct io_pause *p)
@@ -190,21 +190,21 @@ void uv_work_done(uv_async_t *async)
 
 void uv_work_init(struct uv_io *u)
 {
-	static const unsigned thread_max[IO_LANE_COUNT] = {
-		[IO_LANE_JOURNAL] = 1,
-		[IO_LANE_CHECKPOINT] = 1,
-		[IO_LANE_DISK] = 2,
-		[IO_LANE_CPU] = 2,
+	static const unsigned thread_max[IO_POOL_COUNT] = {
+		[IO_POOL_JOURNAL] = 1,
+		[IO_POOL_CHECKPOINT] = 1,
+		[IO_POOL_DISK] = 2,
+		[IO_POOL_CPU] = 2,
 		/* One for each channel to each node, so that a name without an answer delays no other name. */
-		[IO_LANE_NAMES] = 32,
+		[IO_POOL_NAMES] = 32,
 	};
-	for (unsigned i = 0; i < IO_LANE_COUNT; i++) {
-		struct uv_lane *lane = &u->lanes[i];
-		ASSERT(thread_max[i] <= UV_IO_LANE_THREADS_MAX);
-		*lane = (struct uv_lane) { .u = u, .thread_max = thread_max[i] };
-		list_init(&lane->queue);
-		ASSERT(pthread_mutex_init(&lane->mutex, NULL) == 0);
-		ASSERT(pthread_cond_init(&lane->has_work, NULL) == 0);
+	for (unsigned i = 0; i < IO_POOL_COUNT; i++) {
+		struct uv_pool *pool = &u->pools[i];
+		ASSERT(thread_max[i] <= UV_IO_POOL_THREADS_MAX);
+		*pool = (struct uv_pool) { .u = u, .thread_max = thread_max[i] };
+		list_init(&pool->queue);
+		ASSERT(pthread_mutex_init(&pool->mutex, NULL) == 0);
+		ASSERT(pthread_cond_init(&pool->has_work, NULL) == 0);
 	}
 	u->thread_retry.fire = thread_retry_fired;
 	list_init(&u->done);
@@ -215,16 +215,16 @@ void uv_work_init(struct uv_io *u)
 void uv_work_deinit(struct uv_io *u)
 {
 	ASSERT(u->job_count == 0);
-	for (unsigned i = 0; i < IO_LANE_COUNT; i++) {
-		struct uv_lane *lane = &u->lanes[i];
-		pthread_mutex_lock(&lane->mutex);
-		lane->is_stopping = true;
-		pthread_cond_broadcast(&lane->has_work);
-		pthread_mutex_unlock(&lane->mutex);
-		for (unsigned k = 0; k < lane->thread_count; k++) ASSERT(pthread_join(lane->threads[k], NULL) == 0);
-		ASSERT(list_is_empty(&lane->queue));
-		pthread_cond_destroy(&lane->has_work);
-		pthread_mutex_destroy(&lane->mutex);
+	for (unsigned i = 0; i < IO_POOL_COUNT; i++) {
+		struct uv_pool *pool = &u->pools[i];
+		pthread_mutex_lock(&pool->mutex);
+		pool->is_stopping = true;
+		pthread_cond_broadcast(&pool->has_work);
+		pthread_mutex_unlock(&pool->mutex);
+		for (unsigned k = 0; k < pool->thread_count; k++) ASSERT(pthread_join(pool->threads[k], NULL) == 0);
+		ASSERT(list_is_empty(&pool->queue));
+		pthread_cond_destroy(&pool->has_work);
+		pthread_mutex_destroy(&pool->mutex);
 	}
 	pthread_cond_destroy(&u->resumed);
 	pthread_mutex_destroy(&u->done_mutex);

@@ -47,7 +47,7 @@ struct net_lookup *net_lookup(struct net *n, const char *host, uint16_t port, ne
 	n->dial_count++;
 	if (n->resolve && !net_host_is_numeric(host)) {
 		l->job = (struct io_job) { .run = lookup_run, .done = lookup_job_done };
-		io_job_submit(n->io, IO_LANE_NAMES, &l->job);
+		io_job_submit(n->io, IO_POOL_NAMES, &l->job);
 		return l;
 	}
 	l->addrs[0].port = port;

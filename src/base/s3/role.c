@@ -277,7 +277,7 @@ static void role_on_timer(struct io_timer *t)
 	}
 	r->step = ROLE_FILES;
 	r->job = (struct io_job) { .run = role_job_run, .done = role_job_done };
-	io_job_submit(r->net->io, IO_LANE_CPU, &r->job);
+	io_job_submit(r->net->io, IO_POOL_CPU, &r->job);
 }
 
 static void role_renew_soon(struct s3_role *r)

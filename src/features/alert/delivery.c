@@ -236,7 +236,7 @@ struct alert_delivery *delivery_start(struct alerts *all, const struct alert_def
 	} else if (!all->tls.is_loading) {
 		all->tls.is_loading = true;
 		all->tls.job = (struct io_job) { .run = tls_load_run, .done = tls_load_done };
-		io_job_submit(all->io, IO_LANE_CPU, &all->tls.job);
+		io_job_submit(all->io, IO_POOL_CPU, &all->tls.job);
 	}
 	return v;
 }

@@ -67,7 +67,7 @@ static struct link_tls *link_tls_find(struct connectors *all, const struct tls_o
 	buf_append_slice(&t->cert, options->cert);
 	buf_append_slice(&t->key, options->key);
 	list_push_back(&all->contexts, &t->link);
-	io_job_submit(all->parts.net->io, IO_LANE_CPU, &t->job);
+	io_job_submit(all->parts.net->io, IO_POOL_CPU, &t->job);
 	return t;
 }
 

@@ -51,7 +51,7 @@ static void search_timer_fire(struct io_timer *t)
 	*all->search = (struct runtime_search) { .job = { .run = search_run, .done = search_done }, .all = all };
 	for (enum function_language i = 0; i < FUNCTION_LANGUAGE_COUNT; i++)
 		all->search->programs[i] = mem_strdup(function_program(all->parts.conf, i));
-	io_job_submit(all->io, IO_LANE_CPU, &all->search->job);
+	io_job_submit(all->io, IO_POOL_CPU, &all->search->job);
 }
 
 static const char *functions_obstacle(const struct functions *all)

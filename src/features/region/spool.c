@@ -72,7 +72,7 @@ static void spool_submit(struct spool *q, enum spool_work work, struct spool_pie
 	ASSERT(work == SPOOL_CLOSES || (p->is_in_file && p->at + p->n <= q->file_bytes));
 	q->work = work;
 	q->piece = p;
-	io_job_submit(q->regions->stations->io, IO_LANE_DISK, &q->job);
+	io_job_submit(q->regions->stations->io, IO_POOL_DISK, &q->job);
 }
 
 static void spool_destroy(struct spool *q)

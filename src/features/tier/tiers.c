@@ -26,7 +26,7 @@ void tier_job_submit(struct tiers *t, struct tier_job *j)
 {
 	j->job.done = tier_job_done;
 	list_push_back(&t->jobs, &j->link);
-	io_job_submit(t->io, j->uses_disk ? IO_LANE_DISK : IO_LANE_CPU, &j->job);
+	io_job_submit(t->io, j->uses_disk ? IO_POOL_DISK : IO_POOL_CPU, &j->job);
 }
 
 /* ---- ownership ---- */

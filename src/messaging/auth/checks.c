@@ -208,7 +208,7 @@ static void checks_serve(struct auth_checks *all)
 		} else {
 			all->running_count++;
 			c->job = (struct io_job) { .run = check_run, .done = check_done };
-			io_job_submit(all->auth->io, IO_LANE_CPU, &c->job);
+			io_job_submit(all->auth->io, IO_POOL_CPU, &c->job);
 		}
 	}
 	all->is_serving = false;

@@ -56,7 +56,7 @@ static void zone_add(struct auth *a, struct slice path)
 	list_push_back(&a->trust.zones, &z->link);
 	a->trust.zone_count++;
 	a->trust.zone_job_count++;
-	io_job_submit(a->io, IO_LANE_CPU, &z->job);
+	io_job_submit(a->io, IO_POOL_CPU, &z->job);
 }
 
 /* A machine without /etc/localtime is in UTC. */

@@ -94,7 +94,7 @@ void reread_start(struct leaf_remote *r)
 	arena_init(&j->arena, 0);
 	reread_copy_conf(j, r->conf);
 	s->reread_count++;
-	io_job_submit(s->io, IO_LANE_DISK, &j->job);
+	io_job_submit(s->io, IO_POOL_DISK, &j->job);
 }
 
 void reread_abandon(struct leaf_remote *r)

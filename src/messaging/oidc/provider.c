@@ -294,7 +294,7 @@ static void provider_fetch(struct provider *p, bool is_for_login)
 		.tls = is_brief ? tls_context_ref(p->public.tls) : NULL };
 	for (size_t i = 0; i < FILE_KINDS; i++) buf_append_slice(&p->files->paths[i], slice_of_str(paths[i]));
 	p->oidc->job_count++;
-	io_job_submit(p->oidc->net->io, IO_LANE_CPU, &p->files->job);
+	io_job_submit(p->oidc->net->io, IO_POOL_CPU, &p->files->job);
 }
 
 static void provider_timer_fired(struct io_timer *t) { provider_fetch(CONTAINER_OF(t, struct provider, timer), false); }

@@ -51,7 +51,7 @@ void space_step(struct log *l)
 	s->is_asking = true;
 	s->log = l;
 	s->job = (struct io_job) { .run = space_run, .done = space_done };
-	log_job(l, IO_LANE_DISK, &s->job);
+	log_job(l, IO_POOL_DISK, &s->job);
 }
 
 uint64_t space_left(const struct log *l)

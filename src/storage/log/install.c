@@ -4,7 +4,7 @@
  * Both are written to the directory of a new generation, and take effect with one record of the journal.
  *
  *   begin ──> keep: a checkpoint seals the group's segments, if the new generation continues them (kept_segments.c)
- *        ──> entries, state … (checkpoint lane, chunk by chunk) ──> commit: files synced
+ *        ──> entries, state … (checkpoint pool, chunk by chunk) ──> commit: files synced
  *        ──> INSTALL in the journal: the install takes effect
  *        ──> the next checkpoint moves the state into the state store ──> done
  *
@@ -262,7 +262,7 @@ static void install_work(struct log_install *i, struct log_install_req *req, voi
 	i->is_working = true;
 	i->job = (struct io_job) { .run = run, .done = install_done };
 	pace_init(&i->pace, i->log);
-	log_job(i->log, IO_LANE_CHECKPOINT, &i->job);
+	log_job(i->log, IO_POOL_CHECKPOINT, &i->job);
 }
 
 void log_install_entries(struct log_install *i, struct slice entries, struct log_install_req *r)

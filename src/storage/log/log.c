@@ -10,11 +10,11 @@
 
 /* ---- jobs and fatal errors ---- */
 
-void log_job(struct log *l, enum io_lane lane, struct io_job *j)
+void log_job(struct log *l, enum io_pool pool, struct io_job *j)
 {
 	l->jobs++;
 	disk_watch_start(l);
-	io_job_submit(l->io, lane, j);
+	io_job_submit(l->io, pool, j);
 }
 
 static void log_close_step(struct log *l);
@@ -210,7 +210,7 @@ static void identity_rewrite(struct log *l, const struct log_identity *id, unsig
 	if (!repaired_copies) (void)encryption_stretch(l->encryption, &a->identity);
 	list_init(&a->reqs);
 	l->adopting = a;
-	log_job(l, IO_LANE_DISK, &a->job);
+	log_job(l, IO_POOL_DISK, &a->job);
 }
 
 void log_repair_identity(struct log *l, unsigned copies)

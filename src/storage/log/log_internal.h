@@ -115,7 +115,7 @@ static inline uint64_t journal_pos(const struct log *l, uint64_t use, uint64_t o
 	return use * l->journal.slot_bytes + offset;
 }
 void log_fail_stop(struct log *l, const char *fmt, ...) printf_like(2, 3);
-void log_job(struct log *l, enum io_lane lane, struct io_job *j); /* submits and counts */
+void log_job(struct log *l, enum io_pool pool, struct io_job *j); /* submits and counts */
 void log_job_done(struct log *l);
 void log_note_deleted_group(struct log *l, uint64_t id, uint64_t use); /* `use` has its GONE record */
 /* Writes these copies of the identity again (bits 0 and 1). It must not be being written. */

@@ -61,7 +61,7 @@ bool log_prepare_group_id(struct log *l, uint64_t id)
 void log_file_job(struct log *l, struct io_job *job)
 {
 	ASSERT(!l->is_closing);
-	log_job(l, IO_LANE_CHECKPOINT, job);
+	log_job(l, IO_POOL_CHECKPOINT, job);
 }
 
 void log_file_job_done(struct log *l) { log_job_done(l); }

@@ -3,7 +3,7 @@
  *
  *   log_view: entries in memory, borrowed for the turn
  *   log_read: plan (a copy of the locations) ──> all in memory: done in a task
- *                                            └─> disk lane: segments, then slots, verified ──> done
+ *                                            └─> disk pool: segments, then slots, verified ──> done
  *
  * A plan may become outdated while the worker reads: a checkpoint copies the entries, frees the slot, drops the
  * segment. The bytes at the planned location have then changed, their checksums do not match, and the read is
@@ -367,7 +367,7 @@ bool read_rebuild_index(struct log *l, const struct log_group *g, const struct s
 	w->place.dir = w->dir;
 	w->segment = *s;
 	l->index_job = w;
-	log_job(l, IO_LANE_CHECKPOINT, &w->job);
+	log_job(l, IO_POOL_CHECKPOINT, &w->job);
 	return true;
 }
 
@@ -487,7 +487,7 @@ static void read_done(struct io_job *job)
 	if (!l->is_dead) {
 		if (read_again(w) || read_seq_again(w)) {
 			read_submit(w);
-			log_job(l, IO_LANE_DISK, &w->job);
+			log_job(l, IO_POOL_DISK, &w->job);
 		} else {
 			struct log_read_req *req = w->req;
 			read_finish(w);
@@ -528,7 +528,7 @@ static void read_start(struct log_read *w)
 {
 	if (read_plan(w)) {
 		read_submit(w);
-		log_job(w->log, IO_LANE_DISK, &w->job);
+		log_job(w->log, IO_POOL_DISK, &w->job);
 		return;
 	}
 	w->task.run = read_at_once;

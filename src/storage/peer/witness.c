@@ -110,7 +110,7 @@ static void witness_timer_fired(struct io_timer *t)
 	w->offset = ++w->table.number % COPIES * WITNESS_COPY_BYTES;
 	witness_table_encode(w->bytes, &w->table);
 	w->job = (struct io_job) { .run = witness_write_run, .done = witness_write_done };
-	io_job_submit(w->io, IO_LANE_DISK, &w->job);
+	io_job_submit(w->io, IO_POOL_DISK, &w->job);
 }
 
 struct witness *witness_open(struct io *io, struct diag *diag, const char *dir, uint64_t label)

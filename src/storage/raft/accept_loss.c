@@ -204,7 +204,7 @@ static void undo_load(struct accept_loss *a)
 		NULL, info.state_lost };
 	a->job = (struct io_job) { .run = undo_load_run, .done = undo_loaded };
 	a->is_busy = true;
-	io_job_submit(g->set->io, IO_LANE_CHECKPOINT, &a->job);
+	io_job_submit(g->set->io, IO_POOL_CHECKPOINT, &a->job);
 }
 
 static void accept_loss_fail(struct accept_loss *a, enum err e)

@@ -76,7 +76,7 @@ enum err group_open_late(
 	o->load = group_load_of(r, lg);
 	o->job = (struct io_job) { .run = late_open_run, .done = late_open_done };
 	group_op_add(g, &o->op, late_open_destroy);
-	io_job_submit(r->io, IO_LANE_CHECKPOINT, &o->job);
+	io_job_submit(r->io, IO_POOL_CHECKPOINT, &o->job);
 	*out = g;
 	return OK;
 }

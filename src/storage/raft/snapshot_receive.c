@@ -314,7 +314,7 @@ static void snapshot_receive_committed(struct log_install_req *req)
 		(struct group_load) { log_state(g->set->log), g->id, i->index, io_random_u64(g->set->io), NULL, false };
 	if (conf_is_vacant(buf_slice(&i->conf))) i->load.index = 0;
 	i->job = (struct io_job) { .run = load_run, .done = load_done };
-	io_job_submit(g->set->io, IO_LANE_CHECKPOINT, &i->job);
+	io_job_submit(g->set->io, IO_POOL_CHECKPOINT, &i->job);
 }
 
 /* Returns the index that a snapshot for a damaged replica must reach: everything that it acknowledged. Uncommitted

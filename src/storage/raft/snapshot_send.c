@@ -199,7 +199,7 @@ void snapshot_send_start(struct group *g, struct follower *p)
 	group_op_add(g, &f->op, snapshot_send_destroy);
 	update_keep_from(g);
 	diag_count(g->set->diag, COUNTER_raft_refills);
-	io_job_submit(g->set->io, IO_LANE_CHECKPOINT, &f->job);
+	io_job_submit(g->set->io, IO_POOL_CHECKPOINT, &f->job);
 }
 
 /* ---- sending ---- */

@@ -27,7 +27,7 @@ void schema_job_submit(struct stations *t, struct schema_job *job)
 	job->io_job = (struct io_job) { .run = schema_job_run, .done = schema_job_done };
 	list_push_back(&t->schemas->jobs, &job->link);
 	t->open_count++;
-	io_job_submit(t->io, IO_LANE_CPU, &job->io_job);
+	io_job_submit(t->io, IO_POOL_CPU, &job->io_job);
 }
 
 /* ---- compiled schemas ---- */

@@ -194,7 +194,7 @@ static bool aggregator_finds_gap(struct flow_aggregator *g, const struct window_
 	if (g->store.phase != STORE_LOGGING) return false;
 	const struct window_source *source = window_source_of(&g->state, buf_slice(&feed->stream));
 	batch->generation = source->generation;
-	return batch->ended_seq > source->lanes[0].position;
+	return batch->ended_seq > source->cursors[0].position;
 }
 
 /* A request replaces the one before it, whose sender has given up or will ask again. */
@@ -256,8 +256,8 @@ static void aggregator_end_requests(struct flow_aggregator *g)
 			continue;
 		}
 		const struct window_source *source = window_source_of(&g->state, buf_slice(&feed->stream));
-		aggregator_answer(
-			g, buf_slice(&feed->reply), buf_slice(&source->lanes[feed->request.batch.is_resent].refusals));
+		aggregator_answer(g, buf_slice(&feed->reply),
+			buf_slice(&source->cursors[feed->request.batch.is_resent].refusals));
 	}
 }
 
@@ -295,7 +295,7 @@ static void aggregator_log_mismatch(
 static struct epochs_match window_feed_match_epochs(const struct window_feed *feed, const struct window_source *source)
 {
 	struct epochs own = source->epochs;
-	own.last_seq = source->lanes[0].position;
+	own.last_seq = source->cursors[0].position;
 	return epochs_compare(&own, &feed->request.epochs);
 }
 
@@ -339,7 +339,7 @@ static bool aggregator_fold_request(struct flow_aggregator *g, struct window_fee
 	bool has_added = false;
 	if (f.source->group != feed->group) window_store_read_epochs(&g->store, f.source, feed->group);
 	window_folding_begin(&f, now_ns);
-	const uint64_t before_seq = f.source->lanes[0].position;
+	const uint64_t before_seq = f.source->cursors[0].position;
 	f.match = window_feed_match_epochs(feed, f.source);
 	while (g->state.work < work_end && !window_store_is_full(&g->store) &&
 		window_input_take(g->state.aggregate, &rest, &in)) {

@@ -7,7 +7,7 @@ enum state_change_kind {
 	CHANGE_INPUTS = 1, /* stream, time, batch, inputs with their verdicts */
 	CHANGE_TAKEN,      /* count and digest of the entries */
 	CHANGE_SUMMARY,    /* of a copy, like the next two: missed messages, their time, closed ranges */
-	CHANGE_SOURCE,     /* stream, generation, times, and position and refusals of each lane */
+	CHANGE_SOURCE,     /* stream, generation, times, and position and refusals of each cursor */
 	CHANGE_ENTRY,      /* a row */
 	CHANGE_KINDS
 };
@@ -63,7 +63,7 @@ void window_state_deinit(struct window_state *s)
 {
 	struct window_source *source;
 	for (size_t at = 0; (source = map_next(&s->sources, &at)) != NULL;) {
-		for (size_t i = 0; i < COUNT_OF(source->lanes); i++) buf_deinit(&source->lanes[i].refusals);
+		for (size_t i = 0; i < COUNT_OF(source->cursors); i++) buf_deinit(&source->cursors[i].refusals);
 		buf_deinit(&source->stream);
 		mem_free(source);
 	}
@@ -113,28 +113,28 @@ static void closed_add(struct window_state *s, int64_t end_ns)
 
 /* ---- inputs ---- */
 
-static struct window_lane *folding_lane(const struct window_folding *f)
+static struct window_cursor *folding_cursor(const struct window_folding *f)
 {
-	return &f->source->lanes[f->batch.is_resent];
+	return &f->source->cursors[f->batch.is_resent];
 }
 
 void window_folding_begin(struct window_folding *f, int64_t now_ns)
 {
 	struct window_source *source = f->source;
-	struct buf *refusals = &folding_lane(f)->refusals;
+	struct buf *refusals = &folding_cursor(f)->refusals;
 	size_t ended = 0;
 	if (source->generation != f->batch.generation) {
 		source->generation = f->batch.generation;
 		source->highest_ns =
 			source->last_ns; /* a time that was ahead would hide the messages of a new stream */
-		source->lanes[1].position = 0;
-		buf_clear(&source->lanes[1].refusals);
+		source->cursors[1].position = 0;
+		buf_clear(&source->cursors[1].refusals);
 		f->is_changed = true;
 	}
-	if (f->batch.ended_seq > source->lanes[0].position) {
-		f->state->missed_count += f->batch.ended_seq - source->lanes[0].position;
+	if (f->batch.ended_seq > source->cursors[0].position) {
+		f->state->missed_count += f->batch.ended_seq - source->cursors[0].position;
 		f->state->missed_ns = now_ns;
-		source->lanes[0].position = f->batch.ended_seq;
+		source->cursors[0].position = f->batch.ended_seq;
 		f->is_changed = true;
 	}
 	while (ended < refusals->n && le64_get(refusals->p + ended) < f->batch.floor) ended += REFUSAL_BYTES;
@@ -150,7 +150,7 @@ void window_folding_begin(struct window_folding *f, int64_t now_ns)
 /* A stream that has gone back, or was created again, may give a known sequence to a newer message. */
 bool window_folding_has(const struct window_folding *f, const struct window_input *in)
 {
-	if (in->position > folding_lane(f)->position) return false;
+	if (in->position > folding_cursor(f)->position) return false;
 	if (f->batch.is_resent) return true;
 	return f->match.is_proven ? in->position <= f->match.shared_seq : in->stored_ns <= f->source->highest_ns;
 }
@@ -171,12 +171,12 @@ static enum aggregate_folded state_fold(struct window_state *s, const struct win
 void window_folding_add(
 	struct window_folding *f, struct window_input *in, uint64_t entries_max, enum window_verdict if_full)
 {
-	struct window_lane *lane = folding_lane(f);
-	struct buf *refusals = &lane->refusals;
-	if (in->position <= lane->position) f->rewound_count += lane->position - in->position + 1;
+	struct window_cursor *cursor = folding_cursor(f);
+	struct buf *refusals = &cursor->refusals;
+	if (in->position <= cursor->position) f->rewound_count += cursor->position - in->position + 1;
 	while (refusals->n && le64_get(refusals->p + refusals->n - REFUSAL_BYTES) >= in->position)
 		refusals->n -= REFUSAL_BYTES;
-	lane->position = in->position;
+	cursor->position = in->position;
 	if (!f->batch.is_resent) f->source->last_ns = in->stored_ns;
 	if (f->source->last_ns > f->source->highest_ns) f->source->highest_ns = f->source->last_ns;
 	if (in->verdict == VERDICT_FOLDED) {
@@ -262,9 +262,9 @@ static void window_source_copy(const struct window_source *source, struct buf *c
 	buf_append_le64(changes, source->generation);
 	buf_append_le64(changes, (uint64_t)source->last_ns);
 	buf_append_le64(changes, (uint64_t)source->highest_ns);
-	for (size_t i = 0; i < COUNT_OF(source->lanes); i++) {
-		buf_append_le64(changes, source->lanes[i].position);
-		change_put_text(changes, &source->lanes[i].refusals);
+	for (size_t i = 0; i < COUNT_OF(source->cursors); i++) {
+		buf_append_le64(changes, source->cursors[i].position);
+		change_put_text(changes, &source->cursors[i].refusals);
 	}
 	change_end(changes, start);
 }
@@ -318,13 +318,13 @@ static bool window_source_apply(struct window_state *s, struct slice body)
 	source->generation = words[0];
 	source->last_ns = (int64_t)words[1];
 	source->highest_ns = (int64_t)words[2];
-	for (size_t i = 0; i < COUNT_OF(source->lanes); i++) {
-		struct window_lane *lane = &source->lanes[i];
-		if (!window_words_take(&body, &lane->position, 1) || !change_take_text(&body, &text) ||
+	for (size_t i = 0; i < COUNT_OF(source->cursors); i++) {
+		struct window_cursor *cursor = &source->cursors[i];
+		if (!window_words_take(&body, &cursor->position, 1) || !change_take_text(&body, &text) ||
 			text.n % REFUSAL_BYTES)
 			return false;
-		buf_clear(&lane->refusals);
-		buf_append_slice(&lane->refusals, text);
+		buf_clear(&cursor->refusals);
+		buf_append_slice(&cursor->refusals, text);
 	}
 	return true;
 }

@@ -69,10 +69,10 @@ struct window_source {
 	struct buf stream;
 	uint64_t generation;
 	int64_t last_ns, highest_ns; /* stored times of the messages in order */
-	struct window_lane {
+	struct window_cursor {
 		uint64_t position;
 		struct buf refusals; /* from the floor on, by rising position */
-	} lanes[2];                  /* for messages in order, and for resent dead letters */
+	} cursors[2];                /* for messages in order, and for resent dead letters */
 	/* Not part of the changes, which move to other streams: the epochs of the messages in order, in this group. */
 	uint64_t group;
 	struct epochs epochs;

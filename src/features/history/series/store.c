@@ -55,7 +55,7 @@ static void history_load_done(struct io_job *job)
 {
 	struct history *h = CONTAINER_OF(job, struct history, job);
 	if (h->result == OK && h->piece.n) {
-		io_job_submit(h->io, IO_LANE_DISK, job);
+		io_job_submit(h->io, IO_POOL_DISK, job);
 		return;
 	}
 	buf_deinit(&h->piece);
@@ -74,7 +74,7 @@ static void history_load_done(struct io_job *job)
 static void history_on_load_timer(struct io_timer *t)
 {
 	struct history *h = CONTAINER_OF(t, struct history, load_timer);
-	io_job_submit(h->io, IO_LANE_DISK, &h->job);
+	io_job_submit(h->io, IO_POOL_DISK, &h->job);
 }
 
 struct history *history_open(struct io *io, struct diag *diag, const struct history_options *options)
@@ -131,7 +131,7 @@ static void history_save_piece(struct history *h)
 		t->cursor = t->cursor->next;
 	}
 	h->is_last = t->cursor == &t->all;
-	io_job_submit(h->io, IO_LANE_DISK, &h->job);
+	io_job_submit(h->io, IO_POOL_DISK, &h->job);
 }
 
 static void history_save_end(struct history *h, enum err result)

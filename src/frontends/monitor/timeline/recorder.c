@@ -38,7 +38,7 @@ static void recorder_write(struct recorder *r)
 		timeline_encode(r->timeline, &f->writing);
 	buf_deinit(&f->pending);
 	f->is_busy = true;
-	io_job_submit(r->monitor->io, IO_LANE_DISK, &f->job);
+	io_job_submit(r->monitor->io, IO_POOL_DISK, &f->job);
 }
 
 static void recorder_write_run(struct io_job *job)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compiles a schema and applies it on the cpu lane. The work is shared by the call and the job, because the client may
+/* Compiles a schema and applies it on the cpu pool. The work is shared by the call and the job, because the client may
  * leave while a worker uses it. */
 #include "messages/decode.h"
 

@@ -3,7 +3,7 @@
  * interrupted by a crash. The next checkpoint of the group may begin elsewhere and not overwrite this data: files
  * that no list refers to, and bytes after the end of a segment. The data uses space until the next start, and may
  * contain a message that was deleted since. So a pass of secure deletes ends with removing it (S15), group by group,
- * on the checkpoint lane. */
+ * on the checkpoint pool. */
 #include "log_internal.h"
 #include "segments/segment.h"
 
@@ -78,7 +78,7 @@ void abandoned_data_begin(struct log *l, struct log_group *g)
 	w->place.dir = w->dir;
 	segment_list_copy(&w->list, &g->segments);
 	l->erase.abandoned_job = w;
-	log_job(l, IO_LANE_CHECKPOINT, &w->job);
+	log_job(l, IO_POOL_CHECKPOINT, &w->job);
 }
 
 void abandoned_data_deinit(struct log *l)

@@ -68,7 +68,7 @@ struct checkpoint {
 	uint32_t slot_count;
 	struct state *state;
 	struct encryption *encryption; /* borrowed; may be NULL */
-	struct state_copy *state_copy; /* borrowed from the log; during the job only the checkpoint lane uses it */
+	struct state_copy *state_copy; /* borrowed from the log; during the job only the checkpoint pool uses it */
 	uint64_t segment_bytes_max;
 	uint64_t *drops; /* owned: groups whose state is deleted */
 	uint32_t drops_count;

@@ -198,7 +198,7 @@ static void checkpoint_work(struct log *l)
 	pace_init(&r->pace, l);
 	r->job = (struct io_job) { .run = checkpoint_run, .done = checkpoint_done };
 	t->phase = CHECKPOINT_WORK;
-	log_job(l, IO_LANE_CHECKPOINT, &r->job);
+	log_job(l, IO_POOL_CHECKPOINT, &r->job);
 }
 
 /* ---- after the work ---- */

@@ -2,7 +2,7 @@
 /* rewrite — replaces adjacent segments in which little is alive (compact.c) with one new segment. It leaves out dead
  * entries, and the dead records of batches in which something is alive.
  *
- *   read the heads of the entries (disk lane) ──> owner.entry_is_dead and live_next, in slices of a turn
+ *   read the heads of the entries (disk pool) ──> owner.entry_is_dead and live_next, in slices of a turn
  *        ──> the next checkpoint writes the new segment and refers to it
  *        ──> the old ones are unlinked one checkpoint later
  *
@@ -109,7 +109,7 @@ static void plan_begin(struct log *l, struct rewrite_plan *p)
 	p->is_reading = true;
 	l->checkpoints.rewrite = p;
 	pace_init(&p->pace, l);
-	log_job(l, IO_LANE_DISK, &p->job);
+	log_job(l, IO_POOL_DISK, &p->job);
 }
 
 bool rewrite_erase(struct log *l, struct log_group *g, uint32_t at)

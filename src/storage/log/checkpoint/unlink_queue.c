@@ -5,7 +5,7 @@
  * - of segments that were dropped or rewritten, when the state store cannot fall back to a list that refers to
  *   them (S13).
  *
- * Unlinking is a job of the checkpoint lane, so no checkpoint or install writes into a directory while it is
+ * Unlinking is a job of the checkpoint pool, so no checkpoint or install writes into a directory while it is
  * removed. Files that remain after a crash are found by the next start. */
 #include "log_internal.h"
 
@@ -248,7 +248,7 @@ void unlink_step(struct log *l)
 	w->syncs = l->erase.phase != ERASE_IDLE || io_timer_is_armed(&l->erase.begin);
 	t->unlink_job = w;
 	pace_init(&w->pace, l);
-	log_job(l, IO_LANE_CHECKPOINT, &w->job);
+	log_job(l, IO_POOL_CHECKPOINT, &w->job);
 }
 
 void unlink_deinit(struct log *l)

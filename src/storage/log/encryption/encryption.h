@@ -16,7 +16,7 @@ struct encryption {
 	char *const *journal_dir;          /* borrowed from the log; NULL: the journal is in `dir` */
 	struct state view;                 /* decrypts `*stored`; it has only `each` and `get` */
 	struct state *const *stored;       /* borrowed */
-	uint8_t nonce[CIPHER_NONCE_BYTES]; /* the last one used; belongs to the checkpoint lane */
+	uint8_t nonce[CIPHER_NONCE_BYTES]; /* the last one used; belongs to the checkpoint pool */
 	struct identity stretched;         /* has the wrapped key for a later format level, or is zeroed */
 };
 

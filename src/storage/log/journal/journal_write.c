@@ -186,7 +186,7 @@ static void block_write(struct log *l, struct block *b)
 		.started_ns = io_now_precise_ns(l->io),
 		.is_unsynced = log_has_bug(l, FAULT_bug_s1_two_in_flight) && !j->unsynced,
 	};
-	log_job(l, IO_LANE_JOURNAL, &j->job.job);
+	log_job(l, IO_POOL_JOURNAL, &j->job.job);
 }
 
 static void block_submit(struct log *l, struct block *b)

@@ -115,7 +115,7 @@ static void place_write_begin(struct io_timer *t)
 	p->is_writing = true;
 	p->block = l->journal.durable_number;
 	p->job = (struct io_job) { .run = place_write_run, .done = place_write_done };
-	log_job(l, IO_LANE_DISK, &p->job);
+	log_job(l, IO_POOL_DISK, &p->job);
 }
 
 void journal_place_step(struct log *l)

@@ -66,7 +66,7 @@ static void zero_submit(struct log *l)
 	struct zero_job *z = &l->journal.zero;
 	ASSERT(z->from <= z->to && z->to - z->from <= ZERO_CHUNK);
 	pace_init(&z->pace, l);
-	log_job(l, IO_LANE_DISK, &z->job);
+	log_job(l, IO_POOL_DISK, &z->job);
 }
 
 /* Starts to write the next chunk of zeroes ahead of the journal. Returns true if none is due. */

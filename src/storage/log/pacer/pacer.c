@@ -7,7 +7,7 @@
 
 #define IDLE_NS MILLIS(2)   /* without a block for so long, jobs continue at once */
 #define REST_NS MILLIS(100) /* … and with large pieces */
-#define PACED_NS SECONDS(4) /* then a job is hurried, because others wait for its lane */
+#define PACED_NS SECONDS(4) /* then a job is hurried, because others wait for its pool */
 #define SLOW_NS MILLIS(20)
 enum {
 	PIECE_BYTES_MIN = 128 * 1024, /* delays a block by about the time of a sync */

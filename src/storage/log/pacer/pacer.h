@@ -7,7 +7,7 @@
  *   loop:    pace_init ─> log_job ······· resumes ······· resumes ······· pace_end
  *   worker:                 pace_work (pauses) ─> pace_spend (pauses) ─> …
  *
- * Pacing changes only the times of file calls: a paused job keeps its lane, so the order of jobs stays the same. */
+ * Pacing changes only the times of file calls: a paused job keeps its pool, so the order of jobs stays the same. */
 #ifndef THEBES_LOG_PACER_H
 #define THEBES_LOG_PACER_H
 

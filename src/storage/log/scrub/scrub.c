@@ -273,7 +273,7 @@ enum scrub_step scrub_submit(struct scrub *s, void (*run)(struct io_job *job), v
 	s->job = (struct io_job) { .run = scrub_read_run, .done = scrub_read_done };
 	s->job_read = run;
 	pace_init(&s->pace, s->log);
-	log_job(s->log, IO_LANE_DISK, &s->job);
+	log_job(s->log, IO_POOL_DISK, &s->job);
 	return SCRUB_READS;
 }
 

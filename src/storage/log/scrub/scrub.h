@@ -108,7 +108,7 @@ struct scrub {
 	struct scrub_segments segments;
 };
 
-/* Runs `run` on the disk lane, and then `take` on the loop, unless the pass has ended or job_result is an error. `run` adds
+/* Runs `run` on the disk pool, and then `take` on the loop, unless the pass has ended or job_result is an error. `run` adds
  * what it reads to job_bytes. */
 enum scrub_step scrub_submit(struct scrub *s, void (*run)(struct io_job *job), void (*take)(struct scrub *s));
 /* For work that another part of the log submits: call the first before it, and the second when it is done. */

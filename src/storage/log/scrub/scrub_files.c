@@ -143,6 +143,6 @@ enum scrub_step scrub_names_step(struct scrub *s)
 	w->creates_summary = s->options.repairs;
 	scrub_job_begin(s, names_verify_take);
 	s->job = (struct io_job) { .run = names_verify_run, .done = names_verify_done };
-	log_job(s->log, IO_LANE_DISK, &s->job);
+	log_job(s->log, IO_POOL_DISK, &s->job);
 	return SCRUB_READS;
 }

@@ -63,7 +63,7 @@ void scrub_findings_save(struct scrub *s)
 	buf_clear(&f->bytes);
 	findings_encode(&s->findings, &f->bytes);
 	f->job = (struct io_job) { .run = findings_write_run, .done = findings_write_done };
-	log_job(l, IO_LANE_DISK, &f->job);
+	log_job(l, IO_POOL_DISK, &f->job);
 }
 
 void scrub_findings_load(struct scrub *s)

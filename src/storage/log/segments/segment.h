@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* segment — files with the checkpointed entries of a group: DIR/groups/<id>/<generation>/<first index>.seg, with an
  * .idx beside each (docs/internals/STORAGE.md#segment). All functions block. They run in jobs, or before the event
- * loop starts: the checkpoint lane writes, the disk lane reads.
+ * loop starts: the checkpoint pool writes, the disk pool reads.
  *
  *   write:  segment_writer_init(list of the meta) -> _add … -> _sync -> commit w.list with the state -> _deinit
  *   read:   segment_open(row of the meta) -> segment_read | segment_read_seq | segment_each -> segment_close
@@ -13,7 +13,7 @@
  * The bytes of a checkpoint are padded with zeros to a multiple of 4096, and the next checkpoint starts there. So a
  * sector with checkpointed bytes is never written again (S2). The .idx has a row per entry and is not trusted: the
  * entry that a row refers to is checked against the segment. If that check fails, the segment is scanned and
- * `index_is_bad` is set, so that the checkpoint lane rebuilds the .idx.
+ * `index_is_bad` is set, so that the checkpoint pool rebuilds the .idx.
  *
  * Errors: ERR_CORRUPT = damage, `bad` has the affected indexes; ERR_NO_SPACE, ERR_IO, ERR_FILES, ERR_CRASHED as from
  * io. */
@@ -121,7 +121,7 @@ bool segment_list_has_file(const struct segment_list *l, const struct segment_pl
 must_check enum err segment_dir_clean(
 	struct io *io, const struct segment_place *p, const struct segment_list *const *lists, unsigned count);
 
-/* ---- writing (checkpoint lane) ---- */
+/* ---- writing (checkpoint pool) ---- */
 
 /* Appends entries after those of a list. Seals a segment that has reached bytes_max and starts the next one. */
 struct segment_writer {
@@ -176,7 +176,7 @@ must_check enum err segment_replace(struct io *io, const struct segment_place *p
 must_check enum err segment_index_rebuild(
 	struct io *io, const struct segment_place *p, const struct segment_info *s, struct segment_range *bad);
 
-/* ---- reading (disk lane) ---- */
+/* ---- reading (disk pool) ---- */
 
 struct segment_reader {
 	struct io *io;

@@ -229,7 +229,7 @@ void state_copy_step(struct log *l)
 	c->result = (struct state_job_result) { 0 };
 	c->job = (struct io_job) { .run = state_job_run, .done = state_job_done };
 	pace_init(&c->pace, l);
-	log_job(l, IO_LANE_CHECKPOINT, &c->job);
+	log_job(l, IO_POOL_CHECKPOINT, &c->job);
 }
 
 /* ---- checkpoints ---- */
@@ -313,7 +313,7 @@ void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l))
 	c->verification = (struct state_verification) { .repairs = repairs, .done = done };
 	c->job = (struct io_job) { .run = verification_run, .done = verification_done };
 	pace_init(&c->pace, l);
-	log_job(l, IO_LANE_CHECKPOINT, &c->job);
+	log_job(l, IO_POOL_CHECKPOINT, &c->job);
 }
 
 unsigned log_state_files(const struct log *l)

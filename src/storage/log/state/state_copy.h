@@ -11,7 +11,7 @@
  *                    the file in use is damaged: the copy takes its place, and a later step rewrites the damaged file
  *                    both are damaged: no checkpoint is possible any more, until a start repairs one of them
  *
- * state_copy_commit and the job of state_copy_step run on the checkpoint lane, one after the other. */
+ * state_copy_commit and the job of state_copy_step run on the checkpoint pool, one after the other. */
 #ifndef THEBES_LOG_STATE_COPY_H
 #define THEBES_LOG_STATE_COPY_H
 
@@ -72,7 +72,7 @@ void state_copy_deinit(struct state_copy *c);
 /* Starts a job if there is no copy, or to gain space. Runs on the loop thread at the end of a turn. */
 void state_copy_step(struct log *l);
 bool state_copy_can_verify(const struct log *l); /* false while a worker uses the files */
-/* Verifies both files on the checkpoint lane. With `repairs`, a damaged one is given up if the other is intact, and a later
+/* Verifies both files on the checkpoint pool. With `repairs`, a damaged one is given up if the other is intact, and a later
  * step writes it again. `done` finds the results in `verification`. */
 void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l));
 /* A checkpoint's changes. head.checkpoint is its number; the commit sets head.sum. */

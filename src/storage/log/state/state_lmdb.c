@@ -3,11 +3,11 @@
  * checkpoint.
  *
  * Order of calls: state_lmdb_check (a child process checks the file) -> open -> one commit per checkpoint; get and
- * each run in jobs of the checkpoint lane. The loop also reads when it opens a group after the log's first turn: for a
+ * each run in jobs of the checkpoint pool. The loop also reads when it opens a group after the log's first turn: for a
  * row that a single node applies late, and for the catalogue in `cluster leave`.
  *
  * Flags: NOLOCK, because DIR/lock keeps other processes out and a mutex other threads; so there is one file
- * less that can be damaged. NOTLS, because LMDB must not keep state in a lane's thread. NORDAHEAD, because values
+ * less that can be damaged. NOTLS, because LMDB must not keep state in a pool's thread. NORDAHEAD, because values
  * are small and far apart. Never NOSYNC, NOMETASYNC or WRITEMAP: a commit is durable when it returns, and a stray
  * write of this process cannot reach the file.
  *

@@ -79,7 +79,7 @@ static void chain_turn_end(struct io_turn_hook *h) { CONTAINER_OF(h, struct chai
 static void chain_done(struct io_job *j)
 {
 	struct chain *x = CONTAINER_OF(j, struct chain, job);
-	if (--x->left > 0) io_job_submit(x->io, IO_LANE_CPU, j);
+	if (--x->left > 0) io_job_submit(x->io, IO_POOL_CPU, j);
 }
 
 /* The window is longer than any job, so the loop does not sleep; turns are still caused only by events. */
@@ -92,7 +92,7 @@ static void a_loop_that_polls_has_the_same_turns(void **state)
 	x.hook.turn_end = chain_turn_end;
 	io_uv_busy_poll(x.io, SECONDS(10));
 	io_turn_hook_add(x.io, &x.hook);
-	io_job_submit(x.io, IO_LANE_CPU, &x.job);
+	io_job_submit(x.io, IO_POOL_CPU, &x.job);
 	io_uv_run(x.io);
 	assert_int_equal(x.left, 0);
 	assert_int_equal(x.turns, 100);

@@ -13,7 +13,7 @@ struct job {
 	struct io_job job;
 	struct bench *b;
 	unsigned number;
-	enum io_lane lane;
+	enum io_pool lane;
 	/* Plain memory, written by the worker and read by the loop: only the hand-over orders the accesses. */
 	unsigned seen;
 	uint64_t ran_ns;
@@ -22,12 +22,12 @@ struct job {
 struct bench {
 	struct io *io;
 	pthread_t loop;
-	struct job jobs[IO_LANE_COUNT][JOBS];
-	unsigned next[IO_LANE_COUNT]; /* used by jobs of the lanes with one thread, without a lock */
-	unsigned submitted[IO_LANE_COUNT], done[IO_LANE_COUNT];
+	struct job jobs[IO_POOL_COUNT][JOBS];
+	unsigned next[IO_POOL_COUNT]; /* used by jobs of the lanes with one thread, without a lock */
+	unsigned submitted[IO_POOL_COUNT], done[IO_POOL_COUNT];
 	unsigned order_broken, inside;
 	bool is_submitting;
-	_Atomic unsigned running[IO_LANE_COUNT], most[IO_LANE_COUNT];
+	_Atomic unsigned running[IO_POOL_COUNT], most[IO_POOL_COUNT];
 	atomic_uint meeting;
 };
 
@@ -41,11 +41,11 @@ static void job_run(struct io_job *job)
 	j->ran_on = pthread_self();
 	j->ran_ns = io_now_ns(job->io);
 	j->seen = j->number * 7 + 1;
-	if (j->lane <= IO_LANE_CHECKPOINT && b->next[j->lane]++ != j->number) j->seen = 0;
+	if (j->lane <= IO_POOL_CHECKPOINT && b->next[j->lane]++ != j->number) j->seen = 0;
 	b->running[j->lane]--;
 }
 
-static void bench_submit(struct bench *b, enum io_lane lane);
+static void bench_submit(struct bench *b, enum io_pool lane);
 
 static void job_done(struct io_job *job)
 {
@@ -55,12 +55,12 @@ static void job_done(struct io_job *job)
 	assert_true(pthread_equal(pthread_self(), b->loop));
 	assert_false(pthread_equal(j->ran_on, b->loop));
 	assert_int_equal(j->seen, j->number * 7 + 1);
-	if (j->lane <= IO_LANE_CHECKPOINT) assert_int_equal(j->number, b->done[j->lane]);
+	if (j->lane <= IO_POOL_CHECKPOINT) assert_int_equal(j->number, b->done[j->lane]);
 	b->done[j->lane]++;
 	if (b->submitted[j->lane] < JOBS) bench_submit(b, j->lane);
 }
 
-static void bench_submit(struct bench *b, enum io_lane lane)
+static void bench_submit(struct bench *b, enum io_pool lane)
 {
 	struct job *j = &b->jobs[lane][b->submitted[lane]];
 	*j = (struct job) { .b = b, .lane = lane, .number = b->submitted[lane]++ };
@@ -77,14 +77,14 @@ static void lanes_run_jobs_in_order_and_finish_on_the_loop(void **state)
 	struct bench *b = NEW(struct bench);
 	b->loop = pthread_self();
 	assert_int_equal(io_uv_new(&b->io), OK);
-	for (unsigned lane = 0; lane < IO_LANE_COUNT; lane++)
+	for (unsigned lane = 0; lane < IO_POOL_COUNT; lane++)
 		for (unsigned i = 0; i < 50; i++) bench_submit(b, lane);
 	io_uv_run(b->io); /* returns when all jobs are done */
-	for (unsigned lane = 0; lane < IO_LANE_COUNT; lane++) assert_int_equal(b->done[lane], JOBS);
-	assert_int_equal(b->most[IO_LANE_JOURNAL], 1);
-	assert_int_equal(b->most[IO_LANE_CHECKPOINT], 1);
-	assert_true(b->most[IO_LANE_DISK] <= 2);
-	assert_true(b->most[IO_LANE_CPU] <= 2);
+	for (unsigned lane = 0; lane < IO_POOL_COUNT; lane++) assert_int_equal(b->done[lane], JOBS);
+	assert_int_equal(b->most[IO_POOL_JOURNAL], 1);
+	assert_int_equal(b->most[IO_POOL_CHECKPOINT], 1);
+	assert_true(b->most[IO_POOL_DISK] <= 2);
+	assert_true(b->most[IO_POOL_CPU] <= 2);
 	io_uv_free(b->io);
 	mem_free(b);
 }
@@ -106,7 +106,7 @@ static void two_threads_serve_a_wide_lane(void **state)
 	for (unsigned i = 0; i < 2; i++) {
 		struct job *j = &b->jobs[0][i];
 		*j = (struct job) { .b = b, .job.run = meet_run, .job.done = meet_done };
-		io_job_submit(b->io, IO_LANE_DISK, &j->job);
+		io_job_submit(b->io, IO_POOL_DISK, &j->job);
 	}
 	io_uv_run(b->io);
 	assert_int_equal(b->done[0], 2);
@@ -120,9 +120,9 @@ static void freeing_waits_for_jobs(void **state)
 	struct bench *b = NEW(struct bench);
 	b->loop = pthread_self();
 	assert_int_equal(io_uv_new(&b->io), OK);
-	for (unsigned lane = 0; lane < IO_LANE_COUNT; lane++) bench_submit(b, lane);
+	for (unsigned lane = 0; lane < IO_POOL_COUNT; lane++) bench_submit(b, lane);
 	io_uv_free(b->io); /* the loop never ran: every job is done nevertheless */
-	for (unsigned lane = 0; lane < IO_LANE_COUNT; lane++) assert_int_equal(b->done[lane], JOBS);
+	for (unsigned lane = 0; lane < IO_POOL_COUNT; lane++) assert_int_equal(b->done[lane], JOBS);
 	mem_free(b);
 }
 
@@ -150,7 +150,7 @@ static void jobs_make_file_calls(void **state)
 	struct io *io;
 	struct file_job j = { .job.run = file_job_run, .job.done = file_job_done, .result = ERR_BUSY };
 	assert_int_equal(io_uv_new(&io), OK);
-	io_job_submit(io, IO_LANE_DISK, &j.job);
+	io_job_submit(io, IO_POOL_DISK, &j.job);
 	io_uv_run(io);
 	assert_int_equal(j.result, OK);
 	assert_true(j.names.n > 0);

@@ -34,9 +34,9 @@ static inline void timer_run(struct io *io)
 	t->fire(t);
 }
 
-void io_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
+void io_job_submit(struct io *io, enum io_pool lane, struct io_job *j)
 {
-	assert_int_equal(lane, IO_LANE_CPU);
+	assert_int_equal(lane, IO_POOL_CPU);
 	list_push_back(&io->jobs, &j->link);
 	io->submitted++;
 }

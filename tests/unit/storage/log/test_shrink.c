@@ -46,7 +46,7 @@ static uint64_t removal_finish(struct removal *r)
 {
 	r->job = (struct io_job) { .run = removal_run, .done = removal_done };
 	pace_init(&r->pace, r->f.log);
-	io_job_submit(r->f.io, IO_LANE_DISK, &r->job);
+	io_job_submit(r->f.io, IO_POOL_DISK, &r->job);
 	run(&r->f);
 	assert_int_equal(r->result, OK);
 	assert_int_not_equal(access(r->path, F_OK), 0);

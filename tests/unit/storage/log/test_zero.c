@@ -50,7 +50,7 @@ static void late_zeroes_spare_the_next_use_of_their_slot(void **state)
 	const struct journal *j = &f.log->journal;
 	for (unsigned i = 0; i < DISK_THREADS; i++) {
 		slow[i] = (struct slow_job) { .job = { .run = slow_job_run, .done = slow_job_done } };
-		io_job_submit(f.io, IO_LANE_DISK, &slow[i].job);
+		io_job_submit(f.io, IO_POOL_DISK, &slow[i].job);
 	}
 	while (!j->zero.is_running) owner_append_now(&o, 1, 4000);
 	const uint64_t next_use = j->zero.use + f.options.slot_count, to = j->zero.to;

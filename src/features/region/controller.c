@@ -93,7 +93,7 @@ void controller_delete_object(struct controller *ctl, const struct object *o, st
 	object_delete(ctl->regions->catalogue, &change, controller_object_change(req));
 }
 
-bool controller_may_change(struct controller *ctl)
+bool controller_request_change(struct controller *ctl)
 {
 	ctl->is_equal = false;
 	return ctl->change_count < CHANGES_MAX;

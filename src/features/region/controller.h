@@ -101,7 +101,8 @@ void controller_on_fence_answer(struct controller *ctl, enum region_role role, u
 void controller_pass_soon(struct controller *ctl);
 void controller_set_request(
 	struct controller *ctl, const struct station *s, const char *request); /* stream_report.request */
-bool controller_may_change(struct controller *ctl); /* false while many changes are in flight */
+/* Records that this pass has found a difference. Returns false if the change must wait, because many are in flight. */
+bool controller_request_change(struct controller *ctl);
 void controller_note_problem(struct controller *ctl, const char *format, ...) printf_like(2, 3);
 bool controller_copies_positions(const struct controller *ctl);                   /* of mirrors and sources */
 json_t *controller_report(const struct controller *ctl, const struct station *s); /* borrowed; NULL: there is none */

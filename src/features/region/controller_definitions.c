@@ -80,7 +80,7 @@ static void controller_change_user(
 	struct controller *ctl, enum catalogue_user_change change, const struct stored_user *user)
 {
 	static const char *const verbs[] = { "is added", "has a new password", "is removed", "has new rights" };
-	if (!controller_may_change(ctl)) return;
+	if (!controller_request_change(ctl)) return;
 	catalogue_user_change(ctl->regions->catalogue, change, user,
 		controller_change(ctl, "user \"%.*s\" %s", SLICE_FMT(user->name), verbs[change - CATALOGUE_USER_ADD]));
 }
@@ -155,7 +155,7 @@ static void controller_delete_schema(struct controller *ctl, const struct catalo
 	if (user)
 		controller_note_problem(ctl, "schema %.*s differs from the other region's: detach it from stream %s",
 			SLICE_FMT(schema->name), user);
-	else if (controller_may_change(ctl))
+	else if (controller_request_change(ctl))
 		catalogue_schema_delete(ctl->regions->catalogue, ctl->task->account, schema->name,
 			controller_change(ctl, "schema %.*s is removed", SLICE_FMT(schema->name)));
 }
@@ -205,7 +205,7 @@ void controller_on_schema(struct region_call *q, struct slice answer)
 static void controller_fetch_schema(struct controller *ctl, const char *name, uint32_t number)
 {
 	struct buf body = { 0 };
-	if (!controller_may_change(ctl) || ctl->schema_call.link) return;
+	if (!controller_request_change(ctl) || ctl->schema_call.link) return;
 	json_begin(&body);
 	json_put_str(&body, "name", name);
 	json_put_u64(&body, "version", number);
@@ -226,7 +226,7 @@ static void controller_follow_schema(struct controller *ctl, const char *name, j
 		controller_delete_schema(ctl, own);
 	} else if (!own || own->version_count < count) {
 		controller_fetch_schema(ctl, name, catalogue_schema_next_number(own));
-	} else if (own->active != active && controller_may_change(ctl)) {
+	} else if (own->active != active && controller_request_change(ctl)) {
 		const struct catalogue_schema_change change = { ctl->task->account, own->name, (uint32_t)active, NULL,
 			0 };
 		catalogue_schema_change(ctl->regions->catalogue, &change,

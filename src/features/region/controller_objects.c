@@ -251,10 +251,10 @@ static void controller_review_kind(struct controller *ctl, const char *kind)
 		const enum definition_sharing sharing =
 			sharing_record_get(ctl->regions->catalogue, ctl->state.side, *o).sharing;
 		const bool is_listed = controller_listed(ctl, (*o)->kind, (*o)->name) != NULL;
-		if (sharing == SHARING_NONE && controller_may_change(ctl))
+		if (sharing == SHARING_NONE && controller_request_change(ctl))
 			controller_put_sharing_record(ctl, *o, (struct sharing_record) { .sharing = SHARING_OWN });
 		else if (sharing == SHARING_SHARED && !is_listed &&
-			 definition_is_copied(*o, buf_slice(&ctl->state.stations)) && controller_may_change(ctl))
+			 definition_is_copied(*o, buf_slice(&ctl->state.stations)) && controller_request_change(ctl))
 			controller_delete_object(
 				ctl, *o, controller_change(ctl, "%s %.*s is removed", kind, SLICE_FMT((*o)->name)));
 	}
@@ -270,7 +270,7 @@ static void controller_remove_stale_sharing_records(struct controller *ctl)
 		json_t *fields = region_json_load(records[i]->json);
 		const struct slice kind = json_get_slice(fields, "kind"), name = json_get_slice(fields, "name");
 		if (!object_find(ctl->regions->catalogue, kind, ctl->task->account, name) &&
-			!controller_listed(ctl, kind, name) && controller_may_change(ctl))
+			!controller_listed(ctl, kind, name) && controller_request_change(ctl))
 			controller_delete_object(ctl, records[i], controller_change(ctl, "%s", ""));
 		json_decref(fields);
 	}

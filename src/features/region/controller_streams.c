@@ -24,7 +24,7 @@ static bool controller_make_config(struct controller *ctl, struct stream_config 
 	struct slice settings, const struct stream_config *local, bool is_frozen)
 {
 	struct js_error e;
-	if (!controller_may_change(ctl)) return false;
+	if (!controller_request_change(ctl)) return false;
 	if (!settings_to_config(out, settings, local, is_frozen, &e)) {
 		controller_note_problem(ctl, "stream %.200s: %s", name, e.text);
 		return false;
@@ -129,7 +129,7 @@ static void controller_remove_stream(
 	struct buf name = { 0 };
 	ASSERT(ctl->origin && region_role_is_frozen(ctl->state.role));
 	ASSERT(station_is_frozen(s) && !station_settings_now(s)->frozen_saves);
-	if (!controller_may_change(ctl) || !json_get_flag(report, "frozen")) return;
+	if (!controller_request_change(ctl) || !json_get_flag(report, "frozen")) return;
 	saved_name_print(&name, ctl, s, common);
 	const struct station *saved = stations_find(ctl->task->stations, ctl->task->account, buf_slice(&name));
 	const bool is_listed = json_object_get(json_object_get(ctl->origin, "streams"), station_settings_now(s)->name);
@@ -219,7 +219,7 @@ static void controller_create_copies(struct controller *ctl)
 		const bool is_inbox = settings_are_of_plain_inbox(slice_of_str(name), settings);
 		if (is_inbox && !inbox_is_shared(ctl->regions, ctl->task->account, slice_of_str(name), &ctl->state))
 			continue;
-		if (!controller_may_change(ctl)) return;
+		if (!controller_request_change(ctl)) return;
 		if (s || (!is_inbox && !settings_are_in_region(
 					       slice_of_str(name), settings, buf_slice(&ctl->state.stations))))
 			continue;

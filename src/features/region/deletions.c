@@ -118,7 +118,7 @@ static void controller_list_copies(struct controller *ctl, size_t listed_count)
 			.json = buf_slice(&json) };
 		if (peer_is_copy(peer, &ctl->state) &&
 			!object_find(ctl->regions->catalogue, change.kind, change.account, change.name) &&
-			listed_count++ < REGION_PEERS_MAX && controller_may_change(ctl))
+			listed_count++ < REGION_PEERS_MAX && controller_request_change(ctl))
 			object_put(ctl->regions->catalogue, &change,
 				controller_object_change(controller_change(ctl, "%s", "")));
 	}
@@ -159,7 +159,7 @@ void controller_remove_records(struct controller *ctl, const char *kind, uint64_
 		objects_list(ctl->regions->catalogue, slice_of_str(kind), ctl->task->account, &count);
 	qsort(all, count, sizeof(struct object *), objects_by_revision);
 	for (size_t i = 0; i < count && (all[i]->revision <= revision_max || count - i > kept_max); i++) {
-		if (!controller_may_change(ctl)) break;
+		if (!controller_request_change(ctl)) break;
 		controller_delete_object(ctl, all[i], controller_change(ctl, "%s", ""));
 	}
 	mem_free(all);

@@ -125,7 +125,7 @@ static void controller_keep_group(
 	struct controller *ctl, const struct station *from, const char *stream, json_t *group, uint64_t common)
 {
 	const uint64_t position = u64_min(json_get_count(group, "position"), common);
-	if (!controller_may_change(ctl)) return;
+	if (!controller_request_change(ctl)) return;
 	json_t *fields = json_copy(group);
 	json_field_set(fields, "position", json_integer((json_int_t)position));
 	json_field_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
@@ -270,9 +270,9 @@ void controller_adjust_kept_groups(struct controller *ctl)
 		json_t *group = region_json_load(kept[i]->json);
 		const char *outcome = kept_is_reminder(group) ? NULL : controller_review_kept(ctl, kept[i], group);
 		if (kept_is_reminder(group) && controller_review_reminder(ctl, kept[i], group) &&
-			controller_may_change(ctl))
+			controller_request_change(ctl))
 			controller_delete_object(ctl, kept[i], controller_change(ctl, "%s", ""));
-		if (outcome && controller_may_change(ctl))
+		if (outcome && controller_request_change(ctl))
 			controller_delete_object(ctl, kept[i],
 				controller_change(ctl, "local group %s of stream %s %s", json_get_text(group, "name"),
 					json_get_text(group, "stream"), outcome));

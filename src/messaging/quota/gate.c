@@ -203,7 +203,8 @@ void quota_gate_announce(struct quota_gate *g, uint64_t bytes)
 
 enum quota_verdict quota_gate_pass_msg(struct quota_gate *g, const struct quota_msg *m)
 {
-	/* A message that has begun to pay completes that. Else the next one, of any size, would inherit the payment. */
+	/* A message that is partly charged is charged in full, even if it is exempt. Otherwise the next message, of any
+	 * size, would inherit the tokens that were taken. */
 	const bool has_begun = g->is_waiting || g->paid_steps > 0;
 	if (has_begun || !quota_msg_is_exempt(g->session->account, m, g->exempt_count))
 		return quota_gate_pass(g, m->subject.n + m->reply.n + m->header.n + m->payload.n,

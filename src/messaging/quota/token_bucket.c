@@ -27,14 +27,14 @@ static void token_bucket_grant(struct token_bucket *b, struct token_share *s, ui
 static void token_share_enter(struct token_share *s, struct token_bucket *b, enum token_share_state to)
 {
 	ASSERT(s->state == TOKEN_SHARE_IDLE || s->bucket == b);
-	b->waiting_count -= s->state == TOKEN_SHARE_WAITING;
-	b->active_count -= s->state == TOKEN_SHARE_ACTIVE;
+	if (s->state == TOKEN_SHARE_WAITING) b->waiting_count--;
+	if (s->state == TOKEN_SHARE_ACTIVE) b->active_count--;
 	list_remove_if_linked(&s->link);
 
 	s->state = to;
 	s->bucket = to == TOKEN_SHARE_IDLE ? NULL : b;
-	b->waiting_count += to == TOKEN_SHARE_WAITING;
-	b->active_count += to == TOKEN_SHARE_ACTIVE;
+	if (to == TOKEN_SHARE_WAITING) b->waiting_count++;
+	if (to == TOKEN_SHARE_ACTIVE) b->active_count++;
 	if (s->bucket) list_push_back(to == TOKEN_SHARE_WAITING ? &b->waiting : &b->active, &s->link);
 }
 

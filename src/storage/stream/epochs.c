@@ -114,7 +114,8 @@ void stream_copy_epochs(struct stream *s, const struct epochs *of_origin, uint64
 			epochs_add(&added, (struct epoch) { e->id, u64_max(e->first_seq, first_seq), e->began_ns });
 	const bool is_covered = added.count && added.at[0].first_seq == first_seq;
 	s->inflight.has_own_epoch = false;
-	if (added.count <= is_covered && epochs_newest_id(&added) == s->inflight.epoch_id) return;
+	const bool is_one_range = added.count == 0 || (added.count == 1 && is_covered);
+	if (is_one_range && epochs_newest_id(&added) == s->inflight.epoch_id) return;
 	stream_add_epochs(s, &added, is_covered ? 0 : MACHINE_EPOCHS_REPLACE);
 }
 

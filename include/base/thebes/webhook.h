@@ -5,8 +5,10 @@
 
 #include "thebes/base.h"
 
-enum { WEBHOOK_KEY_BYTES_MIN = 16 };
+enum { WEBHOOK_KEY_BYTES_MIN = 16, WEBHOOK_KEY_BYTES = 32 };
 
+/* Appends the text of a new key: `whsec_` and the random bytes in base64. */
+void webhook_key_encode(struct buf *text, const uint8_t random[WEBHOOK_KEY_BYTES]);
 /* Appends the bytes of a key: the text, or the base64 that follows `whsec_`. Returns false if that is malformed. */
 must_check bool webhook_key_decode(struct buf *key, struct slice text);
 /* Appends the lines webhook-id, webhook-timestamp and webhook-signature. */

@@ -3,9 +3,17 @@
 
 #include <openssl/hmac.h>
 
+#define WEBHOOK_KEY_PREFIX "whsec_"
+
+void webhook_key_encode(struct buf *text, const uint8_t random[WEBHOOK_KEY_BYTES])
+{
+	buf_append_str(text, WEBHOOK_KEY_PREFIX);
+	base64_encode(text, slice_of(random, WEBHOOK_KEY_BYTES));
+}
+
 bool webhook_key_decode(struct buf *key, struct slice text)
 {
-	const struct slice prefix = SLICE("whsec_");
+	const struct slice prefix = SLICE(WEBHOOK_KEY_PREFIX);
 	if (slice_has_prefix(text, prefix)) return base64_decode(key, slice_from(text, prefix.n));
 	buf_append_slice(key, text);
 	return true;

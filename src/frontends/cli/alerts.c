@@ -11,8 +11,9 @@
 #include "thebes/base/command_words.h"
 #include "thebes/base/text.h"
 #include "thebes/json.h"
+#include "thebes/webhook.h"
 
-enum { SECRET_BYTES_MAX = 8 * 1024, ALERT_KEY_BYTES = 32, OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
+enum { SECRET_BYTES_MAX = 8 * 1024, OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
 
 const struct noun alert_noun = {
 	.words = "an alert",
@@ -80,14 +81,13 @@ static void fields_set_conditions(json_t *fields, const struct options *o)
 					     : json_integer((json_int_t)u64_min(rows[i].number, INT64_MAX)));
 }
 
-static json_t *signing_key_new(void)
+json_t *signing_key_new(void)
 {
-	uint8_t random[ALERT_KEY_BYTES];
+	uint8_t random[WEBHOOK_KEY_BYTES];
 	struct buf text = { 0 };
 	bool is_random = RAND_bytes(random, sizeof random) == 1;
 	ASSERT(is_random);
-	buf_append_str(&text, "whsec_");
-	base64_encode(&text, slice_of(random, sizeof random));
+	webhook_key_encode(&text, random);
 	json_t *key = json_string(buf_str(&text));
 	buf_deinit(&text);
 	return key;

@@ -3,14 +3,13 @@
 #include "forward.h"
 
 #include <errno.h>
-#include <openssl/rand.h>
 
 #include "thebes/base/byte_order_mark.h"
 #include "thebes/base/command_words.h"
 #include "thebes/connector.h"
 #include "thebes/json.h"
 
-enum { SECRET_FILE_BYTES_MAX = 64 * 1024, SIGNING_KEY_BYTES = 32 };
+enum { SECRET_FILE_BYTES_MAX = 64 * 1024 };
 #define TEST_WAIT_NS SECONDS(30) /* of the server for the other system */
 
 const struct noun connector_noun = {
@@ -136,17 +135,10 @@ static int fields_take_options(json_t *fields, const struct options *o)
 static const char *fields_make_signing_key(json_t *fields, json_t *old)
 {
 	const char *url = json_get_text(fields, "url");
-	uint8_t random[SIGNING_KEY_BYTES];
-	struct buf text = { 0 };
 	if ((strncmp(url, "http://", 7) != 0 && strncmp(url, "https://", 8) != 0) ||
 		json_is_string(json_object_get(fields, "secret")) || json_field_is(old, "fields.url", url))
 		return NULL;
-	bool is_random = RAND_bytes(random, sizeof random) == 1;
-	ASSERT(is_random);
-	buf_append_str(&text, "whsec_");
-	base64_encode(&text, slice_of(random, sizeof random));
-	json_field_set(fields, "secret", json_string(buf_str(&text)));
-	buf_deinit(&text);
+	json_field_set(fields, "secret", signing_key_new());
 	return json_get_text(fields, "secret");
 }
 

@@ -105,4 +105,7 @@ show_fn quota_show_change, quota_show_row;
 int logs_print(const struct noun *noun, struct nats_conn *conn, const struct options *o, const char *subject,
 	const char *origin, show_fn *warn);
 
+/* Returns a random key that signs the requests of a webhook (alerts.c). The caller releases it. */
+json_t *signing_key_new(void);
+
 #endif

@@ -2,13 +2,11 @@
 /* The routes of schemas, clients, accounts, alerts and the audit log that are more than a FORWARD_ROUTE. */
 #include "manage.h"
 
-#include <openssl/rand.h>
 #include <stdlib.h>
 
 #include "thebes/alert.h"
 #include "thebes/station.h"
-
-enum { SIGNING_KEY_BYTES = 32 };
+#include "thebes/webhook.h"
 
 /* ---- schemas ---- */
 
@@ -101,21 +99,18 @@ static void alert_show_stored(struct web_call *c, json_t *answer)
 			     json_get_field(answer, "owner_expires")));
 }
 
-static json_t *signing_key_new(void)
+static void fields_add_signing_key(json_t *fields, struct io *io)
 {
-	uint8_t random[SIGNING_KEY_BYTES];
+	uint8_t random[WEBHOOK_KEY_BYTES];
 	struct buf text = { 0 };
-	bool is_random = RAND_bytes(random, sizeof random) == 1;
-	ASSERT(is_random);
-	buf_append_str(&text, "whsec_");
-	base64_encode(&text, slice_of(random, sizeof random));
-	json_t *key = json_string(buf_str(&text));
+	io_random(io, random, sizeof random);
+	webhook_key_encode(&text, random);
+	json_field_set(fields, "signing_key", json_string(buf_str(&text)));
 	buf_deinit(&text);
-	return key;
 }
 
 /* The server keeps the secrets that a put leaves out, so those of other targets are removed. */
-static void fields_settle_secrets(json_t *fields)
+static void fields_settle_secrets(json_t *fields, struct io *io)
 {
 	bool is_email = json_field_is(fields, "target", "email"),
 	     is_webhook = json_field_is(fields, "target", "webhook");
@@ -126,7 +121,7 @@ static void fields_settle_secrets(json_t *fields)
 	for (size_t i = 0; i < COUNT_OF(foreign); i++)
 		if (foreign[i] && !json_object_get(fields, foreign[i])) json_field_set(fields, foreign[i], json_null());
 	if (is_webhook && *json_get_text(fields, "url") && !json_object_get(fields, "signing_key"))
-		json_field_set(fields, "signing_key", signing_key_new());
+		fields_add_signing_key(fields, io);
 }
 
 static void alert_store(struct web_call *c, json_t *expected_revision)
@@ -143,7 +138,7 @@ static void alert_store(struct web_call *c, json_t *expected_revision)
 		json_field_set(s->given, durations[i], json_integer((json_int_t)ns));
 	}
 	(void)json_object_del(s->given, "expected_revision");
-	fields_settle_secrets(s->given);
+	fields_settle_secrets(s->given, c->parts->io);
 	c->timeout_ns = WEB_TIMEOUT_NS;
 	web_api(c, alert_show_stored,
 		json_pack("{s:O,s:O*}", "fields", s->given, "expected_revision", expected_revision),

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* main_signal — `--signal`: sends a command to a running server (spec §3.5). */
+/* main_signal — `--signal`: sends a command to a running server. */
 #ifndef THEBES_MAIN_SIGNAL_H
 #define THEBES_MAIN_SIGNAL_H
 

@@ -16,7 +16,7 @@ static struct map accounts_by_name(const struct conf *conf)
 	return m;
 }
 
-/* $G has JetStream by default only if no other account is configured (spec §5.1). */
+/* $G has JetStream by default only if no other account is configured. */
 static bool global_has_jetstream(const struct conf *conf)
 {
 	if (conf->trust.key_count) return false;

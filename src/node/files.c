@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The pid file and the ports file, by which other programs find the server (spec §3.5). */
+/* The pid file and the ports file, by which other programs find the server. */
 #include "node_internal.h"
 
 enum err node_read_file(void *arg, const char *path, struct buf *out)

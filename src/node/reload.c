@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reload of a running server. A worker reads and checks the files. The loop compares them with the current
- * configuration and applies all changes or none: a single setting that needs a restart refuses the reload (spec
- * §3.7). */
+ * configuration and applies all changes or none: a single setting that needs a restart refuses the reload. */
 #include "node_internal.h"
 
 #include "thebes/oidc.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Shutdown of a server. Immediate: closes listeners and connections, and calls the host after the last callback.
  * Lame duck: accepts no new clients, asks clients to reconnect elsewhere, and closes them one by one over the lame
- * duck duration, so that they do not all reach the other servers at once (spec §1.7). */
+ * duck duration, so that they do not all reach the other servers at once. */
 #include "node_internal.h"
 #include "observers.h"
 #include "thebes/http_fetch.h"

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The server as a process: command line, files, log lines, signals, exit codes, monitoring (spec §3.4-3.7, §4).
+"""The server as a process: command line, files, log lines, signals, exit codes, monitoring.
 
     THEBES=build/dev/thebes python3 tests/wire/process_test.py
 """

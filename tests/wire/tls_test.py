@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""TLS for clients (spec §1.9): INFO without encryption, then the handshake. The certificates in certs/ are only for tests.
+"""TLS for clients: INFO without encryption, then the handshake. The certificates in certs/ are only for tests.
 
     THEBES=build/dev/thebes python3 tests/wire/tls_test.py
 """

@@ -10,7 +10,7 @@
  *
  * conf does not print, exit, open files or read the environment itself: struct conf_source has functions for that.
  * conf_load blocks (read_file): call it before the loop runs, or in a job. A struct conf is not changed after
- * conf_load. A reload loads a new one, compares both (conf_diff) and swaps. Contract: spec §3, §2.1, §2.2, §2.5.
+ * conf_load. A reload loads a new one, compares both (conf_diff) and swaps.
  *
  * A known but unimplemented key of nats-server is a warning if ignoring it is harmless, and an error if not
  * (security, durability, limits, missing data). An unknown key is an error. */
@@ -116,7 +116,7 @@ struct conf_pair {
 
 enum conf_ocsp_mode { CONF_OCSP_NEVER, CONF_OCSP_AUTO, CONF_OCSP_MUST, CONF_OCSP_ALWAYS };
 
-/* TLS for one kind of connection (spec §1.9, §3.3). */
+/* TLS for one kind of connection. */
 struct conf_tls {
 	bool is_on;          /* certificate and key are set, and TLS is not switched off */
 	bool enabled;        /* as configured; a tls map without `enabled` is on */
@@ -142,7 +142,7 @@ struct conf_trusted_key {
 	int64_t expires_s; /* of its operator; 0: never */
 };
 
-/* Operator mode (spec §2.4). */
+/* Operator mode. */
 struct conf_trust {
 	struct conf_trusted_key *keys; /* owned; none: there is no operator */
 	size_t key_count;
@@ -284,7 +284,7 @@ struct conf {
 	const char *file;   /* the configuration file; NULL: none */
 	char digest[72];    /* "sha256:" and 64 hex digits over the files in the order read; empty: no file */
 
-	/* network (spec §3.2) */
+	/* network */
 	struct conf_listen client; /* always on */
 	const char *client_advertise;
 	int64_t max_connections;   /* <= 0: no connections */
@@ -322,7 +322,7 @@ struct conf {
 	/* files */
 	const char *pid_file, *ports_file_dir;
 
-	/* authentication (spec §2) */
+	/* authentication */
 	const char *auth_user, *auth_password, *auth_token; /* the single user, or the token; plain or bcrypt */
 	uint64_t auth_timeout_ns;
 	const struct conf_permissions *default_permissions; /* owned; NULL: none */
@@ -333,7 +333,7 @@ struct conf {
 	const char *system_account; /* NULL if there is no system account */
 	const char *no_auth_user;
 	/* Users are configured only for the system account: connections without credentials join $G, while
-	 * INFO.auth_required stays true (spec §2.1). */
+	 * INFO.auth_required stays true. */
 	bool is_open_to_global;
 	bool accounts_are_set; /* the file has an accounts block */
 	struct conf_trust trust;
@@ -353,7 +353,7 @@ struct conf {
 		struct conf_strings urls;
 	} ocsp;
 
-	/* links to other nodes (spec §3.3 cluster) */
+	/* links to other nodes */
 	struct {
 		struct conf_listen listen;    /* is_on: this node is part of a cluster */
 		const char *name;             /* never NULL */
@@ -371,7 +371,7 @@ struct conf {
 	struct conf_leaf leaf;
 	struct conf_gateway gateway;
 
-	/* storage (spec §3.3 jetstream, and keys of this server) */
+	/* storage (the map `jetstream`, and keys of this server) */
 	struct {
 		bool enabled;
 		const char *store_dir; /* never NULL when enabled */
@@ -495,7 +495,7 @@ static inline const char *conf_cluster_name(const struct conf *c)
 	return c->cluster.listen.is_on || c->gateway.listen.is_on ? c->cluster.name : NULL;
 }
 
-/* ---- the command line (spec §3.4) ---- */
+/* ---- the command line ---- */
 
 enum conf_verdict {
 	CONF_RUN,    /* load and serve */
@@ -562,7 +562,7 @@ const char *conf_preloaded_jwt(const struct conf *c, struct slice account); /* N
  * an error in its settings must not open its users to everybody. */
 bool conf_has_certificate_users(const struct conf *c);
 
-/* ---- reload (spec §3.7) ---- */
+/* ---- reload ---- */
 
 struct conf_change {
 	const char *key;    /* as in docs/reference/config.md; borrowed for the call */

@@ -128,7 +128,7 @@ const char *diag_counter_name(enum counter c);
 const char *diag_histogram_name(enum histogram_id id);
 const char *diag_histogram_unit(enum histogram_id id);
 
-/* nats-server's format of a log line (spec §3.6), for the node's sink. */
+/* nats-server's format of a log line, for the node's sink. */
 struct diag_format {
 	int pid;
 	bool has_time;        /* logtime */

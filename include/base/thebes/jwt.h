@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* jwt — reads and signs the JSON web tokens of NATS, in versions 1 and 2. It checks the form, and that the issuer has
- * signed; whether the issuer is trusted is the caller's decision. Pure functions, for any thread. Spec §2.4. */
+ * signed; whether the issuer is trusted is the caller's decision. Pure functions, for any thread. */
 #ifndef THEBES_JWT_H
 #define THEBES_JWT_H
 

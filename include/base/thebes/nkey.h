@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* nkey — Ed25519 keys in the text form of NATS: base32 of a byte for the kind, the key and a CRC-16. Also the files in
- * which users keep them. Part of the module jwt. Pure functions, for any thread. Spec §2.3. */
+ * which users keep them. Part of the module jwt. Pure functions, for any thread. */
 #ifndef THEBES_NKEY_H
 #define THEBES_NKEY_H
 

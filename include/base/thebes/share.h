@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* share — the exports, imports and subject mappings of one account as plain data, from the configuration file or from a
- * JWT, and the checks of both. Pure functions; thebes/sharing.h applies the rules to messages. Spec §2.5, §2.9. */
+ * JWT, and the checks of both. Pure functions; thebes/sharing.h applies the rules to messages. */
 #ifndef THEBES_SHARE_H
 #define THEBES_SHARE_H
 

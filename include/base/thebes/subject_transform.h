@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* subject_transform — maps the subjects that match a source pattern to others, with nats-server's mapping functions
- * (spec §2.9): `orders.*.*` to `orders.{{partition(3,1)}}.$2`. Used by the settings of streams; account mappings,
+/* subject_transform — maps the subjects that match a source pattern to others, with nats-server's mapping functions:
+ * `orders.*.*` to `orders.{{partition(3,1)}}.$2`. Used by the settings of streams; account mappings,
  * mirrors and sources have the same rules. */
 #ifndef THEBES_SUBJECT_TRANSFORM_H
 #define THEBES_SUBJECT_TRANSFORM_H

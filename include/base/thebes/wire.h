@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* wire — the NATS protocol as pure functions over slices: parsing and encoding of lines, header blocks, subjects,
- * CONNECT and INFO. It has no connections and no I/O, and does not check permissions. Contract: spec §1.1-1.6.
+ * CONNECT and INFO. It has no connections and no I/O, and does not check permissions.
  *
  *   bytes ──> wire_parse ──> WIRE_OP    a complete operation, as slices of the bytes; nothing is copied
  *                       ├──> WIRE_BODY  the argument line is valid, the payload is incomplete
@@ -104,7 +104,7 @@ enum wire_result { WIRE_MORE, WIRE_OP, WIRE_BODY, WIRE_BAD };
  *            again), or copy the needed slices, drop op->used bytes (the line), collect op->total_bytes + 2 bytes
  *            and call wire_body.
  * WIRE_BAD:  op->error is set; the stream cannot be parsed any further.
- * Compatible with nats-server (spec §1.1, §9.8): verbs in any case, a bare LF ends a line, tabs separate, PING may
+ * Compatible with nats-server: verbs in any case, a bare LF ends a line, tabs separate, PING may
  * have arguments. */
 enum wire_result wire_parse(struct wire_parser *p, struct slice in, struct wire_op *op);
 /* Completes a WIRE_BODY operation: body.n must be op->total_bytes + 2. Returns false if the body does not end in
@@ -142,7 +142,7 @@ void wire_unsub_append(struct buf *to, struct slice sid, uint64_t max /* 0 = now
 /* Writes v as decimal digits at `to` (at most 20) and returns their number. */
 size_t wire_u64_print(uint8_t *to, uint64_t v);
 
-/* ---- CONNECT and INFO (spec §1.2, §1.3) ---- */
+/* ---- CONNECT and INFO ---- */
 
 struct wire_connect {
 	bool verbose, pedantic, tls_required, echo, headers, no_responders, new_account;
@@ -231,7 +231,7 @@ must_check bool json_string_parse(struct slice *in, struct buf *to);
  * Go's decoder does. jansson would reject the whole JSON. */
 void json_repair(struct buf *to, struct slice json);
 
-/* ---- subjects (spec §1.5) ---- */
+/* ---- subjects ---- */
 
 /* Records and messages between nodes have 16 bits for the length. No protocol line holds a longer subject, but a
  * JSON field or a transform can. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* api — the state that all requests to $JS.API share. Each request is a message, becomes one call of its feature, and is
  * answered with JSON on its reply subject. Requests see only their own account. The rows of the requests are in
- * thebes/operations (api_table.h); types, codes and texts are those of spec §5. In a cluster a request is relayed to the
+ * thebes/operations (api_table.h); types, codes and texts are those of nats-server. In a cluster a request is relayed to the
  * leader of its stream or of the catalogue, and handled there.
  *
  * A handler gets only its request, but needs the state of its feature, and this module must not depend on the features.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* resolver — gives auth the JWTs of accounts, and the grants of users (auth_jwt.h). Spec §2.7.
+/* resolver — gives auth the JWTs of accounts, and the grants of users (auth_jwt.h).
  *
  *   resolver_preload, files in resolver.dir ─────────────────────────┐
  *   nsc push ──$SYS.REQ.CLAIMS──> every node ──leader──> catalogue ──┴──the newest──> auth_accounts_refresh

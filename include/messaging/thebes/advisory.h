@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* advisory — JSON messages about events of JetStream, published below $JS.EVENT in the account concerned (spec
- * §5.12). An advisory without a subscriber is not built.
+/* advisory — JSON messages about events of JetStream, published below $JS.EVENT in the account concerned. An advisory without a subscriber is not built.
  *
  *   if (advisory_begin(&a, io, account, "advisory.v1.nak", "ADVISORY.CONSUMER.MSG_NAKED.%s.%s", stream, consumer)) {
  *           advisory_text(&a, "stream", stream);

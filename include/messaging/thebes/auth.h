@@ -6,7 +6,7 @@
  *
  * Each account has its own router and lives as long as struct auth. Users, permissions and the guard of each port belong to a policy, which
  * a reload replaces as a whole. A session keeps the policy of its login until auth_session_renew. Loop thread only,
- * except for bcrypt. Contract: spec §2.1 to §2.5, §1.4 for the texts. Logins by JWT: auth_jwt.h. */
+ * except for bcrypt. Logins by JWT: auth_jwt.h. */
 #ifndef THEBES_AUTH_H
 #define THEBES_AUTH_H
 
@@ -85,7 +85,7 @@ struct auth_conf {
 	struct slice system_account;                             /* empty: $SYS */
 	const struct auth_permissions_conf *default_permissions; /* for users in $G */
 	bool is_open_to_global; /* connections without credentials join $G although users are configured */
-	bool maps_certificates; /* the client's certificate selects one of `users` (spec §1.9) */
+	bool maps_certificates; /* the client's certificate selects one of `users` */
 	/* Any port of the server for clients or leaves maps certificates. Those of `users` that have neither a password nor a
 	 * key then log in only where a certificate selects them, or as the no_auth_user of a port. */
 	bool has_certificate_users;
@@ -415,7 +415,7 @@ struct slice auth_session_name(const struct auth_session *s);
 void auth_session_describe(struct auth_session *s, struct slice name, const struct io_addr *peer);
 void auth_report_denial(struct auth *a, struct slice user, const struct io_addr *peer);
 
-/* Checks a publish to a literal subject (spec §2.2). _GR_. and $GR. are refused for everyone, $NRG. outside the
+/* Checks a publish to a literal subject. _GR_. and $GR. are refused for everyone, $NRG. outside the
  * system account. Uses up one response if only allow_responses allows it. False: WIRE_ERROR_PUBLISH_DENIED. */
 bool auth_can_publish(struct auth_session *s, struct slice subject, uint64_t now_ns);
 /* Checks the reply subject of a client's message. The server replies with its own permissions, so reply subjects

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* callout — sends logins to the authorization service, and brings its answers to auth, which checks them (auth_jwt.h).
- * Spec §2.8, ADR-26. Loop thread only. */
+ * ADR-26. Loop thread only. */
 #ifndef THEBES_CALLOUT_H
 #define THEBES_CALLOUT_H
 

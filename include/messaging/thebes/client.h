@@ -7,7 +7,7 @@
  *   HELLO ──CONNECT──> CHECKING ──verdict──> OPEN ──> CLOSED        HELLO ──any verb, if no login is required──> OPEN
  *
  * Loop thread only. This module owns the clients; each is freed when its conn has closed. Nothing is allocated per
- * message. Contract: spec §1.1-1.7. The -ERR texts are in wire_errors.def, the reasons in close_reasons.def. */
+ * message. The -ERR texts are in wire_errors.def, the reasons in close_reasons.def. */
 #ifndef THEBES_CLIENT_H
 #define THEBES_CLIENT_H
 
@@ -31,7 +31,7 @@ enum close_reason close_reason_of_end(enum conn_end why);
 
 /* ---- all sessions ---- */
 
-/* Limits of every session (spec §3.2). Zero or less means no limit, except for max_connections: no connections at
+/* Limits of every session. Zero or less means no limit, except for max_connections: no connections at
  * all. */
 struct client_options {
 	int64_t max_connections, max_subscriptions, max_sub_tokens;

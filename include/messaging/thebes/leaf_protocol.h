@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* leaf_protocol — the lines of a leaf connection (spec §6.4) and of a gateway. Pure functions; part of the module leaf.
+/* leaf_protocol — the lines of a leaf connection and of a gateway. Pure functions; part of the module leaf.
  *
  *   LS+ subject [queue members]        LMSG subject [reply] bytes
  *   LS- subject [queue]                LMSG subject + reply queue... bytes

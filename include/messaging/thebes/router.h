@@ -311,7 +311,7 @@ void router_weight_set(struct sub *s, uint32_t weight);
 
 /* Delivers m to every matching plain sub and to one member of each matching queue group (groups of one name over all
  * patterns are one group). Local members are tried from a random start, then remote ones by weight, then
- * other clusters by their round trip, until one accepts (spec §1.6). Returns the number of deliveries: 0 means "no responders" if the message has a reply subject,
+ * other clusters by their round trip, until one accepts. Returns the number of deliveries: 0 means "no responders" if the message has a reply subject,
  * and QUEUE_OF_OBSERVERS does not count then. A subject with an empty token matches nothing. */
 size_t router_publish(struct router *r, const struct msg *m);
 /* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could
@@ -342,7 +342,7 @@ bool router_has_acking_stream(struct router *r, struct slice subject); /* of thi
 /* Returns true if there is a subscription to exactly this subject. */
 bool router_has_topic(const struct router *r, struct slice subject);
 struct sub *router_find_private(const struct router *r, struct slice subject); /* to exactly this subject; or NULL */
-/* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */
+/* Returns a matching plain sub of this sink or NULL. For the 503 of no responders. */
 struct sub *router_find(struct router *r, const struct sink *sink, struct slice subject);
 
 /* The entries of a cache, and the receivers in them. A queue group counts as one receiver. */
@@ -354,7 +354,7 @@ void router_fanout_add(const struct router *r, struct router_fanout *sum);
 /* ---- watches of interest ---- */
 
 /* Notifies when exactly this subject gains its first or loses its last subscription. Wildcards do not count: a client
- * that subscribes to `>` does not consume the messages of a push consumer (spec §5.9). */
+ * that subscribes to `>` does not consume the messages of a push consumer. */
 struct router_watch {
 	/* Runs inside router_subscribe or router_unsubscribe, after their change is complete. It may do everything
 	 * that deliver may, and add or remove watches. A change that is undone before the callback runs is not

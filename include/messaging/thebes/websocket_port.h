@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* websocket_port — the port for NATS over WebSocket (spec §1.8). It makes the handshake, and passes the conn on: from then
+/* websocket_port — the port for NATS over WebSocket. It makes the handshake, and passes the conn on: from then
  * on frames are a filter inside the conn, and the session is like any other. Loop thread only.
  *
  *   http ──origin, extensions, cookies──> 101 ──> clients_accept_websocket, or on_leaf for a path that ends in /leafnode */

@@ -6,8 +6,7 @@
  *                     └────────────node_stop──────────────^
  *
  * Loop thread only; node_start blocks and is called before the loop runs. A process may contain several nodes, so
- * struct node_host gives access to everything that belongs to the process (standard error, environment, exit).
- * Contract: spec §3.5-3.7. */
+ * struct node_host gives access to everything that belongs to the process (standard error, environment, exit). */
 #ifndef THEBES_NODE_H
 #define THEBES_NODE_H
 
@@ -167,9 +166,9 @@ void node_deinit(struct node *n);
 /* Stops the node and closes all connections. host->stopped follows, never inside this call. Ignored during lame duck
  * mode, unless `at_once`. */
 void node_stop(struct node *n, bool at_once);
-/* Accepts no new clients, asks the connected ones to leave, closes them one by one, then stops (spec §1.7). */
+/* Accepts no new clients, asks the connected ones to leave, closes them one by one, then stops. */
 void node_lame_duck(struct node *n);
-/* Loads the configuration again and applies settings that can change in a running server (spec §3.7). */
+/* Loads the configuration again and applies settings that can change in a running server. */
 void node_reload(struct node *n);
 /* Closes the log file and opens it again under its name, after log rotation moved it. */
 void node_log_reopen(struct node *n);

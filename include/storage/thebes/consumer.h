@@ -69,7 +69,7 @@ enum consumer_via {
 	CONSUMER_VIA_NAMED,     /* CREATE.<stream>.<consumer>[.<filter>] */
 };
 /* Creates or updates a consumer. `json` is the whole request ({stream_name, config, action}); `name` and `filter`
- * are from the subject, empty if it had none. Checks everything that spec §5.8 demands. */
+ * are from the subject, empty if it had none. Checks everything that nats-server checks. */
 void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
 	struct slice json, struct consumer_req *r);
 /* Limits of the account, in addition to the stream's configuration; -1: no limit. */
@@ -107,7 +107,7 @@ bool consumer_is_counted(struct consumer *c);
 /* Returns true for the consumer of a mirror or source, also for one that a user has created for it. */
 bool consumer_feeds_source(const struct consumer *c);
 void consumer_when_counted(struct consumer *c, struct num_pending_waiter *w);
-/* Appends the ConsumerInfo object (spec §5.8), without its braces. */
+/* Appends the ConsumerInfo object, without its braces. */
 void consumer_info_print(struct buf *b, struct consumer *c);
 void consumer_state_print(struct buf *b, struct consumer *c, bool with_config); /* the same */
 
@@ -162,7 +162,7 @@ must_check bool consumer_backup_parse(struct consumer_backup *b, struct slice na
 must_check enum err consumers_restore_backup(
 	struct consumers *consumers, const struct consumer_backup *b, struct stream_req *r);
 
-/* Handles a pull request (spec §5.10). Messages and statuses go to `reply`; `from` is the client. A body that cannot
+/* Handles a pull request. Messages and statuses go to `reply`; `from` is the client. A body that cannot
  * be read is answered with 400. */
 void consumer_pull(struct consumer *c, struct slice body, struct slice reply, struct sink *from);
 /* Ends the waiting requests of a connection (NULL: of all) with 409 Server Shutdown, so that clients need not wait

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* js_error — the errors that the JetStream API returns (spec §5.13), in one list. */
+/* js_error — the errors that the JetStream API returns, in one list. */
 #ifndef THEBES_JS_ERROR_H
 #define THEBES_JS_ERROR_H
 

@@ -126,7 +126,7 @@ struct stations {
 	uint64_t open_batches[2];                         /* atomic and fast ones */
 	uint64_t used[2];                                 /* bytes by enum stream_storage */
 	uint64_t reserved[2];                             /* the same for the max_bytes of streams */
-	char *domain; /* owned: the JetStream domain in answers (spec §5.1); NULL: none */
+	char *domain;                                     /* owned: the JetStream domain in answers; NULL: none */
 	/* The catalogue is in doubt: the configuration that a stream has stored may be newer than its row, and is
 	 * kept. */
 	bool config_may_be_old;

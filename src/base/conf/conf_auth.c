@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_auth — reads users, permissions and accounts into plain structs (spec §2.1, §2.2, §2.5); auth interprets
+/* conf_auth — reads users, permissions and accounts into plain structs; auth interprets
  * them. authorization.users are users of $G, which is always accounts[0]. */
 #include "conf_table.h"
 

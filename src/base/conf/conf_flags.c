@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_flags — nats-server's command line (spec §3.4) in Go's syntax: -k v, -k=v, --k v; a switch alone or -k=false.
+/* conf_flags — nats-server's command line in Go's syntax: -k v, -k=v, --k v; a switch alone or -k=false.
  * conf_command_parse stores the flags, and conf_load applies them after the file. Each value is read by the row of
  * its key, so bounds and messages are the same as in the file. */
 #include "conf_table.h"

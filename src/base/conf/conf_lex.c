@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_lex — characters of a configuration file to keys and scalars (spec §3.1). An unquoted word is read to its end
+/* conf_lex — characters of a configuration file to keys and scalars. An unquoted word is read to its end
  * before it is classified: true, 64k, 1.5, $NAME, or else a string. "21480239-n1", "1.5s" and [1,2], which
  * nats-server misreads, therefore work as expected. */
 #include <stdlib.h>

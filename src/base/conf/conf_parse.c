@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_parse — keys and scalars to a tree: maps, arrays, variables, includes (spec §3.1). conf_parse_file reads and
+/* conf_parse — keys and scalars to a tree: maps, arrays, variables, includes. conf_parse_file reads and
  * hashes the file, parse_members runs to its end, and parse_value creates each value. A variable gets the value of a
  * key that was defined earlier in an enclosing map of the same file, else that of the environment, parsed as a
  * value. Values are shared, not copied, so the tree is at most as large as its text. */

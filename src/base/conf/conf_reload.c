@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_reload — compares two configurations key by key, and tells which changes need a restart (spec §3.7). Plain
+/* conf_reload — compares two configurations key by key, and tells which changes need a restart. Plain
  * fields are compared by their rows; CUSTOM rows have comparisons in the table below. */
 #include "conf_table.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_share — reads the exports, imports and mappings of accounts (spec §2.5, §2.9), and checks each import against its
+/* conf_share — reads the exports, imports and mappings of accounts, and checks each import against its
  * exporter. */
 #include "conf_table.h"
 

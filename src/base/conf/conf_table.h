@@ -183,7 +183,7 @@ void conf_print_syntax(struct buf *out);
 
 /* ---- other parts of loading ---- */
 
-/* Checks across keys (spec §3.3, last point), and derived values. */
+/* Checks across keys, and derived values. */
 void conf_check(struct conf_read *r);
 void conf_check_ocsp(struct conf_read *r); /* before the files of TLS are checked */
 void conf_check_encryption(struct conf_read *r);

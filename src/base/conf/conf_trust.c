@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_trust — reads operators, the resolver and the authorization callout (spec §2.4, §2.8). The signatures of account
+/* conf_trust — reads operators, the resolver and the authorization callout. The signatures of account
  * JWTs are checked when an account is used, so that a file with thousands of them loads quickly. */
 #include <stdlib.h>
 

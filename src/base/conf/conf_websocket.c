@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conf_websocket — readers and checks of the map `websocket` (spec §1.8). */
+/* conf_websocket — readers and checks of the map `websocket`. */
 #include "conf_table.h"
 
 void conf_read_websocket_port(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)

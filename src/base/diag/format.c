@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* format — nats-server's format of log lines, which test harnesses and log shippers parse (spec §3.6):
+/* format — nats-server's format of log lines, which test harnesses and log shippers parse:
  *   [4711] 2026/11/22 06:05:30.431902 [INF] Server is ready */
 #include "thebes/diag.h"
 

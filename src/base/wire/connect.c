@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* connect — the CONNECT options of a client (spec §1.3). A second CONNECT changes only the members that it contains. */
+/* connect — the CONNECT options of a client. A second CONNECT changes only the members that it contains. */
 #include "json_fields.h"
 #include "thebes/wire.h"
 

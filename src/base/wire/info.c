@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* info — the INFO line of a server (spec §1.2). The rows have the order in which nats-server prints them. */
+/* info — the INFO line of a server. The rows have the order in which nats-server prints them. */
 #include "json_fields.h"
 #include "thebes/wire.h"
 

@@ -11,7 +11,7 @@ enum { ARGS_MAX = 5, SIZE_DIGITS_MAX = 9, LINE_SLACK = 64 };
 struct verb_row {
 	const char *name; /* in capitals */
 	uint8_t n;
-	bool needs_blank; /* arguments need a blank before them; other verbs ignore the rest of the line (spec §9.8) */
+	bool needs_blank; /* arguments need a blank before them; other verbs ignore the rest of the line */
 	bool has_body;
 	/* At most one of them is set: for the arguments split at blanks (count is ARGS_MAX + 1 if there are more),
 	 * or for the whole text. */
@@ -44,7 +44,7 @@ static unsigned args_split(struct slice line, struct slice v[ARGS_MAX])
 	}
 }
 
-/* Parses a size of one to nine digits (spec §1.1). */
+/* Parses a size of one to nine digits. */
 static bool size_parse(struct slice s, uint32_t *out)
 {
 	if (s.n == 0 || s.n > SIZE_DIGITS_MAX) return false;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* subject — dotted names and relations between patterns: match, subset, overlap (spec §1.5). They compare both sides
+/* subject — dotted names and relations between patterns: match, subset, overlap. They compare both sides
  * token by token. Only subjects_overlap, which compares many subjects, allocates memory. */
 #include "thebes/wire.h"
 

@@ -90,7 +90,7 @@ void api_answer(struct api_request *r, struct buf *fields) { api_finish(r, field
 
 void api_answer_message(struct api_request *r, struct buf *fields) { api_finish(r, fields, false); }
 
-/* Answers a failed DIRECT.GET with a status (spec §5.7). */
+/* Answers a failed DIRECT.GET with a status. */
 static void fail_direct(struct api_request *r)
 {
 	struct buf b = { 0 };

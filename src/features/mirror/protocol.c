@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests, answers and deliveries between a feed and its origin (spec §5.5, §5.9). */
+/* The requests, answers and deliveries between a feed and its origin. */
 #include "protocol.h"
 
 #include "thebes/auth_delegation.h"

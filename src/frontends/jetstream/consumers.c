@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* API requests about consumers (spec §5.2, §5.8). */
+/* API requests about consumers. */
 #include "jetstream_internal.h"
 #include "source_identity.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* API requests about all streams of an account: their names, their list and their usage (spec §5.2, §5.3). */
+/* API requests about all streams of an account: their names, their list and their usage. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* API requests about one stream (spec §5.3). */
+/* API requests about one stream. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>

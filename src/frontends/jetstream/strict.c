@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Refuses requests that expect more than this server has: a higher API level, and with `jetstream.strict` members that
- * nats-server 2.14 does not know either (spec §5.1). */
+ * nats-server 2.14 does not know either. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* system — the monitor's side of NATS: requests below $SYS.REQ and those of report_gather, and events below $SYS. Spec §1.10.
+/* system — the monitor's side of NATS: requests below $SYS.REQ and those of report_gather, and events below $SYS.
  *
  *   router ──> system_requests.c ──> report_run ──> reply        client_watch ──> system_events.c ──queue──> router */
 #ifndef THEBES_MONITOR_SYSTEM_H

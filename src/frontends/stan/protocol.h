@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* protocol — the protobuf messages of NATS Streaming (spec §8.2), and the names of channels. Pure functions. */
+/* protocol — the protobuf messages of NATS Streaming, and the names of channels. Pure functions. */
 #ifndef THEBES_STAN_PROTOCOL_H
 #define THEBES_STAN_PROTOCOL_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* certificate — selects a user by the names in a client's certificate (spec §1.9). Tools print the attributes of a
+/* certificate — selects a user by the names in a client's certificate. Tools print the attributes of a
  * subject in different orders, so a subject matches a user name with the same attributes in any order.
  * "dn" is the distinguished name, the form of a certificate's subject. */
 #include <stdlib.h>

@@ -21,7 +21,7 @@ struct guard {
 	enum certificate_use certificates;
 	bool admits_file_users, admits_stored_users, admits_providers;
 	bool is_open;           /* no login is required, and credentials are ignored */
-	bool is_open_to_global; /* connections without credentials join $G (spec §2.1) */
+	bool is_open_to_global; /* connections without credentials join $G */
 };
 
 /* The user that credentials name, and the secret to check. */

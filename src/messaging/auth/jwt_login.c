@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* jwt_login — decides logins by a user JWT, which the client or the authorization service has sent (spec §2.4, §2.8).
+/* jwt_login — decides logins by a user JWT, which the client or the authorization service has sent.
  * Each function can run again for the same login, after it has waited (waits.c). */
 #include "auth_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* permission — checks of publishes, subscriptions and deliveries (spec §2.2). Results for publishing are cached in a
+/* permission — checks of publishes, subscriptions and deliveries. Results for publishing are cached in a
  * small table with the complete subject, because with a hash alone a client could get the result of another subject
  * with the same hash. */
 #include "auth_internal.h"

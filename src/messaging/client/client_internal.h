@@ -22,7 +22,7 @@ void client_close_session(struct client *c);
 /* The login is complete: accepts operations and starts PINGs. */
 void client_opened(struct client *c);
 void client_send_info(struct client *c);
-void client_send_login_info(struct client *c); /* names the account, after the first PONG (spec §1.2) */
+void client_send_login_info(struct client *c); /* names the account, after the first PONG */
 /* Starts the TLS handshake, or leaves the decision to the first byte, and arms the timer. */
 void client_await_hello(struct client *c);
 /* Sets the verbs and sizes that the parser accepts, after a change of state, account or options. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One timer for each session. Before login it is the timeout of TLS handshake and login. Afterwards it sends a PING
- * (spec §1.7), unless data came within the interval and the round trip time is recent. */
+/* One timer for each session. Before login it is the timeout of TLS handshake and login. Afterwards it sends a PING,
+ * unless data came within the interval and the round trip time is recent. */
 #include "client_internal.h"
 
 #define PING_FIRST_NS SECONDS(2)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Protocol lines in the log, in the format of nats-server, without secrets (spec §3.6). */
+/* Protocol lines in the log, in the format of nats-server, without secrets. */
 #include "client_internal.h"
 
 /* Logs the CONNECT line without its secrets. */

@@ -109,7 +109,7 @@ static int group_compare(const void *a, const void *b)
 	return slice_cmp((*x)->name, (*y)->name);
 }
 
-/* Queue groups with the same name over all patterns are one group (spec §1.6). */
+/* Queue groups with the same name over all patterns are one group. */
 static void match_add_groups(struct router *r, struct match *m)
 {
 	size_t count = 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Acks: the answers of clients to deliveries (spec §5.9). The acks of a consumer in one turn become one record. A
+/* Acks: the answers of clients to deliveries. The acks of a consumer in one turn become one record. A
  * double ack is answered when that record is applied. */
 #include "consumer_internal.h"
 #include "thebes/advisory.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The configuration of a consumer: parses, checks and prints its JSON (spec §5.8, texts §9.1). */
+/* The configuration of a consumer: parses, checks and prints its JSON. */
 #include "consumer_internal.h"
 
 #include <jansson.h>

@@ -127,7 +127,7 @@ static enum delivery_stop consumer_deliver_until_stop(struct consumer *c)
 	return order_may_deliver_soon(c) ? STOP_KEYS_BUSY : STOP_EMPTY;
 }
 
-/* A partly filled request ends with 404, as in nats-server from 2.11.11 on (spec §9.9). It keeps the headers about the
+/* A partly filled request ends with 404, as in nats-server from 2.11.11 on. It keeps the headers about the
  * pending messages that its 408 had in earlier versions. */
 static void end_no_wait_requests(struct consumer *c)
 {

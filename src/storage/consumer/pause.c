@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Paused consumers: no message is delivered until pause_until, and heartbeats continue (spec §5.9). The time is part of
+/* Paused consumers: no message is delivered until pause_until, and heartbeats continue. The time is part of
  * the configuration, but only PAUSE records change it after the creation, so that an update does not end a pause. */
 #include "consumer_internal.h"
 

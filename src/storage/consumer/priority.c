@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Priority groups select the pull request that gets the next message (spec §5.8, §5.10):
+/* Priority groups select the pull request that gets the next message:
  *
  *   overflow       a request may demand that this many messages are pending, or not acknowledged
  *   pinned_client  one client gets all messages: it sends its pin id with each request, until it stops requesting for

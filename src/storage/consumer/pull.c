@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Pull requests: checks them, queues them for delivery, and ends them with a status (spec §5.10). Deletes
+/* Pull requests: checks them, queues them for delivery, and ends them with a status. Deletes
  * a consumer that has been inactive for too long. */
 #include "consumer_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the body of a pull request, and checks it against the limits of a consumer (spec §5.10). */
+/* Parses the body of a pull request, and checks it against the limits of a consumer. */
 #include "consumer_internal.h"
 
 #include <jansson.h>

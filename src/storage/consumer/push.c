@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Push consumers: messages go to the deliver subject as long as it has a subscriber (spec §5.9). The subscriber is
+/* Push consumers: messages go to the deliver subject as long as it has a subscriber. The subscriber is
  * represented by a request for any number of messages, so that deliver.c serves both kinds of consumer alike. The
  * request exists only while messages may be sent:
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The consumers through which a mirror or source, here or in a nats-server, reads a stream (spec §5.5). It always asks for
+/* The consumers through which a mirror or source, here or in a nats-server, reads a stream. It always asks for
  * the same name. Where messages stay without acks it gets a new ephemeral consumer each time; in a work queue or an interest
  * stream it gets one durable consumer, whose messages it acknowledges with its answers to flow control. */
 #include "consumer_internal.h"

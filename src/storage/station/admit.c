@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The stages of the publish pipeline that need only the stream. Publishers can observe the order of the checks
- * (spec §5.4). A check sees the stream including messages in flight. */
+/* The stages of the publish pipeline that need only the stream. Publishers can observe the order of the checks.
+ * A check sees the stream including messages in flight. */
 #include "fast_batch_reply.h"
 #include "station_internal.h"
 #include "thebes/consumer_queue.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects the messages of an atomic batch until its commit (spec §5.6). A lost message leaves a gap in the batch's
+/* Collects the messages of an atomic batch until its commit. A lost message leaves a gap in the batch's
  * sequences, which ends the batch.
  *
  * The schema checks each message when it arrives, because a worker may have to do that. All other stages run at the

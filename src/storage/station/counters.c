@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counters (spec §5.6): the leader turns an increment into a message with the new value before the stages see it. The
+/* Counters: the leader turns an increment into a message with the new value before the stages see it. The
  * last message of a subject is the whole state of its counter, so replicas and later leaders need nothing else.
  *
  *   the value before:  earlier in the same write ─> in flight ─> in memory ─> on disk (the message waits in the backlog) */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fast batches (spec §5.6): each message is admitted and stored like any other, and the publisher gets one ack for many
+/* Fast batches: each message is admitted and stored like any other, and the publisher gets one ack for many
  * of them, which also sets how many may follow. An ack is sent only when the messages up to its sequence are durable.
  *
  *   open ── commit, or a gap or a refusal without allows_gaps ──> is_ending ── nothing in flight ──> PubAck */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* fast_batch_reply — the reply subject of a message in a fast batch (spec §5.6). Pure functions.
+/* fast_batch_reply — the reply subject of a message in a fast batch. Pure functions.
  *
  *   <inbox>.<id>.<flow>.<ok|fail>.<sequence>.<operation>.$FI */
 #ifndef THEBES_STATION_FAST_BATCH_REPLY_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Storage limits of accounts and of the server (spec §3.3, §5.2). The bytes of stored messages and of those in
+/* Storage limits of accounts and of the server. The bytes of stored messages and of those in
  * flight are counted per account, so that a publish is checked without a search. listing.c sums the bytes that
  * streams reserve with max_bytes. */
 #include "station_internal.h"

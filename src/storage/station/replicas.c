@@ -167,7 +167,7 @@ void station_yield(struct station *s, bool on)
 	station_announce(s);
 }
 
-/* ---- the field `cluster` of answers (spec §5.3) ---- */
+/* ---- the field `cluster` of answers ---- */
 
 /* `active` is the time since the node was heard; clients read 0 as never. Only the leader has the progress of followers. */
 void station_replica_print(struct buf *b, const struct stations *t, const struct catalogue_member *member,

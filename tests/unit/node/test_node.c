@@ -213,7 +213,7 @@ static void join(struct bed *b, int count)
 	for (int i = 0; i < count; i++) assert_true(heard(b, i, "PONG\r\n"));
 }
 
-/* ---- lame duck (spec §1.7) ---- */
+/* ---- lame duck ---- */
 
 static void lame_duck_closes_clients_one_by_one(void **state)
 {

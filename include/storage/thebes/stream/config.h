@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stream/config — the configuration of a stream (spec §5.3). */
+/* stream/config — the configuration of a stream. */
 #ifndef THEBES_STREAM_CONFIG_H
 #define THEBES_STREAM_CONFIG_H
 
@@ -140,7 +140,7 @@ static inline bool stream_config_is_tiered(const struct stream_config *c) { retu
 void stream_config_deinit(struct stream_config *c);
 void stream_config_copy(struct stream_config *to, const struct stream_config *from);
 /* Parses a request of STREAM.CREATE or STREAM.UPDATE, with the types that Go's decoder accepts. Fills in defaults
- * and checks everything that does not depend on other streams (texts §9.1).
+ * and checks everything that does not depend on other streams.
  * On failure returns false, sets *e and leaves *c empty. */
 must_check bool stream_config_parse(struct stream_config *c, struct slice json, struct js_error *e);
 /* Parses the same request from a client, where duplicate_window has a maximum (jetstream.limits.duplicate_window, in

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stream/sources — the settings `mirror` and `sources` of a stream (spec §5.5). A mirror is a stream's only source. */
+/* stream/sources — the settings `mirror` and `sources` of a stream. A mirror is a stream's only source. */
 #ifndef THEBES_STREAM_SOURCES_H
 #define THEBES_STREAM_SOURCES_H
 

@@ -20,7 +20,7 @@ struct stream_state { /* the state of STREAM.INFO; counters as of the applied in
 	uint64_t recurring_count;                /* recurring jobs; they are in neither */
 };
 
-/* Returns the size of a message as max_bytes and state.bytes count it (spec §9.2). */
+/* Returns the size of a message as max_bytes and state.bytes count it. */
 uint64_t stream_msg_bytes(const struct stream_config *c, size_t subject_n, size_t header_n, size_t payload_n);
 
 enum stream_replica {

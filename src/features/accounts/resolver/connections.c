@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The limit of connections in an account's JWT is for the whole cluster. This file adds up what the other nodes report in
- * their events (spec §1.10). A report comes shortly after a change, so logins at the same moment can exceed the limit. */
+ * their events. A report comes shortly after a change, so logins at the same moment can exceed the limit. */
 #include "resolver_internal.h"
 
 #include <jansson.h>

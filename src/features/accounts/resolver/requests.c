@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests of `nsc push` and `nsc pull` in the system account (spec §2.7). Every node answers a change for itself,
+/* The requests of `nsc push` and `nsc pull` in the system account. Every node answers a change for itself,
  * when it has applied it. Only a JWT that a trusted operator has signed changes anything. */
 #include "resolver_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* latency — measures requests to an exported service, and publishes each result in the exporter's account (spec §2.6).
+/* latency — measures requests to an exported service, and publishes each result in the exporter's account.
  * The requester's node measures, so the time of a responder elsewhere includes the way to it. */
 #include "sharing_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* mapping — replaces the subject of a message that enters an account (spec §2.9). A literal source wins; among the others
+/* mapping — replaces the subject of a message that enters an account. A literal source wins; among the others
  * the first that matches. */
 #include "sharing_internal.h"
 

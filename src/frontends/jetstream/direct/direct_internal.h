@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* direct_internal — a direct get that is answered with several messages (spec §5.7).
+/* direct_internal — a direct get that is answered with several messages.
  *
  *   sync ─> sequences of the times ─┬─ batch:      count what matches ──────────┬─> send ─> 204 EOB
  *                                   └─ multi_last: the last one of each subject ─┘

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the headers that make a message a schedule, cancel a schedule, or delay a message (spec §5.6). */
+/* Checks the headers that make a message a schedule, cancel a schedule, or delay a message. */
 #include "schedules/schedules_internal.h"
 
 #include "thebes/auth_requests.h"

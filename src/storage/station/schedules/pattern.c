@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses `@at`, `@every` and cron patterns, and finds their next firing (spec §5.6, crontab(5)). */
+/* Parses `@at`, `@every` and cron patterns, and finds their next firing (crontab(5)). */
 #include "schedules/calendar.h"
 
 enum { SEARCH_YEARS = 5 };

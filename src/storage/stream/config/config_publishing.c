@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The settings of a stream that NATS 2.12 and 2.14 added: batches, counters, schedules and persist_mode (spec §5.3). */
+/* The settings of a stream that NATS 2.12 and 2.14 added: batches, counters, schedules and persist_mode. */
 #include "config/config_internal.h"
 
 #include <jansson.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The settings `mirror` and `sources`, and their checks that need no other stream (spec §5.5). */
+/* The settings `mirror` and `sources`, and their checks that need no other stream. */
 #include "config/config_internal.h"
 
 #include <jansson.h>

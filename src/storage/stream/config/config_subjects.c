@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The settings that map subjects: subject_transform before a message is stored, republish after it (spec §5.3). */
+/* The settings that map subjects: subject_transform before a message is stored, republish after it. */
 #include "config/config_internal.h"
 
 #include <jansson.h>

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The configuration of a stream: reads it from JSON, fills in defaults, checks it and prints it (spec §5.3, texts
- * §9.1). One table of fields drives parsing, printing and comparing, so that they agree. */
+/* The configuration of a stream: reads it from JSON, fills in defaults, checks it and prints it. One table of fields drives parsing, printing and comparing, so that they agree. */
 #include "config/config_internal.h"
 
 #include <jansson.h>

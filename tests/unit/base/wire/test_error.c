@@ -2,7 +2,7 @@
 #include "check.h"
 #include "thebes/wire.h"
 
-/* The exact texts of spec §1.4, and whether they close the connection. */
+/* The exact texts of nats-server, and whether they close the connection. */
 static void lines(void **state)
 {
 	(void)state;

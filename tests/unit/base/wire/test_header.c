@@ -168,7 +168,7 @@ static void building(void **state)
 	header_start(&b, 100, "Idle Heartbeat");
 	assert_true(header_append(&b, SLICE("Nats-Last-Consumer"), SLICE("1")));
 	assert_true(header_append(&b, SLICE("Nats-Last-Stream"), SLICE("1")));
-	assert_int_equal(b.n, 75); /* spec §9.9 */
+	assert_int_equal(b.n, 75); /* as in nats-server */
 	assert_true(header_is_valid(buf_slice(&b)));
 	CHECK_BUF(&b, "NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: 1\r\nNats-Last-Stream: 1\r\n\r\n");
 	assert_true(header_append(&b, SLICE("A"), SLICE_NULL));

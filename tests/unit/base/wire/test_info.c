@@ -2,7 +2,7 @@
 #include "check.h"
 #include "thebes/wire.h"
 
-/* Members and order of a capture of nats-server 2.9.10 (spec §9.7). */
+/* Members and order of a capture of nats-server 2.9.10. */
 static void encoding(void **state)
 {
 	(void)state;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Invalid and valid requests to all subjects of $JS.API: invalid JSON, wrong types, unknown fields, names that do
- * not match, missing objects. Codes and texts are those of the specification (spec §5.2, §5.13). */
+ * not match, missing objects. Codes and texts are those of nats-server. */
 #include "sim/node/node_fixture.h"
 
 struct request {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Consumer configurations as clients send them: defaults, output, and errors (spec §5.8, §9.1). */
+/* Consumer configurations as clients send them: defaults, output, and errors. */
 #include "check.h"
 
 #include "consumer_internal.h"

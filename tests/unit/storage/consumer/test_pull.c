@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Timing of pull requests and acks (spec §5.9, §5.10): the end of requests, heartbeats, redelivery, deletion of
+/* Timing of pull requests and acks: the end of requests, heartbeats, redelivery, deletion of
  * ephemeral consumers. The simulation controls the time, so bounds are exact. Only network messages may be late, by
  * up to SLACK. */
 #include "sim/node/node_fixture.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Push consumers (spec §5.9) in the simulated node, whose time is exact except for the network. */
+/* Push consumers in the simulated node, whose time is exact except for the network. */
 #include "sim/node/node_fixture.h"
 
 #define SLACK MILLIS(60) /* for the network */

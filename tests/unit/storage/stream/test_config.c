@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stream configurations as clients send them: defaults, replies, refusals and their texts (spec §5.3, §9.1). */
+/* Stream configurations as clients send them: defaults, replies, refusals and their texts. */
 #include "check.h"
 
 #include <time.h>
@@ -274,7 +274,7 @@ static void weights(void **state)
 {
 	struct stream_config file = { .storage = STREAM_FILE }, memory = { .storage = STREAM_MEMORY };
 	(void)state;
-	assert_int_equal(stream_msg_bytes(&file, 3, 0, 3), 36); /* as measured on nats-server (spec §9.2) */
+	assert_int_equal(stream_msg_bytes(&file, 3, 0, 3), 36); /* as measured on nats-server */
 	assert_int_equal(stream_msg_bytes(&file, 3, 20, 3), 60);
 	assert_int_equal(stream_msg_bytes(&memory, 3, 20, 3), 42);
 }

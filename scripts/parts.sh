@@ -4,7 +4,8 @@
 # The gate of a release, `scripts/test --full`. Each part builds and installs what it needs, and does a fixed amount of work. A part that passes is
 # recorded with the hash of its inputs, and does not run again until one of them changes.
 
-PASSED_PARTS=$ROOT/scripts/passed-parts
+# A cache with one line for each part that has run: "NAME HASH SECONDS s, COMMIT", or "NAME failed HASH".
+PASSED_PARTS=$BUILD/passed-parts
 # The tests check only whether THEBES_TEST_FULL is set, not its value.
 GATE_SIZES=(THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=8 THEBES_DAMAGE_TIMES=2)
 # A part stays due if it skipped a case for a reason like these, which lie in the machine.
@@ -98,8 +99,34 @@ parts_check() {
 
 # part_record NAME [LINE]: replaces the record of a part, or removes it.
 part_record() {
-	{ grep -sv "^$1 " "$PASSED_PARTS"; [ $# -eq 1 ] || say "$1 $2"; } | LC_ALL=C sort >"$BUILD/passed-parts.new"
-	cp "$BUILD/passed-parts.new" "$PASSED_PARTS"
+	{ grep -sv "^$1 " "$PASSED_PARTS"; [ $# -eq 1 ] || say "$1 $2"; } | LC_ALL=C sort >"$PASSED_PARTS.new"
+	mv "$PASSED_PARTS.new" "$PASSED_PARTS"
+}
+
+# parts_export FILE: writes the records of the parts that have passed with their present inputs.
+parts_export() {
+	local states
+	states=$(parts_states) || exit 1
+	sed -n 's/ passed / /p' <<<"$states" >"$1" || die "cannot write $1"
+	say "parts exported: $(grep -c ' passed ' <<<"$states")"
+}
+
+# parts_import FILE: adds the exported records that match the present inputs. A pass elsewhere does not cancel a failure here.
+parts_import() {
+	local states name hash record
+	if [ ! -f "$1" ] || [ ! -r "$1" ]; then die "cannot read $1"; fi
+	if grep -qvxE '[a-z0-9_-]+ [0-9a-f]+ [0-9]+ s, [0-9a-f]+' "$1"; then die "$1 was not written by scripts/test --export"; fi
+	states=$(parts_states) || exit 1
+	while read -r name hash record || [ -n "$name" ]; do
+		if ! grep -q "^$name $hash " <<<"$states"; then
+			say "part $name: ignored, because its inputs differ"
+		elif grep -qsx "$name failed $hash" "$PASSED_PARTS"; then
+			say "part $name: ignored, because it has failed here"
+		else
+			part_record "$name" "$hash $record" || exit 1
+			say "part $name: imported"
+		fi
+	done <"$1"
 }
 
 # part_run NAME: records the hash from the part's start, so that a change meanwhile leaves the part due.
@@ -113,7 +140,7 @@ part_run() {
 	rm -rf "$LOGS" && mkdir "$LOGS"
 	"part_${call[0]}" "${call[@]:1}"
 	if [ "$STEPS_FAILED" -gt "$failed_before" ]; then
-		part_record "$name"
+		part_record "$name" "failed $hash"
 		CLOSING_LINES+=("part $name: FAILED, $((SECONDS - started)) s")
 	elif grep -qE "$MACHINE_SKIPS" "$LOGS"/*.log; then
 		part_record "$name"
@@ -144,7 +171,7 @@ dev_step() { step "sanitized build" preset_build dev all thebes-next-level; }
 tools_step() { step "clients and servers" tools_install "$@"; }
 
 # For the parts that test a clone of the last commit.
-is_committed() { ! git status --porcelain -- . ':!scripts/passed-parts' | grep .; }
+is_committed() { ! git status --porcelain | grep .; }
 committed_step() { step "all changes are committed" is_committed; }
 
 # ThreadSanitizer, qemu and the sweeps of damage are too slow for the full size of the tests.

@@ -125,3 +125,15 @@ def test_a_mend_counts_for_the_parts_that_begin_after_it(clone):
     parts = "part_arm64() { echo >>tests/reference/requirements.txt; echo >>cmake/arm64.cmake; }; part_reference() { :; }"
     due = clone.shell(f"{parts}; parts_run 1 arm64 reference; steps_report").stdout.partition("parts that are due:")[2].split()
     assert "arm64" in due and "reference" not in due
+
+
+def test_an_import_adds_the_parts_that_have_the_same_inputs_and_have_not_failed_here(clone, tmp_path):
+    parts = """parts_table() { printf '%s; trial; LICENSE\\n' same failed own; say 'changed; trial; src/main.c'; }
+               part_trial() { step trial "$RESULT"; }"""
+    clone.shell(f"{parts}; parts_run '' same failed changed; parts_export ../exported", RESULT="true")
+    other = Clone(tmp_path / "other")
+    other.append("src/main.c")
+    other.shell(f"{parts}; RESULT=true parts_run '' own; RESULT=false parts_run '' failed; parts_import ../exported")
+    states = dict(line.split()[:2] for line in other.shell(f"{parts}; parts_list").stdout.splitlines())
+    assert states == {"same": "passed", "own": "passed", "failed": "due", "changed": "due"}
+    assert "was not written by" in other.shell("scripts/test --import README.md").stderr

@@ -174,11 +174,19 @@ preset_build() (
 
 fuzz_targets() { find "$BUILD/fuzz/tests/fuzz" -maxdepth 2 -name 'fuzz_*' -type f -executable | sort; }
 
-# release_build COMMIT BINARY: builds a release from the history of the repository, unless that file exists.
+source_version() { sed -n 's/^set(THEBES_VERSION \([^)]*\)).*/\1/p' CMakeLists.txt; }
+
+# release_commit VERSION: prints the commit of that release.
+release_commit() {
+	awk -v version="$1" '$1 == version && $3 != "-" { print $3 }' "$ROOT/scripts/releases.txt" | grep . || die "scripts/releases.txt has no release $1"
+}
+
+# release_build VERSION BINARY: builds a release from the history of the repository, unless that file exists.
 release_build() {
-	local commit=$1 binary=$2 source=$BUILD/previous/source
+	local commit binary=$2 source=$BUILD/previous/source
+	commit=$(release_commit "$1") || return 1
 	if [ -x "$binary" ]; then say "up to date"; return 0; fi
-	packages_install libmosquitto-dev || return 1 # for the MQTT connector of 09fe2aa6
+	packages_install libmosquitto-dev || return 1 # for the MQTT connector of 0.2.0
 	rm -rf "$source" && mkdir -p "$source" "$(dirname "$binary")" && git archive "$commit" | tar -x -C "$source" || return 1
 	(cd "$source" && cmake --preset release -DCMAKE_INTERPROCEDURAL_OPTIMIZATION=OFF -DCMAKE_C_FLAGS_RELEASE='-Og -w' &&
 		cmake --build --preset release --parallel "$(cores)" --target thebes) || return 1

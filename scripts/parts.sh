@@ -55,7 +55,7 @@ e2e_further_inputs() {
 	cluster) say tests/e2e/cluster/async_nats/ tests/e2e/{go,node}/ "$(modules stream consumer station catalogue jetstream)" ;;
 	console) say console/ tests/e2e/{node,sign_in}/ ;;
 	core) say tests/e2e/{go,node}/ "$(modules base)" ;;
-	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ ;;
+	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ scripts/releases.txt ;;
 	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
 	model) modules stream consumer station flow mirror region tier mqtt mqtt_store backup membership ;;
 	monitoring) say monitoring/ "$(modules journey)" ;;
@@ -195,19 +195,19 @@ part_e2e() {
 	release_step && dev_step && tools_step bulk "$1" || return
 	if [ "$1" = deployment ]; then committed_step || return; fi
 	previous_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "$1"
-	previous_step THEBES_LEVEL_4_BIN 5ba8b3bb "$1"
-	previous_step THEBES_LEVEL_5_BIN 09fe2aa6 "$1"
-	previous_step THEBES_LEVEL_6_BIN 84d6d6df "$1"
+	previous_step THEBES_LEVEL_4_BIN 0.1.0-level4 "$1"
+	previous_step THEBES_LEVEL_5_BIN 0.2.0 "$1"
+	previous_step THEBES_LEVEL_6_BIN 0.3.0 "$1"
 	pytest_step "end to end, sanitized" run_pytest dev "not $NOT_SANITIZED" "${tests[@]}"
 	pytest_step "end to end, optimised" run_pytest release "$NOT_SANITIZED" "${tests[@]}"
 }
 
-# previous_step VARIABLE COMMIT FOLDER: builds that release if a test in FOLDER reads the variable, and names its binary there.
+# previous_step VARIABLE VERSION FOLDER: builds that release if a test in FOLDER reads the variable, and names its binary there.
 previous_step() {
-	local variable=$1 commit=$2
+	local variable=$1 version=$2
 	if [ -n "${!variable:-}" ] || ! grep -rqs --include '*.py' "$variable" "tests/e2e/$3"; then return 0; fi
-	export "$variable=$BUILD/previous/$commit/thebes"
-	step "build of $commit" release_build "$commit" "${!variable}"
+	export "$variable=$BUILD/previous/$version/thebes"
+	step "build of $version" release_build "$version" "${!variable}"
 }
 
 # part_optimised FILE...: the sanitized build is for the planted bug of tests/chaos.

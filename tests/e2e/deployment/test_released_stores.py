@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Stores of released versions keep opening. Each archive in stores/ was written by the commit in its name, which was then killed.
+"""Stores of released versions keep opening. Each archive in stores/ was written by the version in its name, which was then killed.
 
 scripts/archive-store makes an archive. From format level 6 on it also has the stores of store_samples.py. THEBES_STORE_ARCHIVE names an archive that
 is tested in place of those in stores/.
@@ -23,6 +23,7 @@ import pytest
 import harness
 from cli_run import bad, good, lines, thebes
 from dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
+from releases import ARCHIVE_LEVELS
 from replicas import eventually, request
 from store_samples import SAMPLES, check_sample, write_sample
 
@@ -205,12 +206,17 @@ async def test_sample_of_this_version_continues(name, tmp_path):
 
 
 def test_store_of_level_2_gets_users_when_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "c4ab2bd8.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "stores" / "0.1.0-level2.tar.xz", tmp_path)
     server = make_server(jetstream=True, config=CONFIG + USERS)
     add = ("user", "add", "ann", "--timeout", "30s", "--server", server.url("root", "p"))
     bad(thebes(*add, input="open sesame"), 1, "thebes cluster finish-upgrade")
     good(thebes("cluster", "finish-upgrade", "--timeout", "30s", "--server", server.url("admin", "p")))
     good(thebes(*add, input="open sesame"))
+
+
+@pytest.mark.skipif(bool(GIVEN), reason="THEBES_STORE_ARCHIVE replaces the archives")
+def test_table_of_releases_has_the_level_of_each_archive():
+    assert {archive.name.removesuffix(".tar.xz"): level_of(archive) for archive in ARCHIVES} == ARCHIVE_LEVELS
 
 
 if __name__ == "__main__":

@@ -11,11 +11,12 @@ import pytest
 from deployment_tools import TOOLS, output, tool
 from harness import BUILD, ROOT, until
 from kube_api import Kubernetes
+from releases import RELEASE_COMMITS
 
 pytestmark = [pytest.mark.thebes, pytest.mark.chart, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.xdist_group("terraform")]
 
 PREVIOUS_RELEASE = output("bash", "-c", ". scripts/lib.sh; echo $PREVIOUS_RELEASE", cwd=ROOT).strip()
-VERSION_0_2 = "09fe2aa6"  # its chart sets no default for the replicas
+VERSION_0_2 = "0.2.0"  # its chart sets no default for the replicas
 OUTPUTS = ("nats_url", "console_url", "websocket_url", "leafnodes_url", "external_urls", "node_ports")
 
 
@@ -112,8 +113,9 @@ def test_cluster_with_every_port_is_applied_changed_and_destroyed(project, kuber
     assert project.destroy("all") == [f"broker-js-broker-{i}" for i in range(3)]
 
 
-@pytest.mark.parametrize("commit, nodes, default_replicas", [(PREVIOUS_RELEASE, 1, []), (PREVIOUS_RELEASE, 3, ["3"]), (VERSION_0_2, 3, [])])
-def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, kubernetes, commit, nodes, default_replicas):
+@pytest.mark.parametrize("version, nodes, default_replicas", [(PREVIOUS_RELEASE, 1, []), (PREVIOUS_RELEASE, 3, ["3"]), (VERSION_0_2, 3, [])])
+def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, kubernetes, version, nodes, default_replicas):
+    commit = RELEASE_COMMITS[version]
     archive = subprocess.run(["git", "archive", commit, "helm/thebes"], cwd=ROOT, capture_output=True)
     if archive.returncode:
         pytest.skip(f"this clone lacks commit {commit}")

@@ -18,7 +18,7 @@ from test_released_stores import CONFIG, unpack
 from tiering.tier_tools import Bucket
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")  # built from the commit 09fe2aa6
+LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")  # built from version 0.2.0
 COUNTING = ("flow", "add", "counting", "--from", "inputs", "--to", "counts", "--window", "none", "--select", "n = count(*)")
 
 
@@ -238,7 +238,7 @@ def runner(server):
 
 
 def test_aggregates_need_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "4e850cb1.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     for name in ("inputs", "counts"):
         good(run("station", "add", name))

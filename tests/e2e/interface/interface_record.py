@@ -10,6 +10,7 @@ import interface_declared
 from harness import Server
 from interface_facts import HERE, RECORD, extend, render
 from interface_tour import Tour
+from releases import RELEASE_COMMITS
 from web_client import WEB, Web
 
 CONFIG = """
@@ -49,8 +50,8 @@ def documented_settings(page):
             yield from ((section, f"valid {key}: {value}") for key in re.findall(r"`(\w+)`", keys) for value in values)
 
 
-def record(release, settings_page, *parts):
-    page = subprocess.check_output(["git", "show", f"{release}:{settings_page}"], text=True, cwd=HERE)
+def record(version, settings_page, *parts):
+    page = subprocess.check_output(["git", "show", f"{RELEASE_COMMITS[version]}:{settings_page}"], text=True, cwd=HERE)
     for part in parts or ["commands", "settings", "openapi", *sorted(path.stem for path in HERE.glob("tours/*.txt"))]:
         runs = []
         for _ in range(RUNS):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes the stores in tests/e2e/stores/missing, in which version 0.4.0 has deleted live messages by itself. Run it in tests/e2e:
 
-    PYTHONPATH=. ../../build/venv/bin/python storage/missing_stores.py BINARY-OF-22a80f5e
+    PYTHONPATH=. ../../build/venv/bin/python storage/missing_stores.py BINARY-OF-0.4.0
 
 Each archive has `expected.json`: for each stream the sequences that are in its index, and those of them that no file has."""
 import json

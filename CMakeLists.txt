@@ -55,7 +55,7 @@ add_executable(thebes-next-level EXCLUDE_FROM_ALL ${main_sources} src/storage/lo
 target_compile_definitions(thebes-next-level PRIVATE THEBES_LEVELS_AHEAD=1)
 target_link_libraries(thebes-next-level PRIVATE thebes_node thebes_cli thebes_warnings)
 
-# A program whose new streams begin above 2^32, for the tests of age. tests/e2e/harness.py has the same number.
+# A program whose new streams begin above 2^32, for the tests of age. tests/e2e/support/harness.py has the same number.
 add_executable(thebes-high-sequences EXCLUDE_FROM_ALL ${main_sources} src/storage/stream/first_seq.c)
 target_compile_definitions(thebes-high-sequences PRIVATE THEBES_FIRST_SEQ=5000000001)
 target_link_libraries(thebes-high-sequences PRIVATE thebes_node thebes_cli thebes_warnings)

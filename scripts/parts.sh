@@ -43,8 +43,8 @@ parts_table() {
 		Dockerfile .dockerignore cmake/ packaging/ src/main $(modules node worker)"
 	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile \
 		CMakeLists.txt CHANGELOG.md conf/ console/ helm/ tests/e2e/features.toml"
-	say "counts; counts; tests/bench/count src/ include/ cmake/ tests/e2e/harness.py tests/e2e/plain_client.py tests/e2e/read_back.py"
-	say "bench; bench; tests/bench/ tests/e2e/read_back.py tests/e2e/go/firehose/ tests/e2e/connectors/brokers.py tests/e2e/connectors/connector_tools.py \
+	say "counts; counts; tests/bench/count src/ include/ cmake/ tests/e2e/support/harness.py tests/e2e/support/plain_client.py tests/e2e/support/read_back.py"
+	say "bench; bench; tests/bench/ tests/e2e/support/read_back.py tests/e2e/go/firehose/ tests/e2e/connectors/brokers.py tests/e2e/connectors/connector_tools.py \
 		$(modules io net wire router client auth quota log raft stream consumer station)"
 }
 

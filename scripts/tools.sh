@@ -219,10 +219,10 @@ tool_deployment() {
 tool_kubeconform() {
 	local source stamp=$TOOLS/.kube-schemas.version wanted
 	go_tool github.com/yannh/kubeconform/cmd/kubeconform "$KUBECONFORM_VERSION" kubeconform || return 1
-	wanted="$KUBERNETES_VERSION $(sha256sum <tests/e2e/kube_schemas.py)"
+	wanted="$KUBERNETES_VERSION $(sha256sum <tests/e2e/support/kube_schemas.py)"
 	if [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
 	source=$(go mod download -json "k8s.io/kubernetes@$KUBERNETES_VERSION" | sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')
-	python3 tests/e2e/kube_schemas.py "$source/api/openapi-spec/swagger.json" "$TOOLS/kube-schemas" && say "$wanted" >"$stamp"
+	python3 tests/e2e/support/kube_schemas.py "$source/api/openapi-spec/swagger.json" "$TOOLS/kube-schemas" && say "$wanted" >"$stamp"
 }
 
 tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; }

@@ -12,9 +12,9 @@ from urllib.parse import quote
 
 import brokers
 import connector_tools
-import harness
-from plain_client import Client
-from read_back import read_back
+from support import harness
+from support.plain_client import Client
+from support.read_back import read_back
 
 
 @dataclasses.dataclass

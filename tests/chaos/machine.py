@@ -9,7 +9,7 @@ import urllib.error
 import urllib.request
 
 from network import Unavailable, command
-from powercut import Rig
+from support.powercut import Rig
 
 TMPFS_BYTES = 4 << 30
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))

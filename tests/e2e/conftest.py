@@ -8,10 +8,10 @@ import tomllib
 import nats
 import pytest
 
-import harness
-from cli_run import run as run  # a fixture
+from support import harness
+from support.cli_run import run as run  # a fixture
 
-pytest_plugins = ["case_times"]
+pytest_plugins = ["support.case_times"]
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m reads the marks, and before xdist appends groups to the ids

@@ -5,7 +5,7 @@ import json
 import subprocess
 import time
 
-import harness
+from support import harness
 
 from .connection import PASSWORD
 from .neighbour import Neighbour, Outcome

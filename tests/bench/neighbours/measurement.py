@@ -5,7 +5,7 @@ import contextlib
 import dataclasses
 from pathlib import Path
 
-from read_back import read_back
+from support.read_back import read_back
 
 from .connection import PASSWORD
 from .neighbour import Neighbour, Outcome

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-import harness
+from support import harness
 
 from .connection import PASSWORD, Connection, Refused, connect
 

@@ -5,7 +5,7 @@ import itertools
 import ssl
 import subprocess
 
-from jwt_tools import JETSTREAM, Account, Key, Operator, User
+from support.jwt_tools import JETSTREAM, Account, Key, Operator, User
 
 PORTS = ("client", "websocket", "mqtt", "leaf")
 # The port that a connection reaches, and the port whose protocol it speaks.

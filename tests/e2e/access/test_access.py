@@ -7,10 +7,10 @@ import json
 import pytest
 from nats.errors import TimeoutError as NoAnswer
 
-from cli_run import bad, good, lines, thebes
-from harness import eventually, until
-from memphis_sdks import CONFIG
-from replicas import Nodes, all_current, lead_at
+from support.cli_run import bad, good, lines, thebes
+from support.harness import eventually, until
+from support.memphis_sdks import CONFIG
+from support.replicas import Nodes, all_current, lead_at
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from cli_run import thebes
-from harness import nth_seq, until
-from jwt_tools import Raw, login_error
-from replicas import Nodes
-from tenants import accounts, reload_with
-from web_client import Web
+from support.cli_run import thebes
+from support.harness import nth_seq, until
+from support.jwt_tools import Raw, login_error
+from support.replicas import Nodes
+from support.tenants import accounts, reload_with
+from support.web_client import Web
 
 SYSTEM = accounts(SYS="") + "system_account: SYS\n"
 ANN = {"user": "ann", "pass": "secret-of-ann"}

@@ -6,13 +6,13 @@ import json
 import pytest
 from nats.errors import NoRespondersError
 
-from cli_run import bad, good, thebes
 from cluster.test_mixed import USABLE, start_edge
-from gateway_sites import Mesh, joined, listing
-from harness import eventually, until
-from leaf_sites import Sites
-from region_sites import Region, become_equal
-from replicas import Nodes, request
+from support.cli_run import bad, good, thebes
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import eventually, until
+from support.leaf_sites import Sites
+from support.region_sites import Region, become_equal
+from support.replicas import Nodes, request
 from test_by_name import create_group, group_of, send
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]

@@ -4,9 +4,9 @@ import concurrent.futures
 import time
 from datetime import datetime
 
-from harness import until
-from jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of, login_error
-from web_client import Web
+from support.harness import until
+from support.jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of, login_error
+from support.web_client import Web
 
 REFUSED = "Authorization Violation"
 

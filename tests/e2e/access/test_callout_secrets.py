@@ -9,9 +9,9 @@ import os
 import pytest
 from nats.errors import Error
 
-from harness import ROOT
-from jwt_tools import UNLIMITED, Key, base32_with_crc, claims_of
-from leaf_sites import BINARIES
+from support.harness import ROOT
+from support.jwt_tools import UNLIMITED, Key, base32_with_crc, claims_of
+from support.leaf_sites import BINARIES
 from test_tls_choices import client, files
 
 SODIUM = ctypes.CDLL(ctypes.util.find_library("sodium") or "libsodium.so.23")

@@ -9,10 +9,10 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect as open_websocket
 
-from cli_run import good, thebes
-from harness import ROOT, free_port, until
 from mqtt.mqtt_wire import Client
-from web_client import Web
+from support.cli_run import good, thebes
+from support.harness import ROOT, free_port, until
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

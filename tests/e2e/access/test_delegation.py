@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from leaf_sites import Sites, cluster_of
-from replicas import Nodes
-from tenants import Tenant, accounts
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.leaf_sites import Sites, cluster_of
+from support.replicas import Nodes
+from support.tenants import Tenant, accounts
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from harness import BUILD, free_port, until
-from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
-from leaf_sites import page
-from replicas import Nodes
+from support.harness import BUILD, free_port, until
+from support.jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
+from support.leaf_sites import page
+from support.replicas import Nodes
 
 pytestmark = pytest.mark.thebes
 PEER = BUILD / "tools/bin/nats-server-2.15"

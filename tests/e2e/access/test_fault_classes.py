@@ -9,8 +9,8 @@ import urllib.request
 
 import pytest
 
-from jwt_tools import login_error
-from tenants import Tenant, accounts
+from support.jwt_tools import login_error
+from support.tenants import Tenant, accounts
 
 PLANTED = "planted-secret"
 USERS = f"""jetstream: true

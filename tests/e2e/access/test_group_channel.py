@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from harness import until
-from replicas import request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.harness import until
+from support.replicas import request
+from support.web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 

@@ -4,16 +4,16 @@ import json
 
 import pytest
 
-from cli_run import good, thebes
-from gateway_sites import JOURNAL, Mesh, joined, listing
-from harness import binary_under_test, until
-from identity_provider import Provider, role
-from jwt_tools import JETSTREAM, Account, Operator, User
-from leaf_sites import Sites
 from mqtt.mqtt_wire import Client, port_config
-from releases import earlier_releases
-from tenants import Tenant
-from web_client import WEB, Web
+from support.cli_run import good, thebes
+from support.gateway_sites import JOURNAL, Mesh, joined, listing
+from support.harness import binary_under_test, until
+from support.identity_provider import Provider, role
+from support.jwt_tools import JETSTREAM, Account, Operator, User
+from support.leaf_sites import Sites
+from support.releases import earlier_releases
+from support.tenants import Tenant
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -10,11 +10,11 @@ import zoneinfo
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import BUILD, until
-from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User, b64, claims_of, login_error
-from replicas import Nodes
-from web_client import Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import BUILD, until
+from support.jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User, b64, claims_of, login_error
+from support.replicas import Nodes
+from support.web_client import Web
 
 REFUSED = "Authorization Violation"
 FULL = "{ type: full, allow_delete: true }"

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from harness import BUILD
-from jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of
+from support.harness import BUILD
+from support.jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of
 
 PATTERNS = ["a", "b", "a.*", "a.>", "*.b", ">", "*", "a.b", "ann.>", "red.x"]
 TEMPLATES = ["{{name()}}.>", "{{tag(team)}}.x", "{{ account-name() }}.*", "{{account-tag(zone)}}.{{tag(team)}}", "{{tag(none)}}", "{{bad()}}"]

@@ -2,9 +2,9 @@
 """The storage limit in an account's JWT counts every replica, and the limit of a tier counts one."""
 import pytest
 
-from harness import until
-from jwt_tools import JETSTREAM, Account, Operator, Raw, User
-from replicas import Nodes
+from support.harness import until
+from support.jwt_tools import JETSTREAM, Account, Operator, Raw, User
+from support.replicas import Nodes
 
 
 @pytest.mark.thebes

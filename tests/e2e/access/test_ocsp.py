@@ -9,10 +9,10 @@ import urllib.parse
 
 import pytest
 
-from gateway_sites import Mesh, gatewayz, joined, listing
-from harness import BUILD, binary_under_test, free_port, until
-from leaf_sites import reconfigure
-from replicas import trouble
+from support.gateway_sites import Mesh, gatewayz, joined, listing
+from support.harness import BUILD, binary_under_test, free_port, until
+from support.leaf_sites import reconfigure
+from support.replicas import trouble
 
 pytestmark = pytest.mark.thebes
 

@@ -8,13 +8,13 @@ import socket
 import pytest
 from websockets.sync.client import connect as websocket
 
-from cli_run import bad, good, thebes
-from harness import ROOT, eventually, until
-from identity_provider import Provider, SigningKey, base64url, role
-from jwt_tools import Key, Raw, login_error
-from replicas import Nodes
+from support.cli_run import bad, good, thebes
+from support.harness import ROOT, eventually, until
+from support.identity_provider import Provider, SigningKey, base64url, role
+from support.jwt_tools import Key, Raw, login_error
+from support.replicas import Nodes
+from support.web_client import Web
 from test_callout import Service
-from web_client import Web
 
 pytestmark = pytest.mark.thebes
 

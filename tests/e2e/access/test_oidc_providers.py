@@ -8,11 +8,11 @@ from urllib.parse import parse_qsl, unquote, urlparse
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import free_port, until
-from identity_provider import Handler, Provider, base64url, openssl, role
-from jwt_tools import Key
-from web_client import Web
+from support.cli_run import bad, good, thebes
+from support.harness import free_port, until
+from support.identity_provider import Handler, Provider, base64url, openssl, role
+from support.jwt_tools import Key
+from support.web_client import Web
 
 pytestmark = pytest.mark.thebes
 WEB = 'web { listen: "127.0.0.1:-1" }\n'

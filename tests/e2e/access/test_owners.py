@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import eventually
-from mirroring import add, contents, fill, holds, info_when, update
-from replicas import request, stream_info
+from support.cli_run import bad, good, thebes
+from support.harness import eventually
+from support.mirroring import add, contents, fill, holds, info_when, update
+from support.replicas import request, stream_info
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

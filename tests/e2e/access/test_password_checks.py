@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from jwt_tools import Raw
-from web_client import Web
+from support.jwt_tools import Raw
+from support.web_client import Web
 
 pytestmark = pytest.mark.thebes
 SECRET_HASH = "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"  # of "secret"

@@ -14,7 +14,6 @@ import threading
 
 import pytest
 
-from cli_run import good, thebes
 from guard_sites import (
     DEVICE,
     MAIN_SECRETS,
@@ -30,10 +29,11 @@ from guard_sites import (
     password_of,
 )
 from guard_wire import Visitor
-from harness import BUILD, free_port, until
-from identity_provider import Provider
-from jwt_tools import UNLIMITED, claims_of
-from web_client import Web
+from support.cli_run import good, thebes
+from support.harness import BUILD, free_port, until
+from support.identity_provider import Provider
+from support.jwt_tools import UNLIMITED, claims_of
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.other_client]
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import good, thebes
-from harness import until
-from identity_provider import Provider, role
-from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
-from releases import FORMAT_LEVEL
-from replicas import Nodes
+from support.cli_run import good, thebes
+from support.harness import until
+from support.identity_provider import Provider, role
+from support.jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
+from support.releases import FORMAT_LEVEL
+from support.replicas import Nodes
 from test_callout import Service
 from test_jwt import FULL, SMALL, push
 from test_oidc import command, login, reload

@@ -9,13 +9,13 @@ import nats.js.errors
 import pytest
 
 from access.test_quotas import WEB, Publisher, accounts, metric, slowed, start, stored  # noqa: F401
-from cli_run import bad, lines
-from harness import until
 from mqtt.mqtt_wire import Client as Mqtt
 from mqtt.mqtt_wire import port_config
-from replicas import Nodes
+from support.cli_run import bad, lines
+from support.harness import until
+from support.replicas import Nodes
+from support.web_client import Web
 from tiering.tier_tools import Admin
-from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -18,16 +18,16 @@ from urllib.parse import urlparse
 
 import pytest
 
-import jwt_tools
-from cli_run import bad, lines
-from harness import until
-from leaf_sites import Sites
 from mqtt.mqtt_wire import DISCONNECT, PINGRESP, PUBACK, port_config
 from mqtt.mqtt_wire import Client as Mqtt
-from replicas import Nodes
 from stan.stan_wire import Client as Stan
+from support import jwt_tools
+from support.cli_run import bad, lines
+from support.harness import until
+from support.leaf_sites import Sites
+from support.replicas import Nodes
+from support.web_client import Web
 from tiering.tier_tools import Admin
-from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -2,13 +2,13 @@
 """Interest belongs only to a subscription that may receive the message. A consumer waits for such a one, on any node."""
 import pytest
 
-from cli_run import good, thebes
-from gateway_sites import JOURNAL, Mesh, joined, listing
-from harness import until
-from leaf_sites import Sites
 from mqtt.mqtt_wire import Client, port_config
-from replicas import Nodes
-from tenants import Tenant
+from support.cli_run import good, thebes
+from support.gateway_sites import JOURNAL, Mesh, joined, listing
+from support.harness import until
+from support.leaf_sites import Sites
+from support.replicas import Nodes
+from support.tenants import Tenant
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

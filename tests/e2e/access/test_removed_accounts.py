@@ -6,11 +6,11 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import until
-from replicas import Nodes
-from tenants import Tenant, accounts, reload_with
-from web_client import Web
+from support.cli_run import bad, good, thebes
+from support.harness import until
+from support.replicas import Nodes
+from support.tenants import Tenant, accounts, reload_with
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -9,10 +9,10 @@ import time
 import pytest
 from nats.js.errors import APIError
 
-from harness import ROOT, eventually, until
-from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User, login_error
-from leaf_sites import Sites
-from replicas import Nodes, all_current, lead_at, publish, request
+from support.harness import ROOT, eventually, until
+from support.jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User, login_error
+from support.leaf_sites import Sites
+from support.replicas import Nodes, all_current, lead_at, publish, request
 from test_callout import REFUSED, Service
 
 pytestmark = pytest.mark.thebes

@@ -9,11 +9,11 @@ import urllib.request
 
 import pytest
 
-from authority import DAY, Authority
-from gateway_sites import gatewayz
-from harness import binary_under_test, free_port, until
-from leaf_sites import leafs, logged, page
-from tenants import reload_with
+from support.authority import DAY, Authority
+from support.gateway_sites import gatewayz
+from support.harness import binary_under_test, free_port, until
+from support.leaf_sites import leafs, logged, page
+from support.tenants import reload_with
 
 pytestmark = pytest.mark.thebes
 VERSIONS = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3

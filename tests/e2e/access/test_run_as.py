@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import until
-from identity_provider import Provider, role
-from region_sites import PASSWORD, Region
-from replicas import Nodes, request
+from support.cli_run import bad, good, thebes
+from support.harness import until
+from support.identity_provider import Provider, role
+from support.region_sites import PASSWORD, Region
+from support.replicas import Nodes, request
+from support.web_client import WEB, Web
 from test_released_stores import CONFIG, unpack
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

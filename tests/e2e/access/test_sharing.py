@@ -7,12 +7,12 @@ from collections import Counter
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, until
-from jwt_tools import Account, Key, Operator, Raw, User
-from leaf_sites import Sites, leafs, logged
-from replicas import Nodes
-from tenants import Tenant, accounts, reload_with, request_info
+from support.cli_run import thebes
+from support.harness import eventually, until
+from support.jwt_tools import Account, Key, Operator, Raw, User
+from support.leaf_sites import Sites, leafs, logged
+from support.replicas import Nodes
+from support.tenants import Tenant, accounts, reload_with, request_info
 
 SHOP = """exports: [
   {stream: "orders.>"}, {stream: "usage.*", account_token_position: 2}

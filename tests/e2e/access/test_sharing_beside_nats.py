@@ -9,9 +9,9 @@ from collections import Counter
 
 import pytest
 
-from harness import BUILD
-from jwt_tools import Account, Key, Operator, User
-from tenants import Tenant, accounts
+from support.harness import BUILD
+from support.jwt_tools import Account, Key, Operator, User
+from support.tenants import Tenant, accounts
 
 EXPORTS = ["a.>", "a.*", "a.*.*", "a.x", "b", "b.*", "u.*.*", ">"]
 SUBJECTS = ["a.x", "a.y", "a.x.y", "b", "b.x", "l.x", "l.y.x", "l", "p.a.x", "p.b"]

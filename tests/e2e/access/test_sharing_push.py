@@ -2,10 +2,10 @@
 """A push consumer with a backlog delivers when a receiver appears in another account, and only while it is there."""
 import pytest
 
-from harness import eventually
-from leaf_sites import Sites, settle
-from replicas import Nodes
-from tenants import accounts
+from support.harness import eventually
+from support.leaf_sites import Sites, settle
+from support.replicas import Nodes
+from support.tenants import accounts
 
 pytestmark = pytest.mark.thebes
 

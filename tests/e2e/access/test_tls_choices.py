@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import ROOT, until
+from support.harness import ROOT, until
 
 CERTS = ROOT / "tests/wire/certs"
 

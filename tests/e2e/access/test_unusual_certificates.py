@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from cli_run import thebes
-from harness import BUILD, free_port, until
-from leaf_sites import leafs
-from replicas import Nodes
+from support.cli_run import thebes
+from support.harness import BUILD, free_port, until
+from support.leaf_sites import leafs
+from support.replicas import Nodes
 
 pytestmark = pytest.mark.thebes
 

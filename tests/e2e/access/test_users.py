@@ -10,13 +10,13 @@ from urllib.request import urlopen
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from harness import eventually, nth_seq, read_files, until
-from memphis_sdks import CONFIG, MEMPHIS, SdkError, texts
-from memphis_sdks import broker as broker  # fixtures
-from memphis_sdks import sdk as sdk
-from memphis_wire import Web
-from replicas import Nodes, all_current, leader_of, request, wipe
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.harness import eventually, nth_seq, read_files, until
+from support.memphis_sdks import CONFIG, MEMPHIS, SdkError, texts
+from support.memphis_sdks import broker as broker  # fixtures
+from support.memphis_sdks import sdk as sdk
+from support.memphis_wire import Web
+from support.replicas import Nodes, all_current, leader_of, request, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, spawn, thebes
-from harness import until
-from memphis_sdks import CONFIG, MEMPHIS
-from memphis_sdks import broker as broker  # fixture
-from memphis_wire import Web
-from replicas import Nodes, request
+from support.cli_run import bad, good, spawn, thebes
+from support.harness import until
+from support.memphis_sdks import CONFIG, MEMPHIS
+from support.memphis_sdks import broker as broker  # fixture
+from support.memphis_wire import Web
+from support.replicas import Nodes, request
 from test_doubt import flip
 from test_released_stores import unpack
 from test_users import ACCEPTED, OTHER, REFUSED, SECRET, Login, add, catalogue_leader, user_command, verdict

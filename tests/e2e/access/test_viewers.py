@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import Server, until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad, good, thebes
+from support.harness import Server, until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

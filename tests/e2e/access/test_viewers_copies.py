@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good
-from harness import binary_under_test, eventually, until
-from region_sites import PASSWORD, Region
-from replicas import Nodes
+from support.cli_run import bad, good
+from support.harness import binary_under_test, eventually, until
+from support.region_sites import PASSWORD, Region
+from support.replicas import Nodes
+from support.web_client import WEB
 from test_users import ACCEPTED, REFUSED, SECRET, verdict
 from test_viewers import ACCOUNTS, Wire, fill, marked, run
-from web_client import WEB
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -12,15 +12,15 @@ from collections import namedtuple
 
 import pytest
 
-from cli_run import good, thebes
-from gateway_sites import Mesh, joined, listing
-from harness import ROOT, Server, free_port, until
-from leaf_sites import Sites, cluster_of
 from mqtt.mqtt_wire import PUBACK, Client, port_config
-from replicas import trouble
-from tenants import Tenant
+from support.cli_run import good, thebes
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import ROOT, Server, free_port, until
+from support.leaf_sites import Sites, cluster_of
+from support.replicas import trouble
+from support.tenants import Tenant
+from support.web_client import Web
 from test_viewers import example
-from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -10,11 +10,11 @@ import sys
 
 import pytest
 
-from cli_run import environment, good, lines, spawn, thebes
 from functions.function_bed import JOURNAL, enabled, running
-from harness import ROOT, Server, binary_under_test, free_port, until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import environment, good, lines, spawn, thebes
+from support.harness import ROOT, Server, binary_under_test, free_port, until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 USERS = 'authorization { users: [{user: root, password: password}] }\noutbound_allow: ["127.0.0.1"]\n'

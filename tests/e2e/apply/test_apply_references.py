@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli_run import good, lines
-from harness import until
+from support.cli_run import good, lines
+from support.harness import until
 from test_apply import apply, cli, new_server, steps
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

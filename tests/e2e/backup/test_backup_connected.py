@@ -6,9 +6,9 @@ import os
 
 import pytest
 
-from harness import until
-from releases import earlier_releases
-from replicas import Nodes
+from support.harness import until
+from support.releases import earlier_releases
+from support.replicas import Nodes
 from test_backup import ask
 from test_backup_moment import Snapshot
 from test_restore_limits import archive, entry

@@ -7,10 +7,10 @@ import subprocess
 import pytest
 from nats.js.errors import APIError
 
-from cli_run import good, thebes
-from dead_letters import add_group, add_stream, count_is, done, fetch, fill, letters, refuse, settings
-from harness import ROOT, eventually
-from replicas import Nodes, all_current, lead_at, leader_of, request
+from support.cli_run import good, thebes
+from support.dead_letters import add_group, add_stream, count_is, done, fetch, fill, letters, refuse, settings
+from support.harness import ROOT, eventually
+from support.replicas import Nodes, all_current, lead_at, leader_of, request
 from test_backup import backup as snapshot
 from test_released_stores import CONFIG
 from test_restore import PEERS, backup, content, restore

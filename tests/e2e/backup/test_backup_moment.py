@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from harness import eventually, read_files, until
+from support.harness import eventually, read_files, until
 from test_backup import ask
 from tiering.tier_tools import Admin, Bucket
 

@@ -4,7 +4,7 @@ import pytest
 
 from backup import test_whole_backup
 from backup.test_whole_backup import SMALL, Admin, flip_bit, texts
-from cli_run import bad, good, thebes
+from support.cli_run import bad, good, thebes
 from tiering.tier_tools import Bucket
 
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk]

@@ -8,8 +8,8 @@ import threading
 
 import pytest
 
-from cli_run import spawn, thebes
-from harness import until
+from support.cli_run import spawn, thebes
+from support.harness import until
 from test_whole_backup import SMALL, Admin, fill, manifest
 from tiering.tier_tools import Bucket
 

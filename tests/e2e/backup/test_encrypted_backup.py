@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, thebes
+from support.cli_run import bad, good, thebes
 from tiering.test_tiers import SMALL, USERS, fill
 from tiering.tier_tools import Admin
 

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 
 from backup.test_put_back import AT_EDGE, saved_messages, start, went_back
-from cli_run import good, thebes
-from harness import BUILD, binary_under_test, eventually, nth_seq, until
-from leaf_sites import Sites
-from mirroring import add, fill, holds, info_when, numbers, publish_once, reaches
-from region_sites import Region, become_equal
-from replicas import Nodes, all_current, lead_at, read_all, request, stream_info, wipe
-from store_copies import label, save
+from support.cli_run import good, thebes
+from support.harness import BUILD, binary_under_test, eventually, nth_seq, until
+from support.leaf_sites import Sites
+from support.mirroring import add, fill, holds, info_when, numbers, publish_once, reaches
+from support.region_sites import Region, become_equal
+from support.replicas import Nodes, all_current, lead_at, read_all, request, stream_info, wipe
+from support.store_copies import label, save
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -8,14 +8,14 @@ import subprocess
 
 import pytest
 
-from cli_run import environment, good, thebes
-from harness import binary_under_test, eventually, free_port, nth_seq, until
-from leaf_sites import Sites
-from mirroring import add, fill, holds, info_when, numbers, publish_once
-from region_sites import Region, become_equal, messages_of
-from replicas import Nodes, request
-from shifted_clock import Clock
-from store_copies import put_back, save
+from support.cli_run import environment, good, thebes
+from support.harness import binary_under_test, eventually, free_port, nth_seq, until
+from support.leaf_sites import Sites
+from support.mirroring import add, fill, holds, info_when, numbers, publish_once
+from support.region_sites import Region, become_equal, messages_of
+from support.replicas import Nodes, request
+from support.shifted_clock import Clock
+from support.store_copies import put_back, save
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -7,14 +7,14 @@ import time
 import nats
 import pytest
 
-from cli_run import environment, good, thebes
-from harness import binary_under_test, free_port, nth_seq, until
-from leaf_sites import Sites
-from mirroring import add, fill, holds, info_when, numbers
-from replicas import request
-from shifted_clock import Clock
-from store_copies import put_back, save
-from web_client import WEB, Web
+from support.cli_run import environment, good, thebes
+from support.harness import binary_under_test, free_port, nth_seq, until
+from support.leaf_sites import Sites
+from support.mirroring import add, fill, holds, info_when, numbers
+from support.replicas import request
+from support.shifted_clock import Clock
+from support.store_copies import put_back, save
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

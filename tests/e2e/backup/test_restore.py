@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-import harness
+from support import harness
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -8,9 +8,9 @@ import urllib.request
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, until
-from replicas import Nodes, read_all, request, stream_info, wipe
+from support.cli_run import thebes
+from support.harness import eventually, until
+from support.replicas import Nodes, read_all, request, stream_info, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

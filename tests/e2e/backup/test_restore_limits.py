@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import good, thebes
-from dead_letters import add_group, add_stream, count_is, done, fetch, letters, settings
-from harness import eventually
-from replicas import request
-from shifted_clock import Clock
+from support.cli_run import good, thebes
+from support.dead_letters import add_group, add_stream, count_is, done, fetch, letters, settings
+from support.harness import eventually
+from support.replicas import request
+from support.shifted_clock import Clock
 from test_backup import backup as snapshot
 from test_backup_dead_letters import send_archive
 from test_restore import backup, restore

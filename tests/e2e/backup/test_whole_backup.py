@@ -17,11 +17,11 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, spawn, thebes
 from connectors.connector_tools import PASSWORD, WEED, Operator, Receiver, Redis, Seaweed
-from harness import nth_seq, until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad, good, spawn, thebes
+from support.harness import nth_seq, until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 ROOT = Path(__file__).parents[3]

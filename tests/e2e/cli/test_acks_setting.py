@@ -4,13 +4,13 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import ROOT, until
-from plain_client import Client
-from region_sites import Region
-from replicas import Nodes
+from support.cli_run import bad, good, lines, thebes
+from support.harness import ROOT, until
+from support.plain_client import Client
+from support.region_sites import Region
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 from test_released_stores import CONFIG
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import nth_seq, until
-from region_sites import Region, become_equal
-from replicas import Nodes, all_current, lead_at, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import nth_seq, until
+from support.region_sites import Region, become_equal
+from support.replicas import Nodes, all_current, lead_at, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

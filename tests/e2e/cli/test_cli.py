@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import binary_under_test, nth_seq
+from support.cli_run import bad, good, lines, thebes
+from support.harness import binary_under_test, nth_seq
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from harness import nth_seq, until
-from replicas import Nodes
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.harness import nth_seq, until
+from support.replicas import Nodes
 from test_cli_groups import info, stored
 from test_cli_groups import started as started  # a fixture
 

@@ -2,8 +2,8 @@
 """`thebes dls`, and dead letters in the commands about stations and groups."""
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -10,8 +10,8 @@ import threading
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from harness import ROOT, nth_seq, until
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.harness import ROOT, nth_seq, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from cli_run import run as run  # fixture
-from shells import COMPLETED, complete_in_bash
+from support.cli_run import bad, good, lines, thebes
+from support.cli_run import run as run  # fixture
+from support.shells import COMPLETED, complete_in_bash
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 ALIASES = {"ls": "list", "add": "create", "rm": "delete", "info": "show"}

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from nats.js.errors import KeyNotFoundError
 
-from cli_run import bad, good, lines, thebes
-from cli_run import run as run  # fixture
-from harness import BUILD, nth_seq
-from replicas import Nodes
+from support.cli_run import bad, good, lines, thebes
+from support.cli_run import run as run  # fixture
+from support.harness import BUILD, nth_seq
+from support.replicas import Nodes
 from test_cli_text import CONTROLS, SHOWN, on_terminal
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

@@ -9,8 +9,8 @@ import time
 
 import pytest
 
-from cli_run import bad, good, in_pipe, is_asleep, is_full, lines, thebes
-from harness import nth_seq, until
+from support.cli_run import bad, good, in_pipe, is_asleep, is_full, lines, thebes
+from support.harness import nth_seq, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -3,7 +3,7 @@
 import nats
 import pytest
 
-from cli_run import bad, good, lines, thebes
+from support.cli_run import bad, good, lines, thebes
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines
+from support.cli_run import bad, good, lines
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

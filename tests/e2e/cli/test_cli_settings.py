@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines
+from support.cli_run import bad, good, lines
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from cli_run import run as run  # fixture
-from harness import until
-from replicas import Nodes
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.cli_run import run as run  # fixture
+from support.harness import until
+from support.replicas import Nodes
 from test_cli_groups import started as started  # a fixture
 from test_cli_text import CONTROLS, SHOWN, on_terminal
 

@@ -10,9 +10,9 @@ import tty
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from cli_run import run as run  # fixture
-from harness import free_port, until
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.cli_run import run as run  # fixture
+from support.harness import free_port, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import ROOT
+from support.cli_run import bad, good, lines, thebes
+from support.harness import ROOT
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

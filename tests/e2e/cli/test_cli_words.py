@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cli_run import good, thebes
+from support.cli_run import good, thebes
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

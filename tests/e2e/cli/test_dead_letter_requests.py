@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from leaf_sites import Sites, drain, settle
-from replicas import Nodes, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.leaf_sites import Sites, drain, settle
+from support.replicas import Nodes, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually
-from replicas import Nodes, request
-from web_client import Web
+from support.cli_run import good, thebes
+from support.harness import eventually
+from support.replicas import Nodes, request
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 DEFAULT = "stations { default_replicas: 3 }"

@@ -10,10 +10,10 @@ from datetime import datetime
 
 import pytest
 
-from cli_run import bad, good, lines, spawn, thebes
-from harness import nth_seq, until
-from replicas import Nodes, lead_at, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, spawn, thebes
+from support.harness import nth_seq, until
+from support.replicas import Nodes, lead_at, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -8,9 +8,9 @@ import textwrap
 
 import pytest
 
-from cli_run import good, lines
-from cli_run import run as run  # fixture
-from harness import ROOT, until
+from support.cli_run import good, lines
+from support.cli_run import run as run  # fixture
+from support.harness import ROOT, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

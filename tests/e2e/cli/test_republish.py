@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli_run import bad, good, thebes
-from web_client import Web
+from support.cli_run import bad, good, thebes
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = """journal { slot_size: 1MB, slot_count: 4 }

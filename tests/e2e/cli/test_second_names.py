@@ -2,8 +2,8 @@
 """Words and members that have two names."""
 import pytest
 
-from cli_run import good, lines, thebes
-from web_client import WEB, Web
+from support.cli_run import good, lines, thebes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
 from functions.function_bed import running
-from harness import ROOT, Server
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import ROOT, Server
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 UNITS = {"": 1, "MILLIS": 10**6, "SECONDS": 10**9, "DAYS": 86400 * 10**9}

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import binary_under_test, until
-from region_sites import Region
-from releases import earlier_releases
-from replicas import Nodes
-from shifted_clock import YEAR, Clock
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import binary_under_test, until
+from support.region_sites import Region
+from support.releases import earlier_releases
+from support.replicas import Nodes
+from support.shifted_clock import YEAR, Clock
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

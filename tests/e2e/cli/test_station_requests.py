@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from cli_run import good, lines, thebes
-from harness import binary_under_test
-from releases import earlier_releases
-from replicas import Nodes, request
+from support.cli_run import good, lines, thebes
+from support.harness import binary_under_test
+from support.releases import earlier_releases
+from support.replicas import Nodes, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import nth_seq, until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import nth_seq, until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

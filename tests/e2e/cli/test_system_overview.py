@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

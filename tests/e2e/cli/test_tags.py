@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from region_sites import PASSWORD, Region
-from replicas import Nodes
-from web_client import Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.region_sites import PASSWORD, Region
+from support.replicas import Nodes
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -13,8 +13,8 @@ import time
 
 import pytest
 
-from cli_run import default_signals, environment
-from harness import ROOT, binary_under_test, free_port
+from support.cli_run import default_signals, environment
+from support.harness import ROOT, binary_under_test, free_port
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

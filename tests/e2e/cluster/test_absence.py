@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from cli_run import thebes
-from harness import nth_seq, read_files, until
-from replicas import Nodes, all_current, lead_at, read_all, request, trouble
-from small_disk import server_on_tmpfs
+from support.cli_run import thebes
+from support.harness import nth_seq, read_files, until
+from support.replicas import Nodes, all_current, lead_at, read_all, request, trouble
+from support.small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 MESSAGE_BYTES = 50_000

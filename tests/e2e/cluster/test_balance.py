@@ -10,11 +10,11 @@ from collections import Counter
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, free_port, nth_seq
-from replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
+from support.cli_run import thebes
+from support.harness import eventually, free_port, nth_seq
+from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
+from support.web_client import Web
 from targets import Hooks
-from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 QUICK = "healing { delay: 200ms }"

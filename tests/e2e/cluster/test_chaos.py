@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from harness import BUILD, ROOT, binary_under_test
 from history import History, Message, check
+from support.harness import BUILD, ROOT, binary_under_test
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.durability, pytest.mark.timeout(1200)]
 full = pytest.mark.skipif(not os.environ.get("THEBES_TEST_FULL"), reason="only with THEBES_TEST_FULL")

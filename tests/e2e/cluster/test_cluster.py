@@ -15,7 +15,7 @@ import pytest
 from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeout
 
-from harness import ROOT, eventually, free_port, until
+from support.harness import ROOT, eventually, free_port, until
 
 pytestmark = pytest.mark.thebes  # servers of one cluster must be of one kind
 CERTS = ROOT / "tests" / "wire" / "certs"

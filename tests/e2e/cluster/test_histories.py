@@ -7,9 +7,9 @@ import shutil
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import eventually, nth_seq
-from replicas import Nodes, all_current, lead_at, publish, read_all, request
+from support.cli_run import bad, good, thebes
+from support.harness import eventually, nth_seq
+from support.replicas import Nodes, all_current, lead_at, publish, read_all, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

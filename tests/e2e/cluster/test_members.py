@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, free_port, nth_seq, until
-from leaf_sites import page
-from replicas import (
+from support.cli_run import thebes
+from support.harness import eventually, free_port, nth_seq, until
+from support.leaf_sites import page
+from support.replicas import (
     RETRIED,
     Load,
     Nodes,

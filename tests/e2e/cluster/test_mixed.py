@@ -7,10 +7,10 @@ import nats
 import pytest
 from nats.js.errors import APIError, NoStreamResponseError
 
-from cli_run import thebes
-from harness import BUILD, eventually, free_port, nth_seq, until
-from jwt_tools import JETSTREAM, Account, Operator, Raw, User, login_error
-from replicas import Load, Nodes, all_current, lead_at, publish, read_all, request, trouble
+from support.cli_run import thebes
+from support.harness import BUILD, eventually, free_port, nth_seq, until
+from support.jwt_tools import JETSTREAM, Account, Operator, Raw, User, login_error
+from support.replicas import Load, Nodes, all_current, lead_at, publish, read_all, request, trouble
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 USABLE = "Clients of this node can use JetStream"

@@ -7,10 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cli_run import good, spawn, thebes
-from harness import until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import good, spawn, thebes
+from support.harness import until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 PARTITIONS = (1, 2, 3)

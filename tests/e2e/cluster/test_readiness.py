@@ -6,8 +6,8 @@ import urllib.request
 
 import pytest
 
-from harness import until
-from replicas import Nodes, all_current, publish, stream_info, trouble, wipe
+from support.harness import until
+from support.replicas import Nodes, all_current, publish, stream_info, trouble, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -14,14 +14,14 @@ from pathlib import Path
 import pytest
 from nats.js.errors import APIError
 
-from cli_run import environment, good, thebes
 from connectors.connector_tools import WEED, Seaweed
-from harness import binary_under_test, eventually, until
-from releases import FORMAT_LEVEL
-from replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info
+from support.cli_run import environment, good, thebes
+from support.harness import binary_under_test, eventually, until
+from support.releases import FORMAT_LEVEL
+from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info
+from support.web_client import Web
 from test_mixed import USABLE, start_edge
 from tiering.tier_tools import Admin
-from web_client import Web
 
 PREVIOUS, LEVEL_5 = os.environ.get("THEBES_PREVIOUS_BIN"), os.environ.get("THEBES_LEVEL_5_BIN")
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,

@@ -8,12 +8,12 @@ from collections import Counter
 
 import pytest
 
-from cli_run import environment, good
-from harness import binary_under_test, eventually, free_port, until
 from mqtt.mqtt_load import MqttNodes, Sender, paho_client
-from region_sites import PASSWORD
-from releases import FORMAT_LEVEL, earlier_releases
-from replicas import Load, all_current, lead_at, publish, read_all, stream_info
+from support.cli_run import environment, good
+from support.harness import binary_under_test, eventually, free_port, until
+from support.region_sites import PASSWORD
+from support.releases import FORMAT_LEVEL, earlier_releases
+from support.replicas import Load, all_current, lead_at, publish, read_all, stream_info
 from test_released_cluster import unless_unavailable
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release, pytest.mark.bulk]

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, until
-from replicas import RETRIED, Nodes, all_current, lead_at, read_all, request, stream_info, trouble, wipe
+from support.cli_run import thebes
+from support.harness import eventually, until
+from support.replicas import RETRIED, Nodes, all_current, lead_at, read_all, request, stream_info, trouble, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 COUNT = 300

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, until
-from hostile_schemas import compiled
-from replicas import Nodes, lead_at, leader_of, publish, request, trouble
+from support.cli_run import thebes
+from support.harness import eventually, until
+from support.hostile_schemas import compiled
+from support.replicas import Nodes, lead_at, leader_of, publish, request, trouble
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

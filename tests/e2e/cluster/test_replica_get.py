@@ -6,8 +6,8 @@ import urllib.request
 import pytest
 from nats.js.errors import NotFoundError
 
-from harness import eventually
-from replicas import Nodes, publish
+from support.harness import eventually
+from support.replicas import Nodes, publish
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -11,9 +11,9 @@ import nats
 import pytest
 from nats.js.errors import APIError, NotFoundError
 
-from cli_run import thebes
-from harness import ROOT, binary_under_test, eventually, read_files, until
-from replicas import (
+from support.cli_run import thebes
+from support.harness import ROOT, binary_under_test, eventually, read_files, until
+from support.replicas import (
     RETRIED,
     Load,
     Nodes,

@@ -8,12 +8,12 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import eventually, nth_seq, until
 from monitoring.targets import Hooks
-from replicas import Nodes, all_current, read_all, request, trouble
+from support.cli_run import bad, good, thebes
+from support.harness import eventually, nth_seq, until
+from support.replicas import Nodes, all_current, read_all, request, trouble
+from support.web_client import Web
 from test_repair import COUNT, MESSAGES, counter, every_replica_has, files_with, flip, generations, stop_all, text
-from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 OFTEN = 'scrub { interval: "1s", rate: 64MB }'

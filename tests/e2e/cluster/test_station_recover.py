@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import eventually, until
-from replicas import Nodes, all_current, lead_at, read_all, request, stream_info, wipe
+from support.cli_run import bad, good, thebes
+from support.harness import eventually, until
+from support.replicas import Nodes, all_current, lead_at, read_all, request, stream_info, wipe
+from support.web_client import Web
 from test_repair import files_with, flip, text
-from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 COUNT = 20

@@ -10,11 +10,11 @@ import sys
 
 import pytest
 
-from cli_run import thebes
-from gateway_sites import Mesh, joined, listing
-from harness import BUILD, ROOT, eventually, free_port, until
-from leaf_sites import Sites, leafs, settle
-from replicas import RETRIED, Nodes, all_current, lead_at, publish, request
+from support.cli_run import thebes
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import BUILD, ROOT, eventually, free_port, until
+from support.leaf_sites import Sites, leafs, settle
+from support.replicas import RETRIED, Nodes, all_current, lead_at, publish, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 DOMAIN = "jetstream { domain: hub }\n"
@@ -104,7 +104,7 @@ async def test_each_inbox_with_an_open_pull_gets_one_status(make_server, connect
 
 
 async def test_workers_of_three_languages_go_on_before_their_pulls_expire(make_server, connect):
-    programs = {"go": [BUILD / "tools/bin/nats_go_worker"], "python": [sys.executable, ROOT / "tests/e2e/job_worker.py"],
+    programs = {"go": [BUILD / "tools/bin/nats_go_worker"], "python": [sys.executable, ROOT / "tests/e2e/support/job_worker.py"],
                 "node": [shutil.which("node"), BUILD / "e2e-node/job_worker.mjs"]}
     hub = await Hub(make_server).open(connect, programs)
     await hub.publish("before")

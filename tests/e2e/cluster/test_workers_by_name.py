@@ -12,12 +12,12 @@ from collections import Counter
 
 import pytest
 
-from cli_run import good
 from consumers.test_dispatcher import HOUR, Jobs, counter, read, texts
-from gateway_sites import Mesh, joined, listing
-from harness import BUILD, ROOT, binary_under_test, eventually, free_port, until
-from leaf_sites import Sites, leafs, settle
-from replicas import Nodes, all_current, lead_at, leader_of, publish, request
+from support.cli_run import good
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import BUILD, ROOT, binary_under_test, eventually, free_port, until
+from support.leaf_sites import Sites, leafs, settle
+from support.replicas import Nodes, all_current, lead_at, leader_of, publish, request
 from test_waiting_pulls import Hub
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -25,7 +25,7 @@ TOOLS = BUILD / "tools/bin"
 WORKERS = {  # the group follows
     "go": [TOOLS / "nats_go_worker", "jobs", "go"],
     "gofetch": [TOOLS / "nats_go_fetcher", "jobs", "gofetch"],
-    "python": [sys.executable, ROOT / "tests/e2e/job_worker.py", "jobs", "python", "10"],
+    "python": [sys.executable, ROOT / "tests/e2e/support/job_worker.py", "jobs", "python", "10"],
     "node": [shutil.which("node"), BUILD / "e2e-node/job_worker.mjs", "jobs", "node"],
     "nats": [TOOLS / "nats", "consumer", "next", "jobs", "nats", "--raw", "--count", "1000000", "--timeout", "10m"],
     "thebes": [binary_under_test(), "consume", "jobs", "--group", "thebes", "--follow", "--exec", "cat; echo", "--timeout", "60s"],

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD, ROOT, free_port, until
+from support.harness import BUILD, ROOT, free_port, until
 
 CERTS = ROOT / "tests/wire/certs"
 PASSWORD = "p4ss w'rd"

@@ -12,8 +12,8 @@ import threading
 import time
 from urllib.parse import quote
 
-from cli_run import good, thebes
-from harness import BUILD, ROOT, free_port, until
+from support.cli_run import good, thebes
+from support.harness import BUILD, ROOT, free_port, until
 
 CERTS = ROOT / "tests/wire/certs"
 PASSWORD = "geheim-4711"

@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from connectors.connector_tools import CERTS, Counterpart
-from harness import free_port
+from support.harness import free_port
 
 PROXY_USER, PROXY_PASSWORD = "office", "pforte-0815"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"

@@ -6,8 +6,8 @@ import signal
 import pytest
 
 from brokers import CERTS, PASSWORD
-from cli_run import good, lines, thebes
-from harness import until
+from support.cli_run import good, lines, thebes
+from support.harness import until
 
 SECONDS = 180
 CA = ("--tls-ca-file", CERTS / "ca.pem")

@@ -3,9 +3,9 @@
 import pytest
 
 from brokers import RabbitMQ
-from harness import until
 from pipeline import CA, CERTIFICATE, WRONG_CA, pipeline_that_allows
 from pipeline import pipeline as pipeline  # a fixture
+from support.harness import until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("amqp")]
 

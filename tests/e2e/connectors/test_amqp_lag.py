@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cli_run import good
 from connector_tools import Receiver
 from exposition import RULE_SERIES_OF_SOURCES, Scrape
-from harness import free_port
 from pipeline import Pipeline
+from support.cli_run import good
+from support.harness import free_port
 from test_amqp_waits import QUORUM, STREAM, Queues
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("amqp")]

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from cli_run import good
 from pipeline import Pipeline
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
 from test_amqp import Rabbit
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("amqp")]

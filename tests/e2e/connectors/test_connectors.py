@@ -7,11 +7,11 @@ import re
 
 import pytest
 
-from cli_run import bad
 from connector_tools import CERTS, PASSWORD, WEED, Operator, Receiver, Redis, Seaweed
-from harness import until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad
+from support.harness import until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 USERS = 'authorization { users: [{user: root, password: secret}] }\noutbound_allow: ["127.0.0.1"]'
 KEY = "whsec_" + base64.b64encode(b"0123456789abcdef").decode()

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from connector_tools import Operator, Receiver, Redis
-from harness import until
-from web_client import WEB, Web
+from support.harness import until
+from support.web_client import WEB, Web
 
 PASSWORD = "secret-enough"
 CONFIG = """outbound_allow: ["127.0.0.1"]

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cli_run import bad
 from connector_tools import Operator, Redis
-from harness import until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad
+from support.harness import until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 
 def check_removal(run, redis):

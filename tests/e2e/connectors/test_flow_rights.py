@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from cli_run import bad, lines
 from connector_tools import Operator, Receiver, Redis
-from harness import until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.cli_run import bad, lines
+from support.harness import until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 PASSWORD = "secret-enough"
 CONFIG = 'authorization { users: [{user: root, password: secret-enough}] }\noutbound_allow: ["127.0.0.1"]\n'

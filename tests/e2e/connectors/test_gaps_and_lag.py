@@ -7,9 +7,9 @@ import pytest
 from brokers import PASSWORD, Postgres
 from connector_tools import Operator, Receiver, Redis
 from exposition import RULE_SERIES_OF_SOURCES, Scrape
-from harness import until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.harness import until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 LIMITS = 'max_payload: 10000\noutbound_allow: ["127.0.0.1"]\n'
 BACKUP_KEY = 'backup_key: "the same key of 32 characters on both servers"'

@@ -8,10 +8,10 @@ import socket
 import pytest
 
 from brokers import CERTS, Kafka, SecondKafka
-from cli_run import good
 from pipeline import CA, CERTIFICATE, WRONG_CA, Pipeline, pipeline_that_allows
 from pipeline import pipeline as pipeline  # a fixture
-from replicas import Nodes
+from support.cli_run import good
+from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("kafka"),
               pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated")]  # in kafka-python

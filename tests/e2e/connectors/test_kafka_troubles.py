@@ -4,8 +4,8 @@ import json
 import re
 from pathlib import Path
 
-from cli_run import good
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
 from test_kafka import cluster as cluster
 from test_kafka import kafka as kafka
 from test_kafka import pytestmark as pytestmark

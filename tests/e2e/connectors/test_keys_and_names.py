@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from connector_tools import WEED, Operator, Receiver, Seaweed
-from harness import ROOT, Server, binary_under_test, free_port, until
-from region_sites import PASSWORD, Region, become_equal
-from replicas import Nodes
+from support.harness import ROOT, Server, binary_under_test, free_port, until
+from support.region_sites import PASSWORD, Region, become_equal
+from support.replicas import Nodes
 from test_released_stores import CONFIG as ARCHIVE_CONFIG
 from test_released_stores import unpack
 

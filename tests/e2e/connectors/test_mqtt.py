@@ -5,9 +5,9 @@ import contextlib
 import pytest
 
 from brokers import CERTS, PASSWORD, Mosquitto
-from harness import until
 from pipeline import CA, CERTIFICATE, WRONG_CA, pipeline_that_allows
 from pipeline import pipeline as pipeline  # a fixture
+from support.harness import until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
 

@@ -6,9 +6,9 @@ import types
 import pytest
 
 from brokers import PASSWORD, Mosquitto
-from cli_run import good
 from mqtt.mqtt_wire import CONFIG, Client, port_config, unique
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

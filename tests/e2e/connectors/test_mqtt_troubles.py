@@ -11,10 +11,10 @@ import threading
 import pytest
 
 from brokers import Mosquitto, RabbitMQ, is_listening
-from cli_run import good
-from harness import free_port, until
 from pipeline import Pipeline
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
+from support.harness import free_port, until
 from test_mqtt import broker as broker
 from test_mqtt import client, publish, subscribe
 

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from brokers import Mosquitto, Postgres
-from cli_run import bad, good
 from connector_tools import Receiver
-from harness import until
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import bad, good
+from support.harness import until
 from test_connectors import lake as lake
 from test_connectors import redis as redis
 from test_connectors import root as root

@@ -6,9 +6,9 @@ from decimal import Decimal
 import pytest
 
 from brokers import PASSWORD, Postgres
-from harness import until
 from pipeline import CA, CERTIFICATE, WRONG_CA, Pipeline, pipeline_that_allows
 from pipeline import pipeline as pipeline  # a fixture
+from support.harness import until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("postgres")]
 

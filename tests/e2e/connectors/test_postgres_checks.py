@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from brokers import PgBouncer, Postgres, Standby
-from cli_run import good
-from harness import until
 from pipeline import Pipeline
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
+from support.harness import until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("postgres-checks")]
 

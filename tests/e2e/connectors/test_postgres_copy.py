@@ -17,10 +17,10 @@ import nats
 import pytest
 
 from brokers import PASSWORD, Postgres
-from cli_run import good, thebes
 from functions.function_bed import workers_of
-from harness import until
-from replicas import Nodes, leader_of
+from support.cli_run import good, thebes
+from support.harness import until
+from support.replicas import Nodes, leader_of
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from brokers import Postgres
-from cli_run import good
 from pipeline import Pipeline
 from pipeline import pipeline as pipeline  # a fixture
-from shifted_clock import Clock
+from support.cli_run import good
+from support.shifted_clock import Clock
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("postgres-drift")]
 

@@ -6,8 +6,8 @@ import signal
 import pytest
 
 from brokers import Postgres, Standby
-from cli_run import good
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
 

@@ -6,8 +6,8 @@ import re
 import pytest
 
 from brokers import Postgres
-from cli_run import good
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("postgres-migrations")]
 

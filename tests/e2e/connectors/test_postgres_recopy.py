@@ -7,9 +7,9 @@ import nats
 import pytest
 
 from brokers import Postgres
-from cli_run import good
 from pipeline import pipeline as pipeline  # a fixture
-from replicas import Nodes, leader_of
+from support.cli_run import good
+from support.replicas import Nodes, leader_of
 from test_postgres_copy import Copy
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("postgres-recopy")]

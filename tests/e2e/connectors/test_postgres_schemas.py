@@ -21,11 +21,11 @@ import subprocess
 import pytest
 
 from brokers import PgBouncer, Postgres
-from cli_run import good, lines
-from harness import until
 from pipeline import SECONDS, Pipeline
 from postgres_migrations import Migrations
 from postgres_schemas import TYPES, Schema, literal
+from support.cli_run import good, lines
+from support.harness import until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from brokers import Postgres
-from cli_run import good
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("postgres_snapshot")]
 

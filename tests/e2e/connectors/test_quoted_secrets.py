@@ -8,9 +8,9 @@ from urllib.parse import quote
 
 import pytest
 
-from cli_run import thebes
-from harness import until
-from web_client import WEB, Web
+from support.cli_run import thebes
+from support.harness import until
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 PASSWORD, URL_KEY, SIGNING_KEY = 'Pw"7/ä+x', "Url-K3y-0815", "Signing-K3y-4711-of-the-hook"

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good
 from connector_tools import PASSWORD
 from pipeline import Pipeline
-from replicas import Nodes
+from support.cli_run import bad, good
+from support.replicas import Nodes
 from test_connectors import redis as redis
 from test_mqtt_troubles import encoded
 

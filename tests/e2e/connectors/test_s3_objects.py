@@ -6,8 +6,8 @@ from urllib.parse import unquote
 
 import pytest
 
-from harness import until
-from replicas import Nodes
+from support.harness import until
+from support.replicas import Nodes
 from tiering.tier_tools import Admin, Bucket
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]

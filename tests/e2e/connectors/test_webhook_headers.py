@@ -5,11 +5,11 @@ import urllib.request
 
 import pytest
 
-from cli_run import good
 from connector_tools import Receiver
-from harness import free_port
 from pipeline import Pipeline
 from pipeline import pipeline as pipeline  # a fixture
+from support.cli_run import good
+from support.harness import free_port
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

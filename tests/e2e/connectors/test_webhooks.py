@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from cli_run import bad, good, thebes
 from connectors.http_tools import OK, PROXY_PASSWORD, KeepingReceiver, Proxy, proxy_variables
-from harness import free_port, until
 from pipeline import CA, WRONG_CA, Pipeline
+from support.cli_run import bad, good, thebes
+from support.harness import free_port, until
 from tiering.tier_tools import Bucket
 
 LOOPBACK = 'outbound_allow: ["127.0.0.1", "::1"]\n'

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-import harness
 import shop
 from console_site import Site, open_browser, open_page, unexpected, web_config
+from support import harness
 
 FOLDER = Path(__file__).parent
 running = contextlib.ExitStack()

@@ -12,9 +12,9 @@ import urllib.request
 
 from playwright.sync_api import expect, sync_playwright
 
-import harness
-from cli_run import good, thebes
 from shop import PASSWORD
+from support import harness
+from support.cli_run import good, thebes
 
 WAIT_MS = 60_000
 USERS = f'authorization {{ users: [{{ user: root, password: "{PASSWORD}" }}] }}'

@@ -9,9 +9,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-import harness
 import shop
 from console_site import Site, open_browser, open_page, settled, web_config
+from support import harness
 
 PICTURE = harness.ROOT / "docs/images/console.png"
 BYTES_MAX = 200_000

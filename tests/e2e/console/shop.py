@@ -19,8 +19,8 @@ from nats.js.errors import APIError
 if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from cli_run import good, thebes
-from harness import nth_seq
+from support.cli_run import good, thebes
+from support.harness import nth_seq
 
 PASSWORD = "a password of the shop"
 

@@ -3,9 +3,9 @@
 import pytest
 from playwright.sync_api import expect
 
-from cli_run import thebes
 from console_site import PASSWORD, check_accessibility
 from steps import choose, press, rows, submit
+from support.cli_run import thebes
 
 
 @pytest.mark.bulk

@@ -3,11 +3,11 @@
 import pytest
 from playwright.sync_api import expect
 
-from cli_run import thebes
 from console_site import PASSWORD, Site, check_accessibility
-from harness import until
-from replicas import Nodes, wipe
 from steps import choose, press, produce, rows, submit
+from support.cli_run import thebes
+from support.harness import until
+from support.replicas import Nodes, wipe
 
 ACCOUNTS = f"""web {{ listen: "127.0.0.1:-1" }}
     accounts {{ SHOP {{ jetstream: enabled, users: [{{ user: root, password: "{PASSWORD}" }}] }}

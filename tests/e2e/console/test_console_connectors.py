@@ -3,8 +3,8 @@
 import pytest
 from playwright.sync_api import expect
 
-from harness import free_port
 from steps import choose, press, submit
+from support.harness import free_port
 
 pytestmark = [pytest.mark.console, pytest.mark.bulk]
 

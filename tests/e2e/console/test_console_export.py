@@ -9,8 +9,8 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import PASSWORD, check_accessibility
-from harness import nth_seq
 from steps import press, produce, rows, run_instead, submit
+from support.harness import nth_seq
 
 LARGE_BINARY = bytes(range(256)) * 300
 LARGE_TEXT = "\ufeff" + "ä" * 40_000

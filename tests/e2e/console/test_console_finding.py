@@ -6,11 +6,11 @@ import socket
 import pytest
 from playwright.sync_api import expect
 
-from cli_run import good, thebes
 from console_site import check_accessibility, settled
-from harness import until
 from shop import PASSWORD
 from steps import fill, press, produce, rows, submit, take
+from support.cli_run import good, thebes
+from support.harness import until
 
 
 def test_quick_jump_finds_objects_of_other_kinds_than_stations(demo, visit, tmp_path):

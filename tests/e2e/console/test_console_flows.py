@@ -6,8 +6,8 @@ from playwright.sync_api import expect
 from connectors.connector_tools import PASSWORD, Redis
 from connectors.http_tools import KeepingReceiver
 from console_site import check_accessibility, settled
-from harness import free_port
 from steps import MARKUP, choose, expect_text_only, fill, press, rows, submit
+from support.harness import free_port
 
 
 @pytest.mark.bulk

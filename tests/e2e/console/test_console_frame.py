@@ -16,10 +16,10 @@ import nats
 import pytest
 from playwright.sync_api import expect
 
-import harness
 from console_site import Site, check_accessibility, settled, web_config
-from replicas import Nodes
 from shop import PASSWORD
+from support import harness
+from support.replicas import Nodes
 from test_full_disk import MIB
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 

@@ -6,9 +6,9 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import USERS, Site
-from harness import until
-from replicas import Nodes
 from steps import produce, tile
+from support.harness import until
+from support.replicas import Nodes
 
 AGE = re.compile(r"As of \d\d:\d\d:\d\d, ")
 

@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import PASSWORD, USERS, Site, check_accessibility, run_shown, settled
-from harness import until
-from replicas import Nodes
 from steps import MARKUP, answer, expect_text_only, press, produce, take
+from support.harness import until
+from support.replicas import Nodes
 from test_console_cluster import ACCOUNTS
 
 

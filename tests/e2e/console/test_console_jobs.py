@@ -4,8 +4,8 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import check_accessibility
-from harness import nth_seq
 from steps import press, rows, submit
+from support.harness import nth_seq
 
 
 @pytest.mark.bulk

@@ -4,10 +4,10 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import Site, check_accessibility
-from gateway_sites import Mesh, joined, listing
-from harness import free_port
-from leaf_sites import Sites
 from steps import rows
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import free_port
+from support.leaf_sites import Sites
 
 
 def test_cluster_page_lists_leaf_connections_and_remotes_that_are_down(make_server, visit):

@@ -3,10 +3,10 @@
 import pytest
 from playwright.sync_api import expect
 
-from cli_run import good, thebes
 from console_site import Site, check_accessibility
 from mqtt.mqtt_wire import CONFIG, Client, port_config
 from steps import rows
+from support.cli_run import good, thebes
 
 
 @pytest.fixture

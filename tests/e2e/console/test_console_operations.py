@@ -8,9 +8,9 @@ import threading
 import pytest
 from playwright.sync_api import expect
 
-from cli_run import thebes
 from console_site import PASSWORD
 from steps import MARKUP, choose, expect_text_only, fill, press, produce, rows, run_instead, submit
+from support.cli_run import thebes
 
 
 def test_user_is_added_changed_and_removed_and_the_audit_log_shows_it(demo, visit):

@@ -7,8 +7,8 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import PASSWORD, check_accessibility, run_shown
-from harness import until
 from steps import MARKUP, expect_text_only, fill, press, produce, rows
+from support.harness import until
 
 pytestmark = [pytest.mark.console, pytest.mark.bulk]
 

@@ -6,8 +6,8 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import PASSWORD, check_accessibility, settled
-from harness import free_port, until
 from steps import answer, choose, produce, submit, take
+from support.harness import free_port, until
 from test_console_every_page import show
 
 REFUSED = re.compile(r"^(Create|Produce|Publish again|Pause|Resume|Reset|Settings|Change|Edit|Remove|Purge|Resend|Copy$|Drop|Delete|Give up|Upload|Attach|"

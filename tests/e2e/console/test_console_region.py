@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import check_accessibility, settled
-from harness import free_port, until
+from support.harness import free_port, until
 
 
 @pytest.mark.bulk

@@ -12,13 +12,13 @@ from urllib.parse import parse_qsl, urlencode, urlparse
 import pytest
 from playwright.sync_api import expect
 
-from cli_run import bad, good, spawn, thebes
 from console_site import check_accessibility
-from harness import BUILD, free_port, until
-from releases import FORMAT_LEVEL
-from replicas import Nodes
+from support.cli_run import bad, good, spawn, thebes
+from support.harness import BUILD, free_port, until
+from support.releases import FORMAT_LEVEL
+from support.replicas import Nodes
+from support.web_client import Web
 from test_console_frame import click, https_proxy
-from web_client import Web
 
 SECRET = "a secret: +%&"
 KEYCLOAK = BUILD / "tools/keycloak/bin/kc.sh"

@@ -8,9 +8,9 @@ import sys
 import pytest
 from playwright.sync_api import expect
 
-import harness
 from console_site import check_accessibility, run_in_shell, run_shown, settled
 from shop import PASSWORD
+from support import harness
 
 
 def click(place, name):

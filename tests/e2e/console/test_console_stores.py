@@ -4,8 +4,8 @@ from pathlib import Path
 
 from playwright.sync_api import expect
 
-from harness import until
 from steps import MARKUP, MARKUP_NAME, choose, expect_text_only, fill, press, rows, submit
+from support.harness import until
 
 
 def test_key_is_put_restored_from_its_history_and_deleted(demo, visit):

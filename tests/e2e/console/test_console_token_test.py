@@ -4,8 +4,8 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import check_accessibility
-from identity_provider import Provider
 from steps import MARKUP, press
+from support.identity_provider import Provider
 
 pytestmark = [pytest.mark.console, pytest.mark.bulk]
 

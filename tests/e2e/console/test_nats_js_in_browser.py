@@ -2,7 +2,7 @@
 """nats.js in Chromium connects over WebSocket, with compression and a cookie."""
 import subprocess
 
-from harness import BUILD
+from support.harness import BUILD
 
 MODULES = BUILD / "e2e-node"
 PROGRAM = """

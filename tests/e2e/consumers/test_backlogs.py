@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import until
-from plain_client import Client
+from support.harness import until
+from support.plain_client import Client
 
 pytestmark = pytest.mark.jetstream
 

@@ -3,7 +3,7 @@
 import nats
 import pytest
 
-from replicas import Nodes, all_current, request
+from support.replicas import Nodes, all_current, request
 
 pytestmark = pytest.mark.jetstream
 

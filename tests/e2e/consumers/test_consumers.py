@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from harness import eventually
+from support.harness import eventually
 
 pytestmark = pytest.mark.jetstream
 

@@ -2,8 +2,8 @@
 """A dead letter that is published again carries none of the instructions of its first publication."""
 import pytest
 
-from dead_letters import add_group, add_stream, done, fetch, refuse, settings
-from harness import eventually
+from support.dead_letters import add_group, add_stream, done, fetch, refuse, settings
+from support.harness import eventually
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

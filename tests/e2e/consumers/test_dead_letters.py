@@ -7,7 +7,7 @@ import json
 import pytest
 from nats.js.errors import APIError
 
-from dead_letters import (
+from support.dead_letters import (
     add_group,
     add_stream,
     count_is,
@@ -22,8 +22,8 @@ from dead_letters import (
     refuse,
     settings,
 )
-from harness import eventually, until
-from replicas import Nodes, all_current, lead_at, leader_of, read_all, request, wipe
+from support.harness import eventually, until
+from support.replicas import Nodes, all_current, lead_at, leader_of, read_all, request, wipe
 from test_erase import files_with, wait_gone
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

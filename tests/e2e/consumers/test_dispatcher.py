@@ -6,11 +6,11 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import eventually
-from region_sites import PASSWORD, Region, become_equal
-from replicas import request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import eventually
+from support.region_sites import PASSWORD, Region, become_equal
+from support.replicas import request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 SECOND, HOUR = 10**9, 3600 * 10**9

@@ -7,9 +7,9 @@ import random
 import nats
 import pytest
 
-from cli_run import bad, good, lines
-from harness import eventually
-from replicas import Nodes, all_current, lead_at, publish, request
+from support.cli_run import bad, good, lines
+from support.harness import eventually
+from support.replicas import Nodes, all_current, lead_at, publish, request
 from test_dedup import Publisher
 from test_restore import backup, restore
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from nats.js.errors import APIError
 
-from cli_run import bad, good, lines, thebes
-from harness import eventually, nth_seq, until
-from region_sites import Region, become_equal
-from replicas import Nodes, all_current, lead_at, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import eventually, nth_seq, until
+from support.region_sites import Region, become_equal
+from support.replicas import Nodes, all_current, lead_at, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 ROOT = Path(__file__).parents[3]

@@ -7,7 +7,7 @@ import pytest
 from nats.js.api import AckPolicy, ConsumerConfig
 from nats.js.errors import APIError, NotFoundError
 
-from harness import eventually, nth_seq
+from support.harness import eventually, nth_seq
 
 pytestmark = pytest.mark.jetstream
 

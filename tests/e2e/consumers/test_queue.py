@@ -5,12 +5,12 @@ import json
 import pytest
 from nats.js.errors import APIError
 
-from cli_run import bad, good, lines, thebes
-from cli_run import run as run  # fixture
-from harness import until
-from region_sites import Region, become_equal
-from replicas import Nodes, all_current, lead_at
-from web_client import Web
+from support.cli_run import bad, good, lines, thebes
+from support.cli_run import run as run  # fixture
+from support.harness import until
+from support.region_sites import Region, become_equal
+from support.replicas import Nodes, all_current, lead_at
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

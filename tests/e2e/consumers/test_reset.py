@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from mirroring import add, fill, holds, numbers
-from replicas import request
+from support.mirroring import add, fill, holds, numbers
+from support.replicas import request
 
 pytestmark = pytest.mark.jetstream
 

@@ -5,10 +5,10 @@ import json
 import pytest
 from nats.js.api import ConsumerConfig
 
-from cli_run import bad, good, lines, thebes
-from harness import eventually, nth_seq, until
-from replicas import Nodes, all_current, lead_at, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import eventually, nth_seq, until
+from support.replicas import Nodes, all_current, lead_at, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 SECOND, HOUR = 10**9, 3600 * 10**9

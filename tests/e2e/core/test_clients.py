@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from cli_run import good, thebes
-from harness import BUILD, run_client
-from replicas import Nodes
+from support.cli_run import good, thebes
+from support.harness import BUILD, run_client
+from support.replicas import Nodes
 
 pytestmark = pytest.mark.other_client
 

@@ -7,7 +7,7 @@ import time
 import nats.errors
 import pytest
 
-import harness
+from support import harness
 
 COUNT = 10_000
 FILES = COUNT + 500

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from cli_run import good, thebes
-from harness import BUILD, ROOT, run_client
+from support.cli_run import good, thebes
+from support.harness import BUILD, ROOT, run_client
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.other_client]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD, ROOT, binary_under_test, free_port, until
+from support.harness import BUILD, ROOT, binary_under_test, free_port, until
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests/wire/certs"

@@ -17,8 +17,8 @@ import pytest
 from websockets.asyncio.client import connect as open_websocket
 
 from exposition import Scrape
-from harness import ROOT, until
-from replicas import Load, Nodes, all_current, read_all, request
+from support.harness import ROOT, until
+from support.replicas import Load, Nodes, all_current, read_all, request
 
 pytestmark = pytest.mark.thebes
 

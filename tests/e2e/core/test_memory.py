@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-import harness
-from replicas import Nodes, leader_of
+from support import harness
+from support.replicas import Nodes, leader_of
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
 

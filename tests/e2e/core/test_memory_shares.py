@@ -10,11 +10,11 @@ from urllib.parse import urlparse
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually, free_port, until
-from plain_client import Client
-from replicas import Nodes, all_current, lead_at, publish, request, stream_info
-from web_client import WEB, basic
+from support.cli_run import good, thebes
+from support.harness import eventually, free_port, until
+from support.plain_client import Client
+from support.replicas import Nodes, all_current, lead_at, publish, request, stream_info
+from support.web_client import WEB, basic
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 BUDGET = 4 * 2**20

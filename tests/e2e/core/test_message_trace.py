@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from harness import BUILD, eventually
-from leaf_sites import BINARIES, PAIRS, Sites, drain, settle
-from replicas import Nodes, all_current
+from support.harness import BUILD, eventually
+from support.leaf_sites import BINARIES, PAIRS, Sites, drain, settle
+from support.replicas import Nodes, all_current
 
 pytestmark = pytest.mark.thebes
 ONLY = {"Nats-Trace-Only": "true"}

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from harness import eventually
-from replicas import Nodes, request
+from support.harness import eventually
+from support.replicas import Nodes, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -13,9 +13,9 @@ import pytest
 from websockets.asyncio.client import connect as open_socket
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from harness import BUILD, ROOT, eventually, run_client, until
-from jwt_tools import Raw
-from replicas import Nodes
+from support.harness import BUILD, ROOT, eventually, run_client, until
+from support.jwt_tools import Raw
+from support.replicas import Nodes
 
 CERTS = ROOT / "tests/wire/certs"
 NATS = BUILD / "tools/bin/nats"

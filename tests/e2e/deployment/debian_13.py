@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-import harness
+from support import harness
 from test_install import run, script
 
 

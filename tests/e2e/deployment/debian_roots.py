@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import BUILD
+from support.harness import BUILD
 from test_install import run, script
 
 

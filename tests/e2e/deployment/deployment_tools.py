@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from harness import BUILD
+from support.harness import BUILD
 
 TOOLS = BUILD / "tools/deployment"
 

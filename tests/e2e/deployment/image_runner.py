@@ -9,8 +9,8 @@ import subprocess
 import uuid
 
 from deployment_tools import output
-from harness import START_SECONDS, until
-from kube_pod import Pod
+from support.harness import START_SECONDS, until
+from support.kube_pod import Pod
 
 
 class Image:

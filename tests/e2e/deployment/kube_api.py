@@ -10,7 +10,7 @@ import urllib.error
 import urllib.request
 
 from deployment_tools import output, tool
-from harness import free_port, until
+from support.harness import free_port, until
 
 
 class Kubernetes(contextlib.ExitStack):

@@ -15,14 +15,14 @@ from pathlib import Path
 
 from connectors.brokers import Kafka, Postgres
 from connectors.connector_tools import PASSWORD, Receiver, Redis
-from harness import ROOT, eventually, free_port, read_files, until
-from jwt_tools import Account, Operator, User
 from mqtt.mqtt_wire import PUBCOMP, PUBREC, PUBREL, Client, port_config
 from store_samples_level_7 import LEVEL_7_SAMPLES
 from store_samples_level_8 import LEVEL_8_SAMPLES
 from store_site import HOUR, KEY, Site, connected, do, flow_shows, stations, stored, take
+from support.harness import ROOT, eventually, free_port, read_files, until
+from support.jwt_tools import Account, Operator, User
+from support.web_client import Web
 from tiering.tier_tools import Admin, Bucket
-from web_client import Web
 
 
 class Flows:

@@ -8,11 +8,11 @@ import urllib.request
 
 from connectors.brokers import Postgres
 from connectors.connector_tools import PASSWORD
-from harness import eventually, free_port, until
-from jwt_tools import Account, Operator, User
 from mqtt.mqtt_wire import PUBLISH, Client, port_config
-from replicas import RETRIED, all_current, request, stream_info
 from store_site import HOUR, connected, do, flow_shows, stations, stored, take
+from support.harness import eventually, free_port, until
+from support.jwt_tools import Account, Operator, User
+from support.replicas import RETRIED, all_current, request, stream_info
 from tiering.tier_tools import Admin
 
 

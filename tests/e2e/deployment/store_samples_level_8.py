@@ -4,9 +4,9 @@ import json
 import os
 import time
 
-from harness import eventually, free_port, read_files, until
-from replicas import all_current, lead_at, request, trouble
 from store_site import HOUR, connected, do, take
+from support.harness import eventually, free_port, read_files, until
+from support.replicas import all_current, lead_at, request, trouble
 
 DAY = 24 * HOUR
 

@@ -6,9 +6,9 @@ import time
 
 import nats
 
-from harness import Server, until
-from replicas import request
-from shifted_clock import Clock
+from support.harness import Server, until
+from support.replicas import request
+from support.shifted_clock import Clock
 from tiering.tier_tools import Admin
 
 SMALL = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"

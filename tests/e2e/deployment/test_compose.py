@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from deployment_tools import output, tool
-from harness import ROOT, binary_under_test, until
-from kube_pod import DIRECT
+from support.harness import ROOT, binary_under_test, until
+from support.kube_pod import DIRECT
 from test_hosts import hosts_file, network  # noqa: F401
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.chart, pytest.mark.bulk]

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from debian_roots import require_containers, root_archive
-from harness import ROOT, until
 from image_runner import Image, RuncContainer
+from support.harness import ROOT, until
 from test_install import VERSION, run
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]

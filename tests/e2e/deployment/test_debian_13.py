@@ -3,7 +3,7 @@
 import pytest
 
 from debian_13 import fresh as fresh  # a fixture
-from harness import ROOT
+from support.harness import ROOT
 from test_install import run
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600)]

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from harness import ROOT, binary_under_test, free_port, until
+from support.harness import ROOT, binary_under_test, free_port, until
 
 pytestmark = pytest.mark.thebes
 

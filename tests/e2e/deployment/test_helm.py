@@ -18,9 +18,9 @@ import nats
 import pytest
 import yaml
 
-from harness import BUILD, ROOT, binary_under_test, eventually, free_port, until
-from kube_pod import Pod
-from replicas import publish
+from support.harness import BUILD, ROOT, binary_under_test, eventually, free_port, until
+from support.kube_pod import Pod
+from support.replicas import publish
 
 pytestmark = [pytest.mark.costly, pytest.mark.chart, pytest.mark.thebes, pytest.mark.jetstream]
 

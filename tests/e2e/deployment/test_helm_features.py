@@ -11,8 +11,8 @@ import websockets
 import yaml
 
 from deployment_tools import output
-from harness import ROOT, binary_under_test, eventually, until
-from kube_pod import DIRECT, Pod
+from support.harness import ROOT, binary_under_test, eventually, until
+from support.kube_pod import DIRECT, Pod
 from test_helm import CHART, one, pem, render, template
 from test_hosts import hosts_file, network  # noqa: F401
 

@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-from harness import BUILD, ROOT, binary_under_test, until
-from kube_pod import Pod
 from network import Network, Unavailable
-from replicas import all_current, publish, read_all
+from support.harness import BUILD, ROOT, binary_under_test, until
+from support.kube_pod import Pod
+from support.replicas import all_current, publish, read_all
 from test_helm import render
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]

@@ -11,8 +11,8 @@ import subprocess
 
 import pytest
 
-import harness
-from shells import check_each_shell
+from support import harness
+from support.shells import check_each_shell
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.costly, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import binary_under_test, free_port
-from leaf_sites import BINARIES
-from replicas import Nodes, lead_at, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import binary_under_test, free_port
+from support.leaf_sites import BINARIES
+from support.replicas import Nodes, lead_at, request
+from support.web_client import Web
 from test_released_stores import CONFIG, unpack
-from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -17,8 +17,8 @@ import yaml
 
 from debian_13 import fresh as fresh  # a fixture
 from deployment_tools import output
-from harness import BUILD, ROOT, until
 from image_runner import Container, Image, ImagePod
+from support.harness import BUILD, ROOT, until
 from test_helm import one, render
 from test_install import VERSION, Machine, machine_of, run, script
 

@@ -20,12 +20,12 @@ from pathlib import Path
 import nats
 import pytest
 
-import harness
-from cli_run import bad, good, lines, thebes
-from dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
-from releases import ARCHIVE_LEVELS
-from replicas import eventually, request
 from store_samples import SAMPLES, check_sample, write_sample
+from support import harness
+from support.cli_run import bad, good, lines, thebes
+from support.dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
+from support.releases import ARCHIVE_LEVELS
+from support.replicas import eventually, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release, pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated")]
 

@@ -6,8 +6,8 @@ import re
 import pytest
 import yaml
 
-from harness import ROOT, until
 from kube_api import Kubernetes
+from support.harness import ROOT, until
 from test_helm import one, render, template
 from test_oidc import REFUSED, login, reload
 

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from cli_run import environment, good, thebes
 from deployment_tools import output, tool
-from harness import ROOT, until
+from support.cli_run import environment, good, thebes
+from support.harness import ROOT, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
 EXAMPLE = ROOT / "examples/service"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from debian_roots import own_cgroups, require_containers, root_archive
-from harness import START_SECONDS, until
+from support.harness import START_SECONDS, until
 from test_install import CONF, make_package, run
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-import harness
 from debian_13 import fresh as fresh  # a fixture
+from support import harness
 from test_helm import CERTS, HASH
 from test_install import run
 

@@ -9,9 +9,9 @@ import subprocess
 import pytest
 
 from deployment_tools import TOOLS, output, tool
-from harness import BUILD, ROOT, until
 from kube_api import Kubernetes
-from releases import RELEASE_COMMITS
+from support.harness import BUILD, ROOT, until
+from support.releases import RELEASE_COMMITS
 
 pytestmark = [pytest.mark.thebes, pytest.mark.chart, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.xdist_group("terraform")]
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import thebes
-from harness import binary_under_test, until
-from releases import FORMAT_LEVEL
-from replicas import Load, Nodes, read_all, wipe
+from support.cli_run import thebes
+from support.harness import binary_under_test, until
+from support.releases import FORMAT_LEVEL
+from support.replicas import Load, Nodes, read_all, wipe
 
 OLD = binary_under_test()
 NEW = OLD.with_name("thebes-next-level")

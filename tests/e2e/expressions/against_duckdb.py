@@ -26,7 +26,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 from expressions.generator import DECIMALS, DIFFERENCES, MACROS, ZONES, Form, Generator, any_time, combine, constant  # noqa: E402
 from expressions.paths import END, SLOTS, TEXT_BYTES_MAX, Failure, Refusal, Station, condition_of  # noqa: E402
 from expressions.real_data import DATA_SETS, sample  # noqa: E402
-from harness import ROOT, Server  # noqa: E402
+from support.harness import ROOT, Server  # noqa: E402
 
 ROUND_EXPRESSIONS, ROUND_AGGREGATES, ROWS, EXPRESSION_BYTES_MAX = 200, 12, 24, 600
 EQUAL, LISTED, REFUSED, WRONG = VERDICTS = ("equal", "listed", "refused", "wrong")  # an expression has the last one of its rows

@@ -10,8 +10,8 @@ import re
 import subprocess
 from dataclasses import dataclass
 
-from harness import binary_under_test, until
-from plain_client import Client
+from support.harness import binary_under_test, until
+from support.plain_client import Client
 
 SLOTS, TEXT_BYTES_MAX = 25, 3900
 END = 0  # the id of a last message, which every path lets through

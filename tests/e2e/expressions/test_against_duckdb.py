@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD
+from support.harness import BUILD
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release]
 

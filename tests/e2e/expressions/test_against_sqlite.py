@@ -9,7 +9,7 @@ import sqlite3
 
 import pytest
 
-from replicas import request
+from support.replicas import request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

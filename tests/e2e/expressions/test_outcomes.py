@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import binary_under_test, nth_seq, until
-from releases import earlier_releases
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import binary_under_test, nth_seq, until
+from support.releases import earlier_releases
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

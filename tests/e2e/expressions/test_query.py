@@ -11,11 +11,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import Server
-from replicas import Nodes
+from support.cli_run import bad, good, lines, thebes
+from support.harness import Server
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 from tiering.tier_tools import Admin, Bucket
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 JOURNAL = "journal { slot_size: 4MB, slot_count: 4 }\n"

@@ -10,11 +10,11 @@ from pathlib import Path
 import fastavro
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import binary_under_test, free_port, until
-from plain_client import Client
-from releases import earlier_releases
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import binary_under_test, free_port, until
+from support.plain_client import Client
+from support.releases import earlier_releases
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -5,10 +5,10 @@ import json
 import nats
 import pytest
 
-from cli_run import bad, good, lines
-from harness import eventually, until
-from replicas import Nodes, lead_at, publish, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines
+from support.harness import eventually, until
+from support.replicas import Nodes, lead_at, publish, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -5,9 +5,9 @@ import time
 from datetime import UTC, datetime
 from decimal import Decimal
 
-from harness import free_port
 from model.sites import NO_ANSWER, PASSWORD, Retry, Site, patiently
 from model.views import messages_of, pages_of
+from support.harness import free_port
 
 HOUR, DAY = 3600, 86_400
 MIDNIGHT = (int(time.time()) // DAY + 1) * DAY

@@ -3,7 +3,7 @@
 import pytest
 
 from flows.aggregate_bed import Shop
-from shifted_clock import Clock
+from support.shifted_clock import Clock
 
 
 @pytest.fixture

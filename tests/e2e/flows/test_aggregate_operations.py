@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
 from flows.aggregate_bed import brief, sale
-from harness import binary_under_test, until
 from model.changes import use_node
 from model.sites import PASSWORD
-from replicas import Nodes, all_current
+from support.cli_run import bad, good, thebes
+from support.harness import binary_under_test, until
+from support.replicas import Nodes, all_current
 from test_released_stores import CONFIG, unpack
 from tiering.tier_tools import Bucket
 

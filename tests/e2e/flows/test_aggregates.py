@@ -6,11 +6,11 @@ from decimal import Decimal
 
 import pytest
 
-from cli_run import bad, good, lines
 from flows.aggregate_bed import HOUR, MIDNIGHT, SALES, brief, hours_of, sale, stamp
 from model.sites import PASSWORD, Retry, patiently
 from model.views import messages_of, pages_of
-from web_client import Web
+from support.cli_run import bad, good, lines
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 OPTIONS = ("--from", "orders", "--group-by", "payload.shop", "--window", "1h", "--select", "n = count(*)", "--select", "total = sum(payload.total)", "--to", "sales")

@@ -12,9 +12,9 @@ import fastavro
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2, wrappers_pb2
 
-from cli_run import bad, good, thebes
-from harness import until
 from model.views import messages_of
+from support.cli_run import bad, good, thebes
+from support.harness import until
 from test_released_stores import CONFIG, unpack
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
 from connectors.connector_tools import PASSWORD, Redis
 from connectors.http_tools import KeepingReceiver
 from flows.test_flows_under_kills import check_outputs, last_seq, produce
 from functions.function_bed import ECHO, enabled
-from harness import nth_seq
 from monitoring.exposition import Scrape, promtool
-from replicas import Nodes, leader_of, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import nth_seq
+from support.replicas import Nodes, leader_of, request
 from test_released_stores import CONFIG, unpack
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from cli_run import bad
-from harness import until
-from replicas import Nodes
+from support.cli_run import bad
+from support.harness import until
+from support.replicas import Nodes
 from tiering.tier_tools import Admin
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

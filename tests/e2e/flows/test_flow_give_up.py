@@ -2,10 +2,10 @@
 """`thebes group give-up` for the message on which a flow waits."""
 import pytest
 
-from cli_run import bad, good, lines
 from connectors.connector_tools import Receiver
-from harness import until
-from replicas import Nodes
+from support.cli_run import bad, good, lines
+from support.harness import until
+from support.replicas import Nodes
 from test_flows import USERS, Shop
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

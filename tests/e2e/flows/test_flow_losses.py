@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good
-from harness import until
+from support.cli_run import bad, good
+from support.harness import until
+from support.web_client import WEB, Web
 from test_flows import USERS, Shop
-from web_client import WEB, Web
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from cli_run import good, thebes
-from harness import nth_seq, until
-from web_client import WEB, Web
+from support.cli_run import good, thebes
+from support.harness import nth_seq, until
+from support.web_client import WEB, Web
 
 USERS = """authorization { users: [{user: root, password: secret}] }"""
 

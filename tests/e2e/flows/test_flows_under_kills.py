@@ -11,9 +11,9 @@ import signal
 
 import pytest
 
-from cli_run import good, thebes
 from functions.function_bed import ECHO, enabled, workers_of
-from replicas import RETRIED, Nodes, leader_of, request, stream_info
+from support.cli_run import good, thebes
+from support.replicas import RETRIED, Nodes, leader_of, request, stream_info
 
 CHUNK = 1000
 STREAMS = ("in$1", "in$2", "middle$1", "middle$2", "out$1")

@@ -7,12 +7,12 @@ import subprocess
 
 import pytest
 
-from cli_run import good, lines, thebes
-from harness import until
-from region_sites import Region
-from replicas import Nodes, lead_at, request
+from support.cli_run import good, lines, thebes
+from support.harness import until
+from support.region_sites import Region
+from support.replicas import Nodes, lead_at, request
+from support.web_client import WEB, Web
 from test_flows import USERS, Shop
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

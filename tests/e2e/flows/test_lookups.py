@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import bad
 from flows.aggregate_bed import SALES, sale
 from model.sites import PASSWORD, Retry, patiently
 from model.views import messages_of
+from support.cli_run import bad
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

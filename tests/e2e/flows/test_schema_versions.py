@@ -8,10 +8,10 @@ from pathlib import Path
 import fastavro
 import pytest
 
-from cli_run import good, lines, thebes
 from model.sites import PASSWORD
+from support.cli_run import good, lines, thebes
+from support.web_client import Web
 from test_released_stores import CONFIG, unpack
-from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

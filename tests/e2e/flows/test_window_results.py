@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from cli_run import good, lines
 from flows.aggregate_bed import SALES, brief, sale
 from model.views import messages_of
 from monitoring.targets import HookHandler, Hooks
-from region_sites import SlowLink
+from support.cli_run import good, lines
+from support.region_sites import SlowLink
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

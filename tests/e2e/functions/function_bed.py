@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import thebes
-from harness import Server
-from web_client import WEB, Web
+from support.cli_run import thebes
+from support.harness import Server
+from support.web_client import WEB, Web
 
 LANDLOCK_CREATE_RULESET = 444
 HAS_LANDLOCK = ctypes.CDLL(None).syscall(LANDLOCK_CREATE_RULESET, 0, 0, 1) >= 1

@@ -9,11 +9,11 @@ import signal
 
 import pytest
 
-from cli_run import bad, good, lines
 from function_bed import ECHO, JOURNAL, add, cli, enabled, marks, shared_server, workers_of
-from harness import nth_seq, until
-from replicas import Nodes, lead_at, leader_of, read_all, stream_info
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines
+from support.harness import nth_seq, until
+from support.replicas import Nodes, lead_at, leader_of, read_all, stream_info
+from support.web_client import WEB, Web
 
 pytestmark = marks
 

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines
 from function_bed import ECHO, JOURNAL, add, cli, enabled, marks, payload_of, shared_server, trial
-from harness import until
-from replicas import Nodes, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines
+from support.harness import until
+from support.replicas import Nodes, request
+from support.web_client import WEB, Web
 
 pytestmark = marks
 

@@ -13,10 +13,10 @@ import threading
 import pytest
 
 from function_bed import HAS_LANDLOCK, JOURNAL, add, enabled, marks, payload_of, running, trial
-from harness import BUILD, Server
+from support.harness import BUILD, Server
+from support.web_client import WEB, Web
 from test_function_flows import dead_letters, flow, outputs, produce
 from test_sandbox import PROCESSES, READS, WRITES, attempts
-from web_client import WEB, Web
 
 pytestmark = marks
 PYTHON = BUILD / "functions-venv" / "bin" / "python"

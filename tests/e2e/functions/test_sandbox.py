@@ -23,8 +23,8 @@ from function_bed import (
     trial,
     workers_of,
 )
-from harness import Server, binary_under_test, until
-from web_client import WEB, Web
+from support.harness import Server, binary_under_test, until
+from support.web_client import WEB, Web
 
 pytestmark = marks
 SECRET = {"DATABASE_PASSWORD": "of the operator"}

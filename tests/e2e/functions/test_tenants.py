@@ -5,8 +5,8 @@ import json
 import pytest
 
 from function_bed import ECHO, JOURNAL, enabled, marks, running, workers_of
-from harness import Server, until
-from web_client import WEB, Web
+from support.harness import Server, until
+from support.web_client import WEB, Web
 
 pytestmark = marks
 ACCOUNTS = """accounts {

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import good
 from function_bed import JOURNAL, add, cli, enabled, marks, payload_of, running, trial, workers_of
-from harness import BUILD, Server, until
+from support.cli_run import good
+from support.harness import BUILD, Server, until
+from support.web_client import WEB, Web
 from test_function_flows import dead_letters, flow, outputs
-from web_client import WEB, Web
 
 pytestmark = [*marks, pytest.mark.bulk]
 PYTHON = BUILD / "functions-venv" / "bin" / "python"

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 import pytest
 
-from gateway_sites import Mesh
+from support.gateway_sites import Mesh
 
 
 @pytest.fixture

@@ -10,11 +10,11 @@ import urllib.request
 import nats
 import pytest
 
-from gateway_sites import gatewayz, joined, listing
-from harness import ROOT, binary_under_test, eventually, free_port, until
-from jwt_tools import Account, Operator, User
-from leaf_sites import BINARIES, drain, logged, page, reconfigure, settle
-from web_client import Web
+from support.gateway_sites import gatewayz, joined, listing
+from support.harness import ROOT, binary_under_test, eventually, free_port, until
+from support.jwt_tools import Account, Operator, User
+from support.leaf_sites import BINARIES, drain, logged, page, reconfigure, settle
+from support.web_client import Web
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests" / "wire" / "certs"

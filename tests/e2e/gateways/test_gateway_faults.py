@@ -13,11 +13,11 @@ import nats
 import pytest
 
 import delay
-from gateway_sites import JOURNAL, joined, listing
-from harness import Server, binary_under_test, eventually, free_port
-from leaf_sites import cluster_of, drain, settle
 from network import Network, Unavailable
-from replicas import RETRIED, request
+from support.gateway_sites import JOURNAL, joined, listing
+from support.harness import Server, binary_under_test, eventually, free_port
+from support.leaf_sites import cluster_of, drain, settle
+from support.replicas import RETRIED, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
 NAMES = ["east", "west", "north"]

@@ -8,9 +8,9 @@ import nats
 import pytest
 
 import delay
-from gateway_sites import gatewayz, joined, listing
-from harness import eventually, free_port, until
-from leaf_sites import Sites, drain, leafs, logged, reconfigure, remotes, settle
+from support.gateway_sites import gatewayz, joined, listing
+from support.harness import eventually, free_port, until
+from support.leaf_sites import Sites, drain, leafs, logged, reconfigure, remotes, settle
 
 pytestmark = pytest.mark.thebes
 KINDS = ["thebes", "nats"]

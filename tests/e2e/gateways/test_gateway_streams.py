@@ -5,11 +5,11 @@ import json
 import nats
 import pytest
 
-from gateway_sites import joined, listing
-from harness import eventually, free_port, nth_seq, until
-from leaf_sites import BINARIES, cluster_of, drain, page, settle
-from mirroring import add, fill, holds, numbers
-from replicas import request, stream_info
+from support.gateway_sites import joined, listing
+from support.harness import eventually, free_port, nth_seq, until
+from support.leaf_sites import BINARIES, cluster_of, drain, page, settle
+from support.mirroring import add, fill, holds, numbers
+from support.replicas import request, stream_info
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 USERS = """outbound_allow: ["127.0.0.1"]

@@ -7,12 +7,12 @@ import nats
 import pytest
 from nats.js.errors import NoStreamResponseError, NotFoundError, ObjectNotFoundError
 
-from cli_run import good, thebes
-from gateway_sites import joined, listing
-from harness import eventually, free_port
-from leaf_sites import Sites, drain, logged, settle
-from region_sites import READ_ONLY
-from replicas import request
+from support.cli_run import good, thebes
+from support.gateway_sites import joined, listing
+from support.harness import eventually, free_port
+from support.leaf_sites import Sites, drain, logged, settle
+from support.region_sites import READ_ONLY
+from support.replicas import request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 LARGE = bytes(range(256)) * 1500  # three chunks

@@ -3,8 +3,8 @@
 import re
 from collections import Counter, defaultdict
 
-from cli_run import good, thebes
 from interface_facts import CONSTRAINTS, as_list, compact
+from support.cli_run import good, thebes
 
 COMMON = "Options of every command"
 

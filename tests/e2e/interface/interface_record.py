@@ -7,11 +7,11 @@ import tempfile
 from pathlib import Path
 
 import interface_declared
-from harness import Server
 from interface_facts import HERE, RECORD, extend, render
 from interface_tour import Tour
-from releases import RELEASE_COMMITS
-from web_client import WEB, Web
+from support.harness import Server
+from support.releases import RELEASE_COMMITS
+from support.web_client import WEB, Web
 
 CONFIG = """
 outbound_allow: "127.0.0.1"

@@ -8,10 +8,10 @@ from collections import Counter
 
 import yaml
 
-from cli_run import thebes
-from harness import until
 from interface_facts import HERE, compact
-from web_client import Web
+from support.cli_run import thebes
+from support.harness import until
+from support.web_client import Web
 
 # Members whose values depend only on the steps. Of the others only the type is a fact.
 EXACT = re.compile(r"""(^export|\.config|\.settings|\.causes)\b|\.(

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 import pytest
 
-from leaf_sites import Sites
+from support.leaf_sites import Sites
 
 
 @pytest.fixture

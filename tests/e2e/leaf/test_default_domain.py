@@ -3,10 +3,10 @@
 import nats
 import pytest
 
-from cli_run import thebes
-from harness import nth_seq
-from jwt_tools import Account, Operator, Raw, User
-from leaf_sites import PAIRS, settle
+from support.cli_run import thebes
+from support.harness import nth_seq
+from support.jwt_tools import Account, Operator, Raw, User
+from support.leaf_sites import PAIRS, settle
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

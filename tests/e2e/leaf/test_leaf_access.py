@@ -2,9 +2,9 @@
 """Logins, permissions, TLS and WebSocket on leaf connections."""
 import pytest
 
-from harness import ROOT, free_port, until
-from jwt_tools import Account, Key, Operator, User
-from leaf_sites import MIXED, PAIRS, drain, leafs, logged, reconfigure, remotes, settle
+from support.harness import ROOT, free_port, until
+from support.jwt_tools import Account, Key, Operator, User
+from support.leaf_sites import MIXED, PAIRS, drain, leafs, logged, reconfigure, remotes, settle
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests" / "wire" / "certs"

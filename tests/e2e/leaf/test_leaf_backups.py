@@ -5,9 +5,9 @@ import os
 
 import pytest
 
-from harness import BUILD, run_client, until
-from leaf_sites import PAIRS, cluster_of, settle
-from replicas import trouble
+from support.harness import BUILD, run_client, until
+from support.leaf_sites import PAIRS, cluster_of, settle
+from support.replicas import trouble
 
 pytestmark = pytest.mark.thebes
 NATS = BUILD / "tools/bin/nats"

@@ -8,8 +8,8 @@ import pytest
 from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeout
 
-from harness import eventually, until
-from leaf_sites import cluster_of, drain, leafs, logged, page, remotes, settle
+from support.harness import eventually, until
+from support.leaf_sites import cluster_of, drain, leafs, logged, page, remotes, settle
 
 pytestmark = pytest.mark.thebes
 PAIRS = [("thebes", "thebes"), ("thebes", "nats"), ("nats", "thebes")]

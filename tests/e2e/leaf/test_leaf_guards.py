@@ -8,8 +8,8 @@ import urllib.request
 
 import pytest
 
-from harness import free_port, until
-from leaf_sites import drain, leafs, logged, page, settle
+from support.harness import free_port, until
+from support.leaf_sites import drain, leafs, logged, page, settle
 
 pytestmark = pytest.mark.thebes
 ACCOUNTS = """system_account: SYS

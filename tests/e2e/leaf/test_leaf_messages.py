@@ -7,8 +7,8 @@ from nats.errors import NoRespondersError
 from nats.js.api import ConsumerConfig
 from nats.js.errors import NotFoundError
 
-from harness import eventually, nth_seq, until
-from leaf_sites import PAIRS, drain, leafs, settle
+from support.harness import eventually, nth_seq, until
+from support.leaf_sites import PAIRS, drain, leafs, settle
 
 pytestmark = pytest.mark.thebes
 OLD = [pytest.param(*pair, marks=pytest.mark.bulk) for pair in [("thebes", "nats-2.10"), ("nats-2.10", "thebes")]]

@@ -5,9 +5,9 @@ import contextlib
 
 import pytest
 
-from leaf_sites import Sites, settle
-from mirroring import add, contents, fill, holds, info_when, numbers, publish_once, reaches
-from replicas import request
+from support.leaf_sites import Sites, settle
+from support.mirroring import add, contents, fill, holds, info_when, numbers, publish_once, reaches
+from support.replicas import request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

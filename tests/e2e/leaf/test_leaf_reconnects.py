@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from harness import ROOT, eventually, until
-from jwt_tools import Account, Operator, User
-from leaf_sites import cluster_of, leafs, logged, remotes, settle
+from support.harness import ROOT, eventually, until
+from support.jwt_tools import Account, Operator, User
+from support.leaf_sites import cluster_of, leafs, logged, remotes, settle
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests" / "wire" / "certs"

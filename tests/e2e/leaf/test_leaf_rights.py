@@ -2,10 +2,10 @@
 """A leaf connection is no way round a `deny` entry, nor round the loss of a right."""
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import until
-from leaf_sites import cluster_of, leafs, reconfigure, remotes
-from tenants import Tenant, accounts
+from support.cli_run import bad, good, thebes
+from support.harness import until
+from support.leaf_sites import cluster_of, leafs, reconfigure, remotes
+from support.tenants import Tenant, accounts
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, environment, good, lines, thebes
-from harness import binary_under_test, eventually, until
-from leaf_sites import Sites, leafs, remotes, settle
-from mirroring import add, contents, fill, holds, info_when, numbers, reaches
-from replicas import Nodes, request, stream_info
+from support.cli_run import bad, environment, good, lines, thebes
+from support.harness import binary_under_test, eventually, until
+from support.leaf_sites import Sites, leafs, remotes, settle
+from support.mirroring import add, contents, fill, holds, info_when, numbers, reaches
+from support.replicas import Nodes, request, stream_info
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

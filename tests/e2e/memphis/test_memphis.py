@@ -8,13 +8,13 @@ import random
 import nats
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually
-from memphis_sdks import CONFIG, MEMPHIS
-from memphis_sdks import broker as broker  # a fixture
-from memphis_wire import Web, next_json
-from memphis_wire import login as login  # a fixture
-from replicas import Nodes
+from support.cli_run import good, thebes
+from support.harness import eventually
+from support.memphis_sdks import CONFIG, MEMPHIS
+from support.memphis_sdks import broker as broker  # a fixture
+from support.memphis_wire import Web, next_json
+from support.memphis_wire import login as login  # a fixture
+from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

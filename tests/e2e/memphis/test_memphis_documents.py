@@ -7,11 +7,11 @@ import re
 import nats
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import ROOT, until
-from memphis_sdks import CONFIG, SdkError, texts
-from memphis_sdks import sdk as sdk  # a fixture
-from memphis_wire import Web, Wire
+from support.cli_run import bad, good, thebes
+from support.harness import ROOT, until
+from support.memphis_sdks import CONFIG, SdkError, texts
+from support.memphis_sdks import sdk as sdk  # a fixture
+from support.memphis_wire import Web, Wire
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -8,12 +8,12 @@ from urllib.parse import urlparse
 
 import pytest
 
-from harness import eventually, until
-from memphis_sdks import CONFIG, MEMPHIS
-from memphis_sdks import broker as broker  # a fixture
-from memphis_wire import Web, next_json
-from memphis_wire import login as login  # a fixture
-from replicas import Nodes, all_current, leader_of
+from support.harness import eventually, until
+from support.memphis_sdks import CONFIG, MEMPHIS
+from support.memphis_sdks import broker as broker  # a fixture
+from support.memphis_wire import Web, next_json
+from support.memphis_wire import login as login  # a fixture
+from support.replicas import Nodes, all_current, leader_of
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from harness import eventually
-from memphis_sdks import MEMPHIS
-from memphis_wire import login as login  # a fixture
-from replicas import Nodes
+from support.harness import eventually
+from support.memphis_sdks import MEMPHIS
+from support.memphis_wire import login as login  # a fixture
+from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -9,13 +9,13 @@ import urllib.request
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually, nth_seq, until
-from memphis_sdks import CONFIG, DRIVERS, MEMPHIS, SdkError, texts
-from memphis_sdks import broker as broker  # fixtures
-from memphis_sdks import sdk as sdk
-from memphis_wire import Web
-from replicas import RETRIED, Nodes, all_current, lead_at, leader_of, request
+from support.cli_run import good, thebes
+from support.harness import eventually, nth_seq, until
+from support.memphis_sdks import CONFIG, DRIVERS, MEMPHIS, SdkError, texts
+from support.memphis_sdks import broker as broker  # fixtures
+from support.memphis_sdks import sdk as sdk
+from support.memphis_wire import Web
+from support.replicas import RETRIED, Nodes, all_current, lead_at, leader_of, request
 
 pytestmark = [pytest.mark.costly, pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -17,7 +17,6 @@ import time
 from pathlib import Path
 
 from connectors import connector_tools
-from harness import binary_under_test, free_port, until
 from model import age_figures
 from model.age_loads import LOADS
 from model.age_sites import Lake, OldSite
@@ -25,6 +24,7 @@ from model.ledger import Difference
 from model.seeds import crashes
 from model.sites import PASSWORD, Retry, patiently
 from model.trial import add_tier
+from support.harness import binary_under_test, free_port, until
 
 UNAVAILABLE = 77
 PORT_COUNT = 15  # three routes, four leaf ports, and eight of SeaweedFS

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from harness import read_files
+from support.harness import read_files
 
 WARM_TURNS = 3  # the streams with a limit fill up
 COMPARED_TURNS = 3

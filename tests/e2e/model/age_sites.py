@@ -6,10 +6,10 @@ import shutil
 import urllib.request
 
 from connectors.connector_tools import Seaweed
-from harness import Server, read_files
 from model.ledger import Difference
 from model.sites import CONFIG, Retry, Site, patiently
-from replicas import Nodes
+from support.harness import Server, read_files
+from support.replicas import Nodes
 
 # A turn that is killed must leave no process that holds a store.
 ENDS_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]

@@ -4,14 +4,14 @@ import asyncio
 import contextlib
 import copy
 
-from cli_run import thebes
 from model.aggregates import counted_numbers
 from model.ledger import Difference
 from model.plan import AGGREGATES, COPIES
 from model.sites import SINGLE, Retry, Site, patiently
 from model.trial import ORIGIN, OWNER
 from model.views import messages_of
-from replicas import wipe
+from support.cli_run import thebes
+from support.replicas import wipe
 
 RIGHT_IS_LOST = 15420
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import math
 
-from harness import free_port
+from support.harness import free_port
 
 PIECE_BYTES = 32 * 1024
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, binary_under_test
 from model.ledger import Difference
+from support.harness import ROOT, binary_under_test
 
 SEED, SECONDS = os.environ.get("THEBES_MODEL_SEED"), os.environ.get("THEBES_MODEL_SECONDS")
 SEED_SECONDS_MAX = 540  # below the time-out of pytest, which would print no report

@@ -7,10 +7,10 @@ import time
 
 import nats
 
-from cli_run import thebes
-from harness import Server, free_port
 from model.ledger import Difference
-from replicas import Nodes
+from support.cli_run import thebes
+from support.harness import Server, free_port
+from support.replicas import Nodes
 
 PATIENCE = 120  # seconds; only a failing run waits so long
 PASSWORD = "model-secret"

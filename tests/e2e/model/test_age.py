@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from connectors.connector_tools import WEED
-from harness import ROOT, until
 from model.age_figures import ALLOWANCES, growths
+from support.harness import ROOT, until
 
 pytestmark = [pytest.mark.release, pytest.mark.jetstream, pytest.mark.thebes]
 

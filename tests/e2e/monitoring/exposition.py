@@ -6,7 +6,7 @@ import subprocess
 import urllib.parse
 import urllib.request
 
-from harness import BUILD, ROOT, free_port, until
+from support.harness import BUILD, ROOT, free_port, until
 
 TOOLS = BUILD / "tools/bin"
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')

@@ -15,7 +15,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
-from harness import ROOT, free_port, until
+from support.harness import ROOT, free_port, until
 
 CERTS = ROOT / "tests" / "wire" / "certs"
 TRUST = {"SSL_CERT_FILE": str(CERTS / "ca.pem")}  # the environment of a server that trusts them

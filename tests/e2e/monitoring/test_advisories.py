@@ -6,8 +6,8 @@ import json
 import pytest
 
 from pages import ask, ask_all
-from replicas import Nodes, lead_at, leader_of, request
-from web_client import Web
+from support.replicas import Nodes, lead_at, leader_of, request
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

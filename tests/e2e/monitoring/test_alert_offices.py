@@ -7,8 +7,8 @@ from urllib.parse import parse_qsl
 import pytest
 from aiosmtpd.smtp import AuthResult
 
-from cli_run import bad, good
-from harness import until
+from support.cli_run import bad, good
+from support.harness import until
 from targets import Hooks, Mailbox
 from test_alerts import add, cli, lagging_station, mail_options, status
 from test_alerts import hooks as hooks

@@ -2,8 +2,8 @@
 """What the receivers of a replaced alert get. Each is a mock on loopback."""
 import pytest
 
-from cli_run import good
-from harness import until
+from support.cli_run import good
+from support.harness import until
 from test_alert_offices import LAG, catch_up
 from test_alerts import add, add_hook, cli, lagging_station, status
 from test_alerts import hooks as hooks

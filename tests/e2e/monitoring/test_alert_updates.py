@@ -2,11 +2,11 @@
 """Conditions that get worse while they fire, and `thebes alert set`. Each receiver is a mock on loopback."""
 import pytest
 
-from cli_run import bad, good, lines
-from harness import until
+from support.cli_run import bad, good, lines
+from support.harness import until
+from support.web_client import WEB, Web
 from test_alerts import CONFIG, TRUST, Mailbox, add, add_hook, cli, lagging_station, mail_options, status
 from test_alerts import hooks as hooks
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

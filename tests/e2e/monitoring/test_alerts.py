@@ -8,9 +8,9 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import free_port, until
-from replicas import Nodes, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import free_port, until
+from support.replicas import Nodes, request
 from targets import TRUST, Hooks, Mailbox, tls
 from test_doubt import flip
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from memphis_sdks import CONFIG
-from memphis_wire import Web
-from replicas import Nodes, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.memphis_sdks import CONFIG
+from support.memphis_wire import Web
+from support.replicas import Nodes, request
 from test_released_stores import unpack
 from test_users import catalogue_leader
 

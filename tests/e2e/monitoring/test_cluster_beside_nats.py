@@ -8,10 +8,10 @@ import shutil
 import pytest
 
 from exposition import Scrape
-from gateway_sites import Mesh, joined, listing
-from harness import ROOT, eventually
-from leaf_sites import BINARIES, Sites, settle
 from pages import fill, page
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import ROOT, eventually
+from support.leaf_sites import BINARIES, Sites, settle
 from tour import Tour
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

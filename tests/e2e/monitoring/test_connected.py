@@ -6,11 +6,11 @@ import socket
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from memphis_wire import Web, Wire
 from pages import ask
-from replicas import Nodes
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.memphis_wire import Web, Wire
+from support.replicas import Nodes
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli_run import good, lines, thebes
-from harness import until
+from support.cli_run import good, lines, thebes
+from support.harness import until
 from targets import Hooks
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

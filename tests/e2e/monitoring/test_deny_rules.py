@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually
-from replicas import Nodes, request
+from support.cli_run import good, thebes
+from support.harness import eventually
+from support.replicas import Nodes, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

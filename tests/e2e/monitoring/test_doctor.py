@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import ROOT, eventually, nth_seq, until
-from hostile_schemas import compiled
-from replicas import Nodes, lead_at, request
+from support.cli_run import bad, good, thebes
+from support.harness import ROOT, eventually, nth_seq, until
+from support.hostile_schemas import compiled
+from support.replicas import Nodes, lead_at, request
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]

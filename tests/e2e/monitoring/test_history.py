@@ -6,15 +6,15 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from region_sites import Region
-from replicas import Nodes, all_current, lead_at
-from shifted_clock import YEAR, Clock
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.region_sites import Region
+from support.replicas import Nodes, all_current, lead_at
+from support.shifted_clock import YEAR, Clock
+from support.web_client import WEB, Web
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 from tiering.test_tiers import SMALL, events
 from tiering.tier_tools import Admin, Bucket
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -6,10 +6,10 @@ import urllib.request
 
 import pytest
 
-from harness import nth_seq, until
 from mqtt.mqtt_wire import Client, port_config
+from support.harness import nth_seq, until
+from support.web_client import WEB, Web
 from tiering.tier_tools import Admin
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = port_config() + """http: "127.0.0.1:-1", journal { slot_size: 1MB, slot_count: 4 }, max_payload: 64KB, history { interval: "100ms" }

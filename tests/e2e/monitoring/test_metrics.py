@@ -11,10 +11,10 @@ import urllib.request
 import pytest
 import yaml
 
-from cli_run import good, thebes
 from exposition import RULE_SERIES_OF_SOURCES, RULES, Prometheus, Scrape, promtool
-from harness import ROOT, eventually, until
-from replicas import Nodes, all_current, leader_of, publish, request
+from support.cli_run import good, thebes
+from support.harness import ROOT, eventually, until
+from support.replicas import Nodes, all_current, leader_of, publish, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CERTS = ROOT / "tests/wire/certs"

@@ -9,10 +9,10 @@ import subprocess
 
 import pytest
 
-from gateway_sites import Mesh, joined, listing
-from harness import BUILD, eventually, run_client, until
 from pages import ACCOUNTS, ask, fill, page
-from replicas import Nodes, all_current, leader_of, trouble
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import BUILD, eventually, run_client, until
+from support.replicas import Nodes, all_current, leader_of, trouble
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.other_client]
 

@@ -11,8 +11,8 @@ from urllib.parse import urlparse
 
 import pytest
 
-from harness import BUILD, ROOT, eventually, free_port, until
 from pages import ACCOUNTS, fill, get, page
+from support.harness import BUILD, ROOT, eventually, free_port, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -8,8 +8,8 @@ import urllib.request
 
 import pytest
 
-from cli_run import thebes
-from harness import until
+from support.cli_run import thebes
+from support.harness import until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = """http: "127.0.0.1:-1", journal { slot_size: 1MB, slot_count: 4 }, history { interval: "100ms" }, system_account: SYS

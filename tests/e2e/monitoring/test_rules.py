@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from exposition import promtool
-from harness import ROOT
+from support.harness import ROOT
 
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk]
 RULES = ROOT / "monitoring/prometheus-rules.yaml"

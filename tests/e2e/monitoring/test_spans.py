@@ -10,10 +10,10 @@ import urllib.request
 
 import pytest
 
-from cli_run import thebes
-from harness import BUILD, eventually, free_port, nth_seq
-from memphis_sdks import CONFIG
-from replicas import Nodes, lead_at, request
+from support.cli_run import thebes
+from support.harness import BUILD, eventually, free_port, nth_seq
+from support.memphis_sdks import CONFIG
+from support.replicas import Nodes, lead_at, request
 from test_trace import pull
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]

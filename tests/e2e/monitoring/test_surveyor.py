@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from exposition import TOOLS, Scrape
-from harness import eventually, free_port, nth_seq
 from pages import page
+from support.harness import eventually, free_port, nth_seq
 from tour import Tour
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.bulk]

@@ -7,7 +7,7 @@ import nats
 import pytest
 
 from pages import ACCOUNTS, ask, ask_all, fill, page
-from replicas import Nodes, all_current
+from support.replicas import Nodes, all_current
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import free_port, nth_seq, until
-from replicas import Nodes, all_current, lead_at, request
+from support.cli_run import bad, good, thebes
+from support.harness import free_port, nth_seq, until
+from support.replicas import Nodes, all_current, lead_at, request
+from support.web_client import Web
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
-from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 HISTORY = 'history { interval: "100ms" }\nweb { listen: "127.0.0.1:-1", allow_anonymous: true }\n'

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import nth_seq, until
-from memphis_sdks import CONFIG
-from replicas import Nodes, lead_at, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import nth_seq, until
+from support.memphis_sdks import CONFIG
+from support.replicas import Nodes, lead_at, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -2,10 +2,10 @@
 """`thebes trace` through applications: by the header Thebes-Cause, and by the trace context."""
 import pytest
 
-from cli_run import MINE, good, lines, thebes
-from harness import nth_seq
 from monitoring.test_trace import USERS, command, links
-from replicas import Nodes, lead_at, request
+from support.cli_run import MINE, good, lines, thebes
+from support.harness import nth_seq
+from support.replicas import Nodes, lead_at, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

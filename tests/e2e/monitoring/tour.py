@@ -8,9 +8,9 @@ import json
 import nats
 import pytest
 
-from harness import eventually, is_thebes
 from pages import ACCOUNTS, ask, ask_all, page
-from replicas import RETRIED, Nodes, all_current, publish
+from support.harness import eventually, is_thebes
+from support.replicas import RETRIED, Nodes, all_current, publish
 
 PAGES = ["/varz", "/connz?state=any&auth=1&subs=detail", "/subsz?subs=1&acc=SHOP", "/jsz?consumers=1&config=1&raft=1", "/accountz",
          "/accountz?acc=SHOP", "/accstatz?unused=1", "/routez", "/leafz", "/gatewayz", "/healthz"]

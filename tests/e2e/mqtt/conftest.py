@@ -4,8 +4,8 @@ import types
 
 import pytest
 
-from harness import Server, free_port, until
 from mqtt_wire import CONFIG, Client, is_listening, port_config
+from support.harness import Server, free_port, until
 
 
 @pytest.fixture(scope="module", params=["thebes", pytest.param("mosquitto", marks=pytest.mark.bulk)])

@@ -2,8 +2,8 @@
 """A cluster with ports for MQTT, and clients of Paho that continue through its restarts."""
 from paho.mqtt import client as paho
 
-from harness import free_port
-from replicas import Nodes
+from support.harness import free_port
+from support.replicas import Nodes
 
 REPLICATED = "stations { default_replicas: 3 }\n"
 

@@ -7,12 +7,12 @@ import ssl
 import pytest
 from nats.errors import NoRespondersError
 
-from cli_run import good, thebes
-from harness import ROOT, eventually, until
-from jwt_tools import Account, Operator, User
-from leaf_sites import Sites
 from mqtt_wire import CONFIG, PUBLISH, PUBREL, port_config
-from replicas import request
+from support.cli_run import good, thebes
+from support.harness import ROOT, eventually, until
+from support.jwt_tools import Account, Operator, User
+from support.leaf_sites import Sites
+from support.replicas import request
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests/wire/certs"

@@ -8,11 +8,11 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
 from mqtt_wire import NO_LOCAL, PUBACK, PUBLISH, PUBREC, PUBREL, port_config
-from releases import earlier_releases
-from replicas import Nodes, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.releases import earlier_releases
+from support.replicas import Nodes, request
 
 pytestmark = pytest.mark.thebes
 WEB = 'web { listen: "127.0.0.1:-1" }\n'

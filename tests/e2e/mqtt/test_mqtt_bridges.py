@@ -7,8 +7,8 @@ from urllib.parse import urlparse
 
 import pytest
 
-from harness import free_port, until
 from mqtt_wire import KEEP_RETAIN, unique
+from support.harness import free_port, until
 
 pytestmark = pytest.mark.thebes
 BRIDGE_OF_311 = 0x84

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from harness import until
 from mqtt_wire import port_config
-from replicas import Nodes
+from support.harness import until
+from support.replicas import Nodes
 
 pytestmark = pytest.mark.thebes
 ACCOUNTS = """accounts { A { jetstream: enabled, users: [{ user: a, password: a }, { user: device, password: device, permissions: { subscribe: "down.>" } },

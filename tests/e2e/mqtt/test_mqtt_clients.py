@@ -8,8 +8,8 @@ from urllib.parse import urlparse
 import pytest
 from paho.mqtt import client as paho
 
-from harness import BUILD
 from mqtt_wire import unique
+from support.harness import BUILD
 
 pytestmark = pytest.mark.thebes
 

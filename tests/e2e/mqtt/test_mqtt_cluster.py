@@ -6,10 +6,10 @@ import signal
 
 import pytest
 
-from harness import eventually, until
 from mqtt_load import REPLICATED, MqttNodes, Sender, paho_client
 from mqtt_wire import PUBACK, PUBLISH, port_config
-from replicas import Nodes, request, stream_info
+from support.harness import eventually, until
+from support.replicas import Nodes, request, stream_info
 
 pytestmark = pytest.mark.thebes
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import good, thebes
-from harness import until
-from hostile_schemas import compiled
 from mqtt_wire import CONFIG, PUBACK, PUBCOMP, PUBREC, PUBREL, Closed, packet, port_config
+from support.cli_run import good, thebes
+from support.harness import until
+from support.hostile_schemas import compiled
 from test_full_disk import MIB, on_tmpfs  # noqa: F401
 
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk]

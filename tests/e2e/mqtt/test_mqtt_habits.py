@@ -5,10 +5,10 @@ import json
 import nats.errors
 import pytest
 
-from cli_run import good, lines, thebes
-from harness import until
 from mqtt_wire import PUBACK, PUBREC, port_config
-from replicas import Nodes, stream_info
+from support.cli_run import good, lines, thebes
+from support.harness import until
+from support.replicas import Nodes, stream_info
 
 pytestmark = pytest.mark.thebes
 

@@ -6,11 +6,11 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import BUILD, free_port, until
-from leaf_sites import page
 from mqtt_wire import port_config
-from replicas import Nodes, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import BUILD, free_port, until
+from support.leaf_sites import page
+from support.replicas import Nodes, request
 
 pytestmark = pytest.mark.thebes
 ACCOUNTS = """system_account: SYS

@@ -8,7 +8,6 @@ import time
 import pytest
 from websockets.sync.client import connect as websocket_connect
 
-from harness import ROOT, until
 from mqtt_wire import (
     AUTH,
     CONNACK,
@@ -32,6 +31,7 @@ from mqtt_wire import (
     text,
     unique,
 )
+from support.harness import ROOT, until
 
 pytestmark = pytest.mark.thebes
 both_versions = pytest.mark.parametrize("version", [4, 5])

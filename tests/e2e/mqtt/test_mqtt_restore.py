@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from cli_run import good, lines, thebes
-from harness import until
 from mqtt_wire import Client, Closed, port_config
-from replicas import Nodes, request
+from support.cli_run import good, lines, thebes
+from support.harness import until
+from support.replicas import Nodes, request
 
 pytestmark = pytest.mark.thebes
 

@@ -13,9 +13,6 @@ from urllib.parse import urlparse
 import pytest
 from paho.mqtt import client as paho
 
-from cli_run import good, thebes
-from harness import BUILD, eventually, until
-from leaf_sites import page
 from mqtt_wire import (
     PINGREQ,
     PINGRESP,
@@ -30,8 +27,11 @@ from mqtt_wire import (
     text,
     unique,
 )
-from region_sites import PASSWORD, Region
-from replicas import Nodes, all_current, lead_at, request, stream_info, wipe
+from support.cli_run import good, thebes
+from support.harness import BUILD, eventually, until
+from support.leaf_sites import page
+from support.region_sites import PASSWORD, Region
+from support.replicas import Nodes, all_current, lead_at, request, stream_info, wipe
 
 pytestmark = pytest.mark.thebes
 

@@ -5,9 +5,9 @@ from urllib.parse import urlparse
 
 import pytest
 
-from harness import BUILD, free_port, until
 from mqtt_wire import CONFIG, port_config
-from replicas import Nodes, lead_at, leader_of
+from support.harness import BUILD, free_port, until
+from support.replicas import Nodes, lead_at, leader_of
 
 DEVICE = BUILD / "tools/bin/rumqttc_device"
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk, pytest.mark.parametrize("version", [4, 5]),

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, binary_under_test
 from scenarios.brokers import SETUPS
 from scenarios.draw import Scenario
 from scenarios.search import BATCH_SIZE, Search, report
+from support.harness import ROOT, binary_under_test
 
 pytestmark = pytest.mark.thebes
 

@@ -7,11 +7,11 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import ROOT, eventually, free_port, until
 from mqtt_wire import CONFIG, PUBACK, PUBLISH, PUBREC, PUBREL, port_config
-from region_sites import PASSWORD, Region
-from replicas import request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import ROOT, eventually, free_port, until
+from support.region_sites import PASSWORD, Region
+from support.replicas import request
 from test_released_stores import CONFIG as RELEASED_CONFIG
 from test_released_stores import unpack
 

@@ -2,7 +2,7 @@
 """Two regions, each a single server with a leaf port and a management user."""
 import pytest
 
-from region_sites import Region, SlowLink
+from support.region_sites import Region, SlowLink
 
 
 @pytest.fixture

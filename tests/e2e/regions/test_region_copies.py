@@ -6,9 +6,9 @@ import base64
 import nats
 import pytest
 
-from cli_run import bad, good
-from harness import eventually, nth_seq
-from region_sites import READ_ONLY, become_equal, content_of, messages_of
+from support.cli_run import bad, good
+from support.harness import eventually, nth_seq
+from support.region_sites import READ_ONLY, become_equal, content_of, messages_of
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
 from connectors.connector_tools import PASSWORD as REDIS_PASSWORD
 from connectors.connector_tools import Redis
-from harness import eventually, free_port, until
-from jwt_tools import JETSTREAM, Account, Operator, User
 from monitoring.targets import Hooks
-from region_sites import READ_ONLY, become_equal, messages_of
+from support.cli_run import bad, good, thebes
+from support.harness import eventually, free_port, until
+from support.jwt_tools import JETSTREAM, Account, Operator, User
+from support.region_sites import READ_ONLY, become_equal, messages_of
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

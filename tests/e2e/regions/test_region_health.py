@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from cli_run import good
-from harness import eventually
-from region_sites import Region
+from support.cli_run import good
+from support.harness import eventually
+from support.region_sites import Region
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

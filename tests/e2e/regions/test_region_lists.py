@@ -6,10 +6,10 @@ import urllib.request
 
 import pytest
 
-from cli_run import good
-from harness import eventually
-from region_sites import PASSWORD
-from web_client import Web
+from support.cli_run import good
+from support.harness import eventually
+from support.region_sites import PASSWORD
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 STATIONS = {"aged": ["--max-age", "3h"], "counted": ["--retention", "messages", "--max-msgs", "70"], "sized": ["--retention", "bytes", "--max-bytes", "1MiB"],

@@ -5,13 +5,13 @@ import json
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import eventually, nth_seq
-from memphis_sdks import sdk as sdk  # a fixture
-from memphis_sdks import texts
-from region_sites import PASSWORD, READ_ONLY, content_of, messages_of
-from replicas import Nodes, leader_of, request
-from web_client import Web
+from support.cli_run import bad, good, thebes
+from support.harness import eventually, nth_seq
+from support.memphis_sdks import sdk as sdk  # a fixture
+from support.memphis_sdks import texts
+from support.region_sites import PASSWORD, READ_ONLY, content_of, messages_of
+from support.replicas import Nodes, leader_of, request
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

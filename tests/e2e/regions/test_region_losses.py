@@ -5,12 +5,12 @@ import json
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually, free_port, nth_seq
-from region_sites import PASSWORD, READ_ONLY, become_equal, messages_of
-from releases import earlier_releases
-from replicas import Nodes, request, wipe
-from store_copies import put_back, save
+from support.cli_run import good, thebes
+from support.harness import eventually, free_port, nth_seq
+from support.region_sites import PASSWORD, READ_ONLY, become_equal, messages_of
+from support.releases import earlier_releases
+from support.replicas import Nodes, request, wipe
+from support.store_copies import put_back, save
 from test_doubt import flip
 from test_put_back import start
 

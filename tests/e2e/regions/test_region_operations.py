@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good
-from harness import eventually
-from hostile_schemas import compiled
 from monitoring.targets import Hooks
-from region_sites import PASSWORD, become_equal, messages_of
-from web_client import Web
+from support.cli_run import bad, good
+from support.harness import eventually
+from support.hostile_schemas import compiled
+from support.region_sites import PASSWORD, become_equal, messages_of
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from authority import Authority
-from harness import free_port, until
-from region_sites import PASSWORD
 from remedies.printed import Operator, commands, section, sections
-from replicas import Nodes, wipe
+from support.authority import Authority
+from support.harness import free_port, until
+from support.region_sites import PASSWORD
+from support.replicas import Nodes, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually
-from region_sites import become_equal, messages_of
-from replicas import request
+from support.cli_run import good, thebes
+from support.harness import eventually
+from support.region_sites import become_equal, messages_of
+from support.replicas import request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

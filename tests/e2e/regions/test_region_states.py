@@ -5,10 +5,10 @@ import math
 
 import pytest
 
-from cli_run import good
-from harness import eventually, read_files
-from region_sites import SlowLink, become_equal, content_of
-from releases import earlier_releases
+from support.cli_run import good
+from support.harness import eventually, read_files
+from support.region_sites import SlowLink, become_equal, content_of
+from support.releases import earlier_releases
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -13,11 +13,11 @@ import nats
 import pytest
 
 import delay
-from cli_run import good, thebes
-from harness import binary_under_test, eventually
 from network import Network, Unavailable
-from region_sites import PASSWORD, READ_ONLY
-from replicas import RETRIED, read_all, request, stream_info
+from support.cli_run import good, thebes
+from support.harness import binary_under_test, eventually
+from support.region_sites import PASSWORD, READ_ONLY
+from support.replicas import RETRIED, read_all, request, stream_info
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.bulk]
 

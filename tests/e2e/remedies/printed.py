@@ -15,8 +15,8 @@ import pty
 import re
 import subprocess
 
-from cli_run import default_signals, environment
-from harness import BUILD, ROOT, binary_under_test, until
+from support.cli_run import default_signals, environment
+from support.harness import BUILD, ROOT, binary_under_test, until
 
 COMMAND_SECONDS = 180
 CODE = re.compile(r"^ *```(\w*)\n(.*?)^ *```|`([^`]+)`", re.S | re.M)

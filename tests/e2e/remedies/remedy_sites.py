@@ -2,9 +2,9 @@
 """Servers with stations, and the ways in which the cases of this folder break them."""
 import json
 
-from harness import free_port, until
 from remedies.printed import Operator
-from replicas import Nodes, wipe
+from support.harness import free_port, until
+from support.replicas import Nodes, wipe
 
 SINGLE = 'server_name: n0\nhttp: "127.0.0.1:-1"\nmax_payload: 64KB\njournal { slot_size: 1MB, slot_count: 4 }\n'
 

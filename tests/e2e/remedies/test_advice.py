@@ -5,14 +5,14 @@ import time
 
 import pytest
 
-from authority import DAY, Authority
 from connectors.connector_tools import PASSWORD, Redis
-from harness import free_port, nth_seq, until
-from identity_provider import Provider
 from remedies.printed import Operator
 from remedies.remedy_sites import SINGLE, payloads, remedy
-from shifted_clock import Clock
-from small_disk import server_on_tmpfs
+from support.authority import DAY, Authority
+from support.harness import free_port, nth_seq, until
+from support.identity_provider import Provider
+from support.shifted_clock import Clock
+from support.small_disk import server_on_tmpfs
 from tiering.test_tiers import events, fill
 from tiering.tier_tools import Admin, Bucket
 

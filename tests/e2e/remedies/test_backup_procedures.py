@@ -7,11 +7,11 @@ import shutil
 import pytest
 
 from connectors.connector_tools import PASSWORD, Receiver
-from harness import read_files, until
-from leaf_sites import BINARIES
 from remedies.printed import Operator, section
 from remedies.remedy_sites import payloads, procedure
-from replicas import wipe
+from support.harness import read_files, until
+from support.leaf_sites import BINARIES
+from support.replicas import wipe
 from tiering.test_tiers import events
 from tiering.tier_tools import Admin, Bucket
 

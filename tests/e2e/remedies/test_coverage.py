@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT
 from remedies.printed import commands, sections
+from support.harness import ROOT
 
 pytestmark = pytest.mark.thebes
 FOLDER = Path(__file__).parent

@@ -4,12 +4,12 @@ import shutil
 
 import pytest
 
-from harness import until
 from remedies.printed import section
 from remedies.remedy_sites import payloads, procedure, remedy
-from replicas import trouble, wipe
-from store_copies import label, save
-from web_client import Web
+from support.harness import until
+from support.replicas import trouble, wipe
+from support.store_copies import label, save
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 REMOVAL = "thebes station rm --exact 'orders$1'"

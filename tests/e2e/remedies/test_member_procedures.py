@@ -2,10 +2,10 @@
 """The procedures of docs/operate/members.md, and the doctor's advice about nodes."""
 import pytest
 
-from harness import until
 from remedies.printed import Operator, section
 from remedies.remedy_sites import SINGLE, procedure, remedy
-from replicas import Nodes, trouble, wipe
+from support.harness import until
+from support.replicas import Nodes, trouble, wipe
 from tiering.test_tier_copies import kept, settled_objects
 from tiering.test_tiers import events
 from tiering.tier_tools import Admin, Bucket

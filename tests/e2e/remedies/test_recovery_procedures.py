@@ -5,9 +5,9 @@ import json
 import pytest
 
 from connectors.connector_tools import Receiver
-from harness import read_files, until
 from remedies.printed import Operator, section
 from remedies.remedy_sites import payloads, procedure, remedy
+from support.harness import read_files, until
 from test_missing import unpack
 from test_restore_damage import archive as archive  # a fixture
 from test_restore_damage import restore

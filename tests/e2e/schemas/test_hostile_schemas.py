@@ -12,10 +12,10 @@ import urllib.request
 
 import pytest
 
-import harness
-from hostile_schemas import TYPES, Generator
-from memphis_wire import Web
-from memphis_wire import login as login  # a fixture
+from support import harness
+from support.hostile_schemas import TYPES, Generator
+from support.memphis_wire import Web
+from support.memphis_wire import login as login  # a fixture
 
 FULL = bool(os.environ.get("THEBES_TEST_FULL"))
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.timeout(7200 if FULL else 600)]

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from cli_run import bad, good
+from support.cli_run import bad, good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

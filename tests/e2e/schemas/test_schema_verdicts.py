@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from replicas import Nodes, all_current, lead_at, request
+from support.cli_run import bad, good, lines, thebes
+from support.replicas import Nodes, all_current, lead_at, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -9,8 +9,8 @@ import urllib.request
 import pytest
 from nats.js.errors import APIError
 
-from harness import BUILD, eventually, nth_seq
-from replicas import RETRIED, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info, wipe
+from support.harness import BUILD, eventually, nth_seq
+from support.replicas import RETRIED, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

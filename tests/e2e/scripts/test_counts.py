@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from harness import BUILD, ROOT
+from support.harness import BUILD, ROOT
 
 pytestmark = [pytest.mark.thebes, pytest.mark.costly]
 ROW = "core publish"

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness import ROOT
+from support.harness import ROOT
 
 pytestmark = pytest.mark.thebes
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import ROOT
+from support.harness import ROOT
 
 pytestmark = [pytest.mark.thebes, pytest.mark.costly]
 
@@ -61,6 +61,11 @@ def test_a_change_selects_its_module_and_the_dependants(clone):
     plan = set(clone.lines("scripts/list-changed", "HEAD"))
     assert {"changed tier", "dependant node", "unit tier", "unit jetstream", "file tiering/test_tiers.py", "sim --tier 1"} <= plan
     assert not {"dependant log", "unit log", "file connectors/test_kafka.py", "sim store"} & plan
+
+
+def test_a_change_of_shared_test_code_selects_cases_and_the_parts_that_use_it(clone):
+    assert clone.parts_that_depend_on("tests/e2e/support/worker.py") >= {"durability"}
+    assert any(line.startswith("case stan/") for line in clone.lines("scripts/list-changed", "HEAD"))
 
 
 def test_a_feature_whose_case_did_not_run_is_reported(tmp_path):

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 import pytest
 
-from harness import is_thebes
 from stan_wire import CLUSTER, Client
+from support.harness import is_thebes
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from collections import namedtuple
 
 import nats
 
-from harness import is_thebes
+from support.harness import is_thebes
 
 CLUSTER = "test-cluster"
 NEW_ONLY, LAST, TIME_DELTA, SEQUENCE, FIRST = range(5)

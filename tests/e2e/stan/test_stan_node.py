@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from harness import BUILD
-from replicas import Nodes, all_current, lead_at, request, stream_info
 from stan_wire import CLUSTER
+from support.harness import BUILD
+from support.replicas import Nodes, all_current, lead_at, request, stream_info
 
 pytestmark = [pytest.mark.thebes, pytest.mark.other_client]
 

@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from harness import eventually
 from stan_wire import FIRST, LAST, NEW_ONLY, SEQUENCE, TIME_DELTA, Client, encode, refusal
+from support.harness import eventually
 
 REPLACED = "client has been replaced or is no longer registered"
 

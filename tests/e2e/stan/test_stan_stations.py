@@ -4,12 +4,12 @@ import urllib.request
 
 import pytest
 
-from cli_run import good, lines, thebes
-from harness import eventually, until
-from identity_provider import Provider, role
-from replicas import request
 from stan_wire import CLUSTER, Client, encode, refusal
-from web_client import Web
+from support.cli_run import good, lines, thebes
+from support.harness import eventually, until
+from support.identity_provider import Provider, role
+from support.replicas import request
+from support.web_client import Web
 
 pytestmark = pytest.mark.thebes
 OPEN = '"_STAN.>", "_INBOX.>"'

@@ -13,9 +13,9 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from harness import Server, until
-from plain_client import Client
-from replicas import Nodes
+from support.harness import Server, until
+from support.plain_client import Client
+from support.replicas import Nodes
 
 FOLDER = Path(__file__).parents[1] / "stores" / "missing"
 JOURNAL = "slot_size: 1MB, slot_count: 4"

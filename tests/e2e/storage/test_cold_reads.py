@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from damage_store import http
+from support.damage_store import http
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -15,10 +15,10 @@ import shutil
 
 import pytest
 
-import damage_store
-from damage import DAMAGES
-from damage_case import Case
-from harness import Server
+from support import damage_store
+from support.damage import DAMAGES
+from support.damage_case import Case
+from support.harness import Server
 
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.damage]
 

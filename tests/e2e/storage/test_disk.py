@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-import harness
-from replicas import request
+from support import harness
+from support.replicas import request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -19,8 +19,8 @@ from pathlib import Path
 
 import pytest
 
-import harness
-from powercut import Rig
+from support import harness
+from support.powercut import Rig
 
 RUNS = int(os.environ.get("THEBES_DURABILITY_RUNS", "4"))
 SEED = os.environ.get("THEBES_DURABILITY_SEED")
@@ -74,8 +74,8 @@ class Publisher(Client):
 
 def make_publishers():
     return [
-        Publisher("python-a", sys.executable, HERE / "publisher.py", "python-a"),
-        Publisher("python-b", sys.executable, HERE / "publisher.py", "python-b"),
+        Publisher("python-a", sys.executable, HERE / "support/publisher.py", "python-a"),
+        Publisher("python-b", sys.executable, HERE / "support/publisher.py", "python-b"),
         Publisher("go", harness.BUILD / "tools" / "bin" / "nats_go_publisher", "go"),
         Publisher("node", shutil.which("node"), harness.BUILD / "e2e-node" / "publisher.mjs", "node"),
     ]
@@ -191,7 +191,7 @@ async def test_kills_and_power_cuts(run, make_server, connect, tmp_path):
     key = f'jetstream {{ key: "{seed:032}" }}' if harness.is_thebes() and seed % 3 == 0 else None
     server = make_server(jetstream=True, config=key, env=rig.env() if cuts else {})
     await create(connect, server)
-    publishers, worker = make_publishers(), Client("worker", sys.executable, HERE / "worker.py")
+    publishers, worker = make_publishers(), Client("worker", sys.executable, HERE / "support/worker.py")
     history = []
     for _ in range(rng.randint(2, 4)):
         work_until(server, publishers, worker, rng.choice([1, 50, 500, 3000]))
@@ -214,7 +214,7 @@ async def test_the_test_finds_a_server_that_does_not_sync(make_server, connect, 
     rig = Rig(tmp_path / "server0" / "store", tmp_path)
     server = make_server(jetstream=True, env=rig.env(ignore_sync=True))
     await create(connect, server)
-    publishers, worker = make_publishers(), Client("worker", sys.executable, HERE / "worker.py")
+    publishers, worker = make_publishers(), Client("worker", sys.executable, HERE / "support/worker.py")
     work_until(server, publishers, worker, 500)
     rig.cut(1, keep="nothing")
     server.start()

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import read_files, until
-from powercut import Rig
-from replicas import Nodes, all_current, lead_at, read_all, request, wipe
-from web_client import WEB, Web
+from support.cli_run import bad, good, thebes
+from support.harness import read_files, until
+from support.powercut import Rig
+from support.replicas import Nodes, all_current, lead_at, read_all, request, wipe
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

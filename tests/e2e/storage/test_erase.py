@@ -10,8 +10,8 @@ import time
 
 import pytest
 
-import harness
-from harness import nth_seq
+from support import harness
+from support.harness import nth_seq
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

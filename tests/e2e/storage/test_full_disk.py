@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from nats.js.errors import APIError
 
-from cli_run import thebes
-from dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
-from harness import eventually, nth_seq
-from replicas import request, stream_info
-from small_disk import server_on_tmpfs
+from support.cli_run import thebes
+from support.dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
+from support.harness import eventually, nth_seq
+from support.replicas import request, stream_info
+from support.small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 NO_SPACE = 10047

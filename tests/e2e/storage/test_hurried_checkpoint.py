@@ -10,10 +10,10 @@ import urllib.request
 
 import pytest
 
-from cli_run import thebes
-from harness import nth_seq, until
-from powercut import CREATE, SYNC_FS, Rig, read_log
-from replicas import read_all, request
+from support.cli_run import thebes
+from support.harness import nth_seq, until
+from support.powercut import CREATE, SYNC_FS, Rig, read_log
+from support.replicas import read_all, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability, pytest.mark.holds_checkpoint]
 

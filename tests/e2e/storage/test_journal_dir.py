@@ -13,10 +13,10 @@ from pathlib import Path
 import nats.js.errors
 import pytest
 
-from cli_run import thebes
-from harness import binary_under_test, nth_seq, read_files, until
-from powercut import Rig
-from replicas import Nodes, all_current, lead_at, publish, read_all, wipe
+from support.cli_run import thebes
+from support.harness import binary_under_test, nth_seq, read_files, until
+from support.powercut import Rig
+from support.replicas import Nodes, all_current, lead_at, publish, read_all, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

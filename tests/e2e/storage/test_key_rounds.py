@@ -5,10 +5,10 @@ import hmac
 
 import pytest
 
-from cli_run import good, thebes
-from harness import binary_under_test, until
-from releases import FORMAT_LEVEL, earlier_releases
-from replicas import Nodes
+from support.cli_run import good, thebes
+from support.harness import binary_under_test, until
+from support.releases import FORMAT_LEVEL, earlier_releases
+from support.replicas import Nodes
 from tiering import test_tiers
 from tiering.test_tier_encryption import key_ids
 from tiering.test_tiers import SMALL, fill

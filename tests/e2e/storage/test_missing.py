@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-from cli_run import thebes
-from harness import eventually, until
 from missing_stores import FOLDER, JOURNAL, payload
-from replicas import Nodes, all_current, lead_at, read_all, request, trouble
+from support.cli_run import thebes
+from support.harness import eventually, until
+from support.replicas import Nodes, all_current, lead_at, read_all, request, trouble
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

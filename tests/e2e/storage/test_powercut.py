@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from powercut import Rig
+from support.powercut import Rig
 
 PRELUDE = """
 import ctypes, os

@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
-import harness
-from powercut import Rig
-from powercut_calls import has_ended, traced_calls, under_strace, unknown_imports
-from replicas import request
+from support import harness
+from support.powercut import Rig
+from support.powercut_calls import has_ended, traced_calls, under_strace, unknown_imports
+from support.replicas import request
 from test_hurried_checkpoint import CONFIG, Streams
 
 PROGRAM = """
@@ -31,7 +31,7 @@ int main(int argc, char **argv)
     return 0;
 }
 """
-WHAT_TO_DO = "model these calls in tests/e2e/powercut/powercut.c, or list them as harmless in tests/e2e/powercut_calls.py"
+WHAT_TO_DO = "model these calls in tests/e2e/powercut/powercut.c, or list them as harmless in tests/e2e/support/powercut_calls.py"
 
 
 @pytest.fixture

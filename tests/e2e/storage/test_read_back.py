@@ -2,8 +2,8 @@
 """The check that ends each benchmark."""
 import pytest
 
-import read_back
-from cli_run import good
+from support import read_back
+from support.cli_run import good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

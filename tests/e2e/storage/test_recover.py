@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from harness import nth_seq
+from support.harness import nth_seq
 from test_doubt import ask, flip, run
 
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]

@@ -5,8 +5,8 @@ import json
 import nats.errors
 import pytest
 
-import harness
-from harness import nth_seq
+from support import harness
+from support.harness import nth_seq
 
 pytestmark = pytest.mark.jetstream
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import thebes
-from hostile_schemas import compiled
+from support.cli_run import thebes
+from support.hostile_schemas import compiled
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB }\n'

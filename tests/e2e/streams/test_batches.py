@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-import harness
-from batching import SECONDS, Fast, atomic, code, create, direct, marks, send, seqs
-from harness import eventually, nth_seq
-from replicas import RETRIED, Nodes, lead_at, leader_of, request, stream_info
+from support import harness
+from support.batching import SECONDS, Fast, atomic, code, create, direct, marks, send, seqs
+from support.harness import eventually, nth_seq
+from support.replicas import RETRIED, Nodes, lead_at, leader_of, request, stream_info
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-import harness
-from batching import Fast, create, direct, marks, send
-from replicas import request
+from support import harness
+from support.batching import Fast, create, direct, marks, send
+from support.replicas import request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
 PEER = harness.BUILD / "tools" / "bin" / "nats-server-2.15"

@@ -8,11 +8,11 @@ from nats.errors import NoRespondersError
 from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 from nats.js.errors import APIError, NotFoundError
 
-from cli_run import bad, good, lines, thebes
-from cli_run import run as run  # fixture
-from harness import eventually, nth_seq
-from replicas import Nodes, leader_of, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.cli_run import run as run  # fixture
+from support.harness import eventually, nth_seq
+from support.replicas import Nodes, leader_of, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 BY_NAME = 15608

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import eventually
-from memphis_wire import login as login  # a fixture
-from replicas import RETRIED, Nodes, request
+from support.cli_run import bad, good, lines, thebes
+from support.harness import eventually
+from support.memphis_wire import login as login  # a fixture
+from support.replicas import RETRIED, Nodes, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CHANGED = 15000

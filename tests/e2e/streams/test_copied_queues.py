@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from harness import eventually
-from mirroring import add, fill, holds, info_when, numbers, update
-from replicas import Nodes, all_current, leader_of, request, stream_info
+from support.harness import eventually
+from support.mirroring import add, fill, holds, info_when, numbers, update
+from support.replicas import Nodes, all_current, leader_of, request, stream_info
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

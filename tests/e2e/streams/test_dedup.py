@@ -24,10 +24,10 @@ import nats
 import pytest
 from nats.js.errors import APIError, ServiceUnavailableError
 
-import harness
-from cli_run import bad, good, lines, thebes
-from harness import nth_seq
-from replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
+from support import harness
+from support.cli_run import bad, good, lines, thebes
+from support.harness import nth_seq
+from support.replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

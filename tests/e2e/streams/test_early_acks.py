@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually, free_port, nth_seq, until
-from hostile_schemas import compiled
-from plain_client import Client
-from region_sites import Region, become_equal
-from replicas import Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
-from web_client import WEB, Web
+from support.cli_run import good, thebes
+from support.harness import eventually, free_port, nth_seq, until
+from support.hostile_schemas import compiled
+from support.plain_client import Client
+from support.region_sites import Region, become_equal
+from support.replicas import Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 EARLY = {"thebes.acks": "early"}

@@ -9,7 +9,7 @@ import nats.js.errors
 import pytest
 from nats.js import api
 
-from harness import eventually
+from support.harness import eventually
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.release]
 

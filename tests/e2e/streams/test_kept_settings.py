@@ -2,9 +2,9 @@
 """What an operator has switched on survives applications that declare their streams and consumers, and ends only on purpose."""
 import pytest
 
-from cli_run import bad, good
-from harness import eventually
-from replicas import Nodes, request
+from support.cli_run import bad, good
+from support.harness import eventually
+from support.replicas import Nodes, request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -7,10 +7,10 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad, good, thebes
-from leaf_sites import Sites, settle
-from mirroring import add, fill, holds, info_when
-from replicas import request, stream_info
+from support.cli_run import bad, good, thebes
+from support.leaf_sites import Sites, settle
+from support.mirroring import add, fill, holds, info_when
+from support.replicas import request, stream_info
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines
-from harness import BUILD
-from mirroring import add, contents, fill, holds, info_when, numbers, reaches, update
-from replicas import Nodes, all_current, lead_at, leader_of, request, stream_info, wipe
+from support.cli_run import bad, good, lines
+from support.harness import BUILD
+from support.mirroring import add, contents, fill, holds, info_when, numbers, reaches, update
+from support.replicas import Nodes, all_current, lead_at, leader_of, request, stream_info, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

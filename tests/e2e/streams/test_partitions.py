@@ -2,10 +2,10 @@
 """A key, an id or a payload chooses the same partition, whoever stores the message."""
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from replicas import Nodes, request
-from web_client import Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.replicas import Nodes, request
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from harness import nth_seq
-from plain_client import Client
-from replicas import Nodes
+from support.harness import nth_seq
+from support.plain_client import Client
+from support.replicas import Nodes
 
 pytestmark = pytest.mark.thebes
 COUNT = 20_000  # subjects: more than one record of a purge removes

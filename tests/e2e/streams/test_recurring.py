@@ -10,11 +10,11 @@ import zoneinfo
 import pytest
 import yaml
 
-from cli_run import bad, good, lines, thebes
-from harness import eventually, until
-from mirroring import add, contents, info_when
-from replicas import Nodes, leader_of, request, stream_info
-from web_client import Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import eventually, until
+from support.mirroring import add, contents, info_when
+from support.replicas import Nodes, leader_of, request, stream_info
+from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -11,7 +11,7 @@ import socket
 
 import pytest
 
-import harness
+from support import harness
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 PEER = harness.BUILD / "tools" / "bin" / "nats-server-2.15"

@@ -5,10 +5,10 @@ import random
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import until
-from replicas import Nodes, lead_at, request
-from web_client import WEB, Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import until
+from support.replicas import Nodes, lead_at, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 

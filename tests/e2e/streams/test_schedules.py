@@ -8,11 +8,11 @@ import zoneinfo
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
-from harness import BUILD, eventually, nth_seq, run_client
-from mirroring import add, contents, holds, info_when, reaches, update
-from replicas import Nodes, leader_of, request, stream_info
-from web_client import Web
+from support.cli_run import bad, good, lines, thebes
+from support.harness import BUILD, eventually, nth_seq, run_client
+from support.mirroring import add, contents, holds, info_when, reaches, update
+from support.replicas import Nodes, leader_of, request, stream_info
+from support.web_client import Web
 
 pytestmark = pytest.mark.jetstream
 

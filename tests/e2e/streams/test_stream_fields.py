@@ -9,7 +9,7 @@ import time
 import pytest
 from nats.js import api
 
-import harness
+from support import harness
 
 pytestmark = pytest.mark.jetstream
 

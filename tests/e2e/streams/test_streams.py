@@ -11,7 +11,7 @@ import nats.js.errors
 import pytest
 from nats.js import api
 
-import harness
+from support import harness
 
 pytestmark = pytest.mark.jetstream
 

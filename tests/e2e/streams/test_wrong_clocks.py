@@ -5,11 +5,11 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from cli_run import good, thebes
-from dead_letters import add_group, add_stream, fetch, letters, refuse, settings
-from harness import eventually, until
-from replicas import Nodes, lead_at, request, stream_info
-from shifted_clock import YEAR, Clock
+from support.cli_run import good, thebes
+from support.dead_letters import add_group, add_stream, fetch, letters, refuse, settings
+from support.harness import eventually, until
+from support.replicas import Nodes, lead_at, request, stream_info
+from support.shifted_clock import YEAR, Clock
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 SECOND = 1_000_000_000

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from cli_run import bad, thebes
-from harness import until
+from support.cli_run import bad, thebes
+from support.harness import until
 from targets import CERTS
 from tiering.role_mocks import GuardedBucket, Issuer
 from tiering.tier_tools import Admin

@@ -5,10 +5,10 @@ import shutil
 import pytest
 
 from backup.test_label import FAR
-from cli_run import good, thebes
-from harness import until
-from replicas import Nodes, wipe
-from store_copies import label
+from support.cli_run import good, thebes
+from support.harness import until
+from support.replicas import Nodes, wipe
+from support.store_copies import label
 from tiering import test_tiers
 from tiering.test_tiers import SMALL, events, fill, get
 from tiering.tier_tools import Admin

@@ -5,18 +5,18 @@ import re
 
 import pytest
 
-from cli_run import bad
 from connectors.connector_tools import PASSWORD, WEED, Seaweed
-from harness import ROOT, until
-from region_sites import PASSWORD as REGION_PASSWORD
-from region_sites import Region
-from replicas import Nodes, wipe
+from support.cli_run import bad
+from support.harness import ROOT, until
+from support.region_sites import PASSWORD as REGION_PASSWORD
+from support.region_sites import Region
+from support.replicas import Nodes, wipe
+from support.web_client import WEB, Web
 from test_released_stores import CONFIG as ARCHIVE_CONFIG
 from test_released_stores import unpack
 from tiering import test_tiers
 from tiering.test_tiers import KEY, SMALL, USERS, events, fill, get
 from tiering.tier_tools import Admin
-from web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 bucket, start = test_tiers.bucket, test_tiers.start  # fixtures

@@ -9,8 +9,8 @@ import nats
 import pytest
 
 from connectors.connector_tools import WEED, Seaweed
-from harness import until
-from replicas import RETRIED, Nodes, request, stream_info
+from support.harness import until
+from support.replicas import RETRIED, Nodes, request, stream_info
 from tiering.tier_tools import Admin
 
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.skipif(not WEED.exists(), reason="needs SeaweedFS")]

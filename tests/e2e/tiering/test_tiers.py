@@ -7,12 +7,12 @@ import urllib.request
 
 import pytest
 
-from cli_run import bad
 from connectors.connector_tools import PASSWORD, Receiver
-from harness import nth_seq, until
-from replicas import Nodes, wipe
+from support.cli_run import bad
+from support.harness import nth_seq, until
+from support.replicas import Nodes, wipe
+from support.web_client import WEB, Web
 from tiering.tier_tools import Admin, Bucket
-from web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 SMALL = 'journal { slot_size: 1MB, slot_count: 4 }\nmax_payload: 64KB\nhttp: "127.0.0.1:-1"\n'

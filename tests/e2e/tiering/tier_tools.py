@@ -7,7 +7,7 @@ import threading
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from connectors.connector_tools import PASSWORD, Operator
-from harness import nth_seq, until
+from support.harness import nth_seq, until
 
 
 class Bucket(http.server.ThreadingHTTPServer):

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cli_run import thebes
-from harness import Server
-from memphis_sdks import CONFIG, MEMPHIS, texts
-from memphis_sdks import sdk as sdk  # a fixture
-from web_client import WEB, Web
+from support.cli_run import thebes
+from support.harness import Server
+from support.memphis_sdks import CONFIG, MEMPHIS, texts
+from support.memphis_sdks import sdk as sdk  # a fixture
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 SUCCESS = {"success": True, "error": None}

@@ -8,12 +8,12 @@ from urllib.parse import quote
 
 import pytest
 
-from cli_run import good, thebes
-from harness import Server, until
-from replicas import Nodes, request
+from support.cli_run import good, thebes
+from support.harness import Server, until
+from support.replicas import Nodes, request
+from support.web_client import WEB, Web
 from test_doubt import flip
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
-from web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 JOURNAL = "journal { slot_size: 1MB, slot_count: 4 }\n"

@@ -12,11 +12,11 @@ from urllib.parse import urlparse
 
 import pytest
 
-from cli_run import thebes
-from harness import Server, eventually, nth_seq, until
-from replicas import Nodes, all_current, lead_at, request
-from store_copies import put_back, save
-from web_client import WEB, Answer, Web
+from support.cli_run import thebes
+from support.harness import Server, eventually, nth_seq, until
+from support.replicas import Nodes, all_current, lead_at, request
+from support.store_copies import put_back, save
+from support.web_client import WEB, Answer, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 CONFIG = """journal { slot_size: 8MB, slot_count: 4 }

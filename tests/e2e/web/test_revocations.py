@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from cli_run import bad, good, thebes
-from harness import free_port, until
-from jwt_tools import Account, Key, Operator, User
-from releases import FORMAT_LEVEL
-from replicas import Nodes
+from support.cli_run import bad, good, thebes
+from support.harness import free_port, until
+from support.jwt_tools import Account, Key, Operator, User
+from support.releases import FORMAT_LEVEL
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 from test_callout import Service
 from test_jwt import JETSTREAM, SMALL, hours
 from test_released_stores import unpack
 from test_web_logins import USERS, as_ann, status, token_of
-from web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 

@@ -12,9 +12,9 @@ import nats.js.api
 import nats.js.errors
 import pytest
 
-from harness import BUILD, eventually, nth_seq, run_client
-from replicas import Nodes
-from web_client import Web, web_url
+from support.harness import BUILD, eventually, nth_seq, run_client
+from support.replicas import Nodes
+from support.web_client import Web, web_url
 
 WEB = 'web { listen: "127.0.0.1:-1" }\n'
 NATS = BUILD / "tools/bin/nats"

@@ -7,9 +7,9 @@ from urllib.parse import urlparse
 
 import pytest
 
-from harness import Server, until
+from support.harness import Server, until
+from support.web_client import WEB, Answer, Web
 from test_web_logins import CONSOLE, USERS, token_of
-from web_client import WEB, Answer, Web
 
 pytestmark = pytest.mark.thebes
 

@@ -5,13 +5,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cli_run import thebes
-from harness import Server, until
-from releases import FORMAT_LEVEL
-from replicas import Nodes
+from support.cli_run import thebes
+from support.harness import Server, until
+from support.releases import FORMAT_LEVEL
+from support.replicas import Nodes
+from support.web_client import WEB, Answer, Web, basic
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 from test_web_port import reload
-from web_client import WEB, Answer, Web, basic
 
 pytestmark = pytest.mark.thebes
 USERS = """journal { slot_size: 1MB, slot_count: 4 }

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD, ROOT, Server
-from web_client import WEB, Web
+from support.harness import BUILD, ROOT, Server
+from support.web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 TOOLS = BUILD / "openapi-venv" / "bin"

@@ -13,9 +13,9 @@ from urllib.parse import urlparse
 
 import pytest
 
-from cli_run import thebes
-from harness import ROOT, Server, free_port, until
-from web_client import WEB, Web
+from support.cli_run import thebes
+from support.harness import ROOT, Server, free_port, until
+from support.web_client import WEB, Web
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests/wire/certs"

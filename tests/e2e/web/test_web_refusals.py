@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from harness import Server, until
-from replicas import Nodes
-from web_client import WEB, Web
+from support.harness import Server, until
+from support.replicas import Nodes
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 ACCOUNTS = """accounts { shop { jetstream: enabled, users: [

@@ -9,8 +9,8 @@ from urllib.parse import urlparse
 
 import pytest
 
-from harness import Server, until
-from web_client import WEB, Web, basic
+from support.harness import Server, until
+from support.web_client import WEB, Web, basic
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = """journal { slot_size: 1MB, slot_count: 4 }

@@ -6,11 +6,11 @@ import subprocess
 import uuid
 from pathlib import Path
 
-from harness import until
 from model.restores.plan import TARGET_NODE
 from model.sites import Retry, patiently
-from replicas import trouble, wipe
-from store_copies import label
+from support.harness import until
+from support.replicas import trouble, wipe
+from support.store_copies import label
 
 
 def is_paused(node):

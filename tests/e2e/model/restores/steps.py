@@ -5,7 +5,6 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import binary_under_test
 from model.changes import streams_reach_tier
 from model.ledger import Difference
 from model.plan import FLOWS
@@ -16,6 +15,7 @@ from model.restores.readers import content_differences, content_of
 from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, doctor_finds, writes_in
 from model.sites import Retry, patiently
 from model.trial import ORIGIN, TIER_LOCAL_BYTES
+from support.harness import binary_under_test
 
 RESTARTS = 18  # more than the epochs that a stream keeps
 

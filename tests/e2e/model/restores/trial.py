@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from harness import free_port
 from model.aggregates import aggregate_options
 from model.compare import summary
 from model.ledger import Difference, Ledger
@@ -20,6 +19,7 @@ from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, Target
 from model.sites import PASSWORD, Retry, Site, patiently
 from model.trial import ORIGIN, add_tier, stream_config
 from model.writer import Writer
+from support.harness import free_port
 
 PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
 FAILED = "failed"  # the target of `copy_to`

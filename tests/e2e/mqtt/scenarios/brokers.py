@@ -11,13 +11,13 @@ from urllib.parse import urlparse
 
 import nats
 
-from harness import START_SECONDS, Server, free_port, until
-from hostile_schemas import compiled
 from mqtt_wire import CONFIG, UNSUBSCRIBE, Client, Closed, is_listening, port_config, text
-from replicas import Nodes, all_current, lead_at, leader_of, request, stream_info
 from scenarios.client import Recorder
 from scenarios.draw import COMMON_STEPS, HALF_HOUR, HOUR
-from shifted_clock import Clock
+from support.harness import START_SECONDS, Server, free_port, until
+from support.hostile_schemas import compiled
+from support.replicas import Nodes, all_current, lead_at, leader_of, request, stream_info
+from support.shifted_clock import Clock
 
 STORE, STATION = "mqtt~store", "topics"
 # name: the number of nodes, and whether a station takes the topics

@@ -4,10 +4,10 @@ import itertools
 import resource
 import shutil
 
-from harness import START_SECONDS
 from scenarios.brokers import Mosquitto, Thebes
 from scenarios.draw import Scenario
 from scenarios.play import MosquittoPlayer, ThebesPlayer
+from support.harness import START_SECONDS
 
 BATCH_SIZE = 250
 ATTEMPTS_MAX = 3

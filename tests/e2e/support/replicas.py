@@ -9,7 +9,7 @@ import urllib.request
 import nats
 from nats.js.errors import APIError, NoStreamResponseError
 
-from harness import eventually, free_port, until
+from support.harness import eventually, free_port, until
 
 RETRIED = (NoStreamResponseError, nats.errors.NoRespondersError, asyncio.TimeoutError)
 

@@ -13,8 +13,8 @@ import nats
 import nats.errors
 import nats.js.errors
 
-import harness
-from damage import body, use_of
+from support import harness
+from support.damage import body, use_of
 
 CONFIG = """
 max_payload: 100KB

@@ -11,8 +11,8 @@ from urllib.request import Request, urlopen
 import pytest
 from nats import NATS
 
-from harness import Server, until
-from replicas import request
+from support.harness import Server, until
+from support.replicas import request
 
 
 class Wire:

@@ -3,7 +3,7 @@
 import struct
 from pathlib import Path
 
-from hostile_schemas import compiled
+from support.hostile_schemas import compiled
 
 YEAR = 365 * 86400
 
@@ -12,7 +12,7 @@ class Clock:
     """Start the server with `env`."""
 
     def __init__(self, path, seconds=0):
-        library = compiled("shifted_clock.so", [Path(__file__).parent / "hostile" / "shifted_clock.c"], "-fPIC", "-shared")
+        library = compiled("shifted_clock.so", [Path(__file__).parents[1] / "hostile" / "shifted_clock.c"], "-fPIC", "-shared")
         self.path = path
         self.env = {"LD_PRELOAD": str(library), "SHIFTED_CLOCK_FILE": str(path), "ASAN_OPTIONS": "verify_asan_link_order=0"}
         path.touch()

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import Server, until
+from support.harness import Server, until
 
 
 class ServerOnTmpfs(Server):

@@ -2,7 +2,7 @@
 """The protocols of batches, counters and batched direct gets, for tests."""
 import json
 
-from replicas import request
+from support.replicas import request
 
 SECONDS = 30
 

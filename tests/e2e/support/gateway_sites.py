@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clusters that are joined by gateways: of Thebes or of nats-server."""
-from harness import free_port, until
-from leaf_sites import BINARIES, cluster_of, page
+from support.harness import free_port, until
+from support.leaf_sites import BINARIES, cluster_of, page
 
 JOURNAL = "journal { slot_size: 1MB, slot_count: 4 }\n"
 

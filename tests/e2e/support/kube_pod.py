@@ -7,7 +7,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from harness import binary_under_test
+from support.harness import binary_under_test
 
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 

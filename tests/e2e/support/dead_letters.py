@@ -3,8 +3,8 @@
 import asyncio
 import base64
 
-from harness import eventually
-from replicas import RETRIED, request
+from support.harness import eventually
+from support.replicas import RETRIED, request
 
 
 def settings(**more):

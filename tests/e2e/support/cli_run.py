@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import binary_under_test
+from support.harness import binary_under_test
 
 MINE = binary_under_test  # the command line is always that of the binary under test
 

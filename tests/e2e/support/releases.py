@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT
+from support.harness import ROOT
 
 FORMAT_LEVEL = int(re.search(r"LOG_FORMAT_LEVEL = (\d+)", (ROOT / "include/storage/thebes/log.h").read_text())[1])
 ROWS = [line.split() for line in (ROOT / "scripts/releases.txt").read_text().splitlines() if line[:1].isdigit()]

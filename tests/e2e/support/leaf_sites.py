@@ -5,7 +5,7 @@ import secrets
 import urllib.request
 from pathlib import Path
 
-from harness import BUILD, eventually, free_port, until
+from support.harness import BUILD, eventually, free_port, until
 
 BINARIES = {"thebes": None, "nats": BUILD / "tools/bin/nats-server-2.15", "nats-2.10": BUILD / "tools/bin/nats-server-2.10",
             "nats-2.9": Path("/usr/sbin/nats-server")}

@@ -12,8 +12,8 @@ import subprocess
 from collections import defaultdict
 from pathlib import Path
 
-SOURCES = Path(__file__).parent / "powercut"
-LIBRARY = Path(__file__).resolve().parents[2] / "build" / "tools" / "powercut.so"
+SOURCES = Path(__file__).parents[1] / "powercut"
+LIBRARY = Path(__file__).resolve().parents[3] / "build" / "tools" / "powercut.so"
 
 # enum kind and struct record of powercut.c
 WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID, SYNC_FS = range(1, 13)

@@ -6,7 +6,7 @@ import os
 import subprocess
 from dataclasses import dataclass
 
-from harness import BUILD, ROOT
+from support.harness import BUILD, ROOT
 
 SOURCES = ROOT / "tests" / "e2e" / "hostile"
 TYPES = ("json", "avro", "protobuf", "graphql")  # enum schema_type

@@ -3,8 +3,8 @@
 import json
 from collections import namedtuple
 
-from harness import until
-from jwt_tools import Raw
+from support.harness import until
+from support.jwt_tools import Raw
 
 Message = namedtuple("Message", "subject reply payload header")
 

@@ -31,10 +31,10 @@ import nats
 import nats.errors
 import nats.js.errors
 
-import damage_store
-from damage import Census, Damage, body, inflict, messages_in
-from damage_store import IN_DOUBT, look, subject, thebes
-from harness import Server
+from support import damage_store
+from support.damage import Census, Damage, body, inflict, messages_in
+from support.damage_store import IN_DOUBT, look, subject, thebes
+from support.harness import Server
 
 
 def some(messages, count=6):

@@ -5,9 +5,9 @@ import json
 import math
 import urllib.request
 
-from cli_run import thebes
-from harness import eventually, free_port
-from replicas import request
+from support.cli_run import thebes
+from support.harness import eventually, free_port
+from support.replicas import request
 
 PASSWORD = "admin-secret"
 READ_ONLY = 15950

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import BUILD, ROOT
+from support.harness import BUILD, ROOT
 
 DRIVERS = {
     "python": [BUILD / "memphis-venv" / "bin" / "python", ROOT / "tests" / "e2e" / "memphis" / "driver.py"],

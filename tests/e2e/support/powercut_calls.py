@@ -8,7 +8,7 @@ import subprocess
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from powercut import Rig, build_library
+from support.powercut import Rig, build_library
 
 # Functions of libc that cannot change a file of the store, by purpose, without the prefix "__" and the suffixes "_chk" and "64".
 HARMLESS_FUNCTIONS = {

@@ -6,7 +6,7 @@ import socket
 import time
 from typing import Any
 
-from plain_client import Client
+from support.plain_client import Client
 
 ATTEMPTS, ANSWER_SECONDS = 5, 60
 MQTT_STORE = "mqtt~store"  # no client may read it

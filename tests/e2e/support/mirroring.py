@@ -2,8 +2,8 @@
 """Creates streams with mirrors and sources, and compares them with their origins."""
 import asyncio
 
-from harness import eventually
-from replicas import RETRIED, request, stream_info
+from support.harness import eventually
+from support.replicas import RETRIED, request, stream_info
 
 PATIENCE = 120
 

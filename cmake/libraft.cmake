@@ -1,4 +1,4 @@
-# Defines PkgConfig::RAFT, which must be libraft 0.15 (docs/internals/RAFT.md has the reasons). Where the system has another version,
+# Defines PkgConfig::RAFT, which must be libraft 0.15 (docs/internals/raft.md has the reasons). Where the system has another version,
 # scripts/quickstart unpacks Debian 12's static library into build/libraft.
 # The library is always linked statically, so that the Debian package also installs on systems without that version.
 set(THEBES_LIBRAFT_DIR ${CMAKE_SOURCE_DIR}/build/libraft CACHE PATH "The unpacked package libraft-dev of Debian 12, used if it exists")

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* poison — records the entries that crashed the process while being applied (S11), in a small file of the store
- * directory (docs/internals/STORAGE.md#poison). After two crashes an entry is not applied again: its group stops, and
+ * directory (docs/internals/storage.md#poison). After two crashes an entry is not applied again: its group stops, and
  * the others continue.
  *
  *   a crash ─> poison_note: one row written and synced

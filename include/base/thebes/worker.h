@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* worker — supervises child processes for code that must not run in the server: users' functions, and libraries of other
- * systems (docs/internals/WORKERS.md). thebes/worker_child.h is the child's side.
+ * systems (docs/internals/workers.md). thebes/worker_child.h is the child's side.
  *
  *   STOPPED ──worker_start──> WAITING ──back-off──> STARTING ──the child is in its sandbox: on_ready──> RUNNING
  *      └──<──on_end, or worker_stop──┴──<──────────────┴──<───────────────────────────────────────────────┘

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* alert — tells a chat, a pager, a webhook or a mailbox when a condition begins and when it ends (docs/internals/ALERTS.md).
+/* alert — tells a chat, a pager, a webhook or a mailbox when a condition begins and when it ends (docs/internals/alerts.md).
  *
  *   object "alert" ─> task on the catalogue's leader ─requests as the owner─> conditions ─> object "alert_state" ─> target
  *                  └> every node, while the catalogue has no leader ────────> conditions ──────────────────────────> target

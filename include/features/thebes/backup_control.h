@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* backup_control — how `thebes backup` steers a hold or a deferred snapshot (docs/internals/BACKUPS.md). The answer to
+/* backup_control — how `thebes backup` steers a hold or a deferred snapshot (docs/internals/backups.md). The answer to
  * STREAM.SNAPSHOT has a subject, to which the client appends one of these verbs. They have two tokens like the end of
  * an ack, so that the same permissions cover them. */
 #ifndef THEBES_BACKUP_CONTROL_H

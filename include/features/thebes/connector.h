@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* connector — the sources and sinks of flows in other systems (docs/internals/CONNECTORS.md).
+/* connector — the sources and sinks of flows in other systems (docs/internals/connectors.md).
  *
  *   object "connector" + a flow's resource ─> definition ─> link ─┬─> HTTP, S3 or Redis, from the server
  *                                                                 └─> a worker with a driver and its library

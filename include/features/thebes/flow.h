@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* flow — reads stations or a connector, filters and changes the messages, and writes them to stations or a connector
- * (docs/use/flows.md, docs/internals/FLOWS.md). A flow is an object of the catalogue. It has a task with a pump on the leader of
+ * (docs/use/flows.md, docs/internals/flows.md). A flow is an object of the catalogue. It has a task with a pump on the leader of
  * each partition that it reads. Loop thread only. */
 #ifndef THEBES_FLOW_H
 #define THEBES_FLOW_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* flow_call — the port through which a flow asks a service: `--call` (docs/internals/FLOWS.md#calls). The flow decides how
+/* flow_call — the port through which a flow asks a service: `--call` (docs/internals/flows.md#calls). The flow decides how
  * many requests are in flight, and orders the answers. The rules of thebes/flow_ports.h apply. */
 #ifndef THEBES_FLOW_CALL_H
 #define THEBES_FLOW_CALL_H

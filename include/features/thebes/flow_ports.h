@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* flow_ports — the three places where other modules take part in a flow (docs/internals/FLOWS.md).
+/* flow_ports — the three places where other modules take part in a flow (docs/internals/flows.md).
  *
  *   source ─> the flow's inbox ─┐                                ┌─> stations
  *                     stations ─┴─> choice of the target ─> step ┴─> sink

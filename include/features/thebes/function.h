@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* function — runs users' Python and JavaScript on messages, in workers (docs/internals/WORKERS.md).
+/* function — runs users' Python and JavaScript on messages, in workers (docs/internals/workers.md).
  *
  *   object "function": the versions, and the active one ─> object "function_source" NAME-VERSION ─> struct function_code
  *   a flow's step, or a trial ─> struct function_job ─> a free process with that code ─> outputs and failures

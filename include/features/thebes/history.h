@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* history — operators need last night's metrics without a monitoring system. Each node keeps its samples at three
- * resolutions, in memory and in a file (docs/internals/HISTORY.md).
+ * resolutions, in memory and in a file (docs/internals/history.md).
  * A tick is the wall time divided by the interval of the samples. Loop thread only.
  *
  *   sampler ──history_record──> a series for each key ──history_sum_add──> report ──> THEBES.HISTORY.SERIES */

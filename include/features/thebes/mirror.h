@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* mirror — copies the messages of other streams into a stream with the setting `mirror` or `sources`. A task on the
- * stream's leader has a feed for each source (docs/internals/MIRRORS.md):
+ * stream's leader has a feed for each source (docs/internals/mirrors.md):
  *
  *   origin ──push consumer, as between two nats-servers──> feed ──station_origin_send──> messages and position, one entry
  *

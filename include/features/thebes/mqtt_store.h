@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* mqtt_store — the sessions, queues and retained messages of MQTT clients must outlast the node to which a client is
  * connected. So each account keeps them in one replicated stream, its store, and the node that leads this stream
- * serves them (docs/internals/MQTT.md).
+ * serves them (docs/internals/mqtt.md).
  *
  * The connections are not here, but in the edges of the front end (thebes/mqtt.h). An edge reaches the leader only
  * through a link (thebes/mqtt_link.h), also on the same node. Loop thread only. */

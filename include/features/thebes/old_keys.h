@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* old_keys — which messages of a stream have the key against repeats of format level 5 (docs/internals/FLOWS.md#keys). That
+/* old_keys — which messages of a stream have the key against repeats of format level 5 (docs/internals/flows.md#keys). That
  * key names the stream by its id, and has no time. Part of the task module.
  *
  *   a stream of this store   all messages at level 5; afterwards those before the end of that level (thebes/upgrade.h)

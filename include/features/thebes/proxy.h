@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* proxy — lets the clients of a node without JetStream use the streams of its cluster (docs/internals/CLUSTER.md).
+/* proxy — lets the clients of a node without JetStream use the streams of its cluster (docs/internals/cluster.md).
  *
  *   client ──> node without JetStream ──MESSAGE──> its upstream: a node with JetStream ──> station or API, as for a client there
  *      ^                  ^────────────OFFER────── every node with JetStream

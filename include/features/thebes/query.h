@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* query — selects and aggregates over stored messages (docs/use/queries.md, docs/internals/QUERIES.md).
+/* query — selects and aggregates over stored messages (docs/use/queries.md, docs/internals/queries.md).
  *
  * A query does no I/O. Its owner sends its calls with the rights of the user, one at a time:
  *

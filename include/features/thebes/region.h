@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* region — keeps an account as a read-only copy of one in another cluster, and switches between the two
- * (docs/internals/REGIONS.md). The side that follows makes all requests, over a private leaf connection:
+ * (docs/internals/regions.md). The side that follows makes all requests, over a private leaf connection:
  *
  *   controller, on the catalogue's leader ──DESCRIBE, FENCE, …──────> the other catalogue's leader
  *   copier, on each stream's leader       ──READ────────────────────> the other stream's leader

@@ -5,7 +5,7 @@
  *   stream:   exporter ──message──> [link] ──> importer
  *   service:  importer ──request──> [link] ──reply `_R_.…`──> exporter ──response──> [pending response] ──> importer
  *
- * An account without rules has no state here. Loop thread only. See docs/internals/SHARING.md. */
+ * An account without rules has no state here. Loop thread only. See docs/internals/sharing.md. */
 #ifndef THEBES_SHARING_H
 #define THEBES_SHARING_H
 

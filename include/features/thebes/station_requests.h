@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_requests — requests about stations and groups, over all partitions (docs/internals/STATION_REQUESTS.md).
+/* station_requests — requests about stations and groups, over all partitions (docs/internals/station-requests.md).
  *
  * A job turns one request into calls of the JetStream API, and their answers into one result. It does no I/O: its owner
  * sends the calls with the rights of the request's sender, so a request can do exactly what its sender can do by hand.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* tier — moves the older messages of streams to a bucket, and loads them for reads (docs/internals/TIERING.md). A tier is an
+/* tier — moves the older messages of streams to a bucket, and loads them for reads (docs/internals/tiering.md). A tier is an
  * object of the catalogue; a stream names it in its metadata. Loop thread only. */
 #ifndef THEBES_TIER_H
 #define THEBES_TIER_H

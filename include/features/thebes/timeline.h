@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* timeline — after an incident, operators need to know what happened and when. Each node keeps its events within fixed
- * limits (docs/internals/TIMELINE.md). No I/O.
+ * limits (docs/internals/timeline.md). No I/O.
  *
  *   timeline ─> account ─> topic ─> events, oldest first
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* mqtt — serves the clients of MQTT 3.1, 3.1.1 and 5 (docs/internals/MQTT.md). The node of a connection parses packets, and checks
+/* mqtt — serves the clients of MQTT 3.1, 3.1.1 and 5 (docs/internals/mqtt.md). The node of a connection parses packets, and checks
  * logins and permissions. The leader of one stream of the account has all sessions, queues and retained messages
  * (thebes/mqtt_store.h).
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stan — serves the clients of NATS Streaming (docs/internals/STAN.md). A channel is a station, a subscription or a queue
+/* stan — serves the clients of NATS Streaming (docs/internals/stan.md). A channel is a station, a subscription or a queue
  * group is a consumer, and clients and subscriptions are objects of the catalogue.
  *
  *   client ──_STAN.pub──> its node: rights ──────────────────────────────────> station ──> PubAck

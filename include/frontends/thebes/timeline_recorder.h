@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* timeline_recorder — records the events of a node (docs/internals/TIMELINE.md). Part of the module monitor. */
+/* timeline_recorder — records the events of a node (docs/internals/timeline.md). Part of the module monitor. */
 #ifndef THEBES_TIMELINE_RECORDER_H
 #define THEBES_TIMELINE_RECORDER_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* web — the port of the REST API and the console (docs/internals/WEB.md). A route works through a local client with the
+/* web — the port of the REST API and the console (docs/internals/web.md). A route works through a local client with the
  * caller's session, so it can do exactly what that user can do over NATS. The HTTP API of Memphis uses the same logins.
  * Loop thread only. */
 #ifndef THEBES_WEB_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* auth_by_name — rights on a station that clients use by its name (docs/internals/BY_NAME.md). Part of the auth module.
+/* auth_by_name — rights on a station that clients use by its name (docs/internals/by-name.md). Part of the auth module.
  *
  * Such a station has a private subscription to this prefix and its stream name. Nodes without JetStream mirror private
  * subscriptions, so every node of the cluster finds it in the account's router. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* auth_principal — names a user together with the rights of one login (docs/internals/OIDC.md). Part of the auth module.
+/* auth_principal — names a user together with the rights of one login (docs/internals/oidc.md). Part of the auth module.
  * Loop thread only.
  *
  * Tokens and JWTs with one name can have different rights. So requests between nodes and stored work have a principal in

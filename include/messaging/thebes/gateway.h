@@ -5,7 +5,7 @@
  *   subs of the whole cluster ──interest_watch──> RS+, RS- on inbound connections ──> remote subs of the dialer
  *   router_publish ──> remote subs ──one RMSG for each outbound connection──> clients, streams, nodes, spokes
  *
- * docs/internals/GATEWAYS.md has the rules. Loop thread only. A reload changes `conf` first, then calls
+ * docs/internals/gateways.md has the rules. Loop thread only. A reload changes `conf` first, then calls
  * gateways_reload while the old configuration still exists. */
 #ifndef THEBES_GATEWAY_H
 #define THEBES_GATEWAY_H

@@ -5,7 +5,7 @@
  *   all subs of the account ──interest_watch──> LS+, LS- ──> remote subs in the router of the other server
  *   router_publish ──> remote subs ──one LMSG for each connection──> permissions ──> account_publish
  *
- * docs/internals/LEAF_NODES.md has the rules for clusters. Loop thread only. A reload changes `conf` first, then calls
+ * docs/internals/leaf-nodes.md has the rules for clusters. Loop thread only. A reload changes `conf` first, then calls
  * leafs_reload while the old configuration still exists. */
 #ifndef THEBES_LEAF_H
 #define THEBES_LEAF_H

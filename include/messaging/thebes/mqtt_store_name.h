@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* mqtt_store_name — the stream with the MQTT sessions and messages of an account (docs/internals/MQTT.md). It belongs to the
+/* mqtt_store_name — the stream with the MQTT sessions and messages of an account (docs/internals/mqtt.md). It belongs to the
  * server: it receives no published messages, no permission covers it, and the API reserves its name. */
 #ifndef THEBES_MQTT_STORE_NAME_H
 #define THEBES_MQTT_STORE_NAME_H

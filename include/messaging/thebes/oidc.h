@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* oidc — identity providers: their endpoints and keys, and the check of their tokens (docs/internals/OIDC.md). Loop
+/* oidc — identity providers: their endpoints and keys, and the check of their tokens (docs/internals/oidc.md). Loop
  * thread only.
  *
  *   token ──> form ──> issuer ──> signature ──> audience, times ──> name ──> role ──> auth_session_of_identity */

@@ -110,7 +110,7 @@ struct sink_role {
 	struct slice header;        /* of a published message */
 };
 
-/* The leaf connection behind a sub or a message (docs/internals/LEAF_NODES.md). Borrowed for the call. */
+/* The leaf connection behind a sub or a message (docs/internals/leaf-nodes.md). Borrowed for the call. */
 struct sink_leaf {
 	struct slice cluster; /* of the server at its other end; empty: not known, or no leaf connection */
 	uint64_t id;          /* unique on the node that has it */
@@ -191,7 +191,7 @@ enum sub_leaf {
 	SUB_HUB,
 	SUB_PEER_SPOKE, /* another node has the connection */
 	SUB_PEER_HUB,   /* the same; only for messages of the server itself that no SUB_HUB has accepted */
-	SUB_GATEWAY,    /* no leaf connection, but another cluster (docs/internals/GATEWAYS.md) */
+	SUB_GATEWAY,    /* no leaf connection, but another cluster (docs/internals/gateways.md) */
 };
 
 /* Members of a queue group whose name begins like this accept no deliveries of consumers, and are no interest for them.

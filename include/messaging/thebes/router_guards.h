@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* router_guards — the guards of the subs that a link announces as one interest (docs/internals/SENDERS.md). Part of the router
+/* router_guards — the guards of the subs that a link announces as one interest (docs/internals/senders.md). Part of the router
  * module. It may be called from an interest_watch. */
 #ifndef THEBES_ROUTER_GUARDS_H
 #define THEBES_ROUTER_GUARDS_H

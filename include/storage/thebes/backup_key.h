@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* backup_key — encrypts the files of a backup (docs/internals/BACKUPS.md#encryption). Pure functions.
+/* backup_key — encrypts the files of a backup (docs/internals/backups.md#encryption). Pure functions.
  *
  *   sealed = [u32 rounds] | salt | check of the key | nonce | ciphertext | tag */
 #ifndef THEBES_BACKUP_KEY_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* consumer_copy — consumers as one region sends them to another (docs/internals/REGIONS.md). Part of the module consumer.
+/* consumer_copy — consumers as one region sends them to another (docs/internals/regions.md). Part of the module consumer.
  * Leader only. */
 #ifndef THEBES_CONSUMER_COPY_H
 #define THEBES_CONSUMER_COPY_H

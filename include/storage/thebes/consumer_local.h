@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* consumer_local — groups that belong to one region (docs/internals/REGIONS.md). A group is local for life if it was
+/* consumer_local — groups that belong to one region (docs/internals/regions.md). A group is local for life if it was
  * created on a frozen stream. No region copies it, no retention waits for it, and its acks remove nothing. Part of the module
  * consumer. Loop thread only. */
 #ifndef THEBES_CONSUMER_LOCAL_H

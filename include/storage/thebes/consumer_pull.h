@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* consumer_pull — the terms of a pull request, and what a consumer offers to a dispatcher, which serves one pull from
- * several partitions (docs/internals/DISPATCHER.md). Part of the consumer module. Loop thread only. */
+ * several partitions (docs/internals/dispatcher.md). Part of the consumer module. Loop thread only. */
 #ifndef THEBES_CONSUMER_PULL_H
 #define THEBES_CONSUMER_PULL_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* priorities — a station with priorities stores each level under a subject of its own, its lane, so that the index finds an
- * urgent message behind any backlog (docs/internals/DELIVERY.md). Part of the consumer module. */
+ * urgent message behind any backlog (docs/internals/delivery.md). Part of the consumer module. */
 #ifndef THEBES_PRIORITIES_H
 #define THEBES_PRIORITIES_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* recurring — the recurring jobs of a station (docs/internals/SCHEDULES.md#recurring-jobs). Its first partition stores and
+/* recurring — the recurring jobs of a station (docs/internals/schedules.md#recurring-jobs). Its first partition stores and
  * fires them. Part of the station module. Loop thread only. */
 #ifndef THEBES_RECURRING_H
 #define THEBES_RECURRING_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stale_acks — the answer to a double ack of a message that the stream has lost (docs/internals/EPOCHS.md). Clients take any
+/* stale_acks — the answer to a double ack of a message that the stream has lost (docs/internals/epochs.md). Clients take any
  * status but 503 for a confirmation, so only the text tells it from an ack that could not be stored. */
 #ifndef THEBES_STALE_ACKS_H
 #define THEBES_STALE_ACKS_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_by_name — a station that NATS clients use like one stream (docs/internals/BY_NAME.md). Part of the station
+/* station_by_name — a station that NATS clients use like one stream (docs/internals/by-name.md). Part of the station
  * module.
  *
  * The station `orders.eu` then has the subject `orders.eu` and the stream name `orders#eu`. Only the configuration of

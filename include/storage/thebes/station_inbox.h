@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_inbox — the stream in which a flow stores what it has read from a connector (docs/internals/FLOWS.md), or the
- * state and the results of its aggregate (docs/internals/WINDOWS.md). It belongs
+/* station_inbox — the stream in which a flow stores what it has read from a connector (docs/internals/flows.md), or the
+ * state and the results of its aggregate (docs/internals/windows.md). It belongs
  * to the server: it receives no published messages, and the API reserves its name. Part of the station module. */
 #ifndef THEBES_STATION_INBOX_H
 #define THEBES_STATION_INBOX_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_schema — the schema that is attached to a station (docs/internals/SCHEMAS.md); part of the module station.
+/* station_schema — the schema that is attached to a station (docs/internals/schemas.md); part of the module station.
  * Loop thread only. */
 #ifndef THEBES_STATION_SCHEMA_H
 #define THEBES_STATION_SCHEMA_H

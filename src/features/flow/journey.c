@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Where the flows send a message, for its journey (docs/internals/LINEAGE.md). */
+/* Where the flows send a message, for its journey (docs/internals/lineage.md). */
 #include "flow_internal.h"
 
 struct target_walk {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A sink may get a message again after a failure. So each output has an idempotency key, which is the same in every
- * attempt (docs/internals/FLOWS.md#keys):
+ * attempt (docs/internals/flows.md#keys):
  *
  *   FLOW:SOURCE:SEQUENCE:TIME:OUTPUT   SOURCE is a hash of the stream's name, TIME when the message was stored
  *   FLOW:SOURCE:SEQUENCE:OUTPUT        of a message from format level 5; SOURCE is the id that the stream had then

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A position in a target shows which messages are stored only if a retry chooses the same targets. So a flow keeps a
  * plan for each partition, with all that this choice depends on. The plan is stored as JSON in the annotation of its pump
- * (docs/internals/FLOWS.md#the-plan). */
+ * (docs/internals/flows.md#the-plan). */
 #include "flow_internal.h"
 
 #include <stdlib.h>

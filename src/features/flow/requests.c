@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests under $JS.API.THEBES.FLOW (docs/internals/FLOWS.md). The name of the flow is in api_request.stream; STATUS has
+/* The requests under $JS.API.THEBES.FLOW (docs/internals/flows.md). The name of the flow is in api_request.stream; STATUS has
  * the stream there, and the flow in api_request.consumer. Also guards the inboxes of flows against other requests. */
 #include <jansson.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* trace — the journey of a message (docs/internals/LINEAGE.md).
+/* trace — the journey of a message (docs/internals/lineage.md).
  *
  *   TRACE.JOURNEY, on the client's node ─┬─> TRACE.MESSAGE, on a stream's leader: the message, its groups, its targets
  *                                        └─> TRACE.SEARCH, on a target's leader: the messages whose lineage names it

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* schemas — what the requests under $JS.API.SCHEMA share (docs/internals/SCHEMAS.md). The leader of the catalogue
+/* schemas — what the requests under $JS.API.SCHEMA share (docs/internals/schemas.md). The leader of the catalogue
  * handles them. One that changes the catalogue runs alone in its account: it waits for earlier changes of streams and
  * schemas, and later ones wait until it has written. So the state that it has checked is the state that it changes. */
 #ifndef THEBES_API_SCHEMAS_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* by_name — JetStream requests that name a station instead of a stream, as jobs over its partitions
- * (docs/internals/BY_NAME.md). The request of such a job has "station" (the stream name), "verb" (the subject of the row),
+ * (docs/internals/by-name.md). The request of such a job has "station" (the stream name), "verb" (the subject of the row),
  * and if the client has sent them "group", "filter" (the rest of the subject) and "body". Unless the job fails, it leaves
  * the answer in the member "answer" of its result. */
 #ifndef THEBES_STATION_REQUESTS_BY_NAME_H

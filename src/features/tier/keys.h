@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* keys — the keys that encrypt the objects of a tier (docs/internals/TIERING.md#encryption). Pure functions. */
+/* keys — the keys that encrypt the objects of a tier (docs/internals/tiering.md#encryption). Pure functions. */
 #ifndef THEBES_TIER_KEYS_H
 #define THEBES_TIER_KEYS_H
 

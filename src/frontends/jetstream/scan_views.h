@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* scan_views — the views that the scans of one query share (docs/internals/QUERIES.md). */
+/* scan_views — the views that the scans of one query share (docs/internals/queries.md). */
 #ifndef THEBES_JETSTREAM_SCAN_VIEWS_H
 #define THEBES_JETSTREAM_SCAN_VIEWS_H
 

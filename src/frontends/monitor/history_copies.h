@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* history_copies — a node that is down cannot show its history, which is when operators need it. So each node keeps a copy
- * of the metrics and the events of every other member, in memory only (docs/internals/HISTORY.md).
+ * of the metrics and the events of every other member, in memory only (docs/internals/history.md).
  *
  *   each interval ──positions──> report "history_copy" of the others ──new samples and events──> copies
  *   reports "history" and "timeline" <──the copies of members that are down──────────────────────┘

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A subscription to an inbox outlasts its user's right to read. A consumer behind a leaf connection would take it for a
  * receiver, and send it messages that are then dropped. So two Thebes servers send each other the guards of their
- * interest (docs/internals/SENDERS.md), in a line before that of the interest:
+ * interest (docs/internals/senders.md), in a line before that of the interest:
  *
  *   LS+ _GR_.guards.<in hexadecimal>
  *

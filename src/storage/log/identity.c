@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* identity — the ids and the journal's geometry of a store (docs/internals/STORAGE.md#identity). They are in two
+/* identity — the ids and the journal's geometry of a store (docs/internals/storage.md#identity). They are in two
  * copies of one small file, which are written when the store is created, when a cluster uuid is adopted, when the
  * format level rises, when the journal grows or moves, and when the key changes. One undamaged copy is enough. The newer
  * undamaged copy is used, and repairs the other. */
@@ -32,7 +32,7 @@ enum { FLAG_LEFT_LEVEL_5 = 1, FLAG_KEY_ROUNDS = 2 };
 /* Bits of the level, because older versions ignore unknown flags, and refuse a higher level (S20). */
 #define LEVEL_ENCRYPTED 0x10000u
 #define LEVEL_JOURNAL_APART 0x20000u
-_Static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/STORAGE.md#identity");
+_Static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/storage.md#identity");
 
 void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES])
 {

@@ -6,7 +6,7 @@
  *
  * Nothing else changes: the entry is committed and applied once it is durable. Without a crash no received entry is lost.
  * A replica compares all entries of its log when it votes, durable or not, and completes its writes before it stops. So
- * raft's argument for the entries of a leader's own term holds (docs/internals/RAFT.md#early-acknowledgements).
+ * raft's argument for the entries of a leader's own term holds (docs/internals/raft.md#early-acknowledgements).
  *
  * A crash can lose the entries that were acknowledged early and are not committed. Their bytes and age are limited: beyond
  * the limits a proposal is notified only when earlier ones are applied, or never. */

@@ -504,7 +504,7 @@ static uint64_t own_demotion(const struct group *g)
 /* G16: libraft may campaign only if its latest configuration allows it, and its own demotion does not. While the
  * demotion is not committed, the group may need this replica: it may be the only reachable one with all acknowledged
  * entries. So after a long time without a leader it truncates its log before the demotion, and is a voter again.
- * docs/internals/RAFT.md#g16 explains why nothing is lost. It counts ticks, not time: a process that was stopped has
+ * docs/internals/raft.md#g16 explains why nothing is lost. It counts ticks, not time: a process that was stopped has
  * frames to read first. */
 void inbound_tick(struct group *g)
 {

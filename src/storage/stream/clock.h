@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* clock — what a leader knows about the age of messages whose stored time is ahead of its clock
- * (docs/internals/CLOCKS.md). All of it is in memory and on the monotonic clock, so that a clock which is behind for a
+ * (docs/internals/clocks.md). All of it is in memory and on the monotonic clock, so that a clock which is behind for a
  * moment makes nothing expire early. */
 #ifndef THEBES_STREAM_LEADER_CLOCK_H
 #define THEBES_STREAM_LEADER_CLOCK_H

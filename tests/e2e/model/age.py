@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs one turn of the search `age` on a store that grows older from turn to turn (docs/internals/TESTING.md).
+"""Runs one turn of the search `age` on a store that grows older from turn to turn (docs/internals/testing.md).
 
 usage, in tests/e2e: python -m model.age DIRECTORY [--rounds N] [--size N]
 Exits with 1 after a finding, and with 77 if it cannot run. THEBES_BIN names the binary."""

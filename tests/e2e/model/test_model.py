@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes to a station with drawn features during a drawn operation, and compares the result with a model (docs/internals/MODEL_TEST.md).
+"""Writes to a station with drawn features during a drawn operation, and compares the result with a model (docs/internals/model-test.md).
 
 THEBES_MODEL_SEED=N runs one seed. THEBES_MODEL_SECONDS=S runs the seeds from N on for so long.
 """

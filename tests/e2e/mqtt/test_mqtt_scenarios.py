@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Plays drawn scenarios on Mosquitto and on Thebes, and compares what each client receives (docs/internals/MQTT.md).
+"""Plays drawn scenarios on Mosquitto and on Thebes, and compares what each client receives (docs/internals/mqtt.md).
 
 THEBES_MQTT_SEEDS=N runs one seed, and THEBES_MQTT_SEEDS=FIRST-LAST several."""
 import os

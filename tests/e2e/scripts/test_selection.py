@@ -79,7 +79,7 @@ def test_a_mended_test_repeats_one_part_and_a_module_its_own_parts(clone):
     assert clone.parts_that_depend_on("tests/e2e/stan/test_stan_protocol.py") == {"e2e-stan"}
     assert clone.parts_that_depend_on("src/frontends/stan/added.c") == {"e2e-stan", "unit", "files", "counts", "high-sequences"}
     assert clone.parts_that_depend_on("README.md") == set()
-    assert clone.parts_that_depend_on("docs/internals/TESTING.md") == set()
+    assert clone.parts_that_depend_on("docs/internals/testing.md") == set()
 
 
 def test_each_module_is_an_input_of_a_part_with_real_servers(clone):

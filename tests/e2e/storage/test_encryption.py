@@ -80,7 +80,7 @@ def decrypt(cipher, key, iv, data):
 
 
 def places(server, text):
-    """Returns the files and offsets of a text in the journal and the segments, read as docs/internals/ENCRYPTION.md describes."""
+    """Returns the files and offsets of a text in the journal and the segments, read as docs/internals/encryption.md describes."""
     store, found = server.store / "jetstream", []
     wrapped = (store / "identity.1").read_bytes()[96:]
     store_key = decrypt(b"aes-256-ctr", hashlib.pbkdf2_hmac("sha256", KEY.encode(), wrapped[:16], int.from_bytes(wrapped[80:84], "little")), wrapped[16:28] + b"\0\0\0\2", wrapped[28:60])

@@ -103,7 +103,7 @@ def crc32c(seed, data):
 
 
 def remember_deaths(server, group, indexes):
-    """Writes the file as if the process had ended twice while it applied these entries (docs/internals/STORAGE.md#poison)."""
+    """Writes the file as if the process had ended twice while it applied these entries (docs/internals/storage.md#poison)."""
     store = (server.store / "jetstream" / "identity.0").read_bytes()[56:72]
     rows = b""
     for index in indexes:

@@ -2,7 +2,7 @@
 /* log_damage — faults of the disk, one at a time, and the groups that each may affect.
  *
  * The affected groups of a fault in the journal are determined from the heads of its blocks. Damage that the log cannot
- * detect by design is not injected: damage to the last block, which looks like a torn end (docs/internals/STORAGE.md,
+ * detect by design is not injected: damage to the last block, which looks like a torn end (docs/internals/storage.md,
  * "What remains undetected"). After a start that has read everything, only groups that are in doubt may still be
  * affected. */
 #include <stdio.h>
@@ -31,7 +31,7 @@ static void damage_begin(struct world *w, const char *what)
 	world_count(w, "damage injected");
 }
 
-/* A start does not examine slots that are not needed (docs/internals/STORAGE.md, Starting). One of them is kept
+/* A start does not examine slots that are not needed (docs/internals/storage.md, Starting). One of them is kept
  * nevertheless: the slot before the current one, whose table replaces that of the current one if necessary (S4). Damage
  * to it may be detected only when the current slot is damaged too. */
 static bool is_in_stand_in(const struct world *w)

@@ -259,7 +259,7 @@ static void hit_file(void *arg, const char *path, uint64_t bytes)
 
 bool faults_note_groups(struct world *w)
 {
-	/* Damage to the very last block looks like a torn end (docs/internals/STORAGE.md): no closing block follows at
+	/* Damage to the very last block looks like a torn end (docs/internals/storage.md): no closing block follows at
 	 * the end of a slot. */
 	if (!server_node(w)->jetstream.log->journal.is_closing_last) return false;
 	for (unsigned i = 0; i < w->model.stream_count; i++) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stream/cancel — removes a job, and lets its id be used again (docs/internals/SCHEDULES.md#cancelling). A sequence is
+/* stream/cancel — removes a job, and lets its id be used again (docs/internals/schedules.md#cancelling). A sequence is
  * *freed* if its entries in the duplicate windows no longer make a message a duplicate. */
 #ifndef THEBES_STREAM_CANCEL_H
 #define THEBES_STREAM_CANCEL_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* stream/clock — stored times that are ahead of the clock, because a leader's clock was wrong, or because a mirror or a
- * restore has brought them (docs/internals/CLOCKS.md). */
+ * restore has brought them (docs/internals/clocks.md). */
 #ifndef THEBES_STREAM_CLOCK_H
 #define THEBES_STREAM_CLOCK_H
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* stream/epochs — a stream that is put back to an earlier state gives its old sequences to new messages, so a sequence alone
  * does not name a message. An epoch is a range of sequences that one leader has assigned. Two lists that have the same
- * epoch at a sequence have the same messages up to it (docs/internals/EPOCHS.md). */
+ * epoch at a sequence have the same messages up to it (docs/internals/epochs.md). */
 #ifndef THEBES_STREAM_EPOCHS_H
 #define THEBES_STREAM_EPOCHS_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stream/frozen — a stream that a region has made read-only (docs/internals/REGIONS.md). It has no limits, takes no
+/* stream/frozen — a stream that a region has made read-only (docs/internals/regions.md). It has no limits, takes no
  * publishes, and fires no schedules. These functions read and write the state that stream/restore.h does not cover. */
 #ifndef THEBES_STREAM_FROZEN_H
 #define THEBES_STREAM_FROZEN_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* stream/hold — stops the tasks of a stream's leader that carry messages between streams: its mirror or sources store
  * nothing, and the flows that read it begin no batch. Clients are not affected. While several streams are held, their
- * views fit together (docs/internals/BACKUPS.md). */
+ * views fit together (docs/internals/backups.md). */
 #ifndef THEBES_STREAM_HOLD_H
 #define THEBES_STREAM_HOLD_H
 

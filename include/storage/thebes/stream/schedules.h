@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* stream/schedules — the times at which the schedules and delayed messages of a stream fire
- * (docs/internals/SCHEDULES.md). A schedule is a live message with the header Nats-Schedule. A delayed message has a
+ * (docs/internals/schedules.md). A schedule is a live message with the header Nats-Schedule. A delayed message has a
  * sequence, but is not live: only reads with is_exact or with_dead return it. */
 #ifndef THEBES_STREAM_SCHEDULES_H
 #define THEBES_STREAM_SCHEDULES_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* stream/skips — a stream that was put back would give the sequences of its lost messages to new ones, and a client that
  * knows only a sequence would wait for them to pass. So on the operator's word the stream skips sequences. They have an
- * epoch of their own, and never count as messages that were removed (docs/internals/EPOCHS.md). */
+ * epoch of their own, and never count as messages that were removed (docs/internals/epochs.md). */
 #ifndef THEBES_STREAM_SKIPS_H
 #define THEBES_STREAM_SKIPS_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stream/tier — the manifest: which ranges of a stream's sequences are objects in a bucket (docs/internals/TIERING.md).
+/* stream/tier — the manifest: which ranges of a stream's sequences are objects in a bucket (docs/internals/tiering.md).
  *
  *   first_seq ……………… released_to ……………… uploaded_to ……………… last_seq
  *     only in the bucket       in both places       only on the disks

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Proves that every value that an old subschema accepts is accepted by a new one: each rule of the new subschema must
- * follow from the old subschema. The proof is sound and incomplete (docs/internals/SCHEMAS.md has its rules). Each step
+ * follow from the old subschema. The proof is sound and incomplete (docs/internals/schemas.md has its rules). Each step
  * considers only values of the given `kinds`. */
 #include "jsonschema/program.h"
 #include "pair_set.h"

@@ -7,7 +7,7 @@
  * subscribes only while the importer has a receiver.
  *
  * nats-server chooses the member of an importer's queue group in the exporter's account. So such a group has a shadow of
- * the role SUB_IMPORTING_GROUP there, and the link reports which groups it has served (docs/internals/GATEWAYS.md). */
+ * the role SUB_IMPORTING_GROUP there, and the link reports which groups it has served (docs/internals/gateways.md). */
 #include "sharing_internal.h"
 
 #include "thebes/auth_sender.h"

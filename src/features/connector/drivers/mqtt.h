@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* mqtt — the driver for MQTT 5 and 3.1.1, with QoS 1. mqtt.c has the connection, mqtt_source.c reads, mqtt_sink.c writes.
- * docs/internals/CONNECTORS.md says why it uses no library. */
+ * docs/internals/connectors.md says why it uses no library. */
 #ifndef THEBES_CONNECTOR_MQTT_H
 #define THEBES_CONNECTOR_MQTT_H
 

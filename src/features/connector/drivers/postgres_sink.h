@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* postgres_sink — the parts of a write to PostgreSQL (docs/internals/CONNECTORS.md).
+/* postgres_sink — the parts of a write to PostgreSQL (docs/internals/connectors.md).
  *
  *   postgres_sink_tables.c    describes the tables, and plans a row for each message
  *   postgres_sink_review.c    compares the tables of a copy with their origins

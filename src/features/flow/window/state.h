@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* state — the open keys of an aggregating flow, its position in each source, and its closed windows
- * (docs/internals/WINDOWS.md). Each function that changes the state appends a change, and window_state_apply makes the same
+ * (docs/internals/windows.md). Each function that changes the state appends a change, and window_state_apply makes the same
  * state from these changes. Pure functions. */
 #ifndef THEBES_FLOW_WINDOW_STATE_H
 #define THEBES_FLOW_WINDOW_STATE_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* window — the two parts of an aggregating flow while it runs (docs/internals/WINDOWS.md).
+/* window — the two parts of an aggregating flow while it runs (docs/internals/windows.md).
  *
  *   run of a source: feeder ──rows──> aggregator ──results──> inbox ──> run of the inbox ──> target
  *                           <─verdicts─┘ */

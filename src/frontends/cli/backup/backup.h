@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* backup — the parts of `thebes backup`, `thebes restore` and `thebes backups` (docs/internals/BACKUPS.md). They are clients
+/* backup — the parts of `thebes backup`, `thebes restore` and `thebes backups` (docs/internals/backups.md). They are clients
  * like any other: the server decides what their user may read and create. */
 #ifndef THEBES_CLI_BACKUP_H
 #define THEBES_CLI_BACKUP_H

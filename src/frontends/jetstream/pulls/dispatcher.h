@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* dispatcher — serves the pulls for one group from all partitions of a station, on the client's node. A pull that went to
  * every partition would get too many messages, and one that was split in advance would wait at empty partitions. So pulls
- * wait here, and their credit goes only to partitions that can deliver (docs/internals/DISPATCHER.md).
+ * wait here, and their credit goes only to partitions that can deliver (docs/internals/dispatcher.md).
  *
  *   client ──pull──> [ waiting pulls ] ──probe: "answer when you can deliver"──> leader of each partition
  *          <─messages, heartbeats, status─┘ └──sub-pull: "deliver up to n now"──> leader of a ready partition

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A long poll. It never has more messages delivered than it returns, because each delivery counts against max_deliver. So it
- * has one pull at a time, which a dispatcher serves if there are several partitions (docs/internals/DISPATCHER.md).
+ * has one pull at a time, which a dispatcher serves if there are several partitions (docs/internals/dispatcher.md).
  *
  *   pull ──messages, or the time is over──> answer
  *    ^ └─refused─> ask each partition about the group: create it, or learn its limits ─┐

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* checkpoints — the loop's part of a checkpoint (docs/internals/STORAGE.md#checkpoint). A checkpoint copies full
+/* checkpoints — the loop's part of a checkpoint (docs/internals/storage.md#checkpoint). A checkpoint copies full
  * slots to segments, so that the slots can be written again.
  *
  *   idle ──> examine: examine.c, selects entries in slices over several turns, and captures the owners' state

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* encryption — an encrypted store (docs/internals/ENCRYPTION.md). A store without a key has none of this.
+/* encryption — an encrypted store (docs/internals/encryption.md). A store without a key has none of this.
  *
  *   operator's key ──wraps──> store key ──derives──> a key for each file (files.c), one for the state's values (values.c) */
 #ifndef THEBES_LOG_ENCRYPTION_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* place — the folder of the journal, in the store or apart from it (docs/internals/STORAGE.md#a-journal-apart). */
+/* place — the folder of the journal, in the store or apart from it (docs/internals/storage.md#a-journal-apart). */
 #ifndef THEBES_LOG_PLACE_INTERNAL_H
 #define THEBES_LOG_PLACE_INTERNAL_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* pacer — shares the disk between the journal and the background jobs (docs/internals/STORAGE.md#pacer).
+/* pacer — shares the disk between the journal and the background jobs (docs/internals/storage.md#pacer).
  *
  * A sync of the journal waits for everything that the device has accepted before it. So a background job works in small
  * pieces, and pauses after each. The loop resumes one job when a block has become durable, or when the journal is idle.

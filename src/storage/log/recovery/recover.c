@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* recover — opens a store (docs/internals/STORAGE.md#start). This file has the order of the steps and recovers the
+/* recover — opens a store (docs/internals/storage.md#start). This file has the order of the steps and recovers the
  * groups. create_store.c creates a new store.
  *
  *   lock ─> identity ─> folder of the journal verified (S28) ─> slots: synced, dropped from the cache (S5)

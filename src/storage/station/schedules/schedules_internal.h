@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* schedules_internal — a station's part of schedules and delayed messages (docs/internals/SCHEDULES.md). */
+/* schedules_internal — a station's part of schedules and delayed messages (docs/internals/schedules.md). */
 #ifndef THEBES_STATION_SCHEDULES_INTERNAL_H
 #define THEBES_STATION_SCHEDULES_INTERNAL_H
 

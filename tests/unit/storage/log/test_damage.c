@@ -8,7 +8,7 @@
  *   - entries whose own bytes are whole are served.
  *
  * What is not detected, by name: `window_of_the_last_block`. The very last block has no successor that proves that it was durable; damaged,
- * it looks torn (docs/internals/STORAGE.md). A closing block narrows the window to nothing; this store was killed before it. */
+ * it looks torn (docs/internals/storage.md). A closing block narrows the window to nothing; this store was killed before it. */
 #include <fcntl.h>
 #include <sys/stat.h>
 

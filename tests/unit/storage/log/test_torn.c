@@ -13,7 +13,7 @@ static void the_last_block_torn_is_cut(void **state)
 	fixture_open(&f);
 	assert_false(in_doubt(&f, 1));
 	assert_false(
-		in_doubt(&f, 2)); /* this damage cannot be distinguished from a crash (docs/internals/STORAGE.md) */
+		in_doubt(&f, 2)); /* this damage cannot be distinguished from a crash (docs/internals/storage.md) */
 	assert_int_equal(last_of(&f, 1), 3);
 	assert_int_equal(last_of(&f, 2), 0);
 	assert_non_null(strstr(f.said, "its last block is not whole")); /* so it is at least logged */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Well-formed frames that no correct peer sends to this replica now (docs/internals/RAFT.md, Frames): they are
+/* Well-formed frames that no correct peer sends to this replica now (docs/internals/raft.md, Frames): they are
  * refused, counted and have no effect. Each row would crash libraft or make it diverge. */
 #include "fixture.h"
 

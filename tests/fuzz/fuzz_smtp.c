@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The input as the replies of a mail server, and as a user's text in a mail and in posts to Slack, Teams and PagerDuty, and
  * as the answer of a token endpoint. */
-#include "ledger.h"
+#include "alert_state.h"
 #include "message.h"
 #include "oauth.h"
 #include "smtp.h"

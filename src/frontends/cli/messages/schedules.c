@@ -4,6 +4,7 @@
 
 #include "thebes/js_error.h"
 #include "thebes/priorities.h"
+#include "thebes/base/command_words.h"
 #include "thebes/recurring.h"
 #include "thebes/station_dead_letters.h"
 

@@ -86,7 +86,7 @@ static void reminder_on_puback(struct peer_call *c, const struct wire_op *op)
 	if (r->state == ID_KEPT && is_stored) world_violated(w, "CANCEL ID FREED: id %u", r->id);
 	if (r->state == ID_FREED && is_stored) sim_count(w->sim, "cancel: id used again");
 	if (is_stored) r->owner->jobs[r->job].seq = seq;
-	r->state = is_stored && sim_chance(w->sim, PPM / 8 * 7) ? ID_STORED : ID_NEW;
+	r->state = is_stored && sim_chance(w->sim, PPM - PPM / 8) ? ID_STORED : ID_NEW;
 	reminder_rest(r, MILLIS(is_stored ? 150 : 2000));
 }
 

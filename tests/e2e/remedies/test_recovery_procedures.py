@@ -248,6 +248,7 @@ def test_a_scrub_repairs_a_file_once_repairs_are_switched_on(make_site):
     identity.write_bytes(bytes(len(identity.read_bytes())))
     site.run("thebes scrub start")
     advice = site.awaits_finding("store_damaged", having="set scrub.repair to true, reload")["remedy"]
+    until(lambda: "scrub: verified" in node.log_text(), "the end of the pass")  # during a pass, `scrub start` begins no other
     site.reconfigure(ON_REQUEST)
     site.run(f"thebes server --signal reload={node.process.pid}")
     with site.obeys(advice) as step:

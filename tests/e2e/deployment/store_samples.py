@@ -18,6 +18,9 @@ from connectors.connector_tools import PASSWORD, Receiver, Redis
 from mqtt.mqtt_wire import PUBCOMP, PUBREC, PUBREL, Client, port_config
 from store_samples_level_7 import LEVEL_7_SAMPLES
 from store_samples_level_8 import LEVEL_8_SAMPLES
+from store_samples_level_8_flows import LEVEL_8_FLOW_SAMPLES
+from store_samples_level_8_jobs import LEVEL_8_JOB_SAMPLES
+from store_samples_level_8_recovery import LEVEL_8_RECOVERY_SAMPLES
 from store_site import HOUR, KEY, Site, connected, do, flow_shows, stations, stored, take
 from support.harness import ROOT, eventually, free_port, read_files, until
 from support.jwt_tools import Account, Operator, User
@@ -427,7 +430,8 @@ class Backups:
 
 
 SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(), **LEVEL_7_SAMPLES, **LEVEL_8_SAMPLES}
+           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(), **LEVEL_7_SAMPLES, **LEVEL_8_SAMPLES,
+           **LEVEL_8_FLOW_SAMPLES, **LEVEL_8_JOB_SAMPLES, **LEVEL_8_RECOVERY_SAMPLES}
 
 
 async def write_sample(name, folder):

@@ -3,12 +3,44 @@
 import json
 import os
 import time
+from pathlib import Path
 
+from connectors.connector_tools import Receiver
 from store_site import HOUR, connected, do, take
 from support.harness import eventually, free_port, read_files, until
 from support.replicas import all_current, lead_at, request, trouble
+from support.web_client import Web
 
 DAY = 24 * HOUR
+PLACES = ("checkpoint", "journal")  # of the records before and after the last restart
+
+
+def advance_clock(site, seconds):
+    """Sets the clock to that long after the sample was written."""
+    site.clock.shift(int(site.notes["time"] - time.time()) + seconds)
+
+
+def files_with(store, text):
+    return [path for path, data in read_files(store, Path.read_bytes).items() if text in data]
+
+
+def start_nodes(site, ports, *numbers):
+    routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports)
+    admins = [site.start(f"""server_name: n{number}
+        http: "127.0.0.1:-1"
+        cluster {{ name: c, listen: "127.0.0.1:{ports[number]}", routes: [{routes}] }}""", name=f"n{number}") for number in numbers]
+    for admin in admins:
+        until(lambda: trouble(admin.server) is None, "readiness", pause=0.05)
+    return admins
+
+
+def start_region(site, name, port):
+    return site.start(f'leafnodes {{ listen: "127.0.0.1:{port}", no_advertise: true }}', name)
+
+
+def follow(admin, port):
+    admin("region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login", "root", "--secret-file", "-", input="p")
+    return until(lambda: (status := admin.json("region", "status")).get("up_to_date") and status, "the copy", pause=0.1)
 
 
 class LongDelay:
@@ -25,11 +57,11 @@ class LongDelay:
                 await take(nc, "JOBS", "workers", b"+ACK")  # the delay is logged with the next ack
 
     async def check(self, site):
-        site.clock.shift(int(site.notes["time"] - time.time()) + 99 * DAY)
+        advance_clock(site, 99 * DAY)
         async with connected(site.start()) as nc:
             await nc.request("jobs", b"3", timeout=30)
             assert await take(nc, "JOBS", "workers", b"+ACK") == b"3"  # a redelivery that is due would come first
-        site.clock.shift(int(site.notes["time"] - time.time()) + 101 * DAY)
+        advance_clock(site, 101 * DAY)
         async with connected(site.start()) as nc:
             assert sorted([await take(nc, "JOBS", "workers", b"+ACK") for _ in range(2)]) == [b"1", b"2"]
 
@@ -38,13 +70,13 @@ class RecurringJobs:
     """Two jobs with a key are due in 100 days."""
 
     async def write(self, site):
-        for name in ("checkpoint", "journal"):
+        for name in PLACES:
             async with connected(site.start()) as nc:
                 await do(nc, "STREAM.CREATE.jobs$1", {"name": "jobs$1", "subjects": ["jobs$1.>"]})
                 await do(nc, "THEBES.SCHEDULE.SET.jobs$1", {"name": name, "cron": "@every 2400h", "payload": name, "key": "k"})
 
     async def check(self, site):
-        site.clock.shift(int(site.notes["time"] - time.time()) + 301 * DAY)
+        advance_clock(site, 301 * DAY)
         async with connected(site.start()) as nc:
             await eventually(lambda: do(nc, "THEBES.SCHEDULE.LIST.jobs$1"), lambda page: sum("last" in job for job in page["schedules"]) == 2, "firings")
             assert (await do(nc, "STREAM.INFO.jobs$1"))["state"]["messages"] == 2
@@ -64,7 +96,7 @@ class FailedJobs:
                     await take(nc, "jobs$1", "workers", answer)
 
     async def check(self, site):
-        site.clock.shift(int(site.notes["time"] - time.time()) + 99 * DAY)
+        advance_clock(site, 99 * DAY)
         admin = site.start()
         async with connected(admin) as nc:
             await nc.request("jobs$1.final", b"new", timeout=30)
@@ -78,15 +110,6 @@ class KeptSegments:
     """The node n2 was away, and an install has kept its older segment in the directory of the generation before."""
     COUNT, MISSED = 30, 10
 
-    def start(self, site, ports, *numbers):
-        routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports)
-        admins = [site.start(f"""server_name: n{number}
-            http: "127.0.0.1:-1"
-            cluster {{ name: c, listen: "127.0.0.1:{ports[number]}", routes: [{routes}] }}""", name=f"n{number}") for number in numbers]
-        for admin in admins:
-            until(lambda: trouble(admin.server) is None, "readiness", pause=0.05)
-        return admins
-
     def body(self, seq):
         return (b"%d" % seq).ljust(50_000, b".")
 
@@ -96,7 +119,7 @@ class KeptSegments:
 
     async def write(self, site):
         ports = [free_port() for _ in range(3)]
-        first, _, away = self.start(site, ports, 0, 1, 2)
+        first, _, away = start_nodes(site, ports, 0, 1, 2)
         async with connected(first) as nc:
             await do(nc, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
             await do(nc, "STREAM.CREATE.OTHER", {"name": "OTHER", "subjects": ["other"], "num_replicas": 3, "max_msgs": 1})
@@ -110,12 +133,12 @@ class KeptSegments:
             await self.publish(nc, "s", range(self.COUNT + 1, self.COUNT + self.MISSED + 1))
             await take(nc, "S", "workers", b"+ACK")  # a checkpoint leaves this entry out, so the leader must install
             await self.publish(nc, "other", range(100))
-            self.start(site, ports, 2)
+            start_nodes(site, ports, 2)
             await all_current(nc)
         assert kept.exists() and len({path.parent for path in kept.parent.parent.rglob("*.seg")}) > 1, "no install has kept the segment"
 
     async def check(self, site):
-        first, _, _ = self.start(site, [free_port() for _ in range(3)], 0, 1, 2)
+        first, _, _ = start_nodes(site, [free_port() for _ in range(3)], 0, 1, 2)
         async with connected(first) as nc:
             await eventually(lambda: request(nc, "STREAM.INFO.S"), lambda info: "state" in info, "the stream")
             await all_current(nc)
@@ -142,10 +165,16 @@ class WebhookHeaders:
         admin("connector", "add", "hook", "http://127.0.0.1:9", "--header", "X-Tenant:acme", "--secret-headers-file", "-", input="X-Api-Key: secret")
 
     async def check(self, site):
-        admin = site.start()
+        admin = site.start('web { listen: "127.0.0.1:-1" }')
         hook = admin.json("connector", "info", "hook")
         assert hook["fields"]["headers"] == {"X-Tenant": "acme"} and "secret_headers" in hook["secrets"]
         assert "X-Event" in admin("station", "info", "hooks")
+        receiver = site.enter_context(Receiver())
+        admin("connector", "set", "hook", receiver.url)  # clears the secret headers
+        admin("flow", "add", "post", "--from", "hooks", "--to", "hook:")
+        Web(admin.server, "root", "p").post("stations/hooks/messages", data=b"1", headers={"X-Event": "push"})
+        assert until(lambda: receiver.accepted, "the request")[0].headers["X-Tenant"] == "acme"
+        assert admin.json("consume", "hooks", "--from", 1)["headers"]["X-Event"] == "push"
 
 
 class StationByName:
@@ -183,30 +212,23 @@ class SkippedSequences:
 class RegionRecords:
     """West has taken over from east, and has deleted a station while east was stopped."""
 
-    def start(self, site, name, port):
-        return site.start(f'leafnodes {{ listen: "127.0.0.1:{port}", no_advertise: true }}', name)
-
-    def follow(self, admin, port):
-        admin("region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login", "root", "--secret-file", "-", input="p")
-        return until(lambda: (status := admin.json("region", "status")).get("up_to_date") and status, "the copy", pause=0.1)
-
     async def write(self, site):
         ports = free_port(), free_port()
-        east, west = self.start(site, "east", ports[0]), self.start(site, "west", ports[1])
+        east, west = start_region(site, "east", ports[0]), start_region(site, "west", ports[1])
         east("station", "add", "orders")
         east.produce("orders", [1])
-        self.follow(west, ports[0])
+        follow(west, ports[0])
         west("region", "promote", "--planned")
-        self.follow(east, ports[1])
+        follow(east, ports[1])
         assert east.server.stop() == 0
         west("station", "rm", "orders", "-y")
 
     async def check(self, site):
         port = free_port()
-        west = self.start(site, "west", port)
+        west = start_region(site, "west", port)
         until(lambda: len(west.json("region", "status").get("former_origins", [])) == 1, "the former origin", pause=0.1)
-        east = self.start(site, "east", free_port())
-        assert self.follow(east, port)["saved"] == [] and east.run("station", "info", "orders")[0] == 1
+        east = start_region(site, "east", free_port())
+        assert follow(east, port)["saved"] == [] and east.run("station", "info", "orders")[0] == 1
 
 
 class QueueWithoutGroup:
@@ -262,7 +284,7 @@ class MarkedTimes:
 
 class CancelledJobs:
     async def write(self, site):
-        for place in ("checkpoint", "journal"):
+        for place in PLACES:
             admin = site.start()
             admin("station", "add", "jobs", "--queue", "--dedup", "1d")
             for state, options in (("running", ()), ("waiting", ()), ("delayed", ("--delay", "1h"))):
@@ -276,7 +298,7 @@ class CancelledJobs:
     async def check(self, site):
         admin = site.start()
         assert "has no jobs" in admin("job", "ls", "jobs")
-        ids = [f"{state}-{place}" for state in ("running", "waiting", "delayed") for place in ("checkpoint", "journal")]
+        ids = [f"{state}-{place}" for state in ("running", "waiting", "delayed") for place in PLACES]
         for name in ids:
             admin("produce", "jobs", name, "--id", name)
         assert admin("consume", "jobs", "--group", "workers").split() == ids[2:]

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`flow recopy` copies one table afresh, and leaves the others alone."""
 import asyncio
-import time
 
 import nats
 import pytest
@@ -174,18 +173,23 @@ def test_a_table_that_joins_with_rows_is_reported(db, pipeline, published, joini
 
 @pytest.mark.bulk
 def test_the_other_tables_go_on_during_a_long_copy(db, pipeline):
+    """A source with a full inbox neither finishes the copy nor ends its turn. So the sink takes rows slowly until the next turn has begun."""
     create(db, "CREATE TABLE big (id int PRIMARY KEY, body text); CREATE TABLE small (id int PRIMARY KEY, seen int)",
            "INSERT INTO big SELECT i, repeat('x', 100000) FROM generate_series(1, 1000) i")
     db.sql("""CREATE FUNCTION copy.note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.seen = (SELECT count(*) FROM copy.big); RETURN NEW; END';
         CREATE TRIGGER note BEFORE INSERT ON copy.small FOR EACH ROW EXECUTE FUNCTION copy.note(); ALTER TABLE copy.small ENABLE ALWAYS TRIGGER note;
+        CREATE TABLE other.delay AS SELECT 0.2 AS seconds; GRANT SELECT ON other.delay TO shop;
+        CREATE FUNCTION copy.slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(seconds) FROM other.delay; RETURN NEW; END';
+        CREATE TRIGGER slow BEFORE INSERT ON copy.big FOR EACH ROW EXECUTE FUNCTION copy.slow(); ALTER TABLE copy.big ENABLE ALWAYS TRIGGER slow;
         ALTER TABLE copy.big RENAME TO away""")
     start(pipeline, source="c:p")
-    began = time.monotonic()
     recopy(pipeline, "big")
     pipeline.until(lambda: pipeline.info()["lag"] > 600, "a full inbox")
     db.sql("INSERT INTO small VALUES (1)")
-    time.sleep(3 + 2 * (time.monotonic() - began))  # the longest that a turn can last
     db.sql("ALTER TABLE copy.away RENAME TO big")
+    pipeline.until(lambda: db.sql("""SELECT pid FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE usename = 'shop'
+        AND relation = 'public.big'::regclass AND age(backend_xmin) < (SELECT age(xmin) FROM small)"""), "a turn whose snapshot has the insert")
+    db.sql("DELETE FROM other.delay")
     pipeline.until(lambda: db.sql("SELECT count(*) FROM copy.big") == "1000", "all rows")
     assert 0 < int(db.sql("SELECT seen FROM copy.small")) < 1000
 

@@ -16,10 +16,12 @@ from nats.js.errors import APIError
 
 from connectors.connector_tools import WEED, Seaweed
 from support.cli_run import environment, good, thebes
-from support.harness import binary_under_test, eventually, until
+from support.harness import binary_under_test, eventually, read_files, until
 from support.releases import FORMAT_LEVEL
 from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info
+from support.shifted_clock import Clock
 from support.web_client import Web
+from survivors import DAY, HIGH, KINDS
 from test_mixed import USABLE, start_edge
 from tiering.tier_tools import Admin
 
@@ -42,7 +44,7 @@ def unless_unavailable():
 class Readers:
     """On each connection a member of the consumer `g`, and gets of acknowledged messages."""
 
-    def __init__(self, clients, load, stream="S"):
+    def __init__(self, clients, load, stream):
         self.load, self.stream = load, stream
         self.consumed = {}
         self.counts = {(kind, nc): 0 for nc in clients for kind in ("consume", "get", "direct get")}
@@ -89,64 +91,169 @@ class Readers:
         await asyncio.gather(*self.tasks)
 
 
-async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_server, connect):
+class BoundedLoad(Load):
+    """Publishes only as many messages as the test has allowed, so a slow restart does not make the stream larger."""
+
+    def __init__(self, clients, subject):
+        self.allowed_count, self.numbers = 0, asyncio.Queue()
+        super().__init__(clients, each=1, subject=subject, pause=0.05)
+
+    def allow(self, count):
+        for _ in range(count):
+            self.allowed_count += 1
+            self.numbers.put_nowait(self.allowed_count)
+
+    async def run(self, js, name):
+        while number := await self.numbers.get():
+            text = f"{name}:{number}"
+            ack = await publish(js, self.subject, text)
+            assert self.acked.setdefault(ack.seq, text) == text, "two messages have one sequence"
+            await asyncio.sleep(self.pause)
+
+    async def advances(self, count):
+        """Allows further messages, and waits until all are acknowledged."""
+        self.allow(count)
+        await super().advances(self.allowed_count - len(self.acked))
+
+    async def end(self):
+        for _ in self.tasks:
+            self.numbers.put_nowait(None)
+        return await super().end()
+
+
+class BusyStream:
+    """A stream with a publisher and readers on each connection."""
+
+    async def start(self, clients, name, first_seq):
+        self.nc, self.name, self.first_seq = clients[0], name, first_seq
+        js = self.nc.jetstream(timeout=30)
+        await js.add_stream(name=name, subjects=[name], num_replicas=3, allow_direct=True, duplicate_window=3600, first_seq=first_seq)
+        await js.add_consumer(name, durable_name="g", ack_policy="explicit", ack_wait=2)
+        self.load = BoundedLoad(clients, name)
+        self.readers = Readers(clients, self.load, name)
+        await self.load.advances(20)
+        return self
+
+    async def advance(self):
+        """Publishes further messages only while a reader lacks progress."""
+        progress = asyncio.create_task(self.readers.advance())
+        while not progress.done():
+            await self.load.advances(20)
+            await asyncio.wait([progress], timeout=3)
+        await progress
+
+    async def lead_at(self, node):
+        await all_current(self.nc, self.name)
+        await lead_at(self.nc, node, self.name)
+
+    async def check_at(self, node):
+        await self.lead_at(node)
+        assert await read_all(self.nc, self.name) == self.load.acked
+
+    async def end(self):
+        acked, consumed = await self.load.end(), self.readers.consumed
+        assert sorted(acked) == list(range(self.first_seq, self.first_seq + self.load.allowed_count))
+        await eventually(lambda: asyncio.sleep(0, len(consumed)), lambda count: count >= len(acked), "all messages at the consumer", seconds=120)
+        await self.readers.end()
+        assert consumed == acked
+
+
+def largest_segment_bytes(node):
+    return max(read_files(node.store, os.path.getsize, "*.seg").values(), default=0)
+
+
+@pytest.mark.bulk
+@pytest.mark.timeout(1800)
+async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_server, connect, tmp_path):
+    """All nodes are upgraded, rolled back and upgraded again. Then the level is raised. After each phase, every replica must have every message.
+
+    Compaction examines a stream once it has 2 MiB on disk. At high sequences, 0.4.0 then deletes live messages, also those that a later
+    version wrote; 0.4.1 corrects that. So with 0.4.0 each stream stays below that size until the level is raised."""
     old, new = Path(PREVIOUS), binary_under_test()
-    nodes = Nodes(lambda **options: make_server(binary=old, **options), journal="slot_size: 4MB, slot_count: 4").start()
+    must_stay_small = "0.4.0" in subprocess.check_output([old, "--version"], text=True)
+    clock = Clock(tmp_path / "clock")
+    nodes = Nodes(lambda **options: make_server(binary=old, env=clock.env, **options), config="healing { balance_leaders: false }",
+                  journal="slot_size: 4MB, slot_count: 4").start()
     clients = [await connect(node, allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05) for node in nodes]
     await clients[0].subscribe("$JS.EVENT.ADVISORY.STREAM.>")  # with a subscriber, a new node would describe the client of a request to an old one
-    js = clients[0].jetstream(timeout=30)
-    await js.add_stream(name="S", subjects=["s.>"], num_replicas=3, allow_direct=True, duplicate_window=3600)
-    await js.add_consumer("S", durable_name="g", ack_policy="explicit", ack_wait=2)
-    load = Load(clients, each=1)
-    readers = Readers(clients, load)
+    crossing = await BusyStream().start(clients, "crossing", 2**32 - 250)
+    busy = [crossing, await BusyStream().start(clients, "high", HIGH)]
+    survivors = [kind(clients[0]) for kind in KINDS]
+    for each in survivors:
+        await each.create()
 
-    async def all_advance():
-        await load.advances(20)
-        await readers.advance()
+    @contextlib.asynccontextmanager
+    async def under_load(count):
+        for each in busy:
+            each.load.allow(count)
+        yield
+        await asyncio.gather(*(each.advance() for each in busy))
 
     def restart(node, binary):
         assert node.stop() == 0
+        if must_stay_small:
+            assert largest_segment_bytes(node) < 2 * 2**20, "the test has written too much for 0.4.0"
         node.binary = binary
         node.start()
         nodes.ready()
 
-    async def roll(node, binary):
+    async def roll(binary, *names):
         """Both versions lead in turn, with followers of the other."""
-        await asyncio.to_thread(restart, node, binary)
-        await all_advance()
-        await all_current(clients[0])
-        with unless_unavailable():
-            await lead_at(clients[0], f"n{nodes.nodes.index(node)}")
-        await all_advance()
+        for name in names:
+            async with under_load(100):
+                await asyncio.to_thread(restart, nodes[name], binary)
+            async with under_load(20):
+                for each in busy:
+                    with unless_unavailable():
+                        await each.lead_at(name)
+
+    async def check_replicas():
+        for name in ("n0", "n1", "n2"):
+            await asyncio.gather(*(each.check_at(name) for each in busy + survivors))
+
+    async def end_phase():
+        for each in survivors:
+            await each.add(removed_bytes=10 if must_stay_small else 5000)
+        await check_replicas()
 
     def finish():
         return thebes("cluster", "finish-upgrade", "--json", "--timeout", "30s", "-s", nodes[0].url())
 
-    await all_advance()
-    for node in nodes:
-        await roll(node, new)
-    await roll(nodes[1], old)
+    await end_phase()
+    assert max(crossing.load.acked) < 2**32
+    await roll(new, "n0", "n1")
+    assert max(crossing.load.acked) > 2**32
+    await roll(new, "n2")
+    await end_phase()
+
+    await roll(old, "n1")
     await asyncio.to_thread(until, lambda: "node n1 runs an older version" in finish()[2], "the refusal to finish")
-    await roll(nodes[1], new)
+    await roll(old, "n0", "n2")
+    await end_phase()
 
-    levels = json.loads(await asyncio.to_thread(until, lambda: (done := finish())[0] == 0 and done[1], "the end of the upgrade"))
-    assert levels["level"] == levels["level_max"]
-    raised = f"has format level {levels['level']} now"
-    await asyncio.to_thread(until, lambda: all(raised in node.log_text() for node in nodes), "the new level on all nodes")
-    with pytest.raises(RuntimeError, match="higher format level than this binary supports"):
-        await asyncio.to_thread(restart, nodes[2], old)
-    nodes[2].binary = new
-    await asyncio.to_thread(nodes[2].start)
-    await all_advance()
+    await roll(new, "n2", "n0", "n1")
+    await end_phase()
 
-    acked = await load.end()
-    await eventually(lambda: asyncio.sleep(0, len(readers.consumed)), lambda count: count >= len(acked), "all messages at the consumer", seconds=120)
-    await readers.end()
-    assert readers.consumed == acked
-    for name in ("n0", "n1", "n2"):
-        await all_current(clients[0])
-        await lead_at(clients[0], name)
-        assert await read_all(clients[0]) == acked
+    async with under_load(100):
+        levels = json.loads(await asyncio.to_thread(until, lambda: (done := finish())[0] == 0 and done[1], "the end of the upgrade"))
+        assert levels["level"] == levels["level_max"] == FORMAT_LEVEL
+        await asyncio.to_thread(until, lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes), "the new level on all nodes")
+    must_stay_small = False
+    await end_phase()
+
+    async with under_load(100):
+        with pytest.raises(RuntimeError, match="higher format level than this binary supports"):
+            await asyncio.to_thread(restart, nodes[2], old)
+        nodes[2].binary = new
+        await asyncio.to_thread(lambda: nodes.ready([nodes[2].start()]))
+    for each in busy:
+        await each.end()
+    await check_replicas()
+
+    clock.shift(DAY)
+    for each in survivors:
+        await lead_at(clients[0], "n0", each.stream)  # a new leader sets its timers by the shifted clock
+        assert sorted(await each.deliver()) == sorted(each.kept.values())
 
 
 def test_rest_on_an_upgraded_node_reads_partitions_that_earlier_versions_lead(make_server):

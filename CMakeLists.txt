@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 3.25)
 project(thebes LANGUAGES C)
-set(THEBES_VERSION 0.5.0-dev) # a release has no suffix; the target `generate` copies it to the Helm chart
+set(THEBES_VERSION 0.5.0) # a release has no suffix; the target `generate` copies it to the Helm chart
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -17,7 +17,7 @@ option(THEBES_WERROR "Warnings are errors" ON)
 set(THEBES_COLD_FLAGS "" CACHE STRING "Further flags for the modules that are not in THEBES_HOT_MODULES")
 
 # The modules on the path of a message (docs/internals/ARCHITECTURE.md).
-set(THEBES_HOT_MODULES base io cipher diag wire net router quota auth pull_tracker client routes log raft peer relay stream consumer station api jetstream)
+set(THEBES_HOT_MODULES base io cipher diag wire net router quota pull_tracker client routes log raft peer relay stream consumer station)
 
 include(cmake/modules.cmake)
 

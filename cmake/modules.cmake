@@ -45,17 +45,21 @@ macro(thebes_layer name)
 	endforeach()
 endmacro()
 
-# thebes_module(name SOURCES a.c b.c [DEPS module ...] [PRIVATE_DEPS target ...] [APART a.c ...])
+# thebes_module(name SOURCES a.c b.c [DEPS module ...] [PRIVATE_DEPS target ...] [APART a.c ...] [HOT a.c ...])
 # Defines a module: a static library with a private include path.
 #   DEPS: modules whose public headers it includes. PRIVATE_DEPS: libraries that only this module may use.
 #   APART: sources that remain objects of their own with THEBES_UNITY, because some programs replace them or because they are generated.
+#   HOT: its sources on the path of a message, if the module is not in THEBES_HOT_MODULES.
 function(thebes_module name)
-	cmake_parse_arguments(MODULE "" "" "SOURCES;DEPS;PRIVATE_DEPS;APART" ${ARGN})
+	cmake_parse_arguments(MODULE "" "" "SOURCES;DEPS;PRIVATE_DEPS;APART;HOT" ${ARGN})
 	add_library(thebes_${name} STATIC ${MODULE_SOURCES})
 	set_target_properties(thebes_${name} PROPERTIES UNITY_BUILD ${THEBES_UNITY} UNITY_BUILD_BATCH_SIZE 0)
 	set_source_files_properties(${MODULE_APART} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 	if(NOT name IN_LIST THEBES_HOT_MODULES)
 		target_compile_options(thebes_${name} PRIVATE ${THEBES_COLD_FLAGS})
+	endif()
+	if(THEBES_COLD_FLAGS)
+		set_source_files_properties(${MODULE_HOT} PROPERTIES COMPILE_OPTIONS -O2)
 	endif()
 	target_include_directories(thebes_${name} PUBLIC ${THEBES_INCLUDES} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 	target_link_libraries(thebes_${name} PRIVATE thebes_warnings)

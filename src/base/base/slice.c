@@ -31,12 +31,26 @@ ptrdiff_t slice_find(struct slice s, uint8_t byte)
 	return at ? at - s.p : -1;
 }
 
+/* Appends the eight digits at `p` to `*number`. Returns false if one of the bytes is no digit. */
+static inline bool number_append_eight(uint64_t *number, const uint8_t *p)
+{
+	uint64_t v = le64_get(p) ^ 0x3030303030303030;
+	if ((v | (v + 0x0606060606060606)) & 0xf0f0f0f0f0f0f0f0) return false;
+	v = (v * 10 + (v >> 8)) & 0x00ff00ff00ff00ff;   /* four numbers of two digits */
+	v = (v * 100 + (v >> 16)) & 0x0000ffff0000ffff; /* two of four */
+	*number = *number * 100000000 + (uint32_t)(v * 10000 + (v >> 32));
+	return true;
+}
+
 enum err slice_to_u64(struct slice s, uint64_t *out)
 {
 	uint64_t v = 0;
+	size_t i = 0;
 	bool is_large = false;
 	if (s.n == 0) return ERR_PARSE;
-	for (size_t i = 0; i < s.n; i++) {
+	for (; i + 8 <= s.n && i < 16; i += 8) /* each ack has a time of 19 digits */
+		if (!number_append_eight(&v, s.p + i)) return ERR_PARSE;
+	for (; i < s.n; i++) {
 		uint8_t digit = (uint8_t)(s.p[i] - '0');
 		if (digit > 9) return ERR_PARSE;
 		if (i >= 19 && (v > UINT64_MAX / 10 || v * 10 > UINT64_MAX - digit))

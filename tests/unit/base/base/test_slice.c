@@ -2,6 +2,7 @@
 #include "check.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 static void comparing(void **state)
 {
@@ -84,6 +85,16 @@ static void numbers(void **state)
 		assert_int_equal(slice_to_u64(slice_of_str(cases[i].text), &u), cases[i].u64_err);
 		assert_int_equal(slice_to_i64(slice_of_str(cases[i].text), &s), cases[i].i64_err);
 		assert_true(u == cases[i].u64 && s == cases[i].i64);
+	}
+	for (size_t at = 0; at < 19; at++) { /* each byte at each position of a long number */
+		for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
+			uint8_t text[] = "1928374650918273645";
+			const bool is_digit = byte >= '0' && byte <= '9';
+			uint64_t u = 0;
+			text[at] = (uint8_t)byte;
+			assert_int_equal(slice_to_u64((struct slice) { text, 19 }, &u), is_digit ? OK : ERR_PARSE);
+			assert_true(u == (is_digit ? strtoull((const char *)text, NULL, 10) : 0));
+		}
 	}
 }
 

@@ -253,7 +253,8 @@ static __attribute__((noinline)) bool client_deliver_to_viewer(
 	return is_delivered;
 }
 
-static inline bool client_deliver_shown(struct client *c, struct client_sub *cs, const struct msg *m)
+static inline __attribute__((always_inline)) bool client_deliver_shown(
+	struct client *c, struct client_sub *cs, const struct msg *m)
 {
 	if (c->session.permissions && auth_is_viewer(&c->session)) return client_deliver_to_viewer(c, cs, m);
 	return client_deliver_accepted(c, cs, m);

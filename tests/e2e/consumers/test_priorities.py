@@ -96,7 +96,7 @@ def expect_the_rest(run, backlog=3000):
     assert take(run, "-n", 3001) == ["second", *map(str, range(3000))]
 
 
-@pytest.mark.parametrize("backlog", [3000, pytest.param(10_000_000, marks=pytest.mark.bulk)])
+@pytest.mark.parametrize("backlog", [3000, pytest.param(10_000_000, marks=[pytest.mark.bulk, pytest.mark.release])])
 def test_overtaking_outlives_a_crash_and_a_restart(make_server, backlog):
     server = make_server(jetstream=True)
     overtake(command_of(server), backlog=backlog)
@@ -186,7 +186,7 @@ async def test_unsupported_combinations_are_refused_when_they_are_set(make_serve
         assert reason in (await create(**config))["error"]["description"]
 
 
-@pytest.mark.parametrize("backlog", [60_000, pytest.param(1_000_000, marks=pytest.mark.bulk)])
+@pytest.mark.parametrize("backlog", [60_000, pytest.param(1_000_000, marks=[pytest.mark.bulk, pytest.mark.release])])
 @pytest.mark.parametrize(("setting", "first"), [(("--per-key", 2), ["0", "1"]), (("--ordered-by", "key"), ["0"])], ids=["per-key", "ordered"])
 def test_a_key_with_a_long_backlog_holds_up_no_other(make_server, setting, first, backlog):
     server = make_server(jetstream=True)

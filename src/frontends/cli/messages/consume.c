@@ -80,10 +80,18 @@ static struct slice inbox_subject(
 	return slice_of(text, (size_t)n);
 }
 
+static bool config_has_keys(json_t *config)
+{
+	return config_metadata(config, GROUP_ORDERED_BY_KEY) ||
+	       config_metadata(config, setting_find("per_key")->metadata);
+}
+
 /* Starts without open pull requests and acknowledgements. */
 static void inboxes_open(struct consume_run *t)
 {
-	const bool is_by_name = consume_can_pull_by_name(t);
+	/* A pull by name gives up on a partition that reads past the jobs of a busy key for over a second. */
+	const bool could_end_early = !t->o->follow && config_has_keys(json_object_get(consume_first_info(t), "config"));
+	const bool is_by_name = !could_end_early && consume_can_pull_by_name(t);
 	t->sources = is_by_name ? &t->whole : t->parts;
 	t->source_count = is_by_name ? 1 : t->count;
 	for (unsigned i = 0; i < t->count; i++) t->parts[i].full_ns = 0;
@@ -282,13 +290,11 @@ static bool on_status_by_name(struct consume_run *t, unsigned status, struct sli
 static void on_no_more_messages(const struct consume_run *t, struct partition *p, unsigned status)
 {
 	json_t *config = json_object_get(t->group.parts[p - t->sources].info, "config");
-	const bool has_keys = config_metadata(config, GROUP_ORDERED_BY_KEY) ||
-			      config_metadata(config, setting_find("per_key")->metadata);
 	if (!p->is_waiting) p->full_ns = 0;
 	if (status == 408 && config_metadata(config, setting_find("rate")->metadata))
 		p->is_dry = p->awaits_rate = !p->is_waiting && !p->first_ns;
 	else
-		p->is_dry = !p->first_ns || !has_keys;
+		p->is_dry = !p->first_ns || !config_has_keys(config);
 }
 
 static void on_status(struct consume_run *t, struct partition *p, const struct wire_op *op, unsigned status)

@@ -226,7 +226,7 @@ bool log_install_keep(struct log_install *i, struct log_install_req *r)
 struct log_kept log_install_kept(const struct log_install *i) { return i->kept; }
 
 /* Requests checkpoints until the segments are sealed; a crowded journal may leave some entries out. Returns true if it has
- * completed the request. Without space for a checkpoint the install could not take effect either. */
+ * completed the request. While checkpoints fail, the install could not take effect either. */
 static bool install_keep_step(struct log_install *i)
 {
 	enum { SEAL_CHECKPOINTS_MAX = 3 };
@@ -235,7 +235,8 @@ static bool install_keep_step(struct log_install *i)
 	enum err e = OK;
 	g->needs_seal = !g->doubt && !kept_segments_are_sealed(g, i->seals_to);
 	if (g->needs_seal && (l->is_closing || l->checkpoints.is_stopped)) e = ERR_CLOSED;
-	if (g->needs_seal && io_timer_is_armed(&l->checkpoints.retry)) e = ERR_NO_SPACE;
+	if (g->needs_seal && io_timer_is_armed(&l->checkpoints.retry))
+		e = l->checkpoints.lacked_space ? ERR_NO_SPACE : ERR_BUSY;
 	if (g->needs_seal && e == OK && checkpoints_is_busy(l)) return false;
 	if (g->needs_seal && e == OK && i->seal_checkpoints++ < SEAL_CHECKPOINTS_MAX) {
 		log_checkpoint_now(l, NULL);

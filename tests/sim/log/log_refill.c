@@ -207,6 +207,7 @@ static void refill_sent(struct log_install_req *req)
 		if (!o->g || (req->result == ERR_IO && w->damage.may_die)) is_fair = true;
 		if (x->kept_index && req->result == ERR_AGAIN)
 			is_fair = true; /* they were joined with others, or damaged */
+		if (req->result == ERR_BUSY && o->actor->diag.counter[COUNTER_log_rounds_failed]) is_fair = true;
 		if (x->is_bad_chunk && req->result == ERR_CORRUPT) is_fair = true;
 		if (!is_fair)
 			accuse(w, VERDICT_WRONG, "group %u: an install ended with %s", o->at, err_text(req->result));

@@ -233,6 +233,7 @@ static void checkpoint_undo(struct log *l, struct checkpoint *r)
 	}
 	if (l->is_closing) checkpoints_abandon_requests(l);
 	LIST_EACH (node, &t->pending_unlinks) CONTAINER_OF(node, struct pending_unlink, link)->dropped_in = 0;
+	t->lacked_space = r->result == ERR_NO_SPACE;
 	checkpoint_free(r);
 	t->checkpoint = NULL;
 	t->phase = CHECKPOINT_IDLE;

@@ -32,6 +32,7 @@ struct checkpoints {
 	uint64_t checkpoint_next;               /* numbers are never used twice */
 	struct io_timer step;                   /* runs the next slice of work */
 	struct io_timer retry;                  /* after a failed checkpoint (S16) */
+	bool lacked_space;                      /* was the cause of that failure */
 	bool is_stopped;                        /* both files of the state store are damaged */
 	bool is_requested;
 	uint64_t requested_number; /* the block that must be durable before the requested checkpoint begins */

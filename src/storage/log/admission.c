@@ -88,9 +88,11 @@ static uint64_t own_bytes(const struct log *l)
 static bool admit_reserved(const struct log *l, uint64_t bytes)
 {
 	uint64_t frames = bytes + FRAME_HEAD_BYTES + BLOCK_ALIGN;
-	if (!journal_has_space(l, frames + own_bytes(l), 0) && !journal_fits_in_slot(l, frames, OWN_BLOCKS))
-		return false;
-	return relocation_admits(l, frames);
+	/* journal_has_space deducts the largest entry from each slot, which leaves too little of a small one. */
+	const bool fits = journal_has_space(l, frames + own_bytes(l), 0) ||
+			  journal_fits_in_slot(l, frames, OWN_BLOCKS) ||
+			  journal_fits_in_free_slot(l, frames, OWN_BLOCKS);
+	return fits && relocation_admits(l, frames);
 }
 
 /* Returns true if the journal has space for `bytes`. Space is kept for the entries that are not applied, because

@@ -164,6 +164,8 @@ bool journal_will_have_space(const struct log *l, uint64_t bytes, uint64_t use);
 /* Returns true if frames of so many bytes, followed by `more_blocks` small blocks, fit into the rest of the current
  * slot, however the frames are divided into blocks. */
 bool journal_fits_in_slot(const struct log *l, uint64_t frames_bytes, unsigned more_blocks);
+/* Returns true if a slot is free, and they fit into that. */
+bool journal_fits_in_free_slot(const struct log *l, uint64_t frames_bytes, unsigned more_blocks);
 uint64_t table_bytes(uint64_t groups_count);
 void journal_forget_group(struct log *l, const struct log_group *g);
 /* Returns the last use that contains more than a table. */

@@ -40,17 +40,32 @@ uint64_t journal_end(const struct journal *j)
 	return b ? b->offset + b->n + (uint64_t)b->list_max * 8 + block_list_bytes(j->previous_count) : j->next_at;
 }
 
-bool journal_fits_in_slot(const struct log *l, uint64_t frames_bytes, unsigned more_blocks)
+/* Returns the most space that the frames and `more_blocks` small blocks take. */
+static uint64_t journal_blocks_bytes_max(const struct log *l, uint64_t frames_bytes, unsigned more_blocks)
 {
 	const struct journal *j = &l->journal;
 	uint64_t at_once = j->block_bytes_target,
 		 heads = BLOCK_HEAD_BYTES + journal_lists_bytes_max(l) + journal_list_max(l) * 8;
-	uint64_t table = j->next_at == 0 && !j->open_block ? table_bytes(l->groups_count) : 0;
 	/* Two neighbouring blocks contain more than fits into one, or they would be one block. */
 	uint64_t bytes = frames_bytes <= at_once
 				 ? round_up(heads + frames_bytes, BLOCK_ALIGN)
 				 : frames_bytes + (1 + 2 * frames_bytes / at_once) * (heads + BLOCK_ALIGN);
-	return journal_end(j) + table + bytes + more_blocks * round_up(heads, BLOCK_ALIGN) <= j->slot_bytes;
+	return bytes + more_blocks * round_up(heads, BLOCK_ALIGN);
+}
+
+bool journal_fits_in_slot(const struct log *l, uint64_t frames_bytes, unsigned more_blocks)
+{
+	const struct journal *j = &l->journal;
+	uint64_t table = j->next_at == 0 && !j->open_block ? table_bytes(l->groups_count) : 0;
+	return journal_end(j) + table + journal_blocks_bytes_max(l, frames_bytes, more_blocks) <= j->slot_bytes;
+}
+
+bool journal_fits_in_free_slot(const struct log *l, uint64_t frames_bytes, unsigned more_blocks)
+{
+	const uint64_t table =
+		round_up(BLOCK_HEAD_BYTES + journal_lists_bytes_max(l) + table_bytes(l->groups_count + 1), BLOCK_ALIGN);
+	return journal_free_slots(l) > 0 &&
+	       table + journal_blocks_bytes_max(l, frames_bytes, more_blocks) <= l->journal.slot_bytes;
 }
 
 /* Returns how many bytes can be written into the rest of the current slot and `slots` further slots. */

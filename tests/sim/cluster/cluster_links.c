@@ -113,13 +113,10 @@ static unsigned links_broken_count(const struct world *w, const struct machine *
 
 static void links_expect_broken(struct world *w, unsigned count)
 {
-	for (unsigned i = 0; i < w->machine_count; i++) {
-		const char *trouble = machine_trouble(&w->machines[i]);
-		if (trouble)
-			world_violated(w, "LINK: n%u is not ready: %s", i, trouble);
-		else if (links_broken_count(w, &w->machines[i]) != count)
+	world_await(w, true, lacks_readiness); /* a lost offer of a snapshot is repeated only after 5 s */
+	for (unsigned i = 0; i < w->machine_count && !w->violation[0]; i++)
+		if (links_broken_count(w, &w->machines[i]) != count)
 			world_violated(w, "LINK: n%u does not report %u broken links", i, count);
-	}
 }
 
 /* Every publisher gets PubAcks for new messages, and these are delivered. */

@@ -2,7 +2,7 @@
 /* Retries in cluster_sim. The stream R gives its consumer retry delays, and holds failed messages when its few dead letters
  * are full. A worker acknowledges, refuses, naks or ignores deliveries. In the end the limit is raised.
  *
- *   RETRY EARLY      no message is delivered soon after a confirmed nak
+ *   RETRY EARLY      no message is delivered soon after a confirmed nak, unless a new leader has another time of day
  *   RETRY REFUSED    no message is delivered after a confirmed refusal
  *   RETRY OVERFLOW   the dead letters never pass their limit, and none is discarded
  *   RETRY VANISHED   each stored message was acknowledged, or is a dead letter
@@ -23,6 +23,7 @@ struct retry_world {
 	struct retry_job {
 		bool is_stored, is_ack_sent, is_refused, has_reason;
 		uint64_t not_before_ns;
+		uint64_t term;  /* of the leader when its last delivery came */
 	} jobs[RETRY_SEQS_MAX]; /* by sequence */
 	unsigned published_count;
 	bool is_publishing, is_pulling, is_unlimited;
@@ -81,6 +82,16 @@ static void retry_on_term_answer(struct peer_call *c, const struct wire_op *op)
 	if (op && !op->header.n) job->is_refused = true;
 }
 
+static uint64_t retry_leader_term(const struct world *w)
+{
+	uint64_t term = 0;
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct stream *s = replica_of(&w->machines[i], "R");
+		if (s) term = u64_max(term, stream_leader_term(s));
+	}
+	return term;
+}
+
 static void retry_handle(struct retry_world *r, struct slice reply, uint64_t seq)
 {
 	struct world *w = r->world;
@@ -88,7 +99,11 @@ static void retry_handle(struct retry_world *r, struct slice reply, uint64_t seq
 	struct buf header = { 0 };
 	const uint64_t what = sim_below(w->sim, 10);
 	if (job->is_refused) world_violated(w, "RETRY REFUSED: sequence %u is delivered again", (unsigned)seq);
-	if (retry_now_ns(r) < job->not_before_ns) world_violated(w, "RETRY EARLY: sequence %u", (unsigned)seq);
+	const uint64_t term = retry_leader_term(w);
+	const bool has_other_clock = term != job->term && sim_counted(w->sim, "fault: clock jump");
+	if (retry_now_ns(r) < job->not_before_ns && !has_other_clock)
+		world_violated(w, "RETRY EARLY: sequence %u", (unsigned)seq);
+	job->term = term;
 	job->has_reason |= job->not_before_ns != 0; /* it was pending at its nak, or it would not be delivered now */
 	if (what == 0) return;
 	if (what <= 2) {

@@ -62,7 +62,8 @@ target_include_directories(raft_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/raft
 target_link_libraries(raft_sim PRIVATE thebes_sim_batch thebes_sim_store thebes_raft thebes_log thebes_warnings)
 
 # Three or five whole nodes with replicated streams, and their clients.
-add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_nodes.c cluster/cluster_clients.c cluster/cluster_links.c cluster/cluster_scenarios.c cluster/cluster_age.c cluster/cluster_absences.c cluster/cluster_histories.c
+add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_options.c cluster/cluster_bugs.c
+	cluster/cluster_nodes.c cluster/cluster_clients.c cluster/cluster_links.c cluster/cluster_scenarios.c cluster/cluster_age.c cluster/cluster_absences.c cluster/cluster_histories.c
 	cluster/cluster_by_name.c cluster/cluster_dispatcher.c cluster/cluster_reads.c cluster/cluster_pages.c cluster/cluster_disks.c cluster/cluster_balance.c cluster/cluster_scrub.c cluster/cluster_dead_letters.c cluster/cluster_retries.c cluster/cluster_cancel.c cluster/cluster_schemas.c cluster/cluster_users.c
 	cluster/cluster_recurring.c cluster/cluster_priorities.c cluster/cluster_backlog.c cluster/cluster_backlog_model.c
 	cluster/cluster_objects.c cluster/cluster_audit_log.c cluster/cluster_origins.c cluster/cluster_schedules.c cluster/cluster_batches.c cluster/cluster_backups.c cluster/cluster_stations.c cluster/cluster_pump.c cluster/cluster_early.c cluster/cluster_flows.c cluster/cluster_windows.c cluster/cluster_devices.c cluster/cluster_mirrors.c cluster/cluster_regions.c cluster/cluster_region_states.c cluster/cluster_region_locals.c cluster/cluster_region_restores.c cluster/cluster_restores.c cluster/cluster_alerts.c cluster/cluster_tiers.c cluster/cluster_tier_forks.c cluster/cluster_bucket.c sim_state.c)

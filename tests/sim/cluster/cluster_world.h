@@ -319,6 +319,14 @@ void early_world_step(struct early_world *ew);
 void window_world_create(struct world *w); /* when P exists */
 void window_world_audit(struct world *w);  /* the last audit, because it moves the clocks */
 
+/* ---- cluster_options.c, cluster_bugs.c ---- */
+
+struct batch;
+void batch_set_options(struct batch *b);
+void batch_set_bugs(struct batch *b);
+/* Returns false if the planted bug is there to prove one check, and another check has reported it. */
+bool violation_counts(const struct world *w);
+
 /* ---- cluster_devices.c ---- */
 
 enum { DEVICE_PORT = 1883 };

@@ -37,7 +37,7 @@ def secure(request, make_server):
         server = make_server(config=f"tls {{ cert_file: '{pem(cert)}', key_file: '{pem(cert + '-key')}', timeout: 30, {more} }}\n", jetstream=True, **options)
 
         def call(*words, scheme="tls", host="localhost", **how):
-            return thebes(*words, "--server", f"{scheme}://{host}:{server.port}", **how)
+            return thebes(*words, "--server", f"{scheme}://{host}:{server.port}", "--timeout", "30s", **how)
 
         return call
 

@@ -122,9 +122,9 @@ async def check_features_of_level_5(nc, server):
     assert "select" in good(run("trace", "orders", "2"))
 
 
-def unpack(archive, tmp_path):
+def unpack(archive, tmp_path, *members):
     (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0"], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0", *members], check=True)
 
 
 async def write_store(archive):
@@ -164,7 +164,7 @@ async def write_store(archive):
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 async def test_store_opens_with_all_messages_and_positions(archive, make_server, connect, tmp_path):
     level = level_of(archive)
-    unpack(archive, tmp_path)
+    unpack(archive, tmp_path, "store")
     server = make_server(jetstream=True, config=CONFIG)
     live = {"LOG": set(range(1, COUNT + 1)) - {DELETED}, "QUEUE": set(range(ACKED + 1, COUNT + 1))}
     for added in (0, 1):
@@ -193,7 +193,7 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
 @pytest.mark.bulk
 @pytest.mark.parametrize("archive, name", [pytest.param(a, name, id=f"{a.name}-{name}") for a in ARCHIVES for name in samples_in(a)])
 async def test_archived_sample_continues(archive, name, tmp_path):
-    unpack(archive, tmp_path)
+    unpack(archive, tmp_path, f"samples/{name}")
     await check_sample(name, tmp_path / "server0/samples" / name)
 
 

@@ -154,11 +154,13 @@ bool api_skip_count(struct api_request *r, const json_t *value, int64_t *count)
 	return *count == 0 || !refusal || js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
 }
 
-/* In a cluster the leader may have changed while the request waited. */
+/* In a cluster the leader may have changed while the request waited. If a sync could not confirm this leader, for example
+ * for lack of space, it may have been replaced without having noticed. */
 static bool is_for_another_node(const struct api_request *r, const struct stream *s)
 {
-	return r->api->membership && !r->replica_subject && !api_row_changes_catalogue(r->row) &&
-	       !stream_is_leader(s) && !stream_doubt(s);
+	const bool leads = stream_is_leader(s) && r->stream_req.result != ERR_NOT_LEADER;
+	return r->api->membership && !r->replica_subject && !api_row_changes_catalogue(r->row) && !leads &&
+	       !stream_doubt(s);
 }
 
 struct station *api_station(struct api_request *r)

@@ -101,10 +101,10 @@ static void sync_confirmed(struct group_confirmation *c)
 	struct unconfirmed_sync *u = CONTAINER_OF(c, struct unconfirmed_sync, confirmation);
 	struct stream *s = u->stream;
 	struct stream_req *req = u->req;
-	enum err e = s->leading ? c->result : ERR_NOT_LEADER;
+	const bool is_confirmed = s->leading && c->result == OK;
 	unconfirmed_free(u);
-	if (e != OK) {
-		req->result = e;
+	if (!is_confirmed) {
+		req->result = ERR_NOT_LEADER;
 		req->done(req);
 		return;
 	}
@@ -119,7 +119,7 @@ void stream_sync_confirmed(struct stream *s, struct stream_req *req)
 		return;
 	}
 	if (s->unconfirmed_count == UNCONFIRMED_MAX) {
-		sweep_complete_later(s, req, ERR_FULL);
+		sweep_complete_later(s, req, ERR_NOT_LEADER);
 		return;
 	}
 	struct unconfirmed_sync *u = NEW(struct unconfirmed_sync);

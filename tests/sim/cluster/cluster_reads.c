@@ -73,13 +73,14 @@ void readers_step(struct world *w)
 }
 
 /* The others elect a leader as soon as their routes close, and the old one goes on for seconds. It may also be paused
- * meanwhile, with requests in its sockets. */
+ * meanwhile, with requests in its sockets, or have no space for the entry that would confirm it. */
 void leader_is_cut_off(struct world *w)
 {
 	for (unsigned round = 0; round < 4; round++) {
 		world_run(w, SECONDS(2), false);
 		struct machine *leader = queue_leader(w, &w->queues[round % 2]);
 		if (!leader) continue;
+		if (round == 2) sim_disk(leader->sim)->capacity_bytes = sim_disk_used_bytes(leader->sim);
 		for (const struct machine *m = machine_after(w, leader); m != leader; m = machine_after(w, m)) {
 			sim_net_cut(w->sim, m->sim, leader->sim, SIM_CUT_RESET);
 			sim_net_cut(w->sim, leader->sim, m->sim, SIM_CUT_RESET);

@@ -123,7 +123,7 @@ bool stream_is_behind(const struct stream *s);
  * message, also those that were acknowledged early. */
 void stream_sync(struct stream *s, struct stream_req *r);
 /* Does the same when a majority has confirmed that this replica still leads: the state read next also includes everything
- * that any other leader has acknowledged. ERR_FULL: too many requests wait for that. */
+ * that any other leader has acknowledged. ERR_NOT_LEADER: not confirmed, even if stream_is_leader still holds. */
 void stream_sync_confirmed(struct stream *s, struct stream_req *r);
 /* Returns true on a leader for which stream_sync has nothing to wait for. */
 bool stream_is_synced(const struct stream *s);

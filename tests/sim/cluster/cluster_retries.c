@@ -14,8 +14,13 @@
 #include "thebes/nak_reason.h"
 
 #define RETRY_CALL_NS SECONDS(3)
-#define RETRY_EARLY_NS SECONDS(1) /* half of the delay: clocks differ, and deliveries take time */
+#define RETRY_EARLY_NS SECONDS(1) /* half of the delay: deliveries take time */
 enum { RETRY_SEQS_MAX = 512, RETRY_LETTERS_MAX = 5, RETRY_BATCH = 10 };
+
+struct retry_leader {
+	uint64_t term;     /* 0: there is none */
+	uint64_t clock_ns; /* its time of day minus the simulator's time */
+};
 
 struct retry_world {
 	struct world *world;
@@ -23,8 +28,8 @@ struct retry_world {
 	struct retry_job {
 		bool is_stored, is_ack_sent, is_refused, has_reason;
 		uint64_t not_before_ns;
-		uint64_t term;  /* of the leader when its last delivery came */
-	} jobs[RETRY_SEQS_MAX]; /* by sequence */
+		struct retry_leader leader; /* when its last delivery came */
+	} jobs[RETRY_SEQS_MAX];             /* by sequence */
 	unsigned published_count;
 	bool is_publishing, is_pulling, is_unlimited;
 };
@@ -82,14 +87,25 @@ static void retry_on_term_answer(struct peer_call *c, const struct wire_op *op)
 	if (op && !op->header.n) job->is_refused = true;
 }
 
-static uint64_t retry_leader_term(const struct world *w)
+static struct retry_leader retry_leader_now(const struct world *w)
 {
-	uint64_t term = 0;
-	for (unsigned i = 0; i < w->machine_count; i++) {
-		const struct stream *s = replica_of(&w->machines[i], "R");
-		if (s) term = u64_max(term, stream_leader_term(s));
+	struct retry_leader newest = { 0 };
+	for (const struct machine *m = w->machines; m < w->machines + w->machine_count; m++) {
+		const struct stream *s = replica_of(m, "R");
+		if (!s || stream_leader_term(s) <= newest.term) continue;
+		newest.term = stream_leader_term(s);
+		newest.clock_ns = (uint64_t)io_wall_ns(sim_node_io(m->sim)) - sim_now_ns(w->sim);
 	}
-	return term;
+	return newest;
+}
+
+/* A new leader compares the stored end of a delay with its own time of day. */
+static bool retry_is_early(const struct retry_world *r, const struct retry_job *job, struct retry_leader leader)
+{
+	if (leader.term == job->leader.term) return retry_now_ns(r) < job->not_before_ns;
+	if (!leader.term || !job->leader.term || sim_counted(r->world->sim, "node wall jump")) return false;
+	const uint64_t ahead_ns = leader.clock_ns - u64_min(leader.clock_ns, job->leader.clock_ns);
+	return retry_now_ns(r) + ahead_ns < job->not_before_ns;
 }
 
 static void retry_handle(struct retry_world *r, struct slice reply, uint64_t seq)
@@ -99,11 +115,9 @@ static void retry_handle(struct retry_world *r, struct slice reply, uint64_t seq
 	struct buf header = { 0 };
 	const uint64_t what = sim_below(w->sim, 10);
 	if (job->is_refused) world_violated(w, "RETRY REFUSED: sequence %u is delivered again", (unsigned)seq);
-	const uint64_t term = retry_leader_term(w);
-	const bool has_other_clock = term != job->term && sim_counted(w->sim, "fault: clock jump");
-	if (retry_now_ns(r) < job->not_before_ns && !has_other_clock)
-		world_violated(w, "RETRY EARLY: sequence %u", (unsigned)seq);
-	job->term = term;
+	const struct retry_leader leader = retry_leader_now(w);
+	if (retry_is_early(r, job, leader)) world_violated(w, "RETRY EARLY: sequence %u", (unsigned)seq);
+	job->leader = leader;
 	job->has_reason |= job->not_before_ns != 0; /* it was pending at its nak, or it would not be delivered now */
 	if (what == 0) return;
 	if (what <= 2) {

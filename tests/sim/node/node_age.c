@@ -103,6 +103,9 @@ void world_pause_for_months(struct world *w)
 	}
 	/* A disk that is full, or was a moment ago, still excuses a refusal after the pause. */
 	if (w->full_until_ns && w->full_until_ns + SECONDS(3) >= world_now(w)) w->full_until_ns += pause_ns;
+	/* Messages that expire during the pause are removed after it. */
+	for (size_t i = 0; i < COUNT_OF(w->care); i++)
+		if (w->care[i].expires_ns >= world_now(w)) w->care[i].expires_ns += pause_ns;
 	w->ticks_from_ns = world_now(w) + pause_ns;
 	world_run_for(w, pause_ns);
 }

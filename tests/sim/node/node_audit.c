@@ -434,7 +434,10 @@ static void consumer_asked(struct peer_call *call, const struct wire_op *op)
 		    json_number(op->payload, "num_pending", &i.pending);
 	if (!good) model_violated(&c->w->model, "CONSUMER.INFO can not be read: %.*s", SLICE_FMT(op->payload));
 	i.delivered_sseq = model_seq_in(s, i.delivered_sseq);
+	i.position = json_number(op->payload, "thebes_position", &i.position) ? model_seq_in(s, i.position)
+									      : i.delivered_sseq;
 	i.floor_sseq = model_seq_in(s, i.floor_sseq);
+	world_trace(c->w, "audit of a consumer: %.*s", SLICE_FMT(op->payload));
 	model_consumer_audit(&c->w->model, c->index, (unsigned)call->m, &i);
 	sim_count(c->w->s, "consumer audited");
 	if (s->consumer[call->m].has_where) sim_count(c->w->s, "consumer with an expression audited");

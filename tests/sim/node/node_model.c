@@ -795,6 +795,8 @@ void model_consumer_audit(struct model *b, unsigned stream, unsigned consumer, c
 		if (s->slots[seq].presence != MODEL_LIVE || !p || !consumer_reads(k, p)) continue;
 		const struct model_delivery *e = model_delivery(k, seq);
 		above += seq > info->delivered_sseq;
+		/* After a start, the expression has yet to examine these again. */
+		open_max += seq > info->position && seq <= info->delivered_sseq && !model_consumer_matches(k, p);
 		if (k->acks == MODEL_ACK_NONE || !model_consumer_matches(k, p)) continue;
 		open_max += seq <= info->delivered_sseq && !e->confirmed_ns;
 		open_min += seq <= info->delivered_sseq && !e->ack_tried && k->max_deliver < 0;

@@ -226,6 +226,7 @@ void model_recovered(struct model *b, unsigned stream, const struct model_info *
 /* Checks a consumer's numbers while no request is in flight. */
 struct model_consumer_info {
 	uint64_t delivered_sseq, floor_sseq, ack_pending, pending;
+	uint64_t position; /* below delivered_sseq if the consumer has read past busy keys */
 };
 void model_consumer_audit(struct model *b, unsigned stream, unsigned consumer, const struct model_consumer_info *info);
 /* Every message was requested until none was left: checks that each was delivered and acknowledged. */

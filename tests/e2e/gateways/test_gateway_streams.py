@@ -173,9 +173,12 @@ async def test_a_deny_entry_holds_in_the_own_cluster_under_every_name(mesh, conn
     for nc, subject, body in [(denied, "STREAM.CREATE.M", {"name": "M", "mirror": origin}), (denied, "STREAM.UPDATE.S", {"name": "S", "sources": [origin]}),
                               (denied, "STREAM.RESTORE.M", {"config": {"name": "M", "mirror": origin}, "state": {}}),
                               (api, "STREAM.CREATE.M", {"name": "M", "mirror": origin})]:
-        assert "every subject" in (await ask(nc, "west", subject, body)).get("error", {}).get("description", ""), subject
+        reason = (await ask(nc, "west", subject, body)).get("error", {}).get("description", "")
+        assert "every subject" in reason or "could do more than the user's permissions allow" in reason, subject
     assert "error" not in await ask(admin, "west", "STREAM.CREATE.M", {"name": "M", "mirror": origin})
-    assert "error" not in await ask(denied, "west", "STREAM.UPDATE.M", {"name": "M", "mirror": origin, "max_msgs": 5})
+    kept = {"name": "M", "mirror": origin, "max_msgs": 5}
+    assert (await ask(denied, "west", "STREAM.UPDATE.M", kept))["error"]["code"] == 403
+    assert "error" not in await ask(api, "west", "STREAM.UPDATE.M", kept)
 
 
 @pytest.mark.bulk

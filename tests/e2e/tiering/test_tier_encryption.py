@@ -21,11 +21,11 @@ from tiering.tier_tools import Admin
 pytestmark = pytest.mark.thebes
 bucket, start = test_tiers.bucket, test_tiers.start  # fixtures
 FIRST, SECOND = "1f" * 32, "2e" * 32
-PATIENT = ("--timeout", "50s")  # stretching a key is slow with sanitizers
+PATIENT = ("--timeout", "5m")  # stretching a key is slow with sanitizers
 
 
 def set_key(admin, text):
-    admin("tier", "set", "cold", "--key-file", "-", *PATIENT, input=text)
+    admin("tier", "set", "cold", "--key-file", "-", *PATIENT, input=text, timeout=360)
 
 
 def encrypted_events(admin, lake, *options, local="128KiB", count=3000):
@@ -84,6 +84,7 @@ def test_a_missing_key_is_no_damage_and_an_erasure_rewrites_the_object(start, bu
 
 
 @pytest.mark.bulk
+@pytest.mark.release
 def test_a_restore_never_writes_plain_objects(start, bucket, tmp_path):
     old, same, other = start(KEY), start(KEY), start()
     lines = encrypted_events(old, bucket)
@@ -101,6 +102,7 @@ def test_a_restore_never_writes_plain_objects(start, bucket, tmp_path):
 
 
 @pytest.mark.bulk
+@pytest.mark.release
 def test_apply_and_rest_set_the_key_and_never_show_it(make_server, bucket, tmp_path):
     admin, file = Admin(make_server(*WEB, config=SMALL + USERS, jetstream=True), "root", "secret"), tmp_path / "thebes.yaml"
     (tmp_path / "key").write_text(FIRST + "\n")
@@ -151,6 +153,7 @@ class NodesWithKeys(Nodes):
 
 @pytest.mark.bulk
 @pytest.mark.skipif(not WEED.exists(), reason="needs SeaweedFS")
+@pytest.mark.release
 def test_a_real_bucket_has_no_text_of_a_cluster_or_of_its_backup(make_server, start, tmp_path):
     nodes = NodesWithKeys(make_server, config=KEY).start()
     admin, new = Admin(nodes[0]), start(KEY)
@@ -170,7 +173,7 @@ def test_a_real_bucket_has_no_text_of_a_cluster_or_of_its_backup(make_server, st
         place = ["s3://lake/saved", "--endpoint", f"http://127.0.0.1:{lake.port}", "--region", "us-east-1", "--key-file", "-"]
         how = {"input": SECOND, "env": {"AWS_ACCESS_KEY_ID": "shop", "AWS_SECRET_ACCESS_KEY": PASSWORD, "AWS_SESSION_TOKEN": ""}}
         admin("backup", *place, **how)
-        new("restore", *place, **how)
+        new("restore", *place, *PATIENT, **how)
         new.tiered(4000)
         assert new.all("all") == lines
         objects = {name: lake.request("GET", name)[1] for name in re.findall("<Key>(.*?)</Key>", lake.request("GET")[1].decode())}

@@ -174,7 +174,7 @@ async def test_a_deny_entry_holds_in_the_own_cluster_under_every_name(mesh, conn
                               (denied, "STREAM.RESTORE.M", {"config": {"name": "M", "mirror": origin}, "state": {}}),
                               (api, "STREAM.CREATE.M", {"name": "M", "mirror": origin})]:
         reason = (await ask(nc, "west", subject, body)).get("error", {}).get("description", "")
-        assert "every subject" in reason or "could do more than the user's permissions allow" in reason, subject
+        assert ("every subject" if nc is api else "could do more than the user's permissions allow") in reason, subject
     assert "error" not in await ask(admin, "west", "STREAM.CREATE.M", {"name": "M", "mirror": origin})
     kept = {"name": "M", "mirror": origin, "max_msgs": 5}
     assert (await ask(denied, "west", "STREAM.UPDATE.M", kept))["error"]["code"] == 403

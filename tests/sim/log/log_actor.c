@@ -239,13 +239,6 @@ static bool drain_owner(struct owner *o)
 	return true;
 }
 
-/* A rewrite is declined if over half of the entries' bytes are alive. The padding between checkpoints then stays. */
-static uint64_t segment_counted_bytes(const struct segment_info *s)
-{
-	const bool is_declined = s->sparse_below_bytes && s->live_bytes >= s->sparse_below_bytes;
-	return is_declined ? u64_min(s->bytes, 2 * s->live_bytes) : s->bytes;
-}
-
 /* After the last write, each group must use at most three times the size of its live messages, plus half a segment. */
 static bool is_disk_given_back(const struct actor *a)
 {
@@ -255,8 +248,7 @@ static bool is_disk_given_back(const struct actor *a)
 		const struct model_log *truth = &owner_model(o)->truth;
 		uint64_t stored = 0, live = 0;
 		if (!o->g) continue;
-		for (uint32_t k = 0; k < o->g->segments.count; k++)
-			stored += segment_counted_bytes(&o->g->segments.rows[k]);
+		for (uint32_t k = 0; k < o->g->segments.count; k++) stored += o->g->segments.rows[k].bytes;
 		for (uint64_t k = 1; k <= o->g->checkpointed_index && k <= truth->last; k++) {
 			const struct model_entry *e = truth->at[k];
 			if (!machine_is_dead(&o->machine, e->seq_before, e->seq_last))

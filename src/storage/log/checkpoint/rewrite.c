@@ -202,6 +202,12 @@ static void plan_ask(struct rewrite_plan *p)
 	}
 }
 
+/* The padding between checkpoints counts as a gain. A rewritten segment has none, so it is not rewritten for that again. */
+static bool plan_frees_half(const struct rewrite_plan *p)
+{
+	return SEGMENT_HEAD_BYTES + (p->bytes - p->dead_bytes) * 2 <= p->from.rows[0].bytes;
+}
+
 void rewrite_step(struct log *l)
 {
 	struct rewrite_plan *p = l->checkpoints.rewrite;
@@ -212,7 +218,7 @@ void rewrite_step(struct log *l)
 	}
 	if (p->asked < p->count) plan_ask(p);
 	/* The owner's estimate may have been wrong. A plan that erases records does not depend on how much is alive. */
-	bool is_worth_it = p->erase_count || p->drops_damage || p->from.count > 1 || p->dead_bytes * 2 >= p->bytes;
+	bool is_worth_it = p->erase_count || p->drops_damage || p->from.count > 1 || plan_frees_half(p);
 	if (p->asked == p->count && !is_worth_it) {
 		compact_correct_estimate(p->g, &p->from.rows[0], p->bytes - p->dead_bytes);
 		plan_drop(l);

@@ -104,6 +104,7 @@ struct stations {
 	enum store_trust trust;            /* in a cluster */
 	struct put_back put_back;          /* stations_set_put_back */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
+	uint64_t change_count;             /* stations that have opened or closed, or applied a configuration */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
 	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */
@@ -161,6 +162,9 @@ void stations_remove(struct stations *t, const struct catalogue_stream *row);
  * are left. Call it at the end of the turn, before log_turn_end. */
 void stations_turn_end(struct stations *t);
 
+/* Rises with each change of the catalogue, and of the stations that are found. The catalogue's index alone does not tell that
+ * a list of stations is current: a restored one is found only later, when its own log has the end of the restore. */
+uint64_t stations_revision(const struct stations *t, const struct catalogue *catalogue);
 struct station *stations_find(const struct stations *t, struct slice account, struct slice name); /* NULL */
 /* The same, and also finds a stream that is being restored, which clients do not see. */
 struct station *stations_find_any(const struct stations *t, struct slice account, struct slice name);

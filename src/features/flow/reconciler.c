@@ -23,7 +23,7 @@ struct flow_reconciler {
 	struct object_watch watch;
 	struct io_timer timer;
 	uint64_t delay_ns;
-	uint64_t checked_index; /* of the catalogue, when all inboxes were as they should be */
+	uint64_t checked_revision; /* of the stations, when all inboxes were as they should be */
 	uint64_t origins_at_ns;
 	struct buf orphaned; /* a u64 hash for each origin that the last pass found without its flow */
 	/* Inboxes from before a loss in the catalogue, each as the u64 of its group: */
@@ -231,7 +231,7 @@ static void reconcile_inboxes(struct flow_reconciler *w, const struct object **o
 	struct flows *flows = w->flows;
 	const struct station *s;
 	if (!catalogue_is_leader(flows->catalogue) || local_call_is_pending(&w->call) ||
-		w->checked_index == catalogue_index(flows->catalogue))
+		w->checked_revision == stations_revision(flows->stations, flows->catalogue))
 		return;
 	for (size_t at = 0; (s = map_next(&flows->stations->by_name, &at)) != NULL;) {
 		if (station_is_orphaned_inbox(flows, s)) {
@@ -245,7 +245,7 @@ static void reconcile_inboxes(struct flow_reconciler *w, const struct object **o
 		if (object_is_on_standby(flows->tasks, o)) continue; /* its inbox is copied */
 		if (reconciler_create_inbox(w, o) || reconciler_replicate_inbox(w, o)) return;
 	}
-	w->checked_index = catalogue_index(flows->catalogue);
+	w->checked_revision = stations_revision(flows->stations, flows->catalogue);
 }
 
 /* ---- origins ---- */

@@ -33,7 +33,7 @@ struct tasks {
 	struct map by_key;         /* of struct task (owned) */
 	struct io_timer timer, sweep_timer;
 	uint64_t sweep_delay_ns;
-	uint64_t listed_index; /* of the catalogue, when the tasks were made from its objects */
+	uint64_t listed_revision; /* of the stations, when the tasks were made from its objects */
 	bool has_objects, needs_listing;
 };
 
@@ -309,7 +309,7 @@ static void tasks_list(struct tasks *tasks)
 {
 	struct task *t, **unwanted = mem_alloc((tasks->by_key.count + 1) * sizeof(struct task *));
 	size_t count = 0;
-	tasks->listed_index = catalogue_index(tasks->catalogue);
+	tasks->listed_revision = stations_revision(tasks->stations, tasks->catalogue);
 	tasks->needs_listing = tasks->has_objects = false;
 	for (size_t at = 0; (t = map_next(&tasks->by_key, &at)) != NULL;) t->is_wanted = false;
 	LIST_EACH (at, &tasks->kinds) {
@@ -329,7 +329,8 @@ static void tasks_on_timer(struct io_timer *timer)
 {
 	struct tasks *tasks = CONTAINER_OF(timer, struct tasks, timer);
 	struct task *t;
-	if (tasks->needs_listing || tasks->listed_index != catalogue_index(tasks->catalogue)) tasks_list(tasks);
+	if (tasks->needs_listing || tasks->listed_revision != stations_revision(tasks->stations, tasks->catalogue))
+		tasks_list(tasks);
 	if (tasks->has_objects) io_timer_start(tasks->stations->io, timer, CHECK_NS);
 	for (size_t at = 0; !tasks->needs_listing && (t = map_next(&tasks->by_key, &at)) != NULL;) task_check(t);
 }
@@ -339,7 +340,8 @@ static void tasks_sweep(struct io_timer *timer)
 {
 	struct tasks *tasks = CONTAINER_OF(timer, struct tasks, sweep_timer);
 	bool is_current = !tasks->membership || membership_is_current(tasks->membership);
-	if (tasks->needs_listing || (tasks->has_objects && tasks->listed_index != catalogue_index(tasks->catalogue)))
+	if (tasks->needs_listing ||
+		(tasks->has_objects && tasks->listed_revision != stations_revision(tasks->stations, tasks->catalogue)))
 		tasks_list(tasks);
 	bool has_pumps = !is_current || pumps_sweep(tasks, tasks->stations, tasks->catalogue);
 	tasks->sweep_delay_ns = has_pumps || !tasks->sweep_delay_ns ? SWEEP_NS : 2 * tasks->sweep_delay_ns;

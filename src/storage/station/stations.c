@@ -155,6 +155,7 @@ static void station_note_config(struct station *s)
 {
 	if (!s->listing.is_listed || !stream_take_config_changed(s->stream)) return;
 	s->has_new_config = true;
+	s->stations->change_count++;
 	station_list(s);
 }
 
@@ -262,6 +263,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	station_schema_open(s);
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
+	t->change_count++;
 	list_push_back(&t->all, &s->link_by_age);
 	station_list(s);
 	station_list_sources(s);
@@ -310,6 +312,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_announce(s);
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));
+	s->stations->change_count++;
 	station_unlist(s);
 	station_list_sources(s);
 	unsubscribe(s);
@@ -473,6 +476,11 @@ struct station *stations_find_any(const struct stations *t, struct slice account
 bool station_is_restoring(const struct station *s)
 {
 	return stream_config(s->stream)->is_restoring && !stream_doubt(s->stream);
+}
+
+uint64_t stations_revision(const struct stations *t, const struct catalogue *catalogue)
+{
+	return catalogue_index(catalogue) + t->change_count;
 }
 
 struct station *stations_find(const struct stations *t, struct slice account, struct slice name)

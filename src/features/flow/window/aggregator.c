@@ -47,7 +47,7 @@ struct flow_aggregator {
 	struct local_sub sub;
 	struct map feeds; /* of struct window_feed (owned), by group */
 	struct list requests;
-	uint64_t listed_index; /* of the catalogue */
+	uint64_t listed_revision; /* of the stations */
 	uint64_t partition_count;
 	struct slice absent_source; /* borrowed from the definition; empty: all exist */
 	int64_t progress_ns;        /* the lowest of the feeds */
@@ -113,7 +113,7 @@ static void aggregator_list_feeds(struct flow_aggregator *g)
 	const struct task *t = g->run->task;
 	struct map former = g->feeds;
 	struct buf names = { 0 };
-	g->listed_index = catalogue_index(g->flows->catalogue);
+	g->listed_revision = stations_revision(g->flows->stations, g->flows->catalogue);
 	map_init(&g->feeds, former.seed, window_feed_key);
 	flow_sources_print(&names, t->stations, t->account, g->definition.fields, NULL);
 	for (struct slice rest = buf_slice(&names), name; flow_names_next(&rest, &name);) {
@@ -438,7 +438,7 @@ static void aggregator_emit(struct flow_aggregator *g)
 static void aggregator_work(struct flow_aggregator *g, struct station *inbox)
 {
 	struct slice slowest;
-	if (g->listed_index != catalogue_index(g->flows->catalogue)) aggregator_list_feeds(g);
+	if (g->listed_revision != stations_revision(g->flows->stations, g->flows->catalogue)) aggregator_list_feeds(g);
 	g->progress_ns = aggregator_find_slowest(g, &slowest);
 	if (!aggregator_has_due_result(g)) {
 		if (!window_store_compact(&g->store) && !aggregator_fold(g)) return;

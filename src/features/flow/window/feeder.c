@@ -30,9 +30,9 @@ struct flow_feeder {
 	struct io *io;
 	struct local_client server; /* the pump checks the rights of the flow's user */
 	struct aggregate_order order;
-	uint64_t revision;                                   /* of the flow */
-	uint64_t listed_index, inbox_group, partition_count; /* the last two as of that index of the catalogue */
-	size_t done, sent;                                   /* items of the round */
+	uint64_t revision;                                      /* of the flow */
+	uint64_t listed_revision, inbox_group, partition_count; /* the last two as of that revision of the stations */
+	size_t done, sent;                                      /* items of the round */
 	struct local_call call, report;
 	uint64_t retry_ns, failing_since_ns;
 	int64_t progress_ns, wanted_ns;
@@ -46,10 +46,10 @@ static void feeder_follow_catalogue(struct flow_feeder *f)
 	const struct flow_run *r = f->run;
 	const struct task *t = r->task;
 	struct buf names = { 0 };
-	if (f->inbox_group && f->listed_index == catalogue_index(r->flows->catalogue)) return;
+	if (f->inbox_group && f->listed_revision == stations_revision(r->flows->stations, r->flows->catalogue)) return;
 	const struct object *o = object_find(r->flows->catalogue, SLICE(FLOW_KIND), t->account, t->name);
 	const struct station *inbox = stations_find(t->stations, t->account, buf_slice(&r->group));
-	f->listed_index = catalogue_index(r->flows->catalogue);
+	f->listed_revision = stations_revision(r->flows->stations, r->flows->catalogue);
 	f->inbox_group =
 		o && o->revision == f->revision && inbox && flow_inbox_is_of(inbox, o) ? station_group(inbox) : 0;
 	flow_sources_print(&names, t->stations, t->account, r->definition.fields, NULL);

@@ -172,6 +172,7 @@ async def test_gaps_take_no_memory(nc, server, entries):
 
 
 @full
+@pytest.mark.release
 async def test_a_message_over_64_mib_is_restored(make_server, connect, tmp_path):
     server = make_server(jetstream=True, config="max_payload: 70MB\nmax_pending: 200MB\njournal { slot_size: 300MB }")
     nc = await connect(server)

@@ -291,6 +291,16 @@ static void restore_next_stage(struct restore *w)
 	restore_step_soon(w, 0);
 }
 
+/* The client has waited for this, so its pause begins only now, however long this turn has taken. */
+static void restore_acknowledge_chunks(struct restore *w)
+{
+	struct io *io = w->api->io;
+	if (list_is_empty(&w->acks)) return;
+	const uint64_t spent_ns = io_now_precise_ns(io) - io_now_ns(io);
+	io_timer_start(io, &w->idle_timer, spent_ns + SECONDS(IDLE_MAX_S));
+	restore_reply_all(w, SLICE_NULL);
+}
+
 /* Everything that has arrived is used. */
 static void restore_input_used(struct restore *w)
 {
@@ -301,7 +311,7 @@ static void restore_input_used(struct restore *w)
 		restore_fail(w, JS_STREAM_RESTORE, "the archive is cut off");
 	} else {
 		if (w->has_end) w->in.n = w->in_at = 0; /* bytes behind the end */
-		restore_reply_all(w, SLICE_NULL);
+		restore_acknowledge_chunks(w);
 	}
 }
 

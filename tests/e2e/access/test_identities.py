@@ -57,9 +57,11 @@ def visit(server, secret, **options):
 def test_each_role_of_a_name_has_its_own_session(make_server, provider):
     server = make_server(config=JOURNAL + USERS + port_config() + provider.config(ROLES), jetstream=True)
     deploy, preview, ops = (provider.token(groups=[group]) for group in ("deploy", "preview", "ops"))
+    provider.wait_for_keys(server)
     leave_with_queue(server, deploy, join(server, ops, "shop"))
     assert visit(server, preview, clean=True) == visit(server, ops) == (False, [])
     server.again()
+    provider.wait_for_keys(server)
     assert visit(server, preview) == (True, [])
     sessions = Tenant(server, "admin").ask("$JS.API.THEBES.MQTT.LIST.mqtt~store", {"prefix": "worker"})["sessions"]
     assert sorted((s["user"], s["role"]) for s in sessions) == [("corp:ann", name) for name in ("deploy", "ops", "preview")]
@@ -83,10 +85,12 @@ def test_a_session_of_the_previous_release_keeps_its_queue(make_server, provider
     config = JOURNAL + USERS + "accounts { SYS { users: [{ user: sys, password: pw }] } }\nsystem_account: SYS\n" + port_config() + provider.config(ROLES)
     server = make_server(config=config, jetstream=True, binary=release)
     deploy, preview, ops = (provider.token(groups=[group]) for group in ("deploy", "preview", "ops"))
+    provider.wait_for_keys(server)
     leave_with_queue(server, deploy, join(server, ops, "shop"))
     assert server.stop() == 0
     server.binary = binary_under_test()
     server.start()
+    provider.wait_for_keys(server)
     good(thebes("cluster", "finish-upgrade", "--server", server.url("sys", "pw"), "--timeout", "30s"))
     assert visit(server, preview) == (False, []) and visit(server, deploy) == (True, ["waits"])
 

@@ -111,6 +111,7 @@ async def test_right_to_subscribe_to_a_subject_does_not_let_the_server_send_ther
 async def test_a_token_with_another_role_cannot_act_for_a_client(streaming, connect, tmp_path):
     with Provider(tmp_path) as provider:
         server = streaming(config=provider.config(role("ops") + role("readers", 'permissions { read_stations: "orders*" }')))
+        provider.wait_for_keys(server)
         wide, narrow = [await connect(server, token=provider.token(groups=[group])) for group in ("ops", "readers")]
         owner, reader = await Client(wide, "owner").connect(), await Client(narrow, "reader").connect()
         await owner.fill("orders", 1)

@@ -8,6 +8,9 @@ import subprocess
 import threading
 import time
 
+from support.harness import until
+from support.jwt_tools import login_error
+
 CURVES = {"ES256": ("P-256", 32), "ES384": ("P-384", 48), "ES512": ("P-521", 66)}
 
 
@@ -102,6 +105,11 @@ class Provider:
                  {"iss": self.issuer, "aud": "thebes", "sub": sub, "exp": int(time.time()) + seconds, "groups": ["ops"], **claims}]
         covered = ".".join(base64url({name: value for name, value in part.items() if value is not None}) for part in parts)
         return f"{covered}.{base64url(key.sign(covered.encode()))}"
+
+    def wait_for_keys(self, server):
+        """A node fetches them after its start. Until then it closes the connections that bring a token."""
+        token = self.token()
+        until(lambda: login_error(server, auth_token=token) != "closed", "the provider's keys", pause=0.05)
 
     def config(self, roles=None, more=""):
         return f'oidc {{ providers: [{{ name: corp, issuer: "{self.issuer}", audience: thebes\n{more}\nroles: [{roles or role("ops")}] }}] }}\n'

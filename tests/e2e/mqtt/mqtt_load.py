@@ -19,8 +19,19 @@ class MqttNodes(Nodes):
         return super().text(index) + f'mqtt {{ listen: "127.0.0.1:{self.mqtt_ports[index]}" }}'
 
 
+class CorrectedPaho(paho.Client):
+    """At its second attempt to reconnect, Paho forgets that it has sent a PUBREL, and publishes that message again. MQTT-4.3.3-1 forbids
+    this, and a server must take it as a new message."""
+
+    def _messages_reconnect_reset_out(self):
+        for message in self._out_messages.values():
+            if message.state == paho.mqtt_ms_resend_pubrel:
+                message.state = paho.mqtt_ms_wait_for_pubcomp
+        super()._messages_reconnect_reset_out()
+
+
 def paho_client(name, port, **callbacks):
-    client = paho.Client(paho.CallbackAPIVersion.VERSION2, name, clean_session=False)
+    client = CorrectedPaho(paho.CallbackAPIVersion.VERSION2, name, clean_session=False)
     client.reconnect_delay_set(1, 1)
     for event, callback in callbacks.items():
         setattr(client, event, callback)

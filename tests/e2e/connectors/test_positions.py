@@ -135,6 +135,7 @@ def test_mqtt_begins_when_a_paused_flow_is_added(pipeline):
         bad(pipeline.run("flow", "add", "h", "--from", "c:b?client_id=mine", "--to", "s"), 1, "another source uses the MQTT session mine")
 
 
+@pytest.mark.release  # the checks have three seconds
 def test_source_that_cannot_begin_is_named(db, pipeline):
     pipeline.connect(db.url)
     assert "c:absent has not begun" in pipeline.run("flow", "add", "f", "--from", "c:absent", "--to", "s", "--paused")[2]

@@ -277,6 +277,7 @@ def test_a_column_that_the_origin_has_dropped_may_not_need_a_value(copy):
 
 
 @pytest.mark.bulk
+@pytest.mark.release  # the checks have three seconds
 @pytest.mark.parametrize("theirs,ours,fitting,other", [
     ("numeric", "numeric(6,2)", "1.25", "1.255"), ("float8", "real", "0.5", "0.1234567891"), ("timestamp", "timestamp(0)", "2026-01-01", "2026-01-01 00:00:00.5"),
     ("text", "varchar(2)", "äö", "ab "), ("numeric[]", "numeric(3,1)[]", "{1.5}", "{1.5,1.25}"), ("bigint", "int", "5", "5000000000"),

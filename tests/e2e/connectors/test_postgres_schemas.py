@@ -27,7 +27,7 @@ from postgres_schemas import TYPES, Schema, literal
 from support.cli_run import good, lines
 from support.harness import until
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.timeout(1800)]  # at full size, a case takes 300 s of processor
 
 AT_A_TIME = 4
 REMEDIES_MAX = 40  # of one schema

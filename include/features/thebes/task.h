@@ -25,6 +25,8 @@ struct task_kind {
 	/* Appends the streams on whose leaders the object has a task, each followed by a newline. It is asked again after
 	 * each change of the catalogue. NULL: one task, on the catalogue's leader. */
 	void (*streams)(const struct stations *stations, const struct object *object, struct buf *names);
+	/* May be NULL. Returns true if the object names a stream that `streams` may have missed. Its pump's consumer stays. */
+	bool (*names_stream)(const struct object *object, struct slice stream);
 	size_t state_bytes; /* of task.state */
 	/* The object is borrowed for the call. It may call task_pause. */
 	void (*start)(struct task *t, const struct object *object);

@@ -12,12 +12,32 @@ static void flow_streams(const struct stations *stations, const struct object *o
 	json_decref(fields);
 }
 
+/* flow_streams misses a partition if many before it are absent. */
+static bool flow_names_partition(const struct object *o, struct slice stream)
+{
+	json_t *fields = flow_object_fields(o);
+	const json_t *from = json_object_get(fields, "from");
+	struct buf name = { 0 };
+	unsigned number;
+	bool is_named = false;
+	station_name_external(&name, stream, &number);
+	for (size_t i = 0; number && !is_named && i < json_array_size(from); i++) {
+		buf_clear(&name);
+		station_name_internal(&name, json_slice(json_array_get(from, i)), number);
+		is_named = slice_eq(buf_slice(&name), stream);
+	}
+	buf_deinit(&name);
+	json_decref(fields);
+	return is_named;
+}
+
 struct flows *flows_new(
 	struct stations *stations, struct catalogue *catalogue, struct membership *membership, struct tasks *tasks)
 {
 	struct flows *flows = NEW(struct flows);
 	*flows = (struct flows) { .kind = { .object_kind = FLOW_KIND,
 					  .streams = flow_streams,
+					  .names_stream = flow_names_partition,
 					  .state_bytes = sizeof(struct flow_run),
 					  .start = run_start,
 					  .stop = run_stop,

@@ -17,6 +17,8 @@ must_check bool pump_record_parse(struct slice text, struct pump_record *out); /
 
 uint64_t tasks_catalogue_index(const struct tasks *tasks);
 bool tasks_are_behind(const struct tasks *tasks, uint64_t catalogue_index);
+/* Returns true if the object has a task for the stream, or may get one without being changed. */
+bool tasks_may_read(const struct tasks *tasks, const struct object *o, const struct station *s);
 
 /* Removes the consumers of pumps that no task has any more, on the streams that this node leads. Returns true if this node
  * has a replica of any pump's consumer. The tasks must be those of the current catalogue. */

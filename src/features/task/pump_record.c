@@ -46,9 +46,8 @@ static bool consumer_is_left_over(
 	struct slice account = station_account(s)->name;
 	if (!pump_record_parse(annotation, &r) || tasks_are_behind(tasks, r.catalogue_index)) return false;
 	const struct object *o = object_find(catalogue, r.kind, account, r.name);
-	const struct object_kind *kind = object_kind_find(catalogue, r.kind);
-	return !o || (kind && o->revision > r.catalogue_index &&
-			     !tasks_find(tasks, kind->name, account, r.name, station_stream_name(s)));
+	if (!o) return true;
+	return object_kind_find(catalogue, r.kind) && o->revision > r.catalogue_index && !tasks_may_read(tasks, o, s);
 }
 
 bool pumps_have_left_over(const struct tasks *tasks, const struct catalogue *catalogue, const struct station *s)

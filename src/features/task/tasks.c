@@ -355,6 +355,19 @@ bool tasks_are_behind(const struct tasks *tasks, uint64_t index)
 	return tasks->membership && catalogue_index(tasks->catalogue) < index;
 }
 
+bool tasks_may_read(const struct tasks *tasks, const struct object *o, const struct station *s)
+{
+	const struct slice stream = station_stream_name(s);
+	if (station_is_restoring(s)) return true;
+	LIST_EACH (at, &tasks->kinds) {
+		const struct task_kind *kind = CONTAINER_OF(at, struct watched_kind, link)->kind;
+		if (!slice_eq(o->kind, slice_of_str(kind->object_kind))) continue;
+		if (tasks_find(tasks, kind->object_kind, o->account, o->name, stream)) return true;
+		if (kind->names_stream && kind->names_stream(o, stream)) return true;
+	}
+	return false;
+}
+
 static void tasks_list_soon(struct tasks *tasks)
 {
 	tasks->needs_listing = true;

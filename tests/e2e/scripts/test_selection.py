@@ -16,7 +16,8 @@ class Clone:
         self.path = path
         subprocess.run(["git", "clone", "--quiet", "--shared", ROOT, path], check=True)
         shutil.copytree(ROOT / "scripts", path / "scripts", dirs_exist_ok=True)
-        (path / "scripts/linted-commit").write_text(self.lines("git", "rev-parse", "HEAD")[0])
+        with open(path / "scripts/releases.txt", "a") as releases:
+            print("99.0.0 99", *self.lines("git", "rev-parse", "HEAD"), "- -", file=releases)
 
     def lines(self, *argv):
         return subprocess.run(argv, cwd=self.path, check=True, capture_output=True, text=True).stdout.splitlines()

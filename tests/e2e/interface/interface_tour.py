@@ -21,6 +21,8 @@ EXACT = re.compile(r"""(^export|\.config|\.settings|\.causes)\b|\.(
 EXACT_OF_DEAD_LETTERS = re.compile(r"(?<!job)\.(id|seq|count|total|done|failed|copied|skipped|reason|deliveries|resends)$")
 # Members that come and go, or that depend on the machine or the version.
 OMITTED = re.compile(r"\.(_nats\.|(findings|clients|members|producers|connections|busiest)\[|http_req_stats\.|opt_start_time)")
+# Metrics that are absent while they are 0.
+OMITTED_METRICS = re.compile(r"^.*\bthebes_account_(memory_used|unacknowledged_bytes)\b.*$", re.M)
 TYPES = {dict: "object", list: "array", str: "string", int: "number", float: "number", bool: "boolean", type(None): "null"}
 FILES = {
     "order.json": '{"type":"object","required":["id"]}',
@@ -117,7 +119,7 @@ class Tour:
         return shape(Web(self.server.monitoring).get(path).json, "body", [])
 
     def step_metrics(self, *_):
-        text = Web(self.server.monitoring).get("/metrics").body.decode()
+        text = OMITTED_METRICS.sub("", Web(self.server.monitoring).get("/metrics").body.decode())
         yield from re.findall(r"^# TYPE (.*)", text, re.M)
         for name, labels in re.findall(r"^(\w+)\{(.*)\}", text, re.M):
             yield from (f"{name} label {label}" for label in re.findall(r'(\w+)="[^"]*"', labels))

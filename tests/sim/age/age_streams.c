@@ -46,6 +46,7 @@ struct age_stream {
 	unsigned rounds;
 	struct age_msg *msgs; /* owned, by the number in the payload */
 	size_t count, cap;
+	uint64_t applied_seq;   /* the highest one that any replica has applied */
 	uint64_t read_last_seq; /* from STREAM.INFO; 0: not known yet */
 	bool is_read;
 	struct kept_watch watches[AGE_MACHINES_MAX];
@@ -76,8 +77,10 @@ static void age_stream_each_kept(void *model, struct kept_check *c)
 		[KIND_DEAD_LETTER] = "a dead letter",
 		[KIND_DELAYED] = "a delayed message" };
 	const struct age_stream *s = model;
+	/* A snapshot lacks the messages that the limit removed on its leader while it was sent. */
+	const uint64_t last_seq = u64_max(c->last_seq, c->has_snapshot ? s->applied_seq : 0);
 	for (const struct age_msg *m = s->msgs; m < s->msgs + s->count; m++)
-		if (age_msg_is_kept(s, m, c->last_seq)) kept_expect(c, m->seq, kinds[m->kind]);
+		if (age_msg_is_kept(s, m, last_seq)) kept_expect(c, m->seq, kinds[m->kind]);
 }
 
 /* The second half of a payload can be compressed. */
@@ -392,15 +395,27 @@ static void age_stream_step(struct age_stream *s)
 		age_stream_read(s);
 }
 
+static void age_stream_watch(struct age_stream *s)
+{
+	const struct age_streams_options *o = &s->all->options;
+	const struct stream *replicas[AGE_MACHINES_MAX] = { 0 };
+	for (unsigned i = 0; i < o->machine_count; i++) {
+		struct stream_state state = { 0 };
+		replicas[i] = o->replica_of(o->arg, i, s->name);
+		if (replicas[i]) stream_state(replicas[i], &state);
+		s->applied_seq = u64_max(s->applied_seq, state.last_seq);
+	}
+	for (unsigned i = 0; i < o->machine_count; i++)
+		kept_watch_step(&s->watches[i], sim_node_at(o->age->sim, i), replicas[i], age_stream_each_kept, s,
+			&s->all->violation);
+}
+
 const char *age_streams_step(struct age_streams *as, enum age_goal goal)
 {
-	const struct age_streams_options *o = &as->options;
 	as->goal = goal;
 	for (struct age_stream *s = as->streams; s < as->streams + AGE_STREAMS; s++) {
 		if (!s->name) continue;
-		for (unsigned i = 0; i < o->machine_count; i++)
-			kept_watch_step(&s->watches[i], sim_node_at(o->age->sim, i), o->replica_of(o->arg, i, s->name),
-				age_stream_each_kept, s, &as->violation);
+		age_stream_watch(s);
 		age_stream_step(s);
 	}
 	return as->violation.n ? buf_str(&as->violation) : NULL;

@@ -171,7 +171,10 @@ void kept_watch_step(struct kept_watch *w, struct sim_node *n, const struct stre
 	else
 		kept_watch_deinit(w);
 	watch_follow(w, n, g);
-	struct kept_check c = { .watch = w, .checkpointed_seq = g->checkpointed_seq, .last_seq = g->last_seq };
+	struct kept_check c = { .watch = w,
+		.checkpointed_seq = g->checkpointed_seq,
+		.last_seq = g->last_seq,
+		.has_snapshot = g->generation > 1 };
 	each_kept(model, &c);
 	if (c.missing_seq && !violation->n)
 		buf_printf(violation, "DISCARDED: %s, sequence %llu of %s, is in no segment of n%u after %s",

@@ -23,7 +23,8 @@ struct kept_watch {
 struct kept_check {
 	const struct kept_watch *watch;
 	uint64_t checkpointed_seq;
-	uint64_t last_seq;        /* of the replica's log: no later message has made a limit remove one */
+	uint64_t last_seq;        /* of the replica's log */
+	bool has_snapshot;        /* else no message after last_seq has made a limit remove one */
 	uint64_t missing_seq;     /* the first kept message that no segment has; 0: none */
 	const char *missing_kind; /* static */
 };

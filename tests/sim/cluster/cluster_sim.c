@@ -53,6 +53,8 @@
 #define SNAPSHOT_SILENCE_NS SECONDS(40)
 /* For everything else. A replica in doubt is silent for 5 s, and each election that follows takes up to 5 s. */
 #define REPAIR_NS SECONDS(30)
+/* With AGE_HEAVY a replica may also have to fetch 300,000 messages, through a journal of 1 MiB into segments of 8 KiB. */
+#define HEAVY_CATCH_UP_NS SECONDS(60)
 
 void world_trace(const struct world *w, const char *fmt, ...)
 {
@@ -150,6 +152,7 @@ void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w,
 {
 	struct buf what = { 0 };
 	uint64_t until = sim_now_ns(w->sim) + (lacks == lacks_acks ? PROGRESS_NS : REPAIR_NS);
+	if (w->age.level == AGE_HEAVY && lacks != lacks_acks) until += HEAVY_CATCH_UP_NS;
 	bool may_extend = lacks == lacks_equality;
 	while (!w->violation[0] && lacks(w, &what)) {
 		if (may_extend && sim_now_ns(w->sim) > until && world_is_installing(w)) {

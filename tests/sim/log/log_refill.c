@@ -159,7 +159,9 @@ static void refill_counts(struct refill *x, bool has_state)
 	m->generation = i.generation;
 	m->commit_now = u64_max(m->commit_now, x->index);
 	m->checkpointed_state = x->index;
-	m->lost_from = m->lost_to = 0;
+	/* Damaged entries that were never replaced are still missing in the segments that the install keeps. */
+	m->lost_to = u64_min(m->lost_to, x->kept_index);
+	if (m->lost_to < m->lost_from) m->lost_from = m->lost_to = 0;
 	machine_copy(&o->machine, &x->machine);
 	o->confirmed = x->index;
 	o->is_lost = o->is_frozen = false;

@@ -136,20 +136,34 @@ def test_other_nodes_show_the_figures_and_events_of_a_node_that_is_down(make_ser
     def figures():
         return Web(nodes[0]).get("/api/v1/history", params={"node": "n2", "since": "30s"}).json
 
+    def starts_and_stops():
+        return [event["kind"] for event in events(nodes[0], "node_started,node_stopped", node="n2")]
+
+    def kill_after_a_copy():
+        """A node's copy is visible only after the kill. It lags if a round awaited a stopped node, so then n2 starts again."""
+        own = until(lambda: len(points := memory(figures())) > 10 and points, "figures of n2", pause=0.1)
+        own_events = starts_and_stops()
+        until(lambda: len(memory(figures()).keys() - own.keys()) > 10, "further rounds", pause=0.1)
+        nodes[2].kill()
+
+        # The asked node has lost its copy, and uses that of the third.
+        assert nodes[0].stop() == 0
+        nodes[0].start()
+        copied = until(lambda: (answer := figures()).get("copied") and answer["missing"] == ["n2"] and answer, "the copy", pause=0.1)
+        if max(own) in memory(copied) and len(starts_and_stops()) >= len(own_events):
+            return own, own_events, copied
+        nodes[2].start()
+        nodes.ready()
+        return None
+
     # The copy begins again after a restart, and has no event twice.
     assert nodes[2].stop() == 0
     nodes[2].start()
     nodes.ready()
-    own = until(lambda: len(points := memory(figures())) > 10 and points, "figures of n2", pause=0.1)
-    until(lambda: len(memory(figures()).keys() - own.keys()) > 10, "further rounds", pause=0.1)
-    nodes[2].kill()
-
-    # The asked node has lost its copy, and uses that of the third.
-    assert nodes[0].stop() == 0
-    nodes[0].start()
-    copied = until(lambda: (answer := figures()).get("copied") and answer["missing"] == ["n2"] and answer, "the copy", pause=0.1)
+    until(lambda: starts_and_stops() == ["node_started", "node_stopped", "node_started"], "the events of the restart", pause=0.1)
+    own, own_events, copied = until(kill_after_a_copy, "a current copy", seconds=300)
     assert [copy["node"] for copy in copied["copied"]] == ["n2"] and memory(copied)[max(own)] == own[max(own)]
-    assert [event["kind"] for event in events(nodes[0], "node_started,node_stopped", node="n2")] == ["node_started", "node_stopped", "node_started"]
+    assert starts_and_stops() == own_events
     assert "another node has copied its figures" in good(cli(nodes[0], "history", "node", "n2"))
 
 

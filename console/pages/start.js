@@ -21,6 +21,8 @@ import { snippets } from "./station/snippets.js";
 /** @typedef {import("../lib/dom.js").View} View */
 
 const REFRESH = { every: 1000 };
+const ABOUT_STATIONS =
+	"This station keeps messages for an hour, read or not. For jobs, create a work queue on the Stations page.";
 
 /** @param {number} number @param {"done" | "current" | "later"} state @param {string} title @param {View} text @param {View[]} children */
 function step(number, state, title, text, ...children) {
@@ -101,7 +103,7 @@ export default function startPage(page) {
 			resource?.error && !station && failure(resource.error),
 			h(
 				"ol.steps",
-				step(1, station ? "done" : "current", "Create a station", station ? created : "A station is a durable queue. This one keeps messages for an hour.", !station && creating()),
+				step(1, station ? "done" : "current", "Create a station", station ? created : ABOUT_STATIONS, !station && creating()),
 				step(2, afterCreation, "Send a message", "It is synced to disk before the server confirms it.", station && sending()),
 				step(3, afterCreation, "See it arrive", "Looking at a message does not consume it.", station && arrivals(station, messages)),
 				step(

@@ -46,9 +46,9 @@ function nothingFound(page) {
 	return empty({
 		icon: "station",
 		title: "No stations yet",
-		text: "A station is a durable queue: it keeps each message until its retention ends, and delivers it to every group.",
+		text: "A station keeps messages for an hour by default, read or not. A work queue keeps each job until it is done.",
 		actions: button("Get started", { href: "#/start" }),
-		command: "thebes station add orders",
+		command: "thebes station add jobs --queue",
 	});
 }
 
@@ -60,7 +60,7 @@ export default function stationsPage(page) {
 			pageHeader({
 				title: "Stations",
 				badges: list.data && h("span.counter", count(list.data.total)),
-				description: "Durable queues, and the streams of NATS clients.",
+				description: "Work queues, message logs, and the streams of NATS clients.",
 				actions: can("management") && !isWholeCopy() && button("Create station", { icon: "plus", kind: "primary", onclick: createStation }),
 			}),
 			card(

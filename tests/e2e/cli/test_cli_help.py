@@ -32,6 +32,17 @@ def test_the_overview_fits_on_a_screen_and_leads_to_every_command():
     assert sorted(by_topic) == sorted(commands_in(everything))
 
 
+def test_the_first_commands_work_and_their_queue_keeps_unread_jobs(run):
+    _, add, *others = (line.split() for line in re.findall(r"^  thebes (.*?)  ", good(thebes("help")), re.M))
+    good(run(*add))
+    config = lines(run("station", "info", add[2], "--json"))[0]["config"]
+    assert (config["retention"], config["max_age"]) == ("interest", 0)
+
+    _, shown, consumed = (good(run(*words)) for words in others)
+    assert "hello" in shown and consumed == "hello\n"
+    assert [(group["group"], group["backlog"]) for group in lines(run("group", "ls", "--json"))] == [("workers", 0)]
+
+
 def test_the_help_of_a_command_has_only_its_own_options():
     for words in (("station", "--help"), ("help", "station"), ("-h", "station")):
         noun = good(thebes(*words))

@@ -160,7 +160,7 @@ PACKAGES_TESTS=(
 	tzdata # for times of day in JWTs
 	libnats-dev # for the example in C
 	tinyproxy-bin:tinyproxy # for the tests of outbound proxies
-	curl:curl # for the tutorial and the examples of the console
+	curl:curl jq:jq # for the tutorial, and the samples of the manual and the console
 	iproute2:ip nftables:nft openssl:openssl # for tests/chaos and examples/cluster
 	strace:strace # for the check of tests/e2e/powercut
 	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Programs that produce to a station and consume from it, with this server's address filled in.
+// They take one message at a time from each partition, send heartbeats while they handle it, and end when none is left.
 // Where they could take the jobs of real workers, they only produce, until the user asks for more.
 
 import { path, queryString, url } from "../../lib/api.js";
@@ -14,7 +15,7 @@ import { subjectOf } from "./describe.js";
 
 const PAYLOAD = '{"hello": "world"}';
 const SAMPLE_GROUP = "workers";
-/** The programs wait for one partition after the other, so they list only so many. */
+/** The programs run one member for each partition, and list only so many. */
 const STREAMS_MAX = 8;
 const GROUP_FIRST = "The group comes first: a station with retention ack keeps nothing without one.";
 
@@ -66,19 +67,37 @@ function python({ streams, subject, server, login, group }) {
 	const join = `${streams.length > 1 ? `    # ${remark}\n` : ""}    streams = [${list}]
     members = [await js.pull_subscribe("", durable=${consumerOf(group)}, stream=stream) for stream in streams]
 `;
+	const worker = `
+def handle(message):  # runs in a thread, so it may block
+    print(message.data.decode())
+
+async def consume(nc, member):
+    while not nc.is_closed:
+        try:
+            group = await member.consumer_info()  # fetch only while the server answers
+            if group.num_pending == 0:  # remove this to wait for new messages
+                return
+            [message] = await member.fetch(1, timeout=2)
+        except (asyncio.TimeoutError, nats.errors.Error):  # no message, or an outage
+            await asyncio.sleep(0.1)
+            continue
+
+        work = asyncio.create_task(asyncio.to_thread(handle, message))
+        while not work.done():
+            await message.in_progress()  # keeps the message from other members
+            await asyncio.wait([work], timeout=group.config.ack_wait / 3)
+        await work  # after an exception, the message is delivered again
+        await message.ack()
+`;
 	const work = `
-    for member in members:
-        with contextlib.suppress(asyncio.TimeoutError):  # no message is waiting
-            for message in await member.fetch(10, timeout=2):
-                print(message.data.decode())
-                await message.ack_sync()  # or nak(), to get it again
+    await asyncio.gather(*(consume(nc, member) for member in members))
 `;
 	return `# pip install nats-py
-import asyncio${group && ", contextlib"}${login === "none" ? "" : ", os"}
+import asyncio${login === "none" ? "" : ", os"}
 import nats
-
+${group && worker}
 async def main():
-    nc = await nats.connect(${literal(server)}${credentials[login]})
+    nc = await nats.connect(${literal(server)}${credentials[login]}${group && ", max_reconnect_attempts=-1"})
     js = nc.jetstream()
 ${group && join}
     await js.publish(${literal(subject)}, b'${PAYLOAD}')
@@ -100,20 +119,52 @@ for (const stream of streams) {
   });
 }
 `;
-	const work = `
-for (const stream of streams) {
-  const member = await js.consumers.get(stream, ${consumerOf(group)});
-  for await (const message of await member.fetch({ max_messages: 10, expires: 1000 })) {
-    console.log(message.string());
-    await message.ackAck(); // or nak(), to get it again
+	const worker = `
+// Move blocking work to a worker thread: it would stop the heartbeats.
+async function handle(message) {
+  console.log(message.string());
+}
+
+// Repeats a request until it succeeds, which outlasts an outage.
+async function retry(request) {
+  for (;;) {
+    try {
+      return await request();
+    } catch (error) {
+      if (nc.isClosed()) throw error;
+      await new Promise((resolve) => setTimeout(resolve, 1000));
+    }
   }
 }
+
+async function consume(stream) {
+  const member = await retry(() => js.consumers.get(stream, ${consumerOf(group)}));
+  for (;;) {
+    const group = await retry(() => member.info());
+    if (group.num_pending === 0) return; // remove this to wait for new messages
+    const message = await retry(() => member.next({ expires: 2000 }));
+    if (!message) continue;
+
+    // Heartbeats keep the message from other members.
+    const heartbeat = setInterval(() => message.working(), group.config.ack_wait / 1e6 / 3);
+    try {
+      await handle(message); // after an exception, the message is delivered again
+      await retry(() => member.info()); // the client discards an ack while it is disconnected
+      message.ack();
+    } finally {
+      clearInterval(heartbeat);
+    }
+  }
+}
+`;
+	const work = `
+await Promise.all(streams.map(consume));
 `;
 	return `// npm install @nats-io/transport-node @nats-io/jetstream
 import { connect } from "@nats-io/transport-node";
 import { jetstream${group && ", JetStreamApiCodes"} } from "@nats-io/jetstream";
-
-const nc = await connect({ servers: ${literal(server)}${credentials[login]} });
+${group && worker}
+const nc = await connect({ servers: ${literal(server)}${credentials[login]}${group && ", maxReconnectAttempts: -1"} });
 const js = jetstream(nc);
 ${group && join}
 await js.publish(${literal(subject)}, '${PAYLOAD}');
@@ -134,19 +185,57 @@ function golang({ streams, subject, server, login, group }) {
 		members = append(members, must(member, err))
 	}
 `;
-	const work = `
-	for _, member := range members {
-		for message := range must(member.FetchNoWait(10)).Messages() {
-			fmt.Println(string(message.Data()))
-			message.DoubleAck(ctx) // or Nak(), to get it again
+	const worker = `
+func handle(message jetstream.Msg) {
+	fmt.Println(string(message.Data()))
+}
+
+func consume(ctx context.Context, member jetstream.Consumer) {
+	for {
+		group, err := member.Info(ctx)
+		if errors.Is(err, nats.ErrConnectionClosed) {
+			panic(err)
+		} else if err != nil { // an outage
+			time.Sleep(time.Second)
+			continue
 		}
+		if group.NumPending == 0 { // remove this to wait for new messages
+			return
+		}
+		message, err := member.Next(jetstream.FetchMaxWait(2 * time.Second))
+		if err != nil { // no message, or an outage
+			time.Sleep(100 * time.Millisecond)
+			continue
+		}
+
+		done := make(chan struct{})
+		go func() { handle(message); close(done) }()
+		for running := true; running; {
+			select {
+			case <-done:
+				running = false
+			case <-time.After(group.Config.AckWait / 3):
+				message.InProgress() // keeps the message from other members
+			}
+		}
+		message.Ack() // or Nak(), to get it again
 	}
+}
 `;
+	const work = `
+	var consumers sync.WaitGroup
+	for _, member := range members {
+		consumers.Go(func() { consume(ctx, member) })
+	}
+	consumers.Wait()
+`;
+	const imports = ["context", ...(group ? ["errors", "fmt", "sync", "time"] : [])];
+	if (login !== "none") imports.push("os");
 	return `// go get github.com/nats-io/nats.go
 package main
 
 import (
-	"context"${group && '\n\t"errors"\n\t"fmt"'}${login === "none" ? "" : '\n\t"os"'}
+${imports.sort().map((name) => `\t"${name}"`).join("\n")}
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -158,10 +247,10 @@ func must[T any](value T, err error) T {
 	}
 	return value
 }
-
+${group && worker}
 func main() {
 	ctx := context.Background()
-	nc := must(nats.Connect(${literal(server)}${credentials[login]}))
+	nc := must(nats.Connect(${literal(server)}${credentials[login]}${group && ", nats.MaxReconnects(-1)"}))
 	defer nc.Close()
 	js := must(jetstream.New(nc))
 ${group && join}
@@ -208,7 +297,7 @@ export function snippets(station, choice, onChoice) {
 			segmented("Language", LANGUAGES.map(({ id, label }) => [id, label]), language.id, (id) => onChoice({ ...choice, language: id })),
 			inUse && segmented("Program", parts, choice.takesJobs ? "work" : "produce", (part) => onChoice({ ...choice, takesJobs: part === "work" })),
 		),
-		inUse && choice.takesJobs && notice("warn", "", `This code acknowledges waiting messages of the group ${inUse}. Its other members will not get them.`),
+		inUse && choice.takesJobs && notice("warn", "", `This code acknowledges the waiting messages of the group ${inUse}. Its other members will not get them.`),
 		codeBlock(language.print({ ...target, server: session.client_urls[0], login }), { label: `Code for ${language.label}`, isProgram: true }),
 		login !== "none" && h("p.muted.small", `Set ${login === "user" ? "THEBES_PASSWORD" : "THEBES_TOKEN"} in the environment first.`),
 	];

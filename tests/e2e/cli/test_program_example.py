@@ -4,35 +4,41 @@ import re
 import shlex
 import subprocess
 import sys
-import textwrap
 
 import pytest
 
 from support.cli_run import good, lines
 from support.cli_run import run as run  # fixture
 from support.harness import ROOT, until
+from support.sample_workers import readme_program
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 
-def run_program(server, program):
-    return subprocess.check_output([sys.executable, "-c", program.replace("nats://127.0.0.1:4222", server.url())], text=True, timeout=120)
+def run_worker(server, run, program):
+    """Runs a worker until the queue is empty, and returns its first line."""
+    argv = [sys.executable, "-u", "-c", program.replace("nats://127.0.0.1:4222", server.url())]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as worker:
+        try:
+            line = worker.stdout.readline()
+            until(lambda: [group["backlog"] for group in lines(run("group", "ls", "-j"))] == [0], "the ack")
+            return line
+        finally:
+            worker.kill()
 
 
 def test_the_program_of_the_manual_produces_and_consumes_a_station(server, run):
     page = (ROOT / "docs/use/queues.md").read_text()
     command, program = re.search(r"thebes (station add [^#]*).*?```python\n(.*?)```", page, re.S).groups()
     good(run(*command.split()))
-    assert run_program(server, program) == "resize 7\n"
-    until(lambda: [group["backlog"] for group in lines(run("group", "ls", "-j"))] == [0], "the acknowledgements")
+    assert run_worker(server, run, program) == "resize 7\n"
 
 
 def test_the_readme_begins_with_a_queue_that_works(server, run):
     page = (ROOT / "README.md").read_text().partition("Then create a queue")[2]
     (_, add), (_, program), (_, worker) = re.findall(r"```(sh|python)\n(.*?)```", page, re.S)[:3]
     good(run(*add.split()[1:]))
-    body = textwrap.indent(program.replace("ack()", "ack_sync()"), "    ")
-    assert run_program(server, f"import asyncio, nats\nresize = print\nasync def main():\n{body}\nasyncio.run(main())") == "b'resize 7'\n"
+    assert run_worker(server, run, readme_program(program, "resize = print")) == "b'resize 7'\n"
 
     def words(line):
         return shlex.split(line, comments=True)[1:]

@@ -35,5 +35,6 @@ def test_go(server):
 
 
 def test_c(server, tmp_path):
-    subprocess.run(["cc", "-Wall", "-Werror", EXAMPLES / "jobs.c", "-lnats", "-o", tmp_path / "jobs"], check=True)
+    subprocess.run(["cc", "-Wall", "-Werror", EXAMPLES / "jobs.c", "-lnats", "-pthread", "-o", tmp_path / "jobs"],
+                   check=True)
     assert sorted(run_client([tmp_path / "jobs"], server).splitlines()) == EXPECTED

@@ -19,7 +19,8 @@ SETUP = ["apply", "-f", "thebes.yaml"]
 
 @pytest.mark.begins_at_one("the README of the example shows their sequences")
 def test_the_service_does_what_its_readme_shows(make_server):
-    env = {"NATS_URL": make_server(jetstream=True).url()}
+    server = make_server(jetstream=True)
+    env = {"NATS_URL": server.url()}
     _, *arguments = json.loads(re.search(r"^CMD (.*)$", (EXAMPLE / "Dockerfile").read_text(), re.M)[1])
     shown = re.findall(r"^thebes (.*?) *(?:# (.*))?$", (EXAMPLE / "README.md").read_text(), re.M)
     assert len(shown) == 4
@@ -30,6 +31,10 @@ def test_the_service_does_what_its_readme_shows(make_server):
                 assert result in good(thebes(*shlex.split(command), env=env))
             good(thebes("produce", "orders", "{}", env=env))
             until(lambda: "the order has no total" in good(thebes("dls", "ls", "orders", "--json", env=env)), "the dead letter", 60, 0.1)
+
+            server.again()
+            good(thebes("produce", "orders", '{"total":41}', env=env))
+            assert good(thebes("consume", "invoices", "--follow", "-n", "1", env=env)) == '{"amount": 41}\n'
         finally:
             service.kill()
     assert re.search(r"call: .?nats:risk.score.?\n +into: payload.risk\n +parallel: 32", good(thebes("export", env=env)))

@@ -157,6 +157,7 @@ struct sim_net {
 	/* bytes that the peer has not read, in each direction, before a writer has to wait. 128 KiB */
 	size_t window_bytes;
 	uint64_t bytes_per_s;        /* of a connection, each way; 0 = any. 0 */
+	uint64_t node_bytes_per_s;   /* replaces that between two nodes, so that clients are faster. 0 */
 	uint64_t connect_timeout_ns; /* no reply at all: ERR_TIMEOUT. 20 s */
 	uint64_t stall_timeout_ns;   /* sent bytes are never acknowledged: ERR_TIMEOUT. 900 s */
 };

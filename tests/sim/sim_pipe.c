@@ -104,6 +104,13 @@ static void pipe_arm(struct pipe *p)
 		p->conn->s, &p->arrival, CONTAINER_OF((struct list *)(uintptr_t)node, struct segment, link)->at_ns);
 }
 
+static uint64_t pipe_bytes_per_s(const struct pipe *p)
+{
+	const struct sim *s = p->conn->s;
+	const bool is_between_nodes = p->conn->end[0].node != s->clients && p->conn->end[1].node != s->clients;
+	return is_between_nodes && s->net.node_bytes_per_s ? s->net.node_bytes_per_s : s->net.bytes_per_s;
+}
+
 void sim_pipe_segment(struct pipe *p, enum segment_kind kind, size_t n)
 {
 	struct sim *s = p->conn->s;
@@ -112,7 +119,7 @@ void sim_pipe_segment(struct pipe *p, enum segment_kind kind, size_t n)
 	struct segment *g = NEW(struct segment);
 	*g = (struct segment) { .kind = kind, .n = n };
 	g->at_ns = u64_max(s->now_ns + sim_net_delay(s), p->last_ns);
-	if (s->net.bytes_per_s) g->at_ns += n * NS_PER_S / s->net.bytes_per_s;
+	if (pipe_bytes_per_s(p)) g->at_ns += n * NS_PER_S / pipe_bytes_per_s(p);
 	p->last_ns = g->at_ns;
 	list_push_back(&p->under_way, &g->link);
 	pipe_arm(p);

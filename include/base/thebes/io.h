@@ -99,6 +99,9 @@ enum { IO_WRITE_SLICES_MAX = 64 };
 must_check enum io_write io_stream_write(struct io_stream *s, const struct slice *v, unsigned count);
 /* Returns the bytes of the pending write that the kernel has not accepted. */
 size_t io_stream_pending_bytes(const struct io_stream *s);
+/* Returns the bytes that the kernel has accepted and the peer has not acknowledged; 0 if that is not known. Costs a
+ * system call. */
+size_t io_stream_unacked_bytes(const struct io_stream *s);
 /* Closes the sending side: the peer reads EOF after everything that was written. Reading continues. Not allowed while
  * a write is pending. */
 void io_stream_close_write(struct io_stream *s);

@@ -16,6 +16,8 @@
 #include "thebes/io.h"
 
 struct conn;
+struct conn_output_queue;
+struct conn_wait;
 struct chunk;
 struct tls;
 struct tls_context;
@@ -39,15 +41,17 @@ struct net_proxies {
 };
 
 struct net {
-	struct io *io;                /* borrowed */
-	struct diag *diag;            /* borrowed */
-	struct list conns;            /* all, by link_by_net */
-	struct list dirty;            /* conns with output of this turn, by link_by_dirty */
-	struct list blocked;          /* conns with a pending write, oldest first, by link_by_blocked */
-	struct list memory_blocked;   /* conns that wait for memory, oldest first, by link_by_memory_blocked */
-	struct io_timer timer;        /* for the first deadline in blocked and memory_blocked */
+	struct io *io;              /* borrowed */
+	struct diag *diag;          /* borrowed */
+	struct list conns;          /* all, by link_by_net */
+	struct list dirty;          /* conns with output of this turn, by link_by_dirty */
+	struct list blocked;        /* conns with a pending write, next sample first, by link_by_blocked */
+	struct list memory_blocked; /* conns that wait for memory, oldest first, by link_by_memory_blocked */
+	struct list congestions;    /* queues for which conns wait (congestion.h), by link_by_net */
+	struct io_timer timer;      /* for the first deadline in memory_blocked */
+	struct io_timer blocked_timer, congestion_timer;
 	struct io_timer memory_timer; /* armed while memory_blocked is not empty: closes conns that hold much memory */
-	uint64_t write_deadline_ns;   /* a conn whose write is pending for longer is closed */
+	uint64_t write_deadline_ns;   /* a conn whose peer accepts no byte for so long is closed */
 	size_t flush_bytes_max;       /* see net_limit_writes */
 	size_t flood_search_bytes; /* net_end_slowest found no conn in this turn: it waits for so much memory in use */
 	uint8_t *scratch;     /* owned: buffer for input; the free space in front is for the rest of an earlier read */
@@ -121,7 +125,7 @@ enum conn_end {
 	CONN_END_EOF,       /* the peer closed its side */
 	CONN_END_READ,      /* the stream broke while reading (reset) */
 	CONN_END_WRITE,     /* the stream broke while writing */
-	CONN_END_DEADLINE,  /* a write was pending for longer than write_deadline_ns */
+	CONN_END_DEADLINE,  /* the peer accepted no output for write_deadline_ns */
 	CONN_END_TLS,       /* the handshake failed, or the input was not TLS: see conn_tls_error */
 	CONN_END_UNTRUSTED, /* see conn_recheck_peer; it is logged already, and pending output is still written */
 	CONN_END_MEMORY,    /* it held a large unfinished operation while memory was short */
@@ -142,6 +146,9 @@ struct conn_ops {
 	void (*on_hangup)(struct conn *c);
 	/* A write that had to wait is complete, and no other one waits. May be NULL. */
 	void (*on_drain)(struct conn *c);
+	/* Returns true if progress is not enough now: the pending write has to complete within write_deadline_ns. May be
+	 * NULL. */
+	bool (*owes_whole_writes)(const struct conn *c);
 	/* Last callback: the owner may free the memory. */
 	void (*on_closed)(struct conn *c);
 	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */
@@ -151,7 +158,13 @@ struct conn_ops {
 };
 enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED };
 /* Reasons for a conn not to read; it reads while no bit is set. */
-enum conn_pause { CONN_PAUSE_HELD = 1, CONN_PAUSE_STALL = 2, CONN_PAUSE_MEMORY = 4, CONN_PAUSE_THROTTLE = 8 };
+enum conn_pause {
+	CONN_PAUSE_HELD = 1,
+	CONN_PAUSE_STALL = 2,
+	CONN_PAUSE_MEMORY = 4,
+	CONN_PAUSE_THROTTLE = 8,
+	CONN_PAUSE_CONGESTION = 16,
+};
 
 struct conn {
 	const struct conn_ops *ops;  /* borrowed, static */
@@ -182,8 +195,14 @@ struct conn {
 	size_t out_bytes;       /* in the chunks from out_head on */
 	size_t out_check_bytes; /* at this many bytes, conn_commit puts the conn on the dirty list or flushes it */
 	struct list link_by_net, link_by_dirty, link_by_blocked, link_by_memory_blocked;
-	uint64_t blocked_deadline_ns, memory_deadline_ns;
-	struct io_timer stall; /* ends CONN_PAUSE_STALL */
+	struct {
+		uint64_t started_ns, progress_ns, sample_due_ns;
+		size_t sampled_bytes;
+	} write; /* of the pending write (deadline.c) */
+	uint64_t memory_deadline_ns;
+	struct conn_wait *wait;                 /* owned; set during CONN_PAUSE_CONGESTION */
+	struct conn_output_queue *output_queue; /* owned; NULL until conn_congestion */
+	struct io_timer stall;                  /* ends CONN_PAUSE_STALL */
 	struct io_task resume; /* delivers saved input again after a pause; at the end calls on_closed */
 };
 
@@ -220,8 +239,13 @@ void conn_write(struct conn *c, struct slice s);
 size_t conn_pending_bytes(const struct conn *c);
 static inline size_t conn_pending_bytes_max(const struct conn *c) { return c->out_bytes + c->in_flight_bytes; }
 
-/* Returns how long the kernel has not accepted the current write; 0 if none is pending. */
-uint64_t conn_blocked_ns(const struct conn *c);
+/* Returns true if the kernel has refused output. A write that only waits for an I/O thread does not count. */
+bool conn_is_backed_up(const struct conn *c);
+/* Returns how long the peer has accepted no byte of the pending write; 0 if none is pending. */
+uint64_t conn_idle_ns(const struct conn *c);
+/* Returns true if output is backed up and the peer is reading it. The peer is alive then, although a PING may wait
+ * behind that output for a long time. */
+bool conn_is_draining(const struct conn *c);
 
 /* For on_data when it leaves an operation unfinished: the total size of that operation. Reads then append directly
  * to the saved input. This is a hint, dropped when input is consumed. */
@@ -342,8 +366,8 @@ void websocket_accept_print(struct buf *out, struct slice key);
 
 /* Closes at once and drops pending output. on_closed follows. Idempotent. */
 void conn_close(struct conn *c);
-/* Drops further input, writes pending output (within write_deadline_ns), then closes. The stream itself stays open
- * for a moment, so that a peer that is still sending receives the whole output. Idempotent. */
+/* Drops further input, writes pending output (unless write_deadline_ns passes), then closes. The stream itself stays
+ * open for a moment, so that a peer that is still sending receives the whole output. Idempotent. */
 void conn_close_flushed(struct conn *c);
 /* Closes only the sending side, after pending output. The owner must write nothing more. */
 void conn_close_write(struct conn *c);

@@ -33,7 +33,8 @@ uint64_t api_replicated_group(const struct api_account *a, struct slice stream);
 /* Lets another node run a request about a stream from its beginning, and ends it here. */
 void api_pass_to_node(struct api_request *r, uint64_t node);
 struct msg api_relayed_as_msg(struct api_account *a, const struct relay_msg *m);
-void api_on_refused(void *arg, const struct relay_msg *m); /* of the relay; `arg` is the struct api */
+/* Implements relay_handler.refuse; `arg` is the struct api. */
+void api_on_refused(void *arg, const struct relay_msg *m, enum relay_refusal why);
 void api_change_on_relayed(struct api_account *a, const struct relay_msg *m);
 /* replica_get.c: offers to answer `get` here, if this node has a replica. Returns false if it sent nothing. */
 bool api_replica_get_offer(struct api *a, const struct station *s, const struct relay_msg *get);

@@ -5,8 +5,9 @@
  *   router_publish ──> remote subs ──one MESSAGE for each node──route──> router_publish (MSG_FROM_PEER) ──> clients
  *
  * Each node is connected to every other one, and a message takes one hop. Interest travels on the same route as messages,
- * in order, so that a reply cannot overtake the interest in its inbox. A node that reads too slowly loses core
- * messages, as a slow subscriber does, and delays nobody; consumers wait for it (sink_ops.is_congested).
+ * in order, so that a reply cannot overtake the interest in its inbox. Clients wait for a slow route
+ * (thebes/congestion.h), and so do consumers (sink_ops.is_congested). A node that stops reading loses core messages,
+ * and delays nobody.
  *
  * A channel is a class of traffic with routes of its own, so that none delays another. Messages use the first one. All
  * of them carry data that the owner sends (cluster_send).
@@ -26,6 +27,7 @@
 #include "thebes/wire.h"
 
 struct cluster;
+struct congestion;
 struct route;
 struct forward_pick;
 
@@ -115,6 +117,24 @@ void cluster_deinit(struct cluster *c); /* also for a zeroed one */
  * more than `pending_max` bytes wait for it. */
 bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel channel, const struct slice *parts,
 	unsigned count, size_t pending_max);
+
+/* Counts bytes that cluster_send has queued on CLUSTER_MESSAGES against the window of `key`, which stands for a stream.
+ * Returns the queue for which their publisher should wait, or NULL. */
+struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, uint64_t key, size_t bytes);
+
+struct cluster_backlog {
+	bool is_draining;    /* output is backed up, and the other node is reading it */
+	bool is_stalled;     /* output is backed up, and has made no progress for CONGESTION_STALL_NS */
+	bool is_receiving;   /* a frame is arriving, but is not complete yet */
+	uint64_t last_in_ns; /* of any byte */
+};
+/* Returns false if there is no such route. */
+bool cluster_backlog(
+	const struct cluster *c, struct slice node_id, enum cluster_channel channel, struct cluster_backlog *out);
+
+/* Returns true if CLUSTER_MESSAGES to or from the node is backed up and moving, even if only in the kernel. Call it a
+ * few times a second while the answer matters: it compares with the last call, and costs a system call. */
+bool cluster_sample_saturation(struct cluster *c, struct slice node_id);
 
 /* Returns a host of `routes` at which neither this node nor a connected one was found, and its port; NULL: none. */
 const char *cluster_missing_route(const struct cluster *c, uint16_t *port);

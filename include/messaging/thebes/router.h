@@ -18,6 +18,7 @@
 
 struct account;
 struct auth_session;
+struct congestion;
 struct msg_trace;
 struct sink;
 struct stream_preview;
@@ -125,9 +126,10 @@ struct sink_ops {
 	/* Called when all receivers of a message are chosen: for the last link, the last leaf connection and the
 	 * last gateway whose remote subs accepted it. NULL: not needed. */
 	void (*chosen)(struct sink *sink, const struct msg *m);
-	/* A receiver cannot keep up with this publisher (msg.from), which should pause for some milliseconds. NULL:
-	 * not supported. */
-	void (*slow)(struct sink *sink);
+	/* A receiver cannot keep up with this publisher (msg.from), whose message has added `bytes` to `queue`. A client
+	 * waits for that queue (thebes/congestion.h). Other publishers, and all if `queue` is NULL or needs no wait,
+	 * pause for some milliseconds. NULL: not supported. */
+	void (*slow)(struct sink *sink, struct congestion *queue, size_t bytes);
 	/* Returns true if a publisher that can wait should send nothing now. NULL: never. */
 	bool (*is_congested)(struct sink *sink);
 	/* Returns true if a long answer should pause, well before the receiver is too slow. NULL: as is_congested. */
@@ -169,6 +171,14 @@ struct sink {
 static inline enum msg_audience sink_audience(struct sink *from, struct slice reply)
 {
 	return from && from->ops->audience ? from->ops->audience(from, reply) : MSG_FOR_ALL;
+}
+static inline void sink_slow(struct sink *from, struct congestion *queue, size_t bytes)
+{
+	if (from && from->ops->slow) from->ops->slow(from, queue, bytes);
+}
+static inline void msg_slow_publisher(const struct msg *m, struct congestion *queue)
+{
+	sink_slow(m->from, queue, m->header.n + m->payload.n);
 }
 static inline struct sink_origin sink_origin(struct sink *from)
 {

@@ -109,6 +109,10 @@ void peers_on_data(struct peers *peers, struct slice node_id, struct slice data)
 bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned count, enum raft_traffic traffic);
 /* raft_links.has_level */
 bool peers_have_level(void *arg, uint64_t id, unsigned level);
+/* raft_links.is_saturated */
+bool peers_is_saturated(void *arg, uint64_t id);
+/* Returns true if raft frames are backed up for a node that is reading them: replication is slow, but not stuck. */
+bool peers_are_draining(const struct peers *peers);
 
 /* Announces the claims at once if they have changed. */
 void peers_claim(struct peers *peers, const struct peer_claims *claims);

@@ -44,6 +44,9 @@ struct raft_links {
 	void *arg;
 	/* Returns true if there is a link to the peer, and its binary has this format level. NULL: all have it. */
 	bool (*has_level)(void *arg, uint64_t peer, unsigned level);
+	/* Returns true if frames to or from the peer queue up on a link that is still moving. NULL: elections make no
+	 * allowance for slow links. */
+	bool (*is_saturated)(void *arg, uint64_t peer);
 };
 
 struct raft_index_of {

@@ -6,6 +6,9 @@
  *               └─ no leader is known ─> held in order ─┬─ a leader appears ─> sent, or delivered here
  *                                                       └─ time is over ─> handler.refuse
  *
+ * A slow link is not a missing leader. Messages join the route's queue in order, their publishers wait for it
+ * (thebes/congestion.h), and held messages do not expire while the route makes progress.
+ *
  * Messages travel on the channel of core messages, behind the interest in their reply subject. The node of the client
  * checks its permissions and sends the results along. Loop thread only. */
 #ifndef THEBES_RELAY_H
@@ -50,11 +53,16 @@ struct relay_msg {
 };
 enum { RELAY_CLIENT_FORMAT_LEVEL = 8 };
 
+enum relay_refusal {
+	RELAY_NO_LEADER,
+	RELAY_CONGESTED, /* too much is held, or the route to the leader is full and stalled. Never "no responders" */
+};
+
 struct relay_handler {
 	/* Gets a message for a group that this node led when it was sent. */
 	void (*deliver)(void *arg, const struct relay_msg *m);
 	/* Gets a message that reached no leader. */
-	void (*refuse)(void *arg, const struct relay_msg *m);
+	void (*refuse)(void *arg, const struct relay_msg *m, enum relay_refusal why);
 	void *arg;
 };
 
@@ -89,8 +97,8 @@ bool relay_is_local(const struct relay *relay, uint64_t group);
 uint64_t relay_leader(const struct relay *relay, uint64_t group); /* raft id; 0: none is in reach */
 
 /* Sends the message to the leader of m->group, or holds it for up to hold_ns. May call `refuse` before it returns.
- * Returns false if so much is held that the publisher should slow down. */
-bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns);
+ * Returns the queue for which the publisher of a RELAY_PUBLISH should wait, or NULL. */
+struct congestion *relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns);
 /* Sends the message to a node, whatever it leads. Returns false if it is lost. */
 bool relay_send_to(struct relay *relay, uint64_t id, const struct relay_msg *m);
 /* Answers with the status "no responders": the message had no effect, and the client may send it again. */

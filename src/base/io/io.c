@@ -161,6 +161,11 @@ void io_stream_acknowledge(struct io_stream *s)
 	if (s->io->ops->stream_acknowledge) s->io->ops->stream_acknowledge(s);
 }
 
+size_t io_stream_unacked_bytes(const struct io_stream *s)
+{
+	return s->io->ops->stream_unacked_bytes ? s->io->ops->stream_unacked_bytes(s) : 0;
+}
+
 bool io_stream_has_hung_up(const struct io_stream *s)
 {
 	return s->io->ops->stream_has_hung_up && s->io->ops->stream_has_hung_up(s);

@@ -136,6 +136,7 @@ enum io_write uv_net_write(struct io_stream *s, const struct slice *v, unsigned 
 size_t uv_net_pending_bytes(const struct io_stream *s);
 void uv_net_close_write(struct io_stream *s);
 void uv_net_acknowledge(struct io_stream *s);
+size_t uv_net_unacked_bytes(const struct io_stream *s);
 bool uv_net_has_hung_up(const struct io_stream *s);
 void uv_net_close(struct io_stream *s);
 void uv_net_addr(const struct io_stream *s, bool is_peer, struct io_addr *out);

@@ -367,6 +367,7 @@ static const struct io_ops uv_io_ops = {
 	.stream_pending_bytes = uv_net_pending_bytes,
 	.stream_close_write = uv_net_close_write,
 	.stream_acknowledge = uv_net_acknowledge,
+	.stream_unacked_bytes = uv_net_unacked_bytes,
 	.stream_has_hung_up = uv_net_has_hung_up,
 	.stream_close = uv_net_close,
 	.stream_addr = uv_net_addr,

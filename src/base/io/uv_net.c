@@ -6,8 +6,10 @@
  * an I/O thread (uv_offload.c) uses libuv only to connect and to close. */
 #include <arpa/inet.h>
 #include <errno.h>
+#include <linux/sockios.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -246,6 +248,15 @@ size_t uv_net_pending_bytes(const struct io_stream *stream)
 	const struct uv_net_stream *s = stream_of(stream);
 	if (s->offload) return uv_offload_pending_bytes(s->offload);
 	return s->pending ? uv_stream_get_write_queue_size((const uv_stream_t *)&s->tcp) : 0;
+}
+
+size_t uv_net_unacked_bytes(const struct io_stream *stream)
+{
+	const struct uv_net_stream *s = stream_of(stream);
+	uv_os_fd_t fd;
+	int bytes = 0;
+	if (s->is_closing || uv_fileno((const uv_handle_t *)&s->tcp, &fd) != 0) return 0;
+	return ioctl(fd, SIOCOUTQ, &bytes) == 0 && bytes > 0 ? (size_t)bytes : 0;
 }
 
 void uv_net_close_write(struct io_stream *stream)

@@ -48,6 +48,7 @@ void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, s
 {
 	ASSERT(to->state == CONN_NEW && from->state == CONN_OPEN && from->paused & CONN_PAUSE_HELD);
 	ASSERT(!from->delivering_input && from->in_count == 0 && !from->yields);
+	ASSERT(!from->wait && !from->output_queue);
 	io_timer_stop(from->net->io, &from->stall);
 	list_remove_if_linked(&from->resume.link);
 	*to = *from;
@@ -97,10 +98,17 @@ static void conn_end_yield(struct conn *c)
 	c->yields = false;
 }
 
+static void conn_leave_congestions(struct conn *c)
+{
+	conn_cancel_wait(c);
+	conn_free_output_queue(c);
+}
+
 /* Releases everything but the stream. */
 static void conn_release(struct conn *c)
 {
 	c->state = CONN_CLOSING;
+	conn_leave_congestions(c);
 	conn_drop_input(c);
 	conn_drop_output(c);
 	list_remove_if_linked(&c->link_by_dirty);
@@ -148,19 +156,12 @@ static void conn_finish(struct conn *c)
 	conn_close_written(c);
 }
 
-static void conn_start_deadline(struct conn *c)
-{
-	c->blocked_deadline_ns = io_now_ns(c->net->io) + c->net->write_deadline_ns;
-	if (c->ops->has_no_deadline && c->state == CONN_OPEN) return;
-	list_push_back(&c->net->blocked, &c->link_by_blocked);
-	net_watch(c->net, c->blocked_deadline_ns);
-}
-
 void conn_close_flushed(struct conn *c)
 {
 	if (c->state != CONN_OPEN) return;
 	if (c->websocket) websocket_write_close(c);
 	c->state = CONN_FLUSHING;
+	conn_leave_congestions(c);
 	if (c->writing && !list_is_linked(&c->link_by_blocked)) conn_start_deadline(c);
 	conn_drop_input(c);
 	io_stream_read_start(c->stream); /* a peer may read only after it has sent everything */
@@ -221,7 +222,7 @@ static void conn_on_end(void *owner, enum err why)
 
 /* ---- pauses ---- */
 
-static void conn_pause(struct conn *c, enum conn_pause why)
+void conn_pause(struct conn *c, enum conn_pause why)
 {
 	c->paused |= (uint8_t)why;
 	io_stream_read_stop(c->stream);
@@ -238,8 +239,7 @@ void conn_hold(struct conn *c)
 	if (c->state == CONN_OPEN) conn_pause(c, CONN_PAUSE_HELD);
 }
 
-/* Delivers saved input again, in this turn. */
-static void conn_unpause(struct conn *c, enum conn_pause why)
+void conn_unpause(struct conn *c, enum conn_pause why)
 {
 	if (!(c->paused & why)) return;
 	conn_clear_pause(c, why);
@@ -576,13 +576,6 @@ size_t conn_pending_bytes(const struct conn *c)
 	return c->out_bytes + (c->writing ? io_stream_pending_bytes(c->stream) : 0);
 }
 
-uint64_t conn_blocked_ns(const struct conn *c)
-{
-	if (!c->writing) return 0;
-	uint64_t now = io_now_ns(c->net->io), since = c->blocked_deadline_ns - c->net->write_deadline_ns;
-	return now > since ? now - since : 0;
-}
-
 struct chunk *conn_pop_chunk(struct conn *c)
 {
 	struct chunk *first = c->out_head;
@@ -600,7 +593,7 @@ struct chunk *conn_pop_chunk(struct conn *c)
 static struct chunk *conn_next_write(struct conn *c)
 {
 	if (conn_does_tls(c)) return tls_encrypt(c);
-	/* A slow peer has write_deadline_ns for one write, so its size does not depend on who encrypts. */
+	/* A peer may have only write_deadline_ns for one write, so its size does not depend on who encrypts. */
 	unsigned count_max = c->tls ? TLS_ENCRYPT_BYTES / CHUNK_LARGE_BYTES + 1 : IO_WRITE_SLICES_MAX;
 	struct chunk *head = NULL, **link = &head;
 	for (unsigned count = 0; c->out_head && count < count_max; count++) {

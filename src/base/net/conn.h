@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conn — declarations shared by conn.c, net.c, tls.c and websocket.c. */
+/* conn — declarations shared by the files of this module. */
 #ifndef THEBES_NET_CONN_H
 #define THEBES_NET_CONN_H
 
@@ -39,6 +39,9 @@ struct chunk *conn_pop_chunk(struct conn *c);
 void conn_mark_dirty(struct conn *c);
 /* Closes a conn for a reason found in this module. */
 void conn_end(struct conn *c, enum conn_end why);
+void conn_pause(struct conn *c, enum conn_pause why);
+/* Delivers saved input again, in this turn. */
+void conn_unpause(struct conn *c, enum conn_pause why);
 /* Resumes reading after memory was short. */
 void conn_unblock(struct conn *c);
 /* Takes over the stream of a conn whose output is written: drops its input until the peer closes it. Returns false
@@ -46,7 +49,20 @@ void conn_unblock(struct conn *c);
 must_check bool net_linger(struct net *n, struct io_stream *s);
 void net_linger_timer_fired(struct io_timer *t);
 void net_memory_timer_fired(struct io_timer *t);
-/* Arms the net's timer for the deadline of a newly blocked or memory_blocked conn. */
+/* Arms the net's timer for the deadline of a newly memory_blocked conn. */
 void net_watch(struct net *n, uint64_t deadline_ns);
+
+/* deadline.c */
+void conn_start_deadline(struct conn *c); /* for the pending write */
+/* Returns how long the kernel has not accepted the whole current write; 0 if none is pending. */
+uint64_t conn_blocked_ns(const struct conn *c);
+void net_blocked_timer_fired(struct io_timer *t);
+
+/* congestion.c */
+void conn_cancel_wait(struct conn *c);       /* leaves the conn paused */
+void conn_free_output_queue(struct conn *c); /* resumes the conns that wait for it */
+/* Arms the timer that resumes waiting conns. For the end of a turn in which any conn waits. */
+void net_watch_congestions(struct net *n);
+void net_congestion_timer_fired(struct io_timer *t);
 
 #endif

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* State shared by the conns of one loop: the dirty list, which turns many messages into one write a turn; the queues
- * of conns that wait for the kernel or for memory (oldest first, one timer for both); and the scratch buffer for
- * reads. */
+/* State shared by the conns of one loop: the dirty list, which turns many messages into one write a turn; the queue
+ * of conns that wait for memory, oldest first; and the scratch buffer for reads. */
 #include "chunk.h"
 #include "conn.h"
 #include "tls.h"
@@ -18,7 +17,10 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 	list_init(&n->dirty);
 	list_init(&n->blocked);
 	list_init(&n->memory_blocked);
+	list_init(&n->congestions);
 	n->timer.fire = net_timer_fired;
+	n->blocked_timer.fire = net_blocked_timer_fired;
+	n->congestion_timer.fire = net_congestion_timer_fired;
 	n->memory_timer.fire = net_memory_timer_fired;
 	n->trim.fire = chunk_trim;
 	list_init(&n->lingering);
@@ -34,7 +36,10 @@ void net_deinit(struct net *n)
 {
 	if (!n->io) return;
 	ASSERT(n->conn_count == 0 && n->lingering_count == 0 && n->dial_count == 0);
+	ASSERT(list_is_empty(&n->congestions));
 	io_timer_stop(n->io, &n->timer);
+	io_timer_stop(n->io, &n->blocked_timer);
+	io_timer_stop(n->io, &n->congestion_timer);
 	io_timer_stop(n->io, &n->memory_timer);
 	io_timer_stop(n->io, &n->trim);
 	io_timer_stop(n->io, &n->linger_timer);
@@ -67,6 +72,7 @@ void net_turn_end(struct net *n)
 		struct conn *c = CONTAINER_OF(at, struct conn, link_by_memory_blocked);
 		if (!mem_quota_is_full(&c->mem_quota)) conn_unblock(c);
 	}
+	if (!list_is_empty(&n->congestions)) net_watch_congestions(n);
 }
 
 void net_abort_flushing(struct net *n)
@@ -111,17 +117,7 @@ void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct me
 static void net_timer_fired(struct io_timer *t)
 {
 	struct net *n = CONTAINER_OF(t, struct net, timer);
-	uint64_t now = io_now_ns(n->io), next = UINT64_MAX;
-	struct list *link;
-	while ((link = list_first(&n->blocked)) != NULL) {
-		struct conn *c = CONTAINER_OF(link, struct conn, link_by_blocked);
-		if (c->blocked_deadline_ns > now) break;
-		conn_end(c, CONN_END_DEADLINE);
-	}
-	net_end_memory_blocked(n, now);
-	if ((link = list_first(&n->blocked)) != NULL)
-		next = CONTAINER_OF(link, struct conn, link_by_blocked)->blocked_deadline_ns;
-	if ((link = list_first(&n->memory_blocked)) != NULL)
-		next = u64_min(next, CONTAINER_OF(link, struct conn, link_by_memory_blocked)->memory_deadline_ns);
-	if (next != UINT64_MAX) net_watch(n, next);
+	net_end_memory_blocked(n, io_now_ns(n->io));
+	struct list *link = list_first(&n->memory_blocked);
+	if (link) net_watch(n, CONTAINER_OF(link, struct conn, link_by_memory_blocked)->memory_deadline_ns);
 }

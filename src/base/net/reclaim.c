@@ -34,12 +34,6 @@ static bool net_serves_several_accounts(const struct net *n)
 	return false;
 }
 
-/* Returns true if the kernel has refused output. A write that only waits for an I/O thread does not count. */
-static bool conn_is_backed_up(const struct conn *c)
-{
-	return c->state != CONN_CLOSING && c->writing && (!c->is_offloaded || io_stream_pending_bytes(c->stream) > 0);
-}
-
 void net_end_slowest(struct net *n, const struct mem_quota *memory)
 {
 	enum { SEARCH_AGAIN_PARTS = 64 }; /* of the limit; a search for each copy of a message would stop the loop */

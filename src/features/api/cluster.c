@@ -65,12 +65,13 @@ static const char *change_response_type(const struct relay_msg *m)
 	return m->flags & CHANGE_CREATES ? "stream_create_response" : "stream_update_response";
 }
 
-void api_on_refused(void *arg, const struct relay_msg *m)
+void api_on_refused(void *arg, const struct relay_msg *m, enum relay_refusal why)
 {
 	struct api *api = arg;
 	struct api_account *a = map_get(&api->by_account, m->account);
 	if (!a || (m->what != API_RELAYED_REQUEST && m->what != API_RELAYED_CHANGE)) {
-		relay_answer_no_responders(api_relay_of(api), m);
+		/* Pulls, acks and direct gets have no error for congestion, so they time out. */
+		if (why == RELAY_NO_LEADER) relay_answer_no_responders(api_relay_of(api), m);
 		return;
 	}
 	struct api_request *r = relayed_request_new(a, m);
@@ -87,7 +88,7 @@ static void api_relay_send(struct api *a, const struct relay_msg *m, uint64_t ho
 	if (m->hops < HOPS_MAX)
 		(void)relay_send(api_relay_of(a), m, hold_ns);
 	else
-		api_on_refused(a, m);
+		api_on_refused(a, m, RELAY_NO_LEADER);
 }
 
 bool api_relayed_rights(const struct api *a, const struct msg *m, struct api_rights *rights)

@@ -4,6 +4,7 @@
 #define THEBES_PROXY_INTERNAL_H
 
 #include "frame.h"
+#include "thebes/congestion.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/proxy.h"
 #include "thebes/pull_tracker.h"
@@ -38,6 +39,7 @@ struct proxy {
 	uint64_t ping_number, upstream_count;
 	struct list held; /* of struct held_frame (owned), oldest first */
 	size_t held_bytes;
+	struct congestion held_congestion;
 	struct io_timer tick, reap;
 	struct pull_tracker pulls; /* by upstream */
 	/* PROXY_SERVES */
@@ -77,8 +79,9 @@ void upstreams_close(struct proxy *p);
 void upstreams_on_route(struct proxy *p, struct slice node_id, bool is_open);
 void upstreams_on_frame(struct proxy *p, struct slice node_id, const struct proxy_frame *f);
 /* Sends a message to the chosen upstream, in order. With needs_sync it first waits until all upstreams have this node's
- * interest. Returns false if the message is dropped. `from` may be NULL. */
-bool upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from);
+ * interest. `from`, which may be NULL, waits for a slow route. A message that is dropped all the same gets no answer: a
+ * client would take "no responders" for a missing stream, and repeat it behind later messages. */
+void upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from);
 void upstreams_record_pull(struct proxy *p, const struct msg *m); /* that was sent, if it is one */
 
 /* ---- offers.c: the subs of streams and the API, as a node with JetStream announces them ---- */

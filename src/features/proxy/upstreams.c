@@ -22,6 +22,7 @@ struct upstream {
 	enum proxy_readiness readiness;
 	uint64_t answered, awaited; /* numbers of PINGs; answered 0: it has sent only offers */
 	unsigned late_ticks, unready_ticks;
+	bool is_saturated; /* its PONG is late because its route is slow */
 	bool is_closed;
 };
 
@@ -43,11 +44,13 @@ static unsigned upstream_rank(const struct upstream *u)
 	return u->unready_ticks >= PROBLEM_TICKS_MAX ? 3 : 4;
 }
 
-/* Keeps the upstream unless another is better. Nodes choose different ones among equals. */
+/* Keeps the upstream unless another is better. Nodes choose different ones among equals. A saturated one is kept in any
+ * case, because messages through another would overtake its backlog. */
 static void upstreams_choose(struct proxy *p)
 {
 	unsigned best = p->chosen ? upstream_rank(p->chosen) : 0, kept = best, equal_count = 0;
 	if (best == 0) p->chosen = NULL;
+	if (p->chosen && p->chosen->is_saturated) return;
 	LIST_EACH (at, &p->upstreams) {
 		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
 		unsigned rank = upstream_rank(u);
@@ -108,25 +111,52 @@ static void upstreams_hold(struct proxy *p, const struct proxy_frame *f, uint64_
 	list_push_back(&p->held, &h->link);
 }
 
-static void sender_slow(struct sink *from)
+static const struct proxy *proxy_of_held(const struct congestion *q)
 {
-	if (from && from->ops->slow) from->ops->slow(from);
+	return CONTAINER_OF((uintptr_t)q, struct proxy, held_congestion);
 }
 
-bool upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from)
+static int64_t held_room_bytes(const struct congestion *q)
 {
-	uint64_t limit = p->cluster->host.conf->max_pending_bytes;
-	if (needs_sync || !list_is_empty(&p->held)) {
-		if (p->held_bytes >= u64_min(HELD_BYTES_SLOW, limit / 4)) sender_slow(from);
-		if (p->held_bytes >= limit / 2) return false;
-		if (needs_sync) upstreams_ping(p);
+	const struct proxy *p = proxy_of_held(q);
+	return (int64_t)u64_min(HELD_BYTES_SLOW, p->cluster->host.conf->max_pending_bytes / 4) - (int64_t)p->held_bytes;
+}
+
+/* Each message leaves within HOLD_NS and a tick. */
+static uint64_t held_idle_ns(const struct congestion *q)
+{
+	(void)q;
+	return 0;
+}
+
+static void upstreams_count_dropped(struct proxy *p)
+{
+	p->cluster->stats.dropped_msgs++;
+	diag_warn_seldom(p->cluster->diag,
+		"Messages for streams are dropped: more than max_pending waits for the route to a node with JetStream");
+}
+
+/* Streams have windows by their subjects. Requests and acks only wait for a route that is almost full. */
+static struct congestion *upstreams_note_sent(struct proxy *p, const struct proxy_frame *f)
+{
+	const bool is_stored = !slice_has_prefix(f->subject, SLICE("$JS."));
+	const uint64_t key = hash_bytes(f->pattern.p, f->pattern.n, hash_bytes(f->account.p, f->account.n, 0));
+	const size_t bytes = is_stored ? f->subject.n + f->reply.n + f->header.n + f->payload.n : 0;
+	return cluster_note_sent(p->cluster, buf_slice(&p->chosen->node_id), key, bytes);
+}
+
+void upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from)
+{
+	const uint64_t limit = p->cluster->host.conf->max_pending_bytes;
+	const bool is_held = needs_sync || !list_is_empty(&p->held);
+	if (needs_sync) upstreams_ping(p);
+	if (is_held && p->held_bytes < limit / 2)
 		upstreams_hold(p, f, needs_sync ? p->ping_number : 0);
-		return true;
-	}
-	const struct slice node_id = buf_slice(&p->chosen->node_id); /* a closed upstream is freed in a later turn */
-	if (proxy_send(p, node_id, f, limit / 4)) return true;
-	sender_slow(from);
-	return proxy_send(p, node_id, f, limit);
+	else if (is_held || !proxy_send(p, buf_slice(&p->chosen->node_id), f, limit))
+		upstreams_count_dropped(p);
+
+	struct congestion *queue = is_held ? &p->held_congestion : p->chosen ? upstreams_note_sent(p, f) : NULL;
+	if (queue && queue->ops->room_bytes(queue) <= 0) sink_slow(from, queue, f->header.n + f->payload.n);
 }
 
 /* ---- pulls: the upstream ends those of a lost leader, and this node those of a lost upstream ---- */
@@ -203,7 +233,9 @@ static void upstreams_tick(struct io_timer *t)
 	LIST_EACH (at, &p->upstreams) {
 		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
 		bool is_late = u->answered < u->awaited;
-		u->late_ticks = is_late ? u->late_ticks + (u->late_ticks < PROBLEM_TICKS_MAX) : 0;
+		u->is_saturated = is_late && cluster_sample_saturation(p->cluster, buf_slice(&u->node_id));
+		const unsigned late_ticks_max = u->is_saturated ? LATE_TICKS_MAX : PROBLEM_TICKS_MAX;
+		u->late_ticks = is_late ? (unsigned)u64_min(u->late_ticks + 1, late_ticks_max) : 0;
 		if (u->late_ticks == PROBLEM_TICKS_MAX)
 			pull_tracker_lose(&p->pulls, (struct pull_way) { .link = u->id });
 		if (!is_late) u->awaited = p->ping_number;
@@ -260,6 +292,8 @@ void upstreams_on_frame(struct proxy *p, struct slice node_id, const struct prox
 
 void upstreams_open(struct proxy *p)
 {
+	static const struct congestion_ops held_ops = { held_room_bytes, held_idle_ns };
+	p->held_congestion.ops = &held_ops;
 	list_init(&p->upstreams);
 	list_init(&p->held);
 	p->tick.fire = upstreams_tick;
@@ -271,6 +305,7 @@ void upstreams_close(struct proxy *p)
 {
 	LIST_EACH (at, &p->held) CONTAINER_OF(at, struct held_frame, link)->until_ns = 0;
 	upstreams_release(p);
+	congestion_deinit(&p->held_congestion);
 	p->chosen = NULL;
 	LIST_EACH_SAFE (at, &p->upstreams) upstream_free(CONTAINER_OF(at, struct upstream, link));
 	io_timer_stop(p->io, &p->tick);

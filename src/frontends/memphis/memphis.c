@@ -66,7 +66,7 @@ static bool control_deliver(struct sink *sink, struct sub *sub, const struct msg
 	buf_append_slice(&r->reply_subject, m->reply);
 	r->audience = m->reply.n ? sink_audience(m->from, m->reply) : MSG_FOR_NOBODY;
 	t->account->router.stats.work += CONTROL_WORK + m->payload.n / 4;
-	if (t->request_count > SDK_REQUESTS_SLOW) m->from->ops->slow(m->from); /* some requests have no reply */
+	if (t->request_count > SDK_REQUESTS_SLOW) msg_slow_publisher(m, NULL); /* some requests have no reply */
 	sdk_request_start(r, m->payload, control->bytes_max, control->first);
 	return true;
 }

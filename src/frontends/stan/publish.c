@@ -321,7 +321,7 @@ void publish_accept(struct stan_account *a, const struct msg *m, const struct au
 		publish_send(pub, c, q);
 	else
 		publish_hold(pub, is_registered);
-	if (p->bytes > PUBLISHER_SLOW_BYTES && m->from->ops->slow) m->from->ops->slow(m->from);
+	if (p->bytes > PUBLISHER_SLOW_BYTES) msg_slow_publisher(m, NULL);
 }
 
 void publishers_init(struct stan_account *a)

@@ -196,7 +196,7 @@ static void request_accept(
 	enum stan_verb verb = (enum stan_verb)envelope->verb;
 	struct buf error = { 0 };
 	a->account->router.stats.work += REQUEST_WORK;
-	if (a->forward_count > FORWARDS_MAX / 8 && m->from->ops->slow) m->from->ops->slow(m->from);
+	if (a->forward_count > FORWARDS_MAX / 8) msg_slow_publisher(m, NULL);
 	request_check(a, m, verb, q, &error);
 	if (error.n) {
 		stan_request_refuse(a, to, verb, buf_slice(&error));

@@ -330,11 +330,18 @@ static void client_on_secure(struct conn *conn)
 	client_timer_arm_hello(c);
 }
 
+/* A subscriber that reads only a trickle must not slow down its publishers forever. */
+static bool client_owes_whole_writes(const struct conn *conn)
+{
+	return client_slows_publishers(CONTAINER_OF((uintptr_t)conn, struct client, conn));
+}
+
 static const struct conn_ops client_conn_ops = {
 	.on_data = client_on_data,
 	.on_secure = client_on_secure,
 	.on_end = client_on_end,
 	.on_hangup = client_on_hangup,
+	.owes_whole_writes = client_owes_whole_writes,
 	.on_closed = client_on_closed,
 };
 

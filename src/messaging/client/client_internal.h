@@ -33,8 +33,8 @@ void client_line(struct client *c, enum diag_level level, const char *fmt, ...) 
 
 static inline bool client_can_run(const struct client *c, uint64_t work_max)
 {
-	return c->conn.net->work < work_max &&
-	       !(c->conn.paused & (CONN_PAUSE_HELD | CONN_PAUSE_STALL | CONN_PAUSE_THROTTLE));
+	const unsigned pauses = CONN_PAUSE_HELD | CONN_PAUSE_STALL | CONN_PAUSE_THROTTLE | CONN_PAUSE_CONGESTION;
+	return c->conn.net->work < work_max && !(c->conn.paused & pauses);
 }
 
 /* Replies to input that could not be parsed, and closes the session. */
@@ -86,6 +86,8 @@ map_key_fn client_sub_key;
 must_check enum err client_sub_add(struct client *c, struct slice sid, struct slice subject, struct slice queue);
 /* Stops reading for some milliseconds, because the client publishes faster than its consumers read. */
 void client_throttle(struct client *c);
+/* Returns true if so much output is pending that its publishers are slowed down. */
+bool client_slows_publishers(const struct client *c);
 /* Closes the session as a slow consumer and returns false if more than max_pending is pending. */
 bool client_check_pending(struct client *c, size_t pending);
 /* Removes as many subscriptions as fit in a turn. Returns true when none is left; until then c->subs must not be

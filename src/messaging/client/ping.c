@@ -45,6 +45,13 @@ static bool client_ping_is_due(const struct client *c, uint64_t now)
 	return rtt_is_old || only_answered || now - c->last_in_ns >= client_ping_interval_ns(c);
 }
 
+/* The PONG would wait behind the input of a paused client, or the PING behind output that the client is reading. And if
+ * a paused client has closed its socket, a PING would make its kernel discard the data that it has not sent yet. */
+static bool client_ping_would_wait(const struct client *c)
+{
+	return quota_gate_slowed_by(c->gate) || c->conn.wait || conn_is_draining(&c->conn);
+}
+
 static void client_ping(struct client *c, uint64_t now)
 {
 	if (c->pings_out + 1 > c->clients->options.ping_max) {
@@ -82,9 +89,7 @@ void client_timer_fired(struct io_timer *t)
 		return;
 	}
 	uint64_t now = io_now_ns(c->clients->io);
-	/* The PONG would wait behind the input that a quota holds back. And if the client has closed its socket, a PING
-	 * would make its kernel discard what it has not sent yet. */
-	if (quota_gate_slowed_by(c->gate))
+	if (client_ping_would_wait(c))
 		c->pings_out = 0;
 	else if (client_ping_is_due(c, now))
 		client_ping(c, now);

@@ -7,6 +7,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
 #include "thebes/auth_viewer.h"
+#include "thebes/congestion.h"
 
 static struct slice client_sub_sid(const struct client_sub *cs) { return slice_of(cs->sid, cs->sid_bytes); }
 
@@ -135,15 +136,18 @@ bool client_subs_in_other_account(const struct client *c)
 static void client_slow_down(struct client *c, struct sink *from)
 {
 	c->clients->should_stall = true;
-	if (from && from->ops != &client_sink_ops && from->ops->slow) from->ops->slow(from);
+	if (!client_of_sink(from)) sink_slow(from, NULL, 0);
 }
+
+static uint64_t client_stall_bytes(const struct client *c) { return c->clients->options.max_pending_bytes / 4 * 3; }
+
+bool client_slows_publishers(const struct client *c) { return conn_pending_bytes(&c->conn) > client_stall_bytes(c); }
 
 /* Much output is pending. Returns true if the message may still be added. */
 static bool client_has_space(struct client *c, struct sink *from, size_t bytes)
 {
-	uint64_t limit = c->clients->options.max_pending_bytes;
 	size_t pending = conn_pending_bytes(&c->conn) + bytes;
-	if (pending > limit / 4 * 3) client_slow_down(c, from);
+	if (pending > client_stall_bytes(c)) client_slow_down(c, from);
 	return client_check_pending(c, pending);
 }
 
@@ -306,8 +310,12 @@ static bool client_deliver_traced(struct sink *sink, struct sub *s, const struct
 /* Random, so that throttled clients do not all resume at once. */
 void client_throttle(struct client *c) { conn_stall(&c->conn, MILLIS(2) + io_random_u64(c->clients->io) % MILLIS(3)); }
 
-/* A stream is slow to write: reads its publishers slower instead of refusing their messages. */
-static void client_slow(struct sink *sink) { client_throttle(CONTAINER_OF(sink, struct client, sink)); }
+/* A stream or a link is congested: reads its publishers slower instead of refusing their messages. */
+static void client_slow(struct sink *sink, struct congestion *queue, size_t bytes)
+{
+	struct client *c = CONTAINER_OF(sink, struct client, sink);
+	if (!queue || !conn_wait(&c->conn, queue, bytes)) client_throttle(c);
+}
 
 static bool client_is_backed_up(struct sink *sink)
 {

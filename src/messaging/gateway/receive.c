@@ -71,9 +71,12 @@ static enum msg_audience sender_audience(struct sink *sink, struct slice reply)
 	return x->in->restrictions.rights == RIGHTS_ALL ? MSG_FOR_ALL : auth_audience(sender_session(x), reply, 0);
 }
 
-static void sender_slow(struct sink *sink)
+/* It never waits for a queue: two clusters that wait for their links to each other would both stop reading. */
+static void sender_slow(struct sink *sink, struct congestion *queue, size_t bytes)
 {
 	struct gateway *g = CONTAINER_OF(sink, struct sender, sink)->in->gateway;
+	(void)queue;
+	(void)bytes;
 	if (g && g->state == GATEWAY_OPEN) conn_stall(&g->conn, MILLIS(2) + io_random_u64(g->gateways->io) % MILLIS(3));
 }
 

@@ -4,9 +4,9 @@
  * receiver may publish while it is served, so the collection is a stack. */
 #include "gateway_internal.h"
 
+#include "thebes/congestion.h"
 #include "thebes/msg_trace.h"
 
-#define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
 enum { SUBJECTS_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2 - 2048 }; /* of a line, which also has an account and prefixes */
 
 /* Borrowed during router_publish: only the input and the timers of its connection free a sub. */
@@ -54,9 +54,8 @@ static bool gateway_has_space(struct gateway *g, const struct msg *m)
 	size_t bytes = m->header.n + m->payload.n;
 	if (conn_pending_bytes_max(&g->conn) + bytes <= conf->max_pending_bytes / 2) return true;
 	size_t pending = conn_pending_bytes(&g->conn) + bytes;
-	bool may_stall = !conf->no_fast_producer_stall && conn_blocked_ns(&g->conn) <= STALLED_NS;
-	if (pending > conf->max_pending_bytes / 4 * 3 && may_stall && m->from && m->from->ops->slow)
-		m->from->ops->slow(m->from);
+	struct congestion *queue = conn_congestion(&g->conn, conf->max_pending_bytes / 4 * 3);
+	if (!conf->no_fast_producer_stall && congestion_needs_wait(queue)) msg_slow_publisher(m, queue);
 	return gateway_check_pending(g, pending);
 }
 

@@ -8,9 +8,9 @@
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
+#include "thebes/congestion.h"
 #include "thebes/msg_trace.h"
 
-#define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
 #define DENIAL_LINE_NS SECONDS(10)
 enum { PERMISSION_WORK = 2, RULE_BYTES_EACH_WORK = 64 };
 
@@ -113,8 +113,8 @@ static bool leaf_has_space(struct leaf *l, const struct msg *m)
 	size_t bytes = m->header.n + m->payload.n;
 	if (conn_pending_bytes_max(&l->conn) + bytes <= limit / 2) return true;
 	size_t pending = conn_pending_bytes(&l->conn) + bytes;
-	bool may_stall = !l->leafs->host.conf->no_fast_producer_stall && conn_blocked_ns(&l->conn) <= STALLED_NS;
-	if (pending > limit / 4 * 3 && may_stall && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+	struct congestion *queue = conn_congestion(&l->conn, limit / 4 * 3);
+	if (!l->leafs->host.conf->no_fast_producer_stall && congestion_needs_wait(queue)) msg_slow_publisher(m, queue);
 	return leaf_check_pending(l, pending);
 }
 
@@ -291,9 +291,12 @@ static void leaf_chosen(struct sink *sink, const struct msg *m)
 
 /* ---- the other side as a publisher ---- */
 
-static void leaf_slow(struct sink *sink)
+/* It never waits for a queue: two servers that wait for their links to each other would both stop reading. */
+static void leaf_slow(struct sink *sink, struct congestion *queue, size_t bytes)
 {
 	struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
+	(void)queue;
+	(void)bytes;
 	if (l->state == LEAF_OPEN) conn_stall(&l->conn, MILLIS(2) + io_random_u64(l->leafs->io) % MILLIS(3));
 }
 

@@ -32,11 +32,14 @@ static struct route_bridge bridge_head(const struct route *r, enum bridge_op op,
 	};
 }
 
+bool bridge_is_backed_up(const struct bridge *b) { return b->sent_bytes - b->confirmed_bytes >= REPORT_BYTES; }
+
 void bridge_write(struct route *r, enum route_frame_kind kind, const struct slice *parts, unsigned count)
 {
 	bool is_first = !r->is_accepted && r->bridge.sent_bytes == 0;
 	struct route_bridge b = bridge_head(r, is_first ? BRIDGE_OPEN : BRIDGE_FRAME, r->bridge.sent_bytes);
 	b.kind = kind;
+	if (!bridge_is_backed_up(&r->bridge)) r->bridge.progress_ns = io_now_ns(r->cluster->io);
 	r->bridge.sent_bytes += FRAME_HEADER_BYTES;
 	for (unsigned i = 0; i < count; i++) r->bridge.sent_bytes += parts[i].n;
 	bridge_send(r->bridge.carrier, &b, parts, count);
@@ -131,6 +134,12 @@ static void bridge_receive(struct route *r, const struct route_bridge *b)
 	route_on_frame(r, &f);
 }
 
+static void bridge_confirm(struct route *r, uint64_t offset)
+{
+	r->bridge.confirmed_bytes = u64_min(offset, r->bridge.sent_bytes);
+	r->bridge.progress_ns = io_now_ns(r->cluster->io);
+}
+
 void bridge_on_frame(struct route *carrier, struct slice body)
 {
 	struct route_bridge b;
@@ -152,7 +161,7 @@ void bridge_on_frame(struct route *carrier, struct slice body)
 	else if (b.kind)
 		bridge_receive(r, &b);
 	else if (b.op == BRIDGE_RECEIVED)
-		r->bridge.confirmed_bytes = u64_min(b.offset, r->bridge.sent_bytes);
+		bridge_confirm(r, b.offset);
 	else
 		route_close(r, "the other side or the node that carries it has closed it");
 }

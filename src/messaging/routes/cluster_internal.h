@@ -5,6 +5,7 @@
 
 #include "protocol.h"
 #include "thebes/cluster.h"
+#include "thebes/congestion.h"
 #include "thebes/dial.h"
 
 /* Returns an owned copy with a NUL. */
@@ -77,6 +78,7 @@ struct bridge {
 	struct route *carrier; /* borrowed: the direct route to the third node; NULL once the route is closed */
 	uint64_t session;      /* random; 0: the route is direct */
 	uint64_t sent_bytes, confirmed_bytes, received_bytes, reported_bytes;
+	uint64_t progress_ns; /* the last confirmation, or when one became due */
 };
 /* A node that the other side of a route reaches directly. */
 struct far_link {
@@ -124,6 +126,12 @@ struct route {
 	struct slice leaf_cluster;            /* of the message that is being published; borrowed from the input */
 	struct cluster_stats stats;
 	uint64_t dropped_logged_ns;
+	/* backlog.c */
+	uint64_t written_bytes;     /* of all frames so far */
+	int64_t sampled_sent_bytes; /* those that the other node had at the last cluster_sample_saturation */
+	uint64_t saturated_until_ns;
+	struct congestion congestion;
+	struct route_window *windows; /* owned; NULL until it carries data of a stream */
 };
 static inline bool route_is_bridged(const struct route *r) { return r->bridge.session != 0; }
 /* Returns a route without a connection, which closes unless it opens in time. */
@@ -176,6 +184,8 @@ void nodes_update_urls(struct cluster *c);
 /* Begins to open a route to a node, on the channel of the carrier. */
 void bridge_open(struct route *carrier, struct slice node_id);
 void bridge_write(struct route *r, enum route_frame_kind kind, const struct slice *parts, unsigned count);
+/* Returns true if a confirmation is due. */
+bool bridge_is_backed_up(const struct bridge *b);
 void bridge_on_frame(struct route *carrier, struct slice body);
 /* Notifies the other side of a bridged route, or closes the routes that a direct one carried. */
 void bridge_route_closed(struct route *r);
@@ -230,6 +240,11 @@ static inline bool permissions_let_msg_pass(
 	diag_count(c->diag, COUNTER_route_msgs_denied);
 	return false;
 }
+
+/* ---- backlog.c ---- */
+
+extern const struct congestion_ops backlog_congestion_ops;
+void backlog_route_closed(struct route *r); /* resumes the publishers that wait for it */
 
 /* ---- forward.c ---- */
 

@@ -8,7 +8,6 @@
 #include "thebes/auth_sender.h"
 #include "thebes/msg_trace.h"
 
-#define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
 #define DROPPED_LINE_NS SECONDS(10)
 
 struct forward_pick {
@@ -52,19 +51,24 @@ static bool forward_is_congested(struct sink *sink)
 	return (route_is_bridged(r) || conn_pending_bytes_max(&r->conn) > limit) && route_pending_bytes(r) > limit;
 }
 
-/* Returns true if the message may still be added. Publishers are slowed down as by a slow client, but not for a node
- * that reads nothing at all. */
+/* Returns true if the message may still be added. Publishers wait for a slow route, but not for a stalled one. */
 static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes)
 {
 	uint64_t limit = r->cluster->host.conf->max_pending_bytes;
 	if (!route_is_bridged(r) && conn_pending_bytes_max(&r->conn) + bytes <= limit / 2) return true;
 	if (m->flags & MSG_RECEIPT || (m->to.n && !forward_is_congested(&r->sink))) return true;
 	size_t pending = route_pending_bytes(r) + bytes;
-	bool is_stalled = conn_blocked_ns(&r->conn) > STALLED_NS;
-	if (pending > limit / 4 * 3 && !is_stalled && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+	if (!r->cluster->host.conf->no_fast_producer_stall && congestion_needs_wait(&r->congestion))
+		msg_slow_publisher(m, &r->congestion);
 	if (pending <= limit) return true;
 	forward_count_dropped(r);
 	return false;
+}
+
+/* A dropped request has a responder, so it must not get "no responders". A queue group tries its next member. */
+static bool forward_drop_counts_as_delivery(const struct sub *s, const struct msg *m)
+{
+	return m->reply.n && m->to.n == 0 && s->queue.n == 0;
 }
 
 static struct sink_leaf forward_leaf(struct sink *sink, const struct sub *s)
@@ -117,7 +121,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	}
 	const struct account *account = CONTAINER_OF(s, struct remote_sub, sub)->account->account;
 	if (!permissions_let_msg_pass(c, CLUSTER_EXPORT, account, m->to.n ? m->to : m->subject)) return false;
-	if (!forward_has_space(r, m, m->header.n + m->payload.n)) return false;
+	if (!forward_has_space(r, m, m->header.n + m->payload.n)) return forward_drop_counts_as_delivery(s, m);
 	if (c->pick_count == c->pick_cap) {
 		c->pick_cap = c->pick_cap ? c->pick_cap * 2 : 16;
 		c->picks = mem_realloc(c->picks, c->pick_cap * sizeof *c->picks);

@@ -79,6 +79,7 @@ static void route_detach(struct route *r, const char *why)
 	route_log_end(r, was_open, why);
 	r->timer.fire = route_drop_subs_timer;
 	io_timer_start(r->cluster->io, &r->timer, 0);
+	backlog_route_closed(r);
 	bridge_route_closed(r);
 	if (d) dialer_route_ended(d, was_open, why);
 	if (was_open) nodes_route_closed(r);
@@ -136,10 +137,11 @@ void route_write(struct route *r, enum route_frame_kind kind, const struct slice
 {
 	uint8_t header[FRAME_HEADER_BYTES];
 	size_t bytes = sizeof header;
+	for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
+	r->written_bytes += bytes;
 	if (r->bridge.carrier) bridge_write(r, kind, parts, count);
 	if (!conn_is_open(&r->conn)) return;
 	route_frame_header(header, kind, parts, count);
-	for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
 	if (bytes > CONN_RESERVE_MAX) {
 		conn_write(&r->conn, slice_of(header, sizeof header));
 		for (unsigned i = 0; i < count; i++) conn_write(&r->conn, parts[i]);
@@ -408,7 +410,7 @@ static void route_timer_fired(struct io_timer *t)
 		route_close(r, "no answer in time");
 		return;
 	}
-	if (r->has_input) r->pings_out = 0;
+	if (r->has_input || conn_is_draining(&r->conn)) r->pings_out = 0; /* a PING may wait behind other output */
 	if (r->pings_out >= conf->cluster.ping_max) {
 		route_close(r, "it does not answer PINGs");
 		return;
@@ -429,6 +431,7 @@ struct route *route_new(struct cluster *c, enum route_state state)
 	r->cluster = c;
 	r->state = state;
 	r->sink.ops = &forward_sink_ops;
+	r->congestion.ops = &backlog_congestion_ops;
 	r->timer.fire = route_timer_fired;
 	r->start_wall_ns = io_wall_ns(c->io);
 	map_init(&r->subs, io_random_u64(c->io), remote_sub_key);

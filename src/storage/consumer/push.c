@@ -297,7 +297,12 @@ void consumers_flow_control(
 
 /* ---- sending ---- */
 
-static void push_slow(struct sink *sink) { CONTAINER_OF(sink, struct push, sink)->is_slow = true; }
+static void push_slow(struct sink *sink, struct congestion *queue, size_t bytes)
+{
+	(void)queue;
+	(void)bytes;
+	CONTAINER_OF(sink, struct push, sink)->is_slow = true;
+}
 
 static const struct sink_ops push_sink_ops = { .slow = push_slow };
 

@@ -100,6 +100,29 @@ bool peers_have_level(void *arg, uint64_t id, unsigned level)
 	return p && p->levels.binary >= level;
 }
 
+/* All false without a route. */
+static struct cluster_backlog peer_raft_backlog(const struct peers *peers, const struct peer_node *p)
+{
+	struct cluster_backlog backlog = { 0 };
+	if (!p->is_closed) (void)cluster_backlog(peers->cluster, slice_of_str(p->node_id), CLUSTER_RAFT, &backlog);
+	return backlog;
+}
+
+bool peers_is_saturated(void *arg, uint64_t id)
+{
+	const struct peer_node *p = peer_by_id(arg, id);
+	if (!p) return false;
+	const struct cluster_backlog backlog = peer_raft_backlog(arg, p);
+	return backlog.is_draining || backlog.is_receiving;
+}
+
+bool peers_are_draining(const struct peers *peers)
+{
+	LIST_EACH (at, &peers->nodes)
+		if (peer_raft_backlog(peers, CONTAINER_OF(at, struct peer_node, link)).is_draining) return true;
+	return false;
+}
+
 static bool peer_claims_differ(const struct peer_claims *a, const struct peer_claims *b)
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
@@ -184,12 +207,22 @@ static void peers_reap(struct io_timer *t)
 	}
 }
 
+/* On a slow link a single frame can take longer than the silence after which a node is down. */
+static void peer_hear_partial_frame(const struct peers *peers, struct peer_node *p)
+{
+	const struct cluster_backlog backlog = peer_raft_backlog(peers, p);
+	if (!backlog.is_receiving || backlog.last_in_ns <= p->heard_ns) return;
+	p->silent_ticks = 0;
+	p->heard_ns = backlog.last_in_ns;
+}
+
 static void peers_tick(struct io_timer *t)
 {
 	struct peers *peers = CONTAINER_OF(t, struct peers, tick);
 	ASSERT(!peers->is_closing);
 	LIST_EACH (at, &peers->nodes) {
 		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		peer_hear_partial_frame(peers, p);
 		if (p->silent_ticks < SILENT_TICKS_MAX) p->silent_ticks++;
 		peer_update(peers, p);
 	}

@@ -564,6 +564,7 @@ void group_tick(struct group *g)
 	}
 	uint64_t now = set_now_ms(g->set);
 	if (g->clock.early_election_at_ms && now >= g->clock.early_election_at_ms) early_election_run(g);
+	slow_links_tick(g);
 	if (may_tick(g)) {
 		g->lib.tick(&g->io);
 		group_poll_raft(g);

@@ -195,12 +195,13 @@ struct group_clock {
 	uint64_t quiesced_at_ms, quiesced_ms, ahead_ms; /* the group's time: now - quiesced + ahead */
 	/* An early election, after the link to the leader was lost; 0: none. */
 	uint64_t early_election_at_ms, early_election_step_ms;
-	uint64_t early_election_term;        /* when it was scheduled */
-	uint64_t idle_since_ms;              /* 0: not idle */
-	uint64_t idle_index;                 /* the last index at that time */
-	uint64_t yield_until_ms, yield_term; /* G15: no campaign before; the term in which it last yielded */
-	unsigned silent_ticks;               /* G16: successive ticks without a message of a leader */
-	unsigned hang_ticks;                 /* successive ticks as a leader whose disk hangs */
+	uint64_t early_election_term;            /* when it was scheduled */
+	uint64_t idle_since_ms;                  /* 0: not idle */
+	uint64_t idle_index;                     /* the last index at that time */
+	uint64_t yield_until_ms, yield_term;     /* G15: no campaign before; the term in which it last yielded */
+	unsigned silent_ticks;                   /* G16: successive ticks without a message of a leader */
+	unsigned hang_ticks;                     /* successive ticks as a leader whose disk hangs */
+	uint64_t extended_ms, extended_start_ms; /* how far slow_links.c has moved the election timer, and where to */
 };
 
 /* Of a replica in doubt (S7). */
@@ -435,6 +436,10 @@ struct follower *follower_get(struct group *g, uint64_t id); /* NULL: not a memb
 struct follower *follower_find(const struct group *g, uint64_t id);
 void followers_reset(struct group *g);
 void followers_prune(struct group *g); /* forgets those that are no members any more */
+
+/* ---- slow_links.c ---- */
+
+void slow_links_tick(struct group *g); /* before the tick of libraft */
 
 /* ---- backfill.c, snapshot_send.c, snapshot_receive.c ---- */
 

@@ -1,1 +1,1 @@
-thebes_module(relay SOURCES relay.c envelope.c DEPS base io diag auth router pull_tracker raft peer)
+thebes_module(relay SOURCES relay.c envelope.c DEPS base io diag net auth router pull_tracker raft peer)

@@ -2,11 +2,14 @@
 /* The leader of each group, and the messages that wait for one or for the interest in their reply subject. */
 #include "envelope.h"
 #include "thebes/auth_accounts.h"
+#include "thebes/congestion.h"
 
 #define RETRY_NS MILLIS(10)
-#define LINK_PENDING_BYTES_MAX (8 * MIB) /* above it messages are held */
-#define HELD_BYTES_SLOW (1 * MIB)
+/* A route takes this much even when it is stalled, and otherwise this much more than core messages can fill. */
+#define LINK_RESERVE_BYTES (8 * MIB)
+#define HELD_BYTES_SLOW (1 * MIB) /* of one group */
 #define HELD_BYTES_MAX (32 * MIB)
+#define HELD_BYTES_OF_ACCOUNT_MAX (HELD_BYTES_MAX / 4 * 3) /* the rest is kept for the other accounts */
 
 /* Exists while a leader is known or messages are held. */
 struct relay_group {
@@ -18,6 +21,11 @@ struct relay_group {
 	struct list held;  /* of struct held_msg (owned) */
 	struct list early; /* the same, for requests that relay_is_early; they delay no others */
 	struct list link_by_holding;
+	const struct relay *relay;    /* borrowed */
+	struct congestion congestion; /* of `held` */
+	size_t held_bytes;            /* in `held` */
+	uint64_t account_hash;        /* of the first message in `held` */
+	uint64_t progress_ns;         /* when `held` began, or it or the route to the leader last moved */
 	bool is_releasing;
 };
 
@@ -37,12 +45,37 @@ static struct relay_group *relay_group_find(const struct relay *relay, uint64_t 
 	return map_get(&relay->groups, map_key_u64(&id));
 }
 
+static const struct relay_group *relay_group_of_congestion(const struct congestion *q)
+{
+	return CONTAINER_OF((uintptr_t)q, struct relay_group, congestion);
+}
+
+static int64_t relay_group_room_bytes(const struct congestion *q)
+{
+	return (int64_t)HELD_BYTES_SLOW - (int64_t)relay_group_of_congestion(q)->held_bytes;
+}
+
+static uint64_t relay_group_idle_ns(const struct congestion *q)
+{
+	const struct relay_group *g = relay_group_of_congestion(q);
+	return io_now_ns(g->relay->peers->io) - g->progress_ns;
+}
+
+static void relay_group_free(struct relay_group *g)
+{
+	congestion_deinit(&g->congestion);
+	mem_free(g);
+}
+
 static struct relay_group *relay_group_get(struct relay *relay, uint64_t id)
 {
+	static const struct congestion_ops ops = { relay_group_room_bytes, relay_group_idle_ns };
 	struct relay_group *g = relay_group_find(relay, id);
 	if (g) return g;
 	g = NEW(struct relay_group);
 	g->id = id;
+	g->relay = relay;
+	g->congestion.ops = &ops;
 	list_init(&g->held);
 	list_init(&g->early);
 	map_put(&relay->groups, g);
@@ -63,7 +96,7 @@ static void relay_group_changed(struct relay *relay, struct relay_group *g)
 		io_timer_start(relay->peers->io, &relay->timer, 0);
 	} else if (!g->own_term && !g->leader) {
 		(void)map_del(&relay->groups, relay_group_key(g));
-		mem_free(g);
+		relay_group_free(g);
 	}
 }
 
@@ -201,11 +234,11 @@ static void relay_deliver(struct relay *relay, const struct relay_msg *m)
 	relay->delivering = NULL;
 }
 
-static void relay_refuse(struct relay *relay, const struct relay_msg *m)
+static void relay_refuse(struct relay *relay, const struct relay_msg *m, enum relay_refusal why)
 {
 	const struct relay_handler *h = &relay->handlers[m->kind];
 	diag_count(relay->peers->diag, COUNTER_relay_refused);
-	h->refuse(h->arg, m);
+	h->refuse(h->arg, m, why);
 }
 
 void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m)
@@ -249,13 +282,33 @@ static void relay_record_pull(struct relay *relay, uint64_t leader, const struct
 	if (pull.account) pull_tracker_add(&relay->pulls, (struct pull_way) { leader, m->group }, &pull);
 }
 
-/* Returns true if another node leads, and the message is on its way there. */
-static bool relay_forward(struct relay *relay, const struct relay_group *g, const struct relay_msg *m)
+/* Returns NULL unless another node leads and is up. */
+static const struct peer_node *relay_leader_node(const struct relay *relay, const struct relay_group *g)
 {
-	uint64_t leader = relay_group_leader(relay, g);
-	if (!leader || leader != g->leader || !relay_transmit(relay, leader, g->leader_term, m, LINK_PENDING_BYTES_MAX))
-		return false;
-	if (m->kind == RELAY_API && m->reply.n && m->audience != MSG_FOR_NOBODY) relay_record_pull(relay, leader, m);
+	const uint64_t leader = relay_group_leader(relay, g);
+	return leader && leader == g->leader ? peers_find(relay->peers, leader) : NULL;
+}
+
+/* Returns false if there is no route to the leader. `leader` may be NULL. */
+static bool relay_backlog(const struct relay *relay, const struct peer_node *leader, struct cluster_backlog *out)
+{
+	return leader && cluster_backlog(relay->peers->cluster, slice_of_str(leader->node_id), CLUSTER_MESSAGES, out);
+}
+
+/* Returns true if the message is on its way to the leader, which may be NULL. */
+static bool relay_forward(
+	struct relay *relay, const struct relay_group *g, const struct peer_node *leader, const struct relay_msg *m)
+{
+	const size_t pending_max = relay->peers->cluster->host.conf->max_pending_bytes + LINK_RESERVE_BYTES;
+	struct cluster_backlog backlog;
+	if (!leader) return false;
+	if (!relay_transmit(relay, leader->id, g->leader_term, m, LINK_RESERVE_BYTES)) {
+		if (!relay_backlog(relay, leader, &backlog) || backlog.is_stalled) return false;
+		if (!relay_transmit(relay, leader->id, g->leader_term, m, pending_max)) return false;
+	}
+
+	if (m->kind == RELAY_API && m->reply.n && m->audience != MSG_FOR_NOBODY)
+		relay_record_pull(relay, leader->id, m);
 	return true;
 }
 
@@ -291,42 +344,82 @@ static struct relay_group *relay_group_holding(struct relay *relay, uint64_t id)
 	return g;
 }
 
+static uint64_t relay_account_hash(const struct relay *relay, const struct relay_msg *m)
+{
+	return map_hash(&relay->groups, m->account);
+}
+
+static bool relay_can_hold(const struct relay *relay, const struct relay_msg *m)
+{
+	if (relay->held_bytes < HELD_BYTES_OF_ACCOUNT_MAX) return true;
+	const uint64_t account_hash = relay_account_hash(relay, m);
+	size_t account_bytes = 0;
+	LIST_EACH (at, &relay->holding) {
+		const struct relay_group *g = CONTAINER_OF(at, struct relay_group, link_by_holding);
+		if (g->account_hash == account_hash) account_bytes += g->held_bytes;
+	}
+	return relay->held_bytes < HELD_BYTES_MAX && account_bytes < HELD_BYTES_OF_ACCOUNT_MAX;
+}
+
 static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
 {
 	struct relay_group *g = relay_group_holding(relay, m->group);
-	bool is_first = list_is_empty(&g->held);
-	list_push_back(&g->held, &held_new(relay, m, hold_ns)->link);
-	if (is_first) raft_wake(relay->peers->groups, g->id);
+	const bool is_first = list_is_empty(&g->held);
+	struct held_msg *h = held_new(relay, m, hold_ns);
+	list_push_back(&g->held, &h->link);
+	g->held_bytes += sizeof *h + h->bytes;
+	if (!is_first) return;
+
+	g->account_hash = relay_account_hash(relay, m);
+	g->progress_ns = io_now_ns(relay->peers->io);
+	raft_wake(relay->peers->groups, g->id);
 }
 
-bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
+struct congestion *relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
 {
 	ASSERT(m->kind < RELAY_KINDS && relay->handlers[m->kind].refuse);
-	const struct relay_group *g = relay_group_find(relay, m->group);
-	if (g && list_is_empty(&g->held) && relay_forward(relay, g, m)) return true;
-	if (relay->is_closing || relay->held_bytes >= HELD_BYTES_MAX)
-		relay_refuse(relay, m);
+	struct relay_group *g = relay_group_find(relay, m->group);
+	const struct peer_node *leader = g && list_is_empty(&g->held) ? relay_leader_node(relay, g) : NULL;
+	if (relay_forward(relay, g, leader, m)) {
+		const size_t bytes = m->subject.n + m->reply.n + m->header.n + m->payload.n;
+		if (m->kind != RELAY_PUBLISH) return NULL;
+		return cluster_note_sent(relay->peers->cluster, slice_of_str(leader->node_id), m->group, bytes);
+	}
+
+	if (relay->is_closing)
+		relay_refuse(relay, m, RELAY_NO_LEADER);
+	else if (!relay_can_hold(relay, m))
+		relay_refuse(relay, m, RELAY_CONGESTED);
 	else
 		relay_hold(relay, m, hold_ns);
-	return relay->held_bytes < HELD_BYTES_SLOW;
+	g = relay_group_find(relay, m->group);
+	return g && g->held_bytes >= HELD_BYTES_SLOW ? &g->congestion : NULL;
 }
 
 /* Returns false if the oldest held message has to wait longer. */
 static bool relay_release_first(struct relay *relay, struct relay_group *g)
 {
 	struct held_msg *h = CONTAINER_OF(g->held.next, struct held_msg, link);
-	ASSERT(g->is_releasing);
+	ASSERT(g->is_releasing && g->held_bytes >= sizeof *h + h->bytes);
 	struct relay_msg m;
-	bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
-	bool is_local = relay_is_local(relay, g->id);
-	bool is_sent = is_valid && !is_local && relay_forward(relay, g, &m);
-	if (!is_local && !is_sent && io_now_ns(relay->peers->io) < h->until_ns) return false;
+	const bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
+	const bool is_local = relay_is_local(relay, g->id);
+	const struct peer_node *leader = relay_leader_node(relay, g);
+	const bool is_sent = is_valid && !is_local && relay_forward(relay, g, leader, &m);
+
+	struct cluster_backlog backlog;
+	const bool has_route = relay_backlog(relay, leader, &backlog);
+	const uint64_t now = io_now_ns(relay->peers->io);
+	if (is_local || is_sent || (is_valid && has_route && !backlog.is_stalled)) g->progress_ns = now;
+	if (!is_local && !is_sent && now < u64_max(h->until_ns, g->progress_ns + RELAY_HOLD_NS)) return false;
+
+	g->held_bytes -= sizeof *h + h->bytes;
 	held_remove(relay, h);
 	m.term = g->own_term;
 	if (is_valid && is_local)
 		relay_deliver(relay, &m);
 	else if (is_valid && !is_sent)
-		relay_refuse(relay, &m);
+		relay_refuse(relay, &m, has_route ? RELAY_CONGESTED : RELAY_NO_LEADER);
 	mem_free(h);
 	return true;
 }
@@ -419,6 +512,7 @@ void relay_close(struct relay *relay)
 		struct relay_group *g = CONTAINER_OF(at, struct relay_group, link_by_holding);
 		for (struct list *h; (h = list_pop_front(&g->held)) || (h = list_pop_front(&g->early));)
 			mem_free(CONTAINER_OF(h, struct held_msg, link));
+		g->held_bytes = 0;
 	}
 	relay->held_bytes = 0;
 }
@@ -429,7 +523,7 @@ void relay_deinit(struct relay *relay)
 	if (!relay->peers) return;
 	relay_close(relay);
 	pull_tracker_deinit(&relay->pulls);
-	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;) mem_free(g);
+	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;) relay_group_free(g);
 	map_deinit(&relay->groups);
 	*relay = (struct relay) { 0 };
 }

@@ -64,7 +64,7 @@ static void send_error_with_seq(struct station *s, struct reply_to to, const str
 	buf_deinit(&b);
 }
 
-static void send_error(struct station *s, struct reply_to to, const struct js_error *e)
+void station_send_error(struct station *s, struct reply_to to, const struct js_error *e)
 {
 	send_error_with_seq(s, to, e, 0);
 }
@@ -115,7 +115,7 @@ static void answer_without_leader(struct station *s, struct reply_to to, bool is
 	if (!doubt) return;
 	(void)js_error_set(&e, JS_STORE_FAILED, "%s", doubt);
 	diag_count(s->stations->diag, COUNTER_publishes_refused);
-	send_error(s, to, &e);
+	station_send_error(s, to, &e);
 }
 
 void station_reply_failure(struct station *s, struct reply_to to, enum err result, bool is_unproposed)
@@ -123,9 +123,9 @@ void station_reply_failure(struct station *s, struct reply_to to, enum err resul
 	struct js_error e;
 	if (s->is_deleted) { /* even if it may be stored */
 		(void)js_error_set(&e, JS_STREAM_NOT_FOUND, NULL);
-		send_error(s, to, &e);
+		station_send_error(s, to, &e);
 	} else if (station_error_of_log(s, result, &e)) {
-		send_error(s, to, &e);
+		station_send_error(s, to, &e);
 	} else {
 		answer_without_leader(s, to, is_unproposed);
 	}
@@ -146,7 +146,7 @@ static void publish_answer(struct publish *p)
 		send_error_with_seq(s, publish_reply_to(p), p->rejection, is_own && p->is_dead_letter ? r->seq : 0);
 	} else if (r->result == OK && p->duplicate && !is_stored(s, p->duplicate_of)) {
 		(void)js_error_set(&e, JS_UNAVAILABLE, NULL);
-		send_error(s, publish_reply_to(p), &e);
+		station_send_error(s, publish_reply_to(p), &e);
 	} else if (r->result == OK) {
 		station_send_ack(s, publish_reply_to(p), p->duplicate ? p->duplicate_of : r->seq, p->duplicate,
 			buf_slice(&p->ack_members));
@@ -241,7 +241,7 @@ void station_keep_rejected(
 	p->is_dead_letter = true;
 	if (station_store_dead_letter(s, m, slice_of_str(e->text), &p->req) == OK) return;
 	publish_free(s->stations, p);
-	send_error(s, to, e);
+	station_send_error(s, to, e);
 }
 
 /* Sends the error after a barrier, which only the current leader can commit, and which follows all messages in flight. */
@@ -259,7 +259,7 @@ static void answer_after_barrier(struct station *s, struct reply_to to, const st
 static void answer_unexpected(struct station *s, struct reply_to to, const struct js_error *e)
 {
 	if (to.subject.n == 0 || !group_needs_confirmation(stream_group(s->stream))) {
-		send_error(s, to, e);
+		station_send_error(s, to, e);
 		return;
 	}
 	struct publish *p = publish_make(s, to);
@@ -280,7 +280,7 @@ void station_reject(struct station *s, struct reply_to to, const struct js_error
 	else if (e->id == JS_LAST_SEQUENCE_WRONG || e->id == JS_LAST_MSG_ID_WRONG)
 		answer_unexpected(s, to, e);
 	else
-		send_error(s, to, e);
+		station_send_error(s, to, e);
 }
 
 /* Returns true for a roll-up whose subject has wildcards: key-value clients purge several keys with it. */
@@ -389,7 +389,7 @@ void station_refuse(struct station *s, struct reply_to to, const struct js_error
 		return;
 	}
 	diag_count(s->stations->diag, COUNTER_publishes_refused);
-	send_error(s, to, e);
+	station_send_error(s, to, e);
 }
 
 static bool station_may_ack_early(const struct station *s, const struct msg *m)
@@ -434,7 +434,7 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 	if (spans) publish_spans_end(spans, &a, v, result, &e);
 	if (result != OK && station_error_of_log(s, result, &e)) {
 		diag_count(s->stations->diag, COUNTER_publishes_refused);
-		send_error(s, to, &e);
+		station_send_error(s, to, &e);
 	}
 	prepared_msg_deinit(&p);
 	return true;
@@ -456,7 +456,7 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 	else
 		is_decided = single_accept(s, m, to);
 	if (!is_decided) return false;
-	if (m->from && m->from->ops->slow && stream_is_behind(s->stream)) m->from->ops->slow(m->from);
+	if (m->from && stream_is_behind(s->stream)) station_slow_publisher(s, m);
 	station_mark_dirty(s);
 	return true;
 }

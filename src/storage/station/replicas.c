@@ -28,8 +28,8 @@ static void station_relay_as(struct station *s, uint8_t what, const struct msg *
 		.header = m->header,
 		.payload = m->payload,
 		.lineage = m->lineage ? *m->lineage : SLICE_NULL };
-	bool may_go_on = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
-	if (!may_go_on && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+	struct congestion *queue = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
+	if (queue) msg_slow_publisher(m, queue);
 }
 
 void station_relay(struct station *s, const struct msg *m, struct reply_to to)
@@ -52,17 +52,43 @@ void station_relay_origin(struct station *s, struct slice encoded, struct reply_
 	station_relay_as(s, RELAYED_ORIGIN, &(struct msg) { .payload = encoded }, to);
 }
 
-static void stations_on_refused(void *arg, const struct relay_msg *m)
+/* Clients upload an object by pipelining its chunks, and send a chunk again after "no responders". If a later chunk has
+ * reached the next leader meanwhile, the upload succeeds with its chunks out of order. An error makes it fail
+ * instead. */
+static bool station_holds_objects(const struct station *s)
 {
-	struct stations *t = arg;
-	diag_count(t->diag, COUNTER_publishes_refused);
-	relay_answer_no_responders(t->relay, m);
+	return slice_has_prefix(station_stream_name(s), SLICE("OBJ_"));
 }
 
 void station_turn_away(struct station *s, struct reply_to to)
 {
 	const struct relay_msg m = { .account = s->account->name, .reply = to.subject, .audience = to.audience };
-	relay_answer_no_responders(s->stations->relay, &m);
+	struct js_error e;
+	if (station_holds_objects(s)) {
+		(void)js_error_set(
+			&e, JS_UNAVAILABLE, "the object store has no leader at the moment: repeat the upload");
+		station_send_error(s, to, &e);
+	} else {
+		relay_answer_no_responders(s->stations->relay, &m);
+	}
+}
+
+static void stations_on_refused(void *arg, const struct relay_msg *m, enum relay_refusal why)
+{
+	struct stations *t = arg;
+	struct station *s = stations_find(t, m->account, m->stream);
+	const struct reply_to to = { m->reply, m->audience };
+	struct js_error e;
+	diag_count(t->diag, COUNTER_publishes_refused);
+	if (!s) {
+		relay_answer_no_responders(t->relay, m);
+	} else if (why == RELAY_NO_LEADER) {
+		station_turn_away(s, to);
+	} else {
+		(void)js_error_set(&e, JS_INSUFFICIENT_RESOURCES,
+			"insufficient resources: too many messages wait for the leader of the stream");
+		station_send_error(s, to, &e);
+	}
 }
 
 /* A stream may be on its way back to this node; then another one still leads it. */
@@ -104,7 +130,7 @@ static void stations_on_relayed(void *arg, const struct relay_msg *m)
 	if (!s || s->group != m->group || m->term == 0 || m->term != station_serving_term(s) ||
 		m->reply.n > UINT16_MAX || (m->subject.n == 0) != (m->what == RELAYED_ORIGIN) ||
 		m->subject.n > UINT16_MAX) {
-		stations_on_refused(t, m);
+		stations_on_refused(t, m, RELAY_NO_LEADER);
 		return;
 	}
 	if (m->what == RELAYED_ORIGIN) {
@@ -113,7 +139,8 @@ static void stations_on_relayed(void *arg, const struct relay_msg *m)
 	}
 	if (m->from &&
 		!cluster_permits_request(t->relay->peers->cluster, CLUSTER_IMPORT, s->account, m->subject, m->reply)) {
-		stations_on_refused(t, m);
+		diag_count(t->diag, COUNTER_publishes_refused);
+		relay_answer_no_responders(t->relay, m);
 		return;
 	}
 	const struct msg in = { .subject = m->subject,

@@ -88,7 +88,7 @@ static void backlog_add(
 	struct station_checks *checks = station_checks_get(s);
 	size_t bytes = sizeof(struct waiting_msg) + m->subject.n + m->reply.n + m->header.n + m->payload.n +
 		       to.subject.n + (m->lineage ? m->lineage->n : 0);
-	if (checks->waiting_bytes >= BACKLOG_BYTES_SLOW && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+	if (checks->waiting_bytes >= BACKLOG_BYTES_SLOW) station_slow_publisher(s, m);
 	if (checks->waiting_bytes >= BACKLOG_BYTES_MAX || !mem_quota_charge(&s->store_account->memory, bytes)) {
 		struct js_error e;
 		(void)js_error_set(&e, JS_SCHEMA_UNAVAILABLE, "too many messages wait for the schema: send it again");

@@ -3,6 +3,7 @@
 #ifndef THEBES_STATION_INTERNAL_H
 #define THEBES_STATION_INTERNAL_H
 
+#include "thebes/congestion.h"
 #include "thebes/station.h"
 #include "thebes/wire.h"
 #include "subject_index.h"
@@ -95,6 +96,7 @@ struct station {
 		uint64_t turn;     /* of messages that may go to any partition */
 	} name;
 	struct list publishes;         /* of struct publish in flight */
+	struct congestion congestion;  /* of the stream's proposals in flight */
 	unsigned pattern_rollup_count; /* publishes with a rollup_pattern */
 	struct buf key;                /* account NUL name */
 	struct buf ack;                /* the beginning of each PubAck up to the sequence, made on first use */
@@ -287,6 +289,14 @@ bool station_has_backlog(const struct station *s);
 void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to,
 	struct station_resend *resend); /* copies it, or refuses it */
 void station_backlog_add_origin(struct station *s, struct slice encoded, struct reply_to to);
+
+/* publish.c: sends a PubAck with this error */
+void station_send_error(struct station *s, struct reply_to to, const struct js_error *e);
+
+/* backpressure.c */
+void station_backpressure_init(struct station *s);
+/* Slows down the publisher of m, which waits if too much is in flight. */
+void station_slow_publisher(struct station *s, const struct msg *m);
 
 /* replicas.c */
 /* Sends the message to the stream's leader, or holds it until there is one. */

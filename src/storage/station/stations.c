@@ -123,6 +123,7 @@ static void station_free(struct station *s)
 	struct stations *t = s->stations;
 	unsubscribe(s);
 	router_unsubscribe(&s->name.marker);
+	congestion_deinit(&s->congestion);
 	station_unlist(s);
 	list_remove_if_linked(&s->link_by_dirty);
 	list_remove_if_linked(&s->link_by_age);
@@ -224,6 +225,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	struct station *s = NEW(struct station);
 	*s = (struct station) { .stations = t, .account = account, .sink = { &station_sink_ops }, .group = row->group };
 	list_init(&s->publishes);
+	station_backpressure_init(s);
 	station_dead_letters_init(s);
 	s->store_account = stations_account(t, account);
 	station_make_key(&s->key, row->account, row->name);
@@ -309,6 +311,7 @@ static void station_close(struct station *s, bool is_deleted)
 {
 	s->is_deleted = is_deleted;
 	s->is_closing = true;
+	congestion_deinit(&s->congestion);
 	station_announce(s);
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));

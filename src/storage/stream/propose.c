@@ -7,6 +7,7 @@
 
 enum {
 	DEFERRED_BYTES_MAX = 64 * 1024 * 1024,
+	DEFERRED_BYTES_SLOW = 1024 * 1024,
 	DEFERRED_RETRY_MS = 2,
 	PRESSURE_SLOW_PERMILLE = 700,
 	OUT_OF_SPACE_LOG_S = 60
@@ -26,6 +27,7 @@ struct stream_batch *stream_batch_open(struct stream *s)
 		(void)buf_reserve(&b->body, s->inflight.batch_bytes); /* growing would copy the records */
 		batch_begin(&b->body);
 		s->open = b;
+		if (list_is_empty(&s->inflight.batches)) s->inflight.progress_ns = io_now_ns(s->options.io);
 		if (s->applied) /* a timer or a read may have proposed it: the owner has to end the turn */
 			s->applied(s->applied_arg);
 	}
@@ -93,6 +95,7 @@ static void batch_done(struct proposal *p)
 	struct stream_batch *b = CONTAINER_OF(p, struct stream_batch, proposal);
 	struct stream *s = b->stream;
 	list_remove(&b->link_by_inflight);
+	s->inflight.progress_ns = io_now_ns(s->options.io);
 	s->inflight.msgs -= b->msgs;
 	s->inflight.msg_bytes -= b->msg_bytes;
 	s->inflight.unweighed -= b->unweighed;
@@ -351,6 +354,15 @@ bool stream_is_behind(const struct stream *s)
 	return s->is_journal_pressed || !list_is_empty(&s->inflight.deferred) ||
 	       s->memory.used_bytes > INFLIGHT_BYTES_SLOW;
 }
+
+int64_t stream_inflight_room_bytes(const struct stream *s)
+{
+	const int64_t of_memory = INFLIGHT_BYTES_SLOW - (int64_t)s->memory.used_bytes;
+	const int64_t of_deferred = DEFERRED_BYTES_SLOW - (int64_t)s->inflight.deferred_bytes;
+	return of_memory < of_deferred ? of_memory : of_deferred;
+}
+
+uint64_t stream_inflight_idle_ns(const struct stream *s) { return io_now_ns(s->options.io) - s->inflight.progress_ns; }
 
 /* ---- records on behalf of clients ---- */
 

@@ -107,6 +107,7 @@ struct stream_inflight {
 	struct list deferred; /* those that the group had no space for: proposed again, in order */
 	uint64_t deferred_bytes;
 	struct io_timer deferred_timer;
+	uint64_t progress_ns; /* see stream_inflight_idle_ns */
 	uint64_t last_seq;
 	uint64_t msgs, msg_bytes;
 	uint64_t drops, drop_bytes;      /* messages that the batches remove */

@@ -118,6 +118,10 @@ struct slice stream_inflight_last_msg_id(const struct stream *s); /* borrowed fo
 /* Returns true if proposals queue up in front of the log: publishers should slow down before they are refused
  * (ERR_FULL). */
 bool stream_is_behind(const struct stream *s);
+/* Returns how much more may be in flight before publishers have to wait; 0 or less if they have to. */
+int64_t stream_inflight_room_bytes(const struct stream *s);
+/* Returns the time since a proposal last completed, or since the oldest one began if that was later. */
+uint64_t stream_inflight_idle_ns(const struct stream *s);
 
 /* Completes r when everything proposed before is applied, so that the state read next includes every acknowledged
  * message, also those that were acknowledged early. */

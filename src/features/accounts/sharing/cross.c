@@ -53,11 +53,6 @@ bool crossing_has_interest(struct sharing *s, struct account *in, const struct m
 	return has_interest;
 }
 
-void crossing_slow(struct sink *origin)
-{
-	if (origin && origin->ops->slow) origin->ops->slow(origin);
-}
-
 /* ---- messages that are no requests ---- */
 
 struct stranger {
@@ -65,7 +60,10 @@ struct stranger {
 	struct sink *origin;
 };
 
-static void stranger_slow(struct sink *sink) { crossing_slow(CONTAINER_OF(sink, struct stranger, sink)->origin); }
+static void stranger_slow(struct sink *sink, struct congestion *queue, size_t bytes)
+{
+	sink_slow(CONTAINER_OF(sink, struct stranger, sink)->origin, queue, bytes);
+}
 
 /* A publisher of another account must not choose where a PubAck goes, unless that is back to itself. */
 static enum msg_audience stranger_audience(struct sink *sink, struct slice reply)

@@ -61,7 +61,10 @@ static struct auth_session *guest_session(struct sink *sink)
 	return &rights->session;
 }
 
-static void guest_slow(struct sink *sink) { crossing_slow(CONTAINER_OF(sink, struct guest, sink)->origin); }
+static void guest_slow(struct sink *sink, struct congestion *queue, size_t bytes)
+{
+	sink_slow(CONTAINER_OF(sink, struct guest, sink)->origin, queue, bytes);
+}
 
 static enum msg_audience guest_audience(struct sink *sink, struct slice reply)
 {

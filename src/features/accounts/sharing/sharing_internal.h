@@ -107,8 +107,6 @@ bool crossing_publish(struct sharing *s, struct account *from, const struct msg 
  * publisher in the account `from`, or NULL. */
 bool crossing_forward(struct sharing *s, struct account *from, struct sink *origin, struct msg *m);
 bool crossing_has_interest(struct sharing *s, struct account *in, const struct msg *m, struct slice target);
-/* Passes back-pressure on to the publisher in the other account. */
-void crossing_slow(struct sink *origin);
 extern const struct sink_ops idle_sink_ops;
 
 /* ---- stream.c ---- */

@@ -418,6 +418,25 @@ static void slowly_read_output_does_not(void **state)
 	check_pattern(sim_client_received(b->peer));
 }
 
+static void the_deadline_counts_from_the_last_accepted_byte(void **state)
+{
+	struct bed *b = *state;
+	sim_net(b->sim)->bytes_per_s = 10000;
+	sim_net(b->sim)->segment_bytes_max = 1500;
+	pattern_write(&b->conn, 3000000);
+	net_turn_end(&b->net);
+	sim_run_for(b->sim, SECONDS(60));
+	assert_false(b->has_ended);
+	assert_true(conn_is_draining(&b->conn));
+
+	sim_client_read(b->peer, false);
+	sim_run_for(b->sim, SECONDS(9));
+	assert_false(b->has_ended);
+	assert_false(conn_is_draining(&b->conn));
+	assert_true(sim_run_until(b->sim, bed_is_closed, b, SECONDS(2)));
+	assert_int_equal(b->why, CONN_END_DEADLINE);
+}
+
 static void spare_output_memory_is_freed(void **state)
 {
 	struct bed *b = *state;
@@ -595,6 +614,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(reservations_and_copies_keep_their_order, setup, teardown),
 		cmocka_unit_test_setup_teardown(unread_output_ends_at_the_deadline, setup, teardown),
 		cmocka_unit_test_setup_teardown(slowly_read_output_does_not, setup, teardown),
+		cmocka_unit_test_setup_teardown(the_deadline_counts_from_the_last_accepted_byte, setup, teardown),
 		cmocka_unit_test_setup_teardown(spare_output_memory_is_freed, setup, teardown),
 		cmocka_unit_test_setup_teardown(pending_output_is_written_before_a_flushed_close, setup, teardown),
 		cmocka_unit_test_setup_teardown(output_reaches_a_peer_that_is_still_sending, setup, teardown),

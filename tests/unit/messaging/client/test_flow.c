@@ -2,6 +2,8 @@
 /* Limits for the effect of one session on others: throttled producers, slow consumers, long turns, and memory. */
 #include "session_fixture.h"
 
+#include "thebes/congestion.h"
+
 /* ---- consumers that are too slow ---- */
 
 /* Peer 0 subscribes and then stops reading. Returns the session of peer 1, which will publish. */
@@ -142,6 +144,137 @@ static void a_client_that_reads_nothing_is_closed_after_the_write_deadline(void 
 	sim_run_for(b->sim, SECONDS(12));
 	assert_int_equal(b->clients.stats.slow_deadline, 1);
 	assert_int_equal(last_reason(b), CLOSE_SLOW_DEADLINE);
+}
+
+static void a_slow_reader_stays_unless_it_slows_down_its_publishers(void **state)
+{
+	struct bed *b = *state;
+	b->options.max_pending_bytes = 4 * 1024 * 1024;
+	options_set(b);
+	struct client *slow = join_quietly(b, 0);
+	say(b, 0, "SUB foo 1\r\nPING\r\n");
+	hear(b, 0, "PONG\r\n");
+	sim_net(b->sim)->bytes_per_s = 10000;
+	sim_net(b->sim)->segment_bytes_max = 1500;
+
+	static const uint8_t payload[64 * 1024];
+	const struct msg m = { .subject = SLICE("foo"), .payload = slice_of(payload, sizeof payload) };
+	for (int i = 0; i < 40; i++) assert_int_equal(router_publish(&b->auth.global->router, &m), 1);
+	net_turn_end(&b->net);
+	sim_run_for(b->sim, SECONDS(30));
+	assert_int_equal(b->clients.stats.slow_consumers, 0);
+
+	while (conn_pending_bytes(&slow->conn) < 3600 * KIB) (void)router_publish(&b->auth.global->router, &m);
+	net_turn_end(&b->net);
+	sim_run_for(b->sim, SECONDS(11));
+	assert_int_equal(last_reason(b), CLOSE_SLOW_DEADLINE);
+}
+
+/* ---- congested queues ---- */
+
+/* Receives the messages to `foo`, and shrinks only when the test drains it. */
+struct queue {
+	struct sink sink;
+	struct sub sub[2];
+	struct congestion congestion;
+	struct bed *bed;
+	int64_t bytes, peak_bytes;
+	uint64_t progress_ns;
+	unsigned counts[2]; /* of messages, by sub */
+};
+enum { QUEUE_MARK_BYTES = 100 * 1000, QUEUE_MSG_BYTES = 10 * 1000 };
+
+static const struct queue *queue_of(const struct congestion *q)
+{
+	return CONTAINER_OF((uintptr_t)q, struct queue, congestion);
+}
+
+static int64_t queue_room_bytes(const struct congestion *q) { return QUEUE_MARK_BYTES - queue_of(q)->bytes; }
+
+static uint64_t queue_idle_ns(const struct congestion *q)
+{
+	return io_now_ns(queue_of(q)->bed->io) - queue_of(q)->progress_ns;
+}
+
+static bool queue_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct queue *q = CONTAINER_OF(sink, struct queue, sink);
+	q->counts[sub - q->sub]++;
+	q->bytes += (int64_t)m->payload.n;
+	if (q->bytes > q->peak_bytes) q->peak_bytes = q->bytes;
+	if (congestion_needs_wait(&q->congestion)) msg_slow_publisher(m, &q->congestion);
+	return true;
+}
+
+static void queue_open(struct queue *q, struct bed *b, struct account *first, struct account *second)
+{
+	static const struct sink_ops sink_ops = { .deliver = queue_deliver };
+	static const struct congestion_ops congestion_ops = { queue_room_bytes, queue_idle_ns };
+	struct account *accounts[] = { first, second };
+	*q = (struct queue) { .sink.ops = &sink_ops, .congestion.ops = &congestion_ops, .bed = b };
+	q->progress_ns = io_now_ns(b->io);
+	for (size_t i = 0; i < COUNT_OF(accounts) && accounts[i]; i++) {
+		q->sub[i].sink = &q->sink;
+		assert_int_equal(router_subscribe(&accounts[i]->router, &q->sub[i], SLICE("foo"), SLICE_NULL), OK);
+	}
+}
+
+static void queue_close(struct queue *q)
+{
+	router_unsubscribe(&q->sub[0]);
+	router_unsubscribe(&q->sub[1]);
+	congestion_deinit(&q->congestion);
+}
+
+/* Takes one message each second. */
+static void queue_drain(struct queue *q, unsigned seconds)
+{
+	for (unsigned i = 0; i < seconds; i++) {
+		sim_run_for(q->bed->sim, SECONDS(1));
+		if (q->bytes) q->bytes -= QUEUE_MSG_BYTES;
+		q->progress_ns = io_now_ns(q->bed->io);
+	}
+}
+
+static void a_publisher_waits_while_its_queue_makes_progress(void **state)
+{
+	struct bed *b = *state;
+	struct queue q;
+	b->options.ping_interval_ns = SECONDS(5); /* the paused client answers none */
+	options_set(b);
+	queue_open(&q, b, b->auth.global, NULL);
+	join_quietly(b, 0);
+	publish_bytes(b, 0, 100, QUEUE_MSG_BYTES);
+
+	queue_drain(&q, 61);
+	assert_int_equal(q.counts[0], 70);
+	assert_int_equal(q.peak_bytes, QUEUE_MARK_BYTES);
+	assert_int_equal(b->clients.stats.stale, 0);
+
+	sim_run_for(b->sim, CONGESTION_STALL_NS - MILLIS(100));
+	assert_int_equal(q.counts[0], 71);
+	sim_run_for(b->sim, SECONDS(1));
+	assert_int_equal(q.counts[0], 100);
+	queue_close(&q);
+}
+
+static void a_wait_ends_with_its_queue_or_its_connection(void **state)
+{
+	struct bed *b = *state;
+	struct queue q;
+	queue_open(&q, b, b->auth.global, NULL);
+	struct client *closed = join_quietly(b, 0);
+	join_quietly(b, 1);
+	publish_bytes(b, 0, 20, QUEUE_MSG_BYTES);
+	publish_bytes(b, 1, 20, QUEUE_MSG_BYTES);
+	say(b, 1, "PING\r\n");
+	queue_drain(&q, 1);
+
+	assert_non_null(closed->conn.wait);
+	client_close(closed, CLOSE_KICKED);
+	queue_close(&q);
+	assert_true(list_is_empty(&b->net.congestions));
+	hear(b, 1, "PONG\r\n");
 }
 
 /* ---- long turns ---- */
@@ -461,6 +594,27 @@ static void the_account_with_the_most_memory_loses_a_subscriber(void **state)
 	mem_quota_release(loud, ELSEWHERE);
 }
 
+static void accounts_share_a_congested_queue_equally(void **state)
+{
+	struct bed *b = *state;
+	struct queue q;
+	(void)join_tenants(b, "calm");
+	join_tenant(b, CALM_TOO, "calm");
+	client_close(clients_find(&b->clients, 1), CLOSE_KICKED); /* STUCK */
+	queue_open(&q, b, auth_account(&b->auth, SLICE("loud")), auth_account(&b->auth, SLICE("calm")));
+	publish_bytes(b, LOUD, 100, QUEUE_MSG_BYTES);
+	publish_bytes(b, CALM, 100, QUEUE_MSG_BYTES);
+	publish_bytes(b, CALM_TOO, 100, QUEUE_MSG_BYTES);
+	queue_drain(&q, 5);
+
+	q.counts[0] = q.counts[1] = 0;
+	queue_drain(&q, 60);
+	assert_in_range(q.counts[0], 27, 33);
+	assert_in_range(q.counts[1], 27, 33);
+	assert_in_range(q.peak_bytes, QUEUE_MARK_BYTES, QUEUE_MARK_BYTES + 2 * QUEUE_MSG_BYTES);
+	queue_close(&q);
+}
+
 static void memory_is_released(void **state)
 {
 	struct bed *b = *state;
@@ -501,6 +655,11 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			a_single_account_keeps_a_subscriber_with_little_output, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_account_with_the_most_memory_loses_a_subscriber, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_slow_reader_stays_unless_it_slows_down_its_publishers, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_publisher_waits_while_its_queue_makes_progress, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_wait_ends_with_its_queue_or_its_connection, setup, teardown),
+		cmocka_unit_test_setup_teardown(accounts_share_a_congested_queue_equally, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_released, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* congestion — backpressure from a queue to the connections that fill it. The queue is the output of a link, the
+ * messages in flight of a stream, or those that wait for a leader. A connection that has added to a queue above its
+ * mark is not read until the queue has room again. Accounts resume in turn, and so do the connections of an account.
+ *
+ * A queue that makes no progress for CONGESTION_STALL_NS is stalled. Its connections resume, and the hard limit of the
+ * queue refuses or drops their messages.
+ *
+ * Only wait for disk writes, replication and links. A queue that the waiting connection itself has to drain, as a
+ * worker does with its acks, would deadlock. Loop thread only. */
+#ifndef THEBES_CONGESTION_H
+#define THEBES_CONGESTION_H
+
+#include "thebes/base.h"
+
+struct conn;
+struct congestion;
+
+#define CONGESTION_STALL_NS SECONDS(2)
+
+struct congestion_ops {
+	/* Returns the distance to the mark; 0 or less while the queue is congested. */
+	int64_t (*room_bytes)(const struct congestion *q);
+	/* Returns the time since the last progress. Called only while the queue is congested. */
+	uint64_t (*idle_ns)(const struct congestion *q);
+};
+
+/* Embedded in the owner of the queue, and zeroed except for `ops`. */
+struct congestion {
+	const struct congestion_ops *ops; /* borrowed, static */
+	struct list link_by_net;          /* linked while connections wait */
+	struct list accounts;             /* valid while it is linked: those with waiting connections, next one first */
+};
+
+/* Returns true if the queue is above its mark and not stalled. */
+bool congestion_needs_wait(const struct congestion *q);
+/* Resumes the waiting connections. Call it before the queue is freed. */
+void congestion_deinit(struct congestion *q);
+
+/* Stops reading `c`, which has just added `bytes` to the queue. Returns false if the queue needs no wait. A connection
+ * that adds to several queues waits for the fullest. */
+bool conn_wait(struct conn *c, struct congestion *q, size_t bytes);
+/* Returns the pending output of an open conn as a queue with this mark. The conn owns it. */
+struct congestion *conn_congestion(struct conn *c, size_t mark_bytes);
+
+#endif

@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Connections that wait for a congested queue. If all of them resumed at once, each would add a message, and together
+ * they could overflow the queue. So one turn resumes only as many as the room allows.
+ *
+ *   net.congestions ─> queue ─> accounts, in turn ─> waiting conns, oldest first */
+#include "thebes/congestion.h"
+
+#include "conn.h"
+
+#define CONGESTION_CHECK_NS MILLIS(100) /* a queue can stall without any event */
+enum { WAIT_BYTES_MIN = 256 };
+
+/* Exists while conns of the account wait for the queue. */
+struct waiting_account {
+	struct list link;               /* in congestion.accounts */
+	struct congestion *queue;       /* borrowed */
+	const struct mem_quota *memory; /* only compared: identifies the account */
+	struct list waits;              /* of struct conn_wait */
+};
+
+struct conn_wait {
+	struct list link;                /* in account->waits */
+	struct waiting_account *account; /* borrowed */
+	struct conn *conn;               /* borrowed: the owner of this struct */
+	size_t bytes;                    /* of its last message */
+};
+
+static bool congestion_is_stalled(const struct congestion *q) { return q->ops->idle_ns(q) >= CONGESTION_STALL_NS; }
+
+bool congestion_needs_wait(const struct congestion *q)
+{
+	return q->ops->room_bytes(q) <= 0 && !congestion_is_stalled(q);
+}
+
+/* ---- waiting ---- */
+
+static struct waiting_account *waiting_account_get(struct congestion *q, const struct conn *c)
+{
+	if (!list_is_linked(&q->link_by_net)) {
+		list_init(&q->accounts);
+		list_push_back(&c->net->congestions, &q->link_by_net);
+	}
+	LIST_EACH (at, &q->accounts) {
+		struct waiting_account *account = CONTAINER_OF(at, struct waiting_account, link);
+		if (account->memory == c->mem_quota.parent) return account;
+	}
+
+	struct waiting_account *account = NEW(struct waiting_account);
+	account->queue = q;
+	account->memory = c->mem_quota.parent;
+	list_init(&account->waits);
+	list_push_back(&q->accounts, &account->link);
+	return account;
+}
+
+void conn_cancel_wait(struct conn *c)
+{
+	if (!c->wait) return;
+	struct waiting_account *account = c->wait->account;
+	list_remove(&c->wait->link);
+	mem_free(c->wait);
+	c->wait = NULL;
+	if (!list_is_empty(&account->waits)) return;
+
+	struct congestion *q = account->queue;
+	list_remove(&account->link);
+	mem_free(account);
+	if (list_is_empty(&q->accounts)) list_remove(&q->link_by_net);
+}
+
+bool conn_wait(struct conn *c, struct congestion *q, size_t bytes)
+{
+	if (c->state != CONN_OPEN || !congestion_needs_wait(q)) return false;
+	const struct congestion *current = c->wait ? c->wait->account->queue : NULL;
+	if (current && current->ops->room_bytes(current) <= q->ops->room_bytes(q)) return true;
+
+	conn_cancel_wait(c);
+	c->wait = NEW(struct conn_wait);
+	*c->wait = (struct conn_wait) { .account = waiting_account_get(q, c), .conn = c, .bytes = bytes };
+	list_push_back(&c->wait->account->waits, &c->wait->link);
+	conn_pause(c, CONN_PAUSE_CONGESTION);
+	return true;
+}
+
+/* ---- resuming ---- */
+
+/* Resumes the next conn, and returns an estimate of the bytes that it will add. */
+static size_t congestion_resume_next(struct congestion *q)
+{
+	struct waiting_account *account = CONTAINER_OF(list_pop_front(&q->accounts), struct waiting_account, link);
+	list_push_back(&q->accounts, &account->link);
+
+	const struct conn_wait *wait = CONTAINER_OF(list_first(&account->waits), struct conn_wait, link);
+	struct conn *c = wait->conn;
+	ASSERT(c->wait == wait && c->state == CONN_OPEN);
+	const size_t bytes = size_max(size_max(wait->bytes, c->in_count), WAIT_BYTES_MIN);
+	conn_cancel_wait(c);
+	conn_unpause(c, CONN_PAUSE_CONGESTION);
+	return bytes;
+}
+
+static void congestion_resume(struct congestion *q, int64_t room_bytes)
+{
+	while (room_bytes > 0 && list_is_linked(&q->link_by_net)) room_bytes -= (int64_t)congestion_resume_next(q);
+}
+
+void congestion_deinit(struct congestion *q) { congestion_resume(q, INT64_MAX); }
+
+void net_congestion_timer_fired(struct io_timer *t)
+{
+	struct net *n = CONTAINER_OF(t, struct net, congestion_timer);
+	LIST_EACH_SAFE (at, &n->congestions) {
+		struct congestion *q = CONTAINER_OF(at, struct congestion, link_by_net);
+		const int64_t room_bytes = q->ops->room_bytes(q);
+		congestion_resume(q, room_bytes <= 0 && congestion_is_stalled(q) ? INT64_MAX : room_bytes);
+	}
+}
+
+void net_watch_congestions(struct net *n)
+{
+	bool has_room = false;
+	LIST_EACH (at, &n->congestions) {
+		const struct congestion *q = CONTAINER_OF(at, struct congestion, link_by_net);
+		has_room = has_room || q->ops->room_bytes(q) > 0;
+	}
+	if (has_room || !io_timer_is_armed(&n->congestion_timer))
+		io_timer_start(n->io, &n->congestion_timer, has_room ? 0 : CONGESTION_CHECK_NS);
+}
+
+/* ---- the output of a conn as a queue ---- */
+
+struct conn_output_queue {
+	struct congestion congestion;
+	const struct conn *conn; /* borrowed: the owner of this struct */
+	size_t mark_bytes;
+};
+
+static const struct conn_output_queue *output_queue_of(const struct congestion *q)
+{
+	return CONTAINER_OF((uintptr_t)q, struct conn_output_queue, congestion);
+}
+
+static int64_t output_queue_room_bytes(const struct congestion *q)
+{
+	const struct conn_output_queue *output = output_queue_of(q);
+	return (int64_t)output->mark_bytes - (int64_t)conn_pending_bytes(output->conn);
+}
+
+static uint64_t output_queue_idle_ns(const struct congestion *q) { return conn_idle_ns(output_queue_of(q)->conn); }
+
+struct congestion *conn_congestion(struct conn *c, size_t mark_bytes)
+{
+	static const struct congestion_ops ops = { output_queue_room_bytes, output_queue_idle_ns };
+	ASSERT(c->state == CONN_OPEN);
+	if (!c->output_queue) {
+		c->output_queue = NEW(struct conn_output_queue);
+		*c->output_queue = (struct conn_output_queue) { .congestion.ops = &ops, .conn = c };
+	}
+	c->output_queue->mark_bytes = mark_bytes;
+	return &c->output_queue->congestion;
+}
+
+void conn_free_output_queue(struct conn *c)
+{
+	if (!c->output_queue) return;
+	congestion_deinit(&c->output_queue->congestion);
+	mem_free(c->output_queue);
+	c->output_queue = NULL;
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A station's proposals in flight as the queue for which its publishers wait (thebes/congestion.h). */
+#include "station_internal.h"
+
+static const struct station *station_of_congestion(const struct congestion *q)
+{
+	return CONTAINER_OF((uintptr_t)q, struct station, congestion);
+}
+
+static int64_t station_room_bytes(const struct congestion *q)
+{
+	return stream_inflight_room_bytes(station_of_congestion(q)->stream);
+}
+
+/* On a slow link a single proposal can take many seconds, so every replicated byte counts as progress. */
+static uint64_t station_idle_ns(const struct congestion *q)
+{
+	const struct station *s = station_of_congestion(q);
+	const struct relay *relay = s->stations->relay;
+	const uint64_t idle_ns = stream_inflight_idle_ns(s->stream);
+	return idle_ns >= CONGESTION_STALL_NS && relay && peers_are_draining(relay->peers) ? 0 : idle_ns;
+}
+
+void station_backpressure_init(struct station *s)
+{
+	static const struct congestion_ops ops = { station_room_bytes, station_idle_ns };
+	s->congestion.ops = &ops;
+}
+
+void station_slow_publisher(struct station *s, const struct msg *m)
+{
+	msg_slow_publisher(m, s->is_closing ? NULL : &s->congestion);
+}

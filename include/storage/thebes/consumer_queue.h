@@ -11,5 +11,7 @@ bool consumers_would_take(const struct consumers *consumers, const struct stream
 /* On the leader: returns the sequence of the oldest message of a queue if no group will get it; else 0. */
 uint64_t consumers_first_unclaimed(const struct consumers *consumers);
 const struct consumer *consumers_first_group(const struct consumers *consumers); /* the oldest; NULL: none */
+/* Returns the number of flows and mirrors that read a queue; 0 for other streams. They are no groups. */
+uint64_t consumers_internal_reader_count(const struct consumers *consumers);
 
 #endif

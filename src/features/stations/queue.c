@@ -3,7 +3,6 @@
 #include "job.h"
 #include "settings.h"
 
-#include "thebes/station_dead_letters.h"
 #include "thebes/station_queue.h"
 
 static json_t *queue_settings_new(void)
@@ -40,7 +39,12 @@ bool stream_is_queue(json_t *info)
 	       slice_eq_str(SLICE("on"), config_metadata(json_get_field(info, "config"), NEEDS_GROUP_KEY));
 }
 
-bool queue_has_group(json_t *info) { return stream_is_queue(info) && !stream_keeps_nothing(info); }
+bool queue_has_group(json_t *info)
+{
+	const long long others =
+		json_get_number(info, "thebes_local_consumers") + json_get_number(info, "thebes_internal_readers");
+	return stream_is_queue(info) && json_get_number(info, "state.consumer_count") > others;
+}
 
 void queue_print_warning(struct buf *to, const char *station, const char *group)
 {

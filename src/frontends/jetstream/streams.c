@@ -9,6 +9,7 @@
 #include "thebes/base/values.h"
 #include "thebes/api_cluster.h"
 #include "thebes/consumer_local.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/mqtt_store_name.h"
@@ -126,11 +127,13 @@ static void print_doubt(struct buf *b, const struct stream *s)
 	json_end_object(b);
 }
 
-static void print_local_count(struct buf *b, const struct station *s)
+static void print_consumer_counts(struct buf *b, const struct station *s)
 {
 	const struct consumers *consumers = station_consumers(s);
 	const uint64_t count = consumers ? consumers_local_totals(consumers).count : 0;
+	const uint64_t reader_count = consumers ? consumers_internal_reader_count(consumers) : 0;
 	if (count) json_put_u64(b, "thebes_local_consumers", count);
+	if (reader_count) json_put_u64(b, "thebes_internal_readers", reader_count);
 }
 
 static void print_info(
@@ -142,7 +145,7 @@ static void print_info(
 	api_time_print(b, stream_created_ns(station_stream(s)));
 	json_key(b, "state");
 	print_state(b, station_stream(s), request);
-	print_local_count(b, s);
+	print_consumer_counts(b, s);
 	if (station_acks_early(s)) json_put_str(b, "thebes_acks", "early");
 	print_doubt(b, station_stream(s));
 	station_schema_print(b, s);

@@ -456,6 +456,7 @@ must_check bool where_bind(struct consumer *c);
 bool where_is_kept(const struct consumer *c, const struct consumer_config *next);
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);
+bool where_surely_matches(struct consumer *c, const struct stream_msg *m); /* false if it cannot be evaluated */
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */
 /* job_state.c */
 void pending_recount(struct pending *p); /* call it after each change of its count, phase, queue or end */

@@ -4,10 +4,16 @@
  *
  *   no group would get a new message                 it is refused (consumers_would_take)
  *   the last group of a stored message is removed    it stays for the next group (consumers_on_has_interest)
- *   the filters of all its groups have changed       each group that skips it makes a dead letter (where.c) */
+ *   the filters of all its groups have changed       each group that skips it makes a dead letter (where.c)
+ *
+ * Flows and mirrors are internal readers. Their consumers keep the jobs that they have not read, but run none, so they
+ * are no groups. Applying an ack does not know that difference, and must stay the same in every version. So the leader
+ * decides: unless it is sure of a group, it logs the ack of a reader in the form that removes nothing and starts a
+ * sweep. The sweep reads the job, and removes it if a group has finished it. */
 #include "consumer_internal.h"
 #include "queue_groups.h"
 
+#include "thebes/station_inbox.h"
 #include "thebes/stream/schedules.h"
 
 bool consumers_need_group(const struct consumers *consumers)
@@ -16,9 +22,25 @@ bool consumers_need_group(const struct consumers *consumers)
 	return config && config->stages.needs_group && config->retention == STREAM_INTEREST;
 }
 
+/* The name also identifies the consumer of a flow that a restore has left without its flow. */
+static bool consumer_is_internal_reader(const struct consumer *c)
+{
+	const bool is_of_flow = c->config.annotation || slice_has_prefix(c->name, SLICE(INBOX_NAME_PREFIX));
+	return c->config.durable && !c->config.is_local && (is_of_flow || consumer_feeds_source(c));
+}
+
 bool consumer_is_group(const struct consumer *c)
 {
-	return c->config.durable && !c->config.is_local && !c->config.sourcing;
+	return c->config.durable && !c->config.is_local && !consumer_is_internal_reader(c);
+}
+
+uint64_t consumers_internal_reader_count(const struct consumers *consumers)
+{
+	uint64_t count = 0;
+	if (!consumers_need_group(consumers)) return 0;
+	LIST_EACH (node, &consumers->by_id)
+		count += consumer_is_internal_reader(CONTAINER_OF(node, struct consumer, link_by_id));
+	return count;
 }
 
 /* ---- the groups that would get a message ---- */
@@ -57,9 +79,17 @@ bool consumers_find_taker(
 	return is_found;
 }
 
+static bool is_no_internal_reader(struct consumer *c, void *arg)
+{
+	(void)arg;
+	return !consumer_is_internal_reader(c);
+}
+
+/* A station without groups goes on feeding its flows and mirrors. It keeps these jobs for a later group. */
 bool consumers_would_take(const struct consumers *consumers, const struct stream_msg *m, uint64_t *work)
 {
-	return !consumers_need_group(consumers) || consumers_find_taker(consumers, m, NULL, work);
+	if (!consumers_need_group(consumers) || consumers_find_taker(consumers, m, NULL, work)) return true;
+	return !consumers_first_group(consumers) && !interest_each(consumers, m->subject, is_no_internal_reader, NULL);
 }
 
 const struct consumer *consumers_first_group(const struct consumers *consumers)
@@ -82,14 +112,52 @@ void consumer_on_filter_change(struct consumer *c)
 		c->applied.covered_from_sseq, (c->set->leading ? consumer_highest_taken(c) : stream.last_seq) + 1);
 }
 
-static bool may_have_left_out(struct consumer *c, void *seq)
+/* Returns true for a group that has had its present filters since before it reached the message. */
+static bool consumer_covers(const struct consumer *c, uint64_t seq)
 {
-	return !consumer_is_group(c) || c->where.condition || *(const uint64_t *)seq < c->applied.covered_from_sseq;
+	return consumer_is_group(c) && seq >= c->applied.covered_from_sseq;
 }
 
-bool consumers_have_finished(const struct consumers *consumers, uint64_t seq, struct slice subject)
+static bool may_have_left_out(struct consumer *c, void *arg)
 {
-	return !interest_each(consumers, subject, may_have_left_out, &seq);
+	const struct stream_msg *m = ((const struct taker_search *)arg)->msg;
+	return !consumer_covers(c, m->seq) || (!consumer_dead_letter(c, m->seq) && !where_surely_matches(c, m));
+}
+
+bool consumers_have_finished(const struct consumers *consumers, const struct stream_msg *m)
+{
+	return !interest_each(consumers, m->subject, may_have_left_out, &(struct taker_search) { .msg = m });
+}
+
+struct job_range consumers_finished_range(const struct consumers *consumers)
+{
+	struct job_range range = { .first = UINT64_MAX };
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		const uint64_t last = u64_max(c->applied.delivered_sseq, c->applied.ahead.highest_sseq);
+		if (!consumer_covers(c, last)) continue;
+		range.first = u64_min(range.first, c->applied.covered_from_sseq);
+		range.end = u64_max(range.end, last + 1);
+	}
+	return range;
+}
+
+static bool may_never_finish(struct consumer *c, void *seq)
+{
+	return !consumer_covers(c, *(const uint64_t *)seq) || c->where.condition || c->leader.deleting;
+}
+
+/* When a plain ack is applied, a group that is sure to get the job either still needs it or has finished it. A request
+ * in progress may change that group before. */
+bool queue_keeps(const struct pending *p)
+{
+	const struct consumers *consumers = p->consumer->set;
+	uint64_t seq = p->sseq;
+	if (!consumers_need_group(consumers) || !consumer_is_internal_reader(p->consumer)) return false;
+	if (p->ending != ENDING_ACKED || !p->subject_n) return false;
+
+	return !list_is_empty(&consumers->creates) ||
+	       interest_each(consumers, slice_of(p->subject, p->subject_n), may_never_finish, &seq);
 }
 
 uint64_t consumers_first_unclaimed(const struct consumers *consumers)
@@ -114,7 +182,8 @@ void consumers_warn_of_further_group(const struct consumers *consumers, const st
 	const char *stream = stream_config(consumers->stream)->name;
 	const struct consumer *first = consumers_need_group(consumers) ? consumers_first_group(consumers) : NULL;
 	const char *partition = strrchr(stream, '$');
-	const bool is_plain = config->durable && !config->is_local && !config->sourcing && !strchr(config->name, '~');
+	const bool is_plain = config->durable && !config->is_local && !config->sourcing &&
+			      config->ack_policy != ACK_FLOW_CONTROL && !strchr(config->name, '~');
 	if (!first || !is_plain || (partition && strcmp(partition, "$1") != 0)) return;
 	diag_line(consumers->diag, DIAG_WARN,
 		"JetStream: the queue %s gets the group %s beside %s. Each group runs every job; if that is a mistake, "

@@ -3,9 +3,8 @@
 #ifndef THEBES_CONSUMER_QUEUE_GROUPS_H
 #define THEBES_CONSUMER_QUEUE_GROUPS_H
 
+#include "consumer_state.h"
 #include "thebes/consumer_queue.h"
-
-struct consumer_config;
 
 bool consumers_need_group(const struct consumers *consumers);
 bool consumer_is_group(const struct consumer *c);                                  /* the same on all replicas */
@@ -14,7 +13,10 @@ bool consumer_starts_behind(const struct consumer *c, const struct stream_msg *m
 bool consumers_find_taker(
 	const struct consumers *consumers, const struct stream_msg *m, const struct consumer *except, uint64_t *work);
 /* For a message that no consumer needs: returns true if a group is known to have finished it. */
-bool consumers_have_finished(const struct consumers *consumers, uint64_t seq, struct slice subject);
+bool consumers_have_finished(const struct consumers *consumers, const struct stream_msg *m);
+struct job_range consumers_finished_range(const struct consumers *consumers); /* that function is false outside */
+/* On the leader: returns true if this is the ack of an internal reader that must not remove its job. */
+bool queue_keeps(const struct pending *p);
 void consumer_on_filter_change(struct consumer *c);
 void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config);
 

@@ -19,8 +19,9 @@
  *           are ahead of its delivered sseq (format level 8)
  *
  * The delay counts from the record's time; further rows may follow (pending_note_append). ending: enum
- * pending_ending. An ack that leaves its job in a work queue (work_queue.c) has no subject; with a failure, which needs
- * the subject, it has the ending ACKED_AND_KEPT instead (format level 6). The format in the state store is in capture.c. */
+ * pending_ending. An ack that leaves its job in the stream (work_queue.c, queue_groups.c) has no subject; with a
+ * failure, which needs the subject, it has the ending ACKED_AND_KEPT instead (format level 6). The format in the state
+ * store is in capture.c. */
 #include "consumer_internal.h"
 #include "queue_groups.h"
 
@@ -95,7 +96,7 @@ static uint32_t append_delivery(struct buf *b, const struct pending *p, int64_t 
 
 static void append_ack(struct buf *b, const struct pending *p)
 {
-	const bool is_kept = work_queue_keeps(p);
+	const bool is_kept = work_queue_keeps(p) || queue_keeps(p);
 	const uint16_t subject_n = is_kept && !p->failure ? 0 : p->subject_n;
 	ASSERT(!heap_is_linked(&p->link_by_due));
 	buf_append_le64(b, p->sseq);
@@ -398,7 +399,7 @@ static void consumer_apply_end(
 	}
 	if (c->config.is_local) return;
 	enum stream_retention retention = stream_config(consumers->stream)->retention;
-	/* When this ack was proposed, acks did not remove messages from the stream. The retention has changed since. */
+	/* The leader has left the removal to a sweep, or the retention has changed since the ack was proposed. */
 	bool lacks_msg_meta = ending == ENDING_ACKED && subject.n == 0 && stream_is_live(consumers->stream, sseq);
 	if (lacks_msg_meta && !diag_fault(consumers->diag, FAULT_bug_ack_leaves_message))
 		consumers_sweep_finished(consumers);

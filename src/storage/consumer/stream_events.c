@@ -217,10 +217,12 @@ static bool has_no_need(struct consumer *c, void *arg)
 	return !consumer_needs(c, ((const struct stream_event *)arg)->seq);
 }
 
+/* Records are applied with this result, so it must stay the same in every version. Unlike consumer_is_group, it counts
+ * a flow; queue_keeps makes up for that. */
 static bool is_no_group(struct consumer *c, void *arg)
 {
 	(void)arg;
-	return !consumer_is_group(c);
+	return !c->config.durable || c->config.is_local || c->config.sourcing;
 }
 
 static bool consumers_on_has_interest(void *arg, uint64_t seq, struct slice subject)
@@ -237,18 +239,18 @@ static bool is_never_delivered(struct consumer *c, void *arg)
 	return c->config.is_local || !consumer_will_deliver(c, m->seq, m->subject);
 }
 
-static bool consumers_on_may_remove(void *arg, uint64_t seq, struct slice subject)
+static bool consumers_on_may_remove(void *arg, const struct stream_msg *m)
 {
 	const struct consumers *consumers = arg;
 	/* A sweep may have been due since before the stream was frozen, which hides its retention. */
 	if (stream_config(consumers->stream)->frozen_settings) return false;
 	if (stream_config(consumers->stream)->retention == STREAM_WORKQUEUE)
-		return work_queue_may_release(consumers, seq, subject);
-	if (consumers_on_has_interest(arg, seq, subject)) return false;
+		return work_queue_may_release(consumers, m->seq, m->subject);
+	if (consumers_on_has_interest(arg, m->seq, m->subject)) return false;
 	if (consumers_need_group(consumers) && !diag_fault(consumers->diag, FAULT_bug_queue_drops_without_group))
-		return consumers_have_finished(consumers, seq, subject);
+		return consumers_have_finished(consumers, m);
 	return !consumers->only_finished ||
-	       !interest_each(consumers, subject, is_never_delivered, &(struct stream_event) { seq, subject });
+	       !interest_each(consumers, m->subject, is_never_delivered, &(struct stream_event) { m->seq, m->subject });
 }
 
 static void consumers_on_interest(void *arg) { consumers_sweep_finished(arg); }

@@ -5,9 +5,11 @@
  *   - A consumer needs all matching messages behind its position. A subject of the block is `open` if no such position is
  *     before the block's first message.
  *   - A consumer needs the matching messages that it has received or overtaken, and not finished.
+ *   - A queue keeps the jobs that no group has reached.
  *
  * This only spares reads. Whether a message is removed is decided when it has been read (consumers_on_may_remove). */
 #include "consumer_internal.h"
+#include "queue_groups.h"
 
 #include "thebes/stream/sweeps.h"
 
@@ -136,9 +138,8 @@ static void range_narrow(const struct sweep_range *r, uint64_t *first, uint64_t 
 	}
 }
 
-uint64_t consumers_narrow_sweep(void *arg, uint64_t *first, uint64_t *end)
+static uint64_t sweep_narrow_by_needs(const struct consumers *consumers, uint64_t *first, uint64_t *end)
 {
-	const struct consumers *consumers = arg;
 	struct sweep_range r = { .consumers = consumers,
 		.is_work_queue = stream_config(consumers->stream)->retention == STREAM_WORKQUEUE,
 		.first = *first,
@@ -151,4 +152,18 @@ uint64_t consumers_narrow_sweep(void *arg, uint64_t *first, uint64_t *end)
 	}
 	range_narrow(&r, first, end);
 	return r.work;
+}
+
+uint64_t consumers_narrow_sweep(void *arg, uint64_t *first, uint64_t *end)
+{
+	const struct consumers *consumers = arg;
+	if (!consumers_need_group(consumers) || diag_fault(consumers->diag, FAULT_bug_queue_drops_without_group))
+		return sweep_narrow_by_needs(consumers, first, end);
+
+	const struct job_range finished = consumers_finished_range(consumers);
+	uint64_t work = consumers->by_name.count * RANGE_ITEM_WORK;
+	if (finished.first < *end && finished.end > *first) work += sweep_narrow_by_needs(consumers, first, end);
+	*end = u64_max(*first, u64_min(*end, finished.end));
+	*first = u64_min(*end, u64_max(*first, finished.first));
+	return work;
 }

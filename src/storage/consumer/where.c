@@ -115,17 +115,29 @@ static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64
 	return matches;
 }
 
-bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work)
+/* Evaluates the filter without counting the message. Returns `if_unknown` if it cannot be evaluated. */
+static bool where_test(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work)
 {
 	struct where *w = &c->where;
 	enum expr_truth truth;
-	if (!w->condition || !where_bind(c)) return true;
+	if (!w->condition) return true;
+	if (!where_bind(c)) return if_unknown;
 	expr_input_set(w->input, m->subject, m->header, m->payload);
 	expr_input_set_time(w->input, m->time_ns);
 	const char *failure = expr_test(w->condition, w->input, &truth);
 	*work += SKIP_WORK + expr_input_work(w->input);
 	expr_input_set(w->input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
-	return failure || truth == EXPR_TRUE;
+	return failure ? if_unknown : truth == EXPR_TRUE;
+}
+
+bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work)
+{
+	return where_test(c, m, true, work);
+}
+
+bool where_surely_matches(struct consumer *c, const struct stream_msg *m)
+{
+	return where_test(c, m, false, &(uint64_t) { 0 });
 }
 
 static const char no_taker[] = "the filter of each group excludes it";

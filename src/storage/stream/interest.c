@@ -14,7 +14,7 @@ static bool has_no_interest(struct sweep *w, const struct stream_msg *m)
 {
 	const struct machine *k = &w->stream->machine;
 	if (stream_is_station_schedule(w->stream, m->seq)) return false;
-	return !k->consumers || k->consumers->may_remove(k->consumers_arg, m->seq, m->subject);
+	return !k->consumers || k->consumers->may_remove(k->consumers_arg, m);
 }
 
 /* ---- choosing the messages to read ---- */

@@ -369,7 +369,8 @@ uint64_t stream_inflight_idle_ns(const struct stream *s) { return io_now_ns(s->o
 bool stream_would_store(const struct stream *s, struct slice subject)
 {
 	const struct machine *k = &s->machine;
-	return k->config.retention != STREAM_INTEREST || !k->consumers ||
+	/* A queue refuses the messages that it does not want, and drops none. */
+	return k->config.retention != STREAM_INTEREST || k->config.stages.needs_group || !k->consumers ||
 	       k->consumers->has_interest(k->consumers_arg, s->inflight.last_seq + 1, subject);
 }
 

@@ -6,6 +6,7 @@
 #include "thebes/stream/state.h"
 
 struct dead_letter;
+struct stream_msg;
 /* The consumer module's part of the state machine. All functions are called while applying, capturing or restoring,
  * on every replica. */
 struct stream_consumer_ops {
@@ -20,7 +21,7 @@ struct stream_consumer_ops {
 	/* Interest retention: returns true if a consumer needs the message that is being stored. */
 	bool (*has_interest)(void *arg, uint64_t seq, struct slice subject);
 	/* Interest retention: returns true if a sweep may remove the stored message. */
-	bool (*may_remove)(void *arg, uint64_t seq, struct slice subject);
+	bool (*may_remove)(void *arg, const struct stream_msg *m);
 	void (*interest)(void *arg);                                     /* the retention was changed to interest */
 	void (*capture)(void *arg, struct state_batch *batch, bool all); /* keys begin with 'k' */
 	void (*checkpointed)(void *arg);                                 /* the last capture is durable */

@@ -554,9 +554,31 @@ static void check_recurring(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+static void report_only_readers(struct checkup *k, const struct walk_item *item)
+{
+	struct finding f;
+	if (!finding_init(&f, k, CHECK_jobs_without_group, item)) return;
+
+	f.is_about_station = true;
+	finding_print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " has no group, and keeps all jobs for one: its flows and mirrors finish no job");
+	print_command(&f, "group add", "NAME");
+	buf_append_str(&f.remedy, " runs them. If it needs no workers, ");
+	print_command(&f, "station set", "--no-needs-group");
+	buf_append_str(&f.remedy, " lets it drop the jobs that its flows and mirrors have read");
+	json_put_u64(&f.details, "seq", item->stream->state.first_seq);
+	checkup_add(k, &f);
+}
+
 static void check_unclaimed(struct checkup *k, const struct walk_item *item)
 {
-	const uint64_t seq = consumers_first_unclaimed(station_consumers(item->station));
+	const struct consumers *consumers = station_consumers(item->station);
+	if (consumers_internal_reader_count(consumers) && !consumers_first_group(consumers)) {
+		report_only_readers(k, item);
+		return;
+	}
+
+	const uint64_t seq = consumers_first_unclaimed(consumers);
 	struct finding f;
 	if (seq == 0 || !finding_init(&f, k, CHECK_jobs_without_group, item)) return;
 	f.is_about_station = true;

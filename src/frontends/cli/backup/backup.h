@@ -168,6 +168,11 @@ enum outcome schema_restore(struct transfer *t, json_t *schema);
 enum outcome user_restore(struct transfer *t, json_t *user);
 enum outcome object_restore(
 	struct transfer *t, json_t *object, json_t *streams /* of the manifest */, bool *lacks_secrets);
+/* Returns true if the stream is the saved one or its restored copy. May set t->failure. */
+bool stream_continues_backup(struct transfer *t, json_t *info, json_t *saved);
+/* Continues the advice to remove a station with a sentence on what that would delete beyond its saved `streams`.
+ * Appends nothing if there is no such loss. May set t->failure. */
+void removal_loss_print(struct buf *to, struct transfer *t, json_t *streams);
 /* Restores the partitions of a station, or a single stream. */
 enum outcome station_restore(struct transfer *t, json_t *streams);
 

@@ -25,12 +25,15 @@ struct restored_partition {
 
 struct sending {
 	struct transfer *transfer;             /* borrowed */
+	json_t *streams;                       /* borrowed: those of the partitions */
 	struct restored_partition *partitions; /* owned */
 	size_t count;
 	struct buf replies; /* the prefix of their subjects, which end with the partition's index and `c` or `k` */
 	size_t awaited;     /* answers to chunks; padding that keeps a partition alive is not counted */
 	uint64_t kept_alive_ns;
 	bool has_failed, has_reason;
+	bool has_counted_loss;
+	struct buf loss; /* removal_loss_print */
 	struct buf raw, frame;
 };
 
@@ -172,61 +175,25 @@ static bool stream_is_new_inbox(json_t *info, json_t *saved)
 	       json_get_number(info, "state.last_seq") == 0 && json_get_number(saved, "state.last_seq") > 0;
 }
 
-/* The saved state names the last message that the stream ever had. If that was deleted, only the backup's files name the
- * last one that was saved. */
-static bool stream_has_last_saved_message(struct transfer *t, json_t *saved)
+/* Returns the end of the advice to remove the station. */
+static const char *sending_removal_loss(struct sending *s)
 {
-	struct backup_walk walk;
-	struct backup_entry entry = { 0 };
-	json_int_t seq = 0;
-	int64_t time_ns = 0;
-	enum err e;
-	backup_walk_init(&walk, saved, data_load, &t->location);
-	while ((e = backup_walk_next(&walk, &entry)) == OK && entry.item.kind != ARCHIVE_END) {
-		if (entry.item.kind != ARCHIVE_MSG) continue;
-		seq = (json_int_t)entry.item.msg.seq;
-		time_ns = entry.item.msg.time_ns;
-	}
-	backup_walk_deinit(&walk);
-	if (e != OK || seq == 0) return false;
-	json_t *got =
-		transfer_request(t, json_pack("{s:I}", "seq", seq), "STREAM.MSG.GET.%s", json_get_text(saved, "name"));
-	const bool has_it = got && json_get_time_ns(got, "message.time") == time_ns;
-	json_decref(got);
-	return has_it;
+	if (!s->has_counted_loss) removal_loss_print(&s->loss, s->transfer, s->streams);
+	s->has_counted_loss = true;
+	return buf_str(&s->loss);
 }
 
-/* Returns true if the stream is the saved one or its restored copy. A stream that was created again may have reached the
- * same sequences, so without the last saved message only the time of its creation is proof. */
-static bool stream_continues_backup(struct transfer *t, json_t *info, json_t *saved)
-{
-	json_int_t last = json_get_number(saved, "state.last_seq");
-	if (json_get_number(info, "state.last_seq") < last) return false;
-	if (last == 0) return true;
-	json_t *got =
-		transfer_request(t, json_pack("{s:I}", "seq", last), "STREAM.MSG.GET.%s", json_get_text(saved, "name"));
-	int64_t saved_ns = json_get_time_ns(saved, "state.last_ts");
-	bool is_same =
-		got ? json_get_time_ns(got, "message.time") == saved_ns
-		    : json_get_number(saved, "state.messages") == 0 ||
-				json_field_is(info, "created", json_get_text(saved, "created")) ||
-				((json_int_t)state_json_seq_before_last(json_object_get(info, "state"), 0) <= last &&
-					json_get_time_ns(info, "state.last_ts") == saved_ns) ||
-				stream_has_last_saved_message(t, saved);
-	json_decref(got);
-	return is_same;
-}
-
-static void stream_warn_of_removals(const struct transfer *t, json_t *info, json_t *saved)
+static void stream_warn_of_removals(struct sending *s, json_t *info, json_t *saved)
 {
 	bool lacks_messages = json_get_number(saved, "state.messages") > 0 &&
 			      json_get_number(info, "state.first_seq") > json_get_number(saved, "state.first_seq");
 	if (lacks_messages ||
 		json_get_number(info, "state.consumer_count") < json_get_number(saved, "state.consumer_count"))
-		cli_warn(t->options,
+		cli_warn(s->transfer->options,
 			"stream %s stays as it is, although the backup has more %s: to get them back, remove it and "
-			"run the command again",
-			json_get_text(saved, "name"), lacks_messages ? "old messages" : "groups");
+			"run the command again%s",
+			json_get_text(saved, "name"), lacks_messages ? "old messages" : "groups",
+			sending_removal_loss(s));
 }
 
 static bool partition_is_of_mqtt(const struct restored_partition *p)
@@ -250,7 +217,8 @@ static bool stream_fail_leaderless(struct transfer *t, const char *name)
 	struct buf words = { 0 };
 	words_append_name(&words, name);
 	(void)transfer_fail(t,
-		"the server has a stream %s without a leader, which stays as it is. Start its nodes; if it is lost for "
+		"the server has a stream %s without a leader, which stays as it is. It may hold messages that are "
+		"newer than the backup, and removing it deletes them. Start its nodes; if it is lost for "
 		"good, remove it first: `thebes station rm --exact %s`",
 		name, buf_str(&words));
 	buf_deinit(&words);
@@ -267,8 +235,9 @@ static bool stream_lacks_leader(struct transfer *t, const char *name)
 	return failure.code == js_error_code(JS_STREAM_NO_LEADER);
 }
 
-static bool partition_look_up(struct transfer *t, struct restored_partition *p)
+static bool partition_look_up(struct sending *s, struct restored_partition *p)
 {
+	struct transfer *t = s->transfer;
 	const char *name = json_get_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
 	if (!info && stream_lacks_leader(t, name)) return stream_fail_leaderless(t, name);
@@ -281,12 +250,13 @@ static bool partition_look_up(struct transfer *t, struct restored_partition *p)
 
 	bool is_new_inbox = stream_is_new_inbox(info, p->stream);
 	p->is_present = !is_new_inbox && stream_continues_backup(t, info, p->stream);
-	if (p->is_present) stream_warn_of_removals(t, info, p->stream);
+	if (p->is_present) stream_warn_of_removals(s, info, p->stream);
 	json_decref(info);
 	if (is_new_inbox) return stream_delete(t, name);
 	return p->is_present ||
-	       transfer_fail(t, "the server has a stream %s with other messages, which stays as it is: remove it first",
-		       name);
+	       transfer_fail(t,
+		       "the server has a stream %s with other messages, which stays as it is: remove it first%s", name,
+		       sending_removal_loss(s));
 }
 
 /* ---- the station ---- */
@@ -307,7 +277,7 @@ static bool sending_begin(struct sending *s, size_t index)
 		if (answer) break;
 		may_begin = transfer_has_failed_with(t, JS_STREAM_NAME_EXISTS_RESTORE) && clock_ns() < until_ns;
 		if (may_begin) cluster_pause(t->conn);
-		may_begin = may_begin && partition_look_up(t, p);
+		may_begin = may_begin && partition_look_up(s, p);
 	}
 	struct slice subject = slice_of_str(json_get_text(answer, "deliver_subject"));
 	if (answer && !subject_is_literal(subject)) may_begin = transfer_fail(t, "the server's answer is invalid");
@@ -342,7 +312,7 @@ static enum outcome sending_run(struct sending *s)
 	size_t number = t->progress.stream_number;
 	bool has_any = false;
 	for (size_t i = 0; i < s->count; i++)
-		if (!partition_look_up(t, &s->partitions[i])) return OUTCOME_FAILED;
+		if (!partition_look_up(s, &s->partitions[i])) return OUTCOME_FAILED;
 	for (size_t i = 0; i < s->count; i++) {
 		t->progress.stream_number = number + i + 1;
 		if (!sending_begin(s, i)) return OUTCOME_FAILED;
@@ -358,7 +328,9 @@ static enum outcome sending_run(struct sending *s)
 
 enum outcome station_restore(struct transfer *t, json_t *streams)
 {
-	struct sending s = { .transfer = t, .count = json_array_size(streams), .kept_alive_ns = clock_ns() };
+	struct sending s = {
+		.transfer = t, .streams = streams, .count = json_array_size(streams), .kept_alive_ns = clock_ns()
+	};
 	struct buf pattern = { 0 };
 	size_t last_number = t->progress.stream_number + s.count;
 	ASSERT(s.count > 0);
@@ -376,7 +348,7 @@ enum outcome station_restore(struct transfer *t, json_t *streams)
 	t->progress.stream_number = last_number;
 	nats_conn_unsubscribe(t->conn, sid);
 	for (size_t i = 0; i < s.count; i++) buf_deinit(&s.partitions[i].subject);
-	struct buf *owned[] = { &s.replies, &s.raw, &s.frame, &pattern };
+	struct buf *owned[] = { &s.replies, &s.loss, &s.raw, &s.frame, &pattern };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) buf_deinit(owned[i]);
 	mem_free(s.partitions);
 	return outcome;

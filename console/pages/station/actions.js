@@ -156,7 +156,9 @@ export async function changeStation({ station: name, settings, is_station }) {
 			await patch(values);
 		} catch (error) {
 			if (!(error instanceof ApiError) || error.code !== ERROR_WOULD_REMOVE_MESSAGES) throw error;
-			const question = { title: "Remove stored messages?", text: `With these settings, ${name} loses messages that it stores now. They cannot be brought back.`, submit: "Change and remove", danger: true };
+			const loss = /would remove (.*dead letters) of /.exec(error.message)?.[1] ?? "stored messages";
+			const text = `With these settings, ${name} loses ${loss}. They cannot be brought back.`;
+			const question = { title: `Remove ${loss}?`, text, submit: "Change and remove", danger: true };
 			const isAccepted = await confirm({ ...question, command: line(values, true), run: () => patch(values, { accept_loss: true }) });
 			if (!isAccepted) throw new Error("Nothing was changed.", { cause: error });
 		}

@@ -27,6 +27,8 @@ json_t *station_settings_to_create(struct settings *s, const char *station);
 bool station_settings_are_given(const struct settings *s); /* besides the partitions */
 /* Checks what does not depend on the station. Call it before station_settings_to_update. */
 must_check bool station_settings_check_change(struct settings *s);
+/* Returns what a STATION.UPDATE that failed with JS_STATION_LOSS would remove, such as "dead letters". */
+const char *station_loss_words(json_t *answer);
 /* Adds the changes to the body of STATION.UPDATE. `infos` has the information of each partition, and is NULL for a plain
  * stream. `label` is such as "station orders". */
 must_check bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body);

@@ -42,6 +42,7 @@ struct consumer_status {
 /* Returns false if `unread` is only an upper bound so far, or if the oldest message is on the disk. With `may_read` that
  * message is read then, and a later call returns true. */
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out);
+uint64_t consumers_parked_count(const struct consumers *consumers);    /* the sum of `parked` */
 void consumer_counts(struct consumer *c, struct consumer_status *out); /* the same without `oldest`; reads no message */
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
 

@@ -109,6 +109,8 @@ struct dead_letters *stream_dead_letters(struct stream *s); /* borrowed for the 
 const struct dead_letters_state *dead_letters_state(const struct dead_letters *d);
 uint64_t dead_letters_count(const struct dead_letters *d, const struct dead_letter_filter *f);
 uint64_t dead_letters_resent_count(const struct dead_letters *d, struct slice group);
+/* Returns the time from which the age of the oldest dead letter counts, also of a local one; 0: there is none. */
+int64_t dead_letters_oldest_ns(const struct dead_letters *d);
 uint64_t dead_letters_local_count(const struct dead_letters *d, struct slice group);
 const struct dead_letter *dead_letters_get(const struct dead_letters *d, uint64_t id);                       /* NULL */
 const struct dead_letter *dead_letters_find(const struct dead_letters *d, struct slice group, uint64_t seq); /* NULL */

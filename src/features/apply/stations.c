@@ -442,6 +442,20 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 	return body;
 }
 
+/* The problem names the line of a changed setting, if the file has one. */
+static void dead_letter_loss_refuse(struct apply_job *job, struct apply_entry *e, json_t *answer)
+{
+	const char *key = NULL;
+	for (const struct apply_field *f = station_fields; f->key; f++) {
+		const bool is_of_letters = strncmp(f->key, "dls_", 4) == 0 || strcmp(f->key, "dead_letters") == 0;
+		if (is_of_letters && apply_entry_changes(e, f->key) && json_object_get(e->lines, f->key)) key = f->key;
+	}
+	(void)apply_refuse(job, e, key,
+		"these settings would remove %s: keep the present ones, or change them with `thebes station set %s` "
+		"first",
+		station_loss_words(answer), e->name);
+}
+
 static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	const char *key = "retention";
@@ -449,7 +463,9 @@ static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *a
 		if (apply_entry_changes(e, limits[i].key) && json_object_get(e->lines, limits[i].key))
 			key = limits[i].key;
 	bool gets_group = reply_is_error(answer, JS_STATION_NO_GROUP) && e->group_count > 0;
-	if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && json_get_number(e->server, "messages")))
+	if (reply_is_error(answer, JS_STATION_LOSS) && json_get_flag(answer, "would_remove.dead_letters"))
+		dead_letter_loss_refuse(job, e, answer);
+	else if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && json_get_number(e->server, "messages")))
 		(void)apply_refuse(job, e, key,
 			"this retention would remove stored messages: keep the present one, or change it with `thebes "
 			"station set %s` first",

@@ -119,6 +119,15 @@ void group_call(struct station_job *job, unsigned part, json_t *body, job_answer
 bool consumer_is_guard(json_t *info);
 void job_reset_note(json_t *to, json_t *guard); /* sets the member "reset" */
 
+/* ---- station_loss.c ---- */
+
+bool partition_turns_to_ack(json_t *info, json_t *config);
+/* Returns true if the stream would remove stored messages as soon as it has this configuration. */
+bool partition_would_remove_messages(json_t *info, json_t *config);
+void loss_note(struct station_job *job, const char *kind); /* "messages" or "dead_letters" */
+job_step loss_check_dead_letters;                          /* compares `info` and `config` of the parts */
+job_step loss_refuse;                                      /* fails the job if a loss is noted */
+
 /* ---- dead_letters.c ---- */
 
 const struct job_member *letters_member_find(enum station_request request, const char *key); /* NULL: it has none */

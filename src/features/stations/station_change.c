@@ -4,7 +4,6 @@
 
 #include "thebes/priorities.h"
 #include "thebes/stream/sources.h"
-#include "thebes/stream/clock.h"
 
 /* ---- update ---- */
 
@@ -51,29 +50,7 @@ static json_t *partition_changed_config(const struct station_job *job, unsigned 
 	return config;
 }
 
-static bool partition_turns_to_ack(json_t *info, json_t *config)
-{
-	return json_field_is(config, "retention", "interest") && !json_field_is(info, "config.retention", "interest");
-}
-
-/* Returns true if the stream would remove stored messages as soon as it has this configuration. A server that does not
- * report its time may have messages of any age, and so may a stream whose first message is ahead of the clock. */
-static bool partition_would_remove(json_t *info, json_t *config)
-{
-	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
-	int64_t now_ns = json_get_time_ns(info, "ts"), first_ns = json_get_time_ns(info, "state.first_ts");
-	const long long used[] = { now_ns && !time_is_ahead(first_ns, now_ns) ? now_ns - first_ns : INT64_MAX,
-		json_get_number(info, "state.messages"), json_get_number(info, "state.bytes") };
-	if (json_get_number(info, "state.messages") == 0) return false;
-	for (size_t i = 0; i < COUNT_OF(limits); i++) {
-		long long limit = json_get_number(config, limits[i]);
-		bool is_changed = limit != json_get_number(json_object_get(info, "config"), limits[i]);
-		if (is_changed && limit > 0 && used[i] > limit) return true;
-	}
-	return partition_turns_to_ack(info, config);
-}
-
-/* Sets the partition's new configuration, and fails the job if that would lose messages. */
+/* Sets the partition's new configuration, and notes or refuses what it would lose. */
 static void partition_plan(struct station_job *job, unsigned part)
 {
 	struct job_part *p = &job->parts[part];
@@ -83,8 +60,8 @@ static void partition_plan(struct station_job *job, unsigned part)
 	if (partition_turns_to_ack(p->info, p->config) &&
 		json_get_number(p->info, "state.consumer_count") <= json_get_number(p->info, "thebes_local_consumers"))
 		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
-	else if (!json_get_flag(job->request, "accept_loss") && partition_would_remove(p->info, p->config))
-		job_fail(job, JS_STATION_LOSS, "%s", station);
+	else if (!json_get_flag(job->request, "accept_loss") && partition_would_remove_messages(p->info, p->config))
+		loss_note(job, "messages");
 	else if (!json_get_flag(job->request, "accept_loss") && !json_get_field(p->config, "mirror") &&
 		 mirror_is_behind(p->info))
 		promotion_refuse(job);
@@ -117,6 +94,7 @@ static job_item_step partition_update;
 static void partition_read_again(struct station_job *job, unsigned part, json_t *answer)
 {
 	partition_read(job, part, answer);
+	loss_refuse(job);
 	partition_update(job, part); /* a failed job sends no call */
 }
 
@@ -176,7 +154,8 @@ static void partitions_update(struct station_job *job)
 }
 
 job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions, mirrors_confirm,
-	partitions_plan, name_check_consumers, partitions_check_priorities, partitions_update, NULL };
+	partitions_plan, loss_check_dead_letters, loss_refuse, name_check_consumers, partitions_check_priorities,
+	partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 

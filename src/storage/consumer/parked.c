@@ -72,6 +72,14 @@ struct pending *consumer_next_parked(struct consumer *c)
 	return CONTAINER_OF(heap_min(&c->leader.parked), struct pending, link_by_due);
 }
 
+uint64_t consumers_parked_count(const struct consumers *consumers)
+{
+	uint64_t count = 0;
+	LIST_EACH (node, &consumers->by_id)
+		count += CONTAINER_OF(node, struct consumer, link_by_id)->leader.parked.count;
+	return count;
+}
+
 /* A pump ends its messages in order, so it cannot park one. It may pass the limit by the messages that it has. */
 bool consumer_is_stopped_by_failures(const struct consumer *c)
 {

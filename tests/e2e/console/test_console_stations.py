@@ -207,6 +207,28 @@ def test_a_station_has_several_limits_or_none_and_shows_early_acks(demo, visit):
     demo.cli("station", "rm", "taps", "-y")
 
 
+def test_a_lower_limit_of_dead_letters_needs_consent(demo, visit):
+    demo.cli("station", "add", "faxes", "--group", "workers")
+    demo.cli("produce", "faxes", "page", "--count", 2)
+    demo.cli("consume", "faxes", "--group", "workers", "--no-ack")
+    for seq in 1, 2:
+        demo.cli("group", "give-up", "faxes", "workers", seq)
+
+    page = visit(demo, "/stations/faxes")
+    page.get_by_role("link", name="Settings").click()
+    click(page, "Change")
+    dialog = page.get_by_role("dialog").last
+    dialog.locator("summary").click()
+    dialog.get_by_label("Dead letters of a partition").fill("1")
+    page.allowed.append("status of 409")
+    click(dialog, "Save")
+    expect(dialog).to_contain_text("Remove dead letters?")
+    assert demo.api("GET", "stations/faxes/dead-letters/info")["count"] == 2
+    click(dialog, "Change and remove")
+    harness.until(lambda: demo.api("GET", "stations/faxes/dead-letters/info")["count"] == 1, "the discard")
+    demo.cli("station", "rm", "faxes", "-y")
+
+
 def test_station_is_created_changed_purged_and_removed(demo, visit):
     page = visit(demo, "/stations")
     check_accessibility(page)

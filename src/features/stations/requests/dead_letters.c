@@ -5,9 +5,11 @@
 #include <stdio.h>
 
 #include "thebes/consumer_local.h"
+#include "thebes/consumer_status.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_input.h"
 #include "thebes/station_partitions.h"
+#include "thebes/stream/clock.h"
 
 enum { DLS_LIST_DEFAULT = 100, DLS_NAME_BYTES_MAX = 255 };
 
@@ -184,6 +186,20 @@ static void dls_succeeded(struct stream_req *q)
 
 /* ---- info and list ---- */
 
+/* Prints what STATION.UPDATE needs, beside the totals, to find out whether other limits would discard something. */
+static void dls_print_usage(struct buf *b, struct station *s, int64_t now_ns)
+{
+	const struct dead_letters_state *state = dead_letters_state(dls_of(s));
+	const int64_t oldest_ns = dead_letters_oldest_ns(dls_of(s));
+	json_begin_object(b, "usage");
+	if (oldest_ns && !time_is_ahead(oldest_ns, now_ns))
+		json_put_i64(b, "oldest_age", now_ns > oldest_ns ? now_ns - oldest_ns : 0);
+	json_put_u64(b, "held", consumers_parked_count(station_consumers(s)));
+	json_put_u64(b, "local_count", state->local.count);
+	json_put_u64(b, "local_bytes", state->local.bytes);
+	json_end_object(b);
+}
+
 static void dls_info_synced(struct stream_req *q)
 {
 	struct station *s;
@@ -206,6 +222,7 @@ static void dls_info_synced(struct stream_req *q)
 	json_put_u64(&b, "max_count", policy.max_count);
 	json_put_u64(&b, "max_bytes", policy.max_bytes);
 	if (policy.holds) json_put_bool(&b, "holds", true);
+	dls_print_usage(&b, s, io_wall_ns(r->api->io));
 	dls_print_job(&b, &state->job);
 	api_answer(r, &b);
 }

@@ -253,16 +253,14 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 
 /* ---- set ---- */
 
-static int station_set_confirm(const struct options *o, const struct station_found *f)
+static int station_set_confirm(const struct options *o, const struct station_found *f, const char *loss)
 {
 	if (!cli_can_confirm(o))
 		return cli_usage_error(o,
-			"these settings remove stored messages of %s for good, so give -y: standard input is "
-			"not a terminal",
+			"these settings remove %s of %s for good, so give -y: standard input is not a terminal", loss,
 			f->label);
-	return cli_confirm(o, "these settings remove stored messages of %s for good; change them?", f->label)
-		       ? EXIT_DONE
-		       : EXIT_FAILED;
+	return cli_confirm(o, "these settings remove %s of %s for good; change them?", loss, f->label) ? EXIT_DONE
+												       : EXIT_FAILED;
 }
 
 static int station_set_print(
@@ -289,14 +287,14 @@ static int station_set_print(
 	return EXIT_DONE;
 }
 
-/* Asks before messages are removed. */
+/* Asks before messages or dead letters are removed. */
 static int station_set_run(struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
 {
 	struct api_failure failure;
 	int code = EXIT_DONE;
 	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
 	bool removes = reply_is_error(answer, JS_STATION_LOSS);
-	if (removes) code = station_set_confirm(o, f);
+	if (removes) code = station_set_confirm(o, f, station_loss_words(answer));
 	if (removes && code == EXIT_DONE) {
 		json_decref(answer);
 		json_field_set(body, "accept_loss", json_true());

@@ -254,6 +254,14 @@ struct dead_entry *dead_letters_oldest(const struct dead_letters *d)
 	return !failed || (expired && expired->order < failed->order) ? expired : failed;
 }
 
+int64_t dead_letters_oldest_ns(const struct dead_letters *d)
+{
+	const struct dead_entry *oldest = dead_letters_oldest(d), *local = sorted_map_next(&d->local_by_order, 0);
+	const int64_t oldest_ns = oldest ? dead_letter_age_from_ns(&oldest->letter) : 0;
+	const int64_t local_ns = local ? dead_letter_age_from_ns(&local->letter) : 0;
+	return !oldest || (local && local_ns < oldest_ns) ? local_ns : oldest_ns;
+}
+
 struct dead_entry *dead_letters_local_excess(
 	const struct dead_letters *d, int64_t kept_from_ns, uint64_t max_count, uint64_t max_bytes)
 {

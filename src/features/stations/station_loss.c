@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* New settings may delete what a station stores: messages by its retention, and dead letters by their limits. So
+ * STATION.UPDATE, which all interfaces use, refuses such settings without `accept_loss`. The member `would_remove` of
+ * its answer names the kinds of loss, of all partitions, so that one confirmation covers them. */
+#include "job.h"
+
+#include <stdlib.h>
+
+#include "thebes/dead_letters.h"
+#include "thebes/station_settings.h"
+#include "thebes/stream/clock.h"
+
+/* ---- messages ---- */
+
+bool partition_turns_to_ack(json_t *info, json_t *config)
+{
+	return json_field_is(config, "retention", "interest") && !json_field_is(info, "config.retention", "interest");
+}
+
+/* A server that does not report its time may have messages of any age, and so may a stream whose first message is
+ * ahead of the clock. */
+bool partition_would_remove_messages(json_t *info, json_t *config)
+{
+	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
+	int64_t now_ns = json_get_time_ns(info, "ts"), first_ns = json_get_time_ns(info, "state.first_ts");
+	const long long used[] = { now_ns && !time_is_ahead(first_ns, now_ns) ? now_ns - first_ns : INT64_MAX,
+		json_get_number(info, "state.messages"), json_get_number(info, "state.bytes") };
+	if (json_get_number(info, "state.messages") == 0) return false;
+	for (size_t i = 0; i < COUNT_OF(limits); i++) {
+		long long limit = json_get_number(config, limits[i]);
+		bool is_changed = limit != json_get_number(json_object_get(info, "config"), limits[i]);
+		if (is_changed && limit > 0 && used[i] > limit) return true;
+	}
+	return partition_turns_to_ack(info, config);
+}
+
+/* ---- dead letters ---- */
+
+struct letter_settings {
+	struct dead_letters_policy policy;
+	bool is_on;
+};
+
+/* Returns false if the settings are invalid, so that the stream will refuse them. */
+static bool letter_settings_parse(struct letter_settings *out, json_t *config)
+{
+	json_t *part = json_pack("{s:s,s:O*}", "name", "s", "metadata", json_object_get(config, "metadata"));
+	char *text = json_dumps(part, JSON_COMPACT);
+	struct stream_config parsed;
+	const bool is_valid = stream_config_parse(&parsed, slice_of_str(text), &(struct js_error) { 0 });
+	free(text);
+	json_decref(part);
+	if (!is_valid) return false;
+
+	*out = (struct letter_settings) { dead_letters_policy(&parsed), parsed.stages.dead_letters.is_on };
+	stream_config_deinit(&parsed);
+	return true;
+}
+
+struct letter_change {
+	struct dead_letters_policy before, after;
+	bool lowers_age;
+	bool lowers_room; /* a lower number or size, or the end of `hold` */
+	bool switches_off;
+};
+
+/* Returns false if the partition's new configuration cannot discard more than its present one. */
+static bool letter_change_init(struct letter_change *c, const struct job_part *p)
+{
+	struct letter_settings before, after;
+	if (!letter_settings_parse(&before, json_object_get(p->info, "config"))) return false;
+	if (!letter_settings_parse(&after, p->config)) return false;
+
+	const struct dead_letters_policy *from = &before.policy, *to = &after.policy;
+	const bool is_smaller = to->max_count < from->max_count || to->max_bytes < from->max_bytes;
+	*c = (struct letter_change) { .before = *from,
+		.after = *to,
+		.lowers_age = to->max_age_ns && (!from->max_age_ns || to->max_age_ns < from->max_age_ns),
+		.lowers_room = is_smaller || (from->holds && !to->holds),
+		.switches_off = before.is_on && !after.is_on };
+	return c->lowers_age || c->lowers_room || c->switches_off;
+}
+
+static bool policy_has_room_for(const struct dead_letters_policy *policy, uint64_t count, uint64_t bytes)
+{
+	return count <= policy->max_count && bytes <= policy->max_bytes;
+}
+
+/* `letters` is the answer to DLS.INFO. That of version 0.5 lacks `usage`, so the worst is assumed. */
+static bool letter_change_discards(const struct letter_change *c, json_t *letters)
+{
+	const uint64_t local_count = json_get_count(letters, "usage.local_count");
+	const uint64_t local_bytes = json_get_count(letters, "usage.local_bytes");
+	const uint64_t count = json_get_count(letters, "count") - local_count;
+	const uint64_t bytes = json_get_count(letters, "bytes") - local_bytes;
+	const bool is_too_old = !json_get_field(letters, "usage.oldest_age") ||
+				json_get_number(letters, "usage.oldest_age") > c->after.max_age_ns;
+	if (c->lowers_age && count + local_count > 0 && is_too_old) return true;
+
+	/* Held messages become dead letters when `hold` ends, and push the oldest ones out. They are taken to have the
+	 * average size. With dead letters off, they end without one. */
+	const bool is_full = c->before.holds && !policy_has_room_for(&c->before, count + 1, bytes + 1);
+	const uint64_t unknown_held = is_full ? UINT32_MAX : 0;
+	const uint64_t held = json_get_field(letters, "usage") ? json_get_count(letters, "usage.held") : unknown_held;
+	if (c->switches_off && held > 0) return true;
+	if (!c->lowers_room) return false;
+
+	if (!policy_has_room_for(&c->after, local_count, local_bytes)) return true; /* `hold` does not cover these */
+	return !c->after.holds &&
+	       !policy_has_room_for(&c->after, count + held, bytes + held * (bytes / u64_max(count, 1)));
+}
+
+/* A user who may not ask for the numbers has to confirm the change. */
+static void partition_letters_counted(struct station_job *job, unsigned part, json_t *letters)
+{
+	struct letter_change change;
+	const bool is_denied = reply_is_error(letters, JS_STATION_DENIED);
+	if (!is_denied && !job_check(job, letters, "update")) return;
+	if (is_denied || (letter_change_init(&change, &job->parts[part]) && letter_change_discards(&change, letters)))
+		loss_note(job, "dead_letters");
+}
+
+static void partition_check_letters(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	if (json_get_number(p->info, "state.num_dead_letters") && letter_change_init(&(struct letter_change) { 0 }, p))
+		job_call(job, part, NULL, partition_letters_counted, "DLS.INFO.%s", p->stream);
+}
+
+void loss_check_dead_letters(struct station_job *job)
+{
+	if (!json_get_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, partition_check_letters);
+}
+
+/* ---- the refusal ---- */
+
+void loss_note(struct station_job *job, const char *kind)
+{
+	if (!json_object_get(job->result, "would_remove")) json_field_set(job->result, "would_remove", json_object());
+	json_field_set(json_object_get(job->result, "would_remove"), kind, json_true());
+}
+
+const char *station_loss_words(json_t *answer)
+{
+	if (!json_get_flag(answer, "would_remove.dead_letters")) return "stored messages";
+	return json_get_flag(answer, "would_remove.messages") ? "stored messages and dead letters" : "dead letters";
+}
+
+void loss_refuse(struct station_job *job)
+{
+	if (!json_object_get(job->result, "would_remove") || json_object_get(job->result, "error")) return;
+
+	const char *station = json_get_text(job->result, "station");
+	job_fail(job, JS_STATION_LOSS, "%s", station);
+	if (json_get_flag(job->result, "would_remove.dead_letters"))
+		json_field_set(json_get_field(job->result, "error"), "description",
+			json_sprintf("the request would remove %s of %s, and lacks accept_loss",
+				station_loss_words(job->result), station));
+}

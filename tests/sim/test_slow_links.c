@@ -17,6 +17,7 @@ enum { LEADER, FOLLOWER, OTHER_FOLLOWER, WITHOUT_JETSTREAM };
 /* The answers to pipelined publishes, or the messages of a subscription. */
 struct tally {
 	unsigned sent_count, ok_count, error_count, no_responders_count, misplaced_count;
+	uint64_t latency_ns; /* of the last PubAck */
 };
 
 static unsigned tally_answer_count(const struct tally *t)
@@ -34,6 +35,7 @@ static void tally_on_answer(struct peer_call *call, const struct wire_op *op)
 	} else if (json_number(op->payload, "seq", &seq) && seq) {
 		t->ok_count++;
 		t->misplaced_count += seq != call->n;
+		t->latency_ns = sim_now_ns(call->peer->s) - call->sent_ns;
 	} else {
 		t->error_count++;
 	}
@@ -126,6 +128,22 @@ static void an_upload_at_the_leader_is_slowed_down(void **state)
 {
 	(void)boot_cluster(*state, "memory_budget: 32MB\n");
 	expect_upload_to_succeed(*state, LEADER, MBIT_8, 160, CHUNK_BYTES);
+}
+
+static void an_upload_delays_other_streams_only_briefly(void **state)
+{
+	struct bed *b = *state;
+	struct tally bulk = { 0 }, light = { 0 };
+	struct peer *uploader = boot_cluster(b, ""), *neighbour = bed_connect(b, LEADER);
+	bed_limit_links(b, MBIT_8);
+	upload(uploader, "bulk", &bulk, 144, CHUNK_BYTES);
+	bed_run_for(b, SECONDS(10));
+
+	upload(neighbour, "light", &light, 1, 8);
+	await_answers(b, &light, 10);
+	expect_all_in_order(&light);
+	assert_in_range(light.latency_ns, 0, MILLIS(1500));
+	assert_true(bulk.ok_count < bulk.sent_count);
 }
 
 static void an_upload_at_a_node_without_jetstream_is_slowed_down(void **state)
@@ -289,6 +307,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		CASE(an_upload_at_a_follower_is_slowed_down),
 		CASE(an_upload_at_the_leader_is_slowed_down),
+		CASE(an_upload_delays_other_streams_only_briefly),
 		CASE(an_upload_at_a_node_without_jetstream_is_slowed_down),
 		CASE(a_node_without_jetstream_keeps_its_slow_upstream),
 		CASE(an_upload_at_a_follower_survives_500_kbit),

@@ -274,6 +274,7 @@ struct proposal {
 	bool is_acked_early;
 	size_t bytes;
 	uint64_t proposed_ns;
+	size_t queued_bytes; /* in flight in its group when it was proposed, including its own */
 };
 /* Proposes one command. `body` is a finished batch (batch_end). On OK the group takes its memory and leaves *body
  * empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL

@@ -151,6 +151,7 @@ struct group_leadership {
 struct group_proposals {
 	struct list finished; /* of struct proposal */
 	size_t bytes_in_flight;
+	size_t window_bytes;                       /* a lower limit for that, on slow links; 0: none */
 	struct budget *budgets[GROUP_MEMBERS_MAX]; /* of the other voters, for which bytes_in_flight is counted */
 	unsigned budget_count;
 	bool uses_reserve;
@@ -440,6 +441,8 @@ void followers_prune(struct group *g); /* forgets those that are no members any 
 /* ---- slow_links.c ---- */
 
 void slow_links_tick(struct group *g); /* before the tick of libraft */
+/* Adapts the group's window to the time that a proposal has taken. */
+void slow_links_on_commit(struct group *g, const struct proposal *p, uint64_t latency_ns);
 
 /* ---- backfill.c, snapshot_send.c, snapshot_receive.c ---- */
 

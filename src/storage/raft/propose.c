@@ -30,8 +30,8 @@ static enum err propose_admit(struct group *g, size_t bytes, enum log_admission 
 	if (g->change.current && g->change.current->kind == GROUP_TRANSFER) return ERR_NOT_LEADER;
 	if (bytes == 0 || bytes > r->options.entry_bytes_max) return ERR_TOO_LARGE;
 	/* One proposal is always admitted: the budget limits the bytes in flight, not the size of a proposal. */
-	if (g->proposals.bytes_in_flight && g->proposals.bytes_in_flight + bytes > r->options.group_bytes_max)
-		return ERR_FULL;
+	const size_t window_bytes = g->proposals.window_bytes ? g->proposals.window_bytes : r->options.group_bytes_max;
+	if (g->proposals.bytes_in_flight && g->proposals.bytes_in_flight + bytes > window_bytes) return ERR_FULL;
 	if (r->in_flight_bytes && r->in_flight_bytes + bytes > r->options.node_bytes_max) return ERR_FULL;
 	enum err e = budget_admits(g, bytes);
 	return e == OK ? log_admit(r->log, g->proposals.uses_reserve ? LOG_ADMIT_RESERVED : what, entry_bytes(bytes))
@@ -67,6 +67,7 @@ enum err group_propose(struct group *g, struct proposal *p, struct buf *body, en
 	p->index = c->apply.index;
 	*body = (struct buf) { 0 };
 	budget_add(g, p->bytes);
+	p->queued_bytes = g->proposals.bytes_in_flight;
 	diag_count(g->set->diag, COUNTER_raft_proposals);
 	group_poll_raft(g);
 	return OK;
@@ -146,9 +147,11 @@ static void complete_applied(struct group *g, struct list *done)
 			if (lib_is_running(g)) return;
 			p->result = ERR_UNKNOWN_OUTCOME;
 		}
-		if (p->result == OK)
-			diag_measure(
-				g->set->diag, HISTOGRAM_raft_commit, io_now_precise_ns(g->set->io) - p->proposed_ns);
+		if (p->result == OK) {
+			const uint64_t latency_ns = io_now_precise_ns(g->set->io) - p->proposed_ns;
+			diag_measure(g->set->diag, HISTOGRAM_raft_commit, latency_ns);
+			slow_links_on_commit(g, p, latency_ns);
+		}
 		early_remove(g, p);
 		list_push_back(done, list_pop_front(&g->proposals.finished));
 	}

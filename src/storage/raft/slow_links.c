@@ -1,14 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* slow_links — heartbeats and their answers share a link with entries. On a saturated link they are late, and libraft
- * would depose a healthy leader. So its election timer stands still while a backlog explains the silence. That only
- * delays elections and step-downs, on which safety never depends. A peer that sends nothing at all is still reported
- * as down in the usual time. */
+/* slow_links — the entries, heartbeats and answers of all groups share one link. On a saturated link they are late, so
+ * libraft would depose a healthy leader, and one busy group would delay all others by its whole backlog.
+ *
+ * The election timer therefore stands still while a backlog explains the silence. That only delays elections and
+ * step-downs, on which safety never depends. A peer that sends nothing at all is still reported as down in the usual
+ * time. And a group whose commits are slow keeps only as much in flight as it commits in COMMIT_TARGET_NS. */
 #include "group.h"
 
+#define COMMIT_TARGET_NS SECONDS(1)
 enum {
+	WINDOW_BYTES_MIN = 256 * 1024,
 	EXTENSION_ELECTIONS_MAX = 12, /* for one silence, in election timeouts */
 	LINK_BYTES_PER_MS_MIN = 16,   /* the slowest link for which a leader waits */
 };
+
+/* ---- the window of a group ---- */
+
+void slow_links_on_commit(struct group *g, const struct proposal *p, uint64_t latency_ns)
+{
+	const bool is_late = latency_ns > COMMIT_TARGET_NS && group_voters(g) > 1;
+	if (!is_late && !g->proposals.window_bytes) return;
+
+	/* A quick commit of a short queue says nothing about the bandwidth, so it never shrinks the window. */
+	const uint64_t fitting_bytes = p->queued_bytes * COMMIT_TARGET_NS / u64_max(latency_ns, 1);
+	const uint64_t bytes = u64_max(fitting_bytes, is_late ? WINDOW_BYTES_MIN : g->proposals.window_bytes);
+	g->proposals.window_bytes = bytes < g->set->options.group_bytes_max ? bytes : 0;
+}
+
+/* ---- the election timer ---- */
 
 static bool peer_is_saturating(const struct raft_groups *r, uint64_t peer)
 {

@@ -251,6 +251,9 @@ static enum err node_open_cluster(struct node *n)
 		.on_data = node_on_data,
 	};
 	cluster_init(&n->cluster, &host, t);
+	if (stores)
+		cluster_set_store(
+			&n->cluster, log_identity(n->jetstream.log)->cluster_uuid, n->conf.trust.has_own_store);
 	n->proxy = proxy_new(&n->cluster, node_proxy_role(n), node_proxy_readiness);
 	tls_context_unref(t);
 	diag_line(&n->diag, DIAG_INFO, "Cluster name is %s", n->conf.cluster.name);

@@ -21,6 +21,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/base.h"
+#include "thebes/cluster_affiliation.h"
 #include "thebes/conf.h"
 #include "thebes/diag.h"
 #include "thebes/net.h"
@@ -30,6 +31,7 @@ struct cluster;
 struct congestion;
 struct route;
 struct forward_pick;
+struct foreign_node;
 
 enum cluster_channel { CLUSTER_MESSAGES, CLUSTER_RAFT, CLUSTER_BULK, CLUSTER_CHANNELS };
 
@@ -95,6 +97,9 @@ struct cluster {
 	struct buf pick_queues; /* the names of their queues */
 	struct buf links;       /* the nodes that this one reaches directly, as last announced */
 	struct io_timer links_timer;
+	struct affiliation affiliation;
+	struct foreign_node *foreign; /* owned: the nodes of other clusters that were refused last; may be NULL */
+	size_t foreign_count;         /* of all that were added */
 };
 
 /* Does not listen: open `listener` with listener_open. */

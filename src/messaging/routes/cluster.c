@@ -34,6 +34,7 @@ void cluster_deinit(struct cluster *c)
 	nodes_free_urls(&c->urls);
 	nodes_free_urls(&c->websocket_urls);
 	mem_free(c->picks);
+	mem_free(c->foreign);
 	buf_deinit(&c->pick_queues);
 	buf_deinit(&c->body);
 	buf_deinit(&c->queues);

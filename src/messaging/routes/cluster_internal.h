@@ -42,6 +42,7 @@ struct dialer {
 	struct io_addr addrs[NET_ADDRS_MAX];
 	unsigned addr_count, addr_next;
 	unsigned failures; /* since the last success */
+	bool has_tried;    /* an attempt has opened a route, or has ended */
 	uint64_t failing_since_ns;
 	char logged[160]; /* the last logged failure */
 };
@@ -56,6 +57,9 @@ void dialer_found(struct dialer *d, struct slice node_id);
 void dialer_found_self(struct dialer *d);
 /* Connects again to nodes that are not connected any more. */
 void dialers_wake(struct cluster *c);
+/* Drops the announced addresses of a node of another cluster. Configured ones are tried as before. */
+void dialers_forget_node(struct cluster *c, struct slice node_id);
+void dialers_retry_node(struct cluster *c, struct slice node_id); /* without a delay */
 /* Returns the names that the certificate of a node may have; borrowed. */
 size_t dialer_tls_names(const struct dialer *d, const char **names, size_t max);
 /* Returns true if `routes` contains this address. */
@@ -113,7 +117,8 @@ struct route {
 	struct io_addr listens; /* where other nodes can connect to it */
 	bool is_lame, has_no_jetstream;
 	bool has_good_status; /* it has sent a good OCSP status of its certificate */
-	uint16_t version;
+	uint16_t version;     /* 0: not known yet */
+	struct affiliation affiliation;
 	bool has_links;         /* CLUSTER_RAFT: it has sent ROUTE_LINKS */
 	struct far_link *links; /* owned */
 	size_t link_count;
@@ -166,6 +171,24 @@ void hello_on_status(struct route *r, struct slice body);
 void hello_check_again(struct route *r);
 /* Refuses the other node, and closes the route after that has been sent. */
 void route_refuse(struct route *r, enum refusal why, const char *text);
+
+/* ---- affiliation.c: the cluster to which each node belongs ---- */
+
+#define FOREIGN_REMEDY "Correct cluster.routes, or start the node that is in the wrong place with an empty store"
+#define FOREIGN_REFUSAL "each of the two nodes belongs to another cluster. " FOREIGN_REMEDY
+enum { FOREIGN_NODES_MAX = 256 };
+struct foreign_node {
+	char node_id[NODE_ID_BYTES_MAX + 1];
+	struct affiliation affiliation;
+};
+void affiliation_write(struct route *r); /* if the other side knows the frame */
+void affiliation_on_frame(struct route *r, struct slice body);
+/* Returns true if the node on a route that is opening belongs to another cluster. */
+bool affiliation_is_foreign(const struct route *r, struct slice node_id);
+void affiliation_refuse_hello(struct route *r, const struct route_hello *h);
+/* Closes a route on which the other side has sent REFUSED_FOREIGN. */
+void affiliation_on_refusal(struct route *r, const char *why);
+void affiliation_update(struct cluster *c); /* after a route has opened or closed */
 
 /* ---- nodes.c: what nodes tell each other about nodes ---- */
 

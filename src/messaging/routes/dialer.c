@@ -87,6 +87,29 @@ void dialers_wake(struct cluster *c)
 	}
 }
 
+static bool dialer_has_node(const struct dialer *d, struct slice node_id)
+{
+	return d->node_id && slice_eq_str(node_id, d->node_id);
+}
+
+void dialers_forget_node(struct cluster *c, struct slice node_id)
+{
+	LIST_EACH_SAFE (at, &c->dialers) {
+		struct dialer *d = CONTAINER_OF(at, struct dialer, link);
+		if (!d->is_configured && dialer_has_node(d, node_id)) dialer_drop(d);
+	}
+}
+
+void dialers_retry_node(struct cluster *c, struct slice node_id)
+{
+	LIST_EACH (at, &c->dialers) {
+		struct dialer *d = CONTAINER_OF(at, struct dialer, link);
+		if (!dialer_has_node(d, node_id)) continue;
+		d->has_tried = false;
+		io_timer_start(c->io, &d->timer, 0);
+	}
+}
+
 bool dialers_have_host(const struct cluster *c, const char *host)
 {
 	LIST_EACH (at, &c->dialers) {
@@ -134,6 +157,7 @@ static bool dialer_is_hopeless(const struct dialer *d)
 static void dialer_failed(struct dialer *d, const char *why)
 {
 	uint64_t pause = DIAL_PAUSE_NS;
+	d->has_tried = true;
 	if (d->failures++ == 0) d->failing_since_ns = io_now_ns(d->cluster->io);
 	dialer_log_failure(d, why);
 	if (dialer_is_hopeless(d)) {
@@ -148,6 +172,7 @@ static void dialer_failed(struct dialer *d, const char *why)
 void dialer_route_ended(struct dialer *d, bool was_open, const char *why)
 {
 	d->route = NULL;
+	d->has_tried = true;
 	if (was_open || !why) {
 		d->failures = 0;
 		d->logged[0] = '\0';
@@ -193,6 +218,7 @@ void dialer_found_self(struct dialer *d)
 		c->own_addrs[c->own_addr_count++] = r->addr;
 	r->dialer = NULL;
 	d->route = NULL;
+	d->has_tried = true;
 	dialer_wait(d, d->addr_count > 1 ? 0 : DIAL_SELF_NS);
 }
 
@@ -205,6 +231,7 @@ static void dialer_dial(struct dialer *d)
 		route_connect(d, addr);
 		return;
 	}
+	d->has_tried = true;
 	dialer_wait(d, DIAL_SELF_NS);
 }
 

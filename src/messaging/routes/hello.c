@@ -55,6 +55,7 @@ void hello_write(struct route *r)
 		hello_keep_login(r, &h);
 	}
 	if (!route_is_bridged(r)) hello_write_statuses(r);
+	if (c->affiliation.kind != AFFILIATION_NONE) affiliation_write(r);
 	buf_clear(&c->body);
 	route_hello_append(&c->body, &h);
 	route_write_body(r, ROUTE_HELLO);
@@ -67,7 +68,7 @@ void route_refuse(struct route *r, enum refusal why, const char *text)
 	buf_clear(&c->body);
 	route_refuse_append(&c->body, &(struct route_refuse) { why, slice_of_str(text) });
 	route_write_body(r, ROUTE_REFUSE);
-	bool is_expected = why == REFUSED_DUPLICATE || r->channel >= c->host.channel_count;
+	bool is_expected = why != REFUSED_OTHER || r->channel >= c->host.channel_count;
 	if (!is_expected && r->is_accepted) cluster_log_refused(c, &r->addr, text);
 	route_close_flushed(r, text);
 }
@@ -158,19 +159,25 @@ static struct route *hello_same_name(const struct cluster *c, const struct route
 	return NULL;
 }
 
-/* Returns false, with the reason in `why`, if the other node cannot be in a cluster with this one. */
-static bool hello_is_acceptable(struct route *r, const struct route_hello *h, struct buf *why)
+/* Returns false, with the reason in `why`, unless the other node has the login and the name of this cluster. */
+static bool hello_is_admitted(const struct route *r, const struct route_hello *h, struct buf *why)
 {
-	struct cluster *c = r->cluster;
-	const char *name = c->host.conf->cluster.name;
+	const char *name = r->cluster->host.conf->cluster.name;
 	const char *access = hello_access_error(r);
-	struct route *same_name = hello_same_name(c, h);
 	if (access)
 		hello_print_refusal(r, access, why);
 	else if (!slice_eq_str(h->cluster, name))
 		buf_printf(why, "the cluster names differ (cluster.name): \"%.*s\" connected to \"%s\"",
 			SLICE_FMT(h->cluster), name);
-	else if (same_name || slice_eq(h->node_name, c->host.info.server_name))
+	return why->n == 0;
+}
+
+/* Returns false, with the reason in `why`, if the other node cannot be in a cluster with this one. */
+static bool hello_is_acceptable(struct route *r, const struct route_hello *h, struct buf *why)
+{
+	struct cluster *c = r->cluster;
+	struct route *same_name = hello_same_name(c, h);
+	if (same_name || slice_eq(h->node_name, c->host.info.server_name))
 		buf_printf(why, "the cluster has another node with the name \"%.*s\" (server_name)",
 			SLICE_FMT(h->node_name));
 	else if (h->channel >= CLUSTER_CHANNELS)
@@ -249,6 +256,7 @@ static void hello_accept(struct route *r, const struct route_hello *h)
 	if (r->is_accepted) hello_write(r);
 	if (r->state == ROUTE_CLOSED) return; /* a node has bridged a route to itself: `old` was the carrier */
 	route_enter(r, ROUTE_OPEN);
+	if (r->dialer) r->dialer->has_tried = true;
 	io_timer_start(c->io, &r->timer, c->host.conf->cluster.ping_interval_ns);
 	if (r->channel == CLUSTER_MESSAGES && !route_is_bridged(r)) route_ping(r); /* before the interest delays it */
 	nodes_route_opened(r);
@@ -272,6 +280,10 @@ void hello_on_frame(struct route *r, struct slice body)
 			"incompatible versions: one node speaks %u to %u, the other %u to %u; upgrade the older one",
 			h.version_oldest, h.version, PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION);
 		route_refuse(r, REFUSED_OTHER, buf_str(&why));
+	} else if (!hello_is_admitted(r, &h, &why)) {
+		route_refuse(r, REFUSED_OTHER, buf_str(&why));
+	} else if (affiliation_is_foreign(r, h.node_id)) {
+		affiliation_refuse_hello(r, &h);
 	} else if (!hello_is_acceptable(r, &h, &why)) {
 		route_refuse(r, REFUSED_OTHER, buf_str(&why));
 	} else if (hello_is_duplicate(r, &h)) {

@@ -166,6 +166,7 @@ void nodes_route_opened(struct route *r)
 {
 	struct cluster *c = r->cluster;
 	nodes_notify_owner(r, true);
+	affiliation_update(c);
 	links_route_opened(r);
 	if (!is_member(r)) return;
 	if (route_is_bridged(r))
@@ -191,5 +192,6 @@ void nodes_route_closed(struct route *r)
 {
 	if (r->channel == CLUSTER_MESSAGES) nodes_update_urls(r->cluster);
 	nodes_notify_owner(r, false);
+	affiliation_update(r->cluster);
 	dialers_wake(r->cluster);
 }

@@ -141,9 +141,25 @@ void route_refuse_append(struct buf *to, const struct route_refuse *r)
 bool route_refuse_decode(struct slice body, struct route_refuse *r)
 {
 	struct fields f = { .left = body };
-	r->why = take_u16(&f) == REFUSED_DUPLICATE ? REFUSED_DUPLICATE : REFUSED_OTHER;
+	const uint16_t why = take_u16(&f);
+	r->why = why == REFUSED_DUPLICATE || why == REFUSED_FOREIGN ? (enum refusal)why : REFUSED_OTHER;
 	r->text = take_text(&f);
 	return fields_are_over(&f);
+}
+
+struct slice route_affiliation_encode(uint8_t to[AFFILIATION_BYTES], const struct affiliation *a)
+{
+	to[0] = (uint8_t)a->kind;
+	memcpy(to + 1, a->id, sizeof a->id);
+	return slice_of(to, AFFILIATION_BYTES);
+}
+
+bool route_affiliation_decode(struct slice body, struct affiliation *a)
+{
+	if (body.n != AFFILIATION_BYTES || body.p[0] > AFFILIATION_RESOLVER) return false;
+	a->kind = (enum affiliation_kind)body.p[0];
+	memcpy(a->id, body.p + 1, sizeof a->id);
+	return (a->kind == AFFILIATION_NONE) == slice_is_zero(slice_of(a->id, sizeof a->id));
 }
 
 void route_node_append(struct buf *to, const struct route_node *n)

@@ -14,10 +14,12 @@
 #define THEBES_CLUSTER_PROTOCOL_H
 
 #include "thebes/base.h"
+#include "thebes/cluster_affiliation.h"
 #include "thebes/router.h"
 
 enum {
-	PROTOCOL_VERSION = 5,             /* of this program */
+	PROTOCOL_VERSION = 6,             /* of this program */
+	PROTOCOL_VERSION_AFFILIATION = 6, /* the first one with ROUTE_AFFILIATION */
 	PROTOCOL_VERSION_LEAF_GUARDS = 5, /* the first one with guards of the interest of leaf connections */
 	PROTOCOL_VERSION_GUARDS = 4,      /* the first one with the guards of interest */
 	PROTOCOL_VERSION_LEAF = 3,        /* the first one with leaf connections, traces and ROUTE_WEBSOCKET */
@@ -42,11 +44,12 @@ enum route_frame_kind {
 	ROUTE_LAME_DUCK, /* the sender will shut down: clients should not connect to it */
 	ROUTE_INTEREST,
 	ROUTE_MESSAGE,
-	ROUTE_DATA,      /* of the owner, see cluster_send */
-	ROUTE_LINKS,     /* the nodes that the sender reaches directly */
-	ROUTE_BRIDGE,    /* part of a route between two nodes that a third one carries */
-	ROUTE_WEBSOCKET, /* a route_node: the sender's address for WebSocket clients; its host may be a wildcard */
-	ROUTE_OCSP,      /* before HELLO, only with stapling: an OCSP response about a certificate of the sender */
+	ROUTE_DATA,        /* of the owner, see cluster_send */
+	ROUTE_LINKS,       /* the nodes that the sender reaches directly */
+	ROUTE_BRIDGE,      /* part of a route between two nodes that a third one carries */
+	ROUTE_WEBSOCKET,   /* a route_node: the sender's address for WebSocket clients; its host may be a wildcard */
+	ROUTE_OCSP,        /* before HELLO, only with stapling: an OCSP response about a certificate of the sender */
+	ROUTE_AFFILIATION, /* before HELLO, and when it changes: the cluster to which the sender belongs */
 	ROUTE_FRAME_KIND_END,
 };
 
@@ -83,6 +86,7 @@ must_check bool route_hello_decode(struct slice body, struct route_hello *h, boo
 enum refusal {
 	REFUSED_OTHER = 1,
 	REFUSED_DUPLICATE, /* the nodes are connected already */
+	REFUSED_FOREIGN,   /* they belong to different clusters */
 };
 struct route_refuse {
 	enum refusal why;
@@ -90,6 +94,11 @@ struct route_refuse {
 };
 void route_refuse_append(struct buf *to, const struct route_refuse *r);
 must_check bool route_refuse_decode(struct slice body, struct route_refuse *r);
+
+/*   0 u8 kind   1 id */
+enum { AFFILIATION_BYTES = 1 + CLUSTER_ID_BYTES };
+struct slice route_affiliation_encode(uint8_t to[AFFILIATION_BYTES], const struct affiliation *a);
+must_check bool route_affiliation_decode(struct slice body, struct affiliation *a);
 
 struct route_node {
 	struct slice node_id, host;

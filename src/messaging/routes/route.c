@@ -190,7 +190,10 @@ static void route_on_refuse(struct route *r, struct slice body)
 		r->dialer = NULL;
 		dialer_route_ended(d, false, NULL);
 	}
-	route_close(r, buf_str(&text));
+	if (refused.why == REFUSED_FOREIGN)
+		affiliation_on_refusal(r, buf_str(&text));
+	else
+		route_close(r, buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -213,13 +216,15 @@ void route_on_frame(struct route *r, const struct route_frame *f)
 		route_on_refuse(r, f->body);
 		return;
 	}
-	if ((r->state == ROUTE_OPEN) == (f->kind == ROUTE_HELLO || f->kind == ROUTE_OCSP)) {
+	const bool is_of_handshake = f->kind == ROUTE_HELLO || f->kind == ROUTE_OCSP;
+	if (f->kind != ROUTE_AFFILIATION && (r->state == ROUTE_OPEN) == is_of_handshake) {
 		route_close(r, "it sent a frame that is not expected now");
 		return;
 	}
 	switch (f->kind) {
 	case ROUTE_HELLO: hello_on_frame(r, f->body); return;
 	case ROUTE_OCSP: hello_on_status(r, f->body); return;
+	case ROUTE_AFFILIATION: affiliation_on_frame(r, f->body); return;
 	case ROUTE_PING: route_write(r, ROUTE_PONG, NULL, 0); return;
 	case ROUTE_PONG: route_on_pong(r); return;
 	case ROUTE_NODE: nodes_on_frame(r, f->body); return;
@@ -326,8 +331,12 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 			r->dialer = NULL;
 			dialer_route_ended(d, false, NULL);
 			route_close(r, "the nodes are connected already");
+		} else if (affiliation_is_foreign(r, info->server_id)) {
+			route_close(r, FOREIGN_REFUSAL);
+			dialers_forget_node(c, info->server_id);
 		} else {
 			r->node_id = text_copy(info->server_id);
+			r->version = (uint16_t)u64_min((uint64_t)info->route_version, UINT16_MAX);
 			route_enter(r, ROUTE_HELLO_WAIT);
 			const char *names[NET_ADDRS_MAX];
 			if (c->tls)

@@ -74,6 +74,8 @@ static void birth_adopted(struct log_req *req)
 	diag_line(m->diag, DIAG_INFO, "JetStream: this node has %s cluster %s",
 		birth_has_catalogue(m) ? "founded" : "joined", m->conf->cluster.name);
 	if (!birth_has_catalogue(m)) birth_make_catalogue(m, 0);
+	cluster_set_store(
+		m->peers->cluster, log_identity(m->log)->cluster_uuid, birth_purpose(m) == PEER_PURPOSE_RESOLVER);
 	peers_on_joined(m->peers);
 	membership_step_soon(m);
 }
@@ -95,6 +97,7 @@ static bool birth_join(struct membership *m)
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
 		if (slice_is_zero(slice_of(p->cluster, sizeof p->cluster)) || peer_has_other_purpose(m, p)) continue;
+		if (p->is_closed) continue; /* it may have been refused */
 		if (member && memcmp(member->cluster, p->cluster, sizeof p->cluster) != 0) {
 			buf_printf(
 				&m->birth.waits, "nodes %s and %s belong to different clusters", member->name, p->name);
@@ -106,6 +109,9 @@ static bool birth_join(struct membership *m)
 		buf_printf(&m->birth.waits,
 			"its store was used by a single node, and node %s belongs to a cluster already. To join it, "
 			"start this node with an empty store",
+			member->name);
+	else if (member && cluster_may_be_foreign(m->peers->cluster))
+		buf_printf(&m->birth.waits, "node %s belongs to a cluster, but cluster.routes may lead to another one",
 			member->name);
 	else if (member)
 		birth_adopt(m, member->cluster);

@@ -304,6 +304,11 @@ static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slic
 {
 	struct peer_status s;
 	if (!peer_status_decode(data, &s) || (p->id && p->id != s.own.id)) return false;
+
+	const enum peer_purpose purpose = s.claims.purpose ? s.claims.purpose : peers->claims.purpose;
+	cluster_note_store(peers->cluster, slice_of_str(p->node_id), s.cluster, purpose == PEER_PURPOSE_RESOLVER);
+	if (p->is_closed) return true; /* it belongs to another cluster */
+
 	if (!p->id && peers_have_store(peers, s.own.id)) {
 		peer_refuse(peers, p, "its store is a copy of the store of another node. Start it with an empty store");
 		return true;

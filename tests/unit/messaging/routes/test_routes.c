@@ -194,6 +194,60 @@ static void silent_node_is_left_and_found_again(void **state)
 	bed_close(&b);
 }
 
+static void expect_node_count(struct bed *b, size_t count)
+{
+	sim_run_for(b->s, SECONDS(10));
+	for (unsigned i = 0; i < SIDES; i++) assert_int_equal(cluster_node_count(&b->side[i].cluster), count);
+}
+
+static const uint8_t store_ids[SIDES][CLUSTER_ID_BYTES] = { { 1 }, { 2 } };
+
+static void nodes_of_different_clusters_keep_no_route(void **state)
+{
+	(void)state;
+	for (uint64_t seed = 0; seed < 10; seed++) {
+		struct bed b;
+		bed_open(&b, 2, seed);
+		cluster_set_store(&b.side[0].cluster, store_ids[0], false);
+		expect_node_count(&b, 1);
+		assert_int_equal(b.side[1].cluster.affiliation.kind, AFFILIATION_BORROWED);
+
+		cluster_set_store(&b.side[1].cluster, store_ids[1], false);
+		expect_node_count(&b, 0);
+		assert_true(has_logged(&b.side[1], "node N0 is refused: its store belongs to another cluster"));
+
+		/* Further attempts open no route, and log nothing. */
+		for (unsigned i = 0; i < SIDES; i++) buf_clear(&b.side[i].log);
+		expect_node_count(&b, 0);
+		for (unsigned i = 0; i < SIDES; i++) assert_int_equal(b.side[i].log.n, 0);
+		bed_close(&b);
+	}
+}
+
+static void borrowed_id_ends_with_the_routes_to_its_stores(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open(&b, 2, 1);
+	cluster_set_store(&b.side[0].cluster, store_ids[0], false);
+	expect_node_count(&b, 1);
+	sim_net_isolate(b.s, b.side[0].machine, SIM_CUT_STALL);
+	expect_node_count(&b, 0);
+	assert_int_equal(b.side[1].cluster.affiliation.kind, AFFILIATION_NONE);
+	sim_net_heal(b.s);
+	bed_close(&b);
+}
+
+static void store_of_a_resolver_shares_routes_with_one_for_streams(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open(&b, 2, 1);
+	for (unsigned i = 0; i < SIDES; i++) cluster_set_store(&b.side[i].cluster, store_ids[i], i == 0);
+	expect_node_count(&b, 1);
+	bed_close(&b);
+}
+
 /* ---- a scripted node ---- */
 
 static void frame_append(struct buf *to, enum route_frame_kind kind, struct slice body)
@@ -249,7 +303,7 @@ static void incompatible_version_gets_the_reason(void **state)
 	assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
 	assert_true(route_refuse_decode(body, &refused));
 	assert_true(slice_has_prefix(
-		refused.text, SLICE("incompatible versions: one node speaks 6 to 6, the other 1 to 5")));
+		refused.text, SLICE("incompatible versions: one node speaks 7 to 7, the other 1 to 6")));
 	assert_int_equal(sim_client_status(c), ERR_EOF);
 	assert_true(has_logged(&b.side[0], "to the cluster port is closed: incompatible versions"));
 	sim_client_free(c);
@@ -364,6 +418,9 @@ int main(void)
 		cmocka_unit_test(data_arrives_on_its_channel),
 		cmocka_unit_test(bulk_data_does_not_delay_votes),
 		cmocka_unit_test(silent_node_is_left_and_found_again),
+		cmocka_unit_test(nodes_of_different_clusters_keep_no_route),
+		cmocka_unit_test(borrowed_id_ends_with_the_routes_to_its_stores),
+		cmocka_unit_test(store_of_a_resolver_shares_routes_with_one_for_streams),
 		cmocka_unit_test(incompatible_version_gets_the_reason),
 		cmocka_unit_test(malformed_frames_close_the_route),
 		cmocka_unit_test(client_cannot_reach_a_route),

@@ -18,6 +18,12 @@ const ROLES = { primary: "Writable", following: "Read-only copy", promoting: "Ta
 /** @param {number} [seconds] */
 const lagTime = (seconds) => (seconds ? duration(Math.ceil(seconds) * 1e9) : "0 s");
 
+/** @param {number} messages @param {boolean} [isUnknown] true if that is only a lower bound */
+function lagCount(messages, isUnknown) {
+	if (!isUnknown) return count(messages);
+	return messages ? `at least ${count(messages)}` : "unknown";
+}
+
 /** @param {Api.Region} region */
 const follow = (region) =>
 	formDialog({
@@ -76,7 +82,7 @@ const streamsCard = (region) =>
 			columns: [
 				{ title: "Stream", cell: (row) => [h("span.name", row.stream), (row.trouble || row.mixed) && h("div.small", row.trouble ?? "between two states of the origin")] },
 				{ title: "Copied up to", cell: (row) => count(row.copied_seq), numeric: true },
-				{ title: "Messages behind", cell: (row) => count(row.lag_messages ?? row.origin_seq - row.copied_seq), numeric: true },
+				{ title: "Messages behind", cell: (row) => lagCount(row.lag_messages ?? row.origin_seq - row.copied_seq, row.lag_unknown), numeric: true },
 				!region.unplanned && { title: "Lag", cell: (row) => lagTime(row.lag_seconds), numeric: true },
 				!region.unplanned && { title: "Local groups", cell: (row) => count(row.local_groups ?? 0), numeric: true, wide: true },
 				!region.unplanned && { title: "They missed", cell: (row) => count(row.missed ?? 0), numeric: true, wide: true },
@@ -84,12 +90,12 @@ const streamsCard = (region) =>
 		}),
 	);
 
-/** @typedef {{ name: string, role: string, isHere?: boolean, contact?: string, lag_messages?: number, lag_seconds?: number }} Side */
+/** @typedef {{ name: string, role: string, isHere?: boolean, contact?: string, lag_messages?: number, lag_unknown?: boolean, lag_seconds?: number }} Side */
 
 /** The writable side comes first. @param {Api.Region} region */
 function sidesCard(region) {
 	/** @type {Side[]} */
-	const sides = [{ name: region.name ?? "", role: ROLES[region.role] ?? "Connecting", isHere: true, lag_messages: region.lag_messages, lag_seconds: region.lag_seconds }];
+	const sides = [{ name: region.name ?? "", role: ROLES[region.role] ?? "Connecting", isHere: true, lag_messages: region.lag_messages, lag_unknown: region.lag_unknown, lag_seconds: region.lag_seconds }];
 	if (region.url && !region.writable) {
 		const role = !region.connected ? "Not reached" : region.origin_fenced ? ROLES.fenced : ROLES.primary;
 		sides.unshift({ name: region.origin_name ?? region.url, role, contact: region.last_contact });
@@ -109,13 +115,35 @@ function sidesCard(region) {
 			columns: [
 				{ title: "Region", cell: (side) => h("span.row", h("span.name", side.name), side.isHere && badge("This one")) },
 				{ title: "Role", cell: (side) => side.role },
-				{ title: "Messages behind", cell: (side) => side.lag_messages !== undefined && count(side.lag_messages), numeric: true },
+				{ title: "Messages behind", cell: (side) => side.lag_messages !== undefined && lagCount(side.lag_messages, side.lag_unknown), numeric: true },
 				{ title: "Lag", cell: (side) => side.lag_seconds !== undefined && lagTime(side.lag_seconds), numeric: true },
 				{ title: "Last contact", cell: (side) => side.contact && dateTime(side.contact), numeric: true, wide: true },
 			],
 		}),
 	);
 }
+
+/** @type {Record<string, string>} */
+const GROUP_LOSSES = {
+	progress: "It repeats an unknown number of finished jobs",
+	last_errors: "Its unfinished jobs have no last errors",
+};
+
+/** @param {Api.Region} region */
+const incompleteGroupsCard = (region) =>
+	card(
+		{ title: "Groups that are too large to be copied completely", flush: true },
+		table({
+			label: "Incomplete groups",
+			rows: region.incomplete_groups ?? [],
+			key: (row) => `${row.stream} ${row.group}`,
+			columns: [
+				{ title: "Group", cell: (row) => h("span.name", row.group) },
+				{ title: "Stream", cell: (row) => row.stream },
+				{ title: "In this region", cell: (row) => GROUP_LOSSES[row.lacks] },
+			],
+		}),
+	);
 
 /** @type {Record<string, string>} */
 const DEFINITION_STATES = { copied: "Copied", own: "Only in this region", lacks_secrets: "Lacks its secrets", outdated: "Outdated", missing: "Not copied" };
@@ -145,9 +173,10 @@ function details(region) {
 	return [
 		region.url && ownerNotice(region),
 		region.trouble && notice("warn", region.fence_pending ? "The old side is not fenced yet" : "The other region is not followed", region.trouble),
+		region.switch_refusal && notice("warn", "A planned switch is refused", region.switch_refusal),
 		tiles([
 			tile({ label: "Role", value: ROLES[region.role] ?? "Connecting", hint: `epoch ${region.epoch}` }),
-			region.lag_messages !== undefined && tile({ label: "Messages behind", value: count(region.lag_messages), hint: region.up_to_date ? "up to date" : "at the last contact" }),
+			region.lag_messages !== undefined && tile({ label: "Messages behind", value: lagCount(region.lag_messages, region.lag_unknown), hint: region.up_to_date ? "up to date" : "at the last contact" }),
 			region.lag_seconds !== undefined && tile({ label: "Lag", value: lagTime(region.lag_seconds) }),
 		]),
 		region.definitions_missing && notice("warn", "Flows, connectors and alerts are not copied", "Finish the upgrade of both regions."),
@@ -162,6 +191,7 @@ function details(region) {
 				]),
 			),
 		Boolean(region.streams?.length) && streamsCard(region),
+		Boolean(region.incomplete_groups?.length) && incompleteGroupsCard(region),
 		Boolean(region.definitions?.length) && definitionsCard(region),
 		region.saved.length > 0 &&
 			card(

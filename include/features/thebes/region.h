@@ -119,6 +119,7 @@ struct region_lag {
 	const char *role; /* static */
 	uint64_t epoch, msgs, ns;
 	bool is_copy, is_connected;
+	bool is_unknown; /* more than `msgs` may be missing, and nothing tells how many */
 };
 /* Returns false unless the account has a role, and this node leads the catalogue. */
 bool region_lag_get(const struct stations *t, struct slice account, struct region_lag *out);

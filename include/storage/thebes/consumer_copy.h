@@ -10,9 +10,19 @@
 bool consumer_is_copied(const struct consumer *c);
 bool consumer_belongs_to_source(const struct consumer *c); /* or to a mirror */
 bool consumer_has_acks_in_flight(const struct consumer *c);
+/* How much of a consumer's state is copied, which must fit into one entry. */
+enum consumer_extent {
+	EXTENT_WHOLE,
+	EXTENT_WITHOUT_REASONS, /* its pending messages lack their last errors */
+	EXTENT_REWOUND,         /* it continues behind its ack floor, and so repeats acknowledged messages */
+};
+/* Returns the greatest extent that fits into an entry of its stream, and into `bytes_max` when it is encoded. Also on a
+ * follower. */
+enum consumer_extent consumer_copy_measure(const struct consumer *c, uint64_t bytes_max);
 /* Appends its settings and its applied state. The copy of an owned consumer gets `note` in place of the annotation: one
  * line, and empty for a copy below format level 6. */
-void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note, bool with_failures);
+void consumer_copy_encode(
+	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent);
 struct slice consumer_copy_note(const struct consumer *c); /* empty unless consumer_awaits_pump */
 /* Appends the valid part of a note, which may come from anybody. */
 typedef void consumer_note_filter(struct buf *b, struct slice note);
@@ -23,9 +33,13 @@ must_check bool consumer_copy_decode(struct consumer_backup *out, struct slice n
 uint64_t consumer_copy_highest_seq(const struct consumer_backup *b); /* that the consumer has taken */
 /* Takes the messages above `seq` for undelivered. */
 void consumer_copy_limit(struct consumer_backup *b, uint64_t seq);
-/* Sets the arguments of stream_entry_begin for consumers_replace. If the pending messages do not fit into an entry, the
- * consumer continues behind its ack floor. */
-void consumer_copy_fit(struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes);
+/* Sets the arguments of stream_entry_begin for consumers_replace. Reduces the consumer until it fits into an entry, and
+ * returns what is left. */
+must_check enum consumer_extent consumer_copy_fit(
+	struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes);
+/* Two estimates from the size of an encoded consumer. The second is for one that was encoded without failures. */
+bool consumer_copy_may_not_fit(struct slice bytes, const struct stream *s);
+uint64_t consumer_copy_bytes_with_failures_max(struct slice bytes);
 /* Adds the consumer, or replaces the one with its name, inside stream_entry_begin. Its messages must be applied or in
  * flight. r completes unless there is an error. */
 must_check enum err consumers_replace(

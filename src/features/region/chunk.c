@@ -66,6 +66,10 @@ static void item_append_body(struct buf *b, const struct item *t)
 		buf_append_le64(b, t->digest);
 		text_append(b, t->name);
 		break;
+	case ITEM_LARGE_GROUP:
+		buf_append_byte(b, (uint8_t)t->extent);
+		buf_append_slice(b, t->name);
+		return;
 	case ITEM_WORDS:
 	case ITEM_WINDOW: words_append(b, (const uint64_t[]) { t->set, t->from, t->end }, 24); break;
 	case ITEM_KNOWN:
@@ -221,6 +225,11 @@ static bool item_take_body(struct slice in, struct item *out)
 		if (!words_take(&in, &out->digest, 8) || !text_take(&in, &out->name)) return false;
 		out->bytes = in;
 		return out->name.n > 0 && out->name.n <= UINT8_MAX;
+	case ITEM_LARGE_GROUP:
+		if (in.n < 2 || in.p[0] == EXTENT_WHOLE || in.p[0] > EXTENT_REWOUND) return false;
+		out->extent = (enum consumer_extent)in.p[0];
+		out->name = slice_from(in, 1);
+		return out->name.n <= UINT8_MAX;
 	case ITEM_WORDS:
 	case ITEM_WINDOW: return item_take_range(in, out);
 	case ITEM_FREED:

@@ -8,6 +8,7 @@
 #ifndef THEBES_REGION_CHUNK_H
 #define THEBES_REGION_CHUNK_H
 
+#include "thebes/consumer_copy.h"
 #include "thebes/mirror_backup.h"
 #include "thebes/old_keys.h"
 #include "thebes/stream/frozen.h"
@@ -29,6 +30,7 @@ enum read_flag {
 	READ_TAKES_FREED = 64,  /* asks for ITEM_FREED; not in version 0.4 */
 	READ_TAKES_FAILURES =
 		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
+	READ_TAKES_LARGE_GROUPS = 512, /* asks for ITEM_LARGE_GROUP, and implies the last one; not in version 0.5 */
 };
 struct read_head {
 	uint64_t id, epoch, flags;
@@ -39,8 +41,9 @@ struct read_head {
 };
 
 enum chunk_flag {
-	CHUNK_IS_FINAL = 1,    /* the origin is fenced, and nothing is in flight */
-	CHUNK_HAS_LETTERS = 2, /* all that have changed. Without it a chunk has no removals and no consumers */
+	CHUNK_IS_FINAL = 1,           /* the origin is fenced, and nothing is in flight */
+	CHUNK_HAS_LETTERS = 2,        /* all that have changed. Without it a chunk has no removals and no consumers */
+	CHUNK_NAMES_LARGE_GROUPS = 4, /* the origin has followed READ_TAKES_LARGE_GROUPS */
 };
 struct chunk_head {
 	uint64_t flags, index;
@@ -52,6 +55,11 @@ struct chunk_head {
 	uint64_t counts[SET_COUNT];
 	uint64_t letters_last_id, letters_discarded, letters_copied_id;
 };
+
+static inline bool chunk_lists_consumers(const struct chunk_head *h)
+{
+	return (h->flags & CHUNK_HAS_LETTERS) && h->through >= h->history.last;
+}
 
 enum item_kind {
 	ITEM_LIVE = 1, /* a message */
@@ -70,6 +78,7 @@ enum item_kind {
 	ITEM_SOURCE_WITH_EPOCHS, /* only in bytes: it is read and written as ITEM_SOURCE */
 	ITEM_LOST,               /* ranges of sequences that the origin has given up as lost */
 	ITEM_FREED,              /* sequences of cancelled jobs, whose ids may be used again */
+	ITEM_LARGE_GROUP,        /* a consumer whose state is not sent completely */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */
@@ -92,10 +101,11 @@ struct item {
 	struct stream_msg msg;
 	struct remembered_id id;
 	struct dead_letter letter;
-	uint64_t order;    /* of the letter */
-	uint64_t digest;   /* of the consumer; 0: it did not fit */
-	struct slice name; /* likewise */
-	enum copy_set set; /* of words and windows, with the range in words of 64 members */
+	uint64_t order;              /* of the letter */
+	uint64_t digest;             /* of the consumer; 0: it did not fit */
+	struct slice name;           /* of the consumer */
+	enum consumer_extent extent; /* of a large group */
+	enum copy_set set;           /* of words and windows, with the range in words of 64 members */
 	uint64_t from, end;
 	struct slice bytes; /* the consumer, if the request lacks its digest; pairs of u64; u64; a history */
 	struct removals_cursor cursor;

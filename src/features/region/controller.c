@@ -265,6 +265,7 @@ json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bo
 		globs_to_json(buf_slice(&s->stations)));
 	if (!regions_level_refusal(ctl->regions)) json_field_set(body, "takes_objects", json_true());
 	if (s->role == REGION_PROMOTING) json_field_set(body, "awaits_drain", json_true());
+	if (ctl->may_fence) json_field_set(body, "has_checked_groups", json_true());
 	if (s->role == REGION_PRIMARY) json_field_set(body, "writable", json_true());
 	if (names_streams) json_field_set(body, "streams", controller_origin_ids_new(ctl));
 	json_field_set(body, "missing", json_incref(ctl->missing));
@@ -276,7 +277,7 @@ json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bo
 static void controller_call(struct controller *ctl)
 {
 	const struct region_state *s = &ctl->state;
-	bool fences = s->role == REGION_PROMOTING || s->owes_fence;
+	bool fences = ctl->may_fence || s->owes_fence;
 	if (s->url.n == 0 || ctl->call.link) return;
 	if (!ctl->link) ctl->link = region_link_ref(ctl->regions, ctl->task->account, s);
 	json_t *body = controller_request_new(
@@ -416,11 +417,29 @@ static bool controller_is_drained(const struct controller *ctl)
 	return is_drained;
 }
 
+/* Returns true if a rewound group forbids a planned switch. Without the old side, an unplanned one may still follow. */
+static bool controller_gives_switch_up(struct controller *ctl)
+{
+	struct buf why = { 0 };
+	struct region_state next;
+	const bool is_refused = controller_refuses_switch(ctl, true, &why);
+	ctl->may_fence = !is_refused && (ctl->may_fence || controller_has_checked_groups(ctl));
+
+	const bool gives_up = is_refused && ctl->origin && controller_is_connected(ctl);
+	if (gives_up && controller_begin_role(ctl, &next)) {
+		controller_log(ctl, DIAG_WARN, buf_slice(&why));
+		next.role = REGION_FOLLOWING;
+		controller_store_role(ctl, &next, "the planned switch is refused");
+	}
+	buf_deinit(&why);
+	return gives_up;
+}
+
 static void controller_try_promotion(struct controller *ctl)
 {
 	const struct region_state *s = &ctl->state;
 	uint64_t silent_ns = io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, ctl->contact_ns);
-	bool is_drained = controller_is_drained(ctl);
+	bool is_drained = ctl->may_fence && controller_is_drained(ctl);
 	struct region_state next;
 	ASSERT(s->role == REGION_PROMOTING);
 	ASSERT(!is_drained || ctl->change_count == 0);
@@ -428,10 +447,10 @@ static void controller_try_promotion(struct controller *ctl)
 	if (!controller_begin_role(ctl, &next)) return;
 	region_take_over(&next, !is_drained, ctl->contact_wall_ns ? ctl->contact_wall_ns : (int64_t)s->contact_ns);
 	controller_store_role(ctl, &next,
-		is_drained
-			? (controller_copies_positions(ctl) ? "the old side is fenced, and nothing is missing"
-							    : "the old side is fenced, and all its messages are here")
-			: "the old side does not answer; `thebes region status` names what may be missing");
+		is_drained ? (controller_copies_positions(ctl) && !controller_has_large_groups(ctl)
+					     ? "the old side is fenced, and nothing is missing"
+					     : "the old side is fenced, and all its messages are here")
+			   : "the old side does not answer; `thebes region status` names what may be missing");
 }
 
 static void controller_log_problem(struct controller *ctl)
@@ -476,7 +495,7 @@ static void controller_pass(struct io_timer *t)
 		ctl->equal_ns = ctl->contact_ns;
 		ctl->deletions.confirmed_id = json_get_count(ctl->origin, "last_deleted");
 	}
-	if (ctl->state.role == REGION_PROMOTING) controller_try_promotion(ctl);
+	if (ctl->state.role == REGION_PROMOTING && !controller_gives_switch_up(ctl)) controller_try_promotion(ctl);
 	controller_log_problem(ctl);
 }
 

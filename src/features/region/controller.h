@@ -74,6 +74,7 @@ struct controller {
 	struct list changes; /* of struct controller_change (owned) */
 	size_t change_count;
 	bool awaits_flows; /* fenced for a planned switch: the streams stay writable while flows finish their batches */
+	bool may_fence;    /* promoting: all groups were checked, and none was rewound */
 	bool is_ending;    /* the role is being changed, which restarts the task */
 	struct map reports; /* name -> struct stream_report (owned) */
 	json_t *origin;     /* owned: the last description; NULL: there is none that may be followed */
@@ -126,6 +127,14 @@ void controller_adjust_objects(struct controller *ctl);
 void controller_on_object(struct region_call *q, struct slice text);
 void controller_objects_print(struct buf *b, const struct controller *ctl);
 
+/* controller_groups.c */
+bool controller_has_checked_groups(const struct controller *ctl); /* in each copy, since the role has changed */
+/* Returns true, with the reason and the advice in the empty `why`, if a group is rewound. With `needs_check` that
+ * counts only if it was found since the role has changed. */
+bool controller_refuses_switch(const struct controller *ctl, bool needs_check, struct buf *why);
+bool controller_has_large_groups(const struct controller *ctl);
+void controller_groups_print(struct buf *b, const struct controller *ctl, struct station **all, size_t count);
+
 /* deletions.c */
 void controller_adjust_deletions(struct controller *ctl);
 /* Removes the oldest objects of a kind: those up to a revision, and those beyond a number. */
@@ -149,6 +158,8 @@ void controller_adjust_kept_groups(struct controller *ctl);
 
 /* status.c */
 void controller_report_self(const struct controller *ctl, json_t *body); /* adds this copy's name and lag */
+bool controller_is_connected(const struct controller *ctl);
+void stream_names_print(struct buf *b, const struct station *s); /* the fields stream, station and partition */
 
 /* commands.c */
 must_check bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e);

@@ -17,6 +17,7 @@
 #define RETRY_NS MILLIS(50) /* doubled after each failure */
 #define RETRY_MAX_NS SECONDS(1)
 #define LOCAL_READ_NS SECONDS(10)
+#define GROUP_CHECK_NS SECONDS(10)
 enum { BYTES_MIN = 64 * 1024, BYTES_MAX = 4 * 1024 * 1024, FAILURES_UNLOGGED = 8 };
 
 /* A stream_sync, which may outlive its task. */
@@ -105,6 +106,7 @@ static void copier_store(struct copier *c, struct station *s, const struct updat
 	c->plan = *plan;
 	c->plan.position.origin_group = c->origin.group;
 	c->plan.position.epochs = c->origin.epochs;
+	c->update->is_rewound = plan->has_state && large_groups_have_rewound(regions_of(c->task), s);
 	copier_order_begin(c, station_stream(s));
 	io_timer_start(copier_io(c), &c->timer, 0);
 }
@@ -209,6 +211,22 @@ static bool copier_check_history(
 	return false;
 }
 
+/* Version 0.5 shows its groups only at the stream's end, which a slow link may not reach until the origin is fenced.
+ * So the check also ends after a while. Returns false if the chunk must be requested again. */
+static bool copier_check_groups(
+	struct copier *c, const struct station *s, const struct chunk_head *h, struct slice items)
+{
+	if (!large_groups_note(regions_of(c->task), s, h, items, &c->probe)) {
+		buf_clear(&c->known);
+		return false;
+	}
+
+	if (!c->first_chunk_ns) c->first_chunk_ns = c->answered_ns;
+	c->has_checked_groups |= (h->flags & CHUNK_NAMES_LARGE_GROUPS) || chunk_lists_consumers(h) ||
+				 c->answered_ns - c->first_chunk_ns > GROUP_CHECK_NS;
+	return true;
+}
+
 static void copier_take_chunk(struct copier *c, struct station *station, const struct chunk_head *h, struct slice items)
 {
 	struct stream *s = station_stream(station);
@@ -217,6 +235,10 @@ static void copier_take_chunk(struct copier *c, struct station *station, const s
 	bool saves = stream_config(s)->frozen_saves != NULL;
 	c->answered_ns = io_now_ns(copier_io(c));
 	c->origin_last = h->end_seq;
+	if (!saves && !copier_check_groups(c, station, h, items)) {
+		copier_rest(c, 0);
+		return;
+	}
 	if (!saves && !copier_check_history(c, station, h, items)) return;
 	c->has_checked_time = true;
 	c->cursor = chunk_cursor(items);
@@ -242,6 +264,7 @@ static void copier_on_answer(struct copier *c, struct slice answer)
 	if (!s) {
 		copier_rest(c, RETRY_NS);
 	} else if (!chunk_open(&items, &head) || head.after != c->update->head.through) {
+		if (answer.n == 0) c->probe = probe_after_failure(c->probe);
 		region_failure_print(&c->problem, c->link, answer);
 		copier_retry(c);
 	} else {
@@ -265,7 +288,8 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 {
 	bool saves = stream_config(s)->frozen_saves != NULL;
 	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS |
-			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) | READ_TAKES_FAILURES |
+			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) |
+			       READ_TAKES_LARGE_GROUPS | (probe_omits_failures(c->probe) ? 0 : READ_TAKES_FAILURES) |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED) |
 			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED);
 	const struct read_head head = { .id = c->state.id,
@@ -386,7 +410,7 @@ static void copier_end_storing(struct copier *c)
 	c->position = plan->position;
 	c->lag = u->head.lag;
 	c->is_current = is_equal;
-	c->is_drained = is_equal && (u->head.flags & CHUNK_IS_FINAL);
+	c->is_drained = is_equal && !u->is_rewound && (u->head.flags & CHUNK_IS_FINAL);
 	c->seen_index = is_equal ? u->head.index : 0;
 	c->failures = 0;
 	c->is_outrun &= !is_equal;
@@ -435,6 +459,7 @@ void copier_start(struct task *t, const struct object *object)
 		.call.done = copier_call_done,
 		.local_call = { .done = copier_local_call_done, .timeout_ns = LOCAL_READ_NS },
 		.bytes_max = BYTES_MIN };
+	c->probe = probe_resume(regions_of(t), task_station(t));
 	region_state_load(&c->state, regions_of(t)->catalogue, object->account);
 	io_timer_start(copier_io(c), &c->timer, 0);
 }

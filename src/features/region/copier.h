@@ -9,6 +9,7 @@
 #ifndef THEBES_REGION_COPIER_H
 #define THEBES_REGION_COPIER_H
 
+#include "large_groups.h"
 #include "update.h"
 
 enum copier_phase { COPIER_IDLE, COPIER_SYNCING, COPIER_ASKING, COPIER_ORDERING, COPIER_STORING, COPIER_DIVERGED };
@@ -45,6 +46,9 @@ struct copier {
 	int64_t asked_wall_ns;
 	uint64_t near_end_since_ns;  /* chunks have reached history.last since, and no state was stored; 0: none has */
 	struct chunk_history origin; /* of the last answer */
+	enum group_probe probe;
+	uint64_t first_chunk_ns; /* 0: it has got none */
+	bool has_checked_groups; /* the list of large groups is from this copier */
 	bool has_checked_time;
 	bool asks_for_times; /* see copier_match */
 	bool has_letters;    /* of this leader of the origin: it may have given their orders to others */

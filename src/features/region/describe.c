@@ -6,8 +6,7 @@
 #include "thebes/conf.h"
 #include "thebes/flow.h"
 
-/* Loads the state of this side, with the stations that the request names. */
-static void view_load(struct region_state *view, const struct region_request *q)
+void region_view_load(struct region_state *view, const struct region_request *q)
 {
 	region_state_load(view, q->regions->catalogue, q->account);
 	buf_clear(&view->stations);
@@ -147,7 +146,7 @@ const struct object *region_offered_object(const struct region_request *q, uint6
 	struct region_state view;
 	const struct object *o = object_find(
 		q->regions->catalogue, json_get_slice(q->body, "kind"), q->account, json_get_slice(q->body, "name"));
-	view_load(&view, q);
+	region_view_load(&view, q);
 	*side = view.side;
 	const bool is_offered = region_check_id(q, &view, e) &&
 				((o && !regions_level_refusal(q->regions) && !region_role_copies(view.role) &&
@@ -185,7 +184,7 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 {
 	struct region_state s;
 	struct buf content = { 0 };
-	view_load(&s, q);
+	region_view_load(&s, q);
 	json_put_text(b, "name", region_own_name(q->regions));
 	json_put_str(b, "role", region_role_name(s.role));
 	json_put_u64(b, "id", s.id);

@@ -51,6 +51,7 @@ void peers_note_call(struct regions *all, const struct region_request *q)
 	for (size_t i = 0; i < COUNT_OF(metrics); i++)
 		if (json_is_integer(json_object_get(q->body, metrics[i])))
 			json_field_set(peer, metrics[i], json_integer((json_int_t)json_get_count(q->body, metrics[i])));
+	json_field_set(peer, "lag_unknown", json_boolean(json_get_flag(q->body, "lag_unknown")));
 	json_field_set(peer, "writable", json_boolean(json_get_flag(q->body, "writable")));
 	json_field_set(peer, "seen_ns", json_integer((json_int_t)io_now_ns(all->stations->io)));
 	json_field_set(peers, side, peer);
@@ -112,6 +113,8 @@ void peers_status_print(struct buf *b, const struct regions *all, struct slice a
 		json_put_time(b, "last_contact", io_wall_ns(io) - (int64_t)silent_ns);
 		if (json_get_field(peer, "lag_ms")) {
 			json_put_u64(b, "lag_messages", json_get_count(peer, "lag_messages"));
+			if (json_get_flag(peer, "lag_unknown") || silent_ns >= PEER_CONNECTED_NS)
+				json_put_bool(b, "lag_unknown", true);
 			json_put_double(b, "lag_seconds", (double)json_get_count(peer, "lag_ms") / 1000);
 			json_put_u64(b, "local_groups", json_get_count(peer, "local_groups"));
 		}

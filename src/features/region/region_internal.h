@@ -40,6 +40,7 @@ struct regions {
 	struct list updates; /* of struct update (borrowed from its copier, or owned): those that are being stored */
 	struct list spools;  /* of struct spool (borrowed from its update, or owned until its file is closed) */
 	uint64_t spool_memory_bytes;
+	struct list large_groups; /* of struct large_groups (owned) */
 };
 
 /* ---- state.c ---- */
@@ -81,6 +82,8 @@ bool inbox_is_shared(
 
 /* ---- describe.c: the answer to OBJECT ---- */
 
+/* Loads the state of this side, with the stations that the request names. */
+void region_view_load(struct region_state *view, const struct region_request *q);
 /* Returns the definition that the request names; NULL with *e set unless the description lists it. */
 const struct object *region_offered_object(const struct region_request *q, uint64_t *side, struct js_error *e);
 void region_object_print(struct buf *b, const struct regions *all, const struct object *o, uint64_t side);
@@ -121,7 +124,8 @@ static inline bool station_is_frozen(const struct station *s)
 {
 	return station_settings_now(s)->frozen_settings != NULL;
 }
-bool station_is_saved(const struct station *s);       /* it has messages that a switch has left behind */
+bool station_is_saved(const struct station *s); /* it has messages that a switch has left behind */
+static inline bool station_is_copy(const struct station *s) { return station_is_frozen(s) && !station_is_saved(s); }
 bool station_is_plain_inbox(const struct station *s); /* of a flow without an aggregate */
 bool settings_are_of_plain_inbox(struct slice name, struct slice settings);
 /* `state` gives the names of the stations, and the side. */

@@ -84,6 +84,7 @@ struct regions *regions_new(
 	list_init(&all->links);
 	list_init(&all->updates);
 	list_init(&all->spools);
+	list_init(&all->large_groups);
 	tasks_add_kind(tasks, &all->controller_kind);
 	tasks_add_kind(tasks, &all->copier_kind);
 	tasks_set_standby(tasks, definition_is_on_standby);
@@ -111,6 +112,7 @@ void regions_free(struct regions *all)
 	if (!all) return;
 	ASSERT(list_is_empty(&all->links) && list_is_empty(&all->updates));
 	spools_free(all);
+	large_groups_free(all);
 	json_decref(all->peers);
 	mem_free(all);
 }

@@ -5,7 +5,7 @@
  *
  *   WAITING ──the stream changes, or a second passes──> SYNCING ──> READING ──> the rest of the state, at one moment
  *                                                          └─> SEARCHING ─┘ on request, for a time */
-#include "region_internal.h"
+#include "large_groups.h"
 
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
@@ -120,6 +120,28 @@ static bool digests_have(struct slice digests, uint64_t digest)
 	return false;
 }
 
+static bool reading_append_large_group(void *arg, struct consumer *c)
+{
+	struct region_reading *r = arg;
+	const enum consumer_extent extent = consumer_is_copied(c) ? group_extent(r->regions, c) : EXTENT_WHOLE;
+	if (extent != EXTENT_WHOLE)
+		item_append(&r->items,
+			&(struct item) { .kind = ITEM_LARGE_GROUP, .name = consumer_name(c), .extent = extent });
+	return true;
+}
+
+/* A copy of version 0.5 would take a rewound group for complete. It ends no switch while an item has no digest. */
+static void reading_mark_rewound(struct region_reading *r, const struct consumer *c)
+{
+	item_append(&r->items, &(struct item) { .kind = ITEM_CONSUMER, .name = consumer_name(c) });
+	if (r->head.flags & CHUNK_IS_FINAL)
+		diag_warn_seldom(r->regions->stations->diag,
+			"region of account %.*s: the switch cannot end: group %.*s of stream %s has more unfinished "
+			"jobs than can be copied. To go back, run `thebes region follow` in the other region, and then "
+			"`thebes region promote --force` here",
+			SLICE_FMT(r->account->name), SLICE_FMT(consumer_name(c)), buf_str(&r->name));
+}
+
 static bool reading_append_consumer(void *arg, struct consumer *c)
 {
 	struct consumers_part *part = arg;
@@ -128,18 +150,22 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 	if (!consumer_is_copied(c)) return true;
 	if (consumer_belongs_to_source(c) && !(part->reading->asked.flags & READ_COLLECTS)) return true;
 	if (consumer_has_acks_in_flight(c)) part->reading->head.flags &= ~(uint64_t)CHUNK_IS_FINAL;
+
+	const uint64_t flags = part->reading->asked.flags;
+	const enum consumer_extent extent = group_extent(part->reading->regions, c);
 	if (part->bytes < CONSUMERS_BYTES_MAX) {
 		struct buf missed = { 0 };
 		const struct slice annotation = pump_annotation_of(c);
-		if (annotation.n && (part->reading->asked.flags & READ_TAKES_MISSED))
-			flow_annotation_print_missed(&missed, annotation);
-		consumer_copy_encode(&bytes, c, buf_slice(&missed), part->reading->asked.flags & READ_TAKES_FAILURES);
+		if (annotation.n && (flags & READ_TAKES_MISSED)) flow_annotation_print_missed(&missed, annotation);
+		consumer_copy_encode(
+			&bytes, c, buf_slice(&missed), flags & (READ_TAKES_FAILURES | READ_TAKES_LARGE_GROUPS), extent);
 		buf_deinit(&missed);
 		item.digest = hash_bytes(bytes.p, bytes.n, 0) | 1;
 		if (!digests_have(part->known, item.digest)) item.bytes = buf_slice(&bytes);
 	}
 	part->bytes += item.bytes.n;
 	item_append(&part->reading->items, &item);
+	if (extent == EXTENT_REWOUND && !(flags & READ_TAKES_LARGE_GROUPS)) reading_mark_rewound(part->reading, c);
 	buf_deinit(&bytes);
 	return true;
 }
@@ -249,6 +275,10 @@ static void reading_finish(struct region_reading *r, struct station *station)
 	h->index = stream_applied_index(s);
 	h->history = history_get(s);
 	if (!(r->asked.flags & READ_SAVES)) reading_append_state(r, station);
+	if (r->asked.flags & READ_TAKES_LARGE_GROUPS) {
+		h->flags |= CHUNK_NAMES_LARGE_GROUPS;
+		consumers_each(station_consumers(station), reading_append_large_group, r);
+	}
 	if (r->asked.flags & READ_TAKES_EPOCHS) reading_append_history(r, s);
 	if ((r->asked.flags & READ_TAKES_LOST) && stream_lost_ranges(s).n)
 		item_append(&r->items, &(struct item) { .kind = ITEM_LOST, .bytes = stream_lost_ranges(s) });

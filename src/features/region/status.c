@@ -58,6 +58,9 @@ void region_stream_status_print(
 	json_put_bool(b, "runs_flows", station_may_run_shared_flows(all, station));
 	json_put_bool(b, "storing", regions_are_storing(all, station));
 	json_put_bool(b, "drained", c && c->is_drained);
+	json_put_bool(b, "checks_groups", c && !c->has_checked_groups);
+	json_put_bool(b, "lag_unknown", !c || !c->answered_ns || c->failures);
+	large_groups_report(b, all, station);
 	local_groups_report(b, all, station, request, common);
 	json_put_u64(b, "revision", c ? c->state.revision : 0);
 	if (c && c->failures > FAILURES_UNREPORTED)
@@ -80,27 +83,47 @@ static uint64_t copy_lag_ns(const struct controller *ctl, const struct station *
 	bool has_all = current_ns && json_get_count(report, "lag") == 0 && !json_get_flag(report, "behind") &&
 		       json_get_count(report, "copied") >= json_get_count(report, "origin_last");
 	if (!has_all && time_is_ahead(since_ns, now_ns)) return io_now_ns(io) - ctl->started_ns + 1; /* it is unknown */
+	const uint64_t rewound_ns = json_get_count(report, "rewound_ns");
+	if (rewound_ns) return u64_max(u64_max(ns, rewound_ns), NS_PER_S); /* the metric has whole seconds */
 	return has_all && ns < CURRENT_NS ? 0 : ns;
 }
 
-static bool station_is_copy(const struct station *s) { return station_is_frozen(s) && !station_is_saved(s); }
+static bool controller_has_heard_lately(const struct controller *ctl, uint64_t heard_ns)
+{
+	return heard_ns &&
+	       io_now_ns(ctl->task->stations->io) - heard_ns < CONNECTED_NS + ctl->reports.count * NS_PER_MS;
+}
+
+bool controller_is_connected(const struct controller *ctl)
+{
+	return ctl->link_problem.n == 0 && controller_has_heard_lately(ctl, ctl->contact_ns);
+}
+
+/* Returns true if the origin may have any number of messages beyond those that the report counts. */
+static bool copy_lag_is_unknown(const struct controller *ctl, const struct station *s)
+{
+	const struct stream_report *r = map_get(&ctl->reports, station_stream_name(s));
+	json_t *report = controller_report(ctl, s);
+	if (!region_role_copies(ctl->state.role) || !controller_is_connected(ctl) || !report) return true;
+	return json_get_flag(report, "lag_unknown") || !controller_has_heard_lately(ctl, r->answered_ns);
+}
 
 /* A problem with the definitions is a lag too: the controller is not current without a description that it may follow. */
 static void controller_lag(const struct controller *ctl, struct region_lag *out)
 {
-	uint64_t silent_ns = io_now_ns(ctl->task->stations->io) - (ctl->contact_ns ? ctl->contact_ns : ctl->started_ns);
 	size_t count;
 	*out = (struct region_lag) { .role = region_role_name(ctl->state.role),
 		.epoch = ctl->state.epoch,
 		.is_copy = region_role_copies(ctl->state.role) };
-	out->is_connected = ctl->contact_ns && ctl->link_problem.n == 0 &&
-			    silent_ns < CONNECTED_NS + ctl->reports.count * NS_PER_MS;
+	out->is_connected = controller_is_connected(ctl);
 	if (!region_role_copies(ctl->state.role)) return;
+	out->is_unknown = !out->is_connected || !ctl->origin;
 	struct station **all = region_stations(ctl->task->stations, ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
 		if (!station_is_copy(all[i])) continue;
 		json_t *report = controller_report(ctl, all[i]);
 		out->msgs += json_get_count(report, "lag");
+		out->is_unknown |= copy_lag_is_unknown(ctl, all[i]);
 		out->ns = u64_max(out->ns, copy_lag_ns(ctl, all[i], report));
 	}
 	uint64_t unequal_ns = io_now_ns(ctl->task->stations->io) - u64_max(ctl->equal_ns, ctl->started_ns);
@@ -129,6 +152,7 @@ void controller_report_self(const struct controller *ctl, json_t *body)
 		local_groups += json_get_count(r->status, "local_groups");
 	if (name.n) (void)json_object_set_new(body, "name", json_stringn((const char *)name.p, name.n));
 	json_field_set(body, "lag_messages", json_integer((json_int_t)u64_min(lag.msgs, INT64_MAX)));
+	if (lag.is_unknown) json_field_set(body, "lag_unknown", json_true());
 	json_field_set(body, "lag_ms", json_integer((json_int_t)((lag.ns + NS_PER_MS - 1) / NS_PER_MS)));
 	json_field_set(body, "local_groups", json_integer((json_int_t)local_groups));
 }
@@ -198,7 +222,7 @@ bool copy_is_stale(const struct stations *t, const struct station *s)
 
 /* ---- the status ---- */
 
-static void stream_names_print(struct buf *b, const struct station *s)
+void stream_names_print(struct buf *b, const struct station *s)
 {
 	struct buf station = { 0 };
 	unsigned partition;
@@ -213,6 +237,8 @@ static void copy_status_print(struct buf *b, const struct controller *ctl, const
 {
 	json_t *report = controller_report(ctl, s);
 	const char *error = !report ? "its leader has not answered yet" : json_get_text(report, "trouble");
+	if (!*error && json_get_count(report, "rewound_ns"))
+		error = "a group has more unfinished jobs than can be copied";
 	if (json_get_flag(report, "diverged"))
 		error = "the other region has other messages: it is saved and copied again";
 	json_begin_object(b, NULL);
@@ -223,6 +249,7 @@ static void copy_status_print(struct buf *b, const struct controller *ctl, const
 		json_put_u64(b, "lag_messages", json_get_count(report, "lag"));
 		json_put_double(b, "lag_seconds", lag_seconds(copy_lag_ns(ctl, s, report)));
 	}
+	if (copy_lag_is_unknown(ctl, s)) json_put_bool(b, "lag_unknown", true);
 	if (json_get_count(report, "local_groups")) {
 		json_put_u64(b, "local_groups", json_get_count(report, "local_groups"));
 		json_put_u64(b, "missed", json_get_count(report, "missed"));
@@ -319,6 +346,7 @@ static void controller_status_print(struct buf *b, const struct controller *ctl,
 	if (error.n) json_put_text(b, "trouble", error);
 	if (region_role_copies(ctl->state.role)) {
 		json_put_u64(b, "lag_messages", lag.msgs);
+		if (lag.is_unknown) json_put_bool(b, "lag_unknown", true);
 		json_put_double(b, "lag_seconds", lag_seconds(lag.ns));
 		json_put_bool(b, "up_to_date", lag.ns == 0);
 		if (controller_lacks_sources(ctl, all, count)) json_put_bool(b, "sources_missing", true);
@@ -329,6 +357,7 @@ static void controller_status_print(struct buf *b, const struct controller *ctl,
 		controller_objects_print(b, ctl);
 	}
 	if (ctl->former_count) controller_former_print(b, ctl);
+	if (ctl->state.role != REGION_FENCED) controller_groups_print(b, ctl, all, count);
 	copies_print(b, ctl, all, count);
 }
 

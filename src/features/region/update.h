@@ -76,6 +76,7 @@ struct update {
 	/* results of storing */
 	struct buf known; /* the digests of the consumers that equal the origin's */
 	bool is_partial;  /* the copy lacks a consumer, or a part of one */
+	bool is_rewound;  /* it has one that is rewound for good; the copier may set this before */
 };
 
 /* update.c */

@@ -333,7 +333,7 @@ static bool store_consumer(struct update *u, struct station *station, const stru
 	bool is_ahead = highest > u->head.through && highest <= u->head.end_seq;
 	if (is_ahead && !diag_fault(u->regions->stations->diag, FAULT_bug_region_floor_unbounded))
 		consumer_copy_limit(&b, u->head.through);
-	if (is_valid) consumer_copy_fit(&b, s, &count, &bytes);
+	if (is_valid && consumer_copy_fit(&b, s, &count, &bytes) == EXTENT_REWOUND) u->is_rewound = true;
 	bool is_stored = update_note(u, is_valid ? OK : ERR_INVALID) && entry_reserve(u, s, count, bytes);
 	if (is_stored) {
 		struct stream_req *req = update_op_new(u);
@@ -447,7 +447,7 @@ static bool store_position(struct update *u, struct station *station)
 	const struct copy_position stored = copy_position_get(s);
 	struct copy_position *p = &w->plan.position;
 	ASSERT(spool_is_empty(u->spool) && w->drops.messages.n == 0);
-	if (u->is_partial && !w->plan.is_divisible) p->is_whole = false;
+	if (u->is_rewound || (u->is_partial && !w->plan.is_divisible)) p->is_whole = false;
 	if (!w->entry.has_any && p->through == stored.through && p->writer == stored.writer &&
 		p->order == stored.order && p->origin_group == stored.origin_group && p->is_whole == stored.is_whole &&
 		!p->current_ns == !stored.current_ns)

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes region follow`, `status`, `promote` and `forget`. */
+#include <stdio.h>
+
 #include "forward.h"
 #include "owners.h"
 
 #include "thebes/js_reply.h"
 
 #define FOLLOW_WAIT_NS SECONDS(15) /* for the first answer of the other region */
+#define RECHECK_NS SECONDS(2)      /* a status may be this old */
+#define SETTLE_NS SECONDS(15)      /* for the reports of the streams after a change of the role */
 #define NOTE_NS SECONDS(5)
 #define COPY_COLUMNS "%-32s %14s %14s"
 
@@ -15,6 +19,28 @@ static json_t *region_ask_status(struct nats_conn *conn, const struct options *o
 }
 
 /* ---- printing ---- */
+
+struct lag_text {
+	char text[32];
+};
+
+/* `row` tells whether the count is only a lower bound. */
+static struct lag_text lag_text(json_t *row, long long count)
+{
+	struct lag_text out = { "unknown" };
+	const bool is_unknown = json_get_flag(row, "lag_unknown");
+	if (count || !is_unknown)
+		(void)snprintf(out.text, sizeof out.text, "%s%lld", is_unknown ? "at least " : "", count);
+	return out;
+}
+
+/* The same for lag_messages, before the word "messages". */
+static struct lag_text lag_messages_text(json_t *row)
+{
+	const long long count = json_get_number(row, "lag_messages");
+	return count || !json_get_flag(row, "lag_unknown") ? lag_text(row, count)
+							   : (struct lag_text) { "an unknown number of" };
+}
 
 static void region_print_role(json_t *s)
 {
@@ -37,7 +63,8 @@ static void region_print_role(json_t *s)
 	if (json_get_flag(s, "definitions_missing"))
 		output_line("flows, connectors and alerts are not copied: finish the upgrade of both regions first");
 	if (json_get_flag(s, "joining")) output_line("it follows %s as soon as that answers", url);
-	if (json_field_is(s, "role", "following") && json_get_flag(s, "origin_fenced"))
+	if (json_field_is(s, "role", "following") && json_get_flag(s, "origin_fenced") &&
+		!json_get_field(s, "switch_refusal"))
 		output_line("that region is fenced, so neither is writable: run `thebes region promote`");
 }
 
@@ -45,7 +72,7 @@ static void region_print_copies(json_t *s)
 {
 	json_t *rows = json_object_get(s, "streams");
 	if (!json_object_get(s, "lag_messages")) return;
-	output_line("lag: %lld messages, %.1f seconds%s", json_get_number(s, "lag_messages"),
+	output_line("lag: %s messages, %.1f seconds%s", lag_messages_text(s).text,
 		json_number_value(json_object_get(s, "lag_seconds")),
 		!json_get_flag(s, "connected") ? "; not connected, so more may be missing"
 		: json_is_false(json_object_get(s, "up_to_date")) && !json_get_number(s, "lag_messages")
@@ -54,11 +81,26 @@ static void region_print_copies(json_t *s)
 	if (json_array_size(rows)) output_line(COPY_COLUMNS " %10s", "STREAM", "COPIED UP TO", "LAG", "SECONDS");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		output_line("%-32s %14lld %14lld %10.1f%s%s", json_get_text(row, "stream"),
-			json_get_number(row, "copied_seq"), json_get_number(row, "lag_messages"),
+		output_line("%-32s %14lld %14s %10.1f%s%s", json_get_text(row, "stream"),
+			json_get_number(row, "copied_seq"), lag_text(row, json_get_number(row, "lag_messages")).text,
 			json_number_value(json_object_get(row, "lag_seconds")),
 			json_get_field(row, "trouble") ? "  " : "", json_get_text(row, "trouble"));
 	}
+}
+
+static void region_print_incomplete_groups(json_t *s)
+{
+	json_t *rows = json_object_get(s, "incomplete_groups");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		output_line("group %s of %s was too large to be copied completely: %s", json_get_text(row, "group"),
+			json_get_text(row, "stream"),
+			json_field_is(row, "lacks", "progress")
+				? "in this region it repeats an unknown number of finished jobs"
+				: "its unfinished jobs have no last errors here");
+	}
+	if (json_get_field(s, "switch_refusal"))
+		output_line("no planned switch: %s", json_get_text(s, "switch_refusal"));
 }
 
 static void region_print_local_groups(json_t *s)
@@ -101,9 +143,8 @@ static void region_print_peers(json_t *s)
 		if (!json_get_flag(row, "connected"))
 			output_line("the copy %s has not called since %s", name, json_get_text(row, "last_contact"));
 		else if (json_get_field(row, "lag_messages"))
-			output_line("the copy %s reports a lag of %lld messages, %.1f seconds", name,
-				json_get_number(row, "lag_messages"),
-				json_number_value(json_object_get(row, "lag_seconds")));
+			output_line("the copy %s reports a lag of %s messages, %.1f seconds", name,
+				lag_messages_text(row).text, json_number_value(json_object_get(row, "lag_seconds")));
 		else
 			output_line("the copy %s is connected", name);
 	}
@@ -134,13 +175,13 @@ static void region_print_missing(json_t *s)
 	output_line("  - stations, groups, acks, dead letters, schemas and users that changed there after %s",
 		*contact ? contact : "the last contact");
 	if (json_array_size(rows)) output_line("  - the messages behind these sequences:");
-	if (json_array_size(rows)) output_line("    " COPY_COLUMNS, "STREAM", "COPIED UP TO", "KNOWN MISSING");
+	if (json_array_size(rows)) output_line("    " COPY_COLUMNS, "STREAM", "COPIED UP TO", "MISSING");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		output_line("    %-32s %14lld %14lld%s", json_get_text(row, "stream"),
-			json_get_number(row, "copied_seq"),
-			json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq"),
-			json_get_flag(row, "mixed") ? "  was being changed: earlier messages may be missing too" : "");
+		output_line("    %-32s %14lld %14s%s", json_get_text(row, "stream"), json_get_number(row, "copied_seq"),
+			lag_text(row, json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq")).text,
+			json_get_flag(row, "mixed") ? "  was incomplete: earlier messages or acks may be missing too"
+						    : "");
 	}
 	output_line(json_get_flag(s, "fence_pending")
 			    ? "the old side takes writes until it is reached: keep clients away from it"
@@ -162,6 +203,7 @@ void region_show(const struct options *o, json_t *s)
 	region_print_peers(s);
 	region_print_former_origins(s);
 	region_print_missing(s);
+	region_print_incomplete_groups(s);
 	if (more > 0) output_line("and %lld more streams", more);
 	for (size_t i = 0; i < json_array_size(saved); i++) {
 		json_t *row = json_array_get(saved, i);
@@ -239,7 +281,7 @@ static void region_note_progress(const struct options *o, json_t *s)
 	const char *problem = json_get_text(s, "trouble");
 	json_t *first = json_array_get(json_object_get(s, "streams"), 0);
 	if (!*problem) problem = json_get_text(first, "trouble");
-	cli_warn(o, "the switch is not complete: %lld messages are left%s%s", json_get_number(s, "lag_messages"),
+	cli_warn(o, "the switch is not complete: %s messages are left%s%s", lag_messages_text(s).text,
 		*problem ? "; " : "", problem);
 }
 
@@ -253,9 +295,29 @@ static bool region_lacks_definitions(json_t *s)
 	return false;
 }
 
+static bool region_allows_switch(json_t *s) { return !json_get_field(s, "switch_refusal"); }
+
+static bool region_explains_role(json_t *s)
+{
+	return !json_field_is(s, "role", "following") || json_get_flag(s, "settled");
+}
+
+/* Takes `status`, and returns the first one that `is_so` accepts, or the last one. */
+static json_t *region_await_status(
+	struct nats_conn *conn, const struct options *o, json_t *status, bool (*is_so)(json_t *s), uint64_t ns)
+{
+	for (const uint64_t until_ns = clock_ns() + ns; status && !is_so(status) && clock_ns() < until_ns;) {
+		json_decref(status);
+		cluster_pause(conn);
+		status = region_ask_status(conn, o);
+	}
+	return status;
+}
+
 int cli_region_promote(struct nats_conn *conn, const struct options *o)
 {
 	json_t *before = region_ask_status(conn, o);
+	if (!o->region_force) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
 	if (!before) return EXIT_FAILED;
 	bool lacks_sources = json_get_flag(before, "sources_missing");
 	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->region_force, "planned", o->region_planned, "wait_ms",
@@ -277,7 +339,16 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
 	}
-	const bool lacks_definitions = region_lacks_definitions(before);
+	if (!o->no_wait) status = region_await_status(conn, o, status, region_explains_role, SETTLE_NS);
+	if (!o->no_wait && json_field_is(status, "role", "following") && !region_allows_switch(status)) {
+		const int refused = cli_fail(o, "%s", json_get_text(status, "switch_refusal"));
+		json_decref(status);
+		json_decref(before);
+		return refused;
+	}
+
+	const bool lacks_more = region_lacks_definitions(before) || json_get_field(before, "incomplete_groups") ||
+				json_get_field(status, "incomplete_groups");
 	bool is_done = json_field_is(status, "role", "primary"),
 	     is_planned = is_done && !json_get_flag(status, "unplanned");
 	int code = answer_print(o, status, region_show);
@@ -285,8 +356,8 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		output_line("the old side is fenced, and %s",
 			lacks_sources ? "all its messages are here. This region lacks the positions of mirrors and "
 					"sources, which may lack or repeat messages"
-			: lacks_definitions ? "all its messages are here"
-					    : "nothing is missing");
+			: lacks_more  ? "all its messages are here"
+				      : "nothing is missing");
 	if (is_done && !o->json) region_print_definitions(before, true);
 	json_decref(before);
 	return code != EXIT_DONE || is_done || o->no_wait ? code : cli_fail(o, "the role has changed meanwhile");

@@ -248,6 +248,7 @@ static void metric_regions(const struct monitor *m, struct metric_reading *r, en
 		if (!region_lag_get(m->store.stations, all[i]->account, &lag) ||
 			(metric != REGION_EPOCH && !lag.is_copy))
 			continue;
+		if (metric == REGION_LAG_MESSAGES && lag.is_unknown && lag.msgs == 0) continue;
 		const uint64_t values[] = { lag.epoch, lag.is_connected, lag.msgs, lag.ns / NS_PER_S };
 		buf_append_slice(&account, all[i]->account);
 		r->sample.labels[0] = buf_str(&account);

@@ -160,7 +160,7 @@ async def test_after_an_unplanned_switch_the_old_side_is_fenced_and_saves_its_me
     await west.open()
 
     told = good(west.run("region", "promote", "--wait", "300ms"))
-    assert "may be missing" in told and ["s", "100", "0"] in [line.split() for line in told.splitlines()]
+    assert "may be missing" in told and ["s", "100", "unknown"] in [line.split() for line in told.splitlines()]
     assert (await west.send("s.a", "new"))["seq"] == 101
     await west.fill("s.a", range(200, 220))  # beyond the end of the old side
     east.server.start()

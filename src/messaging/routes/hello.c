@@ -280,11 +280,9 @@ void hello_on_frame(struct route *r, struct slice body)
 			"incompatible versions: one node speaks %u to %u, the other %u to %u; upgrade the older one",
 			h.version_oldest, h.version, PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION);
 		route_refuse(r, REFUSED_OTHER, buf_str(&why));
-	} else if (!hello_is_admitted(r, &h, &why)) {
-		route_refuse(r, REFUSED_OTHER, buf_str(&why));
-	} else if (affiliation_is_foreign(r, h.node_id)) {
+	} else if (hello_is_admitted(r, &h, &why) && affiliation_is_foreign(r, h.node_id)) {
 		affiliation_refuse_hello(r, &h);
-	} else if (!hello_is_acceptable(r, &h, &why)) {
+	} else if (why.n || !hello_is_acceptable(r, &h, &why)) {
 		route_refuse(r, REFUSED_OTHER, buf_str(&why));
 	} else if (hello_is_duplicate(r, &h)) {
 		route_refuse(r, REFUSED_DUPLICATE, "the nodes are connected already");

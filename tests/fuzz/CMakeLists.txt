@@ -34,6 +34,7 @@ function(thebes_fuzz name)
 endfunction()
 
 # Targets in the order of the modules.
+thebes_fuzz(fuzz_crl_file MODULES net PRIVATE_OF net LIBS PkgConfig::OPENSSL)
 thebes_fuzz(fuzz_jwt MODULES jwt)
 thebes_fuzz(fuzz_json_avro MODULES schema)
 thebes_fuzz(fuzz_share MODULES share)

@@ -6,9 +6,9 @@
  * The signature of a list is verified once, when it is loaded, if its authority is configured. The list of another authority
  * counts too, because peers may send an intermediate one: the file comes from the operator, and can admit nobody. */
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "crl_file.h"
 #include "tls_context.h"
 
 enum { AUTHORITY_DEPTH_MAX = 8 }; /* ends the walk through authorities that have signed each other */
@@ -53,32 +53,43 @@ static bool revocations_add(struct tls_context *t, X509_CRL *crl /* taken */, st
 	return true;
 }
 
-bool revocations_load(struct tls_context *t, struct slice file, struct buf *why)
+bool revocations_load(struct tls_context *t, struct slice bytes, struct buf *why)
 {
-	if (file.n == 0) return true;
-	const struct slice begin = SLICE("-----BEGIN ");
-	const bool is_pem = memmem(file.p, file.n, begin.p, begin.n) != NULL;
-	BIO *in = BIO_new_mem_buf(file.p, (int)size_min(file.n, INT32_MAX));
-	bool ok = true, is_over = false;
-	ASSERT(in);
-	while (ok && !is_over) {
-		X509_CRL *crl =
-			is_pem ? PEM_read_bio_X509_CRL(in, NULL, pem_no_password, NULL) : d2i_X509_CRL_bio(in, NULL);
-		if (crl) {
-			ok = revocations_add(t, crl, why);
-			is_over = !is_pem && BIO_eof(in);
-		} else if (!is_pem || !pem_is_over()) {
-			buf_printf(why, "list %zu is damaged or incomplete", t->list_count + 1);
-			ok = false;
-		} else {
-			is_over = true;
-			ok = t->list_count > 0;
-			if (!ok) buf_append_str(why, "the file has no \"BEGIN X509 CRL\"");
-		}
-	}
-	BIO_free(in);
+	if (bytes.n == 0) return true;
+	struct crl_file file = crl_file_read(bytes);
+	const int count = sk_X509_CRL_num(file.lists);
+	bool ok = count > 0 && !file.damaged_line;
+	if (file.damaged_line)
+		buf_printf(why, "list %d is damaged or incomplete, in line %zu", count + 1, file.damaged_line);
+	else if (!ok)
+		buf_append_str(why, "list 1 is damaged or missing: the file has neither \"BEGIN X509 CRL\" nor DER");
+
+	for (X509_CRL *crl; ok && (crl = sk_X509_CRL_shift(file.lists)) != NULL;) ok = revocations_add(t, crl, why);
+	if (file.ignored_count)
+		buf_printf(&t->file_warnings,
+			"ignores %zu part%s that %s no revocation list, from line %zu on. If a download has failed, "
+			"the "
+			"certificates in that list are accepted\n",
+			file.ignored_count, file.ignored_count == 1 ? "" : "s", file.ignored_count == 1 ? "is" : "are",
+			file.ignored_line);
+	crl_file_deinit(&file);
 	ERR_clear_error();
 	return ok;
+}
+
+/* A skipped authority is not trusted, but the walk in revocations_find ends below it. */
+void revocations_inspect_authorities(struct tls_context *t, struct slice ca_file, bool has_crl_file)
+{
+	struct crl_file file = crl_file_read(ca_file);
+	const size_t used = t->authorities ? (size_t)sk_X509_num(t->authorities) : 0;
+	if (sk_X509_CRL_num(file.lists) > 0 && !has_crl_file)
+		buf_append_str(&t->file_warnings, "is not set, and the revocation lists in ca_file have no effect\n");
+	if (file.certificate_count > used && has_crl_file)
+		buf_printf(&t->file_warnings,
+			"may miss a revoked authority, because %zu of the certificates in ca_file cannot be read. "
+			"Convert them to plain PEM with `openssl x509`\n",
+			file.certificate_count - used);
+	crl_file_deinit(&file);
 }
 
 void revocations_free(struct tls_context *t)
@@ -88,6 +99,7 @@ void revocations_free(struct tls_context *t)
 		ASN1_OCTET_STRING_free(t->lists[i].key_id);
 	}
 	mem_free(t->lists);
+	buf_deinit(&t->file_warnings);
 }
 
 /* ---- checks ---- */
@@ -154,6 +166,7 @@ static void list_warn(struct buf *lines, const struct revocation_list *list, con
 
 void tls_context_warn_of_lists(const struct tls_context *t, struct buf *lines)
 {
+	buf_append_slice(lines, buf_slice(&t->file_warnings));
 	for (size_t i = 0; i < t->list_count; i++) {
 		const struct revocation_list *list = &t->lists[i];
 		const ASN1_TIME *due = X509_CRL_get0_nextUpdate(list->crl);

@@ -21,7 +21,8 @@ static void append_openssl_error(struct buf *why)
 	ERR_clear_error();
 }
 
-int pem_no_password(char *to, int size, int for_writing, void *arg)
+/* Prevents OpenSSL from asking the terminal for the password of an encrypted entry. */
+static int pem_no_password(char *to, int size, int for_writing, void *arg)
 {
 	(void)to;
 	(void)size;
@@ -32,7 +33,9 @@ int pem_no_password(char *to, int size, int for_writing, void *arg)
 
 static BIO *bio_of(struct slice pem) { return BIO_new_mem_buf(pem.p, (int)size_min(pem.n, INT32_MAX)); }
 
-bool pem_is_over(void)
+/* Returns true if reading stopped at the end of the PEM data, which OpenSSL reports as an error too, and not at an
+ * invalid entry. */
+static bool pem_is_over(void)
 {
 	unsigned long e = ERR_peek_last_error();
 	if (ERR_GET_LIB(e) != ERR_LIB_PEM || ERR_GET_REASON(e) != PEM_R_NO_START_LINE) return false;
@@ -254,6 +257,7 @@ static enum err context_choose(struct tls_context *t, const struct tls_options *
 {
 	*part = TLS_CRL;
 	if (!revocations_load(t, o->crl, why)) return ERR_INVALID;
+	revocations_inspect_authorities(t, o->ca, o->crl.n > 0);
 	*part = TLS_OTHERS;
 	if (!context_use_others(t, o, why)) return ERR_INVALID;
 	*part = TLS_STAPLING;

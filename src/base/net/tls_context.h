@@ -24,24 +24,22 @@ struct tls_context {
 	STACK_OF(X509) * authorities;  /* owned; NULL: those of the system */
 	struct revocation_list *lists; /* owned */
 	size_t list_count;
+	struct buf file_warnings; /* owned: lines about ignored parts of crl_file and ca_file */
 	unsigned refs;
 };
 /* Returns true without pins, or if the key of the certificate, which may be NULL, is one of them. */
 bool tls_context_has_pin(const struct tls_context *t, const X509 *cert);
 
-/* Returns true if reading stopped at the end of the PEM data, which OpenSSL reports as an error too, and not at an
- * invalid entry. */
-bool pem_is_over(void);
-/* Prevents OpenSSL from asking the terminal for the password of an encrypted entry. */
-int pem_no_password(char *to, int size, int for_writing, void *arg);
 int64_t x509_time_s(const ASN1_TIME *time);                  /* since 1970; INT64_MAX for NULL */
 void x509_name_print(struct buf *to, const X509_NAME *name); /* quoted, in ASCII, of limited length */
 bool certificate_has_wildcard_for(const X509 *cert, const char *host);
 
 /* ---- revocations.c ---- */
 
-/* Reads the lists in `file`, which may be empty, after the authorities. Returns false after appending the reason. */
-must_check bool revocations_load(struct tls_context *t, struct slice file, struct buf *why);
+/* Reads the lists in `bytes`, which may be empty, after the authorities. Returns false after appending the reason. */
+must_check bool revocations_load(struct tls_context *t, struct slice bytes, struct buf *why);
+/* Adds warnings about ignored parts of ca_file that weaken revocation. */
+void revocations_inspect_authorities(struct tls_context *t, struct slice ca_file, bool has_crl_file);
 void revocations_free(struct tls_context *t);
 /* Returns a revoked certificate of a verified chain, or above it; NULL if there is none. */
 X509 *revocations_find(const struct tls_context *t, const STACK_OF(X509) * chain);

@@ -239,6 +239,52 @@ def test_lists_that_cannot_be_used_are_named(site):
     assert "tls.crl_file: has no effect without verify" in site.check(site.tls()).stderr
 
 
+def test_every_list_of_a_joined_file_applies(site):
+    own, own_der = site.ca.revoke(), site.ca.revoke(form="DER")
+    pem, der = site.other.revoke("lost"), site.other.revoke(form="DER")
+    text, bom = site.other.openssl("crl", "-in", "last.crl", "-text"), b"\xef\xbb\xbf"
+    server = site.start()
+    for content in (own + der, der + own, own.strip() + der, own.strip() + pem.strip(), own_der + pem, own + der + own,
+                    own_der + b"\r\n" + der + b"\n", (bom + own + bom + pem).replace(b"\n", b"\r\n"), own + text,
+                    own + b"# the other one" + pem, own + b"# the other one" + der, own + pem.replace(b"\n", b"\n  "),
+                    b"".join(b"# " + line for line in own.splitlines(True)) + pem):
+        site.write(lists=content)
+        reload_with(server, site.config())
+        assert site.log_in("client", "kept") and not site.log_in("client", "lost"), content
+    assert not lines(server, "crl_file")
+
+
+def test_parts_that_are_no_list_are_reported(site):
+    own, error = site.ca.revoke(), b'{"errors":["unavailable"]}\n'
+    pem, der = site.other.revoke("lost"), site.other.revoke(form="DER")
+    dump = site.other.openssl("crl", "-in", "last.crl", "-text", "-noout")
+    line = own.count(b"\n") + 1
+    for rest in error, error + pem, dump, dump + own, site.ca.pem(), b"\0\0":
+        site.write(lists=own + rest)
+        done = site.check(site.tls(more="verify: true"))
+        assert done.returncode == 0, done.stderr
+        assert f"tls.crl_file: ignores 1 part that is no revocation list, from line {line} on" in done.stderr, rest
+    for rest in der[:-1], der[1:], der[:-20] + pem, pem[:100] + pem, pem[:100] + der, pem[30:], pem.decode().encode("utf-16"):
+        site.write(lists=own + rest)
+        done = site.check(site.tls(more="verify: true"))
+        assert done.returncode == 1 and "tls.crl_file: expected certificate revocation lists" in done.stderr, rest
+
+    site.write(lists=own + error)
+    server = site.start()
+    assert len(lines(server, "tls.crl_file: ignores 1 part")) == len(TALKS)
+    site.write(lists=error + pem + error)
+    reload_with(server, site.config())
+    assert len(lines(server, "tls.crl_file: ignores 2 parts")) == len(TALKS) and not site.log_in("client", "lost")
+
+
+def test_ignored_parts_of_ca_file_that_weaken_revocation_are_reported(site):
+    site.write(trusted=site.ca.pem() + site.ca.revoke())
+    assert "the revocation lists in ca_file have no effect" in site.check(site.tls(more="verify: true", lists="")).stderr
+    site.write(trusted=site.ca.pem() + site.other.openssl("x509", "-in", "other.pem", "-outform", "DER"))
+    done = site.check(site.tls(more="verify: true"))
+    assert done.returncode == 0 and "1 of the certificates in ca_file cannot be read" in done.stderr
+
+
 def test_a_subject_cannot_begin_another_line_of_the_log(site):
     Authority(site.directory, "unknown").issue("forger", subject="x\n[1] forged")
     server = site.start()

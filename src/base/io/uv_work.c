@@ -73,9 +73,19 @@ static struct io_job *pool_next_job(struct uv_pool *pool)
 
 static void *pool_run(void *arg)
 {
+	/* For top -H and /proc/PID/task: at most 15 bytes. */
+	static const char *const names[IO_POOL_COUNT] = {
+		[IO_POOL_JOURNAL] = "thebes-journal",
+		[IO_POOL_CHECKPOINT] = "thebes-checkpt",
+		[IO_POOL_DISK] = "thebes-disk",
+		[IO_POOL_CPU] = "thebes-cpu",
+		[IO_POOL_NAMES] = "thebes-dns",
+	};
 	struct uv_pool *pool = arg;
 	struct uv_io *u = pool->u;
 	struct io_job *j;
+	(void)pthread_setname_np(pthread_self(), names[pool - u->pools]);
+
 	while ((j = pool_next_job(pool)) != NULL) {
 		j->run(j);
 		pthread_mutex_lock(&u->done_mutex);

@@ -2,12 +2,12 @@
 """Consumers that are created and deleted on a stream with a large backlog."""
 import json
 import random
-from pathlib import Path
 
 import pytest
 
 from support.harness import until
 from support.plain_client import Client
+from support.thread_reads import NO_SCRUB, foreground_reads
 
 pytestmark = pytest.mark.jetstream
 
@@ -57,16 +57,14 @@ class Queue:
         self.client = Client(self.server.port)
         self.state()
 
-    def bytes_read(self):
-        return int(Path(f"/proc/{self.server.process.pid}/io").read_text().split()[1])
-
 
 BACKLOG, SIZE = 12_000, 1000
 
 
 @pytest.mark.thebes
 @pytest.mark.parametrize("workers, received", [([[]], 0), ([["q.a"], ["q.b"]], 0), ([["q.*"]], BACKLOG)])
-def test_removing_interest_reads_only_messages_that_can_lose_their_last(server, workers, received):
+def test_removing_interest_reads_only_messages_that_can_lose_their_last(make_server, workers, received):
+    server = make_server(jetstream=True, config=NO_SCRUB)
     q = Queue(server)
     for number, filters in enumerate(workers):
         q.add(f"worker{number}", *filters)
@@ -77,14 +75,16 @@ def test_removing_interest_reads_only_messages_that_can_lose_their_last(server, 
     if received:
         q.fetch("worker0", received)
     q.restart()
-    before = q.bytes_read()
+    before = foreground_reads(server).bytes
     q.delete("deleted")
     q.add("narrowed", "q.none")
     q.delete("last")
     assert q.state()["messages"] == BACKLOG
-    assert q.bytes_read() - before < BACKLOG * SIZE / 100
+    assert foreground_reads(server).bytes - before < BACKLOG * SIZE / 100
     q.delete("worker0")
     assert q.state()["messages"] == (BACKLOG // 2 if len(workers) == 2 else 0)
+    if len(workers) == 2:  # this deletion has to read the subjects
+        assert foreground_reads(server).bytes - before > BACKLOG * SIZE / 100, "the measure misses a sweep"
 
 
 @pytest.mark.thebes

@@ -7,6 +7,7 @@ import pytest
 
 from support.harness import until
 from support.plain_client import Client
+from support.thread_reads import NO_SCRUB, foreground_reads
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 BATCH = 500
@@ -49,13 +50,10 @@ class Queue(Client):
 
     def retry(self, seqs):
         """Returns the bytes and the calls with which the server has read for each retry."""
-        def reads():
-            fields = dict(line.split(": ") for line in Path(f"/proc/{self.server.process.pid}/io").read_text().splitlines())
-            return int(fields["rchar"]), int(fields["syscr"])
-        before = reads()
+        before = foreground_reads(self.server)
         self.answer(seqs, b"-NAK")
         assert self.fetch(len(seqs)) == list(seqs)
-        return [(after - first) / len(seqs) for first, after in zip(before, reads(), strict=True)]
+        return [(after - first) / len(seqs) for first, after in zip(before, foreground_reads(self.server), strict=True)]
 
 
 @pytest.mark.parametrize("consumer", [{}, {"metadata": {"thebes.ordered_by": "subject"}}], ids=["plain", "ordered"])
@@ -79,9 +77,10 @@ def test_purges_end_exactly_the_deliveries_of_their_jobs(make_server, consumer):
 
 @pytest.mark.parametrize("journal", ["", "journal { slot_size: 4MB, slot_count: 4 }"], ids=["journal", "segments"])
 def test_a_scattered_retry_reads_only_its_job(make_server, journal):
-    queue = Queue(make_server(jetstream=True, config=journal + "\nmax_payload: 64KB\nscrub { enabled: false }"), 32000, size=1000)
+    queue = Queue(make_server(jetstream=True, config=NO_SCRUB + journal + "\nmax_payload: 64KB"), 32000, size=1000)
     queue.fetch(32000)
-    assert min(queue.retry(range(first, first + 2500, 97))[0] for first in (50, 3000, 6000)) < 16000  # a checkpoint may read meanwhile
+    for first in 50, 3000, 6000:
+        assert queue.size < queue.retry(range(first, first + 2500, 97))[0] < 16000
     assert queue.retry(range(9000, 13000))[1] < 0.5  # neighbours are read together
 
 

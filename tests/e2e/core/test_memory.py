@@ -18,6 +18,7 @@ import pytest
 
 from support import harness
 from support.replicas import Nodes, leader_of
+from support.thread_reads import checkpoint_reads, process_reads
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
 
@@ -75,12 +76,6 @@ class Peak(threading.Thread):
         self.join()
 
 
-def read_bytes(pid):
-    """Returns the number of bytes that the process and its ended children read from files and sockets."""
-    fields = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
-    return int(fields["rchar"])
-
-
 def tree_bytes(directory, pattern):
     return sum(harness.read_files(directory, lambda path: path.stat().st_size, pattern).values())
 
@@ -119,11 +114,13 @@ async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connec
     segments = tree_bytes(server.store, "*.seg")
     state = tree_bytes(server.store, "state.lmdb")
     js = await serve_again(server, connect, MESSAGES)
-    read, memory = read_bytes(server.process.pid), anonymous_bytes(server.process.pid)
+    total, background = process_reads(server).bytes, checkpoint_reads(server).bytes
+    read, memory = total - background, anonymous_bytes(server.process.pid)
     print(f"{segments / 2**20:.0f} MiB in segments; serving after {read / 2**20:.1f} MiB read; "
           f"anonymous memory {before / 2**20:.1f} MiB when stored, {memory / 2**20:.1f} MiB after the start")
     # The journal, which is searched again after its end; the state store, which is verified twice; libraries.
     assert read < 2 * RING_BYTES + 4 * state + 16 * 2**20
+    assert background < RING_BYTES + 4 * state  # a checkpoint copies the journal once
     assert segments > 2 * read, "the bound says nothing"
     if not SANITIZED:
         assert before < 64 * MIB_ALLOWED and memory < 64 * MIB_ALLOWED

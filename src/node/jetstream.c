@@ -10,6 +10,7 @@
 #include "memory_stations.h"
 #include "object_kinds.h"
 #include "poison.h"
+#include "thebes/log_access.h"
 #include "thebes/log_place.h"
 #include "thebes/operator.h"
 #include "thebes/station_schema.h"
@@ -387,6 +388,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 	if (e != OK) {
 		(void)snprintf(why, why_bytes, "could not create storage directory %s: %s", o.dir, err_text(e));
 		add_advice(e, why, why_bytes);
+		if (e == ERR_ACCESS) (void)!log_access_check(js->io, &o, why, why_bytes);
 	} else {
 		e = log_open(js->io, js->diag, &o, &js->log, why, why_bytes);
 		const size_t n = e == OK ? 0 : strlen(why);
@@ -395,7 +397,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 				" (the device of journal.dir needs journal.slot_count times journal.slot_size and a "
 				"few "
 				"KiB; that of a new store needs 192 MiB)");
-		else if (e != ERR_INVALID) /* the log's own ERR_INVALID has other causes */
+		else if (e == ERR_NO_SPACE) /* the log explains its other errors */
 			add_advice(e, why, why_bytes);
 	}
 	buf_deinit(&history);

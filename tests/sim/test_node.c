@@ -449,6 +449,31 @@ static void a_failed_recovery_is_asked_again(void **state)
 	assert_true(recoveries_that_fail(SIM_CALL_OPEN, ERR_FILES, 4) >= 2);
 }
 
+/* S7: each call that a reader makes fails in turn, for a reason that says nothing about the file. */
+static void an_obstacle_is_no_damage(void **state)
+{
+	static const enum err obstacles[] = { ERR_ACCESS, ERR_FILES, ERR_NO_MEMORY };
+	static const enum sim_call calls[] = { SIM_CALL_OPEN, SIM_CALL_READ };
+	struct bed b;
+	(void)state;
+	bed_open(&b);
+	bed_make(&b, "", NULL);
+	for (unsigned i = 0; i < 60; i++) publish_much(&b, "s.b"); /* until the first is in a segment */
+
+	for (size_t i = 0; i < COUNT_OF(obstacles) * COUNT_OF(calls); i++) {
+		for (unsigned skip = 0; skip < 2; skip++) {
+			bed_restart(&b);
+			sim_disk_fail(b.w.n, calls[i % 2], "groups/", skip, 1000, obstacles[i / 2]);
+			bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":1}", "\"error\"");
+			sim_disk_fail_clear(b.w.n);
+
+			assert_null(strstr(bed_ask(&b, "$JS.API.STREAM.INFO.S", ""), "\"doubt\""));
+			bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":1}", "\"seq\":1,");
+		}
+	}
+	bed_close(&b);
+}
+
 /* After the failure the catalogue applies its entries again, among them the deletion of an earlier stream S. */
 static void a_failed_recovery_of_the_catalogue_deletes_no_stream(void **state)
 {
@@ -599,6 +624,7 @@ int main(void)
 		cmocka_unit_test(a_second_damage_does_not_end_the_first),
 		cmocka_unit_test(a_doubt_does_not_grow_with_starts),
 		cmocka_unit_test(a_failed_recovery_is_asked_again),
+		cmocka_unit_test(an_obstacle_is_no_damage),
 		cmocka_unit_test(a_failed_recovery_of_the_catalogue_deletes_no_stream),
 		cmocka_unit_test(a_checkpoint_keeps_the_rest_of_a_damaged_entry),
 		cmocka_unit_test(last_per_subject_delivers_no_older_message),

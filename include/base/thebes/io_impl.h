@@ -6,6 +6,7 @@
 #ifndef THEBES_IO_IMPL_H
 #define THEBES_IO_IMPL_H
 
+#include "thebes/io_access.h"
 #include "thebes/io_background.h"
 #include "thebes/io_file_system.h"
 #include "thebes/io_layer.h"
@@ -74,6 +75,9 @@ struct io_ops {
 	enum err (*dir_list)(struct io *io, const char *path, io_dir_each_fn *each, void *arg);
 	enum err (*space)(struct io *io, const char *path, uint64_t *free_bytes, uint64_t *total_bytes);
 	enum io_file_system (*file_system)(struct io *io, const char *path); /* NULL: not known */
+	/* Both NULL: files have no owners. */
+	enum err (*access_check)(struct io *io, const char *path, enum io_access_need need);
+	enum err (*ownership)(struct io *io, const char *path, struct io_ownership *out);
 };
 
 struct io {

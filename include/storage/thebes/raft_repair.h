@@ -11,6 +11,10 @@ struct raft_groups;
 /* Returns why the last repair of the replica has failed, while no snapshot replaces it; else NULL. Borrowed for the turn. */
 const char *group_repair_failure(const struct group *g);
 
+/* Asks another voter to lead, because this replica may not open a file that a reader needs. Repeats that only rarely,
+ * because the others may have the same problem. */
+void group_on_access_refused(struct group *g);
+
 struct raft_damage {
 	uint64_t repairing;    /* replicas whose repair is in progress */
 	uint64_t unrepairable; /* replicas whose repair has failed, or that have no other replica */

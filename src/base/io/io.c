@@ -320,3 +320,15 @@ enum io_file_system io_file_system(struct io *io, const char *path)
 {
 	return io->ops->file_system ? io->ops->file_system(io, path) : IO_FILE_SYSTEM_OTHER;
 }
+
+bool io_has_owners(const struct io *io) { return io->ops->ownership != NULL; }
+
+enum err io_access_check(struct io *io, const char *path, enum io_access_need need)
+{
+	return io->ops->access_check(io, path, need);
+}
+
+enum err io_ownership(struct io *io, const char *path, struct io_ownership *out)
+{
+	return io->ops->ownership(io, path, out);
+}

@@ -177,6 +177,8 @@ bool uv_disk_syncfs_reports_errors(const char *release);
 /* Returns true if syncfs is known to do all that the syncs of single files do, on the file system with this f_type. */
 bool uv_disk_syncfs_is_complete(uint32_t magic);
 enum io_file_system uv_disk_file_system(struct io *io, const char *path);
+enum err uv_access_check(struct io *io, const char *path, enum io_access_need need);
+enum err uv_access_ownership(struct io *io, const char *path, struct io_ownership *out);
 enum err uv_disk_dir_list(struct io *io, const char *path, io_dir_each_fn *each, void *arg);
 enum err uv_disk_space(struct io *io, const char *path, uint64_t *free_bytes, uint64_t *total_bytes);
 

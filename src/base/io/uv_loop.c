@@ -51,6 +51,8 @@ enum err uv_err(int code)
 		{ EACCES, ERR_ACCESS },
 		{ EPERM, ERR_ACCESS },
 		{ EROFS, ERR_ACCESS },
+		{ ENOKEY, ERR_ACCESS },      /* a locked directory of fscrypt */
+		{ EKEYEXPIRED, ERR_ACCESS }, /* an expired Kerberos ticket of NFS */
 		{ EMFILE, ERR_FILES },
 		{ ENFILE, ERR_FILES },
 		{ ENOMEM, ERR_NO_MEMORY },
@@ -403,6 +405,8 @@ static const struct io_ops uv_io_ops = {
 	.tree_sync = uv_disk_tree_sync,
 	.tree_watch = uv_disk_tree_watch,
 	.file_system = uv_disk_file_system,
+	.access_check = uv_access_check,
+	.ownership = uv_access_ownership,
 	.dir_list = uv_disk_dir_list,
 	.space = uv_disk_space,
 };

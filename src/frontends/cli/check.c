@@ -148,7 +148,7 @@ static int checking_run(const struct options *o, const char *key)
 {
 	struct io *io;
 	struct log_check_report report;
-	char why[600];
+	char why[1024];
 	if (io_uv_new(&io) != OK) {
 		(void)cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
 		return EXIT_UNCHECKED;

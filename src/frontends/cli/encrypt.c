@@ -2,6 +2,7 @@
 /* `thebes encrypt DIR NEW-DIR`: copies the store of a stopped server, encrypted. */
 #include "key_file.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -39,7 +40,11 @@ static const char *place_path(struct store_place *p, const char *name)
 	return buf_str(&p->path);
 }
 
-static bool place_has(struct store_place *p, const char *name) { return access(place_path(p, name), F_OK) == 0; }
+/* Returns true also if that is not known, so that opening the file reports the cause. */
+static bool place_has(struct store_place *p, const char *name)
+{
+	return access(place_path(p, name), F_OK) == 0 || (errno != ENOENT && errno != ENOTDIR);
+}
 
 static bool path_is_within(const char *path, const char *dir)
 {
@@ -87,7 +92,7 @@ static int encrypt_run(const struct options *o, struct store_place *from, struct
 	if (!place_has(from, "jetstream/identity.0") && !place_has(from, "jetstream/identity.1"))
 		return cli_fail(
 			o, "%s is not the store_dir of a server: it has no store in the folder jetstream", from->root);
-	if (place_has(to, "jetstream") || place_has(to, "history"))
+	if (access(place_path(to, "jetstream"), F_OK) == 0 || access(place_path(to, "history"), F_OK) == 0)
 		return cli_fail(o, "%s exists already", buf_str(&to->path));
 	const struct log_options options = { .dir = buf_str(&from->store),
 		.side_dir = buf_str(&from->history),
@@ -101,7 +106,7 @@ static int encrypt_run(const struct options *o, struct store_place *from, struct
 	struct io *io;
 	struct log *log;
 	struct diag diag;
-	char why[600];
+	char why[1024];
 	if (io_uv_new(&io) != OK) return cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
 	diag_init(&diag, DIAG_FATAL, NULL, NULL);
 	int code = log_open(io, &diag, &options, &log, why, sizeof why) == OK ? encrypt_copy(o, io, log, from, to)

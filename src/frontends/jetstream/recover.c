@@ -47,6 +47,15 @@ static void recover_failed(struct api_request *r, enum err e)
 		api_refuse(r, JS_STORE_FAILED,
 			"the recovery failed, see the server log; the damage remains, and you can try again");
 		return;
+	case ERR_ACCESS:
+	case ERR_FILES:
+	case ERR_NO_MEMORY:
+		(void)js_error_set(&r->error, JS_STORE_FAILED,
+			"a file cannot be opened (%s). That is no loss, so nothing was changed: `thebes doctor` names "
+			"the file",
+			err_text(e));
+		api_fail(r);
+		return;
 	default: api_refuse_err(r, e); return;
 	}
 }

@@ -1,5 +1,5 @@
 thebes_module(log
-	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c loss.c install.c kept_segments.c disk_watch.c space_trend.c store_file.c other_history.c
+	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c loss.c install.c kept_segments.c disk_watch.c space_trend.c store_file.c other_history.c obstacle.c
 		journal/journal.c journal/block.c journal/slot_summary.c journal/ring.c journal/zero.c journal/journal_read.c
 		journal/journal_capacity.c journal/journal_write.c journal/block_cache.c journal/place.c
 		checkpoint/checkpoints.c checkpoint/examine.c checkpoint/checkpoint.c checkpoint/compact.c checkpoint/rewrite.c
@@ -12,7 +12,7 @@ thebes_module(log
 		encryption/keys.c encryption/files.c encryption/values.c encryption/convert.c
 		recovery/recover.c recovery/recover_slots.c recovery/recover_state.c recovery/recover_installs.c
 		recovery/create_store.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
-		recovery/recover_place.c recovery/orphans.c recovery/check.c recovery/check_index.c
+		recovery/recover_place.c recovery/orphans.c recovery/check.c recovery/check_index.c recovery/disprove.c
 	DEPS base io cipher diag
 	PRIVATE_DEPS PkgConfig::LMDB
 	APART format_level.c state/state_lmdb.c state/state_lmdb_check.c state/state_lmdb_child.c)

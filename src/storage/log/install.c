@@ -410,7 +410,8 @@ static void install_written(struct log_install *i)
 
 static bool is_install_error(enum err e)
 {
-	bool is_name = segment_is_lost(e) && e != ERR_IO; /* its directory was removed meanwhile */
+	/* Its directory has changed its owner, or was removed meanwhile. */
+	bool is_name = e == ERR_ACCESS || (segment_is_lost(e) && e != ERR_IO);
 	return e == OK || is_name || e == ERR_CORRUPT || e == ERR_NO_SPACE || e == ERR_FILES || e == ERR_NO_MEMORY;
 }
 
@@ -421,6 +422,7 @@ static void install_done(struct io_job *job)
 	bool is_commit = job->run == install_commit_run;
 	pace_end(&i->pace);
 	i->is_working = false;
+	obstacle_note(l, i->result);
 	if (!l->is_dead) {
 		if (is_commit && !is_install_error(i->result))
 			log_fail_stop(l, "install: files were not made durable: %s", err_text(i->result)); /* S17 */

@@ -53,6 +53,7 @@ static bool options_take(struct log *l, const struct log_options *from, char *wh
 	struct log_options *o = &l->options;
 	*o = *from;
 	o->dir = mem_strdup(from->dir);
+	o->side_dir = from->side_dir ? mem_strdup(from->side_dir) : NULL;
 	journal_place_set(l, o->journal_dir);
 	options_default(&o->slot_bytes, 64 * MIB);
 	if (o->slot_count == 0) o->slot_count = 6;
@@ -271,6 +272,7 @@ void log_turn_end(struct log *l)
 	journal_turn_end(l);
 	space_step(l);
 	journal_place_step(l);
+	obstacle_step(l);
 	if (l->is_closing) log_close_step(l);
 }
 
@@ -330,6 +332,8 @@ void log_free(struct log *l)
 	encryption_free(l->encryption);
 	io_file_close(l->lock);
 	mem_free(l->space.dir);
+	obstacle_watch_deinit(&l->obstacle);
 	mem_free((char *)(uintptr_t)l->options.dir);
+	mem_free((char *)(uintptr_t)l->options.side_dir);
 	mem_free(l);
 }

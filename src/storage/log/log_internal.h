@@ -16,6 +16,7 @@
 #include "encryption/encryption.h"
 #include "identity.h"
 #include "journal/journal.h"
+#include "obstacle.h"
 #include "pacer/pacer.h"
 #include "journal/place.h"
 #include "state/state_copy.h"
@@ -62,7 +63,7 @@ void disk_watch_stop(struct log *l);
 struct log {
 	struct io *io;              /* borrowed */
 	struct diag *diag;          /* borrowed */
-	struct log_options options; /* dir is owned */
+	struct log_options options; /* dir and side_dir are owned */
 	struct io_file *lock;       /* owned */
 	struct identity identity;
 	struct block_key key; /* secret; use is set per call */
@@ -79,6 +80,7 @@ struct log {
 	struct checkpoints checkpoints;
 	struct space space;
 	struct disk_watch disk_watch;
+	struct obstacle_watch obstacle;
 	struct pacer pacer;
 	struct delays delays;
 	struct erase erase;

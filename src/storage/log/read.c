@@ -277,9 +277,9 @@ static void run_items(struct log_read *w, struct io *io)
 			break;
 		}
 		w->result = fetch_entry(&f, w->place.group, item, w->items.count - i, &h, &entry);
-		if (w->result == ERR_CORRUPT && w->allows_partial && w->out.n == 0 &&
-			fetch_copy_intact(&f, &w->place, item, &w->out) == OK) {
-			w->result = OK;
+		const bool tries_partial = w->result == ERR_CORRUPT && w->allows_partial && w->out.n == 0;
+		if (tries_partial) w->result = fetch_copy_intact(&f, &w->place, item, &w->out);
+		if (tries_partial && w->result == OK) {
 			w->has_partial_entry = w->is_partial = true;
 			w->bad = (struct segment_range) { item->index, item->index };
 			next = item->index + 1;
@@ -484,6 +484,7 @@ static void read_done(struct io_job *job)
 	struct log_read *w = CONTAINER_OF(job, struct log_read, job);
 	struct log *l = w->log;
 	l->disk_watch.reads_done++;
+	obstacle_note(l, w->result);
 	if (!l->is_dead) {
 		if (read_again(w) || read_seq_again(w)) {
 			read_submit(w);

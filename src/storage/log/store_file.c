@@ -65,7 +65,7 @@ enum err store_file_read(struct io *io, const char *dir, const char *name, struc
 {
 	struct store_paths p = store_paths_of(dir, name);
 	enum err e = store_path_read(io, buf_str(&p.written), to);
-	if (e != OK) {
+	if (e != OK && !io_is_obstacle(e)) {
 		enum err final = store_path_read(io, buf_str(&p.final), to);
 		if (final != ERR_NOT_FOUND) e = final;
 	}

@@ -36,7 +36,7 @@ struct leave {
 	struct log_req log_req;
 	struct catalogue_req catalogue_req;
 	bool is_waiting; /* for one of the two */
-	char why[600];
+	char why[1024];
 };
 
 bool operator_leave_is_unfinished(const struct log *log)

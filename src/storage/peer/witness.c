@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "witness.h"
 
+#include "thebes/io_access.h"
+
 #define WRITE_INTERVAL_NS SECONDS(1)
 enum { TABLE_HEAD_BYTES = 16, POSITION_BYTES = 24, COPIES = 2, AT_LABEL = WITNESS_COPY_BYTES - 8 };
 
@@ -58,7 +60,14 @@ bool witness_table_decode(struct slice in, struct witness_table *out)
 static void witness_read(struct witness *w)
 {
 	struct io_file *f = NULL;
-	if (io_file_open(w->io, w->path, IO_OPEN_READ, &f) != OK) return;
+	const enum err e = io_file_open(w->io, w->path, IO_OPEN_READ, &f);
+	if (io_is_obstacle(e))
+		diag_line(w->diag, DIAG_WARN,
+			"JetStream: %s cannot be read (%s): this node may not notice that another one was restored "
+			"from "
+			"an older copy",
+			w->path, err_text(e));
+	if (e != OK) return;
 	for (uint64_t copy = 0; copy < COPIES; copy++) {
 		struct witness_table t;
 		size_t got = 0;

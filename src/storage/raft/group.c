@@ -688,6 +688,7 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	if (g->applied > info.state_index) report_applied(g, true);
 	*out = g;
 	if (g->state == GROUP_QUARANTINED) return OK;
+	if (g->in_doubt && group_is_sole_voter(g)) repair_alone(g);
 	log_group_info(lg, &info); /* reading may have found more damage */
 	if (!g->in_doubt || !group_is_sole_voter(g)) {
 		instance_start(g);

@@ -229,6 +229,8 @@ struct group_repair {
 	struct inspection *inspection; /* owned; NULL: none */
 	unsigned fetch_count;          /* reads for other replicas */
 	struct list salvages;          /* of struct salvage */
+	struct group_change handover;  /* of group_on_access_refused */
+	uint64_t handover_at_ms;       /* the earliest time for the next one; UINT64_MAX while one runs */
 };
 
 /* The search for missing segments (S29). */
@@ -487,6 +489,8 @@ void early_report(struct group *g, uint64_t leader, const struct frame_append *a
 void repair_open(struct group *g);
 bool repair_is_needed(const struct group *g, const struct log_group_info *info);
 bool repair_is_possible(const struct group *g, const struct log_group_info *info);
+/* Ends the doubt of a sole voter that is being opened, if its files verify. Blocking. */
+void repair_alone(struct group *g);
 void repair_tick(struct group *g);
 void repair_peer_up(struct group *g);
 /* Ends a repair and an inspection, because the log is about to be replaced or closed. */

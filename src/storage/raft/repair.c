@@ -10,9 +10,10 @@
  * message only because it has already applied its deletion. */
 #include "salvage.h"
 #include "thebes/backoff.h"
+#include "thebes/log_access.h"
 #include "thebes/raft_repair.h"
 
-enum { RETRY_MS_MIN = 500, RETRY_MS_MAX = 60 * 1000, WRITES_MAX = 8 };
+enum { RETRY_MS_MIN = 500, RETRY_MS_MAX = 60 * 1000, WRITES_MAX = 8, HANDOVER_PAUSE_MS = 60 * 1000 };
 
 enum repair_phase {
 	REPAIR_AWAITS_CHECKPOINT, /* the damage is still in the journal */
@@ -273,6 +274,19 @@ static void repair_end_doubt(struct group *g)
 	if (!group_leader(g)) schedule_early_election(g, 0);
 }
 
+void repair_alone(struct group *g)
+{
+	if (g->doubt.has_gap || g->applied != g->last || !g->ops->live_next) return;
+	if (log_admit(g->set->log, LOG_ADMIT_RESERVED, 4 * KIB) != OK || !log_doubt_is_disproved(g->log)) return;
+
+	g->repair.unchecked_from = 0;
+	log_doubt_end(g->log, g->term, g->vote, NULL);
+	doubt_refresh(g);
+	diag_count(g->set->diag, COUNTER_raft_doubts_ended);
+	diag_line(g->set->diag, DIAG_INFO, "%s is in service again: its files verify, and no message is lost",
+		log_group_label(g->log));
+}
+
 void repair_tick(struct group *g)
 {
 	struct repair *p = g->repair.pass;
@@ -311,6 +325,22 @@ struct raft_damage raft_groups_damage(const struct raft_groups *r)
 		damage.repairing += !is_stuck;
 	}
 	return damage;
+}
+
+static void repair_handover_done(struct group_change *c)
+{
+	struct group *g = CONTAINER_OF(c, struct group, repair.handover);
+	g->repair.handover_at_ms = set_now_ms(g->set) + (c->result == OK ? HANDOVER_PAUSE_MS : RETRY_MS_MIN);
+}
+
+void group_on_access_refused(struct group *g)
+{
+	struct group_repair *r = &g->repair;
+	if (!g->role.leader_announced || group_voters(g) < 2 || set_now_ms(g->set) < r->handover_at_ms) return;
+
+	r->handover_at_ms = UINT64_MAX;
+	r->handover = (struct group_change) { .kind = GROUP_TRANSFER, .done = repair_handover_done };
+	group_change(g, &r->handover);
 }
 
 /* The peer may have what was missing. */

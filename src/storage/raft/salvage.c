@@ -154,12 +154,22 @@ static enum salvage_step messages_step(struct salvage *s)
 
 static void salvage_wait(struct salvage *s, uint64_t ms) { io_timer_start(s->op.g->set->io, &s->timer, MILLIS(ms)); }
 
+/* The other donors go first from now on. */
+static void salvage_ask_donor_last(struct salvage *s)
+{
+	const struct salvage_source asked = s->sources[s->asked];
+	ASSERT(s->asked > 0);
+	for (unsigned i = s->asked; i + 1 < s->source_count; i++) s->sources[i] = s->sources[i + 1];
+	s->sources[s->source_count - 1] = asked;
+}
+
 static void salvage_answered(void *arg, const struct frame_fetch_result *result)
 {
 	struct salvage *s = arg;
 	s->read = NULL;
 	s->question.id = 0;
 	if (result->what == FRAME_FETCHED_LATER) {
+		if (s->asked > 0) salvage_ask_donor_last(s); /* it may be unable to open its file for long */
 		salvage_wait(s, RETRY_MS);
 		return;
 	}
@@ -201,20 +211,11 @@ static void salvage_ask(struct salvage *s)
 	salvage_wait(s, is_sent ? r->options.election_ms : RETRY_MS);
 }
 
-/* The other donors go first from now on. */
-static void salvage_donor_is_silent(struct salvage *s)
-{
-	const struct salvage_source silent = s->sources[s->asked];
-	ASSERT(s->asked > 0);
-	for (unsigned i = s->asked; i + 1 < s->source_count; i++) s->sources[i] = s->sources[i + 1];
-	s->sources[s->source_count - 1] = silent;
-}
-
 static void salvage_run(struct io_timer *t)
 {
 	struct salvage *s = CONTAINER_OF(t, struct salvage, timer);
 	enum salvage_step step = SALVAGE_GOES_ON;
-	if (s->question.id) salvage_donor_is_silent(s);
+	if (s->question.id) salvage_ask_donor_last(s);
 	s->question.id = 0;
 	if (s->out.n == 0) step = s->is_in_tail ? salvage_tail_step(s) : messages_step(s);
 	if (s->out.n || step == SALVAGE_ENDS)

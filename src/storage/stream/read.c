@@ -4,6 +4,7 @@
 #include "compress.h"
 #include "stream_internal.h"
 
+#include "thebes/raft_repair.h"
 #include "thebes/record_verified.h"
 #include "thebes/stream/view.h"
 #include "thebes/wire.h"
@@ -445,6 +446,7 @@ static void chunk_step(struct fair_step *step)
 		read_from_disk(w);
 		return;
 	}
+	if (q->result == ERR_ACCESS) group_on_access_refused(s->group);
 	if (q->result == ERR_NOT_FOUND && stream_doubt(s) && stream_is_live(s, w->read->next)) q->result = ERR_CORRUPT;
 	if ((q->result != OK || q->is_partial) && is_mended_by_others(s)) q->result = ERR_IO;
 	enum err e = q->result == OK ? chunks_add(s, &q->entries, w->continued) : q->result;

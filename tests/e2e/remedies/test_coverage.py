@@ -27,6 +27,8 @@ ELSEWHERE = {
     "Readers in the server": "backup/test_put_back.py",
     "thebes backup s3://backups/shop --aws-role": "tiering/test_roles.py",
     "thebes move": "leaf/test_moving.py",
+    "Files that cannot be opened": "storage/test_inaccessible.py",
+    "store_inaccessible": "storage/test_inaccessible.py",
     "region_cut_off": "regions",
     "copy_stopped": "regions",
     "region_two_writers": "regions",

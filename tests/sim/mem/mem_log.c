@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "sim/mem/mem_log_impl.h"
+#include "thebes/log_access.h"
 #include "thebes/log_missing.h"
 #include "thebes/log_place.h"
 
@@ -509,6 +510,7 @@ struct log_span log_repair_span(const struct log_group *g, uint64_t index)
 	(void)g, (void)index;
 	UNREACHABLE();
 }
+bool log_doubt_is_disproved(struct log_group *g) { return (void)g, false; }
 void log_missing_watch(struct log_group *g) { (void)g; }
 uint64_t log_missing_next_probe(const struct log_group *g, uint64_t *from) { return (void)g, *from = 0; }
 bool log_missing_compare(struct log_group *g, uint64_t *seq, struct slice entries)

@@ -4,6 +4,7 @@
  * written anew and renamed. One job runs at a time, with one piece of the file. */
 #include "series.h"
 #include "thebes/history_file.h"
+#include "thebes/io_access.h"
 
 #define SERIES_MAGIC "thebes series 1"
 enum {
@@ -20,6 +21,7 @@ struct history {
 	char *path, *new_path; /* owned */
 	struct buf head;       /* the first block of the file */
 	bool is_loaded, is_busy, is_unsaved, has_news, saves_again, needs_rewrite;
+	bool is_unread;             /* the file could not be opened, so it must not be replaced */
 	struct io_timer load_timer; /* a start that fails before the loop runs must leave no job behind */
 				    /* The job's own: */
 	struct io_job job;
@@ -63,7 +65,13 @@ static void history_load_done(struct io_job *job)
 	h->is_busy = false;
 	h->file_bytes = h->at;
 	h->needs_rewrite = h->result != OK || h->at == 0;
-	if (h->result != OK && h->result != ERR_NOT_FOUND)
+	h->is_unread = h->is_unsaved = io_is_obstacle(h->result);
+	if (h->is_unread)
+		diag_line(h->diag, DIAG_WARN,
+			"The history stays in memory until a restart, because %s cannot be read: %s. Messages are not "
+			"affected",
+			h->path, err_text(h->result));
+	else if (h->result != OK && h->result != ERR_NOT_FOUND)
 		diag_line(h->diag, DIAG_INFO,
 			"The history has a gap, because %s cannot be read from byte %llu on: %s. Messages are not "
 			"affected",
@@ -163,7 +171,7 @@ void history_save(struct history *h, uint64_t room_bytes)
 {
 	h->room_bytes = room_bytes;
 	h->saves_again = h->is_busy;
-	if (h->is_busy || !h->has_news) return;
+	if (h->is_busy || h->is_unread || !h->has_news) return;
 	uint64_t bytes = history_table_bytes(&h->table);
 	if (room_bytes < bytes) {
 		history_save_end(h, ERR_NO_SPACE);

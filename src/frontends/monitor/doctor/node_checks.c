@@ -5,6 +5,7 @@
 #include "thebes/cipher_text.h"
 #include "thebes/base/command_words.h"
 #include "thebes/expr_time.h"
+#include "thebes/log_access.h"
 #include "thebes/log_delays.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
@@ -165,6 +166,18 @@ static void add_damage(struct checkup *k, const char *part, bool is_critical, co
 	f.is_critical = is_critical;
 	buf_printf(&f.summary, "the store of node %s is damaged: %s", k->walk.monitor->server_name, what);
 	buf_append_str(&f.remedy, remedy);
+	checkup_add(k, &f);
+}
+
+static void check_store_access(struct checkup *k, const struct monitor *m)
+{
+	const struct log_obstacle *obstacle = log_obstacle(m->store.log);
+	struct finding f;
+	if (!obstacle || !finding_init(&f, k, CHECK_store_inaccessible, NULL)) return;
+
+	f.is_critical = true;
+	buf_printf(&f.summary, "on node %s %.*s", m->server_name, SLICE_FMT(buf_slice(&obstacle->cause)));
+	buf_append_slice(&f.remedy, buf_slice(&obstacle->remedy));
 	checkup_add(k, &f);
 }
 
@@ -689,6 +702,7 @@ void checkup_check_node(struct checkup *k)
 	check_loop(k, m);
 	if (!m->store.api) return;
 	check_store(k, m);
+	check_store_access(k, m);
 	checkup_check_regions(k);
 	check_delays(k, m);
 	check_encryption(k, m);

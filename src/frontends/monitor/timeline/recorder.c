@@ -5,6 +5,7 @@
 
 #include "history_copies.h"
 #include "thebes/history_file.h"
+#include "thebes/io_access.h"
 
 #define RUN_KEY "run"
 enum { TIMELINE_FILE_BYTES_MAX = 3 * 1024 * 1024 };
@@ -30,7 +31,7 @@ void recorder_add(struct recorder *r, const json_t *event)
 static void recorder_write(struct recorder *r)
 {
 	struct recorder_file *f = &r->file;
-	if (f->is_busy || (f->pending.n == 0 && !f->has_failed)) return;
+	if (f->is_busy || f->is_unread || (f->pending.n == 0 && !f->has_failed)) return;
 	if (f->pending.n > TIMELINE_PAGE_BYTES || f->bytes + f->pending.n > TIMELINE_FILE_BYTES_MAX) f->bytes = 0;
 	if (f->bytes)
 		buf_append_slice(&f->writing, buf_slice(&f->pending));
@@ -76,7 +77,11 @@ static void recorder_read(struct recorder *r)
 {
 	struct buf content = { 0 };
 	enum err e = history_file_read(r->monitor->io, r->file.path, 0, TIMELINE_FILE_BYTES_MAX, &content);
-	if (e != OK && e != ERR_NOT_FOUND)
+	r->file.is_unread = io_is_obstacle(e);
+	if (r->file.is_unread)
+		diag_line(r->diag, DIAG_WARN, "history: cannot read %s: %s. New events stay in memory until a restart",
+			r->file.path, err_text(e));
+	else if (e != OK && e != ERR_NOT_FOUND)
 		diag_line(r->diag, DIAG_WARN, "history: cannot read %s: %s. The earlier events of this node are lost",
 			r->file.path, err_text(e));
 	timeline_decode(r->timeline, buf_slice(&content));

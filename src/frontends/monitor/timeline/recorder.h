@@ -45,6 +45,7 @@ struct recorder {
 		uint64_t bytes; /* 0: the next write replaces the file */
 		enum err result;
 		bool is_busy, has_failed;
+		bool is_unread; /* it could not be opened at the start, so it must not be replaced */
 	} file;
 };
 

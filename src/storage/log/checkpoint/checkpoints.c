@@ -250,9 +250,9 @@ static void checkpoint_abandon(struct log *l, struct checkpoint *r)
 		checkpoint_undo(l, r);
 		return;
 	}
-	/* A file or directory was removed or changed its owner while the checkpoint wrote. The next checkpoint
-	 * determines the loss. */
-	bool is_name = segment_is_lost(r->result) && r->result != ERR_IO;
+	/* A file or directory has changed its owner, or was removed while the checkpoint wrote. In that case the next
+	 * checkpoint determines the loss. */
+	bool is_name = r->result == ERR_ACCESS || (segment_is_lost(r->result) && r->result != ERR_IO);
 	/* S17: after a failed sync no written data can be trusted. Other errors cannot be distinguished from a
 	 * failed sync. */
 	if ((!is_space && !is_name) || log_has_bug(l, FAULT_bug_s16_no_space_fatal)) {
@@ -443,6 +443,7 @@ static void checkpoint_done(struct io_job *job)
 		state_copy_committed(l, r->is_state_failure && r->result == ERR_CORRUPT);
 		if (r->is_state_failure || (r->result == OK && !r->has_found_damage))
 			state_space_committed(l, r->result);
+		obstacle_note(l, r->result);
 		if (r->result != OK)
 			checkpoint_abandon(l, r);
 		else if (r->has_found_damage)

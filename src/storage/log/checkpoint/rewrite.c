@@ -84,6 +84,7 @@ static void plan_done(struct io_job *job)
 		if (p->erases && p->g && p->result == ERR_CORRUPT) l->erase.is_failed = true;
 		if (p->result == ERR_CORRUPT && p->g && p->bad.from)
 			log_group_damaged(p->g, p->bad, "damaged in a segment");
+		obstacle_note(l, p->result);
 		if (p->is_sample && p->g) compact_take_sample(p);
 		if (p->result != OK || !p->g || has_nothing || p->is_sample) plan_drop(l);
 	}

@@ -8,6 +8,7 @@
  *
  * A slot summary that cannot be read is ignored. The next block writes a new one. */
 #include "journal/journal.h"
+#include "thebes/io_access.h"
 
 enum { SUMMARY_HEAD_BYTES = 24, SUMMARY_AT_CRC = 20, SUMMARY_ALL = 1 };
 #define SUMMARY_MAGIC ((uint32_t)0x4b52414d) /* "MARK" */
@@ -38,7 +39,7 @@ enum err summary_read(const struct block_key *key, struct io_file *f, struct sum
 	size_t got = 0;
 	*out = (struct summary) { 0 };
 	enum err e = io_file_read(f, 0, in, sizeof in, &got);
-	if (e == ERR_CRASHED) return e;
+	if (e == ERR_CRASHED || io_is_obstacle(e)) return e;
 	if (e != OK || got < sizeof in || le32_get(in) != SUMMARY_MAGIC) return OK;
 	uint32_t count = le32_get(in + 16);
 	if (le32_get(in + SUMMARY_AT_CRC) != summary_crc(key, in) || count > SUMMARY_GROUPS_MAX) return OK;

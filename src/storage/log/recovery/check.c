@@ -76,6 +76,11 @@ static const char *check_path(struct check *c, const char *name)
 	return buf_str(&c->path);
 }
 
+static bool check_has_index(const struct check *c, const struct log_group *g)
+{
+	return c->log->state && c->look->indexes && g->id != c->look->group;
+}
+
 /* ---- the directory ---- */
 
 struct directory_listing {
@@ -442,6 +447,23 @@ static void report_gaps(struct check *c, const struct log_group *g, const struct
 	}
 }
 
+static void report_doubt(struct check *c, const struct log_group *g)
+{
+	report_finding(c, &(struct log_finding) { .is_damage = true,
+				  .group = g->id,
+				  .from = g->doubt ? g->doubt_from : 1,
+				  .to = UINT64_MAX,
+				  .what = g->doubt_reason ? g->doubt_reason
+					  : g->doubt      ? "it was damaged before"
+							  : "its state is lost with the state store" });
+}
+
+/* Returns true if the group's doubt is judged after its segments and its index (check_group). */
+static bool check_defers_doubt(const struct check *c, const struct log_group *g)
+{
+	return check_has_index(c, g) && !g->is_installed && recover_doubt_is_refutable(g);
+}
+
 static void report_doubts(struct check *c)
 {
 	struct log *l = c->log;
@@ -451,14 +473,7 @@ static void report_doubts(struct check *c)
 		report_gaps(c, g, &g->locations);
 		report_gaps(c, g, &g->after_gap);
 		bool is_lost = g->doubt || c->state_is_lost;
-		if (!is_lost) continue;
-		report_finding(c, &(struct log_finding) { .is_damage = true,
-					  .group = g->id,
-					  .from = g->doubt ? g->doubt_from : 1,
-					  .to = UINT64_MAX,
-					  .what = g->doubt_reason ? g->doubt_reason
-						  : g->doubt      ? "it was damaged before"
-								  : "its state is lost with the state store" });
+		if (is_lost && !check_defers_doubt(c, g)) report_doubt(c, g);
 	}
 }
 
@@ -511,7 +526,8 @@ static enum err segment_check(struct check *c, const struct log_group *g, const 
 	index_check_segment_end(index, info);
 	c->report->segments++;
 	c->report->bytes += info->bytes;
-	return check_fail(c, e, "a segment of group %llu cannot be read: %s", (unsigned long long)g->id, err_text(e));
+	const char *path = segment_path(place, info, SEGMENT_FILE_SEG, &c->path);
+	return check_fail(c, e, "%s cannot be read: %s", path, err_text(e));
 }
 
 /* Verifies the state of an install that no checkpoint has moved to the state store yet (S19). */
@@ -577,10 +593,11 @@ static enum err check_group(struct check *c, struct log_group *g)
 {
 	struct segment_place place;
 	struct index_check index = { 0 };
+	const bool has_deferred_doubt = check_defers_doubt(c, g);
+	const uint64_t damages_before = c->report->damages;
 	log_group_place(g, &place);
 	enum err e = g->is_installed ? check_installed(c, g, &place) : OK;
-	const bool has_index = c->log->state && c->look->indexes && g->id != c->look->group;
-	if (has_index && !index_check_begin(&index, g, c->look->indexes))
+	if (check_has_index(c, g) && !index_check_begin(&index, g, c->look->indexes))
 		report_finding(
 			c, &(struct log_finding) {
 				   .is_damage = true, .group = g->id, .what = "its stored state cannot be loaded" });
@@ -588,7 +605,15 @@ static enum err check_group(struct check *c, struct log_group *g)
 		e = segment_check(c, g, &place, &g->segments.rows[k], &index);
 	const struct group_loss loss = index_check_end(&index);
 	if (e == OK) report_missing(c, g, &loss);
-	return e;
+	if (e != OK || !has_deferred_doubt) return e;
+
+	if (c->report->damages > damages_before)
+		report_doubt(c, g);
+	else
+		report_finding(c, &(struct log_finding) { .group = g->id,
+					  .what = "it was marked as damaged, but its files verify: the server removes "
+						  "the mark after its next start" });
+	return OK;
 }
 
 static enum err check_groups(struct check *c)
@@ -649,8 +674,10 @@ enum err log_check(struct io *io, const char *dir, const char *key, const struct
 		.why_bytes = why_bytes };
 	diag_init(&c->diag, DIAG_FATAL, NULL, NULL);
 	c->log = log_to_throw_away(c);
-	enum err e = OK;
+	const enum err obstacle = obstacle_check(c->log, true, why, why_bytes);
+	enum err e = obstacle;
 	for (size_t i = 0; e == OK && i < COUNT_OF(steps); i++) e = steps[i](c);
+	if (obstacle == OK) obstacle_explain(c->log, true, e, why, why_bytes);
 	if (e == OK && report->damages) e = ERR_CORRUPT;
 	replay_deinit(&c->replay);
 	log_free(c->log);

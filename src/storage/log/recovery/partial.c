@@ -69,6 +69,9 @@ enum err partial_read(struct io *io, const char *dir, uint64_t group, uint64_t i
 
 /* ---- at start ---- */
 
+/* A start continues without a copy that is damaged or finds no space, but not without one that it only cannot open. */
+static enum err partial_start_error(enum err e) { return e == ERR_CRASHED || io_is_obstacle(e) ? e : OK; }
+
 static bool partial_is_needed(const struct log_group *g, uint64_t index)
 {
 	return (g->doubt & DOUBT_ENTRIES) && index > g->checkpointed_index;
@@ -96,7 +99,7 @@ static enum err partial_load(struct recovery *s, uint64_t group, uint64_t index)
 	enum err e = partial_read(s->io, s->dir, group, index, head, sizeof head);
 	if (e == OK && entry_head_decode(slice_of(head, sizeof head), &h) == OK && h.index == index)
 		partial_add(g, &h, 0, 0);
-	return e == ERR_CRASHED ? e : OK;
+	return partial_start_error(e);
 }
 
 static enum err partial_write(struct recovery *s, uint64_t group, const struct partial_entry *p)
@@ -139,12 +142,12 @@ enum err recover_partials(struct recovery *s)
 	struct buf ids = { 0 };
 	bool is_dir_there = false;
 	enum err e = io_dir_list(s->io, recovery_path(s, "damaged"), partial_name, &ids);
-	if (e != ERR_CRASHED) e = OK;
+	e = recovery_fail(s, partial_start_error(e), "a directory cannot be listed: %s", err_text(e));
 	for (struct slice in = buf_slice(&ids); e == OK && in.n >= 16; in = slice_from(in, 16))
 		e = partial_load(s, le64_get(in.p), le64_get(in.p + 8));
 	for (uint32_t i = 0; e == OK && i < s->log->groups_count; i++)
 		e = partials_keep(s, s->log->groups[i], &is_dir_there);
 	if (e == OK && is_dir_there) e = io_dir_sync(s->io, recovery_path(s, "damaged"));
 	buf_deinit(&ids);
-	return e == ERR_CRASHED ? e : OK;
+	return recovery_fail(s, partial_start_error(e), "%s cannot be opened: %s", buf_str(&s->path), err_text(e));
 }

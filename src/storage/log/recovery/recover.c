@@ -2,7 +2,7 @@
 /* recover — opens a store (docs/internals/storage.md#start). This file has the order of the steps and recovers the
  * groups. create_store.c creates a new store.
  *
- *   lock ─> identity ─> folder of the journal verified (S28) ─> slots: synced, dropped from the cache (S5)
+ *   permissions ─> lock ─> identity ─> folder of the journal verified (S28) ─> slots: synced, not cached (S5)
  *        ─> state store checked (S10) ─> journal replayed ─> state store and journal compared (S13)
  *        ─> segments compared with the directories ─> doubts recorded ─> installs finished (S19) ─> ready
  *
@@ -86,7 +86,8 @@ static enum err recover_groups(struct recovery *s)
 		struct log_group *g = l->groups[i];
 		struct segment_place place;
 		log_group_place(g, &place);
-		if (g->segments.count) e = segment_dir_compare(l->io, &place, &g->segments, recover_lost_segment, g);
+		if (g->doubt) e = recover_segments_set_aside(s, g);
+		if (e == OK) e = segment_dir_compare(l->io, &place, &g->segments, recover_lost_segment, g, &s->path);
 		log_group_forget_lost_segments(g);
 		g->applied_index = g->state_index;
 		g->applied_term = g->state_term;
@@ -94,7 +95,7 @@ static enum err recover_groups(struct recovery *s)
 		buf_append_slice(&g->applied_conf, buf_slice(&g->conf));
 		recover_count_bytes(g);
 	}
-	return recovery_fail(s, e, "segments cannot be examined: %s", err_text(e));
+	return recovery_fail(s, e, "%s cannot be opened: %s", buf_str(&s->path), err_text(e));
 }
 
 /* ---- orphaned files ---- */
@@ -297,8 +298,11 @@ enum err recover_store(struct log *l, char *why, size_t why_bytes)
 		recover_position, recover_checkpoint_record, recover_place_commit, recover_partials, recover_record,
 		recover_slot_sizes, recover_place_finish, recover_installs, recover_orphans, recover_space };
 	struct recovery s = { .log = l, .io = l->io, .dir = l->options.dir, .why = why, .why_bytes = why_bytes };
-	enum err e = OK;
+	enum err e = obstacle_check(l, false, why, why_bytes);
+	if (e != OK) return e;
+
 	for (size_t i = 0; e == OK && i < COUNT_OF(steps); i++) e = steps[i](&s);
+	obstacle_explain(l, false, e, why, why_bytes);
 	replay_deinit(&s.replay);
 	buf_deinit(&s.path);
 	return e;

@@ -6,6 +6,7 @@
  *   recover_slots.c     the files of the journal
  *   recover_state.c     the state store
  *   partial.c           damaged entries of the journal
+ *   disprove.c          doubts whose cause is gone
  *   recover_installs.c  installs that a crash interrupted
  *   recover.c           the groups, and the order of the steps */
 #ifndef THEBES_LOG_RECOVER_H
@@ -101,6 +102,11 @@ must_check enum err recover_summary_open(struct recovery *s);
 must_check enum err recover_state(struct recovery *s);
 /* partial.c: copies damaged entries of the journal to files before their slots are reused. */
 must_check enum err recover_partials(struct recovery *s);
+/* disprove.c: versions up to 0.5.0 renamed a directory that they were not permitted to list. recover_segments_set_aside
+ * moves the missing files of the group back from there. recover_doubt_is_refutable returns true if the doubt is only a
+ * record about applied entries, for which this start has found no cause. */
+must_check enum err recover_segments_set_aside(struct recovery *s, const struct log_group *g);
+bool recover_doubt_is_refutable(const struct log_group *g);
 /* recover_installs.c: finishes installs that a crash interrupted after their commit point (S19). */
 must_check enum err recover_installs(struct recovery *s);
 /* recover.c: writes the records of the start to the journal and frees the slots that it no longer needs. */

@@ -148,8 +148,11 @@ static enum err probe_open(struct recovery *s, struct probe *p)
 	enum err e = ring_plan(l, &moves);
 	for (uint32_t k = 0; e == OK && k < l->identity.slot_count; k++) e = probe_open_slot(s, p, &moves, k);
 	mem_free(moves.p);
-	if (e == OK && io_file_open(s->io, recovery_journal_path(s, "current"), IO_OPEN_READ, &summary) == OK)
-		e = summary_read(&p->log.key, summary, &p->replay.summary);
+	if (e == OK) {
+		e = io_file_open(s->io, recovery_journal_path(s, "current"), IO_OPEN_READ, &summary);
+		if (e == OK) e = summary_read(&p->log.key, summary, &p->replay.summary);
+		if (segment_is_lost(e)) e = OK;
+	}
 	io_file_close(summary);
 	return e == OK ? replay_scan(&p->replay) : e;
 }

@@ -59,7 +59,7 @@ enum err recover_slots(struct recovery *s)
 	if (e == OK) e = io_dir_sync(s->io, s->dir);
 	if (e == OK && l->place.is_apart) e = io_dir_sync(s->io, l->place.root);
 	for (uint32_t k = 0; e == OK && k < l->journal.slot_count; k++) e = slot_open(s, k);
-	return recovery_fail(s, e, "the journal cannot be opened: %s", err_text(e));
+	return recovery_fail(s, e, "the journal cannot be opened: %s: %s", buf_str(&s->path), err_text(e));
 }
 
 static bool has_lost(const struct recovery *s)

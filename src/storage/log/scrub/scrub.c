@@ -241,6 +241,7 @@ void scrub_job_done(struct scrub *s)
 	s->current.bytes += s->job_bytes;
 	s->current.bytes_total = u64_max(s->current.bytes_total, s->current.bytes);
 	diag_add(l->diag, COUNTER_scrub_bytes, s->job_bytes);
+	obstacle_note(l, s->job_result);
 	if (!s->is_cancelled && s->job_result != OK) {
 		diag_line(l->diag, DIAG_WARN, "scrub: the pass ends early, because a file cannot be read now: %s",
 			err_text(s->job_result));

@@ -75,10 +75,12 @@ void scrub_findings_load(struct scrub *s)
 			     : store_file_read(l->io, l->options.dir, FILE_NAME, &bytes);
 	if (e != ERR_NOT_FOUND && (e != OK || !findings_decode(&s->findings, buf_slice(&bytes)))) {
 		struct scrub_finding *f = findings_get(&s->findings, &(struct finding_place) { .part = PART_ANY });
-		f->unrepaired = 1;
-		f->wall_ns = io_wall_ns(l->io);
-		(void)snprintf(
-			f->text, sizeof f->text, "damage was found before the start, and its record is unreadable");
+		if (!io_is_obstacle(e)) { /* else there may be no record, and only the whole pass is needed */
+			f->unrepaired = 1;
+			f->wall_ns = io_wall_ns(l->io);
+			(void)snprintf(f->text, sizeof f->text,
+				"damage was found before the start, and its record is unreadable");
+		}
 	}
 	buf_deinit(&bytes);
 	for (size_t i = 0; i < s->findings.count; i++) {

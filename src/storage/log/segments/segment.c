@@ -217,7 +217,7 @@ enum err segment_set_aside(struct io *io, const char *path)
 	for (unsigned n = 1; e == ERR_EXISTS && n <= NAMES_MAX; n++) {
 		struct io_file *f = NULL;
 		buf_clear(&to);
-		buf_printf(&to, "%s.damaged-%u", path, n);
+		buf_printf(&to, "%s" SEGMENT_ASIDE_FORMAT, path, n);
 		e = io_file_open(io, buf_str(&to), IO_OPEN_READ, &f);
 		io_file_close(f);
 		if (e == ERR_NOT_FOUND)
@@ -379,17 +379,15 @@ static const char *segment_what_is_lost(struct io *io, const char *path, uint64_
 	return *e == OK && size < bytes ? "is too short" : NULL;
 }
 
-enum err segment_dir_compare(
-	struct io *io, const struct segment_place *p, const struct segment_list *l, segment_lost_fn *each, void *arg)
+enum err segment_dir_compare(struct io *io, const struct segment_place *p, const struct segment_list *l,
+	segment_lost_fn *each, void *arg, struct buf *path)
 {
-	struct buf path = { 0 };
 	enum err e = OK;
 	for (uint32_t i = 0; e == OK && i < l->count; i++) {
 		const struct segment_info *s = &l->rows[i];
-		const char *what = segment_what_is_lost(io, segment_path(p, s, SEGMENT_FILE_SEG, &path), s->bytes, &e);
+		const char *what = segment_what_is_lost(io, segment_path(p, s, SEGMENT_FILE_SEG, path), s->bytes, &e);
 		if (what) each(arg, s, what);
 	}
-	buf_deinit(&path);
 	return e;
 }
 

@@ -90,15 +90,12 @@ enum segment_file { SEGMENT_FILE_SEG, SEGMENT_FILE_IDX };
 const char *segment_path(
 	const struct segment_place *p, const struct segment_info *s, enum segment_file f, struct buf *out);
 /* Returns true if opening a file or directory failed because of damage on the disk: it is missing, its name belongs
- * to something else, or it cannot be read. A lack of memory, descriptors or space is not damage. */
-static inline bool segment_is_lost(enum err e)
-{
-	return e == ERR_NOT_FOUND || e == ERR_INVALID || e == ERR_ACCESS || e == ERR_IO;
-}
+ * to something else, or the device cannot read it. A lack of permission, memory, descriptors or space is not damage. */
+static inline bool segment_is_lost(enum err e) { return e == ERR_NOT_FOUND || e == ERR_INVALID || e == ERR_IO; }
 /* Opens a file with io_file_open, and tries once more after ERR_IO: one failed read is not proof of damage. */
 must_check enum err segment_file_open(struct io *io, const char *path, unsigned flags, struct io_file **out);
-/* Creates groups/<id>/<generation> durably. Existing directories stay. A directory that cannot be read, or another
- * file with its name, is renamed to NAME.damaged-N. */
+/* Creates groups/<id>/<generation> durably. Existing directories stay. A directory that the device cannot read, or
+ * another file with its name, is renamed to NAME.damaged-N. */
 must_check enum err segment_dir_make(struct io *io, const struct segment_place *p);
 /* Does the same as segment_dir_make, but not durably. */
 must_check enum err segment_dir_make_unsynced(struct io *io, const struct segment_place *p);
@@ -109,11 +106,12 @@ must_check enum err segment_dir_remove(struct io *io, const struct segment_place
 must_check enum err segment_unlink(struct io *io, const struct segment_place *p, const struct segment_info *s);
 
 /* Compares the directory with the meta. Calls `each` for every segment that is missing, shorter than `bytes` or
- * cannot be opened. Does not read the entries. If the directory is missing, all segments are. */
+ * cannot be opened. Does not read the entries. If the directory is missing, all segments are. After an error, `path`
+ * has the file. */
 typedef void segment_lost_fn(void *arg, const struct segment_info *s,
 	const char *what /* static: "is missing", "is too short", "cannot be opened" */);
-must_check enum err segment_dir_compare(
-	struct io *io, const struct segment_place *p, const struct segment_list *l, segment_lost_fn *each, void *arg);
+must_check enum err segment_dir_compare(struct io *io, const struct segment_place *p, const struct segment_list *l,
+	segment_lost_fn *each, void *arg, struct buf *path);
 /* Returns true if the file with this name, in the directory of `p`, belongs to a segment of the list. */
 bool segment_list_has_file(const struct segment_list *l, const struct segment_place *p, const char *name);
 /* Unlinks every file of the directory that is in none of the lists: orphaned files of failed checkpoints, rewrites

@@ -83,5 +83,6 @@ must_check enum err segment_file_remove(struct io *io, struct pace *pace, const 
 
 /* Renames a file or directory to NAME.damaged-N, so that its name is free and its content can be examined. */
 must_check enum err segment_set_aside(struct io *io, const char *path);
+#define SEGMENT_ASIDE_FORMAT ".damaged-%u"
 
 #endif

@@ -82,7 +82,8 @@ static enum err verify_skip(struct verify *v, const struct entry_head *h, bool h
 		return OK;
 	}
 	for (uint32_t k = v->state->count; k < v->r->info.entry_count; k++) {
-		if (segment_reader_row(v->r, k, &row) != OK) break;
+		if ((e = segment_reader_row(v->r, k, &row)) == ERR_NOT_FOUND) break;
+		if (e != OK) return e;
 		if (row.offset <= s->at || row.index <= s->index_last) continue;
 		if ((e = segment_reader_row_agrees(v->r, &row, &agrees)) != OK) return e;
 		if (!agrees) continue;

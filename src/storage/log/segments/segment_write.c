@@ -243,7 +243,7 @@ static enum err writer_reopen_index(struct segment_writer *w)
 	enum err e = writer_open_file(w, SEGMENT_FILE_IDX, 0, &w->idx);
 	if (e == OK) e = writer_index_is_whole(w, &is_whole);
 	if (e == OK && is_whole) return OK;
-	if (e != OK && !segment_is_lost(e)) return e;
+	if (e != OK && e != ERR_ACCESS && !segment_is_lost(e)) return e; /* the segment has all that its index has */
 	io_file_close(w->idx);
 	w->idx = NULL;
 	struct segment_range bad = { 0 };
@@ -253,15 +253,6 @@ static enum err writer_reopen_index(struct segment_writer *w)
 	return e == OK ? writer_open_file(w, SEGMENT_FILE_IDX, 0, &w->idx) : e;
 }
 
-static bool writer_can_read(struct segment_writer *w)
-{
-	struct io_file *f = NULL;
-	enum err e = io_file_open(
-		w->io, segment_path(&w->place, writer_tail(w), SEGMENT_FILE_SEG, &w->path), IO_OPEN_READ, &f);
-	io_file_close(f);
-	return e == OK;
-}
-
 /* Opens the tail to append to it. Returns ERR_CORRUPT if the tail does not match the list or is read-only. */
 static enum err writer_reopen(struct segment_writer *w)
 {
@@ -269,8 +260,8 @@ static enum err writer_reopen(struct segment_writer *w)
 	uint64_t size = 0;
 	enum err e = writer_open_file(w, SEGMENT_FILE_SEG, 0, &w->seg);
 	if (e == OK) e = io_file_size(w->seg, &size);
-	/* A segment that can be read but not written is sealed as it is. */
-	if (e == ERR_ACCESS && writer_can_read(w)) return ERR_CORRUPT;
+	/* A segment that may not be written is not damaged. It is sealed as it is, so that checkpoints continue. */
+	if (e == ERR_ACCESS) return ERR_CORRUPT;
 	if (segment_is_lost(e) || (e == OK && size < t->bytes)) {
 		writer_bad(w, (struct segment_range) { t->first_index, t->last_index });
 		return ERR_CORRUPT;

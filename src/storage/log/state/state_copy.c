@@ -152,6 +152,7 @@ static void state_job_failed(struct log *l)
 	struct state_copy *c = &l->state_copy;
 	const struct state_job_result *r = &c->result;
 	c->retry_ns = io_now_ns(l->io) + SECONDS(RETRY_S);
+	obstacle_note(l, r->error);
 	if (c->was_reported || l->is_dead) return;
 	c->was_reported = true;
 	if (r->has_copy)

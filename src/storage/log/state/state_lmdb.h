@@ -8,6 +8,7 @@
 #ifndef THEBES_LOG_STATE_LMDB_H
 #define THEBES_LOG_STATE_LMDB_H
 
+#include "thebes/io_access.h"
 #include "thebes/state.h"
 
 enum { STATE_TAG_META = 0, STATE_TAG_OWNER = 1, STATE_PREFIX_BYTES = 9, STATE_CRC_BYTES = 4, STATE_HEAD_BYTES = 16 };

@@ -56,8 +56,13 @@ struct window {
 	uint64_t end;   /* of the last page */
 	bool *was_read; /* owned: for each range */
 };
-struct walk {
+struct walked_file {
 	int fd;
+	enum err obstacle; /* a read has failed for lack of memory or permission */
+};
+
+struct walk {
+	struct walked_file *file; /* borrowed */
 	struct window window;
 	struct meta meta;
 	uint8_t *seen;           /* owned: a bit per page */
@@ -74,17 +79,25 @@ struct walk {
 	const char *why;
 };
 
+static void walked_file_note_errno(struct walked_file *f)
+{
+	const enum err e = state_lmdb_err(errno);
+	if (io_is_obstacle(e)) f->obstacle = e;
+}
+
 static bool walk_fail(struct walk *w, const char *why)
 {
 	if (!w->why) w->why = why;
 	return false;
 }
 
-static bool pread_all(int fd, void *p, size_t n, uint64_t at)
+/* Sets f->obstacle if the failure is no evidence about the file. */
+static bool pread_all(struct walked_file *f, void *p, size_t n, uint64_t at)
 {
 	for (uint8_t *to = p; n;) {
-		ssize_t got = pread(fd, to, n, (off_t)at);
+		ssize_t got = pread(f->fd, to, n, (off_t)at);
 		if (got < 0 && errno == EINTR) continue;
+		if (got < 0) walked_file_note_errno(f);
 		if (got <= 0) return false;
 		to += got;
 		at += (size_t)got;
@@ -133,9 +146,9 @@ static void window_move(struct window *v, int fd, uint64_t at)
 static bool walk_read(struct walk *w, void *p, size_t n, uint64_t at)
 {
 	struct window *v = &w->window;
-	window_move(v, w->fd, at);
+	window_move(v, w->file->fd, at);
 	bool is_in_window = v->n && at >= v->at && at + n <= v->at + v->n;
-	if (!is_in_window) return pread_all(w->fd, p, n, at);
+	if (!is_in_window) return pread_all(w->file, p, n, at);
 	memcpy(p, v->p + (at - v->at), n);
 	return true;
 }
@@ -170,11 +183,11 @@ static bool last_page_is_possible(uint64_t last_page, uint32_t page_bytes, uint6
 	       (last_page + 1) * page_bytes <= file_bytes + UNWRITTEN_BYTES_MAX;
 }
 
-static void meta_read(int fd, unsigned which, uint32_t page_bytes, uint64_t file_bytes, struct meta *out)
+static void meta_read(struct walked_file *f, unsigned which, uint32_t page_bytes, uint64_t file_bytes, struct meta *out)
 {
 	uint8_t p[PAGE_HEAD_BYTES + 136];
 	*out = (struct meta) { 0 };
-	if (!pread_all(fd, p, sizeof p, (uint64_t)which * page_bytes)) return;
+	if (!pread_all(f, p, sizeof p, (uint64_t)which * page_bytes)) return;
 	const uint8_t *m = p + PAGE_HEAD_BYTES;
 	tree_decode(m + 24, &out->free);
 	tree_decode(m + 72, &out->main);
@@ -192,11 +205,11 @@ static void meta_read(int fd, unsigned which, uint32_t page_bytes, uint64_t file
 
 /* Finds the page size, which is stored in the meta pages. The second meta page begins after one page of that size,
  * so all possible sizes are tried. */
-static uint32_t page_bytes_find(int fd)
+static uint32_t page_bytes_find(struct walked_file *f)
 {
 	uint8_t p[PAGE_HEAD_BYTES + 28];
 	for (uint32_t n = 0; n <= TREE_PAGE_BYTES_MAX; n = n ? n * 2 : TREE_PAGE_BYTES_MIN) {
-		if (!pread_all(fd, p, sizeof p, n)) continue;
+		if (!pread_all(f, p, sizeof p, n)) continue;
 		uint32_t bytes = le32_get(p + PAGE_HEAD_BYTES + 24);
 		bool is_power =
 			bytes >= TREE_PAGE_BYTES_MIN && bytes <= TREE_PAGE_BYTES_MAX && (bytes & (bytes - 1)) == 0;
@@ -413,9 +426,10 @@ static bool tree_walk(struct walk *w, const struct tree *t, bool is_main)
 }
 
 /* Walks both trees of one meta page. */
-static bool meta_walk(int fd, const struct meta *m, struct state_walk *out, struct buf *metas, struct buf *bad)
+static bool meta_walk(
+	struct walked_file *f, const struct meta *m, struct state_walk *out, struct buf *metas, struct buf *bad)
 {
-	struct walk w = { .fd = fd, .meta = *m, .metas = metas, .bad = bad };
+	struct walk w = { .file = f, .meta = *m, .metas = metas, .bad = bad };
 	size_t metas_before = metas ? metas->n : 0;
 	w.seen = mem_zalloc(m->last_page / 8 + 1);
 	window_init(&w.window, m);
@@ -438,25 +452,36 @@ static bool meta_walk(int fd, const struct meta *m, struct state_walk *out, stru
 
 void state_walk_file(int fd, struct state_walk *out) { state_walk_file_metas(fd, out, NULL); }
 
-static void walk_file(int fd, struct state_walk *out, struct buf *metas, struct buf *bad)
+static void walk_metas(struct walked_file *f, struct state_walk *out, struct buf *metas, struct buf *bad)
 {
 	struct meta pages[META_COUNT];
 	struct stat st;
 	*out = (struct state_walk) { .result = ERR_CORRUPT, .why = "both meta pages are damaged, or the file is cut" };
-	uint32_t page_bytes = page_bytes_find(fd);
-	if (page_bytes == 0 || fstat(fd, &st) != 0) return;
-	for (unsigned i = 0; i < META_COUNT; i++) meta_read(fd, i, page_bytes, (uint64_t)st.st_size, &pages[i]);
+	uint32_t page_bytes = page_bytes_find(f);
+	if (page_bytes == 0) return;
+	if (fstat(f->fd, &st) != 0) {
+		walked_file_note_errno(f);
+		return;
+	}
+	for (unsigned i = 0; i < META_COUNT; i++) meta_read(f, i, page_bytes, (uint64_t)st.st_size, &pages[i]);
 	/* LMDB uses the newer one. */
 	int newer = pages[1].is_good && (!pages[0].is_good || pages[0].txn < pages[1].txn);
 	for (int k = 0; k < META_COUNT; k++) {
 		int which = k ? !newer : newer;
-		if (!pages[which].is_good || !meta_walk(fd, &pages[which], out, metas, bad)) continue;
+		if (!pages[which].is_good || !meta_walk(f, &pages[which], out, metas, bad)) continue;
 		out->result = OK;
 		out->page_bytes = page_bytes;
 		out->good_meta = which;
 		out->is_other_meta_bad = k || !pages[!which].is_good;
 		return;
 	}
+}
+
+static void walk_file(int fd, struct state_walk *out, struct buf *metas, struct buf *bad)
+{
+	struct walked_file f = { .fd = fd };
+	walk_metas(&f, out, metas, bad);
+	if (f.obstacle != OK) *out = (struct state_walk) { .result = f.obstacle };
 }
 
 void state_walk_file_metas(int fd, struct state_walk *out, struct buf *metas) { walk_file(fd, out, metas, NULL); }
@@ -475,7 +500,7 @@ enum err state_walk_repair(int fd, const struct state_walk *walked)
 	uint64_t from = (uint64_t)walked->good_meta * walked->page_bytes,
 		 to = (uint64_t)!walked->good_meta * walked->page_bytes;
 	errno = EIO; /* a short read or write does not set errno */
-	bool is_good = pread_all(fd, page, walked->page_bytes, from);
+	bool is_good = pread_all(&(struct walked_file) { .fd = fd }, page, walked->page_bytes, from);
 	le64_put(page, (uint64_t)!walked->good_meta);
 	is_good = is_good && pwrite(fd, page, walked->page_bytes, (off_t)to) == (ssize_t)walked->page_bytes &&
 		  fdatasync(fd) == 0;
@@ -491,11 +516,12 @@ enum err state_lmdb_inspect(struct io *io, const char *path, struct state_head *
 	io_file_close(f);
 	if (e != OK) return e;
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0) return ERR_FILES;
+	if (fd < 0) return state_lmdb_err(errno);
 	struct state_walk walked;
 	state_walk_file(fd, &walked);
 	(void)close(fd);
-	if (walked.result != OK || walked.is_other_meta_bad) return ERR_CORRUPT;
+	if (walked.result != OK) return walked.result;
+	if (walked.is_other_meta_bad) return ERR_CORRUPT;
 	*head = walked.head;
 	return OK;
 }

@@ -182,7 +182,10 @@ enum err state_lmdb_verify(struct io *io, const char *path, state_group_fn *each
 	bool agrees = true;
 	state_walk_file_metas(fd, &walked, &metas);
 	verdict_of(&walked, out);
-	if (out->is_unreadable) repair_preview(fd, &metas, lose, arg, out);
+	if (io_is_obstacle(walked.result))
+		e = walked.result;
+	else if (out->is_unreadable)
+		repair_preview(fd, &metas, lose, arg, out);
 	(void)close(fd);
 	if (!out->is_damaged) e = lmdb_agrees(path, &out->head, &agrees);
 	if (e == OK && !agrees) {

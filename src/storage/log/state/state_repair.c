@@ -118,7 +118,7 @@ enum err state_lmdb_repair(struct io *io, const char *path, uint64_t recorded, s
 	state_walk_file_repairable(fd, &walked, &metas, &bad);
 	(void)close(fd);
 	struct repair *m = NEW(struct repair);
-	enum err e = ERR_CORRUPT;
+	enum err e = io_is_obstacle(walked.result) ? walked.result : ERR_CORRUPT;
 	if (walked.result == OK && repair_plan(m, buf_slice(&bad), buf_slice(&metas), lose, arg))
 		e = repair_commit(io, path, m, walked.head.checkpoint + (walked.head.checkpoint <= recorded));
 	repair_free(m);

@@ -284,13 +284,13 @@ static void directory_is_compared(void **state)
 	struct buf said = { 0 }, path = { 0 };
 	checkpoint_write(f, 4 * KIB, 1, 20, 1, 1000);
 	assert_true(f->list.count >= 3);
-	assert_int_equal(segment_dir_compare(f->io, &f->place, &f->list, lost_collect, &said), OK);
+	assert_int_equal(segment_dir_compare(f->io, &f->place, &f->list, lost_collect, &said, &path), OK);
 	assert_int_equal(said.n, 0);
 	file_path(f, &f->list.rows[1], SEGMENT_FILE_SEG, &path);
 	assert_int_equal(truncate(buf_str(&path), (off_t)f->list.rows[1].bytes - 1), 0);
 	file_path(f, &f->list.rows[0], SEGMENT_FILE_SEG, &path);
 	assert_int_equal(unlink(buf_str(&path)), 0);
-	assert_int_equal(segment_dir_compare(f->io, &f->place, &f->list, lost_collect, &said), OK);
+	assert_int_equal(segment_dir_compare(f->io, &f->place, &f->list, lost_collect, &said, &path), OK);
 	char want[128];
 	(void)snprintf(
 		want, sizeof want, "1 is missing;%llu is too short;", (unsigned long long)f->list.rows[1].first_index);

@@ -178,6 +178,18 @@ static void affiliation_give_up(struct cluster *c)
 	}
 }
 
+static bool affiliation_yields_to(const struct cluster *c, bool is_configured_address)
+{
+	return is_configured_address && c->affiliation.kind == AFFILIATION_BORROWED && !affiliation_is_configured(c);
+}
+
+bool affiliation_may_dial(struct route *r, struct slice node_id)
+{
+	if (!affiliation_is_foreign(r, node_id)) return true;
+	if (affiliation_yields_to(r->cluster, r->dialer->is_configured)) affiliation_give_up(r->cluster);
+	return !affiliation_is_foreign(r, node_id);
+}
+
 /* ---- the ids of other nodes ---- */
 
 void affiliation_on_refusal(struct route *r, const char *why)
@@ -189,7 +201,7 @@ void affiliation_on_refusal(struct route *r, const char *why)
 	if (!is_known) return;
 
 	foreign_node_disconnect(c, slice_of_str(r->node_id));
-	if (!is_configured || c->affiliation.kind != AFFILIATION_BORROWED || affiliation_is_configured(c)) return;
+	if (!affiliation_yields_to(c, is_configured)) return;
 	affiliation_give_up(c);
 	dialers_retry_node(c, slice_of_str(r->node_id));
 }

@@ -185,6 +185,8 @@ void affiliation_write(struct route *r); /* if the other side knows the frame */
 void affiliation_on_frame(struct route *r, struct slice body);
 /* Returns true if the node on a route that is opening belongs to another cluster. */
 bool affiliation_is_foreign(const struct route *r, struct slice node_id);
+/* The opposite, for a dialer that has found the node. A configured address wins over a borrowed id. */
+bool affiliation_may_dial(struct route *r, struct slice node_id);
 void affiliation_refuse_hello(struct route *r, const struct route_hello *h);
 /* Closes a route on which the other side has sent REFUSED_FOREIGN. */
 void affiliation_on_refusal(struct route *r, const char *why);

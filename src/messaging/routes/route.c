@@ -331,7 +331,7 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 			r->dialer = NULL;
 			dialer_route_ended(d, false, NULL);
 			route_close(r, "the nodes are connected already");
-		} else if (affiliation_is_foreign(r, info->server_id)) {
+		} else if (!affiliation_may_dial(r, info->server_id)) {
 			route_close(r, FOREIGN_REFUSAL);
 			dialers_forget_node(c, info->server_id);
 		} else {

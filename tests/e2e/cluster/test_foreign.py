@@ -2,6 +2,7 @@
 """Two clusters with the same name, and a node whose routes lead to the wrong one."""
 import re
 import shutil
+from types import SimpleNamespace
 
 import pytest
 
@@ -73,6 +74,26 @@ async def test_a_node_without_jetstream_is_in_one_cluster_and_follows_its_routes
     edge.reload()
     wait_for_mesh([edge, *staging.nodes])
     wait_for_mesh(production.nodes)
+
+
+async def test_a_node_follows_its_routes_to_a_node_that_it_has_refused(make_server):
+    production, staging = Nodes(make_server).start(), Staging(make_server).start()
+    port = free_port()
+    edge = make_server(config=f"""server_name: edge
+        cluster {{ name: c, listen: "127.0.0.1:{port}", routes: [] }}""")
+    of_edge = SimpleNamespace(ports=[port])
+    set_routes(staging[0], staging, of_edge)
+    staging[0].reload()
+    wait_for_mesh([edge, *staging.nodes])
+    for node in production.nodes:
+        set_routes(node, production, of_edge)
+        node.reload()
+    until(lambda: all(f"node n{index} {REFUSED}" in edge.log_text() for index in range(3)), "refusals")
+
+    set_routes(edge, production)
+    edge.reload()
+    wait_for_mesh([edge, *production.nodes])
+    wait_for_mesh(staging.nodes)
 
 
 @pytest.mark.release

@@ -283,11 +283,11 @@ static void no_fast_producer_stall_drops_instead(void **state)
 static void a_stalled_route_releases_its_publishers_without_denying_the_responder(void **state)
 {
 	struct bed *b = *state;
-	struct tally requests = { 0 }, received = { 0 };
+	struct tally requests = { 0 };
 	for (unsigned i = 0; i < 2; i++) bed_boot(b, SMALL_QUEUES ROUTES);
 	bed_run_for(b, SECONDS(5));
 	struct peer *publisher = bed_connect(b, 0), *subscriber = bed_connect(b, 1);
-	peer_subscribe(subscriber, SLICE("service"), NEVER_NS, tally_on_message)->a = &received;
+	sim_client_send(subscriber->c, SLICE("SUB service workers 9\r\n"));
 	bed_run_for(b, SECONDS(1));
 
 	sim_net_cut(b->sim, b->nodes[0].machine, b->nodes[1].machine, SIM_CUT_STALL);

@@ -3,6 +3,9 @@
  * messages in flight of a stream, or those that wait for a leader. A connection that has added to a queue above its
  * mark is not read until the queue has room again. Accounts resume in turn, and so do the connections of an account.
  *
+ * Senders that cannot wait, such as other nodes, may keep a queue above its mark. Its waiting connections then still
+ * get up to half of its throughput. And a connection waits only once for each CONGESTION_QUANTUM_BYTES that it adds.
+ *
  * A queue that makes no progress for CONGESTION_STALL_NS is stalled. Its connections resume, and the hard limit of the
  * queue refuses or drops their messages.
  *
@@ -17,12 +20,15 @@ struct conn;
 struct congestion;
 
 #define CONGESTION_STALL_NS SECONDS(2)
+enum { CONGESTION_QUANTUM_BYTES = 16 * 1024 };
 
 struct congestion_ops {
 	/* Returns the distance to the mark; 0 or less while the queue is congested. */
 	int64_t (*room_bytes)(const struct congestion *q);
 	/* Returns the time since the last progress. Called only while the queue is congested. */
 	uint64_t (*idle_ns)(const struct congestion *q);
+	/* Returns a counter that rises by the bytes that leave the queue. */
+	int64_t (*drained_bytes)(const struct congestion *q);
 };
 
 /* Embedded in the owner of the queue, and zeroed except for `ops`. */
@@ -30,6 +36,7 @@ struct congestion {
 	const struct congestion_ops *ops; /* borrowed, static */
 	struct list link_by_net;          /* linked while connections wait */
 	struct list accounts;             /* valid while it is linked: those with waiting connections, next one first */
+	int64_t granted_bytes;            /* the part of drained_bytes for which connections have resumed */
 };
 
 /* Returns true if the queue is above its mark and not stalled. */
@@ -37,8 +44,9 @@ bool congestion_needs_wait(const struct congestion *q);
 /* Resumes the waiting connections. Call it before the queue is freed. */
 void congestion_deinit(struct congestion *q);
 
-/* Stops reading `c`, which has just added `bytes` to the queue. Returns false if the queue needs no wait. A connection
- * that adds to several queues waits for the fullest. */
+/* Counts `bytes` that `c` has just added to the queue, and stops reading `c` if they complete its quantum. Returns
+ * false if the queue needs no wait. A message counts only for the first queue, with 0 for further ones; the conn then
+ * waits for the fullest. */
 bool conn_wait(struct conn *c, struct congestion *q, size_t bytes);
 /* Returns the pending output of an open conn as a queue with this mark. The conn owns it. */
 struct congestion *conn_congestion(struct conn *c, size_t mark_bytes);

@@ -64,6 +64,7 @@ struct net {
 	uint64_t conn_count;
 	uint64_t work;            /* cost of this turn's input so far, in units of about 100 ns; added by the owners */
 	unsigned yielding_count;  /* conns that wait for the next turn (conn_yield) */
+	unsigned waiting_count;   /* conns that wait for a congested queue */
 	unsigned busy_turns;      /* turns in a row that ended with yielding conns */
 	unsigned throttled_count; /* open conns that have ever been throttled */
 	struct list lingering;    /* streams of closed conns whose peers have not closed, oldest first (linger.c) */
@@ -200,6 +201,8 @@ struct conn {
 		size_t sampled_bytes;
 	} write; /* of the pending write (deadline.c) */
 	uint64_t memory_deadline_ns;
+	uint64_t written_bytes;                 /* of all completed writes */
+	size_t congested_bytes;                 /* added to congested queues since its last wait */
 	struct conn_wait *wait;                 /* owned; set during CONN_PAUSE_CONGESTION */
 	struct conn_output_queue *output_queue; /* owned; NULL until conn_congestion */
 	struct io_timer stall;                  /* ends CONN_PAUSE_STALL */

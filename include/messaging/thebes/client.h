@@ -193,6 +193,7 @@ struct client {
 	bool is_filtered;       /* has or had a subscription that covers denied subjects: check each delivery */
 	bool pong_seen;         /* the first PING was answered: the client can handle an INFO at any time */
 	uint64_t in_msgs, in_bytes, out_msgs, out_bytes, stalls;
+	uint64_t congested_msg; /* in_msgs when a message last met a congested queue */
 	uint32_t publish_flags; /* enum msg_flags that a quota adds to the current message */
 	uint32_t refused_count; /* by quotas */
 	bool needs_previews;    /* its last publishes had a receiver that uses router_preview */

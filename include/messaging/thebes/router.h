@@ -297,6 +297,7 @@ struct router {
 		uint8_t outside; /* a bit for SUB_SPOKE, SUB_HUB and SUB_GATEWAY if such a sub has accepted it */
 		uint32_t imported_bytes; /* its part of `imported`, at the end */
 		uint32_t observer_count; /* groups of observers that have accepted it, if it is a request */
+		bool is_dropped_request; /* see router_note_congestion */
 	} chosen;
 	struct sink *chosen_gateway; /* the same, or that of a nested message: it acts for all gateways */
 	bool is_only_receiver;       /* for its sink_ops.chosen: a single sub has accepted the message */
@@ -327,6 +328,13 @@ size_t router_publish(struct router *r, const struct msg *m);
 /* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could
  * observe. Returns true if one of them got a preview. */
 bool router_preview(struct router *r, struct msg_ahead *msgs, size_t count);
+
+/* For a `deliver` that drops m because its queue is full. A queue group tries its next member, but a request counts as
+ * delivered in any case: it has a responder, and must not get "no responders". */
+static inline void router_note_congestion(struct router *r, const struct msg *m)
+{
+	r->chosen.is_dropped_request = m->reply.n && m->to.n == 0;
+}
 
 /* For `deliver` of an import: records the `served_groups` of the importer's router until the current message is delivered. */
 void router_note_imported(struct router *r, struct slice groups);

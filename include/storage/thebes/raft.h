@@ -138,6 +138,8 @@ void raft_unmute(struct raft_groups *r);
 void raft_doubt_all(struct raft_groups *r, const char *why, struct log_req *req);
 /* Wakes the group if it is here and quiesced, so that it notices a missing leader. */
 void raft_wake(struct raft_groups *r, uint64_t group);
+/* The same after a peer has announced that it leads the group no longer: a slow link does not explain its silence. */
+void raft_leader_resigned(struct raft_groups *r, uint64_t group, uint64_t peer);
 /* Returns the entry that is being applied right now, for the record that the node writes when the process crashes
  * (S11). Async-signal-safe. False: none. */
 bool raft_applying(const struct raft_groups *r, struct raft_index_of *out);
@@ -262,8 +264,9 @@ struct proposal {
 	/* For an early acknowledgement: a majority has the entry in memory, so only a crash can lose it. Called at most
 	 * once, before `done`, and not while too much would be lost. May be NULL. */
 	void (*received)(struct proposal *p);
-	bool is_patient;    /* with `received`: no reply waits for `done`, as in struct log_req */
-	size_t saved_bytes; /* with `received`: by compression. A crash would lose them too */
+	bool can_be_deferred; /* its owner repeats it after ERR_FULL, so a slow link may admit less */
+	bool is_patient;      /* with `received`: no reply waits for `done`, as in struct log_req */
+	size_t saved_bytes;   /* with `received`: by compression. A crash would lose them too */
 	enum err
 		/* OK: applied here, durable on a majority. ERR_UNKNOWN_OUTCOME: leadership was lost, it may still be
 		 * applied */

@@ -8,7 +8,6 @@
 #include "conn.h"
 
 #define CONGESTION_CHECK_NS MILLIS(100) /* a queue can stall without any event */
-enum { WAIT_BYTES_MIN = 256 };
 
 /* Exists while conns of the account wait for the queue. */
 struct waiting_account {
@@ -22,7 +21,6 @@ struct conn_wait {
 	struct list link;                /* in account->waits */
 	struct waiting_account *account; /* borrowed */
 	struct conn *conn;               /* borrowed: the owner of this struct */
-	size_t bytes;                    /* of its last message */
 };
 
 static bool congestion_is_stalled(const struct congestion *q) { return q->ops->idle_ns(q) >= CONGESTION_STALL_NS; }
@@ -38,6 +36,7 @@ static struct waiting_account *waiting_account_get(struct congestion *q, const s
 {
 	if (!list_is_linked(&q->link_by_net)) {
 		list_init(&q->accounts);
+		q->granted_bytes = q->ops->drained_bytes(q);
 		list_push_back(&c->net->congestions, &q->link_by_net);
 	}
 	LIST_EACH (at, &q->accounts) {
@@ -60,6 +59,7 @@ void conn_cancel_wait(struct conn *c)
 	list_remove(&c->wait->link);
 	mem_free(c->wait);
 	c->wait = NULL;
+	c->net->waiting_count--;
 	if (!list_is_empty(&account->waits)) return;
 
 	struct congestion *q = account->queue;
@@ -71,12 +71,16 @@ void conn_cancel_wait(struct conn *c)
 bool conn_wait(struct conn *c, struct congestion *q, size_t bytes)
 {
 	if (c->state != CONN_OPEN || !congestion_needs_wait(q)) return false;
+	c->congested_bytes += bytes;
+	if (c->congested_bytes < CONGESTION_QUANTUM_BYTES) return true;
+
 	const struct congestion *current = c->wait ? c->wait->account->queue : NULL;
 	if (current && current->ops->room_bytes(current) <= q->ops->room_bytes(q)) return true;
 
 	conn_cancel_wait(c);
 	c->wait = NEW(struct conn_wait);
-	*c->wait = (struct conn_wait) { .account = waiting_account_get(q, c), .conn = c, .bytes = bytes };
+	*c->wait = (struct conn_wait) { .account = waiting_account_get(q, c), .conn = c };
+	c->net->waiting_count++;
 	list_push_back(&c->wait->account->waits, &c->wait->link);
 	conn_pause(c, CONN_PAUSE_CONGESTION);
 	return true;
@@ -84,27 +88,50 @@ bool conn_wait(struct conn *c, struct congestion *q, size_t bytes)
 
 /* ---- resuming ---- */
 
-/* Resumes the next conn, and returns an estimate of the bytes that it will add. */
-static size_t congestion_resume_next(struct congestion *q)
+static struct conn *congestion_next_conn(const struct congestion *q)
 {
-	struct waiting_account *account = CONTAINER_OF(list_pop_front(&q->accounts), struct waiting_account, link);
-	list_push_back(&q->accounts, &account->link);
+	const struct waiting_account *account = CONTAINER_OF(q->accounts.next, struct waiting_account, link);
+	return CONTAINER_OF(account->waits.next, struct conn_wait, link)->conn;
+}
 
-	const struct conn_wait *wait = CONTAINER_OF(list_first(&account->waits), struct conn_wait, link);
-	struct conn *c = wait->conn;
-	ASSERT(c->wait == wait && c->state == CONN_OPEN);
-	const size_t bytes = size_max(size_max(wait->bytes, c->in_count), WAIT_BYTES_MIN);
+static void congestion_resume_next(struct congestion *q)
+{
+	struct conn *c = congestion_next_conn(q);
+	ASSERT(c->wait && c->wait->account->queue == q && c->state == CONN_OPEN);
+	list_push_back(&q->accounts, list_pop_front(&q->accounts));
+
+	c->congested_bytes = 0;
 	conn_cancel_wait(c);
 	conn_unpause(c, CONN_PAUSE_CONGESTION);
-	return bytes;
 }
 
-static void congestion_resume(struct congestion *q, int64_t room_bytes)
+/* A conn will probably add its saved input, or as much as before its wait. */
+static void congestion_fill_room(struct congestion *q, int64_t room_bytes)
 {
-	while (room_bytes > 0 && list_is_linked(&q->link_by_net)) room_bytes -= (int64_t)congestion_resume_next(q);
+	q->granted_bytes = q->ops->drained_bytes(q);
+	while (room_bytes > 0 && list_is_linked(&q->link_by_net)) {
+		const struct conn *c = congestion_next_conn(q);
+		room_bytes -= (int64_t)size_max(c->congested_bytes, c->in_count);
+		congestion_resume_next(q);
+	}
 }
 
-void congestion_deinit(struct congestion *q) { congestion_resume(q, INT64_MAX); }
+/* A conn resumes without room when the queue has drained twice the bytes for which it waits. */
+static void congestion_share_throughput(struct congestion *q)
+{
+	const int64_t drained_bytes = q->ops->drained_bytes(q);
+	while (list_is_linked(&q->link_by_net)) {
+		const int64_t price_bytes = 2 * (int64_t)congestion_next_conn(q)->congested_bytes;
+		if (drained_bytes - q->granted_bytes < price_bytes) return;
+		q->granted_bytes += price_bytes;
+		congestion_resume_next(q);
+	}
+}
+
+void congestion_deinit(struct congestion *q)
+{
+	while (list_is_linked(&q->link_by_net)) congestion_resume_next(q);
+}
 
 void net_congestion_timer_fired(struct io_timer *t)
 {
@@ -112,7 +139,12 @@ void net_congestion_timer_fired(struct io_timer *t)
 	LIST_EACH_SAFE (at, &n->congestions) {
 		struct congestion *q = CONTAINER_OF(at, struct congestion, link_by_net);
 		const int64_t room_bytes = q->ops->room_bytes(q);
-		congestion_resume(q, room_bytes <= 0 && congestion_is_stalled(q) ? INT64_MAX : room_bytes);
+		if (room_bytes > 0)
+			congestion_fill_room(q, room_bytes);
+		else if (congestion_is_stalled(q))
+			congestion_deinit(q);
+		else
+			congestion_share_throughput(q);
 	}
 }
 
@@ -148,9 +180,16 @@ static int64_t output_queue_room_bytes(const struct congestion *q)
 
 static uint64_t output_queue_idle_ns(const struct congestion *q) { return conn_idle_ns(output_queue_of(q)->conn); }
 
+static int64_t output_queue_drained_bytes(const struct congestion *q)
+{
+	const struct conn *c = output_queue_of(q)->conn;
+	return (int64_t)(c->written_bytes + conn_pending_bytes_max(c)) - (int64_t)conn_pending_bytes(c);
+}
+
 struct congestion *conn_congestion(struct conn *c, size_t mark_bytes)
 {
-	static const struct congestion_ops ops = { output_queue_room_bytes, output_queue_idle_ns };
+	static const struct congestion_ops ops = { output_queue_room_bytes, output_queue_idle_ns,
+		output_queue_drained_bytes };
 	ASSERT(c->state == CONN_OPEN);
 	if (!c->output_queue) {
 		c->output_queue = NEW(struct conn_output_queue);

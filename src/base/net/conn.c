@@ -87,6 +87,7 @@ static void conn_write_done(struct conn *c)
 {
 	mem_quota_release(&c->mem_quota, chunk_free_all(c->net, c->in_flight));
 	c->in_flight = NULL;
+	c->written_bytes += c->in_flight_bytes;
 	c->in_flight_bytes = 0;
 	c->writing = false;
 	list_remove_if_linked(&c->link_by_blocked);
@@ -421,8 +422,8 @@ static void conn_deliver_saved_input(struct io_task *t)
 uint8_t *conn_read_buffer(struct conn *c, size_t *n)
 {
 	if (c->in_count <= NET_SCRATCH_HEAD) {
-		/* Input that waits for a later turn is saved, so many conns that yield may read less each. */
-		unsigned yielding = c->net->yielding_count;
+		/* Input that waits for a later turn is saved, so many conns that yield or wait may read less each. */
+		unsigned yielding = c->net->yielding_count + c->net->waiting_count / NET_FULL_READS_OF_WAITING;
 		*n = yielding ? size_max(NET_SCRATCH_BYTES / 2 / (1 + yielding), NET_READ_BYTES_MIN)
 			      : NET_SCRATCH_BYTES;
 		if (c->was_throttled)

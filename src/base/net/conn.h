@@ -10,6 +10,7 @@ enum {
 	NET_SCRATCH_HEAD = 64 * 1024,          /* free space in front of new input, for the rest of an earlier read */
 	NET_SCRATCH_BYTES = 512 * 1024,        /* space for the new input of one read */
 	NET_READ_BYTES_MIN = 16 * 1024,        /* of one read while many conns yield */
+	NET_FULL_READS_OF_WAITING = 8,         /* with more conns in CONN_PAUSE_CONGESTION, reads get smaller */
 	NET_THROTTLED_READ_BYTES = 128 * 1024, /* of one read of each throttled conn, all together */
 	CONN_FLUSH_BYTES = 128 * 1024,         /* pending output that is written before the end of the turn */
 	/* The same for the first conn with output in a turn: each write may have to wake the receiver, which costs as

@@ -39,6 +39,7 @@ struct proxy {
 	uint64_t ping_number, upstream_count;
 	struct list held; /* of struct held_frame (owned), oldest first */
 	size_t held_bytes;
+	int64_t released_bytes; /* from `held`, so far */
 	struct congestion held_congestion;
 	struct io_timer tick, reap;
 	struct pull_tracker pulls; /* by upstream */

@@ -81,16 +81,25 @@ static bool upstreams_have_answered(const struct proxy *p, uint64_t ping_number)
 	return true;
 }
 
+static void upstreams_count_dropped(struct proxy *p)
+{
+	p->cluster->stats.dropped_msgs++;
+	diag_warn_seldom(p->cluster->diag,
+		"Messages for streams are dropped: more than max_pending waits for the route to a node with JetStream");
+}
+
 /* Without an upstream the messages are lost, as those in flight are. */
 static void upstreams_release(struct proxy *p)
 {
+	const uint64_t limit = p->cluster->host.conf->max_pending_bytes;
 	for (struct list *first; (first = list_first(&p->held)) != NULL;) {
 		struct held_frame *h = CONTAINER_OF(first, struct held_frame, link);
 		const struct slice frame = slice_of(h->frame, h->bytes);
 		if (io_now_ns(p->io) < h->until_ns && !upstreams_have_answered(p, h->ping_number)) return;
-		if (p->chosen)
-			(void)cluster_send(p->cluster, buf_slice(&p->chosen->node_id), CLUSTER_MESSAGES, &frame, 1,
-				p->cluster->host.conf->max_pending_bytes);
+		if (p->chosen &&
+			!cluster_send(p->cluster, buf_slice(&p->chosen->node_id), CLUSTER_MESSAGES, &frame, 1, limit))
+			upstreams_count_dropped(p);
+		p->released_bytes += (int64_t)h->bytes;
 		list_remove(first);
 		p->held_bytes -= sizeof *h + h->bytes;
 		mem_free(h);
@@ -129,12 +138,7 @@ static uint64_t held_idle_ns(const struct congestion *q)
 	return 0;
 }
 
-static void upstreams_count_dropped(struct proxy *p)
-{
-	p->cluster->stats.dropped_msgs++;
-	diag_warn_seldom(p->cluster->diag,
-		"Messages for streams are dropped: more than max_pending waits for the route to a node with JetStream");
-}
+static int64_t held_released_bytes(const struct congestion *q) { return proxy_of_held(q)->released_bytes; }
 
 /* Streams have windows by their subjects. Requests and acks only wait for a route that is almost full. */
 static struct congestion *upstreams_note_sent(struct proxy *p, const struct proxy_frame *f)
@@ -292,7 +296,7 @@ void upstreams_on_frame(struct proxy *p, struct slice node_id, const struct prox
 
 void upstreams_open(struct proxy *p)
 {
-	static const struct congestion_ops held_ops = { held_room_bytes, held_idle_ns };
+	static const struct congestion_ops held_ops = { held_room_bytes, held_idle_ns, held_released_bytes };
 	p->held_congestion.ops = &held_ops;
 	list_init(&p->upstreams);
 	list_init(&p->held);

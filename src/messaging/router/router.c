@@ -328,6 +328,7 @@ size_t router_publish(struct router *r, const struct msg *m)
 	if (r->chosen.route && r->chosen.route->ops->chosen) r->chosen.route->ops->chosen(r->chosen.route, m);
 	if (r->chosen.outside) chosen_notify_outside(r, m, taken);
 	taken -= r->chosen.observer_count;
+	if (taken == 0) taken = r->chosen.is_dropped_request;
 	r->imported.n -= r->chosen.imported_bytes;
 	r->chosen = outer;
 	if (--r->depth == 0) {

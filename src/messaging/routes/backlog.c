@@ -17,7 +17,8 @@ struct route_window {
 	struct congestion congestion;
 	const struct route *route;     /* borrowed: the owner */
 	uint64_t older_end, newer_end; /* route.written_bytes at the ends of the last two complete halves */
-	size_t bytes;                  /* of the current half */
+	int64_t sent_half_count;
+	size_t bytes; /* of the current half */
 };
 
 /* ---- the whole route ---- */
@@ -41,7 +42,13 @@ static int64_t backlog_room_bytes(const struct congestion *q)
 
 static uint64_t backlog_idle_ns(const struct congestion *q) { return route_idle_ns(route_of_congestion(q)); }
 
-const struct congestion_ops backlog_congestion_ops = { backlog_room_bytes, backlog_idle_ns };
+static int64_t backlog_drained_bytes(const struct congestion *q)
+{
+	const struct route *r = route_of_congestion(q);
+	return (int64_t)r->written_bytes - (int64_t)route_pending_bytes(r);
+}
+
+const struct congestion_ops backlog_congestion_ops = { backlog_room_bytes, backlog_idle_ns, backlog_drained_bytes };
 
 void backlog_route_closed(struct route *r)
 {
@@ -112,9 +119,14 @@ static int64_t window_room_bytes(const struct congestion *q)
 
 static uint64_t window_idle_ns(const struct congestion *q) { return route_idle_ns(window_of_congestion(q)->route); }
 
+static int64_t window_drained_bytes(const struct congestion *q)
+{
+	return window_of_congestion(q)->sent_half_count * HALF_WINDOW_BYTES;
+}
+
 static struct route_window *window_get(struct route *r, uint64_t key)
 {
-	static const struct congestion_ops ops = { window_room_bytes, window_idle_ns };
+	static const struct congestion_ops ops = { window_room_bytes, window_idle_ns, window_drained_bytes };
 	if (!r->windows) {
 		r->windows = mem_alloc(WINDOW_COUNT * sizeof *r->windows);
 		for (unsigned i = 0; i < WINDOW_COUNT; i++)
@@ -131,6 +143,7 @@ struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, ui
 	struct route_window *w = window_get(r, key);
 	w->bytes += bytes;
 	if (w->bytes >= HALF_WINDOW_BYTES && window_room_bytes(&w->congestion) > 0) {
+		w->sent_half_count += w->older_end != 0;
 		w->older_end = w->newer_end;
 		w->newer_end = r->written_bytes;
 		w->bytes = 0;

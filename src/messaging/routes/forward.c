@@ -65,12 +65,6 @@ static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes
 	return false;
 }
 
-/* A dropped request has a responder, so it must not get "no responders". A queue group tries its next member. */
-static bool forward_drop_counts_as_delivery(const struct sub *s, const struct msg *m)
-{
-	return m->reply.n && m->to.n == 0 && s->queue.n == 0;
-}
-
 static struct sink_leaf forward_leaf(struct sink *sink, const struct sub *s)
 {
 	if (s) return CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->source;
@@ -121,7 +115,10 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	}
 	const struct account *account = CONTAINER_OF(s, struct remote_sub, sub)->account->account;
 	if (!permissions_let_msg_pass(c, CLUSTER_EXPORT, account, m->to.n ? m->to : m->subject)) return false;
-	if (!forward_has_space(r, m, m->header.n + m->payload.n)) return forward_drop_counts_as_delivery(s, m);
+	if (!forward_has_space(r, m, m->header.n + m->payload.n)) {
+		router_note_congestion(s->router, m);
+		return false;
+	}
 	if (c->pick_count == c->pick_cap) {
 		c->pick_cap = c->pick_cap ? c->pick_cap * 2 : 16;
 		c->picks = mem_realloc(c->picks, c->pick_cap * sizeof *c->picks);

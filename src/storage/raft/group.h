@@ -203,6 +203,7 @@ struct group_clock {
 	unsigned silent_ticks;                   /* G16: successive ticks without a message of a leader */
 	unsigned hang_ticks;                     /* successive ticks as a leader whose disk hangs */
 	uint64_t extended_ms, extended_start_ms; /* how far slow_links.c has moved the election timer, and where to */
+	uint64_t resigned_term;                  /* in which the leader has resigned */
 };
 
 /* Of a replica in doubt (S7). */

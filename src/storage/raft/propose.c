@@ -21,7 +21,7 @@ static void call_done(struct raft_apply *apply, int status, void *result)
 	group_dirty(g);
 }
 
-static enum err propose_admit(struct group *g, size_t bytes, enum log_admission what)
+static enum err propose_admit(struct group *g, const struct proposal *p, size_t bytes, enum log_admission what)
 {
 	const struct raft_groups *r = g->set;
 	ASSERT(what == LOG_ADMIT_GROWS || what == LOG_ADMIT_FREES);
@@ -30,7 +30,8 @@ static enum err propose_admit(struct group *g, size_t bytes, enum log_admission 
 	if (g->change.current && g->change.current->kind == GROUP_TRANSFER) return ERR_NOT_LEADER;
 	if (bytes == 0 || bytes > r->options.entry_bytes_max) return ERR_TOO_LARGE;
 	/* One proposal is always admitted: the budget limits the bytes in flight, not the size of a proposal. */
-	const size_t window_bytes = g->proposals.window_bytes ? g->proposals.window_bytes : r->options.group_bytes_max;
+	const bool has_window = p->can_be_deferred && g->proposals.window_bytes;
+	const size_t window_bytes = has_window ? g->proposals.window_bytes : r->options.group_bytes_max;
 	if (g->proposals.bytes_in_flight && g->proposals.bytes_in_flight + bytes > window_bytes) return ERR_FULL;
 	if (r->in_flight_bytes && r->in_flight_bytes + bytes > r->options.node_bytes_max) return ERR_FULL;
 	enum err e = budget_admits(g, bytes);
@@ -42,7 +43,7 @@ void group_use_reserve(struct group *g) { g->proposals.uses_reserve = true; }
 
 enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what)
 {
-	enum err e = propose_admit(g, body->n, what);
+	enum err e = propose_admit(g, p, body->n, what);
 	if (e != OK) return e;
 	group_wake(g);
 	/* libraft keeps the buffer for a while: trim it. */

@@ -14,24 +14,47 @@ enum {
 	LINK_BYTES_PER_MS_MIN = 16,   /* the slowest link for which a leader waits */
 };
 
+static bool peer_is_saturating(const struct raft_groups *r, uint64_t peer)
+{
+	return r->links.is_saturated && !set_peer_is_down(r, peer) && r->links.is_saturated(r->links.arg, peer);
+}
+
+static bool group_has_saturated_voter(const struct group *g)
+{
+	for (unsigned i = 0; lib_is_running(g) && i < g->raft.configuration.n; i++) {
+		const struct raft_server *s = &g->raft.configuration.servers[i];
+		if (s->role == RAFT_VOTER && s->id != g->set->options.self && peer_is_saturating(g->set, s->id))
+			return true;
+	}
+	return false;
+}
+
 /* ---- the window of a group ---- */
 
 void slow_links_on_commit(struct group *g, const struct proposal *p, uint64_t latency_ns)
 {
-	const bool is_late = latency_ns > COMMIT_TARGET_NS && group_voters(g) > 1;
+	const bool is_late = latency_ns > COMMIT_TARGET_NS;
 	if (!is_late && !g->proposals.window_bytes) return;
 
-	/* A quick commit of a short queue says nothing about the bandwidth, so it never shrinks the window. */
 	const uint64_t fitting_bytes = p->queued_bytes * COMMIT_TARGET_NS / u64_max(latency_ns, 1);
-	const uint64_t bytes = u64_max(fitting_bytes, is_late ? WINDOW_BYTES_MIN : g->proposals.window_bytes);
+	uint64_t bytes = g->proposals.window_bytes;
+	if (!is_late)
+		bytes = u64_max(fitting_bytes, bytes); /* a short queue says nothing about the bandwidth */
+	else if (group_has_saturated_voter(g))
+		bytes = u64_max(fitting_bytes, WINDOW_BYTES_MIN);
+	else if (bytes)
+		bytes += p->bytes; /* a slow disk is no faster with less in flight */
 	g->proposals.window_bytes = bytes < g->set->options.group_bytes_max ? bytes : 0;
 }
 
 /* ---- the election timer ---- */
 
-static bool peer_is_saturating(const struct raft_groups *r, uint64_t peer)
+void raft_leader_resigned(struct raft_groups *r, uint64_t group, uint64_t peer)
 {
-	return !set_peer_is_down(r, peer) && r->links.is_saturated(r->links.arg, peer);
+	struct group *g = raft_group_find(r, group);
+	if (!g) return;
+	if (group_leader(g) == peer) g->clock.resigned_term = g->term;
+	group_wake(g);
 }
 
 static bool leader_has_heard_majority(const struct group *g)
@@ -49,22 +72,23 @@ static bool leader_has_heard_majority(const struct group *g)
 static bool leader_awaits_slow_links(const struct group *g)
 {
 	const struct raft_groups *r = g->set;
-	bool is_explained = r->in_flight_bytes / LINK_BYTES_PER_MS_MIN > g->clock.extended_ms + r->options.tick_ms;
 	unsigned up_count = 0;
 	for (unsigned i = 0; i < g->raft.configuration.n; i++) {
 		const struct raft_server *s = &g->raft.configuration.servers[i];
-		if (s->role != RAFT_VOTER || set_peer_is_down(r, s->id)) continue;
-		up_count++;
-		is_explained = is_explained || (s->id != r->options.self && peer_is_saturating(r, s->id));
+		up_count += s->role == RAFT_VOTER && !set_peer_is_down(r, s->id);
 	}
-	return is_explained && up_count > group_voters(g) / 2;
+	if (up_count <= group_voters(g) / 2) return false;
+
+	const uint64_t sending_ms = r->in_flight_bytes / LINK_BYTES_PER_MS_MIN;
+	return sending_ms > g->clock.extended_ms + r->options.tick_ms || group_has_saturated_voter(g);
 }
 
 static bool group_awaits_slow_links(const struct group *g)
 {
 	if (g->raft.state == RAFT_LEADER) return leader_awaits_slow_links(g);
 	const uint64_t leader = group_leader(g);
-	return g->raft.state == RAFT_FOLLOWER && leader && peer_is_saturating(g->set, leader);
+	const bool has_leader = g->raft.state == RAFT_FOLLOWER && leader && g->clock.resigned_term != g->term;
+	return has_leader && peer_is_saturating(g->set, leader);
 }
 
 void slow_links_tick(struct group *g)

@@ -24,6 +24,7 @@ struct relay_group {
 	const struct relay *relay;    /* borrowed */
 	struct congestion congestion; /* of `held` */
 	size_t held_bytes;            /* in `held` */
+	int64_t released_bytes;       /* from `held`, so far */
 	uint64_t account_hash;        /* of the first message in `held` */
 	uint64_t progress_ns;         /* when `held` began, or it or the route to the leader last moved */
 	bool is_releasing;
@@ -61,6 +62,11 @@ static uint64_t relay_group_idle_ns(const struct congestion *q)
 	return io_now_ns(g->relay->peers->io) - g->progress_ns;
 }
 
+static int64_t relay_group_released_bytes(const struct congestion *q)
+{
+	return relay_group_of_congestion(q)->released_bytes;
+}
+
 static void relay_group_free(struct relay_group *g)
 {
 	congestion_deinit(&g->congestion);
@@ -69,7 +75,8 @@ static void relay_group_free(struct relay_group *g)
 
 static struct relay_group *relay_group_get(struct relay *relay, uint64_t id)
 {
-	static const struct congestion_ops ops = { relay_group_room_bytes, relay_group_idle_ns };
+	static const struct congestion_ops ops = { relay_group_room_bytes, relay_group_idle_ns,
+		relay_group_released_bytes };
 	struct relay_group *g = relay_group_find(relay, id);
 	if (g) return g;
 	g = NEW(struct relay_group);
@@ -180,7 +187,7 @@ static void relay_on_leader(struct relay *relay, uint64_t from, uint64_t group, 
 		g->leader = g->rival;
 		g->leader_term = g->rival_term;
 		g->rival = g->rival_term = 0;
-		raft_wake(relay->peers->groups, group);
+		raft_leader_resigned(relay->peers->groups, group, from);
 	}
 	relay_group_changed(relay, g);
 }
@@ -268,9 +275,26 @@ static bool relay_transmit(
 	return true;
 }
 
+/* Returns false if there is no route to the node, which may be NULL. */
+static bool relay_backlog(const struct relay *relay, const struct peer_node *p, struct cluster_backlog *out)
+{
+	return p && cluster_backlog(relay->peers->cluster, slice_of_str(p->node_id), CLUSTER_MESSAGES, out);
+}
+
+/* Beyond `stalled_bytes_max`, the message joins only a route that makes progress. */
+static bool relay_enqueue(
+	struct relay *relay, uint64_t id, uint64_t term, const struct relay_msg *m, size_t stalled_bytes_max)
+{
+	const size_t pending_max = relay->peers->cluster->host.conf->max_pending_bytes + LINK_RESERVE_BYTES;
+	struct cluster_backlog backlog;
+	if (relay_transmit(relay, id, term, m, stalled_bytes_max)) return true;
+	if (!relay_backlog(relay, peers_find(relay->peers, id), &backlog) || backlog.is_stalled) return false;
+	return relay_transmit(relay, id, term, m, pending_max);
+}
+
 bool relay_send_to(struct relay *relay, uint64_t id, const struct relay_msg *m)
 {
-	return relay_transmit(relay, id, 0, m, HELD_BYTES_MAX);
+	return relay_enqueue(relay, id, 0, m, HELD_BYTES_MAX);
 }
 
 static void relay_record_pull(struct relay *relay, uint64_t leader, const struct relay_msg *m)
@@ -289,24 +313,11 @@ static const struct peer_node *relay_leader_node(const struct relay *relay, cons
 	return leader && leader == g->leader ? peers_find(relay->peers, leader) : NULL;
 }
 
-/* Returns false if there is no route to the leader. `leader` may be NULL. */
-static bool relay_backlog(const struct relay *relay, const struct peer_node *leader, struct cluster_backlog *out)
-{
-	return leader && cluster_backlog(relay->peers->cluster, slice_of_str(leader->node_id), CLUSTER_MESSAGES, out);
-}
-
 /* Returns true if the message is on its way to the leader, which may be NULL. */
 static bool relay_forward(
 	struct relay *relay, const struct relay_group *g, const struct peer_node *leader, const struct relay_msg *m)
 {
-	const size_t pending_max = relay->peers->cluster->host.conf->max_pending_bytes + LINK_RESERVE_BYTES;
-	struct cluster_backlog backlog;
-	if (!leader) return false;
-	if (!relay_transmit(relay, leader->id, g->leader_term, m, LINK_RESERVE_BYTES)) {
-		if (!relay_backlog(relay, leader, &backlog) || backlog.is_stalled) return false;
-		if (!relay_transmit(relay, leader->id, g->leader_term, m, pending_max)) return false;
-	}
-
+	if (!leader || !relay_enqueue(relay, leader->id, g->leader_term, m, LINK_RESERVE_BYTES)) return false;
 	if (m->kind == RELAY_API && m->reply.n && m->audience != MSG_FOR_NOBODY)
 		relay_record_pull(relay, leader->id, m);
 	return true;
@@ -414,6 +425,7 @@ static bool relay_release_first(struct relay *relay, struct relay_group *g)
 	if (!is_local && !is_sent && now < u64_max(h->until_ns, g->progress_ns + RELAY_HOLD_NS)) return false;
 
 	g->held_bytes -= sizeof *h + h->bytes;
+	g->released_bytes += (int64_t)h->bytes;
 	held_remove(relay, h);
 	m.term = g->own_term;
 	if (is_valid && is_local)

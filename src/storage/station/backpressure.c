@@ -21,9 +21,14 @@ static uint64_t station_idle_ns(const struct congestion *q)
 	return idle_ns >= CONGESTION_STALL_NS && relay && peers_are_draining(relay->peers) ? 0 : idle_ns;
 }
 
+static int64_t station_drained_bytes(const struct congestion *q)
+{
+	return stream_completed_bytes(station_of_congestion(q)->stream);
+}
+
 void station_backpressure_init(struct station *s)
 {
-	static const struct congestion_ops ops = { station_room_bytes, station_idle_ns };
+	static const struct congestion_ops ops = { station_room_bytes, station_idle_ns, station_drained_bytes };
 	s->congestion.ops = &ops;
 }
 

@@ -96,6 +96,7 @@ static void batch_done(struct proposal *p)
 	struct stream *s = b->stream;
 	list_remove(&b->link_by_inflight);
 	s->inflight.progress_ns = io_now_ns(s->options.io);
+	s->inflight.completed_bytes += (int64_t)b->charged;
 	s->inflight.msgs -= b->msgs;
 	s->inflight.msg_bytes -= b->msg_bytes;
 	s->inflight.unweighed -= b->unweighed;
@@ -116,6 +117,7 @@ static enum err batch_propose(struct stream *s, struct stream_batch *b)
 {
 	b->proposal = (struct proposal) { .done = batch_done,
 		.received = b->has_early_reqs ? batch_received : NULL,
+		.can_be_deferred = true,
 		.is_patient = b->has_early_reqs && !b->has_synced_reqs,
 		.saved_bytes = b->saved_bytes };
 	return group_propose(s->group, &b->proposal, &b->body, b->grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES);
@@ -363,6 +365,8 @@ int64_t stream_inflight_room_bytes(const struct stream *s)
 }
 
 uint64_t stream_inflight_idle_ns(const struct stream *s) { return io_now_ns(s->options.io) - s->inflight.progress_ns; }
+
+int64_t stream_completed_bytes(const struct stream *s) { return s->inflight.completed_bytes; }
 
 /* ---- records on behalf of clients ---- */
 

@@ -107,6 +107,7 @@ struct stream_inflight {
 	struct list deferred; /* those that the group had no space for: proposed again, in order */
 	uint64_t deferred_bytes;
 	struct io_timer deferred_timer;
+	int64_t completed_bytes;
 	uint64_t progress_ns; /* see stream_inflight_idle_ns */
 	uint64_t last_seq;
 	uint64_t msgs, msg_bytes;

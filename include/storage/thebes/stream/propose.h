@@ -122,6 +122,7 @@ bool stream_is_behind(const struct stream *s);
 int64_t stream_inflight_room_bytes(const struct stream *s);
 /* Returns the time since a proposal last completed, or since the oldest one began if that was later. */
 uint64_t stream_inflight_idle_ns(const struct stream *s);
+int64_t stream_completed_bytes(const struct stream *s); /* of all its proposals so far */
 
 /* Completes r when everything proposed before is applied, so that the state read next includes every acknowledged
  * message, also those that were acknowledged early. */

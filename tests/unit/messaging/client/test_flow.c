@@ -178,11 +178,11 @@ struct queue {
 	struct sub sub[2];
 	struct congestion congestion;
 	struct bed *bed;
-	int64_t bytes, peak_bytes;
+	int64_t bytes, peak_bytes, drained_bytes;
 	uint64_t progress_ns;
 	unsigned counts[2]; /* of messages, by sub */
 };
-enum { QUEUE_MARK_BYTES = 100 * 1000, QUEUE_MSG_BYTES = 10 * 1000 };
+enum { QUEUE_MARK_BYTES = 200 * 1000, QUEUE_MSG_BYTES = 20 * 1000 };
 
 static const struct queue *queue_of(const struct congestion *q)
 {
@@ -195,6 +195,8 @@ static uint64_t queue_idle_ns(const struct congestion *q)
 {
 	return io_now_ns(queue_of(q)->bed->io) - queue_of(q)->progress_ns;
 }
+
+static int64_t queue_drained_bytes(const struct congestion *q) { return queue_of(q)->drained_bytes; }
 
 static bool queue_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
@@ -209,7 +211,7 @@ static bool queue_deliver(struct sink *sink, struct sub *sub, const struct msg *
 static void queue_open(struct queue *q, struct bed *b, struct account *first, struct account *second)
 {
 	static const struct sink_ops sink_ops = { .deliver = queue_deliver };
-	static const struct congestion_ops congestion_ops = { queue_room_bytes, queue_idle_ns };
+	static const struct congestion_ops congestion_ops = { queue_room_bytes, queue_idle_ns, queue_drained_bytes };
 	struct account *accounts[] = { first, second };
 	*q = (struct queue) { .sink.ops = &sink_ops, .congestion.ops = &congestion_ops, .bed = b };
 	q->progress_ns = io_now_ns(b->io);
@@ -231,7 +233,8 @@ static void queue_drain(struct queue *q, unsigned seconds)
 {
 	for (unsigned i = 0; i < seconds; i++) {
 		sim_run_for(q->bed->sim, SECONDS(1));
-		if (q->bytes) q->bytes -= QUEUE_MSG_BYTES;
+		q->bytes -= QUEUE_MSG_BYTES;
+		q->drained_bytes += QUEUE_MSG_BYTES;
 		q->progress_ns = io_now_ns(q->bed->io);
 	}
 }
@@ -255,6 +258,25 @@ static void a_publisher_waits_while_its_queue_makes_progress(void **state)
 	assert_int_equal(q.counts[0], 71);
 	sim_run_for(b->sim, SECONDS(1));
 	assert_int_equal(q.counts[0], 100);
+	queue_close(&q);
+}
+
+static void a_queue_that_others_keep_full_starves_no_client(void **state)
+{
+	enum { BULK, LIGHT };
+	struct bed *b = *state;
+	struct queue q;
+	queue_open(&q, b, b->auth.global, NULL);
+	q.bytes = 100 * (int64_t)QUEUE_MARK_BYTES;
+	join_quietly(b, BULK);
+	join_quietly(b, LIGHT);
+	publish_bytes(b, BULK, 100, QUEUE_MSG_BYTES);
+	queue_drain(&q, 41);
+	assert_in_range(q.counts[0], 13, 21);
+
+	publish_bytes(b, LIGHT, 10, 100);
+	say(b, LIGHT, "PING\r\n");
+	hear_within(b, LIGHT, "PONG\r\n", MILLIS(100));
 	queue_close(&q);
 }
 
@@ -601,6 +623,7 @@ static void accounts_share_a_congested_queue_equally(void **state)
 	(void)join_tenants(b, "calm");
 	join_tenant(b, CALM_TOO, "calm");
 	client_close(clients_find(&b->clients, 1), CLOSE_KICKED); /* STUCK */
+	sim_net(b->sim)->window_bytes = 128 * KIB;
 	queue_open(&q, b, auth_account(&b->auth, SLICE("loud")), auth_account(&b->auth, SLICE("calm")));
 	publish_bytes(b, LOUD, 100, QUEUE_MSG_BYTES);
 	publish_bytes(b, CALM, 100, QUEUE_MSG_BYTES);
@@ -658,6 +681,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			a_slow_reader_stays_unless_it_slows_down_its_publishers, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_publisher_waits_while_its_queue_makes_progress, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_queue_that_others_keep_full_starves_no_client, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_wait_ends_with_its_queue_or_its_connection, setup, teardown),
 		cmocka_unit_test_setup_teardown(accounts_share_a_congested_queue_equally, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_released, setup, teardown),

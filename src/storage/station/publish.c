@@ -415,6 +415,11 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 		prepared_msg_deinit(&p);
 		return false;
 	}
+	/* Not in a stage: a mirror copies a description whatever its origin has kept. */
+	if (v == ADMIT_PASS && a.publish.rollup == STREAM_ROLLUP_SUBJECT && !station_check_object(s, &p.msg, &e)) {
+		a.stage = STAGE_expectations;
+		v = ADMIT_REJECT;
+	}
 	station_count_verdict(s, &a, v);
 	station_request_previews(m, &a.publish);
 	if (a.schema_check) station_schema_count(s, &a);

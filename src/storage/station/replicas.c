@@ -55,11 +55,6 @@ void station_relay_origin(struct station *s, struct slice encoded, struct reply_
 /* Clients upload an object by pipelining its chunks, and send a chunk again after "no responders". If a later chunk has
  * reached the next leader meanwhile, the upload succeeds with its chunks out of order. An error makes it fail
  * instead. */
-static bool station_holds_objects(const struct station *s)
-{
-	return slice_has_prefix(station_stream_name(s), SLICE("OBJ_"));
-}
-
 void station_turn_away(struct station *s, struct reply_to to)
 {
 	const struct relay_msg m = { .account = s->account->name, .reply = to.subject, .audience = to.audience };

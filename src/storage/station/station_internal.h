@@ -293,6 +293,11 @@ void station_backlog_add_origin(struct station *s, struct slice encoded, struct 
 /* publish.c: sends a PubAck with this error */
 void station_send_error(struct station *s, struct reply_to to, const struct js_error *e);
 
+/* object_stores.c */
+bool station_holds_objects(const struct station *s);
+/* Returns false for the description of an object that lacks chunks. */
+must_check bool station_check_object(const struct station *s, const struct msg *m, struct js_error *e);
+
 /* backpressure.c */
 void station_backpressure_init(struct station *s);
 /* Slows down the publisher of m, which waits if too much is in flight. */

@@ -36,3 +36,14 @@ def test_the_advice_counts_the_messages_of_a_station_that_was_created_again(run,
     publish(run, 1, 3)
     code, _, err = run("restore", tmp_path / "backup")
     assert code == 1 and "remove it first" in err and "deletes 3 messages that are newer than the backup" in err
+
+
+def test_the_advice_counts_delayed_jobs(run, tmp_path):
+    good(run("station", "add", "jobs", "--queue"))
+    good(run("produce", "jobs", "old"))
+    good(run("backup", tmp_path / "backup"))
+    good(run("station", "rm", "jobs", "-y"))
+    good(run("station", "add", "jobs", "--queue"))
+    good(run("produce", "jobs", "later", "--delay", "1h", "-n", 3))
+    code, _, err = run("restore", tmp_path / "backup")
+    assert code == 1 and "remove it first" in err and "deletes 3 delayed or recurring messages" in err

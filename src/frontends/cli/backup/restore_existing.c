@@ -51,7 +51,7 @@ bool stream_continues_backup(struct transfer *t, json_t *info, json_t *saved)
 /* ---- what a removal would delete ---- */
 
 struct removal_loss {
-	uint64_t msgs, dead_letters;
+	uint64_t msgs, dead_letters, scheduled;
 	bool is_upper_bound; /* of `msgs` */
 	bool is_incomplete;  /* a partition has not answered */
 };
@@ -62,6 +62,7 @@ static void removal_loss_add(struct removal_loss *loss, struct transfer *t, json
 	const uint64_t msgs = json_get_count(info, "state.messages"), last = json_get_count(info, "state.last_seq");
 	const uint64_t first = json_get_count(info, "state.first_seq");
 	loss->dead_letters += json_get_count(info, "state.num_dead_letters");
+	loss->scheduled += json_get_count(info, "state.scheduled");
 	if (msgs == 0) return;
 
 	if (!saved || json_get_time_ns(info, "state.first_ts") > json_get_time_ns(saved, "state.last_ts")) {
@@ -115,7 +116,7 @@ static struct removal_loss removal_loss_count(struct transfer *t, json_t *stream
 void removal_loss_print(struct buf *to, struct transfer *t, json_t *streams)
 {
 	const struct removal_loss loss = removal_loss_count(t, streams);
-	if (loss.msgs == 0 && loss.dead_letters == 0 && !loss.is_incomplete) return;
+	if (loss.msgs == 0 && loss.dead_letters == 0 && loss.scheduled == 0 && !loss.is_incomplete) return;
 
 	buf_append_str(to, ". Removing the station deletes ");
 	if (loss.is_incomplete)
@@ -127,5 +128,9 @@ void removal_loss_print(struct buf *to, struct transfer *t, json_t *streams)
 	if (loss.dead_letters && !loss.is_incomplete)
 		buf_printf(to, "%s%llu dead letter%s, which may be newer than the backup", loss.msgs ? ", and " : "",
 			(unsigned long long)loss.dead_letters, loss.dead_letters == 1 ? "" : "s");
+	if (loss.scheduled && !loss.is_incomplete)
+		buf_printf(to, "%s%llu delayed or recurring message%s, which may be newer than the backup",
+			loss.msgs || loss.dead_letters ? ", and " : "", (unsigned long long)loss.scheduled,
+			loss.scheduled == 1 ? "" : "s");
 	buf_append_str(to, ": save it first with `thebes backup` to another place");
 }

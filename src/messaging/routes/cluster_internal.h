@@ -174,7 +174,8 @@ void route_refuse(struct route *r, enum refusal why, const char *text);
 
 /* ---- affiliation.c: the cluster to which each node belongs ---- */
 
-#define FOREIGN_REMEDY "Correct cluster.routes, or start the node that is in the wrong place with an empty store"
+#define FOREIGN_REMEDY                                                                                                 \
+	"Correct cluster.routes first. A node that has joined the wrong cluster also needs an empty store"
 #define FOREIGN_REFUSAL "each of the two nodes belongs to another cluster. " FOREIGN_REMEDY
 enum { FOREIGN_NODES_MAX = 256 };
 struct foreign_node {

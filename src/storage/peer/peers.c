@@ -152,9 +152,8 @@ static bool peer_is_in_our_cluster(struct peers *peers, struct peer_node *p)
 	if (slice_is_zero(ours) || slice_is_zero(theirs)) return false;
 	if (!slice_eq(ours, theirs))
 		peer_refuse(peers, p,
-			"its store belongs to another cluster than the store of this node. Start the node that is in "
-			"the "
-			"wrong place with an empty store");
+			"its store belongs to another cluster than the store of this node. Correct cluster.routes "
+			"first. A node that has joined the wrong cluster also needs an empty store");
 	return !p->is_refused;
 }
 

@@ -167,7 +167,7 @@ static void an_upload_at_a_follower_survives_500_kbit(void **state)
 static void a_message_may_take_longer_than_an_election(void **state)
 {
 	(void)boot_cluster(*state, "");
-	expect_upload_to_succeed(*state, LEADER, KBIT_500, 1, 1000 * 1000);
+	expect_upload_to_succeed(*state, LEADER, KBIT_500, 1, 1000000);
 }
 
 static void a_leader_that_vanishes_from_a_saturated_link_is_replaced(void **state)

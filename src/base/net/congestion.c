@@ -74,10 +74,12 @@ bool conn_wait(struct conn *c, struct congestion *q, size_t bytes)
 	c->congested_bytes += bytes;
 	if (c->congested_bytes < CONGESTION_QUANTUM_BYTES) return true;
 
-	const struct congestion *current = c->wait ? c->wait->account->queue : NULL;
-	if (current && current->ops->room_bytes(current) <= q->ops->room_bytes(q)) return true;
+	if (c->wait) {
+		const struct congestion *current = c->wait->account->queue;
+		if (current->ops->room_bytes(current) <= q->ops->room_bytes(q)) return true;
+		conn_cancel_wait(c);
+	}
 
-	conn_cancel_wait(c);
 	c->wait = NEW(struct conn_wait);
 	*c->wait = (struct conn_wait) { .account = waiting_account_get(q, c), .conn = c };
 	c->net->waiting_count++;

@@ -59,6 +59,7 @@ static bool letter_settings_parse(struct letter_settings *out, json_t *config)
 
 struct letter_change {
 	struct dead_letters_policy before, after;
+	int64_t now_ns; /* by the leader's clock; 0: not known */
 	bool lowers_age;
 	bool lowers_room; /* a lower number or size, or the end of `hold` */
 	bool switches_off;
@@ -75,6 +76,7 @@ static bool letter_change_init(struct letter_change *c, const struct job_part *p
 	const bool is_smaller = to->max_count < from->max_count || to->max_bytes < from->max_bytes;
 	*c = (struct letter_change) { .before = *from,
 		.after = *to,
+		.now_ns = json_get_time_ns(p->info, "ts"),
 		.lowers_age = to->max_age_ns && (!from->max_age_ns || to->max_age_ns < from->max_age_ns),
 		.lowers_room = is_smaller || (from->holds && !to->holds),
 		.switches_off = before.is_on && !after.is_on };
@@ -93,8 +95,8 @@ static bool letter_change_discards(const struct letter_change *c, json_t *letter
 	const uint64_t local_bytes = json_get_count(letters, "usage.local_bytes");
 	const uint64_t count = json_get_count(letters, "count") - local_count;
 	const uint64_t bytes = json_get_count(letters, "bytes") - local_bytes;
-	const bool is_too_old = !json_get_field(letters, "usage.oldest_age") ||
-				json_get_number(letters, "usage.oldest_age") > c->after.max_age_ns;
+	const int64_t oldest_ns = json_get_time_ns(letters, "usage.oldest_time");
+	const bool is_too_old = !oldest_ns || !c->now_ns || c->now_ns - oldest_ns > c->after.max_age_ns;
 	if (c->lowers_age && count + local_count > 0 && is_too_old) return true;
 
 	/* Held messages become dead letters when `hold` ends, and push the oldest ones out. They are taken to have the

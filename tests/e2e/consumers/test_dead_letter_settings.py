@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Settings that would delete dead letters need the same confirmation as those that would delete messages."""
 import json
+import time
+from datetime import datetime
 
 import pytest
 
@@ -43,7 +45,8 @@ async def test_a_lower_limit_needs_confirmation_in_every_interface(server, run, 
     good(run("station", "add", "jobs", "--queue", "--partitions", 2, "--dls-full", "discard"))
     await fail_jobs(await connect(server), 3, partition=2)
     if key == "dls_max_age":
-        until(lambda: request(run, "DLS.INFO.jobs$2")["usage"]["oldest_age"] > 10**9, "their age", pause=0.2)
+        oldest = datetime.fromisoformat(request(run, "DLS.INFO.jobs$2")["usage"]["oldest_time"])
+        until(lambda: time.time() - oldest.timestamp() > 1.1, "their age", pause=0.2)
     change = ["station", "set", "jobs", "--" + key.replace("_", "-"), value]
     before = good(run("export"))
 

@@ -16,13 +16,13 @@ HARMLESS_FUNCTIONS = {
     "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf",
     "arithmetic": "exp fmod log pow sqrt",
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",
-    "process": "_exit abort chdir cxa_finalize dlclose dlerror dlopen dlsym errno_location fork getenv geteuid getpid getppid getrandom getrlimit "
-               "getrusage kill libc_start_main posix_spawn* prctl pthread_* raise sched_* setrlimit sig* stack_chk_fail sysconf tls_get_addr "
+    "process": "_exit abort chdir cxa_finalize dlclose dlerror dlopen dlsym errno_location fork getenv getegid geteuid getpid getppid getrandom "
+               "getpwuid_r getrlimit getrusage kill libc_start_main posix_spawn* prctl pthread_* raise sched_* setrlimit sig* stack_chk_fail sysconf tls_get_addr "
                "uname waitpid",
     "network": "accept4 bind connect epoll_* eventfd* freeaddrinfo gai_strerror getaddrinfo getnameinfo getsock* hton? inet_* listen ntoh? "
                "openlog poll recv send sendmsg sendto setsockopt shutdown socket socketpair syslog",
     "descriptors": "close dup2 fcntl flock isatty lseek pipe2 tcgetattr tcsetattr",
-    "reading": "access alphasort closedir dirfd fdopendir fstat* fxstat getcwd glob lstat opendir pread read readdir realpath scandir stat statfs statvfs",
+    "reading": "access alphasort closedir dirfd faccessat fdopendir fstat* fxstat getcwd glob lstat opendir pread read readdir realpath scandir stat statfs statvfs",
     "without a promise of durability": "posix_fadvise",
     # unknown.c refuses the streams and mappings through which these would write.
     "streams and mappings": "fclose ferror fflush fgetc fgets fileno fopencookie fprintf fputc fputs fread fwrite msync perror printf putc "

@@ -192,8 +192,10 @@ static void dls_print_usage(struct buf *b, struct station *s, int64_t now_ns)
 	const struct dead_letters_state *state = dead_letters_state(dls_of(s));
 	const int64_t oldest_ns = dead_letters_oldest_ns(dls_of(s));
 	json_begin_object(b, "usage");
-	if (oldest_ns && !time_is_ahead(oldest_ns, now_ns))
-		json_put_i64(b, "oldest_age", now_ns > oldest_ns ? now_ns - oldest_ns : 0);
+	if (oldest_ns && !time_is_ahead(oldest_ns, now_ns)) {
+		json_key(b, "oldest_time");
+		api_time_print(b, oldest_ns);
+	}
 	json_put_u64(b, "held", consumers_parked_count(station_consumers(s)));
 	json_put_u64(b, "local_count", state->local.count);
 	json_put_u64(b, "local_bytes", state->local.bytes);

@@ -213,36 +213,41 @@ def compare(theirs, site, visitors, counts):
 
 @pytest.fixture
 def world(make_server, tmp_path):
-    """Returns a function that starts Thebes with stored users, and nats-server, and tries the sites in turn."""
+    """Returns a function that starts Thebes with stored users, and nats-server to compare, and tries the sites."""
 
     def add_stored_users(ours):
         for user, kind, login in ("billing", "list", ("ann", "secret")), ("clerk", "user", ("client-user", password_of("client"))):
             ours.change(Site(kind), by_restart=True)
             good(thebes("user", "add", user, "--server", ours.server.url(*login), "--timeout", "60s", input=STORED_PASSWORD))
 
-    def run(sites, secrets):
+    def run(sites, secrets, compares=True):
         counts = collections.Counter()
         ours = Guarded(make_server, keys, sites[0])
-        theirs = Guarded(make_server, keys, Site(), BUILD / "tools/bin/nats-server-2.15")
+        theirs = Guarded(make_server, keys, Site(), BUILD / "tools/bin/nats-server-2.15") if compares else None
         if sites[0].users not in ("operator", "callout"):
             add_stored_users(ours)
             ours.change(sites[0], by_restart=True)
         for site, following in zip(sites, [*sites[1:], sites[-1]], strict=True):
             visitors = check_logins(ours, secrets)
-            compare(theirs, site, visitors, counts)
+            counts.update("admitted" if visitor.is_admitted else "refused" for visitor in visitors)
+            if compares:
+                compare(theirs, site, visitors, counts)
             counts["stay after a reload"] += check_reload(ours, visitors, following)
         print(*(f"{count:6} {what}" for what, count in sorted(counts.items())), sep="\n")
-        assert counts["both admit"] and counts["both refuse"] and counts["stay after a reload"]
+        assert counts["admitted"] and counts["refused"] and counts["stay after a reload"]
+        assert not compares or (counts["both admit"] and counts["both refuse"])
 
     with Provider(tmp_path) as provider:
         keys = Keys(provider)
         yield run
 
 
-def test_the_guard_of_one_port_counts_at_no_other(world):
+@pytest.mark.parametrize("compares", [False, True], ids=["model", "nats"])
+def test_the_guard_of_one_port_counts_at_no_other(world, compares):
     """The settings in which a guard has leaked."""
     world([Site("list", False, Port("map"), Port("verify", trusts_all=True), Port("map"), Port("verify")),
-           Site("list", True, Port("encrypt"), Port("verify", "token"), Port("map"), Port("map", "users"))], MAIN_SECRETS)
+           Site("list", True, Port("encrypt"), Port("verify", "token"), Port("map"), Port("map", "users"))],
+          MAIN_SECRETS, compares)
 
 
 @pytest.mark.bulk

@@ -69,7 +69,7 @@ async def settings(nc, name):
     return {key: value for key, value in config.items() if value and key != "metadata"}, [key for key in config.get("metadata", {}) if key[0] != "_"]
 
 
-@pytest.mark.parametrize("kind", ["nats", pytest.param("nats-2.10", marks=pytest.mark.bulk)])
+@pytest.mark.parametrize("kind", ["thebes", "nats", pytest.param("nats-2.10", marks=pytest.mark.bulk)])
 async def test_the_page_moves_streams_queues_buckets_and_consumers(make_server, connect, kind):
     move = await Move().start(make_server, connect, kind)
     old, new = move.old, move.new
@@ -110,7 +110,7 @@ async def test_the_page_moves_streams_queues_buckets_and_consumers(make_server, 
         assert await contents(new, name) == await contents(old, name)
         assert (await stream_info(old, name))["config"]["subjects"] == [f"moved.{name}"]
     pending = {name: (await declare(new, stream, name, **config))["num_pending"] for (stream, name), config in consumers.items()}
-    assert pending == {"half": 13, "new": 9, "unsure": 9 if kind == "nats" else 17, "last": 10, "timed": 16, "push": 17, "w": 4, "fast": 2, "slow": 4}
+    assert pending == {"half": 13, "new": 9, "unsure": 17 if kind == "nats-2.10" else 9, "last": 10, "timed": 16, "push": 17, "w": 4, "fast": 2, "slow": 4}
     assert "push" not in (await request(old, "CONSUMER.NAMES.ORDERS"))["consumers"]
     assert (await take(new, "ORDERS", "half", 2), await take(new, "WORK", "w", 4)) == ([6, 8], [2, 3, 4, 5])
     assert (await take(new, "EVENTS", "fast", 2), await take(new, "EVENTS", "slow", 4)) == ([4, 5], [2, 3, 4, 5])

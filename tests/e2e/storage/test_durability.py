@@ -3,7 +3,7 @@
 acknowledged message must exist at its sequence, in its publisher's order. No message id may exist twice, and no message with a confirmed ack may be
 delivered again.
 
-THEBES_DURABILITY_RUNS sets the number of runs (8 in scripts/test --full), THEBES_DURABILITY_SEED repeats the random choices of a
+THEBES_DURABILITY_RUNS sets the number of runs with Go (8 in scripts/test --full), THEBES_DURABILITY_SEED repeats the random choices of a
 run; the times of the kills also depend on the machine.
 """
 import asyncio
@@ -72,13 +72,15 @@ class Publisher(Client):
         return number
 
 
-def make_publishers():
-    return [
+def make_publishers(with_go=True):
+    publishers = [
         Publisher("python-a", sys.executable, HERE / "support/publisher.py", "python-a"),
         Publisher("python-b", sys.executable, HERE / "support/publisher.py", "python-b"),
-        Publisher("go", harness.BUILD / "tools" / "bin" / "nats_go_publisher", "go"),
         Publisher("node", shutil.which("node"), harness.BUILD / "e2e-node" / "publisher.mjs", "node"),
     ]
+    if with_go:
+        publishers.append(Publisher("go", harness.BUILD / "tools" / "bin" / "nats_go_publisher", "go"))
+    return publishers
 
 
 def body_of(name, number):
@@ -181,21 +183,20 @@ async def check_worker(connect, server, worker, stored):
     assert not missing, f"never delivered to the worker's consumer: {sorted(missing)[:20]}"
 
 
-@pytest.mark.other_client
-@pytest.mark.parametrize("run", range(RUNS))
-async def test_kills_and_power_cuts(run, make_server, connect, tmp_path):
+async def check_crashes(make_server, connect, tmp_path, publishers, cuts):
+    """Kills the server two to four times. With `cuts`, the first crash and most others are power cuts."""
     seed = int(SEED) if SEED else random.SystemRandom().randrange(1 << 32)
     rng = random.Random(seed)
-    cuts = harness.is_thebes() and run % 4 != 3  # the calls of a static Go binary cannot be intercepted, and one run in four only kills
+    cuts = cuts and harness.is_thebes()  # the calls of a static Go binary cannot be intercepted
     rig = Rig(tmp_path / "server0" / "store", tmp_path)
     key = f'jetstream {{ key: "{seed:032}" }}' if harness.is_thebes() and seed % 3 == 0 else None
     server = make_server(jetstream=True, config=key, env=rig.env() if cuts else {})
     await create(connect, server)
-    publishers, worker = make_publishers(), Client("worker", sys.executable, HERE / "support/worker.py")
+    worker = Client("worker", sys.executable, HERE / "support/worker.py")
     history = []
     for _ in range(rng.randint(2, 4)):
         work_until(server, publishers, worker, rng.choice([1, 50, 500, 3000]))
-        if cuts and rng.random() < 0.7:
+        if cuts and (not history or rng.random() < 0.7):
             history.append("cut, %d writes and %d names unsynced" % rig.cut(rng.random()))
         else:
             history.append("kill")
@@ -205,6 +206,18 @@ async def test_kills_and_power_cuts(run, make_server, connect, tmp_path):
         assert not wrong, f"seed {seed}, {history}: {len(wrong)} violations in {len(stored)} messages: {wrong[:10]}"
     if harness.is_thebes():
         await check_worker(connect, server, worker, stored)
+
+
+@pytest.mark.other_client
+@pytest.mark.parametrize("run", range(RUNS))
+async def test_kills_and_power_cuts(run, make_server, connect, tmp_path):
+    """One run in four only kills."""
+    await check_crashes(make_server, connect, tmp_path, make_publishers(), cuts=run % 4 != 3)
+
+
+@pytest.mark.other_client
+async def test_power_cuts_with_publishers_in_python_and_node(make_server, connect, tmp_path):
+    await check_crashes(make_server, connect, tmp_path, make_publishers(with_go=False), cuts=True)
 
 
 @pytest.mark.thebes

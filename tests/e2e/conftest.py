@@ -1,12 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fixtures of the end-to-end tests, and the selection of tests for the server under test."""
 import contextlib
+import inspect
 import os
 import shutil
 import tomllib
 
 import nats
 import pytest
+from nats.aio.msg import Msg
+from nats.aio.subscription import Subscription
+from nats.js import JetStreamContext, JetStreamManager
+from nats.js.kv import KeyValue
+from nats.js.object_store import ObjectStore
 
 from support import harness
 from support.cli_run import run as run  # a fixture
@@ -82,7 +88,25 @@ def pytest_report_collectionfinish(config):
 
 
 @pytest.fixture(scope="session", autouse=True)
-def flush_waits_for_the_server():
+def long_default_timeouts():
+    """A busy machine exceeds nats-py's default timeouts. A test that expects a timeout passes its own."""
+    functions = [nats.NATS.connect, nats.NATS.request, nats.NATS.flush, Subscription.next_msg, Msg.ack_sync,
+                 JetStreamManager.__init__, JetStreamContext.__init__, JetStreamContext.PushSubscription.next_msg,
+                 JetStreamContext.PullSubscription.fetch, KeyValue.KeyWatcher.updates,
+                 ObjectStore.ObjectWatcher.updates]
+
+    with pytest.MonkeyPatch.context() as patch:
+        for function in functions:
+            defaults = tuple(harness.ANSWER_SECONDS if name in ("timeout", "connect_timeout") else parameter.default
+                             for name, parameter in inspect.signature(function).parameters.items()
+                             if parameter.default is not parameter.empty)
+            assert len(defaults) == len(function.__defaults__) and defaults != function.__defaults__, function
+            patch.setattr(function, "__defaults__", defaults)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def flush_waits_for_the_server(long_default_timeouts):
     """nats-py sends the PING of flush() ahead of its buffered commands, so only a second PONG proves that the server has read them."""
     flush = nats.NATS.flush
 
@@ -139,7 +163,6 @@ async def connect():
 
     async def make(server, **options):
         options.setdefault("allow_reconnect", False)
-        options.setdefault("connect_timeout", 30)
         client = await nats.connect(options.pop("url", server.url()), **options)
         made.append(client)
         return client

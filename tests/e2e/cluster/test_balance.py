@@ -30,7 +30,7 @@ class Tagged(Nodes):
     """`own` has further settings for each node."""
 
     def __init__(self, make_server, own, config="", **options):
-        super().__init__(make_server, len(own), config, **options)
+        super().__init__(make_server, len(own), config, balances_leaders=True, **options)
         self.own = list(own)
 
     def text(self, index):

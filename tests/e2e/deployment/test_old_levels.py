@@ -122,7 +122,8 @@ def test_a_store_of_level_7_has_no_option_migrations_until_the_upgrade_is_finish
 
 @pytest.mark.skipif(not LEVEL_4, reason="needs a binary of format level 4 in THEBES_LEVEL_4_BIN")
 async def test_a_leader_of_level_4_gets_no_delayed_message(make_server, connect, tmp_path):
-    nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_4), **options), journal="slot_size: 4MB, slot_count: 4").start()
+    nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_4), **options), journal="slot_size: 4MB, slot_count: 4",
+                  balances_leaders=True).start()  # that release does not know the setting
     good(runner(nodes[0])("station add orders --replicas 3"))
     assert nodes[0].stop() == 0
     nodes[0].binary = binary_under_test()

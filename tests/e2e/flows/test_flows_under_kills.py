@@ -5,6 +5,7 @@ THEBES_FLOW_MESSAGES=1000000 sets the size of the bulk run.
 """
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import signal
@@ -30,7 +31,7 @@ async def produce(nc, stream, first, end):
         numbers = range(stored, min(stored + CHUNK, end))
         try:
             for n in numbers:
-                send = nc.request if n == numbers[-1] else nc.publish
+                send = functools.partial(nc.request, timeout=0.5) if n == numbers[-1] else nc.publish
                 await send(f"{stream}.final", b'{"from":"%s","n":%d}' % (stream.encode(), n), headers={"Nats-Expected-Last-Sequence": str(n)})
         except RETRIED:
             await asyncio.sleep(0.05)

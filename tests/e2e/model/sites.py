@@ -64,7 +64,7 @@ class Site:
         if count == 1:
             await asyncio.to_thread(self.start_node, f"server_name: {self.directory.name}\n{SINGLE}", jetstream=True)
         else:
-            self.cluster = Nodes(self.start_node, count, CONFIG)
+            self.cluster = Nodes(self.start_node, count, CONFIG, balances_leaders=True)
             await asyncio.to_thread(self.cluster.start)
         return self
 

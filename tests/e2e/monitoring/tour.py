@@ -31,7 +31,9 @@ class Tour(Nodes):
 
     def text(self, index):
         text = super().text(index)
-        return f"{text}\nhealing {{ balance_leaders: false }}" if is_thebes(self.binary) else text.replace(f"journal {{ {self.journal} }}", "")
+        if is_thebes(self.binary):
+            return text
+        return text.replace(f"journal {{ {self.journal} }}", "").replace(self.healing, "")
 
     async def begin(self):
         await asyncio.to_thread(self.start)

@@ -101,7 +101,7 @@ async def test_the_removal_of_a_node_keeps_schemas_that_are_attached_meanwhile(m
     async def insist(subject, body, is_done=lambda answer: True):
         async def ask():
             try:
-                return await request(nc, subject, body)
+                return await request(nc, subject, body, timeout=10)
             except RETRIED as e:
                 return {"error": repr(e)}
         return await eventually(ask, lambda answer: "error" not in answer and is_done(answer), f"{subject} {json.dumps(body)}", seconds=60, pause=0.05)

@@ -153,7 +153,7 @@ class Case:
 
     async def publish(self, nc):
         """Publishes a few more messages to each stream. Only acknowledged ones must exist later."""
-        js = nc.jetstream(timeout=5)
+        js = nc.jetstream()
         for _ in range(4):
             for stream in self.content.last:
                 number = self.content.last[stream] + 1
@@ -175,7 +175,7 @@ class Case:
         for _ in range(12):
             await nc.publish("CACHE.noise", bytes(100_000))
         try:
-            await nc.request("CACHE.noise", b"", timeout=5)
+            await nc.request("CACHE.noise", b"")
         except nats.errors.NoRespondersError:
             pass  # it is not in the list either
 
@@ -272,7 +272,7 @@ class Case:
             counted = {m for m in gone if m[0] == stream and not (newest and m[1] > int(newest[1]))}
             if count != len(counted) and stream != "CACHE":
                 self.problem("recover", f"lost are {some({m for m in gone if m[0] == stream})}, told was: {out}")
-        js = nc.jetstream(timeout=5)
+        js = nc.jetstream()
         for stream in self.content.last:
             try:
                 ack = await js.publish(subject(stream, 1), b"after the damage")

@@ -107,10 +107,10 @@ class Builder:
         sub = await self.js.pull_subscribe_bind(consumer, stream)
         taken = []
         while len(taken) < count:
-            taken += await sub.fetch(count - len(taken), timeout=5)
+            taken += await sub.fetch(count - len(taken))
         acked = [m for i, m in enumerate(taken) if i not in leave]
         for message in acked:
-            await message.ack_sync(timeout=5)
+            await message.ack_sync()
         await sub.unsubscribe()
         return {m.metadata.sequence.stream for m in acked}
 
@@ -121,7 +121,7 @@ class Builder:
 async def build(server):
     """Fills a server and returns its content. The caller stops the server."""
     nc = await nats.connect(server.url())
-    js = nc.jetstream(timeout=20)
+    js = nc.jetstream()
     make = Builder(js)
     content = make.content
     for stream, settings in SETTINGS.items():
@@ -147,7 +147,7 @@ async def build(server):
     content.live["JOBS"] -= await make.consume("JOBS", "workers", 12, leave=(2, 3))
     await make.consume("EVENTS", "billing", 9)
     for number in (30, 31, 200, 390):
-        answer = await nc.request("$JS.API.STREAM.MSG.DELETE.ARCHIVE", json.dumps({"seq": number, "no_erase": True}).encode(), timeout=5)
+        answer = await nc.request("$JS.API.STREAM.MSG.DELETE.ARCHIVE", json.dumps({"seq": number, "no_erase": True}).encode())
         assert json.loads(answer.data)["success"]
         content.live["ARCHIVE"].discard(number)
     await asyncio.sleep(0.3)
@@ -171,7 +171,7 @@ async def fill_a_slot_without_checkpoint(server, content):
 
     resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, (SLOT_BYTES, SLOT_BYTES))
     nc = await nats.connect(server.url())
-    make, use = Builder(nc.jetstream(timeout=20)), newest_use()
+    make, use = Builder(nc.jetstream()), newest_use()
     make.content = content
     while newest_use() == use:
         await make.publish({"ARCHIVE": 1})
@@ -182,7 +182,7 @@ async def fill_a_slot_without_checkpoint(server, content):
 def http(server, page):
     """Returns status and JSON of a monitoring page."""
     try:
-        with urllib.request.urlopen(f"{server.monitoring}/{page}", timeout=5) as answer:
+        with urllib.request.urlopen(f"{server.monitoring}/{page}", timeout=harness.ANSWER_SECONDS) as answer:
             return answer.status, json.load(answer)
     except urllib.error.HTTPError as answer:
         return answer.code, json.load(answer)
@@ -248,11 +248,11 @@ async def look(server, nc, content):
     """Returns the visible content of the server."""
     seen = Seen()
     seen.messages = await read_messages(nc, {s: n for s, n in content.last.items() if n})  # first, because reading may detect damage
-    answer = json.loads((await nc.request("$JS.API.STREAM.LIST", b"", timeout=5)).data)
+    answer = json.loads((await nc.request("$JS.API.STREAM.LIST", b"")).data)
     seen.streams = {info["config"]["name"]: info for info in answer["streams"] or []}
     for stream, consumer in content.consumers:
         try:
-            seen.consumers[stream, consumer] = position(await nc.jetstream(timeout=5).consumer_info(stream, consumer))
+            seen.consumers[stream, consumer] = position(await nc.jetstream().consumer_info(stream, consumer))
         except nats.js.errors.APIError as error:
             seen.consumers[stream, consumer] = str(error.description)
     seen.health = await asyncio.to_thread(http, server, "healthz")

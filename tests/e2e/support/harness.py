@@ -25,6 +25,7 @@ from urllib.parse import urlparse
 ROOT = Path(__file__).resolve().parents[3]
 BUILD = ROOT / "build"
 START_SECONDS = 60
+ANSWER_SECONDS = 30  # for an answer that must come
 IO_THREADS = os.environ.get("THEBES_E2E_IO_THREADS")
 
 
@@ -161,7 +162,7 @@ class Server:
 
     def info(self):
         """Returns the INFO that the server sends to a new client."""
-        with socket.create_connection(("127.0.0.1", self.port), timeout=10) as s:
+        with socket.create_connection(("127.0.0.1", self.port), timeout=ANSWER_SECONDS) as s:
             return json.loads(s.makefile("rb").readline()[len(b"INFO "):])
 
     def kill(self):

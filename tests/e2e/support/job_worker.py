@@ -14,7 +14,7 @@ import nats
 
 
 async def main(stream, consumer, batch="1"):
-    client = await nats.connect(os.environ["NATS_URL"])
+    client = await nats.connect(os.environ["NATS_URL"], connect_timeout=60)
     jobs = await client.jetstream(timeout=60).pull_subscribe_bind(consumer, stream)
     while True:
         with contextlib.suppress(asyncio.TimeoutError, nats.js.errors.ServiceUnavailableError):

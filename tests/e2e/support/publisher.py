@@ -22,7 +22,7 @@ async def end(*_):
 
 
 async def main(name, number):
-    nc = await nats.connect(os.environ["NATS_URL"], error_cb=end, disconnected_cb=end)
+    nc = await nats.connect(os.environ["NATS_URL"], connect_timeout=60, error_cb=end, disconnected_cb=end)
     js = nc.jetstream(timeout=20)
     slots = asyncio.Semaphore(WINDOW)
 

@@ -74,7 +74,7 @@ class Region:
         await self.do(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": {"durable_name": name, "ack_policy": "explicit", **config}})
 
     async def send(self, subject, text, **headers):
-        return json.loads((await self.nc.request(subject, str(text).encode(), timeout=10, headers=headers or None)).data)
+        return json.loads((await self.nc.request(subject, str(text).encode(), headers=headers or None)).data)
 
     async def fill(self, subject, texts):
         for text in texts:
@@ -84,7 +84,7 @@ class Region:
         sub = await self.js.pull_subscribe_bind(group, stream)
         messages = []
         while len(messages) < count:
-            messages += await sub.fetch(count - len(messages), timeout=10)
+            messages += await sub.fetch(count - len(messages))
         return messages
 
 

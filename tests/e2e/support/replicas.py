@@ -9,19 +9,23 @@ import urllib.request
 import nats
 from nats.js.errors import APIError, NoStreamResponseError
 
-from support.harness import eventually, free_port, until
+from support.harness import ANSWER_SECONDS, eventually, free_port, until
 
 RETRIED = (NoStreamResponseError, nats.errors.NoRespondersError, asyncio.TimeoutError)
 
 
 class Nodes:
-    """Nodes n0, n1, … that name each other in their routes."""
+    """Nodes n0, n1, … that name each other in their routes.
 
-    def __init__(self, make_server, count=3, config="", journal="slot_size: 1MB, slot_count: 4"):
+    Leaders move only with `balances_leaders`, because balancing starts by a timer, at any point of a test."""
+
+    def __init__(self, make_server, count=3, config="", journal="slot_size: 1MB, slot_count: 4",
+                 balances_leaders=False):
         self.make_server = make_server
         self.ports = [free_port() for _ in range(count)]
         self.config = config
         self.journal = journal
+        self.healing = "" if balances_leaders else "healing { balance_leaders: false }"
         self.nodes = []
 
     def __getitem__(self, key):
@@ -34,6 +38,7 @@ class Nodes:
             journal {{ {self.journal} }}
             max_payload: 64KB
             cluster {{ name: c, listen: "127.0.0.1:{self.ports[index]}", routes: [{routes}] }}
+            {self.healing}
             {self.config}"""
 
     def start(self):
@@ -56,7 +61,7 @@ class Nodes:
 def trouble(node):
     """Returns the error of /healthz, None if the node is ready."""
     try:
-        with urllib.request.urlopen(f"{node.monitoring}/healthz", timeout=10):
+        with urllib.request.urlopen(f"{node.monitoring}/healthz", timeout=ANSWER_SECONDS):
             return None
     except urllib.error.HTTPError as e:
         return json.load(e)["error"]
@@ -66,7 +71,7 @@ def wipe(node):
     shutil.rmtree(node.store)
 
 
-async def request(nc, subject, body=None, timeout=10):
+async def request(nc, subject, body=None, timeout=ANSWER_SECONDS):
     answer = await nc.request(f"$JS.API.{subject}", json.dumps(body).encode() if body else b"", timeout=timeout)
     return json.loads(answer.data)
 
@@ -102,14 +107,14 @@ async def lead_at(nc, wanted, name="S"):
 
 async def publish(js, subject, text, timeout=1):
     """Publishes under a message id until there is a PubAck."""
-    for _ in range(100):
+    async def attempt():
         try:
             return await js.publish(subject, text.encode(), timeout=timeout, headers={"Nats-Msg-Id": text})
         except RETRIED:
-            await asyncio.sleep(0.01)
+            pass
         except APIError as e:
             assert e.code == 503, e
-    raise AssertionError(f"{text} was never acknowledged")
+    return await eventually(attempt, bool, f"a PubAck for {text[:80]}", seconds=120)
 
 
 async def read_all(nc, name="S"):
@@ -119,7 +124,7 @@ async def read_all(nc, name="S"):
     sub = await nc.subscribe(inbox)
     config = {"deliver_subject": inbox, "ack_policy": "none", "inactive_threshold": 5_000_000_000}
     assert "error" not in await request(nc, f"CONSUMER.CREATE.{name}", {"stream_name": name, "config": config})
-    messages = [await sub.next_msg(timeout=20) for _ in range(count)]
+    messages = [await sub.next_msg(timeout=ANSWER_SECONDS) for _ in range(count)]
     await sub.unsubscribe()
     return {m.metadata.sequence.stream: m.data.decode() for m in messages}
 

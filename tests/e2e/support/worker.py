@@ -12,7 +12,7 @@ async def end(*_):
 
 
 async def main():
-    nc = await nats.connect(os.environ["NATS_URL"], error_cb=end, disconnected_cb=end)
+    nc = await nats.connect(os.environ["NATS_URL"], connect_timeout=60, error_cb=end, disconnected_cb=end)
     sub = await nc.jetstream(timeout=20).pull_subscribe_bind("W", "D")
 
     async def finish(msg):

@@ -16,6 +16,7 @@ from nats.js.object_store import ObjectStore
 
 from support import harness
 from support.cli_run import run as run  # a fixture
+from support.sampling import mark_omitted_variants
 
 pytest_plugins = ["support.case_times"]
 
@@ -24,6 +25,7 @@ pytest_plugins = ["support.case_times"]
 def pytest_collection_modifyitems(config, items):
     mark_features(items)
     mark_changed(items)
+    mark_omitted_variants(items)
     skip_at_high_sequences(items)
     select_part(config, items)
     select_for_server(config, items)

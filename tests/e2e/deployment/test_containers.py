@@ -100,6 +100,7 @@ def test_other_arguments_store_in_the_volume_and_fail_the_health_check_without_i
     assert not container.is_healthy()
 
 
+@pytest.mark.soak
 def test_target_tarball_writes_only_a_tarball_that_serves(buildah, tmp_path, make_server):
     buildah.build("--target", "tarball", "--output", tmp_path / "out")
     (tarball,) = (tmp_path / "out").iterdir()

@@ -9,13 +9,22 @@ from test_install import run
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600)]
 
 
-def test_quickstart_unit_tests_and_simulators_run(fresh):
+@pytest.fixture
+def machine(fresh):
+    """Has the working tree in /thebes."""
     files = run("git", "ls-files", "-co", "--exclude-standard", cwd=ROOT).splitlines()
     (fresh.root / "thebes").mkdir()
     run("cp", "--parents", "-t", fresh.root / "thebes", *[name for name in files if (ROOT / name).exists()], cwd=ROOT)
     (fresh.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    return fresh
 
-    assert "Messages were produced and consumed" in fresh.run("/thebes/scripts/quickstart", "--once")
-    assert "libraft" not in fresh.run("ldd", "/thebes/build/release/thebes")
-    assert "run: scripts/test --only unit,sim" in fresh.run("/thebes/scripts/test", expect=1)
-    assert " 0 failed" in fresh.run("/thebes/scripts/test", "--only", "unit,sim").splitlines()[-1]
+
+def test_quickstart_runs(machine):
+    assert "Messages were produced and consumed" in machine.run("/thebes/scripts/quickstart", "--once")
+    assert "libraft" not in machine.run("ldd", "/thebes/build/release/thebes")
+    assert "run: scripts/test --only unit,sim" in machine.run("/thebes/scripts/test", expect=1)
+
+
+@pytest.mark.soak
+def test_unit_tests_and_simulators_run(machine):
+    assert " 0 failed" in machine.run("/thebes/scripts/test", "--only", "unit,sim").splitlines()[-1]

@@ -59,7 +59,7 @@ def test_the_quickstart_finds_its_checkout(checkout, argv):
 
 
 @pytest.mark.parametrize("words", ["quickstart --stop now", "test --only", "test --only ,", "test --since", "test --parts unit",
-                                   "test --export", "test --full --import file", "soak 1 nothing"])
+                                   "test --full --parts", "soak 1 nothing"])
 def test_wrong_arguments_get_the_usage(checkout, words):
     done = run(checkout, "sh", *f"scripts/{words}".split())
     assert done.returncode == 2

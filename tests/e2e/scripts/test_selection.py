@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """The scripts that choose what is linted and tested, in a clone of the repository."""
 import os
+import re
 import shutil
 import subprocess
 
 import pytest
 
 from support.harness import ROOT
+from support.sampling import SAMPLED_FOLDERS, omitted_variants
 
 pytestmark = [pytest.mark.thebes, pytest.mark.costly]
 
@@ -30,14 +32,6 @@ class Clone:
         """Runs commands that may use the functions of the scripts."""
         return subprocess.run(["bash", "-c", f". scripts/lib.sh; . scripts/stages.sh; . scripts/parts.sh; {commands}"], cwd=self.path,
                               env={**os.environ, **variables}, capture_output=True, text=True)
-
-    def part_hashes(self):
-        return {tuple(line.split()[:2]) for line in self.shell("parts_states").stdout.splitlines()}
-
-    def parts_that_depend_on(self, name):
-        before = self.part_hashes()
-        self.append(name)
-        return {part for part, _ in self.part_hashes() - before}
 
 
 @pytest.fixture
@@ -64,8 +58,8 @@ def test_a_change_selects_its_module_and_the_dependants(clone):
     assert not {"dependant log", "unit log", "file connectors/test_kafka.py", "sim store"} & plan
 
 
-def test_a_change_of_shared_test_code_selects_cases_and_the_parts_that_use_it(clone):
-    assert clone.parts_that_depend_on("tests/e2e/support/worker.py") >= {"durability"}
+def test_a_change_of_shared_test_code_selects_cases(clone):
+    clone.append("tests/e2e/support/worker.py")
     assert any(line.startswith("case stan/") for line in clone.lines("scripts/list-changed", "HEAD"))
 
 
@@ -74,34 +68,6 @@ def test_a_feature_whose_case_did_not_run_is_reported(tmp_path):
     done = subprocess.run([ROOT / "scripts/check-features", tmp_path / "report.xml"], capture_output=True, text=True)
     assert done.returncode == 1 and "kafka: connectors/test_kafka.py" in done.stdout and "1 cases passed" in done.stdout
     assert "test_json_everywhere" not in done.stdout and "has no case" not in done.stdout
-
-
-def test_a_mended_test_repeats_one_part_and_a_module_its_own_parts(clone):
-    assert clone.parts_that_depend_on("tests/e2e/stan/test_stan_protocol.py") == {"e2e-stan"}
-    assert clone.parts_that_depend_on("src/frontends/stan/added.c") == {"e2e-stan", "unit", "files", "counts", "high-sequences"}
-    assert clone.parts_that_depend_on("README.md") == set()
-    assert clone.parts_that_depend_on("docs/internals/testing.md") == set()
-
-
-def test_each_module_is_an_input_of_a_part_with_real_servers(clone):
-    listed = clone.shell("parts_inputs | grep ^e2e- | scripts/hash-inputs --list").stdout.split()
-    assert [str(path) for path in clone.path.glob("src/*/*/CMakeLists.txt") if str(path.relative_to(clone.path)) not in listed] == []
-
-
-def test_a_part_runs_until_it_has_passed_with_its_inputs(clone):
-    def runs(*, passes=True, again=""):
-        done = clone.shell(f"""part_reference() {{ step trial "$RESULT"; }}; parts_run '{again}' reference; steps_report""", RESULT=str(passes).lower())
-        assert done.returncode == (not passes), done
-        return "] trial" in done.stdout
-
-    assert [runs(again="1"), runs(), runs(passes=False, again="1"), runs()] == [True, False, True, True]
-    clone.append("src/base/schema/added.c")
-    assert runs()
-
-
-def test_a_part_that_skipped_a_case_for_the_lack_of_root_stays_due(clone):
-    done = clone.shell("part_reference() { step trial say 'skipped 2: needs root'; }; parts_run 1 reference; steps_report")
-    assert "part reference: incomplete" in done.stdout and " reference " in done.stdout.partition("parts that are due:")[2]
 
 
 def test_a_failed_check_of_files_is_repeated_and_a_passed_one_is_not(clone):
@@ -127,19 +93,105 @@ def test_a_local_libraft_with_another_checksum_is_refused(clone, tmp_path):
     assert not (clone.path / "build/libraft").exists()
 
 
-def test_a_mend_counts_for_the_parts_that_begin_after_it(clone):
-    parts = "part_arm64() { echo >>tests/reference/requirements.txt; echo >>cmake/arm64.cmake; }; part_reference() { :; }"
-    due = clone.shell(f"{parts}; parts_run 1 arm64 reference; steps_report").stdout.partition("parts that are due:")[2].split()
-    assert "arm64" in due and "reference" not in due
+# ---- the gate and the soak ----
+
+# Nothing is built, installed or run. Each call of run_pytest becomes a line in build/calls, and call number LAST_CALL
+# fails, which ends a soak.
+STAND_INS = """
+for name in preset_build release_build tools_install stage_packages system_check; do eval "$name() { :; }"; done
+run_pytest() {
+    (IFS='|' && say "$*") >>"$BUILD/calls"
+    [ "$(wc -l <"$BUILD/calls")" != "${LAST_CALL:-}" ]
+}
+"""
 
 
-def test_an_import_adds_the_parts_that_have_the_same_inputs_and_have_not_failed_here(clone, tmp_path):
-    parts = """parts_table() { printf '%s; trial; LICENSE\\n' same failed own; say 'changed; trial; src/main.c'; }
-               part_trial() { step trial "$RESULT"; }"""
-    clone.shell(f"{parts}; parts_run '' same failed changed; parts_export ../exported", RESULT="true")
-    other = Clone(tmp_path / "other")
-    other.append("src/main.c")
-    other.shell(f"{parts}; RESULT=true parts_run '' own; RESULT=false parts_run '' failed; parts_import ../exported")
-    states = dict(line.split()[:2] for line in other.shell(f"{parts}; parts_list").stdout.splitlines())
-    assert states == {"same": "passed", "own": "passed", "failed": "due", "changed": "due"}
-    assert "was not written by" in other.shell("scripts/test --import README.md").stderr
+def files_run(clone, preset, marks):
+    """Returns the test files of each call of run_pytest with this preset and these marks, which are patterns."""
+    tests, files = clone.path / "tests/e2e", []
+    for line in (clone.path / "build/calls").read_text().splitlines():
+        called_preset, called_marks, *words = line.split("|")
+        if re.fullmatch(preset, called_preset) and re.fullmatch(marks, called_marks):
+            files += [name for name in e2e_files(tests) if f"--ignore={name}" not in words
+                      and (name in words or name.partition("/")[0] in words)]
+    return sorted(files)
+
+
+def e2e_files(tests):
+    return sorted(str(path.relative_to(tests)) for path in tests.rglob("test_*.py"))
+
+
+def soak(clone, search, calls):
+    with open(clone.path / "scripts/stages.sh", "a") as stages:
+        stages.write(STAND_INS)
+    done = clone.shell(f"scripts/soak 5 {search}", LAST_CALL=str(calls))
+    assert (clone.path / "build/calls").read_text().count("\n") == calls, done
+
+
+def test_the_gate_has_at_most_15_parts_and_two_hours(clone):
+    *parts, total = [line.split() for line in clone.shell("parts_list").stdout.splitlines()]
+
+    assert 0 < len(parts) <= 15 and all(len(words) > 3 for words in parts)
+    assert sum(int(words[1]) for words in parts) == int(total[1]) <= 120
+
+
+def test_the_gate_runs_each_file_of_tests_once(clone):
+    done = clone.shell(STAND_INS + """
+        step() { if [[ " $* " == *"_pytest "* ]]; then "${@:2}"; fi; }
+        closing_lines() { :; }
+        parts_run""")
+
+    assert done.stderr == ""
+    assert files_run(clone, "release|package", "not soak") == e2e_files(clone.path / "tests/e2e")
+
+
+def test_the_soak_runs_the_cases_that_the_gate_omits(clone):
+    tests = clone.path / "tests/e2e"
+    omitting = [name for name in e2e_files(tests)
+                if name.partition("/")[0] in SAMPLED_FOLDERS or re.search(r"mark\.soak", (tests / name).read_text())]
+
+    soak(clone, "variants", calls=2)
+    soak(clone, "packaging", calls=5)
+
+    assert set(omitting) <= set(files_run(clone, "release", "soak"))
+
+
+def test_the_soak_runs_the_folders_under_the_sanitizers_in_turn(clone):
+    files = e2e_files(clone.path / "tests/e2e")
+    folders = {name.partition("/")[0] for name in files} - {"console"}
+    apart = clone.shell('say "${E2E_APART[*]}"').stdout.split()
+
+    soak(clone, "sanitized", calls=len(folders))
+
+    expected = [name for name in files if name.partition("/")[0] in folders and name not in apart]
+    assert files_run(clone, "dev", r"not \(.*\)") == expected
+
+
+def test_sampling_keeps_one_variant_of_each_function_or_its_features():
+    def variants(function):
+        return [f"{function}[{number}]" for number in range(5)]
+
+    sampled, named = variants("console/test_a.py::test_b"), variants("connectors/test_a.py::test_b")
+    cases = [*sampled, *named, "console/test_a.py::test_plain", *variants("core/test_a.py::test_b")]
+
+    omitted = omitted_variants(cases, features=set(named[:2]))
+
+    assert len(omitted & set(sampled)) == 4 and omitted - set(sampled) == set(named[2:])
+    assert omitted_variants(cases[::-1], features=set(named[:2])) == omitted
+
+
+@pytest.mark.parametrize("command, result", [
+    ("true", "passed"), ("say 'skipped 2: only with THEBES_MODEL_SECONDS'", "passed"),
+    ("false", "FAILED"), ("say 'skipped 2: needs root'", "INCOMPLETE"),
+])
+def test_a_failed_or_incomplete_part_fails_the_gate_and_the_next_part_still_runs(clone, command, result):
+    parts = f"part_counts() {{ step trial {command}; }}; part_unit() {{ step trial true; }}"
+
+    done = clone.shell(f"{parts}; parts_run unit counts; steps_report")
+
+    assert re.findall(r"part (\S+) +\d+ s  (\w+)", done.stdout) == [("counts", result), ("unit", "passed")]
+    if result == "passed":
+        assert done.returncode == 0 and "to repeat" not in done.stdout
+    else:
+        assert done.returncode == 1 and "to repeat: scripts/test --full counts\n" in done.stdout
+    assert ("| skipped 2: needs root" in done.stdout) == (result == "INCOMPLETE")

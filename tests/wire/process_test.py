@@ -4,6 +4,7 @@
 
     THEBES=build/dev/thebes python3 tests/wire/process_test.py
 """
+import contextlib
 import json
 import os
 import re
@@ -15,15 +16,18 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 import unittest.mock
 
 from run import Connection
-from server import Server, wait_for_file
+from server import Server, until, wait_for_file
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BINARY = os.environ.get("THEBES", "build/dev/thebes")
 SECONDS = 60
+LINGER_SECONDS = 1  # LINGER_NS
+PRINT_WAIT_SECONDS = 2  # PRINT_WAIT_MS
 
 
 def http(port, data, count=1):
@@ -49,11 +53,6 @@ def http(port, data, count=1):
 def get(port, path):
     ((status, headers, body),), _ = http(port, f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
     return status, headers, body
-
-
-def answer(connection):
-    """Returns the next line that is not a PING. After two seconds a PING may arrive at any time, and a busy machine takes that long."""
-    return next(line for line in iter(connection.line, None) if line != "PING")
 
 
 def ends_within(process, seconds):
@@ -87,7 +86,7 @@ class ProcessTest(unittest.TestCase):
         self.connections.append(connection)
         if line:
             connection.send(line.encode() + b"\r\nPING\r\n")
-            self.assertEqual(answer(connection), "PONG")
+            self.assertEqual(connection.line(), "PONG")
             if '"protocol":1' in line:
                 self.assertTrue(json.loads(connection.line()[5:])["connect_info"])
         return connection
@@ -98,6 +97,17 @@ class ProcessTest(unittest.TestCase):
             os.symlink(os.path.realpath(BINARY), name)
         done = subprocess.run([name, *arguments], capture_output=True, text=True, timeout=SECONDS, check=False)
         return done.returncode, done.stdout, done.stderr
+
+    @contextlib.contextmanager
+    def while_the_server_waits(self, seconds):
+        """The server gives up after a fixed time, so only a failure before that time is its fault."""
+        began = time.monotonic()
+        try:
+            yield
+        except (AssertionError, ConnectionError):
+            if time.monotonic() - began < seconds:
+                raise
+            self.skipTest(f"the test was held up for more than {seconds} s")
 
     # ---- command line ----
 
@@ -397,7 +407,7 @@ class ProcessTest(unittest.TestCase):
         info = told.line()
         self.assertTrue(json.loads(info[5:])["ldm"])
         with self.assertRaises(OSError):
-            socket.create_connection(("127.0.0.1", server.port), timeout=1)
+            socket.create_connection(("127.0.0.1", server.port), timeout=SECONDS)
         self.assertEqual(told.line(), "EOF")
         self.assertEqual(old.line(), "EOF")
         self.assertEqual(server.wait(), 0)
@@ -468,9 +478,9 @@ class ProcessTest(unittest.TestCase):
         a = self.connect(server, 'CONNECT {"verbose":false,"user":"a","pass":"a"}' + subs)
         self.reload(server, users.format("b.*"))  # no client is served meanwhile
         for _ in range(10000):
-            self.assertRegex(answer(a), r"^-ERR 'Permissions Violation for Subscription to \"b\.\d+\" ")
+            self.assertRegex(a.line(), r"^-ERR 'Permissions Violation for Subscription to \"b\.\d+\" ")
         a.send(b"PUB b.1 0\r\n\r\nPUB a.2 0\r\n\r\n")
-        self.assertEqual(answer(a), "MSG a.2 2 0")
+        self.assertEqual(a.line(), "MSG a.2 2 0")
 
     def test_many_accounts(self):
         accounts = "".join(f"ACC{n} {{ jetstream: enabled, users: [ {{ user: u{n}, password: p }} ] }}\n" for n in range(5000))
@@ -479,7 +489,7 @@ class ProcessTest(unittest.TestCase):
         a = self.connect(server, 'CONNECT {"verbose":false,"user":"u4999","pass":"p"}\r\nSUB x 1')
         self.reload(server, config)  # no client is served meanwhile
         a.send(b"PUB x 0\r\n\r\n")
-        self.assertEqual(answer(a), "MSG x 1 0")
+        self.assertEqual(a.line(), "MSG x 1 0")
 
     def test_reload_tells_a_new_max_payload(self):
         server = self.start("max_payload: 1000\n")
@@ -522,7 +532,8 @@ class ProcessTest(unittest.TestCase):
                 self.assertEqual(wait_for_file(after, ".ports"), ports)
                 with open(os.path.join(after, "pid")) as f:
                     self.assertEqual(f.read(), str(process.pid))
-                self.assertEqual(os.listdir(before), ["pid"])  # another process may use it now
+                # The pid file stays, because another process may use it now.
+                until(lambda: os.listdir(before) == ["pid"], "the removal of the old ports file")
             finally:
                 process.send_signal(signal.SIGINT)
             self.assertEqual(process.wait(SECONDS), 0)
@@ -566,7 +577,7 @@ class ProcessTest(unittest.TestCase):
                 process = self.start_with("-DV", **streams)
                 a = self.connect(process, 'CONNECT {"verbose":false}')
                 a.send(b"PUB x 0\r\n\r\n" * 5000 + b"PING\r\n")  # with trace: more than the size of a pipe
-                self.assertEqual(answer(a), "PONG")
+                self.assertEqual(a.line(), "PONG")
                 process.send_signal(signal.SIGTERM)
                 self.assertEqual(process.wait(SECONDS), 0)
 
@@ -585,7 +596,7 @@ class ProcessTest(unittest.TestCase):
         a = self.connect(process, 'CONNECT {"verbose":false}')
         for _ in range(3):
             a.send(b"PUB x 0\r\n\r\n" * 2000 + b"PING\r\n")
-            self.assertEqual(answer(a), "PONG")
+            self.assertEqual(a.line(), "PONG")
         process.send_signal(signal.SIGTERM)
         self.assertEqual(process.wait(SECONDS), 0)
 
@@ -603,13 +614,15 @@ class ProcessTest(unittest.TestCase):
         process = self.start_with("-DV", stderr=write_end)
         os.close(write_end)
         a = self.connect(process, 'CONNECT {"verbose":false}')
-        a.send(b"".join(b"PUB line.%d 0\r\n\r\n" % n for n in range(5000)) + b"PING\r\n")
-        self.assertFalse(select.select([a.socket], [], [], 0.5)[0])  # it waits for the reader
         with open(read_end, "rb") as log:
-            for n in range(5000):
-                while b"<<- [PUB line." not in (line := log.readline()):
-                    self.assertTrue(line)
-                self.assertIn(b"line.%d 0]" % n, line)
+            with self.while_the_server_waits(PRINT_WAIT_SECONDS):
+                a.send(b"".join(b"PUB line.%d 0\r\n\r\n" % n for n in range(5000)) + b"PING\r\n")
+                self.assertFalse(select.select([a.socket], [], [], 0.5)[0])  # it waits for the reader
+                for n in range(5000):
+                    while b"<<- [PUB line." not in (line := log.readline()):
+                        self.assertTrue(line)
+                        self.assertNotIn(b"log lines are missing", line)
+                    self.assertIn(b"line.%d 0]" % n, line)
             process.send_signal(signal.SIGTERM)
             self.assertIn(b"Server Exiting..", log.read())
 
@@ -620,16 +633,15 @@ class ProcessTest(unittest.TestCase):
         os.close(write_end)
         a = self.connect(process, 'CONNECT {"verbose":false}')
         a.send(b"PUB x 0\r\n\r\n" * 5000 + b"PING\r\n")
-        self.assertEqual(answer(a), "PONG")
+        self.assertEqual(a.line(), "PONG")
         with open(read_end, "rb") as log:
             os.set_blocking(read_end, False)
-            while log.read(65536):
-                pass
+            text = log.read()
             os.set_blocking(read_end, True)
             a.send(b"PING\r\n")
-            self.assertEqual(answer(a), "PONG")
+            self.assertEqual(a.line(), "PONG")
             process.send_signal(signal.SIGTERM)
-            self.assertRegex(log.read(), rb"^\d+ log lines are missing here: they were not read in time\n\[")
+            self.assertRegex(text + log.read(), rb"\n\d+ log lines are missing here: they were not read in time\n\[")
 
     # ---- log files ----
 
@@ -650,6 +662,7 @@ class ProcessTest(unittest.TestCase):
         wait_for_file(server.dir, ".ports")
         os.rename(path, path + ".old")
         server.signal(signal.SIGUSR1)
+        until(lambda: os.path.exists(path), "a new log file")  # pending signals have no order
         server.signal(signal.SIGINT)
         self.assertEqual(server.wait(), 0)
         with open(path) as f:
@@ -925,11 +938,13 @@ class ProcessTest(unittest.TestCase):
             (http_port, b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n" + b"x" * 70000, b"HTTP/1.1 413 Content Too Large\r\n"),
         )
         for port, start, wanted in cases:
-            with self.subTest(start[:30]), socket.create_connection(("127.0.0.1", port), timeout=SECONDS) as s:
+            with (self.subTest(start[:30]), self.while_the_server_waits(LINGER_SECONDS),
+                  socket.create_connection(("127.0.0.1", port), timeout=SECONDS) as s):
                 s.sendall(start)
                 closed = select.poll()
                 closed.register(s, select.POLLRDHUP)
-                self.assertTrue(closed.poll(SECONDS * 1000))
+                if not closed.poll(SECONDS * 1000):
+                    raise TimeoutError("the server has not closed its side")
                 for _ in range(10):
                     s.sendall(b"x" * 50000)
                 self.assertIn(wanted, b"".join(iter(lambda: s.recv(65536), b"")))

@@ -19,11 +19,13 @@ A file contains transcripts. Each starts with a line "== title". Lines of a tran
     X: EOF            the client closes the connection
 
 INFO is read when a connection opens. At the end the transcript must have read all output: the script sends a PING on every open connection, and its
-PONG must be the next line. The timeout for each reply is 30 seconds.
+PONG must be the next line. The timeout for each reply is 30 seconds. The server's first PING is skipped unless the
+transcript expects it: on a busy machine it can arrive before any line.
 """
 import argparse
 import contextlib
 import json
+import math
 import os
 import re
 import socket
@@ -34,6 +36,7 @@ import time
 from server import Server
 
 ANSWER_SECONDS = 30
+FIRST_PING_SECONDS = 1  # it is due two seconds after CONNECT
 
 
 class Mismatch(Exception):
@@ -65,6 +68,7 @@ def unescape(text):
 
 class Connection:
     def __init__(self, port, wrap=lambda plain: plain):
+        self.first_ping_from = time.monotonic() + FIRST_PING_SECONDS
         self.socket = wrap(socket.create_connection(("127.0.0.1", port), timeout=ANSWER_SECONDS))
         self.pending = b""
         self.ended = False
@@ -80,6 +84,14 @@ class Connection:
             pass  # the server's error is read later
 
     def line(self):
+        """Like any_line(), but skips the server's first PING."""
+        line = self.any_line()
+        if line == "PING" and time.monotonic() >= self.first_ping_from:
+            self.first_ping_from = math.inf
+            return self.any_line()
+        return line
+
+    def any_line(self):
         """Returns the next line without CRLF, or "EOF"."""
         deadline = time.monotonic() + ANSWER_SECONDS
         while b"\n" not in self.pending:
@@ -157,7 +169,7 @@ def run_step(open_connections, port, step):
         connection.close_and_wait()
         connection.ended = True
     else:
-        line = connection.line()
+        line = connection.any_line() if text == "PING" else connection.line()
         if mode == "~" and not re.fullmatch(text, line) or mode != "~" and line != text:
             raise Mismatch(f"wanted {text!r}, got {line!r}")
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A server process whose log is read line by line, so that tests wait for events and never for a fixed time."""
+import contextlib
 import ctypes
 import json
 import os
@@ -9,8 +10,17 @@ import signal
 import subprocess
 import tempfile
 import threading
+import time
 
 LINE_SECONDS = 60
+
+
+def until(happened, what):
+    deadline = time.monotonic() + LINE_SECONDS
+    while not happened():
+        if time.monotonic() > deadline:
+            raise AssertionError(f"{what}: not within {LINE_SECONDS} s")
+        time.sleep(0.005)
 
 
 def wait_for_file(directory, suffix):
@@ -20,9 +30,10 @@ def wait_for_file(directory, suffix):
     libc.inotify_add_watch(watch, directory.encode(), 0x8 | 0x80)  # closed after writing, moved to
     try:
         while True:
-            found = [name for name in os.listdir(directory) if name.endswith(suffix)]
-            if found and os.path.getsize(os.path.join(directory, found[0])):
-                return found[0]
+            for name in os.listdir(directory):
+                with contextlib.suppress(FileNotFoundError):  # a rotation removes old logs
+                    if name.endswith(suffix) and os.path.getsize(os.path.join(directory, name)):
+                        return name
             if not select.select([watch], [], [], LINE_SECONDS)[0]:
                 raise AssertionError(f"no file *{suffix} appeared in {directory}")
             os.read(watch, 4096)

@@ -28,7 +28,7 @@ def pem(name):
 
 
 def config(cert="server", **more):
-    keys = {"cert_file": f"'{pem(cert)}'", "key_file": f"'{pem(cert + '-key')}'", **more}
+    keys = {"cert_file": f"'{pem(cert)}'", "key_file": f"'{pem(cert + '-key')}'", "timeout": 60, **more}
     return "tls {\n" + "".join(f"  {key}: {value}\n" for key, value in keys.items()) + "}\n"
 
 
@@ -103,7 +103,7 @@ class TlsTest(unittest.TestCase):
         self.start(config() + "max_payload: 8MB\n")
         a, b = self.connect(), self.connect()
         b.send(b'CONNECT {"verbose":false}\r\nSUB foo 1\r\nPING\r\n')
-        self.assertEqual([b.line(), b.line()], ["PONG", "PING"])  # the server's first PING, so that it does not arrive later
+        self.assertEqual([b.any_line(), b.any_line()], ["PONG", "PING"])  # the server's first PING, so that it does not arrive later
         b.send(b"PONG\r\n")
         sizes = [0, 1, 100, 16384, 16385, 70000, 1000000, 3, 5000000, 12] + [50] * 5000
         bodies = [bytes((i * 7 + size) % 251 for i in range(min(size, 251))) * (size // 251 + 1) for size in sizes]
@@ -221,9 +221,9 @@ class TlsTest(unittest.TestCase):
         admin, mapped = self.connect(certificate="client"), self.connect(certificate="client")
         self.assertEqual([self.login(admin, user="admin"), self.login(mapped, user="localhost")], ["+OK", "+OK"])
         self.reload(config(ca_file=f"'{pem('ca')}'", verify_and_map="true") + users)
-        self.assertEqual(next(line for line in iter(admin.line, None) if line != "PING"), DENIED)
+        self.assertEqual(admin.line(), DENIED)
         mapped.send(b"PING\r\n")
-        self.assertEqual(next(line for line in iter(mapped.line, None) if line != "PING"), "PONG")
+        self.assertEqual(mapped.line(), "PONG")
 
     def test_an_issuing_authority_without_its_root_is_enough(self):
         self.start(config(ca_file=f"'{pem('issuing')}'", verify="true"))
@@ -250,10 +250,11 @@ class TlsTest(unittest.TestCase):
             self.talk(connection)
 
     def test_handshake_first_sends_nothing_unencrypted(self):
-        server = self.start(config(handshake_first="true", timeout="3") + "max_connections: 1\n")
+        server = self.start(config(handshake_first="true", timeout="0.3") + "max_connections: 1\n")
         with self.assertRaisesRegex(Mismatch, "not an INFO.*EOF"):
             self.connect(Connection)
         server.wait_line("TLS handshake timeout")
+        self.reload(config(handshake_first="true") + "max_connections: 1\n")
         connection = self.connect(SecureFirst)
         self.assertTrue(connection.info["tls_required"])
         self.talk(connection)
@@ -365,7 +366,7 @@ class TlsTest(unittest.TestCase):
     def test_varz(self):
         server = self.start(config(), flags=["-m", "-1"])
         port = int(server.ports["monitoring"][0].rsplit(":", 1)[1])
-        with socket.create_connection(("127.0.0.1", port), timeout=10) as s:
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as s:
             s.sendall(b"GET /varz HTTP/1.0\r\n\r\n")
             text = b"".join(iter(lambda: s.recv(65536), b""))
         self.assertTrue(json.loads(text.split(b"\r\n\r\n", 1)[1])["tls_required"])

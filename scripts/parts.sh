@@ -5,7 +5,7 @@
 # lacks, so it can also run alone. scripts/soak runs what is too slow for the gate.
 
 # The tests check only whether THEBES_TEST_FULL is set, not its value.
-GATE_SIZES=(THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=4 THEBES_DAMAGE_TIMES=2 THEBES_HOSTILE_CASES=500)
+GATE_SIZES=(THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=4 THEBES_DAMAGE_TIMES=2)
 # A part is incomplete if it skipped a case for one of these reasons, which lie in the machine.
 MACHINE_SKIPS='^skipped [0-9]+: .*(root|namespace|control groups|IPv6|missing|not installed|SeaweedFS|Keycloak'
 MACHINE_SKIPS+='|lacks commit|some faults|open files)'
@@ -173,7 +173,7 @@ part_simulators() {
 # The chaos tests run by themselves, so that no other load adds to their faults.
 part_faults() {
 	builds_step && tools_step || return
-	pytest_step "power cuts, damage, hostile schemas" run_pytest release "not soak" \
+	THEBES_HOSTILE_CASES=500 pytest_step "power cuts, damage, hostile schemas" run_pytest release "not soak" \
 		storage/test_{durability,damage}.py schemas/test_hostile_schemas.py
 	pytest_step "chaos" run_pytest release "not soak" cluster/test_chaos.py
 }

@@ -3,7 +3,7 @@
 acknowledged message must exist at its sequence, in its publisher's order. No message id may exist twice, and no message with a confirmed ack may be
 delivered again.
 
-THEBES_DURABILITY_RUNS sets the number of runs with Go (8 in scripts/test --full), THEBES_DURABILITY_SEED repeats the random choices of a
+THEBES_DURABILITY_RUNS sets the number of runs with Go (4 in scripts/test --full), THEBES_DURABILITY_SEED repeats the random choices of a
 run; the times of the kills also depend on the machine.
 """
 import asyncio

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from support.cli_run import bad, good, thebes
+from support.doctor import OF_THE_MACHINE
 from support.harness import ROOT, eventually, nth_seq, until
 from support.hostile_schemas import compiled
 from support.replicas import Nodes, lead_at, request
@@ -48,8 +49,7 @@ def doctor(server, *words, user=None):
 
 
 def findings(server, *words, user=None):
-    """Leaves out the disk, which belongs to the machine of the test."""
-    return [f for f in doctor(server, *words, user=user)["findings"] if f["check"] != "disk_full"]
+    return [f for f in doctor(server, *words, user=user)["findings"] if f["check"] not in OF_THE_MACHINE]
 
 
 def finding(server, check, *words, user=None):
@@ -142,7 +142,7 @@ def test_a_certificate_that_expires_and_a_port_without_password_are_reported(mak
 
     def on_page():
         with urllib.request.urlopen(f"{server.monitoring}/doctor", timeout=30) as page:
-            return {f["check"]: f for f in json.load(page)["findings"] if f["check"] != "disk_full"}
+            return {f["check"]: f for f in json.load(page)["findings"] if f["check"] not in OF_THE_MACHINE}
     found = on_page()
     assert re.search("expires in (9d23h|10d)", found["certificate_expires"]["summary"]) and found["certificate_expires"]["severity"] == "warning"
     assert finding(server, "no_password")["severity"] == "critical"
@@ -161,7 +161,8 @@ def test_a_store_on_tmpfs_is_a_warning(on_tmpfs):
 
 
 def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
-    assert [found["check"] for found in doctor(on_tmpfs)["findings"]] == ["unsafe_file_system"]
+    checks = [found["check"] for found in doctor(on_tmpfs)["findings"]]
+    assert "unsafe_file_system" in checks and "disk_full" not in checks and findings(on_tmpfs) == []
     on_tmpfs.leave_free(8 * MIB)
     found = finding(on_tmpfs, "disk_full")
     assert found["severity"] == "critical" and "is full" in found["summary"] and str(on_tmpfs.store) in found["remedy"]

@@ -16,12 +16,12 @@ import re
 import subprocess
 
 from support.cli_run import default_signals, environment
+from support.doctor import OF_THE_MACHINE
 from support.harness import BUILD, ROOT, binary_under_test, until
 
 COMMAND_SECONDS = 180
 CODE = re.compile(r"^ *```(\w*)\n(.*?)^ *```|`([^`]+)`", re.S | re.M)
 COMMAND = re.compile(r"(thebes|nats) ")
-OF_THE_MACHINE = ("disk_full", "unsafe_file_system", "journal_delayed", "loop_saturated")  # warnings that a test cannot avoid
 
 
 def sections(page):

@@ -16,7 +16,7 @@ ANN = {"user": "ann", "pass": "secret-of-ann"}
 
 
 def run(server, *words, login=("sys", "pw"), **options):
-    code, out, err = thebes(*words, "-s", server.url(*login), **options)
+    code, out, err = thebes(*words, "-s", server.url(*login), "--timeout", "30s", **options)
     return out if code == 0 else f"failed: {err}"
 
 

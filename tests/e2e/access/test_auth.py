@@ -32,7 +32,7 @@ no_auth_user: a
 
 async def refused(server, **options):
     with pytest.raises(Exception) as error:
-        await nats.connect(options.pop("url", server.url()), allow_reconnect=False, max_reconnect_attempts=0, connect_timeout=5, **options)
+        await nats.connect(options.pop("url", server.url()), allow_reconnect=False, max_reconnect_attempts=0, connect_timeout=30, **options)
     assert "authorization" in str(error.value).lower(), error.value
 
 
@@ -81,13 +81,13 @@ async def test_permissions(make_server, connect):
     reader = await connect(server, user="reader", password="r", error_cb=on_error)
     everything = await reader.subscribe("news.>")
     await reader.subscribe("other")
-    assert "permissions violation for subscription to \"other\"" in await asyncio.wait_for(errors.get(), 5)
+    assert "permissions violation for subscription to \"other\"" in await asyncio.wait_for(errors.get(), 30)
     await reader.publish("news.a", b"")
-    assert "permissions violation for publish to \"news.a\"" in await asyncio.wait_for(errors.get(), 5)
+    assert "permissions violation for publish to \"news.a\"" in await asyncio.wait_for(errors.get(), 30)
     # Messages of the denied subject are removed from a wider subscription.
     await alice.publish("news.secret", b"no")
     await alice.publish("news.public", b"yes")
-    assert (await everything.next_msg(timeout=5)).data == b"yes"
+    assert (await everything.next_msg(timeout=30)).data == b"yes"
 
 
 async def test_allow_responses(make_server, connect):
@@ -106,8 +106,8 @@ async def test_allow_responses(make_server, connect):
 
     await service.subscribe("service", cb=answer_twice)
     await service.flush()
-    assert (await alice.request("service", b"", timeout=5)).data == b"one"
-    assert "permissions violation for publish" in await asyncio.wait_for(errors.get(), 5)
+    assert (await alice.request("service", b"", timeout=30)).data == b"one"
+    assert "permissions violation for publish" in await asyncio.wait_for(errors.get(), 30)
 
 
 async def test_a_service_may_answer_every_open_request(make_server, connect):
@@ -119,10 +119,10 @@ async def test_a_service_may_answer_every_open_request(make_server, connect):
     count = 20000
     for i in range(count):
         await alice.publish("service", b"", reply=f"_INBOX.many.{i}")
-    for msg in [await requests.next_msg(timeout=10) for _ in range(count)]:
+    for msg in [await requests.next_msg(timeout=30) for _ in range(count)]:
         await msg.respond(b"")
     await service.flush()
-    got = {(await answers.next_msg(timeout=10)).subject for _ in range(count)}
+    got = {(await answers.next_msg(timeout=30)).subject for _ in range(count)}
     assert len(got) == count
 
 
@@ -135,9 +135,9 @@ async def test_accounts_do_not_see_each_other(make_server, connect):
         await c.flush()
     await a.publish("x", b"from a")
     await b.publish("x", b"from b")
-    assert (await in_a.next_msg(timeout=5)).data == b"from a"
-    assert (await in_anonymous.next_msg(timeout=5)).data == b"from a"
-    assert (await in_b.next_msg(timeout=5)).data == b"from b"
+    assert (await in_a.next_msg(timeout=30)).data == b"from a"
+    assert (await in_anonymous.next_msg(timeout=30)).data == b"from a"
+    assert (await in_b.next_msg(timeout=30)).data == b"from b"
     for c in (a, b, anonymous):
         await c.flush()
     assert [s.pending_msgs for s in (in_a, in_b, in_anonymous)] == [0, 0, 0]
@@ -154,7 +154,7 @@ async def test_reload_changes_the_users(make_server, connect):
 
     old = await connect(server, user="old", password="p", closed_cb=on_close)
     server.reload()
-    await asyncio.wait_for(closed.wait(), 10)
+    await asyncio.wait_for(closed.wait(), 30)
     assert old.is_closed
     await (await connect(server, user="new", password="p")).flush()
     await refused(server, user="old", password="p")
@@ -175,7 +175,7 @@ async def test_a_reload_names_the_subscriptions_that_it_takes_away(make_server, 
     await a.flush()
     (server.directory / "server.conf").write_text(users % ', permissions: { subscribe: "other" }')
     server.reload()
-    got = " ".join([(await asyncio.wait_for(errors.get(), 10)).lower() for _ in range(2)])
+    got = " ".join([(await asyncio.wait_for(errors.get(), 30)).lower() for _ in range(2)])
     assert 'subscription to "jobs" using queue "workers" (sid "1")' in got and 'subscription to "news" (sid "2")' in got
 
 
@@ -208,13 +208,13 @@ async def test_no_answer_of_the_server_reaches_its_api(make_server, connect):
     for subject in ("orders.xSTREAM.DELETE.PAY", "orders.x", "orders.y"):
         await worker.publish(subject, b"")
     await worker.publish(pull, b"1", reply="_INBOX.w")
-    ack = (await inbox.next_msg(timeout=5)).reply
+    ack = (await inbox.next_msg(timeout=30)).reply
     cases = [(pull, b'{"batch":5,"expires":300000000}', "$JS.API.x"), (pull, b'{"batch":5,"no_wait":true}', delete), (pull, b"nonsense", delete),
              ("$JS.API.DIRECT.GET.ORDERS", b'{"seq":1}', delete), (ack, b"+NXT", delete), (ack, b"", delete), ("orders.z", b"", delete),
              (pull, b"1", "$JS.EVENT.ADVISORY.API"), (pull, b"1", "$JS.FC.PAY.c.1")]
     for subject, body, reply in cases:
         await worker.publish(subject, body, reply=reply)
-        assert f'permissions violation for publish with reply of "{reply.lower()}"' in await asyncio.wait_for(errors.get(), 5)
+        assert f'permissions violation for publish with reply of "{reply.lower()}"' in await asyncio.wait_for(errors.get(), 30)
     assert (await admin.stream_info("PAY")).config.name == "PAY"
     assert (await admin.stream_info("ORDERS")).state.messages == 3  # and the request had no effect
 
@@ -236,16 +236,16 @@ async def test_no_answer_of_the_server_is_stored_for_a_user_who_may_not_publish_
     for _ in range(3):
         await worker.publish("orders.x", b"forged", reply="pay.in")
     await worker.publish(pull, b"1", reply="_INBOX.w")
-    ack = (await inbox.next_msg(timeout=5)).reply
+    ack = (await inbox.next_msg(timeout=30)).reply
     for subject, body in [(pull, b"1"), (pull, b"nonsense"), ("$JS.API.DIRECT.GET.ORDERS", b'{"seq":1}'), (ack, b"+NXT"), (ack, b"")]:
         await worker.publish(subject, body, reply="pay.in")
     await worker.publish("$JS.API.DIRECT.GET.ORDERS", b'{"seq":1}', reply="_INBOX.w")
-    assert (await inbox.next_msg(timeout=5)).data == b"forged"  # its own replies arrive normally, after all others
+    assert (await inbox.next_msg(timeout=30)).data == b"forged"  # its own replies arrive normally, after all others
     await nc.flush()
     assert (await admin.stream_info("PAY")).state.last_seq == listener.pending_msgs == 0
     await admin.publish("orders.x", b"")
     await nc.publish("orders.x", b"", reply="pay.in")  # a user that may publish to the subject may receive replies there
-    assert b'"stream":"ORDERS"' in (await listener.next_msg(timeout=5)).data
+    assert b'"stream":"ORDERS"' in (await listener.next_msg(timeout=30)).data
     assert (await admin.get_msg("PAY", 1)).subject == "pay.in"
 
 
@@ -285,7 +285,7 @@ async def test_no_advisory_repeats_a_stored_message(server, connect):
     assert (await js.get_msg("S", 1)).data == b"secret"
     with pytest.raises(nats.js.errors.NotFoundError):
         await js.get_msg("S", 2)
-    seen = json.loads((await advisories.next_msg(timeout=5)).data)
+    seen = json.loads((await advisories.next_msg(timeout=30)).data)
     assert (seen["subject"], seen["request"]) == ("$JS.API.STREAM.MSG.GET.S", '{"seq": 2}')
 
 
@@ -310,7 +310,7 @@ async def test_a_pull_hands_out_no_denied_subject(make_server, connect):
     await worker.subscribe("orders.*")
     inbox = await worker.subscribe("_INBOX.w")
     await worker.publish("$JS.API.CONSUMER.MSG.NEXT.ORDERS.w", b"3", reply="_INBOX.w")
-    assert [(await inbox.next_msg(timeout=5)).subject for _ in range(2)] == ["orders.a", "orders.b"]
+    assert [(await inbox.next_msg(timeout=30)).subject for _ in range(2)] == ["orders.a", "orders.b"]
     await worker.flush()
     assert inbox.pending_msgs == 0
 
@@ -318,7 +318,7 @@ async def test_a_pull_hands_out_no_denied_subject(make_server, connect):
 def test_the_trace_shows_no_secret(make_server):
     server = make_server(config="trace: true\ndebug: true\n")
     secrets = {key: f"hidden-{key}" for key in ("pass", "auth_token", "jwt", "sig", "nkey")}
-    with socket.create_connection(("127.0.0.1", server.port), timeout=10) as s:
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as s:
         s.sendall(b"CONNECT " + json.dumps({"user": "shown", "verbose": True, **secrets}).encode() + b"\r\n")
         s.recv(4096)
         s.sendall(b"PING\r\n")

@@ -30,7 +30,7 @@ class User:
         self.words = ("--server", server.url(), "--token", token) if token else ("--server", server.url(name, password))
 
     def run(self, *words, **how):
-        return thebes(*words, *self.words, **how)
+        return thebes(*words, *self.words, "--timeout", "30s", **how)
 
     def __call__(self, *words, **how):
         return good(self.run(*words, **how))

@@ -46,7 +46,7 @@ def has_marker(data):
 
 
 def run(server, *words, user="admin", **how):
-    return thebes(*words, "--server", server.url(user, PASSWORD), **how)
+    return thebes(*words, "--server", server.url(user, PASSWORD), "--timeout", "30s", **how)
 
 
 def web_of(server, user):

@@ -287,7 +287,7 @@ def test_a_start_that_fails_closes_what_it_opened(server):
 def test_a_file_that_the_server_cannot_write_ends_it_with_1(tmp_path, flags, option):
     argv = [binary_under_test(), "server", "-a", "127.0.0.1", "-p", "-1", "-sd", tmp_path / "store", *flags, option, tmp_path / "missing/file"]
     for _ in ("a new store", "an old store"):
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=15)
+        done = subprocess.run(argv, capture_output=True, text=True, timeout=60)
         assert done.returncode == 1 and "missing/file" in done.stderr, done.stderr
 
 

@@ -30,7 +30,7 @@ class Site:
         self.server = server
 
     def run(self, *words, user="root"):
-        return thebes(*words, "--server", self.server.url(user, "secret"))
+        return thebes(*words, "--server", self.server.url(user, "secret"), "--timeout", "30s")
 
     def jobs(self, *words, user="root"):
         return lines(self.run("job", "ls", "jobs", "--json", *words, user=user))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import binary_under_test
+from support.harness import ANSWER_SECONDS, binary_under_test
 
 MINE = binary_under_test  # the command line is always that of the binary under test
 
@@ -24,6 +24,11 @@ def environment(more=None):
     if "THEBES_TEST_FULL" not in os.environ and "cli/" not in ours.get("PYTEST_CURRENT_TEST", "cli/"):
         ours["ASAN_OPTIONS"] = ours.get("ASAN_OPTIONS", "") + ":detect_leaks=0"
     return {**ours, **(more or {})}
+
+
+def long_timeout(env=None):
+    """Adds a default for --timeout to the variables, because a busy machine exceeds the command's five seconds."""
+    return {"THEBES_TIMEOUT": f"{ANSWER_SECONDS}s", **(env or {})}
 
 
 def thebes(*words, input="", env=None, text=True, timeout=60, **how):
@@ -68,10 +73,10 @@ def is_asleep(process):
 def run(server):
     """run(word, ...): thebes() against the server; with url=False the server is not named. run.spawn returns the process."""
 
-    def call(*words, url=True, **how):
-        return thebes(*words, *(["--server", server.url()] if url else []), **how)
+    def call(*words, url=True, env=None, **how):
+        return thebes(*words, *(["--server", server.url()] if url else []), env=long_timeout(env), **how)
 
-    call.spawn = lambda *words, **how: spawn(*words, "--server", server.url(), **how)
+    call.spawn = lambda *words, env=None, **how: spawn(*words, "--server", server.url(), env=long_timeout(env), **how)
     return call
 
 

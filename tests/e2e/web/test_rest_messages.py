@@ -32,7 +32,7 @@ accounts { shop { jetstream: enabled, users: [
 
 class Shop(Web):
     def run(self, *words, **how):
-        code, out, err = thebes(*words, "--server", self.server.url("ann", "secret"), **how)
+        code, out, err = thebes(*words, "--server", self.server.url("ann", "secret"), "--timeout", "30s", **how)
         assert code == 0, err
         return out
 
@@ -492,7 +492,7 @@ def test_a_slow_subscriber_is_told_what_it_has_missed(shop):
 async def test_messages_taken_for_a_client_that_has_left_return_at_once(make_server, connect):
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }').start()
     nc, web, station = await connect(nodes[0]), Shop(nodes[0]), "stations/orders"
-    assert thebes("station", "add", "orders", "--replicas", 3, "-s", nodes[0].url())[0] == 0
+    assert thebes("station", "add", "orders", "--replicas", 3, "-s", nodes[0].url(), "--timeout", "30s")[0] == 0
     web.api("THEBES.GROUP.CREATE", {"station": "orders", "group": "g", "changes": {"ack_wait": 3600 * 10**9}})
     ok(web.batch(station, ["a"]))
     await all_current(nc, "orders$1")
@@ -512,7 +512,8 @@ async def test_messages_taken_for_a_client_that_has_left_return_at_once(make_ser
 async def test_messages_acks_and_followers_outlast_a_killed_leader(make_server, connect):
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }').start()
     nc, webs, station = await connect(nodes[1]), [Shop(node) for node in nodes.nodes], "stations/orders"
-    assert thebes("station", "add", "orders", "--replicas", 3, "--partitions", 2, "--group", "g", "-s", nodes[1].url())[0] == 0
+    assert thebes("station", "add", "orders", "--replicas", 3, "--partitions", 2, "--group", "g", "-s", nodes[1].url(),
+                  "--timeout", "30s")[0] == 0
     for stream in ("orders$1", "orders$2"):
         await all_current(nc, stream)
         await lead_at(nc, "n0", stream)

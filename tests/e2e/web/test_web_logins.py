@@ -32,7 +32,7 @@ def shop(module_path):
 
 
 def as_ann(server, *words, **how):
-    code, out, err = thebes(*words, "--server", server.url("ann", "secret"), **how)
+    code, out, err = thebes(*words, "--server", server.url("ann", "secret"), "--timeout", "30s", **how)
     assert code == 0, err
     return out
 

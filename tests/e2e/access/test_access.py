@@ -11,6 +11,7 @@ from support.cli_run import bad, good, lines, thebes
 from support.harness import eventually, until
 from support.memphis_sdks import CONFIG
 from support.replicas import Nodes, all_current, lead_at
+from support.tenants import wait_for_user
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -395,6 +396,7 @@ async def test_rights_hold_and_end_on_every_node(make_server, login):
     await lead_at(root.nc, "n0", "s$1")
     for name in ("ann", "bob"):
         good(command(nodes[0], "user", "add", name, "--read", "s", input=PASSWORD))
+    wait_for_user(nodes, "bob", PASSWORD)
     ann, bob = await login(nodes[1], "ann"), await login(nodes[2], "bob")
     await ann.listen("$memphis_dls_s.g")
     changed, removed = await Work.start(root, ann, "ann"), await Work.start(root, bob, "bob")

@@ -128,9 +128,13 @@ def test_open_connections_end_with_expiry_revocation_and_their_signing_key(make_
         assert admin.request(f"$SYS.REQ.ACCOUNT.{account.public}.CLAIMS.UPDATE", account.jwt)["data"]["message"] == "jwt updated"
     stays, *ending = [Raw(server, user) for user in (User(shop), revoked, User(shop, signer=signer), User(brief))]
     update(shop.edit(revocations={revoked.public: int(time.time())}, default_permissions={"pub": {"deny": ["x"]}}))
-    soon = int(time.time()) + 3
-    ending += [Raw(server, User(shop, claims={"exp": soon})), Raw(server, User(shop, **hours(-600, 3)))]
-    update(brief.edit(claims={"exp": soon}))
+
+    def soon():
+        return {"exp": int(time.time()) + 3}
+
+    for new_user in (lambda: User(shop, claims=soon()), lambda: User(shop, **hours(-600, 3))):
+        ending.append(until(lambda: not (client := Raw(server, new_user())).error and client, "a login before the end"))
+    update(brief.edit(claims=soon()))
     assert [c.error or c.next_error() for c in ending] == [
         "User Authentication Revoked", REFUSED, "Account Authentication Expired", "User Authentication Expired", "User Authentication Expired"]
     assert stays.sync("PUB x 0\r\n\r\n") == denied("Publish", "x")

@@ -111,7 +111,9 @@ def test_only_a_verified_status_is_stapled_and_a_revocation_stops_the_server(mak
     ca.issue("delegate", "extendedKeyUsage=OCSPSigning")
     ca.signer = "server"  # of the same authority, but no responder
     server = make_server(config=config(files, "always", "io_threads: 1"))
-    assert (stapled(server), stapled(server, asks=False)) == (None, None) and "signed neither" in trouble(server)
+    assert (stapled(server), stapled(server, asks=False)) == (None, None)
+    until(lambda: "signed neither" in trouble(server), "the refusal of the first response")
+    assert stapled(server) is None
     ca.signer, ca.lifetime, ca.takes_post = "delegate", 4, False
     until(lambda: stapled(server) == "good" and trouble(server) is None, "a status", pause=0.2)
     ca.revoked.add("server")

@@ -26,6 +26,7 @@ from support.cli_run import bad, lines
 from support.harness import until
 from support.leaf_sites import Sites
 from support.replicas import Nodes
+from support.tenants import wait_for_user
 from support.web_client import Web
 from tiering.tier_tools import Admin
 
@@ -197,9 +198,9 @@ def test_nothing_is_lost_when_a_slowed_publisher_closes_its_socket(start, tmp_pa
     ann("quota", "set", "bob", "--msgs-per-sec", 1)
     bob = Publisher(server, way=way)
     bob.send(b"SUB acks 1\r\n")
-    bob.publish(3, reply="acks")
+    bob.publish(100, reply="acks")
     until(lambda: slowed(ann), "the pause")
-    bob.publish(997, reply="acks")  # stays in the server's kernel
+    bob.publish(900, reply="acks")  # stays in the server's kernel
     until(lambda: unsent_bytes(bob.socket) == 0, "the kernel of the server")
     bob.socket.close()
 
@@ -277,8 +278,9 @@ def test_a_slowed_mqtt_client_stays_alive_and_keeps_its_messages_over_a_reconnec
     server, root, ann = start(port_config())
     ann("station", "add", "orders", "--subjects", "meter")
     ann("quota", "set", "bob", "--bytes-per-sec", 1)
-    first = Mqtt(server).connect("meter", user="bob", password="p", keepalive=1)
-    first.send(first.message("meter", bytes(3600)) * 3)
+    first = Mqtt(server)
+    hello = first.hello("meter", user="bob", password="p", keepalive=1)
+    first.send(hello + first.message("meter", bytes(3600)) * 3)  # a pause after the login would exceed the keep-alive
     for _ in range(4):  # longer than the keep-alive allows
         first.expect(PINGRESP)
 
@@ -461,6 +463,7 @@ def test_each_node_applies_the_quota_of_a_stored_account_and_routes_are_not_slow
     root("account", "add", "shop")
     for name, *more in (("boss", "--management"), ("till",)):
         root("user", "add", name, "--account", "shop", *more, input="secret-password")
+    wait_for_user(nodes, "till", "secret-password")
     boss = Admin(nodes[0], "boss", "secret-password")
     boss("station", "add", "orders", "--replicas", 3)
     tills = [Publisher(node, "till", password="secret-password") for node in nodes.nodes]
@@ -470,7 +473,11 @@ def test_each_node_applies_the_quota_of_a_stored_account_and_routes_are_not_slow
     for till in tills:
         till.publish(1200)
     until(lambda: root.json("quota", "ls")["slowed"] == 3, "a pause on each node")
-    assert len([f for f in json.loads(root.run("doctor", "--json")[1])["findings"] if f["check"] == "quota_reached"]) == 3
+
+    def checks():
+        return [finding["check"] for finding in json.loads(root.run("doctor", "--json")[1])["findings"]]
+
+    until(lambda: checks().count("quota_reached") == 3, "a finding of each node")
     root("quota", "set", "till", "--account", "shop", "--msgs-per-sec", 10**6)
     until(lambda: stored(boss) == 3600, "all messages", pause=0.1)
 

@@ -8,7 +8,7 @@ from support.gateway_sites import JOURNAL, Mesh, joined, listing
 from support.harness import until
 from support.leaf_sites import Sites
 from support.replicas import Nodes
-from support.tenants import Tenant
+from support.tenants import Tenant, wait_for_user
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -59,6 +59,7 @@ def test_a_push_consumer_waits_while_its_subscriber_may_not_read(make_server, st
 
     add_consumer(admin, "_INBOX.app", deliver_group=group)
     user("add", "ann", "--read", "orders", input="long enough")
+    wait_for_user(nodes, "ann", "long enough")
     readers = [Tenant(node, None, f"_INBOX.app {group or ''}", user="ann", **{"pass": "long enough"}) for node in nodes]
     until(lambda: info(admin).get("push_bound"), "the subscriber")
     user("set", "ann", "--read", "*", "--deny-read", "ord*")
@@ -78,6 +79,7 @@ def test_a_member_that_may_not_read_takes_no_share_on_any_node(make_server):
     admin = Tenant(nodes[0], "admin")
     add_consumer(admin, "_INBOX.app", deliver_group="workers")
     good(thebes("user", "add", "ann", "--read", "other", "--server", nodes[0].url("admin", "pw"), "--timeout", "30s", input="long enough"))
+    wait_for_user(nodes, "ann", "long enough")
     for place, node in enumerate(nodes):  # whichever node leads, one of these workers is not on it
         denied = [Tenant(other, None, "_INBOX.app workers", user="ann", **{"pass": "long enough"}) for other in nodes if other is not node]
         worker = Tenant(node, "admin", "_INBOX.app workers")

@@ -63,12 +63,13 @@ def test_a_removed_account_is_named_with_its_space_until_it_is_purged(make_serve
     found = until(lambda: len(found := findings(server)) == count and all(f["details"]["bytes"] >= 100000 for f in found) and found, "a finding of each node")
     assert all(f["account"] == "departed" and f["details"]["streams"] == 2 and "reserves 80.0 MiB" in f["summary"] for f in found)
     assert findings(server, "bob") == []
-    row = listed(server)["departed"]
+    row = until(lambda: (row := listed(server)["departed"])["measured_streams"] == 2 and row, "the leaders' figures")
     assert (row["is_removed"], row["streams"], row["messages"], row["reserved_bytes"]) == (True, 2, 20, 80 * MIB) and row["bytes"] >= 100000
     assert f"(removed; reserves {80 * MIB} bytes)" in good(run(server, "sys", "cluster", "accounts"))
     assert "`thebes account purge departed`" in run(server, "sys", "account", "ls")[2]
     web = Web(server, "sys", "pw")
-    assert web.get("accounts").json["removed"] == ["departed"] and row in web.get("cluster/accounts").json["accounts"]
+    assert web.get("accounts").json["removed"] == ["departed"]
+    until(lambda: row in web.get("cluster/accounts").json["accounts"], "the same figures by REST")
     assert metrics(server)["reserved_bytes"] == 80 * MIB and metrics(server)["bytes"] >= 100000
     assert run(server, "bob", "station", "add", "orders", *sized, "50MiB")[0] == 1
 

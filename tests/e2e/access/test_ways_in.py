@@ -255,14 +255,15 @@ LESSER = [role for role in ROLES if role != "admin"]
 
 @pytest.mark.parametrize("role", LESSER)
 def test_no_way_allows_or_shows_more_than_a_direct_client_gets(setting, role):
-    ways, excess = setting.ways(role), []
+    ways, direct, excess = setting.ways(role), Way(setting.home[0], role), []
     for probe, granted, own in zip(setting.probes, setting.granted, setting.direct(role)):
         for name, way in ways.items() if own != granted else ():
             got = way.ask(probe, setting.admin, may_vanish=probe.row.links == "NEVER" or granted.outcome == ("503",))
             if got.outcome != own.outcome and got.outcome in ("success", granted.outcome) and got.outcome != ("503",):
                 excess.append(f"{name} allows {probe.subject} {probe.body or ''}: {got.outcome} instead of {own.outcome}")
-            elif got.words - own.words:
-                excess.append(f"{name} shows {got.words - own.words} in {probe.subject} {probe.body or ''}")
+            # Reports gain findings and events with time, so the direct client's answer may be outdated.
+            elif (words := got.words - own.words) and (words := words - direct.ask(probe, setting.admin).words):
+                excess.append(f"{name} shows {words} in {probe.subject} {probe.body or ''}")
     assert not excess, "\n".join(excess)
 
 

@@ -24,7 +24,7 @@ class Jobs:
 
     @classmethod
     def at(cls, server, *login):
-        return cls(lambda *words: thebes(*words, "--server", server.url(*login)))
+        return cls(lambda *words: thebes(*words, "--server", server.url(*login), "--timeout", "30s"))
 
     def add(self, *options):
         good(self.run("station", "add", "jobs", "--dedup", "1h", *options))
@@ -77,7 +77,7 @@ def test_a_reminder_is_moved_in_any_partition(node):
 
 async def test_a_delivered_job_ends_its_retries_and_keeps_its_id(node, connect):
     jobs, nc = Jobs.at(node).add("--queue"), await connect(node)
-    answers = {"running": None, "retrying": b"-NAK", "done": b"+ACK", "dead": b"+TERM"}
+    answers = {"running": None, "retrying": b"-NAK 1h", "done": b"+ACK", "dead": b"+TERM"}
     messages = [await pull(nc, answer) for name, answer in answers.items() if jobs.send(name)]
     assert [jobs.cancel("--id", name) for name in answers] == [STOPPED, STOPPED, UNKNOWN, ENDED]
     await nc.request(messages[0].reply, b"-NAK", timeout=30)

@@ -9,7 +9,7 @@ from nats.js.errors import KeyNotFoundError
 
 from support.cli_run import bad, good, lines, thebes
 from support.cli_run import run as run  # fixture
-from support.harness import BUILD, nth_seq
+from support.harness import BUILD, nth_seq, until
 from support.replicas import Nodes
 from test_cli_text import CONTROLS, SHOWN, on_terminal
 
@@ -127,7 +127,8 @@ def test_a_flow_looks_up_a_replicated_bucket(make_server):
         good(run(n, "kv", "put", f"b{n}", "c1", json.dumps({"tier": n})))
         assert json.loads(good(run((n + 1) % 3, "kv", "get", f"b{n}", "c1"))) == {"tier": n}
     good(run(0, "kv", "add", "one", "--replicas", 1))
-    assert [bucket["replicas"] for bucket in lines(run(1, "kv", "ls", "-j"))] == [3, 3, 3, 1]
+    buckets = until(lambda: len(found := lines(run(1, "kv", "ls", "-j"))) == 4 and found, "the answers of all leaders")
+    assert [bucket["replicas"] for bucket in buckets] == [3, 3, 3, 1]
 
     for station in ("orders", "gold"):
         good(run(0, "station", "add", station))

@@ -5,7 +5,6 @@ import os
 import select
 import signal
 import subprocess
-import time
 
 import pytest
 
@@ -231,17 +230,16 @@ def test_one_message_too_many(run, tmp_path):
 def test_a_stalled_reader_and_ctrl_c(run):
     """The reader of the pipe stops reading, and Ctrl-C ends the consumer. Every message was printed completely, or is delivered to the next consumer."""
     good(run("station", "add", "stall"))
+    good(run("group", "add", "stall", "cli", "--ack-wait", "1h"))
     all_of_them = [f"{i:04} " + "x" * 5000 for i in range(100)]
     good(run("produce", "stall", input="".join(f"{m}\n" for m in all_of_them)))
     consumer = run.spawn("consume", "stall", "--follow")
     assert consumer.stdout.read(5) == "0000 "
     until(lambda: is_asleep(consumer) and is_full(consumer.stdout), "a full pipe")
-    began = time.monotonic()
     consumer.send_signal(signal.SIGINT)
     assert consumer.wait(30) == -signal.SIGINT
     shown = ("0000 " + consumer.stdout.read()).split("\n")[:-1]  # the rest after the last newline is an incomplete message
     rest = good(run("consume", "stall")).splitlines()
-    assert time.monotonic() - began < 20  # ack_wait is 30 s
     assert 0 < len(shown) < 100 and shown + rest == all_of_them
 
 

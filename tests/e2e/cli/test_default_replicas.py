@@ -39,7 +39,8 @@ async def test_only_new_stations_get_the_default(make_server, connect, tmp_path)
         run("apply", "-f", file)
     await request(nc, "THEBES.STATION.CREATE", {"station": "requested"}, timeout=30)
     await request(nc, "STREAM.CREATE.PLAIN", {"name": "PLAIN"}, timeout=30)
-    found = {each["config"]["name"]: each["config"]["num_replicas"] for each in (await request(nc, "STREAM.LIST"))["streams"]}
+    listed = await eventually(lambda: request(nc, "STREAM.LIST"), lambda page: "missing" not in page, "all leaders")
+    found = {each["config"]["name"]: each["config"]["num_replicas"] for each in listed["streams"]}
     assert found == {"old$1": 1, "old$2": 1, "new$1": 3, "one$1": 1, "applied$1": 3, "applied-one$1": 1, "requested$1": 3, "PLAIN": 1}
 
 

@@ -24,6 +24,8 @@ async def test_every_node_answers_and_an_account_sees_only_itself(make_server, c
     shop = await connect(nodes[1], user="shop", password="secret", name="shop")
     bank = await connect(nodes[2], user="bank", password="secret", name="bank")
     await fill(shop, replicas=3)
+    await all_current(shop, "ORDERS")
+    nodes.ready()
 
     pings = await ask_all(admin, "$SYS.REQ.SERVER.PING", 3)
     assert {(p["server"]["name"], p["statsz"]["active_servers"], p["statsz"]["connections"]) for p in pings} == {(f"n{i}", 3, 1) for i in range(3)}
@@ -48,7 +50,6 @@ async def test_every_node_answers_and_an_account_sees_only_itself(make_server, c
             await ask(shop, subject, cid=bank.client_id)
 
     # KEDA looks for the node that the consumer names as its leader, and adds two numbers.
-    await all_current(shop, "ORDERS")
     assert len(page(nodes[0], "/varz")["connect_urls"]) == 3 and page(nodes[0], "/jsz")["ha_assets"] == 2
     consumers = {f"n{i}": page(nodes[i], "/jsz?acc=SHOP&consumers=true&config=true")["account_details"][0]["stream_detail"][0]["consumer_detail"][0] for i in range(3)}
     [name] = {c["cluster"]["leader"] for c in consumers.values()}
@@ -80,7 +81,7 @@ async def test_events_reach_the_system_account_on_another_node(make_server, conn
     await shop.close()
     event = await next_event(disconnects)
     assert (event["reason"], event["sent"]) == ("Client Closed", {"msgs": 1, "bytes": 3})
-    assert (await next_event(counts))["conns"] == 0
+    assert (await next_event(counts, lambda event: event["conns"] != 1))["conns"] == 0  # a timer repeats the count
 
     with pytest.raises(nats.errors.Error):
         await connect(nodes[2], user="shop", password="guessed")

@@ -4,7 +4,7 @@ import json
 from collections import namedtuple
 
 from support.harness import until
-from support.jwt_tools import Raw
+from support.jwt_tools import Raw, login_error
 
 Message = namedtuple("Message", "subject reply payload header")
 
@@ -68,6 +68,11 @@ def accounts(**bodies):
     def users(name, body):
         return "" if "users:" in body else f"users: [{{user: {name.lower()}, password: pw}}]"
     return "accounts {\n" + "".join(f"{name} {{\n{users(name, body)}\n{body}\n}}\n" for name, body in bodies.items()) + "}\n"
+
+
+def wait_for_user(nodes, user, password):
+    """A new user is confirmed after a second, even if a node has not applied the change yet."""
+    until(lambda: not any(login_error(node, user=user, **{"pass": password}) for node in nodes), f"the user {user}")
 
 
 def reload_with(server, config):

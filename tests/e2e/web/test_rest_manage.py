@@ -471,8 +471,8 @@ def test_three_nodes_add_up_their_figures_and_show_what_a_lost_node_takes_away(m
         webs[2].produce(spread, "a", "b", partition=partition)
     webs[0].refuse(f"{spread}/groups/g", 2)
     for web in webs:
-        overview = ok(web.get("overview"))
-        assert overview["totals"].items() >= {"stations": 2, "messages": 6, "dead_letters": 2, "groups": 2}.items() and not overview["degraded"]
+        overview = until(lambda: (o := ok(web.get("overview")))["is_complete"] and not o["degraded"] and o, "health")
+        assert overview["totals"].items() >= {"stations": 2, "messages": 6, "dead_letters": 2, "groups": 2}.items()
         assert len(list(web.walk(f"{spread}/dead-letters", "dead_letters", limit=1))) == 2
     until(lambda: webs[0].post(f"{safe}/step-down", json={"node": "n1"}).status == 200 and ok(webs[2].get(safe))["partitions"][0]["leader"] == "n1",
           "the new leader", pause=0.1)

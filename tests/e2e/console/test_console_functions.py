@@ -9,7 +9,7 @@ from steps import MARKUP, choose, expect_text_only, fill, press, rows, submit
 
 @pytest.mark.bulk
 def test_function_is_written_tried_changed_and_removed(make_site, visit):
-    site = make_site(users=False, config="functions { enabled: true }, require_landlock: false")
+    site = make_site(users=False, config="functions { enabled: true, timeout: 60s }, require_landlock: false")
     page = visit(site, "/new-function")
     page.allowed.append("400")
     fill(page, {"Name": "shout", "Source": "def handler(payload, headers, inputs):\n    return payload +"})

@@ -18,7 +18,11 @@ marks = [pytest.mark.jetstream, pytest.mark.thebes]
 
 
 def enabled(settings=""):
-    """The tests also run on a kernel without Landlock, except those of files."""
+    """The tests also run on a kernel without Landlock, except those of files.
+
+    The time limit counts elapsed time, also that of loading a runtime, so it is long unless `settings` has one."""
+    if "timeout" not in settings:
+        settings = f"timeout: 60s, {settings}"
     return f"require_landlock: {str(HAS_LANDLOCK).lower()}\nfunctions {{ enabled: true, {settings} }}\n"
 
 

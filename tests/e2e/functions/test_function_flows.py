@@ -20,8 +20,14 @@ pytestmark = marks
 
 @pytest.fixture(scope="module")
 def server(module_path):
-    with shared_server(module_path, "timeout: 1s, max_memory: 128MiB") as shared:
+    with shared_server(module_path, "max_memory: 128MiB") as shared:
         yield shared
+
+
+@pytest.fixture
+def strict_server(make_server):
+    """For the cases that need a short time limit, which a stalled worker exceeds too."""
+    return make_server(*WEB, config=JOURNAL + enabled("timeout: 1s, max_memory: 128MiB"), jetstream=True)
 
 
 def produce(web, station, payloads):
@@ -90,7 +96,8 @@ REASONS = {"loop": "took longer than 1s", "crash": "the process crashed with sig
 
 @pytest.mark.parametrize("language, culprits", [("python", ["crash"]), pytest.param("python", list(REASONS), marks=pytest.mark.bulk),
                                                 pytest.param("javascript", list(REASONS), marks=pytest.mark.bulk)])
-def test_a_loop_or_a_crash_costs_only_its_message(server, language, culprits):
+def test_a_loop_or_a_crash_costs_only_its_message(request, language, culprits):
+    server = request.getfixturevalue("strict_server" if "loop" in culprits else "server")
     name, payloads = f"{language}{len(culprits)}", [str(number) for number in range(200)]
     healthy = list(payloads)
     for place, culprit in enumerate(culprits):
@@ -98,13 +105,15 @@ def test_a_loop_or_a_crash_costs_only_its_message(server, language, culprits):
     add(server, name, language, CULPRITS[language])
     flow(server, name, payloads)
     assert outputs(Web(server), name, 200) == healthy
+    until(lambda: len(dead_letters(server, name)) >= len(culprits), "the dead letters")
     letters = dead_letters(server, name)
     assert list(letters) == [payloads.index(culprit) + 1 for culprit in culprits]
     assert all(REASONS[payloads[seq - 1]] in reason for seq, reason in letters.items()), letters
 
 
 @pytest.mark.bulk
-def test_slow_messages_and_large_results_end_a_batch_early(server):
+def test_slow_messages_and_large_results_end_a_batch_early(strict_server):
+    server = strict_server
     add(server, "slow", "python", "import time\ndef handler(p, h, i):\n    time.sleep(0.3)\n    return p")
     flow(server, "slow", list("abcdefghijklmno"))
     assert outputs(Web(server), "slow", 15) == list("abcdefghijklmno") and dead_letters(server, "slow") == {}

@@ -132,7 +132,9 @@ def test_a_failure_names_its_reason(server, code, failure):
     bulk("python", "while True: pass", "while it was loaded, the function took longer than 5s"),
     ("python", "#" + "ü" * 30_000, "1 to 49152 bytes"),
 ], ids=lambda value: value[:20])
-def test_a_source_with_an_error_is_not_added(server, language, source, error):
+def test_a_source_with_an_error_is_not_added(server, make_server, language, source, error):
+    if "took longer" in error:
+        server = make_server(*WEB, config=JOURNAL + enabled("timeout: 5s"), jetstream=True)
     bad(cli(server, "function", "add", "broken", "-", "--language", language, input=source), 1, error)
     assert Web(server).get("functions/broken").status == 404
 

@@ -18,7 +18,7 @@ ACCOUNTS = """accounts {
 
 @pytest.fixture(scope="module")
 def server(module_path):
-    with running(Server(module_path, *WEB, config=JOURNAL + enabled("timeout: 3s") + ACCOUNTS, jetstream=True)) as shared:
+    with running(Server(module_path, *WEB, config=JOURNAL + enabled() + ACCOUNTS, jetstream=True)) as shared:
         yield shared
 
 

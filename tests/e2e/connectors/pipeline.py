@@ -74,6 +74,14 @@ class Pipeline:
         except TimeoutError as e:
             raise AssertionError(f"{e}\n{self.story()}") from None
 
+    def await_start(self):
+        """`flow add` and `flow set` wait for the start of the flow's sources, but only for a few seconds."""
+        def has_started():
+            flow = self.info()
+            return flow["state"] == "running" and all(p["revision"] >= flow["revision"] for p in flow["partitions"])
+
+        self.until(has_started, "the start of the flow")
+
     def await_text(self, text):
         self.until(lambda: text in self.story(), f"the text {text!r}")
 

@@ -44,7 +44,9 @@ def stored_after(pipeline, device, last_topic, *topics):
 def test_a_named_session_loses_its_earlier_filter(device, pipeline, version, old, new):
     pipeline.connect(f"{device.url}?version={version}&client_id=line-1")
     pipeline.read_from(old)
+    pipeline.await_start()
     good(pipeline.run("flow", "set", "f", "--from", f"c:{new}"))
+    pipeline.await_start()
     assert set(stored_after(pipeline, device, "plant/heat", "plant/heat", "plant/badges")) == {"plant/heat"}
     stored_after(pipeline, device, "plant/heat")
     assert stored_after(pipeline, device, "plant/heat", "plant/heat", "plant/badges") == ["plant/heat"]
@@ -58,6 +60,7 @@ def test_a_named_session_loses_its_earlier_filter(device, pipeline, version, old
 def test_a_new_flow_keeps_the_waiting_messages_that_its_filter_matches(device, pipeline):
     pipeline.connect(device.url)
     pipeline.read_from("plant/#?client_id=line-1")
+    pipeline.await_start()
     good(pipeline.run("flow", "rm", "f", "-y"))
     for topic in "plant/badges", "plant/heat":
         device.publish(topic, topic)
@@ -70,6 +73,7 @@ def test_standard_properties_pass_a_source_and_a_sink(device, pipeline):
     given = {"response": "answers/7", "correlation": b"\0\xff\n", "content_type": "text/plain", "format": 1}
     pipeline.connect(device.url)
     pipeline.read_from("in")
+    pipeline.await_start()
     good(pipeline.run("flow", "add", "back", "--from", "s", "--to", "c:out"))
     device.subscribe("out")
     device.publish("in", "question", expiry=3600, user=("Unit", "K"), **given)

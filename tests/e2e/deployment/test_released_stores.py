@@ -117,7 +117,8 @@ async def check_features_of_level_5(nc, server):
     assert [(await nc.jetstream(timeout=30).get_msg("COPY", seq)).data for seq in (1, 2, 3)] == [b"1", b"2", b"3"]
     good(run("produce", "orders", '{"total": 700}'))
     for station, group in (("orders", "review"), ("big", "second")):
-        assert lines(run("consume", station, "--group", group, "--count", "2")) == [{"total": 500}, {"total": 700}]
+        taken = lines(run("consume", station, "--group", group, "--follow", "-n", "2"))
+        assert taken == [{"total": 500}, {"total": 700}]
     assert "2126-01-01" in good(run("schedule", "ls", "orders"))
     assert "select" in good(run("trace", "orders", "2"))
 

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
+from support.flow_waits import await_drained
 from support.harness import binary_under_test, nth_seq, until
 from support.releases import earlier_releases
 from support.web_client import WEB, Web
@@ -35,7 +36,7 @@ def winds_in(run, station):
 
 
 def await_flow(run, name):
-    return until(lambda: (info := lines(run("flow", "info", name, "--json"))[0])["lag"] == 0 and info, f"the flow {name}", pause=0.05)
+    return await_drained(lambda: lines(run("flow", "info", name, "--json"))[0])
 
 
 def test_each_path_continues_in_doubles_and_reports_a_failure(server, run):

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from support.cli_run import bad
+from support.flow_waits import await_drained
 from support.harness import until
 from support.replicas import Nodes
 from tiering.tier_tools import Admin
@@ -114,9 +115,10 @@ def test_counts_outlast_a_restart_but_not_the_flow(make_server):
         admin("station", "add", name)
     admin.produce("orders", range(3))
     admin("flow", "add", "f", "--from", "orders", "--to", "big")
-    until(lambda: admin.json("flow", "info", "f")["lag"] == 0, "the end of the batch", pause=0.05)
+    await_drained(lambda: admin.json("flow", "info", "f"))
+    admin.api("CONSUMER.INFO.orders$1.flow~f")  # waits until the acks are durable, and the counts with them
     admin.server.again()
-    flow = admin.json("flow", "info", "f")
+    flow = await_drained(lambda: admin.json("flow", "info", "f"))
     assert (flow["read"], flow["written"], flow["read_rate"]) == (3, 3, 0)
     admin("flow", "rm", "f", "-y")
     assert admin.json("flow", "add", "f", "--from", "orders", "--to", "big", "--start", "new")["read"] == 0

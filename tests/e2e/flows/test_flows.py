@@ -25,8 +25,8 @@ class Shop:
         return json.loads(good(self.run("flow", "info", name, "--json")))
 
     def reaches(self, name, **wanted):
-        until(lambda: wanted.items() <= self.flow(name).items(), f"{wanted} of flow {name}", seconds=60, pause=0.05)
-        return self.flow(name)
+        return until(lambda: wanted.items() <= (flow := self.flow(name)).items() and flow, f"{wanted} of flow {name}",
+                     pause=0.05)
 
     def stations(self, *names, partitions=1):
         for name in names:

@@ -35,6 +35,7 @@ def test_quota_is_added_shows_its_slowed_client_and_is_removed(make_site, visit,
     page.screenshot(path=tmp_path / "change.png")
     submit(page, "Save", {"Messages a second": "", "Bytes a second": "1MiB"}, "thebes quota set importer --msgs-per-sec 0 --bytes-per-sec 1MiB")
     assert site.api("GET", "quotas")["quotas"][1].items() >= {"user": "importer", "bytes_per_sec": 2**20}.items()
+    expect(rows(page, "Quotas").last).to_contain_text("No limit")  # before that, the dialog would have the old rates
     for refuses, option, word in ((True, "--refuse", "Refuses"), (False, "--no-refuse", "Slows")):
         choose(page, "Actions for the quota of user importer", "Change")
         page.get_by_label("Refuse messages above it").set_checked(refuses)

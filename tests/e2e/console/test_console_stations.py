@@ -165,8 +165,12 @@ def test_overview_shows_rates_lag_findings_and_nodes(demo, visit):
     expect(page.get_by_role("table", name="Groups that are behind")).to_contain_text("analytics of orders")
     expect(page.locator(".node-row")).to_contain_text("Disk")
     demo.cli("station", "add", "burst")
-    demo.cli("produce", "burst", "x", "--count", 500)
-    expect(page.locator(".tile", has_text="Stored").locator(".tile-value")).to_have_text(re.compile(r"^[1-9]"))
+
+    def shows_a_rate():
+        demo.cli("produce", "burst", "x", "--count", 100)  # the rate of one burst is shown for only a few seconds
+        return re.match("[1-9]", page.locator(".tile", has_text="Stored").locator(".tile-value").text_content())
+
+    harness.until(shows_a_rate, "the rate of stored messages", pause=0.5)
     expect(page.locator(".doctor-row", has_text="stuck at message 4")).to_contain_text("ledger")
     page.get_by_role("img", name="Lag over time").hover()
     expect(page.locator(".plot-cursor")).to_be_visible()
@@ -226,6 +230,7 @@ def test_a_lower_limit_of_dead_letters_needs_consent(demo, visit):
     assert demo.api("GET", "stations/faxes/dead-letters/info")["count"] == 2
     click(dialog, "Change and remove")
     harness.until(lambda: demo.api("GET", "stations/faxes/dead-letters/info")["count"] == 1, "the discard")
+    page.close()  # its next refresh would log an error
     demo.cli("station", "rm", "faxes", "-y")
 
 

@@ -2,6 +2,7 @@
 """The sink of the kind http, and the HTTP client below it: answers, used connections, proxies and computed paths."""
 import base64
 import json
+import signal
 import socket
 
 import pytest
@@ -158,8 +159,10 @@ def test_backup_uses_the_proxy_on_request(make_server, proxy):
 
 def test_idle_time_of_the_web_port_is_a_setting(make_server):
     port = free_port()
-    make_server(config=f'web {{ listen: "127.0.0.1:{port}", idle_timeout: "1s" }}')
+    server = make_server(config=f'web {{ listen: "127.0.0.1:{port}", idle_timeout: "1s" }}')
+    server.process.send_signal(signal.SIGSTOP)  # so the idle time cannot pass before the request is sent
     with socket.create_connection(("127.0.0.1", port), timeout=50) as connection:
         connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        server.process.send_signal(signal.SIGCONT)
         answer = connection.makefile("rb").read()  # until the server closes
     assert answer.startswith(b"HTTP/1.1 200") and b"close" not in answer.lower()

@@ -24,7 +24,7 @@ def health(server, query=""):
 @pytest.mark.holds_checkpoint
 async def test_streams_that_can_only_be_read_are_not_ok(make_server, connect):
     server = make_server("-m", "-1", jetstream=True)
-    js = (await connect(server)).jetstream(timeout=5)
+    js = (await connect(server)).jetstream()
     for name in ("A", "B", "C"):
         await js.add_stream(name=name, subjects=[name])
         for i in range(3):
@@ -51,7 +51,7 @@ async def test_streams_that_can_only_be_read_are_not_ok(make_server, connect):
 
 async def test_what_does_not_exist_is_404(make_server, connect):
     server = make_server("-m", "-1", jetstream=True)
-    js = (await connect(server)).jetstream(timeout=5)
+    js = (await connect(server)).jetstream()
     await js.add_stream(name="A", subjects=["A"])
     await js.pull_subscribe("A", "worker")
     assert health(server, "account=$G&stream=A&consumer=worker") == (200, {"status": "ok"})

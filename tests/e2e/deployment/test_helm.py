@@ -337,7 +337,7 @@ async def test_defaults_run_and_stop_within_the_grace_period(make_pod, connect):
     js = client.jetstream()
     await js.add_stream(name="ORDERS", subjects=["orders"])
     await js.publish("orders", b"first order")
-    (message,) = await (await js.pull_subscribe("orders", "billing")).fetch(1, timeout=5)
+    (message,) = await (await js.pull_subscribe("orders", "billing")).fetch(1)
     assert message.data == b"first order"
     await message.ack()
 

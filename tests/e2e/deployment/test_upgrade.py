@@ -113,5 +113,6 @@ async def test_rolling_upgrade_and_rollback_lose_nothing(make_server, connect):
     until(lambda: "Upgrade this node" in nodes[2].log_text(), "the refusal of an older binary with an empty store", seconds=30)
     restart(nodes[2], NEW)
     nodes.ready()
+    until(lambda: nodes[2].log_text().count(RAISED) >= 2, "the new level of the empty store")
     assert nodes[2].log_text().count(RAISED) == 2
     assert await read_all(await connect(nodes[2])) == acked

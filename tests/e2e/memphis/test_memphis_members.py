@@ -4,12 +4,13 @@ import asyncio
 
 import pytest
 
-from support.harness import eventually
+from support.harness import eventually, until
 from support.memphis_sdks import MEMPHIS
 from support.memphis_wire import login as login  # a fixture
 from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+ROUTE_OPEN = "Route to node n1 is open"
 
 
 async def join(wire, group, name="c"):
@@ -66,11 +67,14 @@ async def test_a_member_whose_node_restarts_keeps_its_group(make_server, login):
     await eventually(is_unsubscribed, lambda answer: answer is True, "a destruction that finds no other subscription")
     assert await has_group(old, "down")
 
+    # The members of a node get five seconds from the opening of its route, so the test does not wait for readiness.
+    routes = nodes[0].log_text().count(ROUTE_OPEN)
     nodes[1].start()
-    nodes.ready()
     new = await login(nodes[1], connection="new")
+    await asyncio.to_thread(until, lambda: nodes[0].log_text().count(ROUTE_OPEN) > routes, "the route to the node")
     leaving = asyncio.create_task(old.leave("s", "back"))
     await asyncio.wait([leaving], timeout=0.2)
     await new.nc.subscribe("$memphis_dls_s.back", queue="q")
     assert await leaving == "" and await has_group(old, "back")
+    nodes.ready()
     assert await new.leave("s", "back") == "" and not await has_group(old, "back")

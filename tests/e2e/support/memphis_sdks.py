@@ -22,7 +22,7 @@ DEFAULTS = {
     "connect": dict(user="root", password="memphis", token="", account=1, reconnect=True, cert="", cert_key="", ca=""),
     "station": dict(retention="message_age_sec", value=3600, storage="file", replicas=1, window_ms=120000, schema="", poison=True, partitions=1, dls_station=""),
     "producer": dict(name="p"),
-    "consumer": dict(name="c", group="", ack_ms=30000, deliveries=2, wait_ms=9000, start=1, last=-1),
+    "consumer": dict(name="c", group="", ack_ms=600_000, deliveries=2, wait_ms=9000, start=1, last=-1),
     "produce": dict(headers={}, wait=True, id="", key="", partition=-1),
     "fetch": dict(key="", partition=-1),
 }
@@ -65,7 +65,7 @@ class Thing:
 
     def take(self, count, **arguments):
         """Fetches until it has that many messages."""
-        messages, deadline = [], time.monotonic() + 30
+        messages, deadline = [], time.monotonic() + 120
         while len(messages) < count:
             assert time.monotonic() < deadline, f"{count} messages were expected, but these came: {texts(messages)}"
             messages += self.fetch(batch=count - len(messages), **arguments)

@@ -30,7 +30,8 @@ class Operator:
         return thebes(*words, "--server", self.server.url(*self.login), **how)
 
     def __call__(self, *words, **how):
-        return good(self.run(*words, **how))
+        """Runs a command that must succeed, so it gets a long timeout. A later --timeout replaces that."""
+        return good(self.run("--timeout", "50s", *words, **how))
 
     def connector(self, name, url, *words, secret=PASSWORD):
         self("connector", "add", name, url, "--secret-file", "-", *words, input=secret)

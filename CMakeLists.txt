@@ -12,7 +12,7 @@ option(THEBES_TSAN "ThreadSanitizer" OFF)
 option(THEBES_FUZZ "libFuzzer targets (clang only)" OFF)
 option(THEBES_TESTS "Build the tests by default, and let the program enable planted bugs" ON)
 option(THEBES_PLANTED_BUGS "Compile the planted bugs, which the simulators need (include/base/thebes/fault.def)" ON)
-option(THEBES_UNITY "Compile each module as one unit, which takes less time; the unit tests need separate objects" OFF)
+option(THEBES_UNITY "Compile each module as one unit, which takes less time" OFF)
 option(THEBES_WERROR "Warnings are errors" ON)
 set(THEBES_COLD_FLAGS "" CACHE STRING "Further flags for the modules that are not in THEBES_HOT_MODULES")
 

@@ -48,7 +48,8 @@ endmacro()
 # thebes_module(name SOURCES a.c b.c [DEPS module ...] [PRIVATE_DEPS target ...] [APART a.c ...] [HOT a.c ...])
 # Defines a module: a static library with a private include path.
 #   DEPS: modules whose public headers it includes. PRIVATE_DEPS: libraries that only this module may use.
-#   APART: sources that remain objects of their own with THEBES_UNITY, because some programs replace them or because they are generated.
+#   APART: sources that remain objects of their own with THEBES_UNITY, because some programs replace them, link them without the
+#   rest of the module, or because they are generated.
 #   HOT: its sources on the path of a message, if the module is not in THEBES_HOT_MODULES.
 function(thebes_module name)
 	cmake_parse_arguments(MODULE "" "" "SOURCES;DEPS;PRIVATE_DEPS;APART;HOT" ${ARGN})
@@ -83,6 +84,9 @@ endfunction()
 function(thebes_test name)
 	cmake_parse_arguments(TEST "" "TIMEOUT" "SOURCES;MODULES;LIBS;PRIVATE_OF;LABELS;ARGS" ${ARGN})
 	add_executable(${name} ${TEST_SOURCES})
+	if(TARGET unit_tests)
+		add_dependencies(unit_tests ${name})
+	endif()
 	foreach(module ${TEST_MODULES})
 		target_link_libraries(${name} PRIVATE thebes_${module})
 	endforeach()
@@ -99,12 +103,12 @@ function(thebes_test name)
 		# Tests run many times slower. With ThreadSanitizer each process sets up its shadow memory, and qemu visits each page that LMDB maps.
 		math(EXPR TEST_TIMEOUT "20 * ${TEST_TIMEOUT}")
 	endif()
-	set_tests_properties(${name} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
+	set_tests_properties(${name} PROPERTIES TIMEOUT ${TEST_TIMEOUT} SKIP_RETURN_CODE 77)
 	cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder) # scripts/test --changed selects tests by it
 	set_tests_properties(${name} PROPERTIES LABELS "${folder};${TEST_LABELS}")
 endfunction()
 
-# thebes_costly(test ...): the default run has these tests only if their module, or one that it depends on, has changed.
+# thebes_costly(test ...): the default run leaves these tests out, and CI has them only if their module, or one that it depends on, has changed.
 function(thebes_costly)
 	cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
 	set_property(TEST ${ARGN} APPEND PROPERTY LABELS costly-${folder})

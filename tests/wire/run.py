@@ -204,6 +204,9 @@ def main():
     options = options.parse_args()
     binary = os.path.realpath(options.server)
     name = "nats-server" if os.path.basename(binary) == "nats-server" else "thebes"
+    if name == "nats-server" and not os.path.exists(binary):
+        print(f"skipped: {binary} is not installed")
+        sys.exit(77)
     by_config = {}
     for path in options.files:
         for transcript in read_transcripts(path):

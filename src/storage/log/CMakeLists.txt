@@ -15,4 +15,5 @@ thebes_module(log
 		recovery/recover_place.c recovery/orphans.c recovery/check.c recovery/check_index.c recovery/disprove.c
 	DEPS base io cipher diag
 	PRIVATE_DEPS PkgConfig::LMDB
-	APART format_level.c state/state_lmdb.c state/state_lmdb_check.c state/state_lmdb_child.c)
+	APART format_level.c loss.c record.c state/state_batch.c
+		state/state_lmdb.c state/state_lmdb_check.c state/state_lmdb_child.c)

@@ -499,6 +499,13 @@ void log_read(struct log_group *g, struct log_read_req *r)
 	if (!io_timer_is_armed(&g->l->read_timer)) io_timer_start(g->l->io, &g->l->read_timer, mem_log_delay(g->l));
 }
 
+/* Entries are available only through log_read. */
+enum err log_view(struct log_group *g, uint64_t index, struct slice *entry)
+{
+	(void)g, (void)index, (void)entry;
+	return ERR_AGAIN;
+}
+
 /* The owners of these tests have no messages with sequences, so nothing is repaired. */
 void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
 {

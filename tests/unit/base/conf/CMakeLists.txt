@@ -5,8 +5,5 @@ endforeach()
 target_compile_definitions(unit_conf_print PRIVATE SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 # Debian's version (2.9.10), which gave the expected results of this test.
-find_program(NATS_SERVER nats-server PATHS /usr/sbin NO_DEFAULT_PATH)
-if(NATS_SERVER)
-	thebes_test(unit_conf_peer SOURCES test_peer.c MODULES conf base PRIVATE_OF conf LABELS peer)
-	target_compile_definitions(unit_conf_peer PRIVATE NATS_SERVER="${NATS_SERVER}")
-endif()
+thebes_test(unit_conf_peer SOURCES test_peer.c MODULES conf base PRIVATE_OF conf LABELS peer)
+target_compile_definitions(unit_conf_peer PRIVATE NATS_SERVER="/usr/sbin/nats-server")

@@ -359,5 +359,6 @@ int main(void)
 		cmocka_unit_test(files_are_accepted_and_refused_alike),
 		cmocka_unit_test(differences_are_these),
 	};
+	if (access(NATS_SERVER, X_OK) != 0) return 77; /* skipped */
 	return cmocka_run_group_tests(tests, enter_directory, leave_directory);
 }

@@ -12,6 +12,7 @@ thebes_test(unit_log_state_child SOURCES test_state_child.c MODULES log PRIVATE_
 foreach(part log identity block meta entry_locations start place ring torn vanished state_copy state_space directories journal checkpoint compact read missing install check erase shrink zero)
 	thebes_test(unit_log_${part} SOURCES test_${part}.c MODULES log io PRIVATE_OF log)
 endforeach()
+target_sources(unit_log_erase PRIVATE $<TARGET_OBJECTS:thebes_bug_names>)
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.
 thebes_test(unit_log_damage SOURCES test_damage.c MODULES log io PRIVATE_OF log TIMEOUT 7200)
 thebes_test(unit_log_space_trend SOURCES test_space_trend.c MODULES log)

@@ -9,14 +9,6 @@
 #include "thebes/auth.h"
 #include "thebes/station.h"
 
-/* ---- functions that the log of the simulation lacks ---- */
-
-enum err log_view(struct log_group *g, uint64_t index, struct slice *entry)
-{
-	(void)g, (void)index, (void)entry;
-	return ERR_AGAIN;
-}
-
 /* Wraps the function that passes committed entries to the owners of groups, so that a test can stop it. */
 static bool apply_is_held;
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */

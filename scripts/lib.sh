@@ -3,7 +3,7 @@
 #
 # Functions for all scripts: run a step and print one line with its times and log file, and build. packages.sh and tools.sh install things.
 #
-#   step "sanitized build" preset_build dev     ->  [ 3] sanitized build ........ ok     41 s,   78 s of processor   build/log/03-sanitized-build.log
+#   step "sanitized build" preset_build dev     ->  [ 3] sanitized build ........ ok     41 s,   78 s CPU   build/log/03-sanitized-build.log
 #
 # If a step fails, the end of its log is shown, and the script continues with the steps that do not depend on it.
 
@@ -23,7 +23,9 @@ STEP_NUMBER=0
 STEPS_PASSED=0
 STEPS_FAILED=0
 STEP_FAILURES=()
+STEPS_CPU_SECONDS=0
 CLOSING_LINES=()
+declare -A TEST_COUNTS=() # by outcome: passed, failed, skipped
 
 say() { printf '%s\n' "$*"; }
 die() { printf 'error: %s\n' "$*" >&2; exit 1; }
@@ -81,13 +83,14 @@ progress_stop() { disown "$1" && kill -KILL "$1"; }
 step_end() {
 	local log=${3#"$ROOT"/} status=$4 result=ok seconds=0 processor=0
 	read -r seconds processor <"$3.time" && rm "$3.time"
+	STEPS_CPU_SECONDS=$((STEPS_CPU_SECONDS + processor))
 	if [ "$status" -eq 0 ]; then
 		STEPS_PASSED=$((STEPS_PASSED + 1))
 	else
 		STEPS_FAILED=$((STEPS_FAILED + 1)) result=FAILED
 		STEP_FAILURES+=("$2 (exit $status): $log")
 	fi
-	printf '%s %-6s%4d s, %4d s of processor   %s\n' "$(step_title "$1" "$2")" $result "$seconds" "$processor" "$log"
+	printf '%s %-6s%4d s, %4d s CPU   %s\n' "$(step_title "$1" "$2")" $result "$seconds" "$processor" "$log"
 	if [ "$status" -ne 0 ]; then tail -n 40 "$log" | sed 's/^/      | /'; fi
 	return "$status"
 }
@@ -132,17 +135,20 @@ closing_lines() {
 	local line
 	while IFS= read -r line; do
 		CLOSING_LINES+=("$1: $line")
-	done < <(sed 's/\x1b\[[0-9;]*m//g' "$STEP_LOG" | grep -E "$2" | tail -n "${3:-1}")
+	done < <(sed 's/\x1b\[[0-9;]*m//g' "$STEP_LOG" | grep -aE "$2" | sed 's/^[[:space:]]*//' | tail -n "${3:-1}")
 }
 
 # steps_report: prints the saved lines and the outcome. Fails if a step has failed.
 steps_report() {
 	local line
 	say
-	say "closing lines of the runners, after $SECONDS s:"
+	say "Summary, after $((SECONDS / 60)) min $((SECONDS % 60)) s ($STEPS_CPU_SECONDS s of CPU time):"
 	for line in "${CLOSING_LINES[@]}"; do say "  $line"; done
 	for line in "${STEP_FAILURES[@]}"; do say "  failed: $line"; done
 	say
+	if [ ${#TEST_COUNTS[@]} -gt 0 ]; then
+		say "tests: ${TEST_COUNTS[passed]:-0} passed, ${TEST_COUNTS[failed]:-0} failed, ${TEST_COUNTS[skipped]:-0} skipped"
+	fi
 	say "stages: $STEPS_PASSED passed, $STEPS_FAILED failed"
 	[ "$STEPS_FAILED" -eq 0 ]
 }

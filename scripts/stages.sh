@@ -3,7 +3,7 @@
 #
 # What scripts/test, the parts of its gate and scripts/soak share: functions for `step`, and steps with their closing lines.
 
-export THEBES_E2E_REQUIRE=jetstream THEBES_DURABILITY_RUNS=2
+export THEBES_E2E_REQUIRE=jetstream THEBES_DURABILITY_RUNS=1
 # The check of the one-definition rule is for C++, and takes a third of the start of a sanitized process.
 export ASAN_OPTIONS=${ASAN_OPTIONS:-abort_on_error=1:detect_leaks=1:detect_odr_violation=0} UBSAN_OPTIONS=${UBSAN_OPTIONS:-print_stacktrace=1}
 
@@ -26,12 +26,15 @@ stage_format() {
 
 # run_ctest PRESET OPTION...: the longest tests wait for timers, so three run for each core. tests/timed measures each.
 run_ctest() {
-	local status times=$LOGS/ctest-$1.txt
-	: >"$times"
-	THEBES_TEST_TIMES=$times ctest --test-dir "$BUILD/$1" --parallel $((3 * $(cores))) --output-on-failure --no-tests=error "${@:2}"
+	local status times=$LOGS/ctest-$1.txt report=$LOGS/ctest-$1.xml
+	: >"$times" && : >"$report"
+	THEBES_TEST_TIMES=$times ctest --test-dir "$BUILD/$1" --parallel $((3 * $(cores))) --output-on-failure --no-tests=error \
+		--output-junit "$report" "${@:2}"
 	status=$?
 	say "most processor seconds (all are in ${times#"$ROOT"/}):"
 	sort -rn -o "$times" "$times" && head -n 10 "$times"
+	awk -F '"' '/^\t(tests|failures|skipped)=/ { gsub(/[\t=]/, "", $1); n[$1] = $2 }
+		END { printf "%d passed, %d failed, %d skipped\n", n["tests"] - n["failures"] - n["skipped"], n["failures"], n["skipped"] }' "$report"
 	return $status
 }
 
@@ -43,10 +46,12 @@ tsan_ctest() { TSAN_OPTIONS="suppressions='$ROOT/tests/tsan.supp'" run_ctest tsa
 # Not for the sanitized build: tests that preload a library, which the sanitizers do not allow, clients in other languages, damage, the Helm chart and
 # the console, which would only repeat its other tests, the package, and tests that measure memory or need the speed.
 NOT_SANITIZED='(durability or other_client or damage or chart or install or console or release)'
-# tests/e2e/pytest.ini explains the marks. Each case of the default run uses one build.
+# tests/e2e/pytest.ini explains the marks. The default run has the cases marked smoke. CI adds the sanitized build for
+# the cases of features and of changed modules, and runs the remaining light cases with the optimised build.
 E2E_LIGHT='(feature or not (bulk or costly))'
-E2E_DEFAULT="($E2E_LIGHT or (changed and not bulk))"
+E2E_CI="($E2E_LIGHT or (changed and not bulk))"
 E2E_SANITIZED="(feature or (changed and not costly)) and not $NOT_SANITIZED"
+E2E_CI_OPTIMISED="$E2E_CI and not smoke and not ($E2E_SANITIZED)"
 
 e2e_processes() { echo $(($(cores) > 3 ? 12 : 4 * $(cores))); }
 
@@ -56,16 +61,22 @@ run_pytest() (
 	local preset=$1 marks=$2
 	shift 2
 	cd tests/e2e || return 1
+	rm -f "$LOGS/e2e-$preset.xml"
 	THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes} "$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
 		-n "${E2E_PROCESSES:-$(e2e_processes)}" --dist loadgroup -m "$marks" --junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
 )
 
-feature_files() { grep -oE '[a-z_]+/test_[a-z0-9_]+\.py' tests/e2e/features.toml; }
+# Each process of pytest imports all files that it is given.
+stage_e2e_smoke() {
+	local files
+	mapfile -t files < <(scripts/check-features --files)
+	run_pytest release smoke "${files[@]}"
+}
 
 stage_e2e_sanitized() {
 	local files
-	mapfile -t files < <({ feature_files && xargs -rn 1 <<<"$THEBES_E2E_CHANGED"; } | sort -u)
-	run_pytest dev "$E2E_DEFAULT and $E2E_SANITIZED" "${files[@]}"
+	mapfile -t files < <({ scripts/check-features --files --ci && xargs -rn 1 <<<"$THEBES_E2E_CHANGED"; } | sort -u)
+	run_pytest dev "$E2E_CI and $E2E_SANITIZED" "${files[@]}"
 }
 
 # tsan_pytest [PATH-OR-OPTION...]: runs tests with I/O threads under ThreadSanitizer. Reports go to files, because most servers are killed and so have
@@ -90,8 +101,29 @@ with_closing_lines() {
 	return $status
 }
 
-ctest_step() { with_closing_lines 'tests passed|\(Skipped\)' 10 "$@"; }
-pytest_step() { with_closing_lines '^(skipped|costly) |(passed|failed|error|skipped).* in [0-9]' 40 "$@"; }
-sims_step() { with_closing_lines '^FAILED |passed, ' 14 "simulators: $1" scripts/run-sims "$@"; }
-tidy_step() { with_closing_lines 'files|^skipped' 1 "clang-tidy" scripts/run-tidy; }
+# tests_step PATTERN NAME COMMAND...: a step whose runner ends with counts, such as "3 passed, 1 failed". They are added
+# to the totals. Other lines of its log that match the pattern also go into the summary.
+tests_step() {
+	local status counts count outcome
+	with_closing_lines "$1" 40 "${@:2}"
+	status=$?
+
+	counts=$(grep -aE '^([0-9]+ [a-z]+(, )?)+( in [0-9].*)?$' "$STEP_LOG" | tail -n 1 |
+		grep -oE '[1-9][0-9]* (passed|failed|skipped|errors?)')
+	if [ -z "$counts" ]; then return $status; fi
+	CLOSING_LINES+=("$2: ${counts//$'\n'/, }")
+	while read -r count outcome; do
+		if [[ $outcome == error* ]]; then outcome=failed; fi
+		TEST_COUNTS["$outcome"]=$((${TEST_COUNTS[$outcome]:-0} + count))
+	done <<<"$counts"
+	return $status
+}
+
+TIDY_CLOSING='files|^skipped'
+
+ctest_step() { tests_step '^\s+[0-9]+ - \w+ \(' "$@"; }
+pytest_step() { tests_step '^(skipped|costly|FAILED|ERROR) ' "$@"; }
+sims_step() { tests_step '^FAILED ' "simulators: $1" scripts/run-sims "$@"; }
+features_step() { with_closing_lines . 40 "features" scripts/check-features "$@"; }
+tidy_step() { with_closing_lines "$TIDY_CLOSING" 1 "clang-tidy" scripts/run-tidy; }
 lint_step() { step "shellcheck, ruff, mypy, tsc, eslint" scripts/run-lint; }

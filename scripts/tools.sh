@@ -154,18 +154,23 @@ job_queue_tools() {
 
 # ---- the tools of the end-to-end tests ----
 
-PACKAGES_TESTS=(
+# The default run needs only these, and compiles no tools.
+PACKAGES_SMOKE=(
 	python3-venv nodejs:node npm:npm
 	redis-tools # includes the server
 	tzdata # for times of day in JWTs
-	libnats-dev # for the example in C
 	tinyproxy-bin:tinyproxy # for the tests of outbound proxies
-	curl:curl jq:jq # for the tutorial, and the samples of the manual and the console
-	iproute2:ip nftables:nft openssl:openssl # for tests/chaos and examples/cluster
+	curl:curl openssl:openssl # for the tutorial, and the samples of the manual and the console
+	chromium:chromium fonts-liberation # Playwright downloads no browser of its own
+	postgresql-15 mosquitto rabbitmq-server
+)
+PACKAGES_CI=(
+	jq:jq # for the samples of the manual
+	libnats-dev # for the example in C
+	iproute2:ip nftables:nft # for tests/chaos and examples/cluster
 	strace:strace # for the check of tests/e2e/powercut
 	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package
-	chromium:chromium fonts-liberation # Playwright downloads no browser of its own
-	postgresql-15 pgbouncer mosquitto mosquitto-clients rabbitmq-server default-jre-headless:java maven:mvn
+	pgbouncer mosquitto-clients default-jre-headless:java maven:mvn
 )
 
 tool_python() {
@@ -176,9 +181,11 @@ tool_python() {
 }
 
 tool_node() {
-	npm_install tests/e2e/console && npm_install tests/e2e/sign_in && npm_install tests/e2e/node && npm_install tests/e2e/mqtt &&
+	npm_install tests/e2e/console && npm_install tests/e2e/node &&
 		npm_config_ignore_scripts=true npm_install tests/e2e/stan
 }
+
+tool_further_node() { npm_install tests/e2e/sign_in && npm_install tests/e2e/mqtt; }
 
 tool_go() {
 	local name
@@ -189,9 +196,10 @@ tool_go() {
 
 # The SDKs need older versions of the NATS clients and of protobuf, so they have environments of their own.
 tool_memphis() {
-	venv_make tests/e2e/memphis/requirements.txt "$BUILD/memphis-venv" && npm_config_ignore_scripts=true npm_install tests/e2e/memphis &&
-		go_program tests/e2e/memphis build "$BUILD/memphis-go" .
+	venv_make tests/e2e/memphis/requirements.txt "$BUILD/memphis-venv" && npm_config_ignore_scripts=true npm_install tests/e2e/memphis
 }
+
+tool_memphis_go() { go_program tests/e2e/memphis build "$BUILD/memphis-go" .; }
 
 # Debian has no Kafka; its jars come from Maven.
 tool_kafka() {
@@ -268,15 +276,18 @@ tool_keycloak() {
 	DBUS_SYSTEM_BUS_ADDRESS=unix:path=$home/no-bus "$home/bin/kc.sh" build --db dev-file && touch "$home/.$version"
 }
 
-# Prints a line for each function tool_NAME: the name, the mark of the cases that need it (- for the default run), and their folders in tests/e2e.
+# Prints a line for each function tool_NAME: the name, the mark of the cases that need it (smoke for the default run, -
+# for CI), and their folders in tests/e2e.
 tools_table() {
 	cat <<'TABLE'
-python             -
-node               -
+python             smoke
+node               smoke
+memphis            smoke
+prometheus         smoke
+further_node       -
 go                 -
-memphis            -
+memphis_go         -
 kafka              -
-prometheus         -
 seaweedfs          -
 helm               -
 deployment         -
@@ -297,16 +308,22 @@ keycloak           bulk    console
 TABLE
 }
 
-# tools_install [MARK FOLDER...]: installs the tools of the default run, and those of the cases in these folders up to that mark (costly, then bulk).
+# tools_install smoke: installs the tools of the default run.
+# tools_install [MARK FOLDER...]: installs those of CI too, and those of the cases in these folders up to that mark
+# (costly, then bulk).
 tools_install() {
-	local name mark folders folder is_wanted started
-	servers_install "${PACKAGES_TESTS[@]}" || return 1
+	local level=${1:-} packages=("${PACKAGES_SMOKE[@]}") name mark folders folder is_wanted started
+	if [ "$level" != smoke ]; then packages+=("${PACKAGES_CI[@]}"); fi
+	servers_install "${packages[@]}" || return 1
+
 	while read -r -u 7 name mark folders; do
 		is_wanted=''
+		if [[ $mark == smoke || $mark == - && $level != smoke ]]; then is_wanted=1; fi
 		for folder in "${@:2}"; do
-			if [[ " $folders " == *" $folder "* && ($mark == "$1" || $1 == bulk) ]]; then is_wanted=1; fi
+			if [[ " $folders " == *" $folder "* && ($mark == "$level" || $level == bulk) ]]; then is_wanted=1; fi
 		done
-		if [ "$mark" != - ] && [ -z "$is_wanted" ]; then continue; fi
+		if [ -z "$is_wanted" ]; then continue; fi
+
 		started=$SECONDS
 		"tool_$name" || return 1
 		say "$name: $((SECONDS - started)) s"

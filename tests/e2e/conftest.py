@@ -33,10 +33,15 @@ def pytest_collection_modifyitems(config, items):
 
 def mark_features(items):
     features = tomllib.loads((harness.ROOT / "tests/e2e/features.toml").read_text())
-    cases = {case for feature in features.values() for case in feature["cases"]}
+    smoke = {case for feature in features.values() for case in feature["cases"]}
+    named = smoke | {case for feature in features.values() for case in feature.get("ci", [])}
+
     for item in items:
-        if item.nodeid in cases or item.nodeid.partition("[")[0] in cases:
+        names = {item.nodeid, item.nodeid.partition("[")[0]}
+        if names & named:
             item.add_marker("feature")
+        if names & smoke:
+            item.add_marker("smoke")
 
 
 def mark_changed(items):

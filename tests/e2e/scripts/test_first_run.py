@@ -90,7 +90,7 @@ def test_the_progress_line_leaves_the_prompt_for_a_password(checkout):
     terminal, device = pty.openpty()
     subprocess.run(["bash", "-c", commands], cwd=checkout, stdout=device, check=True)
     shown = b""
-    while b"of processor" not in shown:
+    while b"s CPU" not in shown:
         shown += os.read(terminal, 4096)
     os.close(terminal)
     os.close(device)

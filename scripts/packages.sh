@@ -144,13 +144,22 @@ debian_mirrors() {
 	packages_install debootstrap >&2 && sed -n 's/^[[:space:]]*DEF_MIRROR="\(.*\)"$/\1/p' /usr/sbin/debootstrap
 }
 
-# libraft_download NAME FILE: apt's own downloader follows apt's settings for proxies.
+# Prints the address of Debian's archive, to which a release moves when it leaves the mirrors. debootstrap has it in the
+# scripts of old releases.
+debian_archive() {
+	packages_install debootstrap >&2 && sed -n 's/^default_mirror //p' /usr/share/debootstrap/scripts/etch
+}
+
+# libraft_download NAME FILE: tries the mirrors, and then the archive. apt's own downloader follows apt's settings for
+# proxies.
 libraft_download() {
-	local mirror
-	for mirror in $(debian_mirrors); do
-		if /usr/lib/apt/apt-helper download-file "${mirror%/}/pool/main/r/raft/$1" "$2"; then return 0; fi
+	local path=pool/main/r/raft/$1 servers server
+	for servers in debian_mirrors debian_archive; do
+		for server in $("$servers"); do
+			if /usr/lib/apt/apt-helper download-file "${server%/}/$path" "$2"; then return 0; fi
+		done
 	done
-	die "no mirror of Debian had pool/main/r/raft/$1. Get that file, and set THEBES_LIBRAFT_DEB to its path"
+	die "neither Debian's mirrors nor its archive had $path. Get that file, and set THEBES_LIBRAFT_DEB to its path"
 }
 
 # Unpacks Debian 12's libraft-dev into build/libraft. THEBES_LIBRAFT_DEB names a local copy of the package.

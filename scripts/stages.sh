@@ -126,4 +126,4 @@ pytest_step() { tests_step '^(skipped|costly|FAILED|ERROR) ' "$@"; }
 sims_step() { tests_step '^FAILED ' "simulators: $1" scripts/run-sims "$@"; }
 features_step() { with_closing_lines . 40 "features" scripts/check-features "$@"; }
 tidy_step() { with_closing_lines "$TIDY_CLOSING" 1 "clang-tidy" scripts/run-tidy; }
-lint_step() { step "shellcheck, ruff, mypy, tsc, eslint" scripts/run-lint; }
+lint_step() { with_closing_lines 'are skipped$' 1 "linters and type checkers" scripts/run-lint; }

@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import shutil
 import subprocess
 
@@ -67,7 +68,61 @@ def test_wrong_arguments_get_the_usage(checkout, words):
 
 
 def test_a_source_archive_is_told_what_it_can_run(checkout):
-    assert run(checkout, "scripts/test", "--parts").stderr.endswith("without one run: scripts/test --only unit,sim\n")
+    assert run(checkout, "scripts/test", "--ci").stderr.endswith("without one run: scripts/test\n")
+
+
+def test_the_default_run_needs_no_repository_and_installs_no_compiler(checkout):
+    """Installs, builds and runners only record their calls."""
+    with open(checkout / "scripts/stages.sh", "a") as stages:
+        stages.write(r"""
+            for name in $(compgen -A function tool_) servers_install preset_build run_ctest run_pytest; do
+                eval "$name() { say $name \"\$*\" >>calls; }"
+            done
+            stage_packages() { :; }; system_name() { say debian-12; }; features_step() { :; }
+        """)
+    (checkout / "scripts/check-features").write_text("#!/bin/sh\n")
+
+    done = run(checkout, "scripts/test", "--only", "unit,e2e")
+    assert done.returncode == 0, done
+
+    calls = [line.split() for line in (checkout / "calls").read_text().splitlines()]
+    assert {words[0] for words in calls if words[0].startswith("tool_")} == {
+        "tool_python", "tool_node", "tool_memphis", "tool_prometheus"}
+    assert {words[1] for words in calls if words[0] in ("preset_build", "run_ctest", "run_pytest")} == {"release"}
+    assert not [word for words in calls for word in words if re.search("jre|maven|golang|clang|cargo", word)]
+
+
+def test_the_summary_adds_up_the_counts_of_the_runners(checkout):
+    commands = """. scripts/lib.sh; . scripts/stages.sh
+        broken() { say 'FAILED a.py::test_a - 9 passed'; say '1 failed, 5 passed, 2 errors in 3.50s'; return 1; }
+        ctest_step units say '30 passed, 0 failed, 1 skipped'; pytest_step cases broken; steps_report"""
+    done = run(checkout, "bash", "-c", commands)
+
+    summary = [line.strip() for line in done.stdout.partition("Summary, after")[2].splitlines()[1:] if line]
+    assert done.returncode == 1
+    assert summary == [
+        "units: 30 passed, 1 skipped", "cases: FAILED a.py::test_a - 9 passed", "cases: 1 failed, 5 passed, 2 errors",
+        "failed: cases (exit 1): build/log/02-cases.log", "tests: 35 passed, 3 failed, 1 skipped",
+        "stages: 1 passed, 1 failed"]
+
+
+@pytest.mark.parametrize("holder", ["mirror", "archive", None])
+def test_libraft_comes_from_a_mirror_or_else_from_the_archive(checkout, tmp_path, holder):
+    if holder:
+        (tmp_path / holder / "pool/main/r/raft").mkdir(parents=True)
+        (tmp_path / holder / "pool/main/r/raft/raft.deb").write_text(holder)
+
+    commands = f""". scripts/lib.sh
+        debian_mirrors() {{ say copy:{tmp_path}/mirror/; }}
+        debian_archive() {{ touch asked; say copy:{tmp_path}/archive; }}
+        libraft_download raft.deb {tmp_path}/raft.deb"""
+    done = run(checkout, "bash", "-c", commands)
+
+    assert (checkout / "asked").exists() == (holder != "mirror")
+    if holder:
+        assert (done.returncode, (tmp_path / "raft.deb").read_text()) == (0, holder)
+    else:
+        assert done.returncode == 1 and "set THEBES_LIBRAFT_DEB" in done.stderr
 
 
 def test_a_clone_for_windows_keeps_the_line_ends(checkout):

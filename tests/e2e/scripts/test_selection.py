@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import tomllib
 
 import pytest
 
@@ -63,11 +64,35 @@ def test_a_change_of_shared_test_code_selects_cases(clone):
     assert any(line.startswith("case stan/") for line in clone.lines("scripts/list-changed", "HEAD"))
 
 
-def test_a_feature_whose_case_did_not_run_is_reported(tmp_path):
-    (tmp_path / "report.xml").write_text('<testsuite><testcase classname="cli.test_cli" name="test_json_everywhere@group"/></testsuite>')
-    done = subprocess.run([ROOT / "scripts/check-features", tmp_path / "report.xml"], capture_output=True, text=True)
-    assert done.returncode == 1 and "kafka: connectors/test_kafka.py" in done.stdout and "1 cases passed" in done.stdout
-    assert "test_json_everywhere" not in done.stdout and "has no case" not in done.stdout
+def check_features(report, outcomes, *options):
+    """Runs scripts/check-features on a report with these cases, each with the XML of its outcome."""
+    lines = []
+    for case, outcome in outcomes.items():
+        path, _, name = case.partition(".py::")
+        lines.append(f'<testcase classname="{path.replace("/", ".")}" name="{name}@group">{outcome}</testcase>')
+
+    report.write_text(f"<testsuite>{''.join(lines)}</testsuite>")
+    done = subprocess.run([ROOT / "scripts/check-features", *options, report], capture_output=True, text=True)
+    return done.returncode, done.stdout.splitlines()
+
+
+def test_features_that_are_left_to_ci_and_cases_that_did_not_run_are_reported(tmp_path):
+    features, report = tomllib.loads((ROOT / "tests/e2e/features.toml").read_text()), tmp_path / "report.xml"
+    outcomes = {case: "" for feature in features.values() for case in feature["cases"]}
+    left = [f"left to CI: {page} (needs {one['needs']})" for page, one in features.items() if not one["cases"]]
+    total = f"{len(features) - len(left)} of {len(features)} tested end to end"
+    assert check_features(report, outcomes) == (0, [total, *left]) and left
+
+    [case] = features["stan"]["cases"]
+    code, lines = check_features(report, outcomes | {case: '<skipped message="needs root"/>'})
+    assert code == 0 and "left to CI: stan (needs root)" in lines and total not in lines
+
+    del outcomes[case]
+    code, lines = check_features(report, outcomes)
+    assert (code, lines[-1]) == (1, f"stan: {case} did not run")
+
+    code, lines = check_features(report, outcomes, "--ci")
+    assert code == 1 and f"kafka: {features['kafka']['ci'][0]} did not run" in lines
 
 
 def test_a_failed_check_of_files_is_repeated_and_a_passed_one_is_not(clone):

@@ -71,6 +71,7 @@ async def test_check_names_the_damaged_stream(make_server, connect, is_settled):
     assert code == 1 and rows and {(row["account"], row["stream"]) for row in rows} == {("$G", "it's")}
 
 
+@pytest.mark.holds_checkpoint
 async def test_check_without_the_newest_slot(make_server, connect):
     """The affected streams are unknown if both files are lost."""
     server = make_server(jetstream=True)

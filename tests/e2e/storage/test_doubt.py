@@ -48,11 +48,11 @@ def run(server, *words, code=0):
 
 async def session(server, connect):
     nc = await connect(server)
-    return nc, nc.jetstream(timeout=5)
+    return nc, nc.jetstream()
 
 
 async def ask(nc, subject, body=None):
-    return json.loads((await nc.request("$JS.API." + subject, json.dumps(body).encode() if body is not None else b"", timeout=5)).data)
+    return json.loads((await nc.request("$JS.API." + subject, json.dumps(body).encode() if body is not None else b"")).data)
 
 
 async def fill(js, names, count, size=0):
@@ -416,9 +416,9 @@ async def test_what_is_in_flight_is_answered(make_server, connect):
     assert flip(server, "groups/*2/*/*.seg", b"<A-900>") == 1  # beyond the read-ahead of the fetch
     nc, js = await session(server.start(), connect)
     sub = await js.pull_subscribe("", "old", stream="A")
-    messages = await sub.fetch(90, timeout=5)
+    messages = await sub.fetch(90)
     await js.add_consumer("A", api.ConsumerConfig(durable_name="late", ack_policy="explicit", deliver_policy="new", filter_subject="A.none"))
-    waiting = asyncio.ensure_future(nc.request("$JS.API.CONSUMER.MSG.NEXT.A.late", b'{"batch":1,"expires":60000000000}', timeout=10))
+    waiting = asyncio.ensure_future(nc.request("$JS.API.CONSUMER.MSG.NEXT.A.late", b'{"batch":1,"expires":60000000000}'))
 
     async def result(of):
         try:
@@ -428,7 +428,7 @@ async def test_what_is_in_flight_is_answered(make_server, connect):
 
     flying = []
     for i in range(90):
-        flying += [js.publish("A.k1", b"x" * 4000, timeout=10) for _ in range(20)] + [messages[i].ack_sync(timeout=10)]
+        flying += [js.publish("A.k1", b"x" * 4000) for _ in range(20)] + [messages[i].ack_sync()]
         if i == 45:
             flying.append(js.get_msg("A", 900))
     done = await asyncio.gather(*map(result, flying))

@@ -15,7 +15,7 @@ from support.harness import nth_seq
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-GONE_SECONDS = 30
+GONE_SECONDS = 180  # on a slow disk the server rests for up to 30 s between two passes
 
 
 def secret(i):
@@ -52,7 +52,7 @@ def wait_gone(server, needles, seconds=GONE_SECONDS):
 
 
 async def delete(nc, stream, seq, **options):
-    answer = await nc.request(f"$JS.API.STREAM.MSG.DELETE.{stream}", json.dumps({"seq": seq, **options}).encode(), timeout=10)
+    answer = await nc.request(f"$JS.API.STREAM.MSG.DELETE.{stream}", json.dumps({"seq": seq, **options}).encode())
     assert json.loads(answer.data).get("success") is True, answer.data
 
 
@@ -68,7 +68,7 @@ async def check_neighbours(js, count, deleted):
     sub = await js.pull_subscribe("s.>", stream="S")
     seen = {}
     while len(seen) < count - len(deleted):
-        for m in await sub.fetch(200, timeout=10):
+        for m in await sub.fetch(200):
             seen[m.metadata.sequence.stream] = m.data
     assert seen == {nth_seq(i): secret(i) for i in range(1, count + 1) if i not in deleted}
 
@@ -81,7 +81,7 @@ def check_whole(server):
 
 async def test_what_is_deleted_is_nowhere_in_the_store(server, connect):
     nc = await connect(server)
-    js = nc.jetstream(timeout=10)
+    js = nc.jetstream()
     await js.add_stream(name="S", subjects=["s.>"])
     await fill(js, 1000)
     await js.publish("s.kept", secret(1001))

@@ -14,7 +14,7 @@ from nats.js.errors import APIError
 
 from support.cli_run import thebes
 from support.dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
-from support.harness import eventually, nth_seq
+from support.harness import eventually, nth_seq, until
 from support.replicas import request, stream_info
 from support.small_disk import server_on_tmpfs
 
@@ -159,7 +159,7 @@ async def test_a_large_state_store_shrinks_although_its_checkpoint_has_no_room(o
     await js.publish("ORDERS", b"kept")
     for first in range(0, 30_000, 100):
         await asyncio.gather(*(js.publish(f"key.{n:02100}", b"v") for n in range(first, first + 100)))
-    assert state_bytes(on_tmpfs) > 220 * MIB
+    until(lambda: state_bytes(on_tmpfs) > 220 * MIB, "the checkpoints of the subjects")
     on_tmpfs.leave_free(104 * MIB)
     assert (await request(nc, "STREAM.PURGE.KEYS", timeout=60))["success"]
 

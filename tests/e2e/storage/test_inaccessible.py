@@ -53,7 +53,10 @@ async def fill(nodes, nc):
     await asyncio.gather(*[js.publish("s", text.encode()) for text in MESSAGES.values()])
     await js.add_stream(name="FILLER", subjects=["filler"], num_replicas=len(nodes), max_msgs=1)
     await turn_journal(js)
-    assert all(map(segment_of, nodes))
+    if len(nodes) > 1:  # a PubAck does not wait for the slowest follower
+        for name in "S", "FILLER":
+            await all_current(nc, name)
+    until(lambda: all(map(segment_of, nodes)), "the segments")
 
 
 async def turn_journal(js):

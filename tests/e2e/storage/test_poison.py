@@ -117,6 +117,7 @@ def recover(server, *words):
     return done.returncode, done.stdout + done.stderr
 
 
+@pytest.mark.holds_checkpoint
 async def test_a_stopped_catalogue_is_not_damaged(make_server, connect):
     """The state is reported correctly, and the operator is not asked to accept a loss, because there is none."""
     server = make_server(jetstream=True)

@@ -3,9 +3,11 @@
 import os
 import subprocess
 import textwrap
+from pathlib import Path
 
 import pytest
 
+from support.hostile_schemas import compiled
 from support.powercut import Rig
 
 PRELUDE = """
@@ -22,8 +24,9 @@ def rig(tmp_path):
     return Rig(tmp_path / "store", tmp_path)
 
 
-def run(rig, code, prelude=PRELUDE, **options):
-    subprocess.run(["/usr/bin/python3", "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env={**os.environ, **rig.env(**options)})
+def run(rig, code, prelude=PRELUDE, env=None, **options):
+    env = {**os.environ, **rig.env(**options), **(env or {})}
+    subprocess.run(["/usr/bin/python3", "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env=env)
 
 
 def content(rig, name="a"):
@@ -56,19 +59,22 @@ def test_a_sync_of_another_file_does_not_help(rig):
     assert (content(rig), content(rig, "b")) == (b"", b"y")
 
 
-def test_a_sync_covers_what_ended_beside_what_has_not(rig):
+def test_a_sync_covers_what_ended_beside_what_has_not(rig, tmp_path):
     """A write of another thread that has not ended when the sync begins may be lost, and no other one."""
+    library = compiled("held_write.so", [Path(__file__).with_name("held_write.c")], "-fPIC", "-shared")
+    env = {"LD_PRELOAD": f"{rig.env()['LD_PRELOAD']} {library}", "HELD_WRITE_FILE": str(tmp_path / "released")}
     run(rig, """
-        import signal, threading, time
+        import struct, threading, time
         slow = os.open("slow", os.O_RDWR | os.O_CREAT, 0o600)
-        sync(); size = os.path.getsize(os.environ["POWERCUT_LOG"])
-        writer = threading.Thread(target=lambda: os.pwritev(slow, [bytes(1 << 28)], 0))
+        sync(); data = ctypes.create_string_buffer(b"slow", 4)
+        vector = struct.pack("PN", ctypes.addressof(data), 4)
+        writer = threading.Thread(target=lambda: libc.pwritev(slow, vector, 1, ctypes.c_long(0)), daemon=True)
         writer.start()
-        while os.path.getsize(os.environ["POWERCUT_LOG"]) == size: time.sleep(0.001)
+        while os.path.getsize("slow") == 0: time.sleep(0.001)
         os.pwrite(fd, b"kept", 0); sync(); os.pwrite(fd, b"lost", 4)
         if not writer.is_alive(): raise SystemExit("the slow write was not slow")
-        writer.join()
-    """)
+        os.mkdir(os.environ["HELD_WRITE_FILE"]); writer.join()
+    """, env=env)
     rig.cut(1, keep="nothing")
     assert content(rig) == b"kept" and content(rig, "slow") == b""
 

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The report of `thebes station recover` before and after the recovery: lost messages, and acknowledged ones that are delivered again. The tests damage
 one place of the journal and compare the report with the messages that were stored and acknowledged."""
-import asyncio
 import json
 import struct
 
 import pytest
 
-from support.harness import nth_seq
+from support.harness import nth_seq, until
 from test_doubt import ask, flip, run
 
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
@@ -19,8 +18,11 @@ def flip_ack(server, seq):
     """Flips a bit in the record of the ack of `seq` by consumer 1, which has the delivery too if the ack came within 100 ms. Else
     the delivery has its own record, and this returns True: the message then comes again only after its ack wait."""
     assert flip(server, "journal/*", struct.pack("<IIQQII", STATE, 1, seq, seq, 0, 1), at=ACKS_AT) == 1
-    delivery = struct.pack("<IIQQII", STATE, 1, seq, seq, 1, 0)
-    return any(delivery in slot.read_bytes() for slot in server.store.glob("jetstream/journal/[0-9]*"))
+    return journal_has(server, struct.pack("<IIQQII", STATE, 1, seq, seq, 1, 0))
+
+
+def journal_has(server, record):
+    return record in (server.store / "jetstream/journal/00").read_bytes()  # these tests fill no slot
 
 
 async def take(js, stream, count, ack=True):
@@ -54,7 +56,7 @@ async def recover(server, stream):
 @pytest.mark.holds_checkpoint
 async def test_messages_of_a_lost_block_are_counted_and_named(make_server, connect):
     server = make_server(jetstream=True)
-    js = (await connect(server)).jetstream(timeout=5)
+    js = (await connect(server)).jetstream()
     await js.add_stream(name="A", subjects=["A.>"])
     for i in range(1, 21):
         await js.publish("A.k", b"<A-%d>" % i)
@@ -148,11 +150,12 @@ async def test_a_lost_delivery_keeps_the_message_for_its_consumer(make_server, c
         await js.publish("E", b"<E-%d>" % i)
     assert await take_of(js, "E", "b", 3) == [1, 2, 3]
     assert await take_of(js, "E", "b", 1, ack=False) == [4]
-    await asyncio.sleep(0.3)  # a delivery is recorded within 100 ms
+    delivery = struct.pack("<IIQQII", STATE, 2, 4, 4, 1, 0)
+    until(lambda: journal_has(server, delivery), "the record of the delivery", pause=0.15)
     assert await take_of(js, "E", "b", 2) == [5, 6]
     assert await take_of(js, "E", "a", 5) == [1, 2, 3, 4, 5]
     server.kill()
-    assert flip(server, "journal/*", struct.pack("<IIQQII", STATE, 2, 4, 4, 1, 0), at=ACKS_AT) == 1
+    assert flip(server, "journal/*", delivery, at=ACKS_AT) == 1
     nc = await connect(server.start())
     answer, _ = await recover(server, "E")
     js = nc.jetstream(timeout=5)

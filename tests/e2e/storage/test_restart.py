@@ -13,14 +13,14 @@ pytestmark = pytest.mark.jetstream
 
 async def test_everything_survives_kill(make_server, connect):
     server = make_server(jetstream=True)
-    js = (await connect(server)).jetstream(timeout=10)
+    js = (await connect(server)).jetstream()
     await js.add_stream(name="S", subjects=["s.>"], duplicate_window=600)
     for i in range(1, 101):
         await js.publish(f"s.{i % 5}", b"%d" % i, headers={"Nats-Msg-Id": str(i)})
     await js.delete_msg("S", nth_seq(50))
     await js.add_consumer("S", durable_name="c", ack_policy="explicit")
     before = await js.stream_info("S")
-    js = (await connect(server.again())).jetstream(timeout=10)
+    js = (await connect(server.again())).jetstream()
     after = await js.stream_info("S")
     assert after.config == before.config
     assert (after.state.messages, after.state.first_seq, after.state.last_seq, after.state.num_deleted) == (99, nth_seq(1), nth_seq(100), 1)
@@ -48,18 +48,18 @@ async def test_the_id_of_what_nobody_wanted_survives_kill(make_server, connect):
 @pytest.mark.thebes  # nats-server answers a double ack before the consumer's state is stored, and forgets it when it is killed
 async def test_answered_acks_survive_kill(make_server, connect):
     server = make_server(jetstream=True)
-    js = (await connect(server)).jetstream(timeout=10)
+    js = (await connect(server)).jetstream()
     await js.add_stream(name="S", subjects=["s"])
     for i in range(1, 101):
         await js.publish("s", b"%d" % i)
     sub = await js.pull_subscribe("s", "c")
-    for msg in await sub.fetch(30, timeout=5):
+    for msg in await sub.fetch(30):
         await msg.ack_sync(timeout=30)
-    js = (await connect(server.again())).jetstream(timeout=10)
+    js = (await connect(server.again())).jetstream()
     info = await js.consumer_info("S", "c")
     assert (info.ack_floor.stream_seq, info.num_pending) == (nth_seq(30), 70)
     sub = await js.pull_subscribe_bind("c", "S")
-    assert [int(m.data) for m in await sub.fetch(5, timeout=5)] == [31, 32, 33, 34, 35]
+    assert [int(m.data) for m in await sub.fetch(5)] == [31, 32, 33, 34, 35]
 
 
 @pytest.mark.bulk

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]  # nats-server compress
 
 @pytest.fixture
 def js(nc):
-    return nc.jetstream(timeout=10)
+    return nc.jetstream()
 
 
 async def ask(nc, subject, **body):

@@ -13,7 +13,7 @@ from support.harness import binary_under_test, eventually, free_port, nth_seq, u
 from support.leaf_sites import Sites
 from support.mirroring import add, fill, holds, info_when, numbers, publish_once
 from support.region_sites import Region, become_equal, messages_of
-from support.replicas import Nodes, request
+from support.replicas import Nodes, request, stream_info
 from support.shifted_clock import Clock
 from support.store_copies import put_back, save
 
@@ -201,6 +201,7 @@ async def test_flows_aggregates_and_copies_of_dead_letters_go_on_although_the_cl
     save(nodes[0])
     nodes[0].start()
     nodes.ready()
+    await stream_info(nc, "orders")  # fill does not wait until this client's node knows the leader
     await fill(nc, "orders", range(100, 110))
     await refuse_next(nc)
     await has_handled(15)
@@ -216,6 +217,7 @@ async def test_flows_aggregates_and_copies_of_dead_letters_go_on_although_the_cl
     nodes[0].start()
     nodes.ready()
     nc = await connect(nodes[1])
+    await stream_info(nc, "orders")
     await fill(nc, "orders", range(200, 208))
     await refuse_next(nc)
     await has_handled(23, forgotten=10 if is_inbox_put_back else 0)

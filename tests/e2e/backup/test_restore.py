@@ -6,6 +6,7 @@ import hashlib
 import json
 import random
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -61,6 +62,8 @@ async def content(nc, stream):
         msg = await sub.next_msg(timeout=20)
         tokens = msg.reply.split(".")
         out.append((int(tokens[5]), int(tokens[7]), msg.subject, msg.headers, msg.data))
+        if tokens[8] == "0":  # messages may have expired since the count
+            break
     await ask(nc, f"CONSUMER.DELETE.{stream}.{made['name']}")
     return out
 
@@ -155,16 +158,18 @@ async def test_a_compressed_stream_with_a_first_sequence_and_ttls_moves(serve, c
     nc = await connect(before)
     config = {"name": "MOVE", "subjects": ["m"], "first_seq": 500, "compression": "s2", "allow_msg_ttl": True}
     assert "error" not in await ask(nc, "STREAM.CREATE.MOVE", **config)
-    for i in range(50):
-        await nc.request("m", json.dumps([{"number": i, "text": "a long text"}] * 20).encode(), headers={"Nats-TTL": "1h" if i % 2 else "8"}, timeout=10)
+    for i in range(51):
+        await nc.request("m", json.dumps([{"number": i, "text": "a long text"}] * 20).encode(), headers={"Nats-TTL": "8" if i % 2 else "1h"})
     expected = await content(nc, "MOVE")
     backup(before, "MOVE", tmp_path / "backup")
     after = serve(target)
     restore(after, tmp_path / "backup")
     nc = await connect(after)
-    assert await content(nc, "MOVE") == expected and expected[0][0] == 500
-    assert json.loads((await nc.request("m", b"next", timeout=10)).data)["seq"] == 550
-    await harness.eventually(lambda: ask(nc, "STREAM.INFO.MOVE"), lambda info: info["state"]["messages"] == 26, "messages with a short TTL expire")
+    restored, expiry_ns = await content(nc, "MOVE"), time.time_ns() - 8 * 10**9
+    expired = [m for m in expected if m not in restored and m[3]["Nats-TTL"] == "8" and m[1] <= expiry_ns]
+    assert restored == [m for m in expected if m not in expired] and expected[0][0] == 500
+    assert json.loads((await nc.request("m", b"next", timeout=10)).data)["seq"] == 551
+    await harness.eventually(lambda: ask(nc, "STREAM.INFO.MOVE"), lambda info: info["state"]["messages"] == 27, "messages with a short TTL expire")
 
 
 async def send(nc, directory, data, end=True):

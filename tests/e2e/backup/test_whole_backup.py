@@ -451,9 +451,11 @@ def test_bucket_that_stalls_and_has_a_damaged_object(start, tmp_path):
 
         def stall(admin, words, text, seconds):
             """From the moment at which the command sends the text, the bucket stands still for longer than the server waits for its client."""
-            with socket.create_server(("127.0.0.1", 0)) as gate, socket.create_connection(("127.0.0.1", admin.server.port)) as server:
+            with socket.create_server(("127.0.0.1", 0)) as gate:
                 url = f"nats://root:secret@127.0.0.1:{gate.getsockname()[1]}"
-                with spawn(*words, "--server", url, env=env, stderr=subprocess.PIPE) as running, gate.accept()[0] as client:
+                with (spawn(*words, "--server", url, env=env, stderr=subprocess.PIPE) as running,
+                      gate.accept()[0] as client,  # first, because the server allows two seconds for a login
+                      socket.create_connection(("127.0.0.1", admin.server.port)) as server):
                     held = forward_until(client, server, text)
                     lake.process.send_signal(signal.SIGSTOP)
                     server.sendall(held)

@@ -19,6 +19,11 @@ def time_in(seconds):
     return (datetime.now(timezone.utc) + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
+def is_same_time(text, other):
+    """Servers leave out the zeros at the end of a fraction."""
+    return abs(datetime.fromisoformat(text) - datetime.fromisoformat(other)) < timedelta(milliseconds=1)
+
+
 async def create(nc, name="C", **config):
     answer = await ask(nc, f"CONSUMER.CREATE.S.{name}", stream_name="S", config={"name": name, "durable_name": name, "ack_policy": "explicit"} | config)
     assert "error" not in answer, answer
@@ -45,9 +50,9 @@ async def test_paused_pull_consumer_delivers_after_the_pause(nc, stream):
     await create(nc)
     answer = await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=(until := time_in(600)))
     assert answer["type"] == "io.nats.jetstream.api.v1.consumer_pause_response"
-    assert answer["paused"] and answer["pause_until"][:23] == until[:23] and 0 < answer["pause_remaining"] <= 600e9
+    assert answer["paused"] and is_same_time(answer["pause_until"], until) and 0 < answer["pause_remaining"] <= 600e9
     info = await ask(nc, "CONSUMER.INFO.S.C")
-    assert info["paused"] and 0 < info["pause_remaining"] <= 600e9 and info["config"]["pause_until"][:23] == until[:23]
+    assert info["paused"] and 0 < info["pause_remaining"] <= 600e9 and is_same_time(info["config"]["pause_until"], until)
     inbox = await nc.subscribe("inbox")
     await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps({"batch": 1, "expires": 600_000_000_000, "idle_heartbeat": 200_000_000}).encode(), "inbox")
     await expect_heartbeats_until_the_pause_ends(nc, inbox)
@@ -68,7 +73,8 @@ async def test_resume_and_advisories(nc, stream):
     assert "pause_until" not in (await ask(nc, "CONSUMER.INFO.S.C"))["config"]
     paused, resumed = [json.loads((await advisories.next_msg(timeout=5)).data) for _ in range(2)]
     assert paused["type"] == "io.nats.jetstream.advisory.v1.consumer_pause"
-    assert (paused["stream"], paused["consumer"], paused["paused"], paused["pause_until"][:23]) == ("S", "C", True, until[:23])
+    assert (paused["stream"], paused["consumer"], paused["paused"]) == ("S", "C", True)
+    assert is_same_time(paused["pause_until"], until)
     assert (resumed["paused"], resumed["pause_until"]) == (False, ZERO_TIME)
 
 
@@ -79,7 +85,7 @@ async def test_paused_push_consumer_sends_heartbeats(nc, stream):
 
 async def test_update_keeps_the_pause(nc, stream):
     await create(nc, pause_until=(until := time_in(60)))
-    assert (await create(nc, description="changed"))["config"]["pause_until"][:23] == until[:23]
+    assert is_same_time((await create(nc, description="changed"))["config"]["pause_until"], until)
     assert (await create(nc, description="again", pause_until=time_in(-60)))["paused"]
 
 

@@ -24,7 +24,7 @@ async def take(sub, count, ack=True):
     """Returns the stream sequences of this number of messages."""
     seqs = []
     for _ in range(count):
-        m = await sub.next_msg(timeout=5)
+        m = await sub.next_msg()
         seqs.append(m.metadata.sequence.stream)
         if ack:
             await m.ack()
@@ -119,12 +119,12 @@ async def test_slow_subscriber_without_flow_control_is_not_cut_off(make_server):
 async def test_ephemeral_consumer_ends_with_its_subscriber(server):
     async with await nats.connect(server.url()) as nc:
         js = await stream(nc, 1)
-        sub = await js.subscribe("s.a", config=ConsumerConfig(inactive_threshold=0.5))
-        name = (await sub.consumer_info()).name
+        sub = await nc.subscribe("deliver")  # js.subscribe would leave the new consumer without a subscriber at first
+        name = (await js.add_consumer("S", ConsumerConfig(deliver_subject="deliver", inactive_threshold=0.5))).name
         await take(sub, 1)
         await asyncio.sleep(1)
         assert (await js.consumer_info("S", name)).push_bound
-        await nc._send_unsubscribe(sub._id)  # the client's own unsubscribe deletes the consumer by a request
+        await sub.unsubscribe()
 
         async def is_gone():
             try:

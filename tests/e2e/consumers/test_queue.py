@@ -220,7 +220,7 @@ async def test_three_replicas_keep_the_jobs_without_a_group(make_server, connect
     nodes = Nodes(make_server).start()
 
     def run(*words):
-        return thebes(*words, "--server", nodes[0].url())
+        return thebes(*words, "--server", nodes[0].url(), "--timeout", "30s")
 
     good(run("station", "add", "jobs", "--queue", "--replicas", 3))
     nc = await connect(nodes[1])

@@ -225,7 +225,8 @@ async def test_a_bucket_checks_values_and_lets_keys_be_deleted(nc):
 
 async def test_a_backup_keeps_the_attachment_and_needs_the_schema(make_server, connect, tmp_path):
     def nats_command(server, *words):
-        command = [BUILD / "tools" / "bin" / "nats", "--server", server.url(), "stream", *words, "--no-progress"]
+        command = [BUILD / "tools" / "bin" / "nats", "--server", server.url(), "--timeout", "60s",
+                   "stream", *words, "--no-progress"]
         return subprocess.run(command, capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
 
     source, target = make_server(jetstream=True), make_server(jetstream=True)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import socket
+import time
 import urllib.request
 from pathlib import Path
 
@@ -282,15 +283,15 @@ async def test_the_bound_counts_the_bytes_before_compression(make_server, connec
     await nc.jetstream(timeout=30).add_stream(name="S", subjects=["s"], metadata=EARLY, compression="s2")
     answers, size, count = await nc.subscribe(nc.new_inbox()), 64 << 10, 200
 
-    async def acknowledged_bytes():
-        await has_no_answer(nc)
-        return answers.pending_msgs * size
-
     with disk.hanging():
+        began = time.monotonic()
         for _ in range(count):
             await nc.publish("s", bytes(size), reply=answers.subject)
-        await eventually(acknowledged_bytes, lambda acked: acked > 3 << 20, "the early acks")
-        assert await acknowledged_bytes() <= 4 << 20
+        await nc.flush()
+        until(lambda: counter(server, "early_acks_paused"), "the limit")
+        may_be_too_old = time.monotonic() - began > 1  # early acks also end when the oldest one is a second old
+        await has_no_answer(nc)
+        assert (0 if may_be_too_old else 3 << 20) < answers.pending_msgs * size <= 4 << 20
     assert sorted([(await answer_of(answers))["seq"] for _ in range(count)]) == list(range(1, count + 1))
 
 

@@ -39,9 +39,9 @@ async def test_last_message_is_found_while_it_is_replaced(nc):
     await create(nc, max_msgs_per_subject=1)
     for i in range(20_000):
         await nc.publish(f"k.{i}", b"old")
-    await nc.request("k.0", b"new", timeout=10)
+    await nc.request("k.0", b"new")
     for _ in range(30):
-        got, _ = await asyncio.gather(direct(nc, ".k.*"), nc.request("k.0", b"new", timeout=10))
+        got, _ = await asyncio.gather(direct(nc, ".k.*"), nc.request("k.0", b"new"))
         assert got.data == b"new", got.headers
 
 

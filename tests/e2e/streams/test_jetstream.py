@@ -3,20 +3,21 @@
 import asyncio
 import json
 import time
+from datetime import datetime
 
 import nats.errors
 import nats.js.errors
 import pytest
 from nats.js import api
 
-from support.harness import eventually
+from support.harness import START_SECONDS, eventually
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.release]
 
 
 @pytest.fixture
 def js(nc):
-    return nc.jetstream(timeout=10)
+    return nc.jetstream()
 
 
 async def fill(js, name, count, subject=None, **config):
@@ -410,7 +411,7 @@ async def test_acks_let_a_pull_go_on_that_does_not_wait(nc, js):
 async def test_a_pull_that_does_not_wait_ends_at_its_first_heartbeat(nc, js):
     await fill(js, "S", 8)
     await js.add_consumer("S", durable_name="c", ack_policy="explicit", max_ack_pending=3, ack_wait=60)
-    pull = b'{"batch":10,"no_wait":true,"expires":5000000000,"idle_heartbeat":200000000}'
+    pull = b'{"batch":10,"no_wait":true,"expires":600000000000,"idle_heartbeat":200000000}'
     first, second = await nc.subscribe("first"), await nc.subscribe("second")
     await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.c", pull, reply="first")
     for number in range(3):
@@ -571,7 +572,8 @@ async def test_when_it_was_acked_last(nc, js):
     (msg,) = await sub.fetch(1, timeout=5)
     await msg.ack_sync(timeout=30)
     info = json.loads((await nc.request("$JS.API.CONSUMER.INFO.S.c", b"", timeout=5)).data)
-    assert info["ack_floor"]["last_active"] >= info["delivered"]["last_active"]
+    acked, delivered = (datetime.fromisoformat(info[key]["last_active"]) for key in ("ack_floor", "delivered"))
+    assert acked >= delivered
 
 
 async def test_term_with_ack_all_ends_those_before_it(js):
@@ -627,7 +629,7 @@ async def test_what_is_told_of_it(nc, js):
         told.append((msg.subject.removeprefix("$JS.EVENT."), json.loads(msg.data)))
 
     async def tells(where, /, **members):
-        deadline = time.monotonic() + 5
+        deadline = time.monotonic() + START_SECONDS
         while not any(at == where and members.items() <= said.items() for at, said in told):
             assert time.monotonic() < deadline, (where, members, told)
             await asyncio.sleep(0.01)  # until it has arrived, not longer

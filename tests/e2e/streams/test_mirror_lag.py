@@ -39,10 +39,10 @@ async def test_unanswered_flow_control_is_reported_and_the_mirror_catches_up(mak
     await add(shop, "O", subjects=["o"])
     await add(audit, "M", mirror={"name": "O", "external": {"api": "shop.API", "deliver": "out"}})
     await is_up_to_date(audit, 0)
-    for number in range(45):
+    for number in range(80):  # two windows: the error comes after the first, and lasts while the second one stalls
         await fill(shop, "o", [number], size=60000)
     assert not (await fails_with(audit, "$JS.FC.>"))["up_to_date"]
-    await is_up_to_date(audit, 45)
+    await is_up_to_date(audit, 80)
 
 
 async def test_an_origin_that_withholds_messages_shows_them_as_lag(make_server, connect):

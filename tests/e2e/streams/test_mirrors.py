@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from support.cli_run import bad, good, lines
-from support.harness import BUILD
+from support.harness import BUILD, until
 from support.mirroring import add, contents, fill, holds, info_when, numbers, reaches, update
 from support.replicas import Nodes, all_current, lead_at, leader_of, request, stream_info, wipe
 
@@ -131,7 +131,8 @@ async def test_a_queue_gives_up_messages_only_when_they_are_stored(server, conne
     await fill(nc, "q", range(100))
     await holds(nc, "Q", 0)
     await fill(nc, "q", range(100, 2500))
-    full = await info_when(nc, "T", lambda i: "error" in i["sources"][0], "an error")
+    full = await info_when(nc, "T", lambda i: "error" in i["sources"][0] and i["state"]["messages"] >= 150,
+                           "an error")  # the limit counts messages in flight, so the error can come first
     assert full["state"]["messages"] == 150 and "maximum messages" in full["sources"][0]["error"]["description"]
     assert (await stream_info(nc, "Q"))["state"]["messages"] >= 2350
     nc = await connect(server.again())
@@ -292,7 +293,7 @@ async def test_stations_are_mirrored_sourced_and_promoted_by_commands(run, nc):
     for partition in (1, 2):
         count = (await stream_info(nc, f"orders${partition}"))["state"]["messages"]
         await info_when(nc, f"copy${partition}", lambda i: i["state"]["messages"] == count and i["mirror"]["active"] >= 0 and not i["mirror"]["lag"], "no lag")
-    assert "mirror of    orders$2: up to date" in good(run("station", "info", "copy"))
+    until(lambda: "mirror of    orders$2: up to date" in good(run("station", "info", "copy")), "a recent heartbeat")
     assert [source["name"] for source in lines(run("station", "info", "all", "--json"))[0]["sources"]] == ["orders$1", "orders$2"]
     good(run("station", "set", "copy", "--promote"))
     good(run("produce", "copy", "5"))

@@ -39,7 +39,7 @@ async def update_refused(nc, name, **config):
 
 async def publish(nc, subject, payload=b"", **headers):
     headers = {key.replace("_", "-"): str(value) for key, value in headers.items()}
-    return json.loads((await nc.request(subject, payload, headers=headers or None, timeout=10)).data)
+    return json.loads((await nc.request(subject, payload, headers=headers or None)).data)
 
 
 async def stored(nc, stream, seq):

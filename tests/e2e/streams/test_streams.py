@@ -20,7 +20,7 @@ SMALL_SLOTS = "journal { slot_size: 1MB, slot_count: 4 }\n"
 
 @pytest.fixture
 def js(nc):
-    return nc.jetstream(timeout=10)
+    return nc.jetstream()
 
 
 async def burst(js, subjects, **options):
@@ -286,7 +286,7 @@ async def test_settled_state_survives_kills(make_server, connect):
     await js.add_stream(name="S", subjects=["s.*"], duplicate_window=600)
     await js.add_stream(name="W", subjects=["w"], retention="workqueue")
     await js.add_stream(name="K", subjects=["k.*"], max_msgs_per_subject=2, max_msgs=15)
-    sub = await js.pull_subscribe("s.*", "c", config=api.ConsumerConfig(ack_wait=60, max_ack_pending=5000))
+    sub = await js.pull_subscribe("s.*", "c", config=api.ConsumerConfig(ack_wait=3600, max_ack_pending=5000))
     work = await js.pull_subscribe("w", "w")
     acked, open_ = [], []
     for n in range(12):

@@ -4,6 +4,7 @@ import base64
 import json
 import random
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -97,8 +98,11 @@ def test_a_missing_object_is_named_to_its_readers_until_it_is_purged(start, buck
     admin = start()
     events(admin, bucket, "--group", "workers")
     del bucket.objects[min(bucket.objects)]
-    bad(admin.run("consume", "events", "--group", "workers", "--timeout", "2s"), 1, "its tier may not answer: see `thebes station info events`")
-    bad(admin.run("tail", "events", "-n", 3000, "--timeout", "1s"), 1, "station events")
+    with ThreadPoolExecutor() as pool:  # both wait for their timeout, which also limits the steps that must succeed
+        consume = pool.submit(admin.run, "consume", "events", "--group", "workers", "--timeout", "4s")
+        tail = pool.submit(admin.run, "tail", "events", "-n", 3000, "--timeout", "4s")
+    bad(consume.result(), 1, "its tier may not answer: see `thebes station info events`")
+    bad(tail.result(), 1, "station events")
     until(lambda: "fails at reading: sequences 1 to" in admin("group", "info", "events", "workers"), "the finding")
     assert admin.api("STREAM.PURGE.events$1", {"seq": 1024})["purged"] == 1023
     until(lambda: "trouble" not in admin.info()["tier"], "the end of the trouble", 30, 0.1)

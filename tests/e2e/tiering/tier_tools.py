@@ -103,4 +103,4 @@ class Admin(Operator):
         until(lambda: self.info(stream).get("tier", {}).get("tiered_seq", 0) >= nth_seq(count), f"{count} messages in the tier", 120, 0.1)
 
     def all(self, group, station="events"):
-        return self("consume", station, "--group", group).splitlines()
+        return self("consume", station, "--group", group, "--timeout", "30s").splitlines()

@@ -34,7 +34,7 @@ async def test_node_client_continues_after_a_crash_of_the_server(streaming):
 
 @pytest.mark.parametrize("leads", ["both", pytest.param("catalogue", marks=pytest.mark.bulk), pytest.param("channel", marks=pytest.mark.bulk)])
 async def test_node_client_continues_when_a_leader_is_killed(make_server, connect, join, leads):
-    nodes = Nodes(make_server, config=f"streaming {{ cluster_id: {CLUSTER} }}, healing {{ balance_leaders: false }}").start()
+    nodes = Nodes(make_server, config=f"streaming {{ cluster_id: {CLUSTER} }}").start()
     me = await join(nodes[0], "me")
     await (await me.subscribe("numbers")).unsubscribe()
     await all_current(me.nc, "numbers$1")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What Thebes has in common with nats-streaming-server 0.25.6, on which these tests pass too."""
 import asyncio
+import itertools
 import time
 
 import pytest
@@ -153,7 +154,8 @@ async def test_client_that_misses_heartbeats_is_closed(streaming, join):
     server = streaming("-hbi", "50ms", "-hbt", "250ms", "-hbf", "2")
     alive, silent = await join(server, "alive"), await join(server, "silent", answers_heartbeats=False)
     await eventually(lambda: refusal(silent.ping()), lambda error: error == REPLACED, "the end of the silent client", pause=0.1)
-    await alive.ping()
+    if await refusal(alive.ping()):  # right only if the machine has held up an answer for longer than -hbt
+        assert max((later - earlier for earlier, later in itertools.pairwise(alive.heartbeat_times)), default=0) > 0.25
 
 
 async def test_limits_of_channels(streaming, join):

@@ -6,11 +6,14 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import stan from "node-nats-streaming";
 
+const PROBE_WAIT_MS = 500;
 const servers = process.argv[2].split(",");
 const count = Number(process.argv[3]);
 
 async function connect(id, first) {
-  const options = { servers: [...servers.slice(first), ...servers.slice(0, first)], noRandomize: true, maxReconnectAttempts: -1, reconnectTimeWait: 100 };
+  const urls = [...servers.slice(first), ...servers.slice(0, first)];
+  // Without `url` the client tries localhost:4222 first, where the quickstart's server may be running.
+  const options = { url: urls[0], servers: urls, noRandomize: true, maxReconnectAttempts: -1, reconnectTimeWait: 100 };
   const client = stan.connect("test-cluster", id, { ...options, connectTimeout: 30000, stanMaxPingOut: 100, stanPingInterval: 1000, ackTimeout: 2000 });
   await once(client, "connect");
   client.on("connection_lost", (error) => assert.fail(error));
@@ -50,7 +53,16 @@ await once(durable, "closed");
 await publish(clients[0], count);
 await subscribe(clients[1], seen.durable, "d");
 while (!seen.durable.has(count)) await sleep(20);
-await assert.rejects(connect("a", 1), /already registered/);
+
+// A client keeps its id if it answers the server's probe in time, which a busy machine may prevent.
+const began = performance.now();
+try {
+  const successor = await connect("a", 1);
+  assert.ok(performance.now() - began >= PROBE_WAIT_MS, "a client that answers was replaced");
+  clients[0] = successor;
+} catch (error) {
+  assert.match(String(error), /already registered/);
+}
 await Promise.all(clients.map((client) => (client.close(), once(client, "close"))));
 console.log("done");
 process.exit(0);

@@ -10,6 +10,7 @@
 
 #include "check.h"
 #include "log_internal.h"
+#include "scratch.h"
 #include "thebes/io_uv.h"
 
 struct fixture {
@@ -89,7 +90,7 @@ static inline void fixture_init(struct fixture *f)
 {
 	*f = (struct fixture) { 0 };
 	/* Uses a file system in memory if there is one, because these tests do not test syncs. */
-	strcpy(f->dir, access("/dev/shm", W_OK) == 0 ? "/dev/shm/thebes-log-XXXXXX" : "/tmp/thebes-log-XXXXXX");
+	(void)snprintf(f->dir, sizeof f->dir, "%s/thebes-log-XXXXXX", scratch_root());
 	assert_non_null(mkdtemp(f->dir));
 	diag_init(&f->diag, DIAG_WARN, fixture_say, f);
 	f->options = (struct log_options) {

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "scratch.h"
 #include "state/state_lmdb.h"
 #include "state_model.h"
 #include "thebes/io_uv.h"
@@ -21,7 +22,7 @@ static inline int setup(void **state)
 	struct fixture *f = NEW(struct fixture);
 	/* Uses a file system in memory if there is one: the tests open thousands of stores and do not test the
 	 * device. */
-	strcpy(f->dir, access("/dev/shm", W_OK) == 0 ? "/dev/shm/thebes-state-XXXXXX" : "/tmp/thebes-state-XXXXXX");
+	(void)snprintf(f->dir, sizeof f->dir, "%s/thebes-state-XXXXXX", scratch_root());
 	assert_non_null(mkdtemp(f->dir));
 	(void)snprintf(f->path, sizeof f->path, "%s/state.lmdb", f->dir);
 	(void)snprintf(f->other, sizeof f->other, "%s/other.lmdb", f->dir);

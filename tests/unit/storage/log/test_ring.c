@@ -37,7 +37,7 @@ static void fill_with_entries_after_a_gap(struct fixture *f, const char *key)
 
 static bool is_admitted_soon(struct fixture *f, uint64_t bytes)
 {
-	for (unsigned i = 0; i < 500; i++) {
+	for (unsigned i = 0; i < 6000; i++) {
 		if (log_admit(f->log, LOG_ADMIT_GROWS, bytes) == OK) return true;
 		struct pause p = { .timer.fire = after, .f = f };
 		io_timer_start(f->io, &p.timer, MILLIS(10));

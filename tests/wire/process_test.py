@@ -532,8 +532,7 @@ class ProcessTest(unittest.TestCase):
                 self.assertEqual(wait_for_file(after, ".ports"), ports)
                 with open(os.path.join(after, "pid")) as f:
                     self.assertEqual(f.read(), str(process.pid))
-                # The pid file stays, because another process may use it now.
-                until(lambda: os.listdir(before) == ["pid"], "the removal of the old ports file")
+                self.assertEqual(os.listdir(before), ["pid"])  # another process may use it now
             finally:
                 process.send_signal(signal.SIGINT)
             self.assertEqual(process.wait(SECONDS), 0)

@@ -18,6 +18,7 @@ from targets import Hooks
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 QUICK = "healing { delay: 200ms }"
+ONLY_REPLICAS = "healing { delay: 200ms, balance_leaders: false }"  # a leader that moves interrupts a read
 ACCOUNTS = """system_account: SYS
     accounts { SYS { users: [{user: root, password: p}] }
                shop { jetstream: enabled, users: [{user: shop, password: p}] }
@@ -110,7 +111,7 @@ async def test_reserved_bytes_count_on_each_node(make_server, connect):
 
 
 async def test_replicas_follow_zones_and_tags(make_server, connect):
-    four = Tagged(make_server, tags("az:a ssd", "az:a", "az:b ssd", "az:c"), f'jetstream {{ unique_tag: "az:" }}\n{QUICK}').start()
+    four = Tagged(make_server, tags("az:a ssd", "az:a", "az:b ssd", "az:c"), f'jetstream {{ unique_tag: "az:" }}\n{ONLY_REPLICAS}').start()
     nc = await connect(four[0])
     await create_many(nc, 4)
     assert Counter([name for i in range(4) for name in await holders(nc, f"B{i}")]) == {"n0": 2, "n1": 2, "n2": 4, "n3": 4}
@@ -129,7 +130,7 @@ async def test_replicas_follow_zones_and_tags(make_server, connect):
 
 
 async def test_a_new_node_gets_replicas_and_a_drained_one_none(make_server, connect):
-    nodes = Tagged(make_server, [""] * 3, QUICK).start()
+    nodes = Tagged(make_server, [""] * 3, ONLY_REPLICAS).start()
     nc = await connect(nodes[1])
     await create(nc, "S")
     await create_many(nc, 3)
@@ -235,7 +236,7 @@ async def test_a_tenant_has_machines_of_its_own(make_server, connect):
 
 @pytest.mark.bulk
 async def test_chosen_leaders_stay_and_balancing_can_be_switched_off(make_server, connect):
-    three = Tagged(make_server, [""] * 3, "healing { delay: 200ms, balance_leaders: false }").start()
+    three = Tagged(make_server, [""] * 3, ONLY_REPLICAS).start()
     nc = await connect(three[0])
     await create_many(nc, 12)
     for i in range(8):

@@ -185,7 +185,7 @@ async def test_permissions_stop_core_messages_and_a_reload_changes_them(make_ser
 
 @pytest.mark.bulk
 async def test_permissions_leave_replication_alone_and_no_denied_message_is_stored(make_server, connect):
-    nodes = Nodes(make_server, config="healing { balance_leaders: false }")
+    nodes = Nodes(make_server)
     plain = nodes.text
     nodes.text = lambda index: plain(index).replace("name: c,", f"name: c, {RULES if index == 0 else ''}\n")
     nodes.start()
@@ -210,7 +210,7 @@ async def test_permissions_leave_replication_alone_and_no_denied_message_is_stor
 
 
 async def test_a_mirror_copies_on_a_node_that_allows_only_other_subjects(make_server, connect):
-    nodes = Nodes(make_server, config="healing { balance_leaders: false }")
+    nodes = Nodes(make_server)
     allowed = '["$JS.API.STREAM.>", "_INBOX.>"]'  # for this client, and nothing about consumers
     plain, rules = nodes.text, f"permissions {{ import: {allowed}, export: {allowed} }}"
     nodes.text = lambda index: plain(index).replace("name: c,", f"name: c, {rules if index == 0 else ''}\n")

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -295,6 +296,7 @@ async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
     acks = [await js.publish("s.a", b"%-30000d" % i, timeout=20) for i in range(100)]
     messages = {ack.seq: "%-30000d" % i for i, ack in enumerate(acks)}
     await all_current(nc)
+    until(lambda: max(read_files(three[1].store, os.path.getsize, "*.seg").values(), default=0) > 100_000, "a segment")
     assert three[1].stop() == 0
     segments = [path for path in (three[1].store / "jetstream" / "groups").rglob("*") if path.is_file() and path.stat().st_size > 100_000]
     assert segments

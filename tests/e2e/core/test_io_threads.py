@@ -109,7 +109,8 @@ def test_output_is_written_before_the_close(make_server, secure):
         client.link.sendall(b"WRONG\r\n")
         until(lambda: "WRONG" in server.log_text(), "the error")
         assert client.receive(len(sent)) == sent
-        assert client.lines.read() == b"-ERR 'Unknown Protocol Operation'\r\n"  # with TLS, an end without close_notify raises
+        assert client.line() == b"-ERR 'Unknown Protocol Operation'\r\n"
+        assert client.lines.read() == b""  # with TLS, an end without close_notify raises
 
 
 def test_input_that_waits_for_a_login_is_processed_before_its_end(make_server):

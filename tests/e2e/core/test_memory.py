@@ -141,7 +141,7 @@ async def test_who_asks_for_no_answer_costs_no_memory(make_server, connect):
             p.start()
         for p in publishers:
             await asyncio.to_thread(p.join)
-    assert (await js.stream_info("S")).state.last_seq == UNANSWERED
+    await harness.eventually(lambda: js.stream_info("S"), lambda i: i.state.last_seq == UNANSWERED, "the last message")
     after = falls_below(server, 32 * MIB_ALLOWED)
     server.kill()
     server.start()

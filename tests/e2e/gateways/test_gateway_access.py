@@ -31,8 +31,12 @@ def metrics(node):
         return answer.read().decode()
 
 
-def error_of(node, cluster):
-    return until(lambda: next((row.get("error") for row in gatewayz(node)["clusters"] if row["name"] == cluster), None), f"an error for {cluster}", pause=0.02)
+def error_of(node, cluster, reason=""):
+    """Waits for an error with this reason. Until the next attempt has failed, the row may have an earlier one."""
+    def error():
+        text = next((row.get("error") for row in gatewayz(node)["clusters"] if row["name"] == cluster), None)
+        return text and reason in text and text
+    return until(error, f"an error for {cluster} with {reason!r}", pause=0.02)
 
 
 @pytest.mark.parametrize("kind", ["nats", pytest.param("thebes", marks=pytest.mark.bulk)])
@@ -78,15 +82,16 @@ def test_the_reason_of_a_refusal_is_shown(mesh):
         {{ name: foreign, url: "nats://127.0.0.1:{foreign[0].gateway_port}", {tls("server")} }}]""")[0]
     for cluster, reason in {"strict": "Authorization Violation", "other": 'found "strict"', "clients": "not a port for gateways",
                             "foreign": "TLS handshake error"}.items():
-        assert reason in error_of(here, cluster)
+        error_of(here, cluster, reason)
     assert "Everybody who reaches the gateway port" in here.log_text()
     reconfigure(here, listing(strict, login="mesh:secret@"))
-    assert "reject_unknown" in error_of(here, "strict") and len(gatewayz(here)["clusters"]) == 1
+    error_of(here, "strict", "reject_unknown")
+    assert len(gatewayz(here)["clusters"]) == 1
 
     # With users, a discovered address needs outbound_allow.
     reconfigure(here, "")
     reconfigure(strict[0], f"{LOGIN}\nreject_unknown: true\n{listing([here])}")
-    assert "outbound_allow" in error_of(here, "strict")
+    error_of(here, "strict", "outbound_allow")
     reconfigure(here, listing(strict, login="mesh:secret@"))
     joined([here], strict)
     reconfigure(strict[0], f"{LOGIN}\nreject_unknown: true")

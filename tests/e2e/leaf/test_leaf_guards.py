@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """A hub, and a spoke that is played by the test and ignores what it is told. Also what operators see of leaf connections."""
-import contextlib
 import json
 import socket
 import subprocess
@@ -9,7 +8,7 @@ import urllib.request
 import pytest
 
 from support.harness import free_port, until
-from support.leaf_sites import drain, leafs, logged, page, settle
+from support.leaf_sites import drain, leafs, logged, page, reconfigure, settle
 
 pytestmark = pytest.mark.thebes
 ACCOUNTS = """system_account: SYS
@@ -119,30 +118,37 @@ async def test_a_spoke_reaches_no_reserved_subject_and_no_consumer_that_did_not_
 
 
 def test_input_before_the_login_is_limited(sites):
-    hub = sites.hub(leafnodes='authorization { timeout: 0.5 }\nmin_version: "2.10.0"', config=ACCOUNTS.replace("jetstream: enabled,", ""))
+    config = ACCOUNTS.replace("jetstream: enabled,", "")
+    hub = sites.hub(leafnodes='authorization { timeout: 60 }\nmin_version: "2.10.0"', config=config)
     for lines, error in [(["LS+ >"], "Authorization Violation"), (["LMSG a 999999999"], "Authorization Violation"), (["CONNECT {"], "invalid CONNECT"),
-                         (["CONNECT " + "x" * 20_000], "maximum control line exceeded"), ([], "Authentication Timeout"),
+                         (["CONNECT " + "x" * 20_000], "maximum control line exceeded"),
                          (['CONNECT {"user":"a","pass":"b"}'], "Authorization Violation"), (['CONNECT {"lang":"go"}'], "attempted to connect to leaf node port"),
                          (['CONNECT {"user":"a","pass":"a","version":"2.9.25"}'], 'connection rejected since minimum version required is "2.10.0"')]:
         with Spoke(hub) as spoke:
             spoke.send(*lines)
             assert spoke.input.read().decode() == f"-ERR '{error}'\r\n"
+
+    reconfigure(hub, 'authorization { timeout: 0.1 }\nmin_version: "2.10.0"', config)
+    with Spoke(hub) as silent:
+        assert silent.input.read() == b"-ERR 'Authentication Timeout'\r\n"
     assert hub.stop() == 0
 
 
 async def test_a_spoke_that_does_not_read_is_closed_and_one_that_is_silent_too(sites, connect):
-    hub = sites.hub(config='max_pending: 2MB\nping_interval: "1s"')
+    hub = sites.hub(config="max_pending: 2MB")
     client = await connect(hub)
-    with Spoke(hub, "slow") as slow, Spoke(hub, "silent"):
+    with Spoke(hub, "slow") as slow:
         slow.send("LS+ data")
         slow.sync()
         for _ in range(200):
             if "Slow Consumer" not in hub.log_text():
-                with contextlib.suppress(OSError):  # the log may lag behind the close
-                    slow.send("PONG")
                 await client.publish("data", b"x" * 500_000)
                 await client.flush()
-        until(lambda: not leafs(hub), "the end of both")
+        until(lambda: not leafs(hub), "the end of the slow spoke")
+
+    reconfigure(hub, config='max_pending: 2MB\nping_interval: "100ms"')
+    with Spoke(hub, "silent"):
+        until(lambda: not leafs(hub), "the end of the silent spoke")
     varz = page(hub, "/varz")
     assert (varz["slow_consumer_stats"]["leafs"], varz["stale_connection_stats"]["leafs"]) == (1, 1)
 

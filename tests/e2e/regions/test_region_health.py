@@ -6,6 +6,7 @@ import json
 import pytest
 
 from support.cli_run import good
+from support.doctor import OF_THE_MACHINE
 from support.harness import eventually
 from support.region_sites import Region
 
@@ -21,7 +22,8 @@ async def test_a_copy_that_is_cut_off_shows_in_the_doctor_the_timeline_and_its_g
     good(west.run("group", "add", "orders", "reports"))
 
     async def checks(**body):
-        return [finding["check"] for finding in (await west.do("THEBES.DOCTOR", body))["findings"]]
+        findings = (await west.do("THEBES.DOCTOR", body))["findings"]
+        return [finding["check"] for finding in findings if finding["check"] not in OF_THE_MACHINE]
 
     async def shown(*words):
         return [json.loads(line) for line in good(await asyncio.to_thread(west.run, *words, "--json")).splitlines()]

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from support.cli_run import good
-from support.harness import eventually
+from support.harness import eventually, until
 from support.region_sites import SlowLink
 from support.releases import earlier_releases
 
@@ -65,7 +65,8 @@ async def test_a_planned_switch_is_refused_until_the_group_fits(east, west):
     status = await west.status(lambda s: "switch_refusal" in s and s["connected"])
     [group] = status["incomplete_groups"]
     assert (group["stream"], group["group"], group["lacks"]) == ("jobs", "workers", "progress")
-    assert not status["up_to_date"] and west.metric("region_lag_seconds")[0] >= 1
+    assert not status["up_to_date"]
+    until(lambda: west.metric("region_lag_seconds")[0] >= 1, "a lag of a second")
     assert REFUSAL in (await west.ask("THEBES.REGION.PROMOTE", {}))["error"]["description"]
 
     await answer(east, jobs[101:], b"+ACK")

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 
 def test_a_verb_is_not_taken_for_a_directory(make_server, tmp_path):
-    env, here = {"THEBES_URL": make_server(jetstream=True).url(), "THEBES_TIMEOUT": "30s"}, tmp_path / "here"
+    env, here = {"THEBES_URL": make_server(jetstream=True).url()}, tmp_path / "here"
     here.mkdir()
     for line, hint in (("backup status", "thebes backups status"), ("backup verify dir", "thebes backups verify"), ("backup list", "./list"),
                        ("restore status", "./status"), ("check help", "thebes help check")):

@@ -46,7 +46,7 @@ def run(tmp_path):
     folder, outputs = tmp_path / "reader", []
     folder.mkdir()
     (tmp_path / "thebes").symlink_to(binary_under_test().resolve())
-    env = environment({"PATH": f"{tmp_path}:{os.environ['PATH']}", "THEBES_TIMEOUT": "30s", "no_proxy": "127.0.0.1"})
+    env = environment({"PATH": f"{tmp_path}:{os.environ['PATH']}", "no_proxy": "127.0.0.1"})
 
     def run_block(commands):
         outputs.append(tmp_path / f"{len(outputs)}.out")

@@ -224,7 +224,7 @@ def test_a_partition_at_its_max_ack_pending_holds_up_no_other(make_server):
     web = Web(server)
 
     def run(*words):
-        return thebes(*words, "--server", server.url(), env={"THEBES_TIMEOUT": "30s"})
+        return thebes(*words, "--server", server.url())
 
     good(run("station", "add", "jobs", "--partitions", 2))
     for number in 1, 2:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stored messages cost disk space, not memory or start time: after kill -9 the server starts without reading its segments.
 
-With THEBES_TEST_FULL the test stores 10 million messages and checks the documented sizes. The default run stores little in a small journal,
+With THEBES_TEST_FULL the test stores 10 million messages and checks the documented sizes. Without it the test stores little in a small journal,
 and allows a multiple of each size: memory in use depends on how the machine schedules the threads. tests/bench/limits measures the time of the start."""
 import asyncio
 import contextlib

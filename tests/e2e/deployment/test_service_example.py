@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from deployment_tools import output, tool
-from support.cli_run import environment, good, long_timeout, thebes
+from support.cli_run import environment, good, thebes
 from support.harness import ROOT, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
@@ -20,7 +20,7 @@ SETUP = ["apply", "-f", "thebes.yaml"]
 @pytest.mark.begins_at_one("the README of the example shows their sequences")
 def test_the_service_does_what_its_readme_shows(make_server):
     server = make_server(jetstream=True)
-    env = long_timeout({"NATS_URL": server.url()})
+    env = {"NATS_URL": server.url()}
     _, *arguments = json.loads(re.search(r"^CMD (.*)$", (EXAMPLE / "Dockerfile").read_text(), re.M)[1])
     shown = re.findall(r"^thebes (.*?) *(?:# (.*))?$", (EXAMPLE / "README.md").read_text(), re.M)
     assert len(shown) == 4

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.cli_run import bad, good, lines, long_timeout, thebes
+from support.cli_run import bad, good, lines, thebes
 from support.harness import Server
 from support.replicas import Nodes
 from support.web_client import WEB, Web
@@ -30,7 +30,7 @@ SELECTS = ["count(*)", "count(@n)", "sum(@n)", "round(avg(@n) * 1000)", "min(@n)
 
 
 def run(server, *words, user="admin", **how):
-    return thebes(*words, "--server", server.url(user, "pw"), env=long_timeout(), **how)
+    return thebes(*words, "--server", server.url(user, "pw"), **how)
 
 
 def ask(server, stations="orders", user="admin", **members):

@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from support.cli_run import good, long_timeout, thebes
+from support.cli_run import good, thebes
 from support.harness import nth_seq, until
 from support.web_client import WEB, Web
 
@@ -20,7 +20,7 @@ class Shop:
 
     def run(self, *words, user=None, **how):
         url = self.server.url(user, "secret-enough") if user else self.server.url("root", "secret")
-        return thebes(*words, "--server", url, env=long_timeout(), **how)
+        return thebes(*words, "--server", url, **how)
 
     def flow(self, name):
         return json.loads(good(self.run("flow", "info", name, "--json")))

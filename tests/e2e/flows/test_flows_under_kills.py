@@ -13,7 +13,7 @@ import signal
 import pytest
 
 from functions.function_bed import ECHO, enabled, workers_of
-from support.cli_run import good, long_timeout, thebes
+from support.cli_run import good, thebes
 from support.replicas import RETRIED, Nodes, leader_of, request, stream_info
 
 CHUNK = 1000
@@ -59,7 +59,7 @@ async def test_each_message_arrives_once_and_in_order(make_server, connect, coun
     urls = [node.url() for node in nodes.nodes]
 
     def run(*words, **how):
-        return good(thebes(*words, "--server", ",".join(urls), env=long_timeout(), **how))
+        return good(thebes(*words, "--server", ",".join(urls), **how))
 
     for name, partitions in (("in", 2), ("middle", 2), ("out", 1)):
         run("station", "add", name, "--partitions", partitions, "--replicas", 3)

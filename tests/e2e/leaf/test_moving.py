@@ -32,7 +32,7 @@ class Move:
         return self
 
     async def shell(self, script):
-        settings = {"PATH": f"{binary_under_test().parent}:/usr/bin:/bin", "THEBES_URL": self.server.url(), "THEBES_TIMEOUT": "30s"}
+        settings = {"PATH": f"{binary_under_test().parent}:/usr/bin:/bin", "THEBES_URL": self.server.url()}
         done = await asyncio.to_thread(subprocess.run, ["bash", "-ec", script], env=environment(settings), capture_output=True, text=True, timeout=400)
         assert done.returncode == 0, done.stdout + done.stderr
 

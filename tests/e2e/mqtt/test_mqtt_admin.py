@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from mqtt_wire import NO_LOCAL, PUBACK, PUBLISH, PUBREC, PUBREL, port_config
-from support.cli_run import bad, good, lines, long_timeout, thebes
+from support.cli_run import bad, good, lines, thebes
 from support.harness import until
 from support.releases import earlier_releases
 from support.replicas import Nodes, request
@@ -23,7 +23,7 @@ ACCOUNTS = """accounts { A { jetstream: enabled, users: [{ user: a, password: a 
 
 
 def mqtt(server, *words, user=None):
-    return thebes("mqtt", *words, "--server", server.url(user, user) if user else server.url(), env=long_timeout())
+    return thebes("mqtt", *words, "--server", server.url(user, user) if user else server.url())
 
 
 def listed(server, member, *words, **how):

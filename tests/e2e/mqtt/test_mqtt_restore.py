@@ -7,7 +7,7 @@ import time
 import pytest
 
 from mqtt_wire import Client, Closed, port_config
-from support.cli_run import good, lines, long_timeout, thebes
+from support.cli_run import good, lines, thebes
 from support.harness import until
 from support.replicas import Nodes, request
 
@@ -154,7 +154,7 @@ def test_a_damaged_backup_replaces_nothing(serve, join, backup):
 def test_restore_works_while_devices_reconnect_to_three_nodes(make_server, join, backup):
     nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start()
     with reconnecting([nodes[0], nodes[1], nodes[2]], reports_status=True) as counts:
-        good(thebes("restore", backup, "--replace-mqtt", "--server", nodes[1].url(), env=long_timeout()))
+        good(thebes("restore", backup, "--replace-mqtt", "--server", nodes[1].url()))
         until(lambda: min(counts) > 1, "the return of the devices")
         check_restored(join, nodes[2])
         assert "mqtt~store is there already" in good(thebes("restore", backup, "--server", nodes[0].url()))

@@ -18,17 +18,13 @@ MINE = binary_under_test  # the command line is always that of the binary under 
 
 
 def environment(more=None):
-    """Returns our environment without variables that select another server."""
+    """Returns our environment without variables that select another server, and with a longer default for --timeout,
+    because a busy machine exceeds the command's five seconds. A test that expects a timeout passes its own."""
     ours = {k: v for k, v in os.environ.items() if not k.startswith(("THEBES_", "NATS_"))}
     # The search for leaks takes longer than most commands. Servers always make it.
     if "THEBES_TEST_FULL" not in os.environ and "cli/" not in ours.get("PYTEST_CURRENT_TEST", "cli/"):
         ours["ASAN_OPTIONS"] = ours.get("ASAN_OPTIONS", "") + ":detect_leaks=0"
-    return {**ours, **(more or {})}
-
-
-def long_timeout(env=None):
-    """Adds a default for --timeout to the variables, because a busy machine exceeds the command's five seconds."""
-    return {"THEBES_TIMEOUT": f"{ANSWER_SECONDS}s", **(env or {})}
+    return {**ours, "THEBES_TIMEOUT": f"{ANSWER_SECONDS}s", **(more or {})}
 
 
 def thebes(*words, input="", env=None, text=True, timeout=60, **how):
@@ -74,9 +70,9 @@ def run(server):
     """run(word, ...): thebes() against the server; with url=False the server is not named. run.spawn returns the process."""
 
     def call(*words, url=True, env=None, **how):
-        return thebes(*words, *(["--server", server.url()] if url else []), env=long_timeout(env), **how)
+        return thebes(*words, *(["--server", server.url()] if url else []), env=env, **how)
 
-    call.spawn = lambda *words, env=None, **how: spawn(*words, "--server", server.url(), env=long_timeout(env), **how)
+    call.spawn = lambda *words, env=None, **how: spawn(*words, "--server", server.url(), env=env, **how)
     return call
 
 

@@ -48,8 +48,8 @@ endmacro()
 # thebes_module(name SOURCES a.c b.c [DEPS module ...] [PRIVATE_DEPS target ...] [APART a.c ...] [HOT a.c ...])
 # Defines a module: a static library with a private include path.
 #   DEPS: modules whose public headers it includes. PRIVATE_DEPS: libraries that only this module may use.
-#   APART: sources that remain objects of their own with THEBES_UNITY, because some programs replace them, link them without the
-#   rest of the module, or because they are generated.
+#   APART: sources that remain objects of their own with THEBES_UNITY, because they are generated, or because some
+#   program replaces them, wraps their functions, or links them without the rest of the module.
 #   HOT: its sources on the path of a message, if the module is not in THEBES_HOT_MODULES.
 function(thebes_module name)
 	cmake_parse_arguments(MODULE "" "" "SOURCES;DEPS;PRIVATE_DEPS;APART;HOT" ${ARGN})

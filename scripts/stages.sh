@@ -58,12 +58,18 @@ e2e_processes() { echo $(($(cores) > 3 ? 12 : 4 * $(cores))); }
 # run_pytest PRESET MARKS [PATH-OR-OPTION...]: runs the tests with real clients against the binary of this build. They wait for half of their time.
 # Paths begin in tests/e2e. pytest exits with 5 if no test has the marks.
 run_pytest() (
-	local preset=$1 marks=$2
+	local preset=$1 marks=$2 processes=${E2E_PROCESSES:-$(e2e_processes)}
 	shift 2
 	cd tests/e2e || return 1
 	rm -f "$LOGS/e2e-$preset.xml"
-	THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes} "$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
-		-n "${E2E_PROCESSES:-$(e2e_processes)}" --dist loadgroup -m "$marks" --junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
+	export THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes}
+
+	# Compiles the tests once. Otherwise each process would, which takes up to 20 CPU seconds.
+	unset PYTHONDONTWRITEBYTECODE
+	if [ "$processes" -gt 1 ]; then "$VENV/bin/pytest" "$@" --collect-only -p no:cacheprovider >/dev/null; fi
+
+	"$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
+		-n "$processes" --dist loadgroup -m "$marks" --junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
 )
 
 # Each process of pytest imports all files that it is given.
@@ -121,7 +127,7 @@ tests_step() {
 
 TIDY_CLOSING='files|^skipped'
 
-ctest_step() { tests_step '^\s+[0-9]+ - \w+ \(' "$@"; }
+ctest_step() { tests_step '^\s+[0-9]+ - \w+ \(' "$@"; } # names the failed and the skipped tests
 pytest_step() { tests_step '^(skipped|costly|FAILED|ERROR) ' "$@"; }
 sims_step() { tests_step '^FAILED ' "simulators: $1" scripts/run-sims "$@"; }
 features_step() { with_closing_lines . 40 "features" scripts/check-features "$@"; }

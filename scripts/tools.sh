@@ -160,6 +160,7 @@ job_queue_tools() {
 PACKAGES_SMOKE=(
 	python3-venv nodejs:node npm:npm
 	redis-tools # includes the server
+	xz-utils:xz # for the stores of released versions
 	tzdata # for times of day in JWTs
 	tinyproxy-bin:tinyproxy # for the tests of outbound proxies
 	curl:curl openssl:openssl # for the tutorial, and the samples of the manual and the console

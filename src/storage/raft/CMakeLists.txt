@@ -4,4 +4,5 @@ thebes_module(raft
 		confirm.c early.c fetch.c salvage.c salvage_tail.c repair.c inspect.c compare.c history.c divergence.c
 		slow_links.c
 	DEPS base io diag log
-	PRIVATE_DEPS PkgConfig::RAFT)
+	PRIVATE_DEPS PkgConfig::RAFT
+	APART apply.c)

@@ -56,7 +56,7 @@ def test_the_command_gets_the_message_as_data(run, tmp_path):
     good(run("produce", "jobs.eu", "--raw", "-H", "Content-Type: $(touch header); `touch header`", "-H", "content-type: second", input=payload, text=False))
     good(run("consume", "jobs.eu", "-g", "w", "--exec", "cat >input; env >environment", cwd=tmp_path, env={"THEBES_HEADER_OLD": "x", "THEBES_SEQUENCE": "7", "OTHER": "kept"}))
     environment = dict(line.partition("=")[::2] for line in (tmp_path / "environment").read_text().splitlines())
-    assert environment["OTHER"] == "kept" and environment.pop("THEBES_TIME").endswith("Z")
+    assert environment["OTHER"] == "kept" and environment.pop("THEBES_TIMEOUT") and environment.pop("THEBES_TIME").endswith("Z")
     assert {name[7:]: value for name, value in environment.items() if name.startswith("THEBES_")} == {
         "STATION": "jobs.eu", "PARTITION": "1", "GROUP": "w", "SUBJECT": "jobs#eu$1.final", "SEQUENCE": str(nth_seq(1)), "DELIVERY": "1", "CAUSE": f"jobs#eu$1:{nth_seq(1)}",
         "HEADER_CONTENT_TYPE": "$(touch header); `touch header`"}

@@ -135,7 +135,7 @@ closing_lines() {
 	local line
 	while IFS= read -r line; do
 		CLOSING_LINES+=("$1: $line")
-	done < <(sed 's/\x1b\[[0-9;]*m//g' "$STEP_LOG" | grep -aE "$2" | sed 's/^[[:space:]]*//' | tail -n "${3:-1}")
+	done < <(sed 's/\x1b\[[0-9;]*m//g' "$STEP_LOG" | grep -aE "$2" | tail -n "${3:-1}")
 }
 
 # steps_report: prints the saved lines and the outcome. Fails if a step has failed.

@@ -24,17 +24,25 @@ stage_format() {
 
 # ---- unit tests ----
 
+# ctest_results REPORT: prints the tests that were skipped or have failed, and the counts.
+ctest_results() {
+	sed -En 's/^\s*<testcase name="([^"]+)".* status="(\w+)".*/\2 \1/p' "$1" | awk '
+		$1 == "run" { passed++; next }
+		$1 == "notrun" { skipped++; print "skipped " $2; next }
+		{ failed++; print "FAILED " $2 }
+		END { printf "%d passed, %d failed, %d skipped\n", passed, failed, skipped }'
+}
+
 # run_ctest PRESET OPTION...: the longest tests wait for timers, so three run for each core. tests/timed measures each.
 run_ctest() {
 	local status times=$LOGS/ctest-$1.txt report=$LOGS/ctest-$1.xml
 	: >"$times" && : >"$report"
 	THEBES_TEST_TIMES=$times ctest --test-dir "$BUILD/$1" --parallel $((3 * $(cores))) --output-on-failure --no-tests=error \
-		--output-junit "$report" "${@:2}"
+		--no-label-summary --output-junit "$report" "${@:2}"
 	status=$?
 	say "most processor seconds (all are in ${times#"$ROOT"/}):"
 	sort -rn -o "$times" "$times" && head -n 10 "$times"
-	awk -F '"' '/^\t(tests|failures|skipped)=/ { gsub(/[\t=]/, "", $1); n[$1] = $2 }
-		END { printf "%d passed, %d failed, %d skipped\n", n["tests"] - n["failures"] - n["skipped"], n["failures"], n["skipped"] }' "$report"
+	ctest_results "$report"
 	return $status
 }
 
@@ -127,7 +135,7 @@ tests_step() {
 
 TIDY_CLOSING='files|^skipped'
 
-ctest_step() { tests_step '^\s+[0-9]+ - \w+ \(' "$@"; } # names the failed and the skipped tests
+ctest_step() { tests_step '^(skipped|FAILED) \w+$' "$@"; }
 pytest_step() { tests_step '^(skipped|costly|FAILED|ERROR) ' "$@"; }
 sims_step() { tests_step '^FAILED ' "simulators: $1" scripts/run-sims "$@"; }
 features_step() { with_closing_lines . 40 "features" scripts/check-features "$@"; }

@@ -42,7 +42,12 @@ jobs:
           generate-run-shell: false
 
       - name: Test
-        run: .ci/run
+        # The modules that differ from the base get their costly tests too. A first or forced push has no base.
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
+        run: |
+          git cat-file -e "$BASE^{commit}" 2>/dev/null || BASE=HEAD
+          .ci/run --since "$BASE"
 
       - name: Keep the logs
         if: failure()

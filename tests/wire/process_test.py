@@ -5,6 +5,7 @@
     THEBES=build/dev/thebes python3 tests/wire/process_test.py
 """
 import contextlib
+import itertools
 import json
 import os
 import re
@@ -100,14 +101,24 @@ class ProcessTest(unittest.TestCase):
 
     @contextlib.contextmanager
     def while_the_server_waits(self, seconds):
-        """The server gives up after a fixed time, so only a failure before that time is its fault."""
-        began = time.monotonic()
+        """The server gives up after a fixed time. A failure is not its fault if this process was stopped for much of
+        that time, which a thread measures independently of the server."""
+        ticks, is_over = [time.monotonic()], threading.Event()
+
+        def tick():
+            while not is_over.wait(0.02):
+                ticks.append(time.monotonic())
+
+        threading.Thread(target=tick, daemon=True).start()
         try:
             yield
         except (AssertionError, ConnectionError):
-            if time.monotonic() - began < seconds:
+            stall = max(later - earlier for earlier, later in itertools.pairwise([*ticks, time.monotonic()]))
+            if stall < seconds / 2:
                 raise
-            self.skipTest(f"the test was held up for more than {seconds} s")
+            self.skipTest(f"the machine stopped the test for {stall:.1f} s")
+        finally:
+            is_over.set()
 
     # ---- command line ----
 

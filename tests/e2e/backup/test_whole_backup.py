@@ -441,7 +441,7 @@ def test_alert_lasts_until_there_is_a_backup(start, tmp_path):
 @pytest.mark.bulk
 def test_bucket_that_stalls_and_has_a_damaged_object(start, tmp_path):
     if not WEED.exists():
-        pytest.skip("SeaweedFS is missing: scripts/test installs it where there is micromamba")
+        pytest.skip("SeaweedFS is missing: .ci/run installs it where there is micromamba")
     old, new, place = start(), start(), "s3://lake/shop/daily"
     old("station", "add", "orders", "--partitions", 2)
     lines = fill(old, "orders", 6000)

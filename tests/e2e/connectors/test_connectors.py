@@ -35,7 +35,7 @@ def redis(tmp_path):
 @pytest.fixture
 def lake(tmp_path):
     if not WEED.exists():
-        pytest.skip("SeaweedFS is missing: scripts/test installs it where there is micromamba")
+        pytest.skip("SeaweedFS is missing: .ci/run installs it where there is micromamba")
     with Seaweed(tmp_path) as started:
         yield started
 

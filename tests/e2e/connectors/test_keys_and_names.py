@@ -255,7 +255,7 @@ def test_every_replica_sends_the_same_keys(make_older, hook):
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif(not WEED.exists(), reason="SeaweedFS is missing: scripts/test installs it where there is micromamba")
+@pytest.mark.skipif(not WEED.exists(), reason="SeaweedFS is missing: .ci/run installs it where there is micromamba")
 def test_object_is_replaced_only_by_a_repeat(make_server, tmp_path):
     def written(op, count):
         until(lambda: json.loads(op("flow", "info", "f", "--json"))["written"] >= count, f"{count} writes", 120, 0.1)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Other clients: npm packages, nats.go, the nats command. Each runs as a separate process; scripts/test installs them."""
+"""Other clients: npm packages, nats.go, the nats command. Each runs as a separate process; .ci/run installs them."""
 import json
 import os
 import shutil

@@ -66,6 +66,7 @@ def server_has_read(server, sockets):
 
 @pytest.mark.thebes
 @pytest.mark.release
+@pytest.mark.bulk  # measures the memory of the process
 def test_ten_thousand_half_lines_cost_little(many_files, sockets, make_server):
     server = make_server()
     if harness.is_sanitized():

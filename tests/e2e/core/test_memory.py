@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stored messages cost disk space, not memory or start time: after kill -9 the server starts without reading its segments.
 
-With THEBES_TEST_FULL the test stores 10 million messages and checks the documented sizes. Without it the test stores little in a small journal,
-and allows a multiple of each size: memory in use depends on how the machine schedules the threads. tests/bench/limits measures the time of the start."""
+With THEBES_TEST_FULL, as in the gate, the test stores 10 million messages and checks the documented memory of the
+process. Without it the test stores little in a small journal, and checks the server's own counter, because the memory
+of the process depends on how the machine schedules its threads. tests/bench/limits measures the time of the start."""
 import asyncio
 import contextlib
 import json
@@ -28,8 +29,9 @@ UNANSWERED = 4_000_000 if FULL else 1_000_000
 RING = "" if FULL else "journal { slot_size: 1MB, slot_count: 4 }"
 RING_BYTES = 6 * 64 * 2**20 if FULL else 4 * 10**6
 PAYLOAD = b"x" * 128
-MIB_ALLOWED = 2**20 * (1 if FULL else 3)
+MIB = 2**20
 SANITIZED = harness.is_sanitized()  # the sanitizer's shadow memory would be counted
+MEASURES_PROCESS = FULL and not SANITIZED
 if SANITIZED:
     UNANSWERED = 100_000
 
@@ -54,6 +56,12 @@ def publish_all(server, subject, count):
 def anonymous_bytes(pid):
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     return sum(int(line.split()[1]) * 1024 for line in lines if line.startswith("Anonymous:"))
+
+
+def message_memory(server):
+    """Returns the server's gauges, among them memory_used and memory_peak."""
+    with urllib.request.urlopen(f"{server.monitoring}/varz", timeout=30) as answer:
+        return json.load(answer)["thebes"]["now"]
 
 
 class Peak(threading.Thread):
@@ -85,7 +93,7 @@ def falls_below(server, bound):
     def now():
         return anonymous_bytes(server.process.pid)
 
-    if not SANITIZED:
+    if MEASURES_PROCESS:
         harness.until(lambda: now() < bound, f"anonymous memory below {bound} bytes")
     return now()
 
@@ -106,7 +114,7 @@ async def serve_again(server, connect, count):
 
 
 async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connect):
-    server = make_server(jetstream=True, config=RING)
+    server = make_server("-m", "-1", jetstream=True, config=RING)
     await store_messages(server, connect, MESSAGES)
     before = anonymous_bytes(server.process.pid)
     server.kill()
@@ -122,8 +130,9 @@ async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connec
     assert read < 2 * RING_BYTES + 4 * state + 16 * 2**20
     assert background < RING_BYTES + 4 * state  # a checkpoint copies the journal once
     assert segments > 2 * read, "the bound says nothing"
-    if not SANITIZED:
-        assert before < 64 * MIB_ALLOWED and memory < 64 * MIB_ALLOWED
+    assert message_memory(server)["memory_peak"] < 64 * MIB
+    if MEASURES_PROCESS:
+        assert before < 64 * MIB and memory < 64 * MIB
     # And the messages that were not read exist.
     for seq in (1, MESSAGES // 2, MESSAGES):
         assert (await js.get_msg("S", seq)).data == PAYLOAD
@@ -132,7 +141,7 @@ async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connec
 async def test_who_asks_for_no_answer_costs_no_memory(make_server, connect):
     """Four publishers send a million messages as fast as the server reads, without waiting, and the stream keeps a thousand. The amount of data that
     waits for the disk is limited, and memory is returned after the burst."""
-    server = make_server(jetstream=True)
+    server = make_server("-m", "-1", jetstream=True)
     js = (await connect(server)).jetstream(timeout=60)
     await js.add_stream(name="S", subjects=["s"], max_msgs=1000)
     publishers = [threading.Thread(target=publish_all, args=(server, b"s", UNANSWERED // 4)) for _ in range(4)]
@@ -142,15 +151,17 @@ async def test_who_asks_for_no_answer_costs_no_memory(make_server, connect):
         for p in publishers:
             await asyncio.to_thread(p.join)
     await harness.eventually(lambda: js.stream_info("S"), lambda i: i.state.last_seq == UNANSWERED, "the last message")
-    after = falls_below(server, 32 * MIB_ALLOWED)
+    assert message_memory(server)["memory_peak"] < 64 * MIB
+    harness.until(lambda: message_memory(server)["memory_used"] < 8 * MIB, "the release of the burst's memory")
+    after = falls_below(server, 32 * MIB)
     server.kill()
     server.start()
     js = (await connect(server)).jetstream(timeout=60)
     assert (await js.stream_info("S")).state.messages == 1000
-    again = falls_below(server, 16 * MIB_ALLOWED)
+    again = falls_below(server, 16 * MIB)
     print(f"anonymous memory {peak.bytes / 2**20:.1f} MiB at most, {after / 2**20:.1f} MiB when it was over, {again / 2**20:.1f} MiB after a start")
-    if not SANITIZED:
-        assert peak.bytes < 64 * MIB_ALLOWED
+    if MEASURES_PROCESS:
+        assert peak.bytes < 64 * MIB
 
 
 def unsent_bytes(server):
@@ -163,7 +174,7 @@ def unsent_bytes(server):
 
 def test_who_does_not_read_costs_no_more_than_the_budget(make_server):
     """Forty subscribers read nothing, while a publisher sends as much as it can for some seconds."""
-    server = make_server(config="memory_budget: 64MB")
+    server = make_server("-m", "-1", config="memory_budget: 64MB")
     subscribers = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(40)]
     for s in subscribers:
         s.sendall(b'CONNECT {"verbose":false}\r\nSUB s 1\r\n')
@@ -181,8 +192,9 @@ def test_who_does_not_read_costs_no_more_than_the_budget(make_server):
             held = max(held, unsent_bytes(server))
     print(f"anonymous memory {peak.bytes / 2**20:.1f} MiB at most, in the kernel {held / 2**20:.1f} MiB")
     assert held < len(subscribers) * 2**19
-    if not SANITIZED:
-        assert peak.bytes < 96 * MIB_ALLOWED
+    assert message_memory(server)["memory_peak"] < 96 * MIB
+    if MEASURES_PROCESS:
+        assert peak.bytes < 96 * MIB
     for s in subscribers:
         s.close()
 
@@ -200,8 +212,7 @@ async def test_publishers_wait_while_nothing_is_committed(make_server, connect):
             publisher.sendall(b'CONNECT {"verbose":false}\r\n')
             for _ in range(200):
                 publisher.sendall(b"PUB s 1\r\nx\r\n" * 5000)
-        with urllib.request.urlopen(f"{leader.monitoring}/varz", timeout=30) as answer:
-            assert json.load(answer)["thebes"]["now"]["memory_peak"] < 24 * 2**20
+        assert message_memory(leader)["memory_peak"] < 24 * MIB
     finally:
         for node in nodes.others(leader):
             node.process.send_signal(signal.SIGCONT)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Docker Compose, OpenTofu and the control plane of Kubernetes, as `scripts/test` installs them."""
+"""Docker Compose, OpenTofu and the control plane of Kubernetes, as `.ci/run` installs them."""
 import subprocess
 
 import pytest
@@ -12,7 +12,7 @@ TOOLS = BUILD / "tools/deployment"
 def tool(name):
     path = TOOLS / "bin" / name
     if not path.exists():
-        pytest.skip(f"{name} is not installed: scripts/test installs it if micromamba exists")
+        pytest.skip(f"{name} is not installed: .ci/run installs it if micromamba exists")
     return path
 
 

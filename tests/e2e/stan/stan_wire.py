@@ -2,7 +2,6 @@
 """The protocol of NATS Streaming over a nats-py connection, for the requests that no client library sends."""
 import asyncio
 import contextlib
-import time
 import uuid
 from collections import namedtuple
 
@@ -94,10 +93,7 @@ class Client:
         return fields
 
     async def connect(self, answers_heartbeats=True):
-        self.heartbeat_times = [time.monotonic()]
-
         async def answer(message):
-            self.heartbeat_times.append(time.monotonic())
             if answers_heartbeats:
                 await message.respond(b"")
         self.heartbeats = await self.nc.subscribe(self.nc.new_inbox(), cb=answer)

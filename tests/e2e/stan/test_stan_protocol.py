@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What Thebes has in common with nats-streaming-server 0.25.6, on which these tests pass too."""
 import asyncio
-import itertools
 import time
 
 import pytest
@@ -151,11 +150,10 @@ async def test_silent_client_is_replaced(streaming, join):
 
 
 async def test_client_that_misses_heartbeats_is_closed(streaming, join):
-    server = streaming("-hbi", "50ms", "-hbt", "250ms", "-hbf", "2")
+    server = streaming("-hbi", "50ms", "-hbt", "250ms", "-hbf", "20")  # the live client survives a stall of 6 s
     alive, silent = await join(server, "alive"), await join(server, "silent", answers_heartbeats=False)
     await eventually(lambda: refusal(silent.ping()), lambda error: error == REPLACED, "the end of the silent client", pause=0.1)
-    if await refusal(alive.ping()):  # right only if the machine has held up an answer for longer than -hbt
-        assert max((later - earlier for earlier, later in itertools.pairwise(alive.heartbeat_times)), default=0) > 0.25
+    await alive.ping()
 
 
 async def test_limits_of_channels(streaming, join):

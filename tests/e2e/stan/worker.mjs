@@ -3,6 +3,7 @@
 // and a durable queue group of two clients. Prints "half" on the way, and continues after a line on standard input.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import stan from "node-nats-streaming";
 
@@ -54,14 +55,14 @@ await publish(clients[0], count);
 await subscribe(clients[1], seen.durable, "d");
 while (!seen.durable.has(count)) await sleep(20);
 
-// A client keeps its id if it answers the server's probe in time, which a busy machine may prevent.
-const began = performance.now();
-try {
-  const successor = await connect("a", 1);
-  assert.ok(performance.now() - began >= PROBE_WAIT_MS, "a client that answers was replaced");
+// A client keeps its id if it answers the server's probe in time. Only a stall of this process may prevent that.
+const stalls = monitorEventLoopDelay();
+stalls.enable();
+await sleep(20);
+const successor = await connect("a", 1).catch((error) => assert.match(String(error), /already registered/));
+if (successor) {
+  assert.ok(stalls.max / 1e6 >= PROBE_WAIT_MS / 2, "a client that answers was replaced");
   clients[0] = successor;
-} catch (error) {
-  assert.match(String(error), /already registered/);
 }
 await Promise.all(clients.map((client) => (client.close(), once(client, "close"))));
 console.log("done");

@@ -66,18 +66,18 @@ e2e_processes() { echo $(($(cores) > 3 ? 12 : 4 * $(cores))); }
 # run_pytest PRESET MARKS [PATH-OR-OPTION...]: runs the tests with real clients against the binary of this build. They wait for half of their time.
 # Paths begin in tests/e2e. pytest exits with 5 if no test has the marks.
 run_pytest() (
-	local preset=$1 marks=$2 processes=${E2E_PROCESSES:-$(e2e_processes)}
+	local preset=$1 marks=$2 processes=${E2E_PROCESSES:-$(e2e_processes)} pytest
 	shift 2
 	cd tests/e2e || return 1
 	rm -f "$LOGS/e2e-$preset.xml"
-	export THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes}
+	pytest=(env -u PYTHONDONTWRITEBYTECODE "THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes}" "$VENV/bin/pytest" "$@"
+		-p no:cacheprovider)
 
 	# Compiles the tests once. Otherwise each process would, which takes up to 20 CPU seconds.
-	unset PYTHONDONTWRITEBYTECODE
-	if [ "$processes" -gt 1 ]; then "$VENV/bin/pytest" "$@" --collect-only -p no:cacheprovider >/dev/null; fi
+	if [ "$processes" -gt 1 ]; then "${pytest[@]}" --collect-only >/dev/null; fi
 
-	"$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
-		-n "$processes" --dist loadgroup -m "$marks" --junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
+	"${pytest[@]}" -q -rfE --color=no -n "$processes" --dist loadgroup -m "$marks" \
+		--junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
 )
 
 # Each process of pytest imports all files that it is given.

@@ -315,9 +315,9 @@ TABLE
 # tools_install [MARK FOLDER...]: installs those of CI too, and those of the cases in these folders up to that mark
 # (costly, then bulk).
 tools_install() {
-	local level=${1:-} packages=("${PACKAGES_SMOKE[@]}") name mark folders folder is_wanted started
-	if [ "$level" != smoke ]; then packages+=("${PACKAGES_CI[@]}"); fi
-	servers_install "${packages[@]}" || return 1
+	local level=${1:-} debs=("${PACKAGES_SMOKE[@]}") name mark folders folder is_wanted started
+	if [ "$level" != smoke ]; then debs+=("${PACKAGES_CI[@]}"); fi
+	servers_install "${debs[@]}" || return 1
 
 	while read -r -u 7 name mark folders; do
 		is_wanted=''

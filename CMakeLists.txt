@@ -60,6 +60,10 @@ add_executable(thebes-high-sequences EXCLUDE_FROM_ALL ${main_sources} src/storag
 target_compile_definitions(thebes-high-sequences PRIVATE THEBES_FIRST_SEQ=5000000001)
 target_link_libraries(thebes-high-sequences PRIVATE thebes_node thebes_cli thebes_warnings)
 
+# A program that makes every commit of the state store through a writable map, which otherwise only large ones use.
+add_executable(thebes-mapped-commits EXCLUDE_FROM_ALL ${main_sources} $<TARGET_OBJECTS:thebes_mapped_commits>)
+target_link_libraries(thebes-mapped-commits PRIVATE thebes_node thebes_cli thebes_warnings)
+
 enable_testing()
 if(THEBES_TESTS)
 	add_subdirectory(tests)

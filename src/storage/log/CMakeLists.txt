@@ -17,3 +17,9 @@ thebes_module(log
 	PRIVATE_DEPS PkgConfig::LMDB
 	APART format_level.c loss.c record.c state/state_batch.c
 		state/state_lmdb.c state/state_lmdb_check.c state/state_lmdb_child.c)
+
+# For tests: maps every commit. The object takes precedence over that of the module.
+add_library(thebes_mapped_commits OBJECT EXCLUDE_FROM_ALL state/state_lmdb.c)
+target_compile_definitions(thebes_mapped_commits PRIVATE THEBES_HEAP_COMMIT_BYTES_MAX=0)
+target_include_directories(thebes_mapped_commits PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
+target_link_libraries(thebes_mapped_commits PRIVATE thebes_log PkgConfig::LMDB thebes_warnings)

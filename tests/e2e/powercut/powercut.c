@@ -16,7 +16,8 @@
  *   POWERCUT_IGNORE_SYNC    no sync covers anything
  *   POWERCUT_IGNORE_SYNCFS  syncfs covers nothing
  *   POWERCUT_FILE_SYSTEM    the f_type that statfs returns, in hex
- *   POWERCUT_KILL           "before syncfs" or "after syncfs": the process kills itself there */
+ *   POWERCUT_KILL           "before" or "after", then "syncfs", "msync" or "msync of a part": the process kills itself
+ *                           there */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -29,6 +30,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/uio.h>
@@ -48,8 +50,9 @@ enum kind {
 	KIND_RENAME,   /* `path` becomes `to`; shadow/<inode> keeps the replaced file, if there was one */
 	KIND_MKDIR,
 	KIND_RMDIR,
-	KIND_VOID,    /* the operation of the record at log position `upto` failed */
-	KIND_SYNC_FS, /* all bytes and names on the device of `path` before `upto`, as KIND_SYNC */
+	KIND_VOID,       /* the operation of the record at log position `upto` failed */
+	KIND_SYNC_FS,    /* all bytes and names on the device of `path` before `upto`, as KIND_SYNC */
+	KIND_SYNC_RANGE, /* the present bytes of this inode at `offset`, and its length */
 };
 
 /* The log's records: this, the path, a second path, the old bytes. All-zero old bytes are left out. */
@@ -60,7 +63,17 @@ struct record {
 };
 #define MAGIC 0x43575031u
 
-enum { INFLIGHT_MAX = 256, PIECE = 1 << 20 };
+enum { INFLIGHT_MAX = 256, PIECE = 1 << 20, MAPPINGS_MAX = 4, MAPPING_OPS_MAX = 8 };
+
+/* A writable, shared mapping of a file of the store. */
+struct mapping {
+	char *start; /* NULL: unused */
+	size_t n;
+	uint64_t offset;
+	int fd;                          /* owned */
+	unsigned slots[MAPPING_OPS_MAX]; /* of its operations, which end only with it */
+	unsigned slot_count;
+};
 
 /* A preloaded library receives no context, so this variable contains the whole state. */
 static struct {
@@ -71,6 +84,7 @@ static struct {
 	int log;                         /* -1: not configured, everything passes through */
 	uint32_t inflight[INFLIGHT_MAX]; /* operations that have not ended; 0: free */
 	uint32_t op_last;
+	struct mapping mappings[MAPPINGS_MAX];
 } g = { .once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER, .log = -1 };
 
 NEXT(int, open, (const char *, int, ...))
@@ -84,6 +98,9 @@ NEXT(ssize_t, pwritev2, (int, const struct iovec *, int, off_t, int))
 NEXT(int, fsync, (int))
 NEXT(int, fdatasync, (int))
 NEXT(int, syncfs, (int))
+NEXT(void *, mmap, (void *, size_t, int, int, int, off_t))
+NEXT(int, msync, (void *, size_t, int))
+NEXT(int, munmap, (void *, size_t))
 NEXT(int, statfs, (const char *, struct statfs *))
 NEXT(int, ftruncate, (int, off_t))
 NEXT(int, fallocate, (int, int, off_t, off_t))
@@ -457,6 +474,77 @@ int statfs(const char *path, struct statfs *out)
 	return r;
 }
 
+/* ---- mappings: any byte may change at any time, so each is one long write ---- */
+
+/* Returns the mapping that contains the address, or NULL. */
+static struct mapping *mapping_find(const void *address)
+{
+	for (struct mapping *m = g.mappings; m < g.mappings + MAPPINGS_MAX; m++)
+		if (m->start && (uintptr_t)address - (uintptr_t)m->start < m->n) return m;
+	return NULL;
+}
+
+/* Logs the present bytes of a range, to which a cut may return. */
+static void mapping_save(struct mapping *m, uint64_t offset, uint64_t n)
+{
+	struct stat st;
+	if (fstat(m->fd, &st) || m->slot_count == MAPPING_OPS_MAX) stop("so many syncs of a mapping are not modelled");
+	m->slots[m->slot_count++] = undo_begin(m->fd, &st, KIND_WRITE, offset, n).slot;
+}
+
+void *mmap(void *hint, size_t n, int protection, int flags, int fd, off_t offset)
+{
+	struct stat st;
+	if (!(flags & MAP_SHARED) || !(protection & PROT_WRITE) || !fd_is_tracked(fd, &st))
+		return next_mmap()(hint, n, protection, flags, fd, offset);
+
+	struct mapping made = { .n = n, .offset = (uint64_t)offset, .fd = fcntl(fd, F_DUPFD_CLOEXEC, 0) };
+	mapping_save(&made, made.offset, n);
+	made.start = next_mmap()(hint, n, protection, flags, fd, offset);
+	if (made.start == MAP_FAILED) stop("a failed mmap is not modelled: %s", strerror(errno));
+
+	pthread_mutex_lock(&g.lock);
+	struct mapping *m = g.mappings;
+	while (m < g.mappings + MAPPINGS_MAX && m->start) m++;
+	if (m == g.mappings + MAPPINGS_MAX) stop("more than %d mappings at once", MAPPINGS_MAX);
+	*m = made;
+	pthread_mutex_unlock(&g.lock);
+	return made.start;
+}
+
+/* Syncs only the range, whose bytes may then change again. */
+int msync(void *address, size_t n, int flags)
+{
+	struct stat st;
+	char path[PATH_MAX];
+	struct mapping *m = mapping_find(address);
+	if (!m || !(flags & MS_SYNC)) return next_msync()(address, n, flags);
+
+	kill_if_requested(n < m->n ? "before msync of a part" : "before msync");
+	if (next_msync()(address, n, flags)) return -1;
+	if (getenv("POWERCUT_IGNORE_SYNC")) return 0;
+
+	if (fstat(m->fd, &st) || !fd_path(m->fd, path)) stop("the file of a mapping: %s", strerror(errno));
+	const uint64_t offset = m->offset + (uint64_t)((char *)address - m->start);
+	log_note((struct record) { .kind = KIND_SYNC_RANGE, .ino = st.st_ino, .offset = offset, .length = n }, path,
+		NULL);
+	mapping_save(m, offset, n);
+	kill_if_requested(n < m->n ? "after msync of a part" : "after msync");
+	return 0;
+}
+
+int munmap(void *address, size_t n)
+{
+	struct mapping *m = mapping_find(address);
+	if (m) {
+		if (address != m->start || n != m->n) stop("munmap of a part is not modelled");
+		for (unsigned i = 0; i < m->slot_count; i++) op_end(m->slots[i]);
+		close(m->fd);
+		m->start = NULL;
+	}
+	return next_munmap()(address, n);
+}
+
 /* ---- names ---- */
 
 /* Gives a file that is about to lose its name a second one, so that its inode and bytes stay. Returns its inode, 0 when there is none. */
@@ -597,6 +685,7 @@ ALIAS(int, creat64, (const char *, mode_t), creat)
 ALIAS(ssize_t, pwrite64, (int, const void *, size_t, off64_t), pwrite)
 ALIAS(ssize_t, pwritev64, (int, const struct iovec *, int, off64_t), pwritev)
 ALIAS(ssize_t, pwritev64v2, (int, const struct iovec *, int, off64_t, int), pwritev2)
+ALIAS(void *, mmap64, (void *, size_t, int, int, int, off64_t), mmap)
 ALIAS(int, ftruncate64, (int, off64_t), ftruncate)
 ALIAS(int, fallocate64, (int, int, off64_t, off64_t), fallocate)
 ALIAS(int, posix_fallocate64, (int, off64_t, off64_t), posix_fallocate)

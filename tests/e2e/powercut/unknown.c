@@ -10,14 +10,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
 #include "powercut.h"
 
-NEXT(void *, mmap, (void *, size_t, int, int, int, off_t))
 NEXT(FILE *, fopen, (const char *, const char *))
 NEXT(int, fchmod, (int, mode_t))
 NEXT(int, ioctl, (int, unsigned long, ...))
@@ -28,14 +26,6 @@ static void refuse_if_tracked(int fd, const char *call)
 	struct stat st;
 	if (fd_is_tracked(fd, &st)) stop("%s on a file of the store is not modelled", call);
 }
-
-/* LMDB maps its file only for reading, so its msync has nothing to write. */
-void *mmap(void *hint, size_t n, int protection, int flags, int fd, off_t offset)
-{
-	if ((flags & MAP_SHARED) && (protection & PROT_WRITE)) refuse_if_tracked(fd, "mmap for writing");
-	return next_mmap()(hint, n, protection, flags, fd, offset);
-}
-ALIAS(void *, mmap64, (void *, size_t, int, int, int, off64_t), mmap)
 
 /* The streams of libc write by an internal function, which cannot be replaced. */
 FILE *fopen(const char *name, const char *mode)

@@ -111,7 +111,7 @@ def test_an_unknown_system_call_is_named(rig, tmp_path, statement, names):
 
 
 @pytest.mark.parametrize("statement, name", [
-    ("mmap(0, 5, PROT_WRITE, MAP_SHARED, fd, 0)", "mmap"),
+    ("ftruncate(fd, 8192); munmap(mmap(0, 8192, PROT_WRITE, MAP_SHARED, fd, 0), 4096)", "munmap"),
     ('fopen(path, "r+")', "fopen"),
     ('dprintf(fd, "%d", argc)', "dprintf"),
     ("fchmod(fd, 0400)", "fchmod"),
@@ -126,3 +126,21 @@ def test_an_unknown_use_of_a_known_function_ends_the_process_and_fails_the_cut(r
     assert done.returncode == -signal.SIGABRT
     with pytest.raises(AssertionError, match=f"powercut: .*{name} "):
         rig.cut(1)
+
+
+@pytest.mark.parametrize("statements, left", [
+    ("", b"kn"),
+    ("fsync(fd); p[0] = 3; fsync(fd)", b"kn"),  # the model is stricter than Linux while the mapping exists
+    ("msync(p, 8192, MS_ASYNC)", b"kn"),
+    ("msync(p, 8192, MS_SYNC); p[0] = 3", b"\1\2"),
+    ("msync(p + 4096, 4096, MS_SYNC); p[4096] = 3", b"k\2"),
+    ("munmap(p, 8192); fsync(fd)", b"\1\2"),
+])
+def test_a_cut_keeps_only_the_synced_bytes_of_a_mapping(rig, tmp_path, statements, left):
+    changes = """pwrite(fd, "n", 1, 4096); ftruncate(fd, 8192); fsync(fd); fsync(open(argv[2], O_RDONLY));
+                 char *p = mmap(0, 8192, PROT_WRITE, MAP_SHARED, fd, 0); p[0] = 1; p[4096] = 2;"""
+    program = program_with(tmp_path, changes + statements)
+    subprocess.run([program, rig.store / "a", rig.store], env={**os.environ, **rig.env()}, check=True)
+
+    rig.cut(1, keep="nothing")
+    assert (rig.store / "a").read_bytes()[::4096] == left

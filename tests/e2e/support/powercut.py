@@ -16,7 +16,7 @@ SOURCES = Path(__file__).parents[1] / "powercut"
 LIBRARY = Path(__file__).resolve().parents[3] / "build" / "tools" / "powercut.so"
 
 # enum kind and struct record of powercut.c
-WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID, SYNC_FS = range(1, 13)
+WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID, SYNC_FS, SYNC_RANGE = range(1, 14)
 RECORD = struct.Struct("<IIQQQQQIIII")
 MAGIC = 0x43575031
 FILE_SYSTEMS = {"ext4": "ef53", "FUSE": "65735546", "NFS": "6969", "overlayfs": "794c7630"}  # f_type of statfs(2)
@@ -43,7 +43,7 @@ class Record:
     def __init__(self, position, fields, path, to, data):
         _, self.kind, self.ino, self.offset, self.length, self.old_size, self.upto, *_, self.op = fields
         self.position, self.path, self.to, self.data = position, path, to, data
-        self.durable = False  # covered by a sync, although an older one of the file is not
+        self.durable = self.kind == SYNC_RANGE  # covered by a sync, although an older one of the file is not
         self.open_ops = {op for op, in struct.iter_unpack("<I", data)} if self.kind in (SYNC, SYNC_DIR, SYNC_FS) else ()
 
     def covers(self, other):
@@ -151,7 +151,7 @@ def unsynced_bytes(records, device_of):
     """Returns {inode: [record, oldest first]}, from the first one that no sync of the file covers. Later ones that a sync covers are marked durable."""
     pending = defaultdict(list)
     for r in records:
-        if r.kind in (WRITE, TRUNCATE):
+        if r.kind in (WRITE, TRUNCATE, SYNC_RANGE):
             pending[r.ino].append(r)
         elif r.kind in (SYNC, SYNC_ONE, SYNC_FS):
             files = [pending[r.ino]] if r.kind != SYNC_FS else [

@@ -12,7 +12,7 @@ from support.powercut import Rig, build_library
 
 # Functions of libc that cannot change a file of the store, by purpose, without the prefix "__" and the suffixes "_chk" and "64".
 HARMLESS_FUNCTIONS = {
-    "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise malloc malloc_trim mem* munmap posix_memalign realloc",
+    "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise malloc malloc_trim mem* posix_memalign realloc",
     "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf",
     "arithmetic": "exp fmod log pow sqrt",
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",
@@ -24,8 +24,8 @@ HARMLESS_FUNCTIONS = {
     "descriptors": "close dup2 fcntl flock isatty lseek pipe2 tcgetattr tcsetattr",
     "reading": "access alphasort closedir dirfd faccessat fdopendir fstat* fxstat getcwd glob lstat opendir pread read readdir realpath scandir stat statfs statvfs",
     "without a promise of durability": "posix_fadvise",
-    # unknown.c refuses the streams and mappings through which these would write.
-    "streams and mappings": "fclose ferror fflush fgetc fgets fileno fopencookie fprintf fputc fputs fread fwrite msync perror printf putc "
+    # unknown.c refuses the streams through which these would write.
+    "streams": "fclose ferror fflush fgetc fgets fileno fopencookie fprintf fputc fputs fread fwrite perror printf putc "
                             "putchar puts setvbuf stderr stdin stdout",
 }
 # The functions through which other libraries write files. Only the imports of LMDB are checked themselves.

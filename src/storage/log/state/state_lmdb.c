@@ -8,17 +8,19 @@
  *
  * Flags: NOLOCK, because DIR/lock keeps other processes out and a mutex other threads; so there is one file
  * less that can be damaged. NOTLS, because LMDB must not keep state in a pool's thread. NORDAHEAD, because values
- * are small and far apart. Never NOSYNC, NOMETASYNC or WRITEMAP: a commit is durable when it returns, and a stray
- * write of this process cannot reach the file.
+ * are small and far apart. Never NOSYNC or NOMETASYNC: a commit is durable when it returns. WRITEMAP only during a
+ * large commit, so that at other times a stray write of this process cannot reach the file.
  *
  * The map is far larger than the file will ever be, because a full map refuses even deletes (S16). Address space is
  * cheap, and the file grows only with its content; state_space.h makes it smaller. After a transaction LMDB keeps the memory of all pages that it
  * changed, for the next transaction. So the environment is reopened after a large checkpoint. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <lmdb.h>
 #include <pthread.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -27,9 +29,16 @@
 enum { MAP_BYTES_MIN = 1 << 30, REOPEN_AFTER_BYTES = 4 << 20, RESERVE_BYTES = 1 << 20 };
 /* Of the blocks behind the last page, a file keeps enough for small commits, and returns the others if they are many. */
 enum { TAIL_KEPT_BYTES = 2 * RESERVE_BYTES, TAIL_BYTES_MAX = 8 * RESERVE_BYTES };
+/* Free space for the other files, which may grow during a mapped commit. */
+enum { MAPPING_SPARE_BYTES = 64 << 20 };
 enum {
 	NODE_EXTRA_BYTES = 10 + STATE_PREFIX_BYTES + STATE_CRC_BYTES
 }; /* a value's share of its page, beside key and value */
+
+/* A commit that may write more goes through a writable map. Some tests set it to 0. */
+#ifndef THEBES_HEAP_COMMIT_BYTES_MAX
+#define THEBES_HEAP_COMMIT_BYTES_MAX (16 * MIB)
+#endif
 
 struct state_of_lmdb {
 	struct state base;
@@ -103,7 +112,7 @@ static int env_open_once(const char *path, uint64_t map_bytes, unsigned flags, M
 	int rc = mdb_env_create(out);
 	if (rc) return rc;
 	rc = mdb_env_set_mapsize(*out, map_bytes);
-	if (rc == 0) rc = mdb_env_open(*out, path, MDB_NOSUBDIR | MDB_NOLOCK | MDB_NOTLS | MDB_NORDAHEAD | flags, 0600);
+	if (rc == 0) rc = mdb_env_open(*out, path, MDB_NOSUBDIR | MDB_NOLOCK | MDB_NOTLS | flags, 0600);
 	if (rc == 0) return 0;
 	mdb_env_close(*out);
 	*out = NULL;
@@ -113,6 +122,7 @@ static int env_open_once(const char *path, uint64_t map_bytes, unsigned flags, M
 /* Opens the environment, with a smaller map if the address space is limited (ulimit -v, a sanitizer). */
 static int env_open(const char *path, uint64_t map_bytes, unsigned flags, MDB_env **out)
 {
+	flags |= MDB_NORDAHEAD;
 	int rc = env_open_once(path, map_bytes, flags, out);
 	while (rc == ENOMEM && map_bytes / 2 >= MAP_BYTES_MIN) {
 		map_bytes /= 2;
@@ -498,30 +508,87 @@ static bool disk_is_full(const struct state_of_lmdb *s, uint64_t bytes)
 	return fstatvfs(s->fd, &vfs) == 0 && (uint64_t)vfs.f_bavail * vfs.f_frsize < 2 * bytes + RESERVE_BYTES;
 }
 
-static enum err store_commit(
+static void env_close(struct state_of_lmdb *s)
+{
+	if (s->env) mdb_env_close(s->env);
+	s->env = NULL;
+}
+
+/* Does not change the result of a commit. If it fails, the next call tries again and returns the error. */
+static void env_reopen(struct state_of_lmdb *s)
+{
+	env_close(s);
+	if (store_open(s) != OK) env_close(s);
+}
+
+/* LMDB holds a copy of each changed page on the heap until the commit. */
+static enum err commit_on_heap(
 	struct state_of_lmdb *s, const struct state_change *changes, unsigned count, struct state_head *head)
 {
 	uint64_t bytes = 0;
-	ASSERT(s->views == 0);
-	enum err e = store_ensure(s);
-	if (e == OK) e = commit_reserve(s, commit_bytes_max(s, changes, count, head->checkpoint == 0));
-	if (e != OK) return e;
 	int rc = commit_run(s, changes, count, head, &bytes);
+
 	/* LMDB reports a short write as an I/O error. The transaction had no effect, and the next one writes all of
 	 * its pages again. */
 	bool is_cut = rc == EIO && disk_is_full(s, bytes);
 	if (is_cut) rc = ENOSPC;
-	if (bytes >= REOPEN_AFTER_BYTES || rc == MDB_PANIC || is_cut) {
-		mdb_env_close(s->env);
-		s->env = NULL;
-		/* This does not change the result of the commit. If it fails, the next call tries again and returns
-		 * the error. */
-		if (store_open(s) != OK && s->env) {
-			mdb_env_close(s->env);
-			s->env = NULL;
-		}
-	}
+
+	if (bytes >= REOPEN_AFTER_BYTES || rc == MDB_PANIC || is_cut) env_reopen(s);
 	return state_lmdb_err(rc);
+}
+
+/* Returns true if `bytes` can be written through a map of `map_bytes` without meeting a full disk, which would raise
+ * SIGBUS. Only ext4 and tmpfs are known to overwrite allocated blocks in place; elsewhere a block may be shared with a
+ * snapshot, or copied on each write. */
+static bool mapping_is_safe(const struct state_of_lmdb *s, uint64_t map_bytes, uint64_t bytes)
+{
+	struct statfs fs;
+	if (fstatfs(s->fd, &fs) != 0) return false;
+	if ((uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize >= 2 * bytes + MAPPING_SPARE_BYTES) return true;
+
+	/* A file that was copied or restored may have holes. */
+	const bool writes_in_place = fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == TMPFS_MAGIC;
+	return writes_in_place && fallocate(s->fd, 0, 0, (off_t)map_bytes) == 0;
+}
+
+/* Changes the pages in the page cache, which the kernel can write and evict under memory pressure. The map ends with
+ * the reserved space, and has read-ahead because most of the file is touched. Returns ERR_AGAIN, with the store
+ * unchanged, if the commit has to use the heap. */
+static enum err commit_mapped(struct state_of_lmdb *s, const struct state_change *changes, unsigned count,
+	struct state_head *head, uint64_t bytes_max)
+{
+	const uint64_t map_bytes = u64_max(file_bytes(s), s->reserved_to); /* LMDB gives the file this length */
+	if (map_bytes > s->map_bytes || !mapping_is_safe(s, map_bytes, bytes_max)) return ERR_AGAIN;
+
+	uint64_t bytes = 0;
+	env_close(s);
+	const bool is_mapped =
+		env_open_once(s->path, map_bytes, MDB_WRITEMAP, &s->env) == 0 && dbi_open(s->env, &s->dbi) == 0;
+	const int rc = is_mapped ? commit_run(s, changes, count, head, &bytes) : MDB_MAP_FULL;
+	env_reopen(s);
+
+	if (rc == MDB_MAP_FULL) return ERR_AGAIN;
+	/* The only system call of the transaction is msync. If that fails, the page cache may show a commit that the
+	 * disk lacks (S17). */
+	return rc > 0 && rc != ENOMEM ? ERR_IO : state_lmdb_err(rc);
+}
+
+static enum err store_commit(
+	struct state_of_lmdb *s, const struct state_change *changes, unsigned count, struct state_head *head)
+{
+	ASSERT(s->views == 0);
+	enum err e = store_ensure(s);
+	if (e != OK) return e;
+
+	const uint64_t bytes_max = commit_bytes_max(s, changes, count, head->checkpoint == 0);
+	if ((e = commit_reserve(s, bytes_max)) != OK) return e;
+
+	if (bytes_max > THEBES_HEAP_COMMIT_BYTES_MAX) {
+		if ((e = commit_mapped(s, changes, count, head, bytes_max)) != ERR_AGAIN) return e;
+		/* Reopening may have returned the reserved space. */
+		if ((e = store_ensure(s)) != OK || (e = commit_reserve(s, bytes_max)) != OK) return e;
+	}
+	return commit_on_heap(s, changes, count, head);
 }
 
 static enum err lmdb_commit(

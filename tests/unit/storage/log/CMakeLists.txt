@@ -15,5 +15,11 @@ endforeach()
 target_sources(unit_log_erase PRIVATE $<TARGET_OBJECTS:thebes_bug_names>)
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.
 thebes_test(unit_log_damage SOURCES test_damage.c MODULES log io PRIVATE_OF log TIMEOUT 7200)
+# The same tests, with every commit through a writable map.
+foreach(part state_lmdb state_copy state_space)
+	thebes_test(unit_log_mapped_${part} SOURCES test_${part}.c $<TARGET_OBJECTS:thebes_mapped_commits>
+		MODULES log io PRIVATE_OF log)
+endforeach()
+thebes_costly(unit_log_mapped_state_lmdb unit_log_mapped_state_space)
 thebes_test(unit_log_space_trend SOURCES test_space_trend.c MODULES log)
 thebes_costly(unit_log_damage unit_log_state_damage unit_log_state_lmdb unit_log_state_space unit_log_ring unit_log_vanished unit_log_erase unit_log_torn)

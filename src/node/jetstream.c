@@ -543,6 +543,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	struct raft_links links = { .send = cluster ? peers_send_raft : send_to_no_peer, .arg = &js->peers };
 	if (cluster) links.has_level = peers_have_level;
 	if (cluster) links.is_saturated = peers_is_saturated;
+	if (cluster) links.room = peers_room;
 	if (cluster) open_peers(js, auth, conf, cluster);
 	raft_groups_init(&js->groups, io, js->log, diag, &options, &links);
 	stations_init(&js->stations, io, diag, auth, &js->groups, self);

@@ -111,6 +111,8 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 bool peers_have_level(void *arg, uint64_t id, unsigned level);
 /* raft_links.is_saturated */
 bool peers_is_saturated(void *arg, uint64_t id);
+/* raft_links.room */
+struct raft_room peers_room(void *arg, uint64_t id);
 /* Returns true if raft frames are backed up for a node that is reading them: replication is slow, but not stuck. */
 bool peers_are_draining(const struct peers *peers);
 

@@ -35,6 +35,11 @@ enum raft_traffic {
 	RAFT_TRAFFIC_FRAMES, /* votes, heartbeats, entries, acks: in order, and before everything else on a link */
 	RAFT_TRAFFIC_BULK,   /* backfill and snapshots: may wait behind anything */
 };
+/* What a peer has announced about its capacity for more entries. */
+struct raft_room {
+	bool is_available;              /* it can help to commit entries now; if not, the rest is ignored */
+	enum log_admission disk_admits; /* this kind of proposal, and those after it in the enum */
+};
 /* The links to other nodes, set by the node. A raft id names a peer. */
 struct raft_links {
 	/* Queues one frame: the concatenation of `parts`, copied. Returns false if there is no link to the peer, or
@@ -47,6 +52,7 @@ struct raft_links {
 	/* Returns true if frames to or from the peer queue up on a link that is still moving. NULL: elections make no
 	 * allowance for slow links. */
 	bool (*is_saturated)(void *arg, uint64_t peer);
+	struct raft_room (*room)(void *arg, uint64_t peer); /* NULL: all peers have room */
 };
 
 struct raft_index_of {
@@ -281,8 +287,8 @@ struct proposal {
 };
 /* Proposes one command. `body` is a finished batch (batch_end). On OK the group takes its memory and leaves *body
  * empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL
- * (log or budget: retry later), ERR_NO_SPACE (S16), ERR_TOO_LARGE (for this node or another voter), ERR_DOUBT.
- * `what` is LOG_ADMIT_GROWS or LOG_ADMIT_FREES. Proposals complete in order of index. */
+ * (log or budget: retry later), ERR_NO_SPACE (S16: on this node, or on too many voters), ERR_TOO_LARGE (for this node
+ * or another voter), ERR_DOUBT. `what` is LOG_ADMIT_GROWS or LOG_ADMIT_FREES. Proposals complete in order of index. */
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);
 
 /* Returns the index of the last proposal whose `received` was called; 0 if it is applied, or there is none. */

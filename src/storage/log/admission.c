@@ -9,6 +9,7 @@
 #include "log_internal.h"
 
 enum { SPACE_INTERVAL_MS = 1000, SPACE_INTERVAL_LOW_MS = 100, SPACE_INTERVAL_IDLE_MS = 5000 };
+enum { UNMEASURED_BYTES_MAX = 4 * 1024 * 1024 };
 
 static void space_run(struct io_job *job)
 {
@@ -36,18 +37,25 @@ uint64_t space_low_mark(const struct log *l)
 
 bool space_is_low(const struct log *l) { return l->space.is_known && space_left(l) < space_low_mark(l); }
 
-/* Starts a query of the free disk space if one is due. Also while nothing is written: the cause may be that requests are
- * refused, and an operator frees space meanwhile. */
+/* Space is measured also while nothing is written: the cause may be that requests are refused, and an operator frees
+ * space meanwhile. A large checkpoint makes the last measurement too high by up to a slot, which is most of the space
+ * between the marks. */
+static bool space_needs_measuring(const struct log *l)
+{
+	const struct space *s = &l->space;
+	const uint64_t age_ns = io_now_ns(l->io) - s->asked_ns;
+	if (s->checkpointed_bytes > UNMEASURED_BYTES_MAX) return true;
+	if (space_is_low(l)) return age_ns >= MILLIS(SPACE_INTERVAL_LOW_MS);
+	return age_ns >= MILLIS(journal_last_number(l) == s->asked_number ? SPACE_INTERVAL_IDLE_MS : SPACE_INTERVAL_MS);
+}
+
 void space_step(struct log *l)
 {
 	struct space *s = &l->space;
-	if (s->is_asking || l->is_closing || l->is_dead) return;
-	bool is_low = space_is_low(l);
-	uint64_t now = io_now_ns(l->io), number = journal_last_number(l);
-	if (now - s->asked_ns < MILLIS(is_low ? SPACE_INTERVAL_LOW_MS : SPACE_INTERVAL_MS)) return;
-	if (number == s->asked_number && !is_low && now - s->asked_ns < MILLIS(SPACE_INTERVAL_IDLE_MS)) return;
-	s->asked_ns = now;
-	s->asked_number = number;
+	if (s->is_asking || l->is_closing || l->is_dead || !space_needs_measuring(l)) return;
+	s->asked_ns = io_now_ns(l->io);
+	s->asked_number = journal_last_number(l);
+	s->checkpointed_bytes = 0;
 	s->is_asking = true;
 	s->log = l;
 	s->job = (struct io_job) { .run = space_run, .done = space_done };

@@ -29,6 +29,7 @@ struct space {
 	uint64_t free_bytes, total_bytes; /* as of asked_ns */
 	struct space_trend trend;
 	uint64_t asked_ns, asked_number;
+	uint64_t checkpointed_bytes; /* since asked_ns: neither free_bytes nor the journal accounts for them */
 	bool is_known, is_asking;
 	struct io_job job;
 	struct log *log;

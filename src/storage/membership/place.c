@@ -156,6 +156,15 @@ const char *place_obstacle(const struct membership *m, const struct catalogue_st
 	return plan_candidates(&c, &need, choice, &why) ? NULL : plan_obstacle_text(why);
 }
 
+/* A full node creates no replica, so a new stream would keep its name and never get a leader. */
+static bool place_lacks_disk_majority(const struct plan_cluster *c, uint16_t chosen)
+{
+	unsigned with_space = 0;
+	for (int i = 0; i < (int)c->node_count; i++)
+		with_space += nodes_have(chosen, i) && c->nodes[i].state < PLAN_DOWN && !c->nodes[i].is_full;
+	return with_space <= nodes_count(chosen) / 2;
+}
+
 /* An update keeps its replicas where they are, and the rounds move those that its new tags exclude. So it only has to be
  * known that the new tags can be met. */
 uint16_t membership_place(struct membership *m, const struct place_request *q, struct js_error *e)
@@ -184,6 +193,10 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 		(void)plan_choose(&c, &need, (struct plan_choice) { 0 }, replicas, &why);
 	if (why == OBSTACLE_NONE && nodes_count(q->placed) < replicas)
 		chosen = place_choose(m, &c, &need, (struct plan_choice) { .kept = q->placed }, replicas, &why);
+	if (why == OBSTACLE_NONE && !q->placed && place_lacks_disk_majority(&c, chosen)) {
+		(void)js_error_set(e, JS_STORAGE_RESOURCES, NULL);
+		return 0;
+	}
 	if (why == OBSTACLE_NONE) return chosen;
 	if (why == OBSTACLE_SPACE)
 		(void)js_error_set(e, need.storage == STREAM_MEMORY ? JS_MEMORY_RESOURCES : JS_STORAGE_RESOURCES, NULL);

@@ -116,6 +116,17 @@ bool peers_is_saturated(void *arg, uint64_t id)
 	return backlog.is_draining || backlog.is_receiving;
 }
 
+struct raft_room peers_room(void *arg, uint64_t id)
+{
+	const struct peer_node *p = peer_by_id(arg, id);
+	if (!p || !p->is_up || p->claims.is_hanging) return (struct raft_room) { .is_available = false };
+
+	/* A node with space may still have too little for a replica that it has to refill. */
+	if (!p->claims.is_full)
+		return (struct raft_room) { .is_available = !p->claims.is_stuck, .disk_admits = LOG_ADMIT_GROWS };
+	return (struct raft_room) { .is_available = true, .disk_admits = LOG_ADMIT_FREES };
+}
+
 bool peers_are_draining(const struct peers *peers)
 {
 	LIST_EACH (at, &peers->nodes)

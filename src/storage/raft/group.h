@@ -541,6 +541,11 @@ void progress_on_snapshot(struct group *g, uint64_t index);
 void progress_set_lacks_space(struct group *g, bool lacks_space);
 void progress_step(struct group *g);
 
+/* ---- room.c ---- */
+
+/* Returns OK if the other voters have room for such a proposal of this leader; else the reason, ERR_NO_SPACE. */
+must_check enum err room_admit(const struct group *g, enum log_admission what);
+
 /* ---- propose.c, member.c, doubt.c ---- */
 
 void propose_finish(struct group *g); /* completes finished requests */

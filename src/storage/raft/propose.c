@@ -29,12 +29,17 @@ static enum err propose_admit(struct group *g, const struct proposal *p, size_t 
 	if (!g->role.leader_announced || !g->role.lib_is_leader || g->raft.transfer) return ERR_NOT_LEADER;
 	if (g->change.current && g->change.current->kind == GROUP_TRANSFER) return ERR_NOT_LEADER;
 	if (bytes == 0 || bytes > r->options.entry_bytes_max) return ERR_TOO_LARGE;
+
+	/* Before the budgets: proposals in flight may never complete while the voters are full. */
+	enum err e = room_admit(g, what);
+	if (e != OK) return e;
+
 	/* One proposal is always admitted: the budget limits the bytes in flight, not the size of a proposal. */
 	const bool has_window = p->can_be_deferred && g->proposals.window_bytes;
 	const size_t window_bytes = has_window ? g->proposals.window_bytes : r->options.group_bytes_max;
 	if (g->proposals.bytes_in_flight && g->proposals.bytes_in_flight + bytes > window_bytes) return ERR_FULL;
 	if (r->in_flight_bytes && r->in_flight_bytes + bytes > r->options.node_bytes_max) return ERR_FULL;
-	enum err e = budget_admits(g, bytes);
+	e = budget_admits(g, bytes);
 	return e == OK ? log_admit(r->log, g->proposals.uses_reserve ? LOG_ADMIT_RESERVED : what, entry_bytes(bytes))
 		       : e;
 }

@@ -239,9 +239,12 @@ static void log_out_of_space(struct stream *s)
 	uint64_t now = io_now_ns(s->options.io);
 	if (s->out_of_space_logged_ns && now - s->out_of_space_logged_ns < SECONDS(OUT_OF_SPACE_LOG_S)) return;
 	s->out_of_space_logged_ns = now;
+
+	const struct raft_groups *groups = s->options.groups;
+	const bool is_here = log_admit(groups->log, LOG_ADMIT_GROWS, groups->options.entry_bytes_max) == ERR_NO_SPACE;
 	diag_line(s->options.diag, DIAG_WARN,
-		"stream %s: the disk is almost full, messages are rejected until there is space",
-		stream_config(s)->name);
+		"stream %s: the disk is almost full%s, messages are rejected until there is space",
+		stream_config(s)->name, is_here ? "" : " on other nodes with its replicas (see `thebes doctor`)");
 }
 
 /* The refused batches had sequences assigned, so later proposals of this turn are void, too. Admission starts again

@@ -309,6 +309,7 @@ static void checkpoint_group_done(struct checkpoint *r, struct checkpoint_group 
 		uint64_t bytes = location_bytes(locations_at(&g->locations, i));
 		g->uncheckpointed_bytes -= bytes;
 		l->uncheckpointed_bytes -= bytes;
+		l->space.checkpointed_bytes += bytes;
 	}
 	locations_drop_front(&g->locations, rg->meta.checkpointed_index);
 	log_group_set_meta(g, &rg->meta);

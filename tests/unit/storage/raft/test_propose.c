@@ -91,6 +91,54 @@ static void test_disk_full(void **state)
 	fixture_close(&f);
 }
 
+static void ignore_proposal(struct proposal *p) { (void)p; }
+
+/* The followers of the leader, in order: s has space, f is full, d is down. */
+static const char *follower_rooms;
+
+static struct raft_room follower_room(void *arg, uint64_t peer)
+{
+	const struct replica *leader = arg;
+	const char room = follower_rooms[peer - 1 - (peer > replica_id(leader))];
+	return (struct raft_room) { room != 'd', room == 'f' ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS };
+}
+
+static void test_growth_needs_a_majority_with_space(void **state)
+{
+	static const struct {
+		const char *followers;
+		enum err growth;
+	} cases[] = {
+		{ "sf", OK },
+		{ "ff", ERR_NO_SPACE },
+		{ "fd", ERR_NO_SPACE },
+		{ "dd", OK },
+		{ "f", ERR_NO_SPACE },
+		{ "ssff", OK },
+		{ "sffd", ERR_NO_SPACE },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct fixture f;
+		struct asked *a;
+		const unsigned voters = (unsigned)strlen(cases[i].followers) + 1;
+		fixture_open(&f, voters, voters, NULL);
+		struct replica *l = fixture_elect(&f);
+		follower_rooms = cases[i].followers;
+		l->groups.links.room = follower_room;
+
+		assert_int_equal(fixture_propose(&f, l, &a), cases[i].growth);
+
+		struct buf body = { 0 };
+		struct proposal frees = { .done = ignore_proposal };
+		chain_body(&body, f.oracle.next_number++, ++l->seq, 10);
+		assert_int_equal(group_propose(l->chain.group, &frees, &body, LOG_ADMIT_FREES), OK);
+		log_turn_end(l->log);
+		assert_true(fixture_until(&f, fixture_all_applied, 2000));
+		fixture_close(&f);
+	}
+}
+
 /* After a loss of leadership proposals in flight have an unknown outcome: some of them are applied nevertheless. */
 static void test_leadership_lost(void **state)
 {
@@ -239,6 +287,7 @@ int main(void)
 		cmocka_unit_test(test_group_budget),
 		cmocka_unit_test(test_sizes),
 		cmocka_unit_test(test_disk_full),
+		cmocka_unit_test(test_growth_needs_a_majority_with_space),
 		cmocka_unit_test(test_leadership_lost),
 		cmocka_unit_test(test_reads),
 		cmocka_unit_test(test_alone),

@@ -52,6 +52,7 @@ add_executable(node_sim node/node_sim.c node/node_age.c node/node_recover.c)
 target_link_libraries(node_sim PRIVATE thebes_sim_batch thebes_node_sim thebes_warnings)
 thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_compaction SOURCES test_compaction.c node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(sim_full_disk SOURCES test_full_disk.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)

@@ -46,6 +46,9 @@ uint64_t consumers_parked_count(const struct consumers *consumers);    /* the su
 void consumer_counts(struct consumer *c, struct consumer_status *out); /* the same without `oldest`; reads no message */
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
 
+/* Returns true if a worker asks for messages of a consumer that has no unread ones. For the leader. */
+bool consumers_have_idle_worker(const struct consumers *consumers);
+
 /* Returns the consumers one by one, oldest first, then NULL. *cursor is 0 at first, and stays valid whatever happens to
  * the consumers. */
 struct consumer *consumers_next(const struct consumers *consumers, uint64_t *cursor);

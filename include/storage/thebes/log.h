@@ -274,8 +274,10 @@ unsigned log_state_files(const struct log *l);
 
 /* ---- writing ---- */
 
+/* In the order in which a filling disk refuses them. */
 enum log_admission {
 	LOG_ADMIT_GROWS,    /* a client's proposal, or entries from a leader that contain some */
+	LOG_ADMIT_FIRES,    /* a due job that replaces its waiting copy: passes down to halfway between the marks */
 	LOG_ADMIT_FREES,    /* acks, purges, deletes, expiries: passes below the first mark */
 	LOG_ADMIT_RESERVED, /* no-op, configuration: accepted while the reserved slot has space (S8) */
 };

@@ -34,6 +34,7 @@ struct peer_claims {
 	bool is_ready;            /* it votes, and its catalogue is current */
 	bool is_leaving;          /* it is about to stop */
 	bool is_full;             /* its disk has no space for new messages */
+	bool admits_firings;      /* it is full, but has space for due jobs (LOG_ADMIT_FIRES) */
 	bool is_hanging;          /* its disk does not answer */
 	bool is_stuck;            /* a replica cannot catch up, because its disk has no space for that */
 	uint64_t founders;        /* hash of the nodes with which it would found a cluster (S23); 0: none */

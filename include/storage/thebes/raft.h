@@ -288,8 +288,10 @@ struct proposal {
 /* Proposes one command. `body` is a finished batch (batch_end). On OK the group takes its memory and leaves *body
  * empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL
  * (log or budget: retry later), ERR_NO_SPACE (S16: on this node, or on too many voters), ERR_TOO_LARGE (for this node
- * or another voter), ERR_DOUBT. `what` is LOG_ADMIT_GROWS or LOG_ADMIT_FREES. Proposals complete in order of index. */
+ * or another voter), ERR_DOUBT. `what` is not LOG_ADMIT_RESERVED. Proposals complete in order of index. */
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);
+/* Returns true if this replica leads, and a large proposal that grows the group would get ERR_NO_SPACE. */
+bool group_lacks_space(const struct group *g);
 
 /* Returns the index of the last proposal whose `received` was called; 0 if it is applied, or there is none. */
 uint64_t group_early_ack_index(const struct group *g);

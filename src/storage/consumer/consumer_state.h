@@ -197,6 +197,7 @@ struct pending_set {
 struct consumer_leader {
 	uint64_t sent_cseq, sent_sseq;
 	int64_t active_ns, acked_ns, refused_ns; /* the last delivery, ack and nak under this leader */
+	uint64_t pulled_ns;                      /* the last valid pull request, on the monotonic clock; 0: none */
 	uint64_t work;                           /* cost that is left in this turn */
 	struct list waiting;                     /* of struct request */
 	size_t waiting_count;

@@ -392,6 +392,7 @@ static void consumer_accept_pull(
 	if (!refused && c->config.annotation && (!from || from != c->leader.claimed_by))
 		refused = "409 Consumer belongs to a flow";
 	if (!refused && consumer_is_frozen(c)) refused = CONSUMER_FROZEN_STATUS;
+	if (!refused) c->leader.pulled_ns = io_now_ns(c->set->io);
 	if (!refused) refused = check_waiting(c, &p);
 	if (refused) {
 		/* Clients repeat a refused request at once. Without a status they wait until they miss heartbeats. */

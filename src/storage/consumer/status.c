@@ -157,6 +157,29 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 	out->unreadable_since_ns = c->reader.unreadable_since_ns;
 }
 
+/* A pull with no_wait leaves no request behind, so a recent pull counts too. */
+static bool consumer_has_worker(struct consumer *c)
+{
+	enum { RECENT_PULL_S = 5 };
+	if (c->config.ack_policy == ACK_NONE || consumer_serves_source(&c->config)) return false;
+	if (c->push) return consumer_push_is_bound(c);
+
+	if (c->leader.pulled_ns && io_now_ns(c->set->io) - c->leader.pulled_ns < SECONDS(RECENT_PULL_S)) return true;
+	consumer_drop_dead_requests(c);
+	return c->leader.waiting_count > 0;
+}
+
+bool consumers_have_idle_worker(const struct consumers *consumers)
+{
+	if (!consumers->leading) return false;
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (consumer_has_worker(c) && consumer_num_pending(c) + c->pending.by_state[JOB_WAITING] == 0)
+			return true;
+	}
+	return false;
+}
+
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out)
 {
 	consumer_counts(c, out);

@@ -78,6 +78,7 @@ static enum err admit_space(const struct log *l, enum log_admission what, uint64
 	uint64_t left = space_left(l);
 	bool frees = what == LOG_ADMIT_FREES && !log_has_bug(l, FAULT_bug_s16_refuse_frees);
 	uint64_t mark = frees ? l->options.space_none_bytes : space_low_mark(l);
+	if (what == LOG_ADMIT_FIRES) mark -= (mark - l->options.space_none_bytes) / 2;
 	return left >= mark + bytes ? OK : ERR_NO_SPACE;
 }
 

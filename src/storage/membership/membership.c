@@ -238,15 +238,17 @@ void membership_turn_end(struct membership *m)
 		m->ready_ns = 0;
 	else if (!m->ready_ns)
 		m->ready_ns = io_now_ns(m->io);
-	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
-				      .purpose = birth_purpose(m),
-				      .is_ready = membership_is_ready(m),
-				      .is_leaving = membership_is_leaving(m),
-				      .is_full = m->is_full,
-				      .is_hanging = m->is_hanging,
-				      .is_stuck = m->groups->lacking_space_count > 0,
-				      .founders = m->birth.founders,
-				      .catalogue_index = catalogue_index(m->catalogue) });
+	peers_claim(
+		m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
+				  .purpose = birth_purpose(m),
+				  .is_ready = membership_is_ready(m),
+				  .is_leaving = membership_is_leaving(m),
+				  .is_full = m->is_full,
+				  .admits_firings = m->is_full && log_admit(m->log, LOG_ADMIT_FIRES, 0) != ERR_NO_SPACE,
+				  .is_hanging = m->is_hanging,
+				  .is_stuck = m->groups->lacking_space_count > 0,
+				  .founders = m->birth.founders,
+				  .catalogue_index = catalogue_index(m->catalogue) });
 	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */
 	uint64_t changes = m->peers->changes + m->relay->changes + (s.leading ? s.term : 0);
 	if (changes != m->changes_seen) membership_step_soon(m);

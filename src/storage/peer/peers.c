@@ -124,7 +124,8 @@ struct raft_room peers_room(void *arg, uint64_t id)
 	/* A node with space may still have too little for a replica that it has to refill. */
 	if (!p->claims.is_full)
 		return (struct raft_room) { .is_available = !p->claims.is_stuck, .disk_admits = LOG_ADMIT_GROWS };
-	return (struct raft_room) { .is_available = true, .disk_admits = LOG_ADMIT_FREES };
+	return (struct raft_room) { .is_available = true,
+		.disk_admits = p->claims.admits_firings ? LOG_ADMIT_FIRES : LOG_ADMIT_FREES };
 }
 
 bool peers_are_draining(const struct peers *peers)
@@ -138,7 +139,7 @@ static bool peer_claims_differ(const struct peer_claims *a, const struct peer_cl
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
 	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders ||
-	       a->purpose != b->purpose || a->is_stuck != b->is_stuck;
+	       a->purpose != b->purpose || a->is_stuck != b->is_stuck || a->admits_firings != b->admits_firings;
 }
 
 void peers_claim(struct peers *peers, const struct peer_claims *claims)

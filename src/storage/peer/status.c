@@ -4,7 +4,7 @@
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
 enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
-enum { FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
+enum { FLAG_FIRINGS = 16, FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
 static void durable_position_put(uint8_t *to, const struct durable_position *m)
 {
@@ -29,6 +29,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	out[AT_BINARY_LEVEL] = s->levels.binary;
 	le32_put(out + AT_PURPOSE, (uint8_t)c->purpose | s->label_digest << 8);
 	if (c->is_full) out[AT_FLAGS] |= FLAG_FULL;
+	if (c->admits_firings) out[AT_FLAGS] |= FLAG_FIRINGS;
 	if (c->is_hanging) out[AT_FLAGS] |= FLAG_HANGING;
 	if (c->is_stuck) out[AT_FLAGS] |= FLAG_STUCK;
 	durable_position_put(out + AT_OWN, &s->own);
@@ -47,6 +48,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.is_ready = in.p[AT_FLAGS] & FLAG_READY,
 			.is_leaving = in.p[AT_FLAGS] & FLAG_LEAVING,
 			.is_full = in.p[AT_FLAGS] & FLAG_FULL,
+			.admits_firings = in.p[AT_FLAGS] & FLAG_FIRINGS,
 			.is_hanging = in.p[AT_FLAGS] & FLAG_HANGING,
 			.is_stuck = in.p[AT_FLAGS] & FLAG_STUCK,
 			.founders = le64_get(in.p + AT_FOUNDERS),

@@ -24,7 +24,7 @@ static void call_done(struct raft_apply *apply, int status, void *result)
 static enum err propose_admit(struct group *g, const struct proposal *p, size_t bytes, enum log_admission what)
 {
 	const struct raft_groups *r = g->set;
-	ASSERT(what == LOG_ADMIT_GROWS || what == LOG_ADMIT_FREES);
+	ASSERT(what != LOG_ADMIT_RESERVED);
 	if (g->in_doubt) return ERR_DOUBT;
 	if (!g->role.leader_announced || !g->role.lib_is_leader || g->raft.transfer) return ERR_NOT_LEADER;
 	if (g->change.current && g->change.current->kind == GROUP_TRANSFER) return ERR_NOT_LEADER;

@@ -40,3 +40,11 @@ enum err room_admit(const struct group *g, enum log_admission what)
 	if (tally.without_space && tally.with_space <= tally.voters / 2) return ERR_NO_SPACE;
 	return OK;
 }
+
+bool group_lacks_space(const struct group *g)
+{
+	if (!g->role.leader_announced || !g->role.lib_is_leader) return false;
+	const uint64_t bytes = entry_bytes(g->set->options.entry_bytes_max);
+	return room_admit(g, LOG_ADMIT_GROWS) == ERR_NO_SPACE ||
+	       log_admit(g->set->log, LOG_ADMIT_GROWS, bytes) == ERR_NO_SPACE;
+}

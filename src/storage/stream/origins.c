@@ -116,8 +116,7 @@ enum err stream_origin_check(const struct stream *s, const struct origin_request
 	return at.generation == 0 && origins_inflight_count(s) >= STREAM_ORIGINS_MAX ? ERR_LIMIT : OK;
 }
 
-/* Keeps the next `count` messages, and a record of an origin, in one batch. */
-static enum err batch_hold(struct stream *s, size_t count, uint64_t bytes)
+enum err stream_batch_hold(struct stream *s, size_t count, uint64_t bytes, enum log_admission growth)
 {
 	ASSERT(!s->is_batch_held);
 	uint64_t refusals = s->refusals, entry_bytes_max = s->options.groups->options.entry_bytes_max;
@@ -128,13 +127,14 @@ static enum err batch_hold(struct stream *s, size_t count, uint64_t bytes)
 	const struct stream_batch *b = s->open;
 	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 4 > BATCH_RECORDS_MAX ||
 			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) ||
-			 (s->is_out_of_space && !b->grows)))
+			 (s->is_out_of_space && b->admission != growth)))
 		stream_flush(s);
 	if (!s->leading) return ERR_NOT_LEADER;
 	if (s->refusals != refusals) return ERR_AGAIN;
 	if (!mem_quota_charge(&s->memory, bytes)) return ERR_FULL;
 	mem_quota_release(&s->memory, bytes); /* each record is charged when it is added */
 	s->is_batch_held = true;
+	s->held_growth = growth;
 	s->held_after_seq = s->inflight.last_seq;
 	return OK;
 }
@@ -142,13 +142,13 @@ static enum err batch_hold(struct stream *s, size_t count, uint64_t bytes)
 enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes)
 {
 	ASSERT(count <= ORIGIN_OUTPUTS_MAX);
-	return batch_hold(s, count, bytes);
+	return stream_batch_hold(s, count, bytes, LOG_ADMIT_GROWS);
 }
 
 enum err stream_entry_begin(struct stream *s, size_t count, uint64_t bytes)
 {
 	ASSERT(count <= STREAM_ENTRY_MSGS_MAX);
-	return batch_hold(s, count, bytes);
+	return stream_batch_hold(s, count, bytes, LOG_ADMIT_GROWS);
 }
 
 void stream_entry_end(struct stream *s) { s->is_batch_held = false; }

@@ -23,6 +23,7 @@ struct stream_batch *stream_batch_open(struct stream *s)
 	if (!s->open) {
 		struct stream_batch *b = NEW(struct stream_batch);
 		b->stream = s;
+		b->admission = LOG_ADMIT_FREES;
 		list_init(&b->reqs);
 		(void)buf_reserve(&b->body, s->inflight.batch_bytes); /* growing would copy the records */
 		batch_begin(&b->body);
@@ -120,7 +121,7 @@ static enum err batch_propose(struct stream *s, struct stream_batch *b)
 		.can_be_deferred = true,
 		.is_patient = b->has_early_reqs && !b->has_synced_reqs,
 		.saved_bytes = b->saved_bytes };
-	return group_propose(s->group, &b->proposal, &b->body, b->grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES);
+	return group_propose(s->group, &b->proposal, &b->body, b->admission);
 }
 
 /* ---- deferred batches ---- */
@@ -211,7 +212,7 @@ void stream_flush(struct stream *s)
 	enum err e = list_is_empty(&s->inflight.deferred) && !limits_wait_for_read(s) ? batch_propose(s, b) : ERR_FULL;
 	if (e == ERR_FULL && batch_defer(s, b)) return;
 	if (e == OK) {
-		if (b->grows) s->is_out_of_space = false;
+		if (b->admission == LOG_ADMIT_GROWS) s->is_out_of_space = false;
 		return;
 	}
 	struct list refused;
@@ -295,7 +296,8 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
 	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most || batch_is_large_for_early_acks(b)))
 		stream_flush(s);
-	if (s->is_out_of_space && s->open && s->open->grows != grows) stream_flush(s);
+	if (s->is_out_of_space && s->open && s->open->admission != (grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES))
+		stream_flush(s);
 }
 
 bool stream_reserve_for_drop(struct stream *s, size_t bytes)
@@ -339,7 +341,8 @@ static enum err batch_add_reserved(struct stream *s, struct record *r, struct st
 	if (s->machine.config.allow_msg_schedules || s->machine.delayed.count) schedules_note_record(b, r);
 	if (r->flags & RECORD_COMPRESSED) b->saved_bytes += payload_bytes(r) - r->payload.n;
 	b->records++;
-	b->grows |= grows;
+	const enum log_admission growth = s->is_batch_held ? s->held_growth : LOG_ADMIT_GROWS;
+	if (grows && growth < b->admission) b->admission = growth;
 	if (!req) return OK;
 	list_push_back(&b->reqs, &req->link);
 	b->has_early_reqs |= req->received != NULL;

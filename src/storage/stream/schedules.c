@@ -333,10 +333,13 @@ bool stream_schedule_is_ending(const struct stream *s, uint64_t seq)
 
 /* ---- proposing ---- */
 
-enum err stream_schedule_begin(struct stream *s, const struct stream_publish *m, size_t subject_n)
+bool stream_lacks_space(const struct stream *s) { return s->is_out_of_space && group_lacks_space(s->group); }
+
+enum err stream_schedule_begin(struct stream *s, const struct stream_publish *m, size_t subject_n, bool uses_reserve)
 {
 	size_t bytes = m->subject.n + m->header.n + m->payload.n + m->lineage.n + 2 + DEAD_REASON_BYTES_MAX;
-	return stream_origin_begin(s, 1, bytes + SCHEDULE_RECORD_HEAD_BYTES + subject_n);
+	bytes += SCHEDULE_RECORD_HEAD_BYTES + subject_n;
+	return stream_batch_hold(s, 1, bytes, uses_reserve ? LOG_ADMIT_FIRES : LOG_ADMIT_GROWS);
 }
 
 void stream_schedule_end(struct stream *s) { s->is_batch_held = false; }

@@ -18,19 +18,20 @@ struct stream_batch {
 	struct list reqs;   /* of stream_req, completed with the proposal */
 	size_t saved_bytes; /* by the compression of its payloads */
 	uint32_t records;
-	uint32_t barriers;          /* requests without a record of their own */
-	uint64_t seq_last;          /* last sequence that it assigns; 0: none */
-	struct buf last_id;         /* the message id of that sequence, once the batch is closed */
-	uint64_t msgs, msg_bytes;   /* stored by it */
-	uint64_t drops, drop_bytes; /* removed by it */
-	uint64_t dead_letters;      /* that these removals add */
-	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
-	struct buf origins;         /* rows of origin_table.h: the positions that it stores */
-	uint32_t new_origins;       /* of which the stream had none */
-	struct buf ended;           /* u64: the schedules, delayed messages and cancelled jobs that it removes */
-	uint64_t ends_below;        /* and all schedules below this sequence */
-	size_t charged;             /* to stream.memory */
-	bool grows, has_epochs, has_skips;
+	uint32_t barriers;            /* requests without a record of their own */
+	uint64_t seq_last;            /* last sequence that it assigns; 0: none */
+	struct buf last_id;           /* the message id of that sequence, once the batch is closed */
+	uint64_t msgs, msg_bytes;     /* stored by it */
+	uint64_t drops, drop_bytes;   /* removed by it */
+	uint64_t dead_letters;        /* that these removals add */
+	uint64_t unweighed;           /* messages that evict older ones whose size the index does not have */
+	struct buf origins;           /* rows of origin_table.h: the positions that it stores */
+	uint32_t new_origins;         /* of which the stream had none */
+	struct buf ended;             /* u64: the schedules, delayed messages and cancelled jobs that it removes */
+	uint64_t ends_below;          /* and all schedules below this sequence */
+	size_t charged;               /* to stream.memory */
+	enum log_admission admission; /* that of its most demanding record */
+	bool has_epochs, has_skips;
 	bool has_early_reqs, has_synced_reqs; /* with and without a `received` callback */
 };
 
@@ -183,9 +184,10 @@ struct stream {
 	void (*closed)(void *arg);
 	void *closed_arg;
 
-	struct stream_batch *open; /* being filled, or NULL */
-	uint64_t held_after_seq;   /* with is_batch_held: the last sequence before the held records */
-	struct buf compressed;     /* payload of the message that is being proposed */
+	struct stream_batch *open;      /* being filled, or NULL */
+	enum log_admission held_growth; /* with is_batch_held: how the held records that grow the stream are admitted */
+	uint64_t held_after_seq;        /* with is_batch_held: the last sequence before the held records */
+	struct buf compressed;          /* payload of the message that is being proposed */
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
 	struct stream_req config_req;
@@ -252,6 +254,8 @@ must_check enum err stream_keep_former_sources(struct stream *s, const struct st
 struct stream_batch *stream_batch_open(struct stream *s);
 /* Adds a record to the open batch, which is made if there is none. Proposes a full batch at once. */
 must_check enum err stream_add_record(struct stream *s, struct record *r, struct stream_req *req, bool grows);
+/* Keeps the next `count` messages, and a record of an origin, in one batch (origins.c). */
+must_check enum err stream_batch_hold(struct stream *s, size_t count, uint64_t bytes, enum log_admission growth);
 /* Proposes the open batch, if there is one. If the log refuses it, its requests complete with the error, and its
  * effect on the state in flight is undone. */
 void stream_flush(struct stream *s);

@@ -66,3 +66,17 @@ async def test_growth_is_refused_while_acks_and_purges_are_stored(nodes, connect
     nodes[1].stop()
     await eventually(lambda: publish_error(nc), lambda code: code == NO_SPACE, "a refusal", pause=0.05)
     assert (await request(nc, "STREAM.PURGE.S"))["success"]
+
+
+async def test_a_delayed_job_fires_for_a_worker(nodes, connect):
+    nc = await connect(nodes[0])
+    js, workers = await add_queue(nc)
+    await js.publish("s", b"delayed", headers={"Thebes-Delay": "7s"})
+
+    for follower in nodes.others(nodes[0]):
+        follower.leave_free(180 * MIB)
+    await eventually(lambda: publish_error(nc), lambda code: code == NO_SPACE, "a refusal", pause=0.05)
+    while (job := (await workers.fetch(1, timeout=60))[0]).data != b"delayed":
+        await job.ack()
+    await job.ack_sync(timeout=60)
+    assert await publish_error(nc) == NO_SPACE

@@ -71,7 +71,7 @@ void mem_disk_delay(struct mem_disk *d, uint64_t min_ns, uint64_t max_ns)
 void mem_disk_hold(struct mem_disk *d, bool hold) { d->held = hold; }
 void mem_disk_admits(struct mem_disk *d, enum err grows, enum err frees, enum err reserved)
 {
-	d->admit[LOG_ADMIT_GROWS] = grows;
+	d->admit[LOG_ADMIT_GROWS] = d->admit[LOG_ADMIT_FIRES] = grows;
 	d->admit[LOG_ADMIT_FREES] = frees;
 	d->admit[LOG_ADMIT_RESERVED] = reserved;
 }

@@ -19,7 +19,7 @@ struct mem_disk {
 	uint64_t raft_id, min_ns, max_ns, checkpoints_bytes, entry_bytes_max, takes_groups;
 	struct prng chance;
 	bool held;
-	enum err admit[3];
+	enum err admit[LOG_ADMIT_RESERVED + 1];
 };
 
 struct log_group {

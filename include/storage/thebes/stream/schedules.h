@@ -52,10 +52,13 @@ uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t las
 /* ---- the leader ---- */
 
 bool stream_schedule_is_ending(const struct stream *s, uint64_t seq); /* a record in flight removes it */
+/* Returns true if growth was refused for lack of disk space, and still would be. */
+bool stream_lacks_space(const struct stream *s);
 /* Keeps the next two records in one entry, until stream_schedule_end: this message or its dead letter, and
- * stream_propose_schedule with a subject of subject_n bytes. ERR_AGAIN: repeat admission. ERR_TOO_LARGE, ERR_FULL,
- * ERR_NOT_LEADER. */
-must_check enum err stream_schedule_begin(struct stream *s, const struct stream_publish *m, size_t subject_n);
+ * stream_propose_schedule with a subject of subject_n bytes. With `uses_reserve` the entry is admitted as
+ * LOG_ADMIT_FIRES. ERR_AGAIN: repeat admission. ERR_TOO_LARGE, ERR_FULL, ERR_NOT_LEADER. */
+must_check enum err stream_schedule_begin(
+	struct stream *s, const struct stream_publish *m, size_t subject_n, bool uses_reserve);
 void stream_schedule_end(struct stream *s); /* also allowed after an error */
 /* Sets the time of the next firing. 0 removes the schedule, which has `subject`, or the delayed message. */
 must_check enum err stream_propose_schedule(

@@ -17,9 +17,10 @@ enum checkpoint_phase {
 struct compact {
 	struct io_timer rest; /* until the next pass */
 	bool is_passing, repeats_pass, needs_checkpoint;
-	uint64_t number;       /* of the journal's last block when the pass began */
-	uint64_t group, index; /* the segment examined last */
-	uint64_t gain;         /* bytes that the next checkpoints free */
+	uint64_t number;        /* of the journal's last block when the pass began */
+	uint64_t group, index;  /* the segment examined last */
+	uint64_t gain;          /* bytes that the next checkpoints free */
+	uint64_t flushed_bytes; /* applied and in the journal when a pass last requested a checkpoint for them */
 	uint32_t examined_count;
 };
 struct checkpoint;
@@ -136,8 +137,8 @@ bool compact_is_dead(const struct log_group *g, uint32_t at);
 /* Records that a plan found `live_bytes` alive in a segment, far more than the owner's estimate. The segment is then not
  * read again before the estimate has fallen in proportion. */
 void compact_correct_estimate(struct log_group *g, const struct segment_info *planned, uint64_t live_bytes);
-/* Returns true if the segment still grows and little in it is alive. */
-bool compact_is_sparse_tail(const struct log_group *g, uint32_t at);
+/* Returns true if the segment still grows, and a checkpoint is to seal it before it appends any entries. */
+bool compact_seals_tail(const struct log_group *g, uint32_t at, bool appends);
 
 /* ---- erasing (secure_erase.c) ---- */
 

@@ -12,7 +12,9 @@
  * not known, the first entries are read before all of them are.
  *
  * If less than half is alive in a segment that still grows, the next checkpoint of its group seals it. Later
- * messages live longer, so nothing will soon be alive in the sealed segment.
+ * messages live longer, so nothing will soon be alive in the sealed segment. While space is low, a checkpoint begins a
+ * new segment in any case: it copies fired jobs, whose space has to return with their acks, whatever older messages
+ * still wait.
  *
  * A pass takes time on the loop, so the next one waits a multiple of that time. Compaction starts the
  * checkpoints that it needs, so an idle server frees its disk space too. */
@@ -123,12 +125,12 @@ bool compact_is_dead(const struct log_group *g, uint32_t at)
 	return compact_ask_owner(g, at, &live) && live.is_dead;
 }
 
-bool compact_is_sparse_tail(const struct log_group *g, uint32_t at)
+bool compact_seals_tail(const struct log_group *g, uint32_t at, bool appends)
 {
 	const struct segment_info *s = &g->segments.rows[at];
 	struct log_live live;
 	if (is_sealed(s) || !compact_ask_owner(g, at, &live)) return false;
-	return live.bytes * 1000 < s->bytes * SEAL_PERMILLE_MAX;
+	return (appends && space_is_low(g->log)) || live.bytes * 1000 < s->bytes * SEAL_PERMILLE_MAX;
 }
 
 /* Returns true if the segment is sparse enough for a rewrite. If its messages are removed in order, it will soon be
@@ -220,6 +222,20 @@ static void compact_examine_segment(struct log *l, struct log_group *g, uint32_t
 	rewrite_begin(l, g, at, r.count);
 }
 
+/* Entries in the journal count as stored, also dead ones. While growth is refused, no slot may fill to start the
+ * checkpoint that leaves them out (S16). */
+static void compact_flush_journal(struct log *l)
+{
+	struct compact *c = compact_of(l);
+	const uint64_t applied = saturating_sub(l->uncheckpointed_bytes, l->unapplied_bytes);
+	if (applied < segment_part(l, PART_CHECKPOINT)) c->flushed_bytes = 0;
+	if (applied < segment_part(l, PART_CHECKPOINT) || applied == c->flushed_bytes) return;
+	if (!space_is_low(l) || space_left(l) < l->options.space_none_bytes / 2 || l->checkpoints.is_stopped) return;
+
+	c->flushed_bytes = applied;
+	log_checkpoint_now(l, NULL);
+}
+
 static void compact_end(struct log *l)
 {
 	struct compact *c = compact_of(l);
@@ -229,7 +245,8 @@ static void compact_end(struct log *l)
 		if (v->kind == UNLINK_SEGMENT) c->gain += v->segment.bytes;
 	}
 	c->needs_checkpoint = c->gain && c->gain >= segment_part(l, PART_CHECKPOINT);
-	if (c->needs_checkpoint && !io_timer_is_armed(&l->checkpoints.step))
+	compact_flush_journal(l);
+	if ((c->needs_checkpoint || l->checkpoints.is_requested) && !io_timer_is_armed(&l->checkpoints.step))
 		io_timer_start(l->io, &l->checkpoints.step, 0);
 }
 

@@ -105,7 +105,7 @@ static void checkpoint_group_trim(struct checkpoint_group *rg, const struct log_
 		ASSERT(!is_dropped || !segment_is_kept(g, i) || log_has_bug(g->log, FAULT_bug_s29_estimate_drops));
 		segment_list_push(is_dropped ? &rg->dropped : &kept, s);
 		if (is_dropped) rg->meta.contiguous_from = u64_max(rg->meta.contiguous_from, s->last_index + 1);
-		rg->seals_tail = !is_dropped && i + 1 == all->count && compact_is_sparse_tail(g, i);
+		rg->seals_tail = !is_dropped && i + 1 == all->count && compact_seals_tail(g, i, rg->copies.count > 0);
 	}
 	segment_list_deinit(all);
 	*all = kept;

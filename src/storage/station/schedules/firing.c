@@ -9,15 +9,20 @@
  *
  * A schedule that a quota does not admit stays due. A delayed message was counted when it was sent.
  *
+ * On a full disk, messages that fire once use the reserve, because only their acks free the disk. Such a run is short,
+ * and begins only when a worker is idle.
+ *
  * When stored times are ahead of the clock, a review passes over all schedules, in runs that fire nothing, and plans
  * those again that a wrong clock has put off. */
 #include "schedules/schedules_internal.h"
 
+#include "thebes/consumer_status.h"
 #include "thebes/lineage.h"
 #include "thebes/quota_payer.h"
 #include "thebes/stream/clock.h"
 
 enum { RUN_MAX = 512, RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4, REVIEW_EXAMINED_MAX = 8192 };
+enum { RESERVE_RUN_BYTES = 1024 * 1024 };
 enum { PAUSE_MS = 10, RETRY_MS = 1000 };   /* between runs: firings that follow each other share a disk write */
 enum { QUOTA_PAUSE_MS = 100 };             /* after a run of which a quota has put off much */
 enum { TIMER_MAX_S = 60, WARNING_S = 60 }; /* the wall clock may be set while the timer runs */
@@ -39,6 +44,7 @@ struct station_scheduler {
 	size_t sent_count;  /* of the run's messages, to the stages */
 	bool is_over_quota; /* that of the account: the run fires no further schedule */
 	bool has_put_off;   /* a schedule, for any quota */
+	bool uses_reserve;  /* the disk is full */
 	uint64_t term, bytes, pause_ms;
 	struct stream_schedule proposed; /* the last one; still due afterwards if the log has refused it */
 	struct stream_req req;
@@ -158,7 +164,7 @@ static enum err firing_propose(struct station_resend *q, const struct msg *m)
 			firing_postpone(k, q->error.text);
 			return ERR_INVALID;
 		}
-		e = stream_schedule_begin(s->stream, &a.publish, k->subject.n);
+		e = stream_schedule_begin(s->stream, &a.publish, k->subject.n, k->uses_reserve);
 	} while (e == ERR_AGAIN);
 	if (e == OK) e = firing_store(k, &a, verdict);
 	if (e == ERR_TOO_LARGE) firing_warn(k, "is discarded", "it is too large with its headers");
@@ -245,6 +251,11 @@ static bool firing_pay(struct station_scheduler *k)
 static void firing_send(struct station_scheduler *k)
 {
 	struct station *s = k->station;
+	if (k->uses_reserve && k->next_ns) { /* a schedule that repeats frees nothing */
+		firing_warn(k, "waits", "the disk is almost full");
+		firing_end(k);
+		return;
+	}
 	if (!k->due[k->at].is_delayed && !firing_pay(k)) {
 		firing_end(k);
 		return;
@@ -430,7 +441,7 @@ static void run_applied(struct stream_req *r)
 	if (k->proposed.seq && schedule_is_unchanged(s->stream, &k->proposed)) k->pause_ms = RETRY_MS;
 	k->review.is_incomplete |= k->review.has_turn && k->pause_ms == RETRY_MS;
 	if (k->has_put_off && k->sent_count < RUN_MAX / 4) k->pause_ms = u64_max(k->pause_ms, QUOTA_PAUSE_MS);
-	if (!k->proposed.seq) k->pause_ms = u64_max(k->pause_ms, PAUSE_MS);
+	if (!k->proposed.seq) k->pause_ms = u64_max(k->pause_ms, k->uses_reserve ? RETRY_MS : PAUSE_MS);
 	k->not_before_ns = io_now_ns(s->stations->io) + MILLIS(k->pause_ms);
 	station_mark_dirty(s);
 }
@@ -439,7 +450,8 @@ static void run_continue(struct station_scheduler *k)
 {
 	struct station *s = k->station;
 	while (k->is_over_quota && k->at < k->count && !k->due[k->at].is_delayed) k->at++;
-	if (k->at < k->count && k->bytes < RUN_BYTES && run_is_current(k)) {
+	const uint64_t bytes_max = k->uses_reserve && k->sent_count ? RESERVE_RUN_BYTES : RUN_BYTES;
+	if (k->at < k->count && k->bytes < bytes_max && run_is_current(k)) {
 		firing_read(k, k->due[k->at].seq, firing_read_done);
 	} else if (run_is_current(k)) {
 		k->req = (struct stream_req) { .done = run_applied };
@@ -481,12 +493,19 @@ static void run_start(struct station_scheduler *k, int64_t now, bool is_due)
 	k->count = k->review.has_turn ? review_take(k, now) : stream_schedules_due(s, now, k->due, RUN_MAX);
 	k->at = k->sent_count = k->bytes = k->proposed.seq = 0;
 	k->is_over_quota = k->has_put_off = false;
+	k->uses_reserve = stream_lacks_space(s);
 	k->term = stream_leader_term(s);
 	k->pause_ms = k->count < RUN_MAX ? PAUSE_MS : 0;
 	if (k->count)
 		run_continue(k);
 	else
 		run_free(k);
+}
+
+/* Jobs that nobody takes would use up the reserve, which the other streams need. */
+static bool station_awaits_worker(struct station *s)
+{
+	return stream_lacks_space(s->stream) && !consumers_have_idle_worker(station_consumers(s));
 }
 
 static void scheduler_timer_fire(struct io_timer *t)
@@ -510,7 +529,13 @@ void station_schedules_turn_end(struct station *s)
 	uint64_t pause_ns = k->not_before_ns - u64_min(k->not_before_ns, io_now_ns(io));
 	if (s->store_account->is_disabled) pause_ns = MILLIS(RETRY_MS); /* until the account is back */
 	review_begin_if_needed(k);
-	if (!k->due && (next_ns <= now || k->review.from) && pause_ns == 0) run_start(k, now, next_ns <= now);
+	if (!k->due && pause_ns == 0) {
+		const bool is_due = next_ns <= now && !station_awaits_worker(s);
+		if (is_due || k->review.from)
+			run_start(k, now, is_due);
+		else if (next_ns <= now)
+			pause_ns = MILLIS(RETRY_MS); /* a pull or a delivery ends a turn earlier */
+	}
 	review_begin_if_needed(k);
 	next_ns = k->review.from ? now : stream_schedules_next_ns(s->stream);
 	if (k->due || (io_timer_is_armed(&k->timer) && k->timer_at_ns == next_ns && next_ns > now)) return;

@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The whole node on a disk that has reached the first mark of free space: queues still drain, and return their
+ * space. */
+#include <stdio.h>
+
+#include "log_internal.h"
+#include "sim/node/node_fixture.h"
+
+enum { JOB_BYTES = 20000, BATCH = 20 };
+#define QUEUE ",\"retention\":\"workqueue\""
+#define DELAY "NATS/1.0\r\nThebes-Delay: 1m\r\n\r\n"
+
+static struct bed bed;
+static char job[JOB_BYTES + 1];
+
+static struct log *bed_log(void) { return server_node(&bed.w)->jetstream.log; }
+
+/* The marks are closer than by default, so that a few jobs exceed the reserve between them. */
+static void open_with_reserve(uint64_t bytes)
+{
+	memset(job, 'x', JOB_BYTES);
+	bed_open(&bed);
+	bed_log()->options.space_low_bytes = bed_log()->options.space_none_bytes + bytes;
+}
+
+/* The client answers PINGs meanwhile. */
+static void wait_seconds(unsigned count)
+{
+	for (unsigned i = 0; i < count; i++) {
+		sim_run_for(bed.w.s, SECONDS(1));
+		assert_true(peer_poll(&bed.p));
+	}
+}
+
+static void leave_above_first_mark(int64_t bytes)
+{
+	const uint64_t used = sim_disk_used_bytes(bed.w.n) + bed_log()->uncheckpointed_bytes;
+	sim_disk(bed.w.n)->capacity_bytes = used + space_low_mark(bed_log()) + (uint64_t)bytes;
+	wait_seconds(6);
+}
+
+static void expect_success(struct peer_call *c, const struct wire_op *op)
+{
+	(void)c;
+	assert_non_null(op);
+	assert_null(memmem(op->payload.p, op->payload.n, "error", 5));
+}
+
+static bool all_are_answered(void *arg)
+{
+	(void)arg;
+	return !peer_poll(&bed.p) || list_is_empty(&bed.p.calls);
+}
+
+static void send_job(const char *subject, struct slice header)
+{
+	(void)peer_call(&bed.p, slice_of_str(subject), header, slice_of_str(job), SECONDS(4), expect_success, 0);
+	assert_true(sim_run_until(bed.w.s, all_are_answered, NULL, SECONDS(10)));
+}
+
+/* Pulls from S, and returns the number of jobs. */
+static unsigned work(const char *body, const char *answer)
+{
+	unsigned count = 0;
+	bed_pull(&bed, "C", body, BATCH);
+	for (unsigned i = 0; i < bed.got_count; i++) {
+		if (bed.got[i].status) continue;
+		peer_publish(&bed.p, slice_of_str(bed.got[i].reply), slice_of_str(answer));
+		count++;
+	}
+	sim_run_for(bed.w.s, MILLIS(100));
+	return count;
+}
+
+static void delayed_jobs_fire_only_for_workers(void **state)
+{
+	static const char *const pulls[] = { "{\"batch\":20,\"expires\":1000000000}",
+		"{\"batch\":20,\"no_wait\":true}" };
+	enum { JOBS = 400 };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(pulls); i++) {
+		open_with_reserve(12 * MIB);
+		bed_make(&bed, QUEUE, "");
+		for (unsigned k = 0; k < JOBS; k++) send_job("s.a", SLICE(DELAY));
+		leave_above_first_mark(-(int64_t)KIB);
+
+		wait_seconds(70);
+		bed_ask_for(&bed, "$JS.API.STREAM.INFO.S", "", "\"messages\":0,");
+
+		unsigned done = 0;
+		for (unsigned round = 0; round < JOBS && done < JOBS; round++) done += work(pulls[i], "+ACK");
+		assert_int_equal(done, JOBS);
+		wait_seconds(10);
+		bed_ask_for(&bed, "s.a", "new", "\"seq\":801");
+		bed_close(&bed);
+	}
+}
+
+static void firings_leave_half_of_the_reserve_for_acks(void **state)
+{
+	enum { JOBS = 400, RESERVE_BYTES = 6 * 1024 * 1024 };
+	(void)state;
+	open_with_reserve(RESERVE_BYTES);
+	bed_make(&bed, QUEUE, ",\"ack_wait\":3600000000000");
+	for (unsigned k = 0; k < JOBS; k++) send_job("s.a", SLICE(DELAY));
+	leave_above_first_mark(-(int64_t)KIB);
+	wait_seconds(70);
+
+	unsigned taken = 0;
+	for (unsigned round = 0; round < 40; round++) taken += work("{\"batch\":20,\"expires\":1000000000}", "+WPI");
+	assert_in_range(taken * JOB_BYTES, RESERVE_BYTES / 4, RESERVE_BYTES * 3 / 4);
+	bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "", "\"success\":true");
+	bed_close(&bed);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(delayed_jobs_fire_only_for_workers),
+		cmocka_unit_test(firings_leave_half_of_the_reserve_for_acks),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

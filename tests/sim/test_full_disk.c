@@ -113,11 +113,78 @@ static void firings_leave_half_of_the_reserve_for_acks(void **state)
 	bed_close(&bed);
 }
 
+enum { JOBS_PER_QUEUE = 50, QUEUE_BYTES = JOBS_PER_QUEUE * JOB_BYTES };
+
+/* Fills the streams q0, q1, … until their jobs are in segments, and then removes all but the last `kept` of each. */
+static void fill_and_drain(unsigned queues, unsigned kept)
+{
+	char name[20], subject[60], body[60];
+	for (unsigned i = 0; i < queues; i++) {
+		(void)snprintf(name, sizeof name, "q%u", i);
+		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.CREATE.%s", name);
+		(void)snprintf(body, sizeof body, "{\"name\":\"%s\"" QUEUE "}", name);
+		bed_ask_for(&bed, subject, body, "\"config\":");
+		for (unsigned k = 0; k < JOBS_PER_QUEUE; k++) send_job(name, SLICE_NULL);
+	}
+	bed_restart(&bed);
+
+	(void)snprintf(body, sizeof body, "{\"seq\":%u}", JOBS_PER_QUEUE + 1 - kept);
+	for (unsigned i = 0; i < queues; i++) {
+		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.PURGE.q%u", i);
+		bed_ask_for(&bed, subject, body, "\"success\":true");
+	}
+	wait_seconds(10);
+}
+
+static uint64_t segment_bytes(void)
+{
+	uint64_t bytes = 0;
+	for (uint32_t i = 0; i < bed_log()->groups_count; i++) {
+		const struct segment_list *list = &bed_log()->groups[i]->segments;
+		for (uint32_t k = 0; k < list->count; k++) bytes += list->rows[k].bytes;
+	}
+	return bytes;
+}
+
+static void many_drained_queues_return_their_space(void **state)
+{
+	(void)state;
+	open_with_reserve(96 * MIB);
+	fill_and_drain(20, 0);
+	assert_in_range(segment_bytes(), 0, QUEUE_BYTES);
+
+	bed_ask_for(&bed, "q0", "new", "\"seq\":51");
+	bed_kill(&bed);
+	bed_ask_for(&bed, "$JS.API.STREAM.MSG.GET.q0", "{\"seq\":51}", "\"message\":");
+	bed_close(&bed);
+}
+
+static void a_few_queues_return_their_space_when_it_is_scarce(void **state)
+{
+	(void)state;
+	for (unsigned kept = 0; kept < 2; kept++) {
+		open_with_reserve(96 * MIB);
+		fill_and_drain(3, kept);
+		assert_in_range(segment_bytes(), 2 * QUEUE_BYTES, 4 * QUEUE_BYTES);
+
+		leave_above_first_mark(-(int64_t)MIB);
+		wait_seconds(10);
+		assert_in_range(segment_bytes(), 0, QUEUE_BYTES / 4);
+		bed_ask_for(&bed, "q0", "new", "\"seq\":51");
+
+		bed_kill(&bed);
+		bed_ask_for(&bed, "$JS.API.STREAM.MSG.GET.q2", "{\"seq\":50}", kept ? "\"message\":" : "10037");
+		bed_close(&bed);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(delayed_jobs_fire_only_for_workers),
 		cmocka_unit_test(firings_leave_half_of_the_reserve_for_acks),
+		cmocka_unit_test(many_drained_queues_return_their_space),
+		cmocka_unit_test(a_few_queues_return_their_space_when_it_is_scarce),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

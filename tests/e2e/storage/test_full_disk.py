@@ -145,6 +145,22 @@ async def test_a_user_is_not_added_but_can_be_removed(on_tmpfs, connect):
     assert (await request(nc, "USER.LIST"))["total"] == 0
 
 
+async def test_queues_with_one_unfinished_job_return_their_space(on_tmpfs, connect):
+    js = (await connect(on_tmpfs)).jetstream(timeout=60)
+    names = [f"q{number}" for number in range(5)]
+    for name in names:
+        await js.add_stream(name=name, retention="workqueue")
+        await asyncio.gather(*(js.publish(name, bytes(50_000)) for _ in range(30)))
+
+    await js.add_stream(name="S", subjects=["s.*"])
+    on_tmpfs.leave_free(190 * MIB)
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code == NO_SPACE, "a full disk")
+    for name in names:
+        for job in await (await js.pull_subscribe(name, "workers")).fetch(29, timeout=60):
+            await job.ack()
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code is None, "space")
+
+
 def state_bytes(server):
     return sum(path.stat().st_size for path in Path(f"/proc/{server.holder.pid}/root{server.store}").glob("jetstream/state*"))
 

@@ -16,6 +16,10 @@
  * new segment in any case: it copies fired jobs, whose space has to return with their acks, whatever older messages
  * still wait.
  *
+ * A small segment that still grows, a small tail, is left alone: a busy queue would get a new file with each
+ * checkpoint, and its followers an install after each pause. But hundreds of queues have as many tails. So dead ones
+ * are dropped when they add up, and sparse ones are compacted too when space is scarce.
+ *
  * A pass takes time on the loop, so the next one waits a multiple of that time. Compaction starts the
  * checkpoints that it needs, so an idle server frees its disk space too. */
 #include "checkpoint/checkpoint.h"
@@ -42,6 +46,8 @@ enum {
 	PART_SMALL_REWRITTEN = 8, /* … or below this size, if a rewrite has written it */
 	PART_GAIN = 64,           /* a smaller gain is not worth a rewrite … */
 	PART_CHECKPOINT = 16,     /* … nor a checkpoint of its own */
+	PART_GAIN_SCARCE = 1024,  /* replaces both while space is scarce */
+	PART_DEAD_TAILS = 4,      /* the sum of dead small tails from which on they are dropped */
 };
 
 static struct compact *compact_of(struct log *l) { return &l->checkpoints.compact; }
@@ -50,6 +56,22 @@ static struct compact *compact_of(struct log *l) { return &l->checkpoints.compac
 
 static uint64_t segment_part(const struct log *l, unsigned part) { return l->options.segment_bytes_max / part; }
 static bool is_sealed(const struct segment_info *s) { return (s->flags & SEGMENT_SEALED) != 0; }
+
+/* Returns true from one segment above the first mark (S16) on, so that space is freed before clients are refused. */
+static bool space_is_scarce(const struct log *l)
+{
+	return l->space.is_known && space_left(l) < space_low_mark(l) + l->options.segment_bytes_max;
+}
+
+static uint64_t gain_bytes_min(const struct log *l, unsigned part)
+{
+	return segment_part(l, l->checkpoints.compact.is_space_scarce ? PART_GAIN_SCARCE : part);
+}
+
+static bool is_small_tail(const struct log *l, const struct segment_info *s)
+{
+	return !is_sealed(s) && s->bytes < segment_part(l, PART_SMALL);
+}
 
 static bool is_small(const struct log *l, const struct segment_info *s)
 {
@@ -60,7 +82,7 @@ static bool is_sparse(const struct log *l, const struct segment_info *s, const s
 {
 	if (s->sparse_below_bytes && live->bytes >= s->sparse_below_bytes) return false;
 	return live->bytes * 1000 < s->bytes * LIVE_PERMILLE_MIN &&
-	       s->bytes - live->bytes >= segment_part(l, PART_GAIN);
+	       s->bytes - live->bytes >= gain_bytes_min(l, PART_GAIN);
 }
 
 /* Returns the group's row for a plan's copy of it; NULL: the segment is gone. */
@@ -104,7 +126,6 @@ static bool compact_ask_owner(const struct log_group *g, uint32_t at, struct log
 	const struct segment_info *s = &g->segments.rows[at];
 	if (!g->ops || !g->ops->live || g->doubt || g->is_installed || s->last_index > g->applied_index) return false;
 	if (log_has_bug(g->log, FAULT_bug_s25_dead_stay)) return false;
-	if (!is_sealed(s) && s->bytes < segment_part(g->log, PART_SMALL)) return false;
 	struct log_span span = {
 		.first = s->first_index,
 		.last = s->last_index,
@@ -122,6 +143,7 @@ static bool compact_ask_owner(const struct log_group *g, uint32_t at, struct log
 bool compact_is_dead(const struct log_group *g, uint32_t at)
 {
 	struct log_live live;
+	if (is_small_tail(g->log, &g->segments.rows[at]) && !compact_of(g->log)->takes_small_tails) return false;
 	return compact_ask_owner(g, at, &live) && live.is_dead;
 }
 
@@ -129,7 +151,8 @@ bool compact_seals_tail(const struct log_group *g, uint32_t at, bool appends)
 {
 	const struct segment_info *s = &g->segments.rows[at];
 	struct log_live live;
-	if (is_sealed(s) || !compact_ask_owner(g, at, &live)) return false;
+	if (is_sealed(s) || s->bytes < gain_bytes_min(g->log, PART_SMALL) || !compact_ask_owner(g, at, &live))
+		return false;
 	return (appends && space_is_low(g->log)) || live.bytes * 1000 < s->bytes * SEAL_PERMILLE_MAX;
 }
 
@@ -197,6 +220,10 @@ static void compact_examine_segment(struct log *l, struct log_group *g, uint32_t
 	c->examined_count++;
 	c->index = s->last_index;
 	if (!compact_ask_owner(g, at, &live)) return;
+	if (is_small_tail(l, s)) {
+		c->dead_tail_bytes += live.is_dead ? s->bytes : 0;
+		if (!(live.is_dead ? c->takes_small_tails : c->is_space_scarce)) return;
+	}
 	if (live.is_dead) {
 		g->has_marks = true;
 		s->live_bytes = 0;
@@ -222,6 +249,11 @@ static void compact_examine_segment(struct log *l, struct log_group *g, uint32_t
 	rewrite_begin(l, g, at, r.count);
 }
 
+static bool has_many_dead_tails(struct log *l)
+{
+	return compact_of(l)->dead_tail_bytes >= segment_part(l, PART_DEAD_TAILS);
+}
+
 /* Entries in the journal count as stored, also dead ones. While growth is refused, no slot may fill to start the
  * checkpoint that leaves them out (S16). */
 static void compact_flush_journal(struct log *l)
@@ -244,7 +276,8 @@ static void compact_end(struct log *l)
 		const struct pending_unlink *v = CONTAINER_OF(node, struct pending_unlink, link);
 		if (v->kind == UNLINK_SEGMENT) c->gain += v->segment.bytes;
 	}
-	c->needs_checkpoint = c->gain && c->gain >= segment_part(l, PART_CHECKPOINT);
+	c->needs_checkpoint = c->gain && c->gain >= gain_bytes_min(l, PART_CHECKPOINT);
+	c->repeats_pass |= !c->takes_small_tails && has_many_dead_tails(l);
 	compact_flush_journal(l);
 	if ((c->needs_checkpoint || l->checkpoints.is_requested) && !io_timer_is_armed(&l->checkpoints.step))
 		io_timer_start(l->io, &l->checkpoints.step, 0);
@@ -279,7 +312,9 @@ static void compact_begin(struct io_timer *timer)
 	c->is_passing = true;
 	c->repeats_pass = false;
 	c->number = journal_last_number(l);
-	c->group = c->index = c->gain = 0;
+	c->is_space_scarce = space_is_scarce(l);
+	c->takes_small_tails = c->is_space_scarce || has_many_dead_tails(l);
+	c->group = c->index = c->gain = c->dead_tail_bytes = 0;
 	c->examined_count = 0;
 	checkpoints_step(l);
 }
@@ -293,7 +328,8 @@ void compact_step(struct log *l)
 		return;
 	}
 	if (!c->is_passing) {
-		bool has_news = c->repeats_pass || c->number != journal_last_number(l);
+		const bool has_become_scarce = !c->is_space_scarce && space_is_scarce(l);
+		const bool has_news = c->repeats_pass || c->number != journal_last_number(l) || has_become_scarce;
 		if (!has_news || io_timer_is_armed(&c->rest)) return;
 		io_timer_start(l->io, &c->rest,
 			MILLIS(l->options.compact_ms + (uint64_t)c->examined_count * REST_A_SEGMENT_MS));

@@ -60,6 +60,7 @@ struct raft_index_of {
 };
 /* Of a group's entries that are acknowledged early and not committed: a crash loses no more. */
 enum { RAFT_EARLY_BYTES_MAX = 4 * 1024 * 1024, RAFT_EARLY_AGE_MS_MAX = 1000 };
+enum { RAFT_NODE_RECENT_BYTES_MAX = 16 * 1024 * 1024 };
 struct raft_options {
 	uint64_t self;         /* own raft id (log_identity), > 0 */
 	unsigned heartbeat_ms; /* default 300 */
@@ -71,20 +72,23 @@ struct raft_options {
 	bool no_pre_vote; /* for tests */
 	bool alone;       /* there are no other nodes: a group that lost its configuration (S7) has no other voter */
 	bool mute;        /* do not vote or campaign until raft_unmute (S22) */
-	bool compares_histories;   /* S31; the owner of the groups then uses thebes/raft_history.h */
-	size_t recent_bytes_max;   /* entries in memory per group, for followers close behind. Default 512 KiB */
-	size_t group_bytes_max;    /* in flight per group, then ERR_FULL. Default 8 MiB */
-	size_t node_bytes_max;     /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
-	size_t entry_bytes_max;    /* one proposal. Default 16 MiB, at most what the log accepts */
-	size_t chunk_bytes_max;    /* one frame of entries that is built here. Default 256 KiB */
-	unsigned chunk_window;     /* chunks in flight to one lagging follower. Default 4 */
-	size_t early_bytes_max;    /* Default RAFT_EARLY_BYTES_MAX */
-	unsigned early_age_ms_max; /* Default RAFT_EARLY_AGE_MS_MAX */
+	bool compares_histories;      /* S31; the owner of the groups then uses thebes/raft_history.h */
+	size_t recent_bytes_max;      /* entries in memory per group, for followers close behind. Default 512 KiB */
+	size_t node_recent_bytes_max; /* the applied ones of all groups. Default RAFT_NODE_RECENT_BYTES_MAX */
+	size_t group_bytes_max;       /* in flight per group, then ERR_FULL. Default 8 MiB */
+	size_t node_bytes_max;        /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
+	size_t entry_bytes_max;       /* one proposal. Default 16 MiB, at most what the log accepts */
+	size_t chunk_bytes_max;       /* one frame of entries that is built here. Default 256 KiB */
+	unsigned chunk_window;        /* chunks in flight to one lagging follower. Default 4 */
+	size_t early_bytes_max;       /* Default RAFT_EARLY_BYTES_MAX */
+	unsigned early_age_ms_max;    /* Default RAFT_EARLY_AGE_MS_MAX */
 	/* S11: entries that ended the process while they were applied, as recorded by the node (raft_applying). A
 	 * group stops on this node before such an entry. Copied. */
 	const struct raft_index_of *poison;
 	unsigned poison_count;
 };
+
+struct raft_io_snapshot_put;
 
 /* All groups of a node: by value in its owner, zeroed before raft_groups_init. The fields are private. */
 struct raft_groups {
@@ -109,6 +113,12 @@ struct raft_groups {
 	struct io_task task;
 	struct raft_index_of applying; /* the entry being applied; group 0: none */
 	size_t in_flight_bytes;
+	struct {
+		struct list groups; /* the one that has held entries longest first */
+		size_t bytes;
+		void (*snapshot_done)(
+			struct raft_io_snapshot_put *req, int status); /* libraft's; NULL: not known yet */
+	} recent;                                                      /* applied entries in memory */
 	uint64_t refused_frame_logged_ms;
 	unsigned group_count, snapshot_send_count, salvage_count;
 	unsigned lacking_space_count; /* replicas with group_status.lacks_space */

@@ -83,6 +83,7 @@ void apply_committed(struct group *g)
 		uint64_t index = g->applied + 1;
 		const struct raft_entry *e = libraft_io_entry(g, index);
 		ASSERT(e != NULL); /* libraft frees entries only in libraft_io_snapshots_complete, which runs later */
+		recent_add(g, libraft_entry_bytes(e));
 		if (!apply_one(g, index, e->term, (enum entry_kind)e->type, slice_of(e->buf.base, e->buf.len))) break;
 	}
 	if (g->applied == before || g->is_deleted) return;

@@ -282,6 +282,8 @@ void instance_stop(struct group *g)
 	raft_close(&g->raft, instance_closed); /* libraft_io_close completes everything at once */
 	libraft_io_writes_fire(g);             /* removes durable writes that a leader held back (G6) */
 	g->lib.bytes = 0;
+	g->lib.is_evicted = false;
+	recent_forget(g);
 	if (g->role.lib_is_leader) {
 		g->role.lib_is_leader = false;
 		followers_reset(g);

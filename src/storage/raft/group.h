@@ -15,7 +15,7 @@
  *   salvage.c      collects messages from all replicas     repair.c            repairs damaged segments (S26)
  *   inspect.c      names what a recovery would lose        early.c             acknowledgements before the sync
  *   compare.c      searches for missing messages (S29)     divergence.c        replicas of another history (S31)
- *   history.c      the terms of a log, and their ids
+ *   history.c      the terms of a log, and their ids       recent.c            limits applied entries in memory
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -136,6 +136,9 @@ struct group_lib {
 	struct raft_io_snapshot_put *put; /* completed later */
 	struct list gets;                 /* of struct snapshot_get */
 	size_t bytes;                     /* entries in libraft's memory */
+	size_t recent_bytes;              /* the applied ones that count against the node's limit */
+	struct list link_by_recent;       /* in raft_groups.recent.groups, while recent_bytes is not 0 */
+	bool is_evicted;                  /* the applied entries are about to be freed */
 };
 
 struct group_leadership {
@@ -421,7 +424,20 @@ void deferred_frames_free(struct group *g);
 void libraft_io_vote_grant(struct group *g, uint64_t to); /* in the current term; the caller has checked everything */
 bool libraft_io_vote_result_send(struct group *g, uint64_t to, const struct raft_request_vote_result *v);
 const struct raft_entry *libraft_io_entry(const struct group *g, uint64_t index); /* NULL: not in libraft's memory */
+void libraft_io_set_bytes(struct group *g, size_t bytes); /* of the entries in libraft's memory */
+enum { LIBRAFT_ENTRY_OVERHEAD_BYTES = 96 };
+static inline size_t libraft_entry_bytes(const struct raft_entry *e)
+{
+	return e->buf.len + LIBRAFT_ENTRY_OVERHEAD_BYTES;
+}
 void changes_truncate(struct group *g, uint64_t from);
+
+/* ---- recent.c ---- */
+
+void recent_add(struct group *g, size_t bytes); /* of an entry that is applied */
+void recent_forget(struct group *g);            /* stops counting the group's entries */
+/* Frees applied entries above the limits. Call it after the committed entries are applied. */
+void recent_step(struct group *g);
 
 /* ---- inbound.c ---- */
 

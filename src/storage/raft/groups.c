@@ -40,6 +40,7 @@ static void options_with_defaults(struct raft_groups *r, const struct raft_optio
 	set_default(&o->tick_ms, sizeof o->tick_ms, 50);
 	set_default(&o->quiesce_heartbeats, sizeof o->quiesce_heartbeats, 5);
 	set_default(&o->recent_bytes_max, sizeof o->recent_bytes_max, 512 * KIB);
+	set_default(&o->node_recent_bytes_max, sizeof o->node_recent_bytes_max, RAFT_NODE_RECENT_BYTES_MAX);
 	set_default(&o->group_bytes_max, sizeof o->group_bytes_max, 8 * MIB);
 	set_default(&o->node_bytes_max, sizeof o->node_bytes_max, 16 * MIB);
 	set_default(&o->entry_bytes_max, sizeof o->entry_bytes_max, 16 * MIB);
@@ -68,6 +69,7 @@ void raft_groups_init(struct raft_groups *r, struct io *io, struct log *log, str
 	list_init(&r->dirty);
 	list_init(&r->unconfirmed);
 	list_init(&r->acked_early);
+	list_init(&r->recent.groups);
 	r->confirm_round = 1 + (io_random_u64(io) >> 8); /* an answer to an earlier process confirms nothing */
 	r->history_seed = r->confirm_round;
 	list_init(&r->peers_down);

@@ -13,7 +13,7 @@ struct snapshot_get {
 	raft_io_snapshot_get_cb cb;
 };
 
-enum { ENTRY_MEMORY_BYTES = 96, ENTRIES_KEPT_MAX = 512, ENTRIES_TRAILING_MAX = 256, ENTRIES_TRAILING_MIN = 4 };
+enum { ENTRIES_KEPT_MAX = 512 };
 
 static struct group *group_of_io(struct raft_io *io) { return io->impl; }
 
@@ -142,11 +142,13 @@ static void entry_tidy(const struct group *g, const struct raft_entry *e)
 	buf_deinit(&clean);
 }
 
-/* Limits memory: above the budget libraft takes a snapshot at its next apply, which only frees entries here. */
-static void libraft_has_grown(struct group *g, size_t bytes)
+/* Above a limit libraft takes a snapshot at its next apply, which only frees entries here (recent.c). */
+void libraft_io_set_bytes(struct group *g, size_t bytes)
 {
-	g->lib.bytes += bytes;
-	raft_set_snapshot_threshold(&g->raft, g->lib.bytes > g->set->options.recent_bytes_max ? 1 : ENTRIES_KEPT_MAX);
+	const struct raft_groups *r = g->set;
+	const bool is_over = bytes > r->options.recent_bytes_max || r->recent.bytes > r->options.node_recent_bytes_max;
+	g->lib.bytes = bytes;
+	raft_set_snapshot_threshold(&g->raft, is_over ? 1 : ENTRIES_KEPT_MAX);
 }
 
 /* G3: records the index up to which the leader's log and this one were compared in this term. */
@@ -182,7 +184,7 @@ static int libraft_io_append(struct raft_io *io, struct raft_io_append *req, con
 		r->entries[i] =
 			(struct log_entry) { (enum entry_kind)e->type, e->term, slice_of(e->buf.base, e->buf.len) };
 		if (e->type == RAFT_CHANGE) change_noted(g, g->last + 1 + i, r->entries[i].body);
-		bytes += e->buf.len + ENTRY_MEMORY_BYTES;
+		bytes += libraft_entry_bytes(e);
 	}
 	struct log_write *w = log_write_new(g, WRITE_APPEND);
 	w->lib = req;
@@ -193,7 +195,7 @@ static int libraft_io_append(struct raft_io *io, struct raft_io_append *req, con
 	w->req.is_patient = g->early.is_appending_patient;
 	if (!w->req.is_patient) g->early.urgent_index = g->last;
 	log_append(g->log, &w->req, r->entries, n);
-	libraft_has_grown(g, bytes);
+	libraft_io_set_bytes(g, g->lib.bytes + bytes);
 	receiving_verified(g);
 	return 0;
 }
@@ -204,7 +206,7 @@ static int libraft_io_truncate(struct raft_io *io, raft_index index)
 	if (index > g->last) return 0;
 	for (uint64_t i = index; i <= g->last; i++) {
 		const struct raft_entry *e = libraft_io_entry(g, i);
-		if (e) g->lib.bytes -= size_min(g->lib.bytes, e->buf.len + ENTRY_MEMORY_BYTES);
+		if (e) g->lib.bytes -= size_min(g->lib.bytes, libraft_entry_bytes(e));
 	}
 	log_truncate(g->log, index);
 	g->last = index - 1;
@@ -224,29 +226,6 @@ const struct raft_entry *libraft_io_entry(const struct group *g, uint64_t index)
 	const struct raft_log *l = &g->raft.log;
 	if (index <= l->offset || index > l->offset + libraft_entry_count(l)) return NULL;
 	return &l->entries[(l->front + (index - 1 - l->offset)) % l->size];
-}
-
-static size_t libraft_bytes(const struct group *g)
-{
-	size_t bytes = 0;
-	const struct raft_entry *e;
-	for (uint64_t i = g->raft.log.offset + 1; (e = libraft_io_entry(g, i)) != NULL; i++)
-		bytes += e->buf.len + ENTRY_MEMORY_BYTES;
-	return bytes;
-}
-
-/* Returns how many entries up to the snapshot stay in memory for followers close behind: half of the budget. */
-static unsigned trailing(const struct group *g, uint64_t index)
-{
-	size_t bytes = 0;
-	unsigned n = 0;
-	const struct raft_entry *e;
-	while (n < ENTRIES_TRAILING_MAX && index > n && (e = libraft_io_entry(g, index - n)) != NULL) {
-		bytes += e->buf.len + ENTRY_MEMORY_BYTES;
-		if (bytes > g->set->options.recent_bytes_max / 2 && n >= ENTRIES_TRAILING_MIN) break;
-		n++;
-	}
-	return n;
 }
 
 static int libraft_io_snapshot_put(struct raft_io *io, unsigned trailing_count, struct raft_io_snapshot_put *req,
@@ -299,14 +278,7 @@ static struct raft_snapshot *snapshot_new(uint64_t index, uint64_t term, uint64_
 void libraft_io_snapshots_complete(struct group *g)
 {
 	struct list *l;
-	if (g->lib.put) {
-		struct raft_io_snapshot_put *put = g->lib.put;
-		g->lib.put = NULL;
-		raft_set_snapshot_trailing(&g->raft, trailing(g, g->raft.snapshot.pending.index));
-		put->cb(put, 0);
-		g->lib.bytes = libraft_bytes(g);
-		libraft_has_grown(g, 0);
-	}
+	recent_step(g);
 	/* The content does not matter: libraft_io_send intercepts the message, and starts to catch up the follower
 	 * instead. */
 	while ((l = list_pop_front(&g->lib.gets))) {
@@ -332,7 +304,7 @@ static void entry_load(struct group *g, const struct entry_head *head, struct sl
 		memcpy(out->buf.base, body.p, body.n);
 	}
 	if (head->kind == ENTRY_CHANGE) change_noted(g, head->index, body);
-	g->lib.bytes += body.n + ENTRY_MEMORY_BYTES;
+	g->lib.bytes += libraft_entry_bytes(out);
 }
 
 /* Returns true if libraft will find no other voter in its configuration, after the end of its log. */

@@ -164,6 +164,19 @@ async def test_who_asks_for_no_answer_costs_no_memory(make_server, connect):
         assert peak.bytes < 64 * MIB
 
 
+@pytest.mark.skipif(not MEASURES_PROCESS, reason="it measures the process, which needs THEBES_TEST_FULL")
+@pytest.mark.parametrize("compression", ["none", "s2"])
+async def test_drained_queues_keep_no_messages(make_server, connect, compression):
+    server = make_server(jetstream=True)
+    js = (await connect(server)).jetstream(timeout=60)
+    job = os.urandom(1_000_000)
+    for name in (f"q{i}" for i in range(100)):
+        await js.add_stream(name=name, retention="workqueue", compression=compression)
+        await js.publish(name, job)
+        await js.purge_stream(name)
+    falls_below(server, 64 * MIB)
+
+
 def unsent_bytes(server):
     """Returns the size of the server's output in the kernel, which also counts against a container's limit."""
     rows = [line.split() for line in Path(f"/proc/{server.process.pid}/net/tcp").read_text().splitlines()[1:]]

@@ -79,6 +79,36 @@ static void test_memory(void **state)
 	shut(&x);
 }
 
+/* The node's limit is below the group's, so entries are freed without a snapshot of libraft's own. */
+static void test_followers_catch_up_without_entries_in_memory(void **state)
+{
+	static const size_t limits[] = { 1, 1000 };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(limits); i++) {
+		struct scene x;
+		struct raft_options o = small;
+		o.recent_bytes_max = 1000000;
+		o.node_recent_bytes_max = limits[i];
+		open(&x, &o, false, 50);
+		assert_in_range(x.leader->chain.group->lib.bytes, 0, limits[i]);
+
+		fixture_start(&x.f, x.late->index);
+		fixture_fill(&x.f, x.leader, 50);
+		assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+		assert_true(x.leader->diag.counter[COUNTER_raft_backfill_chunks] > 0);
+		assert_int_equal(x.leader->diag.counter[COUNTER_raft_refills], 0);
+		for (unsigned n = 0; n < 3; n++) assert_in_range(x.f.node[n].chain.group->lib.bytes, 0, limits[i]);
+
+		/* A follower that keeps up needs no backfill. */
+		fixture_run(&x.f, 1000);
+		const uint64_t backfills = x.leader->diag.counter[COUNTER_raft_backfills];
+		fixture_fill(&x.f, x.leader, 100);
+		assert_true(fixture_until(&x.f, fixture_all_applied, 2000));
+		assert_int_equal(x.leader->diag.counter[COUNTER_raft_backfills], backfills);
+		shut(&x);
+	}
+}
+
 static void test_install(void **state)
 {
 	struct scene x;
@@ -397,6 +427,7 @@ int main(void)
 		cmocka_unit_test(test_backfill),
 		cmocka_unit_test(test_backfill_breaks),
 		cmocka_unit_test(test_memory),
+		cmocka_unit_test(test_followers_catch_up_without_entries_in_memory),
 		cmocka_unit_test(test_install),
 		cmocka_unit_test(test_quiesced_group_keeps_no_snapshot),
 		cmocka_unit_test(test_install_loads_apart),

@@ -384,12 +384,11 @@ bool stream_would_store(const struct stream *s, struct slice subject)
 	       k->consumers->has_interest(k->consumers_arg, s->inflight.last_seq + 1, subject);
 }
 
-void stream_compress(struct stream *s, struct record *r)
+void stream_compress(const struct stream *s, struct record *r, struct buf *compressed)
 {
-	buf_clear(&s->compressed);
-	if (s->machine.config.compression != STREAM_S2 || !payload_compress(r->payload, &s->compressed)) return;
+	if (s->machine.config.compression != STREAM_S2 || !payload_compress(r->payload, compressed)) return;
 	r->flags |= RECORD_COMPRESSED;
-	r->payload = buf_slice(&s->compressed);
+	r->payload = buf_slice(compressed);
 }
 
 enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, struct stream_req *req, uint64_t *seq)
@@ -413,15 +412,20 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	if (stores && m->rollup == STREAM_ROLLUP_ALL) r.flags |= MACHINE_ROLLUP_ALL;
 	uint8_t trailer[RECORD_TRAILER_MAX];
 	if (stores) r.trailer = duplicates_trailer(s, m, trailer);
-	stream_compress(s, &r);
+	struct buf compressed = { 0 };
+	stream_compress(s, &r, &compressed);
 	batch_reserve(s, record_bytes(&r), true);
-	if (!s->leading) return ERR_NOT_LEADER;
+	if (!s->leading) {
+		buf_deinit(&compressed);
+		return ERR_NOT_LEADER;
+	}
 	r.seq = s->inflight.last_seq + 1; /* not earlier: a refused flush takes sequences back */
 	r.time_ns = m->time_ns ? m->time_ns : stream_next_time(s);
 	if (r.time_ns > s->inflight.time_ns) s->inflight.time_ns = r.time_ns;
 	/* A roll-up of the whole stream takes effect even if its message is not stored. */
 	bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL && !m->seq;
 	enum err e = batch_add_reserved(s, &r, clears ? NULL : req, true);
+	if (compressed.p) buf_deinit(&compressed);
 	if (e != OK) return e;
 	*seq = s->inflight.last_seq = s->open->seq_last = r.seq;
 	if (req) {

@@ -63,8 +63,10 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 	uint8_t trailer[RECORD_TRAILER_MAX];
 	duplicates_fingerprint_payload(s, &publish);
 	r.trailer = duplicates_trailer(s, &publish, trailer);
-	stream_compress(s, &r);
+	struct buf compressed = { 0 };
+	stream_compress(s, &r, &compressed);
 	e = add_in_order(s, *last_seq, &r, req);
+	buf_deinit(&compressed);
 	if (e != OK) return e;
 	*last_seq = m->seq;
 	duplicates_add_proposed(s, &publish, &r);

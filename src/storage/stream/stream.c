@@ -525,7 +525,6 @@ void stream_free(struct stream *s)
 	map_deinit(&s->inflight.subjects);
 	payload_hasher_deinit(&s->hasher);
 	buf_deinit(&s->inflight.last_id);
-	buf_deinit(&s->compressed);
 	mem_free(s->tier_problem);
 	machine_deinit(&s->machine);
 	erasures_deinit(&s->erasing);

@@ -187,7 +187,6 @@ struct stream {
 	struct stream_batch *open;      /* being filled, or NULL */
 	enum log_admission held_growth; /* with is_batch_held: how the held records that grow the stream are admitted */
 	uint64_t held_after_seq;        /* with is_batch_held: the last sequence before the held records */
-	struct buf compressed;          /* payload of the message that is being proposed */
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
 	struct stream_req config_req;
@@ -272,8 +271,9 @@ must_check enum err stream_propose_clear(struct stream *s, struct stream_req *re
 /* Removes everything, including messages in flight, and assigns `next` to the next message. `next` must be beyond
  * all assigned sequences. */
 must_check enum err stream_propose_jump(struct stream *s, uint64_t next, struct stream_req *req);
-/* Compresses the payload of a message if the stream is configured so. The new one is valid until the next call. */
-void stream_compress(struct stream *s, struct record *r);
+/* Compresses the payload of a message if the stream is configured so. The new one lies in `compressed`, which must be
+ * empty, and which the caller frees. */
+void stream_compress(const struct stream *s, struct record *r, struct buf *compressed);
 /* Skips the sequences before the configured first one, if the stream has never had a message. */
 void stream_propose_first_seq(struct stream *s);
 /* The highest sequence to which a purge or a configuration may skip: sequences must not run out. */

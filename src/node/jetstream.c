@@ -551,6 +551,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	raft_groups_init(&js->groups, io, js->log, diag, &options, &links);
 	stations_init(&js->stations, io, diag, auth, &js->groups, self);
 	js->stations.memory = memory;
+	js->stations.read_cache.memory = memory;
 	if (conf->jetstream.domain && *conf->jetstream.domain) js->stations.domain = mem_strdup(conf->jetstream.domain);
 	e = open_catalogue(js, auth, conf, self, why, why_bytes);
 	js->state = JETSTREAM_OPEN;

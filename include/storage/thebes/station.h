@@ -115,6 +115,7 @@ struct stations {
 	struct setback_entry *setbacks; /* owned: oldest first (thebes/setbacks.h) */
 	size_t setback_count;
 	struct fair_steps steps;
+	struct read_cache read_cache;
 	struct pool publishes;
 	struct consumer_trash trash;
 	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */

@@ -69,7 +69,7 @@ void mem_quota_init(struct mem_quota *quota, struct mem_quota *parent, size_t li
 
 void mem_quota_deinit(struct mem_quota *quota)
 {
-	ASSERT(quota->used_bytes == 0 && quota->lasting_bytes == 0);
+	ASSERT(mem_quota_total_bytes(quota) == 0);
 	quota->parent = NULL;
 }
 
@@ -133,7 +133,7 @@ bool mem_quota_is_full(const struct mem_quota *quota)
 void mem_quota_move(struct mem_quota *quota, struct mem_quota *parent)
 {
 	const size_t n = quota->used_bytes;
-	ASSERT(quota->lasting_bytes == 0);
+	ASSERT(quota->lasting_bytes == 0 && quota->cached_bytes == 0);
 	mem_quota_release(quota, n);
 	quota->parent = parent;
 	mem_quota_charge_unchecked(quota, n);
@@ -152,6 +152,22 @@ void mem_quota_release_lasting(struct mem_quota *quota, size_t n)
 	for (; quota; quota = quota->parent) {
 		ASSERT(n <= quota->lasting_bytes);
 		quota->lasting_bytes -= n;
+	}
+}
+
+void mem_quota_charge_cached(struct mem_quota *quota, size_t n)
+{
+	for (; quota; quota = quota->parent) {
+		quota->cached_bytes += n;
+		mem_quota_note_peak(quota);
+	}
+}
+
+void mem_quota_release_cached(struct mem_quota *quota, size_t n)
+{
+	for (; quota; quota = quota->parent) {
+		ASSERT(n <= quota->cached_bytes);
+		quota->cached_bytes -= n;
 	}
 }
 

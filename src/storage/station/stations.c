@@ -52,6 +52,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	list_init(&t->dirty);
 	map_init(&t->accounts, 0, station_account_key);
 	fair_steps_init(&t->steps, io);
+	read_cache_init(&t->read_cache);
 	t->limits = station_no_limits;
 	t->next_turn.fire = next_turn_fire;
 	t->finish_timer.fire = finish_fire;
@@ -238,6 +239,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 		.group = row->group,
 		.created_ns = row->created_ns,
 		.memory = &s->store_account->memory,
+		.read_cache = &t->read_cache,
 		.share = &s->store_account->share,
 		.tier_port = &t->tier_port,
 		.user = s,
@@ -419,6 +421,7 @@ void stations_turn_end(struct stations *t)
 	list_init(&now);
 	list_init(&unserved);
 	if (t->relay) stations_advise(t);
+	read_cache_trim(&t->read_cache);
 	list_splice_back(&now, &t->dirty);
 	uint64_t work = TURN_WORK;
 	bool more = false;

@@ -3,14 +3,14 @@
  * start finds the next messages in memory, instead of one read from disk for a few messages each. Reads of single
  * messages, as in a key-value bucket, find the entries that earlier ones have loaded.
  *
- * A stream may always have CHUNKS_MIN chunks. It keeps more only while the server has plenty of memory, and only those that
- * were used recently and that no scan has passed. */
+ * The chunks of all streams share one limit, and the least recently used one is evicted first. Beyond CHUNKS_FEW, a
+ * stream keeps only those that were used recently and that no scan has passed. */
 #include "stream_internal.h"
 
 #include "thebes/record_verified.h"
 
-enum { CHUNKS_MIN = 4, CHUNKS_MAX = 16 * 1024, CACHE_BYTES_MAX = 64 * 1024 * 1024, CHUNK_IDLE_S = 5 };
-enum { BUDGET_SHARE = 8 }; /* plenty: less than an eighth of the memory budget is in use */
+enum { CHUNKS_FEW = 4, CHUNKS_MAX = 16 * 1024, CACHE_BYTES_MAX = 64 * 1024 * 1024, CHUNK_IDLE_S = 5 };
+enum { READ_BYTES_MIN = 16 * 1024 };
 
 struct chunk_entry {
 	uint64_t seq_before, seq_last;
@@ -19,6 +19,8 @@ struct chunk_entry {
 };
 struct chunk {
 	struct list link;          /* in by_use */
+	struct list link_by_node;  /* in all->by_use */
+	struct read_cache *all;    /* borrowed */
 	struct chunk_cache *cache; /* borrowed; NULL: dropped, and freed with the last reference */
 	unsigned refs;             /* reads whose messages point into the chunk */
 	bool is_passed;            /* a scan has continued behind it */
@@ -34,7 +36,7 @@ struct chunk {
 
 static void entry_chunk_free(struct chunk *c)
 {
-	mem_quota_release(c->memory, c->charged);
+	mem_quota_release_cached(c->memory, c->charged);
 	for (uint32_t i = 0; i < c->count; i++) record_table_deinit(&c->at[i].table);
 	buf_deinit(&c->entries);
 	mem_free(c->at);
@@ -65,17 +67,64 @@ static struct chunk *cache_oldest(const struct chunk_cache *cache)
 static void chunk_drop(struct chunk *c)
 {
 	struct chunk_cache *cache = c->cache;
+	ASSERT(cache != NULL);
 	uint32_t at = cache_position(cache, chunk_seq_last(c));
 	while (cache->by_seq[at] != c) at++;
 	memmove(cache->by_seq + at, cache->by_seq + at + 1, (--cache->count - at) * sizeof(struct chunk *));
 	cache->bytes -= c->charged;
 	list_remove(&c->link);
+	c->all->bytes -= c->charged;
+	c->all->stream_count -= cache->count == 0;
+	list_remove(&c->link_by_node);
 	c->cache = NULL;
 	if (c->refs == 0) entry_chunk_free(c);
 }
 
-/* Returns true if memory is short: a chunk is then freed with the read that it was loaded for. */
-static bool is_short_of_memory(const struct chunk *c) { return c->memory && mem_quota_is_full(c->memory); }
+/* ---- the limit of the node ---- */
+
+void read_cache_init(struct read_cache *all)
+{
+	*all = (struct read_cache) { 0 };
+	list_init(&all->by_use);
+}
+
+/* Returns what the other charges leave of the budget, less an eighth into which they can grow until the next trim. */
+static size_t read_cache_spare_bytes(const struct read_cache *all)
+{
+	const struct mem_quota *m = all->memory;
+	if (!m || m->limit_bytes == 0) return SIZE_MAX;
+	const size_t most = m->limit_bytes - m->limit_bytes / 8;
+	return most - size_min(most, m->used_bytes + m->lasting_bytes);
+}
+
+static size_t read_cache_bytes_max(const struct read_cache *all)
+{
+	const size_t spare_bytes = read_cache_spare_bytes(all);
+	return spare_bytes == SIZE_MAX ? SIZE_MAX : size_min(spare_bytes, all->memory->limit_bytes / 4);
+}
+
+/* One entry may exceed the limit. It stays while the budget can spare it, or each of its messages would cost a read. */
+static void read_cache_evict(struct read_cache *all, size_t added_bytes)
+{
+	while (all->bytes && all->bytes + added_bytes > read_cache_bytes_max(all)) {
+		struct chunk *oldest = CONTAINER_OF(all->by_use.next, struct chunk, link_by_node);
+		const bool is_alone = added_bytes == 0 && oldest->charged == all->bytes;
+		if (is_alone && all->bytes <= read_cache_spare_bytes(all)) return;
+		chunk_drop(oldest);
+	}
+}
+
+void read_cache_trim(struct read_cache *all) { read_cache_evict(all, 0); }
+
+/* With chunks of the full size, many streams would evict each other's before their readers have used them. */
+size_t chunks_read_bytes(const struct stream *s, size_t wanted_bytes)
+{
+	const struct read_cache *all = s->options.read_cache;
+	const size_t stream_count = all->stream_count + (s->chunks.count == 0);
+	return size_min(wanted_bytes, size_max(read_cache_bytes_max(all) / stream_count / CHUNKS_FEW, READ_BYTES_MIN));
+}
+
+/* ---- the chunks of one stream ---- */
 
 static void chunks_idle_fire(struct io_timer *t)
 {
@@ -138,23 +187,23 @@ static void note_entry(struct chunk *c, const struct entry_head *head, struct sl
 
 static bool cache_has_space(const struct chunk_cache *cache, const struct chunk *c)
 {
-	if (cache->count < CHUNKS_MIN) return true;
-	for (const struct mem_quota *m = c->memory; m; m = m->parent)
-		if (m->limit_bytes && mem_quota_total_bytes(m) > m->limit_bytes / BUDGET_SHARE) return false;
+	if (cache->count < CHUNKS_FEW) return true;
 	const struct chunk *oldest = cache_oldest(cache);
 	if (oldest->is_passed || c->used_ns - oldest->used_ns > SECONDS(CHUNK_IDLE_S)) return false;
 	return cache->count < CHUNKS_MAX && cache->bytes + c->charged <= CACHE_BYTES_MAX;
 }
 
-/* Adds the chunk in the place of those that have some of its sequences. */
+/* Adds the chunk in the place of those that have some of its sequences. It may exceed the limit until the next trim,
+ * because a read is waiting for it. */
 static void cache_insert(struct chunk_cache *cache, struct chunk *c)
 {
 	uint32_t at = cache_position(cache, c->at[0].seq_before + 1);
 	while (at < cache->count && cache->by_seq[at]->at[0].seq_before < chunk_seq_last(c))
 		chunk_drop(cache->by_seq[at]);
 	while (!cache_has_space(cache, c)) chunk_drop(cache_oldest(cache));
+	read_cache_evict(c->all, c->charged);
 	if (cache->count == cache->cap) {
-		cache->cap = cache->cap ? cache->cap * 2 : CHUNKS_MIN;
+		cache->cap = cache->cap ? cache->cap * 2 : CHUNKS_FEW;
 		cache->by_seq = mem_realloc(cache->by_seq, cache->cap * sizeof(struct chunk *));
 	}
 	/* Chunks without messages follow the one with messages that ends at the same sequence. */
@@ -165,6 +214,10 @@ static void cache_insert(struct chunk_cache *cache, struct chunk *c)
 	cache->bytes += c->charged;
 	list_push_back(&cache->by_use, &c->link);
 	c->cache = cache;
+
+	c->all->bytes += c->charged;
+	c->all->stream_count += cache->count == 1;
+	list_push_back(&c->all->by_use, &c->link_by_node);
 }
 
 /* Decodes only the heads: the log has verified the bodies that come from the disk. */
@@ -182,6 +235,7 @@ static bool note_entries(struct chunk *c)
 enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel)
 {
 	struct chunk *c = NEW(struct chunk);
+	c->all = s->options.read_cache;
 	c->memory = s->options.memory;
 	c->used_ns = io_now_ns(s->options.io);
 	c->is_sequel = is_sequel;
@@ -192,12 +246,11 @@ enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel)
 		return ERR_CORRUPT;
 	}
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
-	mem_quota_charge_unchecked(c->memory, c->charged);
-	if (is_short_of_memory(c)) chunks_clear(s);
 	/* Retention reads the oldest messages before it removes them. */
-	while (s->chunks.count > CHUNKS_MIN && chunk_seq_last(s->chunks.by_seq[0]) < s->machine.seqs.first_seq)
+	while (s->chunks.count > CHUNKS_FEW && chunk_seq_last(s->chunks.by_seq[0]) < s->machine.seqs.first_seq)
 		chunk_drop(s->chunks.by_seq[0]);
 	cache_insert(&s->chunks, c);
+	mem_quota_charge_cached(c->memory, c->charged);
 	return OK;
 }
 
@@ -230,6 +283,8 @@ struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *ent
 	c->used_ns = io_now_ns(s->options.io);
 	list_remove(&c->link);
 	list_push_back(&cache->by_use, &c->link);
+	list_remove(&c->link_by_node);
+	list_push_back(&c->all->by_use, &c->link_by_node);
 	io_timer_start(s->options.io, &cache->idle, SECONDS(CHUNK_IDLE_S));
 	return c;
 }
@@ -248,7 +303,8 @@ void chunk_note_scan(struct stream *s, struct chunk *c)
 	if (!c->is_sequel) return;
 	c->is_sequel = false;
 	uint64_t next = stream_next_stored(s, chunk_seq_last(c) + 1);
-	if (next == 0 || is_short_of_memory(c) || manifest_has_released(&s->machine.manifest, next)) return;
+	const bool is_crowded = chunks_read_bytes(s, SCAN_BYTES) < SCAN_BYTES;
+	if (next == 0 || is_crowded || manifest_has_released(&s->machine.manifest, next)) return;
 	uint32_t position = cache_position(&s->chunks, next);
 	if (position < s->chunks.count && entry_of(s->chunks.by_seq[position], next)) return;
 	uint64_t index = chunks_continue(s, next, true);
@@ -260,10 +316,5 @@ void chunk_ref(struct chunk *c) { c->refs++; }
 void chunk_unref(struct chunk *c)
 {
 	ASSERT(c->refs > 0);
-	if (--c->refs > 0) return;
-	if (!c->cache) {
-		entry_chunk_free(c);
-	} else if (is_short_of_memory(c)) {
-		chunk_drop(c);
-	}
+	if (--c->refs == 0 && !c->cache) entry_chunk_free(c);
 }

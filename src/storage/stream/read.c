@@ -530,7 +530,7 @@ static void read_from_disk(struct read_work *w)
 	}
 	bool is_scan = r->max_msgs > 1;
 	w->log = (struct log_read_req) { .done = chunk_read,
-		.bytes_max = is_scan ? SCAN_BYTES : COLD_BYTES,
+		.bytes_max = chunks_read_bytes(s, is_scan ? SCAN_BYTES : COLD_BYTES),
 		.holes = true,
 		.allows_partial = true,
 		.to = s->machine.index };

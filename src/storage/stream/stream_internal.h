@@ -405,12 +405,14 @@ void chunks_invalidate(struct stream *s); /* the same, because the log has other
 /* Takes ownership of concatenated entries that the log has verified. is_sequel: they continue an earlier chunk.
  * ERR_CORRUPT. */
 must_check enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel);
-/* Returns the chunk with seq, and its entry; NULL: none. Borrowed until the end of the turn, or while
+/* Returns the chunk with seq, and its entry; NULL: none. Borrowed until the cache is trimmed or any stream adds a chunk, or while
  * referenced. */
 struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *entry);
 /* Returns the raft index at which a read soon reaches seq, because a chunk ends just before it; 0: none. is_scan: the
  * reader goes through the messages in order, and does not need that chunk again. */
 uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan);
+/* Returns how many of `wanted_bytes` a read from disk should take, so that the chunks of all streams fit the cache. */
+size_t chunks_read_bytes(const struct stream *s, size_t wanted_bytes);
 /* A scan uses the chunk. If it has come from the chunk before, the next one is read ahead. */
 void chunk_note_scan(struct stream *s, struct chunk *c);
 void chunk_ref(struct chunk *c);

@@ -40,9 +40,26 @@ async def test_scattered_keys_are_not_read_from_disk_each_time(make_server, conn
 
 
 async def test_cache_stays_within_a_small_memory_budget(make_server, connect):
-    server, bucket = await restarted_bucket(make_server, connect, "memory_budget: 16MB")
+    server, bucket = await restarted_bucket(make_server, connect, "memory_budget: 8MB")
     await asyncio.gather(read_all(bucket, 1), read_all(bucket, 2))
     assert http(server, "varz")[1]["thebes"]["now"]["memory_peak"] < COUNT * SIZE * 0.6
+
+
+async def test_cache_of_many_streams_makes_no_publish_fail(make_server, connect):
+    """Each stream has one message that takes an eighth of the budget, and all are read in turn."""
+    budget, names = 4 * 2**20, [f"s{i}" for i in range(24)]
+    server = make_server(jetstream=True, config=f"http_port: -1\nmemory_budget: {budget}")
+    js = (await connect(server)).jetstream(timeout=20)
+    for name in names:
+        await js.add_stream(name=name)
+        await js.publish(name, name.encode().ljust(budget // 8))
+    assert server.stop() == 0
+
+    js = (await connect(server.start())).jetstream(timeout=20)
+    for name in names:
+        assert (await js.get_msg(name, 1)).data == name.encode().ljust(budget // 8)
+        await js.publish(name, bytes(budget // 8))
+    assert http(server, "varz")[1]["thebes"]["counters"]["conns_starved"] == 0
 
 
 async def test_cache_keeps_no_removed_messages(make_server, connect):

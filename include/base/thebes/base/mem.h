@@ -10,7 +10,9 @@
  * - charges outside of all shares, such as logins, while these hold less than half of the memory.
  *
  * Lasting memory, such as unacknowledged deliveries, is freed only by further input. So it is counted apart, and always
- * leaves a quarter of the limit to the other charges. */
+ * leaves a quarter of the limit to the other charges.
+ *
+ * Cached memory is counted apart too. It makes no charge fail: its owner evicts it when the other charges grow. */
 #ifndef THEBES_BASE_MEM_H
 #define THEBES_BASE_MEM_H
 
@@ -36,7 +38,7 @@ _Noreturn void mem_abort(size_t n);
 /* Bytes in use and their limit. The parent is borrowed and must outlive the child. */
 struct mem_quota {
 	struct mem_quota *parent; /* borrowed, NULL at the root */
-	size_t used_bytes, lasting_bytes;
+	size_t used_bytes, lasting_bytes, cached_bytes;
 	size_t peak_bytes;     /* of their sum */
 	size_t limit_bytes;    /* 0 = unlimited */
 	size_t shared_bytes;   /* the part of used_bytes that its shares hold */
@@ -54,14 +56,19 @@ void mem_quota_charge_unchecked(struct mem_quota *quota, size_t n);
 void mem_quota_release(struct mem_quota *quota, size_t n);
 /* Returns true if it would refuse any charge. */
 bool mem_quota_is_full(const struct mem_quota *quota);
-/* Moves the quota with its charges to another parent. It must have no lasting memory. */
+/* Moves the quota with its charges to another parent. It must have no lasting or cached memory. */
 void mem_quota_move(struct mem_quota *quota, struct mem_quota *parent);
 
 void mem_quota_charge_lasting(struct mem_quota *quota, size_t n);
 void mem_quota_release_lasting(struct mem_quota *quota, size_t n);
 /* Returns true if a share should take no more lasting memory. */
 bool mem_quota_is_full_of_lasting(const struct mem_quota *share);
-static inline size_t mem_quota_total_bytes(const struct mem_quota *q) { return q->used_bytes + q->lasting_bytes; }
+void mem_quota_charge_cached(struct mem_quota *quota, size_t n);
+void mem_quota_release_cached(struct mem_quota *quota, size_t n);
+static inline size_t mem_quota_total_bytes(const struct mem_quota *q)
+{
+	return q->used_bytes + q->lasting_bytes + q->cached_bytes;
+}
 static inline size_t mem_quota_lasting_bytes_max(const struct mem_quota *q) { return q->limit_bytes / 4 * 3; }
 /* Returns the part of the limit that lasting memory leaves for used_bytes. */
 static inline size_t mem_quota_used_bytes_max(const struct mem_quota *q)

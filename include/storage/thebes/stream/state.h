@@ -6,6 +6,7 @@
 #include "thebes/fair_steps.h"
 #include "thebes/raft.h"
 #include "thebes/stream/config.h"
+#include "thebes/stream/read_cache.h"
 
 struct put_back;
 struct stream;
@@ -46,6 +47,7 @@ struct stream_options {
 	/* Borrowed. Accounts for proposals in flight and for cached reads. A proposal that grows the stream is
 	 * refused (ERR_FULL) when the quota is used up. NULL: no accounting. */
 	struct mem_quota *memory;
+	struct read_cache *read_cache;     /* borrowed; may be NULL with STREAM_REPLICA_NONE */
 	struct step_share *share;          /* borrowed: runs its reads, scans and purges */
 	const struct tier_port *tier_port; /* borrowed; NULL: messages in a tier cannot be read */
 	void *user;                        /* argument of attach */

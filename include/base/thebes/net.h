@@ -387,8 +387,12 @@ struct listener {
 	void (*on_refuse)(struct listener *l, struct io_stream *s);
 	void (*on_closed)(struct listener *l); /* may be NULL */
 	const char *what;                      /* for log lines: "client" */
+	/* It serves probes or operators: on_refuse gets every connection, and may keep net_operator_conns_max of them open. */
+	bool is_for_operators;
 };
-/* Listens on a numeric address; port 0 = any. `l` must be zeroed except for its callbacks and `what`. Errors of
+/* Returns how many of the reserved descriptors one port for operators may use. */
+static inline unsigned net_operator_conns_max(const struct net *n) { return (n->files_kept + 7) / 8; }
+/* Listens on a numeric address; port 0 = any. `l` must be zeroed except for its callbacks, `what` and is_for_operators. Errors of
  * io_listen. */
 must_check enum err listener_open(struct listener *l, struct net *n, const char *host, uint16_t port);
 void listener_addr(const struct listener *l, struct io_addr *out); /* the address that was bound */

@@ -359,7 +359,9 @@ static void http_conn_open(struct http *h, struct io_stream *s, struct tls_conte
 /* is_crowded: the process has few descriptors left. */
 static void http_admit(struct http *h, struct io_stream *s, struct tls_context *tls, bool is_crowded)
 {
-	if ((is_crowded || http_places_are_full(&h->places)) && !http_places_make_room(&h->places))
+	const bool may_use_reserve = h->listener.is_for_operators && h->count < net_operator_conns_max(h->net);
+	const bool needs_room = (is_crowded && !may_use_reserve) || http_places_are_full(&h->places);
+	if (needs_room && !http_places_make_room(&h->places))
 		io_stream_close(s);
 	else
 		http_conn_open(h, s, tls);
@@ -423,9 +425,10 @@ enum err http_open(struct http *h, const char *host, uint16_t port)
 
 enum err http_open_plain(struct http *h, const char *host, uint16_t port)
 {
-	h->plain_listener = (struct listener) {
-		.on_accept = http_on_plain_accept, .on_refuse = http_on_plain_crowded, .what = "http"
-	};
+	h->plain_listener = (struct listener) { .on_accept = http_on_plain_accept,
+		.on_refuse = http_on_plain_crowded,
+		.what = "http",
+		.is_for_operators = h->listener.is_for_operators };
 	enum err e = listener_open(&h->plain_listener, h->net, host, port);
 	if (e == OK) listener_addr(&h->plain_listener, &h->plain_addr);
 	return e;

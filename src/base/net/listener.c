@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A listening socket that passes its connections to its owner. Connections never use the last descriptors, because
- * the store needs them to read and write files. */
+/* A listening socket that passes its connections to its owner. Clients never get the last descriptors, because the
+ * store needs them to read and write files. A few of them go to probes and operators: otherwise a full server would look
+ * dead, and be restarted. */
 #include "thebes/net.h"
 
 #define REFUSED_LINE_NS SECONDS(60)
@@ -11,7 +12,8 @@ static void listener_log_refused(struct net *n)
 	if (n->files_logged_ns && now - n->files_logged_ns < REFUSED_LINE_NS) return;
 	n->files_logged_ns = now;
 	diag_line(n->diag, DIAG_ERROR,
-		"Connections are refused: the last %u file descriptors are reserved for the store; raise the limit of "
+		"Connections are refused: the last %u file descriptors are reserved for the store and for monitoring; "
+		"raise the limit of "
 		"the process (LimitNOFILE= in its systemd unit, ulimit -n)",
 		n->files_kept);
 }
@@ -26,9 +28,9 @@ static void listener_on_accept(void *owner, struct io_stream *s)
 		l->on_accept(l, s);
 		return;
 	}
-	listener_log_refused(n);
+	if (!l->is_for_operators) listener_log_refused(n);
 	/* Sending the reason uses a descriptor for a moment, and many connections may come at once. */
-	if (l->on_refuse && left >= n->files_kept / 2)
+	if (l->on_refuse && (l->is_for_operators || left >= n->files_kept / 2))
 		l->on_refuse(l, s);
 	else
 		io_stream_close(s);

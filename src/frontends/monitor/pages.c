@@ -135,4 +135,5 @@ void monitor_init_pages(struct monitor *m, struct net *n)
 		.headers = "Access-Control-Allow-Origin: *\r\n" };
 	list_init(&m->runs);
 	http_init(&m->http, n, &site, m->conf->http_base_path);
+	m->http.listener.is_for_operators = true;
 }

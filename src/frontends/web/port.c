@@ -104,6 +104,7 @@ struct web *web_new(const struct web_parts *parts)
 		.buffered_bytes_max = WEB_BODY_BYTES };
 	http_init(&w->http, parts->net, &w->site, parts->conf->web.path_prefix);
 	w->http.memory = parts->memory;
+	w->http.listener.is_for_operators = true;
 	w->http.idle_ns = parts->conf->web.idle_timeout_ns;
 	return w;
 }

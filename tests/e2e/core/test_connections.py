@@ -3,11 +3,13 @@
 import resource
 import socket
 import time
+import urllib.request
 
 import nats.errors
 import pytest
 
 from support import harness
+from support.web_client import WEB
 
 COUNT = 10_000
 FILES = COUNT + 500
@@ -101,11 +103,12 @@ def test_half_a_line_does_not_hold_a_place(sockets, make_server, config, half, l
 @pytest.mark.thebes
 @pytest.mark.jetstream
 async def test_idle_clients_leave_descriptors_to_the_store(sockets, make_server, connect, tmp_path):
-    """The server may open 300 files, and 400 clients connect: it can still write new segments and read old ones."""
+    """The server may open 300 files, and 400 clients connect: it can still write new segments and read old ones, and
+    it answers probes."""
     limited = tmp_path / "thebes-limited"
     limited.write_text(f'#!/bin/sh\nulimit -n 300\nexec "{harness.binary_under_test()}" "$@"\n')
     limited.chmod(0o755)
-    server = make_server(jetstream=True, config="journal { slot_size: 1MB, slot_count: 4 }", binary=limited)
+    server = make_server(*WEB, "-m", "-1", jetstream=True, config="journal { slot_size: 1MB, slot_count: 4 }", binary=limited)
     js = (await connect(server)).jetstream(timeout=30)
     await js.add_stream(name="S", subjects=["s"])
     refused = 0
@@ -118,6 +121,9 @@ async def test_idle_clients_leave_descriptors_to_the_store(sockets, make_server,
         refused += lines.readline() == b"-ERR 'maximum connections exceeded'\r\n"
     assert 200 < refused < 350
     assert server.log_text().count("Connections are refused: the last 128 file descriptors are reserved") == 1
+    for url in f"{server.monitoring}/healthz", f"{server.monitoring}/metrics", server.web:
+        with urllib.request.urlopen(url, timeout=30) as answer:
+            assert answer.status == 200
     for _ in range(60):
         await js.publish("s", b"x" * 200_000)
     assert (await js.get_msg("S", 1)).data == b"x" * 200_000

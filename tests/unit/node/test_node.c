@@ -364,18 +364,38 @@ static void connections_leave_descriptors_to_the_store(void **state)
 		b->peer[i] = sim_client_new(b->sim, sim_node_host(b->machine), i == 2 ? PORT : 8222);
 	sim_run_for(b->sim, SECONDS(1));
 	assert_true(heard(b, 2, "INFO {") && heard(b, 2, "-ERR 'maximum connections exceeded'\r\n"));
-	assert_true(has_ended(b, 2) && has_ended(b, 3));
+	assert_true(has_ended(b, 2) && !has_ended(b, 3));
 	assert_true(buf_holds(&b->printed, "Connections are refused: the last 128 file descriptors are reserved"));
 	b->files_left = 50; /* too few to send the reason */
 	b->peer[4] = sim_client_new(b->sim, sim_node_host(b->machine), PORT);
 	sim_run_for(b->sim, SECONDS(1));
 	assert_true(has_ended(b, 4) && sim_client_received(b->peer[4]).n == 0);
-	assert_int_equal(open_count(b), 2);
+	assert_int_equal(open_count(b), 3);
 	b->files_left = 1000;
 	sim_client_free(b->peer[4]);
 	b->peer[4] = sim_client_new(b->sim, sim_node_host(b->machine), PORT);
 	sim_run_for(b->sim, SECONDS(1));
 	assert_true(heard(b, 4, "INFO {") && !has_ended(b, 4));
+}
+
+static void probes_are_answered_without_spare_descriptors(void **state)
+{
+	enum { RESERVED = 16 };
+	struct bed *b = *state;
+	struct sim_client *idle[RESERVED + 4];
+	boot(b, "http: 8222\n");
+	b->files_left = 0;
+	for (size_t i = 0; i < COUNT_OF(idle); i++) {
+		idle[i] = sim_client_new(b->sim, sim_node_host(b->machine), 8222);
+		sim_run_for(b->sim, MILLIS(100));
+	}
+	assert_int_equal(b->node.monitor.http.count, RESERVED);
+
+	b->peer[0] = sim_client_new(b->sim, sim_node_host(b->machine), 8222);
+	sim_client_send(b->peer[0], SLICE("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"));
+	sim_run_for(b->sim, SECONDS(1));
+	assert_true(heard(b, 0, "HTTP/1.1 200"));
+	for (size_t i = 0; i < COUNT_OF(idle); i++) sim_client_free(idle[i]);
 }
 
 /* ---- memory ---- */
@@ -469,6 +489,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(summer_time_begins_in_a_running_server, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_name_with_several_addresses_is_its_first_of_ipv4, setup, teardown),
 		cmocka_unit_test_setup_teardown(connections_leave_descriptors_to_the_store, setup, teardown),
+		cmocka_unit_test_setup_teardown(probes_are_answered_without_spare_descriptors, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_busy_period, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_burst_in_few_turns, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_budget_follows_the_container, setup, teardown),

@@ -19,6 +19,7 @@ struct conn;
 struct conn_output_queue;
 struct conn_wait;
 struct chunk;
+struct input_claim;
 struct tls;
 struct tls_context;
 struct websocket;
@@ -59,8 +60,15 @@ struct net {
 	struct websocket_deflater *deflater;   /* owned; NULL until a frame is compressed */
 	struct chunk *free_small, *free_large; /* owned: spare output chunks */
 	unsigned free_small_count, free_large_count;
-	unsigned free_large_low; /* fewest spare large chunks since the last trim: that many were not needed */
-	struct io_timer trim;    /* armed while there are more spare chunks than an idle server keeps */
+	unsigned free_large_low;        /* fewest spare large chunks since the last trim: that many were not needed */
+	struct io_timer trim;           /* armed while there are more spare chunks than an idle server keeps */
+	const struct mem_quota *memory; /* borrowed: the budget; NULL until net_limit_writes */
+	struct {
+		size_t saved_bytes, reserved_bytes; /* in buffers; granted beyond them */
+		struct list accounts;               /* those with claims */
+		unsigned waiting_count;             /* conns in CONN_PAUSE_ADMISSION */
+		struct io_timer timer;              /* armed while there are any */
+	} input;                                    /* unconsumed input of all conns that can be paused (admission.c) */
 	uint64_t conn_count;
 	uint64_t work;            /* cost of this turn's input so far, in units of about 100 ns; added by the owners */
 	unsigned yielding_count;  /* conns that wait for the next turn (conn_yield) */
@@ -96,7 +104,7 @@ struct net {
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
- * owners close a conn. */
+ * owners close a conn. The budget, which is borrowed, also limits unfinished input from then on. */
 void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory);
 /* Every conn must be closed, every dial must have ended, and no stream may linger. */
 void net_deinit(struct net *n);
@@ -165,6 +173,7 @@ enum conn_pause {
 	CONN_PAUSE_MEMORY = 4,
 	CONN_PAUSE_THROTTLE = 8,
 	CONN_PAUSE_CONGESTION = 16,
+	CONN_PAUSE_ADMISSION = 32, /* its unfinished operation waits for space */
 };
 
 struct conn {
@@ -188,7 +197,8 @@ struct conn {
 	uint8_t postponed_end; /* with input_ended while it is open: the enum conn_end that follows the saved input */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
-	size_t in_expected; /* size of the unfinished operation if the owner gave it (conn_expect), else 0 */
+	size_t in_expected;        /* size of the unfinished operation if the owner gave it (conn_expect), else 0 */
+	struct input_claim *claim; /* owned: space for that operation, granted or awaited; may be NULL */
 	struct chunk *out_head, *out_tail; /* owned: output not yet passed to io */
 	uint8_t *out_at, *out_end;         /* in out_tail: the next free byte, and the end of the chunk */
 	struct chunk *in_flight;           /* owned: output passed to io and still borrowed by it */
@@ -251,8 +261,9 @@ uint64_t conn_idle_ns(const struct conn *c);
 bool conn_is_draining(const struct conn *c);
 
 /* For on_data when it leaves an operation unfinished: the total size of that operation. Reads then append directly
- * to the saved input. This is a hint, dropped when input is consumed. */
+ * to the saved input, and may wait until there is space for all of it. This is dropped when input is consumed. */
 static inline void conn_expect(struct conn *c, size_t n) { c->in_expected = n; }
+static inline bool conn_awaits_admission(const struct conn *c) { return c->paused & CONN_PAUSE_ADMISSION; }
 /* Pauses reading and on_data until conn_resume, which delivers saved input later in the same turn. For a decision
  * that a worker makes. */
 void conn_hold(struct conn *c);

@@ -48,7 +48,7 @@ void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, s
 {
 	ASSERT(to->state == CONN_NEW && from->state == CONN_OPEN && from->paused & CONN_PAUSE_HELD);
 	ASSERT(!from->delivering_input && from->in_count == 0 && !from->yields);
-	ASSERT(!from->wait && !from->output_queue);
+	ASSERT(!from->wait && !from->output_queue && !from->claim);
 	io_timer_stop(from->net->io, &from->stall);
 	list_remove_if_linked(&from->resume.link);
 	*to = *from;
@@ -68,10 +68,12 @@ void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, s
 static void conn_drop_input(struct conn *c)
 {
 	if (!c->in || c->delivering_input) return;
-	mem_quota_release(&c->mem_quota, c->in_cap);
+	const size_t old_cap = c->in_cap;
+	mem_quota_release(&c->mem_quota, old_cap);
 	mem_free(c->in);
 	c->in = NULL;
 	c->in_cap = c->in_count = c->in_expected = 0;
+	admission_on_resize(c, old_cap);
 }
 
 static void conn_drop_output(struct conn *c)
@@ -101,6 +103,7 @@ static void conn_end_yield(struct conn *c)
 
 static void conn_leave_congestions(struct conn *c)
 {
+	if (c->claim) admission_release(c);
 	conn_cancel_wait(c);
 	conn_free_output_queue(c);
 }
@@ -328,11 +331,16 @@ void conn_unblock(struct conn *c)
 
 /* ---- input ---- */
 
-static void conn_in_grow(struct conn *c, size_t cap)
+static void conn_in_resize(struct conn *c, size_t cap)
 {
-	mem_quota_charge_unchecked(&c->mem_quota, cap - c->in_cap);
+	const size_t old_cap = c->in_cap;
+	if (cap > old_cap)
+		mem_quota_charge_unchecked(&c->mem_quota, cap - old_cap);
+	else
+		mem_quota_release(&c->mem_quota, old_cap - cap);
 	c->in = mem_realloc(c->in, cap);
 	c->in_cap = cap;
+	admission_on_resize(c, old_cap);
 }
 
 /* Saves n bytes at p, which may lie in the saved input itself. */
@@ -347,11 +355,15 @@ static void conn_save_input(struct conn *c, const uint8_t *p, size_t n)
 	} else {
 		size_t cap = CONN_IN_BYTES_MIN;
 		while (cap < n) cap *= 2;
-		if (cap > c->in_cap) conn_in_grow(c, cap);
+		if (c->in_expected > n) cap = size_min(cap, c->in_expected);
+		if (cap > c->in_cap) conn_in_resize(c, cap);
 		ASSERT(c->in);
 		memcpy(c->in, p, n);
 	}
 	c->in_count = n;
+
+	const size_t enough = size_max(2 * n, CONN_IN_BYTES_MIN);
+	if (c->in_cap > 2 * enough && admission_is_crowded(c)) conn_in_resize(c, enough);
 }
 
 static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
@@ -366,6 +378,7 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 		return;
 	}
 	ASSERT(used <= n);
+	if (used && c->claim) admission_release(c);
 	if (c->tls && !was_secure) {
 		/* The owner detected that the rest is TLS. Saved input is decrypted input from now on. */
 		tls_feed_input(c, p + used, n - used);
@@ -379,6 +392,7 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 		used = n;
 	}
 	conn_save_input(c, p + used, n - used);
+	if (c->in_expected > c->in_count) admission_claim(c);
 	if (c->ops->is_always_read)
 		conn_watch_memory_of_others(c);
 	else if (mem_quota_is_full(&c->mem_quota))
@@ -428,11 +442,13 @@ uint8_t *conn_read_buffer(struct conn *c, size_t *n)
 			      : NET_SCRATCH_BYTES;
 		if (c->was_throttled)
 			*n = size_max(NET_THROTTLED_READ_BYTES / c->net->throttled_count, NET_READ_BYTES_MIN);
+		*n = admission_read_bytes(c, *n);
 		return c->net->scratch + NET_SCRATCH_HEAD;
 	}
 	size_t step =
 		c->in_expected > c->in_count ? size_min(c->in_expected - c->in_count, c->in_count) : NET_SCRATCH_HEAD;
-	if (c->in_cap < c->in_count + step) conn_in_grow(c, c->in_count + step);
+	step = admission_read_bytes(c, step);
+	if (c->in_cap < c->in_count + step) conn_in_resize(c, c->in_count + step);
 	*n = c->in_cap - c->in_count;
 	if (c->in_expected > c->in_count) *n = size_min(*n, c->in_expected - c->in_count);
 	return c->in + c->in_count;
@@ -467,7 +483,7 @@ static uint8_t *conn_on_alloc(void *owner, size_t *n)
 	if (c->state != CONN_OPEN) return NULL;
 	if (!conn_does_tls(c)) return conn_read_buffer(c, n);
 	if (!c->net->scratch_tls) c->net->scratch_tls = mem_alloc(TLS_SCRATCH_BYTES);
-	*n = TLS_SCRATCH_BYTES;
+	*n = admission_read_bytes(c, TLS_SCRATCH_BYTES);
 	return c->net->scratch_tls;
 }
 

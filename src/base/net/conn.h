@@ -53,6 +53,17 @@ void net_memory_timer_fired(struct io_timer *t);
 /* Arms the net's timer for the deadline of a newly memory_blocked conn. */
 void net_watch(struct net *n, uint64_t deadline_ns);
 
+/* admission.c */
+void admission_on_resize(struct conn *c, size_t old_cap); /* in_cap has changed */
+bool admission_is_crowded(const struct conn *c);          /* true: the conn should keep no spare capacity */
+/* Returns how many of `wanted_bytes` the conn may read now; never 0. */
+size_t admission_read_bytes(const struct conn *c, size_t wanted_bytes);
+/* Reserves in_expected for the unfinished operation, or pauses the conn until that is possible. */
+void admission_claim(struct conn *c);
+void admission_release(struct conn *c);      /* ends the claim, which must exist */
+void admission_grant_waiting(struct net *n); /* for the end of a turn in which any conn waits */
+void admission_timer_fired(struct io_timer *t);
+
 /* deadline.c */
 void conn_start_deadline(struct conn *c); /* for the pending write */
 /* Returns how long the kernel has not accepted the whole current write; 0 if none is pending. */

@@ -18,6 +18,8 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 	list_init(&n->blocked);
 	list_init(&n->memory_blocked);
 	list_init(&n->congestions);
+	list_init(&n->input.accounts);
+	n->input.timer.fire = admission_timer_fired;
 	n->timer.fire = net_timer_fired;
 	n->blocked_timer.fire = net_blocked_timer_fired;
 	n->congestion_timer.fire = net_congestion_timer_fired;
@@ -36,7 +38,9 @@ void net_deinit(struct net *n)
 {
 	if (!n->io) return;
 	ASSERT(n->conn_count == 0 && n->lingering_count == 0 && n->dial_count == 0);
-	ASSERT(list_is_empty(&n->congestions));
+	ASSERT(list_is_empty(&n->congestions) && list_is_empty(&n->input.accounts));
+	ASSERT(n->input.saved_bytes == 0 && n->input.reserved_bytes == 0);
+	io_timer_stop(n->io, &n->input.timer);
 	io_timer_stop(n->io, &n->timer);
 	io_timer_stop(n->io, &n->blocked_timer);
 	io_timer_stop(n->io, &n->congestion_timer);
@@ -72,6 +76,7 @@ void net_turn_end(struct net *n)
 		struct conn *c = CONTAINER_OF(at, struct conn, link_by_memory_blocked);
 		if (!mem_quota_is_full(&c->mem_quota)) conn_unblock(c);
 	}
+	if (n->input.waiting_count) admission_grant_waiting(n);
 	if (!list_is_empty(&n->congestions)) net_watch_congestions(n);
 }
 
@@ -109,6 +114,8 @@ static void net_end_memory_blocked(struct net *n, uint64_t now)
 
 void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory)
 {
+	n->memory = memory;
+
 	/* A write that is in flight keeps its memory even when its conn is closed. */
 	size_t by_memory = memory->limit_bytes ? size_max(memory->limit_bytes / 256, CONN_FLUSH_BYTES) : SIZE_MAX;
 	n->flush_bytes_max = size_min(size_max(pending_bytes_max / 4, 1), by_memory);

@@ -49,7 +49,8 @@ static bool client_ping_is_due(const struct client *c, uint64_t now)
  * a paused client has closed its socket, a PING would make its kernel discard the data that it has not sent yet. */
 static bool client_ping_would_wait(const struct client *c)
 {
-	return quota_gate_slowed_by(c->gate) || c->conn.wait || conn_is_draining(&c->conn);
+	const bool is_paused = quota_gate_slowed_by(c->gate) || c->conn.wait || conn_awaits_admission(&c->conn);
+	return is_paused || conn_is_draining(&c->conn);
 }
 
 static void client_ping(struct client *c, uint64_t now)

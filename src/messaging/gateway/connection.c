@@ -191,7 +191,8 @@ static void gateway_on_timer(struct io_timer *t)
 {
 	struct gateway *g = CONTAINER_OF(t, struct gateway, timer);
 	const struct conf_gateway *conf = gateways_conf(g->gateways);
-	if (conn_is_draining(&g->conn)) g->ping.unanswered = 0; /* the PINGs wait behind other output */
+	/* The PINGs wait behind other output, or the PONGs behind other input. */
+	if (conn_is_draining(&g->conn) || conn_awaits_admission(&g->conn)) g->ping.unanswered = 0;
 	if (g->state != GATEWAY_OPEN) {
 		gateway_close(g, "no answer in time; do both sides agree on TLS?");
 	} else if (++g->ping.unanswered > conf->ping_max) {

@@ -234,8 +234,8 @@ static void leaf_ping(struct leaf *l)
 	const struct conf *conf = l->leafs->host.conf;
 	uint64_t now = io_now_ns(l->leafs->io);
 	/* A PONG may wait behind much other input, and a PING behind much output. */
-	if (l->ping.input_ns > l->ping.sent_ns || quota_gate_slowed_by(l->gate) || conn_is_draining(&l->conn))
-		l->ping.unanswered = 0;
+	const bool is_paused = quota_gate_slowed_by(l->gate) || conn_awaits_admission(&l->conn);
+	if (l->ping.input_ns > l->ping.sent_ns || is_paused || conn_is_draining(&l->conn)) l->ping.unanswered = 0;
 	if (++l->ping.unanswered > conf->ping_max) {
 		l->leafs->stats.stale_count++;
 		leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));

@@ -212,6 +212,17 @@ def test_who_does_not_read_costs_no_more_than_the_budget(make_server):
         s.close()
 
 
+async def test_a_burst_of_large_messages_is_stored_within_the_budget(make_server, connect):
+    """Sixty publishers send a message at the same moment, together almost four times the budget."""
+    budget, count = 16 * MIB, 60
+    server = make_server("-m", "-1", jetstream=True, config=f"memory_budget: {budget}")
+    await (await connect(server)).jetstream(timeout=60).add_stream(name="S", subjects=["s"])
+    publishers = [(await connect(server)).jetstream(timeout=60) for _ in range(count)]
+    acks = await asyncio.gather(*(js.publish("s", bytes(1_000_000)) for js in publishers))
+    assert sorted(ack.seq for ack in acks) == list(range(1, count + 1))
+    assert message_memory(server)["memory_peak"] < 1.25 * budget
+
+
 async def test_publishers_wait_while_nothing_is_committed(make_server, connect):
     """The followers are paused, which is like a disk that does not answer. The leader stops reading long before its journal is full."""
     nodes = Nodes(make_server, journal="slot_size: 16MB, slot_count: 6").start()

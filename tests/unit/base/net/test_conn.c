@@ -338,6 +338,117 @@ static void a_conn_with_unread_output_is_closed_when_memory_is_short(void **stat
 	buf_deinit(&in);
 }
 
+/* ---- bursts of large operations ---- */
+
+enum { BURST_CONNS = 40, BURST_OP_BYTES = 400000, BURST_BUDGET_BYTES = 4000000 };
+
+struct burst_conn {
+	struct conn conn;
+	struct sim_client *peer;
+	bool is_complete;
+};
+
+struct burst {
+	struct bed *bed;
+	struct listener listener;
+	struct mem_quota accounts[2]; /* the second has the last conn */
+	struct burst_conn at[BURST_CONNS];
+	unsigned count;
+};
+
+static const uint8_t burst_op[BURST_OP_BYTES];
+
+static size_t burst_on_data(struct conn *c, const uint8_t *p, size_t n)
+{
+	(void)p;
+	if (n < BURST_OP_BYTES) {
+		conn_expect(c, BURST_OP_BYTES);
+		return 0;
+	}
+	CONTAINER_OF(c, struct burst_conn, conn)->is_complete = true;
+	return n;
+}
+
+static void burst_on_end(struct conn *c, enum conn_end why)
+{
+	(void)c;
+	fail_msg("a conn has ended for reason %d", (int)why);
+}
+
+static void burst_on_closed(struct conn *c) { (void)c; }
+
+static void burst_on_accept(struct listener *l, struct io_stream *s)
+{
+	static const struct conn_ops ops = {
+		.on_data = burst_on_data, .on_end = burst_on_end, .on_closed = burst_on_closed
+	};
+	struct burst *x = CONTAINER_OF(l, struct burst, listener);
+	conn_open(&x->at[x->count].conn, &x->bed->net, s, &ops, &x->accounts[x->count == BURST_CONNS - 1]);
+	x->count++;
+}
+
+static struct burst *burst_open(struct bed *b)
+{
+	struct burst *x = NEW(struct burst);
+	x->bed = b;
+	x->accounts[0] = x->accounts[1] = (struct mem_quota) { .parent = &b->memory, .is_share = true };
+	x->listener = (struct listener) { .on_accept = burst_on_accept, .what = "burst" };
+	b->memory.limit_bytes = BURST_BUDGET_BYTES;
+	net_limit_writes(&b->net, BURST_BUDGET_BYTES, &b->memory);
+	sim_net(b->sim)->window_bytes = sim_net(b->sim)->segment_bytes_max = 200000;
+	assert_int_equal(listener_open(&x->listener, &b->net, "0.0.0.0", PORT + 1), OK);
+
+	for (unsigned i = 0; i < BURST_CONNS; i++) {
+		x->at[i].peer = sim_client_new(b->sim, sim_node_host(b->node), PORT + 1);
+		sim_run_for(b->sim, MILLIS(100));
+		assert_int_equal(x->count, i + 1);
+	}
+	return x;
+}
+
+static void burst_close(struct burst *x)
+{
+	for (unsigned i = 0; i < BURST_CONNS; i++) conn_close(&x->at[i].conn);
+	listener_close(&x->listener);
+	sim_run_for(x->bed->sim, SECONDS(1));
+	for (unsigned i = 0; i < BURST_CONNS; i++) sim_client_free(x->at[i].peer);
+	mem_free(x);
+}
+
+static void a_burst_of_large_operations_stays_within_the_budget(void **state)
+{
+	struct bed *b = *state;
+	struct burst *x = burst_open(b);
+	for (unsigned i = 0; i < BURST_CONNS; i++) sim_client_send(x->at[i].peer, slice_of(burst_op, BURST_OP_BYTES));
+	sim_run_for(b->sim, SECONDS(5));
+
+	for (unsigned i = 0; i < BURST_CONNS; i++) assert_true(x->at[i].is_complete);
+	assert_in_range(b->memory.peak_bytes, 0, BURST_BUDGET_BYTES / 2);
+	burst_close(x);
+}
+
+static void stalled_operations_delay_only_their_account_and_not_forever(void **state)
+{
+	enum { PART_BYTES = 8000 };
+	struct bed *b = *state;
+	struct burst *x = burst_open(b);
+	struct burst_conn *neighbour = &x->at[BURST_CONNS - 2], *other = &x->at[BURST_CONNS - 1];
+	for (struct burst_conn *c = x->at; c < neighbour; c++) sim_client_send(c->peer, slice_of(burst_op, PART_BYTES));
+	sim_run_for(b->sim, MILLIS(100));
+
+	sim_client_send(neighbour->peer, slice_of(burst_op, BURST_OP_BYTES));
+	sim_client_send(other->peer, slice_of(burst_op, BURST_OP_BYTES));
+	sim_run_for(b->sim, MILLIS(500));
+	assert_true(other->is_complete && !neighbour->is_complete);
+	sim_run_for(b->sim, SECONDS(60));
+	assert_true(neighbour->is_complete);
+
+	sim_client_send(x->at[0].peer, slice_of(burst_op, BURST_OP_BYTES - PART_BYTES));
+	sim_run_for(b->sim, SECONDS(1));
+	assert_true(x->at[0].is_complete);
+	burst_close(x);
+}
+
 /* ---- output ---- */
 
 static void one_write_a_turn(void **state)
@@ -609,6 +720,9 @@ int main(void)
 		cmocka_unit_test_setup_teardown(connection_with_most_reclaimable_memory_is_ended, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			a_conn_with_unread_output_is_closed_when_memory_is_short, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_burst_of_large_operations_stays_within_the_budget, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			stalled_operations_delay_only_their_account_and_not_forever, setup, teardown),
 		cmocka_unit_test_setup_teardown(one_write_a_turn, setup, teardown),
 		cmocka_unit_test_setup_teardown(much_output_does_not_wait_for_the_turn, setup, teardown),
 		cmocka_unit_test_setup_teardown(reservations_and_copies_keep_their_order, setup, teardown),

@@ -164,6 +164,15 @@ static void host_malloc_trim(void *arg)
 	(void)malloc_trim(0);
 }
 
+/* glibc stops adapting its thresholds once they are set. Off therefore means the values at which it would end up. */
+static void host_malloc_map_large(void *arg, bool is_on)
+{
+	const int threshold_bytes = is_on ? 256 * 1024 : 32 * 1024 * 1024;
+	(void)arg;
+	(void)mallopt(M_MMAP_THRESHOLD, threshold_bytes);
+	(void)mallopt(M_TRIM_THRESHOLD, 2 * threshold_bytes);
+}
+
 static void host_ready(void *arg)
 {
 	(void)arg;
@@ -238,6 +247,7 @@ static void process_init_host(struct process *p, const char *program)
 		.usage = host_usage,
 		.private_bytes = host_private_bytes,
 		.malloc_trim = host_malloc_trim,
+		.malloc_map_large = host_malloc_map_large,
 		.ready = host_ready,
 		.reload_began = host_reload_began,
 		.reload_ended = host_reload_ended,

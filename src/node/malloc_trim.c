@@ -6,7 +6,10 @@
  *   much work since the last time ──> a timer every second ──little work in it──> host->malloc_trim
  *
  * That takes tens of milliseconds for some hundred MiB, so a worker calls it. The loop then waits at most for the part
- * that concerns its own arena. */
+ * that concerns its own arena.
+ *
+ * During a burst, the holes between large buffers can make the heap much larger than its contents. So while messages take
+ * much of the budget, large buffers get mappings of their own. Doing that always would double the page faults. */
 #include "node_internal.h"
 
 enum { WORK_MUCH = 1000, WORK_LITTLE = 100 };
@@ -57,9 +60,22 @@ void malloc_trim_begin(struct node *n)
 	if (n->host->malloc_trim) malloc_trim_check_later(n); /* the start also frees memory */
 }
 
+static void malloc_follow_pressure(struct node *n)
+{
+	enum { BEGIN_PARTS = 4, END_PARTS = 16 }; /* of the budget */
+	struct node_malloc_trim *g = &n->malloc_trim;
+	const size_t mark_bytes = n->memory.limit_bytes / (g->maps_large ? END_PARTS : BEGIN_PARTS);
+	const bool is_pressed = n->memory.limit_bytes && n->memory.used_bytes > mark_bytes;
+	if (is_pressed == g->maps_large || !n->host->malloc_map_large) return;
+
+	g->maps_large = is_pressed;
+	n->host->malloc_map_large(n->host->arg, is_pressed);
+}
+
 void malloc_trim_turn_end(struct node *n)
 {
 	struct node_malloc_trim *g = &n->malloc_trim;
+	malloc_follow_pressure(n);
 	if (!g->timer.fire || !n->host->malloc_trim) return;
 	if (malloc_trim_work(n) - g->work_trimmed < WORK_MUCH || io_timer_is_armed(&g->timer)) return;
 	malloc_trim_check_later(n);

@@ -61,6 +61,8 @@ struct node_host {
 	uint64_t (*private_bytes)(int pid); /* see workers_memory.measure */
 	/* Returns freed memory to the kernel. Called on a worker, after a busy period. */
 	void (*malloc_trim)(void *arg);
+	/* Decides whether large buffers get mappings of their own, or extend the heap. May be NULL. */
+	void (*malloc_map_large)(void *arg, bool is_on);
 	void (*ready)(void *arg);                            /* clients can connect from now on */
 	void (*reload_began)(void *arg);                     /* before the files are read */
 	void (*reload_ended)(void *arg, struct slice error); /* `error` is empty after a success */
@@ -86,6 +88,7 @@ struct node_malloc_trim {
 	struct io_timer timer;
 	struct io_job job;
 	bool is_running;                  /* the job */
+	bool maps_large;                  /* as last passed to host->malloc_map_large */
 	uint64_t work_seen, work_trimmed; /* when the timer was set, and when memory was last returned */
 };
 

@@ -23,6 +23,7 @@ struct bed {
 	unsigned reads;   /* of the configuration */
 	unsigned given;   /* calls of malloc_trim */
 	int64_t summer_s; /* when local time changes from one to two hours ahead of UTC */
+	bool maps_large;
 	unsigned files_left;
 };
 
@@ -43,6 +44,7 @@ static int32_t host_utc_offset(void *arg, int64_t unix_s)
 	return unix_s < ((struct bed *)arg)->summer_s ? 3600 : 7200;
 }
 
+static void host_malloc_map_large(void *arg, bool is_on) { ((struct bed *)arg)->maps_large = is_on; }
 static unsigned host_files_left(void *arg) { return ((struct bed *)arg)->files_left; }
 
 static enum err host_resolve(
@@ -155,6 +157,7 @@ static int setup(void **state)
 		.files_left = host_files_left,
 		.resolve = host_resolve,
 		.malloc_trim = host_malloc_trim,
+		.malloc_map_large = host_malloc_map_large,
 		.stopped = host_stopped,
 		.arg = b };
 	*state = b;
@@ -431,6 +434,24 @@ static void memory_is_trimmed_after_a_burst_in_few_turns(void **state)
 	assert_int_equal(b->given, 2);
 }
 
+static void large_buffers_are_mapped_during_a_burst(void **state)
+{
+	static const struct {
+		size_t used_mib;
+		bool maps_large;
+	} steps[] = { { 10, false }, { 20, true }, { 10, true }, { 0, false } };
+	struct bed *b = *state;
+	boot(b, "memory_budget: 64MB\n");
+	join(b, 1);
+	for (size_t i = 0; i < COUNT_OF(steps); i++) {
+		mem_quota_charge_unchecked(&b->node.memory, steps[i].used_mib * MIB);
+		sim_client_send(b->peer[0], SLICE("PING\r\n"));
+		sim_run_for(b->sim, MILLIS(100));
+		assert_int_equal(b->maps_large, steps[i].maps_large);
+		mem_quota_release(&b->node.memory, steps[i].used_mib * MIB);
+	}
+}
+
 static void the_budget_follows_the_container(void **state)
 {
 	struct bed *b = *state;
@@ -492,6 +513,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(probes_are_answered_without_spare_descriptors, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_busy_period, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_burst_in_few_turns, setup, teardown),
+		cmocka_unit_test_setup_teardown(large_buffers_are_mapped_during_a_burst, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_budget_follows_the_container, setup, teardown),
 		cmocka_unit_test(a_small_container_has_memory_for_the_rest_of_the_process),
 		cmocka_unit_test_setup_teardown(simultaneous_reloads_are_merged, setup, teardown),

@@ -14,6 +14,7 @@ enum {
 };
 /* Memory of a record in flight besides its bytes: its request, its reply, its entries in inflight.c. */
 enum { RECORD_COST = 256 };
+enum { LARGE_RECORD_BYTES = 64 * 1024 };
 /* Above this cost of records in flight, publishers wait: one journal block is written while the next one fills. */
 enum { INFLIGHT_BYTES_SLOW = 8 * 1024 * 1024 };
 enum { EARLY_SAVED_BYTES_MAX = 256 * 1024 };
@@ -325,6 +326,16 @@ static bool record_needs_epoch(const struct stream *s, const struct record *r)
 	       !c->is_restoring;
 }
 
+/* Publishers at other nodes cannot be paused. Their large messages must not take the whole budget, because storing and
+ * replicating them needs memory outside of it. Local publishers of large messages wait before this mark. */
+static bool account_has_large_backlog(const struct stream *s)
+{
+	const struct mem_quota *account = s->options.memory, *node = account;
+	if (!account) return false;
+	while (node->parent) node = node->parent;
+	return node->limit_bytes && account->used_bytes > node->limit_bytes / 2;
+}
+
 /* Adds a record for which batch_reserve has made space. */
 static enum err batch_add_reserved(struct stream *s, struct record *r, struct stream_req *req, bool grows)
 {
@@ -332,7 +343,7 @@ static enum err batch_add_reserved(struct stream *s, struct record *r, struct st
 	size_t cost = RECORD_COST + record_bytes(r) + 2 * r->subject.n;
 	if (!grows || s->is_batch_held)
 		mem_quota_charge_unchecked(&s->memory, cost); /* it frees more than it takes, or was admitted before */
-	else if (!mem_quota_charge(&s->memory, cost))
+	else if ((cost >= LARGE_RECORD_BYTES && account_has_large_backlog(s)) || !mem_quota_charge(&s->memory, cost))
 		return ERR_FULL;
 	struct stream_batch *b = stream_batch_open(s);
 	b->charged += cost;

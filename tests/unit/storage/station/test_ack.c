@@ -613,6 +613,31 @@ static void deferred_messages_are_limited_for_the_node(void **state)
 	close_bed(&b);
 }
 
+static void large_messages_take_only_half_of_the_budget(void **state)
+{
+	enum { BYTES = 100 * 1000, LIMIT = 20 * BYTES };
+	static char payload[BYTES + 1];
+	struct mem_quota memory = { .limit_bytes = LIMIT };
+	struct bed b;
+	(void)state;
+	memset(payload, 'x', BYTES);
+	open_bed_within(&b, "{\"name\":\"S\",\"subjects\":[\"s.>\"]}", &memory);
+	mem_disk_hold(b.disk, true);
+	while (b.answer_count == 0) publish_with(&b, "s.a", NULL, payload); /* only errors are sent at once */
+	assert_non_null(strstr(b.answers[0], "\"err_code\":10023"));
+	assert_in_range(memory.used_bytes, LIMIT / 2, LIMIT / 2 + 2 * BYTES);
+
+	b.answer_count = 0;
+	publish_with(&b, "s.a", NULL, "small");
+	assert_int_equal(b.answer_count, 0);
+
+	b.is_many = true;
+	mem_disk_hold(b.disk, false);
+	sim_run_for(b.sim, SECONDS(5));
+	assert_int_equal(memory.used_bytes, 0);
+	close_bed(&b);
+}
+
 /* A pattern is compared with all subjects, which costs as much as delivering a message to as many clients. */
 static void pattern_search_counts_as_work(void **state)
 {
@@ -656,6 +681,7 @@ int main(void)
 		cmocka_unit_test(message_without_interest_ignores_limits),
 		cmocka_unit_test(limit_of_0_streams_means_no_limit),
 		cmocka_unit_test(deferred_messages_are_limited_for_the_node),
+		cmocka_unit_test(large_messages_take_only_half_of_the_budget),
 		cmocka_unit_test(pattern_search_counts_as_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -534,13 +534,14 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	}
 	uint64_t self = log_identity(js->log)->raft_id;
 	js->poison = open_poison(js, conf);
-	enum { RECENT_BUDGET_PARTS = 16 };
+	enum { RECENT_BUDGET_PARTS = 16, RECEIVED_BUDGET_PARTS = 8 };
 	struct raft_options options = { .self = self,
 		.alone = !cluster,
 		.mute = cluster != NULL,
 		.compares_histories = cluster != NULL,
 		.node_recent_bytes_max =
 			size_min(memory->limit_bytes / RECENT_BUDGET_PARTS, RAFT_NODE_RECENT_BYTES_MAX),
+		.received_bytes_max = memory->limit_bytes ? memory->limit_bytes / RECEIVED_BUDGET_PARTS : SIZE_MAX,
 		.entry_bytes_max = entry_bytes_max(js, conf) };
 	options.poison = poison_entries(js->poison, &options.poison_count);
 	struct raft_links links = { .send = cluster ? peers_send_raft : send_to_no_peer, .arg = &js->peers };

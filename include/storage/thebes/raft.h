@@ -77,11 +77,13 @@ struct raft_options {
 	size_t node_recent_bytes_max; /* the applied ones of all groups. Default RAFT_NODE_RECENT_BYTES_MAX */
 	size_t group_bytes_max;       /* in flight per group, then ERR_FULL. Default 8 MiB */
 	size_t node_bytes_max;        /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
-	size_t entry_bytes_max;       /* one proposal. Default 16 MiB, at most what the log accepts */
-	size_t chunk_bytes_max;       /* one frame of entries that is built here. Default 256 KiB */
-	unsigned chunk_window;        /* chunks in flight to one lagging follower. Default 4 */
-	size_t early_bytes_max;       /* Default RAFT_EARLY_BYTES_MAX */
-	unsigned early_age_ms_max;    /* Default RAFT_EARLY_AGE_MS_MAX */
+	/* With more received entries waiting for the disk, a replica that lags takes no more. Default 64 MiB, at least node_bytes_max */
+	size_t received_bytes_max;
+	size_t entry_bytes_max;    /* one proposal. Default 16 MiB, at most what the log accepts */
+	size_t chunk_bytes_max;    /* one frame of entries that is built here. Default 256 KiB */
+	unsigned chunk_window;     /* chunks in flight to one lagging follower. Default 4 */
+	size_t early_bytes_max;    /* Default RAFT_EARLY_BYTES_MAX */
+	unsigned early_age_ms_max; /* Default RAFT_EARLY_AGE_MS_MAX */
 	/* S11: entries that ended the process while they were applied, as recorded by the node (raft_applying). A
 	 * group stops on this node before such an entry. Copied. */
 	const struct raft_index_of *poison;
@@ -113,6 +115,7 @@ struct raft_groups {
 	struct io_task task;
 	struct raft_index_of applying; /* the entry being applied; group 0: none */
 	size_t in_flight_bytes;
+	size_t received_bytes; /* entries from leaders that are not durable yet */
 	struct {
 		struct list groups; /* the one that has held entries longest first */
 		size_t bytes;

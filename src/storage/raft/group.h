@@ -46,6 +46,7 @@ struct log_write {
 	bool durable;
 	uint64_t seq;               /* WRITE_VOTE: its group.vote_seq */
 	uint64_t last;              /* WRITE_APPEND: index of its last entry */
+	size_t received_bytes;      /* WRITE_APPEND: its part of raft_groups.received_bytes */
 	struct raft_io_append *lib; /* WRITE_APPEND: libraft's request; NULL: libraft was closed */
 };
 

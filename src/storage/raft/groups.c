@@ -43,6 +43,7 @@ static void options_with_defaults(struct raft_groups *r, const struct raft_optio
 	set_default(&o->node_recent_bytes_max, sizeof o->node_recent_bytes_max, RAFT_NODE_RECENT_BYTES_MAX);
 	set_default(&o->group_bytes_max, sizeof o->group_bytes_max, 8 * MIB);
 	set_default(&o->node_bytes_max, sizeof o->node_bytes_max, 16 * MIB);
+	set_default(&o->received_bytes_max, sizeof o->received_bytes_max, 64 * MIB);
 	set_default(&o->entry_bytes_max, sizeof o->entry_bytes_max, 16 * MIB);
 	set_default(&o->chunk_bytes_max, sizeof o->chunk_bytes_max, 256 * KIB);
 	set_default(&o->chunk_window, sizeof o->chunk_window, 4);
@@ -51,6 +52,7 @@ static void options_with_defaults(struct raft_groups *r, const struct raft_optio
 	ASSERT(o->heartbeat_ms < o->election_ms && o->tick_ms <= o->heartbeat_ms);
 	o->entry_bytes_max = size_min(o->entry_bytes_max, log_entry_bytes_max(r->log));
 	o->node_bytes_max = size_min(o->node_bytes_max, log_entry_bytes_max(r->log));
+	o->received_bytes_max = size_max(o->received_bytes_max, o->node_bytes_max);
 	if (o->poison_count) r->poison = mem_dup(o->poison, o->poison_count * sizeof *o->poison);
 	r->muted = o->mute;
 }

@@ -203,6 +203,13 @@ static uint32_t append_fits(struct group *g, const struct frame_append *a)
 	return fits;
 }
 
+/* A leader limits its entries in flight, but not those that it has committed without this replica. They would pile up in
+ * the memory of a node with a slower disk. The majority does not wait for them, and they come again by backfill. */
+static bool append_outruns_disk(const struct group *g, const struct frame_append *a)
+{
+	return g->set->received_bytes > g->set->options.received_bytes_max && a->commit > g->raft.last_stored;
+}
+
 static void append_cut(struct group *g, struct frame_append *a, uint32_t count)
 {
 	struct frame_entry_at at = { 0 };
@@ -270,7 +277,8 @@ static void on_append(struct group *g, struct frame *f)
 	 * leader sends them again. */
 	bool is_frozen =
 		g->doubt.has_gap || (g->doubt.frozen_until_ms && set_now_ms(g->set) < g->doubt.frozen_until_ms);
-	append_cut(g, a, (conflict && g->appending) || is_frozen ? 0 : append_fits(g, a));
+	const bool takes_none = (conflict && g->appending) || is_frozen || append_outruns_disk(g, a);
+	append_cut(g, a, takes_none ? 0 : append_fits(g, a));
 	/* G10: libraft takes min(commit, its own last index) as committed. Correct is the last entry that was
 	 * compared. */
 	if (!group_has_bug(g, FAULT_bug_g10_commit_unclamped)) a->commit = u64_min(a->commit, a->prev_index + a->count);

@@ -48,6 +48,7 @@ static void log_write_done(struct log_req *req)
 	struct log_write *w = CONTAINER_OF(req, struct log_write, req);
 	struct group *g = w->g;
 	w->durable = true;
+	g->set->received_bytes -= w->received_bytes;
 	if (w->kind == WRITE_VOTE) vote_durable(g, w->seq);
 	if (w->kind == WRITE_DOUBT_END && g->state != GROUP_CLOSING) doubt_ended(g, w->seq, w->last);
 	bool starts = w->kind == WRITE_MAKE ||
@@ -189,6 +190,8 @@ static int libraft_io_append(struct raft_io *io, struct raft_io_append *req, con
 	struct log_write *w = log_write_new(g, WRITE_APPEND);
 	w->lib = req;
 	w->last = g->last + n;
+	w->received_bytes = g->raft.state == RAFT_LEADER ? 0 : bytes;
+	r->received_bytes += w->received_bytes;
 	req->cb = cb;
 	g->last += n;
 	g->appending++;

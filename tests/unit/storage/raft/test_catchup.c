@@ -109,6 +109,26 @@ static void test_followers_catch_up_without_entries_in_memory(void **state)
 	}
 }
 
+static void test_follower_with_a_slow_disk_buffers_little(void **state)
+{
+	struct scene x;
+	struct raft_options o = small;
+	(void)state;
+	o.received_bytes_max = o.node_bytes_max = 4000;
+	open(&x, &o, false, 0);
+	fixture_start(&x.f, x.late->index);
+	assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+	fixture_run(&x.f, 1000);
+
+	mem_disk_hold(x.late->disk, true);
+	fixture_fill(&x.f, x.leader, 300);
+	assert_in_range(x.late->groups.received_bytes, o.received_bytes_max, 3 * o.received_bytes_max);
+	assert_in_range(x.late->chain.group->lib.bytes, 0, 4 * o.received_bytes_max);
+
+	mem_disk_hold(x.late->disk, false);
+	shut(&x);
+}
+
 static void test_install(void **state)
 {
 	struct scene x;
@@ -428,6 +448,7 @@ int main(void)
 		cmocka_unit_test(test_backfill_breaks),
 		cmocka_unit_test(test_memory),
 		cmocka_unit_test(test_followers_catch_up_without_entries_in_memory),
+		cmocka_unit_test(test_follower_with_a_slow_disk_buffers_little),
 		cmocka_unit_test(test_install),
 		cmocka_unit_test(test_quiesced_group_keeps_no_snapshot),
 		cmocka_unit_test(test_install_loads_apart),

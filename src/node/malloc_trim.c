@@ -8,11 +8,15 @@
  * That takes tens of milliseconds for some hundred MiB, so a worker calls it. The loop then waits at most for the part
  * that concerns its own arena.
  *
+ * A snapshot frees a stream's state in the loop's arena, and a worker loads the new one into another arena. So memory is
+ * also returned as soon as much state has been replaced.
+ *
  * During a burst, the holes between large buffers can make the heap much larger than its contents. So while messages take
  * much of the budget, large buffers get mappings of their own. Doing that always would double the page faults. */
 #include "node_internal.h"
 
 enum { WORK_MUCH = 1000, WORK_LITTLE = 100 };
+#define INSTALLED_BYTES_MUCH (16 * MIB)
 #define CHECK_INTERVAL_NS SECONDS(1)
 
 /* Counts in turns. Stored bytes count too, because a busy machine serves a burst in few long turns. */
@@ -39,6 +43,23 @@ static void malloc_trim_done(struct io_job *job)
 	CONTAINER_OF(job, struct node_malloc_trim, job)->is_running = false;
 }
 
+static void malloc_trim_now(struct node *n)
+{
+	n->malloc_trim.is_running = true;
+	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
+	io_job_submit(n->io, IO_POOL_CPU, &n->malloc_trim.job);
+}
+
+static void malloc_trim_after_installs(struct node *n)
+{
+	struct node_malloc_trim *g = &n->malloc_trim;
+	const uint64_t bytes = n->diag.counter[COUNTER_raft_install_state_bytes];
+	if (bytes - g->installed_bytes < INSTALLED_BYTES_MUCH || g->is_running || n->state >= NODE_STOPPING) return;
+
+	g->installed_bytes = bytes;
+	malloc_trim_now(n);
+}
+
 static void malloc_trim_fired(struct io_timer *t)
 {
 	struct node *n = CONTAINER_OF(t, struct node, malloc_trim.timer);
@@ -49,9 +70,7 @@ static void malloc_trim_fired(struct io_timer *t)
 		return;
 	}
 	n->malloc_trim.work_trimmed = work;
-	n->malloc_trim.is_running = true;
-	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
-	io_job_submit(n->io, IO_POOL_CPU, &n->malloc_trim.job);
+	malloc_trim_now(n);
 }
 
 void malloc_trim_begin(struct node *n)
@@ -77,6 +96,7 @@ void malloc_trim_turn_end(struct node *n)
 	struct node_malloc_trim *g = &n->malloc_trim;
 	malloc_follow_pressure(n);
 	if (!g->timer.fire || !n->host->malloc_trim) return;
+	malloc_trim_after_installs(n);
 	if (malloc_trim_work(n) - g->work_trimmed < WORK_MUCH || io_timer_is_armed(&g->timer)) return;
 	malloc_trim_check_later(n);
 }

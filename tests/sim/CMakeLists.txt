@@ -29,6 +29,7 @@ target_include_directories(thebes_sim_store PRIVATE ${CMAKE_SOURCE_DIR}/src/stor
 target_link_libraries(thebes_sim_store PUBLIC thebes_sim thebes_log PRIVATE thebes_warnings)
 thebes_test(sim_journal_dir SOURCES test_journal_dir.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 thebes_test(sim_encryption SOURCES test_encryption.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
+thebes_test(sim_spool SOURCES test_spool.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 thebes_test(sim_pacer SOURCES test_pacer.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 
 # The log alone: random histories against a reference model.

@@ -410,18 +410,20 @@ static enum err twin_set_aside(struct io *io, const char *path)
 	return e;
 }
 
-static void change_apply(struct rows *l, const struct state_change *c)
+struct group_rows {
+	struct rows *rows;
+	uint64_t group;
+};
+
+static bool piece_apply(void *arg, struct slice in)
 {
+	const struct group_rows *g = arg;
+	struct rows *l = g->rows;
 	uint8_t buffer[PREFIX_BYTES + STATE_KEY_MAX];
-	struct slice in = c->batch, key, value;
+	struct slice key, value;
 	bool put;
-	if (c->drop) {
-		size_t from = rows_find(l, key_make(buffer, c->group, TAG_META, SLICE_NULL)), to = from;
-		while (to < l->count && key_group(row_key(l->p[to])) == c->group) to++;
-		rows_remove(l, from, to - from);
-	}
 	while (state_batch_next(&in, &put, &key, &value) == OK) {
-		struct slice k = key_make(buffer, c->group, TAG_OWNER, key);
+		struct slice k = key_make(buffer, g->group, TAG_OWNER, key);
 		size_t at = rows_find(l, k);
 		if (put)
 			rows_put(l, row_new(k, value));
@@ -429,7 +431,22 @@ static void change_apply(struct rows *l, const struct state_change *c)
 			rows_remove(l, at, 1);
 	}
 	ASSERT(in.n == 0);
+	return true;
+}
+
+static enum err change_apply(struct rows *l, const struct state_change *c)
+{
+	uint8_t buffer[PREFIX_BYTES + STATE_KEY_MAX];
+	struct group_rows g = { l, c->group };
+	if (c->drop) {
+		size_t from = rows_find(l, key_make(buffer, c->group, TAG_META, SLICE_NULL)), to = from;
+		while (to < l->count && key_group(row_key(l->p[to])) == c->group) to++;
+		rows_remove(l, from, to - from);
+	}
+	if (c->source && !c->source->read(c->source, piece_apply, &g)) return ERR_CANCELLED;
+	(void)piece_apply(&g, c->batch);
 	if (c->meta.p) rows_put(l, row_new(key_make(buffer, c->group, TAG_META, SLICE_NULL), c->meta));
+	return OK;
 }
 
 /* Like LMDB, which reads pages of the file during a commit, this detects damage since the last one. ERR_CORRUPT. */
@@ -458,10 +475,10 @@ static enum err twin_commit(
 	enum err e = twin_reread(t);
 	if (e != OK) return e;
 	rows_copy(&next, &t->rows);
-	for (unsigned i = 0; i < count; i++) change_apply(&next, &changes[i]);
+	for (unsigned i = 0; e == OK && i < count; i++) e = change_apply(&next, &changes[i]);
 	struct state_head after = { head->checkpoint, rows_sum(&next) };
 	image_encode(&next, &after, t->number + 1, &bytes);
-	e = image_write(t->io, image_path(t->path, !t->which, &path), buf_slice(&bytes));
+	if (e == OK) e = image_write(t->io, image_path(t->path, !t->which, &path), buf_slice(&bytes));
 	if (e == OK && !t->is_named[!t->which]) e = dir_sync_of(t->io, t->path);
 	if (e == OK) {
 		t->is_named[!t->which] = true;

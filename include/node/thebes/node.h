@@ -90,6 +90,7 @@ struct node_malloc_trim {
 	bool is_running;                  /* the job */
 	bool maps_large;                  /* as last passed to host->malloc_map_large */
 	uint64_t work_seen, work_trimmed; /* when the timer was set, and when memory was last returned */
+	uint64_t installed_bytes;         /* of state, when memory was last returned for it */
 };
 
 struct node_reload;

@@ -45,6 +45,8 @@ struct log_options {
 	uint64_t space_none_bytes;
 	/* A smaller file of the state store is never written again to gain space. Default 16 MiB */
 	uint64_t state_large_bytes;
+	/* Larger captures and snapshots are kept on disk (thebes/state_spool.h). Default 8 MiB */
+	uint64_t spool_after_bytes;
 	const struct state_ops *state; /* LMDB in production, the simulated disk in simulations */
 	/* Ends the process (S17). In production it prints the last log line and does not return. In a simulation it
 	 * marks the machine as dead and returns; after that the log does nothing more. */

@@ -78,7 +78,7 @@ struct raft_options {
 	size_t group_bytes_max;       /* in flight per group, then ERR_FULL. Default 8 MiB */
 	size_t node_bytes_max;        /* in flight in all groups. Default 16 MiB, at most a quarter of a journal slot */
 	/* With more received entries waiting for the disk, a replica that lags takes no more. Default 64 MiB, at least node_bytes_max */
-	size_t received_bytes_max;
+	size_t received_bytes_max; /* also the limit for the state of a snapshot that cannot be spooled */
 	size_t entry_bytes_max;    /* one proposal. Default 16 MiB, at most what the log accepts */
 	size_t chunk_bytes_max;    /* one frame of entries that is built here. Default 256 KiB */
 	unsigned chunk_window;     /* chunks in flight to one lagging follower. Default 4 */
@@ -178,9 +178,11 @@ struct group_load {
 /* Operations of a group's owner. Called on the loop unless noted, never from inside a call of the owner. */
 struct group_ops {
 	/* Reads the stored state of l->group into its own memory, l->loaded. May block: it runs in the thread that
-	 * opens the group, or for a snapshot in a worker, while the loop continues with the old state. Therefore it
-	 * has no access to the owner. An error stops the group. */
+	 * opens the group, or for a snapshot in a worker, while the loop continues. Therefore it has no access to
+	 * the owner. An error stops the group. */
 	enum err (*load)(struct group_load *l);
+	/* Frees the owner's state before that of a snapshot is loaded. NULL: the old state stays until `take`. */
+	void (*unload)(void *owner);
 	/* Replaces the owner's state by the loaded one; `drop` is called next in any case. An error stops the group
 	 * on this node. */
 	enum err (*take)(void *owner, struct group_load *l);

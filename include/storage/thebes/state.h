@@ -36,6 +36,21 @@ void state_batch_deinit(struct state_batch *b);
 /* Reads the next of the encoded changes. *put false: a deletion. ERR_EOF at the end, ERR_CORRUPT. */
 must_check enum err state_batch_next(struct slice *in, bool *put, struct slice *key, struct slice *value);
 
+struct state_tally {
+	uint64_t count, put_count; /* of changes */
+	uint64_t put_bytes;        /* of their keys and values */
+};
+/* Counts the whole changes at the beginning of `changes`, until they have `bytes_min`. Returns their length. */
+size_t state_tally_add(struct state_tally *t, struct slice changes, size_t bytes_min);
+
+typedef bool state_piece_fn(void *arg, struct slice changes); /* borrowed for the call; false stops */
+/* Encoded changes that are read in pieces, because they may not fit in memory. */
+struct state_source {
+	struct state_tally tally; /* an upper bound */
+	/* Passes whole changes to `each`, the same ones in every call. Returns false if some cannot be read. */
+	bool (*read)(struct state_source *s, state_piece_fn *each, void *arg);
+};
+
 struct state; /* an open store, defined by the implementation */
 
 struct state_head {
@@ -48,9 +63,10 @@ struct state_size {
 };
 struct state_change {
 	uint64_t group;
-	bool drop;          /* delete all values of the group before the changes below */
-	struct slice meta;  /* the log's value of the group; p NULL = unchanged */
-	struct slice batch; /* encoded changes */
+	bool drop;                   /* delete all values of the group before the changes below */
+	struct slice meta;           /* the log's value of the group; p NULL = unchanged */
+	struct slice batch;          /* encoded changes */
+	struct state_source *source; /* borrowed: changes that precede `batch`; may be NULL */
 };
 typedef bool state_each_fn(void *arg, struct slice key, struct slice value); /* borrowed for the call; false stops */
 typedef bool state_group_fn(void *arg, uint64_t group, struct slice meta);
@@ -99,7 +115,8 @@ struct state_ops {
 	/* Deletes a closed store. A missing file is not an error. */
 	enum err (*remove)(struct io *io, const char *path);
 	/* Commits all changes and head->checkpoint in one transaction, and syncs it. Returns the new sum in
-	 * head->sum. ERR_CORRUPT: the file is damaged, and the commit had no effect. */
+	 * head->sum. ERR_CORRUPT: the file is damaged, and the commit had no effect. ERR_CANCELLED: a source cannot be
+	 * read, and the commit had no effect. */
 	enum err (*commit)(
 		struct state *s, const struct state_change *changes, unsigned count, struct state_head *head);
 	enum err (*head)(struct state *s, struct state_head *head);

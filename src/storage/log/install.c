@@ -50,18 +50,11 @@ const char *install_state_path(const struct segment_place *p, struct buf *path)
 	return buf_str(path);
 }
 
-enum err install_read_state(
-	struct io *io, const struct segment_place *place, uint64_t bytes, uint32_t crc, struct buf *out)
+enum err install_scan_state(
+	struct io *io, const struct segment_place *place, uint64_t bytes, uint32_t crc, struct batch_file *out)
 {
-	if (bytes == 0) return OK;
 	struct buf path = { 0 };
-	struct io_file *f = NULL;
-	size_t got = 0;
-	enum err e = io_file_open(io, install_state_path(place, &path), IO_OPEN_READ, &f);
-	if (e == OK) e = io_file_read(f, 0, buf_reserve(out, bytes), bytes, &got);
-	if (e == OK && (got != bytes || crc32c(0, out->p + out->n, bytes) != crc)) e = ERR_CORRUPT;
-	if (e == OK) out->n += bytes;
-	io_file_close(f);
+	const enum err e = batch_file_scan(out, io, install_state_path(place, &path), bytes, crc);
 	buf_deinit(&path);
 	return e;
 }
@@ -279,6 +272,7 @@ void log_install_state(struct log_install *i, struct slice batch, struct log_ins
 {
 	buf_clear(&i->chunk);
 	buf_append_slice(&i->chunk, batch);
+	i->log->space.free_bytes = saturating_sub(i->log->space.free_bytes, batch.n);
 	install_work(i, r, state_run);
 }
 

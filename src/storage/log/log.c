@@ -64,6 +64,7 @@ static bool options_take(struct log *l, const struct log_options *from, char *wh
 	options_default(&o->space_low_bytes, 2 * o->segment_bytes_max + 64 * MIB);
 	options_default(&o->space_none_bytes, o->segment_bytes_max + 32 * MIB);
 	options_default(&o->state_large_bytes, 16 * MIB);
+	options_default(&o->spool_after_bytes, 8 * MIB);
 	ASSERT(o->state && o->fatal);
 	const char *wrong = NULL;
 	if (o->slot_bytes % BLOCK_ALIGN || o->slot_bytes < LOG_SLOT_BYTES_MIN || o->slot_bytes > 16 * GIB)

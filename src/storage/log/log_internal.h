@@ -19,6 +19,7 @@
 #include "obstacle.h"
 #include "pacer/pacer.h"
 #include "journal/place.h"
+#include "state/batch_file.h"
 #include "state/state_copy.h"
 #include "state/state_space.h"
 #include "thebes/log_space.h"
@@ -137,10 +138,10 @@ static inline bool log_has_bug(const struct log *l, enum fault f) { return diag_
 
 /* "DIR/groups/<id>/<generation>/state". */
 const char *install_state_path(const struct segment_place *p, struct buf *path);
-/* Reads the file `state` of an install, one encoded state_batch. ERR_CORRUPT: size or crc differ from INSTALL.
+/* Verifies the file `state` of an install, one encoded state_batch. ERR_CORRUPT: size or crc differ from INSTALL.
  * Blocking. */
-must_check enum err install_read_state(
-	struct io *io, const struct segment_place *place, uint64_t bytes, uint32_t crc, struct buf *out);
+must_check enum err install_scan_state(
+	struct io *io, const struct segment_place *place, uint64_t bytes, uint32_t crc, struct batch_file *out);
 
 /* Begins to build the .idx of a sealed segment again. Returns false while another one is being built. */
 bool read_rebuild_index(struct log *l, const struct log_group *g, const struct segment_info *s);

@@ -2,8 +2,8 @@
 /* Receives a snapshot from the leader (S19).
  *
  *   BEGIN → a new generation of the log, which may keep the old entries (S30) → chunks in order, each answered when stored → COMMIT → libraft is closed, so
- *   that it acknowledges no entry that is about to be void → INSTALL durable → a worker loads the new state → the
- *   owner takes it → libraft starts with it → DONE
+ *   that it acknowledges no entry that is about to be void → INSTALL durable → the owner frees its state → a worker
+ *   loads the new one → the owner takes it → libraft starts with it → DONE
  *
  * Until COMMIT the replica is an ordinary follower. It accepts nothing from a leader of an old term. */
 #include "group.h"
@@ -25,15 +25,16 @@ struct snapshot_receive {
 	enum receive_state state;
 	uint64_t from, term, id, index, index_term, conf_index;
 	struct buf conf;
-	struct state_batch changes; /* owned: of the owner, to the received state */
-	uint64_t attempt;           /* of the last BEGIN */
-	uint64_t next;              /* number of the chunk to store next */
-	uint64_t arrived;           /* number of the next chunk to arrive */
-	uint64_t last_entry;        /* index of the last entry that was stored */
-	uint64_t entry_bytes;       /* stored so far */
-	struct list chunks;         /* arrived, not yet stored */
+	struct state_batch changes;        /* owned: of the owner, to the received state */
+	uint64_t attempt;                  /* of the last BEGIN */
+	uint64_t next;                     /* number of the chunk to store next */
+	uint64_t arrived;                  /* number of the next chunk to arrive */
+	uint64_t last_entry;               /* index of the last entry that was stored */
+	uint64_t entry_bytes, state_bytes; /* stored so far */
+	struct list chunks;                /* arrived, not yet stored */
 	struct log_install_req req;
 	uint64_t received_ms;
+	uint64_t awaited_until_ms;       /* after COMMIT: the leader is asked to wait until then */
 	bool is_sealing, stores_changes; /* the request in progress is not about a chunk */
 	bool busy;                       /* a request or a job is in progress */
 	/* for the job alone */
@@ -45,6 +46,9 @@ struct snapshot_receive {
 };
 
 enum { CHUNKS_MAX = 16 };
+/* A large state takes longer to commit and load than a leader waits for a silent replica. The leader would then drop the
+ * entries that follow the snapshot. It must not keep them for a replica that is slower than this. */
+enum { STATE_BYTES_PER_MS = 1024 };
 /* Entries up to this size are stored even on a full disk, because such a snapshot may be what frees its space. */
 #define SMALL_SNAPSHOT_BYTES (4 * MIB)
 
@@ -226,6 +230,7 @@ static void snapshot_receive_step(struct snapshot_receive *i)
 		return;
 	}
 	if (c->what == FRAME_CHUNK_ENTRIES) i->entry_bytes += c->bytes.n;
+	if (c->what == FRAME_CHUNK_STATE) i->state_bytes += c->bytes.n;
 	/* S16: like appended entries, a snapshot leaves the space that checkpoints need. */
 	if (i->entry_bytes > SMALL_SNAPSHOT_BYTES &&
 		log_admit(g->set->log, LOG_ADMIT_FREES, c->bytes.n) == ERR_NO_SPACE) {
@@ -307,6 +312,8 @@ static void snapshot_receive_committed(struct log_install_req *req)
 	}
 	/* Until the owner has the new state, it cannot judge the entries in the log. */
 	log_group_detach(g->log);
+	if (g->ops->unload) g->ops->unload(g->owner);
+	diag_add(g->set->diag, COUNTER_raft_install_state_bytes, i->state_bytes);
 	i->state = RECEIVE_LOADING;
 	i->busy = true;
 	i->ops = g->ops;
@@ -346,6 +353,7 @@ static void snapshot_receive_commit(struct snapshot_receive *i)
 		return;
 	}
 	i->state = RECEIVE_COMMITTING;
+	i->awaited_until_ms = set_now_ms(g->set) + i->state_bytes / STATE_BYTES_PER_MS;
 	i->busy = true;
 	i->req = (struct log_install_req) { .done = snapshot_receive_committed };
 	chunks_free(i);
@@ -386,6 +394,8 @@ static bool is_current(struct group *g, const struct frame *f)
 static void on_begin_again(struct snapshot_receive *i, uint64_t attempt)
 {
 	i->received_ms = set_now_ms(i->op.g->set);
+	if (i->received_ms < i->awaited_until_ms)
+		snapshot_receive_reply(i->op.g, i->from, i->term, i->id, FRAME_ANSWER_NEXT, 0, 0, 0);
 	if (i->state != RECEIVE_CHUNKS) return;
 	i->attempt = attempt;
 	i->arrived = i->next + (i->busy && !i->is_sealing && !i->stores_changes);

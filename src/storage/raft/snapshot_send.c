@@ -8,6 +8,8 @@
  * From format level 8 on BEGIN is an offer: it has a summary of the state. The replica may then answer that it keeps its
  * entries up to an index, and gets only those behind it (S30).
  *
+ * One job reads the whole state, because the next commit may reuse its pages. A large state is kept in a spool.
+ *
  * Entries above S stay in the log meanwhile (group.keep_from_index), or the replica would be too far behind again.
  * After a break of the link BEGIN is repeated; the replica answers with its position, and the missing chunks are
  * sent again. A chunk that is sent again may differ from the first one with its number, because entries may be gone
@@ -18,12 +20,13 @@
 #include "thebes/log_keep.h"
 #include "thebes/log_missing.h"
 #include "thebes/raft_pace.h"
+#include "thebes/state_spool.h"
 
 enum { SNAPSHOTS_MAX = 4, WINDOW_MAX = 16, TRIES_MAX = 8 };
 /* After a snapshot that the replica has given up, the next one waits a millisecond for each KiB that was sent. */
 enum { FAILED_PAUSE_MS_MAX = 60 * 1000 };
-#define STATE_BYTES_MAX (1024 * MIB)
-#define PACE_PAUSE_MAX_NS SECONDS(1) /* after one huge entry; well below every time-out */
+enum { UNSPOOLED_PAUSE_MS = 10 * 1000 }; /* after a state that fitted neither on the disk nor in memory */
+#define PACE_PAUSE_MAX_NS SECONDS(1)     /* after one huge entry; well below every time-out */
 
 enum snapshot_send_state {
 	SNAPSHOT_READING,
@@ -36,7 +39,7 @@ enum snapshot_send_state {
 /* Start of a chunk, to return to it. */
 struct position {
 	uint64_t seq, entry;
-	size_t state_at;
+	uint32_t piece;
 };
 
 struct snapshot_send {
@@ -47,11 +50,16 @@ struct snapshot_send {
 	uint64_t received_ms;
 	uint64_t sent_bytes;
 	unsigned tries;
-	uint64_t attempt;           /* counts the repetitions of BEGIN */
-	struct group_at at;         /* conf borrowed from `at_value` */
-	struct buf at_value;        /* owned */
-	struct buf changes;         /* owned: the state, as changes */
-	size_t state_at;            /* next byte of it */
+	uint64_t attempt;    /* counts the repetitions of BEGIN */
+	struct group_at at;  /* conf borrowed from `at_value` */
+	struct buf at_value; /* owned */
+	struct state_pieces
+		pieces; /* owned: the chunks of the state, in `spool` if that has a file, else in `changes` */
+	struct state_batch changes; /* owned */
+	struct state_spool spool;   /* owned */
+	struct buf fetched;         /* owned: a piece from the spool; empty: none */
+	uint32_t fetched_piece;     /* its number */
+	uint32_t piece;             /* the next one to send */
 	uint64_t entry;             /* next index to read from the log */
 	uint64_t message;           /* the last sequence of the entries that were read */
 	struct state_batch summary; /* owned; empty: the replica gets everything */
@@ -66,23 +74,52 @@ struct snapshot_send {
 	struct state *store;
 	uint64_t group;
 	bool (*is_summary_key)(struct slice key); /* NULL: no summary is sent */
+	size_t chunk_bytes, unspooled_bytes_max;
 	bool job_runs, too_large;
-	enum err job_result;
+	enum err job_result, spool_result;
 };
 
 static void snapshot_send_destroy(struct group_op *a)
 {
 	struct snapshot_send *f = CONTAINER_OF(a, struct snapshot_send, op);
 	buf_deinit(&f->at_value);
-	buf_deinit(&f->changes);
+	state_pieces_deinit(&f->pieces);
+	state_batch_deinit(&f->changes);
+	state_spool_close(&f->spool);
+	buf_deinit(&f->fetched);
 	state_batch_deinit(&f->summary);
 	buf_deinit(&f->read.entries);
 	mem_free(f);
 }
 
+static void snapshot_send_submit(
+	struct snapshot_send *f, enum io_pool pool, void (*run)(struct io_job *job), void (*done)(struct io_job *job))
+{
+	f->job = (struct io_job) { .run = run, .done = done };
+	f->job_runs = true;
+	io_job_submit(f->op.g->set->io, pool, &f->job);
+}
+
+static void snapshot_send_free(struct snapshot_send *f);
+
+static void snapshot_close_run(struct io_job *job)
+{
+	state_spool_close(&CONTAINER_OF(job, struct snapshot_send, job)->spool);
+}
+
+static void snapshot_close_done(struct io_job *job)
+{
+	snapshot_send_free(CONTAINER_OF(job, struct snapshot_send, job));
+}
+
+/* A worker closes the spool first, which frees its blocks. */
 static void snapshot_send_free(struct snapshot_send *f)
 {
 	struct group *g = f->op.g;
+	if (f->spool.file && !g->set->dead) {
+		snapshot_send_submit(f, IO_POOL_DISK, snapshot_close_run, snapshot_close_done);
+		return;
+	}
 	g->set->snapshot_send_count--;
 	group_op_remove(&f->op);
 	snapshot_send_destroy(&f->op);
@@ -128,22 +165,51 @@ void snapshot_send_stop(struct follower *p)
 
 /* ---- reading the state, on a worker ---- */
 
+static bool snapshot_state_spool(struct snapshot_send *f)
+{
+	f->spool_result = state_spool_write(&f->spool, f->job.io, &f->changes, f->chunk_bytes, &f->pieces);
+	return f->spool_result == OK;
+}
+
 static bool snapshot_collect_value(void *arg, struct slice key, struct slice value)
 {
 	struct snapshot_send *f = arg;
-	struct state_batch batch = { .ops = f->changes };
-	state_batch_put(&batch, key, value);
-	f->changes = batch.ops;
+	state_batch_put(&f->changes, key, value);
 	if (slice_eq(key, group_at_key)) buf_append_slice(&f->at_value, value);
 	if (f->is_summary_key && f->is_summary_key(key)) state_batch_put(&f->summary, key, value);
-	f->too_large = f->changes.n > STATE_BYTES_MAX;
+
+	if (f->spool_result == OK) return f->changes.ops.n <= f->spool.after_bytes || snapshot_state_spool(f);
+	f->too_large = f->changes.ops.n > f->unspooled_bytes_max;
 	return !f->too_large;
+}
+
+static void snapshot_state_collect(struct snapshot_send *f)
+{
+	state_spool_close(&f->spool);
+	state_pieces_deinit(&f->pieces);
+	state_batch_deinit(&f->changes);
+	state_batch_deinit(&f->summary);
+	buf_clear(&f->at_value);
+	f->job_result = state_group_each(f->store, f->group, SLICE_NULL, SLICE_NULL, snapshot_collect_value, f);
 }
 
 static void snapshot_state_run(struct io_job *job)
 {
 	struct snapshot_send *f = CONTAINER_OF(job, struct snapshot_send, job);
-	f->job_result = state_group_each(f->store, f->group, SLICE_NULL, SLICE_NULL, snapshot_collect_value, f);
+	snapshot_state_collect(f);
+	if (f->spool.file && f->spool_result == OK) (void)snapshot_state_spool(f);
+	if (f->spool_result != OK) snapshot_state_collect(f); /* into memory */
+	if (!f->spool.file) (void)state_pieces_add(&f->pieces, 0, buf_slice(&f->changes.ops), f->chunk_bytes);
+}
+
+static void snapshot_send_postpone(struct group *g, struct snapshot_send *f)
+{
+	diag_line(g->set->diag, DIAG_WARN,
+		"raft %s: replica %llx cannot catch up: the state that it needs has more than %zu MiB, and cannot be "
+		"written to a temporary file in %s: %s. This is tried again every %d s",
+		log_group_label(g->log), (unsigned long long)f->follower->id, f->unspooled_bytes_max / (size_t)MIB,
+		f->spool.dir, err_text(f->spool_result), UNSPOOLED_PAUSE_MS / 1000);
+	f->follower->snapshot_after_ms = set_now_ms(g->set) + UNSPOOLED_PAUSE_MS;
 }
 
 static void begin_send(struct group *g, struct snapshot_send *f);
@@ -153,10 +219,12 @@ static void snapshot_state_done(struct io_job *job)
 	struct snapshot_send *f = CONTAINER_OF(job, struct snapshot_send, job);
 	struct group *g = f->op.g;
 	f->job_runs = false;
+	diag_add(g->set->diag, COUNTER_log_spooled_bytes, f->spool.bytes);
 	if (!f->follower) {
 		snapshot_send_free(f);
 		return;
 	}
+	if (f->too_large) snapshot_send_postpone(g, f);
 	bool usable = f->job_result == OK && !f->too_large && group_at_decode(buf_slice(&f->at_value), &f->at) &&
 		      f->at.index > 0;
 	if (!usable || !lib_is_running(g) || !g->role.lib_is_leader) {
@@ -193,13 +261,13 @@ void snapshot_send_start(struct group *g, struct follower *p)
 	f->group = g->id;
 	if (log_identity(g->set->log)->format_level >= LOG_KEEP_FORMAT_LEVEL)
 		f->is_summary_key = g->ops->is_summary_key;
-	f->job.run = snapshot_state_run;
-	f->job.done = snapshot_state_done;
-	f->job_runs = true;
+	f->spool = log_spool(g->set->log);
+	f->chunk_bytes = g->set->options.chunk_bytes_max;
+	f->unspooled_bytes_max = g->set->options.received_bytes_max;
 	group_op_add(g, &f->op, snapshot_send_destroy);
 	update_keep_from(g);
 	diag_count(g->set->diag, COUNTER_raft_refills);
-	io_job_submit(g->set->io, IO_POOL_CHECKPOINT, &f->job);
+	snapshot_send_submit(f, IO_POOL_CHECKPOINT, snapshot_state_run, snapshot_state_done);
 }
 
 /* ---- sending ---- */
@@ -210,7 +278,7 @@ static void snapshot_send_rewind(struct group *g, struct snapshot_send *f, struc
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	f->seq = f->acked = 1;
-	f->state_at = 0;
+	f->piece = 0;
 	f->kept = kept;
 	f->entry = u64_max(info.first_index, kept.index + 1);
 	f->message = kept.seq;
@@ -254,18 +322,8 @@ static bool snapshot_chunk_send(struct group *g, struct snapshot_send *f, enum f
 	frame_part(o, bytes);
 	frame_end(o);
 	f->sent_bytes += bytes.n;
-	f->sent[f->seq % WINDOW_MAX] = (struct position) { f->seq, f->entry, f->state_at };
+	f->sent[f->seq % WINDOW_MAX] = (struct position) { f->seq, f->entry, f->piece };
 	return group_send(g, f->follower->id, RAFT_TRAFFIC_BULK);
-}
-
-/* Returns whole changes, at least one. */
-static struct slice state_chunk(const struct group *g, const struct snapshot_send *f)
-{
-	struct slice rest = slice_from(buf_slice(&f->changes), f->state_at), in = rest, key, value;
-	bool put;
-	while (rest.n - in.n < g->set->options.chunk_bytes_max && state_batch_next(&in, &put, &key, &value) == OK)
-		continue;
-	return slice_first(rest, rest.n - in.n);
 }
 
 static bool window_is_full(const struct group *g, const struct snapshot_send *f)
@@ -347,7 +405,7 @@ static void first_lacking_done(struct log_read_req *req)
 
 static void snapshot_send_behind(struct group *g, struct snapshot_send *f, struct log_kept kept)
 {
-	if (f->reading || f->summary.ops.n == 0) return; /* the tick repeats BEGIN */
+	if (f->reading || f->job_runs || f->summary.ops.n == 0) return; /* the tick repeats BEGIN */
 	if (kept.index > f->at.index) {
 		snapshot_send_all(g, f);
 		return;
@@ -360,6 +418,44 @@ static void snapshot_send_behind(struct group *g, struct snapshot_send *f, struc
 }
 
 /* ---- chunks and answers ---- */
+
+static void snapshot_fetch_run(struct io_job *job)
+{
+	struct snapshot_send *f = CONTAINER_OF(job, struct snapshot_send, job);
+	f->job_result = state_piece_read(f->spool.file, &f->pieces.p[f->fetched_piece], &f->fetched);
+}
+
+static void snapshot_fetch_done(struct io_job *job)
+{
+	struct snapshot_send *f = CONTAINER_OF(job, struct snapshot_send, job);
+	struct group *g = f->op.g;
+	f->job_runs = false;
+	if (!f->follower) {
+		snapshot_send_free(f);
+		return;
+	}
+
+	if (f->job_result != OK)
+		diag_line(g->set->diag, DIAG_WARN,
+			"raft %s: the snapshot for replica %llx begins again, its temporary file cannot be read: %s",
+			log_group_label(g->log), (unsigned long long)f->follower->id, err_text(f->job_result));
+	if (f->job_result != OK || !lib_is_running(g) || !g->role.lib_is_leader)
+		snapshot_send_stop(f->follower);
+	else
+		snapshot_send_more(g, f);
+}
+
+/* Returns the next chunk of the state, or nothing if a job has to read it first. */
+static struct slice snapshot_state_chunk(struct snapshot_send *f)
+{
+	const struct state_piece *piece = &f->pieces.p[f->piece];
+	if (!f->spool.file) return slice_of(f->changes.ops.p + piece->at, piece->bytes);
+	if (f->fetched.n && f->fetched_piece == f->piece) return buf_slice(&f->fetched);
+
+	f->fetched_piece = f->piece;
+	snapshot_send_submit(f, IO_POOL_DISK, snapshot_fetch_run, snapshot_fetch_done);
+	return SLICE_NULL;
+}
 
 /* Sends entries [from, S]; entries without live messages may be missing. */
 static void entries_done(struct log_read_req *req)
@@ -403,7 +499,7 @@ static void entries_done(struct log_read_req *req)
 
 static void snapshot_send_more(struct group *g, struct snapshot_send *f)
 {
-	while (f->state == SNAPSHOT_SENDING && !f->reading && !window_is_full(g, f)) {
+	while (f->state == SNAPSHOT_SENDING && !f->reading && !f->job_runs && !window_is_full(g, f)) {
 		if (f->entry <= f->at.index) {
 			f->is_paused = io_now_ns(g->set->io) < f->read_at_ns;
 			if (f->is_paused) return;
@@ -416,14 +512,15 @@ static void snapshot_send_more(struct group *g, struct snapshot_send *f)
 			log_read(g->log, &f->read);
 			return;
 		}
-		struct slice chunk = state_chunk(g, f);
-		if (chunk.n == 0) {
+		if (f->piece == f->pieces.count) {
 			if (f->acked == f->seq) commit_send(g, f);
 			return;
 		}
+		const struct slice chunk = snapshot_state_chunk(f);
+		if (chunk.n == 0) return;
 		if (!snapshot_chunk_send(g, f, FRAME_CHUNK_STATE, chunk)) return; /* the tick repeats BEGIN */
 		f->seq++;
-		f->state_at += chunk.n;
+		f->piece++;
 	}
 }
 
@@ -435,7 +532,7 @@ static void resume_from(struct group *g, struct snapshot_send *f, uint64_t seq)
 		snapshot_send_rewind(g, f, (struct log_kept) { 0 });
 	} else if (seq < f->seq && p->seq == seq) {
 		f->entry = p->entry;
-		f->state_at = p->state_at;
+		f->piece = p->piece;
 		f->seq = f->acked = seq;
 	} else if (seq != f->seq) {
 		snapshot_send_restart(g, f);
@@ -487,9 +584,7 @@ void snapshot_send_tick(struct group *g, struct follower *p)
 		f->is_paused = false;
 		snapshot_send_more(g, f);
 	}
-	if (!f || f->state == SNAPSHOT_READING || f->reading ||
-		now - f->received_ms < 2 * (uint64_t)g->set->options.election_ms)
-		return;
+	if (!f || f->job_runs || f->reading || now - f->received_ms < 2 * (uint64_t)g->set->options.election_ms) return;
 	if (++f->tries > TRIES_MAX) {
 		snapshot_send_stop(p);
 		return;

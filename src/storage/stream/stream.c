@@ -109,6 +109,21 @@ static void stream_on_drop(struct group_load *l)
 	l->loaded = NULL;
 }
 
+/* Leaves an empty stream with its configuration. It answers no request: it does not lead, and its group is installing. */
+static void stream_on_unload(void *owner)
+{
+	struct stream *s = owner;
+	struct stream_load *t = NEW(struct stream_load);
+	struct group_load l = { .loaded = t };
+	ASSERT(!s->leading);
+	machine_init(&t->machine, &s->machine.config, io_random_u64(s->options.io));
+	t->has_config = true;
+
+	const enum err e = stream_on_take(s, &l);
+	ASSERT(e == OK);
+	stream_on_drop(&l);
+}
+
 /* Planted bug: a start skips records of one kind. */
 static bool is_left_out(const struct stream *s, const struct record *r)
 {
@@ -306,6 +321,7 @@ static void stream_on_remedy(void *owner, struct buf *command)
 
 static const struct group_ops stream_group_ops = {
 	.load = stream_on_load,
+	.unload = stream_on_unload,
 	.take = stream_on_take,
 	.drop = stream_on_drop,
 	.apply = stream_on_apply,

@@ -414,6 +414,7 @@ static void actor_teardown(void *software)
 		{ COUNTER_log_segments_dropped, "log segment dropped" },
 		{ COUNTER_log_segments_rewritten, "log segment rewritten" },
 		{ COUNTER_log_state_shrinks, "log state file shrunk" },
+		{ COUNTER_log_spooled_bytes, "log byte spooled" },
 		{ COUNTER_log_installs, "log install" },
 	};
 	for (size_t i = 0; i < COUNT_OF(counts); i++)

@@ -80,6 +80,7 @@ static const struct batch_floor floors[] = {
 	{ "log install done", 0.4 },
 	{ "log segment rewritten", 0.4 },
 	{ "log state file shrunk", 0.4 },
+	{ "log byte spooled", 100 },
 	{ "crash while a state file shrinks", 0.03 },
 	{ "log doubt entered", 0.4 },
 	{ "log doubt left", 0.4 },

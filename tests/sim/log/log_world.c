@@ -64,6 +64,7 @@ static void world_shape(struct world *w)
 		.space_low_bytes = 256 * KIB,
 		.space_none_bytes = 128 * KIB,
 		.state_large_bytes = w->options.seed % 3 == 2 ? 256 : 0,
+		.spool_after_bytes = w->options.seed % 7 < 3 ? 60 : 0,
 		.state = &state_sim,
 		.fatal = world_fatal,
 		.fatal_arg = w,

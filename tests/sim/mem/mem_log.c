@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "sim/mem/mem_log_impl.h"
+#include "thebes/state_spool.h"
 #include "thebes/log_access.h"
 #include "thebes/log_missing.h"
 #include "thebes/log_place.h"
@@ -124,6 +125,13 @@ void log_doubt_begin(struct log_group *g, const char *why)
 	UNREACHABLE();
 }
 struct state *log_state(struct log *l) { return &l->state; }
+
+/* Spools are the only files, in the root of the simulated disk. */
+struct state_spool log_spool(const struct log *l)
+{
+	(void)l;
+	return (struct state_spool) { .dir = "/.", .after_bytes = MIB };
+}
 
 uint64_t mem_log_delay(struct log *l)
 {

@@ -146,6 +146,13 @@ static enum err chain_load(struct group_load *l)
 			: OK;
 }
 
+static void chain_unload(void *owner)
+{
+	struct chain *c = owner;
+	c->index = c->hash = c->count = c->seq = c->last_number = 0;
+	c->unload_count++;
+}
+
 static void chain_drop(struct group_load *l) { mem_free(l->loaded); }
 
 /* The state of `index`: all replicas must have the same at the last command up to there (S9). */
@@ -193,6 +200,11 @@ static void chain_capture(void *owner, struct state_batch *batch)
 	le64_put(value + 24, c->seq);
 	le64_put(value + 32, c->last_number);
 	state_batch_put(batch, slice_of(state_key, sizeof state_key), slice_of(value, sizeof value));
+
+	uint8_t *zeros = c->padding_mib ? mem_zalloc(MIB) : NULL;
+	for (unsigned i = 0; i < c->padding_mib; i++)
+		state_batch_put(batch, slice_of((uint8_t[]) { 'p', (uint8_t)i }, 2), slice_of(zeros, MIB));
+	mem_free(zeros);
 }
 
 static void chain_checkpointed(void *owner, uint64_t index)
@@ -242,6 +254,7 @@ static uint64_t chain_state_hash(void *owner) { return ((const struct chain *)ow
 
 const struct group_ops chain_ops = {
 	.load = chain_load,
+	.unload = chain_unload,
 	.take = chain_take,
 	.drop = chain_drop,
 	.apply = chain_apply,

@@ -40,6 +40,8 @@ struct chain {
 	uint64_t leading_term;
 	uint64_t index, hash, count, seq, last_number; /* the state; seq: of the last record */
 	uint64_t checkpoint_record, poison; /* poison: a command with this number is of an unknown kind; 0: none */
+	unsigned padding_mib;               /* of zeros in each capture */
+	unsigned unload_count;
 };
 extern const struct group_ops chain_ops; /* owner: struct chain */
 /* Appends the body of a command. */

@@ -40,6 +40,7 @@ void raft_disk_options(const struct raft_machine *m, struct log_options *o)
 		.cache_bytes_max = 32 * KIB,
 		.space_low_bytes = 256 * KIB,
 		.space_none_bytes = 128 * KIB,
+		.spool_after_bytes = sim_seed(m->world->s) % 7 < 3 ? 60 : 0,
 		.state = &state_sim,
 		.key = sim_store_has_key(m->world->s, m->world->bug) ? SIM_STORE_KEY : NULL,
 	};

@@ -89,13 +89,12 @@ static enum err checkpoint_group_fetch_unapplied(struct checkpoint *r, struct ch
 	return e;
 }
 
-/* Reads the state that an install received. If it is damaged, the group loses its state, and the checkpoint
+/* Verifies the state that an install received. If it is damaged, the group loses its state, and the checkpoint
  * continues. */
-static enum err checkpoint_group_read_state(struct io *io, struct checkpoint_group *rg)
+static enum err checkpoint_group_scan_state(struct io *io, struct checkpoint_group *rg)
 {
-	enum err e = install_read_state(io, &rg->place, rg->state_bytes, rg->state_crc, &rg->state);
+	enum err e = install_scan_state(io, &rg->place, rg->state_bytes, rg->state_crc, &rg->file);
 	if (e != ERR_CORRUPT && !segment_is_lost(e)) return e;
-	buf_clear(&rg->state);
 	rg->is_state_bad = true;
 	group_meta_lose_state(&rg->meta);
 	return OK;
@@ -117,7 +116,7 @@ static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_gro
 	rg->place.pace = &r->pace;
 	if (rg->needs_dir && rg->copies.count)
 		e = r->syncs_tree ? segment_dir_make_unsynced(io, &rg->place) : segment_dir_make(io, &rg->place);
-	if (e == OK && rg->is_installed) e = checkpoint_group_read_state(io, rg);
+	if (e == OK && rg->is_installed) e = checkpoint_group_scan_state(io, rg);
 	if (e == OK && rg->rewrite) e = checkpoint_group_rewrite(r, rg);
 	if (e != OK) return e;
 	struct segment_writer w;
@@ -140,7 +139,7 @@ static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_gro
 
 /* ---- the state store ---- */
 
-static struct state_change checkpoint_group_change(struct checkpoint_group *rg)
+static struct state_change checkpoint_group_change(struct checkpoint *r, struct checkpoint_group *rg)
 {
 	segment_list_deinit(&rg->meta.segments);
 	segment_list_copy(&rg->meta.segments, &rg->list);
@@ -149,7 +148,8 @@ static struct state_change checkpoint_group_change(struct checkpoint_group *rg)
 		.group = rg->id,
 		.drop = rg->is_installed,
 		.meta = buf_slice(&rg->meta_bytes),
-		.batch = rg->is_installed ? buf_slice(&rg->state) : buf_slice(&rg->batch.ops),
+		.source = batch_file_source(&rg->file, r->job.io, r->encryption, rg->id),
+		.batch = buf_slice(&rg->batch.ops),
 	};
 }
 
@@ -157,7 +157,7 @@ static enum err checkpoint_commit(struct checkpoint *r)
 {
 	uint32_t count = r->count + r->drops_count;
 	struct state_change *changes = mem_zalloc((count + 1) * sizeof *changes);
-	for (uint32_t i = 0; i < r->count; i++) changes[i] = checkpoint_group_change(r->groups[i]);
+	for (uint32_t i = 0; i < r->count; i++) changes[i] = checkpoint_group_change(r, r->groups[i]);
 	for (uint32_t i = 0; i < r->drops_count; i++)
 		changes[r->count + i] = (struct state_change) { .group = r->drops[i], .drop = true };
 	struct state_batch sealed = { 0 };
@@ -200,6 +200,7 @@ void checkpoint_run(struct io_job *job)
 	}
 	/* Captures may be large and take time to free, so the worker frees them, not the loop. */
 	for (uint32_t i = 0; i < r->count; i++) state_batch_deinit(&r->groups[i]->batch);
+	state_spool_close(&r->spooling.spool);
 }
 
 /* ---- memory ---- */
@@ -214,7 +215,7 @@ void checkpoint_group_free(struct checkpoint_group *rg)
 	segment_list_deinit(&rg->list);
 	buf_deinit(&rg->moved);
 	buf_deinit(&rg->meta_bytes);
-	buf_deinit(&rg->state);
+	batch_file_deinit(&rg->file);
 	rewrite_plan_free(rg->rewrite);
 	mem_free(rg->erase.p);
 	mem_free(rg);
@@ -224,6 +225,7 @@ void checkpoint_free(struct checkpoint *r)
 {
 	if (!r) return;
 	for (uint32_t i = 0; i < r->count; i++) checkpoint_group_free(r->groups[i]);
+	state_spool_close(&r->spooling.spool);
 	mem_free(r->groups);
 	mem_free(r->files);
 	mem_free(r->groups_dir);

@@ -34,17 +34,27 @@ struct checkpoint_group {
 	bool is_state_bad;    /* set by the worker: the installed state is damaged */
 	uint64_t state_bytes; /* S19: of the state file of an install */
 	uint32_t state_crc;
-	struct state_batch batch;           /* owned: the captured state */
+	struct state_batch batch;           /* owned: the captured state behind that in `file` */
+	struct batch_file file;             /* owned: the spooled part of the capture, or the installed state */
 	struct group_meta meta;             /* owned: the new metadata; the worker completes its segments */
 	struct segment_list dropped;        /* owned: segments that are no longer in `meta` */
 	struct segment_range bad;           /* damaged entries that the worker found; from 0 = none */
 	bool has_bad_slot, has_bad_segment; /* where it found them */
 	struct segment_list list;           /* owned, the worker's result: the new segments */
 	struct buf moved;                   /* owned, the worker's result: the entries of `unapplied` */
-	struct buf meta_bytes, state;       /* owned, used only by the worker */
+	struct buf meta_bytes;              /* owned, used only by the worker */
 	uint64_t checkpointed_count;
 	struct rewrite_plan *rewrite; /* owned, or NULL */
 	struct seq_set erase;         /* owned: sequences to erase from the entries in `copies` (S15) */
+};
+
+struct capture_spool {
+	struct state_spool spool;
+	uint64_t held_bytes;    /* in memory, of the groups that are examined */
+	uint64_t counted_bytes; /* of the spool, in the node's counter */
+	bool is_allowed;
+	bool is_writing; /* a job uses the spool, the list of groups, and their `batch` and `file` */
+	enum err result;
 };
 
 struct checkpoint {
@@ -61,6 +71,7 @@ struct checkpoint {
 	uint64_t dead_count;
 	struct checkpoint_group **groups; /* owned array of owned */
 	uint32_t count, cap;
+	struct capture_spool spooling;
 	/* for the worker */
 	char *groups_dir;       /* owned */
 	bool syncs_tree;        /* one sync for the remaining files of the checkpoint */
@@ -82,9 +93,12 @@ struct checkpoint {
 };
 /* examine.c: continues to examine the groups where the last slice ended. Returns true if all groups are finished. */
 bool checkpoint_examine(struct checkpoint *r);
-/* Removes the group from the checkpoint if the last slice did not finish it. It is examined again if it still
+/* Excludes the group from the checkpoint if the last slice did not finish it. It is examined again if it still
  * exists. */
 void checkpoint_drop_unfinished(struct checkpoint *r, const struct log_group *g);
+/* capture_spool.c: the examination continues when the job that this starts is done. */
+bool capture_spool_is_due(const struct checkpoint *r);
+void capture_spool_start(struct checkpoint *r);
 /* checkpoint.c */
 void checkpoint_run(struct io_job *job);
 void checkpoint_free(struct checkpoint *r);

@@ -3,6 +3,7 @@
  * slots to segments, so that the slots can be written again.
  *
  *   idle ──> examine: examine.c, selects entries in slices over several turns, and captures the owners' state
+ *                     (capture_spool.c)
  *        ──> sync: waits until everything that was captured is durable on this node (S13)
  *        ──> work: checkpoint.c, on the checkpoint worker
  *        ──> record: appends entries that are not applied to the journal again (S12), followed by CHECKPOINT
@@ -106,6 +107,7 @@ static void checkpoint_begin(struct log *l, uint64_t use)
 	r->number = t->checkpoint_next;
 	r->begun_ns = io_now_ns(l->io);
 	r->use = use;
+	r->spooling = (struct capture_spool) { .spool = log_spool(l), .is_allowed = !t->avoids_spool };
 	list_init(&r->reqs);
 	if (t->is_requested) {
 		list_splice_back(&r->reqs, &t->requests);
@@ -240,8 +242,30 @@ static void checkpoint_undo(struct log *l, struct checkpoint *r)
 	io_timer_start(l->io, &t->retry, MILLIS(RETRY_MS));
 }
 
+/* Returns true if the checkpoint may succeed without its spool, which it could not read, or whose space it lacked. */
+static bool checkpoint_failed_by_spool(const struct checkpoint *r)
+{
+	return r->spooling.counted_bytes && (r->result == ERR_NO_SPACE || r->result == ERR_CANCELLED);
+}
+
+/* The next checkpoint captures the changes again, or finds the damage in the state of an install. */
+static void checkpoint_abandon_unread(struct log *l, struct checkpoint *r)
+{
+	enum err e = OK;
+	for (uint32_t i = 0; e == OK && i < r->count; i++) e = r->groups[i]->file.error;
+	diag_line(l->diag, DIAG_WARN,
+		"log checkpoint %llu abandoned, tried again soon: a file with its changes cannot be read: %s",
+		(unsigned long long)r->number, err_text(e));
+	checkpoint_undo(l, r);
+}
+
 static void checkpoint_abandon(struct log *l, struct checkpoint *r)
 {
+	l->checkpoints.avoids_spool |= checkpoint_failed_by_spool(r);
+	if (r->result == ERR_CANCELLED) {
+		checkpoint_abandon_unread(l, r);
+		return;
+	}
 	bool is_space = r->result == ERR_NO_SPACE || r->result == ERR_FILES || r->result == ERR_NO_MEMORY;
 	/* Both files of the state store are damaged. Streams continue as long as the journal has space. */
 	bool is_state_lost = r->is_state_failure && r->result == ERR_CORRUPT;
@@ -428,6 +452,7 @@ static void checkpoint_write_record(struct log *l, struct checkpoint *r)
 	t->stored_sum = r->head.sum;
 	t->checkpointed_use = r->use;
 	t->checkpoint_next = r->number + 1;
+	t->avoids_spool = false;
 	t->phase = CHECKPOINT_RECORD;
 	r->recorded.done = checkpoints_recorded;
 	journal_wait(l, &r->recorded);
@@ -442,8 +467,8 @@ static void checkpoint_done(struct io_job *job)
 	if (!l->is_dead) {
 		ASSERT(l->checkpoints.phase == CHECKPOINT_WORK && l->checkpoints.checkpoint == r);
 		state_copy_committed(l, r->is_state_failure && r->result == ERR_CORRUPT);
-		if (r->is_state_failure || (r->result == OK && !r->has_found_damage))
-			state_space_committed(l, r->result);
+		const bool has_tried_commit = r->is_state_failure || (r->result == OK && !r->has_found_damage);
+		if (has_tried_commit && !checkpoint_failed_by_spool(r)) state_space_committed(l, r->result);
 		obstacle_note(l, r->result);
 		if (r->result != OK)
 			checkpoint_abandon(l, r);
@@ -540,8 +565,12 @@ static void step_idle(struct log *l)
 static void step_examine(struct log *l)
 {
 	struct checkpoints *t = checkpoints_of(l);
+	if (t->checkpoint->spooling.is_writing) return;
 	if (!checkpoint_examine(t->checkpoint)) {
-		io_timer_start(l->io, &t->step, 0);
+		if (capture_spool_is_due(t->checkpoint))
+			capture_spool_start(t->checkpoint);
+		else
+			io_timer_start(l->io, &t->step, 0);
 		return;
 	}
 	t->checkpoint->sync_number = log_has_bug(l, FAULT_bug_s13_state_ahead) ? 0 : journal_last_number(l);

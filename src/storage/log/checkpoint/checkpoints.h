@@ -37,6 +37,7 @@ struct checkpoints {
 	struct io_timer step;                   /* runs the next slice of work */
 	struct io_timer retry;                  /* after a failed checkpoint (S16) */
 	bool lacked_space;                      /* was the cause of that failure */
+	bool avoids_spool;                      /* until a checkpoint succeeds: its spool may have been the cause */
 	bool is_stopped;                        /* both files of the state store are damaged */
 	bool is_requested;
 	uint64_t requested_number; /* the block that must be durable before the requested checkpoint begins */

@@ -219,6 +219,7 @@ bool checkpoint_examine(struct checkpoint *r)
 {
 	uint64_t budget = r->log->options.ask_max;
 	for (;;) {
+		if (capture_spool_is_due(r)) return false;
 		if (!r->examining) {
 			struct log_group *g = log_group_after(r->log, r->cursor_id);
 			if (!g) return true;
@@ -235,6 +236,7 @@ bool checkpoint_examine(struct checkpoint *r)
 		}
 		uint64_t id = r->examining->id;
 		if (!checkpoint_group_examine(r, r->examining, r->examining_to, &budget)) return false;
+		r->spooling.held_bytes += r->examining->batch.ops.n;
 		r->examining = NULL;
 		r->cursor_id = id;
 	}
@@ -243,7 +245,6 @@ bool checkpoint_examine(struct checkpoint *r)
 void checkpoint_drop_unfinished(struct checkpoint *r, const struct log_group *g)
 {
 	if (!r->examining || r->examining->g != g) return;
-	ASSERT(r->count > 0 && r->groups[r->count - 1] == r->examining);
-	checkpoint_group_free(r->groups[--r->count]);
+	r->examining->g = NULL; /* it is freed later, because a job may be spooling its capture */
 	r->examining = NULL;
 }

@@ -54,5 +54,10 @@ extern const struct state_ops encryption_view_ops;
 /* Replaces the batches of the changes by encrypted ones, which lie in the empty `sealed`. Does nothing if c is NULL. */
 void encryption_seal_changes(
 	struct encryption *c, struct state_change *changes, unsigned count, struct state_batch *sealed);
+/* Reserves the nonces for changes that are sealed piece by piece: they follow `nonce`. Adds the growth to *tally. */
+void encryption_reserve(struct encryption *c, struct state_tally *tally, uint8_t nonce[CIPHER_NONCE_BYTES]);
+/* Replaces the content of `sealed` by the encrypted changes, and advances the nonce. */
+void encryption_seal_piece(const struct encryption *c, uint64_t group, uint8_t nonce[CIPHER_NONCE_BYTES],
+	struct slice changes, struct state_batch *sealed);
 
 #endif

@@ -58,10 +58,10 @@ static struct slice coder_stored_key(struct value_coder *v, struct slice key)
 /* ---- writing ---- */
 
 /* Nonces count up from a random one of each start. */
-static const uint8_t *encryption_next_nonce(struct encryption *c)
+static const uint8_t *nonce_advance(uint8_t nonce[CIPHER_NONCE_BYTES], uint64_t count)
 {
-	le64_put(c->nonce, le64_get(c->nonce) + 1);
-	return c->nonce;
+	le64_put(nonce, le64_get(nonce) + count);
+	return nonce;
 }
 
 static void coder_put(
@@ -81,23 +81,46 @@ static void coder_put(
 	state_batch_put_stored(to, stored_key, buf_slice(&v->sealed));
 }
 
+static void coder_seal(
+	struct value_coder *v, uint8_t nonce[CIPHER_NONCE_BYTES], struct slice in, struct state_batch *sealed)
+{
+	struct slice key, value;
+	bool is_put;
+	while (state_batch_next(&in, &is_put, &key, &value) == OK) {
+		if (is_put)
+			coder_put(v, nonce_advance(nonce, 1), key, value, sealed);
+		else
+			state_batch_del(sealed, coder_stored_key(v, key));
+	}
+	ASSERT(in.n == 0);
+}
+
+void encryption_reserve(struct encryption *c, struct state_tally *tally, uint8_t nonce[CIPHER_NONCE_BYTES])
+{
+	memcpy(nonce, c->nonce, CIPHER_NONCE_BYTES);
+	(void)nonce_advance(c->nonce, tally->put_count);
+	tally->put_bytes += tally->put_count * (HIDDEN_KEY_BYTES + KEY_LENGTH_BYTES + CIPHER_OVERHEAD_BYTES);
+}
+
+void encryption_seal_piece(const struct encryption *c, uint64_t group, uint8_t nonce[CIPHER_NONCE_BYTES],
+	struct slice changes, struct state_batch *sealed)
+{
+	struct value_coder v = coder_of(c, group);
+	buf_clear(&sealed->ops);
+	sealed->count = 0;
+	coder_seal(&v, nonce, changes, sealed);
+	coder_deinit(&v);
+}
+
 void encryption_seal_changes(
 	struct encryption *c, struct state_change *changes, unsigned count, struct state_batch *sealed)
 {
 	if (!c) return;
 	struct value_coder v = coder_of(c, 0);
 	for (unsigned i = 0; i < count; i++) {
-		struct slice in = changes[i].batch, key, value;
 		size_t before = sealed->ops.n;
-		bool is_put;
 		v.group = changes[i].group;
-		while (state_batch_next(&in, &is_put, &key, &value) == OK) {
-			if (is_put)
-				coder_put(&v, encryption_next_nonce(c), key, value, sealed);
-			else
-				state_batch_del(sealed, coder_stored_key(&v, key));
-		}
-		ASSERT(in.n == 0);
+		coder_seal(&v, c->nonce, changes[i].batch, sealed);
 		changes[i].batch.n = sealed->ops.n - before;
 	}
 	for (size_t i = 0, at = 0; at < sealed->ops.n; at += changes[i++].batch.n)

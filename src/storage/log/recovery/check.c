@@ -533,9 +533,11 @@ static enum err segment_check(struct check *c, const struct log_group *g, const 
 /* Verifies the state of an install that no checkpoint has moved to the state store yet (S19). */
 static enum err check_installed(struct check *c, const struct log_group *g, const struct segment_place *place)
 {
-	struct buf bytes = { 0 }, path = { 0 };
-	enum err e = install_read_state(c->io, place, g->installed_state_bytes, g->installed_state_crc, &bytes);
-	c->report->bytes += bytes.n;
+	struct batch_file file = { 0 };
+	struct buf path = { 0 };
+	enum err e = install_scan_state(c->io, place, g->installed_state_bytes, g->installed_state_crc, &file);
+	batch_file_deinit(&file);
+	if (e == OK) c->report->bytes += g->installed_state_bytes;
 	if (e == ERR_CORRUPT || e == ERR_NOT_FOUND || e == ERR_IO) {
 		report_finding(c, &(struct log_finding) { .is_damage = true,
 					  .group = g->id,
@@ -543,7 +545,6 @@ static enum err check_installed(struct check *c, const struct log_group *g, cons
 					  .what = "the state that came with an install is damaged" });
 		e = OK;
 	}
-	buf_deinit(&bytes);
 	buf_deinit(&path);
 	return check_fail(c, e, "an install of group %llu cannot be read: %s", (unsigned long long)g->id, err_text(e));
 }

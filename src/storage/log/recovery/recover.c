@@ -283,6 +283,13 @@ static enum err recover_init(struct recovery *s)
 	return OK;
 }
 
+/* A spool that stays only takes space, until the next one replaces it. */
+static enum err recover_spool(struct recovery *s)
+{
+	const enum err e = state_spool_remove(s->io, s->dir);
+	return e == ERR_CRASHED ? e : OK;
+}
+
 static enum err recover_space(struct recovery *s)
 {
 	struct space *p = &s->log->space;
@@ -296,7 +303,8 @@ enum err recover_store(struct log *l, char *why, size_t why_bytes)
 	static enum err (*const steps[])(struct recovery * s) = { recover_lock, recover_identity, recover_place_replace,
 		recover_ring, recover_options, recover_init, recover_slots, recover_state, recover_groups,
 		recover_position, recover_checkpoint_record, recover_place_commit, recover_partials, recover_record,
-		recover_slot_sizes, recover_place_finish, recover_installs, recover_orphans, recover_space };
+		recover_slot_sizes, recover_place_finish, recover_spool, recover_installs, recover_orphans,
+		recover_space };
 	struct recovery s = { .log = l, .io = l->io, .dir = l->options.dir, .why = why, .why_bytes = why_bytes };
 	enum err e = obstacle_check(l, false, why, why_bytes);
 	if (e != OK) return e;

@@ -4,8 +4,9 @@
 #include "recovery/recover.h"
 
 struct move {
-	struct state_change *changes; /* owned array; its slices are borrowed from metas and batches */
-	struct buf *metas, *batches;  /* owned arrays */
+	struct state_change *changes; /* owned array; it refers to metas and files */
+	struct buf *metas;            /* owned array */
+	struct batch_file *files;     /* owned array */
 	struct log_group **groups;    /* owned array */
 	unsigned count;
 };
@@ -16,12 +17,10 @@ static enum err move_read(struct recovery *s, struct move *m, struct log_group *
 	log_group_place(g, &place);
 	unsigned i = m->count++;
 	m->groups[i] = g;
-	enum err e =
-		install_read_state(s->io, &place, g->installed_state_bytes, g->installed_state_crc, &m->batches[i]);
+	enum err e = install_scan_state(s->io, &place, g->installed_state_bytes, g->installed_state_crc, &m->files[i]);
 	struct group_meta meta;
 	checkpoints_meta(g, &meta);
 	if (e == ERR_CORRUPT || segment_is_lost(e)) {
-		buf_clear(&m->batches[i]);
 		log_group_set_in_doubt(g, DOUBT_STATE, 1, "the state that came with an install is damaged");
 		group_meta_lose_state(&meta);
 		g->state_index = g->state_term = g->conf_index = 0;
@@ -34,7 +33,7 @@ static enum err move_read(struct recovery *s, struct move *m, struct log_group *
 		.group = g->id,
 		.drop = true,
 		.meta = buf_slice(&m->metas[i]),
-		.batch = buf_slice(&m->batches[i]),
+		.source = batch_file_source(&m->files[i], s->io, s->log->encryption, g->id),
 	};
 	return e;
 }
@@ -44,10 +43,9 @@ static enum err move_commit(struct recovery *s, struct move *m)
 	struct log *l = s->log;
 	struct checkpoints *t = &l->checkpoints;
 	struct state_head head = { .checkpoint = t->checkpoint_next };
-	struct state_batch sealed = { 0 };
-	encryption_seal_changes(l->encryption, m->changes, m->count, &sealed);
 	enum err e = l->options.state->commit(l->state, m->changes, m->count, &head);
-	state_batch_deinit(&sealed);
+	for (unsigned i = 0; e == ERR_CANCELLED && i < m->count; i++)
+		if (m->files[i].error != OK) e = m->files[i].error;
 	if (e != OK) return e;
 	struct checkpoint_record next = {
 		.checkpoint = head.checkpoint,
@@ -80,7 +78,7 @@ enum err recover_installs(struct recovery *s)
 	struct move m = {
 		.changes = mem_zalloc(count * sizeof *m.changes),
 		.metas = mem_zalloc(count * sizeof *m.metas),
-		.batches = mem_zalloc(count * sizeof *m.batches),
+		.files = mem_zalloc(count * sizeof *m.files),
 		.groups = mem_zalloc(count * sizeof(struct log_group *)),
 	};
 	enum err e = OK;
@@ -89,11 +87,11 @@ enum err recover_installs(struct recovery *s)
 	if (e == OK) e = move_commit(s, &m);
 	for (unsigned i = 0; i < count; i++) {
 		buf_deinit(&m.metas[i]);
-		buf_deinit(&m.batches[i]);
+		batch_file_deinit(&m.files[i]);
 	}
 	mem_free(m.changes);
 	mem_free(m.metas);
-	mem_free(m.batches);
+	mem_free(m.files);
 	mem_free(m.groups);
 	return recovery_fail(s, e, "an install cannot be finished: %s", err_text(e));
 }

@@ -56,3 +56,15 @@ enum err state_batch_next(struct slice *in, bool *put, struct slice *key, struct
 	*in = slice_from(rest, key_bytes + value_bytes);
 	return OK;
 }
+
+size_t state_tally_add(struct state_tally *t, struct slice changes, size_t bytes_min)
+{
+	struct slice in = changes, key, value;
+	bool put;
+	while (changes.n - in.n < bytes_min && state_batch_next(&in, &put, &key, &value) == OK) {
+		t->count++;
+		t->put_count += put;
+		t->put_bytes += put ? key.n + value.n : 0;
+	}
+	return changes.n - in.n;
+}

@@ -35,6 +35,8 @@ enum {
 	NODE_EXTRA_BYTES = 10 + STATE_PREFIX_BYTES + STATE_CRC_BYTES
 }; /* a value's share of its page, beside key and value */
 
+enum { RC_SOURCE_FAILED = -1 }; /* neither an errno nor a code of LMDB */
+
 /* A commit that may write more goes through a writable map. Some tests set it to 0. */
 #ifndef THEBES_HEAP_COMMIT_BYTES_MAX
 #define THEBES_HEAP_COMMIT_BYTES_MAX (16 * MIB)
@@ -67,6 +69,7 @@ enum err state_lmdb_err(int rc)
 	} rows[] = {
 		{ MDB_SUCCESS, OK },
 		{ MDB_NOTFOUND, ERR_NOT_FOUND },
+		{ RC_SOURCE_FAILED, ERR_CANCELLED },
 		{ MDB_MAP_FULL, ERR_NO_SPACE },
 		{ MDB_TXN_FULL, ERR_NO_SPACE },
 		{ ENOSPC, ERR_NO_SPACE },
@@ -404,20 +407,37 @@ static int commit_drop(struct commit *c, uint64_t group)
 	return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
+struct commit_group {
+	struct commit *commit;
+	uint64_t group;
+	int rc;
+};
+
+static bool commit_piece(void *arg, struct slice in)
+{
+	struct commit_group *g = arg;
+	uint8_t buffer[KEY_BYTES_MAX];
+	struct slice key, value;
+	bool put;
+	enum err e = OK;
+	while (g->rc == 0 && (e = state_batch_next(&in, &put, &key, &value)) == OK) {
+		struct slice k = key_make(buffer, g->group, STATE_TAG_OWNER, key);
+		g->rc = put ? commit_put(g->commit, k, value) : commit_del(g->commit, k);
+	}
+	/* Batches are made by state_batch_put, or were checked when received from a peer. */
+	ASSERT(e == OK || e == ERR_EOF);
+	return g->rc == 0;
+}
+
 static int commit_change(struct commit *c, const struct state_change *change)
 {
 	uint8_t buffer[KEY_BYTES_MAX];
-	struct slice in = change->batch, key, value;
-	bool put;
-	enum err e = OK;
 	ASSERT(change->group > 0);
-	int rc = change->drop ? commit_drop(c, change->group) : 0;
-	while (rc == 0 && (e = state_batch_next(&in, &put, &key, &value)) == OK) {
-		struct slice k = key_make(buffer, change->group, STATE_TAG_OWNER, key);
-		rc = put ? commit_put(c, k, value) : commit_del(c, k);
-	}
-	ASSERT(e == OK ||
-		e == ERR_EOF); /* batches are made by state_batch_put, or were checked when received from a peer */
+	struct commit_group g = { c, change->group, change->drop ? commit_drop(c, change->group) : 0 };
+	if (g.rc == 0 && change->source && !change->source->read(change->source, commit_piece, &g))
+		return RC_SOURCE_FAILED;
+
+	int rc = commit_piece(&g, change->batch) ? 0 : g.rc;
 	if (rc == 0 && change->meta.p)
 		rc = commit_put(c, key_make(buffer, change->group, STATE_TAG_META, SLICE_NULL), change->meta);
 	return rc;
@@ -474,11 +494,10 @@ static uint64_t commit_bytes_max(
 {
 	uint64_t bytes = 0, rows = 1;
 	for (unsigned i = 0; i < count; i++) {
-		struct slice in = changes[i].batch, key, value;
-		bool put;
-		bytes += changes[i].meta.n + NODE_EXTRA_BYTES;
-		for (rows += 2; state_batch_next(&in, &put, &key, &value) == OK; rows++)
-			bytes += put ? key.n + value.n + NODE_EXTRA_BYTES : 0;
+		struct state_tally t = changes[i].source ? changes[i].source->tally : (struct state_tally) { 0 };
+		(void)state_tally_add(&t, changes[i].batch, SIZE_MAX);
+		bytes += changes[i].meta.n + t.put_bytes + (t.put_count + 1) * NODE_EXTRA_BYTES;
+		rows += t.count + 2;
 	}
 	return 2 * bytes + u64_min((appends ? 2 : rows) * s->path_bytes, s->tree_bytes) + s->tree_bytes / 256;
 }
@@ -568,7 +587,7 @@ static enum err commit_mapped(struct state_of_lmdb *s, const struct state_change
 	env_reopen(s);
 
 	if (rc == MDB_MAP_FULL) return ERR_AGAIN;
-	/* The only system call of the transaction is msync. If that fails, the page cache may show a commit that the
+	/* The only system call of LMDB in the transaction is msync. If that fails, the page cache may show a commit that the
 	 * disk lacks (S17). */
 	return rc > 0 && rc != ENOMEM ? ERR_IO : state_lmdb_err(rc);
 }

@@ -52,7 +52,7 @@ void state_space_committed(struct log *l, enum err e)
 uint64_t state_space_kept_bytes(const struct log *l)
 {
 	const struct state_space *s = &l->state_space;
-	return state_is_large(l) ? s->used.needed_bytes << s->lacks_copy : 0;
+	return state_is_large(l) ? s->used.needed_bytes * (2 + s->lacks_copy) : 0;
 }
 
 bool state_space_awaits_commit(const struct log *l) { return l->state_space.lacks_room && l->state_space.lacks_copy; }

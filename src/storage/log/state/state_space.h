@@ -25,7 +25,7 @@ struct state_space {
 enum state_job state_space_next_job(struct log *l);
 /* Notes the result of a checkpoint's commit. */
 void state_space_committed(struct log *l, enum err e);
-/* Returns the free space that the state store needs for its next commit, and for a missing copy. */
+/* Returns the free space that the state store needs for its next commit, for a spool, and for a missing copy. */
 uint64_t state_space_kept_bytes(const struct log *l);
 /* Returns true if the copy was given up for a commit that has not succeeded yet. */
 bool state_space_awaits_commit(const struct log *l);

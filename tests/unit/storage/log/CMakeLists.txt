@@ -9,14 +9,14 @@ if(CMAKE_CROSSCOMPILING)
 	target_compile_definitions(unit_log_state_damage PRIVATE IS_EMULATED)
 endif()
 thebes_test(unit_log_state_child SOURCES test_state_child.c MODULES log PRIVATE_OF log)
-foreach(part log identity block meta entry_locations start place ring torn vanished state_copy state_space directories journal checkpoint compact read missing install check erase shrink zero)
+foreach(part log identity block meta entry_locations start place ring torn vanished state_copy state_space state_spool directories journal checkpoint compact read missing install check erase shrink zero)
 	thebes_test(unit_log_${part} SOURCES test_${part}.c MODULES log io PRIVATE_OF log)
 endforeach()
 target_sources(unit_log_erase PRIVATE $<TARGET_OBJECTS:thebes_bug_names>)
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.
 thebes_test(unit_log_damage SOURCES test_damage.c MODULES log io PRIVATE_OF log TIMEOUT 7200)
 # The same tests, with every commit through a writable map.
-foreach(part state_lmdb state_copy state_space)
+foreach(part state_lmdb state_spool state_copy state_space)
 	thebes_test(unit_log_mapped_${part} SOURCES test_${part}.c $<TARGET_OBJECTS:thebes_mapped_commits>
 		MODULES log io PRIVATE_OF log)
 endforeach()

@@ -145,6 +145,122 @@ static void test_install(void **state)
 	shut(&x);
 }
 
+/* ---- large states ---- */
+
+static void open_large(struct scene *x, const struct raft_options *o, unsigned mib)
+{
+	open(x, o, true, 300);
+	x->leader->chain.padding_mib = mib;
+	fixture_fill(&x->f, x->leader, 1);
+	log_checkpoint_now(x->leader->log, NULL);
+	fixture_fill(&x->f, x->leader, 1); /* the simulated log begins a checkpoint after a write */
+	fixture_run(&x->f, 100);
+	x->leader->chain.padding_mib = 0;
+}
+
+static void expect_installed(struct scene *x, unsigned mib)
+{
+	assert_true(fixture_until(&x->f, fixture_all_applied, 60000));
+	assert_int_equal(x->late->diag.counter[COUNTER_raft_installs], 1);
+	assert_int_equal(x->late->diag.counter[COUNTER_raft_install_state_bytes] / MIB, mib);
+	assert_int_equal(x->late->chain.unload_count, 1);
+	fixture_run(&x->f, 100);
+	assert_int_equal(x->leader->groups.snapshot_send_count, 0);
+}
+
+/* Loses the first copy of every other chunk. */
+static bool drops_some_chunks(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
+{
+	static uint64_t dropped_seq;
+	(void)f, (void)from, (void)to;
+	if (frame->kind != FRAME_INSTALL_CHUNK || frame->install_chunk.what != FRAME_CHUNK_STATE) return false;
+	if (frame->install_chunk.seq <= dropped_seq + 1) return false;
+	dropped_seq = frame->install_chunk.seq;
+	return true;
+}
+
+static void test_large_state_is_sent_from_a_spool_and_resumed(void **state)
+{
+	struct scene x;
+	(void)state;
+	open_large(&x, &small, 6);
+	x.f.drop = drops_some_chunks;
+	fixture_start(&x.f, x.late->index);
+	expect_installed(&x, 6);
+	assert_int_equal(x.leader->diag.counter[COUNTER_log_spooled_bytes],
+		x.late->diag.counter[COUNTER_raft_install_state_bytes]);
+	shut(&x);
+}
+
+static void test_unreadable_spool_restarts_the_snapshot(void **state)
+{
+	struct scene x;
+	(void)state;
+	open_large(&x, &small, 3);
+	sim_disk_fail(x.leader->n, SIM_CALL_READ, "spool", 2, 1, ERR_IO);
+	fixture_start(&x.f, x.late->index);
+	expect_installed(&x, 3);
+	assert_int_equal(x.leader->diag.counter[COUNTER_raft_refills], 2);
+	shut(&x);
+}
+
+static void test_state_is_sent_from_memory_on_a_full_disk(void **state)
+{
+	struct scene x;
+	(void)state;
+	open_large(&x, &small, 4);
+	sim_disk(x.leader->n)->capacity_bytes = 2 * MIB;
+	fixture_start(&x.f, x.late->index);
+	expect_installed(&x, 4);
+	assert_int_equal(x.leader->diag.counter[COUNTER_log_spooled_bytes], 0);
+	shut(&x);
+}
+
+static void test_state_that_fits_nowhere_waits_for_disk_space(void **state)
+{
+	struct scene x;
+	struct raft_options o = small;
+	(void)state;
+	o.received_bytes_max = o.node_bytes_max = 3 * MIB;
+	open_large(&x, &o, 4);
+	sim_disk(x.leader->n)->capacity_bytes = 2 * MIB;
+	fixture_start(&x.f, x.late->index);
+	fixture_run(&x.f, 15000);
+	assert_int_equal(x.leader->diag.counter[COUNTER_raft_refills], 2);
+	assert_false(fixture_status(x.late).installing);
+
+	sim_disk(x.leader->n)->capacity_bytes = GIB;
+	expect_installed(&x, 4);
+	shut(&x);
+}
+
+static bool holds_disk_at_commit(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
+{
+	(void)from;
+	if (frame->kind == FRAME_INSTALL_COMMIT) mem_disk_hold(f->node[to].disk, true);
+	return false;
+}
+
+/* It gives up a silent replica after 18 s. */
+static void test_leader_waits_for_a_commit_in_proportion_to_the_state(void **state)
+{
+	struct scene x;
+	(void)state;
+	open_large(&x, &small, 16);
+	x.f.drop = holds_disk_at_commit;
+	fixture_start(&x.f, x.late->index);
+	fixture_run(&x.f, 28000);
+	assert_int_equal(x.leader->groups.snapshot_send_count, 1);
+	assert_int_equal(x.leader->diag.counter[COUNTER_raft_refills], 1);
+	assert_int_equal(x.late->chain.unload_count, 0);
+
+	fixture_run(&x.f, 15000);
+	assert_int_equal(x.leader->groups.snapshot_send_count, 0);
+	x.f.drop = NULL;
+	mem_disk_hold(x.late->disk, false);
+	shut(&x);
+}
+
 static bool drops_install_answers(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
 {
 	(void)f;
@@ -450,6 +566,11 @@ int main(void)
 		cmocka_unit_test(test_followers_catch_up_without_entries_in_memory),
 		cmocka_unit_test(test_follower_with_a_slow_disk_buffers_little),
 		cmocka_unit_test(test_install),
+		cmocka_unit_test(test_large_state_is_sent_from_a_spool_and_resumed),
+		cmocka_unit_test(test_unreadable_spool_restarts_the_snapshot),
+		cmocka_unit_test(test_state_is_sent_from_memory_on_a_full_disk),
+		cmocka_unit_test(test_state_that_fits_nowhere_waits_for_disk_space),
+		cmocka_unit_test(test_leader_waits_for_a_commit_in_proportion_to_the_state),
 		cmocka_unit_test(test_quiesced_group_keeps_no_snapshot),
 		cmocka_unit_test(test_install_loads_apart),
 		cmocka_unit_test(test_install_closed_while_loading),

@@ -156,6 +156,10 @@ static void open_large(struct scene *x, const struct raft_options *o, unsigned m
 	fixture_fill(&x->f, x->leader, 1); /* the simulated log begins a checkpoint after a write */
 	fixture_run(&x->f, 100);
 	x->leader->chain.padding_mib = 0;
+
+	/* It has read the small state. */
+	snapshot_send_stop(follower_find(x->leader->chain.group, replica_id(x->late)));
+	x->leader->diag.counter[COUNTER_raft_refills] = 0;
 }
 
 static void expect_installed(struct scene *x, unsigned mib)

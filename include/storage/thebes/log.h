@@ -80,7 +80,7 @@ void log_free(struct log *l);
 /* The format level (S20) is the version of all that a store contains. It is a field of the store: nothing of a higher
  * level is written, and a store above log_format_level_max is refused. log_open raises a store below
  * LOG_FORMAT_LEVEL_MIN to that level (docs/internals/decisions/0006-format-levels.md). */
-enum { LOG_FORMAT_LEVEL_MIN = 2, LOG_FORMAT_LEVEL = 8 };
+enum { LOG_FORMAT_LEVEL_MIN = 2, LOG_FORMAT_LEVEL = 9 };
 unsigned log_format_level_max(void);
 /* Begins to store a higher level; log_identity has it when it is durable. No effect while the identity is being
  * written: call it again. */

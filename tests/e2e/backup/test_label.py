@@ -24,7 +24,7 @@ from support.store_copies import label, save
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 GO_WATCHER = os.environ.get("THEBES_GO_WATCHER", BUILD / "tools/bin/nats_go_watcher")
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+LEVEL_7 = os.environ.get("THEBES_LEVEL_7_BIN")
 SMALL = "journal { slot_size: 1MB, slot_count: 4 }\nmax_payload: 64KB\n"
 FAR = 10**14  # nothing could visit so many sequences
 
@@ -221,12 +221,12 @@ async def test_a_flow_misses_only_the_messages_around_a_skip(single, connect):
 
 
 @pytest.mark.release
-@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN")
-async def test_a_store_of_the_previous_release_skips_when_the_upgrade_is_finished(make_server, connect):
-    server = make_server(jetstream=True, config=SMALL, binary=Path(PREVIOUS))
+@pytest.mark.skipif(not LEVEL_7, reason="needs version 0.4.1 in THEBES_LEVEL_7_BIN")
+async def test_a_store_of_level_7_skips_when_the_upgrade_is_finished(make_server, connect):
+    server = make_server(jetstream=True, config=SMALL, binary=Path(LEVEL_7))
     await add(nc := await connect(server), "S", subjects=["s"])
     await fill(nc, "s", range(2))
-    for binary, text in (binary_under_test(), "a"), (Path(PREVIOUS), None), (binary_under_test(), "a"):
+    for binary, text in (binary_under_test(), "a"), (Path(LEVEL_7), None), (binary_under_test(), "a"):
         assert server.stop() == 0
         server.binary = binary
         assert (await state_of(nc := await connect(label(server, text, 1000).start())))["last_seq"] == 2

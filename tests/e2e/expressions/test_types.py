@@ -123,7 +123,7 @@ def test_the_results_of_an_aggregate_keep_their_times(server, run):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_7_BIN"))
 def test_a_flow_gets_the_new_results_when_the_upgrade_is_finished(make_server, previous):
     """The old version stores a message in `past`, and then waits for `future`. So the next version finds it unacknowledged."""
     server = make_server(binary=previous, jetstream=True)

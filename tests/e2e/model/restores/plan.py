@@ -47,7 +47,7 @@ class Restore:
 @dataclass(frozen=True)
 class RestorePlan(Plan):
     restores: tuple
-    upgrade: str | None  # the first copy is of the previous release. Its upgrade is finished again "at once", "later" than the new writes, or "never"
+    upgrade: str | None  # the first copy is of format level 7. Its upgrade is finished again "at once", "later" than the new writes, or "never"
     switch: str | None  # planned switches: "there" after the restores, "back" too, or there and back "before" them
 
     @property

@@ -40,6 +40,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget"
           description: Find the slow subscriber or disk, or raise memory_budget.
+      - alert: ThebesDataMemoryAlmostFull
+        expr: thebes_memory_data / (thebes_memory_data_max > 0) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for keys and other data"
+          description: At 100 %, large streams refuse messages. Raise the memory limit, or purge a stream that `thebes doctor` lists.
       - alert: ThebesCertificateExpires
         expr: thebes_certificate_expiry_time_seconds - time() < 14 * 86400
         labels: { severity: warning }

@@ -137,7 +137,18 @@ static uint64_t memory_resident(int pid, bool has_files)
 	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-static uint64_t host_private_bytes(int pid) { return memory_resident(pid, false); }
+static uint64_t host_private_bytes(void *arg, int pid)
+{
+	(void)arg;
+	return memory_resident(pid, false);
+}
+
+static uint64_t host_heap_bytes(void *arg)
+{
+	const struct mallinfo2 info = mallinfo2();
+	(void)arg;
+	return info.uordblks + info.hblkhd;
+}
 
 static void host_usage(void *arg, struct process_usage *out)
 {
@@ -246,6 +257,7 @@ static void process_init_host(struct process *p, const char *program)
 		.resolve = host_resolve,
 		.usage = host_usage,
 		.private_bytes = host_private_bytes,
+		.heap_bytes = host_heap_bytes,
 		.malloc_trim = host_malloc_trim,
 		.malloc_map_large = host_malloc_map_large,
 		.ready = host_ready,

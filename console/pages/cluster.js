@@ -106,6 +106,7 @@ export default function clusterPage(page) {
 			h(
 				"div.node-usage",
 				usage("Disk", diskUsed(node), node.disk_total),
+				usage("Memory for keys and other data", node.memory_data, node.memory_data_max),
 				usage("Memory for messages in progress", node.memory_used, node.memory_budget),
 			),
 			!node.online &&

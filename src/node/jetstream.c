@@ -493,6 +493,7 @@ static enum err open_catalogue(
 	api_init(&js->api, js->io, js->diag, &js->stations, js->catalogue);
 	js->api.table = &node_requests;
 	upgrade_init(&js->upgrade, js->io, js->diag, js->log, js->catalogue, is_single ? NULL : &js->peers);
+	js->upgrade.memory = js->groups.options.memory;
 	js->api.upgrade = &js->upgrade;
 	if (js->membership) api_join(&js->api, js->membership);
 	jetstream_open_accounts(js, auth, conf);
@@ -517,7 +518,8 @@ static uint64_t entry_bytes_max(const struct jetstream *js, const struct conf *c
 
 enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, struct auth *auth,
 	const struct conf *conf, struct cluster *cluster, const struct state_ops *state, struct mem_quota *memory,
-	void (*fatal)(void *arg, const char *why), void *fatal_arg, char *why, size_t why_bytes)
+	const struct memory_use *use, void (*fatal)(void *arg, const char *why), void *fatal_arg, char *why,
+	size_t why_bytes)
 {
 	*js = (struct jetstream) { .io = io,
 		.diag = diag,
@@ -542,7 +544,8 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 		.node_recent_bytes_max =
 			size_min(memory->limit_bytes / RECENT_BUDGET_PARTS, RAFT_NODE_RECENT_BYTES_MAX),
 		.received_bytes_max = memory->limit_bytes ? memory->limit_bytes / RECEIVED_BUDGET_PARTS : SIZE_MAX,
-		.entry_bytes_max = entry_bytes_max(js, conf) };
+		.entry_bytes_max = entry_bytes_max(js, conf),
+		.memory = use };
 	options.poison = poison_entries(js->poison, &options.poison_count);
 	struct raft_links links = { .send = cluster ? peers_send_raft : send_to_no_peer, .arg = &js->peers };
 	if (cluster) links.has_level = peers_have_level;

@@ -39,6 +39,15 @@ static void malloc_trim_done(struct io_job *job)
 	CONTAINER_OF(job, struct node_malloc_trim, job)->is_running = false;
 }
 
+bool malloc_trim_start(struct node *n)
+{
+	if (n->malloc_trim.is_running || !n->host->malloc_trim) return false;
+	n->malloc_trim.is_running = true;
+	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
+	io_job_submit(n->io, IO_POOL_CPU, &n->malloc_trim.job);
+	return true;
+}
+
 static void malloc_trim_fired(struct io_timer *t)
 {
 	struct node *n = CONTAINER_OF(t, struct node, malloc_trim.timer);
@@ -48,10 +57,7 @@ static void malloc_trim_fired(struct io_timer *t)
 		malloc_trim_check_later(n);
 		return;
 	}
-	n->malloc_trim.work_trimmed = work;
-	n->malloc_trim.is_running = true;
-	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
-	io_job_submit(n->io, IO_POOL_CPU, &n->malloc_trim.job);
+	if (malloc_trim_start(n)) n->malloc_trim.work_trimmed = work;
 }
 
 void malloc_trim_begin(struct node *n)

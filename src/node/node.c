@@ -32,6 +32,7 @@ static void node_turn_end(struct io_turn_hook *h)
 	node_stapling_turn_end(n);
 	node_reload_turn_end(n);
 	if (n->state == NODE_STARTING) node_begin_serving(n);
+	memory_watch_turn_end(n);
 	jetstream_turn_end(&n->jetstream);
 	node_users_turn_end(n);
 	net_turn_end(&n->net);
@@ -161,13 +162,15 @@ void node_set_outbound(struct node *n)
 static void node_open_modules(struct node *n)
 {
 	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
-	mem_quota_init(&n->memory, NULL, settings_memory_budget(&n->conf, memory));
+	mem_quota_init(&n->memory, NULL, 0);
+	memory_watch_configure(n, memory);
 	auth_set_memory(&n->auth, &n->memory);
 	local_clients_init(&n->locals, &n->auth);
 	quotas_init(&n->quotas, &n->auth);
 	settings_quotas(&n->quotas, &n->conf);
 	workers_init(&n->workers, n->io, &n->diag, &n->conf.max_workers);
 	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes,
+		.measure_arg = n->host->arg,
 		.node_bytes = memory,
 		.allowed_bytes = settings_workers_memory(&n->conf, memory) };
 	if (memory < n->host->memory_bytes)
@@ -204,6 +207,7 @@ static void node_open_modules(struct node *n)
 		.conf = &n->conf,
 		.cores_max = cpu_limit_read(n->io, n->host->system_root),
 		.memory = &n->memory,
+		.memory_use = &n->memory_watch.use,
 		.clients = &n->clients,
 		.auth = &n->auth,
 		.server_id = n->server_id,
@@ -304,6 +308,7 @@ void node_deinit(struct node *n)
 		io_turn_hook_remove(n->io, &n->hook);
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
+		memory_watch_end(n);
 		system_zones_end(n);
 		recorder_free(&n->monitor);
 		history_sampler_free(&n->monitor);

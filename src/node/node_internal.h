@@ -142,7 +142,15 @@ void system_zones_end(struct node *n);
 
 void malloc_trim_begin(struct node *n);
 void malloc_trim_turn_end(struct node *n);
+must_check bool malloc_trim_start(struct node *n); /* now; false: one is in progress, or the host has none */
 void malloc_trim_end(struct node *n);
+
+/* ---- memory_watch.c ---- */
+
+/* Applies n->conf, and sets the message budget. `limit_bytes` is from memory_limit_read. */
+void memory_watch_configure(struct node *n, uint64_t limit_bytes);
+void memory_watch_turn_end(struct node *n);
+void memory_watch_end(struct node *n);
 
 void node_log_lines(struct node *n, enum diag_level level, const struct buf *lines);
 /* "host:port", IPv6 in brackets. Appends. */

@@ -198,7 +198,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 		struct log_sink_options o = settings_log(&n->conf);
 		log_sink_reopen(n->log, &o);
 	}
-	n->memory.limit_bytes = settings_memory_budget(&n->conf, r->memory_bytes);
+	memory_watch_configure(n, r->memory_bytes);
 	n->workers.memory.node_bytes = r->memory_bytes;
 	n->workers.memory.allowed_bytes = settings_workers_memory(&n->conf, r->memory_bytes);
 	n->net.write_deadline_ns = n->conf.write_deadline_ns;

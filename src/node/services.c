@@ -390,7 +390,7 @@ static enum err node_open_jetstream(struct node *n)
 	const struct state_ops *state = n->host->state ? n->host->state : &state_lmdb;
 	struct cluster *cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL;
 	enum err e = jetstream_open(&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, cluster, state, &n->memory,
-		node_fatal, n, why, sizeof why);
+		&n->memory_watch.use, node_fatal, n, why, sizeof why);
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
 	n->jetstream.stations.locals = &n->locals;
 	if (e == OK) {

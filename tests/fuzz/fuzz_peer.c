@@ -17,7 +17,7 @@ static void check_status(struct slice in)
 	uint8_t again[STATUS_BYTES];
 	if (!peer_status_decode(in, &s)) return;
 	peer_status_encode(again, &s);
-	ASSERT(memcmp(again + 8, in.p + 8, STATUS_BYTES - 8) == 0);
+	ASSERT(memcmp(again + 8, in.p + 8, STATUS_BYTES_MIN - 8) == 0);
 }
 
 static void check_relayed(struct slice in)

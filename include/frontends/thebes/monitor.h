@@ -32,6 +32,7 @@ struct monitor {
 	const struct conf *conf;
 	double cores_max; /* the processor time that control groups allow; 0: no limit */
 	const struct mem_quota *memory;
+	const struct memory_use *memory_use;
 	struct clients *clients;
 	struct auth *auth;
 	const struct cluster *cluster;   /* NULL: the node is not part of one */

@@ -48,7 +48,8 @@ struct jetstream {
  * node. */
 must_check enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, struct auth *auth,
 	const struct conf *conf, struct cluster *cluster, const struct state_ops *state, struct mem_quota *memory,
-	void (*fatal)(void *arg, const char *why), void *fatal_arg, char *why, size_t why_bytes);
+	const struct memory_use *use, void (*fatal)(void *arg, const char *why), void *fatal_arg, char *why,
+	size_t why_bytes);
 /* Applies a reloaded configuration: which accounts have JetStream, and the limits of accounts and server. */
 void jetstream_reload(struct jetstream *js, struct auth *auth, const struct conf *conf);
 /* Returns true when every group that can have a leader has one, or after ten seconds: stored messages are served from

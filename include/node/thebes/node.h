@@ -58,7 +58,8 @@ struct node_host {
 	enum err (*resolve)(
 		void *arg, const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count);
 	void (*usage)(void *arg, struct process_usage *out);
-	uint64_t (*private_bytes)(int pid); /* see workers_memory.measure */
+	uint64_t (*private_bytes)(void *arg, int pid); /* see workers_memory.measure */
+	uint64_t (*heap_bytes)(void *arg);             /* allocated and not freed; slow if the heap is fragmented */
 	/* Returns freed memory to the kernel. Called on a worker, after a busy period. */
 	void (*malloc_trim)(void *arg);
 	/* Decides whether large buffers get mappings of their own, or extend the heap. May be NULL. */
@@ -90,6 +91,14 @@ struct node_malloc_trim {
 	bool is_running;                  /* the job */
 	bool maps_large;                  /* as last passed to host->malloc_map_large */
 	uint64_t work_seen, work_trimmed; /* when the timer was set, and when memory was last returned */
+};
+
+struct node_memory_watch {
+	struct memory_use use;
+	struct io_timer timer;
+	uint64_t next_sample_ns, next_walk_ns, next_trim_ns, pressure_until_ns;
+	uint64_t walked_data_bytes, walked_resident_bytes; /* at the last call of host->heap_bytes */
+	uint64_t heap_peak_bytes;                          /* since the last trim; UINT64_MAX: not known */
 };
 
 struct node_reload;
@@ -143,6 +152,7 @@ struct node {
 	struct io_turn_hook hook;
 	struct io_timer timer; /* lame duck: the next step */
 	struct node_malloc_trim malloc_trim;
+	struct node_memory_watch memory_watch;
 	struct node_system_zones system_zones;
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */

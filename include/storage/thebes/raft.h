@@ -24,6 +24,7 @@
 #include "thebes/diag.h"
 #include "thebes/io.h"
 #include "thebes/log.h"
+#include "thebes/memory_use.h"
 #include "thebes/record.h"
 #include "thebes/state.h"
 
@@ -37,8 +38,10 @@ enum raft_traffic {
 };
 /* What a peer has announced about its capacity for more entries. */
 struct raft_room {
-	bool is_available;              /* it can help to commit entries now; if not, the rest is ignored */
+	bool is_available;              /* it can help to commit entries now; if not, its disk is ignored */
 	enum log_admission disk_admits; /* this kind of proposal, and those after it in the enum */
+	enum memory_pressure memory;    /* as it has measured; also valid if it is connected, but not available */
+	const char *name;               /* of its node, while it is connected; borrowed until the turn ends */
 };
 /* The links to other nodes, set by the node. A raft id names a peer. */
 struct raft_links {
@@ -88,6 +91,7 @@ struct raft_options {
 	 * group stops on this node before such an entry. Copied. */
 	const struct raft_index_of *poison;
 	unsigned poison_count;
+	const struct memory_use *memory; /* borrowed: of this node; NULL: it is not measured */
 };
 
 struct raft_io_snapshot_put;
@@ -128,6 +132,7 @@ struct raft_groups {
 	unsigned unsaved_count;       /* replicas of another history that wait for group_on_set_aside */
 	uint64_t history_seed;        /* random: tells the terms of this process from equal ones of another */
 	bool muted, closing, dead;
+	bool is_peer_memory_short;
 	void (*closed)(void *arg);
 	void *closed_arg;
 };
@@ -227,6 +232,8 @@ struct group_ops {
 	 * installed. It returns true if the receiver may keep its entries. */
 	bool (*is_summary_key)(struct slice key);
 	bool (*compare_summary)(void *owner, struct slice values, uint64_t applied, struct state_batch *changes);
+	/* Returns an estimate of the memory that a snapshot frees by replacing the state. May be NULL. */
+	uint64_t (*memory_bytes)(void *owner);
 	/* Followers learn of each commit at once, not with the next entry or heartbeat. */
 	bool announces_commits;
 	/* A replica that is made without members begins with a snapshot, never with entry 1. */

@@ -11,6 +11,7 @@ struct station_status {
 	struct stream_state state; /* of the replica on this node */
 	struct tier_state tier;
 	const struct dead_letters_state *dead_letters;
+	uint64_t memory_bytes;                /* see stream_memory_bytes */
 	uint64_t rejected, schema_violations; /* since the start of this node, while it was the leader */
 	uint64_t violated_ns;   /* io_now_ns of the last violation, also one that an SDK has reported; 0: none */
 	const char *doubt;      /* see stream_doubt */

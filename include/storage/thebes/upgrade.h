@@ -19,7 +19,8 @@ struct upgrade {
 	struct diag *diag;
 	struct log *log;
 	struct catalogue *catalogue;
-	const struct peers *peers; /* NULL on a single node */
+	const struct peers *peers;       /* NULL on a single node */
+	const struct memory_use *memory; /* set by the owner after upgrade_init; NULL: it is not measured */
 	struct io_timer timer;
 	uint64_t possible_since_ns; /* 0: a member has not shown a newer binary yet */
 	struct object_req end_req;

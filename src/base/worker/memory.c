@@ -105,11 +105,11 @@ static void memory_check_fire(struct io_timer *t)
 {
 	struct workers *all = CONTAINER_OF(t, struct workers, memory.timer);
 	struct workers_memory *m = &all->memory;
-	const uint64_t left = bytes_left(m->node_bytes, m->measure(0) + UNMEASURED_BYTES);
+	const uint64_t left = bytes_left(m->node_bytes, m->measure(m->measure_arg, 0) + UNMEASURED_BYTES);
 	m->room_bytes = u64_min(m->allowed_bytes, left);
 	LIST_EACH (at, &all->processes) {
 		struct worker *w = worker_at(at);
-		if (w) w->resident_bytes = m->measure(w->pid);
+		if (w) w->resident_bytes = m->measure(m->measure_arg, w->pid);
 	}
 	while (!workers_have_room(all, 0)) workers_end_one(all);
 	if (all->count == 0) return;

@@ -491,9 +491,21 @@ static void triggers_find_memory(struct search *s)
 		json_t *row = json_array_get(nodes, i);
 		unsigned percent =
 			percent_of(json_get_number(row, "memory_used"), json_get_number(row, "memory_budget"));
-		if (percent < s->definition->memory_percent) continue;
-		buf_printf(&s->text, "node %s uses %u %% of its memory_budget", json_get_text(row, "name"), percent);
-		buf_append_str(&s->remedy, "look for a slow subscriber or a slow disk, or raise memory_budget");
+		unsigned of_data =
+			percent_of(json_get_number(row, "memory_data"), json_get_number(row, "memory_data_max"));
+		if (u64_max(percent, of_data) < s->definition->memory_percent) continue;
+		if (of_data >= s->definition->memory_percent) {
+			buf_printf(&s->text,
+				"node %s uses %u %% of its memory for keys and other data; its limit is %llu MiB",
+				json_get_text(row, "name"), of_data,
+				(unsigned long long)(json_get_count(row, "memory_limit") / MIB));
+			buf_append_str(&s->remedy, "purge one of the largest streams, which `thebes doctor` lists, or "
+						   "raise the memory limit");
+		} else {
+			buf_printf(&s->text, "node %s uses %u %% of its memory_budget", json_get_text(row, "name"),
+				percent);
+			buf_append_str(&s->remedy, "look for a slow subscriber or a slow disk, or raise memory_budget");
+		}
 		search_add(s, row);
 	}
 }

@@ -4,6 +4,8 @@
  * edges, its limits, and the order of its work. */
 #include "leader.h"
 
+#include "thebes/stream/memory.h"
+
 #define FAILURE_PAUSE_NS SECONDS(1)
 #define UPDATE_PAUSE_NS SECONDS(10)
 #define HOLD_NS SECONDS(7)
@@ -61,6 +63,12 @@ bool mqtt_leader_has_storage(struct mqtt_leader *l, size_t bytes)
 bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes)
 {
 	const bool has_storage = mqtt_leader_has_storage(l, bytes);
+	const struct station *s = raft_is_memory_short(l->stores->stations->groups) ? mqtt_leader_station(l) : NULL;
+	struct js_error e;
+	if (s && !stream_index_may_grow(station_stream(s), l->totals.memory_bytes, &e)) {
+		mqtt_account_warn(l->account, "messages and new sessions are refused: %s", e.text);
+		return false;
+	}
 	if (has_storage && mqtt_leader_has_memory(l)) return true;
 	mqtt_account_warn(l->account, "messages are refused, because %s is reached: see `thebes mqtt ls`",
 		has_storage ? "mqtt.max_memory" : "a limit of JetStream's storage");

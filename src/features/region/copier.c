@@ -76,9 +76,10 @@ static void copier_fail_storing(struct copier *c, enum err e)
 {
 	buf_clear(&c->problem);
 	buf_printf(&c->problem, "it cannot be stored here: %s",
-		e == ERR_TOO_LARGE  ? "a message or a group is larger than max_payload allows"
-		: e == ERR_NO_SPACE ? "the disk or the account's storage is full"
-				    : err_text(e));
+		e == ERR_TOO_LARGE   ? "a message or a group is larger than max_payload allows"
+		: e == ERR_NO_SPACE  ? "the disk or the account's storage is full"
+		: e == ERR_NO_MEMORY ? "the memory of a node is full"
+				     : err_text(e));
 	copier_discard_update(c);
 	copier_retry(c);
 }

@@ -10,6 +10,7 @@
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
 #include "thebes/stream/cancel.h"
+#include "thebes/stream/memory.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
@@ -519,6 +520,16 @@ static bool update_fits_account(const struct update *u, struct station *station)
 	return u->bytes <= freed || station_can_store(station, u->bytes - freed, &(enum js_error_id) { JS_OK });
 }
 
+/* An update that leaves no more messages than there are may be the one that frees memory. */
+static bool update_fits_memory(const struct update *u, const struct stream *s)
+{
+	struct stream_state state;
+	stream_state(s, &state);
+	const bool grows =
+		u->storing.plan.has_state ? u->head.counts[SET_LIVE] > state.msgs : u->added[SET_LIVE].count > 0;
+	return !grows || stream_may_grow(s, NULL);
+}
+
 void update_store(struct update *u, struct station *station, const struct update_plan *plan)
 {
 	struct update_storing *w = &u->storing;
@@ -534,6 +545,7 @@ void update_store(struct update *u, struct station *station, const struct update
 	w->last_seq = stream_inflight_last_seq(s);
 	w->entry.is_short = plan->is_divisible || !entry_fits(s, u->item_count, u->bytes);
 	(void)update_note(u, update_fits_account(u, station) ? OK : ERR_NO_SPACE);
+	(void)update_note(u, update_fits_memory(u, s) ? OK : ERR_NO_MEMORY);
 	list_push_back(&u->regions->updates, &w->link);
 	io_timer_start(update_io(u), &u->timer, 0);
 }

@@ -149,6 +149,8 @@ static void inventory_scan_put_node(struct buf *b, const struct inventory_scan *
 		json_put_bool(b, "encrypted", m->store.log && m->conf->jetstream.key.text);
 		json_put_u64(b, "memory_used", mem_quota_total_bytes(m->memory));
 		json_put_u64(b, "memory_budget", m->memory->limit_bytes);
+		json_put_u64(b, "memory_data", m->memory_use->data_bytes);
+		json_put_u64(b, "memory_data_max", m->memory_use->full_bytes);
 	}
 	json_end_object(b);
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "survey.h"
+#include "thebes/raft_memory.h"
 
 #define STEP_SOON_NS MILLIS(5)
 /* A pass over all rows takes some microseconds for each. The pause after it keeps that a small part of the loop's time
@@ -247,6 +248,7 @@ void membership_turn_end(struct membership *m)
 				  .admits_firings = m->is_full && log_admit(m->log, LOG_ADMIT_FIRES, 0) != ERR_NO_SPACE,
 				  .is_hanging = m->is_hanging,
 				  .is_stuck = m->groups->lacking_space_count > 0,
+				  .memory = raft_own_memory_pressure(m->groups),
 				  .founders = m->birth.founders,
 				  .catalogue_index = catalogue_index(m->catalogue) });
 	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */

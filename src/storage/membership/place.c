@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "thebes/station_status.h"
+#include "thebes/stream/memory.h"
 
 bool member_disk_hangs(const struct membership *m, uint64_t id)
 {
@@ -60,6 +61,7 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 	const struct catalogue_member *member = &catalogue_members(m->catalogue)->at[number];
 	const struct peer_node *peer = peers_find(m->peers, member->id);
 	const struct station_limits *own = &m->stations->limits;
+	const bool is_disk_full = member->id == m->self ? m->is_full : peer && peer->claims.is_full;
 	struct node_profile p;
 	bool is_known = member_profile(m, number, &p);
 	if (!is_known)
@@ -70,7 +72,7 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 	return (struct plan_node) { .state = member_state(m, number),
 		.is_removed = member->is_removed,
 		.is_drained = nodes_have(m->balance->drained, (int)number),
-		.is_full = member->id == m->self ? m->is_full : peer && peer->claims.is_full,
+		.is_full = is_disk_full || raft_memory_shortage(m->groups, member->id).pressure != MEMORY_NORMAL,
 		.has_known_tags = is_known || p.tags.n,
 		.tags = p.tags,
 		.capacity_bytes = p.capacity_bytes,
@@ -156,6 +158,17 @@ const char *place_obstacle(const struct membership *m, const struct catalogue_st
 	return plan_candidates(&c, &need, choice, &why) ? NULL : plan_obstacle_text(why);
 }
 
+static bool place_check_memory(const struct membership *m, uint16_t chosen, struct js_error *e)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	for (int i = 0; i < (int)members->count; i++) {
+		const struct memory_shortage shortage = raft_memory_shortage(m->groups, members->at[i].id);
+		if (nodes_have(chosen, i) && shortage.pressure != MEMORY_NORMAL)
+			return memory_shortage_refuse(shortage, e);
+	}
+	return true;
+}
+
 /* A full node creates no replica, so a new stream would keep its name and never get a leader. */
 static bool place_lacks_disk_majority(const struct plan_cluster *c, uint16_t chosen)
 {
@@ -193,6 +206,7 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 		(void)plan_choose(&c, &need, (struct plan_choice) { 0 }, replicas, &why);
 	if (why == OBSTACLE_NONE && nodes_count(q->placed) < replicas)
 		chosen = place_choose(m, &c, &need, (struct plan_choice) { .kept = q->placed }, replicas, &why);
+	if (why == OBSTACLE_NONE && !q->placed && !place_check_memory(m, chosen, e)) return 0;
 	if (why == OBSTACLE_NONE && !q->placed && place_lacks_disk_majority(&c, chosen)) {
 		(void)js_error_set(e, JS_STORAGE_RESOURCES, NULL);
 		return 0;

@@ -2,6 +2,7 @@
 #include "thebes/upgrade.h"
 
 #include "thebes/js_json.h"
+#include "thebes/raft_memory.h"
 
 #define ROLLBACK_TIME_NS SECONDS(24 * 3600)
 #define CHECK_INTERVAL_NS MILLIS(250)
@@ -46,6 +47,19 @@ static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 	return worst;
 }
 
+/* Returns the name of a node that would begin to refuse messages at the next level; NULL: there is none. */
+static const char *upgrade_full_node(const struct upgrade *u)
+{
+	if (upgrade_level(u) >= MEMORY_FULL_FORMAT_LEVEL) return NULL;
+	if (u->memory && u->memory->pressure != MEMORY_NORMAL) return u->memory->node_name;
+	if (!u->peers) return NULL;
+	LIST_EACH (at, &u->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && p->claims.memory != MEMORY_NORMAL) return p->name;
+	}
+	return NULL;
+}
+
 bool upgrade_finish(struct upgrade *u, struct buf *why)
 {
 	if (upgrade_level(u) == upgrade_target(u)) return true;
@@ -78,7 +92,7 @@ static void upgrade_check(struct io_timer *t)
 	if (is_first) u->possible_since_ns = now;
 	/* Only the leader's catalogue is known to have all members. */
 	bool decides = obstacle == UPGRADE_OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
-	if (decides && now >= upgrade_deadline_ns(u))
+	if (decides && now >= upgrade_deadline_ns(u) && !upgrade_full_node(u))
 		log_raise_format_level(u->log, log_format_level_max());
 	else if (is_first)
 		diag_line(u->diag, DIAG_INFO,
@@ -95,9 +109,10 @@ void upgrade_print(struct buf *b, const struct upgrade *u)
 	json_begin_object(b, "format");
 	json_put_u64(b, "level", level_end_is_due(u->log, u->catalogue) ? 5 : upgrade_level(u));
 	json_put_u64(b, "level_max", upgrade_target(u));
-	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) != UPGRADE_OBSTACLE_NONE) {
-		json_put_text(b, "waits_because", buf_slice(&why));
-	}
+	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) == UPGRADE_OBSTACLE_NONE &&
+		upgrade_full_node(u))
+		buf_printf(&why, "the memory of node %s is full (see `thebes doctor`)", upgrade_full_node(u));
+	if (why.n) json_put_text(b, "waits_because", buf_slice(&why));
 	json_end_object(b);
 	buf_deinit(&why);
 }

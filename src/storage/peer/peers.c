@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The nodes at the other end of the routes for raft: greets them, notices their silence, and passes frames. */
 #include "thebes/log_place.h"
+#include "thebes/raft_memory.h"
 #include "witness.h"
 
 #define TICK_NS MILLIS(250)
@@ -119,13 +120,25 @@ bool peers_is_saturated(void *arg, uint64_t id)
 struct raft_room peers_room(void *arg, uint64_t id)
 {
 	const struct peer_node *p = peer_by_id(arg, id);
-	if (!p || !p->is_up || p->claims.is_hanging) return (struct raft_room) { .is_available = false };
+	if (!p || !p->is_up) return (struct raft_room) { .is_available = false };
 
 	/* A node with space may still have too little for a replica that it has to refill. */
-	if (!p->claims.is_full)
-		return (struct raft_room) { .is_available = !p->claims.is_stuck, .disk_admits = LOG_ADMIT_GROWS };
-	return (struct raft_room) { .is_available = true,
-		.disk_admits = p->claims.admits_firings ? LOG_ADMIT_FIRES : LOG_ADMIT_FREES };
+	const struct peer_claims *c = &p->claims;
+	struct raft_room room = { .is_available = !c->is_hanging && (c->is_full || !c->is_stuck),
+		.disk_admits = LOG_ADMIT_GROWS,
+		.memory = c->memory,
+		.name = p->name };
+	if (c->is_full) room.disk_admits = c->admits_firings ? LOG_ADMIT_FIRES : LOG_ADMIT_FREES;
+	return room;
+}
+
+static bool peers_have_memory_pressure(const struct peers *peers)
+{
+	LIST_EACH (at, &peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!p->is_closed && p->claims.memory != MEMORY_NORMAL) return true;
+	}
+	return false;
 }
 
 bool peers_are_draining(const struct peers *peers)
@@ -139,7 +152,8 @@ static bool peer_claims_differ(const struct peer_claims *a, const struct peer_cl
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
 	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders ||
-	       a->purpose != b->purpose || a->is_stuck != b->is_stuck || a->admits_firings != b->admits_firings;
+	       a->purpose != b->purpose || a->is_stuck != b->is_stuck || a->admits_firings != b->admits_firings ||
+	       a->memory != b->memory;
 }
 
 void peers_claim(struct peers *peers, const struct peer_claims *claims)
@@ -332,6 +346,7 @@ static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slic
 		peers->changes++;
 	p->id = s.own.id;
 	p->claims = s.claims;
+	raft_set_peer_memory_short(peers->groups, peers_have_memory_pressure(peers));
 	memcpy(p->cluster, s.cluster, sizeof s.cluster);
 	if (is_first && s.label_digest != peers->label_digest)
 		diag_line(peers->diag, DIAG_WARN,

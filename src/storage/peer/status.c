@@ -2,7 +2,7 @@
 #include "status.h"
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
-enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4 };
+enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_FIRINGS = 16, FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
@@ -37,11 +37,12 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	le64_put(out + AT_FOUNDERS, c->founders);
 	le64_put(out + AT_INDEX, c->catalogue_index);
 	durable_position_put(out + AT_REMEMBERED, &s->remembered);
+	out[AT_MEMORY] = (uint8_t)c->memory;
 }
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
 {
-	if (in.n < STATUS_BYTES || in.p[0] != PEER_STATUS) return false;
+	if (in.n < STATUS_BYTES_MIN || in.p[0] != PEER_STATUS) return false;
 	*out = (struct peer_status) {
 		.own = durable_position_get(in.p + AT_OWN),
 		.claims = { .has_catalogue = in.p[AT_FLAGS] & FLAG_CATALOGUE,
@@ -58,6 +59,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 		.remembered = durable_position_get(in.p + AT_REMEMBERED),
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];
+	if (in.n > AT_MEMORY) out->claims.memory = (enum memory_pressure)u64_min(in.p[AT_MEMORY], MEMORY_EXHAUSTED);
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
 	return out->own.id != 0;
 }

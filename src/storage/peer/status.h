@@ -4,6 +4,7 @@
  *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, u8 purpose, u24 label
  *    8 u64 raft id     16 u64 run                24 u64 block    32 cluster (16)
  *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
+ *   88 u8 memory pressure, since format level 9
  *
  * A later version may append fields. */
 #ifndef THEBES_PEER_STATUS_H
@@ -11,7 +12,7 @@
 
 #include "thebes/peer.h"
 
-enum { STATUS_BYTES = 88, STATUS_LABEL_MASK = 0xffffff };
+enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 89, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
 struct durable_position {

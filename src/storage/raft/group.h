@@ -248,7 +248,8 @@ struct group_comparison {
 struct group_progress {
 	uint64_t term, commit; /* of the first message of the newest leader */
 	bool has_caught_up;
-	bool lacks_space; /* to catch up */
+	bool lacks_space;                               /* to catch up */
+	uint64_t refused_state_bytes, refused_state_ms; /* of the last snapshot that did not fit into memory */
 };
 
 /* S31 */
@@ -562,6 +563,10 @@ void progress_step(struct group *g);
 
 /* Returns OK if the other voters have room for such a proposal of this leader; else the reason, ERR_NO_SPACE. */
 must_check enum err room_admit(const struct group *g, enum log_admission what);
+/* Returns true if this node has memory for a snapshot of which so much state has arrived. Otherwise logs that, and
+ * room_postpones_snapshot returns true for a while. */
+must_check bool room_admit_state(struct group *g, uint64_t state_bytes);
+bool room_postpones_snapshot(const struct group *g);
 
 /* ---- propose.c, member.c, doubt.c ---- */
 

@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* room — decides whether the other voters have room for a proposal. A follower cannot refuse an entry: the acks and
  * purges that would free its disk follow in the same log. So the leader refuses growth for them, by what their nodes
- * announce. */
+ * announce. For disk space a majority suffices. For memory it does not, because a follower that applies too much is
+ * killed. */
 #include "group.h"
+
+#include "thebes/raft_memory.h"
+
+#define SMALL_STATE_BYTES (4 * MIB)
+enum { STATE_RETRY_MS = 60 * 1000 }; /* the leader's state may have shrunk */
 
 struct room_tally {
 	unsigned voters;
@@ -47,4 +53,61 @@ bool group_lacks_space(const struct group *g)
 	const uint64_t bytes = entry_bytes(g->set->options.entry_bytes_max);
 	return room_admit(g, LOG_ADMIT_GROWS) == ERR_NO_SPACE ||
 	       log_admit(g->set->log, LOG_ADMIT_GROWS, bytes) == ERR_NO_SPACE;
+}
+
+/* ---- memory ---- */
+
+struct memory_shortage raft_memory_shortage(const struct raft_groups *r, uint64_t node)
+{
+	struct memory_shortage shortage = { MEMORY_NORMAL, NULL };
+	if (node == r->options.self && r->options.memory) {
+		shortage = (struct memory_shortage) { r->options.memory->pressure, r->options.memory->node_name };
+	} else if (node != r->options.self && r->links.room) {
+		const struct raft_room room = r->links.room(r->links.arg, node);
+		shortage = (struct memory_shortage) { room.memory, room.name };
+	}
+
+	const enum memory_pressure least =
+		log_identity(r->log)->format_level >= MEMORY_FULL_FORMAT_LEVEL ? MEMORY_FULL : MEMORY_EXHAUSTED;
+	return shortage.pressure >= least ? shortage : (struct memory_shortage) { MEMORY_NORMAL, NULL };
+}
+
+struct memory_shortage group_memory_shortage(const struct group *g)
+{
+	const struct raft_configuration *c = &g->raft.configuration;
+	struct memory_shortage worst = raft_memory_shortage(g->set, g->set->options.self);
+	for (unsigned i = 0; lib_is_running(g) && i < c->n; i++) {
+		if (c->servers[i].role != RAFT_VOTER) continue;
+		const struct memory_shortage shortage = raft_memory_shortage(g->set, c->servers[i].id);
+		if (shortage.pressure > worst.pressure) worst = shortage;
+	}
+	return worst;
+}
+
+/* A small state is always taken: its snapshot may be what frees the memory. */
+static bool room_fits_state(const struct group *g, uint64_t state_bytes)
+{
+	const struct memory_use *use = g->set->options.memory;
+	if (!use || use->limit_bytes == 0 || state_bytes <= SMALL_STATE_BYTES) return true;
+	const uint64_t replaced_bytes = g->ops->memory_bytes ? g->ops->memory_bytes(g->owner) : 0;
+	return use->data_bytes + state_bytes <= use->ceiling_bytes + replaced_bytes;
+}
+
+bool room_admit_state(struct group *g, uint64_t state_bytes)
+{
+	if (room_fits_state(g, state_bytes)) return true;
+	g->progress.refused_state_bytes = state_bytes;
+	g->progress.refused_state_ms = set_now_ms(g->set);
+	diag_line(g->set->diag, DIAG_WARN,
+		"raft %s: cannot catch up, its state of at least %llu MiB does not fit into the memory of this node. "
+		"Raise the memory limit, or purge or delete streams",
+		log_group_label(g->log), (unsigned long long)(state_bytes / MIB));
+	return false;
+}
+
+bool room_postpones_snapshot(const struct group *g)
+{
+	const struct group_progress *p = &g->progress;
+	if (p->refused_state_bytes == 0 || set_now_ms(g->set) >= p->refused_state_ms + STATE_RETRY_MS) return false;
+	return !room_fits_state(g, 2 * p->refused_state_bytes); /* the refused part was only its beginning */
 }

@@ -25,13 +25,13 @@ struct snapshot_receive {
 	enum receive_state state;
 	uint64_t from, term, id, index, index_term, conf_index;
 	struct buf conf;
-	struct state_batch changes; /* owned: of the owner, to the received state */
-	uint64_t attempt;           /* of the last BEGIN */
-	uint64_t next;              /* number of the chunk to store next */
-	uint64_t arrived;           /* number of the next chunk to arrive */
-	uint64_t last_entry;        /* index of the last entry that was stored */
-	uint64_t entry_bytes;       /* stored so far */
-	struct list chunks;         /* arrived, not yet stored */
+	struct state_batch changes;        /* owned: of the owner, to the received state */
+	uint64_t attempt;                  /* of the last BEGIN */
+	uint64_t next;                     /* number of the chunk to store next */
+	uint64_t arrived;                  /* number of the next chunk to arrive */
+	uint64_t last_entry;               /* index of the last entry that was stored */
+	uint64_t entry_bytes, state_bytes; /* stored so far */
+	struct list chunks;                /* arrived, not yet stored */
 	struct log_install_req req;
 	uint64_t received_ms;
 	bool is_sealing, stores_changes; /* the request in progress is not about a chunk */
@@ -226,10 +226,15 @@ static void snapshot_receive_step(struct snapshot_receive *i)
 		return;
 	}
 	if (c->what == FRAME_CHUNK_ENTRIES) i->entry_bytes += c->bytes.n;
+	if (c->what == FRAME_CHUNK_STATE) i->state_bytes += c->bytes.n;
 	/* S16: like appended entries, a snapshot leaves the space that checkpoints need. */
 	if (i->entry_bytes > SMALL_SNAPSHOT_BYTES &&
 		log_admit(g->set->log, LOG_ADMIT_FREES, c->bytes.n) == ERR_NO_SPACE) {
 		snapshot_receive_fail(i, ERR_NO_SPACE);
+		return;
+	}
+	if (!room_admit_state(g, i->state_bytes)) {
+		snapshot_receive_fail(i, ERR_NO_MEMORY);
 		return;
 	}
 	i->busy = true;
@@ -420,7 +425,7 @@ static void on_begin(struct group *g, const struct frame *f)
 		snapshot_receive_reply(g, f->from, f->term, b->snapshot_id, FRAME_ANSWER_NO, 0, needed_up_to(g), 0);
 		return;
 	}
-	if (i && i->state != RECEIVE_CHUNKS) return;
+	if ((i && i->state != RECEIVE_CHUNKS) || room_postpones_snapshot(g)) return;
 	if (i) snapshot_receive_end(i);
 	if (g->doubt.awaits_snapshot) g->doubt.frozen_until_ms = UINT64_MAX; /* until the snapshot ends */
 	i = NEW(struct snapshot_receive);

@@ -5,6 +5,7 @@
 #include "station_internal.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/mqtt_store_name.h"
+#include "thebes/raft_memory.h"
 #include "thebes/stream/schedules.h"
 
 enum { HEADER_BYTES_MAX = UINT16_MAX };
@@ -371,6 +372,7 @@ enum admit_verdict stage_limits(struct station *s, const struct msg *m, struct a
 {
 	if (check_msg_size(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_capacity(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (raft_is_memory_short(s->stations->groups) && !station_check_memory(s, a, e)) return ADMIT_REJECT;
 	if (check_ttl_valid(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (stream_config(s->stream)->stages.needs_group && check_taker(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	return check_discard_new(s, m, a, e);

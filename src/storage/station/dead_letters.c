@@ -132,7 +132,9 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 		return ERR_INVALID;
 	}
 	do {
+		s->dead_letters.is_readmitting = true;
 		enum admit_verdict verdict = station_readmit(s, m, &a, &q->error);
+		s->dead_letters.is_readmitting = false;
 		if (verdict != ADMIT_PASS) return verdict == ADMIT_WAIT ? ERR_AGAIN : ERR_INVALID;
 	} while (!dead_letters_reserve_move(s->stream, &a.publish));
 	enum err e = station_store_unanswered(s, &a.publish);

@@ -5,6 +5,7 @@
 #include "station_internal.h"
 
 #include "thebes/station_status.h"
+#include "thebes/stream/memory.h"
 #include "thebes/stream/schedules.h"
 
 const struct station_limits station_no_limits = {
@@ -275,6 +276,8 @@ bool stations_may_have(struct stations *t, const struct account *account, const 
 	if (l->max_bytes_required && c->max_bytes <= 0) return js_error_set(e, JS_MAX_BYTES_REQUIRED, NULL);
 	enum js_error_id full = c->storage == STREAM_MEMORY ? JS_MEMORY_RESOURCES : JS_STORAGE_RESOURCES;
 	/* In a cluster, placement checks the limits of the nodes that get a replica. */
+	const struct memory_shortage shortage = raft_memory_shortage(t->groups, t->self);
+	if (is_new && !t->relay && shortage.pressure != MEMORY_NORMAL) return memory_shortage_refuse(shortage, e);
 	int64_t of_server = t->relay ? -1 : storage_limit(&t->limits, c->storage);
 	/* a limit of 0 disables the storage: the stream could never store a message */
 	bool is_disabled = storage_limit(l, c->storage) == 0 || of_server == 0;

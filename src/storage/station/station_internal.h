@@ -68,6 +68,7 @@ struct station_dead_letters {
 	struct job_round *round;           /* owned; NULL: none is in progress */
 	struct io_timer retry;             /* runs after a failed round */
 	struct dead_letter_copier *copier; /* owned; NULL until it is needed */
+	bool is_readmitting;               /* the stages are checking a resend */
 };
 
 /* early_acks.c: the part of station_acks_early that depends only on the stream's configuration */
@@ -152,6 +153,9 @@ typedef enum admit_verdict stage_fn(struct station *s, const struct msg *m, stru
 #undef STAGE
 /* admit.c */
 void admission_init(struct admission *a, const struct msg *m);
+/* memory.c */
+must_check bool station_check_memory(const struct station *s, const struct admission *a, struct js_error *e);
+void stations_watch_memory(struct stations *t); /* at the end of each turn */
 /* pipeline.c */
 stage_fn stage_run; /* runs a->stage */
 /* Runs the stages until one of them does not pass the message. */

@@ -363,6 +363,7 @@ static void station_finished(struct stream_req *r)
 void stations_close(struct stations *t, void (*closed)(void *arg), void *arg)
 {
 	io_timer_stop(t->io, &t->next_turn);
+	io_timer_stop(t->io, &t->shortage_timer);
 	t->closed = closed;
 	t->closed_arg = arg;
 	LIST_EACH (node, &t->all) {
@@ -388,6 +389,7 @@ void stations_deinit(struct stations *t)
 {
 	t->closing = true; /* also after a simulated crash: no job may start */
 	io_timer_stop(t->io, &t->next_turn);
+	io_timer_stop(t->io, &t->shortage_timer);
 	io_timer_stop(t->io, &t->finish_timer);
 	LIST_EACH_SAFE (node, &t->all) station_free(CONTAINER_OF(node, struct station, link_by_age));
 	map_deinit(&t->by_name);
@@ -422,6 +424,7 @@ void stations_turn_end(struct stations *t)
 	list_init(&unserved);
 	if (t->relay) stations_advise(t);
 	read_cache_trim(&t->read_cache);
+	stations_watch_memory(t);
 	list_splice_back(&now, &t->dirty);
 	uint64_t work = TURN_WORK;
 	bool more = false;

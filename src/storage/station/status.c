@@ -4,6 +4,7 @@
 #include "station_internal.h"
 #include "thebes/station_schema.h"
 #include "thebes/station_status.h"
+#include "thebes/stream/memory.h"
 
 void stations_each_by_age(const struct stations *t, station_each_fn *each, void *arg)
 {
@@ -62,6 +63,7 @@ void station_status(const struct station *s, struct station_status *out)
 {
 	*out = (struct station_status) { .config = station_listed_config(s),
 		.dead_letters = dead_letters_state(stream_dead_letters(s->stream)),
+		.memory_bytes = stream_memory_bytes(s->stream),
 		.schema_violations = station_schema_violations(s),
 		.violated_ns = s->checks ? s->checks->violated_ns : 0,
 		.doubt = stream_doubt(s->stream),

@@ -176,7 +176,7 @@ void expire_run(struct stream *s)
 {
 	struct expiries *x = &s->machine.expiries;
 	if (!s->leading || s->expire.is_running || x->count == 0 || s->machine.config.is_restoring) return;
-	if (s->machine.config.frozen_settings) return;
+	if (s->machine.config.frozen_settings || dead_letters_postpone_expiry(s)) return;
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_ignored)) return;
 	int64_t now = io_wall_ns(s->options.io), next_ns = expire_next_ns(s, now);
 	uint64_t turn = io_now_ns(s->options.io);

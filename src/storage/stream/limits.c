@@ -258,6 +258,7 @@ static bool has_many_drops_in_flight(const struct stream *s, uint64_t more_dead_
 void limits_enforce(struct stream *s)
 {
 	if (!s->leading || !limits_are_set(&s->machine.config)) return;
+	if (dead_letters_postpone_expiry(s) && !is_over_limits(s)) return;
 	int64_t now = io_wall_ns(s->options.io);
 	struct buf drop = { 0 };
 	uint64_t msgs = 0, bytes = 0, dead_letters = 0;

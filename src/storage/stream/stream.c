@@ -4,6 +4,7 @@
 
 #include "thebes/stream/schedules.h"
 #include "thebes/base/command_words.h"
+#include "thebes/stream/memory.h"
 #include "thebes/stream/offline.h"
 
 /* ---- operations of the group ---- */
@@ -304,6 +305,8 @@ static void stream_on_remedy(void *owner, struct buf *command)
 	words_append_name(command, ((struct stream *)owner)->catalogue_config.name);
 }
 
+static uint64_t stream_on_memory_bytes(void *owner) { return stream_memory_bytes(owner); }
+
 static const struct group_ops stream_group_ops = {
 	.load = stream_on_load,
 	.take = stream_on_take,
@@ -319,6 +322,7 @@ static const struct group_ops stream_group_ops = {
 	.erase_next = secure_erase_next,
 	.erasing = secure_erase_begin,
 	.erased = secure_erase_done,
+	.memory_bytes = stream_on_memory_bytes,
 	.lead = stream_on_lead,
 	.state_hash = stream_on_state_hash,
 	.rebuild = stream_on_rebuild,

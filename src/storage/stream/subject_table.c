@@ -130,6 +130,7 @@ static void subject_names_add(struct subject_table *t, uint32_t id, struct slice
 	t->entries[id].name_bytes = (uint16_t)n;
 	names->used += n;
 	names->live += n;
+	t->name_bytes += n;
 }
 
 /* ---- adding and removing ---- */
@@ -211,6 +212,7 @@ void subject_table_remove(struct subject_table *t, struct subject_entry *e)
 	while (*link != id + 1) link = &t->entries[*link - 1].next;
 	*link = e->next;
 	names->live -= e->name_bytes;
+	t->name_bytes -= e->name_bytes;
 	if (names->live == 0) {
 		mem_free(names->p);
 		*names = (struct subject_names) { 0 };

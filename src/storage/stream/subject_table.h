@@ -43,6 +43,7 @@ struct subject_table {
 	struct subject_names *names;     /* owned */
 	struct prefix_section *sections; /* owned: prefix_index.h */
 	uint32_t count, id_next, id_cap, section_count;
+	uint64_t name_bytes; /* of all subjects */
 	uint64_t seed;
 };
 

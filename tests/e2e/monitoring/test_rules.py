@@ -27,6 +27,7 @@ FAULTS = [
     ("StreamsWithoutLeader", {"streams_leaderless": gauge(0, 1)}),
     ("FrequentElections", {"raft_elections_total": counter(), "stations": gauge(1, 1)}),
     ("MemoryFull", {"memory_used": gauge(50, 95), "memory_budget": gauge(100, 100)}),
+    ("DataMemoryAlmostFull", {"memory_data": gauge(50, 95), "memory_data_max": gauge(100, 100)}),
     ("CertificateExpires", {"certificate_expiry_time_seconds": gauge(90 * 86400, 86400)}),
     ("ReloadRejected", {"config_rejected": gauge(0, 1)}),
     ("SeriesOmitted", {"omitted_streams": gauge(0, 0), "omitted_groups": gauge(0, 1)}),

@@ -12,7 +12,7 @@ from support.powercut import Rig, build_library
 
 # Functions of libc that cannot change a file of the store, by purpose, without the prefix "__" and the suffixes "_chk" and "64".
 HARMLESS_FUNCTIONS = {
-    "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise malloc malloc_trim mallopt mem* posix_memalign realloc",
+    "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise mallinfo2 malloc malloc_trim mallopt mem* posix_memalign realloc",
     "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf",
     "arithmetic": "exp fmod log pow sqrt",
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",

@@ -67,9 +67,12 @@ static void aggregator_resume(struct flow_aggregator *g, uint64_t delay_ns)
 
 /* ---- memory ---- */
 
+/* Not the reduced budget, because a passing shortage must not turn messages into dead letters. */
 static uint64_t flows_budget_bytes(const struct flows *flows)
 {
 	const struct mem_quota *memory = flows->stations->memory;
+	const struct memory_use *use = flows->stations->groups->options.memory;
+	if (use && use->limit_bytes) return use->budget_bytes_max;
 	return memory && memory->limit_bytes ? memory->limit_bytes : UINT64_MAX;
 }
 

@@ -3,6 +3,7 @@
  * message. So a message is proposed at once, and the other items are collected for the later stages (restore.c). */
 #include "backup/restore.h"
 #include "thebes/flow.h"
+#include "thebes/stream/memory.h"
 
 #include <jansson.h>
 
@@ -97,6 +98,11 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 	if (!station_can_store(s, bytes, &full)) {
 		if (restore_waits_for_tier(w, stream)) return ERR_FULL;
 		restore_fail(w, full, NULL);
+		return ERR_CLOSED;
+	}
+	struct js_error why;
+	if (!stream_may_grow(stream, &why)) {
+		restore_fail(w, JS_STREAM_RESTORE, why.text);
 		return ERR_CLOSED;
 	}
 	enum err e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;

@@ -167,6 +167,9 @@ static void put_node_values(struct buf *b, const struct checkup *k, const struct
 	json_begin_object(b, "values");
 	json_put_u64(b, "memory_used", mem_quota_total_bytes(m->memory));
 	json_put_u64(b, "memory_budget", m->memory->limit_bytes);
+	json_put_u64(b, "memory_limit", m->memory_use->limit_bytes);
+	json_put_u64(b, "memory_data", m->memory_use->data_bytes);
+	json_put_u64(b, "memory_data_max", m->memory_use->full_bytes);
 	json_put_u64(b, "damaged_reads", m->diag->counter[COUNTER_log_reads_damaged]);
 	json_put_u64(b, "schema_violations", m->diag->counter[COUNTER_schema_violations]);
 	json_put_u64(b, "streams_damaged", k->damaged_count);
@@ -203,6 +206,7 @@ static bool checkup_on_station(struct station_walk *w, const struct walk_item *i
 	if (!checkup_covers(k, item->station)) return false;
 	if (!k->first_stream.n) buf_append_slice(&k->first_stream, station_stream_name(item->station));
 	checkup_check_stream(k, item);
+	checkup_check_stream_memory(k, item);
 	if (item->stream->is_leader) checkup_add_stream_values(k, item);
 	return item->stream->is_leader;
 }

@@ -42,6 +42,7 @@ struct checkup {
 	} lagging[CATALOGUE_MEMBERS_MAX];
 	unsigned lagging_count;
 	uint64_t damaged_count, repairing_count; /* of streams */
+	uint64_t large_stream_bytes;             /* of memory, from which on a stream is listed; 0: not known yet */
 	struct buf first_stream;                 /* that `station` means */
 };
 
@@ -94,6 +95,8 @@ void checkup_check_accounts(struct checkup *k);
 
 /* memory_checks.c */
 void checkup_check_memory_shares(struct checkup *k);
+void checkup_check_memory_limit(struct checkup *k);
+void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item);
 
 /* region_checks.c */
 void checkup_check_regions(struct checkup *k);

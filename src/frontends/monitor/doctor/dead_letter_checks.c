@@ -3,6 +3,7 @@
 #include "checkup.h"
 
 #include "thebes/dead_letters.h"
+#include "thebes/stream/memory.h"
 
 #define DISCARD_SHOWN_NS SECONDS(86400)
 
@@ -15,7 +16,9 @@ static void finding_advise_room(struct finding *f, const struct dead_letters_pol
 	buf_append_str(&f->remedy, " shows, and run ");
 	finding_print_command(f, "dls resend", "--all");
 	buf_printf(&f->remedy, "; or remove dead letters, or raise %s",
-		lacks_bytes ? "--dls-max-bytes" : "--dls-max-count");
+		stream_lacks_dead_letter_memory(station_stream(f->item->station)) ? "the memory limit of the nodes"
+		: lacks_bytes                                                     ? "--dls-max-bytes"
+										  : "--dls-max-count");
 }
 
 static void check_discards(struct checkup *k, const struct walk_item *item)

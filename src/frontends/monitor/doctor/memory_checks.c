@@ -1,7 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An account that has used up its share of the memory budget gets no error: its consumers wait, or its connections are not
- * read. So the doctor names the account, and what holds the memory. */
+/* The doctor's checks of memory. An account that has used up its share of the memory budget gets no error: its consumers
+ * wait, or its connections are not read. So the doctor names the account, and what holds the memory.
+ *
+ * The largest streams of a full node are findings of their own, because not everyone who sees the node may see them. */
 #include "checkup.h"
+
+#include "thebes/stream/memory.h"
+
+enum { DATA_WARNING_PERCENT = 90 }; /* of the data at which a node is full */
+enum { LARGEST_STREAMS_MAX = 5, LISTED_STREAM_LIMIT_PARTS = 1000 };
+
+/* ---- shares of accounts ---- */
 
 static void finding_describe_deliveries(struct finding *f, const struct account *a, const char *node)
 {
@@ -53,4 +62,130 @@ void checkup_check_memory_shares(struct checkup *k)
 		const struct account *a = CONTAINER_OF(at, struct account, link);
 		if (k->account.n == 0 || slice_eq(buf_slice(&k->account), a->name)) checkup_check_memory_share(k, a);
 	}
+}
+
+/* ---- the limit of the node ---- */
+
+static bool memory_is_nearly_full(const struct memory_use *use)
+{
+	return use->pressure != MEMORY_NORMAL ||
+	       (use->limit_bytes && use->data_bytes >= use->full_bytes / 100 * DATA_WARNING_PERCENT);
+}
+
+static void finding_describe_pressure(struct finding *f, const struct memory_use *use)
+{
+	if (use->pressure == MEMORY_EXHAUSTED) {
+		buf_append_str(&f->summary, ", so all its streams refuse messages");
+	} else if (f->is_critical) {
+		buf_append_str(
+			&f->summary, ", so streams with large indexes refuse messages, and no stream is created");
+	} else if (use->pressure == MEMORY_FULL) {
+		buf_append_str(&f->summary, ", so streams with large indexes will refuse messages once the upgrade is "
+					    "finished; it does not finish by itself until then");
+	} else {
+		buf_append_str(&f->summary, "; from ");
+		finding_print_bytes(&f->summary, use->full_bytes);
+		buf_append_str(&f->summary, " on, streams with large indexes refuse messages");
+	}
+}
+
+void checkup_check_memory_limit(struct checkup *k)
+{
+	const struct monitor *m = k->walk.monitor;
+	const struct memory_use *use = m->memory_use;
+	const struct stations *stations = m->store.stations;
+	struct finding f;
+	if (!memory_is_nearly_full(use) || !finding_init(&f, k, CHECK_memory_limit, NULL)) return;
+
+	f.is_critical = raft_memory_shortage(stations->groups, stations->self).pressure != MEMORY_NORMAL;
+	buf_printf(&f.summary, "the memory of node %s is %s: data takes ", m->server_name,
+		use->pressure == MEMORY_NORMAL ? "almost full" : "full");
+	finding_print_bytes(&f.summary, use->data_bytes);
+	buf_append_str(&f.summary, " of its limit of ");
+	finding_print_bytes(&f.summary, use->limit_bytes);
+	finding_describe_pressure(&f, use);
+	buf_append_str(&f.remedy, "raise the memory limit of all nodes, or empty one of the largest stations (the "
+				  "findings stream_memory): `thebes station purge NAME`");
+	json_put_u64(&f.details, "used", use->data_bytes);
+	json_put_u64(&f.details, "full_at", use->full_bytes);
+	json_put_u64(&f.details, "anonymous", use->anonymous_bytes);
+	json_put_u64(&f.details, "limit", use->limit_bytes);
+	checkup_add(k, &f);
+}
+
+/* ---- the largest streams ---- */
+
+struct largest_streams {
+	struct slice account;                /* empty: all */
+	uint64_t bytes[LARGEST_STREAMS_MAX]; /* in falling order */
+};
+
+static bool largest_streams_add(void *arg, struct station *s)
+{
+	struct largest_streams *largest = arg;
+	if (largest->account.n && !slice_eq(largest->account, station_account(s)->name)) return true;
+
+	uint64_t bytes = stream_memory_bytes(station_stream(s));
+	for (unsigned i = 0; i < LARGEST_STREAMS_MAX; i++) {
+		const uint64_t smaller = u64_min(bytes, largest->bytes[i]);
+		largest->bytes[i] = u64_max(bytes, largest->bytes[i]);
+		bytes = smaller;
+	}
+	return true;
+}
+
+static uint64_t checkup_large_stream_bytes(struct checkup *k)
+{
+	if (k->large_stream_bytes) return k->large_stream_bytes;
+	const struct monitor *m = k->walk.monitor;
+	struct largest_streams largest = { .account = buf_slice(&k->account) };
+	stations_each_by_age(m->store.stations, largest_streams_add, &largest);
+	k->large_stream_bytes =
+		u64_max(largest.bytes[LARGEST_STREAMS_MAX - 1], m->memory_use->limit_bytes / LISTED_STREAM_LIMIT_PARTS);
+	return k->large_stream_bytes;
+}
+
+static void finding_describe_stream_memory(struct finding *f, const struct stream_memory *memory)
+{
+	const uint64_t most =
+		u64_max(u64_max(memory->subjects, memory->duplicates), u64_max(memory->dead_letters, memory->timers));
+	if (most == memory->subjects) {
+		buf_append_str(&f->summary, ", mostly for its subjects or keys");
+		buf_append_str(&f->remedy, "shorten its retention, or delete all its messages with ");
+		finding_print_command(f, "station purge", "");
+	} else if (most == memory->duplicates) {
+		buf_append_str(&f->summary, ", mostly for detecting duplicates");
+		buf_append_str(&f->remedy, "wait until its duplicate window has passed, or shorten that window");
+	} else if (most == memory->dead_letters) {
+		buf_append_str(&f->summary, ", mostly for its dead letters");
+		buf_append_str(&f->remedy, "resend or remove the dead letters that ");
+		finding_print_command(f, "dls ls", "");
+		buf_append_str(&f->remedy, " shows");
+	} else {
+		buf_append_str(&f->summary, ", mostly for messages with a delay or a time to live");
+		buf_append_str(&f->remedy, "wait until they are due, or delete all its messages with ");
+		finding_print_command(f, "station purge", "");
+	}
+}
+
+void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item)
+{
+	const struct monitor *m = k->walk.monitor;
+	if (!memory_is_nearly_full(m->memory_use)) return;
+	const struct stream_memory memory = stream_memory(station_stream(item->station));
+	const uint64_t bytes = stream_memory_bytes(station_stream(item->station));
+	struct finding f;
+	if (bytes < checkup_large_stream_bytes(k) || !finding_init(&f, k, CHECK_stream_memory, item)) return;
+
+	finding_print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " takes about ");
+	finding_print_bytes(&f.summary, bytes);
+	buf_printf(&f.summary, " of the memory of node %s", m->server_name);
+	finding_describe_stream_memory(&f, &memory);
+	json_put_u64(&f.details, "bytes", bytes);
+	json_put_u64(&f.details, "subjects_bytes", memory.subjects);
+	json_put_u64(&f.details, "duplicates_bytes", memory.duplicates);
+	json_put_u64(&f.details, "dead_letters_bytes", memory.dead_letters);
+	json_put_u64(&f.details, "timers_bytes", memory.timers);
+	checkup_add(k, &f);
 }

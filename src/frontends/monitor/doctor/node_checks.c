@@ -711,6 +711,7 @@ void checkup_check_node(struct checkup *k)
 	check_journal_device(k, m);
 	check_file_systems(k, m);
 	check_storage_limits(k, m->store.stations);
+	checkup_check_memory_limit(k);
 	if (!m->store.membership) return;
 	check_members(k, m);
 	check_vacancy(k, m);

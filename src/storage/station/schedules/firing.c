@@ -20,6 +20,7 @@
 #include "thebes/lineage.h"
 #include "thebes/quota_payer.h"
 #include "thebes/stream/clock.h"
+#include "thebes/stream/memory.h"
 
 enum { RUN_MAX = 512, RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4, REVIEW_EXAMINED_MAX = 8192 };
 enum { RESERVE_RUN_BYTES = 1024 * 1024 };
@@ -502,10 +503,12 @@ static void run_start(struct station_scheduler *k, int64_t now, bool is_due)
 		run_free(k);
 }
 
-/* Jobs that nobody takes would use up the reserve, which the other streams need. */
+/* Jobs that nobody takes would use up the reserve, which the other streams need. And a job takes more memory once
+ * it has fired, if its subject is new. */
 static bool station_awaits_worker(struct station *s)
 {
-	return stream_lacks_space(s->stream) && !consumers_have_idle_worker(station_consumers(s));
+	const bool is_short = stream_lacks_space(s->stream) || !stream_may_grow(s->stream, NULL);
+	return is_short && !consumers_have_idle_worker(station_consumers(s));
 }
 
 static void scheduler_timer_fire(struct io_timer *t)

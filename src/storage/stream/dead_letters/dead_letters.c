@@ -138,6 +138,7 @@ void dead_letters_remove(struct dead_letters *d, struct dead_entry *e)
 	d->by_cause[l->cause]--;
 	d->state.count--;
 	d->state.bytes -= l->bytes;
+	d->text_bytes -= l->subject.n + l->reason.n;
 	d->hash -= dead_entry_hash(e);
 	if (dead_id_is_local(l->id)) {
 		e->group->local_count--;
@@ -161,6 +162,7 @@ void dead_letters_put(struct dead_letters *d, const struct dead_letter *l, uint6
 	e->letter.group = dead_group_key(e->group);
 	e->group->count++; /* before the old entry goes, which may be the last one of the group */
 	dead_letters_mark(d, l->id);
+	d->text_bytes += e->letter.subject.n + reason.n;
 	if (old) dead_letters_remove(d, old);
 	dead_entry_link(d, e);
 }

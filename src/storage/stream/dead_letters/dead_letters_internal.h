@@ -35,6 +35,7 @@ struct dead_letters {
 	struct dead_letters_state state;
 	uint64_t by_cause[DEAD_CAUSE_COUNT], local_by_cause[DEAD_CAUSE_COUNT]; /* the first includes the second */
 	uint64_t last_order;
+	uint64_t text_bytes;      /* of all subjects and reasons */
 	bool stores_discard_time; /* a record had DEAD_POLICY_MARK */
 	uint64_t hash;            /* sum over all entries */
 	struct sorted_map by_id;  /* of struct dead_entry (owned) */
@@ -118,5 +119,7 @@ enum { DEAD_EXPIRING_MAX = 8192 }; /* in flight */
 uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struct slice subject);
 /* Returns the flag of a DROP record that turns unacknowledged messages into dead letters, or 0. */
 uint8_t dead_letters_expiry_flag(const struct stream *s);
+/* Returns true if messages must not expire now, because there is no memory for their dead letters. */
+bool dead_letters_postpone_expiry(const struct stream *s);
 
 #endif

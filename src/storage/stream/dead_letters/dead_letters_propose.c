@@ -3,6 +3,7 @@
 #include "stream_internal.h"
 
 #include "thebes/stream/frozen.h"
+#include "thebes/stream/memory.h"
 #include "thebes/stream/sources.h"
 
 enum {
@@ -34,6 +35,7 @@ bool dead_letters_are_full(const struct stream *s, uint64_t in_flight)
 {
 	const struct dead_letters_config *set = &s->machine.config.stages.dead_letters;
 	const struct dead_letters_state *state = &s->machine.dead_letters.state;
+	if (stream_lacks_dead_letter_memory(s)) return true;
 	if (!set->holds) return false;
 	const uint64_t count = state->count - state->local.count, bytes = state->bytes - state->local.bytes;
 	return count + in_flight >= (uint64_t)set->max_count ||
@@ -49,6 +51,11 @@ uint8_t dead_letters_expiry_flag(const struct stream *s)
 {
 	const struct dead_letters_config *set = &s->machine.config.stages.dead_letters;
 	return set->is_on && !set->ignores_expired ? MACHINE_DROP_EXPIRES : 0;
+}
+
+bool dead_letters_postpone_expiry(const struct stream *s)
+{
+	return dead_letters_expiry_flag(s) && stream_lacks_dead_letter_memory(s);
 }
 
 uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struct slice subject)

@@ -221,7 +221,11 @@ static void an_account_takes_its_share_from_one_that_has_more(void **state)
 static uint64_t measured_mib[3]; /* of the server and the two workers */
 static int second_pid;
 
-static uint64_t measure(int pid) { return measured_mib[pid == 0 ? 0 : pid == second_pid ? 2 : 1] * MIB; }
+static uint64_t measure(void *arg, int pid)
+{
+	(void)arg;
+	return measured_mib[pid == 0 ? 0 : pid == second_pid ? 2 : 1] * MIB;
+}
 
 static void memory_beyond_the_workers_part_ends_one(void **state)
 {

@@ -97,7 +97,11 @@ static void metrics_of_jetstream_are_skipped_without_it(void **state)
 	const struct diag diag = { .counter[COUNTER_turns] = 7 };
 	const struct mem_quota memory = { .limit_bytes = 9 };
 	struct auth auth = { .oidc = NULL };
-	const struct monitor m = { .diag = &diag, .memory = &memory, .clients = &clients, .auth = &auth };
+	const struct monitor m = { .diag = &diag,
+		.memory = &memory,
+		.memory_use = &(struct memory_use) { 0 },
+		.clients = &clients,
+		.auth = &auth };
 	json_t *values = json_object();
 	list_init(&auth.account_list);
 	list_init(&clients.open);

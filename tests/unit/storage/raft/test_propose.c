@@ -100,7 +100,8 @@ static struct raft_room follower_room(void *arg, uint64_t peer)
 {
 	const struct replica *leader = arg;
 	const char room = follower_rooms[peer - 1 - (peer > replica_id(leader))];
-	return (struct raft_room) { room != 'd', room == 'f' ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS };
+	return (struct raft_room) { .is_available = room != 'd',
+		.disk_admits = room == 'f' ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS };
 }
 
 static void test_growth_needs_a_majority_with_space(void **state)

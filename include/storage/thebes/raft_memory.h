@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* raft_memory — whether the voters of a group have memory for more state. Only the owner of a group knows which commands
+ * enlarge its state, so group_propose refuses nothing for memory, and the owner asks before it proposes. */
+#ifndef THEBES_RAFT_MEMORY_H
+#define THEBES_RAFT_MEMORY_H
+
+#include "thebes/raft.h"
+
+/* Below this level MEMORY_FULL refuses nothing, because a node may have reached it with an earlier version. */
+enum { MEMORY_FULL_FORMAT_LEVEL = 9 };
+
+struct memory_shortage {
+	enum memory_pressure pressure;
+	const char *node_name; /* borrowed until the turn ends; NULL with MEMORY_NORMAL */
+};
+
+/* Returns the pressure of this node, as measured. */
+static inline enum memory_pressure raft_own_memory_pressure(const struct raft_groups *r)
+{
+	return r->options.memory ? r->options.memory->pressure : MEMORY_NORMAL;
+}
+/* Returns false if no node of the cluster has measured pressure. Cheap enough for each message. */
+static inline bool raft_is_memory_short(const struct raft_groups *r)
+{
+	return r->is_peer_memory_short || raft_own_memory_pressure(r) != MEMORY_NORMAL;
+}
+static inline void raft_set_peer_memory_short(struct raft_groups *r, bool is_short)
+{
+	r->is_peer_memory_short = is_short;
+}
+
+/* Returns the shortage of a node by raft id, as it is enforced at the store's format level. A node that is down or runs
+ * an earlier version has none. */
+struct memory_shortage raft_memory_shortage(const struct raft_groups *r, uint64_t node);
+/* Returns the worst one among the voters. */
+struct memory_shortage group_memory_shortage(const struct group *g);
+
+#endif

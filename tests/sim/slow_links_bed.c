@@ -29,6 +29,14 @@ static void bed_node_die(void *arg, const char *why)
 	fail_msg("a node has ended: %s", why);
 }
 
+static uint64_t bed_node_private_bytes(void *arg, int pid)
+{
+	(void)pid;
+	return ((const struct bed_node *)arg)->resident_bytes;
+}
+
+static uint64_t bed_node_heap_bytes(void *arg) { return ((const struct bed_node *)arg)->heap_bytes; }
+
 static enum err bed_node_read_conf(void *arg, const char *path, struct buf *out)
 {
 	(void)path;
@@ -46,6 +54,8 @@ static enum err bed_node_start(void *arg, struct sim_node *machine, struct io *i
 		.program = "sim",
 		.memory_bytes = GIB,
 		.print = bed_node_print,
+		.private_bytes = bed_node_private_bytes,
+		.heap_bytes = bed_node_heap_bytes,
 		.stopped = bed_node_stopped,
 		.die = bed_node_die,
 		.state = &state_sim,

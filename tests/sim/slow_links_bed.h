@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* slow_links_bed — whole nodes with slow links between them, and clients that reach them at full speed. */
+/* slow_links_bed — whole nodes with slow links between them or a given use of memory, and clients that reach them at full speed. */
 #ifndef THEBES_TESTS_SIM_SLOW_LINKS_BED_H
 #define THEBES_TESTS_SIM_SLOW_LINKS_BED_H
 
@@ -15,6 +15,7 @@ struct bed_node {
 	struct node_host host;
 	struct io_timer nudge;
 	struct buf conf, log;
+	uint64_t resident_bytes, heap_bytes; /* what it measures, of a limit of 1 GiB */
 };
 
 struct bed {

@@ -5,6 +5,7 @@
  * The largest streams of a full node are findings of their own, because not everyone who sees the node may see them. */
 #include "checkup.h"
 
+#include "thebes/mqtt.h"
 #include "thebes/stream/memory.h"
 
 enum { DATA_WARNING_PERCENT = 90 }; /* of the data at which a node is full */
@@ -89,6 +90,16 @@ static void finding_describe_pressure(struct finding *f, const struct memory_use
 	}
 }
 
+/* The state of MQTT belongs to the leader of its stream, not to the stream. */
+static void finding_describe_mqtt_memory(struct finding *f, const struct monitor *m)
+{
+	const uint64_t bytes = mqtt_count(mqtt_of_api(m->store.api)).memory_bytes;
+	if (bytes < m->memory_use->limit_bytes / LISTED_STREAM_LIMIT_PARTS) return;
+	buf_append_str(&f->summary, ". MQTT sessions and retained messages take ");
+	finding_print_bytes(&f->summary, bytes);
+	json_put_u64(&f->details, "mqtt_bytes", bytes);
+}
+
 void checkup_check_memory_limit(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
@@ -104,6 +115,7 @@ void checkup_check_memory_limit(struct checkup *k)
 	buf_append_str(&f.summary, " of its limit of ");
 	finding_print_bytes(&f.summary, use->limit_bytes);
 	finding_describe_pressure(&f, use);
+	finding_describe_mqtt_memory(&f, m);
 	buf_append_str(&f.remedy, "raise the memory limit of all nodes, or empty one of the largest stations (the "
 				  "findings stream_memory): `thebes station purge NAME`");
 	json_put_u64(&f.details, "used", use->data_bytes);
@@ -163,8 +175,8 @@ static void finding_describe_stream_memory(struct finding *f, const struct strea
 		buf_append_str(&f->remedy, " shows");
 	} else {
 		buf_append_str(&f->summary, ", mostly for messages with a delay or a time to live");
-		buf_append_str(&f->remedy, "wait until they are due, or delete all its messages with ");
-		finding_print_command(f, "station purge", "");
+		buf_append_str(
+			&f->remedy, "wait until they are due, or remove the station; a purge keeps delayed messages");
 	}
 }
 

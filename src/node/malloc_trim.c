@@ -43,21 +43,21 @@ static void malloc_trim_done(struct io_job *job)
 	CONTAINER_OF(job, struct node_malloc_trim, job)->is_running = false;
 }
 
-static void malloc_trim_now(struct node *n)
+bool malloc_trim_start(struct node *n)
 {
+	if (n->malloc_trim.is_running || !n->host->malloc_trim) return false;
 	n->malloc_trim.is_running = true;
 	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
 	io_job_submit(n->io, IO_POOL_CPU, &n->malloc_trim.job);
+	return true;
 }
 
 static void malloc_trim_after_installs(struct node *n)
 {
 	struct node_malloc_trim *g = &n->malloc_trim;
 	const uint64_t bytes = n->diag.counter[COUNTER_raft_install_state_bytes];
-	if (bytes - g->installed_bytes < INSTALLED_BYTES_MUCH || g->is_running || n->state >= NODE_STOPPING) return;
-
-	g->installed_bytes = bytes;
-	malloc_trim_now(n);
+	if (bytes - g->installed_bytes < INSTALLED_BYTES_MUCH || n->state >= NODE_STOPPING) return;
+	if (malloc_trim_start(n)) g->installed_bytes = bytes;
 }
 
 static void malloc_trim_fired(struct io_timer *t)
@@ -69,8 +69,7 @@ static void malloc_trim_fired(struct io_timer *t)
 		malloc_trim_check_later(n);
 		return;
 	}
-	n->malloc_trim.work_trimmed = work;
-	malloc_trim_now(n);
+	if (malloc_trim_start(n)) n->malloc_trim.work_trimmed = work;
 }
 
 void malloc_trim_begin(struct node *n)

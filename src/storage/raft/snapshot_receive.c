@@ -237,6 +237,10 @@ static void snapshot_receive_step(struct snapshot_receive *i)
 		snapshot_receive_fail(i, ERR_NO_SPACE);
 		return;
 	}
+	if (!room_admit_state(g, i->state_bytes)) {
+		snapshot_receive_fail(i, ERR_NO_MEMORY);
+		return;
+	}
 	i->busy = true;
 	i->req = (struct log_install_req) { .done = snapshot_chunk_stored };
 	if (c->what == FRAME_CHUNK_ENTRIES)
@@ -430,7 +434,7 @@ static void on_begin(struct group *g, const struct frame *f)
 		snapshot_receive_reply(g, f->from, f->term, b->snapshot_id, FRAME_ANSWER_NO, 0, needed_up_to(g), 0);
 		return;
 	}
-	if (i && i->state != RECEIVE_CHUNKS) return;
+	if ((i && i->state != RECEIVE_CHUNKS) || room_postpones_snapshot(g)) return;
 	if (i) snapshot_receive_end(i);
 	if (g->doubt.awaits_snapshot) g->doubt.frozen_until_ms = UINT64_MAX; /* until the snapshot ends */
 	i = NEW(struct snapshot_receive);

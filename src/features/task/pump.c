@@ -16,7 +16,9 @@
 #define IDLE_WAIT_NS SECONDS(30)
 #define INCOMPLETE_WAIT_NS SECONDS(1)
 #define RETRY_NS MILLIS(100)
-#define PULL_BYTES (4 * MIB)  /* and one message */
+#define PULL_BYTES (4 * MIB) /* and one message */
+#define PULL_BYTES_MIN (32 * KIB)
+enum { BUDGET_SHARE = 8 };    /* the batches of a node get one part in so many of its memory budget */
 enum { QUICK_SYNCS_MAX = 8 }; /* a commit that needs more is being refused */
 
 enum pump_state { PUMP_OPENING, PUMP_PULLING, PUMP_COMMITTING, PUMP_HANDLING };
@@ -37,7 +39,9 @@ struct pump {
 	size_t count, capacity;
 	struct arena texts; /* of these messages */
 	size_t charged_bytes;
-	bool has_news; /* the pull has added a message */
+	bool has_news;         /* the pull has added a message */
+	bool is_pull_small;    /* the next message may exceed the size that the pull allows */
+	bool needs_single_msg; /* a small pull has brought nothing */
 	struct buf annotation;
 	bool is_annotation_new;            /* it has not been proposed */
 	unsigned syncs;                    /* of the commit in progress */
@@ -279,14 +283,27 @@ static bool pump_is_committed(struct pump *p, struct consumer *c)
 
 /* ---- pulling ---- */
 
+/* A batch stays in memory while its target refuses it, and one message can fill the batches of all its flows at once. So
+ * the pumps of a node get equal parts of their share, whether or not they are busy. */
+static uint64_t pump_share_bytes(const struct pump *p)
+{
+	const struct mem_quota *memory = p->task->stations->memory;
+	if (!memory || !memory->limit_bytes) return UINT64_MAX;
+	return u64_max(memory->limit_bytes / BUDGET_SHARE / *tasks_pump_count(p->task->tasks), PULL_BYTES_MIN);
+}
+
 /* Pending messages that the batch lacks come first, and alone: the batch must not grow with each restart. */
 static void pump_pull(struct pump *p, struct consumer *c, size_t missing)
 {
 	struct task *t = p->task;
+	const uint64_t full_bytes = PULL_BYTES + t->stations->groups->options.entry_bytes_max;
+	const uint64_t share_bytes = pump_share_bytes(p);
+	const uint32_t new_msgs_max = p->needs_single_msg ? 1 : PUMP_MSGS_MAX;
+	p->is_pull_small = !missing && !p->needs_single_msg && share_bytes < full_bytes;
 	const struct local_pull pull = { .stream = t->stream,
 		.consumer = p->options.consumer,
-		.msgs_max = missing ? (uint32_t)missing : PUMP_MSGS_MAX,
-		.bytes_max = PULL_BYTES + t->stations->groups->options.entry_bytes_max,
+		.msgs_max = missing ? (uint32_t)missing : new_msgs_max,
+		.bytes_max = p->is_pull_small ? share_bytes : full_bytes,
 		.wait_ns = missing ? INCOMPLETE_WAIT_NS : IDLE_WAIT_NS,
 		.ends_early = true };
 	pump_enter(p, PUMP_PULLING);
@@ -296,18 +313,20 @@ static void pump_pull(struct pump *p, struct consumer *c, size_t missing)
 	if (local_pull(p->reader, &p->pull, &pull) != OK) task_pause(t, "its user may not read the stream any more");
 }
 
-/* A pull may be refused at once, so one without messages is not repeated in the same turn. */
+/* A pull may be refused at once, so one without messages is not repeated in the same turn. After a small one, a
+ * pull for one message of any size follows. */
 static void pump_on_pull_end(struct local_sub *s, enum err why)
 {
 	struct pump *p = CONTAINER_OF(s, struct pump, pull);
 	bool has_news = p->has_news;
 	p->has_news = false;
+	p->needs_single_msg = p->is_pull_small && !has_news;
 	if (why == ERR_DENIED) {
 		task_pause(p->task, "its user may not read the stream any more");
 		return;
 	}
 	pump_enter(p, PUMP_COMMITTING);
-	pump_resume(p, has_news ? 0 : RETRY_NS);
+	pump_resume(p, has_news || p->needs_single_msg ? 0 : RETRY_NS);
 }
 
 static void pump_on_committed(struct pump *p, struct consumer *c)
@@ -502,6 +521,7 @@ struct pump *pump_new(struct task *t, const struct pump_options *options)
 	p->options.consumer = slice_of_str(buf_str(&p->consumer));
 	p->options.filter = buf_slice(&p->filter);
 	arena_init(&p->texts, 0);
+	++*tasks_pump_count(t->tasks);
 	pump_sync(p);
 	return p;
 }
@@ -516,6 +536,7 @@ void pump_free(struct pump *p)
 	ASSERT(!local_sub_is_active(&p->pull)); /* the task's client is closed */
 	io_timer_stop(p->task->stations->io, &p->timer);
 	if (p->wait) p->wait->pump = NULL;
+	--*tasks_pump_count(p->task->tasks);
 	batch_release(p);
 	arena_deinit(&p->texts);
 	buf_deinit(&p->consumer);

@@ -15,6 +15,7 @@ struct pump_record {
 void pump_record_print(struct buf *b, const struct pump_record *r);
 must_check bool pump_record_parse(struct slice text, struct pump_record *out); /* borrows from the text */
 
+size_t *tasks_pump_count(struct tasks *tasks); /* of the node; the pumps keep it */
 uint64_t tasks_catalogue_index(const struct tasks *tasks);
 bool tasks_are_behind(const struct tasks *tasks, uint64_t catalogue_index);
 /* Returns true if the object has a task for the stream, or may get one without being changed. */

@@ -34,6 +34,7 @@ struct tasks {
 	struct io_timer timer, sweep_timer;
 	uint64_t sweep_delay_ns;
 	uint64_t listed_revision; /* of the stations, when the tasks were made from its objects */
+	size_t pump_count;
 	bool has_objects, needs_listing;
 };
 
@@ -347,6 +348,8 @@ static void tasks_sweep(struct io_timer *timer)
 	tasks->sweep_delay_ns = has_pumps || !tasks->sweep_delay_ns ? SWEEP_NS : 2 * tasks->sweep_delay_ns;
 	if (tasks->sweep_delay_ns < SWEEP_MAX_NS) io_timer_start(tasks->stations->io, timer, tasks->sweep_delay_ns);
 }
+
+size_t *tasks_pump_count(struct tasks *tasks) { return &tasks->pump_count; }
 
 uint64_t tasks_catalogue_index(const struct tasks *tasks) { return catalogue_index(tasks->catalogue); }
 

@@ -137,6 +137,35 @@ static void a_full_target_makes_it_wait_and_a_change_neither_loses_nor_doubles(v
 	ask(INFO, "", "'state':'running','lag':0");
 }
 
+static void waiting_flows_hold_a_share_of_the_memory_budget(void **state)
+{
+	enum { FLOWS = 8, MSGS = 100, MSG_BYTES = 10000, LARGE_BYTES = 50000 };
+	static char payload[LARGE_BYTES + 1];
+	char subject[40];
+	(void)state;
+	target_make("C", ",'max_msgs':1,'discard':'new'");
+	bed_ask_for(&bed, "to.C", "full", "\"seq\":1");
+	memset(payload, 'x', MSG_BYTES);
+	for (unsigned i = 0; i < FLOWS; i++) {
+		(void)snprintf(subject, sizeof subject, ADD "%u", i);
+		ask(subject, "{'from':['S'],'to':'C'}", "'name':'f");
+	}
+	for (unsigned i = 0; i < MSGS; i++) send_input(payload);
+	bed_kill(&bed);
+	struct mem_quota *memory = &server_node(&bed.w)->memory;
+	memory->limit_bytes = 2 * MIB;
+	settle();
+	assert_in_range(memory->used_bytes, FLOWS * MSG_BYTES, MIB / 2);
+
+	memset(payload, 'x', LARGE_BYTES); /* more than the share of a flow */
+	send_input(payload);
+	send_input("last");
+	ask("STREAM.UPDATE.C", "{'name':'C','subjects':['to.C']}", "'max_msgs':-1");
+	settle();
+	settle();
+	assert_int_equal(bed_number(&bed, "$JS.API.STREAM.INFO.C", "messages"), 1 + FLOWS * (MSGS + 2));
+}
+
 static void a_target_that_is_gone_makes_it_wait(void **state)
 {
 	(void)state;
@@ -233,6 +262,7 @@ int main(void)
 		STORY(a_flow_starts_where_it_is_told_and_again_with_a_new_start),
 		STORY(a_field_chooses_the_target_and_dead_letters_are_resent_once),
 		STORY(a_full_target_makes_it_wait_and_a_change_neither_loses_nor_doubles),
+		STORY(waiting_flows_hold_a_share_of_the_memory_budget),
 		STORY(a_target_that_is_gone_makes_it_wait),
 		STORY(retention_that_overtakes_it_is_reported),
 		STORY(a_cycle_ends_in_a_dead_letter),

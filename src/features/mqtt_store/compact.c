@@ -5,6 +5,7 @@
 #include "leader.h"
 
 enum { GARBAGE_BYTES_MIN = 8 * 1024 * 1024, URGENT_GARBAGE_BYTES_MIN = 16 * 1024, STEP_PARTS = 32 };
+enum { RESERVE_COPY_BYTES_MAX = 8 * 1024 * 1024 };
 
 struct mqtt_purge {
 	struct stream_req req;
@@ -19,13 +20,20 @@ static uint64_t compaction_needed_bytes(const struct mqtt_leader *l)
 	return u64_max(stored + memory / 8, u64_min(stored + memory, l->compaction.left_bytes));
 }
 
+/* On a full disk, a large copy would use up the space in which subscribers can still acknowledge. */
+static bool compaction_has_space(const struct mqtt_leader *l)
+{
+	const struct station *s = mqtt_leader_station(l);
+	return s && (compaction_needed_bytes(l) <= RESERVE_COPY_BYTES_MAX || !stream_needs_reserve(station_stream(s)));
+}
+
 void mqtt_compaction_consider(struct mqtt_leader *l)
 {
 	struct mqtt_compaction *c = &l->compaction;
 	const struct station *s = mqtt_leader_station(l);
 	const uint64_t needed = compaction_needed_bytes(l);
 	struct stream_state state;
-	if (!s || c->start_seq || c->purge) return;
+	if (!s || c->start_seq || c->purge || !compaction_has_space(l)) return;
 	stream_state(station_stream(s), &state);
 	const uint64_t allowed = c->is_urgent ? needed / 4 + URGENT_GARBAGE_BYTES_MIN : needed + GARBAGE_BYTES_MIN;
 	c->is_urgent = false;
@@ -113,6 +121,7 @@ void mqtt_compaction_step(struct mqtt_leader *l)
 		compaction_purge(l);
 		return;
 	}
+	if (!compaction_has_space(l)) return;
 	while (l->store.next_seq < end_seq && compaction_copy_next(l)) has_copied = true;
 	if (has_copied || c->is_copied) c->batch = mqtt_store_batch(l)->number;
 }

@@ -40,20 +40,32 @@ void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why)
 
 /* ---- limits ---- */
 
+static uint64_t leader_budget_share_bytes(const struct mqtt_leader *l)
+{
+	const struct mem_quota *memory = l->stores->stations->memory;
+	return memory && memory->limit_bytes ? memory->limit_bytes / 2 : INT64_MAX;
+}
+
+/* The setting alone would let a small node take more than it has, and its successor would have to load all of that. */
+uint64_t mqtt_leader_memory_bytes_max(const struct mqtt_leader *l)
+{
+	const int64_t setting = l->stores->conf->mqtt.memory_bytes_max;
+	return u64_min(setting < 0 ? INT64_MAX : (uint64_t)setting, leader_budget_share_bytes(l));
+}
+
 /* NATS clients wait for no answer, so only this limits their records that wait for the disk. */
 bool mqtt_leader_has_memory(const struct mqtt_leader *l)
 {
-	const int64_t limit = l->stores->conf->mqtt.memory_bytes_max;
-	return limit < 0 ||
-	       (l->totals.memory_bytes < (uint64_t)limit &&
-		       l->store.unproposed_bytes < (uint64_t)limit + (uint64_t)2 * MQTT_UNPROPOSED_BYTES_MAX);
+	const uint64_t limit = mqtt_leader_memory_bytes_max(l);
+	return l->totals.memory_bytes < limit &&
+	       l->store.unproposed_bytes < limit + (uint64_t)2 * MQTT_UNPROPOSED_BYTES_MAX;
 }
 
 bool mqtt_leader_has_storage(struct mqtt_leader *l, size_t bytes)
 {
 	const struct station *s = mqtt_account_store(l->account);
 	enum js_error_id id;
-	const bool has_storage = !s || station_can_store(s, bytes, &id);
+	const bool has_storage = !s || (station_can_store(s, bytes, &id) && !stream_needs_reserve(station_stream(s)));
 	l->compaction.is_urgent |= !has_storage;
 	return has_storage;
 }
@@ -62,8 +74,10 @@ bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes)
 {
 	const bool has_storage = mqtt_leader_has_storage(l, bytes);
 	if (has_storage && mqtt_leader_has_memory(l)) return true;
+	const bool is_budget = mqtt_leader_memory_bytes_max(l) == leader_budget_share_bytes(l);
+	const char *memory_limit = is_budget ? "half of memory_budget" : "mqtt.max_memory";
 	mqtt_account_warn(l->account, "messages are refused, because %s is reached: see `thebes mqtt ls`",
-		has_storage ? "mqtt.max_memory" : "a limit of JetStream's storage");
+		has_storage ? memory_limit : "a limit of the disk or of JetStream's storage");
 	return false;
 }
 

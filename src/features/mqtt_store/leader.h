@@ -9,6 +9,7 @@
 #define THEBES_MQTT_LEADER_H
 
 #include "thebes/mqtt_store.h"
+#include "thebes/stream/reserve.h"
 
 enum { MQTT_UNPROPOSED_BYTES_MAX = 16 * 1024 * 1024 }; /* beyond it, the disk is slower than the publishers */
 enum { MQTT_TOPIC_BUCKETS = 256 };
@@ -42,6 +43,7 @@ struct mqtt_message {
 	uint8_t qos;
 	bool is_retained;                       /* as published */
 	bool is_stationed;                      /* a station has stored it */
+	bool awaits_session;                    /* load.c: it is queued for a session whose copy may follow */
 	uint8_t *pinned;                        /* owned: a copy of the record; NULL: only the store has it */
 	struct mqtt_level *level;               /* borrowed: it is the retained message there */
 	struct mqtt_outbox_entry *outbox_entry; /* owned */
@@ -303,6 +305,7 @@ void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why);
 /* Closes all links for a few seconds, so that nothing is acknowledged. Clients wait, and their edges repeat the requests. */
 void mqtt_leader_hold(struct mqtt_leader *l);
 struct mqtt_node *mqtt_node_get(struct mqtt_leader *l, uint64_t id);
+uint64_t mqtt_leader_memory_bytes_max(const struct mqtt_leader *l);
 bool mqtt_leader_has_memory(const struct mqtt_leader *l);
 bool mqtt_leader_has_storage(struct mqtt_leader *l, size_t bytes); /* if not, a compaction is requested */
 /* Returns false if a limit of memory or storage allows no further message of this size. */

@@ -3,10 +3,11 @@
  * compaction, so a record about an unknown session or message is no error: it has ended, or is copied later. */
 #include "leader.h"
 
-enum { READ_PARTS = 256, READ_BYTES = 512 * 1024 };
+enum { READ_PARTS = 256, READ_BYTES = 512 * 1024, SWEPT_MESSAGES_MIN = 16 };
 
 struct mqtt_loader {
 	struct map messages; /* id -> struct mqtt_message, shared (ref): a later record may still name it */
+	size_t kept_count;   /* of the messages, after the last sweep */
 	struct buf parts;  /* of the batch whose last part has not come yet: each has its sequence and size in front */
 	uint64_t next_seq; /* of that batch; 0: none has begun */
 	struct io_timer timer;
@@ -28,6 +29,26 @@ static struct mqtt_message *loader_get_message(struct mqtt_leader *l, uint64_t i
 	struct mqtt_message *m = loader_find_message(l, id);
 	if (!m) map_put(&l->loader->messages, m = mqtt_message_new(l, id, NULL));
 	return m;
+}
+
+/* Frees the messages that were delivered or replaced: a stream with large payloads may have millions of them. Only a
+ * message that something holds at the end of a batch can be named by a later one. */
+static void loader_sweep_messages(struct mqtt_leader *l)
+{
+	struct mqtt_loader *d = l->loader;
+	struct map former = d->messages;
+	struct mqtt_message *m;
+	if (former.count < 2 * d->kept_count + SWEPT_MESSAGES_MIN) return;
+
+	map_init(&d->messages, former.seed, loader_message_key);
+	for (size_t at = 0; (m = map_next(&former, &at)) != NULL;) {
+		if (m->refs > 1 || m->awaits_session)
+			map_put(&d->messages, m);
+		else
+			mqtt_message_unref(l, m);
+	}
+	map_deinit(&former);
+	d->kept_count = d->messages.count;
 }
 
 /* ---- records; these functions return false for an invalid one ---- */
@@ -107,6 +128,9 @@ static bool loader_apply(struct mqtt_leader *l, const struct mqtt_item *r, uint6
 	if (r->kind >= RECORD_MQTT_RETAIN && r->kind <= RECORD_MQTT_FINISHED) return loader_apply_to_message(l, r);
 	if (r->kind != RECORD_MQTT_MESSAGE) {
 		struct mqtt_session *s = mqtt_session_find(l, r->session);
+		struct mqtt_message *queued =
+			!s && r->kind == RECORD_MQTT_ENQUEUE ? loader_find_message(l, r->message) : NULL;
+		if (queued) queued->awaits_session = true;
 		return !s || loader_apply_to_session(l, s, r);
 	}
 	if (r->message == 0 || !subject_is_literal(r->subject)) return false;
@@ -151,7 +175,9 @@ static bool loader_add_part(struct mqtt_leader *l, const struct stream_msg *m)
 	for (struct slice left = buf_slice(&d->parts); left.n; left = slice_from(left, 16 + le64_get(left.p + 8)))
 		if (!loader_apply_part(l, le64_get(left.p), slice_of(left.p + 16, le64_get(left.p + 8)))) return false;
 	l->store.last_id = u64_max(l->store.last_id, le64_get(m->payload.p + 2));
-	return loader_apply_part(l, m->seq, m->payload);
+	if (!loader_apply_part(l, m->seq, m->payload)) return false;
+	loader_sweep_messages(l);
+	return true;
 }
 
 /* ---- the end ---- */

@@ -43,8 +43,7 @@ static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const 
  * wills, so these are refused only far beyond the limit. */
 static bool request_has_room_for_will(const struct mqtt_leader *l)
 {
-	const int64_t limit = l->stores->conf->mqtt.memory_bytes_max;
-	return limit < 0 || l->totals.memory_bytes / 2 < (uint64_t)limit;
+	return l->totals.memory_bytes / 2 < mqtt_leader_memory_bytes_max(l);
 }
 
 /* Returns NULL if there is no room for another session. */

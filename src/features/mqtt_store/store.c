@@ -179,17 +179,29 @@ static void part_done(struct stream_req *r)
 	mqtt_leader_wake(l);
 }
 
+/* On a full disk new messages and sessions are refused, so the parts have mostly acknowledgements and removals. */
+static enum err part_append(struct stream *stream, struct mqtt_part *p, const struct stream_publish *m, uint64_t *seq)
+{
+	if (!stream_needs_reserve(stream)) return stream_propose_msg(stream, m, &p->req, seq);
+
+	enum err e = stream_entry_begin_in_reserve(stream, m->subject.n + m->payload.n);
+	if (e != OK) return e;
+	e = stream_propose_msg(stream, m, &p->req, seq);
+	stream_entry_end(stream);
+	return e;
+}
+
 /* Returns false if the part has to wait. No part may follow one that the log has refused. */
 static bool part_propose(struct mqtt_leader *l, struct stream *stream, struct mqtt_part *p)
 {
 	const struct stream_publish m = { .subject = SLICE(MQTT_STORE_SUBJECT), .payload = buf_slice(&p->bytes) };
-	uint64_t seq;
+	uint64_t seq = 0;
 	if (stream_is_behind(stream) && !list_is_empty(&l->store.proposed)) return false;
 	if (!stream_reserve_for_publish(stream, &m) || stream_inflight_last_seq(stream) + 1 != p->seq)
 		mqtt_leader_break(l, "writing", ERR_UNKNOWN_OUTCOME);
 	if (l->phase != LEADER_SERVING) return false;
 	p->req = (struct stream_req) { .done = part_done };
-	const enum err e = stream_propose_msg(stream, &m, &p->req, &seq);
+	const enum err e = part_append(stream, p, &m, &seq);
 	if (e != OK && e != ERR_FULL) mqtt_leader_break(l, "writing", e);
 	if (e != OK) return false;
 	ASSERT(seq == p->seq);

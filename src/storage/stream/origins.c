@@ -3,6 +3,7 @@
  * record in one batch. The messages of an atomic batch are kept together in the same way.
  * Each batch lists its own positions, so they stop counting when the log refuses it. */
 #include "stream_internal.h"
+#include "thebes/stream/reserve.h"
 #include "thebes/stream/sources.h"
 
 /* A roll-up without interest takes two records, and so does a mirrored message behind a gap. */
@@ -143,6 +144,13 @@ enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes)
 {
 	ASSERT(count <= ORIGIN_OUTPUTS_MAX);
 	return stream_batch_hold(s, count, bytes, LOG_ADMIT_GROWS);
+}
+
+bool stream_needs_reserve(const struct stream *s) { return group_lacks_space(s->group); }
+
+enum err stream_entry_begin_in_reserve(struct stream *s, uint64_t bytes)
+{
+	return stream_batch_hold(s, 1, bytes, LOG_ADMIT_FIRES);
 }
 
 enum err stream_entry_begin(struct stream *s, size_t count, uint64_t bytes)

@@ -2,6 +2,8 @@
 /* Queues: flow control in both directions, expiry, and their limit. */
 #include "mqtt_fixture.h"
 
+#include "thebes/mqtt_store_name.h"
+
 static const struct login reader_login = { "reader", .is_kept = true };
 
 static void site_publish_many(struct site *s, unsigned count, struct message m)
@@ -222,6 +224,115 @@ static void later_limit_binds_an_offline_session(void **state)
 	}
 }
 
+/* ---- memory ---- */
+
+static uint64_t site_memory_bytes(struct site *s)
+{
+	uint64_t bytes = 0;
+	for (unsigned i = 0; i < s->node_count; i++) bytes += mqtt_count(s->nodes[i].node.mqtt).memory_bytes;
+	return bytes;
+}
+
+static void queues_take_at_most_half_of_the_memory_budget(void **state)
+{
+	struct site *s = site_new(1, "", "memory_budget: 2MiB");
+	struct device *sender = device_join(s, (struct login) { 0 });
+	(void)state;
+	site_leave_reader(s);
+	for (unsigned i = 1; i <= 8000; i++) {
+		device_publish(sender, (struct message) { "t", "x", .qos = 1 });
+		if (i % 500 == 0) site_run(s, MILLIS(200));
+	}
+	assert_in_range(site_memory_bytes(s), MIB * 9 / 10, MIB + KIB);
+	assert_non_null(strstr(buf_str(&s->log), "half of memory_budget is reached"));
+
+	const struct device *reader = device_join(s, reader_login);
+	site_run(s, SECONDS(5));
+	assert_int_equal(reader->message_count, 8000 - site_counter(s, COUNTER_mqtt_refused));
+	assert_in_range(site_memory_bytes(s), 1, 16 * KIB);
+	site_free(s);
+}
+
+static void new_leader_does_not_hold_delivered_messages(void **state)
+{
+	struct site *s = site_new(3, "", "");
+	struct device *reader = device_join(s, (struct login) { 0 });
+	uint64_t peak_bytes = 0;
+	(void)state;
+	device_subscribe(reader, "t", 1);
+	for (unsigned i = 0; i < 40; i++)
+		site_publish_many(s, 250, (struct message) { "t", "x", 1, .padding_bytes = 200 });
+	site_run(s, SECONDS(1));
+	assert_int_equal(reader->message_count, 10000);
+
+	const unsigned former = site_leader(s, MQTT_STORE_NAME);
+	(void)site_request(s, former, "$JS.API.STREAM.LEADER.STEPDOWN." MQTT_STORE_NAME, "");
+	for (const uint64_t end_ns = sim_now_ns(s->sim) + SECONDS(2); sim_now_ns(s->sim) < end_ns;) {
+		sim_run_for(s->sim, MILLIS(1) / 100);
+		peak_bytes = u64_max(peak_bytes, site_memory_bytes(s));
+	}
+	assert_int_not_equal(site_leader(s, MQTT_STORE_NAME), former);
+	assert_in_range(peak_bytes, 1, 256 * KIB);
+	site_free(s);
+}
+
+/* The large wills delay the copy of the reader's session by some steps of the compaction. */
+static void messages_that_precede_the_copy_of_their_session_are_loaded(void **state)
+{
+	struct site *s = site_new(1, "", "");
+	const struct message large = { "large", "x", 1, true, .padding_bytes = 50000 };
+	unsigned sent_count = 0;
+	(void)state;
+	for (unsigned i = 0; i < 100; i++)
+		(void)device_join(s, (struct login) { .will = { "will", "x", .padding_bytes = 50000 } });
+	site_leave_reader(s);
+	struct device *sender = device_join(s, (struct login) { 0 });
+	while (site_counter(s, COUNTER_mqtt_compactions) == 0) {
+		device_publish(sender, large);
+		for (unsigned i = 0; i < 20; i++, sent_count++)
+			device_publish(sender, (struct message) { "t", "x", .qos = 1 });
+		site_run(s, MILLIS(2));
+	}
+	site_run(s, SECONDS(1));
+	assert_int_equal(mqtt_count(s->nodes[0].node.mqtt).queued, sent_count);
+
+	site_stop(s);
+	site_start(s);
+	assert_int_equal(mqtt_count(s->nodes[0].node.mqtt).queued, sent_count);
+	site_free(s);
+}
+
+/* ---- a full disk ---- */
+
+static void subscriber_drains_its_queue_on_a_full_disk(void **state)
+{
+	(void)state;
+	for (unsigned node_count = 1; node_count <= 3; node_count += 2) {
+		struct site *s = site_new(node_count, "", "");
+		site_leave_reader(s);
+		for (unsigned i = 0; i < 2; i++)
+			site_publish_many(s, 100, (struct message) { "t", "x", 1, .padding_bytes = 50000 });
+		site_run(s, SECONDS(60));
+		const unsigned leader = node_count > 1 ? site_leader(s, MQTT_STORE_NAME) : 0;
+		for (unsigned i = 0; i < node_count; i++) {
+			struct sim_node *machine = s->nodes[i].machine;
+			if (node_count > 1 && i == leader) continue;
+			sim_disk(machine)->capacity_bytes = sim_disk_used_bytes(machine) + 180 * MIB;
+		}
+		site_run(s, SECONDS(10));
+
+		struct device *sender = device_join(s, (struct login) { 0 });
+		device_publish(sender, (struct message) { "t", "x", .qos = 1 });
+		const struct device *reader = device_join(s, reader_login);
+		site_run(s, SECONDS(10));
+		assert_string_equal(buf_str(&sender->reasons), "97 ");
+		assert_int_equal(reader->message_count, 200);
+		assert_int_equal(mqtt_count(s->nodes[leader].node.mqtt).queued, 0);
+		assert_true(site_counter(s, COUNTER_mqtt_compactions) > 0);
+		site_free(s);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -234,6 +345,10 @@ int main(void)
 		cmocka_unit_test(message_to_a_lost_node_is_not_taken_for_sent),
 		cmocka_unit_test(expired_messages_do_not_count_against_the_limit),
 		cmocka_unit_test(later_limit_binds_an_offline_session),
+		cmocka_unit_test(queues_take_at_most_half_of_the_memory_budget),
+		cmocka_unit_test(new_leader_does_not_hold_delivered_messages),
+		cmocka_unit_test(messages_that_precede_the_copy_of_their_session_are_loaded),
+		cmocka_unit_test(subscriber_drains_its_queue_on_a_full_disk),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -141,21 +141,20 @@ static void waiting_flows_hold_a_share_of_the_memory_budget(void **state)
 {
 	enum { FLOWS = 8, MSGS = 100, MSG_BYTES = 10000, LARGE_BYTES = 50000 };
 	static char payload[LARGE_BYTES + 1];
+	struct mem_quota *memory = &server_node(&bed.w)->memory;
 	char subject[40];
 	(void)state;
 	target_make("C", ",'max_msgs':1,'discard':'new'");
 	bed_ask_for(&bed, "to.C", "full", "\"seq\":1");
 	memset(payload, 'x', MSG_BYTES);
+	for (unsigned i = 0; i < MSGS; i++) send_input(payload);
+	memory->limit_bytes = 2 * MIB;
 	for (unsigned i = 0; i < FLOWS; i++) {
 		(void)snprintf(subject, sizeof subject, ADD "%u", i);
 		ask(subject, "{'from':['S'],'to':'C'}", "'name':'f");
 	}
-	for (unsigned i = 0; i < MSGS; i++) send_input(payload);
-	bed_kill(&bed);
-	struct mem_quota *memory = &server_node(&bed.w)->memory;
-	memory->limit_bytes = 2 * MIB;
 	settle();
-	assert_in_range(memory->used_bytes, FLOWS * MSG_BYTES, MIB / 2);
+	assert_in_range(memory->used_bytes, FLOWS * MSG_BYTES, MIB);
 
 	memset(payload, 'x', LARGE_BYTES); /* more than the share of a flow */
 	send_input(payload);

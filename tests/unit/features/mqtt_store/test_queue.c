@@ -281,10 +281,11 @@ static void messages_that_precede_the_copy_of_their_session_are_loaded(void **st
 {
 	struct site *s = site_new(1, "", "");
 	const struct message large = { "large", "x", 1, true, .padding_bytes = 50000 };
+	static char will[50000];
 	unsigned sent_count = 0;
 	(void)state;
-	for (unsigned i = 0; i < 100; i++)
-		(void)device_join(s, (struct login) { .will = { "will", "x", .padding_bytes = 50000 } });
+	memset(will, 'x', sizeof will - 1);
+	for (unsigned i = 0; i < 100; i++) (void)device_join(s, (struct login) { .will = { "will", will } });
 	site_leave_reader(s);
 	struct device *sender = device_join(s, (struct login) { 0 });
 	while (site_counter(s, COUNTER_mqtt_compactions) == 0) {

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from support.harness import BUILD
+from support.memory_group import own_cgroups
 from test_install import run, script
 
 
@@ -17,18 +18,14 @@ def require_containers(*packages):
     probe = subprocess.run(["unshare", "--mount", "--net", "--ipc", "--uts", "--pid", "--fork", "--mount-proc", "true"], capture_output=True, text=True)
     if probe.returncode != 0:
         pytest.skip(f"needs namespaces: {probe.stderr.strip()}")
-    if not any(os.access(path, os.W_OK) for path in own_cgroups()):
+    if not any(os.access(path, os.W_OK) for path in systemd_cgroups()):
         pytest.skip("needs to create control groups")
     script("packages_install", "mmdebstrap:mmdebstrap", *packages)
 
 
-def own_cgroups():
+def systemd_cgroups():
     """Returns the control groups of this process in the hierarchies with which systemd tracks processes."""
-    mounts = {"": ("/sys/fs/cgroup", "/sys/fs/cgroup/unified"), "name=systemd": ("/sys/fs/cgroup/systemd",)}
-    with open("/proc/self/cgroup") as file:
-        rows = [line.rstrip("\n").split(":", 2) for line in file]
-    paths = [mount + path for _, controllers, path in rows for mount in mounts.get(controllers, ())]
-    return [path for path in paths if os.path.exists(f"{path}/cgroup.procs")]
+    return own_cgroups({"": ("/sys/fs/cgroup", "/sys/fs/cgroup/unified"), "name=systemd": ("/sys/fs/cgroup/systemd",)})
 
 
 def root_archive(name, *options):

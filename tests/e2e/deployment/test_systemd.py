@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from debian_roots import own_cgroups, require_containers, root_archive
+from debian_roots import require_containers, root_archive, systemd_cgroups
 from support.harness import START_SECONDS, until
 from test_install import CONF, make_package, run
 
@@ -27,7 +27,7 @@ class System:
         self.root, self.log = directory / "root", directory / "nspawn.log"
         self.name = f"thebes-{uuid.uuid4().hex[:12]}"
         # systemd-nspawn divides the control group in which it starts, and does not remove the parts.
-        self.cgroups = [Path(parent, self.name) for parent in own_cgroups()]
+        self.cgroups = [Path(parent, self.name) for parent in systemd_cgroups()]
         self.nspawn = self.init = None
 
     def boot(self):

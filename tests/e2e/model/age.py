@@ -19,7 +19,7 @@ from pathlib import Path
 from connectors import connector_tools
 from model import age_figures
 from model.age_loads import LOADS
-from model.age_sites import Lake, OldSite
+from model.age_sites import Lake, OldSite, memory_limit_problem
 from model.ledger import Difference
 from model.seeds import crashes
 from model.sites import PASSWORD, Retry, patiently
@@ -186,7 +186,7 @@ class Turn:
                 await self.run()
             except (AssertionError, RuntimeError, TimeoutError) as error:
                 found.append(f"in {self.phase}: {error}")
-            return [*found, *crashes(self)]
+            return [*found, *crashes(self), *(text for site in self.sites for text in site.kills())]
 
 
 def is_unused(port):
@@ -220,6 +220,8 @@ def main():
     except OSError as error:
         print(f"skipped age: it needs SeaweedFS, its ports, and {directory} for itself: {error}")
         return UNAVAILABLE
+    if problem := memory_limit_problem():
+        print(f"skipped the limit of age: {problem}")
     print(f"turn {len(model.turns)} of {directory}, with {binary_under_test()}", flush=True)
     findings = asyncio.run(Turn(directory, model).findings())
     for finding in findings:

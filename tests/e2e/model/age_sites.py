@@ -9,15 +9,27 @@ from connectors.connector_tools import Seaweed
 from model.ledger import Difference
 from model.sites import CONFIG, Retry, Site, patiently
 from support.harness import Server, read_files
+from support.memory_group import MIB, MemoryGroup
 from support.replicas import Nodes
 
 # A turn that is killed must leave no process that holds a store.
 ENDS_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
+MEMORY_BYTES = 512 * MIB  # what the manual recommends for a small installation
+
+
+def memory_limit_problem():
+    """Returns why servers cannot get a limit of memory here, or None."""
+    try:
+        MemoryGroup(MEMORY_BYTES).close()
+    except OSError as error:
+        return f"no control group with a limit of memory: {error}"
 
 
 class OldServer(Server):
+    group = None
+
     def argv(self):
-        return ENDS_WITH_PARENT + super().argv()
+        return ENDS_WITH_PARENT + (self.group.entering() if self.group else []) + super().argv()
 
 
 class OldNodes(Nodes):
@@ -28,10 +40,12 @@ class OldNodes(Nodes):
 
 class OldSite(Site):
     """The configuration has only names, ports and users. The stores record the addresses of routes and leaf ports, so `next_port` returns the same
-    ones in each turn."""
+    ones in each turn. Each server has MEMORY_BYTES, if this machine can limit it."""
+    server_class = OldServer
 
     def __init__(self, directory, count, next_port):
         super().__init__(directory)
+        self.has_limit = not memory_limit_problem()
         self.leaf_ports = [next_port() for _ in range(count)]
         if count > 1:
             self.cluster = OldNodes(self.start_node, count)
@@ -52,8 +66,21 @@ class OldSite(Site):
         if (directory / "server.log").exists():
             (directory / "server.log").replace(directory / "server-before.log")
         leaf = f'leafnodes {{ listen: "127.0.0.1:{self.leaf_ports[len(self.nodes)]}" }}'
-        self.nodes.append(OldServer(directory, config=f'{config}\nhttp: "127.0.0.1:-1"\n{leaf}\n{CONFIG}', jetstream=jetstream))
+        self.nodes.append(self.server_class(directory, config=f'{config}\nhttp: "127.0.0.1:-1"\n{leaf}\n{CONFIG}', jetstream=jetstream))
+        if self.has_limit:
+            self.nodes[-1].group = MemoryGroup(MEMORY_BYTES)
         return self.nodes[-1].start()
+
+    async def end(self):
+        await super().end()
+        for node in self.nodes:
+            if node.group:
+                node.group.close()
+
+    def kills(self):
+        for node in self.nodes:
+            if node.group and (count := node.group.kill_count()):
+                yield f"the kernel has killed {count} processes of the server of {node.log_path} for lack of memory"
 
     async def stop(self, *nodes):
         for node in nodes:
@@ -73,13 +100,20 @@ class OldSite(Site):
     async def leaders(self):
         return {(await self.api(f"STREAM.INFO.{stream}"))["cluster"]["leader"] for stream in await self.stream_names()}
 
+    async def leader_if_current(self, stream):
+        cluster = (await self.api(f"STREAM.INFO.{stream}"))["cluster"]
+        if [replica["current"] for replica in cluster.get("replicas", [])] != [True] * (len(self.nodes) - 1):
+            raise Retry(f"the replicas of {stream} do not become current: {cluster}")
+        return cluster["leader"]
+
+    async def current(self):
+        for stream in await self.stream_names():
+            await patiently(lambda: self.leader_if_current(stream), 600)
+
     async def lead_at(self, index):
         """Waits until all replicas are current. Then this node leads every stream, and the clients connect to it."""
         async def attempt(stream):
-            cluster = (await self.api(f"STREAM.INFO.{stream}"))["cluster"]
-            if [replica["current"] for replica in cluster.get("replicas", [])] != [True] * (len(self.nodes) - 1):
-                raise Retry(f"the replicas of {stream} do not become current: {cluster}")
-            if cluster["leader"] != f"n{index}":
+            if await self.leader_if_current(stream) != f"n{index}":
                 await self.api(f"STREAM.LEADER.STEPDOWN.{stream}", {"placement": {"preferred": f"n{index}"}})
                 raise Retry(f"n{index} does not become the leader of {stream}")
         self.entry = index

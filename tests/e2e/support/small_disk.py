@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A server whose store is on a tmpfs in a private mount namespace. The test changes its size."""
+"""Small disks in a private mount namespace, whose size a test changes: a tmpfs for one server, and volumes with ext4."""
 import contextlib
+import ctypes
+import os
 import shutil
 import subprocess
 
 import pytest
 
 from support.harness import Server, until
+
+CLONE_NEWNS = 0x20000
 
 
 class ServerOnTmpfs(Server):
@@ -43,3 +47,45 @@ def server_on_tmpfs(directory, config):
         finally:
             server.end()
     assert "Sanitizer" not in server.log_text() and "runtime error" not in server.log_text(), server.log_text()
+
+
+def run_tool(*argv):
+    done = subprocess.run(argv, capture_output=True, text=True)
+    if done.returncode:
+        raise OSError(f"{argv[0]} fails: {done.stderr.strip()}")
+    return done.stdout.strip()
+
+
+def unshare_mounts():
+    """Makes the later mounts of this process end with it, even after kill -9. Call it before any thread starts."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS):
+        raise OSError(f"no mount namespace: {os.strerror(ctypes.get_errno())}")
+    run_tool("mount", "--make-rprivate", "/")
+
+
+class Volume:
+    """A file system on a loop device. Unlike a tmpfs, it does not count as memory. Raises OSError without root."""
+
+    def __init__(self, path, size):
+        self.path, image = path, path.with_suffix(".img")
+        path.mkdir()
+        try:
+            with open(image, "wb") as file:
+                file.truncate(size)
+            run_tool("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1,nodiscard", image)
+            run_tool("mount", "-o", "loop,noinit_itable", image, path)
+        finally:
+            image.unlink()
+        with contextlib.suppress(OSError):  # without this, the image is cached a second time
+            run_tool("losetup", "--direct-io=on", run_tool("findmnt", "-n", "-o", "SOURCE", path))
+
+    def resize(self, size):
+        """Lets a file take all space beyond `size`."""
+        with open(self.path / "ballast", "ab") as file:
+            ballast = max(0, shutil.disk_usage(self.path).total - size)
+            file.truncate(min(ballast, file.tell()))
+            if ballast:
+                os.posix_fallocate(file.fileno(), 0, ballast)
+
+    def close(self):
+        run_tool("umount", "--lazy", self.path)

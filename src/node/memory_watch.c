@@ -57,7 +57,9 @@ static uint64_t memory_measure_data(struct node *n, uint64_t resident_bytes)
 		const uint64_t begin_ns = io_now_precise_ns(n->io);
 		const uint64_t heap_bytes = n->host->heap_bytes(n->host->arg);
 		w->next_walk_ns = begin_ns + (io_now_precise_ns(n->io) - begin_ns) * HEAP_PAUSE_FACTOR;
-		w->walked_data_bytes = bytes_minus(heap_bytes, node_transient_bytes(n));
+		/* With another allocator preloaded, that of the C library knows nothing. */
+		w->walked_data_bytes =
+			heap_bytes < MIB ? resident_bytes : bytes_minus(heap_bytes, node_transient_bytes(n));
 		w->walked_resident_bytes = resident_bytes;
 		memory_trim_if_freed(n, heap_bytes);
 	}

@@ -89,7 +89,7 @@ static void ignore_answer(struct peer_call *call, const struct wire_op *op)
 
 static void publish_with_header(struct bed *b, const char *subject, const char *line)
 {
-	char header[100];
+	char header[120];
 	(void)snprintf(header, sizeof header, "NATS/1.0\r\n%s\r\n\r\n", line);
 	(void)peer_call(
 		&b->clients[0], slice_of_str(subject), slice_of_str(header), SLICE("x"), SECONDS(10), ignore_answer, 0);
@@ -334,19 +334,20 @@ static void failed_jobs_wait_for_memory_while_others_are_drained(void **state)
 	struct bed *b = *state;
 	char term[] = "+TERM", ack[] = "+ACK";
 	boot(b, 1);
-	add_queue(b, "\"retention\":\"workqueue\",\"metadata\":{\"thebes.dead_letters\":\"on\"}", 1500);
+	add_queue(b, "\"retention\":\"workqueue\",\"metadata\":{\"thebes.dead_letters\":\"on\"}", 2500);
 	work(b, term, 1200);
-	assert_int_equal(dead_letter_count(b), 1200);
 
 	set_memory(b, 0, EXHAUSTED);
+	work(b, term, 1000);
+	assert_int_equal(dead_letter_count(b), 2200);
 	work(b, term, 100);
 	work(b, ack, 200);
-	assert_int_equal(dead_letter_count(b), 1200);
+	assert_int_equal(dead_letter_count(b), 2200);
 	assert_int_equal(state_at(b, 0, "jobs").msgs, 100);
 
 	set_memory(b, 0, ROOMY);
 	bed_run_for(b, SECONDS(2));
-	assert_int_equal(dead_letter_count(b), 1300);
+	assert_int_equal(dead_letter_count(b), 2300);
 }
 
 static void expiry_waits_for_the_memory_of_its_dead_letters(void **state)
@@ -355,11 +356,12 @@ static void expiry_waits_for_the_memory_of_its_dead_letters(void **state)
 	char term[] = "+TERM";
 	boot(b, 1);
 	add_queue(b, "\"max_age\":20000000000,\"metadata\":{\"thebes.dead_letters\":\"on\"}", 1500);
-	work(b, term, 1200);
-
 	set_memory(b, 0, EXHAUSTED);
+	work(b, term, 1000);
+
 	bed_run_for(b, SECONDS(30));
-	assert_int_equal(dead_letter_count(b), 1200);
+	assert_int_equal(dead_letter_count(b), 1000);
+	assert_int_equal(state_at(b, 0, "jobs").msgs, 500); /* the others needed no further dead letter */
 
 	set_memory(b, 0, ROOMY);
 	bed_run_for(b, SECONDS(2));
@@ -380,6 +382,46 @@ static void delayed_jobs_fire_as_workers_take_them(void **state)
 	work(b, ack, 10);
 	assert_int_equal(state_at(b, 0, "jobs").scheduled_count, 0);
 	assert_int_equal(state_at(b, 0, "jobs").msgs, 0);
+}
+
+static void a_schedule_fires_for_a_worker_if_that_ends_it(void **state)
+{
+	struct bed *b = *state;
+	char ack[] = "+ACK";
+	struct buf lines = { 0 };
+	boot(b, 1);
+	add_queue(b, "\"subjects\":[\"jobs\",\"later\"],\"allow_msg_schedules\":true", 0);
+	buf_append_str(&lines, "Nats-Schedule-Target: jobs\r\nNats-Schedule: @at ");
+	time_print(&lines, io_wall_ns(b->nodes[0].node.io) + (int64_t)SECONDS(10));
+	publish_with_header(b, "later", buf_str(&lines));
+	buf_deinit(&lines);
+
+	set_memory(b, 0, EXHAUSTED);
+	bed_run_for(b, SECONDS(20));
+	work(b, ack, 10);
+	assert_int_equal(state_at(b, 0, "jobs").last_seq, 2);
+}
+
+static void many_consumers_are_refused(void **state)
+{
+	enum { DESCRIPTION_BYTES = 4000, CONSUMERS_MAX = 3000 };
+	struct bed *b = *state;
+	char subject[60], config[DESCRIPTION_BYTES + 100];
+	unsigned count = 0;
+	boot(b, 1);
+	add_queue(b, "\"retention\":\"limits\"", 0);
+	set_memory(b, 0, EXHAUSTED);
+
+	do {
+		(void)snprintf(subject, sizeof subject, "$JS.API.CONSUMER.CREATE.jobs.c%u", count);
+		(void)snprintf(config, sizeof config,
+			"{\"stream_name\":\"jobs\",\"config\":{\"durable_name\":\"c%u\",\"description\":\"%0*u\"}}",
+			count, DESCRIPTION_BYTES, 0);
+	} while (!strstr(ask(b, subject, config), REFUSED) && ++count < CONSUMERS_MAX);
+	assert_in_range(count, 1000, CONSUMERS_MAX - 1);
+
+	expect_answer(b, "$JS.API.CONSUMER.DELETE.jobs.c0", "", "\"success\":true");
+	expect_answer(b, subject, config, "\"created\"");
 }
 
 /* ---- catch-up ---- */
@@ -404,6 +446,29 @@ static void a_replica_postpones_a_snapshot_that_does_not_fit(void **state)
 	assert_int_equal(state_at(b, FOLLOWER, "KV").msgs, KEY_COUNT + 1);
 }
 
+static void an_exhausted_replica_gets_no_backfill_until_a_purge(void **state)
+{
+	enum { KEY_COUNT = 2000 };
+	struct bed *b = *state;
+	boot(b, NODES);
+	bed_add_stream(b, &b->clients[0], "KV");
+	expect_answer(b, "$JS.API.STREAM.UPDATE.KV", "{\"name\":\"KV\",\"num_replicas\":3," BUCKET "}", "\"created\"");
+	sim_net_isolate(b->sim, b->nodes[FOLLOWER].machine, SIM_CUT_RESET);
+	bed_run_for(b, SECONDS(10));
+	put_long_keys(b, KEY_COUNT);
+	for (unsigned i = 0; i < 2000; i++) expect_answer(b, "kv.old", "x", STORED); /* more than libraft keeps */
+
+	set_memory(b, FOLLOWER, EXHAUSTED);
+	sim_net_heal(b->sim);
+	bed_run_for(b, SECONDS(30));
+	assert_true(bed_has_logged(b, "does not fit into the memory of this node"));
+	assert_int_equal(state_at(b, FOLLOWER, "KV").msgs, 0);
+
+	expect_answer(b, "$JS.API.STREAM.PURGE.KV", "{\"keep\":1}", "\"success\":true");
+	bed_run_for(b, SECONDS(90));
+	assert_int_equal(state_at(b, FOLLOWER, "KV").msgs, 1);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, bed_setup, bed_teardown)
@@ -420,7 +485,10 @@ int main(void)
 		CASE(failed_jobs_wait_for_memory_while_others_are_drained),
 		CASE(expiry_waits_for_the_memory_of_its_dead_letters),
 		CASE(delayed_jobs_fire_as_workers_take_them),
+		CASE(a_schedule_fires_for_a_worker_if_that_ends_it),
+		CASE(many_consumers_are_refused),
 		CASE(a_replica_postpones_a_snapshot_that_does_not_fit),
+		CASE(an_exhausted_replica_gets_no_backfill_until_a_purge),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

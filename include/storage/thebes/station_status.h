@@ -31,6 +31,8 @@ void station_status(const struct station *s, struct station_status *out);
 /* Returns the messages that are stored in 1,000 seconds, at the rate between two calls that are a second or more apart; 0
  * before that. It costs a publish nothing. */
 uint64_t station_sample_rate(struct station *s, uint64_t last_seq);
+/* Returns the node's memory budget without its reduction in a shortage, for limits that must not follow a passing one. */
+uint64_t stations_budget_bytes(const struct stations *t);
 
 /* Like stations_each for all accounts, oldest first. It is much faster, because it does not sort. */
 void stations_each_by_age(const struct stations *t, station_each_fn *each, void *arg);

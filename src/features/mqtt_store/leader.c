@@ -4,6 +4,7 @@
  * edges, its limits, and the order of its work. */
 #include "leader.h"
 
+#include "thebes/station_status.h"
 #include "thebes/stream/memory.h"
 
 #define FAILURE_PAUSE_NS SECONDS(1)
@@ -44,8 +45,7 @@ void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why)
 
 static uint64_t leader_budget_share_bytes(const struct mqtt_leader *l)
 {
-	const struct mem_quota *memory = l->stores->stations->memory;
-	return memory && memory->limit_bytes ? memory->limit_bytes / 2 : INT64_MAX;
+	return stations_budget_bytes(l->stores->stations) / 2;
 }
 
 /* The setting alone would let a small node take more than it has, and its successor would have to load all of that. */

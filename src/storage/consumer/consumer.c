@@ -36,6 +36,17 @@ struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 	return c;
 }
 
+/* Estimates the memory of a consumer that has no pending messages. */
+static uint64_t consumer_config_memory_bytes(const struct consumer_config *config)
+{
+	enum { TABLES_BYTES = 1024, FILTER_COST_BYTES = 128 };
+	uint64_t bytes = sizeof(struct consumer) + TABLES_BYTES;
+	if (config->metadata) bytes += strlen(config->metadata);
+	if (config->description) bytes += strlen(config->description);
+	for (size_t i = 0; i < config->filter_count; i++) bytes += FILTER_COST_BYTES + strlen(config->filters[i]);
+	return bytes;
+}
+
 void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 {
 	if (c->name.n) (void)map_del(&c->set->by_name, c->name);
@@ -43,6 +54,9 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	c->set->source_count += (uint64_t)consumer_serves_source(taken) - consumer_serves_source(&c->config);
 	c->set->owned_count += (uint64_t)(taken->annotation != NULL) - (c->config.annotation != NULL);
 	c->set->local_count += (uint64_t)taken->is_local - c->config.is_local;
+	c->set->memory_bytes -= c->memory_bytes;
+	c->memory_bytes = consumer_config_memory_bytes(taken);
+	c->set->memory_bytes += c->memory_bytes;
 	consumer_stop_reading(c); /* the read borrows the filters */
 	consumer_forget_oldest(c);
 	consumer_pending_changed(c);
@@ -84,6 +98,7 @@ void consumer_free(struct consumer *c)
 	ASSERT(!io_timer_is_armed(&c->leader.due_timer) && !io_timer_is_armed(&c->leader.idle_timer));
 	ASSERT(!io_timer_is_armed(&c->log.timer) && !io_timer_is_armed(&c->leader.pause_timer));
 	map_deinit(&c->pending.map);
+	c->set->memory_bytes -= c->memory_bytes;
 	c->set->direct_count -= c->config.direct;
 	c->set->source_count -= consumer_serves_source(&c->config);
 	ASSERT(c->set->local_count >= c->config.is_local);

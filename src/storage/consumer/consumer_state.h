@@ -290,6 +290,7 @@ struct consumer {
 	struct consumer_config config;
 	/* derived from the configuration */
 	struct slice name;
+	uint64_t memory_bytes;
 	struct slice *filters;             /* owned slices over config.filters */
 	struct filter_set *filter_set;     /* NULL: no configuration yet */
 	struct buf ack_prefix;             /* `$JS.ACK.<stream>.<consumer>.`, made on first use */
@@ -352,6 +353,7 @@ struct consumers {
 	struct map by_name; /* struct consumer (owned) */
 	struct list by_id;
 	uint64_t direct_count, owned_count, source_count, local_count; /* of by_name */
+	uint64_t memory_bytes;                                         /* the same; an estimate */
 	uint64_t closed_to_local_until_ns;
 	struct {
 		uint64_t index, name_hash, missed_count;

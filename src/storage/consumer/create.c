@@ -8,6 +8,7 @@
 
 #include "thebes/consumer_owned.h"
 #include "thebes/js_settings.h"
+#include "thebes/stream/memory.h"
 #include "thebes/stream/sources.h"
 
 struct create {
@@ -428,6 +429,8 @@ static bool check_limits(const struct consumers *consumers, const struct consume
 	const struct consumer_config *in_flight;
 	struct list *at = consumers->creates.next;
 	uint64_t count = 0;
+	if (!stream_consumers_may_grow(consumers->stream, e)) return false;
+
 	int64_t max = stream_config(consumers->stream)->max_consumers;
 	if (max <= 0 || (consumers->max_consumers > 0 && consumers->max_consumers < max))
 		max = consumers->max_consumers;

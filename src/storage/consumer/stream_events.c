@@ -294,6 +294,8 @@ static uint64_t consumers_on_hash(void *arg)
 	return sum;
 }
 
+static uint64_t consumers_on_memory_bytes(void *arg) { return ((const struct consumers *)arg)->memory_bytes; }
+
 static uint64_t consumers_on_count(void *arg)
 {
 	const struct consumers *consumers = arg;
@@ -316,6 +318,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.lead = consumers_on_lead,
 	.hash = consumers_on_hash,
 	.count = consumers_on_count,
+	.memory_bytes = consumers_on_memory_bytes,
 	.expiring = consumers_on_expiring,
 	.expiring_count = consumers_expiring_count,
 	.resend = consumers_on_resend,

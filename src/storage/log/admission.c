@@ -68,13 +68,13 @@ uint64_t space_left(const struct log *l)
 	return l->space.free_bytes > waiting ? l->space.free_bytes - waiting : 0;
 }
 
-/* A spool stays well above the second mark, so that acks and purges continue. */
+/* A spool stays so far above the second mark that commits, acks and purges continue. */
 struct state_spool log_spool(const struct log *l)
 {
 	const uint64_t none = l->options.space_none_bytes;
 	return (struct state_spool) { .dir = l->options.dir,
 		.after_bytes = l->options.spool_after_bytes,
-		.free_bytes_min = none + (space_low_mark(l) - none) / 4 + l->uncheckpointed_bytes };
+		.free_bytes_min = none + (space_low_mark(l) - none) / 2 + l->uncheckpointed_bytes };
 }
 
 /* ---- admission of appends ---- */

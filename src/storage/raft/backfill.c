@@ -104,8 +104,15 @@ static void backfill_read_done(struct log_read_req *req)
 static void backfill_send_more(struct group *g, struct backfill *b)
 {
 	if (b->reading) return;
-	if (is_close_enough(g, b->follower)) {
-		backfill_stop(b->follower);
+	struct follower *f = b->follower;
+	if (is_close_enough(g, f)) {
+		f->fit = FIT_ASSUMED;
+		backfill_stop(f);
+		return;
+	}
+	if (!room_admit_backfill(g, f)) {
+		backfill_stop(f);
+		snapshot_send_start(g, f);
 		return;
 	}
 	if (b->next > g->last || b->chunks_in_flight >= (b->probing ? 1 : g->set->options.chunk_window)) return;
@@ -121,7 +128,7 @@ void catchup_start(struct group *g, struct follower *f)
 {
 	if (f->backfill || f->snapshot_send) return;
 	uint64_t from = u64_min(u64_max(f->hint, f->match) + 1, g->last);
-	if (f->needs_snapshot || !is_servable(g, from)) {
+	if (f->needs_snapshot || !is_servable(g, from) || !room_admit_backfill(g, f)) {
 		snapshot_send_start(g, f);
 		return;
 	}

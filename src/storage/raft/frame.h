@@ -102,7 +102,7 @@ enum frame_answer {
 };
 struct frame_install_answer {
 	uint64_t term, snapshot_id, seq, index;
-	uint64_t attempt; /* of the answered BEGIN; 0: the answer is about a chunk */
+	uint64_t attempt; /* of the answered BEGIN; 0: the answer is about a chunk. With NO: it is postponed */
 	enum frame_answer answer;
 };
 

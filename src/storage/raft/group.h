@@ -84,6 +84,8 @@ struct follower {
 	bool is_ack_deferred; /* G2: libraft has not seen its last acknowledgement yet */
 	bool needs_snapshot;  /* entries cannot repair it */
 	bool is_in_doubt;
+	/* room.c, while it catches up: whether its node has memory for the group's state */
+	enum { FIT_ASSUMED, FIT_DOUBTFUL, FIT_PROVEN } fit;
 	uint64_t deferred_ack_last;
 	bool is_unheard;      /* its link was made again, and it has not answered since: it may have lost entries */
 	uint64_t commit_sent; /* the last commit index that was announced to it */
@@ -567,6 +569,8 @@ must_check enum err room_admit(const struct group *g, enum log_admission what);
  * room_postpones_snapshot returns true for a while. */
 must_check bool room_admit_state(struct group *g, uint64_t state_bytes);
 bool room_postpones_snapshot(const struct group *g);
+/* Returns false if the follower has to catch up by a snapshot, because only that is checked against its memory. */
+must_check bool room_admit_backfill(struct group *g, struct follower *p);
 
 /* ---- propose.c, member.c, doubt.c ---- */
 

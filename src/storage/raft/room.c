@@ -9,6 +9,7 @@
 
 #define SMALL_STATE_BYTES (4 * MIB)
 enum { STATE_RETRY_MS = 60 * 1000 }; /* the leader's state may have shrunk */
+enum { SHORT_LAG_ENTRIES = 8 };
 
 struct room_tally {
 	unsigned voters;
@@ -110,4 +111,17 @@ bool room_postpones_snapshot(const struct group *g)
 	const struct group_progress *p = &g->progress;
 	if (p->refused_state_bytes == 0 || set_now_ms(g->set) >= p->refused_state_ms + STATE_RETRY_MS) return false;
 	return !room_fits_state(g, 2 * p->refused_state_bytes); /* the refused part was only its beginning */
+}
+
+/* The leader has admitted the entries while this follower was away, so they may not fit beside its other streams. A purge
+ * does not end the doubt, because the entries before it would still be applied. */
+bool room_admit_backfill(struct group *g, struct follower *p)
+{
+	if (p->fit == FIT_PROVEN || g->reported <= u64_max(p->match, p->hint) + SHORT_LAG_ENTRIES) return true;
+
+	if (raft_memory_shortage(g->set, p->id).pressure != MEMORY_EXHAUSTED)
+		p->fit = FIT_ASSUMED;
+	else if (g->ops->memory_bytes && g->ops->memory_bytes(g->owner) > SMALL_STATE_BYTES)
+		p->fit = FIT_DOUBTFUL;
+	return p->fit == FIT_ASSUMED;
 }

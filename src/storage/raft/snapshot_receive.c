@@ -316,6 +316,7 @@ static void snapshot_receive_committed(struct log_install_req *req)
 	}
 	/* Until the owner has the new state, it cannot judge the entries in the log. */
 	log_group_detach(g->log);
+	g->trim_index = 0;
 	if (g->ops->unload) g->ops->unload(g->owner);
 	diag_add(g->set->diag, COUNTER_raft_install_state_bytes, i->state_bytes);
 	i->state = RECEIVE_LOADING;
@@ -361,10 +362,12 @@ static void snapshot_receive_commit(struct snapshot_receive *i)
 	i->busy = true;
 	i->req = (struct log_install_req) { .done = snapshot_receive_committed };
 	chunks_free(i);
-	if (group_has_bug(g, FAULT_bug_s19_early_answer))
+	if (group_has_bug(g, FAULT_bug_s19_early_answer)) {
 		snapshot_receive_reply(g, i->from, i->term, i->id, FRAME_ANSWER_DONE, 0, i->index, 0);
-	else
+	} else {
 		instance_stop(g);
+		lib_set_state(g, LIB_STOPPED); /* also if it was about to start again */
+	}
 	log_install_commit(log, i->index, i->index_term, buf_slice(&i->conf), i->conf_index, i->index + 1, &i->req);
 }
 
@@ -434,7 +437,11 @@ static void on_begin(struct group *g, const struct frame *f)
 		snapshot_receive_reply(g, f->from, f->term, b->snapshot_id, FRAME_ANSWER_NO, 0, needed_up_to(g), 0);
 		return;
 	}
-	if ((i && i->state != RECEIVE_CHUNKS) || room_postpones_snapshot(g)) return;
+	if (i && i->state != RECEIVE_CHUNKS) return;
+	if (room_postpones_snapshot(g)) {
+		snapshot_receive_reply(g, f->from, f->term, b->snapshot_id, FRAME_ANSWER_NO, 1, g->last, b->attempt);
+		return;
+	}
 	if (i) snapshot_receive_end(i);
 	if (g->doubt.awaits_snapshot) g->doubt.frozen_until_ms = UINT64_MAX; /* until the snapshot ends */
 	i = NEW(struct snapshot_receive);

@@ -25,6 +25,7 @@
 enum { SNAPSHOTS_MAX = 4, WINDOW_MAX = 16, TRIES_MAX = 8 };
 /* After a snapshot that the replica has given up, the next one waits a millisecond for each KiB that was sent. */
 enum { FAILED_PAUSE_MS_MAX = 60 * 1000 };
+enum { POSTPONED_PAUSE_MS = 15 * 1000 }; /* after the replica had no memory for it */
 enum { UNSPOOLED_PAUSE_MS = 10 * 1000 }; /* after a state that fitted neither on the disk nor in memory */
 #define PACE_PAUSE_MAX_NS SECONDS(1)     /* after one huge entry; well below every time-out */
 
@@ -245,7 +246,9 @@ void snapshot_send_start(struct group *g, struct follower *p)
 	log_group_info(g->log, &info);
 	/* There is no checkpoint yet, or it does not reach the entries that a damaged follower has acknowledged. The
 	 * follower asks again with the next heartbeat. */
-	bool too_old = p->needs_snapshot && info.state_index < u64_max(p->match, p->hint);
+	const uint64_t acknowledged = u64_max(p->match, p->hint);
+	const bool too_old = (p->needs_snapshot && info.state_index < acknowledged) ||
+			     (p->fit == FIT_DOUBTFUL && info.state_index <= acknowledged && acknowledged < g->reported);
 	if (info.state_index == 0 || too_old) {
 		log_checkpoint_now(g->set->log, NULL);
 		return;
@@ -544,6 +547,15 @@ static void resume_from(struct group *g, struct snapshot_send *f, uint64_t seq)
 	snapshot_send_more(g, f);
 }
 
+/* The next snapshot has to show a purge that has happened meanwhile. */
+static void snapshot_send_pause_for_memory(struct group *g, struct follower *p)
+{
+	struct log_group_info info;
+	log_group_info(g->log, &info);
+	p->snapshot_after_ms = set_now_ms(g->set) + POSTPONED_PAUSE_MS;
+	if (info.state_index < g->reported) log_checkpoint_now(g->set->log, NULL);
+}
+
 void snapshot_send_answer(struct follower *p, const struct frame_install_answer *a)
 {
 	struct snapshot_send *f = p->snapshot_send;
@@ -560,12 +572,16 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 		snapshot_send_more(g, f);
 	} else if (a->answer == FRAME_ANSWER_NO || a->answer == FRAME_ANSWER_DONE) {
 		p->hint = a->index;
-		if (a->answer == FRAME_ANSWER_DONE) p->needs_snapshot = false;
-		bool whole = a->answer == FRAME_ANSWER_DONE;
+		const bool whole = a->answer == FRAME_ANSWER_DONE;
+		if (whole) {
+			p->needs_snapshot = false;
+			p->fit = FIT_PROVEN;
+		}
 		/* It has given up, for example because its disk is full. A refusal of BEGIN has no number of a chunk. */
 		if (!whole && (f->state != SNAPSHOT_BEGUN || a->seq))
 			p->snapshot_after_ms = f->received_ms + g->set->options.election_ms +
 					       u64_min(f->sent_bytes / KIB, FAILED_PAUSE_MS_MAX);
+		if (!whole && a->attempt) snapshot_send_pause_for_memory(g, p);
 		uint64_t keep_from_index = g->keep_from_index;
 		snapshot_send_stop(p);
 		/* A follower that has every entry would refuse the next snapshot too, without end. */

@@ -115,6 +115,7 @@ static enum stream_storage storage_of(const struct station *s) { return stream_c
 
 void station_count(struct station *s)
 {
+	if (stream_is_unloaded(s->stream) && !s->is_closing) return;
 	uint64_t dead_bytes =
 		dead_letters_state(stream_dead_letters(s->stream))->bytes + s->dead_letters.inflight_bytes;
 	uint64_t now =

@@ -8,6 +8,13 @@
 enum { BUCKET_HISTORY_MAX = 64 }; /* values of a key, as clients limit them */
 #define SHORTAGE_INTERVAL_NS SECONDS(1)
 
+uint64_t stations_budget_bytes(const struct stations *t)
+{
+	const struct memory_use *use = t->groups->options.memory;
+	if (use && use->limit_bytes) return use->budget_bytes_max;
+	return t->memory && t->memory->limit_bytes ? t->memory->limit_bytes : UINT64_MAX;
+}
+
 /* Returns true for a new value or the deletion of an existing key, and for a roll-up. */
 static bool admission_overwrites(const struct station *s, const struct admission *a)
 {
@@ -25,7 +32,7 @@ static bool admission_overwrites(const struct station *s, const struct admission
 /* A due job and a resent dead letter were confirmed earlier, and are on their way to a worker. */
 bool station_check_memory(const struct station *s, const struct admission *a, struct js_error *e)
 {
-	if (station_is_firing_delayed(s) || s->dead_letters.is_readmitting) return true;
+	if (station_is_firing_last(s) || s->dead_letters.is_readmitting) return true;
 	return stream_index_may_grow(s->stream, admission_overwrites(s, a) ? 0 : stream_memory_bytes(s->stream), e);
 }
 

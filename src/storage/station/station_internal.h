@@ -241,6 +241,7 @@ void stations_accounts_free(struct stations *t);
 void station_count(struct station *s);
 void station_limit_consumers(struct station *s); /* also after a change of its replicas */
 /* Returns false if a limit does not allow the message. *id is the error, which depends on whose limit it is. */
+bool station_is_firing_last(const struct station *s);    /* of a schedule, or the only one of a delayed message */
 bool station_is_firing_delayed(const struct station *s); /* the message in the stages replaces its waiting copy */
 bool station_has_capacity(const struct station *s, struct slice subject, uint64_t bytes, enum js_error_id *id);
 bool station_can_grow(const struct station *s, uint64_t bytes, enum js_error_id *id); /* nothing is replaced */

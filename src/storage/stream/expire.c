@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/stream/memory.h"
 #include "thebes/wire.h"
 
 enum { RUN_MAX = 1024, PAUSE_MS = 100 }; /* between two runs: messages that expire one by one share a disk write */
@@ -172,11 +173,27 @@ static void expire_sleep(struct stream *s, int64_t at_ns, uint64_t ns)
 	io_timer_start(s->options.io, &s->expire.timer, u64_min(u64_max(ns, NS_PER_MS), SECONDS(TIMER_MAX_S)));
 }
 
+/* Returns false if all due messages wait for the memory of their dead letters. */
+static bool expire_omit_postponed(struct stream *s)
+{
+	const size_t due_count = s->expire.count;
+	if (due_count == 0 || !stream_lacks_dead_letter_memory(s)) return true;
+
+	s->expire.count = 0;
+	for (size_t i = 0; i < due_count; i++) {
+		const struct expiry x = s->expire.msgs[i];
+		const struct subject_entry *e = subjects_by_id(&s->machine.subjects, x.subject);
+		if (!e || !dead_letters_postpone_expiry(s, x.seq, subjects_name(&s->machine.subjects, e)))
+			s->expire.msgs[s->expire.count++] = x;
+	}
+	return s->expire.count > 0;
+}
+
 void expire_run(struct stream *s)
 {
 	struct expiries *x = &s->machine.expiries;
 	if (!s->leading || s->expire.is_running || x->count == 0 || s->machine.config.is_restoring) return;
-	if (s->machine.config.frozen_settings || dead_letters_postpone_expiry(s)) return;
+	if (s->machine.config.frozen_settings) return;
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_ignored)) return;
 	int64_t now = io_wall_ns(s->options.io), next_ns = expire_next_ns(s, now);
 	uint64_t turn = io_now_ns(s->options.io);
@@ -187,6 +204,7 @@ void expire_run(struct stream *s)
 	if (next_ns <= now) {
 		if (!s->expire.msgs) s->expire.msgs = mem_alloc(RUN_MAX * sizeof *s->expire.msgs);
 		s->expire.count = clock_review_due(s, x, &s->clock.review.expiries, now, s->expire.msgs, RUN_MAX);
+		if (!expire_omit_postponed(s)) return;
 		expire_propose(s);
 		if (s->expire.is_running) return; /* expire_done continues */
 		next_ns = expire_next_ns(s, now);

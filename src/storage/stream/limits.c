@@ -258,7 +258,6 @@ static bool has_many_drops_in_flight(const struct stream *s, uint64_t more_dead_
 void limits_enforce(struct stream *s)
 {
 	if (!s->leading || !limits_are_set(&s->machine.config)) return;
-	if (dead_letters_postpone_expiry(s) && !is_over_limits(s)) return;
 	int64_t now = io_wall_ns(s->options.io);
 	struct buf drop = { 0 };
 	uint64_t msgs = 0, bytes = 0, dead_letters = 0;
@@ -271,6 +270,8 @@ void limits_enforce(struct stream *s)
 		if (is_still_there(s, f)) {
 			bool is_over = is_over_limits(s);
 			if (!is_over && !is_expired(s, f, now)) break;
+			waits = !is_over && dead_letters_postpone_expiry(s, f->seq, slice_of(f->subject, f->n));
+			if (waits) break;
 			enum aged aged = is_over ? AGED_DROP : age_out(s, f);
 			waits = aged == AGED_WAIT;
 			if (waits) break;

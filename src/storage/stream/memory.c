@@ -8,7 +8,7 @@
 /* With their parts of hash tables and trees. */
 enum { SUBJECT_COST_BYTES = 48, KEPT_COST_BYTES = 24, DUPLICATE_COST_BYTES = 36, DEAD_LETTER_COST_BYTES = 250 };
 enum { SMALL_INDEX_LIMIT_PARTS = 100 };
-/* Holding back the failed messages of a group may take as much memory as so many dead letters. */
+/* So many may be added in a shortage: holding back the failed messages of a group may take as much memory. */
 enum { FEW_DEAD_LETTERS = 1000 };
 enum { DUPLICATE_BLOCKS_PER_CALL_MAX = 1000 };
 
@@ -32,6 +32,8 @@ struct stream_memory stream_memory(const struct stream *s)
 		.subjects = machine_subjects_bytes(m),
 		.duplicates = (m->ids.count + m->payloads.count) * DUPLICATE_COST_BYTES,
 		.dead_letters = m->dead_letters.state.count * DEAD_LETTER_COST_BYTES + m->dead_letters.text_bytes,
+		.consumers =
+			m->consumers && m->consumers->memory_bytes ? m->consumers->memory_bytes(m->consumers_arg) : 0,
 		.timers = (m->expiries.count + m->schedules.count + m->delayed.count) * sizeof(struct expiry),
 	};
 }
@@ -39,8 +41,10 @@ struct stream_memory stream_memory(const struct stream *s)
 uint64_t stream_memory_bytes(const struct stream *s)
 {
 	const struct stream_memory m = stream_memory(s);
-	return m.subjects + m.duplicates + m.dead_letters + m.timers;
+	return m.subjects + m.duplicates + m.dead_letters + m.consumers + m.timers;
 }
+
+bool stream_is_unloaded(const struct stream *s) { return s->is_unloaded; }
 
 /* ---- admission ---- */
 
@@ -79,10 +83,18 @@ bool stream_may_grow(const struct stream *s, struct js_error *e)
 	return !raft_is_memory_short(s->options.groups) || stream_index_may_grow(s, stream_memory_bytes(s), e);
 }
 
+/* Operators and workers need consumers at any pressure, so only many or large ones are refused. */
+bool stream_consumers_may_grow(const struct stream *s, struct js_error *e)
+{
+	const struct memory_shortage shortage = stream_memory_shortage(s);
+	return shortage.pressure == MEMORY_NORMAL || stream_index_is_small(s, stream_memory(s).consumers) ||
+	       memory_shortage_refuse(shortage, e);
+}
+
 /* Only the dead letters themselves count, so that a large queue can be drained although some of its jobs fail. */
 bool stream_lacks_dead_letter_memory(const struct stream *s)
 {
-	return s->machine.dead_letters.state.count >= FEW_DEAD_LETTERS &&
+	return s->machine.dead_letters.state.count >= s->dead_letters_before_shortage + FEW_DEAD_LETTERS &&
 	       !stream_index_may_grow(s, stream_memory(s).dead_letters, NULL);
 }
 

@@ -67,7 +67,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	void *arg = s->machine.consumers_arg;
 	if (consumers) consumers->reset(arg);
 	rebuild_free(s); /* accepting the loss has failed */
-	s->rebuild.is_past_gap = false;
+	s->rebuild.is_past_gap = s->is_unloaded = false;
 	views_lose_all(s);
 	machine_deinit(&s->machine);
 	if (t)
@@ -84,6 +84,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	reads_forget_entries(s);
 	chunks_invalidate(s); /* after a recovery, sequences may belong to other messages */
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
+	s->dead_letters_before_shortage = s->machine.dead_letters.state.count;
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
 	if (diag_fault(s->options.diag, FAULT_bug_schedules_forgotten)) expiries_deinit(&s->machine.delayed);
@@ -120,8 +121,11 @@ static void stream_on_unload(void *owner)
 	machine_init(&t->machine, &s->machine.config, io_random_u64(s->options.io));
 	t->has_config = true;
 
+	const uint64_t erasure_count = s->erasures_reported;
 	const enum err e = stream_on_take(s, &l);
 	ASSERT(e == OK);
+	s->erasures_reported = erasure_count;
+	s->is_unloaded = true;
 	stream_on_drop(&l);
 }
 
@@ -232,6 +236,8 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	if (r != few) mem_free(r);
 	if (!good) return false;
 	s->machine.index = index;
+	if (!raft_is_memory_short(s->options.groups))
+		s->dead_letters_before_shortage = s->machine.dead_letters.state.count;
 	if (s->machine.seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, s->machine.seqs.last_seq);
 	if (s->leading) stream_inflight_batch_applied(s, index);
 	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);

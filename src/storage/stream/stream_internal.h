@@ -166,6 +166,8 @@ struct stream {
 	struct machine machine;
 	struct erasures erasing;               /* being erased by the log now */
 	uint64_t erasures_reported;            /* outstanding ones in the counters */
+	bool is_unloaded;                      /* the machine is empty, until that of a snapshot is loaded */
+	uint64_t dead_letters_before_shortage; /* their count when no node was short of memory, or at the load */
 	struct stream_config catalogue_config; /* may be newer than machine.config */
 	struct mem_quota memory;               /* of batches, until they are applied */
 	struct group *group;

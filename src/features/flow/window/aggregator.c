@@ -11,6 +11,7 @@
 #include "thebes/setbacks.h"
 
 #include "thebes/consumer_status.h"
+#include "thebes/station_status.h"
 #include "thebes/wire.h"
 
 #define POLL_NS MILLIS(100)
@@ -67,16 +68,10 @@ static void aggregator_resume(struct flow_aggregator *g, uint64_t delay_ns)
 
 /* ---- memory ---- */
 
-/* Not the reduced budget, because a passing shortage must not turn messages into dead letters. */
-static uint64_t flows_budget_bytes(const struct flows *flows)
+static uint64_t flows_state_bytes_max(const struct flows *flows)
 {
-	const struct mem_quota *memory = flows->stations->memory;
-	const struct memory_use *use = flows->stations->groups->options.memory;
-	if (use && use->limit_bytes) return use->budget_bytes_max;
-	return memory && memory->limit_bytes ? memory->limit_bytes : UINT64_MAX;
+	return stations_budget_bytes(flows->stations) / 4 * 3;
 }
-
-static uint64_t flows_state_bytes_max(const struct flows *flows) { return flows_budget_bytes(flows) / 4 * 3; }
 
 /* A new leader may load more than its budget allows. Charging all of it would refuse the writes that close windows. */
 static void aggregator_charge(struct flow_aggregator *g, uint64_t bytes)
@@ -271,7 +266,7 @@ static void aggregator_end_requests(struct flow_aggregator *g)
 static bool aggregator_is_crowded(const struct flow_aggregator *g)
 {
 	return aggregate_table_usage(g->state.table).entries >= g->definition.aggregation.max_keys / AHEAD_SHARE ||
-	       g->flows->state_bytes >= flows_budget_bytes(g->flows) / 2 / AHEAD_SHARE;
+	       g->flows->state_bytes >= stations_budget_bytes(g->flows->stations) / 2 / AHEAD_SHARE;
 }
 
 static void aggregator_add(struct flow_aggregator *g, struct window_folding *f, struct window_input *in)
@@ -280,7 +275,7 @@ static void aggregator_add(struct flow_aggregator *g, struct window_folding *f, 
 	if (in->encoded.n > g->store.piece_bytes) in->verdict = VERDICT_LARGE;
 	if (in->verdict == VERDICT_FOLDED && flows->state_bytes >= flows_state_bytes_max(flows))
 		in->verdict = VERDICT_MEMORY; /* the values of a key can grow too */
-	if (flows->state_bytes >= flows_budget_bytes(flows) / 2)
+	if (flows->state_bytes >= stations_budget_bytes(flows->stations) / 2)
 		window_folding_add(f, in, 0, VERDICT_MEMORY);
 	else
 		window_folding_add(f, in, g->definition.aggregation.max_keys, VERDICT_KEYS);

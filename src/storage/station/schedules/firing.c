@@ -63,6 +63,8 @@ static void run_continue(struct station_scheduler *k);
 
 bool station_is_firing(const struct station *s) { return s->scheduler && s->scheduler->is_admitting; }
 
+bool station_is_firing_last(const struct station *s) { return station_is_firing(s) && s->scheduler->next_ns == 0; }
+
 bool station_is_firing_delayed(const struct station *s)
 {
 	return station_is_firing(s) && s->scheduler->due[s->scheduler->at].is_delayed;

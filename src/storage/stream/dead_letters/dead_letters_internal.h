@@ -119,7 +119,7 @@ enum { DEAD_EXPIRING_MAX = 8192 }; /* in flight */
 uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struct slice subject);
 /* Returns the flag of a DROP record that turns unacknowledged messages into dead letters, or 0. */
 uint8_t dead_letters_expiry_flag(const struct stream *s);
-/* Returns true if messages must not expire now, because there is no memory for their dead letters. */
-bool dead_letters_postpone_expiry(const struct stream *s);
+/* Returns true if the message must not expire now, because there is no memory for its dead letters. */
+bool dead_letters_postpone_expiry(const struct stream *s, uint64_t seq, struct slice subject);
 
 #endif

@@ -53,9 +53,9 @@ uint8_t dead_letters_expiry_flag(const struct stream *s)
 	return set->is_on && !set->ignores_expired ? MACHINE_DROP_EXPIRES : 0;
 }
 
-bool dead_letters_postpone_expiry(const struct stream *s)
+bool dead_letters_postpone_expiry(const struct stream *s, uint64_t seq, struct slice subject)
 {
-	return dead_letters_expiry_flag(s) && stream_lacks_dead_letter_memory(s);
+	return stream_lacks_dead_letter_memory(s) && dead_letters_expiring_count(s, seq, subject) > 0;
 }
 
 uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struct slice subject)

@@ -645,7 +645,8 @@ static void memory_is_released(void **state)
 	assert_int_equal(b->memory.used_bytes, 0);
 	say(b, 0, "PUB foo 100\r\nnot all of it");
 	sim_run_for(b->sim, SECONDS(1));
-	assert_int_equal(b->memory.used_bytes, strlen("PUB foo 100\r\n") + 100 + 2); /* no more than the whole message */
+	assert_int_equal(
+		b->memory.used_bytes, strlen("PUB foo 100\r\n") + 100 + 2); /* no more than the whole message */
 	sim_client_free(b->peer[0]);
 	b->peer[0] = NULL;
 	sim_run_for(b->sim, SECONDS(1));

@@ -41,7 +41,7 @@ struct log_options {
 	uint64_t compact_ms;        /* shortest time between two searches for segments to compact. Default 1000 */
 	/* S16, first mark: below it only records that free space are admitted. Default two segments + 64 MiB */
 	uint64_t space_low_bytes;
-	/* S16, second mark: below it only LOG_ADMIT_RESERVED is admitted. Default one segment + 32 MiB */
+	/* S16, second mark: below it LOG_ADMIT_FREES is refused too. Default one segment + 32 MiB */
 	uint64_t space_none_bytes;
 	/* A smaller file of the state store is never written again to gain space. Default 16 MiB */
 	uint64_t state_large_bytes;
@@ -281,6 +281,7 @@ enum log_admission {
 	LOG_ADMIT_GROWS,    /* a client's proposal, or entries from a leader that contain some */
 	LOG_ADMIT_FIRES,    /* a due job that replaces its waiting copy: passes down to halfway between the marks */
 	LOG_ADMIT_FREES,    /* acks, purges, deletes, expiries: passes below the first mark */
+	LOG_ADMIT_DELETES,  /* the deletion of a stream: also below the second mark, while the journal has space */
 	LOG_ADMIT_RESERVED, /* no-op, configuration: accepted while the reserved slot has space (S8) */
 };
 /* Checks whether `bytes` more can be appended now, in this turn. Entries that a checkpoint moves behind them may

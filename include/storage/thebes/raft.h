@@ -182,6 +182,8 @@ struct group_load {
 
 /* Operations of a group's owner. Called on the loop unless noted, never from inside a call of the owner. */
 struct group_ops {
+	/* The group's commands may delete streams, so a follower admits them all as LOG_ADMIT_DELETES. */
+	bool deletes_streams;
 	/* Reads the stored state of l->group into its own memory, l->loaded. May block: it runs in the thread that
 	 * opens the group, or for a snapshot in a worker, while the loop continues. Therefore it has no access to
 	 * the owner. An error stops the group. */

@@ -476,10 +476,13 @@ static void triggers_find_disk(struct search *s)
 		unsigned disk = percent_of(total - json_get_number(row, "disk_free"), total);
 		unsigned store =
 			percent_of(json_get_number(row, "storage_used"), json_get_number(row, "storage_limit"));
-		if (u64_max(disk, store) < s->definition->disk_percent) continue;
-		buf_printf(&s->text, "node %s uses %u %% of %s", json_get_text(row, "name"),
-			disk >= store ? disk : store, disk >= store ? "its disk" : "its max_file_store");
-		buf_append_str(&s->remedy, "shorten the retention of stations, purge them, or add space");
+		const bool is_short = json_get_flag(row, "is_disk_short"), is_disk = is_short || disk >= store;
+		if (!is_short && u64_max(disk, store) < s->definition->disk_percent) continue;
+		buf_printf(&s->text, "node %s uses %u %% of %s%s", json_get_text(row, "name"), is_disk ? disk : store,
+			is_disk ? "its disk" : "its max_file_store",
+			is_short ? ", and has little or no space left for messages" : "");
+		buf_append_str(&s->remedy,
+			"add space; or, as a user of their account, shorten the retention of stations or purge them");
 		search_add(s, row);
 	}
 }

@@ -500,6 +500,7 @@ static void catalogue_on_remedy(void *owner, struct buf *command)
 }
 
 static const struct group_ops catalogue_group_ops = {
+	.deletes_streams = true,
 	.load = catalogue_on_load,
 	.take = catalogue_on_take,
 	.drop = catalogue_on_drop,

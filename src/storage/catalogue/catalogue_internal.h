@@ -83,9 +83,9 @@ struct catalogue_call {
 };
 
 /* Proposes the records in `body`, which batch_begin has begun, and frees it. The result is that of the last record,
- * or `refused` if that is not OK. `frees`: the entry is admitted even if the disk is nearly full. */
-void catalogue_propose_batch(
-	struct catalogue *catalogue, struct buf *body, bool frees, struct catalogue_req *req, enum err refused);
+ * or `refused` if that is not OK. */
+void catalogue_propose_batch(struct catalogue *catalogue, struct buf *body, enum log_admission what,
+	struct catalogue_req *req, enum err refused);
 /* Appends the configuration with a new revision. */
 void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config,
 	const struct catalogue_stream *old);

@@ -294,8 +294,8 @@ static void object_propose(uint8_t kind, const struct object *object, struct obj
 	batch_add(&body,
 		&(struct record) { .kind = kind, .time_ns = io_wall_ns(catalogue->io), .payload = buf_slice(&row) });
 	buf_deinit(&row);
-	catalogue_propose_batch(
-		catalogue, &body, kind == CATALOGUE_OBJECT_DELETE, &r->req, r->error.id == JS_OK ? OK : ERR_INVALID);
+	catalogue_propose_batch(catalogue, &body, kind == CATALOGUE_OBJECT_DELETE ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS,
+		&r->req, r->error.id == JS_OK ? OK : ERR_INVALID);
 }
 
 static struct object object_of_change(const struct object_change *c)

@@ -22,8 +22,8 @@ static void catalogue_proposal_done(struct proposal *p)
 
 static void refused_task(struct io_task *t) { call_end(CONTAINER_OF(t, struct catalogue_call, task)); }
 
-void catalogue_propose_batch(
-	struct catalogue *catalogue, struct buf *body, bool frees, struct catalogue_req *req, enum err refused)
+void catalogue_propose_batch(struct catalogue *catalogue, struct buf *body, enum log_admission what,
+	struct catalogue_req *req, enum err refused)
 {
 	struct catalogue_call *c = NEW(struct catalogue_call);
 	ASSERT(req->done);
@@ -34,8 +34,7 @@ void catalogue_propose_batch(
 		batch_end(body, 0);
 		c->proposal.done = catalogue_proposal_done;
 		list_push_back(&catalogue->requests, &c->link);
-		c->result =
-			group_propose(catalogue->group, &c->proposal, body, frees ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS);
+		c->result = group_propose(catalogue->group, &c->proposal, body, what);
 		if (c->result == OK) return;
 	}
 	buf_deinit(body);
@@ -50,7 +49,10 @@ static void catalogue_propose(struct catalogue *catalogue, enum catalogue_record
 	struct record r = { .kind = (uint8_t)kind, .time_ns = io_wall_ns(catalogue->io), .payload = row };
 	batch_begin(&body);
 	batch_add(&body, &r);
-	catalogue_propose_batch(catalogue, &body, kind == CATALOGUE_DELETE || kind == CATALOGUE_MEMBER, req, refused);
+	const enum log_admission what = kind == CATALOGUE_DELETE   ? LOG_ADMIT_DELETES
+					: kind == CATALOGUE_MEMBER ? LOG_ADMIT_FREES
+								   : LOG_ADMIT_GROWS;
+	catalogue_propose_batch(catalogue, &body, what, req, refused);
 }
 
 static uint64_t next_group_id(const struct catalogue *catalogue)
@@ -177,7 +179,7 @@ void catalogue_stream_delete_noted(struct catalogue *catalogue, const struct cat
 	batch_add(
 		&body, &(struct record) { .kind = CATALOGUE_DELETE, .time_ns = now_ns, .payload = buf_slice(&bytes) });
 	buf_deinit(&bytes);
-	catalogue_propose_batch(catalogue, &body, true, r, OK);
+	catalogue_propose_batch(catalogue, &body, LOG_ADMIT_DELETES, r, OK);
 }
 
 void catalogue_member_set(

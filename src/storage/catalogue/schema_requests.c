@@ -23,7 +23,8 @@ static void schema_row_propose(
 	batch_begin(&body);
 	enum err refused = schema_record_add(catalogue, &body, kind, row);
 	r->group = 0;
-	catalogue_propose_batch(catalogue, &body, kind == CATALOGUE_SCHEMA_DELETE, r, refused);
+	catalogue_propose_batch(
+		catalogue, &body, kind == CATALOGUE_SCHEMA_DELETE ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS, r, refused);
 }
 
 void catalogue_schema_add(struct catalogue *catalogue, struct slice account, struct slice name, enum schema_type type,
@@ -74,5 +75,5 @@ void catalogue_schema_change(
 	for (size_t i = 0; i < change->config_count && refused == OK; i++)
 		refused = update_record_add(catalogue, &body, change->account, &change->configs[i]);
 	r->group = 0;
-	catalogue_propose_batch(catalogue, &body, false, r, refused);
+	catalogue_propose_batch(catalogue, &body, LOG_ADMIT_GROWS, r, refused);
 }

@@ -222,5 +222,6 @@ void catalogue_user_change(struct catalogue *catalogue, enum catalogue_user_chan
 	batch_add(&body, &record);
 	buf_deinit(&row);
 	r->group = 0;
-	catalogue_propose_batch(catalogue, &body, change != CATALOGUE_USER_ADD, r, refused);
+	catalogue_propose_batch(
+		catalogue, &body, change == CATALOGUE_USER_ADD ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES, r, refused);
 }

@@ -37,7 +37,7 @@ struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 }
 
 /* Estimates the memory of a consumer that has no pending messages. */
-static uint64_t consumer_config_memory_bytes(const struct consumer_config *config)
+uint64_t consumer_config_memory_bytes(const struct consumer_config *config)
 {
 	enum { TABLES_BYTES = 1024, FILTER_COST_BYTES = 128 };
 	uint64_t bytes = sizeof(struct consumer) + TABLES_BYTES;

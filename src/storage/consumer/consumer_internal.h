@@ -249,6 +249,7 @@ void consumer_free(struct consumer *c);
 void consumer_random_name(struct io *io, char *name, size_t size);
 /* Takes over `taken` and leaves it empty. */
 void consumer_set_config(struct consumer *c, struct consumer_config *taken);
+uint64_t consumer_config_memory_bytes(const struct consumer_config *config); /* an estimate, with its consumer */
 /* pending.c */
 map_key_fn pending_key;
 struct pending *pending_find(const struct consumer *c, uint64_t sseq); /* NULL */

@@ -609,6 +609,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	if (good && old) good = consumer_config_can_update(&old->config, config, e) && check_unbound(old, config, e);
+	if (good && old && consumer_config_memory_bytes(config) > consumer_config_memory_bytes(&old->config))
+		good = stream_consumers_may_grow(consumers->stream, e);
 	if (good && config->sourcing && config->durable) create_mark_sources_last(w);
 	w->is_in_flight = good && !is_create_in_flight(consumers, config->name);
 	const struct slice owner =

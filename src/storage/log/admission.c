@@ -79,13 +79,15 @@ struct state_spool log_spool(const struct log *l)
 
 /* ---- admission of appends ---- */
 
-static enum err admit_space(const struct log *l, enum log_admission what, uint64_t bytes)
+static enum err admit_space(const struct log *l, enum log_admission what, uint64_t bytes, bool fits_ring)
 {
 	/* Nothing that is appended now can be made durable. */
 	if (l->journal.is_stalled) return ERR_NO_SPACE;
 	if (!l->space.is_known || what == LOG_ADMIT_RESERVED) return OK;
 	uint64_t left = space_left(l);
-	bool frees = what == LOG_ADMIT_FREES && !log_has_bug(l, FAULT_bug_s16_refuse_frees);
+	bool frees = what >= LOG_ADMIT_FREES && !log_has_bug(l, FAULT_bug_s16_refuse_frees);
+	/* The segments of a deleted stream are unlinked without a checkpoint. */
+	if (frees && what == LOG_ADMIT_DELETES && fits_ring) return OK;
 	uint64_t mark = frees ? l->options.space_none_bytes : space_low_mark(l);
 	if (what == LOG_ADMIT_FIRES) mark -= (mark - l->options.space_none_bytes) / 2;
 	return left >= mark + bytes ? OK : ERR_NO_SPACE;
@@ -124,18 +126,23 @@ static bool admit_ring(const struct log *l, enum log_admission what, uint64_t by
 	       relocation_admits_growth(l, bytes + BLOCK_ALIGN);
 }
 
+/* The error of the disk comes first. While the disk is full, the journal stays full too, and requests that wait for space
+ * in the journal must get a reply. */
+static enum err admit_append(const struct log *l, enum log_admission what, uint64_t bytes, uint64_t removed_bytes)
+{
+	const bool fits_ring = admit_ring(l, what, bytes, removed_bytes);
+	const enum err e = admit_space(l, what, bytes, fits_ring);
+	return e != OK || fits_ring ? e : ERR_FULL;
+}
+
 enum err log_admit(const struct log *l, enum log_admission what, uint64_t bytes)
 {
-	/* Check the disk first. While the disk is full, the journal stays full too, and requests that wait for space in
-	 * the journal must get a reply. */
-	enum err e = admit_space(l, what, bytes);
-	return e != OK || admit_ring(l, what, bytes, 0) ? e : ERR_FULL;
+	return admit_append(l, what, bytes, 0);
 }
 
 enum err log_group_admit(const struct log_group *g, enum log_admission what, uint64_t bytes)
 {
-	enum err e = admit_space(g->log, what, bytes);
-	return e != OK || admit_ring(g->log, what, bytes, g->after_gap_bytes) ? e : ERR_FULL;
+	return admit_append(g->log, what, bytes, g->after_gap_bytes);
 }
 
 bool log_has_space(const struct log *l, uint64_t bytes)

@@ -189,7 +189,7 @@ static uint32_t append_fits(struct group *g, const struct frame_append *a)
 	uint64_t bytes = 0;
 	uint32_t fits = 0;
 	while (frame_entry_next(a, &at, &e)) {
-		if (e.kind == ENTRY_COMMAND) what = LOG_ADMIT_FREES;
+		if (e.kind == ENTRY_COMMAND) what = g->ops->deletes_streams ? LOG_ADMIT_DELETES : LOG_ADMIT_FREES;
 		bytes += entry_bytes(e.body.n);
 		if (e.body.n > log_entry_bytes_max(g->set->log)) {
 			log_too_large(g, e.body.n);

@@ -40,7 +40,7 @@ static struct room_tally room_count(const struct group *g, enum log_admission wh
 
 enum err room_admit(const struct group *g, enum log_admission what)
 {
-	if (what == LOG_ADMIT_FREES || !g->set->links.room) return OK;
+	if (what >= LOG_ADMIT_FREES || !g->set->links.room) return OK;
 	const struct room_tally tally = room_count(g, what);
 
 	/* Without a full disk among them, too few voters are a lost quorum, which has other errors. */

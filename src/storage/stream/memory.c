@@ -8,6 +8,7 @@
 /* With their parts of hash tables and trees. */
 enum { SUBJECT_COST_BYTES = 48, KEPT_COST_BYTES = 24, DUPLICATE_COST_BYTES = 36, DEAD_LETTER_COST_BYTES = 250 };
 enum { SMALL_INDEX_LIMIT_PARTS = 100 };
+#define FULL_DISK_CONSUMERS_BYTES_MAX MIB /* of memory; they take less in the state store */
 /* So many may be added in a shortage: holding back the failed messages of a group may take as much memory. */
 enum { FEW_DEAD_LETTERS = 1000 };
 enum { DUPLICATE_BLOCKS_PER_CALL_MAX = 1000 };
@@ -52,8 +53,8 @@ bool memory_shortage_refuse(struct memory_shortage shortage, struct js_error *e)
 {
 	ASSERT(shortage.pressure != MEMORY_NORMAL);
 	return js_error_set(e, JS_INSUFFICIENT_RESOURCES,
-		"the memory of node %s is full. Purge or delete streams (`thebes doctor` lists the largest), or raise "
-		"its memory limit",
+		"the memory of node %s is full. If `thebes doctor` lists streams of yours, purge or delete them; "
+		"otherwise ask the operator for memory",
 		shortage.node_name);
 }
 
@@ -83,11 +84,16 @@ bool stream_may_grow(const struct stream *s, struct js_error *e)
 	return !raft_is_memory_short(s->options.groups) || stream_index_may_grow(s, stream_memory_bytes(s), e);
 }
 
-/* Operators and workers need consumers at any pressure, so only many or large ones are refused. */
+/* Operators and workers need consumers at any pressure, so only many or large ones are refused. The log admits their
+ * records like acks, so they would use up the disk space that is kept for those (S16). */
 bool stream_consumers_may_grow(const struct stream *s, struct js_error *e)
 {
+	const uint64_t bytes = stream_memory(s).consumers;
+	if (bytes > FULL_DISK_CONSUMERS_BYTES_MAX && s->group && group_lacks_space(s->group))
+		return js_error_set(e, JS_STORAGE_RESOURCES, NULL);
+
 	const struct memory_shortage shortage = stream_memory_shortage(s);
-	return shortage.pressure == MEMORY_NORMAL || stream_index_is_small(s, stream_memory(s).consumers) ||
+	return shortage.pressure == MEMORY_NORMAL || stream_index_is_small(s, bytes) ||
 	       memory_shortage_refuse(shortage, e);
 }
 

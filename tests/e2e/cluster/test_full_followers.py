@@ -2,10 +2,11 @@
 """A queue whose leader has disk space, and whose followers have little."""
 import contextlib
 import json
+import urllib.request
 
 import pytest
 
-from support.harness import eventually
+from support.harness import eventually, until
 from support.replicas import Nodes, all_current, lead_at, request, stream_info
 from support.small_disk import server_on_tmpfs
 
@@ -66,6 +67,17 @@ async def test_growth_is_refused_while_acks_and_purges_are_stored(nodes, connect
     nodes[1].stop()
     await eventually(lambda: publish_error(nc), lambda code: code == NO_SPACE, "a refusal", pause=0.05)
     assert (await request(nc, "STREAM.PURGE.S"))["success"]
+
+
+async def test_a_stream_is_deleted_below_the_second_threshold(nodes, connect):
+    nc = await connect(nodes[0])
+    await add_queue(nc)
+    for follower in nodes.others(nodes[0]):
+        follower.leave_free(32 * MIB)
+        monitor = f"{follower.monitoring}/doctor"
+        until(lambda url=monitor: b"is full" in urllib.request.urlopen(url, timeout=60).read(), "a full disk", pause=0.1)
+    assert (await request(nc, "STREAM.DELETE.S"))["success"]
+    assert (await request(nc, "STREAM.NAMES"))["total"] == 0
 
 
 async def test_a_delayed_job_fires_for_a_worker(nodes, connect):

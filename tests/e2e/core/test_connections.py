@@ -124,6 +124,8 @@ async def test_idle_clients_leave_descriptors_to_the_store(sockets, make_server,
     for url in f"{server.monitoring}/healthz", f"{server.monitoring}/metrics", server.web:
         with urllib.request.urlopen(url, timeout=30) as answer:
             assert answer.status == 200
+    with urllib.request.urlopen(f"{server.monitoring}/doctor", timeout=30) as answer:
+        assert b"open_files_limit" in answer.read()
     for _ in range(60):
         await js.publish("s", b"x" * 200_000)
     assert (await js.get_msg("S", 1)).data == b"x" * 200_000

@@ -262,6 +262,14 @@ def test_conditions_of_a_node_and_findings_of_the_doctor(make_server, hooks):
     assert states(hooks.changes("disk")) == ["firing"]
 
 
+def test_a_small_disk_is_reported_before_it_refuses_messages(on_tmpfs, hooks):
+    add_hook(on_tmpfs, hooks, "disk", "--on", "disk")
+    good(cli(on_tmpfs, "station", "add", "orders"))
+    on_tmpfs.leave_free(200 << 20)
+    assert "little or no space left for messages" in hooks.changes("disk", 1)[0]["text"]
+    good(cli(on_tmpfs, "produce", "orders", "m"))
+
+
 def test_a_full_disk_is_reported_although_the_state_cannot_be_stored(on_tmpfs, hooks):
     add_hook(on_tmpfs, hooks, "disk", "--on", "disk", "--disk-percent", 95)
     good(cli(on_tmpfs, "station", "add", "orders"))

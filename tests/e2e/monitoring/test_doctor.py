@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from support.cli_run import bad, good, thebes
+from support.dead_letters import add_group, add_stream, fetch, refuse
 from support.doctor import OF_THE_MACHINE
 from support.harness import ROOT, eventually, nth_seq, until
 from support.hostile_schemas import compiled
@@ -166,6 +167,25 @@ def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
     on_tmpfs.leave_free(8 * MIB)
     found = finding(on_tmpfs, "disk_full")
     assert found["severity"] == "critical" and "is full" in found["summary"] and str(on_tmpfs.store) in found["remedy"]
+
+
+async def test_dead_letters_that_fill_the_disk_are_reported_with_their_account(on_tmpfs, connect):
+    with open(on_tmpfs.directory / "server.conf", "a") as config:
+        config.write(f"\n{ACCOUNTS}\n")
+    nc = await connect(on_tmpfs.again(), user="admin", password="p")
+    js = await add_stream(nc, retention="workqueue")
+    group = await add_group(js, "g")
+    for _ in range(30):
+        await js.publish("s.a", bytes(100_000))
+    await refuse(nc, await fetch(group, 30))
+
+    on_tmpfs.leave_free(128 * MIB)
+    found = finding(on_tmpfs, "dead_letters_fill_disk", user="root")
+    assert found["stream"] == "S" and "as a user of account shop" in found["remedy"]
+    assert "as a user of their account" in finding(on_tmpfs, "disk_full", user="root")["remedy"]
+    assert doctor(on_tmpfs, user="stranger")["findings"] == []
+    follow(on_tmpfs, found, user="admin")
+    assert doctor(on_tmpfs, user="admin")["findings"] == []
 
 
 @pytest.mark.bulk

@@ -54,6 +54,8 @@ def test_a_growing_bucket_is_refused_until_it_is_purged(server, tmp_path):
     client, operator = Pipeline(server.port, seconds=120), Operator(tmp_path, server.url())
     config = {"name": "sessions", "subjects": ["sessions.>"], "max_msgs_per_subject": 1}
     client.ask_all([(b"$JS.API.STREAM.CREATE.sessions", json.dumps(config).encode())])
+    client.ask_all([(b"$JS.API.STREAM.CREATE.small", json.dumps({"name": "small", "subjects": ["small.>"]}).encode())])
+    client.ask_all([(b"small.%0*d" % (KEY_BYTES, number), b"value") for number in range(1000)])
     numbers = itertools.count()
 
     def grow():
@@ -71,6 +73,7 @@ def test_a_growing_bucket_is_refused_until_it_is_purged(server, tmp_path):
     until(grow, "a refusal after the restart", 300, pause=0)
     advice = until(lambda: grow() and critical_finding(operator, "memory_limit"), "the finding", 300)["remedy"]
     assert "mostly for its subjects" in operator.awaits_finding("stream_memory", "warning", "sessions")["summary"]
+    assert [f["stream"] for f in operator.doctor()["findings"] if f["check"] == "stream_memory"] == ["sessions"]
 
     with operator.obeys(advice, {"NAME": "sessions"}) as step:
         step("thebes station purge NAME")

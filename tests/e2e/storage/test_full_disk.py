@@ -161,6 +161,47 @@ async def test_queues_with_one_unfinished_job_return_their_space(on_tmpfs, conne
     await eventually(lambda: publish_error(js, b"0"), lambda code: code is None, "space")
 
 
+async def test_large_consumers_do_not_use_up_the_space_for_purges(on_tmpfs, connect):
+    nc = await connect(on_tmpfs)
+    js = await add_stream(nc, {})
+    await js.add_stream(name="OTHER")
+
+    async def create_error(name, size, stream="S"):
+        config = {"durable_name": name, "ack_policy": "explicit", "metadata": {"note": "x" * size}}
+        answer = await request(nc, f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+        return answer.get("error", {}).get("err_code")
+
+    on_tmpfs.leave_free(128 * MIB)
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code == NO_SPACE, "a full disk")
+    assert [await create_error(f"c{number}", 100_000) for number in range(12)] == [None] * 11 + [NO_SPACE]
+    assert [await create_error("c0", size) for size in (100_001, 100_000, 99_999)] == [NO_SPACE, None, None]
+    assert await create_error("worker", 0, "OTHER") is None
+    await js.delete_consumer("S", "c1")
+    assert await create_error("worker", 0) is None
+
+
+@pytest.mark.parametrize("free", [0, 64 * MIB])
+async def test_a_stream_is_deleted_below_the_second_threshold(on_tmpfs, connect, free):
+    nc = await connect(on_tmpfs)
+    js = await add_stream(nc, {})
+    await js.add_stream(name="KEPT")
+    await js.publish("KEPT", b"kept")
+    for _ in range(120):
+        await js.publish("s.a", bytes(100_000))
+
+    nc = await connect(on_tmpfs.again())
+    on_tmpfs.leave_free(free)
+    js = nc.jetstream(timeout=60)
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code == NO_SPACE, "a full disk", pause=0.1)
+    assert (await request(nc, "STREAM.PURGE.S"))["error"]["err_code"] == NO_SPACE
+    assert (await request(nc, "STREAM.DELETE.S"))["success"]
+    store = f"/proc/{on_tmpfs.holder.pid}/root{on_tmpfs.store}"
+    until(lambda: shutil.disk_usage(store).free > free + 4 * MIB, "the space of the segments")
+    js = (await connect(on_tmpfs.again())).jetstream(timeout=60)
+    assert [stream.config.name for stream in await js.streams_info()] == ["KEPT"]
+    assert (await js.get_msg("KEPT", 1)).data == b"kept"
+
+
 def state_bytes(server):
     return sum(path.stat().st_size for path in Path(f"/proc/{server.holder.pid}/root{server.store}").glob("jetstream/state*"))
 

@@ -25,7 +25,7 @@ bool stream_is_unloaded(const struct stream *s);
 bool stream_index_may_grow(const struct stream *s, uint64_t index_bytes, struct js_error *e);
 /* The same for the stream's own state. */
 bool stream_may_grow(const struct stream *s, struct js_error *e);
-/* The same for another consumer. */
+/* The same for another consumer, or a larger one. It checks the disk space too. */
 must_check bool stream_consumers_may_grow(const struct stream *s, struct js_error *e);
 /* Returns true if further dead letters have to wait for memory. */
 bool stream_lacks_dead_letter_memory(const struct stream *s);

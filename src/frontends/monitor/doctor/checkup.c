@@ -42,6 +42,13 @@ void finding_print_bytes(struct buf *b, uint64_t bytes)
 	buf_printf(b, "%.1f %s", (double)bytes / (double)((uint64_t)1 << 10 * (unit + 1)), units[unit]);
 }
 
+void finding_print_login(struct finding *f, const struct checkup *k)
+{
+	const struct slice account = station_account(f->item->station)->name;
+	if (k->account.n == 0 && !slice_eq(account, AUTH_ACCOUNT_GLOBAL))
+		buf_printf(&f->remedy, ". Log in as a user of account %.*s for that", SLICE_FMT(account));
+}
+
 static void item_put_names(struct buf *b, const struct walk_item *item, bool with_partition)
 {
 	struct slice stream = station_stream_name(item->station);
@@ -177,6 +184,7 @@ static void put_node_values(struct buf *b, const struct checkup *k, const struct
 		struct log_space space = log_space(m->store.log);
 		json_put_u64(b, "disk_total", space.total_bytes);
 		json_put_u64(b, "disk_free", space.free_bytes);
+		json_put_bool(b, "is_disk_short", checkup_disk_is_short(k));
 		json_put_u64(b, "storage_used", stations->used[STREAM_FILE]);
 		json_put_i64(b, "storage_limit", stations->limits.max_store);
 	}
@@ -207,6 +215,7 @@ static bool checkup_on_station(struct station_walk *w, const struct walk_item *i
 	if (!k->first_stream.n) buf_append_slice(&k->first_stream, station_stream_name(item->station));
 	checkup_check_stream(k, item);
 	checkup_check_stream_memory(k, item);
+	checkup_check_dead_letter_space(k, item);
 	if (item->stream->is_leader) checkup_add_stream_values(k, item);
 	return item->stream->is_leader;
 }

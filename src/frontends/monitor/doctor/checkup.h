@@ -73,6 +73,8 @@ static inline uint64_t checkup_age_ns(const struct checkup *k, int64_t since_ns)
 /* Append "1h5m", "12s" or "250ms"; "1.5 GiB". */
 void finding_print_duration(struct buf *b, uint64_t ns);
 void finding_print_bytes(struct buf *b, uint64_t bytes);
+/* Appends to the remedy whose login its commands need, if the reader may be outside the account of its stream. */
+void finding_print_login(struct finding *f, const struct checkup *k);
 
 /* station_checks.c */
 void checkup_check_stream(struct checkup *k, const struct walk_item *item);
@@ -85,7 +87,8 @@ void finding_print_command(struct finding *f, const char *words, const char *res
 void finding_print_kept_remedy(struct buf *b, struct slice tier);
 
 /* dead_letter_checks.c */
-void checkup_check_dead_letters(struct checkup *k, const struct walk_item *item); /* for a stream, or a group */
+void checkup_check_dead_letters(struct checkup *k, const struct walk_item *item);      /* for a stream, or a group */
+void checkup_check_dead_letter_space(struct checkup *k, const struct walk_item *item); /* for any replica */
 
 /* aggregate_checks.c */
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */
@@ -108,6 +111,8 @@ void checkup_check_quotas(struct checkup *k);
 /* node_checks.c */
 void checkup_note_stream(struct checkup *k, const struct station_status *stream); /* of any account */
 void checkup_check_node(struct checkup *k);                                       /* after the last stream */
+/* Returns true if this node refuses messages for lack of disk space, or is close to that. */
+bool checkup_disk_is_short(const struct checkup *k);
 /* Returns the number of I/O threads to suggest to a node without any; 0: they would not help. `cores_max` as in the monitor. */
 unsigned io_threads_advice(const struct io_load *load, double cores_max);
 /* Who can connect to a numeric address. The unspecified one includes public addresses. */

@@ -3,9 +3,11 @@
 #include "checkup.h"
 
 #include "thebes/dead_letters.h"
+#include "thebes/log_space.h"
 #include "thebes/stream/memory.h"
 
 #define DISCARD_SHOWN_NS SECONDS(86400)
+#define LARGE_BYTES (16 * MIB) /* or a hundredth of the disk */
 
 static void finding_advise_room(struct finding *f, const struct dead_letters_policy *policy)
 {
@@ -82,4 +84,27 @@ void checkup_check_dead_letters(struct checkup *k, const struct walk_item *item)
 	}
 	check_discards(k, item);
 	check_room(k, item);
+}
+
+/* A purge keeps dead letters, and the size of a station does not include them. */
+void checkup_check_dead_letter_space(struct checkup *k, const struct walk_item *item)
+{
+	const struct monitor *m = k->walk.monitor;
+	const uint64_t bytes = item->stream->has_replica ? item->stream->dead_letters->bytes : 0;
+	struct finding f;
+	if (bytes == 0 || !checkup_disk_is_short(k)) return;
+	if (bytes < u64_min(LARGE_BYTES, log_space(m->store.log).total_bytes / 100)) return;
+	if (!finding_init(&f, k, CHECK_dead_letters_fill_disk, item)) return;
+
+	buf_append_str(&f.summary, "the dead letters of ");
+	finding_print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " take ");
+	finding_print_bytes(&f.summary, bytes);
+	buf_printf(&f.summary, " on node %s, which lacks disk space", m->server_name);
+	buf_append_str(&f.remedy, "a purge keeps them: if they may be lost, remove them with ");
+	finding_print_command(&f, "dls rm", "--all");
+	finding_print_login(&f, k);
+	json_put_u64(&f.details, "dead_letters", item->stream->dead_letters->count);
+	json_put_u64(&f.details, "bytes", bytes);
+	checkup_add(k, &f);
 }

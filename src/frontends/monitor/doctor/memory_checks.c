@@ -10,6 +10,7 @@
 
 enum { DATA_WARNING_PERCENT = 90 }; /* of the data at which a node is full */
 enum { LARGEST_STREAMS_MAX = 5, LISTED_STREAM_LIMIT_PARTS = 1000 };
+enum { LARGE_STREAM_LIMIT_PARTS = 20, LARGEST_STREAM_PARTS = 10 };
 
 /* ---- shares of accounts ---- */
 
@@ -117,7 +118,7 @@ void checkup_check_memory_limit(struct checkup *k)
 	finding_describe_pressure(&f, use);
 	finding_describe_mqtt_memory(&f, m);
 	buf_append_str(&f.remedy, "raise the memory limit of all nodes, or empty one of the largest stations (the "
-				  "findings stream_memory): `thebes station purge NAME`");
+				  "findings stream_memory), as a user of its account: `thebes station purge NAME`");
 	json_put_u64(&f.details, "used", use->data_bytes);
 	json_put_u64(&f.details, "full_at", use->full_bytes);
 	json_put_u64(&f.details, "anonymous", use->anonymous_bytes);
@@ -128,15 +129,12 @@ void checkup_check_memory_limit(struct checkup *k)
 /* ---- the largest streams ---- */
 
 struct largest_streams {
-	struct slice account;                /* empty: all */
 	uint64_t bytes[LARGEST_STREAMS_MAX]; /* in falling order */
 };
 
 static bool largest_streams_add(void *arg, struct station *s)
 {
 	struct largest_streams *largest = arg;
-	if (largest->account.n && !slice_eq(largest->account, station_account(s)->name)) return true;
-
 	uint64_t bytes = stream_memory_bytes(station_stream(s));
 	for (unsigned i = 0; i < LARGEST_STREAMS_MAX; i++) {
 		const uint64_t smaller = u64_min(bytes, largest->bytes[i]);
@@ -146,14 +144,19 @@ static bool largest_streams_add(void *arg, struct station *s)
 	return true;
 }
 
+/* Compares with the streams of all accounts, so that none is told to purge small streams for the large ones of another. */
 static uint64_t checkup_large_stream_bytes(struct checkup *k)
 {
 	if (k->large_stream_bytes) return k->large_stream_bytes;
 	const struct monitor *m = k->walk.monitor;
-	struct largest_streams largest = { .account = buf_slice(&k->account) };
+	struct largest_streams largest = { 0 };
 	stations_each_by_age(m->store.stations, largest_streams_add, &largest);
-	k->large_stream_bytes =
-		u64_max(largest.bytes[LARGEST_STREAMS_MAX - 1], m->memory_use->limit_bytes / LISTED_STREAM_LIMIT_PARTS);
+
+	const uint64_t limit_bytes = m->memory_use->limit_bytes;
+	const uint64_t among_largest =
+		u64_max(largest.bytes[LARGEST_STREAMS_MAX - 1], largest.bytes[0] / LARGEST_STREAM_PARTS);
+	k->large_stream_bytes = u64_max(u64_min(among_largest, limit_bytes / LARGE_STREAM_LIMIT_PARTS),
+		limit_bytes / LISTED_STREAM_LIMIT_PARTS);
 	return k->large_stream_bytes;
 }
 
@@ -199,6 +202,7 @@ void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item
 	finding_print_bytes(&f.summary, bytes);
 	buf_printf(&f.summary, " of the memory of node %s", m->server_name);
 	finding_describe_stream_memory(&f, &memory);
+	finding_print_login(&f, k);
 	json_put_u64(&f.details, "bytes", bytes);
 	json_put_u64(&f.details, "subjects_bytes", memory.subjects);
 	json_put_u64(&f.details, "duplicates_bytes", memory.duplicates);

@@ -19,6 +19,7 @@
 #define HOURS(n) SECONDS((uint64_t)(n)*3600)
 #define DISK_WARNING_NS HOURS(24)
 #define DISK_CRITICAL_NS HOURS(1)
+#define DISK_SHORT_BYTES (64 * MIB) /* or a twentieth of the disk */
 #define CERTIFICATE_WARNING_NS HOURS(30 * 24)
 #define CERTIFICATE_CRITICAL_NS HOURS(7 * 24)
 #define LEAF_CRITICAL_NS SECONDS(60)
@@ -261,6 +262,15 @@ static void report_stalled_journal(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
+bool checkup_disk_is_short(const struct checkup *k)
+{
+	const struct monitor *m = k->walk.monitor;
+	const struct log_space space = log_space(m->store.log);
+	const uint64_t margin_bytes = u64_min(DISK_SHORT_BYTES, space.total_bytes / 20);
+	return log_is_stalled(m->store.log) ||
+	       (space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes + margin_bytes);
+}
+
 static void check_disk(struct checkup *k, const struct monitor *m)
 {
 	struct log_space space = log_space(m->store.log);
@@ -289,9 +299,15 @@ static void check_disk(struct checkup *k, const struct monitor *m)
 	finding_print_bytes(&f.summary, space.total_bytes);
 	buf_append_str(&f.summary, " are left for messages");
 	/* A full disk refuses changes of settings too. */
-	buf_printf(&f.remedy, "enlarge the volume of %s, or %s", m->conf->jetstream.store_dir,
+	buf_printf(&f.remedy, "enlarge the volume of %s. Or, as a user of their account, %s",
+		m->conf->jetstream.store_dir,
 		is_full ? "empty one of the largest stations (`thebes station ls`): `thebes station purge NAME`"
 			: "shorten the retention of the largest stations (`thebes station ls`)");
+	if (is_full)
+		buf_append_str(&f.remedy,
+			". A purge keeps dead letters (`thebes dls rm NAME --all`) and delayed messages "
+			"(`thebes schedule rm NAME --all`). If it is refused too, remove a station: `thebes station rm "
+			"NAME`");
 	json_put_u64(&f.details, "total", space.total_bytes);
 	json_put_u64(&f.details, "usable", space.usable_bytes);
 	if (space.full_in_ns) json_put_u64(&f.details, "full_in", space.full_in_ns);
@@ -365,11 +381,28 @@ static void check_limit(struct checkup *k, enum check check, const char *setting
 
 static void check_storage_limits(struct checkup *k, const struct stations *t)
 {
-	static const char shorten[] = "shorten the retention of the largest stations (`thebes station ls`)";
+	static const char shorten[] =
+		"shorten the retention of the largest stations (`thebes station ls`, as a user of their account)";
 	check_limit(
 		k, CHECK_storage_limit, "jetstream.max_file_store", t->used[STREAM_FILE], t->limits.max_store, shorten);
 	check_limit(k, CHECK_storage_limit, "jetstream.max_memory_store", t->used[STREAM_MEMORY], t->limits.max_memory,
 		shorten);
+}
+
+static void check_open_files(struct checkup *k, const struct monitor *m)
+{
+	const struct net *net = m->http.net;
+	struct finding f;
+	if (!net || !net->files_left || net->files_left(net->files_arg) >= net->files_kept + net->files_kept / 4)
+		return;
+	if (!finding_init(&f, k, CHECK_open_files_limit, NULL)) return;
+
+	buf_printf(
+		&f.summary, "node %s is at its limit of open files, where it refuses new connections", m->server_name);
+	buf_append_str(&f.remedy,
+		"raise the limit of the process (LimitNOFILE= in its systemd unit, ulimit -n), or find the "
+		"client that leaks connections (/connz)");
+	checkup_add(k, &f);
 }
 
 /* ---- processors ---- */
@@ -699,6 +732,7 @@ void checkup_check_node(struct checkup *k)
 	check_port(k, "web", NULL, m->web_error, true);
 	check_limit(k, CHECK_memory_full, "memory_budget", mem_quota_total_bytes(m->memory),
 		(int64_t)m->memory->limit_bytes, "find the slow subscriber (/connz?sort=pending) or disk");
+	check_open_files(k, m);
 	check_loop(k, m);
 	if (!m->store.api) return;
 	check_store(k, m);

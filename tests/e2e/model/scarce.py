@@ -31,7 +31,7 @@ LOADS = {"ids": loads.Load, "keys": loads.Keys, "blobs": loads.Blobs, "jobs": lo
          "totals": loads.Aggregate, "functions": loads.Functions, "purged": loads.Keys, "deleted": loads.Keys}
 # For each limit, the loads that can reach it.
 FILLERS = {"memory": ["keys", "keys", "letters"], "disk": ["blobs", "delayed", "keys"]}
-# One of these gets so many times its amount in a round about memory. MQTT and the aggregate then reach their own limits.
+# In a round about memory, one of these gets so many times its amount. MQTT and the aggregate then reach their limits.
 HEAVY = {"devices": 10, "totals": 10, "ids": 10, "flows": 5}
 REFUSED_WRITES = 3  # in a row, a second apart: the limit is no passing one
 
@@ -48,7 +48,8 @@ class Round:
         self.shares = {name: search.scale * draw.uniform(0.5, 1) for name in LOADS}
         self.sizes = [VOLUME_BYTES] * 3
         if self.limit == "memory":
-            self.shares[name := draw.choice(list(HEAVY))] = search.scale * HEAVY[name]
+            heavy = draw.choice(list(HEAVY))
+            self.shares[heavy] = search.scale * HEAVY[heavy]
         else:  # the majority decides, so one volume may be larger
             self.sizes = [int((768 + search.scale * draw.randrange(640, 896)) * MIB)] * 3
             self.sizes[draw.randrange(3)] += draw.choice([0, 512 * MIB])
@@ -189,7 +190,7 @@ class Search:
     def __init__(self, directory, scale):
         self.directory, self.scale = directory, scale
         self.sites, self.site, self.phase, self.began = [], None, "the start", time.monotonic()
-        self.limits, self.peaks = collections.Counter(), collections.Counter()
+        self.limits, self.peaks = collections.Counter(), {}  # the bytes and the phase, by the name of the node
 
     def begin(self, phase):
         self.phase = phase
@@ -219,7 +220,7 @@ class Search:
             for site in self.sites:
                 for node in (node for node in site.nodes if node.group):
                     name = f"{site.directory.name}/{node.directory.name}"
-                    self.peaks[name] = max(self.peaks[name], node.group.anonymous_bytes())
+                    self.peaks[name] = max(self.peaks.get(name, ()), (node.group.anonymous_bytes(), self.phase))
             if any(text for site in self.sites for text in site.failures()):
                 rounds.cancel()
             await asyncio.wait([rounds], timeout=0.05)
@@ -243,7 +244,8 @@ class Search:
     def report(self):
         for (code, text), count in self.site.refusals.most_common() if self.site else ():
             print(f"{count:9} refusals with {code}: {text}")
-        print("peaks:", ", ".join(f"{name} {peak // MIB} MiB" for name, peak in sorted(self.peaks.items())))
+        for name, (peak, phase) in sorted(self.peaks.items()):
+            print(f"peak of {name}: {peak // MIB} MiB, in {phase}")
         print("limits:", ", ".join(f"{name} reached {count} times" for name, count in self.limits.items()) or "none")
 
 

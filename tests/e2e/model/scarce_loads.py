@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The loads of the search `scarce`. Each lasts for one round, and numbers its messages.
 
-A message is sent once, and is owed only if it was acknowledged. So a load needs no retries, and any refusal is right."""
+A message is sent once, and is owed only if it was acknowledged. So a load needs no retries, and any refusal is right.
+"""
 import asyncio
 import contextlib
 import json

@@ -271,6 +271,7 @@ enum intake_beginning intake_beginning_of(const struct flow_intake *in); /* NULL
 
 /* window/aggregator.c: returns false unless the run, which may be NULL, has loaded the state of an aggregate. */
 must_check bool flow_window_stats_of(const struct flow_run *r, struct flow_window_stats *f);
+struct slice aggregator_problem(const struct flow_aggregator *g); /* NULL allowed */
 
 /* claims.c */
 struct flow_source_facts source_facts_of(

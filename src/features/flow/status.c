@@ -21,7 +21,7 @@ struct flow_status {
 
 static struct slice run_problem(const struct flow_run *r)
 {
-	struct slice problem = buf_slice(&r->problem);
+	struct slice problem = r->problem.n ? buf_slice(&r->problem) : aggregator_problem(r->aggregator);
 	for (size_t i = 0; i < FLOW_SOURCES_MAX && !problem.n; i++) problem = intake_problem(r->intakes[i]);
 	return problem;
 }

@@ -55,6 +55,7 @@ struct flow_aggregator {
 	int64_t closing_end_ns; /* of the window whose results were taken last */
 	uint64_t closing_count; /* of applied entries, from which on those results count as lag */
 	uint64_t hops;          /* of the last request */
+	struct buf problem;     /* why it waits */
 	struct io_timer timer;
 };
 
@@ -475,11 +476,15 @@ static void aggregator_on_timer(struct io_timer *timer)
 	}
 	if (!local_sub_is_active(&g->sub)) aggregator_subscribe(g);
 	if (window_store_run(&g->store, inbox) && !g->definition.is_paused) aggregator_work(g, inbox);
+	run_report(
+		g->run, &g->problem, g->store.lacks_space ? SLICE("the disk has no space for its state") : SLICE_NULL);
 	aggregator_end_requests(g);
 	aggregator_charge(g, aggregate_table_usage(g->state.table).memory_bytes);
 	g->run->activity->source_missed_count = g->state.missed_count;
 	g->run->activity->missed_ns = g->state.missed_ns;
 }
+
+struct slice aggregator_problem(const struct flow_aggregator *g) { return g ? buf_slice(&g->problem) : SLICE_NULL; }
 
 bool flow_window_stats_of(const struct flow_run *r, struct flow_window_stats *f)
 {
@@ -526,6 +531,7 @@ static void aggregator_free(struct flow_aggregator *g)
 	io_timer_stop(g->io, &g->timer);
 	window_state_deinit(&g->state);
 	flow_definition_deinit(&g->definition);
+	buf_deinit(&g->problem);
 	mem_free(g);
 }
 

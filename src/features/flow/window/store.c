@@ -9,6 +9,7 @@
 #include "store.h"
 
 #include "thebes/stream/frozen.h"
+#include "thebes/stream/reserve.h"
 
 #define BUSY_NS MILLIS(5)
 #define COST_MIN_BYTES (16 * MIB)
@@ -235,6 +236,9 @@ static uint64_t store_propose(
 			       w->result_count * w->subjects[STORE_RESULT].n;
 	uint64_t seq = 0;
 	if (w->proposed_count - w->applied_count >= IN_FLIGHT_MAX) return 0;
+	/* A refused write would void the state, which each further attempt would have to load again. */
+	w->lacks_space = stream_needs_reserve(s);
+	if (w->lacks_space) return 0;
 	enum err e = stream_entry_begin(s, w->result_count + 1, bytes);
 	if (e == ERR_FULL || e == ERR_AGAIN)
 		store_resume(w, BUSY_NS);

@@ -24,6 +24,7 @@ struct window_store {
 	/* read only */
 	enum store_phase phase;
 	enum err failure;
+	bool lacks_space;                       /* the next entry waits for disk space; the caller polls */
 	uint64_t proposed_count, applied_count; /* of entries */
 	size_t piece_bytes;                     /* an entry has room for two such pieces */
 	uint64_t cost;                          /* of loading what is stored, in about bytes */

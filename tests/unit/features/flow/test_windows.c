@@ -183,6 +183,29 @@ static void a_message_that_is_late_for_one_of_its_windows_counts_as_late(void **
 	expect_payloads("A", "{'key':1,'n':1} {'key':2,'n':1} {'key':1,'n':1} ");
 }
 
+static void a_window_waits_for_disk_space_without_a_restart(void **state)
+{
+	const uint64_t capacity_bytes = sim_disk(bed.w.n)->capacity_bytes;
+	(void)state;
+	clock_begin_hour();
+	ask(ADD, HOURS ",'from':['S']}", "'state':'running'");
+	send_input("{'k':1}");
+	settle();
+	sim_disk(bed.w.n)->capacity_bytes = sim_disk_used_bytes(bed.w.n) + 150 * MIB;
+	run_for(SECONDS(10));
+	clock_move(1);
+	settle();
+	for (int i = 0; i < 10; i++) {
+		run_for(MILLIS(300));
+		ask(INFO, "", "'trouble':'the disk has no space for its state'");
+	}
+
+	sim_disk(bed.w.n)->capacity_bytes = capacity_bytes;
+	settle();
+	ask(INFO, "", "'state':'running'");
+	expect_payloads("A", "{'key':1,'n':1} ");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -196,6 +219,7 @@ int main(void)
 		STORY(no_stream_stores_the_requests_of_sources),
 		STORY(different_keys_have_different_headers),
 		STORY(a_message_that_is_late_for_one_of_its_windows_counts_as_late),
+		STORY(a_window_waits_for_disk_space_without_a_restart),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -87,7 +87,8 @@ static enum err admit_space(const struct log *l, enum log_admission what, uint64
 	uint64_t left = space_left(l);
 	bool frees = what == LOG_ADMIT_FREES && !log_has_bug(l, FAULT_bug_s16_refuse_frees);
 	uint64_t mark = frees ? l->options.space_none_bytes : space_low_mark(l);
-	if (what == LOG_ADMIT_FIRES) mark -= (mark - l->options.space_none_bytes) / 2;
+	/* Not from the raised first mark: a checkpoint that enlarges the state raises it, and also uses up free space. */
+	if (what == LOG_ADMIT_FIRES) mark = (l->options.space_none_bytes + l->options.space_low_bytes) / 2;
 	return left >= mark + bytes ? OK : ERR_NO_SPACE;
 }
 

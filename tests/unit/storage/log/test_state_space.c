@@ -313,8 +313,22 @@ static void admission_keeps_room_for_a_commit_of_a_large_state(void **state)
 	assert_int_equal(log_admit(l, LOG_ADMIT_GROWS, 100), ERR_NO_SPACE);
 	assert_int_equal(log_admit(l, LOG_ADMIT_FREES, 100), OK);
 	assert_int_equal(log_space(l).usable_bytes, 0);
-	l->space.free_bytes *= 2;
+	l->space.free_bytes *= 3; /* for the commit, and for its spool */
 	assert_int_equal(log_admit(l, LOG_ADMIT_GROWS, 100), OK);
+	fixture_end(&b.f);
+}
+
+static void a_large_state_does_not_stop_firings(void **state)
+{
+	(void)state;
+	struct bed b;
+	bed_begin(&b, MANY, NULL);
+	struct log *l = b.f.log;
+	l->options.space_low_bytes = 2 * MIB;
+	l->space.free_bytes = 2 * MIB;
+	assert_int_equal(log_admit(l, LOG_ADMIT_FIRES, 100), OK);
+	l->space.free_bytes = MIB;
+	assert_int_equal(log_admit(l, LOG_ADMIT_FIRES, 100), ERR_NO_SPACE);
 	fixture_end(&b.f);
 }
 
@@ -350,6 +364,7 @@ int main(void)
 		cmocka_unit_test(the_new_file_is_verified_before_the_second_is_given_up),
 		cmocka_unit_test(the_copy_makes_room_for_a_commit),
 		cmocka_unit_test(admission_keeps_room_for_a_commit_of_a_large_state),
+		cmocka_unit_test(a_large_state_does_not_stop_firings),
 		cmocka_unit_test(deletions_reach_the_state_store_of_an_idle_log),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

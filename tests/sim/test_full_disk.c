@@ -178,10 +178,35 @@ static void a_few_queues_return_their_space_when_it_is_scarce(void **state)
 	}
 }
 
+/* Returns the number of messages with a long subject that are accepted. */
+static unsigned fill_with_subjects(bool are_distinct)
+{
+	char subject[1000];
+	unsigned count = 0;
+	open_with_reserve(MIB);
+	bed_log()->options.state_large_bytes = 16 * KIB;
+	bed_make(&bed, "", NULL);
+	leave_above_first_mark(200 * KIB);
+	do {
+		wait_seconds(1); /* the free space is measured again */
+		(void)snprintf(subject, sizeof subject, "s.%0990u", are_distinct ? count : 0);
+	} while (!strstr(bed_ask(&bed, subject, ""), "error") && ++count < 1000);
+	bed_close(&bed);
+	return count;
+}
+
+static void new_keys_count_with_their_space_in_the_state_store(void **state)
+{
+	(void)state;
+	assert_in_range(fill_with_subjects(false), 120, 200);
+	assert_in_range(fill_with_subjects(true), 25, 50);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(delayed_jobs_fire_only_for_workers),
+		cmocka_unit_test(new_keys_count_with_their_space_in_the_state_store),
 		cmocka_unit_test(firings_leave_half_of_the_reserve_for_acks),
 		cmocka_unit_test(many_drained_queues_return_their_space),
 		cmocka_unit_test(a_few_queues_return_their_space_when_it_is_scarce),

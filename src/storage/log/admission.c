@@ -32,7 +32,8 @@ static void space_done(struct io_job *job)
 
 uint64_t space_low_mark(const struct log *l)
 {
-	return u64_max(l->options.space_low_bytes, l->options.space_none_bytes + state_space_kept_bytes(l));
+	return u64_max(l->options.space_low_bytes, l->options.space_none_bytes + state_space_kept_bytes(l)) +
+	       state_space_growth_bytes(l);
 }
 
 bool space_is_low(const struct log *l) { return l->space.is_known && space_left(l) < space_low_mark(l); }

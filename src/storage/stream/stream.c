@@ -4,6 +4,7 @@
 
 #include "thebes/stream/schedules.h"
 #include "thebes/base/command_words.h"
+#include "thebes/log_space.h"
 #include "thebes/stream/memory.h"
 #include "thebes/stream/offline.h"
 
@@ -221,6 +222,7 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	if (s->rebuild.is_past_gap) return rebuild_apply_after_gap(s, index, body);
 	if (batch_open(body, &head, &records) != OK) return false;
 	uint64_t seq_before = s->machine.seqs.last_seq;
+	const uint64_t state_bytes = stream_memory_bytes(s);
 	struct record few[RECORDS_FEW], *r = few;
 	if (head.record_count > RECORDS_FEW) r = mem_alloc(head.record_count * sizeof *r);
 	bool good = entry_check(s, records, head.record_count, r);
@@ -232,6 +234,7 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	if (r != few) mem_free(r);
 	if (!good) return false;
 	s->machine.index = index;
+	if (s->options.groups) log_note_state_size(s->options.groups->log, state_bytes, stream_memory_bytes(s));
 	if (s->machine.seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, s->machine.seqs.last_seq);
 	if (s->leading) stream_inflight_batch_applied(s, index);
 	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);

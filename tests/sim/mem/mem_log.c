@@ -9,6 +9,7 @@
 #include "thebes/log_access.h"
 #include "thebes/log_missing.h"
 #include "thebes/log_place.h"
+#include "thebes/log_space.h"
 
 /* ---- the store ---- */
 
@@ -314,6 +315,11 @@ enum err log_admit(const struct log *l, enum log_admission what, uint64_t bytes)
 enum err log_group_admit(const struct log_group *g, enum log_admission what, uint64_t bytes)
 {
 	return log_admit(g->l, what, bytes);
+}
+
+void log_note_state_size(struct log *l, uint64_t before_bytes, uint64_t after_bytes)
+{
+	(void)l, (void)before_bytes, (void)after_bytes;
 }
 
 bool log_has_space(const struct log *l, uint64_t bytes)

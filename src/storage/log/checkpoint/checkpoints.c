@@ -117,6 +117,7 @@ static void checkpoint_begin(struct log *l, uint64_t use)
 	t->checkpoint = r;
 	t->phase = CHECKPOINT_EXAMINE;
 	t->compact.needs_checkpoint = false;
+	state_space_checkpoint_begins(l);
 	r->moves_bytes = relocation_bytes(l, use);
 	if (r->moves_bytes) t->moves_in_row++;
 	diag_trace(l->diag, "log checkpoint", r->number, r->use, t->checkpointed_use);

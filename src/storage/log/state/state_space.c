@@ -7,6 +7,7 @@ enum {
 	 * times that size, because LMDB uses a page again two commits later. */
 	SPARSE_TIMES = 4,
 	SPARSE_TIMES_LOW_SPACE = 2,
+	GROWTH_TIMES = 4, /* two files, whose pages may be half empty */
 	LOOK_S = 5,
 };
 
@@ -43,10 +44,30 @@ enum state_job state_space_next_job(struct log *l)
 	return s->lacks_room && state_is_large(l) ? STATE_JOB_GIVE_UP_COPY : STATE_JOB_NONE;
 }
 
+void log_note_state_size(struct log *l, uint64_t before_bytes, uint64_t after_bytes)
+{
+	const uint64_t sum = l->state_space.new_bytes + after_bytes;
+	l->state_space.new_bytes = sum - u64_min(sum, before_bytes);
+}
+
+void state_space_checkpoint_begins(struct log *l)
+{
+	l->state_space.captured_bytes += l->state_space.new_bytes;
+	l->state_space.new_bytes = 0;
+}
+
 void state_space_committed(struct log *l, enum err e)
 {
 	l->state_space.lacks_room = e == ERR_NO_SPACE;
-	if (e == OK) l->state_space.fresh_files = 0;
+	if (e != OK) return;
+	l->state_space.fresh_files = 0;
+	l->state_space.captured_bytes = 0;
+}
+
+uint64_t state_space_growth_bytes(const struct log *l)
+{
+	const uint64_t bytes = (l->state_space.new_bytes + l->state_space.captured_bytes) * GROWTH_TIMES;
+	return bytes >= l->options.state_large_bytes ? bytes : 0;
 }
 
 uint64_t state_space_kept_bytes(const struct log *l)
@@ -68,7 +89,8 @@ static bool state_has_deleted_group(const struct log *l)
 void state_space_request_checkpoint(struct log *l)
 {
 	struct state_space *s = &l->state_space;
-	if (!state_is_large(l) || l->is_closing || l->checkpoints.is_stopped || io_now_ns(l->io) < s->look_ns) return;
+	if (!state_is_large(l) && !state_space_growth_bytes(l)) return;
+	if (l->is_closing || l->checkpoints.is_stopped || io_now_ns(l->io) < s->look_ns) return;
 	s->look_ns = io_now_ns(l->io) + SECONDS(LOOK_S);
 	const bool has_applied = l->uncheckpointed_bytes > l->unapplied_bytes;
 	if ((space_is_low(l) && has_applied) || state_has_deleted_group(l)) log_checkpoint_now(l, NULL);

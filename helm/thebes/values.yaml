@@ -275,6 +275,7 @@ container:
   # sets another amount.
   env: {}
 
+  # 512Mi of memory is enough for a small installation (docs/operate/sizing.md).
   resources: {}
   #  requests: { cpu: "1", memory: 1Gi }
   #  limits: { memory: 1Gi }

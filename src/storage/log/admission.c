@@ -32,7 +32,8 @@ static void space_done(struct io_job *job)
 
 uint64_t space_low_mark(const struct log *l)
 {
-	return u64_max(l->options.space_low_bytes, l->options.space_none_bytes + state_space_kept_bytes(l));
+	return u64_max(l->options.space_low_bytes, l->options.space_none_bytes + state_space_kept_bytes(l)) +
+	       state_space_growth_bytes(l);
 }
 
 bool space_is_low(const struct log *l) { return l->space.is_known && space_left(l) < space_low_mark(l); }
@@ -89,7 +90,8 @@ static enum err admit_space(const struct log *l, enum log_admission what, uint64
 	/* The segments of a deleted stream are unlinked without a checkpoint. */
 	if (frees && what == LOG_ADMIT_DELETES && fits_ring) return OK;
 	uint64_t mark = frees ? l->options.space_none_bytes : space_low_mark(l);
-	if (what == LOG_ADMIT_FIRES) mark -= (mark - l->options.space_none_bytes) / 2;
+	/* Not from the raised first mark: a checkpoint that enlarges the state raises it, and also uses up free space. */
+	if (what == LOG_ADMIT_FIRES) mark = (l->options.space_none_bytes + l->options.space_low_bytes) / 2;
 	return left >= mark + bytes ? OK : ERR_NO_SPACE;
 }
 

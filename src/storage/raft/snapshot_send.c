@@ -51,11 +51,10 @@ struct snapshot_send {
 	uint64_t received_ms;
 	uint64_t sent_bytes;
 	unsigned tries;
-	uint64_t attempt;    /* counts the repetitions of BEGIN */
-	struct group_at at;  /* conf borrowed from `at_value` */
-	struct buf at_value; /* owned */
-	struct state_pieces
-		pieces; /* owned: the chunks of the state, in `spool` if that has a file, else in `changes` */
+	uint64_t attempt;           /* counts the repetitions of BEGIN */
+	struct group_at at;         /* conf borrowed from `at_value` */
+	struct buf at_value;        /* owned */
+	struct state_pieces pieces; /* owned: the state's chunks; in `spool` if that has a file */
 	struct state_batch changes; /* owned */
 	struct state_spool spool;   /* owned */
 	struct buf fetched;         /* owned: a piece from the spool; empty: none */

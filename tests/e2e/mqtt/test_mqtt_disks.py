@@ -13,6 +13,7 @@ from support.hostile_schemas import compiled
 from test_full_disk import MIB, on_tmpfs  # noqa: F401
 
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk]
+QUOTA_EXCEEDED = 0x97
 REQUESTS = {PUBACK: lambda client: client.message("plain", "QoS 1", 1, id=2), PUBREC: lambda client: client.message("stored", "QoS 2", 2, id=3),
             PUBCOMP: lambda _: packet(PUBREL, b"\0\1", 2)}
 
@@ -48,17 +49,31 @@ def expect_all_once(server, join):
     assert json.loads(good(thebes("request", "$JS.API.STREAM.INFO.readings$1", "", "--server", server.url())))["state"]["messages"] == 2
 
 
-@pytest.mark.parametrize("ends_with_a_kill", [False, True])
-def test_full_disk_delays_answers_until_there_is_space(on_tmpfs, dial, join, ends_with_a_kill):  # noqa: F811
-    server = on_tmpfs
+def begin_on_full_disk(server, join, free_bytes):
     (server.directory / "server.conf").write_text(CONFIG + port_config())
     senders = begin(server.again(), join)
     good(thebes("station", "add", "filler", "--subjects", "filler", "--max-age", "1d", "--server", server.url()))
-    server.leave_free(128 * MIB)
+    server.leave_free(free_bytes)
     until(lambda: "10047" in thebes("request", "filler", "", "--server", server.url())[1], "a full disk", pause=0.1)
+    return senders
+
+
+def test_full_disk_refuses_messages_and_delivers_queues(on_tmpfs, join):  # noqa: F811
+    senders = begin_on_full_disk(on_tmpfs, join, 176 * MIB)
     for kind, sender in senders.items():
         sender.send(REQUESTS[kind](sender))
+    assert [sender.expect(kind).reason for kind, sender in senders.items()] == [QUOTA_EXCEEDED, QUOTA_EXCEEDED, 0]
+    assert join(on_tmpfs, "reader", keep=True).receive().payload == b"before"
+
+
+@pytest.mark.parametrize("ends_with_a_kill", [False, True])
+def test_used_up_reserve_delays_answers_until_there_is_space(on_tmpfs, dial, join, ends_with_a_kill):  # noqa: F811
+    server = on_tmpfs
+    senders = begin_on_full_disk(server, join, 128 * MIB)
+    senders[PUBCOMP].send(REQUESTS[PUBCOMP](senders[PUBCOMP]))  # only this request needs a write
     until(lambda: "clients wait, because writing the stream mqtt~store has failed" in server.log_text(), "the warning")
+    for kind in (PUBACK, PUBREC):
+        senders[kind].send(REQUESTS[kind](senders[kind]))
     if ends_with_a_kill:
         server.again()
         assert [last_packets(sender) for sender in senders.values()] == [[], [], []]

@@ -364,9 +364,11 @@ static void add_advice(enum err e, char *why, size_t why_bytes)
 }
 
 /* A new store of a cluster gets its level from the other nodes, which may still allow a rollback. */
-static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_single, const struct state_ops *state,
-	void (*fatal)(void *, const char *), void *fatal_arg, char *why, size_t why_bytes)
+static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_single, uint64_t memory_bytes,
+	const struct state_ops *state, void (*fatal)(void *, const char *), void *fatal_arg, char *why,
+	size_t why_bytes)
 {
+	enum { JOURNAL_CACHE_LIMIT_PARTS = 32 };
 	struct buf dir = { 0 }, history = { 0 };
 	store_dir(&dir, conf);
 	buf_printf(&history, "%s/history", conf->jetstream.store_dir);
@@ -374,6 +376,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 		.dir = buf_str(&dir),
 		.slot_bytes = conf->journal.slot_bytes,
 		.slot_count = (uint32_t)conf->journal.slot_count,
+		.cache_bytes_max = u64_min(memory_bytes / JOURNAL_CACHE_LIMIT_PARTS, 16 * MIB),
 		.format_level = is_single ? log_format_level_max() : LOG_FORMAT_LEVEL_MIN,
 		.state = state,
 		.fatal = fatal,
@@ -527,7 +530,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 		.timer = { .fire = ready_timer_fire },
 		.make_timer = { .fire = make_fire },
 		.store_timer = { .fire = store_fire } };
-	enum err e = open_log(js, conf, !cluster, state, fatal, fatal_arg, why, why_bytes);
+	enum err e = open_log(js, conf, !cluster, use->limit_bytes, state, fatal, fatal_arg, why, why_bytes);
 	if (e == OK) e = check_left(js, why, why_bytes);
 	if (e == OK && !cluster) e = check_single(js, why, why_bytes);
 	if (e != OK) {

@@ -10,8 +10,8 @@
 /* Of the limit. The last three rise with a memory_full_percent above EXHAUSTED_PERCENT. */
 enum { HYSTERESIS_PERCENT = 2, EXHAUSTED_PERCENT = 80, CEILING_MORE_PERCENT = 5, FRAGMENTED_MORE_PERCENT = 10 };
 enum { HEAP_FROM_PERCENT = 80 }; /* of full_bytes: below it the resident size is exact enough */
-enum { HEAP_PAUSE_FACTOR = 64 }; /* times the duration of the last walk */
-enum { TRIM_LIMIT_PARTS = 128 }; /* so much must have been freed */
+enum { HEAP_PAUSE_FACTOR = 64, HEAP_URGENT_PAUSE_FACTOR = 4 }; /* times the duration of the last walk */
+enum { TRIM_LIMIT_PARTS = 128 };                               /* so much must have been freed */
 enum { BUDGET_MIN_LIMIT_PARTS = 32 };
 #define BUDGET_MIN_BYTES (8 * MIB)
 #define GROWTH_BYTES_PER_MS MIB /* more than applying achieves */
@@ -29,6 +29,14 @@ static uint64_t memory_percent_bytes(const struct memory_use *use, uint64_t perc
 
 static uint64_t node_transient_bytes(const struct node *n) { return n->memory.used_bytes + n->memory.cached_bytes; }
 
+/* Returns the copies of messages on their way to the disk, which are outside the budget and have limits of their own. */
+static uint64_t node_write_path_bytes(const struct node *n)
+{
+	const struct jetstream *js = &n->jetstream;
+	if (!js->log) return 0;
+	return log_write_buffer_bytes(js->log) + js->groups.received_bytes + js->groups.recent.bytes;
+}
+
 /* ---- data ---- */
 
 /* Freed pages stay resident until they are trimmed, and would hide a purge from the lower of the two bounds. */
@@ -44,7 +52,29 @@ static void memory_trim_if_freed(struct node *n, uint64_t heap_bytes)
 	w->next_trim_ns = now_ns + RELIEF_NS;
 }
 
-/* `resident_bytes` is without transient messages. Between two walks, its growth counts as data. */
+static void memory_walk_heap(struct node *n, uint64_t resident_bytes)
+{
+	struct node_memory_watch *w = &n->memory_watch;
+	const uint64_t begin_ns = io_now_precise_ns(n->io);
+	const uint64_t heap_bytes = n->host->heap_bytes(n->host->arg);
+	const uint64_t walk_ns = io_now_precise_ns(n->io) - begin_ns;
+	w->next_walk_ns = begin_ns + walk_ns * HEAP_PAUSE_FACTOR;
+	w->next_urgent_walk_ns = begin_ns + walk_ns * HEAP_URGENT_PAUSE_FACTOR;
+
+	/* With another allocator preloaded, that of the C library knows nothing. */
+	const uint64_t passing_bytes = node_transient_bytes(n) + node_write_path_bytes(n);
+	w->walked_data_bytes = heap_bytes < MIB ? resident_bytes : bytes_minus(heap_bytes, passing_bytes);
+	w->walked_resident_bytes = resident_bytes;
+	memory_trim_if_freed(n, heap_bytes);
+}
+
+/* Between two walks, the growth of the resident size counts as data. */
+static uint64_t memory_estimate_data(const struct node_memory_watch *w, uint64_t resident_bytes)
+{
+	return u64_min(resident_bytes, w->walked_data_bytes + bytes_minus(resident_bytes, w->walked_resident_bytes));
+}
+
+/* `resident_bytes` is without passing messages. Their freed blocks stay in it, so a walk confirms a rise of the pressure. */
 static uint64_t memory_measure_data(struct node *n, uint64_t resident_bytes)
 {
 	struct node_memory_watch *w = &n->memory_watch;
@@ -53,17 +83,12 @@ static uint64_t memory_measure_data(struct node *n, uint64_t resident_bytes)
 		return resident_bytes;
 	}
 
-	if (io_now_ns(n->io) >= w->next_walk_ns) {
-		const uint64_t begin_ns = io_now_precise_ns(n->io);
-		const uint64_t heap_bytes = n->host->heap_bytes(n->host->arg);
-		w->next_walk_ns = begin_ns + (io_now_precise_ns(n->io) - begin_ns) * HEAP_PAUSE_FACTOR;
-		/* With another allocator preloaded, that of the C library knows nothing. */
-		w->walked_data_bytes =
-			heap_bytes < MIB ? resident_bytes : bytes_minus(heap_bytes, node_transient_bytes(n));
-		w->walked_resident_bytes = resident_bytes;
-		memory_trim_if_freed(n, heap_bytes);
-	}
-	return u64_min(resident_bytes, w->walked_data_bytes + bytes_minus(resident_bytes, w->walked_resident_bytes));
+	const uint64_t next_bytes = w->use.pressure == MEMORY_NORMAL ? w->use.full_bytes : w->use.exhausted_bytes;
+	const bool is_rising =
+		w->use.pressure != MEMORY_EXHAUSTED && memory_estimate_data(w, resident_bytes) >= next_bytes;
+	if (io_now_ns(n->io) >= (is_rising ? w->next_urgent_walk_ns : w->next_walk_ns))
+		memory_walk_heap(n, resident_bytes);
+	return memory_estimate_data(w, resident_bytes);
 }
 
 /* ---- pressure ---- */
@@ -138,7 +163,7 @@ static void memory_sample(struct node *n)
 	const uint64_t own_bytes = n->host->private_bytes(n->host->arg, 0);
 	const uint64_t resident_bytes = bytes_minus(own_bytes, node_transient_bytes(n));
 	w->use.anonymous_bytes = own_bytes + workers_resident_bytes(&n->workers);
-	w->use.data_bytes = memory_measure_data(n, resident_bytes);
+	w->use.data_bytes = memory_measure_data(n, bytes_minus(resident_bytes, node_write_path_bytes(n)));
 	memory_update_pressure(n, resident_bytes);
 	memory_update_budget(n);
 
@@ -172,6 +197,7 @@ void memory_watch_turn_end(struct node *n)
 	struct node_memory_watch *w = &n->memory_watch;
 	if (w->use.limit_bytes == 0 || n->state >= NODE_STOPPING) return;
 	if (io_now_ns(n->io) >= w->next_sample_ns) memory_sample(n);
+	memory_limit_subscriptions(n);
 
 	/* An idle node has to notice that memory was freed. */
 	if (w->use.pressure != MEMORY_NORMAL && !io_timer_is_armed(&w->timer))

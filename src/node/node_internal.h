@@ -145,6 +145,10 @@ void malloc_trim_turn_end(struct node *n);
 must_check bool malloc_trim_start(struct node *n); /* now; false: one is in progress, or the host has none */
 void malloc_trim_end(struct node *n);
 
+/* ---- memory_subscriptions.c ---- */
+
+void memory_limit_subscriptions(struct node *n);
+
 /* ---- memory_watch.c ---- */
 
 /* Applies n->conf, and sets the message budget. `limit_bytes` is from memory_limit_read. */

@@ -469,6 +469,102 @@ static void an_exhausted_replica_gets_no_backfill_until_a_purge(void **state)
 	assert_int_equal(state_at(b, FOLLOWER, "KV").msgs, 1);
 }
 
+/* ---- answers and subscriptions ---- */
+
+struct tally {
+	unsigned large, refused;
+};
+
+static void tally_answer(struct peer_call *call, const struct wire_op *op)
+{
+	struct tally *tally = call->a;
+	uint64_t code = 0;
+	if (!op) return;
+	tally->large += op->payload.n > MIB;
+	tally->refused += json_number(op->payload, "err_code", &code) && code == 10023;
+}
+
+static struct tally list_keys_at_once(struct bed *b, unsigned count)
+{
+	struct tally tally = { 0 };
+	for (unsigned i = 0; i < count; i++)
+		peer_call(&b->clients[0], SLICE("$JS.API.STREAM.INFO.KV"), SLICE_NULL,
+			SLICE("{\"subjects_filter\":\">\"}"), SECONDS(20), tally_answer, 0)
+			->a = &tally;
+	bed_run_for(b, SECONDS(21));
+	return tally;
+}
+
+static void large_answers_wait_for_the_budget(void **state)
+{
+	enum { KEY_COUNT = 1000, REQUEST_COUNT = 24 }; /* answers of 3 MB, for a budget of 32 MiB */
+	struct bed *b = *state;
+	const struct mem_quota *memory = &b->nodes[0].node.memory;
+	boot(b, 1);
+	add_stream(b, "KV", 1, BUCKET);
+	put_long_keys(b, KEY_COUNT);
+	set_memory(b, 0, EXHAUSTED);
+
+	assert_int_equal(list_keys_at_once(b, REQUEST_COUNT).large, REQUEST_COUNT);
+	assert_in_range(memory->peak_bytes, 0, 2 * memory->limit_bytes);
+	assert_in_range(memory->used_bytes, 0, MIB);
+}
+
+static void an_answer_beyond_the_budget_is_refused(void **state)
+{
+	struct bed *b = *state;
+	bed_boot(b, "memory_budget: 16MB\n" STORE);
+	bed_run_for(b, SECONDS(5));
+	(void)bed_connect(b, 0);
+	add_large_and_small(b);
+
+	assert_int_equal(list_keys_at_once(b, 1).refused, 1);
+	expect_answer(b, "$JS.API.STREAM.INFO.KV", "{\"subjects_filter\":\"kv.old\"}", "{\"kv.old\":1}");
+}
+
+/* Returns false if one of them was refused. */
+static bool subscribe_long(struct bed *b, struct peer *client, unsigned first, unsigned count)
+{
+	char line[KEY_BYTES_LONG + 40];
+	client->error[0] = '\0';
+	for (unsigned i = first; i < first + count; i++) {
+		(void)snprintf(line, sizeof line, "SUB %0*u s%u\r\n", KEY_BYTES_LONG, i, i);
+		sim_client_send(client->c, slice_of_str(line));
+		if (i % 200 == 0) bed_run_for(b, MILLIS(100));
+	}
+	bed_run_for(b, SECONDS(1));
+	return !strstr(client->error, "maximum subscriptions exceeded");
+}
+
+static void many_subscriptions_are_refused_for_a_full_peer(void **state)
+{
+	struct bed *b = *state;
+	boot(b, NODES);
+	struct peer *leaking = bed_connect(b, 0), *worker = bed_connect(b, 0);
+	set_memory(b, FOLLOWER, FULL);
+	assert_true(subscribe_long(b, leaking, 0, 100));
+	assert_false(subscribe_long(b, leaking, 100, LARGE_KEY_COUNT));
+	assert_true(subscribe_long(b, worker, 0, 10));
+	assert_non_null(strstr(ask(b, "$JS.API.THEBES.DOCTOR", ""), "subscription_memory"));
+
+	set_memory(b, FOLLOWER, ROOMY);
+	assert_true(subscribe_long(b, leaking, 2 * LARGE_KEY_COUNT, 100));
+}
+
+/* Entries that wait for the disk still reduce the budget. */
+static void the_write_path_is_no_data(void **state)
+{
+	struct bed *b = *state;
+	struct node *n = &b->nodes[0].node;
+	boot(b, 1);
+	n->jetstream.groups.received_bytes += GIB / 100 * (FULL - ROOMY);
+	set_memory(b, 0, FULL);
+	n->jetstream.groups.received_bytes -= GIB / 100 * (FULL - ROOMY);
+
+	assert_int_equal(n->memory_watch.use.pressure, MEMORY_NORMAL);
+	assert_in_range(n->memory.limit_bytes, 0, GIB / 100 * (EXHAUSTED - FULL + 1));
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, bed_setup, bed_teardown)
@@ -487,6 +583,10 @@ int main(void)
 		CASE(delayed_jobs_fire_as_workers_take_them),
 		CASE(a_schedule_fires_for_a_worker_if_that_ends_it),
 		CASE(many_consumers_are_refused),
+		CASE(large_answers_wait_for_the_budget),
+		CASE(an_answer_beyond_the_budget_is_refused),
+		CASE(many_subscriptions_are_refused_for_a_full_peer),
+		CASE(the_write_path_is_no_data),
 		CASE(a_replica_postpones_a_snapshot_that_does_not_fit),
 		CASE(an_exhausted_replica_gets_no_backfill_until_a_purge),
 	};

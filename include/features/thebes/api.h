@@ -47,6 +47,7 @@ struct api {
 	struct list requests;          /* all requests in progress */
 	struct list changes;           /* the requests that create, update or delete a stream, by arrival */
 	struct list postponed;         /* requests that wait until one of `changes` is finished */
+	struct list awaiting_memory;   /* requests that wait for memory for their answers */
 	struct list gatherings;        /* struct gathering: requests that wait for the answers of other nodes */
 	/* Appends a StreamInfo without its braces, for api_gather. */
 	void (*print_stream)(struct buf *b, struct station *s, const struct stations *stations);

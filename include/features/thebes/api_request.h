@@ -54,6 +54,12 @@ struct api_change {
 	bool is_settled;     /* it is recorded, or changes nothing */
 };
 
+/* See thebes/api_answer_memory.h. */
+struct api_answer_memory {
+	size_t bytes, wanted_bytes; /* charged; awaited */
+	api_handler *again;
+};
+
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
@@ -72,6 +78,7 @@ struct api_request {
 	char *audited;     /* the request's subject if there are subscribers to API audits, else NULL */
 	struct buf client; /* of api_client_print */
 	struct buf body, answer_header;
+	struct api_answer_memory memory;
 	struct js_error error;
 	struct api_extension *extension; /* owned; may be NULL */
 	/* at most one of these is in progress */

@@ -136,6 +136,7 @@ struct account {
 	struct mem_quota memory;                                 /* its share of auth.memory */
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit */
 	int64_t max_leaf_nodes;
+	size_t answer_bytes;                        /* the part of `memory` for answers that are being built */
 	uint64_t connection_count, leaf_node_count; /* open sessions of clients, and of leaf nodes */
 	uint64_t uncounted_count;                   /* further sessions: see auth_session_uncount */
 	uint64_t remote_connection_count;  /* at other nodes, as they last reported it; for accounts with a JWT */
@@ -230,6 +231,7 @@ typedef bool auth_schema_fn(void *arg, const struct auth_session *s, struct slic
 struct auth {
 	struct io *io;            /* borrowed */
 	struct mem_quota *memory; /* borrowed, may be NULL: the node's budget (auth_set_memory) */
+	size_t sub_bytes_max;     /* of each account's router while memory is short; else 0 */
 	uint64_t seed;
 	struct map accounts;             /* name -> struct account */
 	struct list account_list;        /* of struct account.link (owned) */
@@ -277,6 +279,19 @@ struct auth {
 		struct buf why;
 	} trust;
 };
+
+static inline bool account_has_too_many_subs(const struct account *a)
+{
+	return a->auth->sub_bytes_max && a->router.sub_bytes > a->auth->sub_bytes_max;
+}
+
+/* Returns true if memory is too short for another subscription of a connection that has `count`. Workers and operators need
+ * a few at any pressure. */
+static inline bool account_lacks_sub_memory(const struct account *a, size_t count)
+{
+	enum { FEW_SUBS = 16 };
+	return count >= FEW_SUBS && account_has_too_many_subs(a);
+}
 /* Without a configuration, every client is in $G and has all permissions. */
 void auth_init(struct auth *a, struct io *io, uint64_t seed);
 void auth_set_memory(struct auth *a, struct mem_quota *memory); /* gives each account a share of it */

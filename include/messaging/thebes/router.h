@@ -265,6 +265,7 @@ struct router_trie;
 struct router {
 	struct router_stats stats;
 	size_t sub_count;
+	size_t sub_bytes;           /* an estimate of their memory, with that of their owners */
 	size_t event_pattern_count; /* subscribed patterns that match any subject below $JS.EVENT */
 	struct buf
 		*served_groups; /* borrowed, or NULL: gets the queue groups that accept a message with MSG_BY_STREAM */

@@ -97,7 +97,7 @@ struct node_malloc_trim {
 struct node_memory_watch {
 	struct memory_use use;
 	struct io_timer timer;
-	uint64_t next_sample_ns, next_walk_ns, next_trim_ns, pressure_until_ns;
+	uint64_t next_sample_ns, next_walk_ns, next_urgent_walk_ns, next_trim_ns, pressure_until_ns;
 	uint64_t walked_data_bytes, walked_resident_bytes; /* at the last call of host->heap_bytes */
 	uint64_t heap_peak_bytes;                          /* since the last trim; UINT64_MAX: not known */
 };

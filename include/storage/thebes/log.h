@@ -300,6 +300,8 @@ bool log_is_stalled(const struct log *l);
 const char *log_disk_hang(const struct log *l);
 /* Returns how full the journal is, 0..1000. Producers are slowed from 700 on. */
 unsigned log_pressure_permille(const struct log *l);
+/* Returns the memory of the journal's blocks that are not durable yet, and of the spare buffer for them. */
+uint64_t log_write_buffer_bytes(const struct log *l);
 
 /* Appends entries last_index + 1 … . Creates their heads (record.h) and copies the bodies to the open block
  * before it returns. The body of a command must be a whole batch (batch_end); other bodies have at most a few KiB. */

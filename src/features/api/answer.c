@@ -73,6 +73,7 @@ static void api_finish(struct api_request *r, struct buf *fields, bool is_record
 	json_begin(&b);
 	json_put_format(&b, "type", "io.nats.jetstream.api.v1.%s", r->type);
 	if (fields) buf_append_slice(&b, buf_slice(fields));
+	if (fields) buf_deinit(fields); /* before sending makes another copy */
 	json_end_object(&b);
 	if (is_recorded) {
 		r->api->total++;
@@ -82,7 +83,6 @@ static void api_finish(struct api_request *r, struct buf *fields, bool is_record
 	api_send(r, buf_slice(&b));
 	if (is_recorded) api_audit(r, buf_slice(&b));
 	buf_deinit(&b);
-	if (fields) buf_deinit(fields);
 	api_drop(r);
 }
 

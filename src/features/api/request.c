@@ -3,6 +3,7 @@
 #include <jansson.h>
 
 #include "thebes/advisory.h"
+#include "thebes/api_answer_memory.h"
 #include "thebes/api_request.h"
 #include "thebes/lineage.h"
 #include "thebes/station_schema.h"
@@ -78,6 +79,7 @@ void api_drop(struct api_request *r)
 	list_remove(&r->link);
 	list_remove_if_linked(&r->link_by_wait);
 	list_remove_if_linked(&r->link_by_change);
+	api_answer_release(r);
 	if (r->extension) r->extension->free(r->extension);
 	mem_free(r->reply);
 	mem_free(r->stream);

@@ -4,6 +4,7 @@
 #include "scan_views.h"
 #include "source_identity.h"
 
+#include "thebes/api_answer_memory.h"
 #include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_principal.h"
@@ -496,6 +497,7 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	list_init(&a->requests);
 	list_init(&a->changes);
 	list_init(&a->postponed);
+	list_init(&a->awaiting_memory);
 	list_init(&a->gatherings);
 
 	struct jetstream_work *work = NEW(struct jetstream_work);
@@ -649,6 +651,8 @@ void api_close(struct api *a)
 	while (!list_is_empty(&a->waiting)) api_drop(CONTAINER_OF(a->waiting.next, struct api_request, link_by_wait));
 	while (!list_is_empty(&a->postponed))
 		api_drop(CONTAINER_OF(a->postponed.next, struct api_request, link_by_wait));
+	while (!list_is_empty(&a->awaiting_memory))
+		api_drop(CONTAINER_OF(a->awaiting_memory.next, struct api_request, link_by_wait));
 }
 
 void api_deinit(struct api *a)
@@ -685,6 +689,7 @@ void api_turn_end(struct api *a)
 		}
 	}
 	dispatch_postponed(a);
+	if (!list_is_empty(&a->awaiting_memory)) api_answers_resume(a);
 	if (!list_is_empty(&a->waiting) && !io_timer_is_armed(&a->timer))
 		io_timer_start(a->io, &a->timer, MILLIS(WAIT_STEP_MS));
 }

@@ -4,11 +4,13 @@
 
 #include <jansson.h>
 
+#include "thebes/api_answer_memory.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_rights.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/internal_streams.h"
+#include "thebes/js_settings.h"
 #include "thebes/nats_version.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_status.h"
@@ -24,7 +26,8 @@ struct listing {
 	const struct stations *stations;
 	const struct api_request *request; /* borrowed */
 	bool names;
-	bool is_gathered; /* `b` gets the names for api_gather */
+	bool is_gathered;      /* `b` gets the names for api_gather */
+	size_t gathered_bytes; /* an estimate of what it will collect */
 };
 
 /* Names the sender only if its lists may have to leave out internal streams. */
@@ -47,6 +50,16 @@ static bool listing_hides(const struct api_request *r, const struct station *s)
 	return is_hidden;
 }
 
+static size_t stream_info_bytes(const struct station *s)
+{
+	enum { STATE_BYTES = 1024 };
+	struct buf config = { 0 };
+	stream_config_print_marked(&config, station_listed_config(s));
+	const size_t bytes = config.n + STATE_BYTES;
+	buf_deinit(&config);
+	return bytes;
+}
+
 static bool stream_list_one(void *arg, struct station *s)
 {
 	struct listing *l = arg;
@@ -55,6 +68,7 @@ static bool stream_list_one(void *arg, struct station *s)
 	if (l->total++ < l->offset || l->shown >= l->limit) return true;
 	if (l->is_gathered) {
 		l->shown++;
+		l->gathered_bytes += stream_info_bytes(s);
 		buf_printf(&l->b, "%.*s\n", SLICE_FMT(station_stream_name(s)));
 		return true;
 	}
@@ -151,6 +165,11 @@ static void list_streams(struct api_request *r, bool names)
 	l.is_gathered = !names && r->api->membership;
 	if (!listing_take_station(&l)) stations_each(r->api->stations, r->account->name, stream_list_one, &l);
 	json_decref(root);
+	if (l.is_gathered && !api_answer_charge(r, l.gathered_bytes)) {
+		buf_deinit(&l.b);
+		api_answer_await(r, l.gathered_bytes, api_stream_list);
+		return;
+	}
 	if (l.is_gathered) {
 		r->list_total = l.total;
 		r->list_offset = l.offset;

@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/api_answer_memory.h"
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/api_cluster.h"
@@ -39,9 +40,26 @@ struct info_request {
 	struct slice subjects_filter; /* of root */
 	uint64_t offset, matched;     /* matched: subjects that match the filter */
 	uint64_t shown;
-	struct buf subjects; /* owned: `{"a":1,"b":2` */
+	struct buf subjects;  /* owned: `{"a":1,"b":2` */
+	size_t dropped_bytes; /* of `subjects`, once they do not fit into the budget: the scan then only measures them */
 	struct stream_subject_scan walk;
 };
+
+/* With room for subjects that arrive meanwhile. */
+static size_t subjects_charge_bytes(size_t bytes) { return bytes + bytes / 16; }
+
+static void subjects_charge(struct info_request *w)
+{
+	const size_t bytes = w->subjects.n;
+	if (w->dropped_bytes) {
+		w->dropped_bytes += bytes;
+		buf_clear(&w->subjects);
+	} else if (bytes > w->r->memory.bytes && !api_answer_charge(w->r, subjects_charge_bytes(bytes))) {
+		w->dropped_bytes = bytes;
+		buf_deinit(&w->subjects);
+		api_answer_release(w->r);
+	}
+}
 
 static bool print_subject(void *arg, struct slice subject, uint64_t count, uint64_t first_hint, uint64_t last)
 {
@@ -53,6 +71,7 @@ static bool print_subject(void *arg, struct slice subject, uint64_t count, uint6
 	json_string_print(&w->subjects, subject);
 	buf_append_byte(&w->subjects, ':');
 	buf_append_u64(&w->subjects, count);
+	subjects_charge(w);
 	return true;
 }
 
@@ -626,9 +645,12 @@ static void info_answer(struct info_request *w)
 {
 	struct api_request *r = w->r;
 	struct station *s = api_station(r);
-	if (s) {
+	if (s && w->dropped_bytes) {
+		api_answer_await(r, subjects_charge_bytes(w->dropped_bytes), api_stream_info);
+	} else if (s) {
 		struct buf b = { 0 };
 		print_info(&b, s, r->api->stations, w);
+		buf_deinit(&w->subjects); /* before the answer is copied again */
 		json_put_u64(&b, "total", w->matched);
 		json_put_u64(&b, "offset", u64_min(w->offset, w->matched));
 		json_put_i64(&b, "limit", w->matched ? SUBJECTS_LIMIT : 0);

@@ -398,7 +398,11 @@ int64_t client_subs_max(const struct client *c)
 	return account >= 0 && account < limit ? account : limit;
 }
 
-static bool client_is_full(const struct client *c) { return (int64_t)c->subs.count >= client_subs_max(c); }
+static bool client_is_full(const struct client *c)
+{
+	return (int64_t)c->subs.count >= client_subs_max(c) ||
+	       account_lacks_sub_memory(c->session.account, c->subs.count);
+}
 
 static bool client_has_too_many_tokens(const struct client *c, struct slice subject)
 {

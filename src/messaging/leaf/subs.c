@@ -27,7 +27,9 @@ static bool leaf_has_space_for_sub(struct leaf *l)
 {
 	int64_t server = l->leafs->host.conf->max_subscriptions, account = auth_session_max_subscriptions(&l->session);
 	int64_t count = (int64_t)l->subs.count;
-	if (l->is_dialed || ((server <= 0 || count < server) && (account < 0 || count < account))) return true;
+	const bool is_within_limits = (server <= 0 || count < server) && (account < 0 || count < account);
+	if (l->is_dialed || (is_within_limits && !account_lacks_sub_memory(l->home->account, l->subs.count)))
+		return true;
 	leaf_refuse(l, "Maximum Subscriptions Exceeded", "%s", wire_error_text(WIRE_ERROR_SUBSCRIPTIONS));
 	return false;
 }

@@ -44,6 +44,13 @@ static void local_changed(struct router *r, struct sub *s, bool came)
 	if (s->group || *count == (came ? 1 : 0) || sub_may_have_guard(s)) interest_changed(r, s->topic, s->group);
 }
 
+/* Returns the memory that s adds as a member. The first one pays for a group. */
+static size_t sub_memory_bytes(const struct sub *s)
+{
+	enum { SUB_COST_BYTES = 130, GROUP_COST_BYTES = 200 };
+	return SUB_COST_BYTES + (s->group && s->group->members.count == 1 ? GROUP_COST_BYTES + s->queue.n : 0);
+}
+
 enum err router_subscribe(struct router *r, struct sub *s, struct slice subject, struct slice queue)
 {
 	ASSERT(!s->router && s->sink && (s->role != SUB_PASSIVE || queue.n == 0));
@@ -56,6 +63,7 @@ enum err router_subscribe(struct router *r, struct sub *s, struct slice subject,
 	s->slot = slot_alloc(r, s);
 	members_add(sub_members(s), s);
 	r->sub_count++;
+	r->sub_bytes += sub_memory_bytes(s);
 	r->stats.subs_added++;
 	cache_invalidate(r, s->subject, s->topic->is_wildcard);
 	local_changed(r, s, true);
@@ -77,6 +85,7 @@ void router_unsubscribe(struct sub *s)
 	struct router *r = s->router;
 	if (!r) return;
 	struct topic *t = s->topic;
+	r->sub_bytes -= sub_memory_bytes(s);
 	members_remove(r, sub_members(s), s);
 	slot_release(r, s->slot);
 	r->sub_count--;

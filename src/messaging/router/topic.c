@@ -13,6 +13,15 @@ static bool pattern_matches_events(struct slice pattern)
 	       subject_overlaps(pattern, SLICE("$JS.EVENT.>"));
 }
 
+/* A wildcard pattern also has a node of the trie for each token. */
+static size_t topic_memory_bytes(const struct topic *t)
+{
+	enum { TOPIC_COST_BYTES = 190, TOKEN_COST_BYTES = 100 };
+	const size_t trie_bytes =
+		t->is_wildcard ? TOKEN_COST_BYTES * subject_token_count(t->pattern) + t->pattern.n : 0;
+	return TOPIC_COST_BYTES + t->pattern.n + trie_bytes;
+}
+
 struct topic *topic_get(struct router *r, struct slice pattern)
 {
 	struct topic *t = map_get(&r->topics, pattern);
@@ -23,6 +32,7 @@ struct topic *topic_get(struct router *r, struct slice pattern)
 	t->is_wildcard = subject_check(pattern) == SUBJECT_WILDCARD;
 	map_init(&t->groups, r->seed, queue_group_key);
 	map_put(&r->topics, t);
+	r->sub_bytes += topic_memory_bytes(t);
 	r->event_pattern_count += pattern_matches_events(pattern);
 	if (t->is_wildcard)
 		trie_insert(r, t);
@@ -41,6 +51,7 @@ void topic_free(struct router *r, struct topic *t)
 	else
 		cache_count_literal(r, t->pattern, -1);
 	r->event_pattern_count -= pattern_matches_events(t->pattern);
+	r->sub_bytes -= topic_memory_bytes(t);
 	map_del(&r->topics, t->pattern);
 	map_deinit(&t->groups);
 	mem_free(t->plain.slots);

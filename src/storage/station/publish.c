@@ -75,7 +75,11 @@ bool station_error_of_log(const struct station *s, enum err result, struct js_er
 	enum js_error_id id = JS_OK;
 	switch (result) {
 	case ERR_NO_SPACE: id = JS_STORAGE_RESOURCES; break;
-	case ERR_FULL: id = JS_INSUFFICIENT_RESOURCES; break;
+	case ERR_FULL:
+		(void)js_error_set(e, JS_INSUFFICIENT_RESOURCES,
+			"too many messages are in progress for the memory_budget or the disk of the stream's leader. "
+			"Try again in a moment");
+		return true;
 	case ERR_TOO_LARGE: id = JS_MESSAGE_TOO_LARGE; break;
 	case ERR_DOUBT: id = doubt ? JS_STORE_FAILED : JS_UNAVAILABLE; break;
 	default: return false;

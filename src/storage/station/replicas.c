@@ -81,7 +81,7 @@ static void stations_on_refused(void *arg, const struct relay_msg *m, enum relay
 		station_turn_away(s, to);
 	} else {
 		(void)js_error_set(&e, JS_INSUFFICIENT_RESOURCES,
-			"insufficient resources: too many messages wait for the leader of the stream");
+			"too many messages wait for the leader of the stream. Try again in a moment");
 		station_send_error(s, to, &e);
 	}
 }

@@ -5,7 +5,10 @@
 
 #include <stdlib.h>
 
+#include "thebes/api_answer_memory.h"
+
 enum { SUBJECTS_MAX = 16 * DIRECT_LAST_MAX }; /* that may have a result */
+enum { SUBJECT_COST_BYTES = 80 };             /* with its part of the map */
 
 struct last_subject {
 	uint64_t seq;       /* its last message so far; 0: none */
@@ -19,7 +22,7 @@ struct last_search {
 	struct map subjects;      /* of struct last_subject (owned) */
 	size_t certain_count;     /* of subjects that surely have a result */
 	uint64_t low, next, high; /* the window that is being read, without `high` */
-	bool is_too_many, is_denied;
+	bool is_too_many, is_denied, lacks_memory;
 };
 
 static struct slice last_subject_key(const void *item)
@@ -55,6 +58,7 @@ static void last_search_end(struct direct_batch *d, struct stream *s)
 	}
 	last_search_free(d->search);
 	d->search = NULL;
+	api_answer_release(d->request);
 	qsort(d->seqs, d->seq_count, sizeof *d->seqs, seqs_compare);
 	if (d->seq_count == 0)
 		direct_end(d, "404 No Results");
@@ -116,6 +120,8 @@ static bool last_search_add(void *arg, struct slice subject, uint64_t count, uin
 	if (count == 0 || first_hint > up_to || map_get(&q->subjects, subject)) return true;
 	q->is_denied = !api_may_get(d->request, subject);
 	if (q->is_denied) return false;
+	q->lacks_memory = !api_answer_charge(d->request, d->request->memory.bytes + SUBJECT_COST_BYTES + subject.n);
+	if (q->lacks_memory) return false;
 	struct last_subject *t = mem_alloc(sizeof *t + subject.n);
 	*t = (struct last_subject) { .first_min = first_hint, .n = subject.n };
 	memcpy(t->name, subject.p, subject.n);
@@ -143,8 +149,8 @@ static void last_search_on_scanned(struct direct_batch *d, struct stream *s)
 		api_fail(d->request);
 		return;
 	}
-	if (q->is_too_many) {
-		direct_end(d, "413 Too Many Results");
+	if (q->is_too_many || q->lacks_memory) {
+		direct_end(d, q->is_too_many ? "413 Too Many Results" : "429 Too Many Requests");
 		return;
 	}
 	stream_state(s, &state);

@@ -57,11 +57,33 @@ static void checkup_check_memory_share(struct checkup *k, const struct account *
 	checkup_add(k, &f);
 }
 
+static void checkup_check_subscription_memory(struct checkup *k, const struct account *a)
+{
+	const char *node = k->walk.monitor->server_name;
+	struct finding f;
+	if (!account_has_too_many_subs(a) || !finding_init(&f, k, CHECK_subscription_memory, NULL)) return;
+
+	f.account = a->name;
+	f.part = node;
+	buf_printf(
+		&f.summary, "%zu subscriptions of account %.*s take about ", a->router.sub_count, SLICE_FMT(a->name));
+	finding_print_bytes(&f.summary, a->router.sub_bytes);
+	buf_printf(&f.summary,
+		" on node %s. Memory is short, so its connections with many subscriptions get no further ones", node);
+	buf_append_str(&f.remedy, "find the clients with the most subscriptions (/connz?sort=subs on each node), and "
+				  "make them unsubscribe or disconnect; or raise the memory limit of all nodes");
+	json_put_u64(&f.details, "subscriptions", a->router.sub_count);
+	json_put_u64(&f.details, "bytes", a->router.sub_bytes);
+	checkup_add(k, &f);
+}
+
 void checkup_check_memory_shares(struct checkup *k)
 {
 	LIST_EACH (at, &k->walk.monitor->auth->account_list) {
 		const struct account *a = CONTAINER_OF(at, struct account, link);
-		if (k->account.n == 0 || slice_eq(buf_slice(&k->account), a->name)) checkup_check_memory_share(k, a);
+		if (k->account.n && !slice_eq(buf_slice(&k->account), a->name)) continue;
+		checkup_check_memory_share(k, a);
+		checkup_check_subscription_memory(k, a);
 	}
 }
 

@@ -85,6 +85,14 @@ void block_cache_trim(struct log *l)
 	}
 }
 
+uint64_t log_write_buffer_bytes(const struct log *l)
+{
+	const struct journal *j = &l->journal;
+	uint64_t bytes = j->spare ? j->spare_cap : 0;
+	for (uint32_t i = j->recent_count; i-- > 0 && !recent_at(j, i)->is_durable;) bytes += recent_at(j, i)->cap;
+	return bytes;
+}
+
 bool journal_view(const struct log *l, const struct entry_location *r, struct slice *entry)
 {
 	const struct journal *j = &l->journal;

@@ -19,7 +19,7 @@ void age_init(struct age *a, struct sim *s, enum age_level level, enum age_shape
 void age_apply(const struct age *a, struct node *n)
 {
 	if (!n->jetstream.log) return;
-	if (sim_seed(a->sim) % 7 < 3) n->jetstream.log->options.spool_after_bytes = 300;
+	if (a->sim && sim_seed(a->sim) % 7 < 3) n->jetstream.log->options.spool_after_bytes = 300;
 	if (!a->level) return;
 	n->jetstream.log->options.segment_bytes_max = a->segment_bytes;
 	n->jetstream.log->options.compact_ms = a->compact_ms;

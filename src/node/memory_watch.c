@@ -166,6 +166,7 @@ static void memory_sample(struct node *n)
 	w->use.data_bytes = memory_measure_data(n, bytes_minus(resident_bytes, node_write_path_bytes(n)));
 	memory_update_pressure(n, resident_bytes);
 	memory_update_budget(n);
+	memory_limit_subscriptions(n);
 
 	/* So often that the threshold cannot be passed by much between two samples. */
 	const uint64_t wait_ns = MILLIS(bytes_minus(w->use.full_bytes, w->use.anonymous_bytes) / GROWTH_BYTES_PER_MS);
@@ -197,7 +198,6 @@ void memory_watch_turn_end(struct node *n)
 	struct node_memory_watch *w = &n->memory_watch;
 	if (w->use.limit_bytes == 0 || n->state >= NODE_STOPPING) return;
 	if (io_now_ns(n->io) >= w->next_sample_ns) memory_sample(n);
-	memory_limit_subscriptions(n);
 
 	/* An idle node has to notice that memory was freed. */
 	if (w->use.pressure != MEMORY_NORMAL && !io_timer_is_armed(&w->timer))

@@ -285,7 +285,7 @@ static void messages_that_precede_the_copy_of_their_session_are_loaded(void **st
 	unsigned sent_count = 0;
 	(void)state;
 	memset(will, 'x', sizeof will - 1);
-	for (unsigned i = 0; i < 100; i++) (void)device_join(s, (struct login) { .will = { "will", will } });
+	for (unsigned i = 0; i < 100; i++) (void)device_join(s, (struct login) { .will = { "will", will, .qos = 0 } });
 	site_leave_reader(s);
 	struct device *sender = device_join(s, (struct login) { 0 });
 	while (site_counter(s, COUNTER_mqtt_compactions) == 0) {

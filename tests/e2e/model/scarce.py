@@ -33,6 +33,7 @@ LOADS = {"ids": loads.Load, "keys": loads.Keys, "blobs": loads.Blobs, "jobs": lo
 FILLERS = {"memory": ["keys", "keys", "letters"], "disk": ["blobs", "delayed", "keys"]}
 # In a round about memory, one of these gets so many times its amount. MQTT and the aggregate then reach their limits.
 HEAVY = {"devices": 10, "totals": 10, "ids": 10, "flows": 5}
+EMPTY_STORE_BYTES_MAX = 512 * MIB  # with a journal of 384 MiB
 REFUSED_WRITES = 3  # in a row, a second apart: the limit is no passing one
 
 
@@ -154,6 +155,11 @@ class Round:
         self.loads["purged"].owed.clear()
         await self.loads.pop("deleted").clear(site)
 
+    async def expect_empty_stores(self):
+        used = [shutil.disk_usage(node.volume.path).used for node in self.site.nodes]
+        if max(used) > EMPTY_STORE_BYTES_MAX:
+            raise Retry(f"stores without streams take {[size // MIB for size in used]} MiB")
+
     async def run(self):
         site = self.site
         for node, size in zip(site.nodes, self.sizes):
@@ -184,6 +190,8 @@ class Round:
             await load.clear(site)
         for node in site.nodes:
             node.volume.resize(VOLUME_BYTES)
+        self.begin("the return of the space")
+        await patiently(self.expect_empty_stores)
 
 
 class Search:

@@ -226,7 +226,7 @@ static void checkpoint_succeeds_although_its_spool_fails(void **state)
 		bed_checkpoint(&b);
 
 		bed_expect_stored(&b, cases[k].failed_count);
-		assert_true(b.diag.counter[COUNTER_log_spooled_bytes] <= GROUPS * CAPTURE_BYTES);
+		assert_true(b.diag.counter[COUNTER_log_spooled_bytes] <= (uint64_t)GROUPS * CAPTURE_BYTES);
 		assert_false(b.log->checkpoints.avoids_spool);
 		bed_deinit(&b);
 	}

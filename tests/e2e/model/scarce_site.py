@@ -20,6 +20,8 @@ LIMITS = {10023: "memory", 10047: "disk"}
 
 
 class ScarceServer(OldServer):
+    start_seconds = 900  # as the chart's startup probe: a state store that exceeds the page cache is read page by page
+
     def __init__(self, directory, config, jetstream):
         self.volume, self.is_wanted = Volume(directory / "volume", VOLUME_BYTES), False
         super().__init__(directory, "-js", "-sd", str(self.volume.path / "store"), config=f"{config}\n{enabled()}")

@@ -108,6 +108,8 @@ def free_port():
 class Server:
     """A server process. start() may be called again after kill() or stop(), with the same store and port."""
 
+    start_seconds = START_SECONDS  # also for a stop
+
     def __init__(self, directory, *flags, config=None, jetstream=False, binary=None, env=None):
         self.directory = Path(directory)
         self.binary = binary or binary_under_test()
@@ -134,7 +136,7 @@ class Server:
         self.log = open(self.log_path, "ab")
         self.process = subprocess.Popen(self.argv(), stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL, env={**os.environ, **self.env})
         try:
-            ports = until(self._read_ports, f"the ports file of {self.binary}")
+            ports = until(self._read_ports, f"the ports file of {self.binary}", self.start_seconds)
         except BaseException:
             self.end()
             raise
@@ -179,7 +181,7 @@ class Server:
     def stop(self):
         """Sends SIGTERM, as an init system does, and returns the exit code."""
         self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(timeout=START_SECONDS)
+        code = self.process.wait(timeout=self.start_seconds)
         self.log.close()
         return code
 

@@ -18,7 +18,7 @@ struct log_space log_space(const struct log *l);
 /* A log that writes nothing does not measure. Requests a measurement, and returns true once the last one is recent. */
 bool log_space_refresh(struct log *l);
 uint64_t log_state_bytes(const struct log *l); /* of the files of the state store that are in use */
-/* Notes the estimated size of an owner's state around an entry, so that admission keeps the space for its growth. */
+/* Notes the estimated size of an owner's state before and after some entries, so that admission keeps the space for its growth. */
 void log_note_state_size(struct log *l, uint64_t before_bytes, uint64_t after_bytes);
 const char *log_space_dir(const struct log *l); /* the store's directory, for temporary files */
 

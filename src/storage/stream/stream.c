@@ -85,6 +85,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	reads_forget_entries(s);
 	chunks_invalidate(s); /* after a recovery, sequences may belong to other messages */
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
+	s->noted_state_bytes = stream_memory_bytes(s);
 	s->dead_letters_before_shortage = s->machine.dead_letters.state.count;
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
@@ -217,6 +218,16 @@ static void records_prefetch(const struct stream *s, const struct record *r, siz
 	if (found) dedup_index_prefetch(&s->machine.payloads, f, found);
 }
 
+/* Single records add little, so only some of them pay for the estimate. */
+enum { NOTED_ENTRIES = 16 };
+
+static void stream_note_state_size(struct stream *s)
+{
+	const uint64_t before_bytes = s->noted_state_bytes;
+	s->noted_state_bytes = stream_memory_bytes(s);
+	if (s->options.groups) log_note_state_size(s->options.groups->log, before_bytes, s->noted_state_bytes);
+}
+
 static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct slice body)
 {
 	struct stream *s = owner;
@@ -226,7 +237,6 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	if (s->rebuild.is_past_gap) return rebuild_apply_after_gap(s, index, body);
 	if (batch_open(body, &head, &records) != OK) return false;
 	uint64_t seq_before = s->machine.seqs.last_seq;
-	const uint64_t state_bytes = stream_memory_bytes(s);
 	struct record few[RECORDS_FEW], *r = few;
 	if (head.record_count > RECORDS_FEW) r = mem_alloc(head.record_count * sizeof *r);
 	bool good = entry_check(s, records, head.record_count, r);
@@ -240,7 +250,7 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	s->machine.index = index;
 	if (!s->options.groups || !raft_is_memory_short(s->options.groups))
 		s->dead_letters_before_shortage = s->machine.dead_letters.state.count;
-	if (s->options.groups) log_note_state_size(s->options.groups->log, state_bytes, stream_memory_bytes(s));
+	if (head.record_count > 1 || index % NOTED_ENTRIES == 0) stream_note_state_size(s);
 	if (s->machine.seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, s->machine.seqs.last_seq);
 	if (s->leading) stream_inflight_batch_applied(s, index);
 	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);

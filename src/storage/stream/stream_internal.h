@@ -168,6 +168,7 @@ struct stream {
 	uint64_t erasures_reported;            /* outstanding ones in the counters */
 	bool is_unloaded;                      /* the machine is empty, until that of a snapshot is loaded */
 	uint64_t dead_letters_before_shortage; /* their count when no node was short of memory, or at the load */
+	uint64_t noted_state_bytes;            /* as last given to log_note_state_size, or as loaded */
 	struct stream_config catalogue_config; /* may be newer than machine.config */
 	struct mem_quota memory;               /* of batches, until they are applied */
 	struct group *group;

@@ -276,7 +276,7 @@ async def test_a_crowded_node_gives_replicas_at_the_set_rate(make_server, connec
 
 @pytest.mark.bulk
 async def test_300_leaders_are_even_a_minute_after_a_rolling_restart(make_server, connect):
-    three = Nodes(make_server, journal="slot_size: 8MB, slot_count: 4").start()
+    three = Nodes(make_server, journal="slot_size: 8MB, slot_count: 4", balances_leaders=True).start()
     await create_many(await connect(three[0]), 300)
     for node in three.nodes:
         node.stop()

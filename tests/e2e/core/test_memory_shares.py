@@ -158,6 +158,11 @@ async def take(inbox, count):
     return [await inbox.next_msg(30) for _ in range(count)]
 
 
+async def all_hold(nodes, account, size):
+    for node in nodes.nodes:
+        await asyncio.to_thread(until, lambda node=node: held(node, account) >= size, f"the charge of {account} on each replica")
+
+
 async def test_consumers_wait_for_acks_on_three_replicas_and_after_a_restart(make_server, connect):
     count = 8000
     nodes = Nodes(make_server, config=CONFIG).start()
@@ -172,6 +177,7 @@ async def test_consumers_wait_for_acks_on_three_replicas_and_after_a_restart(mak
 
     # Another account goes on, and so does a redelivery. The operator and the account see the reason.
     await take(await worker(calm, "quiet", 500), 500)
+    await all_hold(nodes, "calm", calm_bytes := BUDGET // 2 // len(taken) * 500)
     await taken[0].nak()
     assert (await inbox.next_msg(30)).metadata.num_delivered == 2
     for user, wanted in ("sys", ["loud"] * 3), ("loud", ["loud"] * 3), ("calm", []):
@@ -185,6 +191,7 @@ async def test_consumers_wait_for_acks_on_three_replicas_and_after_a_restart(mak
         node.start()
     loud = await connect(nodes.ready()[0], user="loud", password="pw")
     await all_current(loud)
+    await all_hold(nodes, "calm", calm_bytes)
     inbox = await pull(loud, "greedy", count)
     assert await awaits_memory(loud, "greedy") == len(taken)
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The messages that a consumer has taken ahead of its position, as a backup or another region sends them; and a rate. */
-#include "ahead.h"
+#include "state/ahead.h"
 #include "thebes/consumer_rate.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,4 +1,17 @@
 thebes_module(consumer
-	SOURCES config.c config_priority.c seq_set.c consumers.c create.c state.c stream_events.c consumer.c pending.c trash.c capture.c backup.c copy.c local.c leadership.c deliver.c redelivery.c reader.c send.c confirm.c pull.c pull_request.c push.c sourcing.c owned.c pause.c priority.c settings.c priorities.c ahead.c lanes.c rate.c cancel.c order.c per_key.c key_backlog.c where.c num_pending.c new_msgs.c ack.c ack_lookup.c stale_acks.c interest.c interest_sweep.c sweep_range.c queue_groups.c work_queue.c failures.c retry.c parked.c message.c job_state.c job_problems.c spans.c gap.c status.c offline.c
+	SOURCES config.c config_priority.c consumer.c consumers.c create.c local.c owned.c settings.c
+		sourcing.c
+		state/ahead.c state/backup.c state/capture.c state/copy.c state/gap.c state/job_problems.c
+		state/job_state.c state/leadership.c state/message.c state/offline.c state/pending.c
+		state/seq_set.c state/state.c state/status.c state/trash.c
+		delivery/ack.c delivery/ack_lookup.c delivery/confirm.c delivery/deliver.c delivery/new_msgs.c
+		delivery/num_pending.c delivery/pause.c delivery/priority_groups.c delivery/pull.c
+		delivery/pull_request.c delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c
+		delivery/stale_acks.c delivery/where.c
+		scheduling/cancel.c scheduling/key_backlog.c scheduling/lanes.c scheduling/order.c
+		scheduling/per_key.c scheduling/priorities.c scheduling/rate.c scheduling/redelivery.c
+		scheduling/retry.c
+		retention/failures.c retention/interest.c retention/interest_sweep.c retention/parked.c
+		retention/queue_groups.c retention/stream_events.c retention/sweep_range.c retention/work_queue.c
 	DEPS base io diag wire expr tracing auth router event raft stream
 	PRIVATE_DEPS PkgConfig::JANSSON)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The configuration of a consumer: parses, checks and prints its JSON. */
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "scheduling/scheduling.h"
 
 #include <jansson.h>
 

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One consumer: creates and frees it, sets its configuration, and marks it for later work. */
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
 
 void consumer_random_name(struct io *io, char *name, size_t size)
 {

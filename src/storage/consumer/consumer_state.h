@@ -14,7 +14,7 @@
 #ifndef THEBES_CONSUMER_STATE_H
 #define THEBES_CONSUMER_STATE_H
 
-#include "ahead.h"
+#include "state/ahead.h"
 #include "consumer_config.h"
 #include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
@@ -99,7 +99,7 @@ struct request {
 	bool is_now, is_probe;            /* see struct pull_request */
 	bool is_by_name;                  /* consumer_pull_by_name */
 	struct confirmation confirmation; /* it gets nothing before */
-	/* priority.c */
+	/* priority_groups.c */
 	bool has_group;
 	int priority; /* the lowest is first */
 	int64_t min_pending, min_ack_pending;
@@ -114,7 +114,7 @@ struct request {
 
 struct push; /* push.c */
 
-struct pin {         /* the client that gets all messages (priority.c) */
+struct pin {         /* the client that gets all messages (priority_groups.c) */
 	char id[23]; /* empty: none */
 	uint64_t number;
 	int64_t since_ns;

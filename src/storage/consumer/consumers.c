@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All consumers of a stream: finds and deletes them, and visits them at the end of a turn. */
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
 
 #include "thebes/consumer_ordered.h"
 #include "thebes/consumer_owned.h"

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests to create, update or reset a consumer: checks the configuration, finds the first sequence to
  * deliver, and proposes the record. */
-#include "consumer_internal.h"
-#include "queue_groups.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+#include "retention/queue_groups.h"
 
 #include <jansson.h>
 

@@ -2,7 +2,10 @@
 /* Local groups. Every replica counts their missed messages, and renames them, while it applies records. */
 #include "thebes/consumer_local.h"
 
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
 #include "thebes/js_reply.h"
 #include "thebes/stream/frozen.h"
 #include "thebes/stream/sources.h"

@@ -2,7 +2,10 @@
 /* Consumers that belong to a pump. The annotation is a member of the stored configuration. */
 #include "thebes/consumer_owned.h"
 
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
 
 #define OWNED_ACK_WAIT_NS ((int64_t)SECONDS(3600)) /* the pump asks for redeliveries itself */
 

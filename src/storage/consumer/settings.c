@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of a consumer that only Thebes has. They are keys `thebes.*` of its metadata, with rows in
  * group_settings.def. */
-#include "consumer_internal.h"
+#include "scheduling/scheduling.h"
 
 #include "thebes/json.h"
 #include "thebes/setting_table.h"

@@ -3,7 +3,9 @@
  * that the test controls their results. */
 #include "check.h"
 
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "state/state.h"
 #include "sim/sim.h"
 
 enum { BODIES_MAX = 64 };

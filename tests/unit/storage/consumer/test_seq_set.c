@@ -2,7 +2,7 @@
 /* Compares the set with an array of flags. */
 #include "check.h"
 
-#include "seq_set.h"
+#include "state/seq_set.h"
 
 enum { FIRST = 60000, LAST = 400000, SEQS = LAST + 1 };
 

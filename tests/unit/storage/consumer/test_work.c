@@ -4,7 +4,10 @@
  * content of the stream and the results of scans. */
 #include "check.h"
 
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
 #include "sim/sim.h"
 
 #include <time.h>

@@ -1,0 +1,533 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Acks: the answers of clients to deliveries. The acks of a consumer in one turn become one record. A
+ * double ack is answered when that record is applied. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+#include "thebes/advisory.h"
+#include "thebes/stream/clock.h"
+
+/* Puts the end of a pending message into the next record. */
+void consumer_end_pending(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (p->acking) return;
+	ASSERT(c->pending.acking_count < c->pending.map.count);
+	p->acking = true;
+	if (p->trace) pending_end_span(p, "ack", NULL);
+	c->pending.acking_count++;
+	consumer_unschedule(p);
+	pending_meta_from_dead_letter(p);
+	if (pending_lacks_msg_meta(p)) {
+		list_remove_if_linked(&p->link_by_log); /* it was in the list because of a delayed redelivery */
+		list_push_back(&c->log.awaiting_meta, &p->link_by_log);
+	} else {
+		if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
+		c->log.is_due = true;
+	}
+	consumer_mark_dirty(c);
+}
+
+/* Acks are put into a record in the same turn. Deliveries and delays go with them. Without an ack they are logged
+ * after LOG_AFTER_MS, or when UNLOGGED_MAX deliveries are not logged, because a crash would repeat them. A delivery
+ * never waits for its record: docs/start/guarantees.md describes what a crash may repeat. */
+enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
+
+bool consumer_is_behind(const struct consumer *c)
+{
+	return !list_is_empty(&c->log.unlogged) || c->leader.sent_cseq != c->log.proposed_cseq ||
+	       c->log.has_unlogged_skips;
+}
+
+static bool must_log(struct consumer *c)
+{
+	if (!consumer_is_behind(c)) c->log.is_due = false;
+	return c->log.is_due || c->leader.sent_cseq - c->log.proposed_cseq >= UNLOGGED_MAX;
+}
+
+static void log_fire(struct io_timer *t)
+{
+	struct consumer *c = CONTAINER_OF(t, struct consumer, log.timer);
+	c->log.is_due = true;
+	consumer_mark_dirty(c);
+	consumer_wake(c);
+}
+
+void consumer_log_soon(struct consumer *c)
+{
+	if (io_timer_is_armed(&c->log.timer) || diag_fault(c->set->diag, FAULT_bug_deliveries_not_logged)) return;
+	c->log.timer.fire = log_fire;
+	io_timer_start(c->set->io, &c->log.timer, MILLIS(LOG_AFTER_MS));
+}
+
+struct state_log {
+	struct stream_req req;
+	struct consumers *set;
+	uint32_t id;
+};
+
+static void retry_fire(struct io_timer *t)
+{
+	struct consumers *consumers = CONTAINER_OF(t, struct consumers, retry_timer);
+	LIST_EACH (node, &consumers->by_id) consumer_mark_dirty(CONTAINER_OF(node, struct consumer, link_by_id));
+	consumers->wake(consumers->wake_arg);
+}
+
+/* Puts the content of a refused record into `unlogged` again. Otherwise an ack would be lost, and its message never
+ * be delivered again. Content that is also in a record in flight may be logged twice. */
+static void log_retry(struct consumer *c)
+{
+	if (diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
+	struct list again; /* all new deliveries: they must ascend in `unlogged` */
+	list_init(&again);
+	LIST_EACH (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		bool is_there = list_is_linked(&p->link_by_log);
+		if (is_there ? p->acking || p->logged : !p->acking && p->logged && !p->changed) continue;
+		list_remove_if_linked(&p->link_by_log);
+		list_push_back(&again, &p->link_by_log);
+	}
+	list_splice_back(&again, &c->log.unlogged);
+	list_splice_back(&c->log.unlogged, &again);
+	c->log.proposed_cseq = c->applied.delivered_cseq;
+	c->log.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
+	c->log.is_due = true;
+	c->set->retry_timer.fire = retry_fire;
+	io_timer_start(c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS));
+}
+
+static void log_done(struct stream_req *r)
+{
+	struct state_log *q = CONTAINER_OF(r, struct state_log, req);
+	struct consumer *c = r->result != OK && q->set->leading ? consumer_by_id(q->set, q->id) : NULL;
+	if (c) log_retry(c);
+	mem_free(q);
+}
+
+/* Returns true if `unlogged` has more for another record. */
+static bool log_part(struct consumer *c)
+{
+	struct buf b = { 0 };
+	struct state_log *q = NEW(struct state_log);
+	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
+	record_state(&b, c);
+	enum err e = stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
+	buf_deinit(&b);
+	if (e == OK) return !list_is_empty(&c->log.unlogged);
+	mem_free(q);
+	if (c->set->leading) log_retry(c);
+	return false;
+}
+
+void consumer_log(struct consumer *c)
+{
+	if (must_log(c) && !c->leader.deleting) {
+		c->log.is_due = false; /* log_retry sets it again */
+		while (log_part(c)) continue;
+	}
+	if (c->log.late_acks.n) consumer_log_late_acks(c);
+}
+
+void consumer_log_acks(struct consumer *c)
+{
+	if (c->set->leading && c->pending.acking_count) consumer_log(c);
+}
+
+/* ---- double acks ---- */
+
+/* Answers a double ack that cannot be logged: clients raise the same error as without a server, and need not wait
+ * for their time-out. */
+static void double_ack_refuse(const struct ack_answer *a)
+{
+	struct msg m = { .subject = slice_of(a->reply, a->reply_n),
+		.header = SLICE("NATS/1.0 503\r\n\r\n"),
+		.account = a->set->account,
+		.audience = a->audience };
+	(void)router_publish(&a->set->account->router, &m);
+}
+
+static void double_ack_done(struct stream_req *r)
+{
+	struct ack_answer *a = CONTAINER_OF(r, struct ack_answer, req);
+	const struct consumer *c = consumer_by_id(a->set, a->id);
+	const struct pending *p = c ? pending_find(c, a->sseq) : NULL;
+	bool leads = a->set->leading && a->lead == a->set->lead; /* else the ack was discarded when leadership ended */
+	bool is_dead = c && a->is_ack && !p && consumer_dead_letter(c, a->sseq) &&
+		       !diag_fault(a->set->diag, FAULT_bug_dead_letter_outlives_ack);
+	bool is_unapplied = p && p->acking && !a->leaves_open;
+	if (leads && r->result == OK && !is_unapplied && !is_dead) { /* else its record was refused */
+		struct msg m = {
+			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
+		};
+		(void)router_publish(&a->set->account->router, &m);
+	} else if (leads || stream_doubt(a->set->stream)) {
+		double_ack_refuse(a);
+	}
+	mem_free(a);
+}
+
+static void answer_when_applied(
+	struct consumer *c, uint64_t sseq, bool is_ack, struct slice reply, enum msg_audience audience)
+{
+	if (reply.n == 0) return;
+	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
+	 * confirmed. */
+	if (!consumer_has_taken(c, sseq) && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
+	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
+	*a = (struct ack_answer) { .req = { .done = double_ack_done },
+		.set = c->set,
+		.lead = c->set->lead,
+		.sseq = sseq,
+		.id = c->id,
+		.is_ack = is_ack,
+		.audience = audience,
+		.reply_n = (uint32_t)reply.n };
+	memcpy(a->reply, reply.p, reply.n);
+	if (diag_fault(c->set->diag, FAULT_bug_double_ack_early)) {
+		a->sseq = 0;
+		double_ack_done(&a->req);
+		return;
+	}
+	const struct pending *p = pending_find(c, sseq);
+	a->leaves_open = p && !p->acking;
+	if (p && p->acking && pending_lacks_msg_meta(p)) {
+		list_push_back(&c->log.awaiting_meta_answers, &a->req.link);
+		return;
+	}
+	consumer_log(c);
+	stream_sync(c->set->stream, &a->req);
+}
+
+/* ---- advisories ---- */
+
+/* Data of a delivery, as its ack repeats it. */
+struct delivery {
+	uint64_t count, sseq, cseq;
+	int64_t stored_ns; /* 0: it has none */
+};
+
+static bool advise(
+	struct advisory *a, struct consumer *c, const struct delivery *d, const char *type, const char *subject)
+{
+	const char *stream = stream_config(c->set->stream)->name;
+	if (!advisory_begin(a, c->set->io, c->set->account, type, "%s.%s.%s", subject, stream, c->config.name))
+		return false;
+	advisory_text(a, "stream", slice_of_str(stream));
+	advisory_text(a, "consumer", c->name);
+	advisory_number(a, "consumer_seq", d->cseq);
+	advisory_number(a, "stream_seq", d->sseq);
+	advisory_number(a, "deliveries", d->count);
+	return true;
+}
+
+static void advise_nak(struct consumer *c, const struct delivery *d)
+{
+	struct advisory a;
+	if (advise(&a, c, d, "advisory.v1.nak", "ADVISORY.CONSUMER.MSG_NAKED")) advisory_send(&a);
+}
+
+static void advise_term(struct consumer *c, const struct delivery *d, struct slice reason)
+{
+	struct advisory a;
+	if (!advise(&a, c, d, "advisory.v1.terminated", "ADVISORY.CONSUMER.MSG_TERMINATED")) return;
+	if (reason.n) advisory_text(&a, "reason", reason);
+	advisory_send(&a);
+}
+
+/* sample_freq: publishes the ack time of this percentage of acks. */
+static void sample_ack(struct consumer *c, const struct delivery *d, int64_t delivered_ns)
+{
+	struct advisory a;
+	unsigned percent = consumer_config_sampled(&c->config);
+	if (percent == 0 || (percent < 100 && io_random_u64(c->set->io) % 100 >= percent)) return;
+	if (!advise(&a, c, d, "metric.v1.consumer_ack", "METRIC.CONSUMER.ACK")) return;
+	int64_t took = io_wall_ns(c->set->io) - delivered_ns;
+	advisory_number(&a, "ack_time", took > 0 ? (uint64_t)took : 0);
+	advisory_send(&a);
+}
+
+/* ---- kinds of acks ---- */
+
+/* Returns the first pending message that an ack with policy `all` ends. Messages before it are ended by an earlier
+ * ack; there may be many whose record is in flight. */
+static struct list *first_to_end(const struct consumer *c, struct pending *p)
+{
+	struct list *first = &p->link_by_seq;
+	for (; first->prev != &c->pending.by_seq; first = first->prev) {
+		const struct pending *before = CONTAINER_OF(first->prev, struct pending, link_by_seq);
+		if (before->acking && before->ending == ENDING_ACKED && !consumer_is_resent(c, before->sseq)) break;
+	}
+	return first;
+}
+
+static bool acks_are_cumulative(const struct consumer *c)
+{
+	return c->config.ack_policy == ACK_ALL || c->config.ack_policy == ACK_FLOW_CONTROL;
+}
+
+/* Resent dead letters are delivered out of sequence. So policy `all` does not apply to them: the ack of another message
+ * does not end one, and the ack of one ends no other message. */
+static void ack_one(struct consumer *c, struct pending *p)
+{
+	ASSERT(p->consumer == c && !p->acking);
+	c->leader.acked_ns = io_wall_ns(c->set->io);
+	if (!acks_are_cumulative(c) || consumer_is_resent(c, p->sseq)) {
+		consumer_end_pending(p);
+		return;
+	}
+	for (struct list *node = first_to_end(c, p), *end = p->link_by_seq.next; node != end; node = node->next) {
+		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
+		const bool has_failed = at != p && (pending_is_parked(at) || at->phase == PENDING_REFUSED);
+		if (!consumer_is_resent(c, at->sseq) && !has_failed) consumer_end_pending(at);
+	}
+}
+
+static struct slice slice_trimmed(struct slice s)
+{
+	while (s.n && (s.p[0] == ' ' || s.p[0] == '\t')) s = slice_from(s, 1);
+	while (s.n && (s.p[s.n - 1] == ' ' || s.p[s.n - 1] == '\t')) s.n--;
+	return s;
+}
+
+/* Parses ` {"delay":ns}` or ` 5s`. Returns false if the delay is missing or invalid. */
+static bool nak_parse_delay(struct slice rest, uint64_t *delay_ns)
+{
+	int64_t ns = 0;
+	rest = slice_trimmed(rest);
+	if (rest.n == 0) return false;
+	if (rest.p[0] != '{') {
+		if (duration_parse(rest, &ns) != OK || ns < 0) return false;
+		*delay_ns = (uint64_t)ns;
+		return true;
+	}
+	const uint8_t *at = memmem(rest.p, rest.n, "\"delay\"", 7);
+	if (!at) return false;
+	struct slice v = slice_trimmed(slice_from(rest, (size_t)(at - rest.p) + 7));
+	if (v.n == 0 || v.p[0] != ':') return false;
+	v = slice_trimmed(slice_from(v, 1));
+	size_t n = 0;
+	while (n < v.n && v.p[n] >= '0' && v.p[n] <= '9') n++;
+	if (slice_to_u64(slice_first(v, n), delay_ns) != OK) return false;
+	*delay_ns = u64_min(*delay_ns, INT64_MAX);
+	return true;
+}
+
+void pending_log_change(struct pending *p)
+{
+	p->changed = true;
+	if (!list_is_linked(&p->link_by_log)) list_push_back(&p->consumer->log.unlogged, &p->link_by_log);
+	consumer_log_soon(p->consumer);
+}
+
+/* A capture stores the delay from the time of the delivery on, so both must be from the same clock. */
+void pending_check_clock(struct pending *p, int64_t now_ns)
+{
+	int64_t last_ns = p->due_ns ? p->due_ns : p->time_ns;
+	bool is_long_overdue = time_is_ahead(now_ns, last_ns) && (uint64_t)(now_ns - last_ns - CLOCK_SLACK_NS) >
+									 consumer_ack_wait_ns(p->consumer, p->count);
+	if (is_long_overdue || time_is_ahead(p->time_ns, now_ns)) p->time_ns = now_ns;
+}
+
+/* Delays the redelivery. A record preserves the delay over a restart. */
+static void delay_redelivery(struct consumer *c, struct pending *p, uint64_t delay_ns)
+{
+	int64_t now = io_wall_ns(c->set->io);
+	pending_check_clock(p, now);
+	p->due_ns = now + (int64_t)u64_min(delay_ns, (uint64_t)(INT64_MAX - now));
+	pending_log_change(p);
+}
+
+void pending_retry_after(struct pending *p, uint64_t delay_ns)
+{
+	p->phase = PENDING_FAILED;
+	pending_recount(p);
+	if (delay_ns) list_remove_if_linked(&p->link_by_silence);
+	consumer_schedule(p, delay_ns ? delay_ns : 1);
+	delay_redelivery(p->consumer, p, delay_ns);
+}
+
+static void nak(struct consumer *c, struct pending *p, struct slice rest, struct slice reason)
+{
+	uint64_t delay_ns;
+	if (!nak_parse_delay(rest, &delay_ns)) delay_ns = pending_retry_delay_ns(p);
+	if (diag_fault(c->set->diag, FAULT_bug_nak_drops)) {
+		consumer_unschedule(p);
+		return;
+	}
+	pending_on_nak(p, delay_ns > 0);
+	if (reason.n) pending_set_reason(p, reason);
+	if (pending_is_parked(p) || p->phase == PENDING_REFUSED)
+		pending_log_change(p);
+	else
+		pending_retry_after(p, delay_ns);
+	if (reason.n || c->retry_delays) c->log.is_due = true; /* a double ack then confirms both */
+	consumer_mark_dirty(c);
+	if (!delay_ns) consumer_wake(c);
+}
+
+/* Takes back a delivery that has reached no worker: it does not count, and the next one is due at once. */
+static void delivery_take_back(struct consumer *c, struct pending *p)
+{
+	ASSERT(p->count > 0 && !p->acking);
+	if (p->trace) pending_end_span(p, "nak", "it has reached no client");
+	if (--p->count == 1) c->pending.redelivered_count--;
+	receiver_unref(p->receiver);
+	p->receiver = NULL;
+	list_remove_if_linked(&p->link_by_silence);
+	consumer_unschedule(p); /* it may be parked by now */
+	pending_retry_after(p, 0);
+	consumer_mark_dirty(c);
+}
+
+/* Workers are not replicated, so a new leader learns of one by its report. */
+static void report_progress(struct consumer *c, struct pending *p, struct sink *from)
+{
+	const struct slice actor = p->receiver ? SLICE_NULL : sink_origin(from).actor;
+	if (actor.n) p->receiver = receiver_new(actor);
+	p->phase = PENDING_RUNNING;
+	pending_recount(p);
+	consumer_schedule(p, 0);
+	delay_redelivery(c, p, consumer_ack_wait_ns(c, p->count));
+	if (p->state == JOB_RUNNING) pending_on_progress(p);
+}
+
+static inline bool has_word(struct slice payload, const char *word, struct slice *rest)
+{
+	struct slice w = slice_of_str(word);
+	if (!slice_has_prefix(payload, w)) return false;
+	*rest = slice_from(payload, w.n);
+	return true;
+}
+
+/* Returns the pending message that an ack or a term ends. With ack policy `all` that is the last one before sseq if
+ * the message itself has left the stream. */
+static struct pending *find_ended(const struct consumer *c, uint64_t sseq)
+{
+	struct pending *p = pending_find(c, sseq);
+	if (p || !acks_are_cumulative(c) || sseq > c->leader.sent_sseq) return p;
+	LIST_EACH (node, &c->pending.by_seq) {
+		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (at->sseq > sseq) break;
+		if (!consumer_is_resent(c, at->sseq)) p = at;
+	}
+	return p;
+}
+
+void consumer_ack_through(struct consumer *c, uint64_t sseq)
+{
+	struct pending *p = c->set->leading && !c->leader.deleting ? find_ended(c, sseq) : NULL;
+	if (p && !p->acking) ack_one(c, p);
+}
+
+/* Handles an ack after the last delivery (max_deliver), while the stream still has the message: it counts like an
+ * ack in time. Subject and size are read again, which also shows whether the message belongs to this consumer
+ * (ack_lookup.c). Returns false if the ack is not of this kind. */
+static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
+{
+	bool was_delivered = consumer_has_taken(c, d->sseq) && d->cseq > 0 && d->cseq <= c->leader.sent_cseq;
+	bool may_matter = consumers_need_msg_meta(c->set) || seq_set_has(&c->applied.given_up, d->sseq);
+	if (c->config.ack_policy == ACK_NONE || !may_matter || !was_delivered) return false;
+	if (!stream_is_live(c->set->stream, d->sseq)) return false;
+	struct pending *p = pending_find(c, d->sseq);
+	if (p && !(p->acking && p->ending != ENDING_ACKED)) return false;
+	if (p) {
+		/* the record with ENDING_GIVEN_UP may be in flight: consumer_apply_end leaves this ack for the next */
+		ASSERT(c->pending.acking_count > 0);
+		p->ending = ENDING_ACKED;
+		p->acking = false;
+		c->pending.acking_count--;
+	}
+	ack_one(c, p ? p : pending_add(c, d->sseq, d->cseq, 1, 0));
+	return true;
+}
+
+/* Handles an ack by its payload. Advisories are sent last, because their receivers may call this module again. */
+static void apply_kind(struct consumer *c, const struct delivery *d, struct slice payload, struct slice reason,
+	struct slice reply, struct sink *from)
+{
+	struct slice rest = SLICE_NULL;
+	bool next = has_word(payload, "+NXT", &rest), is_term = has_word(payload, "+TERM", &rest);
+	bool is_ack = next || payload.n == 0 || slice_eq(payload, SLICE("+ACK")) || slice_eq(payload, SLICE("+OK"));
+	struct pending *p = is_ack || is_term ? find_ended(c, d->sseq) : pending_find(c, d->sseq);
+	if (consumer_ack_is_stale(c, p, d->sseq, d->stored_ns)) {
+		diag_count(c->set->diag, COUNTER_acks_stale);
+		if (next)
+			consumer_pull(c, slice_trimmed(rest), reply, from);
+		else
+			consumer_refuse_stale_ack(c, reply, sink_audience(from, reply));
+		return;
+	}
+
+	if (slice_eq(payload, SLICE(ACK_RETURN))) {
+		if (p && !p->acking && p->phase != PENDING_REFUSED && p->count && p->count == d->count)
+			delivery_take_back(c, p);
+		answer_when_applied(c, d->sseq, false, reply, sink_audience(from, reply));
+		return;
+	}
+
+	uint64_t sseq = p ? p->sseq : d->sseq;
+	bool open = p && !p->acking;
+	const bool is_ack_in_time = is_ack && open && p->sseq == d->sseq && p->ending == ENDING_ACKED;
+	const bool may_be_late = (is_ack || is_term) && !is_ack_in_time; /* the message may have ended as failed */
+	int64_t delivered_ns = p ? p->time_ns : 0;
+	bool is_nak = has_word(payload, "-NAK", &rest) && open;
+	if (is_nak && p->has_slot && d->count < p->count) is_nak = false; /* a later attempt runs, and keeps its slot */
+	bool is_positive = is_ack, has_failed = may_be_late && consumer_has_failed(c, d->sseq);
+	if (has_failed && is_ack) consumer_ack_failed(c, d->sseq);
+	is_ack &= open;
+	is_term &= open;
+	if ((is_term || is_nak) && p->trace) pending_end_span(p, is_nak ? "nak" : "term", "the client has refused it");
+	if (is_term && slice_trimmed(rest).n) reason = slice_trimmed(rest);
+	const bool is_parked = is_term && p->sseq == d->sseq && pending_park_refused(p, reason);
+	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
+	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
+	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
+	if (is_nak) nak(c, p, rest, reason);
+	if (open && slice_has_prefix(payload, SLICE("+WPI")) && !pending_is_parked(p) && p->phase != PENDING_REFUSED)
+		report_progress(c, p, from);
+	/* other payloads have no effect; a double ack of them is answered */
+	if (next) {
+		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */
+	} else {
+		answer_when_applied(c, sseq, is_positive, reply, sink_audience(from, reply));
+	}
+	if (is_ack) sample_ack(c, d, delivered_ns);
+	if (is_nak) advise_nak(c, d);
+	if (is_term) advise_term(c, d, slice_trimmed(rest));
+}
+
+/* Returns true if `tokens` are those of a delivery: count, stream and consumer sequence, time, pending. */
+static bool is_ack_tail(struct slice tokens) { return tokens.n && subject_token_count(tokens) == 5; }
+
+static bool next_number(struct slice *tokens, uint64_t *out)
+{
+	ptrdiff_t dot = slice_find(*tokens, '.');
+	struct slice token = dot < 0 ? *tokens : slice_first(*tokens, (size_t)dot);
+	*tokens = dot < 0 ? SLICE_NULL : slice_from(*tokens, (size_t)dot + 1);
+	return slice_to_u64(token, out) == OK;
+}
+
+bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
+	struct slice reply, struct sink *from)
+{
+	return consumers_ack_with_reason(consumers, consumer, tokens, payload, SLICE_NULL, reply, from);
+}
+
+bool consumers_ack_with_reason(struct consumers *consumers, struct slice consumer, struct slice tokens,
+	struct slice payload, struct slice reason, struct slice reply, struct sink *from)
+{
+	struct consumer *c = consumers_find(consumers, consumer);
+	struct delivery d;
+	uint64_t stored_ns;
+	if (!c || c->config.ack_policy == ACK_NONE || c->config.annotation || !is_ack_tail(tokens)) return false;
+	if (consumer_is_frozen(c)) return false;
+	if (!consumers->leading || c->leader.deleting) return true;
+	if (!next_number(&tokens, &d.count) || !next_number(&tokens, &d.sseq) || !next_number(&tokens, &d.cseq))
+		return true;
+	d.stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;
+	apply_kind(c, &d, payload, reason, reply, from);
+	consumer_restart_idle_timer(c);
+	consumer_wake(c);
+	return true;
+}

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sends a message to the next waiting request that accepts it, and makes it pending. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+#include "delivery/deliver.h"
+
+#include <stdio.h>
+
+static size_t ack_reply(struct consumer *c, char *to, size_t text_size, uint64_t count, const struct stream_msg *m,
+	uint64_t cseq, uint64_t pending)
+{
+	const uint64_t tail[] = { count, m->seq, cseq, (uint64_t)m->time_ns, pending };
+	size_t n = consumer_ack_prefix(c).n;
+	ASSERT(n + COUNT_OF(tail) * (U64_TEXT_MAX + 1) <= text_size);
+	memcpy(to, c->ack_prefix.p, n);
+	for (size_t i = 0; i < COUNT_OF(tail); i++) {
+		if (i) to[n++] = '.';
+		n += u64_text(to + n, tail[i]);
+	}
+	return n;
+}
+
+static void strip_body(const struct stream_msg *m, struct msg *out, struct buf *header)
+{
+	char size[24];
+	header_resume(header, m->header);
+	int n = snprintf(size, sizeof size, "%zu", m->payload.n);
+	(void)header_append(header, SLICE("Nats-Msg-Size"), slice_of(size, (size_t)n));
+	out->header = buf_slice(header);
+	out->payload = SLICE_NULL;
+}
+
+static void add_pin_id(const struct consumer *c, struct msg *out, struct buf *header)
+{
+	struct slice id = consumer_pin_id(c);
+	if (id.n == 0) return;
+	if (header->n == 0) header_resume(header, out->header);
+	(void)header_append(header, SLICE("Nats-Pin-Id"), id);
+	out->header = buf_slice(header);
+}
+
+static struct request *next_request(struct consumer *c)
+{
+	while (!list_is_empty(&c->leader.waiting)) {
+		struct request *q = CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn);
+		if (request_has_subscriber(q)) return q;
+		request_free(q);
+	}
+	return NULL;
+}
+
+/* A subscriber may be denied single subjects. Its other messages must not wait for those, unless sending one removes it
+ * from the stream. */
+static bool request_would_lose(const struct request *q, const struct msg *m)
+{
+	const struct consumer *c = q->consumer;
+	if (c->config.ack_policy != ACK_NONE || stream_config(c->set->stream)->retention == STREAM_LIMITS) return false;
+	const struct msg delivery = { .subject = m->subject, .to = request_reply(q), .reply = m->reply };
+	return !router_has_receiver(&c->set->account->router, &delivery);
+}
+
+/* Returns the next request that accepts a message of this size, and ends requests that do not. NULL: none is left. */
+static struct request *request_for(struct consumer *c, const struct msg *m, uint64_t size)
+{
+	struct request *q;
+	size_t passed = 0;
+	while ((q = next_request(c)) != NULL && passed < c->leader.waiting_count) {
+		enum priority_turn turn = priority_turn_of(q);
+		if (turn == TURN_LATER || request_would_lose(q, m)) {
+			list_remove(&q->link_by_turn);
+			request_enqueue(q);
+			passed++;
+		} else if (turn == TURN_NEVER) {
+			request_end(q, "423 Nats-Wrong-Pin-Id", true);
+		} else if (q->bytes_left < 0 || size <= (uint64_t)q->bytes_left) {
+			priority_taken(q);
+			return q;
+		} else {
+			request_end(q, q->is_probe ? PULL_STATUS_READY : PULL_STATUS_TOO_LARGE, true);
+		}
+	}
+	return NULL;
+}
+
+/* Records a delivery as pending until it is acknowledged, or with ack policy none until it is logged. */
+static void note_delivery(struct consumer *c, const struct stream_msg *m, struct pending *p, struct receiver *to)
+{
+	if (c->config.ack_policy == ACK_NONE && !consumers_need_msg_meta(c->set)) return;
+	if (!p && c->pending.off_filter_max_seq >= m->seq)
+		p = pending_find(c, m->seq); /* it was resent before its turn */
+	if (!p) {
+		p = pending_add(c, m->seq, c->leader.sent_cseq, 1, c->leader.active_ns);
+	} else {
+		if (p->count == 1) c->pending.redelivered_count++;
+		/* cseq remains that of the first delivery: the floor depends on it */
+		p->count += p->count < UINT32_MAX; /* 0 would mean that it was never delivered */
+		p->time_ns = c->leader.active_ns;
+		p->due_ns = 0;
+		p->phase = PENDING_RUNNING;
+		if (!p->first_time_ns) p->first_time_ns = p->time_ns;
+	}
+	pending_recount(p);
+	pending_await_answer(p, c->leader.active_ns);
+	if (to) to->refs++;
+	receiver_unref(p->receiver);
+	p->receiver = to;
+	if (order_is_unread(p)) order_place(p, m);
+	p->changed = true;
+	p->place = m->place;
+	p->stored_ns = m->time_ns;
+	if (pending_lacks_priority(p)) pending_set_priority(p, m->subject);
+	pending_set_msg_meta(p, m);
+	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
+	if (c->config.ack_policy == ACK_NONE) {
+		consumer_end_pending(p);
+	} else if (c->config.annotation) {
+		consumer_unschedule(p); /* a pump asks for redeliveries itself */
+	} else {
+		(void)pending_set_due(p, 0, true); /* the timer is set once, after all messages of a read */
+	}
+}
+
+/* Charges a message to the request and moves it behind the other requests. */
+static void request_charge(struct request *q, uint64_t size)
+{
+	struct consumer *c = q->consumer;
+	ASSERT(q->left > 0 && (q->bytes_left < 0 || size <= (uint64_t)q->bytes_left));
+	q->left--;
+	q->delivered_any = true;
+	if (q->bytes_left >= 0) q->bytes_left -= (int64_t)size;
+	if (q->heartbeat_ns) io_timer_start(c->set->io, &q->heartbeat, q->heartbeat_ns);
+	list_remove(&q->link_by_turn);
+	request_enqueue(q);
+}
+
+/* Sends m to the next request. p is the pending message of a redelivery, or NULL for the first delivery. */
+enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct pending *p)
+{
+	char reply[700]; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
+	ASSERT(p ? p->sseq == m->seq && !p->acking : !consumer_has_taken(c, m->seq));
+	if (c->set->withheld.count && sorted_map_get(&c->set->withheld, m->seq)) {
+		c->leader.awaits_cancel = true;
+		return NOBODY;
+	}
+	if (consumer_awaits_rate(c)) return NOBODY;
+	if (c->push) consumer_push_announce_epochs(c);
+	if (c->push && !p && m->seq > c->leader.sent_sseq + 1) consumer_push_explain_gap(c, m->seq);
+	uint64_t left = consumer_num_pending(c), cseq = c->leader.sent_cseq + 1;
+	if (!p && left) left--;
+	uint64_t waiting = left + order_held_count(c) + consumer_resent_waiting(c);
+	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? (uint64_t)p->count + 1 : 1, m, cseq, waiting);
+	struct buf header = { 0 };
+	struct msg out = { .subject = m->subject,
+		.reply = slice_of(reply, reply_n),
+		.header = m->header,
+		.payload = m->payload,
+		.from = consumer_push_sink(c),
+		.account = c->set->account,
+		.flags = c->config.ack_policy == ACK_NONE ? MSG_NEEDS_NO_ACK : 0 };
+	if (c->config.headers_only) {
+		strip_body(m, &out, &header);
+	} else if (header_has_status(m->header)) { /* stored by an earlier version */
+		header.n = header_strip(buf_reserve(&header, m->header.n + 2), m->header, HEADER_EDGE_STORE);
+		out.header = buf_slice(&header);
+	}
+	uint64_t size = out.subject.n + reply_n + out.header.n + out.payload.n; /* the size as clients count it */
+	struct request *q = request_for(c, &out, size);
+	if (!q) {
+		buf_deinit(&header);
+		return NOBODY;
+	}
+	out.to = request_reply(q);
+	out.audience = q->audience;
+	add_pin_id(c, &out, &header);
+	consumer_spend(c, MSG_WORK + u64_max(size, m->payload.n) / 8 * EIGHT_BYTES_WORK);
+	/* change the state before sending: the receiver may ack before router_publish returns */
+	c->leader.sent_cseq = cseq;
+	c->leader.active_ns = io_wall_ns(c->set->io);
+	if (!p) {
+		if (c->replay.sent_ns == 0 || m->time_ns > c->replay.time_ns) c->replay.time_ns = m->time_ns;
+		c->replay.sent_ns = c->leader.active_ns;
+		consumer_take(c, m->seq, left + 1);
+	} else if (c->lanes) {
+		c->lanes->retry_has_turn = false;
+	}
+	if (c->rate.interval_ns) rate_charge(c);
+	note_delivery(c, m, p, q->receiver);
+	if (c->set->tracer) consumer_trace_delivery(c, m);
+	consumer_log_soon(c);
+	request_charge(q, size);
+	(void)router_publish(&c->set->account->router, &out);
+	if (c->push) {
+		consumer_push_sent(c, size);
+	} else if (q->left == 0 && q->bytes_left > 0) {
+		request_end(q, "409 Batch Completed", true);
+	} else if (q->left == 0 || q->bytes_left == 0) { /* the client counts too, and expects no status */
+		request_free(q);
+	}
+	buf_deinit(&header);
+	return SENT;
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A stream that was put back, or created again, has other messages under the sequences that workers still hold. Their acks
+ * must not end those. The subject of an ack has the stored time of its message, which shows the difference.
+ *
+ * A wrong clock can make a true ack look stale. The message is then delivered again, and that delivery's ack counts,
+ * because the leader knows the stored time by then. */
+#include "thebes/stale_acks.h"
+
+#include "delivery/delivery.h"
+#include "thebes/stream/clock.h"
+#include "thebes/stream/epochs.h"
+
+#define STORED_TIME_MIN_NS ((int64_t)100000000000000000) /* 1973; less is 0, 1, or a time in a coarser unit */
+
+/* Programs that make the subject themselves, from a sequence, fill in a small number or the present time. */
+static bool ack_time_is_made_up(const struct consumer *c, int64_t time_ns)
+{
+	if (time_ns < STORED_TIME_MIN_NS) return true;
+	return time_ns >= stream_leader_since_ns(c->set->stream) && !time_is_ahead(time_ns, io_wall_ns(c->set->io));
+}
+
+bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns)
+{
+	struct epochs epochs;
+	if (p && p->sseq != sseq) p = NULL;
+	if ((p && p->stored_ns == time_ns) || ack_time_is_made_up(c, time_ns)) return false;
+	if (p && p->stored_ns) return true;
+	if (p && p->time_ns && time_is_ahead(time_ns, p->time_ns)) return true; /* stored after that delivery */
+
+	stream_epochs(c->set->stream, &epochs);
+	const struct epoch *epoch = epochs_find(&epochs, sseq);
+	return epoch && time_ns < epoch->began_ns;
+}
+
+void consumer_refuse_stale_ack(struct consumer *c, struct slice reply, enum msg_audience audience)
+{
+	if (reply.n == 0) return;
+	consumer_send_status(
+		c, (struct reply_to) { reply, audience }, SLICE_NULL, SLICE("NATS/1.0 503 " STALE_ACK_TEXT "\r\n\r\n"));
+}

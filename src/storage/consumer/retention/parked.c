@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Dead letters that are full may be set to discard nothing. A message that fails for good is then parked: it stays pending
+ * and is not delivered, until there is room for its dead letter. An ack still ends it.
+ *
+ * A refusal is replicated as PENDING_REFUSED. After the last delivery, a new leader parks the message again when it finds
+ * that the ack wait is over. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+
+enum { PARKED_MAX = 1000 }; /* from so many on, a consumer delivers no new messages */
+
+static bool consumer_lacks_room(const struct consumer *c)
+{
+	const struct consumers *all = c->set;
+	if (!all->dead_letters || !dead_letters_are_full(all->stream, all->failing_count)) return false;
+	return !c->config.is_local && (stream_config(all->stream)->stages.dead_letters.is_on || c->config.annotation);
+}
+
+bool pending_lacks_room(const struct pending *p)
+{
+	const struct consumer *c = p->consumer;
+	return consumer_lacks_room(c) && !consumer_dead_letter(c, p->sseq);
+}
+
+void pending_take_room(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (p->takes_room || c->config.is_local || consumer_dead_letter(c, p->sseq)) return;
+	p->takes_room = true;
+	c->pending.failing_count++;
+	c->set->failing_count++;
+}
+
+void pending_release_room(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (!p->takes_room) return;
+	ASSERT(c->pending.failing_count > 0 && c->set->failing_count >= c->pending.failing_count);
+	p->takes_room = false;
+	c->pending.failing_count--;
+	c->set->failing_count--;
+}
+
+void pending_park(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	ASSERT(!p->acking);
+	consumer_unschedule(p);
+	if (order_is_held(p)) return; /* until it is the first of its key */
+	p->queue = QUEUE_PARKED;
+	heap_insert(&c->leader.parked, &p->link_by_due, p->sseq);
+	pending_recount(p);
+	c->set->awaits_room = true;
+	order_pass_parked(p);
+}
+
+bool pending_park_refused(struct pending *p, struct slice reason)
+{
+	struct consumer *c = p->consumer;
+	if (!pending_lacks_room(p)) return false;
+	if (reason.n) pending_set_reason(p, reason);
+	p->phase = PENDING_REFUSED;
+	pending_park(p);
+	pending_log_change(p);
+	c->log.is_due = true;
+	consumer_mark_dirty(c);
+	return true;
+}
+
+struct pending *consumer_next_parked(struct consumer *c)
+{
+	if (c->leader.parked.count == 0 || consumer_lacks_room(c)) return NULL;
+	return CONTAINER_OF(heap_min(&c->leader.parked), struct pending, link_by_due);
+}
+
+uint64_t consumers_parked_count(const struct consumers *consumers)
+{
+	uint64_t count = 0;
+	LIST_EACH (node, &consumers->by_id)
+		count += CONTAINER_OF(node, struct consumer, link_by_id)->leader.parked.count;
+	return count;
+}
+
+/* A pump ends its messages in order, so it cannot park one. It may pass the limit by the messages that it has. */
+bool consumer_is_stopped_by_failures(const struct consumer *c)
+{
+	return c->leader.parked.count >= PARKED_MAX || (c->config.annotation && consumer_lacks_room(c));
+}
+
+void consumers_check_room(struct consumers *consumers)
+{
+	if (!consumers->awaits_room || dead_letters_are_full(consumers->stream, consumers->failing_count)) return;
+	consumers->awaits_room = false;
+	consumers_stream_changed(consumers);
+}

@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* With retention ack, a message that no consumer needs is dropped, although its producer has a PubAck. A station with
+ * `needs_group` drops only what a group has finished:
+ *
+ *   no group would get a new message                 it is refused (consumers_would_take)
+ *   the last group of a stored message is removed    it stays for the next group (consumers_on_has_interest)
+ *   the filters of all its groups have changed       each group that skips it makes a dead letter (where.c)
+ *
+ * Flows and mirrors are internal readers. Their consumers keep the jobs that they have not read, but run none, so they
+ * are no groups. Applying an ack does not know that difference, and must stay the same in every version. So the leader
+ * decides: unless it is sure of a group, it logs the ack of a reader in the form that removes nothing and starts a
+ * sweep. The sweep reads the job, and removes it if a group has finished it. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "retention/queue_groups.h"
+
+#include "thebes/station_inbox.h"
+#include "thebes/stream/schedules.h"
+
+bool consumers_need_group(const struct consumers *consumers)
+{
+	const struct stream_config *config = consumers->stream ? stream_config(consumers->stream) : NULL;
+	return config && config->stages.needs_group && config->retention == STREAM_INTEREST;
+}
+
+/* The name also identifies the consumer of a flow that a restore has left without its flow. */
+static bool consumer_is_internal_reader(const struct consumer *c)
+{
+	const bool is_of_flow = c->config.annotation || slice_has_prefix(c->name, SLICE(INBOX_NAME_PREFIX));
+	return c->config.durable && !c->config.is_local && (is_of_flow || consumer_feeds_source(c));
+}
+
+bool consumer_is_group(const struct consumer *c)
+{
+	return c->config.durable && !c->config.is_local && !consumer_is_internal_reader(c);
+}
+
+uint64_t consumers_internal_reader_count(const struct consumers *consumers)
+{
+	uint64_t count = 0;
+	if (!consumers_need_group(consumers)) return 0;
+	LIST_EACH (node, &consumers->by_id)
+		count += consumer_is_internal_reader(CONTAINER_OF(node, struct consumer, link_by_id));
+	return count;
+}
+
+/* ---- the groups that would get a message ---- */
+
+struct taker_search {
+	const struct stream_msg *msg;
+	const struct consumer *except; /* may be NULL */
+	uint64_t work;
+};
+
+static bool search_passes_over(const struct taker_search *s, const struct consumer *c)
+{
+	if (c == s->except || c->leader.deleting || !consumer_is_group(c)) return true;
+	if (s->msg->seq < c->applied.covered_from_sseq && !consumer_needs(c, s->msg->seq)) return true;
+	return s->msg->seq <= c->leader.sent_sseq && consumer_starts_behind(c, s->msg);
+}
+
+static bool is_no_unfiltered_taker(struct consumer *c, void *arg)
+{
+	return search_passes_over(arg, c) || c->where.condition;
+}
+
+static bool is_no_filtered_taker(struct consumer *c, void *arg)
+{
+	struct taker_search *s = arg;
+	return search_passes_over(s, c) || !where_may_match(c, s->msg, &s->work);
+}
+
+bool consumers_find_taker(
+	const struct consumers *consumers, const struct stream_msg *m, const struct consumer *except, uint64_t *work)
+{
+	struct taker_search s = { m, except, 0 };
+	const bool is_found = !interest_each(consumers, m->subject, is_no_unfiltered_taker, &s) ||
+			      !interest_each(consumers, m->subject, is_no_filtered_taker, &s);
+	*work += s.work;
+	return is_found;
+}
+
+static bool is_no_internal_reader(struct consumer *c, void *arg)
+{
+	(void)arg;
+	return !consumer_is_internal_reader(c);
+}
+
+/* A station without groups goes on feeding its flows and mirrors. It keeps these jobs for a later group. */
+bool consumers_would_take(const struct consumers *consumers, const struct stream_msg *m, uint64_t *work)
+{
+	if (!consumers_need_group(consumers) || consumers_find_taker(consumers, m, NULL, work)) return true;
+	return !consumers_first_group(consumers) && !interest_each(consumers, m->subject, is_no_internal_reader, NULL);
+}
+
+const struct consumer *consumers_first_group(const struct consumers *consumers)
+{
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (consumer_is_group(c) && !c->leader.deleting) return c;
+	}
+	return NULL;
+}
+
+/* ---- messages that no consumer needs ---- */
+
+/* A follower does not know how far the leader has skipped. */
+void consumer_on_filter_change(struct consumer *c)
+{
+	struct stream_state stream;
+	stream_state(c->set->stream, &stream);
+	c->applied.covered_from_sseq = u64_max(
+		c->applied.covered_from_sseq, (c->set->leading ? consumer_highest_taken(c) : stream.last_seq) + 1);
+}
+
+/* Returns true for a group that has had its present filters since before it reached the message. */
+static bool consumer_covers(const struct consumer *c, uint64_t seq)
+{
+	return consumer_is_group(c) && seq >= c->applied.covered_from_sseq;
+}
+
+static bool may_have_left_out(struct consumer *c, void *arg)
+{
+	const struct stream_msg *m = ((const struct taker_search *)arg)->msg;
+	return !consumer_covers(c, m->seq) || (!consumer_dead_letter(c, m->seq) && !where_surely_matches(c, m));
+}
+
+bool consumers_have_finished(const struct consumers *consumers, const struct stream_msg *m)
+{
+	return !interest_each(consumers, m->subject, may_have_left_out, &(struct taker_search) { .msg = m });
+}
+
+struct job_range consumers_finished_range(const struct consumers *consumers)
+{
+	struct job_range range = { .first = UINT64_MAX };
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		const uint64_t last = u64_max(c->applied.delivered_sseq, c->applied.ahead.highest_sseq);
+		if (!consumer_covers(c, last)) continue;
+		range.first = u64_min(range.first, c->applied.covered_from_sseq);
+		range.end = u64_max(range.end, last + 1);
+	}
+	return range;
+}
+
+static bool may_never_finish(struct consumer *c, void *seq)
+{
+	return !consumer_covers(c, *(const uint64_t *)seq) || c->where.condition || c->leader.deleting;
+}
+
+/* When a plain ack is applied, a group that is sure to get the job either still needs it or has finished it. A request
+ * in progress may change that group before. */
+bool queue_keeps(const struct pending *p)
+{
+	const struct consumers *consumers = p->consumer->set;
+	uint64_t seq = p->sseq;
+	if (!consumers_need_group(consumers) || !consumer_is_internal_reader(p->consumer)) return false;
+	if (p->ending != ENDING_ACKED || !p->subject_n) return false;
+
+	return !list_is_empty(&consumers->creates) ||
+	       interest_each(consumers, slice_of(p->subject, p->subject_n), may_never_finish, &seq);
+}
+
+uint64_t consumers_first_unclaimed(const struct consumers *consumers)
+{
+	struct stream_state stream;
+	stream_state(consumers->stream, &stream);
+	if (!consumers_need_group(consumers) || stream.msgs == 0 ||
+		stream_station_schedules_after(consumers->stream, 0) ||
+		consumers->interest_version != consumers->interest_swept)
+		return 0;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!c->config.durable || consumer_needs(c, stream.first_seq)) return 0;
+	}
+	return stream.first_seq;
+}
+
+/* ---- a further group ---- */
+
+void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config)
+{
+	const char *stream = stream_config(consumers->stream)->name;
+	const struct consumer *first = consumers_need_group(consumers) ? consumers_first_group(consumers) : NULL;
+	const char *partition = strrchr(stream, '$');
+	const bool is_plain = config->durable && !config->is_local && !config->sourcing &&
+			      config->ack_policy != ACK_FLOW_CONTROL && !strchr(config->name, '~');
+	if (!first || !is_plain || (partition && strcmp(partition, "$1") != 0)) return;
+	diag_line(consumers->diag, DIAG_WARN,
+		"JetStream: the queue %s gets the group %s beside %s. Each group runs every job; if that is a mistake, "
+		"remove "
+		"it with `thebes group rm`",
+		stream, config->name, first->config.name);
+}

@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* retention — which messages the stream has to keep: interest, work queues and dead letters. */
+#ifndef THEBES_CONSUMER_RETENTION_H
+#define THEBES_CONSUMER_RETENTION_H
+
+#include "consumer_internal.h"
+
+/* interest.c */
+void interest_init(struct consumers *consumers, uint64_t seed);
+void interest_deinit(struct consumers *consumers); /* call it when all consumers are freed */
+void interest_begin(struct consumer *c);           /* call it when the filters are set */
+void interest_end(struct consumer *c);
+typedef bool interest_fn(struct consumer *c, void *arg);
+/* Calls `each` for the consumers whose filters match. Stops and returns false when `each` returns false. The order
+ * differs between replicas, so applied state must not depend on it. */
+bool interest_each(const struct consumers *consumers, struct slice subject, interest_fn *each, void *arg);
+/* The same for filter sets. */
+typedef bool filter_set_fn(struct filter_set *f, void *arg);
+bool interest_each_set(const struct consumers *consumers, struct slice subject, filter_set_fn *each, void *arg);
+/* From now on the consumer is visited for each matching message that is stored or removed. */
+void interest_watch(struct consumer *c, enum watched_event event);
+
+/* stream_events.c */
+extern const struct stream_consumer_ops consumer_stream_ops;
+/* Returns true if the consumer has not finished this message of a matching subject, as of the applied records. */
+bool consumer_needs(const struct consumer *c, uint64_t seq);
+
+/* failures.c */
+const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq); /* NULL */
+bool consumer_is_resent(const struct consumer *c, uint64_t sseq);
+/* Makes the end of the pending message a dead letter; call consumer_end_pending next. Returns false if the stream keeps
+ * no dead letters. An empty reason leaves the last error. */
+bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
+void pending_set_reason(struct pending *p, struct slice reason);
+static inline struct slice pending_last_error(const struct pending *p) { return slice_of(p->reason, p->reason_n); }
+void pending_meta_from_dead_letter(struct pending *p);
+/* Returns true if the message is not being delivered, and is a dead letter or is about to become one. */
+bool consumer_has_failed(const struct consumer *c, uint64_t sseq);
+void consumer_ack_failed(struct consumer *c, uint64_t sseq); /* an ack for such a message has arrived */
+void consumer_log_late_acks(struct consumer *c);
+void consumer_apply_late_acks(struct consumer *c, struct slice acks);
+/* Applies the end of a delivery: adds the dead letter, or with DEAD_NONE removes it. */
+void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome);
+const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is not pending yet; NULL */
+struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l); /* makes it pending and due */
+uint64_t consumer_resent_waiting(const struct consumer *c); /* number of those that are not pending yet */
+void consumer_dead_letters_print(struct buf *b, const struct consumer *c);
+/* For struct stream_consumer_ops. */
+void consumers_on_expiring(void *arg, const struct dead_letter *l);
+uint64_t consumers_expiring_count(void *arg, uint64_t seq, struct slice subject);
+bool consumers_on_resend(void *arg, const struct dead_letter *l);
+void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
+
+/* parked.c */
+bool pending_lacks_room(const struct pending *p); /* among the dead letters, for its own */
+void pending_park(struct pending *p);
+/* Returns true if the refused message has to wait for room. Otherwise call pending_fail. */
+must_check bool pending_park_refused(struct pending *p, struct slice reason);
+static inline bool pending_is_parked(const struct pending *p) { return p->queue == QUEUE_PARKED; }
+struct pending *consumer_next_parked(struct consumer *c);       /* for which there is room; NULL */
+bool consumer_is_stopped_by_failures(const struct consumer *c); /* it delivers no new messages until there is room */
+void consumers_check_room(struct consumers *consumers);         /* marks the consumers that have waited for it */
+void pending_take_room(struct pending *p);
+void pending_release_room(struct pending *p);
+
+/* work_queue.c */
+enum { KEPT_FAILURES_FORMAT_LEVEL = 6 };
+/* Returns true if the job stays in its work queue after this ack, because another consumer has not finished it. */
+bool work_queue_keeps(const struct pending *p);
+bool consumer_awaits_job(const struct consumer *c, uint64_t seq); /* of a matching subject */
+bool work_queue_may_release(const struct consumers *consumers, uint64_t seq, struct slice subject);
+/* Call these two while the record is applied, and the third when leadership begins or ends. */
+void work_queue_on_deleted(const struct consumer *c);
+void work_queue_on_created(const struct consumer *c);
+void work_queue_lead(struct consumers *consumers);
+
+/* sweep_range.c: a stream_narrow_fn */
+uint64_t consumers_narrow_sweep(void *arg, uint64_t *first, uint64_t *end);
+
+/* interest_sweep.c */
+void consumers_interest_shrank(struct consumers *consumers);                /* by a deletion or new filters */
+void consumers_sweep_finished(struct consumers *consumers);                 /* finished messages remain */
+void consumers_apply_swept(struct consumers *consumers, struct slice body); /* applies a SWEPT record */
+void consumers_sweep(struct consumers *consumers);                          /* starts a sweep if one is needed */
+void consumers_stop_sweep(struct consumers *consumers);
+/* The value of interest_version and interest_swept in the state store. */
+void interest_capture(struct consumers *consumers, struct state_batch *batch, struct slice key, bool all);
+void interest_checkpointed(struct consumers *consumers);
+void interest_restore(struct consumers *consumers, struct slice v);
+
+#endif

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* scheduling — when a message may be delivered: ack waits, retry delays, priorities, keys and rates. */
+#ifndef THEBES_CONSUMER_SCHEDULING_H
+#define THEBES_CONSUMER_SCHEDULING_H
+
+#include "consumer_internal.h"
+
+static inline struct heap *pending_due_heap(const struct pending *p) { return &p->consumer->leader.due[p->priority]; }
+
+/* Returns the message whose next delivery has the earliest time, or NULL. */
+static inline struct pending *consumer_first_retry(const struct consumer *c)
+{
+	struct heap_node *first = heap_min(&c->leader.due[0]);
+	for (unsigned i = PRIORITY_FIRST; i <= c->leader.priority_max; i++) {
+		struct heap_node *node = heap_min(&c->leader.due[i]);
+		if (node && (!first || node->key < first->key)) first = node;
+	}
+	return first ? CONTAINER_OF(first, struct pending, link_by_due) : NULL;
+}
+
+static inline bool consumer_has_due_retry(const struct consumer *c)
+{
+	const struct pending *p = consumer_first_retry(c);
+	return p && p->link_by_due.key <= io_now_ns(c->set->io);
+}
+
+/* retry.c */
+/* Gives a group the defaults of its station. `old` may be NULL. */
+void retry_config_adapt(
+	struct consumer_config *c, const struct consumers *consumers, const struct consumer *old, struct slice request);
+must_check bool retry_config_check(const struct consumer_config *c, struct js_error *e);
+void retry_configure(struct consumer *c);                 /* sets c->retry_delays from the configuration */
+uint64_t pending_retry_delay_ns(const struct pending *p); /* after its last delivery, with jitter; 0: none */
+/* Returns the time of its retry by the wall clock, which may have passed; 0 if it does not wait for one. */
+int64_t pending_retry_ns(const struct pending *p);
+uint64_t consumer_occupied_count(const struct consumer *c); /* pending messages that count towards max_ack_pending */
+
+/* redelivery.c */
+void consumer_retry_later(struct consumer *c); /* delivers again in a few seconds */
+/* Schedules the redelivery after delay_ns; 0: after the ack wait. */
+void consumer_schedule(struct pending *p, uint64_t delay_ns);
+void pending_set_priority(struct pending *p, struct slice subject); /* of one that lacks it */
+void consumer_unschedule(struct pending *p);
+/* Schedules the redelivery of all pending messages: after their ack wait, counted from the last delivery, or at the
+ * time that a client requested. Call it when leadership begins or the ack wait changes. */
+void consumer_reschedule(struct consumer *c);
+void pending_reschedule(struct pending *p); /* the same for one; a message that was never delivered is due at once */
+uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count); /* the wait after delivery number `count` */
+bool pending_is_on_last_delivery(const struct pending *p);
+/* Returns true if a message is due for redelivery. */
+bool consumer_has_due(struct consumer *c);
+
+/* order.c */
+must_check bool order_config_check(const struct consumer_config *c, struct js_error *e);
+void order_configure(struct consumer *c); /* sets c->order from the configuration; call consumer_reschedule next */
+void order_free(struct consumer *c);
+void order_lead(struct consumer *c, bool leading); /* forgets all keys; a leader reads them again */
+void order_add(struct pending *p);                 /* a new pending message; its key is unread */
+void order_remove(struct pending *p);              /* needs c->order; the next message of the key becomes due */
+/* For consumer_discard_pending: the keys then belong to their messages, and the last one of a key frees it. */
+void order_forget_keys(struct consumer *c);
+void order_release_key(struct pending *p);
+bool order_is_unread(const struct pending *p);
+/* Returns a message that must be read before anything is delivered, or NULL. */
+struct pending *order_first_unread(const struct consumer *c);
+void order_place(struct pending *p, const struct stream_msg *m); /* reads the key of an unread message */
+void order_pass_parked(struct pending *p);   /* lets a resent dead letter pass the parked first message of p's key */
+bool order_is_held(const struct pending *p); /* behind another message of its key */
+/* Needs c->order. Returns true if the next new message must not be sent now: the consumer has then moved past it. */
+must_check bool order_hold_new(struct consumer *c, const struct stream_msg *m);
+bool order_has_capacity(const struct consumer *c); /* needs c->order; for a new message, sent or held */
+/* Returns true if a held message may become due without any action of a client. */
+bool order_may_deliver_soon(const struct consumer *c);
+/* Ends partly filled pull requests while messages are held: their clients may acknowledge only after the batch. */
+void order_end_blocked_requests(struct consumer *c);
+uint64_t order_held_count(const struct consumer *c);
+uint64_t order_count_behind(const struct pending *p);   /* 0 unless it is the first of an ordered key */
+uint64_t order_waiting_count(const struct consumer *c); /* held and deferred messages */
+bool order_can_hold(const struct consumer *c);
+bool order_is_full(const struct consumer *c); /* no more messages can be held, and none deferred */
+void per_key_recount(struct pending *p);      /* per_key.c: for pending_recount; needs p->key */
+
+/* priorities.c */
+bool filters_cover_lanes(const struct consumer_config *c, const char *stream);
+must_check bool consumer_config_allows_priorities(
+	const struct consumer_config *c, const char *stream, enum js_error_id id, struct js_error *e);
+
+/* rate.c */
+must_check bool rate_config_check(const struct consumer_config *c, struct js_error *e);
+void rate_configure(struct consumer *c);
+void rate_lead(struct consumer *c);
+void rate_allow_first(struct consumer *c); /* the next delivery need not wait */
+void rate_count_partitions(struct consumers *all);
+/* These need a rate. */
+uint64_t rate_wait_ns(const struct consumer *c); /* until the next delivery */
+void rate_charge(struct consumer *c);
+void rate_end_requests(struct consumer *c); /* those that must not wait for the next delivery */
+static inline bool consumer_awaits_rate(const struct consumer *c) { return c->rate.interval_ns && rate_wait_ns(c); }
+
+#endif

@@ -1,0 +1,264 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A consumer in a backup of its stream: its configuration, and its pending and given up messages. Only applied records
+ * count, as for the messages: an ack in flight may still remove its message, or become a dead letter. */
+#include "retention/retention.h"
+#include "state/state.h"
+
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "thebes/consumer_owned.h"
+#include "thebes/json.h"
+
+/* A message that was never delivered (order.c) has the time 0. */
+static void print_pending(struct buf *b, const struct consumer *c)
+{
+	bool any = false;
+	LIST_EACH (node, &c->pending.by_seq) {
+		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!consumer_has_applied(c, p->sseq)) continue;
+		if (!any) json_begin_object(b, "pending");
+		json_key_u64(b, p->sseq);
+		json_begin(b);
+		json_put_u64(b, "Sequence", u64_max(p->cseq, 1));
+		json_put_i64(b, "Timestamp", p->count ? p->time_ns : 0);
+		if (p->phase) json_put_u64(b, "thebes_phase", p->phase);
+		if (p->phase == PENDING_FAILED) json_put_i64(b, "thebes_due", p->due_ns);
+		if (p->reason_n) json_put_text(b, "thebes_reason", pending_last_error(p));
+		json_end_object(b);
+		any = true;
+	}
+	if (any) json_end_object(b);
+}
+
+/* Prints the number of redeliveries. Messages that reached max_deliver appear only here. */
+static void print_redelivered(struct buf *b, const struct consumer *c)
+{
+	bool any = false;
+	LIST_EACH (node, &c->pending.by_seq) {
+		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!consumer_has_applied(c, p->sseq) || p->count <= 1) continue;
+		if (!any) json_begin_object(b, "redelivered");
+		json_key_u64(b, p->sseq);
+		json_put_u64(b, NULL, p->count - 1);
+		any = true;
+	}
+	for (uint64_t seq = 0; (seq = seq_set_next(&c->applied.given_up, seq + 1)) != 0;) {
+		if (!any) json_begin_object(b, "redelivered");
+		json_key_u64(b, seq);
+		json_put_i64(b, NULL, c->config.max_deliver);
+		any = true;
+	}
+	if (any) json_end_object(b);
+}
+
+static void print_ahead(struct buf *b, const struct consumer *c)
+{
+	struct buf bytes = { 0 }, text = { 0 };
+	if (!ahead_encode(&c->applied.ahead, &bytes, &(uint64_t) { 0 }, SIZE_MAX)) return;
+	base64_encode(&text, buf_slice(&bytes));
+	json_put_text(b, "thebes_ahead", buf_slice(&text));
+	buf_deinit(&bytes);
+	buf_deinit(&text);
+}
+
+void consumer_backup_print(struct buf *b, const struct consumer *c)
+{
+	uint64_t cseq, sseq;
+	consumer_ack_floor(c, &cseq, &sseq);
+	if (c->config.annotation) sseq = u64_min(sseq, c->applied.ended_sseq); /* as in consumer_copy_encode */
+	json_begin(b);
+	json_key(b, "config");
+	const struct consumer_config config = consumer_config_in_effect(c);
+	consumer_config_print(b, &config);
+	json_begin_object(b, "state");
+	json_begin_object(b, "delivered");
+	json_put_u64(b, "consumer_seq", c->applied.delivered_cseq);
+	json_put_u64(b, "stream_seq", c->applied.delivered_sseq);
+	json_end_object(b);
+	json_begin_object(b, "ack_floor");
+	json_put_u64(b, "consumer_seq", u64_min(cseq, c->applied.delivered_cseq));
+	json_put_u64(b, "stream_seq", u64_min(sseq, c->applied.delivered_sseq));
+	json_end_object(b);
+	print_pending(b, c);
+	print_redelivered(b, c);
+	print_ahead(b, c);
+	json_end_object(b);
+	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
+	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
+	if (c->config.is_local) json_put_u64(b, "thebes_missed", c->applied.missed_count);
+	json_end_object(b);
+}
+
+/* ---- reading ---- */
+
+void consumer_backup_deinit(struct consumer_backup *b)
+{
+	mem_free(b->config);
+	mem_free(b->msgs);
+	buf_deinit(&b->reasons);
+	if (b->ahead) ahead_deinit(b->ahead);
+	mem_free(b->ahead);
+	*b = (struct consumer_backup) { 0 };
+}
+
+bool consumer_backup_set_config(struct consumer_backup *b, struct slice name, struct slice json,
+	const struct stream_config *s, struct js_error *e)
+{
+	struct buf text = { 0 };
+	struct create_request w;
+	json_begin(&text);
+	json_key(&text, "config");
+	buf_append_slice(&text, json);
+	json_end_object(&text);
+	bool good = create_request_parse(&w, buf_slice(&text), e);
+	buf_clear(&text);
+	if (good) {
+		mem_free(w.config.name);
+		w.config.name = mem_zalloc(name.n + 1);
+		memcpy(w.config.name, name.p, name.n);
+		if (w.config.num_replicas > s->num_replicas) w.config.num_replicas = s->num_replicas;
+		good = consumer_config_check(&w.config, s, e);
+		consumer_config_print(&text, &w.config);
+		mem_free(b->config);
+		b->config = mem_strdup(buf_str(&text));
+		consumer_config_deinit(&w.config);
+		mem_free(w.stream_name);
+	}
+	buf_deinit(&text);
+	return good;
+}
+
+void consumer_backup_set_owner(struct consumer_backup *b, struct slice owner)
+{
+	struct consumer_config config;
+	struct buf text = { 0 };
+	if (!consumer_config_parse_stored(&config, slice_of_str(b->config))) return;
+	mem_free(config.owner);
+	config.owner = config.deliver_subject && owner.n ? consumer_text(owner) : NULL;
+	consumer_config_print_stored(&text, &config);
+	mem_free(b->config);
+	b->config = mem_strdup(buf_str(&text));
+	consumer_config_deinit(&config);
+	buf_deinit(&text);
+}
+
+void consumer_backup_add(struct consumer_backup *b, const struct consumer_backup_msg *m)
+{
+	if (b->msg_count == b->msg_cap) {
+		b->msg_cap = b->msg_cap ? b->msg_cap * 2 : 16;
+		b->msgs = mem_realloc(b->msgs, b->msg_cap * sizeof *b->msgs);
+	}
+	b->msgs[b->msg_count++] = *m;
+}
+
+static int by_sseq(const void *a, const void *b)
+{
+	uint64_t x = ((const struct consumer_backup_msg *)a)->sseq, y = ((const struct consumer_backup_msg *)b)->sseq;
+	return x < y ? -1 : x > y;
+}
+
+void consumer_backup_finish(struct consumer_backup *b)
+{
+	size_t n = 0;
+	if (b->msg_count) qsort(b->msgs, b->msg_count, sizeof *b->msgs, by_sseq);
+	for (size_t i = 0; i < b->msg_count; i++) {
+		struct consumer_backup_msg *last = n ? &b->msgs[n - 1] : NULL, m = b->msgs[i];
+		if (last && last->sseq == m.sseq) {
+			if (m.cseq && !last->cseq) { /* the entry of the pending message has its failure */
+				m.redelivered = last->redelivered > m.redelivered ? last->redelivered : m.redelivered;
+				*last = m;
+			}
+			last->cseq = u64_max(last->cseq, m.cseq);
+			last->time_ns = last->time_ns > m.time_ns ? last->time_ns : m.time_ns;
+			last->redelivered = last->redelivered > m.redelivered ? last->redelivered : m.redelivered;
+		} else {
+			b->msgs[n++] = m;
+		}
+	}
+	b->msg_count = n;
+}
+
+static bool parse_pair(const json_t *state, const char *key, uint64_t *cseq, uint64_t *sseq)
+{
+	const json_t *pair = js_json_get(state, key);
+	return pair && js_json_u64(js_json_get(pair, "consumer_seq"), cseq) &&
+	       js_json_u64(js_json_get(pair, "stream_seq"), sseq);
+}
+
+void consumer_backup_set_note(struct consumer_backup *b, struct consumer_backup_msg *m, struct pending_note note)
+{
+	const struct slice reason = dead_reason_cut(note.reason);
+	m->phase = note.phase;
+	m->due_ns = note.phase == PENDING_FAILED && note.due_ns > 0 ? note.due_ns : 0;
+	m->reason_at = b->reasons.n;
+	m->reason_n = reason.n;
+	buf_append_slice(&b->reasons, reason);
+}
+
+static struct pending_note parse_note(const json_t *value)
+{
+	const json_int_t phase = json_integer_value(js_json_get(value, "thebes_phase"));
+	return (struct pending_note) { json_integer_value(js_json_get(value, "thebes_due")),
+		phase > 0 && phase < PENDING_PHASE_COUNT ? (enum pending_phase)phase : PENDING_RUNNING,
+		json_slice(js_json_get(value, "thebes_reason")), 0 };
+}
+
+/* Adds the members of `pending` or `redelivered`, whose keys are sequences. */
+static bool parse_msgs(struct consumer_backup *b, json_t *object, bool is_pending)
+{
+	const char *key;
+	json_t *value;
+	uint64_t time = 0, redelivered = 0;
+	json_object_foreach(object, key, value)
+	{
+		struct consumer_backup_msg m = { 0 };
+		if (slice_to_u64(slice_of_str(key), &m.sseq) != OK || m.sseq == 0) return false;
+		if (is_pending) {
+			if (!js_json_u64(js_json_get(value, "Sequence"), &m.cseq) || m.cseq == 0) return false;
+			if (!js_json_u64(js_json_get(value, "Timestamp"), &time) || time > INT64_MAX) return false;
+			m.time_ns = (int64_t)time;
+			consumer_backup_set_note(b, &m, parse_note(value));
+		} else {
+			if (!js_json_u64(value, &redelivered)) return false;
+			m.redelivered = (uint32_t)u64_min(redelivered, INT32_MAX);
+		}
+		consumer_backup_add(b, &m);
+	}
+	return true;
+}
+
+static bool parse_ahead(struct consumer_backup *b, const json_t *text)
+{
+	struct buf bytes = { 0 };
+	if (!text) return true;
+	if (!b->ahead) b->ahead = NEW(struct ahead);
+	const bool is_valid =
+		base64_decode(&bytes, json_slice(text)) && ahead_decode(b->ahead, buf_slice(&bytes)) == OK;
+	buf_deinit(&bytes);
+	return is_valid;
+}
+
+bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct slice json,
+	const struct stream_config *s, struct js_error *e)
+{
+	json_t *root = js_json_load(json, e);
+	if (!root) return false;
+	json_t *config = js_json_get(root, "config"), *state = js_json_get(root, "state");
+	char *text = json_is_object(config) ? json_dumps(config, JSON_COMPACT) : NULL;
+	bool good = text && parse_pair(state, "delivered", &b->delivered_cseq, &b->delivered_sseq) &&
+		    parse_pair(state, "ack_floor", &b->floor_cseq, &b->floor_sseq) &&
+		    parse_msgs(b, js_json_get(state, "pending"), true) &&
+		    parse_msgs(b, js_json_get(state, "redelivered"), false) &&
+		    parse_ahead(b, js_json_get(state, "thebes_ahead"));
+	if (!good) (void)js_error_set(e, JS_INVALID_JSON, "no configuration or state");
+	good = good && consumer_backup_set_config(b, name, slice_of_str(text), s, e);
+	struct slice owner = slice_of_str(json_string_value(js_json_get(root, "thebes_owner")));
+	if (good && owner.n) consumer_backup_set_owner(b, owner);
+	b->is_local = json_is_true(js_json_get(root, LOCAL_KEY));
+	if (!js_json_u64(js_json_get(root, "thebes_missed"), &b->missed_count)) b->missed_count = 0;
+	consumer_backup_finish(b);
+	free(text);
+	json_decref(root);
+	return good;
+}

@@ -1,0 +1,322 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A consumer for another region:
+ *
+ *   i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 config n | config JSON | ahead | message …
+ *   ahead     u64 0 | u64 n | the encoding of ahead.h (format level 8); or nothing
+ *   message   u64 sseq | u64 cseq (0: given up) | i64 time of the delivery | u64 redeliveries | failure, or nothing
+ *   failure   u64 0 | i64 time of the retry | u64 phase | u64 reason n | reason (format level 8)
+ *
+ * Only applied records count. An ack in flight may still become a dead letter, or remove its message. */
+#include "thebes/consumer_copy.h"
+
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "state/state.h"
+#include "thebes/consumer_owned.h"
+#include "thebes/stream/sources.h"
+
+#define NEW_CONSUMER_NS ((int64_t)SECONDS(3)) /* its mirror subscribes, and reaches the catalogue of this node */
+enum { COPY_HEAD_BYTES = 48, COPY_MSG_BYTES = 32, COPY_RECORDS_MIN = 4, COPY_RECORD_MSGS = 256, COPY_MORE_BYTES = 512 };
+enum { COPY_ROWS_BYTES_MAX = STREAM_ENTRY_MSGS_MAX * COPY_RECORD_MSGS * COPY_MSG_BYTES }; /* in any entry */
+
+bool consumer_is_copied(const struct consumer *c) { return consumer_config_is_copied(&c->config); }
+bool consumer_belongs_to_source(const struct consumer *c) { return consumer_serves_source(&c->config); }
+bool consumer_has_acks_in_flight(const struct consumer *c)
+{
+	return c->pending.acking_count > 0 || c->log.late_acks.n > 0;
+}
+
+static void copy_append_words(struct buf *b, const uint64_t *words, size_t count)
+{
+	for (size_t i = 0; i < count; i++) buf_append_le64(b, words[i]);
+}
+
+static bool annotation_is_of_copy(struct slice annotation)
+{
+	return slice_has_prefix(annotation, SLICE(OWNED_COPY_ANNOTATION));
+}
+bool consumer_awaits_pump(const struct consumer *c) { return annotation_is_of_copy(consumer_annotation(c)); }
+
+struct slice consumer_copy_note(const struct consumer *c)
+{
+	return consumer_awaits_pump(c) ? slice_from(consumer_annotation(c), strlen(OWNED_COPY_ANNOTATION)) : SLICE_NULL;
+}
+
+static void copy_print_config(struct buf *b, const struct consumer_config *config, struct slice note)
+{
+	struct consumer_config borrowed = *config;
+	struct buf annotation = { 0 };
+	buf_append_str(&annotation, OWNED_COPY_ANNOTATION);
+	buf_append_slice(&annotation, note);
+	if (config->annotation) borrowed.annotation = consumer_text(buf_slice(&annotation));
+	consumer_config_print_stored(b, &borrowed);
+	mem_free(borrowed.annotation);
+	buf_deinit(&annotation);
+}
+
+static void copy_append_ahead(struct buf *b, const struct ahead *a)
+{
+	struct buf bytes = { 0 };
+	if (!ahead_encode(a, &bytes, &(uint64_t) { 0 }, SIZE_MAX)) return;
+	copy_append_words(b, (const uint64_t[]) { 0, bytes.n }, 2);
+	buf_append_slice(b, buf_slice(&bytes));
+	buf_deinit(&bytes);
+}
+
+/* Sets the arguments of stream_entry_begin for a consumer of this size. Returns false if it exceeds an entry. */
+static bool copy_fits_entry(const struct stream *s, size_t config_bytes, uint64_t rows_bytes, bool has_ahead,
+	size_t *count, uint64_t *bytes)
+{
+	*count = COPY_RECORDS_MIN + (has_ahead ? 1 : 0) + rows_bytes / COPY_MSG_BYTES / COPY_RECORD_MSGS;
+	*bytes = config_bytes + rows_bytes + COPY_MORE_BYTES;
+	return rows_bytes == 0 || (*count <= STREAM_ENTRY_MSGS_MAX && *bytes <= stream_entry_bytes_max(s, *count));
+}
+
+static uint64_t copy_ahead_bytes(const struct ahead *a)
+{
+	struct buf encoded = { 0 };
+	copy_append_ahead(&encoded, a);
+	const uint64_t bytes = encoded.n + encoded.n / 64; /* each part has a head */
+	buf_deinit(&encoded);
+	return bytes;
+}
+
+/* A failure is encoded with COPY_MSG_BYTES, and stored with twice as many. */
+static bool copy_fits(const struct consumer *c, uint64_t plain_bytes, uint64_t failure_count, uint64_t bytes_max)
+{
+	const uint64_t encoded_bytes = plain_bytes + failure_count * COPY_MSG_BYTES;
+	struct buf config = { 0 };
+	if (encoded_bytes == 0) return true;
+
+	copy_print_config(&config, &c->config, SLICE_NULL);
+	const bool fits = encoded_bytes <= bytes_max &&
+			  copy_fits_entry(c->set->stream, config.n, encoded_bytes + failure_count * COPY_MSG_BYTES,
+				  true, &(size_t) { 0 }, &(uint64_t) { 0 });
+	buf_deinit(&config);
+	return fits;
+}
+
+enum consumer_extent consumer_copy_measure(const struct consumer *c, uint64_t bytes_max)
+{
+	const uint64_t plain_bytes = (c->pending.map.count + c->applied.given_up.count) * COPY_MSG_BYTES +
+				     copy_ahead_bytes(&c->applied.ahead);
+	uint64_t failure_count = 0, phase_count = 0, reasons_bytes = 0;
+	if (plain_bytes > COPY_ROWS_BYTES_MAX) return EXTENT_REWOUND; /* this bounds the loop */
+
+	LIST_EACH (node, &c->pending.by_seq) {
+		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		failure_count += p->phase || p->reason_n;
+		phase_count += p->phase != 0;
+		reasons_bytes += p->reason_n;
+	}
+
+	if (copy_fits(c, plain_bytes + reasons_bytes, failure_count, bytes_max)) return EXTENT_WHOLE;
+	return copy_fits(c, plain_bytes, phase_count, bytes_max) ? EXTENT_WITHOUT_REASONS : EXTENT_REWOUND;
+}
+
+/* Returns the sequence before the first message that is pending or given up, at most the floor. */
+static uint64_t copy_rewound_seq(const struct consumer *c, uint64_t floor_sseq)
+{
+	struct list *first = list_first(&c->pending.by_seq);
+	const uint64_t given_up = seq_set_next(&c->applied.given_up, 1);
+	uint64_t seq = u64_min(floor_sseq, c->applied.delivered_sseq);
+	if (first) seq = u64_min(seq, CONTAINER_OF(first, struct pending, link_by_seq)->sseq - 1);
+	return given_up ? u64_min(seq, given_up - 1) : seq;
+}
+
+void consumer_copy_encode(
+	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent)
+{
+	struct buf json = { 0 };
+	copy_print_config(&json, &c->config, note);
+	/* The floor becomes the copy's consumer_ended_seq, so it must not pass messages that were only removed. */
+	uint64_t floor_sseq =
+		c->config.annotation ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
+	uint64_t delivered_sseq = c->applied.delivered_sseq;
+	if (extent == EXTENT_REWOUND) delivered_sseq = floor_sseq = copy_rewound_seq(c, floor_sseq);
+	const uint64_t head[] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, delivered_sseq,
+		c->applied.floor_cseq, floor_sseq, json.n };
+	copy_append_words(b, head, COUNT_OF(head));
+	buf_append_slice(b, buf_slice(&json));
+	buf_deinit(&json);
+	if (extent == EXTENT_REWOUND) return;
+
+	if (with_failures) copy_append_ahead(b, &c->applied.ahead);
+	LIST_EACH (node, &c->pending.by_seq) {
+		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		const uint64_t words[] = { p->sseq, u64_max(p->cseq, 1), p->count ? (uint64_t)p->time_ns : 0,
+			p->count ? p->count - 1 : 0 };
+		copy_append_words(b, words, COUNT_OF(words));
+		const struct slice reason = extent == EXTENT_WHOLE ? pending_last_error(p) : SLICE_NULL;
+		if (!with_failures || (!p->phase && !reason.n)) continue;
+		copy_append_words(
+			b, (const uint64_t[]) { 0, p->phase ? (uint64_t)p->due_ns : 0, p->phase, reason.n }, 4);
+		buf_append_slice(b, reason);
+	}
+	for (uint64_t seq = 0; (seq = seq_set_next(&c->applied.given_up, seq + 1)) != 0;)
+		copy_append_words(b, (const uint64_t[]) { seq, 0, 0, 0 }, 4);
+}
+
+static bool copy_decode_config(struct consumer_backup *out, struct slice name, struct slice json,
+	const struct stream_config *s, consumer_note_filter *filter)
+{
+	struct consumer_config config;
+	struct buf text = { 0 }, note = { 0 };
+	if (!consumer_config_parse_stored(&config, json)) return false;
+	if (config.num_replicas > s->num_replicas) config.num_replicas = s->num_replicas;
+	bool is_valid = name.n && slice_eq_str(name, config.name) && consumer_config_is_copied(&config) &&
+			(!config.annotation || annotation_is_of_copy(slice_of_str(config.annotation))) &&
+			subject_is_literal(name) && slice_find(name, '.') < 0 &&
+			consumer_config_check(&config, s, &(struct js_error) { 0 });
+	if (is_valid && config.annotation)
+		filter(&note, slice_of_str(config.annotation + strlen(OWNED_COPY_ANNOTATION)));
+	if (is_valid) copy_print_config(&text, &config, buf_slice(&note));
+	out->config = mem_strdup(buf_str(&text));
+	out->is_owned = config.annotation != NULL;
+	consumer_config_deinit(&config);
+	buf_deinit(&text);
+	buf_deinit(&note);
+	return is_valid;
+}
+
+/* Advances *in past the failure of the message, if one follows. Returns false if it is invalid. */
+static bool copy_decode_failure(struct consumer_backup *out, struct consumer_backup_msg *m, struct slice *in)
+{
+	if (in->n < COPY_MSG_BYTES || le64_get(in->p) != 0) return true;
+	const uint64_t phase = le64_get(in->p + 16), reason_n = le64_get(in->p + 24);
+	if (phase >= PENDING_PHASE_COUNT || reason_n > in->n - COPY_MSG_BYTES) return false;
+	consumer_backup_set_note(out, m,
+		(struct pending_note) { (int64_t)le64_get(in->p + 8), (enum pending_phase)phase,
+			slice_of(in->p + COPY_MSG_BYTES, reason_n), 0 });
+	*in = slice_from(*in, COPY_MSG_BYTES + reason_n);
+	return true;
+}
+
+static bool copy_decode_ahead(struct consumer_backup *out, struct slice *in)
+{
+	if (in->n < 16 || le64_get(in->p) != 0) return true;
+	const struct slice bytes = slice_first(slice_from(*in, 16), le64_get(in->p + 8));
+	const bool is_whole = bytes.n == le64_get(in->p + 8);
+	*in = slice_from(*in, 16 + bytes.n);
+	out->ahead = NEW(struct ahead);
+	return is_whole && ahead_decode(out->ahead, bytes) == OK;
+}
+
+/* Returns the size of the rows of the messages, at most. */
+static uint64_t copy_rows_bytes(const struct consumer_backup *b)
+{
+	uint64_t bytes = b->msg_count * COPY_MSG_BYTES + (b->ahead ? copy_ahead_bytes(b->ahead) : 0);
+	for (size_t i = 0; i < b->msg_count; i++)
+		if (b->msgs[i].phase || b->msgs[i].reason_n)
+			bytes += (uint64_t)2 * COPY_MSG_BYTES + b->msgs[i].reason_n;
+	return bytes;
+}
+
+bool consumer_copy_decode(struct consumer_backup *out, struct slice name, struct slice in,
+	const struct stream_config *s, consumer_note_filter *filter)
+{
+	if (in.n < COPY_HEAD_BYTES || le64_get(in.p + 40) > in.n - COPY_HEAD_BYTES) return false;
+	struct slice json = slice_of(in.p + COPY_HEAD_BYTES, le64_get(in.p + 40));
+	*out = (struct consumer_backup) { .created_ns = (int64_t)le64_get(in.p),
+		.delivered_cseq = le64_get(in.p + 8),
+		.delivered_sseq = le64_get(in.p + 16),
+		.floor_cseq = le64_get(in.p + 24),
+		.floor_sseq = u64_min(le64_get(in.p + 32), le64_get(in.p + 16)) };
+	in = slice_from(in, COPY_HEAD_BYTES + json.n);
+	if (!copy_decode_ahead(out, &in)) return false;
+	while (in.n >= COPY_MSG_BYTES) {
+		struct consumer_backup_msg m = { .sseq = le64_get(in.p),
+			.cseq = le64_get(in.p + 8),
+			.time_ns = (int64_t)le64_get(in.p + 16),
+			.redelivered = (uint32_t)u64_min(le64_get(in.p + 24), INT32_MAX) };
+		in = slice_from(in, COPY_MSG_BYTES);
+		if (m.sseq == 0 || m.time_ns < 0 || !copy_decode_failure(out, &m, &in)) return false;
+		if (m.sseq <= out->delivered_sseq || (out->ahead && ahead_has(out->ahead, m.sseq)))
+			consumer_backup_add(out, &m);
+	}
+	consumer_backup_finish(out);
+	return in.n == 0 && out->created_ns >= 0 && out->delivered_sseq < UINT64_MAX &&
+	       copy_decode_config(out, name, json, s, filter);
+}
+
+uint64_t consumer_copy_highest_seq(const struct consumer_backup *b)
+{
+	return u64_max(b->delivered_sseq, b->ahead ? b->ahead->highest_sseq : 0);
+}
+
+void consumer_copy_limit(struct consumer_backup *b, uint64_t seq)
+{
+	b->delivered_sseq = u64_min(b->delivered_sseq, seq);
+	b->floor_sseq = u64_min(b->floor_sseq, seq);
+	if (b->ahead) ahead_limit(b->ahead, seq);
+	if (b->ahead) ahead_advance(b->ahead, b->delivered_sseq);
+	while (b->msg_count && b->msgs[b->msg_count - 1].sseq > seq) b->msg_count--;
+}
+
+enum err consumer_copy_delete(struct consumer *c)
+{
+	struct buf record = { 0 };
+	record_delete(&record, c->id);
+	enum err e = stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
+	buf_deinit(&record);
+	return e;
+}
+
+bool consumer_copy_may_not_fit(struct slice bytes, const struct stream *s)
+{
+	return !copy_fits_entry(s, 0, 2 * (uint64_t)bytes.n, true, &(size_t) { 0 }, &(uint64_t) { 0 });
+}
+
+uint64_t consumer_copy_bytes_with_failures_max(struct slice bytes)
+{
+	return (uint64_t)bytes.n / COPY_MSG_BYTES * (2 * COPY_MSG_BYTES + DEAD_REASON_BYTES_MAX);
+}
+
+enum consumer_extent consumer_copy_fit(
+	struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes)
+{
+	enum consumer_extent extent = EXTENT_WHOLE;
+	while (!copy_fits_entry(s, strlen(b->config), copy_rows_bytes(b), b->ahead != NULL, count, bytes)) {
+		extent = b->reasons.n ? EXTENT_WITHOUT_REASONS : EXTENT_REWOUND;
+		if (b->reasons.n) { /* the position matters more */
+			for (size_t i = 0; i < b->msg_count; i++) b->msgs[i].reason_n = 0;
+			buf_clear(&b->reasons);
+			continue;
+		}
+		consumer_copy_limit(b, b->msg_count ? u64_min(b->floor_sseq, b->msgs[0].sseq - 1) : b->floor_sseq);
+	}
+	return extent;
+}
+
+/* The successor takes the id of the old consumer, because a copy is replaced many times in a second. */
+enum err consumers_replace(
+	struct consumers *consumers, struct slice name, struct consumer_backup *b, struct stream_req *r)
+{
+	struct consumer *old = consumers_find(consumers, name);
+	if (old && old->config.is_local) old = NULL; /* it is renamed when the record is applied */
+	b->id = old ? old->id : 0;
+	enum err e = old ? consumer_copy_delete(old) : OK;
+	return e == OK ? consumers_restore_backup(consumers, b, r) : e;
+}
+
+struct source_consumers consumers_review_sources(struct consumers *consumers, bool removes_unused)
+{
+	struct source_consumers found = { 0 };
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!c->config.sourcing || c->leader.deleting) continue;
+		bool is_local =
+			slice_has_prefix(slice_of_str(c->config.deliver_subject), SLICE(SOURCE_LOCAL_INBOX "."));
+		bool is_counted = is_local && c->config.durable, is_unused = is_counted && !consumer_push_is_bound(c);
+		bool is_old = io_wall_ns(consumers->io) - c->created_ns > NEW_CONSUMER_NS;
+		found.used += is_counted && !is_unused;
+		found.unused += is_unused;
+		if (!c->config.durable || (removes_unused && is_unused && is_old)) consumer_propose_removal(c);
+	}
+	return found;
+}
+
+void consumers_propose_acks(struct consumers *consumers)
+{
+	LIST_EACH (node, &consumers->by_id) consumer_log_acks(CONTAINER_OF(node, struct consumer, link_by_id));
+}

@@ -1,0 +1,190 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The state of a job. That of a pending message changes only by events, also at the end of its ack wait. Each event
+ * calls pending_recount, so the numbers of all states are known without a walk. */
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+
+#include "thebes/consumer_message.h"
+#include "thebes/stream/schedules.h"
+
+enum { LIST_EXAMINED_MAX = 20000, NEIGHBOURS_TRIED = 64 };
+
+const char *job_state_name(enum job_state state)
+{
+	static const char *const names[] = { "delayed", "waiting", "running", "retrying", "dead", "gone" };
+	ASSERT(state <= JOB_GONE);
+	return names[state];
+}
+
+enum job_state job_state_of_name(struct slice name)
+{
+	enum job_state state = 0;
+	while (state < JOB_GONE && !slice_eq_str(name, job_state_name(state))) state++;
+	return state;
+}
+
+/* ---- one job ---- */
+
+static enum job_state pending_state(const struct pending *p)
+{
+	if (p->acking) return p->failure || p->ending == ENDING_GIVEN_UP ? JOB_DEAD : JOB_GONE;
+	if (pending_is_parked(p) || p->phase == PENDING_REFUSED) return JOB_DEAD;
+	if (p->count == 0) return JOB_WAITING;
+	const bool is_due = heap_is_linked(&p->link_by_due) && p->queue != QUEUE_DEADLINES;
+	return is_due || p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_RUNNING;
+}
+
+/* A report of progress has moved the end of the ack wait, which is replicated. */
+int64_t pending_progress_ns(const struct pending *p)
+{
+	if (p->state != JOB_RUNNING || !p->due_ns) return 0;
+	const int64_t reported_ns = p->due_ns - (int64_t)consumer_ack_wait_ns(p->consumer, p->count);
+	const int64_t now_ns = io_wall_ns(p->consumer->set->io);
+	return reported_ns > now_ns ? now_ns : reported_ns > p->time_ns ? reported_ns : p->time_ns;
+}
+
+/* Without retry delays, the end of an ack wait leaves no time of the wall clock. */
+static int64_t pending_due_ns(const struct pending *p)
+{
+	struct io *io = p->consumer->set->io;
+	if (p->state != JOB_RETRYING) return 0;
+	if (p->phase == PENDING_FAILED) return pending_retry_ns(p);
+	return io_wall_ns(io) + (int64_t)(p->link_by_due.key - io_now_ns(io));
+}
+
+struct job_status pending_job(const struct pending *p)
+{
+	struct job_status job = { .state = p->state,
+		.seq = p->sseq,
+		.deliveries = p->count,
+		.progress_ns = pending_progress_ns(p),
+		.due_ns = pending_due_ns(p),
+		.last_error = pending_last_error(p),
+		.held_count = order_count_behind(p) };
+	ASSERT(p->state == pending_state(p) || p->acking);
+	if (p->count == 0) return job;
+	job.first_delivery_ns = p->first_time_ns ? p->first_time_ns : p->time_ns;
+	job.last_delivery_ns = p->time_ns;
+	if (p->receiver) job.member = slice_of(p->receiver->actor, p->receiver->actor_n);
+	return job;
+}
+
+struct job_status consumer_job(const struct consumer *c, uint64_t seq, const struct stream_msg *m)
+{
+	const struct pending *p = pending_find(c, seq);
+	if (p) return pending_job(p);
+	const struct message_progress progress = consumer_message_progress(c, seq, m);
+	const struct dead_letter *letter = consumer_dead_letter(c, seq);
+	struct job_status job = { .state = JOB_GONE, .seq = seq };
+	struct stream_schedule schedule;
+	if (progress.state == MESSAGE_DEAD_LETTER || progress.state == MESSAGE_GIVEN_UP) {
+		job.state = JOB_DEAD;
+		job.deliveries = (uint32_t)progress.deliveries;
+	} else if (progress.state == MESSAGE_DELAYED && stream_schedule_next(c->set->stream, seq, &schedule)) {
+		job.state = JOB_DELAYED;
+		job.due_ns = schedule.at_ns;
+	} else if (progress.state == MESSAGE_WAITING || progress.state == MESSAGE_RESENT) {
+		job.state = JOB_WAITING;
+	}
+	if (letter) job.last_error = letter->reason;
+	return job;
+}
+
+/* ---- numbers ---- */
+
+void pending_recount(struct pending *p)
+{
+	uint64_t *counts = p->consumer->pending.by_state;
+	ASSERT(counts[p->state] > 0);
+	counts[p->state]--;
+	p->state = pending_state(p);
+	counts[p->state]++;
+	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
+	if (p->key) per_key_recount(p);
+}
+
+void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
+{
+	const uint64_t resent = c->set->dead_letters ? dead_letters_resent_count(c->set->dead_letters, c->name) : 0;
+	/* The consumer skips a schedule only when it reaches it. Whether one passes a filter is not known. */
+	const uint64_t schedules =
+		c->config.filter_count ? 0 : stream_station_schedules_after(c->set->stream, c->leader.sent_sseq);
+	struct stream_state stream;
+	stream_state(c->set->stream, &stream);
+	s->jobs[JOB_DELAYED] = stream.delayed_count;
+	s->jobs[JOB_WAITING] = s->unread - u64_min(s->unread, schedules);
+	s->jobs[JOB_RUNNING] = c->pending.by_state[JOB_RUNNING];
+	s->jobs[JOB_RETRYING] = c->pending.by_state[JOB_RETRYING];
+	s->jobs[JOB_DEAD] = c->pending.by_state[JOB_DEAD] + c->applied.given_up.count + s->dead_letters - resent;
+	s->has_due_retry = consumer_has_due_retry(c);
+	s->refused_ns = c->leader.refused_ns;
+}
+
+/* ---- lists ---- */
+
+/* Returns the node of the first pending message from this sequence on, or the head of the list. A cursor names a pending
+ * message, and if that has ended since, one of its neighbours mostly has not. */
+static struct list *pending_seek(const struct consumer *c, uint64_t from)
+{
+	const struct list *head = &c->pending.by_seq;
+	struct list *at = head->next;
+	if (at == head || CONTAINER_OF(head->prev, struct pending, link_by_seq)->sseq < from) return head->prev->next;
+	for (uint64_t seq = from; seq < from + NEIGHBOURS_TRIED; seq++) {
+		struct pending *p = pending_find(c, seq);
+		if (p) return &p->link_by_seq;
+	}
+	while (CONTAINER_OF(at, struct pending, link_by_seq)->sseq < from) at = at->next;
+	return at;
+}
+
+void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, job_status_fn *each, void *arg)
+{
+	for (struct list *at = pending_seek(c, from); at != &c->pending.by_seq; at = at->next) {
+		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
+		if (p->acking || p->count == 0) continue;
+		const struct job_status job = pending_job(p);
+		if (!each(arg, &job)) return;
+	}
+}
+
+/* Returns the lowest sequence from `from` on of a job that has this state without being pending; UINT64_MAX: none. */
+static uint64_t consumer_next_unpending(const struct consumer *c, enum job_state state, uint64_t from)
+{
+	uint64_t seq = state == JOB_DEAD ? seq_set_next(&c->applied.given_up, from) : 0;
+	if (state == JOB_WAITING && c->set->dead_letters) {
+		const struct dead_letter *l = dead_letters_next_resent(c->set->dead_letters, c->name, from);
+		if (l && l->seq <= c->leader.sent_sseq) seq = l->seq;
+	}
+	return seq ? seq : UINT64_MAX;
+}
+
+uint64_t consumer_each_job(
+	struct consumer *c, enum job_state state, uint64_t from, uint64_t max, job_status_fn *each, void *arg)
+{
+	struct list *head = &c->pending.by_seq, *at = c->pending.by_state[state] ? pending_seek(c, from) : head;
+	uint64_t other_seq = consumer_next_unpending(c, state, from);
+	for (size_t examined = 0; at != head || other_seq != UINT64_MAX; examined++) {
+		const struct pending *p = at != head ? CONTAINER_OF(at, struct pending, link_by_seq) : NULL;
+		const uint64_t seq = p ? u64_min(p->sseq, other_seq) : other_seq;
+		const bool is_pending = p && p->sseq == seq;
+		if (c->lanes && state == JOB_WAITING && seq > c->leader.sent_sseq)
+			break; /* listed with the unread ones */
+		if (is_pending) at = at->next;
+		if (seq == other_seq) other_seq = consumer_next_unpending(c, state, seq + 1);
+		if (examined == LIST_EXAMINED_MAX) return seq;
+		if (is_pending && p->state != state) continue;
+		const struct job_status job = consumer_job(c, seq, NULL);
+		if (job.state != state) continue;
+		if (max-- == 0 || !each(arg, &job)) return seq;
+	}
+	return 0;
+}
+
+void consumer_aim_at_unread(const struct consumer *c, struct stream_read *r)
+{
+	r->from = u64_max(r->from, c->leader.sent_sseq + 1);
+	r->filters = c->filters;
+	r->filter_count = c->config.filter_count;
+	r->with_dead = c->lanes && r->filter_count == 0; /* a resent one may be ahead of the position */
+}

@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Begins and ends the leadership of a consumer. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+
+#include <stdio.h>
+
+/* A stream with one replica has a second member while it moves. */
+static bool consumer_has_successor(const struct consumer *c)
+{
+	struct group_status status;
+	if (stream_config(c->set->stream)->num_replicas > 1) return true;
+	group_status(stream_group(c->set->stream), &status);
+	return status.member_count > 1;
+}
+
+/* Ends the waiting requests with a status if the stream is read-only from now on, or if another replica can serve
+ * them. Else drops them. */
+static void end_requests_without_leader(struct consumer *c)
+{
+	char status[512];
+	const char *doubt = c->leader.waiting_count ? stream_doubt(c->set->stream) : NULL;
+	if (doubt) (void)snprintf(status, sizeof status, "409 %s", doubt);
+	if (doubt) consumer_end_requests(c, status);
+	if (c->leader.waiting_count && consumer_has_successor(c)) consumer_end_requests_for_successor(c);
+	while (!list_is_empty(&c->leader.waiting))
+		request_free(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn));
+}
+
+/* Discards what no applied record contains. */
+static void pendings_step_down(struct consumer *c)
+{
+	memset(c->leader.due, 0, sizeof c->leader.due);
+	c->leader.deadlines = c->leader.parked = (struct heap) { 0 };
+	LIST_EACH_SAFE (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		p->link_by_due = (struct heap_node) { 0 };
+		list_remove_if_linked(&p->link_by_log);
+		if (p->acking) c->pending.acking_count--;
+		p->acking = p->changed = false;
+		p->queue = QUEUE_DUE;
+		pending_release_room(p);
+		p->ending = ENDING_ACKED;
+		p->failure = DEAD_NONE;
+		list_remove_if_linked(&p->link_by_silence);
+		pending_recount(p);
+		if (!p->logged) pending_free(p);
+	}
+	ASSERT(c->pending.acking_count == 0 && list_is_empty(&c->log.unlogged) && list_is_empty(&c->log.awaiting_meta));
+}
+
+/* A checkpoint restores the pending messages before the dead letters, so they are not yet marked as resent. */
+static void pendings_mark_resent(struct consumer *c)
+{
+	if (consumer_resent_waiting(c) == 0) return;
+	LIST_EACH (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (p->is_resent || !consumer_is_resent(c, p->sseq)) continue;
+		p->is_resent = true;
+		c->pending.resent_count++;
+	}
+}
+
+void consumer_lead(struct consumer *c, bool leading)
+{
+	struct io *io = c->set->io;
+	lanes_free(c);
+	c->reader.is_deferred = false;
+	if (!c->set->is_deleted) order_lead(c, leading);
+	c->leader.deleting = c->leader.is_rewinding = c->replay.has_caught_up = false;
+	c->leader.resent_from = 0;
+	buf_clear(&c->log.late_acks);
+	c->replay.sent_ns = 0;
+	c->replay.due_ns = 0;
+	if (!leading) {
+		group_confirmation_cancel(&c->leader.confirmation.group);
+		consumer_push_end(c);
+		end_requests_without_leader(c);
+		io_timer_stop(io, &c->leader.due_timer);
+		io_timer_stop(io, &c->leader.idle_timer);
+		io_timer_stop(io, &c->log.timer);
+		io_timer_stop(io, &c->leader.pause_timer);
+		pin_end(c, NULL);
+		c->log.is_due = c->log.has_unlogged_skips = false;
+		c->where.unevaluated_count = c->where.logged_unevaluated_count;
+		if (!c->set->is_deleted) pendings_step_down(c);
+		c->leader.sent_cseq = c->applied.delivered_cseq;
+		c->leader.sent_sseq = c->applied.delivered_sseq;
+		c->log.proposed_cseq = c->leader.sent_cseq;
+		new_msgs_forget(c);
+		consumer_count_end(c, false);
+		consumer_stop_lookup(c);
+		return;
+	}
+	c->log.proposed_cseq = c->leader.sent_cseq;
+	consumer_pending_changed(c);
+	c->count.is_first = c->count.is_unannounced = true;
+	consumer_fit_ahead(c);
+	pendings_mark_resent(c);
+	rate_lead(c);
+	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
+	consumer_reschedule(c);
+	consumer_await_answers(c);
+	consumer_push_begin(c);
+	consumer_resume_later(c);
+	consumer_restart_idle_timer(c);
+}

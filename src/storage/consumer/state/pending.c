@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Pending messages of a consumer: delivered, and not acknowledged yet. Every replica charges their memory to the
+ * account. Only a leader can limit it: it delivers no new messages while the account holds too much. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/state.h"
+#include "thebes/consumer_pending.h"
+#include "thebes/stream/sources.h"
+
+enum {
+	/* With the allocator's header, the slot in the map, and the row in a capture. */
+	PENDING_MEMORY_BYTES = sizeof(struct pending) + 96,
+	/* A consumer may always have so many, so that those that acknowledge do not stop for one that does not. */
+	PENDING_GUARANTEED = 8,
+};
+
+/* ---- memory ---- */
+
+void consumer_charge(struct consumer *c, size_t bytes)
+{
+	c->pending.bytes += bytes;
+	if (c->set->account) mem_quota_charge_lasting(&c->set->account->memory, bytes);
+}
+
+void consumer_release(struct consumer *c, size_t bytes)
+{
+	ASSERT(bytes <= c->pending.bytes);
+	c->pending.bytes -= bytes;
+	if (c->set->account) mem_quota_release_lasting(&c->set->account->memory, bytes);
+}
+
+bool consumer_lacks_memory(const struct consumer *c)
+{
+	return c->pending.map.count - c->pending.acking_count >= PENDING_GUARANTEED && c->set->account &&
+	       mem_quota_is_full_of_lasting(&c->set->account->memory);
+}
+
+bool consumer_awaits_memory(struct consumer *c)
+{
+	return c->set->leading && consumer_lacks_memory(c) && (consumer_num_pending(c) || consumer_resent_waiting(c));
+}
+
+void pending_set_subject(struct pending *p, struct slice subject)
+{
+	ASSERT(!p->subject);
+	p->subject_n = (uint16_t)subject.n;
+	p->subject = mem_dup(subject.p, subject.n);
+	consumer_charge(p->consumer, p->subject_n);
+}
+
+/* ---- the set of pending messages ---- */
+
+struct slice pending_key(const void *item) { return map_key_u64(&((const struct pending *)item)->sseq); }
+
+struct pending *pending_find(const struct consumer *c, uint64_t sseq)
+{
+	/* Acks mostly come in order. */
+	struct list *head = list_first(&c->pending.by_seq);
+	struct pending *first = head ? CONTAINER_OF(head, struct pending, link_by_seq) : NULL;
+	return first && first->sseq == sseq ? first : map_get(&c->pending.map, map_key_u64(&sseq));
+}
+
+size_t consumer_pending_count(const struct consumer *c) { return c->pending.map.count; }
+bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pending_find(c, seq) != NULL; }
+
+static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
+
+/* Sequences mostly ascend. Resent dead letters, priorities and keys add them anywhere, and need an index. */
+static void pending_insert(struct consumer *c, struct pending *p)
+{
+	struct list *head = &c->pending.by_seq, *before = head;
+	struct seq_set *index = &c->pending.index;
+	if (!list_is_empty(head) && pending_seq_at(head->prev) > p->sseq) before = head->next;
+	if (before != head && pending_seq_at(before) < p->sseq) {
+		if (index->count == 0)
+			LIST_EACH (node, head) seq_set_add(index, pending_seq_at(node));
+		ASSERT(index->count + 1 == c->pending.map.count);
+		before = &pending_find(c, seq_set_next(index, p->sseq))->link_by_seq;
+		ASSERT(pending_seq_at(before->prev) < p->sseq && p->sseq < pending_seq_at(before));
+	}
+	if (index->count) seq_set_add(index, p->sseq);
+	list_insert_before(before, &p->link_by_seq);
+}
+
+struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns)
+{
+	struct pending *p = mem_alloc(sizeof *p);
+	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
+	p->first_time_ns = count ? time_ns : 0;
+	c->pending.by_state[p->state]++;
+	pending_recount(p);
+	p->is_resent = consumer_is_resent(c, sseq);
+	c->pending.resent_count += p->is_resent;
+	void *old = map_put(&c->pending.map, p);
+	ASSERT(old == NULL);
+	pending_insert(c, p);
+	consumer_charge(c, PENDING_MEMORY_BYTES);
+	consumer_watch(c);
+	order_add(p);
+	return p;
+}
+
+static bool has_off_filter(const struct consumer *c)
+{
+	if (list_is_empty(&c->pending.by_seq)) return false;
+	const struct pending *first = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
+	return first->sseq <= c->pending.off_filter_max_seq;
+}
+
+void pending_mark_off_filter(struct consumer *c, uint64_t sseq)
+{
+	c->pending.off_filter_max_seq = u64_max(c->pending.off_filter_max_seq, sseq);
+	if (has_off_filter(c) && !list_is_linked(&c->link_by_off_filter))
+		list_push_back(&c->set->off_filter, &c->link_by_off_filter);
+}
+
+void pending_free(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	const struct pending *removed = map_del(&c->pending.map, map_key_u64(&p->sseq));
+	ASSERT(removed == p);
+	if (c->pending.index.count) seq_set_remove(&c->pending.index, p->sseq);
+	list_remove(&p->link_by_seq);
+	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
+	list_remove_if_linked(&p->link_by_log);
+	consumer_unschedule(p);
+	c->pending.by_state[p->state]--;
+	list_remove_if_linked(&p->link_by_silence);
+	if (c->order) order_remove(p);
+	ASSERT(!p->acking || c->pending.acking_count > 0);
+	ASSERT(p->count <= 1 || c->pending.redelivered_count > 0);
+	ASSERT(!p->is_resent || c->pending.resent_count > 0);
+	if (p->acking) c->pending.acking_count--;
+	pending_release_room(p);
+	if (p->count > 1) c->pending.redelivered_count--;
+	c->pending.resent_count -= p->is_resent;
+	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n);
+	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
+	pending_free_unlinked(p);
+}
+
+void pending_free_unlinked(struct pending *p)
+{
+	receiver_unref(p->receiver);
+	mem_free(p->reason);
+	if (p->trace) mem_free(p->trace);
+	mem_free(p->subject);
+	mem_free(p);
+}
+
+void consumer_update_floor(struct consumer *c)
+{
+	LIST_EACH (node, &c->pending.by_seq) {
+		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!p->logged || diag_fault(c->set->diag, FAULT_bug_floor_ahead)) continue;
+		c->applied.floor_sseq = u64_max(c->applied.floor_sseq,
+			u64_min(p->sseq - 1, c->applied.delivered_sseq)); /* resent ones may be ahead */
+		c->applied.floor_cseq = u64_max(c->applied.floor_cseq, p->cseq - 1);
+		return;
+	}
+	c->applied.floor_sseq = c->applied.delivered_sseq;
+	c->applied.floor_cseq = c->applied.delivered_cseq;
+}
+
+bool consumers_need_msg_meta(const struct consumers *consumers)
+{
+	return stream_config(consumers->stream)->retention != STREAM_LIMITS;
+}
+
+/* ---- the end of a row ---- */
+
+struct pending_note pending_note_of(const struct pending *p)
+{
+	return (struct pending_note) { p->due_ns, p->phase, pending_last_error(p), p->excused_count };
+}
+
+void pending_set_note(struct pending *p, const struct pending_note *note)
+{
+	p->due_ns = note->due_ns;
+	p->phase = diag_fault(p->consumer->set->diag, FAULT_bug_failure_not_replayed) ? PENDING_RUNNING : note->phase;
+	if (note->reason.n || p->reason) pending_set_reason(p, note->reason);
+	p->excused_count = note->excused_count;
+	pending_recount(p);
+}
+
+uint32_t pending_note_append(
+	struct buf *b, const struct consumers *consumers, struct pending_note note, int64_t since_ns, size_t row_bytes)
+{
+	const uint64_t left_ns = note.due_ns > since_ns ? (uint64_t)note.due_ns - (uint64_t)since_ns : 0;
+	const uint64_t ms = note.due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
+	const bool is_plain =
+		ms <= UINT32_MAX && note.phase == PENDING_RUNNING && note.reason.n == 0 && !note.excused_count;
+	ASSERT(note.reason.n <= DEAD_REASON_BYTES_MAX);
+	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
+	if (is_plain || stream_level_refusal(consumers->stream, RETRIES_FORMAT_LEVEL)) return 1;
+
+	const size_t added = 1 + (note.reason.n + row_bytes - 1) / row_bytes;
+	uint8_t *row = memset(buf_reserve(b, added * row_bytes), 0, added * row_bytes);
+	le64_put(row + 8, ms);
+	le16_put(row + 16, (uint16_t)note.reason.n);
+	row[18] = (uint8_t)note.phase;
+	le32_put(row + 20, note.excused_count);
+	if (note.reason.n) memcpy(row + row_bytes, note.reason.p, note.reason.n);
+	b->n += added * row_bytes;
+	return (uint32_t)(1 + added);
+}
+
+uint32_t pending_note_take(
+	struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, struct pending_note *out)
+{
+	ASSERT(count > 0 && rows->n >= row_bytes);
+	const uint8_t *next = rows->p + row_bytes;
+	count = size_min(count, rows->n / row_bytes);
+	const bool has_note = count > 1 && le64_get(next) == 0;
+	const uint64_t ms = has_note ? le64_get(next + 8) : le32_get(next - 4);
+	const int64_t delay_ns = (int64_t)MILLIS(u64_min(ms, INT64_MAX / NS_PER_MS));
+	size_t taken = 1;
+	*out = (struct pending_note) { 0 };
+	out->due_ns = ms == 0 ? 0 : since_ns > INT64_MAX - delay_ns ? INT64_MAX : since_ns + delay_ns;
+	if (has_note) {
+		out->reason = slice_of(next + row_bytes, size_min(le16_get(next + 16), (count - 2) * row_bytes));
+		if (next[18] < PENDING_PHASE_COUNT) out->phase = (enum pending_phase)next[18];
+		out->excused_count = le32_get(next + 20);
+		taken = 2 + (out->reason.n + row_bytes - 1) / row_bytes;
+	}
+	*rows = slice_from(*rows, taken * row_bytes);
+	return (uint32_t)taken;
+}

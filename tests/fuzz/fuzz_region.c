@@ -18,6 +18,16 @@ static void fuzz_consumer(const struct item *item)
 	consumer_backup_deinit(&b);
 }
 
+/* Valid parts are divided into records without a rest. */
+static void fuzz_parts(struct slice parts)
+{
+	if (!consumer_parts_are_valid(parts)) return;
+	for (uint64_t last_seq = 0; parts.n;) {
+		const struct slice record = consumer_parts_cut(&parts, &last_seq);
+		ASSERT(record.n > 0 && record.n <= CONSUMER_PART_BYTES_MAX && last_seq > 0);
+	}
+}
+
 /* An item that is written again is read as the same. */
 static void fuzz_items(struct slice in)
 {
@@ -30,7 +40,9 @@ static void fuzz_items(struct slice in)
 		ASSERT(is_read && written.n == 0);
 		item_append(&second, &again);
 		ASSERT(slice_eq(buf_slice(&first), buf_slice(&second)));
-		if (item.kind == ITEM_CONSUMER) fuzz_consumer(&item);
+		if (item_is_consumer(&item)) fuzz_consumer(&item);
+		fuzz_parts(item.delta.changed);
+		fuzz_parts(item.delta.scanned);
 	}
 	buf_deinit(&first);
 	buf_deinit(&second);
@@ -57,6 +69,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (read_open(&request, &(struct read_head) { 0 })) fuzz_items(request);
 	if (chunk_open(&chunk, &(struct chunk_head) { 0 })) fuzz_items(chunk);
 	fuzz_items(in);
+	fuzz_parts(in);
 	fuzz_settings(in);
 	(void)leaf_link_urls_are_valid(in);
 	return 0;

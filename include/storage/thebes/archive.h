@@ -17,6 +17,7 @@ enum archive_kind {
 	ARCHIVE_CONSUMER,        /* name, text: what consumer_backup_parse reads */
 	ARCHIVE_CONSUMER_CONFIG, /* name, text: only the configuration, as JSON */
 	ARCHIVE_CONSUMER_STATE,  /* name, text: the state, as the older servers encode it */
+	ARCHIVE_CONSUMER_PARTS,  /* name, text: parts of a large consumer, after the messages; empty after its last */
 	ARCHIVE_MSG,
 	ARCHIVE_DEAD_COUNTERS, /* text: what archive_dead_counters_decode reads */
 	ARCHIVE_DEAD_LETTER,   /* text: what archive_dead_letter_take reads */
@@ -81,6 +82,8 @@ must_check bool archive_dead_counters_decode(struct slice text, struct dead_lett
 void archive_dead_letter_encode(struct buf *b, const struct archive_dead_letter *a);
 /* Reads one and advances *in past it; its slices are borrowed from *in. Returns false if it is invalid. */
 must_check bool archive_dead_letter_take(struct slice *in, struct archive_dead_letter *out);
+
+#define ARCHIVE_PARTS_PREFIX "thebes/consumer-parts/" /* the consumer's name follows */
 
 /* The entry of ARCHIVE_KEPT, whose text is the two sequences. */
 #define ARCHIVE_KEPT_NAME "thebes/kept"

@@ -19,6 +19,8 @@ struct archive_check {
 	uint64_t dead_count;
 	size_t dead_bytes; /* of the dead letters of that message */
 	size_t consumer_bytes;
+	uint64_t awaited_count; /* of the consumers whose parts have not ended */
+	bool has_parts;         /* no message may follow */
 };
 
 bool archive_item_is_of_consumer(const struct archive_item *item);

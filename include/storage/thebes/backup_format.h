@@ -15,10 +15,12 @@
 #include "thebes/archive.h"
 #include "thebes/backup_key.h"
 
+#define BACKUP_PARTS_KEY "has_consumer_parts" /* a flag of a stream in the manifest; version 0.5 cannot restore it */
 enum {
 	BACKUP_FORMAT_VERSION = 1,
 	BACKUP_FORMAT_VERSION_ENCRYPTED = 2,
 	BACKUP_FORMAT_VERSION_STRETCHED = 3, /* encrypted, with the rounds of the key */
+	BACKUP_FORMAT_PARTS_OFFSET = 3,      /* is added to these if a stream has BACKUP_PARTS_KEY */
 	BACKUP_NAME_BYTES = 64,
 	BACKUP_FILE_BYTES_MAX = 256 * 1024 * 1024, /* also of its content, and of a manifest */
 };

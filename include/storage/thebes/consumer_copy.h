@@ -23,6 +23,8 @@ enum consumer_extent consumer_copy_measure(const struct consumer *c, uint64_t by
  * line, and empty for a copy below format level 6. */
 void consumer_copy_encode(
 	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent);
+/* The same without the messages, which go in parts (thebes/consumer_parts.h). */
+void consumer_copy_encode_head(struct buf *b, const struct consumer *c);
 struct slice consumer_copy_note(const struct consumer *c); /* empty unless consumer_awaits_pump */
 /* Appends the valid part of a note, which may come from anybody. */
 typedef void consumer_note_filter(struct buf *b, struct slice note);
@@ -41,7 +43,7 @@ must_check enum consumer_extent consumer_copy_fit(
 bool consumer_copy_may_not_fit(struct slice bytes, const struct stream *s);
 uint64_t consumer_copy_bytes_with_failures_max(struct slice bytes);
 /* Adds the consumer, or replaces the one with its name, inside stream_entry_begin. Its messages must be applied or in
- * flight. r completes unless there is an error. */
+ * flight. Sets b->id. r completes unless there is an error. */
 must_check enum err consumers_replace(
 	struct consumers *consumers, struct slice name, struct consumer_backup *b, struct stream_req *r);
 must_check enum err consumer_copy_delete(struct consumer *c);

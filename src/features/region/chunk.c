@@ -66,6 +66,16 @@ static void item_append_body(struct buf *b, const struct item *t)
 		buf_append_le64(b, t->digest);
 		text_append(b, t->name);
 		break;
+	case ITEM_GROUP_PARTS:
+	case ITEM_GROUP_CURSOR:
+		buf_append_le64(b, t->digest);
+		text_append(b, t->name);
+		words_append(b, &t->delta.cursor, sizeof t->delta.cursor);
+		if (t->kind == ITEM_GROUP_CURSOR) break;
+		words_append(b, (const uint64_t[]) { t->delta.flags, t->delta.finished_seq }, 16);
+		text_append(b, t->delta.changed);
+		text_append(b, t->delta.scanned);
+		break;
 	case ITEM_LARGE_GROUP:
 		buf_append_byte(b, (uint8_t)t->extent);
 		buf_append_slice(b, t->name);
@@ -205,6 +215,19 @@ static bool history_take(struct slice in, struct chunk_history *out)
 	       time_is_valid(out->epochs.last_ns);
 }
 
+/* The parts are checked when they are stored, because the items of a chunk are read many times. */
+static bool item_take_group(struct slice in, struct item *out)
+{
+	struct consumer_delta *d = &out->delta;
+	bool is_valid = words_take(&in, &out->digest, 8) && text_take(&in, &out->name) &&
+			words_take(&in, &d->cursor, sizeof d->cursor);
+	if (is_valid && out->kind == ITEM_GROUP_PARTS)
+		is_valid = words_take(&in, &d->flags, 8) && words_take(&in, &d->finished_seq, 8) &&
+			   text_take(&in, &d->changed) && text_take(&in, &d->scanned);
+	out->bytes = in;
+	return is_valid && out->name.n > 0 && out->name.n <= UINT8_MAX;
+}
+
 static bool item_take_body(struct slice in, struct item *out)
 {
 	struct stream_msg *m = &out->msg;
@@ -225,6 +248,8 @@ static bool item_take_body(struct slice in, struct item *out)
 		if (!words_take(&in, &out->digest, 8) || !text_take(&in, &out->name)) return false;
 		out->bytes = in;
 		return out->name.n > 0 && out->name.n <= UINT8_MAX;
+	case ITEM_GROUP_PARTS:
+	case ITEM_GROUP_CURSOR: return item_take_group(in, out);
 	case ITEM_LARGE_GROUP:
 		if (in.n < 2 || in.p[0] == EXTENT_WHOLE || in.p[0] > EXTENT_REWOUND) return false;
 		out->extent = (enum consumer_extent)in.p[0];
@@ -288,7 +313,10 @@ bool header_leaves_batch_open(struct slice header)
 	       !header_get(header, SLICE("Nats-Batch-Commit")).n;
 }
 
-static bool item_is_only_of_request(const struct item *t) { return t->kind == ITEM_WINDOW || t->kind == ITEM_KNOWN; }
+static bool item_is_only_of_request(const struct item *t)
+{
+	return t->kind == ITEM_WINDOW || t->kind == ITEM_KNOWN || t->kind == ITEM_GROUP_CURSOR;
+}
 
 static bool head_take(struct slice *in, uint8_t magic, void *head, size_t bytes)
 {
@@ -302,9 +330,9 @@ bool read_open(struct slice *in, struct read_head *out)
 	struct item item;
 	if (!head_take(in, READ_MAGIC, out, sizeof *out) || out->after > ORIGIN_SEQ_MAX) return false;
 	struct slice rest = *in;
-	for (unsigned count = 0; item_next(&rest, &item); count++)
+	for (unsigned count = 0; item_next(&rest, &item); count += item.kind != ITEM_GROUP_CURSOR)
 		if ((!item_is_only_of_request(&item) && item.kind != ITEM_CURSOR && item.kind != ITEM_HISTORY) ||
-			count >= READ_ITEMS_MAX)
+			(count >= READ_ITEMS_MAX && item.kind != ITEM_GROUP_CURSOR))
 			return false;
 	return rest.n == 0;
 }

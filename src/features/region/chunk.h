@@ -9,6 +9,7 @@
 #define THEBES_REGION_CHUNK_H
 
 #include "thebes/consumer_copy.h"
+#include "thebes/consumer_parts.h"
 #include "thebes/mirror_backup.h"
 #include "thebes/old_keys.h"
 #include "thebes/stream/frozen.h"
@@ -31,6 +32,7 @@ enum read_flag {
 	READ_TAKES_FAILURES =
 		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
 	READ_TAKES_LARGE_GROUPS = 512, /* asks for ITEM_LARGE_GROUP, and implies the last one; not in version 0.5 */
+	READ_TAKES_PARTS = 1024,       /* the copy can store ITEM_GROUP_PARTS: it has format level 9 */
 };
 struct read_head {
 	uint64_t id, epoch, flags;
@@ -79,6 +81,8 @@ enum item_kind {
 	ITEM_LOST,               /* ranges of sequences that the origin has given up as lost */
 	ITEM_FREED,              /* sequences of cancelled jobs, whose ids may be used again */
 	ITEM_LARGE_GROUP,        /* a consumer whose state is not sent completely */
+	ITEM_GROUP_PARTS,        /* in place of ITEM_CONSUMER: the head of a large one, and its next parts */
+	ITEM_GROUP_CURSOR,       /* of a request, after a chunk had such an item: what the copy has of that consumer */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */
@@ -109,10 +113,17 @@ struct item {
 	uint64_t from, end;
 	struct slice bytes; /* the consumer, if the request lacks its digest; pairs of u64; u64; a history */
 	struct removals_cursor cursor;
+	struct consumer_delta
+		delta; /* of the parts of a group, whose head is in `bytes`; only the cursor in a request */
 	struct mirror_row source;
 };
 #define SET_WORDS_END (UINT64_MAX / 64 + 1)
 enum { ITEM_PAIR_BYTES = 16 };
+
+static inline bool item_is_consumer(const struct item *t)
+{
+	return t->kind == ITEM_CONSUMER || t->kind == ITEM_GROUP_PARTS;
+}
 
 void read_head_append(struct buf *b, const struct read_head *h);
 void chunk_head_append(struct buf *b, const struct chunk_head *h);

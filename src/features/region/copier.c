@@ -3,6 +3,7 @@
  * of its copier requests a chunk from the copy's position on, and checks that it continues the copy's history.
  * copier.h has the phases. */
 #include "copier.h"
+#include "group_parts.h"
 
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/sources.h"
@@ -43,6 +44,12 @@ static void copier_rest(struct copier *c, uint64_t ns)
 	io_timer_start(copier_io(c), &c->timer, ns);
 }
 
+static void copier_forget_consumers(struct copier *c)
+{
+	buf_clear(&c->known);
+	buf_clear(&c->group_cursors);
+}
+
 /* The results of the searches are lost with it, and so is what the origin has listed up to the cursor. */
 static void copier_discard_update(struct copier *c)
 {
@@ -68,7 +75,7 @@ static void copier_retry(struct copier *c)
 	c->cursor = (struct removals_cursor) { 0 };
 	c->asks_for_times = false;
 	c->bytes_max = u64_max(c->bytes_max / 2, BYTES_MIN);
-	buf_clear(&c->known);
+	copier_forget_consumers(c);
 	copier_rest(c, backoff_delay(c->failures++, RETRY_NS, RETRY_MAX_NS));
 }
 
@@ -125,7 +132,7 @@ static void copier_adopt_writer(struct copier *c, struct station *station, const
 	if (state.last_seq && !plan.position.current_ns)
 		plan.position.current_ns = state.last_time_ns > 0 ? state.last_time_ns : 1;
 	copier_discard_update(c);
-	buf_clear(&c->known);
+	copier_forget_consumers(c);
 	c->reaches_origin = false;
 	const uint64_t copied_seq = u64_min(h->end_seq, u64_max(state.last_seq, h->first_seq - 1));
 	c->lag = h->end_seq - copied_seq - epochs_count_skipped(&c->origin.epochs, copied_seq + 1, h->end_seq);
@@ -218,7 +225,7 @@ static bool copier_check_groups(
 	struct copier *c, const struct station *s, const struct chunk_head *h, struct slice items)
 {
 	if (!large_groups_note(regions_of(c->task), s, h, items, &c->probe)) {
-		buf_clear(&c->known);
+		copier_forget_consumers(c);
 		return false;
 	}
 
@@ -292,7 +299,8 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) |
 			       READ_TAKES_LARGE_GROUPS | (probe_omits_failures(c->probe) ? 0 : READ_TAKES_FAILURES) |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED) |
-			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED);
+			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED) |
+			       (stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) ? 0 : READ_TAKES_PARTS);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,
 		.flags = saves ? READ_SAVES : flags,
@@ -344,6 +352,7 @@ static void copier_ask(struct copier *c, struct station *station)
 	ASSERT(BYTES_MIN <= c->bytes_max && c->bytes_max <= BYTES_MAX);
 	c->call.bytes = c->bytes_max - BYTES_MIN;
 	copier_print_request(&body, c, s);
+	group_cursors_append(&body, station, buf_slice(&c->group_cursors));
 	if (saved)
 		buf_printf(&subject, REGION_API "LINK.READ.%s", saved);
 	else
@@ -401,8 +410,9 @@ static void copier_end_storing(struct copier *c)
 	bool is_equal = c->reaches_origin && !u->is_partial;
 	ASSERT(u->storing.step == STEP_END && list_is_empty(&u->storing.ops));
 	if (plan->has_state) {
-		buf_clear(&c->known);
+		copier_forget_consumers(c);
 		buf_append_slice(&c->known, buf_slice(&u->known));
+		buf_append_slice(&c->group_cursors, buf_slice(&u->group_cursors));
 		c->near_end_since_ns = 0;
 		c->has_letters = true;
 	} else if (!plan->is_divisible) {
@@ -475,6 +485,7 @@ void copier_stop(struct task *t)
 	update_release(c->update);
 	region_state_deinit(&c->state);
 	buf_deinit(&c->known);
+	buf_deinit(&c->group_cursors);
 	buf_deinit(&c->order.mirrored);
 	buf_deinit(&c->problem);
 }

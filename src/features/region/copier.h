@@ -42,6 +42,7 @@ struct copier {
 	struct copier_search searches[SET_COUNT];
 	struct removals_cursor cursor; /* zeroed: the origin has sent none */
 	struct buf known;              /* the digests of the consumers that equal the origin's */
+	struct buf group_cursors;      /* ITEM_GROUP_CURSOR for those that come in parts */
 	uint64_t seen_index, bytes_max;
 	int64_t asked_wall_ns;
 	uint64_t near_end_since_ns;  /* chunks have reached history.last since, and no state was stored; 0: none has */

@@ -5,6 +5,7 @@
  *
  *   WAITING ──the stream changes, or a second passes──> SYNCING ──> READING ──> the rest of the state, at one moment
  *                                                          └─> SEARCHING ─┘ on request, for a time */
+#include "group_parts.h"
 #include "large_groups.h"
 
 #include "thebes/consumer_copy.h"
@@ -104,6 +105,7 @@ struct consumers_part {
 	struct region_reading *reading;
 	struct slice known; /* rising digests */
 	size_t bytes;
+	struct parts_answer parts;
 };
 
 static bool digests_have(struct slice digests, uint64_t digest)
@@ -123,7 +125,8 @@ static bool digests_have(struct slice digests, uint64_t digest)
 static bool reading_append_large_group(void *arg, struct consumer *c)
 {
 	struct region_reading *r = arg;
-	const enum consumer_extent extent = consumer_is_copied(c) ? group_extent(r->regions, c) : EXTENT_WHOLE;
+	const bool is_measured = consumer_is_copied(c) && !group_may_go_in_parts(&r->asked, c);
+	const enum consumer_extent extent = is_measured ? group_extent(r->regions, c) : EXTENT_WHOLE;
 	if (extent != EXTENT_WHOLE)
 		item_append(&r->items,
 			&(struct item) { .kind = ITEM_LARGE_GROUP, .name = consumer_name(c), .extent = extent });
@@ -150,6 +153,7 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 	if (!consumer_is_copied(c)) return true;
 	if (consumer_belongs_to_source(c) && !(part->reading->asked.flags & READ_COLLECTS)) return true;
 	if (consumer_has_acks_in_flight(c)) part->reading->head.flags &= ~(uint64_t)CHUNK_IS_FINAL;
+	if (parts_answer_append(&part->parts, &part->reading->items, c)) return true;
 
 	const uint64_t flags = part->reading->asked.flags;
 	const enum consumer_extent extent = group_extent(part->reading->regions, c);
@@ -229,7 +233,7 @@ static void reading_append_freed(struct region_reading *r, const struct stream *
 static void reading_append_state(struct region_reading *r, struct station *station)
 {
 	struct stream *s = station_stream(station);
-	struct consumers_part consumers = { .reading = r };
+	struct consumers_part consumers = { .reading = r, .parts = { r->regions, &r->asked, r->asked_items, 0 } };
 	struct item item;
 	bool collects = (r->asked.flags & READ_COLLECTS) != 0, is_at_end = r->head.through >= r->head.history.last;
 	bool has_letters = reading_append_changed_letters(r, stream_dead_letters(s));

@@ -39,6 +39,7 @@ void update_free(struct update *u)
 	buf_deinit(&u->name);
 	buf_deinit(&u->state);
 	buf_deinit(&u->known);
+	buf_deinit(&u->group_cursors);
 	mem_free(u);
 }
 
@@ -141,7 +142,7 @@ bool update_add(struct update *u, struct stream *s, const struct chunk_head *hea
 	bool has_all = update_add_messages(u, s, &items);
 	buf_clear(&u->state);
 	while (item_next(&items, &item)) {
-		if (item.kind == ITEM_CONSUMER || item.kind == ITEM_SOURCE) item_append(&u->state, &item);
+		if (item_is_consumer(&item) || item.kind == ITEM_SOURCE) item_append(&u->state, &item);
 		if (item.kind == ITEM_FREED) update_add_freed(u, s, item.bytes);
 		if (item.kind == ITEM_REMOVED || (item.kind == ITEM_WORDS && (head->flags & CHUNK_HAS_LETTERS)))
 			has_all &= update_find_gone(&gone[item.set], u, s, &item);

@@ -53,6 +53,10 @@ struct update_storing {
 		bool is_reading;
 		struct stream_read read;
 	} drops;
+	struct {             /* of the group whose parts are being stored */
+		uint32_t id; /* 0: it has not begun */
+		size_t changed_at, scanned_at;
+	} group;
 };
 
 struct update {
@@ -74,9 +78,10 @@ struct update {
 	bool ends_in_batch;
 	struct update_storing storing;
 	/* results of storing */
-	struct buf known; /* the digests of the consumers that equal the origin's */
-	bool is_partial;  /* the copy lacks a consumer, or a part of one */
-	bool is_rewound;  /* it has one that is rewound for good; the copier may set this before */
+	struct buf known;         /* the digests of the consumers that equal the origin's */
+	struct buf group_cursors; /* ITEM_GROUP_CURSOR for those that come in parts */
+	bool is_partial;          /* the copy lacks a consumer, or a part of one */
+	bool is_rewound;          /* it has one that is rewound for good; the copier may set this before */
 };
 
 /* update.c */
@@ -100,5 +105,12 @@ void update_on_timer(struct io_timer *t);
 void update_stop_storing(struct update *u);
 bool regions_are_storing(const struct regions *all, const struct station *s);
 void regions_free_updates(struct regions *all);
+bool update_note(struct update *u, enum err e); /* returns true if there is no error so far */
+/* Makes space for records that share an entry. Returns false after an error, and if the step has to wait. */
+must_check bool update_reserve(struct update *u, struct stream *s, size_t count, uint64_t bytes);
+void update_replace_consumer(struct update *u, struct station *s, struct slice name, struct consumer_backup *b);
+
+/* update_groups.c: returns false as update_reserve does; call it again with the same item. */
+must_check bool update_store_group(struct update *u, struct station *s, const struct item *item);
 
 #endif

@@ -28,8 +28,7 @@ struct update_op {
 
 static struct io *update_io(const struct update *u) { return u->regions->stations->io; }
 
-/* Returns true if there is no error so far. */
-static bool update_note(struct update *u, enum err e)
+bool update_note(struct update *u, enum err e)
 {
 	if (u->error == OK) u->error = e;
 	return u->error == OK;
@@ -81,9 +80,8 @@ static bool entry_fits(const struct stream *s, size_t count, uint64_t bytes)
 	return count <= STREAM_ENTRY_MSGS_MAX && bytes <= stream_entry_bytes_max(s, count);
 }
 
-/* Makes space for records that share an entry. Each entry follows the sequence that the previous one has reached; after a
- * refusal by the log it does not. Returns false after an error, and if the step has to wait. */
-static bool entry_reserve(struct update *u, struct stream *s, size_t count, uint64_t bytes)
+/* Each entry follows the sequence that the previous one has reached; after a refusal by the log it does not. */
+bool update_reserve(struct update *u, struct stream *s, size_t count, uint64_t bytes)
 {
 	struct update_storing *w = &u->storing;
 	size_t all_count = w->entry.count + count;
@@ -93,6 +91,7 @@ static bool entry_reserve(struct update *u, struct stream *s, size_t count, uint
 	if (!entry_fits(s, all_count, all_bytes) || (w->entry.is_short && is_long)) entry_end(u, s);
 	if (!w->entry.is_open) {
 		if (w->unapplied_bytes >= UNAPPLIED_BYTES_MAX) return false;
+		if (w->group.id && !list_is_empty(&w->ops)) return false; /* no sequence shows a refusal of parts */
 		(void)!stream_reserve_for_pair(
 			s, 0); /* proposes the last entry, so that this one can grow to any size */
 		if (!update_note(u, stream_inflight_last_seq(s) == w->last_seq ? OK : ERR_AGAIN)) return false;
@@ -234,12 +233,12 @@ static bool store_messages(struct update *u, struct station *station)
 		if (piece.n == 0) return false;
 		for (struct slice rest = slice_from(piece, w->cursor); rest.n; w->cursor = piece.n - rest.n) {
 			struct slice items = items_cut(&rest, s, &count, &bytes);
-			if (!entry_reserve(u, s, count, bytes)) return false;
+			if (!update_reserve(u, s, count, bytes)) return false;
 			items_propose(u, s, items);
 		}
 	}
 	if (w->last_seq == u->head.through) return true;
-	if (!entry_reserve(u, s, 1, 0)) return false;
+	if (!update_reserve(u, s, 1, 0)) return false;
 	stream_origin_skip_to(s, u->head.through);
 	w->last_seq = stream_inflight_last_seq(s);
 	return true;
@@ -251,7 +250,7 @@ static bool drops_propose(struct update *u, struct stream *s)
 	const struct slice all = buf_slice(&w->drops.messages);
 	for (struct slice rest = slice_from(all, w->cursor); rest.n; w->cursor = all.n - rest.n) {
 		struct slice some = stream_drop_cut(&rest, DROP_RECORD_BYTES);
-		if (!entry_reserve(u, s, 1, some.n) || !update_note(u, stream_restore_drop(s, 0, some))) return false;
+		if (!update_reserve(u, s, 1, some.n) || !update_note(u, stream_restore_drop(s, 0, some))) return false;
 	}
 	buf_clear(&w->drops.messages);
 	w->cursor = 0;
@@ -266,7 +265,7 @@ static bool store_drops(struct update *u, struct station *station)
 	ASSERT(w->plan.has_state && spool_is_empty(u->spool));
 	if (first == 0) first = number_set_next(&u->added[SET_LIVE], 1);
 	if (first && first < end && !w->drops.has_blocks) {
-		if (!entry_reserve(u, s, 1, 0) || !update_note(u, stream_restore_drop(s, end, SLICE_NULL)))
+		if (!update_reserve(u, s, 1, 0) || !update_note(u, stream_restore_drop(s, end, SLICE_NULL)))
 			return false;
 		w->drops.has_blocks = true;
 	}
@@ -283,7 +282,8 @@ static bool store_delayed(struct update *u, struct station *station)
 	struct update_storing *w = &u->storing;
 	struct stream *s = station_stream(station);
 	for (uint64_t seq; (seq = number_set_next(&u->gone[SET_DELAYED], w->cursor)) != 0; w->cursor = seq + 1)
-		if (!entry_reserve(u, s, 1, 0) || !update_note(u, stream_propose_schedule(s, seq, SLICE_NULL, 0, NULL)))
+		if (!update_reserve(u, s, 1, 0) ||
+			!update_note(u, stream_propose_schedule(s, seq, SLICE_NULL, 0, NULL)))
 			return false;
 	return true;
 }
@@ -294,7 +294,7 @@ static bool store_freed(struct update *u, struct station *station)
 	struct stream *s = station_stream(station);
 	uint64_t seqs[FREED_RECORD_SEQS];
 	for (size_t count; (count = number_set_copy(&u->freed, w->cursor, seqs, COUNT_OF(seqs))) != 0;) {
-		if (!entry_reserve(u, s, 1, count * STREAM_FREED_SEQ_BYTES) ||
+		if (!update_reserve(u, s, 1, count * STREAM_FREED_SEQ_BYTES) ||
 			!update_note(u, stream_restore_freed(s, seqs, count)))
 			return false;
 		w->cursor = seqs[count - 1] + 1;
@@ -312,13 +312,20 @@ static bool store_letters(struct update *u, struct station *station)
 		.copied_id = u->head.letters_copied_id };
 	uint64_t ids[DEAD_LETTER_IDS_MAX / 4];
 	for (size_t count; (count = number_set_copy(&u->gone[SET_LETTERS], w->cursor, ids, COUNT_OF(ids))) != 0;) {
-		if (!entry_reserve(u, s, 1, sizeof ids) || !update_note(u, dead_letters_drop(s, ids, count, NULL)))
+		if (!update_reserve(u, s, 1, sizeof ids) || !update_note(u, dead_letters_drop(s, ids, count, NULL)))
 			return false;
 		w->cursor = ids[count - 1] + 1;
 	}
 	if (theirs.last_id <= own->last_id && theirs.discarded == own->discarded && theirs.copied_id == own->copied_id)
 		return true;
-	return entry_reserve(u, s, 1, SMALL_RECORD_BYTES) && update_note(u, dead_letters_restore_counters(s, &theirs));
+	return update_reserve(u, s, 1, SMALL_RECORD_BYTES) && update_note(u, dead_letters_restore_counters(s, &theirs));
+}
+
+void update_replace_consumer(struct update *u, struct station *s, struct slice name, struct consumer_backup *b)
+{
+	struct stream_req *req = update_op_new(u);
+	req->result = consumers_replace(station_consumers(s), name, b, req);
+	if (req->result != OK) update_op_done(req);
 }
 
 /* A group that starts beyond the origin's end keeps its position. */
@@ -335,11 +342,9 @@ static bool store_consumer(struct update *u, struct station *station, const stru
 	if (is_ahead && !diag_fault(u->regions->stations->diag, FAULT_bug_region_floor_unbounded))
 		consumer_copy_limit(&b, u->head.through);
 	if (is_valid && consumer_copy_fit(&b, s, &count, &bytes) == EXTENT_REWOUND) u->is_rewound = true;
-	bool is_stored = update_note(u, is_valid ? OK : ERR_INVALID) && entry_reserve(u, s, count, bytes);
+	bool is_stored = update_note(u, is_valid ? OK : ERR_INVALID) && update_reserve(u, s, count, bytes);
 	if (is_stored) {
-		struct stream_req *req = update_op_new(u);
-		req->result = consumers_replace(station_consumers(station), item->name, &b, req);
-		if (req->result != OK) update_op_done(req);
+		update_replace_consumer(u, station, item->name, &b);
 		if (!is_ahead) buf_append_le64(&u->known, item->digest);
 		u->is_partial |= is_ahead;
 	}
@@ -361,7 +366,7 @@ static bool store_source(struct update *u, struct stream *s, const struct mirror
 		(epochs_have_same_list(&note.epochs, &row->note.epochs) ||
 			stream_level_refusal(s, EPOCHS_FORMAT_LEVEL)))
 		return true;
-	return entry_reserve(u, s, 1, SOURCE_RECORD_BYTES) &&
+	return update_reserve(u, s, 1, SOURCE_RECORD_BYTES) &&
 	       update_note(u, stream_restore_origin(s, row->origin, row->at, &row->note));
 }
 
@@ -386,12 +391,12 @@ static bool consumer_delete_unless_listed(void *arg, struct consumer *own)
 	struct consumer_names *names = arg;
 	struct item item;
 	for (struct slice next = names->rest; item_next(&next, &item); names->rest = next) {
-		int order = item.kind == ITEM_CONSUMER ? slice_cmp(item.name, consumer_name(own)) : -1;
+		int order = item_is_consumer(&item) ? slice_cmp(item.name, consumer_name(own)) : -1;
 		if (order == 0) return true;
 		if (order > 0) break;
 	}
 	if (consumer_is_copied(own))
-		names->is_complete = entry_reserve(names->update, names->stream, 1, 0) &&
+		names->is_complete = update_reserve(names->update, names->stream, 1, 0) &&
 				     update_note(names->update, consumer_copy_delete(own));
 	return names->is_complete;
 }
@@ -429,6 +434,8 @@ static bool store_state(struct update *u, struct station *s)
 	for (struct slice rest = slice_from(all, w->cursor); item_next(&rest, &item); w->cursor = all.n - rest.n) {
 		if (item.kind == ITEM_SOURCE) {
 			if (!store_source(u, station_stream(s), &item.source)) return false;
+		} else if (item.kind == ITEM_GROUP_PARTS) {
+			if (!update_store_group(u, s, &item)) return false;
 		} else if (item.bytes.n) {
 			if (!store_consumer(u, s, &item)) return false;
 		} else if (item.digest) {
@@ -454,7 +461,7 @@ static bool store_position(struct update *u, struct station *station)
 		!p->current_ns == !stored.current_ns)
 		return true;
 	if (w->entry.is_open && diag_fault(u->regions->stations->diag, FAULT_bug_region_position_apart)) return false;
-	if (!entry_reserve(u, s, 0, 0)) return false;
+	if (!update_reserve(u, s, 0, 0)) return false;
 	ASSERT(p->through == stream_inflight_last_seq(s));
 	w->entry.is_open = false;
 	copy_position_propose(s, p, update_op_new(u));

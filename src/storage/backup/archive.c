@@ -39,6 +39,9 @@ static void item_of_entry(struct archive_item *out, struct slice name, struct sl
 		out->first = le64_get(payload.p);
 		out->last = le64_get(payload.p + sizeof(uint64_t));
 		if (out->first > 0 && out->first <= out->last) out->kind = ARCHIVE_KEPT;
+	} else if (slice_has_prefix(name, SLICE(ARCHIVE_PARTS_PREFIX))) {
+		out->kind = ARCHIVE_CONSUMER_PARTS;
+		out->name = slice_from(name, strlen(ARCHIVE_PARTS_PREFIX));
 	} else if (slice_has_prefix(name, consumers)) {
 		out->kind = ARCHIVE_CONSUMER;
 		out->name = slice_from(name, consumers.n);

@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "thebes/consumer_parts.h"
 #include "thebes/js_json.h"
 #include "thebes/stream/restore.h"
 #include "thebes/wire.h"
@@ -38,7 +39,7 @@ static bool subject_is_storable(struct slice subject)
 
 static bool archive_check_seqs(struct archive_check *c, uint64_t first, uint64_t last)
 {
-	if (c->dead_seq && c->dead_seq != first) return archive_refuse(c, DAMAGED);
+	if (c->has_parts || (c->dead_seq && c->dead_seq != first)) return archive_refuse(c, DAMAGED);
 	if (first <= c->last_seq || last == UINT64_MAX) return archive_refuse(c, INVALID_NUMBER);
 	c->last_seq = last;
 	c->dead_seq = c->dead_bytes = 0;
@@ -107,6 +108,7 @@ static bool archive_check_consumer(struct archive_check *c, const struct archive
 	struct js_error why = { 0 };
 	const bool is_valid = b && archive_read_consumer(c, item, b, &why);
 	if (is_valid) c->consumer_bytes += sizeof *b + slice_of_str(b->config).n + b->msg_count * sizeof *b->msgs;
+	if (is_valid && item->kind == ARCHIVE_CONSUMER) c->awaited_count += b->has_parts;
 	if (is_valid && c->consumer_bytes <= CONSUMERS_BYTES_MAX) return true;
 	const char *reason = is_valid      ? "the backup has too many pending messages"
 			     : why.text[0] ? why.text
@@ -114,6 +116,14 @@ static bool archive_check_consumer(struct archive_check *c, const struct archive
 	(void)snprintf(c->refusal, sizeof c->refusal, "consumer %.*s: %.380s", SLICE_FMT(slice_first(item->name, 100)),
 		reason);
 	return false;
+}
+
+static bool archive_check_parts(struct archive_check *c, const struct archive_item *item)
+{
+	if (c->awaited_count == 0 || !consumer_parts_are_valid(item->text)) return archive_refuse(c, DAMAGED);
+	c->awaited_count -= item->text.n == 0;
+	c->has_parts = true;
+	return true;
 }
 
 bool archive_item_is_of_consumer(const struct archive_item *item)
@@ -131,10 +141,11 @@ bool archive_check_item(struct archive_check *c, const struct archive_item *item
 	case ARCHIVE_CONSUMER:
 	case ARCHIVE_CONSUMER_CONFIG:
 	case ARCHIVE_CONSUMER_STATE: return archive_check_consumer(c, item, consumer);
+	case ARCHIVE_CONSUMER_PARTS: return archive_check_parts(c, item);
 	case ARCHIVE_DEAD_COUNTERS: return dead_counters_are_restorable(item->text) || archive_refuse(c, DAMAGED);
 	case ARCHIVE_DEAD_LETTER: return archive_check_dead_letter(c, item->text);
 	case ARCHIVE_ERROR: return archive_refuse(c, "the backup is incomplete: its server could not read the stream");
-	case ARCHIVE_END: return c->dead_seq == 0 || archive_refuse(c, DAMAGED);
+	case ARCHIVE_END: return (c->dead_seq == 0 && c->awaited_count == 0) || archive_refuse(c, DAMAGED);
 	case ARCHIVE_NOTHING:
 	case ARCHIVE_DELAYED:
 	case ARCHIVE_REMOVED:

@@ -144,6 +144,14 @@ static bool stream_is_valid(const json_t *stream)
 
 static bool text_is_valid(const json_t *text) { return json_is_string(text); }
 
+static bool manifest_has_parts(const json_t *manifest)
+{
+	const json_t *streams = json_object_get(manifest, "streams");
+	for (size_t i = 0; i < json_array_size(streams); i++)
+		if (json_is_true(json_object_get(json_array_get(streams, i), BACKUP_PARTS_KEY))) return true;
+	return false;
+}
+
 void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backup_key *key)
 {
 	struct buf sealed = { 0 };
@@ -154,7 +162,7 @@ void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backu
 	const int version = !key                         ? BACKUP_FORMAT_VERSION
 			    : backup_key_has_rounds(key) ? BACKUP_FORMAT_VERSION_STRETCHED
 							 : BACKUP_FORMAT_VERSION_ENCRYPTED;
-	buf_printf(to, MANIFEST_MAGIC "%d ", version);
+	buf_printf(to, MANIFEST_MAGIC "%d ", version + (manifest_has_parts(manifest) ? BACKUP_FORMAT_PARTS_OFFSET : 0));
 	digest_print(to, body);
 	buf_append_byte(to, '\n');
 	buf_append_slice(to, body);
@@ -170,6 +178,7 @@ static struct backup_problem manifest_take_head(struct slice *file, uint64_t *ve
 	struct slice head = slice_from(slice_first(*file, (size_t)end), strlen(MANIFEST_MAGIC));
 	ptrdiff_t blank = slice_find(head, ' ');
 	if (blank < 0 || slice_to_u64(slice_first(head, (size_t)blank), version) != OK) return foreign;
+	if (*version > BACKUP_FORMAT_PARTS_OFFSET) *version -= BACKUP_FORMAT_PARTS_OFFSET;
 	if (*version < BACKUP_FORMAT_VERSION || *version > BACKUP_FORMAT_VERSION_STRETCHED)
 		return (struct backup_problem) { .text = "it has the format of another version of Thebes" };
 	*file = slice_from(*file, (size_t)end + 1);

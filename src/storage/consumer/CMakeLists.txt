@@ -4,6 +4,7 @@ thebes_module(consumer
 		state/ahead.c state/backup.c state/capture.c state/copy.c state/gap.c state/job_problems.c
 		state/job_state.c state/leadership.c state/message.c state/offline.c state/pending.c
 		state/seq_set.c state/state.c state/status.c state/trash.c
+		state/capture_blocks.c state/delta.c state/parts.c state/view.c
 		delivery/ack.c delivery/ack_lookup.c delivery/confirm.c delivery/deliver.c delivery/new_msgs.c
 		delivery/num_pending.c delivery/pause.c delivery/priority_groups.c delivery/pull.c
 		delivery/pull_request.c delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c

@@ -3,6 +3,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 
 void consumer_random_name(struct io *io, char *name, size_t size)
@@ -83,6 +84,8 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 
 void consumer_free(struct consumer *c)
 {
+	capture_blocks_free(c);
+	views_detach(c, false);
 	consumer_count_end(c, true);
 	lanes_free(c);
 	consumer_discard_pending(c);

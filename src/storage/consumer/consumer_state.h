@@ -18,6 +18,7 @@
 #include "consumer_config.h"
 #include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
+#include "thebes/state.h"
 #include "thebes/tracing.h"
 
 enum pending_ending {    /* how a pending message ends; the values are stored in records */
@@ -176,6 +177,8 @@ struct consumer_applied {
 
 struct consumer_capture { /* capture.c */
 	bool dirty, captured;
+	bool is_converting;           /* no checkpoint with its blocks is durable yet */
+	struct stored_blocks *blocks; /* owned; NULL: its pending messages are written whole (capture_blocks.c) */
 	struct stored_keys chunks, last_per_subject_parts, given_up_parts, ahead_parts;
 };
 
@@ -184,7 +187,7 @@ struct pending_set {
 	struct map map; /* sseq -> struct pending (owned) */
 	struct list by_seq;
 	size_t bytes;         /* their memory, as charged to the account */
-	struct seq_set index; /* their sequences; empty until one is added in the middle of the list */
+	struct seq_set index; /* their sequences; empty until pending_index is called */
 	uint64_t by_state[JOB_GONE + 1];
 	uint64_t acking_count, redelivered_count, resent_count;
 	uint64_t failing_count; /* acking messages whose record adds a dead letter */
@@ -211,11 +214,12 @@ struct consumer_leader {
 	uint64_t resent_from;               /* failures.c: resent dead letters below this sequence are pending */
 	struct io_timer due_timer, idle_timer, pause_timer;
 	bool deleting;
-	bool is_rewinding;  /* with `deleting`: the next record creates its successor, which gets the pull requests */
-	bool is_in_batch;   /* consumer_set_in_batch */
-	bool is_congested;  /* a request was passed over, because the link to its node is full */
-	bool awaits_memory; /* consumer_awaits_memory, at the end of the last delivery */
-	bool awaits_cancel; /* its next message is withheld (cancel.c) */
+	bool is_rewinding;    /* with `deleting`: the next record creates its successor, which gets the pull requests */
+	bool is_in_batch;     /* consumer_set_in_batch */
+	bool is_congested;    /* a request was passed over, because the link to its node is full */
+	bool awaits_memory;   /* consumer_awaits_memory, at the end of the last delivery */
+	bool awaits_cancel;   /* its next message is withheld (cancel.c) */
+	bool has_taken_parts; /* consumer_settle_parts is due */
 	/* confirm.c */
 	struct confirmation confirmation;
 	uint64_t confirmed_ns; /* this replica still led at that time */
@@ -302,6 +306,8 @@ struct consumer {
 
 	struct consumer_applied applied;
 	struct consumer_capture capture;
+	struct consumer_view *views;   /* borrowed: the first one of its backups (view.c); may be NULL */
+	struct change_log *change_log; /* owned; NULL unless it leads, and a region copies it in parts (delta.c) */
 	struct pending_set pending;
 	struct consumer_leader leader;
 	struct consumer_log log;
@@ -369,7 +375,9 @@ struct consumers {
 	uint64_t lead;                    /* number of leadership changes */
 	struct deleted_consumer *deleted; /* owned */
 	size_t deleted_count, deleted_cap, deleted_captured;
-	struct io_timer retry_timer; /* proposes refused records again */
+	struct list capturing;            /* capture_blocks.c: of struct stored_blocks */
+	struct state_batch early_capture; /* blocks that were written before their turn */
+	struct io_timer retry_timer;      /* proposes refused records again */
 	/* interest_sweep.c, interest retention: number of times that interest ended, and the number that the last
 	 * complete sweep covered (replicated) */
 	uint64_t interest_version, interest_swept;

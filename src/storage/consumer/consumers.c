@@ -35,6 +35,7 @@ struct consumers *consumers_open(struct io *io, struct diag *diag, struct stream
 	list_init(&consumers->by_id);
 	list_init(&consumers->dirty);
 	list_init(&consumers->creates);
+	list_init(&consumers->capturing);
 	list_init(&consumers->handed_over);
 	interest_init(consumers, io_random_u64(io));
 	stream_consumers_set(s, &consumer_stream_ops, consumers);
@@ -82,6 +83,7 @@ void consumers_free(struct consumers *consumers)
 	gaps_deinit(consumers);
 	interest_deinit(consumers);
 	mem_free(consumers->deleted);
+	state_batch_deinit(&consumers->early_capture);
 	ASSERT(consumers->withheld.count == 0);
 	sorted_map_deinit(&consumers->withheld);
 	mem_free(consumers);

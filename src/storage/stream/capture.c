@@ -223,7 +223,9 @@ bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t
 	     expiries = expiries_more(&m->expiries, batch, work), schedules = expiries_more(&m->schedules, batch, work),
 	     delayed = expiries_more(&m->delayed, batch, work), freed = expiries_more(&m->freed, batch, work),
 	     manifest = manifest_more(&m->manifest, batch, work);
-	return dead_letters_more(&m->dead_letters, batch, work) && blocks && subjects && ids && payloads &&
+	const bool consumers = !m->consumers || !m->consumers->capture_more ||
+			       m->consumers->capture_more(m->consumers_arg, batch, work);
+	return dead_letters_more(&m->dead_letters, batch, work) && consumers && blocks && subjects && ids && payloads &&
 	       level1_ids && expiries && schedules && delayed && freed && manifest;
 }
 

@@ -90,6 +90,8 @@ static enum err process_start(void *arg, struct sim_node *n, struct io *io, void
 	enum err e = conf_load(&conf, "sim.conf", NULL, &source, &p->report);
 	if (e == OK) e = node_start(&p->node, io, &m->host, NULL, &conf, &p->report);
 	if (e == OK) age_apply(&m->world->age, &p->node);
+	if (e == OK && m->world->has_groups_in_parts)
+		e = diag_fault_set(&p->node.diag, SLICE("small_groups_in_parts"), SLICE("always"));
 	/* A node that loses power during its start has no tasks. */
 	if (e == OK && m->world->has_tasks && p->node.tasks) pump_world_install(&p->node);
 	if (e == ERR_NO_SPACE) m->boot_at_ns = sim_now_ns(m->world->sim) + SECONDS(1);

@@ -83,6 +83,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->floor_count = COUNT_OF(region_floors);
 		return true;
 	}
+	if (strcmp(name, "--large-groups") == 0 && value == 1) {
+		static const struct batch_floor large_floors[] = { { "large group: retry compared", 50 },
+			{ "large group: retry restored", 10 }, { "planned switch", 1 } };
+		b->variant = SCENARIO_LARGE_GROUPS;
+		b->floors = large_floors;
+		b->floor_count = COUNT_OF(large_floors);
+		return true;
+	}
 	if (strcmp(name, "--pump") == 0 && value == 1) {
 		static const struct batch_floor pump_floors[] = { { "output of the pump", 200 },
 			{ "object of the pump changed", 1 }, { "output of a flow", 200 }, { "flow changed", 3 },

@@ -180,6 +180,7 @@ static void regions_step(struct region_world *rw)
 	}
 	publishers_step(rw);
 	region_locals_step(rw->locals);
+	if (rw->large) large_world_step(rw->large);
 	if (rw->second.violation[0]) world_violated(rw->w, "%s", rw->second.violation);
 }
 
@@ -448,7 +449,7 @@ static void regions_recreate_origin(struct region_world *rw)
 	if (!rw->w->violation[0]) side_await(rw, rw->primary ^ 1, "\"complete\":true");
 }
 
-static uint64_t side_bytes_sent(const struct region_world *rw, unsigned side)
+uint64_t side_bytes_sent(const struct region_world *rw, unsigned side)
 {
 	uint64_t bytes = 0;
 	for (unsigned i = 0; i < 3; i++) {
@@ -492,11 +493,11 @@ static void regions_switch_unplanned(struct region_world *rw)
 	side_check_kept(rw, old, "L", rw->streams[0].next);
 }
 
-static void regions_found(struct region_world *rw, struct world *w)
+void regions_found(struct region_world *rw, struct world *w)
 {
 	rw->w = w;
 	rw->second = (struct world) {
-		.sim = w->sim, .bug = w->bug, .is_traced = w->is_traced, .first_node = 3, .age = w->age
+		.sim = w->sim, .bug = w->bug, .is_traced = w->is_traced, .first_node = 3, .age = w->age, .has_groups_in_parts = w->has_groups_in_parts
 	};
 	for (unsigned i = 0; i < SIDES; i++) {
 		struct side *side = &rw->sides[i];

@@ -31,9 +31,11 @@ struct region_world {
 	bool publishes, works, is_planned, is_asking, may_save, has_promoted;
 	struct buf answer;
 	struct region_locals *locals; /* NULL until they exist */
+	struct large_world *large;    /* NULL in other scenarios */
 	uint64_t locals_began_after;  /* a sequence of K */
 };
 
+void regions_found(struct region_world *rw, struct world *w);
 void regions_run(struct region_world *rw, uint64_t ns, bool with_faults);
 void regions_heal(struct region_world *rw);
 void regions_cut_link(struct region_world *rw);
@@ -42,6 +44,7 @@ void regions_compare(struct region_world *rw);
 /* Repeats a request until its answer is no error, and contains both texts. */
 void side_request(struct region_world *rw, unsigned side, const char *subject, const char *body, const char *wanted,
 	const char *also);
+uint64_t side_bytes_sent(const struct region_world *rw, unsigned side); /* to the other one */
 void side_await(struct region_world *rw, unsigned side, const char *role);
 void side_follow(struct region_world *rw, unsigned side);
 void side_create(struct region_world *rw, unsigned side, const char *name, const char *settings);
@@ -54,5 +57,7 @@ uint64_t replica_hash_messages(struct machine *m, const char *name, bool *found)
 /* In cluster_region_restores.c. Both sides are equal before and afterwards. */
 void regions_restore(struct region_world *rw);
 void regions_restore_catalogue(struct region_world *rw);
+
+void large_world_step(struct large_world *lw); /* cluster_large_groups.c */
 
 #endif

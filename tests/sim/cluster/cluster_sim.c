@@ -36,6 +36,7 @@
  *   priorities with --priorities 1: levels, limits for keys and rates agree with a model (cluster_priorities.c)
  *   cancel     with --cancel 1: a cancelled job never runs, and its id can be used again (cluster_cancel.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
+ *   large      with --large-groups 1: a group goes in parts through a backup and two switches (cluster_large_groups.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *              and are put back to earlier disks; that alone with --restores 2 (cluster_region_restores.c)
  *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
@@ -495,6 +496,11 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->bug = b->bug;
 	w->is_traced = b->is_traced;
 	age_init(&w->age, w->sim, (enum age_level)b->age, shape_of(b));
+	w->has_groups_in_parts = !w->bug && seed % 3 == 1 && b->variant != SCENARIO_REGIONS;
+	if (b->variant == SCENARIO_LARGE_GROUPS) {
+		large_groups_run(w);
+		return seed_end(b, seed, w);
+	}
 	if (b->variant == SCENARIO_REGIONS || b->variant == SCENARIO_REGION_RESTORES) {
 		(b->variant == SCENARIO_REGIONS ? regions_switch : regions_only_restore)(w);
 		return seed_end(b, seed, w);

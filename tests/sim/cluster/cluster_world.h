@@ -73,6 +73,7 @@ struct world {
 	unsigned machine_count;
 	unsigned first_node; /* of the simulation; not 0 in a second cluster */
 	bool has_regions, has_mqtt;
+	bool has_groups_in_parts; /* however small they are */
 	struct machine machines[MACHINES_MAX];
 	uint64_t unreliable_until_ns; /* a disk has lost data: no other one does before */
 	bool may_diverge;             /* disks are put back, so a replica may be of another history (S31) */
@@ -159,6 +160,7 @@ enum scenario {
 	SCENARIO_MQTT,            /* only random faults, with cluster_devices.c */
 	SCENARIO_RESTORES,        /* only the last part of SCENARIO_PUMP */
 	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
+	SCENARIO_LARGE_GROUPS,    /* two clusters, with cluster_large_groups.c alone */
 	SCENARIO_EARLY,           /* cluster_early.c, with cluster_flows.c */
 	SCENARIO_BY_NAME,         /* cluster_by_name.c alone */
 	SCENARIO_DISPATCHER,      /* cluster_dispatcher.c alone */
@@ -344,6 +346,7 @@ void mirror_world_audit(struct world *w); /* when P is complete */
 /* Each is a whole seed, from the birth on. */
 void regions_switch(struct world *w);
 void regions_only_restore(struct world *w);
+void large_groups_run(struct world *w); /* in cluster_large_groups.c */
 
 /* ---- cluster_restores.c ---- */
 

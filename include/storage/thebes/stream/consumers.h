@@ -24,7 +24,9 @@ struct stream_consumer_ops {
 	bool (*may_remove)(void *arg, const struct stream_msg *m);
 	void (*interest)(void *arg);                                     /* the retention was changed to interest */
 	void (*capture)(void *arg, struct state_batch *batch, bool all); /* keys begin with 'k' */
-	void (*checkpointed)(void *arg);                                 /* the last capture is durable */
+	/* Continues the capture, and subtracts from *work. Returns true if it is complete. May be NULL. */
+	bool (*capture_more)(void *arg, struct state_batch *batch, uint64_t *work);
+	void (*checkpointed)(void *arg); /* the last capture is durable */
 	void (*restored)(void *arg, struct slice key, struct slice value);
 	void (*lead)(void *arg, bool leading);
 	uint64_t (*hash)(void *arg);

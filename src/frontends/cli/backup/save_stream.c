@@ -105,6 +105,7 @@ static bool saving_take_entry(struct saving *s, const struct archive_item *item,
 	uint64_t seq = item->msg.seq;
 	if (!saved_check_item(&s->check, &s->transfer->location, item)) return saving_fail_location(s);
 	if (item->kind == ARCHIVE_KEPT) return saving_add_range(s, item->first, item->last);
+	if (item->kind == ARCHIVE_CONSUMER_PARTS) json_field_set(s->saved, BACKUP_PARTS_KEY, json_true());
 	if (item->kind != ARCHIVE_MSG) {
 		saving_end_range(s);
 		buf_append_slice(&s->index, bytes);

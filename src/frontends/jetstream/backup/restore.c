@@ -404,7 +404,8 @@ static void restore_consumer(struct restore *w, struct station *s)
 	struct consumer_backup *b = CONTAINER_OF(node, struct consumer_backup, link);
 	w->stream_req = (struct stream_req) { .done = restore_records_applied };
 	if (b->config) restore_set_consumer_owner(w, b);
-	enum err e = b->config ? consumers_restore_backup(station_consumers(s), b, &w->stream_req) : ERR_CORRUPT;
+	const bool is_valid = b->config && (b->id || !b->has_parts);
+	enum err e = is_valid ? consumers_restore_backup(station_consumers(s), b, &w->stream_req) : ERR_CORRUPT;
 	consumer_backup_deinit(b);
 	mem_free(b);
 	w->in_progress = e == OK;

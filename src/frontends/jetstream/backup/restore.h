@@ -84,6 +84,7 @@ struct restore {
 	bool is_next_delayed;    /* the next message */
 	struct list consumers;   /* of struct consumer_backup */
 	char consumer_name[256]; /* of the last one */
+	size_t parts_at;         /* the bytes of the current entry of parts that are proposed */
 	size_t step_bytes;
 	uint64_t tier_progress, tier_moved_ns; /* of the uploads that it waits for, and when that last changed */
 	bool in_progress;                      /* catalogue_req or stream_req */
@@ -108,6 +109,9 @@ must_check enum err restore_check_tier_backlog(struct restore *w, const struct s
 void restore_owners_init(struct restore_owners *o, const struct api_request *r);
 void restore_set_consumer_owner(const struct restore *w, struct consumer_backup *b); /* after its `config` is set */
 void restore_set_source_owners(struct restore *w);                                   /* in w->config */
+
+/* restore_parts.c; errors as with restore_take_item */
+must_check enum err restore_take_parts(struct restore *w, struct station *s, const struct archive_item *item);
 
 /* restore_dead_letters.c; errors as with stream_restore_msg. ERR_CLOSED also if they have called restore_fail. */
 must_check enum err restore_take_dead_counters(struct restore *w, struct stream *s, struct slice text);

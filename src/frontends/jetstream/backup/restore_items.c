@@ -144,6 +144,7 @@ static enum err restore_take_checked(struct restore *w, struct station *s, const
 	case ARCHIVE_CONSUMER:
 	case ARCHIVE_CONSUMER_CONFIG:
 	case ARCHIVE_CONSUMER_STATE: return OK;
+	case ARCHIVE_CONSUMER_PARTS: return restore_take_parts(w, s, item);
 	case ARCHIVE_STATE: return take_state(w, item->text);
 	case ARCHIVE_MSG: return take_msg(w, s, item);
 	case ARCHIVE_DELAYED: return take_delayed(w);

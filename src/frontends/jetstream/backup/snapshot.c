@@ -6,7 +6,7 @@
  *   request ─> answer (config, state) ─> [deliver subject has a subscriber] ─> read ─> archive ─> frames ─> chunk ─> … 204
  *                                                                               ^──────── ack ────────────┘
  *
- * The archive has the state of the moment of the answer: the consumers are printed then, and a view keeps the messages.
+ * The archive has the state of the moment of the answer: small consumers are printed then, and views keep the rest.
  * With `thebes_deferred` nothing is sent before the client asks for it, so it can fix the state of several streams first. */
 #include "backup/snapshot.h"
 
@@ -30,6 +30,7 @@ static void snapshot_free(struct snapshot *w)
 {
 	if (w->reading) stream_read_cancel(&w->read);
 	stream_view_close(w->view);
+	snapshot_free_large_consumers(w);
 	io_timer_stop(w->api->io, &w->resume_timer);
 	io_timer_stop(w->api->io, &w->ack_timer);
 	io_timer_stop(w->api->io, &w->space_timer);
@@ -174,6 +175,13 @@ static void snapshot_read(struct snapshot *w)
 	struct group *g = stream_group(station_stream(s));
 	if (!g || raft_is_vacant(group_log(g)) || !stream_view_stream(w->view)) {
 		snapshot_end(w, "500 the stream has moved to other nodes");
+		return;
+	}
+	if (w->has_all_messages) {
+		if (snapshot_append_rest(w))
+			io_timer_start(w->api->io, &w->resume_timer, 0);
+		else
+			snapshot_end(w, "500 the stream has moved to other nodes");
 		return;
 	}
 	if (w->saved_through) {
@@ -333,6 +341,7 @@ static struct snapshot *snapshot_new(struct api_request *r, struct stream_view *
 	uint64_t window = clamp_u64(o->window_bytes ? o->window_bytes : WINDOW_BYTES, w->chunk_bytes, WINDOW_BYTES_MAX);
 	w->in_flight_max = window / w->chunk_bytes;
 	buf_append_slice(&w->client, buf_slice(&r->client));
+	list_init(&w->large_consumers);
 	list_push_back(&jetstream_work_of_api(w->api)->snapshots, &w->link);
 	io_timer_start(w->api->io, &w->space_timer, SECONDS(1));
 	api_backup_subscribe(r, &w->acks, &w->ack_prefix);
@@ -355,7 +364,12 @@ static void snapshot_begin(struct api_request *r, struct station *s, const struc
 	struct snapshot *w = snapshot_new(r, view, o);
 	struct buf state = { 0 }, fields = { 0 };
 	api_state_print(&state, station_stream(s), !o->no_consumers);
-	snapshot_append_begin(w, s, buf_slice(&state), !o->no_consumers);
+	if (!snapshot_append_begin(w, s, buf_slice(&state), !o->no_consumers)) {
+		buf_deinit(&state);
+		snapshot_free(w);
+		api_refuse(r, JS_INSUFFICIENT_RESOURCES, NULL);
+		return;
+	}
 
 	struct stream_config config;
 	station_config_export(&config, s, stream_config(station_stream(s)));

@@ -10,8 +10,8 @@
  * bytes.
  *
  * Whole entries that only Thebes knows are in frames of the kind S2_FRAME_PRIVATE, which nats-server skips: the counters
- * of the dead letters, before each message its dead letters, and the messages that only dead letters keep. None may
- * follow the last entry, because nats-server stops reading there.
+ * of the dead letters, before each message its dead letters, the messages that only dead letters keep, and after the
+ * messages the parts of large consumers. None may follow the last entry, because nats-server stops reading there.
  *
  * `thebes_saved_through` in the request says that the client has the messages up to that sequence. Entries of the kind
  * ARCHIVE_KEPT stand for those that still exist, without a read from the disk. The last of them is sent all the same, so
@@ -24,6 +24,7 @@
 #include "thebes/s2.h"
 
 enum { FRAME_BYTES = 64 * 1024, STEP_BYTES = 2 * SNAPSHOT_READ_BYTES, KEPT_STEP_MSGS = 8192 };
+enum { CONSUMER_TEXT_BYTES_MAX = ARCHIVE_TEXT_MAX - 64 * 1024 }; /* leaves room for the missed messages of a flow */
 
 static void append_entry(
 	struct buf *b, struct slice name, int64_t time_ns, uint64_t seq, struct slice header, struct slice payload)
@@ -143,20 +144,49 @@ void snapshot_append_kept(struct snapshot *w)
 struct consumers_entry {
 	struct snapshot *w;
 	int64_t now_ns;
+	struct consumer_backup_total total;
+	bool has_failed;
 };
+
+static bool large_consumer_add(struct snapshot *w, struct consumer *c)
+{
+	struct consumer_view *view = consumer_view_open(c);
+	if (!view) return false;
+	struct large_consumer *large = NEW(struct large_consumer);
+	large->view = view;
+	buf_printf(&large->entry_name, ARCHIVE_PARTS_PREFIX "%.*s", SLICE_FMT(consumer_name(c)));
+	list_push_back(&w->large_consumers, &large->link);
+	return true;
+}
+
+static void large_consumer_free(struct large_consumer *large)
+{
+	list_remove(&large->link);
+	consumer_view_close(large->view);
+	buf_deinit(&large->entry_name);
+	mem_free(large);
+}
+
+void snapshot_free_large_consumers(struct snapshot *w)
+{
+	LIST_EACH_SAFE (at, &w->large_consumers) large_consumer_free(CONTAINER_OF(at, struct large_consumer, link));
+}
 
 static bool append_consumer(void *arg, struct consumer *c)
 {
-	const struct consumers_entry *to = arg;
+	struct consumers_entry *to = arg;
 	struct buf name = { 0 }, json = { 0 };
 	buf_append_str(&name, "consumers/");
 	buf_append_slice(&name, consumer_name(c));
-	consumer_backup_print(&json, c);
+	if (!consumer_backup_print_whole(&json, c, CONSUMER_TEXT_BYTES_MAX, &to->total)) {
+		consumer_backup_print_head(&json, c);
+		to->has_failed = !large_consumer_add(to->w, c);
+	}
 	flow_group_save_missed(&json, c);
 	append_entry(&to->w->raw, buf_slice(&name), to->now_ns, 0, SLICE_NULL, buf_slice(&json));
 	buf_deinit(&name);
 	buf_deinit(&json);
-	return true;
+	return !to->has_failed;
 }
 
 /* Readers that do not know the members about sources, keys and epochs ignore them. */
@@ -174,9 +204,9 @@ static void append_state(struct snapshot *w, const struct station *s, struct sli
 	buf_deinit(&text);
 }
 
-void snapshot_append_begin(struct snapshot *w, const struct station *s, struct slice state, bool with_consumers)
+bool snapshot_append_begin(struct snapshot *w, const struct station *s, struct slice state, bool with_consumers)
 {
-	struct consumers_entry to = { w, io_wall_ns(w->api->io) };
+	struct consumers_entry to = { .w = w, .now_ns = io_wall_ns(w->api->io) };
 	buf_append_str(&w->frames, "\xff\x06");
 	buf_append_byte(&w->frames, 0);
 	buf_append_byte(&w->frames, 0);
@@ -185,6 +215,7 @@ void snapshot_append_begin(struct snapshot *w, const struct station *s, struct s
 	append_state(w, s, state, to.now_ns);
 	if (with_consumers) consumers_each(station_consumers(s), append_consumer, &to);
 	append_dead_counters(w, dead_letters_state(stream_dead_letters(station_stream(s))));
+	return !to.has_failed;
 }
 
 /* Moves w->next to the next message that can be read. Returns false if there is none. */
@@ -208,9 +239,28 @@ bool snapshot_append_read(struct snapshot *w, const struct stream_read *r)
 		append_message(w, &r->msgs[i]);
 		w->next++;
 	}
-	w->is_complete = !snapshot_find_next(w);
+	w->has_all_messages = !snapshot_find_next(w);
 	stream_view_advance(w->view, w->next);
-	if (w->is_complete) append_entry(snapshot_raw(w, false), SLICE_NULL, 0, 0, SLICE_NULL, SLICE_NULL);
+	if (w->has_all_messages && list_is_empty(&w->large_consumers)) return snapshot_append_rest(w);
+	frame_raw(w, false);
+	return r->count > 0 || w->has_all_messages;
+}
+
+bool snapshot_append_rest(struct snapshot *w)
+{
+	struct list *first = list_first(&w->large_consumers);
+	ASSERT(w->has_all_messages && !w->is_complete);
+	if (first) {
+		struct large_consumer *large = CONTAINER_OF(first, struct large_consumer, link);
+		struct buf parts = { 0 };
+		const enum err e = consumer_view_next(large->view, &parts, SNAPSHOT_READ_BYTES);
+		if (e == ERR_CLOSED) return false;
+		append_private(w, buf_slice(&large->entry_name), &parts);
+		if (e == ERR_EOF) large_consumer_free(large);
+	} else {
+		append_entry(snapshot_raw(w, false), SLICE_NULL, 0, 0, SLICE_NULL, SLICE_NULL);
+		w->is_complete = true;
+	}
 	frame_raw(w, w->is_complete);
-	return r->count > 0 || w->is_complete;
+	return true;
 }

@@ -5,6 +5,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 #include "delivery/deliver.h"
 #include "scheduling/keys.h"
@@ -183,6 +184,7 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 bool consumer_deliver(struct consumer *c, uint64_t *work)
 {
 	if (consumer_is_frozen(c)) return false;
+	if (c->leader.has_taken_parts) consumer_settle_parts(c);
 	consumer_push_update(c);
 	lanes_configure(c);
 	if (c->rate.interval_ns) rate_count_partitions(c->set);

@@ -15,6 +15,7 @@ static void consumers_on_reset(void *arg)
 	while (!list_is_empty(&consumers->by_id))
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
 	consumers->deleted_count = consumers->deleted_captured = 0;
+	state_batch_deinit(&consumers->early_capture);
 	consumers->interest_version = consumers->interest_swept = 0;
 	consumers->only_finished = consumers->interest_dirty = consumers->interest_captured = false;
 }
@@ -316,6 +317,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.may_remove = consumers_on_may_remove,
 	.interest = consumers_on_interest,
 	.capture = consumers_on_capture,
+	.capture_more = consumers_capture_more,
 	.checkpointed = consumers_on_checkpointed,
 	.restored = consumers_on_restored,
 	.lead = consumers_on_lead,

@@ -32,6 +32,14 @@ static inline bool ahead_has(const struct ahead *a, uint64_t seq)
 	return seq <= a->highest_sseq && seq_set_has(&a->taken, seq);
 }
 
+/* Returns it without its set. */
+static inline struct ahead ahead_head_of(const struct ahead *a)
+{
+	struct ahead head = *a;
+	head.taken = (struct seq_set) { 0 };
+	return head;
+}
+
 void ahead_deinit(struct ahead *a);                     /* leaves it empty */
 void ahead_advance(struct ahead *a, uint64_t position); /* forgets the sequences up to it */
 void ahead_limit(struct ahead *a, uint64_t seq);        /* forgets those above it */

@@ -2,6 +2,7 @@
 /* A consumer in a backup of its stream: its configuration, and its pending and given up messages. Only applied records
  * count, as for the messages: an ack in flight may still remove its message, or become a dead letter. */
 #include "retention/retention.h"
+#include "state/parts.h"
 #include "state/state.h"
 
 #include <jansson.h>
@@ -9,6 +10,11 @@
 
 #include "thebes/consumer_owned.h"
 #include "thebes/json.h"
+
+#define PARTS_KEY "thebes_parts" /* beside `state`: the positions that hold with the parts */
+enum { PRINTED_ROW_BYTES_MIN = 32 };
+/* A restore keeps the consumers that are printed whole in memory until the last message. */
+enum { TOTAL_ROWS_MAX = 1000 * 1000, TOTAL_BYTES_MAX = 128 * 1024 * 1024, TOTAL_EXEMPT_ROWS = 8 };
 
 /* A message that was never delivered (order.c) has the time 0. */
 static void print_pending(struct buf *b, const struct consumer *c)
@@ -52,41 +58,91 @@ static void print_redelivered(struct buf *b, const struct consumer *c)
 	if (any) json_end_object(b);
 }
 
-static void print_ahead(struct buf *b, const struct consumer *c)
+static void print_ahead(struct buf *b, const struct ahead *ahead)
 {
 	struct buf bytes = { 0 }, text = { 0 };
-	if (!ahead_encode(&c->applied.ahead, &bytes, &(uint64_t) { 0 }, SIZE_MAX)) return;
+	if (!ahead_encode(ahead, &bytes, &(uint64_t) { 0 }, SIZE_MAX)) return;
 	base64_encode(&text, buf_slice(&bytes));
 	json_put_text(b, "thebes_ahead", buf_slice(&text));
 	buf_deinit(&bytes);
 	buf_deinit(&text);
 }
 
-void consumer_backup_print(struct buf *b, const struct consumer *c)
+/* Prints the positions, at most `last_sseq`. */
+static void print_positions(struct buf *b, const struct consumer *c, uint64_t last_sseq)
 {
+	const uint64_t delivered_sseq = u64_min(c->applied.delivered_sseq, last_sseq);
 	uint64_t cseq, sseq;
 	consumer_ack_floor(c, &cseq, &sseq);
 	if (c->config.annotation) sseq = u64_min(sseq, c->applied.ended_sseq); /* as in consumer_copy_encode */
-	json_begin(b);
-	json_key(b, "config");
-	const struct consumer_config config = consumer_config_in_effect(c);
-	consumer_config_print(b, &config);
-	json_begin_object(b, "state");
+
 	json_begin_object(b, "delivered");
 	json_put_u64(b, "consumer_seq", c->applied.delivered_cseq);
-	json_put_u64(b, "stream_seq", c->applied.delivered_sseq);
+	json_put_u64(b, "stream_seq", delivered_sseq);
 	json_end_object(b);
 	json_begin_object(b, "ack_floor");
 	json_put_u64(b, "consumer_seq", u64_min(cseq, c->applied.delivered_cseq));
-	json_put_u64(b, "stream_seq", u64_min(sseq, c->applied.delivered_sseq));
+	json_put_u64(b, "stream_seq", u64_min(sseq, delivered_sseq));
 	json_end_object(b);
-	print_pending(b, c);
-	print_redelivered(b, c);
-	print_ahead(b, c);
-	json_end_object(b);
+}
+
+/* Leaves the object open. */
+static void print_settings(struct buf *b, const struct consumer *c)
+{
+	const struct consumer_config config = consumer_config_in_effect(c);
+	json_begin(b);
+	json_key(b, "config");
+	consumer_config_print(b, &config);
 	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
 	if (c->config.is_local) json_put_u64(b, "thebes_missed", c->applied.missed_count);
+}
+
+void consumer_backup_print(struct buf *b, const struct consumer *c)
+{
+	print_settings(b, c);
+	json_begin_object(b, "state");
+	print_positions(b, c, UINT64_MAX);
+	print_pending(b, c);
+	print_redelivered(b, c);
+	print_ahead(b, &c->applied.ahead);
+	json_end_object(b);
+	json_end_object(b);
+}
+
+bool consumer_backup_print_whole(
+	struct buf *b, const struct consumer *c, size_t bytes_max, struct consumer_backup_total *total)
+{
+	const uint64_t rows = c->pending.map.count + c->applied.given_up.count, before = b->n;
+	const bool is_total_full = total->rows + rows > TOTAL_ROWS_MAX || total->bytes > TOTAL_BYTES_MAX;
+	if (is_total_full && rows > TOTAL_EXEMPT_ROWS) return false;
+	if (rows * PRINTED_ROW_BYTES_MIN + consumer_pending_text_bytes(c) / 2 > bytes_max) return false;
+	if (diag_fault(c->set->diag, FAULT_small_groups_in_parts) && rows > 1 &&
+		!stream_level_refusal(c->set->stream, CONSUMER_PARTS_FORMAT_LEVEL))
+		return false;
+
+	consumer_backup_print(b, c);
+	if (b->n - before > bytes_max) {
+		b->n = before;
+		return false;
+	}
+	total->rows += rows;
+	total->bytes += b->n - before;
+	return true;
+}
+
+void consumer_backup_print_head(struct buf *b, const struct consumer *c)
+{
+	const struct ahead ahead = ahead_head_of(&c->applied.ahead);
+	print_settings(b, c);
+	json_begin_object(b, "state");
+	print_positions(b, c, consumer_finished_seq(c));
+	json_end_object(b);
+
+	json_begin_object(b, PARTS_KEY);
+	print_positions(b, c, UINT64_MAX);
+	print_ahead(b, &ahead);
+	json_end_object(b);
 	json_end_object(b);
 }
 
@@ -244,7 +300,9 @@ bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct 
 {
 	json_t *root = js_json_load(json, e);
 	if (!root) return false;
-	json_t *config = js_json_get(root, "config"), *state = js_json_get(root, "state");
+	json_t *config = js_json_get(root, "config"), *parts = js_json_get(root, PARTS_KEY);
+	json_t *state = parts ? parts : js_json_get(root, "state");
+	b->has_parts = parts != NULL;
 	char *text = json_is_object(config) ? json_dumps(config, JSON_COMPACT) : NULL;
 	bool good = text && parse_pair(state, "delivered", &b->delivered_cseq, &b->delivered_sseq) &&
 		    parse_pair(state, "ack_floor", &b->floor_cseq, &b->floor_sseq) &&

@@ -7,20 +7,27 @@
  *                  u32 rows of pending | u64 extra | config JSON | pending … | last word
  *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none
  *     extra        with an annotation the ended sseq; else the number of messages that the filter could not evaluate
- *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK
+ *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK. If chunk 0 has none, each chunk has those of one block, in
+ *                  any order and with gaps (capture_blocks.c; format level 9)
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
  *   from AHEAD on  the parts of ahead.h (format level 8)
- *     pending      u64 sseq | u64 cseq | i64 time | u32 count | u32 delay of the redelivery
- *
- * The delay counts from `time`; further rows may follow (pending_note_append). */
+ *     pending      the rows of parts.c */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
+#include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 #include "retention/queue_groups.h"
 
 #include "thebes/stream/sources.h"
 
-enum { KEY_BYTES = 9, CHUNK_HEAD = 64, PENDING_CHUNK = 512, PENDING_BYTES = 32, PART_BYTES = 256 * 1024 };
+enum {
+	KEY_BYTES = 9,
+	CHUNK_HEAD = 64,
+	PENDING_CHUNK = 512,
+	PENDING_BYTES = PENDING_ROW_BYTES,
+	PART_BYTES = 256 * 1024
+};
 enum { CHUNK_ROWS_MAX = 4096 }; /* so that reasons fit into one value beside the largest configuration */
 #define LAST_PER_SUBJECT ((uint32_t)1 << 31)
 #define GIVEN_UP (LAST_PER_SUBJECT | (uint32_t)1 << 30)
@@ -41,6 +48,16 @@ static struct slice state_key(uint8_t key[KEY_BYTES], uint32_t id, uint32_t chun
 	return slice_of(key, KEY_BYTES);
 }
 
+/* A value without bytes deletes the chunk. */
+void capture_chunk_write(struct state_batch *batch, const struct consumer *c, uint32_t chunk, struct slice value)
+{
+	uint8_t key[KEY_BYTES];
+	if (value.n)
+		state_batch_put(batch, state_key(key, c->id, chunk), value);
+	else
+		state_batch_del(batch, state_key(key, c->id, chunk));
+}
+
 static struct list *next_logged(struct list *at, const struct list *end)
 {
 	while (at != end && !CONTAINER_OF(at, struct pending, link_by_seq)->logged) at = at->next;
@@ -54,11 +71,7 @@ static uint32_t append_pendings(struct buf *b, struct list **at, const struct li
 	for (uint32_t n = 0; n < PENDING_CHUNK && rows < CHUNK_ROWS_MAX && *at != end; n++) {
 		const struct pending *p = CONTAINER_OF(*at, struct pending, link_by_seq);
 		*at = next_logged((*at)->next, end);
-		buf_append_le64(b, p->sseq);
-		buf_append_le64(b, p->cseq);
-		buf_append_le64(b, (uint64_t)p->time_ns);
-		buf_append_le32(b, p->count);
-		rows += pending_note_append(b, p->consumer->set, pending_note_of(p), p->time_ns, PENDING_BYTES);
+		rows += pending_row_append(b, p);
 	}
 	return rows;
 }
@@ -98,12 +111,13 @@ static void capture_ahead(struct consumer *c, struct state_batch *batch)
 	buf_deinit(&b);
 }
 
-static void capture_one(struct consumer *c, struct state_batch *batch)
+static void capture_one(struct consumer *c, struct state_batch *batch, bool all)
 {
 	struct buf b = { 0 }, json = { 0 };
 	uint8_t key[KEY_BYTES];
 	uint32_t chunk = 1;
-	struct list *at = next_logged(c->pending.by_seq.next, &c->pending.by_seq);
+	const bool is_whole = !capture_blocks_begin(c, batch, all);
+	struct list *at = is_whole ? next_logged(c->pending.by_seq.next, &c->pending.by_seq) : &c->pending.by_seq;
 	consumer_config_print_stored(&json, &c->config);
 	const uint64_t words[6] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, c->applied.delivered_sseq,
 		c->applied.floor_cseq, c->applied.floor_sseq, c->applied.last_per_subject_bound };
@@ -125,7 +139,7 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 		(void)append_pendings(&b, &at, &c->pending.by_seq);
 		state_batch_put(batch, state_key(key, c->id, chunk), buf_slice(&b));
 	}
-	capture_end_parts(c, 0, chunk, &c->capture.chunks, batch);
+	if (is_whole) capture_end_parts(c, 0, chunk, &c->capture.chunks, batch);
 	buf_deinit(&b);
 	buf_deinit(&json);
 	capture_set(c, &c->applied.last_per_subject, LAST_PER_SUBJECT, &c->capture.last_per_subject_parts, batch);
@@ -146,6 +160,7 @@ static void delete_keys(struct state_batch *batch, uint32_t id, uint32_t first, 
 void consumers_capture(struct consumers *consumers, struct state_batch *batch, bool all)
 {
 	uint8_t key[KEY_BYTES];
+	state_batch_deinit(&consumers->early_capture); /* of an aborted capture */
 	for (size_t i = 0; i < consumers->deleted_count; i++) {
 		const struct deleted_consumer *g = &consumers->deleted[i];
 		delete_keys(batch, g->id, 0, g->chunks);
@@ -157,7 +172,7 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 	interest_capture(consumers, batch, state_key(key, 0, 0), all);
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (all || c->capture.dirty) capture_one(c, batch);
+		if (all || c->capture.dirty) capture_one(c, batch, all);
 	}
 }
 
@@ -172,6 +187,7 @@ void consumers_checkpointed(struct consumers *consumers)
 	interest_checkpointed(consumers);
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		capture_blocks_checkpointed(c);
 		if (!c->capture.captured) continue;
 		ASSERT(0 < c->capture.chunks.captured && c->capture.chunks.captured <= c->capture.chunks.stored);
 		c->capture.dirty = c->capture.captured = false;
@@ -185,19 +201,7 @@ void consumers_checkpointed(struct consumers *consumers)
 static void restore_pendings(struct consumer *c, struct slice in)
 {
 	if (diag_fault(c->set->diag, FAULT_bug_pending_forgotten)) return;
-	while (in.n >= PENDING_BYTES) {
-		const uint8_t *row = in.p;
-		const uint32_t count = le32_get(row + 24);
-		int64_t time_ns = (int64_t)le64_get(row + 16);
-		struct pending_note note;
-		(void)pending_note_take(&in, in.n / PENDING_BYTES, PENDING_BYTES, time_ns, &note);
-		if (pending_find(c, le64_get(row))) continue;
-		struct pending *p = pending_add(c, le64_get(row), le64_get(row + 8), count, time_ns);
-		pending_set_note(p, &note);
-		p->logged = true;
-		if (count > 1) c->pending.redelivered_count++;
-		pending_mark_off_filter(c, p->sseq);
-	}
+	while (in.n >= PENDING_BYTES) (void)pending_row_take(&in, c);
 }
 
 static void restore_set(struct seq_set *set, struct stored_keys *keys, uint32_t part, struct slice v)
@@ -205,51 +209,104 @@ static void restore_set(struct seq_set *set, struct stored_keys *keys, uint32_t 
 	if (seq_set_decode(set, v) == OK) keys->stored = part + 1;
 }
 
-static void restore_ahead(struct consumer *c, uint32_t part, struct slice v, bool is_record)
+static void restore_ahead(struct consumer *c, struct slice v, bool is_record)
 {
 	struct ahead *a = &c->applied.ahead;
-	c->capture.ahead_parts.stored = part + 1;
 	if (ahead_decode(a, v) != OK) return;
 	if (is_record || !consumers_need_group(c->set))
 		c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, a->highest_sseq + 1);
 	consumer_watch(c);
 }
 
-/* Restores the first chunk, which has everything but further pending messages and sets. */
+/* The first chunk, which has everything but further pending messages and sets. */
+struct head {
+	struct slice value, json, rows, last_word;
+	struct consumer_config config; /* owned */
+};
+
+static bool head_parse(struct head *h, struct slice v)
+{
+	if (v.n < CHUNK_HEAD) return false;
+	const uint64_t config_n = le32_get(v.p + 48), rows_n = (uint64_t)le32_get(v.p + 52) * PENDING_BYTES;
+	if (v.n < CHUNK_HEAD + config_n + rows_n) return false;
+	*h = (struct head) { .value = v,
+		.json = slice_of(v.p + CHUNK_HEAD, config_n),
+		.rows = slice_of(v.p + CHUNK_HEAD + config_n, rows_n),
+		.last_word = slice_from(v, CHUNK_HEAD + config_n + rows_n) };
+	if (!consumer_config_parse_stored(&h->config, h->json)) return false;
+
+	const bool has_valid_end = h->last_word.n == sizeof(uint64_t) || (h->last_word.n == 0 && !h->config.is_local);
+	if (h->config.name && has_valid_end) return true;
+	consumer_config_deinit(&h->config);
+	return false;
+}
+
+static void consumer_take_positions(struct consumer *c, const struct head *h)
+{
+	const uint8_t *words = h->value.p;
+	c->created_ns = (int64_t)le64_get(words);
+	c->applied.delivered_cseq = c->leader.sent_cseq = le64_get(words + 8);
+	c->applied.delivered_sseq = c->leader.sent_sseq = le64_get(words + 16);
+	if (diag_fault(c->set->diag, FAULT_bug_delivered_behind) && c->leader.sent_sseq)
+		c->applied.delivered_sseq = --c->leader.sent_sseq;
+	c->applied.floor_cseq = le64_get(words + 24);
+	c->applied.floor_sseq = le64_get(words + 32);
+	c->applied.last_per_subject_bound = le64_get(words + 40);
+
+	if (h->config.is_local) c->applied.missed_count = le64_get(h->last_word.p);
+	c->applied.covered_from_sseq =
+		h->last_word.n && !h->config.is_local ? le64_get(h->last_word.p) : c->applied.delivered_sseq + 1;
+	if (h->config.annotation)
+		c->applied.ended_sseq = le64_get(words + 56);
+	else
+		c->where.unevaluated_count = c->where.logged_unevaluated_count = le64_get(words + 56);
+}
+
 static struct consumer *restore_head(struct consumers *consumers, uint32_t id, struct slice v, bool is_record)
 {
-	if (v.n < CHUNK_HEAD) return NULL;
-	uint64_t config_n = le32_get(v.p + 48), pendings = le32_get(v.p + 52);
-	struct consumer_config config;
-	const uint64_t end = CHUNK_HEAD + config_n + pendings * PENDING_BYTES;
-	if (v.n < end || !consumer_config_parse_stored(&config, slice_of(v.p + CHUNK_HEAD, config_n))) return NULL;
-	const bool has_last_word = v.n - end == sizeof(uint64_t);
-	const bool is_valid = config.name && (has_last_word || (v.n == end && !config.is_local));
-	if (is_valid && is_record && !config.is_local) locals_vacate(consumers, slice_of_str(config.name));
-	if (!is_valid || consumers_find(consumers, slice_of_str(config.name))) {
-		consumer_config_deinit(&config);
+	struct head h;
+	if (!head_parse(&h, v)) return NULL;
+	if (is_record && !h.config.is_local) locals_vacate(consumers, slice_of_str(h.config.name));
+	if (consumers_find(consumers, slice_of_str(h.config.name))) {
+		consumer_config_deinit(&h.config);
 		return NULL;
 	}
+
 	struct consumer *c = consumer_make(consumers, id);
 	c->capture.chunks.stored = 1;
-	c->created_ns = (int64_t)le64_get(v.p);
-	c->applied.delivered_cseq = c->leader.sent_cseq = le64_get(v.p + 8);
-	c->applied.delivered_sseq = c->leader.sent_sseq = le64_get(v.p + 16);
-	if (diag_fault(consumers->diag, FAULT_bug_delivered_behind) && c->leader.sent_sseq)
-		c->applied.delivered_sseq = --c->leader.sent_sseq;
-	c->applied.floor_cseq = le64_get(v.p + 24);
-	c->applied.floor_sseq = le64_get(v.p + 32);
-	c->applied.last_per_subject_bound = le64_get(v.p + 40);
-	if (config.is_local) c->applied.missed_count = le64_get(v.p + end);
-	c->applied.covered_from_sseq =
-		has_last_word && !config.is_local ? le64_get(v.p + end) : c->applied.delivered_sseq + 1;
-	if (config.annotation)
-		c->applied.ended_sseq = le64_get(v.p + 56);
-	else
-		c->where.unevaluated_count = c->where.logged_unevaluated_count = le64_get(v.p + 56);
-	restore_pendings(c, slice_of(v.p + CHUNK_HEAD + config_n, pendings * PENDING_BYTES));
-	consumer_set_config(c, &config);
+	consumer_take_positions(c, &h);
+	restore_pendings(c, h.rows);
+	consumer_set_config(c, &h.config);
 	return c;
+}
+
+static void consumer_take_config(struct consumer *c, struct head *h)
+{
+	struct buf own = { 0 };
+	consumer_config_print_stored(&own, &c->config);
+	const bool is_same = slice_eq(buf_slice(&own), h->json);
+	buf_deinit(&own);
+	if (is_same) return;
+
+	pending_mark_off_filter(c, consumer_top_seq(c));
+	consumer_push_end(c);
+	consumer_set_config(c, &h->config);
+	if (c->set->leading) consumer_lead(c, true);
+}
+
+void consumer_apply_head(struct consumer *c, struct slice record)
+{
+	struct head h;
+	if (record.n < AHEAD_HEAD_BYTES || !head_parse(&h, slice_from(record, AHEAD_HEAD_BYTES))) return;
+	if (slice_eq_str(c->name, h.config.name) && !c->config.is_local && !h.config.is_local) {
+		lanes_free(c);
+		consumer_take_positions(c, &h);
+		restore_ahead(c, slice_first(record, AHEAD_HEAD_BYTES), true);
+		ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
+		consumer_take_config(c, &h);
+		consumer_adopt_position(c);
+	}
+	consumer_config_deinit(&h.config);
 }
 
 struct consumer *consumers_restore_chunk(
@@ -259,13 +316,15 @@ struct consumer *consumers_restore_chunk(
 	if (chunk == 0) return c ? NULL : restore_head(consumers, id, v, is_record);
 	if (!c) return NULL;
 	if (chunk >= AHEAD) {
-		restore_ahead(c, chunk & ~AHEAD, v, is_record);
+		c->capture.ahead_parts.stored = (chunk & ~AHEAD) + 1;
+		restore_ahead(c, v, is_record);
 	} else if (chunk >= GIVEN_UP) {
 		restore_set(&c->applied.given_up, &c->capture.given_up_parts, chunk & ~GIVEN_UP, v);
 	} else if (chunk >= LAST_PER_SUBJECT) {
 		restore_set(
 			&c->applied.last_per_subject, &c->capture.last_per_subject_parts, chunk & ~LAST_PER_SUBJECT, v);
 	} else {
+		if (!is_record) capture_blocks_restore(c, chunk, v);
 		restore_pendings(c, v);
 		c->capture.chunks.stored = (uint32_t)u64_max(c->capture.chunks.stored, (uint64_t)chunk + 1);
 	}
@@ -313,29 +372,57 @@ static void append_backup_pending(struct buf *b, const struct backup_writer *w, 
 		m->time_ns, PENDING_BYTES);
 }
 
-static void propose_head(struct backup_writer *w)
+static void head_append(struct buf *b, const struct consumers *consumers, const struct consumer_backup *from)
 {
-	const struct consumer_backup *from = w->from;
 	const uint64_t words[6] = { (uint64_t)from->created_ns, from->delivered_cseq, from->delivered_sseq,
 		from->floor_cseq, from->floor_sseq, 0 };
 	const bool is_local = from->is_local && !from->is_owned &&
-			      !stream_level_refusal(w->consumers->stream, LOCAL_GROUPS_FORMAT_LEVEL);
-	struct buf b = { 0 }, config = { 0 };
+			      !stream_level_refusal(consumers->stream, LOCAL_GROUPS_FORMAT_LEVEL);
+	struct buf config = { 0 };
 	buf_append_str(&config, from->config);
 	if (is_local) {
 		config.n--; /* the closing brace */
 		json_put_bool(&config, LOCAL_KEY, true);
 		json_end_object(&config);
 	}
-	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&b, words[i]);
-	buf_append_le32(&b, (uint32_t)config.n);
-	buf_append_le32(&b, 0);
-	buf_append_le64(&b, from->is_owned ? from->floor_sseq : 0);
-	buf_append_slice(&b, buf_slice(&config));
-	if (is_local) buf_append_le64(&b, from->missed_count);
-	propose_chunk(w, 0, buf_slice(&b), NULL);
+	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(b, words[i]);
+	buf_append_le32(b, (uint32_t)config.n);
+	buf_append_le32(b, 0);
+	buf_append_le64(b, from->is_owned ? from->floor_sseq : 0);
+	buf_append_slice(b, buf_slice(&config));
+	if (is_local) buf_append_le64(b, from->missed_count);
 	buf_deinit(&config);
+}
+
+static void propose_head(struct backup_writer *w, struct stream_req *req)
+{
+	struct buf b = { 0 };
+	record_restore(&b, w->id, 0, false);
+	head_append(&b, w->consumers, w->from);
+	w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);
+}
+
+enum err consumers_restore_head(struct consumers *consumers, struct consumer_backup *b, struct stream_req *r)
+{
+	struct backup_writer w = { .consumers = consumers, .from = b, .id = consumers_new_id(consumers) };
+	ASSERT(b->has_parts && !b->id);
+	propose_head(&w, r);
+	if (w.result == OK) b->id = w.id;
+	return w.result;
+}
+
+enum err consumers_replace_head(struct consumers *consumers, const struct consumer_backup *from)
+{
+	struct buf b = { 0 };
+	ASSERT(!stream_level_refusal(consumers->stream, CONSUMER_PARTS_FORMAT_LEVEL));
+	record_new_head(&b, from->id);
+	ahead_encode_head(from->ahead ? from->ahead : &(struct ahead) { 0 }, &b);
+	head_append(&b, consumers, from);
+
+	const enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), NULL);
+	buf_deinit(&b);
+	return e;
 }
 
 static bool message_is_live_or_in_flight(const struct stream *s, uint64_t seq)
@@ -367,7 +454,7 @@ enum err consumers_restore_backup(
 	struct seq_set given_up = { 0 };
 	struct buf b = { 0 };
 	uint32_t chunk = 1;
-	propose_head(&w);
+	if (!from->has_parts) propose_head(&w, NULL);
 	for (size_t i = 0; i < from->msg_count; i++) {
 		const struct consumer_backup_msg *m = &from->msgs[i];
 		if (!message_is_live_or_in_flight(consumers->stream, m->sseq)) continue;

@@ -11,6 +11,7 @@
 
 #include "delivery/delivery.h"
 #include "retention/retention.h"
+#include "state/parts.h"
 #include "state/state.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/stream/sources.h"
@@ -114,18 +115,7 @@ enum consumer_extent consumer_copy_measure(const struct consumer *c, uint64_t by
 	return copy_fits(c, plain_bytes, phase_count, bytes_max) ? EXTENT_WITHOUT_REASONS : EXTENT_REWOUND;
 }
 
-/* Returns the sequence before the first message that is pending or given up, at most the floor. */
-static uint64_t copy_rewound_seq(const struct consumer *c, uint64_t floor_sseq)
-{
-	struct list *first = list_first(&c->pending.by_seq);
-	const uint64_t given_up = seq_set_next(&c->applied.given_up, 1);
-	uint64_t seq = u64_min(floor_sseq, c->applied.delivered_sseq);
-	if (first) seq = u64_min(seq, CONTAINER_OF(first, struct pending, link_by_seq)->sseq - 1);
-	return given_up ? u64_min(seq, given_up - 1) : seq;
-}
-
-void consumer_copy_encode(
-	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent)
+static void copy_append_head(struct buf *b, const struct consumer *c, struct slice note, bool is_rewound)
 {
 	struct buf json = { 0 };
 	copy_print_config(&json, &c->config, note);
@@ -133,12 +123,25 @@ void consumer_copy_encode(
 	uint64_t floor_sseq =
 		c->config.annotation ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
 	uint64_t delivered_sseq = c->applied.delivered_sseq;
-	if (extent == EXTENT_REWOUND) delivered_sseq = floor_sseq = copy_rewound_seq(c, floor_sseq);
+	if (is_rewound) delivered_sseq = floor_sseq = consumer_finished_seq(c);
 	const uint64_t head[] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, delivered_sseq,
 		c->applied.floor_cseq, floor_sseq, json.n };
 	copy_append_words(b, head, COUNT_OF(head));
 	buf_append_slice(b, buf_slice(&json));
 	buf_deinit(&json);
+}
+
+void consumer_copy_encode_head(struct buf *b, const struct consumer *c)
+{
+	const struct ahead ahead = ahead_head_of(&c->applied.ahead);
+	copy_append_head(b, c, SLICE_NULL, false);
+	copy_append_ahead(b, &ahead);
+}
+
+void consumer_copy_encode(
+	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent)
+{
+	copy_append_head(b, c, note, extent == EXTENT_REWOUND);
 	if (extent == EXTENT_REWOUND) return;
 
 	if (with_failures) copy_append_ahead(b, &c->applied.ahead);
@@ -294,7 +297,7 @@ enum err consumers_replace(
 {
 	struct consumer *old = consumers_find(consumers, name);
 	if (old && old->config.is_local) old = NULL; /* it is renamed when the record is applied */
-	b->id = old ? old->id : 0;
+	b->id = old ? old->id : consumers_new_id(consumers);
 	enum err e = old ? consumer_copy_delete(old) : OK;
 	return e == OK ? consumers_restore_backup(consumers, b, r) : e;
 }

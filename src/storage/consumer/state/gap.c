@@ -13,6 +13,7 @@
  * them. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
+#include "state/parts.h"
 #include "state/state.h"
 
 struct gap { /* of one consumer, as of its last record that is readable */
@@ -212,6 +213,7 @@ void consumers_gap_range(void *arg, uint64_t *first, uint64_t *last)
 
 static void consumer_rewind(struct consumer *c, uint64_t sseq)
 {
+	consumer_note_all_changed(c);
 	LIST_EACH_SAFE (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->sseq > sseq) pending_free(p);

@@ -3,6 +3,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 
 #include <stdio.h>
@@ -71,6 +72,8 @@ void consumer_lead(struct consumer *c, bool leading)
 	if (!c->set->is_deleted) order_lead(c, leading);
 	c->leader.deleting = c->leader.is_rewinding = c->replay.has_caught_up = false;
 	c->leader.resent_from = 0;
+	c->leader.has_taken_parts = false;
+	change_log_free(c);
 	buf_clear(&c->log.late_acks);
 	c->replay.sent_ns = 0;
 	c->replay.due_ns = 0;
@@ -106,4 +109,16 @@ void consumer_lead(struct consumer *c, bool leading)
 	consumer_push_begin(c);
 	consumer_resume_later(c);
 	consumer_restart_idle_timer(c);
+}
+
+void consumer_adopt_position(struct consumer *c)
+{
+	c->log.proposed_cseq = c->leader.sent_cseq = c->applied.delivered_cseq;
+	c->leader.sent_sseq = c->applied.delivered_sseq;
+	c->leader.resent_from = 0;
+	c->leader.has_taken_parts = c->set->leading;
+	new_msgs_forget(c);
+	consumer_pending_changed(c);
+	consumer_watch(c);
+	consumer_mark_changed(c);
 }

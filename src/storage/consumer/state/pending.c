@@ -4,6 +4,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 #include "thebes/consumer_pending.h"
 #include "thebes/stream/sources.h"
@@ -66,6 +67,18 @@ bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pendin
 
 static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
 
+const struct seq_set *pending_index(struct consumer *c)
+{
+	if (c->pending.index.count == 0)
+		LIST_EACH (node, &c->pending.by_seq) seq_set_add(&c->pending.index, pending_seq_at(node));
+	return &c->pending.index;
+}
+
+uint64_t consumer_pending_text_bytes(const struct consumer *c)
+{
+	return c->pending.bytes - c->pending.map.count * PENDING_MEMORY_BYTES;
+}
+
 /* Sequences mostly ascend. Resent dead letters, priorities and keys add them anywhere, and need an index. */
 static void pending_insert(struct consumer *c, struct pending *p)
 {
@@ -73,8 +86,7 @@ static void pending_insert(struct consumer *c, struct pending *p)
 	struct seq_set *index = &c->pending.index;
 	if (!list_is_empty(head) && pending_seq_at(head->prev) > p->sseq) before = head->next;
 	if (before != head && pending_seq_at(before) < p->sseq) {
-		if (index->count == 0)
-			LIST_EACH (node, head) seq_set_add(index, pending_seq_at(node));
+		(void)pending_index(c);
 		ASSERT(index->count + 1 == c->pending.map.count);
 		before = &pending_find(c, seq_set_next(index, p->sseq))->link_by_seq;
 		ASSERT(pending_seq_at(before->prev) < p->sseq && p->sseq < pending_seq_at(before));
@@ -118,6 +130,7 @@ void pending_mark_off_filter(struct consumer *c, uint64_t sseq)
 void pending_free(struct pending *p)
 {
 	struct consumer *c = p->consumer;
+	if (p->logged) consumer_note_change(c, p->sseq);
 	const struct pending *removed = map_del(&c->pending.map, map_key_u64(&p->sseq));
 	ASSERT(removed == p);
 	if (c->pending.index.count) seq_set_remove(&c->pending.index, p->sseq);

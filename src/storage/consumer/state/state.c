@@ -9,6 +9,9 @@
  *   PAUSE   i64 pause_until
  *   SWEPT   u64 interest_version (id 0: of all consumers)
  *   RESTORE u32 chunk | u32 is last | a value of the state store for this chunk (capture.c): a consumer of a backup
+ *   PARTS   u64 position of their origin | u64 sequence up to which the state is then complete | part … (parts.c):
+ *           replaces the state of some messages (format level 9)
+ *   NEW_HEAD the head of ahead.h | the value of chunk 0: replaces the configuration and the positions (format level 9)
  *   STATE   u64 delivered cseq | u64 delivered sseq | u32 rows of deliveries | u32 acks | delivery … | ack … |
  *           u64 messages that the filter could not evaluate, or nothing
  *     delivery  u64 sseq | u64 cseq | u32 count | u32 delay of the redelivery
@@ -25,10 +28,11 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 #include "retention/queue_groups.h"
 
-enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS, STATE_AHEAD };
+enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS, STATE_AHEAD, PARTS, NEW_HEAD };
 enum { HEAD = 8, CREATE_HEAD = 32, STATE_HEAD = 24, DELIVERY_BYTES = 24, ACK_BYTES = 16, STATE_BYTES_MAX = 48 * 1024 };
 enum { FAILURE_BYTES = 6, ACKED_AND_KEPT = ENDING_VOID + 1 };
 
@@ -87,6 +91,9 @@ void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last)
 	buf_append_le32(b, chunk);
 	buf_append_le32(b, is_last);
 }
+
+void record_parts(struct buf *b, uint32_t id) { record_head(b, PARTS, id); }
+void record_new_head(struct buf *b, uint32_t id) { record_head(b, NEW_HEAD, id); }
 
 /* Returns the number of rows. */
 static uint32_t append_delivery(struct buf *b, const struct pending *p, int64_t now_ns)
@@ -346,6 +353,7 @@ static void consumer_apply_delete(struct consumer *c)
 {
 	struct consumers *consumers = c->set;
 	const bool was_local = c->config.is_local;
+	consumer_note_all_changed(c);
 	deleted_consumer_add(consumers, c);
 	work_queue_on_deleted(c);
 	if (c->leader.is_rewinding && !c->push) consumer_hand_over_requests(c);
@@ -360,6 +368,7 @@ static void consumer_apply_delivery(
 	uint64_t sseq = le64_get(p);
 	uint32_t count = le32_get(p + 16);
 	struct pending *old = pending_find(c, sseq);
+	consumer_note_change(c, sseq);
 	if (!old) {
 		if (!stream_is_live(c->set->stream, sseq) && !consumer_is_resent(c, sseq)) return;
 		old = pending_add(c, sseq, le64_get(p + 8), count, time_ns);
@@ -390,6 +399,7 @@ static void consumer_apply_end(
 	struct pending *p = pending_find(c, sseq);
 	bool is_acked_since = p && ending != ENDING_ACKED && p->acking &&
 			      p->ending == ENDING_ACKED; /* its own record ends it: ack_after_max_deliver */
+	consumer_note_change(c, sseq);
 	if (is_acked_since)
 		p->logged = false;
 	else if (p)
@@ -420,6 +430,7 @@ static void consumer_apply_ahead(struct consumer *c, struct slice in)
 	if (ahead_decode(a, slice_first(in, AHEAD_HEAD_BYTES)) != OK) return;
 	for (in = slice_from(in, AHEAD_HEAD_BYTES + 8); in.n; in = slice_from(in, 8)) {
 		const uint64_t seq = le64_get(in.p);
+		consumer_note_change(c, seq);
 		if (seq <= a->highest_sseq && stream_is_live(c->set->stream, seq)) seq_set_add(&a->taken, seq);
 		if (c->lanes) seq_set_remove(&c->lanes->unapplied, seq);
 	}
@@ -540,6 +551,8 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 	if (kind == DELETE) local_on_deleted(c, index);
 	if (kind == DELETE) consumer_apply_delete(c);
 	if (kind == PAUSE && rest.n >= 8) consumer_apply_pause(c, (int64_t)le64_get(rest.p));
+	if (kind == PARTS) consumer_apply_parts(c, rest);
+	if (kind == NEW_HEAD) consumer_apply_head(c, rest);
 	if (kind == LATE_ACKS) consumer_apply_late_acks(c, rest);
 	if (kind == STATE_AHEAD) consumer_apply_ahead(c, record_take_ahead(&rest));
 	if (kind == STATE || kind == STATE_AHEAD) {

@@ -37,6 +37,8 @@ void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
 /* Append the chunk's value next (capture.c). */
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last);
+void record_parts(struct buf *b, uint32_t id);    /* append the rest next (parts.c) */
+void record_new_head(struct buf *b, uint32_t id); /* the same (capture.c) */
 /* A summary of a record, for code that does not apply it. */
 struct record_summary {
 	enum { SUMMARY_OTHER, SUMMARY_CREATED, SUMMARY_DELETED, SUMMARY_STATE } kind;
@@ -63,6 +65,9 @@ map_key_fn pending_key;
 struct pending *pending_find(const struct consumer *c, uint64_t sseq); /* NULL */
 /* There must not be a pending message with this sequence. */
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns);
+/* Returns the sequences of the pending messages. The first call visits all, and the set follows them until none is left. */
+const struct seq_set *pending_index(struct consumer *c);
+uint64_t consumer_pending_text_bytes(const struct consumer *c); /* of their subjects and reasons */
 void pending_free(struct pending *p);
 void pending_free_unlinked(struct pending *p);
 void pending_set_subject(struct pending *p, struct slice subject); /* once */
@@ -106,6 +111,7 @@ void consumer_discard_pending(struct consumer *c);
 
 /* capture.c: operations of struct stream_consumer_ops for the state store */
 void consumers_capture(struct consumers *consumers, struct state_batch *batch, bool all);
+must_check bool consumers_capture_more(void *arg, struct state_batch *batch, uint64_t *work); /* capture_blocks.c */
 void consumers_checkpointed(struct consumers *consumers);
 void consumers_restore(struct consumers *consumers, struct slice key, struct slice value);
 /* Restores one chunk of a consumer. Returns the consumer, or NULL if the value is invalid or the name is taken. With
@@ -116,6 +122,7 @@ struct consumer *consumers_restore_chunk(
 /* leadership.c: begins or ends leadership. At its end, state that no record contains is discarded, and requests are dropped
  * without an answer. */
 void consumer_lead(struct consumer *c, bool leading);
+void consumer_adopt_position(struct consumer *c); /* after records of a region or a restore have moved it */
 
 /* job_state.c */
 void pending_recount(struct pending *p); /* call it after each change of its count, phase, queue or end */

@@ -3,6 +3,7 @@
 #include "thebes/consumer_trash.h"
 
 #include "scheduling/scheduling.h"
+#include "state/parts.h"
 #include "state/state.h"
 
 enum { TURN_PENDINGS = 8192 };
@@ -43,6 +44,7 @@ void consumer_discard_pending(struct consumer *c)
 	struct consumer_trash *t = c->set->trash;
 	const uint64_t seed = c->pending.map.seed;
 	if (list_is_empty(&c->pending.by_seq)) return;
+	consumer_note_all_changed(c);
 	if (t) list_splice_back(&t->pendings, &c->pending.by_seq);
 	if (t && !io_timer_is_armed(&t->timer)) io_timer_start(t->io, &t->timer, 0);
 	if (!t) trash_free_some(&c->pending.by_seq, SIZE_MAX);

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Stores the parts of a large group in place, after the messages and dead letters of their chunk. The copy may be promoted
+ * after any entry, so each record leaves a group that skips no unfinished job:
+ *
+ *   [a new group, at the sequence up to which all is finished] ──> changed parts ──> scanned parts ──> [head]
+ *
+ * The position follows the scanned parts. The head sets it to the origin's, once nothing else is missing. */
+#include "update.h"
+
+#include "thebes/flow.h"
+#include "thebes/stream/memory.h"
+
+enum { GROUP_RECORD_BYTES = 256 };
+
+/* Replaces the group by one without messages. */
+static bool group_begin(
+	struct update *u, struct station *station, const struct item *item, struct consumer_backup *head)
+{
+	struct consumer_backup rewound = *head;
+	size_t count;
+	uint64_t bytes;
+	rewound.ahead = NULL;
+	consumer_copy_limit(&rewound, item->delta.finished_seq);
+	(void)!consumer_copy_fit(&rewound, station_stream(station), &count, &bytes);
+	if (!update_reserve(u, station_stream(station), count, bytes)) return false;
+
+	update_replace_consumer(u, station, item->name, &rewound);
+	u->storing.group.id = rewound.id;
+	return u->error == OK;
+}
+
+static bool group_store_record(struct update *u, struct station *station, const struct consumer_parts_record *record)
+{
+	return update_reserve(u, station_stream(station), 1, GROUP_RECORD_BYTES + record->parts.n) &&
+	       update_note(u, consumers_propose_parts(station_consumers(station), record, NULL));
+}
+
+/* Proposes the parts from *at on. The scanned ones are exact up to their end, because all changes precede them. */
+static bool group_store_parts(
+	struct update *u, struct station *s, struct consumer_parts_record record, struct slice parts, size_t *at)
+{
+	const uint64_t frontier = record.reached;
+	for (struct slice rest = slice_from(parts, *at); rest.n; *at = parts.n - rest.n) {
+		record.parts = consumer_parts_cut(&rest, &record.reached);
+		record.reached = u64_min(record.reached, frontier);
+		if (!group_store_record(u, s, &record)) return false;
+	}
+	return true;
+}
+
+static bool group_store_delta(
+	struct update *u, struct station *s, const struct consumer_delta *d, struct consumer_backup *head)
+{
+	struct update_storing *w = &u->storing;
+	struct consumer_parts_record record = { .id = w->group.id, .position = head->delivered_sseq };
+	if (!group_store_parts(u, s, record, d->changed, &w->group.changed_at)) return false;
+
+	record.reached = d->flags & DELTA_HAS_ALL_CHANGES ? d->cursor.frontier : 0;
+	if (!group_store_parts(u, s, record, d->scanned, &w->group.scanned_at)) return false;
+
+	if (!(d->flags & DELTA_IS_COMPLETE) && !diag_fault(u->regions->stations->diag, FAULT_bug_region_head_first))
+		return record.reached == 0 || group_store_record(u, s, &record);
+	head->id = w->group.id;
+	return update_reserve(u, station_stream(s), 1, GROUP_RECORD_BYTES + strlen(head->config)) &&
+	       update_note(u, consumers_replace_head(station_consumers(s), head));
+}
+
+static void update_keep_cursor(struct update *u, const struct item *item)
+{
+	u->is_partial |= !(item->delta.flags & DELTA_IS_COMPLETE);
+	if (!item->delta.cursor.log_id) return;
+	item_append(&u->group_cursors, &(struct item) { .kind = ITEM_GROUP_CURSOR,
+					       .name = item->name,
+					       .digest = item->digest,
+					       .delta.cursor = item->delta.cursor });
+}
+
+static enum err group_check(const struct stream *s, const struct item *item, struct consumer_backup *head)
+{
+	const struct consumer_delta *d = &item->delta;
+	if (stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) ||
+		!consumer_copy_decode(head, item->name, item->bytes, stream_config(s), flow_annotation_print_missed))
+		return ERR_INVALID;
+	if (head->is_owned || head->msg_count) return ERR_INVALID;
+	if (!consumer_parts_are_valid(d->changed) || !consumer_parts_are_valid(d->scanned)) return ERR_INVALID;
+
+	const bool grows = d->scanned.n > CONSUMER_PART_BYTES_MAX;
+	return !grows || stream_may_grow(s, NULL) ? OK : ERR_NO_MEMORY;
+}
+
+static bool group_store(struct update *u, struct station *s, const struct item *item, struct consumer_backup *head)
+{
+	struct update_storing *w = &u->storing;
+	if (!w->group.id) w->group.id = consumer_id_for_parts(consumers_find(station_consumers(s), item->name), head);
+	if (!w->group.id) {
+		if (!group_begin(u, s, item, head)) return false;
+		if (!(item->delta.flags & DELTA_IS_FROM_START)) { /* its parts are for the group that was replaced */
+			u->is_partial = true;
+			return true;
+		}
+	}
+
+	if (!group_store_delta(u, s, &item->delta, head)) return false;
+	update_keep_cursor(u, item);
+	return true;
+}
+
+bool update_store_group(struct update *u, struct station *s, const struct item *item)
+{
+	struct consumer_backup head = { 0 };
+	if (item->bytes.n == 0) {
+		update_keep_cursor(u, item);
+		return true;
+	}
+
+	const bool is_stored =
+		update_note(u, group_check(station_stream(s), item, &head)) && group_store(u, s, item, &head);
+	if (is_stored) memset(&u->storing.group, 0, sizeof u->storing.group);
+	consumer_backup_deinit(&head);
+	return is_stored;
+}

@@ -295,12 +295,14 @@ static void copier_local_call_done(struct local_call *q, enum err result, const 
 static void copier_print_request(struct buf *b, struct copier *c, struct stream *s)
 {
 	bool saves = stream_config(s)->frozen_saves != NULL;
+	const bool takes_parts = !stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) &&
+				 !diag_fault(c->task->stations->diag, FAULT_region_takes_whole_groups);
 	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS |
 			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) |
 			       READ_TAKES_LARGE_GROUPS | (probe_omits_failures(c->probe) ? 0 : READ_TAKES_FAILURES) |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED) |
 			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED) |
-			       (stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) ? 0 : READ_TAKES_PARTS);
+			       (takes_parts ? READ_TAKES_PARTS : 0);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,
 		.flags = saves ? READ_SAVES : flags,

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Groups whose state exceeds what a copy can store. Entries have 256 KiB here: about 2,700 waiting retries."""
+"""Groups whose state exceeds what a copy below format level 9 can store.
+Entries have 256 KiB here: about 2,700 waiting retries."""
 import asyncio
 import json
 
@@ -15,6 +16,11 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 TOO_MANY = 3500
 REFUSAL = "group workers of station jobs has more unfinished jobs than can be copied"
 LATER = b'-NAK {"delay": 3600000000000}'
+
+
+@pytest.fixture
+async def west(make_region):
+    return await make_region("west", more="failpoints: true", env={"THEBES_FAILPOINT": "region_takes_whole_groups"})
 
 
 async def take_jobs(region, count):

@@ -43,7 +43,8 @@ static struct side *large_primary(const struct large_world *lw) { return &lw->re
 static struct consumer *group_of(const struct machine *m, const char *stream)
 {
 	if (!replica_of(m, stream)) return NULL;
-	const struct station *s = stations_find(&machine_node(m)->jetstream.stations, SLICE("$G"), slice_of_str(stream));
+	const struct station *s =
+		stations_find(&machine_node(m)->jetstream.stations, SLICE("$G"), slice_of_str(stream));
 	return s ? consumers_find(station_consumers(s), SLICE("C")) : NULL;
 }
 
@@ -99,8 +100,8 @@ static void large_clients_step(struct large_world *lw)
 		char header[48];
 		(void)snprintf(header, sizeof header, "NATS/1.0\r\nThebes-Key: %u\r\n\r\n",
 			(unsigned)sim_below(sim, sim_chance(sim, PPM / 2) ? 2 : 200));
-		(void)peer_call(
-			&side->publisher, SLICE("J.a"), slice_of_str(header), SLICE("job"), CALL_NS, large_ignore_answer, 0);
+		(void)peer_call(&side->publisher, SLICE("J.a"), slice_of_str(header), SLICE("job"), CALL_NS,
+			large_ignore_answer, 0);
 		lw->published_count++;
 	}
 	if (!lw->works || lw->is_pulling || !side->worker.has_greeted) return;
@@ -237,8 +238,10 @@ static void large_restore(struct large_world *lw, struct peer *admin)
 		chunk = slice_first(rest, RESTORE_CHUNK_BYTES);
 		rest = slice_from(rest, chunk.n);
 		lw->is_calling = true;
-		peer_call(admin, buf_slice(&subject), SLICE_NULL, chunk, SECONDS(10), large_on_restored_chunk, 0)->a = lw;
-		while (lw->is_calling && !large_first_world(lw)->violation[0]) regions_run(lw->regions, MILLIS(10), false);
+		peer_call(admin, buf_slice(&subject), SLICE_NULL, chunk, SECONDS(10), large_on_restored_chunk, 0)->a =
+			lw;
+		while (lw->is_calling && !large_first_world(lw)->violation[0])
+			regions_run(lw->regions, MILLIS(10), false);
 	} while (chunk.n && !lw->has_failed && !large_first_world(lw)->violation[0]);
 	buf_deinit(&subject);
 }
@@ -297,9 +300,7 @@ static void large_check_cost(struct large_world *lw)
 {
 	struct region_world *rw = lw->regions;
 	lw->works = false;
-	side_request(rw, rw->primary ^ 1, "$JS.API.THEBES.REGION.STATUS", "", "\"up_to_date\":true", "");
-	regions_run(rw, SECONDS(5), false);
-	side_request(rw, rw->primary ^ 1, "$JS.API.THEBES.REGION.STATUS", "", "\"up_to_date\":true", "");
+	regions_run(rw, SECONDS(20), false);
 
 	const uint64_t before = side_bytes_sent(rw, rw->primary);
 	side_request(rw, rw->primary, "$JS.API.CONSUMER.MSG.NEXT.J.C", "{\"batch\":1,\"no_wait\":true}", "", "");

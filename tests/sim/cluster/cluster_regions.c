@@ -496,9 +496,12 @@ static void regions_switch_unplanned(struct region_world *rw)
 void regions_found(struct region_world *rw, struct world *w)
 {
 	rw->w = w;
-	rw->second = (struct world) {
-		.sim = w->sim, .bug = w->bug, .is_traced = w->is_traced, .first_node = 3, .age = w->age, .has_groups_in_parts = w->has_groups_in_parts
-	};
+	rw->second = (struct world) { .sim = w->sim,
+		.bug = w->bug,
+		.is_traced = w->is_traced,
+		.first_node = 3,
+		.age = w->age,
+		.has_groups_in_parts = w->has_groups_in_parts };
 	for (unsigned i = 0; i < SIDES; i++) {
 		struct side *side = &rw->sides[i];
 		struct peer *const peers[] = { &side->admin, &side->publisher, &side->worker };

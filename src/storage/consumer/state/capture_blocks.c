@@ -11,8 +11,8 @@
 #include "state/state.h"
 
 enum { BLOCK_SEQS = 64 };
-enum { BLOCKS_FROM_COUNT = 4096, BLOCKS_UNTIL_COUNT = 1024 }; /* of pending messages; fewer are written whole */
-enum { BLOCK_WORK = 500, ROW_WORK = 20, TURN_WORK = 1000 * 1000 };                     /* about nanoseconds */
+enum { BLOCKS_FROM_COUNT = 4096, BLOCKS_UNTIL_COUNT = 1024 };      /* of pending messages; fewer are written whole */
+enum { BLOCK_WORK = 500, ROW_WORK = 20, TURN_WORK = 1000 * 1000 }; /* about nanoseconds */
 
 struct stored_block {
 	struct list link; /* not linked: clean */
@@ -116,8 +116,7 @@ void capture_blocks_note(struct consumer *c, uint64_t seq)
 {
 	struct stored_blocks *all = c->capture.blocks;
 	struct stored_block *k = stored_block_of(all, seq);
-	if (k->is_due)
-		(void)stored_block_write(all, k, &c->set->early_capture);
+	if (k->is_due) (void)stored_block_write(all, k, &c->set->early_capture);
 	stored_block_move(k, &all->changed);
 }
 

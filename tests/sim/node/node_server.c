@@ -210,7 +210,7 @@ static enum err server_start(void *arg, struct sim_node *n, struct io *io, void 
 		return e;
 	}
 	age_apply(&w->age, &v->node);
-	if (!w->bug && sim_seed(w->sim) % 3 == 1)
+	if (!w->bug && sim_seed(w->s) % 3 == 1)
 		(void)!diag_fault_set(&v->node.diag, SLICE("small_groups_in_parts"), SLICE("always"));
 	*software = v;
 	return OK;

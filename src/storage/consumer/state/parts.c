@@ -329,8 +329,7 @@ static void consumer_apply_rows(struct consumer *c, struct slice rows, uint64_t 
 		if (!p) continue;
 
 		c->applied.delivered_cseq = u64_max(c->applied.delivered_cseq, p->cseq);
-		if (seq <= position && !diag_fault(c->set->diag, FAULT_bug_part_rows_uncovered))
-			consumer_take_ahead(c, seq);
+		if (seq <= position) consumer_take_ahead(c, seq);
 		if (is_scheduled) pending_reschedule(p);
 	}
 }

@@ -73,19 +73,40 @@ const rightsFields = (user) => [
 		when: (/** @type {Values} */ values) => values.role === "some",
 		// A user without any list would get all stations.
 		check: (/** @type {string} */ text, /** @type {Values} */ values) =>
-			index === 0 && !commaList(text).length && !commaList(values.write_stations).length && "Name a station to read or to write.",
+			index === 0 &&
+			![text, values.write_stations, values.subscribe].some((list) => commaList(list).length) &&
+			"Name a station to read or to write.",
 	})),
+	{
+		name: "subscribe",
+		label: "May subscribe to",
+		value: user?.subscribe?.join(", "),
+		mono: true,
+		hint: "Subjects, separated by commas. To create a queue, the user needs its name here.",
+		when: (values) => values.role === "some",
+	},
 ];
 
-/** @param {Values} values */
-const rights = (values) => ({
+// A node of an earlier version refuses the member, so it is sent only if it matters.
+/** @type {(values: Values, user?: Api.User) => boolean} */
+const setsSubjects = (values, user) => values.role === "some" && Boolean(commaList(values.subscribe).length || user?.subscribe);
+
+/**
+ * @param {Values} values
+ * @param {Api.User} [user]
+ */
+const rights = (values, user) => ({
+	...(setsSubjects(values, user) && { subscribe: commaList(values.subscribe) }),
 	user_type: values.role === "some" ? "application" : values.role,
 	...(values.role === "viewer" && { view_stations: commaList(values.view_stations), view_payloads: Boolean(values.view_payloads) }),
 	...(values.role === "some" && Object.fromEntries(LISTS.map(({ member }) => [member, commaList(values[member])]))),
 });
 
-/** @param {Values} values */
-const listOptions = (values) => Object.fromEntries(LISTS.map(({ member, option }) => [option, commaList(values[member]).join(",")]));
+/** @type {(values: Values, user?: Api.User) => Record<string, string>} */
+const listOptions = (values, user) => ({
+	...Object.fromEntries(LISTS.map(({ member, option }) => [option, commaList(values[member]).join(",")])),
+	...(setsSubjects(values, user) && { subscribe: commaList(values.subscribe).join(",") }),
+});
 
 /** @param {Values} values */
 const viewOptions = (values) => ({ view: commaList(values.view_stations).join(","), payloads: Boolean(values.view_payloads) });
@@ -122,13 +143,13 @@ const changeRights = (user) =>
 		fields: rightsFields(user),
 		command: (values) => {
 			if (values.role === "viewer") return command("user set", [user.name], { ...viewOptions(values), "no-payloads": !values.view_payloads });
-			const lists = Object.entries(listOptions(values)).map(([option, list]) => [option, [list]]);
+			const lists = Object.entries(listOptions(values, user)).map(([option, list]) => [option, [list]]);
 			const stations = values.role === "some" ? Object.fromEntries(lists) : { "all-stations": true };
 			return command("user set", [user.name], { [rights(values).user_type]: true, ...stations });
 		},
 		run: (values) =>
 			send("PATCH", path("users/{user}", user.name), {
-				body: { ...rights(values), all_stations: values.role === "some" ? undefined : true },
+				body: { ...rights(values, user), all_stations: values.role === "some" ? undefined : true },
 			}),
 		done: `Changed the rights of ${user.name}`,
 	});
@@ -213,6 +234,7 @@ export default function usersPage(page) {
 				{ title: "Type", cell: typeBadge },
 				{ title: "Reads", cell: (user) => stationsOf(user, user.view_stations ? "view" : "read"), wide: true },
 				{ title: "Writes", cell: (user) => stationsOf(user, "write"), wide: true },
+				{ title: "Subscribes to", cell: (user) => h("span.row", user.subscribe?.map((subject) => h("code.chip", subject))), wide: true },
 				{ title: "Created", cell: (user) => timeAgo(user.created), wide: true, numeric: true },
 				{ title: "", cell: actions, numeric: true },
 			],

@@ -49,6 +49,8 @@ static void fuzz_changes(struct slice in)
 		user.view = (enum auth_view)(in.p[1] / 4 % (AUTH_VIEW_PAYLOADS + 1));
 		user.is_application = user.is_restricted = user.view != AUTH_NO_VIEWER;
 		user.view_stations = SLICE("a*,");
+		if (!user.view && in.p[1] & 0x80) user.subscribe = SLICE("a.>,");
+		user.is_restricted |= user.subscribe.n > 0;
 		struct buf row = { 0 };
 		user_row_encode(&row, &user);
 		const struct record r = { .kind = (uint8_t)(CATALOGUE_USER_ADD + in.p[1] % 4),
@@ -108,6 +110,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_changes(in);
 	fuzz_permissions(
 		&(struct stored_user) { .is_restricted = true, .stations = { in, in, SLICE_NULL, SLICE_NULL } });
+	fuzz_permissions(&(struct stored_user) { .is_restricted = true, .subscribe = in });
 	if (stored_user_name_is_valid(in)) ASSERT(stored_user_tenant(in).n < stored_user_name(in).n);
 	return 0;
 }

@@ -161,6 +161,8 @@ struct sink_ops {
 	bool (*may_be_stream)(struct sink *sink, const struct sub *s);
 	/* Returns true if the stream answers a request with a PubAck. NULL: the sink is no stream. */
 	bool (*sends_pubacks)(struct sink *sink);
+	/* Returns true if s passes this named ack (thebes/auth_by_name.h) on towards its station. NULL: it does not. */
+	bool (*leads_to_station)(struct sink *sink, const struct sub *s, struct slice ack);
 	bool imports_stream; /* its SUB_PASSIVE subs pass messages to another account */
 	bool is_service; /* it handles requests or acks for the server, and neither stores them nor passes them on */
 };
@@ -354,6 +356,8 @@ bool router_is_backed_up(struct router *r, struct slice subject); /* the same wi
 bool router_may_store_outside(struct router *r, struct slice subject);
 /* Returns true if an open leaf connection or gateway leads to the API or the consumer that the subject names. */
 bool router_has_outside_api(struct router *r, struct slice subject);
+/* Returns true if a leaf connection, a gateway or an import leads towards the station of a named ack. */
+bool router_leads_to_station(struct router *r, struct slice ack);
 /* Returns true if a client, stream, import or mapping of this cluster would get a message with MSG_UNOBSERVED. `except` may be
  * NULL. */
 bool router_has_listener(struct router *r, struct slice subject, const struct sink *except);

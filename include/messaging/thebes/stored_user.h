@@ -21,6 +21,8 @@ enum {
 	STORED_USER_PASSWORD_BYTES_MAX = 72, /* bcrypt ignores the rest */
 	STORED_USER_GLOBS_MAX = 64,          /* in all lists of one user */
 	STORED_USER_GLOBS_BYTES_MAX = 4096,
+	STORED_USER_SUBJECTS_MAX = 64, /* to which one user may subscribe */
+	STORED_USER_SUBJECTS_BYTES_MAX = 4096,
 	STORED_USER_SALT_BYTES = 16,
 	STORED_USER_HASH_BYTES = 60,
 };
@@ -35,8 +37,9 @@ struct stored_user {
 	struct slice name; /* with `$` and the id of its tenant, unless that is 1 */
 	struct slice account, hash;
 	struct slice stations[STATION_LISTS]; /* globs; a comma follows each */
-	bool is_restricted;                   /* to `stations`; else it has the account's default permissions */
-	bool is_application;                  /* it may not manage users */
+	struct slice subscribe; /* subjects, a comma after each; only of a restricted user who is no viewer */
+	bool is_restricted;     /* to `stations`; else it has the account's default permissions */
+	bool is_application;    /* it may not manage users */
 	/* A viewer is a restricted application user whose `stations` are empty, so code that ignores these two grants nothing. */
 	enum auth_view view;
 	struct slice view_stations; /* globs as above */
@@ -44,7 +47,7 @@ struct stored_user {
 	uint64_t request_id; /* of the request that added it; 0: none */
 };
 
-/* Takes the next glob from one of stored_user.stations. */
+/* Takes the next glob from one of stored_user.stations, or the next subject from stored_user.subscribe. */
 static inline bool stored_user_next_glob(struct slice *list, struct slice *glob)
 {
 	ptrdiff_t comma = slice_find(*list, ',');
@@ -63,6 +66,8 @@ struct slice stored_user_name(struct slice name);
 bool stored_user_name_is_valid(struct slice name);
 bool stored_user_password_is_valid(struct slice password);
 bool stored_user_hash_is_valid(struct slice hash); /* it has the form and the cost of stored_user_hash */
+bool stored_user_subject_is_valid(struct slice subject);
+bool stored_user_subjects_are_valid(struct slice list); /* as stored_user.subscribe, and within the limits */
 bool station_glob_is_valid(struct slice glob);
 bool station_glob_matches(
 	struct slice glob, struct slice name); /* an internal name in lower case, without a partition */

@@ -8,6 +8,7 @@
 #include "thebes/stored_user.h"
 
 enum { CATALOGUE_USERS_FORMAT_LEVEL = 3, CATALOGUE_USER_RIGHTS_FORMAT_LEVEL = 5, CATALOGUE_VIEWERS_FORMAT_LEVEL = 6 };
+enum { CATALOGUE_USER_SUBJECTS_FORMAT_LEVEL = 9 }; /* of a user with stored_user.subscribe */
 
 /* Users are borrowed until the catalogue changes. NULL: there is none. */
 const struct stored_user *catalogue_user_find(const struct catalogue *catalogue, struct slice name);

@@ -29,7 +29,7 @@ struct user_change {
 	const struct account *account; /* of the user */
 	enum catalogue_user_change kind;
 	struct stored_user user; /* borrows from the fields below */
-	struct buf name, password, stations[STATION_LISTS], view_stations;
+	struct buf name, password, stations[STATION_LISTS], view_stations, subscribe;
 	uint8_t salt[STORED_USER_SALT_BYTES];
 	char hash[STORED_USER_HASH_BYTES + 1]; /* result of the worker; empty: it failed */
 	unsigned refs;                         /* the request and the job */
@@ -48,6 +48,7 @@ static void change_unref(struct user_change *c)
 	secret_deinit(&c->password);
 	for (size_t i = 0; i < STATION_LISTS; i++) buf_deinit(&c->stations[i]);
 	buf_deinit(&c->view_stations);
+	buf_deinit(&c->subscribe);
 	mem_free(c);
 }
 
@@ -163,6 +164,7 @@ static void user_print(struct buf *b, const struct api_request *r, const struct 
 	if (auth_file_user_account(r->api->stations->auth, user->name)) json_put_bool(b, "is_overridden", true);
 	for (size_t i = 0; user->is_restricted && i < STATION_LISTS; i++)
 		user_print_list(b, list_keys[i], user->stations[i]);
+	if (user->subscribe.n) user_print_list(b, "subscribe", user->subscribe);
 	if (!user->view) return;
 	user_print_list(b, "view_stations", user->view_stations);
 	json_put_bool(b, "view_payloads", user->view == AUTH_VIEW_PAYLOADS);
@@ -261,6 +263,31 @@ static bool change_parse_stations(
 	return true;
 }
 
+/* Follows change_parse_stations, with the same `kept`. The list restricts a user like one of stations. */
+static bool change_parse_subjects(
+	struct user_change *c, const json_t *list, const struct stored_user *kept, struct js_error *e)
+{
+	const char *refusal =
+		log_format_level_refusal(c->request->api->upgrade->log, CATALOGUE_USER_SUBJECTS_FORMAT_LEVEL);
+	if (list && !json_is_array(list))
+		return js_error_set(e, JS_USER_REQUEST, "subscribe must be a list of subjects");
+	if (json_array_size(list) && refusal) return js_error_set(e, JS_USER_FORMAT_LEVEL, "%s", refusal);
+	if (!list && kept && kept->subscribe.n) buf_append_slice(&c->subscribe, kept->subscribe);
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		const struct slice subject = slice_of_str(json_string_value(json_array_get(list, i)));
+		if (!stored_user_subject_is_valid(subject))
+			return js_error_set(e, JS_USER_REQUEST,
+				"subscribe takes subjects such as jobs or events.>, without spaces and commas");
+		buf_append_slice(&c->subscribe, subject);
+		buf_append_byte(&c->subscribe, ',');
+	}
+	c->user.is_restricted |= list != NULL;
+	c->user.subscribe = buf_slice(&c->subscribe);
+	return stored_user_subjects_are_valid(c->user.subscribe) ||
+	       js_error_set(e, JS_USER_REQUEST, "a user may subscribe to at most %d subjects, with %d bytes in all",
+		       STORED_USER_SUBJECTS_MAX, STORED_USER_SUBJECTS_BYTES_MAX);
+}
+
 /* `kept` is a viewer or NULL. The stations have no default, because the restore of an earlier command leaves them out. */
 static bool change_parse_viewer(struct user_change *c, json_t *root, const struct stored_user *kept, struct js_error *e)
 {
@@ -270,11 +297,12 @@ static bool change_parse_viewer(struct user_change *c, json_t *root, const struc
 	const struct js_param params[] = { { "view_payloads", JS_BOOL, &has_payloads } };
 	if (refusal) return js_error_set(e, JS_USER_FORMAT_LEVEL, "%s", refusal);
 	if (!js_json_params(root, params, COUNT_OF(params), e)) return false;
-	for (size_t i = 0; i < STATION_LISTS; i++) {
-		const json_t *other = json_object_get(root, list_keys[i]);
+	for (size_t i = 0; i <= STATION_LISTS; i++) {
+		const char *key = i < STATION_LISTS ? list_keys[i] : "subscribe";
+		const json_t *other = json_object_get(root, key);
 		if (other && (!json_is_array(other) || json_array_size(other)))
 			return js_error_set(
-				e, JS_USER_REQUEST, "a viewer has no %s: that takes an application user", list_keys[i]);
+				e, JS_USER_REQUEST, "a viewer has no %s: that takes an application user", key);
 	}
 	if (!list && !kept) return js_error_set(e, JS_USER_REQUEST, "a viewer needs view_stations; * stands for all");
 	if (list && !change_parse_list(&c->view_stations, list, "view_stations", e)) return false;
@@ -289,8 +317,9 @@ static bool change_parse_viewer(struct user_change *c, json_t *root, const struc
 /* A misspelt restriction must not give a user without restrictions. */
 static bool change_has_known_keys(const struct user_change *c, json_t *root, struct js_error *e)
 {
-	static const char *const of_add[] = { "name", "user_type", "password", "password_hash", "request_id", NULL };
-	static const char *const of_update[] = { "name", "user_type", "all_stations", NULL };
+	static const char *const of_add[] = { "name", "user_type", "password", "password_hash", "request_id",
+		"subscribe", NULL };
+	static const char *const of_update[] = { "name", "user_type", "all_stations", "subscribe", NULL };
 	const char *const *keys = c->kind == CATALOGUE_USER_ADD ? of_add : of_update;
 	for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at)) {
 		const char *key = json_object_iter_key(at);
@@ -316,7 +345,9 @@ static bool change_parse_rights(struct user_change *c, json_t *root, const struc
 		return js_error_set(e, JS_USER_REQUEST, "only a viewer has view_stations and view_payloads");
 	c->user.is_application = slice_eq(type, SLICE("application"));
 	bool keeps_lists = old && old->is_restricted && c->user.is_application && !has_all_stations;
-	if (!change_parse_stations(c, root, keeps_lists ? old : NULL, e)) return false;
+	const struct stored_user *kept = keeps_lists ? old : NULL;
+	if (!change_parse_stations(c, root, kept, e)) return false;
+	if (!change_parse_subjects(c, json_object_get(root, "subscribe"), kept, e)) return false;
 	if (c->user.is_application) return true;
 	if (!slice_eq(type, SLICE("management")))
 		return js_error_set(e, JS_USER_REQUEST, "user_type must be application or management, or viewer");

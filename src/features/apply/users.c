@@ -9,15 +9,17 @@ static const struct apply_field user_fields[] = {
 	{ .key = "write", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "deny_read", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "deny_write", .type = APPLY_TEXTS, .keeps_empty = true },
+	{ .key = "subscribe", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "view", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "view_payloads", .type = APPLY_FLAG, .fallback = "false" },
 	{ .key = "management", .type = APPLY_FLAG, .fallback = "false" },
 	{ .key = "password", .type = APPLY_SECRET },
 	{ 0 },
 };
+enum { USER_LISTS = STATION_LISTS + 1 }; /* with the subjects */
 /* In the requests; in the order of the first fields. */
-static const char *const list_keys[STATION_LISTS] = { "read_stations", "write_stations", "deny_read_stations",
-	"deny_write_stations" };
+static const char *const list_keys[USER_LISTS] = { "read_stations", "write_stations", "deny_read_stations",
+	"deny_write_stations", "subscribe" };
 
 static const char *user_name_problem(const char *name)
 {
@@ -29,16 +31,17 @@ static const char *user_name_problem(const char *name)
 static bool fields_are_restricted(json_t *fields)
 {
 	bool has_list = false;
-	for (size_t i = 0; i < STATION_LISTS; i++) has_list |= json_object_get(fields, user_fields[i].key) != NULL;
+	for (size_t i = 0; i < USER_LISTS; i++) has_list |= json_object_get(fields, user_fields[i].key) != NULL;
 	return has_list;
 }
 
 static void fields_settle_lists(json_t *fields)
 {
 	if (!fields_are_restricted(fields)) return;
-	if (!json_get_field(fields, "read") && !json_get_field(fields, "write"))
+	const bool has_denials = json_get_field(fields, "deny_read") || json_get_field(fields, "deny_write");
+	if (has_denials && !json_get_field(fields, "read") && !json_get_field(fields, "write"))
 		(void)json_object_update_new(fields, json_pack("{s:[s],s:[s]}", "read", "*", "write", "*"));
-	for (size_t i = 0; i < STATION_LISTS; i++)
+	for (size_t i = 0; i < USER_LISTS; i++)
 		if (json_array_size(json_object_get(fields, user_fields[i].key)) == 0)
 			(void)json_object_del(fields, user_fields[i].key);
 	if (!json_get_field(fields, "read") && !json_get_field(fields, "write"))
@@ -52,7 +55,7 @@ static void user_take(struct apply_job *job, json_t *item)
 		"view", json_object_get(item, "view_stations"), "view_payloads", json_get_flag(item, "view_payloads"));
 	json_t *server =
 		json_pack("{s:[s],s:b}", "secrets", "password", "is_overridden", json_get_flag(item, "is_overridden"));
-	for (size_t i = 0; i < STATION_LISTS && !json_get_field(fields, "view"); i++)
+	for (size_t i = 0; i < USER_LISTS && !json_get_field(fields, "view"); i++)
 		(void)json_object_set(fields, user_fields[i].key, json_object_get(item, list_keys[i]));
 	fields_settle_lists(fields);
 	apply_entry_found(apply_entry_of(job, APPLY_USER, NULL, json_get_text(item, "name")), fields, server);
@@ -65,6 +68,7 @@ static void user_check_lists(struct apply_job *job, struct apply_entry *e)
 	for (size_t i = 0; user_fields[i].type == APPLY_TEXTS; i++) {
 		const char *key = user_fields[i].key;
 		json_t *list = json_object_get(e->wanted, key);
+		if (i == STATION_LISTS) continue;
 		count += json_array_size(list);
 		for (size_t k = 0; k < json_array_size(list) && !e->has_problems; k++)
 			if (!station_glob_is_valid(slice_of_str(json_string_value(json_array_get(list, k)))))
@@ -75,6 +79,23 @@ static void user_check_lists(struct apply_job *job, struct apply_entry *e)
 	}
 	if (count > STORED_USER_GLOBS_MAX)
 		(void)apply_refuse(job, e, NULL, "a user has at most %d names of stations", STORED_USER_GLOBS_MAX);
+}
+
+static void user_check_subjects(struct apply_job *job, struct apply_entry *e)
+{
+	json_t *list = json_object_get(e->wanted, "subscribe");
+	struct buf all = { 0 };
+	bool are_valid = true;
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		const struct slice subject = json_slice(json_array_get(list, i));
+		are_valid &= stored_user_subject_is_valid(subject);
+		buf_printf(&all, "%.*s,", SLICE_FMT(subject));
+	}
+	if (!are_valid || !stored_user_subjects_are_valid(buf_slice(&all)))
+		(void)apply_refuse(job, e, "subscribe",
+			"subscribe is a list of at most %d subjects such as [jobs, 'events.>'], with %d bytes in all",
+			STORED_USER_SUBJECTS_MAX, STORED_USER_SUBJECTS_BYTES_MAX);
+	buf_deinit(&all);
 }
 
 static void user_settle(struct apply_job *job, struct apply_entry *e)
@@ -95,6 +116,7 @@ static void user_settle(struct apply_job *job, struct apply_entry *e)
 		job->options.updates_secrets)
 		apply_warn(job, e, "its password is kept, because it applies the file: use `thebes user passwd`");
 	user_check_lists(job, e);
+	user_check_subjects(job, e);
 	fields_settle_lists(e->wanted);
 }
 
@@ -127,7 +149,7 @@ static void user_write(struct apply_job *job, struct apply_entry *e)
 	if (is_new || json_object_size(e->changed) > (password != NULL)) {
 		json_t *body = json_pack("{s:s,s:s}", "name", e->name, "user_type",
 			json_get_flag(e->wanted, "management") ? "management" : "application");
-		for (size_t i = 0; i < STATION_LISTS; i++)
+		for (size_t i = 0; i < USER_LISTS; i++)
 			(void)json_object_set(body, list_keys[i], json_object_get(e->wanted, user_fields[i].key));
 		if (json_get_field(e->wanted, "view"))
 			(void)json_object_update_new(

@@ -69,10 +69,25 @@ static bool user_parse_viewer(struct stored_user *user, struct controller *ctl, 
 	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX && globs_are_valid(user->view_stations);
 }
 
+/* Below the format level of subjects the user has only its stations. */
+static bool user_parse_subjects(struct stored_user *user, struct controller *ctl, struct slice subjects)
+{
+	const char *refusal =
+		log_format_level_refusal(ctl->task->stations->groups->log, CATALOGUE_USER_SUBJECTS_FORMAT_LEVEL);
+	if (subjects.n == 0) return true;
+	if (!user->is_restricted || user->view || !stored_user_subjects_are_valid(subjects)) return false;
+	if (refusal)
+		controller_note_problem(ctl, "user %.*s cannot subscribe here: %s", SLICE_FMT(user->name), refusal);
+	else
+		user->subscribe = subjects;
+	return true;
+}
+
 static bool user_rights_are_equal(const struct stored_user *a, const struct stored_user *b)
 {
 	bool are_equal = a->is_restricted == b->is_restricted && a->is_application == b->is_application;
 	for (size_t i = 0; i < STATION_LISTS; i++) are_equal &= slice_eq(a->stations[i], b->stations[i]);
+	are_equal &= slice_eq(a->subscribe, b->subscribe);
 	return are_equal && a->view == b->view && slice_eq(a->view_stations, b->view_stations);
 }
 
@@ -91,7 +106,9 @@ static void controller_follow_user(struct controller *ctl, const char *name, jso
 	const struct stored_user *own = catalogue_user_find(ctl->regions->catalogue, slice_of_str(name));
 	const struct account *in_file = auth_file_user_account(auth, slice_of_str(name));
 	struct stored_user user;
-	if (!user_parse(&user, ctl, name, fields) || !user_parse_viewer(&user, ctl, json_object_get(fields, "viewer")))
+	if (!user_parse(&user, ctl, name, fields) ||
+		!user_parse_viewer(&user, ctl, json_object_get(fields, "viewer")) ||
+		!user_parse_subjects(&user, ctl, json_get_slice(fields, "subscribe")))
 		controller_note_problem(ctl, "user %.80s of the other region is invalid", name);
 	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != ctl->task->client.account))
 		controller_note_problem(ctl, "user %s is not copied, because another account has that name here", name);

@@ -93,6 +93,7 @@ static void users_describe(struct buf *b, const struct region_request *q)
 			viewer_describe(b, all[i]);
 		else
 			json_put_text(b, "hash", all[i]->hash);
+		if (all[i]->subscribe.n) json_put_text(b, "subscribe", all[i]->subscribe);
 		json_put_bool(b, "management", !all[i]->is_application);
 		json_put_bool(b, "unrestricted", !all[i]->is_restricted);
 		json_begin_array(b, "stations");

@@ -148,6 +148,7 @@ static void user_set_lists(json_t *body, const struct options *o)
 	user_set_list(body, "write_stations", option_is_given(o, OPTION_write), o->write);
 	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
 	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
+	user_set_list(body, "subscribe", option_is_given(o, OPTION_subscribe), o->subscribe);
 	user_set_list(body, "view_stations", option_is_given(o, OPTION_view), o->view);
 	if (option_is_given(o, OPTION_view)) json_field_set(body, "user_type", json_string("viewer"));
 	if (o->payloads || o->no_payloads) json_field_set(body, "view_payloads", json_boolean(o->payloads));
@@ -225,7 +226,7 @@ static void user_print_rights(struct buf *to, json_t *user)
 	static const struct {
 		const char *key, *word;
 	} lists[] = { { "read_stations", "read" }, { "write_stations", "write" }, { "deny_read_stations", "deny-read" },
-		{ "deny_write_stations", "deny-write" }, { "view_stations", "view" } };
+		{ "deny_write_stations", "deny-write" }, { "view_stations", "view" }, { "subscribe", "subscribe" } };
 	struct buf rights = { 0 };
 	for (size_t i = 0; i < COUNT_OF(lists); i++) {
 		json_t *globs = json_object_get(user, lists[i].key);

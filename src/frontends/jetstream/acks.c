@@ -3,6 +3,7 @@
 #include "jetstream_internal.h"
 
 #include "thebes/api_cluster.h"
+#include "thebes/auth_by_name.h"
 #include "thebes/nak_reason.h"
 
 enum { ACK_WORK = 10 }; /* estimated cost, in units of router_stats.work */
@@ -25,6 +26,18 @@ bool api_handle_ack(struct api_account *a, const struct msg *m)
 	return s && !stream_doubt(station_stream(s)) &&
 	       consumers_ack_with_reason(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload,
 		       nak_reason_of(m->header), m->reply, m->from);
+}
+
+bool api_deliver_named_ack(struct sink *sink, const struct msg *m)
+{
+	struct buf subject = { 0 };
+	struct msg ack = *m;
+	const bool is_named = ack_print_with_partition(&subject, m->subject);
+	ack.subject = buf_slice(&subject);
+	const bool is_taken = is_named && account_has_named_partition(m->account, ack_short_stream(ack.subject)) &&
+			      sink->ops->deliver(sink, NULL, &ack);
+	buf_deinit(&subject);
+	return is_taken;
 }
 
 /* `$JS.FC.<stream>.<consumer>.<id>`: a subscriber answers a request for flow control. */

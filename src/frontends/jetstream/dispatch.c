@@ -6,6 +6,7 @@
 
 #include "thebes/api_answer_memory.h"
 #include "thebes/api_cluster.h"
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_sender.h"
@@ -455,6 +456,7 @@ static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg
 	(void)sub;
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, ack_sink);
 	if (!is_published(m)) return false;
+	if (named_ack_suffix_bytes(m->subject)) return api_deliver_named_ack(sink, m);
 	if (!api_ack_is_denied_pull(m)) return api_handle_ack(a, m);
 	const struct msg ack = {
 		.subject = m->subject, .payload = SLICE("+ACK"), .from = m->from, .account = m->account
@@ -465,6 +467,7 @@ static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg
 static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	(void)sub;
+	if (named_ack_suffix_bytes(m->subject)) return api_deliver_named_ack(sink, m);
 	return is_published(m) && api_handle_flow_control(CONTAINER_OF(sink, struct api_account, flow_control_sink), m);
 }
 

@@ -37,15 +37,18 @@ static bool stream_stays_inside(const struct auth_session *session, struct slice
 		if (api_config_has_subject(old, c->subjects[i]) ||
 			auth_may_record(session, name, slice_of_str(c->subjects[i])))
 			continue;
+		const char *cure = auth_session_is_stored(session)
+					   ? ": add it to the user's --subscribe with `thebes user set`"
+					   : "";
 		if (subject_is_station_name(slice_of_str(c->subjects[i]), config_by_name(c)))
 			return js_error_set(e, JS_BY_NAME,
 				"a station by name stores the subject %.150s, and the user lacks the permission to "
-				"subscribe to it",
-				c->subjects[i]);
+				"subscribe to it%s",
+				c->subjects[i], cure);
 		return js_error_set(e, JS_STREAM_CONFIG,
 			"the subject %.150s is outside the station, and the user lacks the permission to subscribe to "
-			"it",
-			c->subjects[i]);
+			"it%s",
+			c->subjects[i], cure);
 	}
 	return api_sources_stay_inside(old, c, m->from, e);
 }

@@ -8,6 +8,7 @@
 #define THEBES_AUTH_INTERNAL_H
 
 #include "thebes/auth.h"
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
@@ -117,6 +118,7 @@ struct link_request link_request_of(const struct permissions *p, struct slice su
 bool link_request_allows(const struct link_request *q, const char *verb, struct slice names);
 bool link_request_allows_body(const struct link_request *q, struct slice body);
 
+bool subject_is_of_own_api(struct slice domain_prefix, struct slice subject); /* see auth_is_own_api */
 /* Returns false for a request to the API of another domain or account that could exceed the permissions. It is checked
  * when it is published, because it may reach a leaf connection through another node, which has no session. */
 bool delegation_allows_publish(const struct permissions *p, struct slice subject);
@@ -132,13 +134,17 @@ bool delegation_needs_management(const struct auth_session *s, struct slice subj
 bool by_name_denies(const struct auth_session *s, struct slice subject);
 /* Returns true if the rights on a station by name allow a JetStream request that has its name. */
 bool by_name_allows_request(const struct auth_session *s, struct slice subject);
+/* Returns true if an allow entry for the name of a station by name covers this subject of one of its partitions. */
+bool by_name_allows_partition(const struct auth_session *s, struct slice subject);
+/* Returns the name whose deny entries also apply to the stream; empty if there is none. The session may lack permissions. */
+struct slice by_name_denied_as(const struct auth_session *s, struct slice stream);
+/* Returns true if a deny entry hides the messages of the station's name from gets. `name` is from by_name_denied_as. */
+bool by_name_hides_own_subject(const struct auth_session *s, struct slice name);
 /* Appends to the empty `to` the same subject for partition 1. Returns false if the subject names no station by name. */
 bool by_name_respell(const struct auth_session *s, struct slice subject, struct buf *to);
 
 /* ---- station_rights.c ---- */
 
-/* Returns the station of `orders#eu$2`; empty if the token is no partition. */
-struct slice partition_station(struct slice token);
 /* Return true if the rights on stations allow every subject that matches `subject`. */
 bool station_rights_allow_publish(const struct permissions *p, struct slice subject);
 /* The subjects of NATS Streaming (channels.c), for a session with permissions. A publish to a channel is hidden from those

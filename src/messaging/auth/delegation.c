@@ -147,7 +147,7 @@ static bool link_request_allows_subject(const struct link_request *q)
 
 /* ---- when a message is published ---- */
 
-static bool subject_is_of_own_api(struct slice domain_prefix, struct slice subject)
+bool subject_is_of_own_api(struct slice domain_prefix, struct slice subject)
 {
 	return slice_has_prefix(subject, API_PREFIX) || (domain_prefix.n && slice_has_prefix(subject, domain_prefix));
 }

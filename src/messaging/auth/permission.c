@@ -92,6 +92,7 @@ static __attribute__((noinline)) bool session_may_publish(struct auth_session *s
 	if (!s->account || subject_is_reserved(s, subject)) return false;
 	if (!s->permissions) return auth_session_is_management(s) || !delegation_needs_management(s, subject);
 	if (permissions_allow_publish(s->permissions, subject)) return !by_name_denies(s, subject);
+	if (by_name_allows_partition(s, subject)) return true;
 	if (by_name_allows_request(s, subject) || streaming_allows_publish(s, subject)) return true;
 	return is_about_own_schema(s, subject) || (s->replies && replies_use(s->replies, subject, now_ns));
 }

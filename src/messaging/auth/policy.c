@@ -407,9 +407,16 @@ bool policy_delegates(const struct auth_policy *p, const struct auth_user *user)
 static bool stored_permissions_make(
 	struct auth_policy *p, const struct stored_user *from, uint64_t seed, struct permissions **out)
 {
-	const struct auth_permissions_conf only_stations = { .has_station_rights = true, .view = from->view };
+	struct slice subjects[STORED_USER_SUBJECTS_MAX], left = from->subscribe;
+	struct auth_permissions_conf conf = {
+		.subscribe.allow = subjects, .has_station_rights = true, .view = from->view
+	};
+	if (!stored_user_subjects_are_valid(left) || (from->view && left.n)) return false;
+	for (struct slice subject; stored_user_next_glob(&left, &subject);)
+		subjects[conf.subscribe.allow_count++] = subject;
+
 	struct buf why = { 0 };
-	bool is_good = permissions_make(p, &only_stations, seed, out, &why);
+	bool is_good = permissions_make(p, &conf, seed, out, &why);
 	for (size_t i = 0; is_good && i < STATION_LISTS; i++) {
 		struct slice globs[STORED_USER_GLOBS_MAX];
 		struct slice list = from->view && i == STATIONS_READ ? from->view_stations : from->stations[i];
@@ -433,6 +440,7 @@ struct auth_policy *policy_new_stored(
 	p->stored.is_restricted = from->is_restricted;
 	p->stored.view = from->view;
 	p->stored.view_stations = policy_copy(p, from->view_stations);
+	p->stored.subscribe = policy_copy(p, from->subscribe);
 	p->stored.is_application = from->is_application;
 	for (size_t i = 0; i < STATION_LISTS; i++) p->stored.stations[i] = policy_copy(p, from->stations[i]);
 	*u = (struct auth_user) { .name = policy_copy(p, from->name),
@@ -453,6 +461,7 @@ bool policy_has_rights_of(const struct auth_policy *p, const struct stored_user 
 {
 	for (size_t i = 0; i < STATION_LISTS; i++)
 		if (!slice_eq(p->stored.stations[i], user->stations[i])) return false;
+	if (!slice_eq(p->stored.subscribe, user->subscribe)) return false;
 	if (p->stored.view != user->view || !slice_eq(p->stored.view_stations, user->view_stations)) return false;
 	return p->stored.is_restricted == user->is_restricted && p->stored.is_application == user->is_application;
 }

@@ -125,7 +125,9 @@ bool auth_has_station_rights(const struct auth_session *s)
 
 bool auth_may_write(const struct auth_session *s, struct slice subject)
 {
-	return !s->permissions || (permissions_allow_publish(s->permissions, subject) && !by_name_denies(s, subject));
+	if (!s->permissions) return true;
+	return permissions_allow_publish(s->permissions, subject) ? !by_name_denies(s, subject)
+								  : by_name_allows_partition(s, subject);
 }
 
 bool auth_may_get_last(const struct auth_session *s, struct slice stream, struct slice subject)
@@ -167,8 +169,7 @@ void auth_guard_print(const struct auth_session *s, struct slice subject, struct
 bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to)
 {
 	const struct permissions *p = s->permissions;
-	if (!p || !p->has_station_rights || list_matches(&p->publish_deny, subject) || by_name_denies(s, subject))
-		return false;
+	if (!p || !p->has_station_rights || auth_denies_subject(s, subject)) return false;
 	struct buf other = { 0 };
 	const bool is_printed =
 		station_rights_print_missing(p, by_name_respell(s, subject, &other) ? buf_slice(&other) : subject, to);
@@ -190,7 +191,17 @@ bool permissions_deny_request(
 
 bool auth_denies_request(const struct auth_session *s, const char *request, struct slice first, struct slice second)
 {
-	return permissions_deny_request(s->permissions, API_PREFIX, request, first, second);
+	const struct slice name = by_name_denied_as(s, first);
+	return permissions_deny_request(s->permissions, API_PREFIX, request, first, second) ||
+	       (name.n && permissions_deny_request(s->permissions, API_PREFIX, request, name, second));
+}
+
+/* Returns the request with `name` in the place of its stream. The result may be in `b`. */
+static struct slice request_with_name(
+	const struct auth_session *s, struct buf *b, struct slice subject, struct slice name)
+{
+	const struct slice stream = subject_stream(s->account, subject);
+	return stream.n ? subject_respelled(b, subject, stream, name, "") : subject;
 }
 
 enum consumer_form { FORM_OLD, FORM_NAMED, FORM_FILTERED, FORM_COUNT };
@@ -232,7 +243,15 @@ bool permissions_deny_consumer(const struct permissions *p, struct slice prefix,
 bool auth_denies_consumer(
 	const struct auth_session *s, struct slice subject, const struct auth_consumer *c, struct buf *denied)
 {
-	return permissions_deny_consumer(s->permissions, API_PREFIX, subject, c, denied);
+	if (permissions_deny_consumer(s->permissions, API_PREFIX, subject, c, denied)) return true;
+	struct auth_consumer named = *c;
+	struct buf b = { 0 };
+	named.stream = by_name_denied_as(s, c->stream);
+	const bool is_denied =
+		named.stream.n && permissions_deny_consumer(s->permissions, API_PREFIX,
+					  request_with_name(s, &b, subject, named.stream), &named, denied);
+	buf_deinit(&b);
+	return is_denied;
 }
 
 /* ---- origins of mirrors and sources ---- */
@@ -299,7 +318,13 @@ bool permissions_deny_gets(
 
 bool auth_denies_gets(const struct auth_session *s, struct slice subject, struct slice stream, struct buf *denied)
 {
-	return permissions_deny_gets(s->permissions, API_PREFIX, subject, stream, denied);
+	if (permissions_deny_gets(s->permissions, API_PREFIX, subject, stream, denied)) return true;
+	const struct slice name = by_name_denied_as(s, stream);
+	struct buf b = { 0 };
+	const bool is_denied = name.n && permissions_deny_gets(s->permissions, API_PREFIX,
+						 request_with_name(s, &b, subject, name), name, denied);
+	buf_deinit(&b);
+	return is_denied;
 }
 
 /* Entries that also match the request without a subject are those of auth_denies_gets. */
@@ -321,7 +346,12 @@ bool permissions_hide_messages(
 
 bool auth_hides_messages(const struct auth_session *s, struct slice stream, struct slice subjects)
 {
-	return permissions_hide_messages(s->permissions, API_PREFIX, stream, subjects);
+	const struct slice name = by_name_denied_as(s, stream);
+	/* The messages of the name are stored under the subjects of the partitions. */
+	return permissions_hide_messages(s->permissions, API_PREFIX, stream, subjects) ||
+	       (name.n && (permissions_hide_messages(s->permissions, API_PREFIX, name, subjects) ||
+				  (subject_is_valid(subjects) && subject_overlaps(subjects, SLICE("*.final")) &&
+					  by_name_hides_own_subject(s, name))));
 }
 
 /* ---- work that outlives its request ---- */

@@ -115,11 +115,11 @@ static bool globs_match(const struct station_globs *globs, struct slice name)
 	return false;
 }
 
-static bool name_is_valid(struct slice name)
+bool token_is_station_name(struct slice token)
 {
-	for (size_t i = 0; i < name.n; i++)
-		if (!is_name_byte(name.p[i])) return false;
-	return name.n > 0 && name.n <= NAME_BYTES_MAX;
+	for (size_t i = 0; i < token.n; i++)
+		if (!is_name_byte(token.p[i])) return false;
+	return token.n > 0 && token.n <= NAME_BYTES_MAX;
 }
 
 /* Only an entry with the prefix allows a bucket, so `*` does not. Every entry that matches denies it. */
@@ -167,7 +167,7 @@ static bool form_token_covers(struct slice form, struct slice token, struct slic
 		return slice_has_prefix(token, BUCKET_PREFIX) && slice_find(token, '$') < 0;
 	}
 	*name = form.p[at + 1] == 'S' ? token : partition_station(token);
-	return name_is_valid(*name);
+	return token_is_station_name(*name);
 }
 
 /* Returns what follows `$JS.API.` or `$JS.DOMAIN.API.`; empty for other subjects. */
@@ -245,9 +245,9 @@ bool station_rights_allow_subscribe(const struct permissions *p, struct slice su
 bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read)
 {
 	struct slice station = partition_station(stream);
-	if (needs_read) return name_is_valid(station) && has_right(p, READ, station);
+	if (needs_read) return token_is_station_name(station) && has_right(p, READ, station);
 	if (station.n == 0) station = stream; /* schemas are attached to plain streams too */
-	return name_is_valid(station) && has_right(p, READ_OR_WRITE, station);
+	return token_is_station_name(station) && has_right(p, READ_OR_WRITE, station);
 }
 
 /* ---- guards: for each subscriber its denied names, each after `!`, then its allowed ones, then a newline. The names of
@@ -287,7 +287,7 @@ bool auth_guards_allow(struct slice guards, const struct msg *delivery)
 	if (!subject_next(delivery->reply, &at, &stream)) return true;
 	const struct slice station = partition_station(stream);
 	bool is_denied = false, is_allowed = false, passes_links = true;
-	while (guards.n && name_is_valid(station)) {
+	while (guards.n && token_is_station_name(station)) {
 		const struct slice word = grant_next_word(&guards);
 		const bool ends_line = slice_eq(word, SLICE("\n"));
 		if (ends_line && passes_links && is_allowed) return true;

@@ -40,6 +40,23 @@ bool stored_user_password_is_valid(struct slice password)
 	       slice_find(password, 0) < 0;
 }
 
+bool stored_user_subject_is_valid(struct slice subject)
+{
+	for (size_t i = 0; i < subject.n; i++)
+		if (subject.p[i] <= ' ' || subject.p[i] == ',' || subject.p[i] == 0x7f) return false;
+	return subject_is_valid(subject);
+}
+
+bool stored_user_subjects_are_valid(struct slice list)
+{
+	size_t count = 0, bytes = 0;
+	for (struct slice subject; stored_user_next_glob(&list, &subject); count++) {
+		if (!stored_user_subject_is_valid(subject)) return false;
+		bytes += subject.n;
+	}
+	return list.n == 0 && count <= STORED_USER_SUBJECTS_MAX && bytes <= STORED_USER_SUBJECTS_BYTES_MAX;
+}
+
 const struct account *auth_file_user_account(const struct auth *a, struct slice name)
 {
 	struct buf other = { 0 };

@@ -271,6 +271,26 @@ static size_t client_publish_reserved(struct client *c, struct msg *m, const str
 	return delivered;
 }
 
+static void client_publish_checked(struct client *c, const struct wire_op *op, struct slice header, struct slice tail,
+	const struct slice *unmapped);
+
+/* Returns true if a denied message is an ack that was published with the name of its station instead. */
+__attribute__((noinline)) static bool client_publish_named_ack(
+	struct client *c, const struct wire_op *op, struct slice header, struct slice tail)
+{
+	struct buf subject = { 0 };
+	const bool is_named = auth_ack_needs_name(&c->session, op->subject, &subject);
+	if (is_named) {
+		struct wire_op named = *op;
+		named.subject = buf_slice(&subject);
+		c->in_msgs--; /* it is counted again */
+		c->in_bytes -= op->total_bytes;
+		client_publish_checked(c, &named, header, tail, NULL);
+	}
+	buf_deinit(&subject);
+	return is_named;
+}
+
 /* `tail` is empty if the header differs from the received one. `unmapped` is NULL unless a mapping has replaced it by
  * op->subject. */
 static void client_publish_checked(struct client *c, const struct wire_op *op, struct slice header, struct slice tail,
@@ -287,6 +307,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 		verdict == AUTH_PUBLISH_SUBJECT_DENIED ? auth_station_to_write(&c->session, subject) : NULL;
 	if (station) verdict = auth_check_reply(&c->session, op->reply);
 	if (verdict == AUTH_PUBLISH_SUBJECT_DENIED) {
+		if (client_publish_named_ack(c, op, header, tail)) return;
 		client_trace_denial(c, op, "to", op->subject);
 		client_deny_publish(c, op->subject);
 		return;

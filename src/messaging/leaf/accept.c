@@ -195,7 +195,7 @@ static void accept_derive_rules(struct leaf *l)
 {
 	leaf_rules_deinit(&l->receives);
 	l->receives.has_allow = auth_has_complete_allow_list(&l->session, true);
-	auth_permissions_each(&l->session, receives_add, l);
+	leaf_permissions_each(&l->session, receives_add, l);
 }
 
 static bool version_is_older(const char *version, const char *minimum)

@@ -3,6 +3,8 @@
  * a line when the count of a queue changes, when a subject gains its first or loses its last sub, or when the guards change. */
 #include "leaf_internal.h"
 
+#include "thebes/auth_by_name.h"
+
 #define CANDIDATE_PREFIX SLICE("_GR_.leaf.candidate.")
 #define ACK_NOTE_NS SECONDS(2) /* a route in use is noted again, for nodes that have started since */
 enum { HUB_KEY_BYTES = 16 };
@@ -13,6 +15,7 @@ struct announcement {
 	uint64_t guards_hash; /* of those that the other side has; 0: none */
 	uint64_t note_due_ns; /* of acks: the next delivery from then on calls ack_routes_note */
 	bool has_queue;
+	bool has_named_route; /* of acks: announce_named_acks has announced one */
 	size_t key_bytes;
 	uint8_t key[]; /* "subject" or "subject queue" */
 };
@@ -220,9 +223,13 @@ void announce_acks(struct leaf *l, struct slice reply)
 	if (!ack_last_used(l, prefix)) announce_ack_route(l, prefix);
 	struct announcement *a = ack_last_used(l, prefix);
 	uint64_t now = io_now_ns(l->leafs->io);
-	if (!a || now < a->note_due_ns) return;
+	if (!a) return;
+	const bool has_got_name =
+		!a->has_named_route && account_has_named_partition(l->home->account, ack_short_stream(prefix));
+	if (now < a->note_due_ns && !has_got_name) return;
 	a->note_due_ns = now + ACK_NOTE_NS;
 	ack_routes_note(l, prefix);
+	a->has_named_route = announce_named_acks(l, reply); /* the two last used routes are never the oldest */
 }
 
 bool announce_has_acks(struct leaf *l, struct slice subject)

@@ -104,7 +104,7 @@ static void info_put_permissions(struct buf *b, const struct auth_session *sessi
 	for (size_t i = 0; i < COUNT_OF(verdicts); i++) {
 		if (i == 0 && !auth_has_complete_allow_list(session, strcmp(action, "publish") == 0)) continue;
 		json_begin_array(b, verdicts[i]);
-		auth_permissions_each(session, permission_put, &(struct permission_list) { b, action, verdicts[i] });
+		leaf_permissions_each(session, permission_put, &(struct permission_list) { b, action, verdicts[i] });
 		json_end_array(b);
 	}
 	json_end_object(b);

@@ -8,6 +8,7 @@
 #define THEBES_LEAF_INTERNAL_H
 
 #include "thebes/auth_accounts.h"
+#include "thebes/auth_requests.h"
 #include "thebes/leaf_link.h"
 #include "thebes/leaf_protocol.h"
 #include "thebes/leaf_queues.h"
@@ -363,5 +364,15 @@ bool leaf_may_pull(struct leaf *l, struct slice ack_prefix);
 bool leaf_keeps(const struct leaf *l, struct slice subject);
 bool leaf_keeps_both_ways(
 	const struct leaf *l, struct slice subject); /* it is not accepted from the other side either */
+
+/* ---- by_name.c ---- */
+
+/* As auth_permissions_each, for rules that only spare the connection messages. No pattern matches only the partitions of a
+ * station, so an allow entry for acks is repeated for all streams. The session still checks each message. */
+void leaf_permissions_each(const struct auth_session *session, auth_permission_fn *each, void *arg);
+/* Returns true if the subject is an ack whose named spelling the other side has announced, and may receive. */
+bool leaf_takes_ack_by_name(struct leaf *l, const struct sub *s, struct slice subject);
+/* Announces the route of named acks, if the delivery with this reply subject is of a station by name. Returns true then. */
+bool announce_named_acks(struct leaf *l, struct slice reply);
 
 #endif

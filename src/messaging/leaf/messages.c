@@ -5,6 +5,7 @@
  * messages of the other side. */
 #include "leaf_internal.h"
 
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
@@ -85,7 +86,8 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 	if (auth_has_station_rights(&l->session) && slice_has_prefix(subject, SLICE("_INBOX.")) &&
 		!auth_can_subscribe(&l->session, s->subject, s->queue, NULL))
 		return false;
-	return auth_can_subscribe(&l->session, subject, s->queue, NULL) && auth_accepts(&l->session, m, s->queue, true);
+	return (auth_can_subscribe(&l->session, subject, s->queue, NULL) || leaf_takes_ack_by_name(l, s, subject)) &&
+	       auth_accepts(&l->session, m, s->queue, true);
 }
 
 /* The other side would close the connection for a line or a message that is too long. */
@@ -339,7 +341,8 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 
 /* ---- from the other side ---- */
 
-static bool leaf_check_message(struct leaf *l, struct msg *m)
+/* The subject of an ack may be replaced by one in `text`. */
+static bool leaf_check_message(struct leaf *l, struct msg *m, struct buf *text)
 {
 	struct slice subject = m->subject.p[0] == '$' ? object_subject_plain(m->subject) : m->subject;
 	struct slice *checked = subject.n == m->subject.n ? &m->subject : &subject;
@@ -350,8 +353,11 @@ static bool leaf_check_message(struct leaf *l, struct msg *m)
 	}
 	if (l->session.permissions) l->conn.net->work += PERMISSION_WORK;
 	if (auth_check_publish(&l->session, checked, SLICE_NULL, l->ping.input_ns) != AUTH_PUBLISH_ALLOWED) {
-		leaf_deny(l, "Publish Violation - Subject", subject);
-		return false;
+		if (!auth_ack_needs_name(&l->session, subject, text)) {
+			leaf_deny(l, "Publish Violation - Subject", subject);
+			return false;
+		}
+		m->subject = buf_slice(text);
 	}
 	if (m->reply.n == 0 || leaf_reply_accept(m)) return true;
 	leaf_deny(l, "Publish Violation - Reply", m->reply);
@@ -458,10 +464,11 @@ static bool leaf_direct_object(struct leaf *l, struct msg *m, struct buf *text)
 
 static inline void leaf_accept_message(struct leaf *l, struct msg *m, struct slice queues)
 {
-	if (!leaf_check_message(l, m) || (m->to.n == 0 && auth_refuses_body(&l->session, m))) return;
-	if (slice_eq(m->subject, AUTH_CALLOUT_SUBJECT)) m->audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
 	struct buf text = { 0 };
-	const bool passes = m->subject.p[0] != '$' || m->to.n || leaf_direct_object(l, m, &text);
+	const bool is_allowed = leaf_check_message(l, m, &text) && (m->to.n || !auth_refuses_body(&l->session, m));
+	if (slice_eq(m->subject, AUTH_CALLOUT_SUBJECT)) m->audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
+	const bool passes =
+		is_allowed && (m->subject.p[0] != '$' || m->to.n || text.p || leaf_direct_object(l, m, &text));
 	if (passes && (queues.n || m->header.n))
 		leaf_publish_prepared(l, m, queues);
 	else if (passes)

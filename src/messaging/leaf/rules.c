@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "thebes/leaf_rules.h"
 
-#include "thebes/auth.h"
+#include "thebes/auth_by_name.h"
 #include "thebes/leaf_protocol.h"
 
 void leaf_rules_deinit(struct leaf_rules *r)
@@ -29,10 +29,19 @@ static bool rules_list_has(const struct buf *list, struct slice subject, bool (*
 	return false;
 }
 
+static bool rules_deny_partition(const struct leaf_rules *r, struct slice literal)
+{
+	struct buf ack = { 0 };
+	if (!r->deny.n || !ack_print_with_partition(&ack, literal)) return false;
+	const bool is_denied = rules_list_has(&r->deny, buf_slice(&ack), subject_match);
+	buf_deinit(&ack);
+	return is_denied;
+}
+
 bool leaf_rules_allow(const struct leaf_rules *r, struct slice literal)
 {
 	return (!r->has_allow || rules_list_has(&r->allow, literal, subject_match)) &&
-	       !rules_list_has(&r->deny, literal, subject_match);
+	       !rules_list_has(&r->deny, literal, subject_match) && !rules_deny_partition(r, literal);
 }
 
 static bool rules_entry_covers(struct slice entry, struct slice pattern) { return subject_is_subset(pattern, entry); }

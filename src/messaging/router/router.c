@@ -406,14 +406,32 @@ bool router_may_store_outside(struct router *r, struct slice subject)
 	return may_store;
 }
 
+static bool sub_is_of_outside_api(const struct sub *s)
+{
+	return s->leaf != SUB_NO_LEAF && s->leaf != SUB_PEER_HUB && s->subject.p[0] == '$';
+}
+
 bool router_has_outside_api(struct router *r, struct slice subject)
 {
 	struct match *match = match_pin(r, subject);
 	bool found = false;
 	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
 		const struct sub *s = r->slots[match->slots[i]];
-		found = s->leaf != SUB_NO_LEAF && s->leaf != SUB_PEER_HUB && s->subject.p[0] == '$' &&
+		found = sub_is_of_outside_api(s) &&
 			!(s->sink->ops->is_congested && s->sink->ops->is_congested(s->sink));
+	}
+	match_unpin(r, match);
+	return found;
+}
+
+bool router_leads_to_station(struct router *r, struct slice ack)
+{
+	struct match *match = match_pin(r, ack);
+	bool found = false;
+	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
+		const struct sub *s = r->slots[match->slots[i]];
+		found = sub_is_of_outside_api(s) ||
+			(s->sink->ops->leads_to_station && s->sink->ops->leads_to_station(s->sink, s, ack));
 	}
 	match_unpin(r, match);
 	return found;

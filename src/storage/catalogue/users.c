@@ -5,6 +5,7 @@
 #include "catalogue_internal.h"
 
 enum { USER_FIELDS = 3 + STATION_LISTS, USER_AT_LENGTHS = 18, USER_ROW_HEAD_BYTES = USER_AT_LENGTHS + 2 * USER_FIELDS };
+enum { USER_HAS_SUBJECTS = 2 }; /* instead of 1 for a restricted user: the subjects fill the rest of the row */
 
 struct user_entry {
 	struct stored_user pub; /* into row */
@@ -23,7 +24,8 @@ static struct slice *user_field(struct stored_user *user, size_t i)
 
 enum err user_row_decode(struct slice in, struct stored_user *out)
 {
-	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || in.p[16] > 1 || in.p[17] > 1 + AUTH_VIEW_PAYLOADS)
+	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || in.p[16] > USER_HAS_SUBJECTS ||
+		in.p[17] > 1 + AUTH_VIEW_PAYLOADS)
 		return ERR_CORRUPT;
 	*out = (struct stored_user) { .created_ns = (int64_t)le64_get(in.p),
 		.request_id = le64_get(in.p + 8),
@@ -38,8 +40,10 @@ enum err user_row_decode(struct slice in, struct stored_user *out)
 		*user_field(out, i) = slice_first(rest, n);
 		rest = slice_from(rest, n);
 	}
+	if (in.p[16] == USER_HAS_SUBJECTS ? rest.n == 0 || out->view : rest.n > 0) return ERR_CORRUPT;
+	out->subscribe = rest;
 	bool has_name = out->name.n > 0 && out->name.n <= STORED_USER_NAME_BYTES_MAX + STORED_USER_TENANT_BYTES_MAX;
-	return rest.n == 0 && has_name && out->hash.n <= STORED_USER_HASH_BYTES ? OK : ERR_CORRUPT;
+	return has_name && out->hash.n <= STORED_USER_HASH_BYTES ? OK : ERR_CORRUPT;
 }
 
 void user_row_encode(struct buf *b, const struct stored_user *user)
@@ -48,13 +52,15 @@ void user_row_encode(struct buf *b, const struct stored_user *user)
 	uint8_t head[USER_ROW_HEAD_BYTES];
 	le64_put(head, (uint64_t)user->created_ns);
 	le64_put(head + 8, user->request_id);
-	head[16] = user->is_restricted;
+	ASSERT(!user->subscribe.n || (user->is_restricted && !user->view));
+	head[16] = user->subscribe.n ? USER_HAS_SUBJECTS : user->is_restricted;
 	ASSERT(!user->view || (user->is_application && user->is_restricted));
 	head[17] = (uint8_t)(user->is_application + user->view);
 	for (size_t i = 0; i < USER_FIELDS; i++)
 		le16_put(head + USER_AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
 	buf_append(b, head, sizeof head);
 	for (size_t i = 0; i < USER_FIELDS; i++) buf_append_slice(b, *user_field(&fields, i));
+	if (user->subscribe.n) buf_append_slice(b, user->subscribe);
 }
 
 /* ---- the table ---- */

@@ -130,6 +130,90 @@ bool stations_check_by_name(
 
 /* ---- subscriptions ---- */
 
+struct partition_marker {
+	struct sub sub;
+	struct partition_marker *lower; /* owned; NULL for that of partition 2 */
+};
+
+struct name_markers {
+	struct station *first; /* borrowed */
+	struct sink sink;
+	struct partition_marker *highest; /* owned */
+	unsigned count;                   /* of partitions with a marker, including the first */
+	unsigned changed_count;           /* of partitions whose owners the timer checks */
+	struct io_timer timer;
+};
+
+static bool marker_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	(void)sink;
+	(void)sub;
+	(void)m;
+	return false;
+}
+
+/* A waiting pull or a push consumer of a partition may depend on a permission for the name. */
+static void markers_check_owners(struct io_timer *t)
+{
+	struct name_markers *all = CONTAINER_OF(t, struct name_markers, timer);
+	const struct slice stream = station_stream_name(all->first),
+			   name = slice_first(stream, stream.n - strlen("$1"));
+	for (; all->changed_count; all->changed_count--) {
+		struct station *s = stations_find_partition(
+			all->first->stations, all->first->account->name, name, all->changed_count);
+		if (s) consumers_check_owners(station_consumers(s));
+	}
+}
+
+static void markers_resize(struct name_markers *all, struct slice name, unsigned count)
+{
+	struct buf subject = { 0 };
+	for (; all->count > count; all->count--) {
+		struct partition_marker *marker = all->highest;
+		if (!marker) continue;
+		all->highest = marker->lower;
+		router_unsubscribe(&marker->sub);
+		mem_free(marker);
+	}
+	while (all->count < count) {
+		if (++all->count == 1) continue;
+		struct partition_marker *marker = NEW(struct partition_marker);
+		*marker = (struct partition_marker) { { .sink = &all->sink, .is_private = true, .is_of_copy = true },
+			all->highest };
+		all->highest = marker;
+		buf_clear(&subject);
+		buf_printf(&subject, BY_NAME_MARKER_PREFIX "%.*s.%u", SLICE_FMT(name), all->count);
+		enum err e =
+			router_subscribe(&all->first->account->router, &marker->sub, buf_slice(&subject), SLICE_NULL);
+		ASSERT(e == OK);
+	}
+	buf_deinit(&subject);
+}
+
+static void station_mark_partitions(struct station *s, struct slice name, unsigned count)
+{
+	static const struct sink_ops ops = { .deliver = marker_deliver };
+	struct name_markers *all = s->name.further;
+	if (count == (all ? all->count : 0)) return;
+	if (!all) {
+		all = s->name.further = NEW(struct name_markers);
+		*all = (struct name_markers) { .first = s, .sink.ops = &ops, .timer.fire = markers_check_owners };
+	}
+	all->changed_count = (unsigned)u64_max(all->changed_count, u64_max(all->count, count));
+	markers_resize(all, name, count);
+	io_timer_start(s->stations->io, &all->timer, 0);
+}
+
+void station_name_unsubscribe(struct station *s)
+{
+	router_unsubscribe(&s->name.marker);
+	if (!s->name.further) return;
+	markers_resize(s->name.further, SLICE_NULL, 0);
+	io_timer_stop(s->stations->io, &s->name.further->timer);
+	mem_free(s->name.further);
+	s->name.further = NULL;
+}
+
 void station_name_subscribe(struct station *s)
 {
 	const struct stream_config *c = station_listed_config(s);
@@ -139,8 +223,10 @@ void station_name_subscribe(struct station *s)
 		if (subject_is_station_name(s->subs[i].subject, name)) s->name.sub = &s->subs[i];
 	if (name.n == 0 || c->is_restoring || s->is_closing || s->store_account->is_disabled) {
 		router_unsubscribe(&s->name.marker);
+		station_mark_partitions(s, name, 0);
 		return;
 	}
+	station_mark_partitions(s, name, (unsigned)u64_min(config_named_partitions(c), STATION_PARTITIONS_MAX));
 	if (sub_is_active(&s->name.marker)) return;
 	buf_printf(&marker, BY_NAME_MARKER_PREFIX "%.*s", SLICE_FMT(name));
 	s->name.marker = (struct sub) { .sink = &s->sink, .is_private = true, .is_of_copy = true };

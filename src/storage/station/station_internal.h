@@ -91,10 +91,11 @@ struct station {
 	struct sink sink;
 	struct sub *subs; /* owned: one for each subject */
 	size_t sub_count;
-	struct {                   /* only for partition 1 of a station by name */
-		struct sub *sub;   /* borrowed from `subs`: that of the name; NULL for a mirror */
-		struct sub marker; /* thebes/auth_by_name.h */
-		uint64_t turn;     /* of messages that may go to any partition */
+	struct {                              /* only for partition 1 of a station by name */
+		struct sub *sub;              /* borrowed from `subs`: that of the name; NULL for a mirror */
+		struct sub marker;            /* thebes/auth_by_name.h */
+		struct name_markers *further; /* owned: the markers of the other partitions; NULL: never by name */
+		uint64_t turn;                /* of messages that may go to any partition */
 	} name;
 	struct list publishes;         /* of struct publish in flight */
 	struct congestion congestion;  /* of the stream's proposals in flight */
@@ -176,6 +177,7 @@ void station_copies_turn_end(struct station *s);
 void station_copies_deinit(struct station *s);
 /* by_name.c */
 void station_name_subscribe(struct station *s); /* after `subs` have changed */
+void station_name_unsubscribe(struct station *s);
 static inline bool sub_is_of_name(const struct station *s, const struct sub *sub /* may be NULL */)
 {
 	return sub && (sub == s->name.sub || sub == &s->name.marker);

@@ -123,7 +123,7 @@ static void station_free(struct station *s)
 {
 	struct stations *t = s->stations;
 	unsubscribe(s);
-	router_unsubscribe(&s->name.marker);
+	station_name_unsubscribe(s);
 	congestion_deinit(&s->congestion);
 	station_unlist(s);
 	list_remove_if_linked(&s->link_by_dirty);
@@ -321,7 +321,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_unlist(s);
 	station_list_sources(s);
 	unsubscribe(s);
-	router_unsubscribe(&s->name.marker);
+	station_name_unsubscribe(s);
 	station_batches_close(s);
 	counters_forget_loaded(s);
 	station_schema_close(s, true);

@@ -67,7 +67,8 @@ async def check_rights(connect, server):
         await denial(writer, subject)
     for verb in ("INFO", "DELETE", "MSG.NEXT"):
         await denial(reader, f"$JS.API.CONSUMER.{verb}.plain.workers")
-    await denial(named, "$JS.API.CONSUMER.INFO.jobs$1.workers")
+    assert "error" not in await group_of(named, "jobs$1")
+    await denial(named, "$JS.API.CONSUMER.INFO.hidden$1.workers")
     return writer, reader
 
 

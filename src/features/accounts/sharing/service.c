@@ -3,6 +3,7 @@
  * exporter's, with a reply subject of its own and the header Nats-Request-Info. */
 #include "sharing_internal.h"
 
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_sender.h"
 
@@ -108,7 +109,6 @@ static bool service_link_deliver(struct sink *sink, struct sub *sub, const struc
 	struct link *l = link_of_service_sink(sink);
 	struct account *exporter = l->exporter->account;
 	struct buf scratch = { 0 }, mapped = { 0 };
-	(void)sub;
 	if (m->flags & (MSG_FROM_PEER | MSG_FROM_GATEWAY | MSG_BY_STREAM) || m->audience != MSG_FOR_ALL ||
 		!subject_may_cross(msg_target(m)))
 		return false;
@@ -116,8 +116,10 @@ static bool service_link_deliver(struct sink *sink, struct sub *sub, const struc
 		diag_count(l->importer->sharing->parts.diag, COUNTER_imports_cut);
 		return false;
 	}
-	struct slice target = share_names_translate(&l->names, SHARE_EXPORTER, msg_target(m), &scratch);
-	if (account_map(exporter, target, &mapped)) target = buf_slice(&mapped);
+	struct slice target = sub == &l->partitions.sub
+				      ? link_partitions_translate(l, m, &scratch)
+				      : share_names_translate(&l->names, SHARE_EXPORTER, msg_target(m), &scratch);
+	if (target.n && account_map(exporter, target, &mapped)) target = buf_slice(&mapped);
 	bool may_cross = target.n && link_may_request(l, target) && (m->header.n == 0 || msg_schedule_may_cross(m));
 	if (may_cross && m->trace) msg_trace_service_import(m, exporter, target);
 	may_cross = may_cross && (l->export->allows_trace || !(m->flags & MSG_TRACE_ONLY));
@@ -133,11 +135,10 @@ static bool service_link_deliver(struct sink *sink, struct sub *sub, const struc
 static bool service_link_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
 {
 	const struct slice subject = msg_target(m);
-	(void)sub;
 	struct link *l = link_of_service_sink(sink);
 	struct sharing *s = l->importer->sharing;
 	struct buf scratch = { 0 };
-	if (s->is_asking || !subject_may_cross(subject) || !link_enter(l)) return false;
+	if (s->is_asking || sub == &l->partitions.sub || !subject_may_cross(subject) || !link_enter(l)) return false;
 	bool has_interest =
 		l->exporter->mapper || crossing_has_interest(s, l->exporter->account, m,
 					       share_names_translate(&l->names, SHARE_EXPORTER, subject, &scratch));
@@ -146,9 +147,25 @@ static bool service_link_has_interest(struct sink *sink, const struct sub *sub, 
 	return has_interest;
 }
 
-const struct sink_ops service_sink_ops = {
-	.deliver = service_link_deliver, .trace = service_link_deliver, .has_interest = service_link_has_interest
-};
+static bool service_link_leads_to_station(struct sink *sink, const struct sub *sub, struct slice ack)
+{
+	struct link *l = link_of_service_sink(sink);
+	struct sharing *s = l->importer->sharing;
+	struct buf scratch = { 0 };
+	if (sub == &l->partitions.sub || s->depth >= SHARE_CHAIN_MAX || !link_enter(l)) return false;
+	s->depth++;
+	const bool leads = account_takes_named_ack(
+		l->exporter->account, share_names_translate(&l->names, SHARE_EXPORTER, ack, &scratch));
+	s->depth--;
+	l->is_crossed = false;
+	buf_deinit(&scratch);
+	return leads;
+}
+
+const struct sink_ops service_sink_ops = { .deliver = service_link_deliver,
+	.trace = service_link_deliver,
+	.has_interest = service_link_has_interest,
+	.leads_to_station = service_link_leads_to_station };
 
 void service_link_open(struct link *l)
 {
@@ -158,6 +175,7 @@ void service_link_open(struct link *l)
 	enum err e =
 		router_subscribe(&importer->router, &l->sub, buf_slice(&l->names.patterns[SHARE_IMPORTER]), SLICE_NULL);
 	ASSERT(e == OK);
+	link_partitions_open(l);
 	importer->api_import_count += link_replaces_api(l);
 }
 
@@ -166,5 +184,6 @@ void service_link_close(struct link *l)
 	ASSERT(!l->is_crossed);
 	l->importer->account->api_import_count -= link_replaces_api(l);
 	router_unsubscribe(&l->sub);
+	router_unsubscribe(&l->partitions.sub);
 	link_drop_responses(l);
 }

@@ -66,6 +66,10 @@ struct link {
 	struct list link_by_exporter, link_by_importer;
 	struct sink sink;
 	struct sub sub;
+	struct {
+		struct sub sub; /* active for a service whose subject may name a station */
+		size_t name_at; /* the number of that token in the importer's subject, from 0 */
+	} partitions;
 	struct io_timer token_timer; /* the activation token begins or ends */
 	struct map shadows;          /* of a stream: "subject queue" -> struct shadow (owned) */
 	size_t receiver_count;       /* of a stream without wildcards: the importer's subs that match it */
@@ -120,6 +124,12 @@ void stream_link_close(struct link *l);
 extern const struct sink_ops service_sink_ops;
 void service_link_open(struct link *l);
 void service_link_close(struct link *l);
+
+/* ---- partitions.c ---- */
+
+void link_partitions_open(struct link *l);
+/* Returns the exporter's subject, in the empty `target`, for a message of l->partitions.sub; empty if it does not cross. */
+struct slice link_partitions_translate(struct link *l, const struct msg *m, struct buf *target);
 
 /* ---- guest.c ---- */
 

@@ -103,11 +103,26 @@ static void fuzz_row(struct slice in)
 	fuzz_permissions(&user);
 }
 
+/* The two spellings of an ack have the same bytes in another order. */
+static void fuzz_named_ack(struct slice in)
+{
+	struct buf named = { 0 }, own = { 0 }, again = { 0 };
+	buf_append_str(&named, "$JS.ACK.");
+	if (in.n) buf_append_slice(&named, in);
+	(void)ack_print_with_name(&again, buf_slice(&named));
+	if (ack_print_with_partition(&own, buf_slice(&named)) && ack_print_with_name(&again, buf_slice(&own)))
+		ASSERT(again.n == named.n && own.n == named.n);
+	buf_deinit(&named);
+	buf_deinit(&own);
+	buf_deinit(&again);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct slice in = slice_of(data, size);
 	fuzz_row(in);
 	fuzz_changes(in);
+	fuzz_named_ack(in);
 	fuzz_permissions(
 		&(struct stored_user) { .is_restricted = true, .stations = { in, in, SLICE_NULL, SLICE_NULL } });
 	fuzz_permissions(&(struct stored_user) { .is_restricted = true, .subscribe = in });

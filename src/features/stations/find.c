@@ -71,10 +71,22 @@ static void partition_find(struct station_job *job, unsigned number)
 	buf_deinit(&stream);
 }
 
+/* Permissions for the name of a station by name end with its last partition, and partition 1 has their number. A change
+ * must still know whether a further partition exists. */
+static bool lookup_ends_with_name(const struct station_job *job, unsigned number, json_t *answer)
+{
+	const bool is_for_use =
+		job->kind == REQUEST_STATION_INFO || job->kind == REQUEST_GROUP_INFO || job->kind == REQUEST_GROUP_JOIN;
+	if (!is_for_use || job->part_count == 0 || !reply_is_error(answer, JS_STATION_DENIED)) return false;
+	json_t *config = json_object_get(job->parts[0].info, "config");
+	return config_is_by_name(config) && number > config_ready_partitions(config);
+}
+
 /* The answer about a missing partition names the next one that exists. */
 static void partition_found(struct station_job *job, unsigned number, json_t *answer)
 {
 	long long later = json_get_number(answer, "later_partition");
+	if (lookup_ends_with_name(job, number, answer)) return;
 	if (lookup_turns_leaderless(job, answer)) {
 		partition_find(job, number);
 	} else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) {

@@ -40,6 +40,15 @@ bool leaf_takes_ack_by_name(struct leaf *l, const struct sub *s, struct slice su
 	return takes;
 }
 
+/* The other side has announced only the name, and alone knows which streams are its partitions. */
+struct slice leaf_ack_to_send(struct leaf *l, struct slice subject, struct slice queue, struct buf *text)
+{
+	const bool needs_name = leaf_subject_is_ack(subject) &&
+				!auth_can_subscribe(&l->session, subject, queue, NULL) &&
+				ack_print_with_name(text, subject);
+	return needs_name ? buf_slice(text) : subject;
+}
+
 bool announce_named_acks(struct leaf *l, struct slice reply)
 {
 	struct buf named = { 0 };

@@ -372,6 +372,8 @@ bool leaf_keeps_both_ways(
 void leaf_permissions_each(const struct auth_session *session, auth_permission_fn *each, void *arg);
 /* Returns true if the subject is an ack whose named spelling the other side has announced, and may receive. */
 bool leaf_takes_ack_by_name(struct leaf *l, const struct sub *s, struct slice subject);
+/* Returns that spelling, in `text`, if the message may cross only so; otherwise `subject`. */
+struct slice leaf_ack_to_send(struct leaf *l, struct slice subject, struct slice queue, struct buf *text);
 /* Announces the route of named acks, if the delivery with this reply subject is of a station by name. Returns true then. */
 bool announce_named_acks(struct leaf *l, struct slice reply);
 

@@ -256,7 +256,13 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 {
 	struct leaf_msg out;
 	out.subject = m->to.n ? m->to : m->subject;
+	struct buf named_ack = { 0 };
 	if (out.subject.p[0] == '$') out.subject = object_subject_outside(out.subject);
+	if (out.subject.p[0] == '$' && l->session.permissions) {
+		const struct slice queue =
+			p->queue_bytes ? slice_of(l->leafs->pick_queues.p + p->queue_at, p->queue_bytes) : SLICE_NULL;
+		out.subject = leaf_ack_to_send(l, out.subject, queue, &named_ack);
+	}
 	out.reply = out.stored_subject = SLICE_NULL;
 	out.header = m->header;
 	out.payload = m->payload;
@@ -273,6 +279,7 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
 		leaf_line(l, DIAG_TRACE, "->> [LMSG %.*s %zu]", SLICE_FMT(out.subject), out.header.n + out.payload.n);
 	if (m->trace) buf_deinit(&traced_header);
+	if (named_ack.p) buf_deinit(&named_ack);
 }
 
 static void leaf_chosen(struct sink *sink, const struct msg *m)

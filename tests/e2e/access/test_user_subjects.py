@@ -74,7 +74,7 @@ def test_the_list_is_checked_kept_and_applied_to_open_connections(make_server):
     bad(run(server, "station", "add", "mail", "--by-name", user="ann"), 1, "subject mail", "--subscribe")
 
     web = Web(server, "root", SECRET)
-    assert web.good("PATCH", "users/ann", {"subscribe": ["events.>"]})["subscribe"] == ["events.>"]
+    assert web.patch("users/ann", json={"subscribe": ["events.>"]}).json["subscribe"] == ["events.>"]
     assert '"jobs"' in ann.next_error()
     assert "subscribe" not in json.loads(good(run(server, "user", "set", "ann", "--all-stations", "--json")))
 
@@ -110,11 +110,12 @@ async def test_the_list_is_exported_applied_restored_and_copied(make_server, con
 
 @pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
 def test_the_list_waits_for_the_end_of_an_upgrade(make_server, previous):
-    server = make_server(jetstream=True, config=SMALL + ROOT, binary=previous)
+    system = f'accounts {{ SYS {{ users: [{{ user: sys, password: "{SECRET}" }}] }} }}\nsystem_account: SYS\n'
+    server = make_server(jetstream=True, config=SMALL + ROOT + system, binary=previous)
     good(run(server, "user", "add", "ann", "--read", "jobs"))
     assert server.stop() == 0
     server.binary = binary_under_test()
     server.start()
     bad(run(server, "user", "set", "ann", "--subscribe", "jobs"), 1, "format level")
-    good(run(server, "upgrade", "finish", "-y"))
+    good(run(server, "cluster", "finish-upgrade", user="sys"))
     good(run(server, "user", "set", "ann", "--subscribe", "jobs"))

@@ -181,7 +181,8 @@ static int consumer_group_fail_call(
 {
 	if (f->code == API_DENIED && g->is_of_added_station)
 		return cli_fail(g->o,
-			"%s exists, but adding a group needs the right to read it (read_stations), so run `thebes "
+			"%s exists, but adding a group needs the right to read it (read_stations), which `user set "
+			"--read` gives. Or run `thebes "
 			"group add "
 			"%s` as a user who has it: %s",
 			g->station.label, g->words, f->text);

@@ -25,15 +25,14 @@ def test_user_is_added_changed_and_removed_and_the_audit_log_shows_it(demo, visi
     fill(page.get_by_role("dialog"), {"Name": "courier", "Password": "first-secret", "Repeat the password": "first-secret"})
     press(page.get_by_role("dialog"), "Create")
     expect(page.get_by_text("Name a station to read or to write.")).to_be_visible()
-    submit(page, "Create", {"May read": "orders, parcels*"}, "thebes user add courier --read 'orders,parcels*'")
+    submit(page, "Create", {"May read": "orders, parcels*", "May subscribe to": "jobs"},
+           "thebes user add courier --read 'orders,parcels*' --subscribe jobs")
+    assert stored()["subscribe"] == ["jobs"]
     assert (stored()["read_stations"], stored()["write_stations"]) == (["orders", "parcels*"], [])
 
     choose(page, "Actions for courier", "Change the rights")
     run_instead(demo, page, {"May write": "tracking", "May never read": "parcels-eu"}, "--deny-read parcels-eu")
     expect(rows(page, "Users").filter(has_text="courier")).to_contain_text("exceptparcels-eu")
-    choose(page, "Actions for courier", "Change the rights")
-    submit(page, "Save", {"May subscribe to": "tracking"}, "--subscribe tracking")
-    assert stored()["subscribe"] == ["tracking"]
     choose(page, "Actions for courier", "Change the rights")
     submit(page, "Save", {"Rights": ["management"]}, "thebes user set courier --management --all-stations")
     assert stored()["user_type"] == "management" and "read_stations" not in stored()

@@ -181,10 +181,8 @@ static int consumer_group_fail_call(
 {
 	if (f->code == API_DENIED && g->is_of_added_station)
 		return cli_fail(g->o,
-			"%s exists, but adding a group needs the right to read it (read_stations), which `user set "
-			"--read` gives. Or run `thebes "
-			"group add "
-			"%s` as a user who has it: %s",
+			"%s exists, but adding a group needs the right to read it (read_stations). Give the user "
+			"--read, or run `thebes group add %s` as a user who has it: %s",
 			g->station.label, g->words, f->text);
 	if (!verb || json_field_is(result, "failed_step", "load")) return cli_fail(g->o, "%s: %s", g->label, f->text);
 	const char *where = strcmp(verb, "removed") == 0 ? " from" : " on";

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* by_name — lets the acks for the partitions of a station by name cross a connection whose login has only the station's
- * name in its permissions (docs/internals/by-name.md). */
+/* by_name — lets the acks for the partitions of a station by name cross a connection whose login has only the
+ * station's name in its permissions (docs/internals/by-name.md). */
 #include "leaf_internal.h"
 
 #include "thebes/auth_by_name.h"

@@ -25,7 +25,9 @@ def test_user_is_added_changed_and_removed_and_the_audit_log_shows_it(demo, visi
     fill(page.get_by_role("dialog"), {"Name": "courier", "Password": "first-secret", "Repeat the password": "first-secret"})
     press(page.get_by_role("dialog"), "Create")
     expect(page.get_by_text("Name a station to read or to write.")).to_be_visible()
-    submit(page, "Create", {"May read": "orders, parcels*"}, "thebes user add courier --read 'orders,parcels*'")
+    submit(page, "Create", {"May read": "orders, parcels*", "May subscribe to": "jobs"},
+           "thebes user add courier --read 'orders,parcels*' --subscribe jobs")
+    assert stored()["subscribe"] == ["jobs"]
     assert (stored()["read_stations"], stored()["write_stations"]) == (["orders", "parcels*"], [])
 
     choose(page, "Actions for courier", "Change the rights")

@@ -202,6 +202,11 @@ tool_memphis() {
 	venv_make tests/e2e/memphis/requirements.txt "$BUILD/memphis-venv" && npm_config_ignore_scripts=true npm_install tests/e2e/memphis
 }
 
+tool_frameworks() {
+	venv_make tests/e2e/frameworks/requirements.txt "$BUILD/frameworks-venv" &&
+		go_program tests/e2e/frameworks/watermill build "$BUILD/watermill-worker" .
+}
+
 tool_memphis_go() { go_program tests/e2e/memphis build "$BUILD/memphis-go" .; }
 
 # Debian has no Kafka; its jars come from Maven.
@@ -290,6 +295,7 @@ prometheus         smoke
 further_node       -
 go                 -
 memphis_go         -
+frameworks         -
 kafka              -
 seaweedfs          -
 helm               -

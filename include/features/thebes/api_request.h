@@ -70,6 +70,7 @@ struct api_request {
 	struct account *account;
 	const struct auth_session
 		*session;           /* borrowed for the call of the handler; NULL on other nodes, and after a wait */
+	struct sink *from;          /* borrowed like the session; may be NULL */
 	struct api_account *home;   /* of the account; invalid when the api is closing */
 	const char *type;           /* response type */
 	char *reply;                /* owned, as all strings here */

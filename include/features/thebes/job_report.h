@@ -9,7 +9,8 @@
 #include "thebes/job_state.h"
 #include "thebes/js_reply.h"
 
-#define JOB_COUNTS_KEY "thebes_jobs" /* in the information of a consumer, if the server itself requests it */
+#define JOB_COUNTS_KEY "thebes_jobs"        /* in the information of a consumer, if the server itself requests it */
+#define JOBS_RUNNABLE_KEY "thebes_runnable" /* likewise */
 
 void job_counts_put(struct buf *b, const char *key, const uint64_t counts[JOB_GONE]);
 json_t *job_counts_of_consumer(json_t *info);

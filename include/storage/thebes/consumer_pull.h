@@ -21,6 +21,11 @@
 /* In each status of a probe: the members of struct pull_limits in their order, with blanks between them. */
 #define PULL_LIMITS_HEADER "Thebes-Limits"
 #define PULL_READY_HEADER "Thebes-Ready" /* with PULL_STATUS_READY: about how many messages can be delivered */
+/* In each status of a probe or of a pull with `thebes_now`: the pending count, as in an ack subject. */
+#define PULL_PENDING_HEADER "Thebes-Pending"
+
+/* In a station by name, the default of max_waiting stands for the higher limit. */
+enum { PULL_WAITING_DEFAULT = 512, PULL_WAITING_BY_NAME = 16384 };
 
 /* The ack of a delivery that has reached no worker. Earlier versions take it for a plain NAK. */
 #define ACK_RETURN "-NAK thebes_return"

@@ -44,6 +44,8 @@ struct consumer_status {
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out);
 uint64_t consumers_parked_count(const struct consumers *consumers);    /* the sum of `parked` */
 void consumer_counts(struct consumer *c, struct consumer_status *out); /* the same without `oldest`; reads no message */
+/* Returns the number of jobs that run, or could run now: without delayed ones, and retries that are not due. */
+uint64_t consumer_runnable_count(const struct consumer *c, const struct consumer_status *s);
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
 
 /* Returns true if a worker asks for messages of a consumer that has no unread ones. For the leader. */

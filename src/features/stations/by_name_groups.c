@@ -5,6 +5,8 @@
 
 #include <strings.h>
 
+#include "thebes/station_queue.h"
+
 /* ---- which consumers are groups ---- */
 
 static bool config_has_word(json_t *config, const char *key, const char *word)
@@ -30,6 +32,14 @@ bool consumer_spans_partitions(json_t *info)
 	const bool spans = config && !consumer_kind_of_one_partition(config);
 	json_decref(config);
 	return spans;
+}
+
+static void named_consumer_refuse(struct station_job *job, const char *what)
+{
+	job_fail(job, JS_BY_NAME,
+		"%s needs one partition of station %.50s. Workers use a durable pull consumer with explicit acks, such "
+		"as the durable \"" QUEUE_GROUP "\" of a queue. For one partition only, use the stream %.80s",
+		what, json_get_text(job->request, "station"), job->parts[0].stream);
 }
 
 /* ---- reading ---- */
@@ -87,7 +97,7 @@ static void named_group_demand(struct station_job *job)
 			"`thebes group rm` removes it",
 			first->stream, buf_str(&job->consumer));
 	else if (!consumer_spans_partitions(group))
-		by_name_refuse(job, kind ? kind : "a consumer with a filter");
+		named_consumer_refuse(job, kind ? kind : "a consumer with a filter");
 }
 
 static void named_parts_demand(struct station_job *job)
@@ -189,8 +199,7 @@ static void added_partition_find(struct station_job *job)
 
 /* ---- create or update ---- */
 
-/* Like Go's decoder, the server ignores the case of keys. */
-static void member_remove(json_t *object, const char *name)
+void member_remove(json_t *object, const char *name)
 {
 	const char *key;
 	json_t *value;
@@ -228,18 +237,30 @@ static bool named_filters_remove(struct station_job *job, json_t *config)
 	return means_all;
 }
 
+/* A consumer with only a name is ephemeral, but Watermill joins its groups in this way. That works if the group exists. */
+static void named_consumer_make_durable(struct station_job *job, json_t *config)
+{
+	if (job->consumer.n == 0 || json_slice(js_json_get(config, "durable_name")).n ||
+		json_integer_value(js_json_get(config, "inactive_threshold")) > 0)
+		return;
+	member_remove(config, "durable_name");
+	json_field_set(config, "durable_name", json_string_nocheck(buf_str(&job->consumer)));
+	json_field_set(job->request, "must_exist", json_true());
+}
+
 static void named_creation_check(struct station_job *job)
 {
 	json_t *body = json_object_get(job->request, "body"), *config = js_json_get(body, "config");
+	if (json_is_object(config)) named_consumer_make_durable(job, config);
 	const char *kind = consumer_kind_of_one_partition(config);
 	if (!json_is_object(config))
 		job_fail(job, JS_CONSUMER_CONFIG_REQUIRED, "%s", "");
 	else if (!json_equal(js_json_get(body, "stream_name"), json_object_get(job->request, "station")))
 		job_fail(job, JS_STREAM_NAME_MISMATCH, "%s", "");
 	else if (kind || job->consumer.n == 0)
-		by_name_refuse(job, kind ? kind : "an ephemeral consumer");
+		named_consumer_refuse(job, kind ? kind : "an ephemeral consumer");
 	else if (!named_filters_remove(job, config))
-		by_name_refuse(job, "a filter other than the station's name");
+		named_consumer_refuse(job, "a filter other than the station's name");
 	if (!json_is_object(config)) return;
 	member_remove(body, "stream_name");
 	json_field_set(body, "stream_name", json_string(job->parts[0].stream));
@@ -254,9 +275,51 @@ static bool named_start_is_refused(const struct station_job *job, json_t *config
 	return false;
 }
 
+static void usual_group_found(struct station_job *job, unsigned part, json_t *answer)
+{
+	(void)part;
+	if (reply_is_error(answer, JS_CONSUMER_NOT_FOUND) || !job_check(job, answer, NULL)) return;
+	job_fail(job, JS_BY_NAME,
+		"station %.80s has the group " QUEUE_GROUP ", which would keep every job: set durable=\"" QUEUE_GROUP
+		"\". To run each job in both groups, create %s with `thebes group add`",
+		json_get_text(job->request, "station"), buf_str(&job->consumer));
+}
+
+/* taskiq has a default name for its durable, so its user has not asked for a second group. */
+static void new_group_check(struct station_job *job)
+{
+	const char *station = json_get_text(job->request, "station"), *name = buf_str(&job->consumer);
+	if (job->parts[0].group || job->parts[0].is_unavailable) return;
+	if (json_get_flag(job->request, "must_exist"))
+		job_fail(job, JS_BY_NAME,
+			"a consumer without a durable name can only join an existing group of station %.40s. Use the "
+			"durable \"" QUEUE_GROUP "\" of a queue, or create the queue with `--group %.70s`. For one "
+			"partition only, use the stream %.42s",
+			station, name, job->parts[0].stream);
+	else if (strcmp(name, "taskiq_durable") == 0)
+		job_call(job, 0, NULL, usual_group_found, "CONSUMER.INFO.%s." QUEUE_GROUP, job->parts[0].stream);
+}
+
+static job_step first_group_write;
+
+static void first_group_found_again(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!job_check(job, answer, NULL)) return;
+	named_group_set(job, part, answer);
+	first_group_write(job);
+}
+
 static void first_group_written(struct station_job *job, unsigned part, json_t *answer)
 {
 	json_t *before = json_object_get(job->parts[part].group, "config");
+	if (reply_is_error(answer, JS_CONFIG_CHANGED) && ++job->parts[part].conflict_count < JOB_CONFLICTS_MAX) {
+		job_call_again(job, part, first_group_found_again, "CONSUMER.INFO.%s.%s", job->parts[part].stream,
+			buf_str(&job->consumer));
+		return;
+	}
+	if (reply_is_error(answer, JS_CONSUMER_EXISTS))
+		job_fail(job, JS_CONSUMER_EXISTS, "%s",
+			"leave the settings out to join the group as it is, or change them with `thebes group set`");
 	if (!job_check(job, answer, NULL)) return;
 	json_field_set(job->result, "is_new", json_boolean(!before));
 	json_field_set(
@@ -265,17 +328,23 @@ static void first_group_written(struct station_job *job, unsigned part, json_t *
 	named_group_set(job, part, answer);
 }
 
-/* Partition 1 gets the client's own request, so it applies the action and the defaults, and finds the mistakes. A new group
- * begins only if it can reach all partitions. */
+/* Partition 1 applies the action and the defaults, and finds the mistakes. A new group begins only if it can reach all
+ * partitions. */
 static void first_group_write(struct station_job *job)
 {
-	json_t *body = json_object_get(job->request, "body");
+	json_t *body = json_object_get(job->request, "body"), *group = job->parts[0].group;
+	const char *verb = json_get_text(job->request, "verb");
 	if (named_start_is_refused(job, js_json_get(body, "config")))
-		by_name_refuse(job, "a start at a sequence or at the last message");
-	else if (!job->parts[0].group && json_get_flag(job->result, "partial"))
+		named_consumer_refuse(job, "a start at a sequence or at the last message");
+	else if (!group && json_get_flag(job->result, "partial"))
 		job_fail_unavailable(job);
+	else if (group && consumer_spans_partitions(group))
+		group_call(job, 0, by_name_group_declaration_new(body, json_object_get(group, "config")),
+			first_group_written, verb);
+	else if (json_get_flag(job->request, "must_exist"))
+		named_consumer_refuse(job, "an ephemeral consumer");
 	else
-		group_call(job, 0, json_incref(body), first_group_written, json_get_text(job->request, "verb"));
+		group_call(job, 0, json_incref(body), first_group_written, verb);
 }
 
 static void named_change_confirm(struct station_job *job)
@@ -283,7 +352,7 @@ static void named_change_confirm(struct station_job *job)
 	if (named_group_has_changed(job)) named_parts_demand(job);
 }
 
-job_step *const by_name_create_steps[] = { named_creation_check, named_groups_read, first_group_write,
+job_step *const by_name_create_steps[] = { named_creation_check, named_groups_read, new_group_check, first_group_write,
 	added_partition_find, named_groups_follow, named_change_confirm, by_name_group_report, NULL };
 
 /* ---- delete ---- */

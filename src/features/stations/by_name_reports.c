@@ -104,8 +104,19 @@ static void named_streams_read(struct station_job *job)
 }
 
 job_step *const by_name_stream_info_steps[] = { named_streams_read, station_info_report, NULL };
+job_step *const by_name_stream_declare_steps[] = { named_streams_read, station_info_report,
+	by_name_stream_declaration_check, NULL };
 
 /* ---- one group ---- */
+
+static void group_config_show_filter(json_t *config, const struct station_job *job)
+{
+	struct buf name = { 0 };
+	station_name_external(&name, json_get_slice(job->request, "station"), NULL);
+	if (!json_object_get(config, "filter_subject") && !json_object_get(config, "filter_subjects"))
+		json_field_set(config, "filter_subject", json_string(buf_str(&name)));
+	buf_deinit(&name);
+}
 
 static json_t *group_sum_new(const struct station_job *job, json_t *first)
 {
@@ -118,6 +129,7 @@ static json_t *group_sum_new(const struct station_job *job, json_t *first)
 	if (json_equal(of_sdk, json_get_field(sum, "config.filter_subject")))
 		(void)json_object_del(json_object_get(sum, "config"), "filter_subject");
 	json_decref(of_sdk);
+	if (json_get_flag(job->request, "shows_filter")) group_config_show_filter(json_object_get(sum, "config"), job);
 	return sum;
 }
 
@@ -143,7 +155,10 @@ void by_name_group_report(struct station_job *job)
 	ASSERT(sum);
 	/* The Go client takes an answer without its filters for that of a server which ignores them. */
 	json_t *filters = json_object_get(job->request, "filter_subjects");
-	if (filters) (void)json_object_set(json_object_get(sum, "config"), "filter_subjects", filters);
+	if (filters) {
+		(void)json_object_del(json_object_get(sum, "config"), "filter_subject");
+		(void)json_object_set(json_object_get(sum, "config"), "filter_subjects", filters);
+	}
 	report_finish(job, sum);
 }
 

@@ -83,6 +83,7 @@ static json_t *report_new(const char *station, struct slice consumer, unsigned p
 	json_t *report = json_pack("{s:s,s:s}", "station", station, "group", buf_str(&name));
 	for (size_t i = 0; i < COUNT_OF(report_counters); i++)
 		json_field_set(report, report_counters[i].key, json_integer(0));
+	json_field_set(report, "runnable", json_integer(0));
 	json_field_set(report, "members", json_integer(0));
 	json_field_set(report, "oldest_unacknowledged", json_null());
 	json_field_set(report, "missing_partitions", json_integer(partition_count));
@@ -117,6 +118,11 @@ static void report_add_settings(json_t *report, json_t *info)
 	if (json_get_flag(info, "suspended")) json_field_set(report, "suspended", json_true());
 }
 
+static void report_add_runnable(json_t *report, long long count)
+{
+	json_field_set(report, "runnable", json_integer(json_get_number(report, "runnable") + count));
+}
+
 static void report_add_partition(json_t *report, json_t *info)
 {
 	const char *stream = json_get_text(info, "stream_name");
@@ -128,6 +134,8 @@ static void report_add_partition(json_t *report, json_t *info)
 		json_field_set(row, key, json_integer(json_get_number(row, key) + count));
 		json_field_set(report, key, json_integer(json_get_number(report, key) + count));
 	}
+	report_add_runnable(report, json_get_field(info, JOBS_RUNNABLE_KEY) ? json_get_number(info, JOBS_RUNNABLE_KEY)
+									    : json_get_number(row, "backlog"));
 	json_field_set(row, "jobs", job_counts_of_consumer(info));
 	job_counts_add(report, "jobs", json_object_get(row, "jobs"));
 	if (json_get_field(info, "thebes_waiting_for_key"))
@@ -177,6 +185,7 @@ static void report_add_unavailable(json_t *report, const char *stream)
 	for (size_t i = 0; i < COUNT_OF(report_counters); i++)
 		json_field_set(row, report_counters[i].key, json_integer(0));
 	(void)json_array_insert_new(rows, at, row);
+	report_add_runnable(report, 1); /* an autoscaler must not stop the last worker for lack of an answer */
 	group_state_raise(report, "state", group_state_name(GROUP_UNKNOWN));
 	json_field_set(report, "missing_partitions", json_integer(json_get_number(report, "missing_partitions") - 1));
 }

@@ -21,6 +21,7 @@ static void consumer_put_state(struct buf *b, const struct api_request *r, struc
 	consumer_counts(c, &status);
 	json_put_str(b, GROUP_STATE_KEY, group_state_name(group_judge(r->api, s, c, &status, 0).state));
 	job_counts_put(b, JOB_COUNTS_KEY, status.jobs);
+	json_put_u64(b, JOBS_RUNNABLE_KEY, consumer_runnable_count(c, &status));
 }
 
 static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c)

@@ -321,6 +321,7 @@ static void request_start(
 	r->row = row;
 	r->type = row->type;
 	r->rights = rights->granted;
+	r->from = q->msg->from;
 	r->session = sink_origin(q->msg->from).session;
 	buf_append_slice(&r->change.actor, sink_origin(q->msg->from).actor);
 	buf_append_slice(&r->sender, rights->sender.name);

@@ -106,6 +106,8 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 {
 	const struct msg *m = q->msg;
 	const struct auth_session *session = sink_origin(m->from).session;
+	if (stations_by_name(q->home->api->stations, q->home->account->name, q->names))
+		return true; /* changes nothing */
 	bool is_confined = session && session->permissions && auth_is_confined(session, m->subject);
 	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
 	if (session_limits_origins(session) && !stream_check_origins(q, m->payload, e)) return false;

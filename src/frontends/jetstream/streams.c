@@ -436,6 +436,21 @@ static bool overlaps_in_progress(const struct api_request *r, struct slice subje
 	return false;
 }
 
+/* Frameworks have a default name for their stream. */
+static void overlap_refuse(struct api_request *r, struct slice subject)
+{
+	struct buf name = { 0 };
+	if (!station_name_problem(subject)) station_name_internal(&name, subject, 0);
+	if (subject_is_station_name(subject, buf_slice(&name)) &&
+		stations_by_name(r->api->stations, r->account->name, buf_slice(&name)))
+		(void)js_error_set(&r->error, JS_SUBJECT_OVERLAP, "to use the station %.*s, name the stream %s",
+			SLICE_FMT(subject), buf_str(&name));
+	else
+		(void)js_error_set(&r->error, JS_SUBJECT_OVERLAP, NULL);
+	buf_deinit(&name);
+	api_fail(r);
+}
+
 static bool overlaps(struct api_request *r)
 {
 	if (!stream_name_claims_subjects(slice_of_str(r->config.name))) return false;
@@ -444,7 +459,7 @@ static bool overlaps(struct api_request *r)
 		if (!stations_overlap(r->api->stations, r->account->name, subject, slice_of_str(r->config.name)) &&
 			!overlaps_in_progress(r, subject))
 			continue;
-		api_refuse(r, JS_SUBJECT_OVERLAP, NULL);
+		overlap_refuse(r, subject);
 		return true;
 	}
 	return false;

@@ -140,11 +140,25 @@ bool by_name_respell(const struct auth_session *s, struct slice subject, struct 
 	return true;
 }
 
+/* Declaring the stream of a station by name changes nothing, and is answered like a request for information. */
+static bool declaration_respell(const struct auth_session *s, struct slice subject, struct buf *to)
+{
+	const struct slice stream = request_stream(s, subject);
+	if (!marker_find(s, stream)) return false;
+	const struct slice request = link_request_of(s->permissions, subject, subject).request;
+	if (!slice_has_prefix(request, SLICE("STREAM.CREATE.")) && !slice_has_prefix(request, SLICE("STREAM.UPDATE.")))
+		return false;
+	buf_printf(
+		to, "%.*sSTREAM.INFO.%.*s$1", (int)(subject.n - request.n), (const char *)subject.p, SLICE_FMT(stream));
+	return true;
+}
+
 static bool station_rights_allow_name(const struct auth_session *s, struct slice subject)
 {
 	struct permissions *p = s->permissions;
 	struct buf other = { 0 };
-	const bool is_allowed = p && p->has_station_rights && by_name_respell(s, subject, &other) &&
+	const bool is_allowed = p && p->has_station_rights &&
+				(declaration_respell(s, subject, &other) || by_name_respell(s, subject, &other)) &&
 				station_rights_allow_publish(p, buf_slice(&other)) && !is_on_deny_list(p, subject) &&
 				!by_name_denies(s, subject);
 	buf_deinit(&other);

@@ -527,7 +527,7 @@ bool consumer_config_check(struct consumer_config *c, const struct stream_config
 	if (c->num_replicas > s->num_replicas) return js_error_set(e, JS_CONSUMER_REPLICAS, NULL);
 	if (!(c->deliver_subject ? check_push(c, s, e) : check_pull(c, e))) return false;
 	if (!check_stream_limits(c, s, e)) return false;
-	if (c->max_waiting == 0 && !c->deliver_subject) c->max_waiting = 512;
+	if (c->max_waiting == 0 && !c->deliver_subject) c->max_waiting = PULL_WAITING_DEFAULT;
 	if (c->ack_policy != ACK_NONE && c->ack_policy != ACK_FLOW_CONTROL && c->ack_wait_ns == 0)
 		c->ack_wait_ns = (int64_t)setting_default(setting_find("ack_wait"));
 	if (c->ack_policy != ACK_NONE && c->max_ack_pending == 0) c->max_ack_pending = 1000;
@@ -540,7 +540,7 @@ bool consumer_config_check(struct consumer_config *c, const struct stream_config
 }
 
 bool consumer_config_can_update(
-	const struct consumer_config *now, const struct consumer_config *next, struct js_error *e)
+	const struct consumer_config *now, const struct consumer_config *next, bool is_by_name, struct js_error *e)
 {
 	const struct {
 		bool changed;
@@ -551,7 +551,7 @@ bool consumer_config_can_update(
 		{ now->opt_start_time_ns != next->opt_start_time_ns, "start time" },
 		{ now->ack_policy != next->ack_policy, "ack policy" },
 		{ now->replay_policy != next->replay_policy, "replay policy" },
-		{ now->max_waiting != next->max_waiting, "max waiting" },
+		{ now->max_waiting != next->max_waiting && !is_by_name, "max waiting" },
 		{ now->mem_storage != next->mem_storage, "storage type" },
 		{ now->direct != next->direct, "direct" },
 		{ now->sourcing != next->sourcing, "sourcing" },

@@ -611,7 +611,9 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	good = good && (old || check_limits(consumers, config, e)) && check_unique(consumers, config, e);
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
-	if (good && old) good = consumer_config_can_update(&old->config, config, e) && check_unbound(old, config, e);
+	const bool is_by_name = stream_config(consumers->stream)->stages.by_name.is_on;
+	if (good && old)
+		good = consumer_config_can_update(&old->config, config, is_by_name, e) && check_unbound(old, config, e);
 	if (good && old && consumer_config_memory_bytes(config) > consumer_config_memory_bytes(&old->config))
 		good = stream_consumers_may_grow(consumers->stream, e);
 	if (good && config->sourcing && config->durable) create_mark_sources_last(w);

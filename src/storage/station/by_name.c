@@ -123,8 +123,7 @@ bool stations_check_by_name(
 			return js_error_set(
 				e, JS_STREAM_CONFIG, "subjects under " BY_NAME_MARKER_PREFIX " are reserved");
 	if (stations_by_name(t, account, slice_of_str(c->name)))
-		return js_error_set(e, JS_BY_NAME,
-			"%s is a station that clients use by its name: `thebes station set` changes it", c->name);
+		return js_error_set(e, JS_BY_NAME, BY_NAME_TAKEN_FORMAT, c->name);
 	return !c->stages.by_name.is_on || config_check_switch(t, account, c, e);
 }
 

@@ -1,12 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The workers of the README, the manual and examples/ run each job once. Their text is read from those files."""
-import re
 
 import pytest
 
 from support.cli_run import good, thebes
 from support.harness import ROOT, free_port
-from support.sample_workers import QUEUE, Workers, edited, readme_program
+from support.sample_workers import QUEUE, Workers, block, edited, readme_program
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -14,11 +13,6 @@ RUN_IN_PYTHON = 'import os, subprocess; subprocess.run([os.environ["JOB"], {}])'
 NO_PUBLISH = (r'^.*js\.publish\("jobs".*\n', "")
 NO_IMAGES = ("number <= 3", "number <= 0")
 NO_END = ("done < 3", "done < 99")
-
-
-def block(page, language, word):
-    """Returns the first block of code on the page that contains the word."""
-    return next(text for text in re.findall(rf"```{language}\n(.*?)```", page.read_text(), re.S) if word in text)
 
 
 def readme():

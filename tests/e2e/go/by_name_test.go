@@ -23,6 +23,14 @@ func TestStationByName(t *testing.T) {
 	must(stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "go", FilterSubject: "jobs"}))(t)
 	must(stream.UpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "go", FilterSubjects: []string{"jobs"}, MaxDeliver: 4}))(t)
 	old := must(must(nc.JetStream(nats.MaxWait(30 * time.Second)))(t).PullSubscribe("jobs", "old"))(t)
+	for _, subject := range []string{"jobs", ""} {
+		must(must(nc.JetStream(nats.MaxWait(30 * time.Second)))(t).PullSubscribe(subject, "old", nats.Bind("jobs", "old")))(t)
+	}
+	must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "jobs", Subjects: []string{"jobs"}}))(t)
+	must(js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "jobs"}))(t)
+	must(js.UpdateStream(ctx, stream.CachedInfo().Config))(t)
+	must(stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "go"}))(t)
+	must(stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Name: "go"}))(t)
 	for range 6 {
 		must(js.Publish(ctx, "jobs", []byte("job"), jetstream.WithExpectStream("jobs")))(t)
 	}

@@ -13,6 +13,9 @@ test("a station by name", async (t) => {
 	assert.equal(await jsm.streams.find("jobs"), "jobs");
 	await jsm.consumers.add("jobs", { durable_name: "node", ack_policy: AckPolicy.Explicit, filter_subject: "jobs" });
 	await jsm.consumers.update("jobs", "node", { max_deliver: 4 });
+	await jsm.streams.add({ name: "jobs", subjects: ["jobs"] });
+	await jsm.streams.update("jobs", { subjects: ["jobs"] });
+	await jsm.consumers.add("jobs", { durable_name: "node", ack_policy: AckPolicy.Explicit });
 	for (let i = 0; i < 6; i++) await js.publish("jobs", "job", { expect: { streamName: "jobs" } });
 
 	assert.equal((await jsm.streams.info("jobs")).state.messages, 6);

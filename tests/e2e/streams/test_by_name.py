@@ -109,13 +109,13 @@ async def test_a_group_is_one_consumer(run, nc):
         await js.publish("jobs", b"x")
     await (await js.pull_subscribe_bind("workers", "jobs$2")).fetch(1, timeout=30)
     info = await js.consumer_info("jobs", "workers")
-    assert (info.stream_name, info.num_pending, info.num_ack_pending, info.config.filter_subject) == ("jobs", 5, 1, None)
+    assert (info.stream_name, info.num_pending, info.num_ack_pending, info.config.filter_subject) == ("jobs", 5, 1, "jobs")
 
     await js.add_consumer("jobs", durable_name="workers", max_deliver=9, ack_policy=AckPolicy.EXPLICIT)
     await js.delete_consumer("jobs$3", "workers")
     await js.pull_subscribe("jobs", "workers")  # completes the group, and leaves its settings
     assert [(await group_of(nc, f"jobs${n}"))["config"]["max_deliver"] for n in (1, 2, 3)] == [9] * 3
-    conflict = {"stream_name": "jobs", "action": "create", "config": {"durable_name": "workers", "ack_policy": "explicit"}}
+    conflict = {"stream_name": "jobs", "action": "create", "config": {"durable_name": "workers", "ack_policy": "explicit", "max_deliver": 3}}
     assert (await request(nc, "CONSUMER.CREATE.jobs.workers", conflict))["error"]["err_code"] == 10148
 
     await js.add_consumer("jobs", durable_name="late", deliver_policy=DeliverPolicy.NEW, ack_policy=AckPolicy.EXPLICIT)
@@ -144,7 +144,7 @@ async def test_what_needs_one_partition_is_refused_with_its_stream(run, nc):
         assert refusal(await create_group(nc, "jobs", "c", **config)).endswith("use the stream jobs$1"), config
     with pytest.raises(APIError, match=r"jobs\$1"):
         await nc.jetstream(timeout=30).subscribe("jobs", ordered_consumer=True)
-    for verb in ("UPDATE", "PURGE", "DELETE", "SNAPSHOT", "MSG.GET", "MSG.DELETE"):
+    for verb in ("PURGE", "DELETE", "SNAPSHOT", "MSG.GET", "MSG.DELETE"):
         assert "use the stream jobs$1" in refusal(await request(nc, f"STREAM.{verb}.jobs"))
     assert "jobs$1" in (await nc.request("$JS.API.DIRECT.GET.jobs", b'{"seq":1}', timeout=30)).headers["Description"]
     for body in ({"config": 1}, {"config": {"durable_name": 1}}, {"config": {"durable_name": "c", "ack_policy": "explicit", "filter_subjects": 1}}, {}):

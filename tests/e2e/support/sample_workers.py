@@ -48,6 +48,11 @@ QUICK_RECONNECTS = {
 }
 
 
+def block(page, language, word):
+    """Returns the first block of code on the page that contains the word."""
+    return next(text for text in re.findall(rf"```{language}\n(.*?)```", page.read_text(), re.S) if word in text)
+
+
 def edited(text, *edits):
     """Applies pairs of a regular expression and its replacement. Each must match, so a changed sample is noticed."""
     for pattern, replacement in edits:

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/client.h"
 #include "thebes/lineage.h"
 #include "thebes/local.h"
 #include "thebes/requests/stations.h"
@@ -20,6 +21,8 @@ static const struct named_request {
 	const char *command;    /* that does the same for all partitions; may be NULL */
 } named_requests[] = {
 	{ "STREAM.INFO", by_name_stream_info_steps, NULL },
+	{ "STREAM.CREATE", by_name_stream_declare_steps, NULL },
+	{ "STREAM.UPDATE", by_name_stream_declare_steps, NULL },
 	{ "CONSUMER.INFO", by_name_info_steps, NULL },
 	{ "CONSUMER.CREATE", by_name_create_steps, NULL },
 	{ "CONSUMER.DURABLE.CREATE", by_name_create_steps, NULL },
@@ -30,7 +33,6 @@ static const struct named_request {
 	{ "CONSUMER.RESET", NULL, "group reset" },
 	{ "CONSUMER.UNPIN", NULL, NULL },
 	{ "CONSUMER.LEADER.STEPDOWN", NULL, NULL },
-	{ "STREAM.UPDATE", NULL, "station set" },
 	{ "STREAM.DELETE", NULL, "station rm" },
 	{ "STREAM.PURGE", NULL, "station purge" },
 	{ "STREAM.SNAPSHOT", NULL, "backup" },
@@ -68,10 +70,22 @@ static const struct named_request *named_request_find(const struct api_row *row)
 
 /* The server and the command line ask for the name to learn whether a stream has it too. Command lines of earlier versions
  * would take any answer for such a stream, and refuse the name as ambiguous. */
-static bool sender_knows_partitions(const struct msg *m)
+static bool sender_knows_partitions(struct slice reply, struct sink *from)
 {
-	return slice_has_prefix(m->reply, SLICE(LOCAL_INBOX_PREFIX)) ||
-	       slice_eq(lineage_decode(sink_origin(m->from).actor).client, SLICE("thebes"));
+	return slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||
+	       slice_eq(lineage_decode(sink_origin(from).actor).client, SLICE("thebes"));
+}
+
+/* Java refuses a group unless its filter is the subject of the subscription. The older APIs of Go and JavaScript accept any
+ * group without a filter, but refuse that one if they bind without a subject. The language of a client at another server is
+ * not known, but nats.go ends its reply subjects with a token of its own length. An import hides that too. */
+static bool sender_needs_filter(struct slice reply, struct sink *from)
+{
+	enum { GO_TOKEN_BYTES = 8 };
+	const struct client *c = client_of_sink(from);
+	if (c) return !slice_eq(c->connect.lang, SLICE("go")) && !slice_has_prefix(c->connect.lang, SLICE("nats."));
+	if (slice_has_prefix(reply, SLICE("_R_."))) return false;
+	return reply.n <= GO_TOKEN_BYTES || reply.p[reply.n - GO_TOKEN_BYTES - 1] != '.';
 }
 
 /* A relayed request has no session. Its own node did not know the station by name yet. */
@@ -83,7 +97,7 @@ bool api_is_by_name(const struct api_row *row, const struct api_arrival *q)
 		return false;
 	const struct named_request *kind = named_request_find(row);
 	return kind && sink_origin(q->msg->from).session &&
-	       !(kind->steps == by_name_stream_info_steps && sender_knows_partitions(q->msg));
+	       !(kind->steps == by_name_stream_info_steps && sender_knows_partitions(q->msg->reply, q->msg->from));
 }
 
 static void named_request_refuse(struct api_request *r, const struct named_request *kind)
@@ -171,6 +185,7 @@ static struct station_job *named_job_new(const struct api_request *r, job_step *
 		job_new(steps, json_pack("{s:s,s:s,s:o*,s:o*}", "station", r->stream, "verb", r->row->subject, "body",
 				       body, "filter", r->tail ? json_string_nocheck(r->tail) : NULL));
 	ASSERT(count > 0);
+	json_field_set(job->request, "shows_filter", json_boolean(sender_needs_filter(api_reply(r), r->from)));
 	if (r->consumer) buf_append_str(&job->consumer, r->consumer);
 	for (unsigned number = 1; number <= count; number++) job_add_partition(job, number, NULL);
 	return job;
@@ -183,6 +198,11 @@ void api_by_name(struct api_request *r)
 	ASSERT(kind && r->session);
 	if (!kind->steps) {
 		named_request_refuse(r, kind);
+		return;
+	}
+	if (kind->steps == by_name_stream_declare_steps && sender_knows_partitions(api_reply(r), r->from)) {
+		(void)js_error_set(&r->error, JS_BY_NAME, BY_NAME_TAKEN_FORMAT, r->stream); /* it wants a new stream */
+		api_fail(r);
 		return;
 	}
 	if (r->home->named_run_count == NAMED_RUNS_MAX) {

@@ -111,14 +111,18 @@ void client_pulls_drop_dead(struct dispatcher *d)
 
 /* ---- messages ---- */
 
-bool client_pull_forward(struct client_pull *p, const struct msg *m)
+bool client_pull_forward(struct client_pull *p, const struct msg *m, struct slice ack_subject)
 {
-	const uint64_t size = m->subject.n + m->reply.n + m->header.n + m->payload.n; /* as clients count it */
-	if (p->is_revoked || p->left == 0 || (p->terms.max_bytes && size > p->bytes_left)) return false;
+	const uint64_t size = m->subject.n + ack_subject.n + m->header.n + m->payload.n; /* as clients count it */
+	if (p->is_revoked || p->left == 0) return false;
+	if (p->terms.max_bytes && size > p->bytes_left) {
+		if (p->bytes_left) client_pull_stop(p, PULL_STATUS_TOO_LARGE);
+		return false;
+	}
 	struct account *account = client_pull_account(p);
 	const struct msg out = { .subject = m->subject,
 		.to = p->reply,
-		.reply = m->reply,
+		.reply = ack_subject,
 		.header = m->header,
 		.payload = m->payload,
 		.account = account,
@@ -162,6 +166,7 @@ void client_pull_add(struct dispatcher *d, const struct pull_request *terms, con
 		.expiry.fire = client_pull_on_expiry,
 		.heartbeat.fire = client_pull_on_heartbeat,
 		.arrival = d->last_number,
+		.arrival_ns = io_now_ns(dispatcher_io(d)),
 		.left = (uint64_t)terms->batch,
 		.bytes_left = (uint64_t)terms->max_bytes,
 		.status = terms->expires_ns < 0 ? PULL_STATUS_TIMEOUT : NULL,

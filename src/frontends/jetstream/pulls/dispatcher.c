@@ -41,8 +41,6 @@ static bool parts_update(struct dispatcher *d)
 	return count > 0;
 }
 
-static bool part_has_failed(const struct dispatcher_part *part) { return part->state > PART_SERVING; }
-
 static struct parts_summary parts_summarize(const struct dispatcher *d)
 {
 	struct parts_summary sum = { .settled = UINT64_MAX, .settled_serving = UINT64_MAX };
@@ -81,7 +79,8 @@ static void parts_probe(struct dispatcher *d)
 		if (part_has_failed(part))
 			needs_poll = part->settled < latest || now >= part->retry_ns;
 		else if (part->state == PART_SERVING)
-			needs_poll = (is_awaited && !d->limits_number) || (is_dry && part->settled < latest_asking);
+			needs_poll = (is_awaited && !d->limits_number) || (is_dry && part->settled < latest_asking) ||
+				     part_needs_count(d, part);
 		if (part->has_leader && needs_poll && !part->poll) sub_pull_probe(d, i, SUB_PULL_POLL);
 		const bool needs_watch = part->has_leader ? part->state == PART_SERVING && is_dry && !part->poll
 							  : part->exists && now >= part->retry_ns;
@@ -159,9 +158,19 @@ static bool parts_may_serve(const struct dispatcher *d, const struct parts_summa
 static void pulls_serve(struct dispatcher *d)
 {
 	const struct parts_summary sum = parts_summarize(d);
-	uint64_t ready = parts_may_serve(d, &sum) ? sum.ready : 0, hungry_count = 0;
+	uint64_t ready = parts_may_serve(d, &sum) ? sum.ready : 0, hungry_count = 0, credit = 0;
+	const struct client_pull *oldest = NULL;
+	d->count_from = 0;
 	if (ready == 0) return;
-	LIST_EACH (at, &d->pulls) hungry_count += pull_has_credit(client_pull_at(at));
+	LIST_EACH (at, &d->pulls) {
+		const struct client_pull *p = client_pull_at(at);
+		if (!pull_has_credit(p)) continue;
+		hungry_count++;
+		credit += u64_min(p->left - p->lent, SUB_PULL_MSGS_MAX);
+		if (!oldest || p->arrival_ns < oldest->arrival_ns) oldest = p;
+	}
+	if (!oldest || pulls_await_counts(d, oldest, credit)) return;
+
 	struct list unvisited;
 	list_init(&unvisited);
 	list_splice_back(&unvisited, &d->pulls);

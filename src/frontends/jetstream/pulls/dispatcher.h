@@ -20,6 +20,7 @@
 /* As charged to the account, with the subscription and a probe. */
 #define DISPATCHER_BYTES ((size_t)2048)
 #define DISPATCHER_PART_BYTES ((size_t)256)
+enum { ACK_SUBJECT_BYTES = 700 }; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
 
 /* The pull of a client. Sub-pulls and probes are numbered, so one with a number above `arrival` was sent after it came. */
 struct client_pull {
@@ -28,7 +29,7 @@ struct client_pull {
 	struct list sub_pulls;         /* of struct sub_pull (borrowed), also lapsed ones */
 	struct pull_request terms;
 	struct io_timer expiry, heartbeat;
-	uint64_t arrival;
+	uint64_t arrival, arrival_ns;
 	uint64_t left, lent; /* messages that it still asks for, and the part that open sub-pulls may deliver */
 	uint64_t bytes_left; /* with terms.max_bytes */
 	const char *status;  /* static; not NULL: it gets no further sub-pull, and ends with this. Empty: silently */
@@ -75,6 +76,7 @@ struct dispatcher_part {
 	uint64_t lent;                /* credit of the open sub-pulls */
 	uint64_t poll, watch;         /* numbers of the open probes; 0: none */
 	uint64_t settled;             /* number of the last request that found nothing more to deliver, or failed */
+	uint64_t pending, counted;    /* its last pending count, and the number of the request that has brought it */
 	uint64_t retry_ns;            /* after a failure */
 };
 
@@ -89,6 +91,8 @@ struct dispatcher {
 	size_t pull_count, admitted_count;
 	struct dispatcher_part *parts; /* owned */
 	unsigned part_count, part_cap, next_part;
+	uint64_t pending;    /* the sum of the parts */
+	uint64_t count_from; /* not 0: pulls wait for pending counts from the requests with this number on */
 	struct pull_limits limits;
 	uint64_t limits_number; /* of the probe that has reported them; 0: they are not known */
 	struct buf refusal;
@@ -107,6 +111,7 @@ struct dispatcher {
 
 static inline struct io *dispatcher_io(const struct dispatcher *d) { return d->home->api->io; }
 static inline struct diag *dispatcher_diag(const struct dispatcher *d) { return d->home->api->diag; }
+static inline bool part_has_failed(const struct dispatcher_part *part) { return part->state > PART_SERVING; }
 static inline struct client_pull *client_pull_at(struct list *link)
 {
 	return CONTAINER_OF(link, struct client_pull, link_by_turn);
@@ -125,6 +130,16 @@ void dispatcher_start(struct dispatcher *d);
 static inline void dispatcher_wake(struct dispatcher *d) { io_defer(dispatcher_io(d), &d->task); }
 void dispatcher_tick_within(struct dispatcher *d, uint64_t delay_ns);
 
+/* ---- pending_counts.c ---- */
+
+void part_set_pending(struct dispatcher *d, const struct sub_pull *s, uint64_t pending);
+/* Sets count_from, and returns true if no pull may be served yet. */
+bool pulls_await_counts(struct dispatcher *d, const struct client_pull *oldest, uint64_t credit);
+bool part_needs_count(const struct dispatcher *d, const struct dispatcher_part *part);
+/* Returns the ack subject of a delivery of `s` with the pending count of all partitions. It may be in `text`. */
+struct slice delivery_count_all(
+	const struct dispatcher *d, const struct sub_pull *s, struct slice ack_subject, char text[ACK_SUBJECT_BYTES]);
+
 /* ---- client_pulls.c ---- */
 
 /* Queues a pull, or answers it if too many wait. */
@@ -137,7 +152,7 @@ void client_pull_refuse(struct client_pull *p, const char *status); /* the same,
 bool client_pull_has_subscriber(const struct client_pull *p);
 void client_pulls_drop_dead(struct dispatcher *d);
 /* Returns false if the pull cannot take the message. */
-must_check bool client_pull_forward(struct client_pull *p, const struct msg *m);
+must_check bool client_pull_forward(struct client_pull *p, const struct msg *m, struct slice ack_subject);
 
 /* ---- sub_pulls.c ---- */
 

@@ -62,6 +62,7 @@ static void part_settle(struct dispatcher *d, const struct sub_pull *s, enum par
 static void part_fail(struct dispatcher *d, const struct sub_pull *s, enum part_state state, uint64_t pause_ns)
 {
 	part_settle(d, s, state);
+	part_set_pending(d, s, 0);
 	d->parts[s->index].retry_ns = io_now_ns(dispatcher_io(d)) + pause_ns;
 	dispatcher_tick_within(d, pause_ns);
 }
@@ -110,8 +111,14 @@ static bool sub_pull_on_result(struct dispatcher *d, const struct sub_pull *s, s
 	struct dispatcher_part *part = &d->parts[s->index];
 	const bool is_full = status_is(status, PULL_STATUS_FULL);
 	const bool is_withholding = is_full || status_is(status, PULL_STATUS_WITHHELD);
+	const bool is_ready = status_is(status, PULL_STATUS_READY) || status_is(status, PULL_STATUS_TOO_LARGE);
 	struct client_pull *p = s->has_lapsed ? NULL : s->pull;
-	if (status_is(status, PULL_STATUS_READY) || status_is(status, PULL_STATUS_TOO_LARGE)) {
+	uint64_t pending;
+	if (slice_to_u64(header_get(header, SLICE(PULL_PENDING_HEADER)), &pending) != OK)
+		pending = is_ready || is_withholding; /* the leader is of an earlier version */
+	part_set_pending(d, s, pending);
+
+	if (is_ready) {
 		uint64_t count = 0;
 		if (slice_to_u64(header_get(header, SLICE(PULL_READY_HEADER)), &count) != OK) count = 0;
 		part->state = PART_SERVING;
@@ -170,13 +177,11 @@ static void sub_pull_on_status(struct dispatcher *d, struct sub_pull *s, struct 
 
 /* The estimate grows with what a partition has delivered, not at once to its backlog: at max_ack_pending every waiting pull
  * would ask for the one free place. A redelivery does not tell how many more are due. */
-static void part_note_served(struct dispatcher_part *part, const struct sub_pull *s, struct slice ack_subject)
+static void part_note_served(struct dispatcher_part *part, const struct sub_pull *s, const struct delivery *last)
 {
-	struct delivery last;
-	(void)delivery_parse(&last, ack_subject);
-	const uint64_t unclaimed = last.pending - u64_min(last.pending, part->lent);
+	const uint64_t unclaimed = last->pending - u64_min(last->pending, part->lent);
 	part->state = PART_SERVING;
-	part->ready = u64_min(part->ready + 2 * s->batch, last.count > 1 ? UINT32_MAX : unclaimed);
+	part->ready = u64_min(part->ready + 2 * s->batch, last->count > 1 ? UINT32_MAX : unclaimed);
 }
 
 static void delivery_return(struct dispatcher *d, struct slice ack_subject)
@@ -201,15 +206,22 @@ static void sub_pull_on_message(struct dispatcher *d, struct sub_pull *s, const 
 	struct client_pull *p = s->pull;
 	if (s->has_lapsed && d->pull_count && diag_fault(dispatcher_diag(d), FAULT_bug_dispatcher_trusts_late)) {
 		client_pull_at(d->pulls.next)->left++;
-		if (client_pull_forward(client_pull_at(d->pulls.next), m)) return;
+		if (client_pull_forward(client_pull_at(d->pulls.next), m, m->reply)) return;
 	}
-	const bool is_forwarded = sub_pull_may_forward(s) && client_pull_forward(p, m);
-	const bool is_out_of_bytes = is_forwarded && p->terms.max_bytes && p->bytes_left == 0;
+	char text[ACK_SUBJECT_BYTES];
+	struct delivery delivery;
+	(void)delivery_parse(&delivery, m->reply);
+	part_set_pending(d, s, delivery.pending);
+
+	const bool is_forwarded =
+		sub_pull_may_forward(s) && client_pull_forward(p, m, delivery_count_all(d, s, m->reply, text));
+	/* The leader counts with its own ack subject, which may be shorter. */
+	const bool is_out_of_bytes = p && p->terms.max_bytes && (p->bytes_left == 0 || !is_forwarded);
 	sub_pull_release(d, s, 1);
 	ASSERT(!p || p->lent <= p->left);
 	if (!s->has_lapsed) s->until_ns = io_now_ns(dispatcher_io(d)) + SILENCE_NS;
 	if (--s->left == 0 || (is_out_of_bytes && !s->has_lapsed)) { /* no status is needed */
-		part_note_served(&d->parts[s->index], s, m->reply);
+		part_note_served(&d->parts[s->index], s, &delivery);
 		sub_pull_free(d, s);
 		dispatcher_wake(d);
 	} else if (s->has_lapsed) {

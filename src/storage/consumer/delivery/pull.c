@@ -2,6 +2,7 @@
 /* Pull requests: checks them, queues them for delivery, and ends them with a status. Deletes
  * a consumer that has been inactive for too long. */
 #include "delivery/delivery.h"
+#include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
 #include <stdio.h>
@@ -22,11 +23,19 @@ void consumer_send_status(struct consumer *c, struct reply_to to, struct slice r
 	(void)router_publish(&c->set->account->router, &m);
 }
 
+/* The stored value stays the default, so groups of earlier versions get the higher limit too. */
+static int64_t consumer_max_waiting(const struct consumer *c)
+{
+	const bool is_raised =
+		c->config.max_waiting == PULL_WAITING_DEFAULT && stream_config(c->set->stream)->stages.by_name.is_on;
+	return is_raised ? PULL_WAITING_BY_NAME : c->config.max_waiting;
+}
+
 static struct pull_limits consumer_pull_limits(const struct consumer *c)
 {
 	const struct consumer_config *config = &c->config;
 	return (struct pull_limits) { config->max_batch, config->max_expires_ns, config->max_bytes,
-		config->max_waiting };
+		consumer_max_waiting(c) };
 }
 
 static void probe_print_headers(struct buf *b, struct consumer *c, const char *status)
@@ -44,6 +53,10 @@ static void send_status(
 	struct buf b = { 0 };
 	buf_printf(&b, "NATS/1.0 %s\r\n", status);
 	if (q && q->is_probe) probe_print_headers(&b, c, status);
+	if (q && (q->is_probe || q->is_now))
+		buf_printf(&b, PULL_PENDING_HEADER ": %llu\r\n",
+			(unsigned long long)(consumer_num_pending(c) + order_held_count(c) +
+					     consumer_resent_waiting(c)));
 	if (q && with_pending)
 		buf_printf(&b, "Nats-Pending-Messages: %lld\r\nNats-Pending-Bytes: %lld\r\n", (long long)q->left,
 			(long long)(q->bytes_left < 0 ? 0 : q->bytes_left));
@@ -310,7 +323,7 @@ static bool consumer_has_place_for(const struct consumer *c, const struct pull_r
 {
 	enum { DISPATCHED_MAX = 16384 };
 	const bool is_dispatched = p->is_now || p->is_probe;
-	const int64_t most = is_dispatched ? DISPATCHED_MAX : c->config.max_waiting;
+	const int64_t most = is_dispatched ? DISPATCHED_MAX : consumer_max_waiting(c);
 	int64_t count = 0;
 	if ((int64_t)c->leader.waiting_count < most) return true;
 	LIST_EACH (node, &c->leader.waiting) {

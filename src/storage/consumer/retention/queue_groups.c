@@ -187,8 +187,7 @@ void consumers_warn_of_further_group(const struct consumers *consumers, const st
 			      config->ack_policy != ACK_FLOW_CONTROL && !strchr(config->name, '~');
 	if (!first || !is_plain || (partition && strcmp(partition, "$1") != 0)) return;
 	diag_line(consumers->diag, DIAG_WARN,
-		"JetStream: the queue %s gets the group %s beside %s. Each group runs every job; if that is a mistake, "
-		"remove "
-		"it with `thebes group rm`",
+		"JetStream: the queue %s gets the group %s beside %s. Each group runs every job, and a group without "
+		"workers keeps them all. If that is a mistake, remove one with `thebes group rm`",
 		stream, config->name, first->config.name);
 }

@@ -121,6 +121,22 @@ void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 	s->refused_ns = c->leader.refused_ns;
 }
 
+/* Due retries are counted among the oldest pending messages only, because there may be millions. */
+uint64_t consumer_runnable_count(const struct consumer *c, const struct consumer_status *s)
+{
+	enum { EXAMINED_MAX = 4096 };
+	const uint64_t now_ns = io_now_ns(c->set->io);
+	uint64_t due_count = 0, examined = 0;
+	if (s->is_paused) return s->jobs[JOB_RUNNING];
+
+	LIST_EACH (node, &c->pending.by_seq) {
+		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!s->has_due_retry || examined++ == EXAMINED_MAX) break;
+		due_count += p->state == JOB_RETRYING && p->link_by_due.key <= now_ns;
+	}
+	return s->jobs[JOB_WAITING] + s->jobs[JOB_RUNNING] + u64_max(due_count, s->has_due_retry);
+}
+
 /* ---- lists ---- */
 
 /* Returns the node of the first pending message from this sequence on, or the head of the list. A cursor names a pending

@@ -257,7 +257,7 @@ static void updates(void **state)
 		struct js_error e = { 0 };
 		assert_true(config_parse(&now, cases[i].now, &s, &e));
 		assert_true(config_parse(&next, cases[i].next, &s, &e));
-		assert_int_equal(consumer_config_can_update(&now, &next, &e), cases[i].text == NULL);
+		assert_int_equal(consumer_config_can_update(&now, &next, false, &e), cases[i].text == NULL);
 		if (cases[i].text) assert_string_equal(e.text, cases[i].text);
 		consumer_config_deinit(&now);
 		consumer_config_deinit(&next);

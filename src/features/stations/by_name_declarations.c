@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Applications declare their stream and their consumer at each start, and know nothing of an operator's settings. So a
+ * declaration never changes a station, and changes only those settings of a group that the program has named.
+ *
+ * An edit is different: its configuration was made from a reply, and is complete. */
+#include "by_name.h"
+
+#include <strings.h>
+
+#include "thebes/consumer_pull.h"
+#include "thebes/js_settings.h"
+#include "thebes/station_by_name.h"
+
+/* Clients send such values for the members that their program has not set. */
+static bool value_is_empty(json_t *value)
+{
+	if (json_is_number(value)) return json_number_value(value) == 0;
+	return !json_is_true(value) &&
+	       json_string_length(value) + json_array_size(value) + json_object_size(value) == 0;
+}
+
+/* ---- the stream ---- */
+
+static bool station_stores(const struct station_job *job, struct slice subject)
+{
+	if (subject_is_station_name(subject, json_get_slice(job->request, "station"))) return true;
+	for (unsigned part = 0; part < job->part_count && subject_is_valid(subject); part++) {
+		json_t *subjects = json_get_field(job->parts[part].info, "config.subjects");
+		for (size_t i = 0; i < json_array_size(subjects); i++)
+			if (subject_is_subset(subject, json_slice(json_array_get(subjects, i)))) return true;
+	}
+	return false;
+}
+
+/* Returns the first member to which an edit gives another value, or NULL. */
+static const char *stream_edit_find_change(json_t *body, json_t *config)
+{
+	const char *key;
+	json_t *value;
+	if (!json_object_get(js_json_get(body, "metadata"), BY_NAME_KEY)) return NULL;
+	json_object_foreach(body, key, value)
+	{
+		json_t *present = js_json_get(config, key);
+		if (json_is_object(value) || (value_is_empty(value) && value_is_empty(present))) continue;
+		if (present ? !json_equal(value, present) : !json_is_string(value)) return key;
+	}
+	return NULL;
+}
+
+static void stream_subjects_check(struct station_job *job, json_t *subjects)
+{
+	const struct slice station = json_get_slice(job->request, "station");
+	struct buf name = { 0 };
+	station_name_external(&name, station, NULL);
+	for (size_t i = 0; i < json_array_size(subjects); i++) {
+		const struct slice subject = json_slice(json_array_get(subjects, i));
+		if (station_stores(job, subject)) continue;
+		job_fail(job, JS_BY_NAME,
+			"%.60s is a station, and does not store the subject %.*s: declare the stream %.60s with only "
+			"the "
+			"subject %.60s",
+			buf_str(&name), (int)size_min(subject.n, 40), (const char *)subject.p,
+			json_get_text(job->request, "station"), buf_str(&name));
+	}
+	buf_deinit(&name);
+}
+
+void by_name_stream_declaration_check(struct station_job *job)
+{
+	json_t *body = json_object_get(job->request, "body"), *config = json_get_field(job->result, "answer.config");
+	json_t *name = js_json_get(body, "name");
+	const char *station = json_get_text(job->request, "station"), *changed = stream_edit_find_change(body, config);
+	const bool adds_origin = (js_json_get(body, "mirror") && !json_get_field(config, "mirror")) ||
+				 (json_array_size(js_json_get(body, "sources")) && !json_get_field(config, "sources"));
+	if (!json_is_object(body))
+		job_fail(job, JS_INVALID_JSON, "%s", "the request has no configuration");
+	else if (!value_is_empty(name) && !slice_eq_str(json_slice(name), station))
+		job_fail(job, JS_STREAM_NAME_MISMATCH, "%s", "");
+	else if (changed || adds_origin)
+		job_fail(job, JS_BY_NAME,
+			"%.80s is a station: change its %.40s with `thebes station set`, or for one partition use the "
+			"stream %.80s",
+			station, changed ? changed : "origins", job->parts[0].stream);
+	else
+		stream_subjects_check(job, js_json_get(body, "subjects"));
+}
+
+/* ---- a group ---- */
+
+/* Some clients fill in the defaults of nats-server. A request that may only update has them on purpose. */
+static bool member_is_named(const char *key, json_t *value, bool is_update)
+{
+	static const struct {
+		const char *key;
+		json_int_t value;
+	} defaults[] = { { "ack_wait", (json_int_t)SECONDS(30) }, { "max_ack_pending", 1000 },
+		{ "max_waiting", PULL_WAITING_DEFAULT } };
+	const struct slice word = json_slice(value);
+	if (value_is_empty(value)) return false;
+	if (strcasecmp(key, "deliver_policy") == 0)
+		return !slice_eq_str(word, "all") && !slice_eq_str(word, "undefined");
+	if (strcasecmp(key, "replay_policy") == 0) return !slice_eq_str(word, "instant");
+	if (strcasecmp(key, "priority_policy") == 0) return !slice_eq_str(word, "none");
+	if (json_integer_value(value) < 0) return strcasecmp(key, "max_ack_pending") == 0;
+	for (size_t i = 0; i < COUNT_OF(defaults) && !is_update; i++)
+		if (strcasecmp(key, defaults[i].key) == 0) return json_integer_value(value) != defaults[i].value;
+	return true;
+}
+
+static bool group_request_is_edit(json_t *body)
+{
+	json_t *metadata = js_json_get(js_json_get(body, "config"), "metadata");
+	return js_json_get(body, JS_EXPECTED_CONFIG) || json_object_get(metadata, JS_SETTINGS_MARKER) ||
+	       json_object_get(metadata, "_nats.level");
+}
+
+json_t *by_name_group_declaration_new(json_t *body, json_t *present)
+{
+	if (group_request_is_edit(body)) return json_incref(body);
+	const bool is_update = slice_eq_str(json_slice(js_json_get(body, "action")), "update");
+	json_t *request = json_copy(body), *config = json_deep_copy(present), *value;
+	const char *key;
+
+	json_object_foreach(js_json_get(body, "config"), key, value)
+	{
+		if (!member_is_named(key, value, is_update)) continue;
+		if (strcasecmp(key, "metadata") == 0 && json_object_update(js_json_get(config, key), value) == 0)
+			continue;
+		member_remove(config, key);
+		json_field_set(config, key, json_incref(value));
+	}
+
+	member_remove(request, "config");
+	json_field_set(request, "config", config);
+	json_field_set(request, JS_EXPECTED_CONFIG, json_incref(present));
+	return request;
+}

@@ -42,7 +42,9 @@ static const char *stream_edit_find_change(json_t *body, json_t *config)
 	{
 		json_t *present = js_json_get(config, key);
 		if (json_is_object(value) || (value_is_empty(value) && value_is_empty(present))) continue;
-		if (present ? !json_equal(value, present) : !json_is_string(value)) return key;
+		const bool is_off =
+			slice_eq_str(json_slice(value), "none") || slice_eq_str(json_slice(value), "default");
+		if (present ? !json_equal(value, present) : !is_off) return key;
 	}
 	return NULL;
 }
@@ -55,12 +57,11 @@ static void stream_subjects_check(struct station_job *job, json_t *subjects)
 	for (size_t i = 0; i < json_array_size(subjects); i++) {
 		const struct slice subject = json_slice(json_array_get(subjects, i));
 		if (station_stores(job, subject)) continue;
+		const struct slice shown = subject.n <= 40 ? subject : SLICE("of the request");
 		job_fail(job, JS_BY_NAME,
-			"%.60s is a station, and does not store the subject %.*s: declare the stream %.60s with only "
-			"the "
-			"subject %.60s",
-			buf_str(&name), (int)size_min(subject.n, 40), (const char *)subject.p,
-			json_get_text(job->request, "station"), buf_str(&name));
+			"%.60s is a station, and does not store the subject %.*s: declare the stream %.60s with "
+			"only the subject %.60s",
+			buf_str(&name), SLICE_FMT(shown), json_get_text(job->request, "station"), buf_str(&name));
 	}
 	buf_deinit(&name);
 }
@@ -107,16 +108,24 @@ static bool member_is_named(const char *key, json_t *value, bool is_update)
 	return true;
 }
 
-static bool group_request_is_edit(json_t *body)
+/* `nats consumer edit` removes the reply's marker. Its library always sends pause_until, and fills in no limit. */
+static bool config_is_edited_by_tool(json_t *config, json_t *present)
 {
-	json_t *metadata = js_json_get(js_json_get(body, "config"), "metadata");
-	return js_json_get(body, JS_EXPECTED_CONFIG) || json_object_get(metadata, JS_SETTINGS_MARKER) ||
-	       json_object_get(metadata, "_nats.level");
+	return js_json_get(config, "pause_until") && js_json_get(config, "ack_wait") &&
+	       json_equal(js_json_get(config, "max_waiting"), json_object_get(present, "max_waiting"));
+}
+
+static bool group_request_is_edit(json_t *body, json_t *present)
+{
+	json_t *config = js_json_get(body, "config"), *metadata = js_json_get(config, "metadata");
+	const bool is_marked =
+		json_object_get(metadata, JS_SETTINGS_MARKER) || json_object_get(metadata, "_nats.level");
+	return is_marked || js_json_get(body, JS_EXPECTED_CONFIG) || config_is_edited_by_tool(config, present);
 }
 
 json_t *by_name_group_declaration_new(json_t *body, json_t *present)
 {
-	if (group_request_is_edit(body)) return json_incref(body);
+	if (group_request_is_edit(body, present)) return json_incref(body);
 	const bool is_update = slice_eq_str(json_slice(js_json_get(body, "action")), "update");
 	json_t *request = json_copy(body), *config = json_deep_copy(present), *value;
 	const char *key;

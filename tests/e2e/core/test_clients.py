@@ -60,10 +60,10 @@ def test_a_station_by_name_on_three_nodes(make_server, tmp_path, client):
             return run_client([NATS, *words], nodes[1], env={"HOME": str(tmp_path), "XDG_CONFIG_HOME": str(tmp_path), "NATS_TIMEOUT": "30s"})
 
         nats("consumer", "add", "jobs", "workers", "--pull", "--defaults")
-        for wait in "10m", "30s", "1h":
-            nats("consumer", "edit", "jobs", "workers", "--wait", wait, "--force")
+        for seconds in 600, 30, 3600:
+            nats("consumer", "edit", "jobs", "workers", "--wait", f"{seconds}s", "--force")
             nats("consumer", "add", "jobs", "workers", "--pull", "--defaults")
-            assert f"Ack Wait: {wait}" in nats("consumer", "info", "jobs", "workers")
+            assert json.loads(nats("consumer", "info", "jobs", "workers", "--json"))["config"]["ack_wait"] == seconds * 10**9
         nats("pub", "--jetstream", "--count", 4, "jobs", "job")
         assert json.loads(nats("stream", "info", "jobs", "--json"))["state"]["messages"] == 4
         assert "Unprocessed Messages: 4" in nats("consumer", "info", "jobs", "workers")

@@ -29,6 +29,8 @@ async def declare(jobs, action="", **config):
 async def test_declaring_the_stream_changes_nothing(make_server, connect):
     jobs = await queue(make_server, connect, 2)
     before = (await request(jobs.nc, "STREAM.INFO.jobs"))["config"]
+    js = jobs.nc.jetstream(timeout=60)
+    await js.update_stream((await js.stream_info("jobs")).config)
     for verb in "CREATE", "UPDATE":
         for body in {"name": "jobs"}, {"name": "jobs", "subjects": ["jobs"], "retention": "workqueue"}, before:
             answer = await request(jobs.nc, f"STREAM.{verb}.jobs", body)
@@ -36,6 +38,8 @@ async def test_declaring_the_stream_changes_nothing(make_server, connect):
 
         for body, advice in (({"subjects": ["jobs", "jobs.>"]}, "with only the subject jobs"),
                              ({"subjects": [1]}, "with only the subject jobs"),
+                             ({"subjects": ["a" + "é" * 50]}, "with only the subject jobs"),
+                             ({**before, "description": "new"}, "thebes station set"),
                              ({"name": "other"}, "does not match"),
                              ({"mirror": {"name": "other"}}, "thebes station set"),
                              ({**before, "max_msgs": 5}, "change its max_msgs with `thebes station set`")):
@@ -108,7 +112,7 @@ async def test_the_pending_count_includes_a_partition_that_cannot_deliver(make_s
 
 
 @pytest.mark.parametrize("partitions, node_count", [(1, 1), (3, 1), pytest.param(1, 3, marks=pytest.mark.costly)])
-async def test_thousands_of_idle_workers_wait_unless_the_group_has_a_limit(make_server, connect, partitions, node_count):
+async def test_thousands_of_idle_workers_wait_up_to_max_waiting(make_server, connect, partitions, node_count):
     jobs, count = await queue(make_server, connect, partitions, node_count), 3000
     inbox = await jobs.nc.subscribe("idle.*")
     for number in range(count):

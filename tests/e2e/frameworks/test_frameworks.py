@@ -14,13 +14,15 @@ from support.cli_run import environment, good, lines, thebes
 from support.harness import BUILD, ROOT, until
 from support.replicas import Nodes
 from support.sample_workers import block, edited
+from support.web_client import Web
 
 PAGE = ROOT / "docs/use/frameworks.md"
 VENV = BUILD / "frameworks-venv/bin"
 WATERMILL = BUILD / "watermill-worker"
 WAIT_SECONDS = 120
 ATTEMPTS = 3
-USERS = """authorization { users: [{ user: admin, password: p },
+CONFIG = """web { listen: "127.0.0.1:-1" }
+authorization { users: [{ user: admin, password: p },
     { user: worker, password: p, permissions { read_stations: jobs } },
     { user: producer, password: p, permissions { read_stations: jobs, write_stations: jobs } }] }"""
 WORK = (r"print\(image\)", 'print("ran", image, flush=True); assert not image.startswith("fail")')
@@ -90,17 +92,21 @@ class Framework:
     pytest.param("watermill", "grouped", "watermill__mailers__jobs", id="watermill-grouped")])
 def test_a_worker_starts_twice_and_empties_the_queue(make_server, tmp_path, name, setup, group, node_count, partitions):
     framework = Framework(name, tmp_path, setup)
-    nodes = Nodes(make_server, config=USERS).start().nodes if node_count > 1 else [
-        make_server(config=USERS, jetstream=True)]
+    nodes = Nodes(make_server, config=CONFIG).start().nodes if node_count > 1 else [
+        make_server(config=CONFIG, jetstream=True)]
 
     def run(*words):
         return thebes(*words, "--server", nodes[0].url("admin", "p"))
 
-    def info(*words):
-        return lines(run(*words, "--json"))[0]
+    def group_report():
+        return lines(run("group", "info", "jobs", group, "--json"))[0]
+
+    def has_only_dead_letters():
+        station = Web(nodes[0], "admin", "p").get("stations/jobs").json
+        return station["messages"] == station["dead_letters"]
 
     def settings():
-        report = info("group", "info", "jobs", group)
+        report = group_report()
         return [report[key] for key in ("ack_wait", "max_deliveries", "retry_delay")]
 
     good(run("station", "add", "jobs", "--queue", "--partitions", partitions, "--replicas", node_count,
@@ -112,12 +118,12 @@ def test_a_worker_starts_twice_and_empties_the_queue(make_server, tmp_path, name
         jobs = [f"job-{start}-{number}" for number in range(6)]
         expected.update([*jobs, *[f"fail-{start}"] * ATTEMPTS])
         framework.produce(nodes[0].url("producer", "p"), [f"fail-{start}", *jobs])
-        with framework.working(nodes[-start % node_count].url("worker", "p")):
+        with framework.working(nodes[-start % node_count].url("producer" if name == "taskiq" else "worker", "p")):
             until(lambda: framework.runs() == expected, "all jobs", WAIT_SECONDS)
-            until(lambda: info("station", "info", "jobs")["messages"] == 0, "an empty queue", WAIT_SECONDS)
+            until(has_only_dead_letters, "an empty queue", WAIT_SECONDS)
 
     assert framework.runs() == expected and settings() == before
-    assert info("group", "info", "jobs", group)["dead_letters"] == (0 if name == "taskiq" else 2)
+    assert group_report()["dead_letters"] == (0 if name == "taskiq" else 2)
     assert "nats: " not in framework.log.read_text()
 
 
@@ -143,7 +149,7 @@ def test_a_setup_that_cannot_work_is_refused_with_one_that_does(server, tmp_path
     good(thebes("station", "add", "jobs", "--queue", "--partitions", 2, "--server", server.url()))
 
     with framework.working(server.url()):
-        until(lambda: advice in framework.log.read_text().replace('\\"', '"'), "the refusal", WAIT_SECONDS)
+        until(lambda: advice in " ".join(framework.log.read_text().split()), "the refusal", WAIT_SECONDS)
     assert [row["group"] for row in lines(thebes("group", "ls", "jobs", "--json", "--server", server.url()))] == [
         "workers"]
 

@@ -56,7 +56,7 @@ async def test_the_manifest_counts_the_jobs_that_need_a_worker_on_every_node(mak
     for job in jobs[:4]:
         await job.nak()
     await jobs[4].term()
-    await jobs[5].ack()
+    await jobs[5].ack_sync(60)
     expect(3)
     for job in jobs[6:]:
         await nc.request(job.reply, b'-NAK {"delay": 1000000}', 60)

@@ -22,9 +22,9 @@ func TestStationByName(t *testing.T) {
 	stream := must(js.Stream(ctx, must(js.StreamNameBySubject(ctx, "jobs"))(t)))(t)
 	must(stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "go", FilterSubject: "jobs"}))(t)
 	must(stream.UpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "go", FilterSubjects: []string{"jobs"}, MaxDeliver: 4}))(t)
-	old := must(must(nc.JetStream(nats.MaxWait(30 * time.Second)))(t).PullSubscribe("jobs", "old"))(t)
+	old := must(must(nc.JetStream(nats.MaxWait(30*time.Second)))(t).PullSubscribe("jobs", "old"))(t)
 	for _, subject := range []string{"jobs", ""} {
-		must(must(nc.JetStream(nats.MaxWait(30 * time.Second)))(t).PullSubscribe(subject, "old", nats.Bind("jobs", "old")))(t)
+		must(must(nc.JetStream(nats.MaxWait(30*time.Second)))(t).PullSubscribe(subject, "old", nats.Bind("jobs", "old")))(t)
 	}
 	must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "jobs", Subjects: []string{"jobs"}}))(t)
 	must(js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "jobs"}))(t)

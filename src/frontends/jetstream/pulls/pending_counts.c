@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The last number of an ack subject tells a worker how many messages still wait, and one that drains a queue stops at 0.
+/* The last number of an ack subject tells a worker how many messages still wait, and a draining one stops at 0.
  * A dispatcher replaces that of the partition by the sum of the counts that it has last received from each.
  *
  * A sum above 0 may be out of date. A sum of 0 must not be: it needs a count of each partition from a request that was
- * sent after the pull came, or a watch that has had the time to answer. So a new pull that may take the last known message
- * waits for those counts, at most for COUNT_WAIT_NS. Without them, its last delivery has the count 1. */
+ * sent after the pull came, or a watch that has had the time to answer. So a new pull that may take the last known
+ * message waits for those counts, at most for COUNT_WAIT_NS. Without them, its last delivery has the count 1. */
 #include "pulls/dispatcher.h"
 
 #define COUNT_WAIT_NS DISPATCHER_TICK_NS

@@ -2,6 +2,7 @@
 /* Arbitrary header blocks. For any input, the iteration ends, values are inside the block, stripping removes exactly the server's own headers,
  * and a valid block stays valid. */
 #include "thebes/base.h"
+#include "thebes/own_headers.h"
 #include "thebes/wire.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -34,12 +35,24 @@ static void check_walk(struct slice block)
 	buf_deinit(&again);
 }
 
+static void check_normalize(struct slice block)
+{
+	struct buf out = { 0 };
+	struct slice key, value;
+	const struct slice normal = header_normalize(block, &out);
+	ASSERT(normal.n <= block.n && (header_is_valid(normal) || !header_is_valid(block)));
+	for (size_t at = 0; header_next(normal, &at, &key, &value);)
+		ASSERT(slice_eq(key, header_name_normal(key)) && !slice_eq_nocase(key, SLICE(DELAYED_HEADER)));
+	buf_deinit(&out);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	uint8_t *copy = mem_dup(data, size);
 	struct slice block = slice_of(copy, size), text;
 	ASSERT(header_status(block, &text) <= 999);
 	check_walk(block);
+	check_normalize(block);
 	check_strip(block, HEADER_EDGE_PUBLISH);
 	check_strip(block, HEADER_EDGE_STORE);
 	mem_free(copy);

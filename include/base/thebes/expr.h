@@ -55,11 +55,13 @@ enum {
 	EXPR_NEEDS_LEVEL_7 = 8,
 	EXPR_NEEDS_PLATFORM = 16, /* libm or the rules of time zones, so another node may have another result */
 	EXPR_NEEDS_LEVEL_8 = 32,
+	EXPR_NEEDS_LEVEL_9 = 64,
 };
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
 /* Returns the format level from which an expression with these needs may be stored. */
 static inline unsigned expr_format_level(unsigned needs)
 {
+	if (needs & EXPR_NEEDS_LEVEL_9) return 9;
 	return needs & EXPR_NEEDS_LEVEL_8 ? 8 : needs & EXPR_NEEDS_LEVEL_7 ? 7 : needs & EXPR_NEEDS_LEVEL_6 ? 6 : 1;
 }
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */

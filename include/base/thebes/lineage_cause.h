@@ -5,8 +5,8 @@
 #define THEBES_LINEAGE_CAUSE_H
 
 #include "thebes/base.h"
+#include "thebes/own_headers.h"
 
-#define CAUSE_HEADER "Thebes-Cause"
 #define CAUSE_VARIABLE "THEBES_CAUSE" /* its value, in the environment of `thebes consume --exec` */
 
 struct cause {

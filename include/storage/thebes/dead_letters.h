@@ -2,7 +2,7 @@
 /* dead_letters — the messages of a stream that failed (docs/use/dead-letters.md). A dead letter is part of the stream's
  * replicated state and names its message by sequence. The log keeps that message, also when it has left the stream.
  *
- *   delivery limit, +TERM, expiry ─> dead ──resend to the group──> resent ──ack──> gone
+ *   delivery limit, +TERM, expiry ─> dead ──resend to the group──> resent ──ack, purge──> gone
  *   schema violation ──────────────────^ ^────────fails again────────┘
  *   any state ── late ack, drop, resend to the station, policy, secure erase ──> gone
  *
@@ -133,6 +133,9 @@ must_check enum err dead_job_start(
 must_check enum err dead_job_start_local(
 	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r);
 must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
+
+/* Like stream_purge, and also drops and counts the resent dead letters whose sequence and subject the purge names. */
+void stream_purge_with_resent(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *r);
 
 /* Sets l->copy, unless the dead letter is gone or has failed again by then. Needs DEAD_COPY_LEVEL. */
 must_check enum err dead_letters_propose_copy(struct stream *s, const struct dead_letter *l, struct stream_req *r);

@@ -4,9 +4,9 @@
 #ifndef THEBES_PRIORITIES_H
 #define THEBES_PRIORITIES_H
 
+#include "thebes/own_headers.h"
 #include "thebes/stream/config.h"
 
-#define PRIORITY_HEADER "Thebes-Priority"
 #define PRIORITIES_KEY "thebes.priorities" /* in the metadata of a stream */
 #define PRIORITY_FORM "a number from 1 (first) to 5"
 enum { PRIORITY_FIRST = 1, PRIORITY_DEFAULT = 3, PRIORITY_LAST = 5 };

@@ -242,6 +242,7 @@ struct station_resend {
 	/* private */
 	enum err (*propose)(struct station_resend *q, const struct msg *m); /* of a schedule that fires; else NULL */
 	struct station *station;
+	uint64_t withheld_seq;
 	struct stream_read read;
 	struct stream_req req;
 };

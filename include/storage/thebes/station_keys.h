@@ -6,8 +6,7 @@
 
 #include "thebes/base.h"
 #include "thebes/js_error.h"
-
-#define KEY_HEADER "Thebes-Key"
+#include "thebes/own_headers.h"
 
 /* In the metadata of a stream. */
 #define RETENTION_KEY "thebes.retention" /* with the value "key" */

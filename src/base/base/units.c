@@ -19,6 +19,8 @@ static const struct duration_unit {
 	{ "s", NS_PER_S },
 	{ "m", 60 * NS_PER_S },
 	{ "h", 3600 * NS_PER_S },
+	{ "d", SECONDS(SECONDS_PER_DAY) },
+	{ "w", 7 * SECONDS(SECONDS_PER_DAY) },
 };
 
 static bool is_digit(uint8_t c) { return c >= '0' && c <= '9'; }
@@ -104,6 +106,8 @@ enum err duration_parse(struct slice text, int64_t *ns)
 	*ns = is_negative ? (int64_t)(0 - total) : (int64_t)total;
 	return OK;
 }
+
+bool duration_has_days(struct slice text) { return slice_find(text, 'd') >= 0 || slice_find(text, 'w') >= 0; }
 
 /* Prints v units of 10^digits as "whole.fraction" without trailing zeros. */
 static void duration_print_decimal(struct buf *b, uint64_t v, unsigned digits)

@@ -2,7 +2,7 @@
 /* Sizes and durations, as users type and read them. */
 #include "thebes/base/values.h"
 
-enum { HOURS_PER_DAY = 24, HOURS_PER_WEEK = 7 * 24, FRACTION_DIGITS_MAX = 6 };
+enum { FRACTION_DIGITS_MAX = 6 };
 
 static bool value_is_numeral(uint8_t c) { return (c >= '0' && c <= '9') || c == '.'; }
 
@@ -51,41 +51,12 @@ bool value_parse_size(struct slice text, uint64_t *bytes)
 
 /* ---- durations ---- */
 
-/* Parses one number with its unit. Days and weeks are parsed as hours, and multiplied. */
-static bool value_parse_term(struct slice number, struct slice unit, uint64_t *ns)
-{
-	uint64_t hours = slice_eq(unit, SLICE("d")) ? HOURS_PER_DAY : slice_eq(unit, SLICE("w")) ? HOURS_PER_WEEK : 0;
-	struct buf term = { 0 };
-	int64_t parsed = 0;
-	buf_append_slice(&term, number);
-	buf_append_slice(&term, hours ? SLICE("h") : unit);
-	bool good = number.n && unit.n && duration_parse(buf_slice(&term), &parsed) == OK;
-	buf_deinit(&term);
-	uint64_t factor = u64_max(hours, 1);
-	if (!good || (uint64_t)parsed > INT64_MAX / factor) return false;
-	*ns = (uint64_t)parsed * factor;
-	return true;
-}
-
 bool value_parse_duration(struct slice text, uint64_t *ns)
 {
-	int64_t plain;
-	if (duration_parse(text, &plain) == OK) {
-		*ns = (uint64_t)plain;
-		return plain >= 0;
-	}
-	*ns = 0;
-	do {
-		size_t number_end = value_number_length(text), end = number_end;
-		uint64_t term;
-		while (end < text.n && !value_is_numeral(text.p[end])) end++;
-		struct slice unit = slice_from(slice_first(text, end), number_end);
-		if (!value_parse_term(slice_first(text, number_end), unit, &term) || term > INT64_MAX - *ns)
-			return false;
-		*ns += term;
-		text = slice_from(text, end);
-	} while (text.n);
-	return true;
+	int64_t parsed = 0;
+	const bool is_valid = duration_parse(text, &parsed) == OK && parsed >= 0;
+	*ns = is_valid ? (uint64_t)parsed : 0;
+	return is_valid;
 }
 
 void value_print_duration(struct buf *to, uint64_t ns)

@@ -3,6 +3,7 @@
  * node that fails is NULL too, as is every node once the budget is used up; expr_evaluate then discards the result. */
 #include "expr_internal.h"
 
+#include "thebes/own_headers.h"
 #include "thebes/wire.h"
 
 enum { NODE_WORK = 15, MEMBER_WORK = 4 };
@@ -150,7 +151,7 @@ static struct expr_value eval_lookup(const struct expr_node *n, struct expr_inpu
 static struct expr_value eval_header(const struct expr_node *n, struct expr_input *in)
 {
 	if (in->header.n == 0 || !input_spend(in, 2 * (uint64_t)in->header.n)) return VALUE_NULL;
-	struct slice value = header_get(in->header, n->value.text);
+	struct slice value = header_get_stored(in->header, n->value.text);
 	return value.p ? value_of_text(TYPE_UNTYPED, value) : VALUE_NULL;
 }
 

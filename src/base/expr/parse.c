@@ -383,6 +383,8 @@ static void parse_argument(struct expr_parser *p, struct expr_node *call, char k
 	if (!is_constant || p->lexer.has_failed) return;
 	if (may_be_zone && zone_kind_of(n->value.text) == ZONE_NAMED)
 		p->lexer.x->needs |= EXPR_NEEDS_PLATFORM | EXPR_NEEDS_LEVEL_7;
+	if (kind == 'u' && duration_has_days(n->value.text) && duration_parse(n->value.text, &(int64_t) { 0 }) == OK)
+		p->lexer.x->needs |= EXPR_NEEDS_LEVEL_9;
 	if (kind == 'p') node_compile_pattern(p, n);
 	const char *expected = time_argument_problem(kind, n->value.text);
 	if (expected) lexer_fail(&p->lexer, n->offset, "expected %s", expected);

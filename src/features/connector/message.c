@@ -2,6 +2,7 @@
 /* What the kinds share about a message: its computed resource, and its headers. */
 #include "kind.h"
 #include "thebes/http.h"
+#include "thebes/own_headers.h"
 #include "thebes/wire.h"
 
 /* ---- computed resources ---- */
@@ -55,7 +56,7 @@ static void header_add_encoded(struct buf *block, struct slice name, const struc
 		buf_append_slice(&whole, name);
 		name = buf_slice(&whole);
 	}
-	flow_bytes_encode(&text, name, true);
+	flow_bytes_encode(&text, header_name_normal(name), true);
 	size_t name_bytes = text.n;
 	if (value)
 		flow_bytes_encode(&text, *value, false);
@@ -97,8 +98,5 @@ bool connector_header_next_bytes(struct slice *left, struct slice *name, struct 
 
 struct slice connector_header_find(struct slice block, const char *name)
 {
-	struct slice key, value;
-	for (size_t at = 0; header_next(block, &at, &key, &value);)
-		if (slice_eq_nocase(key, slice_of_str(name))) return value;
-	return SLICE_NULL;
+	return header_get_in_any_case(block, slice_of_str(name));
 }

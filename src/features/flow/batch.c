@@ -6,6 +6,7 @@
 #include "call.h"
 #include "thebes/base/command_words.h"
 #include "thebes/base/text.h"
+#include "thebes/own_headers.h"
 #include "thebes/station_messages.h"
 #include "thebes/wire.h"
 
@@ -335,6 +336,13 @@ static bool output_has_stale_header(const struct flow_item *item, struct slice g
 	       !slice_eq(header_get(given, SLICE(KEY_HEADER)), header_get(item->in.header, SLICE(KEY_HEADER)));
 }
 
+/* A name that was stored in another spelling has had no effect, and gets none in the output. */
+static struct slice output_header_name(const struct flow_item *item, struct slice name)
+{
+	const struct slice normal = header_name_normal(name);
+	return slice_eq(normal, name) || header_get(item->in.header, name).p ? name : normal;
+}
+
 /* Instructions for the source are left out or renamed. A message id that the flow has set itself is for the target. */
 static struct slice output_header(
 	struct flow_batch *b, const struct flow_item *item, struct slice given, bool needs_tombstone_header)
@@ -348,6 +356,8 @@ static struct slice output_header(
 	buf_clear(kept);
 	buf_clear(out);
 	for (size_t at = 0; header_next(given, &at, &name, &value);) {
+		name = output_header_name(item, name);
+		if (slice_eq(name, SLICE(DELAYED_HEADER))) continue; /* a sequence of the source */
 		if (slice_eq(name, SLICE(FLOW_HOPS_HEADER)) || (has_own_key && slice_eq(name, SLICE(KEY_HEADER))))
 			continue;
 		if (slice_eq(name, SLICE(FLOW_BINARY_KEY_HEADER)) &&

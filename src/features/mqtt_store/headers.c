@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Properties as the headers of NATS, and back. Between MQTT clients, properties travel as they are. */
 #include "thebes/mqtt_topic.h"
+#include "thebes/own_headers.h"
 
 /* Other headers of the server need checks of their sender, such as those of schedules and traces. */
 static bool header_is_for_devices(struct slice name)
@@ -28,8 +29,9 @@ void mqtt_header_print(struct buf *to, struct slice forwarded, unsigned qos, int
 		buf_clear(&encoded);
 		const struct slice name = mqtt_property_print(&encoded, &p);
 		if (name.n) (void)header_append(to, name, buf_slice(&encoded));
-		if (p.id == MQTT_PROPERTY_USER && header_is_for_devices(p.name))
-			(void)header_append(to, p.name, p.value);
+		if (p.id == MQTT_PROPERTY_USER && header_is_for_devices(p.name) &&
+			!slice_eq_nocase(p.name, SLICE(DELAYED_HEADER)))
+			(void)header_append(to, header_name_normal(p.name), p.value);
 	}
 	buf_deinit(&encoded);
 }

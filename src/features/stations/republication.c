@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A stored message still has the headers that instructed the server at its first publication. Sent again as they are, they
  * would make the stream refuse the message, delay it, or remove others. So these are left out, and all else stays. */
+#include "thebes/own_headers.h"
 #include "thebes/station_messages.h"
 
 #include "thebes/js_reply.h"
@@ -9,7 +10,8 @@
 
 static bool republication_omits(struct slice key)
 {
-	return slice_has_prefix(key, SLICE("Thebes-Delay")) || slice_eq(key, SLICE("Thebes-Deliver-At")) ||
+	const struct own_header *own = own_header_find(key);
+	return (own && own->is_timing) || slice_eq(key, SLICE(DELAYED_HEADER)) ||
 	       slice_eq(key, SLICE("Nats-Stream-Source"));
 }
 

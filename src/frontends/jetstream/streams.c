@@ -734,7 +734,7 @@ static void purge_synced(struct stream_req *q)
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 	} else {
 		r->stream_req = (struct stream_req) { .done = api_stream_purged };
-		stream_purge(station_stream(s), filter, seq, keep, &r->stream_req);
+		stream_purge_with_resent(station_stream(s), filter, seq, keep, &r->stream_req);
 		station_mark_dirty(s);
 	}
 	json_decref(root);

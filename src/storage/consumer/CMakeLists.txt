@@ -5,12 +5,14 @@ thebes_module(consumer
 		state/job_state.c state/leadership.c state/message.c state/offline.c state/pending.c
 		state/seq_set.c state/state.c state/status.c state/trash.c
 		delivery/ack.c delivery/ack_lookup.c delivery/confirm.c delivery/deliver.c delivery/new_msgs.c
+		delivery/leases.c
 		delivery/num_pending.c delivery/pause.c delivery/priority_groups.c delivery/pull.c
 		delivery/pull_request.c delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c
 		delivery/stale_acks.c delivery/where.c
 		scheduling/cancel.c scheduling/key_backlog.c scheduling/lanes.c scheduling/order.c
 		scheduling/per_key.c scheduling/priorities.c scheduling/rate.c scheduling/redelivery.c
 		scheduling/retry.c
+		retention/coverage.c
 		retention/failures.c retention/interest.c retention/interest_sweep.c retention/parked.c
 		retention/queue_groups.c retention/stream_events.c retention/sweep_range.c retention/work_queue.c
 	DEPS base io diag wire expr tracing auth router event raft stream

@@ -196,6 +196,7 @@ void consumer_config_deinit(struct consumer_config *c)
 	mem_free(c->deliver_group);
 	mem_free(c->owner);
 	mem_free(c->annotation);
+	mem_free(c->coverage);
 	for (size_t i = 0; i < c->filter_count; i++) mem_free(c->filters[i]);
 	mem_free(c->filters);
 	mem_free(c->backoff_ns);
@@ -219,6 +220,7 @@ void consumer_config_copy(struct consumer_config *to, const struct consumer_conf
 	to->deliver_group = consumer_strdup(from->deliver_group);
 	to->owner = consumer_strdup(from->owner);
 	to->annotation = consumer_strdup(from->annotation);
+	to->coverage = NULL;
 	to->filters = mem_zalloc((from->filter_count + 1) * sizeof *to->filters);
 	for (size_t i = 0; i < from->filter_count; i++) to->filters[i] = mem_strdup(from->filters[i]);
 	to->backoff_ns = mem_alloc((from->backoff_count + 1) * sizeof *to->backoff_ns);
@@ -285,6 +287,7 @@ bool consumer_config_parse_stored(struct consumer_config *c, struct slice json)
 	bool good = root && parse_config(c, root, &e);
 	if (good) c->owner = consumer_strdup(json_string_value(json_object_get(root, OWNER_KEY)));
 	if (good) c->annotation = consumer_strdup(json_string_value(json_object_get(root, ANNOTATION_KEY)));
+	if (good) c->coverage = consumer_strdup(json_string_value(json_object_get(root, COVERAGE_KEY)));
 	if (good) c->is_local = json_is_true(json_object_get(root, LOCAL_KEY));
 	json_decref(root);
 	if (!good) consumer_config_deinit(c);
@@ -590,6 +593,7 @@ void consumer_config_print_stored(struct buf *b, const struct consumer_config *c
 	b->n--; /* the closing brace */
 	if (c->owner) json_put_str(b, OWNER_KEY, c->owner);
 	if (c->annotation) json_put_str(b, ANNOTATION_KEY, c->annotation);
+	if (c->coverage) json_put_str(b, COVERAGE_KEY, c->coverage);
 	if (c->is_local) json_put_bool(b, LOCAL_KEY, true);
 	buf_append_byte(b, '}');
 }

@@ -78,6 +78,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	order_configure(c);
 	rate_configure(c);
 	where_configure(c);
+	coverage_configure(c);
 	retry_configure(c);
 }
 
@@ -91,6 +92,7 @@ void consumer_free(struct consumer *c)
 	consumer_forget_oldest(c);
 	order_free(c);
 	where_free(c);
+	coverage_free(c);
 	mem_free(c->retry_delays);
 	c->retry_delays = NULL;
 	ASSERT(c->pending.map.count == 0 && c->pending.acking_count == 0 && c->pending.resent_count == 0);

@@ -17,11 +17,14 @@ enum deliver_policy {
 enum ack_policy { ACK_NONE, ACK_ALL, ACK_EXPLICIT, ACK_FLOW_CONTROL /* like ACK_ALL, by answers to flow control */ };
 enum priority_policy { PRIORITY_NONE, PRIORITY_OVERFLOW, PRIORITY_PINNED, PRIORITY_ORDERED };
 
+#define COVERAGE_KEY "thebes_coverage" /* in a stored configuration, and in a backup */
+
 struct consumer_config {
 	char *name, *durable, *description, *sample_freq, *metadata; /* owned, NULL when absent */
 	char *deliver_subject, *deliver_group;                       /* owned; a push consumer has a deliver subject */
 	char *owner;      /* owned: the user of a push consumer, or NULL. Stored, but neither shown nor compared */
 	char *annotation; /* owned: that of a pump (owned.c), or NULL. Stored in the same way */
+	char *coverage;   /* owned: JSON (coverage.c), or NULL. Stored in the same way, and not copied */
 	char **filters;   /* owned */
 	size_t filter_count;
 	bool filters_is_list; /* written as filter_subjects */

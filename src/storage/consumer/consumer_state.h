@@ -52,6 +52,7 @@ struct pending {
 	struct consumer *consumer;
 	struct receiver *receiver; /* shared (ref): of the last delivery; NULL: not known */
 	uint64_t sseq, cseq;
+	uint64_t lease_cseq;   /* leases.c: of the last delivery, if this leader has sent it; else 0 */
 	int64_t time_ns;       /* of the last delivery */
 	int64_t first_time_ns; /* of the first one that this replica knows */
 	int64_t stored_ns;     /* the time of its message; 0: this replica has not delivered it */
@@ -112,7 +113,8 @@ struct request {
 	uint8_t reply[];
 };
 
-struct push; /* push.c */
+struct push;     /* push.c */
+struct coverage; /* coverage.c */
 
 struct pin {         /* the client that gets all messages (priority_groups.c) */
 	char id[23]; /* empty: none */
@@ -165,7 +167,7 @@ struct consumer_applied {
 	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without an annotation */
 	uint64_t missed_count; /* of a local group */
 	/* Its start or an earlier filter may have left out the messages before this one. Replicas may differ, but none has
-	 * too low a value (queue_groups.c). */
+	 * too low a value (coverage.c). */
 	uint64_t covered_from_sseq;
 	/* Deliver policy last_per_subject: the messages below last_per_subject_bound that are delivered. All exist. */
 	struct seq_set last_per_subject;
@@ -209,7 +211,9 @@ struct consumer_leader {
 	struct heap parked;                 /* failed for good: wait for room among the dead letters */
 	struct list silent;                 /* job_problems.c */
 	uint64_t resent_from;               /* failures.c: resent dead letters below this sequence are pending */
+	uint64_t leases_granted_ns;         /* leases.c, on the monotonic clock */
 	struct io_timer due_timer, idle_timer, pause_timer;
+	bool was_frozen; /* consumer_is_serving */
 	bool deleting;
 	bool is_rewinding;  /* with `deleting`: the next record creates its successor, which gets the pull requests */
 	bool is_in_batch;   /* consumer_set_in_batch */
@@ -225,11 +229,12 @@ struct consumer_leader {
 /* The leader's changes that are in no record yet (ack.c). */
 struct consumer_log {
 	struct list unlogged;
-	uint64_t proposed_cseq;  /* highest cseq in a proposed record */
-	struct io_timer timer;   /* runs while a delivery is not in a record */
-	bool is_due;             /* write `unlogged` into a record at the end of this turn */
-	bool has_unlogged_skips; /* the position has advanced without a delivery */
-	struct buf late_acks;    /* failures.c: u64 sequences whose dead letters the next record removes */
+	uint64_t proposed_cseq;     /* highest cseq in a proposed record */
+	struct io_timer timer;      /* runs while a delivery is not in a record */
+	bool is_due;                /* write `unlogged` into a record at the end of this turn */
+	bool has_unlogged_skips;    /* the position has advanced without a delivery */
+	bool has_unlogged_coverage; /* coverage.c */
+	struct buf late_acks;       /* failures.c: u64 sequences whose dead letters the next record removes */
 	/* ack_lookup.c: acks that wait until the subject and size of their message are read */
 	struct list awaiting_meta, awaiting_meta_answers; /* of pending; of ack_answer */
 	struct stream_read meta_read;
@@ -297,6 +302,7 @@ struct consumer {
 	struct retry_delays *retry_delays; /* owned; NULL: none */
 	struct push *push;                 /* owned; NULL for pull consumers */
 	struct order *order;               /* owned; NULL unless its messages have keys (keys.h) */
+	struct coverage *coverage;         /* owned; NULL unless it is a group of a queue */
 	struct where where;
 	struct consumer_rate rate;
 

@@ -7,6 +7,9 @@
 #include "schema_internal.h"
 #include "station_internal.h"
 
+#include "thebes/consumer_cancel.h"
+#include "thebes/consumer_pending.h"
+
 enum { JOB_ROUND_LETTERS = 64, JOB_ROUND_BYTES = 4 * 1024 * 1024, JOB_RETRY_MS = 1000 };
 
 /* ---- rejected messages ---- */
@@ -113,7 +116,14 @@ static void resend_applied(struct stream_req *r)
 {
 	struct station_resend *q = CONTAINER_OF(r, struct station_resend, req);
 	q->seq = r->seq;
+	consumers_release(station_consumers(q->station), q->withheld_seq);
 	station_resend_finish(q, r->result);
+}
+
+static bool dead_letter_is_in_delivery(struct station *s, const struct dead_letter *l)
+{
+	const struct consumer *c = l->group.n ? consumers_find(station_consumers(s), l->group) : NULL;
+	return c && consumer_is_pending(c, l->seq);
 }
 
 /* Returns OK if the message is proposed, ERR_AGAIN if it must wait for the schema, and ERR_INVALID with q->error set if a
@@ -123,8 +133,15 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 	struct station *s = q->station;
 	struct admission a;
 	if (!stream_is_leader(s->stream)) return ERR_NOT_LEADER;
-	if (!dead_letters_get(stream_dead_letters(s->stream), q->id)) return ERR_NOT_FOUND;
+	const struct dead_letter *l = dead_letters_get(stream_dead_letters(s->stream), q->id);
+	if (!l) return ERR_NOT_FOUND;
 	if (map_get(&s->dead_letters.moving, resend_key(q))) return ERR_BUSY;
+	if (dead_letter_is_in_delivery(s, l)) {
+		(void)js_error_set(&q->error, JS_DEAD_LETTER_UNSENT,
+			"its group is working on it again, so a new message would run it twice");
+		return ERR_INVALID;
+	}
+	q->withheld_seq = l->seq;
 	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_moved_early))
 		(void)!dead_letters_drop(s->stream, &q->id, 1, NULL);
 	if (!stream_would_store(s->stream, m->subject)) {
@@ -142,6 +159,7 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 	q->req = (struct stream_req) { .done = resend_applied };
 	dead_letters_propose_moved(s->stream, q->id, q->job, &q->req);
 	(void)map_put(&s->dead_letters.moving, q);
+	consumers_withhold(station_consumers(s), q->withheld_seq); /* it may also be resent to its group */
 	station_mark_dirty(s);
 	return OK;
 }

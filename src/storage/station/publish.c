@@ -8,6 +8,7 @@
 #include "publishing_internal.h"
 
 #include "thebes/js_json.h"
+#include "thebes/own_headers.h"
 #include "thebes/station_acks.h"
 
 enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the stream */
@@ -525,9 +526,8 @@ __attribute__((cold)) static bool copy_leaves_to_others(const struct station *s,
 		       router_may_store_outside(&s->account->router, m->subject));
 }
 
-bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+static bool station_receive(struct station *s, struct sub *sub, const struct msg *m)
 {
-	struct station *s = CONTAINER_OF(sink, struct station, sink);
 	const struct relay *relay = s->stations->relay;
 	/* Deliveries to a client are not published messages. An answer to a user must not be stored with the rights
 	 * of the sender. A message from another node was offered to the station of that node. */
@@ -552,6 +552,21 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	else
 		station_accept(s, m, to);
 	return true;
+}
+
+/* Names are normalized first, so that the choice of a partition and every check see the header that is stored. */
+bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct station *s = CONTAINER_OF(sink, struct station, sink);
+	struct buf header = { 0 };
+	if (m->header.n == 0 || header_normalize(m->header, &header).p == m->header.p)
+		return station_receive(s, sub, m);
+
+	struct msg normal = *m;
+	normal.header = buf_slice(&header);
+	const bool is_received = station_receive(s, sub, &normal);
+	buf_deinit(&header);
+	return is_received;
 }
 
 enum err station_store_without_republish(struct station *s, const struct stream_publish *m)

@@ -7,6 +7,9 @@
  * PubAck it is sent only by the leader that proposed the message, so it is sent once or, after a crash, never. */
 #include "station_internal.h"
 
+#include "thebes/own_headers.h"
+#include "thebes/stream/schedules.h"
+
 struct republish {
 	size_t bytes; /* charged to the account */
 	uint64_t last_seq, payload_bytes;
@@ -37,6 +40,40 @@ static int64_t ttl_to_raise(const struct stream_config *c, struct slice ttl)
 	return seconds >= 0 && seconds < least ? least : 0;
 }
 
+/* Returns the duration in a header that the stream acts on, if it has days or weeks; else an empty text. */
+static struct slice header_days_in(const struct stream_config *c, struct slice key, struct slice value)
+{
+	const struct slice every = SLICE("@every ");
+	const bool is_ttl = slice_eq(key, SLICE("Nats-TTL")) || slice_eq(key, SLICE("Nats-Schedule-TTL"));
+	if (c->allow_msg_schedules && slice_eq(key, SCHEDULE_KEY) && slice_has_prefix(value, every))
+		value = slice_from(value, every.n);
+	else if (!slice_eq(key, SLICE(DELAY_HEADER)) && !(is_ttl && c->allow_msg_ttl))
+		return SLICE_NULL;
+	return duration_has_days(value) ? value : SLICE_NULL;
+}
+
+/* Replicas of earlier versions parse these headers too, and nats-server does in a backup. They have no unit above hours. */
+static struct slice header_with_hours(const struct stream_config *c, struct slice header, struct buf *out)
+{
+	struct buf converted = { 0 };
+	struct slice key, value;
+	size_t copied = 0;
+	for (size_t at = 0; header_next(header, &at, &key, &value);) {
+		const struct slice days = header_days_in(c, key, value);
+		int64_t ns;
+		if (days.n == 0 || duration_parse(days, &ns) != OK) continue;
+		buf_append(&converted, header.p + copied, (size_t)(days.p - header.p) - copied);
+		duration_print(&converted, ns);
+		copied = (size_t)(days.p - header.p) + days.n;
+	}
+	if (copied == 0) return header;
+
+	buf_append_slice(&converted, slice_from(header, copied));
+	buf_deinit(out);
+	*out = converted;
+	return buf_slice(out);
+}
+
 struct slice station_header(struct station *s, struct slice header, struct buf *out)
 {
 	if (header.n == 0) return header;
@@ -46,6 +83,7 @@ struct slice station_header(struct station *s, struct slice header, struct buf *
 	}
 	struct slice key, value, name = SLICE("Nats-TTL");
 	const struct stream_config *c = stream_config(s->stream);
+	header = header_with_hours(c, header, out);
 	if (c->allow_msg_schedules) header = schedule_header(header, out);
 	int64_t seconds = c->subject_delete_marker_ttl_ns ? ttl_to_raise(c, header_get(header, name)) : 0;
 	if (seconds == 0) return header;

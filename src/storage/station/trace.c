@@ -3,6 +3,7 @@
 #include "station_internal.h"
 
 #include "thebes/msg_trace.h"
+#include "thebes/own_headers.h"
 
 /* Only the leader has the state for the checks. Any other node reports the stream and the subject as it was sent. */
 static void station_add_to_trace(struct station *s, const struct msg *m)
@@ -11,12 +12,12 @@ static void station_add_to_trace(struct station *s, const struct msg *m)
 		msg_trace_stream(m, station_stream_name(s), m->subject, true, NULL);
 		return;
 	}
-	struct buf subject = { 0 }, header = { 0 };
+	struct buf subject = { 0 }, normal = { 0 }, header = { 0 };
 	struct admission a;
 	struct js_error e = { 0 };
 	struct msg clean = *m;
 	clean.subject = station_transform(s, m->subject, &subject);
-	clean.header = station_header(s, m->header, &header);
+	clean.header = station_header(s, header_normalize(m->header, &normal), &header);
 	if (stream_config(s->stream)->stages.keys.is_on) station_apply_key(s, &clean, &subject, &header);
 	if (stream_config(s->stream)->stages.has_priorities) station_apply_priority(s, &clean, &subject);
 	enum admit_verdict verdict = station_admit(s, &clean, &a, &e);
@@ -24,6 +25,7 @@ static void station_add_to_trace(struct station *s, const struct msg *m)
 	if (verdict == ADMIT_DUPLICATE) error = "duplicate message id";
 	msg_trace_stream(m, station_stream_name(s), clean.subject, stream_would_store(s->stream, clean.subject), error);
 	buf_deinit(&subject);
+	buf_deinit(&normal);
 	buf_deinit(&header);
 }
 

@@ -3,6 +3,7 @@ thebes_module(stream
 		config/js_json_large.c config/js_reply.c config/js_settings.c config/setting_table.c config/config_sources.c config/config_publishing.c epoch_list.c epochs.c first_seq.c origin_table.c origins.c former_sources.c frozen.c removal_log.c schedules.c tier/manifest.c tier/tiered.c tier/tiered_rebuild.c
 		skip_list.c skips.c erasure_history.c lost_ranges.c snapshot_summary.c prefix_index.c subject_search.c selection.c candidate.c cancel.c memory.c
 		dead_letters/dead_letters.c dead_letters/dead_letters_apply.c dead_letters/dead_letters_capture.c dead_letters/dead_letters_propose.c
+		dead_letters/dead_letters_purge.c
 	DEPS base io diag wire log raft
 	PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::OPENSSL
 	APART first_seq.c)

@@ -48,7 +48,9 @@ void cancel_trim_freed(struct machine *m)
 
 /* ---- the leader ---- */
 
-static enum err cancel_propose(struct stream *s, const struct dropped *job, bool frees, struct stream_req *req)
+/* `waiting_seq` is the first sequence of a delayed job that has fired, or 0. */
+static enum err cancel_propose(
+	struct stream *s, const struct dropped *job, uint64_t waiting_seq, bool frees, struct stream_req *req)
 {
 	const bool is_live = stream_is_live(s, job->seq);
 	const uint8_t flags = MACHINE_DROP_CANCELS | (frees ? MACHINE_DROP_FREES : 0);
@@ -56,6 +58,7 @@ static enum err cancel_propose(struct stream *s, const struct dropped *job, bool
 	ASSERT(stream_format_level(s) >= CANCEL_FORMAT_LEVEL && !stream_job_is_changing(s, job->seq));
 	drop_begin(&drop, 0);
 	drop_add(&drop, job->seq, job->bytes, is_live ? job->subject : SLICE(""));
+	if (frees && waiting_seq) drop_add(&drop, waiting_seq, 0, SLICE(""));
 	const enum err e = stream_propose_drop(s, buf_slice(&drop), flags, is_live, is_live ? job->bytes : 0, req);
 	buf_deinit(&drop);
 	if (e == OK) buf_append_le64(&s->open->ended, job->seq);
@@ -65,7 +68,8 @@ static enum err cancel_propose(struct stream *s, const struct dropped *job, bool
 enum err stream_cancel_job(struct stream *s, const struct stream_msg *m, bool frees, struct stream_req *req)
 {
 	const uint64_t bytes = stream_msg_bytes(&s->machine.config, m->subject.n, m->header.n, m->payload.n);
-	return cancel_propose(s, &(struct dropped) { m->seq, (uint32_t)bytes, m->subject }, frees, req);
+	return cancel_propose(s, &(struct dropped) { m->seq, (uint32_t)bytes, m->subject },
+		machine_waiting_seq(&s->machine, m), frees, req);
 }
 
 enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice subject, struct stream_req *req)
@@ -73,7 +77,7 @@ enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice sub
 	const struct expiry *live = expiries_find(&s->machine.schedules, seq);
 	if (stream_format_level(s) < CANCEL_FORMAT_LEVEL || stream_recurring_next(s, seq) == seq)
 		return stream_propose_schedule(s, seq, subject, 0, req);
-	return cancel_propose(s, &(struct dropped) { seq, live ? live->bytes : 0, subject }, true, req);
+	return cancel_propose(s, &(struct dropped) { seq, live ? live->bytes : 0, subject }, 0, true, req);
 }
 
 bool stream_job_is_changing(const struct stream *s, uint64_t seq)

@@ -121,7 +121,7 @@ static inline void remember_id(struct machine *m, const struct record *r)
 	struct slice id = r->headers.n ? stream_msg_id(r->headers) : SLICE_NULL;
 	buf_clear(&m->last_msg_id); /* the id of the last message, if it has one */
 	if (id.n == 0) return;
-	dedup_add(&m->ids, fingerprint_of_id(id), r->seq, r->time_ns);
+	dedup_add(&m->ids, record_id_fingerprint(r, fingerprint_of_id(id)), r->seq, r->time_ns);
 	buf_append_slice(&m->last_msg_id, id);
 }
 

@@ -61,7 +61,15 @@ static inline bool record_takes_seq(const struct record *r)
 enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 are record.h's */
 	MACHINE_ROLLUP_SUBJECT = 4, /* removes older messages of its subject */
 	MACHINE_ROLLUP_ALL = 8,     /* removes everything before it */
+	MACHINE_FIRED = 16,         /* a delayed message that is due; also of RECORD_SKIP */
 };
+enum { FIRED_FORMAT_LEVEL = 9 };
+
+/* Returns the fingerprint under which the record's id is remembered, from that of the id. */
+static inline struct fingerprint record_id_fingerprint(const struct record *r, struct fingerprint of_id)
+{
+	return r->flags & MACHINE_FIRED ? fingerprint_of_fired(of_id) : of_id;
+}
 
 enum machine_drop_flags {          /* record.flags of RECORD_DROP */
 	MACHINE_DROP_ERASES = 4,   /* erase the messages that it names (S15) */
@@ -210,6 +218,9 @@ void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v);
 /* Returns true if the log has to keep the message although it may not be live: for a dead letter, or until it is due. */
 bool machine_holds(const struct machine *m, uint64_t seq);
 uint64_t machine_next_held(const struct machine *m, uint64_t from); /* 0: none */
+/* Both return the sequence that a delayed message had before it fired; 0: it is none. */
+uint64_t header_waiting_seq(struct slice headers);
+uint64_t machine_waiting_seq(const struct machine *m, const struct stream_msg *fired);
 
 /* ---- cancel.c ---- */
 

@@ -56,6 +56,7 @@ struct purge_keep {
 	struct stream *stream;
 	struct stream_req *req; /* borrowed */
 	struct slice filter;    /* into `text` */
+	uint64_t *bound;        /* borrowed; may be NULL */
 	uint64_t keep, end, last_seq;
 	struct stream_subject_scan scan;
 	uint64_t block_seq, counted, counted_behind; /* the first sequence of the last block; the count without it */
@@ -69,6 +70,7 @@ struct purge_keep {
 static void purge_keep_end(struct purge_keep *p, enum err result, uint64_t bound)
 {
 	struct stream_req *req = p->req;
+	if (p->bound) *p->bound = u64_min(bound, p->end);
 	if (result == OK)
 		sweep_step(sweep_new(
 			p->stream, req, p->filter, p->stream->machine.seqs.first_seq, u64_min(bound, p->end)));
@@ -123,7 +125,7 @@ static void purge_counted(struct stream_subject_scan *scan)
 
 /* Removes the matching messages below `end`, except those among the newest `keep`. */
 static void purge_keep_newest(
-	struct stream *s, struct slice filter, uint64_t end, uint64_t keep, struct stream_req *req)
+	struct stream *s, struct slice filter, uint64_t end, uint64_t keep, uint64_t *bound, struct stream_req *req)
 {
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, filter);
 	if (subject_is_literal(filter) && (!e || subject_msg_count(e) <= keep)) {
@@ -134,6 +136,7 @@ static void purge_keep_newest(
 	p->stream = s;
 	p->req = req;
 	p->filter = slice_of(memcpy(p->text, filter.p, filter.n), filter.n);
+	p->bound = bound;
 	p->keep = keep;
 	p->end = end;
 	p->last_seq = s->machine.seqs.last_seq;
@@ -289,20 +292,30 @@ static void purge_and_jump(struct stream *s, uint64_t next, struct stream_req *r
 	sweep_propose_first(w, true);
 }
 
-void stream_purge(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *req)
+void purge_start(
+	struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, uint64_t *bound, struct stream_req *req)
 {
 	const struct seq_index *ix = &s->machine.seqs;
+	const uint64_t end = seq ? u64_min(seq, ix->last_seq + 1) : ix->last_seq + 1;
+	if (bound) *bound = keep ? 0 : end;
 	if (filter.n && !slice_eq(filter, SLICE(">"))) {
-		uint64_t end = seq ? u64_min(seq, ix->last_seq + 1) : ix->last_seq + 1;
 		if (keep)
-			purge_keep_newest(s, filter, end, keep, req);
+			purge_keep_newest(s, filter, end, keep, bound, req);
 		else
 			sweep_step(sweep_new(s, req, filter, ix->first_seq, end));
 		return;
 	}
+
+	const uint64_t kept_from = keep ? first_seq_to_keep(s, keep) : 0;
+	if (bound && keep && keep <= ix->live) *bound = kept_from;
 	uint64_t next = u64_min(seq, STREAM_SEQ_JUMP_MAX);
 	if (!keep && s->leading && next > s->inflight.last_seq + 1)
 		purge_and_jump(s, next, req);
 	else
-		purge_below(s, keep ? first_seq_to_keep(s, keep) : seq ? seq : ix->last_seq + 1, req);
+		purge_below(s, keep ? kept_from : end, req);
+}
+
+void stream_purge(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *req)
+{
+	purge_start(s, filter, seq, keep, NULL, req);
 }

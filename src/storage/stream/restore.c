@@ -49,6 +49,13 @@ static enum err restore_prepare(struct stream *s, uint64_t *last_seq, const stru
 	return m->seq > *last_seq + 1 ? stream_restore_skip(s, last_seq, m->seq - 1, NULL) : OK;
 }
 
+/* A region also gets the id with its first sequence and time. A backup does not, so there the id counts from the firing. */
+static bool restored_msg_is_fired(const struct stream *s, const struct stream_msg *m)
+{
+	if (!s->machine.config.frozen_settings || stream_format_level(s) < FIRED_FORMAT_LEVEL) return false;
+	return header_waiting_seq(m->header) != 0;
+}
+
 enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
 {
 	enum err e = restore_prepare(s, last_seq, m);
@@ -61,6 +68,7 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 		.payload = m->payload };
 	struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
 	uint8_t trailer[RECORD_TRAILER_MAX];
+	if (restored_msg_is_fired(s, m)) r.flags |= MACHINE_FIRED;
 	duplicates_fingerprint_payload(s, &publish);
 	r.trailer = duplicates_trailer(s, &publish, trailer);
 	struct buf compressed = { 0 };

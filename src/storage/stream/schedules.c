@@ -14,7 +14,7 @@
 #include "thebes/wire.h"
 
 enum { SCHEDULE_RECORD_HEAD_BYTES = 16, UNUSED_LOOKUPS_MAX = 4096 };
-#define DELIVER_AT_KEY SLICE("Thebes-Deliver-At")
+#define DELIVER_AT_KEY SLICE(DELIVER_AT_HEADER)
 
 /* ---- headers ---- */
 
@@ -32,6 +32,13 @@ bool delay_parse(struct slice headers, int64_t stored_ns, int64_t *at_ns)
 	*at_ns = stored_ns + ns;
 	if (*at_ns == RECURRING_AT_NS) ++*at_ns; /* the checks saw another time, and could not refuse it */
 	return true;
+}
+
+uint64_t header_waiting_seq(struct slice headers)
+{
+	uint64_t seq;
+	if (slice_to_u64(header_get(headers, DELAYED_KEY), &seq) != OK) return 0;
+	return header_get(headers, SLICE("Nats-Stream-Source")).p ? 0 : seq; /* it has waited in the source's origin */
 }
 
 /* Returns the subject of the schedule that the message cancels; empty: none. */
@@ -176,6 +183,13 @@ bool machine_holds(const struct machine *m, uint64_t seq)
 	return dead_letters_hold(&m->dead_letters, seq) || expiries_find(&m->delayed, seq);
 }
 
+/* Earlier versions stored the header of a client too, so it can name only what has left the stream. */
+uint64_t machine_waiting_seq(const struct machine *m, const struct stream_msg *fired)
+{
+	const uint64_t seq = header_waiting_seq(fired->header);
+	return seq >= fired->seq || seq_index_is_live(&m->seqs, seq) || machine_holds(m, seq) ? 0 : seq;
+}
+
 uint64_t machine_next_held(const struct machine *m, uint64_t from)
 {
 	uint64_t dead = dead_letters_next_seq(&m->dead_letters, from);
@@ -253,7 +267,7 @@ uint64_t stream_recurring_next(const struct stream *s, uint64_t from)
 	return at < s->machine.recurring.n ? le64_get(s->machine.recurring.p + at) : 0;
 }
 
-static bool config_is_of_station(const struct stream_config *c)
+bool stream_config_is_of_station(const struct stream_config *c)
 {
 	const char *dollar = strrchr(c->name, '$');
 	uint64_t partition;
@@ -263,7 +277,7 @@ static bool config_is_of_station(const struct stream_config *c)
 bool stream_is_station_schedule(const struct stream *s, uint64_t seq)
 {
 	const struct machine *m = &s->machine;
-	return schedules_can_fire(m) && expiries_find(&m->schedules, seq) && config_is_of_station(&m->config);
+	return schedules_can_fire(m) && expiries_find(&m->schedules, seq) && stream_config_is_of_station(&m->config);
 }
 
 uint64_t stream_station_schedules_after(const struct stream *s, uint64_t seq)
@@ -271,7 +285,7 @@ uint64_t stream_station_schedules_after(const struct stream *s, uint64_t seq)
 	enum { COUNTED_MAX = 1000 };
 	const struct machine *m = &s->machine;
 	uint64_t count = 0;
-	if (!schedules_can_fire(m) || !config_is_of_station(&m->config)) return 0;
+	if (!schedules_can_fire(m) || !stream_config_is_of_station(&m->config)) return 0;
 	const struct expiry *e = expiries_next(&m->schedules, seq + 1);
 	if (e == expiries_next(&m->schedules, 1)) return m->schedules.count;
 	for (; e && count < COUNTED_MAX; count++) e = expiries_next(&m->schedules, e->seq + 1);
@@ -280,7 +294,7 @@ uint64_t stream_station_schedules_after(const struct stream *s, uint64_t seq)
 
 bool schedule_needs_no_interest(const struct stream_config *c, struct slice headers)
 {
-	return c->allow_msg_schedules && header_get(headers, SCHEDULE_KEY).n && config_is_of_station(c);
+	return c->allow_msg_schedules && header_get(headers, SCHEDULE_KEY).n && stream_config_is_of_station(c);
 }
 
 uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t last)

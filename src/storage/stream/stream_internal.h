@@ -7,6 +7,7 @@
 #include "clock.h"
 #include "machine.h"
 #include "subject_search.h"
+#include "thebes/own_headers.h"
 #include "thebes/stream/sweeps.h"
 
 /* A batch of records, from the open batch until its proposal is done. */
@@ -336,7 +337,7 @@ must_check bool expire_add(struct stream *s, const struct expiry *e);
 void expire_propose(struct stream *s); /* proposes the removal of the added messages */
 
 /* schedules.c */
-#define DELAY_KEY SLICE("Thebes-Delay")
+#define DELAY_KEY SLICE(DELAY_HEADER)
 /* Notes which schedules a record removes that is added to the batch. */
 void schedules_note_record(struct stream_batch *b, const struct record *r);
 

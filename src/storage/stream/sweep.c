@@ -76,13 +76,11 @@ static void sweep_propose(struct sweep *w, bool clears)
 	mem_free(d);
 }
 
-/* A delayed message is on the disk twice. A client can forge the header, so it names only what has left the stream. */
+/* A delayed message is on the disk twice. */
 static void sweep_erase_waiting_copy(struct sweep *w, const struct stream_msg *m)
 {
-	const struct machine *k = &w->stream->machine;
-	uint64_t seq;
-	if (slice_to_u64(header_get(m->header, DELAYED_KEY), &seq) != OK || seq == 0 || seq >= m->seq) return;
-	if (!seq_index_is_live(&k->seqs, seq) && !machine_holds(k, seq)) drop_add(&w->drop, seq, 0, m->subject);
+	const uint64_t seq = machine_waiting_seq(&w->stream->machine, m);
+	if (seq) drop_add(&w->drop, seq, 0, m->subject);
 }
 
 static void sweep_collect_removals(struct sweep *w)

@@ -48,4 +48,8 @@ void sweep_propose_first(struct sweep *w, bool clears);
 /* Completes a request from a read that finds nothing, for the same reason. */
 void sweep_complete_later(struct stream *s, struct stream_req *req, enum err result);
 
+/* purge.c: like stream_purge. Before the request completes, sets *bound to the sequence below which it has purged. */
+void purge_start(
+	struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, uint64_t *bound, struct stream_req *req);
+
 #endif

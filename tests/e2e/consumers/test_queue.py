@@ -169,7 +169,7 @@ def test_a_job_that_an_earlier_filter_has_skipped_outlives_its_own_group(server,
         server.start()
     good(run("group", "rm", "jobs", "low", "-y"))
     until(lambda: "jobs_without_group" in run("doctor", "--json")[1], "the finding")
-    assert taken(run, "rest") == ["1", "3"]  # 4 is known to be finished
+    assert taken(run, "rest") == ["1"]  # 3 and 4 are known to be finished
     until(lambda: stored(run) == 0, "the removal of the finished jobs")
 
 

@@ -45,6 +45,13 @@ async def test_topics_are_subjects_and_properties_are_headers(serve, join, conne
     assert [device.publish(topic).reason for topic in ("$JS/API/STREAM/DELETE/x", "_GR_/a", "a/" * 200)] == [0x87, 0x87, 0x90]
 
 
+def test_a_user_property_in_lower_case_delays_a_message(serve, join):
+    server = serve()
+    good(thebes("station", "add", "readings", "--subjects", "plant.>", "--server", server.url()))
+    join(server).publish("plant/a", "text", user=[("thebes-delay", "3d")])
+    assert len(lines(thebes("schedule", "ls", "readings", "--json", "--server", server.url()))) == 1
+
+
 def test_station_checks_deduplicates_and_keeps_dead_letters(serve, join, tmp_path):
     server = serve()
 

@@ -136,7 +136,7 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	}
 	if (strcmp(name, "--retries") == 0 && value == 1) {
 		static const struct batch_floor retry_floors[] = { { "retry: nak confirmed", 10 },
-			{ "retry: message parked", 5 } };
+			{ "retry: message parked", 5 }, { "lease: history", 4 } };
 		b->variant = SCENARIO_RETRIES;
 		b->floors = retry_floors;
 		b->floor_count = COUNT_OF(retry_floors);

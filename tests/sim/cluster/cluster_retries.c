@@ -217,3 +217,5 @@ void retry_world_audit(struct retry_world *r)
 		if (l && job->has_reason && l->reason.n == 0) world_violated(w, "RETRY NO REASON: sequence %u", seq);
 	}
 }
+
+void retry_world_run_leases(struct retry_world *r) { leases_run(r->world, &r->peer); }

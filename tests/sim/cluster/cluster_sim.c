@@ -33,6 +33,7 @@
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   restores   with --pump 1, or alone with --restores 1: disks go back, and each new message reaches each reader once (cluster_restores.c)
  *   retries    with --retries 1: retry delays, refusals and reasons outlive leaders; full dead letters lose nothing (cluster_retries.c)
+ *   leases     likewise: a late failure and an outage take no job from its worker (cluster_leases.c)
  *   priorities with --priorities 1: levels, limits for keys and rates agree with a model (cluster_priorities.c)
  *   cancel     with --cancel 1: a cancelled job never runs, and its id can be used again (cluster_cancel.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
@@ -557,6 +558,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	count_installs(w);
 	w->watches_segments = false;
 	if (!b->variant && !w->bug && !w->violation[0]) pulls_lose_leader(w);
+	if (w->retries && !w->violation[0]) retry_world_run_leases(w->retries);
 	if (w->tier && !w->violation[0]) tier_world_fork(w);
 	if (w->pump && !w->bug && !w->violation[0]) restores_run(w);
 	return seed_end(b, seed, w);

@@ -247,6 +247,11 @@ bool replica_read(struct machine *m, struct stream *s, struct stream_read *read)
 struct retry_world *retry_world_new(struct world *w);
 void retry_world_step(struct retry_world *r);
 void retry_world_audit(struct retry_world *r);
+void retry_world_run_leases(struct retry_world *r); /* after all audits */
+
+/* ---- cluster_leases.c ---- */
+
+void leases_run(struct world *w, struct peer *peer);
 
 /* ---- cluster_priorities.c ---- */
 

@@ -220,7 +220,7 @@ static void send_late_ack(struct world *w, struct peer *p)
 	l->reply[0] = '\0';
 }
 
-/* The server applies the ack to all deliveries until then, whichever delivery it names, as nats-server does. */
+/* Without leases, the server applies it to all deliveries until then, whichever it names, as nats-server does. */
 static void nak(struct world *w, struct peer *p, struct model_delivery *e, struct slice reply, bool at_once)
 {
 	sim_count(w->s, "ack nak");
@@ -328,6 +328,29 @@ static bool is_early(
 	return e->asked_ns > w->dead_ns && world_now(w) < e->asked_ns + model_wait_ns(k, count);
 }
 
+/* An ordered consumer has leases. A restart gives each running message a full one. */
+static void check_lease_after_restart(struct world *w, const struct model_consumer *k, const struct model_delivery *e,
+	const struct peer_call *pull, uint64_t count)
+{
+	const bool was_running = e->asked_ns && e->asked_ns <= w->dead_ns && count == e->count_max;
+	if (!k->is_ordered || !was_running || pull->sent_ns <= w->dead_ns) return;
+	sim_count(w->s, "lease ended after a restart");
+	if (world_now(w) < w->dead_ns + model_wait_ns(k, count))
+		model_violated(&w->model, "EARLY: consumer %s has not restarted a lease", k->name);
+}
+
+/* The worker of the delivery before this one reports its failure. That must not bring the next delivery forward. */
+static void nak_late(struct world *w, struct peer *p, const struct model_stream *s, const struct model_consumer *k,
+	const uint64_t v[5])
+{
+	struct buf reply = { 0 };
+	buf_printf(&reply, "$JS.ACK.%s.%s.%llu.%llu.%llu.%llu.0", s->name, k->name, (unsigned long long)v[0] - 1,
+		(unsigned long long)v[1], (unsigned long long)v[2] - 1, (unsigned long long)v[3]);
+	sim_count(w->s, "ack nak of an earlier delivery");
+	peer_publish(p, buf_slice(&reply), SLICE("-NAK"));
+	buf_deinit(&reply);
+}
+
 /* While a negative ack may have been read after this delivery was sent, the time of the next delivery is unknown. */
 static void note_asked(const struct world *w, struct model_delivery *e, uint64_t sent_ns)
 {
@@ -401,6 +424,8 @@ static void delivered(struct peer_call *c, const struct wire_op *op)
 	if (v[0] > 1 && is_next && is_early(w, k, e, v[0] - 1))
 		model_violated(&w->model, "EARLY: consumer %s/%s got %llu for the %lluth time too soon", s->name,
 			k->name, (unsigned long long)seq, (unsigned long long)v[0]);
+	if (v[0] > 1) check_lease_after_restart(w, k, e, c, v[0] - 1);
+	if (v[0] > 1 && k->is_ordered) nak_late(w, c->peer, s, k, v);
 	if (is_next) note_asked(w, e, c->sent_ns);
 	e->deliveries++;
 	if (v[0] > e->count_max) e->count_max = (uint32_t)v[0];

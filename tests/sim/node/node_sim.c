@@ -601,6 +601,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_filter_ignored", 80, 0 },
 	{ "bug_max_ack_pending_ignored", 80, 0 },
 	{ "bug_redelivered_early", 80, 0 },
+	{ "bug_late_failure_counts", 80, 0 },
+	{ "bug_leases_not_restarted", 80, 0 },
 	{ "bug_bytes_unlimited", 80, 0 },
 	{ "bug_expected_id_ignored", 80, 0 },
 	{ "bug_expected_stream_ignored", 80, 0 },

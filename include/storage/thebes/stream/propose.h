@@ -31,6 +31,7 @@ struct stream_publish {
 	struct slice msg_id;                   /* empty: none. Remembered for duplicate_window */
 	enum { STREAM_ROLLUP_NONE, STREAM_ROLLUP_SUBJECT, STREAM_ROLLUP_ALL } rollup;
 	bool is_delayed; /* its header says until when (thebes/stream/schedules.h) */
+	bool is_fired;   /* a delayed message that is due: its id and payload count from when it was sent */
 	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */
 	struct fingerprint id_fingerprint, payload_fingerprint;
 	const struct stream_preview *preview; /* borrowed; may be NULL */

@@ -5,12 +5,13 @@
 #ifndef THEBES_STREAM_SCHEDULES_H
 #define THEBES_STREAM_SCHEDULES_H
 
+#include "thebes/own_headers.h"
 #include "thebes/stream/read.h"
 
 #define SCHEDULE_KEY SLICE("Nats-Schedule")
 #define SCHEDULER_KEY SLICE("Nats-Scheduler")
 #define SCHEDULE_NEXT_KEY SLICE("Nats-Schedule-Next")
-#define DELAYED_KEY SLICE("Thebes-Delayed") /* of a fired message: the sequence of its waiting copy */
+#define DELAYED_KEY SLICE(DELAYED_HEADER)
 #define SCHEDULE_NEVER INT64_MAX
 enum { SCHEDULES_MAX = 10 * 1000 * 1000 }; /* of a stream, for a further delayed message */
 /* The record of a recurring job (thebes/recurring.h) is a delayed message with this time, in the year 2262. */
@@ -43,6 +44,7 @@ uint64_t stream_recurring_count(const struct stream *s);               /* stream
 uint64_t stream_recurring_next(const struct stream *s, uint64_t from); /* the lowest sequence from there on; 0: none */
 /* Returns true for a schedule of a station. It is no job: groups skip it, and it needs no interest to stay. */
 bool stream_is_station_schedule(const struct stream *s, uint64_t seq);
+bool stream_config_is_of_station(const struct stream_config *c); /* its name is that of a partition */
 /* Returns the number of those above a sequence. The result may be too low if it is 1,000. */
 uint64_t stream_station_schedules_after(const struct stream *s, uint64_t seq);
 /* Of the sequences first..last, none of which is live, returns the lowest from which on none is known to have had a live

@@ -131,7 +131,7 @@ static bool cancellation_is_allowed(struct api_request *r, const struct station 
 static uint64_t cancellation_find(const struct api_request *r, const struct stream *s)
 {
 	const struct slice id = buf_slice(&cancellation_of(r)->id);
-	return id.n ? stream_duplicate_by_id(s, &(struct stream_publish) { .msg_id = id }) : r->seq;
+	return id.n ? stream_find_job(s, id) : r->seq;
 }
 
 static void cancellation_synced(struct stream_req *q);

@@ -3,6 +3,7 @@
 #include "cli_internal.h"
 
 #include "thebes/js_error.h"
+#include "thebes/own_headers.h"
 #include "thebes/priorities.h"
 #include "thebes/base/command_words.h"
 #include "thebes/recurring.h"
@@ -30,8 +31,7 @@ bool schedule_header_add(const struct options *o, struct buf *to)
 	if (has_time) time_print(&value, at_ns);
 	if (has_delay) duration_print(&value, (int64_t)o->delay_ns);
 	if (value.n)
-		(void)header_append(
-			to, has_time ? SLICE("Thebes-Deliver-At") : SLICE("Thebes-Delay"), buf_slice(&value));
+		(void)header_append(to, has_time ? SLICE(DELIVER_AT_HEADER) : SLICE(DELAY_HEADER), buf_slice(&value));
 	buf_deinit(&value);
 	return true;
 }

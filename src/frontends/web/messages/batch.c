@@ -2,7 +2,10 @@
 /* Parses the body of a batch. */
 #include "messages/batch.h"
 
+#include "thebes/own_headers.h"
+#include "thebes/priorities.h"
 #include "thebes/station_messages.h"
+#include "thebes/stream/schedules.h"
 #include "thebes/wire.h"
 
 enum { DEPTH_MAX = 128 };
@@ -30,11 +33,33 @@ void web_batch_add(struct web_batch *b, const struct batch_item *item)
 	b->items[b->count++] = *item;
 }
 
+/* The leader may run an earlier version, which has no units above hours. */
+static bool message_delay_add(struct buf *block, struct slice value)
+{
+	struct buf hours = { 0 };
+	int64_t ns;
+	if (duration_parse(value, &ns) == OK) duration_print(&hours, ns);
+	const bool is_added = header_append(block, SLICE(DELAY_HEADER), hours.n ? buf_slice(&hours) : value);
+	buf_deinit(&hours);
+	return is_added;
+}
+
 bool message_header_add(struct buf *block, struct slice name, struct slice value)
 {
 	for (size_t i = 0; i < value.n; i++)
 		if (value.p[i] < ' ' && value.p[i] != '\t') return false;
+	name = header_name_normal(name);
+	if (slice_eq(name, SLICE(DELAY_HEADER))) return message_delay_add(block, value);
 	return (!slice_eq(name, SLICE(KEY_HEADER)) || message_key_is_valid(value)) && header_append(block, name, value);
+}
+
+const char *message_timing_problem(struct slice block)
+{
+	int64_t at_ns;
+	const bool has_timing =
+		header_get(block, SLICE(DELAY_HEADER)).p || header_get(block, SLICE(DELIVER_AT_HEADER)).p;
+	if (!has_timing || delay_parse(block, 0, &at_ns)) return NULL;
+	return "give either a delay such as 90s or 2d, or a time such as 2030-01-31T08:00:00Z";
 }
 
 /* ---- JSON ---- */
@@ -49,7 +74,7 @@ struct parser {
 	/* of the current message */
 	struct batch_item item;
 	struct buf header;
-	bool has_payload, is_base64;
+	bool has_payload, is_base64, has_timing;
 };
 typedef bool parser_fn(struct parser *p);
 
@@ -189,6 +214,17 @@ static bool parser_partition(struct parser *p)
 	       parser_fail(p, "must be a whole number from 1");
 }
 
+static bool parser_priority(struct parser *p)
+{
+	const bool is_text = parser_peek(p) == '"';
+	if (is_text && !parser_text(p)) return false;
+	const struct slice level = is_text ? buf_slice(&p->text) : parser_digits(p);
+	p->batch->needs_priorities = true;
+	const bool is_valid = level.n == 1 && level.p[0] >= '1' && level.p[0] <= '0' + PRIORITY_LAST;
+	return is_valid ? header_append(&p->header, SLICE(PRIORITY_HEADER), level)
+			: parser_fail(p, "must be " PRIORITY_FORM);
+}
+
 static bool parser_message_member(struct parser *p)
 {
 	struct slice name = buf_slice(&p->name);
@@ -197,7 +233,12 @@ static bool parser_message_member(struct parser *p)
 		return parser_span(p, &p->item.payload);
 	}
 	if (slice_eq(name, SLICE("id"))) return parser_header_as(p, SLICE("Nats-Msg-Id"));
-	if (slice_eq(name, SLICE("key"))) return parser_header_as(p, SLICE(KEY_HEADER));
+	if (slice_eq(name, SLICE("priority"))) return parser_priority(p);
+	for (const struct own_header *h = own_headers; h->name; h++) {
+		if (!h->field || !slice_eq_str(name, h->field)) continue;
+		p->has_timing |= h->is_timing;
+		return parser_header_as(p, slice_of_str(h->name));
+	}
 	if (slice_eq(name, SLICE("encoding"))) return parser_encoding(p);
 	if (slice_eq(name, SLICE("subject"))) return parser_span(p, &p->item.subject);
 	if (slice_eq(name, SLICE("partition"))) return parser_partition(p);
@@ -208,13 +249,18 @@ static bool parser_message_member(struct parser *p)
 static bool parser_message(struct parser *p)
 {
 	p->item = (struct batch_item) { 0 };
-	p->has_payload = p->is_base64 = false;
+	p->has_payload = p->is_base64 = p->has_timing = false;
 	buf_clear(&p->header);
 	if (!parser_items(p, '{', parser_message_member)) return false;
 	buf_clear(&p->text);
 	if (!p->has_payload || (p->is_base64 && !base64_decode(&p->text, web_batch_slice(p->batch, p->item.payload)))) {
 		buf_printf(p->problem, "message %zu: \"payload\" is %s", p->batch->count + 1,
 			p->has_payload ? "not base64" : "missing");
+		return false;
+	}
+	const char *problem = p->has_timing ? message_timing_problem(buf_slice(&p->header)) : NULL;
+	if (problem) {
+		buf_printf(p->problem, "message %zu: %s", p->batch->count + 1, problem);
 		return false;
 	}
 	if (p->is_base64) p->item.payload = web_batch_keep(p->batch, buf_slice(&p->text));

@@ -21,6 +21,7 @@ struct web_batch {
 	struct buf bytes;
 	struct batch_item *items; /* owned */
 	size_t count, capacity;
+	bool needs_priorities; /* a field has asked for one; a header alone does not */
 };
 void web_batch_deinit(struct web_batch *b);
 struct batch_span web_batch_keep(struct web_batch *b, struct slice bytes);
@@ -42,5 +43,7 @@ must_check enum err web_batch_parse(
 /* Appends a header to a block, which may be empty. Returns false if the name is no token, if the value has a control
  * character, or if it is an invalid key. */
 must_check bool message_header_add(struct buf *block, struct slice name, struct slice value);
+/* Returns NULL, or what is wrong with the delay or the time of delivery in a block. */
+const char *message_timing_problem(struct slice block);
 
 #endif

@@ -7,9 +7,11 @@
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/consumer_local.h"
+#include "thebes/own_headers.h"
 #include "thebes/priorities.h"
 #include "thebes/station_dead_letters.h"
 #include "thebes/station_messages.h"
+#include "thebes/stream/schedules.h"
 
 enum { TURN_MSGS_MAX = 1024 };
 #define IN_FLIGHT_BYTES (8 * MIB) /* one message may be larger */
@@ -346,7 +348,7 @@ void produce_start(struct produce *p, web_handler_fn *then)
 		web_fail(c, 400, "nothing was stored: %s %s", config->name, problem);
 		return;
 	}
-	if (p->needs_priorities && !config->stages.has_priorities) {
+	if (p->batch.needs_priorities && !config->stages.has_priorities) {
 		web_fail(c, 409, "nothing was stored: the station has no priorities; switch that setting on first");
 		return;
 	}
@@ -392,35 +394,32 @@ void produce_single_answer(struct web_call *c)
 	buf_deinit(&answer);
 }
 
-/* Adds the message header `name` from a parameter, or else from a header of the request. */
-static bool single_header_add(
-	struct web_call *c, struct buf *block, struct slice name, const char *param, const char *header)
+/* Adds the message header `name` from a parameter, which may be NULL, or else from a header of the request. */
+static bool request_field_add(
+	struct web_call *c, struct buf *block, const char *name, const char *param, const char *header)
 {
-	struct slice value = web_has(c, param) ? slice_of_str(web_text(c, param)) : web_header(c, header);
-	if (!value.p || message_header_add(block, name, value)) return true;
-	web_fail(c, 400, "the %s must not be empty, have control characters, or begin or end with a blank", param);
+	struct slice value = param && web_has(c, param) ? slice_of_str(web_text(c, param)) : web_header(c, header);
+	if (!value.p || message_header_add(block, slice_of_str(name), value)) return true;
+	web_fail(c, 400, "the %s must not be empty, have control characters, or begin or end with a blank",
+		param ? param : header);
 	return false;
 }
 
-/* The header of the message has no units above hours. */
-static bool single_delay_add(struct web_call *c, struct buf *block)
+/* Returns false if it has ended the call. */
+static bool request_own_headers_add(struct produce *p, struct buf *block, bool is_batch)
 {
-	struct slice text = web_has(c, "delay") ? slice_of_str(web_text(c, "delay")) : web_header(c, "Thebes-Delay");
-	struct buf value = { 0 };
-	uint64_t ns;
-	int64_t signed_ns;
-	if (!text.p) return true;
-	if (duration_parse(text, &signed_ns) == OK && signed_ns >= 0) {
-		ns = (uint64_t)signed_ns;
-	} else if (!value_parse_duration(text, &ns) || ns > INT64_MAX) {
-		web_fail(c, 400, "the delay must be a duration such as 90s or 2d");
-		return false;
-	}
-	duration_print(&value, (int64_t)ns);
-	bool is_added = message_header_add(block, SLICE("Thebes-Delay"), buf_slice(&value));
-	ASSERT(is_added);
-	buf_deinit(&value);
-	return true;
+	struct web_call *c = p->call;
+	p->batch.needs_priorities |= web_has(c, "priority");
+	for (const struct own_header *h = own_headers; h->name; h++)
+		if (!(is_batch && h->is_for_one_only) && !request_field_add(c, block, h->name, h->field, h->name))
+			return false;
+
+	const struct slice delay = header_get(buf_slice(block), SLICE(DELAY_HEADER));
+	const char *problem = is_batch ? message_timing_problem(buf_slice(block)) : NULL;
+	if (delay.p && !value_parse_duration(delay, &(uint64_t) { 0 }))
+		problem = "the delay must be a duration such as 90s or 2d";
+	if (problem) web_fail(c, 400, "%s", problem);
+	return !problem;
 }
 
 /* Appends the request's headers that the station names, in its spelling: conditions compare names exactly. The setting was
@@ -440,11 +439,18 @@ static void kept_headers_print(struct buf *block, struct web_call *c)
 	partitions_deinit(&station);
 }
 
-/* Gives each message those headers, unless it has its own with that name. Returns false if it has ended the call. */
-static bool produce_keep_headers(struct produce *p)
+static bool message_overrides(struct slice own, struct slice name)
+{
+	const struct own_header *h = own_header_find(name);
+	return own.n && (h && h->is_timing ? header_has_delay(own) : header_get(own, name).p != NULL);
+}
+
+/* Gives each message those headers and the block `shared`, unless it has its own. Returns false if it has ended the call. */
+static bool produce_keep_headers(struct produce *p, struct slice shared)
 {
 	struct buf kept = { 0 }, block = { 0 };
 	struct slice name, value;
+	buf_append_slice(&kept, shared);
 	kept_headers_print(&kept, p->call);
 	const bool fits = kept.n * p->batch.count <= WEB_BATCH_BYTES_MAX;
 	for (size_t i = 0; fits && kept.n && i < p->batch.count; i++) {
@@ -452,7 +458,7 @@ static bool produce_keep_headers(struct produce *p)
 		buf_clear(&block);
 		buf_append_slice(&block, own);
 		for (size_t at = 0; header_next(buf_slice(&kept), &at, &name, &value);)
-			if (!own.n || !header_get(own, name).p) (void)header_append(&block, name, value);
+			if (!message_overrides(own, name)) (void)header_append(&block, name, value);
 		p->batch.items[i].header = web_batch_keep(&p->batch, buf_slice(&block));
 	}
 	if (!fits) web_fail(p->call, 413, "nothing was stored: the kept headers of so many messages are too large");
@@ -465,18 +471,15 @@ void rest_message_produce(struct web_call *c)
 {
 	struct produce *p = produce_new(c);
 	struct buf header = { 0 };
-	p->needs_priorities = web_has(c, "priority");
-	if (single_header_add(c, &header, SLICE("Nats-Msg-Id"), "id", "Idempotency-Key") &&
-		single_header_add(c, &header, SLICE(KEY_HEADER), "key", KEY_HEADER) && single_delay_add(c, &header) &&
-		single_header_add(c, &header, SLICE("Thebes-Deliver-At"), "at", "Thebes-Deliver-At") &&
-		single_header_add(c, &header, SLICE(PRIORITY_HEADER), "priority", PRIORITY_HEADER) &&
-		message_headers_of_request(c, &header) && message_fits(c, header.n + c->body.n)) {
+	if (request_field_add(c, &header, "Nats-Msg-Id", "id", "Idempotency-Key") &&
+		request_own_headers_add(p, &header, false) && message_headers_of_request(c, &header) &&
+		message_fits(c, header.n + c->body.n)) {
 		struct batch_item item = { .partition = web_number(c, "partition") };
 		item.payload = web_batch_keep(&p->batch, c->body);
 		item.header = web_batch_keep(&p->batch, buf_slice(&header));
 		item.subject = web_batch_keep(&p->batch, slice_of_str(web_text(c, "subject")));
 		web_batch_add(&p->batch, &item);
-		if (produce_keep_headers(p)) produce_start(p, produce_single_answer);
+		if (produce_keep_headers(p, SLICE_NULL)) produce_start(p, produce_single_answer);
 	}
 	buf_deinit(&header);
 }
@@ -508,9 +511,10 @@ static bool batch_refuses_headers(struct web_call *c)
 	const struct slice prefix = SLICE("Thebes-Header-");
 	struct slice name, value;
 	for (struct slice lines = http_header_lines(c->exchange); request_header_next(&lines, &name, &value);) {
+		const struct own_header *own = own_header_find(name);
 		const char *member = NULL;
 		if (slice_eq_nocase(name, SLICE("Idempotency-Key"))) member = "id";
-		if (slice_eq_nocase(name, SLICE(KEY_HEADER))) member = "key";
+		if (own && own->is_for_one_only) member = own->field;
 		if (slice_eq_nocase(slice_first(name, prefix.n), prefix)) member = "headers";
 		if (!member) continue;
 		web_fail(c, 400,
@@ -526,7 +530,10 @@ void rest_messages_produce(struct web_call *c)
 {
 	if (batch_refuses_headers(c)) return;
 	struct produce *p = produce_new(c);
-	if (produce_parse(p, strcmp(web_text(c, "format"), "lines") == 0 ? BATCH_LINES : BATCH_MESSAGES) &&
-		produce_keep_headers(p))
+	struct buf shared = { 0 };
+	if (request_own_headers_add(p, &shared, true) &&
+		produce_parse(p, strcmp(web_text(c, "format"), "lines") == 0 ? BATCH_LINES : BATCH_MESSAGES) &&
+		produce_keep_headers(p, buf_slice(&shared)))
 		produce_start(p, batch_answer);
+	buf_deinit(&shared);
 }

@@ -35,7 +35,6 @@ struct produce {
 	size_t in_flight_bytes;
 	bool has_stopped;
 	web_handler_fn *then;
-	bool needs_priorities;
 };
 /* Makes the state of the call. The caller fills the batch. */
 struct produce *produce_new(struct web_call *c);

@@ -127,6 +127,7 @@ void consumer_log(struct consumer *c)
 		while (log_part(c)) continue;
 	}
 	if (c->log.late_acks.n) consumer_log_late_acks(c);
+	if (c->log.has_unlogged_coverage) coverage_log(c);
 }
 
 void consumer_log_acks(struct consumer *c)
@@ -374,6 +375,7 @@ static void delivery_take_back(struct consumer *c, struct pending *p)
 	if (--p->count == 1) c->pending.redelivered_count--;
 	receiver_unref(p->receiver);
 	p->receiver = NULL;
+	p->lease_cseq = 0;
 	list_remove_if_linked(&p->link_by_silence);
 	consumer_unschedule(p); /* it may be parked by now */
 	pending_retry_after(p, 0);
@@ -442,6 +444,12 @@ static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
 	return true;
 }
 
+static bool delivery_is_superseded(const struct delivery *d, const struct pending *p)
+{
+	if (!p || p->sseq != d->sseq || pending_ack_is_made_up(p, d->stored_ns)) return false;
+	return pending_is_leased_to_other(p, d->count, d->cseq);
+}
+
 /* Handles an ack by its payload. Advisories are sent last, because their receivers may call this module again. */
 static void apply_kind(struct consumer *c, const struct delivery *d, struct slice payload, struct slice reason,
 	struct slice reply, struct sink *from)
@@ -456,6 +464,11 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 			consumer_pull(c, slice_trimmed(rest), reply, from);
 		else
 			consumer_refuse_stale_ack(c, reply, sink_audience(from, reply));
+		return;
+	}
+
+	if (!is_ack && delivery_is_superseded(d, p)) {
+		answer_when_applied(c, d->sseq, false, reply, sink_audience(from, reply));
 		return;
 	}
 

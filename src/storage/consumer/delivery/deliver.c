@@ -82,7 +82,7 @@ static struct pending *consumer_choose_resent(struct consumer *c)
 	if (!consumer_has_pending_capacity(c) || !order_can_hold(c)) return NULL;
 	const struct dead_letter *l =
 		consumer_has_priorities(c) ? lanes_next_resent(c, consumer_urgent_lane(c)) : consumer_next_resent(c);
-	return l ? consumer_take_resent(c, l) : NULL;
+	return l && !consumer_will_reach(c, l) ? consumer_take_resent(c, l) : NULL;
 }
 
 /* Delivers the messages of one read. Returns true if more may follow. */
@@ -182,7 +182,7 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 
 bool consumer_deliver(struct consumer *c, uint64_t *work)
 {
-	if (consumer_is_frozen(c)) return false;
+	if (!consumer_is_serving(c)) return false;
 	consumer_push_update(c);
 	lanes_configure(c);
 	if (c->rate.interval_ns) rate_count_partitions(c->set);

@@ -34,6 +34,14 @@ void consumer_end_pending(struct pending *p);
 /* stale_acks.c: returns true if the stored time in an ack is not that of the message. `p` may be NULL, or another one. */
 bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns);
 void consumer_refuse_stale_ack(struct consumer *c, struct slice reply, enum msg_audience audience);
+/* Returns true if a client has made the subject of the ack itself, so that its numbers name no delivery. */
+bool pending_ack_is_made_up(const struct pending *p, int64_t time_ns);
+
+/* leases.c */
+/* Returns true if the delivery with this count and consumer sequence is superseded. */
+bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq);
+void consumer_grant_leases(struct consumer *c);             /* and schedules all pending messages */
+uint64_t pending_granted_lease_ns(const struct pending *p); /* what is left of that lease */
 
 /* confirm.c */
 void request_confirm(struct request *q);
@@ -145,6 +153,12 @@ bool where_is_kept(const struct consumer *c, const struct consumer_config *next)
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);
 bool where_surely_matches(struct consumer *c, const struct stream_msg *m); /* false if it cannot be evaluated */
+/* For any condition. The first returns false while the schema is missing. The second returns `if_unknown` if the condition
+ * cannot be evaluated, and adds the cost to *work. */
+must_check bool condition_bind(
+	const struct consumers *consumers, const struct expr *condition, struct expr_input *input);
+bool condition_test(const struct expr *condition, struct expr_input *input, const struct stream_msg *m, bool if_unknown,
+	uint64_t *work);
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */
 
 /* pause.c */

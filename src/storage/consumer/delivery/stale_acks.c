@@ -19,6 +19,11 @@ static bool ack_time_is_made_up(const struct consumer *c, int64_t time_ns)
 	return time_ns >= stream_leader_since_ns(c->set->stream) && !time_is_ahead(time_ns, io_wall_ns(c->set->io));
 }
 
+bool pending_ack_is_made_up(const struct pending *p, int64_t time_ns)
+{
+	return p->stored_ns ? p->stored_ns != time_ns : time_ns < STORED_TIME_MIN_NS;
+}
+
 bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns)
 {
 	struct epochs epochs;

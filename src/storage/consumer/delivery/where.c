@@ -94,11 +94,16 @@ void consumers_set_filter_source(struct consumers *consumers, bool (*bind)(void 
 	consumers->bind_filter = bind;
 }
 
+bool condition_bind(const struct consumers *consumers, const struct expr *condition, struct expr_input *input)
+{
+	return !consumers->bind_filter || consumers->bind_filter(consumers->wake_arg, input) ||
+	       !(expr_needs(condition) & EXPR_NEEDS_FIELDS);
+}
+
 bool where_bind(struct consumer *c)
 {
 	struct where *w = &c->where;
-	w->awaits_schema = w->condition && c->set->bind_filter && !c->set->bind_filter(c->set->wake_arg, w->input) &&
-			   expr_needs(w->condition) & EXPR_NEEDS_FIELDS;
+	w->awaits_schema = w->condition && !condition_bind(c->set, w->condition, w->input);
 	return !w->awaits_schema;
 }
 
@@ -118,19 +123,23 @@ static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64
 	return matches;
 }
 
-/* Evaluates the filter without counting the message. Returns `if_unknown` if it cannot be evaluated. */
+bool condition_test(const struct expr *condition, struct expr_input *input, const struct stream_msg *m, bool if_unknown,
+	uint64_t *work)
+{
+	enum expr_truth truth;
+	expr_input_set(input, m->subject, m->header, m->payload);
+	expr_input_set_time(input, m->time_ns);
+	const char *failure = expr_test(condition, input, &truth);
+	*work += SKIP_WORK + expr_input_work(input);
+	expr_input_set(input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
+	return failure ? if_unknown : truth == EXPR_TRUE;
+}
+
+/* Evaluates the filter without counting the message. */
 static bool where_test(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work)
 {
-	struct where *w = &c->where;
-	enum expr_truth truth;
-	if (!w->condition) return true;
-	if (!where_bind(c)) return if_unknown;
-	expr_input_set(w->input, m->subject, m->header, m->payload);
-	expr_input_set_time(w->input, m->time_ns);
-	const char *failure = expr_test(w->condition, w->input, &truth);
-	*work += SKIP_WORK + expr_input_work(w->input);
-	expr_input_set(w->input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
-	return failure ? if_unknown : truth == EXPR_TRUE;
+	if (!c->where.condition) return true;
+	return where_bind(c) ? condition_test(c->where.condition, c->where.input, m, if_unknown, work) : if_unknown;
 }
 
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work)

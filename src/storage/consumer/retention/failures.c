@@ -13,6 +13,7 @@
 #include "state/state.h"
 #include "thebes/consumer_message.h"
 #include "thebes/nak_reason.h"
+#include "thebes/own_headers.h"
 
 #include <stdlib.h>
 
@@ -29,10 +30,7 @@ bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
 
 /* ---- failures ---- */
 
-struct slice nak_reason_of(struct slice header)
-{
-	return header.n ? header_get(header, SLICE(NAK_REASON_HEADER)) : SLICE_NULL;
-}
+struct slice nak_reason_of(struct slice header) { return header_get_in_any_case(header, SLICE(NAK_REASON_HEADER)); }
 
 void nak_reason_print(struct buf *to, struct slice reason)
 {
@@ -244,7 +242,11 @@ void consumers_on_resend_ended(void *arg, const struct dead_letter *l)
 {
 	struct consumer *c = consumers_find(arg, l->group);
 	struct pending *p = c ? pending_find(c, l->seq) : NULL;
-	if (!p || stream_is_live(c->set->stream, l->seq)) return;
+	if (!p) return;
+	const bool has_begun =
+		p->count > 0 || p->logged || list_is_linked(&p->link_by_log) || p->acking || !p->is_resent;
+	if (has_begun && stream_is_live(c->set->stream, l->seq)) return;
+
 	bool was_logged = p->logged;
 	pending_free(p);
 	if (was_logged) consumer_update_floor(c);
@@ -260,6 +262,12 @@ const struct dead_letter *consumer_next_resent(struct consumer *c)
 		pending_find(c, l->seq))
 		c->leader.resent_from = l->seq + 1;
 	return l;
+}
+
+bool consumer_will_reach(const struct consumer *c, const struct dead_letter *l)
+{
+	return !consumer_has_taken(c, l->seq) && stream_is_live(c->set->stream, l->seq) &&
+	       consumer_will_deliver(c, l->seq, l->subject);
 }
 
 struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l)

@@ -4,7 +4,8 @@
  *
  *   no group would get a new message                 it is refused (consumers_would_take)
  *   the last group of a stored message is removed    it stays for the next group (consumers_on_has_interest)
- *   the filters of all its groups have changed       each group that skips it makes a dead letter (where.c)
+ *   the filters of all its groups have changed       each group that skips it makes a dead letter (where.c), unless one
+ *                                                    has taken it with an earlier filter (coverage.c)
  *
  * Flows and mirrors are internal readers. Their consumers keep the jobs that they have not read, but run none, so they
  * are no groups. Applying an ack does not know that difference, and must stay the same in every version. So the leader
@@ -70,12 +71,24 @@ static bool is_no_filtered_taker(struct consumer *c, void *arg)
 	return search_passes_over(s, c) || !where_may_match(c, s->msg, &s->work);
 }
 
+/* The present subjects of such a group need not match, so the search visits all groups. */
+static bool search_finds_earlier_taker(const struct consumers *consumers, struct taker_search *s)
+{
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (c != s->except && !c->leader.deleting && coverage_has_matched(c, s->msg, true, &s->work))
+			return true;
+	}
+	return false;
+}
+
 bool consumers_find_taker(
 	const struct consumers *consumers, const struct stream_msg *m, const struct consumer *except, uint64_t *work)
 {
 	struct taker_search s = { m, except, 0 };
 	const bool is_found = !interest_each(consumers, m->subject, is_no_unfiltered_taker, &s) ||
-			      !interest_each(consumers, m->subject, is_no_filtered_taker, &s);
+			      !interest_each(consumers, m->subject, is_no_filtered_taker, &s) ||
+			      search_finds_earlier_taker(consumers, &s);
 	*work += s.work;
 	return is_found;
 }
@@ -104,15 +117,6 @@ const struct consumer *consumers_first_group(const struct consumers *consumers)
 
 /* ---- messages that no consumer needs ---- */
 
-/* A follower does not know how far the leader has skipped. */
-void consumer_on_filter_change(struct consumer *c)
-{
-	struct stream_state stream;
-	stream_state(c->set->stream, &stream);
-	c->applied.covered_from_sseq = u64_max(
-		c->applied.covered_from_sseq, (c->set->leading ? consumer_highest_taken(c) : stream.last_seq) + 1);
-}
-
 /* Returns true for a group that has had its present filters since before it reached the message. */
 static bool consumer_covers(const struct consumer *c, uint64_t seq)
 {
@@ -127,7 +131,12 @@ static bool may_have_left_out(struct consumer *c, void *arg)
 
 bool consumers_have_finished(const struct consumers *consumers, const struct stream_msg *m)
 {
-	return !interest_each(consumers, m->subject, may_have_left_out, &(struct taker_search) { .msg = m });
+	if (!interest_each(consumers, m->subject, may_have_left_out, &(struct taker_search) { .msg = m })) return true;
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!consumer_needs(c, m->seq) && coverage_has_matched(c, m, false, &(uint64_t) { 0 })) return true;
+	}
+	return false;
 }
 
 struct job_range consumers_finished_range(const struct consumers *consumers)
@@ -136,8 +145,8 @@ struct job_range consumers_finished_range(const struct consumers *consumers)
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		const uint64_t last = u64_max(c->applied.delivered_sseq, c->applied.ahead.highest_sseq);
-		if (!consumer_covers(c, last)) continue;
-		range.first = u64_min(range.first, c->applied.covered_from_sseq);
+		if (!consumer_is_group(c) || last < coverage_first_seq(c)) continue;
+		range.first = u64_min(range.first, coverage_first_seq(c));
 		range.end = u64_max(range.end, last + 1);
 	}
 	return range;

@@ -17,7 +17,6 @@ bool consumers_have_finished(const struct consumers *consumers, const struct str
 struct job_range consumers_finished_range(const struct consumers *consumers); /* that function is false outside */
 /* On the leader: returns true if this is the ack of an internal reader that must not remove its job. */
 bool queue_keeps(const struct pending *p);
-void consumer_on_filter_change(struct consumer *c);
 void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config);
 
 #endif

@@ -25,6 +25,20 @@ extern const struct stream_consumer_ops consumer_stream_ops;
 /* Returns true if the consumer has not finished this message of a matching subject, as of the applied records. */
 bool consumer_needs(const struct consumer *c, uint64_t seq);
 
+/* coverage.c */
+void coverage_configure(struct consumer *c); /* sets c->coverage and covered_from_sseq from the configuration */
+void coverage_free(struct consumer *c);
+void coverage_begin(struct consumer *c); /* gives a group of a queue its coverage, if it has none */
+/* Call it while the entry `index` is applied, before the filters are replaced. */
+void consumer_on_filter_change(struct consumer *c, uint64_t index);
+void coverage_lead(struct consumer *c);
+void coverage_log(struct consumer *c);
+void coverage_apply(struct consumer *c, uint64_t index, uint64_t end); /* a COVERED record */
+uint64_t coverage_first_seq(const struct consumer *c);                 /* of which anything is known */
+/* Returns true if the group has taken this job before covered_from_sseq, and with a filter that matches it. */
+bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work);
+void consumer_backup_set_coverage(struct consumer_backup *b, struct slice coverage); /* after `config` is set */
+
 /* failures.c */
 const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq); /* NULL */
 bool consumer_is_resent(const struct consumer *c, uint64_t sseq);
@@ -42,6 +56,8 @@ void consumer_apply_late_acks(struct consumer *c, struct slice acks);
 /* Applies the end of a delivery: adds the dead letter, or with DEAD_NONE removes it. */
 void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome);
 const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is not pending yet; NULL */
+/* Returns true if the consumer will read the message as a new one, as after a reset. That delivery is also the resend. */
+bool consumer_will_reach(const struct consumer *c, const struct dead_letter *l);
 struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l); /* makes it pending and due */
 uint64_t consumer_resent_waiting(const struct consumer *c); /* number of those that are not pending yet */
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c);

@@ -19,6 +19,7 @@
 #include "scheduling/keys.h"
 
 #include "thebes/json.h"
+#include "thebes/own_headers.h"
 #include "thebes/setting_table.h"
 
 enum { HELD_MAX = 50000 };
@@ -44,7 +45,7 @@ static bool order_parse(const json_t *value, struct slice *header)
 static const char *order_read(const struct consumer_config *c, struct order *o, bool *has_keys)
 {
 	json_t *by = consumer_setting_new(c, "ordered_by"), *limit = consumer_setting_new(c, "per_key");
-	struct slice header = SLICE("Thebes-Key");
+	struct slice header = SLICE(KEY_HEADER);
 	uint64_t slots = 0;
 	const char *problem = NULL;
 	if (by && !order_parse(by, &header))
@@ -222,7 +223,7 @@ void order_release_key(struct pending *p)
 static bool order_hash(const struct order *o, const struct stream_msg *m, uint64_t *hash)
 {
 	struct slice key = m->subject;
-	if (o->header[0]) key = m->header.n ? header_get(m->header, slice_of_str(o->header)) : SLICE_NULL;
+	if (o->header[0]) key = header_get_stored(m->header, slice_of_str(o->header));
 	if (key.n) *hash = hash_bytes(key.p, key.n, o->keys.seed);
 	return key.n > 0;
 }

@@ -42,7 +42,7 @@ void consumer_schedule(struct pending *p, uint64_t delay_ns);
 void pending_set_priority(struct pending *p, struct slice subject); /* of one that lacks it */
 void consumer_unschedule(struct pending *p);
 /* Schedules the redelivery of all pending messages: after their ack wait, counted from the last delivery, or at the
- * time that a client requested. Call it when leadership begins or the ack wait changes. */
+ * time that a client requested. Call it when the ack wait changes. */
 void consumer_reschedule(struct consumer *c);
 void pending_reschedule(struct pending *p); /* the same for one; a message that was never delivered is due at once */
 uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count); /* the wait after delivery number `count` */

@@ -85,6 +85,7 @@ void consumer_backup_print(struct buf *b, const struct consumer *c)
 	print_ahead(b, c);
 	json_end_object(b);
 	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
+	if (c->config.coverage) json_put_str(b, COVERAGE_KEY, c->config.coverage);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
 	if (c->config.is_local) json_put_u64(b, "thebes_missed", c->applied.missed_count);
 	json_end_object(b);
@@ -255,6 +256,7 @@ bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct 
 	good = good && consumer_backup_set_config(b, name, slice_of_str(text), s, e);
 	struct slice owner = slice_of_str(json_string_value(js_json_get(root, "thebes_owner")));
 	if (good && owner.n) consumer_backup_set_owner(b, owner);
+	if (good) consumer_backup_set_coverage(b, json_slice(js_json_get(root, COVERAGE_KEY)));
 	b->is_local = json_is_true(js_json_get(root, LOCAL_KEY));
 	if (!js_json_u64(js_json_get(root, "thebes_missed"), &b->missed_count)) b->missed_count = 0;
 	consumer_backup_finish(b);

@@ -40,6 +40,7 @@ static void pendings_step_down(struct consumer *c)
 		list_remove_if_linked(&p->link_by_log);
 		if (p->acking) c->pending.acking_count--;
 		p->acking = p->changed = false;
+		p->lease_cseq = 0;
 		p->queue = QUEUE_DUE;
 		pending_release_room(p);
 		p->ending = ENDING_ACKED;
@@ -63,6 +64,22 @@ static void pendings_mark_resent(struct consumer *c)
 	}
 }
 
+static void consumer_begin_serving(struct consumer *c)
+{
+	c->leader.was_frozen = consumer_is_frozen(c);
+	if (!c->leader.was_frozen) coverage_lead(c);
+	consumer_grant_leases(c);
+}
+
+bool consumer_is_serving(struct consumer *c)
+{
+	if (consumer_is_frozen(c))
+		c->leader.was_frozen = true;
+	else if (c->leader.was_frozen)
+		consumer_begin_serving(c);
+	return !c->leader.was_frozen;
+}
+
 void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
@@ -83,7 +100,8 @@ void consumer_lead(struct consumer *c, bool leading)
 		io_timer_stop(io, &c->log.timer);
 		io_timer_stop(io, &c->leader.pause_timer);
 		pin_end(c, NULL);
-		c->log.is_due = c->log.has_unlogged_skips = false;
+		c->log.is_due = c->log.has_unlogged_skips = c->log.has_unlogged_coverage = false;
+		c->leader.was_frozen = false;
 		c->where.unevaluated_count = c->where.logged_unevaluated_count;
 		if (!c->set->is_deleted) pendings_step_down(c);
 		c->leader.sent_cseq = c->applied.delivered_cseq;
@@ -101,7 +119,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	pendings_mark_resent(c);
 	rate_lead(c);
 	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
-	consumer_reschedule(c);
+	consumer_begin_serving(c);
 	consumer_await_answers(c);
 	consumer_push_begin(c);
 	consumer_resume_later(c);

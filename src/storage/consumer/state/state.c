@@ -17,6 +17,7 @@
  *   LATE_ACKS u64 sseq …: removes the dead letters of these messages
  *   STATE_AHEAD the head of ahead.h | u64 count | u64 sseq … | the content of STATE: it also takes these messages, which
  *           are ahead of its delivered sseq (format level 8)
+ *   COVERED u64 index | u64 sseq: the filters that this entry has set take all jobs from sseq on (format level 9)
  *
  * The delay counts from the record's time; further rows may follow (pending_note_append). ending: enum
  * pending_ending. An ack that leaves its job in the stream (work_queue.c, queue_groups.c) has no subject; with a
@@ -28,7 +29,7 @@
 #include "state/state.h"
 #include "retention/queue_groups.h"
 
-enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS, STATE_AHEAD };
+enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS, STATE_AHEAD, COVERED };
 enum { HEAD = 8, CREATE_HEAD = 32, STATE_HEAD = 24, DELIVERY_BYTES = 24, ACK_BYTES = 16, STATE_BYTES_MAX = 48 * 1024 };
 enum { FAILURE_BYTES = 6, ACKED_AND_KEPT = ENDING_VOID + 1 };
 
@@ -79,6 +80,13 @@ void record_late_acks(struct buf *b, uint32_t id, struct slice acks)
 {
 	record_head(b, LATE_ACKS, id);
 	buf_append_slice(b, acks);
+}
+
+void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq)
+{
+	record_head(b, COVERED, id);
+	buf_append_le64(b, index);
+	buf_append_le64(b, sseq);
 }
 
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last)
@@ -248,6 +256,7 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 		seq_set_keep(&c->applied.last_per_subject, live_mask_of,
 			consumers->stream); /* messages may have been removed since the record was made */
 	consumer_set_config(c, &config);
+	coverage_begin(c);
 	work_queue_on_created(c);
 	consumer_mark_changed(c);
 	if (consumers->leading) consumer_lead(c, true);
@@ -284,7 +293,7 @@ bool consumer_has_filters_of(const struct consumer *c, const struct consumer_con
 	return same;
 }
 
-static void consumer_apply_update(struct consumer *c, struct slice in)
+static void consumer_apply_update(struct consumer *c, uint64_t index, struct slice in)
 {
 	struct consumer_config config;
 	if (!consumer_config_parse_stored(&config, in)) return;
@@ -313,7 +322,10 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 		c->applied.ahead.unmatched_sseq = stream.last_seq;
 		is_narrowed = true;
 	}
-	if (is_narrowed || !where_is_kept(c, &config)) consumer_on_filter_change(c);
+	if (is_narrowed || !where_is_kept(c, &config)) consumer_on_filter_change(c, index);
+	mem_free(config.coverage);
+	config.coverage = c->config.coverage;
+	c->config.coverage = NULL;
 	if (config.priority_policy != PRIORITY_PINNED) pin_end(c, NULL);
 	consumer_push_end(c);
 	consumer_set_config(c, &config);
@@ -536,11 +548,12 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 	}
 	if (kind == RESTORE) consumer_apply_restore(consumers, id, rest);
 	if (!c) return;
-	if (kind == UPDATE) consumer_apply_update(c, rest);
+	if (kind == UPDATE) consumer_apply_update(c, index, rest);
 	if (kind == DELETE) local_on_deleted(c, index);
 	if (kind == DELETE) consumer_apply_delete(c);
 	if (kind == PAUSE && rest.n >= 8) consumer_apply_pause(c, (int64_t)le64_get(rest.p));
 	if (kind == LATE_ACKS) consumer_apply_late_acks(c, rest);
+	if (kind == COVERED && rest.n >= 16) coverage_apply(c, le64_get(rest.p), le64_get(rest.p + 8));
 	if (kind == STATE_AHEAD) consumer_apply_ahead(c, record_take_ahead(&rest));
 	if (kind == STATE || kind == STATE_AHEAD) {
 		consumer_apply_state(c, rest, time_ns);

@@ -35,6 +35,7 @@ void record_delete(struct buf *b, uint32_t id);
 void record_pause(struct buf *b, uint32_t id, int64_t until_ns);
 void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
+void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq);
 /* Append the chunk's value next (capture.c). */
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last);
 /* A summary of a record, for code that does not apply it. */
@@ -116,6 +117,8 @@ struct consumer *consumers_restore_chunk(
 /* leadership.c: begins or ends leadership. At its end, state that no record contains is discarded, and requests are dropped
  * without an answer. */
 void consumer_lead(struct consumer *c, bool leading);
+/* On the leader: returns false in a region's copy. After its promotion, begins as a new leader does. */
+bool consumer_is_serving(struct consumer *c);
 
 /* job_state.c */
 void pending_recount(struct pending *p); /* call it after each change of its count, phase, queue or end */

@@ -18,6 +18,7 @@
 
 #include "thebes/consumer_status.h"
 #include "thebes/lineage.h"
+#include "thebes/own_headers.h"
 #include "thebes/quota_payer.h"
 #include "thebes/stream/clock.h"
 #include "thebes/stream/memory.h"
@@ -169,6 +170,7 @@ static enum err firing_propose(struct station_resend *q, const struct msg *m)
 		}
 		e = stream_schedule_begin(s->stream, &a.publish, k->subject.n, k->uses_reserve);
 	} while (e == ERR_AGAIN);
+	a.publish.is_fired = k->due[k->at].is_delayed;
 	if (e == OK) e = firing_store(k, &a, verdict);
 	if (e == ERR_TOO_LARGE) firing_warn(k, "is discarded", "it is too large with its headers");
 	if (e != OK && e != ERR_TOO_LARGE) {
@@ -202,8 +204,8 @@ static void firing_failed(struct station_resend *q)
 /* Returns true for a header that has had its effect when the message was stored. */
 static bool header_is_spent(struct slice key, bool is_delayed)
 {
-	static const char *const prefixes[] = { "Nats-Schedule", "Nats-Expected-", "Nats-Batch-", "Thebes-Delay",
-		"Thebes-Deliver-At" };
+	static const char *const prefixes[] = { "Nats-Schedule", "Nats-Expected-", "Nats-Batch-", DELAY_HEADER,
+		DELIVER_AT_HEADER };
 	static const char *const of_schedules[] = { "Nats-Msg-Id", "msg-id", "Nats-TTL", "Nats-Rollup" };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (slice_has_prefix(key, slice_of_str(prefixes[i]))) return true;

@@ -5,6 +5,7 @@
 #include "thebes/expr_time.h"
 #include "thebes/js_json.h"
 #include "thebes/json_writer.h"
+#include "thebes/own_headers.h"
 #include "thebes/station_keys.h"
 
 const char *recurring_name_problem(const char *name)
@@ -53,7 +54,7 @@ static bool recurring_payload_print(struct buf *to, const json_t *definition)
 /* The server sets some of these. The others would refuse every firing but one, or put it off. */
 static bool recurring_header_is_reserved(struct slice key)
 {
-	static const char *const names[] = { "Nats-Msg-Id", "msg-id", KEY_HEADER, "Thebes-Delay", "Thebes-Deliver-At",
+	static const char *const names[] = { "Nats-Msg-Id", "msg-id", KEY_HEADER, DELAY_HEADER, DELIVER_AT_HEADER,
 		RECURRING_NAME_HEADER, RECURRING_DUE_HEADER };
 	static const char *const prefixes[] = { "Nats-Schedule", "Nats-Expected-", "Nats-Batch-" };
 	for (size_t i = 0; i < COUNT_OF(names); i++)
@@ -67,7 +68,7 @@ static bool recurring_header_is_reserved(struct slice key)
 static bool recurring_header_append(struct buf *to, struct slice key, const json_t *value)
 {
 	return json_is_string(value) && slice_find(json_slice(value), 0) < 0 &&
-	       header_append(to, key, json_slice(value));
+	       header_append(to, header_name_normal(key), json_slice(value));
 }
 
 static bool recurring_headers_print(struct buf *to, const json_t *definition, struct js_error *e)

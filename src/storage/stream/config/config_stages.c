@@ -93,7 +93,7 @@ static bool stage_key_parse(const struct setting *row, struct slice value, struc
 		if ((int64_t)value.n > row->max) return false;
 		if (value.n) memcpy(field, value.p, value.n);
 		return true;
-	case SETTING_DURATION: /* as in Go; 0 keeps the default */
+	case SETTING_DURATION: /* 0 keeps the default */
 		if (slice_eq(value, SLICE("0"))) return true;
 		if (row->zero_word && slice_eq_str(value, row->zero_word)) {
 			memcpy(field, &n, sizeof n);

@@ -4,7 +4,8 @@
  *   dead_letters.c          the table and its indexes
  *   dead_letters_apply.c    records, and their formats
  *   dead_letters_capture.c  values in the state store
- *   dead_letters_propose.c  the leader: requests, the policy, jobs */
+ *   dead_letters_propose.c  the leader: requests, the policy, jobs
+ *   dead_letters_purge.c    resent ones in a purge */
 #ifndef THEBES_STREAM_DEAD_LETTERS_INTERNAL_H
 #define THEBES_STREAM_DEAD_LETTERS_INTERNAL_H
 

@@ -7,6 +7,8 @@
 
 #include <assert.h>
 
+#include "thebes/stream/cancel.h"
+
 static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
 
 static uint64_t duplicate_find(
@@ -27,6 +29,15 @@ uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m
 	m->id_fingerprint = is_known ? m->preview->id_fingerprint : fingerprint_of_id(m->msg_id);
 	return duplicate_find(s, &s->machine.ids, m->id_fingerprint, s->machine.config.duplicate_window_ns,
 		FAULT_bug_ids_in_flight_unseen);
+}
+
+uint64_t stream_find_job(const struct stream *s, struct slice id)
+{
+	struct stream_publish m = { .msg_id = id };
+	const uint64_t sent_seq = stream_duplicate_by_id(s, &m);
+	if (s->machine.config.duplicate_window_ns == 0) return 0;
+	return u64_max(sent_seq, duplicate_find(s, &s->machine.ids, fingerprint_of_fired(m.id_fingerprint),
+					 s->machine.config.duplicate_window_ns, FAULT_bug_ids_in_flight_unseen));
 }
 
 /* Gives the hasher the stream's key, or a new one if the stream has none. */
@@ -96,7 +107,8 @@ void duplicates_add_proposed(struct stream *s, const struct stream_publish *m, c
 	struct slice id = stream_msg_id(r->headers);
 	if (id.n == 0) return;
 	bool is_known = fingerprint_is_set(m->id_fingerprint) && slice_eq(id, m->msg_id);
-	dedup_inflight_add(&s->machine.ids, is_known ? m->id_fingerprint : fingerprint_of_id(id), r->seq, r->time_ns);
+	const struct fingerprint of_id = is_known ? m->id_fingerprint : fingerprint_of_id(id);
+	dedup_inflight_add(&s->machine.ids, record_id_fingerprint(r, of_id), r->seq, r->time_ns);
 	buf_append_slice(&s->inflight.last_id, id);
 }
 

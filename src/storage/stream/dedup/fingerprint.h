@@ -38,6 +38,11 @@ static inline uint64_t fingerprint_hash(struct fingerprint f, uint64_t seed)
 }
 
 struct fingerprint fingerprint_of_id(struct slice id);
+/* A delayed message is remembered under this one when it is due. A cancellation looks for it, and a publish does not. */
+static inline struct fingerprint fingerprint_of_fired(struct fingerprint of_id)
+{
+	return (struct fingerprint) { ~of_id.low, of_id.high };
+}
 
 struct payload_hasher {               /* zeroed when new */
 	struct gcm128_context *ghash; /* owned, of OpenSSL; NULL: there is no key yet */

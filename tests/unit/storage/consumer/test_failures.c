@@ -32,13 +32,13 @@ static void refuse_and_resend(struct bed *b)
 	bed_ask_for(b, "$JS.API.DLS.RESEND.S", "{\"id\":1}", "\"success\":true");
 }
 
-static void resent_delivery_survives_a_purge_and_a_restart(void **state)
+static void resent_delivery_outlives_its_message_and_a_restart(void **state)
 {
 	struct bed b;
 	(void)state;
 	refuse_and_resend(&b);
 	pull(&b, 1);
-	bed_ask_for(&b, "$JS.API.STREAM.PURGE.S", "", "\"success\":true");
+	bed_ask_for(&b, "$JS.API.STREAM.MSG.DELETE.S", "{\"seq\":1,\"no_erase\":true}", "\"success\":true");
 	bed_restart(&b);
 	assert_int_equal(bed_number(&b, CONSUMER_INFO, "num_ack_pending"), 1);
 	sim_run_for(b.w.s, SECONDS(2));
@@ -49,7 +49,23 @@ static void resent_delivery_survives_a_purge_and_a_restart(void **state)
 	bed_close(&b);
 }
 
-static void new_consumer_of_the_name_has_one_pending_message_for_both_deliveries(void **state)
+static void purge_ends_a_resent_delivery(void **state)
+{
+	struct bed b;
+	(void)state;
+	refuse_and_resend(&b);
+	pull(&b, 1);
+	bed_ask_for(&b, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.b\"}", "\"purged\":0");
+	assert_int_equal(dead_count(&b), 1);
+	bed_ask_for(&b, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.a\"}", "\"purged\":1");
+	bed_kill(&b);
+	sim_run_for(b.w.s, SECONDS(2));
+	pull(&b, 0);
+	assert_int_equal(dead_count(&b), 0);
+	bed_close(&b);
+}
+
+static void new_consumer_of_the_name_gets_a_resent_message_once(void **state)
 {
 	struct bed b;
 	(void)state;
@@ -58,7 +74,7 @@ static void new_consumer_of_the_name_has_one_pending_message_for_both_deliveries
 	bed_ask_for(&b, "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
 		"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\"}}",
 		"\"name\":\"C\"");
-	pull(&b, 2);
+	pull(&b, 1);
 	assert_int_equal(bed_number(&b, CONSUMER_INFO, "num_ack_pending"), 1);
 	bed_ask_for(&b, b.got[0].reply, "+ACK", "");
 	assert_int_equal(dead_count(&b), 0);
@@ -169,8 +185,9 @@ static void ack_policy_all_does_not_apply_to_resent_messages(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(resent_delivery_survives_a_purge_and_a_restart),
-		cmocka_unit_test(new_consumer_of_the_name_has_one_pending_message_for_both_deliveries),
+	const struct CMUnitTest tests[] = { cmocka_unit_test(resent_delivery_outlives_its_message_and_a_restart),
+		cmocka_unit_test(purge_ends_a_resent_delivery),
+		cmocka_unit_test(new_consumer_of_the_name_gets_a_resent_message_once),
 		cmocka_unit_test(resent_message_ahead_of_the_consumer_skips_no_message),
 		cmocka_unit_test(ids_of_expired_messages_do_not_depend_on_updates_of_consumers),
 		cmocka_unit_test(ack_policy_all_does_not_apply_to_resent_messages),

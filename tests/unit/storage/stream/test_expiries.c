@@ -61,7 +61,7 @@ static void times_to_live(void **state)
 		const char *text;
 		int64_t seconds; /* 0: invalid */
 	} cases[] = { { "1", 1 }, { "1s", 1 }, { "1m30s", 90 }, { "1.9s", 1 }, { "never", -1 }, { "Never", -1 },
-		{ "0", 0 }, { "", 0 }, { "-5", 0 }, { "999ms", 0 }, { "1d", 0 }, { "99999999999999999999", 0 } };
+		{ "0", 0 }, { "", 0 }, { "-5", 0 }, { "999ms", 0 }, { "1d", 86400 }, { "99999999999999999999", 0 } };
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		int64_t seconds;

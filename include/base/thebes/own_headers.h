@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* own_headers — the headers `Thebes-…` with which a publisher instructs the server (docs/use/headers.md). They may come in
+ * any case. Each way in gives them the spelling of this table, so that all later code can compare names exactly. Part of
+ * the wire module. */
+#ifndef THEBES_OWN_HEADERS_H
+#define THEBES_OWN_HEADERS_H
+
+#include "thebes/base.h"
+
+#define KEY_HEADER "Thebes-Key"
+#define DELAY_HEADER "Thebes-Delay"
+#define DELIVER_AT_HEADER "Thebes-Deliver-At"
+#define PRIORITY_HEADER "Thebes-Priority"
+#define CAUSE_HEADER "Thebes-Cause"
+#define DELAYED_HEADER "Thebes-Delayed" /* set by the server: the sequence that a delayed message had before it fired */
+
+struct own_header {
+	const char *name;
+	const char *field;    /* the REST parameter, and the member of a message in a batch; NULL: there is none */
+	bool is_timing;       /* a message has at most one such header */
+	bool is_for_one_only; /* a REST batch cannot give it to all its messages */
+};
+extern const struct own_header own_headers[]; /* ends with a NULL name */
+
+const struct own_header *own_header_find(struct slice name); /* in any case; NULL */
+/* Returns the spelling of the table, or else `name`. */
+struct slice header_name_normal(struct slice name);
+/* Returns a publisher's block with the spelling of the table, and without DELAYED_HEADER. If that differs from `block`, it
+ * is built in the empty `out`. */
+struct slice header_normalize(struct slice block, struct buf *out);
+/* Like header_get, for a name that a user has chosen: also finds it in the spelling of the table. */
+struct slice header_get_stored(struct slice block, struct slice name);
+struct slice header_get_in_any_case(struct slice block, struct slice name);
+
+#endif

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "thebes/own_headers.h"
+
+#include "thebes/wire.h"
+
+const struct own_header own_headers[] = {
+	{ .name = KEY_HEADER, .field = "key", .is_for_one_only = true },
+	{ .name = DELAY_HEADER, .field = "delay", .is_timing = true },
+	{ .name = DELIVER_AT_HEADER, .field = "at", .is_timing = true },
+	{ .name = PRIORITY_HEADER, .field = "priority" },
+	{ .name = CAUSE_HEADER },
+	{ 0 },
+};
+
+static bool name_has_own_prefix(struct slice name)
+{
+	const struct slice prefix = SLICE("Thebes-");
+	return name.n > prefix.n && (name.p[0] | 0x20) == 't' && slice_eq_nocase(slice_first(name, prefix.n), prefix);
+}
+
+const struct own_header *own_header_find(struct slice name)
+{
+	if (!name_has_own_prefix(name)) return NULL;
+	for (const struct own_header *h = own_headers; h->name; h++)
+		if (slice_eq_nocase(name, slice_of_str(h->name))) return h;
+	return NULL;
+}
+
+struct slice header_name_normal(struct slice name)
+{
+	const struct own_header *h = own_header_find(name);
+	return h ? slice_of_str(h->name) : name;
+}
+
+/* Copies all other bytes as they are, because a block need not be well-formed. */
+struct slice header_normalize(struct slice block, struct buf *out)
+{
+	struct slice name, value;
+	size_t copied = 0;
+	ASSERT(out->n == 0);
+	for (size_t at = 0; header_next(block, &at, &name, &value);) {
+		if (!name_has_own_prefix(name)) continue;
+		const struct slice normal = header_name_normal(name);
+		const bool is_left_out = slice_eq_nocase(name, SLICE(DELAYED_HEADER));
+		if (!is_left_out && slice_eq(name, normal)) continue;
+
+		const size_t name_at = (size_t)(name.p - block.p);
+		buf_append(out, block.p + copied, name_at - copied);
+		if (!is_left_out) buf_append_slice(out, normal);
+		copied = is_left_out ? at : name_at + name.n;
+	}
+	if (copied == 0) return block;
+	buf_append_slice(out, slice_from(block, copied));
+	return buf_slice(out);
+}
+
+struct slice header_get_stored(struct slice block, struct slice name)
+{
+	const struct slice value = header_get(block, name);
+	const struct own_header *h = value.p ? NULL : own_header_find(name);
+	return h ? header_get(block, slice_of_str(h->name)) : value;
+}
+
+struct slice header_get_in_any_case(struct slice block, struct slice name)
+{
+	struct slice key, value;
+	for (size_t at = 0; header_next(block, &at, &key, &value);)
+		if (slice_eq_nocase(key, name)) return value;
+	return SLICE_NULL;
+}

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* own_headers — the headers `Thebes-…` with which a publisher instructs the server (docs/use/headers.md). They may come in
- * any case. Each way in gives them the spelling of this table, so that all later code can compare names exactly. Part of
- * the wire module. */
+/* own_headers — the headers `Thebes-…` with which a publisher instructs the server (docs/use/headers.md). They may come
+ * in any case. Each way in gives them the spelling of this table, so that all later code can compare names exactly.
+ * Part of the wire module. */
 #ifndef THEBES_OWN_HEADERS_H
 #define THEBES_OWN_HEADERS_H
 
@@ -25,8 +25,8 @@ extern const struct own_header own_headers[]; /* ends with a NULL name */
 const struct own_header *own_header_find(struct slice name); /* in any case; NULL */
 /* Returns the spelling of the table, or else `name`. */
 struct slice header_name_normal(struct slice name);
-/* Returns a publisher's block with the spelling of the table, and without DELAYED_HEADER. If that differs from `block`, it
- * is built in the empty `out`. */
+/* Returns a publisher's block with the spelling of the table, and without DELAYED_HEADER. If that differs from `block`,
+ * it is built in the empty `out`. */
 struct slice header_normalize(struct slice block, struct buf *out);
 /* Like header_get, for a name that a user has chosen: also finds it in the spelling of the table. */
 struct slice header_get_stored(struct slice block, struct slice name);

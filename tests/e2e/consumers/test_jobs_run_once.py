@@ -203,6 +203,25 @@ async def test_a_resent_job_that_its_group_reads_again_runs_once(node, connect, 
     assert len(queue.take() + queue.take()) == 2 and queue.count("dead") == 0
 
 
+async def test_a_running_resent_job_stays_with_its_worker_in_a_switch_and_a_restore(make_server, connect, tmp_path):
+    east, west, north = [await Region(make_server, connect, name).open() for name in ("east", "west", "north")]
+    origin = Queue(east.run).add("--ack-wait", "1h")
+    origin.send("mail")
+    await fail_and_resend(origin, east.nc, 1)
+    running = await pull(east.nc, b"+WPI")
+    origin.send("other")
+    await pull(east.nc, b"+ACK")  # its record has the first delivery too
+    good(east.run("backup", tmp_path / "backup"))
+    good(north.run("restore", tmp_path / "backup"))
+    await west.follow(east)
+    await west.promote()
+    for region in (west, north):
+        queue = Queue(region.run)
+        assert queue.count("running") == 1 and queue.take() == []
+        await region.nc.request(running.reply, b"+ACK", timeout=30)
+        assert queue.count("running") == 0 and lines(queue.run("dls", "ls", "jobs", "--json")) == []
+
+
 def test_a_delayed_job_does_not_renew_its_id_or_payload(node):
     queue = Queue.at(node).add("--dedup", "1s", "--dedup-content", "1s")
     assert queue.send_once("again", "--delay", "1100ms")

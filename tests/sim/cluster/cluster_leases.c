@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Leases in cluster_sim --retries 1, after its faults have ended. A worker hangs beyond the ack wait, and a second one gets
- * its job. Then the leader stays, steps down or crashes, or all nodes are off for longer than the ack wait. Each of these
- * histories meets each report of the first worker: nak, term or progress.
+/* Leases in cluster_sim --retries 1, after its faults have ended. A worker hangs beyond the ack wait, and a second one
+ * gets its job. Then the leader stays, steps down or crashes, or all nodes are off for longer than the ack wait. Each
+ * of these histories meets each report of the first worker: nak, term or progress.
  *
  *   LEASE CUT       nobody gets the job while the second worker has its lease, which a new leader grants in full
  *   LEASE TAKEN     also after the first worker's nak

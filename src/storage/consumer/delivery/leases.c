@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A delivery gives its worker a lease on the job, for the ack wait.
  *
- * - A later delivery supersedes the lease. A nak, term, return or report of progress for the earlier one is ignored. Its
- *   ack still counts, because the work is done.
+ * - A later delivery supersedes the lease. A nak, term, return or report of progress for the earlier one is ignored.
+ *   Its ack still counts, because the work is done.
  * - Workers cannot report progress without a leader, so each leader begins with a full lease for every running job.
  *
  * Consumers of plain streams behave as in nats-server, unless they have retry delays or keys. */

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A group of a queue does not record which of the jobs behind it it has run, and which it has skipped. That follows from
- * its start and from the filters that it had when it took each job. Its *coverage* keeps both, as a member of the stored
- * configuration, so that checkpoints and regions carry it:
+/* A group of a queue does not record which of the jobs behind it it has run, and which it has skipped. That follows
+ * from its start and from the filters that it had when it took each job. Its *coverage* keeps both, as a member of the
+ * stored configuration, so that checkpoints and regions carry it:
  *
  *   {"from": 1, "index": 70, "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
  *
  *   from     nothing is known of the jobs below it
  *   index    of the entry with the last change of filters
- *   earlier  the replaced filters, oldest first. When they were replaced, the group had taken all jobs below `passed`, and
- *            none from `end` on. Between the two, this filter or a later one has taken a job.
+ *   earlier  the replaced filters, oldest first. When they were replaced, the group had taken all jobs below `passed`,
+ *            and none from `end` on. Between the two, this filter or a later one has taken a job.
  *
- * Only the leader knows how far it has skipped. So a follower assumes the end of the stream, until a COVERED record lowers
- * that. A bound that is too high can only make a finished job look unfinished. */
+ * Only the leader knows how far it has skipped. So a follower assumes the end of the stream, until a COVERED record
+ * lowers that. A bound that is too high can only make a finished job look unfinished. */
 #include "delivery/delivery.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"

@@ -14,6 +14,7 @@
 #include "thebes/consumer_message.h"
 #include "thebes/nak_reason.h"
 #include "thebes/own_headers.h"
+#include "thebes/stream/sources.h"
 
 #include <stdlib.h>
 
@@ -278,6 +279,21 @@ struct pending *consumer_take_resent(struct consumer *c, const struct dead_lette
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;
+}
+
+bool consumers_restore_resent(const struct consumers *consumers)
+{
+	enum { RESTORED_RESENT_FORMAT_LEVEL = 9 };
+	return consumers->dead_letters && !stream_level_refusal(consumers->stream, RESTORED_RESENT_FORMAT_LEVEL);
+}
+
+void consumer_fit_resent(struct consumer *c)
+{
+	if (!consumers_restore_resent(c->set)) return;
+	LIST_EACH_SAFE (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!stream_is_live(c->set->stream, p->sseq) && !consumer_is_resent(c, p->sseq)) pending_free(p);
+	}
 }
 
 uint64_t consumer_resent_waiting(const struct consumer *c)

@@ -59,6 +59,10 @@ const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is n
 /* Returns true if the consumer will read the message as a new one, as after a reset. That delivery is also the resend. */
 bool consumer_will_reach(const struct consumer *c, const struct dead_letter *l);
 struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l); /* makes it pending and due */
+/* Returns true if a restored consumer may get pending messages that the stream lacks. Whether they are resent is known only
+ * when its last record is applied; consumer_fit_resent then frees the others. */
+bool consumers_restore_resent(const struct consumers *consumers);
+void consumer_fit_resent(struct consumer *c);
 uint64_t consumer_resent_waiting(const struct consumer *c); /* number of those that are not pending yet */
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c);
 /* For struct stream_consumer_ops. */

@@ -370,7 +370,8 @@ enum err consumers_restore_backup(
 	propose_head(&w);
 	for (size_t i = 0; i < from->msg_count; i++) {
 		const struct consumer_backup_msg *m = &from->msgs[i];
-		if (!message_is_live_or_in_flight(consumers->stream, m->sseq)) continue;
+		const bool may_be_resent = m->cseq && consumers_restore_resent(consumers);
+		if (!may_be_resent && !message_is_live_or_in_flight(consumers->stream, m->sseq)) continue;
 		if (m->cseq)
 			append_backup_pending(&b, &w, m);
 		else

@@ -282,6 +282,7 @@ static void consumer_apply_restore(struct consumers *consumers, uint32_t id, str
 	if (!c) return;
 	consumer_mark_changed(c);
 	if (le32_get(in.p + 4)) consumer_fit_ahead(c);
+	if (le32_get(in.p + 4)) consumer_fit_resent(c);
 	if (le32_get(in.p + 4) && consumers->leading) consumer_lead(c, true);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A resent dead letter is a waiting job again, although its message may have left the stream. So a user's purge removes it
- * like a message with its sequence and subject. Other dead letters stay.
+/* A resent dead letter is a waiting job again, although its message may have left the stream. So a user's purge removes
+ * it like a message with its sequence and subject. Other dead letters stay.
  *
  *   list the resent ones ─> purge the messages ─> drop the listed ones below its bound, one record at a time */
 #include "sweep.h"

@@ -13,6 +13,8 @@
 #include "state/state.h"
 #include "thebes/consumer_message.h"
 #include "thebes/nak_reason.h"
+#include "thebes/own_headers.h"
+#include "thebes/stream/sources.h"
 
 #include <stdlib.h>
 
@@ -29,10 +31,7 @@ bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
 
 /* ---- failures ---- */
 
-struct slice nak_reason_of(struct slice header)
-{
-	return header.n ? header_get(header, SLICE(NAK_REASON_HEADER)) : SLICE_NULL;
-}
+struct slice nak_reason_of(struct slice header) { return header_get_in_any_case(header, SLICE(NAK_REASON_HEADER)); }
 
 void nak_reason_print(struct buf *to, struct slice reason)
 {
@@ -244,7 +243,11 @@ void consumers_on_resend_ended(void *arg, const struct dead_letter *l)
 {
 	struct consumer *c = consumers_find(arg, l->group);
 	struct pending *p = c ? pending_find(c, l->seq) : NULL;
-	if (!p || stream_is_live(c->set->stream, l->seq)) return;
+	if (!p) return;
+	const bool has_begun =
+		p->count > 0 || p->logged || list_is_linked(&p->link_by_log) || p->acking || !p->is_resent;
+	if (has_begun && stream_is_live(c->set->stream, l->seq)) return;
+
 	bool was_logged = p->logged;
 	pending_free(p);
 	if (was_logged) consumer_update_floor(c);
@@ -262,6 +265,12 @@ const struct dead_letter *consumer_next_resent(struct consumer *c)
 	return l;
 }
 
+bool consumer_will_reach(const struct consumer *c, const struct dead_letter *l)
+{
+	return !consumer_has_taken(c, l->seq) && stream_is_live(c->set->stream, l->seq) &&
+	       consumer_will_deliver(c, l->seq, l->subject);
+}
+
 struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l)
 {
 	/* This consumer sequence leaves the floor where it is. */
@@ -270,6 +279,21 @@ struct pending *consumer_take_resent(struct consumer *c, const struct dead_lette
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;
+}
+
+bool consumers_restore_resent(const struct consumers *consumers)
+{
+	enum { RESTORED_RESENT_FORMAT_LEVEL = 9 };
+	return consumers->dead_letters && !stream_level_refusal(consumers->stream, RESTORED_RESENT_FORMAT_LEVEL);
+}
+
+void consumer_fit_resent(struct consumer *c)
+{
+	if (!consumers_restore_resent(c->set)) return;
+	LIST_EACH_SAFE (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!stream_is_live(c->set->stream, p->sseq) && !consumer_is_resent(c, p->sseq)) pending_free(p);
+	}
 }
 
 uint64_t consumer_resent_waiting(const struct consumer *c)

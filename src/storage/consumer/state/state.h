@@ -35,6 +35,7 @@ void record_delete(struct buf *b, uint32_t id);
 void record_pause(struct buf *b, uint32_t id, int64_t until_ns);
 void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
+void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq);
 /* Append the chunk's value next (capture.c). */
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last);
 void record_parts(struct buf *b, uint32_t id);    /* append the rest next (parts.c) */
@@ -123,6 +124,8 @@ struct consumer *consumers_restore_chunk(
  * without an answer. */
 void consumer_lead(struct consumer *c, bool leading);
 void consumer_adopt_position(struct consumer *c); /* after records of a region or a restore have moved it */
+/* On the leader: returns false in a region's copy. After its promotion, begins as a new leader does. */
+bool consumer_is_serving(struct consumer *c);
 
 /* job_state.c */
 void pending_recount(struct pending *p); /* call it after each change of its count, phase, queue or end */

@@ -238,7 +238,7 @@ struct conf_leaf {
 	size_t remote_count;
 	const char *min_version;
 	bool no_advertise, is_isolated;
-	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns;
+	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns, ping_interval_ns;
 };
 
 /* Another cluster that the gateway map lists. */

@@ -18,7 +18,8 @@ struct http_fetch_request {
 	struct slice headers;
 	struct slice body;
 	struct tls_context *tls; /* for https, with is_client and verify; NULL: only http */
-	uint64_t timeout_ns;     /* for everything, redirects included; 0: 30 s */
+	/* For everything, redirects included; 0: 30 s. It starts again while a large body makes progress, in either direction. */
+	uint64_t timeout_ns;
 	size_t body_bytes_max;   /* of the response; 0: 1 MiB */
 	unsigned redirects_max;  /* 0: a redirect is the result */
 	bool is_trusted;         /* the URL is the operator's: its own scheme, host and port need not be on the list */

@@ -194,6 +194,7 @@ struct conn {
 	bool was_throttled;    /* counted in net.throttled_count */
 	bool has_hung_up;      /* conn_check_hangup has found the peer gone */
 	bool ends_output;      /* conn_close_write waits for pending output */
+	bool has_read;         /* since the last conn_check_life */
 	uint8_t postponed_end; /* with input_ended while it is open: the enum conn_end that follows the saved input */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
@@ -212,6 +213,7 @@ struct conn {
 	} write; /* of the pending write (deadline.c) */
 	uint64_t memory_deadline_ns;
 	uint64_t written_bytes;                 /* of all completed writes */
+	uint64_t accepted_bytes;                /* by the peer, at the last conn_check_progress */
 	size_t congested_bytes;                 /* added to congested queues since its last wait */
 	struct conn_wait *wait;                 /* owned; set during CONN_PAUSE_CONGESTION */
 	struct conn_output_queue *output_queue; /* owned; NULL until conn_congestion */
@@ -259,6 +261,13 @@ uint64_t conn_idle_ns(const struct conn *c);
 /* Returns true if output is backed up and the peer is reading it. The peer is alive then, although a PING may wait
  * behind that output for a long time. */
 bool conn_is_draining(const struct conn *c);
+/* Returns true if the peer has accepted output since the previous call, and a backlog remains, here or in the kernel.
+ * Less than a backlog proves nothing: the kernel of a frozen process accepts that too. */
+bool conn_check_progress(struct conn *c);
+enum { NET_BACKLOG_BYTES_MIN = 4096 };
+/* For the timer that sends PINGs. Returns true if a missing PONG is no sign of a dead peer: since the previous call it
+ * has sent a byte, or conn_check_progress holds; or this side does not read. */
+bool conn_check_life(struct conn *c);
 
 /* For on_data when it leaves an operation unfinished: the total size of that operation. Reads then append directly
  * to the saved input, and may wait until there is space for all of it. This is dropped when input is consumed. */

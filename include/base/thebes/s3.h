@@ -27,7 +27,7 @@ struct s3_bucket {
 	 * has chosen the keys or the certificate authorities. Borrowed until the request ends. */
 	struct s3_role *role;
 	struct slice account;
-	uint64_t timeout_ns; /* of a request; 0: 30 s */
+	uint64_t timeout_ns; /* of a request without progress; 0: 30 s */
 };
 bool s3_bucket_name_is_valid(struct slice name);
 

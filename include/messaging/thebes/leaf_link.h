@@ -38,6 +38,7 @@ void leaf_link_free(struct leaf_link *k);                     /* without a callb
 struct leaf *leaf_link_connection(const struct leaf_link *k); /* NULL unless it is open */
 struct slice leaf_link_error(const struct leaf_link *k);      /* why it is not; empty before the first failure */
 uint64_t leaf_link_input_ns(const struct leaf_link *k);       /* when the open connection last received bytes */
+bool leaf_link_is_receiving(const struct leaf_link *k);       /* a part of a message has arrived */
 void leaf_link_redial(struct leaf_link *k, const char *why);
 
 /* ---- the side that accepts ---- */

@@ -30,7 +30,7 @@ struct http_channel *http_channel_open(
 struct http_channel *http_channel_take(
 	struct net *n, const struct http_channel_request *q, const struct http_channel_ops *ops, void *owner);
 
-struct conn *http_channel_conn(struct http_channel *ch); /* from on_ready on */
+struct conn *http_channel_conn(struct http_channel *ch); /* not open before on_ready */
 /* Returns true if a proxy reads the request, which then names its whole URL. Appends the proxy's header lines to
  * `headers`, which may be NULL. */
 bool http_channel_is_forwarded(const struct http_channel *ch, struct buf *headers);

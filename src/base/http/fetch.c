@@ -18,6 +18,8 @@ enum {
 	FETCH_BODY_BYTES_MAX = 1024 * 1024,
 	FETCH_DROPPED_BYTES_MAX = 16 * 1024 * 1024, /* of a body, with needs_only_status */
 	FETCH_SMALL_BYTES = 64 * 1024,
+	FETCH_PROGRESS_BYTES = 16 * 1024, /* of a response renew the timeout; a trickle does not */
+	FETCH_SAMPLES_PER_TIMEOUT = 8,    /* of the progress of a large request */
 };
 
 struct fetch_response {
@@ -34,7 +36,7 @@ struct http_fetch {
 	http_fetch_fn *done;
 	void *arg;
 	struct io_timer timer;
-	uint64_t deadline_ns;
+	uint64_t timeout_ns, deadline_ns;
 	struct io_task start;
 	struct http_channel *channel; /* owned; may be NULL */
 	bool is_reusing, was_repeated;
@@ -194,16 +196,21 @@ static void fetch_break(struct http_fetch *f, enum err e, const char *why)
 static void fetch_set_timer(struct http_fetch *f, uint64_t delay_ns_max)
 {
 	uint64_t now_ns = io_now_ns(f->net->io);
+	if (f->body.n > FETCH_PROGRESS_BYTES && !fetch_has_enough(f))
+		delay_ns_max = u64_min(delay_ns_max, f->timeout_ns / FETCH_SAMPLES_PER_TIMEOUT + 1);
 	io_timer_start(f->net->io, &f->timer, u64_min(f->deadline_ns - u64_min(now_ns, f->deadline_ns), delay_ns_max));
 }
 
-static void fetch_timed_out(struct io_timer *t)
+static void fetch_renew_deadline(struct http_fetch *f) { f->deadline_ns = io_now_ns(f->net->io) + f->timeout_ns; }
+
+static void fetch_on_timer(struct io_timer *t)
 {
 	struct http_fetch *f = CONTAINER_OF(t, struct http_fetch, timer);
+	if (f->channel && conn_check_progress(http_channel_conn(f->channel))) fetch_renew_deadline(f);
 	if (fetch_has_enough(f) && (f->response.status / 100 != 2 || !fetch_is_sending(f)))
 		fetch_succeed(f);
-	else if (fetch_has_enough(f) && io_now_ns(f->net->io) < f->deadline_ns)
-		fetch_set_timer(f, FETCH_BODY_WAIT_NS);
+	else if (io_now_ns(f->net->io) < f->deadline_ns)
+		fetch_set_timer(f, fetch_has_enough(f) ? FETCH_BODY_WAIT_NS : UINT64_MAX);
 	else
 		fetch_fail(f, ERR_TIMEOUT, "no complete response in time");
 }
@@ -286,6 +293,7 @@ static int fetch_on_body(llhttp_t *p, const char *at, size_t n)
 	struct fetch_response *r = &f->response;
 	size_t kept = size_min(n, f->body_bytes_max - r->body.n);
 	if (kept < n && !f->needs_only_status) return HPE_USER;
+	if ((r->body.n + kept) / FETCH_PROGRESS_BYTES > r->body.n / FETCH_PROGRESS_BYTES) fetch_renew_deadline(f);
 	buf_append(&r->body, at, kept);
 	r->dropped_bytes += n - kept;
 	return r->dropped_bytes > FETCH_DROPPED_BYTES_MAX && !fetch_is_sending(f) ? HPE_USER : 0;
@@ -489,13 +497,13 @@ struct http_fetch *http_fetch(struct net *n, const struct http_fetch_request *q,
 	*f = (struct http_fetch) { .net = n,
 		.done = done,
 		.arg = arg,
-		.timer.fire = fetch_timed_out,
+		.timer.fire = fetch_on_timer,
 		.start.run = fetch_start,
 		.tls = q->tls ? tls_context_ref(q->tls) : NULL,
 		.memory = q->memory,
 		.body_bytes_max = q->body_bytes_max ? q->body_bytes_max : FETCH_BODY_BYTES_MAX,
 		.redirects_left = q->redirects_max,
-		.deadline_ns = io_now_ns(n->io) + (q->timeout_ns ? q->timeout_ns : FETCH_TIMEOUT_NS),
+		.timeout_ns = q->timeout_ns ? q->timeout_ns : FETCH_TIMEOUT_NS,
 		.is_trusted = q->is_trusted,
 		.is_direct = q->is_direct,
 		.is_repeatable = q->is_repeatable,
@@ -504,6 +512,7 @@ struct http_fetch *http_fetch(struct net *n, const struct http_fetch_request *q,
 	buf_append_slice(&f->url, q->url);
 	buf_append_slice(&f->headers, q->headers);
 	buf_append_slice(&f->body, q->body);
+	fetch_renew_deadline(f);
 	fetch_set_timer(f, UINT64_MAX);
 	io_defer(n->io, &f->start);
 	return f;

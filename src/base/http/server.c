@@ -6,6 +6,7 @@
 #define HTTP_REQUEST_NS SECONDS(10)
 #define HTTP_IDLE_NS SECONDS(60) /* between two requests */
 #define HTTP_PAUSE_NS MILLIS(5)  /* while responses are pending */
+enum { HTTP_PROGRESS_BYTES = 4096 }; /* of a buffered body renew its time; a trickle must not hold a connection */
 
 static void http_timer_start(struct http_conn *hc, uint64_t ns)
 {
@@ -264,8 +265,11 @@ static size_t http_read_head(struct http_conn *hc, struct slice in)
 
 static size_t http_read_body(struct http_conn *hc, struct slice in)
 {
+	const uint64_t steps_before = hc->body_bytes / HTTP_PROGRESS_BYTES;
 	size_t used = http_feed(hc, in);
 	http_body_charge(hc);
+	if (hc->state == HTTP_IN_BODY && hc->body_bytes / HTTP_PROGRESS_BYTES > steps_before)
+		http_timer_start(hc, hc->exchange.http->request_ns);
 	if (hc->state == HTTP_IN_BODY && hc->is_complete) http_request_ready(hc);
 	if (hc->state < HTTP_IN_HANDLER) return used;
 	struct buf part = hc->body;
@@ -334,6 +338,8 @@ static void http_timed_out(struct io_timer *t)
 	struct http_conn *hc = CONTAINER_OF(t, struct http_conn, timer);
 	if (hc->is_begun || hc->state != HTTP_IN_HEAD)
 		http_refuse(hc, 408, "the request took too long");
+	else if (conn_check_progress(&hc->conn) || conn_is_backed_up(&hc->conn))
+		http_timer_start(hc, hc->exchange.http->idle_ns); /* the write deadline watches the last response */
 	else
 		conn_close(&hc->conn);
 }

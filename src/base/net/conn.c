@@ -491,6 +491,7 @@ static void conn_on_read(void *owner, const uint8_t *p, size_t n)
 {
 	struct conn *c = owner;
 	if (c->state != CONN_OPEN) return;
+	c->has_read = true;
 	if (!conn_does_tls(c)) {
 		conn_input(c, p, n);
 		return;

@@ -24,6 +24,24 @@ bool conn_is_backed_up(const struct conn *c)
 
 bool conn_is_draining(const struct conn *c) { return conn_is_backed_up(c) && conn_idle_ns(c) < CONGESTION_STALL_NS; }
 
+bool conn_check_progress(struct conn *c)
+{
+	const uint64_t passed_bytes = c->written_bytes + c->in_flight_bytes, before_bytes = c->accepted_bytes;
+	if (c->state != CONN_OPEN || passed_bytes == before_bytes) return false;
+
+	const size_t pending_bytes = c->writing ? io_stream_pending_bytes(c->stream) : 0;
+	const size_t backlog_bytes = pending_bytes + io_stream_unacked_bytes(c->stream);
+	c->accepted_bytes = passed_bytes - u64_min(passed_bytes, backlog_bytes);
+	return c->accepted_bytes > before_bytes && backlog_bytes + c->out_bytes >= NET_BACKLOG_BYTES_MIN;
+}
+
+bool conn_check_life(struct conn *c)
+{
+	const bool has_progress = conn_check_progress(c), has_read = c->has_read;
+	c->has_read = false;
+	return has_read || has_progress || conn_is_draining(c) || (c->paused & ~CONN_PAUSE_STALL);
+}
+
 static void conn_schedule_sample(struct conn *c)
 {
 	struct net *n = c->net;

@@ -10,11 +10,11 @@
 #include "thebes/backoff.h"
 
 #define READ_TIMEOUT_NS SECONDS(10)
-#define SILENCE_MAX_NS (4 * SOURCE_HEARTBEAT_NS)
 #define RETRY_NS MILLIS(50) /* doubled after each failure */
 #define RETRY_MAX_NS SECONDS(2)
 #define ANSWER_WAIT_NS SECONDS(1) /* likewise */
 #define ANSWER_WAIT_MAX_NS SECONDS(8)
+#define ANSWER_DELAY_MAX_NS SECONDS(60) /* behind the backlog of a slow link */
 #define DIVERGED_RETRY_NS SECONDS(10)
 
 static void feed_enter(struct feed *f, enum feed_phase to, uint64_t timer_ns)
@@ -30,6 +30,7 @@ static void feed_enter(struct feed *f, enum feed_phase to, uint64_t timer_ns)
 	f->phase = to;
 	if (to != FEED_RECEIVING) local_unsubscribe(&f->deliveries);
 	if (to != FEED_RECEIVING) f->known_at_ns = 0;
+	feed_note_progress(f);
 	buf_clear(&f->flow_subject);
 	io_timer_start(feed_io(f), &f->timer, timer_ns);
 }
@@ -200,7 +201,7 @@ static void feed_print_random(struct buf *b, const struct feed *f)
 }
 
 /* Users' subscriptions receive nothing under `_GR_.`. Exports and leaf permissions name the prefixes of nats-server. */
-static void feed_print_inbox(struct buf *b, const struct feed *f, const char *prefix, const char *kind)
+void feed_print_inbox(struct buf *b, const struct feed *f, const char *prefix, const char *kind)
 {
 	buf_clear(b);
 	buf_printf(b, "%s.%s.", f->source->is_external ? prefix : SOURCE_LOCAL_INBOX, kind);
@@ -304,6 +305,7 @@ static void feed_ask(struct feed *f)
 	struct source_request q = { .consumer = buf_slice(&name),
 		.deliver_subject = buf_slice(&f->deliver_subject),
 		.limits = f->limits,
+		.answer_delay_ns = f->unanswered_since_ns ? ANSWER_DELAY_MAX_NS : 0,
 		.is_sourcing = !f->is_legacy };
 	feed_choose_start(f, &q);
 	f->session = (struct feed_session) {
@@ -316,7 +318,7 @@ static void feed_ask(struct feed *f)
 		.reply = buf_slice(&f->answer_subject),
 		.header = s->has_consumer ? SLICE("NATS/1.0\r\n" SOURCE_IDENTITY_KEY ": any\r\n\r\n") : SLICE_NULL,
 		.payload = buf_slice(&body) };
-	feed_enter(f, FEED_ASKING, backoff_delay(f->failures, ANSWER_WAIT_NS, ANSWER_WAIT_MAX_NS));
+	feed_enter(f, FEED_ASKING, backoff_delay(f->failures, ANSWER_WAIT_NS, ANSWER_WAIT_MAX_NS) + f->answer_delay_ns);
 	if (local_publish_to_responders(client, &m) != OK) {
 		feed_fail(f, JS_OK, "no server is connected that answers %s",
 			s->api_prefix ? s->api_prefix : "for the origin");
@@ -348,11 +350,22 @@ static bool feed_adapt_to_limits(struct feed *f, enum js_error_id refusal)
 	return is_new;
 }
 
+/* The origin answers, but behind a backlog. Another request would only make the awaited answer useless too. */
+static void feed_on_late_answer(struct feed *f)
+{
+	if (!f->unanswered_since_ns) return;
+	f->answer_delay_ns = u64_min(io_now_ns(feed_io(f)) - f->unanswered_since_ns, ANSWER_DELAY_MAX_NS);
+	if (f->phase == FEED_ASKING) io_timer_start(feed_io(f), &f->timer, ANSWER_WAIT_NS + f->answer_delay_ns);
+}
+
 static void feed_on_answer(struct local_sub *sub, const struct local_msg *m)
 {
 	struct feed *f = CONTAINER_OF(sub, struct feed, answers);
 	struct source_answer a;
-	if (f->phase != FEED_ASKING) return;
+	if (f->phase != FEED_ASKING) {
+		feed_on_late_answer(f);
+		return;
+	}
 	if (m->status || !source_answer_parse(m->header, m->payload, buf_slice(&f->deliver_subject), &a)) {
 		feed_fail(f, JS_OK, m->status ? "the origin is not available" : "the origin's answer is invalid");
 	} else if (a.error_code && !f->is_legacy && answer_is_of_legacy_origin(&a)) {
@@ -364,9 +377,11 @@ static void feed_on_answer(struct local_sub *sub, const struct local_msg *m)
 		(void)js_error_set(&e, f->is_mirror ? JS_MIRROR_CONSUMER_ACKS : JS_SOURCE_CONSUMER_ACKS, NULL);
 		feed_fail(f, e.id, "%s", e.text);
 	} else if (!a.is_for_request) {
-		return; /* it answers an earlier request */
+		feed_on_late_answer(f);
+		return;
 	} else if (feed_accept_consumer(f, &a)) {
 		if (!a.is_sourcing) f->is_legacy = true;
+		f->unanswered_since_ns = f->answer_delay_ns = 0;
 		f->heard_at_ns = io_now_ns(feed_io(f));
 		feed_enter(f, FEED_RECEIVING, SOURCE_HEARTBEAT_NS);
 		if (!f->session.is_suspect) f->known_at_ns = f->session.asked_at_ns;
@@ -396,16 +411,14 @@ static void feed_on_timer(struct io_timer *t)
 			feed_ask(f);
 		break;
 	case FEED_ASKING:
+		if (!f->unanswered_since_ns) f->unanswered_since_ns = f->session.asked_at_ns;
+		f->answer_delay_ns = 0;
 		feed_fail(f, JS_OK, "the origin does not answer");
 		feed_reconnect(f);
 		break;
 	case FEED_RECEIVING:
-		if (io_now_ns(feed_io(f)) - f->heard_at_ns < SILENCE_MAX_NS) {
-			io_timer_start(feed_io(f), t, SOURCE_HEARTBEAT_NS);
-			break;
-		}
-		if (!f->queue.is_refused) feed_fail(f, JS_OK, "the origin sends neither messages nor heartbeats");
-		feed_reconnect(f);
+		io_timer_start(feed_io(f), t, SOURCE_HEARTBEAT_NS);
+		feed_check_stall(f);
 		break;
 	}
 }
@@ -436,7 +449,7 @@ void feed_open(struct feed *f, struct feeds *feeds, const struct stream_source *
 void feed_close(struct feed *f)
 {
 	struct buf *const texts[] = { &f->answer_subject, &f->deliver_subject, &f->flow_subject, &f->label, &f->filters,
-		&f->scratch, &f->consumer_key };
+		&f->scratch, &f->consumer_key, &f->stall.answer_subject };
 	ASSERT(!local_sub_is_active(&f->answers) && !local_sub_is_active(&f->deliveries));
 	io_timer_stop(feed_io(f), &f->timer);
 	feed_queue_clear(f);

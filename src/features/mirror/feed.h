@@ -85,6 +85,18 @@ struct feed_session {
 	uint64_t stepped_at_ns;             /* of the last step over messages that the filter excludes */
 };
 
+/* The time since the consumer has last made progress (stall.c). */
+struct feed_stall {
+	uint64_t since_ns;
+	struct local_sub answers; /* to the queries of this stall only */
+	struct buf answer_subject;
+	uint64_t query_due_ns, answered_at_ns;
+	unsigned query_count; /* since the last answer */
+	unsigned answer_count;
+	bool lacks_responders;  /* of the last query */
+	unsigned timeout_count; /* stalls that have ended without an answer, since the feed was last idle */
+};
+
 struct feed {
 	struct task *task;                  /* borrowed */
 	const struct stream_source *source; /* borrowed from the task's copy of the configuration */
@@ -99,6 +111,7 @@ struct feed {
 	struct feed_place received; /* behind the queue; without the gaps */
 	struct feed_queue queue;
 	struct feed_session session;
+	struct feed_stall stall;
 	struct local_call read;
 	struct local_sub answers, deliveries;
 	struct buf answer_subject, deliver_subject, flow_subject;
@@ -107,6 +120,8 @@ struct feed {
 	uint64_t origin_delayed;                              /* messages, as of the last heartbeat */
 	unsigned failures;                                    /* in a row */
 	uint64_t heard_at_ns, failed_at_ns, gap_logged_at_ns; /* 0: never */
+	uint64_t unanswered_since_ns; /* the first of the requests for a consumer that have timed out; 0: none has */
+	uint64_t answer_delay_ns;     /* how late the answer to one of them was; 0: none has come */
 	uint64_t known_at_ns; /* the lag includes all that the origin had at this time; 0: not known */
 	/* A problem that a new consumer does not end, although it delivers: receive.c clears these two. */
 	bool is_unanswered;    /* the answers to flow control do not reach the origin */
@@ -142,6 +157,7 @@ void source_consumer_key_print(struct buf *b, const struct station *s, uint64_t 
 void source_consumer_name_print(struct buf *b, struct slice key, bool is_mirror, uint64_t generation);
 /* Asks the origin to delete the feed's durable consumer of this generation, and does not wait for the answer. */
 void feed_delete_consumer(struct feed *f, struct local_client *client, uint64_t generation);
+void feed_print_inbox(struct buf *b, const struct feed *f, const char *prefix, const char *kind);
 void feed_begin_at(struct feed *f, uint64_t position); /* ends READING or RECALLING */
 void feed_reconnect(struct feed *f);                   /* keeps the queue */
 void feed_restart(struct feed *f);                     /* drops it */
@@ -176,6 +192,10 @@ bool feed_has_passed_uncopied(const struct feed *f, const struct source_delivery
 must_check bool feed_accept_consumer(struct feed *f, const struct source_answer *answer);
 void feed_on_delivery(struct local_sub *sub, const struct local_msg *m);
 void feed_answer_flow_control(struct feed *f); /* if one is due */
+
+/* stall.c */
+void feed_note_progress(struct feed *f); /* ends the stall */
+void feed_check_stall(struct feed *f);   /* once for each heartbeat; may ask for another consumer */
 
 /* queue.c */
 void feed_queue_init(struct feed *f);

@@ -73,7 +73,7 @@ void source_request_print(
 	json_put_u64(body, "max_deliver", 1);
 	json_put_u64(body, "idle_heartbeat", SOURCE_HEARTBEAT_NS);
 	if (q->limits.has_ack_limit) json_put_i64(body, "max_ack_pending", -1);
-	if (!q->limits.has_idle_limit) json_put_u64(body, "inactive_threshold", INACTIVE_NS);
+	if (!q->limits.has_idle_limit) json_put_u64(body, "inactive_threshold", INACTIVE_NS + q->answer_delay_ns);
 	json_put_bool(body, "flow_control", true);
 	json_put_bool(body, "direct", true);
 	if (q->is_sourcing) json_put_bool(body, "sourcing", true);

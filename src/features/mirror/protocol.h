@@ -21,6 +21,7 @@ struct source_request {
 	uint64_t start_seq;
 	int64_t start_time_ns;
 	struct source_limits limits;
+	uint64_t answer_delay_ns; /* the consumer may have no subscriber for so long, while the answer is on its way */
 	bool is_sourcing; /* asks for a durable consumer with acks if the origin is a work queue or an interest stream */
 };
 /* Appends the subject of an API request to the origin, such as `CONSUMER.DELETE`, up to the stream's name. */

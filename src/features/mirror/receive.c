@@ -9,6 +9,7 @@
 #define GAP_LOG_NS SECONDS(60)
 #define FILTER_STEP_NS SECONDS(5)   /* each step is a write */
 #define QUEUE_BYTES_MAX (128 * MIB) /* flow control keeps it far lower */
+#define STALLED_KEY SLICE("Nats-Consumer-Stalled")
 enum { CAUGHT_UP_PENDING = 10, DELETED_GENERATIONS_MAX = 8 };
 
 static void feed_trust_origin(struct feed *f)
@@ -136,20 +137,11 @@ static void feed_on_loss(struct feed *f)
 	feed_reconnect(f);
 }
 
-/* The origin still waits for an answer that was sent. A new consumer has a new window, and shows the true lag. */
-static void feed_on_unanswered(struct feed *f)
-{
-	if (++f->session.blocked_count < FEED_PROBLEM_COUNT) return;
-	f->is_unanswered = true;
-	feed_fail(f, JS_OK, "the origin does not get the answers to its flow control: import or allow $JS.FC.>");
-	feed_reconnect(f);
-}
-
 static void feed_on_withheld(struct feed *f)
 {
 	if (++f->session.blocked_count >= FEED_PROBLEM_COUNT && !f->queue.is_refused)
 		feed_fail(
-			f, JS_OK, "the origin does not send its messages: its consumer is paused, or cannot read them");
+			f, JS_OK, "the origin does not send its messages: its consumer is paused, or cannot read them, or the link is full");
 }
 
 static uint64_t flow_subject_hash(struct slice subject) { return hash_bytes(subject.p, subject.n, 0) | 1; }
@@ -195,7 +187,7 @@ static void feed_on_idle(struct feed *f, uint64_t last_seq)
 	ASSERT(f->phase == FEED_RECEIVING && !f->session.is_suspect);
 	f->known_at_ns = now;
 	f->is_unanswered = false;
-	f->loss_count = f->session.blocked_count = 0;
+	f->loss_count = f->session.blocked_count = f->stall.timeout_count = 0;
 	feed_recover(f);
 	if (!f->is_filtered) feed_step_over(f, last_seq, !f->session.is_initial || f->session.pending);
 	f->session.pending = 0;
@@ -229,7 +221,7 @@ static void feed_note_complete(struct feed *f, struct slice header)
 /* A status that only names unused sequences, or epochs, precedes the message that it is about. */
 static void feed_on_heartbeat(struct feed *f, struct slice header)
 {
-	struct slice stalled = header_get(header, SLICE("Nats-Consumer-Stalled"));
+	struct slice stalled = header_get(header, STALLED_KEY);
 	uint64_t consumer_seq, last_seq, pending = 0;
 	struct epochs epochs;
 	if (!header_get(header, SLICE(SOURCE_UNUSED_FIRST_KEY)).n || header_get(header, SLICE("Nats-Last-Stream")).n) {
@@ -267,13 +259,10 @@ static void feed_on_heartbeat(struct feed *f, struct slice header)
 	}
 	if (has_count && pending) f->session.pending = u64_min(pending, ORIGIN_SEQ_MAX);
 	if (has_count) f->known_at_ns = io_now_ns(feed_io(f));
-	if (!stalled.n) {
+	if (stalled.n)
+		feed_on_flow_control(f, stalled);
+	else
 		feed_on_withheld(f);
-		return;
-	}
-	bool is_answered = f->session.answered_hash == flow_subject_hash(stalled);
-	feed_on_flow_control(f, stalled);
-	if (is_answered) feed_on_unanswered(f);
 }
 
 /* ---- messages ---- */
@@ -335,6 +324,13 @@ static void feed_on_message(struct feed *f, const struct source_delivery *d, con
 	if (d->pending < CAUGHT_UP_PENDING) f->origin.has_caught_up = true;
 }
 
+/* The origin has sent such a heartbeat before the answer arrived there, or it never gets the answer. */
+static bool heartbeat_repeats_request(const struct feed *f, struct slice header)
+{
+	const struct slice stalled = header_get(header, STALLED_KEY);
+	return stalled.n && flow_subject_hash(stalled) == f->session.answered_hash;
+}
+
 void feed_on_delivery(struct local_sub *sub, const struct local_msg *m)
 {
 	struct feed *f = CONTAINER_OF(sub, struct feed, deliveries);
@@ -343,6 +339,7 @@ void feed_on_delivery(struct local_sub *sub, const struct local_msg *m)
 	bool is_message = source_delivery_parse(m->reply, &d);
 	if (is_message ? !slice_eq_str(d.consumer, f->session.consumer) : m->status == 0) return;
 	f->heard_at_ns = io_now_ns(feed_io(f));
+	if (is_message || !heartbeat_repeats_request(f, m->header)) feed_note_progress(f);
 	if (is_message)
 		feed_on_message(f, &d, m);
 	else if (m->status != 100)

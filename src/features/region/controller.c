@@ -235,12 +235,14 @@ static void controller_on_answer(struct region_call *q, struct slice answer)
 	uint64_t id = json_get_count(origin, "id");
 	if (id && (!ctl->state.id || id == ctl->state.id) && json_get_count(origin, "epoch") < INT64_MAX / 2) {
 		buf_clear(&ctl->link_problem);
-		ctl->contact_ns = io_now_ns(controller_io(ctl));
+		ctl->is_refused = false;
+		ctl->heard_ns = ctl->contact_ns = io_now_ns(controller_io(ctl));
 		ctl->contact_wall_ns = io_wall_ns(controller_io(ctl));
 		controller_remember_origin(ctl, json_get_count(origin, "side"));
 		controller_on_description(ctl, origin);
 	} else {
 		ctl->has_rival = false;
+		ctl->is_refused |= answer.n > 0;
 		region_failure_print(&ctl->link_problem, ctl->link, answer);
 	}
 	json_decref(origin);
@@ -278,6 +280,8 @@ static void controller_call(struct controller *ctl)
 {
 	const struct region_state *s = &ctl->state;
 	bool fences = ctl->may_fence || s->owes_fence;
+	/* The answer may wait behind the chunks of streams. Their bytes show that the origin is not silent. */
+	if (ctl->call.link && !ctl->is_refused) ctl->heard_ns = u64_max(ctl->heard_ns, region_link_progress_ns(ctl->link));
 	if (s->url.n == 0 || ctl->call.link) return;
 	if (!ctl->link) ctl->link = region_link_ref(ctl->regions, ctl->task->account, s);
 	json_t *body = controller_request_new(
@@ -438,7 +442,7 @@ static bool controller_gives_switch_up(struct controller *ctl)
 static void controller_try_promotion(struct controller *ctl)
 {
 	const struct region_state *s = &ctl->state;
-	uint64_t silent_ns = io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, ctl->contact_ns);
+	uint64_t silent_ns = io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, ctl->heard_ns);
 	bool is_drained = ctl->may_fence && controller_is_drained(ctl);
 	struct region_state next;
 	ASSERT(s->role == REGION_PROMOTING);

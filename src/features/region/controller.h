@@ -80,6 +80,8 @@ struct controller {
 	json_t *origin;     /* owned: the last description; NULL: there is none that may be followed */
 	json_t *missing;    /* owned: the origin's ids of the copies that this description lacks */
 	uint64_t started_ns, contact_ns, stale_since_ns; /* contact_ns 0: none yet */
+	uint64_t heard_ns; /* the last contact, or progress of the link while an answer was awaited */
+	bool is_refused;   /* the last answer was an error */
 	int64_t contact_wall_ns;
 	struct buf link_problem, problem, logged; /* `problem`: the first of the last pass */
 	bool is_equal;                            /* the last pass has found nothing to do */

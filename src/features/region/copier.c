@@ -17,6 +17,7 @@
 #define RETRY_NS MILLIS(50) /* doubled after each failure */
 #define RETRY_MAX_NS SECONDS(1)
 #define LOCAL_READ_NS SECONDS(10)
+#define SLOW_CHUNK_NS SECONDS(2)
 #define GROUP_CHECK_NS SECONDS(10)
 enum { BYTES_MIN = 64 * 1024, BYTES_MAX = 4 * 1024 * 1024, FAILURES_UNLOGGED = 8 };
 
@@ -228,6 +229,13 @@ static bool copier_check_groups(
 	return true;
 }
 
+/* All other answers wait behind a chunk, so it must not occupy a slow link for long. */
+static void copier_adapt_size(struct copier *c, uint64_t bytes, uint64_t took_ns)
+{
+	const uint64_t next_bytes = took_ns < SLOW_CHUNK_NS ? 2 * bytes : took_ns < 2 * SLOW_CHUNK_NS ? bytes : bytes / 2;
+	c->bytes_max = u64_max(BYTES_MIN, u64_min(next_bytes, BYTES_MAX));
+}
+
 static void copier_take_chunk(struct copier *c, struct station *station, const struct chunk_head *h, struct slice items)
 {
 	struct stream *s = station_stream(station);
@@ -243,7 +251,7 @@ static void copier_take_chunk(struct copier *c, struct station *station, const s
 	if (!saves && !copier_check_history(c, station, h, items)) return;
 	c->has_checked_time = true;
 	c->cursor = chunk_cursor(items);
-	c->bytes_max = u64_max(BYTES_MIN, u64_min(2 * (h->through >= h->end_seq ? items.n : c->bytes_max), BYTES_MAX));
+	copier_adapt_size(c, h->through >= h->end_seq ? items.n : c->bytes_max, saves ? 0 : c->answered_ns - c->call.sent_ns);
 	if (!saves && h->history.own != c->position.writer) {
 		copier_adopt_writer(c, station, h);
 	} else if (h->after > u->after && (h->after > h->history.last || chunk_has_other_time(h, u->last_time_ns))) {

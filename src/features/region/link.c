@@ -24,7 +24,7 @@ struct region_link {
 	size_t refs;
 	uint64_t asked_bytes;      /* of the calls */
 	uint64_t last_id, lost_id; /* calls up to lost_id were made on a connection that has ended */
-	uint64_t busy_since_ns, unused_since_ns;
+	uint64_t busy_since_ns, unused_since_ns, answered_ns;
 };
 
 static struct io *link_io(const struct region_link *k) { return k->regions->stations->io; }
@@ -36,6 +36,11 @@ uint64_t region_link_spare_bytes(const struct region_link *k)
 }
 
 bool region_link_is_open(const struct region_link *k) { return k && leaf_link_connection(k->leaf); }
+
+uint64_t region_link_progress_ns(const struct region_link *k)
+{
+	return leaf_link_is_receiving(k->leaf) ? leaf_link_input_ns(k->leaf) : k->answered_ns;
+}
 
 void region_call_cancel(struct region_call *q)
 {
@@ -57,7 +62,8 @@ bool region_call(struct region_link *k, struct region_call *q, struct slice requ
 	q->id = ++k->last_id;
 	if (!leaf_link_send(l, &(struct leaf_link_msg) { request, slice_of(id, u64_text(id, q->id)), body }))
 		return false;
-	if (k->calls.count == 0) k->busy_since_ns = io_now_ns(link_io(k));
+	q->sent_ns = io_now_ns(link_io(k));
+	if (k->calls.count == 0) k->busy_since_ns = q->sent_ns;
 	q->link = k;
 	k->asked_bytes += q->bytes;
 	(void)map_put(&k->calls, q);
@@ -74,8 +80,10 @@ static void link_complete(struct region_link *k, uint64_t id, struct slice answe
 
 static void link_on_answer(void *arg, const struct leaf_link_msg *m)
 {
+	struct region_link *k = arg;
 	uint64_t id;
-	if (slice_to_u64(m->subject, &id) == OK) link_complete(arg, id, m->payload);
+	k->answered_ns = io_now_ns(link_io(k));
+	if (slice_to_u64(m->subject, &id) == OK) link_complete(k, id, m->payload);
 }
 
 static void link_on_close(void *arg)

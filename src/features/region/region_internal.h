@@ -148,7 +148,7 @@ struct region_link;
 struct region_call {
 	void (*done)(struct region_call *q, struct slice answer); /* empty: there is none */
 	struct region_link *link;                                 /* private; NULL: not in progress */
-	uint64_t id;
+	uint64_t id, sent_ns;
 	uint64_t bytes; /* in: how large the answer may be */
 };
 /* Returns this node's link for the account, shared with its other tasks; NULL until the node serves. */
@@ -159,6 +159,7 @@ void region_links_free(struct regions *all);
 must_check bool region_call(struct region_link *k, struct region_call *q, struct slice request, struct slice body);
 /* Returns how much further answers may have. Many copies that are behind must not fill the origin's memory. */
 uint64_t region_link_spare_bytes(const struct region_link *k); /* NULL allowed */
+uint64_t region_link_progress_ns(const struct region_link *k); /* when bytes of any answer last arrived */
 bool region_link_is_open(const struct region_link *k);         /* NULL allowed */
 void region_call_cancel(struct region_call *q);
 /* Replaces the text with the reason why a call has failed. `answer` may be empty. */

@@ -96,7 +96,7 @@ static bool controller_has_heard_lately(const struct controller *ctl, uint64_t h
 
 bool controller_is_connected(const struct controller *ctl)
 {
-	return ctl->link_problem.n == 0 && controller_has_heard_lately(ctl, ctl->contact_ns);
+	return ctl->link_problem.n == 0 && ctl->contact_ns && controller_has_heard_lately(ctl, ctl->heard_ns);
 }
 
 /* Returns true if the origin may have any number of messages beyond those that the report counts. */

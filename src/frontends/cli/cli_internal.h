@@ -88,13 +88,20 @@ struct target {
 struct channel {
 	int fd;             /* -1: not connected */
 	struct ssl_st *ssl; /* owned; NULL: plain */
+	uint64_t read_ns;   /* of the last input */
+	/* When a transfer last moved: the server accepted a part of a backlog, or a part of a message arrived. */
+	uint64_t progress_ns;
+	uint64_t sampled_ns;
+	size_t unacked_bytes; /* at the last sample, and all that were written since */
+	bool has_vanished;    /* the server's machine acknowledges nothing */
 };
 uint64_t clock_ns(void);
 /* Returns false with a message in why[WHY_BYTES]. The channel must be closed in any case. */
 must_check bool channel_dial(struct channel *c, const struct target *t, uint64_t until_ns, char *why);
 must_check bool channel_secure(
 	struct channel *c, const struct options *o, const struct target *t, uint64_t until_ns, char *why);
-must_check bool channel_write(struct channel *c, const uint8_t *p, size_t n, uint64_t until_ns, char *why);
+/* Fails after `timeout_ns` without progress. */
+must_check bool channel_write(struct channel *c, const uint8_t *p, size_t n, uint64_t timeout_ns, char *why);
 /* Returns the bytes read, 0 after a timeout, -1 for an error. */
 int channel_read(struct channel *c, uint8_t *to, size_t capacity, uint64_t until_ns, char *why);
 void channel_close(struct channel *c);
@@ -123,6 +130,13 @@ struct nats_conn {
 	char id[17];                             /* random */
 	char inbox[INBOX_PREFIX_BYTES_MAX + 18]; /* <--inbox-prefix>.<id> */
 	uint64_t sid_next, request_next;
+	uint64_t partial_since_ns; /* when the first part of an unfinished message arrived; 0: there is none */
+	uint64_t transfer_ns;      /* how long the last message took from its first part to its last */
+	uint64_t ping_count, pong_count;
+	struct {
+		uint64_t number; /* of its last PING, among all */
+		uint64_t sent_ns;
+	} keep_alive;
 	bool requests_open, is_broken;
 	bool is_patient;     /* a request outlasts its timeout while the server answers PINGs */
 	bool is_denied;      /* the last error is a refused login or a missing permission */
@@ -149,9 +163,13 @@ uint64_t nats_conn_subscribe(struct nats_conn *conn, struct slice subject, struc
 void nats_conn_unsubscribe(struct nats_conn *conn, uint64_t sid);
 bool nats_conn_write(struct nats_conn *conn); /* sends all buffered output */
 /* Returns the next MSG or HMSG within the time from now; op's slices are valid until the next call. Replies to
- * PINGs. */
+ * PINGs, and sends its own: a server that stays silent breaks the connection. */
 enum nats_next { NATS_MSG, NATS_TIMEOUT, NATS_BROKEN };
 enum nats_next nats_conn_next(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op);
+/* The same for a message that is due: the time counts from the last progress of a transfer. */
+enum nats_next nats_conn_await(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op);
+/* Returns the time that counts for a timeout: since `since_ns`, or since the last progress of a transfer. */
+uint64_t nats_conn_waited_ns(const struct nats_conn *conn, uint64_t since_ns);
 /* After nats_conn_ping: returns the next message, or NATS_TIMEOUT after the PONG or the timeout; *ponged tells
  * which. */
 void nats_conn_ping(struct nats_conn *conn);

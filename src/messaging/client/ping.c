@@ -90,10 +90,9 @@ void client_timer_fired(struct io_timer *t)
 		return;
 	}
 	uint64_t now = io_now_ns(c->clients->io);
-	if (client_ping_would_wait(c))
-		c->pings_out = 0;
-	else if (client_ping_is_due(c, now))
-		client_ping(c, now);
+	const bool would_wait = client_ping_would_wait(c);
+	if (conn_check_life(&c->conn) || would_wait) c->pings_out = 0;
+	if (!would_wait && client_ping_is_due(c, now)) client_ping(c, now);
 	if (c->state != CLIENT_CLOSED) client_timer_start(c, client_ping_interval_ns(c));
 }
 

@@ -191,8 +191,8 @@ static void gateway_on_timer(struct io_timer *t)
 {
 	struct gateway *g = CONTAINER_OF(t, struct gateway, timer);
 	const struct conf_gateway *conf = gateways_conf(g->gateways);
-	/* The PINGs wait behind other output, or the PONGs behind other input. */
-	if (conn_is_draining(&g->conn) || conn_awaits_admission(&g->conn)) g->ping.unanswered = 0;
+	/* A PING may wait behind other output, and a PONG behind other input. */
+	if (conn_check_life(&g->conn)) g->ping.unanswered = 0;
 	if (g->state != GATEWAY_OPEN) {
 		gateway_close(g, "no answer in time; do both sides agree on TLS?");
 	} else if (++g->ping.unanswered > conf->ping_max) {
@@ -263,7 +263,6 @@ static size_t gateway_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	struct gateway *g = CONTAINER_OF(conn, struct gateway, conn);
 	struct net *net = conn->net;
 	g->ping.input_ns = io_now_ns(g->gateways->io);
-	g->ping.unanswered = 0; /* a PONG may wait behind much other input */
 	if (g->has_yielded && net->work >= NET_TURN_WORK_MAX) {
 		conn_yield(conn, false);
 		return 0;

@@ -229,21 +229,26 @@ static void leaf_on_closed(struct conn *conn)
 
 /* ---- the timer ---- */
 
+static uint64_t leaf_ping_interval_ns(const struct leaf *l)
+{
+	return u64_min(leafs_conf(l->leafs)->ping_interval_ns, l->leafs->host.conf->ping_interval_ns);
+}
+
 static void leaf_ping(struct leaf *l)
 {
 	const struct conf *conf = l->leafs->host.conf;
 	uint64_t now = io_now_ns(l->leafs->io);
 	/* A PONG may wait behind much other input, and a PING behind much output. */
-	const bool is_paused = quota_gate_slowed_by(l->gate) || conn_awaits_admission(&l->conn);
-	if (l->ping.input_ns > l->ping.sent_ns || is_paused || conn_is_draining(&l->conn)) l->ping.unanswered = 0;
+	if (conn_check_life(&l->conn) || quota_gate_slowed_by(l->gate)) l->ping.unanswered = 0;
 	if (++l->ping.unanswered > conf->ping_max) {
 		l->leafs->stats.stale_count++;
+		if (l->remote) redial_note_error(&l->remote->redial, "the other server does not answer PINGs");
 		leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
 		return;
 	}
 	l->ping.sent_ns = now;
 	conn_write(&l->conn, WIRE_PING_LINE);
-	io_timer_start(l->leafs->io, &l->timer, conf->ping_interval_ns);
+	io_timer_start(l->leafs->io, &l->timer, leaf_ping_interval_ns(l));
 }
 
 static void leaf_on_timer(struct io_timer *t)
@@ -464,7 +469,7 @@ void leaf_open(struct leaf *l)
 			"reaches "
 			"those of the other: give each a jetstream.domain of its own",
 			domain);
-	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, s->host.conf->ping_interval_ns));
+	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, leaf_ping_interval_ns(l)));
 	announce_begin(l);
 	leaf_report(l, LEAF_EVENT_CONNECTED);
 }

@@ -6,7 +6,8 @@
  *   subscriber ── flow control window is open ── rate limit and slow subscribers allow it ──> [request] ─> deliver.c
  *
  * Flow control: after half a window the subscriber gets a request for an answer. Without the answer, deliveries stop
- * when the window is full. Each answer doubles the window. Where the answers are the acks, a request is outstanding as long as a message is. */
+ * when the window is full. A prompt answer doubles the window and a late one halves it, so that a slow link does not
+ * queue much in front of its other traffic. Where the answers are the acks, a request is outstanding as long as a message is. */
 #include "consumer_internal.h"
 
 #include "thebes/auth_principal.h"
@@ -17,6 +18,8 @@
 #include "thebes/stream/sources.h"
 
 enum { WINDOW_BYTES = 2 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
+#define PROMPT_ANSWER_NS SECONDS(1)
+#define LATE_ANSWER_NS SECONDS(4)
 /* Sending may be ahead of the rate limit by this time, because timers are not exact. */
 #define RATE_AHEAD_NS MILLIS(10)
 /* Pause before the next message to a slow subscriber; doubled as long as it is slow. */
@@ -41,6 +44,7 @@ struct push {
 	/* flow control */
 	uint64_t window, unconfirmed; /* bytes; window 0: no flow control */
 	uint64_t asked;               /* bytes that the next answer confirms */
+	uint64_t asked_ns;
 	struct buf answer_subject;    /* of the outstanding request for an answer; empty: none */
 };
 
@@ -272,6 +276,7 @@ static void push_ask_for_answer(struct push *p)
 	buf_printf(&p->answer_subject, "$JS.FC.%s.%s.%04x", stream_config(c->set->stream)->name, c->config.name,
 		(unsigned)(io_random_u64(c->set->io) & 0xffff));
 	p->asked = p->unconfirmed;
+	p->asked_ns = io_now_ns(c->set->io);
 	consumer_send_status(c, (struct reply_to) { slice_of_str(c->config.deliver_subject), MSG_FOR_CLIENTS },
 		buf_slice(&p->answer_subject), SLICE("NATS/1.0 100 FlowControl Request\r\n\r\n"));
 }
@@ -284,7 +289,9 @@ void consumers_flow_control(
 	struct push *p = c ? c->push : NULL;
 	if (!p || !p->answer_subject.n || !slice_eq(buf_slice(&p->answer_subject), subject)) return;
 	ASSERT(p->asked <= p->unconfirmed);
-	p->window = u64_min(p->window * 2, WINDOW_BYTES_MAX);
+	const uint64_t waited_ns = io_now_ns(c->set->io) - p->asked_ns;
+	if (waited_ns < PROMPT_ANSWER_NS) p->window = u64_min(p->window * 2, WINDOW_BYTES_MAX);
+	if (waited_ns > LATE_ANSWER_NS) p->window = u64_max(p->window / 2, WINDOW_BYTES);
 	p->unconfirmed -= p->asked;
 	p->asked = 0;
 	buf_clear(&p->answer_subject);
@@ -292,7 +299,7 @@ void consumers_flow_control(
 		slice_to_u64(header_get(header, SLICE("Nats-Last-Stream")), &stored) == OK)
 		consumer_ack_through(c, stored);
 	push_wake(p);
-	if (p->unconfirmed && push_lacks_acks(p)) push_ask_for_answer(p);
+	if (p->unconfirmed > p->window || (p->unconfirmed && push_lacks_acks(p))) push_ask_for_answer(p);
 }
 
 /* ---- sending ---- */

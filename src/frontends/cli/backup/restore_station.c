@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends the archives of a station's partitions (STREAM.RESTORE). The server hides a stream until its last, empty chunk, and
  * deletes it when no chunk arrives for five seconds. So the last chunks of all partitions are held back and sent together;
- * padding keeps the others alive meanwhile.
+ * padding keeps the others alive meanwhile. On a slow link, neither a chunk nor the chunks in front of the padding may take
+ * that long, so the window follows the time in which chunks are answered.
  *
  *   for each partition: request ─> chunks … ─> all answer to padding ─> last chunks ─> all are shown */
 #include "backup.h"
@@ -15,7 +16,8 @@
 #define NAME_WAIT_NS SECONDS(30) /* until the rest of an interrupted restore is deleted */
 #define PADDING SLICE("\xfe\x01\0\0\0")
 #define FIRST_FRAME SLICE("\xff\x06\0\0S2sTwO")
-enum { CHUNK_BYTES = 256 * 1024, FRAME_HEAD_BYTES = 8, CHUNKS_IN_FLIGHT_MAX = 16 };
+#define PROMPT_ANSWER_NS MILLIS(750) /* doubles the window; twice as long halves it */
+enum { CHUNK_BYTES_MIN = 4096, CHUNK_BYTES_MAX = 256 * 1024, FRAME_HEAD_BYTES = 8, CHUNKS_IN_FLIGHT_MAX = 16 };
 
 struct restored_partition {
 	json_t *stream;     /* borrowed: its part of the manifest */
@@ -31,6 +33,10 @@ struct sending {
 	struct buf replies; /* the prefix of their subjects, which end with the partition's index and `c` or `k` */
 	size_t awaited;     /* answers to chunks; padding that keeps a partition alive is not counted */
 	uint64_t kept_alive_ns;
+	size_t chunk_bytes;  /* the window is CHUNKS_IN_FLIGHT_MAX of them */
+	size_t timed_left;   /* answers up to that of the chunk that is timed; 0: none is */
+	uint64_t timed_ns;
+	unsigned untimed_count; /* chunks since the last answer that was timed */
 	bool has_failed, has_reason;
 	bool has_counted_loss;
 	struct buf loss; /* removal_loss_print */
@@ -57,6 +63,15 @@ static void sending_keep_alive(struct sending *s)
 	(void)nats_conn_write(s->transfer->conn); /* the next wait reports a failure */
 }
 
+static void sending_count_answer(struct sending *s)
+{
+	s->awaited--;
+	if (s->timed_left == 0 || --s->timed_left > 0) return;
+	const uint64_t took_ns = clock_ns() - s->timed_ns;
+	if (took_ns < PROMPT_ANSWER_NS) s->chunk_bytes = size_min(2 * s->chunk_bytes, CHUNK_BYTES_MAX);
+	if (took_ns > 2 * PROMPT_ANSWER_NS) s->chunk_bytes = size_max(s->chunk_bytes / 2, CHUNK_BYTES_MIN);
+}
+
 static void sending_take_answer(struct sending *s, const struct wire_op *op)
 {
 	struct slice rest = slice_from(op->subject, s->replies.n);
@@ -66,7 +81,7 @@ static void sending_take_answer(struct sending *s, const struct wire_op *op)
 		return;
 	struct restored_partition *p = &s->partitions[index];
 	json_t *answer = op->payload.n ? js_json_load_reply(op->payload) : NULL;
-	if (rest.p[rest.n - 1] == 'c' && s->awaited) s->awaited--;
+	if (rest.p[rest.n - 1] == 'c' && s->awaited) sending_count_answer(s);
 	if (json_get_field(answer, "error") && !s->has_reason) {
 		api_failure_of(&s->transfer->failure, json_get_field(answer, "error"));
 		s->has_failed = s->has_reason = true;
@@ -112,17 +127,31 @@ static bool sending_wait(struct sending *s, size_t awaited_max)
 	return !s->has_failed;
 }
 
+static size_t sending_part_bytes(const struct sending *s)
+{
+	const size_t most = (size_t)u64_min(s->chunk_bytes, (uint64_t)s->transfer->conn->info.max_payload);
+	return size_max(most, FRAME_HEAD_BYTES + 1) - FRAME_HEAD_BYTES;
+}
+
+/* Only the last chunk of a full window shows how long the window takes. */
+static void sending_time_chunk(struct sending *s)
+{
+	if (s->timed_left || ++s->untimed_count <= CHUNKS_IN_FLIGHT_MAX) return;
+	s->untimed_count = 0;
+	s->timed_left = s->awaited;
+	s->timed_ns = clock_ns();
+}
+
 /* Each chunk is one frame, so padding may come between any two. */
 static bool sending_flush(struct sending *s, size_t index, bool is_last)
 {
-	size_t most = (size_t)u64_min(CHUNK_BYTES, (uint64_t)s->transfer->conn->info.max_payload);
 	struct slice rest = buf_slice(&s->raw);
-	most = size_max(most, FRAME_HEAD_BYTES + 1) - FRAME_HEAD_BYTES;
-	while ((rest.n >= most || (is_last && rest.n)) && sending_wait(s, CHUNKS_IN_FLIGHT_MAX)) {
-		struct slice part = slice_first(rest, most);
+	while ((rest.n >= sending_part_bytes(s) || (is_last && rest.n)) && sending_wait(s, CHUNKS_IN_FLIGHT_MAX)) {
+		struct slice part = slice_first(rest, sending_part_bytes(s));
 		buf_clear(&s->frame);
 		s2_frame_append(&s->frame, part, false);
 		sending_publish(s, index, buf_slice(&s->frame), true);
+		sending_time_chunk(s);
 		sending_keep_alive(s);
 		rest = slice_from(rest, part.n);
 	}
@@ -329,7 +358,7 @@ static enum outcome sending_run(struct sending *s)
 enum outcome station_restore(struct transfer *t, json_t *streams)
 {
 	struct sending s = {
-		.transfer = t, .streams = streams, .count = json_array_size(streams), .kept_alive_ns = clock_ns()
+		.transfer = t, .streams = streams, .count = json_array_size(streams), .kept_alive_ns = clock_ns(), .chunk_bytes = CHUNK_BYTES_MIN
 	};
 	struct buf pattern = { 0 };
 	size_t last_number = t->progress.stream_number + s.count;

@@ -11,6 +11,7 @@
 
 #define FILE_BYTES (8 * MIB)
 #define SILENCE_NS SECONDS(15)
+#define STEP_NS SECONDS(1) /* the server needs signs of life while a chunk is on its way */
 
 struct saving {
 	struct transfer *transfer; /* borrowed */
@@ -202,6 +203,18 @@ static void saving_on_wait(void *arg)
 	(void)nats_conn_write(s->transfer->conn); /* the next wait reports a failure */
 }
 
+/* Returns false if neither a message nor a failure has come in time. */
+static bool saving_await(struct saving *s)
+{
+	struct transfer *t = s->transfer;
+	const uint64_t since_ns = clock_ns();
+	while (!saving_receive(s, STEP_NS) && !s->has_failed) {
+		if (nats_conn_waited_ns(t->conn, since_ns) >= u64_max(t->options->timeout_ns, SILENCE_NS)) return false;
+		transfer_keep_alive(t);
+	}
+	return true;
+}
+
 static bool saving_run(struct saving *s)
 {
 	struct transfer *t = s->transfer;
@@ -212,8 +225,7 @@ static bool saving_run(struct saving *s)
 		transfer_keep_alive(t);
 		if (s->has_failed || s->arrivals != arrivals) continue;
 		if (s->is_received) break;
-		if (saving_receive(s, u64_max(t->options->timeout_ns, SILENCE_NS)) || s->has_failed) continue;
-		saving_interrupt(s, "its leader has stopped to send", SLICE(""));
+		if (!saving_await(s)) saving_interrupt(s, "its leader has stopped to send", SLICE(""));
 	}
 	if (!s->has_failed && !s->has_end) saving_interrupt(s, "the end of its data was lost on the way", SLICE(""));
 	if (s->has_failed) return false;

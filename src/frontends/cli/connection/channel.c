@@ -1,21 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A non-blocking socket with deadlines: reads and writes wait with poll. TLS uses the same functions; OpenSSL tells
- * what to wait for. */
+ * what to wait for. The kernel has no event for the progress of output that it has taken, so waits sample it. */
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
 #include <errno.h>
+#include <linux/sockios.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "cli_internal.h"
+#include "thebes/net.h"
 
-enum { POLL_MS_MAX = 3600 * 1000 };
+#define SAMPLE_NS MILLIS(100)
+enum { POLL_MS_MAX = 3600 * 1000, VANISHED_MS = 15 * 1000, VANISHED_RETRANSMITS = 4 };
 
 uint64_t clock_ns(void)
 {
@@ -35,6 +39,40 @@ static bool channel_wait(int fd, short events, uint64_t until_ns)
 		if (rv > 0) return true;
 		if (rv < 0 && errno != EINTR) return true; /* the next call reports the error */
 		if (until_ns <= clock_ns()) return false;
+	}
+}
+
+/* A server that only does not read, as under a quota, still has its segments and window probes acknowledged. */
+static bool peer_has_vanished(int fd)
+{
+	struct tcp_info info;
+	socklen_t n = sizeof info;
+	return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 && info.tcpi_last_ack_recv >= VANISHED_MS &&
+	       info.tcpi_retransmits + info.tcpi_probes >= VANISHED_RETRANSMITS;
+}
+
+/* The rule is that of conn_check_progress. */
+static void channel_sample_output(struct channel *c)
+{
+	const uint64_t now = clock_ns();
+	int bytes = 0;
+	if (c->unacked_bytes == 0 || now - c->sampled_ns < SAMPLE_NS) return;
+	if (ioctl(c->fd, SIOCOUTQ, &bytes) != 0) bytes = 0;
+
+	if (bytes >= NET_BACKLOG_BYTES_MIN && (size_t)bytes < c->unacked_bytes) c->progress_ns = now;
+	c->has_vanished = bytes > 0 && peer_has_vanished(c->fd);
+	c->unacked_bytes = (size_t)bytes;
+	c->sampled_ns = now;
+}
+
+/* Like channel_wait, for an open connection. Also returns false as soon as the server has vanished. */
+static bool channel_wait_sampling(struct channel *c, short events, uint64_t until_ns)
+{
+	for (;;) {
+		const uint64_t step_until_ns = c->unacked_bytes ? u64_min(until_ns, clock_ns() + SAMPLE_NS) : until_ns;
+		const bool is_ready = channel_wait(c->fd, events, step_until_ns);
+		channel_sample_output(c);
+		if (is_ready || c->has_vanished || step_until_ns == until_ns) return is_ready;
 	}
 }
 
@@ -144,6 +182,8 @@ static ssize_t read_some(struct channel *c, uint8_t *to, size_t capacity, short 
 	return -1;
 }
 
+static void explain_vanishing(char *why) { (void)snprintf(why, WHY_BYTES, "the server is no longer reachable"); }
+
 static void explain_close(struct channel *c, char *why)
 {
 	if (why[0]) return; /* a more precise message exists */
@@ -154,18 +194,24 @@ static void explain_close(struct channel *c, char *why)
 	(void)snprintf(why, WHY_BYTES, "the server closed the connection");
 }
 
-bool channel_write(struct channel *c, const uint8_t *p, size_t n, uint64_t until_ns, char *why)
+bool channel_write(struct channel *c, const uint8_t *p, size_t n, uint64_t timeout_ns, char *why)
 {
-	while (n > 0) {
+	for (uint64_t written_ns = clock_ns(); n > 0;) {
 		short events;
 		ssize_t done = write_some(c, p, n, &events);
 		if (done > 0) {
 			p += done;
 			n -= (size_t)done;
+			c->unacked_bytes += (size_t)done;
+			written_ns = clock_ns();
 		} else if (done < 0 && errno == EAGAIN) {
-			if (channel_wait(c->fd, events, until_ns)) continue;
-			(void)snprintf(why, WHY_BYTES, "timeout: the server does not read our data");
-			return false;
+			const uint64_t idle_ns = clock_ns() - u64_max(written_ns, c->progress_ns);
+			if (c->has_vanished || idle_ns >= timeout_ns) {
+				(void)snprintf(why, WHY_BYTES, "timeout: the server does not read our data");
+				if (c->has_vanished) explain_vanishing(why);
+				return false;
+			}
+			(void)channel_wait_sampling(c, events, clock_ns() + SAMPLE_NS);
 		} else if (done == 0 || errno != EINTR) {
 			explain_close(c, why);
 			return false;
@@ -176,12 +222,19 @@ bool channel_write(struct channel *c, const uint8_t *p, size_t n, uint64_t until
 
 int channel_read(struct channel *c, uint8_t *to, size_t capacity, uint64_t until_ns, char *why)
 {
-	for (;;) {
+	for (bool was_ready = false;;) {
 		short events;
 		ssize_t n = read_some(c, to, capacity, &events);
-		if (n > 0) return (int)n;
+		if (n > 0) {
+			c->read_ns = clock_ns();
+			return (int)n;
+		}
 		if (n < 0 && errno == EAGAIN) {
-			if (!channel_wait(c->fd, events, until_ns)) return 0;
+			if (was_ready) c->progress_ns = clock_ns(); /* a part of a TLS record */
+			was_ready = channel_wait_sampling(c, events, until_ns);
+			if (was_ready) continue;
+			if (c->has_vanished) explain_vanishing(why);
+			return c->has_vanished ? -1 : 0;
 		} else if (n == 0 || errno != EINTR) {
 			explain_close(c, why);
 			return -1;

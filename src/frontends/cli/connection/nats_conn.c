@@ -4,6 +4,8 @@
 
 #include <sys/random.h>
 
+#define PING_AFTER_NS SECONDS(5)      /* of silence */
+#define PONG_WAIT_MIN_NS SECONDS(10) /* or --timeout */
 enum { OUT_MAX = 64 * 1024, READ_BYTES = 64 * 1024 };
 
 static uint64_t deadline(uint64_t timeout_ns)
@@ -99,7 +101,7 @@ bool nats_conn_write(struct nats_conn *conn)
 	if (conn->is_broken) return false; /* a partial line may have been sent: nothing can follow it */
 	if (conn->out.n == 0) return true;
 	conn->is_broken =
-		!channel_write(&conn->channel, conn->out.p, conn->out.n, deadline(conn->timeout_ns), conn->why);
+		!channel_write(&conn->channel, conn->out.p, conn->out.n, conn->timeout_ns, conn->why);
 	buf_clear(&conn->out);
 	return !conn->is_broken;
 }
@@ -116,18 +118,43 @@ static int nats_conn_read(struct nats_conn *conn, uint64_t until_ns)
 	return n > 0 ? 1 : n;
 }
 
+uint64_t nats_conn_waited_ns(const struct nats_conn *conn, uint64_t since_ns)
+{
+	return clock_ns() - u64_max(since_ns, conn->channel.progress_ns);
+}
+
+static uint64_t time_left_ns(const struct nats_conn *conn, uint64_t since_ns, uint64_t timeout_ns)
+{
+	return timeout_ns - u64_min(timeout_ns, nats_conn_waited_ns(conn, since_ns));
+}
+
+/* Only the parts of a message are progress. Whole messages that nobody awaits must not postpone a timeout. */
+static void nats_conn_note_input(struct nats_conn *conn, bool is_complete)
+{
+	struct channel *c = &conn->channel;
+	if (!is_complete && !conn->partial_since_ns) conn->partial_since_ns = c->read_ns;
+	if (conn->partial_since_ns) c->progress_ns = u64_max(c->progress_ns, c->read_ns);
+	if (!is_complete) return;
+	conn->transfer_ns = conn->partial_since_ns ? c->read_ns - conn->partial_since_ns : 0;
+	conn->partial_since_ns = 0;
+}
+
 /* Returns the next operation of any kind. */
 static enum nats_next next_op(struct nats_conn *conn, uint64_t until_ns, struct wire_op *op)
 {
 	for (;;) {
 		switch (wire_parse(&conn->parser, slice_from(buf_slice(&conn->in), conn->in_at), op)) {
-		case WIRE_OP: conn->in_at += op->used; return NATS_MSG;
+		case WIRE_OP:
+			conn->in_at += op->used;
+			nats_conn_note_input(conn, true);
+			return NATS_MSG;
 		case WIRE_BAD:
 			(void)nats_conn_fail(conn, "the reply is not in the NATS protocol: this is not a NATS server");
 			return NATS_BROKEN;
 		case WIRE_MORE:
 		case WIRE_BODY: break;
 		}
+		if (conn->in_at < conn->in.n) nats_conn_note_input(conn, false);
 		int rv = nats_conn_read(conn, until_ns);
 		if (rv <= 0) return rv == 0 ? NATS_TIMEOUT : NATS_BROKEN;
 	}
@@ -183,16 +210,36 @@ static bool flush_or_explain(struct nats_conn *conn)
 	return false;
 }
 
+/* Call it when there is no input. Sends a PING to a silent server, and breaks the connection if the silence lasts. */
+static bool nats_conn_keep_alive(struct nats_conn *conn)
+{
+	if (conn->pong_count < conn->keep_alive.number) {
+		const uint64_t since_ns = u64_max(conn->keep_alive.sent_ns, conn->channel.read_ns);
+		if (nats_conn_waited_ns(conn, since_ns) < u64_max(conn->timeout_ns, PONG_WAIT_MIN_NS)) return true;
+		conn->is_broken = true;
+		return nats_conn_fail(conn, "the server no longer answers");
+	}
+	if (nats_conn_waited_ns(conn, conn->channel.read_ns) < PING_AFTER_NS) return true;
+
+	nats_conn_ping(conn);
+	conn->keep_alive.number = conn->ping_count;
+	conn->keep_alive.sent_ns = clock_ns();
+	return nats_conn_write(conn);
+}
+
 enum nats_next nats_conn_next_or_pong(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op, bool *ponged)
 {
 	uint64_t until = deadline(timeout_ns);
 	*ponged = false;
 	if (!flush_or_explain(conn)) return NATS_BROKEN;
 	for (;;) {
-		enum nats_next r = next_op(conn, until, op);
+		const uint64_t step_until = u64_min(until, deadline(SECONDS(1)));
+		enum nats_next r = next_op(conn, step_until, op);
+		if (r == NATS_TIMEOUT && !nats_conn_keep_alive(conn)) return NATS_BROKEN;
+		if (r == NATS_TIMEOUT && step_until < until) continue;
 		if (r != NATS_MSG) return r;
 		if (op->verb == WIRE_MSG || op->verb == WIRE_HMSG) return NATS_MSG;
-		if (op->verb == WIRE_PONG) {
+		if (op->verb == WIRE_PONG && ++conn->pong_count != conn->keep_alive.number) {
 			*ponged = true;
 			return NATS_TIMEOUT;
 		}
@@ -216,6 +263,19 @@ enum nats_next nats_conn_next(struct nats_conn *conn, uint64_t timeout_ns, struc
 		enum nats_next r = nats_conn_next_or_pong(conn, until > now ? until - now : 0, op, &ponged);
 		if (r != NATS_TIMEOUT || !ponged) return r;
 	}
+}
+
+static enum nats_next next_since(struct nats_conn *conn, uint64_t since_ns, uint64_t timeout_ns, struct wire_op *op)
+{
+	for (;;) {
+		enum nats_next r = nats_conn_next(conn, time_left_ns(conn, since_ns, timeout_ns), op);
+		if (r != NATS_TIMEOUT || time_left_ns(conn, since_ns, timeout_ns) == 0) return r;
+	}
+}
+
+enum nats_next nats_conn_await(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op)
+{
+	return next_since(conn, clock_ns(), timeout_ns, op);
 }
 
 /* ---- login ---- */
@@ -394,19 +454,23 @@ void nats_conn_unsubscribe(struct nats_conn *conn, uint64_t sid)
 	wire_unsub_append(&conn->out, sid_text(text, sid), 0);
 }
 
-void nats_conn_ping(struct nats_conn *conn) { buf_append_slice(&conn->out, WIRE_PING_LINE); }
+void nats_conn_ping(struct nats_conn *conn)
+{
+	buf_append_slice(&conn->out, WIRE_PING_LINE);
+	conn->ping_count++;
+}
 
 bool nats_conn_flush(struct nats_conn *conn)
 {
-	uint64_t until = deadline(conn->timeout_ns);
+	const uint64_t since_ns = clock_ns();
 	struct wire_op op;
 	bool ponged;
 	nats_conn_ping(conn);
 	for (;;) {
-		uint64_t now = clock_ns();
-		enum nats_next r = nats_conn_next_or_pong(conn, until > now ? until - now : 0, &op, &ponged);
-		if (r == NATS_TIMEOUT) return ponged || nats_conn_fail(conn, "timeout: no reply from the server");
-		if (r == NATS_BROKEN) return false;
+		enum nats_next r = nats_conn_next_or_pong(conn, time_left_ns(conn, since_ns, conn->timeout_ns), &op, &ponged);
+		if (ponged || r == NATS_BROKEN) return ponged;
+		if (r == NATS_TIMEOUT && time_left_ns(conn, since_ns, conn->timeout_ns) == 0)
+			return nats_conn_fail(conn, "timeout: no reply from the server");
 	}
 }
 
@@ -419,17 +483,16 @@ void nats_conn_forget_error(struct nats_conn *conn)
 enum { PATIENT_WAITS_MAX = 1000 };
 
 /* Returns the next message. A patient connection waits again each time that the server has answered a PING. */
-static enum nats_next reply_next(struct nats_conn *conn, uint64_t timeout_ns, uint64_t *until_ns, struct wire_op *op)
+static enum nats_next reply_next(struct nats_conn *conn, uint64_t timeout_ns, uint64_t *since_ns, struct wire_op *op)
 {
 	for (unsigned waits = 1;; waits++) {
-		uint64_t now = clock_ns();
-		enum nats_next r = nats_conn_next(conn, *until_ns > now ? *until_ns - now : 0, op);
+		enum nats_next r = next_since(conn, *since_ns, timeout_ns, op);
 		if (r != NATS_TIMEOUT || !conn->is_patient || waits == PATIENT_WAITS_MAX) return r;
 		bool ponged;
 		nats_conn_ping(conn);
 		r = nats_conn_next_or_pong(conn, timeout_ns, op, &ponged);
-		if (r != NATS_TIMEOUT || !ponged) return r;
-		*until_ns = deadline(timeout_ns);
+		if (r != NATS_TIMEOUT || (!ponged && time_left_ns(conn, *since_ns, timeout_ns) == 0)) return r;
+		*since_ns = clock_ns();
 	}
 }
 
@@ -445,9 +508,8 @@ enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, s
 	}
 	int n = snprintf(reply, sizeof reply, "%s.%llu", conn->inbox, (unsigned long long)++conn->request_next);
 	nats_conn_publish(conn, subject, slice_of(reply, (size_t)n), header, payload);
-	uint64_t until = deadline(timeout_ns);
-	for (;;) {
-		enum nats_next r = reply_next(conn, timeout_ns, &until, op);
+	for (uint64_t since_ns = clock_ns();;) {
+		enum nats_next r = reply_next(conn, timeout_ns, &since_ns, op);
 		if (r == NATS_TIMEOUT)
 			(void)snprintf(conn->why, sizeof conn->why, "timeout: no reply on %.*s (--timeout)",
 				SLICE_FMT(slice_first(subject, 120)));

@@ -74,7 +74,7 @@ int cli_bench_core(struct nats_conn *conn, const struct options *o)
 		sent += step;
 		good = nats_conn_write(conn);
 		while (good && got < sent) {
-			good = nats_conn_next(&sub, o->timeout_ns, &op) == NATS_MSG;
+			good = nats_conn_await(&sub, o->timeout_ns, &op) == NATS_MSG;
 			got += good;
 		}
 		latency[samples++] = clock_ns() - at;
@@ -130,12 +130,14 @@ static bool publishers_run(struct publisher *publishers, unsigned n, const struc
 	for (;;) {
 		struct pollfd fds[256];
 		bool done = true;
+		uint64_t waited_ns = UINT64_MAX;
 		for (unsigned i = 0; i < n; i++) {
 			publisher_send(&publishers[i], o, subject, payload);
 			if (!nats_conn_write(&publishers[i].conn) ||
 				!publisher_read_acks(&publishers[i], o, latency, count))
 				return cli_fail_conn(o, &publishers[i].conn) == 0;
 			done = done && publishers[i].acked == publishers[i].wanted;
+			waited_ns = u64_min(waited_ns, nats_conn_waited_ns(&publishers[i].conn, idle_since));
 			fds[i] = (struct pollfd) { .fd = publishers[i].conn.channel.fd, .events = POLLIN };
 		}
 		if (done) return true;
@@ -144,7 +146,7 @@ static bool publishers_run(struct publisher *publishers, unsigned n, const struc
 			before = *count;
 			continue;
 		}
-		if (clock_ns() - idle_since > o->timeout_ns)
+		if (waited_ns > o->timeout_ns)
 			return cli_fail(o, "no acknowledgement in time after %llu messages",
 				       (unsigned long long)*count) == 0;
 		(void)poll(fds, n, 10);

@@ -235,11 +235,10 @@ static bool pull_all(struct consume_run *t)
 /* Returns true if the server should have replied by now. */
 static bool pull_is_late(const struct consume_run *t)
 {
-	uint64_t now = clock_ns();
 	for (unsigned i = 0; i < t->source_count; i++) {
 		const struct partition *p = &t->sources[i];
 		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? OVERDUE : 0);
-		if (p->pull && now - u64_max(p->opened_ns, p->first_ns) > wait_ns_max) return true;
+		if (p->pull && nats_conn_waited_ns(t->conn, u64_max(p->opened_ns, p->first_ns)) > wait_ns_max) return true;
 	}
 	return false;
 }
@@ -394,7 +393,7 @@ static bool message_take(struct consume_run *t, unsigned part, const struct wire
 static void pull_count(struct consume_run *t, struct partition *p, const struct delivery *d)
 {
 	if (p->left == 0) return; /* from an earlier pull request */
-	if (!p->first_ns) p->first_ns = clock_ns();
+	if (!p->first_ns) p->first_ns = clock_ns() - t->conn->transfer_ns;
 	p->full_ns = 0;
 	p->left--;
 	t->waiting--;
@@ -445,7 +444,7 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
  * confirmation of every acknowledgement. Returns false if the connection is broken, or after the timeout. */
 static bool consume_drain(struct consume_run *t, bool awaits_acks)
 {
-	uint64_t until = clock_ns() + t->o->timeout_ns;
+	const uint64_t since_ns = clock_ns();
 	struct wire_op op;
 	bool ponged, is_drained = false;
 	for (unsigned i = 0; i < t->source_count; i++) nats_conn_unsubscribe(t->conn, t->sources[i].sid);
@@ -456,7 +455,7 @@ static bool consume_drain(struct consume_run *t, bool awaits_acks)
 		if (r == NATS_MSG) on_message(t, &op);
 		is_drained = is_drained || (ponged && !t->ping_ns);
 		if (ponged) t->ping_ns = 0;
-		if (r == NATS_TIMEOUT && !ponged && clock_ns() >= until) {
+		if (r == NATS_TIMEOUT && !ponged && nats_conn_waited_ns(t->conn, since_ns) >= t->o->timeout_ns) {
 			(void)snprintf(
 				t->conn->why, sizeof t->conn->why, "timeout: no reply from the server (--timeout)");
 			return false;
@@ -495,7 +494,7 @@ static void on_pull_late(struct consume_run *t)
 static void on_idle(struct consume_run *t, bool waits)
 {
 	if (pull_is_late(t)) on_pull_late(t);
-	if (t->acks_sent != t->acks_confirmed && clock_ns() - t->ack_progress_ns > t->o->timeout_ns)
+	if (t->acks_sent != t->acks_confirmed && nats_conn_waited_ns(t->conn, t->ack_progress_ns) > t->o->timeout_ns)
 		rejoin_request(t, REJOIN_TO_CHECK, "");
 	if (t->exec.child)
 		exec_wait(t);

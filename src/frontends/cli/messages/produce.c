@@ -454,7 +454,7 @@ static int produce_loop(struct producer *p)
 		if (!read_answers(p)) return report_partial(p, p->conn->why);
 		is_sending = !p->is_drained && !p->first_refused && !p->denied_count && !stopped_by;
 		if (!is_sending && p->answered_to == p->sent) return produce_finish(p, stopped_by);
-		if (p->answered_to < p->sent && clock_ns() - p->last_answer_ns > p->o->timeout_ns)
+		if (p->answered_to < p->sent && nats_conn_waited_ns(p->conn, p->last_answer_ns) > p->o->timeout_ns)
 			return report_partial(p, p->denied_count ? p->denial : NO_ACK_IN_TIME);
 		if (is_sending && window_has_space(p) && !p->is_idle) continue;
 		if (!wait_for_something(p, is_sending && p->is_idle)) return report_partial(p, p->conn->why);
@@ -541,7 +541,7 @@ static int produce_atomic(struct producer *p)
 	if (code == EXIT_DONE) atomic_send(p, buf_slice(&all));
 	buf_deinit(&all);
 	if (code != EXIT_DONE || p->sent == 0) return code == EXIT_DONE ? produce_finish(p, 0) : code;
-	for (p->last_answer_ns = clock_ns(); clock_ns() - p->last_answer_ns <= p->o->timeout_ns;) {
+	for (p->last_answer_ns = clock_ns(); nats_conn_waited_ns(p->conn, p->last_answer_ns) <= p->o->timeout_ns;) {
 		enum nats_next r = next_answer(p, &op);
 		if (p->denied_count) return cli_fail(p->o, "nothing was stored: %s", p->denial);
 		if (r == NATS_MSG && (op.payload.n || op.header.n)) return atomic_report(p, &op);

@@ -137,7 +137,7 @@ static bool seq_list_fill(struct seq_list *l, struct move *m)
 	uint64_t sid = nats_conn_subscribe(m->conn, buf_slice(&inbox), SLICE_NULL);
 	nats_conn_publish(m->conn, buf_slice(&subject), buf_slice(&inbox), SLICE_NULL, buf_slice(&body));
 	for (l->count = l->at = 0; good && l->count < wanted && l->pending;) {
-		good = nats_conn_next(m->conn, m->o->timeout_ns, &op) == NATS_MSG;
+		good = nats_conn_await(m->conn, m->o->timeout_ns, &op) == NATS_MSG;
 		if (good && delivery_parse(&d, op.reply)) {
 			l->seqs[l->count++] = d.seq;
 			l->pending = d.pending;

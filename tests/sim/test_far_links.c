@@ -5,11 +5,13 @@
 #include "check.h"
 #include "sim/slow_links_bed.h"
 
-#define JETSTREAM(domain) "jetstream { store_dir: /data, domain: " domain " }\njournal { slot_size: 8MB }\n"
+#define NEVER_NS SECONDS(3600)
+#define JOURNAL "journal { slot_size: 16MB, slot_count: 4 }\n"
+#define JETSTREAM(domain) JOURNAL "jetstream { store_dir: data, domain: " domain " }\n"
 #define HUB "leafnodes { port: 7422 }\n"
 #define SPOKE "leafnodes { remotes: [{ url: \"nats://10.0.0.1:7422\" }] }\n"
 #define GATEWAY "gateway { name: g%u, port: 7222, gateways: [{ name: g%u, url: \"nats://10.0.0.%u:7222\" }] }\n"
-#define REGION "jetstream { store_dir: /data }\njournal { slot_size: 8MB }\noutbound_allow: [\"10.0.0.0/24\"]\n" HUB
+#define REGION JOURNAL "jetstream { store_dir: data }\noutbound_allow: [\"10.0.0.0/24\"]\n" HUB
 #define TENANTS                                                                                                        \
 	"max_pending: 2MB\nno_auth_user: good\naccounts { GOOD { users: [{ user: good, password: p }] }\n"             \
 	"BAD { users: [{ user: bad, password: p }] } }\n"
@@ -199,7 +201,8 @@ static void expect_mirrors_to_fill_link(
 	bed_run_for(b, end_ns - sim_now_ns(b->sim));
 
 	for (unsigned i = 0; i < mirror_count; i++) assert_int_equal(stream_last_seq(b, spoke, names[i]), count);
-	assert_false(bed_has_logged(b, "$JS.FC") || bed_has_logged(b, "heartbeats") || bed_has_logged(b, "permissions"));
+	assert_false(
+		bed_has_logged(b, "$JS.FC") || bed_has_logged(b, "heartbeats") || bed_has_logged(b, "permissions"));
 }
 
 static void a_mirror_gets_messages_that_take_long(void **state)
@@ -265,7 +268,7 @@ static void a_switch_waits_for_a_slow_origin(void **state)
 	struct bed *b = *state;
 	struct peer *copy = region_follow_slowly(b);
 	(void)bed_request(b, copy, "$JS.API.THEBES.REGION.PROMOTE", "{\"wait_ms\":10000}");
-	bed_run_for(b, SECONDS(80));
+	bed_run_for(b, SECONDS(120));
 
 	const struct slice status = region_status(b, copy);
 	assert_true(answer_has(status, "\"role\":\"primary\""));

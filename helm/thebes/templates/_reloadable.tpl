@@ -312,6 +312,7 @@ leafnodes:
   reconnect: true
   reconnect_delay: true
   reconnect_interval: true
+  ping_interval: true
   dial_timeout: true
   min_version: true
   min_ver: true
@@ -327,6 +328,7 @@ leaf:
   reconnect: true
   reconnect_delay: true
   reconnect_interval: true
+  ping_interval: true
   dial_timeout: true
   min_version: true
   min_ver: true

@@ -20,10 +20,10 @@ struct http_fetch_request {
 	struct tls_context *tls; /* for https, with is_client and verify; NULL: only http */
 	/* For everything, redirects included; 0: 30 s. It starts again while a large body makes progress, in either direction. */
 	uint64_t timeout_ns;
-	size_t body_bytes_max;   /* of the response; 0: 1 MiB */
-	unsigned redirects_max;  /* 0: a redirect is the result */
-	bool is_trusted;         /* the URL is the operator's: its own scheme, host and port need not be on the list */
-	bool is_direct;          /* never through a proxy: for a service of this machine, such as its credentials */
+	size_t body_bytes_max;  /* of the response; 0: 1 MiB */
+	unsigned redirects_max; /* 0: a redirect is the result */
+	bool is_trusted;        /* the URL is the operator's: its own scheme, host and port need not be on the list */
+	bool is_direct;         /* never through a proxy: for a service of this machine, such as its credentials */
 	/* A POST or PUT does no harm if it arrives twice, as GET and DELETE. Only such requests use idle connections. */
 	bool is_repeatable;
 	/* The status decides. If the rest of the response is too large, late or invalid, the result is OK with its start. */

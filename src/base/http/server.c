@@ -4,8 +4,8 @@
 #include "http_internal.h"
 
 #define HTTP_REQUEST_NS SECONDS(10)
-#define HTTP_IDLE_NS SECONDS(60) /* between two requests */
-#define HTTP_PAUSE_NS MILLIS(5)  /* while responses are pending */
+#define HTTP_IDLE_NS SECONDS(60)     /* between two requests */
+#define HTTP_PAUSE_NS MILLIS(5)      /* while responses are pending */
 enum { HTTP_PROGRESS_BYTES = 4096 }; /* of a buffered body renew its time; a trickle must not hold a connection */
 
 static void http_timer_start(struct http_conn *hc, uint64_t ns)

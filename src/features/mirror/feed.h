@@ -122,7 +122,7 @@ struct feed {
 	uint64_t heard_at_ns, failed_at_ns, gap_logged_at_ns; /* 0: never */
 	uint64_t unanswered_since_ns; /* the first of the requests for a consumer that have timed out; 0: none has */
 	uint64_t answer_delay_ns;     /* how late the answer to one of them was; 0: none has come */
-	uint64_t known_at_ns; /* the lag includes all that the origin had at this time; 0: not known */
+	uint64_t known_at_ns;         /* the lag includes all that the origin had at this time; 0: not known */
 	/* A problem that a new consumer does not end, although it delivers: receive.c clears these two. */
 	bool is_unanswered;    /* the answers to flow control do not reach the origin */
 	unsigned loss_count;   /* lost deliveries since the last new message */

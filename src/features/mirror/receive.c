@@ -140,8 +140,9 @@ static void feed_on_loss(struct feed *f)
 static void feed_on_withheld(struct feed *f)
 {
 	if (++f->session.blocked_count >= FEED_PROBLEM_COUNT && !f->queue.is_refused)
-		feed_fail(
-			f, JS_OK, "the origin does not send its messages: its consumer is paused, or cannot read them, or the link is full");
+		feed_fail(f, JS_OK,
+			"the origin does not send its messages: its consumer is paused, or cannot read them, or the "
+			"link is full");
 }
 
 static uint64_t flow_subject_hash(struct slice subject) { return hash_bytes(subject.p, subject.n, 0) | 1; }

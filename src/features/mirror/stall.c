@@ -27,8 +27,8 @@ void feed_note_progress(struct feed *f)
 /* A new consumer has a new window, and shows the true lag. */
 static void stall_replace_consumer(struct feed *f)
 {
-	const bool has_heartbeats = f->heard_at_ns > f->stall.since_ns &&
-				    io_now_ns(feed_io(f)) - f->heard_at_ns < QUERY_AFTER_NS;
+	const bool has_heartbeats =
+		f->heard_at_ns > f->stall.since_ns && io_now_ns(feed_io(f)) - f->heard_at_ns < QUERY_AFTER_NS;
 	if (has_heartbeats) {
 		f->is_unanswered = true;
 		feed_fail(
@@ -68,7 +68,8 @@ static void stall_send_query(struct feed *f)
 	if (!local_sub_is_active(&stall->answers)) {
 		feed_print_inbox(&stall->answer_subject, f, "$JSC", "R");
 		stall->answers = (struct local_sub) { .on_msg = stall_on_answer, .on_end = stall_on_answers_end };
-		const enum err e = local_subscribe(client, &stall->answers, buf_slice(&stall->answer_subject), SLICE_NULL);
+		const enum err e =
+			local_subscribe(client, &stall->answers, buf_slice(&stall->answer_subject), SLICE_NULL);
 		ASSERT(e == OK);
 	}
 

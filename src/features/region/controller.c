@@ -281,7 +281,8 @@ static void controller_call(struct controller *ctl)
 	const struct region_state *s = &ctl->state;
 	bool fences = ctl->may_fence || s->owes_fence;
 	/* The answer may wait behind the chunks of streams. Their bytes show that the origin is not silent. */
-	if (ctl->call.link && !ctl->is_refused) ctl->heard_ns = u64_max(ctl->heard_ns, region_link_progress_ns(ctl->link));
+	if (ctl->call.link && !ctl->is_refused)
+		ctl->heard_ns = u64_max(ctl->heard_ns, region_link_progress_ns(ctl->link));
 	if (s->url.n == 0 || ctl->call.link) return;
 	if (!ctl->link) ctl->link = region_link_ref(ctl->regions, ctl->task->account, s);
 	json_t *body = controller_request_new(

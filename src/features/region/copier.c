@@ -232,7 +232,9 @@ static bool copier_check_groups(
 /* All other answers wait behind a chunk, so it must not occupy a slow link for long. */
 static void copier_adapt_size(struct copier *c, uint64_t bytes, uint64_t took_ns)
 {
-	const uint64_t next_bytes = took_ns < SLOW_CHUNK_NS ? 2 * bytes : took_ns < 2 * SLOW_CHUNK_NS ? bytes : bytes / 2;
+	const uint64_t next_bytes = took_ns < SLOW_CHUNK_NS       ? 2 * bytes
+				    : took_ns < 2 * SLOW_CHUNK_NS ? bytes
+								  : bytes / 2;
 	c->bytes_max = u64_max(BYTES_MIN, u64_min(next_bytes, BYTES_MAX));
 }
 
@@ -251,7 +253,8 @@ static void copier_take_chunk(struct copier *c, struct station *station, const s
 	if (!saves && !copier_check_history(c, station, h, items)) return;
 	c->has_checked_time = true;
 	c->cursor = chunk_cursor(items);
-	copier_adapt_size(c, h->through >= h->end_seq ? items.n : c->bytes_max, saves ? 0 : c->answered_ns - c->call.sent_ns);
+	copier_adapt_size(
+		c, h->through >= h->end_seq ? items.n : c->bytes_max, saves ? 0 : c->answered_ns - c->call.sent_ns);
 	if (!saves && h->history.own != c->position.writer) {
 		copier_adopt_writer(c, station, h);
 	} else if (h->after > u->after && (h->after > h->history.last || chunk_has_other_time(h, u->last_time_ns))) {

@@ -45,7 +45,7 @@ struct push {
 	uint64_t window, unconfirmed; /* bytes; window 0: no flow control */
 	uint64_t asked;               /* bytes that the next answer confirms */
 	uint64_t asked_ns;
-	struct buf answer_subject;    /* of the outstanding request for an answer; empty: none */
+	struct buf answer_subject; /* of the outstanding request for an answer; empty: none */
 };
 
 /* ---- state ---- */

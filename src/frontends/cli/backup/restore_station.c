@@ -33,8 +33,8 @@ struct sending {
 	struct buf replies; /* the prefix of their subjects, which end with the partition's index and `c` or `k` */
 	size_t awaited;     /* answers to chunks; padding that keeps a partition alive is not counted */
 	uint64_t kept_alive_ns;
-	size_t chunk_bytes;  /* the window is CHUNKS_IN_FLIGHT_MAX of them */
-	size_t timed_left;   /* answers up to that of the chunk that is timed; 0: none is */
+	size_t chunk_bytes; /* the window is CHUNKS_IN_FLIGHT_MAX of them */
+	size_t timed_left;  /* answers up to that of the chunk that is timed; 0: none is */
 	uint64_t timed_ns;
 	unsigned untimed_count; /* chunks since the last answer that was timed */
 	bool has_failed, has_reason;
@@ -357,9 +357,11 @@ static enum outcome sending_run(struct sending *s)
 
 enum outcome station_restore(struct transfer *t, json_t *streams)
 {
-	struct sending s = {
-		.transfer = t, .streams = streams, .count = json_array_size(streams), .kept_alive_ns = clock_ns(), .chunk_bytes = CHUNK_BYTES_MIN
-	};
+	struct sending s = { .transfer = t,
+		.streams = streams,
+		.count = json_array_size(streams),
+		.kept_alive_ns = clock_ns(),
+		.chunk_bytes = CHUNK_BYTES_MIN };
 	struct buf pattern = { 0 };
 	size_t last_number = t->progress.stream_number + s.count;
 	ASSERT(s.count > 0);

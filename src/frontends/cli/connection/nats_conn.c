@@ -4,7 +4,7 @@
 
 #include <sys/random.h>
 
-#define PING_AFTER_NS SECONDS(5)      /* of silence */
+#define PING_AFTER_NS SECONDS(5)     /* of silence */
 #define PONG_WAIT_MIN_NS SECONDS(10) /* or --timeout */
 enum { OUT_MAX = 64 * 1024, READ_BYTES = 64 * 1024 };
 
@@ -100,8 +100,7 @@ bool nats_conn_write(struct nats_conn *conn)
 {
 	if (conn->is_broken) return false; /* a partial line may have been sent: nothing can follow it */
 	if (conn->out.n == 0) return true;
-	conn->is_broken =
-		!channel_write(&conn->channel, conn->out.p, conn->out.n, conn->timeout_ns, conn->why);
+	conn->is_broken = !channel_write(&conn->channel, conn->out.p, conn->out.n, conn->timeout_ns, conn->why);
 	buf_clear(&conn->out);
 	return !conn->is_broken;
 }
@@ -467,7 +466,8 @@ bool nats_conn_flush(struct nats_conn *conn)
 	bool ponged;
 	nats_conn_ping(conn);
 	for (;;) {
-		enum nats_next r = nats_conn_next_or_pong(conn, time_left_ns(conn, since_ns, conn->timeout_ns), &op, &ponged);
+		enum nats_next r =
+			nats_conn_next_or_pong(conn, time_left_ns(conn, since_ns, conn->timeout_ns), &op, &ponged);
 		if (ponged || r == NATS_BROKEN) return ponged;
 		if (r == NATS_TIMEOUT && time_left_ns(conn, since_ns, conn->timeout_ns) == 0)
 			return nats_conn_fail(conn, "timeout: no reply from the server");

@@ -238,7 +238,8 @@ static bool pull_is_late(const struct consume_run *t)
 	for (unsigned i = 0; i < t->source_count; i++) {
 		const struct partition *p = &t->sources[i];
 		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? OVERDUE : 0);
-		if (p->pull && nats_conn_waited_ns(t->conn, u64_max(p->opened_ns, p->first_ns)) > wait_ns_max) return true;
+		if (p->pull && nats_conn_waited_ns(t->conn, u64_max(p->opened_ns, p->first_ns)) > wait_ns_max)
+			return true;
 	}
 	return false;
 }

@@ -24,6 +24,7 @@ struct move {
 	json_t *config;             /* owned: that of the old stream before it was fenced */
 	struct api_failure failure; /* of the last request */
 	uint64_t consumer_count;
+	bool has_old_answered;
 };
 
 /* ---- move_requests.c ---- */
@@ -35,6 +36,7 @@ json_t *move_request(struct move *m, const char *api, json_t *body /* taken */, 
 	const char *subject_fmt, ...) printf_like(5, 6);
 must_check bool move_succeeded(json_t *reply /* taken */);
 must_check bool move_read(struct move *m);            /* sets `old` and `here` */
+must_check bool move_read_here(struct move *m);       /* does not wait behind the backlog of the link */
 uint64_t move_stall_timeout_ns(const struct move *m); /* how long a wait may be without progress */
 bool move_retains(const struct move *m, const char *retention);
 

@@ -84,9 +84,10 @@ bool move_catch_up(struct move *m)
 			if (!message_get(m, m->old_api, last + 1, false, &next)) return false;
 			if (!move_succeeded(next)) return true;
 		}
-		if (clock_ns() - advanced_ns > move_stall_timeout_ns(m) + QUIET_NS) return mirror_fail_stalled(m);
+		if (clock_ns() - advanced_ns > move_stall_timeout_ns(m) + QUIET_NS)
+			return move_read(m) && mirror_fail_stalled(m);
 		cluster_pause(m->conn);
-		if (!move_read(m)) return false;
+		if (!move_read_here(m)) return false;
 	}
 }
 

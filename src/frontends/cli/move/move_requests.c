@@ -28,12 +28,16 @@ json_t *move_request(struct move *m, const char *api, json_t *body, unsigned tol
 	va_start(ap, subject_fmt);
 	buf_vprintf(&subject, subject_fmt, ap);
 	va_end(ap);
-	json_t *reply = api_try(m->conn, m->o, body, &m->failure, "%s", buf_str(&subject));
+	struct options patient = *m->o;
+	/* Its answers wait behind the messages that the mirrors copy. */
+	if (api == m->old_api && m->has_old_answered) patient.timeout_ns = move_stall_timeout_ns(m);
+	json_t *reply = api_try(m->conn, &patient, body, &m->failure, "%s", buf_str(&subject));
 	if (!reply && m->failure.code == API_NO_REPLY && api == m->old_api)
 		(void)move_fail(
 			m, "%s does not answer: check --origin-domain, and `thebes leaf ls`", buf_str(&subject));
 	else if (!reply && m->failure.code != tolerated)
 		(void)move_fail(m, "%s: %s", buf_str(&subject), m->failure.text);
+	m->has_old_answered |= reply && api == m->old_api;
 	buf_deinit(&subject);
 	return reply;
 }
@@ -49,7 +53,11 @@ bool move_read(struct move *m)
 {
 	json_decref(m->old);
 	m->old = move_request(m, m->old_api, NULL, 0, "STREAM.INFO.%s", m->name);
-	if (!m->old) return false;
+	return m->old && move_read_here(m);
+}
+
+bool move_read_here(struct move *m)
+{
 	json_decref(m->here);
 	m->here = move_request(m, MOVE_API_HERE, NULL, API_STREAM_NOT_FOUND, "STREAM.INFO.%s", m->name);
 	return m->here || m->failure.code == API_STREAM_NOT_FOUND;

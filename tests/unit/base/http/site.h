@@ -41,6 +41,15 @@ static void site_echo(struct http_exchange *x)
 	buf_deinit(&text);
 }
 
+/* Answers with as many bytes as the body has, and a million more. */
+static void site_large(struct http_exchange *x)
+{
+	const size_t bytes = x->body.n + 1000000;
+	uint8_t *zeroes = mem_zalloc(bytes);
+	http_reply(x, 200, HTTP_TYPE_TEXT, slice_of(zeroes, bytes));
+	mem_free(zeroes);
+}
+
 static void site_on_upload(struct http_exchange *x, struct slice part, bool is_last)
 {
 	site_of(x)->uploaded_bytes += part.n;
@@ -113,6 +122,7 @@ static const struct http_route site_routes[] = {
 	{ "GET", "/to/{status}", HTTP_ANYONE, 0, site_redirect, NULL, "" },
 	{ "POST", "/to/{status}", HTTP_ANYONE, 10, site_redirect, NULL, "" },
 	{ "GET", "/files/{file...}", HTTP_ANYONE, 0, http_serve_files, site_files, "" },
+	{ "POST", "/large", HTTP_ANYONE, MIB, site_large, NULL, "" },
 };
 static const struct http_site site_table = {
 	.routes = site_routes, .route_count = COUNT_OF(site_routes), .login = site_login

@@ -81,6 +81,23 @@ static void responses_and_failures_are_reported(void **state)
 	expect(b, (struct http_fetch_request) { .headers = SLICE("host: b\r\n") }, SITE, ERR_INVALID, "header");
 }
 
+/* Each direction outlasts the timeouts of the client and of the server. */
+static void large_bodies_may_take_long_while_they_move(void **state)
+{
+	enum { BYTES = 500000 };
+	struct bed *b = bed_allow(state, true);
+	uint8_t *zeroes = mem_zalloc(BYTES);
+	const struct http_fetch_request post = {
+		.method = "POST", .body = slice_of(zeroes, BYTES), .timeout_ns = SECONDS(5), .body_bytes_max = 2 * MIB
+	};
+	b->site.http.idle_ns = SECONDS(5);
+	sim_net(b->sim)->bytes_per_s = 40000;
+	sim_net(b->sim)->segment_bytes_max = 4 * KIB;
+	sim_net(b->sim)->window_bytes = 32 * KIB;
+	expect(b, post, SITE "/large", OK, "200");
+	mem_free(zeroes);
+}
+
 static void redirects_keep_headers_only_for_their_origin(void **state)
 {
 	struct bed *b = bed_allow(state, true);
@@ -280,6 +297,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(responses_and_failures_are_reported, setup, teardown),
+		cmocka_unit_test_setup_teardown(large_bodies_may_take_long_while_they_move, setup, teardown),
 		cmocka_unit_test_setup_teardown(redirects_keep_headers_only_for_their_origin, setup, teardown),
 		cmocka_unit_test_setup_teardown(each_address_is_checked_before_it_is_dialled, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_request_can_be_cancelled_at_any_step, setup, teardown),

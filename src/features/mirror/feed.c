@@ -15,6 +15,7 @@
 #define ANSWER_WAIT_NS SECONDS(1) /* likewise */
 #define ANSWER_WAIT_MAX_NS SECONDS(8)
 #define ANSWER_DELAY_MAX_NS SECONDS(60) /* behind the backlog of a slow link */
+#define UNANSWERED_REPORT_NS SECONDS(6) /* a shorter delay is usual while other mirrors fill the link */
 #define DIVERGED_RETRY_NS SECONDS(10)
 
 static void feed_enter(struct feed *f, enum feed_phase to, uint64_t timer_ns)
@@ -413,7 +414,8 @@ static void feed_on_timer(struct io_timer *t)
 	case FEED_ASKING:
 		if (!f->unanswered_since_ns) f->unanswered_since_ns = f->session.asked_at_ns;
 		f->answer_delay_ns = 0;
-		feed_fail(f, JS_OK, "the origin does not answer");
+		if (io_now_ns(feed_io(f)) - f->unanswered_since_ns >= UNANSWERED_REPORT_NS)
+			feed_fail(f, JS_OK, "the origin does not answer");
 		feed_reconnect(f);
 		break;
 	case FEED_RECEIVING:

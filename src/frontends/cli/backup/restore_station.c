@@ -16,8 +16,8 @@
 #define NAME_WAIT_NS SECONDS(30) /* until the rest of an interrupted restore is deleted */
 #define PADDING SLICE("\xfe\x01\0\0\0")
 #define FIRST_FRAME SLICE("\xff\x06\0\0S2sTwO")
-#define PROMPT_ANSWER_NS MILLIS(750) /* doubles the window; twice as long halves it */
-enum { CHUNK_BYTES_MIN = 4096, CHUNK_BYTES_MAX = 256 * 1024, FRAME_HEAD_BYTES = 8, CHUNKS_IN_FLIGHT_MAX = 16 };
+#define SHORT_QUEUE_NS MILLIS(600) /* doubles the window; twice as long halves it */
+enum { CHUNK_BYTES_MIN = 1024, CHUNK_BYTES_MAX = 256 * 1024, FRAME_HEAD_BYTES = 8, CHUNKS_IN_FLIGHT_MAX = 16 };
 
 struct restored_partition {
 	json_t *stream;     /* borrowed: its part of the manifest */
@@ -35,7 +35,7 @@ struct sending {
 	uint64_t kept_alive_ns;
 	size_t chunk_bytes; /* the window is CHUNKS_IN_FLIGHT_MAX of them */
 	size_t timed_left;  /* answers up to that of the chunk that is timed; 0: none is */
-	uint64_t timed_ns;
+	uint64_t timed_ns, fastest_ns;
 	unsigned untimed_count; /* chunks since the last answer that was timed */
 	bool has_failed, has_reason;
 	bool has_counted_loss;
@@ -68,8 +68,10 @@ static void sending_count_answer(struct sending *s)
 	s->awaited--;
 	if (s->timed_left == 0 || --s->timed_left > 0) return;
 	const uint64_t took_ns = clock_ns() - s->timed_ns;
-	if (took_ns < PROMPT_ANSWER_NS) s->chunk_bytes = size_min(2 * s->chunk_bytes, CHUNK_BYTES_MAX);
-	if (took_ns > 2 * PROMPT_ANSWER_NS) s->chunk_bytes = size_max(s->chunk_bytes / 2, CHUNK_BYTES_MIN);
+	if (!s->fastest_ns || took_ns < s->fastest_ns) s->fastest_ns = took_ns;
+	const uint64_t queued_ns = took_ns - s->fastest_ns; /* a smaller window would not speed up a slow disk */
+	if (queued_ns < SHORT_QUEUE_NS) s->chunk_bytes = size_min(2 * s->chunk_bytes, CHUNK_BYTES_MAX);
+	if (queued_ns > 2 * SHORT_QUEUE_NS) s->chunk_bytes = size_max(s->chunk_bytes / 2, CHUNK_BYTES_MIN);
 }
 
 static void sending_take_answer(struct sending *s, const struct wire_op *op)

@@ -12,6 +12,7 @@
 #define SPOKE "leafnodes { remotes: [{ url: \"nats://10.0.0.1:7422\" }] }\n"
 #define GATEWAY "gateway { name: g%u, port: 7222, gateways: [{ name: g%u, url: \"nats://10.0.0.%u:7222\" }] }\n"
 #define REGION JOURNAL "jetstream { store_dir: data }\noutbound_allow: [\"10.0.0.0/24\"]\n" HUB
+#define IMPATIENT "max_pending: 1MB\nmax_payload: 256KB\nping_interval: \"2s\"\n"
 #define TENANTS                                                                                                        \
 	"max_pending: 2MB\nno_auth_user: good\naccounts { GOOD { users: [{ user: good, password: p }] }\n"             \
 	"BAD { users: [{ user: bad, password: p }] } }\n"
@@ -76,10 +77,43 @@ static void only_silence_cuts_a_gateway(void **state)
 	expect_only_silence_to_cut(*state);
 }
 
+/* Both publishers are paused for longer than their PINGs allow, and each server has to keep reading the other. */
+static void expect_opposite_bursts_to_pass(struct bed *b)
+{
+	static const char *const subjects[] = { "east", "west" };
+	struct peer *clients[2];
+	struct peer_call *received[2];
+	bed_run_for(b, SECONDS(5));
+	for (unsigned i = 0; i < 2; i++) {
+		clients[i] = bed_connect(b, i);
+		received[i] = peer_subscribe(clients[i], slice_of_str(subjects[i]), NEVER_NS, count_message);
+	}
+	bed_run_for(b, SECONDS(1));
+
+	bed_limit_links(b, KBIT_500);
+	for (unsigned i = 0; i < 2; i++) publish_zeroes(clients[i], subjects[1 - i], 200, 10000);
+	bed_run_for(b, SECONDS(45));
+	for (unsigned i = 0; i < 2; i++) assert_int_equal(received[i]->n, 200);
+}
+
+static void opposite_bursts_cross_a_leaf_connection(void **state)
+{
+	bed_boot(*state, IMPATIENT HUB);
+	bed_boot(*state, IMPATIENT SPOKE);
+	expect_opposite_bursts_to_pass(*state);
+}
+
+static void opposite_bursts_cross_a_gateway(void **state)
+{
+	boot_gateways(*state, IMPATIENT);
+	expect_opposite_bursts_to_pass(*state);
+}
+
 static void a_client_is_not_stale_in_the_middle_of_a_message(void **state)
 {
 	struct bed *b = *state;
 	bed_boot(b, "ping_interval: \"1s\"\n");
+	bed_run_for(b, SECONDS(5));
 	struct peer *subscriber = bed_connect(b, 0);
 	struct peer_call *received = peer_subscribe(subscriber, SLICE("x"), NEVER_NS, count_message);
 	struct sim_client *slow = sim_client_new(b->sim, sim_node_host(b->nodes[0].machine), PEER_PORT);
@@ -103,7 +137,7 @@ static struct sim_client *bad_tenant_connect(struct bed *b, unsigned node)
 	return c;
 }
 
-/* One tenant floods its subscriber at the last node, which does not read. Each message of the other must pass at once. */
+/* One tenant floods its stuck subscriber at the last node. Each message of the other must pass at once. */
 static void expect_stuck_subscriber_to_harm_nobody(struct bed *b)
 {
 	enum { ROUNDS = 60, BYTES = 100000 };
@@ -294,6 +328,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		CASE(only_silence_cuts_a_leaf_connection),
 		CASE(only_silence_cuts_a_gateway),
+		CASE(opposite_bursts_cross_a_leaf_connection),
+		CASE(opposite_bursts_cross_a_gateway),
 		CASE(a_client_is_not_stale_in_the_middle_of_a_message),
 		CASE(a_stuck_subscriber_harms_nobody),
 		CASE(a_stuck_subscriber_behind_a_leaf_connection_harms_nobody),

@@ -18,7 +18,7 @@ struct http_fetch_request {
 	struct slice headers;
 	struct slice body;
 	struct tls_context *tls; /* for https, with is_client and verify; NULL: only http */
-	/* For everything, redirects included; 0: 30 s. It starts again while a large body makes progress, in either direction. */
+	/* For everything, redirects included; 0: 30 s. Progress of a large body, in either direction, renews it. */
 	uint64_t timeout_ns;
 	size_t body_bytes_max;  /* of the response; 0: 1 MiB */
 	unsigned redirects_max; /* 0: a redirect is the result */

@@ -7,7 +7,8 @@
  *
  * Flow control: after half a window the subscriber gets a request for an answer. Without the answer, deliveries stop
  * when the window is full. A prompt answer doubles the window and a late one halves it, so that a slow link does not
- * queue much in front of its other traffic. Where the answers are the acks, a request is outstanding as long as a message is. */
+ * queue much in front of its other traffic. Where the answers are the acks, a request is outstanding as long as a
+ * message is. */
 #include "consumer_internal.h"
 
 #include "thebes/auth_principal.h"

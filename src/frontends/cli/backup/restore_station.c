@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends the archives of a station's partitions (STREAM.RESTORE). The server hides a stream until its last, empty chunk, and
  * deletes it when no chunk arrives for five seconds. So the last chunks of all partitions are held back and sent together;
- * padding keeps the others alive meanwhile. On a slow link, neither a chunk nor the chunks in front of the padding may take
- * that long, so the window follows the time in which chunks are answered.
+ * padding keeps the others alive meanwhile. On a slow link, neither a chunk nor the chunks in front of the padding
+ * may take that long, so the window follows the time in which chunks are answered.
  *
  *   for each partition: request ─> chunks … ─> all answer to padding ─> last chunks ─> all are shown */
 #include "backup.h"

@@ -18,11 +18,12 @@ struct http_fetch_request {
 	struct slice headers;
 	struct slice body;
 	struct tls_context *tls; /* for https, with is_client and verify; NULL: only http */
-	uint64_t timeout_ns;     /* for everything, redirects included; 0: 30 s */
-	size_t body_bytes_max;   /* of the response; 0: 1 MiB */
-	unsigned redirects_max;  /* 0: a redirect is the result */
-	bool is_trusted;         /* the URL is the operator's: its own scheme, host and port need not be on the list */
-	bool is_direct;          /* never through a proxy: for a service of this machine, such as its credentials */
+	/* For everything, redirects included; 0: 30 s. Progress of a large body, in either direction, renews it. */
+	uint64_t timeout_ns;
+	size_t body_bytes_max;  /* of the response; 0: 1 MiB */
+	unsigned redirects_max; /* 0: a redirect is the result */
+	bool is_trusted;        /* the URL is the operator's: its own scheme, host and port need not be on the list */
+	bool is_direct;         /* never through a proxy: for a service of this machine, such as its credentials */
 	/* A POST or PUT does no harm if it arrives twice, as GET and DELETE. Only such requests use idle connections. */
 	bool is_repeatable;
 	/* The status decides. If the rest of the response is too large, late or invalid, the result is OK with its start. */

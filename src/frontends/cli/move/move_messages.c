@@ -84,9 +84,10 @@ bool move_catch_up(struct move *m)
 			if (!message_get(m, m->old_api, last + 1, false, &next)) return false;
 			if (!move_succeeded(next)) return true;
 		}
-		if (clock_ns() - advanced_ns > move_stall_timeout_ns(m) + QUIET_NS) return mirror_fail_stalled(m);
+		if (clock_ns() - advanced_ns > move_stall_timeout_ns(m) + QUIET_NS)
+			return move_read(m) && mirror_fail_stalled(m);
 		cluster_pause(m->conn);
-		if (!move_read(m)) return false;
+		if (!move_read_here(m)) return false;
 	}
 }
 
@@ -137,7 +138,7 @@ static bool seq_list_fill(struct seq_list *l, struct move *m)
 	uint64_t sid = nats_conn_subscribe(m->conn, buf_slice(&inbox), SLICE_NULL);
 	nats_conn_publish(m->conn, buf_slice(&subject), buf_slice(&inbox), SLICE_NULL, buf_slice(&body));
 	for (l->count = l->at = 0; good && l->count < wanted && l->pending;) {
-		good = nats_conn_next(m->conn, m->o->timeout_ns, &op) == NATS_MSG;
+		good = nats_conn_await(m->conn, m->o->timeout_ns, &op) == NATS_MSG;
 		if (good && delivery_parse(&d, op.reply)) {
 			l->seqs[l->count++] = d.seq;
 			l->pending = d.pending;

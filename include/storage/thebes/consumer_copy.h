@@ -55,7 +55,5 @@ struct source_consumers { /* the durable ones of the mirrors and sources in the 
  * subscriber and are not new. Deletes the ephemeral ones from the time in which the stream was frozen, so that their
  * mirrors ask for durable ones. */
 struct source_consumers consumers_review_sources(struct consumers *consumers, bool removes_unused);
-/* Proposes the acks that have arrived, so that they precede the record that freezes the stream. */
-void consumers_propose_acks(struct consumers *consumers);
 
 #endif

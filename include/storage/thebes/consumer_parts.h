@@ -32,8 +32,11 @@ must_check enum err consumers_propose_parts(
  * which follows its parts. */
 must_check enum err consumers_restore_head(
 	struct consumers *consumers, struct consumer_backup *b, struct stream_req *r);
-/* Gives the consumer b->id the configuration and the positions of `b`. It keeps its messages. */
-must_check enum err consumers_replace_head(struct consumers *consumers, const struct consumer_backup *b);
+/* Gives the consumer b->id the configuration of `b`, and perhaps its positions. It keeps its messages. */
+must_check enum err consumers_replace_head(
+	struct consumers *consumers, const struct consumer_backup *b, bool has_positions);
+bool consumer_has_config_text(const struct consumer *c, struct slice json); /* as in struct consumer_backup */
+uint64_t consumer_top_seq(const struct consumer *c);                        /* no later message has any state */
 
 /* ---- backups ---- */
 
@@ -52,7 +55,7 @@ struct consumer_view;
 struct consumer_view *consumer_view_open(struct consumer *c); /* NULL: the consumer has too many */
 void consumer_view_close(struct consumer_view *v);            /* also after its consumer is gone */
 /* Appends the next parts, about `bytes`. They must be applied in this order. ERR_EOF: none is left. ERR_CLOSED: the
- * stream has closed, or another replica's state has replaced its own. */
+ * consumer is gone, or has lost all its messages at once, as by a purge. */
 must_check enum err consumer_view_next(struct consumer_view *v, struct buf *parts, size_t bytes);
 
 /* ---- regions ---- */
@@ -79,7 +82,8 @@ struct consumer_delta {
 
 uint64_t consumer_parts_bytes(const struct consumer *c); /* an estimate for all of them */
 bool consumer_cursor_is_valid(const struct consumer *c, struct consumer_cursor cursor);
-/* On the origin's leader. Appends about `bytes` to `parts`, from which the result borrows. `digests` are the copy's. */
+/* On the origin's leader. Appends about `bytes` to `parts`, from which the result borrows. `digests` are the copy's.
+ * With 0 bytes the result has only finished_seq. */
 struct consumer_delta consumer_delta_make(
 	struct consumer *c, struct consumer_cursor cursor, struct slice digests, size_t bytes, struct buf *parts);
 /* On the copy. Appends up to `count` pairs of u64: the end of a range beyond the frontier, and its digest. */

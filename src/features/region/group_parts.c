@@ -53,7 +53,8 @@ bool parts_answer_append(struct parts_answer *a, struct buf *items, struct consu
 	};
 	struct buf parts = { 0 }, head = { 0 };
 	const size_t room = parts_answer_room(a);
-	if (room) {
+	const bool may_be_missing = !consumer_cursor_is_valid(c, known.delta.cursor); /* the head alone creates it */
+	if (room || (may_be_missing && a->bytes < (size_t)2 * CHUNK_PARTS_BYTES_MAX)) {
 		item.delta = consumer_delta_make(c, known.delta.cursor, known.bytes, room, &parts);
 		consumer_copy_encode_head(&head, c);
 		item.digest = item.delta.flags & DELTA_IS_COMPLETE ? hash_bytes(head.p, head.n, 0) | 1 : 0;

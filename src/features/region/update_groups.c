@@ -2,7 +2,7 @@
 /* Stores the parts of a large group in place, after the messages and dead letters of their chunk. The copy may be promoted
  * after any entry, so each record leaves a group that skips no unfinished job:
  *
- *   [a new group, at the sequence up to which all is finished] ──> changed parts ──> scanned parts ──> [head]
+ *   [new settings, or a new group before its first unfinished job] ──> changed parts ──> scanned parts ──> [head]
  *
  * The position follows the scanned parts. The head sets it to the origin's, once nothing else is missing. */
 #include "update.h"
@@ -27,6 +27,13 @@ static bool group_begin(
 	update_replace_consumer(u, station, item->name, &rewound);
 	u->storing.group.id = rewound.id;
 	return u->error == OK;
+}
+
+static bool group_store_head(
+	struct update *u, struct station *s, const struct consumer_backup *head, bool has_positions)
+{
+	return update_reserve(u, station_stream(s), 1, GROUP_RECORD_BYTES + strlen(head->config)) &&
+	       update_note(u, consumers_replace_head(station_consumers(s), head, has_positions));
 }
 
 static bool group_store_record(struct update *u, struct station *station, const struct consumer_parts_record *record)
@@ -61,13 +68,12 @@ static bool group_store_delta(
 	if (!(d->flags & DELTA_IS_COMPLETE) && !diag_fault(u->regions->stations->diag, FAULT_bug_region_head_first))
 		return record.reached == 0 || group_store_record(u, s, &record);
 	head->id = w->group.id;
-	return update_reserve(u, station_stream(s), 1, GROUP_RECORD_BYTES + strlen(head->config)) &&
-	       update_note(u, consumers_replace_head(station_consumers(s), head));
+	return group_store_head(u, s, head, true);
 }
 
 static void update_keep_cursor(struct update *u, const struct item *item)
 {
-	u->is_partial |= !(item->delta.flags & DELTA_IS_COMPLETE);
+	if (!(item->delta.flags & DELTA_IS_COMPLETE)) u->is_partial = u->is_rewound = true;
 	if (!item->delta.cursor.log_id) return;
 	item_append(&u->group_cursors, &(struct item) { .kind = ITEM_GROUP_CURSOR,
 					       .name = item->name,
@@ -75,8 +81,10 @@ static void update_keep_cursor(struct update *u, const struct item *item)
 					       .delta.cursor = item->delta.cursor });
 }
 
-static enum err group_check(const struct stream *s, const struct item *item, struct consumer_backup *head)
+static enum err group_check(struct station *station, const struct item *item, struct consumer_backup *head)
 {
+	const struct stream *s = station_stream(station);
+	const struct consumer *own = consumers_find(station_consumers(station), item->name);
 	const struct consumer_delta *d = &item->delta;
 	if (stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) ||
 		!consumer_copy_decode(head, item->name, item->bytes, stream_config(s), flow_annotation_print_missed))
@@ -84,18 +92,25 @@ static enum err group_check(const struct stream *s, const struct item *item, str
 	if (head->is_owned || head->msg_count) return ERR_INVALID;
 	if (!consumer_parts_are_valid(d->changed) || !consumer_parts_are_valid(d->scanned)) return ERR_INVALID;
 
-	const bool grows = d->scanned.n > CONSUMER_PART_BYTES_MAX;
+	const bool grows =
+		d->scanned.n > CONSUMER_PART_BYTES_MAX && (!own || d->cursor.frontier > consumer_top_seq(own));
 	return !grows || stream_may_grow(s, NULL) ? OK : ERR_NO_MEMORY;
 }
 
 static bool group_store(struct update *u, struct station *s, const struct item *item, struct consumer_backup *head)
 {
 	struct update_storing *w = &u->storing;
-	if (!w->group.id) w->group.id = consumer_id_for_parts(consumers_find(station_consumers(s), item->name), head);
+	const struct consumer *own = consumers_find(station_consumers(s), item->name);
+	if (!w->group.id && (head->id = consumer_id_for_parts(own, head)) != 0) {
+		/* A queue deletes the passed jobs that match the filter, so that must not lag behind the position. */
+		if (!consumer_has_config_text(own, slice_of_str(head->config)) && !group_store_head(u, s, head, false))
+			return false;
+		w->group.id = head->id;
+	}
 	if (!w->group.id) {
 		if (!group_begin(u, s, item, head)) return false;
 		if (!(item->delta.flags & DELTA_IS_FROM_START)) { /* its parts are for the group that was replaced */
-			u->is_partial = true;
+			u->is_partial = u->is_rewound = true;
 			return true;
 		}
 	}
@@ -113,8 +128,7 @@ bool update_store_group(struct update *u, struct station *s, const struct item *
 		return true;
 	}
 
-	const bool is_stored =
-		update_note(u, group_check(station_stream(s), item, &head)) && group_store(u, s, item, &head);
+	const bool is_stored = update_note(u, group_check(s, item, &head)) && group_store(u, s, item, &head);
 	if (is_stored) memset(&u->storing.group, 0, sizeof u->storing.group);
 	consumer_backup_deinit(&head);
 	return is_stored;

@@ -86,7 +86,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 void consumer_free(struct consumer *c)
 {
 	capture_blocks_free(c);
-	views_detach(c, false);
+	views_detach(c);
 	consumer_count_end(c, true);
 	lanes_free(c);
 	consumer_discard_pending(c);

@@ -8,7 +8,7 @@
 #include "thebes/consumer_filter.h"
 #include "thebes/consumer_rate.h"
 #include "thebes/station_input.h"
-#include "thebes/consumer_copy.h"
+#include "thebes/consumer_owned.h"
 #include "thebes/internal_streams.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/station_inbox.h"
@@ -283,7 +283,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	struct js_error why;
 	if (!s || !stream_config_parse(&config, row->config, &why)) return;
 	if (config.frozen_settings && !stream_catalogue_config(s->stream)->frozen_settings)
-		consumers_propose_acks(s->consumers);
+		consumers_log_now(s->consumers);
 	stream_set_catalogue_config(s->stream, &config);
 	s->has_lineage = config.stages.has_lineage;
 	s->early_acks = early_acks_reason_of(t, &config);

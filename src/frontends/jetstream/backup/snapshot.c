@@ -181,7 +181,7 @@ static void snapshot_read(struct snapshot *w)
 		if (snapshot_append_rest(w))
 			io_timer_start(w->api->io, &w->resume_timer, 0);
 		else
-			snapshot_end(w, "500 the stream has moved to other nodes");
+			snapshot_end(w, "500 a large consumer was purged or deleted meanwhile; repeat the backup");
 		return;
 	}
 	if (w->saved_through) {

@@ -198,10 +198,14 @@ void consumers_checkpointed(struct consumers *consumers)
 	}
 }
 
-static void restore_pendings(struct consumer *c, struct slice in)
+/* A checkpoint may fall between two records of a restore. */
+static void restore_pendings(struct consumer *c, struct slice in, bool is_record)
 {
 	if (diag_fault(c->set->diag, FAULT_bug_pending_forgotten)) return;
-	while (in.n >= PENDING_BYTES) (void)pending_row_take(&in, c);
+	while (in.n >= PENDING_BYTES) {
+		if (is_record) consumer_note_change(c, pending_row_seq(in));
+		(void)pending_row_take(&in, c);
+	}
 }
 
 static void restore_set(struct seq_set *set, struct stored_keys *keys, uint32_t part, struct slice v)
@@ -275,19 +279,23 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 	struct consumer *c = consumer_make(consumers, id);
 	c->capture.chunks.stored = 1;
 	consumer_take_positions(c, &h);
-	restore_pendings(c, h.rows);
+	restore_pendings(c, h.rows, is_record);
 	consumer_set_config(c, &h.config);
 	return c;
 }
 
-static void consumer_take_config(struct consumer *c, struct head *h)
+bool consumer_has_config_text(const struct consumer *c, struct slice json)
 {
 	struct buf own = { 0 };
 	consumer_config_print_stored(&own, &c->config);
-	const bool is_same = slice_eq(buf_slice(&own), h->json);
+	const bool is_same = slice_eq(buf_slice(&own), json);
 	buf_deinit(&own);
-	if (is_same) return;
+	return is_same;
+}
 
+static void consumer_take_config(struct consumer *c, struct head *h)
+{
+	if (consumer_has_config_text(c, h->json)) return;
 	pending_mark_off_filter(c, consumer_top_seq(c));
 	consumer_push_end(c);
 	consumer_set_config(c, &h->config);
@@ -296,13 +304,17 @@ static void consumer_take_config(struct consumer *c, struct head *h)
 
 void consumer_apply_head(struct consumer *c, struct slice record)
 {
+	const size_t head_at = sizeof(uint64_t) + AHEAD_HEAD_BYTES;
 	struct head h;
-	if (record.n < AHEAD_HEAD_BYTES || !head_parse(&h, slice_from(record, AHEAD_HEAD_BYTES))) return;
+	if (record.n < head_at || !head_parse(&h, slice_from(record, head_at))) return;
+
 	if (slice_eq_str(c->name, h.config.name) && !c->config.is_local && !h.config.is_local) {
 		lanes_free(c);
-		consumer_take_positions(c, &h);
-		restore_ahead(c, slice_first(record, AHEAD_HEAD_BYTES), true);
-		ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
+		if (le64_get(record.p)) {
+			consumer_take_positions(c, &h);
+			restore_ahead(c, slice_of(record.p + sizeof(uint64_t), AHEAD_HEAD_BYTES), true);
+			ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
+		}
 		consumer_take_config(c, &h);
 		consumer_adopt_position(c);
 	}
@@ -325,7 +337,7 @@ struct consumer *consumers_restore_chunk(
 			&c->applied.last_per_subject, &c->capture.last_per_subject_parts, chunk & ~LAST_PER_SUBJECT, v);
 	} else {
 		if (!is_record) capture_blocks_restore(c, chunk, v);
-		restore_pendings(c, v);
+		restore_pendings(c, v, is_record);
 		c->capture.chunks.stored = (uint32_t)u64_max(c->capture.chunks.stored, (uint64_t)chunk + 1);
 	}
 	return c;
@@ -412,11 +424,12 @@ enum err consumers_restore_head(struct consumers *consumers, struct consumer_bac
 	return w.result;
 }
 
-enum err consumers_replace_head(struct consumers *consumers, const struct consumer_backup *from)
+enum err consumers_replace_head(struct consumers *consumers, const struct consumer_backup *from, bool has_positions)
 {
 	struct buf b = { 0 };
 	ASSERT(!stream_level_refusal(consumers->stream, CONSUMER_PARTS_FORMAT_LEVEL));
 	record_new_head(&b, from->id);
+	buf_append_le64(&b, has_positions);
 	ahead_encode_head(from->ahead ? from->ahead : &(struct ahead) { 0 }, &b);
 	head_append(&b, consumers, from);
 

@@ -318,8 +318,3 @@ struct source_consumers consumers_review_sources(struct consumers *consumers, bo
 	}
 	return found;
 }
-
-void consumers_propose_acks(struct consumers *consumers)
-{
-	LIST_EACH (node, &consumers->by_id) consumer_log_acks(CONTAINER_OF(node, struct consumer, link_by_id));
-}

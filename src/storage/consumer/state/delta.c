@@ -138,7 +138,9 @@ struct consumer_delta consumer_delta_make(
 	struct consumer *c, struct consumer_cursor cursor, struct slice digests, size_t bytes, struct buf *parts)
 {
 	struct consumer_delta d = { .finished_seq = consumer_finished_seq(c) };
-	ASSERT(c->set->leading && bytes > 0);
+	ASSERT(c->set->leading);
+	if (bytes == 0) return d;
+
 	if (!consumer_cursor_is_valid(c, cursor)) {
 		if (!c->change_log) {
 			c->change_log = NEW(struct change_log);

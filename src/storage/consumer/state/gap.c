@@ -169,6 +169,10 @@ void consumers_gap_inspect(
 		gap->sseq = l.sseq;
 		gap->is_unlogged = l.is_unlogged;
 	}
+	if (l.kind == SUMMARY_COPIED && gap && gap->is_open && !gap->rewinds) { /* it may pass lost parts */
+		gap->rewinds = true;
+		gap->rewind_to = gap->sseq;
+	}
 	if (l.kind != SUMMARY_STATE) return;
 	uint64_t named = 0;
 	struct record_summary again = l;

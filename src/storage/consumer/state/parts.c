@@ -39,7 +39,7 @@ struct pending *pending_row_take(struct slice *rows, struct consumer *c)
 {
 	const uint8_t *row = rows->p;
 	const uint32_t count = le32_get(row + 24);
-	const int64_t time_ns = (int64_t)le64_get(row + 16);
+	const int64_t time_ns = le64_get(row + 16) > INT64_MAX ? 0 : (int64_t)le64_get(row + 16);
 	struct pending_note note;
 	(void)pending_note_take(rows, rows->n / PENDING_ROW_BYTES, PENDING_ROW_BYTES, time_ns, &note);
 	if (!c || pending_find(c, le64_get(row))) return NULL;
@@ -218,7 +218,6 @@ static bool part_rows_are_valid(const struct part *part)
 	for (struct slice rest = part->rows; rest.n; (void)pending_row_take(&rest, NULL)) {
 		const uint64_t seq = pending_row_seq(rest);
 		if (seq <= previous || seq > part->last || seq == UINT64_MAX) return false;
-		if (le64_get(rest.p + 8) > INT64_MAX || le64_get(rest.p + 16) > INT64_MAX) return false;
 		previous = seq;
 	}
 	return true;
@@ -348,6 +347,9 @@ void consumer_apply_parts(struct consumer *c, struct slice record)
 		consumer_apply_words(c, part.words);
 		consumer_apply_rows(c, part.rows, position);
 	}
+
+	/* Without its earlier filters, nothing shows which of the passed jobs it has run. */
+	if (!c->coverage) c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, consumer_top_seq(c) + 1);
 	consumer_adopt_position(c);
 }
 
@@ -357,5 +359,6 @@ void consumer_settle_parts(struct consumer *c)
 	c->leader.has_taken_parts = false;
 	consumer_fit_ahead(c);
 	order_lead(c, true); /* a key's queue is in the order of the sequences, and parts come in any order */
+	consumer_reschedule(c);
 	consumer_await_answers(c);
 }

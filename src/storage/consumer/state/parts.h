@@ -33,7 +33,6 @@ uint64_t part_end(const struct part_source *s, uint64_t first, uint64_t last);
 uint64_t part_append(struct buf *b, const struct part_source *s, uint64_t first, uint64_t last);
 /* For a range that fits into a part. Replicas have the same digest, although their times differ a little. */
 uint64_t part_digest(const struct part_source *s, uint64_t first, uint64_t last);
-uint64_t consumer_top_seq(const struct consumer *c);      /* no later message has any state */
 uint64_t consumer_finished_seq(const struct consumer *c); /* see struct consumer_delta */
 void consumer_apply_parts(struct consumer *c, struct slice record);
 /* Call it on the leader before deliveries resume, if `has_taken_parts` is set. */
@@ -53,7 +52,7 @@ void consumer_apply_head(struct consumer *c, struct slice record);
 
 /* view.c */
 void views_note(struct consumer *c, uint64_t seq);
-void views_detach(struct consumer *c, bool keeps_state); /* without it they fail */
+void views_detach(struct consumer *c); /* those that have not read everything fail */
 
 /* delta.c */
 void change_log_note(struct consumer *c, uint64_t seq);
@@ -71,7 +70,7 @@ static inline void consumer_note_change(struct consumer *c, uint64_t seq)
 static inline void consumer_note_all_changed(struct consumer *c)
 {
 	capture_blocks_end(c);
-	views_detach(c, true);
+	views_detach(c);
 	change_log_free(c);
 }
 

@@ -11,7 +11,8 @@
  *   RESTORE u32 chunk | u32 is last | a value of the state store for this chunk (capture.c): a consumer of a backup
  *   PARTS   u64 position of their origin | u64 sequence up to which the state is then complete | part … (parts.c):
  *           replaces the state of some messages (format level 9)
- *   NEW_HEAD the head of ahead.h | the value of chunk 0: replaces the configuration and the positions (format level 9)
+ *   NEW_HEAD u64 has positions | the head of ahead.h | the value of chunk 0: replaces the configuration, and perhaps the
+ *           positions (format level 9)
  *   STATE   u64 delivered cseq | u64 delivered sseq | u32 rows of deliveries | u32 acks | delivery … | ack … |
  *           u64 messages that the filter could not evaluate, or nothing
  *     delivery  u64 sseq | u64 cseq | u32 count | u32 delay of the redelivery
@@ -514,6 +515,8 @@ void record_summary(struct record_summary *l, struct slice body)
 	}
 	if (kind == DELETE) {
 		l->kind = SUMMARY_DELETED;
+	} else if (kind == PARTS || kind == NEW_HEAD) {
+		l->kind = SUMMARY_COPIED;
 	} else if (kind == STATE && rest.n >= STATE_HEAD) {
 		l->kind = SUMMARY_STATE;
 		l->cseq = le64_get(rest.p);

@@ -42,7 +42,7 @@ void record_parts(struct buf *b, uint32_t id);    /* append the rest next (parts
 void record_new_head(struct buf *b, uint32_t id); /* the same (capture.c) */
 /* A summary of a record, for code that does not apply it. */
 struct record_summary {
-	enum { SUMMARY_OTHER, SUMMARY_CREATED, SUMMARY_DELETED, SUMMARY_STATE } kind;
+	enum { SUMMARY_OTHER, SUMMARY_CREATED, SUMMARY_DELETED, SUMMARY_STATE, SUMMARY_COPIED } kind;
 	uint32_t id;
 	uint64_t cseq, sseq;   /* created, state: highest delivered sequences */
 	bool is_unlogged;      /* created with ack policy none: records name no messages */

@@ -68,6 +68,43 @@ groups:
           summary: "{{ $value }} streams and groups of {{ $labels.instance }} have no metrics"
           description: Raise the parameter `limit` of the scrape.
 
+  - name: thebes-links
+    rules:
+      # A route that is down is ThebesMemberUnreachable.
+      - alert: ThebesLinkDown
+        expr: thebes_link_up{kind!="route"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.kind }} link from {{ $labels.instance }} to {{ $labels.peer }} is down
+          description: "`thebes cluster links` shows why the last attempt failed."
+      - alert: ThebesRouteBridged
+        expr: thebes_link_bridged > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches {{ $labels.peer }} only through a third node"
+          description: Repair the network between the two before you stop another node.
+      - alert: ThebesLinkFlapping
+        expr: increase(thebes_link_reconnects_total[15m]) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.kind }} link from {{ $labels.instance }} to {{ $labels.peer }} keeps breaking
+          description: The logs of both ends have the reasons. Check the network, and its firewalls and proxies.
+      - alert: ThebesLinkSaturated
+        expr: avg_over_time(thebes_link_saturated[5m]) > 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.kind }} link from {{ $labels.instance }} to {{ $labels.peer }} is saturated
+          description: Messages are late, and publishers may be slowed. Send less, or add bandwidth.
+      - alert: ThebesLinkDropsMessages
+        expr: increase(thebes_link_dropped_messages_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.kind }} link from {{ $labels.instance }} to {{ $labels.peer }} has lost messages
+          description: The receiver has read too slowly or not at all. Check it and the network, or raise max_pending.
+
   - name: thebes-storage
     rules:
       - alert: ThebesDiskAlmostFull

@@ -16,6 +16,7 @@ import { balanceView } from "./cluster/balance.js";
 import { doctorView, problemCount } from "./cluster/doctor.js";
 import { gatewaysView } from "./cluster/gateways.js";
 import { leafsView } from "./cluster/leafs.js";
+import { linksView } from "./cluster/links.js";
 import { scrubView } from "./cluster/scrub.js";
 import { diskUsed, noMatch, none, stationHref, withCode } from "./common.js";
 
@@ -27,6 +28,7 @@ export function nodeState(node, cluster) {
 	if (!node.online) return ["Down", "bad"];
 	if (node.disk_hangs) return ["Disk hangs", "bad"];
 	if (node.disk_full) return ["Disk full", "bad"];
+	if (node.memory_full) return ["Memory full", "bad"];
 	return cluster.is_cluster && !node.ready ? ["Not ready", "warn"] : ["Ready", "good"];
 }
 
@@ -46,7 +48,7 @@ function usage(label, used = 0, total = 0) {
 		total > 0 &&
 		h(
 			"div.progress",
-			h("div.spread.small", label, h("span.muted", `${bytes(used)} of ${bytes(total)}`)),
+			h("div.spread.small", h("span.truncate", { title: label }, label), h("span.muted.nowrap", `${bytes(used)} of ${bytes(total)}`)),
 			meter(used / total, label, tone),
 		)
 	);
@@ -106,8 +108,8 @@ export default function clusterPage(page) {
 			h(
 				"div.node-usage",
 				usage("Disk", diskUsed(node), node.disk_total),
-				usage("Memory for keys and other data", node.memory_data, node.memory_data_max),
-				usage("Memory for messages in progress", node.memory_used, node.memory_budget),
+				usage("Memory for data", node.memory_data, node.memory_data_max),
+				usage("Memory for messages", node.memory_used, node.memory_budget),
 			),
 			!node.online &&
 				h("p.muted.small", `${cluster.node} does not reach this node. Start it again; if it is gone for good, remove it.`),
@@ -172,11 +174,17 @@ export default function clusterPage(page) {
 
 	/** @param {Api.Cluster} cluster */
 	function content(cluster) {
-		const showsStreams = cluster.is_cluster && page.query.tab === "replicas";
-		const showsScrub = can("operator") && page.query.tab === "scrub";
-		const showsBalance = cluster.is_cluster && can("management") && page.query.tab === "balance";
-		const showsLeafs = can("management") && page.query.tab === "leafs";
-		const showsGateways = can("operator") && page.query.tab === "gateways";
+		/** @type {[string, string, boolean, () => View][]} */
+		const all = [
+			["replicas", "Replicas", cluster.is_cluster, streams],
+			["links", "Links", can("management"), () => linksView(page)],
+			["balance", "Balance", cluster.is_cluster && can("management"), () => balanceView(page)],
+			["scrub", "Scrub", can("operator"), () => scrubView(page)],
+			["leafs", "Leaf nodes", can("management"), () => leafsView(page)],
+			["gateways", "Gateways", can("operator"), () => gatewaysView(page)],
+		];
+		const views = all.filter(([, , isShown]) => isShown);
+		const current = views.find(([tab]) => tab === page.query.tab);
 		return [
 			troubles(cluster, mayRecoverCatalogue() ? page.get("catalogue", undefined, { every: 10_000 }).data?.doubt : undefined),
 			h(
@@ -190,18 +198,12 @@ export default function clusterPage(page) {
 				{
 					label: "Doctor",
 					href: page.link({ tab: null, search: null, offset: null }),
-					current: !showsStreams && !showsBalance && !showsScrub && !showsLeafs && !showsGateways,
+					current: !current,
 					count: problemCount(page),
 				},
-				cluster.is_cluster && { label: "Replicas", href: page.link({ tab: "replicas" }), current: showsStreams },
-				cluster.is_cluster && can("management") && { label: "Balance", href: page.link({ tab: "balance" }), current: showsBalance },
-				can("operator") && { label: "Scrub", href: page.link({ tab: "scrub" }), current: showsScrub },
-				can("management") && { label: "Leaf nodes", href: page.link({ tab: "leafs" }), current: showsLeafs },
-				can("operator") && { label: "Gateways", href: page.link({ tab: "gateways" }), current: showsGateways },
+				...views.map(([tab, label]) => ({ label, href: page.link({ tab }), current: tab === current?.[0] })),
 			]),
-			showsGateways
-				? gatewaysView(page)
-				: showsStreams ? streams() : showsBalance ? balanceView(page) : showsScrub ? scrubView(page) : showsLeafs ? leafsView(page) : doctorView(page),
+			current ? current[3]() : doctorView(page),
 		];
 	}
 

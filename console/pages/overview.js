@@ -120,7 +120,7 @@ export function nodesCard({ nodes, is_cluster }) {
 			h(
 				"div.spread",
 				h("span.row", icon("cluster"), h("a.name.truncate", { href: href`/nodes/${node.name}` }, node.name), is_cluster && node.name === session.node && badge("Serves this page")),
-				node.online ? (node.disk_full ? status("Disk full", "bad") : status(node.clients === undefined ? "Up" : plural(node.clients, "client"), "good")) : status("Down", "bad"),
+				node.online ? (node.disk_full || node.memory_full ? status(node.disk_full ? "Disk full" : "Memory full", "bad") : status(node.clients === undefined ? "Up" : plural(node.clients, "client"), "good")) : status("Down", "bad"),
 			),
 			Boolean(node.disk_total) && h("div.usages", usage("Disk", diskUsed(node), node.disk_total, node.name), usage("Memory budget", node.memory_used ?? 0, node.memory_budget, node.name)),
 		);

@@ -71,6 +71,7 @@ struct monitor {
 	struct history_sampler *sampler;       /* owned; NULL: no history is recorded */
 	struct recorder *recorder;             /* owned: of the timeline; may be NULL */
 	struct history_copies *history_copies; /* owned: of the other nodes; may be NULL */
+	struct link_sampler *links;            /* owned */
 	struct system *system;                 /* owned */
 	struct list runs;                      /* of report_run.link */
 	struct io_timer run_timer;

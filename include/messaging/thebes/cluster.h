@@ -24,6 +24,7 @@
 #include "thebes/cluster_affiliation.h"
 #include "thebes/conf.h"
 #include "thebes/diag.h"
+#include "thebes/link_sample.h"
 #include "thebes/net.h"
 #include "thebes/wire.h"
 
@@ -175,5 +176,8 @@ bool cluster_link_is_broken(const struct cluster *c, struct slice node_id, struc
 size_t cluster_node_count(const struct cluster *c); /* connected nodes */
 /* Iterates over the connected nodes: `for (const struct list *at = NULL; cluster_next(c, &at, &node);)`. */
 bool cluster_next(const struct cluster *c, const struct list **at, struct cluster_node *out);
+void cluster_each_link(const struct cluster *c, link_sample_fn *each, void *arg);
+/* Counts a message for the node that the owner has dropped. `node_id` may be empty. */
+void cluster_count_dropped(struct cluster *c, struct slice node_id);
 
 #endif

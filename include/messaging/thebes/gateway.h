@@ -12,6 +12,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/conf.h"
+#include "thebes/link_sample.h"
 #include "thebes/net.h"
 #include "thebes/wire.h"
 
@@ -103,6 +104,7 @@ struct gateway_remote_facts {
 };
 /* Iterates like gateways_next. */
 bool gateways_next_remote(const struct gateways *s, const struct list **at, struct gateway_remote_facts *out);
+void gateways_each_link(const struct gateways *s, link_sample_fn *each, void *arg);
 
 /* Returns true if a stream in another cluster of Thebes stores a subject that matches the pattern, and names both. */
 bool gateways_find_stored(const struct gateways *s, const struct account *account, struct slice pattern,

@@ -12,6 +12,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/conf.h"
+#include "thebes/link_sample.h"
 #include "thebes/net.h"
 #include "thebes/wire.h"
 
@@ -104,6 +105,11 @@ size_t leafs_count_of(const struct leafs *s, const struct account *account);
 bool leafs_next(const struct leafs *s, const struct list **at, struct leaf_facts *out);
 /* Iterates over the subjects that the other server has announced: `for (size_t at = 0; leaf_next_sub(l, &at, &s);)`. */
 bool leaf_next_sub(const struct leaf *l, size_t *at, struct slice *subject);
+
+/* Reports the open connections, and the remotes and regions that lack theirs. */
+void leafs_each_link(const struct leafs *s, link_sample_fn *each, void *arg);
+/* Reports one connection, also during LEAF_EVENT_DISCONNECTED. */
+void leaf_sample(const struct leaf *l, link_sample_fn *each, void *arg);
 
 struct leaf_remote_facts {
 	const struct conf_leaf_remote *conf;

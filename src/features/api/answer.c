@@ -23,9 +23,9 @@ static bool audit_is_confidential(struct slice request)
 {
 	static const char *const prefixes[] = { "THEBES.AUDIT.", "THEBES.CLIENTS.", "THEBES.CLUSTER.INVENTORY",
 		"THEBES.CLUSTER.SCRUB_", "THEBES.CLUSTER.ACCOUNTS", "THEBES.CLUSTER.SETTINGS",
-		"THEBES.CLUSTER.GATEWAYS", "THEBES.DOCTOR", "THEBES.FLOW.", "THEBES.HISTORY.", "THEBES.LEAF.",
-		"THEBES.MQTT.", "THEBES.TRACE.", "DLS.GET.", "DLS.LIST.", "THEBES.STATION.DLS_", "THEBES.STATION.JOBS",
-		"THEBES.JOB.", "SCHEMA.INFO." };
+		"THEBES.CLUSTER.GATEWAYS", "THEBES.CLUSTER.LINKS", "THEBES.DOCTOR", "THEBES.FLOW.", "THEBES.HISTORY.",
+		"THEBES.LEAF.", "THEBES.MQTT.", "THEBES.TRACE.", "DLS.GET.", "DLS.LIST.", "THEBES.STATION.DLS_",
+		"THEBES.STATION.JOBS", "THEBES.JOB.", "SCHEMA.INFO." };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (slice_has_prefix(request, slice_of_str(prefixes[i]))) return true;
 	return request_is_private(request);

@@ -83,7 +83,7 @@ static bool upstreams_have_answered(const struct proxy *p, uint64_t ping_number)
 
 static void upstreams_count_dropped(struct proxy *p)
 {
-	p->cluster->stats.dropped_msgs++;
+	cluster_count_dropped(p->cluster, p->chosen ? buf_slice(&p->chosen->node_id) : SLICE_NULL);
 	diag_warn_seldom(p->cluster->diag,
 		"Messages for streams are dropped: more than max_pending waits for the route to a node with JetStream");
 }

@@ -140,6 +140,7 @@ static void inventory_scan_put_node(struct buf *b, const struct inventory_scan *
 	json_put_bool(b, "disk_full",
 		(m->store.log && log_is_stalled(m->store.log)) ||
 			(space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes));
+	json_put_bool(b, "memory_full", m->memory_use->pressure != MEMORY_NORMAL);
 	if (is_management)
 		json_put_u64(b, "clients",
 			account->is_system ? clients_connection_count(m->clients) : account->connection_count);

@@ -2,6 +2,7 @@
 /* Events in the system account: connections, failed logins, and the state of accounts and of this server. An event without a
  * subscriber is not built. Events wait in a queue, because a connection may close inside a delivery. */
 #include "system.h"
+#include "links/watch.h"
 
 #include <stdarg.h>
 
@@ -231,6 +232,7 @@ void monitor_on_leaf(void *monitor, const struct leaf_facts *f, enum leaf_event 
 	struct system *s = ((struct monitor *)monitor)->system;
 	struct served_account *a = s && !s->is_closed ? served_account_find(s, f->account) : NULL;
 	struct event *e = NULL;
+	if (what == LEAF_EVENT_DISCONNECTED) monitor_links_on_leaf_closed(monitor, f->leaf);
 	if (s && what == LEAF_EVENT_LOGIN_FAILED) {
 		e = event_new(s, "$SYS.SERVER.%s.CLIENT.AUTH.ERR", s->monitor->server_id);
 	} else if (a) {

@@ -3,6 +3,7 @@
  * answers a PING. A request runs in a later turn, because it may close connections. The permission to publish to a subject is
  * the right to its report; outside the system account, reports are confined to the sender's account. */
 #include "system.h"
+#include "links/watch.h"
 
 #include "report_run.h"
 #include "thebes/auth_accounts.h"
@@ -544,6 +545,7 @@ void monitor_open(struct monitor *m)
 	list_init(&m->system->requests);
 	monitor_serve_accounts(m);
 	system_events_open(m->system);
+	monitor_links_open(m);
 }
 
 void monitor_close(struct monitor *m)
@@ -551,6 +553,7 @@ void monitor_close(struct monitor *m)
 	struct system *s = m->system;
 	struct served_account *a;
 	http_close(&m->http);
+	monitor_links_close(m);
 	if (!s || s->is_closed) return;
 	for (size_t at = 0; (a = map_next(&s->accounts, &at)) != NULL;) served_account_subscribe(a, NULL);
 	LIST_EACH_SAFE (at, &s->requests) request_free(CONTAINER_OF(at, struct system_request, link));
@@ -567,6 +570,7 @@ void monitor_deinit(struct monitor *m)
 		map_deinit(&m->system->accounts);
 	}
 	mem_free(m->system);
+	monitor_links_free(m);
 	buf_deinit(&m->reload.error);
 	buf_deinit(&m->reload.rejection);
 	http_deinit(&m->http);

@@ -137,7 +137,7 @@ bool gateway_check_pending(struct gateway *g, size_t bytes)
 {
 	uint64_t limit = g->gateways->host.conf->max_pending_bytes;
 	if (bytes <= limit + g->first_interest_bytes) return true;
-	g->gateways->stats.slow_count++;
+	gateway_count_slow(g);
 	gateway_line(g, DIAG_WARN, "Slow Consumer Detected: MaxPending of %llu Exceeded", (unsigned long long)limit);
 	gateway_close(g, "it reads too slowly");
 	return false;
@@ -156,7 +156,7 @@ static void gateway_on_end(struct conn *conn, enum conn_end why)
 		[CONN_END_SLOW] = "it reads too slowly, and the memory for messages is used up",
 	};
 	struct gateway *g = CONTAINER_OF(conn, struct gateway, conn);
-	g->gateways->stats.slow_count += why == CONN_END_DEADLINE || why == CONN_END_SLOW;
+	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW) gateway_count_slow(g);
 	if (why == CONN_END_TLS && g->remote)
 		redial_note_error(&g->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
@@ -175,16 +175,8 @@ static void gateway_on_closed(struct conn *conn)
 
 void gateway_send_ping(struct gateway *g)
 {
-	g->ping.sent_ns = io_now_ns(g->gateways->io);
-	g->ping.in_flight++;
+	round_trip_on_ping(&g->round_trip, io_now_precise_ns(g->gateways->io));
 	conn_write(&g->conn, WIRE_PING_LINE);
-}
-
-/* Only the PONG for the last PING shows the round trip. */
-static void gateway_on_pong(struct gateway *g)
-{
-	if (g->ping.in_flight > 0 && --g->ping.in_flight == 0)
-		g->ping.rtt_ns = u64_max(1, g->ping.input_ns - g->ping.sent_ns);
 }
 
 static void gateway_on_timer(struct io_timer *t)
@@ -232,7 +224,7 @@ static void gateway_run(struct gateway *g, const struct leaf_op *op)
 	case LEAF_SUB:
 	case LEAF_UNSUB: gateway_on_interest(g, op); return;
 	case LEAF_PING: conn_write(&g->conn, WIRE_PONG_LINE); return;
-	case LEAF_PONG: gateway_on_pong(g); return;
+	case LEAF_PONG: round_trip_on_pong(&g->round_trip, io_now_precise_ns(g->gateways->io)); return;
 	case LEAF_INFO: handshake_on_info(g, op->args); return;
 	case LEAF_CONNECT: handshake_on_connect(g, op->args); return;
 	case LEAF_ERR: handshake_on_error(g, op->args); return;

@@ -141,9 +141,10 @@ struct gateway {
 	struct gateway_other other;
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of gateway_subs_drop */
 	struct {
-		uint64_t sent_ns, rtt_ns, input_ns;
-		int64_t unanswered, in_flight;
+		uint64_t input_ns;
+		int64_t unanswered;
 	} ping;
+	struct round_trip round_trip;
 	struct gateway_traffic traffic;
 	uint64_t drop_logged_ns;
 	/* inbound */
@@ -167,6 +168,7 @@ struct gateway {
 struct gateway *gateway_new(struct gateways *s, struct gateway_remote *remote, struct io_stream *stream);
 void gateway_enter(struct gateway *g, enum gateway_state to); /* the only function that changes the state */
 void gateway_open(struct gateway *g);                         /* ends the handshake */
+void gateway_count_slow(struct gateway *g);                   /* before it is closed for its pending output */
 void gateway_send_ping(struct gateway *g);
 /* Closes the connection. Not for the callback of an interest_watch. */
 void gateway_close(struct gateway *g, const char *reason);
@@ -208,9 +210,10 @@ struct gateway_remote {
 	const struct conf_gateway_remote *conf; /* borrowed, replaced by a reload; NULL: it was discovered */
 	struct buf urls;                        /* each "host:port" is followed by a NUL; those of `conf` first */
 	size_t url_count;
-	size_t turn;       /* counts attempts, from a random start */
-	size_t url_at;     /* the index of this attempt's address */
-	uint64_t failures; /* since the last connection */
+	size_t turn;        /* counts attempts, from a random start */
+	size_t url_at;      /* the index of this attempt's address */
+	uint64_t failures;  /* since the last connection */
+	uint64_t lost_msgs; /* gateway_count_slow */
 	struct redial redial;
 	struct gateway *outbound; /* borrowed; NULL: none */
 	struct sub notice;        /* in gateways.clusters, while the connection is open */

@@ -212,7 +212,7 @@ static struct gateway_facts gateway_facts_of(const struct gateway *g)
 	const struct gateway_remote *r = remotes_find(g->gateways, buf_slice(&g->other.cluster));
 	return (struct gateway_facts) { .gateway = g,
 		.id = g->id,
-		.rtt_ns = g->ping.rtt_ns,
+		.rtt_ns = g->round_trip.last_ns,
 		.peer = g->peer,
 		.cluster = buf_slice(&g->other.cluster),
 		.server_id = buf_slice(&g->other.server_id),

@@ -272,7 +272,7 @@ static struct sink_leaf gateway_identify(struct sink *sink, const struct sub *s)
 
 static uint64_t gateway_round_trip_ns(struct sink *sink)
 {
-	uint64_t ns = gateway_of_sink(sink)->ping.rtt_ns;
+	uint64_t ns = gateway_of_sink(sink)->round_trip.last_ns;
 	return ns ? ns : UINT64_MAX;
 }
 

@@ -26,7 +26,7 @@ void leaf_facts_of(const struct leaf *l, struct leaf_facts *f)
 {
 	*f = (struct leaf_facts) { .leaf = l,
 		.id = l->id,
-		.rtt_ns = l->ping.rtt_ns,
+		.rtt_ns = l->round_trip.last_ns,
 		.peer = l->peer,
 		.name = buf_slice(&l->other.name),
 		.cluster = buf_slice(&l->other.cluster),
@@ -181,7 +181,7 @@ bool leaf_check_pending(struct leaf *l, size_t bytes)
 {
 	uint64_t limit = l->leafs->host.conf->max_pending_bytes;
 	if (bytes <= limit) return true;
-	l->leafs->stats.slow_count++;
+	leaf_count_slow(l);
 	leaf_line(l, DIAG_WARN, "Slow Consumer Detected: MaxPending of %llu Exceeded", (unsigned long long)limit);
 	leaf_close(l, "Slow Consumer (Pending Bytes)");
 	return false;
@@ -200,7 +200,7 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 		[CONN_END_SLOW] = "Slow Consumer (Pending Bytes)",
 	};
 	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
-	l->leafs->stats.slow_count += why == CONN_END_DEADLINE || why == CONN_END_SLOW;
+	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW) leaf_count_slow(l);
 	if (why == CONN_END_TLS && l->remote)
 		redial_note_error(&l->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
@@ -242,6 +242,7 @@ static void leaf_ping(struct leaf *l)
 		return;
 	}
 	l->ping.sent_ns = now;
+	round_trip_on_ping(&l->round_trip, io_now_precise_ns(l->leafs->io));
 	conn_write(&l->conn, WIRE_PING_LINE);
 	io_timer_start(l->leafs->io, &l->timer, conf->ping_interval_ns);
 }
@@ -298,7 +299,7 @@ static void leaf_run(struct leaf *l, const struct leaf_op *op)
 		return;
 	case LEAF_PING: conn_write(&l->conn, WIRE_PONG_LINE); return;
 	case LEAF_PONG:
-		if (l->ping.unanswered) l->ping.rtt_ns = u64_max(1, l->ping.input_ns - l->ping.sent_ns);
+		round_trip_on_pong(&l->round_trip, io_now_precise_ns(l->leafs->io));
 		l->ping.unanswered = 0;
 		return;
 	case LEAF_INFO:

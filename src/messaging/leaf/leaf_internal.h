@@ -80,6 +80,7 @@ struct leafs {
 	struct map accounts;          /* name -> struct leaf_account (owned) */
 	struct leaf_remote **remotes; /* owned, in the order of the configuration */
 	size_t remote_count;
+	struct list dialing; /* of struct leaf_remote (borrowed): these, and those of regions */
 	size_t reread_count; /* jobs in flight */
 	struct ack_routes acks;
 	struct sent_pulls pulls;
@@ -169,7 +170,7 @@ struct leaf {
 	struct leaf_opening opening;
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of leaf_subs_drop */
 	struct {
-		uint64_t sent_ns, rtt_ns, input_ns;
+		uint64_t sent_ns, input_ns;
 		int64_t unanswered;
 	} ping;
 	/* from the login on */
@@ -196,6 +197,8 @@ struct leaf {
 	struct sub candidacy; /* in home.candidates */
 	size_t pick_at;       /* 1 + index of its first pick for the innermost message; 0: none */
 	struct leaf_traffic traffic;
+	struct round_trip round_trip;
+	uint64_t lost_msgs; /* leaf_count_slow */
 	uint64_t denial_logged_ns;
 };
 /* Returns a leaf whose conn is still to be opened, with leaf_conn_ops. */
@@ -205,6 +208,7 @@ void leaf_enter(struct leaf *l, enum leaf_state to); /* the only function that c
 /* Replaces the session by one that has all permissions in the account. */
 void leaf_bind(struct leaf *l, struct account *account);
 void leaf_apply_limits(struct leaf *l);
+void leaf_count_slow(struct leaf *l); /* before it is closed for its pending output */
 /* Ends the handshake: the session is open. */
 void leaf_open(struct leaf *l);
 /* Closes the connection, with a static reason. Not for the callback of an interest_watch. */
@@ -250,6 +254,7 @@ must_check bool accept_renew(struct leaf *l);
 struct leaf_reread;
 struct leaf_remote {
 	struct leafs *leafs;                 /* borrowed */
+	struct list link;                    /* in leafs.dialing */
 	const struct conf_leaf_remote *conf; /* borrowed; replaced by a reload */
 	struct leaf_remote_files *files;     /* the same */
 	struct leaf_reread *reread;          /* borrowed; NULL: none is in flight */

@@ -114,6 +114,7 @@ struct leafs *leafs_new(const struct leaf_host *host, struct leaf_files *files)
 		.timer.fire = leafs_post_url,
 		.idle_sink = { &leafs_idle_sink_ops } };
 	list_init(&s->all);
+	list_init(&s->dialing);
 	map_init(&s->accounts, host->auth->seed, leaf_account_key);
 	auth_init(&s->users, s->io, host->auth->seed);
 	auth_watch_add(host->auth, &s->watch);

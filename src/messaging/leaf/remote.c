@@ -107,6 +107,7 @@ struct leaf_remote *remote_new(struct leafs *s, const struct conf_leaf_remote *c
 		.conf = conf,
 		.url = conf->urls,
 		.turn = conf->keeps_order ? 0 : io_random_u64(s->io) % conf->url_count };
+	list_push_back(&s->dialing, &r->link);
 	redial_init(&r->redial, s->host.net, remote_dial, remote_on_stream);
 	if (!conf->is_disabled) io_timer_start(s->io, &r->redial.timer, 0);
 	return r;
@@ -119,6 +120,7 @@ void remote_free(struct leaf_remote *r, const char *reason)
 		r->leaf->remote = NULL;
 		leaf_close_flushed(r->leaf, reason);
 	}
+	list_remove(&r->link);
 	reread_abandon(r);
 	redial_deinit(&r->redial);
 	buf_deinit(&r->learned);

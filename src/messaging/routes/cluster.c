@@ -195,7 +195,7 @@ bool cluster_next(const struct cluster *c, const struct list **at, struct cluste
 			.sub_count = r->subs.count,
 			.stats = r->stats,
 			.start_wall_ns = r->start_wall_ns,
-			.rtt_ns = r->rtt_ns,
+			.rtt_ns = r->round_trip.last_ns,
 			.is_configured = r->dialer && r->dialer->is_configured,
 			.last_in_ns = r->last_in_ns,
 		};

@@ -105,9 +105,8 @@ struct route {
 	bool has_input;        /* since the timer fired last */
 	uint64_t last_in_ns;
 	unsigned pings_out;
-	unsigned pongs_due;
-	uint64_t pinged_ns, rtt_ns; /* when the last PING was sent; the round trip of the last answered one */
-	unsigned silent_ticks;      /* of links.c, since the last input */
+	struct round_trip round_trip;
+	unsigned silent_ticks; /* of links.c, since the last input */
 	struct bridge bridge;
 	char *user, *password; /* owned: that the dialing side has presented; NULL before its HELLO */
 	/* the other node; texts owned */

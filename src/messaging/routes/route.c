@@ -199,15 +199,8 @@ static void route_on_refuse(struct route *r, struct slice body)
 
 void route_ping(struct route *r)
 {
-	r->pongs_due++;
-	r->pinged_ns = io_now_precise_ns(r->cluster->io);
+	round_trip_on_ping(&r->round_trip, io_now_precise_ns(r->cluster->io));
 	route_write(r, ROUTE_PING, NULL, 0);
-}
-
-static void route_on_pong(struct route *r)
-{
-	if (r->pongs_due && --r->pongs_due == 0)
-		r->rtt_ns = u64_max(io_now_precise_ns(r->cluster->io) - r->pinged_ns, 1);
 }
 
 void route_on_frame(struct route *r, const struct route_frame *f)
@@ -226,7 +219,7 @@ void route_on_frame(struct route *r, const struct route_frame *f)
 	case ROUTE_OCSP: hello_on_status(r, f->body); return;
 	case ROUTE_AFFILIATION: affiliation_on_frame(r, f->body); return;
 	case ROUTE_PING: route_write(r, ROUTE_PONG, NULL, 0); return;
-	case ROUTE_PONG: route_on_pong(r); return;
+	case ROUTE_PONG: round_trip_on_pong(&r->round_trip, io_now_precise_ns(r->cluster->io)); return;
 	case ROUTE_NODE: nodes_on_frame(r, f->body); return;
 	case ROUTE_LAME_DUCK:
 		r->is_lame = true;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands for a cluster: its members and the replicas of its stations, and moving a leader. */
-#include "cli_internal.h"
+#include "forward.h"
 #include "thebes/json.h"
 
 /* ---- status ---- */
@@ -111,9 +111,18 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 {
 	json_t *answer = api_request(conn, o, "THEBES.CLUSTER.INFO", NULL, 0, NULL);
 	if (!answer) return EXIT_FAILED;
-	const json_t *cluster = json_object_get(answer, "cluster");
+	json_t *cluster = json_object_get(answer, "cluster");
+	struct api_failure ignored; /* of an earlier version, or for a user without that permission */
+	json_t *links = api_try(conn, o, NULL, &ignored, "THEBES.CLUSTER.LINKS");
+	if (links) (void)json_object_set(cluster, "links", json_object_get(links, "links"));
+
 	bool is_healthy = nodes_show(o, cluster), has_leader = *json_get_text(cluster, "leader") != '\0';
 	bool is_system = json_get_flag(answer, "system_account");
+	if (!o->json && json_array_size(json_object_get(links, "links"))) {
+		(void)putchar('\n');
+		link_show_list(o, links);
+	}
+	json_decref(links);
 	if (!o->json) upgrade_show(json_object_get(answer, "format"));
 	json_decref(answer);
 	if (is_system && !o->json)

@@ -43,6 +43,7 @@ struct checkup {
 	unsigned lagging_count;
 	uint64_t damaged_count, repairing_count; /* of streams */
 	uint64_t large_stream_bytes;             /* of memory, from which on a stream is listed; 0: not known yet */
+	const struct link_watch *links;          /* borrowed during checkup_check_node */
 	struct buf first_stream;                 /* that `station` means */
 };
 
@@ -95,6 +96,11 @@ void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, st
 
 /* account_checks.c */
 void checkup_check_accounts(struct checkup *k);
+
+/* link_checks.c */
+void checkup_check_links(struct checkup *k);
+/* Afterwards: appends both ends to the summary, if the region link of its account is down. */
+void finding_print_region_link(struct finding *f, const struct checkup *k);
 
 /* memory_checks.c */
 void checkup_check_memory_shares(struct checkup *k);

@@ -22,7 +22,6 @@
 #define DISK_SHORT_BYTES (64 * MIB) /* or a twentieth of the disk */
 #define CERTIFICATE_WARNING_NS HOURS(30 * 24)
 #define CERTIFICATE_CRITICAL_NS HOURS(7 * 24)
-#define LEAF_CRITICAL_NS SECONDS(60)
 enum { FULL_WARNING_PERCENT = 90, FULL_CRITICAL_PERCENT = 98 };
 enum { SLOW_MINUTES_MIN = 3 }; /* every shared disk stalls now and then */
 enum { LAG_ENTRIES = 1000 };   /* more than a healthy follower has in flight */
@@ -636,30 +635,6 @@ static void check_encryption(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
-/* ---- leaf connections ---- */
-
-static void check_remotes(struct checkup *k, const struct monitor *m)
-{
-	struct leaf_remote_facts remote;
-	struct finding f;
-	for (size_t i = 0; leafs_remote(m->leafs, i, &remote); i++) {
-		const char *account = remote.conf->account ? remote.conf->account : "$G";
-		char part[U64_TEXT_MAX + 1] = "";
-		if (remote.error.n == 0 || (k->account.n && !slice_eq_str(buf_slice(&k->account), account))) continue;
-		if (!finding_init(&f, k, CHECK_leaf_down, NULL)) return;
-		(void)u64_text(part, i);
-		f.part = part;
-		f.is_critical = remote.down_ns >= LEAF_CRITICAL_NS;
-		f.since_ns = checkup_now_ns(k) - (int64_t)remote.down_ns;
-		buf_printf(&f.summary, "node %s has no leaf connection for account %s to %.*s", m->server_name, account,
-			SLICE_FMT(remote.error));
-		buf_append_str(&f.remedy, "check the other server, the network, and this entry of leafnodes.remotes");
-		json_put_str(&f.details, "account", account);
-		json_put_text(&f.details, "error", remote.error);
-		checkup_add(k, &f);
-	}
-}
-
 /* ---- gateways ---- */
 
 /* A cluster that connects has all accounts, whatever users they have. */
@@ -679,31 +654,20 @@ static void check_gateway_password(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
-static void check_gateway(struct checkup *k, const struct monitor *m, const struct gateway_remote_facts *remote)
+static void check_gateway_domain(struct checkup *k, const struct monitor *m, const struct gateway_remote_facts *remote)
 {
 	const char *domain = m->conf->jetstream.domain;
-	bool is_down = remote->error.n > 0;
 	struct finding f;
-	if (!is_down && !(domain && slice_eq_str(remote->outbound.domain, domain))) return;
-	if (!finding_init(&f, k, is_down ? CHECK_gateway_down : CHECK_gateway_same_domain, NULL)) return;
+	if (!domain || !slice_eq_str(remote->outbound.domain, domain)) return;
+	if (!finding_init(&f, k, CHECK_gateway_same_domain, NULL)) return;
 	struct buf name = { 0 };
 	buf_append_slice(&name, remote->name);
 	f.part = buf_str(&name);
 	json_put_text(&f.details, "cluster", remote->name);
-	if (is_down) {
-		f.is_critical = remote->is_configured && remote->down_ns >= LEAF_CRITICAL_NS;
-		f.since_ns = checkup_now_ns(k) - (int64_t)remote->down_ns;
-		buf_printf(&f.summary, "node %s has no gateway to cluster %s at %.*s", m->server_name, f.part,
-			SLICE_FMT(remote->error));
-		buf_append_str(&f.remedy, "check the other cluster, the network, and gateway.gateways");
-		json_put_text(&f.details, "error", remote->error);
-	} else {
-		buf_printf(&f.summary,
-			"node %s and cluster %s both have the JetStream domain %s, so neither reaches the "
-			"streams of the other",
-			m->server_name, f.part, domain);
-		buf_append_str(&f.remedy, "remove jetstream.domain, or give each cluster one of its own");
-	}
+	buf_printf(&f.summary,
+		"node %s and cluster %s both have the JetStream domain %s, so neither reaches the streams of the other",
+		m->server_name, f.part, domain);
+	buf_append_str(&f.remedy, "remove jetstream.domain, or give each cluster one of its own");
 	checkup_add(k, &f);
 	buf_deinit(&name);
 }
@@ -713,7 +677,7 @@ static void check_gateways(struct checkup *k, const struct monitor *m)
 	struct gateway_remote_facts remote;
 	check_gateway_password(k, m);
 	for (const struct list *at = NULL; gateways_next_remote(m->gateways, &at, &remote);)
-		check_gateway(k, m, &remote);
+		check_gateway_domain(k, m, &remote);
 }
 
 void checkup_check_node(struct checkup *k)
@@ -721,7 +685,7 @@ void checkup_check_node(struct checkup *k)
 	const struct monitor *m = k->walk.monitor;
 	check_password(k, m);
 	check_leaf_password(k, m);
-	check_remotes(k, m);
+	checkup_check_links(k);
 	check_gateways(k, m);
 	check_providers(k, m);
 	check_reload(k, m);

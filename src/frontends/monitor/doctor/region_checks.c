@@ -72,6 +72,7 @@ void checkup_check_regions(struct checkup *k)
 		buf_printf(&f.summary,
 			"the copy of account %.*s is cut off from the writable region, and lacks all that is new there",
 			SLICE_FMT(f.account));
+		finding_print_region_link(&f, k);
 		finding_end_with_age(&f, k, ns);
 	}
 	mem_free(all);

@@ -11,6 +11,7 @@
 #include "thebes/internal_streams.h"
 
 enum { SCRAPE_LIMIT_DEFAULT = 10000, SCRAPE_LIMIT_MAX = 100000, PREFIX_BYTES_MAX = 32 };
+enum { SCRAPE_ACCEPTED_LINKS_MAX = 500 }; /* other servers choose their number and their names */
 
 struct scrape {
 	struct report_rest rest;
@@ -163,11 +164,32 @@ static void scrape_add_accounts(struct scrape *s, struct stations *stations)
 	}
 }
 
+static void scrape_add_links(struct scrape *s, const struct link_watch *links)
+{
+	struct series_table *t = &s->tables[SERIES_LINK];
+	struct series_source v = scrape_source(s);
+	uint64_t accepted_count = 0;
+	for (const struct list *at = NULL; (v.link = link_watch_next(links, &at)) != NULL;) {
+		const bool is_accepted = v.link->account.n && !v.link->address.n;
+		s->totals.impaired_links += link_state(v.link) != LINK_OK;
+		if (is_accepted && accepted_count++ >= u64_min(s->limit, SCRAPE_ACCEPTED_LINKS_MAX)) {
+			s->totals.omitted_links++;
+			continue;
+		}
+		LABEL(&t->labels, "kind", slice_of_str(link_type_name(v.link->kind)));
+		LABEL(&t->labels, "peer", buf_slice(&v.link->peer));
+		LABEL(&t->labels, "account", buf_slice(&v.link->account));
+		LABEL(&t->labels, "address", buf_slice(&v.link->address));
+		series_table_add(t, SERIES_LINK, &v);
+	}
+}
+
 static void scrape_add_node(struct scrape *s, const struct monitor *m)
 {
 	struct series_source v = scrape_source(s);
 	if (m->usage) m->usage(m->usage_arg, &v.usage);
 	if (m->store.stations && s->has_exporter_names) scrape_add_accounts(s, m->store.stations);
+	scrape_add_links(s, monitor_links(m));
 	LABEL(&s->tables[SERIES_VARZ].shared_labels, "server_id", slice_of_str(m->server_id));
 	for (enum series_scope scope = SERIES_JSZ; scope < SERIES_SCOPE_COUNT; scope++)
 		labels_of_server(&s->tables[scope].shared_labels, m);

@@ -77,6 +77,11 @@ static double server_limit(const struct series_source *v, enum stream_storage st
 	return v->m->store.stations ? (double)storage_capacity(v->m, storage) : ABSENT;
 }
 
+static double link_rtt_seconds(const struct link_status *l)
+{
+	return l->rtt_ns ? (double)l->rtt_ns / (double)NS_PER_S : ABSENT;
+}
+
 /* ---- the table ---- */
 
 #define SERIES(name, type, scope, value, help)                                                                         \

@@ -4,11 +4,13 @@
 #ifndef THEBES_MONITOR_PROMETHEUS_SERIES_H
 #define THEBES_MONITOR_PROMETHEUS_SERIES_H
 
+#include "links/watch.h"
 #include "station_walk.h"
 
 /* What a series describes, and so its labels. From SERIES_VARZ on, names and labels are those of the exporter. */
 enum series_scope {
 	SERIES_NODE,
+	SERIES_LINK,
 	SERIES_STREAM,
 	SERIES_GROUP,
 	SERIES_VARZ,
@@ -24,6 +26,7 @@ struct series_totals {
 	uint64_t replicas, consumers, messages, bytes; /* on this node */
 	uint64_t led, leaderless;
 	uint64_t omitted_accounts, omitted_streams, omitted_groups;
+	uint64_t omitted_links, impaired_links;
 };
 
 /* The `v` of metrics.def. A scope uses only the members that it has. */
@@ -34,6 +37,7 @@ struct series_source {
 	const struct series_totals *totals;
 	const struct station_limits *limits; /* of the account */
 	uint64_t account_bytes[2];           /* by enum stream_storage */
+	const struct link_status *link;
 	const struct station *station;
 	const struct station_status *stream;
 	const struct consumer_status *group;

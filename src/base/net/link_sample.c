@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "thebes/link_sample.h"
+
+void round_trip_on_ping(struct round_trip *t, uint64_t now_ns)
+{
+	t->in_flight++;
+	if (t->due) return;
+	t->due = t->in_flight;
+	t->sent_ns = now_ns;
+}
+
+void round_trip_on_pong(struct round_trip *t, uint64_t now_ns)
+{
+	if (t->in_flight == 0) return;
+	t->in_flight--;
+	if (t->due && --t->due == 0) t->last_ns = u64_max(now_ns - t->sent_ns, 1);
+}
+
+uint64_t round_trip_ns(const struct round_trip *t, uint64_t now_ns)
+{
+	return u64_max(t->last_ns, t->due ? now_ns - t->sent_ns : 0);
+}
+
+void link_sample_set_conn(struct link_sample *s, const struct conn *c)
+{
+	s->conn = c;
+	s->output_bytes = c->written_bytes + conn_pending_bytes_max(c);
+	s->pending_bytes = conn_pending_bytes(c);
+}
+
+uint64_t conn_estimate_lost_msgs(const struct conn *c, uint64_t out_msgs)
+{
+	const uint64_t pending_bytes = conn_pending_bytes_max(c);
+	const uint64_t all_bytes = u64_max(c->written_bytes + pending_bytes, 1);
+	return u64_max((uint64_t)((double)out_msgs * (double)pending_bytes / (double)all_bytes), 1);
+}

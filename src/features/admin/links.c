@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.CLUSTER.LINKS: the links of all nodes (docs/operate/monitoring.md#links). Everybody sees the routes, a
+ * management user also the links of the own account, and an operator all. */
+#include "thebes/api_handlers.h"
+#include "thebes/api_reports.h"
+#include "thebes/js_reply.h"
+#include "thebes/stored_user.h"
+
+static void links_gathered(struct api_request *r, json_t *nodes, json_t *missing)
+{
+	json_t *all = json_array();
+	json_int_t total = 0;
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *node = json_array_get(nodes, i), *rows = json_get_field(node, "data.links");
+		if (json_is_array(rows))
+			(void)json_array_extend(all, rows);
+		else
+			(void)json_array_append(missing, json_object_get(node, "node"));
+		total += json_get_number(node, "data.total");
+	}
+	api_answer_report(r, json_pack("{s:o,s:I,s:O}", "links", all, "total", total, "missing", missing));
+}
+
+void api_link_list(struct api_request *r)
+{
+	const struct slice account = r->account->name;
+	json_t *params = json_pack("{s:b}", "all", r->session && auth_is_operator(r->account->auth, r->account));
+	if (r->session && auth_session_is_management(r->session))
+		json_field_set(params, "account", json_stringn_nocheck((const char *)account.p, account.n));
+	api_gather_report(r, "links", params, links_gathered);
+}

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes cluster links`, whose table `thebes cluster status` has too. */
+#include "forward.h"
+
+#define LINK_COLUMNS "%-8s %-16s %-24s %-10s %10s %10s %8s%s"
+
+static void link_print_bytes(struct buf *b, json_int_t bytes)
+{
+	if (bytes < 1024)
+		buf_printf(b, "%lld B", bytes);
+	else if (bytes < 1024LL * 1024)
+		buf_printf(b, "%.1f KiB", (double)bytes / 1024);
+	else
+		buf_printf(b, "%.1f MiB", (double)bytes / 1024 / 1024);
+}
+
+static void link_show(const json_t *row)
+{
+	static const char *const notes[][2] = { { "account", "account " }, { "carrier", "through " }, { "error", "" } };
+	struct buf rtt = { 0 }, backlog = { 0 }, dropped = { 0 }, rest = { 0 };
+	if (json_get_field(row, "rtt")) buf_printf(&rtt, "%.1f ms", (double)json_get_number(row, "rtt") / 1e6);
+	link_print_bytes(&backlog, json_get_number(row, "backlog_bytes"));
+	buf_printf(&dropped, "%lld", json_get_number(row, "dropped_msgs"));
+	for (size_t i = 0; i < COUNT_OF(notes); i++)
+		if (*json_get_text(row, notes[i][0]))
+			buf_printf(&rest, "%s%s%s", rest.n ? "; " : "  ", notes[i][1], json_get_text(row, notes[i][0]));
+
+	output_line(LINK_COLUMNS, json_get_text(row, "kind"), json_get_text(row, "node"), json_get_text(row, "peer"),
+		json_get_text(row, "state"), rtt.n ? buf_str(&rtt) : "-", buf_str(&backlog), buf_str(&dropped),
+		buf_str(&rest));
+	buf_deinit(&rtt);
+	buf_deinit(&backlog);
+	buf_deinit(&dropped);
+	buf_deinit(&rest);
+}
+
+void link_show_list(const struct options *o, json_t *list)
+{
+	const json_t *rows = json_object_get(list, "links");
+	const json_int_t left_out = json_get_number(list, "total") - (json_int_t)json_array_size(rows);
+	(void)o;
+	if (json_array_size(rows) == 0) {
+		output_line("there are no links to other servers");
+		return;
+	}
+
+	output_line(LINK_COLUMNS, "LINK", "FROM", "TO", "STATE", "ROUND TRIP", "BACKLOG", "DROPPED", "");
+	for (size_t i = 0; i < json_array_size(rows); i++) link_show(json_array_get(rows, i));
+	if (left_out > 0) output_line("and %lld more; those in trouble are listed first", left_out);
+}

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* samples — gateways as monitoring follows them. Only outbound connections count: they carry this node's messages. */
+#include "gateway_internal.h"
+
+static struct link_sample gateway_remote_sample(const struct gateway_remote *r)
+{
+	const struct gateway *g = r->outbound;
+	struct link_sample s = { .kind = LINK_TYPE_GATEWAY,
+		.peer = buf_slice(&r->name),
+		.is_discovered = !r->conf,
+		.is_down = !g || g->state != GATEWAY_OPEN,
+		.dropped_msgs = r->lost_msgs };
+	if (!g || s.is_down) {
+		s.down_ns = io_now_ns(r->gateways->io) - r->redial.down_since_ns;
+		s.error = buf_slice(&r->redial.error);
+		return s;
+	}
+
+	s.instance = buf_slice(&g->other.server_id);
+	s.start_wall_ns = g->start_wall_ns;
+	s.rtt_ns = round_trip_ns(&g->round_trip, io_now_precise_ns(r->gateways->io));
+	link_sample_set_conn(&s, &g->conn);
+	return s;
+}
+
+void gateways_each_link(const struct gateways *s, link_sample_fn *each, void *arg)
+{
+	if (!s) return;
+	LIST_EACH (at, &s->remotes) {
+		const struct link_sample sample = gateway_remote_sample(CONTAINER_OF(at, struct gateway_remote, link));
+		each(arg, &sample);
+	}
+}
+
+void gateway_count_slow(struct gateway *g)
+{
+	g->gateways->stats.slow_count++;
+	if (g->remote) g->remote->lost_msgs += conn_estimate_lost_msgs(&g->conn, g->traffic.out_msgs);
+}

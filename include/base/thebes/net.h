@@ -197,6 +197,7 @@ struct conn {
 	uint8_t postponed_end; /* with input_ended while it is open: the enum conn_end that follows the saved input */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
+	uint64_t read_bytes;       /* so far */
 	size_t in_expected;        /* size of the unfinished operation if the owner gave it (conn_expect), else 0 */
 	struct input_claim *claim; /* owned: space for that operation, granted or awaited; may be NULL */
 	struct chunk *out_head, *out_tail; /* owned: output not yet passed to io */

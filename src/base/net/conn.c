@@ -490,6 +490,7 @@ static uint8_t *conn_on_alloc(void *owner, size_t *n)
 static void conn_on_read(void *owner, const uint8_t *p, size_t n)
 {
 	struct conn *c = owner;
+	c->read_bytes += n;
 	if (c->state != CONN_OPEN) return;
 	if (!conn_does_tls(c)) {
 		conn_input(c, p, n);

@@ -18,7 +18,7 @@ static struct link_sample gateway_remote_sample(const struct gateway_remote *r)
 
 	s.instance = buf_slice(&g->other.server_id);
 	s.start_wall_ns = g->start_wall_ns;
-	s.rtt_ns = round_trip_ns(&g->round_trip, io_now_precise_ns(r->gateways->io));
+	link_sample_set_round_trip(&s, &g->round_trip, r->gateways->io);
 	link_sample_set_conn(&s, &g->conn);
 	return s;
 }

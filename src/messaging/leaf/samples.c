@@ -8,7 +8,7 @@ static void sample_set_leaf(struct link_sample *s, const struct leaf *l)
 	s->start_wall_ns = l->start_wall_ns;
 	s->dropped_msgs = l->lost_msgs;
 	if (l->state != LEAF_OPEN) return;
-	s->rtt_ns = round_trip_ns(&l->round_trip, io_now_precise_ns(l->leafs->io));
+	link_sample_set_round_trip(s, &l->round_trip, l->leafs->io);
 	link_sample_set_conn(s, &l->conn);
 }
 

@@ -8,9 +8,10 @@ static struct link_sample route_sample(const struct route *r)
 		.peer = slice_of_str(r->node_name),
 		.instance = slice_of_str(r->node_id),
 		.dropped_msgs = r->stats.dropped_msgs };
-	if (r->channel == CLUSTER_MESSAGES) s.rtt_ns = round_trip_ns(&r->round_trip, io_now_precise_ns(r->cluster->io));
+	if (r->channel == CLUSTER_MESSAGES) link_sample_set_round_trip(&s, &r->round_trip, r->cluster->io);
 	if (route_is_bridged(r)) {
 		s.carrier = slice_of_str(r->bridge.carrier->node_name);
+		s.input_bytes = r->bridge.received_bytes;
 		s.output_bytes = r->bridge.sent_bytes;
 		s.pending_bytes = bridge_is_backed_up(&r->bridge) ? route_pending_bytes(r) : 0;
 		return s;

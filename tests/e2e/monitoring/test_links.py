@@ -21,6 +21,7 @@ from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 WEB = 'web { listen: "127.0.0.1:-1" }'
+PINGS = 'ping_interval: "1s", ping_max: 100'
 
 
 class Cable:
@@ -112,10 +113,10 @@ class Pair:
     """`sender` dials `receiver` through a cable, and `receiver` has a subscriber of the subject "flood"."""
 
     def __init__(self, make_server, make_cable, kind, config=""):
-        config += '\nping_interval: "1s", ping_max: 100'
+        config += "\n" + PINGS
         if kind == "leaf":
             sites = Sites(make_server)
-            self.receiver, self.peer = sites.hub(leafnodes="no_advertise: true"), "hub"
+            self.receiver, self.peer = sites.hub(leafnodes="no_advertise: true", config=PINGS), "hub"
             self.cable = make_cable(self.receiver.leaf_port)
             self.receiver.leaf_port = self.cable.port
             self.sender = sites.spoke("thebes", self.receiver, name="near1", config=config)
@@ -124,7 +125,7 @@ class Pair:
             far = mesh.cluster("far", gateway=f'advertise: "127.0.0.1:{self.cable.port}"')
             self.receiver, self.peer, self.cable.target_port = far[0], "far", far[0].gateway_port
             self.receiver.gateway_port = self.cable.port
-            near = mesh.cluster("near", gateway=f'{listing(far)}\nping_interval: "1s", ping_max: 100', config=config)
+            near = mesh.cluster("near", gateway=f'{listing(far)}\n{PINGS}', config=config)
             self.sender = near[0]
             joined(near, far)
         self.subscriber = Client(self.receiver.port, reply=b"flood")
@@ -149,9 +150,12 @@ def test_a_saturated_link_is_named_until_it_has_caught_up(make_server, make_cabl
     found = finding(pair.sender, "link_saturated")
     assert "from node near1 to" in found["summary"] and found["details"]["peer"] == pair.peer
     assert pair.metric("saturated") == 1 and pair.metric("backlog_bytes") > 1e6 and pair.metric("rtt_seconds") > 1
+    if kind == "leaf":
+        assert "from server near1 to node hub" in finding(pair.receiver, "link_saturated")["summary"]
 
     pair.cable.pause = 0
     heals(pair.sender)
+    heals(pair.receiver)
     until(lambda: pair.metric("rtt_seconds") < 1, "a short round trip")
     assert pair.metric("dropped_messages_total") == 0
 

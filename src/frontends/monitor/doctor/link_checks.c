@@ -7,7 +7,7 @@
 #define LINK_GRACE_NS SECONDS(5) /* a restart of the other server interrupts or bridges a link for a moment */
 #define LINK_CRITICAL_NS SECONDS(60)
 
-static void link_print(struct buf *b, const struct checkup *k, const struct link_status *l)
+static void link_print(struct buf *b, const struct checkup *k, const struct link_status *l, bool is_input)
 {
 	static const char *const words[][2] = {
 		[LINK_TYPE_ROUTE] = { "route", "node" },
@@ -15,10 +15,13 @@ static void link_print(struct buf *b, const struct checkup *k, const struct link
 		[LINK_TYPE_REGION] = { "region link", "server" },
 		[LINK_TYPE_LEAF] = { "leaf connection", "server" },
 	};
+	const char *own = k->walk.monitor->server_name, *noun = words[l->kind][1];
 	buf_printf(b, "the %s ", words[l->kind][0]);
 	if (l->account.n) buf_printf(b, "of account %.*s ", SLICE_FMT(buf_slice(&l->account)));
-	buf_printf(b, "from node %s to %s %.*s", k->walk.monitor->server_name, words[l->kind][1],
-		SLICE_FMT(buf_slice(&l->peer)));
+	if (is_input)
+		buf_printf(b, "from %s %.*s to node %s", noun, SLICE_FMT(buf_slice(&l->peer)), own);
+	else
+		buf_printf(b, "from node %s to %s %.*s", own, noun, SLICE_FMT(buf_slice(&l->peer)));
 }
 
 static void link_put_details(struct finding *f, const struct link_status *l, struct slice peer)
@@ -32,7 +35,7 @@ static void link_put_details(struct finding *f, const struct link_status *l, str
 	json_put_u64(&f->details, "reconnects", l->reconnects);
 }
 
-/* Ends a finding about the direction from this node. */
+/* Ends a finding of this node. */
 static void link_finding_add(struct checkup *k, struct finding *f, const struct link_status *l)
 {
 	struct buf part = { 0 };
@@ -83,7 +86,7 @@ static void check_flapping(struct checkup *k, const struct link_status *l)
 	struct finding f;
 	if (!l->is_flapping || !finding_init(&f, k, CHECK_link_flapping, NULL)) return;
 
-	link_print(&f.summary, k, l);
+	link_print(&f.summary, k, l, false);
 	buf_printf(&f.summary, " keeps breaking: it has reconnected %llu times in a row",
 		(unsigned long long)l->recent_reconnects);
 	buf_append_str(&f.summary, l->kind == LINK_TYPE_REGION ? ", and each break delays the copy"
@@ -94,25 +97,48 @@ static void check_flapping(struct checkup *k, const struct link_status *l)
 	(l->kind == LINK_TYPE_ROUTE ? route_finding_add : link_finding_add)(k, &f, l);
 }
 
+/* The finding of a route's receiver has the id of the sender's, so that the user gets one of them. */
+static void route_input_finding_add(struct checkup *k, struct finding *f, const struct link_status *l)
+{
+	const char *own = k->walk.monitor->server_name;
+	struct buf sender = { 0 }, part = { 0 };
+	buf_append_slice(&sender, buf_slice(&l->peer));
+	buf_printf(&part, "%s/%s", link_type_name(l->kind), own);
+	f->node = buf_str(&sender);
+	f->part = buf_str(&part);
+	json_put_str(&f->details, "kind", link_type_name(l->kind));
+	json_put_str(&f->details, "peer", own);
+	json_put_u64(&f->details, "rtt", l->rtt_ns);
+	checkup_add(k, f);
+	buf_deinit(&sender);
+	buf_deinit(&part);
+}
+
 static void check_saturated(struct checkup *k, const struct link_status *l)
 {
+	const bool is_input = !l->is_saturated;
 	struct finding f;
-	if (!l->is_saturated || !finding_init(&f, k, CHECK_link_saturated, NULL)) return;
+	if (!link_is_saturated(l) || !finding_init(&f, k, CHECK_link_saturated, NULL)) return;
 
-	f.since_ns = checkup_now_ns(k) - (int64_t)l->saturated_ns;
-	link_print(&f.summary, k, l);
+	link_print(&f.summary, k, l, is_input);
 	buf_append_str(&f.summary, " is saturated: ");
-	finding_print_bytes(&f.summary, l->backlog_bytes);
-	buf_append_str(&f.summary, " wait, and it carries ");
-	finding_print_bytes(&f.summary, l->sent_bytes_per_s);
-	buf_append_str(&f.summary, l->kind == LINK_TYPE_REGION
-					   ? " a second, so the copy lags"
-					   : " a second, so messages are late and publishers may be slowed");
-	buf_append_str(&f.remedy, "after a catch-up or a bulk transfer this ends by itself. Otherwise send less over "
-				  "the link, or give it "
-				  "more bandwidth; if it has enough, check for packet loss and an overloaded receiver");
-	json_put_u64(&f.details, "sent_bytes_per_second", l->sent_bytes_per_s);
-	link_finding_add(k, &f, l);
+	if (is_input) {
+		buf_append_str(&f.summary, "a round trip takes ");
+		finding_print_duration(&f.summary, l->rtt_ns);
+	} else {
+		f.since_ns = checkup_now_ns(k) - (int64_t)l->saturated_ns;
+		finding_print_bytes(&f.summary, l->saturated_backlog_bytes);
+		buf_append_str(&f.summary, " wait");
+	}
+	buf_append_str(&f.summary, ", and it carries ");
+	finding_print_bytes(&f.summary, is_input ? l->received_bytes_per_s : l->saturated_bytes_per_s);
+	buf_printf(&f.summary, " a second, so %s",
+		l->kind == LINK_TYPE_REGION ? "the copy lags" : "messages are late and publishers may be slowed");
+
+	buf_append_str(&f.remedy,
+		"after a catch-up or a bulk transfer this ends by itself. Otherwise send less over the link, or give "
+		"it more bandwidth; if it has enough, check for packet loss and an overloaded receiver");
+	(is_input && l->kind == LINK_TYPE_ROUTE ? route_input_finding_add : link_finding_add)(k, &f, l);
 }
 
 static void check_dropping(struct checkup *k, const struct link_status *l)
@@ -120,7 +146,7 @@ static void check_dropping(struct checkup *k, const struct link_status *l)
 	struct finding f;
 	if (!l->is_dropping || !finding_init(&f, k, CHECK_link_dropping, NULL)) return;
 
-	link_print(&f.summary, k, l);
+	link_print(&f.summary, k, l, false);
 	buf_printf(&f.summary,
 		l->kind == LINK_TYPE_ROUTE
 			? " has recently dropped %llu messages"

@@ -3,7 +3,10 @@
 
 #define QUEUE_DELAY_MIN_NS MILLIS(25) /* beyond two idle round trips */
 #define QUEUE_DELAY_MAX_NS SECONDS(1) /* is too long on any link */
+#define INPUT_DELAY_NS MILLIS(1500)
+#define OWN_DELAY_NS SECONDS(15) /* until a PING has measured the link without the backlog of this node */
 enum {
+	INPUT_BYTES_PER_S_MIN = 8 * 1024, /* more than heartbeats */
 	NAME_BYTES_MAX = 200, /* a label of a metric has the whole name, so that no two series are the same */
 	BUSY_BYTES_MIN = 64 * 1024,
 	SATURATED_SCORE = 6, /* a delayed tick adds 1, and any other takes 2 */
@@ -12,7 +15,8 @@ enum {
 
 /* The sums of the samples of one pass. */
 struct link_totals {
-	uint64_t output_bytes, backlog_bytes, dropped_msgs, rtt_ns;
+	uint64_t input_bytes, output_bytes, backlog_bytes, dropped_msgs, rtt_ns, lasting_rtt_ns;
+	bool is_paused;
 	int64_t start_wall_ns; /* of the oldest direct connection */
 	uint64_t instance;     /* a hash; 0: not known */
 };
@@ -28,7 +32,8 @@ struct link_record {
 	uint64_t bridged_since_ns, delayed_since_ns, dropped_ns, reconnected_ns;
 	unsigned flapping_score;
 	struct {
-		uint64_t ns, sent_bytes, rtt_ns, idle_rtt_ns;
+		uint64_t ns, sent_bytes, input_bytes, rtt_ns, idle_rtt_ns;
+		uint64_t own_delay_until_ns, receiving_until_ns;
 		unsigned score;
 		bool was_busy;
 	} tick;
@@ -40,7 +45,7 @@ enum link_state link_state(const struct link_status *l)
 	if (l->carrier.n) return LINK_BRIDGED;
 	if (l->is_flapping) return LINK_FLAPPING;
 	if (l->is_dropping) return LINK_DROPPING;
-	return l->is_saturated ? LINK_SATURATED : LINK_OK;
+	return link_is_saturated(l) ? LINK_SATURATED : LINK_OK;
 }
 
 const char *link_state_name(enum link_state state)
@@ -158,6 +163,9 @@ void link_watch_add(void *watch, const struct link_sample *s)
 	/* Thousands of idle leaves cost no system calls. */
 	const bool is_idle = s->output_bytes == r->before.output_bytes && r->before.backlog_bytes == 0;
 	r->now.backlog_bytes += s->pending_bytes + (s->conn && !is_idle ? io_stream_unacked_bytes(s->conn->stream) : 0);
+	r->now.input_bytes += s->input_bytes;
+	r->now.is_paused |= s->is_paused;
+	r->now.lasting_rtt_ns = u64_max(r->now.lasting_rtt_ns, s->lasting_rtt_ns);
 	r->now.output_bytes += s->output_bytes;
 	r->now.dropped_msgs += s->dropped_msgs;
 	r->now.rtt_ns = u64_max(r->now.rtt_ns, s->rtt_ns);
@@ -218,26 +226,47 @@ static void link_judge_connection(struct link_record *r, uint64_t now_ns)
 	l->was_up |= !l->is_down && !l->is_absent;
 }
 
+/* Returns the growth of a counter since the last tick, for each second. A new connection counts from 0. */
+static uint64_t link_rate(const struct link_record *r, uint64_t bytes, uint64_t before_bytes, uint64_t now_ns)
+{
+	if (r->tick.ns == 0 || bytes < before_bytes || now_ns == r->tick.ns) return 0;
+	return (uint64_t)((double)(bytes - before_bytes) * (double)NS_PER_S / (double)(now_ns - r->tick.ns));
+}
+
+/* The report of a sender may wait behind its backlog, or the sender may be a nats-server. So the receiver looks too: input
+ * arrives, and PONGs are late although this node delays nothing. */
+static void link_judge_input(struct link_record *r, uint64_t now_ns)
+{
+	struct link_status *l = &r->status;
+	l->received_bytes_per_s = link_rate(r, r->now.input_bytes, r->tick.input_bytes, now_ns);
+	r->tick.input_bytes = r->now.input_bytes;
+	if (l->received_bytes_per_s >= INPUT_BYTES_PER_S_MIN) r->tick.receiving_until_ns = now_ns + 2 * LINK_TICK_NS;
+	if (r->now.is_paused || l->backlog_bytes >= BUSY_BYTES_MIN) r->tick.own_delay_until_ns = now_ns + OWN_DELAY_NS;
+	l->is_input_saturated = r->now.lasting_rtt_ns >= INPUT_DELAY_NS && now_ns < r->tick.receiving_until_ns &&
+				now_ns >= r->tick.own_delay_until_ns;
+}
+
 /* A backlog alone is no sign: a long and fast link has megabytes in flight. The time that it takes to send is. */
 static void link_judge_load(struct link_record *r, uint64_t now_ns)
 {
 	struct link_status *l = &r->status;
 	const uint64_t sent_bytes = r->now.output_bytes - u64_min(l->backlog_bytes, r->now.output_bytes);
-	const double seconds = (double)u64_max(now_ns - r->tick.ns, 1) / (double)NS_PER_S;
-	const bool has_rate = r->tick.ns && sent_bytes >= r->tick.sent_bytes;
-	l->sent_bytes_per_s = has_rate ? (uint64_t)((double)(sent_bytes - r->tick.sent_bytes) / seconds) : 0;
+	l->sent_bytes_per_s = link_rate(r, sent_bytes, r->tick.sent_bytes, now_ns);
 
 	const bool is_busy = l->backlog_bytes >= BUSY_BYTES_MIN;
 	const bool has_idle_rtt = !is_busy && !r->tick.was_busy && l->rtt_ns != r->tick.rtt_ns;
-	if (has_idle_rtt || !r->tick.idle_rtt_ns) r->tick.idle_rtt_ns = l->rtt_ns;
+	if ((has_idle_rtt || !r->tick.idle_rtt_ns) && l->rtt_ns < QUEUE_DELAY_MAX_NS) r->tick.idle_rtt_ns = l->rtt_ns;
 	const uint64_t allowed_ns = u64_min(2 * r->tick.idle_rtt_ns + QUEUE_DELAY_MIN_NS, QUEUE_DELAY_MAX_NS);
 	const double allowed_bytes = (double)l->sent_bytes_per_s * (double)allowed_ns / (double)NS_PER_S;
 
 	if (r->tick.score == 0) r->delayed_since_ns = now_ns;
-	if (is_busy && (double)l->backlog_bytes > allowed_bytes)
+	if (is_busy && (double)l->backlog_bytes > allowed_bytes) {
 		r->tick.score += r->tick.score < SATURATED_SCORE;
-	else
+		l->saturated_backlog_bytes = l->backlog_bytes;
+		l->saturated_bytes_per_s = l->sent_bytes_per_s;
+	} else {
 		r->tick.score = r->tick.score > 2 ? r->tick.score - 2 : 0;
+	}
 	l->is_saturated = r->tick.score >= (l->is_saturated ? 1 : SATURATED_SCORE);
 
 	r->tick.ns = now_ns;
@@ -253,8 +282,9 @@ static void link_judge(struct link_record *r, uint64_t now_ns, bool is_tick)
 	l->backlog_bytes = r->now.backlog_bytes;
 	link_judge_drops(r, now_ns);
 	link_judge_connection(r, now_ns);
+	if (is_tick) link_judge_input(r, now_ns);
 	if (is_tick) link_judge_load(r, now_ns);
-	if (l->is_down || l->is_absent) l->is_saturated = false;
+	if (l->is_down || l->is_absent) l->is_saturated = l->is_input_saturated = false;
 	l->saturated_ns = l->is_saturated ? now_ns - r->delayed_since_ns : 0;
 }
 

@@ -27,12 +27,16 @@ struct link_status {
 	bool is_discovered;
 	bool is_absent; /* it has no sample, and this node does not expect one, as of a spoke that has left */
 	bool is_down, was_up;
-	bool is_saturated, is_dropping, is_flapping;
+	bool is_saturated;       /* by the output of this node */
+	bool is_input_saturated; /* by that of the other side */
+	bool is_dropping, is_flapping;
 	uint64_t down_ns, bridged_ns, saturated_ns; /* for how long */
-	uint64_t rtt_ns, backlog_bytes, sent_bytes_per_s;
+	uint64_t rtt_ns, backlog_bytes, sent_bytes_per_s, received_bytes_per_s;
+	uint64_t saturated_backlog_bytes, saturated_bytes_per_s; /* at the last tick with a delay */
 	uint64_t dropped_msgs, reconnects;
 	uint64_t recent_dropped_msgs, recent_reconnects; /* of the current trouble */
 };
+static inline bool link_is_saturated(const struct link_status *l) { return l->is_saturated || l->is_input_saturated; }
 enum link_state link_state(const struct link_status *l);
 const char *link_state_name(enum link_state state);
 const char *link_type_name(enum link_type kind);

@@ -69,6 +69,32 @@ static void only_a_lasting_queue_is_saturation(void **state)
 	}
 }
 
+static void late_pongs_show_saturation_only_beside_input_that_this_node_reads(void **state)
+{
+	static const struct {
+		uint64_t lasting_rtt_ms, input_bytes;
+		bool is_paused;
+		enum link_state expected;
+	} cases[] = {
+		{ 2000, MIB, false, LINK_SATURATED },
+		{ 600, MIB, false, LINK_OK },
+		{ 2000, 100, false, LINK_OK },
+		{ 2000, MIB, true, LINK_OK },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct bed b;
+		bed_init(&b, LINK_TYPE_LEAF);
+		(void)bed_run(&b, 1, 0, 0);
+		b.sample.lasting_rtt_ns = MILLIS(cases[i].lasting_rtt_ms);
+		b.sample.input_bytes = cases[i].input_bytes;
+		b.sample.is_paused = cases[i].is_paused;
+		assert_int_equal(link_state(bed_run(&b, 1, 0, 0)), cases[i].expected);
+		assert_int_equal(link_state(bed_run(&b, 2, 0, 0)), LINK_OK);
+		link_watch_deinit(&b.watch);
+	}
+}
+
 static void drops_outlive_their_connection_and_are_shown_for_a_minute(void **state)
 {
 	struct bed b;
@@ -161,6 +187,8 @@ static void a_round_trip_is_measured_while_further_pings_wait(void **state)
 	round_trip_on_ping(&t, 30);
 	round_trip_on_pong(&t, 31);
 	assert_int_equal(round_trip_ns(&t, 31), 15);
+	assert_int_equal(round_trip_lasting_ns(&t, 31), 1);
+	assert_int_equal(round_trip_lasting_ns(&t, 60), 15);
 	round_trip_on_pong(&t, 32);
 	assert_int_equal(round_trip_ns(&t, 99), 2);
 }
@@ -169,6 +197,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_a_lasting_queue_is_saturation),
+		cmocka_unit_test(late_pongs_show_saturation_only_beside_input_that_this_node_reads),
 		cmocka_unit_test(drops_outlive_their_connection_and_are_shown_for_a_minute),
 		cmocka_unit_test(a_spoke_that_has_left_is_listed_only_for_its_loss),
 		cmocka_unit_test(reconnects_are_flapping_unless_the_other_side_restarts),

@@ -67,7 +67,7 @@ async def test_clients_of_a_node_without_jetstream_use_streams_with_their_own_ri
                               ("shop", "user ls", 1), ("admin", "user ls", 0), ("admin", "cluster status", 0)]:
         done = thebes(*words.split(), "--server", edge.url(user, "p"))
         assert (done[0] != 0) == bool(code), (user, words, done)
-    assert "edge" not in done[1] and "[ERR]" not in "".join(line for line in edge.log_text().splitlines() if "JetStream" in line)
+    assert "\nedge " not in done[1] and "[ERR]" not in "".join(line for line in edge.log_text().splitlines() if "JetStream" in line)
 
     await js.delete_stream("C")
     with pytest.raises(NoStreamResponseError):

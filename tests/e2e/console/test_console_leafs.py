@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The console's lists of leaf connections and gateways."""
+"""The console's lists of links, leaf connections and gateways."""
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -33,3 +35,22 @@ def test_cluster_page_lists_gateways_and_clusters_that_are_down(make_server, vis
     expect(page.get_by_text("east1 cannot connect to cluster west")).to_be_visible()
     expect(page.locator(".badge.bad", has_text="Down")).to_be_visible()
     check_accessibility(page)
+
+
+def test_cluster_page_lists_links_and_shows_full_memory(make_server, visit):
+    sites, nowhere = Sites(make_server), free_port()
+    hub = sites.hub(leafnodes=f'remotes: [{{ url: "nats://127.0.0.1:{nowhere}" }}]', domain="hub",
+                    config='web { listen: "127.0.0.1:-1" }')
+    sites.spoke("thebes", hub, name="shop")
+    page = visit(Site(hub, users=False), "/cluster?tab=links")
+    expect(rows(page, "Links").filter(has_text="shop")).to_contain_text(re.compile(r"OK[\d.]+ m?s"))
+    expect(rows(page, "Links").filter(has_text=f"127.0.0.1:{nowhere}")).to_contain_text("Down")
+    check_accessibility(page)
+
+    def fill_memory(route):
+        cluster = route.fetch().json()
+        assert cluster["nodes"][0]["memory_full"] is False
+        route.fulfill(json={**cluster, "nodes": [{**cluster["nodes"][0], "memory_full": True}]})
+    page.route("**/api/v1/cluster", fill_memory)
+    expect(page.locator(".node .badge.bad")).to_have_text("Memory full")
+    page.unroute_all(behavior="wait")

@@ -142,7 +142,8 @@ class Pair:
         return Scrape(self.sender).value(f"thebes_link_{name}", peer=self.peer)
 
 
-@pytest.mark.parametrize("kind", ["leaf", pytest.param("gateway", marks=pytest.mark.bulk)])
+@pytest.mark.bulk
+@pytest.mark.parametrize("kind", ["leaf", "gateway"])
 def test_a_saturated_link_is_named_until_it_has_caught_up(make_server, make_cable, kind):
     pair = Pair(make_server, make_cable, kind)
     pair.cable.pause = 0.2

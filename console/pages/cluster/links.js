@@ -9,6 +9,9 @@ import { empty, loaded } from "../../ui/states.js";
 import { table } from "../../ui/table.js";
 import { none } from "../common.js";
 
+/** @typedef {import("../../lib/dom.js").View} View */
+/** @typedef {{title: string, cell: (link: Api.Link) => View, numeric?: boolean, wide?: boolean}} Column */
+
 /** @type {Record<Api.Link["state"], [string, import("../../ui/layout.js").Tone]>} */
 const STATES = {
 	ok: ["OK", "good"],
@@ -23,34 +26,42 @@ const KINDS = { route: "Route", leaf: "Leaf", gateway: "Gateway", region: "Regio
 /** @type {(ns: number) => string} */
 const roundTrip = (ns) => (ns < 1e9 ? `${(ns / 1e6).toFixed(1)} ms` : `${(ns / 1e9).toFixed(1)} s`);
 
-/** @type {(link: Api.Link) => import("../../lib/dom.js").View} */
+/** @type {(link: Api.Link) => View} */
 function state(link) {
 	const note = link.carrier ? `through ${link.carrier}` : link.error;
 	return [status(...STATES[link.state]), note && h("div.muted.small", note)];
 }
 
-/** @type {(list: Api.ClusterLinks) => import("../../lib/dom.js").View} */
+/** @type {(title: string, cell: (link: Api.Link) => string) => Column} */
+const figure = (title, cell) => ({ title, cell, numeric: true, wide: true });
+
+/** @type {Column[]} */
+const COLUMNS = [
+	{ title: "From", cell: (row) => row.node },
+	{ title: "To", cell: (row) => row.peer },
+	{ title: "Link", cell: (row) => [KINDS[row.kind], row.account].filter(Boolean).join(" · "), wide: true },
+	{ title: "State", cell: state },
+	{ title: "Round trip", numeric: true, cell: (row) => (row.rtt ? roundTrip(row.rtt) : none()) },
+	figure("Sending", (row) => `${bytes(row.sent_bytes_per_second)}/s`),
+	figure("Backlog", (row) => bytes(row.backlog_bytes)),
+	figure("Dropped", (row) => count(row.dropped_msgs)),
+	figure("Reconnects", (row) => count(row.reconnects)),
+];
+
+/** @type {(list: Api.ClusterLinks) => View} */
 function content({ links, total, missing }) {
+	const silent = missing.join(", ");
+	const leftOut = total - links.length;
 	return [
-		missing.length > 0 && notice("warn", `The links of ${missing.join(", ")} are missing`, "Such a node is down, or runs an earlier version."),
-		total > links.length && notice("info", `${plural(total - links.length, "further link")} not shown`, "Links in trouble are listed first."),
+		silent && notice("warn", `No links of ${silent}`, "Such a node is down, or runs an earlier version."),
+		leftOut > 0 && notice("info", `${plural(leftOut, "link")} not shown`, "Those in trouble come first."),
 		card(
 			{ flush: true },
 			table({
 				label: "Links",
 				rows: links,
 				key: (row) => [row.node, row.kind, row.account, row.address, row.peer].join(" "),
-				columns: [
-					{ title: "From", cell: (row) => row.node },
-					{ title: "To", cell: (row) => row.peer },
-					{ title: "Link", cell: (row) => [KINDS[row.kind], row.account && h("span.muted", ` · ${row.account}`)], wide: true },
-					{ title: "State", cell: state },
-					{ title: "Round trip", numeric: true, cell: (row) => (row.rtt ? roundTrip(row.rtt) : none()) },
-					{ title: "Sending", numeric: true, cell: (row) => `${bytes(row.sent_bytes_per_second)}/s`, wide: true },
-					{ title: "Backlog", numeric: true, cell: (row) => bytes(row.backlog_bytes), wide: true },
-					{ title: "Dropped", numeric: true, cell: (row) => count(row.dropped_msgs), wide: true },
-					{ title: "Reconnects", numeric: true, cell: (row) => count(row.reconnects), wide: true },
-				],
+				columns: COLUMNS,
 				empty: empty({ icon: "cluster", title: "No links to other servers" }),
 			}),
 		),

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* link_sample — the current figures of a link to another server. Routes, leaf connections, gateways and regions report
+/* link_sample — the current figures of a link to another server. Routes, leaves, gateways and regions report
  * them in this one form, and the monitor follows them over time (src/frontends/monitor/links/watch.h). Part of the
  * module net. Loop thread only. */
 #ifndef THEBES_LINK_SAMPLE_H

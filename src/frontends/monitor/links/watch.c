@@ -233,8 +233,8 @@ static uint64_t link_rate(const struct link_record *r, uint64_t bytes, uint64_t 
 	return (uint64_t)((double)(bytes - before_bytes) * (double)NS_PER_S / (double)(now_ns - r->tick.ns));
 }
 
-/* The report of a sender may wait behind its backlog, or the sender may be a nats-server. So the receiver looks too: input
- * arrives, and PONGs are late although this node delays nothing. */
+/* The report of a sender may wait behind its backlog, or the sender may be a nats-server. So the receiver looks too:
+ * input arrives, and PONGs are late although this node delays nothing. */
 static void link_judge_input(struct link_record *r, uint64_t now_ns)
 {
 	struct link_status *l = &r->status;

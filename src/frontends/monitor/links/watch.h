@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* watch — the one description of each link of this node, for metrics, the report "links" and the doctor. A link outlives
- * its connections, so that their ends and losses remain visible. docs/internals/backpressure.md has the rules.
+/* watch — the one description of each link of this node, for metrics, the report "links" and the doctor. A link
+ * outlives its connections, so that their losses remain visible. docs/internals/backpressure.md has the rules.
  *
  *   link_watch_begin ──> link_watch_add for each sample ──> link_watch_end
  *

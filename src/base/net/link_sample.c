@@ -49,7 +49,7 @@ void link_sample_set_conn(struct link_sample *s, const struct conn *c)
 
 uint64_t conn_estimate_lost_msgs(const struct conn *c, uint64_t out_msgs)
 {
-	const uint64_t pending_bytes = conn_pending_bytes_max(c);
-	const uint64_t all_bytes = u64_max(c->written_bytes + pending_bytes, 1);
+	const uint64_t pending_bytes = conn_pending_bytes(c);
+	const uint64_t all_bytes = u64_max(c->written_bytes + conn_pending_bytes_max(c), 1);
 	return u64_max((uint64_t)((double)out_msgs * (double)pending_bytes / (double)all_bytes), 1);
 }

@@ -137,6 +137,7 @@ struct account {
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit */
 	int64_t max_leaf_nodes;
 	size_t answer_bytes;                        /* the part of `memory` for answers that are being built */
+	size_t pending_consumer_count;              /* consumers whose pending messages are charged to `memory` */
 	uint64_t connection_count, leaf_node_count; /* open sessions of clients, and of leaf nodes */
 	uint64_t uncounted_count;                   /* further sessions: see auth_session_uncount */
 	uint64_t remote_connection_count;  /* at other nodes, as they last reported it; for accounts with a JWT */

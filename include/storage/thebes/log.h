@@ -351,8 +351,8 @@ struct log_read_req {
 	struct buf entries;        /* out: concatenated entries; owned by the caller */
 	bool is_partial;           /* out: `entries` holds one entry, without its damaged records */
 	uint64_t next;             /* out: the index after the last one returned */
-	struct record_place place; /* in, for log_read_seq: if it is still true, only the record may be returned */
-	bool is_record;            /* out: `entries` holds only that record, verified */
+	struct record_place place; /* in, for log_read_seq: if it has the record, only that part may be returned */
+	bool is_record;            /* out: `entries` holds only the whole records of that part, verified */
 	struct log_read *work;     /* owned by the log */
 };
 void log_read(struct log_group *g, struct log_read_req *r);

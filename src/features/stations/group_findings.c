@@ -206,7 +206,7 @@ static void check_memory(struct diagnosis *d)
 		if (!json_get_flag(p->group, "thebes_awaits_memory")) continue;
 		buf_append_str(&d->summary,
 			"the unacknowledged messages of the account take its whole share of memory, "
-			"so the group gets new messages only as acknowledgements arrive");
+			"so the group gets few new messages, and only while it acknowledges them");
 		buf_append_str(&d->remedy, "`thebes group ls` shows the groups with the most unacknowledged messages: "
 					   "make their members acknowledge them, or remove these groups. An operator "
 					   "can raise memory_budget");

@@ -8,9 +8,10 @@ thebes_module(consumer
 		delivery/num_pending.c delivery/pause.c delivery/priority_groups.c delivery/pull.c
 		delivery/pull_request.c delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c
 		delivery/stale_acks.c delivery/where.c
-		scheduling/cancel.c scheduling/key_backlog.c scheduling/lanes.c scheduling/order.c
-		scheduling/per_key.c scheduling/priorities.c scheduling/rate.c scheduling/redelivery.c
-		scheduling/retry.c
+		scheduling/cancel.c scheduling/key_backlog.c scheduling/key_prefetch.c scheduling/lanes.c
+		scheduling/memory_share.c scheduling/order.c scheduling/per_key.c scheduling/priorities.c
+		scheduling/rate.c scheduling/redelivery.c scheduling/retry.c scheduling/retry_turns.c
+		scheduling/seen_keys.c
 		retention/failures.c retention/interest.c retention/interest_sweep.c retention/parked.c
 		retention/queue_groups.c retention/stream_events.c retention/sweep_range.c retention/work_queue.c
 	DEPS base io diag wire expr tracing auth router event raft stream

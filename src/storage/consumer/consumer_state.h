@@ -211,11 +211,14 @@ struct consumer_leader {
 	uint64_t resent_from;               /* failures.c: resent dead letters below this sequence are pending */
 	struct io_timer due_timer, idle_timer, pause_timer;
 	bool deleting;
-	bool is_rewinding;  /* with `deleting`: the next record creates its successor, which gets the pull requests */
-	bool is_in_batch;   /* consumer_set_in_batch */
-	bool is_congested;  /* a request was passed over, because the link to its node is full */
-	bool awaits_memory; /* consumer_awaits_memory, at the end of the last delivery */
-	bool awaits_cancel; /* its next message is withheld (cancel.c) */
+	bool is_rewinding;   /* with `deleting`: the next record creates its successor, which gets the pull requests */
+	bool is_in_batch;    /* consumer_set_in_batch */
+	bool is_congested;   /* a request was passed over, because the link to its node is full */
+	bool awaits_memory;  /* consumer_awaits_memory, at the end of the last delivery */
+	bool awaits_cancel;  /* its next message is withheld (cancel.c) */
+	unsigned retry_debt; /* retry_turns.c: first deliveries that are owed for recent retries */
+	/* memory_share.c: first deliveries that have failed since the last ack, and the time of the last one */
+	uint64_t failures_in_a_row, failed_ns;
 	/* confirm.c */
 	struct confirmation confirmation;
 	uint64_t confirmed_ns; /* this replica still led at that time */

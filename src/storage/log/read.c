@@ -41,7 +41,7 @@ struct log_read {
 	enum err result;
 	struct segment_range bad;
 	bool is_partial;               /* `out` contains the undamaged records of one damaged entry */
-	bool is_record;                /* `out` contains only the record of `seq` */
+	bool is_record;                /* `out` contains only the records of `record` */
 	bool has_partial_entry;        /* this read found the damage of that entry: `bad` */
 	struct segment_info bad_index; /* a segment with a damaged .idx; entry_count 0: none */
 };

@@ -171,33 +171,45 @@ static enum err gather_kept(struct stream_read *r, struct record *m)
 	return gather_msg(r, r->work, m) ? OK : ERR_CORRUPT;
 }
 
-/* Collects the matching messages of a command. ERR_CORRUPT: the log's checksums are right, but the records are not. */
-static enum err gather(struct stream *s, struct stream_read *r, struct entry_view entry)
+/* Collects the matching messages among records that begin at this offset of their entry's body. */
+static enum err gather_records(
+	struct stream *s, struct stream_read *r, struct slice records, size_t offset, struct entry_view entry)
 {
 	struct read_work *w = r->work;
-	struct slice records;
+	const size_t end = offset + records.n;
 	struct record m;
-	enum err e = batch_seek(entry.body, entry.table, r->next, &records);
-	w->place = (struct record_place) { .body_bytes = (uint32_t)entry.body.n };
-	if (entry.is_in_log) w->place.body_crc = le32_get(entry.body.p - ENTRY_HEAD_BYTES + 4);
+	enum err e = OK;
 	while (e == OK && !is_full(r, w)) {
-		const uint8_t *start = records.p;
 		const size_t left = records.n;
 		e = entry.is_verified ? record_next_verified(&records, &m) : record_next(&records, &m);
 		if (e != OK) break;
 		if (m.seq == 0 || m.seq < r->next || !record_takes_seq(&m)) continue;
 		r->next = m.seq + 1;
-		w->place.offset = (uint32_t)(start - entry.body.p);
+		w->place.offset = (uint32_t)(end - left);
 		w->place.bytes = entry.is_in_log ? (uint32_t)(left - records.n) : 0;
-		if (r->is_exact) return m.seq == r->from ? gather_kept(r, &m) : ERR_CORRUPT;
-		if ((r->with_dead && machine_holds(&s->machine, m.seq)) ||
-			(w->with_pinned && views_pin_in(s, m.seq, m.seq)))
+		if (r->is_exact && r->count == 0)
+			e = m.seq == r->from ? gather_kept(r, &m) : ERR_CORRUPT;
+		else if ((r->with_dead && machine_holds(&s->machine, m.seq)) ||
+			 (w->with_pinned && views_pin_in(s, m.seq, m.seq)))
 			e = gather_kept(r, &m);
 		else if (m.kind == RECORD_MSG && stream_is_live(s, m.seq) &&
 			 filters_match(r->filters, r->filter_count, m.subject) && !gather_msg(r, w, &m))
 			return ERR_CORRUPT;
 	}
 	return e == ERR_EOF ? OK : e;
+}
+
+/* Collects the matching messages of a command. ERR_CORRUPT: the log's checksums are right, but the records are not. */
+static enum err gather(struct stream *s, struct stream_read *r, struct entry_view entry)
+{
+	struct read_work *w = r->work;
+	struct slice records;
+	const enum err e = batch_seek(entry.body, entry.table, r->next, &records);
+	if (e != OK) return e == ERR_EOF ? OK : e;
+
+	w->place = (struct record_place) { .body_bytes = (uint32_t)entry.body.n };
+	if (entry.is_in_log) w->place.body_crc = le32_get(entry.body.p - ENTRY_HEAD_BYTES + 4);
+	return gather_records(s, r, records, (size_t)(records.p - entry.body.p), entry);
 }
 
 static void pin_chunk(struct read_work *w, struct chunk *c)
@@ -267,6 +279,7 @@ static enum err gather_within(struct stream *s, struct stream_read *r, uint64_t 
 {
 	struct read_work *w = r->work;
 	for (unsigned entries = 0; !is_full(r, w); entries++) {
+		if (r->is_exact && r->count) break;
 		if (entries == STEP_ENTRIES || *work == 0) return ERR_BUSY;
 		uint64_t before = r->next, seq = before;
 		if (r->is_exact)
@@ -416,17 +429,19 @@ static bool is_mended_by_others(const struct stream *s)
 	return (status.in_doubt || status.is_recovering) && !group_is_read_only(s->group);
 }
 
-/* The log has returned only the record. The message points into w->log.entries. */
+/* The log has returned only the records of r->place. The messages point into w->log.entries. */
 static void record_read_done(struct read_work *w)
 {
 	struct stream_read *r = w->read;
-	struct slice in = buf_slice(&w->log.entries);
-	struct record m;
-	enum err e = record_next_verified(&in, &m);
-	w->place = r->place;
-	r->next = r->from + 1;
+	const struct entry_view verified = { .is_verified = true, .is_in_log = true };
 	const bool is_kept = stream_is_live(w->stream, r->from) || machine_holds(&w->stream->machine, r->from);
-	stream_read_finish(r, e == OK && is_kept ? gather_kept(r, &m) : e);
+	enum err e = OK;
+	w->place = r->place;
+	if (is_kept)
+		e = gather_records(w->stream, r, buf_slice(&w->log.entries), r->place.offset, verified);
+	else
+		r->next = r->from + 1;
+	stream_read_finish(r, is_kept && r->count == 0 ? ERR_CORRUPT : e);
 }
 
 /* The entries enter the cache only now: while the step waited, other reads could have displaced them. */

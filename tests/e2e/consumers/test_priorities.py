@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Priorities, --per-key and --rate as users meet them. tests/unit/storage/consumer/test_lanes.c has the timing."""
+import asyncio
 import json
 import re
 import shlex
@@ -213,6 +214,27 @@ def test_keys_take_turns_although_a_rate_keeps_none_busy(run):
     assert "id mail-7, key b" in good(run("job", "ls", "jobs"))
     order = take(run)
     assert order.index("b") <= 2 and len(order) == 31
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+async def test_a_newcomer_overtakes_many_keys_under_a_new_leader(make_server, connect, partitions):
+    keys, backlog = 600, 12_000
+    nodes = Nodes(make_server).start()
+    run, nc = command_of(nodes[0]), await connect(nodes[0])
+    js = nc.jetstream(timeout=30)
+    good(run("station", "add", "jobs", "--queue", "--per-key", 1, "--replicas", 3, "--partitions", partitions))
+    for first in range(0, backlog, keys):
+        await asyncio.gather(*(js.publish("jobs", b"%d" % first, headers={"Thebes-Key": str(key)}) for key in range(keys)))
+    produce(run, ["newcomer"], "--key", "new")
+    await all_current(nc, "jobs$1")
+    for leader in ("n1", "n2"):
+        await lead_at(nc, leader, "jobs$1")
+    workers, got = await js.pull_subscribe("jobs", "workers"), []
+    while b"newcomer" not in got:
+        jobs = await workers.fetch(20, timeout=30)
+        await asyncio.gather(*(job.ack_sync(30) for job in jobs))
+        got += [job.data for job in jobs]
+    assert len(got) < 4 * keys
 
 
 @pytest.mark.parametrize("options", [(), ("--exec", "cat; echo")], ids=["print", "exec"])

@@ -8,6 +8,7 @@
  *   PRIORITY ORDER     no new job overtakes one that should run first
  *   PRIORITY IDLE      no pull ends with "No Messages" while a job could run
  *   PRIORITY COUNT     at rest, the group counts exactly the unfinished jobs, and its ack floor is below them
+ *   UNFAIR             retries take no more than their share, and hold up no urgent job of their key
  *   KEY LIMIT          without faults, no key has more running jobs than its limit
  *   KEY ORDER          an ordered group gets no job before the earlier ones of its key have ended */
 #ifndef THEBES_TESTS_SIM_CLUSTER_BACKLOG_H

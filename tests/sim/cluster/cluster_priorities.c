@@ -180,6 +180,46 @@ static void retry_does_not_hold_up_its_key(struct world *w)
 	backlog_close(b);
 }
 
+static void urgent_job_passes_retries_of_its_key(struct world *w)
+{
+	struct backlog *b =
+		backlog_open(w, "passes", (struct backlog_settings) { .has_priorities = true, .per_key = 1 });
+	for (unsigned i = 0; i < 6; i++) {
+		(void)backlog_publish(b, 5, 1);
+		struct backlog_job *job = backlog_fetch(b, 1);
+		if (job) backlog_answer(b, job, "-NAK 3s");
+	}
+	backlog_wait(b, SECONDS(3));
+	if (one_in(w, 2)) backlog_change_leader(b, false);
+	(void)backlog_fetch(b, 2); /* one retry runs, and the others wait for its slot */
+
+	const struct backlog_job *urgent = backlog_publish(b, 1, 1);
+	(void)backlog_finish_running(b);
+	if (backlog_fetch(b, 1) != urgent) world_violated(w, "UNFAIR: an urgent job waits for the retries of its key");
+	backlog_drain(b, 3);
+	backlog_close(b);
+}
+
+/* Each job of the key 1 fails at once. Without a limit for keys, its retries come on top of its new jobs. */
+static void failing_key_keeps_to_its_share(struct world *w)
+{
+	enum { KEYS = 4, DELIVERIES = 40 };
+	struct backlog *b = backlog_open(
+		w, "share", (struct backlog_settings) { .per_key = (unsigned)sim_below(w->sim, 2), .rate = "300/s" });
+	unsigned failing_count = 0;
+	for (unsigned i = 0; i < 2 * DELIVERIES; i++) (void)backlog_publish(b, 3, 1 + i % KEYS);
+	for (unsigned i = 0; i < DELIVERIES; i++) {
+		struct backlog_job *job = backlog_fetch(b, 1);
+		if (job) backlog_answer(b, job, job->key == 1 ? "-NAK" : "+ACK");
+		failing_count += job && job->key == 1;
+		if (i == DELIVERIES / 2) backlog_change_leader(b, one_in(w, 2));
+	}
+	if (failing_count > (b->settings.per_key ? DELIVERIES * 2 / 5 : DELIVERIES * 2 / 3))
+		world_violated(w, "UNFAIR: a failing key has %u of %u deliveries", failing_count, DELIVERIES);
+	backlog_drain(b, 10);
+	backlog_close(b);
+}
+
 static void resent_job_counts_once_after_restart(struct world *w)
 {
 	struct backlog *b = backlog_open(w, "resent", (struct backlog_settings) { .has_priorities = one_in(w, 2) });
@@ -255,6 +295,8 @@ void priorities_run(struct world *w)
 		{ running_jobs_keep_their_slots, "bug_order_keys_forgotten" },
 		{ elections_do_not_raise_rate, "bug_rate_starts_full" },
 		{ retry_does_not_hold_up_its_key, "" },
+		{ urgent_job_passes_retries_of_its_key, "" },
+		{ failing_key_keeps_to_its_share, "bug_retries_go_first" },
 		{ resent_job_counts_once_after_restart, "" },
 		{ late_ack_ends_resent_job, "" },
 		{ leader_crashes_between_parts, "bug_part_moves_position" },

@@ -81,10 +81,12 @@ struct stream_read {
 	void (*done)(struct stream_read *r); /* never from inside stream_read_start */
 	uint64_t from;                       /* in */
 	bool has_from;                       /* in: the message `from` is live and matches, so nothing is searched */
-	bool is_exact; /* in: only the message `from`, even if only a dead letter keeps it; max_msgs is 1 */
-	bool is_lone;  /* in, with is_exact: its neighbours will not be read soon, so the disk is not read ahead */
-	struct record_place place;   /* in, with is_lone: from an earlier read of the message; may be zeroed */
-	bool with_dead;              /* in: also messages that only a dead letter keeps; there are no filters */
+	/* in: the message `from`, even if only a dead letter keeps it. Further ones are only those stored next to it. */
+	bool is_exact;
+	bool is_lone; /* in, with is_exact: its neighbours will not be read soon, so the disk is not read ahead */
+	struct record_place
+		place;  /* in, with is_lone: from an earlier read, or a longer part that has it; may be zeroed */
+	bool with_dead; /* in: also messages that only a dead letter keeps; there are no filters */
 	const struct slice *filters; /* in: patterns, borrowed until done; count 0 = all */
 	size_t filter_count;
 	uint32_t max_msgs; /* in: 1..256 */

@@ -19,8 +19,8 @@ static void finding_describe_deliveries(struct finding *f, const struct account 
 	buf_printf(&f->summary, "unacknowledged messages of account %.*s take ", SLICE_FMT(a->name));
 	finding_print_bytes(&f->summary, a->memory.lasting_bytes);
 	buf_printf(&f->summary,
-		" on node %s, which is its share of memory_budget: its groups there get new messages only as "
-		"acknowledgements arrive",
+		" on node %s, which is its share of memory_budget: the groups that hold most of it get new messages "
+		"only as acknowledgements arrive",
 		node);
 	buf_append_str(&f->remedy,
 		"find the groups with the most unacknowledged messages (`thebes group ls`, as a user of "

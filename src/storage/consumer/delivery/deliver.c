@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The decision to deliver. Pull requests wait in a queue and get one message each in turn: first messages that are due for
- * redelivery, then resent dead letters, then new messages. With priorities, that order holds within a level. When no
+ * redelivery, then resent dead letters, then new messages. With priorities, that order holds within a level, and
+ * retry_turns.c limits the share of redeliveries. When no
  * message can be sent, the reason decides which requests end. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
@@ -61,28 +62,41 @@ static bool consumer_may_read_new(struct consumer *c)
 	       consumer_may_deliver_new(c);
 }
 
-/* Returns the most urgent lane that may deliver a new message now; LANE_COUNT: none, or there are no priorities. */
-static unsigned consumer_urgent_lane(const struct consumer *c)
+/* Returns the most urgent lane that may deliver a new message now; LANE_COUNT: none. */
+static unsigned consumer_urgent_lane(struct consumer *c)
 {
-	if (!consumer_has_priorities(c) || !consumer_has_ack_capacity(c) || where_awaits_acks(c)) return LANE_COUNT;
-	return lanes_first_busy(c);
+	if (!consumer_has_ack_capacity(c) || where_awaits_acks(c)) return LANE_COUNT;
+	return c->lanes ? lanes_first_busy(c) : consumer_num_pending(c) ? LANE_LAST : LANE_COUNT;
 }
 
-/* Due messages alternate with more urgent new ones. They take memory and count against limits, so they must not starve. */
-static struct pending *consumer_choose_due(struct consumer *c)
+static bool retry_yields(struct consumer *c, const struct pending *p)
 {
-	struct pending *p = consumer_next_due(c);
-	if (!p || !consumer_may_redeliver(c, p->link_by_due.key)) return NULL;
-	if (p->queue == QUEUE_BLOCKED && !consumer_may_deliver_new(c)) return NULL;
-	return consumer_urgent_lane(c) + 1 < p->priority && !c->lanes->retry_has_turn ? NULL : p;
+	if (!consumer_has_priorities(c) && !retries_take_turns(c)) return false;
+	const unsigned lane = consumer_urgent_lane(c);
+	return lane < LANE_COUNT && !retry_has_turn(p, lane);
+}
+
+static bool consumer_may_retry(struct consumer *c, const struct pending *p)
+{
+	return consumer_may_redeliver(c, p->link_by_due.key) &&
+	       (p->queue != QUEUE_BLOCKED || consumer_may_deliver_new(c));
 }
 
 static struct pending *consumer_choose_resent(struct consumer *c)
 {
-	if (!consumer_has_pending_capacity(c) || !order_can_hold(c)) return NULL;
+	if (consumer_lacks_memory_for_resent(c) || !consumer_has_pending_capacity(c) || !order_can_hold(c)) return NULL;
 	const struct dead_letter *l =
 		consumer_has_priorities(c) ? lanes_next_resent(c, consumer_urgent_lane(c)) : consumer_next_resent(c);
 	return l ? consumer_take_resent(c, l) : NULL;
+}
+
+/* Delivers a retry that has left its turn to new messages, of which none could be sent. */
+static bool consumer_deliver_yielded(struct consumer *c)
+{
+	if (!consumer_can_deliver(c) || is_confirming(&c->leader.confirmation)) return false;
+	if (c->leader.awaits_cancel || consumer_awaits_rate(c)) return false;
+	struct pending *p = consumer_next_due(c);
+	return p ? consumer_may_retry(c, p) && consumer_deliver_pending(p) : c->leader.work == 0;
 }
 
 /* Delivers the messages of one read. Returns true if more may follow. */
@@ -91,10 +105,14 @@ static bool consumer_deliver_next(struct consumer *c)
 	if (c->order && !read_keys(c)) return c->leader.work == 0;
 	if (!consumer_has_turn(c) || c->leader.awaits_cancel || consumer_awaits_rate(c)) return false;
 
-	struct pending *again = consumer_choose_due(c);
-	if (!again && c->leader.work) again = consumer_choose_resent(c);
-	if (again) return consumer_deliver_pending(again);
-	return c->leader.work == 0 || (consumer_may_read_new(c) && consumer_deliver_new(c));
+	struct pending *due = consumer_next_due(c);
+	const bool yields = due && retry_yields(c, due);
+	if (due && !yields && consumer_may_retry(c, due)) return consumer_deliver_pending(due);
+
+	struct pending *resent = c->leader.work ? consumer_choose_resent(c) : NULL;
+	if (resent) return consumer_deliver_pending(resent);
+	if (c->leader.work == 0 || (consumer_may_read_new(c) && consumer_deliver_new(c))) return true;
+	return yields && consumer_deliver_yielded(c);
 }
 
 /* ---- the reason to stop ---- */

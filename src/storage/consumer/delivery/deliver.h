@@ -50,14 +50,13 @@ static inline bool consumer_has_place_for_retry(const struct consumer *c)
 
 static inline bool consumer_has_pending_capacity(const struct consumer *c)
 {
-	if (consumer_lacks_memory(c)) return false;
 	return c->order ? order_has_capacity(c) : consumer_has_place(c);
 }
 
 /* Resent dead letters pass a consumer that is stopped, because their acks make room. */
 static inline bool consumer_has_ack_capacity(const struct consumer *c)
 {
-	return consumer_has_pending_capacity(c) && !consumer_is_stopped_by_failures(c);
+	return !consumer_lacks_memory(c) && consumer_has_pending_capacity(c) && !consumer_is_stopped_by_failures(c);
 }
 
 /* redelivery.c */

@@ -36,7 +36,8 @@ static bool must_wait_for_replay(struct consumer *c, const struct stream_msg *m)
 static uint64_t wanted_msgs(const struct consumer *c)
 {
 	uint64_t want = 0;
-	const uint64_t most = c->leader.awaits_memory ? READ_MSGS_SHORT_OF_MEMORY : READ_MSGS;
+	const uint64_t most =
+		u64_min(c->leader.awaits_memory ? READ_MSGS_SHORT_OF_MEMORY : READ_MSGS, retry_turns_read_limit(c));
 	LIST_EACH (node, &c->leader.waiting) { /* a batch may be any number */
 		want += u64_min((uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left, READ_MSGS);
 		if (want >= READ_MSGS) break;
@@ -120,32 +121,48 @@ static bool lane_skips(struct consumer *c, uint64_t seq)
 	return consumer_has_taken(c, seq) || (!c->reader.is_deferred && seq_set_has(&c->lanes->deferred, seq));
 }
 
-static void deliver_read(struct consumer *c, struct stream_read *r, struct pending *again)
+/* Returns true if it has passed all of them. */
+static bool deliver_msgs(struct consumer *c, const struct stream_msg *msgs, uint32_t count)
 {
-	if (again) {
-		redeliver_read(c, r, again);
-		return;
-	}
 	const uint64_t first_new = consumer_first_new_seq(c);
 	bool has_begun = false;
-	if (c->reader.is_deferred) retry_note(c, &r->msgs[0]);
-	if (c->reader.is_deferred && !stream_is_live(c->set->stream, r->from)) reader_on_missing(c, r);
-	for (const struct stream_msg *m = r->msgs; m < r->msgs + r->count; m++) {
+	for (const struct stream_msg *m = msgs; m < msgs + count; m++) {
 		if (m->seq <= c->leader.sent_sseq || !stream_is_live(c->set->stream, m->seq)) continue;
 		if (c->lanes && lane_skips(c, m->seq)) continue;
 		/* The read of a last message returns the next one if that was removed meanwhile. */
 		if (m->seq < first_new && !seq_set_has(&c->applied.last_per_subject, m->seq)) continue;
-		if (c->where.condition && c->leader.work == 0 && has_begun) return;
+		if (c->where.condition && c->leader.work == 0 && has_begun) return false;
 		has_begun = true;
 		if (m->header.n && consumer_skips_schedule(c, m->seq)) continue;
 		if (c->where.condition && is_skipped(c, m, NULL)) continue;
-		if (!consumer_has_ack_capacity(c) || must_wait_for_replay(c, m)) return;
+		if (!consumer_has_ack_capacity(c) || must_wait_for_replay(c, m)) return false;
 		if (c->order && order_hold_new(c, m))
 			consumer_spend(c, MSG_WORK);
 		else if (consumer_send(c, m, NULL) == NOBODY)
-			return;
+			return false;
 	}
-	reader_pass_to(c, r->next);
+	return true;
+}
+
+static void deliver_deferred(struct consumer *c, const struct stream_msg *m)
+{
+	if (stream_is_live(c->set->stream, m->seq))
+		(void)deliver_msgs(c, m, 1);
+	else
+		lanes_on_removed(c, m->seq);
+}
+
+static void deliver_read(struct consumer *c, struct stream_read *r, struct pending *again)
+{
+	if (again) {
+		redeliver_read(c, r, again);
+	} else if (c->reader.is_deferred) {
+		retry_note(c, &r->msgs[0]);
+		keys_keep_read(c, c->reader.lane, r);
+		deliver_deferred(c, &r->msgs[0]);
+	} else if (deliver_msgs(c, r->msgs, r->count)) {
+		reader_pass_to(c, r->next);
+	}
 }
 
 /* During a read from the disk, a more urgent message may have been stored, or the key have become busy. */
@@ -207,7 +224,7 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 	r->is_lone = r->is_exact && retry_is_lone(c, r->from);
 	if (again && r->is_lone) r->place = again->place;
 	r->done = delivery_read_done;
-	r->max_bytes = READ_BYTES;
+	if (!r->max_bytes) r->max_bytes = READ_BYTES;
 	if (!r->is_exact && !r->filters && !diag_fault(c->set->diag, FAULT_bug_filter_ignored)) {
 		r->filters = c->filters;
 		r->filter_count = c->config.filter_count;
@@ -264,6 +281,22 @@ static bool search_new(struct consumer *c)
 	return deliver_new_from(c, (struct stream_read) { .from = from, .max_msgs = READ_MSGS });
 }
 
+/* Delivers the next message of the first ready key. Returns true if that was progress. */
+static bool lanes_deliver_deferred(struct consumer *c, struct stream_read wanted)
+{
+	struct prefetched *ref;
+	const struct stream_msg *copy = keys_find_prefetched(c, c->reader.lane, &ref);
+	if (copy) {
+		c->reader.is_deferred = true;
+		deliver_deferred(c, copy);
+		prefetched_unref(ref);
+	} else {
+		keys_aim_read(c, c->reader.lane, &wanted);
+		(void)deliver_from(c, NULL, wanted);
+	}
+	return !c->reader.is_reading && !seq_set_has(&c->lanes->deferred, wanted.from);
+}
+
 /* Reads from the most urgent lane. Returns true if that was progress. */
 static bool lanes_deliver_new(struct consumer *c)
 {
@@ -273,19 +306,17 @@ static bool lanes_deliver_new(struct consumer *c)
 	struct stream_read wanted = { .is_exact = lane_prefers_deferred(c, number), .max_msgs = 1 };
 	wanted.from = wanted.is_exact ? keys_next_deferred(c, number) : lane_seek(c, number);
 	if (wanted.from == 0) return true;
-	if (!wanted.is_exact) {
-		const bool takes_turns = keys_are_ready(c, number) || consumer_has_ready_retry(c);
-		const uint64_t count =
-			(takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
-		lane->deferred_have_turn = false; /* the search keeps its turn until it takes a message */
-		wanted.max_msgs = (uint32_t)u64_min(count, READ_MSGS);
-		wanted.filters = number < LANE_LAST ? &lane->filter : NULL;
-		wanted.filter_count = number < LANE_LAST ? 1 : 0;
-	}
 	c->reader.lane = number;
+	if (wanted.is_exact) return lanes_deliver_deferred(c, wanted);
+
+	const bool takes_turns = keys_are_ready(c, number) || consumer_has_ready_retry(c);
+	const uint64_t count = (takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
+	lane->deferred_have_turn = false; /* the search keeps its turn until it takes a message */
+	wanted.max_msgs = (uint32_t)u64_min(count, READ_MSGS);
+	wanted.filters = number < LANE_LAST ? &lane->filter : NULL;
+	wanted.filter_count = number < LANE_LAST ? 1 : 0;
 	(void)deliver_from(c, NULL, wanted);
-	if (c->reader.is_reading) return false;
-	return wanted.is_exact ? !seq_set_has(&c->lanes->deferred, wanted.from) : lane->passed_sseq >= wanted.from;
+	return !c->reader.is_reading && lane->passed_sseq >= wanted.from;
 }
 
 /* Delivers the new messages of one read. Returns false if there are none, or if they are read from disk. */

@@ -106,7 +106,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (to) to->refs++;
 	receiver_unref(p->receiver);
 	p->receiver = to;
-	if (order_is_unread(p)) order_place(p, m);
+	if (c->order) order_on_delivery(p, m);
 	p->changed = true;
 	p->place = m->place;
 	p->stored_ns = m->time_ns;
@@ -120,6 +120,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	} else {
 		(void)pending_set_due(p, 0, true); /* the timer is set once, after all messages of a read */
 	}
+	retry_turns_on_delivery(p);
 }
 
 /* Charges a message to the request and moves it behind the other requests. */
@@ -182,8 +183,6 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 		if (c->replay.sent_ns == 0 || m->time_ns > c->replay.time_ns) c->replay.time_ns = m->time_ns;
 		c->replay.sent_ns = c->leader.active_ns;
 		consumer_take(c, m->seq, left + 1);
-	} else if (c->lanes) {
-		c->lanes->retry_has_turn = false;
 	}
 	if (c->rate.interval_ns) rate_charge(c);
 	note_delivery(c, m, p, q->receiver);

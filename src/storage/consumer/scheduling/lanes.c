@@ -112,7 +112,6 @@ void lanes_take(struct consumer *c, uint64_t seq)
 	if (!c->reader.is_deferred) lane->passed_count = 0;
 	lane->passed_bytes = 0;
 	lane->deferred_have_turn = !c->reader.is_deferred;
-	l->retry_has_turn = consumer_has_ready_retry(c);
 	l->highest_sseq = u64_max(l->highest_sseq, seq);
 
 	const bool is_next =
@@ -228,7 +227,7 @@ void lanes_on_purged(struct consumer *c, uint64_t first_seq)
 
 /* ---- the next message ---- */
 
-static bool lane_can_search(const struct consumer *c, unsigned lane)
+bool lane_can_search(const struct consumer *c, unsigned lane)
 {
 	return !lane_has_ended(&c->lanes->at[lane]) && !keys_backlogs_are_full(c);
 }

@@ -73,6 +73,7 @@ void lanes_on_removed(struct consumer *c, uint64_t seq);
 void lanes_on_purged(struct consumer *c, uint64_t first_seq);
 
 unsigned lanes_first_busy(const struct consumer *c); /* that may have a message to deliver; LANE_COUNT: none */
+bool lane_can_search(const struct consumer *c, unsigned lane);
 bool lane_prefers_deferred(const struct consumer *c, unsigned lane);
 /* Returns the sequence from which to read. 0: the lane has no further message, or the turn no further work. */
 uint64_t lane_seek(struct consumer *c, unsigned lane);

@@ -23,8 +23,8 @@
 
 enum { HELD_MAX = 50000 };
 enum { KEY_HELD_MAX = 64 }; /* further ones are deferred */
-/* An ordered group gives up the stored order among keys only for a long backlog, and a key that it meets often. */
-enum { ORDERED_FREQUENT_COUNT = 16, ORDERED_UNREAD_MIN = 10000 };
+/* Waiting retries take no slot. Their keys only limit the retries of a key, which does not justify a long pause. */
+enum { RETRIES_READ_FIRST_MAX = 10000 };
 
 /* ---- the setting ---- */
 
@@ -88,10 +88,21 @@ static void order_init_keys(struct order *o, uint64_t seed)
 {
 	map_init(&o->keys, seed, order_key_hash);
 	list_init(&o->unread);
-	list_init(&o->unblocked);
+	list_init(&o->unread_retries);
 	list_init(&o->backlogs);
 	for (unsigned i = 0; i < LANE_COUNT; i++) list_init(&o->ready[i]);
+	for (unsigned i = 0; i <= PRIORITY_LAST; i++) list_init(&o->unblocked[i]);
 	o->held_count = 0;
+}
+
+/* The keys stay, because reading those of all pending messages again would hold up deliveries. */
+static void order_set_slots(struct consumer *c, uint32_t slots)
+{
+	struct order_key *key;
+	if (slots == c->order->slots) return;
+	ASSERT(list_is_empty(&c->order->backlogs)); /* so each key has a pending message, and none is freed */
+	c->order->slots = slots;
+	for (size_t i = 0; (key = map_next(&c->order->keys, &i)) != NULL;) key_update(c, key);
 }
 
 /* Ignores an invalid value: a stored configuration may be older than the meaning of the key. */
@@ -99,8 +110,13 @@ void order_configure(struct consumer *c)
 {
 	struct order settings = { 0 };
 	bool has_keys;
-	order_free(c);
 	(void)order_read(&c->config, &settings, &has_keys);
+	if (has_keys && settings.slots && consumer_limits_keys(c)) {
+		order_set_slots(c, settings.slots);
+		return;
+	}
+
+	order_free(c);
 	if (!has_keys) return;
 	c->order = mem_dup(&settings, sizeof settings);
 	order_init_keys(c->order, io_random_u64(c->set->io));
@@ -132,28 +148,44 @@ static struct order_key *key_get(struct order *o, uint64_t hash)
 	return key;
 }
 
-static bool key_admits_new(const struct order *o, const struct order_key *key)
+static bool key_admits_new(const struct order *o, const struct order_key *key, unsigned lane)
 {
-	return o->slots ? per_key_admits_new(o, key) : key->pending_count == 0;
+	return o->slots ? per_key_admits_new(o, key, lane) : key->pending_count == 0;
 }
 
 /* Puts the key at the back of the list, which may be NULL. */
-static void key_enqueue(struct order_key *key, struct list *ready)
+static void key_enqueue(struct order *o, struct key_turn *turn, struct list *list)
 {
-	list_remove_if_linked(&key->link_by_ready);
-	if (ready) list_push_back(ready, &key->link_by_ready);
-	key->ready = ready;
+	list_remove_if_linked(&turn->link);
+	if (list) list_push_back(list, &turn->link);
+	turn->list = list;
+	turn->number = ++o->turn_count;
+}
+
+static void key_end_turn(struct order *o, struct order_key *key)
+{
+	key_enqueue(o, &key->unblocked, key->unblocked.list);
+	key_enqueue(o, &key->ready, key->ready.list);
 }
 
 void key_update(struct consumer *c, struct order_key *key)
 {
 	struct order *o = c->order;
 	const unsigned lane = key_backlog_trim(c, key);
-	struct list *ready = lane < LANE_COUNT && key_admits_new(o, key) ? &o->ready[lane] : NULL;
+	struct list *ready = lane < LANE_COUNT && key_admits_new(o, key, lane) ? &o->ready[lane] : NULL;
+	struct list *unblocked = o->slots ? per_key_update(o, key) : NULL;
 	ASSERT((key->pending_count == 0) == list_is_empty(&key->queue));
-	if (key->blocked_count && key->running_count < o->slots) ready = &o->unblocked;
-	if (ready != key->ready) key_enqueue(key, ready);
+	if (unblocked != key->unblocked.list) key_enqueue(o, &key->unblocked, unblocked);
+	if (ready != key->ready.list) key_enqueue(o, &key->ready, ready);
 	if (key->pending_count == 0 && !key->backlog) mem_free(map_del(&o->keys, order_key_hash(key)));
+}
+
+/* A key is charged like its pending messages, while it has any. */
+static void key_add_pending(struct order_key *key, struct pending *p)
+{
+	p->key = key;
+	key->pending_by_priority[p->priority]++;
+	if (key->pending_count++ == 0) consumer_charge(p->consumer, sizeof *key);
 }
 
 static void order_unlink(struct order *o, struct pending *p)
@@ -168,18 +200,24 @@ static void order_unlink(struct order *o, struct pending *p)
 		o->held_count--;
 	}
 	p->key = NULL;
-	key->pending_count--;
+	key->pending_by_priority[p->priority]--;
+	if (--key->pending_count == 0) consumer_release(p->consumer, sizeof *key);
 	key_update(p->consumer, key);
 }
 
 void order_lead(struct consumer *c, bool leading)
 {
+	size_t retry_count = 0;
 	if (!c->order) return;
 	c->order->is_leading = leading;
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		order_unlink(c->order, p);
-		if (!diag_fault(c->set->diag, FAULT_bug_order_keys_forgotten)) order_add(p);
+		const bool is_retry = leading && c->order->slots && p->phase == PENDING_FAILED;
+		if (is_retry && ++retry_count > RETRIES_READ_FIRST_MAX)
+			list_push_back(&c->order->unread_retries, &p->link_by_key);
+		else if (!diag_fault(c->set->diag, FAULT_bug_order_keys_forgotten))
+			order_add(p);
 	}
 	ASSERT(c->order->keys.count == 0 && c->order->held_count == 0);
 	ASSERT(leading || list_is_empty(&c->order->unread));
@@ -259,10 +297,9 @@ void order_place(struct pending *p, const struct stream_msg *m)
 	ASSERT(o->is_leading && order_is_unread(p) && m->seq == p->sseq);
 	list_remove(&p->link_by_key);
 	if (!order_hash(o, m, &hash)) return;
-	p->key = key_get(o, hash);
-	if (p->key->pending_count++ == 0 || o->slots) {
+	key_add_pending(key_get(o, hash), p);
+	if (p->key->pending_count == 1 || o->slots) {
 		list_push_back(&p->key->queue, &p->link_by_key);
-		key_enqueue(p->key, p->key->ready); /* it has had its turn */
 		per_key_recount(p);
 		key_update(p->consumer, p->key);
 		return;
@@ -280,24 +317,20 @@ void order_place(struct pending *p, const struct stream_msg *m)
 
 /* ---- delivery ---- */
 
-/* Returns true if the key is deferred although it is not busy. A rate or a few workers never keep a key busy, and its
- * backlog would then hold up the keys behind it. */
-static bool key_note_frequent(struct consumer *c, uint64_t hash, uint64_t seq)
+void order_on_delivery(struct pending *p, const struct stream_msg *m)
 {
-	struct recent_key *recent = &c->order->recent[hash % RECENT_KEYS];
-	if (recent->hash != hash >> 32) *recent = (struct recent_key) { .hash = (uint32_t)(hash >> 32) };
-	if (recent->seq != seq && recent->count < ORDERED_FREQUENT_COUNT) recent->count++;
-	recent->seq = seq;
-	const uint64_t count = consumer_num_pending(c), unread = count - u64_min(count, consumer_deferred_count(c));
-	if (c->order->slots) return recent->count > 1 && unread > 1;
-	return recent->count == ORDERED_FREQUENT_COUNT && unread >= ORDERED_UNREAD_MIN;
+	if (order_is_unread(p)) order_place(p, m);
+	if (p->key) key_end_turn(p->consumer->order, p->key);
 }
 
 /* A message overtakes only those of its key that are less urgent. */
 static bool key_must_wait(const struct consumer *c, const struct order_key *key)
 {
-	if (!key_admits_new(c->order, key)) return true;
-	return key->ready && key->ready <= &c->order->ready[c->reader.lane];
+	const struct order *o = c->order;
+	const unsigned lane = c->lanes ? c->reader.lane : LANE_LAST;
+	if (!key_admits_new(o, key, lane)) return true;
+	if (key->unblocked.list && key->unblocked.list <= &o->unblocked[lane + 1]) return true;
+	return key->ready.list && key->ready.list <= &o->ready[lane];
 }
 
 /* Half of the held messages are left for resent dead letters. */
@@ -327,7 +360,8 @@ bool order_hold_new(struct consumer *c, const struct stream_msg *m)
 	if (c->reader.is_deferred || !order_hash(c->order, m, &hash)) return false;
 	struct order_key *key = map_get(&c->order->keys, map_key_u64(&hash));
 	const bool must_wait = key && key_must_wait(c, key);
-	if (!must_wait && !(c->lanes && key_note_frequent(c, hash, m->seq))) return false;
+	const bool is_frequent = c->lanes && keys_note_seen(c, hash, m->seq);
+	if (!must_wait && !is_frequent) return false;
 	if (must_wait && (!c->lanes || key_has_room_to_hold(c->order, key)))
 		order_hold(c, m);
 	else
@@ -344,7 +378,11 @@ uint64_t order_held_count(const struct consumer *c) { return c->order ? c->order
 
 uint64_t order_waiting_count(const struct consumer *c) { return order_held_count(c) + consumer_deferred_count(c); }
 
-bool order_can_hold(const struct consumer *c) { return order_held_count(c) < HELD_MAX; }
+/* Retries that wait for a slot take no further memory, and must not stop resent dead letters. */
+bool order_can_hold(const struct consumer *c)
+{
+	return (consumer_limits_keys(c) ? c->pending.by_state[JOB_WAITING] : order_held_count(c)) < HELD_MAX;
+}
 
 bool order_is_full(const struct consumer *c) { return !c->lanes && !order_can_hold(c); }
 

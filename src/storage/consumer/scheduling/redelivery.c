@@ -182,6 +182,7 @@ void pending_set_priority(struct pending *p, struct slice subject)
 	p->priority = (uint8_t)priority_of_subject(stream_config(c->set->stream)->name, subject);
 	c->leader.priority_max = PRIORITY_LAST;
 	if (is_queued) heap_insert(heap_of(p), &p->link_by_due, due_ns);
+	if (p->key) per_key_on_priority(p);
 }
 
 /* Needs a due message. One without a priority is first, because it has to be read. */
@@ -193,20 +194,22 @@ static struct pending *consumer_most_urgent_due(const struct consumer *c)
 	return CONTAINER_OF(heap_min(&c->leader.due[priority]), struct pending, link_by_due);
 }
 
+struct pending *consumer_peek_due(const struct consumer *c)
+{
+	struct pending *keyed = per_key_next_unblocked(c);
+	struct pending *due = consumer_has_due_retry(c) ? consumer_most_urgent_due(c) : NULL;
+	if (!keyed || !due) return keyed ? keyed : due;
+	if (keyed->priority != due->priority) return keyed->priority < due->priority ? keyed : due;
+	return keyed->link_by_due.key <= due->link_by_due.key ? keyed : due;
+}
+
 /* Returns the next message that is due, or NULL. NULL too if no work is left in this turn. */
 struct pending *consumer_next_due(struct consumer *c)
 {
 	consumer_end_ack_waits(c);
-	struct pending *p = per_key_next_unblocked(c);
-	while (c->leader.work && consumer_has_due_retry(c)) {
-		struct pending *due = consumer_most_urgent_due(c);
-		if (p && p->priority <= due->priority) break;
-		if (per_key_block(due))
-			consumer_spend(c, MSG_WORK);
-		else
-			p = due;
-	}
-	return p && c->leader.work && consumer_has_place_for_retry(c) ? p : NULL;
+	while (c->leader.work && consumer_has_due_retry(c) && per_key_enqueue(consumer_most_urgent_due(c)))
+		consumer_spend(c, MSG_WORK);
+	return c->leader.work && consumer_has_place_for_retry(c) ? consumer_peek_due(c) : NULL;
 }
 
 bool consumer_has_due(struct consumer *c)

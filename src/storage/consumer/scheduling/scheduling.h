@@ -47,6 +47,8 @@ void consumer_reschedule(struct consumer *c);
 void pending_reschedule(struct pending *p); /* the same for one; a message that was never delivered is due at once */
 uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count); /* the wait after delivery number `count` */
 bool pending_is_on_last_delivery(const struct pending *p);
+/* Returns the most urgent message that is due and not held, or NULL. It may still have to wait for its key. */
+struct pending *consumer_peek_due(const struct consumer *c);
 /* Returns true if a message is due for redelivery. */
 bool consumer_has_due(struct consumer *c);
 
@@ -63,7 +65,8 @@ void order_release_key(struct pending *p);
 bool order_is_unread(const struct pending *p);
 /* Returns a message that must be read before anything is delivered, or NULL. */
 struct pending *order_first_unread(const struct consumer *c);
-void order_place(struct pending *p, const struct stream_msg *m); /* reads the key of an unread message */
+void order_place(struct pending *p, const struct stream_msg *m);       /* reads the key of an unread message */
+void order_on_delivery(struct pending *p, const struct stream_msg *m); /* its key has had its turn */
 void order_pass_parked(struct pending *p);   /* lets a resent dead letter pass the parked first message of p's key */
 bool order_is_held(const struct pending *p); /* behind another message of its key */
 /* Needs c->order. Returns true if the next new message must not be sent now: the consumer has then moved past it. */
@@ -79,6 +82,24 @@ uint64_t order_waiting_count(const struct consumer *c); /* held and deferred mes
 bool order_can_hold(const struct consumer *c);
 bool order_is_full(const struct consumer *c); /* no more messages can be held, and none deferred */
 void per_key_recount(struct pending *p);      /* per_key.c: for pending_recount; needs p->key */
+
+/* retry_turns.c */
+/* Returns true if the due message goes before the new ones of this lane, which is the most urgent with any. */
+bool retry_has_turn(const struct pending *p, unsigned lane);
+bool retries_take_turns(const struct consumer *c);         /* false: due messages precede new ones of their priority */
+uint64_t retry_turns_read_limit(const struct consumer *c); /* of new messages, before a due one has its turn again */
+void retry_turns_on_delivery(const struct pending *p);
+
+/* memory_share.c */
+/* Returns true if the account holds too much memory for the consumer to make a new message pending. */
+bool consumer_lacks_memory(const struct consumer *c);
+bool consumer_lacks_memory_for_resent(const struct consumer *c);
+bool consumer_awaits_memory(struct consumer *c);           /* it leads, and has such a message */
+bool consumer_is_under_pressure(const struct consumer *c); /* its account holds its share of the memory budget */
+bool consumer_has_spare_memory(const struct consumer *c);  /* its account is far from that */
+size_t consumer_budget_bytes(const struct consumer *c);    /* of the node; SIZE_MAX: no limit */
+void memory_share_on_outcome(const struct pending *p);     /* it has been running, and has another state now */
+struct slice pending_fit_reason(const struct pending *p, struct slice reason); /* shortens it if memory is short */
 
 /* priorities.c */
 bool filters_cover_lanes(const struct consumer_config *c, const char *stream);

@@ -98,8 +98,10 @@ static void problems_examine_first_retry(struct job_problems *t, const struct co
 {
 	const struct pending *p = consumer_first_retry(c);
 	if (!c->retry_delays || !p || c->pending.by_state[JOB_RUNNING]) return;
+	const int64_t since_ns =
+		p->due_ns > c->leader.active_ns ? p->due_ns : c->leader.active_ns; /* retries take turns */
 	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
-		is_silent_for(c, p->due_ns, stall_timeout_ns ? stall_timeout_ns : JOB_STALL_TIMEOUT_NS))
+		is_silent_for(c, since_ns, stall_timeout_ns ? stall_timeout_ns : JOB_STALL_TIMEOUT_NS))
 		problem_set(&t->hanging, p, p->time_ns);
 }
 

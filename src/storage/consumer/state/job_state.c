@@ -96,10 +96,12 @@ struct job_status consumer_job(const struct consumer *c, uint64_t seq, const str
 void pending_recount(struct pending *p)
 {
 	uint64_t *counts = p->consumer->pending.by_state;
+	const bool was_running = p->state == JOB_RUNNING;
 	ASSERT(counts[p->state] > 0);
 	counts[p->state]--;
 	p->state = pending_state(p);
 	counts[p->state]++;
+	if (was_running && p->state != JOB_RUNNING) memory_share_on_outcome(p);
 	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
 	if (p->key) per_key_recount(p);
 }
@@ -117,7 +119,7 @@ void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 	s->jobs[JOB_RUNNING] = c->pending.by_state[JOB_RUNNING];
 	s->jobs[JOB_RETRYING] = c->pending.by_state[JOB_RETRYING];
 	s->jobs[JOB_DEAD] = c->pending.by_state[JOB_DEAD] + c->applied.given_up.count + s->dead_letters - resent;
-	s->has_due_retry = consumer_has_due_retry(c);
+	s->has_due_retry = consumer_peek_due(c) != NULL;
 	s->refused_ns = c->leader.refused_ns;
 }
 

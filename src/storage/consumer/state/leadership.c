@@ -103,6 +103,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
 	consumer_reschedule(c);
 	consumer_await_answers(c);
+	c->leader.failures_in_a_row = 0;
 	consumer_push_begin(c);
 	consumer_resume_later(c);
 	consumer_restart_idle_timer(c);

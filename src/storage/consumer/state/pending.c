@@ -11,34 +11,25 @@
 enum {
 	/* With the allocator's header, the slot in the map, and the row in a capture. */
 	PENDING_MEMORY_BYTES = sizeof(struct pending) + 96,
-	/* A consumer may always have so many, so that those that acknowledge do not stop for one that does not. */
-	PENDING_GUARANTEED = 8,
 };
 
 /* ---- memory ---- */
 
 void consumer_charge(struct consumer *c, size_t bytes)
 {
+	struct account *account = c->set->account;
+	if (account) account->pending_consumer_count += bytes && c->pending.bytes == 0;
 	c->pending.bytes += bytes;
-	if (c->set->account) mem_quota_charge_lasting(&c->set->account->memory, bytes);
+	if (account) mem_quota_charge_lasting(&account->memory, bytes);
 }
 
 void consumer_release(struct consumer *c, size_t bytes)
 {
+	struct account *account = c->set->account;
 	ASSERT(bytes <= c->pending.bytes);
 	c->pending.bytes -= bytes;
-	if (c->set->account) mem_quota_release_lasting(&c->set->account->memory, bytes);
-}
-
-bool consumer_lacks_memory(const struct consumer *c)
-{
-	return c->pending.map.count - c->pending.acking_count >= PENDING_GUARANTEED && c->set->account &&
-	       mem_quota_is_full_of_lasting(&c->set->account->memory);
-}
-
-bool consumer_awaits_memory(struct consumer *c)
-{
-	return c->set->leading && consumer_lacks_memory(c) && (consumer_num_pending(c) || consumer_resent_waiting(c));
+	if (account) account->pending_consumer_count -= bytes && c->pending.bytes == 0;
+	if (account) mem_quota_release_lasting(&account->memory, bytes);
 }
 
 void pending_set_subject(struct pending *p, struct slice subject)

@@ -69,9 +69,6 @@ void pending_set_subject(struct pending *p, struct slice subject); /* once */
 /* Charges the memory of pending messages to the account, and releases it. */
 void consumer_charge(struct consumer *c, size_t bytes);
 void consumer_release(struct consumer *c, size_t bytes);
-/* Returns true if the account holds too much memory for the consumer to make another message pending. */
-bool consumer_lacks_memory(const struct consumer *c);
-bool consumer_awaits_memory(struct consumer *c); /* it leads, and has such a message */
 /* Marks pending messages up to this sequence as delivered by other filters than the current ones, or by unknown
  * ones. */
 void pending_mark_off_filter(struct consumer *c, uint64_t sseq);

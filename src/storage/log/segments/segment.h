@@ -210,7 +210,7 @@ must_check enum err segment_read(struct segment_reader *r, uint64_t from, uint64
 	struct buf *out, uint64_t *next);
 /* Appends the first entry whose seq_last is at least `seq`. Returns ERR_NOT_FOUND if info.seq_last is lower. */
 must_check enum err segment_read_seq(struct segment_reader *r, uint64_t seq, struct buf *out);
-/* Reads only the record with this sequence into the empty `out`. Returns false if it is not verified at that place, for
+/* Reads only the whole records at this place into the empty `out`. Returns false if no verified one has the sequence, for
  * whatever reason: read its entry then, which also judges any damage. */
 must_check bool segment_read_record(
 	struct segment_reader *r, uint64_t seq, const struct record_place *place, struct buf *out);

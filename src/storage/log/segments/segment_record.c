@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A retry needs one message, and its entry may have hundreds. The reader knows the place of the record from the first
- * delivery, so this reads only the record, which has its own checksum, and the entry's head, which confirms the place. */
+ * delivery, so this reads only the record, which has its own checksum, and the entry's head, which confirms the place. The
+ * backlog of a key reads several records in this way. */
 #include "segments/segment_file.h"
 
 /* The head is read last: if a slot of the journal is reused meanwhile, it is overwritten before the record. */
@@ -11,13 +12,19 @@ bool entry_read_record(
 	struct slice in = slice_of(bytes, place->bytes);
 	struct entry_head h;
 	struct record record;
+	size_t whole_bytes = 0;
+	bool has_seq = false;
 	ASSERT(out->n == 0 && (uint64_t)place->offset + place->bytes <= place->body_bytes);
 	if (segment_file_read(f, at + ENTRY_HEAD_BYTES + place->offset, bytes, place->bytes) != OK) return false;
-	if (record_next(&in, &record) != OK || in.n || record.seq != seq) return false;
+	while (record_next(&in, &record) == OK) { /* the last one may be cut off */
+		has_seq |= record.seq == seq;
+		whole_bytes = place->bytes - in.n;
+	}
+	if (!has_seq) return false;
 	if (segment_file_read(f, at, head, sizeof head) != OK) return false;
 	if (entry_head_decode(slice_of(head, sizeof head), &h) != OK || h.group != group) return false;
 	if (h.body_crc != place->body_crc || h.body_bytes != place->body_bytes) return false;
-	out->n = place->bytes;
+	out->n = whole_bytes;
 	return true;
 }
 

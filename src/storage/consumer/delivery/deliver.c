@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The decision to deliver. Pull requests wait in a queue and get one message each in turn: first messages that are due for
  * redelivery, then resent dead letters, then new messages. With priorities, that order holds within a level, and
- * retry_turns.c limits the share of redeliveries. When no
- * message can be sent, the reason decides which requests end. */
+ * retry_turns.c limits the share of redeliveries. When no message can be sent, the reason decides which
+ * requests end. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"

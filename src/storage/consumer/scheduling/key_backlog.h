@@ -32,7 +32,7 @@ static inline void seq_cursor_advance(struct seq_cursor *at)
 struct key_prefetch {
 	struct prefetched *copies; /* shared (ref); may be NULL */
 	uint32_t window_bytes;     /* of the last read */
-	/* Where the records from next_seq on begin. `bytes` is the size of a record of this key; 0: nothing is known. */
+	/* Where the records from next_seq on begin. `bytes` is the size of the key's last record; 0: not known. */
 	struct record_place next_place;
 	uint64_t next_seq;
 };
@@ -46,7 +46,7 @@ struct key_backlog {
 	struct key_prefetch prefetch;
 };
 
-/* key_backlog.c: adds to *total, and to the lasting memory of the account, what has grown from old_bytes to new_bytes. */
+/* key_backlog.c: replaces a charge, in *total and in the lasting memory of the account. */
 void keys_recharge(struct consumer *c, size_t *total, size_t old_bytes, size_t new_bytes);
 
 /* key_prefetch.c */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keys that were published in bursts are far apart in the log. When they take turns, the cache of reads cannot hold an
- * entry for each, and every job would read a whole one. So a key reads only its own part of an entry, from where its last
- * read has ended, and keeps copies of the messages for its next turns.
+ * entry for each, and every job would read a whole one. So a key reads only its own part of an entry, from where
+ * its last read has ended, and keeps copies of the messages for its next turns.
  *
  * The window of a read begins small and doubles, so that the first keys do not take the memory of those that the search
  * finds later. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Divides the memory for pending messages among the consumers of an account that has used up its share. Retries may hold
- * that memory for hours, so the consumers that succeed go on in a reserve above the share:
+/* Divides the memory for pending messages among the consumers of an account that has used up its share. Retries may
+ * hold that memory for hours, so the consumers that succeed go on in a reserve above the share:
  *
  *   a consumer with                                    gets new messages
  *   fewer than PROBE_COUNT, or its part of a reserve   without a limit

@@ -3,8 +3,8 @@
  *
  * A new message whose key is taken becomes pending without a delivery (count 0), so that the consumer goes on to other
  * keys. Records and captures store it like any pending message. Keys are not stored: a new leader reads the pending
- * messages, and delivers nothing before it knows all their keys. A consumer with lanes holds only a few messages of a key,
- * and defers the others (key_backlog.c). A limit for each key (per_key.c) uses the same table of keys.
+ * messages, and delivers nothing before it knows their keys. A consumer with lanes holds only a few messages of a key, and
+ * defers the others (key_backlog.c). A limit for each key (per_key.c) uses the same table of keys.
  *
  *   pending_add ─> unread ──order_place──┬─ no key ─────────────────────────────> delivered as usual
  *                                        ├─ first of its key ───────────────────> delivered as usual

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides between a due retry and a new message. If retries always went first, a customer whose jobs fail ten times would
- * get nine of ten deliveries. So within a priority:
+/* Decides between a due retry and a new message. If retries always went first, a customer whose jobs fail ten times
+ * would get nine of ten deliveries. So within a priority:
  *
  *   - the retry of a key takes that key's turn among the keys with a backlog
  *   - against other new messages, retries get one delivery in four
@@ -22,7 +22,7 @@ static bool retries_have_credit(const struct consumer *c)
 	return c->leader.retry_debt + NEW_PER_RETRY <= RETRY_DEBT_MAX;
 }
 
-/* Retries take memory and count against limits, so they alternate with more urgent messages, except those of their key. */
+/* Retries hold memory, so they alternate with more urgent messages, except those of their own key. */
 static bool retry_may_overtake(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
@@ -55,6 +55,8 @@ void retry_turns_on_delivery(const struct pending *p)
 		c->leader.retry_debt = (unsigned)u64_min(c->leader.retry_debt + NEW_PER_RETRY, RETRY_DEBT_MAX);
 	else if (c->leader.retry_debt)
 		c->leader.retry_debt--;
+	if (is_retry && p->has_slot && c->lanes) /* the keys have had their turn against the search */
+		c->lanes->at[consumer_has_priorities(c) ? p->priority - 1 : LANE_LAST].deferred_have_turn = false;
 	if (!consumer_has_priorities(c)) return;
 
 	const struct pending *due = is_retry ? NULL : consumer_peek_due(c);

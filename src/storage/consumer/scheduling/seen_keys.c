@@ -4,7 +4,7 @@
 #include "scheduling/keys.h"
 
 enum { COUNT_BITS = 5, COUNT_MASK = (1 << COUNT_BITS) - 1 };
-enum { SEEN_SIZE_MIN = 64, SEEN_SIZE_MAX = 512 * 1024 }; /* at most half of the slots are used */
+enum { SEEN_SIZE_MIN = 64, SEEN_KEYS_MAX = 256 * 1024 }; /* at most half of the slots are used */
 
 _Static_assert((int)SEEN_COUNT_MAX <= (int)COUNT_MASK, "a slot has room for the count");
 
@@ -33,7 +33,7 @@ void seen_keys_deinit(struct seen_keys *s)
 
 unsigned seen_keys_add(struct seen_keys *s, uint64_t hash, uint64_t seq)
 {
-	if (s->count == SEEN_SIZE_MAX / 2) seen_keys_deinit(s);
+	if (s->count == SEEN_KEYS_MAX) seen_keys_deinit(s);
 	if (s->count == s->size / 2) seen_keys_grow(s);
 
 	const uint32_t tag = (uint32_t)(hash >> (32 + COUNT_BITS));

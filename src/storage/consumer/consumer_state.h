@@ -224,6 +224,9 @@ struct consumer_leader {
 	bool awaits_memory;   /* consumer_awaits_memory, at the end of the last delivery */
 	bool awaits_cancel;   /* its next message is withheld (cancel.c) */
 	bool has_taken_parts; /* consumer_settle_parts is due */
+	unsigned retry_debt;  /* retry_turns.c: first deliveries that are owed for recent retries */
+	/* memory_share.c: first deliveries that have failed since the last ack, and the time of the last one */
+	uint64_t failures_in_a_row, failed_ns;
 	/* confirm.c */
 	struct confirmation confirmation;
 	uint64_t confirmed_ns; /* this replica still led at that time */

@@ -59,6 +59,12 @@ static void check_bridge(struct slice body)
 		for (size_t i = 0; i < count; i++) route_link_append(&b, node_ids[i]);
 		ASSERT(slice_eq(buf_slice(&b), body));
 	}
+	struct route_credit credit;
+	if (route_credit_decode(body, &credit)) {
+		buf_clear(&b);
+		route_credit_append(&b, &credit);
+		ASSERT(slice_eq(buf_slice(&b), body));
+	}
 	buf_deinit(&b);
 }
 

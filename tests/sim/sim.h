@@ -164,6 +164,13 @@ struct sim_net {
 /* Returns the world's settings. A change applies to everything sent later. */
 struct sim_net *sim_net(struct sim *s);
 
+/* One direction between two machines. */
+struct sim_path {
+	uint64_t bytes_per_s; /* of each connection; replaces those of sim_net if it is lower. 0: no limit */
+	uint64_t sent_bytes;  /* so far */
+};
+struct sim_path *sim_path(const struct sim_node *from, const struct sim_node *to);
+
 enum sim_cut {
 	SIM_CUT_NONE,
 	SIM_CUT_STALL, /* segments of this direction wait until it is repaired */

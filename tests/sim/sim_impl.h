@@ -85,6 +85,7 @@ struct sim {
 	struct list conns; /* of struct sim_conn.link */
 	/* [from][to]; the last row and column are the machine of the clients */
 	uint8_t cuts[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* enum sim_cut */
+	struct sim_path paths[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
 	uint8_t scratch[SIM_SCRATCH_BYTES];
 };
 

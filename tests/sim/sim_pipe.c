@@ -104,11 +104,26 @@ static void pipe_arm(struct pipe *p)
 		p->conn->s, &p->arrival, CONTAINER_OF((struct list *)(uintptr_t)node, struct segment, link)->at_ns);
 }
 
+struct sim_path *sim_path(const struct sim_node *from, const struct sim_node *to)
+{
+	return &from->s->paths[from->index][to->index];
+}
+
+/* NULL while the connection has only one end. */
+static struct sim_path *pipe_path(const struct pipe *p)
+{
+	const struct sim_node *from = p->conn->end[p->from].node, *to = pipe_receiver(p)->node;
+	return from && to ? sim_path(from, to) : NULL;
+}
+
 static uint64_t pipe_bytes_per_s(const struct pipe *p)
 {
 	const struct sim *s = p->conn->s;
 	const bool is_between_nodes = p->conn->end[0].node != s->clients && p->conn->end[1].node != s->clients;
-	return is_between_nodes && s->net.node_bytes_per_s ? s->net.node_bytes_per_s : s->net.bytes_per_s;
+	const uint64_t of_net =
+		is_between_nodes && s->net.node_bytes_per_s ? s->net.node_bytes_per_s : s->net.bytes_per_s;
+	const uint64_t of_path = pipe_path(p) ? pipe_path(p)->bytes_per_s : 0;
+	return of_net && of_path ? u64_min(of_net, of_path) : u64_max(of_net, of_path);
 }
 
 void sim_pipe_segment(struct pipe *p, enum segment_kind kind, size_t n)
@@ -121,6 +136,7 @@ void sim_pipe_segment(struct pipe *p, enum segment_kind kind, size_t n)
 	g->at_ns = u64_max(s->now_ns + sim_net_delay(s), p->last_ns);
 	if (pipe_bytes_per_s(p)) g->at_ns += n * NS_PER_S / pipe_bytes_per_s(p);
 	p->last_ns = g->at_ns;
+	if (pipe_path(p)) pipe_path(p)->sent_bytes += n;
 	list_push_back(&p->under_way, &g->link);
 	pipe_arm(p);
 }

@@ -73,9 +73,14 @@ static void bed_node_teardown(void *software)
 	conf_report_deinit(&n->report);
 }
 
-void bed_boot(struct bed *b, const char *conf_format, ...)
+void bed_restart(struct bed *b, unsigned node)
 {
 	static const struct sim_program program = { bed_node_start, bed_node_teardown };
+	sim_node_boot(b->nodes[node].machine, &program, &b->nodes[node]);
+}
+
+void bed_boot(struct bed *b, const char *conf_format, ...)
+{
 	ASSERT(b->node_count < BED_NODES_MAX);
 	struct bed_node *n = &b->nodes[b->node_count];
 	buf_printf(&n->conf, "server_name: n%u\nlogtime: false\n", b->node_count++);
@@ -85,7 +90,7 @@ void bed_boot(struct bed *b, const char *conf_format, ...)
 	va_end(ap);
 
 	n->machine = sim_node_new(b->sim);
-	sim_node_boot(n->machine, &program, n);
+	bed_restart(b, b->node_count - 1);
 }
 
 uint64_t bed_counter_sum(const struct bed *b, enum counter counter)
@@ -93,6 +98,22 @@ uint64_t bed_counter_sum(const struct bed *b, enum counter counter)
 	uint64_t sum = 0;
 	for (unsigned i = 0; i < b->node_count; i++) sum += b->nodes[i].node.diag.counter[counter];
 	return sum;
+}
+
+static bool bed_row_has_caught_up(void *arg, const struct catalogue_stream *row)
+{
+	struct membership **membership = arg;
+	if (membership_stream_is_catching_up(*membership, row)) *membership = NULL;
+	return *membership != NULL;
+}
+
+bool bed_is_ready(struct bed *b, unsigned node)
+{
+	const struct jetstream *js = &b->nodes[node].node.jetstream;
+	struct membership *membership = js->membership;
+	if (!membership || membership_problem(membership)) return false;
+	catalogue_each(js->catalogue, bed_row_has_caught_up, &membership);
+	return membership != NULL;
 }
 
 bool bed_has_logged(struct bed *b, const char *text)
@@ -174,6 +195,14 @@ int bed_setup(void **state)
 
 static void bed_nudge(struct io_timer *t) { (void)t; }
 
+void bed_stop(struct bed *b, unsigned node)
+{
+	struct bed_node *n = &b->nodes[node];
+	n->nudge = (struct io_timer) { .fire = bed_nudge };
+	node_stop(&n->node, false);
+	io_timer_start(sim_node_io(n->machine), &n->nudge, 0); /* one turn of the loop */
+}
+
 static bool bed_is_down(void *arg)
 {
 	const struct bed *b = arg;
@@ -188,11 +217,7 @@ int bed_teardown(void **state)
 	sim_net_heal(b->sim);
 	bed_limit_links(b, 0);
 	for (unsigned i = 0; i < b->client_count; i++) peer_close(&b->clients[i]);
-	for (struct bed_node *n = b->nodes; n < b->nodes + b->node_count; n++) {
-		n->nudge.fire = bed_nudge;
-		node_stop(&n->node, false);
-		io_timer_start(sim_node_io(n->machine), &n->nudge, 0); /* one turn of the loop */
-	}
+	for (unsigned i = 0; i < b->node_count; i++) bed_stop(b, i);
 	assert_true(sim_run_until(b->sim, bed_is_down, b, SECONDS(120)));
 
 	sim_free(b->sim);

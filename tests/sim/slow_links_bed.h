@@ -6,7 +6,7 @@
 #include "sim/node/node_peer.h"
 #include "thebes/node.h"
 
-enum { BED_NODES_MAX = 4, BED_CLIENTS_MAX = 8 };
+enum { BED_NODES_MAX = 4, BED_CLIENTS_MAX = 40 };
 
 struct bed_node {
 	struct node node;
@@ -32,6 +32,8 @@ int bed_teardown(void **state);
 
 /* Boots the next node: n0 at 10.0.0.1, n1 at 10.0.0.2, and so on. */
 void bed_boot(struct bed *b, const char *conf_format, ...) printf_like(2, 3);
+void bed_stop(struct bed *b, unsigned node);    /* begins a shutdown */
+void bed_restart(struct bed *b, unsigned node); /* after it has ended */
 struct peer *bed_connect(struct bed *b, unsigned node);
 /* Limits each connection between two nodes, in each direction. 0 removes the limit. Clears the logs. */
 void bed_limit_links(struct bed *b, uint64_t bytes_per_s);
@@ -41,6 +43,7 @@ struct slice bed_request(struct bed *b, struct peer *client, const char *subject
 /* Creates a stream with three replicas and its name as the subject, and makes n0 its leader. */
 void bed_add_stream(struct bed *b, struct peer *client, const char *name);
 uint64_t bed_counter_sum(const struct bed *b, enum counter counter);
+bool bed_is_ready(struct bed *b, unsigned node); /* and none of its streams is catching up */
 bool bed_has_logged(struct bed *b, const char *text);
 
 #endif

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Clients publish faster than the links between the nodes carry. They must be slowed down: no message is refused,
  * dropped or reordered, no link is cut, and no leader is deposed. */
+#include <stdio.h>
+
 #include "check.h"
 #include "sim/slow_links_bed.h"
 
@@ -9,6 +11,7 @@
 	"  routes: [\"10.0.0.1:6222\", \"10.0.0.2:6222\", \"10.0.0.3:6222\"] }\n"
 #define STORE "jetstream { store_dir: \"data\" }\njournal { slot_size: 16MB, slot_count: 4 }\n"
 #define SMALL_QUEUES "max_pending: 1MB\nmax_payload: 256KB\n"
+#define SMALL_BUDGET "memory_budget: 32MB\n"
 #define NEVER_NS SECONDS(3600)
 
 enum { CHUNK_BYTES = 128 * 1024, KBIT_500 = 62500, MBIT_8 = 1000 * 1000 };
@@ -86,7 +89,8 @@ static void expect_all_in_order(const struct tally *t)
 /* Returns a client of the leader of the streams `bulk` and `light`. */
 static struct peer *boot_cluster(struct bed *b, const char *settings)
 {
-	for (unsigned i = 0; i < 3; i++) bed_boot(b, ROUTES STORE "healing { balance_leaders: false }\n%s", settings);
+	for (unsigned i = 0; i < 3; i++)
+		bed_boot(b, ROUTES STORE "healing { balance_leaders: false }\nserver_tags: [n%u]\n%s", i, settings);
 	bed_boot(b, ROUTES "%s", settings);
 	bed_run_for(b, SECONDS(5));
 	struct peer *client = bed_connect(b, LEADER);
@@ -164,6 +168,25 @@ static void an_upload_at_a_follower_survives_500_kbit(void **state)
 	expect_upload_to_succeed(*state, FOLLOWER, KBIT_500, 24, CHUNK_BYTES);
 }
 
+/* Each route is full in both directions, and its PINGs wait behind the uploads. */
+static void uploads_in_opposite_directions_both_finish(void **state)
+{
+	struct bed *b = *state;
+	struct tally there = { 0 }, back = { 0 };
+	struct peer *at_n0 = boot_cluster(b, "ping_interval: \"1s\"\n"), *at_n1 = bed_connect(b, FOLLOWER);
+	(void)bed_request(b, at_n0, "$JS.API.STREAM.LEADER.STEPDOWN.light", "{\"placement\":{\"preferred\":\"n1\"}}");
+	bed_run_for(b, SECONDS(1));
+	bed_limit_links(b, KBIT_500);
+
+	upload(at_n0, "light", &there, 16, CHUNK_BYTES);
+	upload(at_n1, "bulk", &back, 16, CHUNK_BYTES);
+	await_answers(b, &there, 90);
+	await_answers(b, &back, 30);
+	expect_all_in_order(&there);
+	expect_all_in_order(&back);
+	assert_false(bed_has_logged(b, "is closed"));
+}
+
 static void a_message_may_take_longer_than_an_election(void **state)
 {
 	(void)boot_cluster(*state, "");
@@ -186,6 +209,207 @@ static void a_leader_that_vanishes_from_a_saturated_link_is_replaced(void **stat
 	assert_int_equal(seq, 1);
 }
 
+/* ---- a leader that stores more slowly than its routes deliver ---- */
+
+/* All of it would exceed the leader's memory budget, of which large messages get half. */
+static void expect_to_be_paced_by_the_leader(struct bed *b, unsigned node, unsigned publisher_count, size_t bytes)
+{
+	struct tally t = { 0 };
+	struct peer *publishers[BED_CLIENTS_MAX];
+	for (unsigned i = 0; i < publisher_count; i++) publishers[i] = bed_connect(b, node);
+	const unsigned count = (unsigned)((bytes < CHUNK_BYTES ? 40 : 24) * MIB / (bytes + 256) / publisher_count);
+	for (unsigned i = 0; i < publisher_count; i++) upload(publishers[i], "bulk", &t, count, bytes);
+	await_answers(b, &t, 60);
+	if (publisher_count > 1) t.misplaced_count = 0;
+	expect_all_in_order(&t);
+}
+
+static void slow_down_disks(struct bed *b)
+{
+	for (unsigned i = 0; i < 3; i++)
+		sim_disk(b->nodes[i].machine)->sync_delay_min_ns = sim_disk(b->nodes[i].machine)->sync_delay_max_ns =
+			MILLIS(300);
+}
+
+static void slow_down_replication(struct bed *b)
+{
+	sim_path(b->nodes[LEADER].machine, b->nodes[FOLLOWER].machine)->bytes_per_s = 2 * (uint64_t)MBIT_8;
+	sim_path(b->nodes[LEADER].machine, b->nodes[OTHER_FOLLOWER].machine)->bytes_per_s = 2 * (uint64_t)MBIT_8;
+}
+
+static void slow_replication_pauses_a_publisher_at_a_follower(void **state)
+{
+	(void)boot_cluster(*state, SMALL_BUDGET);
+	slow_down_replication(*state);
+	expect_to_be_paced_by_the_leader(*state, FOLLOWER, 1, CHUNK_BYTES);
+}
+
+static void slow_replication_pauses_a_publisher_at_a_node_without_jetstream(void **state)
+{
+	(void)boot_cluster(*state, SMALL_BUDGET);
+	slow_down_replication(*state);
+	expect_to_be_paced_by_the_leader(*state, WITHOUT_JETSTREAM, 1, CHUNK_BYTES);
+}
+
+static void slow_replication_pauses_many_publishers(void **state)
+{
+	(void)boot_cluster(*state, SMALL_BUDGET);
+	slow_down_replication(*state);
+	expect_to_be_paced_by_the_leader(*state, FOLLOWER, 32, CHUNK_BYTES);
+}
+
+static void slow_disks_pause_a_publisher_of_small_messages(void **state)
+{
+	(void)boot_cluster(*state, SMALL_BUDGET);
+	slow_down_disks(*state);
+	expect_to_be_paced_by_the_leader(*state, FOLLOWER, 1, 2000);
+}
+
+static void publishers_at_the_leader_do_not_starve_those_at_a_follower(void **state)
+{
+	struct bed *b = *state;
+	struct tally near = { 0 }, far = { 0 };
+	struct peer *at_leader = boot_cluster(b, ""), *at_follower = bed_connect(b, FOLLOWER);
+	slow_down_replication(b);
+	upload(at_leader, "bulk", &near, 320, CHUNK_BYTES);
+	upload(at_follower, "bulk", &far, 320, CHUNK_BYTES);
+	bed_run_for(b, SECONDS(15));
+	assert_in_range(near.ok_count, 40, 320);
+	assert_in_range(far.ok_count, 40, 320);
+}
+
+static void a_frozen_leader_releases_the_publishers_that_wait_for_its_credit(void **state)
+{
+	struct bed *b = *state;
+	struct tally bulk = { 0 };
+	(void)boot_cluster(b, "");
+	struct peer *uploader = bed_connect(b, FOLLOWER);
+	slow_down_replication(b);
+	upload(uploader, "bulk", &bulk, 240, CHUNK_BYTES);
+	bed_run_for(b, SECONDS(3));
+	assert_true(sim_client_is_sending(uploader->c));
+
+	sim_node_pause(b->nodes[LEADER].machine, SECONDS(10));
+	bed_run_for(b, SECONDS(9));
+	assert_false(sim_client_is_sending(uploader->c));
+}
+
+/* ---- a node that returns ---- */
+
+enum { RETURN_STREAM_COUNT = 8, RETURNING = OTHER_FOLLOWER };
+static const char *const return_streams[RETURN_STREAM_COUNT] = { "s0", "s1", "s2", "s3", "s4", "s5", "s6", "s7" };
+
+static uint64_t bytes_sent_to_returning(const struct bed *b)
+{
+	const struct sim_node *to = b->nodes[RETURNING].machine;
+	return sim_path(b->nodes[LEADER].machine, to)->sent_bytes +
+	       sim_path(b->nodes[FOLLOWER].machine, to)->sent_bytes;
+}
+
+/* A node misses `count` messages of each stream, and starts again behind slow links. */
+static struct peer *return_after_absence(struct bed *b, uint64_t bytes_per_s, unsigned count, size_t bytes)
+{
+	for (unsigned i = 0; i < 3; i++) bed_boot(b, ROUTES STORE "healing { delay: \"1s\" }\n");
+	bed_run_for(b, SECONDS(5));
+	struct peer *client = bed_connect(b, LEADER);
+	char subject[80];
+	for (unsigned i = 0; i < RETURN_STREAM_COUNT; i++) {
+		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.CREATE.%s", return_streams[i]);
+		char config[80];
+		(void)snprintf(config, sizeof config, "{\"name\":\"%s\",\"num_replicas\":3}", return_streams[i]);
+		(void)bed_request(b, client, subject, config);
+	}
+	bed_run_for(b, SECONDS(1));
+	bed_stop(b, RETURNING);
+	bed_run_for(b, SECONDS(5));
+
+	for (unsigned i = 0; i < RETURN_STREAM_COUNT; i++) {
+		struct tally missed = { 0 };
+		upload(client, return_streams[i], &missed, count, bytes);
+		await_answers(b, &missed, 10);
+		expect_all_in_order(&missed);
+	}
+	sim_net(b->sim)->segment_bytes_max = 8 * KIB;
+	for (unsigned i = 0; i < RETURNING; i++)
+		*sim_path(b->nodes[i].machine, b->nodes[RETURNING].machine) =
+			(struct sim_path) { .bytes_per_s = bytes_per_s };
+	bed_restart(b, RETURNING);
+	return client;
+}
+
+static unsigned count_groups_led_by_returning(struct bed *b, struct peer *client)
+{
+	unsigned count = 0;
+	char subject[80];
+	for (unsigned i = 0; i < RETURN_STREAM_COUNT; i++) {
+		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.INFO.%s", return_streams[i]);
+		count += slice_eq(json_text(bed_request(b, client, subject, ""), "leader"), SLICE("n2"));
+	}
+	return count;
+}
+
+/* Each stream gets a small message each second, and must answer it within that second. */
+static void expect_streams_to_answer(struct bed *b, struct peer *client, uint64_t seconds)
+{
+	for (uint64_t s = 0; s < seconds; s++) {
+		struct tally t = { 0 };
+		for (unsigned i = 0; i < RETURN_STREAM_COUNT; i++) upload(client, return_streams[i], &t, 1, 8);
+		bed_run_for(b, SECONDS(1));
+		assert_int_equal(t.ok_count, RETURN_STREAM_COUNT);
+	}
+}
+
+static void expect_quiet_return(struct bed *b, uint64_t bytes_per_s, unsigned count, size_t bytes)
+{
+	const uint64_t missed_bytes = (uint64_t)RETURN_STREAM_COUNT * count * bytes;
+	struct peer *client = return_after_absence(b, bytes_per_s, count, bytes);
+	expect_streams_to_answer(b, client, missed_bytes / bytes_per_s + 10);
+	assert_in_range(bytes_sent_to_returning(b), missed_bytes, missed_bytes * 12 / 10);
+	assert_true(count_groups_led_by_returning(b, client) > 0);
+}
+
+static void a_returning_node_stops_no_stream_and_gets_each_entry_once(void **state)
+{
+	expect_quiet_return(*state, MBIT_8 / 2, 6, 300000);
+}
+
+static void a_chunk_may_take_longer_than_every_timeout(void **state)
+{
+	expect_quiet_return(*state, KBIT_500, 1, 1000000);
+}
+
+/* The load takes 60 % of the link, so the node lags by many seconds when it has what it missed. */
+static void a_node_under_load_is_ready_only_when_another_may_stop(void **state)
+{
+	struct bed *b = *state;
+	struct peer *client = return_after_absence(b, MBIT_8 / 4, 6, 150000);
+	struct tally load = { 0 };
+	bool is_ready = false;
+	for (unsigned i = 0; i < 900 && !is_ready; i++) {
+		upload(client, "s0", &load, 1, 15000);
+		bed_run_for(b, MILLIS(100));
+		is_ready = i > 20 && bed_is_ready(b, RETURNING);
+	}
+	assert_true(is_ready);
+
+	bed_stop(b, FOLLOWER);
+	expect_streams_to_answer(b, client, 5);
+	bed_restart(b, FOLLOWER);
+	bed_run_for(b, SECONDS(5));
+}
+
+static void a_step_down_waits_for_a_successor_that_catches_up(void **state)
+{
+	struct bed *b = *state;
+	struct peer *client = return_after_absence(b, MBIT_8 / 4, 5, 300000);
+	bed_run_for(b, SECONDS(15));
+	(void)bed_request(b, client, "$JS.API.STREAM.LEADER.STEPDOWN.s5", "{\"placement\":{\"preferred\":\"n2\"}}");
+	assert_non_null(strstr(buf_str(&b->answer), "\"success\":true"));
+
+	expect_streams_to_answer(b, client, 40);
+	assert_true(slice_eq(json_text(bed_request(b, client, "$JS.API.STREAM.INFO.s5", ""), "leader"), SLICE("n2")));
+}
+
 /* ---- refusals ---- */
 
 static void only_a_missing_leader_is_answered_with_no_responders(void **state)
@@ -201,6 +425,27 @@ static void only_a_missing_leader_is_answered_with_no_responders(void **state)
 	upload(client, "bulk", &bulk, 16, CHUNK_BYTES);
 	await_answers(b, &bulk, 6);
 	assert_int_equal(bulk.no_responders_count, 16);
+}
+
+static void a_stream_without_a_leader_pauses_only_its_own_publishers(void **state)
+{
+	struct bed *b = *state;
+	struct tally stuck = { 0 }, light = { 0 };
+	struct peer *uploader = boot_cluster(b, ""), *neighbour = bed_connect(b, FOLLOWER);
+	(void)bed_request(
+		b, uploader, "$JS.API.STREAM.CREATE.lone", "{\"name\":\"lone\",\"placement\":{\"tags\":[\"n2\"]}}");
+	bed_stop(b, OTHER_FOLLOWER);
+	bed_run_for(b, SECONDS(5));
+
+	upload(uploader, "lone", &stuck, 64, CHUNK_BYTES);
+	bed_run_for(b, SECONDS(1));
+	upload(neighbour, "light", &light, 1, 8);
+	bed_run_for(b, MILLIS(100));
+	expect_all_in_order(&light);
+	assert_true(sim_client_is_sending(uploader->c));
+	assert_int_equal(tally_answer_count(&stuck), 0);
+	bed_restart(b, OTHER_FOLLOWER);
+	bed_run_for(b, SECONDS(5));
 }
 
 /* A client would repeat a chunk that got "no responders", behind the chunks that the next leader has stored. */
@@ -253,6 +498,38 @@ static void a_burst_crosses_a_slow_route(void **state)
 {
 	for (unsigned i = 0; i < 2; i++) bed_boot(*state, SMALL_QUEUES ROUTES);
 	expect_burst_to_arrive(*state);
+}
+
+static void tally_on_job(struct peer_call *call, const struct wire_op *op)
+{
+	if (op) ((struct tally *)call->a)->ok_count += slice_eq(op->payload, SLICE("job"));
+}
+
+static void a_burst_does_not_starve_the_deliveries_of_a_consumer(void **state)
+{
+	struct bed *b = *state;
+	struct tally frames = { 0 }, jobs = { 0 };
+	struct peer *publisher = boot_cluster(b, SMALL_QUEUES), *subscriber = bed_connect(b, FOLLOWER);
+	(void)bed_request(b, publisher, "light", "job");
+	(void)bed_request(b, publisher, "$JS.API.CONSUMER.DURABLE.CREATE.light.w",
+		"{\"stream_name\":\"light\",\"config\":{\"durable_name\":\"w\",\"ack_policy\":\"explicit\"}}");
+	struct peer_call *subscription = peer_subscribe(subscriber, SLICE("frames"), NEVER_NS, tally_on_message);
+	subscription->a = &frames;
+	bed_run_for(b, SECONDS(1));
+
+	uint8_t chunk[10000];
+	bed_limit_links(b, MBIT_8);
+	for (unsigned i = 0; i < 1500; i++)
+		peer_publish(publisher, SLICE("frames"), chunk_numbered(chunk, i, sizeof chunk));
+	bed_run_for(b, SECONDS(2));
+	struct peer_call *pull =
+		peer_pull(subscriber, SLICE("$JS.API.CONSUMER.MSG.NEXT.light.w"), SLICE("1"), NEVER_NS, tally_on_job);
+	pull->a = &jobs;
+	bed_run_for(b, SECONDS(2));
+	assert_int_equal(jobs.ok_count, 1);
+	assert_in_range(frames.ok_count, 1, 600);
+	peer_call_end(pull);
+	peer_call_end(subscription);
 }
 
 static void a_burst_crosses_a_slow_leaf_connection(void **state)
@@ -311,11 +588,24 @@ int main(void)
 		CASE(an_upload_at_a_node_without_jetstream_is_slowed_down),
 		CASE(a_node_without_jetstream_keeps_its_slow_upstream),
 		CASE(an_upload_at_a_follower_survives_500_kbit),
+		CASE(uploads_in_opposite_directions_both_finish),
 		CASE(a_message_may_take_longer_than_an_election),
 		CASE(a_leader_that_vanishes_from_a_saturated_link_is_replaced),
+		CASE(slow_replication_pauses_a_publisher_at_a_follower),
+		CASE(slow_replication_pauses_a_publisher_at_a_node_without_jetstream),
+		CASE(slow_replication_pauses_many_publishers),
+		CASE(slow_disks_pause_a_publisher_of_small_messages),
+		CASE(publishers_at_the_leader_do_not_starve_those_at_a_follower),
+		CASE(a_frozen_leader_releases_the_publishers_that_wait_for_its_credit),
+		CASE(a_returning_node_stops_no_stream_and_gets_each_entry_once),
+		CASE(a_chunk_may_take_longer_than_every_timeout),
+		CASE(a_node_under_load_is_ready_only_when_another_may_stop),
+		CASE(a_step_down_waits_for_a_successor_that_catches_up),
 		CASE(only_a_missing_leader_is_answered_with_no_responders),
+		CASE(a_stream_without_a_leader_pauses_only_its_own_publishers),
 		CASE(a_change_of_leader_never_invites_a_retry_of_a_chunk),
 		CASE(a_burst_crosses_a_slow_route),
+		CASE(a_burst_does_not_starve_the_deliveries_of_a_consumer),
 		CASE(a_burst_crosses_a_slow_leaf_connection),
 		CASE(a_burst_crosses_a_slow_gateway),
 		CASE(no_fast_producer_stall_drops_instead),

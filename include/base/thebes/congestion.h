@@ -37,12 +37,26 @@ struct congestion {
 	struct list link_by_net;          /* linked while connections wait */
 	struct list accounts;             /* valid while it is linked: those with waiting connections, next one first */
 	int64_t granted_bytes;            /* the part of drained_bytes for which connections have resumed */
+	struct list watches;              /* of struct congestion_watch, next one first; zeroed until the first */
+	int64_t watch_granted_bytes;      /* like granted_bytes, for those */
+};
+
+/* A sender that is no connection of this node, and polls the queue. Zeroed: it watches none. */
+struct congestion_watch {
+	struct list link;
+	struct congestion *queue; /* borrowed; NULL after congestion_deinit */
 };
 
 /* Returns true if the queue is above its mark and not stalled. */
 bool congestion_needs_wait(const struct congestion *q);
 /* Resumes the waiting connections. Call it before the queue is freed. */
 void congestion_deinit(struct congestion *q);
+
+/* Makes `w` watch the queue instead of its previous one; NULL: none. */
+void congestion_watch_set(struct congestion_watch *w, struct congestion *q);
+/* Returns true if the sender may add so many bytes. While the queue has no room, all that watch it share a quarter of
+ * its throughput. */
+bool congestion_watch_admit(struct congestion_watch *w, uint64_t bytes);
 
 /* Counts `bytes` that `c` has just added to the queue, and stops reading `c` if they complete its quantum. Returns
  * false if the queue needs no wait. A message counts only for the first queue, with 0 for further ones; the conn then

@@ -69,10 +69,11 @@ struct cluster {
 	struct io *io;     /* borrowed */
 	struct diag *diag; /* borrowed */
 	struct listener listener;
-	struct tls_context *tls; /* shared (ref); NULL: no TLS */
-	struct list routes;      /* of struct route (owned), also those that are opening or closing */
-	struct list dialers;     /* of struct dialer (owned): addresses of other nodes */
-	struct map accounts;     /* name -> struct cluster_account (owned) */
+	struct tls_context *tls;  /* shared (ref); NULL: no TLS */
+	struct route *delivering; /* borrowed during on_data */
+	struct list routes;       /* of struct route (owned), also those that are opening or closing */
+	struct list dialers;      /* of struct dialer (owned): addresses of other nodes */
+	struct map accounts;      /* name -> struct cluster_account (owned) */
 	struct cluster_stats stats;
 	bool is_open; /* between cluster_start and cluster_close */
 	bool is_lame; /* the node will shut down */
@@ -126,12 +127,16 @@ bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel 
 /* Counts bytes that cluster_send has queued on CLUSTER_MESSAGES against the window of `key`, which stands for a stream.
  * Returns the queue for which their publisher should wait, or NULL. */
 struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, uint64_t key, size_t bytes);
+/* The other side of that: the data that on_data is delivering has joined the queue, so the publishers on the sending
+ * node should wait for it. No effect outside of on_data. */
+void cluster_slow_sender(struct cluster *c, struct congestion *queue);
 
 struct cluster_backlog {
 	bool is_draining;    /* output is backed up, and the other node is reading it */
 	bool is_stalled;     /* output is backed up, and has made no progress for CONGESTION_STALL_NS */
 	bool is_receiving;   /* a frame is arriving, but is not complete yet */
 	uint64_t last_in_ns; /* of any byte */
+	uint64_t rtt_ns;     /* of the last PING; 0: none has been answered */
 };
 /* Returns false if there is no such route. */
 bool cluster_backlog(

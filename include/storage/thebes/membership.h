@@ -66,7 +66,7 @@ must_check enum err membership_move_replica(
 	struct membership *m, const struct catalogue_stream *row, const char *name, struct catalogue_req *r);
 
 /* Moves the leadership of a group that this node leads to another voter: the `preferred` one if it is
- * ready (empty: any). ERR_NOT_FOUND: no other voter is ready. ERR_NOT_LEADER, ERR_BUSY. */
+ * ready (empty: any), as soon as it has caught up. ERR_NOT_FOUND: no other voter is ready. ERR_NOT_LEADER, ERR_BUSY. */
 must_check enum err membership_step_down(struct membership *m, uint64_t group, struct slice preferred);
 /* Does so for all groups, now and later, because the node is about to stop. */
 void membership_leave(struct membership *m);

@@ -112,7 +112,8 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 /* raft_links.has_level */
 bool peers_have_level(void *arg, uint64_t id, unsigned level);
 /* raft_links.is_saturated */
-bool peers_is_saturated(void *arg, uint64_t id);
+bool peers_is_saturated(void *arg, uint64_t id, enum raft_traffic traffic);
+uint64_t peers_longest_rtt_ns(const struct peers *peers);
 /* raft_links.room */
 struct raft_room peers_room(void *arg, uint64_t id);
 /* Returns true if raft frames are backed up for a node that is reading them: replication is slow, but not stuck. */

@@ -52,9 +52,9 @@ struct raft_links {
 	void *arg;
 	/* Returns true if there is a link to the peer, and its binary has this format level. NULL: all have it. */
 	bool (*has_level)(void *arg, uint64_t peer, unsigned level);
-	/* Returns true if frames to or from the peer queue up on a link that is still moving. NULL: elections make no
-	 * allowance for slow links. */
-	bool (*is_saturated)(void *arg, uint64_t peer);
+	/* Returns true if this traffic to or from the peer queues up on a link that is still moving. NULL: timeouts make
+	 * no allowance for slow links. */
+	bool (*is_saturated)(void *arg, uint64_t peer, enum raft_traffic traffic);
 	struct raft_room (*room)(void *arg, uint64_t peer); /* NULL: all peers have room */
 };
 
@@ -84,7 +84,7 @@ struct raft_options {
 	size_t received_bytes_max; /* also the limit for the state of a snapshot that cannot be spooled */
 	size_t entry_bytes_max;    /* one proposal. Default 16 MiB, at most what the log accepts */
 	size_t chunk_bytes_max;    /* one frame of entries that is built here. Default 256 KiB */
-	unsigned chunk_window;     /* chunks in flight to one lagging follower. Default 4 */
+	unsigned chunk_window;     /* chunks in flight to one lagging follower, at most 16. Default 4 */
 	size_t early_bytes_max;    /* Default RAFT_EARLY_BYTES_MAX */
 	unsigned early_age_ms_max; /* Default RAFT_EARLY_AGE_MS_MAX */
 	/* S11: entries that ended the process while they were applied, as recorded by the node (raft_applying). A
@@ -112,6 +112,7 @@ struct raft_groups {
 	struct list acked_early;      /* of groups with early acknowledgements whose entries are not applied */
 	struct list peers_down;       /* of peers whose link was lost */
 	struct list budgets;          /* capacity of the peers' journals, and the bytes sent to them */
+	struct list catchup_windows;  /* one for each peer that has had to catch up */
 	struct frame_out *out;        /* owned: the frame being built */
 	struct log_entry *entries;    /* owned: an append being built */
 	unsigned entries_cap;
@@ -412,7 +413,8 @@ enum group_change_kind {
 	GROUP_PROMOTE,
 	GROUP_DEMOTE, /* voter to learner */
 	GROUP_REMOVE,
-	/* move leadership to this voter (member 0: the most advanced); proposals get ERR_NOT_LEADER meanwhile */
+	/* move leadership to this voter (member 0: the most advanced); proposals get ERR_NOT_LEADER meanwhile.
+	 * ERR_TIMEOUT if it still lacks entries two heartbeats after a majority has all */
 	GROUP_TRANSFER,
 };
 struct group_change {
@@ -424,7 +426,7 @@ struct group_change {
 	 * small for this group's entries), ERR_TIMEOUT. ERR_UNKNOWN_OUTCOME: leadership was lost. */
 	enum err result;
 	struct list link; /* private */
-	uint64_t seen, until_ms;
+	uint64_t seen, until_ms, overdue_ms;
 	unsigned step;
 };
 /* Starts a change; one at a time. Errors, too, are reported through `done`. The leader may remove or demote itself:
@@ -472,6 +474,7 @@ struct group_status {
 		enum group_role role;
 		uint64_t match;             /* leader only: highest index known to be durable on the member */
 		bool backfilled, installed; /* leader only: it gets entries from disk; it gets a snapshot */
+		bool is_catching_up;        /* leader only: a transfer of leadership would have to wait for it */
 		bool is_sound;       /* leader only: its last answer on this link reported neither damage nor doubt */
 	} member[GROUP_MEMBERS_MAX]; /* of the latest configuration, committed or not */
 };

@@ -133,6 +133,8 @@ static void congestion_share_throughput(struct congestion *q)
 void congestion_deinit(struct congestion *q)
 {
 	while (list_is_linked(&q->link_by_net)) congestion_resume_next(q);
+	while (q->watches.next && !list_is_empty(&q->watches))
+		congestion_watch_set(CONTAINER_OF(q->watches.next, struct congestion_watch, link), NULL);
 }
 
 void net_congestion_timer_fired(struct io_timer *t)
@@ -159,6 +161,32 @@ void net_watch_congestions(struct net *n)
 	}
 	if (has_room || !io_timer_is_armed(&n->congestion_timer))
 		io_timer_start(n->io, &n->congestion_timer, has_room ? 0 : CONGESTION_CHECK_NS);
+}
+
+/* ---- senders on other nodes ---- */
+
+void congestion_watch_set(struct congestion_watch *w, struct congestion *q)
+{
+	if (w->queue == q) return;
+	list_remove_if_linked(&w->link);
+	w->queue = q;
+	if (!q) return;
+
+	if (!q->watches.next) list_init(&q->watches);
+	if (list_is_empty(&q->watches)) q->watch_granted_bytes = q->ops->drained_bytes(q);
+	list_push_back(&q->watches, &w->link);
+}
+
+bool congestion_watch_admit(struct congestion_watch *w, uint64_t bytes)
+{
+	struct congestion *q = w->queue;
+	if (!q) return true;
+	const int64_t drained_bytes = q->ops->drained_bytes(q);
+	const bool has_share =
+		q->watches.next == &w->link && (drained_bytes - q->watch_granted_bytes) / 4 >= (int64_t)bytes;
+	if (!has_share && congestion_needs_wait(q)) return false;
+	q->watch_granted_bytes = drained_bytes;
+	return true;
 }
 
 /* ---- the output of a conn as a queue ---- */

@@ -137,6 +137,12 @@ static bool sender_manages_users(struct sink *sink, struct sink_user *user)
 	return s->session && s->frame->flags & PROXY_MANAGES_USERS && auth_session_manages_users(s->session);
 }
 
+static void sender_slow(struct sink *sink, struct congestion *queue, size_t bytes)
+{
+	(void)bytes;
+	cluster_slow_sender(CONTAINER_OF(sink, struct remote_sender, sink)->proxy->cluster, queue);
+}
+
 /* ---- answers ---- */
 
 static void sender_answer(const struct remote_sender *s, struct slice header, struct slice payload)
@@ -209,9 +215,10 @@ static bool sender_deliver(struct proxy *p, struct remote_sender *s)
 
 void serve_message(struct proxy *p, const struct proxy_frame *f)
 {
-	static const struct sink_ops ops = {
-		.audience = sender_audience, .origin = sender_origin, .manages_users = sender_manages_users
-	};
+	static const struct sink_ops ops = { .audience = sender_audience,
+		.origin = sender_origin,
+		.manages_users = sender_manages_users,
+		.slow = sender_slow };
 	struct remote_sender s = {
 		.sink = { &ops }, .proxy = p, .frame = f, .account = auth_account_load(p->auth, f->account)
 	};

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* backlog — the output that waits for a route, and the publishers that wait for it to shrink. A route is one FIFO for
- * all accounts. All publishers wait while it holds three quarters of max_pending. The data of a stream waits much
+ * all accounts. All publishers wait while it holds three eighths of max_pending. The data of a stream waits much
  * earlier, at a window of its own: a bulk upload then delays other traffic only briefly, and never pauses a publisher
  * that sends little. */
 #include "cluster_internal.h"
 
 enum {
-	WINDOW_COUNT = 64, /* keys share windows beyond that */
 	HALF_WINDOW_BYTES = 512 * 1024,
 	SATURATED_BYTES_MIN = 16 * 1024,
 };
@@ -37,7 +36,7 @@ static const struct route *route_of_congestion(const struct congestion *q)
 static int64_t backlog_room_bytes(const struct congestion *q)
 {
 	const struct route *r = route_of_congestion(q);
-	return (int64_t)(r->cluster->host.conf->max_pending_bytes / 4 * 3) - (int64_t)route_pending_bytes(r);
+	return (int64_t)backlog_mark_bytes(r->cluster) - (int64_t)route_pending_bytes(r);
 }
 
 static uint64_t backlog_idle_ns(const struct congestion *q) { return route_idle_ns(route_of_congestion(q)); }
@@ -53,9 +52,10 @@ const struct congestion_ops backlog_congestion_ops = { backlog_room_bytes, backl
 void backlog_route_closed(struct route *r)
 {
 	congestion_deinit(&r->congestion);
-	for (unsigned i = 0; r->windows && i < WINDOW_COUNT; i++) congestion_deinit(&r->windows[i].congestion);
+	for (unsigned i = 0; r->windows && i < ROUTE_WINDOW_COUNT; i++) congestion_deinit(&r->windows[i].congestion);
 	mem_free(r->windows);
 	r->windows = NULL;
+	credits_route_closed(r);
 }
 
 static bool route_is_receiving(const struct route *r)
@@ -77,6 +77,7 @@ bool cluster_backlog(
 		.is_stalled = idle_ns >= CONGESTION_STALL_NS,
 		.is_receiving = route_is_receiving(r),
 		.last_in_ns = r->last_in_ns,
+		.rtt_ns = r->rtt_ns,
 	};
 	return true;
 }
@@ -128,11 +129,11 @@ static struct route_window *window_get(struct route *r, uint64_t key)
 {
 	static const struct congestion_ops ops = { window_room_bytes, window_idle_ns, window_drained_bytes };
 	if (!r->windows) {
-		r->windows = mem_alloc(WINDOW_COUNT * sizeof *r->windows);
-		for (unsigned i = 0; i < WINDOW_COUNT; i++)
+		r->windows = mem_alloc(ROUTE_WINDOW_COUNT * sizeof *r->windows);
+		for (unsigned i = 0; i < ROUTE_WINDOW_COUNT; i++)
 			r->windows[i] = (struct route_window) { .congestion.ops = &ops, .route = r };
 	}
-	return &r->windows[key % WINDOW_COUNT];
+	return &r->windows[key % ROUTE_WINDOW_COUNT];
 }
 
 struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, uint64_t key, size_t bytes)
@@ -149,6 +150,8 @@ struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, ui
 		w->bytes = 0;
 	}
 
+	struct congestion *of_receiver = bytes ? credits_use(r, (unsigned)(key % ROUTE_WINDOW_COUNT), bytes) : NULL;
+	if (of_receiver) return of_receiver;
 	if (backlog_room_bytes(&r->congestion) <= 0) return &r->congestion;
 	return window_room_bytes(&w->congestion) <= 0 ? &w->congestion : NULL;
 }

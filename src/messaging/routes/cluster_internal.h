@@ -136,7 +136,8 @@ struct route {
 	int64_t sampled_sent_bytes; /* those that the other node had at the last cluster_sample_saturation */
 	uint64_t saturated_until_ns;
 	struct congestion congestion;
-	struct route_window *windows; /* owned; NULL until it carries data of a stream */
+	struct route_window *windows;  /* owned; NULL until it carries data of a stream */
+	struct route_credits *credits; /* owned; NULL until it needs them */
 };
 static inline bool route_is_bridged(const struct route *r) { return r->bridge.session != 0; }
 /* Returns a route without a connection, which closes unless it opens in time. */
@@ -270,7 +271,18 @@ static inline bool permissions_let_msg_pass(
 /* ---- backlog.c ---- */
 
 extern const struct congestion_ops backlog_congestion_ops;
+/* Returns the pending bytes at which publishers wait. It is below the half at which deliveries pause, so that a burst
+ * of core messages cannot starve consumers. */
+static inline uint64_t backlog_mark_bytes(const struct cluster *c) { return c->host.conf->max_pending_bytes / 8 * 3; }
 void backlog_route_closed(struct route *r); /* resumes the publishers that wait for it */
+
+/* ---- credits.c ---- */
+
+/* Counts a message that was just written. Returns the queue for which its publisher should wait, or NULL. */
+struct congestion *credits_use(struct route *r, unsigned window, size_t bytes);
+void credits_on_data(struct route *r); /* before the owner gets the frame */
+void credits_on_frame(struct route *r, const struct route_frame *f);
+void credits_route_closed(struct route *r);
 
 /* ---- forward.c ---- */
 

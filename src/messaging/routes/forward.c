@@ -55,7 +55,8 @@ static bool forward_is_congested(struct sink *sink)
 static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes)
 {
 	uint64_t limit = r->cluster->host.conf->max_pending_bytes;
-	if (!route_is_bridged(r) && conn_pending_bytes_max(&r->conn) + bytes <= limit / 2) return true;
+	if (!route_is_bridged(r) && conn_pending_bytes_max(&r->conn) + bytes <= backlog_mark_bytes(r->cluster))
+		return true;
 	if (m->flags & MSG_RECEIPT || (m->to.n && !forward_is_congested(&r->sink))) return true;
 	size_t pending = route_pending_bytes(r) + bytes;
 	if (!r->cluster->host.conf->no_fast_producer_stall && congestion_needs_wait(&r->congestion))

@@ -316,3 +316,18 @@ bool route_bridge_decode(struct slice body, struct route_bridge *b)
 	b->body = f.left;
 	return is_node_id(b->node_id);
 }
+
+/* ---- credits: 0 u8 window, 1 u64 bytes ---- */
+
+void route_credit_append(struct buf *to, const struct route_credit *c)
+{
+	buf_append_byte(to, c->window);
+	buf_append_le64(to, c->bytes);
+}
+
+bool route_credit_decode(struct slice body, struct route_credit *c)
+{
+	if (body.n != 1 + sizeof c->bytes) return false;
+	*c = (struct route_credit) { body.p[0], le64_get(body.p + 1) };
+	return c->window < ROUTE_WINDOW_COUNT && c->bytes <= ROUTE_CREDIT_BYTES_MAX;
+}

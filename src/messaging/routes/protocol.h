@@ -20,6 +20,7 @@
 enum {
 	PROTOCOL_VERSION = 6,             /* of this program */
 	PROTOCOL_VERSION_AFFILIATION = 6, /* the first one with ROUTE_AFFILIATION */
+	PROTOCOL_VERSION_CREDITS = 6,     /* the first one with ROUTE_USED and ROUTE_CREDIT */
 	PROTOCOL_VERSION_LEAF_GUARDS = 5, /* the first one with guards of the interest of leaf connections */
 	PROTOCOL_VERSION_GUARDS = 4,      /* the first one with the guards of interest */
 	PROTOCOL_VERSION_LEAF = 3,        /* the first one with leaf connections, traces and ROUTE_WEBSOCKET */
@@ -50,6 +51,8 @@ enum route_frame_kind {
 	ROUTE_WEBSOCKET,   /* a route_node: the sender's address for WebSocket clients; its host may be a wildcard */
 	ROUTE_OCSP,        /* before HELLO, only with stapling: an OCSP response about a certificate of the sender */
 	ROUTE_AFFILIATION, /* before HELLO, and when it changes: the cluster to which the sender belongs */
+	ROUTE_USED,        /* a route_credit: how much data of a window the sender has sent so far */
+	ROUTE_CREDIT,      /* a route_credit: how much data of a window the receiver may send in all */
 	ROUTE_FRAME_KIND_END,
 };
 
@@ -67,6 +70,15 @@ void route_frame_header(
 	uint8_t to[FRAME_HEADER_BYTES], enum route_frame_kind kind, const struct slice *parts, unsigned count);
 
 /* ---- bodies: each _append adds a body to `to`, each _decode returns false for a malformed one ---- */
+
+enum { ROUTE_WINDOW_COUNT = 64 }; /* streams share windows beyond that */
+#define ROUTE_CREDIT_BYTES_MAX ((uint64_t)1 << 62)
+struct route_credit {
+	uint8_t window;
+	uint64_t bytes; /* since the route opened */
+};
+void route_credit_append(struct buf *to, const struct route_credit *c);
+must_check bool route_credit_decode(struct slice body, struct route_credit *c);
 
 /* The first message of each side. */
 struct route_hello {

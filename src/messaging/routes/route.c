@@ -173,7 +173,10 @@ size_t route_pending_bytes(const struct route *r)
 static void route_on_data_frame(struct route *r, struct slice body)
 {
 	struct cluster *c = r->cluster;
+	credits_on_data(r);
+	c->delivering = r;
 	if (c->host.on_data) c->host.on_data(c, slice_of_str(r->node_id), r->channel, body);
+	c->delivering = NULL;
 }
 
 static void route_on_refuse(struct route *r, struct slice body)
@@ -238,6 +241,8 @@ void route_on_frame(struct route *r, const struct route_frame *f)
 	case ROUTE_LINKS: links_on_frame(r, f->body); return;
 	case ROUTE_BRIDGE: bridge_on_frame(r, f->body); return;
 	case ROUTE_WEBSOCKET: nodes_on_websocket_frame(r, f->body); return;
+	case ROUTE_USED:
+	case ROUTE_CREDIT: credits_on_frame(r, f); return;
 	case ROUTE_REFUSE:
 	case ROUTE_FRAME_KIND_END: break;
 	}

@@ -5,7 +5,7 @@
  *   a new member        add as learner ─> it catches up ─> promote
  *   a replaced disk     add as learner ─> it catches up ─> remove the old member ─> promote
  *   one too many        all that stay vote and are sound ─> remove it; a leader hands over first
- *   leadership          all nodes hold messages back ─> those in flight arrive ─> transfer
+ *   leadership          the successor catches up ─> all nodes hold messages back ─> those in flight arrive ─> transfer
  *
  * The old member goes before the promotion, because with four voters of which one is lost, a second loss would leave
  * no majority for ever. The catalogue of this node may be behind. So a node that it does not list is never removed
@@ -14,7 +14,9 @@
 
 #include "thebes/raft_pace.h"
 
-#define YIELD_NS MILLIS(15)
+#define YIELD_NS MILLIS(15) /* besides a round trip */
+#define YIELD_RTT_MAX_NS MILLIS(200)
+#define SUCCESSOR_WAIT_NS SECONDS(60)
 enum { CLOSE_BEHIND = 64 }; /* entries that a learner may lack when it counts as caught up */
 
 /* A change of one group. */
@@ -22,7 +24,8 @@ struct move {
 	struct membership *membership;
 	uint64_t group;
 	struct group_change change;
-	uint64_t transfer_at_ns; /* 0: the change has started */
+	uint64_t transfer_at_ns;   /* 0: the change has started, or awaits the successor */
+	uint64_t awaited_until_ns; /* not 0: the successor is catching up. Any other move replaces this one */
 };
 
 /* Who should be in a group, as bits of members. */
@@ -72,33 +75,68 @@ static void move_done(struct group_change *c)
 static struct move *move_new(struct membership *m, uint64_t group, enum group_change_kind kind, uint64_t member)
 {
 	ASSERT(member != m->self || kind == GROUP_PROMOTE); /* a leader hands over before it is removed */
-	struct move *move = NEW(struct move);
-	*move = (struct move) { m, group, { .kind = kind, .member = member, .done = move_done }, 0 };
+	struct move *move = map_get(&m->moves, map_key_u64(&group));
+	if (move && move->awaited_until_ns) move_end(move);
+
+	move = NEW(struct move);
+	*move = (struct move) {
+		.membership = m, .group = group, .change = { .kind = kind, .member = member, .done = move_done }
+	};
 	const struct move *running = map_put(&m->moves, move);
 	ASSERT(!running); /* one change of a group at a time */
 	return move;
 }
 
+static bool group_is_moving(const struct membership *m, uint64_t group)
+{
+	const struct move *move = map_get(&m->moves, map_key_u64(&group));
+	return move && !move->awaited_until_ns;
+}
+
 /* ---- leadership ---- */
 
-/* Returns a voter that is up and stays, 0 if there is none. Among those that have everything, the choice differs from
- * group to group. */
+/* Returns the member's node if it is a voter that is up and stays; else NULL. */
+static const struct peer_node *steer_candidate(const struct membership *m, const struct group_member_status *is)
+{
+	const struct peer_node *p = peers_find(m->peers, is->id);
+	if (is->role != GROUP_VOTER || !p || !p->is_up) return NULL;
+	return p->claims.is_ready && !p->claims.is_leaving && !p->claims.is_hanging ? p : NULL;
+}
+
+/* Returns a candidate, 0 if there is none. Only the preferred one may be catching up. Among those that have everything,
+ * the choice differs from group to group. */
 static uint64_t steer_successor(
 	const struct membership *m, uint64_t group, const struct group_status *s, struct slice preferred)
 {
 	uint64_t best = 0, best_match = 0;
 	for (unsigned i = 0; i < s->member_count; i++) {
 		const struct group_member_status *other = &s->member[(i + group / s->member_count) % s->member_count];
-		const struct peer_node *p = peers_find(m->peers, other->id);
-		if (other->role != GROUP_VOTER || !p || !p->is_up || !p->claims.is_ready || p->claims.is_leaving)
-			continue;
-		if (p->claims.is_hanging) continue;
+		const struct peer_node *p = steer_candidate(m, other);
+		if (!p) continue;
 		if (slice_eq_str(preferred, p->name)) return other->id;
-		if (other->match <= best_match) continue;
+		if (other->is_catching_up || other->match <= best_match) continue;
 		best = other->id;
 		best_match = other->match;
 	}
 	return best;
+}
+
+/* The leader serves as usual until its successor is current. */
+static void transfer_await_successor(struct move *move, const struct group_status *s)
+{
+	struct membership *m = move->membership;
+	const uint64_t now = io_now_ns(m->io);
+	const struct group_member_status *successor = NULL;
+	for (const struct group_member_status *is = s->member; is < s->member + s->member_count; is++)
+		if (is->id == move->change.member && steer_candidate(m, is)) successor = is;
+
+	if (!s->leading || !successor || now >= move->awaited_until_ns) {
+		move_end(move);
+	} else if (!successor->is_catching_up) {
+		move->awaited_until_ns = 0;
+		move->transfer_at_ns = now + YIELD_NS + u64_min(peers_longest_rtt_ns(m->peers), YIELD_RTT_MAX_NS);
+		steer_yield(m, move->group, true);
+	}
 }
 
 enum err membership_step_down(struct membership *m, uint64_t group, struct slice preferred)
@@ -107,11 +145,13 @@ enum err membership_step_down(struct membership *m, uint64_t group, struct slice
 	struct group_status s = { 0 };
 	if (g) group_status(g, &s);
 	if (!s.leading) return ERR_NOT_LEADER;
-	if (map_get(&m->moves, map_key_u64(&group))) return ERR_BUSY;
+	if (group_is_moving(m, group)) return ERR_BUSY;
 	uint64_t successor = steer_successor(m, group, &s, preferred);
 	if (!successor) return ERR_NOT_FOUND;
-	move_new(m, group, GROUP_TRANSFER, successor)->transfer_at_ns = io_now_ns(m->io) + YIELD_NS;
-	steer_yield(m, group, true);
+
+	struct move *move = move_new(m, group, GROUP_TRANSFER, successor);
+	move->awaited_until_ns = io_now_ns(m->io) + SUCCESSOR_WAIT_NS;
+	transfer_await_successor(move, &s);
 	membership_step_soon(m);
 	return OK;
 }
@@ -121,7 +161,7 @@ void steer_start_transfers(struct membership *m)
 	struct buf due = { 0 };
 	struct move *move;
 	for (size_t at = 0; (move = map_next(&m->moves, &at)) != NULL;)
-		if (move->transfer_at_ns && move->transfer_at_ns <= io_now_ns(m->io))
+		if (move->awaited_until_ns || (move->transfer_at_ns && move->transfer_at_ns <= io_now_ns(m->io)))
 			buf_append_le64(&due, move->group);
 	for (size_t at = 0; at < due.n; at += 8) {
 		uint64_t id = le64_get(due.p + at);
@@ -129,10 +169,15 @@ void steer_start_transfers(struct membership *m)
 		move = map_get(&m->moves, map_key_u64(&id));
 		ASSERT(move && move->change.kind == GROUP_TRANSFER);
 		move->transfer_at_ns = 0;
-		if (g)
-			group_change(g, &move->change);
-		else
+		if (!g) {
 			move_end(move);
+		} else if (move->awaited_until_ns) {
+			struct group_status s;
+			group_status(g, &s);
+			transfer_await_successor(move, &s);
+		} else {
+			group_change(g, &move->change);
+		}
 	}
 	buf_deinit(&due);
 }
@@ -238,7 +283,7 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 	struct group_status s = { 0 };
 	if (g) group_status(g, &s);
 	if (!s.leading) return false;
-	if (map_get(&m->moves, map_key_u64(&id))) return true;
+	if (group_is_moving(m, id)) return true;
 	if (membership_is_leaving(m)) return membership_step_down(m, id, SLICE_NULL) == OK;
 	if (space_hands_over(m, id, &s)) return true;
 	if (!m->is_current) return false;

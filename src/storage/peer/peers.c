@@ -102,19 +102,30 @@ bool peers_have_level(void *arg, uint64_t id, unsigned level)
 }
 
 /* All false without a route. */
-static struct cluster_backlog peer_raft_backlog(const struct peers *peers, const struct peer_node *p)
+static struct cluster_backlog peer_backlog(
+	const struct peers *peers, const struct peer_node *p, enum cluster_channel channel)
 {
 	struct cluster_backlog backlog = { 0 };
-	if (!p->is_closed) (void)cluster_backlog(peers->cluster, slice_of_str(p->node_id), CLUSTER_RAFT, &backlog);
+	if (!p->is_closed) (void)cluster_backlog(peers->cluster, slice_of_str(p->node_id), channel, &backlog);
 	return backlog;
 }
 
-bool peers_is_saturated(void *arg, uint64_t id)
+bool peers_is_saturated(void *arg, uint64_t id, enum raft_traffic traffic)
 {
 	const struct peer_node *p = peer_by_id(arg, id);
 	if (!p) return false;
-	const struct cluster_backlog backlog = peer_raft_backlog(arg, p);
+	const struct cluster_backlog backlog =
+		peer_backlog(arg, p, traffic == RAFT_TRAFFIC_BULK ? CLUSTER_BULK : CLUSTER_RAFT);
 	return backlog.is_draining || backlog.is_receiving;
+}
+
+uint64_t peers_longest_rtt_ns(const struct peers *peers)
+{
+	uint64_t rtt_ns = 0;
+	LIST_EACH (at, &peers->nodes)
+		rtt_ns = u64_max(
+			rtt_ns, peer_backlog(peers, CONTAINER_OF(at, struct peer_node, link), CLUSTER_MESSAGES).rtt_ns);
+	return rtt_ns;
 }
 
 struct raft_room peers_room(void *arg, uint64_t id)
@@ -144,7 +155,8 @@ static bool peers_have_memory_pressure(const struct peers *peers)
 bool peers_are_draining(const struct peers *peers)
 {
 	LIST_EACH (at, &peers->nodes)
-		if (peer_raft_backlog(peers, CONTAINER_OF(at, struct peer_node, link)).is_draining) return true;
+		if (peer_backlog(peers, CONTAINER_OF(at, struct peer_node, link), CLUSTER_RAFT).is_draining)
+			return true;
 	return false;
 }
 
@@ -235,7 +247,7 @@ static void peers_reap(struct io_timer *t)
 /* On a slow link a single frame can take longer than the silence after which a node is down. */
 static void peer_hear_partial_frame(const struct peers *peers, struct peer_node *p)
 {
-	const struct cluster_backlog backlog = peer_raft_backlog(peers, p);
+	const struct cluster_backlog backlog = peer_backlog(peers, p, CLUSTER_RAFT);
 	if (!backlog.is_receiving || backlog.last_in_ns <= p->heard_ns) return;
 	p->silent_ticks = 0;
 	p->heard_ns = backlog.last_in_ns;

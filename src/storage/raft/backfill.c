@@ -2,8 +2,13 @@
 /* backfill — sends entries from the log to a follower that lags behind libraft's memory, as ordinary AppendEntries
  * that are built here: a probe until one fits, then a window of chunks. The follower's libraft stores and
  * acknowledges them as usual. When it is close enough, libraft continues on its own. S14: never sends from below
- * contiguous_from or across a hole; a follower that is further behind gets a snapshot (snapshot_send.c). */
+ * contiguous_from or across a hole; a follower that is further behind gets a snapshot (snapshot_send.c).
+ *
+ * Only a rejection makes it send a chunk again. After a silence, an empty append follows the chunks, and is rejected if
+ * they were lost. libraft's frames take another connection, so it takes over only when no chunk is in flight. */
 #include "group.h"
+
+enum { CHUNKS_IN_FLIGHT_MAX = 16 };
 
 struct backfill {
 	struct group_op op;
@@ -11,8 +16,13 @@ struct backfill {
 	struct follower *follower; /* NULL: stopped during a read */
 	uint64_t next;             /* index of the next entry to send */
 	uint64_t probed;           /* prev_index of the probe */
-	uint64_t received_ms, answered_ms;
-	unsigned chunks_in_flight; /* not yet acknowledged */
+	uint64_t progress_ms;      /* the last acknowledgement, or the last time when none was due */
+	uint64_t checked_ms;       /* the last chunk, acknowledgement or empty append */
+	struct backfill_chunk {
+		uint64_t last;
+		size_t bytes;
+	} chunks[CHUNKS_IN_FLIGHT_MAX]; /* not yet acknowledged, oldest first */
+	unsigned chunk_count;
 	bool probing, reading;
 };
 
@@ -29,21 +39,43 @@ void backfill_stop(struct follower *f)
 	if (!b) return;
 	f->backfill = NULL;
 	b->follower = NULL;
+	catchup_window_leave(f);
 	update_keep_from(b->op.g);
 	if (b->reading) return; /* backfill_read_done frees it */
 	group_op_remove(&b->op);
 	backfill_destroy(&b->op);
 }
 
-/* Returns true if libraft can continue with the entries in its memory. Until the first entry of the term is stored, G2
- * hides the acknowledgement of the entry before it. If libraft's memory begins there, as after a start, libraft would
- * never send that first entry, so the backfill has to. */
-static bool is_close_enough(const struct group *g, const struct follower *f)
+static void backfill_update_window(const struct backfill *b)
 {
-	uint64_t needed = g->raft.log.snapshot.last_index;
-	if (g->raft.last_stored <= needed && g->raft.last_stored < g->role.noop_index) needed = g->role.noop_index;
-	return f->acked && f->match >= needed;
+	size_t bytes = b->reading ? b->op.g->set->options.chunk_bytes_max : 0;
+	for (unsigned i = 0; i < b->chunk_count; i++) bytes += b->chunks[i].bytes;
+	catchup_window_hold(b->follower, bytes);
 }
+
+static bool term_has_begun(const struct group *g) { return g->raft.last_stored >= g->role.noop_index; }
+
+/* Returns true if libraft can continue behind `prev` with the entries in its memory. Until the first entry of the term
+ * is stored, G2 hides the acknowledgement of the entry before it. If libraft's memory begins there, as after a start,
+ * libraft would never send that first entry, so the backfill has to. */
+static bool is_close_enough(const struct group *g, uint64_t prev)
+{
+	const uint64_t first = g->raft.log.snapshot.last_index;
+	if (term_has_begun(g)) return pipeline_can_follow(g, prev);
+	return prev >= (g->raft.last_stored <= first ? g->role.noop_index : first);
+}
+
+uint64_t backfill_handover_index(const struct group *g)
+{
+	uint64_t index = UINT64_MAX;
+	LIST_EACH (l, &g->role.followers) {
+		const struct backfill *b = CONTAINER_OF(l, struct follower, link)->backfill;
+		if (b && !b->probing && pipeline_can_follow(g, b->next - 1)) index = u64_min(index, b->next - 1);
+	}
+	return index;
+}
+
+uint64_t backfill_heartbeat_index(const struct follower *f) { return f->acked ? f->match : f->backfill->probed; }
 
 static void backfill_send_more(struct group *g, struct backfill *b);
 
@@ -62,9 +94,10 @@ static bool backfill_chunk_send(struct group *g, struct backfill *b)
 	frame_end(f);
 	if (index == b->next || !group_send(g, b->follower->id, RAFT_TRAFFIC_BULK)) return false;
 	diag_count(g->set->diag, COUNTER_raft_backfill_chunks);
-	b->probed = prev;
+	ASSERT(b->chunk_count < CHUNKS_IN_FLIGHT_MAX);
+	b->chunks[b->chunk_count++] = (struct backfill_chunk) { index - 1, b->read.entries.n };
 	b->next = index;
-	b->chunks_in_flight++;
+	b->checked_ms = set_now_ms(g->set);
 	return true;
 }
 
@@ -83,6 +116,7 @@ static void backfill_read_done(struct log_read_req *req)
 	struct group *g = b->op.g;
 	b->reading = false;
 	if (!b->follower || !lib_is_running(g) || !g->role.lib_is_leader) {
+		if (b->follower) catchup_window_leave(b->follower);
 		if (b->follower) b->follower->backfill = NULL;
 		group_op_remove(&b->op);
 		backfill_destroy(&b->op);
@@ -103,11 +137,13 @@ static void backfill_read_done(struct log_read_req *req)
 
 static void backfill_send_more(struct group *g, struct backfill *b)
 {
-	if (b->reading) return;
 	struct follower *f = b->follower;
-	if (is_close_enough(g, f)) {
+	backfill_update_window(b);
+	if (b->reading) return;
+	if (f->acked && b->chunk_count == 0 && is_close_enough(g, f->match)) {
 		f->fit = FIT_ASSUMED;
 		backfill_stop(f);
+		if (term_has_begun(g)) pipeline_resume(g, f);
 		return;
 	}
 	if (!room_admit_backfill(g, f)) {
@@ -115,8 +151,12 @@ static void backfill_send_more(struct group *g, struct backfill *b)
 		snapshot_send_start(g, f);
 		return;
 	}
-	if (b->next > g->last || b->chunks_in_flight >= (b->probing ? 1 : g->set->options.chunk_window)) return;
+
+	const uint64_t window = b->probing ? 1 : u64_min(g->set->options.chunk_window, CHUNKS_IN_FLIGHT_MAX);
+	const bool is_handing_over = b->chunk_count && is_close_enough(g, b->next - 1);
+	if (b->next > g->last || b->chunk_count >= window || is_handing_over || !catchup_window_admit(f)) return;
 	b->reading = true;
+	backfill_update_window(b);
 	b->read = (struct log_read_req) {
 		.done = backfill_read_done, .from = b->next, .to = g->last, .bytes_max = g->set->options.chunk_bytes_max
 	};
@@ -124,9 +164,12 @@ static void backfill_send_more(struct group *g, struct backfill *b)
 	log_read(g->log, &b->read);
 }
 
+void backfill_resume(struct follower *f) { backfill_send_more(f->group, f->backfill); }
+
 void catchup_start(struct group *g, struct follower *f)
 {
 	if (f->backfill || f->snapshot_send) return;
+	if (pipeline_has_entries(f) && !f->needs_snapshot) return; /* libraft asks again */
 	uint64_t from = u64_min(u64_max(f->hint, f->match) + 1, g->last);
 	if (f->needs_snapshot || !is_servable(g, from) || !room_admit_backfill(g, f)) {
 		snapshot_send_start(g, f);
@@ -135,9 +178,11 @@ void catchup_start(struct group *g, struct follower *f)
 	struct backfill *b = NEW(struct backfill);
 	b->follower = f;
 	b->next = from;
+	b->probed = from - 1;
 	b->probing = true;
-	b->received_ms = b->answered_ms = set_now_ms(g->set);
+	b->progress_ms = b->checked_ms = set_now_ms(g->set);
 	f->backfill = b;
+	pipeline_reset(f);
 	group_op_add(g, &b->op, backfill_destroy);
 	update_keep_from(g);
 	diag_count(g->set->diag, COUNTER_raft_backfills);
@@ -149,26 +194,40 @@ void backfill_acked(struct follower *f, uint64_t last)
 	struct backfill *b = f->backfill;
 	if (!b) return;
 	struct group *g = b->op.g;
-	b->probing = false;
-	b->received_ms = b->answered_ms = set_now_ms(g->set);
-	if (b->chunks_in_flight) b->chunks_in_flight--;
+	unsigned stored_count = 0;
+	while (stored_count < b->chunk_count && b->chunks[stored_count].last <= last) stored_count++;
+	b->chunk_count -= stored_count;
+	memmove(b->chunks, b->chunks + stored_count, b->chunk_count * sizeof *b->chunks);
+
+	b->probing = b->probing && last < b->probed;
+	b->progress_ms = b->checked_ms = set_now_ms(g->set);
+	if (stored_count) catchup_window_note_progress(f);
 	if (b->next <= last) b->next = last + 1;
 	update_keep_from(g);
 	backfill_send_more(g, b);
 }
 
-/* Only the answer to the latest probe counts. Others are outdated, and each would start another probe. */
+static uint64_t backfill_patience_ms(const struct group *g) { return 4 * (uint64_t)g->set->options.election_ms; }
+
+/* While probing, only the answers to the latest probe count. Others are outdated, and each would start another
+ * probe. */
 void backfill_rejected(struct follower *f, uint64_t rejected)
 {
 	struct backfill *b = f->backfill;
-	if (!b || (b->probing && rejected != b->probed)) return;
+	if (!b || b->chunk_count == 0 || rejected >= b->next) return;
+	if (b->probing && rejected != b->probed && rejected != b->next - 1) return;
 	struct group *g = b->op.g;
-	if (!b->probing && rejected > b->next) return; /* the answer to a heartbeat of libraft */
-	uint64_t from = u64_max(u64_min(rejected, f->hint + 1), f->match + 1);
-	b->received_ms = b->answered_ms = set_now_ms(g->set);
-	b->chunks_in_flight = 0;
+	const uint64_t from = u64_max(u64_min(rejected, f->hint + 1), f->match + 1);
+	if (from < b->probed + 1) b->progress_ms = set_now_ms(g->set); /* the search for the common entry advances */
+	if (set_now_ms(g->set) - b->progress_ms > backfill_patience_ms(g)) {
+		backfill_stop(f); /* a follower that stores nothing must not keep the log from being trimmed */
+		return;
+	}
+
+	b->chunk_count = 0;
 	b->probing = true;
 	b->next = from;
+	b->probed = from - 1;
 	if (is_servable(g, from)) {
 		backfill_send_more(g, b);
 		return;
@@ -177,25 +236,31 @@ void backfill_rejected(struct follower *f, uint64_t rejected)
 	snapshot_send_start(g, f);
 }
 
-/* Sends again when chunks or answers were lost. */
+static bool backfill_check_send(struct group *g, const struct backfill *b)
+{
+	const uint64_t prev = b->next - 1, term = group_term_at(g, prev);
+	if (term == 0) return false;
+	struct frame_out *o = group_frame(g, FRAME_APPEND, b->follower->id);
+	frame_append_begin(o, g->raft.current_term, prev, term, g->raft.commit_index);
+	frame_end(o);
+	return group_send(g, b->follower->id, RAFT_TRAFFIC_BULK);
+}
+
+/* libraft starts a new backfill when the follower answers again; an unreachable follower costs no memory. */
 void backfill_tick(struct group *g, struct follower *f)
 {
 	struct backfill *b = f->backfill;
-	uint64_t now = set_now_ms(g->set);
-	if (!b || b->reading || now - b->received_ms < 3 * (uint64_t)g->set->options.heartbeat_ms) return;
-	if (now - b->answered_ms > 4 * (uint64_t)g->set->options.election_ms) {
-		/* libraft starts a new one when the follower answers; an unreachable follower costs no memory */
+	const uint64_t now = set_now_ms(g->set);
+	if (!b || b->reading || now - b->checked_ms < 3 * (uint64_t)g->set->options.heartbeat_ms) return;
+	b->checked_ms = now;
+
+	const uint64_t heard_ms = u64_max(f->answered_ms, b->progress_ms);
+	if (now - heard_ms > backfill_patience_ms(g) && !set_link_is_saturated(g->set, f->id, RAFT_TRAFFIC_BULK)) {
 		backfill_stop(f);
-		return;
-	}
-	b->received_ms = now;
-	b->probing = true;
-	b->chunks_in_flight = 0;
-	b->next = f->match + 1 > b->next ? f->match + 1 : u64_max(f->match + 1, u64_min(b->next, f->hint + 1));
-	if (is_servable(g, b->next)) {
+	} else if (b->chunk_count == 0) {
+		b->progress_ms = now;
 		backfill_send_more(g, b);
-		return;
+	} else if (!backfill_check_send(g, b)) {
+		backfill_stop(f);
 	}
-	backfill_stop(f);
-	snapshot_send_start(g, f);
 }

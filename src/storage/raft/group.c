@@ -579,6 +579,7 @@ void group_tick(struct group *g)
 	if (!lib_is_running(g) || !g->role.lib_is_leader) return;
 	LIST_EACH_SAFE (l, &g->role.followers) {
 		struct follower *f = CONTAINER_OF(l, struct follower, link);
+		pipeline_tick(g, f);
 		backfill_tick(g, f);
 		snapshot_send_tick(g, f);
 	}

@@ -16,6 +16,7 @@
  *   inspect.c      names what a recovery would lose        early.c             acknowledgements before the sync
  *   compare.c      searches for missing messages (S29)     divergence.c        replicas of another history (S31)
  *   history.c      the terms of a log, and their ids       recent.c            limits applied entries in memory
+ *   pipeline.c     entries on their way to a follower      catchup_window.c    shares a link among catch-ups
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -73,9 +74,22 @@ struct accept_loss;
 struct repair;
 struct inspection;
 
+/* The entries that libraft has sent to a follower since the last loss. */
+struct follower_pipeline {
+	enum { PIPELINE_EMPTY, PIPELINE_PROBING, PIPELINE_FLOWING } state;
+	uint64_t probed, sent; /* they follow the first index, and end with the second */
+};
+
+/* How long a follower takes to reach the commit index. */
+struct follower_lag {
+	uint64_t index, since_ms; /* a commit index that it lacked at that time; 0: none */
+	uint64_t previous_ms;     /* the time that it took for the one before */
+};
+
 /* The leader's view of another member. */
 struct follower {
 	struct list link;
+	struct group *group; /* borrowed: the owner */
 	uint64_t id;
 	uint64_t match;       /* highest index that it acknowledged in this term */
 	uint64_t received;    /* highest index that it has in memory, as far as it has reported that in this term */
@@ -94,6 +108,11 @@ struct follower {
 	uint64_t snapshot_after_ms;          /* no snapshot begins earlier */
 	uint64_t confirmed_round;            /* the last round in which it has confirmed this term */
 	bool is_unasked, has_declined;       /* in the last round: it was out of reach; it could not tell */
+	uint64_t answered_ms;                /* its last answer to an append */
+	struct follower_pipeline pipeline;
+	struct follower_lag lag;
+	size_t catchup_bytes;       /* its part of the peer's catch-up window */
+	struct list link_by_window; /* while it waits for that window */
 };
 
 struct raft_sent {
@@ -248,7 +267,12 @@ struct group_comparison {
 
 /* Whether the replica has reached the leader since it was opened. */
 struct group_progress {
-	uint64_t term, commit; /* of the first message of the newest leader */
+	uint64_t term, commit;  /* of the first message of the newest leader */
+	uint64_t latest_commit; /* the highest of that leader */
+	struct progress_round {
+		uint64_t commit, since_ms; /* it ends when that index is applied */
+		uint64_t until_ms;         /* no round continues beyond that; 0: this is the first */
+	} round;
 	bool has_caught_up;
 	bool lacks_space;                               /* to catch up */
 	uint64_t refused_state_bytes, refused_state_ms; /* of the last snapshot that did not fit into memory */
@@ -342,6 +366,8 @@ void group_wake(struct group *g);
 bool set_peer_is_down(const struct raft_groups *r, uint64_t peer);
 /* Returns true if the peer is up, and knows the frames of FRAME_FORMAT_LEVEL. */
 bool set_peer_is_in_reach(const struct raft_groups *r, uint64_t peer);
+/* Returns true if the peer is up, and this traffic to or from it queues up on a link that is still moving. */
+bool set_link_is_saturated(const struct raft_groups *r, uint64_t peer, enum raft_traffic traffic);
 struct frame_out *group_frame(struct group *g, enum frame_kind kind, uint64_t to);
 /* Sends the frame just built, or defers it until the vote before it is durable. Returns false if it is lost. */
 bool group_send(struct group *g, uint64_t to, enum raft_traffic traffic);
@@ -467,6 +493,34 @@ void slow_links_tick(struct group *g); /* before the tick of libraft */
 /* Adapts the group's window to the time that a proposal has taken. */
 void slow_links_on_commit(struct group *g, const struct proposal *p, uint64_t latency_ns);
 
+/* ---- pipeline.c ---- */
+
+enum { CURRENT_LAG_MS_MAX = 500 }; /* a replica that needs longer to reach the commit index is catching up */
+
+/* Removes the entries from libraft's message that are on their way already, or have to wait. Returns false if libraft
+ * must offer entries again. */
+must_check bool pipeline_filter(const struct group *g, struct follower *f, struct raft_append_entries *a);
+void pipeline_on_result(struct follower *f, const struct frame_append_result *a);
+void pipeline_reset(struct follower *f); /* the entries on their way may be lost */
+void pipeline_tick(struct group *g, struct follower *f);
+bool pipeline_has_entries(const struct follower *f); /* that are not acknowledged */
+/* Returns true if libraft has the entries behind `prev` in memory. */
+bool pipeline_can_follow(const struct group *g, uint64_t prev);
+void pipeline_resume(struct group *g, struct follower *f); /* makes libraft continue behind f->match */
+bool follower_is_catching_up(const struct group *g, const struct follower *f); /* f may be NULL */
+
+/* ---- catchup_window.c ---- */
+
+/* Returns true if the follower may get another chunk. Otherwise its backfill or snapshot is resumed later. */
+must_check bool catchup_window_admit(struct follower *f);
+void catchup_window_hold(struct follower *f, size_t bytes); /* sets the follower's part of the window */
+void catchup_window_leave(struct follower *f);
+void catchup_window_note_progress(struct follower *f);
+/* Returns true if the peer has stored a chunk of any group since then, or is receiving one. */
+bool catchup_window_is_moving(struct follower *f, uint64_t since_ms);
+void catchup_windows_resume(struct raft_groups *r);
+void catchup_windows_free(struct raft_groups *r);
+
 /* ---- backfill.c, snapshot_send.c, snapshot_receive.c ---- */
 
 /* libraft no longer has the entries that this follower needs: sends them from the log, or a snapshot. */
@@ -475,6 +529,13 @@ void backfill_acked(struct follower *f, uint64_t last);
 void backfill_rejected(struct follower *f, uint64_t rejected);
 void backfill_tick(struct group *g, struct follower *f);
 void backfill_stop(struct follower *f);
+void backfill_resume(struct follower *f);
+/* Returns the prev_index for a heartbeat during a backfill. It may overtake chunks, and must not look like their
+ * loss. */
+uint64_t backfill_heartbeat_index(const struct follower *f);
+/* Returns the first entry that libraft must keep in memory to take over from a backfill; UINT64_MAX: none. */
+uint64_t backfill_handover_index(const struct group *g);
+void snapshot_send_resume(struct follower *f);
 void snapshot_send_start(struct group *g, struct follower *f);
 void snapshot_send_answer(struct follower *f, const struct frame_install_answer *a);
 void snapshot_send_tick(struct group *g, struct follower *f);

@@ -76,6 +76,7 @@ void raft_groups_init(struct raft_groups *r, struct io *io, struct log *log, str
 	r->history_seed = r->confirm_round;
 	list_init(&r->peers_down);
 	list_init(&r->budgets);
+	list_init(&r->catchup_windows);
 	r->out = NEW(struct frame_out);
 	r->timer.fire = on_timer;
 	r->task.run = groups_on_task;
@@ -94,6 +95,7 @@ void raft_groups_deinit(struct raft_groups *r)
 	}
 	while ((l = list_pop_front(&r->peers_down))) mem_free(CONTAINER_OF(l, struct peer_down, link));
 	while ((l = list_pop_front(&r->budgets))) mem_free(CONTAINER_OF(l, struct budget, link));
+	catchup_windows_free(r);
 	map_deinit(&r->by_id);
 	frame_out_deinit(r->out);
 	mem_free(r->out);
@@ -140,6 +142,7 @@ static void groups_on_task(struct io_task *t)
 	list_init(&now);
 	list_splice_back(&now, &r->dirty);
 	while ((l = list_pop_front(&now))) group_process(CONTAINER_OF(l, struct group, link_dirty));
+	catchup_windows_resume(r);
 	confirm_round_begin(r);
 	if (r->closing && list_is_empty(&r->all) && r->closed) {
 		void (*closed)(void *arg) = r->closed;
@@ -297,6 +300,12 @@ bool set_peer_is_in_reach(const struct raft_groups *r, uint64_t peer)
 	return !r->links.has_level || r->links.has_level(r->links.arg, peer, FRAME_FORMAT_LEVEL);
 }
 
+bool set_link_is_saturated(const struct raft_groups *r, uint64_t peer, enum raft_traffic traffic)
+{
+	return r->links.is_saturated && !set_peer_is_down(r, peer) &&
+	       r->links.is_saturated(r->links.arg, peer, traffic);
+}
+
 void raft_peer_up(struct raft_groups *r, uint64_t peer)
 {
 	struct peer_down *p = peer_down_find(r, peer);
@@ -308,6 +317,7 @@ void raft_peer_up(struct raft_groups *r, uint64_t peer)
 		struct group *g = CONTAINER_OF(l, struct group, link_all);
 		struct follower *f = follower_find(g, peer);
 		if (f) f->is_unheard = true;
+		if (f) pipeline_reset(f);
 		if (!group_server(g, peer)) continue;
 		group_wake(g);
 		repair_peer_up(g);

@@ -39,6 +39,7 @@ struct follower *follower_get(struct group *g, uint64_t id)
 	struct follower *f = follower_find(g, id);
 	if (f || !group_server(g, id)) return f;
 	f = NEW(struct follower);
+	f->group = g;
 	f->id = id;
 	list_push_back(&g->role.followers, &f->link);
 	return f;
@@ -354,11 +355,13 @@ static void on_append_result(struct group *g, struct frame *f)
 		p->needs_snapshot = a->needs_snapshot;
 		p->is_in_doubt = a->is_in_doubt;
 		p->is_unheard = false;
+		p->answered_ms = set_now_ms(g->set);
 		budget_received(g->set, p->id, a->capacity_bytes);
 		if (a->rejected == 0 && a->last_index > g->last) {
 			alarm(g, f, "an acknowledgement of entries that do not exist");
 			return;
 		}
+		pipeline_on_result(p, a);
 		if (!(a->rejected == 0 ? ack_noted(g, p, a) : rejection_noted(g, p, a))) return;
 		if (p->needs_snapshot) catchup_start(g, p);
 	}

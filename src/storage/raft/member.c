@@ -210,10 +210,23 @@ static enum err transfer_check(const struct group *g, const struct raft_server *
 	return s->role == RAFT_VOTER && s->id != g->set->options.self ? OK : ERR_INVALID;
 }
 
+/* Once a majority has all entries, the group stands still only for the sake of the successor. */
+static bool transfer_is_overdue(const struct group *g, struct group_change *c)
+{
+	const uint64_t now = set_now_ms(g->set);
+	if (group_quorum_index(g) < g->last || match_of(g, c->member) >= g->last) return false;
+	if (!c->overdue_ms) c->overdue_ms = now + 2 * (uint64_t)g->set->options.heartbeat_ms;
+	return now >= c->overdue_ms;
+}
+
 static void transfer_step(struct group *g, struct group_change *c)
 {
 	if (c->step == 1) {
 		change_end(g, g->role.lib_is_leader ? ERR_TIMEOUT : OK);
+		return;
+	}
+	if (transfer_is_overdue(g, c)) {
+		change_end(g, ERR_TIMEOUT);
 		return;
 	}
 	/* A follower that lacks entries ignores libraft's message, and libraft does not repeat it. */
@@ -303,7 +316,7 @@ void group_change(struct group *g, struct group_change *c)
 {
 	c->link = (struct list) { 0 };
 	c->step = 0;
-	c->seen = c->until_ms = 0;
+	c->seen = c->until_ms = c->overdue_ms = 0;
 	enum err e = OK;
 	if (!lib_is_running(g) || !g->role.leader_announced || !g->role.lib_is_leader) e = ERR_NOT_LEADER;
 	if (e == OK && (g->change.current || g->change.is_in_libraft || !list_is_empty(&g->changes))) e = ERR_BUSY;
@@ -327,6 +340,7 @@ static void member_status(const struct group *g, const struct raft_server *s, st
 	*out = (struct group_member_status) { .id = s->id,
 		.role = s->role == RAFT_VOTER ? GROUP_VOTER : GROUP_LEARNER };
 	const struct follower *f = g->role.lib_is_leader ? follower_find(g, s->id) : NULL;
+	out->is_catching_up = g->role.lib_is_leader && s->id != g->set->options.self && follower_is_catching_up(g, f);
 	if (f) {
 		out->match = f->match;
 		out->backfilled = f->backfill != NULL;

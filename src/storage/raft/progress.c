@@ -3,9 +3,13 @@
  * caught up after it was opened. */
 #include "group.h"
 
+enum { ROUNDS_MS_MAX = 60 * 1000 }; /* after the first; a link that is slower than the load never gets a short one */
+
 void progress_on_append(struct group *g, const struct frame_append *a)
 {
+	g->progress.latest_commit = u64_max(a->commit, a->term == g->progress.term ? g->progress.latest_commit : 0);
 	if (a->term <= g->progress.term) return;
+	g->progress.round = (struct progress_round) { .since_ms = set_now_ms(g->set) };
 	g->progress.term = a->term;
 	g->progress.commit = a->commit;
 }
@@ -46,9 +50,24 @@ static void progress_announce(struct group *g, struct follower *f)
 	if (group_send(g, f->id, RAFT_TRAFFIC_FRAMES)) f->commit_sent = commit;
 }
 
+/* The leader commits more while a replica catches up, and stopping another node would pause the group until the replica
+ * has that too. So it continues in rounds until one is short (raft 4.2.1). */
+static bool progress_end_round(struct group *g)
+{
+	struct progress_round *round = &g->progress.round;
+	if (g->role.leader_announced || g->applied >= g->progress.latest_commit) return true;
+	const uint64_t now = set_now_ms(g->set), until_ms = round->until_ms ? round->until_ms : now + ROUNDS_MS_MAX;
+	if (now >= until_ms) return true;
+	if (g->applied < round->commit) return false;
+
+	if (now - round->since_ms <= CURRENT_LAG_MS_MAX) return true;
+	*round = (struct progress_round) { g->progress.latest_commit, now, until_ms };
+	return false;
+}
+
 void progress_step(struct group *g)
 {
-	if (!g->progress.has_caught_up) g->progress.has_caught_up = progress_is_complete(g);
+	if (!g->progress.has_caught_up) g->progress.has_caught_up = progress_is_complete(g) && progress_end_round(g);
 	if (g->progress.has_caught_up) progress_set_lacks_space(g, false);
 	if (!g->ops->announces_commits || !g->role.leader_announced || !g->role.lib_is_leader) return;
 	LIST_EACH (l, &g->role.followers) progress_announce(g, CONTAINER_OF(l, struct follower, link));

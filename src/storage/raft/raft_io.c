@@ -409,8 +409,13 @@ void libraft_io_sends_complete(struct group *g, int status)
 }
 
 /* libraft does not limit the size of an AppendEntries: split it into frames. */
-static bool append_send(struct group *g, uint64_t to, const struct raft_append_entries *a)
+static bool append_send(struct group *g, uint64_t to, const struct raft_append_entries *offered)
 {
+	struct follower *follower = g->role.lib_is_leader ? follower_get(g, to) : NULL;
+	struct raft_append_entries filtered = *offered;
+	const struct raft_append_entries *a = &filtered;
+	const bool is_whole = !follower || pipeline_filter(g, follower, &filtered);
+
 	uint64_t prev = a->prev_log_index, prev_term = a->prev_log_term;
 	unsigned i = 0;
 	history_precede_append(g, to);
@@ -430,8 +435,9 @@ static bool append_send(struct group *g, uint64_t to, const struct raft_append_e
 		}
 		frame_end(f);
 		if (!group_send(g, to, RAFT_TRAFFIC_FRAMES)) return false;
+		if (follower && a->n_entries) follower->pipeline.sent = prev;
 	} while (i < a->n_entries);
-	return true;
+	return is_whole;
 }
 
 /* G11: returns the index at which the leader should look next: before the first entry of the term that does not

@@ -24,17 +24,21 @@ void recent_add(struct group *g, size_t bytes)
 	if (!list_is_linked(&g->lib.link_by_recent)) list_push_back(&g->set->recent.groups, &g->lib.link_by_recent);
 }
 
-/* Returns how many entries up to the snapshot stay in memory: half of the group's limit, or a few large ones. */
+/* Returns how many entries up to the snapshot stay in memory: half of the group's limit, or a few large ones. The
+ * entries that follow a backfill stay as long as the node's limit allows. */
 static unsigned recent_trailing_count(const struct group *g, uint64_t index)
 {
 	const struct raft_options *o = &g->set->options;
 	size_t bytes = 0;
 	unsigned n = 0;
 	const struct raft_entry *e;
-	while (n < ENTRIES_TRAILING_MAX && index > n && (e = libraft_io_entry(g, index - n)) != NULL) {
+	const uint64_t handover_index = backfill_handover_index(g);
+	while (index > n && (e = libraft_io_entry(g, index - n)) != NULL) {
 		bytes += libraft_entry_bytes(e);
 		if (bytes > o->node_recent_bytes_max / 2) break;
-		if (bytes > o->recent_bytes_max / 2 && n >= LARGE_ENTRIES_TRAILING_MAX) break;
+		const unsigned count_max =
+			bytes > o->recent_bytes_max / 2 ? LARGE_ENTRIES_TRAILING_MAX : ENTRIES_TRAILING_MAX;
+		if (n >= count_max && index - n < handover_index) break;
 		n++;
 	}
 	return n;

@@ -16,7 +16,7 @@ enum {
 
 static bool peer_is_saturating(const struct raft_groups *r, uint64_t peer)
 {
-	return r->links.is_saturated && !set_peer_is_down(r, peer) && r->links.is_saturated(r->links.arg, peer);
+	return set_link_is_saturated(r, peer, RAFT_TRAFFIC_FRAMES);
 }
 
 static bool group_has_saturated_voter(const struct group *g)

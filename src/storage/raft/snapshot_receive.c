@@ -507,6 +507,7 @@ void snapshot_receive_tick(struct group *g)
 {
 	struct snapshot_receive *i = g->snapshot_receive;
 	if (i->state != RECEIVE_CHUNKS) return;
+	if (set_link_is_saturated(g->set, i->from, RAFT_TRAFFIC_BULK)) i->received_ms = set_now_ms(g->set);
 	bool silent = set_now_ms(g->set) - i->received_ms > 16 * (uint64_t)g->set->options.election_ms;
 	bool deposed = lib_is_running(g) && g->raft.current_term != i->term;
 	if (silent || deposed) snapshot_receive_end(i);

@@ -41,6 +41,7 @@ enum snapshot_send_state {
 struct position {
 	uint64_t seq, entry;
 	uint32_t piece;
+	size_t bytes;
 };
 
 struct snapshot_send {
@@ -159,6 +160,7 @@ void snapshot_send_stop(struct follower *p)
 	struct group *g = f->op.g;
 	p->snapshot_send = NULL;
 	f->follower = NULL;
+	catchup_window_leave(p);
 	update_keep_from(g);
 	if (!f->reading && !f->job_runs) snapshot_send_free(f);
 }
@@ -324,7 +326,7 @@ static bool snapshot_chunk_send(struct group *g, struct snapshot_send *f, enum f
 	frame_part(o, bytes);
 	frame_end(o);
 	f->sent_bytes += bytes.n;
-	f->sent[f->seq % WINDOW_MAX] = (struct position) { f->seq, f->entry, f->piece };
+	f->sent[f->seq % WINDOW_MAX] = (struct position) { f->seq, f->entry, f->piece, bytes.n };
 	return group_send(g, f->follower->id, RAFT_TRAFFIC_BULK);
 }
 
@@ -499,13 +501,22 @@ static void entries_done(struct log_read_req *req)
 	snapshot_send_more(g, f);
 }
 
+static void snapshot_update_window(const struct group *g, const struct snapshot_send *f)
+{
+	size_t bytes = f->reading ? g->set->options.chunk_bytes_max : 0;
+	for (uint64_t seq = f->acked; seq < f->seq; seq++) bytes += f->sent[seq % WINDOW_MAX].bytes;
+	catchup_window_hold(f->follower, bytes);
+}
+
 static void snapshot_send_more(struct group *g, struct snapshot_send *f)
 {
+	snapshot_update_window(g, f);
 	while (f->state == SNAPSHOT_SENDING && !f->reading && !f->job_runs && !window_is_full(g, f)) {
 		if (f->entry <= f->at.index) {
 			f->is_paused = io_now_ns(g->set->io) < f->read_at_ns;
-			if (f->is_paused) return;
+			if (f->is_paused || !catchup_window_admit(f->follower)) return;
 			f->reading = true;
+			snapshot_update_window(g, f);
 			f->read = (struct log_read_req) { .done = entries_done,
 				.from = f->entry,
 				.to = f->at.index,
@@ -519,12 +530,15 @@ static void snapshot_send_more(struct group *g, struct snapshot_send *f)
 			return;
 		}
 		const struct slice chunk = snapshot_state_chunk(f);
-		if (chunk.n == 0) return;
+		if (chunk.n == 0 || !catchup_window_admit(f->follower)) return;
 		if (!snapshot_chunk_send(g, f, FRAME_CHUNK_STATE, chunk)) return; /* the tick repeats BEGIN */
 		f->seq++;
 		f->piece++;
+		snapshot_update_window(g, f);
 	}
 }
+
+void snapshot_send_resume(struct follower *p) { snapshot_send_more(p->group, p->snapshot_send); }
 
 /* Continues with chunk `seq`, or starts again under a new id if that is too far back. */
 static void resume_from(struct group *g, struct snapshot_send *f, uint64_t seq)
@@ -568,6 +582,7 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 		if (a->attempt == f->attempt) snapshot_send_behind(g, f, (struct log_kept) { a->index, a->seq });
 	} else if (a->answer == FRAME_ANSWER_NEXT && !a->attempt && a->seq > f->acked && a->seq <= f->seq) {
 		f->acked = a->seq;
+		catchup_window_note_progress(p);
 		snapshot_send_more(g, f);
 	} else if (a->answer == FRAME_ANSWER_NO || a->answer == FRAME_ANSWER_DONE) {
 		p->hint = a->index;
@@ -583,6 +598,7 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 		if (!whole && a->attempt) snapshot_send_pause_for_memory(g, p);
 		uint64_t keep_from_index = g->keep_from_index;
 		snapshot_send_stop(p);
+		pipeline_reset(p);
 		/* A follower that has every entry would refuse the next snapshot too, without end. */
 		if (p->needs_snapshot || !p->acked || p->match < g->last) catchup_start(g, p);
 		/* Until the follower acknowledges an entry, keep the old limit: the new one is not known. */
@@ -600,7 +616,7 @@ void snapshot_send_tick(struct group *g, struct follower *p)
 		snapshot_send_more(g, f);
 	}
 	if (!f || f->job_runs || f->reading || now - f->received_ms < 2 * (uint64_t)g->set->options.election_ms) return;
-	if (++f->tries > TRIES_MAX) {
+	if (!catchup_window_is_moving(p, f->received_ms) && ++f->tries > TRIES_MAX) {
 		snapshot_send_stop(p);
 		return;
 	}

@@ -323,6 +323,15 @@ static bool relay_forward(
 	return true;
 }
 
+/* Call it after relay_forward. Returns the queue for which the publisher should wait, or NULL. */
+static struct congestion *relay_note_sent(
+	struct relay *relay, const struct peer_node *leader, const struct relay_msg *m)
+{
+	if (m->kind != RELAY_PUBLISH) return NULL;
+	const size_t bytes = m->subject.n + m->reply.n + m->header.n + m->payload.n;
+	return cluster_note_sent(relay->peers->cluster, slice_of_str(leader->node_id), m->group, bytes);
+}
+
 /* The caller links the copy into a list of relay_group_holding. */
 static struct held_msg *held_new(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
 {
@@ -391,11 +400,7 @@ struct congestion *relay_send(struct relay *relay, const struct relay_msg *m, ui
 	ASSERT(m->kind < RELAY_KINDS && relay->handlers[m->kind].refuse);
 	struct relay_group *g = relay_group_find(relay, m->group);
 	const struct peer_node *leader = g && list_is_empty(&g->held) ? relay_leader_node(relay, g) : NULL;
-	if (relay_forward(relay, g, leader, m)) {
-		const size_t bytes = m->subject.n + m->reply.n + m->header.n + m->payload.n;
-		if (m->kind != RELAY_PUBLISH) return NULL;
-		return cluster_note_sent(relay->peers->cluster, slice_of_str(leader->node_id), m->group, bytes);
-	}
+	if (relay_forward(relay, g, leader, m)) return relay_note_sent(relay, leader, m);
 
 	if (relay->is_closing)
 		relay_refuse(relay, m, RELAY_NO_LEADER);
@@ -417,6 +422,7 @@ static bool relay_release_first(struct relay *relay, struct relay_group *g)
 	const bool is_local = relay_is_local(relay, g->id);
 	const struct peer_node *leader = relay_leader_node(relay, g);
 	const bool is_sent = is_valid && !is_local && relay_forward(relay, g, leader, &m);
+	if (is_sent) (void)relay_note_sent(relay, leader, &m);
 
 	struct cluster_backlog backlog;
 	const bool has_route = relay_backlog(relay, leader, &backlog);

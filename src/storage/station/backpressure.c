@@ -32,7 +32,12 @@ void station_backpressure_init(struct station *s)
 	s->congestion.ops = &ops;
 }
 
+/* A relayed message has no sender here. */
 void station_slow_publisher(struct station *s, const struct msg *m)
 {
-	msg_slow_publisher(m, s->is_closing ? NULL : &s->congestion);
+	struct congestion *queue = s->is_closing ? NULL : &s->congestion;
+	if (m->from)
+		msg_slow_publisher(m, queue);
+	else if (s->stations->relay)
+		cluster_slow_sender(s->stations->relay->peers->cluster, queue);
 }

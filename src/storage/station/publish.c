@@ -465,7 +465,7 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 	else
 		is_decided = single_accept(s, m, to);
 	if (!is_decided) return false;
-	if (m->from && stream_is_behind(s->stream)) station_slow_publisher(s, m);
+	if (stream_is_behind(s->stream)) station_slow_publisher(s, m);
 	station_mark_dirty(s);
 	return true;
 }

@@ -139,11 +139,20 @@ void stream_deferred_init(struct stream *s)
 	s->inflight.deferred_timer.fire = deferred_fire;
 }
 
+/* Returns the node's memory budget; 0: it has none. */
+static uint64_t stream_budget_bytes(const struct stream *s)
+{
+	const struct mem_quota *node = s->options.memory;
+	while (node && node->parent) node = node->parent;
+	return node ? node->limit_bytes : 0;
+}
+
 /* Returns true if the batch waits until the group has space, which happens when the log pauses. Only a limited
- * amount may wait. */
+ * amount may wait. Each publisher adds a message before it is paused, so many of them need more than the minimum. */
 static bool batch_defer(struct stream *s, struct stream_batch *b)
 {
-	if (s->inflight.deferred_bytes + b->body.n > DEFERRED_BYTES_MAX) return false;
+	if (s->inflight.deferred_bytes + b->body.n > u64_max(DEFERRED_BYTES_MAX, stream_budget_bytes(s) / 4))
+		return false;
 	s->inflight.deferred_bytes += b->body.n;
 	list_push_back(&s->inflight.deferred, &b->link_by_deferred);
 	if (!io_timer_is_armed(&s->inflight.deferred_timer))
@@ -326,14 +335,12 @@ static bool record_needs_epoch(const struct stream *s, const struct record *r)
 	       !c->is_restoring;
 }
 
-/* Publishers at other nodes cannot be paused. Their large messages must not take the whole budget, because storing and
- * replicating them needs memory outside of it. Local publishers of large messages wait before this mark. */
+/* Publishers at other nodes are paused only after a delay. Their large messages must not take the whole budget, because
+ * storing and replicating them needs memory outside of it. Local publishers of large messages wait before this mark. */
 static bool account_has_large_backlog(const struct stream *s)
 {
-	const struct mem_quota *account = s->options.memory, *node = account;
-	if (!account) return false;
-	while (node->parent) node = node->parent;
-	return node->limit_bytes && account->used_bytes > node->limit_bytes / 2;
+	const uint64_t budget_bytes = stream_budget_bytes(s);
+	return budget_bytes && s->options.memory->used_bytes > budget_bytes / 2;
 }
 
 /* Adds a record for which batch_reserve has made space. */

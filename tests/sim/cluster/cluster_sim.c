@@ -401,12 +401,28 @@ static void queue_create(struct world *w, unsigned index)
 }
 
 /* In some seeds a node crashes while the cluster is founded. */
-static void birth(struct world *w)
+/* Each link gets 2, 4, … or 256 Mbit/s, or as often no limit. */
+static void draw_bandwidths(const struct world *w, uint64_t seed)
+{
+	enum { STEP_COUNT = 8, SLOWEST_BYTES_PER_S = 250 * 1000 };
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		for (unsigned k = 0; k < i; k++) {
+			const unsigned pair[] = { i, k };
+			const uint64_t step = hash_bytes(pair, sizeof pair, seed) % (2 * (uint64_t)STEP_COUNT);
+			const uint64_t bytes_per_s = step < STEP_COUNT ? (uint64_t)SLOWEST_BYTES_PER_S << step : 0;
+			sim_path(w->machines[i].sim, w->machines[k].sim)->bytes_per_s = bytes_per_s;
+			sim_path(w->machines[k].sim, w->machines[i].sim)->bytes_per_s = bytes_per_s;
+		}
+	}
+}
+
+static void birth(struct world *w, uint64_t seed)
 {
 	for (unsigned i = 0; i < w->machine_count; i++) {
 		w->machines[i] = (struct machine) { .world = w, .sim = sim_node_new(w->sim) };
 		w->machines[i].boot_at_ns = sim_below(w->sim, MILLIS(500));
 	}
+	draw_bandwidths(w, seed);
 	clients_open(w);
 	for (uint64_t steps = sim_chance(w->sim, PPM / 2) ? 250 : 0; steps > 0; steps--) {
 		world_step(w, false);
@@ -507,7 +523,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_tasks = b->variant == SCENARIO_PUMP || b->variant == SCENARIO_RESTORES;
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
-	birth(w);
+	birth(w, seed);
 	if (b->variant == SCENARIO_DISPATCHER || b->variant == SCENARIO_PRIORITIES) {
 		(b->variant == SCENARIO_DISPATCHER ? dispatcher_world_run : priorities_run)(w);
 		return seed_end(b, seed, w);

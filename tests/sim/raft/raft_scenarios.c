@@ -412,6 +412,15 @@ static void long_tail_step(struct raft_world *w)
 
 /* ---- G12 ---- */
 
+/* Entries are sent again only after a link has broken. */
+static void no_answers_step(struct raft_world *w)
+{
+	if (!is_late(w, 200)) return;
+	const unsigned a = (unsigned)sim_below(w->s, 3);
+	sim_net_reset(w->s, w->machine[a].n, w->machine[(a + 1) % 3].n);
+	step_to(w, 0);
+}
+
 static bool no_answers_passes(struct raft_world *w, unsigned from, unsigned to, const struct frame *f)
 {
 	(void)from;
@@ -693,7 +702,28 @@ static void short_step(struct raft_world *w)
 		step_to(w, 1);
 	} else if (at->step == 1 && is_late(w, 600) && damaged_restart(w, at->b)) {
 		step_to(w, 2);
+	} else if (at->step == 3 && is_late(w, 500)) {
+		struct group_status s;
+		if (status_of(w, at->a, &s) && s.leading && s.term == at->base)
+			oracle_violated(
+				&w->oracle, "FORGOTTEN: the leader counts entries that node %u has lost", at->b + 1);
+		step_to(w, 4);
 	}
+}
+
+/* Notes the term in which the follower rejects an entry that it has acknowledged. */
+static bool short_passes(struct raft_world *w, unsigned from, unsigned to, const struct frame *f)
+{
+	struct scenario_at *at = &w->at;
+	struct group_status s;
+	if (at->step != 2 || from != at->b || to != at->a || f->kind != FRAME_APPEND_RESULT) return true;
+	if (!f->append_result.rejected || !status_of(w, to, &s)) return true;
+	for (unsigned i = 0; i < s.member_count; i++) {
+		if (s.member[i].id != f->from || s.member[i].match < f->append_result.rejected) continue;
+		at->base = f->append_result.term;
+		step_to(w, 3);
+	}
+	return true;
 }
 
 /* ---- all ---- */
@@ -707,7 +737,7 @@ static const struct raft_scenario scenarios[] = {
 	[SCENARIO_PIPELINE] = { pipeline_open, pipeline_step, NULL, 5 },
 	[SCENARIO_OPEN_CONF] = { open_conf_open, open_conf_step, open_conf_passes, 10 },
 	[SCENARIO_LONG_TAIL] = { long_tail_open, long_tail_step, NULL, 12 },
-	[SCENARIO_NO_ANSWERS] = { three_open, NULL, no_answers_passes, 10 },
+	[SCENARIO_NO_ANSWERS] = { three_open, no_answers_step, no_answers_passes, 10 },
 	[SCENARIO_RESENT] = { resent_open, resent_step, resent_passes, 20 },
 	[SCENARIO_TERMS] = { terms_open, terms_step, terms_passes, 25 },
 	[SCENARIO_UNLISTED] = { unlisted_open, unlisted_step, unlisted_passes, 15 },
@@ -715,7 +745,7 @@ static const struct raft_scenario scenarios[] = {
 	[SCENARIO_DEMOTED] = { three_open, demoted_step, NULL, 10 },
 	[SCENARIO_SLOTS] = { slots_open, slots_step, NULL, 8 },
 	[SCENARIO_FORGETS] = { three_open, forgets_step, NULL, 15 },
-	[SCENARIO_SHORT] = { three_open, short_step, NULL, 10 },
+	[SCENARIO_SHORT] = { three_open, short_step, short_passes, 10 },
 };
 
 const struct raft_scenario *raft_scenario_of(unsigned kind)

@@ -50,7 +50,8 @@ static bool load_add_row(void *arg, const struct catalogue_stream *row)
 		if (number < 0) continue;
 		report.members |= node_bit(number);
 		if (is->role == GROUP_VOTER) report.voters |= node_bit(number);
-		if (is->id == m->self ? !s.is_damaged : member_is_sound(m, &s, is)) report.sound |= node_bit(number);
+		const bool is_current = member_is_sound(m, &s, is) && !is->is_catching_up;
+		if (is->id == m->self ? !s.is_damaged : is_current) report.sound |= node_bit(number);
 	}
 	if (is_read_only) {
 		report.members = report.voters = placed;
@@ -79,12 +80,13 @@ void balance_on_load_question(struct membership *m, const struct relay_msg *in)
 	buf_deinit(&answer);
 }
 
-/* A user's step-down may have crossed the order. */
+/* A user's step-down may have crossed the order. On a saturated link, each step of a transfer would wait for the
+ * backlog. */
 void balance_on_hand_over(struct membership *m, const struct relay_msg *in)
 {
 	int successor = member_by_id(m, in->number);
 	if (successor < 0 || in->group == CATALOGUE_GROUP || m->is_closing) return;
-	if (in->flags == REASON_COUNT && holds_have(m, in->group)) return;
+	if (in->flags == REASON_COUNT && (holds_have(m, in->group) || peers_are_draining(m->peers))) return;
 	(void)!membership_step_down(m, in->group, slice_of_str(catalogue_members(m->catalogue)->at[successor].name));
 }
 

@@ -174,7 +174,8 @@ static bool figure8_drop(struct fixture *f, const struct frame *fr, unsigned fro
 		figure8.term = fr->term;
 		mem_disk_hold(f->node[0].disk, true); /* the first entry of the term is not on disk yet */
 	}
-	if (to == 1 || to == 4) return true;
+	if (to == 1 || to == 4 || fr->append.commit >= figure8.x)
+		return true; /* nobody else learns that X is committed */
 	/* X reaches nodes 3 and 4, and no later entry does. They refuse the first later one, and so get X. */
 	if (!has_entry(fr, 0, figure8.term)) return false;
 	bool again = figure8.probed[to];

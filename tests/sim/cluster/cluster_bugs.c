@@ -70,7 +70,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_tier_deletes_unknown", 10, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_counted_twice", 5, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_deletes_first", 3, SCENARIO_TIER_BRIEF },
-	{ "bug_tier_erase_skipped", 10, SCENARIO_TIER_BRIEF },
+	{ "bug_tier_erase_skipped", 40, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_retired_forgotten", 5, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_unknown_deleted", 10, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_inherited_deleted", 10, SCENARIO_TIER_BRIEF },

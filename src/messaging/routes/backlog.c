@@ -77,7 +77,7 @@ bool cluster_backlog(
 		.is_stalled = idle_ns >= CONGESTION_STALL_NS,
 		.is_receiving = route_is_receiving(r),
 		.last_in_ns = r->last_in_ns,
-		.rtt_ns = r->rtt_ns,
+		.rtt_ns = r->round_trip.last_ns,
 	};
 	return true;
 }

@@ -131,7 +131,7 @@ void capture_blocks_end(struct consumer *c)
 /* Older versions may expect the chunks in the order of their sequences. */
 static bool consumer_needs_blocks(const struct consumer *c)
 {
-	if (stream_level_refusal(c->set->stream, CONSUMER_PARTS_FORMAT_LEVEL)) return false;
+	if (!c->set->stream || stream_level_refusal(c->set->stream, CONSUMER_PARTS_FORMAT_LEVEL)) return false;
 	if (diag_fault(c->set->diag, FAULT_small_groups_in_parts)) return c->pending.map.count > 1;
 	return c->pending.map.count >= (c->capture.blocks ? BLOCKS_UNTIL_COUNT : BLOCKS_FROM_COUNT);
 }

@@ -135,9 +135,11 @@ static void fill_and_drain(unsigned queues, unsigned kept)
 	bed_restart(&bed);
 
 	(void)snprintf(body, sizeof body, "{\"seq\":%u}", JOBS_PER_QUEUE + 1 - kept);
-	for (unsigned i = 0; i < queues; i++) {
+	for (unsigned i = 0; i < queues;
+		i++) { /* at once: a checkpoint between them would leave too few tails to add up */
 		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.PURGE.q%u", i);
-		bed_ask_for(&bed, subject, body, "\"success\":true");
+		(void)peer_call(
+			&bed.p, slice_of_str(subject), SLICE_NULL, slice_of_str(body), SECONDS(20), expect_success, 0);
 	}
 	wait_seconds(10);
 }

@@ -97,7 +97,7 @@ static bool member_is_named(const char *key, json_t *value, bool is_update)
 	} defaults[] = { { "ack_wait", (json_int_t)SECONDS(30) }, { "max_ack_pending", 1000 },
 		{ "max_waiting", PULL_WAITING_DEFAULT } };
 	const struct slice word = json_slice(value);
-	if (value_is_empty(value)) return false;
+	if (value_is_empty(value) || strcasecmp(key, "mem_storage") == 0) return false;
 	if (strcasecmp(key, "deliver_policy") == 0)
 		return !slice_eq_str(word, "all") && !slice_eq_str(word, "undefined");
 	if (strcasecmp(key, "replay_policy") == 0) return !slice_eq_str(word, "instant");
@@ -123,12 +123,32 @@ static bool group_request_is_edit(json_t *body, json_t *present)
 	return is_marked || js_json_get(body, JS_EXPECTED_CONFIG) || config_is_edited_by_tool(config, present);
 }
 
+static bool config_names(json_t *declared, const char *key, bool is_update)
+{
+	json_t *value = js_json_get(declared, key);
+	return value && member_is_named(key, value, is_update);
+}
+
+/* A kept setting must not override or contradict a named one. */
+static void config_resolve_conflicts(json_t *config, json_t *declared, bool is_update)
+{
+	if (config_names(declared, "ack_wait", is_update) && !config_names(declared, "backoff", is_update))
+		member_remove(config, "backoff");
+
+	json_t *backoff = js_json_get(config, "backoff");
+	const json_int_t deliveries = json_integer_value(js_json_get(config, "max_deliver"));
+	if (deliveries <= 0 || config_names(declared, "max_deliver", is_update)) return;
+	while (json_array_size(backoff) > (size_t)deliveries)
+		(void)json_array_remove(backoff, json_array_size(backoff) - 1);
+}
+
 json_t *by_name_group_declaration_new(json_t *body, json_t *present)
 {
 	if (group_request_is_edit(body, present)) return json_incref(body);
 	const bool is_update = slice_eq_str(json_slice(js_json_get(body, "action")), "update");
 	json_t *request = json_copy(body), *config = json_deep_copy(present), *value;
 	const char *key;
+	member_remove(config, "inactive_threshold"); /* it would delete the group long after its program has changed */
 
 	json_object_foreach(js_json_get(body, "config"), key, value)
 	{
@@ -136,8 +156,9 @@ json_t *by_name_group_declaration_new(json_t *body, json_t *present)
 		if (strcasecmp(key, "metadata") == 0 && json_object_update(js_json_get(config, key), value) == 0)
 			continue;
 		member_remove(config, key);
-		json_field_set(config, key, json_incref(value));
+		json_field_set(config, key, json_deep_copy(value));
 	}
+	config_resolve_conflicts(config, js_json_get(body, "config"), is_update);
 
 	member_remove(request, "config");
 	json_field_set(request, "config", config);

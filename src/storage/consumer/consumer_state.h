@@ -61,6 +61,7 @@ struct pending {
 	uint32_t count;        /* number of deliveries */
 	enum pending_ending ending;
 	bool logged, acking;
+	bool has_nak;              /* leader: the worker of the last delivery has given it up */
 	bool has_slot, is_blocked; /* per_key.c: as it is counted */
 	enum pending_queue queue;  /* that has link_by_due */
 	enum pending_phase phase;

@@ -2,6 +2,7 @@
 """What clients send to a queue at each start, and what its workers see."""
 import asyncio
 import json
+from datetime import UTC, datetime
 
 import pytest
 
@@ -124,3 +125,31 @@ async def test_thousands_of_idle_workers_wait_up_to_max_waiting(make_server, con
     await jobs.nc.jetstream(timeout=60).add_consumer("jobs", durable_name="few", max_waiting=2, deliver_policy="new")
     *waiting, refused = [await jobs.pull("few", expires=HOUR) for _ in range(3)]
     assert await read(refused, 1) == ([], (409, "Exceeded MaxWaiting", -1)) and not waiting[0].pending_msgs
+
+
+async def test_no_kept_setting_overrides_or_outlives_a_declaration(make_server, connect):
+    jobs = await queue(make_server, connect, 2)
+    first = await declare(jobs, inactive_threshold=HOUR, backoff=[SECOND] * 12, mem_storage=True)
+    assert first["config"]["inactive_threshold"] == HOUR and len(first["config"]["backoff"]) == 10
+
+    config = (await declare(jobs, ack_wait=2 * HOUR))["config"]
+    assert config["ack_wait"] == 2 * HOUR and "backoff" not in config and "inactive_threshold" not in config
+
+
+@pytest.mark.parametrize("nak", [b"-NAK", b"-NAK 3d", b'-NAK {"delay": "3d"}'])
+async def test_a_late_heartbeat_does_not_undo_a_nak(make_server, connect, nak):
+    jobs = await queue(make_server, connect, 1)
+    good(jobs.run("group", "set", "jobs", "workers", "--retry-delay", "1h"))
+    js = jobs.nc.jetstream(timeout=60)
+    await js.publish("jobs", b"x")
+    (job,) = await (await js.pull_subscribe_bind("workers", "jobs")).fetch(1, timeout=60)
+
+    for word in nak, b"+WPI":
+        await jobs.nc.request(job.reply, word, timeout=60)
+    listed = good(jobs.run("job", "ls", "jobs", "--json"))
+    assert json.loads(listed)["state"] == "retrying"
+    assert (seconds_until(json.loads(listed)["due"]) > 2 * 24 * 3600) == (b"3d" in nak)
+
+
+def seconds_until(time):
+    return (datetime.fromisoformat(time) - datetime.now(UTC)).total_seconds()

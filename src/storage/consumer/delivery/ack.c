@@ -291,22 +291,29 @@ static struct slice slice_trimmed(struct slice s)
 	return s;
 }
 
-/* Parses ` {"delay":ns}` or ` 5s`. Returns false if the delay is missing or invalid. */
-static bool nak_parse_delay(struct slice rest, uint64_t *delay_ns)
+static bool nak_parse_duration(struct slice text, uint64_t *delay_ns)
 {
 	int64_t ns = 0;
+	if (duration_parse(text, &ns) != OK || ns < 0) return false;
+	*delay_ns = (uint64_t)ns;
+	return true;
+}
+
+/* Parses ` {"delay":ns}`, ` {"delay":"5s"}` or ` 5s`. Returns false if the delay is missing or invalid. */
+static bool nak_parse_delay(struct slice rest, uint64_t *delay_ns)
+{
 	rest = slice_trimmed(rest);
 	if (rest.n == 0) return false;
-	if (rest.p[0] != '{') {
-		if (duration_parse(rest, &ns) != OK || ns < 0) return false;
-		*delay_ns = (uint64_t)ns;
-		return true;
-	}
+	if (rest.p[0] != '{') return nak_parse_duration(rest, delay_ns);
 	const uint8_t *at = memmem(rest.p, rest.n, "\"delay\"", 7);
 	if (!at) return false;
 	struct slice v = slice_trimmed(slice_from(rest, (size_t)(at - rest.p) + 7));
 	if (v.n == 0 || v.p[0] != ':') return false;
 	v = slice_trimmed(slice_from(v, 1));
+	if (slice_has_prefix(v, SLICE("\""))) {
+		const ptrdiff_t end = slice_find(slice_from(v, 1), '"');
+		return end > 0 && nak_parse_duration(slice_of(v.p + 1, (size_t)end), delay_ns);
+	}
 	size_t n = 0;
 	while (n < v.n && v.p[n] >= '0' && v.p[n] <= '9') n++;
 	if (slice_to_u64(slice_first(v, n), delay_ns) != OK) return false;
@@ -356,6 +363,7 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 		consumer_unschedule(p);
 		return;
 	}
+	p->has_nak = true;
 	pending_on_nak(p, delay_ns > 0);
 	if (reason.n) pending_set_reason(p, pending_fit_reason(p, reason));
 	if (pending_is_parked(p) || p->phase == PENDING_REFUSED)
@@ -380,6 +388,13 @@ static void delivery_take_back(struct consumer *c, struct pending *p)
 	consumer_unschedule(p); /* it may be parked by now */
 	pending_retry_after(p, 0);
 	consumer_mark_dirty(c);
+}
+
+/* A report after the end of the ack wait revives the delivery. One after a nak is only a late heartbeat. */
+static bool pending_takes_progress(const struct pending *p)
+{
+	const bool has_nak = p->has_nak || (p->count && p->excused_count == p->count);
+	return !pending_is_parked(p) && p->phase != PENDING_REFUSED && !(p->phase == PENDING_FAILED && has_nak);
 }
 
 /* Workers are not replicated, so a new leader learns of one by its report. */
@@ -497,8 +512,7 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) nak(c, p, rest, reason);
-	if (open && slice_has_prefix(payload, SLICE("+WPI")) && !pending_is_parked(p) && p->phase != PENDING_REFUSED)
-		report_progress(c, p, from);
+	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p)) report_progress(c, p, from);
 	/* other payloads have no effect; a double ack of them is answered */
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */

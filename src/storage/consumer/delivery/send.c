@@ -111,6 +111,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	p->place = m->place;
 	p->stored_ns = m->time_ns;
 	p->lease_cseq = c->leader.sent_cseq;
+	p->has_nak = false;
 	if (pending_lacks_priority(p)) pending_set_priority(p, m->subject);
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);

@@ -205,13 +205,16 @@ static void lost_right_drops_the_will_and_keeps_the_retained_message(void **stat
 	struct site *s = site_new(3, "",
 		"no_auth_user: root\n"
 		"authorization { users: [{ user: root, password: root }, { user: pump, password: pump }] }");
+	(void)device_join(s, (struct login) { 0 });
+	const unsigned node = (site_leader(s, "mqtt~store") + 1) % 3; /* a leader would log the will while it stops */
 	struct device *pump = device_join(
-		s, (struct login) { .user = "pump", .will = { "status", "offline", 1, .is_retained = true } });
+		s, (struct login) {
+			   .node = node, .user = "pump", .will = { "status", "offline", 1, .is_retained = true } });
 	(void)state;
 	device_publish(pump, (struct message) { "status", "online", 1, .is_retained = true });
 	site_run(s, SECONDS(1));
 
-	sim_net_isolate(s->sim, s->nodes[0].machine, SIM_CUT_RESET); /* the will stays in the store */
+	sim_net_isolate(s->sim, s->nodes[node].machine, SIM_CUT_RESET); /* the will stays in the store */
 	site_stop(s);
 	sim_net_heal(s->sim);
 	s->settings = "no_auth_user: root\nauthorization { users: [{ user: root, password: root }] }";

@@ -10,6 +10,7 @@
 #include "thebes/auth.h"
 
 #define BY_NAME_MARKER_PREFIX "$THEBES.BY_NAME."
+#define BY_NAME_TAKEN_TOKEN "taken" /* ends the marker which says that a stream has the name too */
 
 /* For a publish that auth_can_publish has denied: returns the station's marker if the subject is the name of a station
  * that the user may write, else NULL. The message must be delivered to this subscription alone. */

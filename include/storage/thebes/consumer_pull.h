@@ -27,6 +27,16 @@
 /* In a station by name, the default of max_waiting stands for the higher limit. */
 enum { PULL_WAITING_DEFAULT = 512, PULL_WAITING_BY_NAME = 16384 };
 
+/* Returns true if the waiting pulls may be searched for those without a subscriber. Many pulls are searched only once a
+ * second, or each of their workers would cause a search. */
+static inline bool pulls_claim_sweep(uint64_t *next_ns, size_t count, uint64_t now_ns)
+{
+	if (count <= PULL_WAITING_DEFAULT) return true;
+	if (now_ns < *next_ns) return false;
+	*next_ns = now_ns + NS_PER_S;
+	return true;
+}
+
 /* The ack of a delivery that has reached no worker. Earlier versions take it for a plain NAK. */
 #define ACK_RETURN "-NAK thebes_return"
 

@@ -272,6 +272,11 @@ static bool change_parse_subjects(
 	if (list && !json_is_array(list))
 		return js_error_set(e, JS_USER_REQUEST, "subscribe must be a list of subjects");
 	if (json_array_size(list) && refusal) return js_error_set(e, JS_USER_FORMAT_LEVEL, "%s", refusal);
+	if (c->kind != CATALOGUE_USER_ADD && c->user.is_application && !c->user.is_restricted)
+		return json_array_size(list) == 0 || js_error_set(e, JS_USER_REQUEST,
+							     "subscribe alone would take all stations from this user, "
+							     "who may subscribe to everything "
+							     "without lists: also name the stations to read or write");
 	if (!list && kept && kept->subscribe.n) buf_append_slice(&c->subscribe, kept->subscribe);
 	for (size_t i = 0; i < json_array_size(list); i++) {
 		const struct slice subject = slice_of_str(json_string_value(json_array_get(list, i)));

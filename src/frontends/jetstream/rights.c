@@ -112,6 +112,12 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 	if (stations_by_name(q->home->api->stations, q->home->account->name, q->names))
 		return true; /* changes nothing */
 	bool is_confined = session && session->permissions && auth_is_confined(session, m->subject);
+	/* The right to a station's information allows declaring its name, and the sender's node may know less than this one. */
+	if (is_confined && session->account == q->home->account && slice_find(q->names, '$') < 0 &&
+		auth_has_station(session, q->names))
+		return js_error_set(e, JS_STATION_DENIED,
+			"Permissions Violation: rights on stations do not allow configuring the stream %.*s",
+			SLICE_FMT(slice_first(q->names, 128)));
 	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
 	if (session_limits_origins(session) && !stream_check_origins(q, m->payload, e)) return false;
 	/* Its mirrors and sources end with its rights. Those of users with subject permissions are as in nats-server. */

@@ -134,6 +134,8 @@ bool delegation_needs_management(const struct auth_session *s, struct slice subj
 bool by_name_denies(const struct auth_session *s, struct slice subject);
 /* Returns true if the rights on a station by name allow a JetStream request that has its name. */
 bool by_name_allows_request(const struct auth_session *s, struct slice subject);
+/* Returns true for the name of a station by name that the user is denied to read. */
+bool by_name_denies_reading(const struct auth_session *s, struct slice subject);
 /* Returns true if an allow entry for the name of a station by name covers this subject of one of its partitions. */
 bool by_name_allows_partition(const struct auth_session *s, struct slice subject);
 /* Returns the name whose deny entries also apply to the stream; empty if there is none. The session may lack permissions. */
@@ -156,6 +158,9 @@ bool streaming_hides(const struct auth_session *s, struct slice subject);
 bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject);
 /* Returns true if the stream is a partition of a station that may be read; without needs_read, also written. */
 bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read);
+bool station_rights_deny_reading(const struct permissions *p, struct slice station);
+/* Returns true for the subjects of a partition, the dead letters and the groups of such a station. */
+bool station_rights_hide(const struct permissions *p, struct slice subject);
 /* See auth_missing_right. */
 bool station_rights_print_missing(const struct permissions *p, struct slice subject, struct buf *to);
 /* Returns the last token of `SCHEMA.INFO.<schema>`; empty for other subjects, and without rights on stations. */

@@ -29,12 +29,28 @@ static struct sub *marker_find(const struct auth_session *s, struct slice name)
 	return account_find_marker(s->account, name, SLICE_NULL);
 }
 
-bool account_has_named_partition(const struct account *account, struct slice stream)
+/* Requests and acks with the name then mean that stream. Messages still go to the station, and deny entries still apply. */
+static bool account_has_name_taken(const struct account *account, struct slice name)
+{
+	return account_find_marker(account, name, SLICE(BY_NAME_TAKEN_TOKEN)) != NULL;
+}
+
+static bool stream_means_station(const struct auth_session *s, struct slice stream)
+{
+	return marker_find(s, stream) && !account_has_name_taken(s->account, stream);
+}
+
+static bool partition_has_marker(const struct account *account, struct slice stream)
 {
 	const struct slice name = partition_station(stream);
 	if (name.n == 0) return false;
 	const struct slice number = slice_from(stream, name.n + 1);
 	return account_find_marker(account, name, slice_eq(number, SLICE("1")) ? SLICE_NULL : number) != NULL;
+}
+
+bool account_has_named_partition(const struct account *account, struct slice stream)
+{
+	return partition_has_marker(account, stream) && !account_has_name_taken(account, partition_station(stream));
 }
 
 /* Returns the stream name for the subject of a station, in `text`; empty if no station can have this subject. */
@@ -156,7 +172,7 @@ static bool ack_is_denied_otherwise(const struct auth_session *s, struct slice s
 		is_denied = is_on_deny_list(s->permissions, buf_slice(&other));
 	else if (s->account && ack_print_with_name(&other, subject) &&
 		 is_on_deny_list(s->permissions, buf_slice(&other)))
-		is_denied = account_has_named_partition(s->account, ack_short_stream(subject)) ||
+		is_denied = partition_has_marker(s->account, ack_short_stream(subject)) ||
 			    router_leads_to_station(&s->account->router, buf_slice(&other));
 	buf_deinit(&other);
 	return is_denied;
@@ -187,6 +203,13 @@ bool by_name_hides_own_subject(const struct auth_session *s, struct slice name)
 	return permissions_hide_messages(s->permissions, API_PREFIX, name, subject_of_name(text, name));
 }
 
+bool by_name_denies_reading(const struct auth_session *s, struct slice subject)
+{
+	uint8_t text[STATION_NAME_BYTES_MAX];
+	const struct slice name = name_of_subject(text, subject);
+	return station_rights_deny_reading(s->permissions, name) && marker_find(s, name);
+}
+
 /* ---- allow entries ---- */
 
 /* Of the subjects of a partition, the name stands only for that under which its messages are stored. */
@@ -197,7 +220,8 @@ bool by_name_allows_partition(const struct auth_session *s, struct slice subject
 	const struct slice first = token_at(subject, 0);
 	const bool is_message = slice_eq(slice_from(subject, first.n), SLICE(".final"));
 	const struct slice stream = is_message ? first : subject_stream(s->account, subject);
-	if (!account_has_named_partition(s->account, stream)) return false;
+	if (is_message ? !partition_has_marker(s->account, stream) : !account_has_named_partition(s->account, stream))
+		return false;
 
 	uint8_t text[STATION_NAME_BYTES_MAX];
 	struct buf other = { 0 };
@@ -217,7 +241,7 @@ bool by_name_respell(const struct auth_session *s, struct slice subject, struct 
 	uint8_t text[STATION_NAME_BYTES_MAX];
 	const struct slice stream = request_stream(s->auth, subject),
 			   name = stream.n ? stream : name_of_subject(text, subject);
-	if (!marker_find(s, name)) return false;
+	if (stream.n ? !stream_means_station(s, name) : !marker_find(s, name)) return false;
 	if (stream.n)
 		(void)subject_respelled(to, subject, stream, name, "$1");
 	else
@@ -229,22 +253,26 @@ bool by_name_respell(const struct auth_session *s, struct slice subject, struct 
 static bool declaration_respell(const struct auth_session *s, struct slice subject, struct buf *to)
 {
 	const struct slice stream = request_stream(s->auth, subject);
-	if (!marker_find(s, stream)) return false;
+	if (!stream_means_station(s, stream)) return false;
 	const struct slice request = link_request_of(s->permissions, subject, subject).request;
 	if (!slice_has_prefix(request, SLICE("STREAM.CREATE.")) && !slice_has_prefix(request, SLICE("STREAM.UPDATE.")))
 		return false;
 	buf_printf(
-		to, "%.*sSTREAM.INFO.%.*s$1", (int)(subject.n - request.n), (const char *)subject.p, SLICE_FMT(stream));
+		to, "%.*sSTREAM.INFO.%.*s", (int)(subject.n - request.n), (const char *)subject.p, SLICE_FMT(stream));
 	return true;
 }
 
 static bool station_rights_allow_name(const struct auth_session *s, struct slice subject)
 {
 	struct permissions *p = s->permissions;
-	struct buf other = { 0 };
-	const bool is_allowed = p && p->has_station_rights &&
-				(declaration_respell(s, subject, &other) || by_name_respell(s, subject, &other)) &&
-				station_rights_allow_publish(p, buf_slice(&other)) && !auth_denies_subject(s, subject);
+	if (!p || !p->has_station_rights) return false;
+	struct buf info = { 0 }, other = { 0 };
+	const bool is_declaration = declaration_respell(s, subject, &info);
+	const bool is_allowed = by_name_respell(s, is_declaration ? buf_slice(&info) : subject, &other) &&
+				station_rights_allow_publish(p, buf_slice(&other)) &&
+				!auth_denies_subject(s, subject) &&
+				!(is_declaration && auth_denies_subject(s, buf_slice(&info)));
+	buf_deinit(&info);
 	buf_deinit(&other);
 	return is_allowed;
 }

@@ -60,6 +60,7 @@ bool auth_may_read_channel(const struct auth_session *s, const struct auth_chann
 	const struct permissions *p = s->permissions;
 	if (!s->account || !p) return s->account != NULL;
 	if (channel_is_denied_by(&p->subscribe_deny, c)) return false;
+	if (station_rights_deny_reading(p, partition_station(c->stream))) return false;
 	if (!c->is_foreign && channel_is_allowed_by(&p->subscribe_allow, c->name)) return true;
 	return channel_station_allows(s, c, "$JS.API.CONSUMER.CREATE.", "") &&
 	       channel_station_allows(s, c, "$JS.API.CONSUMER.MSG.NEXT.", ".stan");
@@ -118,5 +119,7 @@ bool streaming_hides(const struct auth_session *s, struct slice subject)
 	struct auth_channel c = { 0 };
 	const struct permissions *p = s->permissions;
 	if (!slice_eq(streaming_verb(s, subject, &c.name), SLICE("pub")) || c.name.n == 0) return false;
+	/* Which station a channel has is not known here. */
+	if (p->stations[STATIONS_DENY_READ].count) return true;
 	return channel_list_has(&p->subscribe_deny, c.name) || !channel_is_allowed_by(&p->subscribe_allow, c.name);
 }

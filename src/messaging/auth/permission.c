@@ -220,6 +220,18 @@ static bool deny_concerns(void *arg, const struct pattern *deny)
 	return deny->queue.n == 0 || (queue->n && queue_is_covered(*queue, deny->queue));
 }
 
+/* The denied stations of a stored user win over its subjects. */
+static bool subjects_may_show_denied_station(const struct permissions *p)
+{
+	return p->stations[STATIONS_DENY_READ].count && p->subscribe_allow.count;
+}
+
+static bool subject_shows_denied_station(const struct auth_session *s, struct slice subject)
+{
+	return subjects_may_show_denied_station(s->permissions) &&
+	       (station_rights_hide(s->permissions, subject) || by_name_denies_reading(s, subject));
+}
+
 bool auth_can_subscribe(const struct auth_session *s, struct slice subject, struct slice queue, bool *filtered)
 {
 	if (filtered) *filtered = false;
@@ -238,8 +250,8 @@ bool auth_can_subscribe(const struct auth_session *s, struct slice subject, stru
 		if (allow.qualified ? !allow.with_queue : !allow.plain) return false;
 	}
 	struct coverage deny = coverage_of(&p->subscribe_deny, subject, queue);
-	if (deny.plain || deny.with_queue) return false;
-	if (filtered) *filtered |= streaming_may_hide(s, subject);
+	if (deny.plain || deny.with_queue || subject_shows_denied_station(s, subject)) return false;
+	if (filtered) *filtered |= streaming_may_hide(s, subject) || subjects_may_show_denied_station(p);
 	/* A literal subject without a queue is allowed or denied as a whole. */
 	if (filtered && subject_is_valid(subject) && (queue.n || !subject_is_literal(subject)))
 		*filtered |= patterns_overlap(&p->subscribe_deny, subject);
@@ -250,8 +262,8 @@ bool auth_can_deliver(struct auth_session *s, struct slice subject, struct slice
 {
 	if (!s->account || (callout_is_hidden_from(s) && subject_is_of_callout(subject))) return false;
 	const struct permissions *p = s->permissions;
-	return !p ||
-	       (!patterns_match(&p->subscribe_deny, subject, deny_concerns, &queue) && !streaming_hides(s, subject));
+	return !p || (!patterns_match(&p->subscribe_deny, subject, deny_concerns, &queue) &&
+			     !streaming_hides(s, subject) && !subject_shows_denied_station(s, subject));
 }
 
 void auth_note_reply(struct auth_session *s, struct slice reply, uint64_t now_ns)

@@ -153,6 +153,7 @@ bool auth_can_receive(const struct auth_session *s, const struct msg *delivery)
 	struct slice stream;
 	size_t at = acks.n;
 	if (!subject_next(delivery->reply, &at, &stream) || station_rights_cover_stream(p, stream, true)) return true;
+	if (station_rights_deny_reading(p, partition_station(stream))) return false;
 	return list_matches(&p->subscribe_allow, delivery->to) || list_matches(&p->publish_allow, delivery->reply) ||
 	       patterns_overlap(&p->publish_allow, SLICE("$JS.API.CONSUMER.>"));
 }

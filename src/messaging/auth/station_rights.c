@@ -242,6 +242,22 @@ bool station_rights_allow_subscribe(const struct permissions *p, struct slice su
 	       (!p->view && rules_cover(p, subscribe_rules, COUNT_OF(subscribe_rules), subject));
 }
 
+bool station_rights_deny_reading(const struct permissions *p, struct slice station)
+{
+	return token_is_station_name(station) && globs_match(&p->stations[STATIONS_DENY_READ], station);
+}
+
+bool station_rights_hide(const struct permissions *p, struct slice subject)
+{
+	static const struct rule messages = { READ, "%P.>" };
+	struct slice name = SLICE_NULL;
+	bool is_of_station = rule_applies(p, &messages, subject, &name);
+	for (size_t i = 0; i < COUNT_OF(subscribe_rules) && !is_of_station; i++)
+		is_of_station =
+			subscribe_rules[i].right == READ && rule_applies(p, &subscribe_rules[i], subject, &name);
+	return is_of_station && station_rights_deny_reading(p, name);
+}
+
 bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read)
 {
 	struct slice station = partition_station(stream);

@@ -542,8 +542,8 @@ bool consumer_config_check(struct consumer_config *c, const struct stream_config
 	       consumer_check_size(c, e);
 }
 
-bool consumer_config_can_update(
-	const struct consumer_config *now, const struct consumer_config *next, bool is_by_name, struct js_error *e)
+bool consumer_config_can_update(const struct consumer_config *now, const struct consumer_config *next,
+	bool may_change_waiting, struct js_error *e)
 {
 	const struct {
 		bool changed;
@@ -554,7 +554,7 @@ bool consumer_config_can_update(
 		{ now->opt_start_time_ns != next->opt_start_time_ns, "start time" },
 		{ now->ack_policy != next->ack_policy, "ack policy" },
 		{ now->replay_policy != next->replay_policy, "replay policy" },
-		{ now->max_waiting != next->max_waiting && !is_by_name, "max waiting" },
+		{ now->max_waiting != next->max_waiting && !may_change_waiting, "max waiting" },
 		{ now->mem_storage != next->mem_storage, "storage type" },
 		{ now->direct != next->direct, "direct" },
 		{ now->sourcing != next->sourcing, "sourcing" },

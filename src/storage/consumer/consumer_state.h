@@ -92,6 +92,7 @@ struct confirmation {
 
 struct request {
 	struct list link_by_turn; /* waiting requests of the consumer, next first */
+	struct list link_by_haste;
 	struct io_timer expiry, heartbeat;
 	struct consumer *consumer;
 	int64_t left, bytes_left; /* bytes_left -1: no limit */
@@ -205,7 +206,9 @@ struct consumer_leader {
 	uint64_t pulled_ns;                      /* the last valid pull request, on the monotonic clock; 0: none */
 	uint64_t work;                           /* cost that is left in this turn */
 	struct list waiting;                     /* of struct request */
+	struct list hasty;                       /* those of them that end when nothing more can be delivered */
 	size_t waiting_count;
+	uint64_t sweep_ns;             /* see pulls_claim_sweep */
 	const struct sink *claimed_by; /* with an annotation: the only one that may pull; compared only */
 	struct pin pin;
 	struct heap due[PRIORITY_LAST + 1]; /* to deliver again, by their `priority` */

@@ -572,6 +572,9 @@ static struct create *create_new(struct consumers *consumers, struct consumer_re
 	return w;
 }
 
+/* An earlier leader of another partition would refuse the change, and leave the partitions of a group unequal. */
+enum { MAX_WAITING_FORMAT_LEVEL = 9 };
+
 void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
 	struct slice json, struct consumer_req *r)
 {
@@ -611,9 +614,11 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	good = good && (old || check_limits(consumers, config, e)) && check_unique(consumers, config, e);
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
-	const bool is_by_name = stream_config(consumers->stream)->stages.by_name.is_on;
+	const bool may_change_waiting = stream_config(consumers->stream)->stages.by_name.is_on &&
+					!stream_level_refusal(consumers->stream, MAX_WAITING_FORMAT_LEVEL);
 	if (good && old)
-		good = consumer_config_can_update(&old->config, config, is_by_name, e) && check_unbound(old, config, e);
+		good = consumer_config_can_update(&old->config, config, may_change_waiting, e) &&
+		       check_unbound(old, config, e);
 	if (good && old && consumer_config_memory_bytes(config) > consumer_config_memory_bytes(&old->config))
 		good = stream_consumers_may_grow(consumers->stream, e);
 	if (good && config->sourcing && config->durable) create_mark_sources_last(w);

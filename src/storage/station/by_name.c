@@ -137,6 +137,7 @@ struct partition_marker {
 struct name_markers {
 	struct station *first; /* borrowed */
 	struct sink sink;
+	struct sub taken;                 /* active while a stream has the name too */
 	struct partition_marker *highest; /* owned */
 	unsigned count;                   /* of partitions with a marker, including the first */
 	unsigned changed_count;           /* of partitions whose owners the timer checks */
@@ -189,16 +190,30 @@ static void markers_resize(struct name_markers *all, struct slice name, unsigned
 	buf_deinit(&subject);
 }
 
+static void markers_set_taken(struct name_markers *all, struct slice name, bool is_taken)
+{
+	struct buf subject = { 0 };
+	if (!is_taken) router_unsubscribe(&all->taken);
+	if (!is_taken || sub_is_active(&all->taken)) return;
+	all->taken = (struct sub) { .sink = &all->sink, .is_private = true, .is_of_copy = true };
+	buf_printf(&subject, BY_NAME_MARKER_PREFIX "%.*s." BY_NAME_TAKEN_TOKEN, SLICE_FMT(name));
+	enum err e = router_subscribe(&all->first->account->router, &all->taken, buf_slice(&subject), SLICE_NULL);
+	ASSERT(e == OK);
+	buf_deinit(&subject);
+}
+
 static void station_mark_partitions(struct station *s, struct slice name, unsigned count)
 {
 	static const struct sink_ops ops = { .deliver = marker_deliver };
 	struct name_markers *all = s->name.further;
-	if (count == (all ? all->count : 0)) return;
+	const bool is_taken = count && stations_find_any(s->stations, s->account->name, name);
+	if (all ? count == all->count && is_taken == sub_is_active(&all->taken) : count == 0) return;
 	if (!all) {
 		all = s->name.further = NEW(struct name_markers);
 		*all = (struct name_markers) { .first = s, .sink.ops = &ops, .timer.fire = markers_check_owners };
 	}
 	all->changed_count = (unsigned)u64_max(all->changed_count, u64_max(all->count, count));
+	markers_set_taken(all, name, is_taken);
 	markers_resize(all, name, count);
 	io_timer_start(s->stations->io, &all->timer, 0);
 }
@@ -208,6 +223,7 @@ void station_name_unsubscribe(struct station *s)
 	router_unsubscribe(&s->name.marker);
 	if (!s->name.further) return;
 	markers_resize(s->name.further, SLICE_NULL, 0);
+	router_unsubscribe(&s->name.further->taken);
 	io_timer_stop(s->stations->io, &s->name.further->timer);
 	mem_free(s->name.further);
 	s->name.further = NULL;
@@ -232,6 +248,13 @@ void station_name_subscribe(struct station *s)
 	enum err e = router_subscribe(&s->account->router, &s->name.marker, buf_slice(&marker), SLICE_NULL);
 	ASSERT(e == OK); /* the name of a stream is a token */
 	buf_deinit(&marker);
+}
+
+void station_name_note_stream(const struct station *s)
+{
+	const struct slice account = s->account->name, name = slice_from(buf_slice(&s->key), s->account_n + 1);
+	struct station *first = stations_find_partition(s->stations, account, name, 1);
+	if (first && first->name.further && !s->stations->closing) station_name_subscribe(first);
 }
 
 /* ---- messages ---- */

@@ -178,6 +178,7 @@ void station_copies_deinit(struct station *s);
 /* by_name.c */
 void station_name_subscribe(struct station *s); /* after `subs` have changed */
 void station_name_unsubscribe(struct station *s);
+void station_name_note_stream(const struct station *s); /* after it has got or lost its name */
 static inline bool sub_is_of_name(const struct station *s, const struct sub *sub /* may be NULL */)
 {
 	return sub && (sub == s->name.sub || sub == &s->name.marker);

@@ -267,6 +267,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	station_schema_open(s);
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
+	station_name_note_stream(s);
 	t->change_count++;
 	list_push_back(&t->all, &s->link_by_age);
 	station_list(s);
@@ -317,6 +318,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_announce(s);
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));
+	station_name_note_stream(s);
 	s->stations->change_count++;
 	station_unlist(s);
 	station_list_sources(s);

@@ -20,6 +20,11 @@ USERS = """authorization { users: [{ user: admin, password: p },
     { user: writer, password: p, permissions { write_stations: "*" } },
     { user: reader, password: p, permissions { read_stations: "*" } },
     { user: named, password: p, permissions { publish: [jobs, "$JS.API.CONSUMER.*.jobs.>", "$JS.hub.API.CONSUMER.*.jobs.>", "$JS.hub.API.CONSUMER.MSG.NEXT.jobs.*"] } },
+    { user: no-info, password: p, permissions { read_stations: jobs,
+        publish { deny: "$JS.API.STREAM.INFO.jobs" } } },
+    { user: no-part-info, password: p, permissions { read_stations: jobs,
+        publish { deny: "$JS.API.STREAM.INFO.jobs$2" } } },
+    { user: of-stream, password: p, permissions { publish: "$JS.API.STREAM.PURGE.jobs" } },
     { user: no-name, password: p, permissions { publish { deny: [jobs, "$JS.API.CONSUMER.DELETE.jobs.*"] } } },
     { user: no-partition, password: p, permissions { read_stations: jobs, write_stations: jobs,
         publish { deny: ["jobs$2.>", "$JS.API.CONSUMER.DELETE.jobs$2.workers"] } } } ] }
@@ -163,3 +168,32 @@ async def test_a_region_takes_the_name_over(make_server, connect):
     assert (await west.send("jobs", 0, **{"Nats-Msg-Id": "jobs:0"}))["duplicate"]
     assert len({(await west.send("jobs", "late"))["stream"] for _ in range(2)}) == 2
     assert (await group_of(west.nc, "jobs"))["num_pending"] == 6
+
+
+async def test_a_declaration_is_denied_with_the_information(make_server, connect):
+    server = make_server(jetstream=True, config=USERS)
+    good(run(server, "station", "add", "jobs", "--by-name", "--partitions", 2))
+    assert "error" not in await request(await login(connect, server, "reader"), "STREAM.CREATE.jobs", {"name": "jobs"})
+    for user in "no-info", "no-part-info":
+        nc = await login(connect, server, user)
+        for verb in "INFO", "CREATE", "UPDATE":
+            await denial(nc, f"$JS.API.STREAM.{verb}.jobs")
+
+
+async def test_rights_do_not_pass_between_a_station_and_a_stream_with_its_name(make_server, connect):
+    server = make_server(jetstream=True, config=USERS)
+    admin, reader, writer, of_stream, no_name = [
+        await login(connect, server, user) for user in ("admin", "reader", "writer", "of-stream", "no-name")]
+    station = {"name": "jobs$1", "subjects": ["jobs$1.>", "jobs"], "metadata": {"thebes.by_name": "on"}}
+    answers = await asyncio.gather(request(admin, "STREAM.CREATE.jobs", {"name": "jobs", "subjects": ["plain"]}),
+                                   request(admin, "STREAM.CREATE.jobs$1", station))
+    assert [answer.get("error") for answer in answers] == [None, None]
+    for request_name in "STREAM.UPDATE.jobs", "STREAM.CREATE.jobs", "CONSUMER.CREATE.jobs.spy":
+        await denial(reader, f"$JS.API.{request_name}")
+    await denial(writer, "$JS.API.STREAM.DELETE.jobs")
+    await denial(of_stream, "$JS.API.STREAM.PURGE.jobs$1")
+    await denial(no_name, "jobs$1.final")
+    assert (await send(writer, "jobs"))["stream"] == "jobs$1"
+
+    assert (await request(admin, "STREAM.DELETE.jobs"))["success"]
+    assert "error" not in await request(reader, "STREAM.UPDATE.jobs", {"name": "jobs"})

@@ -79,6 +79,36 @@ def test_the_list_is_checked_kept_and_applied_to_open_connections(make_server):
     assert "subscribe" not in json.loads(good(run(server, "user", "set", "ann", "--all-stations", "--json")))
 
 
+def test_the_list_alone_does_not_take_all_stations_from_a_user(make_server):
+    server = make_server(jetstream=True, config=SMALL + ROOT)
+    good(run(server, "user", "add", "ann"))
+    bad(run(server, "user", "set", "ann", "--subscribe", "jobs"), 1, "name the stations")
+    assert "read_stations" not in lines(run(server, "user", "set", "ann", "--subscribe", "", "--json"))[0]
+    good(run(server, "user", "set", "ann", "--subscribe", "jobs", "--read", "jobs"))
+    assert run(server, "user", "set", "ann", "--subscribe", "jobs", "--all-stations")[0] != 0
+    assert lines(run(server, "user", "set", "ann", "--subscribe", "mail", "--json"))[0]["read_stations"] == ["jobs"]
+
+
+async def test_a_denied_station_wins_over_the_list(make_server, connect):
+    server = make_server(jetstream=True, config=SMALL + ROOT)
+    good(run(server, "user", "add", "ann", "--deny-read", "pay*", "--subscribe", ">"))
+    good(run(server, "station", "add", "pay", "--queue"))
+    ann, root = [await connect(server, user=user, password=SECRET) for user in ("ann", "root")]
+    raw = Raw(server, user="ann", **{"pass": SECRET})
+    for subject in "pay", "pay$1.final", "$memphis_dls_pay.workers":
+        assert raw.sync(f"SUB {subject} 1\r\n"), subject
+
+    spy, own = await ann.subscribe(">"), await root.subscribe("deliveries")
+    await ann.flush(30)
+    for subject in "pay", "pay$1.final":
+        await root.publish(subject, b"secret")
+    await root.publish("$JS.API.CONSUMER.MSG.NEXT.pay$1.workers", b"2", "deliveries")
+    assert [(await own.next_msg(30)).data for _ in range(2)] == [b"secret"] * 2
+    await root.publish("payday", b"no station")
+    while (message := await spy.next_msg(30)).subject != "payday":
+        assert message.data != b"secret", message
+
+
 async def test_the_list_is_exported_applied_restored_and_copied(make_server, connect, tmp_path):
     east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
     file = tmp_path / "thebes.yaml"

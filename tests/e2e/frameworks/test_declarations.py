@@ -5,8 +5,10 @@ import json
 
 import pytest
 
-from consumers.test_dispatcher import HOUR, SECOND, Jobs, read
+from consumers.test_dispatcher import HOUR, SECOND, Jobs, counter, read
 from support.cli_run import good
+from support.harness import binary_under_test
+from support.releases import earlier_releases
 from support.replicas import Nodes, request
 from support.web_client import WEB
 
@@ -14,7 +16,7 @@ pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 
 async def queue(make_server, connect, partitions, node_count=1):
-    server = Nodes(make_server).start()[0] if node_count > 1 else make_server(*WEB, jetstream=True)
+    server = Nodes(make_server).start()[0] if node_count > 1 else make_server("-m", "-1", *WEB, jetstream=True)
     jobs = Jobs(server, await connect(server))
     good(jobs.run("station", "add", "jobs", "--queue", "--partitions", partitions, "--replicas", 1, "--ack-wait", "1h"))
     return jobs
@@ -124,3 +126,27 @@ async def test_thousands_of_idle_workers_wait_up_to_max_waiting(make_server, con
     await jobs.nc.jetstream(timeout=60).add_consumer("jobs", durable_name="few", max_waiting=2, deliver_policy="new")
     *waiting, refused = [await jobs.pull("few", expires=HOUR) for _ in range(3)]
     assert await read(refused, 1) == ([], (409, "Exceeded MaxWaiting", -1)) and not waiting[0].pending_msgs
+
+
+async def test_a_backlog_of_retries_is_pulled_without_polls(make_server, connect):
+    jobs, count = await queue(make_server, connect, 4), 40
+    await jobs.put(1, *"x" * count)
+    for message in (await jobs.take(batch=count))[0]:
+        await jobs.nc.request(message.reply, b'-NAK {"delay":1}', 60)
+    await jobs.take(batch=1, expires=HOUR)
+    before = counter(jobs.server, "dispatcher_probes")
+    for _ in range(count - 1):
+        await jobs.take(batch=1, expires=HOUR)
+    assert counter(jobs.server, "dispatcher_probes") - before < 2 * count  # a round for each pull would be 3 * count
+
+
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+async def test_max_waiting_is_fixed_until_the_end_of_an_upgrade(make_server, connect, previous):
+    server = make_server(jetstream=True, binary=previous)
+    good(Jobs(server, None).run("station", "add", "jobs", "--queue", "--partitions", 2))
+    assert server.stop() == 0
+    server.binary = binary_under_test()
+    server.start()
+    jobs = Jobs(server, await connect(server))
+    assert "can not be updated" in (await declare(jobs, max_waiting=9))["error"]["description"]
+    assert "error" not in await declare(jobs)

@@ -82,6 +82,18 @@ async def test_rights_apply_to_each_channel(streaming, join):
     assert ([c["id"] for c in seen["clients"]], [c["name"] for c in seen["channels"]], seen["subscriptions"]) == (["writer"], ["orders"], [])
 
 
+async def test_a_denied_station_wins_over_the_subjects_of_a_stored_user(streaming, join, connect):
+    server, password = streaming(config=USERS), "a-long-enough-password"
+    good(thebes("user", "add", "ann", "--deny-read", "orders", "--subscribe", "orders,news",
+                "--server", server.url("admin", "admin"), input=password))
+    admin = await join(server, "admin", "admin")
+    ann = await Client(await connect(server, url=server.url("ann", password)), "ann").connect()
+    for channel in "orders", "news":
+        await admin.publish(channel)
+    assert await refusal(ann.subscribe("orders")) == denial("ann", "read", "orders")
+    assert await (await ann.subscribe("news")).take(1) == [1]
+
+
 async def test_channel_gives_no_way_around_a_deny_entry(streaming, join):
     server = streaming(config=USERS)
     admin, barred = await join(server, "admin", "admin"), await join(server, "barred", "barred")

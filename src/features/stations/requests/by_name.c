@@ -77,15 +77,11 @@ static bool sender_knows_partitions(struct slice reply, struct sink *from)
 }
 
 /* Java refuses a group unless its filter is the subject of the subscription. The older APIs of Go and JavaScript accept any
- * group without a filter, but refuse that one if they bind without a subject. The language of a client at another server is
- * not known, but nats.go ends its reply subjects with a token of its own length. An import hides that too. */
-static bool sender_needs_filter(struct slice reply, struct sink *from)
+ * group without a filter, but refuse that one if they bind without a subject. A client of another server may be one of them. */
+static bool sender_needs_filter(struct sink *from)
 {
-	enum { GO_TOKEN_BYTES = 8 };
 	const struct client *c = client_of_sink(from);
-	if (c) return !slice_eq(c->connect.lang, SLICE("go")) && !slice_has_prefix(c->connect.lang, SLICE("nats."));
-	if (slice_has_prefix(reply, SLICE("_R_."))) return false;
-	return reply.n <= GO_TOKEN_BYTES || reply.p[reply.n - GO_TOKEN_BYTES - 1] != '.';
+	return c && !slice_eq(c->connect.lang, SLICE("go")) && !slice_has_prefix(c->connect.lang, SLICE("nats."));
 }
 
 /* A relayed request has no session. Its own node did not know the station by name yet. */
@@ -185,7 +181,7 @@ static struct station_job *named_job_new(const struct api_request *r, job_step *
 		job_new(steps, json_pack("{s:s,s:s,s:o*,s:o*}", "station", r->stream, "verb", r->row->subject, "body",
 				       body, "filter", r->tail ? json_string_nocheck(r->tail) : NULL));
 	ASSERT(count > 0);
-	json_field_set(job->request, "shows_filter", json_boolean(sender_needs_filter(api_reply(r), r->from)));
+	json_field_set(job->request, "shows_filter", json_boolean(sender_needs_filter(r->from)));
 	if (r->consumer) buf_append_str(&job->consumer, r->consumer);
 	for (unsigned number = 1; number <= count; number++) job_add_partition(job, number, NULL);
 	return job;

@@ -56,6 +56,7 @@ static void client_pull_close(struct client_pull *p, const char *status, struct 
 	struct dispatcher *d = p->dispatcher;
 	ASSERT(d->pull_count > 0 && d->admitted_count >= p->is_admitted);
 	list_remove(&p->link_by_turn);
+	list_remove_if_linked(&p->link_by_activity);
 	d->pull_count--;
 	d->admitted_count -= p->is_admitted;
 	d->used_ns = io_now_ns(dispatcher_io(d));
@@ -82,6 +83,7 @@ void client_pull_end(struct client_pull *p, const char *status)
 void client_pull_stop(struct client_pull *p, const char *status)
 {
 	if (!p->status) p->status = status;
+	client_pull_activate(p);
 	dispatcher_wake(p->dispatcher);
 }
 
@@ -89,6 +91,7 @@ static void client_pull_on_expiry(struct io_timer *t)
 {
 	struct client_pull *p = CONTAINER_OF(t, struct client_pull, expiry);
 	p->has_expired = true;
+	client_pull_activate(p);
 	dispatcher_wake(p->dispatcher);
 }
 
@@ -103,6 +106,7 @@ bool client_pull_has_subscriber(const struct client_pull *p)
 /* The subscriber of a revoked pull may get no deliveries any more, but still waits for the status. */
 void client_pulls_drop_dead(struct dispatcher *d)
 {
+	if (!pulls_claim_sweep(&d->sweep_ns, d->pull_count, io_now_ns(dispatcher_io(d)))) return;
 	LIST_EACH_SAFE (at, &d->pulls) {
 		struct client_pull *p = client_pull_at(at);
 		if (!p->is_revoked && !client_pull_has_subscriber(p)) client_pull_end(p, "");
@@ -137,6 +141,7 @@ bool client_pull_forward(struct client_pull *p, const struct msg *m, struct slic
 	p->left--;
 	if (p->terms.max_bytes) p->bytes_left -= size;
 	p->has_messages = true;
+	client_pull_activate(p);
 	if (p->terms.heartbeat_ns)
 		io_timer_start(dispatcher_io(p->dispatcher), &p->heartbeat, (uint64_t)p->terms.heartbeat_ns);
 	return true;
@@ -179,7 +184,9 @@ void client_pull_add(struct dispatcher *d, const struct pull_request *terms, con
 	p->actor = client_pull_copy_text(&at, origin.actor);
 	list_init(&p->sub_pulls);
 	list_push_back(&d->pulls, &p->link_by_turn);
+	client_pull_activate(p);
 	d->pull_count++;
+	d->after_latest = p->arrival + 1;
 	mem_quota_charge_unchecked(&d->home->account->memory, bytes);
 	if (terms->expires_ns > 0) io_timer_start(dispatcher_io(d), &p->expiry, (uint64_t)terms->expires_ns);
 	if (terms->heartbeat_ns) io_timer_start(dispatcher_io(d), &p->heartbeat, (uint64_t)terms->heartbeat_ns);

@@ -63,11 +63,10 @@ static struct parts_summary parts_summarize(const struct dispatcher *d)
 static void parts_probe(struct dispatcher *d)
 {
 	const uint64_t now = io_now_ns(dispatcher_io(d));
-	uint64_t latest = 0, latest_asking = 0; /* the first number after the arrival of such a pull */
+	uint64_t latest_asking = 0; /* the first number after the arrival of such a pull */
 	bool is_awaited = false;
-	LIST_EACH (at, &d->pulls) {
-		const struct client_pull *p = client_pull_at(at);
-		latest = u64_max(latest, p->arrival + 1);
+	LIST_EACH (at, &d->active) {
+		const struct client_pull *p = active_pull_at(at);
 		is_awaited |= !p->is_admitted;
 		if (!p->is_admitted || (p->terms.no_wait && p->lent < p->left))
 			latest_asking = u64_max(latest_asking, p->arrival + 1);
@@ -77,7 +76,7 @@ static void parts_probe(struct dispatcher *d)
 		const bool is_dry = part->ready == 0 && part->lent == 0;
 		bool needs_poll = part->state == PART_UNKNOWN;
 		if (part_has_failed(part))
-			needs_poll = part->settled < latest || now >= part->retry_ns;
+			needs_poll = part->settled < d->after_latest || now >= part->retry_ns;
 		else if (part->state == PART_SERVING)
 			needs_poll = (is_awaited && !d->limits_number) || (is_dry && part->settled < latest_asking) ||
 				     part_needs_count(d, part);
@@ -101,8 +100,8 @@ static void pulls_admit(struct dispatcher *d)
 	char refusal[PULL_REFUSAL_BYTES];
 	if (d->admitted_count == d->pull_count) return;
 	if (pulls_are_too_many(d)) client_pulls_drop_dead(d);
-	LIST_EACH_SAFE (at, &d->pulls) {
-		struct client_pull *p = client_pull_at(at);
+	LIST_EACH_SAFE (at, &d->active) {
+		struct client_pull *p = active_pull_at(at);
 		if (p->is_admitted || !d->limits_number) continue;
 		const bool exceeds = pull_request_exceeds(&p->terms, d->limits, refusal);
 		if (exceeds && d->limits_number <= p->arrival) {
@@ -154,6 +153,13 @@ static bool parts_may_serve(const struct dispatcher *d, const struct parts_summa
 	return !d->fixed_count || sum->counts[PART_UNKNOWN] + sum->counts[PART_MISSING] == 0;
 }
 
+static bool pulls_have_expired_credit(const struct dispatcher *d)
+{
+	LIST_EACH (at, &d->active)
+		if (active_pull_at(at)->has_expired && pull_has_credit(active_pull_at(at))) return true;
+	return false;
+}
+
 /* Pulls take turns, and share the ready messages equally: a worker that got all of them would leave the others idle. */
 static void pulls_serve(struct dispatcher *d)
 {
@@ -168,8 +174,11 @@ static void pulls_serve(struct dispatcher *d)
 		hungry_count++;
 		credit += u64_min(p->left - p->lent, SUB_PULL_MSGS_MAX);
 		if (!oldest || p->arrival_ns < oldest->arrival_ns) oldest = p;
+		if (hungry_count <= ready) continue;
+		hungry_count = d->pull_count; /* each share is one message, however many more are hungry */
+		break;
 	}
-	if (!oldest || pulls_await_counts(d, oldest, credit)) return;
+	if (!oldest || (!pulls_have_expired_credit(d) && pulls_await_counts(d, oldest, credit))) return;
 
 	struct list unvisited;
 	list_init(&unvisited);
@@ -195,17 +204,22 @@ static void pulls_serve(struct dispatcher *d)
 
 /* ---- ending pulls ---- */
 
-/* Returns the status of a pull that cannot be served, or NULL. Clients wait while some partition may serve them. */
-static const char *pull_find_refusal(struct dispatcher *d, const struct client_pull *p, const struct parts_summary *sum)
+/* Clients wait while some partition may serve them. REST learns of each failure. */
+static bool parts_refuse_pulls(const struct dispatcher *d, const struct parts_summary *sum)
 {
 	const unsigned *counts = sum->counts;
+	if (d->fixed_count) return counts[PART_UNREACHABLE] || counts[PART_REFUSING];
+	return !counts[PART_SERVING] && !counts[PART_UNREACHABLE] && !sum->leaderless_count;
+}
+
+/* Returns the status of a pull that cannot be served, or NULL. */
+static const char *pull_find_refusal(struct dispatcher *d, const struct client_pull *p, const struct parts_summary *sum)
+{
 	if (p->has_messages) return NULL;
 	if (p->is_refused) return buf_str(&d->refusal);
 	if (d->fixed_count && sum->settled_missing > p->arrival) return "503";
-	if (sum->settled <= p->arrival || sum->ready) return NULL;
-	const bool has_hope = counts[PART_SERVING] || counts[PART_UNREACHABLE] || sum->leaderless_count;
-	if (d->fixed_count ? !counts[PART_UNREACHABLE] && !counts[PART_REFUSING] : has_hope) return NULL;
-	return counts[PART_REFUSING] ? buf_str(&d->refusal) : "503";
+	if (sum->settled <= p->arrival || sum->ready || !parts_refuse_pulls(d, sum)) return NULL;
+	return sum->counts[PART_REFUSING] ? buf_str(&d->refusal) : "503";
 }
 
 /* "No Messages" needs an answer of every partition to a request that was sent after the pull came. A pull that has messages
@@ -232,16 +246,29 @@ static const char *pull_find_end(const struct client_pull *p, const struct parts
 	return pull_find_no_wait_end(p, sum);
 }
 
+/* For a pull that goes on, and has no open sub-pull. */
+static bool pull_only_waits(const struct client_pull *p, const struct parts_summary *sum)
+{
+	if (!p->is_admitted || p->has_expired) return false;
+	return !p->terms.no_wait || (p->terms.expires_ns && !p->has_messages && sum->settled > p->arrival);
+}
+
 static void pulls_end(struct dispatcher *d)
 {
 	const struct parts_summary sum = parts_summarize(d);
-	LIST_EACH_SAFE (at, &d->pulls) {
-		struct client_pull *p = client_pull_at(at);
+	if (parts_refuse_pulls(d, &sum) || (d->fixed_count && sum.counts[PART_MISSING]))
+		LIST_EACH (at, &d->pulls) client_pull_activate(client_pull_at(at));
+	LIST_EACH_SAFE (at, &d->active) {
+		struct client_pull *p = active_pull_at(at);
 		if (p->lent) continue;
 		const char *refusal = p->status ? NULL : pull_find_refusal(d, p, &sum);
 		const char *status = refusal ? NULL : pull_find_end(p, &sum);
-		if (refusal) client_pull_refuse(p, refusal);
-		if (status) client_pull_end(p, status);
+		if (refusal)
+			client_pull_refuse(p, refusal);
+		else if (status)
+			client_pull_end(p, status);
+		else if (pull_only_waits(p, &sum))
+			list_remove(at);
 	}
 }
 
@@ -251,7 +278,7 @@ static void dispatcher_run(struct io_task *t)
 {
 	struct dispatcher *d = CONTAINER_OF(t, struct dispatcher, task);
 	if (d->pull_count == 0) return;
-	if (!parts_update(d)) {
+	if (!parts_update(d)) { /* without partitions, pulls_end looks at every pull */
 		LIST_EACH (at, &d->pulls)
 			if (!client_pull_at(at)->status) client_pull_at(at)->status = PULL_STATUS_DELETED;
 	}

@@ -24,7 +24,7 @@ enum { ACK_SUBJECT_BYTES = 700 }; /* `$JS.ACK.`, two names of up to 255 bytes, f
 
 /* The pull of a client. Sub-pulls and probes are numbered, so one with a number above `arrival` was sent after it came. */
 struct client_pull {
-	struct list link_by_turn;
+	struct list link_by_turn, link_by_activity;
 	struct dispatcher *dispatcher; /* borrowed */
 	struct list sub_pulls;         /* of struct sub_pull (borrowed), also lapsed ones */
 	struct pull_request terms;
@@ -87,8 +87,10 @@ struct dispatcher {
 	/* Of REST: the partitions to read, all of which must have the group. 0: those of the station by name. */
 	unsigned fixed_count;
 	struct list link;
-	struct list pulls; /* of struct client_pull (owned), next first */
+	struct list pulls;  /* of struct client_pull (owned), next first */
+	struct list active; /* those of them that a run looks at. The others only wait for a message */
 	size_t pull_count, admitted_count;
+	uint64_t after_latest;         /* the first number after the arrival of the latest pull */
 	struct dispatcher_part *parts; /* owned */
 	unsigned part_count, part_cap, next_part;
 	uint64_t pending;    /* the sum of the parts */
@@ -98,7 +100,7 @@ struct dispatcher {
 	struct buf refusal;
 	struct io_task task;
 	struct io_timer tick;
-	uint64_t tick_ns, used_ns;
+	uint64_t tick_ns, used_ns, sweep_ns;
 	/* sub_pulls.c */
 	struct list sub_pulls; /* of struct sub_pull (owned) */
 	struct map by_number;
@@ -115,6 +117,16 @@ static inline bool part_has_failed(const struct dispatcher_part *part) { return 
 static inline struct client_pull *client_pull_at(struct list *link)
 {
 	return CONTAINER_OF(link, struct client_pull, link_by_turn);
+}
+
+static inline struct client_pull *active_pull_at(struct list *link)
+{
+	return CONTAINER_OF(link, struct client_pull, link_by_activity);
+}
+/* Follows each change of a pull that may end it. */
+static inline void client_pull_activate(struct client_pull *p)
+{
+	if (!list_is_linked(&p->link_by_activity)) list_push_back(&p->dispatcher->active, &p->link_by_activity);
 }
 
 /* ---- dispatchers.c ---- */

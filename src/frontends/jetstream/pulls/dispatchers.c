@@ -70,6 +70,7 @@ static struct dispatcher *dispatcher_new(struct api_account *a, struct pull_targ
 	d->group = slice_of(d->key.p + t.station.n + 1, t.group.n);
 	d->fixed_count = t.fixed_count;
 	list_init(&d->pulls);
+	list_init(&d->active);
 	list_push_back(&work->dispatchers, &d->link);
 	map_put(&work->dispatchers_by_key, d);
 	mem_quota_charge_unchecked(&a->account->memory, DISPATCHER_BYTES);

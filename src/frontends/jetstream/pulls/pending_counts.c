@@ -32,17 +32,18 @@ bool part_needs_count(const struct dispatcher *d, const struct dispatcher_part *
 bool pulls_await_counts(struct dispatcher *d, const struct client_pull *oldest, uint64_t credit)
 {
 	const uint64_t age_ns = client_pull_age_ns(oldest);
-	if (d->fixed_count || d->part_count == 1 || oldest->has_expired || age_ns >= COUNT_WAIT_NS) return false;
+	if (d->fixed_count || d->part_count == 1 || age_ns >= COUNT_WAIT_NS) return false;
 
-	bool lacks_count = false, has_unknown = false;
+	bool lacks_count = false, has_unknown = false, has_retries = false;
 	d->count_from = oldest->arrival + 1;
 	for (const struct dispatcher_part *part = d->parts; part < d->parts + d->part_count; part++) {
 		credit += part->lent;
 		lacks_count |= part_needs_count(d, part);
+		has_retries |= part->ready && part->pending == 0; /* no count tells which of them is the last */
 		has_unknown |= part->has_leader && part->state == PART_UNKNOWN;
 	}
 
-	const bool waits = lacks_count && (has_unknown || d->pending <= credit);
+	const bool waits = lacks_count && !has_retries && (has_unknown || d->pending <= credit);
 	if (waits)
 		dispatcher_tick_within(d, COUNT_WAIT_NS - age_ns);
 	else

@@ -157,7 +157,9 @@ static void sub_pull_on_failure(struct dispatcher *d, const struct sub_pull *s, 
 		part_fail(d, s, PART_REFUSING, DISPATCHER_TICK_NS);
 		if (!status_is(status, "409 Exceeded MaxRequest")) return;
 		d->limits_number = 0; /* they have changed */
-		if (s->pull) s->pull->is_refused = true;
+		if (!s->pull) return;
+		s->pull->is_refused = true;
+		client_pull_activate(s->pull);
 	}
 }
 
@@ -308,6 +310,7 @@ void sub_pull_take(struct dispatcher *d, unsigned index, struct client_pull *p, 
 	list_push_back(&p->sub_pulls, &s->link_by_pull);
 	p->lent += batch;
 	p->has_asked = true;
+	client_pull_activate(p);
 	part->lent += batch;
 	part->ready -= u64_min(part->ready, batch);
 	/* Parsing is much of the cost of a pull for one message. A station by name has no leader of an earlier version. */

@@ -153,10 +153,9 @@ static enum delivery_stop consumer_deliver_until_stop(struct consumer *c)
  * pending messages that its 408 had in earlier versions. */
 static void end_no_wait_requests(struct consumer *c)
 {
-	LIST_EACH_SAFE (node, &c->leader.waiting) {
-		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+	LIST_EACH_SAFE (node, &c->leader.hasty) {
+		struct request *q = CONTAINER_OF(node, struct request, link_by_haste);
 		if (is_confirming(&q->confirmation)) continue;
-		if (!q->no_wait || (!q->delivered_any && io_timer_is_armed(&q->expiry))) continue;
 		const bool waits = request_await_early_acks(q);
 		if (!waits) request_end(q, "404 No Messages", q->delivered_any);
 	}
@@ -166,11 +165,10 @@ static void end_no_wait_requests(struct consumer *c)
 static void end_requests_of_withholding_consumer(struct consumer *c)
 {
 	const bool is_full = !consumer_has_ack_capacity(c) || where_awaits_acks(c);
-	LIST_EACH_SAFE (node, &c->leader.waiting) {
-		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
-		if (!q->ends_if_full || !q->no_wait || is_confirming(&q->confirmation)) continue;
-		if ((is_full || q->is_now) && (q->delivered_any || !io_timer_is_armed(&q->expiry)))
-			request_end(q, is_full ? PULL_STATUS_FULL : PULL_STATUS_WITHHELD, true);
+	LIST_EACH_SAFE (node, &c->leader.hasty) {
+		struct request *q = CONTAINER_OF(node, struct request, link_by_haste);
+		if (!q->ends_if_full || is_confirming(&q->confirmation)) continue;
+		if (is_full || q->is_now) request_end(q, is_full ? PULL_STATUS_FULL : PULL_STATUS_WITHHELD, true);
 	}
 }
 

@@ -72,11 +72,18 @@ static struct reply_to request_reply_to(const struct request *q)
 	return (struct reply_to) { request_reply(q), q->audience };
 }
 
+void request_note_haste(struct request *q)
+{
+	if (q->no_wait && (q->delivered_any || !io_timer_is_armed(&q->expiry)) && !list_is_linked(&q->link_by_haste))
+		list_push_back(&q->consumer->leader.hasty, &q->link_by_haste);
+}
+
 void request_free(struct request *q)
 {
 	struct consumer *c = q->consumer;
 	ASSERT(c->leader.waiting_count > 0);
 	list_remove_if_linked(&q->link_by_turn);
+	list_remove_if_linked(&q->link_by_haste);
 	group_confirmation_cancel(&q->confirmation.group);
 	io_timer_stop(c->set->io, &q->expiry);
 	io_timer_stop(c->set->io, &q->heartbeat);
@@ -145,6 +152,7 @@ void consumer_hand_over_requests(struct consumer *c)
 	ASSERT(!c->push && list_is_empty(&c->set->handed_over));
 	list_splice_back(&c->set->handed_over, &c->leader.waiting);
 	c->leader.waiting_count = 0;
+	while (!list_is_empty(&c->leader.hasty)) list_remove(c->leader.hasty.next);
 }
 
 void consumer_take_over_requests(struct consumer *c)
@@ -152,7 +160,9 @@ void consumer_take_over_requests(struct consumer *c)
 	if (list_is_empty(&c->set->handed_over)) return;
 	list_splice_back(&c->leader.waiting, &c->set->handed_over);
 	LIST_EACH (node, &c->leader.waiting) {
-		CONTAINER_OF(node, struct request, link_by_turn)->consumer = c;
+		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+		q->consumer = c;
+		request_note_haste(q);
 		c->leader.waiting_count++;
 	}
 	consumer_watch(c);
@@ -254,6 +264,7 @@ bool request_has_subscriber(const struct request *q)
 
 void consumer_drop_dead_requests(struct consumer *c)
 {
+	if (!pulls_claim_sweep(&c->leader.sweep_ns, c->leader.waiting_count, io_now_ns(c->set->io))) return;
 	LIST_EACH_SAFE (node, &c->leader.waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
 		if (!request_has_subscriber(q)) request_free(q);
@@ -342,6 +353,7 @@ static const char *check_waiting(struct consumer *c, const struct pull_request *
 		if (there > 0) consumer_drop_dead_requests(c);
 		LIST_EACH (node, &c->leader.waiting) {
 			const struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+			if (there == 0 || there < requested) break;
 			if (!q->is_probe) requested += (uint64_t)q->left;
 		}
 		if (there > 0 && there < requested && !stream_has_early_acks(c->set->stream, UINT64_MAX))
@@ -439,6 +451,7 @@ static void consumer_accept_pull(
 	}
 	if (p.expires_ns) io_timer_start(c->set->io, &q->expiry, (uint64_t)p.expires_ns);
 	if (p.heartbeat_ns) io_timer_start(c->set->io, &q->heartbeat, q->heartbeat_ns);
+	request_note_haste(q);
 	request_confirm(q);
 	consumer_mark_dirty(c);
 	consumer_wake(c);

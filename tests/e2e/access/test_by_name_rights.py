@@ -130,7 +130,8 @@ async def test_a_user_of_another_cluster_needs_only_the_subjects_with_the_name(m
     nc = await login(connect, far, "named")
     assert {(await stored(nc, "jobs"))["stream"] for _ in range(2)} == {"jobs$1", "jobs$2"}
     workers = await nc.jetstream(domain="hub", timeout=30).pull_subscribe("jobs", "workers", stream="jobs")
-    assert json.loads((await nc.request("$JS.hub.API.CONSUMER.INFO.jobs.workers", timeout=30)).data)["num_pending"] == 2
+    info = json.loads((await nc.request("$JS.hub.API.CONSUMER.INFO.jobs.workers", timeout=30)).data)
+    assert info["num_pending"] == 2 and "filter_subject" not in info["config"]  # the language is not known at the hub
     assert {(await workers.fetch(1, timeout=30))[0].metadata.stream for _ in range(2)} == {"jobs$1", "jobs$2"}
 
 

@@ -76,7 +76,7 @@ void reference_print_commands(struct buf *out)
 static void print_series(struct buf *out)
 {
 #define SCOPE_NODE "The node, only in `/metrics`"
-#define SCOPE_LINK "Each link, by `kind`, `peer`, `account` and `address`"
+#define SCOPE_LINK "Each link, by `kind`, `peer`, `account`, `address` and `remote`"
 #define SCOPE_STREAM "Each stream, by `account`, `station` and `stream`"
 #define SCOPE_GROUP "Each group, also by `group`"
 #define SCOPE_VARZ "The node, as in the exporter"

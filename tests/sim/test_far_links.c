@@ -13,6 +13,7 @@
 #define GATEWAY "gateway { name: g%u, port: 7222, gateways: [{ name: g%u, url: \"nats://10.0.0.%u:7222\" }] }\n"
 #define REGION JOURNAL "jetstream { store_dir: data }\noutbound_allow: [\"10.0.0.0/24\"]\n" HUB
 #define IMPATIENT "max_pending: 1MB\nmax_payload: 256KB\nping_interval: \"2s\"\n"
+#define PATIENT "write_deadline: \"2m\"\n"
 #define TENANTS                                                                                                        \
 	"max_pending: 2MB\nno_auth_user: good\naccounts { GOOD { users: [{ user: good, password: p }] }\n"             \
 	"BAD { users: [{ user: bad, password: p }] } }\n"
@@ -36,6 +37,11 @@ static void publish_zeroes(struct peer *client, const char *subject, unsigned co
 static bool node_has_logged(struct bed *b, unsigned node, const char *text)
 {
 	return strstr(buf_str(&b->nodes[node].log), text) != NULL;
+}
+
+static bool answer_has(struct slice answer, const char *text)
+{
+	return memmem(answer.p, answer.n, text, strlen(text)) != NULL;
 }
 
 /* ---- vanished and slow peers ---- */
@@ -126,6 +132,98 @@ static void a_client_is_not_stale_in_the_middle_of_a_message(void **state)
 	sim_client_send(slow, SLICE("\r\n"));
 	bed_run_for(b, SECONDS(1));
 	assert_int_equal(received->n, 1);
+}
+
+static void a_quota_cuts_no_spoke_of_a_hub_with_rare_pings(void **state)
+{
+	struct bed *b = *state;
+	bed_boot(b, "authorization { max_msgs_per_sec: 20 }\nleafnodes { port: 7422, ping_interval: \"10m\" }\n");
+	bed_boot(b, "ping_max: 1\n" SPOKE);
+	bed_run_for(b, SECONDS(5));
+	struct peer *subscriber = bed_connect(b, 0), *publisher = bed_connect(b, 1);
+	struct peer_call *received = peer_subscribe(subscriber, SLICE("x"), NEVER_NS, count_message);
+	bed_run_for(b, SECONDS(1));
+
+	publish_zeroes(publisher, "x", 1000, 1);
+	bed_run_for(b, SECONDS(60));
+	assert_int_equal(received->n, 1000);
+	assert_false(bed_has_logged(b, "closed"));
+}
+
+/* The spoke accepts bytes and never answers. Returns the seconds until the hub closes the connection. */
+static unsigned silent_spoke_lasts_s(const char *conf, const char *members, unsigned message_count)
+{
+	void *state;
+	char greeting[160];
+	unsigned seconds = 0;
+	assert_int_equal(bed_setup(&state), 0);
+	struct bed *b = state;
+	bed_boot(b, "%s", conf);
+	bed_run_for(b, SECONDS(5));
+	struct peer *publisher = bed_connect(b, 0);
+	struct sim_client *spoke = sim_client_new(b->sim, sim_node_host(b->nodes[0].machine), 7422);
+	(void)snprintf(greeting, sizeof greeting, "CONNECT {\"name\":\"s\"%s}\r\nLS+ x\r\n", members);
+	sim_client_send(spoke, slice_of_str(greeting));
+	bed_run_for(b, MILLIS(500));
+
+	publish_zeroes(publisher, "x", message_count, 1);
+	for (; seconds < 600 && !bed_has_logged(b, "Stale Connection"); seconds++) bed_run_for(b, SECONDS(1));
+	assert_int_equal(bed_teardown(&state), 0);
+	return seconds;
+}
+
+static void silence_is_allowed_by_the_settings_and_behind_messages(void **state)
+{
+	static const char current[] = ",\"thebes\":\"0.6.0\",\"thebes_pings\":true", old[] = ",\"thebes\":\"0.5.0\"";
+	static const struct {
+		const char *conf, *members;
+		unsigned message_count, expected_s;
+	} cases[] = {
+		{ HUB, current, 10, 10 },
+		{ HUB, old, 0, 10 },
+		{ HUB, old, 10, 240 },
+		{ HUB, "", 0, 10 }, /* a nats-server */
+		{ HUB, "", 10, 240 },
+		{ "ping_max: 1\n" HUB, current, 0, 10 },
+		{ "ping_interval: 0\n" HUB, current, 0, 10 },
+		{ "ping_interval: \"42s\"\n" HUB, current, 0, 84 },
+		{ "ping_interval: \"42s\"\nleafnodes { port: 7422, ping_interval: \"2s\" }\n", current, 0, 4 },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++)
+		assert_in_range(silent_spoke_lasts_s(cases[i].conf, cases[i].members, cases[i].message_count),
+			cases[i].expected_s, cases[i].expected_s + 2);
+}
+
+static void expect_stale_close_to_count_drops(struct bed *b)
+{
+	uint64_t dropped_msgs = 0;
+	bed_run_for(b, SECONDS(5));
+	struct peer *publisher = bed_connect(b, 0);
+	(void)peer_subscribe(bed_connect(b, 1), SLICE("x"), NEVER_NS, count_message);
+	bed_limit_links(b, KBIT_500);
+	bed_run_for(b, SECONDS(1));
+
+	publish_zeroes(publisher, "x", 100, 100000);
+	bed_run_for(b, SECONDS(2));
+	sim_net_isolate(b->sim, b->nodes[1].machine, SIM_CUT_STALL);
+	bed_run_for(b, SECONDS(30));
+	const struct slice links = bed_request(b, publisher, "$JS.API.THEBES.CLUSTER.LINKS", "");
+	assert_true(json_number(links, "dropped_msgs", &dropped_msgs));
+	assert_in_range(dropped_msgs, 50, 100);
+}
+
+static void a_stale_leaf_connection_counts_its_backlog_as_dropped(void **state)
+{
+	bed_boot(*state, PATIENT JETSTREAM("hub") HUB);
+	bed_boot(*state, SPOKE);
+	expect_stale_close_to_count_drops(*state);
+}
+
+static void a_stale_gateway_counts_its_backlog_as_dropped(void **state)
+{
+	boot_gateways(*state, PATIENT JOURNAL "jetstream { store_dir: data }\n");
+	expect_stale_close_to_count_drops(*state);
 }
 
 /* ---- a stuck subscriber ---- */
@@ -271,12 +369,35 @@ static void a_mirror_replaces_a_lost_consumer_soon(void **state)
 	assert_int_equal(stream_last_seq(b, spoke, "a"), 2);
 }
 
-/* ---- regions ---- */
-
-static bool answer_has(struct slice answer, const char *text)
+static void origin_keep_busy(struct bed *b, struct peer *hub, unsigned seconds)
 {
-	return memmem(answer.p, answer.n, text, strlen(text)) != NULL;
+	for (unsigned i = 0; i < 5 * seconds; i++) {
+		publish_zeroes(hub, "a", 1, 1);
+		bed_run_for(b, MILLIS(200));
+	}
 }
+
+static void a_mirror_of_a_busy_origin_reports_each_outage_as_soon_as_the_first(void **state)
+{
+	struct bed *b = *state;
+	bed_boot(b, JETSTREAM("hub") HUB);
+	bed_boot(b, JETSTREAM("spoke") SPOKE);
+	bed_run_for(b, SECONDS(5));
+	struct peer *hub = bed_connect(b, 0), *spoke = bed_connect(b, 1);
+	origin_fill(b, hub, "a", 1, 1);
+	stream_create(b, spoke, "a", true);
+
+	for (unsigned outage = 0; outage < 6; outage++) {
+		origin_keep_busy(b, hub, 60);
+		assert_false(answer_has(bed_request(b, spoke, "$JS.API.STREAM.INFO.a", ""), "\"error\""));
+		sim_net_isolate(b->sim, b->nodes[0].machine, SIM_CUT_STALL);
+		origin_keep_busy(b, hub, 30);
+		assert_true(answer_has(bed_request(b, spoke, "$JS.API.STREAM.INFO.a", ""), "\"error\""));
+		sim_net_heal(b->sim);
+	}
+}
+
+/* ---- regions ---- */
 
 static struct slice region_status(struct bed *b, struct peer *client)
 {
@@ -331,6 +452,10 @@ int main(void)
 		CASE(opposite_bursts_cross_a_leaf_connection),
 		CASE(opposite_bursts_cross_a_gateway),
 		CASE(a_client_is_not_stale_in_the_middle_of_a_message),
+		CASE(a_quota_cuts_no_spoke_of_a_hub_with_rare_pings),
+		cmocka_unit_test(silence_is_allowed_by_the_settings_and_behind_messages),
+		CASE(a_stale_leaf_connection_counts_its_backlog_as_dropped),
+		CASE(a_stale_gateway_counts_its_backlog_as_dropped),
 		CASE(a_stuck_subscriber_harms_nobody),
 		CASE(a_stuck_subscriber_behind_a_leaf_connection_harms_nobody),
 		CASE(a_stuck_subscriber_behind_a_gateway_harms_nobody),
@@ -338,6 +463,7 @@ int main(void)
 		CASE(a_mirror_discards_nothing_of_a_long_backlog),
 		CASE(mirrors_share_a_slow_link),
 		CASE(a_mirror_replaces_a_lost_consumer_soon),
+		CASE(a_mirror_of_a_busy_origin_reports_each_outage_as_soon_as_the_first),
 		CASE(a_switch_waits_for_a_slow_origin),
 		CASE(a_switch_does_not_wait_for_an_origin_that_vanishes_in_a_message),
 	};

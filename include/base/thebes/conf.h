@@ -239,6 +239,7 @@ struct conf_leaf {
 	const char *min_version;
 	bool no_advertise, is_isolated;
 	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns, ping_interval_ns;
+	int64_t ping_max; /* derived from the top-level one */
 };
 
 /* Another cluster that the gateway map lists. */

@@ -23,8 +23,8 @@ uint64_t round_trip_lasting_ns(const struct round_trip *t, uint64_t now_ns);
 
 enum link_type { LINK_TYPE_ROUTE, LINK_TYPE_GATEWAY, LINK_TYPE_REGION, LINK_TYPE_LEAF };
 
-/* One connection, or a link that lacks its connection. Samples with the same kind and account, and the same address or
- * else peer, belong to one link. All borrowed for the call. */
+/* One connection, or a link that lacks its connection. Samples with the same kind, account and remote_index, and the
+ * same address or else peer, belong to one link. All borrowed for the call. */
 struct link_sample {
 	enum link_type kind;
 	struct slice account;  /* empty: it carries all accounts */

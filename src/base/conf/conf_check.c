@@ -43,12 +43,26 @@ static void zero_is_default(struct conf_read *r, const char *name)
 	conf_read_member(r, row, &m, r->conf);
 }
 
+static void derive_leaf_pings(struct conf_read *r, bool has_top_interval)
+{
+	struct conf *c = r->conf;
+	c->leaf.ping_max = c->ping_max;
+	if (is_set(r, SECTION_LEAFNODES, "ping_interval")) return;
+
+	if (has_top_interval)
+		c->leaf.ping_interval_ns = c->ping_interval_ns;
+	else if (c->ping_max < 2)
+		c->leaf.ping_max = 2; /* one interval can pass between two PINGs of a side that does not read */
+}
+
 static void check_network(struct conf_read *r)
 {
 	static const char *const names[] = { "max_control_line", "max_payload", "max_pending", "ping_interval",
 		"ping_max", "write_deadline" };
 	struct conf *c = r->conf;
+	const bool has_ping_interval = is_set(r, SECTION_TOP, "ping_interval") && c->ping_interval_ns != 0;
 	for (size_t i = 0; i < COUNT_OF(names); i++) zero_is_default(r, names[i]);
+	derive_leaf_pings(r, has_ping_interval);
 	if (c->max_payload_bytes > c->max_pending_bytes)
 		conf_error(r->report, top(r, "max_payload"),
 			"max_payload: expected at most max_pending (%llu), found %llu",

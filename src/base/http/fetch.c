@@ -196,7 +196,7 @@ static void fetch_break(struct http_fetch *f, enum err e, const char *why)
 static void fetch_set_timer(struct http_fetch *f, uint64_t delay_ns_max)
 {
 	uint64_t now_ns = io_now_ns(f->net->io);
-	if (f->body.n > FETCH_PROGRESS_BYTES && !fetch_has_enough(f))
+	if (f->headers.n + f->body.n >= NET_BACKLOG_BYTES_MIN && !fetch_has_enough(f))
 		delay_ns_max = u64_min(delay_ns_max, f->timeout_ns / FETCH_SAMPLES_PER_TIMEOUT + 1);
 	io_timer_start(f->net->io, &f->timer, u64_min(f->deadline_ns - u64_min(now_ns, f->deadline_ns), delay_ns_max));
 }
@@ -434,6 +434,7 @@ static void fetch_write(void *owner)
 	if (f->body.n || (!fetch_has_method(f, "GET") && !fetch_has_method(f, "HEAD")))
 		buf_printf(&head, "Content-Length: %zu\r\n", f->body.n);
 	buf_printf(&head, "%.*s\r\n", SLICE_FMT(buf_slice(&f->headers)));
+	(void)conn_check_progress(c); /* a handshake or an earlier request is no progress of this one */
 	conn_write(c, buf_slice(&head));
 	conn_write(c, buf_slice(&f->body));
 	buf_deinit(&head);

@@ -307,6 +307,8 @@ void api_doctor(struct api_request *r)
 	if (!r->account->is_system)
 		(void)json_object_set_new(question, "account",
 			json_stringn_nocheck((const char *)r->account->name.p, r->account->name.n));
+	if (!auth_session_is_management(r->session) && !r->account->is_system)
+		json_field_set(question, "hide_peers", json_true());
 	struct doctor_run *run = NEW(struct doctor_run);
 	*run = (struct doctor_run) { .extension.free = doctor_run_free,
 		.requester.request = r,

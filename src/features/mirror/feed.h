@@ -88,13 +88,14 @@ struct feed_session {
 /* The time since the consumer has last made progress (stall.c). */
 struct feed_stall {
 	uint64_t since_ns;
+	uint64_t steady_since_ns; /* the beginning of progress without a long pause */
 	struct local_sub answers; /* to the queries of this stall only */
 	struct buf answer_subject;
 	uint64_t query_due_ns, answered_at_ns;
 	unsigned query_count; /* since the last answer */
 	unsigned answer_count;
 	bool lacks_responders;  /* of the last query */
-	unsigned timeout_count; /* stalls that have ended without an answer, since the feed was last idle */
+	unsigned timeout_count; /* silent stalls since the feed was last idle or steady */
 };
 
 struct feed {

@@ -13,23 +13,32 @@
 #define UNQUERIED_STALL_NS (4 * SOURCE_HEARTBEAT_NS) /* the link is down, or does not allow the query */
 #define QUERIED_STALL_NS SECONDS(180)                /* the query may be dropped silently */
 #define STALL_MAX_NS SECONDS(1800)
+#define STEADY_NS SECONDS(30) /* ends the doubling for a busy origin, which is never idle */
 
 void feed_note_progress(struct feed *f)
 {
 	struct feed_stall *stall = &f->stall;
-	stall->since_ns = io_now_ns(feed_io(f));
+	const uint64_t now_ns = io_now_ns(feed_io(f));
+	if (f->phase != FEED_RECEIVING || now_ns - stall->since_ns >= UNQUERIED_STALL_NS)
+		stall->steady_since_ns = now_ns;
+	if (now_ns - stall->steady_since_ns >= STEADY_NS) stall->timeout_count = 0;
+
+	stall->since_ns = now_ns;
 	stall->query_due_ns = stall->since_ns + QUERY_AFTER_NS;
 	stall->query_count = stall->answer_count = 0;
 	stall->lacks_responders = false;
 	if (local_sub_is_active(&stall->answers)) local_unsubscribe(&stall->answers);
 }
 
+static bool stall_has_heartbeats(const struct feed *f)
+{
+	return f->heard_at_ns > f->stall.since_ns && io_now_ns(feed_io(f)) - f->heard_at_ns < QUERY_AFTER_NS;
+}
+
 /* A new consumer has a new window, and shows the true lag. */
 static void stall_replace_consumer(struct feed *f)
 {
-	const bool has_heartbeats =
-		f->heard_at_ns > f->stall.since_ns && io_now_ns(feed_io(f)) - f->heard_at_ns < QUERY_AFTER_NS;
-	if (has_heartbeats) {
+	if (stall_has_heartbeats(f)) {
 		f->is_unanswered = true;
 		feed_fail(
 			f, JS_OK, "the origin does not get the answers to its flow control: import or allow $JS.FC.>");
@@ -89,7 +98,7 @@ void feed_check_stall(struct feed *f)
 	const uint64_t now_ns = io_now_ns(feed_io(f));
 	const uint64_t first_ns = stall->lacks_responders ? UNQUERIED_STALL_NS : QUERIED_STALL_NS;
 	if (now_ns - stall->since_ns >= backoff_delay(stall->timeout_count, first_ns, STALL_MAX_NS)) {
-		stall->timeout_count++;
+		if (!stall_has_heartbeats(f)) stall->timeout_count++; /* else no message is on its way */
 		stall_replace_consumer(f);
 	} else if (now_ns >= stall->query_due_ns) {
 		stall_send_query(f);

@@ -80,8 +80,8 @@ send_fn alerts_request, tier_request_removal;
 prepare_fn function_prepare_add, function_prepare_version, oidc_prepare_test, scrub_prepare_start;
 show_fn account_show, alert_show, balance_show, connector_show, flow_show, flow_show_row, flow_warn_of_state,
 	function_show, function_show_added, function_show_row, function_warn_of_nodes, function_warn_of_problem,
-	function_warn_of_source, gateway_show_list, leaf_show_list, link_show_list, region_show, scrub_show_start,
-	scrub_show_status, tier_show, tier_show_test, user_show;
+	function_warn_of_source, gateway_show_list, leaf_show_list, link_show_list, link_show_summary, region_show,
+	scrub_show_start, scrub_show_status, tier_show, tier_show_test, user_show;
 prepare_fn tag_prepare_change, tag_prepare_list;
 show_fn tag_show;
 prepare_fn mqtt_prepare_removal;

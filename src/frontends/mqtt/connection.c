@@ -144,12 +144,16 @@ void mqtt_connections_end(struct mqtt_server *m)
 }
 
 /* A client is not silent while the server does not read, or while it receives a backlog: it may be unable to send a
- * PINGREQ in the middle of a packet. That progress has no event, so it is sampled. */
+ * PINGREQ in the middle of a packet. That progress has no event, so it is sampled. It counts from the previous sample,
+ * because the client may have vanished just after that. */
 static void connection_on_timer(struct io_timer *t)
 {
 	struct mqtt_connection *c = CONTAINER_OF(t, struct mqtt_connection, timer);
 	const uint64_t now_ns = io_now_ns(c->server->io), allowed_ns = MILLIS(1500) * c->terms.keepalive_s;
-	if (conn_check_progress(&c->conn) || c->conn.paused) c->heard_ns = now_ns;
+	if (conn_check_progress(&c->conn)) c->heard_ns = u64_max(c->heard_ns, c->sampled_ns);
+	if (c->conn.paused) c->heard_ns = now_ns;
+	c->sampled_ns = now_ns;
+
 	if (c->phase == PHASE_OPEN && now_ns - c->heard_ns < allowed_ns)
 		io_timer_start(c->server->io, t, u64_min(c->heard_ns + allowed_ns - now_ns, allowed_ns / 3));
 	else

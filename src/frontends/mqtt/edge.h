@@ -76,7 +76,7 @@ struct mqtt_connection {
 	struct buf client_id, user, password, token, jwt;
 	struct buf hello; /* the body of CONNECT, during the login */
 	struct io_timer timer;
-	uint64_t heard_ns;
+	uint64_t heard_ns, sampled_ns;
 	struct list requests; /* owned, oldest first */
 	uint64_t last_request;
 	size_t request_count, request_bytes;

@@ -189,6 +189,7 @@ static void gateway_on_timer(struct io_timer *t)
 		gateway_close(g, "no answer in time; do both sides agree on TLS?");
 	} else if (++g->ping.unanswered > conf->ping_max) {
 		g->gateways->stats.stale_count++;
+		if (conn_pending_bytes(&g->conn)) gateway_count_loss(g);
 		gateway_close(g, "it does not answer PINGs");
 	} else if (gateway_check_pending(g, conn_pending_bytes(&g->conn))) {
 		gateway_send_ping(g);

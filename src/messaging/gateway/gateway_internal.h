@@ -169,6 +169,7 @@ struct gateway *gateway_new(struct gateways *s, struct gateway_remote *remote, s
 void gateway_enter(struct gateway *g, enum gateway_state to); /* the only function that changes the state */
 void gateway_open(struct gateway *g);                         /* ends the handshake */
 void gateway_count_slow(struct gateway *g);                   /* before it is closed for its pending output */
+void gateway_count_loss(struct gateway *g);                   /* before it is closed with pending output */
 void gateway_send_ping(struct gateway *g);
 /* Closes the connection. Not for the callback of an interest_watch. */
 void gateway_close(struct gateway *g, const char *reason);
@@ -213,7 +214,7 @@ struct gateway_remote {
 	size_t turn;        /* counts attempts, from a random start */
 	size_t url_at;      /* the index of this attempt's address */
 	uint64_t failures;  /* since the last connection */
-	uint64_t lost_msgs; /* gateway_count_slow */
+	uint64_t lost_msgs; /* gateway_count_loss */
 	struct redial redial;
 	struct gateway *outbound; /* borrowed; NULL: none */
 	struct sub notice;        /* in gateways.clusters, while the connection is open */

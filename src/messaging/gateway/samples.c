@@ -35,5 +35,10 @@ void gateways_each_link(const struct gateways *s, link_sample_fn *each, void *ar
 void gateway_count_slow(struct gateway *g)
 {
 	g->gateways->stats.slow_count++;
+	gateway_count_loss(g);
+}
+
+void gateway_count_loss(struct gateway *g)
+{
 	if (g->remote) g->remote->lost_msgs += conn_estimate_lost_msgs(&g->conn, g->traffic.out_msgs);
 }

@@ -6,6 +6,7 @@
 #include "thebes/auth_requests.h"
 
 #define PING_FIRST_NS SECONDS(1)
+#define PING_WHILE_PAUSED_NS SECONDS(5)
 enum { ADDED_HEADER_BYTES = 64 * 1024 }; /* beyond max_payload: a server adds headers to what it has stored */
 
 void leaf_line(const struct leaf *l, enum diag_level level, const char *format, ...)
@@ -229,27 +230,63 @@ static void leaf_on_closed(struct conn *conn)
 
 /* ---- the timer ---- */
 
-static uint64_t leaf_ping_interval_ns(const struct leaf *l)
+static void leaf_send_ping(struct leaf *l)
 {
-	return u64_min(leafs_conf(l->leafs)->ping_interval_ns, l->leafs->host.conf->ping_interval_ns);
-}
-
-static void leaf_ping(struct leaf *l)
-{
-	const struct conf *conf = l->leafs->host.conf;
-	uint64_t now = io_now_ns(l->leafs->io);
-	/* A PONG may wait behind much other input, and a PING behind much output. */
-	if (conn_check_life(&l->conn) || quota_gate_slowed_by(l->gate)) l->ping.unanswered = 0;
-	if (++l->ping.unanswered > conf->ping_max) {
-		l->leafs->stats.stale_count++;
-		if (l->remote) redial_note_error(&l->remote->redial, "the other server does not answer PINGs");
-		leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
-		return;
-	}
-	l->ping.sent_ns = now;
+	l->ping.sent_msgs = l->traffic.out_msgs;
 	round_trip_on_ping(&l->round_trip, io_now_precise_ns(l->leafs->io));
 	conn_write(&l->conn, WIRE_PING_LINE);
-	io_timer_start(l->leafs->io, &l->timer, leaf_ping_interval_ns(l));
+}
+
+static void leaf_on_pong(struct leaf *l)
+{
+	round_trip_on_pong(&l->round_trip, io_now_precise_ns(l->leafs->io));
+	if (l->round_trip.in_flight == 0) l->ping.handled_msgs = l->ping.sent_msgs;
+	l->ping.unanswered = 0;
+}
+
+/* A nats-server, or Thebes before 0.6, is silent while it slowly reads the messages ahead of a PING. It gets the time of
+ * the top-level settings. The kernel of a nats-server must accept bytes meanwhile; a quota can prevent even that. */
+static bool leaf_may_be_reading(const struct leaf *l)
+{
+	const struct conf *conf = l->leafs->host.conf;
+	const uint64_t silent_ns = io_now_ns(l->leafs->io) - l->ping.input_ns;
+	if (l->other.pings_while_paused || l->is_private || l->traffic.out_msgs == l->ping.handled_msgs) return false;
+	if (silent_ns / conf->ping_interval_ns >= (uint64_t)conf->ping_max) return false;
+	return l->other.is_thebes || l->ping.unaccepted <= conf->leaf.ping_max;
+}
+
+/* Ends an interval. Returns false if too many have passed without a sign of life. */
+static bool leaf_check_life(struct leaf *l)
+{
+	const uint64_t accepted_bytes = l->conn.accepted_bytes;
+	/* A PONG may wait behind much other input, and a PING behind much output. */
+	if (conn_check_life(&l->conn) || quota_gate_slowed_by(l->gate)) l->ping.unanswered = l->ping.unaccepted = 0;
+	if (l->conn.accepted_bytes > accepted_bytes) l->ping.unaccepted = 0;
+	l->ping.unaccepted++;
+	return ++l->ping.unanswered <= leafs_conf(l->leafs)->ping_max || leaf_may_be_reading(l);
+}
+
+static void leaf_close_stale(struct leaf *l)
+{
+	l->leafs->stats.stale_count++;
+	if (conn_pending_bytes(&l->conn)) leaf_count_loss(l);
+	if (l->remote) redial_note_error(&l->remote->redial, "the other server does not answer PINGs");
+	leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
+}
+
+/* While this side does not read, its PINGs are its only sign of life, and the other side may have a shorter interval. */
+static void leaf_ping(struct leaf *l)
+{
+	const uint64_t now_ns = io_now_ns(l->leafs->io);
+	const bool is_due = now_ns >= l->ping.due_ns;
+	if (is_due && !leaf_check_life(l)) {
+		leaf_close_stale(l);
+		return;
+	}
+
+	if (is_due) l->ping.due_ns = now_ns + leafs_conf(l->leafs)->ping_interval_ns;
+	if (is_due || l->conn.paused || quota_gate_slowed_by(l->gate)) leaf_send_ping(l);
+	io_timer_start(l->leafs->io, &l->timer, u64_min(l->ping.due_ns - now_ns, PING_WHILE_PAUSED_NS));
 }
 
 static void leaf_on_timer(struct io_timer *t)
@@ -303,10 +340,7 @@ static void leaf_run(struct leaf *l, const struct leaf_op *op)
 		if (!l->is_private && !l->conn.has_hung_up) leaf_on_interest(l, op);
 		return;
 	case LEAF_PING: conn_write(&l->conn, WIRE_PONG_LINE); return;
-	case LEAF_PONG:
-		round_trip_on_pong(&l->round_trip, io_now_precise_ns(l->leafs->io));
-		l->ping.unanswered = 0;
-		return;
+	case LEAF_PONG: leaf_on_pong(l); return;
 	case LEAF_INFO:
 		l->conn.net->work += INFO_WORK + op->args.n / 4;
 		if (l->remote) solicit_on_info(l, op->args);
@@ -470,7 +504,7 @@ void leaf_open(struct leaf *l)
 			"reaches "
 			"those of the other: give each a jetstream.domain of its own",
 			domain);
-	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, leaf_ping_interval_ns(l)));
+	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, leafs_conf(s)->ping_interval_ns));
 	announce_begin(l);
 	leaf_report(l, LEAF_EVENT_CONNECTED);
 }

@@ -44,6 +44,7 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	o->has_queue_lines = json_get_flag(json, "thebes_queues");
 	o->is_thebes = json_get_slice(json, "thebes").n > 0;
 	o->marks_senders = json_get_flag(json, "thebes_senders");
+	o->pings_while_paused = json_get_flag(json, "thebes_pings");
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
 }
 
@@ -70,6 +71,7 @@ static void greeting_begin(struct buf *b, const struct leaf *l, const char *verb
 	put_text_unless_empty(b, "thebes", own->thebes);
 	put_flag(b, "thebes_queues", true);
 	put_flag(b, "thebes_senders", true);
+	put_flag(b, "thebes_pings", true);
 	json_put_bool(b, "headers", !conf->no_header_support);
 	json_put_u64(b, "max_payload", conf->max_payload_bytes);
 	put_flag(b, "jetstream", conf->jetstream.enabled);

@@ -129,7 +129,8 @@ struct leaf_other {
 	struct buf name, cluster, domain, account, version;
 	uint64_t payload_bytes_max; /* 0: not known */
 	bool has_headers, has_compression, has_traces, has_queue_lines, is_thebes;
-	bool marks_senders; /* each request has a mark, in both directions (thebes/auth_sender.h) */
+	bool pings_while_paused; /* it sends a PING every 5 s while it does not read */
+	bool marks_senders;      /* each request has a mark, in both directions (thebes/auth_sender.h) */
 };
 
 /* What only the handshake needs. */
@@ -171,8 +172,9 @@ struct leaf {
 	struct leaf_opening opening;
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of leaf_subs_drop */
 	struct {
-		uint64_t sent_ns, input_ns;
-		int64_t unanswered;
+		uint64_t due_ns, input_ns;
+		int64_t unanswered, unaccepted;   /* intervals without a sign of life; without an ack of TCP */
+		uint64_t sent_msgs, handled_msgs; /* traffic.out_msgs at the last PING; at the last answered one */
 	} ping;
 	/* from the login on */
 	struct auth_session session;
@@ -199,7 +201,7 @@ struct leaf {
 	size_t pick_at;       /* 1 + index of its first pick for the innermost message; 0: none */
 	struct leaf_traffic traffic;
 	struct round_trip round_trip;
-	uint64_t lost_msgs; /* leaf_count_slow */
+	uint64_t lost_msgs; /* leaf_count_loss */
 	uint64_t denial_logged_ns;
 };
 /* Returns a leaf whose conn is still to be opened, with leaf_conn_ops. */
@@ -210,6 +212,7 @@ void leaf_enter(struct leaf *l, enum leaf_state to); /* the only function that c
 void leaf_bind(struct leaf *l, struct account *account);
 void leaf_apply_limits(struct leaf *l);
 void leaf_count_slow(struct leaf *l); /* before it is closed for its pending output */
+void leaf_count_loss(struct leaf *l); /* before it is closed with pending output */
 /* Ends the handshake: the session is open. */
 void leaf_open(struct leaf *l);
 /* Closes the connection, with a static reason. Not for the callback of an interest_watch. */

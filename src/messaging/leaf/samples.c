@@ -61,6 +61,11 @@ void leafs_each_link(const struct leafs *s, link_sample_fn *each, void *arg)
 void leaf_count_slow(struct leaf *l)
 {
 	l->leafs->stats.slow_count++;
+	leaf_count_loss(l);
+}
+
+void leaf_count_loss(struct leaf *l)
+{
 	/* A region repeats its requests. */
 	if (!l->is_private) l->lost_msgs = conn_estimate_lost_msgs(&l->conn, l->traffic.out_msgs);
 }

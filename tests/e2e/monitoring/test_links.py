@@ -128,6 +128,7 @@ class Pair:
             near = mesh.cluster("near", gateway=f'{listing(far)}\n{PINGS}', config=config)
             self.sender = near[0]
             joined(near, far)
+        self.label = f"127.0.0.1:{self.cable.port}" if kind == "leaf" else self.peer
         self.subscriber = Client(self.receiver.port, reply=b"flood")
         self.has_message = False
         threading.Thread(target=self.read, daemon=True).start()
@@ -139,7 +140,7 @@ class Pair:
                 self.has_message |= b"MSG flood" in piece
 
     def metric(self, name):
-        return Scrape(self.sender).value(f"thebes_link_{name}", peer=self.peer)
+        return Scrape(self.sender).value(f"thebes_link_{name}", peer=self.label)
 
 
 @pytest.mark.bulk
@@ -192,6 +193,7 @@ def test_every_view_has_the_routes_and_a_restart_is_no_trouble(make_server):
     status = json.loads(run(three[0], "cluster", "status", "--json")[1].splitlines()[0])
     for rows in links(three[0]), status["links"], Web(three[1]).get("cluster/links").json["links"]:
         assert sorted((row["node"], row["peer"]) for row in rows) == pairs
+    assert (status["links_total"], status["links_missing"]) == (6, [])
     text = run(three[0], "cluster", "status")[1]
     assert sorted(tuple(line.split()[1:3]) for line in text.splitlines() if line.startswith("route ")) == pairs
     metrics = Scrape(three[0])
@@ -244,12 +246,24 @@ def test_users_see_the_leaf_connections_of_their_account_and_series_are_bounded(
     assert metrics.value("thebes_omitted_links") == 1
 
 
+def test_the_status_lists_only_some_healthy_spokes(make_server):
+    hub = Sites(make_server).hub(domain="hub")
+    with contextlib.ExitStack() as stack:
+        for i in range(25):
+            spoke = stack.enter_context(socket.create_connection(("127.0.0.1", hub.leaf_port)))
+            spoke.sendall(b'CONNECT {"name":"shop-%d"}\r\n' % i)
+        until(lambda: len(links(hub)) == 25, "all spokes")
+        text = run(hub, "cluster", "status")[1]
+    assert text.count(" shop-") == 20 and "and 5 more: see `thebes cluster links`" in text
+
+
 @pytest.mark.bulk
 async def test_the_link_of_a_region_is_shown_at_both_ends_and_named_when_it_is_down(make_server, connect):
     east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
     await west.follow(east)
-    for region, peer in (east, "west"), (west, "east"):
-        assert Scrape(region.server).value("thebes_link_up", kind="region", peer=peer) == 1
+    assert Scrape(east.server).value("thebes_link_up", kind="region", peer="west") == 1
+    (labels, is_up), = Scrape(west.server).find("thebes_link_up")
+    assert is_up == 1 and labels["peer"] == labels["address"]
     east.server.kill()
     assert "node west has no link to server east" in finding(west.server, "region_cut_off")["summary"]
-    assert Scrape(west.server).value("thebes_link_up", kind="region", peer="east") == 0
+    assert Scrape(west.server).value("thebes_link_up", kind="region", peer=labels["peer"]) == 0

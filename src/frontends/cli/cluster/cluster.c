@@ -114,14 +114,15 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 	json_t *cluster = json_object_get(answer, "cluster");
 	struct api_failure ignored; /* of an earlier version, or for a user without that permission */
 	json_t *links = api_try(conn, o, NULL, &ignored, "THEBES.CLUSTER.LINKS");
-	if (links) (void)json_object_set(cluster, "links", json_object_get(links, "links"));
+	if (links) {
+		(void)json_object_set(cluster, "links", json_object_get(links, "links"));
+		(void)json_object_set(cluster, "links_total", json_object_get(links, "total"));
+		(void)json_object_set(cluster, "links_missing", json_object_get(links, "missing"));
+	}
 
 	bool is_healthy = nodes_show(o, cluster), has_leader = *json_get_text(cluster, "leader") != '\0';
 	bool is_system = json_get_flag(answer, "system_account");
-	if (!o->json && json_array_size(json_object_get(links, "links"))) {
-		(void)putchar('\n');
-		link_show_list(o, links);
-	}
+	if (!o->json) link_show_summary(o, links);
 	json_decref(links);
 	if (!o->json) upgrade_show(json_object_get(answer, "format"));
 	json_decref(answer);

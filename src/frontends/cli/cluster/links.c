@@ -3,6 +3,7 @@
 #include "forward.h"
 
 #define LINK_COLUMNS "%-8s %-16s %-24s %-10s %10s %10s %8s%s"
+enum { SUMMARY_HEALTHY_SPOKES_MAX = 20 };
 
 static void link_print_bytes(struct buf *b, json_int_t bytes)
 {
@@ -34,17 +35,50 @@ static void link_show(const json_t *row)
 	buf_deinit(&rest);
 }
 
-void link_show_list(const struct options *o, json_t *list)
+static bool link_is_healthy_spoke(const json_t *row)
+{
+	return json_field_is(row, "kind", "leaf") && json_field_is(row, "state", "ok") &&
+	       !json_get_field(row, "address");
+}
+
+/* Returns the number of links that it leaves out. */
+static json_int_t link_show_table(const json_t *list, size_t healthy_spokes_max)
 {
 	const json_t *rows = json_object_get(list, "links");
-	const json_int_t left_out = json_get_number(list, "total") - (json_int_t)json_array_size(rows);
+	json_int_t left_out = json_get_number(list, "total");
+	size_t healthy_spokes = 0;
+	output_line(LINK_COLUMNS, "LINK", "FROM", "TO", "STATE", "ROUND TRIP", "BACKLOG", "DROPPED", "");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const json_t *row = json_array_get(rows, i);
+		if (link_is_healthy_spoke(row) && healthy_spokes++ >= healthy_spokes_max) continue;
+		link_show(row);
+		left_out--;
+	}
+	return left_out;
+}
+
+void link_show_list(const struct options *o, json_t *list)
+{
 	(void)o;
-	if (json_array_size(rows) == 0) {
+	if (json_array_size(json_object_get(list, "links")) == 0) {
 		output_line("there are no links to other servers");
 		return;
 	}
 
-	output_line(LINK_COLUMNS, "LINK", "FROM", "TO", "STATE", "ROUND TRIP", "BACKLOG", "DROPPED", "");
-	for (size_t i = 0; i < json_array_size(rows); i++) link_show(json_array_get(rows, i));
+	const json_int_t left_out = link_show_table(list, SIZE_MAX);
 	if (left_out > 0) output_line("and %lld more; those in trouble are listed first", left_out);
+}
+
+void link_show_summary(const struct options *o, json_t *list)
+{
+	const json_t *missing = json_object_get(list, "missing");
+	if (json_array_size(json_object_get(list, "links"))) {
+		(void)putchar('\n');
+		const json_int_t left_out = link_show_table(list, SUMMARY_HEALTHY_SPOKES_MAX);
+		if (left_out > 0) output_line("and %lld more: see `thebes cluster links`", left_out);
+	}
+
+	for (size_t i = 0; i < json_array_size(missing); i++)
+		cli_warn(o, "the links of node %s are missing: it has not answered",
+			json_string_value(json_array_get(missing, i)));
 }

@@ -231,6 +231,9 @@ static bool stream_has_holes(json_t *info)
 bool move_reconcile(struct move *m)
 {
 	if (move_retains(m, "workqueue")) return true; /* copying takes the messages out of the old one */
+	if (!move_read(m)) return false;
+	if (!m->here) return move_fail(m, "its mirror was removed");
+
 	uint64_t first = state_number(m->old, "first_seq"), last = state_number(m->here, "last_seq");
 	if (state_number(m->old, "messages") == 0) first = state_number(m->old, "last_seq") + 1;
 	first = u64_min(first, last + 1);

@@ -295,6 +295,7 @@ static bool checkup_parse(struct checkup *k, const json_t *params, struct report
 	buf_append_slice(&k->account, json_get_slice(params, "account"));
 	buf_append_slice(&k->station, json_get_slice(params, "station"));
 	return report_flag(params, "values", &k->has_values, out) &&
+	       report_flag(params, "hide_peers", &k->hides_peers, out) &&
 	       report_number(params, "stuck_after", &k->stuck_after_ns, out) &&
 	       (!json_object_get(params, "findings") || report_flag(params, "findings", &k->has_findings, out)) &&
 	       (!json_object_get(params, "lag_min") || report_number(params, "lag_min", &k->lag_min, out));

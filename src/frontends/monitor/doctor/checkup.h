@@ -31,6 +31,7 @@ struct checkup {
 	uint64_t stuck_after_ns;     /* 0: the default */
 	uint64_t lag_min;
 	bool has_findings, has_values;
+	bool hides_peers;                        /* findings that every user sees name no server of another region */
 	const struct checkup_observer *observer; /* borrowed; may be NULL */
 	void *observer_arg;
 	/* results: the beginnings of JSON arrays */

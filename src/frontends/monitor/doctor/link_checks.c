@@ -42,6 +42,7 @@ static void link_finding_add(struct checkup *k, struct finding *f, const struct 
 	buf_printf(&part, "%s/", link_type_name(l->kind));
 	if (l->account.n) buf_printf(&part, "%.*s/", SLICE_FMT(buf_slice(&l->account)));
 	buf_append_slice(&part, buf_slice(l->address.n ? &l->address : &l->peer));
+	if (l->remote_index) buf_printf(&part, "/%zu", l->remote_index);
 	f->part = buf_str(&part);
 	link_put_details(f, l, buf_slice(&l->peer));
 	checkup_add(k, f);
@@ -228,7 +229,7 @@ void finding_print_region_link(struct finding *f, const struct checkup *k)
 		if (l->kind != LINK_TYPE_REGION || !l->is_down || !slice_eq(f->account, buf_slice(&l->account)))
 			continue;
 		buf_printf(&f->summary, ": node %s has no link to ", k->walk.monitor->server_name);
-		if (l->was_up)
+		if (l->was_up && !k->hides_peers)
 			buf_printf(&f->summary, "server %.*s", SLICE_FMT(buf_slice(&l->peer)));
 		else
 			buf_append_str(&f->summary, "it");

@@ -43,7 +43,8 @@ json_t *report_links(const struct monitor *m, const json_t *params, struct repor
 
 	const struct link_watch *links = monitor_links(m);
 	json_t *o = report_head(m), *list = json_array();
-	for (unsigned rank = 0; rank < LINK_RANKS; rank++) {
+	const unsigned rank_count = has_all || account.n ? LINK_RANKS : 1;
+	for (unsigned rank = 0; rank < rank_count; rank++) {
 		for (const struct list *at = NULL; (l = link_watch_next(links, &at)) != NULL;) {
 			const bool is_own = account.n && slice_eq(account, buf_slice(&l->account));
 			if (link_rank(l) != rank || !(has_all || is_own || l->kind == LINK_TYPE_ROUTE)) continue;

@@ -3,10 +3,14 @@
 #include "thebes/monitor.h"
 #include "watch.h"
 
+#define PASS_REUSED_NS MILLIS(250)
+enum { CHEAP_PASS_LINKS_MAX = 100 };
+
 struct link_sampler {
 	struct monitor *monitor; /* borrowed */
 	struct link_watch watch;
 	struct io_timer timer;
+	uint64_t pass_ns; /* of the last pass */
 };
 
 /* Routes do not know which nodes are missing, nor that an open route leads to a silent one. */
@@ -25,7 +29,8 @@ static void sampler_add_missing_members(struct link_watch *w, const struct monit
 static void sampler_run(struct link_sampler *s, bool is_tick)
 {
 	const struct monitor *m = s->monitor;
-	link_watch_begin(&s->watch, io_now_ns(m->io));
+	s->pass_ns = io_now_ns(m->io);
+	link_watch_begin(&s->watch, s->pass_ns);
 	if (m->cluster) cluster_each_link(m->cluster, link_watch_add, &s->watch);
 	if (m->store.api && m->store.membership) sampler_add_missing_members(&s->watch, &m->store);
 	gateways_each_link(m->gateways, link_watch_add, &s->watch);
@@ -65,8 +70,10 @@ void monitor_links_free(struct monitor *m)
 
 const struct link_watch *monitor_links(const struct monitor *m)
 {
-	sampler_run(m->links, false);
-	return &m->links->watch;
+	struct link_sampler *s = m->links;
+	const bool is_cheap = s->watch.by_key.count <= CHEAP_PASS_LINKS_MAX;
+	if (is_cheap || io_now_ns(m->io) - s->pass_ns >= PASS_REUSED_NS) sampler_run(s, false);
+	return &s->watch;
 }
 
 void monitor_links_on_leaf_closed(const struct monitor *m, const struct leaf *l)

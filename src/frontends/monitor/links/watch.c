@@ -106,6 +106,7 @@ static struct link_record *link_record_get(struct link_watch *w, const struct li
 {
 	buf_clear(&w->key);
 	buf_append_byte(&w->key, (uint8_t)s->kind);
+	buf_append(&w->key, &s->remote_index, sizeof s->remote_index);
 	link_name_append(&w->key, s->account);
 	buf_append_byte(&w->key, s->address.n > 0);
 	link_name_append(&w->key, s->address.n ? s->address : s->peer);
@@ -114,6 +115,7 @@ static struct link_record *link_record_get(struct link_watch *w, const struct li
 
 	r = NEW(struct link_record);
 	r->status.kind = s->kind;
+	r->status.remote_index = s->remote_index;
 	r->seen_ns = w->now_ns;
 	link_name_set(&r->status.account, s->account);
 	link_name_set(&r->status.address, s->address);
@@ -150,7 +152,6 @@ void link_watch_add(void *watch, const struct link_sample *s)
 	if (r->pass != w->pass) link_record_begin_pass(r);
 	r->pass = w->pass;
 	r->seen_ns = w->now_ns;
-	l->remote_index = s->remote_index;
 	l->is_discovered = s->is_discovered;
 	if (s->address.n && s->peer.n) link_name_set(&l->peer, s->peer);
 	if (s->carrier.n) link_name_set(&l->carrier, s->carrier);
@@ -288,6 +289,19 @@ static void link_judge(struct link_record *r, uint64_t now_ns, bool is_tick)
 	l->saturated_ns = l->is_saturated ? now_ns - r->delayed_since_ns : 0;
 }
 
+/* Frees up to `count` absent links, oldest first, whose state is at most `worst`. Returns the rest of `count`. */
+static size_t link_watch_evict(struct link_watch *w, size_t count, enum link_state worst)
+{
+	LIST_EACH_SAFE (at, &w->all) {
+		struct link_record *r = CONTAINER_OF(at, struct link_record, link);
+		if (count == 0) break;
+		if (!r->status.is_absent || link_state(&r->status) > worst) continue;
+		link_record_free(w, r);
+		count--;
+	}
+	return count;
+}
+
 void link_watch_end(struct link_watch *w, bool is_tick)
 {
 	size_t absent_count = 0;
@@ -296,10 +310,14 @@ void link_watch_end(struct link_watch *w, bool is_tick)
 		r->status.is_absent = r->pass != w->pass;
 		if (r->status.is_absent) link_record_begin_pass(r);
 		link_judge(r, w->now_ns, is_tick);
-		if (r->status.is_absent &&
-			(w->now_ns - r->seen_ns >= LINK_MEMORY_NS || ++absent_count > LINKS_ABSENT_MAX))
+		if (r->status.is_absent && w->now_ns - r->seen_ns >= LINK_MEMORY_NS)
 			link_record_free(w, r);
+		else
+			absent_count += r->status.is_absent;
 	}
+
+	if (absent_count <= LINKS_ABSENT_MAX) return;
+	(void)link_watch_evict(w, link_watch_evict(w, absent_count - LINKS_ABSENT_MAX, LINK_OK), LINK_DOWN);
 }
 
 const struct link_status *link_watch_next(const struct link_watch *w, const struct list **at)

@@ -65,7 +65,7 @@ struct leaf;
 void monitor_links_open(struct monitor *m);
 void monitor_links_close(struct monitor *m); /* stops the ticks */
 void monitor_links_free(struct monitor *m);
-/* Runs a pass. Returns the links, borrowed until the end of the turn. */
+/* Runs a pass, unless there are many links and the last one is recent. Returns the links, borrowed until the end of the turn. */
 const struct link_watch *monitor_links(const struct monitor *m);
 void monitor_links_on_leaf_closed(const struct monitor *m, const struct leaf *l);
 

@@ -164,6 +164,18 @@ static void scrape_add_accounts(struct scrape *s, struct stations *stations)
 	}
 }
 
+/* Any node of a cluster may answer at an address. Its name would begin a new series, and hide the losses of the old. */
+static void labels_of_link(struct buf *labels, const struct link_status *l)
+{
+	char index[U64_TEXT_MAX + 1];
+	LABEL(labels, "kind", slice_of_str(link_type_name(l->kind)));
+	LABEL(labels, "peer", buf_slice(l->address.n ? &l->address : &l->peer));
+	LABEL(labels, "account", buf_slice(&l->account));
+	LABEL(labels, "address", buf_slice(&l->address));
+	if (l->kind == LINK_TYPE_LEAF && l->address.n)
+		LABEL(labels, "remote", slice_of(index, u64_text(index, l->remote_index)));
+}
+
 static void scrape_add_links(struct scrape *s, const struct link_watch *links)
 {
 	struct series_table *t = &s->tables[SERIES_LINK];
@@ -176,10 +188,7 @@ static void scrape_add_links(struct scrape *s, const struct link_watch *links)
 			s->totals.omitted_links++;
 			continue;
 		}
-		LABEL(&t->labels, "kind", slice_of_str(link_type_name(v.link->kind)));
-		LABEL(&t->labels, "peer", buf_slice(&v.link->peer));
-		LABEL(&t->labels, "account", buf_slice(&v.link->account));
-		LABEL(&t->labels, "address", buf_slice(&v.link->address));
+		labels_of_link(&t->labels, v.link);
 		series_table_add(t, SERIES_LINK, &v);
 	}
 }

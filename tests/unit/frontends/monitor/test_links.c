@@ -158,19 +158,43 @@ static void reconnects_are_flapping_unless_the_other_side_restarts(void **state)
 	}
 }
 
-static void links_that_have_left_are_bounded(void **state)
+static void links_that_have_left_are_bounded_and_those_in_trouble_stay(void **state)
 {
 	struct link_watch w;
+	size_t dropping_count = 0;
+	const struct link_status *l;
 	(void)state;
 	link_watch_init(&w, 1);
 	for (uint64_t i = 0; i < LINKS_ABSENT_MAX + 100; i++) {
 		char name[U64_TEXT_MAX + 1];
 		link_watch_begin(&w, SECONDS(1));
-		link_watch_add(&w,
-			&(struct link_sample) { .kind = LINK_TYPE_LEAF, .peer = slice_of(name, u64_text(name, i)) });
+		link_watch_add(&w, &(struct link_sample) { .kind = LINK_TYPE_LEAF,
+					   .peer = slice_of(name, u64_text(name, i)),
+					   .dropped_msgs = i == 0 || i == LINKS_ABSENT_MAX + 50 });
 		link_watch_end(&w, false);
 	}
 	assert_int_equal(w.by_key.count, LINKS_ABSENT_MAX + 1);
+	for (const struct list *at = NULL; (l = link_watch_next(&w, &at)) != NULL;) dropping_count += l->is_dropping;
+	assert_int_equal(dropping_count, 2);
+	link_watch_deinit(&w);
+}
+
+static void remotes_with_the_same_address_are_two_links(void **state)
+{
+	struct link_watch w;
+	const struct list *at = NULL;
+	(void)state;
+	link_watch_init(&w, 1);
+	link_watch_begin(&w, SECONDS(1));
+	for (size_t i = 0; i < 2; i++)
+		link_watch_add(&w, &(struct link_sample) { .kind = LINK_TYPE_LEAF,
+					   .address = SLICE("hub:7422"),
+					   .remote_index = i,
+					   .is_down = i == 1 });
+	link_watch_end(&w, false);
+
+	assert_int_equal(link_state(link_watch_next(&w, &at)), LINK_OK);
+	assert_int_equal(link_state(link_watch_next(&w, &at)), LINK_DOWN);
 	link_watch_deinit(&w);
 }
 
@@ -201,7 +225,8 @@ int main(void)
 		cmocka_unit_test(drops_outlive_their_connection_and_are_shown_for_a_minute),
 		cmocka_unit_test(a_spoke_that_has_left_is_listed_only_for_its_loss),
 		cmocka_unit_test(reconnects_are_flapping_unless_the_other_side_restarts),
-		cmocka_unit_test(links_that_have_left_are_bounded),
+		cmocka_unit_test(links_that_have_left_are_bounded_and_those_in_trouble_stay),
+		cmocka_unit_test(remotes_with_the_same_address_are_two_links),
 		cmocka_unit_test(a_round_trip_is_measured_while_further_pings_wait),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -239,7 +239,10 @@ struct conf_leaf {
 	const char *min_version;
 	bool no_advertise, is_isolated;
 	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns, ping_interval_ns;
-	int64_t ping_max; /* derived from the top-level one */
+	struct {
+		uint64_t interval_ns;
+		int64_t max;
+	} pings; /* in effect: from ping_interval_ns and the top-level settings */
 };
 
 /* Another cluster that the gateway map lists. */

@@ -46,13 +46,14 @@ static void zero_is_default(struct conf_read *r, const char *name)
 static void derive_leaf_pings(struct conf_read *r, bool has_top_interval)
 {
 	struct conf *c = r->conf;
-	c->leaf.ping_max = c->ping_max;
+	c->leaf.pings.interval_ns = c->leaf.ping_interval_ns;
+	c->leaf.pings.max = c->ping_max;
 	if (is_set(r, SECTION_LEAFNODES, "ping_interval")) return;
 
 	if (has_top_interval)
-		c->leaf.ping_interval_ns = c->ping_interval_ns;
+		c->leaf.pings.interval_ns = c->ping_interval_ns;
 	else if (c->ping_max < 2)
-		c->leaf.ping_max = 2; /* one interval can pass between two PINGs of a side that does not read */
+		c->leaf.pings.max = 2; /* one interval can pass between two PINGs of a side that does not read */
 }
 
 static void check_network(struct conf_read *r)

@@ -252,7 +252,7 @@ static bool leaf_may_be_reading(const struct leaf *l)
 	const uint64_t silent_ns = io_now_ns(l->leafs->io) - l->ping.input_ns;
 	if (l->other.pings_while_paused || l->is_private || l->traffic.out_msgs == l->ping.handled_msgs) return false;
 	if (silent_ns / conf->ping_interval_ns >= (uint64_t)conf->ping_max) return false;
-	return l->other.is_thebes || l->ping.unaccepted <= conf->leaf.ping_max;
+	return l->other.is_thebes || l->ping.unaccepted <= conf->leaf.pings.max;
 }
 
 /* Ends an interval. Returns false if too many have passed without a sign of life. */
@@ -263,7 +263,7 @@ static bool leaf_check_life(struct leaf *l)
 	if (conn_check_life(&l->conn) || quota_gate_slowed_by(l->gate)) l->ping.unanswered = l->ping.unaccepted = 0;
 	if (l->conn.accepted_bytes > accepted_bytes) l->ping.unaccepted = 0;
 	l->ping.unaccepted++;
-	return ++l->ping.unanswered <= leafs_conf(l->leafs)->ping_max || leaf_may_be_reading(l);
+	return ++l->ping.unanswered <= leafs_conf(l->leafs)->pings.max || leaf_may_be_reading(l);
 }
 
 static void leaf_close_stale(struct leaf *l)
@@ -284,7 +284,7 @@ static void leaf_ping(struct leaf *l)
 		return;
 	}
 
-	if (is_due) l->ping.due_ns = now_ns + leafs_conf(l->leafs)->ping_interval_ns;
+	if (is_due) l->ping.due_ns = now_ns + leafs_conf(l->leafs)->pings.interval_ns;
 	if (is_due || l->conn.paused || quota_gate_slowed_by(l->gate)) leaf_send_ping(l);
 	io_timer_start(l->leafs->io, &l->timer, u64_min(l->ping.due_ns - now_ns, PING_WHILE_PAUSED_NS));
 }
@@ -504,7 +504,7 @@ void leaf_open(struct leaf *l)
 			"reaches "
 			"those of the other: give each a jetstream.domain of its own",
 			domain);
-	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, leafs_conf(s)->ping_interval_ns));
+	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, leafs_conf(s)->pings.interval_ns));
 	announce_begin(l);
 	leaf_report(l, LEAF_EVENT_CONNECTED);
 }

@@ -247,12 +247,16 @@ def test_users_see_the_leaf_connections_of_their_account_and_series_are_bounded(
 
 
 def test_the_status_lists_only_some_healthy_spokes(make_server):
-    hub = Sites(make_server).hub(domain="hub")
+    three, port = Nodes(make_server), free_port()
+    for i, more in enumerate([f'leafnodes {{ listen: "127.0.0.1:{port}" }}', "", ""]):
+        three.nodes.append(make_server(jetstream=True, config=f"{three.text(i)}\n{more}"))
+    three.ready()
+    hub = three[0]
     with contextlib.ExitStack() as stack:
         for i in range(25):
-            spoke = stack.enter_context(socket.create_connection(("127.0.0.1", hub.leaf_port)))
+            spoke = stack.enter_context(socket.create_connection(("127.0.0.1", port)))
             spoke.sendall(b'CONNECT {"name":"shop-%d"}\r\n' % i)
-        until(lambda: len(links(hub)) == 25, "all spokes")
+        until(lambda: len(links(hub)) == 6 + 25, "all spokes")
         text = run(hub, "cluster", "status")[1]
     assert text.count(" shop-") == 20 and "and 5 more: see `thebes cluster links`" in text
 

@@ -38,6 +38,7 @@ async def test_a_copy_that_is_cut_off_shows_in_the_doctor_the_timeline_and_its_g
     assert "stale" in good(west.run("group", "ls"))
     assert [finding["check"] for finding in (await shown("group", "info", "orders", "reports"))[0]["findings"]] == ["copy_stale"]
     await eventually(events, lambda kinds: kinds == ["problem"], "the event", pause=0.2)
+    assert "server east" not in json.dumps(await shown("history", "events"))  # every user sees this event
 
     east.server.start()
     await west.status(lambda status: status["up_to_date"])

@@ -138,6 +138,7 @@ static json_t *recorder_begin_checkup(const struct monitor *m, const json_t *par
 	struct checkup *k = CONTAINER_OF(out->rest, struct checkup, rest);
 	k->observer = &recorder_observer;
 	k->observer_arg = m->recorder;
+	k->hides_peers = true;
 	return NULL;
 }
 

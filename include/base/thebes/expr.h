@@ -74,6 +74,8 @@ void expr_input_free(struct expr_input *in); /* accepts NULL */
 /* Borrows the slices until the next call, and renews the budget. `header` is a whole block, or empty. */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
 void expr_input_take_texts_as_arrays(struct expr_input *in); /* from now on ANY and ALL take a text as one item */
+/* Whether edits set a header in the given spelling instead of that of own_headers.h; for the following messages too. */
+void expr_input_keep_header_names(struct expr_input *in, bool keeps);
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
 /* After expr_input_set: copies the hints of a payload that is JSON (thebes/json_hints.h). */
 void expr_input_set_hints(struct expr_input *in, struct slice hints);
@@ -111,6 +113,8 @@ uint64_t expr_input_work(const struct expr_input *in);
 const char *expr_input_problem(const struct expr_input *in);
 /* Returns that problem, or else why an operand of the wrong type has counted as NULL; else NULL. Static memory. */
 const char *expr_input_warning(const struct expr_input *in);
+/* Returns true if an evaluation since expr_input_set has found a header only in its other spelling (header_get_stored). */
+bool expr_input_has_read_alias(const struct expr_input *in);
 
 enum expr_truth { EXPR_FALSE, EXPR_TRUE, EXPR_UNKNOWN };
 /* Only EXPR_TRUE is a match. After a failure *truth is EXPR_UNKNOWN. */

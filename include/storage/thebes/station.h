@@ -105,6 +105,7 @@ struct stations {
 	struct put_back put_back;          /* stations_set_put_back */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
 	uint64_t change_count;             /* stations that have opened or closed, or applied a configuration */
+	unsigned format_level;             /* in the last turn; 0 before the first */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
 	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */

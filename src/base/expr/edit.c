@@ -252,13 +252,14 @@ static struct slice editor_print_bare(struct editor *ed, struct expr_value v)
 static bool editor_edit_header(struct editor *ed, struct slice name, struct expr_value v)
 {
 	struct slice block = ed->out->header, key, value;
+	const struct slice normal = ed->in->keeps_header_names ? name : header_name_normal(name);
 	if (!input_spend(ed->in, SCAN_WORK * (uint64_t)block.n)) return false;
 	if (v.type == TYPE_NULL && !header_get_stored(block, name).p) return true;
 	if (block.n && !header_is_valid(block)) return editor_fail(ed, "the headers are malformed");
 	struct buf *next = spare_of(ed->in->headers, block);
 	size_t copied = 0, count = v.type != TYPE_NULL;
 	for (size_t at = 0; header_next(block, &at, &key, &value);) {
-		bool is_named = slice_eq(key, name) || slice_eq(key, header_name_normal(name));
+		bool is_named = slice_eq(key, name) || slice_eq(key, normal);
 		count += !is_named;
 		if (!is_named) continue;
 		buf_append(next, block.p + copied, (size_t)(key.p - block.p) - copied);
@@ -266,7 +267,7 @@ static bool editor_edit_header(struct editor *ed, struct slice name, struct expr
 	}
 	buf_append_slice(next, slice_from(block, copied));
 	if (block.n == 0) header_start(next, 0, NULL);
-	if (v.type != TYPE_NULL && !header_append(next, header_name_normal(name), editor_print_bare(ed, v)))
+	if (v.type != TYPE_NULL && !header_append(next, normal, editor_print_bare(ed, v)))
 		return editor_fail(ed, "the value of a header has a line break");
 	ed->out->header = count ? buf_slice(next) : SLICE_NULL;
 	return true;

@@ -151,7 +151,11 @@ static struct expr_value eval_lookup(const struct expr_node *n, struct expr_inpu
 static struct expr_value eval_header(const struct expr_node *n, struct expr_input *in)
 {
 	if (in->header.n == 0 || !input_spend(in, 2 * (uint64_t)in->header.n)) return VALUE_NULL;
-	struct slice value = header_get_stored(in->header, n->value.text);
+	struct slice value = header_get(in->header, n->value.text);
+	if (!value.p && own_header_find(n->value.text)) {
+		value = header_get_stored(in->header, n->value.text);
+		in->has_read_alias |= value.p != NULL;
+	}
 	return value.p ? value_of_text(TYPE_UNTYPED, value) : VALUE_NULL;
 }
 

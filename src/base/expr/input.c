@@ -47,6 +47,9 @@ void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect) { 
 
 enum expr_dialect expr_input_dialect(const struct expr_input *in) { return in->dialect; }
 
+void expr_input_keep_header_names(struct expr_input *in, bool keeps) { in->keeps_header_names = keeps; }
+bool expr_input_has_read_alias(const struct expr_input *in) { return in->has_read_alias; }
+
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload)
 {
 	in->subject = subject;
@@ -54,6 +57,7 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->payload = payload;
 	in->budget.left = EXPR_WORK_MAX;
 	in->problem = in->failure = in->mismatch = NULL;
+	in->has_read_alias = false;
 	buf_clear(&in->hints);
 	in->stored_ns = 0;
 	input_forget_lookups(in);

@@ -44,6 +44,7 @@ struct flow_context {
 	bool is_waiting;           /* for the timer */
 	struct buf problem;        /* why the routing cannot go on; the batch has to be reset */
 	/* private */
+	bool keeps_header_names; /* below NORMAL_HEADERS_FORMAT_LEVEL */
 	unsigned needs, schema_wait_count;
 	struct slice bound; /* the stream of `source`, during one flow_batch_route */
 	struct expr_source source;

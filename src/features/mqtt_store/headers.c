@@ -31,7 +31,7 @@ void mqtt_header_print(struct buf *to, struct slice forwarded, unsigned qos, int
 		if (name.n) (void)header_append(to, name, buf_slice(&encoded));
 		if (p.id == MQTT_PROPERTY_USER && header_is_for_devices(p.name) &&
 			!slice_eq_nocase(p.name, SLICE(DELAYED_HEADER)))
-			(void)header_append(to, header_name_normal(p.name), p.value);
+			(void)header_append(to, p.name, p.value);
 	}
 	buf_deinit(&encoded);
 }

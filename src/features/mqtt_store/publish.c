@@ -5,6 +5,7 @@
 #include "leader.h"
 
 #include "thebes/auth_principal.h"
+#include "thebes/own_headers.h"
 #include "thebes/station_inbox.h"
 
 /* A session with several matching subscriptions gets one copy. */
@@ -124,6 +125,12 @@ void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const stru
 	const uint64_t left_ms = record->time_ms - u64_min(record->time_ms, mqtt_now_ms(l));
 	mqtt_header_print(to, record->properties, (unsigned)record->qos,
 		record->time_ms ? (int64_t)((left_ms + 999) / 1000) : -1);
+
+	struct buf normal = { 0 };
+	const unsigned level = log_identity(l->stores->stations->groups->log)->format_level;
+	if (to->n == 0 || header_normalize(buf_slice(to), level, &normal).p == to->p) return;
+	buf_deinit(to);
+	*to = normal;
 }
 
 void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m)

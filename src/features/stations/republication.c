@@ -11,8 +11,7 @@
 static bool republication_omits(struct slice key)
 {
 	const struct own_header *own = own_header_find(key);
-	return (own && own->is_timing) || slice_eq(key, SLICE(DELAYED_HEADER)) ||
-	       slice_eq(key, SLICE("Nats-Stream-Source"));
+	return (own && own->is_timing) || slice_eq(key, SLICE("Nats-Stream-Source"));
 }
 
 /* Follows the rules for dead letters, but a message keeps its time to live, and its id if that is given again. Returns false

@@ -241,6 +241,7 @@ struct consumer_log {
 	bool is_due;                /* write `unlogged` into a record at the end of this turn */
 	bool has_unlogged_skips;    /* the position has advanced without a delivery */
 	bool has_unlogged_coverage; /* coverage.c */
+	bool is_requeued;           /* no record was built since log_retry has refilled `unlogged` */
 	struct buf late_acks;       /* failures.c: u64 sequences whose dead letters the next record removes */
 	/* ack_lookup.c: acks that wait until the subject and size of their message are read */
 	struct list awaiting_meta, awaiting_meta_answers; /* of pending; of ack_answer */

@@ -9,6 +9,7 @@
 
 #include "thebes/consumer_cancel.h"
 #include "thebes/consumer_pending.h"
+#include "thebes/own_headers.h"
 
 enum { JOB_ROUND_LETTERS = 64, JOB_ROUND_BYTES = 4 * 1024 * 1024, JOB_RETRY_MS = 1000 };
 
@@ -79,6 +80,7 @@ static const struct {
 	{ "Nats-Marker-Reason", false, NULL },
 	{ "Nats-Batch-", true, NULL },
 	{ "Nats-Schedule", true, NULL },
+	{ DELAYED_HEADER, false, NULL },
 };
 
 /* Returns the key under which a header is published again; empty: it is left out. */

@@ -5,8 +5,9 @@ import json
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
-from support.harness import nth_seq, until
+from support.harness import binary_under_test, nth_seq, until
 from support.region_sites import Region, become_equal
+from support.releases import earlier_releases
 from support.replicas import Nodes, all_current, lead_at, request
 from support.web_client import WEB, Web
 
@@ -127,6 +128,91 @@ async def test_a_new_leader_knows_which_jobs_changed_their_group(make_server, co
     await lead_at(nc, "n1", "jobs$1")
     assert len(queue.take("video")) == 1
     assert [letter["seq"] for letter in lines(queue.run("dls", "ls", "jobs", "--json"))] == [nth_seq(1)]
+
+
+async def test_a_retrying_job_is_not_lost_when_its_group_gets_other_subjects(node, connect):
+    queue, nc = Queue.at(node).add("--subjects", "kind.*"), await connect(node)
+    queue.select("video", "video", verb="add")
+
+    async def set_subject(subject):
+        config = (await request(nc, "CONSUMER.INFO.jobs$1.workers"))["config"] | {"filter_subject": subject}
+        answer = await request(nc, "CONSUMER.CREATE.jobs$1.workers", {"stream_name": "jobs$1", "config": config})
+        assert "error" not in answer
+
+    await set_subject("kind.mail")
+    await nc.request("kind.mail", b"{}", timeout=30)
+    await pull(nc, b"-NAK 1h")
+    await set_subject("kind.sms")
+    assert queue.take("video") == []
+    until(lambda: queue.count("dead", "video") == 1, "the dead letter")
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["present", "earlier"])
+def test_a_filter_that_has_failed_has_not_run_the_job(node, is_replaced):
+    queue = Queue.at(node).add("--dead-letters", "off")
+    good(queue.run("group", "set", "jobs", "workers", "--where", "ln(payload.n) > 0"))
+    queue.select("video", "video", verb="add")
+    job = '{"n": 0, "kind": "video"}'
+    good(queue.run("produce", "jobs", job))
+    good(queue.run("produce", "jobs", '{"n": 2}'))
+    assert len(queue.take()) == 1
+    if is_replaced:
+        queue.select("workers", "mail")
+    queue.select("video", "film")
+    queue.send("film")
+    assert len(queue.take("video")) == 1
+    good(queue.run("group", "add", "jobs", "all"))
+    assert job in queue.take("all")
+
+
+def test_finished_jobs_of_a_station_that_became_a_queue_stay_finished(node, make_server, tmp_path):
+    queue = Queue.at(node)
+    good(queue.run("station", "add", "jobs", "--retention", "ack"))
+    queue.select("workers", "mail", verb="add")
+    good(queue.run("station", "set", "jobs", "--needs-group"))
+    queue.select("video", "video", verb="add")
+    queue.send("mail")
+    assert len(queue.take()) == 1
+    good(queue.run("backup", tmp_path / "backup"))
+    restored = Queue.at(make_server(jetstream=True))
+    good(restored.run("restore", tmp_path / "backup"))
+    assert restored.take("video") == [] and restored.count("dead", "video") == 0
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+async def test_an_upgrade_keeps_the_meaning_of_names_and_of_finished_jobs(make_server, connect, tmp_path, previous):
+    system = 'accounts { SYS { users: [{ user: sys, password: pw }] } }\nsystem_account: SYS\n'
+    server = make_server(jetstream=True, config=system, binary=previous)
+    queue = Queue.at(server).add()
+    good(queue.run("group", "set", "jobs", "workers", "--where", "header['thebes-key'] = 'ann'"))
+    queue.select("video", "video", verb="add")
+    good(queue.run("produce", "jobs", '{"kind": "video"}', "--key", "ann"))
+    good(queue.run("produce", "jobs", "finished", "-H", "thebes-key: ann"))
+    assert queue.take() == ["finished"]
+    queue.select("video", "film")
+
+    assert server.stop() == 0
+    server.binary = binary_under_test()
+    server.start()
+    nc = await connect(server)
+    good(queue.run("station", "add", "names"))
+
+    async def stored_name():
+        good(queue.run("produce", "names", "job", "-H", "thebes-key: ann"))
+        return list((await nc.jetstream().get_last_msg("names$1", "names$1.final")).headers)
+
+    assert await stored_name() == ["thebes-key"]
+    good(thebes("cluster", "finish-upgrade", "--server", server.url("sys", "pw"), "--timeout", "30s"))
+    good(queue.run("backup", tmp_path / "backup"))
+    assert await stored_name() == ["Thebes-Key"]
+
+    restored = Queue.at(make_server(jetstream=True))
+    good(restored.run("restore", tmp_path / "backup"))
+    for each in (queue, restored):
+        assert each.take("video") == []
+        assert [letter["seq"] for letter in until(lambda e=each: lines(e.run("dls", "ls", "jobs", "--json")),
+                                                  "the dead letter")] == [1]
 
 
 def test_late_reports_over_rest_leave_the_job_to_its_next_worker(node):

@@ -67,6 +67,24 @@ async def test_a_batch_over_nats_treats_both_spellings_alike(node, connect):
     assert (await request(nc, "STREAM.INFO.S"))["state"]["messages"] == 0
 
 
+async def test_the_copy_of_a_dead_letter_is_no_fired_job(node, run, connect):
+    good(run("station", "add", "jobs", "--queue"))
+    good(run("station", "add", "failed"))
+    good(run("produce", "jobs", "job", "--delay", "1ms"))
+    nc = await connect(node)
+    job = await nc.request("$JS.API.CONSUMER.MSG.NEXT.jobs$1.workers", b"1", timeout=30, old_style=True)
+    assert "Thebes-Delayed" in job.headers
+    await nc.request(job.reply, b"+TERM", timeout=30)
+    good(run("dls", "copy", "jobs", "failed", lines(run("dls", "ls", "jobs", "--json"))[0]["id"]))
+    assert "Thebes-Delayed" not in ((await nc.jetstream().get_last_msg("failed$1", "failed$1.final")).headers or {})
+
+
+def test_a_recurring_job_stores_days_as_hours(run):
+    good(run("station", "add", "jobs", "--queue"))
+    good(run("schedule", "add", "jobs", "report", "job", "--cron", "@every 3d"))
+    assert "@every 72h0m0s" in good(run("schedule", "ls", "jobs", "--json"))
+
+
 def test_a_flow_sets_a_name_in_any_case(run):
     for name in ("events", "jobs"):
         good(run("station", "add", name))
@@ -103,7 +121,8 @@ async def test_days_work_in_every_duration(make_server, connect):
     where = "truncate_time(stored_time, '3d') IS NOT NULL"
     group = {"durable_name": "C", "ack_policy": "explicit",
              "metadata": {"thebes.retry_delay": "1ms,3d", "thebes.where": where}}
-    assert "error" not in await request(nc, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": group})
+    created = await request(nc, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": group})
+    assert created["config"]["metadata"]["thebes.retry_delay"] == "1ms,72h0m0s"
     assert (await publish(nc, "s.a", {"Nats-TTL": "3d"}))["seq"] == nth_seq(1)
     job = await nc.request("$JS.API.CONSUMER.MSG.NEXT.S.C", b"1", timeout=30, old_style=True)
     assert job.headers == {"Nats-TTL": "72h0m0s"}

@@ -21,7 +21,7 @@ static bool add_header(const struct options *o, struct buf *to, const char *text
 	struct slice value = slice_of_str(colon ? colon + 1 : "");
 	while (value.n && value.p[0] == ' ') value = slice_from(value, 1);
 	if (!to->n) header_start(to, 0, NULL);
-	if (colon && header_append(to, header_name_normal(slice_of(text, (size_t)(colon - text))), value)) return true;
+	if (colon && header_append(to, slice_of(text, (size_t)(colon - text)), value)) return true;
 	(void)cli_usage_error(o, "--header must be KEY:VALUE, not \"%s\"", text);
 	return false;
 }

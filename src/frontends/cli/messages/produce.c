@@ -100,6 +100,14 @@ static bool stream_can_delay(const struct producer *p, json_t *info)
 	return false;
 }
 
+/* The names are sent as the user has spelled them: only the server knows whether it may change them. */
+static bool producer_has_delay(const struct producer *p)
+{
+	const struct slice header = buf_slice(&p->header);
+	return header.n && (header_get_in_any_case(header, SLICE(DELAY_HEADER)).n ||
+				   header_get_in_any_case(header, SLICE(DELIVER_AT_HEADER)).n);
+}
+
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
@@ -116,7 +124,7 @@ static bool find_subjects(struct producer *p)
 		json_t *info = json_array_get(f.infos, i);
 		p->dedups_content = config_metadata(json_object_get(info, "config"), "thebes.dedup_content") != NULL;
 		good = data_subject(p->o, f.streams[i], info, &p->subjects[i]) &&
-		       (!header_has_delay(buf_slice(&p->header)) || stream_can_delay(p, info));
+		       (!producer_has_delay(p) || stream_can_delay(p, info));
 		if (good && p->o->atomic && !json_get_flag(info, "config.allow_atomic")) {
 			good = false;
 			(void)cli_fail(p->o,
@@ -176,6 +184,7 @@ static int choose_source(struct producer *p)
 static const struct buf *choose_subject(const struct producer *p, struct slice payload, uint64_t turn)
 {
 	struct partition_msg m = partition_msg_of(buf_slice(&p->header), payload);
+	if (!m.key.n && p->header.n) m.key = header_get_in_any_case(buf_slice(&p->header), SLICE(KEY_HEADER));
 	if (*p->o->key) m.key = slice_of_str(p->o->key);
 	return &p->subjects[partition_choose(
 		(struct partition_choice) { p->subject_count, p->dedups_content }, m, turn)];

@@ -335,6 +335,18 @@ static uint64_t produce_bytes(const struct produce *p)
 	return bytes;
 }
 
+/* The choice of a partition needs the names that the station will store. */
+static void produce_normalize_headers(struct produce *p, unsigned format_level)
+{
+	struct buf normal = { 0 };
+	for (size_t i = 0; i < p->batch.count; i++, buf_clear(&normal)) {
+		const struct slice given = web_batch_slice(&p->batch, p->batch.items[i].header);
+		if (given.n && header_normalize(given, format_level, &normal).p != given.p)
+			p->batch.items[i].header = web_batch_keep(&p->batch, buf_slice(&normal));
+	}
+	buf_deinit(&normal);
+}
+
 void produce_start(struct produce *p, web_handler_fn *then)
 {
 	struct web_call *c = p->call;
@@ -357,6 +369,7 @@ void produce_start(struct produce *p, web_handler_fn *then)
 			config->name);
 		return;
 	}
+	produce_normalize_headers(p, log_identity(c->parts->monitor->store.log)->format_level);
 	const struct partition_choice choice = { p->station.count, config->stages.dedup_content_ns > 0 };
 	struct batch_span *subjects = mem_zalloc(p->station.count * sizeof *subjects);
 	p->outcomes = mem_zalloc(size_max(p->batch.count, 1) * sizeof *p->outcomes);
@@ -442,7 +455,11 @@ static void kept_headers_print(struct buf *block, struct web_call *c)
 static bool message_overrides(struct slice own, struct slice name)
 {
 	const struct own_header *h = own_header_find(name);
-	return own.n && (h && h->is_timing ? header_has_delay(own) : header_get(own, name).p != NULL);
+	if (own.n == 0) return false;
+	if (!h) return header_get(own, name).p != NULL;
+	if (!h->is_timing) return header_get_in_any_case(own, name).p != NULL;
+	return header_get_in_any_case(own, SLICE(DELAY_HEADER)).p ||
+	       header_get_in_any_case(own, SLICE(DELIVER_AT_HEADER)).p;
 }
 
 /* Gives each message those headers and the block `shared`, unless it has its own. Returns false if it has ended the call. */

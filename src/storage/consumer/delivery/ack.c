@@ -33,6 +33,7 @@ void consumer_end_pending(struct pending *p)
  * after LOG_AFTER_MS, or when UNLOGGED_MAX deliveries are not logged, because a crash would repeat them. A delivery
  * never waits for its record: docs/start/guarantees.md describes what a crash may repeat. */
 enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
+enum { RETRY_PENDINGS_PER_MS = 1000 }; /* a large group waits longer, because each attempt visits all its messages */
 
 bool consumer_is_behind(const struct consumer *c)
 {
@@ -76,9 +77,8 @@ static void retry_fire(struct io_timer *t)
 
 /* Puts the content of a refused record into `unlogged` again. Otherwise an ack would be lost, and its message never
  * be delivered again. Content that is also in a record in flight may be logged twice. */
-static void log_retry(struct consumer *c)
+static void log_requeue(struct consumer *c)
 {
-	if (diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
 	struct list again; /* all new deliveries: they must ascend in `unlogged` */
 	list_init(&again);
 	LIST_EACH (node, &c->pending.by_seq) {
@@ -90,11 +90,19 @@ static void log_retry(struct consumer *c)
 	}
 	list_splice_back(&again, &c->log.unlogged);
 	list_splice_back(&c->log.unlogged, &again);
+	c->log.is_requeued = true;
+}
+
+static void log_retry(struct consumer *c)
+{
+	if (diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
+	if (!c->log.is_requeued) log_requeue(c);
 	c->log.proposed_cseq = c->applied.delivered_cseq;
 	c->log.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
 	c->log.is_due = true;
 	c->set->retry_timer.fire = retry_fire;
-	io_timer_start(c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS));
+	io_timer_start(
+		c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS + c->pending.map.count / RETRY_PENDINGS_PER_MS));
 }
 
 static void log_done(struct stream_req *r)
@@ -112,6 +120,7 @@ static bool log_part(struct consumer *c)
 	struct state_log *q = NEW(struct state_log);
 	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
 	record_state(&b, c);
+	c->log.is_requeued = false;
 	enum err e = stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
 	buf_deinit(&b);
 	if (e == OK) return !list_is_empty(&c->log.unlogged);

@@ -152,13 +152,15 @@ must_check bool where_bind(struct consumer *c);
 bool where_is_kept(const struct consumer *c, const struct consumer_config *next);
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);
+/* Evaluates the filter without counting the message. */
+bool where_test(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work);
 bool where_surely_matches(struct consumer *c, const struct stream_msg *m); /* false if it cannot be evaluated */
 /* For any condition. The first returns false while the schema is missing. The second returns `if_unknown` if the condition
  * cannot be evaluated, and adds the cost to *work. */
 must_check bool condition_bind(
 	const struct consumers *consumers, const struct expr *condition, struct expr_input *input);
-bool condition_test(const struct expr *condition, struct expr_input *input, const struct stream_msg *m, bool if_unknown,
-	uint64_t *work);
+bool condition_test(const struct consumer *c, const struct expr *condition, struct expr_input *input,
+	const struct stream_msg *m, bool if_unknown, uint64_t *work);
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */
 
 /* pause.c */

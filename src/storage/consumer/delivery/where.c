@@ -123,23 +123,23 @@ static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64
 	return matches;
 }
 
-bool condition_test(const struct expr *condition, struct expr_input *input, const struct stream_msg *m, bool if_unknown,
-	uint64_t *work)
+bool condition_test(const struct consumer *c, const struct expr *condition, struct expr_input *input,
+	const struct stream_msg *m, bool if_unknown, uint64_t *work)
 {
 	enum expr_truth truth;
 	expr_input_set(input, m->subject, m->header, m->payload);
 	expr_input_set_time(input, m->time_ns);
 	const char *failure = expr_test(condition, input, &truth);
 	*work += SKIP_WORK + expr_input_work(input);
+	const bool is_unknown = failure || (expr_input_has_read_alias(input) && m->seq < coverage_first_aliased_seq(c));
 	expr_input_set(input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
-	return failure ? if_unknown : truth == EXPR_TRUE;
+	return is_unknown ? if_unknown : truth == EXPR_TRUE;
 }
 
-/* Evaluates the filter without counting the message. */
-static bool where_test(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work)
+bool where_test(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work)
 {
 	if (!c->where.condition) return true;
-	return where_bind(c) ? condition_test(c->where.condition, c->where.input, m, if_unknown, work) : if_unknown;
+	return where_bind(c) ? condition_test(c, c->where.condition, c->where.input, m, if_unknown, work) : if_unknown;
 }
 
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work)

@@ -3,15 +3,17 @@
  * from its start and from the filters that it had when it took each job. Its *coverage* keeps both, as a member of the
  * stored configuration, so that checkpoints and regions carry it:
  *
- *   {"from": 1, "index": 70, "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
+ *   {"from": 1, "aliased": 1, "index": 70, "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
  *
  *   from     nothing is known of the jobs below it
+ *   aliased  an earlier version, whose filters find a header in one spelling only, may have taken the jobs below it
  *   index    of the entry with the last change of filters
  *   earlier  the replaced filters, oldest first. When they were replaced, the group had taken all jobs below `passed`,
  *            and none from `end` on. Between the two, this filter or a later one has taken a job.
  *
  * Only the leader knows how far it has skipped. So a follower assumes the end of the stream, until a COVERED record
- * lowers that. A bound that is too high can only make a finished job look unfinished. */
+ * lowers that. An `end` that is too high can only make a finished job look unfinished. A `passed` that is too high would
+ * delete jobs, so each replica lowers it by itself (coverage_fit_position). */
 #include "delivery/delivery.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"
@@ -27,6 +29,7 @@ struct coverage {
 	json_t *fields;                               /* owned */
 	struct expr *conditions[EARLIER_FILTERS_MAX]; /* owned; NULL: there is none, or it is invalid */
 	struct expr_input *input;                     /* owned; NULL without a condition */
+	uint64_t passed_max;
 };
 
 static json_t *coverage_filters(const struct coverage *v) { return json_object_get(v->fields, "earlier"); }
@@ -73,6 +76,7 @@ void coverage_configure(struct consumer *c)
 		const json_t *filter = json_array_get(coverage_filters(v), i);
 		const struct slice where = json_get_slice(filter, "where");
 		c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, json_get_count(filter, "end"));
+		v->passed_max = u64_max(v->passed_max, json_get_count(filter, "passed"));
 		if (where.n) v->conditions[i] = expr_compile(where, EXPR_CONDITION, &(struct expr_error) { 0 });
 		if (v->conditions[i] && !v->input) v->input = expr_input_new();
 	}
@@ -107,6 +111,7 @@ void coverage_begin(struct consumer *c)
 	if (stream_level_refusal(c->set->stream, COVERAGE_FORMAT_LEVEL)) return;
 	json_t *fields = json_pack("{s:[]}", "earlier");
 	coverage_set_number(fields, "from", c->applied.covered_from_sseq);
+	coverage_set_number(fields, "aliased", coverage_first_aliased_seq(c));
 	coverage_store(c, fields);
 	json_decref(fields);
 }
@@ -179,9 +184,23 @@ static bool coverage_limit(struct consumer *c, uint64_t end)
 	return is_lowered;
 }
 
+void coverage_fit_position(struct consumer *c)
+{
+	const uint64_t passed = c->applied.delivered_sseq + 1;
+	if (!c->coverage || c->coverage->passed_max <= passed) return;
+
+	const json_t *filters = coverage_filters(c->coverage);
+	for (size_t i = 0; i < json_array_size(filters); i++) {
+		json_t *filter = json_array_get(filters, i);
+		coverage_set_number(filter, "passed", u64_min(json_get_count(filter, "passed"), passed));
+	}
+	coverage_store(c, c->coverage->fields);
+}
+
 void coverage_lead(struct consumer *c)
 {
 	coverage_begin(c);
+	coverage_fit_position(c);
 	if (c->coverage && coverage_limit(c, consumer_highest_taken(c) + 1)) coverage_log_soon(c);
 }
 
@@ -208,6 +227,11 @@ uint64_t coverage_first_seq(const struct consumer *c)
 	return c->coverage ? json_get_count(c->coverage->fields, "from") : c->applied.covered_from_sseq;
 }
 
+uint64_t coverage_first_aliased_seq(const struct consumer *c)
+{
+	return c->coverage ? json_get_count(c->coverage->fields, "aliased") : consumer_highest_taken(c) + 1;
+}
+
 static bool earlier_filter_has_subject(const json_t *filter, struct slice subject)
 {
 	const json_t *subjects = json_object_get(filter, "subjects");
@@ -226,7 +250,7 @@ static bool earlier_filter_matches(
 	if (!earlier_filter_has_subject(filter, m->subject)) return false;
 	if (!v->conditions[number]) return json_get_slice(filter, "where").n == 0;
 	if (!condition_bind(c->set, v->conditions[number], v->input)) return if_unknown;
-	return condition_test(v->conditions[number], v->input, m, if_unknown, work);
+	return condition_test(c, v->conditions[number], v->input, m, if_unknown, work);
 }
 
 bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work)
@@ -241,6 +265,5 @@ bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool i
 		if (!earlier_filter_matches(c, i, m, if_unknown, work)) return false;
 		if (m->seq < json_get_count(filter, "passed")) return true;
 	}
-	return consumer_matches(c, m->subject) &&
-	       (if_unknown ? where_may_match(c, m, work) : where_surely_matches(c, m));
+	return consumer_matches(c, m->subject) && where_test(c, m, if_unknown, work);
 }

@@ -289,7 +289,6 @@ bool consumers_restore_resent(const struct consumers *consumers)
 
 void consumer_fit_resent(struct consumer *c)
 {
-	if (!consumers_restore_resent(c->set)) return;
 	LIST_EACH_SAFE (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!stream_is_live(c->set->stream, p->sseq) && !consumer_is_resent(c, p->sseq)) pending_free(p);

@@ -14,6 +14,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "retention/queue_groups.h"
+#include "state/state.h"
 
 #include "thebes/station_inbox.h"
 #include "thebes/stream/schedules.h"
@@ -65,19 +66,32 @@ static bool is_no_unfiltered_taker(struct consumer *c, void *arg)
 	return search_passes_over(arg, c) || c->where.condition;
 }
 
+/* Returns true if the group would keep a job for which its filter cannot be evaluated. Once it has passed the job, only
+ * its state can show that it has not skipped it. */
+static bool consumer_keeps_unevaluated(const struct consumer *c, uint64_t seq)
+{
+	const struct pending *p = pending_find(c, seq);
+	if (p) return !p->acking || p->count > 0 || p->failure || p->ending == ENDING_GIVEN_UP;
+	return !consumer_has_taken(c, seq) || seq_set_has(&c->applied.given_up, seq) || consumer_dead_letter(c, seq);
+}
+
 static bool is_no_filtered_taker(struct consumer *c, void *arg)
 {
 	struct taker_search *s = arg;
-	return search_passes_over(s, c) || !where_may_match(c, s->msg, &s->work);
+	return search_passes_over(s, c) || !where_test(c, s->msg, consumer_keeps_unevaluated(c, s->msg->seq), &s->work);
 }
 
-/* The present subjects of such a group need not match, so the search visits all groups. */
+/* The present subjects of such a group need not match, so the search visits all groups. If they do not, an unfinished job
+ * does not count: the group no longer keeps it in the stream (consumers_on_has_interest). */
 static bool search_finds_earlier_taker(const struct consumers *consumers, struct taker_search *s)
 {
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (c != s->except && !c->leader.deleting && coverage_has_matched(c, s->msg, true, &s->work))
-			return true;
+		const uint64_t seq = s->msg->seq;
+		if (c == s->except || c->leader.deleting || seq >= c->applied.covered_from_sseq) continue;
+		if (consumer_needs(c, seq) && !consumer_matches(c, s->msg->subject) && !consumer_dead_letter(c, seq))
+			continue;
+		if (coverage_has_matched(c, s->msg, consumer_keeps_unevaluated(c, seq), &s->work)) return true;
 	}
 	return false;
 }

@@ -31,10 +31,14 @@ void coverage_free(struct consumer *c);
 void coverage_begin(struct consumer *c); /* gives a group of a queue its coverage, if it has none */
 /* Call it while the entry `index` is applied, before the filters are replaced. */
 void consumer_on_filter_change(struct consumer *c, uint64_t index);
+/* Call it before the group takes jobs. A region's copy may have the coverage of its origin, and a lower position. */
+void coverage_fit_position(struct consumer *c);
 void coverage_lead(struct consumer *c);
 void coverage_log(struct consumer *c);
 void coverage_apply(struct consumer *c, uint64_t index, uint64_t end); /* a COVERED record */
 uint64_t coverage_first_seq(const struct consumer *c);                 /* of which anything is known */
+/* Returns the first job for which the group's filters have surely found a header `Thebes-…` in either spelling. */
+uint64_t coverage_first_aliased_seq(const struct consumer *c);
 /* Returns true if the group has taken this job before covered_from_sseq, and with a filter that matches it. */
 bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work);
 void consumer_backup_set_coverage(struct consumer_backup *b, struct slice coverage); /* after `config` is set */

@@ -227,6 +227,7 @@ void pending_reschedule(struct pending *p)
 	}
 	if (pending_is_parked(p) && pending_is_on_last_delivery(p)) return;
 	if (pending_is_parked(p)) consumer_unschedule(p); /* max_deliver was raised */
+	if (order_is_held(p)) return;                     /* until it is the first of its key */
 	if (p->count == 0 && !p->acking) {
 		consumer_unschedule(p);
 		heap_insert(pending_due_heap(p), &p->link_by_due, io_now_ns(c->set->io));

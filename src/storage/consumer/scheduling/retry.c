@@ -61,6 +61,16 @@ void retry_configure(struct consumer *c)
 	c->retry_delays = has_delays && !c->config.annotation ? mem_dup(&delays, sizeof delays) : NULL;
 }
 
+/* A region that runs an earlier version refuses a group whose delays have days. */
+static void retry_write_in_hours(struct consumer_config *c)
+{
+	struct retry_delays delays;
+	if (!retry_read(c, &delays) || delays.count == 0) return;
+	json_t *metadata = json_loads(c->metadata, 0, NULL);
+	if (duration_has_days(json_get_slice(metadata, RETRY_DELAY_KEY))) retry_write(c, &delays);
+	json_decref(metadata);
+}
+
 /* Clients send max_deliver -1 if their program sets none, and send their request again at each start. So an existing
  * consumer keeps its values, also if the defaults or the values were changed since. A backoff is a schedule of its own. */
 void retry_config_adapt(
@@ -68,6 +78,7 @@ void retry_config_adapt(
 {
 	const struct stream_stages *station = &stream_config(consumers->stream)->stages;
 	const bool has_defaults = station->default_max_deliveries || station->default_retry_delay.count;
+	retry_write_in_hours(c);
 	if (!has_defaults && !(old && old->retry_delays)) return;
 	if (!c->durable || c->ack_policy != ACK_EXPLICIT || consumer_serves_source(c)) return;
 

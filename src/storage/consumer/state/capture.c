@@ -365,7 +365,8 @@ struct backup_writer {
 static void propose_chunk(struct backup_writer *w, uint32_t chunk, struct slice value, struct stream_req *req)
 {
 	struct buf b = { 0 };
-	record_restore(&b, w->id, chunk, req != NULL);
+	const enum restore_step last = consumers_restore_resent(w->consumers) ? RESTORE_LAST_WITH_RESENT : RESTORE_LAST;
+	record_restore(&b, w->id, chunk, req ? last : RESTORE_MORE);
 	buf_append_slice(&b, value);
 	if (w->result == OK) w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);
@@ -409,7 +410,7 @@ static void head_append(struct buf *b, const struct consumers *consumers, const 
 static void propose_head(struct backup_writer *w, struct stream_req *req)
 {
 	struct buf b = { 0 };
-	record_restore(&b, w->id, 0, false);
+	record_restore(&b, w->id, 0, RESTORE_MORE);
 	head_append(&b, w->consumers, w->from);
 	w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);

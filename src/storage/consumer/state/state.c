@@ -8,7 +8,8 @@
  *   DELETE  -
  *   PAUSE   i64 pause_until
  *   SWEPT   u64 interest_version (id 0: of all consumers)
- *   RESTORE u32 chunk | u32 is last | a value of the state store for this chunk (capture.c): a consumer of a backup
+ *   RESTORE u32 chunk | u32 enum restore_step | a value of the state store for this chunk (capture.c): a consumer of a
+ *           backup
  *   PARTS   u64 position of their origin | u64 sequence up to which the state is then complete | part … (parts.c):
  *           replaces the state of some messages (format level 9)
  *   NEW_HEAD u64 has positions | the head of ahead.h | the value of chunk 0: replaces the configuration, and perhaps the
@@ -107,11 +108,11 @@ void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq)
 	buf_append_le64(b, sseq);
 }
 
-void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last)
+void record_restore(struct buf *b, uint32_t id, uint32_t chunk, enum restore_step step)
 {
 	record_head(b, RESTORE, id);
 	buf_append_le32(b, chunk);
-	buf_append_le32(b, is_last);
+	buf_append_le32(b, step);
 }
 
 void record_parts(struct buf *b, uint32_t id) { record_head(b, PARTS, id); }
@@ -303,7 +304,7 @@ static void consumer_apply_restore(struct consumers *consumers, uint32_t id, str
 	if (!c) return;
 	consumer_mark_changed(c);
 	if (le32_get(in.p + 4)) consumer_fit_ahead(c);
-	if (le32_get(in.p + 4)) consumer_fit_resent(c);
+	if (le32_get(in.p + 4) == RESTORE_LAST_WITH_RESENT) consumer_fit_resent(c);
 	if (le32_get(in.p + 4) && consumers->leading) consumer_lead(c, true);
 }
 
@@ -455,6 +456,7 @@ static void consumer_apply_ahead(struct consumer *c, struct slice in)
 	struct ahead *a = &c->applied.ahead;
 	if (diag_fault(c->set->diag, FAULT_bug_ahead_forgotten)) return;
 	if (ahead_decode(a, slice_first(in, AHEAD_HEAD_BYTES)) != OK) return;
+	coverage_fit_position(c);
 	for (in = slice_from(in, AHEAD_HEAD_BYTES + 8); in.n; in = slice_from(in, 8)) {
 		const uint64_t seq = le64_get(in.p);
 		consumer_note_change(c, seq);
@@ -467,6 +469,7 @@ static void consumer_apply_ahead(struct consumer *c, struct slice in)
 static void consumer_apply_state(struct consumer *c, struct slice in, int64_t time_ns)
 {
 	if (in.n < STATE_HEAD) return;
+	if (le64_get(in.p + 8) > c->applied.delivered_sseq) coverage_fit_position(c);
 	c->applied.delivered_cseq = u64_max(c->applied.delivered_cseq, le64_get(in.p));
 	c->applied.delivered_sseq = u64_max(c->applied.delivered_sseq, le64_get(in.p + 8));
 	ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);

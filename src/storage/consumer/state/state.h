@@ -37,7 +37,8 @@ void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
 void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq);
 /* Append the chunk's value next (capture.c). */
-void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last);
+enum restore_step { RESTORE_MORE, RESTORE_LAST, RESTORE_LAST_WITH_RESENT /* consumers_restore_resent */ };
+void record_restore(struct buf *b, uint32_t id, uint32_t chunk, enum restore_step step);
 void record_parts(struct buf *b, uint32_t id);    /* append the rest next (parts.c) */
 void record_new_head(struct buf *b, uint32_t id); /* the same (capture.c) */
 /* A summary of a record, for code that does not apply it. */

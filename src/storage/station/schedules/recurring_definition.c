@@ -131,6 +131,22 @@ static bool recurring_members_check(const json_t *given, struct js_error *e)
 	return !problem || js_error_set(e, JS_RECURRING_INVALID, "%s", problem);
 }
 
+/* Earlier versions have no unit above hours, and may lead the station or copy it. The duration follows `prefix`. */
+static void recurring_days_to_hours(json_t *object, const char *key, const char *prefix)
+{
+	const struct slice text = json_get_slice(object, key);
+	if (!slice_has_prefix(text, slice_of_str(prefix))) return;
+	const struct slice duration = slice_from(text, strlen(prefix));
+	int64_t ns;
+	if (!duration_has_days(duration) || duration_parse(duration, &ns) != OK) return;
+
+	struct buf hours = { 0 };
+	buf_append_str(&hours, prefix);
+	duration_print(&hours, ns);
+	json_field_set(object, key, json_string(buf_str(&hours)));
+	buf_deinit(&hours);
+}
+
 json_t *recurring_definition_new(const json_t *given, struct js_error *e)
 {
 	struct schedule_timing timing = { 0 };
@@ -154,6 +170,8 @@ json_t *recurring_definition_new(const json_t *given, struct js_error *e)
 		if (json_object_size(json_get_field(given, "headers")))
 			json_field_set(definition, "headers", json_deep_copy(json_get_field(given, "headers")));
 		recurring_payload_set(definition, buf_slice(&payload));
+		recurring_days_to_hours(definition, "cron", "@every ");
+		recurring_days_to_hours(json_object_get(definition, "headers"), "Nats-TTL", "");
 	}
 	time_zone_deinit(&timing.zone);
 	buf_deinit(&header);

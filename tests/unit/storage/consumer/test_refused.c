@@ -5,8 +5,10 @@
 
 #include "delivery/delivery.h"
 #include "retention/retention.h"
+#include "scheduling/scheduling.h"
 #include "state/state.h"
 #include "sim/sim.h"
+#include "thebes/json.h"
 
 enum { BODIES_MAX = 64 };
 
@@ -40,6 +42,7 @@ void __wrap_stream_sweep_without_interest(struct stream *s, struct stream_req *r
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
 bool __wrap_stream_time_search_start(struct stream *s, struct stream_time_search *q);
+bool __wrap_stream_consumers_may_grow(const struct stream *s, struct js_error *e);
 /* NOLINTEND(bugprone-reserved-identifier) */
 
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r)
@@ -97,6 +100,12 @@ bool __wrap_stream_time_search_start(struct stream *s, struct stream_time_search
 {
 	bed_of(s)->search = q;
 	return false;
+}
+
+bool __wrap_stream_consumers_may_grow(const struct stream *s, struct js_error *e)
+{
+	(void)s, (void)e;
+	return true;
 }
 
 static struct slice name_of(const void *item) { return ((const struct consumer *)item)->name; }
@@ -362,6 +371,60 @@ static void many_deliveries_are_divided_into_records(void **state)
 	bed_end(&b);
 }
 
+/* ---- groups that serve again ---- */
+
+static void configure(struct consumer *c, const char *key, json_t *value)
+{
+	struct consumer_config config;
+	struct buf text = { 0 };
+	json_t *fields = json_pack("{s:s,s:s,s:o}", "name", "C", "ack_policy", "explicit", key, value);
+	assert_true(json_dump_append(&text, fields, JSON_COMPACT));
+	assert_true(consumer_config_parse_stored(&config, buf_slice(&text)));
+	consumer_set_config(c, &config);
+	json_decref(fields);
+	buf_deinit(&text);
+}
+
+static void held_job_stays_held_when_leases_are_granted_again(void **state)
+{
+	struct bed b;
+	(void)state;
+	struct consumer *c = bed_begin(&b);
+	configure(c, "metadata", json_pack("{s:s}", "thebes.ordered_by", "subject"));
+	for (uint64_t seq = 1; seq <= 3; seq++)
+		order_place(pending_add(c, seq, 1, seq == 1, 0),
+			&(struct stream_msg) { .seq = seq, .subject = SLICE("k") });
+
+	consumer_grant_leases(c);
+	consumer_reschedule(c);
+	for (uint64_t seq = 1; seq <= 3; seq++)
+		assert_int_equal(heap_is_linked(&pending_find(c, seq)->link_by_due), seq == 1);
+	bed_end(&b);
+}
+
+/* The follower has the coverage of an origin that was at job 5, and no COVERED record reaches it. */
+static void rewound_copy_does_not_credit_an_earlier_filter_with_skipped_jobs(void **state)
+{
+	struct bed b;
+	(void)state;
+	struct consumer *c = bed_begin(&b), *copy = consumer_by_id(&b.other, 1);
+	configure(copy, COVERAGE_KEY,
+		json_string("{\"from\":1,\"earlier\":[{\"passed\":6,\"end\":6,\"subjects\":[\"mail\"]},"
+			    "{\"passed\":6,\"end\":6,\"subjects\":[\"sms\"]}]}"));
+	copy->applied.delivered_sseq = 2;
+	deliver(c, 7);
+	c->log.is_due = true;
+	consumer_log(c);
+	apply(&b.other, &b, 0);
+	complete(b.proposed[0], OK);
+
+	for (uint64_t seq = 1; seq <= 5; seq++) {
+		const struct stream_msg m = { .seq = seq, .subject = SLICE("mail") };
+		assert_int_equal(coverage_has_matched(copy, &m, false, &(uint64_t) { 0 }), seq <= 2);
+	}
+	bed_end(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -373,6 +436,8 @@ int main(void)
 		cmocka_unit_test(many_deliveries_are_divided_into_records),
 		cmocka_unit_test(failed_sweep_is_repeated),
 		cmocka_unit_test(next_leader_repeats_the_sweep),
+		cmocka_unit_test(held_job_stays_held_when_leases_are_granted_again),
+		cmocka_unit_test(rewound_copy_does_not_credit_an_earlier_filter_with_skipped_jobs),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,7 +3,8 @@
  * from its start and from the filters that it had when it took each job. Its *coverage* keeps both, as a member of the
  * stored configuration, so that checkpoints and regions carry it:
  *
- *   {"from": 1, "aliased": 1, "index": 70, "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
+ *   {"from": 1, "aliased": 1, "index": 70,
+ *    "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
  *
  *   from     nothing is known of the jobs below it
  *   aliased  an earlier version, whose filters find a header in one spelling only, may have taken the jobs below it
@@ -12,8 +13,8 @@
  *            and none from `end` on. Between the two, this filter or a later one has taken a job.
  *
  * Only the leader knows how far it has skipped. So a follower assumes the end of the stream, until a COVERED record
- * lowers that. An `end` that is too high can only make a finished job look unfinished. A `passed` that is too high would
- * delete jobs, so each replica lowers it by itself (coverage_fit_position). */
+ * lowers that. An `end` that is too high can only make a finished job look unfinished. A `passed` that is too high
+ * would delete jobs, so each replica lowers it by itself (coverage_fit_position). */
 #include "delivery/delivery.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"

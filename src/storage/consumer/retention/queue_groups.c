@@ -81,8 +81,8 @@ static bool is_no_filtered_taker(struct consumer *c, void *arg)
 	return search_passes_over(s, c) || !where_test(c, s->msg, consumer_keeps_unevaluated(c, s->msg->seq), &s->work);
 }
 
-/* The present subjects of such a group need not match, so the search visits all groups. If they do not, an unfinished job
- * does not count: the group no longer keeps it in the stream (consumers_on_has_interest). */
+/* The present subjects of such a group need not match, so the search visits all groups. If they do not, an unfinished
+ * job does not count: the group no longer keeps it in the stream (consumers_on_has_interest). */
 static bool search_finds_earlier_taker(const struct consumers *consumers, struct taker_search *s)
 {
 	LIST_EACH (node, &consumers->by_id) {

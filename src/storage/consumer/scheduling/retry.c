@@ -67,7 +67,7 @@ static void retry_write_in_hours(struct consumer_config *c)
 	struct retry_delays delays;
 	if (!retry_read(c, &delays) || delays.count == 0) return;
 	json_t *metadata = json_loads(c->metadata, 0, NULL);
-	if (duration_has_days(json_get_slice(metadata, RETRY_DELAY_KEY))) retry_write(c, &delays);
+	if (duration_has_days(json_slice(json_object_get(metadata, RETRY_DELAY_KEY)))) retry_write(c, &delays);
 	json_decref(metadata);
 }
 

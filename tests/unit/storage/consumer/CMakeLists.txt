@@ -13,7 +13,8 @@ thebes_test(unit_consumer_fairness SOURCES test_fairness.c ${CMAKE_SOURCE_DIR}/t
 thebes_test(unit_consumer_failures SOURCES test_failures.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_record SOURCES test_record.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim -Wl,--wrap=stream_level_refusal)
 # The tests replace functions of the stream and the router.
-thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim PkgConfig::JANSSON
+thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
+	PkgConfig::JANSSON
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_sync,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish
 	-Wl,--wrap=stream_sweep_without_interest,--wrap=router_has_interest,--wrap=stream_state,--wrap=stream_time_search_start
 	-Wl,--wrap=stream_consumers_may_grow)

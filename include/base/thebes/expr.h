@@ -113,7 +113,7 @@ uint64_t expr_input_work(const struct expr_input *in);
 const char *expr_input_problem(const struct expr_input *in);
 /* Returns that problem, or else why an operand of the wrong type has counted as NULL; else NULL. Static memory. */
 const char *expr_input_warning(const struct expr_input *in);
-/* Returns true if an evaluation since expr_input_set has found a header only in its other spelling (header_get_stored). */
+/* Returns true if an evaluation since expr_input_set has found a header only in its other spelling. */
 bool expr_input_has_read_alias(const struct expr_input *in);
 
 enum expr_truth { EXPR_FALSE, EXPR_TRUE, EXPR_UNKNOWN };

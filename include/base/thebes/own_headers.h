@@ -14,7 +14,7 @@
 #define CAUSE_HEADER "Thebes-Cause"
 #define DELAYED_HEADER "Thebes-Delayed" /* set by the server: the sequence that a delayed message had before it fired */
 
-/* Below it no name is changed, because a leader of an earlier version may filter or order by the publisher's spelling. */
+/* Below it no name is changed: a leader of an earlier version may filter or order by the publisher's spelling. */
 enum { NORMAL_HEADERS_FORMAT_LEVEL = 9 };
 
 struct own_header {

@@ -73,6 +73,7 @@ bool consumer_propose_delete(struct consumer *c);
 /* create.c: returns true while the records that replace this consumer (NULL: any) are in flight. */
 bool consumers_are_resetting(const struct consumers *consumers, const struct consumer *c);
 bool consumer_is_requested(const struct consumer *c); /* a request to create or update it is in progress */
+bool consumers_are_changing_subjects(const struct consumers *consumers); /* such an update is not applied yet */
 /* Returns true if the deletion waits for a request of a mirror or source for that consumer. One that is removed sends its
  * deletion only once, and a consumer that remained would keep every message. */
 bool consumers_defer_delete(struct consumers *consumers, struct slice name, struct consumer_req *r);

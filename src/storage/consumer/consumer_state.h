@@ -157,7 +157,7 @@ struct where {                    /* the filter (where.c) */
 	struct expr *condition;   /* owned; NULL: there is no filter */
 	struct expr_input *input; /* owned, with `condition` */
 	uint64_t skipped_in_a_row;
-	bool awaits_schema;
+	bool awaits_schema; /* or an update of another group (where_is_ready) */
 	/* Skipped messages that could not be evaluated: as the leader counts them, and as in applied records. */
 	uint64_t unevaluated_count, logged_unevaluated_count;
 };

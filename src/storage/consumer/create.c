@@ -160,6 +160,16 @@ bool consumer_is_requested(const struct consumer *c)
 	return false;
 }
 
+bool consumers_are_changing_subjects(const struct consumers *consumers)
+{
+	LIST_EACH (node, &consumers->creates) {
+		const struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
+		const struct consumer *old = w->updated_id ? consumer_by_id(consumers, w->updated_id) : NULL;
+		if (old && !consumer_has_filters_of(old, &w->request.config)) return true;
+	}
+	return false;
+}
+
 static void config_copy_start(struct consumer_config *to, const struct consumer_config *from)
 {
 	to->deliver_policy = from->deliver_policy;
@@ -633,6 +643,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	} else if (old) {
 		struct buf b = { 0 };
 		consumer_log_changed_settings(old, config);
+		if (!consumer_has_filters_of(old, config)) consumers_log_now(consumers); /* see where_is_ready */
 		w->updated_id = old->id;
 		record_update(&b, old->id, config);
 		create_propose(w, &b);

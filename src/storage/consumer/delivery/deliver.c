@@ -135,7 +135,7 @@ static bool consumer_has_messages(struct consumer *c)
 /* Delivers as much as it can, and returns the reason why it sends no more. */
 static enum delivery_stop consumer_deliver_until_stop(struct consumer *c)
 {
-	const bool is_ready = !consumer_can_deliver(c) || (!consumer_awaits_count(c) && where_bind(c));
+	const bool is_ready = !consumer_can_deliver(c) || (!consumer_awaits_count(c) && where_is_ready(c));
 	consumer_end_ack_waits(c);
 	while (is_ready && consumer_can_deliver(c)) {
 		if (c->leader.work == 0) return STOP_OUT_OF_WORK;

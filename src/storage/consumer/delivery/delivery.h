@@ -150,6 +150,7 @@ must_check bool where_skips_resent(struct pending *p, const struct stream_msg *m
 must_check bool consumer_skips_schedule(struct consumer *c, uint64_t seq); /* moves past a schedule of a station */
 /* Prepares the filter for the current callback. Returns false while it cannot read their fields. */
 must_check bool where_bind(struct consumer *c);
+must_check bool where_is_ready(struct consumer *c); /* the same for deliveries, which may have to wait for an update */
 bool where_is_kept(const struct consumer *c, const struct consumer_config *next);
 /* Returns false only if the consumer's filter would skip the message. Adds the cost to *work. */
 bool where_may_match(struct consumer *c, const struct stream_msg *m, uint64_t *work);

@@ -107,6 +107,16 @@ bool where_bind(struct consumer *c)
 	return !w->awaits_schema;
 }
 
+/* A group of a queue skips a job because another group takes it. Its ack would remove the job if it followed an update
+ * that takes the job's subject from that group. */
+bool where_is_ready(struct consumer *c)
+{
+	if (!where_bind(c)) return false;
+	c->where.awaits_schema =
+		c->where.condition && consumers_need_group(c->set) && consumers_are_changing_subjects(c->set);
+	return !c->where.awaits_schema;
+}
+
 /* Counts a message that does not match, and adds the cost to *work. Sets *failure as expr_test returns it. */
 static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64_t *work, const char **failure)
 {

@@ -38,7 +38,7 @@ struct route_credits {
 	struct credit_in in[ROUTE_WINDOW_COUNT];
 	struct congestion_watch last_data; /* the queue that the last DATA has joined, if it was congested */
 	struct io_timer poll;
-	uint64_t sent_ns; /* of the last CREDIT */
+	uint64_t sent_ns, received_ns; /* of the last CREDIT */
 };
 
 static void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes)
@@ -61,11 +61,11 @@ static int64_t credit_room_bytes(const struct congestion *q)
 	return (int64_t)out->limit_bytes - (int64_t)out->used_bytes;
 }
 
-/* A receiver that is alive gives credit when its own queue stalls. */
+/* A receiver that withholds credit repeats it. Credit that waits behind other traffic must not pause anyone for long. */
 static uint64_t credit_idle_ns(const struct congestion *q)
 {
 	const struct credit_out *out = credit_of_congestion(q);
-	return io_now_ns(out->route->cluster->io) - u64_max(out->exhausted_ns, out->route->last_in_ns);
+	return io_now_ns(out->route->cluster->io) - u64_max(out->exhausted_ns, out->route->credits->received_ns);
 }
 
 static int64_t credit_drained_bytes(const struct congestion *q)
@@ -95,6 +95,8 @@ static struct route_credits *credits_get(struct route *r)
 struct congestion *credits_use(struct route *r, unsigned window, size_t bytes)
 {
 	if (r->version < PROTOCOL_VERSION_CREDITS) return NULL;
+	if (route_is_bridged(r) && r->bridge.carrier->version < PROTOCOL_VERSION_CREDITS)
+		return NULL; /* the node in between would close its route at a frame that it does not know */
 	struct credit_out *out = &credits_get(r)->out[window];
 	const bool had_room = out->used_bytes < out->limit_bytes;
 	out->used_bytes += MESSAGE_COST_BYTES + bytes;
@@ -172,12 +174,14 @@ static void credits_on_used(struct route_credits *credits, const struct route_cr
 void credits_on_frame(struct route *r, const struct route_frame *f)
 {
 	struct route_credit credit;
-	if (!route_credit_decode(f->body, &credit))
+	if (!route_credit_decode(f->body, &credit)) {
 		route_close(r, "it sent a malformed frame");
-	else if (f->kind == ROUTE_USED)
+	} else if (f->kind == ROUTE_USED) {
 		credits_on_used(credits_get(r), &credit);
-	else
+	} else {
 		credits_get(r)->out[credit.window].limit_bytes = credit.bytes;
+		r->credits->received_ns = io_now_ns(r->cluster->io);
+	}
 }
 
 void credits_route_closed(struct route *r)

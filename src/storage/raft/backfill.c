@@ -9,6 +9,7 @@
 #include "group.h"
 
 enum { CHUNKS_IN_FLIGHT_MAX = 16 };
+enum { ANSWERING_PATIENCE_FACTOR = 6 }; /* chunks may wait in buffers of the network that this node cannot see */
 
 struct backfill {
 	struct group_op op;
@@ -16,7 +17,7 @@ struct backfill {
 	struct follower *follower; /* NULL: stopped during a read */
 	uint64_t next;             /* index of the next entry to send */
 	uint64_t probed;           /* prev_index of the probe */
-	uint64_t progress_ms;      /* the last acknowledgement, or the last time when none was due */
+	uint64_t progress_ms;      /* the last acknowledgement, of another group too while this one waits its turn */
 	uint64_t checked_ms;       /* the last chunk, acknowledgement or empty append */
 	struct backfill_chunk {
 		uint64_t last;
@@ -246,6 +247,15 @@ static bool backfill_check_send(struct group *g, const struct backfill *b)
 	return group_send(g, b->follower->id, RAFT_TRAFFIC_BULK);
 }
 
+/* A follower with a full or hanging disk answers heartbeats, and must not keep the log from being trimmed. */
+static bool backfill_is_stuck(const struct group *g, const struct backfill *b)
+{
+	const uint64_t now = set_now_ms(g->set), patience_ms = backfill_patience_ms(g);
+	const bool is_answering = now - b->follower->answered_ms <= patience_ms;
+	return now - b->progress_ms > patience_ms * (is_answering ? ANSWERING_PATIENCE_FACTOR : 1) &&
+	       !set_link_is_saturated(g->set, b->follower->id, RAFT_TRAFFIC_BULK);
+}
+
 /* libraft starts a new backfill when the follower answers again; an unreachable follower costs no memory. */
 void backfill_tick(struct group *g, struct follower *f)
 {
@@ -254,13 +264,9 @@ void backfill_tick(struct group *g, struct follower *f)
 	if (!b || b->reading || now - b->checked_ms < 3 * (uint64_t)g->set->options.heartbeat_ms) return;
 	b->checked_ms = now;
 
-	const uint64_t heard_ms = u64_max(f->answered_ms, b->progress_ms);
-	if (now - heard_ms > backfill_patience_ms(g) && !set_link_is_saturated(g->set, f->id, RAFT_TRAFFIC_BULK)) {
+	if (b->chunk_count == 0) b->progress_ms = u64_max(b->progress_ms, catchup_window_progress_ms(f));
+	if (backfill_is_stuck(g, b) || (b->chunk_count && !backfill_check_send(g, b)))
 		backfill_stop(f);
-	} else if (b->chunk_count == 0) {
-		b->progress_ms = now;
+	else if (b->chunk_count == 0)
 		backfill_send_more(g, b);
-	} else if (!backfill_check_send(g, b)) {
-		backfill_stop(f);
-	}
 }

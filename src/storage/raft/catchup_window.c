@@ -64,9 +64,11 @@ void catchup_window_leave(struct follower *f)
 
 void catchup_window_note_progress(struct follower *f) { catchup_window_of(f)->progress_ms = set_now_ms(f->group->set); }
 
+uint64_t catchup_window_progress_ms(struct follower *f) { return catchup_window_of(f)->progress_ms; }
+
 bool catchup_window_is_moving(struct follower *f, uint64_t since_ms)
 {
-	return catchup_window_of(f)->progress_ms > since_ms ||
+	return catchup_window_progress_ms(f) > since_ms ||
 	       set_link_is_saturated(f->group->set, f->id, RAFT_TRAFFIC_BULK);
 }
 

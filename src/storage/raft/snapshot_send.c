@@ -607,6 +607,8 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 	}
 }
 
+enum { SILENT_ELECTIONS = 16 }; /* then the progress of other groups no longer explains the silence of a replica */
+
 void snapshot_send_tick(struct group *g, struct follower *p)
 {
 	struct snapshot_send *f = p->snapshot_send;
@@ -616,7 +618,11 @@ void snapshot_send_tick(struct group *g, struct follower *p)
 		snapshot_send_more(g, f);
 	}
 	if (!f || f->job_runs || f->reading || now - f->received_ms < 2 * (uint64_t)g->set->options.election_ms) return;
-	if (!catchup_window_is_moving(p, f->received_ms) && ++f->tries > TRIES_MAX) {
+	const bool is_silent = now - u64_max(p->answered_ms, f->received_ms) >
+			       SILENT_ELECTIONS * (uint64_t)g->set->options.election_ms;
+	const bool is_delayed = is_silent ? set_link_is_saturated(g->set, p->id, RAFT_TRAFFIC_BULK)
+					  : catchup_window_is_moving(p, f->received_ms);
+	if (!is_delayed && ++f->tries > TRIES_MAX) {
 		snapshot_send_stop(p);
 		return;
 	}

@@ -129,6 +129,26 @@ static void test_follower_with_a_slow_disk_buffers_little(void **state)
 	shut(&x);
 }
 
+static bool leader_may_trim(struct fixture *f) { return fixture_leader(f)->chain.group->keep_from_index == 0; }
+
+static void test_follower_with_a_hanging_disk_does_not_keep_the_log(void **state)
+{
+	struct scene x;
+	(void)state;
+	open(&x, &small, false, 300);
+	x.f.delay_ns = MILLIS(20);
+	fixture_start(&x.f, x.late->index);
+	for (unsigned i = 0; i < 20000 && x.leader->diag.counter[COUNTER_raft_backfill_chunks] < 8; i++)
+		fixture_run(&x.f, 1);
+	mem_disk_hold(x.late->disk, true);
+	fixture_run(&x.f, 1000);
+	assert_false(leader_may_trim(&x.f));
+	assert_true(fixture_until(&x.f, leader_may_trim, 90000));
+
+	mem_disk_hold(x.late->disk, false);
+	shut(&x);
+}
+
 static void test_install(void **state)
 {
 	struct scene x;
@@ -567,6 +587,7 @@ int main(void)
 		cmocka_unit_test(test_backfill),
 		cmocka_unit_test(test_backfill_breaks),
 		cmocka_unit_test(test_memory),
+		cmocka_unit_test(test_follower_with_a_hanging_disk_does_not_keep_the_log),
 		cmocka_unit_test(test_followers_catch_up_without_entries_in_memory),
 		cmocka_unit_test(test_follower_with_a_slow_disk_buffers_little),
 		cmocka_unit_test(test_install),

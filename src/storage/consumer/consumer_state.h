@@ -66,6 +66,7 @@ struct pending {
 	enum pending_queue queue;  /* that has link_by_due */
 	enum pending_phase phase;
 	bool changed;              /* delivered or delayed since the last applied record */
+	bool is_first_run;         /* job_state.c: as it is counted */
 	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
 	uint16_t subject_n;
@@ -194,7 +195,8 @@ struct pending_set {
 	struct seq_set index; /* their sequences; empty until pending_index is called */
 	uint64_t by_state[JOB_GONE + 1];
 	uint64_t acking_count, redelivered_count, resent_count;
-	uint64_t failing_count; /* acking messages whose record adds a dead letter */
+	uint64_t first_run_count; /* running ones in their first delivery */
+	uint64_t failing_count;   /* acking messages whose record adds a dead letter */
 	/* Those up to this sequence may not match the current filters. While there are any, each removal from the stream is
 	 * checked against this consumer too. */
 	uint64_t off_filter_max_seq;
@@ -228,6 +230,7 @@ struct consumer_leader {
 	bool awaits_memory;   /* consumer_awaits_memory, at the end of the last delivery */
 	bool awaits_cancel;   /* its next message is withheld (cancel.c) */
 	bool has_taken_parts; /* consumer_settle_parts is due */
+	bool new_is_stuck;    /* the next new message is too large or unreadable, so retries do not wait for it */
 	unsigned retry_debt;  /* retry_turns.c: first deliveries that are owed for recent retries */
 	/* memory_share.c: first deliveries that have failed since the last ack, and the time of the last one */
 	uint64_t failures_in_a_row, failed_ns;

@@ -71,7 +71,7 @@ static unsigned consumer_urgent_lane(struct consumer *c)
 
 static bool retry_yields(struct consumer *c, const struct pending *p)
 {
-	if (!consumer_has_priorities(c) && !retries_take_turns(c)) return false;
+	if (c->leader.new_is_stuck || (!consumer_has_priorities(c) && !retries_take_turns(c))) return false;
 	const unsigned lane = consumer_urgent_lane(c);
 	return lane < LANE_COUNT && !retry_has_turn(p, lane);
 }
@@ -201,6 +201,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	if (!consumer_is_serving(c)) return false;
 	consumer_push_update(c);
 	lanes_configure(c);
+	if (c->order) keys_drop_copies_under_pressure(c);
 	if (c->rate.interval_ns) rate_count_partitions(c->set);
 	const uint64_t given = u64_min(*work, CONSUMER_WORK);
 	c->leader.work = given;

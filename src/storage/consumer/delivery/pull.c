@@ -55,7 +55,7 @@ static void send_status(
 	if (q && q->is_probe) probe_print_headers(&b, c, status);
 	if (q && (q->is_probe || q->is_now))
 		buf_printf(&b, PULL_PENDING_HEADER ": %llu\r\n",
-			(unsigned long long)(consumer_num_pending(c) + order_held_count(c) +
+			(unsigned long long)(consumer_num_pending(c) + order_undelivered_count(c, NULL) +
 					     consumer_resent_waiting(c)));
 	if (q && with_pending)
 		buf_printf(&b, "Nats-Pending-Messages: %lld\r\nNats-Pending-Bytes: %lld\r\n", (long long)q->left,

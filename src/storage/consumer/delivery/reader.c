@@ -195,6 +195,7 @@ static void delivery_read_done(struct stream_read *r)
 		consumer_wake(c);
 		return;
 	}
+	c->leader.new_is_stuck |= again_seq == 0;
 	if (!c->reader.unreadable_seq) c->reader.unreadable_since_ns = io_wall_ns(c->set->io);
 	c->reader.unreadable_seq = u64_max(r->from, next);
 	diag_line(c->set->diag, DIAG_ERROR,

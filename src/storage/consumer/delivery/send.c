@@ -62,7 +62,7 @@ static bool request_would_lose(const struct request *q, const struct msg *m)
 }
 
 /* Returns the next request that accepts a message of this size, and ends requests that do not. NULL: none is left. */
-static struct request *request_for(struct consumer *c, const struct msg *m, uint64_t size)
+static struct request *request_for(struct consumer *c, const struct msg *m, uint64_t size, bool is_new)
 {
 	struct request *q;
 	size_t passed = 0;
@@ -78,6 +78,7 @@ static struct request *request_for(struct consumer *c, const struct msg *m, uint
 			priority_taken(q);
 			return q;
 		} else {
+			c->leader.new_is_stuck |= is_new && !q->is_probe && !q->delivered_any;
 			request_end(q, q->is_probe ? PULL_STATUS_READY : PULL_STATUS_TOO_LARGE, true);
 		}
 	}
@@ -153,7 +154,7 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 	if (c->push && !p && m->seq > c->leader.sent_sseq + 1) consumer_push_explain_gap(c, m->seq);
 	uint64_t left = consumer_num_pending(c), cseq = c->leader.sent_cseq + 1;
 	if (!p && left) left--;
-	uint64_t waiting = left + order_held_count(c) + consumer_resent_waiting(c);
+	uint64_t waiting = left + order_undelivered_count(c, p) + consumer_resent_waiting(c);
 	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? (uint64_t)p->count + 1 : 1, m, cseq, waiting);
 	struct buf header = { 0 };
 	struct msg out = { .subject = m->subject,
@@ -170,7 +171,7 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 		out.header = buf_slice(&header);
 	}
 	uint64_t size = out.subject.n + reply_n + out.header.n + out.payload.n; /* the size as clients count it */
-	struct request *q = request_for(c, &out, size);
+	struct request *q = request_for(c, &out, size, p == NULL);
 	if (!q) {
 		buf_deinit(&header);
 		return NOBODY;

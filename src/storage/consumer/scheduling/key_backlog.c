@@ -113,6 +113,8 @@ uint64_t key_deferred_count(const struct order_key *key) { return key->backlog ?
 
 /* ---- all keys ---- */
 
+enum { SEEN_GUARANTEED_BYTES = 32 * 1024 };
+
 static void keys_forget_seen(struct consumer *c)
 {
 	keys_recharge(c, &c->order->backlog_bytes, seen_keys_bytes(&c->order->seen), 0);
@@ -129,6 +131,9 @@ bool keys_note_seen(struct consumer *c, uint64_t hash, uint64_t seq)
 		keys_forget_seen(c);
 		return false;
 	}
+
+	const bool must_grow = seen_keys_is_full(&o->seen) && seen_keys_bytes(&o->seen) >= SEEN_GUARANTEED_BYTES;
+	if (must_grow && !consumer_has_spare_memory(c)) keys_forget_seen(c);
 
 	const size_t old_bytes = seen_keys_bytes(&o->seen);
 	const unsigned seen_count = seen_keys_add(&o->seen, hash, seq);
@@ -156,6 +161,13 @@ bool keys_backlogs_are_full(const struct consumer *c)
 	if (bytes < BACKLOG_GUARANTEED_BYTES || consumer_deferred_count(c) == 0) return false;
 	return consumer_deferred_count(c) >= DEFERRED_MAX || bytes >= consumer_budget_bytes(c) / BACKLOG_BUDGET_PARTS ||
 	       consumer_is_under_pressure(c);
+}
+
+void keys_drop_copies_under_pressure(struct consumer *c)
+{
+	if (c->order->prefetched_bytes == 0 || !consumer_is_under_pressure(c)) return;
+	LIST_EACH (node, &c->order->backlogs)
+		key_prefetch_drop(c, &CONTAINER_OF(node, struct key_backlog, link)->prefetch);
 }
 
 void keys_drop_backlogs(struct consumer *c)

@@ -86,6 +86,7 @@ bool consumer_has_ready_retry(const struct consumer *c);
  * up, and rarely too high. */
 unsigned seen_keys_add(struct seen_keys *s, uint64_t hash, uint64_t seq);
 void seen_keys_deinit(struct seen_keys *s); /* leaves it empty */
+static inline bool seen_keys_is_full(const struct seen_keys *s) { return s->count == s->size / 2; }
 static inline size_t seen_keys_bytes(const struct seen_keys *s) { return s->size * sizeof *s->slots; }
 
 /* key_backlog.c */
@@ -98,6 +99,7 @@ uint64_t key_deferred_count(const struct order_key *key); /* may include removed
 /* Returns the next message of the lane's ready keys. 0: there is none, or the turn has no further work. */
 uint64_t keys_next_deferred(struct consumer *c, unsigned lane);
 bool keys_backlogs_are_full(const struct consumer *c);
+void keys_drop_copies_under_pressure(struct consumer *c);
 void keys_drop_backlogs(struct consumer *c);
 
 /* key_prefetch.c. These concern the message that keys_next_deferred has returned. */

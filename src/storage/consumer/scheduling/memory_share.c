@@ -61,7 +61,7 @@ void memory_share_on_outcome(const struct pending *p)
 
 static bool consumer_may_probe(const struct consumer *c)
 {
-	const uint64_t running = c->pending.by_state[JOB_RUNNING];
+	const uint64_t running = c->pending.first_run_count; /* in a storm, some retry is always running */
 	if (c->leader.failures_in_a_row < PROBE_COUNT) return running < PROBE_COUNT;
 	return running == 0 && io_now_ns(c->set->io) - c->leader.failed_ns >= PROBE_PAUSE_NS;
 }

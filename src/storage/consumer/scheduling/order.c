@@ -377,6 +377,13 @@ struct pending *order_first_unread(const struct consumer *c)
 
 uint64_t order_held_count(const struct consumer *c) { return c->order ? c->order->held_count : 0; }
 
+/* Resent messages also wait for the turn of a key that has a free slot. */
+uint64_t order_undelivered_count(const struct consumer *c, const struct pending *sent)
+{
+	const uint64_t count = consumer_limits_keys(c) ? c->pending.by_state[JOB_WAITING] : 0;
+	return u64_max(order_held_count(c), count - (count && sent && sent->state == JOB_WAITING));
+}
+
 uint64_t order_waiting_count(const struct consumer *c) { return order_held_count(c) + consumer_deferred_count(c); }
 
 /* Retries that wait for a slot take no further memory, and must not stop resent dead letters. */

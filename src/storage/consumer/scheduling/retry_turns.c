@@ -13,6 +13,7 @@ enum { NEW_PER_RETRY = 3, RETRY_BURST = 4, RETRY_DEBT_MAX = NEW_PER_RETRY * RETR
 
 bool retries_take_turns(const struct consumer *c)
 {
+	if (c->config.ack_policy != ACK_EXPLICIT) return false; /* the ack of a later message would include the retry */
 	return (c->retry_delays || c->rate.interval_ns || consumer_limits_keys(c)) && !c->config.annotation &&
 	       !diag_fault(c->set->diag, FAULT_bug_retries_go_first);
 }
@@ -51,6 +52,7 @@ void retry_turns_on_delivery(const struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	const bool is_retry = p->count > 1;
+	if (!is_retry) c->leader.new_is_stuck = false;
 	if (is_retry)
 		c->leader.retry_debt = (unsigned)u64_min(c->leader.retry_debt + NEW_PER_RETRY, RETRY_DEBT_MAX);
 	else if (c->leader.retry_debt)

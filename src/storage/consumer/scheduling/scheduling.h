@@ -77,6 +77,7 @@ bool order_may_deliver_soon(const struct consumer *c);
 /* Ends partly filled pull requests while messages are held: their clients may acknowledge only after the batch. */
 void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
+uint64_t order_undelivered_count(const struct consumer *c, const struct pending *sent); /* besides `sent`, or NULL */
 uint64_t order_count_behind(const struct pending *p);   /* 0 unless it is the first of an ordered key */
 uint64_t order_waiting_count(const struct consumer *c); /* held and deferred messages */
 bool order_can_hold(const struct consumer *c);

@@ -34,7 +34,7 @@ void seen_keys_deinit(struct seen_keys *s)
 unsigned seen_keys_add(struct seen_keys *s, uint64_t hash, uint64_t seq)
 {
 	if (s->count == SEEN_KEYS_MAX) seen_keys_deinit(s);
-	if (s->count == s->size / 2) seen_keys_grow(s);
+	if (seen_keys_is_full(s)) seen_keys_grow(s);
 
 	const uint32_t tag = (uint32_t)(hash >> (32 + COUNT_BITS));
 	uint32_t *slot = seen_keys_slot(s, tag);

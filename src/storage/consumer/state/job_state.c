@@ -101,6 +101,9 @@ void pending_recount(struct pending *p)
 	counts[p->state]--;
 	p->state = pending_state(p);
 	counts[p->state]++;
+	p->consumer->pending.first_run_count -= p->is_first_run;
+	p->is_first_run = p->state == JOB_RUNNING && p->count == 1;
+	p->consumer->pending.first_run_count += p->is_first_run;
 	if (was_running && p->state != JOB_RUNNING) memory_share_on_outcome(p);
 	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
 	if (p->key) per_key_recount(p);

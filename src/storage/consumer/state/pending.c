@@ -130,6 +130,7 @@ void pending_free(struct pending *p)
 	list_remove_if_linked(&p->link_by_log);
 	consumer_unschedule(p);
 	c->pending.by_state[p->state]--;
+	c->pending.first_run_count -= p->is_first_run;
 	list_remove_if_linked(&p->link_by_silence);
 	if (c->order) order_remove(p);
 	ASSERT(!p->acking || c->pending.acking_count > 0);

@@ -55,6 +55,7 @@ void consumer_discard_pending(struct consumer *c)
 	list_init(&c->log.unlogged);
 	list_init(&c->leader.silent);
 	memset(c->pending.by_state, 0, sizeof c->pending.by_state);
+	c->pending.first_run_count = 0;
 	list_init(&c->log.awaiting_meta);
 	list_remove_if_linked(&c->link_by_off_filter);
 	memset(c->leader.due, 0, sizeof c->leader.due);

@@ -215,6 +215,47 @@ static void an_urgent_job_passes_the_retries_of_its_key(void **state)
 	bed_close(&bed);
 }
 
+/* The ack of a new job would also acknowledge the retries that it has overtaken. */
+static void retries_go_first_with_the_ack_policy_all(void **state)
+{
+	enum { FAILED = 10 };
+	(void)state;
+	bed_open(&bed);
+	bed_ask_for(&bed, "$JS.API.STREAM.CREATE.q$1", "{\"name\":\"q$1\",\"subjects\":[\"q$1.>\"]}", "did_create");
+	bed_ask_for(&bed, "$JS.API.CONSUMER.DURABLE.CREATE.q$1.C",
+		"{\"stream_name\":\"q$1\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"all\","
+		"\"metadata\":{\"thebes.rate\":\"1000/s\"}}}",
+		"\"name\":\"C\"");
+	publish("q", (struct jobs) { .count = 100 });
+	assert_int_equal(fetch("q", FAILED), FAILED);
+	answer("-NAK");
+
+	assert_int_equal(fetch("q", FAILED), FAILED);
+	for (unsigned i = 0; i < FAILED; i++) assert_int_equal(bed.got[i].seq, i + 1);
+	bed_close(&bed);
+}
+
+static void a_job_that_fits_no_request_does_not_stop_the_retries(void **state)
+{
+	enum { FAILED = 10 };
+	static const uint8_t large[5000];
+	unsigned retried = 0;
+	(void)state;
+	bed_open(&bed);
+	add_queue("q", "off", "\"thebes.retry_delay\":\"1ms\"");
+	publish("q", (struct jobs) { .count = FAILED });
+	call("q$1.final", &(struct buf) { 0 }, slice_of(large, sizeof large));
+	assert_int_equal(work("q", FAILED, "-NAK"), FAILED);
+	sim_run_for(bed.w.s, SECONDS(1));
+
+	for (unsigned i = 0; i <= FAILED; i++) {
+		bed_pull_by(&bed, "$JS.API.CONSUMER.MSG.NEXT.q$1.C", "{\"batch\":1,\"max_bytes\":1000}", 1);
+		retried += !bed.got[0].status;
+	}
+	assert_int_equal(retried, FAILED);
+	bed_close(&bed);
+}
+
 static void a_failing_key_gets_no_more_than_its_share(void **state)
 {
 	enum { KEYS = 10, DELIVERIES = 400 };
@@ -346,6 +387,8 @@ int main(void)
 		cmocka_unit_test(a_newcomer_overtakes_many_ordered_keys),
 		cmocka_unit_test(reads_for_a_job_do_not_grow_with_a_backlog_of_bursts),
 		cmocka_unit_test(an_urgent_job_passes_the_retries_of_its_key),
+		cmocka_unit_test(retries_go_first_with_the_ack_policy_all),
+		cmocka_unit_test(a_job_that_fits_no_request_does_not_stop_the_retries),
 		cmocka_unit_test(a_failing_key_gets_no_more_than_its_share),
 		cmocka_unit_test(a_new_limit_applies_to_waiting_retries),
 		cmocka_unit_test(many_retries_keep_the_limit_of_their_keys_after_a_restart),

@@ -59,6 +59,7 @@ struct peer_node {
 	/* private */
 	bool has_checked_us, is_greeted, is_refused, is_closed;
 	unsigned silent_ticks;
+	bool sees_us_lag;
 	uint64_t sent_block;
 	uint8_t sent_level;
 };
@@ -92,6 +93,7 @@ struct peers {
 	uint32_t label_digest;
 	struct log_req doubt_req;
 	bool is_restored, is_recording_doubt, is_closing;
+	unsigned current_ticks; /* in a row, in which no peer saw this node lag; stays at CURRENT_TICKS */
 	struct io_timer tick, reap;
 };
 
@@ -113,6 +115,8 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 bool peers_have_level(void *arg, uint64_t id, unsigned level);
 /* raft_links.is_saturated */
 bool peers_is_saturated(void *arg, uint64_t id, enum raft_traffic traffic);
+/* Returns true if a leader sees this node lag, and it has never been current since its start. */
+bool peers_see_us_catch_up(const struct peers *peers);
 uint64_t peers_longest_rtt_ns(const struct peers *peers);
 /* raft_links.room */
 struct raft_room peers_room(void *arg, uint64_t id);

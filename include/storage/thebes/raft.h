@@ -129,6 +129,7 @@ struct raft_groups {
 	} recent;                                                      /* applied entries in memory */
 	uint64_t refused_frame_logged_ms;
 	unsigned group_count, snapshot_send_count, salvage_count;
+	uint64_t caught_up_ms;        /* when a replica last caught up */
 	unsigned lacking_space_count; /* replicas with group_status.lacks_space */
 	unsigned unsaved_count;       /* replicas of another history that wait for group_on_set_aside */
 	uint64_t history_seed;        /* random: tells the terms of this process from equal ones of another */
@@ -154,6 +155,8 @@ void raft_groups_deinit(struct raft_groups *r);
 must_check enum err raft_frame_in(struct raft_groups *r, uint64_t from, struct slice frame);
 /* The link to a peer was made or lost. Groups that a lost peer led elect a new leader early, ordered by rank;
  * quiesced ones wake up. */
+bool raft_peer_lags(struct raft_groups *r, uint64_t peer); /* in a group that this node leads */
+bool raft_may_await_lag(const struct raft_groups *r);      /* for a while after the last replica has caught up */
 void raft_peer_up(struct raft_groups *r, uint64_t peer);
 void raft_peer_down(struct raft_groups *r, uint64_t peer);
 /* Lets groups vote and campaign (S22). */

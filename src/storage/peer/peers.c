@@ -6,7 +6,7 @@
 
 #define TICK_NS MILLIS(250)
 /* Silence is counted in ticks, not in time: a process that was stopped has frames to read first. */
-enum { SILENT_TICKS_MAX = 10 };
+enum { SILENT_TICKS_MAX = 10, CURRENT_TICKS = 8 };
 #define RAFT_PENDING_BYTES_MAX (32 * MIB)
 #define BULK_PENDING_BYTES_MAX (16 * MIB)
 
@@ -57,6 +57,7 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 			p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0 },
 		.claims = peers->claims,
 		.label_digest = peers->label_digest,
+		.receiver_lags = p->id && raft_peer_lags(peers->groups, p->id),
 		.levels = { p->sent_level, (uint8_t)log_format_level_max() },
 	};
 	memcpy(s.cluster, log_identity(peers->log)->cluster_uuid, sizeof s.cluster);
@@ -253,16 +254,31 @@ static void peer_hear_partial_frame(const struct peers *peers, struct peer_node 
 	p->heard_ns = backlog.last_in_ns;
 }
 
+/* The commit index that a follower hears is as old as the backlog of its link, so only the leader knows its lag. */
+bool peers_see_us_catch_up(const struct peers *peers)
+{
+	if (peers->current_ticks == CURRENT_TICKS) return false;
+	LIST_EACH (at, &peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && p->sees_us_lag) return true;
+	}
+	return false;
+}
+
 static void peers_tick(struct io_timer *t)
 {
 	struct peers *peers = CONTAINER_OF(t, struct peers, tick);
+	bool has_peer = false;
 	ASSERT(!peers->is_closing);
 	LIST_EACH (at, &peers->nodes) {
 		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
 		peer_hear_partial_frame(peers, p);
 		if (p->silent_ticks < SILENT_TICKS_MAX) p->silent_ticks++;
 		peer_update(peers, p);
+		has_peer |= p->is_up;
 	}
+	if (peers->current_ticks < CURRENT_TICKS)
+		peers->current_ticks = has_peer && !peers_see_us_catch_up(peers) ? peers->current_ticks + 1 : 0;
 	peers_send_status_to_all(peers);
 	io_timer_start(peers->io, t, TICK_NS);
 }
@@ -358,6 +374,7 @@ static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slic
 		peers->changes++;
 	p->id = s.own.id;
 	p->claims = s.claims;
+	p->sees_us_lag = s.receiver_lags;
 	raft_set_peer_memory_short(peers->groups, peers_have_memory_pressure(peers));
 	memcpy(p->cluster, s.cluster, sizeof s.cluster);
 	if (is_first && s.label_digest != peers->label_digest)

@@ -2,7 +2,7 @@
 #include "status.h"
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
-enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88 };
+enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88, AT_LAGS = 89 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_FIRINGS = 16, FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
@@ -38,6 +38,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	le64_put(out + AT_INDEX, c->catalogue_index);
 	durable_position_put(out + AT_REMEMBERED, &s->remembered);
 	out[AT_MEMORY] = (uint8_t)c->memory;
+	out[AT_LAGS] = s->receiver_lags;
 }
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
@@ -56,6 +57,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
 		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
 		.label_digest = le32_get(in.p + AT_PURPOSE) >> 8,
+		.receiver_lags = in.n > AT_LAGS && in.p[AT_LAGS],
 		.remembered = durable_position_get(in.p + AT_REMEMBERED),
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];

@@ -12,7 +12,7 @@
 
 #include "thebes/peer.h"
 
-enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 89, STATUS_LABEL_MASK = 0xffffff };
+enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 90, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
 struct durable_position {
@@ -26,6 +26,7 @@ struct peer_status {
 	struct peer_claims claims;
 	struct peer_levels levels;
 	uint32_t label_digest;              /* the low bits of the label of its put-back; 0: none */
+	bool receiver_lags;                 /* in a group that the sender leads */
 	struct durable_position remembered; /* of the receiver; id 0: the sender does not know the receiver's id yet */
 };
 

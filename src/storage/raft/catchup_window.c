@@ -11,19 +11,27 @@ struct catchup_window {
 	uint64_t peer;
 	size_t bytes;         /* being read, or not yet acknowledged */
 	uint64_t progress_ms; /* when the peer last stored a chunk */
+	uint64_t lag_ms;      /* when it last lagged in a group */
 	struct list waiting;  /* of struct follower, oldest first */
 	const struct follower *resuming;
 };
 
+static struct catchup_window *catchup_window_find(struct raft_groups *r, uint64_t peer)
+{
+	LIST_EACH (l, &r->catchup_windows) {
+		struct catchup_window *w = CONTAINER_OF(l, struct catchup_window, link);
+		if (w->peer == peer) return w;
+	}
+	return NULL;
+}
+
 static struct catchup_window *catchup_window_of(struct follower *f)
 {
 	struct raft_groups *r = f->group->set;
-	LIST_EACH (l, &r->catchup_windows) {
-		struct catchup_window *w = CONTAINER_OF(l, struct catchup_window, link);
-		if (w->peer == f->id) return w;
-	}
+	struct catchup_window *w = catchup_window_find(r, f->id);
+	if (w) return w;
 
-	struct catchup_window *w = NEW(struct catchup_window);
+	w = NEW(struct catchup_window);
 	w->peer = f->id;
 	list_init(&w->waiting);
 	list_push_back(&r->catchup_windows, &w->link);
@@ -63,6 +71,14 @@ void catchup_window_leave(struct follower *f)
 }
 
 void catchup_window_note_progress(struct follower *f) { catchup_window_of(f)->progress_ms = set_now_ms(f->group->set); }
+
+void catchup_window_note_lag(struct follower *f) { catchup_window_of(f)->lag_ms = set_now_ms(f->group->set); }
+
+bool raft_peer_lags(struct raft_groups *r, uint64_t peer)
+{
+	const struct catchup_window *w = catchup_window_find(r, peer);
+	return w && w->lag_ms && set_now_ms(r) - w->lag_ms <= 2 * (uint64_t)r->options.tick_ms;
+}
 
 uint64_t catchup_window_progress_ms(struct follower *f) { return catchup_window_of(f)->progress_ms; }
 

@@ -515,6 +515,7 @@ bool follower_is_catching_up(const struct group *g, const struct follower *f); /
 must_check bool catchup_window_admit(struct follower *f);
 void catchup_window_hold(struct follower *f, size_t bytes); /* sets the follower's part of the window */
 uint64_t catchup_window_progress_ms(struct follower *f);    /* when the peer last stored a chunk of any group */
+void catchup_window_note_lag(struct follower *f);
 void catchup_window_leave(struct follower *f);
 void catchup_window_note_progress(struct follower *f);
 /* Returns true if the peer has stored a chunk of any group since then, or is receiving one. */

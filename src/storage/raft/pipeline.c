@@ -22,6 +22,12 @@ static struct raft_progress *libraft_progress(const struct group *g, const struc
 
 /* ---- lag ---- */
 
+static uint64_t follower_lag_ms(const struct group *g, const struct follower *f)
+{
+	if (f->match >= g->raft.commit_index) return 0;
+	return u64_max(f->lag.previous_ms, f->match < f->lag.index ? set_now_ms(g->set) - f->lag.since_ms : 0);
+}
+
 void pipeline_tick(struct group *g, struct follower *f)
 {
 	const uint64_t now = set_now_ms(g->set);
@@ -31,12 +37,9 @@ void pipeline_tick(struct group *g, struct follower *f)
 		f->lag = (struct follower_lag) { .index = g->raft.commit_index,
 			.since_ms = now,
 			.previous_ms = f->lag.index ? now - f->lag.since_ms : 0 };
-}
 
-static uint64_t follower_lag_ms(const struct group *g, const struct follower *f)
-{
-	if (f->match >= g->raft.commit_index) return 0;
-	return u64_max(f->lag.previous_ms, f->match < f->lag.index ? set_now_ms(g->set) - f->lag.since_ms : 0);
+	const bool is_answering = f->acked && now - f->answered_ms < 4 * (uint64_t)g->set->options.election_ms;
+	if (is_answering && follower_lag_ms(g, f) > CURRENT_LAG_MS_MAX) catchup_window_note_lag(f);
 }
 
 bool follower_is_catching_up(const struct group *g, const struct follower *f)

@@ -65,9 +65,14 @@ static bool progress_end_round(struct group *g)
 	return false;
 }
 
+bool raft_may_await_lag(const struct raft_groups *r) { return set_now_ms(r) - r->caught_up_ms < ROUNDS_MS_MAX; }
+
 void progress_step(struct group *g)
 {
-	if (!g->progress.has_caught_up) g->progress.has_caught_up = progress_is_complete(g) && progress_end_round(g);
+	if (!g->progress.has_caught_up && progress_is_complete(g) && progress_end_round(g)) {
+		g->progress.has_caught_up = true;
+		g->set->caught_up_ms = set_now_ms(g->set);
+	}
 	if (g->progress.has_caught_up) progress_set_lacks_space(g, false);
 	if (!g->ops->announces_commits || !g->role.leader_announced || !g->role.lib_is_leader) return;
 	LIST_EACH (l, &g->role.followers) progress_announce(g, CONTAINER_OF(l, struct follower, link));

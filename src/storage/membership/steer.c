@@ -26,6 +26,7 @@ struct move {
 	struct group_change change;
 	uint64_t transfer_at_ns;   /* 0: the change has started, or awaits the successor */
 	uint64_t awaited_until_ns; /* not 0: the successor is catching up. Any other move replaces this one */
+	bool is_named;             /* the request has chosen the successor */
 };
 
 /* Who should be in a group, as bits of members. */
@@ -121,7 +122,8 @@ static uint64_t steer_successor(
 	return best;
 }
 
-/* The leader serves as usual until its successor is current. */
+/* The leader serves as usual until its successor is current. The transfer would also wait behind the backlog of another
+ * group, and be abandoned, so a named successor gets time for that too. */
 static void transfer_await_successor(struct move *move, const struct group_status *s)
 {
 	struct membership *m = move->membership;
@@ -130,9 +132,11 @@ static void transfer_await_successor(struct move *move, const struct group_statu
 	for (const struct group_member_status *is = s->member; is < s->member + s->member_count; is++)
 		if (is->id == move->change.member && steer_candidate(m, is)) successor = is;
 
-	if (!s->leading || !successor || now >= move->awaited_until_ns) {
+	const bool is_late = now >= move->awaited_until_ns;
+	const bool awaits_link = move->is_named && !is_late && raft_peer_lags(m->groups, move->change.member);
+	if (!s->leading || !successor || (is_late && successor->is_catching_up)) {
 		move_end(move);
-	} else if (!successor->is_catching_up) {
+	} else if (!successor->is_catching_up && !awaits_link) {
 		move->awaited_until_ns = 0;
 		move->transfer_at_ns = now + YIELD_NS + u64_min(peers_longest_rtt_ns(m->peers), YIELD_RTT_MAX_NS);
 		steer_yield(m, move->group, true);
@@ -150,6 +154,7 @@ enum err membership_step_down(struct membership *m, uint64_t group, struct slice
 	if (!successor) return ERR_NOT_FOUND;
 
 	struct move *move = move_new(m, group, GROUP_TRANSFER, successor);
+	move->is_named = preferred.n > 0;
 	move->awaited_until_ns = io_now_ns(m->io) + SUCCESSOR_WAIT_NS;
 	transfer_await_successor(move, &s);
 	membership_step_soon(m);

@@ -187,9 +187,9 @@ async def gone(nc, stream, count):
 
 async def test_ttl_values(nc):
     assert (await create(nc, "S", subjects=["a"], allow_msg_ttl=True))["allow_msg_ttl"] is True
-    for value in "1", "1s", "90m", "1.5s", "never", "NEVER", "123456789012":
+    for value in "1", "1s", "90m", "1d", "1.5s", "never", "NEVER", "123456789012":
         assert "error" not in await publish(nc, "a", b"x", Nats_TTL=value), value
-    for value in "0", "0s", "-1", "999ms", "1d", "soon", "5 s":
+    for value in "0", "0s", "-1", "999ms", "soon", "5 s":
         assert (await publish(nc, "a", b"x", Nats_TTL=value))["error"]["err_code"] == 10165, value
     await create(nc, "NONE", subjects=["none"])
     assert (await publish(nc, "none", b"x", Nats_TTL="1"))["error"]["err_code"] == 10166

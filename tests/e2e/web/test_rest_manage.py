@@ -436,7 +436,7 @@ async def test_a_user_with_one_station_learns_nothing_of_the_others_by_any_route
     assert hidden.status == 403 and hidden.body.replace(b"payroll", b"nowhere") == missing.body
     totals = ok(reader.get("overview"))["totals"]
     assert (totals["stations"], totals["messages"], totals["groups"], totals["dead_letters"]) == (1, 2, 2, 1)
-    assert ok(reader.get("stations?search=payroll"))["total"] == 0 and set(ok(reader.get("cluster"))["nodes"][0]) == {"name", "online", "disk_full"}
+    assert ok(reader.get("stations?search=payroll"))["total"] == 0 and set(ok(reader.get("cluster"))["nodes"][0]) == {"name", "online", "disk_full", "memory_full"}
     assert ok(reader.get("stations/mine"))["rights"] == {"read": True, "write": False, "manage": False}
     for answer in (reader.post("stations/mine/purge"), reader.delete("stations/mine/dead-letters/1"), reader.post("stations/payroll/groups/g/pause"),
                    reader.post("stations/mine/dead-letters/copy", json={"target": "payroll", "ids": [1]}), reader.post("stations", json={"name": "new"})):

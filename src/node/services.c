@@ -195,6 +195,11 @@ static void node_on_route(
 	if (channel == CLUSTER_MESSAGES) proxy_on_route(n->proxy, node_id, is_open);
 }
 
+static void node_on_route_loss(struct cluster *c, const struct link_sample *loss)
+{
+	monitor_on_link_loss(&CONTAINER_OF(c, struct node, cluster)->monitor, loss);
+}
+
 static void node_on_data(struct cluster *c, struct slice node_id, enum cluster_channel channel, struct slice data)
 {
 	struct node *n = CONTAINER_OF(c, struct node, cluster);
@@ -248,6 +253,7 @@ static enum err node_open_cluster(struct node *n)
 		.on_websocket_urls = node_on_websocket_urls,
 		.websocket = node_websocket_address(n),
 		.on_route = node_on_route,
+		.on_loss = node_on_route_loss,
 		.on_data = node_on_data,
 	};
 	cluster_init(&n->cluster, &host, t);

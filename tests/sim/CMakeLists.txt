@@ -57,7 +57,7 @@ thebes_test(sim_full_disk SOURCES test_full_disk.c node/node_fixture.c LIBS theb
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)
-thebes_test(sim_slow_links SOURCES test_slow_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
+thebes_test(sim_slow_links SOURCES test_slow_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age PRIVATE_OF monitor)
 thebes_test(sim_far_links SOURCES test_far_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
 thebes_test(sim_full_memory SOURCES test_full_memory.c slow_links_bed.c sim_state.c LIBS thebes_sim_age PRIVATE_OF peer)
 

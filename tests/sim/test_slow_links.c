@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "check.h"
+#include "links/watch.h"
 #include "sim/slow_links_bed.h"
 
 #define ROUTES                                                                                                         \
@@ -578,6 +579,138 @@ static void a_stalled_route_releases_its_publishers_without_denying_the_responde
 	assert_int_equal(requests.no_responders_count, 0);
 }
 
+/* ---- a link that breaks under a backlog ---- */
+
+/* Starts a burst from n0 to n1 that takes 6 s, and returns its subscription after the first second. */
+static struct peer_call *start_burst(struct bed *b, struct tally *t)
+{
+	uint8_t chunk[20000];
+	*t = (struct tally) { .sent_count = 300 };
+	bed_run_for(b, SECONDS(5));
+	struct peer *publisher = bed_connect(b, 0);
+	struct peer_call *subscription = peer_subscribe(bed_connect(b, 1), SLICE("frames"), NEVER_NS, tally_on_message);
+	subscription->a = t;
+	bed_run_for(b, SECONDS(1));
+
+	bed_limit_links(b, MBIT_8);
+	for (unsigned i = 0; i < t->sent_count; i++)
+		peer_publish(publisher, SLICE("frames"), chunk_numbered(chunk, i, sizeof chunk));
+	bed_run_for(b, SECONDS(1));
+	return subscription;
+}
+
+static void break_link_for(struct bed *b, enum sim_cut cut, uint64_t ns)
+{
+	sim_net_cut(b->sim, b->nodes[0].machine, b->nodes[1].machine, cut);
+	sim_net_cut(b->sim, b->nodes[1].machine, b->nodes[0].machine, cut);
+	bed_run_for(b, ns);
+	sim_net_heal(b->sim);
+}
+
+static uint64_t count_dropped_by_links(struct bed *b)
+{
+	const struct link_watch *watch = monitor_links(&b->nodes[0].node.monitor);
+	const struct list *at = NULL;
+	uint64_t sum = 0;
+	for (const struct link_status *l; (l = link_watch_next(watch, &at)) != NULL;) sum += l->recent_dropped_msgs;
+	return sum;
+}
+
+static void a_backlog_of_core_messages_survives_a_short_break(void **state)
+{
+	struct bed *b = *state;
+	struct tally t;
+	(void)boot_cluster(b, "");
+	struct peer_call *subscription = start_burst(b, &t);
+	break_link_for(b, SIM_CUT_STALL, SECONDS(5));
+	await_answers(b, &t, 10);
+	peer_call_end(subscription);
+	expect_all_in_order(&t);
+	assert_int_equal(count_dropped_by_links(b), 0);
+}
+
+static void a_route_without_a_backlog_is_bridged_early_and_drops_nothing(void **state)
+{
+	struct bed *b = *state;
+	(void)boot_cluster(b, "");
+	bed_limit_links(b, MBIT_8);
+	break_link_for(b, SIM_CUT_STALL, MILLIS(2750));
+	assert_true(bed_has_logged(b, "it is silent"));
+	bed_run_for(b, SECONDS(5));
+	assert_int_equal(count_dropped_by_links(b), 0);
+}
+
+static void expect_lost_backlog_to_be_counted(struct bed *b, enum sim_cut cut, uint64_t break_ns)
+{
+	struct tally t;
+	struct peer_call *subscription = start_burst(b, &t);
+	break_link_for(b, cut, break_ns);
+	bed_run_for(b, SECONDS(5));
+	peer_call_end(subscription);
+
+	const unsigned lost_count = t.sent_count - t.ok_count;
+	assert_true(lost_count > 200);
+	assert_in_range(count_dropped_by_links(b), lost_count * 9 / 10, lost_count * 11 / 10);
+}
+
+static void a_backlog_that_a_bridge_discards_is_counted(void **state)
+{
+	(void)boot_cluster(*state, "");
+	expect_lost_backlog_to_be_counted(*state, SIM_CUT_STALL, MILLIS(9750));
+	assert_true(bed_has_logged(*state, "it is silent"));
+}
+
+static void the_backlog_of_a_reset_route_is_counted(void **state)
+{
+	for (unsigned i = 0; i < 2; i++) bed_boot(*state, ROUTES);
+	expect_lost_backlog_to_be_counted(*state, SIM_CUT_RESET, SECONDS(1));
+}
+
+static void the_backlog_of_a_reset_leaf_connection_is_counted(void **state)
+{
+	bed_boot(*state, "leafnodes { remotes: [{ url: \"nats://10.0.0.2:7422\" }] }\n");
+	bed_boot(*state, "leafnodes { port: 7422 }\n");
+	expect_lost_backlog_to_be_counted(*state, SIM_CUT_RESET, SECONDS(1));
+}
+
+static void the_backlog_of_a_reset_gateway_is_counted(void **state)
+{
+	for (unsigned i = 0; i < 2; i++)
+		bed_boot(*state,
+			"gateway { name: g%u, port: 7222, gateways: [{ name: g%u, url: \"nats://10.0.0.%u:7222\" }] "
+			"}\n",
+			i, 1 - i, 2 - i);
+	expect_lost_backlog_to_be_counted(*state, SIM_CUT_RESET, SECONDS(1));
+}
+
+/* ---- requests that ask all nodes ---- */
+
+static void the_usage_of_an_account_waits_for_a_leader_behind_a_backlog(void **state)
+{
+	struct bed *b = *state;
+	struct tally t, stored = { 0 };
+	uint64_t bytes = 0;
+	upload(boot_cluster(b, ""), "bulk", &stored, 1, 1000);
+	struct peer *client = bed_connect(b, FOLLOWER);
+	struct peer_call *subscription = start_burst(b, &t);
+	bed_run_for(b, SECONDS(3));
+	assert_true(json_number(bed_request(b, client, "$JS.API.INFO", ""), "storage", &bytes));
+	peer_call_end(subscription);
+	assert_true(bytes >= 1000);
+}
+
+static void a_node_behind_a_backlog_is_late_and_not_down(void **state)
+{
+	struct bed *b = *state;
+	struct tally t;
+	(void)boot_cluster(b, "");
+	struct peer *client = bed_connect(b, FOLLOWER);
+	struct peer_call *subscription = start_burst(b, &t);
+	(void)bed_request(b, client, "$JS.API.THEBES.CLUSTER.LINKS", "");
+	peer_call_end(subscription);
+	assert_non_null(strstr(buf_str(&b->answer), "\"late\":[\"n0\"]"));
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, bed_setup, bed_teardown)
@@ -610,6 +743,14 @@ int main(void)
 		CASE(a_burst_crosses_a_slow_gateway),
 		CASE(no_fast_producer_stall_drops_instead),
 		CASE(a_stalled_route_releases_its_publishers_without_denying_the_responder),
+		CASE(a_backlog_of_core_messages_survives_a_short_break),
+		CASE(a_route_without_a_backlog_is_bridged_early_and_drops_nothing),
+		CASE(a_backlog_that_a_bridge_discards_is_counted),
+		CASE(the_backlog_of_a_reset_route_is_counted),
+		CASE(the_backlog_of_a_reset_leaf_connection_is_counted),
+		CASE(the_backlog_of_a_reset_gateway_is_counted),
+		CASE(the_usage_of_an_account_waits_for_a_leader_behind_a_backlog),
+		CASE(a_node_behind_a_backlog_is_late_and_not_down),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -85,6 +85,7 @@ void monitor_serve_accounts(struct monitor *m); /* after a reload */
 void monitor_serve_account(struct monitor *m, struct account *account);
 void monitor_lame_duck(struct monitor *m);                                             /* publishes the event */
 void monitor_on_leaf(void *monitor, const struct leaf_facts *f, enum leaf_event what); /* leaf_host.on_event */
+void monitor_on_link_loss(const struct monitor *m, const struct link_sample *loss);    /* cluster_host.on_loss */
 void monitor_close(struct monitor *m);                                                 /* also the port. Idempotent */
 void monitor_deinit(struct monitor *m);
 

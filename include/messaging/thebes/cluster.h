@@ -58,11 +58,13 @@ struct cluster_host {
 	/* A route has opened or closed. It may close inside any call that sends. May be NULL. */
 	void (*on_route)(struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel,
 		bool is_open);
+	/* A route has closed with a backlog, of about loss->dropped_msgs messages. May be NULL. */
+	void (*on_loss)(struct cluster *c, const struct link_sample *loss);
 };
 
 struct cluster_stats {
 	uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
-	uint64_t dropped_msgs; /* for nodes that read too slowly */
+	uint64_t dropped_msgs; /* for nodes that read too slowly, and with closed routes */
 };
 
 struct cluster {

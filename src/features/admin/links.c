@@ -6,9 +6,24 @@
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
 
+/* Returns the names of those missing nodes whose heartbeats arrive. */
+static json_t *links_late_nodes(const struct api *a, json_t *missing)
+{
+	json_t *late = json_array();
+	for (size_t i = 0; a->membership && i < json_array_size(missing); i++) {
+		json_t *name = json_array_get(missing, i);
+		LIST_EACH (at, &a->stations->relay->peers->nodes) {
+			const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+			if (p->is_up && strcmp(p->name, json_string_value(name)) == 0)
+				(void)json_array_append(late, name);
+		}
+	}
+	return late;
+}
+
 static void links_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 {
-	json_t *all = json_array();
+	json_t *all = json_array(), *late = links_late_nodes(r->api, missing);
 	json_int_t total = 0;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i), *rows = json_get_field(node, "data.links");
@@ -18,7 +33,8 @@ static void links_gathered(struct api_request *r, json_t *nodes, json_t *missing
 			(void)json_array_append(missing, json_object_get(node, "node"));
 		total += json_get_number(node, "data.total");
 	}
-	api_answer_report(r, json_pack("{s:o,s:I,s:O}", "links", all, "total", total, "missing", missing));
+	api_answer_report(
+		r, json_pack("{s:o,s:I,s:O,s:o}", "links", all, "total", total, "missing", missing, "late", late));
 }
 
 void api_link_list(struct api_request *r)

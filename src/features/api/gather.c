@@ -9,6 +9,8 @@
 #include "thebes/inquiry.h"
 
 #define GATHER_WAIT_NS SECONDS(1)
+#define GATHER_EXTENSION_NS MILLIS(250)
+enum { GATHER_EXTENSIONS_MAX = 10 }; /* 3.5 s in all: clients usually wait for 5 s */
 enum { USAGE_BYTES = 24, USAGE_COUNT = 1 + STATION_TIERS_MAX };
 
 struct gathering {
@@ -17,6 +19,8 @@ struct gathering {
 	void (*done)(struct api_request *r, const struct gathered *g);
 	struct api_usage usage[USAGE_COUNT];
 	struct buf names;
+	struct buf awaited; /* u64 for each node that was asked: its id, or 0 once it has answered */
+	unsigned extension_count;
 	size_t count;
 	struct buf infos[];
 };
@@ -118,13 +122,30 @@ static void gathering_free(struct gathering *g)
 	inquiry_close(&g->inquiry);
 	for (size_t i = 0; i < g->count; i++) buf_deinit(&g->infos[i]);
 	buf_deinit(&g->names);
+	buf_deinit(&g->awaited);
 	mem_free(g);
+}
+
+/* Returns true if a question or its answer may be waiting behind a backlog that moves. */
+static bool gathering_is_delayed(const struct gathering *g)
+{
+	const struct peers *peers = g->request->api->stations->relay->peers;
+	for (size_t at = 0; at < g->awaited.n; at += sizeof(uint64_t)) {
+		const struct peer_node *p = peers_find(peers, le64_get(g->awaited.p + at));
+		if (p && p->is_up && cluster_sample_saturation(peers->cluster, slice_of_str(p->node_id))) return true;
+	}
+	return false;
 }
 
 static void gathering_finish(struct inquiry *q)
 {
 	struct gathering *g = CONTAINER_OF(q, struct gathering, inquiry);
 	struct api *a = g->request->api;
+	if (q->missing_count && g->extension_count++ < GATHER_EXTENSIONS_MAX && gathering_is_delayed(g)) {
+		inquiry_expect(q, q->missing_count, GATHER_EXTENSION_NS);
+		return;
+	}
+
 	if (map_get(&a->by_account, g->request->account->name) == g->request->home)
 		g->done(g->request, &(struct gathered) { g->usage, buf_slice(&g->names), g->infos });
 	else
@@ -138,6 +159,8 @@ void api_gather_on_answer(struct api *a, const struct relay_msg *m)
 	if (!q) return;
 	struct gathering *g = CONTAINER_OF(q, struct gathering, inquiry);
 	api_gathered_parse(m->payload, g->usage, g->infos, g->count);
+	for (size_t at = 0; at < g->awaited.n; at += sizeof(uint64_t))
+		if (le64_get(g->awaited.p + at) == m->from) le64_put(g->awaited.p + at, 0);
 	inquiry_count_answer(q);
 }
 
@@ -161,12 +184,11 @@ void api_gather(
 		.number = g->inquiry.number,
 		.account = r->account->name,
 		.payload = names };
-	unsigned asked_count = 0;
 	LIST_EACH (at, &relay->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		asked_count += p->is_up && relay_send_to(relay, p->id, &question);
+		if (p->is_up && relay_send_to(relay, p->id, &question)) buf_append_le64(&g->awaited, p->id);
 	}
-	inquiry_expect(&g->inquiry, asked_count, GATHER_WAIT_NS);
+	inquiry_expect(&g->inquiry, (unsigned)(g->awaited.n / sizeof(uint64_t)), GATHER_WAIT_NS);
 }
 
 void api_gatherings_end(struct api *a)

@@ -106,6 +106,7 @@ static void gateway_detach(struct gateway *g, const char *reason)
 
 void gateway_close(struct gateway *g, const char *reason)
 {
+	gateway_count_backlog(g);
 	gateway_detach(g, reason);
 	conn_close(&g->conn);
 }
@@ -161,6 +162,7 @@ static void gateway_on_end(struct conn *conn, enum conn_end why)
 		redial_note_error(&g->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
 		gateway_line(g, conn_count_refusal(conn), "TLS gateway handshake error: %s", conn_tls_error(conn));
+	gateway_count_backlog(g);
 	gateway_detach(g, reasons[why]);
 }
 

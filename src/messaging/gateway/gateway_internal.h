@@ -145,6 +145,7 @@ struct gateway {
 		int64_t unanswered;
 	} ping;
 	struct round_trip round_trip;
+	bool has_counted_loss;
 	struct gateway_traffic traffic;
 	uint64_t drop_logged_ns;
 	/* inbound */
@@ -170,6 +171,7 @@ void gateway_enter(struct gateway *g, enum gateway_state to); /* the only functi
 void gateway_open(struct gateway *g);                         /* ends the handshake */
 void gateway_count_slow(struct gateway *g);                   /* before it is closed for its pending output */
 void gateway_count_loss(struct gateway *g);                   /* before it is closed with pending output */
+void gateway_count_backlog(struct gateway *g);                /* the same if it has a backlog, also in the kernel */
 void gateway_send_ping(struct gateway *g);
 /* Closes the connection. Not for the callback of an interest_watch. */
 void gateway_close(struct gateway *g, const char *reason);

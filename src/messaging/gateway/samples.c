@@ -40,5 +40,13 @@ void gateway_count_slow(struct gateway *g)
 
 void gateway_count_loss(struct gateway *g)
 {
-	if (g->remote) g->remote->lost_msgs += conn_estimate_lost_msgs(&g->conn, g->traffic.out_msgs);
+	if (!g->remote || g->has_counted_loss) return;
+	g->has_counted_loss = true;
+	g->remote->lost_msgs += conn_estimate_lost_msgs(&g->conn, g->traffic.out_msgs);
+}
+
+void gateway_count_backlog(struct gateway *g)
+{
+	if (g->state == GATEWAY_OPEN && g->traffic.out_msgs && conn_unsent_bytes(&g->conn) >= LINK_LOSS_BYTES_MIN)
+		gateway_count_loss(g);
 }

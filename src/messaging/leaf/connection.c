@@ -150,6 +150,7 @@ static void leaf_detach(struct leaf *l, const char *reason)
 
 void leaf_close(struct leaf *l, const char *reason)
 {
+	leaf_count_backlog(l);
 	leaf_detach(l, reason);
 	conn_close(&l->conn);
 }
@@ -208,6 +209,7 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 		leaf_line(l, conn_count_refusal(conn), "TLS leafnode handshake error: %s", conn_tls_error(conn));
 	if (why == CONN_END_EOF && l->remote)
 		redial_note_error(&l->remote->redial, "the other server closed the connection");
+	leaf_count_backlog(l);
 	leaf_detach(l, reasons[why]);
 }
 
@@ -270,6 +272,7 @@ static void leaf_close_stale(struct leaf *l)
 {
 	l->leafs->stats.stale_count++;
 	if (conn_pending_bytes(&l->conn)) leaf_count_loss(l);
+	leaf_count_backlog(l);
 	if (l->remote) redial_note_error(&l->remote->redial, "the other server does not answer PINGs");
 	leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
 }

@@ -211,8 +211,9 @@ void leaf_enter(struct leaf *l, enum leaf_state to); /* the only function that c
 /* Replaces the session by one that has all permissions in the account. */
 void leaf_bind(struct leaf *l, struct account *account);
 void leaf_apply_limits(struct leaf *l);
-void leaf_count_slow(struct leaf *l); /* before it is closed for its pending output */
-void leaf_count_loss(struct leaf *l); /* before it is closed with pending output */
+void leaf_count_slow(struct leaf *l);    /* before it is closed for its pending output */
+void leaf_count_loss(struct leaf *l);    /* before it is closed with pending output */
+void leaf_count_backlog(struct leaf *l); /* the same if it has a backlog, also in the kernel */
 /* Ends the handshake: the session is open. */
 void leaf_open(struct leaf *l);
 /* Closes the connection, with a static reason. Not for the callback of an interest_watch. */

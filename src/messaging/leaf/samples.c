@@ -69,3 +69,9 @@ void leaf_count_loss(struct leaf *l)
 	/* A region repeats its requests. */
 	if (!l->is_private) l->lost_msgs = conn_estimate_lost_msgs(&l->conn, l->traffic.out_msgs);
 }
+
+void leaf_count_backlog(struct leaf *l)
+{
+	if (l->state == LEAF_OPEN && l->traffic.out_msgs && conn_unsent_bytes(&l->conn) >= LINK_LOSS_BYTES_MIN)
+		leaf_count_loss(l);
+}

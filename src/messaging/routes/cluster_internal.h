@@ -89,6 +89,13 @@ struct far_link {
 	char node_id[NODE_ID_BYTES_MAX + 1];
 	unsigned problem_ticks; /* for how long this node has not reached it directly */
 };
+/* The messages that the other side has not acknowledged, as of the last tick, and all that were written since. */
+struct route_unsent {
+	double msgs;
+	uint64_t bytes, core_bytes; /* core_bytes: without deliveries, PubAcks and data of the owner */
+	int64_t acked_bytes;        /* of all frames so far */
+	unsigned stalled_ticks;
+};
 struct route {
 	struct cluster *cluster;
 	struct list link; /* in cluster.routes */
@@ -130,6 +137,7 @@ struct route {
 	struct slice leaf_cluster;            /* of the message that is being published; borrowed from the input */
 	struct cluster_stats stats;
 	uint64_t dropped_logged_ns;
+	struct route_unsent unsent;
 	/* backlog.c */
 	uint64_t written_bytes;     /* of all frames so far */
 	int64_t sampled_sent_bytes; /* those that the other node had at the last cluster_sample_saturation */
@@ -274,6 +282,13 @@ extern const struct congestion_ops backlog_congestion_ops;
  * of core messages cannot starve consumers. */
 static inline uint64_t backlog_mark_bytes(const struct cluster *c) { return c->host.conf->max_pending_bytes / 8 * 3; }
 void backlog_route_closed(struct route *r); /* resumes the publishers that wait for it */
+
+/* ---- unsent.c ---- */
+
+void unsent_tick(struct route *r); /* four times a second, on nodes that can bridge */
+/* Returns true if no bridge may replace the route yet, although the node is silent. */
+bool unsent_keeps_route(const struct route *r);
+void unsent_count_as_dropped(struct route *r); /* when an open route closes, before its conn does */
 
 /* ---- credits.c ---- */
 

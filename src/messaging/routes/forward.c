@@ -197,7 +197,9 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	route_message_append(&c->body, &out);
 	if (mark.p) buf_deinit(&mark);
 	const struct slice parts[] = { buf_slice(&c->body), out.header, m->payload };
+	const uint64_t written_bytes = r->written_bytes;
 	route_write(r, ROUTE_MESSAGE, parts, COUNT_OF(parts));
+	if (!m->to.n && !(m->flags & MSG_RECEIPT)) r->unsent.core_bytes += r->written_bytes - written_bytes;
 	if (m->trace) buf_deinit(&traced_header);
 	r->stats.out_msgs++;
 	r->stats.out_bytes += m->header.n + m->payload.n;

@@ -214,6 +214,8 @@ static bool hello_replaces(const struct route *r, const struct route *open)
 static bool hello_is_duplicate(struct route *r, const struct route_hello *h)
 {
 	struct route *open = route_find(r->cluster, h->node_id, r->channel);
+	/* The side that asks for a bridge does not see the backlog of this one. It asks again each second. */
+	if (open && r->is_accepted && route_is_bridged(r) && unsent_keeps_route(open)) return true;
 	if (open && !hello_replaces(r, open)) {
 		route_probe(open);
 		return true;

@@ -141,8 +141,9 @@ static void far_link_tick(struct cluster *c, struct slice carrier_id, struct far
 	l->problem_ticks = PROBLEM_TICKS - RETRY_TICKS;
 	for (unsigned i = 0; i < CLUSTER_CHANNELS; i++) {
 		enum cluster_channel channel = (enum cluster_channel)i;
-		bool is_direct = route_find_direct(c, node_id, channel) && links_is_heard(c, node_id);
-		if (!is_direct && !node_has_bridge(c, node_id, channel))
+		const struct route *direct = route_find_direct(c, node_id, channel);
+		const bool is_kept = direct && (links_is_heard(c, node_id) || unsent_keeps_route(direct));
+		if (!is_kept && !node_has_bridge(c, node_id, channel))
 			bridge_open(route_find_direct(c, carrier_id, channel), node_id);
 	}
 }
@@ -153,6 +154,7 @@ static void links_tick(struct io_timer *t)
 	LIST_EACH (at, &c->routes) {
 		struct route *r = CONTAINER_OF(at, struct route, link);
 		if (r->silent_ticks < SILENT_TICKS) r->silent_ticks++;
+		unsent_tick(r);
 	}
 	links_announce(c);
 	LIST_EACH (at, &c->routes) {

@@ -77,6 +77,7 @@ static void route_detach(struct route *r, const char *why)
 	if (r->dial) net_dial_cancel(r->dial);
 	r->dial = NULL;
 	route_log_end(r, was_open, why);
+	if (was_open) unsent_count_as_dropped(r);
 	r->timer.fire = route_drop_subs_timer;
 	io_timer_start(r->cluster->io, &r->timer, 0);
 	backlog_route_closed(r);
@@ -139,6 +140,10 @@ void route_write(struct route *r, enum route_frame_kind kind, const struct slice
 	size_t bytes = sizeof header;
 	for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
 	r->written_bytes += bytes;
+	if (kind == ROUTE_MESSAGE || kind == ROUTE_DATA) {
+		r->unsent.msgs++;
+		r->unsent.bytes += bytes;
+	}
 	if (r->bridge.carrier) bridge_write(r, kind, parts, count);
 	if (!conn_is_open(&r->conn)) return;
 	route_frame_header(header, kind, parts, count);

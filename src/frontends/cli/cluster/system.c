@@ -2,12 +2,23 @@
 /* The output of `thebes cluster accounts` and `thebes cluster settings`. */
 #include "forward.h"
 
+static const char *system_absence_reason(json_t *answer, const json_t *name)
+{
+	json_t *late = json_get_field(answer, "late");
+	if (!late) return "it is down, runs an earlier version, or has not answered in time";
+	for (size_t i = 0; i < json_array_size(late); i++)
+		if (json_equal(json_array_get(late, i), name))
+			return "it is up, but has not answered in time. Its link may be saturated";
+	return "it is down, or runs an earlier version";
+}
+
 void system_warn_of_missing(const struct options *o, json_t *answer)
 {
 	json_t *missing = json_get_field(answer, "missing");
-	for (size_t i = 0; i < json_array_size(missing); i++)
-		cli_warn(o, "node %s is left out: it is down, or runs an earlier version",
-			json_string_value(json_array_get(missing, i)));
+	for (size_t i = 0; i < json_array_size(missing); i++) {
+		const json_t *name = json_array_get(missing, i);
+		cli_warn(o, "node %s is left out: %s", json_string_value(name), system_absence_reason(answer, name));
+	}
 }
 
 void system_show_account(const struct options *o, json_t *row)

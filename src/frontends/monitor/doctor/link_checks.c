@@ -149,14 +149,13 @@ static void check_dropping(struct checkup *k, const struct link_status *l)
 
 	link_print(&f.summary, k, l, false);
 	buf_printf(&f.summary,
-		l->kind == LINK_TYPE_ROUTE
-			? " has recently dropped %llu messages"
-			: " was recently closed because it did not keep up, with about %llu messages unsent",
+		l->kind == LINK_TYPE_ROUTE ? " has recently dropped %llu messages"
+					   : " was recently closed with about %llu messages unsent",
 		(unsigned long long)l->recent_dropped_msgs);
 	buf_append_str(&f.summary, ": core messages among them are lost");
 	buf_append_str(&f.remedy,
-		"check the network and the receiver, which has read too slowly or not at all. Raise max_pending for "
-		"longer stalls, and publish messages that must arrive to a station");
+		"check the network and the receiver, which has read too slowly or lost its connection. Raise "
+		"max_pending for longer stalls, and publish messages that must arrive to a station");
 	link_finding_add(k, &f, l);
 }
 

@@ -76,6 +76,13 @@ const struct link_watch *monitor_links(const struct monitor *m)
 	return &s->watch;
 }
 
+void monitor_on_link_loss(const struct monitor *m, const struct link_sample *loss)
+{
+	if (!m->links) return;
+	m->links->watch.now_ns = io_now_ns(m->io);
+	link_watch_add_loss(&m->links->watch, loss);
+}
+
 void monitor_links_on_leaf_closed(const struct monitor *m, const struct leaf *l)
 {
 	if (!m->links) return;

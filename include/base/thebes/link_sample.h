@@ -55,7 +55,7 @@ void link_sample_set_round_trip(struct link_sample *s, const struct round_trip *
 enum { LINK_LOSS_BYTES_MIN = 16 * 1024 }; /* fewer unsent bytes at a close may be PINGs, or may have arrived */
 /* Returns the pending bytes, and those in the kernel that the peer has not acknowledged. Costs a system call. */
 uint64_t conn_unsent_bytes(const struct conn *c);
-/* Estimates the messages that are lost when a conn is closed with its pending output, from its traffic. At least 1. */
-uint64_t conn_estimate_lost_msgs(const struct conn *c, uint64_t out_msgs);
+/* Estimates the messages in the last `lost_bytes` of a conn's output, from its traffic. At least 1. */
+uint64_t conn_estimate_lost_msgs(const struct conn *c, uint64_t lost_bytes, uint64_t out_msgs);
 
 #endif

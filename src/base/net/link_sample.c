@@ -52,9 +52,8 @@ uint64_t conn_unsent_bytes(const struct conn *c)
 	return conn_pending_bytes(c) + (conn_is_open(c) ? io_stream_unacked_bytes(c->stream) : 0);
 }
 
-uint64_t conn_estimate_lost_msgs(const struct conn *c, uint64_t out_msgs)
+uint64_t conn_estimate_lost_msgs(const struct conn *c, uint64_t lost_bytes, uint64_t out_msgs)
 {
-	const uint64_t unsent_bytes = conn_unsent_bytes(c);
 	const uint64_t all_bytes = u64_max(c->written_bytes + conn_pending_bytes_max(c), 1);
-	return u64_max((uint64_t)((double)out_msgs * (double)unsent_bytes / (double)all_bytes), 1);
+	return u64_max((uint64_t)((double)out_msgs * (double)lost_bytes / (double)all_bytes), 1);
 }

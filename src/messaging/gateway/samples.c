@@ -38,15 +38,17 @@ void gateway_count_slow(struct gateway *g)
 	gateway_count_loss(g);
 }
 
-void gateway_count_loss(struct gateway *g)
+static void gateway_count_lost_bytes(struct gateway *g, uint64_t bytes)
 {
 	if (!g->remote || g->has_counted_loss) return;
 	g->has_counted_loss = true;
-	g->remote->lost_msgs += conn_estimate_lost_msgs(&g->conn, g->traffic.out_msgs);
+	g->remote->lost_msgs += conn_estimate_lost_msgs(&g->conn, bytes, g->traffic.out_msgs);
 }
+
+void gateway_count_loss(struct gateway *g) { gateway_count_lost_bytes(g, conn_pending_bytes(&g->conn)); }
 
 void gateway_count_backlog(struct gateway *g)
 {
-	if (g->state == GATEWAY_OPEN && g->traffic.out_msgs && conn_unsent_bytes(&g->conn) >= LINK_LOSS_BYTES_MIN)
-		gateway_count_loss(g);
+	const uint64_t bytes = g->state == GATEWAY_OPEN && g->traffic.out_msgs ? conn_unsent_bytes(&g->conn) : 0;
+	if (bytes >= LINK_LOSS_BYTES_MIN) gateway_count_lost_bytes(g, bytes);
 }

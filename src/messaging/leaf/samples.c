@@ -64,14 +64,17 @@ void leaf_count_slow(struct leaf *l)
 	leaf_count_loss(l);
 }
 
-void leaf_count_loss(struct leaf *l)
+static void leaf_count_lost_bytes(struct leaf *l, uint64_t bytes)
 {
 	/* A region repeats its requests. */
-	if (!l->is_private) l->lost_msgs = conn_estimate_lost_msgs(&l->conn, l->traffic.out_msgs);
+	if (!l->is_private && !l->lost_msgs)
+		l->lost_msgs = conn_estimate_lost_msgs(&l->conn, bytes, l->traffic.out_msgs);
 }
+
+void leaf_count_loss(struct leaf *l) { leaf_count_lost_bytes(l, conn_pending_bytes(&l->conn)); }
 
 void leaf_count_backlog(struct leaf *l)
 {
-	if (l->state == LEAF_OPEN && l->traffic.out_msgs && conn_unsent_bytes(&l->conn) >= LINK_LOSS_BYTES_MIN)
-		leaf_count_loss(l);
+	const uint64_t bytes = l->state == LEAF_OPEN && l->traffic.out_msgs ? conn_unsent_bytes(&l->conn) : 0;
+	if (bytes >= LINK_LOSS_BYTES_MIN) leaf_count_lost_bytes(l, bytes);
 }

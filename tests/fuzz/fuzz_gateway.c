@@ -58,6 +58,7 @@ static void bed_configure(struct bed *b, uint8_t mode)
 	b->conf.jetstream.domain = "d";
 	b->conf.max_payload_bytes = mode & MODE_SMALL ? 64 : 1024 * 1024;
 	b->conf.max_pending_bytes = mode & MODE_SMALL ? 4096 : 1024 * 1024;
+	b->conf.no_fast_producer_stall = mode & MODE_SMALL; /* so that max_pending closes the connection */
 	b->info = (struct wire_info) { .server_id = SLICE("S"), .server_name = SLICE("S"), .version = SLICE("2.9.0") };
 }
 

@@ -44,6 +44,7 @@ static void bed_configure(struct bed *b, uint8_t mode)
 	b->conf.max_subscriptions = mode & MODE_SMALL ? 4 : 0;
 	b->conf.max_payload_bytes = mode & MODE_SMALL ? 64 : 1024 * 1024;
 	b->conf.max_pending_bytes = mode & MODE_SMALL ? 4096 : 1024 * 1024;
+	b->conf.no_fast_producer_stall = mode & MODE_SMALL; /* so that max_pending closes the connection */
 	b->conf.ping_interval_ns = SECONDS(120);
 	b->conf.ping_max = 2;
 }

@@ -8,6 +8,9 @@
 #include "conn.h"
 
 #define CONGESTION_CHECK_NS MILLIS(100) /* a queue can stall without any event */
+#define PACE_NS_MIN MILLIS(2)
+#define PACE_NS_MAX MILLIS(250)
+enum { PACE_NS_EACH_BYTE = 125 }; /* 8 MB/s */
 
 /* Exists while conns of the account wait for the queue. */
 struct waiting_account {
@@ -85,6 +88,18 @@ bool conn_wait(struct conn *c, struct congestion *q, size_t bytes)
 	c->net->waiting_count++;
 	list_push_back(&c->wait->account->waits, &c->wait->link);
 	conn_pause(c, CONN_PAUSE_CONGESTION);
+	return true;
+}
+
+bool conn_pace(struct conn *c, struct congestion *q, size_t bytes)
+{
+	if (q->kind == CONGESTION_OF_STREAM || congestion_has_room(q) || !congestion_is_stalled(q)) return false;
+
+	const uint64_t now = io_now_ns(c->net->io);
+	const uint64_t owed_ns = u64_max(q->paced_until_ns, now) - now + (uint64_t)bytes * PACE_NS_EACH_BYTE;
+	const uint64_t pause_ns = u64_min(owed_ns, PACE_NS_MAX);
+	q->paced_until_ns = now + pause_ns;
+	if (pause_ns >= PACE_NS_MIN) conn_stall(c, pause_ns);
 	return true;
 }
 
@@ -223,7 +238,9 @@ struct congestion *conn_congestion(struct conn *c, size_t mark_bytes)
 	ASSERT(c->state == CONN_OPEN);
 	if (!c->output_queue) {
 		c->output_queue = NEW(struct conn_output_queue);
-		*c->output_queue = (struct conn_output_queue) { .congestion.ops = &ops, .conn = c };
+		*c->output_queue =
+			(struct conn_output_queue) { .congestion = { .ops = &ops, .kind = CONGESTION_OF_SITE },
+				.conn = c };
 	}
 	c->output_queue->mark_bytes = mark_bytes;
 	return &c->output_queue->congestion;

@@ -313,12 +313,11 @@ void client_throttle(struct client *c) { conn_stall(&c->conn, MILLIS(2) + io_ran
 /* A stream or a link is congested: reads its publishers slower instead of refusing their messages. */
 static void client_slow(struct sink *sink, struct congestion *queue, size_t bytes)
 {
-	enum { MSG_OVERHEAD_BYTES = 256 };
 	struct client *c = CONTAINER_OF(sink, struct client, sink);
-	const size_t counted_bytes = c->congested_msg == c->in_msgs ? 0 : bytes + MSG_OVERHEAD_BYTES;
+	const size_t counted_bytes = c->congested_msg == c->in_msgs ? 0 : bytes + CONGESTION_MSG_BYTES;
 	if (queue && conn_wait(&c->conn, queue, counted_bytes))
 		c->congested_msg = c->in_msgs;
-	else
+	else if (!queue || !conn_pace(&c->conn, queue, bytes))
 		client_throttle(c);
 }
 

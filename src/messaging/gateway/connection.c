@@ -3,6 +3,8 @@
  * is freed when its conn has closed and its subs are removed. */
 #include "gateway_internal.h"
 
+#include "thebes/congestion.h"
+
 #define DROP_LINE_NS SECONDS(10)
 enum {
 	ADDED_HEADER_BYTES = 64 * 1024,     /* beyond max_payload: a server adds headers to stored messages */
@@ -135,7 +137,8 @@ void gateway_refuse(struct gateway *g, const char *format, ...)
 
 bool gateway_check_pending(struct gateway *g, size_t bytes)
 {
-	uint64_t limit = g->gateways->host.conf->max_pending_bytes;
+	const struct conf *conf = g->gateways->host.conf;
+	const uint64_t limit = congestion_site_bytes_max(conf->max_pending_bytes, !conf->no_fast_producer_stall);
 	if (bytes <= limit + g->first_interest_bytes) return true;
 	gateway_count_slow(g);
 	gateway_line(g, DIAG_WARN, "Slow Consumer Detected: MaxPending of %llu Exceeded", (unsigned long long)limit);
@@ -247,6 +250,7 @@ static size_t gateway_run_all(struct gateway *g, struct slice in, uint64_t work_
 		used += op.bytes;
 		net->work++;
 		gateway_run(g, &op);
+		if (g->conn.wait) break;
 	}
 	return used;
 }

@@ -5,6 +5,7 @@
 #include "gateway_internal.h"
 
 #include "thebes/auth_requests.h"
+#include "thebes/congestion.h"
 
 enum { SESSION_WORK = 50 };
 
@@ -71,13 +72,15 @@ static enum msg_audience sender_audience(struct sink *sink, struct slice reply)
 	return x->in->restrictions.rights == RIGHTS_ALL ? MSG_FOR_ALL : auth_audience(sender_session(x), reply, 0);
 }
 
-/* It never waits for a queue: two clusters that wait for their links to each other would both stop reading. */
+/* It carries all accounts, so it waits only for a route: the leaf connection of one must not stop the others. */
 static void sender_slow(struct sink *sink, struct congestion *queue, size_t bytes)
 {
 	struct gateway *g = CONTAINER_OF(sink, struct sender, sink)->in->gateway;
-	(void)queue;
-	(void)bytes;
-	if (g && g->state == GATEWAY_OPEN) conn_stall(&g->conn, MILLIS(2) + io_random_u64(g->gateways->io) % MILLIS(3));
+	if (!g || g->state != GATEWAY_OPEN) return;
+
+	const bool is_route = queue && queue->kind == CONGESTION_OF_ROUTE;
+	if (is_route && conn_wait(&g->conn, queue, bytes + CONGESTION_MSG_BYTES)) return;
+	conn_stall(&g->conn, MILLIS(2) + io_random_u64(g->gateways->io) % MILLIS(3));
 }
 
 /* Routes carry the name, by which the other nodes know that an ack subject is not one of this cluster. */

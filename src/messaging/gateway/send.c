@@ -55,7 +55,7 @@ static bool gateway_has_space(struct gateway *g, const struct msg *m)
 	if (conn_pending_bytes_max(&g->conn) + bytes <= conf->max_pending_bytes / 2) return true;
 	size_t pending = conn_pending_bytes(&g->conn) + bytes;
 	struct congestion *queue = conn_congestion(&g->conn, conf->max_pending_bytes / 4 * 3);
-	if (!conf->no_fast_producer_stall && congestion_needs_wait(queue)) msg_slow_publisher(m, queue);
+	if (!conf->no_fast_producer_stall && !congestion_has_room(queue)) msg_slow_publisher(m, queue);
 	return gateway_check_pending(g, pending);
 }
 

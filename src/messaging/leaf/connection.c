@@ -4,6 +4,7 @@
 #include "leaf_internal.h"
 
 #include "thebes/auth_requests.h"
+#include "thebes/congestion.h"
 
 #define PING_FIRST_NS SECONDS(1)
 #define PING_WHILE_PAUSED_NS SECONDS(5)
@@ -180,7 +181,8 @@ void leaf_refuse(struct leaf *l, const char *reason, const char *format, ...)
 
 bool leaf_check_pending(struct leaf *l, size_t bytes)
 {
-	uint64_t limit = l->leafs->host.conf->max_pending_bytes;
+	const struct conf *conf = l->leafs->host.conf;
+	const uint64_t limit = congestion_site_bytes_max(conf->max_pending_bytes, !conf->no_fast_producer_stall);
 	if (bytes <= limit) return true;
 	leaf_count_slow(l);
 	leaf_line(l, DIAG_WARN, "Slow Consumer Detected: MaxPending of %llu Exceeded", (unsigned long long)limit);
@@ -398,7 +400,7 @@ static size_t leaf_run_all(struct leaf *l, struct slice in, uint64_t work_max)
 		if (!was_open) leaf_run_opening(l, &op);
 		/* The first line of interest can end the handshake. */
 		if (was_open || (l->state == LEAF_OPEN && op.verb <= LEAF_UNSUB)) leaf_run(l, &op);
-		if (l->state == LEAF_CLOSED) break;
+		if (l->state == LEAF_CLOSED || l->conn.wait) break;
 	}
 	return used;
 }

@@ -160,6 +160,7 @@ struct leaf {
 	enum leaf_state state;
 	const char *reason; /* static: why it has ended */
 	uint64_t id;
+	uint64_t congested_msg; /* traffic.in_msgs at the last message that was counted for a congested queue */
 	struct io_addr peer;
 	int64_t start_wall_ns;
 	struct leaf_remote *remote; /* borrowed; NULL: accepted, or closed */

@@ -116,7 +116,7 @@ static bool leaf_has_space(struct leaf *l, const struct msg *m)
 	if (conn_pending_bytes_max(&l->conn) + bytes <= limit / 2) return true;
 	size_t pending = conn_pending_bytes(&l->conn) + bytes;
 	struct congestion *queue = conn_congestion(&l->conn, limit / 4 * 3);
-	if (!l->leafs->host.conf->no_fast_producer_stall && congestion_needs_wait(queue)) msg_slow_publisher(m, queue);
+	if (!l->leafs->host.conf->no_fast_producer_stall && !congestion_has_room(queue)) msg_slow_publisher(m, queue);
 	return leaf_check_pending(l, pending);
 }
 
@@ -300,13 +300,18 @@ static void leaf_chosen(struct sink *sink, const struct msg *m)
 
 /* ---- the other side as a publisher ---- */
 
-/* It never waits for a queue: two servers that wait for their links to each other would both stop reading. */
+/* It waits only for links. If servers wait for each other in a circle, their links stall, and that resumes them. */
 static void leaf_slow(struct sink *sink, struct congestion *queue, size_t bytes)
 {
 	struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
-	(void)queue;
-	(void)bytes;
-	if (l->state == LEAF_OPEN) conn_stall(&l->conn, MILLIS(2) + io_random_u64(l->leafs->io) % MILLIS(3));
+	if (l->state != LEAF_OPEN) return;
+
+	const bool is_link = queue && queue->kind != CONGESTION_OF_STREAM;
+	if (is_link &&
+		conn_wait(&l->conn, queue, l->congested_msg == l->traffic.in_msgs ? 0 : bytes + CONGESTION_MSG_BYTES))
+		l->congested_msg = l->traffic.in_msgs;
+	else if (!is_link || !conn_pace(&l->conn, queue, bytes))
+		conn_stall(&l->conn, MILLIS(2) + io_random_u64(l->leafs->io) % MILLIS(3));
 }
 
 static enum msg_audience leaf_audience(struct sink *sink, struct slice reply)

@@ -56,6 +56,7 @@ void backlog_route_closed(struct route *r)
 	mem_free(r->windows);
 	r->windows = NULL;
 	credits_route_closed(r);
+	holds_route_closed(r);
 }
 
 static bool route_is_receiving(const struct route *r)

@@ -128,6 +128,7 @@ struct route {
 	size_t subs_at;
 	struct cluster_account *account_last; /* borrowed: of the last message */
 	struct slice leaf_cluster;            /* of the message that is being published; borrowed from the input */
+	const struct route_message *arriving; /* that message; NULL between messages */
 	struct cluster_stats stats;
 	uint64_t dropped_logged_ns;
 	/* backlog.c */
@@ -137,6 +138,7 @@ struct route {
 	struct congestion congestion;
 	struct route_window *windows;  /* owned; NULL until it carries data of a stream */
 	struct route_credits *credits; /* owned; NULL until it needs them */
+	struct route_holds *holds;     /* the same */
 };
 static inline bool route_is_bridged(const struct route *r) { return r->bridge.session != 0; }
 /* Returns a route without a connection, which closes unless it opens in time. */
@@ -279,9 +281,20 @@ void backlog_route_closed(struct route *r); /* resumes the publishers that wait 
 
 /* Counts a message that was just written. Returns the queue for which its publisher should wait, or NULL. */
 struct congestion *credits_use(struct route *r, unsigned window, size_t bytes);
+bool credits_are_understood(const struct route *r);
+void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes);
 void credits_on_data(struct route *r); /* before the owner gets the frame */
 void credits_on_frame(struct route *r, const struct route_frame *f);
 void credits_route_closed(struct route *r);
+
+/* ---- holds.c ---- */
+
+/* Makes the publisher wait if the other node holds such messages. Requires route.holds. */
+void holds_slow_publisher(struct route *r, struct slice account, const struct msg *m);
+/* Holds messages like `m`, which has come through the route and joined `queue`. */
+void holds_on_congestion(struct route *r, const struct route_message *m, struct congestion *queue);
+void holds_on_credit(struct route *r, const struct route_credit *credit);
+void holds_route_closed(struct route *r);
 
 /* ---- forward.c ---- */
 

@@ -41,7 +41,14 @@ struct route_credits {
 	uint64_t sent_ns, received_ns; /* of the last CREDIT */
 };
 
-static void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes)
+bool credits_are_understood(const struct route *r)
+{
+	/* A node in between would close its route at a frame that it does not know. */
+	if (route_is_bridged(r) && r->bridge.carrier->version < PROTOCOL_VERSION_CREDITS) return false;
+	return r->version >= PROTOCOL_VERSION_CREDITS;
+}
+
+void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes)
 {
 	buf_clear(&r->cluster->body);
 	route_credit_append(&r->cluster->body, &(struct route_credit) { (uint8_t)window, bytes });
@@ -94,9 +101,7 @@ static struct route_credits *credits_get(struct route *r)
 
 struct congestion *credits_use(struct route *r, unsigned window, size_t bytes)
 {
-	if (r->version < PROTOCOL_VERSION_CREDITS) return NULL;
-	if (route_is_bridged(r) && r->bridge.carrier->version < PROTOCOL_VERSION_CREDITS)
-		return NULL; /* the node in between would close its route at a frame that it does not know */
+	if (!credits_are_understood(r)) return NULL;
 	struct credit_out *out = &credits_get(r)->out[window];
 	const bool had_room = out->used_bytes < out->limit_bytes;
 	out->used_bytes += MESSAGE_COST_BYTES + bytes;
@@ -174,8 +179,10 @@ static void credits_on_used(struct route_credits *credits, const struct route_cr
 void credits_on_frame(struct route *r, const struct route_frame *f)
 {
 	struct route_credit credit;
-	if (!route_credit_decode(f->body, &credit)) {
+	if (!route_credit_decode(f->body, &credit) || (f->kind == ROUTE_USED && credit.window >= ROUTE_WINDOW_COUNT)) {
 		route_close(r, "it sent a malformed frame");
+	} else if (credit.window >= ROUTE_WINDOW_COUNT) {
+		holds_on_credit(r, &credit);
 	} else if (f->kind == ROUTE_USED) {
 		credits_on_used(credits_get(r), &credit);
 	} else {

@@ -51,7 +51,8 @@ static bool forward_is_congested(struct sink *sink)
 	return (route_is_bridged(r) || conn_pending_bytes_max(&r->conn) > limit) && route_pending_bytes(r) > limit;
 }
 
-/* Returns true if the message may still be added. Publishers wait for a slow route, but not for a stalled one. */
+/* Returns true if the message may still be added. Publishers wait for a slow route. A stalled one slows them
+ * down until it is full. */
 static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes)
 {
 	uint64_t limit = r->cluster->host.conf->max_pending_bytes;
@@ -59,8 +60,9 @@ static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes
 		return true;
 	if (m->flags & MSG_RECEIPT || (m->to.n && !forward_is_congested(&r->sink))) return true;
 	size_t pending = route_pending_bytes(r) + bytes;
-	if (!r->cluster->host.conf->no_fast_producer_stall && congestion_needs_wait(&r->congestion))
-		msg_slow_publisher(m, &r->congestion);
+	const bool slows =
+		pending <= limit ? !congestion_has_room(&r->congestion) : congestion_needs_wait(&r->congestion);
+	if (slows && !r->cluster->host.conf->no_fast_producer_stall) msg_slow_publisher(m, &r->congestion);
 	if (pending <= limit) return true;
 	forward_count_dropped(r);
 	return false;
@@ -120,6 +122,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 		router_note_congestion(s->router, m);
 		return false;
 	}
+	if (r->holds) holds_slow_publisher(r, account->name, m);
 	if (c->pick_count == c->pick_cap) {
 		c->pick_cap = c->pick_cap ? c->pick_cap * 2 : 16;
 		c->picks = mem_realloc(c->picks, c->pick_cap * sizeof *c->picks);
@@ -226,9 +229,17 @@ static enum msg_audience forward_audience(struct sink *sink, struct slice reply)
 	return MSG_FOR_CLIENTS;
 }
 
+static void forward_slow(struct sink *sink, struct congestion *queue, size_t bytes)
+{
+	struct route *r = CONTAINER_OF(sink, struct route, sink);
+	(void)bytes;
+	if (r->arriving && r->state == ROUTE_OPEN && queue) holds_on_congestion(r, r->arriving, queue);
+}
+
 const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,
 	.trace = forward_deliver_traced,
 	.chosen = forward_chosen,
+	.slow = forward_slow,
 	.has_interest = forward_has_interest,
 	.print_guard = forward_print_guard,
 	.audience = forward_audience,
@@ -285,11 +296,13 @@ void forward_on_frame(struct route *r, struct slice body)
 	r->stats.in_bytes += in.header.n + in.payload.n;
 	link_traffic_count(&account->received[LINK_ROUTE], in.header.n + in.payload.n);
 	r->leaf_cluster = in.leaf_cluster;
+	r->arriving = &in;
 	if (in.trace_account.n)
 		forward_publish_traced(r, m, in.trace_account);
 	else
 		(void)router_publish(&account->router, &m);
 	r->leaf_cluster = SLICE_NULL;
+	r->arriving = NULL;
 	c->host.net->work += account->router.stats.work - work;
 	if (queues != few) mem_free(queues);
 }

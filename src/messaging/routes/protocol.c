@@ -329,5 +329,5 @@ bool route_credit_decode(struct slice body, struct route_credit *c)
 {
 	if (body.n != 1 + sizeof c->bytes) return false;
 	*c = (struct route_credit) { body.p[0], le64_get(body.p + 1) };
-	return c->window < ROUTE_WINDOW_COUNT && c->bytes <= ROUTE_CREDIT_BYTES_MAX;
+	return c->bytes <= ROUTE_CREDIT_BYTES_MAX;
 }

@@ -71,7 +71,8 @@ void route_frame_header(
 
 /* ---- bodies: each _append adds a body to `to`, each _decode returns false for a malformed one ---- */
 
-enum { ROUTE_WINDOW_COUNT = 64 }; /* streams share windows beyond that */
+enum { ROUTE_WINDOW_COUNT = 64 };                     /* streams share windows beyond that */
+enum { ROUTE_HOLD_COUNT = 256 - ROUTE_WINDOW_COUNT }; /* the further windows of a CREDIT, see holds.c */
 #define ROUTE_CREDIT_BYTES_MAX ((uint64_t)1 << 62)
 struct route_credit {
 	uint8_t window;

@@ -439,6 +439,7 @@ struct route *route_new(struct cluster *c, enum route_state state)
 	r->state = state;
 	r->sink.ops = &forward_sink_ops;
 	r->congestion.ops = &backlog_congestion_ops;
+	r->congestion.kind = CONGESTION_OF_ROUTE;
 	r->timer.fire = route_timer_fired;
 	r->start_wall_ns = io_wall_ns(c->io);
 	map_init(&r->subs, io_random_u64(c->io), remote_sub_key);

@@ -182,6 +182,14 @@ static void a_slow_route_pauses_a_leaf_connection(void **state)
 	expect_slow_route_to_pause_the_third_node(*state);
 }
 
+static void a_slow_route_pauses_a_gateway(void **state)
+{
+	bed_boot(*state, SMALL_QUEUES ROUTES);
+	bed_boot(*state, SMALL_QUEUES ROUTES GATEWAY, "c", "far", 3U);
+	bed_boot(*state, SMALL_QUEUES GATEWAY, "far", "c", 2U);
+	expect_slow_route_to_pause_the_third_node(*state);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, bed_setup, bed_teardown)
@@ -195,6 +203,7 @@ int main(void)
 		CASE(a_frozen_spoke_releases_a_publisher_behind_a_route),
 		CASE(a_frozen_node_releases_the_publishers_that_it_holds),
 		CASE(a_slow_route_pauses_a_leaf_connection),
+		CASE(a_slow_route_pauses_a_gateway),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -79,6 +79,8 @@ bool congestion_watch_admit(struct congestion_watch *w, uint64_t bytes);
  * false if the queue needs no wait. A message counts only for the first queue, with 0 for further ones; the conn then
  * waits for the fullest. */
 bool conn_wait(struct conn *c, struct congestion *q, size_t bytes);
+/* The same for a link from another server, which would close it if it were not read. So it keeps a minimum rate. */
+bool conn_wait_as_link(struct conn *c, struct congestion *q, size_t bytes);
 /* For `bytes` that `c` has just added to the queue of a stalled link: pauses `c` briefly, to limit the rate of all its
  * senders. Returns false for any other queue. */
 bool conn_pace(struct conn *c, struct congestion *q, size_t bytes);

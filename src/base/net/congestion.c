@@ -11,6 +11,8 @@
 #define PACE_NS_MIN MILLIS(2)
 #define PACE_NS_MAX MILLIS(250)
 enum { PACE_NS_EACH_BYTE = 125 }; /* 8 MB/s */
+#define LINK_WAIT_NS_MAX SECONDS(5)
+enum { LINK_WAIT_NS_EACH_BYTE = 10000 }; /* 100 KB/s, which empties the saved input within the usual write deadline */
 
 /* Exists while conns of the account wait for the queue. */
 struct waiting_account {
@@ -24,6 +26,7 @@ struct conn_wait {
 	struct list link;                /* in account->waits */
 	struct waiting_account *account; /* borrowed */
 	struct conn *conn;               /* borrowed: the owner of this struct */
+	struct io_timer limit;           /* conn_wait_as_link */
 };
 
 static bool congestion_is_stalled(const struct congestion *q) { return q->ops->idle_ns(q) >= CONGESTION_STALL_NS; }
@@ -60,6 +63,7 @@ void conn_cancel_wait(struct conn *c)
 	if (!c->wait) return;
 	struct waiting_account *account = c->wait->account;
 	list_remove(&c->wait->link);
+	io_timer_stop(c->net->io, &c->wait->limit);
 	mem_free(c->wait);
 	c->wait = NULL;
 	c->net->waiting_count--;
@@ -91,6 +95,26 @@ bool conn_wait(struct conn *c, struct congestion *q, size_t bytes)
 	return true;
 }
 
+static void conn_end_wait(struct conn *c)
+{
+	c->congested_bytes = 0;
+	conn_cancel_wait(c);
+	conn_unpause(c, CONN_PAUSE_CONGESTION);
+}
+
+static void conn_wait_expired(struct io_timer *t) { conn_end_wait(CONTAINER_OF(t, struct conn_wait, limit)->conn); }
+
+bool conn_wait_as_link(struct conn *c, struct congestion *q, size_t bytes)
+{
+	if (!conn_wait(c, q, bytes)) return false;
+	if (!c->wait || io_timer_is_armed(&c->wait->limit)) return true;
+
+	c->wait->limit.fire = conn_wait_expired;
+	io_timer_start(c->net->io, &c->wait->limit,
+		u64_min((uint64_t)c->congested_bytes * LINK_WAIT_NS_EACH_BYTE, LINK_WAIT_NS_MAX));
+	return true;
+}
+
 bool conn_pace(struct conn *c, struct congestion *q, size_t bytes)
 {
 	if (q->kind == CONGESTION_OF_STREAM || congestion_has_room(q) || !congestion_is_stalled(q)) return false;
@@ -116,10 +140,7 @@ static void congestion_resume_next(struct congestion *q)
 	struct conn *c = congestion_next_conn(q);
 	ASSERT(c->wait && c->wait->account->queue == q && c->state == CONN_OPEN);
 	list_push_back(&q->accounts, list_pop_front(&q->accounts));
-
-	c->congested_bytes = 0;
-	conn_cancel_wait(c);
-	conn_unpause(c, CONN_PAUSE_CONGESTION);
+	conn_end_wait(c);
 }
 
 /* A conn will probably add its saved input, or as much as before its wait. */

@@ -79,7 +79,7 @@ static void sender_slow(struct sink *sink, struct congestion *queue, size_t byte
 	if (!g || g->state != GATEWAY_OPEN) return;
 
 	const bool is_route = queue && queue->kind == CONGESTION_OF_ROUTE;
-	if (is_route && conn_wait(&g->conn, queue, bytes + CONGESTION_MSG_BYTES)) return;
+	if (is_route && conn_wait_as_link(&g->conn, queue, bytes + CONGESTION_MSG_BYTES)) return;
 	conn_stall(&g->conn, MILLIS(2) + io_random_u64(g->gateways->io) % MILLIS(3));
 }
 

@@ -307,8 +307,8 @@ static void leaf_slow(struct sink *sink, struct congestion *queue, size_t bytes)
 	if (l->state != LEAF_OPEN) return;
 
 	const bool is_link = queue && queue->kind != CONGESTION_OF_STREAM;
-	if (is_link &&
-		conn_wait(&l->conn, queue, l->congested_msg == l->traffic.in_msgs ? 0 : bytes + CONGESTION_MSG_BYTES))
+	if (is_link && conn_wait_as_link(&l->conn, queue,
+			       l->congested_msg == l->traffic.in_msgs ? 0 : bytes + CONGESTION_MSG_BYTES))
 		l->congested_msg = l->traffic.in_msgs;
 	else if (!is_link || !conn_pace(&l->conn, queue, bytes))
 		conn_stall(&l->conn, MILLIS(2) + io_random_u64(l->leafs->io) % MILLIS(3));

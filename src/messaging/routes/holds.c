@@ -6,14 +6,18 @@
  *   sender <──CREDIT(hold, allowance)── at once, whenever the allowance grows, and twice a second
  *   sender <──CREDIT(hold, 0)── the queue has room, or is stalled or gone
  *
- * Both nodes derive the number of the hold from the message's account and subject. */
+ * Both nodes derive the number of the hold from the message's account and subject. Accounts share numbers, so a CREDIT
+ * has a tag of the account above its allowance, and holds no other one. */
 #include "cluster_internal.h"
 
 enum {
 	HOLDS_EACH_ACCOUNT = 16, /* so that an account with many subjects leaves the other holds free */
 	SHARE_BYTES = 32 * 1024,
 	RELEASED_ROOM_BYTES = 256 * 1024,
+	ALLOWANCE_BITS = 38, /* it counts in SHARE_BYTES */
+	TAG_BITS = 24,
 };
+#define ALLOWANCE_MASK (((uint64_t)1 << ALLOWANCE_BITS) - 1)
 #define POLL_NS MILLIS(2)
 #define REPEAT_NS MILLIS(500)
 
@@ -21,12 +25,14 @@ struct hold_out {
 	struct congestion congestion;
 	struct io *io; /* borrowed */
 	uint64_t allowance_bytes, received_ns;
+	uint32_t tag;
 	bool is_held;
 };
 
 struct hold_in {
 	struct congestion_watch watch;
-	uint64_t allowance_bytes, sent_ns;
+	uint64_t allowance, sent_ns;
+	uint32_t tag;
 	bool is_held;
 };
 
@@ -43,6 +49,8 @@ static unsigned hold_number(struct slice account, struct slice subject)
 	const unsigned group = crc32c(0, account.p, account.n) % (ROUTE_HOLD_COUNT / HOLDS_EACH_ACCOUNT);
 	return group * HOLDS_EACH_ACCOUNT + crc32c(0, subject.p, subject.n) % HOLDS_EACH_ACCOUNT;
 }
+
+static uint32_t hold_tag(struct slice account) { return crc32c(0, account.p, account.n) >> (32 - TAG_BITS); }
 
 static const struct hold_out *hold_of_congestion(const struct congestion *q)
 {
@@ -104,15 +112,17 @@ void holds_on_credit(struct route *r, const struct route_credit *credit)
 	holds->held_out_count -= out->is_held;
 	out->is_held = credit->bytes > 0;
 	holds->held_out_count += out->is_held;
-	out->allowance_bytes = u64_max(out->allowance_bytes, credit->bytes);
+	out->allowance_bytes = u64_max(out->allowance_bytes, (credit->bytes & ALLOWANCE_MASK) * SHARE_BYTES);
+	out->tag = (uint32_t)(credit->bytes >> ALLOWANCE_BITS);
 	out->received_ns = io_now_ns(out->io);
 }
 
 void holds_slow_publisher(struct route *r, struct slice account, const struct msg *m)
 {
 	if (r->holds->held_out_count == 0 || r->cluster->host.conf->no_fast_producer_stall) return;
-	struct congestion *queue = &r->holds->out[hold_number(account, m->to.n ? m->to : m->subject)].congestion;
-	if (congestion_needs_wait(queue)) msg_slow_publisher(m, queue);
+	struct hold_out *out = &r->holds->out[hold_number(account, m->to.n ? m->to : m->subject)];
+	if (congestion_needs_wait(&out->congestion) && out->tag == hold_tag(account))
+		msg_slow_publisher(m, &out->congestion);
 }
 
 /* ---- the receiver ---- */
@@ -121,7 +131,8 @@ static void hold_send(struct route *r, unsigned number)
 {
 	struct hold_in *in = &r->holds->in[number];
 	in->sent_ns = io_now_ns(r->cluster->io);
-	credits_write(r, ROUTE_CREDIT, ROUTE_WINDOW_COUNT + number, in->is_held ? 1 + in->allowance_bytes : 0);
+	const uint64_t value = (uint64_t)in->tag << ALLOWANCE_BITS | u64_min(1 + in->allowance, ALLOWANCE_MASK);
+	credits_write(r, ROUTE_CREDIT, ROUTE_WINDOW_COUNT + number, in->is_held ? value : 0);
 }
 
 /* Returns true if the sender needs a new CREDIT. */
@@ -135,8 +146,8 @@ static bool hold_update(struct hold_in *in, uint64_t now)
 	}
 	if (!congestion_watch_admit(&in->watch, SHARE_BYTES)) return now - in->sent_ns >= REPEAT_NS;
 
-	in->allowance_bytes += 2 * (uint64_t)SHARE_BYTES; /* waiting conns get half of what a queue drains */
-	congestion_watch_set(&in->watch, NULL);           /* the next share is for another watch */
+	in->allowance += 2;                     /* waiting conns get half of what a queue drains */
+	congestion_watch_set(&in->watch, NULL); /* the next share is for another watch */
 	congestion_watch_set(&in->watch, queue);
 	return true;
 }
@@ -163,12 +174,15 @@ void holds_on_congestion(struct route *r, const struct route_message *m, struct 
 	struct route_holds *holds = holds_get(r);
 	const unsigned number = hold_number(m->account, m->to.n ? m->to : m->subject);
 	struct hold_in *in = &holds->in[number];
+	if (in->is_held && in->tag != hold_tag(m->account)) return;
+
 	const struct congestion *current = in->watch.queue;
 	if (!current || queue->ops->room_bytes(queue) < current->ops->room_bytes(current))
 		congestion_watch_set(&in->watch, queue);
 	if (in->is_held) return;
 
 	in->is_held = true;
+	in->tag = hold_tag(m->account);
 	hold_send(r, number);
 	if (!io_timer_is_armed(&holds->poll)) io_timer_start(r->cluster->io, &holds->poll, POLL_NS);
 }

@@ -206,6 +206,7 @@ void steer_deinit(struct membership *m);
 bool member_is_sound(const struct membership *m, const struct group_status *s, const struct group_member_status *is);
 /* Starts the next change in each group that this node leads. Returns true if any is unfinished. */
 bool steer_step(struct membership *m);
+must_check enum err steer_step_down(struct membership *m, uint64_t group, struct slice preferred, bool is_urgent);
 void steer_start_transfers(struct membership *m); /* of leadership, if they are due */
 
 /* ---- space.c ---- */

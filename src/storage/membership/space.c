@@ -30,5 +30,5 @@ bool space_hands_over(struct membership *m, uint64_t group, const struct group_s
 		successor = p;
 	}
 	return successor && with_space > voters / 2 &&
-	       membership_step_down(m, group, slice_of_str(successor->name)) == OK;
+	       steer_step_down(m, group, slice_of_str(successor->name), true) == OK;
 }

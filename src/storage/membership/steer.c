@@ -26,7 +26,7 @@ struct move {
 	struct group_change change;
 	uint64_t transfer_at_ns;   /* 0: the change has started, or awaits the successor */
 	uint64_t awaited_until_ns; /* not 0: the successor is catching up. Any other move replaces this one */
-	bool is_named;             /* the request has chosen the successor */
+	bool awaits_link;          /* also while the successor lags in other groups */
 };
 
 /* Who should be in a group, as bits of members. */
@@ -123,7 +123,7 @@ static uint64_t steer_successor(
 }
 
 /* The leader serves as usual until its successor is current. The transfer would also wait behind the backlog of another
- * group, and be abandoned, so a named successor gets time for that too. */
+ * group, and be abandoned, so a move that is not urgent waits for that too. */
 static void transfer_await_successor(struct move *move, const struct group_status *s)
 {
 	struct membership *m = move->membership;
@@ -133,7 +133,7 @@ static void transfer_await_successor(struct move *move, const struct group_statu
 		if (is->id == move->change.member && steer_candidate(m, is)) successor = is;
 
 	const bool is_late = now >= move->awaited_until_ns;
-	const bool awaits_link = move->is_named && !is_late && raft_peer_lags(m->groups, move->change.member);
+	const bool awaits_link = move->awaits_link && !is_late && raft_peer_lags(m->groups, move->change.member);
 	if (!s->leading || !successor || (is_late && successor->is_catching_up)) {
 		move_end(move);
 	} else if (!successor->is_catching_up && !awaits_link) {
@@ -143,7 +143,7 @@ static void transfer_await_successor(struct move *move, const struct group_statu
 	}
 }
 
-enum err membership_step_down(struct membership *m, uint64_t group, struct slice preferred)
+enum err steer_step_down(struct membership *m, uint64_t group, struct slice preferred, bool is_urgent)
 {
 	const struct group *g = raft_group_find(m->groups, group);
 	struct group_status s = { 0 };
@@ -154,11 +154,16 @@ enum err membership_step_down(struct membership *m, uint64_t group, struct slice
 	if (!successor) return ERR_NOT_FOUND;
 
 	struct move *move = move_new(m, group, GROUP_TRANSFER, successor);
-	move->is_named = preferred.n > 0;
+	move->awaits_link = !is_urgent;
 	move->awaited_until_ns = io_now_ns(m->io) + SUCCESSOR_WAIT_NS;
 	transfer_await_successor(move, &s);
 	membership_step_soon(m);
 	return OK;
+}
+
+enum err membership_step_down(struct membership *m, uint64_t group, struct slice preferred)
+{
+	return steer_step_down(m, group, preferred, preferred.n == 0);
 }
 
 void steer_start_transfers(struct membership *m)

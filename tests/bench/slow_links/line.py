@@ -42,7 +42,8 @@ class Line:
         self.received = multiprocessing.RawArray("Q", HOST_COUNT)
 
     def limit(self) -> None:
-        """Until this call the line has neither delay nor limit, so that a row is set up quickly."""
+        """Until this call the line has no limit, so that a row is set up quickly. It always has its delay, because BBR
+        sizes its window by the shortest round trip of the last ten seconds."""
         self.is_limited.value = True
 
     def received_bytes(self, host: int) -> int:
@@ -62,7 +63,8 @@ class Line:
                 if packet[0] >> 4 == 4 and way in busy_until and busy_until[way] - now < QUEUE_SECONDS:
                     if self.is_limited.value:
                         busy_until[way] = max(now, busy_until[way]) + len(packet) / self.link.bytes_per_second
-                        due = busy_until[way] + self.link.rtt_ms / 2000
+                        due = busy_until[way]
+                    due += self.link.rtt_ms / 2000
                     self.received[way[1]] += len(packet)
                     heapq.heappush(waiting, (due, next(order), packet))
 

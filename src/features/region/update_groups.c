@@ -128,7 +128,8 @@ bool update_store_group(struct update *u, struct station *s, const struct item *
 		return true;
 	}
 
-	const bool is_stored = update_note(u, group_check(s, item, &head)) && group_store(u, s, item, &head);
+	const enum err e = group_check(s, item, &head);
+	const bool is_stored = update_note(u, e) && e == OK && group_store(u, s, item, &head);
 	if (is_stored) memset(&u->storing.group, 0, sizeof u->storing.group);
 	consumer_backup_deinit(&head);
 	return is_stored;

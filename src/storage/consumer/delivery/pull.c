@@ -53,10 +53,11 @@ static void send_status(
 	struct buf b = { 0 };
 	buf_printf(&b, "NATS/1.0 %s\r\n", status);
 	if (q && q->is_probe) probe_print_headers(&b, c, status);
-	if (q && (q->is_probe || q->is_now))
-		buf_printf(&b, PULL_PENDING_HEADER ": %llu\r\n",
-			(unsigned long long)(consumer_num_pending(c) + order_undelivered_count(c, NULL) +
-					     consumer_resent_waiting(c)));
+	if (q && (q->is_probe || q->is_now)) {
+		const uint64_t count =
+			consumer_num_pending(c) + order_undelivered_count(c, NULL) + consumer_resent_waiting(c);
+		buf_printf(&b, PULL_PENDING_HEADER ": %llu\r\n", (unsigned long long)count);
+	}
 	if (q && with_pending)
 		buf_printf(&b, "Nats-Pending-Messages: %lld\r\nNats-Pending-Bytes: %lld\r\n", (long long)q->left,
 			(long long)(q->bytes_left < 0 ? 0 : q->bytes_left));

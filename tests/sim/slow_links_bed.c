@@ -111,7 +111,7 @@ bool bed_is_ready(struct bed *b, unsigned node)
 {
 	const struct jetstream *js = &b->nodes[node].node.jetstream;
 	struct membership *membership = js->membership;
-	if (!membership || membership_problem(membership)) return false;
+	if (!membership || membership_problem(membership) || membership_still_lags(membership)) return false;
 	catalogue_each(js->catalogue, bed_row_has_caught_up, &membership);
 	return membership != NULL;
 }

@@ -83,6 +83,8 @@ const char *membership_stream_problem(struct membership *m, const struct catalog
 /* Returns true if this node's replica of the stream is behind, and will catch up without an operator or another node's
  * return. membership_stream_problem describes it then. */
 bool membership_stream_is_catching_up(const struct membership *m, const struct catalogue_stream *row);
+/* Returns true if a leader has seen this node lag ever since its start. */
+bool membership_still_lags(const struct membership *m);
 /* Appends `,"cluster":{…}` with the members as this node sees them. */
 void membership_print(struct buf *b, struct membership *m);
 

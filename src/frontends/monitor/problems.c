@@ -90,6 +90,11 @@ static void report_readiness(struct problem_search *search)
 	if (problem) search->each(search->to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = problem });
 	if (!search->scope->is_meta_only)
 		catalogue_search(search->store->catalogue, row_is_catching_up, report_catching_up, search);
+
+	/* It comes last, because the problem of a stream would be its cause. */
+	const char *lag = "this node is catching up: it still lags behind the leader of a stream";
+	if (!search->scope->is_meta_only && membership_still_lags(cluster))
+		search->each(search->to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = lag });
 }
 
 static void report_unknown(const struct problem_search *search)

@@ -58,9 +58,12 @@ const char *membership_problem(struct membership *m)
 			"the store of this node is an older copy or damaged, and waits for the leaders of its streams");
 	else if (!membership_is_ready(m))
 		buf_append_str(&m->problem, "this node does not vote yet: it waits for all members to answer");
-	else if (peers_see_us_catch_up(m->peers) && raft_may_await_lag(m->groups))
-		buf_append_str(&m->problem, "this node is catching up: it still lags behind the leader of a stream");
 	return m->problem.n ? buf_str(&m->problem) : NULL;
+}
+
+bool membership_still_lags(const struct membership *m)
+{
+	return peers_see_us_catch_up(m->peers) && raft_may_await_lag(m->groups);
 }
 
 const char *membership_stream_problem(struct membership *m, const struct catalogue_stream *row)

@@ -28,8 +28,8 @@ def frame(text):
 
 
 # What a client sends and expects at each port: to log in, and last to see that it is still served.
-TALKS = {"client": [(LOGIN, b"PONG"), (b"PING\r\n", b"PONG")],
-         "websocket": [(UPGRADE, b"INFO"), (frame(LOGIN), b"PONG"), (frame(b"PING\r\n"), b"PONG")],
+TALKS = {"client": [(LOGIN, b"PONG\r\n"), (b"PING\r\n", b"PONG\r\n")],
+         "websocket": [(UPGRADE, b"INFO"), (frame(LOGIN), b"PONG\r\n"), (frame(b"PING\r\n"), b"PONG\r\n")],
          "mqtt": [(b"\x10\x0c\0\x04MQTT\x04\x02\0\0\0\0", b"\x20\x02\0\0"), (b"\xc0\0", b"\xd0\0")],
          "web": [PAGE]}
 

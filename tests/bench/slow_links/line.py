@@ -28,7 +28,7 @@ QUEUE_SECONDS = 0.1  # a packet that would wait longer is dropped
 class Link:
     rtt_ms: int
     mbit: int
-    mtu: int  # large frames save processor time where the rate is high
+    mtu: int  # large frames save CPU time where the rate is high
 
     @property
     def bytes_per_second(self) -> int:

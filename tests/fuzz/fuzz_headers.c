@@ -2,6 +2,7 @@
 /* Arbitrary header blocks. For any input, the iteration ends, values are inside the block, stripping removes exactly the server's own headers,
  * and a valid block stays valid. */
 #include "thebes/base.h"
+#include "thebes/lease_header.h"
 #include "thebes/own_headers.h"
 #include "thebes/wire.h"
 
@@ -35,6 +36,27 @@ static void check_walk(struct slice block)
 	buf_deinit(&again);
 }
 
+static void check_lease(struct slice block)
+{
+	const struct lease_terms given = { SECONDS(30), SECONDS(1800) };
+	struct buf lease = { 0 }, with = { 0 }, without = { 0 }, forged = { 0 };
+	struct lease_terms terms;
+	lease_header_print(&lease, given);
+	ASSERT(lease_header_parse(header_with_lease(block, buf_slice(&lease), &with), &terms) > 0);
+	ASSERT(terms.ack_wait_ns == given.ack_wait_ns && terms.timeout_ns == given.timeout_ns);
+
+	buf_append_str(&forged, LEASE_HEADER_START);
+	buf_append_slice(&forged, block);
+	const size_t bytes = lease_header_parse(buf_slice(&forged), &terms);
+	ASSERT(bytes == 0 || (bytes <= forged.n && terms.ack_wait_ns > 0 && terms.timeout_ns > 0));
+	ASSERT(!header_has_lease(header_with_lease(buf_slice(&forged), SLICE_NULL, &without)));
+
+	buf_deinit(&lease);
+	buf_deinit(&with);
+	buf_deinit(&without);
+	buf_deinit(&forged);
+}
+
 static void check_normalize(struct slice block)
 {
 	struct buf out = { 0 };
@@ -53,6 +75,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	ASSERT(header_status(block, &text) <= 999);
 	check_walk(block);
 	check_normalize(block);
+	check_lease(block);
 	check_strip(block, HEADER_EDGE_PUBLISH);
 	check_strip(block, HEADER_EDGE_STORE);
 	mem_free(copy);

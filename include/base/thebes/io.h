@@ -113,6 +113,11 @@ void io_stream_acknowledge(struct io_stream *s);
 void io_stream_read_to_end(struct io_stream *s);
 /* Returns true if the peer's FIN or reset has arrived, even behind unread input. Costs a system call. */
 bool io_stream_has_hung_up(const struct io_stream *s);
+/* Makes the kernel probe the peer after each such interval without traffic (TCP keep-alive), for the next function. */
+void io_stream_keep_alive(struct io_stream *s, uint64_t interval_ns);
+/* Returns true if the peer's host has left probes or retransmissions unanswered, and has been silent for this long. A
+ * program that only does not read is reachable. Costs a system call. */
+bool io_stream_is_unreachable(const struct io_stream *s, uint64_t silent_ns);
 /* Closes the stream and drops a pending write. Only on_close follows. Idempotent. */
 void io_stream_close(struct io_stream *s);
 

@@ -29,8 +29,10 @@ struct io_ops {
 	size_t (*stream_pending_bytes)(const struct io_stream *s);
 	size_t (*stream_unacked_bytes)(const struct io_stream *s); /* NULL: not known */
 	void (*stream_close_write)(struct io_stream *s);
-	void (*stream_acknowledge)(struct io_stream *s);       /* may be NULL */
-	bool (*stream_has_hung_up)(const struct io_stream *s); /* NULL: not known */
+	void (*stream_acknowledge)(struct io_stream *s);                              /* may be NULL */
+	bool (*stream_has_hung_up)(const struct io_stream *s);                        /* NULL: not known */
+	void (*stream_keep_alive)(struct io_stream *s, uint64_t interval_ns);         /* NULL: not needed */
+	bool (*stream_is_unreachable)(const struct io_stream *s, uint64_t silent_ns); /* NULL: not known */
 	void (*stream_close)(struct io_stream *s);
 	void (*stream_addr)(const struct io_stream *s, bool is_peer, struct io_addr *out);
 	/* NULL without threads. */

@@ -158,6 +158,8 @@ struct conn_ops {
 	/* Returns true if progress is not enough now: the pending write has to complete within write_deadline_ns. May be
 	 * NULL. */
 	bool (*owes_whole_writes)(const struct conn *c);
+	/* Returns true if the peer has a reason not to read now, so that write_deadline_ns does not apply. May be NULL. */
+	bool (*is_excused)(const struct conn *c);
 	/* Last callback: the owner may free the memory. */
 	void (*on_closed)(struct conn *c);
 	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */

@@ -28,8 +28,8 @@ extern const struct own_header own_headers[]; /* ends with a NULL name */
 const struct own_header *own_header_find(struct slice name); /* in any case; NULL */
 /* Returns the spelling of the table, or else `name`. */
 struct slice header_name_normal(struct slice name);
-/* Returns a publisher's block without DELAYED_HEADER, and from NORMAL_HEADERS_FORMAT_LEVEL on with the spelling of the
- * table. If that differs from `block`, it is built in the empty `out`. */
+/* Returns a publisher's block without the headers that only the server sets, and from NORMAL_HEADERS_FORMAT_LEVEL on
+ * with the spelling of the table. If that differs from `block`, it is built in the empty `out`. */
 struct slice header_normalize(struct slice block, unsigned format_level, struct buf *out);
 /* Like header_get, for a name that a user has chosen: also finds it in the spelling of the table. */
 struct slice header_get_stored(struct slice block, struct slice name);

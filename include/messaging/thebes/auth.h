@@ -434,6 +434,7 @@ void auth_report_denial(struct auth *a, struct slice user, const struct io_addr 
 /* Checks a publish to a literal subject. _GR_. and $GR. are refused for everyone, $NRG. outside the
  * system account. Uses up one response if only allow_responses allows it. False: WIRE_ERROR_PUBLISH_DENIED. */
 bool auth_can_publish(struct auth_session *s, struct slice subject, uint64_t now_ns);
+bool auth_can_always_publish(struct auth_session *s, struct slice subject); /* the same without allow_responses */
 /* Checks the reply subject of a client's message. The server replies with its own permissions, so reply subjects
  * that the server itself uses are refused: _R_., $JS., _GR_. and $GR. False: WIRE_ERROR_REPLY_DENIED. */
 bool auth_can_reply(struct slice reply);

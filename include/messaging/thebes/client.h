@@ -179,6 +179,7 @@ struct client {
 	size_t subs_at;
 	struct client_roles roles;
 	struct object_routes object_routes;
+	struct client_leases *leases; /* owned and private; NULL: it has had no job with a renewed lease lately */
 	/* HELLO: login timeout. Later: PING. When the session ends: next slice of client_drop_subs. */
 	struct io_timer timer;
 	uint64_t id;
@@ -210,6 +211,7 @@ struct client_sub {
 	uint64_t delivered, max; /* max 0: no limit */
 	struct fetch *fetch;     /* owned and private; may be NULL */
 	uint16_t sid_bytes;
+	bool has_pulled; /* it has been the reply subject of a pull, so it is a worker and no observer */
 	uint8_t sid[];
 };
 

@@ -179,9 +179,10 @@ void consumer_refuse(struct consumer *c, const char *why, struct slice reply, st
  * consumer does not exist. */
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
 	struct slice reply, struct sink *from);
-/* The same with a reason (thebes/nak_reason.h), which a nak or a term leaves as the last error of its message. */
-bool consumers_ack_with_reason(struct consumers *consumers, struct slice consumer, struct slice tokens,
-	struct slice payload, struct slice reason, struct slice reply, struct sink *from);
+/* The same with the ack's header, which may have a reason (thebes/nak_reason.h) or ask for a check of the lease
+ * (thebes/lease_header.h). */
+bool consumers_ack_with_header(struct consumers *consumers, struct slice consumer, struct slice tokens,
+	struct slice payload, struct slice header, struct slice reply, struct sink *from);
 
 /* Refuses a pending message like `+TERM reason`, or sets the reason if the message has failed already. Returns false if
  * it does not become a dead letter: this node does not lead, dead letters are off, or the message is not pending. */

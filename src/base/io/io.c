@@ -171,6 +171,16 @@ bool io_stream_has_hung_up(const struct io_stream *s)
 	return s->io->ops->stream_has_hung_up && s->io->ops->stream_has_hung_up(s);
 }
 
+void io_stream_keep_alive(struct io_stream *s, uint64_t interval_ns)
+{
+	if (s->io->ops->stream_keep_alive) s->io->ops->stream_keep_alive(s, interval_ns);
+}
+
+bool io_stream_is_unreachable(const struct io_stream *s, uint64_t silent_ns)
+{
+	return s->io->ops->stream_is_unreachable && s->io->ops->stream_is_unreachable(s, silent_ns);
+}
+
 void io_stream_read_to_end(struct io_stream *s) { s->reads_to_end = true; }
 void io_stream_close(struct io_stream *s) { s->io->ops->stream_close(s); }
 void io_stream_peer(const struct io_stream *s, struct io_addr *out) { s->io->ops->stream_addr(s, true, out); }

@@ -285,6 +285,35 @@ bool uv_net_has_hung_up(const struct io_stream *stream)
 	return is_open && poll(&watched, 1, 0) > 0;
 }
 
+/* With the highest number of probes, the kernel does not close a connection that would have survived without them. */
+void uv_net_keep_alive(struct io_stream *stream, uint64_t interval_ns)
+{
+	enum { INTERVAL_MAX_S = 60, PROBES_MAX = 127 };
+	struct uv_net_stream *s = stream_of(stream);
+	const int on = 1, probes = PROBES_MAX,
+		  seconds = (int)u64_min(u64_max(interval_ns / NS_PER_S, 1), INTERVAL_MAX_S);
+	uv_os_fd_t fd;
+	if (s->is_closing || uv_fileno(stream_handle(s), &fd) != 0) return;
+
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds); /* all are optional */
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &seconds, sizeof seconds);
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
+	(void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+}
+
+/* The answer to a single probe or retransmission may be under way. */
+bool uv_net_is_unreachable(const struct io_stream *stream, uint64_t silent_ns)
+{
+	const struct uv_net_stream *s = stream_of(stream);
+	struct tcp_info info = { 0 };
+	socklen_t bytes = sizeof info;
+	uv_os_fd_t fd;
+	if (s->is_closing || uv_fileno((const uv_handle_t *)&s->tcp, &fd) != 0) return false;
+	if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &bytes) != 0) return false;
+
+	return (info.tcpi_probes > 1 || info.tcpi_retransmits > 1) && MILLIS(info.tcpi_last_ack_recv) >= silent_ns;
+}
+
 /* ---- addresses ---- */
 
 static enum err addr_parse(const char *host, uint16_t port, struct sockaddr_storage *out)

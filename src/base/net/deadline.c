@@ -69,6 +69,7 @@ static void conn_sample_progress(struct conn *c)
 static bool conn_is_overdue(const struct conn *c)
 {
 	const bool owes_whole_write = c->ops->owes_whole_writes && c->ops->owes_whole_writes(c);
+	if (!owes_whole_write && c->ops->is_excused && c->ops->is_excused(c)) return false;
 	return (owes_whole_write ? conn_blocked_ns(c) : conn_idle_ns(c)) >= c->net->write_deadline_ns;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "thebes/own_headers.h"
 
+#include "thebes/lease_header.h"
 #include "thebes/wire.h"
 
 const struct own_header own_headers[] = {
@@ -42,7 +43,8 @@ struct slice header_normalize(struct slice block, unsigned format_level, struct 
 		if (!name_has_own_prefix(name)) continue;
 		const struct slice normal =
 			format_level >= NORMAL_HEADERS_FORMAT_LEVEL ? header_name_normal(name) : name;
-		const bool is_left_out = slice_eq_nocase(name, SLICE(DELAYED_HEADER));
+		const bool is_left_out =
+			slice_eq_nocase(name, SLICE(DELAYED_HEADER)) || slice_eq_nocase(name, SLICE(LEASE_HEADER));
 		if (!is_left_out && slice_eq(name, normal)) continue;
 
 		const size_t name_at = (size_t)(name.p - block.p);

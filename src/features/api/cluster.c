@@ -6,6 +6,7 @@
  *   a committed create or update ──all nodes have applied it──> the leader of the stream, which answers */
 #include "thebes/api_cluster.h"
 
+#include "thebes/lease_header.h"
 #include "thebes/local.h"
 #include "thebes/nak_reason.h"
 #include "thebes/stream/sources.h"
@@ -116,6 +117,8 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	struct buf client = { 0 };
 	if (route->what == API_RELAYED_REQUEST) api_client_print(&client, a, m);
 	if (route->what == API_RELAYED_ACK) nak_reason_print(&client, nak_reason_of(m->header));
+	if (route->what == API_RELAYED_ACK && header_asks_for_lease_check(m->header))
+		(void)header_append(&client, SLICE(LEASE_HEADER), SLICE(LEASE_CHECK));
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,

@@ -4,7 +4,6 @@
 
 #include "thebes/api_cluster.h"
 #include "thebes/auth_by_name.h"
-#include "thebes/nak_reason.h"
 
 enum { ACK_WORK = 10 }; /* estimated cost, in units of router_stats.work */
 
@@ -24,8 +23,8 @@ bool api_handle_ack(struct api_account *a, const struct msg *m)
 	struct station *s = stations_find(a->api->stations, a->account->name, stream);
 	/* a stream in doubt cannot store acks: a double ack gets "no responders" at once */
 	return s && !stream_doubt(station_stream(s)) &&
-	       consumers_ack_with_reason(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload,
-		       nak_reason_of(m->header), m->reply, m->from);
+	       consumers_ack_with_header(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload,
+		       m->header, m->reply, m->from);
 }
 
 bool api_deliver_named_ack(struct sink *sink, const struct msg *m)

@@ -87,21 +87,28 @@ static bool is_about_own_schema(const struct auth_session *s, struct slice subje
 	       s->auth->uses_schema(s->auth->uses_schema_arg, s, schema);
 }
 
-static __attribute__((noinline)) bool session_may_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
+static __attribute__((noinline)) bool session_may_publish(
+	struct auth_session *s, struct slice subject, bool may_respond, uint64_t now_ns)
 {
 	if (!s->account || subject_is_reserved(s, subject)) return false;
 	if (!s->permissions) return auth_session_is_management(s) || !delegation_needs_management(s, subject);
 	if (permissions_allow_publish(s->permissions, subject)) return !by_name_denies(s, subject);
 	if (by_name_allows_partition(s, subject)) return true;
 	if (by_name_allows_request(s, subject) || streaming_allows_publish(s, subject)) return true;
-	return is_about_own_schema(s, subject) || (s->replies && replies_use(s->replies, subject, now_ns));
+	return is_about_own_schema(s, subject) ||
+	       (may_respond && s->replies && replies_use(s->replies, subject, now_ns));
+}
+
+bool auth_can_always_publish(struct auth_session *s, struct slice subject)
+{
+	return session_may_publish(s, subject, false, 0);
 }
 
 /* Small enough to be inlined into the path of a message. */
 bool auth_can_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
 {
 	return (s->account && !s->permissions && !subject_may_be_reserved(subject)) ||
-	       session_may_publish(s, subject, now_ns);
+	       session_may_publish(s, subject, true, now_ns);
 }
 
 bool auth_can_reply(struct slice reply)

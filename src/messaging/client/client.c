@@ -109,6 +109,7 @@ static void client_drop_subs_timer(struct io_timer *t)
 
 void client_close_session(struct client *c)
 {
+	client_drop_leases(c);
 	c->clients->uncounted_count -= c->session.is_uncounted;
 	auth_session_close(&c->session);
 }
@@ -336,12 +337,18 @@ static bool client_owes_whole_writes(const struct conn *conn)
 	return client_slows_publishers(CONTAINER_OF((uintptr_t)conn, struct client, conn));
 }
 
+static bool client_is_excused(const struct conn *conn)
+{
+	return client_renews_leases(CONTAINER_OF((uintptr_t)conn, struct client, conn));
+}
+
 static const struct conn_ops client_conn_ops = {
 	.on_data = client_on_data,
 	.on_secure = client_on_secure,
 	.on_end = client_on_end,
 	.on_hangup = client_on_hangup,
 	.owes_whole_writes = client_owes_whole_writes,
+	.is_excused = client_is_excused,
 	.on_closed = client_on_closed,
 };
 

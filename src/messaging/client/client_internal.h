@@ -9,6 +9,7 @@
 #include "thebes/quota_gate.h"
 #include "thebes/stored_user.h"
 
+#define PULL_TOKENS ".CONSUMER.MSG.NEXT."
 enum { PERMISSION_WORK = 5 }; /* cost of a permission check in units of net.work */
 
 /* ---- client.c: lifecycle ---- */
@@ -76,6 +77,15 @@ void client_note_fetch(struct client *c, const struct wire_op *op); /* for each 
 void client_sub_forget_fetch(struct client_sub *cs);
 /* Returns false if the client must not get the message. The empty `header` may get a replacement for that of m. */
 bool client_adapt_to_failover(struct client *c, struct client_sub *cs, const struct msg *m, struct buf *header);
+
+/* ---- leases.c ---- */
+
+void client_note_pull(struct client *c, const struct wire_op *op);   /* for each request that may be one */
+void client_note_report(struct client *c, const struct wire_op *op); /* for each publish, if it has `leases` */
+void client_add_lease(struct client *c, const struct msg *m);        /* for a delivery with that header */
+void client_drop_leases(struct client *c);
+/* Returns true if the client works on jobs, and its host is alive. It may then be too busy to read or answer PINGs. */
+bool client_renews_leases(const struct client *c);
 
 /* ---- sub.c: subscriptions and delivery ---- */
 

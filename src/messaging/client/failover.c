@@ -10,7 +10,6 @@
 #include "thebes/json.h"
 
 #define LEADERSHIP_CHANGE "NATS/1.0 409 Leadership Change"
-#define NEXT_TOKENS ".CONSUMER.MSG.NEXT."
 #define REPEAT_DELAY_NS MILLIS(5) /* a leader with a full disk may end each pull at once */
 enum { FETCH_BYTES_MAX = 1024 };  /* of the subjects and the body */
 
@@ -62,7 +61,7 @@ void client_note_fetch(struct client *c, const struct wire_op *op)
 {
 	const size_t text_bytes = op->subject.n + op->reply.n;
 	if (c->connect.verbose || text_bytes + op->payload.n > FETCH_BYTES_MAX ||
-		!memmem(op->subject.p, op->subject.n, NEXT_TOKENS, strlen(NEXT_TOKENS)))
+		!memmem(op->subject.p, op->subject.n, PULL_TOKENS, strlen(PULL_TOKENS)))
 		return;
 	struct sub *s = router_find(&c->session.account->router, &c->sink, op->reply);
 	if (!s) return;

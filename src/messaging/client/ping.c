@@ -91,7 +91,7 @@ void client_timer_fired(struct io_timer *t)
 	}
 	uint64_t now = io_now_ns(c->clients->io);
 	const bool would_wait = client_ping_would_wait(c);
-	if (conn_check_life(&c->conn) || would_wait) c->pings_out = 0;
+	if (conn_check_life(&c->conn) || would_wait || client_renews_leases(c)) c->pings_out = 0;
 	if (!would_wait && client_ping_is_due(c, now)) client_ping(c, now);
 	if (c->state != CLIENT_CLOSED) client_timer_start(c, client_ping_interval_ns(c));
 }

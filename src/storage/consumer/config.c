@@ -538,8 +538,8 @@ bool consumer_config_check(struct consumer_config *c, const struct stream_config
 	return check_backoff(c, e) && check_workqueue_acks(c, s, e) && check_filters(c, e) &&
 	       check_filters_overlap(c, e) && check_policy(c, e) && check_sampling(c, e) && check_workqueue(c, s, e) &&
 	       priority_config_check(c, e) && consumer_settings_check_keys(c, e) && order_config_check(c, e) &&
-	       rate_config_check(c, e) && where_config_check(c, s, e) && retry_config_check(c, e) &&
-	       consumer_check_size(c, e);
+	       rate_config_check(c, e) && renewal_config_check(c, e) && where_config_check(c, s, e) &&
+	       retry_config_check(c, e) && consumer_check_size(c, e);
 }
 
 bool consumer_config_can_update(const struct consumer_config *now, const struct consumer_config *next,

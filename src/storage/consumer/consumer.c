@@ -82,6 +82,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	where_configure(c);
 	coverage_configure(c);
 	retry_configure(c);
+	renewal_configure(c);
 }
 
 void consumer_free(struct consumer *c)
@@ -97,6 +98,7 @@ void consumer_free(struct consumer *c)
 	order_free(c);
 	where_free(c);
 	coverage_free(c);
+	buf_deinit(&c->lease_header);
 	mem_free(c->retry_delays);
 	c->retry_delays = NULL;
 	ASSERT(c->pending.map.count == 0 && c->pending.acking_count == 0 && c->pending.resent_count == 0);

@@ -52,7 +52,8 @@ struct pending {
 	struct order_key *key;
 	struct consumer *consumer;
 	struct receiver *receiver; /* shared (ref): of the last delivery; NULL: not known */
-	uint64_t sseq, cseq;
+	uint64_t sseq;
+	uint64_t cseq;         /* of the first delivery, or of the first one after a release (leases.c) */
 	uint64_t lease_cseq;   /* leases.c: of the last delivery, if this leader has sent it; else 0 */
 	int64_t time_ns;       /* of the last delivery */
 	int64_t first_time_ns; /* of the first one that this replica knows */
@@ -315,6 +316,7 @@ struct consumer {
 	struct filter_set *filter_set;     /* NULL: no configuration yet */
 	struct buf ack_prefix;             /* `$JS.ACK.<stream>.<consumer>.`, made on first use */
 	struct retry_delays *retry_delays; /* owned; NULL: none */
+	struct buf lease_header;           /* of its deliveries; empty: their leases are not renewed */
 	struct push *push;                 /* owned; NULL for pull consumers */
 	struct order *order;               /* owned; NULL unless its messages have keys (keys.h) */
 	struct coverage *coverage;         /* owned; NULL unless it is a group of a queue */
@@ -346,6 +348,7 @@ struct ack_answer { /* a double ack that waits for its record */
 	uint32_t id;                /* of the consumer */
 	bool is_ack;                /* not a nak or term: it leaves no dead letter */
 	bool leaves_open;           /* a nak or a report of progress: a later end of the message is not its own */
+	bool is_lost;               /* the worker has asked about its lease, and no longer has it */
 	enum msg_audience audience; /* of the answer */
 	uint32_t reply_n;
 	uint8_t reply[];

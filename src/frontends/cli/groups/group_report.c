@@ -130,6 +130,9 @@ static void report_print_settings(json_t *report)
 		value_print_duration(&waits, (uint64_t)json_integer_value(json_array_get(delays, i)));
 	}
 	if (waits.n) output_line("  retry delay            %s", buf_str(&waits));
+	buf_clear(&waits);
+	value_print_duration(&waits, json_get_count(report, "auto_renew"));
+	if (json_get_count(report, "auto_renew")) output_line("  job timeout            %s", buf_str(&waits));
 	if (json_get_field(report, "ordered_by"))
 		output_line("  ordered by             %s", json_get_text(report, "ordered_by"));
 	if (json_get_number(report, "per_key"))

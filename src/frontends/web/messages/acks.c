@@ -5,6 +5,7 @@
 
 #include "messages/message.h"
 #include "thebes/base/values.h"
+#include "thebes/consumer_pull.h"
 #include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station_requests.h"
@@ -254,11 +255,14 @@ void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", "", ""); }
 void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", "", ""); }
 void rest_messages_refuse(struct web_call *c) { acks_run(c, "+TERM", json_get_text(c->json, "reason"), ""); }
 
-void rest_messages_nak(struct web_call *c)
+static void acks_run_with_delay(struct web_call *c, const char *word)
 {
 	uint64_t delay_ns = member_duration_ns(c, "delay", SECONDS(30 * 24 * 3600));
 	struct buf delay = { 0 };
 	if (json_object_get(c->json, "delay")) duration_print(&delay, (int64_t)delay_ns);
-	if (!web_has_ended(c)) acks_run(c, "-NAK", buf_str(&delay), json_get_text(c->json, "reason"));
+	if (!web_has_ended(c)) acks_run(c, word, buf_str(&delay), json_get_text(c->json, "reason"));
 	buf_deinit(&delay);
 }
+
+void rest_messages_nak(struct web_call *c) { acks_run_with_delay(c, "-NAK"); }
+void rest_messages_release(struct web_call *c) { acks_run_with_delay(c, ACK_RETURN); }

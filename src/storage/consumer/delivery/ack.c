@@ -6,6 +6,8 @@
 #include "scheduling/scheduling.h"
 #include "state/state.h"
 #include "thebes/advisory.h"
+#include "thebes/lease_header.h"
+#include "thebes/nak_reason.h"
 #include "thebes/stream/clock.h"
 
 /* Puts the end of a pending message into the next record. */
@@ -170,6 +172,7 @@ static void double_ack_done(struct stream_req *r)
 		struct msg m = {
 			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
 		};
+		if (a->is_lost) m.header = SLICE("NATS/1.0 " LEASE_LOST_STATUS "\r\n\r\n");
 		(void)router_publish(&a->set->account->router, &m);
 	} else if (leads || stream_doubt(a->set->stream)) {
 		double_ack_refuse(a);
@@ -177,20 +180,28 @@ static void double_ack_done(struct stream_req *r)
 	mem_free(a);
 }
 
+static bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq)
+{
+	return !consumer_has_taken(c, sseq) && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq);
+}
+
+enum answered { ANSWERED_ACK, ANSWERED_REPORT, ANSWERED_LOST_LEASE };
+
 static void answer_when_applied(
-	struct consumer *c, uint64_t sseq, bool is_ack, struct slice reply, enum msg_audience audience)
+	struct consumer *c, uint64_t sseq, enum answered what, struct slice reply, enum msg_audience audience)
 {
 	if (reply.n == 0) return;
 	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
 	 * confirmed. */
-	if (!consumer_has_taken(c, sseq) && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
+	if (what != ANSWERED_LOST_LEASE && consumer_has_forgotten(c, sseq)) return;
 	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
 	*a = (struct ack_answer) { .req = { .done = double_ack_done },
 		.set = c->set,
 		.lead = c->set->lead,
 		.sseq = sseq,
 		.id = c->id,
-		.is_ack = is_ack,
+		.is_ack = what == ANSWERED_ACK,
+		.is_lost = what == ANSWERED_LOST_LEASE,
 		.audience = audience,
 		.reply_n = (uint32_t)reply.n };
 	memcpy(a->reply, reply.p, reply.n);
@@ -384,25 +395,11 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 	if (!delay_ns) consumer_wake(c);
 }
 
-/* Takes back a delivery that has reached no worker: it does not count, and the next one is due at once. */
-static void delivery_take_back(struct consumer *c, struct pending *p)
-{
-	ASSERT(p->count > 0 && !p->acking);
-	if (p->trace) pending_end_span(p, "nak", "it has reached no client");
-	if (--p->count == 1) c->pending.redelivered_count--;
-	receiver_unref(p->receiver);
-	p->receiver = NULL;
-	p->lease_cseq = 0;
-	list_remove_if_linked(&p->link_by_silence);
-	consumer_unschedule(p); /* it may be parked by now */
-	pending_retry_after(p, 0);
-	consumer_mark_dirty(c);
-}
-
 /* A report after the end of the ack wait revives the delivery. One after a nak is only a late heartbeat. */
 static bool pending_takes_progress(const struct pending *p)
 {
-	const bool has_nak = p->has_nak || (p->count && p->excused_count == p->count);
+	const bool has_nak = p->has_nak || p->excused_count == p->count;
+	if (p->count == 0 && p->has_nak) return false; /* it was released */
 	return !pending_is_parked(p) && p->phase != PENDING_REFUSED && !(p->phase == PENDING_FAILED && has_nak);
 }
 
@@ -474,8 +471,39 @@ static bool delivery_is_superseded(const struct delivery *d, const struct pendin
 	return pending_is_leased_to_other(p, d->count, d->cseq);
 }
 
+/* A nak or term that finds no pending message may be the repetition of one that has ended it. */
+static bool lease_is_lost(const struct consumer *c, const struct pending *p, const struct delivery *d, bool is_progress)
+{
+	if (is_progress) return !p || p->acking || !pending_takes_progress(p);
+	return consumer_has_forgotten(c, d->sseq);
+}
+
+/* Handles the reports that concern only the lease, and those whose lease is lost. Returns false for all others. */
+static bool apply_lease_report(struct consumer *c, struct pending *p, const struct delivery *d, struct slice payload,
+	struct slice header, struct slice reply, struct sink *from)
+{
+	const bool is_superseded = delivery_is_superseded(d, p);
+	const bool is_held = p && !is_superseded && pending_is_held_by(p, d->count, d->cseq);
+	const bool is_lost = reply.n && header_asks_for_lease_check(header) &&
+			     (is_superseded || lease_is_lost(c, p, d, slice_has_prefix(payload, SLICE("+WPI"))));
+	struct slice rest;
+	uint64_t delay_ns = 0;
+
+	if (slice_eq(payload, SLICE(ACK_RENEW)) && !diag_fault(c->set->diag, FAULT_bug_renewal_revives)) {
+		if (is_held && !pending_is_parked(p)) report_progress(c, p, from);
+	} else if (has_word(payload, ACK_RETURN, &rest) && (rest.n == 0 || nak_parse_delay(rest, &delay_ns))) {
+		if (is_held) pending_release(p, delay_ns);
+	} else if (!is_superseded && !is_lost) {
+		return false;
+	}
+
+	answer_when_applied(
+		c, d->sseq, is_lost ? ANSWERED_LOST_LEASE : ANSWERED_REPORT, reply, sink_audience(from, reply));
+	return true;
+}
+
 /* Handles an ack by its payload. Advisories are sent last, because their receivers may call this module again. */
-static void apply_kind(struct consumer *c, const struct delivery *d, struct slice payload, struct slice reason,
+static void apply_kind(struct consumer *c, const struct delivery *d, struct slice payload, struct slice header,
 	struct slice reply, struct sink *from)
 {
 	struct slice rest = SLICE_NULL;
@@ -491,18 +519,9 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 		return;
 	}
 
-	if (!is_ack && delivery_is_superseded(d, p)) {
-		answer_when_applied(c, d->sseq, false, reply, sink_audience(from, reply));
-		return;
-	}
+	if (!is_ack && apply_lease_report(c, p, d, payload, header, reply, from)) return;
 
-	if (slice_eq(payload, SLICE(ACK_RETURN))) {
-		if (p && !p->acking && p->phase != PENDING_REFUSED && p->count && p->count == d->count)
-			delivery_take_back(c, p);
-		answer_when_applied(c, d->sseq, false, reply, sink_audience(from, reply));
-		return;
-	}
-
+	struct slice reason = is_ack ? SLICE_NULL : nak_reason_of(header);
 	uint64_t sseq = p ? p->sseq : d->sseq;
 	bool open = p && !p->acking;
 	const bool is_ack_in_time = is_ack && open && p->sseq == d->sseq && p->ending == ENDING_ACKED;
@@ -526,7 +545,8 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */
 	} else {
-		answer_when_applied(c, sseq, is_positive, reply, sink_audience(from, reply));
+		answer_when_applied(
+			c, sseq, is_positive ? ANSWERED_ACK : ANSWERED_REPORT, reply, sink_audience(from, reply));
 	}
 	if (is_ack) sample_ack(c, d, delivered_ns);
 	if (is_nak) advise_nak(c, d);
@@ -547,11 +567,11 @@ static bool next_number(struct slice *tokens, uint64_t *out)
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
 	struct slice reply, struct sink *from)
 {
-	return consumers_ack_with_reason(consumers, consumer, tokens, payload, SLICE_NULL, reply, from);
+	return consumers_ack_with_header(consumers, consumer, tokens, payload, SLICE_NULL, reply, from);
 }
 
-bool consumers_ack_with_reason(struct consumers *consumers, struct slice consumer, struct slice tokens,
-	struct slice payload, struct slice reason, struct slice reply, struct sink *from)
+bool consumers_ack_with_header(struct consumers *consumers, struct slice consumer, struct slice tokens,
+	struct slice payload, struct slice header, struct slice reply, struct sink *from)
 {
 	struct consumer *c = consumers_find(consumers, consumer);
 	struct delivery d;
@@ -562,7 +582,7 @@ bool consumers_ack_with_reason(struct consumers *consumers, struct slice consume
 	if (!next_number(&tokens, &d.count) || !next_number(&tokens, &d.sseq) || !next_number(&tokens, &d.cseq))
 		return true;
 	d.stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;
-	apply_kind(c, &d, payload, reason, reply, from);
+	apply_kind(c, &d, payload, header, reply, from);
 	consumer_restart_idle_timer(c);
 	consumer_wake(c);
 	return true;

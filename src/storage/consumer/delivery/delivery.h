@@ -40,6 +40,12 @@ bool pending_ack_is_made_up(const struct pending *p, int64_t time_ns);
 /* leases.c */
 /* Returns true if the delivery with this count and consumer sequence is superseded. */
 bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq);
+void pending_begin_lease(struct pending *p, uint64_t cseq); /* before any other change for its delivery */
+/* Returns true if that delivery still runs, or has only outlasted its ack wait. */
+bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq);
+void pending_release(struct pending *p, uint64_t delay_ns);
+must_check bool renewal_config_check(const struct consumer_config *c, struct js_error *e);
+void renewal_configure(struct consumer *c);
 void consumer_grant_leases(struct consumer *c);             /* and schedules all pending messages */
 uint64_t pending_granted_lease_ns(const struct pending *p); /* what is left of that lease */
 

@@ -3,33 +3,120 @@
  *
  * - A later delivery supersedes the lease. A nak, term, return or report of progress for the earlier one is ignored.
  *   Its ack still counts, because the work is done.
+ * - A worker may release its job, at once or for a while (snooze). That delivery does not count as an attempt.
+ * - With auto_renew, a header asks the worker's node to send the heartbeats (src/messaging/client/leases.c).
  * - Workers cannot report progress without a leader, so each leader begins with a full lease for every running job.
  *
  * Consumers of plain streams behave as in nats-server, unless they have retry delays or keys. */
 #include "delivery/delivery.h"
 #include "retention/queue_groups.h"
 #include "scheduling/scheduling.h"
+#include "state/state.h"
 
+#include "thebes/json.h"
+#include "thebes/lease_header.h"
 #include "thebes/stream/schedules.h"
+
+/* ---- the setting auto_renew ---- */
+
+/* Returns false if the value is invalid. 0 is off. */
+static bool renewal_read(const struct consumer_config *c, int64_t *timeout_ns)
+{
+	json_t *value = consumer_setting_new(c, "auto_renew");
+	*timeout_ns = 0;
+	const bool is_valid = json_string_length(value) == 0 || duration_parse(json_slice(value), timeout_ns) == OK;
+	json_decref(value);
+	return is_valid && *timeout_ns >= 0;
+}
+
+bool renewal_config_check(const struct consumer_config *c, struct js_error *e)
+{
+	int64_t timeout_ns;
+	if (!renewal_read(c, &timeout_ns))
+		return js_error_set(e, JS_CONSUMER_CREATE, "metadata thebes.auto_renew must be a duration such as 30m");
+	return timeout_ns == 0 || (!c->deliver_subject && c->ack_policy == ACK_EXPLICIT) ||
+	       js_error_set(e, JS_CONSUMER_CREATE,
+		       "metadata thebes.auto_renew requires a pull consumer with ack policy explicit");
+}
+
+/* With a backoff each attempt has its own ack wait. The shortest is safe for all. */
+void renewal_configure(struct consumer *c)
+{
+	int64_t timeout_ns;
+	buf_clear(&c->lease_header);
+	if (!renewal_read(&c->config, &timeout_ns) || timeout_ns == 0 || c->config.annotation) return;
+
+	uint64_t wait_ns = consumer_ack_wait_ns(c, 1);
+	for (uint32_t count = 2; count <= c->config.backoff_count; count++)
+		wait_ns = u64_min(wait_ns, consumer_ack_wait_ns(c, count));
+	lease_header_print(&c->lease_header, (struct lease_terms) { u64_max(wait_ns, 1), (uint64_t)timeout_ns });
+}
+
+/* ---- fencing ---- */
 
 static bool consumer_has_leases(const struct consumer *c)
 {
 	if (c->config.annotation || !c->set->stream) return false;
-	return c->retry_delays || c->order || consumers_need_group(c->set) ||
+	return c->retry_delays || c->order || c->lease_header.n || consumers_need_group(c->set) ||
 	       stream_config_is_of_station(stream_config(c->set->stream));
 }
 
 /* The consumer sequence identifies a delivery. Only the leader that has sent it knows that sequence, so a later leader
  * compares the counts. A higher count is that of a delivery whose record was lost, except after a resend, which counts
- * from 1 again. */
+ * from 1 again. A release repeats a count, so the delivery after it replaces the replicated sequence. */
 bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq)
 {
-	const bool is_other = p->lease_cseq  ? cseq != p->lease_cseq
-			      : p->is_resent ? count != p->count
-					     : count < p->count;
+	const bool is_earlier = cseq < p->cseq || (p->is_resent ? count != p->count : count < p->count);
+	const bool is_other = p->lease_cseq ? cseq != p->lease_cseq : is_earlier;
 	return is_other && consumer_has_leases(p->consumer) &&
 	       !diag_fault(p->consumer->set->diag, FAULT_bug_late_failure_counts);
 }
+
+/* Any other redelivery keeps the sequence, as in nats-server, because the ack floor reports it. */
+void pending_begin_lease(struct pending *p, uint64_t cseq)
+{
+	const bool may_be_released = p->lease_cseq == 0 && (p->count == 0 || p->phase == PENDING_FAILED);
+	const bool is_fenced = may_be_released && consumer_has_leases(p->consumer) &&
+			       !diag_fault(p->consumer->set->diag, FAULT_bug_release_fenced_by_count);
+	if (is_fenced || cseq < p->cseq) p->cseq = cseq; /* a lower one follows a delivery whose record was lost */
+}
+
+/* Only the leader that has sent the delivery knows that no nak has ended it. */
+bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq)
+{
+	if (p->acking || p->phase == PENDING_REFUSED || p->count == 0 || p->count != count) return false;
+	return p->phase == PENDING_RUNNING || (!p->has_nak && p->lease_cseq && p->lease_cseq == cseq);
+}
+
+/* ---- release and snooze ---- */
+
+void pending_release(struct pending *p, uint64_t delay_ns)
+{
+	struct consumer *c = p->consumer;
+	ASSERT(p->count > 0 && !p->acking);
+	if (p->trace) pending_end_span(p, "nak", delay_ns ? "it was snoozed" : "it was released");
+	if (--p->count == 1) c->pending.redelivered_count--;
+	if (delay_ns) p->excused_count = p->count;
+	receiver_unref(p->receiver);
+	p->receiver = NULL;
+	p->lease_cseq = 0;
+	p->has_nak = true;
+	list_remove_if_linked(&p->link_by_silence);
+
+	consumer_unschedule(p); /* it may be parked by now */
+	pending_retry_after(p, delay_ns);
+	if (p->count == 0 && delay_ns == 0) { /* it waits as if it had never been delivered */
+		p->phase = PENDING_RUNNING;
+		p->due_ns = 0;
+		pending_recount(p);
+	}
+
+	diag_count(c->set->diag, COUNTER_jobs_released);
+	c->log.is_due = true;
+	consumer_mark_dirty(c);
+}
+
+/* ---- a new leader ---- */
 
 uint64_t pending_granted_lease_ns(const struct pending *p)
 {

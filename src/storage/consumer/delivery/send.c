@@ -6,6 +6,8 @@
 #include "state/state.h"
 #include "delivery/deliver.h"
 
+#include "thebes/lease_header.h"
+
 #include <stdio.h>
 
 static size_t ack_reply(struct consumer *c, char *to, size_t text_size, uint64_t count, const struct stream_msg *m,
@@ -30,6 +32,15 @@ static void strip_body(const struct stream_msg *m, struct msg *out, struct buf *
 	(void)header_append(header, SLICE("Nats-Msg-Size"), slice_of(size, (size_t)n));
 	out->header = buf_slice(header);
 	out->payload = SLICE_NULL;
+}
+
+/* `header` is empty, or has the block of `out`; so it is afterwards. */
+static void set_lease_header(const struct consumer *c, struct msg *out, struct buf *header)
+{
+	struct buf built = { 0 };
+	out->header = header_with_lease(out->header, buf_slice(&c->lease_header), &built);
+	if (header->p) buf_deinit(header);
+	*header = built;
 }
 
 static void add_pin_id(const struct consumer *c, struct msg *out, struct buf *header)
@@ -94,8 +105,8 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (!p) {
 		p = pending_add(c, m->seq, c->leader.sent_cseq, 1, c->leader.active_ns);
 	} else {
+		pending_begin_lease(p, c->leader.sent_cseq);
 		if (p->count == 1) c->pending.redelivered_count++;
-		/* cseq remains that of the first delivery: the floor depends on it */
 		p->count += p->count < UINT32_MAX; /* 0 would mean that it was never delivered */
 		p->time_ns = c->leader.active_ns;
 		p->due_ns = 0;
@@ -170,6 +181,7 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 		header.n = header_strip(buf_reserve(&header, m->header.n + 2), m->header, HEADER_EDGE_STORE);
 		out.header = buf_slice(&header);
 	}
+	if (c->lease_header.n || header_has_lease(out.header)) set_lease_header(c, &out, &header);
 	uint64_t size = out.subject.n + reply_n + out.header.n + out.payload.n; /* the size as clients count it */
 	struct request *q = request_for(c, &out, size, p == NULL);
 	if (!q) {

@@ -228,7 +228,9 @@ void pending_reschedule(struct pending *p)
 	if (pending_is_parked(p) && pending_is_on_last_delivery(p)) return;
 	if (pending_is_parked(p)) consumer_unschedule(p); /* max_deliver was raised */
 	if (order_is_held(p)) return;                     /* until it is the first of its key */
-	if (p->count == 0 && !p->acking) {
+	const bool is_snoozed =
+		p->phase == PENDING_FAILED && p->due_ns && !diag_fault(c->set->diag, FAULT_bug_snooze_forgotten);
+	if (p->count == 0 && !p->acking && !is_snoozed) {
 		consumer_unschedule(p);
 		heap_insert(pending_due_heap(p), &p->link_by_due, io_now_ns(c->set->io));
 		return;

@@ -30,7 +30,7 @@ static enum job_state pending_state(const struct pending *p)
 {
 	if (p->acking) return p->failure || p->ending == ENDING_GIVEN_UP ? JOB_DEAD : JOB_GONE;
 	if (pending_is_parked(p) || p->phase == PENDING_REFUSED) return JOB_DEAD;
-	if (p->count == 0) return JOB_WAITING;
+	if (p->count == 0) return p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_WAITING; /* snoozed, or not */
 	const bool is_due = heap_is_linked(&p->link_by_due) && p->queue != QUEUE_DEADLINES;
 	return is_due || p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_RUNNING;
 }

@@ -413,6 +413,7 @@ static void consumer_apply_delivery(
 		else
 			old->time_ns = time_ns;
 		old->count = count;
+		old->cseq = le64_get(p + 8);
 		pending_set_note(old, note);
 	} else if (old->count == count && !list_is_linked(&old->link_by_log)) {
 		old->changed = false;

@@ -1,0 +1,278 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Renews the leases of the jobs that a connection has fetched (docs/internals/leases.md). The node sends the heartbeats
+ * that an unmodified or blocked client does not, so no leader has to know about connections.
+ *
+ *   delivery with Thebes-Lease ──> renewed every third of the ack wait ──> ack, nak or term; job timeout; disconnect
+ *
+ * Most jobs end before their first renewal. They cost an entry in a map, and no timer or message. */
+#include "client_internal.h"
+
+#include "thebes/auth_by_name.h"
+#include "thebes/auth_requests.h"
+#include "thebes/lease_header.h"
+
+enum {
+	RENEWALS_PER_ACK_WAIT = 3,
+	LEASES_MAX = 100000,       /* of a connection */
+	LEASES_RESERVED = 256,     /* so many are renewed even if the memory is used up */
+	LEASES_PER_TURN = 512,     /* that a round visits */
+	LEASE_OVERHEAD_BYTES = 48, /* the allocator's header, and the slot in the map */
+	ACK_SUBJECT_BYTES_MAX = 1024,
+	TERMS_BYTES_MAX = 64,
+};
+#define RENEWAL_INTERVAL_MIN_NS MILLIS(20)
+
+struct lease {
+	struct list link;
+	uint64_t interval_ns, timeout_ns;
+	uint64_t renewed_ns; /* or delivered */
+	/* The job timeout counts from here, or from a later value of an earlier lease: a job that was fetched in a batch
+	 * may have waited for those before it. */
+	uint64_t started_ns;
+	size_t subject_bytes;
+	uint8_t subject[];
+};
+
+struct client_leases {
+	struct client *client;    /* borrowed */
+	struct mem_quota *memory; /* borrowed: of the session's account */
+	struct map by_subject;    /* of struct lease (owned) */
+	struct list by_delivery;
+	struct list *next;     /* in by_delivery: where the current round goes on; NULL between rounds */
+	struct io_timer timer; /* always armed, except while it fires */
+	uint64_t period_ns;    /* of the rounds: the shortest interval */
+	bool has_keep_alive, is_unreachable;
+
+	/* The last header, because deliveries mostly have the same one. */
+	struct lease_terms terms;
+	size_t terms_bytes;
+	uint8_t terms_text[TERMS_BYTES_MAX];
+};
+
+static struct lease *lease_at(struct list *link) { return CONTAINER_OF(link, struct lease, link); }
+static size_t lease_memory_bytes(const struct lease *l) { return sizeof *l + l->subject_bytes + LEASE_OVERHEAD_BYTES; }
+
+static struct slice lease_subject(const void *item)
+{
+	const struct lease *l = item;
+	return slice_of(l->subject, l->subject_bytes);
+}
+
+static void lease_pass_start_on(const struct client_leases *all, const struct lease *l)
+{
+	if (l->link.next == &all->by_delivery) return;
+	struct lease *later = lease_at(l->link.next);
+	later->started_ns = u64_max(later->started_ns, l->started_ns);
+}
+
+/* The lease is no longer in the map. */
+static void lease_free(struct client_leases *all, struct lease *l)
+{
+	lease_pass_start_on(all, l);
+	if (all->next == &l->link) all->next = l->link.next;
+	list_remove(&l->link);
+	mem_quota_release_lasting(all->memory, lease_memory_bytes(l));
+	mem_free(l);
+}
+
+void client_drop_leases(struct client *c)
+{
+	struct client_leases *all = c->leases;
+	if (!all) return;
+
+	LIST_EACH_SAFE (at, &all->by_delivery) lease_free(all, lease_at(at));
+	map_deinit(&all->by_subject);
+	io_timer_stop(c->clients->io, &all->timer);
+	mem_free(all);
+	c->leases = NULL;
+}
+
+bool client_renews_leases(const struct client *c)
+{
+	return c->leases && c->leases->by_subject.count > 0 && !c->leases->is_unreachable;
+}
+
+/* ---- renewal ---- */
+
+/* Publishes with the client's permissions. Its receivers may close the session, which frees all leases. */
+static void lease_renew(struct client *c, const struct lease *l)
+{
+	uint8_t text[ACK_SUBJECT_BYTES_MAX];
+	memcpy(text, l->subject, l->subject_bytes);
+	struct msg m = { .subject = auth_subject_meant(&c->session, slice_of(text, l->subject_bytes)),
+		.payload = SLICE(ACK_RENEW),
+		.from = &c->sink,
+		.account = c->session.account };
+
+	struct buf named = { 0 };
+	const bool is_allowed = auth_can_always_publish(&c->session, m.subject);
+	if (is_allowed || auth_ack_needs_name(&c->session, m.subject, &named)) {
+		if (!is_allowed) m.subject = buf_slice(&named);
+		diag_count(c->clients->diag, COUNTER_leases_renewed);
+		(void)account_publish(m.account, &m);
+	}
+	buf_deinit(&named);
+}
+
+static void lease_visit(struct client_leases *all, struct lease *l, uint64_t now_ns)
+{
+	struct client *c = all->client;
+	if (now_ns - l->started_ns >= l->timeout_ns) {
+		diag_count(c->clients->diag, COUNTER_leases_timed_out);
+		client_line(c, DIAG_DEBUG, "The job timeout has ended the renewal of \"%.*s\"",
+			SLICE_FMT(lease_subject(l)));
+		(void)map_del(&all->by_subject, lease_subject(l));
+		lease_free(all, l);
+		return;
+	}
+
+	lease_pass_start_on(all, l);
+	const bool is_due = now_ns - l->renewed_ns + all->period_ns / 2 >= l->interval_ns;
+	if (!is_due || all->is_unreachable || c->conn.has_hung_up) return;
+	l->renewed_ns = now_ns;
+	lease_renew(c, l);
+}
+
+/* A blocked worker answers no PINGs, but its kernel answers probes. That tells it from a host that has died. */
+static void leases_begin_round(struct client_leases *all)
+{
+	struct io_stream *stream = all->client->conn.stream;
+	all->next = all->by_delivery.next;
+	if (!conn_is_open(&all->client->conn)) return;
+
+	if (!all->has_keep_alive) io_stream_keep_alive(stream, all->period_ns / 3);
+	all->has_keep_alive = true;
+	all->is_unreachable = io_stream_is_unreachable(stream, all->period_ns);
+}
+
+static void leases_on_timer(struct io_timer *t)
+{
+	struct client_leases *all = CONTAINER_OF(t, struct client_leases, timer);
+	struct client *c = all->client;
+	struct io *io = c->clients->io;
+	ASSERT(c->state == CLIENT_OPEN && c->leases == all);
+	if (all->by_subject.count == 0) {
+		client_drop_leases(c);
+		return;
+	}
+
+	if (!all->next) leases_begin_round(all);
+	c->clients->now_ns = io_now_ns(io);
+	for (unsigned i = 0; i < LEASES_PER_TURN && all->next != &all->by_delivery; i++) {
+		struct lease *l = lease_at(all->next);
+		all->next = all->next->next;
+		lease_visit(all, l, io_now_ns(io));
+		if (!c->leases) return;
+	}
+
+	if (all->next == &all->by_delivery) all->next = NULL;
+	io_timer_start(io, t, all->next ? 0 : all->period_ns);
+}
+
+/* ---- deliveries ---- */
+
+static struct client_leases *client_leases_new(struct client *c)
+{
+	struct client_leases *all = NEW(struct client_leases);
+	all->client = c;
+	all->memory = &c->session.account->memory;
+	all->timer.fire = leases_on_timer;
+	all->period_ns = UINT64_MAX;
+	map_init(&all->by_subject, c->subs.seed, lease_subject);
+	list_init(&all->by_delivery);
+	return all;
+}
+
+static uint64_t renewal_interval_ns(struct lease_terms terms)
+{
+	return u64_max(terms.ack_wait_ns / RENEWALS_PER_ACK_WAIT, RENEWAL_INTERVAL_MIN_NS);
+}
+
+/* Makes sure that c->leases exists and has the terms of this header. Returns false if they are invalid. */
+static bool client_read_terms(struct client *c, struct slice header)
+{
+	struct client_leases *all = c->leases;
+	if (all && slice_has_prefix(header, slice_of(all->terms_text, all->terms_bytes))) return true;
+
+	struct lease_terms terms;
+	const size_t bytes = lease_header_parse(header, &terms);
+	if (bytes == 0 || bytes > TERMS_BYTES_MAX) return false;
+	if (!all) all = c->leases = client_leases_new(c);
+	all->terms = terms;
+	all->terms_bytes = bytes;
+	memcpy(all->terms_text, header.p, bytes);
+
+	/* A round that is due within the old period may be too late for these terms, and a later one for the others. */
+	if (renewal_interval_ns(terms) >= all->period_ns) return true;
+	const bool has_others = all->by_subject.count > 0;
+	all->period_ns = renewal_interval_ns(terms);
+	io_timer_start(c->clients->io, &all->timer, has_others ? 0 : all->period_ns);
+	return true;
+}
+
+static bool leases_have_room(const struct client_leases *all)
+{
+	const size_t count = all->by_subject.count;
+	return count < LEASES_RESERVED || (count < LEASES_MAX && !mem_quota_is_full_of_lasting(all->memory));
+}
+
+void client_add_lease(struct client *c, const struct msg *m)
+{
+	if (m->to.n == 0 || m->reply.n > ACK_SUBJECT_BYTES_MAX || !slice_has_prefix(m->reply, SLICE("$JS.ACK.")))
+		return;
+	if (c->state != CLIENT_OPEN || !client_read_terms(c, m->header)) return;
+	if (diag_fault(c->clients->diag, FAULT_bug_leases_not_renewed)) return;
+	struct client_leases *all = c->leases;
+	if (!leases_have_room(all)) {
+		diag_count(c->clients->diag, COUNTER_leases_refused);
+		diag_warn_seldom(c->clients->diag,
+			"Client %llu holds %zu jobs, and the leases of further ones are not renewed: they run again "
+			"after the ack wait. Fetch fewer jobs at once",
+			(unsigned long long)c->id, all->by_subject.count);
+		return;
+	}
+
+	struct lease *l = mem_alloc(sizeof *l + m->reply.n);
+	l->link = (struct list) { 0 };
+	l->interval_ns = renewal_interval_ns(all->terms);
+	l->timeout_ns = all->terms.timeout_ns;
+	l->started_ns = l->renewed_ns = io_now_ns(c->clients->io);
+	l->subject_bytes = m->reply.n;
+	memcpy(l->subject, m->reply.p, m->reply.n);
+	list_push_back(&all->by_delivery, &l->link);
+	mem_quota_charge_lasting(all->memory, lease_memory_bytes(l));
+
+	struct lease *same = map_put(&all->by_subject, l); /* a new leader may repeat a delivery that was not logged */
+	if (same) lease_free(all, same);
+}
+
+/* ---- the client's own messages ---- */
+
+static bool payload_settles_job(struct slice payload)
+{
+	static const char *const words[] = { "+ACK", "-NAK", "+TERM", "+NXT", "+OK" };
+	for (size_t i = 0; i < COUNT_OF(words); i++)
+		if (slice_has_prefix(payload, slice_of_str(words[i]))) return true;
+	return payload.n == 0;
+}
+
+void client_note_report(struct client *c, const struct wire_op *op)
+{
+	struct client_leases *all = c->leases;
+	if (all->by_subject.count == 0 || op->subject.p[0] != '$') return;
+	const bool is_settled = payload_settles_job(op->payload);
+	struct lease *l = is_settled ? map_del(&all->by_subject, op->subject) : map_get(&all->by_subject, op->subject);
+	if (!l) return;
+
+	l->started_ns = io_now_ns(c->clients->io);
+	if (is_settled) lease_free(all, l);
+}
+
+/* Imports and domains put any prefix before these tokens. */
+void client_note_pull(struct client *c, const struct wire_op *op)
+{
+	const bool is_pull = memmem(op->subject.p, op->subject.n, PULL_TOKENS, strlen(PULL_TOKENS)) ||
+			     slice_has_prefix(op->payload, SLICE("+NXT"));
+	struct sub *s = is_pull ? router_find(&c->session.account->router, &c->sink, op->reply) : NULL;
+	if (s) CONTAINER_OF(s, struct client_sub, sub)->has_pulled = true;
+}

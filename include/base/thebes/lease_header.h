@@ -13,7 +13,8 @@
 #define LEASE_HEADER "Thebes-Lease"
 #define LEASE_HEADER_START "NATS/1.0\r\n" LEASE_HEADER ": "
 
-/* The heartbeat of a worker's node. Unlike that of a worker, it never restarts a job that may have failed. */
+/* The heartbeat of a worker's node. Unlike that of a worker, it never restarts a job that may have failed. The
+ * ack wait of the delivery follows as a duration, because the group's may have been lowered since. */
 #define ACK_RENEW "+WPI thebes_renew"
 
 /* A worker that sends this value of the header with a report gets the status if the lease is no longer its own. */

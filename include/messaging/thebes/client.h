@@ -198,6 +198,7 @@ struct client {
 	uint32_t publish_flags; /* enum msg_flags that a quota adds to the current message */
 	uint32_t refused_count; /* by quotas */
 	bool needs_previews;    /* its last publishes had a receiver that uses router_preview */
+	bool has_pulled;        /* from a consumer, so it may be a worker */
 	bool has_yielded;       /* left input to the next turn, because the turn had become long */
 };
 /* Closes a session at once and logs a debug line. */
@@ -211,7 +212,7 @@ struct client_sub {
 	uint64_t delivered, max; /* max 0: no limit */
 	struct fetch *fetch;     /* owned and private; may be NULL */
 	uint16_t sid_bytes;
-	bool has_pulled; /* it has been the reply subject of a pull, so it is a worker and no observer */
+	bool is_inbox; /* it has had a job whose lease was renewed */
 	uint8_t sid[];
 };
 

@@ -13,6 +13,7 @@
 static const uint16_t *const further_uses[OPTION_COUNT] = {
 	[OPTION_replicas] = COMMAND_LIST(FOR(region_follow) FOR(restore) FOR(move_mirror) FOR(move_switch) FOR(kv_add)),
 	[OPTION_ack_wait] = COMMAND_LIST(FOR(station_add)),
+	[OPTION_auto_renew] = COMMAND_LIST(FOR(station_add)),
 	[OPTION_retry_delay] = COMMAND_LIST(FOR(station_add)),
 	[OPTION_max_deliveries] = COMMAND_LIST(FOR(station_add)),
 	[OPTION_per_key] = COMMAND_LIST(FOR(station_add)),

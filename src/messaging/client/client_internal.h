@@ -9,7 +9,7 @@
 #include "thebes/quota_gate.h"
 #include "thebes/stored_user.h"
 
-#define PULL_TOKENS ".CONSUMER.MSG.NEXT."
+#define PULL_TOKENS "CONSUMER.MSG.NEXT."
 enum { PERMISSION_WORK = 5 }; /* cost of a permission check in units of net.work */
 
 /* ---- client.c: lifecycle ---- */
@@ -80,9 +80,10 @@ bool client_adapt_to_failover(struct client *c, struct client_sub *cs, const str
 
 /* ---- leases.c ---- */
 
-void client_note_pull(struct client *c, const struct wire_op *op);   /* for each request that may be one */
+bool subject_is_pull(struct slice subject);
 void client_note_report(struct client *c, const struct wire_op *op); /* for each publish, if it has `leases` */
-void client_add_lease(struct client *c, const struct msg *m);        /* for a delivery with that header */
+/* For each delivery with that header to a client that has pulled. */
+void client_add_lease(struct client *c, struct client_sub *cs, const struct msg *m);
 void client_drop_leases(struct client *c);
 /* Returns true if the client works on jobs, and its host is alive. It may then be too busy to read or answer PINGs. */
 bool client_renews_leases(const struct client *c);

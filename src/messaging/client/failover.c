@@ -60,9 +60,7 @@ static bool pull_is_of_fetch(const json_t *pull)
 void client_note_fetch(struct client *c, const struct wire_op *op)
 {
 	const size_t text_bytes = op->subject.n + op->reply.n;
-	if (c->connect.verbose || text_bytes + op->payload.n > FETCH_BYTES_MAX ||
-		!memmem(op->subject.p, op->subject.n, PULL_TOKENS, strlen(PULL_TOKENS)))
-		return;
+	if (c->connect.verbose || text_bytes + op->payload.n > FETCH_BYTES_MAX || !subject_is_pull(op->subject)) return;
 	struct sub *s = router_find(&c->session.account->router, &c->sink, op->reply);
 	if (!s) return;
 	struct client_sub *cs = CONTAINER_OF(s, struct client_sub, sub);

@@ -11,6 +11,8 @@
 #include "thebes/auth_requests.h"
 #include "thebes/lease_header.h"
 
+#include <stdio.h>
+
 enum {
 	RENEWALS_PER_ACK_WAIT = 3,
 	LEASES_MAX = 100000,       /* of a connection */
@@ -38,6 +40,7 @@ struct client_leases {
 	struct mem_quota *memory; /* borrowed: of the session's account */
 	struct map by_subject;    /* of struct lease (owned) */
 	struct list by_delivery;
+	struct lease *spare;   /* owned, or NULL: the last one that ended, because the next one mostly has its size */
 	struct list *next;     /* in by_delivery: where the current round goes on; NULL between rounds */
 	struct io_timer timer; /* always armed, except while it fires */
 	uint64_t period_ns;    /* of the rounds: the shortest interval */
@@ -72,7 +75,8 @@ static void lease_free(struct client_leases *all, struct lease *l)
 	if (all->next == &l->link) all->next = l->link.next;
 	list_remove(&l->link);
 	mem_quota_release_lasting(all->memory, lease_memory_bytes(l));
-	mem_free(l);
+	if (all->spare) mem_free(all->spare);
+	all->spare = l;
 }
 
 void client_drop_leases(struct client *c)
@@ -81,6 +85,7 @@ void client_drop_leases(struct client *c)
 	if (!all) return;
 
 	LIST_EACH_SAFE (at, &all->by_delivery) lease_free(all, lease_at(at));
+	mem_free(all->spare);
 	map_deinit(&all->by_subject);
 	io_timer_stop(c->clients->io, &all->timer);
 	mem_free(all);
@@ -98,9 +103,12 @@ bool client_renews_leases(const struct client *c)
 static void lease_renew(struct client *c, const struct lease *l)
 {
 	uint8_t text[ACK_SUBJECT_BYTES_MAX];
+	char payload[sizeof ACK_RENEW + U64_TEXT_MAX + sizeof " ns"];
+	(void)snprintf(payload, sizeof payload, ACK_RENEW " %lluns",
+		(unsigned long long)l->interval_ns * RENEWALS_PER_ACK_WAIT);
 	memcpy(text, l->subject, l->subject_bytes);
 	struct msg m = { .subject = auth_subject_meant(&c->session, slice_of(text, l->subject_bytes)),
-		.payload = SLICE(ACK_RENEW),
+		.payload = slice_of_str(payload),
 		.from = &c->sink,
 		.account = c->session.account };
 
@@ -216,8 +224,21 @@ static bool leases_have_room(const struct client_leases *all)
 	return count < LEASES_RESERVED || (count < LEASES_MAX && !mem_quota_is_full_of_lasting(all->memory));
 }
 
-void client_add_lease(struct client *c, const struct msg *m)
+/* A client's inbox has a prefix and a random token before any wildcard. Any other pattern observes the
+ * deliveries of others, and must not keep the job of a worker that has crashed. */
+static bool pattern_may_be_inbox(struct slice pattern)
 {
+	struct slice token;
+	size_t at = 0;
+	for (unsigned i = 0; i < 2 && subject_next(pattern, &at, &token); i++)
+		if (slice_eq(token, SLICE("*")) || slice_eq(token, SLICE(">"))) return false;
+	return true;
+}
+
+void client_add_lease(struct client *c, struct client_sub *cs, const struct msg *m)
+{
+	cs->is_inbox = cs->is_inbox || pattern_may_be_inbox(cs->sub.subject);
+	if (!cs->is_inbox) return;
 	if (m->to.n == 0 || m->reply.n > ACK_SUBJECT_BYTES_MAX || !slice_has_prefix(m->reply, SLICE("$JS.ACK.")))
 		return;
 	if (c->state != CLIENT_OPEN || !client_read_terms(c, m->header)) return;
@@ -232,7 +253,9 @@ void client_add_lease(struct client *c, const struct msg *m)
 		return;
 	}
 
-	struct lease *l = mem_alloc(sizeof *l + m->reply.n);
+	const bool fits_spare = all->spare && all->spare->subject_bytes == m->reply.n;
+	struct lease *l = fits_spare ? all->spare : mem_alloc(sizeof *l + m->reply.n);
+	if (fits_spare) all->spare = NULL;
 	l->link = (struct list) { 0 };
 	l->interval_ns = renewal_interval_ns(all->terms);
 	l->timeout_ns = all->terms.timeout_ns;
@@ -268,11 +291,13 @@ void client_note_report(struct client *c, const struct wire_op *op)
 	if (is_settled) lease_free(all, l);
 }
 
-/* Imports and domains put any prefix before these tokens. */
-void client_note_pull(struct client *c, const struct wire_op *op)
+/* Imports and domains put any prefix before these tokens. memmem takes ten times as long for a short subject. */
+bool subject_is_pull(struct slice subject)
 {
-	const bool is_pull = memmem(op->subject.p, op->subject.n, PULL_TOKENS, strlen(PULL_TOKENS)) ||
-			     slice_has_prefix(op->payload, SLICE("+NXT"));
-	struct sub *s = is_pull ? router_find(&c->session.account->router, &c->sink, op->reply) : NULL;
-	if (s) CONTAINER_OF(s, struct client_sub, sub)->has_pulled = true;
+	const struct slice tokens = SLICE(PULL_TOKENS);
+	for (ptrdiff_t at; subject.n > tokens.n && (at = slice_find(subject, tokens.p[0])) >= 0;) {
+		if (slice_has_prefix(slice_from(subject, (size_t)at), tokens)) return true;
+		subject = slice_from(subject, (size_t)at + 1);
+	}
+	return false;
 }

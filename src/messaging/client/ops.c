@@ -377,7 +377,8 @@ static void client_publish_mapped(struct client *c, const struct wire_op *op, st
 static inline void client_publish(struct client *c, const struct wire_op *op, struct slice header, struct slice tail)
 {
 	if (c->leases) client_note_report(c, op);
-	if (op->reply.n && op->subject.n > strlen(PULL_TOKENS)) client_note_pull(c, op);
+	if (op->reply.n && !c->has_pulled && op->subject.n > strlen(PULL_TOKENS))
+		c->has_pulled = subject_is_pull(op->subject);
 	if (c->session.account->mapper)
 		client_publish_mapped(c, op, header, tail);
 	else

@@ -237,7 +237,7 @@ static inline __attribute__((always_inline)) bool client_deliver_accepted(
 		auth_note_reply(&c->session, out.reply, io_now_ns(c->clients->io));
 	client_send(c, &out);
 	if (diag_is_on(c->clients->diag, DIAG_TRACE)) client_trace_out(c, &out);
-	if (cs->has_pulled && header_has_lease(m->header)) client_add_lease(c, m);
+	if (header_has_lease(m->header) && c->has_pulled) client_add_lease(c, cs, m);
 	if (cs->delivered == 0 && m->to.n) client_note_delivery(c, m->reply);
 	if (++cs->delivered == cs->max) client_sub_drop(c, cs);
 	if (net_is_flooded(c->clients->mem_quota)) /* may close this client, with its subscriptions */

@@ -6,16 +6,29 @@
  *   LEASE CUT       nobody gets the job while the second worker has its lease, which a new leader grants in full
  *   LEASE TAKEN     also after the first worker's nak
  *   LEASE KEPT      its term does not end the job, and its progress does not extend the lease
- *   LEASE REPEATED  its ack ends the job */
+ *   LEASE REPEATED  its ack ends the job
+ *
+ * The group R renews leases. Its worker sends nothing while it holds a job, and another one pulls.
+ *
+ *   LEASE NOT RENEWED  the job stays with a connected worker, also through an election
+ *   LEASE STUCK        it returns after the job timeout, a disconnect, or a nak through another connection; an observer
+ *                      of the delivery does not keep it
+ *   LEASE RELEASED     a release costs no attempt, and its repetition does not take the job from the next worker
+ *   LEASE SNOOZED      a job that is snoozed in its first attempt waits, also under a new leader */
 #include "sim/cluster/cluster_world.h"
+
+#include "thebes/consumer_pull.h"
 
 #define LEASE_NS SECONDS(20)
 #define LEASE_SLACK_NS SECONDS(4)
+#define RENEWED_LEASE_NS SECONDS(9)
+#define JOB_TIMEOUT_NS SECONDS(40)
 enum lease_break { BREAK_NONE, BREAK_STEP_DOWN, BREAK_CRASH, BREAK_OUTAGE, BREAK_COUNT };
 
 struct lease_world {
 	struct world *world;
 	struct peer *peer; /* borrowed */
+	const char *pull_subject;
 	bool is_calling, is_answered;
 	struct buf reply; /* of the last delivery; empty: the pull has had none */
 };
@@ -74,7 +87,7 @@ static bool lease_pull(struct lease_world *l, uint64_t for_ns)
 	while (l->reply.n == 0 && sim_now_ns(l->world->sim) < until && !l->world->violation[0]) {
 		lease_pass(l, MILLIS(50));
 		if (!l->peer->has_greeted) continue;
-		lease_await(l, peer_pull(l->peer, SLICE("$JS.API.CONSUMER.MSG.NEXT.L.C"),
+		lease_await(l, peer_pull(l->peer, slice_of_str(l->pull_subject),
 				       SLICE("{\"batch\":1,\"expires\":300000000}"), SECONDS(1), lease_on_delivery));
 	}
 	return l->reply.n > 0;
@@ -124,10 +137,156 @@ static void lease_history(struct lease_world *l, enum lease_break how, const cha
 	buf_deinit(&second);
 }
 
+/* ---- renewal, release and snooze ---- */
+
+struct renewal_world {
+	struct world *world;
+	struct lease_world worker, other;
+};
+
+static void renewal_write_group(struct world *w, uint64_t ack_wait_ns)
+{
+	struct buf body = { 0 };
+	buf_printf(&body,
+		"{\"stream_name\":\"L\",\"config\":{\"durable_name\":\"R\",\"ack_policy\":\"explicit\","
+		"\"deliver_policy\":\"new\",\"ack_wait\":%llu,\"metadata\":{\"thebes.auto_renew\":\"40s\"}}}",
+		(unsigned long long)ack_wait_ns);
+	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.L.R", buf_str(&body), "config");
+	buf_deinit(&body);
+}
+
+static void renewal_fetch(struct lease_world *l)
+{
+	world_request(l->world, "L", "job", "seq");
+	if (!lease_pull(l, LEASE_NS)) world_violated(l->world, "STUCK: the job of R is not delivered");
+	lease_pass(l, MILLIS(500)); /* its delivery is logged */
+}
+
+/* Changes the leader, and leaves the worker connected. */
+static void renewal_elect(struct renewal_world *r)
+{
+	const struct machine *leader = stream_leader_machine(r->world, "L");
+	const bool may_crash = leader && sim_node_host(leader->sim) != r->worker.peer->host;
+	lease_break(&r->other, may_crash && sim_below(r->world->sim, 2) ? BREAK_CRASH : BREAK_STEP_DOWN);
+}
+
+static void renewal_expect_return(struct renewal_world *r, uint64_t within_ns, const char *history)
+{
+	if (!lease_pull(&r->other, within_ns + LEASE_SLACK_NS)) world_violated(r->world, "LEASE STUCK: %s", history);
+	lease_report(&r->other, &r->other.reply, "+ACK");
+}
+
+static void renewal_until_timeout(struct renewal_world *r)
+{
+	renewal_fetch(&r->worker);
+	const uint64_t end_ns = sim_now_ns(r->world->sim) + JOB_TIMEOUT_NS - LEASE_SLACK_NS;
+	if (lease_pull(&r->other, RENEWED_LEASE_NS + SECONDS(1))) world_violated(r->world, "LEASE NOT RENEWED: at all");
+	renewal_elect(r);
+	if (lease_pull(&r->other, end_ns - u64_min(end_ns, sim_now_ns(r->world->sim))))
+		world_violated(r->world, "LEASE NOT RENEWED: after an election");
+	renewal_expect_return(r, LEASE_SLACK_NS + RENEWED_LEASE_NS, "after the job timeout");
+}
+
+static void lease_on_observed(struct peer_call *c, const struct wire_op *op)
+{
+	(void)c;
+	(void)op;
+}
+
+static void renewal_until_disconnect(struct renewal_world *r)
+{
+	while (!r->other.peer->has_greeted) lease_step(&r->other);
+	(void)peer_subscribe(r->other.peer, SLICE("_PULL.>"), SECONDS(1), lease_on_observed);
+	lease_pass(&r->other, MILLIS(200));
+	renewal_fetch(&r->worker);
+	peer_close(r->worker.peer);
+	renewal_expect_return(r, RENEWED_LEASE_NS, "after a disconnect");
+}
+
+/* A new leader does not know that a nak without a delay has failed the job, and not the end of its ack wait. */
+static void renewal_until_nak_of_other(struct renewal_world *r)
+{
+	renewal_fetch(&r->worker);
+	lease_report(&r->other, &r->worker.reply, "-NAK 0s");
+	lease_pass(&r->other, MILLIS(500));
+	renewal_elect(r);
+	lease_pass(&r->other, RENEWED_LEASE_NS / 2);
+	renewal_expect_return(r, 0, "after a nak through another connection");
+}
+
+static void renewal_expect_first_attempt(struct renewal_world *r)
+{
+	if (!slice_has_prefix(buf_slice(&r->other.reply), SLICE("$JS.ACK.L.R.1.")))
+		world_violated(r->world, "LEASE RELEASED: the next delivery is %s", buf_str(&r->other.reply));
+}
+
+static void renewal_repeat_release(struct renewal_world *r)
+{
+	struct buf first = { 0 }, second = { 0 };
+	renewal_fetch(&r->worker);
+	buf_append_slice(&first, buf_slice(&r->worker.reply));
+	lease_report(&r->worker, &first, ACK_RETURN);
+	if (!lease_pull(&r->worker, LEASE_SLACK_NS)) world_violated(r->world, "LEASE STUCK: after a release");
+	buf_append_slice(&second, buf_slice(&r->worker.reply));
+	lease_pass(&r->worker, MILLIS(500));
+
+	renewal_elect(r);
+	lease_report(&r->worker, &first, ACK_RETURN);
+	if (lease_pull(&r->other, SECONDS(1))) world_violated(r->world, "LEASE RELEASED: again, by the first delivery");
+	lease_report(&r->worker, &second, ACK_RETURN);
+	renewal_expect_return(r, 0, "after the second release");
+	renewal_expect_first_attempt(r);
+	buf_deinit(&first);
+	buf_deinit(&second);
+}
+
+static void renewal_snooze(struct renewal_world *r)
+{
+	renewal_fetch(&r->worker);
+	const uint64_t due_ns = sim_now_ns(r->world->sim) + LEASE_NS;
+	lease_report(&r->worker, &r->worker.reply, ACK_RETURN " 20s");
+	renewal_elect(r);
+	const uint64_t early_ns = due_ns - LEASE_SLACK_NS;
+	if (lease_pull(&r->other, early_ns - u64_min(early_ns, sim_now_ns(r->world->sim))))
+		world_violated(r->world, "LEASE SNOOZED: the job runs early");
+	renewal_expect_return(r, LEASE_SLACK_NS, "after a snooze");
+	renewal_expect_first_attempt(r);
+}
+
+/* The last history, because it changes the group. */
+static void renewal_with_lower_ack_wait(struct renewal_world *r)
+{
+	renewal_fetch(&r->worker);
+	renewal_write_group(r->world, SECONDS(1));
+	if (lease_pull(&r->other, RENEWED_LEASE_NS))
+		world_violated(r->world, "LEASE NOT RENEWED: with a lower ack wait");
+}
+
+static void renewals_run(struct world *w, struct peer *peer)
+{
+	static void (*const histories[])(struct renewal_world * r) = { renewal_until_timeout, renewal_until_disconnect,
+		renewal_until_nak_of_other, renewal_repeat_release, renewal_snooze, renewal_with_lower_ack_wait };
+	const char *subject = "$JS.API.CONSUMER.MSG.NEXT.L.R";
+	struct peer other;
+	peer_init(&other, w->sim, peer->index + 1000, peer->host);
+	struct renewal_world r = { .world = w,
+		.worker = { .world = w, .peer = peer, .pull_subject = subject },
+		.other = { .world = w, .peer = &other, .pull_subject = subject } };
+	renewal_write_group(w, RENEWED_LEASE_NS);
+
+	for (size_t i = 0; i < COUNT_OF(histories) && !w->violation[0]; i++) {
+		histories[i](&r);
+		sim_count(w->sim, "lease: history of a renewing group");
+	}
+	peer_close(&other);
+	buf_deinit(&r.worker.reply);
+	buf_deinit(&r.other.reply);
+}
+
 void leases_run(struct world *w, struct peer *peer)
 {
 	static const char *const reports[] = { "-NAK", "+TERM", "+WPI" };
-	struct lease_world l = { .world = w, .peer = peer };
+	struct lease_world l = { .world = w, .peer = peer, .pull_subject = "$JS.API.CONSUMER.MSG.NEXT.L.C" };
 	world_request(w, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"num_replicas\":3}", "config");
 	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.L.C",
 		"{\"stream_name\":\"L\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
@@ -136,4 +295,5 @@ void leases_run(struct world *w, struct peer *peer)
 	for (unsigned how = 0; how < BREAK_COUNT && !w->violation[0]; how++)
 		lease_history(&l, (enum lease_break)how, reports[(how + sim_seed(w->sim)) % COUNT_OF(reports)]);
 	buf_deinit(&l.reply);
+	if (!w->violation[0]) renewals_run(w, peer);
 }

@@ -5,6 +5,7 @@
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/state.h"
+#include "delivery/deliver.h"
 #include "thebes/advisory.h"
 #include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"
@@ -404,14 +405,15 @@ static bool pending_takes_progress(const struct pending *p)
 }
 
 /* Workers are not replicated, so a new leader learns of one by its report. */
-static void report_progress(struct consumer *c, struct pending *p, struct sink *from)
+static void report_progress(struct consumer *c, struct pending *p, uint64_t least_ns, struct sink *from)
 {
+	const uint64_t wait_ns = u64_max(consumer_ack_wait_ns(c, p->count), least_ns);
 	const struct slice actor = p->receiver ? SLICE_NULL : sink_origin(from).actor;
 	if (actor.n) p->receiver = receiver_new(actor);
 	p->phase = PENDING_RUNNING;
 	pending_recount(p);
-	consumer_schedule(p, 0);
-	delay_redelivery(c, p, consumer_ack_wait_ns(c, p->count));
+	if (pending_set_due(p, least_ns ? wait_ns : 0, true)) consumer_arm_due(c);
+	delay_redelivery(c, p, wait_ns);
 	if (p->state == JOB_RUNNING) pending_on_progress(p);
 }
 
@@ -489,8 +491,9 @@ static bool apply_lease_report(struct consumer *c, struct pending *p, const stru
 	struct slice rest;
 	uint64_t delay_ns = 0;
 
-	if (slice_eq(payload, SLICE(ACK_RENEW)) && !diag_fault(c->set->diag, FAULT_bug_renewal_revives)) {
-		if (is_held && !pending_is_parked(p)) report_progress(c, p, from);
+	if (has_word(payload, ACK_RENEW, &rest) && nak_parse_delay(rest, &delay_ns) &&
+		!diag_fault(c->set->diag, FAULT_bug_renewal_revives)) {
+		if (is_held && !pending_is_parked(p)) report_progress(c, p, delay_ns, from);
 	} else if (has_word(payload, ACK_RETURN, &rest) && (rest.n == 0 || nak_parse_delay(rest, &delay_ns))) {
 		if (is_held) pending_release(p, delay_ns);
 	} else if (!is_superseded && !is_lost) {
@@ -540,7 +543,8 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) nak(c, p, rest, reason);
-	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p)) report_progress(c, p, from);
+	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p))
+		report_progress(c, p, 0, from);
 	/* other payloads have no effect; a double ack of them is answered */
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */

@@ -124,8 +124,12 @@ uint64_t pending_granted_lease_ns(const struct pending *p)
 	if (p->phase != PENDING_RUNNING || !consumer_has_leases(c)) return 0;
 	if (diag_fault(c->set->diag, FAULT_bug_leases_not_restarted)) return 0;
 
-	const uint64_t wait_ns = consumer_ack_wait_ns(c, p->count);
-	return wait_ns - u64_min(wait_ns, io_now_ns(c->set->io) - c->leader.leases_granted_ns);
+	const uint64_t now_ns = io_now_ns(c->set->io), wait_ns = consumer_ack_wait_ns(c, p->count);
+	const uint64_t left_ns = wait_ns - u64_min(wait_ns, now_ns - c->leader.leases_granted_ns);
+
+	/* The worker's node renews by the ack wait of the delivery, so a lower one must not shorten the lease. */
+	const bool is_renewed = c->lease_header.n && p->queue == QUEUE_DEADLINES && p->link_by_due.key > now_ns;
+	return is_renewed ? u64_max(left_ns, p->link_by_due.key - now_ns) : left_ns;
 }
 
 void consumer_grant_leases(struct consumer *c)

@@ -46,6 +46,7 @@ static unsigned renewals_within(struct bed *b, unsigned job, unsigned seconds)
 	struct buf line = { 0 };
 	unsigned count = 0;
 	buf_printf(&line, "$JS.ACK.S.C.1.%u.1.1.0 1 ", job);
+	sim_run_for(b->sim, MILLIS(10)); /* for the worker's own messages */
 	sim_client_consume(b->peer[LEADER], sim_client_received(b->peer[LEADER]).n);
 	sim_run_for(b->sim, SECONDS(seconds));
 

@@ -5,8 +5,10 @@
 
 #include <assert.h>
 #include <jansson.h>
+#include <locale.h>
 #include <stdio.h>
 
+#include "text_table.h"
 #include "thebes/base.h"
 #include "thebes/base/values.h"
 #include "thebes/js_json.h"
@@ -71,7 +73,21 @@ must_check bool fields_read_file(
 	struct json_t *fields, const char *key, bool is_line, const struct options *o, const char *path);
 void tier_state_show(const char *label, struct json_t *state); /* the member "tier" of a stream's information */
 
-/* ---- values.c: points in time and lists ---- */
+/* ---- values.c: points in time, sizes and durations ---- */
+
+struct value_text {
+	char text[48];
+};
+struct value_text size_rounded(uint64_t bytes); /* "512B", "1.4MiB" */
+struct value_text size_exact(uint64_t bytes);   /* "10GB", "64KiB"; rounded if no unit makes it short */
+struct value_text age_rounded(int64_t ns);      /* the two largest units, "412d17h"; "0s" if it is negative */
+/* The same for standard output: short on a terminal, and in a pipe in the form that scripts parse. */
+struct value_text size_shown(long long bytes);  /* a measured size: "1.4MiB", or "1468006 bytes" */
+struct value_text limit_shown(long long bytes); /* a configured size: "10GB", or "10000000000 bytes" */
+struct value_text duration_shown(int64_t ns);   /* a configured duration: "30d", or "720h0m0s" */
+struct value_text age_shown(int64_t ns);        /* a measured one: "412d17h", or "412d17h37m48s" */
+/* Appends a worker's error. A terminal gets one line, with only the start and the end of a long error. */
+void error_print_shown(struct buf *to, const char *error);
 
 /* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */
 must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
@@ -397,13 +413,14 @@ const char *history_copied_until(const json_t *answer, const char *node);
  * station or group; NULL prints nothing. */
 void clients_show(const struct nats_conn *conn, const char *label, json_t *list);
 
-/* ---- terminal.c: shows control characters as text ---- */
+/* ---- terminal.c: shows control characters as text, and measures text ---- */
 
 /* Replaces stdout or stderr by a stream that escapes control characters, if it is a terminal. */
 struct terminal {
 	FILE **stream, *original; /* borrowed; NULL: it is no terminal */
 	int fd;
 	bool is_json;
+	locale_t locale; /* owned: UTF-8, for the widths of characters; may be 0 */
 	struct buf held; /* the start of a character whose other bytes follow */
 };
 void terminal_open(struct terminal *t, FILE **stream, bool is_json);
@@ -413,6 +430,14 @@ void terminal_close(struct terminal *t);
 size_t terminal_escape(struct buf *to, struct slice text, bool is_json, bool has_more);
 /* Clears the current line of standard error, which is a terminal, and writes the text there. */
 void terminal_replace_line(struct slice text);
+/* Returns the columns of standard output: 0 if it is no terminal, and a large number if its size is unknown. */
+size_t terminal_width(void);
+/* Appends the text as a terminal shows it within one line: all control characters and invalid bytes are escaped. */
+void terminal_append_inert(struct buf *to, struct slice text);
+size_t terminal_text_width(struct slice inert); /* in columns: a wide character has two, a combining one has none */
+/* Appends inert text to a line that has `indent` columns, and wraps it with that indent. A word, and a command in
+ * backquotes, stay on one line, so that they can be copied. */
+void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t width);
 
 /* ---- output.c: payloads to standard output, and signals ---- */
 
@@ -429,6 +454,8 @@ void output_message(struct buf *to, const struct options *o, const struct wire_o
 	const struct delivery *delivery /* NULL: not from a station */);
 /* Prints a line through stdio. Control characters are escaped, because other clients choose names. */
 void output_line(const char *fmt, ...) printf_like(1, 2);
+/* Prints a line of a report: an indented label, padded to `width`, and its value, which a terminal wraps. */
+void output_field(int width, const char *label, const char *fmt, ...) printf_like(3, 4);
 /* Prints a line of JSON through stdio. Returns EXIT_DONE. */
 int output_json(const json_t *value);
 

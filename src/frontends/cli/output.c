@@ -87,6 +87,31 @@ void output_line(const char *fmt, ...)
 	buf_deinit(&clean);
 }
 
+void output_field(int width, const char *label, const char *fmt, ...)
+{
+	struct buf value = { 0 }, inert = { 0 }, line = { 0 };
+	const size_t screen_width = terminal_width();
+	va_list ap;
+	va_start(ap, fmt);
+	buf_vprintf(&value, fmt, ap);
+	va_end(ap);
+
+	if (screen_width) {
+		buf_printf(&inert, "  %-*s  ", width, label);
+		terminal_append_inert(&line, buf_slice(&inert));
+		buf_clear(&inert);
+		terminal_append_inert(&inert, buf_slice(&value));
+		terminal_wrap(&line, buf_slice(&inert), terminal_text_width(buf_slice(&line)), screen_width);
+		(void)puts(buf_str(&line));
+	} else {
+		output_line("  %-*s %s", width, label, buf_str(&value));
+	}
+
+	buf_deinit(&value);
+	buf_deinit(&inert);
+	buf_deinit(&line);
+}
+
 static void output_add_delivery(json_t *message, const struct delivery *d)
 {
 	struct buf stream = { 0 };

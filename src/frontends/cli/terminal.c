@@ -5,9 +5,13 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
+#include <wchar.h>
 
 enum { CHARACTER_INVALID = 0, CHARACTER_INCOMPLETE = -1 };
+enum { TERMINAL_WIDTH_UNKNOWN = 1000000, TERMINAL_WIDTH_MIN = 20 };
 
 /* Returns the length of the UTF-8 character at the start, or CHARACTER_*. Overlong forms and surrogates are invalid. */
 static int character_length(struct slice s)
@@ -98,6 +102,9 @@ void terminal_open(struct terminal *t, FILE **stream, bool is_json)
 	t->stream = stream;
 	t->original = *stream;
 	*stream = filter;
+
+	if (t->fd == STDOUT_FILENO) t->locale = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+	if (t->locale) (void)uselocale(t->locale);
 }
 
 void terminal_close(struct terminal *t)
@@ -108,6 +115,10 @@ void terminal_close(struct terminal *t)
 	(void)fclose(filter);
 	(void)terminal_flush(t, false);
 	buf_deinit(&t->held);
+
+	if (!t->locale) return;
+	(void)uselocale(LC_GLOBAL_LOCALE);
+	freelocale(t->locale);
 }
 
 void terminal_replace_line(struct slice text)
@@ -117,4 +128,77 @@ void terminal_replace_line(struct slice text)
 	(void)terminal_escape(&line, text, false, false);
 	(void)terminal_write_all(STDERR_FILENO, buf_slice(&line));
 	buf_deinit(&line);
+}
+
+/* ---- widths ---- */
+
+size_t terminal_width(void)
+{
+	struct winsize size = { 0 };
+	uint64_t width = 0;
+	if (!isatty(STDOUT_FILENO)) return 0;
+
+	if (slice_to_u64(slice_of_str(getenv("COLUMNS")), &width) != OK || width == 0)
+		width = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 ? size.ws_col : 0;
+	return width ? u64_min(u64_max(width, TERMINAL_WIDTH_MIN), TERMINAL_WIDTH_UNKNOWN) : TERMINAL_WIDTH_UNKNOWN;
+}
+
+void terminal_append_inert(struct buf *to, struct slice text)
+{
+	struct buf clean = { 0 };
+	buf_append_clean(&clean, text);
+	(void)terminal_escape(to, buf_slice(&clean), false, false);
+	buf_deinit(&clean);
+}
+
+/* Removes the first character, and returns its width. One that libc does not know counts as one column. */
+static size_t character_take(struct slice *text)
+{
+	uint32_t rune = 0;
+	*text = slice_from(*text, size_max(utf8_next(*text, &rune), 1));
+	const int width = wcwidth((wchar_t)rune);
+	return width < 0 ? 1 : (size_t)width;
+}
+
+size_t terminal_text_width(struct slice inert)
+{
+	size_t width = 0;
+	while (inert.n) width += character_take(&inert);
+	return width;
+}
+
+/* Returns the bytes up to the next place where a line may end. Scripts with wide characters have no blanks. */
+static size_t word_length(struct slice text)
+{
+	struct slice rest = text;
+	while (rest.n && rest.p[0] != ' ') {
+		const ptrdiff_t quote_end = rest.p[0] == '`' ? slice_find(slice_from(rest, 1), '`') : -1;
+		if (quote_end >= 0) {
+			rest = slice_from(rest, (size_t)quote_end + 2);
+			continue;
+		}
+
+		const bool is_wide = character_take(&rest) == 2;
+		struct slice next = rest;
+		if (is_wide && next.n && character_take(&next) == 2) break;
+	}
+	return text.n - rest.n;
+}
+
+void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t width)
+{
+	for (size_t at = indent; inert.n;) {
+		size_t blank_count = 0;
+		while (blank_count < inert.n && inert.p[blank_count] == ' ') blank_count++;
+		inert = slice_from(inert, blank_count);
+		const struct slice word = slice_first(inert, word_length(inert));
+		const size_t word_width = terminal_text_width(word);
+		if (word.n == 0) break;
+
+		const bool is_full = at > indent && at + blank_count + word_width > width;
+		buf_printf(line, "%s%*s", is_full ? "\n" : "", (int)(is_full ? indent : blank_count), "");
+		buf_append_slice(line, word);
+		at = (is_full ? indent : at + blank_count) + word_width;
+		inert = slice_from(inert, word.n);
+	}
 }

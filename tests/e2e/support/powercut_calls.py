@@ -13,7 +13,8 @@ from support.powercut import Rig, build_library
 # Functions of libc that cannot change a file of the store, by purpose, without the prefix "__" and the suffixes "_chk" and "64".
 HARMLESS_FUNCTIONS = {
     "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise mallinfo2 malloc malloc_trim mallopt mem* posix_memalign realloc",
-    "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf",
+    "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf "
+            "freelocale newlocale uselocale wcwidth",
     "arithmetic": "exp fmod log pow sqrt",
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",
     "process": "_exit abort chdir cxa_finalize dlclose dlerror dlopen dlsym errno_location fork getenv getegid geteuid getpid getppid getrandom "

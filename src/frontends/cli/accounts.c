@@ -118,7 +118,21 @@ void limit_print_size(struct buf *to, uint64_t bytes)
 	buf_printf(to, "%llu%s", (unsigned long long)bytes, units[unit]);
 }
 
-/* Prints the titles if `account` is NULL. */
+void limit_add_cell(struct table *table, const json_t *limit, bool is_size)
+{
+	const uint64_t value = (uint64_t)json_integer_value(limit);
+	struct buf cell = { 0 };
+	if (!limit)
+		buf_append_byte(&cell, '-');
+	else if (!is_size)
+		buf_append_u64(&cell, value);
+	else if (table->screen_width)
+		buf_append_str(&cell, size_exact(value).text);
+	else
+		limit_print_size(&cell, value);
+	table_add_buf(table, &cell);
+}
+
 void account_warn_of_removed(const struct options *o, json_t *answer)
 {
 	const json_t *removed = json_get_field(answer, "removed");
@@ -132,27 +146,21 @@ void account_warn_of_removed(const struct options *o, json_t *answer)
 	}
 }
 
-void account_show(const struct options *o, json_t *account)
+void account_add_row(struct table *table, const struct options *o, json_t *account)
 {
+	static const struct column columns[] = { { "ACCOUNT", -20, 0 }, { "JETSTREAM", -9, 0 } };
+	json_t *fields = json_object_get(account, "fields");
 	(void)o;
-	json_t *fields = json_object_get(account, "fields"), *jetstream = json_object_get(fields, "jetstream");
-	struct buf line = { 0 }, cell = { 0 };
-	buf_printf(&line, "%-20s %-9s", account ? json_get_text(account, "name") : "ACCOUNT",
-		!account                   ? "JETSTREAM"
-		: json_is_false(jetstream) ? "off"
-					   : "on");
-	for (const struct limit_option *row = limit_options; row < limit_options + COUNT_OF(limit_options); row++) {
-		json_t *value = json_object_get(fields, row->key);
-		buf_clear(&cell);
-		if (!value)
-			buf_append_str(&cell, account ? "-" : row->title);
-		else if (row->is_size)
-			limit_print_size(&cell, (uint64_t)json_integer_value(value));
-		else
-			buf_append_u64(&cell, (uint64_t)json_integer_value(value));
-		buf_printf(&line, " %11s", buf_str(&cell));
+	if (!account) {
+		table_add_columns(table, columns, COUNT_OF(columns));
+		for (size_t i = 0; i < COUNT_OF(limit_options); i++)
+			table_add_columns(table, &(struct column) { limit_options[i].title, 11, COLUMN_OPTIONAL }, 1);
+		return;
 	}
-	output_line("%s", buf_str(&line));
-	buf_deinit(&line);
-	buf_deinit(&cell);
+
+	table_add_text(table, json_get_text(account, "name"));
+	table_add_text(table, json_is_false(json_object_get(fields, "jetstream")) ? "off" : "on");
+	for (size_t i = 0; i < COUNT_OF(limit_options); i++)
+		limit_add_cell(table, json_object_get(fields, limit_options[i].key), limit_options[i].is_size);
+	table_end_row(table, "");
 }

@@ -318,18 +318,22 @@ int cli_alert_set(struct nats_conn *conn, const struct options *o)
 
 /* ---- ls ---- */
 
-static void condition_show(json_t *condition)
+static void condition_add_note(struct table *table, json_t *condition)
 {
-	output_line("  since %s: %s (as of %s)", json_get_text(condition, "since"), json_get_text(condition, "text"),
+	table_add_note(table, "  since %s: %s (as of %s)", json_get_text(condition, "since"),
+		json_get_text(condition, "text"),
 		json_get_text(condition, json_get_field(condition, "checked") ? "checked" : "since"));
 }
 
-void alert_show(const struct options *o, json_t *status)
+void alert_add_row(struct table *table, const struct options *o, json_t *status)
 {
+	static const struct column columns[] = { { "ALERT", -20, 0 }, { "STATE", -7, 0 }, { "SENT", 6, 0 },
+		{ "TARGET", -32, COLUMN_SPACED }, { "TRIGGERS", 0, COLUMN_PROSE } };
 	if (!status) {
-		output_line("%-20s %-7s %6s  %-32s %s", "ALERT", "STATE", "SENT", "TARGET", "TRIGGERS");
+		table_add_columns(table, columns, COUNT_OF(columns));
 		return;
 	}
+
 	json_t *triggers = json_get_field(status, "fields.triggers"),
 	       *conditions = json_object_get(status, "conditions");
 	const char *station = json_get_text(status, "fields.station"), *group = json_get_text(status, "fields.group");
@@ -341,15 +345,20 @@ void alert_show(const struct options *o, json_t *status)
 			SLICE_FMT(slice_of_str(json_string_value(json_array_get(triggers, i)))));
 	if (*group) buf_printf(&watched, " of group %s", group);
 	if (*station) buf_printf(&watched, " of %s", station);
-	output_line("%-20s %-7s %6lld  %-32s %s", json_get_text(status, "name"), json_get_text(status, "state"),
-		json_get_number(status, "sent"), buf_str(&target), buf_str(&watched));
-	for (size_t i = 0; i < json_array_size(conditions); i++) condition_show(json_array_get(conditions, i));
+
+	table_add_text(table, json_get_text(status, "name"));
+	table_add_text(table, json_get_text(status, "state"));
+	table_add_number(table, json_get_number(status, "sent"));
+	table_add_buf(table, &target);
+	table_add_buf(table, &watched);
+	table_end_row(table, "");
+
+	for (size_t i = 0; i < json_array_size(conditions); i++)
+		condition_add_note(table, json_array_get(conditions, i));
 	if (json_get_field(status, "fields.run_as"))
-		output_line("  runs as %s", json_get_text(status, "fields.run_as"));
+		table_add_note(table, "  runs as %s", json_get_text(status, "fields.run_as"));
 	owner_warn_of_expiry(o, "alert", status);
-	if (json_get_field(status, "trouble")) output_line("  trouble: %s", json_get_text(status, "trouble"));
+	if (json_get_field(status, "trouble")) table_add_note(table, "  trouble: %s", json_get_text(status, "trouble"));
 	if (json_get_field(status, "trouble") && json_get_number(status, "waiting"))
-		output_line("  changes that wait to be sent: %lld", json_get_number(status, "waiting"));
-	buf_deinit(&target);
-	buf_deinit(&watched);
+		table_add_note(table, "  changes that wait to be sent: %lld", json_get_number(status, "waiting"));
 }

@@ -60,12 +60,7 @@ static int audit_fetch(struct nats_conn *conn, const struct options *o, json_t *
 	return EXIT_DONE;
 }
 
-static const char *audit_field(json_t *entry, const char *key)
-{
-	return *json_get_text(entry, key) ? json_get_text(entry, key) : "-";
-}
-
-static void audit_print_row(json_t *entry)
+static void audit_add_row(struct table *table, json_t *entry)
 {
 	struct buf what = { 0 };
 	buf_append_str(&what, json_get_text(entry, "kind"));
@@ -79,9 +74,13 @@ static void audit_print_row(json_t *entry)
 	if (json_get_field(entry, "details")) buf_printf(&what, ": %s", json_get_text(entry, "details"));
 	if (json_get_number(entry, "count") > 1) buf_printf(&what, " (%lld times)", json_get_number(entry, "count"));
 	if (json_get_field(entry, "outcome")) buf_printf(&what, " (outcome %s)", json_get_text(entry, "outcome"));
-	output_line("%.19sZ %-12s %-21s %-9s %s", json_get_text(entry, "time"), audit_field(entry, "user"),
-		audit_field(entry, "address"), json_get_text(entry, "action"), buf_str(&what));
-	buf_deinit(&what);
+
+	table_add_format(table, "%.19sZ", json_get_text(entry, "time"));
+	table_add_optional(table, json_get_text(entry, "user"));
+	table_add_optional(table, json_get_text(entry, "address"));
+	table_add_text(table, json_get_text(entry, "action"));
+	table_add_buf(table, &what);
+	table_end_row(table, "");
 }
 
 int cli_audit(struct nats_conn *conn, const struct options *o)
@@ -90,13 +89,19 @@ int cli_audit(struct nats_conn *conn, const struct options *o)
 	int code = body ? audit_fetch(conn, o, body, entries) : EXIT_USAGE;
 	size_t count = code == EXIT_DONE ? json_array_size(entries) : 0;
 	if (code == EXIT_DONE && !o->json && count == 0) output_line("the audit log has no such entries");
-	if (!o->json && count) output_line("%-20s %-12s %-21s %-9s %s", "TIME", "USER", "FROM", "ACTION", "WHAT");
+
+	static const struct column columns[] = { { "TIME", -20, 0 }, { "USER", -12, 0 }, { "FROM", -21, 0 },
+		{ "ACTION", -9, 0 }, { "WHAT", 0, COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	while (count--) {
 		if (o->json)
 			(void)output_json(json_array_get(entries, count));
 		else
-			audit_print_row(json_array_get(entries, count));
+			audit_add_row(&table, json_array_get(entries, count));
 	}
+	table_finish(&table);
+
 	json_decref(body);
 	json_decref(entries);
 	return code;

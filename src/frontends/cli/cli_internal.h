@@ -409,9 +409,9 @@ const char *history_copied_until(const json_t *answer, const char *node);
 
 /* ---- clients.c ---- */
 
-/* Prints `label` with the number of connected clients, and a line for each. `list` is the member "clients" of the answer about a
+/* Prints a field with the number of connected clients, and a line for each. `list` is the member "clients" of the answer about a
  * station or group; NULL prints nothing. */
-void clients_show(const struct nats_conn *conn, const char *label, json_t *list);
+void clients_show(const struct nats_conn *conn, int width, const char *label, json_t *list);
 
 /* ---- terminal.c: shows control characters as text, and measures text ---- */
 
@@ -435,8 +435,8 @@ size_t terminal_width(void);
 /* Appends the text as a terminal shows it within one line: all control characters and invalid bytes are escaped. */
 void terminal_append_inert(struct buf *to, struct slice text);
 size_t terminal_text_width(struct slice inert); /* in columns: a wide character has two, a combining one has none */
-/* Appends inert text to a line that has `indent` columns, and wraps it with that indent. A word, and a command in
- * backquotes, stay on one line, so that they can be copied. */
+/* Appends inert text to a line that has `indent` columns, and wraps it with that indent. A word or a command stays
+ * on one line, so that it can be copied. */
 void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t width);
 
 /* ---- output.c: payloads to standard output, and signals ---- */

@@ -4,15 +4,9 @@
 
 enum { LEFT_LISTED = 20, INFO_ROWS_MAX = 10 };
 
-static const char *row_text(json_t *row, const char *key)
-{
-	return *json_get_text(row, key) ? json_get_text(row, key) : "-";
-}
-
 static void row_print_age(struct buf *to, json_t *row, const char *key)
 {
-	int64_t age_ns = reply_now_ns(NULL) - json_get_time_ns(row, key);
-	value_print_duration(to, age_ns > 0 ? (uint64_t)age_ns / NS_PER_S * NS_PER_S : 0);
+	buf_append_str(to, age_shown(reply_now_ns(NULL) - json_get_time_ns(row, key)).text);
 }
 
 static void row_print_state(struct buf *to, json_t *row)
@@ -53,7 +47,7 @@ static void info_print_row(const struct nats_conn *conn, json_t *row)
 	buf_deinit(&text);
 }
 
-void clients_show(const struct nats_conn *conn, const char *label, json_t *list)
+void clients_show(const struct nats_conn *conn, int width, const char *label, json_t *list)
 {
 	json_t *rows = json_object_get(list, "clients");
 	size_t counts[2] = { 0 }, shown[2] = { 0 };
@@ -62,8 +56,8 @@ void clients_show(const struct nats_conn *conn, const char *label, json_t *list)
 	for (size_t i = 0; i < json_array_size(rows); i++)
 		counts[json_get_flag(json_array_get(rows, i), "connected")]++;
 	missing_print(&missing, list);
-	output_line("%s%s%zu connected%s%s", label, json_get_field(list, "next") ? "more than " : "", counts[true],
-		missing.n ? "; no answer from " : "", buf_str(&missing));
+	output_field(width, label, "%s%zu connected%s%s", json_get_field(list, "next") ? "more than " : "",
+		counts[true], missing.n ? "; no answer from " : "", buf_str(&missing));
 	for (int is_connected = 1; is_connected >= 0; is_connected--) {
 		for (size_t i = 0; i < json_array_size(rows); i++) {
 			json_t *row = json_array_get(rows, i);
@@ -94,25 +88,26 @@ static json_t *clients_request(struct nats_conn *conn, const struct options *o, 
 	return NULL;
 }
 
-static void list_print_row(const struct nats_conn *conn, json_t *row /* NULL: the heading */)
+static void list_init_table(struct table *table, const struct nats_conn *conn)
 {
-	static const struct {
-		const char *heading, *key;
-		int width;
-	} columns[] = { { "NODE", "node", 12 }, { "ID", NULL, 6 }, { "NAME", "name", 20 }, { "USER", "user", 12 },
-		{ "ADDRESS", "address", 21 }, { "CLIENT", "client", 16 }, { "ROLE", "role", 8 },
-		{ "STATION", "station", 16 }, { "GROUP", "group", 16 } };
-	struct buf text = { 0 };
-	for (size_t i = conn->info.cluster.n ? 0 : 1; i < COUNT_OF(columns); i++) {
-		if (row && !columns[i].key)
-			buf_printf(&text, "%-*lld ", columns[i].width, json_get_number(row, "id"));
-		else
-			buf_printf(&text, "%-*s ", columns[i].width,
-				row ? row_text(row, columns[i].key) : columns[i].heading);
-	}
-	if (row) row_print_state(&text, row);
-	output_line("%s%s", buf_str(&text), row ? "" : "STATE");
-	buf_deinit(&text);
+	static const struct column columns[] = { { "NODE", -12, 0 }, { "ID", -6, 0 }, { "NAME", -20, 0 },
+		{ "USER", -12, 0 }, { "ADDRESS", -21, COLUMN_OPTIONAL }, { "CLIENT", -16, COLUMN_OPTIONAL },
+		{ "ROLE", -8, 0 }, { "STATION", -16, 0 }, { "GROUP", -16, 0 }, { "STATE", 0, COLUMN_PROSE } };
+	const size_t first = conn->info.cluster.n ? 0 : 1;
+	table_init(table, columns + first, COUNT_OF(columns) - first);
+}
+
+static void list_add_row(struct table *table, const struct nats_conn *conn, json_t *row)
+{
+	static const char *const keys[] = { "name", "user", "address", "client", "role", "station", "group" };
+	struct buf state = { 0 };
+	row_print_state(&state, row);
+
+	if (conn->info.cluster.n) table_add_optional(table, json_get_text(row, "node"));
+	table_add_number(table, json_get_number(row, "id"));
+	for (size_t i = 0; i < COUNT_OF(keys); i++) table_add_optional(table, json_get_text(row, keys[i]));
+	table_add_buf(table, &state);
+	table_end_row(table, "");
 }
 
 /* Adds the stream and the consumer that the arguments mean. Returns false after an error message. */
@@ -142,21 +137,25 @@ int cli_clients_ls(struct nats_conn *conn, const struct options *o)
 	struct buf missing = { 0 };
 	size_t count = 0;
 	bool has_more = list_set_filter(conn, o, body);
+
+	struct table table;
+	list_init_table(&table, conn);
 	while (has_more) {
 		json_decref(page);
 		page = clients_request(conn, o, "THEBES.CLIENTS.LIST", json_incref(body));
 		json_t *rows = json_object_get(page, "clients");
 		for (size_t i = 0; i < json_array_size(rows); i++, count++) {
-			if (!o->json && count == 0) list_print_row(conn, NULL);
 			if (o->json)
 				(void)output_json(json_array_get(rows, i));
 			else
-				list_print_row(conn, json_array_get(rows, i));
+				list_add_row(&table, conn, json_array_get(rows, i));
 		}
 		if (missing.n == 0) missing_print(&missing, page);
 		has_more = json_get_field(page, "next") != NULL;
 		if (has_more) json_field_set(body, "from", json_incref(json_get_field(page, "next")));
 	}
+	table_finish(&table);
+
 	if (missing.n)
 		cli_warn(o, "the clients of these nodes are missing, because they did not answer: %s",
 			buf_str(&missing));

@@ -216,7 +216,7 @@ static void connector_show_names(const char *label, json_t *names, const char *f
 	buf_append_str(&text, first);
 	for (size_t i = 0; i < json_array_size(names); i++)
 		buf_printf(&text, "%s%s", text.n ? ", " : "", json_string_value(json_array_get(names, i)));
-	output_line("  %-12s %s", label, text.n ? buf_str(&text) : none);
+	output_field(12, label, "%s", text.n ? buf_str(&text) : none);
 	buf_deinit(&text);
 }
 
@@ -226,30 +226,40 @@ void connector_show(const struct options *o, json_t *info)
 	const char *name = json_get_text(info, "name"), *by = json_get_text(info, "changed_by");
 	json_t *options = json_object_get(info, "kind_options");
 	output_line("connector %s", name);
-	output_line("  kind         %s", json_get_text(info, "kind"));
-	output_line("  url          %s", json_get_text(info, "fields.url"));
+	output_field(12, "kind", "%s", json_get_text(info, "kind"));
+	output_field(12, "url", "%s", json_get_text(info, "fields.url"));
 	connector_show_names("secrets", json_object_get(info, "secrets"), "", "none");
 	const char *header;
 	json_t *text;
 	json_object_foreach(json_get_field(info, "fields.headers"), header, text)
-		output_line("  header       %s: %s", header, json_string_value(text));
-	if (json_get_field(info, "fields.tls_ca")) output_line("  authorities  its own");
-	if (json_get_field(info, "fields.tls_cert")) output_line("  certificate  its own");
+		output_field(12, "header", "%s: %s", header, json_string_value(text));
+	if (json_get_field(info, "fields.tls_ca")) output_field(12, "authorities", "its own");
+	if (json_get_field(info, "fields.tls_cert")) output_field(12, "certificate", "its own");
 	connector_show_names("may use it", json_get_field(info, "fields.users"), "management users", "");
 	connector_show_names("flows", json_object_get(info, "flows"), "", "none");
 	if (json_get_field(info, "source"))
-		output_line("  as a source  --from %s:<%s>", name, json_get_text(info, "source"));
-	if (json_get_field(info, "sink")) output_line("  as a target  --to %s:<%s>", name, json_get_text(info, "sink"));
-	output_line("  changed      %.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
+		output_field(12, "as a source", "--from %s:<%s>", name, json_get_text(info, "source"));
+	if (json_get_field(info, "sink"))
+		output_field(12, "as a target", "--to %s:<%s>", name, json_get_text(info, "sink"));
+	output_field(12, "changed", "%.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
+
+	static const struct column columns[] = { { "", -18, 0 }, { "", 0, 0 },
+		{ "", 0, COLUMN_SPACED | COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table.indent = 2;
 	for (size_t i = 0; i < json_array_size(options); i++) {
 		json_t *option = json_array_get(options, i);
 		const char *key = json_get_text(option, "name");
 		const char *value = json_string_value(json_object_get(json_get_field(info, "fields.options"), key));
 		const char *fallback = json_get_text(option, "default");
 		if (i == 0) output_line("options, with the defaults in brackets");
-		output_line("  %-18s %s%s%s  %s", key, value ? "" : "[", value ? value : fallback, value ? "" : "]",
-			json_get_text(option, "help"));
+		table_add_text(&table, key);
+		table_add_format(&table, value ? "%s" : "[%s]", value ? value : fallback);
+		table_add_text(&table, json_get_text(option, "help"));
+		table_end_row(&table, "");
 	}
+	table_finish(&table);
 }
 
 /* ---- test ---- */

@@ -94,17 +94,22 @@ static bool events_span_accounts(const json_t *events)
 	return false;
 }
 
-static void events_print_row(const json_t *event, bool with_account)
+static void events_add_row(struct table *table, const json_t *event, bool with_account)
 {
 	struct buf what = { 0 };
 	if (with_account && json_get_field(event, "account"))
 		buf_printf(&what, "account %s: ", json_get_text(event, "account"));
 	buf_append_str(&what, json_get_text(event, "text"));
 	if (json_get_number(event, "count") > 1) buf_printf(&what, " (%lld times)", json_get_number(event, "count"));
-	output_line("%.19sZ %-8s %-15s %s", json_get_text(event, "time"), json_get_text(event, "severity"),
-		json_get_text(event, "kind"), buf_str(&what));
-	if (*json_get_text(event, "reason")) output_line("%45s %s", "reason:", json_get_text(event, "reason"));
-	buf_deinit(&what);
+
+	table_add_format(table, "%.19sZ", json_get_text(event, "time"));
+	table_add_text(table, json_get_text(event, "severity"));
+	table_add_text(table, json_get_text(event, "kind"));
+	table_add_buf(table, &what);
+	table_end_row(table, "");
+	if (*json_get_text(event, "reason"))
+		table_add_note(
+			table, "%*s %s", table->screen_width ? 11 : 45, "reason:", json_get_text(event, "reason"));
 }
 
 int cli_history_events(struct nats_conn *conn, const struct options *o)
@@ -115,13 +120,19 @@ int cli_history_events(struct nats_conn *conn, const struct options *o)
 	size_t count = code == EXIT_DONE ? json_array_size(events) : 0;
 	const bool with_account = events_span_accounts(events);
 	if (code == EXIT_DONE && !o->json && count == 0) output_line("the timeline has no such events");
-	if (!o->json && count) output_line("%-20s %-8s %-15s %s", "TIME", "SEVERITY", "KIND", "WHAT");
+
+	static const struct column columns[] = { { "TIME", -20, 0 }, { "SEVERITY", -8, 0 }, { "KIND", -15, 0 },
+		{ "WHAT", 0, COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	while (count--) {
 		if (o->json)
 			(void)output_json(json_array_get(events, count));
 		else
-			events_print_row(json_array_get(events, count), with_account);
+			events_add_row(&table, json_array_get(events, count), with_account);
 	}
+	table_finish(&table);
+
 	json_decref(body);
 	json_decref(events);
 	return code;

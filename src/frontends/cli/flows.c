@@ -166,17 +166,26 @@ static const char *list_text(struct buf *to, json_t *list)
 
 static double flow_rate(json_t *flow, const char *key) { return json_number_value(json_object_get(flow, key)); }
 
-void flow_show_row(const struct options *o, json_t *f)
+void flow_add_row(struct table *table, const struct options *o, json_t *f)
 {
 	struct buf from = { 0 };
-	if (!f)
-		output_line("%-20s %-8s %10s %8s %6s  %s", "FLOW", "STATE", "LAG", "READ/S", "DEAD", "FROM -> TO");
-	else
-		output_line("%-20s %-8s %10lld %8.0f %6lld  %s -> %s%s%s", json_get_text(f, "name"),
-			json_get_text(f, "state"), json_get_number(f, "lag"), flow_rate(f, "read_rate"),
-			json_get_number(f, "dead_letters"), list_text(&from, json_get_field(f, "definition.from")),
-			json_get_text(f, "definition.to"), json_get_field(f, "definition.else") ? ", else " : "",
-			json_get_text(f, "definition.else"));
+	static const struct column columns[] = { { "FLOW", -20, 0 }, { "STATE", -8, 0 }, { "LAG", 10, 0 },
+		{ "READ/S", 8, 0 }, { "DEAD", 6, 0 }, { "FROM -> TO", 0, COLUMN_SPACED | COLUMN_PROSE } };
+	if (!f) {
+		table_add_columns(table, columns, COUNT_OF(columns));
+		return;
+	}
+
+	table_add_text(table, json_get_text(f, "name"));
+	table_add_text(table, json_get_text(f, "state"));
+	table_add_number(table, json_get_number(f, "lag"));
+	table_add_format(table, "%.0f", flow_rate(f, "read_rate"));
+	table_add_number(table, json_get_number(f, "dead_letters"));
+	table_add_format(table, "%s -> %s%s%s", list_text(&from, json_get_field(f, "definition.from")),
+		json_get_text(f, "definition.to"), json_get_field(f, "definition.else") ? ", else " : "",
+		json_get_text(f, "definition.else"));
+	table_end_row(table, "");
+
 	if (json_field_is(f, "state", "waiting"))
 		cli_warn(o, "flow %s waits: %s", json_get_text(f, "name"), json_get_text(f, "trouble"));
 	buf_deinit(&from);
@@ -190,12 +199,12 @@ static void definition_show(json_t *definition)
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		json_t *value = json_object_get(definition, keys[i]), *text;
 		const char *name;
-		if (json_is_string(value)) output_line("  %-12s %s", keys[i], json_string_value(value));
-		if (json_is_integer(value)) output_line("  %-12s %lld", keys[i], json_integer_value(value));
+		if (json_is_string(value)) output_field(12, keys[i], "%s", json_string_value(value));
+		if (json_is_integer(value)) output_field(12, keys[i], "%lld", json_integer_value(value));
 		for (size_t k = 0; k < json_array_size(value); k++)
-			output_line("  %-12s %s", keys[i], json_string_value(json_array_get(value, k)));
+			output_field(12, keys[i], "%s", json_string_value(json_array_get(value, k)));
 		json_object_foreach(value, name, text)
-			output_line("  %-12s %s=%s", "input", name, json_string_value(text));
+			output_field(12, "input", "%s=%s", name, json_string_value(text));
 	}
 }
 
@@ -203,15 +212,15 @@ static void partition_show(json_t *flow, json_t *p)
 {
 	json_t *ranges = json_object_get(p, "missed_ranges");
 	struct buf word = { 0 };
-	output_line("  %-12s %s: %s, lag %lld, done up to %lld", "partition", json_get_text(p, "stream"),
+	output_field(12, "partition", "%s: %s, lag %lld, done up to %lld", json_get_text(p, "stream"),
 		json_get_text(p, "state"), json_get_number(p, "lag"), json_get_number(p, "position"));
 	for (size_t i = 0; i < json_array_size(ranges); i++)
-		output_line("  %-12s missed %lld to %lld, which were removed before the flow had handled them", "",
+		output_field(12, "", "missed %lld to %lld, which were removed before the flow had handled them",
 			json_get_number(json_array_get(ranges, i), "first"),
 			json_get_number(json_array_get(ranges, i), "last"));
 	words_append_name(&word, json_get_text(p, "stream"));
 	if (json_get_number(p, "dead_letters"))
-		output_line("  %-12s %lld dead letters: thebes dls ls --exact --group flow~%s %s", "",
+		output_field(12, "", "%lld dead letters: thebes dls ls --exact --group flow~%s %s",
 			json_get_number(p, "dead_letters"), json_get_text(flow, "name"), buf_str(&word));
 	buf_deinit(&word);
 }
@@ -223,16 +232,17 @@ static void source_show(json_t *source)
 	if (json_get_field(source, "source_lag"))
 		buf_printf(&metrics, ", lag %lld messages", json_get_number(source, "source_lag"));
 	if (json_get_field(source, "source_lag_bytes"))
-		buf_printf(&metrics, ", lag %lld bytes", json_get_number(source, "source_lag_bytes"));
+		buf_printf(&metrics, ", lag %s", size_shown(json_get_number(source, "source_lag_bytes")).text);
 	if (metrics.n == 0) buf_append_str(&metrics, ", lag unknown");
 	if (json_get_field(source, "held_bytes"))
-		buf_printf(&metrics, ", its slot holds %lld bytes of WAL", json_get_number(source, "held_bytes"));
-	output_line("  %-12s %s:%s", "source", json_get_text(source, "source"), buf_str(&metrics) + 1);
+		buf_printf(
+			&metrics, ", its slot holds %s of WAL", size_shown(json_get_number(source, "held_bytes")).text);
+	output_field(12, "source", "%s:%s", json_get_text(source, "source"), buf_str(&metrics) + 1);
 	for (size_t i = 0; i < json_array_size(gaps); i++) {
 		json_t *gap = json_array_get(gaps, i);
 		buf_clear(&metrics);
 		if (json_get_field(gap, "count")) buf_printf(&metrics, "%lld", json_get_number(gap, "count"));
-		output_line("  %-12s missed %s at %.19sZ%s%s", "", metrics.n ? buf_str(&metrics) : "an unknown number",
+		output_field(12, "", "missed %s at %.19sZ%s%s", metrics.n ? buf_str(&metrics) : "an unknown number",
 			json_get_text(gap, "time"), json_get_field(gap, "reason") ? ": " : "",
 			json_get_text(gap, "reason"));
 	}
@@ -241,19 +251,19 @@ static void source_show(json_t *source)
 
 static void aggregation_show(json_t *flow, json_t *state)
 {
-	output_line("  %-12s %lld open, in %lld bytes of memory", "keys", json_get_number(state, "open_keys"),
-		json_get_number(state, "state_bytes"));
+	output_field(12, "keys", "%lld open, in %s of memory", json_get_number(state, "open_keys"),
+		size_shown(json_get_number(state, "state_bytes")).text);
 	if (json_get_field(state, "next_close"))
-		output_line("  %-12s %.19sZ", "next close", json_get_text(state, "next_close"));
+		output_field(12, "next close", "%.19sZ", json_get_text(state, "next_close"));
 	/* A quiet partition reports its progress only when a window is due. */
 	const bool is_due = json_get_field(state, "waits_for") &&
 			    json_get_time_ns(state, "next_close") < (int64_t)SECONDS((uint64_t)time(NULL));
 	if (is_due && json_get_field(state, "progress"))
-		output_line("  %-12s %s, read up to %.19sZ", "slowest", json_get_text(state, "waits_for"),
+		output_field(12, "slowest", "%s, read up to %.19sZ", json_get_text(state, "waits_for"),
 			json_get_text(state, "progress"));
 	else if (is_due)
-		output_line("  %-12s %s, which has reported no progress", "slowest", json_get_text(state, "waits_for"));
-	output_line("  %-12s %lld late, %lld over a limit", "refused", json_get_number(flow, "late"),
+		output_field(12, "slowest", "%s, which has reported no progress", json_get_text(state, "waits_for"));
+	output_field(12, "refused", "%lld late, %lld over a limit", json_get_number(flow, "late"),
 		json_get_number(flow, "over_limit"));
 }
 
@@ -273,32 +283,33 @@ void flow_show(const struct options *o, json_t *f)
 	json_t *partitions = json_object_get(f, "partitions"), *claims = json_object_get(f, "claims");
 	json_t *sources = json_object_get(f, "sources");
 	output_line("flow %s", json_get_text(f, "name"));
-	output_line("  %-12s %s%s%s", "state", json_get_text(f, "state"), json_get_field(f, "trouble") ? ": " : "",
+	output_field(12, "state", "%s%s%s", json_get_text(f, "state"), json_get_field(f, "trouble") ? ": " : "",
 		json_get_text(f, "trouble"));
 	definition_show(json_object_get(f, "definition"));
-	output_line("  %-12s %.19sZ%s%s", "changed", json_get_text(f, "changed"),
+	output_field(12, "changed", "%.19sZ%s%s", json_get_text(f, "changed"),
 		*json_get_text(f, "changed_by") ? ", and runs as " : "", json_get_text(f, "changed_by"));
 	for (size_t i = 0; i < json_array_size(claims); i++)
-		output_line("  %-12s %s", "keeps", json_get_text(json_array_get(claims, i), "claim"));
-	output_line("  %-12s %lld", "lag", json_get_number(f, "lag"));
-	output_line("  %-12s %.0f read, %.0f written in a second", "rates", flow_rate(f, "read_rate"),
+		output_field(12, "keeps", "%s", json_get_text(json_array_get(claims, i), "claim"));
+	output_field(12, "lag", "%lld", json_get_number(f, "lag"));
+	output_field(12, "rates", "%.0f read, %.0f written in a second", flow_rate(f, "read_rate"),
 		flow_rate(f, "write_rate"));
-	output_line("  %-12s %lld read, %lld written, %lld unmatched, %lld dropped, %lld failed, %lld not JSON or of a "
-		    "wrong type",
-		"messages", json_get_number(f, "read"), json_get_number(f, "written"), json_get_number(f, "unmatched"),
+	output_field(12, "messages",
+		"%lld read, %lld written, %lld unmatched, %lld dropped, %lld failed, %lld not JSON or of a "
+		"wrong type",
+		json_get_number(f, "read"), json_get_number(f, "written"), json_get_number(f, "unmatched"),
 		json_get_number(f, "dropped"), json_get_number(f, "failed"), json_get_number(f, "unreadable"));
 	if (json_get_number(f, "calls"))
-		output_line("  %-12s %lld, of which %lld failed; %.1f ms on average", "calls",
-			json_get_number(f, "calls"), json_get_number(f, "call_errors"),
+		output_field(12, "calls", "%lld, of which %lld failed; %.1f ms on average", json_get_number(f, "calls"),
+			json_get_number(f, "call_errors"),
 			(double)json_get_number(f, "call_us") / 1000 / (double)json_get_number(f, "calls"));
 	if (json_get_field(f, "aggregate")) aggregation_show(f, json_get_field(f, "aggregate"));
 	if (sources_have_uncounted_gap(sources))
-		output_line("  %-12s an unknown number of messages", "missed");
+		output_field(12, "missed", "an unknown number of messages");
 	else if (json_get_number(f, "missed"))
-		output_line("  %-12s %lld message%s", "missed", json_get_number(f, "missed"),
+		output_field(12, "missed", "%lld message%s", json_get_number(f, "missed"),
 			json_get_number(f, "missed") == 1 ? "" : "s");
 	if (json_get_field(f, "last_error"))
-		output_line("  %-12s %.19sZ %s", "last error", json_get_text(f, "last_error.time"),
+		output_field(12, "last error", "%.19sZ %s", json_get_text(f, "last_error.time"),
 			json_get_text(f, "last_error.text"));
 	for (size_t i = 0; i < json_array_size(sources); i++) source_show(json_array_get(sources, i));
 	for (size_t i = 0; i < json_array_size(partitions); i++) partition_show(f, json_array_get(partitions, i));

@@ -160,18 +160,30 @@ int answer_print(const struct options *o, json_t *answer, show_fn *show)
 	return EXIT_DONE;
 }
 
-/* Prints the titles if `item` is NULL. */
-static void columns_print(const struct list_column *columns, json_t *item)
+/* Works like a row_fn. */
+static void columns_add_row(struct table *table, const struct list_column *columns, json_t *item)
 {
-	struct buf line = { 0 }, cell = { 0 };
+	struct buf cell = { 0 };
+	for (const struct list_column *c = columns; c->title && !item; c++)
+		table_add_columns(table, &(struct column) { c->title, c->width, 0 }, 1);
+	if (!item) return;
+
 	for (const struct list_column *c = columns; c->title; c++) {
-		buf_clear(&cell);
 		member_print(&cell, item, c->member);
-		buf_printf(&line, "%s%*s", c == columns ? "" : " ", c->width, item ? buf_str(&cell) : c->title);
+		table_add_buf(table, &cell);
 	}
-	output_line("%s", buf_str(&line));
-	buf_deinit(&line);
-	buf_deinit(&cell);
+	table_end_row(table, "");
+}
+
+static void forward_add_row(
+	const struct forward_command *row, struct table *table, const struct options *o, json_t *item)
+{
+	if (o->json && item)
+		(void)output_json(item);
+	else if (row->add_row)
+		row->add_row(table, o, item);
+	else
+		columns_add_row(table, row->columns, item);
 }
 
 static void forward_print(const struct forward_command *row, const struct options *o, json_t *value)
@@ -181,8 +193,6 @@ static void forward_print(const struct forward_command *row, const struct option
 		(void)output_json(value);
 	else if (row->show)
 		row->show(o, value);
-	else if (row->columns)
-		columns_print(row->columns, value);
 	else
 		output_line("%s", template_fill(&line, row->done, o, value));
 	buf_deinit(&line);
@@ -191,20 +201,30 @@ static void forward_print(const struct forward_command *row, const struct option
 static int forward_list(
 	const struct forward_command *row, struct nats_conn *conn, const struct options *o, json_t *body)
 {
+	struct table table;
+	int code = EXIT_DONE;
+	table_init(&table, NULL, 0);
+	forward_add_row(row, &table, o, NULL);
+
 	for (json_int_t offset = 0, total = 1; offset < total;) {
 		if (row->is_paged) json_field_set(body, "offset", json_integer(offset));
 		json_t *page = forward_request(row, conn, o, body), *items = json_object_get(page, row->list);
 		size_t count = json_array_size(items);
-		if (!page) return EXIT_FAILED;
+		if (!page) {
+			code = EXIT_FAILED;
+			break;
+		}
+
 		if (offset == 0 && row->warn) row->warn(o, page);
-		if (offset == 0 && !o->json && count) forward_print(row, o, NULL);
 		if (offset == 0 && !o->json && count == 0) output_line("%s", row->empty);
-		for (size_t i = 0; i < count; i++) forward_print(row, o, json_array_get(items, i));
+		for (size_t i = 0; i < count; i++) forward_add_row(row, &table, o, json_array_get(items, i));
 		offset += (json_int_t)count;
 		total = row->is_paged && count ? json_get_number(page, "total") : 0;
 		json_decref(page);
 	}
-	return EXIT_DONE;
+
+	table_finish(&table);
+	return code;
 }
 
 static int forward_once(
@@ -224,7 +244,7 @@ static int forward_once(
 
 static int forward_run(const struct forward_command *row, struct nats_conn *conn, const struct options *o)
 {
-	ASSERT(row->done || row->show || row->columns);
+	ASSERT(row->list ? row->columns || row->add_row : row->done || row->show);
 	if (row->needs_thebes && !conn->info.thebes.n) return cli_fail(o, "%s", row->needs_thebes);
 	if (!forward_check_names(row, o)) return EXIT_USAGE;
 	json_t *body = row->fixed ? json_loads(row->fixed, 0, NULL) : json_object();

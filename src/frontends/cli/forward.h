@@ -34,6 +34,8 @@ json_t *noun_request(const struct noun *noun, struct nats_conn *conn, const stru
 /* Returns the answer, or NULL after an error message. */
 typedef json_t *send_fn(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body /* taken */);
 typedef void show_fn(const struct options *o, json_t *answer);
+/* Adds the table's columns if `item` is NULL, and else the item's row. */
+typedef void row_fn(struct table *table, const struct options *o, json_t *item);
 /* These two return the exit code, after an error message unless it is EXIT_DONE. */
 typedef int prepare_fn(const struct options *o, json_t *body);
 typedef int verdict_fn(const struct options *o, json_t *answer);
@@ -43,7 +45,7 @@ struct list_column {
 	int width; /* as in printf: a negative one aligns left */
 };
 
-/* The column TO of a FORWARD_COMMAND. It needs the subject, and one of `done`, `show` and `columns`. */
+/* The column TO of a FORWARD_COMMAND. It needs the subject, and one of `done`, `show`, `columns` and `add_row`. */
 struct forward_command {
 	const char *subject; /* a template; its arguments must be single tokens */
 	const struct noun *noun;
@@ -63,13 +65,14 @@ struct forward_command {
 	show_fn *warn;       /* before the output, also with --json */
 	const char *done;    /* a template for the line of success */
 	const char *outcome; /* --json prints {"name": the first argument, OUTCOME: true} in place of the answer */
-	show_fn *show;       /* without --json. In a list it gets NULL for the heading, and then each item */
+	show_fn *show;       /* without --json */
 	verdict_fn *verdict; /* after the output, also with --json */
 
 	/* A list has a line for each item, also with --json. */
 	const char *list, *empty;          /* its member, and the line for no items */
 	bool is_paged;                     /* the request takes "offset", and the answer has "total" */
 	const struct list_column *columns; /* COLUMNS({ "TIER", "name", -24 }, …) */
+	row_fn *add_row;                   /* in place of `columns`, for cells that are more than a member */
 };
 
 /* Prints the answer, which is NULL after an error message, as JSON or with `show`. Returns the exit code. */
@@ -78,25 +81,27 @@ int answer_print(const struct options *o, json_t *answer /* taken */, show_fn *s
 /* The functions that rows name. */
 send_fn alerts_request, tier_request_removal;
 prepare_fn function_prepare_add, function_prepare_version, oidc_prepare_test, scrub_prepare_start;
-show_fn account_show, alert_show, balance_show, connector_show, flow_show, flow_show_row, flow_warn_of_state,
-	function_show, function_show_added, function_show_row, function_warn_of_nodes, function_warn_of_problem,
-	function_warn_of_source, gateway_show_list, leaf_show_list, link_show_list, link_show_summary, region_show,
-	scrub_show_start, scrub_show_status, tier_show, tier_show_test, user_show;
+show_fn balance_show, connector_show, flow_show, flow_warn_of_state, function_show, function_show_added,
+	function_warn_of_nodes, function_warn_of_problem, function_warn_of_source, gateway_show_list, leaf_show_list,
+	link_show_list, link_show_summary, region_show, scrub_show_start, scrub_show_status, tier_show, tier_show_test;
+row_fn account_add_row, alert_add_row, flow_add_row, function_add_row, mqtt_add_queued_row, mqtt_add_retained_row,
+	quota_add_row, system_add_account_row, tag_add_row, user_add_row;
 prepare_fn tag_prepare_change, tag_prepare_list;
 show_fn tag_show;
 prepare_fn mqtt_prepare_removal;
 send_fn mqtt_request_all_filters, mqtt_request_removal;
-show_fn mqtt_show_queued_row, mqtt_show_removal, mqtt_show_retained, mqtt_show_retained_row, mqtt_show_session;
-show_fn account_warn_of_removed, oidc_show_test, system_show_account, system_show_settings, system_warn_of_missing;
+show_fn mqtt_show_removal, mqtt_show_retained, mqtt_show_session;
+show_fn account_warn_of_removed, oidc_show_test, system_show_settings, system_warn_of_missing;
 verdict_fn balance_verdict, oidc_test_verdict, scrub_verdict, tier_claim_verdict, tier_test_verdict;
 
 /* ---- accounts.c, quotas.c ---- */
 
 /* Appends the size in the largest unit that divides it, as the options take it. */
 void limit_print_size(struct buf *to, uint64_t bytes);
+void limit_add_cell(struct table *table, const json_t *limit /* NULL: none */, bool is_size);
 extern const struct noun quota_noun;
 prepare_fn quota_prepare_set;
-show_fn quota_show_change, quota_show_row;
+show_fn quota_show_change;
 
 /* ---- logs.c ---- */
 

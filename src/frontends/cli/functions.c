@@ -108,14 +108,22 @@ void function_warn_of_problem(const struct options *o, json_t *answer)
 	if (json_get_field(answer, "problem")) cli_warn(o, "%s", json_get_text(answer, "problem"));
 }
 
-void function_show_row(const struct options *o, json_t *f)
+void function_add_row(struct table *table, const struct options *o, json_t *f)
 {
 	(void)o;
-	if (!f)
-		output_line("%-24s %-10s %6s %8s  %s", "FUNCTION", "LANGUAGE", "ACTIVE", "VERSIONS", "CHANGED");
-	else
-		output_line("%-24s %-10s %6lld %8lld  %.19sZ", json_get_text(f, "name"), json_get_text(f, "language"),
-			json_get_number(f, "active"), json_get_number(f, "version_count"), json_get_text(f, "changed"));
+	static const struct column columns[] = { { "FUNCTION", -24, 0 }, { "LANGUAGE", -10, 0 }, { "ACTIVE", 6, 0 },
+		{ "VERSIONS", 8, 0 }, { "CHANGED", 0, COLUMN_SPACED } };
+	if (!f) {
+		table_add_columns(table, columns, COUNT_OF(columns));
+		return;
+	}
+
+	table_add_text(table, json_get_text(f, "name"));
+	table_add_text(table, json_get_text(f, "language"));
+	table_add_number(table, json_get_number(f, "active"));
+	table_add_number(table, json_get_number(f, "version_count"));
+	table_add_format(table, "%.19sZ", json_get_text(f, "changed"));
+	table_end_row(table, "");
 }
 
 static void show_source(json_t *info)
@@ -135,27 +143,29 @@ void function_show(const struct options *o, json_t *info)
 	output_line("function %s", json_get_text(info, "name"));
 	for (size_t i = 0; i < json_array_size(versions); i++) {
 		json_t *v = json_array_get(versions, i);
-		output_line("  version %-4lld %s, %lld bytes, added %.19sZ%s%s%s", json_get_number(v, "version"),
-			json_get_text(v, "language"), json_get_number(v, "bytes"), json_get_text(v, "added"),
+		char label[32];
+		(void)snprintf(label, sizeof label, "version %lld", json_get_number(v, "version"));
+		output_field(12, label, "%s, %s, added %.19sZ%s%s%s", json_get_text(v, "language"),
+			size_shown(json_get_number(v, "bytes")).text, json_get_text(v, "added"),
 			json_get_field(v, "added_by") ? " by " : "", json_get_text(v, "added_by"),
 			json_get_number(v, "version") == json_get_number(info, "active") ? " (active)" : "");
 	}
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
 		if (json_get_number(flow, "version"))
-			output_line("  flow         %s, with version %lld", json_get_text(flow, "flow"),
+			output_field(12, "flow", "%s, with version %lld", json_get_text(flow, "flow"),
 				json_get_number(flow, "version"));
 		else
-			output_line("  flow         %s", json_get_text(flow, "flow"));
+			output_field(12, "flow", "%s", json_get_text(flow, "flow"));
 	}
-	output_line("  messages     %lld since the nodes started: %lld outputs, %lld dropped, %lld failed",
+	output_field(12, "messages", "%lld since the nodes started: %lld outputs, %lld dropped, %lld failed",
 		json_get_number(counts, "messages"), json_get_number(counts, "outputs"),
 		json_get_number(counts, "dropped"), json_get_number(counts, "failed"));
-	output_line("  workers      %lld running, %lld crashes and timeouts", json_get_number(counts, "processes"),
+	output_field(12, "workers", "%lld running, %lld crashes and timeouts", json_get_number(counts, "processes"),
 		json_get_number(counts, "crashes"));
 	for (size_t i = 0; i < json_array_size(nodes); i++)
 		if (json_get_field(json_array_get(nodes, i), "problem"))
-			output_line("  trouble      on node %s, %s", json_get_text(json_array_get(nodes, i), "node"),
+			output_field(12, "trouble", "on node %s, %s", json_get_text(json_array_get(nodes, i), "node"),
 				json_get_text(json_array_get(nodes, i), "problem"));
 	(void)printf("\nsource of version %lld:\n", json_get_number(info, "version"));
 	show_source(info);

@@ -37,63 +37,70 @@ static json_t *history_body_new(const struct options *o)
 	return NULL;
 }
 
-static int history_column_width(const char *name) { return (int)size_max(strlen(name), HISTORY_COLUMN_WIDTH_MIN); }
-
-/* Appends the columns of a step. Returns false if it is a gap. */
-static bool history_print_step(struct buf *line, json_t *metrics, size_t step)
+static bool history_step_has_value(json_t *metrics, size_t step)
 {
-	struct buf text = { 0 };
-	const char *name;
-	json_t *values;
-	bool has_value = false;
-	json_object_foreach(metrics, name, values)
-	{
-		const json_t *value = json_array_get(values, step);
-		double number = json_number_value(value);
-		buf_clear(&text);
-		if (!json_is_number(value))
-			buf_append_byte(&text, '-');
-		else if (strstr(name, "bytes") && json_is_integer(value))
-			buf_append_str(&text, size_text_of((uint64_t)json_integer_value(value)).text);
-		else
-			buf_printf(&text, number < 100 ? "%.3g" : "%.0f", number);
-		buf_printf(line, "  %*s", history_column_width(name), buf_str(&text));
-		has_value |= json_is_number(value);
+	for (void *at = json_object_iter(metrics); at; at = json_object_iter_next(metrics, at))
+		if (json_is_number(json_array_get(json_object_iter_value(at), step))) return true;
+	return false;
+}
+
+static void history_add_value(struct table *table, const char *name, const json_t *value)
+{
+	const double number = json_number_value(value);
+	if (!json_is_number(value))
+		table_add_text(table, "-");
+	else if (!strstr(name, "bytes") || !json_is_integer(value))
+		table_add_format(table, number < 100 ? "%.3g" : "%.0f", number);
+	else
+		table_add_text(table, size_text_of((uint64_t)json_integer_value(value)).text);
+}
+
+/* Returns the number of steps. */
+static size_t history_add_columns(struct table *table, json_t *metrics)
+{
+	struct buf title = { 0 };
+	size_t step_count = 0;
+	for (void *at = json_object_iter(metrics); at; at = json_object_iter_next(metrics, at)) {
+		buf_clear(&title);
+		for (const char *c = json_object_iter_key(at); *c; c++)
+			buf_append_byte(&title, (uint8_t)toupper((uint8_t)*c));
+		const int width = (int)size_max(title.n, HISTORY_COLUMN_WIDTH_MIN);
+		table_add_columns(
+			table, &(struct column) { buf_str(&title), width, COLUMN_SPACED | COLUMN_OPTIONAL }, 1);
+		step_count = size_max(step_count, json_array_size(json_object_iter_value(at)));
 	}
-	buf_deinit(&text);
-	return has_value;
+	buf_deinit(&title);
+	return step_count;
 }
 
 /* Prints one line for a run of gaps. */
 static void history_print_series(const json_t *answer, const json_t *series)
 {
-	json_t *metrics = json_object_get(series, "figures"), *values;
-	uint64_t step_ns = MILLIS(json_get_count(answer, "step_ms"));
-	struct buf line = { 0 };
-	const char *name;
-	size_t count = 0;
-	bool is_in_gap = false;
-	value_print_duration(&line, step_ns);
+	json_t *metrics = json_object_get(series, "figures");
+	const uint64_t step_ns = MILLIS(json_get_count(answer, "step_ms"));
+	struct buf step = { 0 };
+	value_print_duration(&step, step_ns);
 	output_line(
-		"%s %s, in steps of %s", json_get_text(series, "kind"), json_get_text(series, "name"), buf_str(&line));
-	buf_clear(&line);
-	json_object_foreach(metrics, name, values)
-	{
-		buf_printf(&line, "  %*s", history_column_width(name), name);
-		count = size_max(count, json_array_size(values));
-	}
-	for (size_t i = 0; i < line.n; i++) line.p[i] = (uint8_t)toupper(line.p[i]);
-	output_line("%-20s%s", "TIME", buf_str(&line));
+		"%s %s, in steps of %s", json_get_text(series, "kind"), json_get_text(series, "name"), buf_str(&step));
+	buf_deinit(&step);
+
+	struct table table;
+	table_init(&table, &(struct column) { "TIME", -20, 0 }, 1);
+	table.has_empty_heading = true;
+	const size_t count = history_add_columns(&table, metrics);
 	for (size_t i = 0; i < count; i++) {
+		const bool is_gap = !history_step_has_value(metrics, i);
+		if (is_gap && i > 0 && !history_step_has_value(metrics, i - 1)) continue;
+
 		json_t *time = json_time_new((int64_t)(MILLIS(json_get_count(answer, "start_ms")) + i * step_ns));
-		buf_clear(&line);
-		bool is_gap = !history_print_step(&line, metrics, i);
-		if (!is_gap || !is_in_gap)
-			output_line("%.19sZ%s", json_string_value(time), is_gap ? "  no figures" : buf_str(&line));
-		is_in_gap = is_gap;
+		table_add_format(&table, "%.19sZ", json_string_value(time));
+		for (void *at = json_object_iter(metrics); at && !is_gap; at = json_object_iter_next(metrics, at))
+			history_add_value(
+				&table, json_object_iter_key(at), json_array_get(json_object_iter_value(at), i));
+		table_end_row(&table, is_gap ? "no figures" : "");
 		json_decref(time);
 	}
-	buf_deinit(&line);
+	table_finish(&table);
 }
 
 static int history_print_answer(const struct options *o, const json_t *answer)

@@ -2,28 +2,27 @@
 /* `thebes leaf ls`. */
 #include "forward.h"
 
-#define LEAF_COLUMNS "%-12s %-20s %-6s %-22s %-10s "
-
-static const char *leaf_text(json_t *row, const char *key)
-{
-	return *json_get_text(row, key) ? json_get_text(row, key) : "-";
-}
-
 static void leaf_print_connections(json_t *rows)
 {
-	struct buf address = { 0 };
-	output_line(LEAF_COLUMNS "%-10s %12s %12s", "NODE", "SERVER", "IS", "ADDRESS", "DOMAIN", "UPTIME", "RECEIVED",
-		"SENT");
+	static const struct column columns[] = { { "NODE", -12, 0 }, { "SERVER", -20, 0 }, { "IS", -6, 0 },
+		{ "ADDRESS", -22, 0 }, { "DOMAIN", -10, 0 }, { "UPTIME", -10, 0 }, { "RECEIVED", 12, COLUMN_OPTIONAL },
+		{ "SENT", 12, COLUMN_OPTIONAL } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		buf_clear(&address);
-		buf_printf(&address, strchr(json_get_text(row, "ip"), ':') ? "[%s]:%lld" : "%s:%lld",
-			json_get_text(row, "ip"), json_get_number(row, "port"));
-		output_line(LEAF_COLUMNS "%-10s %12lld %12lld", leaf_text(row, "node"), leaf_text(row, "name"),
-			json_get_flag(row, "is_spoke") ? "hub" : "spoke", buf_str(&address), leaf_text(row, "domain"),
-			leaf_text(row, "uptime"), json_get_number(row, "in_msgs"), json_get_number(row, "out_msgs"));
+		const char *ip = json_get_text(row, "ip");
+		table_add_optional(&table, json_get_text(row, "node"));
+		table_add_optional(&table, json_get_text(row, "name"));
+		table_add_text(&table, json_get_flag(row, "is_spoke") ? "hub" : "spoke");
+		table_add_format(&table, strchr(ip, ':') ? "[%s]:%lld" : "%s:%lld", ip, json_get_number(row, "port"));
+		table_add_optional(&table, json_get_text(row, "domain"));
+		table_add_optional(&table, json_get_text(row, "uptime"));
+		table_add_number(&table, json_get_number(row, "in_msgs"));
+		table_add_number(&table, json_get_number(row, "out_msgs"));
+		table_end_row(&table, "");
 	}
-	buf_deinit(&address);
+	table_finish(&table);
 }
 
 void leaf_show_list(const struct options *o, json_t *list)

@@ -6,7 +6,6 @@
 #include "thebes/js_reply.h"
 #include "thebes/message_json.h"
 
-#define MQTT_MESSAGE_COLUMNS "%s%-40s %3s %9s  %s"
 enum { LISTED_PAYLOAD_BYTES = 60 };
 
 static const struct noun mqtt_noun = { .words = "a session" };
@@ -40,7 +39,7 @@ json_t *mqtt_request_all_filters(struct nats_conn *conn, const struct options *o
 
 static void mqtt_show_member(json_t *object, const char *label, const char *member)
 {
-	if (json_get_text(object, member)[0]) output_line("  %-14s %s", label, json_get_text(object, member));
+	if (json_get_text(object, member)[0]) output_field(14, label, "%s", json_get_text(object, member));
 }
 
 void mqtt_show_session(const struct options *o, json_t *session)
@@ -55,16 +54,23 @@ void mqtt_show_session(const struct options *o, json_t *session)
 	mqtt_show_member(session, "offline since", "offline_since");
 	mqtt_show_member(session, "expires", "expires");
 	mqtt_show_member(session, "will", "will_topic");
-	output_line("  %-14s %lld, %lld of them unacknowledged; `thebes mqtt queue` lists them", "queued",
+	output_field(14, "queued", "%lld, %lld of them unacknowledged; `thebes mqtt queue` lists them",
 		json_get_number(session, "queued"), json_get_number(session, "unacknowledged"));
-	output_line("  %-14s %lld", is_shared ? "members" : "filters", json_get_number(session, "subscriptions"));
+	output_field(14, is_shared ? "members" : "filters", "%lld", json_get_number(session, "subscriptions"));
 
+	static const struct column columns[] = { { "", -40, 0 }, { "", 0, COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table.indent = 4;
 	for (size_t i = 0; i < json_array_size(filters); i++) {
 		json_t *f = json_array_get(filters, i);
-		output_line("    %-40s QoS %lld%s%s", json_get_text(f, "filter"), json_get_number(f, "qos"),
+		table_add_text(&table, json_get_text(f, "filter"));
+		table_add_format(&table, "QoS %lld%s%s", json_get_number(f, "qos"),
 			json_get_flag(f, "no_local") ? ", no local" : "",
 			json_get_flag(f, "retain_as_published") ? ", retain as published" : "");
+		table_end_row(&table, "");
 	}
+	table_finish(&table);
 }
 
 /* ---- messages ---- */
@@ -81,34 +87,32 @@ static void mqtt_print_preview(struct buf *to, json_t *message)
 	if (shown.n < payload.n || json_get_flag(message, "truncated")) buf_append_str(to, "…");
 }
 
-static void mqtt_show_row(const char *start, json_t *message)
+void mqtt_add_retained_row(struct table *table, const struct options *o, json_t *message)
 {
 	struct buf preview = { 0 };
-	char qos[U64_TEXT_MAX + 1], size[U64_TEXT_MAX + 1];
+	(void)o;
+	static const struct column columns[] = { { "TOPIC", -40, 0 }, { "QOS", 3, 0 }, { "BYTES", 9, 0 },
+		{ "PAYLOAD", 0, COLUMN_SPACED | COLUMN_PROSE } };
 	if (!message) {
-		output_line(MQTT_MESSAGE_COLUMNS, start, "TOPIC", "QOS", "BYTES", "PAYLOAD");
+		table_add_columns(table, columns, COUNT_OF(columns));
 		return;
 	}
 
-	(void)snprintf(qos, sizeof qos, "%lld", json_get_number(message, "qos"));
-	(void)snprintf(size, sizeof size, "%lld", json_get_number(message, "size"));
 	mqtt_print_preview(&preview, message);
-	output_line(MQTT_MESSAGE_COLUMNS, start, json_get_text(message, "topic"), qos, size, buf_str(&preview));
-	buf_deinit(&preview);
+	table_add_text(table, json_get_text(message, "topic"));
+	table_add_number(table, json_get_number(message, "qos"));
+	table_add_size(table, json_get_number(message, "size"));
+	table_add_buf(table, &preview);
+	table_end_row(table, "");
 }
 
-void mqtt_show_retained_row(const struct options *o, json_t *message)
+void mqtt_add_queued_row(struct table *table, const struct options *o, json_t *message)
 {
-	(void)o;
-	mqtt_show_row("", message);
-}
-
-void mqtt_show_queued_row(const struct options *o, json_t *message)
-{
-	char state[16];
-	(void)o;
-	(void)snprintf(state, sizeof state, "%-9s", message ? json_get_text(message, "state") : "STATE");
-	mqtt_show_row(state, message);
+	if (message)
+		table_add_text(table, json_get_text(message, "state"));
+	else
+		table_add_columns(table, &(struct column) { "STATE", -8, 0 }, 1);
+	mqtt_add_retained_row(table, o, message);
 }
 
 static void mqtt_write_payload(json_t *message)
@@ -140,12 +144,12 @@ void mqtt_show_retained(const struct options *o, json_t *message)
 	}
 
 	output_line("retained message of %s", json_get_text(message, "topic"));
-	output_line("  %-14s %lld", "QoS", json_get_number(message, "qos"));
-	output_line("  %-14s %lld bytes", "size", json_get_number(message, "size"));
+	output_field(14, "QoS", "%lld", json_get_number(message, "qos"));
+	output_field(14, "size", "%s", size_shown(json_get_number(message, "size")).text);
 	mqtt_show_member(message, "expires", "expires");
 	for (void *at = json_object_iter(headers); at; at = json_object_iter_next(headers, at))
 		for (size_t i = 0; i < json_array_size(json_object_iter_value(at)); i++)
-			output_line("  %-14s %s: %.*s", "header", json_object_iter_key(at),
+			output_field(14, "header", "%s: %.*s", json_object_iter_key(at),
 				SLICE_FMT(json_slice(json_array_get(json_object_iter_value(at), i))));
 
 	if (json_field_is(message, "encoding", "base64"))

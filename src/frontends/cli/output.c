@@ -11,6 +11,8 @@
 
 #include "thebes/json.h"
 
+enum { LABEL_WIDTH_MIN = 13 /* on a terminal */ };
+
 static const int stop_signals[] = { SIGINT, SIGTERM, SIGHUP };
 
 /* The handler only has to interrupt system calls. SA_RESETHAND restores the default action, which stop_signal checks. */
@@ -97,14 +99,14 @@ void output_field(int width, const char *label, const char *fmt, ...)
 	va_end(ap);
 
 	if (screen_width) {
-		buf_printf(&inert, "  %-*s  ", width, label);
+		buf_printf(&inert, "  %-*s  ", width < LABEL_WIDTH_MIN ? LABEL_WIDTH_MIN : width, label);
 		terminal_append_inert(&line, buf_slice(&inert));
 		buf_clear(&inert);
 		terminal_append_inert(&inert, buf_slice(&value));
 		terminal_wrap(&line, buf_slice(&inert), terminal_text_width(buf_slice(&line)), screen_width);
 		(void)puts(buf_str(&line));
 	} else {
-		output_line("  %-*s %s", width, label, buf_str(&value));
+		output_line("  %-*s %s%s", width, label, strlen(label) > (size_t)width ? " " : "", buf_str(&value));
 	}
 
 	buf_deinit(&value);

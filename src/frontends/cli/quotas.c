@@ -22,8 +22,10 @@ static bool quota_print_rates(struct buf *to, json_t *rates)
 {
 	const long long msgs = json_get_number(rates, "msgs_per_sec"), bytes = json_get_number(rates, "bytes_per_sec");
 	if (msgs) buf_printf(to, "%lld message%s%s", msgs, msgs == 1 ? "" : "s", bytes ? " and " : "");
-	if (bytes) limit_print_size(to, (uint64_t)bytes);
-	if (bytes % 1024) buf_append_str(to, " bytes");
+	if (bytes % 1024)
+		buf_append_str(to, limit_shown(bytes).text);
+	else if (bytes)
+		limit_print_size(to, (uint64_t)bytes);
 	if (msgs || bytes) buf_append_str(to, " a second");
 	return msgs || bytes;
 }
@@ -50,24 +52,21 @@ void quota_show_change(const struct options *o, json_t *answer)
 	buf_deinit(&effective);
 }
 
-/* Prints the titles if `row` is NULL. */
-void quota_show_row(const struct options *o, json_t *row)
+void quota_add_row(struct table *table, const struct options *o, json_t *row)
 {
-	struct buf msgs = { 0 }, bytes = { 0 };
 	(void)o;
+	static const struct column columns[] = { { "ACCOUNT", -20, 0 }, { "USER", -20, 0 }, { "MSGS/S", 10, 0 },
+		{ "BYTES/S", 10, 0 }, { "SET BY", -8, COLUMN_SPACED }, { "SLOWED", 6, 0 } };
 	if (!row) {
-		output_line(
-			"%-20s %-20s %10s %10s  %-8s %6s", "ACCOUNT", "USER", "MSGS/S", "BYTES/S", "SET BY", "SLOWED");
+		table_add_columns(table, columns, COUNT_OF(columns));
 		return;
 	}
 
-	if (json_get_field(row, "msgs_per_sec")) buf_append_u64(&msgs, (uint64_t)json_get_number(row, "msgs_per_sec"));
-	if (json_get_field(row, "bytes_per_sec"))
-		limit_print_size(&bytes, (uint64_t)json_get_number(row, "bytes_per_sec"));
-	output_line("%-20s %-20s %10s %10s  %-8s %6lld%s", json_get_text(row, "account"),
-		json_get_field(row, "user") ? json_get_text(row, "user") : "(all)", msgs.n ? buf_str(&msgs) : "-",
-		bytes.n ? buf_str(&bytes) : "-", json_get_text(row, "source"), json_get_number(row, "slowed"),
-		json_get_flag(row, "refuse") ? "  refuses" : "");
-	buf_deinit(&msgs);
-	buf_deinit(&bytes);
+	table_add_text(table, json_get_text(row, "account"));
+	table_add_text(table, json_get_field(row, "user") ? json_get_text(row, "user") : "(all)");
+	limit_add_cell(table, json_get_field(row, "msgs_per_sec"), false);
+	limit_add_cell(table, json_get_field(row, "bytes_per_sec"), true);
+	table_add_text(table, json_get_text(row, "source"));
+	table_add_number(table, json_get_number(row, "slowed"));
+	table_end_row(table, json_get_flag(row, "refuse") ? "refuses" : "");
 }

@@ -11,7 +11,6 @@
 #define RECHECK_NS SECONDS(2)      /* a status may be this old */
 #define SETTLE_NS SECONDS(15)      /* for the reports of the streams after a change of the role */
 #define NOTE_NS SECONDS(5)
-#define COPY_COLUMNS "%-32s %14s %14s"
 
 static json_t *region_ask_status(struct nats_conn *conn, const struct options *o)
 {
@@ -78,14 +77,20 @@ static void region_print_copies(json_t *s)
 		: json_is_false(json_object_get(s, "up_to_date")) && !json_get_number(s, "lag_messages")
 			? "; not known to be up to date"
 			: "");
-	if (json_array_size(rows)) output_line(COPY_COLUMNS " %10s", "STREAM", "COPIED UP TO", "LAG", "SECONDS");
+
+	static const struct column columns[] = { { "STREAM", -32, 0 }, { "COPIED UP TO", 14, 0 }, { "LAG", 14, 0 },
+		{ "SECONDS", 10, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		output_line("%-32s %14lld %14s %10.1f%s%s", json_get_text(row, "stream"),
-			json_get_number(row, "copied_seq"), lag_text(row, json_get_number(row, "lag_messages")).text,
-			json_number_value(json_object_get(row, "lag_seconds")),
-			json_get_field(row, "trouble") ? "  " : "", json_get_text(row, "trouble"));
+		table_add_text(&table, json_get_text(row, "stream"));
+		table_add_number(&table, json_get_number(row, "copied_seq"));
+		table_add_text(&table, lag_text(row, json_get_number(row, "lag_messages")).text);
+		table_add_format(&table, "%.1f", json_number_value(json_object_get(row, "lag_seconds")));
+		table_end_row(&table, json_get_text(row, "trouble"));
 	}
+	table_finish(&table);
 }
 
 static void region_print_incomplete_groups(json_t *s)
@@ -175,14 +180,24 @@ static void region_print_missing(json_t *s)
 	output_line("  - stations, groups, acks, dead letters, schemas and users that changed there after %s",
 		*contact ? contact : "the last contact");
 	if (json_array_size(rows)) output_line("  - the messages behind these sequences:");
-	if (json_array_size(rows)) output_line("    " COPY_COLUMNS, "STREAM", "COPIED UP TO", "MISSING");
+
+	static const struct column columns[] = { { "STREAM", -32, 0 }, { "COPIED UP TO", 14, 0 },
+		{ "MISSING", 14, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table.indent = 4;
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		output_line("    %-32s %14lld %14s%s", json_get_text(row, "stream"), json_get_number(row, "copied_seq"),
-			lag_text(row, json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq")).text,
-			json_get_flag(row, "mixed") ? "  was incomplete: earlier messages or acks may be missing too"
-						    : "");
+		const long long missing = json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq");
+		table_add_text(&table, json_get_text(row, "stream"));
+		table_add_number(&table, json_get_number(row, "copied_seq"));
+		table_add_text(&table, lag_text(row, missing).text);
+		table_end_row(&table, json_get_flag(row, "mixed")
+					      ? "was incomplete: earlier messages or acks may be missing too"
+					      : "");
 	}
+	table_finish(&table);
+
 	output_line(json_get_flag(s, "fence_pending")
 			    ? "the old side takes writes until it is reached: keep clients away from it"
 			    : "the old side takes no writes");

@@ -21,29 +21,33 @@ static const struct stan_table {
 			{ "UNACKED", "unacknowledged", 8 }, { "WAITING", "waiting", 10 } } },
 };
 
-/* Prints the titles if `row` is NULL. */
-static void stan_print_row(const struct stan_table *t, json_t *row)
+static void stan_add_cell(struct table *table, const char *key, const json_t *value)
 {
-	struct buf line = { 0 }, cell = { 0 };
-	for (size_t i = 0; i < STAN_COLUMNS_MAX && t->columns[i].title; i++) {
-		json_t *value = json_object_get(row, t->columns[i].key);
-		buf_clear(&cell);
-		if (!row) buf_append_str(&cell, t->columns[i].title);
-		if (json_is_string(value)) buf_append_clean(&cell, slice_of_str(json_string_value(value)));
-		if (json_is_integer(value)) buf_append_u64(&cell, (uint64_t)json_integer_value(value));
-		if (json_is_boolean(value)) buf_append_str(&cell, json_is_true(value) ? "offline" : "active");
-		buf_printf(&line, "%s%*s", i ? " " : "", t->columns[i].width, cell.n ? buf_str(&cell) : "-");
-	}
-	output_line("%s", buf_str(&line));
-	buf_deinit(&line);
-	buf_deinit(&cell);
+	if (json_is_boolean(value))
+		table_add_text(table, json_is_true(value) ? "offline" : "active");
+	else if (!json_is_integer(value))
+		table_add_optional(table, json_is_string(value) ? json_string_value(value) : "");
+	else if (strcmp(key, "bytes") == 0)
+		table_add_size(table, json_integer_value(value));
+	else
+		table_add_number(table, json_integer_value(value));
 }
 
 static void stan_print_table(const struct stan_table *t, json_t *rows)
 {
+	struct table table;
+	table_init(&table, NULL, 0);
+	for (size_t k = 0; k < STAN_COLUMNS_MAX && t->columns[k].title; k++)
+		table_add_columns(&table, &(struct column) { t->columns[k].title, t->columns[k].width, 0 }, 1);
+
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		for (size_t k = 0; k < table.column_count; k++)
+			stan_add_cell(
+				&table, t->columns[k].key, json_object_get(json_array_get(rows, i), t->columns[k].key));
+		table_end_row(&table, "");
+	}
+	table_finish(&table);
 	if (json_array_size(rows) == 0) output_line("no %s", t->list);
-	if (json_array_size(rows) > 0) stan_print_row(t, NULL);
-	for (size_t i = 0; i < json_array_size(rows); i++) stan_print_row(t, json_array_get(rows, i));
 }
 
 /* Joins the pages. Returns NULL after an error message. */

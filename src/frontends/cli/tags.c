@@ -4,8 +4,6 @@
 
 #include "thebes/js_reply.h"
 
-#define TAG_COLUMNS "%-20s %-7s  %s"
-
 const struct noun tag_noun = { .words = "a tag", .refusals = { { JS_OBJECT_NOT_FOUND, "there is no tag {name}" } } };
 
 static const char *const targets[][2] = { { "station", "stations" }, { "schema", "schemas" }, { "user", "users" } };
@@ -42,14 +40,17 @@ int tag_prepare_list(const struct options *o, json_t *body)
 		       : cli_fail(o, "the name is not UTF-8");
 }
 
-void tag_show(const struct options *o, json_t *tag)
+void tag_add_row(struct table *table, const struct options *o, json_t *tag)
 {
 	struct buf on = { 0 };
 	(void)o;
+	static const struct column columns[] = { { "TAG", -20, 0 }, { "COLOR", -7, 0 },
+		{ "ON", 0, COLUMN_SPACED | COLUMN_PROSE } };
 	if (!tag) {
-		output_line(TAG_COLUMNS, "TAG", "COLOR", "ON");
+		table_add_columns(table, columns, COUNT_OF(columns));
 		return;
 	}
+
 	for (size_t i = 0; i < COUNT_OF(targets); i++) {
 		const json_t *names = json_object_get(tag, targets[i][1]);
 		if (json_array_size(names))
@@ -57,7 +58,20 @@ void tag_show(const struct options *o, json_t *tag)
 		for (size_t k = 0; k < json_array_size(names); k++)
 			buf_printf(&on, "%s %.*s", k ? "," : "", SLICE_FMT(json_slice(json_array_get(names, k))));
 	}
-	output_line(
-		TAG_COLUMNS, json_get_text(tag, "name"), json_get_text(tag, "color"), on.n ? buf_str(&on) : "nothing");
+
+	table_add_text(table, json_get_text(tag, "name"));
+	table_add_text(table, json_get_text(tag, "color"));
+	table_add_text(table, on.n ? buf_str(&on) : "nothing");
+	table_end_row(table, "");
 	buf_deinit(&on);
+}
+
+void tag_show(const struct options *o, json_t *tag)
+{
+	static const struct column columns[] = { { "", -20, 0 }, { "", -7, 0 },
+		{ "", 0, COLUMN_SPACED | COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	tag_add_row(&table, o, tag);
+	table_finish(&table);
 }

@@ -170,6 +170,8 @@ size_t terminal_text_width(struct slice inert)
 /* Returns the bytes up to the next place where a line may end. Scripts with wide characters have no blanks. */
 static size_t word_length(struct slice text)
 {
+	if (slice_has_prefix(text, SLICE("thebes "))) return text.n; /* a command that ends a hint */
+
 	struct slice rest = text;
 	while (rest.n && rest.p[0] != ' ') {
 		const ptrdiff_t quote_end = rest.p[0] == '`' ? slice_find(slice_from(rest, 1), '`') : -1;

@@ -6,7 +6,7 @@
 enum {
 	TABLE_PAGE_LINES = 1000, /* bounds the memory; each page has its own layout and heading */
 	TABLE_GAP = 2,
-	TABLE_PROSE_WIDTH_MIN = 30, /* with less room, prose goes below its row */
+	TABLE_PROSE_WIDTH_MIN = 24, /* with less room, prose goes below its row */
 	TABLE_PROSE_INDENT = 4,
 };
 
@@ -79,35 +79,52 @@ static size_t layout_width(const struct layout *l, const struct table *t)
 	return (size_t)t->indent + width;
 }
 
-/* Sizes the columns for their cells, except for texts wider than `text_width_max`. Returns true if they fit. */
-static bool layout_fit(struct layout *l, const struct table *t, size_t text_width_max)
+/* Sizes the columns for their cells, except for names wider than `name_width_max`. Returns true if they fit, and leave
+ * the room `reserve`. */
+static bool layout_fit(struct layout *l, const struct table *t, size_t name_width_max, size_t reserve)
 {
 	for (size_t i = 0; i < l->count; i++) {
+		const bool has_names = t->columns[i].width <= 0 && !(t->columns[i].flags & COLUMN_OPTIONAL);
 		l->columns[i].is_hidden = false;
 		l->columns[i].width = terminal_text_width(slice_of_str(t->columns[i].title));
 		for (size_t k = 0; k < json_array_size(t->lines); k++) {
 			const json_t *row = json_array_get(t->lines, k);
 			if (!json_is_array(row) || i >= row_cell_count(row)) continue;
 			const size_t width = terminal_text_width(row_text_at(row, i));
-			if (width <= text_width_max || t->columns[i].width > 0)
+			if (width <= name_width_max || !has_names)
 				l->columns[i].width = size_max(l->columns[i].width, width);
 		}
 	}
 
-	for (size_t i = l->count; i-- > 0 && layout_width(l, t) > t->screen_width;)
+	for (size_t i = l->count; i-- > 0 && layout_width(l, t) + reserve > t->screen_width;)
 		l->columns[i].is_hidden = t->columns[i].flags & COLUMN_OPTIONAL;
-	return layout_width(l, t) <= t->screen_width;
+	return layout_width(l, t) + reserve <= t->screen_width;
+}
+
+/* Returns the room that the prose needs to begin in the lines of its rows. */
+static size_t layout_prose_room(const struct layout *l, const struct table *t)
+{
+	size_t width = 0;
+	for (size_t k = 0; k < json_array_size(t->lines); k++) {
+		const json_t *row = json_array_get(t->lines, k);
+		if (!json_is_array(row)) continue;
+		width = size_max(width, terminal_text_width(row_remark(row)));
+		if (row_cell_count(row) > l->count)
+			width = size_max(width, terminal_text_width(row_text_at(row, l->count)));
+	}
+	return width ? TABLE_GAP + size_min(width, TABLE_PROSE_WIDTH_MIN) : 0;
 }
 
 static void layout_init(struct layout *l, const struct table *t)
 {
-	static const size_t text_widths[] = { SIZE_MAX, 48, 32, 20 /* a point in time */ };
+	static const size_t name_widths[] = { SIZE_MAX, 48, 32, 20 /* a point in time */ };
 	l->count = t->column_count - (t->columns[t->column_count - 1].flags & COLUMN_PROSE ? 1 : 0);
 	l->columns = mem_zalloc(t->column_count * sizeof *l->columns);
 
-	for (size_t i = 0; i < COUNT_OF(text_widths); i++)
-		if (layout_fit(l, t, text_widths[i])) return;
-	(void)layout_fit(l, t, SIZE_MAX); /* the terminal wraps the lines */
+	const size_t reserve = layout_prose_room(l, t);
+	for (size_t i = 0; i < COUNT_OF(name_widths); i++)
+		if (layout_fit(l, t, name_widths[i], reserve) || layout_fit(l, t, name_widths[i], 0)) return;
+	(void)layout_fit(l, t, SIZE_MAX, 0); /* the terminal wraps the lines */
 }
 
 /* Moves the end of the line from the position `from` to `to`, on a new line if it has passed the gap before that. */
@@ -136,7 +153,12 @@ static void table_print_row(const struct table *t, const struct layout *l, const
 		if (l->columns[i].is_hidden) continue;
 		const struct slice text = row_text_at(row, i);
 		const size_t width = terminal_text_width(text);
-		const size_t at = t->columns[i].width > 0 ? start + l->columns[i].width - width : start;
+		size_t at = t->columns[i].width > 0 ? start + l->columns[i].width - width : start;
+		if (width > l->columns[i].width && at + width > t->screen_width && end > 0) {
+			at = (size_t)t->indent +
+			     TABLE_PROSE_INDENT; /* a long name that does not fit here begins a line */
+			end = t->screen_width;
+		}
 		start += l->columns[i].width + TABLE_GAP;
 		if (text.n == 0) continue;
 
@@ -289,7 +311,7 @@ void table_end_row(struct table *t, const char *remark)
 {
 	json_t *row = t->cells;
 	t->cells = json_array();
-	(void)json_array_append_new(row, table_text_new(t, slice_of_str(remark)));
+	(void)json_array_append_new(row, table_text_new(t, slice_of_str(remark + strspn(remark, " "))));
 
 	if (t->row_count++ == 0 && !t->screen_width) table_pipe_heading(t);
 	table_add_line(t, row);

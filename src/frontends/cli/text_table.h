@@ -62,7 +62,7 @@ void table_add_buf(struct table *t, struct buf *text); /* also frees the text, w
 void table_add_number(struct table *t, long long number);
 void table_add_size(struct table *t, long long bytes); /* "1.4MiB" on a terminal, else the number */
 
-/* Ends the row, which may lack its last cells. The remark follows them as prose, and may be empty. */
+/* Ends the row, which may lack its last cells. The remark, without its leading blanks, follows them as prose. */
 void table_end_row(struct table *t, const char *remark);
 /* Adds a line below the last row, outside the columns. */
 void table_add_note(struct table *t, const char *fmt, ...) printf_like(2, 3);

@@ -132,14 +132,17 @@ int cli_tier_set(struct nats_conn *conn, const struct options *o)
 
 void tier_state_show(const char *label, json_t *state)
 {
-	output_line("  %-12s %lld bytes only in the bucket, %lld on the disks; %lld objects with %lld bytes", label,
-		json_get_number(state, "tiered_bytes"), json_get_number(state, "local_bytes"),
-		json_get_number(state, "objects"), json_get_number(state, "object_bytes"));
+	const long long local = json_get_number(state, "local_bytes");
+	struct value_text local_text = size_shown(local);
+	if (!terminal_width()) (void)snprintf(local_text.text, sizeof local_text.text, "%lld", local);
+	output_field(12, label, "%s only in the bucket, %s on the disks; %lld objects with %s",
+		size_shown(json_get_number(state, "tiered_bytes")).text, local_text.text,
+		json_get_number(state, "objects"), size_shown(json_get_number(state, "object_bytes")).text);
 	if (json_get_number(state, "kept_objects"))
-		output_line("  %-12s %lld more objects are kept, because another store may need them: see `thebes tier "
-			    "claim -h`",
-			"", json_get_number(state, "kept_objects"));
-	if (json_get_field(state, "trouble")) output_line("  %-12s trouble: %s", "", json_get_text(state, "trouble"));
+		output_field(12, "",
+			"%lld more objects are kept, because another store may need them: see `thebes tier claim -h`",
+			json_get_number(state, "kept_objects"));
+	if (json_get_field(state, "trouble")) output_field(12, "", "trouble: %s", json_get_text(state, "trouble"));
 }
 
 static void tier_show_removed(json_t *removed)
@@ -147,11 +150,10 @@ static void tier_show_removed(json_t *removed)
 	if (json_array_size(removed)) output_line("removed streams");
 	for (size_t i = 0; i < json_array_size(removed); i++) {
 		json_t *row = json_array_get(removed, i);
-		output_line("  %-12s %lld objects in s3://%s %s", json_get_text(row, "stream"),
+		output_field(12, json_get_text(row, "stream"), "%lld objects in s3://%s %s",
 			json_get_number(row, "objects"), json_get_text(row, "folder"),
 			json_get_flag(row, "kept") ? "are kept: see `thebes tier claim -h`" : "are not deleted yet");
-		if (json_get_field(row, "trouble"))
-			output_line("  %-12s trouble: %s", "", json_get_text(row, "trouble"));
+		if (json_get_field(row, "trouble")) output_field(12, "", "trouble: %s", json_get_text(row, "trouble"));
 	}
 }
 
@@ -170,14 +172,15 @@ void tier_show(const struct options *o, json_t *info)
 	json_t *streams = json_object_get(info, "streams");
 	long long hidden = json_get_number(info, "stream_count") - (long long)json_array_size(streams);
 	output_line("tier %s", json_get_text(info, "name"));
-	output_line("  url          %s", json_get_text(info, "fields.url"));
-	output_line("  endpoint     %s", json_get_text(info, "fields.endpoint"));
+	output_field(12, "url", "%s", json_get_text(info, "fields.url"));
+	output_field(12, "endpoint", "%s", json_get_text(info, "fields.endpoint"));
 	if (json_get_field(info, "fields.region"))
-		output_line("  region       %s", json_get_text(info, "fields.region"));
-	output_line("  access key   %s%s", *key ? key : "that of the server's configuration, if it covers the bucket",
+		output_field(12, "region", "%s", json_get_text(info, "fields.region"));
+	output_field(12, "access key", "%s%s",
+		*key ? key : "that of the server's configuration, if it covers the bucket",
 		*key && !tier_has_secret_key(info) ? ", without its secret key" : "");
-	output_line("  new objects  %s", json_get_flag(info, "fields.encrypted") ? "encrypted" : "not encrypted");
-	output_line("  changed      %.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
+	output_field(12, "new objects", "%s", json_get_flag(info, "fields.encrypted") ? "encrypted" : "not encrypted");
+	output_field(12, "changed", "%.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
 	output_line(
 		"%s", json_array_size(streams) ? "streams" : "no station uses it: thebes station add NAME --tier TIER");
 	for (size_t i = 0; i < json_array_size(streams); i++)

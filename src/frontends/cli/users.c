@@ -279,16 +279,21 @@ int cli_user_set(struct nats_conn *conn, const struct options *o)
 	return EXIT_DONE;
 }
 
-void user_show(const struct options *o, json_t *user)
+void user_add_row(struct table *table, const struct options *o, json_t *user)
 {
+	struct buf rights = { 0 };
 	(void)o;
+	static const struct column columns[] = { { "USER", -24, 0 }, { "TYPE", -12, 0 }, { "CREATED", -11, 0 },
+		{ "STATIONS", 0, COLUMN_PROSE } };
 	if (!user) {
-		output_line("%-24s %-12s %-11s %s", "USER", "TYPE", "CREATED", "STATIONS");
+		table_add_columns(table, columns, COUNT_OF(columns));
 		return;
 	}
-	struct buf rights = { 0 };
+
 	user_print_rights(&rights, user);
-	output_line("%-24s %-12s %-11.10s %s", json_get_text(user, "name"), json_get_text(user, "user_type"),
-		json_get_text(user, "created"), buf_str(&rights));
-	buf_deinit(&rights);
+	table_add_text(table, json_get_text(user, "name"));
+	table_add_text(table, json_get_text(user, "user_type"));
+	table_add_format(table, "%.10s", json_get_text(user, "created"));
+	table_add_buf(table, &rights);
+	table_end_row(table, "");
 }

@@ -7,7 +7,7 @@
 #include "thebes/message_json.h"
 #include "thebes/stream/skips.h"
 
-enum { SIZE_COUNT_MAX = 9999 /* of an exact size */, ERROR_START_BYTES = 50, ERROR_END_BYTES = 150 };
+enum { SIZE_COUNT_MAX = 9999 /* of an exact size */, ERROR_START_BYTES = 40, ERROR_END_BYTES = 160 };
 
 /* ---- points in time ---- */
 
@@ -151,8 +151,14 @@ void error_print_shown(struct buf *to, const char *error)
 	/* A traceback names its exception at the end. */
 	struct slice rest = buf_slice(&line);
 	if (rest.n > ERROR_START_BYTES + ERROR_END_BYTES + strlen(" … ")) {
-		buf_printf(to, "%.*s … ", SLICE_FMT(utf8_cut(rest, ERROR_START_BYTES)));
+		struct slice start = utf8_cut(rest, ERROR_START_BYTES);
+		const uint8_t *blank = memrchr(start.p, ' ', start.n);
+		if (blank) start.n = (size_t)(blank - start.p);
+		buf_printf(to, "%.*s … ", SLICE_FMT(start));
+
 		rest = slice_from(rest, utf8_cut(rest, rest.n - ERROR_END_BYTES).n);
+		const ptrdiff_t word_end = slice_find(slice_first(rest, ERROR_START_BYTES), ' ');
+		if (word_end >= 0) rest = slice_from(rest, (size_t)word_end + 1);
 	}
 	buf_append_slice(to, rest);
 	buf_deinit(&line);

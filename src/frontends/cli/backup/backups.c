@@ -4,14 +4,20 @@
 
 #include "thebes/backup_record.h"
 
-static void backup_summary_show(json_t *summary)
+static void backup_add_row(struct table *table, json_t *summary)
 {
 	size_t missing = json_array_size(json_object_get(summary, "missing"));
 	size_t omitted = json_array_size(json_object_get(summary, "omitted"));
-	output_line("%6lld  %-19.19sZ  %7lld  %12lld  %10s%s%s", json_get_number(summary, "number"),
-		json_get_text(summary, "started"), json_get_number(summary, "streams"),
-		json_get_number(summary, "messages"), size_text_of((uint64_t)json_get_number(summary, "bytes")).text,
-		missing ? "  lacks streams" : "", omitted ? "  lacks users or definitions" : "");
+	table_add_number(table, json_get_number(summary, "number"));
+	table_add_format(table, "%.19sZ", json_get_text(summary, "started"));
+	table_add_number(table, json_get_number(summary, "streams"));
+	table_add_number(table, json_get_number(summary, "messages"));
+	table_add_text(table, size_text_of((uint64_t)json_get_number(summary, "bytes")).text);
+
+	struct buf remark = { 0 };
+	buf_printf(&remark, "%s%s", missing ? "lacks streams" : "", omitted ? "  lacks users or definitions" : "");
+	table_end_row(table, buf_str(&remark));
+	buf_deinit(&remark);
 }
 
 int cli_backups_ls(struct nats_conn *conn, const struct options *o)
@@ -20,10 +26,12 @@ int cli_backups_ls(struct nats_conn *conn, const struct options *o)
 	json_t *numbers = location_open(&l, o, false) ? manifest_numbers(&l, false) : NULL;
 	int code = numbers ? EXIT_DONE : cli_fail(o, "%s", buf_str(&l.why));
 	(void)conn;
-	if (numbers && !o->json)
-		output_line("%s", json_array_size(numbers)
-					  ? "NUMBER  STARTED               STREAMS      MESSAGES        SIZE"
-					  : "no backups");
+	if (numbers && !o->json && json_array_size(numbers) == 0) output_line("no backups");
+
+	static const struct column columns[] = { { "NUMBER", 6, 0 }, { "STARTED", -20, COLUMN_SPACED },
+		{ "STREAMS", 7, COLUMN_SPACED }, { "MESSAGES", 12, COLUMN_SPACED }, { "SIZE", 10, COLUMN_SPACED } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(numbers); i++) {
 		json_t *manifest = manifest_load(&l, (uint64_t)json_integer_value(json_array_get(numbers, i)));
 		json_t *summary = manifest ? manifest_summary(manifest) : NULL;
@@ -32,10 +40,12 @@ int cli_backups_ls(struct nats_conn *conn, const struct options *o)
 		else if (o->json)
 			(void)output_json(summary);
 		else
-			backup_summary_show(summary);
+			backup_add_row(&table, summary);
 		json_decref(summary);
 		json_decref(manifest);
 	}
+	table_finish(&table);
+
 	json_decref(numbers);
 	location_close(&l);
 	return code;
@@ -93,18 +103,15 @@ int cli_backups_status(struct nats_conn *conn, const struct options *o)
 	if (!record) return EXIT_FAILED;
 	json_t *fields = json_object_get(record, "fields");
 	int64_t age_ns = reply_now_ns(NULL) - json_get_time_ns(record, "changed");
-	struct buf age = { 0 };
-	value_print_duration(&age, age_ns > 0 ? (uint64_t)age_ns / NS_PER_S * NS_PER_S : 0);
 	json_field_set(fields, "verified", json_string(json_get_text(record, "changed")));
 	json_field_set(fields, "user", json_string(json_get_text(record, "changed_by")));
 	if (o->json)
 		(void)output_json(fields);
 	else
 		output_line("backup %lld in %s was verified %s ago: %lld streams, %lld messages, %s",
-			json_get_number(fields, "number"), json_get_text(fields, "location"), buf_str(&age),
+			json_get_number(fields, "number"), json_get_text(fields, "location"), age_shown(age_ns).text,
 			json_get_number(fields, "streams"), json_get_number(fields, "messages"),
 			size_text_of((uint64_t)json_get_number(fields, "bytes")).text);
-	buf_deinit(&age);
 	json_decref(record);
 	return EXIT_DONE;
 }

@@ -171,15 +171,17 @@ int kv_remove_bucket(struct kv *kv)
 
 /* ---- listing ---- */
 
-static void kv_show_bucket(json_t *bucket, bool is_first)
+static void kv_add_bucket_row(struct table *table, json_t *bucket)
 {
 	struct buf ttl = { 0 };
 	if (json_get_count(bucket, "ttl")) value_print_duration(&ttl, json_get_count(bucket, "ttl"));
-	if (is_first)
-		output_line("%-24s %10s %12s %7s %8s %8s", "BUCKET", "ENTRIES", "BYTES", "HISTORY", "TTL", "REPLICAS");
-	output_line("%-24s %10lld %12lld %7lld %8s %8lld", json_get_text(bucket, "name"),
-		json_get_number(bucket, "values"), json_get_number(bucket, "bytes"), json_get_number(bucket, "history"),
-		ttl.n ? buf_str(&ttl) : "-", json_get_number(bucket, "replicas"));
+	table_add_text(table, json_get_text(bucket, "name"));
+	table_add_number(table, json_get_number(bucket, "values"));
+	table_add_size(table, json_get_number(bucket, "bytes"));
+	table_add_number(table, json_get_number(bucket, "history"));
+	table_add_optional(table, buf_str(&ttl));
+	table_add_number(table, json_get_number(bucket, "replicas"));
+	table_end_row(table, "");
 	buf_deinit(&ttl);
 }
 
@@ -209,6 +211,11 @@ int kv_list_buckets(struct nats_conn *conn, const struct options *o)
 	json_t *streams = kv_stream_names(conn, o);
 	size_t shown_count = 0;
 	int code = streams ? EXIT_DONE : EXIT_FAILED;
+
+	static const struct column columns[] = { { "BUCKET", -24, 0 }, { "ENTRIES", 10, 0 }, { "BYTES", 12, 0 },
+		{ "HISTORY", 7, 0 }, { "TTL", 8, 0 }, { "REPLICAS", 8, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		struct api_failure f;
 		const char *stream = json_string_value(json_array_get(streams, i));
@@ -219,12 +226,13 @@ int kv_list_buckets(struct nats_conn *conn, const struct options *o)
 		if (bucket && o->json)
 			(void)output_json(bucket);
 		else if (bucket)
-			kv_show_bucket(bucket, shown_count == 0);
+			kv_add_bucket_row(&table, bucket);
 		else if (f.code != API_DENIED && f.code != API_STREAM_NOT_FOUND)
 			code = cli_fail(o, "bucket %s: %s", name, f.text);
 		shown_count += bucket != NULL;
 		json_decref(bucket);
 	}
+	table_finish(&table);
 
 	if (code == EXIT_DONE && !shown_count && !o->json)
 		output_line("no buckets, or none that this user may see: see thebes help kv put");

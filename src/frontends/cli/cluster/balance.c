@@ -5,20 +5,12 @@
 #include <stdio.h>
 
 enum { RECENT_LINES_MAX = 10, BALANCE_POLLS_PER_LINE = 10, BLOCKED_POLLS_MIN = 5, LEADER_POLLS_MAX = 50 };
-#define NODE_COLUMNS "%-20s %-18s %8s %8s %10s %10s  %s"
 
 /* ---- balance ---- */
 
 struct metric {
 	char text[24];
 };
-
-static struct metric metric_of_count(json_t *row, const char *key)
-{
-	struct metric f;
-	(void)snprintf(f.text, sizeof f.text, "%lld", json_get_number(row, key));
-	return f;
-}
 
 static struct metric metric_of_bytes(json_t *row, const char *key)
 {
@@ -33,26 +25,33 @@ static struct metric metric_of_bytes(json_t *row, const char *key)
 
 static void balance_print_nodes(json_t *nodes)
 {
-	struct buf tags = { 0 }, state = { 0 };
-	if (json_array_size(nodes))
-		output_line(NODE_COLUMNS, "NODE", "STATE", "REPLICAS", "LEADERS", "FREE", "RESERVED", "TAGS");
+	struct buf tags = { 0 };
+	static const struct column columns[] = { { "NODE", -20, 0 }, { "STATE", -18, 0 }, { "REPLICAS", 8, 0 },
+		{ "LEADERS", 8, 0 }, { "FREE", 10, 0 }, { "RESERVED", 10, 0 },
+		{ "TAGS", 0, COLUMN_SPACED | COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i), *list = json_get_field(node, "tags");
 		buf_clear(&tags);
-		buf_clear(&state);
 		for (size_t k = 0; k < json_array_size(list); k++)
 			if (json_is_string(json_array_get(list, k)))
 				buf_printf(&tags, "%s%s", k ? ", " : "", json_string_value(json_array_get(list, k)));
-		buf_printf(&state, "%s%s", json_get_text(node, "state"),
+
+		table_add_text(&table, json_get_text(node, "name"));
+		table_add_format(&table, "%s%s", json_get_text(node, "state"),
 			json_get_flag(node, "drained") ? ", drained" : "");
-		output_line(NODE_COLUMNS, json_get_text(node, "name"), buf_str(&state),
-			metric_of_count(node, "replicas").text, metric_of_count(node, "leaders").text,
-			metric_of_bytes(node, "free_bytes").text, metric_of_bytes(node, "reserved_bytes").text,
-			tags.n ? buf_str(&tags) : "-");
+		table_add_number(&table, json_get_number(node, "replicas"));
+		table_add_number(&table, json_get_number(node, "leaders"));
+		table_add_text(&table, metric_of_bytes(node, "free_bytes").text);
+		table_add_text(&table, metric_of_bytes(node, "reserved_bytes").text);
+		table_add_optional(&table, buf_str(&tags));
+		table_end_row(&table, "");
 	}
+	table_finish(&table);
+
 	if (json_array_size(nodes)) (void)putchar('\n');
 	buf_deinit(&tags);
-	buf_deinit(&state);
 }
 
 static void balance_print_settings(json_t *settings)

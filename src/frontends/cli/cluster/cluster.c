@@ -33,8 +33,13 @@ static bool nodes_show(const struct options *o, const json_t *cluster)
 			json_get_text(cluster, "node"));
 		if (*problem) (void)printf("%s\n", problem);
 		broken_links_show(cluster);
-		(void)printf("\n%-32s %-10s %s\n", "NODE", "STATE", "CATALOGUE");
+		(void)putchar('\n');
 	}
+
+	static const struct column columns[] = { { "NODE", -32, 0 }, { "STATE", -10, 0 }, { "CATALOGUE", 0, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table.has_empty_heading = !o->json;
 	json_array_foreach(json_object_get(cluster, "members"), i, node)
 	{
 		const char *name = json_get_text(node, "name");
@@ -43,9 +48,14 @@ static bool nodes_show(const struct options *o, const json_t *cluster)
 		const char *role = json_get_flag(node, "voter") ? "voter" : "learner";
 		if (strcmp(name, json_get_text(cluster, "leader")) == 0) role = "leader";
 		is_healthy &= json_get_flag(node, "ready");
-		if (!o->json)
-			(void)printf("%-32s %-10s %s\n", name, json_get_flag(node, "ready") ? "ready" : state, role);
+		if (o->json) continue;
+
+		table_add_text(&table, name);
+		table_add_text(&table, json_get_flag(node, "ready") ? "ready" : state);
+		table_add_text(&table, role);
+		table_end_row(&table, "");
 	}
+	table_finish(&table);
 	return is_healthy;
 }
 
@@ -60,7 +70,7 @@ static void upgrade_show(const json_t *format)
 }
 
 /* Returns true if the stream has a leader, and all its replicas are online. */
-static bool replicas_show(const struct options *o, const json_t *info)
+static bool replicas_show(struct table *table, const struct options *o, const json_t *info)
 {
 	json_t *cluster = json_object_get(info, "cluster"), *replica;
 	const char *name = json_get_text(json_object_get(info, "config"), "name"),
@@ -79,10 +89,14 @@ static bool replicas_show(const struct options *o, const json_t *info)
 			buf_printf(&others, " (%lld entries behind)", lag);
 	}
 	json_t *line = o->json ? json_pack("{s:s,s:O?}", "stream", name, "cluster", cluster) : NULL;
-	if (line)
+	if (line) {
 		(void)output_json(line);
-	else
-		(void)printf("%-32s %-10s %s\n", name, *leader ? leader : "none", buf_str(&others));
+	} else {
+		table_add_text(table, name);
+		table_add_text(table, *leader ? leader : "none");
+		table_add_buf(table, &others);
+		table_end_row(table, "");
+	}
 	json_decref(line);
 	buf_deinit(&others);
 	return is_healthy;
@@ -91,20 +105,27 @@ static bool replicas_show(const struct options *o, const json_t *info)
 /* Returns false after an error message. */
 static bool streams_show(struct nats_conn *conn, const struct options *o, bool *is_healthy)
 {
+	static const struct column columns[] = { { "STREAM", -32, 0 }, { "LEADER", -10, 0 },
+		{ "OTHER REPLICAS", 0, COLUMN_PROSE } };
+	bool is_complete = true;
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+
 	for (size_t seen = 0, total = 1; seen < total;) {
 		json_t *page =
 			api_request(conn, o, "STREAM.LIST", json_pack("{s:I}", "offset", (json_int_t)seen), 0, NULL);
 		json_t *streams = json_object_get(page, "streams"), *info;
 		size_t i, count = json_array_size(streams);
-		if (!page) return false;
-		if (seen == 0 && count && !o->json)
-			(void)printf("\n%-32s %-10s %s\n", "STREAM", "LEADER", "OTHER REPLICAS");
-		json_array_foreach(streams, i, info) *is_healthy &= replicas_show(o, info);
+		is_complete = page != NULL;
+		if (seen == 0 && count && !o->json) (void)putchar('\n');
+		json_array_foreach(streams, i, info) *is_healthy &= replicas_show(&table, o, info);
 		seen += count;
 		total = count ? (size_t)json_integer_value(json_object_get(page, "total")) : seen;
 		json_decref(page);
 	}
-	return true;
+
+	table_finish(&table);
+	return is_complete;
 }
 
 int cli_cluster_status(struct nats_conn *conn, const struct options *o)

@@ -2,7 +2,6 @@
 /* `thebes cluster links`, whose table `thebes cluster status` has too. */
 #include "forward.h"
 
-#define LINK_COLUMNS "%-8s %-16s %-24s %-10s %10s %10s %8s%s"
 enum { SUMMARY_HEALTHY_SPOKES_MAX = 20 };
 
 static void link_print_bytes(struct buf *b, json_int_t bytes)
@@ -15,23 +14,25 @@ static void link_print_bytes(struct buf *b, json_int_t bytes)
 		buf_printf(b, "%.1f MiB", (double)bytes / 1024 / 1024);
 }
 
-static void link_show(const json_t *row)
+static void link_add_row(struct table *table, const json_t *row)
 {
 	static const char *const notes[][2] = { { "account", "account " }, { "carrier", "through " }, { "error", "" } };
-	struct buf rtt = { 0 }, backlog = { 0 }, dropped = { 0 }, rest = { 0 };
+	struct buf rtt = { 0 }, backlog = { 0 }, rest = { 0 };
 	if (json_get_field(row, "rtt")) buf_printf(&rtt, "%.1f ms", (double)json_get_number(row, "rtt") / 1e6);
 	link_print_bytes(&backlog, json_get_number(row, "backlog_bytes"));
-	buf_printf(&dropped, "%lld", json_get_number(row, "dropped_msgs"));
 	for (size_t i = 0; i < COUNT_OF(notes); i++)
 		if (*json_get_text(row, notes[i][0]))
-			buf_printf(&rest, "%s%s%s", rest.n ? "; " : "  ", notes[i][1], json_get_text(row, notes[i][0]));
+			buf_printf(&rest, "%s%s%s", rest.n ? "; " : "", notes[i][1], json_get_text(row, notes[i][0]));
 
-	output_line(LINK_COLUMNS, json_get_text(row, "kind"), json_get_text(row, "node"), json_get_text(row, "peer"),
-		json_get_text(row, "state"), rtt.n ? buf_str(&rtt) : "-", buf_str(&backlog), buf_str(&dropped),
-		buf_str(&rest));
+	table_add_text(table, json_get_text(row, "kind"));
+	table_add_text(table, json_get_text(row, "node"));
+	table_add_text(table, json_get_text(row, "peer"));
+	table_add_text(table, json_get_text(row, "state"));
+	table_add_optional(table, buf_str(&rtt));
+	table_add_buf(table, &backlog);
+	table_add_number(table, json_get_number(row, "dropped_msgs"));
+	table_end_row(table, buf_str(&rest));
 	buf_deinit(&rtt);
-	buf_deinit(&backlog);
-	buf_deinit(&dropped);
 	buf_deinit(&rest);
 }
 
@@ -47,13 +48,18 @@ static json_int_t link_show_table(const json_t *list, size_t healthy_spokes_max)
 	const json_t *rows = json_object_get(list, "links");
 	json_int_t left_out = json_get_number(list, "total");
 	size_t healthy_spokes = 0;
-	output_line(LINK_COLUMNS, "LINK", "FROM", "TO", "STATE", "ROUND TRIP", "BACKLOG", "DROPPED", "");
+
+	static const struct column columns[] = { { "LINK", -8, 0 }, { "FROM", -16, 0 }, { "TO", -24, 0 },
+		{ "STATE", -10, 0 }, { "ROUND TRIP", 10, 0 }, { "BACKLOG", 10, 0 }, { "DROPPED", 8, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		const json_t *row = json_array_get(rows, i);
 		if (link_is_healthy_spoke(row) && healthy_spokes++ >= healthy_spokes_max) continue;
-		link_show(row);
+		link_add_row(&table, row);
 		left_out--;
 	}
+	table_finish(&table);
 	return left_out;
 }
 

@@ -3,11 +3,9 @@
 #include "backup/backup.h"
 #include "forward.h"
 
-#define SCRUB_COLUMNS "%-*s %-30s %-30s "
-
 static void seconds_print(struct buf *to, int64_t ns)
 {
-	value_print_duration(to, u64_max(ns > 0 ? (uint64_t)ns / NS_PER_S : 0, 1) * NS_PER_S);
+	buf_append_str(to, age_shown(ns > (int64_t)NS_PER_S ? ns : (int64_t)NS_PER_S).text);
 }
 
 static void node_print_state(struct buf *to, json_t *node)
@@ -25,7 +23,7 @@ static void node_print_state(struct buf *to, json_t *node)
 	}
 }
 
-static void node_print(json_t *node, int name_width)
+static void node_add_row(struct table *table, json_t *node)
 {
 	struct buf state = { 0 }, last = { 0 };
 	node_print_state(&state, node);
@@ -33,10 +31,13 @@ static void node_print(json_t *node, int name_width)
 		seconds_print(&last, reply_now_ns(NULL) - json_get_time_ns(node, "last.ended"));
 		buf_printf(&last, " ago, %s", size_text_of((uint64_t)json_get_number(node, "last.bytes")).text);
 	}
-	output_line(SCRUB_COLUMNS "%8lld %9lld", name_width, json_get_text(node, "node"), buf_str(&state),
-		last.n ? buf_str(&last) : "none since its start", json_get_number(node, "findings"),
-		json_get_number(node, "replicas_repaired"));
-	buf_deinit(&state);
+
+	table_add_text(table, json_get_text(node, "node"));
+	table_add_buf(table, &state);
+	table_add_text(table, last.n ? buf_str(&last) : "none since its start");
+	table_add_number(table, json_get_number(node, "findings"));
+	table_add_number(table, json_get_number(node, "replicas_repaired"));
+	table_end_row(table, "");
 	buf_deinit(&last);
 }
 
@@ -63,8 +64,15 @@ void scrub_show_status(const struct options *o, json_t *answer)
 	size_t name_width = 16; /* a server without a server_name has one of 56 characters */
 	for (size_t i = 0; i < json_array_size(nodes); i++)
 		name_width = u64_max(name_width, strlen(json_get_text(json_array_get(nodes, i), "node")));
-	output_line(SCRUB_COLUMNS "%8s %9s", (int)name_width, "NODE", "STATE", "LAST PASS", "FINDINGS", "REPAIRED");
-	for (size_t i = 0; i < json_array_size(nodes); i++) node_print(json_array_get(nodes, i), (int)name_width);
+
+	const struct column columns[] = { { "NODE", -(int)name_width, 0 }, { "STATE", -30, 0 }, { "LAST PASS", -30, 0 },
+		{ "FINDINGS", 8, 0 }, { "REPAIRED", 9, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table.has_empty_heading = true;
+	for (size_t i = 0; i < json_array_size(nodes); i++) node_add_row(&table, json_array_get(nodes, i));
+	table_finish(&table);
+
 	for (size_t i = 0; i < json_array_size(nodes); i++) node_print_damage(json_array_get(nodes, i));
 }
 

@@ -21,23 +21,34 @@ void system_warn_of_missing(const struct options *o, json_t *answer)
 	}
 }
 
-void system_show_account(const struct options *o, json_t *row)
+void system_add_account_row(struct table *table, const struct options *o, json_t *row)
 {
+	struct buf remark = { 0 };
 	(void)o;
+	static const struct column columns[] = { { "ACCOUNT", -24, 0 }, { "CONNECTIONS", 11, 0 }, { "STREAMS", 8, 0 },
+		{ "CONSUMERS", 9, COLUMN_OPTIONAL }, { "MESSAGES", 12, 0 }, { "BYTES", 14, 0 },
+		{ "DEAD LETTERS", 12, COLUMN_OPTIONAL } };
 	if (!row) {
-		output_line("%-24s %11s %8s %9s %12s %14s %12s", "ACCOUNT", "CONNECTIONS", "STREAMS", "CONSUMERS",
-			"MESSAGES", "BYTES", "DEAD LETTERS");
+		table_add_columns(table, columns, COUNT_OF(columns));
 		return;
 	}
+
 	const long long reserved = json_get_number(row, "reserved_bytes");
-	char removed[64] = "  (removed)";
-	if (reserved) (void)snprintf(removed, sizeof removed, "  (removed; reserves %lld bytes)", reserved);
-	output_line("%-24s %11lld %8lld %9lld %12lld %14lld %12lld%s%s",
-		json_get_text(row, json_get_field(row, "title") ? "title" : "name"),
-		json_get_number(row, "connections"), json_get_number(row, "streams"), json_get_number(row, "consumers"),
-		json_get_number(row, "messages"), json_get_number(row, "bytes"), json_get_number(row, "dead_letters"),
-		json_get_number(row, "measured_streams") < json_get_number(row, "streams") ? "  (incomplete)" : "",
-		json_get_flag(row, "is_removed") ? removed : "");
+	if (json_get_number(row, "measured_streams") < json_get_number(row, "streams"))
+		buf_append_str(&remark, "(incomplete)");
+	if (json_get_flag(row, "is_removed"))
+		buf_printf(&remark, "  (removed%s%s)", reserved ? "; reserves " : "",
+			reserved ? limit_shown(reserved).text : "");
+
+	table_add_text(table, json_get_text(row, json_get_field(row, "title") ? "title" : "name"));
+	table_add_number(table, json_get_number(row, "connections"));
+	table_add_number(table, json_get_number(row, "streams"));
+	table_add_number(table, json_get_number(row, "consumers"));
+	table_add_number(table, json_get_number(row, "messages"));
+	table_add_size(table, json_get_number(row, "bytes"));
+	table_add_number(table, json_get_number(row, "dead_letters"));
+	table_end_row(table, buf_str(&remark));
+	buf_deinit(&remark);
 }
 
 static const char *system_setting_of(json_t *nodes, size_t node, const char *key)
@@ -47,16 +58,20 @@ static const char *system_setting_of(json_t *nodes, size_t node, const char *key
 	return value ? value : "(unknown key)";
 }
 
-/* Prints one line if the nodes agree, else one for each node. */
-static void system_show_setting(json_t *nodes, const char *key)
+/* Adds one row if the nodes agree, else one for each node. */
+static void system_add_setting(struct table *table, json_t *nodes, const char *key)
 {
 	bool differs = false;
 	for (size_t i = 1; i < json_array_size(nodes); i++)
 		differs |= strcmp(system_setting_of(nodes, i, key), system_setting_of(nodes, 0, key)) != 0;
-	if (!differs) output_line("%-44s %s", key, system_setting_of(nodes, 0, key));
-	for (size_t i = 0; differs && i < json_array_size(nodes); i++)
-		output_line("%-44s %s  (on %s)", key, system_setting_of(nodes, i, key),
-			json_get_text(json_array_get(nodes, i), "node"));
+
+	for (size_t i = 0; i < (differs ? json_array_size(nodes) : 1); i++) {
+		const char *node = json_get_text(json_array_get(nodes, i), "node");
+		table_add_text(table, key);
+		table_add_format(table, "%s%s%s%s", system_setting_of(nodes, i, key), differs ? "  (on " : "",
+			differs ? node : "", differs ? ")" : "");
+		table_end_row(table, "");
+	}
 }
 
 void system_show_settings(const struct options *o, json_t *answer)
@@ -65,7 +80,12 @@ void system_show_settings(const struct options *o, json_t *answer)
 	(void)o;
 	for (size_t i = 0; i < json_array_size(nodes); i++)
 		(void)json_object_update(keys, json_get_field(json_array_get(nodes, i), "settings"));
+
+	static const struct column columns[] = { { "", -44, 0 }, { "", 0, COLUMN_PROSE } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	for (void *at = json_object_iter(keys); at; at = json_object_iter_next(keys, at))
-		system_show_setting(nodes, json_object_iter_key(at));
+		system_add_setting(&table, nodes, json_object_iter_key(at));
+	table_finish(&table);
 	json_decref(keys);
 }

@@ -282,7 +282,8 @@ static void urls_print_public(struct buf *to, const char *urls)
 	}
 }
 
-static void context_show(const struct options *o, const char *name, const char *owner, bool is_selected)
+static void context_show(
+	struct table *table, const struct options *o, const char *name, const char *owner, bool is_selected)
 {
 	const char *found = "", *login = "none";
 	struct buf urls = { 0 };
@@ -296,8 +297,14 @@ static void context_show(const struct options *o, const char *name, const char *
 		"source", owner, "selected", is_selected);
 	bool is_shown = row && context && strcmp(found, owner) == 0; /* ours hides that of nats */
 	if (is_shown && o->json) (void)output_json(row);
-	if (is_shown && !o->json)
-		output_line("%c %-20s %-7s %-9s %s", is_selected ? '*' : ' ', name, owner, login, buf_str(&urls));
+	if (is_shown && !o->json) {
+		table_add_text(table, is_selected ? "*" : "");
+		table_add_text(table, name);
+		table_add_text(table, owner);
+		table_add_text(table, login);
+		table_add_buf(table, &urls);
+		table_end_row(table, "");
+	}
 	json_decref(row);
 	json_decref(context);
 	buf_deinit(&urls);
@@ -309,7 +316,12 @@ int cli_context_ls(struct nats_conn *conn, const struct options *o)
 	struct buf path = { 0 };
 	(void)conn;
 	context_read_selected(selected);
-	if (!o->json) output_line("  %-20s %-7s %-9s %s", "NAME", "SOURCE", "LOGIN", "SERVER");
+
+	static const struct column columns[] = { { "", -1, 0 }, { "NAME", -20, 0 }, { "SOURCE", -7, 0 },
+		{ "LOGIN", -9, 0 }, { "SERVER", 0, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table.has_empty_heading = !o->json;
 	for (size_t i = 0; i < COUNT_OF(context_owners); i++) {
 		struct dirent **files = NULL;
 		int count = scandir(config_path(&path, context_owners[i], "context", NULL), &files, NULL, alphasort);
@@ -317,12 +329,14 @@ int cli_context_ls(struct nats_conn *conn, const struct options *o)
 			char *name = files[k]->d_name, *dot = strrchr(name, '.');
 			if (dot && strcmp(dot, ".json") == 0) {
 				*dot = '\0';
-				context_show(o, name, context_owners[i], strcmp(name, selected) == 0);
+				context_show(&table, o, name, context_owners[i], strcmp(name, selected) == 0);
 			}
 			free(files[k]);
 		}
 		free(files);
 	}
+	table_finish(&table);
+
 	buf_deinit(&path);
 	return EXIT_DONE;
 }

@@ -134,17 +134,24 @@ void dls_print_json(const struct dls_run *t, json_t *entry, json_t *members)
 static void dls_print_row(struct dls_run *t, json_t *row)
 {
 	(void)json_object_del(row, "stream");
-	if (t->printed_count++ == 0 && !t->o->json)
-		output_line("%-10s %-20s %-11s %-16s %10s %10s %-6s %s", "ID", "TIME", "CAUSE", "GROUP", "SEQ",
-			"DELIVERIES", "STATE", "REASON");
-	if (t->o->json)
+	t->printed_count++;
+	if (t->o->json) {
 		dls_print_json(t, row, row);
-	else
-		output_line("%-10s %.19sZ %-11s %-16s %10lld %10lld %-6s %s", dls_id_of(t, row),
-			json_get_text(row, "time"), json_get_text(row, "cause"),
-			*json_get_text(row, "group") ? json_get_text(row, "group") : "-", json_get_number(row, "seq"),
-			json_get_number(row, "deliveries"), json_object_get(row, "resent") ? "resent" : "dead",
-			*json_get_text(row, "reason") ? json_get_text(row, "reason") : "-");
+		return;
+	}
+
+	struct buf reason = { 0 };
+	error_print_shown(&reason, json_get_text(row, "reason"));
+	table_add_text(&t->table, dls_id_of(t, row));
+	table_add_format(&t->table, "%.19sZ", json_get_text(row, "time"));
+	table_add_text(&t->table, json_get_text(row, "cause"));
+	table_add_optional(&t->table, json_get_text(row, "group"));
+	table_add_number(&t->table, json_get_number(row, "seq"));
+	table_add_number(&t->table, json_get_number(row, "deliveries"));
+	table_add_text(&t->table, json_object_get(row, "resent") ? "resent" : "dead");
+	table_add_optional(&t->table, buf_str(&reason));
+	table_end_row(&t->table, "");
+	buf_deinit(&reason);
 }
 
 int cli_dls_ls(struct nats_conn *conn, const struct options *o)
@@ -152,8 +159,16 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 	struct dls_run t;
 	if (!dls_search_check(conn, o)) return EXIT_USAGE;
 	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
-	if (code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_LIST, dls_body(&t), "dead_letters", dls_print_row))
-		code = dls_exit_code(&t);
+
+	static const struct column columns[] = { { "ID", -10, 0 }, { "TIME", -20, 0 }, { "CAUSE", -11, 0 },
+		{ "GROUP", -16, 0 }, { "SEQ", 10, COLUMN_OPTIONAL }, { "DELIVERIES", 10, COLUMN_OPTIONAL },
+		{ "STATE", -6, 0 }, { "REASON", 0, COLUMN_PROSE } };
+	table_init(&t.table, columns, COUNT_OF(columns));
+	const bool has_failed =
+		code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_LIST, dls_body(&t), "dead_letters", dls_print_row);
+	table_finish(&t.table);
+
+	if (has_failed) code = dls_exit_code(&t);
 	if (code == EXIT_DONE) code = cli_warn_partial(o, t.station.lack);
 	if (code == EXIT_DONE && t.printed_count == 0 && !o->json)
 		output_line("%s has no %sdead letters", t.station.label, dls_has_filter(o) ? "such " : "");
@@ -163,6 +178,17 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 
 /* ---- show ---- */
 
+/* A terminal gets the lines of a traceback as lines. */
+static void dls_show_field(const char *label, struct slice text)
+{
+	for (; text.n; label = "") {
+		const ptrdiff_t end = terminal_width() ? slice_find(text, '\n') : -1;
+		const struct slice line = end < 0 ? text : slice_first(text, (size_t)end);
+		output_field(11, label, "%.*s", SLICE_FMT(line));
+		text = slice_from(text, size_min(line.n + 1, text.n));
+	}
+}
+
 static void dls_show_text(const struct dls_run *t, json_t *row, const struct wire_op *m)
 {
 	static const char *const texts[] = { "cause", "reason", "group", "time", "resent", "stored", "subject" };
@@ -170,14 +196,14 @@ static void dls_show_text(const struct dls_run *t, json_t *row, const struct wir
 	struct slice key, value;
 	output_line("dead letter %s of %s", t->o->args[1], t->station.label);
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		if (*json_get_text(row, texts[i])) output_line("  %-11s %s", texts[i], json_get_text(row, texts[i]));
+		if (*json_get_text(row, texts[i])) dls_show_field(texts[i], json_get_slice(row, texts[i]));
 	for (size_t i = 0; i < COUNT_OF(numbers); i++)
-		output_line("  %-11s %lld", numbers[i], json_get_number(row, numbers[i]));
+		output_field(11, numbers[i], "%lld", json_get_number(row, numbers[i]));
 	for (size_t at = 0; header_next(m->header, &at, &key, &value);)
-		output_line("  header      %.*s: %.*s", SLICE_FMT(key), SLICE_FMT(value));
+		output_field(11, "header", "%.*s: %.*s", SLICE_FMT(key), SLICE_FMT(value));
 	struct buf payload = { 0 };
 	buf_append_clean(&payload, m->payload);
-	output_line("  payload     %zu bytes", m->payload.n);
+	output_field(11, "payload", "%s", size_shown((long long)m->payload.n).text);
 	(void)puts(buf_str(&payload));
 	buf_deinit(&payload);
 }
@@ -247,36 +273,72 @@ void dls_job_print(struct buf *to, json_t *job)
 	if (!json_field_is(job, "state", "done")) buf_printf(to, " (%s)", json_get_text(job, "state"));
 }
 
-static void dls_info_print(struct dls_run *t, json_t *info)
+static void dls_info_show(json_t *info, const char *title)
 {
 	struct buf text = { 0 };
 	const char *cause;
 	json_t *count;
+	output_line("dead letters of %s: %s", title, json_get_flag(info, "enabled") ? "on" : "off");
+	output_field(12, "count", "%lld, %s", json_get_number(info, "count"),
+		size_shown(json_get_number(info, "bytes")).text);
+	json_object_foreach(json_object_get(info, "causes"), cause, count)
+	{
+		if (json_integer_value(count)) output_line("    %s: %lld", cause, (long long)json_integer_value(count));
+	}
+
+	if (json_get_number(info, "max_age"))
+		value_print_duration(&text, (uint64_t)json_get_number(info, "max_age"));
+	else
+		buf_append_str(&text, "ever");
+	output_field(12, "kept for", "%s, at most %lld and %s", buf_str(&text), json_get_number(info, "max_count"),
+		limit_shown(json_get_number(info, "max_bytes")).text);
+	if (json_get_flag(info, "holds")) output_field(12, "when full", "failed messages are held in their group");
+	output_field(12, "discarded", "%lld by these limits", json_get_number(info, "discarded"));
+	buf_clear(&text);
+	dls_job_print(&text, json_object_get(info, "job"));
+	if (json_object_get(info, "job")) output_field(12, "last job", "%s", buf_str(&text));
+	buf_deinit(&text);
+}
+
+static void dls_info_print(struct dls_run *t, json_t *info)
+{
+	struct buf title = { 0 };
 	if (t->o->json) {
 		(void)json_object_del(info, "stream");
 		dls_print_json(t, info, info);
 		return;
 	}
-	station_found_print(&text, &t->station, json_get_text(info, "stream"));
-	output_line("dead letters of %s: %s", buf_str(&text),
-		json_is_true(json_object_get(info, "enabled")) ? "on" : "off");
-	output_line("  count        %lld, %lld bytes", json_get_number(info, "count"), json_get_number(info, "bytes"));
-	json_object_foreach(json_object_get(info, "causes"), cause, count)
-	{
-		if (json_integer_value(count)) output_line("    %s: %lld", cause, (long long)json_integer_value(count));
+
+	station_found_print(&title, &t->station, json_get_text(info, "stream"));
+	dls_info_show(info, buf_str(&title));
+	buf_deinit(&title);
+}
+
+/* On a terminal, several partitions are the rows of a table. */
+static void dls_info_add_row(struct dls_run *t, json_t *info)
+{
+	json_t *causes = json_object_get(info, "causes");
+	struct buf text = { 0 };
+	table_add_text(&t->table, json_get_text(info, "stream"));
+	table_add_text(&t->table, json_get_flag(info, "enabled") ? "on" : "off");
+	table_add_number(&t->table, json_get_number(info, "count"));
+	table_add_size(&t->table, json_get_number(info, "bytes"));
+	table_add_number(&t->table, json_get_number(info, "discarded"));
+	table_add_text(&t->table,
+		json_get_number(info, "max_age") ? duration_shown(json_get_number(info, "max_age")).text : "ever");
+	table_add_format(&t->table, "%lld, %s", json_get_number(info, "max_count"),
+		limit_shown(json_get_number(info, "max_bytes")).text);
+	table_add_text(&t->table, json_get_flag(info, "holds") ? "hold" : "discard");
+
+	for (void *at = json_object_iter(causes); at; at = json_object_iter_next(causes, at)) {
+		const long long count = json_integer_value(json_object_iter_value(at));
+		if (count) buf_printf(&text, "%s%lld %s", text.n ? ", " : "", count, json_object_iter_key(at));
 	}
-	buf_clear(&text);
-	if (json_get_number(info, "max_age"))
-		value_print_duration(&text, (uint64_t)json_get_number(info, "max_age"));
-	else
-		buf_append_str(&text, "ever");
-	output_line("  kept for     %s, at most %lld and %lld bytes", buf_str(&text),
-		json_get_number(info, "max_count"), json_get_number(info, "max_bytes"));
-	if (json_get_flag(info, "holds")) output_line("  when full    failed messages are held in their group");
-	output_line("  discarded    %lld by these limits", json_get_number(info, "discarded"));
-	buf_clear(&text);
-	dls_job_print(&text, json_object_get(info, "job"));
-	if (json_object_get(info, "job")) output_line("  last job     %s", buf_str(&text));
+	if (json_get_field(info, "job")) {
+		buf_printf(&text, "%slast job: ", text.n ? "; " : "");
+		dls_job_print(&text, json_object_get(info, "job"));
+	}
+	table_end_row(&t->table, buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -284,8 +346,17 @@ int cli_dls_info(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
 	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
-	if (code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_INFO, dls_body(&t), "partitions", dls_info_print))
-		code = dls_exit_code(&t);
+
+	static const struct column columns[] = { { "PARTITION", -1, 0 }, { "DLQ", -1, 0 }, { "COUNT", 1, 0 },
+		{ "BYTES", 1, 0 }, { "DISCARDED", 1, 0 }, { "KEPT FOR", -1, 0 }, { "AT MOST", -1, COLUMN_OPTIONAL },
+		{ "WHEN FULL", -1, COLUMN_OPTIONAL } };
+	dls_print_fn *print = o->is_terminal && !o->json && t.station.count > 1 ? dls_info_add_row : dls_info_print;
+	table_init(&t.table, columns, COUNT_OF(columns));
+	const bool has_failed =
+		code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_INFO, dls_body(&t), "partitions", print);
+	table_finish(&t.table);
+
+	if (has_failed) code = dls_exit_code(&t);
 	if (code == EXIT_DONE) code = cli_warn_partial(o, t.station.lack);
 	station_found_deinit(&t.station);
 	return code;
@@ -301,7 +372,7 @@ void dls_settings_show(json_t *stream_info)
 	if (!is_on && count == 0) return;
 	const char *which = expired && strcmp(expired, "off") == 0 ? "failed" : "failed and expired";
 	if (is_on)
-		output_line("  dead letters %lld, of %s messages", count, which);
+		output_field(12, "dead letters", "%lld, of %s messages", count, which);
 	else
-		output_line("  dead letters %lld", count);
+		output_field(12, "dead letters", "%lld", count);
 }

@@ -13,7 +13,8 @@ struct dls_run {
 	struct api_failure failure; /* of the last request */
 	const char *outcome;        /* static: what has happened to a dead letter that a command has changed */
 	uint64_t printed_count, duplicate_count, failed_count;
-	int64_t now_ns; /* durations in --since and --until count back from it */
+	struct table table; /* of `ls` and `info` */
+	int64_t now_ns;     /* durations in --since and --until count back from it */
 };
 
 /* dead_letters.c */

@@ -33,11 +33,11 @@ json_t *consumer_group_report(json_t *result) { return report_explain_reset(json
 
 /* ---- text ---- */
 
-/* Appends the age in whole seconds; "-" without a message, "?" if its time is unknown. */
+/* Appends the age; "-" without a message, "?" if its time is unknown. */
 static void report_print_age(struct buf *to, json_t *oldest)
 {
 	if (json_object_get(oldest, "age"))
-		value_print_duration(to, (uint64_t)json_get_number(oldest, "age") / NS_PER_S * NS_PER_S);
+		buf_append_str(to, age_shown(json_get_number(oldest, "age")).text);
 	else
 		buf_append_str(to, json_is_null(oldest) ? "-" : "?");
 }
@@ -68,25 +68,43 @@ static const char *row_state(json_t *row)
 	return json_get_field(row, "state") ? json_get_text(row, "state") : "unknown";
 }
 
-static void report_print_heading(const char *first)
-{
-	output_line("%s %10s %9s %11s %11s %8s %11s %10s  %s", first, "LAG", "UNACKED", "DELIVERIES", "REDELIVERED",
-		"MEMBERS", "OLDEST SEQ", "AGE", "STATE");
-}
+static const struct column report_columns[] = { { "LAG", 10, 0 }, { "UNACKED", 9, 0 },
+	{ "DELIVERIES", 11, COLUMN_OPTIONAL }, { "REDELIVERED", 11, COLUMN_OPTIONAL }, { "MEMBERS", 8, 0 },
+	{ "OLDEST SEQ", 11, COLUMN_OPTIONAL }, { "AGE", 10, 0 }, { "STATE", 0, COLUMN_SPACED } };
 
-/* Appends the columns of a report or of one of its partitions. */
-static void report_print_columns(struct buf *to, json_t *row)
+/* Adds the cells of a report or of one of its partitions. */
+static void report_add_cells(struct table *table, json_t *row)
 {
 	json_t *oldest = json_object_get(row, "oldest_unacknowledged");
 	struct buf age = { 0 };
 	char seq[24] = "-";
 	if (!json_is_null(oldest)) (void)snprintf(seq, sizeof seq, "%lld", json_get_number(oldest, "seq"));
 	report_print_age(&age, oldest);
-	buf_printf(to, " %10lld %9lld %11lld %11lld %8lld %11s %10s  %s", json_get_number(row, "lag"),
-		json_get_number(row, "unacknowledged"), json_get_number(row, "deliveries"),
-		json_get_number(row, "redelivered"), json_get_number(row, "members"), seq, buf_str(&age),
-		row_state(row));
-	buf_deinit(&age);
+
+	table_add_number(table, json_get_number(row, "lag"));
+	table_add_number(table, json_get_number(row, "unacknowledged"));
+	table_add_number(table, json_get_number(row, "deliveries"));
+	table_add_number(table, json_get_number(row, "redelivered"));
+	table_add_number(table, json_get_number(row, "members"));
+	table_add_text(table, seq);
+	table_add_buf(table, &age);
+	table_add_text(table, row_state(row));
+}
+
+static void report_print_partitions(json_t *rows)
+{
+	struct table table;
+	table_init(&table, &(struct column) { "PARTITION", 9, 0 }, 1);
+	table_add_columns(&table, report_columns, COUNT_OF(report_columns));
+	table.indent = 2;
+
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		table_add_number(&table, json_get_number(row, "partition"));
+		if (!json_get_flag(row, "no_leader")) report_add_cells(&table, row);
+		table_end_row(&table, json_get_flag(row, "no_leader") ? "no leader" : "");
+	}
+	table_finish(&table);
 }
 
 static void report_print_oldest(json_t *report)
@@ -103,8 +121,8 @@ static void report_print_oldest(json_t *report)
 		buf_append_str(&text, " ago");
 	}
 	bool is_delivered = json_is_true(json_object_get(oldest, "delivered"));
-	output_line(
-		"  oldest unacknowledged  %s, %s", buf_str(&text), is_delivered ? "delivered" : "not delivered yet");
+	output_field(22, "oldest unacknowledged", "%s, %s", buf_str(&text),
+		is_delivered ? "delivered" : "not delivered yet");
 	buf_deinit(&text);
 }
 
@@ -118,28 +136,28 @@ static void report_print_settings(json_t *report)
 		value_print_duration(&waits, (uint64_t)json_integer_value(json_array_get(backoff, i)));
 	}
 	if (waits.n == 0) value_print_duration(&waits, (uint64_t)json_get_number(report, "ack_wait"));
-	output_line("  %-22s %s", json_array_size(backoff) ? "backoff" : "ack wait", buf_str(&waits));
+	output_field(22, json_array_size(backoff) ? "backoff" : "ack wait", "%s", buf_str(&waits));
 	if (json_get_number(report, "max_deliveries"))
-		output_line("  max deliveries         %lld", json_get_number(report, "max_deliveries"));
+		output_field(22, "max deliveries", "%lld", json_get_number(report, "max_deliveries"));
 	else
-		output_line("  max deliveries         no limit");
+		output_field(22, "max deliveries", "no limit");
 	json_t *delays = json_object_get(report, "retry_delay");
 	buf_clear(&waits);
 	for (size_t i = 0; i < json_array_size(delays); i++) {
 		if (i) buf_append_byte(&waits, ',');
 		value_print_duration(&waits, (uint64_t)json_integer_value(json_array_get(delays, i)));
 	}
-	if (waits.n) output_line("  retry delay            %s", buf_str(&waits));
+	if (waits.n) output_field(22, "retry delay", "%s", buf_str(&waits));
 	if (json_get_field(report, "ordered_by"))
-		output_line("  ordered by             %s", json_get_text(report, "ordered_by"));
+		output_field(22, "ordered by", "%s", json_get_text(report, "ordered_by"));
 	if (json_get_number(report, "per_key"))
-		output_line("  per key                %lld at once", json_get_number(report, "per_key"));
+		output_field(22, "per key", "%lld at once", json_get_number(report, "per_key"));
 	if (json_get_number(report, "waiting_for_key"))
-		output_line("  waiting for their key  %lld", json_get_number(report, "waiting_for_key"));
-	if (json_get_field(report, "rate")) output_line("  rate                   %s", json_get_text(report, "rate"));
-	if (json_get_field(report, "where")) output_line("  where                  %s", json_get_text(report, "where"));
+		output_field(22, "waiting for their key", "%lld", json_get_number(report, "waiting_for_key"));
+	if (json_get_field(report, "rate")) output_field(22, "rate", "%s", json_get_text(report, "rate"));
+	if (json_get_field(report, "where")) output_field(22, "where", "%s", json_get_text(report, "where"));
 	if (json_get_number(report, "unevaluated"))
-		output_line("  not evaluated          %lld, skipped: not JSON, of a wrong type, or beyond a limit",
+		output_field(22, "not evaluated", "%lld, skipped: not JSON, of a wrong type, or beyond a limit",
 			json_get_number(report, "unevaluated"));
 	buf_deinit(&waits);
 }
@@ -148,36 +166,26 @@ static void report_print(const struct consumer_group *g, json_t *report)
 {
 	json_t *rows = json_object_get(report, "partitions");
 	struct buf text = { 0 };
-	output_line("  state                  %s", row_state(report));
+	output_field(22, "state", "%s", row_state(report));
 	if (json_get_flag(report, "local")) {
-		output_line("  local                  only this region has it, and retention does not wait for it");
-		output_line(
-			"  missed                 %lld, removed before their ack", json_get_number(report, "missed"));
+		output_field(22, "local", "only this region has it, and retention does not wait for it");
+		output_field(22, "missed", "%lld, removed before their ack", json_get_number(report, "missed"));
 	}
-	output_line("  lag                    %lld", json_get_number(report, "lag"));
-	output_line("  unacknowledged         %lld, %lld of them redelivered",
-		json_get_number(report, "unacknowledged"), json_get_number(report, "redelivered"));
-	output_line("  backlog                %lld",
-		json_get_number(report, "lag") + json_get_number(report, "unacknowledged"));
+	output_field(22, "lag", "%lld", json_get_number(report, "lag"));
+	output_field(22, "unacknowledged", "%lld, %lld of them redelivered", json_get_number(report, "unacknowledged"),
+		json_get_number(report, "redelivered"));
+	output_field(22, "backlog", "%lld", json_get_number(report, "lag") + json_get_number(report, "unacknowledged"));
 	jobs_show_counts(json_object_get(report, "jobs"), 22);
 	jobs_show_active(g->conn, g->o, json_get_text(report, "group"), json_object_get(report, "jobs"), 22,
 		json_array_size(rows) > 1);
 	report_print_oldest(report);
-	output_line("  deliveries             %lld", json_get_number(report, "deliveries"));
-	output_line("  dead letters           %lld", json_get_number(report, "dead_letters"));
-	output_line("  members                %lld waiting for messages", json_get_number(report, "members"));
+	output_field(22, "deliveries", "%lld", json_get_number(report, "deliveries"));
+	output_field(22, "dead letters", "%lld", json_get_number(report, "dead_letters"));
+	output_field(22, "members", "%lld waiting for messages", json_get_number(report, "members"));
 	report_print_settings(report);
 	report_print_remark(&text, report);
-	if (text.n) output_line("  remark                 %s", buf_str(&text));
-	if (json_array_size(rows) > 1) report_print_heading("  PARTITION");
-	for (size_t i = 0; json_array_size(rows) > 1 && i < json_array_size(rows); i++) {
-		buf_clear(&text);
-		if (json_get_flag(json_array_get(rows, i), "no_leader"))
-			buf_append_str(&text, "  no leader");
-		else
-			report_print_columns(&text, json_array_get(rows, i));
-		output_line("  %9lld%s", json_get_number(json_array_get(rows, i), "partition"), buf_str(&text));
-	}
+	if (text.n) output_field(22, "remark", "%s", buf_str(&text));
+	if (json_array_size(rows) > 1) report_print_partitions(rows);
 	buf_deinit(&text);
 }
 
@@ -186,8 +194,8 @@ static void report_print(const struct consumer_group *g, json_t *report)
 static void findings_print(json_t *findings)
 {
 	for (size_t i = 0; i < json_array_size(findings); i++) {
-		output_line("  stuck                  %s", json_get_text(json_array_get(findings, i), "summary"));
-		output_line("    to do                %s", json_get_text(json_array_get(findings, i), "remedy"));
+		output_field(22, "stuck", "%s", json_get_text(json_array_get(findings, i), "summary"));
+		output_field(22, "  to do", "%s", json_get_text(json_array_get(findings, i), "remedy"));
 	}
 }
 
@@ -202,7 +210,7 @@ void consumer_group_show(const struct consumer_group *g, json_t *result)
 	} else {
 		output_line("%s", g->label);
 		report_print(g, report);
-		clients_show(g->conn, "  connections            ", clients);
+		clients_show(g->conn, 22, "connections", clients);
 		findings_print(findings);
 	}
 }
@@ -230,20 +238,20 @@ int cli_group_info(struct nats_conn *conn, const struct options *o)
 
 /* ---- ls ---- */
 
-static void report_print_row(json_t *report, bool is_first)
+static void report_add_row(struct table *table, json_t *report)
 {
 	struct buf text = { 0 }, remark = { 0 };
-	buf_printf(&text, "%-20s %-20s", "STATION", "GROUP");
-	if (is_first) report_print_heading(buf_str(&text));
-	buf_clear(&text);
-	buf_printf(&text, "%-20s %-20s", json_get_text(report, "station"), json_get_text(report, "group"));
-	report_print_columns(&text, report);
+	table_add_text(table, json_get_text(report, "station"));
+	table_add_text(table, json_get_text(report, "group"));
+	report_add_cells(table, report);
+
 	report_print_remark(&remark, report);
 	if (slice_eq_str(buf_slice(&remark), row_state(report))) buf_clear(&remark);
 	if (json_get_flag(report, "local"))
 		buf_printf(&text, "  local, %lld missed", json_get_number(report, "missed"));
 	jobs_print_remark(&text, json_object_get(report, "jobs"));
-	output_line("%s%s%s", buf_str(&text), remark.n ? "  " : "", buf_str(&remark));
+	if (remark.n) buf_printf(&text, "  %s", buf_str(&remark));
+	table_end_row(table, buf_str(&text));
 	buf_deinit(&text);
 	buf_deinit(&remark);
 }
@@ -267,13 +275,20 @@ static int group_list(struct nats_conn *conn, const struct options *o, const str
 	json_t *result = station_request(conn, o, REQUEST_GROUP_LIST, body, &f);
 	json_t *reports = json_object_get(result, "groups");
 	int code = f.code ? group_list_fail(o, result, &f) : EXIT_DONE;
+
+	static const struct column columns[] = { { "STATION", -20, 0 }, { "GROUP", -20, 0 } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	table_add_columns(&table, report_columns, COUNT_OF(report_columns));
 	for (size_t i = 0; i < json_array_size(reports); i++) {
 		json_t *report = report_explain_reset(json_array_get(reports, i));
 		if (o->json)
 			(void)output_json(report);
 		else
-			report_print_row(report, i == 0);
+			report_add_row(&table, report);
 	}
+	table_finish(&table);
+
 	if (!station) station_warn_unavailable(o, result);
 	if (code == EXIT_DONE && json_object_get(result, "doubt"))
 		code = cli_fail(o, "stations may be missing here: %s", json_get_text(result, "doubt.reason"));

@@ -8,23 +8,16 @@ enum { JOBS_PAGE_ENTRIES = 250, JOBS_SHOWN = 5 /* of each state, in a report */ 
 
 /* ---- one job ---- */
 
-/* Appends a duration in whole seconds. */
-static void job_print_span(struct buf *to, int64_t span_ns)
-{
-	value_print_duration(to, span_ns > 0 ? (uint64_t)span_ns / NS_PER_S * NS_PER_S : 0);
-}
-
 static void job_print_time(struct buf *to, json_t *job, enum job_state state)
 {
 	const int64_t now_ns = reply_now_ns(job), due_ns = json_get_time_ns(job, "due");
 	if (state == JOB_RUNNING) {
-		buf_printf(to, "since %.19sZ (", json_get_text(job, "last_delivery"));
-		job_print_span(to, now_ns - json_get_time_ns(job, "last_delivery"));
-		buf_append_byte(to, ')');
+		buf_printf(to, "since %.19sZ (%s)", json_get_text(job, "last_delivery"),
+			age_shown(now_ns - json_get_time_ns(job, "last_delivery")).text);
+	} else if (due_ns > now_ns) {
+		buf_printf(to, "due %.19sZ (in %s)", json_get_text(job, "due"), age_shown(due_ns - now_ns).text);
 	} else if (due_ns) {
-		buf_printf(to, "due %.19sZ (%s", json_get_text(job, "due"), due_ns > now_ns ? "in " : "");
-		job_print_span(to, due_ns > now_ns ? due_ns - now_ns : now_ns - due_ns);
-		buf_append_str(to, due_ns > now_ns ? ")" : " ago)");
+		buf_printf(to, "due %.19sZ (%s ago)", json_get_text(job, "due"), age_shown(now_ns - due_ns).text);
 	} else if (json_get_field(job, "dead_letter")) {
 		buf_printf(to, "since %.19sZ", json_get_text(job, "dead_letter.time"));
 	} else if (json_get_field(job, "stored")) {
@@ -56,8 +49,9 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 	if (json_get_field(job, "dead_letter"))
 		buf_printf(to, "dead letter %lld (%s)", json_get_number(job, "dead_letter.id"),
 			json_get_text(job, "dead_letter.cause"));
-	if (json_get_field(job, "last_error"))
-		buf_printf(to, "%slast error: %s", to->n > start ? "; " : "", json_get_text(job, "last_error"));
+	if (!json_get_field(job, "last_error")) return;
+	buf_printf(to, "%slast error: ", to->n > start ? "; " : "");
+	error_print_shown(to, json_get_text(job, "last_error"));
 }
 
 static void job_print_id(struct buf *to, json_t *job, bool has_partitions)
@@ -66,18 +60,21 @@ static void job_print_id(struct buf *to, json_t *job, bool has_partitions)
 	buf_printf(to, "%lld", json_get_number(job, "seq"));
 }
 
-static void job_print_row(json_t *job, bool has_partitions)
+static void job_add_row(struct table *table, json_t *job, bool has_partitions)
 {
 	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
 	struct buf id = { 0 }, when = { 0 }, details = { 0 };
 	job_print_id(&id, job, has_partitions);
 	job_print_time(&when, job, state);
 	job_print_details(&details, job, state);
-	output_line("%-10s %-9s %-20s %8lld  %-*s%s", buf_str(&id), json_get_text(job, "state"),
-		json_get_field(job, "group") ? json_get_text(job, "group") : "-", json_get_number(job, "deliveries"),
-		details.n ? 42 : 0, buf_str(&when), buf_str(&details));
-	buf_deinit(&id);
-	buf_deinit(&when);
+
+	table_add_buf(table, &id);
+	table_add_text(table, json_get_text(job, "state"));
+	table_add_optional(table, json_get_text(job, "group"));
+	table_add_number(table, json_get_number(job, "deliveries"));
+	table_add_buf(table, &when);
+	if (details.n) table_add_buf(table, &details);
+	table_end_row(table, "");
 	buf_deinit(&details);
 }
 
@@ -93,6 +90,14 @@ static json_t *jobs_body(const struct options *o, const char *state, const char 
 
 /* ---- in reports ---- */
 
+/* A state is indented below the field "jobs". */
+static struct value_text job_state_label(enum job_state state)
+{
+	struct value_text label;
+	(void)snprintf(label.text, sizeof label.text, "  %s", job_state_name(state));
+	return label;
+}
+
 static void job_show_line(json_t *job, enum job_state state, int width, bool has_partitions, bool has_group)
 {
 	struct buf text = { 0 }, details = { 0 };
@@ -102,8 +107,8 @@ static void job_show_line(json_t *job, enum job_state state, int width, bool has
 		&text, ", attempt %lld%s, ", json_get_number(job, "deliveries"), state == JOB_RUNNING ? "" : " failed");
 	job_print_time(&text, job, state);
 	job_print_details(&details, job, state);
-	output_line("    %-*s %s%s%s", width - 2, job_state_name(state), buf_str(&text), details.n ? ": " : "",
-		buf_str(&details));
+	output_field(
+		width, job_state_label(state).text, "%s%s%s", buf_str(&text), details.n ? ": " : "", buf_str(&details));
 	buf_deinit(&text);
 	buf_deinit(&details);
 }
@@ -124,7 +129,7 @@ void jobs_show_counts(json_t *counts, int width)
 	job_counts_print(&text, counts);
 	const bool is_whole = json_object_size(counts) == JOB_GONE;
 	if (text.n || is_whole)
-		output_line("  %-*s %s%s", width, "jobs", text.n ? buf_str(&text) : "none",
+		output_field(width, "jobs", "%s%s", text.n ? buf_str(&text) : "none",
 			is_whole ? "" : "; other states are not known");
 	buf_deinit(&text);
 }
@@ -143,8 +148,7 @@ void jobs_show_active(struct nats_conn *conn, const struct options *o, const cha
 		for (size_t i = 0; i < json_array_size(jobs); i++)
 			job_show_line(json_array_get(jobs, i), state, width, has_partitions, !group);
 		if (!f.code && more > 0)
-			output_line("    %-*s %lld more: `thebes job ls` lists all", width - 2, job_state_name(state),
-				more);
+			output_field(width, job_state_label(state).text, "%lld more: `thebes job ls` lists all", more);
 		json_decref(page);
 	}
 }
@@ -159,6 +163,12 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 	json_t *page = NULL, *lack = json_object();
 	struct api_failure f;
 	uint64_t count = 0;
+
+	static const struct column columns[] = { { "ID", -10, 0 }, { "STATE", -9, 0 }, { "GROUP", -20, 0 },
+		{ "ATTEMPTS", 8, 0 }, { "TIME", -40, COLUMN_SPACED },
+		{ "WORKER, ERROR", 0, COLUMN_PROSE | COLUMN_SPACED } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
 	do {
 		json_t *body = jobs_body(o, state, group, u64_min(most - count, JOBS_PAGE_ENTRIES));
 		if (page) (void)json_object_set(body, "cursor", json_object_get(page, "next"));
@@ -169,15 +179,14 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 		for (size_t i = 0; i < json_array_size(jobs); i++, count++) {
 			json_t *job = json_array_get(jobs, i);
 			json_field_set(job, "station", json_string(station->name));
-			if (count == 0 && !o->json)
-				output_line("%-10s %-9s %-20s %8s  %-42s%s", "ID", "STATE", "GROUP", "ATTEMPTS", "TIME",
-					"WORKER, ERROR");
 			if (o->json)
 				(void)output_json(job);
 			else
-				job_print_row(job, station->count > 1);
+				job_add_row(&table, job, station->count > 1);
 		}
 	} while (!f.code && count < most && *json_get_text(page, "next"));
+	table_finish(&table);
+
 	const int code = f.code ? cli_fail(o, "%s", f.text) : cli_warn_partial(o, lack);
 	if (code == EXIT_DONE && count == 0 && !o->json)
 		output_line("%s has no %s%sjobs%s%s", station->label, state ? state : "", state ? " " : "",

@@ -50,7 +50,8 @@ struct schedule_run {
 	struct nats_conn *conn;  /* borrowed */
 	const struct options *o; /* borrowed */
 	struct station_found station;
-	uint64_t count; /* that were printed or cancelled */
+	uint64_t count;     /* that were printed or cancelled */
+	struct table table; /* of `ls` */
 };
 typedef int schedule_each_fn(struct schedule_run *t, struct station_ref id, json_t *entry);
 
@@ -184,20 +185,25 @@ int cli_schedule_add(struct nats_conn *conn, const struct options *o)
 static int schedule_print_row(struct schedule_run *t, struct station_ref id, json_t *entry)
 {
 	struct buf name = { 0 }, due = { 0 }, pattern = { 0 };
-	if (t->count++ == 0 && !t->o->json)
-		output_line("%-10s %-20s %8s %-24s %s", "ID", "DUE", "BYTES", "SUBJECT", "SCHEDULE");
+	t->count++;
 	schedule_id_print(&name, t, id, entry);
 	if (*json_get_text(entry, "due")) buf_printf(&due, "%.19sZ", json_get_text(entry, "due"));
 	buf_append_str(&pattern, json_get_text(entry, "schedule"));
 	if (*json_get_text(entry, "time_zone")) buf_printf(&pattern, " in %s", json_get_text(entry, "time_zone"));
 	if (*json_get_text(entry, "target")) buf_printf(&pattern, " to %s", json_get_text(entry, "target"));
 	if (*json_get_text(entry, "problem")) buf_printf(&pattern, "; REFUSED: %s", json_get_text(entry, "problem"));
-	if (t->o->json)
+
+	if (t->o->json) {
 		schedule_print_json(t, id, entry);
-	else
-		output_line("%-10s %-20s %8lld %-24s %s", buf_str(&name), due.n ? buf_str(&due) : "-",
-			json_get_number(entry, "bytes"), json_get_text(entry, "subject"),
-			pattern.n ? buf_str(&pattern) : "once");
+	} else {
+		table_add_buf(&t->table, &name);
+		table_add_optional(&t->table, buf_str(&due));
+		table_add_size(&t->table, json_get_number(entry, "bytes"));
+		table_add_text(&t->table, json_get_text(entry, "subject"));
+		table_add_text(&t->table, pattern.n ? buf_str(&pattern) : "once");
+		table_end_row(&t->table, "");
+	}
+
 	buf_deinit(&name);
 	buf_deinit(&due);
 	buf_deinit(&pattern);
@@ -206,9 +212,14 @@ static int schedule_print_row(struct schedule_run *t, struct station_ref id, jso
 
 int cli_schedule_ls(struct nats_conn *conn, const struct options *o)
 {
+	static const struct column columns[] = { { "ID", -10, 0 }, { "DUE", -20, 0 }, { "BYTES", 8, 0 },
+		{ "SUBJECT", -24, 0 }, { "SCHEDULE", 0, COLUMN_PROSE } };
 	struct schedule_run t = { .conn = conn, .o = o };
+	table_init(&t.table, columns, COUNT_OF(columns));
 	int code = station_find(&t.station, conn, o, STATION_FIND_TO_READ) ? schedules_each(&t, schedule_print_row)
 									   : EXIT_FAILED;
+	table_finish(&t.table);
+
 	if (code == EXIT_DONE && t.count == 0 && !o->json)
 		output_line("%s has no delayed messages or schedules", t.station.label);
 	station_found_deinit(&t.station);

@@ -22,7 +22,7 @@ static void trace_print_link(const char *label, json_t *link)
 		buf_printf(&text, "message %lld of ", json_get_number(link, "seq"));
 		trace_place_print(&text, link);
 	}
-	output_line("  %-12s %s (%s)", label, buf_str(&text), json_get_text(link, "via"));
+	output_field(12, label, "%s (%s)", buf_str(&text), json_get_text(link, "via"));
 	buf_deinit(&text);
 }
 
@@ -67,7 +67,7 @@ static void trace_print_group(json_t *group)
 	if (json_get_field(group, "flow"))
 		buf_printf(&text, "; the flow writes to %s", json_get_text(group, "flow.to"));
 	if (json_get_field(group, "flow.else")) buf_printf(&text, ", else %s", json_get_text(group, "flow.else"));
-	output_line("  %-12s %s: %s", json_get_flag(group, "temporary") ? "consumer" : "group",
+	output_field(12, json_get_flag(group, "temporary") ? "consumer" : "group", "%s: %s",
 		json_get_text(group, "group"), buf_str(&text));
 	buf_deinit(&text);
 }
@@ -79,9 +79,9 @@ static void trace_print_origin(json_t *message)
 	trace_client_print(&text, producer);
 	if (json_get_field(message, "came_from")) trace_print_link("came from", json_object_get(message, "came_from"));
 	if (producer)
-		output_line("  producer     %s", buf_str(&text));
+		output_field(12, "producer", "%s", buf_str(&text));
 	else if (!json_get_field(message, "came_from") && !json_get_field(message, "from_connectors"))
-		output_line("  producer     not recorded%s",
+		output_field(12, "producer", "not recorded%s",
 			json_get_flag(message, "lineage") ? ""
 							  : ": `thebes station set` with --lineage records later ones");
 	buf_deinit(&text);
@@ -96,7 +96,7 @@ static void trace_print_unsearched(json_t *rest)
 	else
 		buf_printf(&text, " from message %lld on (%s): raise --search", json_get_number(rest, "from"),
 			json_get_text(rest, "via"));
-	output_line("  not searched %s", buf_str(&text));
+	output_field(12, "not searched", "%s", buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -109,26 +109,26 @@ static void trace_print_message(json_t *message)
 	trace_place_print(&text, message);
 	output_line("message %lld of %s", json_get_number(message, "seq"), buf_str(&text));
 	if (json_get_field(message, "error"))
-		output_line("  unknown      %s", json_get_text(message, "error.description"));
-	if (json_field_is(message, "state", "removed")) output_line("  removed      it is no longer stored");
+		output_field(12, "unknown", "%s", json_get_text(message, "error.description"));
+	if (json_field_is(message, "state", "removed")) output_field(12, "removed", "it is no longer stored");
 	if (json_get_field(message, "time")) {
-		output_line("  stored       %s, %lld bytes on %s%s", json_get_text(message, "time"),
-			json_get_number(message, "payload_bytes"), json_get_text(message, "subject"),
+		output_field(12, "stored", "%s, %s on %s%s", json_get_text(message, "time"),
+			size_shown(json_get_number(message, "payload_bytes")).text, json_get_text(message, "subject"),
 			json_field_is(message, "state", "dead_letter") ? "; kept only as a dead letter" : "");
 		if (json_get_field(message, "due"))
-			output_line("  delayed      until %s", json_get_text(message, "due"));
+			output_field(12, "delayed", "until %s", json_get_text(message, "due"));
 		trace_print_origin(message);
 	}
 	for (size_t i = 0; i < json_array_size(connectors); i++)
-		output_line("  %-12s connector %s", i ? "or from" : "came from",
+		output_field(12, i ? "or from" : "came from", "connector %s",
 			json_string_value(json_array_get(connectors, i)));
 	if (json_get_field(message, "trace_id"))
-		output_line("  trace id     %s%s", json_get_text(message, "trace_id"),
+		output_field(12, "trace id", "%s%s", json_get_text(message, "trace_id"),
 			json_get_flag(message, "sampled") ? "" : " (not sampled)");
 	if (json_get_field(message, "dead_letter")) {
 		buf_clear(&text);
 		trace_dead_letter_print(&text, json_object_get(message, "dead_letter"));
-		output_line("  rejected     %s", buf_str(&text));
+		output_field(12, "rejected", "%s", buf_str(&text));
 	}
 	for (size_t i = 0; i < json_array_size(groups); i++) trace_print_group(json_array_get(groups, i));
 	if (json_get_number(message, "more_groups"))

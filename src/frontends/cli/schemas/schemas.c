@@ -192,8 +192,10 @@ static void show_versions(json_t *reply)
 	json_t *versions = json_object_get(reply, "versions");
 	for (size_t i = 0; i < json_array_size(versions); i++) {
 		json_t *v = json_array_get(versions, i);
-		output_line("  version %-4lld %.19sZ, %lld bytes%s", json_get_number(v, "version"),
-			json_get_text(v, "created"), json_get_number(v, "bytes"),
+		char label[32];
+		(void)snprintf(label, sizeof label, "version %lld", json_get_number(v, "version"));
+		output_field(12, label, "%.19sZ, %s%s", json_get_text(v, "created"),
+			size_shown(json_get_number(v, "bytes")).text,
 			json_get_number(v, "version") == json_get_number(reply, "active_version") ? ", active" : "");
 	}
 }
@@ -202,7 +204,7 @@ static void show_streams(json_t *reply)
 {
 	json_t *streams = json_object_get(reply, "streams");
 	long long hidden = json_get_number(reply, "stream_count") - (long long)json_array_size(streams);
-	if (json_array_size(streams) == 0) output_line("  attached to  no station");
+	if (json_array_size(streams) == 0) output_field(12, "attached to", "no station");
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *stream = json_array_get(streams, i);
 		struct buf text = { 0 };
@@ -213,10 +215,10 @@ static void show_streams(json_t *reply)
 		if (json_get_number(stream, "version") != json_get_number(reply, "active_version"))
 			buf_printf(&text, ", still at version %lld: repeat thebes schema activate",
 				json_get_number(stream, "version"));
-		output_line("  %-12s %s", i ? "" : "attached to", buf_str(&text));
+		output_field(12, i ? "" : "attached to", "%s", buf_str(&text));
 		buf_deinit(&text);
 	}
-	if (hidden > 0) output_line("  %-12s and %lld more", "", hidden);
+	if (hidden > 0) output_field(12, "", "and %lld more", hidden);
 }
 
 /* Line by line, because other control characters than tabs are escaped. */
@@ -236,7 +238,7 @@ static void show_content(struct slice text)
 static void show_schema(json_t *reply)
 {
 	output_line("schema %s", json_get_text(reply, "name"));
-	output_line("  type         %s", json_get_text(reply, "schema_type"));
+	output_field(12, "type", "%s", json_get_text(reply, "schema_type"));
 	show_versions(reply);
 	show_streams(reply);
 	(void)putchar('\n');
@@ -261,7 +263,7 @@ void schema_show_attachment(json_t *info)
 {
 	json_t *schema = json_object_get(info, "attached_schema");
 	if (!schema) return;
-	output_line("  schema       %s version %lld (%s), mode %s", json_get_text(schema, "name"),
+	output_field(12, "schema", "%s version %lld (%s), mode %s", json_get_text(schema, "name"),
 		json_get_number(schema, "version"),
 		json_object_get(schema, "type") ? json_get_text(schema, "type") : "missing",
 		json_get_text(schema, "mode"));

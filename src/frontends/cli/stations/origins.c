@@ -30,16 +30,14 @@ static void origin_print_state(struct buf *line, json_t *source)
 
 static void origin_show(const char *label, json_t *source)
 {
-	struct buf line = { 0 }, clean = { 0 };
+	struct buf line = { 0 };
 	buf_append_str(&line, json_get_text(source, "name"));
 	if (*json_get_text(source, "external.api")) buf_printf(&line, " at %s", json_get_text(source, "external.api"));
 	if (*json_get_text(source, "filter_subject"))
 		buf_printf(&line, " (%s)", json_get_text(source, "filter_subject"));
 	origin_print_state(&line, source);
-	buf_append_clean(&clean, buf_slice(&line));
-	(void)printf("  %-12s %s\n", label, buf_str(&clean));
+	output_field(12, label, "%s", buf_str(&line));
 	buf_deinit(&line);
-	buf_deinit(&clean);
 }
 
 void origins_show(json_t *info)

@@ -23,11 +23,11 @@ static void retention_print(struct buf *to, json_t *config, uint64_t partition_c
 	long long age_ns = json_get_number(config, "max_age");
 	const char *each = partition_count > 1 ? " of each partition" : "";
 	if (msgs > 0 && bytes > 0)
-		buf_printf(to, "the newest %lld messages%s, up to %lld bytes,", msgs, each, bytes);
+		buf_printf(to, "the newest %lld messages%s, up to %s,", msgs, each, limit_shown(bytes).text);
 	else if (msgs > 0)
 		buf_printf(to, "the newest %lld messages%s", msgs, each);
 	else if (bytes > 0)
-		buf_printf(to, "the newest %lld bytes of messages%s", bytes, each);
+		buf_printf(to, "the newest %s of messages%s", limit_shown(bytes).text, each);
 	else
 		buf_append_str(to, "messages");
 	if (json_field_is(config, "retention", "interest"))

@@ -3,8 +3,9 @@
 #include "dead_letters/dead_letters.h"
 #include "flow_warnings.h"
 #include "schemas/schemas.h"
+#include "stations/partitions.h"
 
-#include <unistd.h>
+#include <stdlib.h>
 
 #include "thebes/base/command_words.h"
 #include "thebes/job_report.h"
@@ -50,39 +51,45 @@ static void column_print_list(struct buf *to, json_t *items, const char *key /* 
 	if (json_array_size(items) == 0) buf_append_byte(to, '-');
 }
 
-static void row_print_wide(struct buf *row, json_t *info)
+static void row_add_wide_cells(struct table *table, json_t *info)
 {
-	struct buf names = { 0 };
+	struct buf text = { 0 };
 	if (json_object_get(info, "groups")) {
-		column_print_list(&names, json_object_get(info, "groups"), "group");
-		buf_printf(row, " %10lld  %-24s ", json_get_number(info, "lag"), buf_str(&names));
+		table_add_number(table, json_get_number(info, "lag"));
+		column_print_list(&text, json_object_get(info, "groups"), "group");
+		table_add_buf(table, &text);
 	} else {
-		buf_printf(row, " %10s  %-24s ", "?", "?");
+		table_add_text(table, "?");
+		table_add_text(table, "?");
 	}
-	column_print_list(row, json_get_field(info, "config.subjects"), NULL);
-	buf_deinit(&names);
+
+	column_print_list(&text, json_get_field(info, "config.subjects"), NULL);
+	table_add_buf(table, &text);
 }
 
-static void print_row(json_t *info, bool is_wide)
+static void station_add_row(struct table *table, json_t *info, bool is_wide)
 {
-	struct buf name = { 0 }, row = { 0 };
+	struct buf name = { 0 }, remark = { 0 };
 	unsigned partition;
 	station_name_external(&name, slice_of_str(json_get_text(info, "config.name")), &partition);
-	buf_printf(&row, "%-32s %9u %12lld %14lld %9lld", buf_str(&name), partition,
-		json_get_number(info, "state.messages"), json_get_number(info, "state.bytes"),
-		json_get_number(info, "state.consumer_count"));
-	if (is_wide) row_print_wide(&row, info);
+	table_add_buf(table, &name);
+	table_add_number(table, partition);
+	table_add_number(table, json_get_number(info, "state.messages"));
+	table_add_size(table, json_get_number(info, "state.bytes"));
+	table_add_number(table, json_get_number(info, "state.consumer_count"));
+	if (is_wide) row_add_wide_cells(table, info);
+
 	if (is_wide)
-		jobs_print_remark(&row, json_object_get(info, "jobs"));
+		jobs_print_remark(&remark, json_object_get(info, "jobs"));
 	else if (json_get_number(info, "jobs.delayed"))
-		buf_printf(&row, "  %lld delayed", json_get_number(info, "jobs.delayed"));
+		buf_printf(&remark, "%lld delayed", json_get_number(info, "jobs.delayed"));
 	/* A stream in memory has them unasked, and scripts rely on its five columns. */
 	bool is_unasked = json_field_is(info, "config.storage", "memory") && !info_asks_for_early_acks(info);
-	if (info_has_early_acks(info) && (is_wide || !is_unasked)) buf_append_str(&row, "  early acks");
-	if (json_get_flag(info, "no_leader")) buf_append_str(&row, "  no leader");
-	output_line("%s%s", buf_str(&row), json_object_get(info, "doubt") ? "  damaged, read-only" : "");
-	buf_deinit(&name);
-	buf_deinit(&row);
+	if (info_has_early_acks(info) && (is_wide || !is_unasked)) buf_append_str(&remark, "  early acks");
+	if (json_get_flag(info, "no_leader")) buf_append_str(&remark, "  no leader");
+	if (json_object_get(info, "doubt")) buf_append_str(&remark, "  damaged, read-only");
+	table_end_row(table, buf_str(&remark));
+	buf_deinit(&remark);
 }
 
 /* Returns the last page of the list, with the streams of all pages as its "partitions"; NULL after a failure. */
@@ -106,22 +113,48 @@ static json_t *stations_list(struct nats_conn *conn, const struct options *o, bo
 	return NULL;
 }
 
+static int stream_compare(const void *a, const void *b)
+{
+	return strverscmp(
+		json_get_text(*(json_t *const *)a, "config.name"), json_get_text(*(json_t *const *)b, "config.name"));
+}
+
+/* Puts partition 2 before partition 10. */
+static void streams_sort(json_t *streams)
+{
+	const size_t count = json_array_size(streams);
+	json_t **sorted = mem_alloc((count + 1) * sizeof(json_t *));
+	for (size_t i = 0; i < count; i++) sorted[i] = json_incref(json_array_get(streams, i));
+	qsort(sorted, count, sizeof(json_t *), stream_compare);
+	for (size_t i = 0; i < count; i++) (void)json_array_set_new(streams, i, sorted[i]);
+	mem_free(sorted);
+}
+
 int cli_station_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure f;
-	bool is_wide = o->wide || isatty(STDOUT_FILENO); /* scripts rely on five columns */
+	bool is_wide = o->wide || o->is_terminal; /* scripts rely on five columns */
 	json_t *list = stations_list(conn, o, o->json || is_wide, &f), *streams = json_object_get(list, "partitions");
 	if (!list) return cli_fail(o, "%s", f.text);
-	if (!o->json && json_array_size(streams))
-		output_line("%-32s %9s %12s %14s %9s%s", "STATION", "PARTITION", "MESSAGES", "BYTES", "GROUPS",
-			is_wide ? "        LAG  GROUP NAMES              SUBJECTS" : "");
+	if (o->is_terminal && !o->json) streams_sort(streams);
+
+	static const struct column columns[] = { { "STATION", -32, 0 }, { "PARTITION", 9, 0 }, { "MESSAGES", 12, 0 },
+		{ "BYTES", 14, 0 }, { "GROUPS", 9, 0 } };
+	const unsigned optional = o->wide ? 0 : COLUMN_OPTIONAL;
+	const struct column wide_columns[] = { { "LAG", 10, 0 }, { "GROUP NAMES", -24, COLUMN_SPACED | optional },
+		{ "SUBJECTS", 0, optional } };
+	struct table table;
+	table_init(&table, columns, COUNT_OF(columns));
+	if (is_wide) table_add_columns(&table, wide_columns, COUNT_OF(wide_columns));
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *info = json_array_get(streams, i);
 		if (o->json)
 			print_stream_json(info);
 		else
-			print_row(info, is_wide);
+			station_add_row(&table, info, is_wide);
 	}
+	table_finish(&table);
+
 	int code = json_get_flag(list, "partial") ? EXIT_PARTIAL : EXIT_DONE;
 	if (json_get_field(list, "doubt.reason"))
 		code = cli_fail(o, "stations may be missing here: %s", json_get_text(list, "doubt.reason"));
@@ -135,32 +168,49 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 
 /* ---- info, purge, rm ---- */
 
-/* Prints one line for each limit. */
-static void show_limits(json_t *config)
+/* Prints one line for each limit. `each` ends those that apply to a partition. */
+static void show_limits(json_t *config, const char *each)
 {
-	static const struct {
-		const char *key, *words;
-	} limits[] = { { "max_msgs", "messages" }, { "max_bytes", "bytes" },
-		{ "max_msgs_per_subject", "messages per subject" }, { "max_msg_size", "bytes per message" } };
-	struct buf text = { 0 };
-	for (size_t i = 0; i < COUNT_OF(limits); i++)
-		if (json_get_number(config, limits[i].key) > 0)
-			(void)printf(
-				"  at most      %lld %s\n", json_get_number(config, limits[i].key), limits[i].words);
-	if (json_get_number(config, "max_age") > 0) {
-		duration_print(&text, json_get_number(config, "max_age"));
-		(void)printf("  kept for     %s\n", buf_str(&text));
+	const long long msgs = json_get_number(config, "max_msgs"), bytes = json_get_number(config, "max_bytes");
+	const long long subject_msgs = json_get_number(config, "max_msgs_per_subject");
+	const long long msg_bytes = json_get_number(config, "max_msg_size"),
+			age_ns = json_get_number(config, "max_age");
+
+	if (msgs > 0) output_field(12, "at most", "%lld messages%s", msgs, each);
+	if (bytes > 0) output_field(12, "at most", "%s%s", limit_shown(bytes).text, each);
+	if (subject_msgs > 0) output_field(12, "at most", "%lld messages per subject", subject_msgs);
+	if (msg_bytes > 0) output_field(12, "at most", "%s per message", limit_shown(msg_bytes).text);
+	if (age_ns > 0) output_field(12, "kept for", "%s", duration_shown(age_ns).text);
+	if (config_keeps_for_ever(config)) output_field(12, "kept", "for ever");
+}
+
+/* Appends a value of the metadata, which has durations such as 720h0m0s, and sizes in bytes. */
+static void metadata_print_shown(struct buf *to, enum setting_type type, const char *written)
+{
+	const bool has_durations = type == SETTING_DURATION || type == SETTING_DURATIONS;
+	struct slice list = slice_of_str(written), item;
+	uint64_t number;
+	if (type == SETTING_SIZE && slice_to_u64(list, &number) == OK && number <= INT64_MAX) {
+		buf_append_str(to, limit_shown((long long)number).text);
+	} else if (has_durations && terminal_width()) {
+		for (const char *comma = ""; value_next_item(&list, &item); comma = ",") {
+			buf_append_str(to, comma);
+			if (value_parse_duration(item, &number))
+				value_print_duration(to, number);
+			else
+				buf_append_slice(to, item);
+		}
+	} else {
+		buf_append_str(to, written);
 	}
-	if (config_keeps_for_ever(config)) (void)printf("  kept         for ever\n");
-	buf_deinit(&text);
 }
 
 static void show_acks(json_t *info)
 {
 	if (info_has_early_acks(info))
-		output_line("  acks         early: a crash can lose the last acknowledged messages");
+		output_field(12, "acks", "early: a crash can lose the last acknowledged messages");
 	else if (info_asks_for_early_acks(info))
-		output_line("  acks         synced: the server does not allow the requested mode");
+		output_field(12, "acks", "synced: the server does not allow the requested mode");
 }
 
 static void show_tier(json_t *config)
@@ -168,29 +218,34 @@ static void show_tier(json_t *config)
 	const char *tier = config_metadata(config, "thebes.tier");
 	const char *local_age = config_metadata(config, "thebes.tier.local_max_age");
 	const char *local_bytes = config_metadata(config, "thebes.tier.local_max_bytes");
-	if (tier && (local_age || !local_bytes))
-		output_line("  moved        to tier %s after %s", tier, local_age ? local_age : "1h");
-	if (tier && local_bytes) output_line("  moved        to tier %s beyond %s bytes", tier, local_bytes);
+	struct buf age = { 0 }, bytes = { 0 };
+	metadata_print_shown(&age, SETTING_DURATION, local_age ? local_age : "1h");
+	if (local_bytes) metadata_print_shown(&bytes, SETTING_SIZE, local_bytes);
+
+	if (tier && (local_age || !local_bytes)) output_field(12, "moved", "to tier %s after %s", tier, buf_str(&age));
+	if (tier && local_bytes) output_field(12, "moved", "to tier %s beyond %s", tier, buf_str(&bytes));
+	buf_deinit(&age);
+	buf_deinit(&bytes);
 }
 
-/* Prints nothing for a setting that is off. A key of the metadata is shown as it was written. */
+/* Prints nothing for a setting that is off. */
 static void show_setting(const struct setting *row, json_t *value, json_t *config)
 {
 	const char *written = row->metadata ? config_metadata(config, row->metadata) : json_string_value(value);
 	json_int_t number = json_integer_value(value);
 	struct buf text = { 0 };
 	if (row->type == SETTING_FLAG) {
-		if (json_is_true(value)) output_line("  %-12s %s", row->info.label, row->info.text);
+		if (json_is_true(value)) output_field(12, row->info.label, "%s", row->info.text);
 		return;
 	}
 	if (!written && number <= 0) return;
 	if (written || row->metadata)
-		buf_append_str(&text, written ? written : row->fallback);
+		metadata_print_shown(&text, row->type, written ? written : row->fallback);
 	else if (row->type == SETTING_DURATION)
-		duration_print(&text, number);
+		buf_append_str(&text, duration_shown(number).text);
 	else
 		buf_append_u64(&text, (uint64_t)number);
-	output_line("  %-12s %s%s%s", row->info.label, row->info.text, *row->info.text ? " " : "", buf_str(&text));
+	output_field(12, row->info.label, "%s%s%s", row->info.text, *row->info.text ? " " : "", buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -204,11 +259,11 @@ static void show_settings(json_t *config, bool of_retention)
 		if (row->info.label) show_setting(row, value, config);
 		if (strcmp(row->key, "tier") == 0) show_tier(config);
 		if (strcmp(row->key, "compression") == 0 && json_field_is(settings, row->key, "s2"))
-			output_line("  compression  s2");
+			output_field(12, "compression", "s2");
 		if (strcmp(row->key, "batches") == 0)
-			output_line("  batches      %s", json_field_is(settings, row->key, "all")
-								 ? "atomic and fast"
-								 : json_string_value(value));
+			output_field(12, "batches", "%s",
+				json_field_is(settings, row->key, "all") ? "atomic and fast"
+									 : json_string_value(value));
 	}
 	json_decref(settings);
 }
@@ -223,8 +278,8 @@ static void show_stages(json_t *stages)
 		long long stopped = json_get_number(stage, "duplicate") + json_get_number(stage, "rejected") +
 				    json_get_number(stage, "dead_letter");
 		if (stopped)
-			output_line(
-				"  not stored   %lld by the stage %s, as counted by the present leader", stopped, name);
+			output_field(12, "not stored", "%lld by the stage %s, as counted by the present leader",
+				stopped, name);
 	}
 }
 
@@ -242,58 +297,98 @@ static void show_groups(json_t *groups, json_t *group_jobs)
 	}
 }
 
+static void show_subjects(json_t *config, const char *first)
+{
+	json_t *subjects = json_object_get(config, "subjects");
+	struct buf text = { 0 };
+	buf_append_str(&text, first);
+	for (size_t i = 0; i < json_array_size(subjects); i++)
+		buf_printf(&text, "%s%.*s", text.n ? ", " : "", SLICE_FMT(json_slice(json_array_get(subjects, i))));
+	output_field(12, "subjects", "%s", buf_str(&text));
+	buf_deinit(&text);
+}
+
+static void show_messages(json_t *state)
+{
+	struct buf text = { 0 };
+	const long long count = json_get_number(state, "messages"), last = json_get_number(state, "last_seq");
+	if (count > 0 && json_get_field(state, "first_seq"))
+		buf_printf(&text, ", sequences %lld to %lld", json_get_number(state, "first_seq"), last);
+	else if (last > 0)
+		buf_printf(&text, ", the last had sequence %lld", last);
+	if (state_json_skipped_count(state))
+		buf_printf(
+			&text, ", %llu skipped after a put-back", (unsigned long long)state_json_skipped_count(state));
+	output_field(12, "messages", "%lld%s", count, buf_str(&text));
+	buf_deinit(&text);
+
+	if (terminal_width())
+		output_field(12, "size", "%s", size_shown(json_get_number(state, "bytes")).text);
+	else
+		output_field(12, "bytes", "%lld", json_get_number(state, "bytes"));
+}
+
+/* Prints the settings and the state of a partition, or the sum of all. */
+static void show_report(json_t *info, bool is_sum)
+{
+	json_t *state = json_object_get(info, "state"), *config = json_object_get(info, "config");
+	const char *retention = json_get_text(config, "retention");
+	output_field(12, "storage", "%s", json_get_text(config, "storage"));
+	output_field(12, "replicas", "%lld", json_get_number(config, "num_replicas"));
+	show_acks(info);
+	if (*retention && strcmp(retention, "limits") != 0)
+		output_field(12, "kept until", "%s",
+			strcmp(retention, "interest") == 0 ? "every group has acknowledged it" : "it is acknowledged");
+	show_settings(config, true);
+	origins_show(info);
+	show_limits(config, is_sum ? " per partition" : "");
+	show_settings(config, false);
+	schema_show_attachment(info);
+
+	show_stages(json_object_get(info, "stages"));
+	show_messages(state);
+	output_field(12, "groups", "%lld", json_get_number(state, "consumer_count"));
+	show_groups(json_object_get(info, "groups"), json_object_get(info, "group_jobs"));
+	if (json_get_field(info, "tier")) tier_state_show("tier", json_get_field(info, "tier"));
+	dls_settings_show(info);
+	if (json_get_field(info, "doubt")) output_field(12, "damaged", "%s", json_get_text(info, "doubt.reason"));
+	jobs_show_counts(json_object_get(info, "jobs"), 12);
+}
+
 static void show_info(const struct options *o, json_t *info)
 {
-	json_t *state = json_object_get(info, "state"), *config = json_object_get(info, "config"), *subject;
-	json_t *doubt = json_object_get(info, "doubt");
-	const char *retention = json_string_value(json_object_get(config, "retention"));
+	const char *stream = json_get_text(info, "config.name");
 	struct buf name = { 0 };
 	unsigned partition;
-	size_t i;
 	if (o->json) {
 		print_stream_json(info);
 		return;
 	}
-	station_name_external(&name, slice_of_str(json_string_value(json_object_get(config, "name"))), &partition);
-	(void)printf("station %s", buf_str(&name));
-	if (partition) (void)printf(", partition %u", partition);
-	(void)printf("\n  stream       %s\n", json_string_value(json_object_get(config, "name")));
+
+	station_name_external(&name, slice_of_str(stream), &partition);
+	if (partition) buf_printf(&name, ", partition %u", partition);
+	output_line("station %s", buf_str(&name));
+	output_field(12, "stream", "%s", stream);
+	buf_deinit(&name);
+
 	if (json_get_flag(info, "no_leader")) {
-		output_line("  no leader    its messages and groups are not known");
-		buf_deinit(&name);
+		output_field(12, "no leader", "its messages and groups are not known");
 		return;
 	}
-	(void)printf("  subjects     ");
-	json_array_foreach(json_object_get(config, "subjects"), i, subject)(void)
-		printf("%s%s", i ? ", " : "", json_string_value(subject));
-	(void)printf("\n  storage      %s\n  replicas     %lld\n",
-		json_string_value(json_object_get(config, "storage")), json_get_number(config, "num_replicas"));
-	show_acks(info);
-	if (retention && strcmp(retention, "limits") != 0)
-		(void)printf("  kept until   %s\n",
-			strcmp(retention, "interest") == 0 ? "every group has acknowledged it" : "it is acknowledged");
-	show_settings(config, true);
-	origins_show(info);
-	show_limits(config);
-	show_settings(config, false);
-	schema_show_attachment(info);
-	show_stages(json_object_get(info, "stages"));
-	(void)printf("  messages     %lld", json_get_number(state, "messages"));
-	if (json_get_number(state, "messages") > 0)
-		(void)printf(", sequences %lld to %lld", json_get_number(state, "first_seq"),
-			json_get_number(state, "last_seq"));
-	else if (json_get_number(state, "last_seq") > 0)
-		(void)printf(", the last had sequence %lld", json_get_number(state, "last_seq"));
-	if (state_json_skipped_count(state))
-		(void)printf(", %llu skipped after a put-back", (unsigned long long)state_json_skipped_count(state));
-	(void)printf("\n  bytes        %lld\n  groups       %lld\n", json_get_number(state, "bytes"),
-		json_get_number(state, "consumer_count"));
-	show_groups(json_object_get(info, "groups"), json_object_get(info, "group_jobs"));
-	if (json_get_field(info, "tier")) tier_state_show("tier", json_get_field(info, "tier"));
-	dls_settings_show(info);
-	if (doubt) (void)printf("  damaged      %s\n", json_string_value(json_object_get(doubt, "reason")));
-	jobs_show_counts(json_object_get(info, "jobs"), 12);
-	buf_deinit(&name);
+	show_subjects(json_object_get(info, "config"), "");
+	show_report(info, false);
+}
+
+static void show_sum(const struct station_found *f, json_t *sum)
+{
+	struct buf own = { 0 };
+	if (!json_get_field(sum, "config.mirror"))
+		buf_printf(&own, "%s.> to %s.>", f->streams[0], f->streams[f->count - 1]);
+	output_line("%s, %u partitions", f->label, f->count);
+	if (own.n) show_subjects(json_object_get(sum, "config"), buf_str(&own));
+	for (unsigned i = 0; i < f->count && !own.n; i++) origins_show(json_array_get(f->infos, i));
+	show_report(sum, true);
+	buf_deinit(&own);
 }
 
 static int show_purged(const struct options *o, const struct station_found *f, const char *stream, json_t *answer)
@@ -328,13 +423,13 @@ static json_t *infos_count_jobs(json_t *infos)
 	return counts;
 }
 
-static void show_jobs(struct nats_conn *conn, const struct options *o, const struct station_found *f)
+static void show_jobs(struct nats_conn *conn, const struct options *o, const struct station_found *f, bool has_sum)
 {
 	json_t *counts = infos_count_jobs(f->infos);
 	struct buf text = { 0 };
 	job_counts_print(&text, counts);
-	if (text.n && f->count > 1) output_line("%s, all partitions", f->label);
-	if (text.n && f->count > 1) jobs_show_counts(counts, 12);
+	if (text.n && f->count > 1 && !has_sum) output_line("%s, all partitions", f->label);
+	if (text.n && f->count > 1 && !has_sum) jobs_show_counts(counts, 12);
 	jobs_show_active(conn, o, NULL, counts, 12, f->count > 1);
 	buf_deinit(&text);
 	json_decref(counts);
@@ -353,13 +448,19 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 	json_t *producers = json_incref(json_object_get(result, "clients"));
 	bool good = station_found_init(&f, o, result, &failure);
 	if (f.count && producers) json_field_set(json_array_get(f.infos, 0), "producers", json_incref(producers));
-	for (unsigned i = 0; i < f.count; i++) {
+
+	json_t *sum = o->is_terminal && !o->json && f.count > 1 ? partitions_sum(f.infos) : NULL;
+	if (sum) show_sum(&f, sum);
+	for (unsigned i = 0; i < f.count && !sum; i++) {
 		partial_copy(json_array_get(f.infos, i), f.lack);
 		show_info(o, json_array_get(f.infos, i));
 	}
-	if (good && !o->json) show_jobs(conn, o, &f);
-	if (good && !o->json) clients_show(conn, "  producers    ", producers);
+	if (good && !o->json) show_jobs(conn, o, &f, sum != NULL);
+	if (good && !o->json) clients_show(conn, 12, "producers", producers);
+	if (sum) partitions_show(f.infos);
+	json_decref(sum);
 	json_decref(producers);
+
 	const int code = good ? cli_warn_partial(o, f.lack) : EXIT_FAILED;
 	station_found_deinit(&f);
 	return code;

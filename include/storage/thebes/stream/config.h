@@ -66,6 +66,7 @@ struct stream_tier {                               /* thebes/stream/tier.h */
 	int64_t local_max_age_ns, local_max_bytes; /* 0: no such limit; both 0: an hour */
 };
 
+#define PROTECT_KEY "thebes.protect"         /* in the metadata */
 #define NEEDS_GROUP_KEY "thebes.needs_group" /* in the metadata */
 #define ACKS_KEY "thebes.acks"               /* in the metadata (thebes/station_acks.h) */
 enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
@@ -83,6 +84,7 @@ struct stream_stages {
 	int64_t dedup_content_ns;       /* window in which a payload is stored only once; 0: off */
 	int64_t default_max_deliveries; /* of new groups; 0: none */
 	struct retry_delays default_retry_delay;
+	int is_protected;      /* boolean: deletion protection */
 	int needs_group;       /* boolean: thebes/consumer_queue.h */
 	int has_priorities;    /* boolean: thebes/priorities.h */
 	int has_lineage;       /* boolean: each message is stored with its producer */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_queue — what `thebes station add --queue` stands for (docs/use/queues.md). Part of the module stations. */
+/* station_queue — what `thebes station add --queue` and `thebes queue add` stand for (docs/use/queues.md). Part of the
+ * module stations. */
 #ifndef THEBES_STATION_QUEUE_H
 #define THEBES_STATION_QUEUE_H
 
@@ -9,6 +10,19 @@
 
 /* Replaces the member "queue" of s->given by the settings that are not given. Returns false with s->problem set. */
 must_check bool settings_expand_queue(struct settings *s);
+
+/* Returns the defaults that `thebes queue add` has beyond those of --queue, and that a store of this format level
+ * can hold: settings of the station and of its group. STATION.QUEUE_DEFAULTS adds the replicas. */
+json_t *queue_defaults_new(unsigned format_level);
+/* Returns the bodies of STATION.CREATE ("station") and GROUP.CREATE ("group") for a queue. `defaults` are the
+ * "settings" of STATION.QUEUE_DEFAULTS. Returns NULL with s->problem set. */
+json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *defaults);
+/* Returns sentences about the safe defaults that a queue lacks, unless `given` names them. `report` is the "queue" of
+ * STATION.QUEUE_INFO, and `defaults` the answer to STATION.QUEUE_DEFAULTS. */
+json_t *queue_warnings_new(json_t *report, json_t *given, json_t *defaults);
+unsigned queue_replicas_of_nodes(size_t node_count);
+/* Returns false for a setting that would make a queue another kind of station, or that misses its workers. */
+bool setting_is_for_queues(const struct setting *row);
 
 /* Both take the information about a partition, which may be NULL. */
 bool stream_is_queue(json_t *info);

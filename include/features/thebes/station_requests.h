@@ -29,6 +29,13 @@ struct station_call {
 struct station_job *station_job_new(enum station_request request, json_t *body);
 /* Sets the replicas of a new station whose request has no number. Without this call it gets one. */
 void station_job_set_default_replicas(struct station_job *job, unsigned replicas);
+struct station_cluster {
+	unsigned node_count;     /* members, whether they are up or down */
+	unsigned queue_replicas; /* that they and the account's limits allow */
+	unsigned format_level;   /* 0: not known */
+};
+/* Without this call, STATION.QUEUE_DEFAULTS requests CLUSTER.INFO. */
+void station_job_set_cluster(struct station_job *job, struct station_cluster cluster);
 struct account;
 struct conf;
 struct stations;

@@ -334,6 +334,8 @@ void station_job_set_default_replicas(struct station_job *job, unsigned replicas
 		json_field_set(job->result, "default_replicas", json_integer(replicas));
 }
 
+void station_job_set_cluster(struct station_job *job, struct station_cluster cluster) { job->cluster = cluster; }
+
 void station_job_free(struct station_job *job)
 {
 	if (!job) return;

@@ -40,6 +40,7 @@ struct station_job {
 	struct job_part *parts;    /* owned */
 	unsigned part_count;
 	unsigned default_replicas;
+	struct station_cluster cluster;
 	unsigned repeated_partition; /* the last one whose lookup was repeated */
 	bool is_station;             /* else one stream that a NATS client created */
 	bool only_grows;             /* STATION.GROW: the subjects of the request go to the last partition */
@@ -155,6 +156,8 @@ bool consumer_has_jobs_of_station(json_t *info); /* a temporary consumer only re
 /* ---- station_report.c ---- */
 
 job_step parts_list_groups; /* sets `consumers` of the parts */
+job_step streams_list_all, permitted_streams_find;
+#define STREAMS_LIST_STEPS streams_list_all, permitted_streams_find /* make a part of each stream that the user may see */
 
 /* ---- station_copies.c ---- */
 

@@ -177,7 +177,7 @@ static void permitted_stream_find(struct station_job *job, unsigned item)
 	if (name) job_call(job, item, NULL, permitted_stream_read, "STREAM.INFO.%s", name);
 }
 
-static void permitted_streams_find(struct station_job *job)
+void permitted_streams_find(struct station_job *job)
 {
 	job_each(job, 0, json_array_size(job->items), permitted_stream_find);
 }
@@ -209,7 +209,7 @@ static void part_list_groups(struct station_job *job, unsigned part)
 }
 void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
 
-static void streams_list_all(struct station_job *job)
+void streams_list_all(struct station_job *job)
 {
 	job_call_pages(job, true, "streams", streams_listed, "STREAM.LIST");
 }
@@ -218,7 +218,7 @@ static void group_list_choose(struct station_job *job)
 {
 	static job_step *const of_one[] = { STATION_FIND_STEPS(to_read), parts_list_groups, group_reports_begin,
 		group_reports_end, NULL };
-	static job_step *const of_all[] = { streams_list_all, permitted_streams_find, parts_list_groups,
+	static job_step *const of_all[] = { STREAMS_LIST_STEPS, parts_list_groups,
 		group_reports_begin, group_reports_end, NULL };
 	job->steps = json_get_field(job->request, "station") ? of_one : of_all;
 }

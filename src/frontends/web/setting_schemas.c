@@ -4,6 +4,7 @@
 
 #include "thebes/js_reply.h"
 #include "thebes/setting_table.h"
+#include "thebes/station_queue.h"
 
 enum body_kind { BODY_OF_CREATION, BODY_OF_CHANGE, BODY_OF_ANSWER };
 enum { QUANTITY_BYTES_MAX = 64 };
@@ -67,6 +68,23 @@ static void schema_add_table(json_t *schemas, const char *name, const struct set
 	}
 }
 
+/* A queue has other defaults than the rows, and the description of its schema names them. */
+static void schema_add_queue(json_t *schemas, const char *name, enum body_kind kind)
+{
+	json_t *properties = json_object_get(json_object_get(schemas, name), "properties");
+	const struct setting *const tables[] = { station_settings, group_settings };
+	for (size_t i = 0; i < COUNT_OF(tables); i++) {
+		schema_add_table(schemas, name, tables[i], kind);
+		for (const struct setting *row = tables[i]; row->key; row++) {
+			json_t *property = json_object_get(properties, row->key);
+			if (!setting_is_for_queues(row))
+				(void)json_object_del(properties, row->key);
+			else if (kind == BODY_OF_CREATION)
+				json_field_set(property, "description", setting_description(row, BODY_OF_CHANGE));
+		}
+	}
+}
+
 void schemas_add_settings(json_t *schemas)
 {
 	schema_add_table(schemas, "NewStation", station_settings, BODY_OF_CREATION);
@@ -75,4 +93,6 @@ void schemas_add_settings(json_t *schemas)
 	schema_add_table(schemas, "NewGroup", group_settings, BODY_OF_CREATION);
 	schema_add_table(schemas, "GroupChange", group_settings, BODY_OF_CHANGE);
 	schema_add_table(schemas, "Group", group_settings, BODY_OF_ANSWER);
+	schema_add_queue(schemas, "NewQueue", BODY_OF_CREATION);
+	schema_add_queue(schemas, "QueueSettings", BODY_OF_ANSWER);
 }

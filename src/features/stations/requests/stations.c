@@ -4,9 +4,11 @@
 #include <stdlib.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/catalogue.h"
 #include "thebes/conf.h"
 #include "thebes/local.h"
 #include "thebes/requests/stations.h"
+#include "thebes/station_queue.h"
 #include "thebes/station_requests.h"
 
 #define CALL_DEFAULT_NS SECONDS(5)
@@ -138,6 +140,17 @@ unsigned stations_default_replicas(struct stations *t, const struct account *acc
 	return t && stations_limits(t, account)->refused_replicas >> replicas & 1 ? 1 : replicas;
 }
 
+static struct station_cluster cluster_of_request(const struct api_request *r)
+{
+	struct stations *t = r->api->stations;
+	const struct catalogue_members *members = t->catalogue ? catalogue_members(t->catalogue) : NULL;
+	struct station_cluster c = { .format_level = log_identity(r->api->upgrade->log)->format_level };
+	for (unsigned i = 0; members && i < members->count; i++) c.node_count += !members->at[i].is_removed;
+	c.queue_replicas = queue_replicas_of_nodes(c.node_count);
+	if (stations_limits(t, r->session->account)->refused_replicas >> c.queue_replicas & 1) c.queue_replicas = 1;
+	return c;
+}
+
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -170,6 +183,7 @@ void api_station_request(struct api_request *r)
 	run->job = station_job_new(request_of_row(r->row), body ? body : json_object());
 	station_job_set_default_replicas(
 		run->job, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
+	if (request_of_row(r->row) == REQUEST_QUEUE_DEFAULTS) station_job_set_cluster(run->job, cluster_of_request(r));
 	r->extension = &run->extension;
 	list_push_back(&r->home->station_runs, &run->link);
 	local_open(&run->client, r->api->stations->locals, r->session);

@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster, the account and the format level. Every way
+ * to create a queue asks for them here. They are for what is new, so an existing queue keeps its settings. */
+#include "job.h"
+#include "settings.h"
+
+#include "thebes/station_queue.h"
+
+enum { QUEUE_REPLICAS = 3, QUEUE_AUTO_RENEW_MINUTES = 30 };
+
+/* ---- the settings ---- */
+
+json_t *queue_defaults_new(unsigned format_level)
+{
+	json_t *defaults = json_pack(
+		"{s:b,s:I}", "protect", true, "auto_renew", (json_int_t)SECONDS(QUEUE_AUTO_RENEW_MINUTES * 60));
+	const char *key;
+	json_t *value;
+	void *next;
+	json_object_foreach_safe(defaults, next, key, value)
+	{
+		if (!setting_find(key) || setting_find(key)->format_level > format_level) (void)json_object_del(defaults, key);
+	}
+	return defaults;
+}
+
+/* Two replicas stop when either node does, so two nodes get one. */
+unsigned queue_replicas_of_nodes(size_t node_count) { return node_count >= QUEUE_REPLICAS ? QUEUE_REPLICAS : 1; }
+
+bool setting_is_for_queues(const struct setting *row)
+{
+	static const char *const others[] = { "retention", "by_name", "counters", "mirror", "sources", "origin_",
+		"default_" };
+	for (size_t i = 0; i < COUNT_OF(others); i++)
+		if (slice_has_prefix(slice_of_str(row->key), slice_of_str(others[i]))) return false;
+	return !slice_eq_str(SLICE("retention"), row->needs);
+}
+
+json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *defaults)
+{
+	json_field_set(s->given, "queue", json_true());
+	(void)json_object_update_missing(s->given, defaults);
+	json_t *station = station_settings_to_create(s, name), *changes = station ? group_settings_changes(s) : NULL;
+	if (changes)
+		return json_pack("{s:o,s:{s:s,s:s,s:o}}", "station", station, "group", "station", name, "group",
+			QUEUE_GROUP, "changes", changes);
+	json_decref(station);
+	return NULL;
+}
+
+/* ---- the cluster ---- */
+
+static void cluster_read(struct station_job *job, unsigned item, json_t *answer)
+{
+	(void)item;
+	job->cluster.node_count = (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
+	job->cluster.queue_replicas = queue_replicas_of_nodes(job->cluster.node_count);
+	job->cluster.format_level = (unsigned)json_get_number(answer, "format.level");
+}
+
+/* The command line runs the job itself with a node of an earlier version, or for a user who lacks its subject. */
+static void cluster_find(struct station_job *job)
+{
+	if (!job->cluster.format_level) job_call(job, 0, NULL, cluster_read, "THEBES.CLUSTER.INFO");
+}
+
+static void defaults_choose(struct station_job *job)
+{
+	const unsigned replicas = (unsigned)u64_max(job->cluster.queue_replicas, job->default_replicas);
+	json_t *defaults = queue_defaults_new(job->cluster.format_level);
+	json_field_set(defaults, "replicas", json_integer(replicas));
+	json_field_set(job->result, "settings", defaults);
+	json_field_set(job->result, "nodes", json_integer(job->cluster.node_count));
+	json_field_set(job->result, "format_level", json_integer(job->cluster.format_level));
+}
+
+/* ---- what exists ---- */
+
+static const char *queue_requested(const struct station_job *job) { return json_get_text(job->request, "station"); }
+
+static void defaults_drop(struct station_job *job, const struct setting *table)
+{
+	for (const struct setting *row = table; row->key; row++)
+		(void)json_object_del(json_object_get(job->result, "settings"), row->key);
+}
+
+/* A queue without any group is one whose creation was interrupted. */
+static void workers_found(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!reply_is_error(answer, JS_CONSUMER_NOT_FOUND))
+		defaults_drop(job, group_settings);
+	else if (queue_has_group(job->parts[part].info))
+		job_fail(job, JS_QUEUE_OTHER_GROUP, "%s", queue_requested(job));
+}
+
+/* A user may be allowed to create a station without seeing it. It then counts as new. */
+static void queue_found(struct station_job *job, unsigned item, json_t *answer)
+{
+	(void)item;
+	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || reply_is_error(answer, JS_STATION_DENIED)) return;
+	if (!job_check(job, answer, "find")) return;
+	if (!stream_is_queue(answer)) {
+		job_fail(job, JS_QUEUE_IS_STATION, "%s", queue_requested(job));
+		return;
+	}
+
+	job_add_partition(job, 1, answer);
+	defaults_drop(job, station_settings);
+	job_call(job, 0, NULL, workers_found, "CONSUMER.INFO.%s." QUEUE_GROUP, job->parts[0].stream);
+}
+
+static void queue_find(struct station_job *job)
+{
+	struct buf stream = { 0 };
+	if (station_name_problem(slice_of_str(queue_requested(job)))) return;
+	job_partition_name(&stream, job, 1);
+	job_call(job, 0, NULL, queue_found, "STREAM.INFO.%s", buf_str(&stream));
+	buf_deinit(&stream);
+}
+
+job_step *const queue_defaults_steps[] = { cluster_find, defaults_choose, queue_find, NULL };
+
+/* ---- what a queue lacks ---- */
+
+static bool queue_lacks(json_t *report, json_t *given, const char *key)
+{
+	json_t *value = json_object_get(json_object_get(report, "settings"), key);
+	return !json_object_get(given, key) && !json_is_true(value) && json_integer_value(value) == 0;
+}
+
+static json_t *queue_warning_of_settings(json_t *report, json_t *given, json_t *defaults)
+{
+	const bool lacks_protection = queue_lacks(report, given, "protect");
+	const bool lacks_renewal = queue_lacks(report, given, "auto_renew");
+	const unsigned level = (unsigned)json_get_number(defaults, "format_level");
+	const char *name = json_get_text(report, "queue");
+	struct buf text = { 0 };
+	if (!lacks_protection && !lacks_renewal) return NULL;
+
+	buf_printf(&text, "queue %s has no %s%s%s", name, lacks_protection ? "deletion protection" : "",
+		lacks_protection && lacks_renewal ? " and no " : "", lacks_renewal ? "lease renewal" : "");
+	if (level >= setting_find("protect")->format_level)
+		buf_append_str(&text, ": run");
+	else
+		buf_printf(&text,
+			", because the server is not fully upgraded%s. After `thebes cluster finish-upgrade`, run",
+			level ? "" : ", or this user may not request $JS.API.THEBES.STATION.QUEUE_DEFAULTS");
+	buf_printf(&text, " `thebes queue set %s%s", name, lacks_protection ? " --protect" : "");
+	if (lacks_renewal) buf_printf(&text, " --auto-renew %dm", QUEUE_AUTO_RENEW_MINUTES);
+	json_t *warning = json_sprintf("%s`", buf_str(&text));
+	buf_deinit(&text);
+	return warning;
+}
+
+static json_t *queue_warning_of_replicas(json_t *report, json_t *given, json_t *defaults)
+{
+	const long long nodes = json_get_number(defaults, "nodes");
+	const char *name = json_get_text(report, "queue");
+	if (nodes < 2 || json_object_get(given, "replicas") || json_get_number(report, "replicas") > 1) return NULL;
+	return json_sprintf("queue %s has one replica, so it fails with its node. %s `thebes queue set %s --replicas %d`",
+		name,
+		nodes < QUEUE_REPLICAS                              ? "With a third node, run"
+		: json_get_number(defaults, "settings.replicas") == 1 ? "When the account's limits allow three, run"
+								    : "Run",
+		name, QUEUE_REPLICAS);
+}
+
+json_t *queue_warnings_new(json_t *report, json_t *given, json_t *defaults)
+{
+	json_t *warnings = json_array();
+	(void)json_array_append_new(warnings, queue_warning_of_settings(report, given, defaults));
+	(void)json_array_append_new(warnings, queue_warning_of_replicas(report, given, defaults));
+	return warnings;
+}

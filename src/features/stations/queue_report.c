@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STATION.QUEUE_LIST and QUEUE_INFO. The report of a queue adds up its partitions. It counts the jobs of one group:
+ * `workers`, or else the first by name. Further groups run the same jobs again, so they are only named. */
+#include "job.h"
+#include "settings.h"
+
+#include <stdlib.h>
+
+#include "thebes/job_report.h"
+#include "thebes/station_inbox.h"
+#include "thebes/station_queue.h"
+
+/* ---- the groups ---- */
+
+/* A user who may only write gets a report without the numbers of the group. */
+static void workers_read(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!job_tolerate_outage(job, part, answer) && !json_get_field(answer, "error"))
+		job->parts[part].consumers = json_pack("[O]", answer);
+}
+
+static void groups_read(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STATION_DENIED))
+		job_call(job, part, NULL, workers_read, "CONSUMER.INFO.%s." QUEUE_GROUP, job->parts[part].stream);
+	else if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || job_tolerate_outage(job, part, answer))
+		return;
+	else if (job_check(job, answer, "groups"))
+		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+}
+
+static void part_read_groups(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	if (!p->is_unavailable && stream_is_queue(p->info))
+		job_call_pages(job, part, "consumers", groups_read, "CONSUMER.LIST.%s", p->stream);
+}
+
+static void parts_read_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_read_groups); }
+
+static bool consumer_runs_jobs(json_t *info)
+{
+	return consumer_has_jobs_of_station(info) && !json_get_flag(info, "thebes_local") &&
+	       !slice_has_prefix(json_get_slice(info, "name"), SLICE(INBOX_NAME_PREFIX));
+}
+
+/* Returns the name of the consumer whose jobs are counted, borrowed from the parts; NULL if none is known. Adds the names
+ * of all groups to `all`. */
+static const char *queue_choose_group(const struct job_part *parts, size_t count, json_t *all)
+{
+	const char *chosen = NULL;
+	for (const struct job_part *p = parts; p < parts + count; p++) {
+		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
+			json_t *consumer = json_array_get(p->consumers, i);
+			const char *name = json_get_text(consumer, "name");
+			if (!consumer_runs_jobs(consumer)) continue;
+			json_field_set(all, name, json_true());
+			if (!chosen || strcmp(name, chosen) < 0) chosen = name;
+		}
+	}
+	return json_object_get(all, QUEUE_GROUP) ? QUEUE_GROUP : chosen;
+}
+
+static json_t *part_consumer(const struct job_part *p, const char *name /* may be NULL */)
+{
+	for (size_t i = 0; name && i < json_array_size(p->consumers); i++)
+		if (json_field_is(json_array_get(p->consumers, i), "name", name)) return json_array_get(p->consumers, i);
+	return NULL;
+}
+
+static json_t *group_name_new(const char *consumer)
+{
+	struct buf text = { 0 };
+	consumer_group_print_name(&text, slice_of_str(consumer));
+	json_t *name = json_string(buf_str(&text));
+	buf_deinit(&text);
+	return name;
+}
+
+/* ---- one report ---- */
+
+static void queue_report_count(json_t *report, const char *key, long long count)
+{
+	json_field_set(report, key, json_integer(json_get_number(report, key) + count));
+}
+
+/* The dead letters of all groups count, because `thebes dlq ls` lists them all. */
+static void queue_report_add_partition(json_t *report, const struct job_part *p, json_t *consumer /* may be NULL */)
+{
+	json_t *counts = job_counts_of_stream(p->info, p->consumers), *own = job_counts_of_consumer(consumer);
+	for (enum job_state state = JOB_WAITING; consumer && state < JOB_DEAD; state++)
+		if (json_object_set(counts, job_state_name(state), json_object_get(own, job_state_name(state))) != 0)
+			(void)json_object_del(counts, job_state_name(state));
+	job_counts_add(report, "jobs", counts);
+	json_decref(counts);
+	json_decref(own);
+
+	queue_report_count(report, "recurring", json_get_number(p->info, "state.recurring"));
+	queue_report_count(report, "bytes", json_get_number(p->info, "state.bytes"));
+	if (json_get_field(p->info, "doubt")) json_field_set(report, "damaged", json_true());
+	if (!json_get_flag(consumer, "paused")) return;
+	json_field_set(report, "paused", json_true());
+	if (!json_field_is(consumer, "config.pause_until", GROUP_PAUSED_FOR_EVER))
+		(void)json_object_set(report, "paused_until", json_get_field(consumer, "config.pause_until"));
+}
+
+/* Returns the first information that has the settings. That of a partition without a leader may lack them. */
+static json_t *queue_first_info(const struct job_part *parts, size_t count)
+{
+	for (const struct job_part *p = parts; p < parts + count; p++)
+		if (json_get_field(p->info, "config.retention")) return p->info;
+	return NULL;
+}
+
+/* Has "group": null if the queue has no group, and lacks the member if the user may not see the groups. */
+static json_t *queue_report_new(const struct job_part *parts, size_t count)
+{
+	struct buf name = { 0 };
+	json_t *all = json_object(), *others = json_array(), *flag;
+	const char *chosen = queue_choose_group(parts, count, all), *other;
+	station_name_external(&name, slice_of_str(parts[0].stream), NULL);
+	json_t *report = json_pack("{s:s,s:b,s:I,s:I,s:i,s:i,s:o}", "queue", buf_str(&name), "paused", false,
+		"partitions", (json_int_t)count, "replicas",
+		json_get_number(queue_first_info(parts, count), "config.num_replicas"), "recurring", 0, "bytes", 0,
+		"other_groups", others);
+
+	json_object_foreach(all, other, flag)
+	{
+		if (strcmp(other, chosen) != 0) (void)json_array_append_new(others, group_name_new(other));
+	}
+	for (const struct job_part *p = parts; p < parts + count; p++) {
+		if (p->consumers) json_field_set(report, "group", chosen ? group_name_new(chosen) : json_null());
+		if (p->is_unavailable)
+			partial_mark(report, p->stream);
+		else
+			queue_report_add_partition(report, p, part_consumer(p, chosen));
+	}
+	if (!json_object_get(report, "jobs")) json_field_set(report, "jobs", json_object());
+
+	json_decref(all);
+	buf_deinit(&name);
+	return report;
+}
+
+/* ---- all queues ---- */
+
+static size_t part_station_bytes(const struct job_part *p)
+{
+	return stream_partition_number(p->stream) ? (size_t)(strrchr(p->stream, '$') - p->stream) : 0;
+}
+
+/* Orders by station. Plain streams come first. */
+static int part_order(const void *left, const void *right)
+{
+	const struct job_part *a = left, *b = right;
+	const size_t a_n = part_station_bytes(a), b_n = part_station_bytes(b);
+	const int order = memcmp(a->stream, b->stream, size_min(a_n, b_n));
+	return order ? order : (a_n > b_n) - (a_n < b_n);
+}
+
+static void queues_report(struct station_job *job)
+{
+	json_t *reports = json_array();
+	if (job->part_count) qsort(job->parts, job->part_count, sizeof *job->parts, part_order);
+	for (size_t first = 0, end = 0; first < job->part_count; first = end) {
+		const struct job_part *parts = &job->parts[first];
+		while (end < job->part_count && part_order(parts, &job->parts[end]) == 0) end++;
+		if (!part_station_bytes(parts) || !stream_is_queue(queue_first_info(parts, end - first))) continue;
+		json_t *report = queue_report_new(parts, end - first);
+		partial_copy(job->result, report);
+		(void)json_array_append_new(reports, report);
+	}
+	json_field_set(job->result, "queues", reports);
+}
+
+/* A station that is no queue does not make the list partial. One whose settings are unknown does. */
+static void outages_forget(struct station_job *job)
+{
+	if (!json_get_flag(job->result, "partial")) (void)json_object_del(job->result, "unavailable");
+}
+
+job_step *const queue_list_steps[] = { STREAMS_LIST_STEPS, outages_forget, parts_read_groups, queues_report, NULL };
+
+/* ---- one queue ---- */
+
+static void queue_demand(struct station_job *job)
+{
+	if (!job->is_station || !stream_is_queue(queue_first_info(job->parts, job->part_count)))
+		job_fail(job, JS_QUEUE_IS_STATION, "%s", json_get_text(job->result, "station"));
+}
+
+static void workers_choose(struct station_job *job)
+{
+	json_t *all = json_object();
+	const char *chosen = queue_choose_group(job->parts, job->part_count, all);
+	buf_append_str(&job->consumer, chosen ? chosen : QUEUE_GROUP);
+	for (unsigned i = 0; i < job->part_count; i++)
+		job->parts[i].group = json_incref(part_consumer(&job->parts[i], chosen));
+	json_decref(all);
+}
+
+static json_t *queue_settings_of(const struct station_job *job, json_t *group)
+{
+	json_t *all = station_settings_of(json_object_get(queue_first_info(job->parts, job->part_count), "config"), true);
+	json_t *settings = json_object();
+	json_field_set(all, "partitions", json_integer(job->part_count));
+	for (const struct setting *row = station_settings; row->key; row++)
+		if (setting_is_for_queues(row)) (void)json_object_set(settings, row->key, json_object_get(all, row->key));
+	for (const struct setting *row = group_settings; row->key; row++)
+		(void)json_object_set(settings, row->key, json_object_get(group, row->key));
+	json_decref(all);
+	return settings;
+}
+
+static void queue_report(struct station_job *job)
+{
+	json_t *report = queue_report_new(job->parts, job->part_count), *group = json_object_get(job->result, "group");
+	json_t *clients = json_get_field(job->result, "clients.clients");
+	json_field_set(report, "settings", queue_settings_of(job, group));
+	(void)json_object_set(report, "oldest_age", json_get_field(group, "oldest_unacknowledged.age"));
+	if (clients) queue_report_count(report, "workers", 0);
+	for (size_t i = 0; i < json_array_size(clients); i++)
+		queue_report_count(report, "workers", json_get_flag(json_array_get(clients, i), "connected"));
+
+	(void)json_object_del(job->result, "group");
+	(void)json_object_del(job->result, "clients");
+	json_field_set(job->result, "queue", report);
+}
+
+job_step *const queue_info_steps[] = { STATION_FIND_STEPS(to_read), queue_demand, parts_read_groups, workers_choose,
+	group_report_begin, group_report_end, job_add_clients, queue_report, NULL };

@@ -19,7 +19,8 @@ json_t *queue_defaults_new(unsigned format_level)
 	void *next;
 	json_object_foreach_safe(defaults, next, key, value)
 	{
-		if (!setting_find(key) || setting_find(key)->format_level > format_level) (void)json_object_del(defaults, key);
+		if (!setting_find(key) || setting_find(key)->format_level > format_level)
+			(void)json_object_del(defaults, key);
 	}
 	return defaults;
 }
@@ -157,11 +158,11 @@ static json_t *queue_warning_of_replicas(json_t *report, json_t *given, json_t *
 	const long long nodes = json_get_number(defaults, "nodes");
 	const char *name = json_get_text(report, "queue");
 	if (nodes < 2 || json_object_get(given, "replicas") || json_get_number(report, "replicas") > 1) return NULL;
-	return json_sprintf("queue %s has one replica, so it fails with its node. %s `thebes queue set %s --replicas %d`",
-		name,
-		nodes < QUEUE_REPLICAS                              ? "With a third node, run"
+	return json_sprintf(
+		"queue %s has one replica, so it fails with its node. %s `thebes queue set %s --replicas %d`", name,
+		nodes < QUEUE_REPLICAS                                ? "With a third node, run"
 		: json_get_number(defaults, "settings.replicas") == 1 ? "When the account's limits allow three, run"
-								    : "Run",
+								      : "Run",
 		name, QUEUE_REPLICAS);
 }
 

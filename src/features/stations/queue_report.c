@@ -64,7 +64,8 @@ static const char *queue_choose_group(const struct job_part *parts, size_t count
 static json_t *part_consumer(const struct job_part *p, const char *name /* may be NULL */)
 {
 	for (size_t i = 0; name && i < json_array_size(p->consumers); i++)
-		if (json_field_is(json_array_get(p->consumers, i), "name", name)) return json_array_get(p->consumers, i);
+		if (json_field_is(json_array_get(p->consumers, i), "name", name))
+			return json_array_get(p->consumers, i);
 	return NULL;
 }
 
@@ -201,11 +202,13 @@ static void workers_choose(struct station_job *job)
 
 static json_t *queue_settings_of(const struct station_job *job, json_t *group)
 {
-	json_t *all = station_settings_of(json_object_get(queue_first_info(job->parts, job->part_count), "config"), true);
+	json_t *all =
+		station_settings_of(json_object_get(queue_first_info(job->parts, job->part_count), "config"), true);
 	json_t *settings = json_object();
 	json_field_set(all, "partitions", json_integer(job->part_count));
 	for (const struct setting *row = station_settings; row->key; row++)
-		if (setting_is_for_queues(row)) (void)json_object_set(settings, row->key, json_object_get(all, row->key));
+		if (setting_is_for_queues(row))
+			(void)json_object_set(settings, row->key, json_object_get(all, row->key));
 	for (const struct setting *row = group_settings; row->key; row++)
 		(void)json_object_set(settings, row->key, json_object_get(group, row->key));
 	json_decref(all);

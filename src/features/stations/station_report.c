@@ -209,17 +209,14 @@ static void part_list_groups(struct station_job *job, unsigned part)
 }
 void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
 
-void streams_list_all(struct station_job *job)
-{
-	job_call_pages(job, true, "streams", streams_listed, "STREAM.LIST");
-}
+void streams_list_all(struct station_job *job) { job_call_pages(job, true, "streams", streams_listed, "STREAM.LIST"); }
 
 static void group_list_choose(struct station_job *job)
 {
 	static job_step *const of_one[] = { STATION_FIND_STEPS(to_read), parts_list_groups, group_reports_begin,
 		group_reports_end, NULL };
-	static job_step *const of_all[] = { STREAMS_LIST_STEPS, parts_list_groups,
-		group_reports_begin, group_reports_end, NULL };
+	static job_step *const of_all[] = { STREAMS_LIST_STEPS, parts_list_groups, group_reports_begin,
+		group_reports_end, NULL };
 	job->steps = json_get_field(job->request, "station") ? of_one : of_all;
 }
 

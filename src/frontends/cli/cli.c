@@ -176,6 +176,7 @@ static int command_line_run(struct options *o, struct repeats *repeats, int argc
 {
 	if (!command_line_read(o, repeats, argc, argv)) return EXIT_USAGE;
 	bool is_help = o->arg_count > 0 && strcmp(o->args[0], "help") == 0;
+	if (o->arg_count > is_help) o->args[is_help] = cli_noun_resolve(o->args[is_help]);
 	if (is_help || o->help) return help_print(o, stdout, o->args + is_help, o->arg_count - is_help);
 	if (o->arg_count == 0) {
 		(void)help_print(o, stderr, NULL, 0);

@@ -52,12 +52,20 @@ enum {
 	OPTION_COUNT
 };
 
+/* The words of a command that runs for another one (queues/queues.c). */
+enum voice {
+	VOICE_STATION,
+	VOICE_JOB,   /* calls a queue a queue, and also accepts other stations */
+	VOICE_QUEUE, /* accepts only a queue. The caller reports the success of a change of settings */
+};
+
 struct options {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help) CLI_##kind field;
 #include "options.def"
 #undef OPTION
 	const char *args[1024]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
+	enum voice voice;
 	bool is_terminal;         /* standard output is one */
 	bool is_server_named;     /* by --server or the environment */
 	struct json_t *saved;     /* owned: the saved connection, into which options point; NULL: none */
@@ -262,6 +270,7 @@ extern const struct option cli_options[OPTION_COUNT];
 struct option cli_option_of_command(size_t option, unsigned command);
 bool cli_option_is_common(size_t option);
 bool cli_option_is_for(size_t option, unsigned command);
+bool cli_option_is_listed(size_t option, unsigned command); /* by the tables, and not by queue_option_base */
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
 /* Returns the command that the words begin with, also by an alias of its verb; NULL if there is none. */
@@ -271,6 +280,8 @@ const char *cli_command_verb(const struct command *c);  /* its second word, or N
 const char *cli_command_alias(const struct command *c); /* the second name of that word, or NULL */
 unsigned cli_command_word_count(const struct command *c);
 bool cli_command_is_first_of_noun(const struct command *c);
+const char *cli_noun_alias(const struct command *c);          /* the second name of its first word, or NULL */
+const char *cli_noun_resolve(const char *word);               /* "dls" for "dlq"; any other word is returned */
 const char *cli_verb_of_alias(const char *word);              /* "ls" for "list"; NULL if the word is no alias */
 bool cli_word_is_listed(const char *list, struct slice word); /* the list is separated by | */
 struct topic {
@@ -281,6 +292,12 @@ extern const size_t cli_topic_count;
 bool cli_topic_has(const struct topic *topic, const struct command *c);
 /* Descriptions of the kinds of values, for messages. */
 extern const char *const cli_value_descriptions[];
+
+/* ---- queue_options.c ---- */
+
+/* Returns the command from which `command` would inherit the option; `command` itself if there is none. */
+unsigned queue_option_base(size_t option, unsigned command);
+const struct setting *cli_option_setting(size_t option, const struct setting *table); /* NULL: it sets none of them */
 
 /* ---- help.c ---- */
 
@@ -356,6 +373,14 @@ json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct st
 /* Sets *f from the member "error" of a result, or of a part of it. */
 void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f);
 
+/* ---- station_settings.c ---- */
+
+/* Sends STATION.CREATE or GROW, and prints its warnings and errors. Sets o->partitions to their number, and *info (owned)
+ * to the information of the last one. Returns an exit code. */
+int station_provide(struct nats_conn *conn, struct options *o, enum station_request request, json_t *body /* taken */,
+	json_t **info);
+int station_fail_existing(const struct options *o); /* it has other settings */
+
 /* ---- schedules.c ---- */
 
 /* Adds the header for --delay or --at, if one is given. Returns false after an error message. */
@@ -373,6 +398,7 @@ struct station_found {
 	unsigned count;
 	unsigned missing;   /* the first partition that is missing before an existing one; 0: none */
 	bool is_station;    /* else a single stream, created through the JetStream API */
+	const char *noun;   /* of the commands that hints name: "station" or "queue" */
 	char *name;         /* owned: the name of the station or stream on the server */
 	char *label, *word; /* owned: "station orders" or "stream ORDERS"; the name as a word of a shell command */
 };
@@ -390,6 +416,7 @@ must_check bool station_find(
 /* The same from the result (taken) of a STATION.INFO. */
 must_check bool station_found_init(
 	struct station_found *f, const struct options *o, json_t *result, const struct api_failure *failure);
+void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure);
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);

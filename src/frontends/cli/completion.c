@@ -128,9 +128,12 @@ static bool command_begins_verbs(const struct command *c)
 static void spellings_print(
 	struct buf *out, const struct command *c, const char *before, const char *after, const char *separator)
 {
-	const char *alias = cli_command_alias(c);
+	const char *alias = cli_command_alias(c), *noun = cli_noun_alias(c);
 	buf_printf(out, "%s%s%s", before, c->words, after);
 	if (alias) buf_printf(out, "%s%s%.*s %s%s", separator, before, SLICE_FMT(cli_command_noun(c)), alias, after);
+	if (!noun) return;
+	buf_printf(out, "%s%s%s %s%s", separator, before, noun, cli_command_verb(c), after);
+	if (alias) buf_printf(out, "%s%s%s %s%s", separator, before, noun, alias, after);
 }
 
 /* Prints each word that can follow the first word of `noun`; for NULL each first word. */
@@ -142,6 +145,8 @@ static void next_words_print(struct buf *out, const struct command *noun, word_f
 		const char *second = cli_command_verb(c);
 		if (!noun && cli_command_is_first_of_noun(c))
 			print(out, noun, cli_command_noun(c), second ? "several commands" : c->help);
+		if (!noun && cli_command_is_first_of_noun(c) && cli_noun_alias(c))
+			print(out, noun, slice_of_str(cli_noun_alias(c)), "several commands");
 		if (!noun || !second || !slice_eq(cli_command_noun(c), cli_command_noun(noun))) continue;
 
 		const char *alias = cli_command_alias(c);
@@ -227,7 +232,9 @@ static void bash_words(struct buf *out)
 		const struct command *c = &cli_commands[i];
 		struct slice word = cli_command_noun(c);
 		if (!command_begins_verbs(c)) continue;
-		buf_printf(out, "\t%.*s | 'help %.*s') value='", SLICE_FMT(word), SLICE_FMT(word));
+		buf_append_byte(out, '\t');
+		if (cli_noun_alias(c)) buf_printf(out, "%s | 'help %s' | ", cli_noun_alias(c), cli_noun_alias(c));
+		buf_printf(out, "%.*s | 'help %.*s') value='", SLICE_FMT(word), SLICE_FMT(word));
 		next_words_print(out, c, bash_word);
 		buf_append_str(out, "' ;;\n");
 	}
@@ -422,7 +429,9 @@ void complete_print_zsh(struct buf *out)
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (!command_begins_verbs(c)) continue;
-		buf_printf(out, "\t(%.*s) next_words=(", SLICE_FMT(cli_command_noun(c)));
+		const char *alias = cli_noun_alias(c);
+		buf_printf(out, "\t(%.*s%s%s) next_words=(", SLICE_FMT(cli_command_noun(c)), alias ? "|" : "",
+			alias ? alias : "");
 		next_words_print(out, c, zsh_word);
 		buf_append_str(out, " ) ;;\n");
 	}
@@ -469,7 +478,9 @@ static void fish_option(struct buf *out, const struct command *c /* NULL: none y
 static void fish_word(struct buf *out, const struct command *noun, struct slice word, const char *help)
 {
 	struct slice before = noun ? cli_command_noun(noun) : SLICE_NULL;
-	buf_printf(out, "complete -c thebes -n '__thebes_words_are %.*s' -a %.*s", SLICE_FMT(before), SLICE_FMT(word));
+	buf_printf(out, "complete -c thebes -n '__thebes_words_are %.*s", SLICE_FMT(before));
+	if (noun && cli_noun_alias(noun)) buf_printf(out, "; or __thebes_words_are %s", cli_noun_alias(noun));
+	buf_printf(out, "' -a %.*s", SLICE_FMT(word));
 	fish_help(out, help);
 }
 
@@ -486,8 +497,10 @@ static void fish_functions(struct buf *out)
 	buf_append_str(out, "set -g __thebes_with_value");
 	items_print_with_value(out, item_print_names);
 	buf_append_str(out, "\nset -g __thebes_nouns");
-	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++)
+	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++) {
 		if (command_begins_verbs(c)) buf_printf(out, " %.*s", SLICE_FMT(cli_command_noun(c)));
+		if (command_begins_verbs(c) && cli_noun_alias(c)) buf_printf(out, " %s", cli_noun_alias(c));
+	}
 	buf_append_str(out,
 		"\n\n# Prints the words before the cursor, without options and their values.\n"
 		"function __thebes_words\n"

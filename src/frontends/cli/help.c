@@ -139,7 +139,7 @@ static void help_print_all(FILE *to)
 {
 	help_print_title(to);
 	help_print_sections(to, NULL);
-	(void)fputs("\nlist, create, delete and show also work for ls, add, rm and info.\n"
+	(void)fputs("\nlist, create, delete and show also work for ls, add, rm and info, and dlq for dls.\n"
 		    "thebes help COMMAND shows a command's own options and examples.\n\n",
 		to);
 	help_print_common_options(to);
@@ -158,6 +158,7 @@ static void help_print_command(FILE *to, const struct command *c)
 	(void)fprintf(to, "usage: thebes %s%s%s%s\n", c->words, *c->arguments ? " " : "", c->arguments,
 		c->run ? " [OPTIONS]" : "");
 	if (alias) (void)fprintf(to, "alias: thebes %.*s %s\n", SLICE_FMT(cli_command_noun(c)), alias);
+	if (cli_noun_alias(c)) (void)fprintf(to, "alias: thebes %s %s\n", cli_noun_alias(c), cli_command_verb(c));
 	(void)fprintf(to, "\n%s\n", c->help);
 
 	print_options(to, "\nOptions\n", c->id, false);
@@ -170,7 +171,11 @@ static bool begins_with(const struct command *c, const char *noun) { return slic
 
 static void help_print_noun(FILE *to, const char *noun)
 {
-	(void)fprintf(to, "usage: thebes %s VERB [ARGUMENTS] [OPTIONS]\n\n", noun);
+	const struct command *first = cli_commands;
+	while (!begins_with(first, noun)) first++;
+	(void)fprintf(to, "usage: thebes %s VERB [ARGUMENTS] [OPTIONS]\n", noun);
+	if (cli_noun_alias(first)) (void)fprintf(to, "alias: thebes %s VERB\n", cli_noun_alias(first));
+	(void)fputc('\n', to);
 	for (size_t i = 0; i < cli_command_count; i++)
 		if (begins_with(&cli_commands[i], noun)) print_command(to, &cli_commands[i]);
 

@@ -53,6 +53,11 @@ static const struct {
 	const char *alias, *verb;
 } aliases[] = { { "list", "ls" }, { "create", "add" }, { "delete", "rm" }, { "show", "info" } };
 
+/* Second names of first words. */
+static const struct {
+	const char *alias, *noun;
+} noun_aliases[] = { { "dlq", "dls" } };
+
 /* ---- commands ---- */
 
 bool cli_word_is_listed(const char *list, struct slice word)
@@ -109,11 +114,26 @@ const char *cli_command_alias(const struct command *c)
 	return NULL;
 }
 
+const char *cli_noun_alias(const struct command *c)
+{
+	for (size_t i = 0; i < COUNT_OF(noun_aliases); i++)
+		if (slice_eq_str(cli_command_noun(c), noun_aliases[i].noun)) return noun_aliases[i].alias;
+	return NULL;
+}
+
+const char *cli_noun_resolve(const char *word)
+{
+	for (size_t i = 0; i < COUNT_OF(noun_aliases); i++)
+		if (strcmp(word, noun_aliases[i].alias) == 0) return noun_aliases[i].noun;
+	return word;
+}
+
 const struct command *cli_command_find(const char *const *words, unsigned count)
 {
 	ASSERT(count > 0);
-	const struct command *c = command_named(slice_of_str(words[0]), count > 1 ? words[1] : NULL);
-	return c || count == 1 ? c : command_named(slice_of_str(words[0]), cli_verb_of_alias(words[1]));
+	const struct slice noun = slice_of_str(cli_noun_resolve(words[0]));
+	const struct command *c = command_named(noun, count > 1 ? words[1] : NULL);
+	return c || count == 1 ? c : command_named(noun, cli_verb_of_alias(words[1]));
 }
 
 bool cli_topic_has(const struct topic *topic, const struct command *c)
@@ -144,7 +164,7 @@ static bool command_is_listed(const uint16_t *list, unsigned command)
 
 bool cli_option_is_common(size_t option) { return cli_options[option].uses[0] == COMMAND_ANY; }
 
-bool cli_option_is_for(size_t option, unsigned command)
+bool cli_option_is_listed(size_t option, unsigned command)
 {
 	if (option == OPTION_login_token_file && command != COMMAND_ANY &&
 		command_is_listed(cli_options[OPTION_token_file].uses, command))
@@ -152,18 +172,34 @@ bool cli_option_is_for(size_t option, unsigned command)
 	return command_is_listed(cli_options[option].uses, command) || command_is_listed(further_uses[option], command);
 }
 
+bool cli_option_is_for(size_t option, unsigned command)
+{
+	return cli_option_is_listed(option, command) ||
+	       cli_option_is_listed(option, queue_option_base(option, command));
+}
+
+/* Returns false if the command has no variant of the option. */
+static bool option_take_variant(struct option *d, size_t option, unsigned command)
+{
+	for (size_t i = COUNT_OF(variants); i-- > 0;) {
+		if (variants[i].option != option || !command_is_listed(variants[i].uses, command)) continue;
+		d->kind = variants[i].kind;
+		d->value = variants[i].value;
+		d->help = variants[i].help;
+		d->fallback = "";
+		return true;
+	}
+	return false;
+}
+
 struct option cli_option_of_command(size_t option, unsigned command)
 {
 	struct option d = cli_options[option];
-	const bool keeps_settings = command == COMMAND_station_set || command == COMMAND_group_set;
+	const bool keeps_settings =
+		command == COMMAND_station_set || command == COMMAND_group_set || command == COMMAND_queue_set;
 	if (keeps_settings && !cli_option_is_common(option)) d.fallback = "";
-	for (size_t i = 0; i < COUNT_OF(variants); i++) {
-		if (variants[i].option != option || !command_is_listed(variants[i].uses, command)) continue;
-		d.kind = variants[i].kind;
-		d.value = variants[i].value;
-		d.help = variants[i].help;
-		d.fallback = "";
-	}
+	if (!option_take_variant(&d, option, command))
+		(void)option_take_variant(&d, option, queue_option_base(option, command));
 	return d;
 }
 

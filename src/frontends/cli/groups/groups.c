@@ -73,7 +73,7 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 		code = consumer_group_fail(g, request == REQUEST_GROUP_CREATE ? "created" : "changed", result, &f);
 	else if (request == REQUEST_GROUP_CREATE)
 		code = group_print_added(g, result);
-	else
+	else if (g->o->voice == VOICE_STATION)
 		consumer_group_show(g, result);
 	json_decref(result);
 	return code;
@@ -137,7 +137,8 @@ static int group_pause(struct nats_conn *conn, const struct options *o, bool pau
 				body, "until", group_pause_until(reply_now_ns(g.parts[0].stream_info), o->for_ns));
 		json_t *result = consumer_group_request(&g, REQUEST_GROUP_PAUSE, body, &f);
 		code = f.code ? consumer_group_fail(&g, pauses ? "paused" : "resumed", result, &f) : EXIT_DONE;
-		if (code == EXIT_DONE) group_print_paused(&g, consumer_group_report(result));
+		if (code == EXIT_DONE && o->voice == VOICE_STATION)
+			group_print_paused(&g, consumer_group_report(result));
 		json_decref(result);
 	}
 	consumer_group_deinit(&g);

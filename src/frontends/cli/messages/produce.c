@@ -108,10 +108,23 @@ static bool producer_has_delay(const struct producer *p)
 				   header_get_in_any_case(header, SLICE(DELIVER_AT_HEADER)).n);
 }
 
+/* A station with limits removes a job whether or not a worker has done it. */
+static bool station_keeps_jobs(const struct options *o, const struct station_found *f)
+{
+	if (o->voice == VOICE_STATION || !json_field_is(json_array_get(f->infos, 0), "config.retention", "limits"))
+		return true;
+	(void)cli_fail(o,
+		"nothing was stored: %s is not a queue, and could drop a job that no worker has done. `thebes produce "
+		"%s` stores messages in it",
+		f->label, f->word);
+	return false;
+}
+
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
-	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && priority_check_station(p->o, &f);
+	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && station_keeps_jobs(p->o, &f) &&
+		    priority_check_station(p->o, &f);
 	if (good && f.missing) {
 		good = false;
 		(void)cli_fail(p->o,
@@ -128,9 +141,9 @@ static bool find_subjects(struct producer *p)
 		if (good && p->o->atomic && !json_get_flag(info, "config.allow_atomic")) {
 			good = false;
 			(void)cli_fail(p->o,
-				"nothing was stored: %s does not accept atomic batches: run `thebes station set %s %s` "
+				"nothing was stored: %s does not accept atomic batches: run `thebes %s set %s %s` "
 				"first",
-				f.label, WORDS_AND(f.word, "--batches atomic"));
+				f.label, f.noun, WORDS_AND(f.word, "--batches atomic"));
 		}
 		if (!good || !stream_keeps_nothing(info)) continue;
 		good = false; /* the server would acknowledge each message and drop it */

@@ -41,8 +41,8 @@ bool priority_check_station(const struct options *o, const struct station_found 
 	if (!option_is_given(o, OPTION_priority) ||
 		config_has_priorities(json_object_get(json_array_get(f->infos, 0), "config")))
 		return true;
-	(void)cli_fail(o, "nothing was stored: %s has no priorities: run `thebes station set %s %s` first", f->label,
-		WORDS_AND(f->word, "--priorities"));
+	(void)cli_fail(o, "nothing was stored: %s has no priorities: run `thebes %s set %s %s` first", f->label,
+		f->noun, WORDS_AND(f->word, "--priorities"));
 	return false;
 }
 

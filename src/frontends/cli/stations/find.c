@@ -4,10 +4,19 @@
 #include "cli_internal.h"
 
 #include "thebes/base/command_words.h"
+#include "thebes/station_queue.h"
 
-static void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
+static void station_fail_as_queue(const struct options *o)
+{
+	(void)cli_fail(o,
+		"%s is not a queue: `thebes queue ls` lists the queues, and `thebes station` manages other stations",
+		o->args[0]);
+}
+
+void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
 {
 	const char *name = o->args[0], *stream = json_get_text(result, "stream");
+	const char *noun = o->voice == VOICE_STATION ? "station" : "queue";
 	if (reply_is_error(result, JS_STATION_AMBIGUOUS))
 		(void)cli_fail(o,
 			"%s is both a station (stream %s) and a stream that a NATS client created; nothing was "
@@ -15,9 +24,10 @@ static void station_find_fail(const struct options *o, json_t *result, const str
 			"'%s' for the station's stream, or --exact %s for the other one",
 			name, stream, stream, name);
 	else if (reply_is_error(result, JS_STATION_NOT_FOUND))
-		(void)cli_fail(o,
-			"there is no station %s: `thebes station ls` lists them, `thebes station add %s` creates it",
-			name, name);
+		(void)cli_fail(o, "there is no %s %s: `thebes %s ls` lists them, `thebes %s add %s` creates it", noun,
+			name, noun, noun, name);
+	else if (reply_is_error(result, JS_QUEUE_IS_STATION))
+		station_fail_as_queue(o);
 	else
 		(void)cli_fail(o, "%s", failure->text);
 }
@@ -36,10 +46,18 @@ static void station_found_take(struct station_found *f, json_t *result)
 	f->name = mem_strdup(json_get_text(result, "station"));
 }
 
+/* A partition without a leader shows no settings. */
+static bool station_may_be_queue(const struct station_found *f)
+{
+	json_t *info = infos_first_led(f->infos);
+	return f->is_station && (json_get_flag(info, "no_leader") || stream_is_queue(info));
+}
+
 static void station_found_describe(struct station_found *f, const struct options *o)
 {
 	struct buf text = { 0 };
-	buf_printf(&text, "%s %s", f->is_station ? "station" : "stream", f->name);
+	f->noun = o->voice != VOICE_STATION && station_may_be_queue(f) ? "queue" : "station";
+	buf_printf(&text, "%s %s", f->is_station ? f->noun : "stream", f->name);
 	f->label = mem_strdup(buf_str(&text));
 	buf_clear(&text);
 	if (o->exact) buf_append_str(&text, "--exact ");
@@ -60,6 +78,10 @@ bool station_found_init(
 		station_find_fail(o, result, failure);
 	}
 	json_decref(result);
+	if (good && o->voice == VOICE_QUEUE && !station_may_be_queue(f)) {
+		station_fail_as_queue(o);
+		return false;
+	}
 	if (good && f->missing)
 		cli_warn(o,
 			"partition %u of %s is missing: restore it from a backup, or create it empty with `thebes "

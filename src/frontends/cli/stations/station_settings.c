@@ -143,6 +143,15 @@ static void station_print_lacking(struct nats_conn *conn, const struct options *
 	}
 }
 
+int station_fail_existing(const struct options *o)
+{
+	const char *name = o->args[0], *noun = o->voice == VOICE_STATION ? "station" : "queue";
+	return cli_fail(o,
+		"%s already exists with other settings: `thebes %s info %s` shows them, `thebes %s set %s` changes "
+		"them",
+		name, noun, name, noun, name);
+}
+
 static int station_add_fail(const struct options *o, json_t *result, const struct api_failure *f)
 {
 	const char *name = o->args[0];
@@ -151,10 +160,7 @@ static int station_add_fail(const struct options *o, json_t *result, const struc
 	if (json_field_is(result, "failed_step", "grow"))
 		return cli_fail(o, "the partition %s was not added: %s", json_get_text(result, "stream"), f->text);
 	if (!reply_is_error(result, JS_STREAM_NAME_EXISTS)) return cli_fail(o, "%s", f->text);
-	return cli_fail(o,
-		"%s already exists with other settings: `thebes station info %s` shows them, `thebes station set %s` "
-		"changes them",
-		name, name, name);
+	return station_fail_existing(o);
 }
 
 static void station_warn_of_login(const struct options *o, json_t *info)
@@ -213,11 +219,11 @@ static void station_add_warn(const struct options *o, json_t *result)
 		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);
 }
 
-/* Gives the station at least o->partitions partitions, and sets that to their number. */
-static int station_provide(struct nats_conn *conn, struct options *o, json_t *body /* taken */, json_t **info)
+int station_provide(
+	struct nats_conn *conn, struct options *o, enum station_request request, json_t *body, json_t **info)
 {
 	struct api_failure f;
-	json_t *result = station_request(conn, o, REQUEST_STATION_CREATE, body, &f);
+	json_t *result = station_request(conn, o, request, body, &f);
 	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
 	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;
 	if (code == EXIT_DONE) station_add_warn(o, result);
@@ -242,7 +248,7 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 		return EXIT_USAGE;
 	}
 	json_t *info = NULL, *groups = json_array();
-	int code = station_provide(conn, o, body, &info);
+	int code = station_provide(conn, o, REQUEST_STATION_CREATE, body, &info);
 	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, changes, groups);
 	if (code == EXIT_DONE) station_print_added(o, info, groups);
 	json_decref(info);
@@ -275,6 +281,7 @@ static int station_set_print(
 		return cli_fail(o, "%s was not changed%s: %s", f->label,
 			json_get_number(answer, "changed_partitions") ? " on every partition (repeat the command)" : "",
 			failure->text);
+	if (o->voice == VOICE_QUEUE) return EXIT_DONE;
 	json_t *first = json_object_get(answer, "config"), *result = station_result(f->name, f->count, first);
 	struct buf kept = { 0 };
 	retention_print(&kept, first, f->count);

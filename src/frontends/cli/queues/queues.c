@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The commands that change a queue, and `thebes job add` and `cancel`. Each runs the commands for its station and its
+ * group, which then speak of a queue. */
+#include "queues/queues.h"
+
+#include "thebes/station_queue.h"
+
+static struct options options_with_voice(const struct options *o, enum voice voice)
+{
+	struct options spoken = *o;
+	spoken.voice = voice;
+	return spoken;
+}
+
+/* ---- add ---- */
+
+static int queue_print_added(struct nats_conn *conn, const struct options *o, json_t *defaults, bool is_new)
+{
+	json_t *report = queue_read(conn, o, false);
+	if (!report) return EXIT_FAILED;
+	const char *name = json_get_text(report, "queue");
+	const long long replicas = json_get_number(report, "replicas");
+	json_field_set(report, "created", json_boolean(is_new));
+	if (o->json)
+		(void)output_json(report);
+	else if (replicas > 1)
+		output_line("queue %s is ready, with %lld replicas: thebes job add %s hello", name, replicas, name);
+	else
+		output_line("queue %s is ready: thebes job add %s hello", name, name);
+
+	struct settings s = settings_of_options(o);
+	json_t *warnings = queue_warnings_new(report, s.given, defaults);
+	for (size_t i = 0; i < json_array_size(warnings); i++)
+		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
+	if (strcmp(name, o->args[0]) != 0) cli_warn(o, "NATS clients must write the name in lower case: %s", name);
+	json_decref(warnings);
+	settings_deinit(&s);
+	json_decref(report);
+	return EXIT_DONE;
+}
+
+static int queue_fail_workers(const struct options *o, json_t *result, const struct api_failure *f)
+{
+	if (reply_is_error(result, JS_GROUP_EXISTS)) return station_fail_existing(o);
+	return cli_fail(o, "queue %s refuses jobs until this command has succeeded%s: %s", o->args[0],
+		f->code == API_DENIED ? ", which also needs the permission to read the queue" : "", f->text);
+}
+
+static int queue_create(struct nats_conn *conn, struct options *o, json_t *bodies, json_t *defaults)
+{
+	struct api_failure f;
+	json_t *info = NULL;
+	int code = station_provide(
+		conn, o, REQUEST_STATION_CREATE, json_incref(json_object_get(bodies, "station")), &info);
+	json_decref(info);
+	if (code != EXIT_DONE) return code;
+
+	json_t *result =
+		station_request(conn, o, REQUEST_GROUP_CREATE, json_incref(json_object_get(bodies, "group")), &f);
+	code = f.code ? queue_fail_workers(o, result, &f)
+		      : queue_print_added(conn, o, defaults, json_get_flag(result, "created"));
+	json_decref(result);
+	return code;
+}
+
+static int queue_fail_defaults(const struct options *o, json_t *result, const struct api_failure *f)
+{
+	if (reply_is_error(result, JS_QUEUE_IS_STATION))
+		return cli_fail(o, "a station that is not a queue has the name %s: choose another name", o->args[0]);
+	if (reply_is_error(result, JS_QUEUE_OTHER_GROUP))
+		return cli_fail(o,
+			"queue %s already exists, and its workers use another group than " QUEUE_GROUP
+			": `thebes queue info %s` shows it",
+			o->args[0], o->args[0]);
+	return cli_fail(o, "%s", f->text);
+}
+
+int cli_queue_add(struct nats_conn *conn, const struct options *given)
+{
+	struct options o = options_with_voice(given, VOICE_QUEUE);
+	struct settings s = settings_of_options(&o);
+	struct api_failure f;
+	json_t *defaults = station_request(conn, &o, REQUEST_QUEUE_DEFAULTS, station_body(&o), &f), *bodies = NULL;
+	if (!f.code && !s.problem.n)
+		bodies = queue_settings_to_create(&s, o.args[0], json_object_get(defaults, "settings"));
+
+	const int code = f.code   ? queue_fail_defaults(&o, defaults, &f)
+			 : bodies ? queue_create(conn, &o, bodies, defaults)
+				  : cli_usage_error(&o, "%s", buf_str(&s.problem));
+	json_decref(bodies);
+	json_decref(defaults);
+	settings_deinit(&s);
+	return code;
+}
+
+/* ---- the group of a queue ---- */
+
+/* Runs a command for the group whose jobs the report counts, and names the groups that it leaves alone. */
+static int queue_run_for_group(
+	struct nats_conn *conn, struct options *o, json_t *report, command_fn *command, const char *verb)
+{
+	const char *name = json_get_text(report, "queue");
+	json_t *others = json_object_get(report, "other_groups");
+	if (json_is_null(json_object_get(report, "group")))
+		return cli_fail(o, "queue %s has no group of workers: `thebes queue add %s` restores it", name, name);
+
+	o->args[1] = *json_get_text(report, "group") ? json_get_text(report, "group") : QUEUE_GROUP;
+	o->arg_count = 2;
+	const int code = command(conn, o);
+	for (size_t i = 0; code == EXIT_DONE && i < json_array_size(others); i++) {
+		const char *other = json_string_value(json_array_get(others, i));
+		cli_warn(o, "the further group %s of queue %s is not affected: use `thebes group %s %s %s`", other,
+			name, verb, name, other);
+	}
+	return code;
+}
+
+/* ---- set ---- */
+
+/* Returns the options without the settings of the other table, and without the partitions. Sets *has_any if a setting
+ * remains. */
+static struct options options_for_table(const struct options *o, const struct setting *table, bool *has_any)
+{
+	const struct setting *other = table == station_settings ? group_settings : station_settings;
+	struct options part = options_with_voice(o, VOICE_QUEUE);
+	*has_any = false;
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		if (i == OPTION_partitions || cli_option_setting(i, other)) part.given[i] = false;
+		*has_any |= part.given[i] && cli_option_setting(i, table);
+	}
+	return part;
+}
+
+/* One invalid value must leave all settings as they are. */
+static bool queue_check_change(const struct options *o)
+{
+	struct settings s = settings_of_options(o);
+	if (json_object_size(s.given) == 0)
+		buf_append_str(&s.problem, "thebes queue set needs a setting to change: see thebes help queue set");
+	json_t *changes = !s.problem.n && station_settings_check_change(&s) ? group_settings_changes(&s) : NULL;
+	const bool is_valid = changes != NULL;
+	if (!is_valid) (void)cli_usage_error(o, "%s", buf_str(&s.problem));
+	json_decref(changes);
+	settings_deinit(&s);
+	return is_valid;
+}
+
+static int queue_grow(struct nats_conn *conn, const struct options *given)
+{
+	struct options o = options_with_voice(given, VOICE_QUEUE);
+	json_t *info = NULL, *body = station_body(&o);
+	json_field_set(body, "partitions", json_integer((json_int_t)o.partitions));
+	const int code = station_provide(conn, &o, REQUEST_STATION_GROW, body, &info);
+	json_decref(info);
+	return code;
+}
+
+/* The station comes first, because its question may end the command. New partitions copy the result. */
+static int queue_change(struct nats_conn *conn, const struct options *o, json_t *report)
+{
+	bool changes_station, changes_group;
+	struct options of_station = options_for_table(o, station_settings, &changes_station);
+	struct options of_group = options_for_table(o, group_settings, &changes_group);
+	const bool grows = option_is_given(o, OPTION_partitions);
+	if (grows && o->partitions < (uint64_t)json_get_number(report, "partitions"))
+		return cli_fail(o, "queue %s was not changed: its %lld partitions cannot be lowered",
+			json_get_text(report, "queue"), json_get_number(report, "partitions"));
+
+	int code = changes_station ? cli_station_set(conn, &of_station) : EXIT_DONE;
+	if (code != EXIT_DONE || o->dry_run) return code;
+	if (changes_group) code = queue_run_for_group(conn, &of_group, report, cli_group_set, "set");
+	if (code == EXIT_DONE && grows) code = queue_grow(conn, o);
+	if (code != EXIT_DONE && (changes_station || (changes_group && grows)))
+		cli_warn(o, "some settings may have changed: `thebes queue info %s` shows them", o->args[0]);
+	return code;
+}
+
+static int queue_print_changed(struct nats_conn *conn, const struct options *o, json_t *before)
+{
+	const char *name = json_get_text(before, "queue");
+	if (!o->json) {
+		output_line("queue %s is changed: thebes queue info %s", name, name);
+		return EXIT_DONE;
+	}
+	json_t *report = queue_read(conn, o, false);
+	const int code = report ? output_json(report) : EXIT_FAILED;
+	json_decref(report);
+	return code;
+}
+
+int cli_queue_set(struct nats_conn *conn, const struct options *o)
+{
+	if (!queue_check_change(o)) return EXIT_USAGE;
+	json_t *report = queue_read(conn, o, false);
+	int code = report ? queue_change(conn, o, report) : EXIT_FAILED;
+	if (code == EXIT_DONE && !o->dry_run) code = queue_print_changed(conn, o, report);
+	json_decref(report);
+	return code;
+}
+
+/* ---- pause and resume ---- */
+
+static void queue_print_paused(const struct options *o, json_t *report)
+{
+	const char *name = json_get_text(report, "queue"), *until = json_get_text(report, "paused_until");
+	if (o->json)
+		(void)output_json(report);
+	else if (!json_get_flag(report, "paused"))
+		output_line("queue %s is active, with %lld waiting", name, json_get_number(report, "jobs.waiting"));
+	else if (*until)
+		output_line("queue %s is paused until %.19sZ", name, until);
+	else
+		output_line("queue %s is paused until you run: thebes queue resume %s", name, name);
+}
+
+static int queue_pause(struct nats_conn *conn, const struct options *given, command_fn *command, const char *verb)
+{
+	struct options o = options_with_voice(given, VOICE_QUEUE);
+	json_t *before = queue_read(conn, &o, false);
+	const int code = before ? queue_run_for_group(conn, &o, before, command, verb) : EXIT_FAILED;
+	json_t *after = code == EXIT_DONE ? queue_read(conn, given, false) : NULL;
+	const bool is_done = after != NULL;
+	if (is_done) queue_print_paused(given, after);
+	json_decref(before);
+	json_decref(after);
+	return is_done ? EXIT_DONE : EXIT_FAILED;
+}
+
+int cli_queue_pause(struct nats_conn *conn, const struct options *o)
+{
+	return queue_pause(conn, o, cli_group_pause, "pause");
+}
+
+int cli_queue_resume(struct nats_conn *conn, const struct options *o)
+{
+	return queue_pause(conn, o, cli_group_resume, "resume");
+}
+
+/* ---- other names of commands ---- */
+
+static int command_run_as(struct nats_conn *conn, const struct options *o, command_fn *command, enum voice voice)
+{
+	const struct options spoken = options_with_voice(o, voice);
+	return command(conn, &spoken);
+}
+
+int cli_queue_purge(struct nats_conn *conn, const struct options *o)
+{
+	return command_run_as(conn, o, cli_station_purge, VOICE_QUEUE);
+}
+
+int cli_queue_rm(struct nats_conn *conn, const struct options *o)
+{
+	return command_run_as(conn, o, cli_station_rm, VOICE_QUEUE);
+}
+
+int cli_job_add(struct nats_conn *conn, const struct options *o)
+{
+	return command_run_as(conn, o, cli_produce, VOICE_JOB);
+}
+
+int cli_job_cancel(struct nats_conn *conn, const struct options *o)
+{
+	return command_run_as(conn, o, cli_cancel, VOICE_JOB);
+}
